@@ -113,7 +113,7 @@ func New(cfg Config) *Local {
 		cfg: &cfg, log: cfg.Logger, instance: cfg.Roster.instance, wake: make(chan struct{}, 1),
 		id: cfg.Identity, name: cfg.Name,
 	}
-	peers := &peerClient{self: self, portReady: make(chan struct{})}
+	peers := &peerClient{self: self, portReady: make(chan struct{}), membersChanged: make(chan struct{}, 1)}
 	gossip := &gossipView{self: self}
 	rotation := &tokenRotation{self: self, peers: peers}
 	formation := &formation{self: self, peers: peers, formLock: make(chan struct{}, 1)}
@@ -174,14 +174,20 @@ func (l *Local) Run(ctx context.Context) { l.reconciler.run(ctx) }
 
 // Probe measures how long the other members take to answer, until ctx ends. Call it once, after
 // SetNode.
-func (l *Local) Probe(ctx context.Context) { l.peers.probe(ctx) }
+func (l *Local) Probe(ctx context.Context) { l.peers.probe(ctx, firstProbePause, maxProbePause) }
 
 // WaitReported returns once the cluster's record of this member is up to date, or ErrRemoved if the
 // member was removed.
 func (l *Local) WaitReported(ctx context.Context) error { return l.reconciler.waitReported(ctx) }
 
-// Wake makes Enter or Run check for changes now, and not only after their usual pause.
-func (l *Local) Wake() { l.self.Wake() }
+// Wake makes Enter, Run and Probe check for changes now, and not only after their usual pause.
+func (l *Local) Wake() {
+	l.self.Wake()
+	select {
+	case l.peers.membersChanged <- struct{}{}:
+	default:
+	}
+}
 
 // Identity returns this member's current identity.
 func (l *Local) Identity() Identity { return l.self.Identity() }

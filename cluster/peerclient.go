@@ -32,6 +32,8 @@ type peerClient struct {
 	self      *localMember
 	port      *peer.Port    // set before portReady is closed, and never changed after that
 	portReady chan struct{} // closed by setPort
+
+	membersChanged chan struct{} // holds one element if probe is to run now
 }
 
 // setPort sets the port that is used to call other members. Call it once, before Enter. Other

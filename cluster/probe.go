@@ -18,9 +18,13 @@ const (
 
 // probe measures how long the other members take to answer, until ctx ends. The port keeps the
 // results. Probing also keeps a connection to each member open, so that a broken one is noticed.
-func (c *peerClient) probe(ctx context.Context) {
-	for pause := firstProbePause; ; pause = min(2*pause, maxProbePause) {
-		var wg sync.WaitGroup
+//
+// When the members change, it probes at once and begins again with firstPause. A leader refuses to
+// add or remove members until its connections are five seconds old, and any member may lead next.
+func (c *peerClient) probe(ctx context.Context, firstPause, maxPause time.Duration) {
+	var wg sync.WaitGroup
+	defer wg.Wait() // not after each round: a member that is off would delay the next one
+	for pause := firstPause; ; {
 		for _, m := range c.self.node.Load().Membership().Members {
 			if m.ID == c.self.Identity().Member || !m.Started() {
 				continue
@@ -34,11 +38,13 @@ func (c *peerClient) probe(ctx context.Context) {
 				}
 			})
 		}
-		wg.Wait()
 		select {
 		case <-ctx.Done():
 			return
+		case <-c.membersChanged:
+			pause = firstPause
 		case <-time.After(pause):
+			pause = min(2*pause, maxPause)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"testing"
+	"time"
 
 	"limpet/testtime"
 )
@@ -21,4 +22,23 @@ func TestProbe(t *testing.T) {
 		}
 		t.Cleanup(func() { <-done })
 	}
+}
+
+// TestProbeAfterChangeOfMembers checks that a follower connects to a new member without waiting for
+// the end of its pause.
+func TestProbeAfterChangeOfMembers(t *testing.T) {
+	t.Parallel()
+	bs := runningCluster(t, 2)
+	b := follower(t, bs...)
+	done := make(chan struct{})
+	// Owner: this test; ends with it.
+	go func() { defer close(done); b.local.peers.probe(t.Context(), time.Hour, time.Hour) }()
+	t.Cleanup(func() { <-done })
+
+	added := joiner(t, "added", 77, leader(t, bs...), true)
+	added.start()
+	awaitMember(t, added)
+	testtime.Until(t, "a connection from the follower to the new member", func() bool {
+		return b.port.MemberStats(added.identity().Member).Active
+	})
 }
