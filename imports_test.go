@@ -58,6 +58,7 @@ var allowedImports = []importRule{
 	{"lease", nil},
 	{"discovery", nil},
 	{"peer", nil},
+	{"wire", nil},
 	{"trust", nil},
 	{"certs", []string{"textfile"}},
 	{"certs/certtest", nil},
