@@ -2,6 +2,7 @@ package wire
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -19,6 +20,9 @@ import (
 // maxIdleWorkers is how many goroutines wait for another call after their handler has returned. Their stacks
 // have grown already, which takes a new goroutine longer than a small call.
 const maxIdleWorkers = 64
+
+// acceptPause keeps Serve from spinning while Accept fails.
+const acceptPause = 50 * time.Millisecond
 
 // Config configures a Server. Zero means the default, which is that of grpc-go.
 type Config struct {
@@ -112,8 +116,8 @@ func (s *Server) HandleInPlace(fullMethod string, h InPlace) {
 // GetServiceInfo implements reflection.ServiceInfoProvider.
 func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return maps.Clone(s.services) }
 
-// Serve serves the connections of l, and closes l. It returns the first error of Accept, or nil when the
-// server stops.
+// Serve serves the connections of l, and closes l. It returns the first error of Accept that is not
+// temporary, or nil when the server stops.
 func (s *Server) Serve(l net.Listener) error {
 	defer func() { _ = l.Close() }()
 	s.mu.Lock()
@@ -129,10 +133,18 @@ func (s *Server) Serve(l net.Listener) error {
 			s.startConn(socket)
 		case s.isStopping():
 			return nil
+		case isTemporary(err):
+			time.Sleep(acceptPause)
 		default:
 			return err
 		}
 	}
+}
+
+// isTemporary reports whether Accept may succeed later, for example when files have been closed.
+func isTemporary(err error) bool {
+	var e interface{ Temporary() bool }
+	return errors.As(err, &e) && e.Temporary()
 }
 
 // GracefulStop asks clients to start no more calls, and returns when all calls and connections have ended.
