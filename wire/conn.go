@@ -81,7 +81,7 @@ func newConn(s *Server, socket net.Conn) *conn {
 
 // serve reads the connection until it ends.
 func (c *conn) serve() {
-	defer func() { _ = c.socket.Close() }()
+	defer c.closeInTime(c.socket.Close)
 	line, client, err := c.handshake()
 	if err != nil || !c.open(line) {
 		return
@@ -96,9 +96,16 @@ func (c *conn) serve() {
 	c.mu.Unlock()
 	c.out.finish()
 	if half, ok := c.socket.(interface{ CloseWrite() error }); ok {
-		_ = half.CloseWrite()
+		c.closeInTime(half.CloseWrite)
 	}
 	_, _ = io.Copy(io.Discard, line) // endLocked has set a deadline
+}
+
+// closeInTime runs closeSocket for at most lingerTimeout. crypto/tls replaces the deadline, and waits five
+// seconds for a client that does not read.
+func (c *conn) closeInTime(closeSocket func() error) {
+	defer time.AfterFunc(lingerTimeout, c.abort).Stop()
+	_ = closeSocket()
 }
 
 // handshake returns the connection that carries the frames, and the client.
