@@ -181,7 +181,7 @@ func (c *Call) endLocked(fields []hpack.HeaderField) {
 		c.conn.headers.fieldsLocked(c.id, http2.FlagHeadersEndStream, fields)
 	}
 	if !c.inbox.ended { // the client can stop sending (RFC 9113, section 8.1)
-		c.conn.out.numberLocked(http2.FrameRSTStream, c.id, uint32(http2.ErrCodeNo))
+		c.conn.sendResetLocked(c.id, http2.ErrCodeNo)
 	}
 	c.conn.pings.noteSentLocked(0)
 	c.closeLocked()
@@ -192,7 +192,7 @@ func (c *Call) expire() {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
 	if !c.closed {
-		c.conn.out.numberLocked(http2.FrameRSTStream, c.id, uint32(http2.ErrCodeCancel))
+		c.conn.sendResetLocked(c.id, http2.ErrCodeCancel)
 		c.closeLocked()
 		c.conn.out.wakeLocked()
 	}

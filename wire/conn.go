@@ -62,6 +62,7 @@ type conn struct {
 	state      connState
 	calls      map[uint32]*Call // open streams
 	lastCall   uint32           // ID of the newest accepted stream
+	lastReset  uint32           // highest stream that the server has reset
 	abandoned  int              // handlers that still run although their stream is closed
 	drainTimer *time.Timer
 	out        output
@@ -195,6 +196,16 @@ func (c *conn) endIfDrainedLocked() {
 		c.endLocked()
 	}
 }
+
+// sendResetLocked appends RST_STREAM.
+func (c *conn) sendResetLocked(stream uint32, code http2.ErrCode) {
+	c.lastReset = max(c.lastReset, stream)
+	c.out.numberLocked(http2.FrameRSTStream, stream, uint32(code))
+}
+
+// ignoresLocked reports whether frames of a closed stream are ignored. They must be if the server has reset it
+// (RFC 9113, section 5.1). Older streams count as reset too, so that no list of streams is needed.
+func (c *conn) ignoresLocked(stream uint32) bool { return stream <= c.lastReset && stream%2 == 1 }
 
 func (c *conn) goAwayLocked(lastStream uint32, code http2.ErrCode, reason string) {
 	payload := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, lastStream), uint32(code))

@@ -218,11 +218,11 @@ func (r *reader) callLocked(id uint32) (*Call, error) {
 // resetLocked ends a stream because of a mistake of the client.
 func (r *reader) resetLocked(id uint32, code http2.ErrCode) error {
 	call, err := r.callLocked(id)
-	if err != nil {
+	if err != nil || call == nil && r.conn.ignoresLocked(id) {
 		return err
 	}
 	r.countReset()
-	r.conn.out.numberLocked(http2.FrameRSTStream, id, uint32(code))
+	r.conn.sendResetLocked(id, code)
 	if call != nil {
 		call.closeLocked()
 	}
@@ -237,6 +237,8 @@ func (r *reader) onHeadersLocked(id uint32, head *requestHead) error {
 		return r.onTrailersLocked(call, head)
 	}
 	switch {
+	case c.ignoresLocked(id) && !head.isRequest:
+		return nil
 	case id == r.newest:
 		return connError{http2.ErrCodeStreamClosed, "headers on a closed stream"}
 	case id%2 == 0 || id < r.newest:
