@@ -17,6 +17,9 @@ const (
 	// idleFrameRate a second: settings, priorities, empty frames, small CONTINUATION, unknown types.
 	idleFrameRate  = 100
 	idleFrameBurst = 1000
+	// spareFrames of them do not count after each part of a request. A client may send a priority or an empty
+	// frame with each call. Settings always count, since they can cause work for each open call.
+	spareFrames = 2
 	// Beyond resetBurst and resetRate, resets of streams slow the connection down. They do not end it: a good
 	// client may cancel any number of calls.
 	resetRate  = 5000
@@ -34,6 +37,7 @@ type reader struct {
 
 	newest     uint32 // highest stream that the client has used
 	unreturned uint32 // bytes of the connection's window that were used and not given back
+	spare      int    // what is left of spareFrames
 	idleFrames *rate.Limiter
 	resets     *rate.Limiter
 	pause      time.Duration // before the next frame
@@ -110,7 +114,7 @@ func (r *reader) readFrame(header http2.FrameHeader) error {
 	if err != nil && (!skip || header.Type != http2.FrameWindowUpdate) {
 		return r.framerError(err)
 	}
-	if isIdle(frame) && !r.idleFrames.AllowN(r.in.readAt, 1) {
+	if !r.allow(header.Type, frame) {
 		return connError{http2.ErrCodeEnhanceYourCalm, "too many frames without a request"}
 	}
 	head, err := r.decodeHeaders(frame)
@@ -133,7 +137,22 @@ func (r *reader) readFrame(header http2.FrameHeader) error {
 	return r.onFrameLocked(frame)
 }
 
-// isIdle reports whether a frame counts for idleFrameRate.
+// allow counts a frame, and returns false if it is beyond idleFrameRate.
+func (r *reader) allow(kind http2.FrameType, frame http2.Frame) bool {
+	switch {
+	case !isIdle(frame):
+		if kind == http2.FrameHeaders || kind == http2.FrameData {
+			r.spare = spareFrames
+		}
+	case r.spare > 0 && kind != http2.FrameSettings:
+		r.spare--
+	default:
+		return r.idleFrames.AllowN(r.in.readAt, 1)
+	}
+	return true
+}
+
+// isIdle reports whether a frame brings no call forward.
 func isIdle(frame http2.Frame) bool {
 	switch f := frame.(type) {
 	case *http2.HeadersFrame, *http2.WindowUpdateFrame, *http2.RSTStreamFrame:
