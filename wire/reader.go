@@ -82,6 +82,7 @@ func (r *reader) run() error {
 			r.conn.setDeadline(time.Time{})
 		}
 		if r.pause > 0 {
+			r.conn.out.flush()
 			time.Sleep(r.pause)
 			r.pause = 0
 		}
