@@ -12,6 +12,10 @@ const (
 	// maxHeaderListBytes limits the headers of a request, counted as in RFC 9113, section 6.5.2. It is the limit
 	// of net/http, whose headers a JSON gateway passes on.
 	maxHeaderListBytes = 1 << 20
+	// Beyond freeListBytes, a list may be maxListGrowth times as large as its block. One byte can repeat a field
+	// of HPACK's table, so 300 bytes would otherwise make the server check and keep a megabyte.
+	freeListBytes = 4 * headerTableBytes
+	maxListGrowth = 16
 	// headerTableBytes is the default size of HPACK's table.
 	headerTableBytes = 4 << 10
 	// A connection remembers knownHeads lists of headers, of up to knownHeadBytes each. A client needs one for
@@ -55,7 +59,7 @@ func (d *headerDecoder) begin() {
 }
 
 func (d *headerDecoder) add(f hpack.HeaderField) {
-	if d.listBytes += int(f.Size()); d.listBytes > maxHeaderListBytes {
+	if d.listBytes += int(f.Size()); d.listBytes > min(maxHeaderListBytes, freeListBytes+maxListGrowth*d.blockBytes) {
 		d.hpack.SetEmitEnabled(false) // the rest is only decoded to keep the table right
 		return
 	}
@@ -84,7 +88,7 @@ func (d *headerDecoder) decode(part []byte, last bool) (*requestHead, error) {
 	}
 	fields := d.fields
 	d.fields = nil // too large to keep
-	if d.listBytes > maxHeaderListBytes {
+	if !d.hpack.EmitEnabled() {
 		return &requestHead{tooLarge: true}, nil
 	}
 	return parseHead(d.ctx, d.server, fields), nil
