@@ -23,6 +23,7 @@ const grpcContentType = "application/grpc"
 // requestHead is the meaning of a list of headers. Calls share it, so only memo may change.
 type requestHead struct {
 	tooLarge             bool
+	isHEAD               bool  // the answer must have no body
 	isRequest, isTrailer bool  // as what the headers are valid in HTTP/2
 	contentLength        int64 // -1 if there is none
 
@@ -44,9 +45,9 @@ func refuse(httpStatus int, code codes.Code, format string, args ...any) *refusa
 	return &refusal{httpStatus, status.Newf(code, format, args...)}
 }
 
-// isPlainHTTP reports whether the client does not speak gRPC.
+// isPlainHTTP reports whether the client does not speak gRPC, and gets a text that says so.
 func (h *requestHead) isPlainHTTP() bool {
-	return h.refusal != nil && h.refusal.httpStatus == http.StatusUnsupportedMediaType
+	return h.refusal != nil && h.refusal.httpStatus == http.StatusUnsupportedMediaType && !h.isHEAD
 }
 
 func parseHead(ctx context.Context, s *Server, fields []hpack.HeaderField) *requestHead {
@@ -57,6 +58,7 @@ func parseHead(ctx context.Context, s *Server, fields []hpack.HeaderField) *requ
 	if !h.isRequest {
 		return h
 	}
+	h.isHEAD = pseudo[":method"] == http.MethodHead
 	md, invalid := metadataOf(fields)
 	h.ctx = metadata.NewIncomingContext(ctx, md)
 	contentType := lastValue(fields, "content-type")
