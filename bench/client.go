@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -13,18 +14,26 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// maxConns is the most clients that a pool opens. If there are more workers, they share the clients, as in
+// maxConns is the most clients that newPool opens. If there are more workers, they share the clients, as in
 // etcd's own benchmark tool.
 const maxConns = 100
 
 // dial opens a plain gRPC connection. Rows use it instead of clientv3 if their client must use as little CPU
 // as possible.
-func dial(address string) (*grpc.ClientConn, error) {
+func dial(address string) (*grpc.ClientConn, error) { return dialTLS(address, nil) }
+
+// dialTLS is like dial, but uses TLS unless config is nil.
+func dialTLS(address string, config *tls.Config) (*grpc.ClientConn, error) {
+	creds := insecure.NewCredentials()
+	if config != nil {
+		creds = credentials.NewTLS(config)
+	}
 	return grpc.NewClient("passthrough:///"+address,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithTransportCredentials(creds),
 		grpc.WithNoProxy(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 5 * time.Second, Backoff: backoff.Config{
@@ -48,14 +57,23 @@ type pool struct {
 // newPool opens clients for a number of workers and waits until each has had an answer. A client with several
 // addresses connects to each and sends its requests to them in turn, as clientv3 does.
 func newPool(ctx context.Context, s *side, addresses []string, workers int) (*pool, error) {
+	return openPool(ctx, s, addresses, min(workers, maxConns))
+}
+
+// openPool is like newPool, but opens exactly conns clients.
+func openPool(ctx context.Context, s *side, addresses []string, conns int) (*pool, error) {
 	p := &pool{side: s}
+	scheme := "http://"
+	if s.tls != nil {
+		scheme = "https://"
+	}
 	var endpoints []string
 	for _, a := range addresses {
-		endpoints = append(endpoints, "http://"+a)
+		endpoints = append(endpoints, scheme+a)
 	}
-	for range min(workers, maxConns) {
+	for range conns {
 		c, err := clientv3.New(clientv3.Config{
-			Endpoints: endpoints, Context: ctx, Logger: zap.NewNop()})
+			Endpoints: endpoints, TLS: s.tls, Context: ctx, Logger: zap.NewNop()})
 		if err != nil {
 			p.close()
 			return nil, err
@@ -120,6 +138,14 @@ func (p *pool) update(ctx context.Context, worker int, ks *keyspace, i int, valu
 	return fmt.Errorf("key %s: %d conflicts in a row although it has one writer", key, 1+maxConflicts)
 }
 
+// updateWithDeadline is update with a deadline, as an API server sets one.
+func (p *pool) updateWithDeadline(ctx context.Context, worker int, ks *keyspace, i int, value string) error {
+	// Without WithoutCancel, all workers would contend for the mutex of their common context.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), updateTimeout)
+	defer cancel()
+	return p.update(ctx, worker, ks, i, value)
+}
+
 // keyspace is a number of keys with a common prefix, and the revision at which each was last written.
 //
 // Invariant: only the worker that owns key i uses revs[i], so there is no lock.
@@ -150,6 +176,39 @@ func values(size int) []string {
 		out[i] = string(b)
 	}
 	return out
+}
+
+// fillInBatches writes every key of ks once, with many puts in each transaction if the side serves that.
+func (p *pool) fillInBatches(ctx context.Context, ks *keyspace, size int) error {
+	if p.side.kubernetesOnly {
+		return p.fill(ctx, ks, size, 1)
+	}
+	const workers = 4
+	batch := min(128, (1<<20)/size) // etcd accepts 128 operations and 1.5 MiB in a request
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	vals := values(size)
+	var wg sync.WaitGroup
+	for w := range workers {
+		wg.Go(func() { // ends when its part of the keys is written, or when a worker fails
+			for first := w * batch; first < ks.len(); first += workers * batch {
+				ops := make([]clientv3.Op, min(batch, ks.len()-first))
+				for i := range ops {
+					ops[i] = clientv3.OpPut(ks.key(first+i), vals[(first+i)%len(vals)])
+				}
+				resp, err := p.conn(w).Txn(ctx).Then(ops...).Commit()
+				if err != nil {
+					cancel(fmt.Errorf("fill: %w", err))
+					return
+				}
+				for i := range ops {
+					ks.revs[first+i] = resp.Header.Revision
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return context.Cause(ctx)
 }
 
 // fill writes every key of ks, as often as passes says, with values of the given size, from many workers.

@@ -10,8 +10,10 @@
 //   - server: a running process of a side
 //   - cluster: one server alone, or three servers as members
 //   - row: a kind of work, with the metrics that it yields
+//   - series: a row that repeats its work at several points, such as value sizes
 //   - round: one run of a row on every side
 //   - sample: the figures of one row, one round and one side
+//   - archive: the newest samples of every row, from which RESULTS.md and the charts are written
 //
 // The three members of a cluster share the loopback interface, the cores and the disk. What members on
 // machines of their own would do is not measured.
@@ -22,4 +24,5 @@
 //     order, from the same generator.
 //  2. The members of a cluster are started with the same flags.
 //  3. If a side refuses a request, the report says so and has no figure from another kind of request.
+//  4. A ratio of limpet to etcd comes from one run.
 package main

@@ -2,10 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 )
+
+// request sends the n-th request of a worker and waits for the answer.
+type request func(ctx context.Context, worker, n int) error
 
 // load sends requests from a number of workers. Each worker sends its next request when the last one is
 // answered.
@@ -13,7 +17,7 @@ type load struct {
 	workers      int
 	warmUp       time.Duration // time before the measured window
 	window       time.Duration // measured time
-	op           func(ctx context.Context, worker, n int) error
+	op           request
 	beforeWindow func() error // called just before the window begins
 	afterWindow  func() error // called when the window has ended; some requests may still wait for their answers
 }
@@ -76,6 +80,9 @@ func (l load) run(ctx context.Context) (loadResult, error) {
 	}
 	if cause := context.Cause(ctx); cause != nil {
 		return result, cause
+	}
+	if result.ops == 0 {
+		return result, errors.New("no request was answered within the window")
 	}
 	return result, nil
 }

@@ -112,11 +112,8 @@ func syncTime(dir string) (time.Duration, error) {
 	return percentile(times, 50), nil
 }
 
-// markdown returns the description as items of a Markdown list.
-func (m machine) markdown() string {
-	return fmt.Sprintf(`- CPU: %s, %d cores; memory: %.1f GiB; %s
-- data folders on %s; fdatasync of a 4 KiB append there: %.2f ms (median of 50)
-- load averages when the run began: %s
-- Go: %s
-`, m.cpu, m.cores, float64(m.memory)/(1<<30), m.kernel, m.filesystem, millis(m.sync), m.load, m.goVersion)
+// summary returns the facts that stay the same from run to run.
+func (m machine) summary() string {
+	return fmt.Sprintf("%s, %d cores, %.1f GiB; %s; data on %s; %s",
+		m.cpu, m.cores, float64(m.memory)/(1<<30), m.kernel, m.filesystem, m.goVersion)
 }

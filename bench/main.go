@@ -33,6 +33,14 @@ func main() {
 // run builds the sides, runs the rows and prints the report. If it is interrupted, it prints the results so
 // far and writes no file.
 func run(ctx context.Context, c config) (err error) {
+	if c.render {
+		return render(c.outDir)
+	}
+	if c.write { // report a damaged file before the measurement, not after it
+		if _, err := readArchive(c.outDir); err != nil {
+			return err
+		}
+	}
 	debug.SetGCPercent(400) // the load generator shares the cores with the servers, so it saves CPU and uses more memory
 	p := report{config: c, rec: newRecorder(), date: time.Now(), otherCPU: -machineCPU(),
 		command: strings.Join(append([]string{"go run ."}, os.Args[1:]...), " ")}
@@ -50,6 +58,7 @@ func run(ctx context.Context, c config) (err error) {
 	if err := b.prepare(ctx, p.machine); err != nil {
 		return err
 	}
+	p.rows = slices.DeleteFunc(p.rows, func(r *row) bool { return len(b.sidesOf(r)) == 0 })
 	for _, r := range p.rows {
 		if err = r.run(ctx, b, r); err != nil {
 			err = fmt.Errorf("row %s: %w", r.name, err)
@@ -76,7 +85,7 @@ func (b *bench) prepare(ctx context.Context, m machine) error {
 	return b.build(ctx)
 }
 
-// finish prints the report, and writes it to the results file if -write was given. runErr is the error that
+// finish prints the report, and saves the complete rows if -write was given. runErr is the error that
 // ended the run early, or nil; finish returns it. It also returns an error if figures are missing.
 func (b *bench) finish(p report, runErr error) error {
 	for _, s := range b.sides {
@@ -85,12 +94,13 @@ func (b *bench) finish(p report, runErr error) error {
 				"only writer; they were sent again.", s.name, n))
 		}
 	}
-	fmt.Printf("\n%s\n%s\n%s", p.environment(), p.tables(), p.notes())
+	measured := p.savedRun()
+	fmt.Printf("\n- machine: %s\n%s\n%s", measured.Machine, measured.markdown(), p.tables())
 	if runErr != nil {
 		return runErr
 	}
 	if b.config.write {
-		if err := os.WriteFile(b.config.resultsFile, []byte(p.document()), 0o644); err != nil {
+		if err := save(b.config.outDir, measured); err != nil {
 			return err
 		}
 	}
@@ -101,7 +111,7 @@ func (b *bench) finish(p report, runErr error) error {
 }
 
 // build builds the sides that the command line names. A side that cannot be built is left out, with a remark
-// in the report.
+// in the report. With -write it is an error.
 func (b *bench) build(ctx context.Context) error {
 	wanted := strings.Split(b.config.sides, ",")
 	for _, name := range wanted {
@@ -117,6 +127,9 @@ func (b *bench) build(ctx context.Context) error {
 		s, err := newSide(ctx, name, b.workDir)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
+		}
+		if err != nil && b.config.write {
+			return fmt.Errorf("build %s: %w", name, err)
 		}
 		if err != nil {
 			b.say("%s: %v", name, err)

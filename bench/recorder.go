@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,7 +11,7 @@ type recorder struct {
 	values  map[cell][]float64
 	reasons map[cell]string // why a side has no figures, or not from all rounds; cell.metric is the row's name
 	remarks []string
-	failed  bool // a side failed for another reason than a refused request
+	failed  bool // a side could not be built, or failed in a row
 }
 
 // cell identifies a metric and a side. In reasons, metric is the name of a row.
@@ -33,11 +32,8 @@ func (c *recorder) add(s *side, got sample) {
 // fail records why a side has no figures in a row, or none from this round on.
 func (c *recorder) fail(r *row, s *side, step string, err error) {
 	text, _, _ := strings.Cut(err.Error(), "\n")
-	if !errors.Is(err, errRefused) {
-		c.failed = true
-		text = "round " + step + ": " + text
-	}
-	c.reasons[cell{r.name, s.name}] = text
+	c.failed = true
+	c.reasons[cell{r.name, s.name}] = "round " + step + ": " + text
 }
 
 // failure returns why a side has failed in a row, or "" if it has not.

@@ -11,12 +11,9 @@ import (
 	"time"
 )
 
-// errRefused marks a request that a side does not serve. The report says why, and the run does not fail.
-var errRefused = errors.New("not served")
-
 // metric is one figure of a row. It is one line of a table.
 type metric struct {
-	id     string // unique: "put200.rate"
+	id     string // unique, and starts with the name of the row: "put200.rate"
 	title  string
 	unit   string
 	isCost bool // less is better; marked with ↓
@@ -28,6 +25,14 @@ type metric struct {
 	secondary  bool // shown in the second table
 }
 
+// reaches reports whether value is at least as good as limit.
+func (m metric) reaches(value, limit float64) bool {
+	if m.isCost {
+		return value <= limit
+	}
+	return value >= limit
+}
+
 // sample holds the figures of one row, one round and one side, by metric id.
 type sample map[string]float64
 
@@ -36,37 +41,52 @@ type row struct {
 	name    string
 	members int // of the cluster that is measured; 0 means 1
 	metrics []metric
+	series  *series // nil unless the row is a series
 	run     func(ctx context.Context, b *bench, r *row) error
 }
 
+// goal holds the floor and the aim of a metric. Zero means that the metric has no verdict.
+type goal struct{ floor, aim float64 }
+
 // allRows returns the rows in the order of the tables.
-func allRows() []*row {
-	return append([]*row{
-		putRow(putLoad{name: "put1", clients: 1, members: 1, floor: 1.3, aim: 2}),
-		putRow(putLoad{name: "put200", clients: 200, members: 1, floor: 1.3, aim: 2}),
-		putRow(putLoad{name: "put1000", clients: 1000, members: 1, floor: 1.3, aim: 2}),
-		getRow("get200", 200, 1, false), getRow("sget200", 200, 1, true),
+func allRows() []*row { return slices.Concat(singleRows(), threeMemberRows(), seriesRows()) }
+
+// singleRows returns the rows with one member, without the series.
+func singleRows() []*row {
+	return []*row{
+		putRow(putLoad{name: "put1", clients: 1, members: 1, rate: goal{1.6, 1.8}, cpu: goal{0.7, 0.5}}),
+		putRow(putLoad{name: "put200", clients: 200, members: 1, rate: goal{2, 2.7}, cpu: goal{0.35, 0.25}}),
+		putRow(putLoad{name: "put1000", clients: 1000, members: 1, rate: goal{2, 2.7}, cpu: goal{0.35, 0.25}}),
+		putRow(putLoad{name: "txn200", clients: 200, members: 1, update: true}),
+		getRow(getLoad{name: "get200", clients: 200, members: 1, rate: goal{2, 2.3}, cpu: goal{0.3, 0.25}}),
+		getRow(getLoad{name: "sget200", clients: 200, members: 1, serializable: true}),
 		listRow(), watchRow(), rssRow(), idleK3sRow("idle", 1), restartRow(), sizeRow(),
-	}, threeMemberRows()...)
+	}
 }
 
 // threeMemberRows returns the rows whose clusters have three members.
 func threeMemberRows() []*row {
+	cpu := goal{0.7, 0.5}
 	return []*row{
-		putRow(putLoad{name: "put1x3", clients: 1, members: threeMembers, floor: 1, aim: 1.3}),
-		putRow(putLoad{name: "put200x3", clients: 200, members: threeMembers, floor: 1.2, aim: 1.5}),
-		putRow(putLoad{name: "put1000x3", clients: 1000, members: threeMembers, floor: 1.2, aim: 1.5}),
-		putRow(putLoad{name: "lead1x3", clients: 1, members: threeMembers, leaderOnly: true, floor: 1, aim: 1.3}),
-		putRow(putLoad{name: "lead200x3", clients: 200, members: threeMembers, leaderOnly: true, floor: 1.2, aim: 1.5}),
-		getRow("get200x3", 200, threeMembers, false), followRow(),
+		putRow(putLoad{name: "put1x3", clients: 1, members: threeMembers, rate: goal{1.1, 1.3}, cpu: cpu}),
+		putRow(putLoad{name: "put200x3", clients: 200, members: threeMembers, rate: goal{1.7, 2.2}, cpu: cpu}),
+		putRow(putLoad{name: "put1000x3", clients: 1000, members: threeMembers, rate: goal{1.7, 2.2}, cpu: cpu}),
+		putRow(putLoad{name: "lead1x3", clients: 1, members: threeMembers, leaderOnly: true, rate: goal{1, 1.3}, cpu: cpu}),
+		putRow(putLoad{name: "lead200x3", clients: 200, members: threeMembers, leaderOnly: true, rate: goal{1.2, 1.5}, cpu: cpu}),
+		getRow(getLoad{name: "get200x3", clients: 200, members: threeMembers, rate: goal{1.6, 2}}), followRow(),
 		outageRow(leaderKilled), outageRow(leaderTerminated), outageRow(leaderFrozen),
 		restRow(), idleK3sRow("idlex3", threeMembers), deviceRow("device1x3", 1), deviceRow("device200x3", 200),
 	}
 }
 
+// kineRows are the only rows in which kine is measured.
+var kineRows = []string{"put1", "put200", "get200", "list"}
+
 // rowGroups are the names for groups of rows on the command line.
 var rowGroups = map[string]func(*row) bool{
-	"single": func(r *row) bool { return r.members <= 1 },
+	"single": func(r *row) bool { return r.members <= 1 && r.series == nil },
+	"series": func(r *row) bool { return r.series != nil },
+	"kine":   func(r *row) bool { return slices.Contains(kineRows, r.name) },
 	"x3":     func(r *row) bool { return r.members == threeMembers },
 }
 
@@ -113,21 +133,11 @@ type bench struct {
 	clustersStarted int // number of clusters started, for the names of their folders
 }
 
-// sidesOf returns the sides that can form the cluster of a row. kine has no members, so it is left out of
-// rows with three.
+// sidesOf returns the sides that are measured in a row.
 func (b *bench) sidesOf(r *row) []*side {
-	if r.members <= 1 {
-		return b.sides
-	}
-	var out []*side
-	for _, s := range b.sides {
-		if s.kubernetesOnly {
-			b.rec.remark(fmt.Sprintf("%s cannot form a cluster, so it has no figures for three members.", s.name))
-			continue
-		}
-		out = append(out, s)
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(b.sides), func(s *side) bool {
+		return s.kubernetesOnly && !slices.Contains(kineRows, r.name)
+	})
 }
 
 // runRounds calls measure for each side in turn, round after round, and records the samples. A side that

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -12,14 +13,22 @@ const putKeys = 100_000
 // valueSize is the size of the values in bytes.
 const valueSize = 256
 
+// Settings of Kubernetes' updates.
+const (
+	updateKeys = 10_000 // a multiple of the number of clients, so that each key has one writer
+	// updateTimeout is the deadline of each call. Its grpc-timeout header differs from call to call.
+	updateTimeout = 30 * time.Second
+)
+
 // putLoad describes how many clients put, and to which members.
 type putLoad struct {
 	name       string
 	clients    int
 	members    int
 	leaderOnly bool // all clients send to the leader only; otherwise each sends to all members in turn
-	// floor and aim limit the ratio of limpet's rate to etcd's.
-	floor, aim float64
+	update     bool // send Kubernetes' update transaction for existing keys instead of a put
+	valueBytes int  // 0 means valueSize
+	rate, cpu  goal
 }
 
 // describeClients returns the clients and members as part of a metric's title.
@@ -47,13 +56,17 @@ func membersSuffix(n int) string {
 // --sequential-keys.
 func putRow(l putLoad) *row {
 	name, clients := l.name, l.describeClients()
+	op := "put"
+	if l.update {
+		op = "Kubernetes update"
+	}
 	r := &row{name: name, members: l.members, metrics: []metric{
-		{id: name + ".rate", title: "puts/s, " + clients, unit: "/s", floor: l.floor, aim: l.aim},
-		{id: name + ".cpu", title: "server CPU per put, " + clients, unit: "µs", isCost: true, floor: 0.7, aim: 0.5},
-		{id: name + ".p50", title: "put latency p50, " + clients, unit: "ms", isCost: true, secondary: true},
-		{id: name + ".p99", title: "put latency p99, " + clients, unit: "ms", isCost: true, secondary: true},
-		{id: name + ".bytes", title: "written per put (write_bytes), " + clients, unit: "B", isCost: true, secondary: true},
-		{id: name + ".own", title: "load generator's CPU per put, " + clients, unit: "µs", isCost: true, secondary: true},
+		{id: name + ".rate", title: op + "s/s, " + clients, unit: "/s", floor: l.rate.floor, aim: l.rate.aim},
+		{id: name + ".cpu", title: "server CPU per " + op + ", " + clients, unit: "µs", isCost: true, floor: l.cpu.floor, aim: l.cpu.aim},
+		{id: name + ".p50", title: op + " latency p50, " + clients, unit: "ms", isCost: true, secondary: true},
+		{id: name + ".p99", title: op + " latency p99, " + clients, unit: "ms", isCost: true, secondary: true},
+		{id: name + ".bytes", title: "written per " + op + " (write_bytes), " + clients, unit: "B", isCost: true, secondary: true},
+		{id: name + ".own", title: "load generator's CPU per " + op + ", " + clients, unit: "µs", isCost: true, secondary: true},
 	}}
 	r.run = func(ctx context.Context, b *bench, r *row) error {
 		return b.runRounds(ctx, r, func(ctx context.Context, s *side, round int) (sample, error) {
@@ -80,16 +93,23 @@ func (b *bench) measurePuts(ctx context.Context, s *side, l putLoad, round int) 
 	defer p.close()
 
 	var (
-		name = l.name
-		m    *meter
-		own  time.Duration
-		ks   = newKeyspace("/registry/bench/", putKeys)
-		vals = values(valueSize)
+		name  = l.name
+		m     *meter
+		own   time.Duration
+		ks    = newKeyspace("/registry/bench/", putKeys)
+		vals  = values(cmp.Or(l.valueBytes, valueSize))
+		write = p.put
 	)
+	if l.update {
+		ks, write = newKeyspace(ks.prefix, updateKeys), p.updateWithDeadline
+		if err := p.fillInBatches(ctx, ks, len(vals[0])); err != nil {
+			return nil, err
+		}
+	}
 	result, err := load{
 		workers: l.clients, warmUp: warmUpFor(b.config.duration), window: b.config.duration,
 		op: func(ctx context.Context, worker, n int) error {
-			return p.put(ctx, worker, ks, (worker+n*l.clients)%putKeys, vals[n%len(vals)])
+			return write(ctx, worker, ks, (worker+n*l.clients)%ks.len(), vals[n%len(vals)])
 		},
 		beforeWindow: func() (err error) { m, err = b.startMeter(c, name, round, b.config.duration); return err },
 		afterWindow:  func() (err error) { _, own, err = m.sinceStart(); return err },

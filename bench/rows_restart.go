@@ -30,10 +30,13 @@ func restartRow() *row {
 	return r
 }
 
+// setRestartTitle puts the number of revisions into the title of the restart row.
+func setRestartTitle(r *row, revisions int) {
+	r.metrics[0].title = fmt.Sprintf("restart with %s revisions", formatCount(revisions))
+}
+
 func measureRestarts(ctx context.Context, b *bench, r *row) error {
-	if b.config.revisions != defaultRevisions {
-		r.metrics[0].title = fmt.Sprintf("restart with %s revisions", formatNumber(float64(b.config.revisions)))
-	}
+	setRestartTitle(r, b.config.revisions)
 	type restartData struct {
 		config  serverConfig
 		figures sample // of writing the data

@@ -8,7 +8,7 @@ func sizeRow() *row {
 		id: "size.bytes", title: "binary, stripped, its etcdctl included", unit: "MB", isCost: true,
 		floor: 35, aim: 30, absolute: true}}}
 	r.run = func(_ context.Context, b *bench, r *row) error {
-		for _, s := range b.sides {
+		for _, s := range b.sidesOf(r) {
 			bytes, err := s.binarySize()
 			b.record(r, s, sample{"size.bytes": float64(bytes) / 1e6}, err, "1/1")
 		}

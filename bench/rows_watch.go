@@ -27,32 +27,33 @@ const (
 // watchRow measures the time from sending a put until its event arrives, for each of 1 000 watchers.
 func watchRow() *row {
 	r := &row{name: "watch", metrics: []metric{
-		{id: "watch.p99", title: "one event to 1 000 watchers, p99 of all deliveries", unit: "ms", isCost: true, floor: 1, aim: 0.7},
+		{id: "watch.p99", title: "one event to 1 000 watchers, p99 of all deliveries", unit: "ms", isCost: true, floor: 0.6, aim: 0.4},
 		{id: "watch.p50", title: "one event to 1 000 watchers, p50 of all deliveries", unit: "ms", isCost: true, secondary: true},
 		{id: "watch.last50", title: "one event to the last of 1 000 watchers, p50", unit: "ms", isCost: true, secondary: true},
 		{id: "watch.last99", title: "one event to the last of 1 000 watchers, p99", unit: "ms", isCost: true, secondary: true},
-		{id: "watch.cpu", title: "server CPU per event to 1 000 watchers", unit: "ms", isCost: true, secondary: true},
+		{id: "watch.cpu", title: "server CPU per event to 1 000 watchers", unit: "ms", isCost: true, floor: 0.4, aim: 0.3},
+		{id: "watch.anon", title: "RssAnon with 1 000 watchers", unit: "MiB", isCost: true, secondary: true},
 	}}
 	r.run = func(ctx context.Context, b *bench, r *row) error {
 		return b.runRounds(ctx, r, func(ctx context.Context, s *side, round int) (sample, error) {
-			return b.measureWatch(ctx, s, round)
+			return b.measureWatch(ctx, s, r.name, watchersPerStream, round)
 		})
 	}
 	return r
 }
 
-func (b *bench) measureWatch(ctx context.Context, s *side, round int) (got sample, err error) {
+func (b *bench) measureWatch(ctx context.Context, s *side, name string, perStream, round int) (got sample, err error) {
 	c, err := b.startEmptyCluster(ctx, s, 1)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = b.discard(c, err) }()
-	g := &watcherGroup{perConn: streamsPerConn, perStream: watchersPerStream}
+	g := &watcherGroup{perConn: streamsPerConn, perStream: perStream}
 	for range watchConnections {
 		g.addresses = append(g.addresses, c.address())
 	}
 	var delays, lastDelays []time.Duration
-	cost, err := b.measureEvents(ctx, c, g, "watch", round, func(e *watchedEvent) {
+	cost, err := b.measureEvents(ctx, c, g, name, round, func(e *watchedEvent) {
 		delays = append(delays, e.delays...)
 		lastDelays = append(lastDelays, slices.Max(e.delays))
 	})
@@ -60,16 +61,17 @@ func (b *bench) measureWatch(ctx context.Context, s *side, round int) (got sampl
 		return nil, err
 	}
 	return sample{
-		"watch.p99":    millis(percentile(delays, 99)),
-		"watch.p50":    millis(percentile(delays, 50)),
-		"watch.last50": millis(percentile(lastDelays, 50)),
-		"watch.last99": millis(percentile(lastDelays, 99)),
-		"watch.cpu":    millis(cost.cpu) / float64(len(lastDelays)),
+		name + ".p99":    millis(percentile(delays, 99)),
+		name + ".p50":    millis(percentile(delays, 50)),
+		name + ".last50": millis(percentile(lastDelays, 50)),
+		name + ".last99": millis(percentile(lastDelays, 99)),
+		name + ".cpu":    millis(cost.cpu) / float64(len(lastDelays)),
+		name + ".anon":   mib(cost.anon),
 	}, nil
 }
 
 // measureEvents puts one event after the other at the leader for a window. It calls record with each event
-// when all watchers have it, and returns what the cluster has cost.
+// when all watchers have it, and returns the cluster's CPU time and its memory at the end.
 func (b *bench) measureEvents(ctx context.Context, c *cluster, g *watcherGroup, name string, round int, record func(*watchedEvent)) (usage, error) {
 	p, err := newPool(ctx, c.side, []string{c.address()}, 1)
 	if err != nil {
@@ -91,6 +93,10 @@ func (b *bench) measureEvents(ctx context.Context, c *cluster, g *watcherGroup, 
 	if err != nil {
 		return usage{}, err
 	}
+	from, err := c.cpuTime() // the clock ticks of the meter are too coarse for a few events
+	if err != nil {
+		return usage{}, err
+	}
 	for began := time.Now(); time.Since(began) < b.config.duration; {
 		e, err := g.putEvent(ctx, p, ks)
 		if err != nil {
@@ -101,8 +107,10 @@ func (b *bench) measureEvents(ctx context.Context, c *cluster, g *watcherGroup, 
 			return usage{}, err
 		}
 	}
-	cost, _, err := m.sinceStart()
-	return cost, err
+	to, cpuErr := c.cpuTime()
+	mem, memErr := c.memory()
+	_, _, err = m.sinceStart() // waits for the profiles
+	return to.minus(from).plus(mem), errors.Join(cpuErr, memErr, err)
 }
 
 // watcherGroup is a group of watchers. It uses plain gRPC streams with one goroutine for each stream, so that

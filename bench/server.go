@@ -150,7 +150,7 @@ func (v *server) awaitReady(ctx context.Context) error {
 			return err
 		}
 	}
-	conn, err := dial(address)
+	conn, err := dialTLS(address, v.side.tls)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"debug/buildinfo"
 	"fmt"
 	"os"
@@ -12,7 +13,7 @@ import (
 	"sync/atomic"
 )
 
-// sideNames are the sides in the order of the tables. kine-full runs only if the command line names it.
+// sideNames are the sides in the order of the tables. kine and kine-full run only if -sides names them.
 var sideNames = []string{"limpet", "etcd", "kine", "kine-full"}
 
 // side is a program under test.
@@ -26,6 +27,7 @@ type side struct {
 	version        string
 	args           func(serverConfig) []string // command line of a server
 	pprofArgs      []string                    // arguments that serve /debug/pprof on the client port; nil if the side cannot
+	tls            *tls.Config                 // for clients; nil means no TLS
 	// conflicts counts the updates of the run that found a key at another revision than in the last answer to
 	// its only writer.
 	conflicts atomic.Int64
@@ -64,7 +66,7 @@ func newLimpet(ctx context.Context, binDir string) (*side, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.bin, s.version = abs, "binary given by LIMPET_BIN"
+		s.bin, s.version = abs, moduleVersion(abs)+", given by LIMPET_BIN"
 		return s, nil
 	}
 	abs, err := filepath.Abs(filepath.Join(binDir, "limpet"))

@@ -31,14 +31,14 @@ func mainTable(rows []*row, sides []string, rec *recorder) string {
 	return markdown(t)
 }
 
-// secondaryTable returns the table of the secondary metrics, which has no verdicts. It is empty if there are
-// none.
-func secondaryTable(rows []*row, sides []string, rec *recorder) string {
-	head := append([]string{"beside it"}, sides...)
+// plainTable returns a table without verdicts, of either the secondary metrics or the others. It is empty if
+// there are none.
+func plainTable(rows []*row, sides []string, rec *recorder, secondary bool) string {
+	head := append([]string{"row"}, sides...)
 	t := [][]string{append(head, "limpet/etcd")}
 	for _, r := range rows {
 		for _, m := range r.metrics {
-			if !m.secondary {
+			if m.secondary != secondary {
 				continue
 			}
 			line := []string{label(m)}
@@ -85,9 +85,17 @@ func formatRatio(a, b []float64) string {
 		return noValue
 	}
 	if each := spreadOf(ratios(a, b)); each.n > 1 {
-		return fmt.Sprintf("%.2f× (%.2f–%.2f)", ratio, each.min, each.max)
+		return fmt.Sprintf("%s× (%s–%s)", formatFactor(ratio), formatFactor(each.min), formatFactor(each.max))
 	}
-	return fmt.Sprintf("%.2f×", ratio)
+	return formatFactor(ratio) + "×"
+}
+
+// formatFactor returns a ratio with two decimals, or with three if it is below 0.01.
+func formatFactor(ratio float64) string {
+	if ratio < 0.01 {
+		return fmt.Sprintf("%.3f", ratio)
+	}
+	return fmt.Sprintf("%.2f", ratio)
 }
 
 // medianRatio returns the ratio of the medians of a and b. ok is false if one of them is missing, or the
@@ -126,16 +134,10 @@ func verdict(m metric, limpet, etcd []float64) string {
 			return noValue
 		}
 	}
-	keeps := func(limit float64) bool {
-		if m.isCost {
-			return value <= limit
-		}
-		return value >= limit
-	}
 	switch {
-	case keeps(m.aim):
+	case m.reaches(value, m.aim):
 		return "met, aim too"
-	case keeps(m.floor):
+	case m.reaches(value, m.floor):
 		return "met"
 	}
 	return "**below**"
@@ -152,6 +154,17 @@ func formatNumber(v float64) string {
 		return strconv.FormatFloat(v, 'f', 2, 64)
 	}
 	return strconv.FormatFloat(v, 'f', 3, 64)
+}
+
+// formatCount returns a number with k for whole thousands and M for whole millions.
+func formatCount(n int) string {
+	switch {
+	case n > 0 && n%1e6 == 0:
+		return fmt.Sprintf("%d M", n/1e6)
+	case n > 0 && n%1e3 == 0:
+		return fmt.Sprintf("%d k", n/1e3)
+	}
+	return groupThousands(int64(n))
 }
 
 // groupThousands puts a narrow space (U+202F) between groups of three digits.

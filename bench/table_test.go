@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 )
@@ -69,7 +68,7 @@ func TestTables(t *testing.T) {
 		rec.add(limpet, sample{"work.rate": 2000 + 100*r, "work.cpu": 60 + r, "work.free": 5, "work.p99": 1.5})
 		rec.add(etcd, sample{"work.rate": 1000, "work.cpu": 100, "work.free": 4, "work.p99": 3})
 	}
-	rec.fail(testRow, kine, "1/3", fmt.Errorf("%w: too tired\nand a stack", errRefused))
+	rec.fail(testRow, kine, "1/3", errors.New("too tired\nand a stack"))
 
 	names := []string{"limpet", "etcd", "kine"}
 	want := strings.Join([]string{
@@ -84,18 +83,15 @@ func TestTables(t *testing.T) {
 		t.Errorf("mainTable:\n%s\nwant:\n%s", got, want)
 	}
 	want = strings.Join([]string{
-		"| beside it | limpet | etcd | kine | limpet/etcd |",
+		"| row | limpet | etcd | kine | limpet/etcd |",
 		"|---|---:|---:|---:|---:|",
 		"| ↓ p99 (ms) | 1.50 | 3.00 | – | 0.50× (0.50–0.50) |",
 		""}, "\n")
-	if got := plain(secondaryTable([]*row{testRow}, names, rec)); got != want {
-		t.Errorf("secondaryTable:\n%s\nwant:\n%s", got, want)
+	if got := plain(plainTable([]*row{testRow}, names, rec, true)); got != want {
+		t.Errorf("plainTable:\n%s\nwant:\n%s", got, want)
 	}
-	if got := rec.missing(); len(got) != 1 || got[0] != "work, kine: not served: too tired" {
+	if got := rec.missing(); len(got) != 1 || got[0] != "work, kine: round 1/3: too tired" {
 		t.Errorf("missing = %q, want the first line of kine's reason", got)
-	}
-	if rec.failed {
-		t.Error("a refused request counts as a failure of the run")
 	}
 	rec.fail(testRow, etcd, "3/3", errors.New("it fell over"))
 	if got := rec.missing(); len(got) != 2 || got[0] != "work, etcd: round 3/3: it fell over" {
@@ -114,6 +110,9 @@ func TestMetricIDsAreUnique(t *testing.T) {
 				t.Errorf("metric %s is in rows %s and %s", m.id, other, r.name)
 			}
 			seen[m.id] = r.name
+			if rowOf(m.id) != r.name {
+				t.Errorf("metric %s does not start with the name of its row %s", m.id, r.name)
+			}
 			if m.title == "" || m.unit == "" {
 				t.Errorf("metric %s has title %q and unit %q", m.id, m.title, m.unit)
 			}
@@ -140,7 +139,7 @@ func TestEveryRowIsInOneGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(single) == 0 || len(three) == 0 || len(single)+len(three) != len(allRows()) {
+	if len(single) == 0 || len(three) == 0 || len(single)+len(three)+len(seriesRows()) != len(allRows()) {
 		t.Errorf("%d single rows and %d of three members, of %d", len(single), len(three), len(allRows()))
 	}
 	if got, err := selectRows("x3,put1,kill"); err != nil || len(got) != len(three)+1 {
@@ -148,16 +147,16 @@ func TestEveryRowIsInOneGroup(t *testing.T) {
 	}
 }
 
-func TestKubernetesOnlySidesHaveNoClusterRows(t *testing.T) {
-	limpet, kine := &side{name: "limpet"}, &side{name: "kine", kubernetesOnly: true}
-	b := &bench{sides: []*side{limpet, kine}, rec: newRecorder()}
-	if got := b.sidesOf(&row{}); len(got) != 2 || len(b.rec.remarks) != 0 {
-		t.Errorf("one member: %d sides, remarks %q; want both sides and no remark", len(got), b.rec.remarks)
-	}
-	for range 2 { // rows
-		if got := b.sidesOf(&row{members: threeMembers}); len(got) != 1 || got[0] != limpet || len(b.rec.remarks) != 1 {
-			t.Errorf("three members: %d sides, remarks %q; want limpet alone and one remark", len(got), b.rec.remarks)
+func TestKineHasFourRows(t *testing.T) {
+	b := &bench{sides: []*side{{name: "limpet"}, {name: "kine", kubernetesOnly: true}}}
+	var rows []string
+	for _, r := range allRows() {
+		if len(b.sidesOf(r)) == 2 {
+			rows = append(rows, r.name)
 		}
+	}
+	if got, want := strings.Join(rows, ","), "put1,put200,get200,list"; got != want {
+		t.Errorf("rows with kine: got %s, want %s", got, want)
 	}
 }
 

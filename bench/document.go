@@ -1,0 +1,149 @@
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+const introduction = `# Results
+
+limpet and etcd on the same machine. ↓ marks costs: less is better. [Method](#method) explains the figures, and
+[Runs](#runs) has the machine, the commits and the commands. The [bench program](README.md) generates this file.
+`
+
+const kineNote = `kine gets Kubernetes' transaction instead of a plain put. By default it answers a write before the write is synced to
+the disk (synchronous=NORMAL in WAL mode); limpet and etcd answer after the sync. Its figures may come from another run.
+`
+
+const method = `Each row runs on every side in turn, round after round, each time with a new data folder. There are three exceptions:
+restart reuses its data, series that need existing keys write them once for all rounds, and idle k3s runs once on all
+sides at the same time. Series use one member and windows of half the length. Values have 256 bytes, gets are
+linearizable, and clients share at most 100 connections to a member, unless a row says otherwise.
+
+Idle k3s is 8 updates of 1 KiB a second. A Kubernetes update is a transaction with a deadline that
+compares a key's revision and then puts the key.
+
+A cell is the median of the rounds, with the lowest and the highest in brackets. limpet/etcd is the ratio of the medians
+of one run, with the lowest and the highest ratio of a single round. The floor is the least that limpet must reach, and
+the aim is its target. MB is 10⁶ bytes, MiB 2²⁰.
+
+The load generator and the server are two processes that share the cores. CPU is the user and system time of the server.
+For puts and updates it includes a clean stop, so that work which the server put off is counted. write_bytes is from
+/proc/PID/io and can be many times what reaches the device. etcd's size is etcd and etcdctl together. Its RSS counts the
+pages of its memory-mapped file; RssAnon is RSS without mapped files.
+
+Three members are processes on the loopback interface that share the cores and the disk. For idle k3s, and for bytes
+reaching the devices, each has an ext4 image of its own. Costs are sums over the three, so the binary's shared pages count
+three times in RSS. Each client sends its requests to all three in turn, as clientv3 does with three endpoints, unless a row
+says "at the leader".
+
+Time without writes is the longest time without an answered write after the leader fails. Puts go to the two other members
+every 5 ms, and none waits for another. The figure of a round is the median of 3 failures.
+`
+
+// comparedSides are the sides of every ratio and every chart.
+var comparedSides = []string{"limpet", "etcd"}
+
+// document builds RESULTS.md and its charts.
+type document struct {
+	rows  []*row
+	rec   *recorder
+	text  strings.Builder
+	files map[string]string // content by relative path
+}
+
+// render writes RESULTS.md and the charts from the archive in dir.
+func render(dir string) error {
+	a, err := readArchive(dir)
+	if err != nil {
+		return err
+	}
+	if len(a) == 0 {
+		return fmt.Errorf("no figures in %s; measure some with -write", filepath.Join(dir, samplesFile))
+	}
+	for path, text := range generatedFiles(a) {
+		if err := replaceFile(filepath.Join(dir, path), text); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// generatedFiles returns the content of RESULTS.md and of the charts, by relative path.
+func generatedFiles(a archive) map[string]string {
+	d := &document{files: map[string]string{}}
+	d.rows, d.rec = a.figures()
+	d.text.WriteString(introduction)
+	d.addChart("overview", "Ratios of limpet to etcd", overviewChart(d.rows, d.rec))
+	d.addGroup("One member", "single")
+	d.addGroup("Three members", "x3")
+	for _, r := range d.group("series") {
+		d.addSeries(r)
+	}
+	if sides := a.sides(); slices.Contains(sides, "kine") || slices.Contains(sides, "kine-full") {
+		d.add("## kine", kineNote, plainTable(d.group("kine"), sides, d.rec, false))
+	}
+	d.add("## Method", method)
+	d.addRuns(a)
+	d.files["RESULTS.md"] = d.text.String()
+	return d.files
+}
+
+// add appends paragraphs.
+func (d *document) add(paragraphs ...string) {
+	for _, text := range paragraphs {
+		d.text.WriteString("\n" + strings.TrimSpace(text) + "\n")
+	}
+}
+
+// addFolded appends a table that is hidden until the reader opens it.
+func (d *document) addFolded(summary, table string) {
+	if table != "" {
+		d.add("<details><summary>"+summary+"</summary>", table, "</details>")
+	}
+}
+
+func (d *document) addChart(name, title, svg string) {
+	path := "charts/" + name + ".svg"
+	d.files[path] = svg
+	d.add(fmt.Sprintf("![%s](%s)", title, path))
+}
+
+// group returns the rows of a group that have figures.
+func (d *document) group(name string) []*row {
+	return slices.DeleteFunc(slices.Clone(d.rows), func(r *row) bool { return !rowGroups[name](r) })
+}
+
+func (d *document) addGroup(title, name string) {
+	rows := d.group(name)
+	if len(rows) == 0 {
+		return
+	}
+	table := "| row | first figure | what limits limpet |\n|---|---|---|\n"
+	for _, r := range rows {
+		table += fmt.Sprintf("| `%s` | %s | %s |\n", r.name, r.metrics[0].title, limits[r.name])
+	}
+	d.add("## "+title, mainTable(rows, comparedSides, d.rec), table)
+	d.addFolded("Latencies and further costs", plainTable(rows, comparedSides, d.rec, true))
+}
+
+func (d *document) addSeries(r *row) {
+	d.add("## "+r.series.title, r.series.description+"\n"+limits[r.name])
+	d.addChart(r.name, r.series.title, seriesChart(r.series, d.rec))
+	d.addFolded("Figures of the chart", plainTable([]*row{r}, comparedSides, d.rec, false))
+}
+
+// addRuns lists the runs. It names the machine again only if it has changed.
+func (d *document) addRuns(a archive) {
+	var list, machine string
+	for _, run := range a {
+		if run.Machine != machine {
+			machine = run.Machine
+			list += "- machine: " + machine + "\n"
+		}
+		list += run.markdown()
+	}
+	d.add("## Runs", list)
+}

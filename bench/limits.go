@@ -1,0 +1,38 @@
+package main
+
+// limits has one sentence for each row on what limits limpet there. After a change, run go run . -render.
+var limits = map[string]string{
+	"put1":    "Each put waits for one sync of the log and one round trip.",
+	"put200":  "Puts share their syncs, so the limit is the CPU, which the server shares with the load generator.",
+	"put1000": "The CPU is the limit; the server spends it on gRPC, raft's log and inserts into SQLite.",
+	"txn200":  "An update costs a put, a comparison of the revision, and a deadline.",
+	"get200":  "The load generator takes more of the shared cores than the server.",
+	"sget200": "A single member need not confirm that it leads, so the limit is that of linearizable gets.",
+	"list":    "The server reads 10 MB from SQLite, and the client decodes them.",
+	"watch":   "Each watcher needs a message of its own, which the load generator decodes on the same cores.",
+	"rss":     "Memory holds the index of all keys, the newest revisions, caches and the used pages of the binary.",
+	"idle":    "Each update needs one sync of the log, which writes at least one block.",
+	"restart": "The index of the keys is rebuilt from SQLite.",
+	"size":    "The binary contains SQLite, gRPC, etcdctl and an S3 client.",
+
+	"put1x3":      "Two of three puts go through a follower, which adds a round trip to the leader.",
+	"put200x3":    "Three members log and apply each put on the cores that they share with the load generator.",
+	"put1000x3":   "Batches are larger than with 200 clients, but each member still inserts each put into SQLite.",
+	"lead1x3":     "Each put waits for a sync at the leader and at one follower.",
+	"lead200x3":   "No put is forwarded, but three members log and apply each one on the same cores.",
+	"get200x3":    "Each batch of gets waits until a majority has confirmed the leader.",
+	"follow":      "A follower sends the event only after the leader has reported the commit.",
+	"kill":        "The kernel closes the leader's connections, so the election starts without a timeout.",
+	"term":        "Writes wait while the leader transfers its leadership.",
+	"freeze":      "The connections stay open, so the followers wait for the election timeout.",
+	"rest":        "Heartbeats wake the members even without requests.",
+	"idlex3":      "Each member syncs its log once for each update.",
+	"device1x3":   "Each member writes and flushes at least one block for each put.",
+	"device200x3": "Each member writes a value to raft's log, to SQLite's log and to the database.",
+
+	"values":   "With large values, copying and writing the bytes costs more than the call.",
+	"keys":     "The index in memory grows with the keys, and more gets must read from SQLite.",
+	"conns":    "Each connection needs buffers, and with more connections fewer answers share a system call.",
+	"watchers": "The cost of an event grows with the number of messages, one for each watcher.",
+	"tls":      "The server and the load generator encrypt and decrypt each record on the same cores.",
+}
