@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 }
 
 // leaked waits until no goroutine but the test's own is left. If this takes longer than patience, it returns
-// the stacks of the others. Goroutines of raftfsm.await are allowed: raft does not complete some futures when
+// the stacks of the others. Goroutines of raftfsm.awaitFuture are allowed: raft does not complete some futures when
 // it is shut down, so they wait forever.
 func leaked(patience time.Duration) string {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -43,7 +43,7 @@ func leaked(patience time.Duration) string {
 		stacks = stacks[:runtime.Stack(stacks, true)]
 		for _, s := range strings.Split(string(stacks), "\n\n") {
 			if !strings.Contains(s, "testing.(*M).Run") && !strings.Contains(s, "server.leaked") && !strings.Contains(s, "os/signal.") &&
-				!strings.Contains(s, "created by limpet/raftfsm.await in") {
+				!strings.Contains(s, "created by limpet/raftfsm.awaitFuture in") {
 				left = append(left, s)
 			}
 		}
