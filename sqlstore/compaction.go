@@ -29,8 +29,8 @@ func (d *diskWriter) compactSlice() error {
 		if err := d.flush(); err != nil {
 			return err
 		}
+		d.compactionFloor = min(d.flushedFloor, s.removableFloor())
 		s.mu.Lock()
-		d.compactionFloor = d.flushedFloor
 		d.compactionEntries, s.index.compactible = s.index.compactible, nil
 		s.mu.Unlock()
 		d.compactionStart, d.compactionRows = began, 0

@@ -189,7 +189,7 @@ func (d *diskWriter) step() time.Duration {
 		}
 		due = d.flushDueIn()
 	}
-	if d.compactedFloor.Load() < d.s.floor.Load() || len(d.prunedRows) > 0 {
+	if d.compactedFloor.Load() < d.s.removableFloor() || len(d.prunedRows) > 0 {
 		if err := d.compactSlice(); err != nil {
 			d.handleFailure(fmt.Errorf("compact %s: %w", d.s.cfg.Path, err))
 			return retryAfter

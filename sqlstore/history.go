@@ -127,7 +127,7 @@ func (s *Store) diskHistory(span Span, from, to int64) (commits []*Commit, throu
 // Previous returns the version that key had before revision rev. It returns nil if the key did not
 // exist then, or if rev-1 is below the compaction floor.
 func (s *Store) Previous(key string, rev int64) (*Row, error) {
-	row, err := View{s, rev - 1}.Get(key)
+	row, err := View{s: s, rev: rev - 1}.Get(key)
 	if IsCompacted(err) {
 		return nil, nil
 	}

@@ -87,12 +87,13 @@ type Store struct {
 	// appliedWaits has the goroutines that wait until applied reaches some index.
 	appliedWaits appliedWaits
 
-	// mu guards index, tail and flushBuffer. It is held only for short steps in memory, never while
+	// mu guards the fields below. It is held only for short steps in memory, never while
 	// the disk is used.
 	mu          sync.RWMutex
 	index       *keyIndex
 	tail        tail
 	flushBuffer flushBuffer
+	holds       map[*hold]struct{}
 }
 
 // flushBuffer has what the next flush must write besides the commits of the tail: the newest value
@@ -196,6 +197,7 @@ func (s *Store) load(c *conn) (position, error) {
 func (s *Store) replaceState(index *keyIndex, at position, readers *readerPool) (old *readerPool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.dropHoldsLocked()
 	s.index = index
 	s.tail = tail{maxBytes: s.cfg.TailBytes, flushed: at.rev}
 	s.flushBuffer = flushBuffer{records: make(map[recordKey][]byte)}

@@ -6,12 +6,13 @@ import "errors"
 // raises the floor above its revision, its methods return ErrCompacted. It is safe for concurrent
 // use.
 type View struct {
-	s   *Store
-	rev int64
+	s    *Store
+	rev  int64
+	hold *hold // may be nil
 }
 
 // View returns the newest published state.
-func (s *Store) View() View { return View{s, s.current.Load()} }
+func (s *Store) View() View { return View{s: s, rev: s.current.Load()} }
 
 // At returns the state at a revision. It returns ErrFuture if there is no such revision yet, and
 // ErrCompacted if it is below the floor. The floor itself can be read.
@@ -22,7 +23,7 @@ func (s *Store) At(rev int64) (View, error) {
 	if rev < s.floor.Load() {
 		return View{}, ErrCompacted
 	}
-	return View{s, rev}, nil
+	return View{s: s, rev: rev}, nil
 }
 
 // Rev returns the revision of the view.
@@ -61,23 +62,10 @@ func End(key, rangeEnd []byte) (end string, single bool) {
 
 // Get returns the version of key at the view's revision, or nil if the key does not exist there.
 func (v View) Get(key string) (*Row, error) {
-	s := v.s
-	s.mu.RLock()
-	e := s.index.get(key)
-	if e == nil {
-		s.mu.RUnlock()
-		return nil, v.checkFloor()
-	}
-	ver, ok := e.at(v.rev)
-	if !ok {
-		s.mu.RUnlock()
-		return nil, v.checkFloor()
-	}
-	row := s.tail.row(ver.id)
-	s.mu.RUnlock()
-	if row == nil {
+	id, row := v.find(key)
+	if id != 0 && row == nil {
 		var out [1]*Row
-		if _, err := s.fetch([]rowRequest{{id: ver.id}}, out[:], noByteLimit); err != nil {
+		if _, err := v.s.fetch([]rowRequest{{id: id}}, out[:], noByteLimit); err != nil {
 			return nil, err
 		}
 		row = out[0]
@@ -85,10 +73,39 @@ func (v View) Get(key string) (*Row, error) {
 	return row, v.checkFloor()
 }
 
+// GetFromMemory is like Get, but never waits for the disk. ok is false if Get would read the disk,
+// or return an error.
+func (v View) GetFromMemory(key string) (row *Row, ok bool) {
+	id, row := v.find(key)
+	if id != 0 && row == nil {
+		if row = v.s.cache.get(id); row == nil {
+			return nil, false
+		}
+	}
+	return row, v.checkFloor() == nil
+}
+
+// find returns the ID of the version of key, and its row if that is in the tail. The ID is 0 if the
+// key does not exist.
+func (v View) find(key string) (ID, *Row) {
+	v.s.mu.RLock()
+	defer v.s.mu.RUnlock()
+	if e := v.s.index.get(key); e != nil {
+		if ver, ok := e.at(v.rev); ok {
+			return ver.id, v.s.tail.row(ver.id)
+		}
+	}
+	return 0, nil
+}
+
 // checkFloor returns ErrCompacted if the compaction floor is above the view's revision. Call it
 // after reading: then what was read is complete if it returns nil.
 func (v View) checkFloor() error {
-	if v.rev < v.s.floor.Load() {
+	floor := v.s.floor.Load()
+	if v.hold != nil && !v.hold.released.Load() {
+		floor = v.hold.floor
+	}
+	if v.rev < floor {
 		return ErrCompacted
 	}
 	return nil
@@ -193,6 +210,6 @@ func (v View) Past(rev int64) (View, error) {
 	if rev > v.rev {
 		return View{}, ErrFuture
 	}
-	at := View{v.s, rev}
+	at := View{s: v.s, rev: rev, hold: v.hold}
 	return at, at.checkFloor()
 }

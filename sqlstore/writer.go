@@ -37,9 +37,9 @@ func (w *Writer) Begin(unixMilli int64) { w.proposedAt = unixMilli }
 // return.
 func (w *Writer) View() View {
 	if w.openCommit != nil {
-		return View{w.s, w.rev + 1}
+		return View{s: w.s, rev: w.rev + 1}
 	}
-	return View{w.s, w.rev}
+	return View{s: w.s, rev: w.rev}
 }
 
 // Floor returns the compaction floor, also if it is not published yet.

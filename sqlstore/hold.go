@@ -1,0 +1,54 @@
+package sqlstore
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// hold keeps the rows that can be read at a compaction floor, although the floor rises.
+type hold struct {
+	floor int64
+	// Invariant: released is set before any of these rows is removed.
+	released atomic.Bool
+}
+
+// Hold returns a view that later compactions do not affect: they take effect for all others, but
+// their rows are removed later. This ends with release, after limit, or when the database is
+// replaced. From then on the view is like v. release may be called twice.
+func (v View) Hold(limit time.Duration) (held View, release func()) {
+	s := v.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := &hold{floor: s.floor.Load()}
+	s.holds[h] = struct{}{}
+	end := func() {
+		h.released.Store(true)
+		s.mu.Lock()
+		delete(s.holds, h)
+		s.mu.Unlock()
+		s.diskWriter.wake(wakeCompact)
+	}
+	timer := time.AfterFunc(limit, end)
+	v.hold = h
+	return v, func() { timer.Stop(); end() }
+}
+
+// removableFloor returns the floor below which rows may be removed. It only grows, since a new hold
+// has the current floor.
+func (s *Store) removableFloor() int64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	floor := s.floor.Load()
+	for h := range s.holds {
+		floor = min(floor, h.floor)
+	}
+	return floor
+}
+
+// dropHoldsLocked releases all holds.
+func (s *Store) dropHoldsLocked() {
+	for h := range s.holds {
+		h.released.Store(true)
+	}
+	s.holds = make(map[*hold]struct{})
+}
