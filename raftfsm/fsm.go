@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -72,7 +73,10 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	for _, a := range answers {
-		a.proposal.result <- a.result
+		a.proposal.waiter.Answer(a.resp, a.err)
+	}
+	for _, a := range answers {
+		a.proposal.waiter.Flush()
 	}
 	if f.cfg.Observe.Apply != nil && last != 0 {
 		f.cfg.Observe.Apply(time.Since(began), len(logs))
@@ -96,6 +100,7 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 	at := txn.Moment{Index: l.Index, UnixMilli: head.time}
 	if ours != nil {
 		// Use the commands as they were decoded from the client's request.
+		answers = slices.Grow(answers, len(ours))
 		for _, p := range ours {
 			resp, err := f.state.Apply(p.cmd, at)
 			answers = append(answers, proposalResult{p, result{resp, err}})

@@ -43,14 +43,14 @@ func (p *proposer) checkBatches() {
 		}
 		p.mu.Unlock()
 		for _, pr := range late {
-			pr.result <- result{err: ErrTimeout}
+			pr.fail(ErrTimeout)
 		}
 		for _, pr := range unsent {
 			err := ErrUnsent
 			if to := p.route(); to.toOwnLog || to.leader != 0 {
 				err = ErrTimeout // there is a leader, but the queue does not move
 			}
-			pr.result <- result{err: err}
+			pr.fail(err)
 		}
 		if unplanned {
 			p.send()

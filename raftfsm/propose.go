@@ -17,6 +17,16 @@ func (n *Node) Propose(ctx context.Context, cmd txn.Command) (any, error) {
 	return n.proposer.propose(ctx, cmd, false)
 }
 
+// Submit is like Propose, but does not wait: unless it returns an error, w gets the result. encoded
+// may be nil, or the protobuf message from which cmd was decoded. It then goes into the log as it
+// is, and must not change.
+func (n *Node) Submit(cmd txn.Command, encoded []byte, w Waiter) error {
+	if err := n.checkCommand(cmd); err != nil {
+		return err
+	}
+	return n.proposer.submit(&proposal{cmd: cmd, data: encoded, waiter: w})
+}
+
 // ProposeAsLeader is like Propose, for commands that only a leader may propose, such as those that
 // depend on its clock. It first has a quorum confirm that this member leads. If it does not,
 // ProposeAsLeader returns ErrNotLeader or ErrLeaderChanged and sends the command to no other

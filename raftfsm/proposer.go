@@ -35,11 +35,6 @@ const (
 	refusalPause = 20 * time.Millisecond
 )
 
-type result struct {
-	resp any
-	err  error
-}
-
 // batch is the proposals that share one entry.
 type batch struct {
 	number    uint64
@@ -57,7 +52,7 @@ type proposal struct {
 	kind       byte
 	data       []byte
 	created    time.Time
-	result     chan result // of capacity 1; gets one value
+	waiter     Waiter
 }
 
 // route is where entries are sent: to this member's own log if it leads, else to the leader.
@@ -124,23 +119,33 @@ func firstBatchNumber() uint64 {
 // propose commits cmd and returns its result. If ctx ends first, the command may still be applied.
 // With leaderOnly it returns ErrNotLeader if the entry was not given to this member's own log.
 func (p *proposer) propose(ctx context.Context, cmd txn.Command, leaderOnly bool) (any, error) {
-	kind, data, err := txn.Append(nil, cmd)
-	if err != nil {
-		return nil, err
-	}
-	if p.maxSize > 0 && len(data)+WireOverhead > p.maxSize {
-		return nil, ErrTooLarge
-	}
-	pr := &proposal{cmd: cmd, leaderOnly: leaderOnly, kind: kind, data: data, created: time.Now(), result: make(chan result, 1)}
-	if err := p.enqueue(pr); err != nil {
+	done := make(resultChan, 1)
+	if err := p.submit(&proposal{cmd: cmd, leaderOnly: leaderOnly, waiter: done}); err != nil {
 		return nil, err
 	}
 	select {
-	case r := <-pr.result:
+	case r := <-done:
 		return r.resp, r.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+// submit encodes the command of pr unless pr has data, and adds pr to the queue.
+func (p *proposer) submit(pr *proposal) (err error) {
+	if pr.data == nil {
+		pr.kind, pr.data, err = txn.Append(nil, pr.cmd)
+	} else {
+		pr.kind, err = txn.Kind(pr.cmd)
+	}
+	if err != nil {
+		return err
+	}
+	if p.maxSize > 0 && len(pr.data)+WireOverhead > p.maxSize {
+		return ErrTooLarge
+	}
+	pr.created = time.Now()
+	return p.enqueue(pr)
 }
 
 // enqueue adds a proposal to the queue, and sends it at once if no call of send is planned.
@@ -227,7 +232,7 @@ func (p *proposer) retryLocked(b *batch) {
 func refuseLeaderOnly(all []*proposal) []*proposal {
 	return slices.DeleteFunc(all, func(pr *proposal) bool {
 		if pr.leaderOnly {
-			pr.result <- result{err: ErrNotLeader}
+			pr.fail(ErrNotLeader)
 		}
 		return pr.leaderOnly
 	})
@@ -366,7 +371,7 @@ func (p *proposer) answerBatch(number uint64, err error) {
 		return
 	}
 	for _, pr := range b.proposals {
-		pr.result <- result{err: err}
+		pr.fail(err)
 	}
 }
 
@@ -412,7 +417,7 @@ func (p *proposer) close() {
 	p.mu.Unlock()
 	close(p.quit)
 	for _, pr := range waiting {
-		pr.result <- result{err: ErrStopped}
+		pr.fail(ErrStopped)
 	}
 	p.wg.Wait()
 }

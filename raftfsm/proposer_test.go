@@ -167,20 +167,20 @@ func TestQueueIsBounded(t *testing.T) {
 	for name, fill := range map[string]func(*proposer) error{
 		"count": func(p *proposer) error {
 			for range maxQueueCount + 1 {
-				if err := p.enqueue(&proposal{created: time.Now(), result: make(chan result, 1)}); err != nil {
+				if err := p.enqueue(&proposal{created: time.Now(), waiter: make(resultChan, 1)}); err != nil {
 					return err
 				}
 			}
-			return p.enqueue(&proposal{created: time.Now(), result: make(chan result, 1)})
+			return p.enqueue(&proposal{created: time.Now(), waiter: make(resultChan, 1)})
 		},
 		"bytes": func(p *proposer) error {
 			data := make([]byte, 1<<20)
 			for range maxQueueBytes>>20 + 1 {
-				if err := p.enqueue(&proposal{created: time.Now(), data: data, result: make(chan result, 1)}); err != nil {
+				if err := p.enqueue(&proposal{created: time.Now(), data: data, waiter: make(resultChan, 1)}); err != nil {
 					return err
 				}
 			}
-			return p.enqueue(&proposal{created: time.Now(), data: data, result: make(chan result, 1)})
+			return p.enqueue(&proposal{created: time.Now(), data: data, waiter: make(resultChan, 1)})
 		},
 	} {
 		p := newProposer(1, 0, time.Hour)
@@ -253,7 +253,7 @@ func TestEntryOfEarlierProcess(t *testing.T) {
 	const number = 7
 	head := entryHead{member: f.proposer.member, batch: number, time: 1}
 	old, own := encode(t, head, put("old")), encode(t, head, put("own"))
-	waiting := &proposal{cmd: put("own"), result: make(chan result, 1)}
+	waiting := &proposal{cmd: put("own"), waiter: make(resultChan, 1)}
 	f.proposer.pending[number] = &batch{number: number, proposals: []*proposal{waiting}, entry: own, created: time.Now()}
 	has := func(key string) bool {
 		kv, err := f.store.View().Get(key)
@@ -264,12 +264,12 @@ func TestEntryOfEarlierProcess(t *testing.T) {
 	}
 
 	f.ApplyBatch([]*raft.Log{{Index: 1, Term: 1, Type: raft.LogCommand, Data: old}})
-	if !has("old") || has("own") || len(waiting.result) != 0 {
-		t.Errorf("after the old entry: old %v, own %v, answers %d; want the old key alone, and no answer", has("old"), has("own"), len(waiting.result))
+	if !has("old") || has("own") || len(waiting.waiter.(resultChan)) != 0 {
+		t.Errorf("after the old entry: old %v, own %v, answers %d; want the old key alone, and no answer", has("old"), has("own"), len(waiting.waiter.(resultChan)))
 	}
 	f.ApplyBatch([]*raft.Log{{Index: 2, Term: 1, Type: raft.LogCommand, Data: own}})
-	if !has("own") || len(waiting.result) != 1 {
-		t.Errorf("after its own entry: own %v, answers %d; want the key and one answer", has("own"), len(waiting.result))
+	if !has("own") || len(waiting.waiter.(resultChan)) != 1 {
+		t.Errorf("after its own entry: own %v, answers %d; want the key and one answer", has("own"), len(waiting.waiter.(resultChan)))
 	}
 }
 

@@ -96,14 +96,22 @@ func ForV2(cmd Command) bool {
 	return false
 }
 
+// Kind returns the kind of a command other than *As.
+func Kind(cmd Command) (byte, error) {
+	kind, ok := kindOf[reflect.TypeOf(cmd)]
+	if !ok {
+		return 0, fmt.Errorf("txn: no encoding for command %T", cmd)
+	}
+	return kind, nil
+}
+
 // Append appends the encoded command to b, and returns its kind. The caller has to store the length.
 func Append(b []byte, cmd Command) (kind byte, out []byte, err error) {
 	if as, ok := cmd.(*As); ok {
 		return appendAs(b, as)
 	}
-	kind, ok := kindOf[reflect.TypeOf(cmd)]
-	if !ok {
-		return 0, nil, fmt.Errorf("txn: no encoding for command %T", cmd)
+	if kind, err = Kind(cmd); err != nil {
+		return 0, nil, err
 	}
 	switch m := cmd.(type) {
 	case proto.Message:

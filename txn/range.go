@@ -43,7 +43,7 @@ func Each(view sqlstore.View, r *pb.RangeRequest, keep func(bytes int) error, fn
 	switch {
 	case single:
 		err = rangeOne(at, r, resp, fn)
-	case r.SortTarget == pb.RangeRequest_KEY && DefaultOrder(r) && !HasRevisionFilters(r):
+	case IsPlainList(r):
 		var count int
 		limit := int(min(max(r.Limit, 0), maxLimit))
 		count, err = at.Each(string(r.Key), end, sqlstore.RangeOptions{Limit: limit, KeysOnly: r.KeysOnly, CountOnly: r.CountOnly}, fn)
@@ -166,6 +166,11 @@ const maxLimit = 1<<31 - 2
 func DefaultOrder(r *pb.RangeRequest) bool {
 	return r.SortOrder == pb.RangeRequest_NONE ||
 		(r.SortTarget == pb.RangeRequest_KEY && r.SortOrder == pb.RangeRequest_ASCEND)
+}
+
+// IsPlainList reports whether r asks for a range in the order of its keys, without filters.
+func IsPlainList(r *pb.RangeRequest) bool {
+	return len(r.RangeEnd) > 0 && r.SortTarget == pb.RangeRequest_KEY && DefaultOrder(r) && !HasRevisionFilters(r)
 }
 
 // HasRevisionFilters reports whether the request has any of the four limits for revisions.
