@@ -61,25 +61,34 @@ func learnersAccept(req any) bool {
 // checkMetadata checks the metadata of a request. requireLeader is true if the client wants an error when
 // there is no leader.
 func (s *Server) checkMetadata(ctx context.Context, kind string) (requireLeader bool, err error) {
-	// Looking up two keys is much cheaper than copying all metadata.
-	ver := "unknown"
-	if v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(v) > 0 {
-		ver = v[0]
-	}
-	if !utf8.ValidString(ver) {
-		return false, rpctypes.ErrGRPCInvalidClientAPIVersion
+	version, err := clientVersion(ctx)
+	if err != nil {
+		return false, err
 	}
 	if s.cfg.Metrics != nil {
-		s.cfg.Metrics.countRequest(kind, ver)
+		s.cfg.Metrics.requestCounter(kind, version).Inc()
 	}
-	v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
-	if len(v) == 0 || v[0] != rpctypes.MetadataHasLeader {
-		return false, nil
-	}
-	if s.cfg.Node.Leader() == 0 {
+	if requireLeader = requiresLeader(ctx); requireLeader && s.cfg.Node.Leader() == 0 {
 		return true, rpctypes.ErrGRPCNoLeader
 	}
-	return true, nil
+	return requireLeader, nil
+}
+
+// clientVersion returns the version of etcd's API that the client names.
+func clientVersion(ctx context.Context) (string, error) {
+	// Looking up a key is much cheaper than copying all metadata.
+	switch v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); {
+	case len(v) == 0:
+		return "unknown", nil
+	case utf8.ValidString(v[0]):
+		return v[0], nil
+	}
+	return "", rpctypes.ErrGRPCInvalidClientAPIVersion
+}
+
+func requiresLeader(ctx context.Context) bool {
+	v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
+	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader
 }
 
 // Streams has the open streams, and unary calls that last as long. It ends them when the server stops. It

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -17,16 +16,18 @@ import (
 	"limpet/raftfsm"
 	"limpet/sqlstore"
 	"limpet/txn"
+	"limpet/wire"
 )
 
 type kvServer struct {
 	pb.UnsafeKVServer
-	s *Server
+	s               *Server
+	streamsMessages bool // the gRPC server can send a wire.Streamed
 }
 
 // Range implements pb.KVServer, for callers within the process.
 func (k *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	a, err := k.answerRange(ctx, r)
+	a, err := k.encodeRange(ctx, r, (*wireResponse).appendRange)
 	if err != nil {
 		return nil, err
 	}
@@ -34,8 +35,11 @@ func (k *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 	return resp, a.unmarshalTo(resp)
 }
 
-// answerRange returns the encoded response to r.
-func (k *kvServer) answerRange(ctx context.Context, r *pb.RangeRequest) (*wireResponse, error) {
+// rangeAppender appends the rows of a range, and returns the response without them.
+type rangeAppender func(*wireResponse, sqlstore.View, *pb.RangeRequest) (*pb.RangeResponse, error)
+
+// encodeRange returns the encoded response to r.
+func (k *kvServer) encodeRange(ctx context.Context, r *pb.RangeRequest, appendRows rangeAppender) (*wireResponse, error) {
 	if err := checkRange(r); err != nil {
 		return nil, err
 	}
@@ -45,9 +49,14 @@ func (k *kvServer) answerRange(ctx context.Context, r *pb.RangeRequest) (*wireRe
 			return nil, wireError(err)
 		}
 	}
+	return k.readRange(ctx, r, began, appendRows)
+}
+
+// readRange is encodeRange for a valid request for which this member is up to date.
+func (k *kvServer) readRange(ctx context.Context, r *pb.RangeRequest, began time.Time, appendRows rangeAppender) (*wireResponse, error) {
 	reading := time.Now()
 	a, err := k.read(ctx, mayRange(r), func(a *wireResponse, v sqlstore.View) error {
-		resp, err := a.appendRange(v, r)
+		resp, err := appendRows(a, v, r)
 		if err != nil {
 			return err
 		}
@@ -58,9 +67,7 @@ func (k *kvServer) answerRange(ctx context.Context, r *pb.RangeRequest) (*wireRe
 		return nil, err
 	}
 	if m := k.s.cfg.Metrics; m != nil {
-		m.Ranges.Inc()
-		m.RangeTook.Observe(time.Since(reading).Seconds())
-		m.RequestTook.Observe(time.Since(began).Seconds())
+		m.countRange(began, reading)
 	}
 	return a, nil
 }
@@ -73,7 +80,7 @@ func (k *kvServer) read(ctx context.Context, may func(*auth.Rules, auth.Caller) 
 				a = &wireResponse{reservation: c}
 				err := fill(a, v)
 				if err != nil {
-					a.finish().Free()
+					a.discard()
 				}
 				return err
 			})
@@ -131,25 +138,27 @@ func (k *kvServer) stream(v sqlstore.View, r *pb.RangeRequest, out pb.KV_RangeSt
 	byKey.SortTarget = pb.RangeRequest_KEY
 	byKey.KeysOnly = r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE
 	var rows []*sqlstore.Row
-	chunk := func() *pb.RangeResponse {
+	var message wire.Encoded
+	send := func(last *pb.RangeResponse) (err error) {
 		txn.Order(rows, r)
-		kvs := make([]*mvccpb.KeyValue, 0, len(rows))
-		for _, row := range rows {
-			kv := txn.KeyValue(row)
-			if r.KeysOnly {
-				kv.Value = nil
+		if r.KeysOnly {
+			for i, row := range rows {
+				light := *row
+				light.Value, rows[i] = nil, &light
 			}
-			kvs = append(kvs, kv)
 		}
-		return &pb.RangeResponse{Kvs: kvs}
+		if message, err = appendRangePart(message[:0], rows, last); err != nil {
+			return err
+		}
+		return out.SendMsg(&message)
 	}
 	size, most := 0, firstChunk
 	resp, err := txn.Each(v, byKey, nil, func(row *sqlstore.Row) error {
 		if len(rows) >= most || size >= k.s.cfg.MaxRequestBytes {
-			if err := out.Send(&pb.RangeStreamResponse{RangeResponse: chunk()}); err != nil {
+			if err := send(nil); err != nil {
 				return err
 			}
-			rows, size, most = nil, 0, min(2*most, maxChunk)
+			rows, size, most = rows[:0], 0, min(2*most, maxChunk)
 		}
 		rows = append(rows, row)
 		size += len(row.Key) + len(row.Value) + sqlstore.RowOverhead
@@ -161,9 +170,8 @@ func (k *kvServer) stream(v sqlstore.View, r *pb.RangeRequest, out pb.KV_RangeSt
 		}
 		return err
 	}
-	resp.Kvs = chunk().Kvs
 	k.s.fillIDs(resp.Header)
-	return out.Send(&pb.RangeStreamResponse{RangeResponse: resp})
+	return send(resp)
 }
 
 // Put implements pb.KVServer.
@@ -319,13 +327,18 @@ func propose[Resp any](ctx context.Context, s *Server, cmd txn.Command) (Resp, e
 	var none Resp
 	resp, err := s.cfg.Node.Propose(ctx, cmd)
 	if err != nil {
-		err = wireError(err)
-		if code := status.Code(err); s.cfg.Metrics != nil && (code == codes.Unavailable || code == codes.DeadlineExceeded) {
-			s.cfg.Metrics.Failed.Inc()
-		}
-		return none, err
+		return none, s.proposalError(err)
 	}
 	return resp.(Resp), nil
+}
+
+// proposalError translates the error of a proposal, and counts proposals without a result.
+func (s *Server) proposalError(err error) error {
+	err = wireError(err)
+	if code := status.Code(err); s.cfg.Metrics != nil && (code == codes.Unavailable || code == codes.DeadlineExceeded) {
+		s.cfg.Metrics.Failed.Inc()
+	}
+	return err
 }
 
 // overQuota reports whether the database would exceed the quota after cmd.

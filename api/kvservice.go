@@ -20,9 +20,7 @@ func kvService() *grpc.ServiceDesc {
 	for i, m := range d.Methods {
 		switch m.MethodName {
 		case "Range":
-			d.Methods[i].Handler = handler(pb.KV_Range_FullMethodName, func(k *kvServer, ctx context.Context, r *pb.RangeRequest) (any, error) {
-				return k.answerRange(ctx, r)
-			})
+			d.Methods[i].Handler = handler(pb.KV_Range_FullMethodName, (*kvServer).answerRange)
 		case "Txn":
 			d.Methods[i].Handler = handler(pb.KV_Txn_FullMethodName, (*kvServer).answerTxn)
 		case "DeleteRange":
@@ -47,6 +45,18 @@ func handler[Req any](method string, call func(*kvServer, context.Context, *Req)
 	}
 }
 
+func (k *kvServer) answerRange(ctx context.Context, r *pb.RangeRequest) (any, error) {
+	// The gateway needs the whole response in memory anyway, and the memoryBudget must know that.
+	if !k.streamsMessages || !txn.IsPlainList(r) || isFromGateway(ctx) {
+		return k.encodeRange(ctx, r, (*wireResponse).appendRange)
+	}
+	a, err := k.encodeRange(ctx, r, (*wireResponse).appendFirstRows)
+	if err == nil && a.later != nil {
+		return largeRange{a}, nil
+	}
+	return a, err
+}
+
 func (k *kvServer) answerTxn(ctx context.Context, r *pb.TxnRequest) (any, error) {
 	check := func() error { return checkTxn(r, k.s.cfg.MaxTxnOps) }
 	if !txn.ReadOnly(r) {
@@ -64,6 +74,11 @@ func (k *kvServer) answerDelete(ctx context.Context, r *pb.DeleteRangeRequest) (
 
 // fewReads is how many single keys a write may read without reserving memory. Kubernetes reads one.
 const fewReads = 4
+
+// areFew reports whether a write with these reads needs no reserved memory.
+func areFew(reads []*pb.RangeRequest) bool {
+	return len(reads) <= fewReads && !slices.ContainsFunc(reads, func(r *pb.RangeRequest) bool { return len(r.RangeEnd) > 0 })
+}
 
 // readsIn returns the ranges in both branches of a transaction whose rows the response can have.
 func readsIn(r *pb.TxnRequest) []*pb.RangeRequest {
@@ -91,8 +106,7 @@ func deletedRows(r *pb.DeleteRangeRequest) []*pb.RangeRequest {
 // executeWithMemory executes a write whose response has rows. The response cannot wait for memory once the
 // write is committed. So the memory is reserved before, for the rows as they are now and for their encoding.
 func executeWithMemory[Req txn.Command, Resp proto.Message](ctx context.Context, s *Server, r Req, check func() error, reads []*pb.RangeRequest, do func(context.Context, Req) (Resp, error)) (any, error) {
-	single := func(r *pb.RangeRequest) bool { return len(r.RangeEnd) == 0 }
-	if len(reads) <= fewReads && !slices.ContainsFunc(reads, func(r *pb.RangeRequest) bool { return !single(r) }) {
+	if areFew(reads) {
 		return do(ctx, r)
 	}
 	if err := check(); err != nil {

@@ -201,10 +201,15 @@ func (r *gatewayRequests) add(ctx context.Context) string {
 	return id
 }
 
+func isFromGateway(call context.Context) bool {
+	p, ok := peer.FromContext(call)
+	return ok && p.Addr.Network() == gatewayNetwork
+}
+
 // contextOf returns the context of the HTTP request for which the gateway makes a call; nil if the call does
 // not come from the gateway.
 func (r *gatewayRequests) contextOf(call context.Context) context.Context {
-	if p, _ := peer.FromContext(call); p == nil || p.Addr.Network() != gatewayNetwork {
+	if !isFromGateway(call) {
 		return nil
 	}
 	ids := metadata.ValueFromIncomingContext(call, requestKey)

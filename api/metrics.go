@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -36,7 +37,7 @@ const (
 	maxVersion  = 64
 )
 
-func (m *Metrics) countRequest(kind, version string) {
+func (m *Metrics) requestCounter(kind, version string) prometheus.Counter {
 	if len(version) > maxVersion {
 		version = "other"
 	}
@@ -48,7 +49,15 @@ func (m *Metrics) countRequest(kind, version string) {
 		}
 		c, _ = m.requests.LoadOrStore(key, m.ClientRequests.WithLabelValues(kind, version))
 	}
-	c.(prometheus.Counter).Inc()
+	return c.(prometheus.Counter)
+}
+
+// countRange counts a successful range. reading is when this member was up to date for it.
+func (m *Metrics) countRange(began, reading time.Time) {
+	took := time.Since(reading)
+	m.Ranges.Inc()
+	m.RangeTook.Observe(took.Seconds())
+	m.RequestTook.Observe((reading.Sub(began) + took).Seconds())
 }
 
 // promotionReasons has the reasons in etcd's metrics that differ from the texts of its errors.

@@ -16,6 +16,7 @@ import (
 	"limpet/raftfsm"
 	"limpet/sqlstore"
 	"limpet/watch"
+	"limpet/wire"
 )
 
 // Version is the etcd release that limpet behaves like. Clients parse it. It is the same in all responses of
@@ -108,8 +109,9 @@ func New(cfg Config) *Server {
 }
 
 // Register adds the services to g, whose codec must be Codec.
-func (s *Server) Register(g *grpc.Server) {
-	g.RegisterService(kvService(), &kvServer{s: s})
+func (s *Server) Register(g grpc.ServiceRegistrar) {
+	_, isWire := g.(*wire.Server)
+	g.RegisterService(kvService(), &kvServer{s: s, streamsMessages: isWire})
 	pb.RegisterWatchServer(g, &watchServer{s: s})
 	pb.RegisterLeaseServer(g, &leaseServer{s: s})
 	pb.RegisterClusterServer(g, &clusterServer{s: s})
@@ -150,7 +152,12 @@ func (s *Server) waitUpToDate(ctx context.Context) error {
 	if s.cfg.Node.ReadsLocally() {
 		return ctx.Err()
 	}
-	tctx, cancel := context.WithTimeout(ctx, s.RequestTimeout())
+	return s.waitUpToDateSince(ctx, time.Now())
+}
+
+// waitUpToDateSince is waitUpToDate for a request whose timeout runs since began.
+func (s *Server) waitUpToDateSince(ctx context.Context, began time.Time) error {
+	tctx, cancel := context.WithDeadline(ctx, began.Add(s.RequestTimeout()))
 	defer cancel()
 	return s.ownTimeout(ctx, s.cfg.Node.ReadIndex(tctx))
 }

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
+
+	"limpet/wire"
 )
 
 // slowLog logs requests that took long with etcd's messages, so that tools for etcd find them. After the
@@ -82,6 +84,10 @@ func answerSize(resp any) int {
 		if r != nil {
 			return r.len()
 		}
+	case largeRange:
+		return int(r.Size())
+	case *wire.Encoded:
+		return len(*r)
 	case proto.Message:
 		return proto.Size(r)
 	}

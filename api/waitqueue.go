@@ -147,16 +147,20 @@ func (l waitQueue) watch(ctx context.Context, span sqlstore.Span, start int64, e
 		case r.Canceled:
 			return nil
 		}
-		for i := range r.Events {
-			e, err := event(stream, &r.Events[i])
-			if err != nil {
-				return err
-			}
-			if done, err := each(r.Rev, e); done || err != nil {
+		for _, e := range r.Events {
+			if done, err := each(r.Rev, event(e.Row)); done || err != nil {
 				return err
 			}
 		}
 	}
+}
+
+// event returns the change that made row.
+func event(row *sqlstore.Row) *mvccpb.Event {
+	if row.Tombstone() {
+		return &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: txn.KeyValue(row)}
+	}
+	return &mvccpb.Event{Kv: txn.KeyValue(row)}
 }
 
 // waiterRange returns the range of the keys under a name.

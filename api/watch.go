@@ -8,15 +8,11 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"limpet/sqlstore"
-	"limpet/txn"
 	"limpet/watch"
 )
 
@@ -128,6 +124,12 @@ func (ws *watchServer) send(ctx context.Context, g pb.Watch_WatchServer, stream 
 }
 
 func (ws *watchServer) sendOne(g pb.Watch_WatchServer, stream *watch.Stream, r *watch.Response) error {
+	switch {
+	case r.Large && !r.Fragment:
+		return ws.sendLarge(g, stream, r)
+	case len(r.Events) > 0:
+		return ws.sendEvents(g, stream, r)
+	}
 	out := &pb.WatchResponse{
 		Header:  ws.s.fillIDs(&pb.ResponseHeader{Revision: r.Rev}),
 		WatchId: r.ID, Created: r.Created, Canceled: r.Canceled, CompactRevision: max(r.Floor, 0),
@@ -140,39 +142,39 @@ func (ws *watchServer) sendOne(g pb.Watch_WatchServer, stream *watch.Stream, r *
 	case r.Err != nil:
 		out.CancelReason = r.Err.Error()
 	}
-	if r.Large && !r.Fragment {
-		return ws.sendLarge(g, stream, r, out)
-	}
-	return ws.sendEvents(g, stream, r, out)
+	return g.Send(out)
 }
 
-// sendEvents sends out with the events of r. If the watcher accepts fragments and the message would be larger
-// than a request may be, it divides the message between events. All parts but the last say that more will
-// follow.
-func (ws *watchServer) sendEvents(g pb.Watch_WatchServer, stream *watch.Stream, r *watch.Response, out *pb.WatchResponse) error {
+// appendHead appends the fields of a response that come before its events.
+func (ws *watchServer) appendHead(b []byte, r *watch.Response) []byte {
+	return appendNumber(appendHeader(b, ws.s.header(r.Rev)), watchID, r.ID)
+}
+
+// sendEvents sends the events of r. If the watcher accepts fragments and the message would be larger than a
+// request may be, it divides the message between events. All parts but the last say that more will follow.
+func (ws *watchServer) sendEvents(g pb.Watch_WatchServer, stream *watch.Stream, r *watch.Response) error {
 	limit := ws.s.cfg.MaxRequestBytes + MessageOverhead
-	head := proto.Size(out)
-	size := head
-	for i := range r.Events {
-		ev, err := event(stream, &r.Events[i])
+	out := newMessage()
+	defer freeMessage(out)
+	*out = ws.appendHead(*out, r)
+	head := len(*out)
+	for _, e := range r.Events {
+		prev, err := stream.Before(&e)
 		if err != nil {
 			stream.Fail(r.ID, err)
 			return nil
 		}
-		size += eventSize(ev)
-		if r.Fragment && len(out.Events) > 0 && size >= limit {
-			if err := g.Send(&pb.WatchResponse{Header: out.Header, WatchId: out.WatchId, Fragment: true, Events: out.Events}); err != nil {
+		if r.Fragment && len(*out) > head && len(*out)+fieldSize(eventSize(e.Row, prev)) >= limit {
+			*out = appendNumber(*out, watchFragment, int64(1))
+			if err := g.SendMsg(out); err != nil {
 				return err
 			}
-			out.Events, size = nil, head+eventSize(ev)
+			*out = (*out)[:head]
 		}
-		out.Events = append(out.Events, ev)
+		*out = appendEvent(*out, e.Row, prev)
 	}
-	return g.Send(out)
+	return g.SendMsg(out)
 }
-
-// eventSize returns by how many bytes an event makes a response larger.
-func eventSize(ev *mvccpb.Event) int { return 1 + protowire.SizeBytes(proto.Size(ev)) }
 
 // errLargeRevision ends a watcher if there is no memory for the events of one revision.
 var errLargeRevision = errors.New("limpet: one revision has more events than this member has memory for; watch with fragments (clientv3 WithFragment), or without the versions before")
@@ -180,12 +182,12 @@ var errLargeRevision = errors.New("limpet: one revision has more events than thi
 // sendLarge sends the events of r in one message. Without fragments, clients expect all events of a revision
 // in one message, as etcd promises, so it cannot be divided. It uses the memory for responses. If that is too
 // small, the watcher ends.
-func (ws *watchServer) sendLarge(g pb.Watch_WatchServer, stream *watch.Stream, r *watch.Response, out *pb.WatchResponse) error {
+func (ws *watchServer) sendLarge(g pb.Watch_WatchServer, stream *watch.Stream, r *watch.Response) error {
 	var a *wireResponse
 	err := ws.s.withMemory(g.Context(), func(c *reservation) error {
 		c.requests = nil // the gateway's request lasts as long as the stream, and would keep the memory
 		a = &wireResponse{reservation: c}
-		err := a.appendEvents(stream, r, out)
+		err := a.appendEvents(stream, r, ws.appendHead(nil, r))
 		if err != nil {
 			a.finish().Free()
 		}
@@ -203,37 +205,20 @@ func (ws *watchServer) sendLarge(g pb.Watch_WatchServer, stream *watch.Stream, r
 	return nil
 }
 
-// appendEvents appends out and the events of r.
-func (a *wireResponse) appendEvents(stream *watch.Stream, r *watch.Response, out *pb.WatchResponse) error {
-	if err := a.appendMessage(out); err != nil {
+// appendEvents appends head and the events of r.
+func (a *wireResponse) appendEvents(stream *watch.Stream, r *watch.Response, head []byte) error {
+	if err := a.write(head); err != nil {
 		return err
 	}
-	for i := range r.Events {
-		ev, err := event(stream, &r.Events[i])
-		if err == nil {
-			err = a.appendMessage(&pb.WatchResponse{Events: []*mvccpb.Event{ev}})
-		}
+	for _, e := range r.Events {
+		prev, err := stream.Before(&e)
 		if err != nil {
+			return err
+		}
+		a.scratch = appendEvent(a.scratch[:0], e.Row, prev)
+		if err := a.write(a.scratch); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func event(stream *watch.Stream, e *watch.Event) (*mvccpb.Event, error) {
-	prev, err := stream.Before(e)
-	if err != nil {
-		return nil, err
-	}
-	ev := &mvccpb.Event{}
-	if e.Row.Tombstone() {
-		ev.Type = mvccpb.Event_DELETE
-		ev.Kv = &mvccpb.KeyValue{Key: e.Row.KeyBytes(), ModRevision: e.Row.ID.Rev()}
-	} else {
-		ev.Kv = txn.KeyValue(e.Row)
-	}
-	if prev != nil {
-		ev.PrevKv = txn.KeyValue(prev)
-	}
-	return ev, nil
 }

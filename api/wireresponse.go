@@ -8,11 +8,11 @@ import (
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"limpet/sqlstore"
 	"limpet/txn"
+	"limpet/wire"
 )
 
 // wireResponse is a response to a read in its protobuf encoding, in pieces. It is encoded while the rows are
@@ -23,12 +23,13 @@ type wireResponse struct {
 	current     []byte          // the bytes after pieces
 	piece       *piece          // has the memory of current; nil while there is only one piece
 	scratch     []byte          // for encoding one part
+	later       *laterRows      // nil unless it is a largeRange
 }
 
 // pieceBytes is the size of a piece: two frames of HTTP/2.
 const pieceBytes = 32 << 10
 
-// piece is memory that counts for the memoryBudget until gRPC has sent it. If a connection breaks, gRPC drops
+// piece is memory that counts for the memoryBudget until gRPC has sent it. If a connection breaks, grpc-go drops
 // its pieces without Put. Then the garbage collector runs cleanup.
 type piece struct {
 	data    []byte
@@ -102,6 +103,14 @@ func (a *wireResponse) finish() mem.BufferSlice {
 	return all
 }
 
+// discard frees a response that is not sent.
+func (a *wireResponse) discard() {
+	a.finish().Free()
+	if a.later != nil {
+		a.later.free()
+	}
+}
+
 func (a *wireResponse) len() int { return a.pieces.Len() + len(a.current) }
 
 // appendMessage appends the fields of m. protobuf merges them with fields of the same message that were
@@ -115,48 +124,19 @@ func (a *wireResponse) appendMessage(m proto.Message) error {
 	return a.write(b)
 }
 
-// Numbers of fields in etcd's kv.proto and rpc.proto.
-const (
-	rangeKvs     = 2
-	kvKey        = 1
-	kvCreate     = 2
-	kvMod        = 3
-	kvVersion    = 4
-	kvValue      = 5
-	kvLease      = 6
-	txnResponses = 3
-	opRange      = 1
-)
-
 // headerRoom is more than the size of a response without its rows.
 const headerRoom = 64
 
 // appendRow appends a row to the kvs of a RangeResponse.
 func (a *wireResponse) appendRow(row *sqlstore.Row) error {
-	number := func(b []byte, field protowire.Number, v int64) []byte {
-		if v == 0 {
-			return b
-		}
-		return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(v))
-	}
-	b := protowire.AppendString(protowire.AppendTag(a.scratch[:0], kvKey, protowire.BytesType), row.Key)
-	b = number(b, kvCreate, row.Create)
-	b = number(b, kvMod, row.ID.Rev())
-	b = number(b, kvVersion, row.Version)
-	if len(row.Value) > 0 {
-		b = protowire.AppendVarint(protowire.AppendTag(b, kvValue, protowire.BytesType), uint64(len(row.Value)))
-	}
+	b := appendBeforeValue(a.scratch[:0], rangeKvs, row)
 	before := len(b)
-	b = number(b, kvLease, row.Lease)
-	fields := len(b)
-	// This comes first, but needs the length of the fields.
-	b = protowire.AppendTag(b, rangeKvs, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(fields+len(row.Value)))
+	b = appendAfterValue(b, row)
 	a.scratch = b
 	if a.current == nil { // often this is the only row
 		a.current = make([]byte, 0, min(len(b)+len(row.Value)+headerRoom, pieceBytes))
 	}
-	for _, part := range [][]byte{b[fields:], b[:before], row.Value, b[before:fields]} {
+	for _, part := range [][]byte{b[:before], row.Value, b[before:]} {
 		if err := a.write(part); err != nil {
 			return err
 		}
@@ -184,10 +164,8 @@ func (a *wireResponse) appendRange(view sqlstore.View, r *pb.RangeRequest) (*pb.
 // appendResponse appends inner as the response to a range in a transaction. After an error, both are
 // incomplete.
 func (a *wireResponse) appendResponse(inner *wireResponse) error {
-	size := uint64(inner.len())
-	b := protowire.AppendTag(a.scratch[:0], txnResponses, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(protowire.SizeTag(opRange)+protowire.SizeBytes(int(size))))
-	b = protowire.AppendVarint(protowire.AppendTag(b, opRange, protowire.BytesType), size)
+	size := inner.len()
+	b := appendLength(appendLength(a.scratch[:0], txnResponses, fieldSize(size)), opRange, size)
 	a.scratch = b
 	if err := a.write(b); err != nil {
 		inner.finish().Free()
@@ -235,6 +213,8 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	switch v := v.(type) {
 	case *wireResponse:
 		return v.finish(), nil
+	case *wire.Encoded: // grpc-go sends it after SendMsg has returned
+		return mem.BufferSlice{mem.Copy(*v, mem.DefaultBufferPool())}, nil
 	case *heldResponse:
 		return v.marshal()
 	}

@@ -79,6 +79,7 @@ var forms = []struct {
 	{"max-learners", "3", func(c server.Config) any { return c.MaxLearners }, 3},
 	{"max-log-bytes", "8388608", func(c server.Config) any { return c.MaxLogBytes }, int64(8 << 20)},
 	{"snapshot-count", "5", func(c server.Config) any { return c.SnapshotCount }, uint64(5)},
+	{"grpc-server", "classic", func(c server.Config) any { return c.GRPCServer }, "classic"},
 	{"max-concurrent-streams", "7", func(c server.Config) any { return c.MaxStreams }, uint32(7)},
 	{"max-txn-ops", "9", func(c server.Config) any { return c.MaxTxnOps }, 9},
 	{"max-request-bytes", "10", func(c server.Config) any { return c.MaxRequestBytes }, 10},

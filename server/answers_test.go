@@ -61,19 +61,21 @@ func TestLargeListsWaitForEachOther(t *testing.T) {
 }
 
 // TestListBeyondTheMemoryForAnswers checks that requests whose answer does not fit into the memory for
-// answers fail with a hint, and change nothing. Pages and RangeStream still work.
+// answers fail with a hint, and change nothing. Plain lists, pages and RangeStream still work.
 func TestListBeyondTheMemoryForAnswers(t *testing.T) {
 	const values = 90
 	m := startWithValues(t, values)
 	all := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: rangeAll()}}
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("new"), Value: []byte("v")}}}
+	descending := rangeAll()
+	descending.SortOrder = pb.RangeRequest_DESCEND
 	byValue := rangeAll()
 	byValue.SortTarget, byValue.SortOrder, byValue.Limit = pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 1
 	for _, c := range []struct {
 		name string
 		ask  func() error
 	}{
-		{"a range", func() error { _, err := m.kv.Range(t.Context(), rangeAll(), anySize); return err }},
+		{"a range in descending order", func() error { _, err := m.kv.Range(t.Context(), descending, anySize); return err }},
 		{"a range that is sorted by value", func() error { _, err := m.kv.Range(t.Context(), byValue, anySize); return err }},
 		{"a transaction that reads", func() error {
 			_, err := m.kv.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{all}}, anySize)
@@ -101,6 +103,9 @@ func TestListBeyondTheMemoryForAnswers(t *testing.T) {
 	count.CountOnly = true
 	if resp, err := m.kv.Range(t.Context(), count); err != nil || resp.Count != values {
 		t.Errorf("after the failed requests: got %d keys, %v; want %d", resp.GetCount(), err, values)
+	}
+	if resp, err := m.kv.Range(t.Context(), rangeAll(), anySize); err != nil || len(resp.Kvs) != values {
+		t.Errorf("a plain list: got %d keys, %v; want %d", len(resp.GetKvs()), err, values)
 	}
 	page := rangeAll()
 	page.Limit = 10

@@ -61,6 +61,7 @@ type Config struct {
 	QuotaBytes        int64
 	MaxTxnOps         int
 	MaxRequestBytes   int
+	GRPCServer        string // wire, or classic for that of grpc-go; empty means wire
 	MaxStreams        uint32
 	KeepaliveMinTime  time.Duration
 	KeepaliveInterval time.Duration
@@ -147,6 +148,7 @@ func DefaultConfig() Config {
 		QuotaBytes:              api.DefaultQuotaBytes,
 		MaxTxnOps:               api.DefaultMaxTxnOps,
 		MaxRequestBytes:         api.DefaultMaxRequestBytes,
+		GRPCServer:              grpcWire,
 		MaxStreams:              1<<32 - 1,
 		KeepaliveMinTime:        5 * time.Second,
 		KeepaliveInterval:       2 * time.Hour,

@@ -7,78 +7,14 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
-	"math"
 	"net"
 	"net/http"
 	"sync/atomic"
 	"time"
 
-	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/health"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/keepalive"
-
-	"limpet/api"
 	"limpet/api/ops"
 	"limpet/server/clientport"
 )
-
-const (
-	// streamWindow and connWindow limit how many bytes a client can send before the member reads them.
-	streamWindow = 512 << 10
-	connWindow   = 2 << 20
-	// streamWorkers is the number of goroutines that handle gRPC requests one after the other.
-	streamWorkers = 128
-)
-
-// buildGRPC builds the gRPC server.
-func (s *Server) buildGRPC() {
-	var opts []grpcprom.ServerMetricsOption
-	if s.cfg.Metrics == "extensive" {
-		opts = append(opts, grpcprom.WithServerHandlingTimeHistogram())
-	}
-	metrics := grpcprom.NewServerMetrics(opts...)
-	s.metrics.Registry.MustRegister(metrics)
-	s.grpc = grpc.NewServer(
-		grpc.ForceServerCodecV2(api.Codec()),
-		grpc.Creds(clientport.Credentials()),
-		grpc.ChainUnaryInterceptor(metrics.UnaryServerInterceptor(), s.api.UnaryInterceptor, s.streams.UnaryInterceptor),
-		grpc.ChainStreamInterceptor(metrics.StreamServerInterceptor(), s.streams.Interceptor),
-		// The stacks of these goroutines have grown already. Long streams get goroutines of their own.
-		grpc.NumStreamWorkers(streamWorkers),
-		// Fixed windows turn off grpc's bandwidth estimation, which answers each request's data with a ping of
-		// its own: a write, a read and two wake-ups more on both sides. A request fits a few windows.
-		grpc.InitialWindowSize(streamWindow),
-		grpc.InitialConnWindowSize(connWindow),
-		grpc.MaxRecvMsgSize(s.cfg.MaxRequestBytes+api.MessageOverhead),
-		grpc.MaxSendMsgSize(math.MaxInt32),
-		grpc.MaxConcurrentStreams(s.cfg.MaxStreams),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: s.cfg.KeepaliveMinTime}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: s.cfg.KeepaliveInterval, Timeout: s.cfg.KeepaliveTimeout}),
-	)
-	s.api.Register(s.grpc)
-	h := health.NewServer()
-	h.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
-	healthpb.RegisterHealthServer(s.grpc, h)
-	registerReflection(s.grpc)
-	metrics.InitializeMetrics(s.grpc)
-}
-
-// serveGRPC starts to serve gRPC. It returns false if that has started before.
-func (s *Server) serveGRPC() (started bool) {
-	s.grpcOnce.Do(func() {
-		started = true
-		// Owner: Server; ends when Stop stops the gRPC server.
-		s.wg.Go(func() {
-			if err := s.grpc.Serve(s.clientPort.GRPC); err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
-				s.fail(fmt.Errorf("serve gRPC: %w", err))
-			}
-		})
-		close(s.servingLocal)
-	})
-	return started
-}
 
 // openHTTP starts to serve HTTP. Until the services are built, it only says what the member waits for.
 func (s *Server) openHTTP(context.Context) error {

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/reflection"
 	reflectv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	reflectv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
@@ -16,7 +15,7 @@ import (
 )
 
 // registerReflection adds gRPC's reflection services, by which clients such as grpcurl list the methods.
-func registerReflection(g *grpc.Server) {
+func registerReflection(g reflection.GRPCServer) {
 	opts := reflection.ServerOptions{Services: g, DescriptorResolver: protoFiles{}}
 	reflectv1.RegisterServerReflectionServer(g, reflection.NewServerV1(opts))
 	reflectv1alpha.RegisterServerReflectionServer(g, reflection.NewServer(opts))

@@ -14,7 +14,6 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/grpc"
 
 	"limpet/api"
 	"limpet/api/gateway"
@@ -70,7 +69,8 @@ type Server struct {
 	metricsPort   *clientport.Port // nil: there is none
 	handlers      []*startupHandler
 	httpServers   []*http.Server
-	grpc          *grpc.Server
+	grpc          grpcServer
+	inPlace       *api.InPlace // nil with grpc-go's server
 	grpcOnce      sync.Once
 	// rejectedClients has the clients whose TLS handshake failed, so that the log has each only once.
 	rejectedClients peer.Notices

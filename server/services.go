@@ -233,6 +233,9 @@ func (s *Server) runBackground() error {
 	s.wg.Go(func() { s.local.Run(ctx) })
 	s.wg.Go(func() { s.local.Probe(ctx) })
 	s.wg.Go(func() { s.comparison.runRebuilds(ctx) })
+	if s.inPlace != nil {
+		s.wg.Go(func() { s.inPlace.Run(ctx) })
+	}
 	if s.cfg.CompareEvery > 0 {
 		s.wg.Go(func() { s.comparison.run(ctx) })
 	}

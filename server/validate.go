@@ -66,6 +66,9 @@ func (c *Config) check() error {
 			return err
 		}
 	}
+	if c.GRPCServer != "" && c.GRPCServer != grpcWire && c.GRPCServer != grpcClassic {
+		return fmt.Errorf("--grpc-server is %q, want wire or classic", c.GRPCServer)
+	}
 	if c.Metrics != "basic" && c.Metrics != "extensive" {
 		return fmt.Errorf("--metrics is %q, want basic or extensive", c.Metrics)
 	}

@@ -177,6 +177,7 @@ func generalSettings() []Setting {
 		listSetting("host-whitelist", categoryClients, "host names that clients without TLS may use for HTTP, against DNS rebinding; * for all", func(c *C) *[]string { return &c.HostWhitelist }),
 		listSetting("advertise-client-urls", categoryClients, "this member's client URLs as told to clients", func(c *C) *[]string { return &c.AdvertiseClientURLs }),
 		boolSetting("socket-reuse-port", categoryClients, "let another process listen on the same ports, for example during an upgrade", func(c *C) *bool { return &c.ReusePort }),
+		textSetting("grpc-server", categoryClients, "wire, or classic for the server of grpc-go, which needs more CPU; try it if a client fails with wire", func(c *C) *string { return &c.GRPCServer }),
 		numberSetting("max-concurrent-streams", categoryClients, "concurrent streams that a client may open", func(c *C) *uint32 { return &c.MaxStreams }),
 		durationSetting("grpc-keepalive-min-time", categoryClients, "least interval at which a client may ping", func(c *C) *time.Duration { return &c.KeepaliveMinTime }),
 		durationSetting("grpc-keepalive-interval", categoryClients, "idle time after which the server pings a client", func(c *C) *time.Duration { return &c.KeepaliveInterval }),

@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"limpet/wire"
 )
 
 // prefixConn returns the bytes again that were read to find out the protocol.
@@ -43,6 +45,33 @@ func (c *countedConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
 	c.sent.Add(int64(n))
 	return n, err
+}
+
+// newGRPCConn returns a connection that counts its bytes. head was read from c already.
+func newGRPCConn(c net.Conn, head []byte, received, sent *atomic.Int64) net.Conn {
+	if p, ok := c.(*prefixConn); ok && len(p.prefix) == 0 {
+		c = p.Conn
+	}
+	counted := &countedConn{prefixConn{Conn: c, prefix: head}, received, sent}
+	socket := wire.NewSocket(c)
+	if socket == nil {
+		return counted
+	}
+	counted.Conn = socket
+	return countedSocket{counted, socket}
+}
+
+// countedSocket is a countedConn without TLS, which can be written without waiting.
+type countedSocket struct {
+	*countedConn
+	socket *wire.Socket
+}
+
+// TryWrite is wire.Socket.TryWrite.
+func (c countedSocket) TryWrite(p []byte) int {
+	n := c.socket.TryWrite(p)
+	c.sent.Add(int64(n))
+	return n
 }
 
 // tlsConn is a decrypted connection and the state of its TLS. net/http sets Request.TLS from

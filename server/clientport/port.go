@@ -132,7 +132,7 @@ func (p *Port) route(c net.Conn, l *Listener) {
 	_ = c.SetDeadline(time.Time{})
 	queue, conn := p.HTTP, net.Conn(&prefixConn{Conn: decrypted, prefix: head})
 	if bytes.HasPrefix(head, http2Preface) {
-		queue, conn = p.GRPC, &countedConn{prefixConn{Conn: decrypted, prefix: head}, p.cfg.Received, p.cfg.Sent}
+		queue, conn = p.GRPC, newGRPCConn(decrypted, head, p.cfg.Received, p.cfg.Sent)
 		setAckTimeout(c, p.cfg.AckTimeout)
 	}
 	if state != nil {

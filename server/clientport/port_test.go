@@ -392,7 +392,7 @@ func FuzzPort(f *testing.F) {
 func TestLostClientIsClosed(t *testing.T) {
 	p := openPort(t)
 	p.dial(string(http2Preface))
-	grpc := p.accept(p.GRPC).(*countedConn).Conn
+	grpc := p.accept(p.GRPC).(countedSocket).socket.Conn
 	p.dial("GET / HTTP/1.1\r\n\r\n")
 	http := p.accept(p.HTTP).(*prefixConn).Conn
 	for want, c := range map[int]net.Conn{7000: grpc, 0: http} {

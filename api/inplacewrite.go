@@ -1,0 +1,72 @@
+package api
+
+import (
+	"bytes"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"limpet/auth"
+	"limpet/raftfsm"
+	"limpet/txn"
+)
+
+func placePut(c placedCall, request []byte) bool {
+	r := new(pb.PutRequest)
+	return proto.Unmarshal(request, r) == nil && checkPut(r) == nil && placeWrite(c, r, request)
+}
+
+func placeDelete(c placedCall, request []byte) bool {
+	r := new(pb.DeleteRangeRequest)
+	return proto.Unmarshal(request, r) == nil && checkDeleteRange(r) == nil && areFew(deletedRows(r)) && placeWrite(c, r, request)
+}
+
+func placeTxn(c placedCall, request []byte) bool {
+	r := new(pb.TxnRequest)
+	return proto.Unmarshal(request, r) == nil && checkTxn(r, c.s.cfg.MaxTxnOps) == nil &&
+		!txn.ReadOnly(r) && areFew(readsIn(r)) && placeWrite(c, r, request)
+}
+
+// placeWrite proposes cmd, which was decoded from request. It returns false if cmd may be refused.
+func placeWrite(c placedCall, cmd txn.Command, request []byte) bool {
+	s := c.s
+	caller, err := c.caller()
+	if err != nil || txn.Permit(s.rules(), caller, cmd, s.cfg.Store) != nil || s.overQuota(cmd) ||
+		len(request)+raftfsm.WireOverhead > s.cfg.MaxRequestBytes {
+		return false
+	}
+	c.countStart()
+	w := &placedWrite{c, cmd}
+	if caller == (auth.Caller{}) {
+		err = s.cfg.Node.Submit(cmd, bytes.Clone(request), w)
+	} else {
+		err = s.cfg.Node.Submit(&txn.As{Caller: caller, Command: cmd}, nil, w)
+	}
+	if err != nil {
+		w.Answer(nil, err)
+	}
+	return true
+}
+
+// placedWrite is a write that waits for its result.
+type placedWrite struct {
+	placedCall
+	request txn.Command
+}
+
+// Answer implements raftfsm.Waiter.
+func (w *placedWrite) Answer(result any, err error) {
+	if err != nil {
+		err = w.s.proposalError(err)
+		w.countEnd(w.request, nil, err)
+		w.Fail(err)
+		return
+	}
+	resp := result.(interface {
+		proto.Message
+		GetHeader() *pb.ResponseHeader
+	})
+	w.s.fillHeader(resp.GetHeader())
+	w.countEnd(w.request, resp, nil)
+	w.Reply(resp)
+}

@@ -1,0 +1,111 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+
+	"google.golang.org/grpc"
+	_ "google.golang.org/grpc/encoding/gzip" // clients may compress, as with etcd
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/reflection"
+
+	"limpet/api"
+	"limpet/server/clientport"
+	"limpet/wire"
+)
+
+// The values of Config.GRPCServer.
+const (
+	grpcWire    = "wire"
+	grpcClassic = "classic"
+)
+
+// classicWorkers is the number of grpc-go's goroutines that handle requests one after the other.
+const classicWorkers = 128
+
+// grpcServer is a *wire.Server or a *grpc.Server.
+type grpcServer interface {
+	reflection.GRPCServer
+	Serve(net.Listener) error
+	GracefulStop()
+	Stop()
+}
+
+// buildGRPC builds the gRPC server for clients.
+func (s *Server) buildGRPC() {
+	calls := new(api.CallMetrics)
+	cfg := wire.Config{
+		Codec: api.Codec(), Credentials: clientport.Credentials(),
+		UnaryInterceptor:  chainUnary(calls.UnaryInterceptor, chainUnary(s.api.UnaryInterceptor, s.streams.UnaryInterceptor)),
+		StreamInterceptor: chainStream(calls.StreamInterceptor, s.streams.Interceptor),
+		MaxMessageBytes:   s.cfg.MaxRequestBytes + api.MessageOverhead, MaxStreams: s.cfg.MaxStreams,
+		KeepaliveMinTime: s.cfg.KeepaliveMinTime, KeepaliveInterval: s.cfg.KeepaliveInterval, KeepaliveTimeout: s.cfg.KeepaliveTimeout,
+	}
+	if s.cfg.GRPCServer == grpcClassic {
+		s.grpc = newClassicServer(cfg)
+	} else {
+		s.grpc = wire.NewServer(cfg)
+	}
+	s.api.Register(s.grpc)
+	h := health.NewServer()
+	h.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
+	healthpb.RegisterHealthServer(s.grpc, h)
+	registerReflection(s.grpc)
+	calls.Register(s.metrics.Registry, s.grpc.GetServiceInfo(), s.cfg.Metrics == "extensive")
+	if g, ok := s.grpc.(*wire.Server); ok {
+		s.inPlace = api.NewInPlace(s.api, g, calls)
+	}
+}
+
+// newClassicServer returns grpc-go's server with the settings of cfg.
+func newClassicServer(cfg wire.Config) *grpc.Server {
+	return grpc.NewServer(
+		grpc.ForceServerCodecV2(cfg.Codec),
+		grpc.Creds(cfg.Credentials),
+		grpc.UnaryInterceptor(cfg.UnaryInterceptor),
+		grpc.StreamInterceptor(cfg.StreamInterceptor),
+		// The stacks of these goroutines have grown already. Long streams get goroutines of their own.
+		grpc.NumStreamWorkers(classicWorkers),
+		// Fixed windows turn off grpc's bandwidth estimation, which answers each request's data with a ping of
+		// its own: a write, a read and two wake-ups more on both sides. A request fits a few windows.
+		grpc.InitialWindowSize(wire.StreamWindow),
+		grpc.InitialConnWindowSize(wire.ConnWindow),
+		grpc.MaxRecvMsgSize(cfg.MaxMessageBytes),
+		grpc.MaxSendMsgSize(math.MaxInt32),
+		grpc.MaxConcurrentStreams(cfg.MaxStreams),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.KeepaliveMinTime}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout}),
+	)
+}
+
+func chainUnary(outer, inner grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		return outer(ctx, req, info, func(ctx context.Context, req any) (any, error) { return inner(ctx, req, info, handler) })
+	}
+}
+
+func chainStream(outer, inner grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
+	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+		return outer(srv, ss, info, func(srv any, ss grpc.ServerStream) error { return inner(srv, ss, info, handler) })
+	}
+}
+
+// serveGRPC starts to serve gRPC. It returns false if that has started before.
+func (s *Server) serveGRPC() (started bool) {
+	s.grpcOnce.Do(func() {
+		started = true
+		// Owner: Server; ends when Stop stops the gRPC server.
+		s.wg.Go(func() {
+			if err := s.grpc.Serve(s.clientPort.GRPC); err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
+				s.fail(fmt.Errorf("serve gRPC: %w", err))
+			}
+		})
+		close(s.servingLocal)
+	})
+	return started
+}
