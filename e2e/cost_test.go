@@ -1,0 +1,117 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/http"
+	"os"
+	"runtime"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"limpet/e2e/proc"
+)
+
+// cost has the counts of costNames.
+type cost [4]float64
+
+var costNames = [...]string{"allocations", "allocated bytes", "read calls", "write calls"}
+
+// TestCostPerOperation checks what a member allocates for one operation, and how many system calls read and write
+// for it. One client waits for each answer, so no work is shared: a busy machine can only save reads. Timers and
+// flushes add to some rounds, so the cheapest round counts. -v shows the figures.
+func TestCostPerOperation(t *testing.T) {
+	skipUnlessLimpet(t)
+	server := proc.Start(t, proc.Limpet)
+	// With a fixed window, the client sends no pings, whose number depends on time.
+	conn, err := grpc.NewClient(server.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(1<<20))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	ctx, kv := t.Context(), pb.NewKVClient(conn)
+	put := &pb.PutRequest{Key: []byte("/registry/pods/a"), Value: make([]byte, 256)}
+	get := &pb.RangeRequest{Key: put.Key}
+	update := &pb.TxnRequest{
+		Compare: []*pb.Compare{{Key: put.Key, Target: pb.Compare_MOD, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_ModRevision{}}},
+		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}},
+		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: get}}},
+	}
+	checkCost(t, server, "put", cost{66, 5400, 2.5, 3.5}, func() error { _, err := kv.Put(ctx, put); return err })
+	checkCost(t, server, "get", cost{9, 900, 2.5, 1.5}, func() error { _, err := kv.Range(ctx, get); return err })
+	checkCost(t, server, "update with a deadline", cost{97, 7400, 2.5, 3.5}, func() error {
+		ctx, cancel := context.WithTimeout(ctx, time.Hour)
+		defer cancel()
+		_, err := kv.Txn(ctx, update)
+		return err
+	})
+
+	events, err := pb.NewWatchClient(conn).Watch(ctx)
+	if err == nil {
+		err = events.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: put.Key}}})
+	}
+	if err == nil {
+		_, err = events.Recv()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkCost(t, server, "put with an event", cost{72, 5600, 2.5, 4.5}, func() error {
+		_, err := kv.Put(ctx, put)
+		if err == nil {
+			_, err = events.Recv()
+		}
+		return err
+	})
+}
+
+func checkCost(t *testing.T, server *proc.Server, name string, bound cost, operation func() error) {
+	t.Helper()
+	const rounds, operations = 6, 300
+	least := cost{math.Inf(1), math.Inf(1), math.Inf(1), math.Inf(1)}
+	for range rounds {
+		before := costSoFar(t, server)
+		for range operations {
+			if err := operation(); err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+		}
+		for i, after := range costSoFar(t, server) {
+			least[i] = min(least[i], (after-before[i])/operations)
+		}
+	}
+	t.Logf("%s: %.1f of at most %v", name, least, bound)
+	for i, got := range least {
+		if got <= 0 || got > bound[i] {
+			t.Errorf("%s: got %.1f %s, want some, and at most %v", name, got, costNames[i], bound[i])
+		}
+	}
+}
+
+func costSoFar(t *testing.T, server *proc.Server) cost {
+	t.Helper()
+	resp, err := http.Get("http://" + server.Client + "/debug/vars")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	var vars struct{ Memstats runtime.MemStats }
+	if err := json.NewDecoder(resp.Body).Decode(&vars); err != nil {
+		t.Fatal(err)
+	}
+	c := cost{float64(vars.Memstats.Mallocs), float64(vars.Memstats.TotalAlloc)}
+	counts, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", server.PID()))
+	if err == nil {
+		_, err = fmt.Sscanf(string(counts), "rchar: %d\nwchar: %d\nsyscr: %f\nsyscw: %f", new(int64), new(int64), &c[2], &c[3])
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
