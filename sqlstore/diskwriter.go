@@ -296,16 +296,9 @@ func (d *diskWriter) write(commits []*Commit, records map[recordKey][]byte, rev 
 		for _, c := range commits {
 			bytes += c.size()
 			rows += len(c.Rows)
-			for i := range c.Rows {
-				r := &c.Rows[i]
-				var value any // NULL for a tombstone
-				if !r.Tombstone() {
-					value = r.Value
-				}
-				if err := d.insertRow.exec(int64(r.ID), r.KeyBytes(), r.Create, r.Version, r.Lease, c.Time, value); err != nil {
-					return err
-				}
-			}
+		}
+		if err := d.insert(commits); err != nil {
+			return err
 		}
 		for key, data := range records {
 			bytes += key.size() + int64(len(data))

@@ -108,9 +108,8 @@ func (x *keyIndex) get(key string) *entry {
 	return e
 }
 
-// add sets the newest version of key and returns the one before.
-func (x *keyIndex) add(key string, v version) (prev version) {
-	e := x.get(key)
+// add sets the newest version of key and returns the one before. e is the result of get.
+func (x *keyIndex) add(e *entry, key string, v version) (prev version) {
 	if e == nil {
 		e = &entry{key: key, head: v}
 		x.tree.Set(key, e)

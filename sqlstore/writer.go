@@ -53,7 +53,8 @@ func (w *Writer) Put(key string, value []byte, lease int64) {
 	w.s.mu.Lock()
 	defer w.s.mu.Unlock()
 	v := version{create: w.rev + 1, version: 1, lease: lease}
-	if e := w.s.index.get(key); e != nil {
+	e := w.s.index.get(key)
+	if e != nil {
 		key = e.key // so that all versions share one string
 		if e.head.version != 0 {
 			v.create, v.version = e.head.create, e.head.version+1
@@ -62,7 +63,7 @@ func (w *Writer) Put(key string, value []byte, lease int64) {
 	if value == nil {
 		value = []byte{} // SQLite would store nil as NULL, which means a tombstone
 	}
-	w.addLocked(key, v, value)
+	w.addLocked(e, key, v, value)
 }
 
 // Delete deletes key. It returns false if the key does not exist.
@@ -77,18 +78,19 @@ func (w *Writer) deleteLocked(key string) bool {
 	if e == nil || e.head.version == 0 {
 		return false
 	}
-	w.addLocked(e.key, version{}, nil)
+	w.addLocked(e, e.key, version{}, nil)
 	return true
 }
 
-func (w *Writer) addLocked(key string, v version, value []byte) {
+// addLocked adds a version of key. e is its entry; nil if it has none.
+func (w *Writer) addLocked(e *entry, key string, v version, value []byte) {
 	if w.openCommit == nil {
 		w.openCommit = &Commit{Rev: w.rev + 1, Time: w.proposedAt}
 		w.s.tail.append(w.openCommit)
 		w.s.index.times.add(w.openCommit.Rev, w.proposedAt)
 	}
 	v.id = MakeID(w.openCommit.Rev, len(w.openCommit.Rows))
-	prev := w.s.index.add(key, v)
+	prev := w.s.index.add(e, key, v)
 	var prevID ID
 	if prev.version != 0 {
 		prevID = prev.id
@@ -154,7 +156,8 @@ func (w *Writer) Publish(index uint64) []*Commit {
 		s.flushBuffer.records[r.key] = r.data
 		s.flushBuffer.recordBytes += r.key.size() + int64(len(r.data))
 	}
-	if s.flushBuffer.oldestChange.IsZero() && index > s.applied.Load() {
+	first := s.flushBuffer.oldestChange.IsZero() && index > s.applied.Load()
+	if first {
 		s.flushBuffer.oldestChange = time.Now()
 	}
 	s.current.Store(w.rev)
@@ -176,7 +179,7 @@ func (w *Writer) Publish(index uint64) []*Commit {
 		s.diskWriter.waitForRoom()
 	case pending >= s.cfg.FlushBytes:
 		s.diskWriter.wake(wakeFlush)
-	default:
+	case first: // for later changes, its timer is set already
 		s.diskWriter.wake(wakeAge)
 	}
 	return commits
