@@ -33,9 +33,10 @@ const maxKeepFactor = 16
 // needs; it calls functions before and after each write; and it measures the writes.
 type logStore struct {
 	*wal.WAL
-	vfs   *walFS
-	filer *segmentFiler
-	meta  *metaStore
+	vfs    *walFS
+	filer  *segmentFiler
+	meta   *metaStore
+	recent recentEntries // for logView
 	// A power cut could still remove the end of the log that was read at the start.
 	unsynced      atomic.Bool
 	keepBytes     int64             // bytes that stay after a trim, for members that are behind
@@ -187,8 +188,10 @@ func (l *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	l.writeStart.Store(0)
 	if err != nil {
+		l.recent.clear()
 		return l.reportBroken(err)
 	}
+	l.recent.add(logs)
 	took := time.Since(began)
 	l.writeTimes[l.writeCount.Add(1)%writeTimesKept].Store(int64(took))
 	bytes := 0
@@ -291,6 +294,7 @@ func (l *logStore) DeleteRange(from, to uint64) error {
 	if err != nil {
 		return err
 	}
+	l.recent.clear()
 	if to >= last {
 		l.mu.Lock()
 		l.samples = nil

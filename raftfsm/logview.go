@@ -22,6 +22,9 @@ type logView struct {
 // differs from every entry of a leader, so raft replaces it. If it returned an error, raft would
 // refuse the leader's entries for ever.
 func (v *logView) GetLog(index uint64, e *raft.Log) error {
+	if v.recent.get(index, e) {
+		return nil
+	}
 	err := v.logStore.GetLog(index, e)
 	if !errors.Is(err, raft.ErrLogNotFound) {
 		return err

@@ -87,7 +87,7 @@ func (n *Node) soleVoter() bool {
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
 			voters++
-			self = self || s.ID == serverID(n.cfg.MemberID)
+			self = self || memberID(s.ID) == n.cfg.MemberID
 		}
 	}
 	return self && voters == 1
