@@ -26,9 +26,19 @@ const AskPrefix = "/limpet.Ask/"
 // maxMessage limits the size of a message to the server. The largest one has a log entry.
 const maxMessage = 64 << 20
 
+// window is how many bytes may be on their way in a connection. A fixed window turns off grpc-go's estimate of
+// the bandwidth, which adds a ping and its answer to each request and each response.
+const window = 512 << 10
+
+// workers is the number of goroutines that handle calls one after the other, so that their stacks need not grow.
+const workers = 8
+
 func newServer(register func(grpc.ServiceRegistrar)) *grpc.Server {
 	s := grpc.NewServer(
 		grpc.Creds(greetingCredentials{insecure.NewCredentials()}),
+		grpc.StaticStreamWindowSize(window),
+		grpc.StaticConnWindowSize(window),
+		grpc.NumStreamWorkers(workers),
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.UnaryInterceptor(checkPurpose),
@@ -192,6 +202,8 @@ func dialOnce(c net.Conn) func(context.Context, string) (net.Conn, error) {
 func newClient(dial func(context.Context, string) (net.Conn, error)) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///member",
 		grpc.WithContextDialer(dial),
+		grpc.WithStaticStreamWindowSize(window),
+		grpc.WithStaticConnWindowSize(window),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: false}),
