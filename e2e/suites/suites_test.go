@@ -80,6 +80,7 @@ func exceptionReasons(t *testing.T, pkg string) map[string]string {
 // module as the main one, and the tests write to their folders.
 func copyModule(t *testing.T) string {
 	t.Helper()
+	run(t, "../chaos", "go", "mod", "download", testsModule) // go list prints no folder before the download
 	from := strings.TrimSpace(run(t, "../chaos", "go", "list", "-m", "-f", "{{.Dir}}", testsModule))
 	to := filepath.Join(t.TempDir(), "tests")
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
