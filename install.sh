@@ -537,10 +537,16 @@ await_supervised() {
 # children are the processes that one has started.
 children() { [ -z "$1" ] || as_root cat "/proc/$1/task/$1/children" 2>/dev/null | tr -d ' ' || true; }
 
+# expects_others reports whether the settings make the member search for other boards.
+expects_others() {
+	case "$(setting bootstrap-expect)" in [2-9]) return 0 ;; esac
+	[ -n "$(setting join)" ] || [ "$(setting discover)" = true ]
+}
+
 # warn_if_apart tells of a board that has run alone, has data, and was now told to join others: it stays alone. It takes
 # some seconds until it has seen them.
 warn_if_apart() {
-	[ -z "$FIRST" ] && [ -n "$STARTED" ] && [ -n "$(setting join)" ] || return 0
+	[ -z "$FIRST" ] && [ -n "$STARTED" ] && expects_others || return 0
 	n=0
 	while [ $n -lt 20 ] && [ "$(member_command etcdctl member list | wc -l)" = 1 ]; do
 		said=$(member_command status | sed -n 's/^.* ago: \(this member is a cluster of its own.*\)/\1/p')

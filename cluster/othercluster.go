@@ -14,7 +14,8 @@ var ErrJoinOther = errors.New("this member has run alone, without any data, and 
 
 // otherClusterCheck looks for other clusters while this member is the only one of its own, though
 // its configuration names others. That happens if it ran alone first and was then started with
-// --join, or if the other members of --initial-cluster formed a cluster without it.
+// --join or --bootstrap-expect, or if the other members of --initial-cluster formed a cluster
+// without it.
 type otherClusterCheck struct {
 	self       *localMember
 	peers      *peerClient
@@ -70,7 +71,8 @@ func (c *otherClusterCheck) addresses(cluster uint64) []string {
 // others.
 func (l *localMember) isAlone() bool {
 	n := l.node.Load()
-	return n != nil && l.cfg.OnOtherCluster != nil && (l.toldToJoin() || len(l.cfg.Static) > 1) && len(n.Membership().Members) == 1
+	expectsOthers := l.toldToJoin() || l.cfg.Expect > 1 || len(l.cfg.Static) > 1
+	return n != nil && l.cfg.OnOtherCluster != nil && expectsOthers && len(n.Membership().Members) == 1
 }
 
 // toldToJoin reports whether this member was started with --join or --discover.

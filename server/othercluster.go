@@ -21,11 +21,14 @@ func (s *Server) isUnwritten() bool {
 // tells the operator why.
 func (s *Server) onOtherCluster(other *cluster.Description) {
 	settings := "--join and --discover"
-	if s.cfg.InitialCluster != "" {
+	switch {
+	case s.cfg.InitialCluster != "":
 		settings = "the others in --initial-cluster"
+	case s.cfg.BootstrapExpect > 1:
+		settings = "--bootstrap-expect, " + settings
 	}
 	data := ", with data,"
-	if s.isUnwritten() { // then --initial-cluster founds a cluster, and does not join one
+	if s.isUnwritten() { // --initial-cluster and --bootstrap-expect do not make a member leave its cluster
 		data = ""
 	}
 	text := fmt.Sprintf("this member is a cluster of its own%s and so does not join the cluster of %s. To keep its data, leave out %s. To give it up and join, stop limpet, move %s away, and start limpet again",
