@@ -508,7 +508,9 @@ await_service() {
 		waiting:*)
 			if [ $n -ge 5 ]; then
 				info "$NAME runs, and serves when it need not wait any more (${status#waiting: })"
-				case "$status" in *' token'*) REFUSED=true ;; esac
+				case "$status" in *'another token'*) warn "all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again" ;; esac
+				# A board that was only seen on the local network may belong to another cluster.
+				case "${status%; limpet runs with another token at *}" in *' token'*) REFUSED=true ;; esac
 				return 0
 			fi
 			;;

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"limpet/discovery"
 	"limpet/peer"
@@ -99,8 +100,8 @@ func (g *gossipView) missesMember(n *raftfsm.Node) bool {
 	return slices.ContainsFunc(n.Membership().Members, func(m *txn.Member) bool { return !alive[m.ID] })
 }
 
-// failureText returns with which hosts gossip has failed, and why. It is added to messages about
-// missing members.
+// failureText returns with which hosts gossip has failed, and why, and which hosts on the local
+// network have another token. It is added to messages about missing members.
 func (g *gossipView) failureText() string {
 	if g.self.cfg.Gossip == nil {
 		return ""
@@ -108,6 +109,12 @@ func (g *gossipView) failureText() string {
 	text := ""
 	for _, c := range g.self.cfg.Gossip.Warnings() {
 		text += "; " + c
+	}
+	if g.self.cfg.Beacon != nil {
+		if hosts := g.self.cfg.Beacon.OtherKeyHosts(); len(hosts) > 0 {
+			// install.sh looks for these words, at the end of the message.
+			text += "; limpet runs with another token at " + strings.Join(hosts, ", ")
+		}
 	}
 	return text
 }

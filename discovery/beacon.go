@@ -73,6 +73,7 @@ type Beacon struct {
 	port    uint16
 
 	dropped   atomic.Int64
+	otherKeys otherKeyHosts
 	wg        sync.WaitGroup
 	done      chan struct{} // closed by Close
 	closeOnce sync.Once
@@ -192,6 +193,10 @@ func (b *Beacon) closeConns() error {
 
 // Dropped returns how many packets did not come from a beacon with one of the keys.
 func (b *Beacon) Dropped() int64 { return b.dropped.Load() }
+
+// OtherKeyHosts returns the addresses of hosts that have recently searched with another key. They
+// are not authenticated: use them only in messages.
+func (b *Beacon) OtherKeyHosts() []string { return b.otherKeys.list(time.Now()) }
 
 // Find asks the local network for gossip addresses, and returns them sorted. It returns when ctx
 // ends, or answerPause after the last answer. It is no error if nobody answers. It returns an error
@@ -386,12 +391,16 @@ func (b *Beacon) receive(c *net.UDPConn) {
 			}
 			continue
 		}
+		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
 		p, seal, err := b.open(buf[:n])
 		if err != nil {
+			if isPacket(buf[:n]) {
+				b.otherKeys.add(from.Addr(), time.Now())
+			}
 			b.dropped.Add(1)
 			continue
 		}
-		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+		b.otherKeys.remove(from.Addr())
 		if p.kind == kindAsk {
 			b.answer(c, seal, p.nonce, from)
 		} else {

@@ -86,9 +86,14 @@ func (s sealer) seal(p packet) []byte {
 	return s.aead.Seal(out, nil, body[:packetBody], out)
 }
 
+// isPacket reports whether b has the size and the header of a packet.
+func isPacket(b []byte) bool {
+	return len(b) == packetBytes && string(b[:len(packetMagic)]) == packetMagic && b[packetHeader-1] == packetVersion
+}
+
 // open is the inverse of seal.
 func (s sealer) open(b []byte) (packet, error) {
-	if len(b) != packetBytes || string(b[:len(packetMagic)]) != packetMagic || b[packetHeader-1] != packetVersion {
+	if !isPacket(b) {
 		return packet{}, errPacket
 	}
 	body, err := s.aead.Open(nil, nil, b[packetHeader:], b[:packetHeader])

@@ -105,3 +105,23 @@ func TestLastMember(t *testing.T) {
 	m.Must("limpet-uninstall.sh --force --delete-snapshots")
 	m.checkNothingLeft(before)
 }
+
+// TestFoundersWithDifferentTokens installs two machines with --bootstrap-expect and no token, so that each
+// makes its own. Each must name the other one.
+func TestFoundersWithDifferentTokens(t *testing.T) {
+	t.Parallel()
+	n, all := newMachines(t, 2)
+	from := newMirror(t, n)
+	a, b := all[0], all[1]
+	const hint = "limpet runs with another token at "
+	a.Install(from, "--bootstrap-expect 3").MustSucceed()
+	if text := b.Install(from, "--bootstrap-expect 3").MustSucceed(); !strings.Contains(text, hint+a.IP().String()) || !strings.Contains(text, "same LIMPET_TOKEN") {
+		t.Fatalf("install.sh did not name the board with another token, or what to do:\n%s", text)
+	}
+	a.Eventually("the first board names the second", func() error {
+		if got := a.Run("limpet status").Stdout; !strings.Contains(got, hint+b.IP().String()) {
+			return fmt.Errorf("limpet status printed:\n%s", got)
+		}
+		return nil
+	})
+}
