@@ -423,6 +423,26 @@ put_files() {
 	fi
 }
 
+# put_help installs manual pages and shell completions. man and the shells search /usr/local/share,
+# so a program in another folder gets none. The service does not need them: a failure is a warning.
+put_help() {
+	[ "$BIN_DIR" = /usr/local/bin ] || return 0
+	mkdir -p "$TMP/share/man/man1"
+	"$BIN" man --dir "$TMP/share/man/man1" >/dev/null 2>&1 || return 0 # an older version has no such command
+	for file in bash-completion/completions/limpet zsh/site-functions/_limpet fish/vendor_completions.d/limpet.fish; do
+		mkdir -p "$TMP/share/${file%/*}"
+		"$BIN" completion "${file%%[-/]*}" >"$TMP/share/$file" # each path begins with the name of its shell
+	done
+	for file in $(cd "$TMP/share" && find . -type f); do
+		path=/usr/local/share/${file#./}
+		! cmp -s "$TMP/share/$file" "$path" || continue
+		if ! as_root mkdir -p "${path%/*}" || ! as_root cp "$TMP/share/$file" "$path"; then
+			warn "manual pages and shell completions could not be installed"
+			return 0
+		fi
+	done
+}
+
 # state is what the running service was started from.
 state() {
 	for file in "$BIN" "$CONFIG" "/etc/$NAME/token" "$UNIT_DIR/$NAME.service" "/etc/init.d/$NAME"; do
@@ -678,6 +698,7 @@ main() {
 	make_folders
 	put_files
 	put_link
+	put_help
 	enable_service
 	warn_of_machine
 	start_service

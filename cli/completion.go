@@ -35,7 +35,7 @@ func completionCommand() *cli.Command {
 		Name:      "completion",
 		Usage:     "print a script that completes limpet's commands in a shell",
 		ArgsUsage: "bash|zsh|fish",
-		Description: "The packages of limpet install these scripts. Without a package:\n\n" +
+		Description: "install.sh and the packages install these scripts. Otherwise:\n\n" +
 			"    source <(limpet completion bash)    # in ~/.bashrc\n" +
 			"    source <(limpet completion zsh)     # in ~/.zshrc, after compinit\n" +
 			"    limpet completion fish | source     # in ~/.config/fish/config.fish",

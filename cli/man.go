@@ -24,7 +24,7 @@ func manCommand(version string) *cli.Command {
 		Name:      "man",
 		Usage:     "print the manual page of limpet, or of one of its commands",
 		ArgsUsage: "[COMMAND]",
-		Description: "The packages of limpet install all pages. Without a package:\n\n" +
+		Description: "install.sh and the packages install all pages. Otherwise:\n\n" +
 			"    limpet man server | man -l -\n" +
 			"    limpet man --dir /usr/local/share/man/man1",
 		OnUsageError: cmdline.OnUsageError,

@@ -144,6 +144,16 @@ if [ -z "$keep" ]; then
 	rmdir "/var/lib/$name" 2>/dev/null # systemd always creates it, even if the data is elsewhere
 fi
 
+# remove_help removes the manual pages and shell completions of install.sh, and their folders if
+# these are empty.
+remove_help() (
+	cd /usr/local/share 2>/dev/null || return 0
+	rm -f man/man1/limpet.1 man/man1/limpet-*.1 bash-completion/completions/limpet \
+		zsh/site-functions/_limpet fish/vendor_completions.d/limpet.fish || true
+	rmdir man/man1 2>/dev/null || true
+	rmdir -p bash-completion/completions zsh/site-functions fish/vendor_completions.d 2>/dev/null || true
+)
+
 script=$0
 rm -f "$bin_dir/$name-uninstall.sh" "$script" "/run/$name.changed"
 # Other installations are found by their uninstall scripts, since their units may be in any folder.
@@ -160,6 +170,7 @@ else
 		rm -f "$bin_dir/etcdctl"
 	fi
 	rm -f "$bin" "$bin_dir/limpet-killall.sh"
+	[ "$bin_dir" != /usr/local/bin ] || remove_help
 	# The user is removed if install.sh has created it, and no other settings need it.
 	if [ -z "$keep" ] && [ "$user" = limpet ] && grep -q '^limpet:[^:]*:[^:]*:[^:]*:limpet service' /etc/passwd &&
 		[ -z "$(find /etc -maxdepth 2 -path '/etc/limpet*/config.yaml')" ]; then

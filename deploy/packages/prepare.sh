@@ -68,6 +68,16 @@ put_link() {
 	mv -fT "$1.new" "$1" 2>/dev/null || mv -f "$1.new" "$1" # busybox may know no -T
 }
 
+# remove_help removes the manual pages and shell completions of install.sh, and their folders if
+# these are empty.
+remove_help() (
+	cd /usr/local/share 2>/dev/null || return 0
+	rm -f man/man1/limpet.1 man/man1/limpet-*.1 bash-completion/completions/limpet \
+		zsh/site-functions/_limpet fish/vendor_completions.d/limpet.fish || true
+	rmdir man/man1 2>/dev/null || true
+	rmdir -p bash-completion/completions zsh/site-functions fish/vendor_completions.d 2>/dev/null || true
+)
+
 take_over() {
 	old=$1 dir=${1%/*} found=taken-over
 	! is_enabled || found="$found enabled"
@@ -78,6 +88,7 @@ take_over() {
 	fi
 	rm -f /etc/systemd/system/limpet.service /usr/local/lib/systemd/system/limpet.service
 	rm -f "$dir/limpet-uninstall.sh" /run/limpet.changed
+	[ "$dir" != /usr/local/bin ] || remove_help # they would hide those of the package
 	if [ "$(readlink "$dir/etcdctl" 2>/dev/null)" = "$old" ]; then
 		put_link "$dir/etcdctl"
 	fi
