@@ -268,9 +268,9 @@ func (c *client) expect(want ...string) {
 func (c *client) expectAfter(d time.Duration, want ...string) {
 	c.t.Helper()
 	c.expect()
-	time.Sleep(d - 1)
+	time.Sleep(d - time.Nanosecond)
 	c.expect()
-	time.Sleep(1)
+	time.Sleep(time.Nanosecond)
 	c.expect(want...)
 }
 
