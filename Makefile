@@ -22,7 +22,7 @@ FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-kube e2e-monitoring e2e-s3 e2e-install e2e-long chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
+.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-monitoring e2e-s3 e2e-install e2e-long chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
 build: ## the static binary, ./limpet
 	$(GO) build -trimpath -tags "$(TAGS)" -ldflags "$(LDFLAGS)" -o "$(BINARY)" .
@@ -48,17 +48,20 @@ test-race:
 test-tools:
 	cd tools && $(GO) test ./...
 
-check: ## format, vet, staticcheck, shellcheck, import table
+check: ## format, vet, staticcheck, shellcheck, tsc, mypy, pyflakes, import table
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
 	GO="$(GO)" sh tools/lint.sh
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product
 
-e2e: e2e-side e2e-kube e2e-monitoring e2e-s3 e2e-install ## against the real etcd, the real Kubernetes, Prometheus' parser, a real S3 store, and on booted machines
+e2e: e2e-side e2e-conformance e2e-kube e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Prometheus' parser, a real S3 store, and on booted machines
 
 e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
 	cd e2e && $(GO) test -p 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -v '/install$$')
+
+e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python
+	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...
 
 e2e-install: ## install.sh and the packages on Debians that are booted in containers, as root; the first time, these are fetched
 	cd e2e && $(GO) test -parallel 4 -count=1 -timeout 40m -v ./install # machines mostly wait

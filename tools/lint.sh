@@ -1,14 +1,16 @@
 #!/bin/sh
-# Checks what git tracks: each Go module with go vet and staticcheck, each shell script with shellcheck.
-# All checks run, even if an earlier one fails.
+# Checks what git tracks: each Go module with go vet and staticcheck, each shell script with shellcheck,
+# JavaScript with tsc, Python with mypy and pyflakes. All checks run, even if an earlier one fails.
 set -eu
 cd "$(dirname "$0")/.."
 go=${GO:-go}
 
-if ! command -v shellcheck >/dev/null; then
-	echo 'shellcheck is missing: please install the package shellcheck' >&2
-	exit 1
-fi
+for tool in shellcheck npm mypy pyflakes3; do
+	if ! command -v "$tool" >/dev/null; then
+		echo "$tool is missing: please install the package $tool" >&2
+		exit 1
+	fi
+done
 staticcheck=$("$go" tool -modfile=tools/go.mod -n staticcheck) # builds staticcheck and prints its path
 status=0
 
@@ -24,4 +26,9 @@ echo 'shellcheck: all scripts'
 	git ls-files '*.sh'
 	git grep -nE '^#!.*(sh|openrc-run)\>' | sed -n 's/:1:#!.*//p'
 } | sort -u | xargs shellcheck --exclude=SC2148 || status=1 # a script without a #! line is read as bash
+
+echo 'tsc, mypy, pyflakes: e2e/conformance'
+(cd e2e/conformance/node && sh install.sh && node_modules/.bin/tsc --checkJs) || status=1
+(cd e2e/conformance/python && mypy --no-error-summary .) || status=1
+pyflakes3 e2e/conformance/python || status=1
 exit $status
