@@ -15,6 +15,10 @@ MIRROR  ?= $(shell sed -n 's/^MIRROR=.*MIRROR:-\(.*\)}$$/\1/p' "$(DIST)/install.
 # What nobody asks for here, and a megabyte: traces of gRPC's own on a debug page,
 # manual pages of urfave/cli, HTTP/2 of net/http (gRPC has its own, and all others use HTTP/1.1).
 TAGS    := grpcnotrace,urfave_cli_no_docs,nethttpomithttp2
+# Packages that serve no request are compiled without inlining, which saves 650 kB.
+COLD    := limpet/cli/... go.etcd.io/etcd/etcdctl/... github.com/spf13/... github.com/urfave/... \
+	github.com/olekukonko/... go.yaml.in/... github.com/minio/minio-go/... github.com/miekg/dns
+GCFLAGS := $(patsubst %,-gcflags=%=-l,$(COLD))
 LDFLAGS  = -s -w -X main.version=$(VERSION) -X limpet/cli.linkedCommit=$(COMMIT)
 CACHE   := $(CURDIR)/.cache
 
@@ -25,11 +29,11 @@ export CGO_ENABLED ?= 0
 .PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-monitoring e2e-s3 e2e-install e2e-long chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
 build: ## the static binary, ./limpet
-	$(GO) build -trimpath -tags "$(TAGS)" -ldflags "$(LDFLAGS)" -o "$(BINARY)" .
+	$(GO) build -trimpath -tags "$(TAGS)" $(GCFLAGS) -ldflags "$(LDFLAGS)" -o "$(BINARY)" .
 
 release: ## binaries and packages of all architectures, hashes, SBOMs, image: DIST/VERSION; ARCH=amd64,arm64 for some; MIRROR=URL for install.sh; APT_KEY=FILE signs for apt
 	cd tools && $(GO) run ./release -repo "$(CURDIR)" -out "$(abspath $(DIST))" -arch "$(ARCH)" \
-		-version "$(VERSION)" -tags "$(TAGS)" -channel "$(CHANNEL)" -mirror "$(MIRROR)" -apt-key "$(abspath $(APT_KEY))" -commit "$(COMMIT)" -time "$(SOURCE_DATE_EPOCH)"
+		-version "$(VERSION)" -tags "$(TAGS)" -no-inline "$(COLD)" -channel "$(CHANNEL)" -mirror "$(MIRROR)" -apt-key "$(abspath $(APT_KEY))" -commit "$(COMMIT)" -time "$(SOURCE_DATE_EPOCH)"
 
 release-check: ## two clones, two empty build caches, the same bytes
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m -v -run TestReproducible ./release
@@ -95,7 +99,7 @@ etcd-suites: ## etcd's own end-to-end tests, with limpet as etcd: RUN=common/Tes
 demo-cluster: build ## three boards in namespaces become a cluster, lose the leader, and go on
 	LIMPET=./limpet sh deploy/demo-cluster.sh
 
-bench: ## limpet beside etcd and kine; writes bench/RESULTS.md
+bench: ## limpet beside etcd; writes bench/RESULTS.md
 	cd bench && $(GO) run . -write
 
 fuzz: ## every fuzz target for FUZZTIME, one after the other

@@ -71,9 +71,13 @@ func (t target) fileName() string { return "limpet-linux-" + t.name }
 // compiler and the user's Go flags are excluded. The linker gets version and commit from here, because what
 // the go command adds about the commit differs between a clone and a worktree.
 func (r release) build(t target, path string) error {
-	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-tags", r.tags,
+	args := []string{"build", "-trimpath", "-buildvcs=false", "-tags", r.tags}
+	for pattern := range strings.FieldsSeq(r.noInline) {
+		args = append(args, "-gcflags="+pattern+"=-l")
+	}
+	cmd := exec.Command("go", append(args,
 		"-ldflags", fmt.Sprintf("-s -w -X main.version=%s -X limpet/cli.linkedCommit=%s", r.version, r.commit),
-		"-o", path, ".")
+		"-o", path, ".")...)
 	cmd.Dir = r.repo
 	// With an empty GOFLAGS, the value from go env -w would apply.
 	cmd.Env = append(os.Environ(), "GOFLAGS=-mod=readonly", "GOEXPERIMENT=", "GOWORK=off", "CGO_ENABLED=0", "GOOS=linux")
