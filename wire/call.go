@@ -39,7 +39,7 @@ func (c *Call) openLocked(timeout string, hasTimeout bool) {
 	if hasTimeout {
 		var err error
 		if c.timeout, err = parseTimeout(timeout); err != nil {
-			refused = refuse(http.StatusBadRequest, codes.Internal, "%v", err)
+			refused = refuse(http.StatusBadRequest, codes.Internal, "malformed grpc-timeout: %v", err)
 		} else if c.timeout == 0 {
 			refused = &refusal{http.StatusOK, status.FromContextError(context.DeadlineExceeded)}
 		}

@@ -91,7 +91,7 @@ func TestHeadersAndTrailers(t *testing.T) {
 func TestPlainHTTP(t *testing.T) {
 	scenario(t, Config{}, func(t *testing.T, s *testServer, c *client) {
 		c.headers(1, true, ":method=GET", ":scheme=http", ":path=/")
-		c.expect("1 HEADERS :status=415 content-type=text/plain *", "1 DATA *", "1 END")
+		c.expect("1 HEADERS :status=415 content-type=application/grpc *", "1 DATA *", "1 END")
 		c.headers(3, true, ":method=HEAD", ":scheme=http", ":path=/")
 		c.expect("3 END :status=415 *") // its answer must have no body
 	})

@@ -187,11 +187,16 @@ var timeoutUnits = map[byte]time.Duration{
 
 // parseTimeout reads the value of grpc-timeout: up to eight digits and a unit.
 func parseTimeout(s string) (time.Duration, error) {
-	if len(s) >= 2 && len(s) <= 9 {
-		unit := timeoutUnits[s[len(s)-1]]
-		if n, err := strconv.ParseUint(s[:len(s)-1], 10, 32); err == nil && unit != 0 {
-			return min(time.Duration(n), math.MaxInt64/unit) * unit, nil
-		}
+	switch {
+	case len(s) < 2:
+		return 0, fmt.Errorf("transport: timeout string is too short: %q", s)
+	case len(s) > 9:
+		return 0, fmt.Errorf("transport: timeout string is too long: %.256q", s)
 	}
-	return 0, fmt.Errorf("malformed grpc-timeout: %.32q", s)
+	unit := timeoutUnits[s[len(s)-1]]
+	if unit == 0 {
+		return 0, fmt.Errorf("transport: timeout unit is not recognized: %q", s)
+	}
+	n, err := strconv.ParseUint(s[:len(s)-1], 10, 32)
+	return min(time.Duration(n), math.MaxInt64/unit) * unit, err
 }

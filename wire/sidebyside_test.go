@@ -138,7 +138,7 @@ var (
 	invalidChanges = []string{
 		":method=GET", ":path=/t/Unknown", ":path=/unknown/Unary", ":path=/t", ":path=t/Unary", ":path=/t/", ":path=//Unary", ":path=/",
 		":authority", "+:path=/t/Unary", ":other=1", "+host=second", "te", "X=1", "x y=1", "x=\n", "x-bin=*", "connection=close",
-		"grpc-timeout=0S", "grpc-encoding=unknown",
+		"grpc-timeout=0S", "grpc-timeout=1x", "grpc-timeout=S", "grpc-timeout=soon", "grpc-timeout=123456789S", "grpc-encoding=unknown",
 	}
 )
 
@@ -234,7 +234,6 @@ func TestDeliberateDifferences(t *testing.T) {
 		{"te=gzip", malformed, served, "RFC 9113, section 8.2.2"},
 		{"content-length=1", malformed, served, "RFC 9113, section 8.1.1"},
 		{"content-type=text/html", ":status=415.*grpc-status=3.*data This port", ":status=415.*grpc-status=3; data $", "a browser can show a text"},
-		{"grpc-timeout=1x", `:status=400.*timeout: "1x" grpc-status=13`, ":status=400.*unit.*grpc-status=13", "one text serves all invalid timeouts"},
 		{":path=/t/" + text(300), `method \w{256} for`, `method \w{300} for`, "an error repeats only a bounded part of a request"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

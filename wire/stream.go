@@ -95,7 +95,7 @@ func (s *stream) serveStream() error {
 	return m.stream(m.service, s)
 }
 
-// servePlainHTTP answers a request that is not gRPC, in a way that both kinds of clients can show.
+// servePlainHTTP answers a request that is not gRPC with the headers of grpc-go, and a text for people.
 func (s *stream) servePlainHTTP() error {
 	c, refused := s.conn, s.call.head.refusal
 	c.mu.Lock()
@@ -104,7 +104,7 @@ func (s *stream) servePlainHTTP() error {
 		return nil
 	}
 	s.call.sentHeaders = true
-	c.headers.fieldsLocked(s.call.id, 0, appendStatus(firstFields(refused.httpStatus, "text/plain"), refused.status))
+	c.headers.fieldsLocked(s.call.id, 0, appendStatus(firstFields(refused.httpStatus, grpcContentType), refused.status))
 	if s.writeLocked([]byte("This port serves only gRPC over HTTP/2. Use HTTP/1.1 for other requests.\n")) {
 		c.out.frameLocked(http2.FrameData, http2.FlagDataEndStream, s.call.id)
 		s.call.closeLocked()
