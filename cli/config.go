@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/connect"
 	"limpet/cli/serverflags"
 	"limpet/safefile"
 )
@@ -18,7 +19,7 @@ import (
 func configCommand() *cli.Command {
 	all := serverflags.Settings()
 	flags := []cli.Flag{
-		&cli.StringFlag{Name: "file", Usage: "the configuration file", Required: true},
+		configFileFlag(),
 		&cli.StringSliceFlag{Name: "unset", Usage: "a key to set back to its default"},
 		&cli.StringFlag{Name: "token-owner", Usage: "owner of the token's file; only root can set another user"},
 	}
@@ -37,9 +38,9 @@ func configCommand() *cli.Command {
 				"file is only written if a member could start with the new settings. A token is written\n" +
 				"into the file that token-file names, or into a file beside the configuration file.\n" +
 				"Only its owner can read it. Without flags, the command checks the file:\n\n" +
-				"    limpet config set --file /etc/limpet/config.yaml --quota-backend-bytes 4294967296\n" +
-				"    limpet config set --file /etc/limpet/config.yaml --unset join\n" +
-				"    limpet config set --file /etc/limpet/config.yaml",
+				"    limpet config set --quota-backend-bytes 4294967296\n" +
+				"    limpet config set --unset join\n" +
+				"    limpet config set --file other.yaml",
 			CustomHelpTemplate: configHelp,
 			OnUsageError:       cmdline.OnUsageError,
 			Flags:              cmdline.WithCachedNames(flags),
@@ -50,23 +51,50 @@ func configCommand() *cli.Command {
 			ArgsUsage:    "KEY",
 			Description:  "The command fails if the file does not have the key. A member uses the default then.",
 			OnUsageError: cmdline.OnUsageError,
-			Flags:        []cli.Flag{&cli.StringFlag{Name: "file", Usage: "the configuration file", Required: true}},
+			Flags:        []cli.Flag{configFileFlag()},
 			Action:       getConfig,
 		}},
 	}
+}
+
+func configFileFlag() cli.Flag {
+	return &cli.StringFlag{Name: "file", Usage: "the configuration file; default: LIMPET_CONFIG_FILE or /etc/limpet/config.yaml"}
+}
+
+// configFilePath returns the file that --file names, or else that of the installed member. It does not read the
+// file, since the command may be about to repair it.
+func configFilePath(c *cli.Context) (string, error) {
+	if c.IsSet("file") {
+		return c.String("file"), nil
+	}
+	if file := os.Getenv("LIMPET_CONFIG_FILE"); file != "" {
+		return file, nil
+	}
+	file := connect.InstalledConfigFile
+	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
+		return "", cmdline.NewUsageError(fmt.Errorf("--file is missing, and %s does not exist; see %s --help", file, cmdline.CommandPath(c)))
+	}
+	return file, nil
 }
 
 func getConfig(c *cli.Context) error {
 	if c.NArg() != 1 {
 		return fmt.Errorf("limpet config get takes one key, got %d; see limpet config get --help", c.NArg())
 	}
-	file, key := c.String("file"), c.Args().First()
+	file, err := configFilePath(c)
+	if err != nil {
+		return err
+	}
+	key := c.Args().First()
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("--file: %w", err)
 	}
 	doc, err := serverflags.ReadDocument(file, data)
 	if err != nil {
+		return err
+	}
+	if err := doc.CheckSpelling(serverflags.Settings(), key); err != nil {
 		return err
 	}
 	in, i := doc.Find(key)
@@ -81,17 +109,20 @@ func getConfig(c *cli.Context) error {
 // its own help.
 const configHelp = `limpet config set: {{.Usage}}
 
-  limpet config set --file FILE [--unset KEY] [--token-owner USER] [flags of limpet server]
+  limpet config set [--file FILE] [--unset KEY] [--token-owner USER] [flags of limpet server]
 
 {{.Description}}
 
-  --file FILE          the configuration file
+  --file FILE          the configuration file; default: LIMPET_CONFIG_FILE or /etc/limpet/config.yaml
   --unset KEY          a key to set back to its default; may be repeated
   --token-owner USER   owner of the token's file; only root can set another user
 `
 
 func setConfig(c *cli.Context, all []serverflags.Setting) error {
-	file := c.String("file")
+	file, err := configFilePath(c)
+	if err != nil {
+		return err
+	}
 	owner, err := lookUpOwner(c.String("token-owner"))
 	if err != nil {
 		return err
@@ -102,6 +133,9 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	}
 	doc, err := serverflags.ReadDocument(file, before)
 	if err != nil {
+		return err
+	}
+	if err := doc.CheckSpelling(all, c.StringSlice("unset")...); err != nil {
 		return err
 	}
 	token, err := doc.SetFromFlags(c, all)

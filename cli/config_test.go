@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/cli/connect"
 )
 
 const someToken = "0123456789abcdef0123456789abcdef"
@@ -191,5 +193,41 @@ func TestConfigSetRepairsTheTokenFile(t *testing.T) {
 		if got := strings.Contains(out, "the token: written to "); got != change {
 			t.Errorf("the output mentions a change of the token's file: %v, want %v", got, change)
 		}
+	}
+}
+
+// TestConfigOfInstalledMember checks which file the commands use without --file.
+func TestConfigOfInstalledMember(t *testing.T) {
+	cleanEnv(t)
+	for _, line := range []string{"config get name", "config set --name a"} {
+		_, err := limpet(strings.Fields(line)...)
+		wantError(t, err, "--file is missing…")
+	}
+	connect.InstalledConfigFile = writeFile(t, "config.yaml", "election-timeout: soon\n") // set must be able to repair it
+	mustRun(t, "config", "set", "--name", "installed", "--unset", "election-timeout")
+	got := mustRun(t, "config", "get", "name")
+	t.Setenv("LIMPET_CONFIG_FILE", writeFile(t, "config.yaml", "name: variable\n"))
+	got += mustRun(t, "config", "get", "name")
+	got += mustRun(t, "config", "get", "name", "--file", writeFile(t, "config.yaml", "name: flag\n"))
+	if want := "installed\nvariable\nflag\n"; got != want {
+		t.Errorf("names: got %q, want %q", got, want)
+	}
+}
+
+// TestConfigMisspeltKey checks that a misspelt key is refused, unless the file has it.
+func TestConfigMisspeltKey(t *testing.T) {
+	cleanEnv(t)
+	file := writeFile(t, "config.yaml", "join: a\n")
+	for _, line := range []string{"config set --unset join --unset jion", "config get jion"} {
+		_, err := limpet(append(strings.Fields(line), "--file", file)...)
+		wantError(t, err, "there is no key jion; did you mean join?")
+	}
+	if got := fileContent(t, file); got != "join: a\n" {
+		t.Errorf("a refused command has changed the file to %q", got)
+	}
+	file = writeFile(t, "config.yaml", "jion: a\n")
+	mustRun(t, "config", "set", "--file", file, "--unset", "jion", "--unset", "jion", "--unset", "some-day")
+	if got := fileContent(t, file); got != "" {
+		t.Errorf("the file has %q, want nothing", got)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
 
+	"limpet/cli/cmdline"
 	"limpet/safefile"
 	"limpet/server"
 	"limpet/trust"
@@ -129,6 +130,21 @@ func (d *Document) Set(key string, value *yaml.Node) {
 	value.LineComment = old.LineComment
 	in.Content[i+1] = value
 	d.changes = append(d.changes, fmt.Sprintf("%s: %s (was %s)", key, value.Value, ValueText(old, nil)))
+}
+
+// CheckSpelling returns an error if a key is neither known nor in the file, but similar to a known one. Other
+// unknown keys pass, since they may belong to another release.
+func (d *Document) CheckSpelling(all []Setting, keys ...string) error {
+	known := knownKeys(all)
+	for _, key := range keys {
+		if _, i := d.Find(key); i >= 0 || slices.Contains(known, key) {
+			continue
+		}
+		if near := cmdline.Nearest(key, known); near != "" {
+			return fmt.Errorf("there is no key %s; did you mean %s?", key, near)
+		}
+	}
+	return nil
 }
 
 // Unset removes a key, so that its default is used.

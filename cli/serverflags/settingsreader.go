@@ -110,10 +110,7 @@ const minQuota = 1 << 20
 // since it would begin with other settings than intended. If it has data, it only gets a warning, so that
 // neither an upgrade nor a new key of etcd's stops it.
 func (r *Reader) checkUnknownKeys(all []Setting) error {
-	known := slices.Collect(maps.Keys(etcdSections))
-	for _, f := range Flags(all) {
-		known = append(known, f.Names()[0])
-	}
+	known := knownKeys(all)
 	for _, key := range r.unknownKeys {
 		near := cmdline.Nearest(key, known)
 		if near != "" && !mayHaveData(r.Config) {
@@ -126,6 +123,15 @@ func (r *Reader) checkUnknownKeys(all []Setting) error {
 		r.warn("unknown key in the configuration file; it has no effect", with...)
 	}
 	return nil
+}
+
+// knownKeys returns the keys that a configuration file may have.
+func knownKeys(all []Setting) []string {
+	known := slices.Collect(maps.Keys(etcdSections))
+	for _, f := range Flags(all) {
+		known = append(known, f.Names()[0])
+	}
+	return known
 }
 
 // mayHaveData reports whether the data directory has a member, or cannot be read.
