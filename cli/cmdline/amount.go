@@ -58,10 +58,12 @@ func (a *Amount) parse(text string) (int64, error) {
 		return 0, errAmount
 	}
 	number.Mul(number, new(big.Rat).SetInt64(unit))
-	if !number.IsInt() || !number.Num().IsInt64() {
+	// A part of a byte is dropped, as in 1.2GiB. A size is never rounded to 0, which often means the default.
+	whole := new(big.Int).Quo(number.Num(), number.Denom())
+	if !whole.IsInt64() || !number.IsInt() && (unit == 1 || whole.Sign() == 0) {
 		return 0, errAmount
 	}
-	return number.Num().Int64(), nil
+	return whole.Int64(), nil
 }
 
 // AllowedValues returns, for error messages, which values the flag takes.
