@@ -131,6 +131,9 @@ func NewRemoteClient(c *cli.Context, endpoints, prefix string) (*Client, error) 
 	if len(mc.Endpoints) == 0 {
 		return nil, fmt.Errorf("--%s is empty; give a client URL such as https://127.0.0.1:2379", endpoints)
 	}
+	for i, ep := range mc.Endpoints {
+		mc.Endpoints[i] = WithDefaultPort(ep, ca+cert != "")
+	}
 	if mc.Timeout <= 0 {
 		return nil, cmdline.InvalidValue("timeout", mc.Timeout.String(), "a duration such as 5s")
 	}
