@@ -136,6 +136,17 @@ func withFile(file string, err error) error {
 	return err
 }
 
+// etcdFileError is the ErrDamaged for a file of etcd. Its text names no damage, since the file may be intact.
+type etcdFileError struct{}
+
+// Error implements error.
+func (etcdFileError) Error() string {
+	return "it is a snapshot or database of etcd, not of limpet; to make a data directory from it, run limpet import etcd FILE --data-dir DIR"
+}
+
+// Unwrap returns ErrDamaged.
+func (etcdFileError) Unwrap() error { return ErrDamaged }
+
 // damagedf returns an ErrDamaged with this text.
 func damagedf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrDamaged}, args...)...)
@@ -187,7 +198,7 @@ func (c *Contents) readDatabase(ctx context.Context, d *Database) error {
 	})
 	switch {
 	case errors.Is(err, sqlstore.ErrImageRefused) && isBolt(d.Path):
-		return damagedf("it is a database of etcd, which limpet cannot restore; limpet import etcd can make a data directory from it")
+		return etcdFileError{}
 	case errors.Is(err, sqlstore.ErrImageRefused): // without the file's name, since the file may be a copy of the snapshot
 		return damagedf("%s", strings.TrimPrefix(err.Error(), fmt.Sprintf("%v: %s: ", sqlstore.ErrImageRefused, d.Path)))
 	case err != nil:

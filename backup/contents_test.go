@@ -169,7 +169,11 @@ func (s fixedPlace) Fetch(_ context.Context, _ string, size func(int64) error, w
 func wantOnce(t *testing.T, what string, err error, spool string) {
 	t.Helper()
 	text := fmt.Sprint(err)
-	if strings.Count(text, ErrDamaged.Error()) != 1 || strings.Contains(text, "\n") || strings.Contains(text, "sqlstore") || strings.Contains(text, spool) {
+	says := ErrDamaged.Error()
+	if errors.Is(err, etcdFileError{}) {
+		says = "database of etcd"
+	}
+	if strings.Count(text, says) != 1 || strings.Contains(text, "\n") || strings.Contains(text, "sqlstore") || strings.Contains(text, spool) {
 		t.Errorf("%s: %q, want it once, and without internals", what, text)
 	}
 }

@@ -81,3 +81,18 @@ func TestExportForEtcd(t *testing.T) {
 		t.Errorf("a refused export has created a file: %v", err)
 	}
 }
+
+// TestSnapshotOfEtcd checks that commands for limpet's snapshots do not call one of etcd damaged.
+func TestSnapshotOfEtcd(t *testing.T) {
+	cleanEnv(t)
+	dir := t.TempDir()
+	at, _ := runMember(t, filepath.Join(dir, "data"))
+	file := filepath.Join(dir, "etcd.db")
+	mustRun(t, "export", "--endpoints", at, "--format", "etcd-snapshot", file)
+	for _, args := range [][]string{{"snapshot", "status"}, {"snapshot", "restore", "--data-dir", filepath.Join(dir, "new")}} {
+		_, err := limpet(append(args, file)...)
+		if err == nil || strings.Contains(err.Error(), "damaged") || !strings.Contains(err.Error(), "limpet import etcd") {
+			t.Errorf("%q: got %v, want an error that names limpet import etcd and no damage", args, err)
+		}
+	}
+}
