@@ -132,6 +132,14 @@ func printStatus(w io.Writer, report *cluster.Report, rows []memberStatus, outpu
 		enc.SetIndent("", "  ")
 		return enc.Encode(clusterStatus{report, rows})
 	}
+	var text strings.Builder
+	if err := printStatusText(&text, report, rows); err != nil {
+		return err
+	}
+	return printer.Wrapped(w, text.String())
+}
+
+func printStatusText(w io.Writer, report *cluster.Report, rows []memberStatus) error {
 	if report != nil {
 		if err := printReport(w, report); err != nil {
 			return err

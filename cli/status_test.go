@@ -3,9 +3,13 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
+	"io"
 	"reflect"
 	"strings"
 	"testing"
+
+	"limpet/cli/printer"
+	"limpet/cluster"
 )
 
 // board is a healthy member, ill has an alarm, and gone does not answer.
@@ -75,4 +79,33 @@ func printStatusRows(t *testing.T, output string, rows ...memberStatus) string {
 		t.Fatalf("printStatus(%s): %v", output, err)
 	}
 	return out.String()
+}
+
+// TestStatusWrapsOnATerminal checks that long lines are wrapped on a terminal only. Scripts read whole lines.
+func TestStatusWrapsOnATerminal(t *testing.T) {
+	long := strings.Repeat("for a member; ", 20) + "end"
+	const command = "`systemctl stop limpet && mv -T /var/lib/limpet /var/lib/limpet.old && systemctl start limpet`"
+	report := &cluster.Report{Member: "1", Name: "a", Waiting: long, Others: []string{"run " + command}}
+	rows := []memberStatus{board, {Endpoint: "a:1", Error: long}}
+	var piped bytes.Buffer
+	terminal, screen := openTerminal(t)
+	for _, w := range []io.Writer{&piped, terminal} {
+		if err := printStatus(w, report, rows, "text"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_ = terminal.Close()
+	data, _ := io.ReadAll(screen) // ends with an error, since the terminal is closed
+	shown := strings.ReplaceAll(string(data), "\r", "")
+	for line := range strings.SplitSeq(shown, "\n") {
+		if len(line) > printer.ScreenWidth {
+			t.Errorf("%d columns: %s", len(line), line)
+		}
+	}
+	if !strings.Contains(shown, command) {
+		t.Errorf("the command is not on one line:\n%s", shown)
+	}
+	if strings.ReplaceAll(shown, "\n  ", " ") != piped.String() {
+		t.Errorf("the pipe got\n%swant the lines of the terminal, unwrapped:\n%s", &piped, shown)
+	}
 }
