@@ -67,12 +67,19 @@ func addMemberFlags(args []string) ([]string, error) {
 			}
 		}
 	}
+	args, err := addDefaultPorts(args)
+	if err != nil {
+		return nil, err
+	}
 	mc := &connect.Client{Timeout: etcdctlTimeout, Remedy: "start a member with limpet server, or name another address with --endpoints"}
 	found, err := installedMemberFlags(mc, args)
 	if len(args) == 0 || slices.ContainsFunc(args, func(a string) bool { return slices.Contains(wordsWithoutMember, a) }) {
 		err = nil
 	} else if err == nil {
 		err = mc.CheckListening(mc.Endpoints...)
+		if err == nil && len(found) == 0 {
+			err = connect.CheckPlain(mc.Endpoints, etcdctlHasTLSFlags(args))
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -84,6 +91,38 @@ func addMemberFlags(args []string) ([]string, error) {
 		}
 	}
 	return append(found, args...), nil
+}
+
+// etcdctlHasTLSFlags reports whether args or variables may make etcdctl use TLS for an endpoint without a scheme.
+func etcdctlHasTLSFlags(args []string) bool {
+	return slices.ContainsFunc([]string{"cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify"}, func(flag string) bool {
+		return etcdctlFlagValue(args, flag) != "" || slices.Contains(args, "--"+flag)
+	})
+}
+
+// addDefaultPorts returns args with the default port in endpoints that have none. It changes etcdctl's variable
+// in the same way.
+func addDefaultPorts(args []string) ([]string, error) {
+	tlsFlags := etcdctlHasTLSFlags(args)
+	complete := func(list string) string {
+		endpoints := strings.Split(list, ",")
+		for i, ep := range endpoints {
+			endpoints[i] = connect.WithDefaultPort(ep, tlsFlags)
+		}
+		return strings.Join(endpoints, ",")
+	}
+	args = slices.Clone(args)
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		if list, ok := strings.CutPrefix(args[i], "--endpoints="); ok {
+			args[i] = "--endpoints=" + complete(list)
+		} else if i > 0 && args[i-1] == "--endpoints" {
+			args[i] = complete(args[i])
+		}
+	}
+	if name := etcdctlVariable("endpoints"); os.Getenv(name) != "" {
+		return args, os.Setenv(name, complete(os.Getenv(name)))
+	}
+	return args, nil
 }
 
 // etcdctlCanParse reports whether etcdctl can parse args. The error names a flag that does not exist.
@@ -175,8 +214,10 @@ func etcdctlVariable(flag string) string {
 	return "ETCDCTL_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// etcdctlFlagValue returns the value of one of etcdctl's flags, from args or from its variable.
+// etcdctlFlagValue returns the value of one of etcdctl's flags, from args or from its variable. The values of a
+// repeated flag are joined by commas.
 func etcdctlFlagValue(args []string, flag string) string {
+	var values []string
 	for i, word := range args {
 		if word == "--" {
 			break
@@ -185,10 +226,13 @@ func etcdctlFlagValue(args []string, flag string) string {
 		switch {
 		case name != "--"+flag:
 		case hasValue:
-			return value
+			values = append(values, value)
 		case i+1 < len(args):
-			return args[i+1]
+			values = append(values, args[i+1])
 		}
+	}
+	if len(values) > 0 {
+		return strings.Join(values, ",")
 	}
 	return os.Getenv(etcdctlVariable(flag))
 }

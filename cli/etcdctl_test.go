@@ -68,3 +68,32 @@ func TestEtcdctlGlobalFlags(t *testing.T) {
 		t.Errorf("global flags: got\n%q, want\n%q", got, want)
 	}
 }
+
+// TestEtcdctlWithoutTLS checks that etcdctl names TLS if it would speak plain text to members that need TLS.
+func TestEtcdctlWithoutTLS(t *testing.T) {
+	secure, plain := servertest.FreeAddr(t), servertest.FreeAddr(t)
+	writeInstalledConfig(t, "auto-tls: true\nclient-cert-auth: true\nlisten-client-urls: https://"+secure+",http://"+plain+"\n")
+	for flags, refused := range map[string]bool{
+		secure: true, "http://" + secure: true, "http://" + secure + " --cacert ca": true,
+		plain: false, "https://" + secure: false, secure + "," + plain: false, secure + " --endpoints " + plain: false,
+		secure + " --cacert ca": false, secure + " --insecure-transport=false": false, secure + " --insecure-skip-tls-verify": false,
+	} {
+		_, err := addMemberFlags(strings.Fields("get a --endpoints " + flags))
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "accepts only TLS: write https://"+secure) {
+			t.Errorf("--endpoints %s: got %v, want an error about TLS: %v", flags, err, refused)
+		}
+	}
+}
+
+func TestEtcdctlDefaultPort(t *testing.T) {
+	cleanEnv(t)
+	for line, want := range map[string]string{
+		"version --endpoints a,b:1":              "version --endpoints a:2379,b:1",
+		"version --endpoints=a -- --endpoints=a": "version --endpoints=a:2379 -- --endpoints=a",
+		"version --endpoints=a --cacert ca":      "version --endpoints=a --cacert ca",
+	} {
+		if got, err := addMemberFlags(strings.Fields(line)); err != nil || strings.Join(got, " ") != want {
+			t.Errorf("%s: got %q, %v, want %s", line, got, err, want)
+		}
+	}
+}
