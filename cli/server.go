@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -54,6 +55,7 @@ func runServer(c *cli.Context, all []serverflags.Setting, version string) error 
 	}
 	cfg := settings.Config
 	cfg.Version, cfg.ShowToken = version, func(token string) { showToken(os.Stderr, cfg.DataDir, token) }
+	cfg.Service = installedService(settings.ConfigFile)
 	format := c.String("log-format")
 	if !settings.IsSet["log-format"] && logsToTerminal(c.String("log-outputs")) {
 		format = "text"
@@ -77,6 +79,18 @@ func runServer(c *cli.Context, all []serverflags.Setting, version string) error 
 			return err
 		}
 	}
+}
+
+// installedService returns the service that has started this process with this configuration file, if install.sh
+// or a package has installed it.
+func installedService(file string) server.Service {
+	name := filepath.Base(filepath.Dir(file))
+	s := server.Service{Name: name, OpenRC: os.Getenv("RC_SVCNAME") == name}
+	bySystemd := os.Getenv("RUNTIME_DIRECTORY") == "/run/"+name
+	if file == s.ConfigFile() && (s.OpenRC || bySystemd) {
+		return s
+	}
+	return server.Service{}
 }
 
 // memberRunner runs a member, started by a service manager or from a terminal.

@@ -87,6 +87,7 @@ type Config struct {
 	Pprof   bool
 	Metrics string // basic or extensive
 	Version string // version of limpet, for metrics and logs
+	Service Service
 
 	// Chosen has the names of those of these flags that an operator has given: name, listen-peer-urls,
 	// initial-advertise-peer-urls, advertise-client-urls. If one of the others has its default, limpet

@@ -31,7 +31,38 @@ func (s *Server) onOtherCluster(other *cluster.Description) {
 	if s.isUnwritten() { // --initial-cluster and --bootstrap-expect do not make a member leave its cluster
 		data = ""
 	}
-	text := fmt.Sprintf("this member is a cluster of its own%s and so does not join the cluster of %s. To keep its data, leave out %s. To give it up and join, stop limpet, move %s away, and start limpet again",
-		data, other.Name, settings, s.cfg.DataDir)
+	text := fmt.Sprintf("this member is a cluster of its own%s and so does not join the cluster of %s. To keep its data, leave out %s%s. To give it up and join, %s",
+		data, other.Name, settings, s.cfg.stayAloneCommand(), s.cfg.giveUpSteps(s.clusterID()))
 	s.warn("cluster of its own", text, "cluster", datadir.FormatID(s.clusterID()), "other", datadir.FormatID(other.Cluster))
+}
+
+// stayAloneCommand returns a colon and the command that removes the settings about other members, or "" if no
+// command is known.
+func (c *Config) stayAloneCommand() string {
+	if c.Service.Name == "" || c.InitialCluster != "" {
+		return ""
+	}
+	set := "limpet config set"
+	if c.Service.Name != "limpet" {
+		set += " --file " + c.Service.ConfigFile()
+	}
+	if c.BootstrapExpect > 1 {
+		set += " --unset bootstrap-expect"
+	}
+	if len(c.Join) > 0 {
+		set += " --unset join"
+	}
+	if c.Discover {
+		set += " --unset discover"
+	}
+	return fmt.Sprintf(": `%s && %s`", set, c.Service.command("restart"))
+}
+
+// giveUpSteps returns how to set the data of a cluster aside. It returns a command only for the service's own
+// data directory: another one may be a mount point, and the service may not be allowed to create it again.
+func (c *Config) giveUpSteps(clusterID uint64) string {
+	if c.Service.Name == "" || c.DataDir != "/var/lib/"+c.Service.Name {
+		return fmt.Sprintf("stop limpet, move %s away, and start limpet again", c.DataDir)
+	}
+	return fmt.Sprintf("run `%s && mv %s %s.%.6s && %s`", c.Service.command("stop"), c.DataDir, c.DataDir, datadir.FormatID(clusterID), c.Service.command("start"))
 }

@@ -9,6 +9,7 @@ import (
 
 // TestAloneThenToldOfOthers installs two machines alone. Then one gets a flag with which it searches the
 // local network. It stays in its own cluster, and install.sh must say so and name the flag.
+// The commands that it prints must work.
 func TestAloneThenToldOfOthers(t *testing.T) {
 	t.Parallel()
 	for flags, want := range map[string]string{
@@ -28,6 +29,19 @@ func TestAloneThenToldOfOthers(t *testing.T) {
 				t.Errorf("install.sh did not say that the board stays alone, and %q:\n%s", want, text)
 			}
 			m.waitValue("its", "own")
+
+			parts := strings.Split(text, "`")
+			if len(parts) != 5 {
+				t.Fatalf("install.sh did not print two commands:\n%s", text)
+			}
+			if keep, join := parts[1], parts[3]; flags == "--discover" {
+				m.Must(join)
+				m.waitMembers(2)
+			} else {
+				m.Must(keep)
+				m.Must("! limpet config get bootstrap-expect")
+				m.waitValue("its", "own")
+			}
 		})
 	}
 }

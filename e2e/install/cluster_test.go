@@ -188,7 +188,7 @@ func TestJoin(t *testing.T) {
 	c.Install(from, c.remoteClientFlags(), tokenOption).MustSucceed()
 	c.Must("etcdctl put its own")
 	text = c.Install(from, "", "LIMPET_JOIN="+a.IP().String()).MustSucceed()
-	if !strings.Contains(text, "this member is a cluster of its own, with data") || !strings.Contains(text, "move /var/lib/limpet away") {
+	if !strings.Contains(text, "this member is a cluster of its own, with data") {
 		t.Errorf("install.sh did not say that the board stays alone:\n%s", text)
 	}
 	c.waitMembers(1)
