@@ -269,7 +269,8 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 	slices.SortFunc(settled, compareIDs)
 	for _, d := range settled {
 		if d.Cluster != settled[0].Cluster {
-			b.self.setWaiting(fmt.Sprintf("for there to be one cluster: %s belongs to cluster %x, %s to cluster %x",
+			b.self.setWaiting(fmt.Sprintf("for there to be one cluster: %s belongs to cluster %x, %s to cluster %x; "+
+				"name only members of one of them in --join or --initial-cluster, and leave out --discover and --bootstrap-expect; or stop the other cluster",
 				settled[0].Name, settled[0].Cluster, d.Name, d.Cluster))
 			return nil, nil
 		}

@@ -313,4 +313,5 @@ func TestTwoClustersFound(t *testing.T) {
 	b := newBoard(t, "b", 9, func(c *Config) { c.Existing, c.AutoAdd, c.Static = true, true, founders(one, two) })
 	b.start()
 	b.awaitWaiting("for there to be one cluster: one belongs to cluster")
+	b.awaitWaiting("name only members of one of them")
 }
