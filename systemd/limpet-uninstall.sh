@@ -67,11 +67,18 @@ running() {
 	fi
 }
 
+# never_joined reports whether the member still waits for its first cluster, and so has no keys.
+never_joined() {
+	grep -q '"cluster_id": *""' "$data/limpet.json" &&
+		! grep -Eq '"(rejoin|aside|recovering|restoring)":' "$data/limpet.json"
+}
+
 # The member leaves its cluster first, so that the others do not wait for it. If it
 # cannot leave, it may have data that no other member has.
 leave() {
 	[ -e "$data/limpet.json" ] || return 0 # there never was one
 	! grep -q '"removed": *true' "$data/limpet.json" || return 0 # it has left already
+	! never_joined || return 0
 	if ! running; then
 		cannot "$name is not running, so it cannot leave its cluster: start it, and try again"
 		return

@@ -125,3 +125,16 @@ func TestFoundersWithDifferentTokens(t *testing.T) {
 		return nil
 	})
 }
+
+// TestUninstallBeforeJoining uninstalls a board that still waits for others. It has no keys, so --force is not
+// needed.
+func TestUninstallBeforeJoining(t *testing.T) {
+	t.Parallel()
+	m, from := newMachineAndMirror(t)
+	before := m.fileNames()
+	m.Install(from, "--bootstrap-expect 3", tokenOption).MustSucceed()
+	if text := m.Start("uninstall", "limpet-uninstall.sh").MustSucceed(); strings.Contains(text, "[WARN]") {
+		t.Errorf("got a warning:\n%s", text)
+	}
+	m.checkNothingLeft(before)
+}
