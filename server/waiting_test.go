@@ -1,0 +1,70 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+
+	"limpet/certs/certtest"
+	"limpet/server/servertest"
+	"limpet/testtime"
+)
+
+// wantWaiting starts members that cannot form a cluster. It stops them when the first reports the reason want.
+func wantWaiting(t *testing.T, want string, cfgs ...Config) {
+	t.Helper()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	for _, cfg := range cfgs {
+		// Owner: this call.
+		wg.Go(func() {
+			if s, err := Start(ctx, cfg, slog.New(slog.DiscardHandler)); err == nil {
+				t.Errorf("%s has started, want it to wait", cfg.Name)
+				_ = s.Stop()
+			} else if ctx.Err() == nil {
+				t.Errorf("start %s: %v", cfg.Name, err)
+			}
+		})
+	}
+	last := ""
+	testtime.Until(t, "the report to say: "+want, func() bool {
+		if r, err := AdminOf(cfgs[0].DataDir).Report(ctx); err == nil && r.Waiting != last {
+			last = r.Waiting
+			t.Log("waiting", last)
+		}
+		return strings.Contains(last, want)
+	})
+}
+
+func TestWaitingNamesWrongCertificate(t *testing.T) {
+	ca := certtest.NewCA(t, "ours")
+	cfgs := threeFounders(t)
+	for i, names := range [][]string{loopbackNames, loopbackNames, {"127.0.0.9"}} {
+		c := &cfgs[i]
+		pair := ca.Issue(certtest.Leaf{CN: c.Name, Names: names})
+		c.PeerTLS.Cert, c.PeerTLS.Key, c.PeerTLS.TrustedCA = pair.CertFile, pair.KeyFile, ca.File
+		c.ListenPeerURLs = []string{strings.Replace(c.ListenPeerURLs[0], "http:", "https:", 1)}
+		c.AdvertisePeerURLs = c.ListenPeerURLs
+		c.InitialCluster = strings.ReplaceAll(c.InitialCluster, "http:", "https:")
+	}
+	missing := strings.TrimPrefix(cfgs[2].AdvertisePeerURLs[0], "https://")
+	wantWaiting(t, "m3 is missing ("+missing+": its certificate names another host: certificate is valid for 127.0.0.9", cfgs...)
+}
+
+func TestWaitingNamesUnknownHost(t *testing.T) {
+	// Gossip and connections to members use the default resolver.
+	system := net.DefaultResolver
+	defer func() { net.DefaultResolver = system }()
+	net.DefaultResolver = servertest.Zone{}.Resolver(t)
+	cfg := newConfig(t)
+	cfg.ListenPeerURLs = []string{"https://" + servertest.FreeAddr(t)}
+	cfg.AdvertisePeerURLs = cfg.ListenPeerURLs
+	cfg.Token, cfg.GossipAddress, cfg.Join = oneToken, servertest.FreeAddr(t), []string{"board.invalid"}
+	_, port, _ := net.SplitHostPort(strings.TrimPrefix(cfg.ListenPeerURLs[0], "https://")) // it tries its own peer port there
+	wantWaiting(t, "board.invalid:"+port+": there is no such host", cfg)
+}
