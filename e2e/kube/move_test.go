@@ -29,7 +29,11 @@ func TestClusterMoves(t *testing.T) {
 			m := newMigration(t, ctx, from)
 			m.runOnSource(ctx)
 			m.importToLimpet(ctx)
-			m.exportToEtcd(ctx)
+			if from == Etcd { // one way out for each source, since every start of the API server takes seconds
+				m.restoreInEtcd(ctx)
+			} else {
+				m.exportToEtcd(ctx)
+			}
 		})
 	}
 }
@@ -266,6 +270,13 @@ func (m *migration) exportToEtcd(ctx context.Context) {
 	if len(got) != len(m.savedVersions) {
 		t.Errorf("%d ConfigMaps in etcd, want %d", len(got), len(m.savedVersions))
 	}
+	m.updateAndStop(ctx)
+}
+
+// updateAndStop checks that an object has its last value and can be updated. Then it stops the API server.
+func (m *migration) updateAndStop(ctx context.Context) {
+	t := m.t
+	t.Helper()
 	cm, err := m.Client.CoreV1().ConfigMaps("default").Get(ctx, "map-00010", metav1.GetOptions{})
 	m.must(err)
 	if cm.Data["n"] != "changed" {
@@ -275,6 +286,28 @@ func (m *migration) exportToEtcd(ctx context.Context) {
 	_, err = m.Client.CoreV1().ConfigMaps("default").Update(ctx, cm, metav1.UpdateOptions{})
 	m.must(err)
 	m.must(m.apiServer.Stop(20 * time.Second))
+}
+
+// restoreInEtcd exports a snapshot, restores it with etcdutl, and starts the cluster on that etcd. Objects must
+// keep their versions.
+func (m *migration) restoreInEtcd(ctx context.Context) {
+	t := m.t
+	t.Helper()
+	const name = "etcd-restored"
+	file := filepath.Join(m.dir, "etcd.db")
+	m.limpet(ctx, new(any), "export", "--endpoints", m.Store.Endpoint, "--format", "etcd-snapshot", "--output", "json", file)
+	etcdutl, err := programs.Path(ctx, "etcdutl")
+	m.must(err)
+	restore := exec.CommandContext(ctx, etcdutl, "snapshot", "restore", file, "--data-dir", filepath.Join(m.dir, name))
+	if out, err := restore.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", restore, err, out)
+	}
+	etcd, endpoint, _ := m.startEtcd(ctx, name)
+	defer etcd.Kill()
+	m.setStore(endpoint)
+	m.must(m.StartAPIServer(ctx))
+	checkVersions(t, "on the restored etcd", m.configMapVersions(ctx), m.savedVersions)
+	m.updateAndStop(ctx)
 }
 
 // limpet runs a command and decodes its JSON output into out.
