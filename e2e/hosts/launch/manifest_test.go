@@ -20,7 +20,9 @@ type object struct {
 	Metadata metadata
 	Spec     struct {
 		podSpec
-		Template struct {
+		Replicas    int
+		ServiceName string
+		Template    struct {
 			Metadata metadata
 			Spec     podSpec
 		}
@@ -40,7 +42,10 @@ type containerSpec struct {
 	Command, Args []string
 	Env           []struct {
 		Name, Value string
-		ValueFrom   struct{ FieldRef struct{ FieldPath string } }
+		ValueFrom   struct {
+			FieldRef     struct{ FieldPath string }
+			SecretKeyRef struct{ Name, Key string }
+		}
 	}
 	Ports []struct {
 		Name          string
@@ -68,8 +73,14 @@ func readTestdata(t *testing.T, file string) string {
 // objects returns the objects in a manifest.
 func objects(t *testing.T, file string) []object {
 	t.Helper()
+	return parseObjects(t, file, readTestdata(t, file))
+}
+
+// parseObjects returns the objects in text. file is for error messages.
+func parseObjects(t *testing.T, file, text string) []object {
+	t.Helper()
 	var out []object
-	for _, doc := range strings.Split(readTestdata(t, file), "\n---\n") {
+	for _, doc := range strings.Split(text, "\n---\n") {
 		var o object
 		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
 			t.Fatalf("%s: %v", file, err)
