@@ -50,6 +50,7 @@ func filePosition(path string) position {
 	if present, err := exists(path); err != nil || !present {
 		return emptyPosition
 	}
+	dropPageCache(path) // as in Open
 	c, err := openConn(path, []string{"busy_timeout = 1000"})
 	if err != nil {
 		return emptyPosition

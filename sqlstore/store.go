@@ -119,6 +119,8 @@ func Open(cfg Config) (*Store, error) {
 		cache: newRowCache(cfg.CacheBytes),
 	}
 	s.appliedWaits.nextIndex.Store(noWaits)
+	// Before SQLite reads its WAL: it must not find a transaction that only the page cache has.
+	dropPageCache(cfg.Path)
 	if err := cleanUpAdoption(cfg.Path); err != nil {
 		return nil, fmt.Errorf("finish what a crash left of an adoption: %w", err)
 	}
@@ -135,7 +137,7 @@ func Open(cfg Config) (*Store, error) {
 	s.diskWriter, err = newDiskWriter(s, c)
 	if err != nil {
 		_ = c.close()
-		return nil, err
+		return nil, explainUnreadable(cfg.Path, err)
 	}
 	s.openedAt = Moment{Rev: s.current.Load(), Time: time.Now().UnixMilli()}
 	s.writer = &Writer{s: s, rev: s.current.Load(), floor: s.floor.Load()}

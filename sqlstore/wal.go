@@ -2,9 +2,11 @@ package sqlstore
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"syscall"
 
 	"limpet/safefile"
 )
@@ -14,8 +16,8 @@ var syncWAL = (*os.File).Sync
 
 // dropPageCache makes the kernel drop its cached pages of the database at path. It is called after
 // an error, since these pages may differ from the disk (see safefile.DropPageCache). Whatever SQLite
-// relies on was synced before, so nothing is lost.
-func dropPageCache(path string) {
+// relies on was synced before, so nothing is lost. Tests replace it.
+var dropPageCache = func(path string) {
 	safefile.DropPageCache(path + "-wal")
 	safefile.DropPageCache(path)
 }
@@ -43,4 +45,21 @@ func rewriteWAL(path string) error {
 		err = syncWAL(f)
 	}
 	return errors.Join(err, f.Close(), syncFolder(path))
+}
+
+// explainUnreadable adds cause and remedy to err if a file of the database cannot be read. SQLite
+// calls such a database malformed. But after a failed write, ext4 may refuse to read these blocks
+// only until it is mounted again (Linux 6.18).
+func explainUnreadable(path string, err error) error {
+	for _, name := range []string{path + "-wal", path} {
+		f, readErr := os.Open(name)
+		if readErr == nil {
+			_, readErr = io.Copy(io.Discard, f)
+			_ = f.Close()
+		}
+		if errors.Is(readErr, syscall.EIO) {
+			return fmt.Errorf("the disk cannot read %s; restart the machine, and replace the disk if this remains: %w", name, err)
+		}
+	}
+	return err
 }

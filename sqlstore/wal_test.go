@@ -104,3 +104,50 @@ func TestVacuumNeedsLittleSpace(t *testing.T) {
 		t.Errorf("the WAL has %d bytes (%v), want at most %d", info.Size(), err, checkpointBytes)
 	}
 }
+
+// TestTransactionOnlyInThePageCache checks a start after a failed sync, when the page cache has a
+// transaction and the disk has zeros in its place. If SQLite saw the transaction first, it would
+// later take the zeros for its pages, and copy them into the database.
+func TestTransactionOnlyInThePageCache(t *testing.T) {
+	s := newStore(t, Config{})
+	put(s, "a", "synced")
+	flush(t, s)
+	synced, err := os.Stat(s.cfg.Path + "-wal")
+	if err != nil {
+		t.Fatal(err)
+	}
+	put(s, "a", "only in the page cache")
+	flush(t, s)
+	path := copyDatabase(t, s.cfg.Path, t.TempDir())
+
+	original := dropPageCache
+	t.Cleanup(func() { dropPageCache = original })
+	dropPageCache = func(string) {
+		wal, err := os.ReadFile(path + "-wal")
+		if err == nil {
+			clear(wal[synced.Size():])
+			err = os.WriteFile(path+"-wal", wal, 0o600)
+		}
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	again := newStore(t, Config{Path: path})
+	if got, _ := get(t, again, "a", again.Rev()); got != "synced" {
+		t.Errorf("got %q, want the value that was synced", got)
+	}
+}
+
+// TestUnreadableFileIsNamed checks that an I/O error is not reported as a damaged database alone.
+func TestUnreadableFileIsNamed(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "limpet.db")
+	if err := explainUnreadable(path, ErrClosed); err != ErrClosed {
+		t.Errorf("without an I/O error: got %v, want the error unchanged", err)
+	}
+	if err := os.Symlink("/proc/self/mem", path+"-wal"); err != nil { // reading address 0 fails with EIO
+		t.Fatal(err)
+	}
+	if err := explainUnreadable(path, ErrClosed); !strings.Contains(err.Error(), "limpet.db-wal; restart the machine") {
+		t.Errorf("got %v, want the file and the remedy", err)
+	}
+}
