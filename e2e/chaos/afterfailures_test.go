@@ -44,10 +44,11 @@ func TestPowerCutsAfterFailures(t *testing.T) {
 	writes := func(n int) {
 		for range n {
 			c.Eventually("write", func(ctx context.Context) error {
-				if !m.Process.Alive() { // limpet may end when its disk fails; systemd would start it again
-					m.Start()
+				err := put(ctx)
+				if err != nil {
+					restartAfterDiskFailure(m)
 				}
-				return put(ctx)
+				return err
 			})
 		}
 	}
@@ -58,10 +59,6 @@ func TestPowerCutsAfterFailures(t *testing.T) {
 			_ = put(t.Context()) // some fail
 		}
 		m.Disk.Heal()
-		if m.Disk.ReadOnly() { // after an error ext4 needs a restart of the machine
-			m.Process.Kill()
-			m.Disk.Remount()
-		}
 		writes(writesToNewFiles / 10)
 		c.CutPower(m)
 		c.RestorePower(m)

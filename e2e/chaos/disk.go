@@ -47,10 +47,6 @@ func failDisks(c *cluster, rng *rand.Rand) (repair func()) {
 	return func() {
 		for _, m := range members {
 			m.Disk.Heal()
-			if m.Disk.ReadOnly() { // after an error ext4 needs a restart of the machine
-				m.Process.Kill()
-				m.Disk.Remount()
-			}
 		}
 		c.afterAllRepairs(func() { c.restartUntilWriting(members) })
 	}
@@ -63,11 +59,25 @@ func (c *cluster) restartUntilWriting(members []*scenario.Member) {
 	c.Eventually("members with repaired disks apply writes", func(ctx context.Context) error {
 		var waiting error
 		for _, m := range members {
-			if !m.Process.Alive() {
-				m.Start()
+			if err := checkMoreWrites(ctx, m, first); err != nil {
+				restartAfterDiskFailure(m)
+				waiting = errors.Join(waiting, err)
 			}
-			waiting = errors.Join(waiting, checkMoreWrites(ctx, m, first))
 		}
 		return waiting
 	})
+}
+
+// restartAfterDiskFailure does what systemd and an operator would do for a member that cannot write: it restarts
+// the machine if the file system needs that, and limpet if it has ended.
+func restartAfterDiskFailure(m *scenario.Member) {
+	if m.Disk.NeedsRemount() {
+		if m.Process.Alive() {
+			m.Process.Kill()
+		}
+		m.Disk.Remount()
+	}
+	if !m.Process.Alive() {
+		m.Start()
+	}
 }

@@ -198,11 +198,21 @@ func (d *Disk) Heal() {
 	}
 }
 
-// ReadOnly reports whether the file system became read-only after an error. Then only Remount makes it
-// writable.
-func (d *Disk) ReadOnly() bool {
-	var stat unix.Statfs_t
-	return unix.Statfs(d.Dir(), &stat) == nil && stat.Flags&unix.ST_RDONLY != 0
+// NeedsRemount reports whether the file system refuses to write, or to read one of its files. After failed
+// writes, ext4 may do both until it is mounted again. Its flags need not show that.
+func (d *Disk) NeedsRemount() bool {
+	if err := os.Chmod(d.Dir(), 0o755); err != nil {
+		return true
+	}
+	return nil != filepath.WalkDir(d.Dir(), func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			_, err = os.ReadFile(path)
+		}
+		if errors.Is(err, unix.EIO) {
+			return err
+		}
+		return nil
+	})
 }
 
 // Shutdown cuts the disk's power: data that was not synced is lost, and every later call fails. The host's

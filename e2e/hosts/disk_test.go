@@ -241,8 +241,8 @@ func TestFail(t *testing.T) {
 		t.Error("write to new blocks: no error")
 	}
 	d.Heal()
-	if err := write("new", 16); err != nil || d.ReadOnly() {
-		t.Errorf("after Heal: %v, read-only %v", err, d.ReadOnly())
+	if err := write("new", 16); err != nil || d.NeedsRemount() {
+		t.Errorf("after Heal: %v, needs a remount: %v", err, d.NeedsRemount())
 	}
 }
 
