@@ -485,6 +485,9 @@ func (s *Store) Defragment(ctx context.Context) error {
 		if err := s.diskWriter.flush(); err != nil {
 			return err
 		}
+		if err := s.diskWriter.compactHeldRows(); err != nil {
+			return err
+		}
 		if err := s.diskWriter.vacuum((s.diskWriter.fileBytes.Load() - s.diskWriter.usedBytes.Load()) / pageSize); err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ type hold struct {
 
 // Hold returns a view that later compactions do not affect: they take effect for all others, but
 // their rows are removed later. This ends with release, after limit, or when the database is
-// replaced. From then on the view is like v. release may be called twice.
+// defragmented or replaced. From then on the view is like v. release may be called twice.
 func (v View) Hold(limit time.Duration) (held View, release func()) {
 	s := v.s
 	s.mu.Lock()
@@ -51,4 +51,22 @@ func (s *Store) dropHoldsLocked() {
 		h.released.Store(true)
 	}
 	s.holds = make(map[*hold]struct{})
+}
+
+// compactHeldRows finishes a compaction that holds have delayed. An operator who defragments needs
+// the space now.
+func (d *diskWriter) compactHeldRows() error {
+	floor := d.s.Floor()
+	if d.s.removableFloor() >= floor {
+		return nil
+	}
+	d.s.mu.Lock()
+	d.s.dropHoldsLocked()
+	d.s.mu.Unlock()
+	for d.compactedFloor.Load() < floor {
+		if err := d.compactSlice(); err != nil {
+			return err
+		}
+	}
+	return nil
 }

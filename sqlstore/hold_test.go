@@ -8,7 +8,7 @@ import (
 // TestHold checks that a held view can be read after a compaction, and that each end of the hold
 // lets the compaction finish.
 func TestHold(t *testing.T) {
-	for _, end := range []string{"release", "limit", "adoption"} {
+	for _, end := range []string{"release", "limit", "defragment", "adoption"} {
 		t.Run(end, func(t *testing.T) {
 			s := newStore(t, Config{TailBytes: -1})
 			put(s, "a", "old")
@@ -31,6 +31,10 @@ func TestHold(t *testing.T) {
 			switch end {
 			case "release":
 				release()
+			case "defragment":
+				if err := s.Defragment(t.Context()); err != nil || s.diskWriter.compactedFloor.Load() != s.Floor() {
+					t.Fatalf("Defragment: got %v, with rows removed up to %d, want %d", err, s.diskWriter.compactedFloor.Load(), s.Floor())
+				}
 			case "adoption":
 				leader := newStore(t, Config{})
 				put(leader, "a", "old")
