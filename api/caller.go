@@ -198,6 +198,9 @@ func readGuarded[Resp any](ctx context.Context, s *Server, may func(*auth.Rules,
 	}
 	resp, err := read()
 	if c.Revision != 0 && c.Revision != s.rules().Revision() {
+		if a, ok := any(resp).(*wireResponse); ok && err == nil {
+			a.discard()
+		}
 		return none, auth.ErrOldRevision
 	}
 	return resp, err

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -30,7 +31,7 @@ func NewInPlace(s *Server, g *wire.Server, calls *CallMetrics) *InPlace {
 	} {
 		m := &placedMethod{s: s, info: grpc.UnaryServerInfo{FullMethod: name}, metrics: calls.methods[name]}
 		g.HandleInPlace(name, func(call *wire.Call, request []byte) bool {
-			c := placedCall{call, m, s.metadataOf(call)}
+			c := placedCall{call, m, s.metadataOf(call), time.Now()}
 			return c.isAdmitted() && handle(c, request)
 		})
 	}
@@ -69,6 +70,7 @@ type placedCall struct {
 	*wire.Call
 	*placedMethod
 	metadata *callMetadata
+	began    time.Time // when the request was complete
 }
 
 func (c placedCall) isAdmitted() bool {
@@ -89,6 +91,9 @@ func (c placedCall) countStart() {
 
 // countEnd is called before the answer is sent.
 func (c placedCall) countEnd(req, resp any, err error) {
-	c.s.slow.logIfSlow(c.Context(), &c.info, c.Began(), req, resp, err)
-	c.metrics.endUnary(c.Began(), err)
+	if write := c.s.slow.entry(c.Context(), &c.info, c.began, req, resp, err); write != nil {
+		// Owner: the log; ends when it has taken the lines. Other calls must not wait for that.
+		go write()
+	}
+	c.metrics.endUnary(c.began, err)
 }

@@ -54,7 +54,7 @@ func (g *placedGet) answer() {
 	resp := newMessage()
 	defer freeMessage(resp)
 	*resp = appendGetResponse(*resp, s.header(view.Rev()), row)
-	s.cfg.Metrics.countRange(g.Began(), reading)
+	s.cfg.Metrics.countRange(g.began, reading)
 	g.countEnd(&g.request, resp, nil)
 	g.ReplyEncoded(*resp)
 }
@@ -63,10 +63,10 @@ func (g *placedGet) answer() {
 func (g *placedGet) answerOnGoroutine(upToDate bool) {
 	started := g.Go(func(ctx context.Context) (resp any, err error) {
 		if !upToDate {
-			err = wireError(g.s.waitUpToDateSince(ctx, g.Began()))
+			err = wireError(g.s.waitUpToDateSince(ctx, g.began))
 		}
 		if err == nil {
-			resp, err = (&kvServer{s: g.s}).readRange(ctx, &g.request, g.Began(), (*wireResponse).appendRange)
+			resp, err = (&kvServer{s: g.s}).readRange(ctx, &g.request, g.began, (*wireResponse).appendRange)
 		}
 		g.countEnd(&g.request, resp, err)
 		return resp, err

@@ -53,10 +53,11 @@ func (a *wireResponse) appendFirstRows(view sqlstore.View, r *pb.RangeRequest) (
 	if err != nil || later == nil {
 		return resp, err
 	}
-	if err := a.reservation.reserve(laterRowsBytes); err != nil {
+	needed := min(later.size, laterRowsBytes)
+	if err := a.reservation.reserve(needed); err != nil {
 		return nil, err
 	}
-	later.memory = new(piece).charge(a.reservation.budget, laterRowsBytes)
+	later.memory = new(piece).charge(a.reservation.budget, needed)
 	later.view, later.release = view.Hold(holdTimeout)
 	rev := view.Rev()
 	if r.Revision > 0 {

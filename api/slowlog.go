@@ -34,26 +34,35 @@ func newSlowLog(log *slog.Logger, read, any time.Duration) *slowLog {
 // logIfSlow logs a finished request if it took long (etcd warnOfExpensiveReadOnlyRangeRequest and
 // logExpensiveRequestStats).
 func (s *slowLog) logIfSlow(ctx context.Context, info *grpc.UnaryServerInfo, began time.Time, req, resp any, err error) {
+	if write := s.entry(ctx, info, began, req, resp, err); write != nil {
+		write()
+	}
+}
+
+// entry returns a function that logs a finished request, and does not use resp; nil if nothing is to be logged.
+func (s *slowLog) entry(ctx context.Context, info *grpc.UnaryServerInfo, began time.Time, req, resp any, err error) (write func()) {
 	took := time.Since(began)
 	r, isRange := req.(*pb.RangeRequest)
 	slowRead := isRange && s.read > 0 && took > s.read
 	slow := s.request > 0 && took > s.request
 	if !slowRead && !slow {
-		return
+		return nil
 	}
 	if !s.limit.Allow() {
 		s.omitted.Add(1)
-		return
+		return nil
 	}
 	size := answerSize(resp)
 	omitted := s.omitted.Swap(0)
-	if slowRead {
-		s.log.Warn("apply request took too long", "took", took, "expected-duration", s.read, "prefix", "read-only range ",
-			"request", r.String(), "response", fmt.Sprint("size:", size), "error", errorText(err), "omitted", omitted)
-	}
-	if slow {
-		s.log.Warn("request stats", "start time", began, "time spent", took, "remote", remoteOf(ctx), "response type", info.FullMethod,
-			"request size", requestSize(req), "response size", size, "request content", withoutValues(req), "omitted", omitted)
+	return func() {
+		if slowRead {
+			s.log.Warn("apply request took too long", "took", took, "expected-duration", s.read, "prefix", "read-only range ",
+				"request", r.String(), "response", fmt.Sprint("size:", size), "error", errorText(err), "omitted", omitted)
+		}
+		if slow {
+			s.log.Warn("request stats", "start time", began, "time spent", took, "remote", remoteOf(ctx), "response type", info.FullMethod,
+				"request size", requestSize(req), "response size", size, "request content", withoutValues(req), "omitted", omitted)
+		}
 	}
 }
 

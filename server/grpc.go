@@ -8,6 +8,7 @@ import (
 	"net"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
 	_ "google.golang.org/grpc/encoding/gzip" // clients may compress, as with etcd
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -67,8 +68,8 @@ func newClassicServer(cfg wire.Config) *grpc.Server {
 	return grpc.NewServer(
 		grpc.ForceServerCodecV2(cfg.Codec),
 		grpc.Creds(cfg.Credentials),
-		grpc.UnaryInterceptor(cfg.UnaryInterceptor),
-		grpc.StreamInterceptor(cfg.StreamInterceptor),
+		grpc.ChainUnaryInterceptor(uncompressedUnary, cfg.UnaryInterceptor),
+		grpc.ChainStreamInterceptor(uncompressedStream, cfg.StreamInterceptor),
 		// The stacks of these goroutines have grown already. Long streams get goroutines of their own.
 		grpc.NumStreamWorkers(classicWorkers),
 		// Fixed windows turn off grpc's bandwidth estimation, which answers each request's data with a ping of
@@ -81,6 +82,24 @@ func newClassicServer(cfg wire.Config) *grpc.Server {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.KeepaliveMinTime}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout}),
 	)
+}
+
+// answerUncompressed keeps grpc-go from compressing the answers to a compressed request. It would queue the
+// compressed copies, which do not count as memory for answers.
+func answerUncompressed(ctx context.Context) {
+	if s, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ SendCompress() string }); !ok || s.SendCompress() != "" {
+		_ = grpc.SetSendCompressor(ctx, encoding.Identity) // it fails if the call has ended
+	}
+}
+
+func uncompressedUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	answerUncompressed(ctx)
+	return handler(ctx, req)
+}
+
+func uncompressedStream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	answerUncompressed(ss.Context())
+	return handler(srv, ss)
 }
 
 func chainUnary(outer, inner grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {

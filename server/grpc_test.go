@@ -3,18 +3,22 @@ package server
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
+
+	"limpet/testtime"
 )
 
 type kvResponse interface {
@@ -130,4 +134,58 @@ func TestSharedReadsAreUpToDate(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+// stalledLog takes no line about a slow request until it is closed.
+type stalledLog chan struct{}
+
+func (l stalledLog) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "request stats") {
+		<-l
+	}
+	return len(line), nil
+}
+
+// TestWritesGoOnWhileTheLogStalls checks that the state machine does not wait for the log of slow requests.
+func TestWritesGoOnWhileTheLogStalls(t *testing.T) {
+	cfg, log := newConfig(t), make(stalledLog)
+	defer close(log)
+	cfg.SlowRequest = time.Nanosecond
+	s, err := Start(t.Context(), cfg, slog.New(slog.NewTextHandler(log, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := connect(t, s)
+	ctx, cancel := context.WithDeadline(t.Context(), testtime.Deadline())
+	defer cancel()
+	for range 3 {
+		if _, err := m.kv.Put(ctx, &pb.PutRequest{Key: []byte("k")}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestClassicServerSendsUncompressed checks that grpc-go sends the bytes that count as memory for answers.
+func TestClassicServerSendsUncompressed(t *testing.T) {
+	cfg := newConfig(t)
+	cfg.GRPCServer = grpcClassic
+	m := start(t, cfg)
+	m.put("k", strings.Repeat("v", 1<<20))
+	if _, err := m.kv.Range(t.Context(), rangeAll(), grpc.UseCompressor("gzip")); err != nil {
+		t.Fatal(err)
+	}
+	testtime.Until(t, "a megabyte to be counted as sent", func() bool { return m.metrics.Traffic.Sent.Load() > 1<<20 })
+}
+
+// TestListThatJustFits checks that a list needs no more memory for being sent in parts.
+func TestListThatJustFits(t *testing.T) {
+	cfg := newConfig(t)
+	cfg.answerBytes = 4 << 20
+	m := start(t, cfg)
+	for i := range 5 {
+		m.put(fmt.Sprint(i), strings.Repeat("v", 600<<10))
+	}
+	if resp, err := m.kv.Range(t.Context(), rangeAll()); err != nil || len(resp.Kvs) != 5 {
+		t.Errorf("got %d keys, %v, want 5", len(resp.GetKvs()), err)
+	}
 }

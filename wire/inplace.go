@@ -3,7 +3,6 @@ package wire
 import (
 	"context"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -18,9 +17,6 @@ type InPlace func(call *Call, request []byte) bool
 
 // Context returns a context with the client and the metadata of the call. It never ends.
 func (c *Call) Context() context.Context { return c.head.ctx }
-
-// Began returns when the headers of the call were read.
-func (c *Call) Began() time.Time { return c.began }
 
 // Memo returns a place for a value that follows from Context. Later calls with the same headers on the same
 // connection may get the same place. Use it only while the InPlace handler runs.

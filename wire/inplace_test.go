@@ -28,8 +28,6 @@ func TestOneReadGivesOneWrite(t *testing.T) {
 func TestLaterAnswersShareWrite(t *testing.T) {
 	scenario(t, Config{}, func(t *testing.T, s *testServer, c *client) {
 		calls := []*Call{c.later(s, 1), c.later(s, 3), c.later(s, 5)}
-		time.Sleep(time.Second)
-		equal(t, "age", time.Since(calls[0].Began()), time.Second)
 		c.remote.writes.Store(0)
 		calls[2].Reply(wrapperspb.String("x"))
 		calls[1].Fail(status.Error(codes.NotFound, "no key"))
