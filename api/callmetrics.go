@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,42 +17,62 @@ type CallMetrics struct {
 	methods map[string]*methodMetrics // by full name
 }
 
+// methodMetrics has plain numbers. As prometheus.Counters, the thousand series would keep half a megabyte.
 type methodMetrics struct {
-	started, received, sent prometheus.Counter
-	handled                 [codes.Unauthenticated + 1]prometheus.Counter // by code
-	took                    prometheus.Observer                           // may be nil
+	labels                  []string
+	started, received, sent atomic.Uint64
+	handled                 [codes.Unauthenticated + 1]atomic.Uint64 // by code
+	took                    prometheus.Observer                      // may be nil
 }
+
+var (
+	callLabels = []string{"grpc_type", "grpc_service", "grpc_method"}
+
+	callsStarted     = prometheus.NewDesc("grpc_server_started_total", "Total number of RPCs started on the server.", callLabels, nil)
+	callsHandled     = prometheus.NewDesc("grpc_server_handled_total", "Total number of RPCs completed on the server, regardless of success or failure.", append(callLabels, "grpc_code"), nil)
+	messagesReceived = prometheus.NewDesc("grpc_server_msg_received_total", "Total number of RPC stream messages received on the server.", callLabels, nil)
+	messagesSent     = prometheus.NewDesc("grpc_server_msg_sent_total", "Total number of gRPC stream messages sent by the server.", callLabels, nil)
+)
 
 // Register creates the metrics of all methods. Call it once, before they are served.
 func (c *CallMetrics) Register(reg prometheus.Registerer, services map[string]grpc.ServiceInfo, withHistograms bool) {
-	names := []string{"grpc_type", "grpc_service", "grpc_method"}
-	counters := func(name, help string, more ...string) *prometheus.CounterVec {
-		v := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append(names, more...))
-		reg.MustRegister(v)
-		return v
-	}
-	started := counters("grpc_server_started_total", "Total number of RPCs started on the server.")
-	handled := counters("grpc_server_handled_total", "Total number of RPCs completed on the server, regardless of success or failure.", "grpc_code")
-	received := counters("grpc_server_msg_received_total", "Total number of RPC stream messages received on the server.")
-	sent := counters("grpc_server_msg_sent_total", "Total number of gRPC stream messages sent by the server.")
 	took := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "grpc_server_handling_seconds", Help: "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.",
-	}, names)
-	if withHistograms {
-		reg.MustRegister(took)
-	}
+	}, callLabels)
 	c.methods = make(map[string]*methodMetrics)
 	for service, info := range services {
 		for _, method := range info.Methods {
-			labels := []string{callType(method), service, method.Name}
-			m := &methodMetrics{started: started.WithLabelValues(labels...), received: received.WithLabelValues(labels...), sent: sent.WithLabelValues(labels...)}
-			for code := range m.handled {
-				m.handled[code] = handled.WithLabelValues(append(labels, codes.Code(code).String())...)
-			}
+			m := &methodMetrics{labels: []string{callType(method), service, method.Name}}
 			if withHistograms {
-				m.took = took.WithLabelValues(labels...)
+				m.took = took.WithLabelValues(m.labels...)
 			}
 			c.methods["/"+service+"/"+method.Name] = m
+		}
+	}
+	reg.MustRegister(c)
+	if withHistograms {
+		reg.MustRegister(took)
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (c *CallMetrics) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{callsStarted, callsHandled, messagesReceived, messagesSent} {
+		out <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c *CallMetrics) Collect(out chan<- prometheus.Metric) {
+	send := func(d *prometheus.Desc, n *atomic.Uint64, labels []string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n.Load()), labels...)
+	}
+	for _, m := range c.methods {
+		send(callsStarted, &m.started, m.labels)
+		send(messagesReceived, &m.received, m.labels)
+		send(messagesSent, &m.sent, m.labels)
+		for code := range m.handled {
+			send(callsHandled, &m.handled[code], append(m.labels, codes.Code(code).String()))
 		}
 	}
 }
@@ -80,34 +101,36 @@ func (c *CallMetrics) UnaryInterceptor(ctx context.Context, req any, info *grpc.
 // StreamInterceptor counts a stream and its messages.
 func (c *CallMetrics) StreamInterceptor(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	m, began := c.methods[info.FullMethod], time.Now()
-	m.started.Inc()
+	m.started.Add(1)
 	err := handler(srv, &countedStream{ss, m})
 	m.end(began, err)
 	return err
 }
 
 func (m *methodMetrics) startUnary() {
-	m.started.Inc()
-	m.received.Inc()
+	m.started.Add(1)
+	m.received.Add(1)
 }
 
-func (m *methodMetrics) endUnary(began time.Time, err error) { m.end(began, countSuccess(m.sent, err)) }
+func (m *methodMetrics) endUnary(began time.Time, err error) {
+	m.end(began, countSuccess(&m.sent, err))
+}
 
 func (m *methodMetrics) end(began time.Time, err error) {
 	st, ok := status.FromError(err)
 	if !ok || st.Code() > codes.Unauthenticated {
 		st = status.FromContextError(err)
 	}
-	m.handled[st.Code()].Inc()
+	m.handled[st.Code()].Add(1)
 	if m.took != nil {
 		m.took.Observe(time.Since(began).Seconds())
 	}
 }
 
 // countSuccess adds one to c if err is nil, and returns err.
-func countSuccess(c prometheus.Counter, err error) error {
+func countSuccess(c *atomic.Uint64, err error) error {
 	if err == nil {
-		c.Inc()
+		c.Add(1)
 	}
 	return err
 }
@@ -119,10 +142,10 @@ type countedStream struct {
 
 // SendMsg implements grpc.ServerStream.
 func (s *countedStream) SendMsg(m any) error {
-	return countSuccess(s.metrics.sent, s.ServerStream.SendMsg(m))
+	return countSuccess(&s.metrics.sent, s.ServerStream.SendMsg(m))
 }
 
 // RecvMsg implements grpc.ServerStream.
 func (s *countedStream) RecvMsg(m any) error {
-	return countSuccess(s.metrics.received, s.ServerStream.RecvMsg(m))
+	return countSuccess(&s.metrics.received, s.ServerStream.RecvMsg(m))
 }

@@ -1,8 +1,6 @@
 package api
 
 import (
-	"bytes"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
@@ -38,7 +36,7 @@ func placeWrite(c placedCall, cmd txn.Command, request []byte) bool {
 	c.countStart()
 	w := &placedWrite{c, cmd}
 	if caller == (auth.Caller{}) {
-		err = s.cfg.Node.Submit(cmd, bytes.Clone(request), w)
+		err = s.cfg.Node.Submit(cmd, request, w)
 	} else {
 		err = s.cfg.Node.Submit(&txn.As{Caller: caller, Command: cmd}, nil, w)
 	}

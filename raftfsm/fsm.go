@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"fmt"
 	"io"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -31,7 +30,8 @@ type fsm struct {
 	members atomic.Pointer[Membership]
 	rules   atomic.Pointer[auth.Rules]
 	v2      *V2
-	term    uint64 // term of the newest entry applied
+	term    uint64           // term of the newest entry applied
+	answers []proposalResult // empty; each batch uses its memory
 
 	// Rebuild runs or has succeeded; until the next start, nothing may be removed from the log.
 	rebuilding atomic.Bool
@@ -49,7 +49,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if f.announceCommit != nil {
 		f.announceCommit(logs[len(logs)-1])
 	}
-	var answers []proposalResult
+	answers := f.answers
 	last := uint64(0)
 	for _, l := range logs {
 		if l.Index <= f.store.Applied() { // I6
@@ -78,6 +78,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	for _, a := range answers {
 		a.proposal.waiter.Flush()
 	}
+	clear(answers)
+	f.answers = answers[:0]
 	if f.cfg.Observe.Apply != nil && last != 0 {
 		f.cfg.Observe.Apply(time.Since(began), len(logs))
 	}
@@ -100,7 +102,6 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 	at := txn.Moment{Index: l.Index, UnixMilli: head.time}
 	if ours != nil {
 		// Use the commands as they were decoded from the client's request.
-		answers = slices.Grow(answers, len(ours))
 		for _, p := range ours {
 			resp, err := f.state.Apply(p.cmd, at)
 			answers = append(answers, proposalResult{p, result{resp, err}})

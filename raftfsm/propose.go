@@ -18,13 +18,13 @@ func (n *Node) Propose(ctx context.Context, cmd txn.Command) (any, error) {
 }
 
 // Submit is like Propose, but does not wait: unless it returns an error, w gets the result. encoded
-// may be nil, or the protobuf message from which cmd was decoded. It then goes into the log as it
-// is, and must not change.
+// may be nil, or the protobuf message from which cmd was decoded. A copy of it then goes into
+// the log.
 func (n *Node) Submit(cmd txn.Command, encoded []byte, w Waiter) error {
 	if err := n.checkCommand(cmd); err != nil {
 		return err
 	}
-	return n.proposer.submit(&proposal{cmd: cmd, data: encoded, waiter: w})
+	return n.proposer.submit(&proposal{cmd: cmd, waiter: w}, encoded)
 }
 
 // ProposeAsLeader is like Propose, for commands that only a leader may propose, such as those that

@@ -51,8 +51,23 @@ type proposal struct {
 	leaderOnly bool // refuse it unless this member leads
 	kind       byte
 	data       []byte
+	buffer     *[]byte // from commandBuffers, for data
 	created    time.Time
 	waiter     Waiter
+}
+
+// commandBuffers has memory for encoded commands, which are needed only until they are in an entry.
+var commandBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// maxPooledCommand keeps a queue of small commands from holding large buffers.
+const maxPooledCommand = 4 << 10
+
+func (pr *proposal) freeData() {
+	if pr.buffer != nil && cap(pr.data) <= maxPooledCommand {
+		*pr.buffer = pr.data[:0]
+		commandBuffers.Put(pr.buffer)
+	}
+	pr.data, pr.buffer = nil, nil
 }
 
 // route is where entries are sent: to this member's own log if it leads, else to the leader.
@@ -120,7 +135,7 @@ func firstBatchNumber() uint64 {
 // With leaderOnly it returns ErrNotLeader if the entry was not given to this member's own log.
 func (p *proposer) propose(ctx context.Context, cmd txn.Command, leaderOnly bool) (any, error) {
 	done := make(resultChan, 1)
-	if err := p.submit(&proposal{cmd: cmd, leaderOnly: leaderOnly, waiter: done}); err != nil {
+	if err := p.submit(&proposal{cmd: cmd, leaderOnly: leaderOnly, waiter: done}, nil); err != nil {
 		return nil, err
 	}
 	select {
@@ -131,11 +146,13 @@ func (p *proposer) propose(ctx context.Context, cmd txn.Command, leaderOnly bool
 	}
 }
 
-// submit encodes the command of pr unless pr has data, and adds pr to the queue.
-func (p *proposer) submit(pr *proposal) (err error) {
-	if pr.data == nil {
-		pr.kind, pr.data, err = txn.Append(nil, pr.cmd)
+// submit encodes the command of pr unless encoded has it, and adds pr to the queue.
+func (p *proposer) submit(pr *proposal, encoded []byte) (err error) {
+	pr.buffer = commandBuffers.Get().(*[]byte)
+	if encoded == nil {
+		pr.kind, pr.data, err = txn.Append(*pr.buffer, pr.cmd)
 	} else {
+		pr.data = append(*pr.buffer, encoded...)
 		pr.kind, err = txn.Kind(pr.cmd)
 	}
 	if err != nil {
@@ -305,7 +322,7 @@ func (p *proposer) nextBatchLocked() *batch {
 	b.entry = appendHead(b.entry, entryHead{format: p.format(), member: p.member, batch: b.number, time: b.created.UnixMilli()})
 	for _, pr := range b.proposals {
 		b.entry = appendCommand(b.entry, pr.kind, pr.data)
-		pr.data = nil
+		pr.freeData()
 	}
 	b.entry = appendSum(b.entry)
 	return b
