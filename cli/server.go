@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -71,6 +72,9 @@ func runServer(c *cli.Context, all []serverflags.Setting, version string) error 
 	}
 	if err := cfg.Validate(); err != nil {
 		return err
+	}
+	if !cfg.Pprof {
+		runtime.MemProfileRate = 0 // its samples take two megabytes, and could not be read
 	}
 	r := &memberRunner{cfg: cfg, file: settings.ConfigFile, log: log, manager: systemd.FromEnvironment(log.Logger)}
 	for {

@@ -80,7 +80,7 @@ func (v View) findChanges(c ChangesOptions) (found []changeIDs, dropped bool) {
 		more = false
 		n := 0
 		v.s.mu.RLock()
-		v.s.index.tree.Ascend(from, func(key string, e *entry) bool {
+		v.s.index.ascend(from, func(key string, e *entry) bool {
 			if !c.Span.Contains(key) {
 				return false
 			}

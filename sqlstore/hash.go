@@ -107,7 +107,7 @@ func (v View) visitChunk(from string, fn func(ID)) (next string, more bool) {
 	v.s.mu.RLock()
 	defer v.s.mu.RUnlock()
 	n := 0
-	v.s.index.tree.Ascend(from, func(key string, e *entry) bool {
+	v.s.index.ascend(from, func(key string, e *entry) bool {
 		if n == indexChunk {
 			next, more = key, true
 			return false

@@ -3,6 +3,7 @@ package sqlstore
 import (
 	"slices"
 	"sort"
+	"sync"
 
 	"github.com/tidwall/btree"
 )
@@ -89,7 +90,8 @@ func (e *entry) at(rev int64) (v version, ok bool) {
 // keyIndex has an entry for each key that has any version left, in the order of the keys. Store.mu
 // guards it.
 type keyIndex struct {
-	tree btree.Map[string, *entry]
+	// tree has only pointers. As a map from keys to entries it would take three times the memory.
+	tree *btree.BTreeG[*entry]
 	// compactible has the entries that a compaction may have to change: those with more than one
 	// version, or with a tombstone as the newest. So a compaction does not visit all keys.
 	compactible []*entry
@@ -100,19 +102,31 @@ type keyIndex struct {
 }
 
 func newKeyIndex() *keyIndex {
-	return &keyIndex{keysByLease: make(map[int64]map[string]struct{})}
+	tree := btree.NewBTreeGOptions(func(a, b *entry) bool { return a.key < b.key }, btree.Options{NoLocks: true})
+	return &keyIndex{tree: tree, keysByLease: make(map[int64]map[string]struct{})}
 }
 
+// probes has entries that only carry a key into a search, so that it allocates nothing.
+var probes = sync.Pool{New: func() any { return new(entry) }}
+
 func (x *keyIndex) get(key string) *entry {
-	e, _ := x.tree.Get(key)
+	probe := probes.Get().(*entry)
+	defer probes.Put(probe)
+	probe.key = key
+	e, _ := x.tree.Get(probe)
 	return e
+}
+
+// ascend calls fn for the keys that are not below from, in their order, until it returns false.
+func (x *keyIndex) ascend(from string, fn func(key string, e *entry) bool) {
+	x.tree.Ascend(&entry{key: from}, func(e *entry) bool { return fn(e.key, e) })
 }
 
 // add sets the newest version of key and returns the one before. e is the result of get.
 func (x *keyIndex) add(e *entry, key string, v version) (prev version) {
 	if e == nil {
 		e = &entry{key: key, head: v}
-		x.tree.Set(key, e)
+		x.tree.Set(e)
 	} else {
 		prev = e.head
 		if e.older == nil {
@@ -181,7 +195,7 @@ func (x *keyIndex) prune(e *entry, floor int64, pruned []ID) (ids []ID, more boo
 		pruned = append(pruned, m.id())
 	}
 	if keep == len(all) {
-		x.tree.Delete(e.key)
+		x.tree.Delete(e)
 		e.older = nil
 		return pruned, false
 	}
@@ -204,7 +218,7 @@ func (x *keyIndex) load(entries map[string]*entry) {
 	slices.Sort(keys)
 	for _, k := range keys {
 		e := entries[k]
-		x.tree.Load(k, e)
+		x.tree.Load(e)
 		if e.head.version != 0 {
 			x.liveKeys++
 			x.addLease(e.head.lease, k)

@@ -141,7 +141,7 @@ func (v View) rangeChunk(from, end string, o RangeOptions, res *Range, want *[]r
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	n := 0
-	s.index.tree.Ascend(from, func(key string, e *entry) bool {
+	s.index.ascend(from, func(key string, e *entry) bool {
 		if end != "" && key >= end {
 			return false
 		}

@@ -77,7 +77,7 @@ func Run(ctx context.Context) {
 func gcPercent(live uint64) int {
 	base := float64(max(live, 4<<20)) // Go also applies GOGC to its minimum heap of 4 MiB
 	p := 100 * (minHeadroom + headroomPerLive*base) / base
-	return max(int(math.Ceil(p/10))*10, minPercent)
+	return max(int(math.Round(p/10))*10, minPercent)
 }
 
 // ReleaseMemory returns unused memory to the system: garbage, and the unchanged pages of the program file,
