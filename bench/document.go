@@ -32,7 +32,8 @@ the aim is its target. MB is 10⁶ bytes, MiB 2²⁰.
 The load generator and the server are two processes that share the cores. CPU is the user and system time of the server.
 For puts and updates it includes a clean stop, so that work which the server put off is counted. write_bytes is from
 /proc/PID/io and can be many times what reaches the device. etcd's size is etcd and etcdctl together. Its RSS counts the
-pages of its memory-mapped file; RssAnon is RSS without mapped files.
+pages of its memory-mapped file; RssAnon is RSS without mapped files. For the row rss, each binary is first dropped from the page
+cache, as after a boot.
 
 Three members are processes on the loopback interface that share the cores and the disk. For idle k3s, and for bytes
 reaching the devices, each has an ext4 image of its own. Costs are sums over the three, so the binary's shared pages count

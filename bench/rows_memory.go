@@ -42,6 +42,9 @@ func rssRow() *row {
 }
 
 func (b *bench) measureMemory(ctx context.Context, s *side) (got sample, err error) {
+	if err := dropFromCache(s.bin); err != nil {
+		return nil, err
+	}
 	c, err := b.startEmptyCluster(ctx, s, 1)
 	if err != nil {
 		return nil, err

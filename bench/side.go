@@ -5,12 +5,15 @@ import (
 	"context"
 	"crypto/tls"
 	"debug/buildinfo"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+
+	"golang.org/x/sys/unix"
 )
 
 // sideNames are the sides in the order of the tables. kine and kine-full run only if -sides names them.
@@ -225,4 +228,14 @@ func (s *side) binarySize() (int64, error) {
 func lastLines(text []byte, n int) string {
 	lines := bytes.Split(bytes.TrimSpace(text), []byte("\n"))
 	return string(bytes.Join(lines[max(0, len(lines)-n):], []byte("\n")))
+}
+
+// dropFromCache makes the kernel read a binary from the disk again, as after a boot. How a file came into the
+// page cache changes the RSS of its process by some megabytes.
+func dropFromCache(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 }
