@@ -12,17 +12,12 @@ func IsPlain(endpoint string, tlsFlags bool) bool {
 	return strings.HasPrefix(endpoint, "http://") || !tlsFlags && !UsesTLS(endpoint)
 }
 
-// WithDefaultPort adds etcd's client port to a plain endpoint that has no port. With TLS the port stays 443, as
-// in etcd's client, since a proxy may listen there.
+// WithDefaultPort adds etcd's client port to a plain endpoint that is only a host. A URL keeps the port of its
+// scheme, and with TLS the port stays 443, as in etcd's client: a proxy may listen there.
 func WithDefaultPort(endpoint string, tlsFlags bool) string {
-	if !IsPlain(endpoint, tlsFlags) {
+	name := strings.Trim(endpoint, "[]")
+	if _, err := netip.ParseAddr(name); tlsFlags || name == "" || err != nil && strings.ContainsAny(name, ":/") {
 		return endpoint
 	}
-	address := strings.TrimPrefix(endpoint, "http://")
-	host, _, _ := strings.Cut(address, "/")
-	name := strings.Trim(host, "[]")
-	if _, err := netip.ParseAddr(name); name == "" || err != nil && strings.Contains(name, ":") {
-		return endpoint // it has a port or another scheme
-	}
-	return strings.TrimSuffix(endpoint, address) + net.JoinHostPort(name, "2379") + address[len(host):]
+	return net.JoinHostPort(name, "2379")
 }

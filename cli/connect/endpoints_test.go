@@ -14,7 +14,7 @@ func TestDefaultPort(t *testing.T) {
 		"localhost":                "localhost:2379",
 		"a:1, 10.0.0.1":            "a:1,10.0.0.1:2379",
 		"::1,[::1],[::1]:1":        "[::1]:2379,[::1]:2379,[::1]:1",
-		"http://a/,http://a:80":    "http://a:2379/,http://a:80",
+		"http://a/,http://a:80":    "http://a/,http://a:80",
 		"https://a":                "https://a",
 		"unix://a,unix:a,unixs:/a": "unix://a,unix:a,unixs:/a",
 	} {
