@@ -15,7 +15,7 @@ const (
 	// gRPC clients ping after each answer to estimate the bandwidth, unless a ping is outstanding. For small
 	// calls that doubles the system calls on both sides. So a ping that follows another within ackDelay is
 	// acknowledged after ackDelay, or when ackBytes were sent: from then on the estimate matters.
-	ackDelay = 50 * time.Millisecond
+	ackDelay = 250 * time.Millisecond
 	ackBytes = 32 << 10
 )
 
