@@ -49,6 +49,16 @@ type olderVersions struct {
 	ids []signedID // ascending
 }
 
+// newOlderVersions has room for one ID in the same object, which halves the collector's work for it.
+func newOlderVersions() *olderVersions {
+	o := new(struct {
+		olderVersions
+		first [1]signedID
+	})
+	o.ids = o.first[:0]
+	return &o.olderVersions
+}
+
 func (e *entry) olderIDs() []signedID {
 	if e.older == nil {
 		return nil
@@ -130,7 +140,7 @@ func (x *keyIndex) add(e *entry, key string, v version) (prev version) {
 	} else {
 		prev = e.head
 		if e.older == nil {
-			e.older = new(olderVersions)
+			e.older = newOlderVersions()
 			x.compactible = append(x.compactible, e)
 		}
 		e.older.ids = append(e.older.ids, prev.signedID())

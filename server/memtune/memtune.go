@@ -20,11 +20,9 @@ import (
 )
 
 const (
-	// minHeadroom, plus headroomPerLive times the live heap, is how much garbage may exist before a
-	// collection. Without the constant part, collections of a small heap would follow each other too closely.
-	// With a larger part of the live heap, the garbage of a large heap would need as much memory as the data.
-	minHeadroom     = 6 << 20
-	headroomPerLive = 0.1
+	// minHeadroom is how much garbage may exist at least before a collection. With less, collections of a
+	// small heap would follow each other too closely.
+	minHeadroom = 6.5 * (1 << 20)
 	// minPercent keeps collections of a large heap from following each other too closely.
 	minPercent = 30
 	// tuneInterval is the time between two checks of the heap.
@@ -76,7 +74,7 @@ func Run(ctx context.Context) {
 // changes of the heap do not change it.
 func gcPercent(live uint64) int {
 	base := float64(max(live, 4<<20)) // Go also applies GOGC to its minimum heap of 4 MiB
-	p := 100 * (minHeadroom + headroomPerLive*base) / base
+	p := 100 * minHeadroom / base
 	return max(int(math.Round(p/10))*10, minPercent)
 }
 

@@ -38,7 +38,7 @@ func TestGCPercent(t *testing.T) {
 		live uint64
 		want int
 	}{
-		{0, 160},       // 6 MiB for Go's minimum heap of 4 MiB, and a tenth
+		{0, 160},       // 6.5 MiB for Go's minimum heap of 4 MiB
 		{1 << 20, 160}, // the same below that minimum
 		{4 << 20, 160},
 		{6 << 20, 110},
