@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -187,5 +188,37 @@ func TestListThatJustFits(t *testing.T) {
 	}
 	if resp, err := m.kv.Range(t.Context(), rangeAll()); err != nil || len(resp.Kvs) != 5 {
 		t.Errorf("got %d keys, %v, want 5", len(resp.GetKvs()), err)
+	}
+}
+
+// TestRefusedListHoldsNoRows checks that a large list delays no compaction if it is refused after it was read,
+// because permissions have changed meanwhile.
+func TestRefusedListHoldsNoRows(t *testing.T) {
+	m := startWithValues(t, 40)
+	enableAuth(t, m)
+	users := pb.NewAuthClient(m.conn)
+	root, err := users.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "root", Password: "pw"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithDeadline(metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, root.Token), testtime.Deadline())
+	defer cancel()
+	// The list waits for memory after its permission was checked. If the role comes first, try again.
+	for role := 0; !errors.Is(err, rpctypes.ErrGRPCAuthOldRevision); role++ {
+		release, failed := m.api.Hold(ctx, 14<<20)
+		if failed != nil {
+			t.Fatal(failed)
+		}
+		listed := make(chan error, 1)
+		// Owner: this test; ends with the answer.
+		go func() { listed <- errorOf(m.kv.Range(ctx, rangeAll(), anySize)) }()
+		if _, failed = users.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: fmt.Sprint(role)}); failed != nil {
+			t.Fatal(failed)
+		}
+		release()
+		err = <-listed
+	}
+	if _, err := m.kv.Compact(ctx, &pb.CompactionRequest{Revision: m.store.Rev(), Physical: true}); err != nil {
+		t.Error(err)
 	}
 }
