@@ -284,12 +284,12 @@ func movingTheLeader(t *testing.T, c *side.ClusterPair) {
 	c.MakeLeader(1, 2, 3)
 }
 
-// refusedChanges runs after the leader has moved. By then, the members have been connected long enough, so
-// that no change is refused for that reason.
+// refusedChanges asks for invalid changes. Until the members have been connected for five seconds, both
+// programs refuse an addition for that reason.
 func refusedChanges(t *testing.T, c *side.ClusterPair) {
 	for n := 1; n <= 3; n++ {
 		at := c.Members(n)
-		at.Do(memberAdd(0, false, side.PeerURL(2)))
+		at.DoUntil(memberAdd(0, false, side.PeerURL(2)), hasErrorText(peerURLsExist))
 		at.DoUntil(memberAdd(0, true, "http://127.0.0.9:1", side.PeerURL(3)), hasErrorText(peerURLsExist))
 		at.Do(memberRemove(unknownMember))
 		at.Do(memberPromote(unknownMember))
