@@ -41,29 +41,49 @@ type entry struct {
 	// current compaction has not visited it yet. It is nil for a key that was put once: there is no
 	// older version, and the newest is no tombstone.
 	older *olderVersions
+	only  [1]signedID // if older is inEntry: the only older version, or 0
 }
 
-// olderVersions has the IDs of all versions of a key but the newest. It may be empty, if the newest
-// is a tombstone.
+// olderVersions has the IDs of all versions of a key but the newest.
 type olderVersions struct {
 	ids []signedID // ascending
 }
 
-// newOlderVersions has room for one ID in the same object, which halves the collector's work for it.
-func newOlderVersions() *olderVersions {
-	o := new(struct {
-		olderVersions
-		first [1]signedID
-	})
-	o.ids = o.first[:0]
-	return &o.olderVersions
-}
+// inEntry stands for at most one older version, which needs no object of its own. It never changes.
+var inEntry = new(olderVersions)
 
 func (e *entry) olderIDs() []signedID {
-	if e.older == nil {
-		return nil
+	switch {
+	case e.older != nil && e.older != inEntry:
+		return e.older.ids
+	case e.only[0] != 0:
+		return e.only[:]
 	}
-	return e.older.ids
+	return nil
+}
+
+// pushHead adds the newest version to the older ones.
+func (e *entry) pushHead() {
+	switch id := e.head.signedID(); len(e.olderIDs()) {
+	case 0:
+		e.older, e.only[0] = inEntry, id
+	case 1:
+		e.older = &olderVersions{[]signedID{e.only[0], id}}
+	default:
+		e.older.ids = append(e.older.ids, id)
+	}
+}
+
+// setOlder replaces the older versions by a copy of ids, so that the memory of a long history is freed.
+func (e *entry) setOlder(ids []signedID) {
+	switch len(ids) {
+	case 0:
+		e.older, e.only[0] = inEntry, 0
+	case 1:
+		e.older, e.only[0] = inEntry, ids[0]
+	default:
+		e.older = &olderVersions{slices.Clone(ids)}
+	}
 }
 
 // version is a row without its key and value.
@@ -140,10 +160,9 @@ func (x *keyIndex) add(e *entry, key string, v version) (prev version) {
 	} else {
 		prev = e.head
 		if e.older == nil {
-			e.older = newOlderVersions()
 			x.compactible = append(x.compactible, e)
 		}
-		e.older.ids = append(e.older.ids, prev.signedID())
+		e.pushHead()
 		e.head = v
 	}
 	if v.version != 0 && prev.version == 0 {
@@ -206,14 +225,13 @@ func (x *keyIndex) prune(e *entry, floor int64, pruned []ID) (ids []ID, more boo
 	}
 	if keep == len(all) {
 		x.tree.Delete(e)
-		e.older = nil
+		e.older, e.only[0] = nil, 0
 		return pruned, false
 	}
 	if keep > 0 {
-		// A copy, so that the memory of a long history is freed.
-		e.older.ids = append([]signedID(nil), all[keep:len(all)-1]...)
+		e.setOlder(all[keep : len(all)-1])
 	}
-	if len(e.older.ids) == 0 && e.head.version != 0 {
+	if len(e.olderIDs()) == 0 && e.head.version != 0 {
 		e.older = nil
 	}
 	return pruned, e.older != nil
@@ -234,10 +252,9 @@ func (x *keyIndex) load(entries map[string]*entry) {
 			x.addLease(e.head.lease, k)
 		}
 		if e.older == nil && e.head.version == 0 {
-			e.older = new(olderVersions) // this tombstone is at the compaction floor, or is not compacted yet
+			e.older = inEntry // this tombstone is at the compaction floor, or is not compacted yet
 		}
 		if e.older != nil {
-			e.older.ids = slices.Clip(e.older.ids)
 			x.compactible = append(x.compactible, e)
 		}
 	}

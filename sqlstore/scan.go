@@ -18,10 +18,7 @@ func scanIndex(c *conn, rev int64) (*keyIndex, error) {
 			entries[e.key] = e
 			return
 		}
-		if e.older == nil {
-			e.older = new(olderVersions)
-		}
-		e.older.ids = append(e.older.ids, e.head.signedID())
+		e.pushHead()
 		e.head = v
 	})
 	if err != nil {
