@@ -38,21 +38,23 @@ func (st *State) checkPut(r *pb.PutRequest) error {
 	return nil
 }
 
+// doPut returns nil during Replay.
 func (st *State) doPut(r *pb.PutRequest) *pb.PutResponse {
 	key, value, lease := string(r.Key), r.Value, r.Lease
-	resp := &pb.PutResponse{}
+	withPrev := r.PrevKv && !st.replaying
+	var prevKV *mvccpb.KeyValue
 	st.effects.Ops.Puts++
 	st.effects.Ops.PutBytes += int64(len(r.Key) + len(r.Value))
 	if r.IgnoreValue || r.IgnoreLease || r.PrevKv {
 		st.effects.Ops.Ranges++
 	}
-	if r.IgnoreValue || r.PrevKv {
+	if r.IgnoreValue || withPrev {
 		if prev := mustRead(st.kv.View().Get(key)); prev != nil {
 			if r.IgnoreValue {
 				value = prev.Value
 			}
-			if r.PrevKv {
-				resp.PrevKv = KeyValue(prev)
+			if withPrev {
+				prevKV = KeyValue(prev)
 			}
 		}
 	}
@@ -62,8 +64,10 @@ func (st *State) doPut(r *pb.PutRequest) *pb.PutResponse {
 		}
 	}
 	st.kv.Put(key, value, lease)
-	resp.Header = st.header()
-	return resp
+	if st.replaying {
+		return nil
+	}
+	return &pb.PutResponse{Header: st.header(), PrevKv: prevKV}
 }
 
 func (st *State) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
