@@ -76,6 +76,7 @@ func runServer(c *cli.Context, all []serverflags.Setting, version string) error 
 	if !cfg.Pprof {
 		runtime.MemProfileRate = 0 // its samples take two megabytes, and could not be read
 	}
+	relaxTimers()
 	r := &memberRunner{cfg: cfg, file: settings.ConfigFile, log: log, manager: systemd.FromEnvironment(log.Logger)}
 	for {
 		err := r.run()
