@@ -73,6 +73,17 @@ type Commit struct {
 	Prev []ID
 }
 
+// newCommit has room for one row in the same object, since most commits have one.
+func newCommit(rev, time int64) *Commit {
+	c := new(struct {
+		Commit
+		row  [1]Row
+		prev [1]ID
+	})
+	c.Commit = Commit{Rev: rev, Time: time, Rows: c.row[:0], Prev: c.prev[:0]}
+	return &c.Commit
+}
+
 func (c *Commit) size() int64 {
 	n := int64(64)
 	for i := range c.Rows {

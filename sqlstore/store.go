@@ -26,6 +26,8 @@ type Config struct {
 	TailBytes   int64         // bytes of flushed commits kept in memory; 2 MiB, negative: none
 	CacheBytes  int64         // bytes of rows read from disk that are kept in memory; 16 MiB
 	ReaderConns int           // number of SQLite connections for reading; 2
+	// JournalBytes bounds the memory of the Journal; 0: there is none.
+	JournalBytes int64
 
 	Logger *slog.Logger
 	// Observe has functions that are called after each step on disk. They must not block.
@@ -76,7 +78,8 @@ type Store struct {
 	openReaders sync.WaitGroup // counts open connections for reading, those of retired pools too
 	diskWriter  *diskWriter
 	writer      *Writer
-	openedAt    Moment // the revision that the store had when it was opened, and the time of that
+	journal     *Journal // nil: there is none
+	openedAt    Moment   // the revision that the store had when it was opened, and the time of that
 
 	// current is the newest published revision. floor is the compaction floor, -1 if the store was
 	// never compacted. Invariant: both only grow, and change only under mu.
@@ -119,6 +122,9 @@ func Open(cfg Config) (*Store, error) {
 		cache: newRowCache(cfg.CacheBytes),
 	}
 	s.appliedWaits.nextIndex.Store(noWaits)
+	if cfg.JournalBytes > 0 {
+		s.journal = &Journal{s: s, grown: make(chan struct{}, 1)}
+	}
 	// Before SQLite reads its WAL: it must not find a transaction that only the page cache has.
 	dropPageCache(cfg.Path)
 	if err := cleanUpAdoption(cfg.Path); err != nil {
@@ -200,6 +206,9 @@ func (s *Store) replaceState(index *keyIndex, at position, readers *readerPool) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dropHoldsLocked()
+	if j := s.journal; j != nil {
+		j.entries, j.bytes, j.after = nil, 0, at.applied
+	}
 	s.index = index
 	s.tail = tail{maxBytes: s.cfg.TailBytes, flushed: at.rev}
 	s.flushBuffer = flushBuffer{records: make(map[recordKey][]byte)}

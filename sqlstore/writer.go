@@ -23,6 +23,10 @@ type Writer struct {
 
 	unpublished []*Commit // commits since the last Publish
 	records     []recordChange
+
+	index   uint64          // of the current command's raft entry
+	entries []*journalEntry // for the journal, since the last Publish
+	ended   int             // number of entries whose commands have ended
 }
 
 type recordChange struct {
@@ -32,6 +36,17 @@ type recordChange struct {
 
 // Begin starts a command. unixMilli is the clock of the member that proposed it, at that time.
 func (w *Writer) Begin(unixMilli int64) { w.proposedAt = unixMilli }
+
+// SetIndex sets the raft index of the next commands. Only the Journal needs it.
+func (w *Writer) SetIndex(index uint64) { w.index = index }
+
+// note adds an update of the current command for the journal.
+func (w *Writer) note(u Update) {
+	if w.s.journal != nil {
+		u.Time = w.proposedAt
+		w.entries = append(w.entries, &journalEntry{u, w.index})
+	}
+}
 
 // View returns the state with all changes made so far. Its revision is the one that End will
 // return.
@@ -85,7 +100,7 @@ func (w *Writer) deleteLocked(key string) bool {
 // addLocked adds a version of key. e is its entry; nil if it has none.
 func (w *Writer) addLocked(e *entry, key string, v version, value []byte) {
 	if w.openCommit == nil {
-		w.openCommit = &Commit{Rev: w.rev + 1, Time: w.proposedAt}
+		w.openCommit = newCommit(w.rev+1, w.proposedAt)
 		w.s.tail.append(w.openCommit)
 		w.s.index.times.add(w.openCommit.Rev, w.proposedAt)
 	}
@@ -110,6 +125,9 @@ func (w *Writer) Changes() int {
 // End completes a command and returns the revision after it. The revision stays the same if no key
 // was changed.
 func (w *Writer) End() int64 {
+	for ; w.ended < len(w.entries); w.ended++ {
+		w.entries[w.ended].Rev = w.View().Rev()
+	}
 	if w.openCommit == nil {
 		return w.rev
 	}
@@ -125,11 +143,13 @@ func (w *Writer) End() int64 {
 // SetRecord stores a record. It reaches the disk in the same flush as the keys.
 func (w *Writer) SetRecord(kind, name string, data []byte) {
 	w.records = append(w.records, recordChange{recordKey{kind, name}, data})
+	w.note(Update{Kind: UpdateRecord, Record: Record{kind, name, data}})
 }
 
 // DeleteRecord deletes a record.
 func (w *Writer) DeleteRecord(kind, name string) {
 	w.records = append(w.records, recordChange{key: recordKey{kind, name}})
+	w.note(Update{Kind: UpdateDeleteRecord, Record: Record{Kind: kind, Name: name}})
 }
 
 // Compact raises the compaction floor to rev. It returns ErrCompacted if the floor is already at
@@ -143,6 +163,7 @@ func (w *Writer) Compact(rev int64) error {
 		return ErrFuture
 	}
 	w.floor = rev
+	w.note(Update{Kind: UpdateFloor, Floor: rev})
 	return nil
 }
 
@@ -155,6 +176,10 @@ func (w *Writer) Publish(index uint64) []*Commit {
 	for _, r := range w.records {
 		s.flushBuffer.records[r.key] = r.data
 		s.flushBuffer.recordBytes += r.key.size() + int64(len(r.data))
+	}
+	if s.journal != nil {
+		s.journal.addLocked(w.entries, commits)
+		w.entries, w.ended = nil, 0
 	}
 	first := s.flushBuffer.oldestChange.IsZero() && index > s.applied.Load()
 	if first {

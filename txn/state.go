@@ -223,6 +223,7 @@ func (st *State) Apply(cmd Command, at Moment) (resp any, err error) {
 	if err := st.permit(caller, cmd); err != nil {
 		return nil, err
 	}
+	st.kv.SetIndex(at.Index)
 	st.kv.Begin(at.UnixMilli)
 	before := st.effects.Ops.total()
 	resp, err = st.execute(caller, cmd, at)

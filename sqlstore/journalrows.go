@@ -1,0 +1,100 @@
+package sqlstore
+
+import (
+	"database/sql/driver"
+	"errors"
+	"slices"
+)
+
+const sqlTimedRows = `SELECT id, key, create_revision, version, lease, value, time FROM revisions WHERE id >= ? AND id < ? ORDER BY id`
+
+var errReplaced = errors.New("sqlstore: the database was replaced while it was read")
+
+// Rows calls fn for the rows of the revisions (after, to]; fn must not keep the Update. Before each
+// revision it calls done with the one before. It returns ErrCompacted if rows may be gone.
+func (j *Journal) Rows(after, to int64, fn func(*Update) error, done func(rev int64) error) error {
+	next, end := MakeID(after+1, 0), MakeID(to+1, 0)
+	pass := func(u *Update) error {
+		if u.Rev > after {
+			if err := done(after); err != nil {
+				return err
+			}
+			after = u.Rev
+		}
+		next = u.Row.ID + 1
+		return fn(u)
+	}
+	for u := new(Update); next < end; {
+		c, first := j.tailCommit(next.Rev())
+		if c != nil { // compactions leave the tail as it is
+			for _, row := range c.Rows[next.Sub():] {
+				*u = Update{Kind: UpdateRow, Rev: c.Rev, Time: c.Time, Row: row}
+				if err := pass(u); err != nil {
+					return err
+				}
+			}
+			next = MakeID(c.Rev+1, 0)
+			continue
+		}
+		stop := min(end, MakeID(first, 0))
+		piece, err := j.queryPiece(sqlTimedRows, rowCols+1, timedRowOf, int64(next), int64(stop))
+		if err := errors.Join(err, j.s.checkFloor(next.Rev())); err != nil {
+			return err
+		}
+		if len(piece) == 0 {
+			next = stop
+		}
+		if err := eachUpdate(piece, pass); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RowsBackward calls fn for the rows up to revision rev, the newest first. Compactions may remove
+// some meanwhile. The others, followed by all rows after rev, give the right keys at each revision from
+// floor on.
+//
+// That needs this order: a compaction never removes a row before the older rows of its key. Read
+// forward, a put could be found and its tombstone not.
+func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, err error) {
+	file := j.s.readers.Load()
+	for c, _ := j.tailCommit(rev); c != nil; c, _ = j.tailCommit(rev) {
+		for _, row := range slices.Backward(c.Rows) {
+			if err := fn(&Update{Kind: UpdateRow, Rev: c.Rev, Time: c.Time, Row: row}); err != nil {
+				return 0, err
+			}
+		}
+		rev--
+	}
+	for below := MakeID(rev+1, 0); ; {
+		piece, err := j.queryPiece(sqlTimedRows+" DESC", rowCols+1, timedRowOf, int64(0), int64(below))
+		if err == nil && j.s.readers.Load() != file {
+			err = errReplaced // the other member may have compacted less
+		}
+		if err != nil || len(piece) == 0 {
+			return j.s.Floor(), err
+		}
+		if err := eachUpdate(piece, fn); err != nil {
+			return 0, err
+		}
+		below = piece[len(piece)-1].Row.ID
+	}
+}
+
+// tailCommit returns the commit of a published revision if the tail has it, and the tail's first
+// revision.
+func (j *Journal) tailCommit(rev int64) (c *Commit, first int64) {
+	j.s.mu.RLock()
+	defer j.s.mu.RUnlock()
+	return j.s.tail.commit(rev), j.s.tail.firstRev(j.s.current.Load())
+}
+
+func timedRowOf(cols []driver.Value) (Update, error) {
+	row, err := rowOf(cols)
+	if err != nil {
+		return Update{}, err
+	}
+	at, _ := cols[rowCols].(int64)
+	return Update{Kind: UpdateRow, Rev: row.ID.Rev(), Time: at, Row: *row}, nil
+}
