@@ -1,0 +1,87 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// bucketObjects implements Objects with a bucket.
+type bucketObjects struct{ *Bucket }
+
+// request limits a request by --s3-timeout, and explains its error.
+func (b bucketObjects) request(ctx context.Context, do func(context.Context) error) error {
+	limited, cancel := context.WithTimeout(ctx, b.opts.Timeout)
+	defer cancel()
+	err := do(limited)
+	switch code := minio.ToErrorResponse(err).Code; {
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("%s at %s does not answer: %w", b, b.opts.Endpoint, ctx.Err())
+	case code == minio.NoSuchKey:
+		return fs.ErrNotExist
+	case code == minio.NoSuchBucket:
+		return fmt.Errorf("%s at %s: the bucket does not exist: create it first", b, b.opts.Endpoint)
+	}
+	return b.explain(err)
+}
+
+// MakeFolder implements Objects. A bucket needs no folders.
+func (bucketObjects) MakeFolder(context.Context, string) error { return nil }
+
+// Write implements Objects. The store compares the object with its MD5.
+func (b bucketObjects) Write(ctx context.Context, name string, data []byte) error {
+	return b.request(ctx, func(ctx context.Context) error {
+		_, err := b.client.PutObject(ctx, b.opts.Bucket, b.prefix+name, bytes.NewReader(data), int64(len(data)),
+			minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: true, DisableMultipart: true})
+		return err
+	})
+}
+
+// Read implements Objects.
+func (b bucketObjects) Read(ctx context.Context, name string, limit int64) (data []byte, err error) {
+	err = b.request(ctx, func(ctx context.Context) error {
+		in, err := b.client.GetObject(ctx, b.opts.Bucket, b.prefix+name, minio.GetObjectOptions{})
+		if err == nil {
+			data, err = readAndClose(in, limit)
+		}
+		return err
+	})
+	return data, err
+}
+
+func readAndClose(in io.ReadCloser, limit int64) ([]byte, error) {
+	defer func() { _ = in.Close() }() // it was only read
+	return io.ReadAll(io.LimitReader(in, limit))
+}
+
+// Entries implements Objects.
+func (b bucketObjects) Entries(ctx context.Context, folder string) (out []Entry, err error) {
+	prefix := b.prefix + strings.TrimPrefix(folder+"/", "/")
+	err = b.request(ctx, func(ctx context.Context) error {
+		for o := range b.client.ListObjectsIter(ctx, b.opts.Bucket, minio.ListObjectsOptions{Prefix: prefix}) {
+			if o.Err != nil {
+				return o.Err
+			}
+			out = append(out, Entry{strings.TrimSuffix(strings.TrimPrefix(o.Key, prefix), "/"), o.Size})
+		}
+		return ctx.Err() // the list ends silently with ctx
+	})
+	return out, err
+}
+
+// Remove implements Objects.
+func (b bucketObjects) Remove(ctx context.Context, name string) error {
+	err := b.request(ctx, func(ctx context.Context) error {
+		return b.client.RemoveObject(ctx, b.opts.Bucket, b.prefix+name, minio.RemoveObjectOptions{})
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,207 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"limpet/safefile"
+)
+
+// Objects is a folder or a bucket with objects that fit into memory. Names have slashes between their
+// folders. All methods may be called concurrently, and return when ctx ends.
+type Objects interface {
+	// MakeFolder must be called before the first Write into a folder.
+	MakeFolder(ctx context.Context, folder string) error
+	// Write stores an object durably and in one step.
+	Write(ctx context.Context, name string, data []byte) error
+	// Read returns at most limit bytes of an object, or fs.ErrNotExist.
+	Read(ctx context.Context, name string, limit int64) ([]byte, error)
+	// Entries lists a folder. One that does not exist is empty.
+	Entries(ctx context.Context, folder string) ([]Entry, error)
+	// Remove removes an object or an empty folder, if it exists.
+	Remove(ctx context.Context, name string) error
+	Close()
+	fmt.Stringer
+}
+
+// Entry is an object or a folder.
+type Entry struct {
+	Name  string // without the folders above it
+	Bytes int64
+}
+
+const bucketScheme = "s3://"
+
+// IsBucket reports whether a place has the form s3://bucket/folder.
+func IsBucket(place string) bool { return strings.HasPrefix(strings.ToLower(place), bucketScheme) }
+
+// IsURL reports whether a place is not meant as a path. It may be a mistyped bucket.
+func IsURL(place string) bool {
+	return strings.Contains(place, "://") || strings.HasPrefix(strings.ToLower(place), "s3:")
+}
+
+// At returns the settings with the bucket and the folder of a place for which IsBucket is true.
+func (o S3) At(place string) S3 {
+	o.Bucket, o.Folder, _ = strings.Cut(place[len(bucketScheme):], "/")
+	return o
+}
+
+// CheckPlace returns an error unless a place is a path or s3://bucket/folder.
+func CheckPlace(place string, keys S3) error {
+	if !IsBucket(place) {
+		if IsURL(place) {
+			return errors.New("give a folder, such as /mnt/nas/limpet, or s3://bucket/folder; the address of a store belongs in --s3-endpoint")
+		}
+		return nil
+	}
+	if keys = keys.At(place); keys.Bucket == "" || strings.ContainsAny(keys.Bucket, ":@") {
+		return errors.New("s3:// must be followed by the name of a bucket; give the store's address with --s3-endpoint, and the keys with --s3-access-key and --s3-secret-key-file")
+	}
+	return keys.Check()
+}
+
+// OpenObjects returns the objects of a place. It does not use the place yet.
+func OpenObjects(place string, keys S3) (Objects, error) {
+	if err := CheckPlace(place, keys); err != nil {
+		return nil, err
+	}
+	if !IsBucket(place) {
+		return &folderObjects{root: filepath.Clean(place), calls: make(chan struct{}, maxFolderCalls)}, nil
+	}
+	b, err := OpenBucket(keys.At(place))
+	if err != nil {
+		return nil, err
+	}
+	return bucketObjects{b}, nil
+}
+
+// maxFolderCalls bounds the goroutines and the memory that a mount holds while it hangs.
+const maxFolderCalls = 3
+
+// folderObjects implements Objects with files. It never creates root: if a disk is not mounted, the
+// files would be on the disk below.
+type folderObjects struct {
+	root  string
+	calls chan struct{} // has a value for each call of the file system
+}
+
+// inFolder calls do with the path of a name. It returns when ctx ends, also if a mount hangs.
+func inFolder[T any](ctx context.Context, f *folderObjects, name string, do func(path string) (T, error)) (none T, _ error) {
+	var result T
+	done := make(chan error, 1)
+	select {
+	case f.calls <- struct{}{}:
+		// Owner: f; ends when the file system answers.
+		go func() {
+			err := f.checkRoot()
+			if err == nil {
+				result, err = do(filepath.Join(f.root, name))
+			}
+			<-f.calls
+			done <- err
+		}()
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return none, fmt.Errorf("%s does not answer: %w", f.root, ctx.Err())
+	}
+}
+
+func (f *folderObjects) checkRoot() error {
+	info, err := os.Stat(f.root)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("the folder %s does not exist: mount its disk, or create it", f.root)
+	case err == nil && !info.IsDir():
+		return fmt.Errorf("%s is a file, but a backup is a folder; for snapshots, see limpet snapshot --help", f.root)
+	}
+	return err
+}
+
+// change is inFolder for a call without a result.
+func (f *folderObjects) change(ctx context.Context, name string, do func(path string) error) error {
+	_, err := inFolder(ctx, f, name, func(path string) (any, error) { return nil, do(path) })
+	switch {
+	case isDiskFull(err):
+		return fmt.Errorf("the disk of %s is full: make room, or lower --backup-retention", f.root)
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("%w: the user of limpet must be able to write to %s; for a service, run install.sh with --backup", err, f.root)
+	}
+	return err
+}
+
+// MakeFolder implements Objects.
+func (f *folderObjects) MakeFolder(ctx context.Context, folder string) error {
+	return f.change(ctx, folder, createFolder)
+}
+
+// Write implements Objects.
+func (f *folderObjects) Write(ctx context.Context, name string, data []byte) error {
+	return f.change(ctx, name, func(path string) error {
+		if free, reserved, err := diskSpace(f.root); err == nil && free < reserved+int64(len(data)) {
+			return syscall.ENOSPC // a member may have its data on this disk
+		}
+		p, err := newPart(f.root) // not beside path, since newPart lists its folder
+		if err != nil {
+			return err
+		}
+		if _, err := p.Write(data); err != nil {
+			return errors.Join(safefile.WithoutPath(err), p.remove())
+		}
+		return p.moveTo(path, true)
+	})
+}
+
+// Read implements Objects.
+func (f *folderObjects) Read(ctx context.Context, name string, limit int64) ([]byte, error) {
+	return inFolder(ctx, f, name, func(path string) ([]byte, error) {
+		in, err := os.Open(path)
+		if err != nil {
+			return nil, err
+		}
+		return readAndClose(in, limit)
+	})
+}
+
+// Entries implements Objects.
+func (f *folderObjects) Entries(ctx context.Context, folder string) ([]Entry, error) {
+	return inFolder(ctx, f, folder, func(path string) (out []Entry, _ error) {
+		all, err := os.ReadDir(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, nil
+		}
+		for _, e := range all {
+			if info, err := e.Info(); err == nil {
+				out = append(out, Entry{e.Name(), info.Size()})
+			} else if !errors.Is(err, fs.ErrNotExist) {
+				return nil, err
+			}
+		}
+		return out, err
+	})
+}
+
+// Remove implements Objects.
+func (f *folderObjects) Remove(ctx context.Context, name string) error {
+	return f.change(ctx, name, func(path string) error {
+		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTEMPTY) {
+			return err
+		}
+		return nil
+	})
+}
+
+// Close implements Objects.
+func (f *folderObjects) Close() {}
+
+// String implements Objects.
+func (f *folderObjects) String() string { return f.root }
