@@ -15,9 +15,13 @@ MIRROR  ?= $(shell sed -n 's/^MIRROR=.*MIRROR:-\(.*\)}$$/\1/p' "$(DIST)/install.
 # What nobody asks for here, and a megabyte: traces of gRPC's own on a debug page,
 # manual pages of urfave/cli, HTTP/2 of net/http (gRPC has its own, and all others use HTTP/1.1).
 TAGS    := grpcnotrace,urfave_cli_no_docs,nethttpomithttp2
-# Packages that serve no request are compiled without inlining, which saves 650 kB.
-COLD    := limpet/cli/... go.etcd.io/etcd/etcdctl/... github.com/spf13/... github.com/urfave/... \
-	github.com/olekukonko/... go.yaml.in/... github.com/minio/minio-go/... github.com/miekg/dns
+# Packages that serve no request are compiled without inlining, which saves a megabyte.
+COLD    := limpet/cli/... limpet/archive limpet/backup limpet/migrate filippo.io/... \
+	go.etcd.io/etcd/etcdctl/... github.com/spf13/... github.com/urfave/... \
+	github.com/olekukonko/... go.yaml.in/... github.com/minio/minio-go/... github.com/miekg/dns \
+	go.uber.org/zap/... go.etcd.io/etcd/client/... github.com/tinylib/... github.com/hashicorp/go-sockaddr \
+	github.com/klauspost/compress/s2 google.golang.org/protobuf/reflect/protodesc \
+	encoding/gob encoding/xml text/template/... database/sql runtime/pprof internal/profile
 GCFLAGS := $(patsubst %,-gcflags=%=-l,$(COLD))
 LDFLAGS  = -s -w -X main.version=$(VERSION) -X limpet/cli.linkedCommit=$(COMMIT)
 CACHE   := $(CURDIR)/.cache

@@ -25,7 +25,7 @@ type importRule struct {
 // that is no longer used.
 var allowedImports = []importRule{
 	{"main", []string{"cli"}},
-	{"cli", []string{"cli/history", "cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "migrate", "api", "backup", "cluster", "trust", "safefile", "textfile", "systemd"}},
+	{"cli", []string{"cli/history", "cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "migrate", "api", "archive", "backup", "cluster", "trust", "safefile", "textfile", "systemd"}},
 	{"cli/history", []string{"cli/history/kubeobject", "cli/connect", "cli/printer", "cli/cmdline", "server", "api/keyhistory", "backup"}},
 	{"cli/history/kubeobject", nil},
 	{"cli/tcpproxy", nil},
@@ -33,7 +33,7 @@ var allowedImports = []importRule{
 	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile"}},
 	{"cli/printer", nil},
 	{"cli/cmdline", nil},
-	{"server", []string{"server/clientport", "server/datadir", "server/memtune", "api/ops", "api/gateway", "api/keyhistory", "api/v2", "api", "backup", "cluster", "scrub", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "discovery", "peer", "wire", "trust", "certs", "textfile"}},
+	{"server", []string{"server/clientport", "server/datadir", "server/memtune", "api/ops", "api/gateway", "api/keyhistory", "api/v2", "api", "archive", "backup", "cluster", "scrub", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "discovery", "peer", "wire", "trust", "certs", "textfile"}},
 	{"server/clientport", []string{"wire", "safefile"}},
 	{"server/datadir", []string{"trust", "safefile", "textfile"}},
 	{"server/memtune", nil},
@@ -42,9 +42,10 @@ var allowedImports = []importRule{
 	{"api/gateway", []string{"api/recipepb"}},
 	{"api/keyhistory", []string{"auth", "sqlstore"}},
 	{"api/v2", []string{"api", "raftfsm", "txn", "login", "auth", "v2tree"}},
-	{"api/ops", []string{"api", "raftfsm", "watch", "txn", "sqlstore", "peer"}},
+	{"api/ops", []string{"api", "archive", "raftfsm", "watch", "txn", "sqlstore", "peer"}},
 	{"api", []string{"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire"}},
 	{"api/recipepb", nil},
+	{"archive", []string{"backup", "txn", "sqlstore", "safefile"}},
 	{"backup", []string{"txn", "sqlstore", "safefile", "textfile"}},
 	{"cluster", []string{"cluster/plan", "raftfsm", "txn", "discovery", "peer", "safefile"}},
 	{"cluster/plan", nil},
@@ -88,7 +89,8 @@ var restrictedImports = []struct {
 	{"github.com/golang-jwt/jwt", []string{"login"}},
 	{"github.com/minio/minio-go", []string{"backup"}},
 	{"github.com/robfig/cron", []string{"backup"}},
-	{"github.com/klauspost/compress", []string{"backup"}},
+	{"github.com/klauspost/compress", []string{"archive", "backup"}},
+	{"filippo.io/age", []string{"archive"}},
 	{"github.com/grpc-ecosystem/grpc-gateway", []string{"api/gateway", "api/recipepb"}},
 }
 

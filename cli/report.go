@@ -33,6 +33,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 			return err
 		}
 	}
+	printBackupReport(w, r)
 	if who := outdatedMembers(r.Members); who != "" {
 		_, _ = fmt.Fprintf(w, "the log keeps an older format until these members are upgraded: %s\n", who)
 	}

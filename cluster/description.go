@@ -41,6 +41,8 @@ type Description struct {
 	InitialToken string `json:"initial_token,omitempty"`
 	SyncMicro    int64  `json:"sync_us"`              // 99th percentile of the time that a write of its log takes
 	DiskError    string `json:"disk_error,omitempty"` // why it cannot write its data; empty if it can
+
+	Backup *BackupReport `json:"backup,omitempty"`
 }
 
 // Settled reports whether the member is in a cluster that may have committed something. The first
@@ -65,6 +67,9 @@ func (l *localMember) Description() *Description {
 		d.Recovered, d.Members = ms.Recovered, ms.Members
 		d.LastTerm = n.LastTerm()
 		d.Applied, d.SyncMicro, d.Leaves = st.Applied, st.Sync.Microseconds(), l.leavesCluster()
+		if l.cfg.Backup != nil {
+			d.Backup = l.cfg.Backup()
+		}
 		if l.cfg.DiskErr != nil {
 			if err := l.cfg.DiskErr(); err != nil {
 				d.DiskError = strings.ReplaceAll(strings.TrimPrefix(err.Error(), "raftfsm: "), "\n", "; ")

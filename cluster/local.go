@@ -77,6 +77,8 @@ type Config struct {
 	// DiskErr returns an error while this member cannot write its data. It is called once the member has a
 	// node, and may be nil.
 	DiskErr func() error
+	// Backup returns nil if this member has no continuous backup. It is called like DiskErr.
+	Backup func() *BackupReport
 
 	Tokens Tokens            // nil if the cluster has no token
 	Gossip *discovery.Gossip // nil if gossip is off
@@ -248,6 +250,13 @@ func (l *Local) Receive(ctx context.Context, member uint64, method string, req p
 // Report returns the state of the cluster and its members. It asks the leader or, if there is none,
 // the members themselves.
 func (l *Local) Report(ctx context.Context) *Report { return l.status.report(ctx) }
+
+// DescribeOthers returns the descriptions of the other members that answer, by their IDs. It needs SetNode.
+func (l *Local) DescribeOthers(ctx context.Context) map[uint64]*Description {
+	all := l.peers.describeMembers(ctx, l.self.node.Load().Membership())
+	delete(all, l.Identity().Member)
+	return all
+}
 
 // RotateToken starts to replace the cluster's token; Report shows the progress. It does nothing if
 // a replacement is in progress and waits for members.

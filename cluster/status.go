@@ -54,7 +54,27 @@ type MemberReport struct {
 	DiskError string `json:"disk_error,omitempty"`         // why it cannot write its data; empty if it can
 	Replaces  string `json:"replaces,omitempty"`
 	// Tokens has the fingerprints of the tokens that it trusts, the one in use first.
-	Tokens []string `json:"tokens,omitempty"`
+	Tokens []string      `json:"tokens,omitempty"`
+	Backup *BackupReport `json:"backup,omitempty"` // nil without --backup
+}
+
+// BackupReport is what a member knows of the continuous backup. archive.State explains the fields.
+type BackupReport struct {
+	Place        string `json:"place"`
+	IntervalMs   int64  `json:"interval_ms"`
+	GenerationMs int64  `json:"generation_ms"`
+	Shipping     bool   `json:"shipping"`
+	Leading      bool   `json:"leading,omitempty"`
+	Isolated     bool   `json:"isolated,omitempty"`
+	Error        string `json:"error,omitempty"`
+	Warning      string `json:"warning,omitempty"`
+	SendsBase    bool   `json:"sends_base,omitempty"`
+	Revision     int64  `json:"revision"`
+	LagRevisions int64  `json:"lag_revisions"`
+	LagMs        int64  `json:"lag_ms"`
+	Objects      int64  `json:"objects_written"`
+	Bytes        int64  `json:"bytes_written"`
+	Failures     int64  `json:"failures"`
 }
 
 // RotationReport says that the token From is being replaced by To. Both are fingerprints.
@@ -164,7 +184,7 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 		}
 		if d := answers[m.ID]; d != nil {
 			r.Answers, r.Index, r.SyncMicro, r.Tokens = true, d.Index, d.SyncMicro, d.Tokens
-			r.DiskError = d.DiskError
+			r.DiskError, r.Backup = d.DiskError, d.Backup
 			r.Lag = last - min(last, d.Index)
 		}
 		if i := slices.IndexFunc(progress, func(p raftfsm.Progress) bool { return p.ID == m.ID }); i >= 0 {

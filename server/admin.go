@@ -26,6 +26,7 @@ const (
 	formPath   = "/member/found"
 	reportPath = "/cluster"
 	flushPath  = "/flush"
+	filesPath  = "/backup/files"
 )
 
 const (
@@ -60,6 +61,7 @@ func (s *Server) openAdmin() {
 	mux.HandleFunc("POST "+leavePath, s.adminAction(s.leaveCluster))
 	mux.HandleFunc("POST "+formPath, s.adminAction(s.formEarly))
 	mux.HandleFunc("POST "+flushPath, s.adminAction(s.flush))
+	mux.HandleFunc("POST "+filesPath, s.adminFiles)
 	s.serveHTTP(l, mux)
 }
 

@@ -68,11 +68,21 @@ func (a *Admin) Flush(ctx context.Context) (runs bool, err error) {
 	return true, err
 }
 
+// BackUpFiles makes the member ship the results of archive.Bundle.Seal.
+func (a *Admin) BackUpFiles(ctx context.Context, sealed []byte, version uint64) error {
+	_, err := a.sendContent(ctx, http.MethodPost, fmt.Sprintf("%s?version=%d", filesPath, version), sealed)
+	return err
+}
+
 func (a *Admin) send(ctx context.Context, method, path string) (*cluster.Report, error) {
+	return a.sendContent(ctx, method, path, nil)
+}
+
+func (a *Admin) sendContent(ctx context.Context, method, path string, content []byte) (*cluster.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	client := &http.Client{Transport: &http.Transport{DialContext: a.dial, DisableKeepAlives: true}}
-	req, err := http.NewRequestWithContext(ctx, method, "http://member"+path, nil)
+	req, err := http.NewRequestWithContext(ctx, method, "http://member"+path, bytes.NewReader(content))
 	if err != nil {
 		return nil, err
 	}

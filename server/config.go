@@ -78,6 +78,7 @@ type Config struct {
 	CompareEvery time.Duration // interval between comparisons of the members' data; 0: never
 
 	Snapshots Snapshots
+	Backup    Backup
 
 	CORS          []string // origins of web pages that may send requests; empty or *: all
 	HostWhitelist []string // host names that clients without TLS may use; empty or *: all
@@ -162,6 +163,7 @@ func DefaultConfig() Config {
 		SlowRequest:             300 * time.Millisecond,
 		CompareEvery:            24 * time.Hour,
 		Snapshots:               Snapshots{Schedule: "0 */12 * * *", Retention: 5, Name: "scheduled", Compress: true, S3: backup.DefaultS3()},
+		Backup:                  Backup{Interval: 10 * time.Second, Generation: 24 * time.Hour, Retention: 7},
 		CORS:                    []string{"*"},
 		HostWhitelist:           []string{"*"},
 		Gateway:                 true,

@@ -71,7 +71,7 @@ func (s *Server) openPeers(context.Context) error {
 		Scheme: secure.scheme, PeerPort: peerPort,
 		Static: s.cfg.initialMembers, InitialToken: s.cfg.InitialClusterToken, Existing: s.cfg.InitialClusterState == "existing",
 		Expect: s.cfg.BootstrapExpect, Join: s.cfg.joinAddresses(), Discover: s.cfg.Discover,
-		AutoAdd: s.cfg.usesGossip(), DiskErr: s.diskErr,
+		AutoAdd: s.cfg.usesGossip(), DiskErr: s.diskErr, Backup: s.backupReport,
 		NoData: s.isUnwritten, OnOtherCluster: s.onOtherCluster,
 		Tokens: tokens, Gossip: s.gossip, Beacon: s.beacon, Roster: roster, Logger: s.log, OnBroken: s.fail,
 	})

@@ -18,6 +18,7 @@ import (
 	"limpet/api"
 	"limpet/api/gateway"
 	"limpet/api/ops"
+	"limpet/archive"
 	"limpet/certs"
 	"limpet/cluster"
 	"limpet/discovery"
@@ -55,6 +56,7 @@ type Server struct {
 	api       *api.Server
 	streams   *api.Streams
 	gateway   *gateway.Gateway // nil: JSON over HTTP is off
+	shipper   *archive.Shipper // nil: there is no continuous backup
 
 	metrics    *ops.Metrics
 	health     *ops.Health

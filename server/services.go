@@ -40,7 +40,7 @@ func (s *Server) openState(start *cluster.Start) (err error) {
 	}
 	observe := s.metrics.StoreObserver()
 	observe.Failed = s.disks.noteChange
-	s.store, err = sqlstore.Open(sqlstore.Config{Path: s.dir.Database(), Owner: self, Logger: s.log, Observe: observe})
+	s.store, err = sqlstore.Open(sqlstore.Config{Path: s.dir.Database(), Owner: self, JournalBytes: s.cfg.Backup.journalBytes(), Logger: s.log, Observe: observe})
 	if err != nil {
 		return err
 	}
@@ -248,5 +248,5 @@ func (s *Server) runBackground() error {
 			snapshots.Run(ctx)
 		})
 	}
-	return nil
+	return s.startBackup(ctx)
 }

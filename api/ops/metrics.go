@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/api"
+	"limpet/archive"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/sqlstore"
@@ -42,6 +43,7 @@ type Metrics struct {
 	Images   *Images
 
 	Snapshots *Snapshots
+	backup    atomic.Pointer[func() archive.State]
 
 	HealthSuccess, HealthFailures prometheus.Counter
 	checks                        *prometheus.GaugeVec
@@ -73,6 +75,7 @@ func NewMetrics() *Metrics {
 	m.histograms()
 	m.healthMetrics()
 	m.Snapshots.register(reg)
+	m.registerBackup()
 	return m
 }
 

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"limpet/cli/cmdline"
 )
 
 // historyPoint is a point in history: a revision, a time, or now if both fields are zero.
@@ -22,12 +24,9 @@ const timeHelp = "A TIME is written as 2006-01-02T15:04:05Z (RFC 3339), in this 
 	"can jump, so check limpet history if the exact revision matters. History goes back to\n" +
 	"the last compaction."
 
-// timeLayouts has the layouts of times without a zone, which are local.
-var timeLayouts = []string{"2006-01-02 15:04", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02T15:04:05", "2006-01-02"}
-
 // parseTime parses a TIME of the help. It refuses times after now, and before 1970.
 func parseTime(text string, now time.Time) (time.Time, error) {
-	at, err := readTime(text, now)
+	at, err := cmdline.ParseTime(text, now)
 	switch {
 	case err != nil:
 		return at, err
@@ -37,27 +36,6 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		return at, fmt.Errorf("%q is before 1970; give a later time", text)
 	}
 	return at, nil
-}
-
-func readTime(text string, now time.Time) (time.Time, error) {
-	if at, err := time.Parse(time.RFC3339, text); err == nil {
-		return at, nil
-	}
-	for _, layout := range timeLayouts {
-		if at, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return at, nil
-		}
-	}
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
-			return now.AddDate(0, 0, -int(n)), nil
-		}
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil || d < 0 {
-		return time.Time{}, fmt.Errorf("%q is not a time; write 2006-01-02T15:04:05Z, 2006-01-02 15:04, or a duration before now such as 10m, 2h or 3d", text)
-	}
-	return now.Add(-d), nil
 }
 
 // parseHistoryPoint parses a revision, a TIME, or the word now.

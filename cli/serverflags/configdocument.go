@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
 
+	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/safefile"
 	"limpet/server"
@@ -74,7 +75,7 @@ func (d *Document) SetFromFlags(c *cli.Context, all []Setting) (token string, er
 			continue
 		}
 		value := c.String(name)
-		if p, ok := f.(*cli.StringFlag); ok && p.TakesFile && value != "" {
+		if p, ok := f.(*cli.StringFlag); ok && p.TakesFile && value != "" && !backup.IsURL(value) {
 			// Absolute, since a member may start in any folder.
 			if value, err = filepath.Abs(value); err != nil {
 				return "", err

@@ -147,17 +147,18 @@ const (
 	categoryLimits        = "Limits"
 	categoryCompaction    = "Compaction"
 	categorySnapshots     = "Snapshots"
+	categoryBackup        = "Continuous backup"
 	categoryLogging       = "Logging and monitoring"
 	categoryUnsafe        = "Unsafe"
 	categoryIgnored       = "Accepted for compatibility"
 )
 
 // Categories has all categories, in the order of the help.
-var Categories = []string{CategoryMember, categoryLimpetCluster, categoryEtcdCluster, categoryClients, categoryTLS, categoryUsers, categoryLimits, categoryCompaction, categorySnapshots, categoryLogging, categoryUnsafe, categoryIgnored}
+var Categories = []string{CategoryMember, categoryLimpetCluster, categoryEtcdCluster, categoryClients, categoryTLS, categoryUsers, categoryLimits, categoryCompaction, categorySnapshots, categoryBackup, categoryLogging, categoryUnsafe, categoryIgnored}
 
 // Settings returns all flags of limpet server except processFlags.
 func Settings() []Setting {
-	return slices.Concat(generalSettings(), tlsSettings(), snapshotSettings(), olderNames(), gateSettings(), ignoredSettings())
+	return slices.Concat(generalSettings(), tlsSettings(), snapshotSettings(), backupSettings(), olderNames(), gateSettings(), ignoredSettings())
 }
 
 func generalSettings() []Setting {

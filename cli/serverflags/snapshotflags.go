@@ -2,6 +2,7 @@ package serverflags
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -74,6 +75,32 @@ func S3FromFlags(c *cli.Context) (backup.S3, error) {
 		}
 	}
 	return cfg.Snapshots.S3, cfg.Snapshots.S3.Check()
+}
+
+// S3KeyFlags returns S3Flags without the bucket and the folder.
+func S3KeyFlags() []cli.Flag {
+	return slices.DeleteFunc(S3Flags(), func(f cli.Flag) bool { return f.Names()[0] == "s3-bucket" || f.Names()[0] == "s3-folder" })
+}
+
+// S3Over returns the settings of a member, changed by those of S3KeyFlags that are given. The member's keys are not
+// used for another endpoint.
+func S3Over(c *cli.Context, member backup.S3) (backup.S3, error) {
+	cfg := server.DefaultConfig()
+	if !c.IsSet("s3-endpoint") || c.String("s3-endpoint") == member.Endpoint {
+		cfg.Snapshots.S3 = member
+	}
+	if c.IsSet("s3-secret-key") || c.IsSet("s3-secret-key-file") {
+		cfg.Snapshots.S3.SecretKey, cfg.Snapshots.S3.SecretKeyFile = "", ""
+	}
+	for _, s := range s3Settings() {
+		if !c.IsSet(s.Name) {
+			continue
+		}
+		if err := s.apply(c, &cfg); err != nil {
+			return backup.S3{}, err
+		}
+	}
+	return cfg.Snapshots.S3, nil
 }
 
 // errSecretInFile refuses a secret in the configuration file, which all users can read.

@@ -1,0 +1,34 @@
+package ops
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"limpet/archive"
+)
+
+// WatchBackup makes the metrics of the continuous backup show a state. Without it they are 0.
+func (m *Metrics) WatchBackup(state func() archive.State) { m.backup.Store(&state) }
+
+func (m *Metrics) backupState() archive.State {
+	if state := m.backup.Load(); state != nil {
+		return (*state)()
+	}
+	return archive.State{}
+}
+
+func (m *Metrics) registerBackup() {
+	gauge := func(name, help string, value func() float64) {
+		m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
+	}
+	counter := func(name, help string, value func() float64) {
+		m.Registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, value))
+	}
+	st := m.backupState
+	gauge("limpet_backup_lag_seconds", "Age of the oldest change that the continuous backup cannot restore, at most the time since the start.", func() float64 { return float64(st().LagMs) / 1000 })
+	gauge("limpet_backup_lag_revisions", "Revisions that the continuous backup is not known to have.", func() float64 { return float64(st().LagRevisions) })
+	gauge("limpet_backup_interval_seconds", "The value of --backup-interval; 0 without --backup.", func() float64 { return float64(st().IntervalMs) / 1000 })
+	gauge("limpet_backup_shipping", "1 if this member ships the continuous backup, and its last attempt has succeeded.", func() float64 { return boolToFloat(st().Shipping) })
+	counter("limpet_backup_failures_total", "Failed attempts to ship the continuous backup.", func() float64 { return float64(st().Failures) })
+	counter("limpet_backup_objects_total", "Objects that this member has written to the continuous backup.", func() float64 { return float64(st().Objects) })
+	counter("limpet_backup_bytes_total", "Bytes that this member has written to the continuous backup.", func() float64 { return float64(st().Bytes) })
+}

@@ -1,0 +1,178 @@
+package archive
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"limpet/backup"
+)
+
+const (
+	// keptBundles is how many versions of a member's files are kept.
+	keptBundles = 20
+	// filesDue is how often files must be handed over. The service does it three times as often, or more.
+	filesDue = 45 * time.Minute
+)
+
+// bundleName names a bundle in the place.
+type bundleName struct {
+	number  int   // higher than that of all earlier bundles
+	rev     int64 // of the store when the bundle was handed over
+	member  uint64
+	version uint64
+}
+
+const bundleFormat = "%d-%d-%x-%x.json.age"
+
+func (n bundleName) name() string {
+	return fmt.Sprintf(bundleFormat, n.number, n.rev, n.member, n.version)
+}
+
+func filesFolder(cluster uint64) string { return lineName{cluster, 1}.folder() + "/files" }
+
+func (n bundleName) path(cluster uint64) string { return filesFolder(cluster) + "/" + n.name() }
+
+// listBundles returns the bundles of all members, the newest first.
+func listBundles(ctx context.Context, place backup.Objects, cluster uint64) (all []bundleName, _ error) {
+	entries, err := place.Entries(ctx, filesFolder(cluster))
+	for _, e := range entries {
+		var n bundleName
+		if _, err := fmt.Sscanf(e.Name, bundleFormat, &n.number, &n.rev, &n.member, &n.version); err == nil && n.name() == e.Name {
+			all = append(all, n)
+		}
+	}
+	slices.SortFunc(all, func(a, b bundleName) int { return cmp.Compare(b.number, a.number) })
+	return all, err
+}
+
+// storedFiles remembers the bundle that the place has of this member, so that handing it over again needs no
+// request.
+type storedFiles struct {
+	mu      sync.Mutex // held during StoreFiles, before Shipper.mu
+	version uint64
+	rev     int64
+	at      time.Time
+}
+
+// StoreFiles ships the results of Bundle.Seal, unless the place has this version. Each member ships its own
+// files.
+func (s *Shipper) StoreFiles(ctx context.Context, sealed []byte, version uint64) error {
+	if s.cfg.Key.tag == 0 || !bytes.HasPrefix(sealed, []byte("age-encryption.org/v1\n")) {
+		return ErrFilesNeedKey
+	}
+	f, rev := &s.files, s.cfg.Store.Rev()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.at.IsZero() || f.version != version || f.rev != rev && time.Since(f.at) >= listEvery {
+		if err := s.shipBundle(ctx, sealed, bundleName{1, rev, s.cfg.Member, version}); err != nil {
+			return err
+		}
+		f.version, f.rev, f.at = version, rev, time.Now()
+	}
+	s.locked(func() { s.filesAt = time.Now() })
+	return nil
+}
+
+func (s *Shipper) shipBundle(ctx context.Context, sealed []byte, n bundleName) error {
+	cluster := s.cfg.Cluster()
+	all, err := listBundles(ctx, s.cfg.Place, cluster)
+	if err != nil {
+		return err
+	}
+	if len(all) > 0 {
+		n.number = all[0].number + 1
+	}
+	own := slices.DeleteFunc(all, func(o bundleName) bool { return o.member != n.member })
+	if len(own) > 0 && own[0].version == n.version {
+		return nil
+	}
+	if err := s.makeFolder(ctx, filesFolder(cluster)); err != nil {
+		return err
+	}
+	if err := s.write(ctx, n.path(cluster), sealed); err != nil {
+		return err
+	}
+	for _, old := range own[min(len(own), keptBundles-1):] {
+		_ = s.cfg.Place.Remove(ctx, old.path(cluster)) // the pruning of generations reports a place that refuses this
+	}
+	return nil
+}
+
+// errDamagedBundle is an error in the content of a bundle.
+var errDamagedBundle = errors.New("is damaged")
+
+func (l *Line) readBundle(ctx context.Context, n bundleName) (b Bundle, _ error) {
+	data, err := l.place.Read(ctx, n.path(l.name.cluster), MaxBundleBytes)
+	if err != nil {
+		return nil, err
+	}
+	in, err := l.Keys.decrypt(bytes.NewReader(data))
+	if err == nil {
+		data, err = io.ReadAll(in)
+	}
+	if err == nil {
+		err = json.Unmarshal(data, &b)
+	}
+	if err != nil && !errors.Is(err, ErrNoKey) {
+		err = fmt.Errorf("%s %w: %w", n.path(l.name.cluster), errDamagedBundle, err)
+	}
+	return b, err
+}
+
+// Files returns the files at or below roots, as they were last handed over up to a revision, or else first
+// after it; 0 is the newest. missing has the roots without files.
+//
+// The caller names the roots, since whoever can write to the place and knows the public key can add a bundle.
+func (l *Line) Files(ctx context.Context, rev int64, roots []string) (out Bundle, missing []string, _ error) {
+	rev = cmp.Or(rev, math.MaxInt64)
+	later := slices.DeleteFunc(slices.Clone(l.bundles), func(n bundleName) bool { return n.rev <= rev })
+	slices.Reverse(later)
+	names := append(slices.DeleteFunc(slices.Clone(l.bundles), func(n bundleName) bool { return n.rev > rev }), later...)
+	out, missing = Bundle{}, slices.Clone(roots)
+	for ; len(names) > 0 && len(missing) > 0; names = names[1:] {
+		b, err := l.readBundle(ctx, names[0])
+		switch {
+		case errors.Is(err, ErrNoKey) && len(out) > 0: // from before a change of the key
+		case errors.Is(err, errDamagedBundle):
+			return nil, nil, fmt.Errorf("%w; remove it to use the version before", err)
+		case err != nil:
+			return nil, nil, err
+		}
+		missing = slices.DeleteFunc(missing, func(root string) bool { return out.take(b, root) })
+	}
+	return out, missing, nil
+}
+
+// take copies the files at or below root, and their folders. It reports whether there are any.
+func (b Bundle) take(from Bundle, root string) bool {
+	files := from.Files(root)
+	for _, path := range files {
+		b[path] = from[path]
+		for dir := filepath.Dir(path); from[dir].Mode.IsDir() && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+			b[dir] = from[dir]
+		}
+	}
+	return len(files) > 0
+}
+
+// verifyBundles reads all bundles, if there are keys.
+func (l *Line) verifyBundles(ctx context.Context) error {
+	for i := 0; i < len(l.bundles) && len(l.Keys) > 0; i++ {
+		if _, err := l.readBundle(ctx, l.bundles[i]); errors.Is(err, errDamagedBundle) {
+			l.damagedBundles = append(l.damagedBundles, err.Error())
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}

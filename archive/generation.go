@@ -1,0 +1,145 @@
+package archive
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"limpet/sqlstore"
+)
+
+// job is long work on a generation, during which segments are shipped as usual.
+type job struct {
+	cancel  context.CancelFunc
+	done    chan struct{}
+	err     atomic.Pointer[error] // of the last attempt; nil before the first
+	follows objectID              // for a base: its segment
+}
+
+func startJob(ctx context.Context, do func(context.Context, *job) error) *job {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	j := &job{cancel: cancel, done: make(chan struct{})}
+	// Owner: lineWriter; ends with its work, or with stop.
+	go func() {
+		defer close(j.done)
+		defer cancel()
+		err := do(ctx, j)
+		j.err.Store(&err)
+	}()
+	return j
+}
+
+// stop ends the job, which may be nil, and waits for that.
+func (j *job) stop() {
+	if j != nil {
+		j.cancel()
+		<-j.done
+	}
+}
+
+func (j *job) isDone() bool {
+	select {
+	case <-j.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// startBase starts to ship a base that follows the head.
+func (w *lineWriter) startBase(ctx context.Context) {
+	s, line, head := w.Shipper, w.line, w.head
+	w.base = startJob(ctx, func(ctx context.Context, j *job) error { return s.shipBase(ctx, j, line, head) })
+	w.base.follows = head.id
+	w.locked(func() { w.state.SendsBase = true })
+}
+
+func (w *lineWriter) stopBase() {
+	w.base.stop()
+	w.base = nil
+	w.locked(func() { w.state.SendsBase = false })
+}
+
+// checkBase returns why the base makes no progress. A base counts only when a list has shown all of it.
+func (w *lineWriter) checkBase() (err error) {
+	if w.base == nil {
+		return nil
+	}
+	done := w.base.isDone()
+	if p := w.base.err.Load(); p != nil {
+		err = *p
+	}
+	if done {
+		w.stopBase()
+	}
+	w.mustList = w.mustList || done || err != nil
+	return err
+}
+
+// shipBase ships the records, and the rows up to a segment. It repeats a write until it succeeds, so that a large
+// base also gets over a line that often fails.
+func (s *Shipper) shipBase(ctx context.Context, j *job, line lineName, segment *object) error {
+	w := &objectWriter{key: s.cfg.Key, store: func(o *object, content []byte) error {
+		for pause := min(s.cfg.Interval/10, maxRetryPause); ; pause = s.pause(ctx, pause) {
+			err := s.write(ctx, line.path(o), content)
+			if j.err.Store(&err); err == nil || ctx.Err() != nil {
+				return err
+			}
+		}
+	}}
+	w.start(segment)
+	_, changed, err := s.journal.Records(ctx, w.adder(kindRecords))
+	if err != nil {
+		return err
+	}
+	if err := w.finish(kindRecords, changed, 0); err != nil {
+		return err
+	}
+	floor, err := s.journal.RowsBackward(segment.end.Rev, w.adder(kindRows))
+	if err != nil {
+		return err
+	}
+	return w.finish(kindBase, sqlstore.Cursor{Rev: floor, Index: changed.Index}, 0)
+}
+
+// startPruning starts to remove generations, unless that is going on.
+func (w *lineWriter) startPruning(ctx context.Context, generations []int) {
+	if w.pruning != nil && !w.pruning.isDone() {
+		return
+	}
+	s, line := w.Shipper, w.line
+	w.pruning = startJob(ctx, func(ctx context.Context, _ *job) (err error) {
+		for i := 0; i < len(generations) && err == nil; i++ {
+			err = s.removeGeneration(ctx, line, generations[i])
+		}
+		var warning, before string
+		if err != nil && ctx.Err() == nil {
+			warning = "old generations of the backup could not be removed: " + err.Error()
+		}
+		s.locked(func() { before, s.state.Warning = s.state.Warning, warning })
+		if warning != "" && before == "" {
+			s.cfg.Logger.Warn(warning)
+		}
+		return err
+	})
+}
+
+// removeGeneration removes the segments, the newest first, and then the bases (A3).
+func (s *Shipper) removeGeneration(ctx context.Context, line lineName, generation int) error {
+	all, damaged, err := listObjects(ctx, s.cfg.Place, line, generation)
+	if err != nil {
+		return err
+	}
+	all = newTree(append(all, damaged...)).sorted()
+	for _, segments := range []bool{true, false} {
+		for _, o := range slices.Backward(all) {
+			if o.kind.isSegment() != segments {
+				continue
+			}
+			if err := s.cfg.Place.Remove(ctx, line.path(o)); err != nil {
+				return err
+			}
+		}
+	}
+	return s.cfg.Place.Remove(ctx, line.generationFolder(generation))
+}

@@ -1,0 +1,220 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"sync"
+	"syscall"
+
+	"limpet/backup"
+	"limpet/sqlstore"
+)
+
+const (
+	// readAhead is how many objects are downloaded at a time. Most are small, and cost a round trip each.
+	readAhead = 8
+	// readAttempts is how often an object is read before an error counts.
+	readAttempts = 3
+)
+
+// Line is the backup of one cluster, as it was listed. Only one goroutine may use it.
+type Line struct {
+	Keys     RecoveryKeys
+	Progress backup.Progress // of the bytes that are read
+
+	place   backup.Objects
+	name    lineName
+	objects tree
+	damaged []*damageError // these are not in objects
+
+	bundles        []bundleName // the newest first
+	damagedBundles []string
+}
+
+// damageError means that an object cannot be used.
+type damageError struct {
+	object *object
+	path   string
+	why    string
+}
+
+// Error implements error.
+func (e *damageError) Error() string { return e.path + " is damaged: " + e.why }
+
+// Lines lists the backups in a place.
+func Lines(ctx context.Context, place backup.Objects) (lines []*Line, _ error) {
+	names, err := listLines(ctx, place)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		l := &Line{place: place, name: name, objects: tree{}}
+		if err := l.list(ctx); err != nil {
+			return nil, err
+		}
+		if len(l.objects)+len(l.damaged) > 0 {
+			lines = append(lines, l)
+		}
+	}
+	return lines, nil
+}
+
+func (l *Line) list(ctx context.Context) (err error) {
+	if l.bundles, err = listBundles(ctx, l.place, l.name.cluster); err != nil {
+		return err
+	}
+	generations, err := listGenerations(ctx, l.place, l.name)
+	for _, generation := range generations {
+		all, damaged, err := listObjects(ctx, l.place, l.name, generation)
+		if err != nil {
+			return err
+		}
+		for _, o := range all {
+			l.objects[o.id] = o
+		}
+		for _, o := range damaged {
+			l.damaged = append(l.damaged, l.damage(o, "its size is wrong"))
+		}
+	}
+	return err
+}
+
+// Cluster returns the ID of the cluster. If that has had several histories, a dot and a number follow.
+func (l *Line) Cluster() string { return l.name.String() }
+
+func (l *Line) damage(o *object, why string) *damageError {
+	return &damageError{o, l.name.path(o), why}
+}
+
+// dropDamaged reports whether err is about a damaged object, which then counts as missing.
+func (l *Line) dropDamaged(err error) bool {
+	d, ok := errors.AsType[*damageError](err)
+	if ok {
+		delete(l.objects, d.object.id)
+		l.damaged = append(l.damaged, d)
+	}
+	return ok
+}
+
+// download returns the content of an object, which it has compared with the hash.
+func (l *Line) download(ctx context.Context, o *object) (content []byte, err error) {
+	for range readAttempts {
+		content, err = l.place.Read(ctx, l.name.path(o), o.bytes+1)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil, l.damage(o, "it was removed")
+		case errors.Is(err, syscall.EIO):
+			err = l.damage(o, "the disk cannot read it")
+		case err != nil:
+		case o.hash(content) != o.id:
+			err = l.damage(o, "its hash is wrong")
+		default:
+			return content, nil
+		}
+	}
+	return nil, err
+}
+
+// downloadAll calls fn with the results of download for each object, in order, until fn returns an error.
+func (l *Line) downloadAll(ctx context.Context, objects []*object, fn func(i int, content []byte, err error) error) error {
+	type result struct {
+		content []byte
+		err     error
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var started []chan result
+	done, total := int64(0), totalBytes(objects)
+	for i, o := range objects {
+		for _, o := range objects[i+len(started) : min(i+readAhead, len(objects))] {
+			results := make(chan result, 1)
+			started = append(started, results)
+			// Owner: this call; ends with the download or with ctx.
+			wg.Go(func() {
+				content, err := l.download(ctx, o)
+				results <- result{content, err}
+			})
+		}
+		r := <-started[0]
+		if started = started[1:]; ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err := fn(i, r.content, r.err); err != nil {
+			return err
+		}
+		if done += o.bytes; l.Progress != nil {
+			l.Progress(done, total)
+		}
+	}
+	return nil
+}
+
+// updates returns the updates in an object, the oldest first.
+func (l *Line) updates(o *object, content []byte) ([]sqlstore.Update, error) {
+	all, err := unpack(content, o.key != 0, l.Keys)
+	if err != nil && !errors.Is(err, ErrNoKey) {
+		return nil, l.damage(o, err.Error())
+	}
+	if o.kind == kindRows || o.kind == kindBase {
+		slices.Reverse(all)
+	}
+	return all, err
+}
+
+// read calls fn with the updates of each object.
+func (l *Line) read(ctx context.Context, objects []*object, fn func(i int, updates []sqlstore.Update) error) error {
+	return l.downloadAll(ctx, objects, func(i int, content []byte, err error) error {
+		if err != nil {
+			return err
+		}
+		updates, err := l.updates(objects[i], content)
+		if err != nil {
+			return err
+		}
+		return fn(i, updates)
+	})
+}
+
+// Verify reads all objects. Without Keys, it only compares the hashes of those that are encrypted. Afterwards,
+// Summary has the damaged ones.
+func (l *Line) Verify(ctx context.Context) error {
+	if err := l.verifyBundles(ctx); err != nil {
+		return err
+	}
+	all := l.objects.sorted()
+	return l.downloadAll(ctx, all, func(i int, content []byte, err error) error {
+		if err == nil && (all[i].key == 0 || len(l.Keys) > 0) {
+			_, err = l.updates(all[i], content)
+		}
+		if l.dropDamaged(err) {
+			return nil
+		}
+		return err
+	})
+}
+
+// problems names the objects that are damaged, and those before which one is missing.
+func (l *Line) problems() (out []string) {
+	known := make(map[objectID]bool)
+	for _, d := range l.damaged {
+		out, known[d.object.id] = append(out, d.Error()), true
+	}
+	for _, o := range l.objects.sorted() {
+		if o.kind != kindBegin && o.kind != kindRecords && l.objects.parent(o) == nil && !known[o.before] {
+			out = append(out, fmt.Sprintf("the object before %s is missing", l.name.path(o)))
+		}
+	}
+	return append(out, l.damagedBundles...)
+}
+
+func totalBytes(objects []*object) (n int64) {
+	for _, o := range objects {
+		n += o.bytes
+	}
+	return n
+}

@@ -1,0 +1,244 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"time"
+
+	"limpet/sqlstore"
+)
+
+const (
+	// listEvery is how often a member that ships checks that its objects are still there.
+	listEvery = time.Hour
+	// maxSegments ends a generation early. It bounds the memory and the requests for a list.
+	maxSegments = 20000
+)
+
+// lineWriter adds to the line of a cluster. Only the goroutine of Shipper.Run uses it.
+type lineWriter struct {
+	*Shipper
+	tip
+	segment  objectWriter
+	mustList bool
+	listedAt time.Time
+	sentAt   time.Time // the head has all that the store had then
+	// A sole member may have been started with a copy of its data directory, whose records differ from those of
+	// the line although the keys do not. So its first segment has all records.
+	sendRecords bool
+
+	base, pruning *job // nil: none runs
+}
+
+func newLineWriter(s *Shipper) *lineWriter {
+	return &lineWriter{Shipper: s, segment: objectWriter{key: s.cfg.Key}, mustList: true, sendRecords: s.cfg.Alone()}
+}
+
+// stop ends all work in the background. step can begin it again.
+func (w *lineWriter) stop() {
+	w.stopBase()
+	w.pruning.stop()
+	w.pruning, w.mustList, w.segment.compressor = nil, true, nil
+}
+
+// step ships a segment if a change may be maxAge old, and starts a base if there is none. If there is nothing to
+// do, it does not use the place.
+func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
+	baseErr := w.checkBase()
+	now := time.Now()
+	if _, changed := w.journal.End(); !w.mustList && w.head.end.Reaches(changed) {
+		w.sentAt = now
+	} else if w.mustList || now.Sub(w.sentAt) >= maxAge {
+		if err := w.ship(ctx); err != nil {
+			w.mustList = true
+			return err
+		}
+	}
+	if !w.hasBase && w.base == nil && baseErr == nil {
+		w.startBase(ctx)
+	}
+	if w.continues || w.hasBase && w.head.end.Reaches(w.baseNeeds) {
+		w.locked(func() { w.safe, w.safeAt, w.state.Revision = w.head.end, w.sentAt, w.head.end.Rev })
+	} else {
+		w.locked(func() { w.safe = sqlstore.Cursor{} })
+	}
+	return baseErr
+}
+
+// ship brings the segments up to date.
+func (w *lineWriter) ship(ctx context.Context) error {
+	if w.mustList || time.Since(w.listedAt) >= listEvery || w.isGenerationOver() {
+		if err := w.list(ctx); err != nil {
+			return err
+		}
+	}
+	now, before := time.Now(), w.head
+	err := sqlstore.ErrCompacted
+	if w.head != nil {
+		err = w.shipChanges(ctx)
+	}
+	switch {
+	case errors.Is(err, sqlstore.ErrCompacted):
+		err = w.beginAnew(ctx)
+	case err == nil && w.head.end != before.end && w.isGenerationOver():
+		if err = w.begin(ctx, w.generation+1, w.head.id, w.head.end); err == nil {
+			w.continues = true
+		}
+	}
+	if err == nil {
+		w.sentAt, w.sendRecords = now, false
+	}
+	return err
+}
+
+// last ships what is left when the member stops.
+func (w *lineWriter) last(ctx context.Context) error {
+	if w.head == nil {
+		return nil
+	}
+	err := w.shipChanges(ctx)
+	if err == nil && w.base != nil && !w.continues {
+		select {
+		case <-w.base.done:
+		case <-ctx.Done():
+		}
+	}
+	return err
+}
+
+// isGenerationOver reports whether the next generation is due. A step of the clock ends at most one early.
+func (w *lineWriter) isGenerationOver() bool {
+	return w.hasBase && w.head.end.Reaches(w.baseNeeds) &&
+		(w.segments >= maxSegments || w.cfg.Now().Sub(w.began) >= w.cfg.Generation)
+}
+
+// startSegment prepares w.segment for the objects after before.
+func (w *lineWriter) startSegment(ctx context.Context, before *object) (add func(*sqlstore.Update) error) {
+	w.segment.start(before)
+	w.segment.store = func(o *object, content []byte) error {
+		if err := w.write(ctx, w.line.path(o), content); err != nil {
+			return err
+		}
+		if w.segments, w.number = w.segments+1, o.number; o.kind.canContinue() {
+			w.head = o
+		}
+		return nil
+	}
+	return w.segment.adder(kindPart)
+}
+
+// endSegment stores a segment from which any member can continue.
+func (w *lineWriter) endSegment(k kind, end sqlstore.Cursor) error {
+	mark, err := revisionMark(w.journal, end.Rev)
+	if err != nil {
+		return err
+	}
+	return w.segment.finish(k, end, mark)
+}
+
+// endIfLarge ends a segment at a good place, before it has to be cut at any.
+func (w *lineWriter) endIfLarge(k kind, end sqlstore.Cursor) error {
+	if !w.segment.isFull(7) {
+		return nil
+	}
+	return w.endSegment(k, end)
+}
+
+// shipChanges ships all updates after the head.
+func (w *lineWriter) shipChanges(ctx context.Context) error {
+	end, changed := w.journal.End()
+	if w.head.kind != kindGap && !w.head.end.Reaches(changed) {
+		pause := func(at sqlstore.Cursor) error { return w.endIfLarge(kindChanges, at) }
+		err := w.journal.Read(w.head.end, end, w.startSegment(ctx, w.head), pause)
+		if errors.Is(err, sqlstore.ErrNotInJournal) {
+			return w.shipGap(ctx)
+		}
+		if err == nil {
+			err = w.endSegment(kindChanges, end)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if w.head.kind == kindGap || w.sendRecords {
+		return w.shipGap(ctx)
+	}
+	return nil
+}
+
+// shipGap ships the rows after the head, and then all records.
+func (w *lineWriter) shipGap(ctx context.Context) error {
+	from, rev, add := w.head.end, w.cfg.Store.Rev(), w.startSegment(ctx, w.head)
+	pause := func(rev int64) error { return w.endIfLarge(kindGap, sqlstore.Cursor{Rev: rev, Index: from.Index}) }
+	if err := w.journal.Rows(from.Rev, rev, add, pause); err != nil {
+		return err
+	}
+	end, _, err := w.journal.Records(ctx, add)
+	if err != nil {
+		return err
+	}
+	floor, now := min(w.cfg.Store.Floor(), end.Rev), w.cfg.Now()
+	if err := w.journal.Rows(rev, end.Rev, add, func(int64) error { return nil }); err != nil {
+		return err
+	}
+	// With this time, a restore to a later one has the records.
+	if err := add(&sqlstore.Update{Kind: sqlstore.UpdateFloor, Rev: end.Rev, Time: now.UnixMilli(), Floor: floor}); err != nil {
+		return err
+	}
+	return w.endSegment(kindGapEnd, end)
+}
+
+// beginAnew begins a chain that follows no segment. It stays in the generation, so that outages do not use up
+// the retention.
+func (w *lineWriter) beginAnew(ctx context.Context) error {
+	if err := w.catchUp(ctx); err != nil {
+		return err
+	}
+	generation := max(w.generation, 1)
+	if w.isGenerationOver() {
+		generation++
+	}
+	before := w.head
+	end, _ := w.journal.End()
+	err := w.begin(ctx, generation, objectID{}, end)
+	if err == nil && before != nil {
+		w.cfg.Logger.Warn("revisions were compacted before they were in the backup, and cannot be restored; shipping all data again",
+			"from", before.end.Rev+1, "to", w.cfg.Store.Floor()-1)
+	}
+	return err
+}
+
+// begin ships a segment of kindBegin, which then needs a base.
+func (w *lineWriter) begin(ctx context.Context, generation int, before objectID, end sqlstore.Cursor) error {
+	w.stopBase()
+	now := w.cfg.Now()
+	if err := w.makeFolder(ctx, w.line.generationFolder(generation)); err != nil {
+		return err
+	}
+	w.startSegment(ctx, &object{generation: generation, number: w.number, id: before})
+	w.segment.next.earliest, w.segment.next.latest = now.UnixMilli(), now.UnixMilli()
+	if err := w.endSegment(kindBegin, end); err != nil {
+		return err
+	}
+	if generation != w.generation {
+		w.generation, w.began, w.segments = generation, now, 1
+	}
+	w.hasBase, w.continues = false, false
+	return nil
+}
+
+// revisionMark returns a number by which a member recognises a revision as its own; 0 if the revision has no
+// rows, or is compacted. It tells nothing of keys and values but a hash of their lengths.
+func revisionMark(j *sqlstore.Journal, rev int64) (mark uint32, _ error) {
+	found := errors.New("found")
+	err := j.Rows(rev-1, rev, func(u *sqlstore.Update) error {
+		mark = max(crc32.ChecksumIEEE(fmt.Append(nil, u.Time, u.Row.Create, u.Row.Version, len(u.Row.Key), len(u.Row.Value))), 1)
+		return found
+	}, func(int64) error { return nil })
+	if errors.Is(err, found) || errors.Is(err, sqlstore.ErrCompacted) {
+		return mark, nil
+	}
+	return 0, err
+}

@@ -1,0 +1,225 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"limpet/backup"
+	"limpet/sqlstore"
+)
+
+// JournalBytes is the size of the journal that the store of a Shipper needs.
+const JournalBytes = 4 << 20
+
+const (
+	// stopTimeout limits the last segment of a member that stops.
+	stopTimeout = 2 * time.Second
+	// A write may take writeTimeout, and a second more for each slowestLine bytes.
+	writeTimeout = 15 * time.Second
+	slowestLine  = 8 << 10
+	// maxRetryPause bounds the pause after failures, which grows with each one.
+	maxRetryPause = 30 * time.Second
+)
+
+// Config has the settings of a Shipper, and its connections to the member.
+type Config struct {
+	Place      backup.Objects
+	Key        PublicKey
+	Interval   time.Duration // a change is shipped within this time
+	Generation time.Duration // after this time, a change begins the next generation
+	Retention  int           // number of generations to keep
+	WantsFiles bool          // StoreFiles should be called regularly
+
+	Store   *sqlstore.Store // has a journal
+	Member  uint64
+	Cluster func() uint64
+	Leading func() bool
+	Alone   func() bool // reports whether the cluster has no other member
+	// CatchUp returns nil when the store has all that the cluster had committed at the call.
+	CatchUp func(context.Context) error
+	// Others returns the states of the other members that answer and have a backup, by their IDs.
+	Others func(context.Context) map[uint64]State
+
+	Now    func() time.Time // nil: the machine's clock
+	Logger *slog.Logger
+}
+
+// State is what a member knows of the backup.
+type State struct {
+	Place        string
+	IntervalMs   int64
+	GenerationMs int64
+	Shipping     bool   // it ships, and its last attempt has succeeded
+	Leading      bool   // it leads the cluster
+	Isolated     bool   // it cannot catch up with a leader
+	Error        string // why its last attempt has failed
+	Warning      string // what else an operator should mend
+	SendsBase    bool
+	Revision     int64 // newest revision that can be restored; 0: none is known
+	LagRevisions int64
+	LagMs        int64 // age of the oldest change that cannot be restored, at most since the member's start
+	// These count since its start.
+	Objects, Bytes, Failures int64
+}
+
+// Shipper ships the history of a cluster while it is this member's turn.
+type Shipper struct {
+	cfg     Config
+	journal *sqlstore.Journal
+	chosen  chan struct{} // of capacity 1; it has become this member's turn
+	files   storedFiles
+
+	mu       sync.Mutex // guards the fields below
+	state    State
+	active   bool // it is this member's turn
+	stale    bool // another member may have shipped since the place was listed
+	failedAt time.Time
+	filesAt  time.Time // of the start, or the last success of StoreFiles
+	// All updates before safe can be restored. So can all that this member had at safeAt.
+	safe   sqlstore.Cursor
+	safeAt time.Time
+}
+
+// NewShipper returns a shipper. It does not check cfg.
+func NewShipper(cfg Config) *Shipper {
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	return &Shipper{
+		cfg: cfg, journal: cfg.Store.Journal(), chosen: make(chan struct{}, 1),
+		state:  State{Place: cfg.Place.String(), IntervalMs: cfg.Interval.Milliseconds(), GenerationMs: cfg.Generation.Milliseconds(), Isolated: true},
+		safeAt: time.Now(), filesAt: time.Now(),
+	}
+}
+
+// State returns the current state. It does not wait for the place.
+func (s *Shipper) State() State {
+	_, changed := s.journal.End()
+	leading := s.cfg.Leading()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := s.state
+	st.Leading, st.LagRevisions = leading, max(changed.Rev-st.Revision, 0)
+	if !s.safe.Reaches(changed) {
+		st.LagMs = max(time.Since(s.safeAt).Milliseconds(), 1)
+	}
+	if s.cfg.WantsFiles && time.Since(s.filesAt) > filesDue {
+		st.Warning = "the files of --backup-include are not handed over: run limpet backup send-files as root to see why"
+	}
+	return st
+}
+
+// locked calls change while it holds mu.
+func (s *Shipper) locked(change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+}
+
+// Run ships until ctx ends, and then once more.
+func (s *Shipper) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	// Owner: this call; ends with ctx.
+	wg.Go(func() { s.chooseUntilDone(ctx) })
+	w := newLineWriter(s)
+	defer w.stop()
+	// A segment is begun one tick before the interval ends, to leave time for the upload.
+	tick := min(s.cfg.Interval/10, time.Second)
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for pause := tick; ctx.Err() == nil; {
+		maxAge := time.Duration(0)
+		select {
+		case <-ctx.Done():
+			continue
+		case <-ticker.C:
+			maxAge = s.cfg.Interval - tick*3/2
+		case <-s.journal.Grown():
+		case <-s.chosen:
+		}
+		if err := s.attempt(ctx, w, maxAge); err != nil {
+			pause = s.pause(ctx, pause)
+		} else {
+			pause = tick
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+	defer cancel()
+	if s.State().Shipping {
+		if err := w.last(ctx); err != nil {
+			s.cfg.Logger.Warn("the newest changes are not in the backup yet; another member or the next start ships them", "error", err)
+		}
+	}
+}
+
+// pause waits after a failure, and returns how long to wait after the next one.
+func (s *Shipper) pause(ctx context.Context, d time.Duration) time.Duration {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return min(2*d, 3*s.cfg.Interval, maxRetryPause)
+}
+
+// attempt ships what is due, if it is this member's turn.
+func (s *Shipper) attempt(ctx context.Context, w *lineWriter, maxAge time.Duration) error {
+	var active, stale bool
+	s.locked(func() { active, stale, s.stale = s.active, s.stale, false })
+	if !active {
+		w.stop()
+		return nil
+	}
+	w.mustList = w.mustList || stale
+	err := w.step(ctx, maxAge)
+	switch {
+	case ctx.Err() != nil:
+	case errors.Is(err, errNotCaughtUp):
+		s.locked(func() { s.state.Shipping = false })
+	case err != nil:
+		s.noteFailure(err)
+	default:
+		s.noteSuccess()
+	}
+	return err
+}
+
+func (s *Shipper) noteFailure(err error) {
+	var before string
+	s.locked(func() {
+		before, s.state.Error = s.state.Error, err.Error()
+		s.state.Shipping, s.failedAt = false, time.Now()
+		s.state.Failures++
+	})
+	if before == "" {
+		s.cfg.Logger.Error("the backup cannot be written; clients are not affected; trying again", "error", err)
+	}
+}
+
+func (s *Shipper) noteSuccess() {
+	var begins bool
+	s.locked(func() { begins, s.state.Shipping, s.state.Error = s.active && !s.state.Shipping, s.active, "" })
+	if begins {
+		s.cfg.Logger.Info("this member ships the backup", "place", s.cfg.Place.String(), "encrypted", s.cfg.Key.tag != 0)
+	}
+}
+
+// write stores an object, and counts it.
+func (s *Shipper) write(ctx context.Context, name string, content []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout+time.Duration(len(content)/slowestLine)*time.Second)
+	defer cancel()
+	if err := s.cfg.Place.Write(ctx, name, content); err != nil {
+		return err
+	}
+	s.locked(func() { s.state.Objects, s.state.Bytes = s.state.Objects+1, s.state.Bytes+int64(len(content)) })
+	return nil
+}
+
+func (s *Shipper) makeFolder(ctx context.Context, folder string) error {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	return s.cfg.Place.MakeFolder(ctx, folder)
+}

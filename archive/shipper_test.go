@@ -1,0 +1,215 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"limpet/testtime"
+)
+
+func TestNoRequestsAtRest(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.put("a", "1")
+	c.ship()
+	before := c.place.requests
+	c.commit() // an election
+	c.now = c.now.Add(100 * time.Hour)
+	if c.ship(); c.place.requests != before || c.members[0].State().LagMs != 0 {
+		t.Errorf("%d requests, and the state is %+v", c.place.requests-before, c.members[0].State())
+	}
+}
+
+func TestRetention(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.members[0].cfg.Retention = 2
+	for i := range 4 {
+		c.now = c.now.AddDate(20, 0, 0) // no step of the clock costs more than a generation
+		c.put("a", fmt.Sprint(i))
+		c.ship()
+	}
+	s := c.line().Summary()
+	if len(s.Generations) != 2 || s.Generations[0].Number != 3 || len(s.Problems) > 0 {
+		t.Errorf("got %+v, want generations 3 and 4", s)
+	}
+	first := func(k string) int {
+		return slices.IndexFunc(c.place.removed, func(name string) bool { return strings.Contains(name, k) })
+	}
+	if first("_base_") < first("_begin_") || first("_begin_") < first("_changes_") {
+		t.Errorf("removed in this order: %q", c.place.removed)
+	}
+	c.wantRestore(Target{}, c.state())
+}
+
+func TestSegmentsGoOnWhileTheBaseFails(t *testing.T) {
+	c := newTestCluster(t, 1)
+	m := c.members[0]
+	m.cfg.Retention = 1
+	c.ship()
+	c.place.onWrite = func(name string, data []byte) ([]byte, error) {
+		if strings.Contains(name, "_base_") {
+			return nil, errPlace
+		}
+		return data, nil
+	}
+	testtime.Until(t, "the failure", func() bool {
+		c.now = c.now.Add(25 * time.Hour)
+		c.put("a", c.now.String())
+		return m.step(t.Context(), 0) != nil
+	})
+	m.stop()
+	c.wantRestore(Target{}, c.state())
+}
+
+// TestCompactionDuringABase deletes a key and compacts when only a part of the base has been read.
+func TestCompactionDuringABase(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.put("gone before", "1")
+	c.put("gone meanwhile", "1")
+	for i := range 6 {
+		c.put(fmt.Sprint(i), strings.Repeat("x", objectBytes/2))
+	}
+	c.put("gone before", "")
+	c.members[0].restart() // the rows are on the disk
+	reached, resume := make(chan struct{}), make(chan struct{})
+	wait := sync.OnceFunc(func() { close(reached); <-resume })
+	c.place.onWrite = func(name string, data []byte) ([]byte, error) {
+		if strings.Contains(name, "_rows_") {
+			wait()
+		}
+		return data, nil
+	}
+	check(t, c.members[0].step(t.Context(), 0))
+	<-reached
+	c.put("gone meanwhile", "")
+	c.commit(command{compact: c.put("a", "1").rev})
+	close(resume)
+	c.ship()
+	c.wantRestore(Target{}, c.state())
+	if s := c.line().Summary(); len(c.place.names(kindBase)) != 1 || s.Ranges[0].From != c.state().rev {
+		t.Errorf("got %+v, want one base that is valid from the compaction on", s)
+	}
+}
+
+func TestLongGapSurvivesAFailure(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.ship()
+	for i := range 5 {
+		c.put(fmt.Sprint(i), strings.Repeat("x", objectBytes/2))
+	}
+	c.setUser("ann", strings.Repeat("x", testJournalBytes))
+	c.place.onWrite = func(name string, data []byte) ([]byte, error) {
+		if strings.Contains(name, "_gapend_") {
+			return nil, errPlace
+		}
+		return data, nil
+	}
+	if c.members[0].shipAll() == nil {
+		t.Fatal("no error")
+	}
+	c.wantRestore(Target{}, c.states[0])
+	c.place.onWrite = nil
+	c.ship()
+	c.wantRestore(Target{}, c.state())
+	if got := c.place.names(kindGap); len(got) != 2 {
+		t.Errorf("got %q, want each part once", got)
+	}
+}
+
+func TestLostObjectsAreReplaced(t *testing.T) {
+	for _, k := range []kind{kindBegin, kindRecords, kindBase, kindChanges} {
+		c := newTestCluster(t, 1)
+		for i := range 4 {
+			if i == 3 {
+				delete(c.place.objects, c.place.names(k)[0])
+				c.members[0].listedAt = time.Now().Add(-listEvery)
+			}
+			c.put(fmt.Sprint(i), "1")
+			c.ship()
+		}
+		c.wantRestore(Target{}, c.state())
+	}
+}
+
+// TestOlderCopyGetsAnotherLine starts a member whose history is shorter than the backup, or has overtaken it.
+func TestOlderCopyGetsAnotherLine(t *testing.T) {
+	for _, puts := range []int{0, 5} {
+		c, other := newTestCluster(t, 1), newTestCluster(t, 1)
+		c.put("a", "1")
+		c.ship()
+		other.members[0].cfg.Place, other.now = c.place, c.now.Add(time.Hour)
+		for range puts {
+			other.put("b", "1")
+		}
+		other.ship()
+		lines, err := Lines(t.Context(), c.place)
+		if err != nil || len(lines) != 2 || lines[0].newestRev() != 2 || lines[1].Cluster() != "abc.2" {
+			t.Errorf("after %d puts: got %v, %v", puts, lines, err)
+		}
+	}
+}
+
+func TestRunReportsFailuresAndShipsAtTheEnd(t *testing.T) {
+	c := newTestCluster(t, 1)
+	s := c.members[0].Shipper
+	s.cfg.Now = time.Now
+	c.place.onWrite = func(string, []byte) ([]byte, error) { return nil, errPlace }
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() { s.Run(ctx) })
+	c.put("a", "1")
+	testtime.Until(t, "the failure", func() bool { st := s.State(); return st.Error != "" && st.LagMs > 0 && !st.Shipping })
+	c.place.mu.Lock()
+	c.place.onWrite = nil
+	c.place.mu.Unlock()
+	testtime.Until(t, "the success", func() bool { st := s.State(); return st.Error == "" && st.LagMs == 0 && st.Shipping })
+	c.put("a", "2")
+	stop()
+	wg.Wait()
+	c.wantRestore(Target{}, c.state())
+}
+
+func TestTurns(t *testing.T) {
+	leader, failed := State{Leading: true}, State{Error: "full"}
+	for name, tc := range map[string]struct {
+		states []State
+		want   []int
+	}{
+		"alone":                    {[]State{leader}, []int{0}},
+		"a follower":               {[]State{leader, {}, {}}, []int{1}},
+		"no needless change":       {[]State{leader, {}, {Shipping: true}}, []int{2}},
+		"one of two stops":         {[]State{leader, {Shipping: true}, {Shipping: true}}, []int{1}},
+		"a new leader hands over":  {[]State{{Leading: true, Shipping: true}, {}}, []int{0, 1}},
+		"and stops":                {[]State{{Leading: true, Shipping: true}, {Shipping: true}}, []int{1}},
+		"no follower can":          {[]State{leader, failed, {Isolated: true}}, []int{0}},
+		"all fail":                 {[]State{failed, failed}, []int{0, 1}},
+		"each place has a shipper": {[]State{leader, {Place: "other"}}, []int{0, 1}},
+	} {
+		var got []int
+		for i, self := range tc.states {
+			others := map[uint64]State{}
+			for id, st := range tc.states {
+				others[uint64(id)] = st
+			}
+			if delete(others, uint64(i)); isTurnOf(uint64(i), self, others) {
+				got = append(got, i)
+			}
+		}
+		if !slices.Equal(got, tc.want) {
+			t.Errorf("%s: members %v ship, want %v", name, got, tc.want)
+		}
+	}
+}
+
+func TestMonthlyCost(t *testing.T) {
+	now := time.Now()
+	day := Generation{Range: Range{FromTime: now.Add(-24 * time.Hour)}, HasBase: true, BaseObjects: 10, BaseBytes: 500, Segments: 7990, SegmentBytes: 1500}
+	got := Summary{Generations: []Generation{day}}.MonthlyCost(now, 24*time.Hour)
+	if want := (Cost{Writes: 240000, Lists: 810 * 7, Deletes: 240000, Bytes: 60000}); *got != want {
+		t.Errorf("got %+v, want %+v", *got, want)
+	}
+}

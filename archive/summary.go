@@ -1,0 +1,139 @@
+package archive
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"limpet/sqlstore"
+)
+
+// Summary describes a line by the names of its objects.
+type Summary struct {
+	Cluster   string `json:"cluster_id"`
+	Encrypted bool   `json:"encrypted"` // its newest segment is
+	// Ranges has what can be restored. Within Gaps, only the keys are exact; all else is as of the gap's end.
+	Ranges      []Range      `json:"ranges"`
+	Gaps        []Range      `json:"gaps,omitempty"`
+	Generations []Generation `json:"generations"`
+	Objects     int          `json:"objects"`
+	Bytes       int64        `json:"bytes"`
+	Problems    []string     `json:"problems,omitempty"`
+	// FilesRevision is the revision at which changed files were last handed over; 0: there are none.
+	FilesRevision int64 `json:"files_revision,omitempty"`
+}
+
+// Range is a part of the history, with both ends.
+type Range struct {
+	From     int64     `json:"from_revision"`
+	To       int64     `json:"to_revision"`
+	FromTime time.Time `json:"from_time,omitzero"`
+	ToTime   time.Time `json:"to_time,omitzero"`
+}
+
+// Generation describes the objects of a generation.
+type Generation struct {
+	Number int `json:"number"`
+	Range
+	HasBase      bool  `json:"has_base"`
+	BaseObjects  int   `json:"base_objects"`
+	BaseBytes    int64 `json:"base_bytes"`
+	Segments     int   `json:"segments"`
+	SegmentBytes int64 `json:"segment_bytes"`
+}
+
+// extend makes a segment the end of the range.
+func (r *Range) extend(o *object) {
+	if r.To = o.end.Rev; o.latest > 0 {
+		r.ToTime = time.UnixMilli(o.latest)
+	}
+	if r.From == 0 {
+		r.From = r.To
+	}
+	if r.FromTime.IsZero() {
+		r.FromTime = r.ToTime
+	}
+}
+
+// Summary reads no object.
+func (l *Line) Summary() Summary {
+	all, chains := l.objects.sorted(), l.objects.chains()
+	s := Summary{Cluster: l.Cluster(), Objects: len(all), Bytes: totalBytes(all), Problems: l.problems(), Ranges: []Range{}}
+	slices.SortStableFunc(all, func(a, b *object) int { return cmp.Or(a.generation-b.generation, compareEnds(a, b)) })
+	for _, o := range all {
+		if n := len(s.Generations); n == 0 || s.Generations[n-1].Number != o.generation {
+			hasBase := slices.ContainsFunc(chains, func(c *chain) bool { return c.base[0].generation == o.generation })
+			s.Generations = append(s.Generations, Generation{Number: o.generation, HasBase: hasBase})
+		}
+		if g := &s.Generations[len(s.Generations)-1]; o.kind.isSegment() {
+			g.Segments, g.SegmentBytes, s.Encrypted = g.Segments+1, g.SegmentBytes+o.bytes, o.key != 0
+			g.extend(o)
+		} else {
+			g.BaseObjects, g.BaseBytes = g.BaseObjects+1, g.BaseBytes+o.bytes
+		}
+	}
+	for _, c := range longest(chains) {
+		s.addChain(c)
+	}
+	if len(l.bundles) > 0 {
+		s.FilesRevision = l.bundles[0].rev
+	}
+	return s
+}
+
+// addChain adds the range and the gaps of a chain, as far as they are beyond those before.
+func (s *Summary) addChain(c *chain) {
+	r := Range{From: max(c.floor, sqlstore.Initial)}
+	from := r.From // the next revision that may be in a gap
+	if n := len(s.Ranges); n > 0 && s.Ranges[n-1].To+1 >= r.From {
+		if s.Ranges[n-1].To > c.head().end.Rev {
+			return
+		}
+		r, from, s.Ranges = s.Ranges[n-1], s.Ranges[n-1].To+1, s.Ranges[:n-1]
+	}
+	for i, o := range c.segments {
+		if i < c.ready || !o.kind.isWhole() || o.end.Rev < from-1 {
+			continue
+		}
+		gap := Range{From: from, FromTime: r.ToTime}
+		if r.extend(o); (i == c.ready || o.kind == kindGapEnd) && from < o.end.Rev {
+			gap.To, gap.ToTime = r.To, r.ToTime
+			s.Gaps = append(s.Gaps, gap)
+		}
+		from = o.end.Rev + 1
+	}
+	s.Ranges = append(s.Ranges, r)
+}
+
+// Cost is what a line costs in 30 days.
+type Cost struct {
+	Writes  int64 `json:"writes"`
+	Lists   int64 `json:"lists"`
+	Deletes int64 `json:"deletes"`
+	Bytes   int64 `json:"bytes"`
+}
+
+// MonthlyCost estimates the cost from the segments of the two newest generations and the newest base. It returns
+// nil if these are of less than a minute.
+func (s Summary) MonthlyCost(now time.Time, generation time.Duration) *Cost {
+	const month = 30 * 24 * time.Hour
+	recent := s.Generations[max(len(s.Generations)-2, 0):]
+	if len(recent) == 0 || now.Sub(recent[0].FromTime) < time.Minute {
+		return nil
+	}
+	var segments, bytes float64
+	var base Generation
+	scale := float64(month) / float64(now.Sub(recent[0].FromTime))
+	for _, g := range recent {
+		segments, bytes = segments+scale*float64(g.Segments), bytes+scale*float64(g.SegmentBytes)
+		if g.HasBase {
+			base = g
+		}
+	}
+	bases := max(min(float64(month)/float64(generation), segments), segments/maxSegments, 1)
+	writes := segments + bases*float64(base.BaseObjects)
+	// A list takes a request for each of three folders, and one more for each thousand objects. A generation has
+	// half of its objects on average, and is listed at its start, its end and its removal.
+	lists := (min(float64(month/listEvery), segments) + 3*bases) * (3 + writes/bases/2/1000)
+	return &Cost{Writes: int64(writes), Lists: int64(lists), Deletes: int64(writes), Bytes: int64(bytes + bases*float64(base.BaseBytes))}
+}

@@ -1,0 +1,145 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"limpet/sqlstore"
+)
+
+// listTimeout limits the list of a generation.
+const listTimeout = 5 * time.Minute
+
+// tip is where a line ends. The place is its only record: the member's disk has none.
+type tip struct {
+	line       lineName
+	generation int       // 0: the line is empty
+	began      time.Time // of the generation
+	segments   int       // in the generation
+	number     int64     // of the newest segment
+	head       *object   // the segment to continue; nil: a new chain must begin
+
+	hasBase   bool            // a base of this generation leads to the head
+	baseNeeds sqlstore.Cursor // it can be restored when the head has reached this
+	continues bool            // the generation before leads to the head
+}
+
+// list finds the tip in the place, and starts to remove old generations.
+func (w *lineWriter) list(ctx context.Context) error {
+	found, t, older, err := w.findTip(ctx)
+	if err != nil {
+		return err
+	}
+	if found.head != nil {
+		ours, err := w.isOwnHistory(ctx, found.head)
+		switch {
+		case err != nil:
+			return err
+		case found.head.key != 0 && w.cfg.Key.tag == 0:
+			return fmt.Errorf("the backup in %s is encrypted, but this member has no --backup-public-key: give it the key, or another place", w.cfg.Place)
+		case !ours:
+			found, older = tip{line: lineName{found.line.cluster, found.line.history + 1}}, nil
+			w.cfg.Logger.Warn("the backup has changes that this member lacks, as if its data were an older copy; that backup is kept, and another begins", "cluster", found.line.String())
+		case found.head.key != w.cfg.Key.tag:
+			found.head = nil
+		}
+	}
+	ancestors := found.findBase(t)
+	if w.base != nil && (found.hasBase || !ancestors[w.base.follows]) {
+		w.stopBase()
+	}
+	w.tip, w.mustList, w.listedAt = found, false, time.Now()
+	keep := w.cfg.Retention
+	if w.hasBase && w.head.kind.isWhole() && w.head.end.Reaches(w.baseNeeds) {
+		keep--
+	}
+	if len(older) > keep && (w.hasBase || w.continues) {
+		w.startPruning(ctx, older[:len(older)-keep])
+	}
+	return nil
+}
+
+// findTip returns the tip without its base, the objects of its generation, and the generations before.
+func (w *lineWriter) findTip(ctx context.Context) (found tip, t tree, older []int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	short, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	lines, err := listLines(short, w.cfg.Place)
+	if err != nil {
+		return tip{}, nil, nil, err
+	}
+	found.line = lineName{w.cfg.Cluster(), 1}
+	for _, l := range lines {
+		if l.cluster == found.line.cluster {
+			found.line = l
+		}
+	}
+	if older, err = listGenerations(short, w.cfg.Place, found.line); err != nil {
+		return tip{}, nil, nil, err
+	}
+	for i, generation := range slices.Backward(older) {
+		all, _, err := listObjects(ctx, w.cfg.Place, found.line, generation)
+		if err != nil {
+			return tip{}, nil, nil, err
+		}
+		t = newTree(all)
+		if found.findHead(t); found.head != nil { // a crash may have left an empty folder
+			if now := w.cfg.Now(); found.began.After(now) { // the clock was wrong then, or is now
+				if found.began = now; found.generation == w.generation && w.began.Before(now) {
+					found.began = w.began
+				}
+			}
+			return found, t, older[:i], nil
+		}
+	}
+	return found, nil, nil, nil
+}
+
+func (p *tip) findHead(t tree) {
+	for _, o := range t.sorted() {
+		if o.kind.isSegment() {
+			p.segments, p.number = p.segments+1, o.number
+		}
+		if o.kind == kindBegin && p.began.IsZero() {
+			p.began = time.UnixMilli(o.latest)
+		}
+		if o.kind.canContinue() && (p.head == nil || compareEnds(o, p.head) > 0) {
+			p.head, p.generation = o, o.generation
+		}
+	}
+}
+
+// findBase returns the head and the segments that lead to it.
+func (p *tip) findBase(t tree) (ancestors map[objectID]bool) {
+	ancestors = make(map[objectID]bool)
+	for o := p.head; o != nil; o = t.parent(o) {
+		ancestors[o.id] = true
+		p.continues = o.kind == kindBegin && o.before != objectID{}
+	}
+	for _, o := range t {
+		if o.kind != kindBase {
+			continue
+		}
+		if _, segment := t.base(o); segment != nil && ancestors[segment.id] && (!p.hasBase || p.baseNeeds.Reaches(o.end)) {
+			p.hasBase, p.baseNeeds = true, o.end
+		}
+	}
+	return ancestors
+}
+
+// isOwnHistory reports whether the store has passed the end of a segment, as far as that can be told.
+func (w *lineWriter) isOwnHistory(ctx context.Context, o *object) (bool, error) {
+	if end, _ := w.journal.End(); !end.Reaches(o.end) {
+		if err := w.catchUp(ctx); err != nil {
+			return false, err
+		}
+		if end, _ = w.journal.End(); !end.Reaches(o.end) {
+			return false, nil
+		}
+	}
+	mark, err := revisionMark(w.journal, o.end.Rev)
+	return mark == o.mark || mark == 0 || o.mark == 0, err
+}

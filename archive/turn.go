@@ -1,0 +1,98 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+const (
+	// chooseEvery is how often the members compare their states, unless the interval is shorter.
+	chooseEvery = 2 * time.Second
+	// catchUpTimeout is how far a member may be behind its cluster, and still be preferred.
+	catchUpTimeout = 2 * time.Second
+	// forgetFailure is after how long a member that has failed may take over again.
+	forgetFailure = 10 * time.Minute
+)
+
+var errNotCaughtUp = errors.New("this member cannot catch up with a leader")
+
+// rank is lower for a member that should rather ship.
+func (s State) rank() (n int) {
+	for _, worse := range []bool{s.Isolated, s.Error != "", s.Leading, !s.Shipping} {
+		if n *= 2; worse {
+			n++
+		}
+	}
+	return n
+}
+
+// isTurnOf reports whether a member should ship. Members need not agree on that: if two ship, the only cost is
+// some objects (A2).
+func isTurnOf(id uint64, self State, others map[uint64]State) bool {
+	bestID, best := id, self
+	for id, st := range others {
+		if st.Place == self.Place && (st.rank() < best.rank() || st.rank() == best.rank() && id < bestID) {
+			bestID, best = id, st
+		}
+	}
+	// If all fail, all try. A member stops only when a better one has succeeded.
+	return bestID == id || best.Error != "" || self.Shipping && !best.Shipping
+}
+
+func (s *Shipper) chooseUntilDone(ctx context.Context) {
+	ticker := time.NewTicker(min(chooseEvery, s.cfg.Interval))
+	defer ticker.Stop()
+	for {
+		s.choose(ctx)
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// choose finds out whether it is this member's turn, and how far other members have shipped.
+func (s *Shipper) choose(ctx context.Context) {
+	isolated := s.catchUp(ctx) != nil
+	s.locked(func() { s.state.Isolated = isolated })
+	asked := time.Now()
+	end, _ := s.journal.End()
+	others := s.cfg.Others(ctx)
+	turn := isTurnOf(s.cfg.Member, s.State(), others)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if turn && !s.active {
+		select {
+		case s.chosen <- struct{}{}:
+		default:
+		}
+	}
+	s.active, s.state.Shipping = turn, turn && s.state.Shipping
+	if !turn && time.Since(s.failedAt) > forgetFailure {
+		s.state.Error = ""
+	}
+	for _, st := range others {
+		if !st.Shipping || st.Isolated || st.Place != s.state.Place {
+			continue
+		}
+		s.stale = true
+		if turn {
+			continue
+		}
+		s.state.Revision, s.safeAt = st.Revision, asked.Add(-time.Duration(st.LagMs)*time.Millisecond)
+		if st.LagMs == 0 && st.Revision >= end.Rev {
+			s.safe = end
+		}
+	}
+}
+
+func (s *Shipper) catchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	if s.cfg.CatchUp(ctx) != nil {
+		return errNotCaughtUp
+	}
+	return nil
+}

@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/cli/connect"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/server"
+	"limpet/textfile"
+)
+
+const (
+	recoveryKeyVariable = "LIMPET_RECOVERY_KEY"
+	// maxKeyInput bounds what is read from the standard input.
+	maxKeyInput = 1 << 20
+)
+
+// backupPlaceFlags returns the flags of commands that read a continuous backup.
+func backupPlaceFlags() []cli.Flag {
+	return slices.Concat([]cli.Flag{
+		&cli.StringFlag{Name: "from", Aliases: []string{"backup"}, TakesFile: true, EnvVars: []string{"LIMPET_BACKUP"},
+			Usage: "`PLACE` of the backup: a folder or s3://bucket/folder (default: that of the installed member)"},
+		&cli.StringFlag{Name: "cluster", Usage: "`ID` of the cluster, if the place has several"},
+	}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()})
+}
+
+func recoveryKeyFlag() cli.Flag {
+	return &cli.StringFlag{Name: "recovery-key-file", TakesFile: true,
+		Usage: "`FILE` with the recovery keys of an encrypted backup; - is the standard input (default: the key in " + recoveryKeyVariable + ")"}
+}
+
+// readRecoveryKeys returns nil if none was given.
+func readRecoveryKeys(c *cli.Context) (keys archive.RecoveryKeys, err error) {
+	file, source := c.String("recovery-key-file"), "--recovery-key-file"
+	var data []byte
+	switch {
+	case strings.HasPrefix(strings.ToUpper(file), "AGE-SECRET-KEY-"):
+		err = errors.New("give the name of a file, or the key itself in " + recoveryKeyVariable)
+	case file == "-":
+		if printer.IsTerminal(os.Stdin) {
+			fmt.Fprintln(os.Stderr, "Enter the recovery key, then press Enter and Ctrl-D:")
+		}
+		data, err = io.ReadAll(io.LimitReader(os.Stdin, maxKeyInput))
+	case file != "":
+		data, err = textfile.Read(file)
+	default:
+		if data, source = []byte(os.Getenv(recoveryKeyVariable)), recoveryKeyVariable; len(data) == 0 {
+			return nil, nil
+		}
+	}
+	if err == nil {
+		keys, err = archive.ParseRecoveryKeys(string(textfile.Decode(data)))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", source, err)
+	}
+	return keys, nil
+}
+
+// installedConfig returns the settings of the installed member, or the defaults.
+func installedConfig() (server.Config, error) {
+	m, err := connect.FindInstalledMember()
+	if m == nil {
+		return server.DefaultConfig(), err
+	}
+	return m.Config, nil
+}
+
+// withLines calls do with the lines of a place, at least one. If cluster is not empty, it selects one.
+func withLines(c *cli.Context, from, cluster string, do func(place string, lines []*archive.Line) error) error {
+	cfg, err := installedConfig()
+	if err != nil {
+		return err
+	}
+	if from = cmp.Or(from, cfg.Backup.Place); from == "" {
+		return errors.New("--from is missing: give the folder or s3://bucket/folder that the members have as --backup")
+	}
+	keys, err := serverflags.S3Over(c, cfg.Snapshots.S3)
+	if err != nil {
+		return err
+	}
+	place, err := backup.OpenObjects(from, keys)
+	if err != nil {
+		return err
+	}
+	defer place.Close()
+	lines, err := archive.Lines(c.Context, place)
+	if err != nil {
+		return err
+	}
+	if len(lines) == 0 {
+		return fmt.Errorf("%s has no continuous backup: give the place that has the folders cluster-ID; for snapshots, see limpet snapshot --help", place)
+	}
+	if cluster != "" {
+		id := strings.TrimLeft(strings.TrimPrefix(strings.ToLower(cluster), "cluster-"), "0")
+		i := slices.IndexFunc(lines, func(l *archive.Line) bool { return l.Cluster() == id })
+		if i < 0 {
+			return fmt.Errorf("%s has no backup of cluster %s, but of:%s", place, cluster, linesText(lines))
+		}
+		lines = lines[i : i+1]
+	}
+	return do(place.String(), lines)
+}
+
+// linesText returns a line of text for each range of each cluster.
+func linesText(lines []*archive.Line) (text string) {
+	for _, l := range lines {
+		s := l.Summary()
+		for _, r := range s.Ranges {
+			text += fmt.Sprintf("\n  %s  %s", s.Cluster, rangeText(r))
+		}
+		if len(s.Ranges) == 0 {
+			text += fmt.Sprintf("\n  %s  nothing that can be restored", s.Cluster)
+		}
+	}
+	return text
+}
+
+func rangeText(r archive.Range) string {
+	if r.FromTime.IsZero() {
+		return fmt.Sprintf("revisions %d to %d, until %s", r.From, r.To, momentText(r.ToTime))
+	}
+	return fmt.Sprintf("revisions %d to %d, %s to %s", r.From, r.To, momentText(r.FromTime), momentText(r.ToTime))
+}
+
+// momentText returns a time as --at takes it. It rounds up, so that a restore to it has the change of this time.
+func momentText(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return t.Add(time.Second - time.Millisecond).Local().Format(time.DateTime)
+}

@@ -1,0 +1,159 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/cli/connect"
+	"limpet/cli/printer"
+	"limpet/cluster"
+)
+
+// backupStatus is the JSON form of limpet backup status.
+type backupStatus struct {
+	Member string `json:"member"` // the one that ships, or else the one that is least behind
+	*cluster.BackupReport
+	Contents    *archive.Summary `json:"contents,omitempty"` // nil if the place cannot be read
+	MonthlyCost *archive.Cost    `json:"monthly_cost,omitempty"`
+}
+
+func backupStatusCommand() *cli.Command {
+	flags := slices.DeleteFunc(backupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
+	return &cli.Command{
+		Name: "status", Usage: "show how far behind the backup is, how far back it goes, and what it costs",
+		Description: "The command asks a member, and lists its place. It exits with 1 if no member can ship, or\n" +
+			"the place cannot be read. Without a member, use limpet backup list.",
+		Flags: append(connect.ClientFlags(5*time.Second), flags...), Action: showBackupStatus,
+	}
+}
+
+func showBackupStatus(c *cli.Context) error {
+	mc, err := connect.NewClient(c)
+	if err != nil {
+		return err
+	}
+	report, err := connect.FetchReport(c.Context, mc)
+	if err != nil {
+		return fmt.Errorf("%w; limpet backup list needs no member", err)
+	}
+	m := shippingMember(report)
+	if m == nil {
+		return errors.New("no member that answers has a continuous backup: start them with --backup PLACE (docs/continuous-backup.md)")
+	}
+	st := backupStatus{Member: m.Name, BackupReport: m.Backup}
+	err = withLines(c, cmp.Or(c.String("from"), st.Place), "", func(place string, lines []*archive.Line) error {
+		for _, l := range slices.Backward(lines) {
+			if id, _, _ := strings.Cut(l.Cluster(), "."); id == report.Cluster {
+				s := l.Summary()
+				st.Contents, st.MonthlyCost = &s, s.MonthlyCost(time.Now(), time.Duration(st.GenerationMs)*time.Millisecond)
+				return nil
+			}
+		}
+		return fmt.Errorf("%s has no backup of cluster %s", place, report.Cluster)
+	})
+	if err == nil && st.Error != "" {
+		err = errors.New("no member can ship the backup")
+	}
+	if c.String("output") == "json" {
+		return errors.Join(printer.JSON(c.App.Writer, st), err)
+	}
+	var text strings.Builder
+	printBackupReport(&text, report)
+	if st.Contents != nil {
+		printSummary(&text, *st.Contents)
+		printMonthlyCost(&text, st.MonthlyCost)
+	}
+	return errors.Join(printer.Wrapped(c.App.Writer, text.String()), err)
+}
+
+func printMonthlyCost(w io.Writer, cost *archive.Cost) {
+	if cost == nil {
+		printFact(w, "a month", "the cost is known after a minute")
+		return
+	}
+	printFact(w, "a month", "about %s shipped, %d writes, %d lists, %d deletes", printer.SizeText(cost.Bytes), cost.Writes, cost.Lists, cost.Deletes)
+}
+
+// shippingMember returns the member that knows best how far the backup is; nil if none has one.
+func shippingMember(r *cluster.Report) (best *cluster.MemberReport) {
+	for i, m := range r.Members {
+		switch b := m.Backup; {
+		case b == nil:
+		case best == nil, b.Shipping && !best.Backup.Shipping, b.Shipping == best.Backup.Shipping && b.LagMs < best.Backup.LagMs:
+			best = &r.Members[i]
+		}
+	}
+	return best
+}
+
+// printBackupReport prints what the members say about the backup.
+func printBackupReport(w io.Writer, r *cluster.Report) {
+	best := shippingMember(r)
+	if best == nil {
+		return
+	}
+	b := best.Backup
+	state := fmt.Sprintf("%v and %d revisions behind", (time.Duration(b.LagMs) * time.Millisecond).Round(100*time.Millisecond), b.LagRevisions)
+	switch {
+	case b.LagMs == 0:
+		state = "up to date"
+	case b.Revision == 0:
+		state = "not known to be complete"
+	}
+	if b.Shipping {
+		state += ", shipped by " + best.Name
+	}
+	if b.SendsBase {
+		state += "; a new base is on its way"
+	}
+	_, _ = fmt.Fprintf(w, "backup in %s: %s\n", b.Place, state)
+	for _, m := range r.Members {
+		switch {
+		case !m.Answers:
+		case m.Backup == nil || m.Backup.Place != b.Place:
+			_, _ = fmt.Fprintf(w, "%s cannot take over this backup: give it the same --backup\n", m.Name)
+		case m.Backup.Error != "":
+			_, _ = fmt.Fprintf(w, "%s could not write the backup: %s\n", m.Name, printer.Printable(m.Backup.Error))
+		case m.Backup.Warning != "":
+			_, _ = fmt.Fprintf(w, "%s: %s\n", m.Name, printer.Printable(m.Backup.Warning))
+		}
+	}
+}
+
+func printFact(w io.Writer, name, format string, args ...any) {
+	_, _ = fmt.Fprintf(w, "%-9s %s\n", name, fmt.Sprintf(format, args...))
+}
+
+func printSummary(w io.Writer, s archive.Summary) {
+	encryption := "not encrypted"
+	if s.Encrypted {
+		encryption = "encrypted"
+	}
+	printFact(w, "cluster", "%s: %s in %d objects, %s", s.Cluster, printer.SizeText(s.Bytes), s.Objects, encryption)
+	for _, r := range s.Ranges {
+		printFact(w, "restores", "%s", rangeText(r))
+	}
+	if len(s.Ranges) == 0 {
+		printFact(w, "restores", "nothing: no base is complete")
+	}
+	for _, r := range s.Gaps {
+		printFact(w, "gap", "%s", rangeText(r))
+	}
+	if len(s.Gaps) > 0 {
+		printFact(w, "", "in a gap, keys are exact; leases, users, alarms and v2 keys are as of its end")
+	}
+	if s.FilesRevision > 0 {
+		printFact(w, "files", "last changed at revision %d", s.FilesRevision)
+	}
+	for _, p := range s.Problems {
+		printFact(w, "problem", "%s", p)
+	}
+}
