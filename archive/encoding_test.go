@@ -10,7 +10,7 @@ import (
 // storedUpdates and storedName are in format 1, which every later release must read.
 const (
 	storedUpdates = "\x02\x0a\x14\x02\x04\x06\x08\x02k\x02v" + "\x04\x00\x01\x02a\x02b\x02c" + "\x06\x00\x00\x02a\x02b\x00" + "\x08\x00\x00" + "\x0a\x02\x00\x08"
-	storedName    = "0000000003_changes_6_7_9_10_ab_30_0_01000000000000000000000000000000_02000000000000000000000000000000.v1"
+	storedName    = "0000000003_changes_6_7_9_a_ab_30_0_010000000000000000000000_020000000000000000000000.v1"
 )
 
 func TestFormat1(t *testing.T) {

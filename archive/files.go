@@ -170,7 +170,7 @@ func (l *Line) verifyBundles(ctx context.Context) error {
 	for i := 0; i < len(l.bundles) && len(l.Keys) > 0; i++ {
 		if _, err := l.readBundle(ctx, l.bundles[i]); errors.Is(err, errDamagedBundle) {
 			l.damagedBundles = append(l.damagedBundles, err.Error())
-		} else if err != nil {
+		} else if err != nil && !errors.Is(err, ErrNoKey) {
 			return err
 		}
 	}

@@ -2,8 +2,10 @@ package archive
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"limpet/sqlstore"
 )
@@ -46,12 +48,40 @@ func (j *job) isDone() bool {
 	}
 }
 
+// maxUnlisted is how many bases may get lost in a row. After that, one is shipped each listEvery.
+const maxUnlisted = 3
+
 // startBase starts to ship a base that follows the head.
-func (w *lineWriter) startBase(ctx context.Context) {
+func (w *lineWriter) startBase(ctx context.Context) error {
+	if w.unlisted >= maxUnlisted && time.Since(w.unlistedAt) < listEvery {
+		return fmt.Errorf("%s does not list what was written to it: stop what moves or changes its objects, and restart this member", w.cfg.Place)
+	}
 	s, line, head := w.Shipper, w.line, w.head
-	w.base = startJob(ctx, func(ctx context.Context, j *job) error { return s.shipBase(ctx, j, line, head) })
+	w.base = startJob(ctx, func(ctx context.Context, j *job) error {
+		if s.cfg.Alone() { // else another member may be writing them
+			s.removeUnfinishedBases(ctx, line, head.generation)
+		}
+		return s.shipBase(ctx, j, line, head)
+	})
 	w.base.follows = head.id
 	w.locked(func() { w.state.SendsBase = true })
+	return nil
+}
+
+// removeUnfinishedBases ignores errors: what stays is removed with its generation.
+func (s *Shipper) removeUnfinishedBases(ctx context.Context, line lineName, generation int) {
+	all, _, err := listObjects(ctx, s.cfg.Place, line, generation)
+	if err != nil {
+		return
+	}
+	needed := make(map[objectID]bool)
+	for _, o := range slices.Backward(newTree(all).sorted()) {
+		if o.kind.isSegment() || o.kind == kindBase || needed[o.id] {
+			needed[o.before] = true
+		} else if s.cfg.Place.Remove(ctx, line.path(o)) != nil {
+			return
+		}
+	}
 }
 
 func (w *lineWriter) stopBase() {
@@ -71,6 +101,9 @@ func (w *lineWriter) checkBase() (err error) {
 	}
 	if done {
 		w.stopBase()
+	}
+	if done && err == nil {
+		w.unlisted, w.unlistedAt = w.unlisted+1, time.Now()
 	}
 	w.mustList = w.mustList || done || err != nil
 	return err

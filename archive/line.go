@@ -44,13 +44,16 @@ type damageError struct {
 // Error implements error.
 func (e *damageError) Error() string { return e.path + " is damaged: " + e.why }
 
-// Lines lists the backups in a place.
-func Lines(ctx context.Context, place backup.Objects) (lines []*Line, _ error) {
+// Lines lists the backups in a place. If clusters are given, it leaves others out.
+func Lines(ctx context.Context, place backup.Objects, clusters ...string) (lines []*Line, _ error) {
 	names, err := listLines(ctx, place)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range names {
+		if len(clusters) > 0 && !slices.Contains(clusters, fmt.Sprintf("%x", name.cluster)) {
+			continue
+		}
 		l := &Line{place: place, name: name, objects: tree{}}
 		if err := l.list(ctx); err != nil {
 			return nil, err
@@ -180,7 +183,7 @@ func (l *Line) read(ctx context.Context, objects []*object, fn func(i int, updat
 	})
 }
 
-// Verify reads all objects. Without Keys, it only compares the hashes of those that are encrypted. Afterwards,
+// Verify reads all objects. If it lacks the key of one, it only compares the hash. Afterwards,
 // Summary has the damaged ones.
 func (l *Line) Verify(ctx context.Context) error {
 	if err := l.verifyBundles(ctx); err != nil {
@@ -188,10 +191,10 @@ func (l *Line) Verify(ctx context.Context) error {
 	}
 	all := l.objects.sorted()
 	return l.downloadAll(ctx, all, func(i int, content []byte, err error) error {
-		if err == nil && (all[i].key == 0 || len(l.Keys) > 0) {
+		if err == nil {
 			_, err = l.updates(all[i], content)
 		}
-		if l.dropDamaged(err) {
+		if l.dropDamaged(err) || errors.Is(err, ErrNoKey) {
 			return nil
 		}
 		return err

@@ -30,6 +30,9 @@ type lineWriter struct {
 	sendRecords bool
 
 	base, pruning *job // nil: none runs
+	// unlisted counts the bases that were shipped since a list last showed one; the newest at unlistedAt.
+	unlisted   int
+	unlistedAt time.Time
 }
 
 func newLineWriter(s *Shipper) *lineWriter {
@@ -56,8 +59,10 @@ func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 			return err
 		}
 	}
-	if !w.hasBase && w.base == nil && baseErr == nil {
-		w.startBase(ctx)
+	if w.hasBase {
+		w.unlisted = 0
+	} else if w.base == nil && baseErr == nil {
+		baseErr = w.startBase(ctx)
 	}
 	if w.continues || w.hasBase && w.head.end.Reaches(w.baseNeeds) {
 		w.locked(func() { w.safe, w.safeAt, w.state.Revision = w.head.end, w.sentAt, w.head.end.Rev })

@@ -45,8 +45,9 @@ func (k kind) canContinue() bool { return k.isWhole() || k == kindGap }
 
 func (k kind) isSegment() bool { return k.canContinue() || k == kindPart }
 
-// objectID is the first half of the SHA-256 of an object's name, up to the ID, and its content.
-type objectID [16]byte
+// objectID is the beginning of the SHA-256 of an object's name, up to the ID, and its content. With more,
+// names would exceed the 143 bytes that encrypted folders of a NAS allow.
+type objectID [12]byte
 
 // object describes a stored object. All of it is in the name, so that a list of names is enough to plan a
 // restore or to go on shipping, also without the recovery key:
@@ -74,7 +75,7 @@ const (
 
 // stem returns the name up to the ID.
 func (o *object) stem() string {
-	return fmt.Sprintf("%010d_%s_%d_%d_%d_%d_%x_%d_%x_%x_", o.number, o.kind, o.end.Rev, o.end.Index, o.earliest, o.latest, o.mark, o.bytes, o.key, o.before)
+	return fmt.Sprintf("%010d_%s_%d_%d_%x_%x_%x_%d_%x_%x_", o.number, o.kind, o.end.Rev, o.end.Index, o.earliest, o.latest, o.mark, o.bytes, o.key, o.before)
 }
 
 func (o *object) name() string { return o.stem() + hex.EncodeToString(o.id[:]) + objectSuffix }
@@ -91,7 +92,7 @@ func (o *object) hash(content []byte) objectID {
 func parseObject(name string) *object {
 	o := new(object)
 	var before, id []byte
-	_, err := fmt.Sscanf(strings.ReplaceAll(strings.TrimSuffix(name, objectSuffix), "_", " "), "%d %s %d %d %d %d %x %d %x %x %x",
+	_, err := fmt.Sscanf(strings.ReplaceAll(strings.TrimSuffix(name, objectSuffix), "_", " "), "%d %s %d %d %x %x %x %d %x %x %x",
 		&o.number, &o.kind, &o.end.Rev, &o.end.Index, &o.earliest, &o.latest, &o.mark, &o.bytes, &o.key, &before, &id)
 	copy(o.before[:], before)
 	copy(o.id[:], id)

@@ -63,6 +63,11 @@ func TestSegmentsGoOnWhileTheBaseFails(t *testing.T) {
 	})
 	m.stop()
 	c.wantRestore(Target{}, c.state())
+	c.place.onWrite = nil
+	c.setUser("ann", "1")
+	if c.ship(); len(c.place.names(kindRecords)) != 1 {
+		t.Errorf("an unfinished base stays: %q", c.place.names(kindRecords))
+	}
 }
 
 // TestCompactionDuringABase deletes a key and compacts when only a part of the base has been read.
@@ -146,6 +151,8 @@ func TestOlderCopyGetsAnotherLine(t *testing.T) {
 			other.put("b", "1")
 		}
 		other.ship()
+		c.members[0].stop() // the original lists the place again
+		c.ship()
 		lines, err := Lines(t.Context(), c.place)
 		if err != nil || len(lines) != 2 || lines[0].newestRev() != 2 || lines[1].Cluster() != "abc.2" {
 			t.Errorf("after %d puts: got %v, %v", puts, lines, err)
@@ -212,4 +219,24 @@ func TestMonthlyCost(t *testing.T) {
 	if want := (Cost{Writes: 240000, Lists: 810 * 7, Deletes: 240000, Bytes: 60000}); *got != want {
 		t.Errorf("got %+v, want %+v", *got, want)
 	}
+}
+
+func TestPlaceThatKeepsNothing(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.place.onWrite = func(string, []byte) ([]byte, error) { return nil, nil }
+	if err := c.members[0].shipAll(); err == nil || c.members[0].State().LagMs == 0 {
+		t.Errorf("got %v and %+v", err, c.members[0].State())
+	}
+}
+
+func TestCompactedCopyDoesNotContinueAnotherHistory(t *testing.T) {
+	c, other := newTestCluster(t, 1), newTestCluster(t, 1)
+	c.put("a", "1")
+	c.ship()
+	other.put("b", "1")
+	other.commit(command{compact: other.put("c", "1").rev})
+	other.members[0].cfg.Place, other.place = c.place, c.place
+	other.members[0].restart()
+	other.ship()
+	other.wantRestore(Target{}, other.state())
 }

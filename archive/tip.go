@@ -44,9 +44,12 @@ func (w *lineWriter) list(ctx context.Context) error {
 			w.cfg.Logger.Warn("the backup has changes that this member lacks, as if its data were an older copy; that backup is kept, and another begins", "cluster", found.line.String())
 		case found.head.key != w.cfg.Key.tag:
 			found.head = nil
+		case w.sendRecords && w.cfg.Store.Floor() == found.head.end.Rev+1:
+			found.head = nil // the rows after it are there, but it cannot be recognised any more
 		}
 	}
 	ancestors := found.findBase(t)
+	found.continues = found.continues && len(older) > 0
 	if w.base != nil && (found.hasBase || !ancestors[w.base.follows]) {
 		w.stopBase()
 	}
@@ -76,6 +79,9 @@ func (w *lineWriter) findTip(ctx context.Context) (found tip, t tree, older []in
 		if l.cluster == found.line.cluster {
 			found.line = l
 		}
+	}
+	if w.line.history > 0 && w.cfg.Alone() {
+		found.line = w.line // a newer one belongs to a board with a copy of this card
 	}
 	if older, err = listGenerations(short, w.cfg.Place, found.line); err != nil {
 		return tip{}, nil, nil, err

@@ -3,7 +3,7 @@
 // A snapshot is a file as etcdctl snapshot save receives it from a member: the database as one SQLite file,
 // followed by its SHA-256. It may be compressed. A Place is where snapshots are kept: a folder (Dir), or a
 // bucket at a store with the S3 protocol (Bucket). Contents describes a snapshot that was read completely. The
-// Keeper takes the scheduled snapshots of a member.
+// Keeper takes the scheduled snapshots of a member. Objects is the same folders and buckets for package archive.
 //
 // Invariants:
 //

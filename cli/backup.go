@@ -129,7 +129,7 @@ func verifyBackup(c *cli.Context) error {
 			if printSummary(c.App.Writer, s.Summary); s.Restored != nil {
 				printFact(c.App.Writer, "checked", "all hashes, and a restore of revision %d with %d keys", s.Restored.Revision, s.Restored.Keys)
 			} else if len(s.Ranges) > 0 {
-				printFact(c.App.Writer, "checked", "all hashes; to try a restore, too, give --recovery-key-file")
+				printFact(c.App.Writer, "checked", "all hashes; to try a restore and check the files, give --recovery-key-file")
 			}
 		}
 		return failed
@@ -151,7 +151,8 @@ func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err erro
 	switch m, err := l.Restore(c.Context, archive.Target{}, folder.database()); {
 	case err == nil:
 		result.Restored = &m
-	case !errors.Is(err, archive.ErrNoKey) && !errors.Is(err, archive.ErrNotInBackup):
+	case errors.Is(err, archive.ErrNoKey) && len(l.Keys) == 0:
+	case !errors.Is(err, archive.ErrNotInBackup):
 		return result, err
 	}
 	result.Summary = l.Summary()

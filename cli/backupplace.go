@@ -78,7 +78,8 @@ func installedConfig() (server.Config, error) {
 	return m.Config, nil
 }
 
-// withLines calls do with the lines of a place, at least one. If cluster is not empty, it selects one.
+// withLines calls do with the lines of a place, at least one. If cluster is not empty, it selects one;
+// with a dot at its end, the newest history of that cluster.
 func withLines(c *cli.Context, from, cluster string, do func(place string, lines []*archive.Line) error) error {
 	cfg, err := installedConfig()
 	if err != nil {
@@ -96,7 +97,14 @@ func withLines(c *cli.Context, from, cluster string, do func(place string, lines
 		return err
 	}
 	defer place.Close()
-	lines, err := archive.Lines(c.Context, place)
+	id := strings.TrimLeft(strings.TrimPrefix(strings.ToLower(cluster), "cluster-"), "0")
+	var lines []*archive.Line
+	if only, _, _ := strings.Cut(id, "."); only != "" { // the folders of others may be unreadable
+		lines, err = archive.Lines(c.Context, place, only)
+	}
+	if err == nil && len(lines) == 0 {
+		lines, err = archive.Lines(c.Context, place)
+	}
 	if err != nil {
 		return err
 	}
@@ -104,10 +112,12 @@ func withLines(c *cli.Context, from, cluster string, do func(place string, lines
 		return fmt.Errorf("%s has no continuous backup: give the place that has the folders cluster-ID; for snapshots, see limpet snapshot --help", place)
 	}
 	if cluster != "" {
-		id := strings.TrimLeft(strings.TrimPrefix(strings.ToLower(cluster), "cluster-"), "0")
-		i := slices.IndexFunc(lines, func(l *archive.Line) bool { return l.Cluster() == id })
+		slices.Reverse(lines)
+		i := slices.IndexFunc(lines, func(l *archive.Line) bool {
+			return l.Cluster() == id || strings.HasSuffix(id, ".") && strings.HasPrefix(l.Cluster()+".", id)
+		})
 		if i < 0 {
-			return fmt.Errorf("%s has no backup of cluster %s, but of:%s", place, cluster, linesText(lines))
+			return fmt.Errorf("%s has no backup of cluster %s, but of:%s", place, strings.TrimSuffix(cluster, "."), linesText(lines))
 		}
 		lines = lines[i : i+1]
 	}

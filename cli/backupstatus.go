@@ -30,7 +30,7 @@ func backupStatusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Usage: "show how far behind the backup is, how far back it goes, and what it costs",
 		Description: "The command asks a member, and lists its place. It exits with 1 if no member can ship, or\n" +
-			"the place cannot be read. Without a member, use limpet backup list.",
+			"the place lacks what was shipped. Without a member, use limpet backup list.",
 		Flags: append(connect.ClientFlags(5*time.Second), flags...), Action: showBackupStatus,
 	}
 }
@@ -49,15 +49,13 @@ func showBackupStatus(c *cli.Context) error {
 		return errors.New("no member that answers has a continuous backup: start them with --backup PLACE (docs/continuous-backup.md)")
 	}
 	st := backupStatus{Member: m.Name, BackupReport: m.Backup}
-	err = withLines(c, cmp.Or(c.String("from"), st.Place), "", func(place string, lines []*archive.Line) error {
-		for _, l := range slices.Backward(lines) {
-			if id, _, _ := strings.Cut(l.Cluster(), "."); id == report.Cluster {
-				s := l.Summary()
-				st.Contents, st.MonthlyCost = &s, s.MonthlyCost(time.Now(), time.Duration(st.GenerationMs)*time.Millisecond)
-				return nil
-			}
+	err = withLines(c, cmp.Or(c.String("from"), st.Place), report.Cluster+".", func(place string, lines []*archive.Line) error {
+		s := lines[0].Summary()
+		st.Contents, st.MonthlyCost = &s, s.MonthlyCost(time.Now(), time.Duration(st.GenerationMs)*time.Millisecond)
+		if n := len(s.Ranges); st.Revision > 0 && (n == 0 || s.Ranges[n-1].To < st.Revision) {
+			return fmt.Errorf("%s has lost objects, and cannot restore revision %d: restart %s, which then ships what is missing", place, st.Revision, st.Member)
 		}
-		return fmt.Errorf("%s has no backup of cluster %s", place, report.Cluster)
+		return nil
 	})
 	if err == nil && st.Error != "" {
 		err = errors.New("no member can ship the backup")

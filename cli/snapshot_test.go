@@ -21,13 +21,16 @@ import (
 )
 
 // runMember starts a member, and returns the address of its client port.
-func runMember(t *testing.T, dir string) (at string, stop func()) {
+func runMember(t *testing.T, dir string, changes ...func(*server.Config)) (at string, stop func()) {
 	t.Helper()
 	cfg := server.DefaultConfig()
 	at = servertest.FreeAddr(t)
 	cfg.Name, cfg.DataDir, cfg.Login.Cost = "board", dir, 4 // passwords are not what is tested
 	cfg.ListenClientURLs, cfg.ListenPeerURLs = []string{"http://" + at}, []string{"http://" + servertest.FreeAddr(t)}
 	cfg.AdvertiseClientURLs, cfg.AdvertisePeerURLs = cfg.ListenClientURLs, cfg.ListenPeerURLs
+	for _, change := range changes {
+		change(&cfg)
+	}
 	if err := cfg.Validate(); err != nil {
 		t.Fatal(err)
 	}
