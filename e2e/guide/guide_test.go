@@ -45,7 +45,7 @@ var testedElsewhere = map[string]string{"kubernetes.md": "TestGuide in e2e/kube"
 var blocksNameBoard = []string{"operations.md", "backup.md"}
 
 // guides are the documents with commands, with their number of boards.
-var guides = map[string]int{"getting-started.md": 3, "k3s.md": 1, "schema.md": 1, "history.md": 1, "encryption.md": 3, "security.md": 1}
+var guides = map[string]int{"getting-started.md": 3, "k3s.md": 1, "schema.md": 1, "history.md": 1, "continuous-backup.md": 1, "encryption.md": 3, "security.md": 1}
 
 // documents returns the command blocks of all documents in docs/ that have some.
 func documents(t *testing.T) map[string][]Block {
@@ -198,12 +198,13 @@ func TestFlagsAreInTheReference(t *testing.T) {
 	}
 }
 
-func TestGettingStarted(t *testing.T) { runGuide(t, "getting-started.md") }
-func TestK3s(t *testing.T)            { runGuide(t, "k3s.md") }
-func TestSchema(t *testing.T)         { runGuide(t, "schema.md") }
-func TestHistory(t *testing.T)        { runGuide(t, "history.md") }
-func TestEncryption(t *testing.T)     { runGuide(t, "encryption.md") }
-func TestSecurity(t *testing.T)       { runGuide(t, "security.md") }
+func TestGettingStarted(t *testing.T)   { runGuide(t, "getting-started.md") }
+func TestK3s(t *testing.T)              { runGuide(t, "k3s.md") }
+func TestSchema(t *testing.T)           { runGuide(t, "schema.md") }
+func TestContinuousBackup(t *testing.T) { runGuide(t, "continuous-backup.md") }
+func TestHistory(t *testing.T)          { runGuide(t, "history.md") }
+func TestEncryption(t *testing.T)       { runGuide(t, "encryption.md") }
+func TestSecurity(t *testing.T)         { runGuide(t, "security.md") }
 
 // runGuide runs the commands of a guide on as many machines as the guide has boards.
 func runGuide(t *testing.T, doc string) {
