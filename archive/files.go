@@ -38,13 +38,13 @@ func (n bundleName) name() string {
 	return fmt.Sprintf(bundleFormat, n.number, n.rev, n.member, n.version)
 }
 
-func filesFolder(cluster uint64) string { return lineName{cluster, 1}.folder() + "/files" }
+func filesFolder(line lineName) string { return line.folder() + "/files" }
 
-func (n bundleName) path(cluster uint64) string { return filesFolder(cluster) + "/" + n.name() }
+func (n bundleName) path(line lineName) string { return filesFolder(line) + "/" + n.name() }
 
 // listBundles returns the bundles of all members, the newest first.
-func listBundles(ctx context.Context, place backup.Objects, cluster uint64) (all []bundleName, _ error) {
-	entries, err := place.Entries(ctx, filesFolder(cluster))
+func listBundles(ctx context.Context, place backup.Objects, line lineName) (all []bundleName, _ error) {
+	entries, err := place.Entries(ctx, filesFolder(line))
 	for _, e := range entries {
 		var n bundleName
 		if _, err := fmt.Sscanf(e.Name, bundleFormat, &n.number, &n.rev, &n.member, &n.version); err == nil && n.name() == e.Name {
@@ -84,8 +84,15 @@ func (s *Shipper) StoreFiles(ctx context.Context, sealed []byte, version uint64)
 }
 
 func (s *Shipper) shipBundle(ctx context.Context, sealed []byte, n bundleName) error {
-	cluster := s.cfg.Cluster()
-	all, err := listBundles(ctx, s.cfg.Place, cluster)
+	// After a start, a sole member may still find that it needs a new line.
+	for st := s.State(); s.cfg.Alone() && st.Revision == 0 && st.Objects == 0 && st.Error == "" && !st.Shipping && ctx.Err() == nil; st = s.State() {
+		s.pause(ctx, 50*time.Millisecond)
+	}
+	line, err := s.newestLine(ctx)
+	if err != nil {
+		return err
+	}
+	all, err := listBundles(ctx, s.cfg.Place, line)
 	if err != nil {
 		return err
 	}
@@ -96,14 +103,14 @@ func (s *Shipper) shipBundle(ctx context.Context, sealed []byte, n bundleName) e
 	if len(own) > 0 && own[0].version == n.version {
 		return nil
 	}
-	if err := s.makeFolder(ctx, filesFolder(cluster)); err != nil {
+	if err := s.makeFolder(ctx, filesFolder(line)); err != nil {
 		return err
 	}
-	if err := s.write(ctx, n.path(cluster), sealed); err != nil {
+	if err := s.write(ctx, n.path(line), sealed); err != nil {
 		return err
 	}
 	for _, old := range own[min(len(own), keptBundles-1):] {
-		_ = s.cfg.Place.Remove(ctx, old.path(cluster)) // the pruning of generations reports a place that refuses this
+		_ = s.cfg.Place.Remove(ctx, old.path(line)) // the pruning of generations reports a place that refuses this
 	}
 	return nil
 }
@@ -112,7 +119,7 @@ func (s *Shipper) shipBundle(ctx context.Context, sealed []byte, n bundleName) e
 var errDamagedBundle = errors.New("is damaged")
 
 func (l *Line) readBundle(ctx context.Context, n bundleName) (b Bundle, _ error) {
-	data, err := l.place.Read(ctx, n.path(l.name.cluster), MaxBundleBytes)
+	data, err := l.place.Read(ctx, n.path(l.name), MaxBundleBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +131,7 @@ func (l *Line) readBundle(ctx context.Context, n bundleName) (b Bundle, _ error)
 		err = json.Unmarshal(data, &b)
 	}
 	if err != nil && !errors.Is(err, ErrNoKey) {
-		err = fmt.Errorf("%s %w: %w", n.path(l.name.cluster), errDamagedBundle, err)
+		err = fmt.Errorf("%s %w: %w", n.path(l.name), errDamagedBundle, err)
 	}
 	return b, err
 }

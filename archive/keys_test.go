@@ -58,6 +58,7 @@ func TestFiles(t *testing.T) {
 		c.put("a", content)
 		check(t, os.WriteFile(token, []byte(content), 0o640))
 		for range 2 {
+			c.ship()
 			b, _, err := ReadBundle([]string{dir})
 			check(t, err)
 			sealed, version, err := b.Seal(m.cfg.Key)

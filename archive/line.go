@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"slices"
 	"sync"
 	"syscall"
@@ -33,6 +34,8 @@ type Line struct {
 	bundles        []bundleName // the newest first
 	damagedBundles []string
 }
+
+const wasRemoved = "it was removed"
 
 // damageError means that an object cannot be used.
 type damageError struct {
@@ -66,7 +69,7 @@ func Lines(ctx context.Context, place backup.Objects, clusters ...string) (lines
 }
 
 func (l *Line) list(ctx context.Context) (err error) {
-	if l.bundles, err = listBundles(ctx, l.place, l.name.cluster); err != nil {
+	if l.bundles, err = listBundles(ctx, l.place, l.name); err != nil {
 		return err
 	}
 	generations, err := listGenerations(ctx, l.place, l.name)
@@ -108,7 +111,7 @@ func (l *Line) download(ctx context.Context, o *object) (content []byte, err err
 		content, err = l.place.Read(ctx, l.name.path(o), o.bytes+1)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return nil, l.damage(o, "it was removed")
+			return nil, l.damage(o, wasRemoved)
 		case errors.Is(err, syscall.EIO):
 			err = l.damage(o, "the disk cannot read it")
 		case err != nil:
@@ -193,6 +196,13 @@ func (l *Line) Verify(ctx context.Context) error {
 	return l.downloadAll(ctx, all, func(i int, content []byte, err error) error {
 		if err == nil {
 			_, err = l.updates(all[i], content)
+		}
+		if d, ok := errors.AsType[*damageError](err); ok && d.why == wasRemoved && d.object.generation < all[len(all)-1].generation {
+			// The retention is removing its generation.
+			if l.objects[d.object.id] != nil {
+				maps.DeleteFunc(l.objects, func(_ objectID, o *object) bool { return o.generation == d.object.generation })
+			}
+			return nil
 		}
 		if l.dropDamaged(err) || errors.Is(err, ErrNoKey) {
 			return nil

@@ -74,7 +74,7 @@ func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 
 // ship brings the segments up to date.
 func (w *lineWriter) ship(ctx context.Context) error {
-	if w.mustList || time.Since(w.listedAt) >= listEvery || w.isGenerationOver() {
+	if w.mustList || time.Since(w.listedAt) >= listEvery || w.began.After(w.cfg.Now()) || w.isGenerationOver() {
 		if err := w.list(ctx); err != nil {
 			return err
 		}
@@ -154,6 +154,9 @@ func (w *lineWriter) endIfLarge(k kind, end sqlstore.Cursor) error {
 // shipChanges ships all updates after the head.
 func (w *lineWriter) shipChanges(ctx context.Context) error {
 	end, changed := w.journal.End()
+	if w.sendRecords {
+		changed = end // so the records follow at the same cursor, which is no gap
+	}
 	if w.head.kind != kindGap && !w.head.end.Reaches(changed) {
 		pause := func(at sqlstore.Cursor) error { return w.endIfLarge(kindChanges, at) }
 		err := w.journal.Read(w.head.end, end, w.startSegment(ctx, w.head), pause)

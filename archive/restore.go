@@ -24,6 +24,7 @@ type Moment struct {
 	Keys     int       `json:"keys"`
 	// RecordsRevision is the revision of leases, users, alarms and keys of v2. It is later within a gap.
 	RecordsRevision int64    `json:"records_revision"`
+	InGap           bool     `json:"in_gap"`          // they are those of an end of the gap
 	Newest          int64    `json:"newest_revision"` // of all segments, also those that cannot be restored
 	Problems        []string `json:"problems,omitempty"`
 }
@@ -38,6 +39,9 @@ func (l *Line) Restore(ctx context.Context, target Target, path string) (m Momen
 		}
 	}
 	m.Problems, m.Newest = l.problems(), l.newestRev()
+	m.InGap = m.RecordsRevision > m.Revision || !target.Time.IsZero() && slices.ContainsFunc(l.Summary().Gaps, func(r Range) bool {
+		return m.Revision+1 >= r.From && target.Time.After(r.FromTime) && target.Time.Before(r.ToTime)
+	})
 	if errors.Is(err, ErrNotInBackup) && len(m.Problems) > 0 {
 		err = fmt.Errorf("%w; %s", err, strings.Join(m.Problems[:min(len(m.Problems), 3)], "; "))
 	}

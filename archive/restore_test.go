@@ -208,3 +208,32 @@ func TestDamage(t *testing.T) {
 		})
 	}
 }
+
+func TestGapWithoutRevisionsIsTold(t *testing.T) {
+	c := newTestCluster(t, 1)
+	for range 3 { // a restart alone makes no gap
+		c.commit()
+		c.ship()
+		c.members[0].restart()
+	}
+	within := c.setUser("ann", "1")
+	c.setUser("ann", "")
+	c.members[0].restart()
+	c.ship()
+	if _, m, err := c.restore(Target{Time: within.time}); err != nil || !m.InGap || len(c.line().Summary().Gaps) != 1 {
+		t.Errorf("got %+v, %v, and the gaps %v", m, err, c.line().Summary().Gaps)
+	}
+}
+
+func TestVerifyDuringPruning(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.ship()
+	c.now = c.now.Add(25 * time.Hour)
+	c.put("a", "1")
+	c.ship()
+	l := c.line()
+	check(t, errors.Join(c.members[0].removeGeneration(t.Context(), l.name, 1), l.Verify(t.Context())))
+	if s := l.Summary(); len(s.Problems) > 0 || len(s.Generations) != 1 {
+		t.Errorf("got %+v", s)
+	}
+}

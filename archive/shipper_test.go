@@ -240,3 +240,15 @@ func TestCompactedCopyDoesNotContinueAnotherHistory(t *testing.T) {
 	other.ship()
 	other.wantRestore(Target{}, other.state())
 }
+
+func TestGenerationEndsAfterTheClockWasSetBack(t *testing.T) {
+	c := newTestCluster(t, 1)
+	for _, days := range []int{0, -100, 1} {
+		c.now = c.now.AddDate(0, 0, days)
+		c.put("a", "1")
+		c.ship()
+	}
+	if got := c.line().Summary().Generations; len(got) != 2 {
+		t.Errorf("got %+v, want two", got)
+	}
+}

@@ -95,8 +95,8 @@ func (s *Summary) addChain(c *chain) {
 		if i < c.ready || !o.kind.isWhole() || o.end.Rev < from-1 {
 			continue
 		}
-		gap := Range{From: from, FromTime: r.ToTime}
-		if r.extend(o); (i == c.ready || o.kind == kindGapEnd) && from < o.end.Rev {
+		gap := Range{From: min(from, o.end.Rev), FromTime: r.ToTime}
+		if r.extend(o); i == c.ready && from < o.end.Rev || i > c.ready && o.kind == kindGapEnd && o.end != c.segments[i-1].end {
 			gap.To, gap.ToTime = r.To, r.ToTime
 			s.Gaps = append(s.Gaps, gap)
 		}

@@ -70,15 +70,8 @@ func (w *lineWriter) findTip(ctx context.Context) (found tip, t tree, older []in
 	defer cancel()
 	short, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	lines, err := listLines(short, w.cfg.Place)
-	if err != nil {
+	if found.line, err = w.newestLine(short); err != nil {
 		return tip{}, nil, nil, err
-	}
-	found.line = lineName{w.cfg.Cluster(), 1}
-	for _, l := range lines {
-		if l.cluster == found.line.cluster {
-			found.line = l
-		}
 	}
 	if w.line.history > 0 && w.cfg.Alone() {
 		found.line = w.line // a newer one belongs to a board with a copy of this card
@@ -102,6 +95,18 @@ func (w *lineWriter) findTip(ctx context.Context) (found tip, t tree, older []in
 		}
 	}
 	return found, nil, nil, nil
+}
+
+// newestLine returns the line of this cluster, which may not exist yet.
+func (s *Shipper) newestLine(ctx context.Context) (lineName, error) {
+	newest := lineName{s.cfg.Cluster(), 1}
+	lines, err := listLines(ctx, s.cfg.Place)
+	for _, l := range lines {
+		if l.cluster == newest.cluster {
+			newest = l
+		}
+	}
+	return newest, err
 }
 
 func (p *tip) findHead(t tree) {

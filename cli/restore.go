@@ -189,8 +189,8 @@ func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
 func (r *backupRestore) print(w io.Writer) error {
 	if m := r.result.From; m != nil {
 		_, _ = fmt.Fprintf(w, "restored revision %d of cluster %s: %d keys, last changed %s\n", m.Revision, m.Cluster, m.Keys, momentText(m.Time))
-		if m.RecordsRevision > m.Revision {
-			_, _ = fmt.Fprintf(w, "this is in a gap of the backup: leases, users and v2 keys are those of revision %d\n", m.RecordsRevision)
+		if m.InGap {
+			_, _ = fmt.Fprintf(w, "this is in a gap of the backup: leases, users and v2 keys are not exact, but of revision %d\n", m.RecordsRevision)
 		}
 		for _, p := range m.Problems {
 			_, _ = fmt.Fprintf(w, "warning: %s\n", p)
