@@ -195,6 +195,15 @@ groups:
           summary: '{{ $labels.instance }} could not take or upload {{ $value | humanize }} snapshots in six hours'
           description: What was written since the last one is in no backup. The log has the reason; often it is a full disk, or a bucket out of reach. See docs/backup.md.
 
+      # Only the member that ships knows exactly how far the backup is, so the smallest lag counts.
+      - alert: LimpetBackupBehind
+        expr: min by (job) (limpet_backup_lag_seconds{job=~"limpet.*"} - (limpet_backup_interval_seconds{job=~"limpet.*"} > 0)) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The continuous backup of {{ $labels.job }} is {{ $value | humanizeDuration }} late'
+          description: The newest changes cannot be restored. limpet backup status has the reason; often a disk is full or not mounted. See docs/continuous-backup.md.
+
       - alert: LimpetVersionsDiffer
         expr: count by (job) (count by (job, version) (limpet_build_info{job=~"limpet.*"})) > 1
         for: 1d
