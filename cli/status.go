@@ -75,7 +75,8 @@ func fetchAllStatus(ctx context.Context, mc *connect.Client) (rows []memberStatu
 		row, err := fetchStatus(ctx, mc, ep)
 		if err != nil {
 			failed++
-			row = memberStatus{Endpoint: ep, Error: err.Error()}
+			// The advice that Explain adds is for the other commands.
+			row = memberStatus{Endpoint: ep, Error: strings.TrimSuffix(err.Error(), "; see limpet status")}
 		}
 		rows = append(rows, row)
 	}
