@@ -17,6 +17,7 @@ Installs limpet as a service, or upgrades it. Run it as root, or as somebody who
   sh install.sh                           one board, or the first of several
   sh install.sh --bootstrap-expect 3      the first of three that begin together
   LIMPET_TOKEN=... sh install.sh --join board1      one more board
+  sh install.sh --backup /mnt/nas/limpet            with a continuous backup
 
 The first board creates the cluster's token, and prints the command for the next one. You can also
 create the token first, with openssl rand -hex 32, and give it to each board as LIMPET_TOKEN.
@@ -28,6 +29,18 @@ this script; in the folder of releases that this script belongs to.
 Flags and LIMPET_* variables are written into /etc/limpet/config.yaml. A later run only changes
 the settings that you give it. The token goes into /etc/limpet/token, which only the
 service can read.
+
+After the loss of a card, run the same command as on the old card, and add --restore-from. The
+script then restores the keys and the files of --backup-include before the first start. It refuses
+a board that has data. These flags and the recovery key are not stored:
+
+  --restore-from PLACE          folder or s3://bucket/folder of a continuous backup
+  --restore-at TIME             restore this time, such as '2026-12-18 14:03' (default: the newest)
+  --restore-revision REVISION   restore this revision
+  --restore-cluster ID          the cluster to restore, if the place has several
+  --recovery-key-file FILE      key of an encrypted backup (default: the key in LIMPET_RECOVERY_KEY)
+
+Variables of the script:
 
   INSTALL_LIMPET_VERSION        version to install (default: the newest of the channel)
   INSTALL_LIMPET_CHANNEL        stable, or another one that the releases have
@@ -391,6 +404,125 @@ make_folders() {
 	done
 }
 
+# --- backup and restore ---------------------------------------------------------
+
+# flag_value prints the value of the flag $1 among the other arguments; nothing if it is not there.
+flag_value() {
+	flag=$1 value=''
+	while shift && [ $# -gt 0 ]; do
+		case "$1" in
+		"--$flag" | "-$flag") value=${2:-} ;;
+		"--$flag="* | "-$flag="*) value=${1#*=} ;;
+		esac
+	done
+	printf %s "$value"
+}
+
+service_can_write() { as_root su -s /bin/sh -c "test -w $(quoted "$1")" "$SERVICE_USER" </dev/null >/dev/null 2>&1; }
+
+# make_backup_folder prepares the folder of --backup, if this run names one. An upgrade must not create
+# it: its disk may not be mounted. The service starts without the folder, so failures are warnings.
+make_backup_folder() {
+	[ -n "$(flag_value backup "$@")${LIMPET_BACKUP:-}" ] || return 0
+	dir=$(setting backup)
+	case "$dir" in /*) ;; *) return 0 ;; esac # a bucket
+	if ! as_root test -d "$dir"; then
+		if ! as_root mkdir -m 0700 "$dir"; then
+			warn "there is no backup until $dir exists: mount its disk, and run this command again"
+			return 0
+		fi
+		PENDING=true # a running service may see the new folder as read-only
+	fi
+	if ! service_can_write "$dir"; then
+		# On a new card, the user may have another ID than the one that wrote the backup.
+		if [ -n "$RESTORE_FROM" ] || [ "$(as_root stat -L -c %u "$dir")" = 0 ]; then
+			as_root ls "$dir" | grep -q -v -x -e 'lost+found' -e 'cluster-.*' || as_root chown "$SERVICE_USER:$SERVICE_USER" "$dir" || true
+		fi
+		service_can_write "$dir" || warn "there is no backup until the user $SERVICE_USER (ID $(id -u "$SERVICE_USER")) may write to $dir"
+	fi
+	if [ "$(as_root stat -L -c %d "$dir")" = "$(as_root stat -L -c %d "$DATA")" ]; then
+		warn "$dir is on the same disk as the data, and would be lost with it: mount another disk, and run this command again"
+	fi
+}
+
+# set_restore_flag stores the value $2 of the flag $1.
+set_restore_flag() {
+	case "$2" in '' | --*) fatal "$1 needs a value; see install.sh --help" ;; esac
+	case "$1" in
+	--restore-from) RESTORE_FROM=$2 ;;
+	--restore-at) RESTORE_AT=$2 ;;
+	--restore-revision) RESTORE_REVISION=$2 ;;
+	--restore-cluster) RESTORE_CLUSTER=$2 ;;
+	--recovery-key-file) RECOVERY_KEY_FILE=$2 ;;
+	*) fatal "there is no flag $1; see install.sh --help" ;;
+	esac
+}
+
+check_restore_flags() {
+	if [ -z "$RESTORE_FROM" ] && [ -n "$RESTORE_AT$RESTORE_REVISION$RESTORE_CLUSTER$RECOVERY_KEY_FILE" ]; then
+		fatal "--restore-at, --restore-revision, --restore-cluster and --recovery-key-file need --restore-from"
+	fi
+	[ -z "$RESTORE_AT" ] || [ -z "$RESTORE_REVISION" ] || fatal "--restore-at and --restore-revision are both given; give one"
+	case "$RECOVERY_KEY_FILE" in
+	# The standard input may be this script, and sudo would log a key in a command line.
+	- | /dev/stdin | AGE-SECRET-KEY-*) fatal "--recovery-key-file needs the name of a file; or give the key itself in LIMPET_RECOVERY_KEY" ;;
+	esac
+}
+
+# refuse_restore_over_data checks the data directory of the installed member, and the one that this
+# run names. Its arguments are the flags of limpet server.
+refuse_restore_over_data() {
+	[ -n "$RESTORE_FROM" ] || return 0
+	installed=$(setting data-dir) named=$(flag_value data-dir "$@")
+	named=${named:-${LIMPET_DATA_DIR:-${installed:-$DATA}}}
+	for dir in "${installed:-$named}" "$named"; do
+		! as_root grep -q -s '"restoring":' "$dir/limpet.json" || continue # an interrupted restore can be repeated
+		if as_root test -e "$dir/limpet.json" || as_root test -e "$dir/limpet.db"; then
+			fatal "$dir has the data of a member; nothing was changed. To keep the data, leave out --restore-from. To replace it, run $NAME-uninstall.sh first"
+		fi
+	done
+}
+
+# remove_service removes a service that was installed earlier and has no data. After a failed or
+# interrupted restore, it would start an empty cluster.
+remove_service() {
+	if [ "$INIT" = systemd ]; then
+		as_root systemctl stop "$NAME" || true
+		as_root systemctl disable "$NAME" || true
+		as_root rm -f "$UNIT_DIR/$NAME.service"
+		as_root systemctl daemon-reload || true
+	else
+		as_root rc-service "$NAME" stop || true
+		as_root rc-update delete "$NAME" default || true
+		as_root rm -f "/etc/init.d/$NAME"
+	fi >/dev/null 2>&1
+}
+
+# restore makes the data directory from a backup. limpet restore reads the settings of S3 from the
+# configuration file. The recovery key goes through a pipe, like the variables in put_settings.
+restore() {
+	[ -n "$RESTORE_FROM" ] || return 0
+	remove_service
+	put_file uninstall "$BIN_DIR/$NAME-uninstall.sh" 755
+	set -- --from "$RESTORE_FROM" --data-dir "$DATA"
+	for flag in "at=$RESTORE_AT" "revision=$RESTORE_REVISION" "cluster=$RESTORE_CLUSTER" "recovery-key-file=$RECOVERY_KEY_FILE" "files=$(setting backup-include)"; do
+		[ -z "${flag#*=}" ] || set -- "$@" "--$flag"
+	done
+	for flag in name wal-dir token-file initial-advertise-peer-urls; do
+		value=$(setting "$flag")
+		[ -z "$value" ] || set -- "$@" "--$flag=$value"
+	done
+	info "restoring from $RESTORE_FROM"
+	# shellcheck disable=SC2016 # for the other shell
+	if ! printf %s "$RECOVERY_KEY" | as_root sh -c 'unset LIMPET_TOKEN; LIMPET_RECOVERY_KEY=$(cat) exec env "$@"' sh \
+		"LIMPET_CONFIG_FILE=$CONFIG" "$BIN" restore "$@" >"$TMP/restore" 2>&1; then
+		sed -E -e 's/--(from|at|revision|cluster)([^a-z-]|$)/--restore-\1\2/g' -e 's/limpet restore --help/install.sh --help/' "$TMP/restore" >&2
+		fatal "the restore has failed, so the service was not installed. Correct the cause, and run this command again"
+	fi
+	sed -e '/^Start it as before/,$d' -e 's/^/          /' "$TMP/restore"
+	FIRST=true # also if a failed attempt has left its settings
+}
+
 # --- the service ----------------------------------------------------------------
 
 # service_file prints one of the files that belong to the program's version.
@@ -417,6 +549,16 @@ put_files() {
 	put_file killall "$BIN_DIR/limpet-killall.sh" 755
 	if [ "$INIT" = systemd ]; then
 		put_file systemd "$UNIT_DIR/$NAME.service" 644
+		if [ -n "$(setting backup-include)" ]; then
+			put_file files-unit "$UNIT_DIR/$NAME-backup-files.service" 644
+			put_file files-timer "$UNIT_DIR/$NAME-backup-files.timer" 644
+			# systemd may not search UNIT_DIR. If it does, this changes nothing.
+			as_root systemctl link "$UNIT_DIR/$NAME-backup-files.service" "$UNIT_DIR/$NAME-backup-files.timer" >/dev/null 2>&1 || true
+		elif [ -e "$UNIT_DIR/$NAME-backup-files.timer" ]; then
+			as_root systemctl stop "$NAME-backup-files.timer" >/dev/null 2>&1 || true
+			as_root systemctl disable "$NAME-backup-files.service" "$NAME-backup-files.timer" >/dev/null 2>&1 || true
+			as_root rm -f "$UNIT_DIR/$NAME-backup-files.service" "$UNIT_DIR/$NAME-backup-files.timer"
+		fi
 	else
 		put_file openrc "/etc/init.d/$NAME" 755
 		[ ! -d /etc/logrotate.d ] || put_file logrotate "/etc/logrotate.d/$NAME" 644
@@ -482,7 +624,7 @@ enable_service() {
 }
 
 start_service() {
-	STARTED='' REFUSED=''
+	STARTED='' NOT_JOINED='' WAITING=''
 	if is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START; then
 		return 0
 	fi
@@ -527,16 +669,29 @@ await_service() {
 		case "$status" in
 		waiting:*)
 			if [ $n -ge 5 ]; then
-				info "$NAME runs, and serves when it need not wait any more (${status#waiting: })"
-				case "$status" in *'another token'*) warn "all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again" ;; esac
-				# A board that was only seen on the local network may belong to another cluster.
-				case "${status%; limpet runs with another token at *}" in *' token'*) REFUSED=true ;; esac
+				report_waiting "${status#waiting: }"
 				return 0
 			fi
 			;;
 		esac
 	done
 	warn "$NAME has not begun to serve yet: see systemctl status $NAME"
+}
+
+# report_waiting prints what the member waits for, which is $1. It warns if the board should have
+# joined a cluster by now, and then sets NOT_JOINED.
+report_waiting() {
+	WAITING=true
+	info "$NAME runs, but does not serve yet: it waits $1"
+	case "$1" in
+	'for a leader'*) return 0 ;; # it is a member already
+	*'another token'*) warn "all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again" ;;
+	esac
+	# A board that was only seen on the local network may belong to another cluster.
+	case "${1%; limpet runs with another token at *}" in *' token'*) NOT_JOINED=true ;; esac
+	case "$(setting bootstrap-expect)" in '' | 0 | 1) ! expects_others || NOT_JOINED=true ;; esac
+	[ -n "$NOT_JOINED" ] || return 0
+	warn "this board has not joined a cluster yet, and keeps trying. Check that the other board runs, that --join has its address, and that LIMPET_TOKEN is what limpet token show prints there. To correct them, run install.sh again"
 }
 
 # await_supervised: OpenRC calls a service started whose process ends again and
@@ -553,7 +708,8 @@ await_supervised() {
 			fatal "$NAME does not start: see /var/log/$NAME.log"
 		fi
 	done
-	info "$NAME runs"
+	status=$(member_command status --timeout 1s | sed -n 's/^waiting //p')
+	if [ -n "$status" ]; then report_waiting "$status"; else info "$NAME runs"; fi
 }
 
 # children are the processes that one has started.
@@ -621,12 +777,13 @@ token() {
 	as_root head -n 1 "${file:-$DATA/token}" 2>/dev/null || true
 }
 
-# next_board prints the line by which another board joins, unless this board's token is not the
-# others'. The token is shown on a terminal only: other outputs are kept.
+# next_board prints the line by which another board joins, unless this board has failed to
+# join. The token is shown on a terminal only: other outputs are kept.
 next_board() {
 	secret=$(token)
-	[ -n "$secret" ] && [ -z "$REFUSED" ] || return 0
+	[ -n "$secret" ] && [ -z "$NOT_JOINED" ] || return 0
 	expect=$(setting bootstrap-expect)
+	[ -z "$RESTORE_FROM" ] || expect=1 # the cluster exists already
 	case "$expect" in
 	'' | 0 | 1) flags="--join $(address)" ;;
 	*)
@@ -661,6 +818,10 @@ next_steps() {
 		info "$NAME is installed, and was not started"
 		return 0
 	fi
+	if [ -n "$WAITING" ]; then
+		info "To see whether $NAME still waits, run as root: $limpet status"
+		return 0
+	fi
 	info "Next steps, as root:"
 	cat <<EOT
     $limpet status                          how the members are
@@ -668,6 +829,7 @@ next_steps() {
     $limpet etcdctl get greeting            read it
     $limpet snapshot list                   snapshots are taken by themselves
 EOT
+	[ -z "$(setting backup)" ] || echo "    $limpet backup status                   how far behind the backup is"
 }
 
 main() {
@@ -679,10 +841,33 @@ main() {
 			;;
 		esac
 	done
+	RESTORE_FROM='' RESTORE_AT='' RESTORE_REVISION='' RESTORE_CLUSTER='' RECOVERY_KEY_FILE=''
+	RECOVERY_KEY=${LIMPET_RECOVERY_KEY:-}
+	unset LIMPET_RECOVERY_KEY # only limpet restore gets it
+	# shellcheck disable=SC2086 # words, as k3s has it
+	set -- ${INSTALL_LIMPET_EXEC:-} "$@"
+	# Take the script's own flags out of the arguments. Those of limpet server remain.
+	flag=''
+	for word; do
+		shift
+		if [ -n "$flag" ]; then
+			set_restore_flag "$flag" "$word"
+			flag=''
+			continue
+		fi
+		case "$word" in
+		--restore-*=* | --recovery-key-file=*) set_restore_flag "${word%%=*}" "${word#*=}" ;;
+		--restore-* | --recovery-key-file) flag=$word ;;
+		*) set -- "$@" "$word" ;;
+		esac
+	done
+	[ -z "$flag" ] || set_restore_flag "$flag" ''
+	check_restore_flags
 	set_up
 	FIRST=''
 	as_root test -e "$CONFIG" || FIRST=true
 	get_program
+	refuse_restore_over_data "$@"
 	refuse_downgrade
 	BEFORE=$(state)
 	as_root touch "$CHANGED"
@@ -690,12 +875,12 @@ main() {
 		info "installing limpet $(version_of "$NEW") to $BIN_DIR"
 	fi
 	make_user
-	# shellcheck disable=SC2086 # words, as k3s has it
-	make_token ${INSTALL_LIMPET_EXEC:-} "$@"
-	# shellcheck disable=SC2086
-	put_settings ${INSTALL_LIMPET_EXEC:-} "$@"
+	make_token "$@"
+	put_settings "$@"
 	put_program
 	make_folders
+	restore
+	make_backup_folder "$@"
 	put_files
 	put_link
 	put_help

@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/serverflags"
 	"limpet/systemd"
@@ -20,13 +21,15 @@ func serviceCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "service",
 		Usage:     "print the files with which a service manager runs a member",
-		ArgsUsage: strings.Join([]string{systemd.Unit, systemd.Access, systemd.OpenRC, systemd.Logrotate, systemd.Uninstall, systemd.Killall}, "|"),
+		ArgsUsage: strings.Join(systemd.Kinds(), "|"),
 		Description: "Prints a unit of systemd, a script of OpenRC, or the scripts that stop or uninstall\n" +
 			"limpet. install.sh writes these files. You can also write them yourself:\n\n" +
 			"    limpet service systemd > /etc/systemd/system/limpet.service\n\n" +
 			"With this unit, limpet can write only to the folders that its configuration file\n" +
 			"names. If you change them and the unit comes from a package, add the new folders with:\n\n" +
-			"    limpet service access > /etc/systemd/system/limpet.service.d/access.conf",
+			"    limpet service access > /etc/systemd/system/limpet.service.d/access.conf\n\n" +
+			"With backup-include, the unit needs two more: files-unit as limpet-backup-files.service,\n" +
+			"and files-timer as limpet-backup-files.timer.",
 		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "name", Usage: "name of the service", Value: "limpet"},
@@ -60,6 +63,18 @@ func serviceCommand() *cli.Command {
 	}
 }
 
+// writableForBackup returns the folder that the unit makes writable for a backup in place. Below /mnt and /media,
+// that is the top folder: systemd looks up the path at each start, and a network mount that hangs or fails
+// would keep the member from starting.
+func writableForBackup(place string) string {
+	for _, top := range []string{"/mnt", "/media"} {
+		if strings.HasPrefix(filepath.Clean(place), top+"/") {
+			return top
+		}
+	}
+	return place
+}
+
 // readServicePaths sets the paths that the service reads and writes, from its configuration file below the
 // folder root.
 func readServicePaths(s *systemd.Service, root string) error {
@@ -81,6 +96,10 @@ func readServicePaths(s *systemd.Service, root string) error {
 	if cfg.Snapshots.Dir != "" {
 		writes = append(writes, cfg.Snapshots.Dir)
 	}
+	if place := cfg.Backup.Place; place != "" && !backup.IsBucket(place) {
+		writes = append(writes, writableForBackup(place))
+	}
+	s.SendsFiles = len(cfg.Backup.Include) > 0
 	for _, text := range slices.Concat(cfg.ListenClientURLs, cfg.ListenClientHTTPURLs, cfg.ListenMetricsURLs) {
 		if u, err := url.Parse(text); err == nil && strings.HasPrefix(u.Scheme, "unix") {
 			writes = append(writes, filepath.Dir(u.Host+u.Path))

@@ -10,6 +10,7 @@ import (
 )
 
 //go:embed limpet.service limpet-access.conf limpet.openrc limpet.logrotate limpet-uninstall.sh limpet-killall.sh
+//go:embed limpet-backup-files.service limpet-backup-files.timer
 var templates embed.FS
 
 // Kinds of files that Service.File makes.
@@ -20,11 +21,20 @@ const (
 	Logrotate = "logrotate" // for the log file with OpenRC
 	Uninstall = "uninstall"
 	Killall   = "killall"
+
+	FilesUnit  = "files-unit"  // runs limpet backup send-files as root
+	FilesTimer = "files-timer" // starts that unit
 )
+
+// Kinds returns all kinds of files.
+func Kinds() []string {
+	return []string{Unit, Access, FilesUnit, FilesTimer, OpenRC, Logrotate, Uninstall, Killall}
+}
 
 // files has the names of the templates by kind.
 var files = map[string]string{
 	Unit: "limpet.service", Access: "limpet-access.conf", OpenRC: "limpet.openrc", Logrotate: "limpet.logrotate", Uninstall: "limpet-uninstall.sh", Killall: "limpet-killall.sh",
+	FilesUnit: "limpet-backup-files.service", FilesTimer: "limpet-backup-files.timer",
 }
 
 // ExitRemoved is the exit code of a member that was removed from its cluster. The service manager must not
@@ -41,6 +51,8 @@ type Service struct {
 	UnitDir string   // folder with the units of systemd
 	Writes  []string // other folders to which the member writes
 	Reads   []string // files that the member reads
+
+	SendsFiles bool // backup-include is set
 }
 
 // safeWord matches words that need no quotes, neither in a unit nor in a shell.
@@ -51,7 +63,7 @@ var safeWord = regexp.MustCompile(`^[A-Za-z0-9/._@:+-]+$`)
 func (s Service) File(kind string) (string, error) {
 	name, ok := files[kind]
 	if !ok {
-		return "", fmt.Errorf("unknown file %q for a service: want %s, %s, %s, %s, %s or %s", kind, Unit, Access, OpenRC, Logrotate, Uninstall, Killall)
+		return "", fmt.Errorf("unknown file %q for a service: want one of %s", kind, strings.Join(Kinds(), ", "))
 	}
 	for _, word := range append([]string{s.Name, s.Bin, s.Config, s.Data, s.User, s.UnitDir}, s.Writes...) {
 		if !safeWord.MatchString(word) {

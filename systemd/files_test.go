@@ -22,8 +22,10 @@ func TestFiles(t *testing.T) {
 			`command="/opt/bin/limpet"`, `command_args="server --config-file /etc/limpet-b/config.yaml"`,
 			"checkpath -d -m 0700 -o limpet:limpet /mnt/card/limpet\n",
 		},
-		Uninstall: {"name=limpet-b\n", "bin=/opt/bin/limpet\n", "data=/mnt/card/limpet\n", "unit_dir=/etc/systemd/system\n"},
-		Killall:   {`"/opt/bin/limpet"`},
+		Uninstall:  {"name=limpet-b\n", "bin=/opt/bin/limpet\n", "data=/mnt/card/limpet\n", "unit_dir=/etc/systemd/system\n"},
+		FilesUnit:  {"LIMPET_CONFIG_FILE=/etc/limpet-b/config.yaml\n", "ExecStart=/opt/bin/limpet backup send-files\n"},
+		FilesTimer: {"PartOf=limpet-b.service\n"},
+		Killall:    {`"/opt/bin/limpet"`},
 	} {
 		text, err := someService().File(kind)
 		if err != nil {
@@ -48,6 +50,7 @@ func TestAccess(t *testing.T) {
 	}{
 		{Service{Writes: []string{"/mnt/card", "/mnt/log"}}, "[Service]\nReadWritePaths=-/mnt/card\nReadWritePaths=-/mnt/log\n"},
 		{Service{Reads: []string{"/home/a/tls.crt"}}, "[Service]\nProtectHome=read-only\n"},
+		{Service{SendsFiles: true}, "[Unit]\nWants=limpet-backup-files.timer\n[Service]\n"},
 		{Service{}, ""},
 	} {
 		s := c.service

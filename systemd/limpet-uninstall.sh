@@ -2,7 +2,7 @@
 # Removes {{.Name}} from this machine: the member leaves its cluster first, then its
 # service, settings and data are removed. With --keep-data it remains a member that is
 # switched off, and its settings and data stay, so that install.sh can install it again.
-# Snapshots stay unless --delete-snapshots is given.
+# Snapshots stay unless --delete-snapshots is given. A continuous backup always stays.
 # Written by install.sh.
 # shellcheck disable=SC1083 # the braces belong to the template of this file
 set -u
@@ -120,12 +120,15 @@ cannot() {
 say "removing the service $name"
 if systemd; then
 	systemctl disable --now "$name" >/dev/null 2>&1
-	systemctl reset-failed "$name" >/dev/null 2>&1
+	systemctl stop "$name-backup-files.timer" "$name-backup-files.service" >/dev/null 2>&1
+	systemctl disable "$name-backup-files.timer" "$name-backup-files.service" >/dev/null 2>&1
+	systemctl reset-failed "$name" "$name-backup-files.service" >/dev/null 2>&1
 elif openrc; then
 	rc-service "$name" stop >/dev/null 2>&1
 	rc-update delete "$name" default >/dev/null 2>&1
 fi
 rm -rf "$unit_dir/$name.service" "$unit_dir/$name.service.d"
+rm -f "$unit_dir/$name-backup-files.service" "$unit_dir/$name-backup-files.timer"
 rm -f "/etc/init.d/$name" "/etc/logrotate.d/$name"
 rm -rf "/run/$name" # OpenRC leaves it
 if systemd; then

@@ -7,7 +7,7 @@
 # 2. Settings that were deleted are those of a new installation again: dpkg does not put a file back that
 #    somebody has deleted, and without it the service does not start.
 # 3. The token in /etc/limpet, which may have been there before the user, is made readable for the service alone.
-# 4. The unit of the package gets access to the folders that the settings name.
+# 4. The unit of the package gets access to the folders that the settings name, and the timer for backup-include.
 #
 # Prints what it has found, in one line: "taken-over" if there was such an installation, "enabled" if its
 # service was, and "running".
@@ -87,6 +87,9 @@ take_over() {
 		systemctl --quiet disable limpet >/dev/null 2>&1 || true # a link to the old unit
 	fi
 	rm -f /etc/systemd/system/limpet.service /usr/local/lib/systemd/system/limpet.service
+	for unit in limpet-backup-files.service limpet-backup-files.timer; do
+		rm -f "/etc/systemd/system/$unit" "/usr/local/lib/systemd/system/$unit"
+	done
 	rm -f "$dir/limpet-uninstall.sh" /run/limpet.changed
 	[ "$dir" != /usr/local/bin ] || remove_help # they would hide those of the package
 	if [ "$(readlink "$dir/etcdctl" 2>/dev/null)" = "$old" ]; then

@@ -138,3 +138,22 @@ func TestUninstallBeforeJoining(t *testing.T) {
 	}
 	m.checkNothingLeft(before)
 }
+
+// TestNotJoined checks that a board that cannot join gets a warning, and no advice that needs a cluster.
+func TestNotJoined(t *testing.T) {
+	t.Parallel()
+	n, all := newMachines(t, 2)
+	from := newMirror(t, n)
+	a, b := all[0], all[1]
+	a.Install(from, "").MustSucceed()
+	for _, host := range []string{a.IP().String(), "board.invalid"} { // the first has another token
+		text := b.Install(from, "--join "+host, tokenOption).MustSucceed()
+		if !strings.Contains(text, "[WARN]  this board has not joined") || strings.Contains(text, "next board") || strings.Contains(text, "put greeting") {
+			t.Errorf("with --join %s, install.sh printed:\n%s", host, text)
+		}
+		if got := b.Run("limpet status --timeout 1s").Stdout; !strings.Contains(got, "has no leader") || strings.Contains(got, "see limpet status") {
+			t.Errorf("with --join %s, limpet status printed:\n%s", host, got)
+		}
+		b.Must("limpet-uninstall.sh")
+	}
+}

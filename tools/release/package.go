@@ -105,6 +105,11 @@ func (r release) preparePackageFiles(p packageFiles, f stagingFolder) error {
 		"rpm/usr/lib/systemd/system/limpet.service":       append(service, "systemd"),
 		"apk/etc/init.d/limpet":                           append(service, "openrc"),
 		"apk/etc/logrotate.d/limpet":                      append(service, "logrotate"),
+
+		"deb/usr/lib/systemd/system/limpet-backup-files.service": append(service, "files-unit"),
+		"deb/usr/lib/systemd/system/limpet-backup-files.timer":   append(service, "files-timer"),
+		"rpm/usr/lib/systemd/system/limpet-backup-files.service": append(service, "files-unit"),
+		"rpm/usr/lib/systemd/system/limpet-backup-files.timer":   append(service, "files-timer"),
 	} {
 		text, err := commandOutput(program, args...)
 		if err != nil {
