@@ -1,0 +1,58 @@
+package released
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"limpet/e2e/proc"
+)
+
+// TestPruneBesideBackup saves and prunes snapshots with a release, in the folder of a continuous backup. The backup
+// must stay as it is, and restore all data.
+func TestPruneBesideBackup(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release string) {
+		folder, current := t.TempDir(), currentProgram(t)
+		s := proc.Start(t, proc.Limpet, proc.Flags(cheapPasswords, "--backup="+folder, "--backup-interval=200ms"))
+		writeData(t, s)
+		want := readData(t, s)
+		member := []string{"--endpoints=" + s.ClientURL(), "--user=" + strings.Join(root, ":")}
+		for range 3 {
+			run(t, release, append([]string{"snapshot", "save", "--dir", folder}, member...)...)
+		}
+		waitBackup(t, member)
+		s.Kill()
+
+		before := run(t, current, "backup", "verify", "--from", folder, "-o", "json")
+		if out := run(t, release, "snapshot", "prune", "--dir", folder, "--snapshot-retention=1"); strings.Count(out, "removed ") != 2 {
+			t.Errorf("the release did not remove two of three snapshots:\n%s", out)
+		}
+		if after := run(t, current, "backup", "verify", "--from", folder, "-o", "json"); after != before {
+			t.Errorf("the backup after the prune:\n%s\nbefore:\n%s", after, before)
+		}
+		restored := proc.New(t, proc.Limpet, proc.Flags(cheapPasswords))
+		run(t, current, "restore", "--from", folder, "--data-dir", restored.DataDir, "--name", restored.Name,
+			"--initial-advertise-peer-urls", restored.PeerURL(), "--bump-revision=0", "--mark-compacted=false")
+		restored.Run()
+		checkData(t, "restored", readData(t, restored), want, snapshotKinds...)
+	})
+}
+
+// waitBackup waits until the backup is up to date. member has the flags that reach the member.
+func waitBackup(t *testing.T, member []string) {
+	t.Helper()
+	err := proc.Eventually(timeout(t), pollInterval, func() error {
+		res := proc.Command{Path: currentProgram(t), Args: append([]string{"backup", "status", "-o", "json"}, member...)}.Run(t)
+		var status struct {
+			LagMs int64 `json:"lag_ms"`
+		}
+		if res.Code != 0 || json.Unmarshal([]byte(res.Stdout), &status) != nil || status.LagMs != 0 {
+			return fmt.Errorf("limpet backup status: %+v", res)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
