@@ -44,7 +44,7 @@ func run(dataDir, clientURL, peerURL string) error {
 	if err != nil {
 		return fmt.Errorf("start, %s: %w", doing, err)
 	}
-	if err := s.Alive(ctx); err != nil {
+	if err := s.Alive(context.WithoutCancel(ctx)); err != nil { // the signal may have come already
 		return err
 	}
 	if err := s.Reload(); err != nil {
