@@ -139,7 +139,7 @@ func (l *Line) readBundle(ctx context.Context, n bundleName) (b Bundle, _ error)
 // Files returns the files at or below roots, as they were last handed over up to a revision, or else first
 // after it; 0 is the newest. missing has the roots without files.
 //
-// The caller names the roots, since whoever can write to the place and knows the public key can add a bundle.
+// The caller names the roots, because a bundle can be forged with the public key and write access to the place.
 func (l *Line) Files(ctx context.Context, rev int64, roots []string) (out Bundle, missing []string, _ error) {
 	rev = cmp.Or(rev, math.MaxInt64)
 	later := slices.DeleteFunc(slices.Clone(l.bundles), func(n bundleName) bool { return n.rev <= rev })

@@ -155,7 +155,7 @@ func (w *lineWriter) endIfLarge(k kind, end sqlstore.Cursor) error {
 func (w *lineWriter) shipChanges(ctx context.Context) error {
 	end, changed := w.journal.End()
 	if w.sendRecords {
-		changed = end // so the records follow at the same cursor, which is no gap
+		changed = end // the records then follow at the same cursor, and Summary reports no gap
 	}
 	if w.head.kind != kindGap && !w.head.end.Reaches(changed) {
 		pause := func(at sqlstore.Cursor) error { return w.endIfLarge(kindChanges, at) }

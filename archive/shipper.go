@@ -47,7 +47,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// State is what a member knows of the backup.
+// State has the progress and the errors of the backup on one member.
 type State struct {
 	Place        string
 	IntervalMs   int64

@@ -105,7 +105,7 @@ func (s *Summary) addChain(c *chain) {
 	s.Ranges = append(s.Ranges, r)
 }
 
-// Cost is what a line costs in 30 days.
+// Cost has the requests and bytes of a line in 30 days.
 type Cost struct {
 	Writes  int64 `json:"writes"`
 	Lists   int64 `json:"lists"`

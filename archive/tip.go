@@ -12,7 +12,7 @@ import (
 // listTimeout limits the list of a generation.
 const listTimeout = 5 * time.Minute
 
-// tip is where a line ends. The place is its only record: the member's disk has none.
+// tip describes the end of a line. It is read from the place, and never stored on the member's disk.
 type tip struct {
 	line       lineName
 	generation int       // 0: the line is empty

@@ -58,7 +58,7 @@ type MemberReport struct {
 	Backup *BackupReport `json:"backup,omitempty"` // nil without --backup
 }
 
-// BackupReport is what a member knows of the continuous backup. archive.State explains the fields.
+// BackupReport has the state of the continuous backup on one member. archive.State explains the fields.
 type BackupReport struct {
 	Place        string `json:"place"`
 	IntervalMs   int64  `json:"interval_ms"`
