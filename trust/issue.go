@@ -45,6 +45,10 @@ func (t Token) issue(cn string, names []string, use x509.ExtKeyUsage) (cert, key
 	if err != nil {
 		return nil, nil, err
 	}
+	return ca.issue(cn, names, use)
+}
+
+func (a *authority) issue(cn string, names []string, use x509.ExtKeyUsage) (cert, key []byte, err error) {
 	pub, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, nil, err
@@ -61,7 +65,7 @@ func (t Token) issue(cn string, names []string, use x509.ExtKeyUsage) (cert, key
 			tmpl.DNSNames = append(tmpl.DNSNames, name)
 		}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, ca.cert, pub, ca.key)
+	der, err := x509.CreateCertificate(rand.Reader, tmpl, a.cert, pub, a.key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("make a certificate for %q: %w", cn, err)
 	}

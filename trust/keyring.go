@@ -81,15 +81,26 @@ func (k *Keyring) Chain() [][]byte { return k.state.Load().chain }
 // each side is a member. Which one it is follows from the greeting.
 func (k *Keyring) MemberTLS(id uint64) *tls.Config {
 	m := &memberCert{keyring: k, id: id}
+	return mutualTLS("limpet-peer", m.certificate, func(shown []*x509.Certificate) error { return k.state.Load().verify(shown) })
+}
+
+// mutualTLS returns a configuration in which both sides have a certificate. verify checks the other side at the end
+// of each handshake, and again when a token was dropped.
+func mutualTLS(protocol string, own func() (*tls.Certificate, error), verify func([]*x509.Certificate) error) *tls.Config {
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,
-		NextProtos:           []string{"limpet-peer"},
-		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return m.certificate() },
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.certificate() },
+		NextProtos:           []string{protocol},
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own() },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own() },
 		ClientAuth:           tls.RequireAnyClientCert,
 		// crypto/tls would check names and dates, which do not matter between members. verify checks the rest.
-		InsecureSkipVerify:     true,
-		VerifyConnection:       k.verify,
+		InsecureSkipVerify: true,
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if err := verify(s.PeerCertificates); err != nil {
+				return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err} // as crypto/tls does
+			}
+			return nil
+		},
 		SessionTicketsDisabled: true, // so that every connection is verified
 	}
 }
@@ -137,15 +148,7 @@ func (m *memberCert) certificate() (*tls.Certificate, error) {
 	return cert, nil
 }
 
-// verify checks the other side at the end of each handshake. It is called again when a token was dropped. Its
-// error has the type that crypto/tls uses for this.
-func (k *Keyring) verify(s tls.ConnectionState) error {
-	if err := k.state.Load().verify(s.PeerCertificates); err != nil {
-		return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
-	}
-	return nil
-}
-
+// verify returns an error unless the certificates are those of a member.
 func (r *keyringState) verify(shown []*x509.Certificate) error {
 	if len(shown) == 0 {
 		return ErrNotMember

@@ -110,7 +110,7 @@ func TestChainIsNotForMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, shown := range [][]*x509.Certificate{nil, {ca}, {k.state.Load().cas[0].cert}} {
-		if err := k.verify(tls.ConnectionState{PeerCertificates: shown}); !errors.Is(err, ErrNotMember) {
+		if err := k.MemberTLS(1).VerifyConnection(tls.ConnectionState{PeerCertificates: shown}); !errors.Is(err, ErrNotMember) {
 			t.Errorf("%d certificates: %v, want ErrNotMember", len(shown), err)
 		}
 	}

@@ -36,9 +36,13 @@ type authority struct {
 // authority returns the certificate authority of the token. Every member computes the same bytes, since
 // Ed25519 signatures are deterministic.
 func (t Token) authority() (*authority, error) {
-	key := ed25519.NewKeyFromSeed(t.derive("limpet cluster ca 1"))
+	return newAuthority(t.derive("limpet cluster ca 1"), "limpet cluster")
+}
+
+func newAuthority(seed []byte, name string) (*authority, error) {
+	key := ed25519.NewKeyFromSeed(seed)
 	tmpl := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "limpet cluster"},
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
 		NotBefore: validFrom, NotAfter: validUntil,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}

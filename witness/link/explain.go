@@ -1,0 +1,35 @@
+package link
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"syscall"
+)
+
+// Explain returns in words why no link could be made. The text stays the same from one attempt to the next.
+func Explain(err error) string {
+	var op *net.OpError
+	isAlert := errors.As(err, &op) && op.Op == "remote error" // crypto/tls has no type for it
+	switch {
+	case err == nil:
+		return ""
+	case isAlert && strings.Contains(err.Error(), "application protocol"):
+		return "it does not know witnesses: upgrade limpet there, and check the port"
+	case isAlert && strings.Contains(err.Error(), "certificate"), errors.As(err, new(*tls.CertificateVerificationError)):
+		return "the invite is not from this cluster, or its token was replaced: make a new invite"
+	case isAlert, errors.As(err, new(tls.RecordHeaderError)):
+		return "this is not the peer port of a limpet with a token"
+	case errors.As(err, new(*net.DNSError)):
+		return "the name could not be looked up"
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "nothing listens there"
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+		return "it closes the connection: it is starting or stopping, or waits for the other founders"
+	case errors.As(err, new(net.Error)):
+		return "no answer"
+	}
+	return err.Error()
+}

@@ -1,0 +1,152 @@
+package link
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+)
+
+// errMalformed means that a message cannot be read.
+var errMalformed = errors.New("a malformed message between a board and the witness")
+
+// Position is the place of an entry in raft's log.
+type Position struct {
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+}
+
+// After reports whether a log that ends at p is newer than one that ends at o (Raft paper, 5.4.1).
+func (p Position) After(o Position) bool {
+	return p.Term > o.Term || p.Term == o.Term && p.Index > o.Index
+}
+
+// Op is the kind of a request. The numbers are on the wire: add new ones at the end.
+type Op uint64
+
+// The kinds of requests. Each comment names the fields of Request that are used.
+const (
+	Ping       Op = iota + 1 // OK means that the witness has contact with a leader
+	Describe                 // the response has an Outline
+	Inform                   // Data is an Info
+	PreVote                  // raft's pre-vote: Term, and At, the end of the candidate's log
+	Vote                     // raft's vote, with the same fields
+	ForcedVote               // the same, but granted even if the witness has contact with a leader
+	Heartbeat                // Term
+	SetBase                  // raft's InstallSnapshot without data: Term, At
+	Piece                    // Data is the part of a batch that begins at Offset, and has Total bytes in all; Term
+	Campaign                 // the witness becomes a candidate in a term above Term; the response has an Outline
+	Read                     // the response has batches from At.Index on, if the witness is still in Term
+)
+
+// Request is a message of a board. On the wire, the numbers are uvarints in this order. Data is the rest.
+type Request struct {
+	Op            Op
+	Term          uint64
+	At            Position
+	Commit        uint64 // with Piece: the leader's commit index
+	Offset, Total uint64
+	Data          []byte
+}
+
+func (r *Request) numbers() []*uint64 {
+	return []*uint64{(*uint64)(&r.Op), &r.Term, &r.At.Index, &r.At.Term, &r.Commit, &r.Offset, &r.Total}
+}
+
+// Flags are the yes-or-no parts of a response.
+type Flags uint64
+
+// The flags.
+const (
+	OK         Flags = 1 << iota // the vote is granted, or the request is carried out
+	Failed                       // the witness could not handle the request; Data is the reason
+	Overflowed                   // the witness has dropped entries that a board may still need
+)
+
+// Response is the answer of the witness. It is encoded like a Request.
+type Response struct {
+	Flags    Flags
+	Term     uint64
+	LogBytes uint64
+	// Last is the end of the witness's log. After Read, it is the last valid entry of the batches in Data: a newer
+	// leader may have replaced the rest.
+	Last Position
+	Data []byte
+}
+
+// Is reports whether a flag is set.
+func (r Response) Is(f Flags) bool { return r.Flags&f != 0 }
+
+func (r *Response) numbers() []*uint64 {
+	return []*uint64{(*uint64)(&r.Flags), &r.Term, &r.LogBytes, &r.Last.Index, &r.Last.Term}
+}
+
+func appendNumbers(b []byte, numbers []*uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, *n)
+	}
+	return b
+}
+
+// readNumbers is the inverse of appendNumbers. It refuses numbers whose sum could overflow.
+func readNumbers(b []byte, numbers []*uint64) (rest []byte, err error) {
+	for _, n := range numbers {
+		value, size := binary.Uvarint(b)
+		if size <= 0 || value > math.MaxInt64 {
+			return nil, errMalformed
+		}
+		*n, b = value, b[size:]
+	}
+	return b, nil
+}
+
+// Protocol is the version of the messages in this package.
+const Protocol = 1
+
+// Hello is what each side says first, as JSON.
+type Hello struct {
+	Protocol int    `json:"protocol"`
+	ID       uint64 `json:"id"`
+	Instance uint64 `json:"instance"` // another number after each start
+	Cluster  uint64 `json:"cluster"`  // 0: none yet
+	Name     string `json:"name"`
+	Version  string `json:"version"`
+
+	ElectionMs int64 `json:"election_ms,omitempty"` // of a board: its election timeout
+
+	Port        int   `json:"port,omitempty"` // of a witness: where it listens; 0: nowhere
+	MaxLogBytes int64 `json:"max_log_bytes,omitempty"`
+}
+
+// Outline describes the log of a witness without its content, as JSON. The first run is the base: it has one
+// entry, the last one that the witness has dropped or never got. The others follow without gaps.
+type Outline []Run
+
+// Run is a sequence of entries with the same term.
+type Run struct {
+	First  uint64 `json:"first"`
+	Last   uint64 `json:"last"`
+	Term   uint64 `json:"term"`
+	Config bool   `json:"config,omitempty"` // the first entry changes raft's configuration, and no other one does
+}
+
+// End returns the position of the last entry.
+func (o Outline) End() Position { return Position{o[len(o)-1].Last, o[len(o)-1].Term} }
+
+// Info is what a board tells the witness about the cluster, as JSON. The witness cannot read that from the log.
+type Info struct {
+	Applied   uint64  `json:"applied"` // index of the log up to which the board knows the cluster
+	Boards    []Board `json:"boards,omitempty"`
+	Voter     bool    `json:"voter,omitempty"`
+	Removed   bool    `json:"removed,omitempty"`
+	Waiting   string  `json:"waiting,omitempty"`   // why the witness has no vote yet
+	Recovered uint64  `json:"recovered,omitempty"` // the cluster from which that of the board was recovered
+	// Credentials replace those of the witness, since the cluster has a new token.
+	Credentials []byte `json:"credentials,omitempty"`
+}
+
+// Board is a member that has the data.
+type Board struct {
+	ID        uint64   `json:"id"`
+	Name      string   `json:"name"`
+	Addresses []string `json:"addresses"` // of its peer port, host:port
+}

@@ -1,0 +1,42 @@
+package link
+
+import (
+	"bytes"
+	"net"
+	"time"
+)
+
+// Session is the witness's end of a link.
+type Session struct {
+	Board  Hello
+	stream stream
+}
+
+// Accept reads the greeting of a board. The caller closes conn.
+func Accept(conn net.Conn) (s *Session, err error) {
+	s = &Session{stream: stream{conn: conn, opened: time.Now()}}
+	s.Board, err = s.stream.receiveHello()
+	return s, err
+}
+
+// Serve answers the greeting, and then all requests until the link breaks. handle must not keep a request's Data.
+func (s *Session) Serve(self Hello, handle func(Request) Response) error {
+	if err := s.stream.sendHello(self); err != nil {
+		return err
+	}
+	var buffer bytes.Buffer
+	for {
+		data, err := s.stream.receive(&buffer, maxRequestBytes)
+		if err != nil {
+			return err
+		}
+		var req Request
+		if req.Data, err = readNumbers(data, req.numbers()); err != nil {
+			return err
+		}
+		resp := handle(req)
+		if err := s.stream.send(resp.numbers(), resp.Data); err != nil {
+			return err
+		}
+	}
+}

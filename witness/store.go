@@ -1,0 +1,281 @@
+package witness
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"limpet/safefile"
+	"limpet/witness/link"
+)
+
+const (
+	stateName = "witness.json"
+	// maxSegmentBytes is the size from which on a new segment begins. A segment is read as a whole.
+	maxSegmentBytes = 512 << 10
+	// blockBytes is what a segment is assumed to need on the disk beyond its content. So the bound of the log also
+	// bounds the number of files.
+	blockBytes = 4096
+	// minFreeBytes is the space that the log leaves free on its disk: enough for the next segment and the state.
+	minFreeBytes = 4 << 20
+	// readBytes is the size from which on a response gets no further batch.
+	readBytes = 256 << 10
+)
+
+// state is all that the witness has promised, except the batches.
+type state struct {
+	ID      uint64 `json:"id"`
+	Cluster uint64 `json:"cluster"` // 0: none yet
+	Removed bool   `json:"removed,omitempty"`
+
+	Term uint64        `json:"term"`
+	Vote uint64        `json:"vote"` // the candidate in Term; 0: none
+	Base link.Position `json:"base"`
+	// Overflowed: the witness has moved the base itself, to stay within its bound.
+	Overflowed bool `json:"overflowed,omitempty"`
+	// Segments have the entries after the base, without gaps. The first one may begin before it. The last one may
+	// have grown since the state was written.
+	Segments    []segment `json:"segments"`
+	NextSegment uint64    `json:"next_segment"`
+}
+
+// newState returns the state of a witness that has never voted.
+func newState() state { return state{ID: max(rand.Uint64(), 1)} }
+
+// last returns the end of the log.
+func (s *state) last() link.Position {
+	if n := len(s.Segments); n > 0 {
+		return link.Position{Index: s.Segments[n-1].Last, Term: s.Segments[n-1].Term}
+	}
+	return s.Base
+}
+
+// segmentOf returns the segment with an entry after the base.
+func (s *state) segmentOf(index uint64) (segment, bool) {
+	for _, seg := range slices.Backward(s.Segments) {
+		if seg.First <= index {
+			return seg, index <= seg.Last && index > s.Base.Index
+		}
+	}
+	return segment{}, false
+}
+
+// has reports whether the log has an entry of the current leader. Every leader has the same entries up to the base.
+func (s *state) has(p link.Position) bool {
+	seg, ok := s.segmentOf(p.Index)
+	return p.Index <= s.Base.Index || ok && seg.Term == p.Term
+}
+
+func (s *state) outline() link.Outline {
+	o := link.Outline{{First: s.Base.Index, Last: s.Base.Index, Term: s.Base.Term}}
+	for i, seg := range s.Segments {
+		if seg.First <= s.Base.Index {
+			seg.First, seg.Config = s.Base.Index+1, false
+		}
+		if before := &o[len(o)-1]; i > 0 && before.Term == seg.Term && !seg.Config {
+			before.Last = seg.Last
+		} else {
+			o = append(o, seg.Run)
+		}
+	}
+	return o
+}
+
+func (s *state) logBytes() (size int64) {
+	for _, seg := range s.Segments {
+		size += seg.Bytes + blockBytes
+	}
+	return size
+}
+
+// setBase drops the entries up to p, or all if the log does not have p (Raft paper, figure 13, steps 6 and 7).
+func (s *state) setBase(p link.Position) {
+	keepsRest := s.has(p)
+	s.Segments = slices.DeleteFunc(s.Segments, func(seg segment) bool { return !keepsRest || seg.Last <= p.Index })
+	s.Base = p
+}
+
+// trim drops the oldest segments until the log has at most maxBytes. It drops no entry above commit.
+func (s *state) trim(maxBytes int64, commit uint64) {
+	for s.logBytes() > maxBytes && len(s.Segments) > 0 && s.Segments[0].Last <= commit {
+		s.setBase(link.Position{Index: s.Segments[0].Last, Term: s.Segments[0].Term})
+		s.Overflowed = true
+	}
+}
+
+// store keeps a state and its segments in a folder. Each change is one atomic step: either a record is appended to
+// the last segment, or the state is replaced. Segments that the state does not name are garbage.
+//
+// After an error, it is unknown what the disk has. Then load must succeed before the store is used again.
+type store struct {
+	state
+	dir      string
+	maxBytes int64
+	// tail is the file of the last segment if this process may append to it, else nil. Files are not continued
+	// after a start or an error: see safefile.DropPageCache.
+	tail      *os.File
+	sync      func(*os.File) error
+	freeBytes func(dir string) int64
+}
+
+func newStore(dir string, maxBytes int64) *store {
+	return &store{dir: dir, maxBytes: maxBytes, sync: (*os.File).Sync, freeBytes: freeBytes}
+}
+
+// freeBytes returns the free space on the disk of dir, or very much if that is unknown.
+func freeBytes(dir string) int64 {
+	var fs unix.Statfs_t
+	if unix.Statfs(dir, &fs) != nil || fs.Blocks == 0 {
+		return math.MaxInt64 / 2
+	}
+	return int64(fs.Bavail) * int64(fs.Bsize)
+}
+
+// load reads the state from the disk. At the first start, it makes one.
+func (s *store) load() error {
+	s.closeTail()
+	var read state
+	err := readStateFile(s.path(stateName), &read)
+	if errors.Is(err, os.ErrNotExist) && s.ID == 0 {
+		return s.change(func(st *state) { *st = newState() })
+	}
+	if err != nil {
+		return err
+	}
+	if err := safefile.SyncDir(s.dir); err != nil { // the state may have been renamed, and not synced
+		return err
+	}
+	if n := len(read.Segments); n > 0 {
+		path := s.path(read.Segments[n-1].fileName())
+		safefile.DropPageCache(path)
+		content, err := os.ReadFile(path)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		if err := read.Segments[n-1].scan(content); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	s.state = read
+	s.removeGarbage()
+	return nil
+}
+
+func (s *store) path(name string) string { return filepath.Join(s.dir, name) }
+
+func (s *store) closeTail() {
+	if s.tail != nil {
+		_ = s.tail.Close() // all that counts was synced
+		s.tail = nil
+	}
+}
+
+// change replaces the state by a changed copy, first on the disk.
+func (s *store) change(edit func(*state)) error {
+	next := s.state
+	next.Segments = slices.Clone(next.Segments)
+	edit(&next)
+	if err := writeStateFile(s.path(stateName), next); err != nil {
+		return err
+	}
+	if s.state = next; len(s.Segments) == 0 {
+		s.closeTail()
+	}
+	s.removeGarbage()
+	return nil
+}
+
+// removeGarbage ignores errors, since it is called again after the next change.
+func (s *store) removeGarbage() {
+	used := make(map[string]bool)
+	for _, seg := range s.Segments {
+		used[seg.fileName()] = true
+	}
+	files, _ := os.ReadDir(s.dir)
+	for _, f := range files {
+		if strings.HasSuffix(f.Name(), segmentSuffix) && !used[f.Name()] {
+			_ = os.Remove(s.path(f.Name()))
+		}
+	}
+}
+
+func (s *store) segmentBytes() int64 { return min(maxSegmentBytes, s.maxBytes/8) }
+
+// append stores a batch, which replaces all entries after h.Prev. The log must have h.Prev.
+func (s *store) append(h link.Head, batch []byte, commit uint64) error {
+	size := int64(recordHeadBytes + len(batch))
+	if s.tail == nil || h.Config || h.Prev != s.last() || h.Prev.Term != h.Last.Term || s.Segments[len(s.Segments)-1].Bytes+size > s.segmentBytes() {
+		return s.beginSegment(h, batch, commit)
+	}
+	if err := s.writeRecord(batch); err != nil {
+		return err
+	}
+	seg := &s.Segments[len(s.Segments)-1]
+	seg.Last, seg.Bytes = h.Last.Index, seg.Bytes+size
+	return nil
+}
+
+// beginSegment stores a batch in a new segment. Before that, it makes room for all of the segment.
+func (s *store) beginSegment(h link.Head, batch []byte, commit uint64) (err error) {
+	s.closeTail()
+	seg := segment{
+		Run:    link.Run{First: h.Prev.Index + 1, Last: h.Last.Index, Term: h.Last.Term, Config: h.Config},
+		Number: s.NextSegment, Bytes: int64(recordHeadBytes + len(batch)),
+	}
+	room := min(s.maxBytes, s.logBytes()+s.freeBytes(s.dir)-minFreeBytes) - max(seg.Bytes, s.segmentBytes()) - blockBytes
+	if s.logBytes() > room {
+		// Entries after h.Prev may be those of an older leader, so they are not known to be committed.
+		if err := s.change(func(st *state) { st.trim(room, min(commit, h.Prev.Index)) }); err != nil {
+			return err
+		}
+	}
+	if s.tail, err = os.OpenFile(s.path(seg.fileName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
+		return err
+	}
+	if err := s.writeRecord(batch); err != nil {
+		return err
+	}
+	if err := safefile.SyncDir(s.dir); err != nil {
+		return err
+	}
+	return s.change(func(st *state) {
+		for i := range st.Segments {
+			st.Segments[i].Last = min(st.Segments[i].Last, h.Prev.Index)
+		}
+		st.Segments = slices.DeleteFunc(st.Segments, func(old segment) bool { return old.Last < old.First || old.Last <= st.Base.Index })
+		st.Segments, st.NextSegment = append(st.Segments, seg), seg.Number+1
+	})
+}
+
+func (s *store) writeRecord(batch []byte) error {
+	for _, part := range [][]byte{recordHead(batch), batch} {
+		if _, err := s.tail.Write(part); err != nil {
+			return err
+		}
+	}
+	return s.sync(s.tail)
+}
+
+// read returns batches from entry index on, as segment.batchesFrom does.
+func (s *store) read(index uint64) (fields []byte, last link.Position, err error) {
+	seg, ok := s.segmentOf(index)
+	if !ok {
+		return nil, last, fmt.Errorf("its log has no entry %d", index)
+	}
+	content, err := os.ReadFile(s.path(seg.fileName()))
+	if err != nil {
+		return nil, last, err
+	}
+	last.Term = seg.Term
+	if fields, last.Index, err = seg.batchesFrom(content, index, readBytes); err != nil {
+		return nil, last, fmt.Errorf("%s: %w", seg.fileName(), err)
+	}
+	return fields, last, nil
+}

@@ -1,0 +1,270 @@
+package witness
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"limpet/witness/link"
+)
+
+const (
+	// reloadPause is the time between an error of the disk and the next attempt to use it.
+	reloadPause = 500 * time.Millisecond
+	// copyPause is how long after its last request a board still counts as copying the log. Meanwhile no other
+	// board can make the witness a candidate, which would interrupt the first one.
+	copyPause = 5 * time.Second
+)
+
+// voter follows raft's rules for a follower and for a candidate. All methods may be called concurrently.
+type voter struct {
+	log     *slog.Logger
+	now     func() time.Time
+	summary atomic.Pointer[summary] // can be read while the disk hangs
+
+	mu       sync.Mutex // guards the fields below; held during writes, as raft handles one request at a time
+	store    *store
+	diskErr  error // why the store must be loaded again
+	failedAt time.Time
+	leader   contact // the newest request of a leader
+	copier   contact // the newest request of a board that copies the log
+	batch    []byte  // the pieces of a batch that have arrived
+	batchOf  *caller // their sender
+}
+
+// contact says when a board has sent a request.
+type contact struct {
+	board uint64
+	at    time.Time
+}
+
+// caller is the board at the other end of one link.
+type caller struct {
+	link.Hello
+	witness uint64 // the ID with which the witness has greeted it
+}
+
+// summary is the state of a voter after its newest request.
+type summary struct {
+	state      // without segments
+	last       link.Position
+	logBytes   int64
+	diskErr    error
+	leaderSeen time.Time
+}
+
+func openVoter(s *store, log *slog.Logger) (*voter, error) {
+	if err := s.load(); err != nil {
+		return nil, err
+	}
+	v := &voter{log: log, now: time.Now, store: s, leader: contact{at: time.Now()}}
+	v.publishLocked()
+	return v, nil
+}
+
+func (v *voter) publishLocked() *summary {
+	s := &summary{v.store.state, v.store.last(), v.store.logBytes(), v.diskErr, v.leader.at}
+	s.Segments = nil
+	if old := v.summary.Swap(s); old != nil && s.Overflowed && !old.Overflowed {
+		v.log.Warn("the log has reached its bound, and old entries are dropped: the board that is away can only catch up from another board", "bytes", s.logBytes)
+	}
+	return s
+}
+
+// handle answers a request.
+func (v *voter) handle(from *caller, req link.Request) link.Response {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	var resp link.Response
+	ok, err := v.dispatchLocked(from, req, &resp)
+	s := v.publishLocked()
+	resp.Term, resp.LogBytes = s.Term, uint64(s.logBytes)
+	if req.Op != link.Read {
+		resp.Last = s.last
+	}
+	switch {
+	case err != nil:
+		resp.Flags, resp.Data = link.Failed, []byte(err.Error())
+	case ok:
+		resp.Flags = link.OK
+	}
+	if s.Overflowed {
+		resp.Flags |= link.Overflowed
+	}
+	return resp
+}
+
+func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Response) (ok bool, err error) {
+	if err := v.checkLocked(from); err != nil {
+		return false, err
+	}
+	switch req.Op {
+	case link.Ping, link.Inform:
+		return v.hasOtherLeaderLocked(from), nil
+	case link.PreVote, link.Vote, link.ForcedVote:
+		return v.voteLocked(from, req)
+	case link.Heartbeat, link.SetBase, link.Piece:
+		return v.followLocked(from, req)
+	case link.Campaign:
+		if ok, err = v.campaignLocked(from, req.Term); err == nil {
+			resp.Data, err = json.Marshal(v.store.outline())
+		}
+		return ok, err
+	case link.Describe:
+		resp.Data, err = json.Marshal(v.store.outline())
+		return true, err
+	case link.Read:
+		if req.Term != v.store.Term || v.store.Vote != v.store.ID || v.leader.board != 0 {
+			return false, nil
+		}
+		v.copier = contact{from.ID, v.now()}
+		resp.Data, resp.Last, err = v.store.read(req.At.Index)
+		return true, err
+	}
+	return false, fmt.Errorf("it does not know request %d: upgrade limpet there", req.Op)
+}
+
+// checkLocked returns why no request of a board can be handled now.
+func (v *voter) checkLocked(from *caller) error {
+	switch s := v.store; {
+	case v.reloadLocked() != nil:
+		return v.diskErr
+	case s.Removed || from.witness != s.ID:
+		return errors.New("it has left the cluster")
+	case from.Cluster == 0 || s.Cluster != 0 && s.Cluster != from.Cluster:
+		return fmt.Errorf("it belongs to cluster %x, not to %x", s.Cluster, from.Cluster)
+	}
+	return nil
+}
+
+// reloadLocked returns nil if the store can be used. After an error, it tests the disk by a write.
+func (v *voter) reloadLocked() error {
+	if v.diskErr == nil || v.now().Sub(v.failedAt) < reloadPause {
+		return v.diskErr
+	}
+	if v.noteLocked(v.store.load()) == nil && v.noteLocked(v.store.change(func(s *state) { s.NextSegment++ })) == nil {
+		v.diskErr = nil
+		v.log.Info("the disk works again")
+	}
+	return v.diskErr
+}
+
+// noteLocked returns err, the result of a write, and remembers it unless it is nil.
+func (v *voter) noteLocked(err error) error {
+	if err == nil {
+		return nil
+	}
+	if v.diskErr == nil {
+		v.log.Error("the disk fails: the witness does not vote until it works again", "error", err)
+	}
+	v.diskErr, v.failedAt = err, v.now()
+	return err
+}
+
+// change changes the state outside of raft's rules.
+func (v *voter) change(edit func(*state)) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	defer v.publishLocked()
+	if err := v.reloadLocked(); err != nil {
+		return err
+	}
+	return v.noteLocked(v.store.change(edit))
+}
+
+// hasOtherLeaderLocked reports whether another board has sent a request as leader within the election timeout. Then
+// the witness grants no vote (Raft thesis, 4.2.3). It waits a quarter less, so that it is ready when a board is.
+func (v *voter) hasOtherLeaderLocked(from *caller) bool {
+	return v.leader.board != 0 && v.leader.board != from.ID && v.now().Sub(v.leader.at) < time.Duration(from.ElectionMs)*time.Millisecond*3/4
+}
+
+// setTermLocked stores the term and the vote in it. The first call also binds the witness to the board's cluster.
+func (v *voter) setTermLocked(from *caller, term, vote uint64) error {
+	if term == v.store.Term && vote == v.store.Vote {
+		return nil
+	}
+	if term != v.store.Term {
+		v.leader.board, v.batch, v.batchOf = 0, nil, nil
+	}
+	return v.noteLocked(v.store.change(func(s *state) { s.Cluster, s.Term, s.Vote = from.Cluster, term, vote }))
+}
+
+// voteLocked is raft's RequestVote.
+func (v *voter) voteLocked(from *caller, req link.Request) (granted bool, err error) {
+	if req.Term < v.store.Term || req.Op != link.ForcedVote && v.hasOtherLeaderLocked(from) {
+		return false, nil
+	}
+	upToDate := !v.store.last().After(req.At)
+	if req.Op == link.PreVote {
+		return upToDate, nil
+	}
+	vote := uint64(0)
+	if req.Term == v.store.Term {
+		vote = v.store.Vote
+	}
+	if granted = upToDate && (vote == 0 || vote == from.ID); granted {
+		vote = from.ID
+	}
+	return granted, v.setTermLocked(from, req.Term, vote)
+}
+
+// campaignLocked makes the witness a candidate. The board collects the votes.
+func (v *voter) campaignLocked(from *caller, above uint64) (bool, error) {
+	if v.hasOtherLeaderLocked(from) || v.copier.board != from.ID && v.now().Sub(v.copier.at) < copyPause {
+		return false, nil
+	}
+	v.copier = contact{from.ID, v.now()}
+	return true, v.setTermLocked(from, max(above, v.store.Term)+1, v.store.ID)
+}
+
+// followLocked handles the requests of a leader.
+func (v *voter) followLocked(from *caller, req link.Request) (bool, error) {
+	if req.Term < v.store.Term {
+		return false, nil
+	}
+	if req.Term > v.store.Term {
+		if err := v.setTermLocked(from, req.Term, 0); err != nil {
+			return false, err
+		}
+	}
+	v.leader, v.copier = contact{from.ID, v.now()}, contact{}
+	switch {
+	case req.Op == link.Piece:
+		return v.addPieceLocked(from, req)
+	case req.Op == link.SetBase && req.At.Index >= v.store.Base.Index:
+		return true, v.noteLocked(v.store.change(func(s *state) { s.setBase(req.At); s.Overflowed = false }))
+	case v.batchOf == nil:
+		v.batch = nil // the leader is idle, so the memory is not needed
+	}
+	return true, nil
+}
+
+// addPieceLocked collects the pieces of a batch. With the last one, it is raft's AppendEntries.
+func (v *voter) addPieceLocked(from *caller, req link.Request) (bool, error) {
+	if req.Total > link.MaxBatchBytes || req.Offset+uint64(len(req.Data)) > req.Total {
+		return false, fmt.Errorf("a piece does not fit into its batch of %d bytes, or that has more than %d", req.Total, link.MaxBatchBytes)
+	}
+	if req.Offset == 0 {
+		v.batch, v.batchOf = slices.Grow(v.batch[:0], int(req.Total)), from
+	}
+	if v.batchOf != from || req.Offset != uint64(len(v.batch)) {
+		return false, nil
+	}
+	if v.batch = append(v.batch, req.Data...); uint64(len(v.batch)) < req.Total {
+		return true, nil
+	}
+	v.batchOf = nil
+	h, _, err := link.ReadHead(v.batch)
+	switch {
+	case err != nil || !v.store.has(h.Prev):
+		return false, err
+	case v.store.has(h.Last):
+		return true, nil // it was sent twice; the entries after it must stay
+	}
+	return true, v.noteLocked(v.store.append(h, v.batch, req.Commit))
+}

@@ -1,0 +1,208 @@
+package witness
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"limpet/safefile"
+	"limpet/witness/link"
+)
+
+// ErrRemoved means that the witness was removed from its cluster. This is final.
+var ErrRemoved = errors.New("this witness was removed from its cluster; to join again as a new one, start it with an empty data directory")
+
+const (
+	// DefaultMaxLogBytes is the default of Config.MaxLogBytes, and MinLogBytes its least value.
+	DefaultMaxLogBytes = 64 << 20
+	MinLogBytes        = 1 << 20
+	// recoveredTimeout is how long the witness must have been without a leader before it follows a cluster that
+	// was recovered from its own. If there is a leader, the recovery was a mistake.
+	recoveredTimeout = 10 * time.Second
+)
+
+// Config has the settings of a witness.
+type Config struct {
+	Dir           string
+	Invite        *Invite // may be nil after the first start
+	Name, Version string
+	MaxLogBytes   int64
+	Listener      net.Listener // for boards; nil: none. Close closes it.
+	Logger        *slog.Logger
+}
+
+// Witness is a running witness. All methods may be called concurrently.
+type Witness struct {
+	cfg      Config
+	lock     *os.File
+	voter    *voter
+	contacts *contactFile
+	links    *links
+	instance uint64
+
+	removed    chan struct{}
+	setRemoved func()
+
+	mu   sync.Mutex // guards info
+	info link.Info  // the newest one
+}
+
+// Open starts a witness. It connects to the boards in the background.
+func Open(cfg Config) (_ *Witness, err error) {
+	w := &Witness{cfg: cfg, instance: rand.Uint64(), removed: make(chan struct{})}
+	w.setRemoved = sync.OnceFunc(func() { close(w.removed) })
+	if w.lock, err = lockDir(cfg.Dir, cfg.Invite != nil); err != nil {
+		return nil, err
+	}
+	if w.contacts, err = openContacts(cfg.Dir, cfg.Invite); err == nil {
+		w.voter, err = openVoter(newStore(cfg.Dir, cfg.MaxLogBytes), cfg.Logger)
+	}
+	if err == nil && w.voter.summary.Load().Removed {
+		err = ErrRemoved
+	}
+	if err != nil {
+		return nil, errors.Join(err, w.lock.Close())
+	}
+	w.links = newLinks(w.contacts, w.serve, cfg.Logger)
+	w.links.start(cfg.Listener)
+	return w, nil
+}
+
+// lockDir locks the data directory until the result is closed.
+func lockDir(dir string, mayCreate bool) (*os.File, error) {
+	if _, err := os.Stat(filepath.Join(dir, "limpet.json")); err == nil {
+		return nil, fmt.Errorf("%s is the data directory of a member: give the witness a folder of its own", dir)
+	}
+	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
+		if !mayCreate {
+			return nil, errNoInvite
+		}
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			return nil, err
+		}
+		if err := safefile.SyncDir(filepath.Dir(filepath.Clean(dir))); err != nil {
+			return nil, err
+		}
+	}
+	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("the data directory %s cannot be used: %w", dir, safefile.WithoutPath(err))
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s cannot be locked (%w): stop the limpet that runs with it", dir, err), f.Close())
+	}
+	return f, nil
+}
+
+// Close stops the witness. It may be called twice.
+func (w *Witness) Close() {
+	w.links.close()
+	w.voter.store.closeTail()
+	_ = w.lock.Close() // nothing was written to it
+}
+
+// Removed returns a channel that is closed when the witness was removed from its cluster.
+func (w *Witness) Removed() <-chan struct{} { return w.removed }
+
+// Alive returns nil once the witness can handle a request, which it cannot while its disk hangs.
+func (w *Witness) Alive(ctx context.Context) error {
+	free := make(chan struct{})
+	// Owner: the voter; ends when its current request does.
+	go func() {
+		w.voter.mu.Lock()
+		defer w.voter.mu.Unlock()
+		close(free)
+	}()
+	select {
+	case <-free:
+		return nil
+	case <-ctx.Done():
+		return errors.New("a write to the disk does not end")
+	}
+}
+
+// serve answers a board until the link breaks.
+func (w *Witness) serve(s *link.Session) error {
+	own := w.voter.summary.Load()
+	hello := link.Hello{ID: own.ID, Instance: w.instance, Cluster: own.Cluster, Name: w.cfg.Name, Version: w.cfg.Version, MaxLogBytes: w.cfg.MaxLogBytes}
+	if l, ok := w.cfg.Listener.(*net.TCPListener); ok {
+		hello.Port = l.Addr().(*net.TCPAddr).Port
+	}
+	from := &caller{s.Board, own.ID}
+	return s.Serve(hello, func(req link.Request) link.Response {
+		if req.Op == link.Inform {
+			if err := w.inform(from, req.Data); err != nil {
+				return link.Response{Flags: link.Failed, Data: []byte(err.Error())}
+			}
+		}
+		return w.voter.handle(from, req)
+	})
+}
+
+// inform acts on what a board says about the cluster.
+func (w *Witness) inform(from *caller, data []byte) error {
+	var info link.Info
+	if err := json.Unmarshal(data, &info); err != nil {
+		return err
+	}
+	switch own := w.voter.summary.Load(); {
+	case from.witness != own.ID:
+		return nil
+	case own.Cluster != 0 && own.Cluster != from.Cluster:
+		if info.Recovered == own.Cluster && time.Since(own.leaderSeen) > recoveredTimeout {
+			return w.startAnew()
+		}
+		return nil
+	case info.Removed:
+		defer w.setRemoved()
+		return w.voter.change(func(s *state) { s.Removed, s.Segments = true, nil })
+	}
+	newest := w.takeInfo(info)
+	return w.contacts.change(func(c *contacts) {
+		if newest && len(info.Boards) > 0 {
+			c.Boards = info.Boards
+		}
+		if len(info.Credentials) > 0 {
+			c.Credentials = info.Credentials
+		}
+	})
+}
+
+// takeInfo keeps info for the status, and reports whether it is the newest one.
+func (w *Witness) takeInfo(info link.Info) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case info.Applied < w.info.Applied:
+		return false
+	case info.Voter && !w.info.Voter:
+		w.cfg.Logger.Info("the witness is a member of the cluster, and has its vote")
+	case info.Waiting != "" && info.Waiting != w.info.Waiting:
+		w.cfg.Logger.Info("waiting: " + info.Waiting)
+	}
+	w.info = info
+	return true
+}
+
+// startAnew makes this a new witness with an empty log.
+func (w *Witness) startAnew() error {
+	if err := w.voter.change(func(s *state) { *s = newState() }); err != nil {
+		return err
+	}
+	w.cfg.Logger.Warn("the cluster was recovered as a new one: the witness joins it with an empty log")
+	w.mu.Lock()
+	w.info = link.Info{}
+	w.mu.Unlock()
+	w.links.closeAll() // they were greeted with the old ID
+	return nil
+}
