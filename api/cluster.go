@@ -162,10 +162,11 @@ func (s *Server) isCutOff(ctx context.Context) bool {
 	return false
 }
 
+// wireMembers shows a witness as a learner without client URLs, so that clients do not call it.
 func wireMembers(members []*txn.Member) []*pb.Member {
 	out := make([]*pb.Member, len(members))
 	for i, m := range members {
-		out[i] = &pb.Member{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.Learner}
+		out[i] = &pb.Member{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.Learner || m.Witness}
 	}
 	return out
 }
@@ -375,8 +376,11 @@ func (s *Server) mayRemove(id uint64) error {
 // mayPromote returns an error if the learner is not ready, or its promotion would endanger the quorum. As in
 // etcd, it checks the learner first.
 func (s *Server) mayPromote(id uint64) error {
-	if s.cfg.Node.Membership().Member(id) == nil {
+	switch m := s.cfg.Node.Membership().Member(id); {
+	case m == nil:
 		return rpctypes.ErrGRPCMemberNotFound
+	case m.Witness:
+		return errPromoteWitness
 	}
 	match := uint64(0)
 	for _, p := range s.cfg.Node.Progress() {

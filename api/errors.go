@@ -34,6 +34,7 @@ var wireErrors = []struct{ inner, wire error }{
 	{txn.ErrPeerURLExists, rpctypes.ErrGRPCPeerURLExist},
 	{txn.ErrTooManyLearners, rpctypes.ErrGRPCTooManyLearners},
 	{txn.ErrNotLearner, rpctypes.ErrGRPCMemberNotLearner},
+	{txn.ErrLastBoard, status.Error(codes.FailedPrecondition, "limpet: this is the last voter that has the data, and a witness cannot go on alone: add another board first")},
 	{auth.ErrRootUserMissing, rpctypes.ErrGRPCRootUserNotExist},
 	{auth.ErrRootRoleMissing, rpctypes.ErrGRPCRootRoleNotExist},
 	{auth.ErrUserExists, rpctypes.ErrGRPCUserAlreadyExist},
@@ -78,6 +79,8 @@ var wireErrors = []struct{ inner, wire error }{
 
 // errTimeout means that the server's deadline for a request has passed, and not the client's.
 var errTimeout = errors.New("api: request timed out")
+
+var errPromoteWitness = status.Error(codes.FailedPrecondition, "limpet: this member is a witness: it gets its vote by itself, and is listed as a learner since it has no data")
 
 // errNotEnoughStarted has the code Unknown, as in etcd.
 var errNotEnoughStarted = status.Error(codes.Unknown, "etcdserver: re-configuration failed due to not enough started members")

@@ -197,7 +197,7 @@ func (m *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 		return nil, rpctypes.ErrGRPCNotLeader
 	}
 	to := m.s.cfg.Node.Membership().Member(r.TargetID)
-	if to == nil || to.Learner {
+	if to == nil || to.Learner || to.Witness {
 		return nil, rpctypes.ErrGRPCBadLeaderTransferee
 	}
 	if r.TargetID == m.s.cfg.MemberID {

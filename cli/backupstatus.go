@@ -115,7 +115,7 @@ func printBackupReport(w io.Writer, r *cluster.Report) {
 	_, _ = fmt.Fprintf(w, "backup in %s: %s\n", b.Place, state)
 	for _, m := range r.Members {
 		switch {
-		case !m.Answers:
+		case !m.Answers, m.IsWitness():
 		case m.Backup == nil || m.Backup.Place != b.Place:
 			_, _ = fmt.Fprintf(w, "%s cannot take over this backup: give it the same --backup\n", m.Name)
 		case m.Backup.Error != "":

@@ -16,6 +16,7 @@ import (
 	"limpet/cli/history"
 	"limpet/cluster"
 	"limpet/systemd"
+	"limpet/witness"
 )
 
 // Run executes the command line, which is os.Args, and returns the exit code.
@@ -45,7 +46,7 @@ func Run(args []string, version string) int {
 	switch {
 	case errors.As(err, new(cmdline.UsageError)):
 		return 2
-	case errors.Is(err, cluster.ErrRemoved):
+	case errors.Is(err, cluster.ErrRemoved), errors.Is(err, witness.ErrRemoved):
 		return systemd.ExitRemoved
 	}
 	return 1
@@ -68,7 +69,7 @@ func newApp(version string, out io.Writer) *cli.App {
 			"find it with /etc/limpet/config.yaml, or with the file that LIMPET_CONFIG_FILE names.\n" +
 			"Flags and variables win over that file.",
 		Flags:    []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the versions, as limpet version does"}, cli.HelpFlag},
-		Commands: []*cli.Command{serverCommand(version), statusCommand(), history.GetCommand(), history.HistoryCommand(), history.DiffCommand(), history.UndeleteCommand(), history.SQLCommand(), memberCommand(), snapshotCommand(version), backupCommand(), restoreBackupCommand(version), recoverCommand(version), importCommand(version), exportCommand(), tokenCommand(), certCommand(), configCommand(), serviceCommand(), k3sCommand(), etcdctlCommand(), gatewayCommand(), grpcProxyCommand(), completionCommand(), manCommand(version), versionCommand(version), helpCommand()},
+		Commands: []*cli.Command{serverCommand(version), statusCommand(), history.GetCommand(), history.HistoryCommand(), history.DiffCommand(), history.UndeleteCommand(), history.SQLCommand(), memberCommand(), witnessCommand(version), snapshotCommand(version), backupCommand(), restoreBackupCommand(version), recoverCommand(version), importCommand(version), exportCommand(), tokenCommand(), certCommand(), configCommand(), serviceCommand(), k3sCommand(), etcdctlCommand(), gatewayCommand(), grpcProxyCommand(), completionCommand(), manCommand(version), versionCommand(version), helpCommand()},
 		// Run prints errors, once and without the whole help.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError:   cmdline.OnUsageError,
@@ -97,11 +98,15 @@ func setDefaults(c *cli.Command) {
 	case c.SkipFlagParsing:
 	case len(c.Subcommands) > 0:
 		c.OnUsageError = cmdline.OnUsageError
+		do := c.Action
+		if do == nil {
+			do = cli.ShowSubcommandHelp
+		}
 		c.Action = func(c *cli.Context) error {
 			if c.Args().Present() {
 				return unknownCommand(c, c.Command.Subcommands)
 			}
-			return cli.ShowSubcommandHelp(c)
+			return do(c)
 		}
 	case c.ArgsUsage != "":
 		// Otherwise urfave/cli takes an argument "help" or "h", which may be a key, for its command help.

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -86,12 +85,21 @@ func memberList(ctx context.Context, c *cli.Context, client *clientv3.Client) er
 		return err
 	}
 	if c.String("output") == "json" {
-		enc := json.NewEncoder(c.App.Writer)
-		enc.SetIndent("", "  ")
-		return enc.Encode(resp.Members)
+		type listed struct {
+			*pb.Member
+			IsWitness bool `json:"isWitness,omitempty"`
+		}
+		var all []listed
+		for _, m := range resp.Members {
+			all = append(all, listed{m, isWitness(m)})
+		}
+		return printer.JSON(c.App.Writer, all)
 	}
 	return writeMembers(c.App.Writer, resp.Members)
 }
+
+// isWitness recognises a witness in etcd's list of members: every other member that has started has client URLs.
+func isWitness(m *pb.Member) bool { return m.IsLearner && m.Name != "" && len(m.ClientURLs) == 0 }
 
 func memberAdd(ctx context.Context, c *cli.Context, client *clientv3.Client) error {
 	add := client.MemberAdd
@@ -103,7 +111,7 @@ func memberAdd(ctx context.Context, c *cli.Context, client *clientv3.Client) err
 		return err
 	}
 	var initial []string
-	for _, m := range resp.Members {
+	for _, m := range slices.DeleteFunc(resp.Members, isWitness) {
 		name := m.Name
 		if m.ID == resp.Member.ID {
 			name = c.Args().First()
@@ -238,7 +246,7 @@ func memberLeave(ctx context.Context, c *cli.Context, client *clientv3.Client) e
 	if err != nil {
 		return err
 	}
-	if len(list.Members) == 1 {
+	if len(slices.DeleteFunc(list.Members, isWitness)) == 1 {
 		if c.Bool("unless-only") {
 			return nil
 		}
@@ -261,6 +269,8 @@ func writeMembers(w io.Writer, members []*pb.Member) error {
 		switch {
 		case m.Name == "":
 			name, role = "-", "not started"
+		case isWitness(m):
+			role = "witness"
 		case m.IsLearner:
 			role = "learner"
 		}

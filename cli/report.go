@@ -33,6 +33,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 			return err
 		}
 	}
+	printWitnessReport(w, r)
 	printBackupReport(w, r)
 	if who := outdatedMembers(r.Members); who != "" {
 		_, _ = fmt.Fprintf(w, "the log keeps an older format until these members are upgraded: %s\n", who)
@@ -53,6 +54,17 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	return err
 }
 
+func printWitnessReport(w io.Writer, r *cluster.Report) {
+	for _, m := range r.Members {
+		if log := m.Witness; log != nil && log.LogBytes > 0 {
+			_, _ = fmt.Fprintf(w, "witness %s keeps %s of the log, of at most %s\n", m.Name, printer.SizeText(log.LogBytes), printer.SizeText(log.MaxLogBytes))
+		}
+	}
+	for _, text := range r.Warnings {
+		_, _ = fmt.Fprintln(w, text)
+	}
+}
+
 // outdatedMembers returns the names and versions of members that cannot read the newest format of the log, if
 // others can.
 func outdatedMembers(members []cluster.MemberReport) string {
@@ -62,7 +74,7 @@ func outdatedMembers(members []cluster.MemberReport) string {
 	}
 	var out []string
 	for _, m := range members {
-		if m.Role != "not started" && m.Format < newest {
+		if m.Role != "not started" && !m.IsWitness() && m.Format < newest {
 			out = append(out, fmt.Sprintf("%s (%s)", m.Name, m.Version))
 		}
 	}
@@ -98,6 +110,9 @@ func printMembers(w io.Writer, r *cluster.Report) error {
 			case m.Answers || m.ContactMs > 0:
 				contact = contactText(time.Duration(m.ContactMs) * time.Millisecond)
 			}
+		}
+		if m.IsWitness() {
+			lag = "-"
 		}
 		if m.SyncMicro > 0 {
 			disk = (time.Duration(m.SyncMicro) * time.Microsecond).Round(10 * time.Microsecond).String()

@@ -108,7 +108,7 @@ type memberRunner struct {
 
 // run runs a member until it gets a signal or fails.
 func (r *memberRunner) run() error {
-	ctx, stop := signal.NotifyContext(context.Background(), r.stopSignals()...)
+	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
 	defer stop()
 	reload := make(chan os.Signal, 1)
 	if !printer.IsTerminal(os.Stdin) {
@@ -160,7 +160,7 @@ func (r *memberRunner) run() error {
 
 // stopSignals returns the signals that stop a member. SIGHUP is one of them on a terminal, which sends it when
 // it closes. Otherwise it reloads the configuration.
-func (r *memberRunner) stopSignals() []os.Signal {
+func stopSignals() []os.Signal {
 	ends := []os.Signal{syscall.SIGTERM, syscall.SIGINT}
 	if printer.IsTerminal(os.Stdin) {
 		ends = append(ends, syscall.SIGHUP)

@@ -32,14 +32,7 @@ func tokenCommand() *cli.Command {
 				OnUsageError: cmdline.OnUsageError,
 				Flags:        []cli.Flag{connect.DataDirFlag()},
 				Action: func(c *cli.Context) error {
-					dir, err := connect.DataDir(c)
-					if err != nil {
-						return err
-					}
-					token, err := server.StoredToken(dir)
-					if err != nil && !c.IsSet("data-dir") {
-						token, err = installedToken(err)
-					}
+					token, err := localToken(c)
 					if err != nil {
 						return err
 					}
@@ -60,6 +53,19 @@ func tokenCommand() *cli.Command {
 			rotateCommand(),
 		},
 	}
+}
+
+// localToken returns the token of the member on this machine that the command is for.
+func localToken(c *cli.Context) (trust.Token, error) {
+	dir, err := connect.DataDir(c)
+	if err != nil {
+		return trust.Token{}, err
+	}
+	token, err := server.StoredToken(dir)
+	if err != nil && !c.IsSet("data-dir") {
+		return installedToken(err)
+	}
+	return token, err
 }
 
 // installedToken returns the token in the installed member's token file. A member that still waits for others

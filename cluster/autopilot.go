@@ -33,12 +33,12 @@ func (a *autopilot) reset() { a.presentSince, a.absentSince, a.loggedReason = ni
 // takeStep compares the membership with the members that answer, and takes the one step that
 // plan.Next returns. In a new cluster the first step is to give it its ID.
 func (a *autopilot) takeStep(ctx context.Context, n *raftfsm.Node) {
-	ms := n.Membership()
-	if ms.Cluster == 0 {
+	if n.Membership().Cluster == 0 {
 		a.proposeCluster(ctx, n)
 		return
 	}
-	view := a.view(ctx, n, ms)
+	a.updateWitness(ctx, n)
+	view := a.view(ctx, n, n.Membership())
 	step := plan.Next(view)
 	if step.Kind == plan.None {
 		if step.Why != a.loggedReason {
@@ -133,6 +133,7 @@ func (a *autopilot) view(ctx context.Context, n *raftfsm.Node, ms *raftfsm.Membe
 	for _, m := range ms.Members {
 		s := get(m.ID)
 		s.Name, s.InState, s.Learner, s.Auto, s.Replaces, s.Started = m.Name, true, m.Learner, m.Auto, m.Replaces, m.Started()
+		s.Witness = m.Witness
 	}
 	for _, srv := range n.Servers() {
 		s := get(srv.ID)

@@ -43,6 +43,8 @@ type Description struct {
 	DiskError    string `json:"disk_error,omitempty"` // why it cannot write its data; empty if it can
 
 	Backup *BackupReport `json:"backup,omitempty"`
+
+	witness *WitnessReport // set if the member is a witness
 }
 
 // Settled reports whether the member is in a cluster that may have committed something. The first
@@ -161,6 +163,10 @@ func (c *peerClient) describeMembers(ctx context.Context, ms *raftfsm.Membership
 		go func() {
 			if m.ID == selfID {
 				results <- c.self.Description()
+				return
+			}
+			if m.Witness {
+				results <- c.witnesses.describe(ctx, m.ID)
 				return
 			}
 			d, _ := c.describeMember(ctx, m.ID)

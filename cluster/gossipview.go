@@ -97,7 +97,7 @@ func (g *gossipView) missesMember(n *raftfsm.Node) bool {
 			alive[p.ID] = true
 		}
 	}
-	return slices.ContainsFunc(n.Membership().Members, func(m *txn.Member) bool { return !alive[m.ID] })
+	return slices.ContainsFunc(n.Membership().Boards(), func(m *txn.Member) bool { return !alive[m.ID] })
 }
 
 // failureText returns with which hosts gossip has failed, and why, and which hosts on the local

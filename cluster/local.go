@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -80,6 +81,11 @@ type Config struct {
 	// Backup returns nil if this member has no continuous backup. It is called like DiskErr.
 	Backup func() *BackupReport
 
+	WitnessKeys    WitnessKeys   // nil if the cluster has no token
+	WitnessAddress string        // where to call the witness, host:port; empty: where it was last seen
+	ExpectWitness  bool          // reports say so while there is none
+	Election       time.Duration // raft's election timeout
+
 	Tokens Tokens            // nil if the cluster has no token
 	Gossip *discovery.Gossip // nil if gossip is off
 	Beacon *discovery.Beacon // nil if the local network is not searched
@@ -115,7 +121,8 @@ func New(cfg Config) *Local {
 		cfg: &cfg, log: cfg.Logger, instance: cfg.Roster.instance, wake: make(chan struct{}, 1),
 		id: cfg.Identity, name: cfg.Name,
 	}
-	peers := &peerClient{self: self, portReady: make(chan struct{}), membersChanged: make(chan struct{}, 1)}
+	witnesses := &witnessLinks{self: self, byID: make(map[uint64]*witnessLink), failures: make(map[string]string)}
+	peers := &peerClient{self: self, witnesses: witnesses, portReady: make(chan struct{}), membersChanged: make(chan struct{}, 1)}
 	gossip := &gossipView{self: self}
 	rotation := &tokenRotation{self: self, peers: peers}
 	formation := &formation{self: self, peers: peers, formLock: make(chan struct{}, 1)}
@@ -177,6 +184,23 @@ func (l *Local) Run(ctx context.Context) { l.reconciler.run(ctx) }
 // Probe measures how long the other members take to answer, until ctx ends. Call it once, after
 // SetNode.
 func (l *Local) Probe(ctx context.Context) { l.peers.probe(ctx, firstProbePause, maxProbePause) }
+
+// Witnesses returns this member's links with witnesses, for raft.
+func (l *Local) Witnesses() raftfsm.Witnesses { return l.peers.witnesses }
+
+// ServeWitness uses a connection that a witness has made, until it ends.
+func (l *Local) ServeWitness(conn peer.WitnessConn) {
+	if err := l.peers.witnesses.serve(conn, ""); err != nil {
+		l.self.log.Debug("a witness was not accepted", "remote", conn.RemoteAddr().String(), "error", err)
+	}
+}
+
+// CallWitness connects to the witness whenever there is no link with it, until ctx ends. Call it
+// once, after SetNode.
+func (l *Local) CallWitness(ctx context.Context) { l.peers.witnesses.dial(ctx, l.peers.port) }
+
+// WitnessState returns what this member knows about the witness.
+func (l *Local) WitnessState() WitnessState { return l.peers.witnesses.state() }
 
 // WaitReported returns once the cluster's record of this member is up to date, or ErrRemoved if the
 // member was removed.
@@ -251,9 +275,9 @@ func (l *Local) Receive(ctx context.Context, member uint64, method string, req p
 // the members themselves.
 func (l *Local) Report(ctx context.Context) *Report { return l.status.report(ctx) }
 
-// DescribeOthers returns the descriptions of the other members that answer, by their IDs. It needs SetNode.
+// DescribeOthers returns the descriptions of the other boards that answer, by their IDs. It needs SetNode.
 func (l *Local) DescribeOthers(ctx context.Context) map[uint64]*Description {
-	all := l.peers.describeMembers(ctx, l.self.node.Load().Membership())
+	all := l.peers.describeMembers(ctx, &raftfsm.Membership{Members: l.self.node.Load().Membership().Boards()})
 	delete(all, l.Identity().Member)
 	return all
 }

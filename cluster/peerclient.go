@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"limpet/discovery"
 	"limpet/peer"
 	"limpet/raftfsm"
+	"limpet/txn"
 )
 
 // The gRPC services of the peer port. Any process that may connect can call askService; only
@@ -30,6 +32,7 @@ const (
 // called concurrently.
 type peerClient struct {
 	self      *localMember
+	witnesses *witnessLinks
 	port      *peer.Port    // set before portReady is closed, and never changed after that
 	portReady chan struct{} // closed by setPort
 
@@ -130,6 +133,9 @@ func (c *peerClient) hear(ctx context.Context, member, leader, term uint64) (raf
 func (c *peerClient) answers(ctx context.Context, id uint64) bool {
 	if id == c.self.Identity().Member {
 		return true
+	}
+	if slices.ContainsFunc(c.self.members(), func(m *txn.Member) bool { return m.ID == id && m.Witness }) {
+		return c.witnesses.answering(id) != nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -25,7 +25,7 @@ func (c *peerClient) probe(ctx context.Context, firstPause, maxPause time.Durati
 	var wg sync.WaitGroup
 	defer wg.Wait() // not after each round: a member that is off would delay the next one
 	for pause := firstPause; ; {
-		for _, m := range c.self.node.Load().Membership().Members {
+		for _, m := range c.self.node.Load().Membership().Boards() {
 			if m.ID == c.self.Identity().Member || !m.Started() {
 				continue
 			}

@@ -144,7 +144,7 @@ func (r *tokenRotation) fetch(ctx context.Context, n *raftfsm.Node, fingerprint 
 	defer cancel()
 	var lastErr error
 	for id, d := range r.peers.describeMembers(ctx, n.Membership()) {
-		if !slices.Contains(d.Tokens, fingerprint) {
+		if d.witness != nil || !slices.Contains(d.Tokens, fingerprint) {
 			continue
 		}
 		out := new(wrapperspb.BytesValue)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -23,7 +24,7 @@ type Report struct {
 	Name         string         `json:"name"`
 	Cluster      string         `json:"cluster,omitempty"`
 	Leader       string         `json:"leader,omitempty"`
-	Waiting      string         `json:"waiting,omitempty"`        // what that member waits for before it is in a cluster
+	Waiting      string         `json:"waiting,omitempty"`        // what that member waits for before it is in a cluster, or has a leader
 	CanFormEarly bool           `json:"can_form_early,omitempty"` // FormEarly would form the cluster without those missing
 	Members      []MemberReport `json:"members,omitempty"`
 	Notices      []peer.Notice  `json:"notices,omitempty"`
@@ -32,13 +33,15 @@ type Report struct {
 	Others   []string        `json:"others,omitempty"` // processes of no or another cluster that gossip sees
 	// Plain has the names of the members without TLS, if others have it.
 	Plain []string `json:"without_tls,omitempty"`
+	// Warnings are about the witness, and about what the next loss would do.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // MemberReport is one member in a Report.
 type MemberReport struct {
 	ID         string   `json:"id"`
 	Name       string   `json:"name"`
-	Role       string   `json:"role"` // leader, voter, joining (a voter to be, not yet in raft), learner, not started
+	Role       string   `json:"role"` // leader, voter, joining (a voter to be, not yet in raft), learner, not started, witness, joining witness
 	Version    string   `json:"version,omitempty"`
 	Format     int      `json:"log_format,omitempty"` // newest format of log entries that it reads
 	PeerURLs   []string `json:"peer_urls"`
@@ -54,8 +57,9 @@ type MemberReport struct {
 	DiskError string `json:"disk_error,omitempty"`         // why it cannot write its data; empty if it can
 	Replaces  string `json:"replaces,omitempty"`
 	// Tokens has the fingerprints of the tokens that it trusts, the one in use first.
-	Tokens []string      `json:"tokens,omitempty"`
-	Backup *BackupReport `json:"backup,omitempty"` // nil without --backup
+	Tokens  []string       `json:"tokens,omitempty"`
+	Backup  *BackupReport  `json:"backup,omitempty"`  // nil without --backup
+	Witness *WitnessReport `json:"witness,omitempty"` // only for a witness that answers
 }
 
 // BackupReport has the state of the continuous backup on one member. archive.State explains the fields.
@@ -135,10 +139,12 @@ func (s *statusReporter) report(ctx context.Context) *Report {
 	if !n.Leading() {
 		if reports, err := s.askLeader(ctx); err == nil {
 			r.Members = reports
-			return r
 		}
 	}
-	r.Members = s.memberReports(ctx, n)
+	if r.Members == nil {
+		r.Members = s.memberReports(ctx, n)
+	}
+	r.Waiting, r.Warnings = cmp.Or(r.Waiting, n.WaitingFor()), s.peers.witnesses.warnings(n, r)
 	return r
 }
 
@@ -179,12 +185,17 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 	var out []MemberReport
 	for _, m := range ms.Members {
 		r := memberReport(m, leader)
-		if r.Role == "voter" && !hasVote(n, m.ID) {
+		switch votes := hasVote(n, m.ID); {
+		case m.Witness && votes:
+			r.Role = roleWitness
+		case m.Witness:
+			r.Role = roleJoiningWitness
+		case r.Role == "voter" && !votes:
 			r.Role = "joining"
 		}
 		if d := answers[m.ID]; d != nil {
 			r.Answers, r.Index, r.SyncMicro, r.Tokens = true, d.Index, d.SyncMicro, d.Tokens
-			r.DiskError, r.Backup = d.DiskError, d.Backup
+			r.DiskError, r.Backup, r.Witness = d.DiskError, d.Backup, d.witness
 			r.Lag = last - min(last, d.Index)
 		}
 		if i := slices.IndexFunc(progress, func(p raftfsm.Progress) bool { return p.ID == m.ID }); i >= 0 {
@@ -193,6 +204,9 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 			if !r.Answers {
 				r.Index, r.Lag = p.Match, last-min(last, p.Match)
 			}
+		}
+		if m.Witness {
+			r.Lag = 0 // it gets no entries that the boards commit alone
 		}
 		out = append(out, r)
 	}

@@ -11,6 +11,8 @@
 //   - gRPC calls between members (Call), or
 //   - gRPC calls that a process may also make before it is a member (Ask).
 //
+// A witness uses the same port, but has its own certificates and messages: see WitnessConn.
+//
 // Members are called by ID. Config.Addresses returns where a member may be found. As another member may
 // have got that address, the port checks that the ID in the answer is the one that was called.
 package peer

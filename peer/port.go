@@ -30,6 +30,10 @@ type Config struct {
 	// IsPlain reports whether a member is known to have no TLS, though this one has. Only such a member is called
 	// without TLS. If id is 0, the question is about the process at addr. If nil, TLS is never left out.
 	IsPlain func(id uint64, addr string) bool
+	// WitnessTLS is for connections with a witness, in both directions; nil: there are none. Its protocol (ALPN)
+	// tells them from those of members. ServeWitness gets the incoming ones, and returns when they have ended.
+	WitnessTLS   *tls.Config
+	ServeWitness func(WitnessConn)
 	// LocalAddr is the source address of calls. If it is the zero value, the system chooses one.
 	LocalAddr netip.Addr
 	// Self returns the current greeting of this member.
@@ -187,6 +191,9 @@ func (p *Port) serveConn(raw net.Conn) {
 // purpose.
 func (p *Port) greetAndDispatch(c *conn) {
 	if err := p.answerGreeting(c); err != nil {
+		if errors.Is(err, errWitness) {
+			p.cfg.ServeWitness(WitnessConn{c})
+		}
 		_ = c.Close()
 		return
 	}
@@ -220,6 +227,10 @@ func (p *Port) answerGreeting(c *conn) error {
 	remote := c.RemoteAddr().String()
 	_ = c.SetDeadline(time.Now().Add(greetingTimeout))
 	hello, err := p.readGreeting(c)
+	if errors.Is(err, errWitness) {
+		p.cfg.Notices.Resolve(hostOf(remote))
+		return err
+	}
 	if err == nil && c.callee != 0 && hello.ID != c.callee {
 		err = fmt.Errorf("peer: member %x calls over what was lent to member %x", hello.ID, c.callee)
 	}
@@ -265,8 +276,8 @@ func (p *Port) readGreeting(c *conn) (Hello, error) {
 		h, err = readHello(c)
 		otherwise = badGreeting
 	}
-	if err == nil {
-		return h, nil
+	if err == nil || errors.Is(err, errWitness) {
+		return h, err
 	}
 	p.foreign[reasonOf(err, otherwise)].Add(1)
 	if errors.Is(err, errToken) || errors.Is(err, errPlain) {
@@ -313,16 +324,20 @@ func (p *Port) checkHello(self, caller Hello) *Refusal {
 }
 
 // serveTLS does the TLS handshake, unless the connection is without TLS. It returns errPlain if the caller
-// sends a greeting instead.
+// sends a greeting instead, and errWitness after the handshake with a witness.
 func (p *Port) serveTLS(c *conn) error {
 	if p.cfg.TLS == nil || c.plain {
 		return nil
 	}
-	t := tls.Server(c.Conn, p.cfg.TLS)
+	isWitness := false
+	t := tls.Server(c.Conn, p.acceptTLS(&isWitness))
 	c.setTLS(t)
 	ctx, cancel := context.WithTimeout(p.ctx, greetingTimeout)
 	defer cancel()
 	err := t.HandshakeContext(ctx)
+	if err == nil && isWitness {
+		return errWitness
+	}
 	var plain tls.RecordHeaderError
 	if errors.As(err, &plain) && bytes.HasPrefix([]byte(magic), plain.RecordHeader[:]) {
 		return errPlain
@@ -398,9 +413,6 @@ func (p *Port) Renew() {
 // It does not close connections for calls by this member, which Renew replaces. If a call was interrupted, it
 // would be unknown whether its write took effect.
 func (p *Port) Recheck() {
-	if p.cfg.TLS == nil || p.cfg.TLS.VerifyConnection == nil {
-		return
-	}
 	p.mu.Lock()
 	streams := make(map[*conn]*tls.Conn)
 	for c := range p.conns {
@@ -410,7 +422,7 @@ func (p *Port) Recheck() {
 	}
 	p.mu.Unlock()
 	for c, t := range streams {
-		if s := t.ConnectionState(); p.cfg.TLS.VerifyConnection(s) != nil {
+		if !p.isTrusted(t.ConnectionState()) {
 			_ = c.Close()
 		}
 	}

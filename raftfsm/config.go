@@ -21,6 +21,7 @@ type Config struct {
 	Store     *sqlstore.Store
 	Transport raft.Transport // sends raft's calls to other members; the addresses are member IDs in hex
 	Peers     Peers          // makes limpet's own calls to other members; nil if there are none
+	Witnesses Witnesses      // nil if the cluster cannot have a witness
 
 	ElectionTimeout  time.Duration // default: 1 s
 	HeartbeatTimeout time.Duration // default: 1 s

@@ -285,6 +285,7 @@ func (n *Node) sendWhileStoring(logs []*raft.Log) {
 // announceCommit runs on the FSM's goroutine before each batch is applied. It sends the commit
 // index to the other members, so that they apply the batch at the same time.
 func (n *Node) announceCommit(newest *raft.Log) {
+	n.witness.noteCommit()
 	if others := n.followers(newest.Term); len(others) > 0 {
 		n.transport.sendCommitHint(others, commitHint{header: n.rpcHeader(), term: newest.Term, index: newest.Index})
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/witness/link"
 )
 
 // CandidateDelay is the time between the elections that several members start after they have lost
@@ -88,7 +90,7 @@ func (n *Node) askVoters(leader, term uint64) (voters, lost, first int) {
 		}
 		// Owner: this call; ends with the answer or its deadline.
 		wg.Go(func() {
-			h, err := n.cfg.Peers.LeaderContact(ctx, s.ID, leader, term)
+			h, err := n.askContact(ctx, s, leader, term)
 			if err != nil || !h.Lost {
 				return
 			}
@@ -102,4 +104,13 @@ func (n *Node) askVoters(leader, term uint64) (voters, lost, first int) {
 	}
 	wg.Wait()
 	return voters, lost, first
+}
+
+// askContact asks one voter. A witness starts no election, so its log counts as empty.
+func (n *Node) askContact(ctx context.Context, s Server, leader, term uint64) (LeaderContact, error) {
+	if !s.Witness {
+		return n.cfg.Peers.LeaderContact(ctx, s.ID, leader, term)
+	}
+	resp, err := n.callWitness(ctx, serverID(s.ID), link.Request{Op: link.Ping})
+	return LeaderContact{Lost: resp.Term == term && !resp.Is(link.OK)}, err
 }

@@ -89,19 +89,24 @@ func (t *transport) refuseImage(rpc raft.RPC, req *raft.InstallSnapshotRequest) 
 // compareLastEntry has raft compare the last entry in an image with the log. It returns nil if raft
 // does not answer.
 func (t *transport) compareLastEntry(req *raft.InstallSnapshotRequest) *raft.AppendEntriesResponse {
-	answer := make(chan raft.RPCResponse, 1)
-	question := raft.RPC{RespChan: answer, Command: withoutSnapshot(t.snapshotIndex(), &raft.AppendEntriesRequest{
+	resp, _ := t.callSelf(withoutSnapshot(t.snapshotIndex(), &raft.AppendEntriesRequest{
 		RPCHeader: req.RPCHeader, Term: req.Term, PrevLogEntry: req.LastLogIndex, PrevLogTerm: req.LastLogTerm,
-	})}
+	})).(*raft.AppendEntriesResponse)
+	return resp
+}
+
+// callSelf gives raft a request as if another member had sent it. It returns the response, or nil if
+// raft does not answer.
+func (t *transport) callSelf(req any) any {
+	answer := make(chan raft.RPCResponse, 1)
 	select {
-	case t.rpcs <- question:
+	case t.rpcs <- raft.RPC{RespChan: answer, Command: req}:
 	case <-t.quit:
 		return nil
 	}
 	select {
 	case a := <-answer:
-		resp, _ := a.Response.(*raft.AppendEntriesResponse)
-		return resp
+		return a.Response
 	case <-t.quit:
 		return nil
 	}

@@ -81,7 +81,11 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 		case <-n.ctx.Done():
 			return
 		case o := <-seen:
-			id := o.Data.(raft.LeaderObservation).LeaderID
+			leader := o.Data.(raft.LeaderObservation)
+			if isWitnessAddress(leader.LeaderAddr) {
+				continue
+			}
+			id := leader.LeaderID
 			if id != "" && id != last {
 				n.newestLeader.Store(&seenLeader{memberID(id), time.Now()})
 				if n.cfg.OnNewLeader != nil {
@@ -152,7 +156,7 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 		to = n.successor()
 	}
 	id := serverID(to)
-	if to == 0 || !n.transport.peer(id).canTakeCall(ctx, n.cfg.HeartbeatTimeout) {
+	if to == 0 || n.isWitness(id) || !n.transport.peer(id).canTakeCall(ctx, n.cfg.HeartbeatTimeout) {
 		return errNoAnswer
 	}
 	quit, cancel := context.WithCancel(ctx)

@@ -26,16 +26,32 @@ func (m *Membership) Member(id uint64) *txn.Member {
 	return nil
 }
 
-// Format returns the newest format of entries that all members can read, as far as they have
-// reported it. It returns 1 if none has.
+// Boards returns the members that have the data: all but the witness.
+func (m *Membership) Boards() []*txn.Member {
+	return slices.DeleteFunc(slices.Clone(m.Members), func(mb *txn.Member) bool { return mb.Witness })
+}
+
+// Witness returns the witness, nil if there is none.
+func (m *Membership) Witness() *txn.Member {
+	if i := slices.IndexFunc(m.Members, func(mb *txn.Member) bool { return mb.Witness }); i >= 0 {
+		return m.Members[i]
+	}
+	return nil
+}
+
+// Format returns the format in which entries are written: the newest that the cluster needs and all
+// members can read, as far as they have reported it. It returns 1 if none has.
 func (m *Membership) Format() int {
 	format := 0
 	for _, mb := range m.Members {
+		if mb.Witness {
+			return WitnessFormat
+		}
 		if mb.Started() && (format == 0 || max(mb.Format, 1) < format) {
 			format = max(mb.Format, 1)
 		}
 	}
-	return max(format, 1)
+	return min(max(format, 1), BoardsFormat)
 }
 
 // WasRemoved reports whether id was a member and was removed.

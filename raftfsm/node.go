@@ -44,6 +44,7 @@ type Node struct {
 	fsm        *fsm
 	proposer   *proposer
 	transport  *transport
+	witness    *witnessTransport
 
 	// The last entry that was given to the log. Only raft's main goroutine uses it.
 	newestEntry entryPosition
@@ -128,6 +129,7 @@ func (n *Node) openAll() error {
 		return err
 	}
 	n.transport = newTransport(n.cfg.Transport, raft.ServerAddress(serverID(n.cfg.MemberID)), n.diskStalled, n.isFollower, snaps.index.Load, n.logs.checkReadable, n.log)
+	n.witness = newWitnessTransport(n)
 	n.proposer = newProposer(n.cfg.MemberID, n.cfg.MaxRequestBytes, n.cfg.ProposeTimeout)
 	n.proposer.route = n.route
 	n.proposer.format = n.entryFormat
@@ -195,7 +197,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	if n.logs.unsynced.Load() {
 		err = n.startUnsynced(conf, logs, stable, snaps)
 	} else {
-		n.raft, err = raft.NewRaft(conf, n.fsm, logs, stable, snaps, n.transport)
+		n.raft, err = raft.NewRaft(conf, n.fsm, logs, stable, snaps, n.witness)
 	}
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
@@ -215,6 +217,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go(n.leadWithFastDisk)
 	n.wg.Go(n.watchLeaderContact)
 	n.wg.Go(n.expireV2)
+	n.wg.Go(n.witness.copier.run)
 	if n.soleVoter() && !n.logs.unsynced.Load() {
 		n.transport.startElection(conf.LocalID)
 	}

@@ -150,6 +150,24 @@ func (p *peerState) noteConfirmed(sent time.Time, follows bool) {
 	}
 }
 
+// following returns up to where the member has the log of the leader of term, and whether it has
+// answered a call that was sent after since.
+func (p *peerState) following(term uint64, since time.Time) (match uint64, follows bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.matchTerm == term {
+		match = p.match
+	}
+	return match, p.silentSince.IsZero() && p.confirmedAt.After(since)
+}
+
+// setMatch records that a witness needs no entry up to index.
+func (p *peerState) setMatch(term, index uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.match, p.matchTerm = index, term
+}
+
 // noteAppend records the answer to a call with entries or a commit.
 func (p *peerState) noteAppend(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	p.mu.Lock()

@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/txn"
 )
 
 func serverID(member uint64) raft.ServerID { return raft.ServerID(strconv.FormatUint(member, 16)) }
@@ -14,6 +17,34 @@ func serverID(member uint64) raft.ServerID { return raft.ServerID(strconv.Format
 func memberID(id raft.ServerID) uint64 {
 	n, _ := strconv.ParseUint(string(id), 16, 64)
 	return n
+}
+
+// witnessPrefix begins the address of a witness in raft's configuration. So the role is known as soon
+// as the entry is in the log, before the membership is applied.
+const witnessPrefix = "witness:"
+
+func witnessAddress(id raft.ServerID) raft.ServerAddress {
+	return raft.ServerAddress(witnessPrefix + id)
+}
+
+func isWitnessAddress(at raft.ServerAddress) bool {
+	return strings.HasPrefix(string(at), witnessPrefix)
+}
+
+// isWitness reports whether raft's configuration has a witness with this ID.
+func (n *Node) isWitness(id raft.ServerID) bool {
+	return slices.ContainsFunc(n.raft.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id && isWitnessAddress(s.Address) })
+}
+
+// quorumOf returns how many voters of c are a majority.
+func quorumOf(c raft.Configuration) int {
+	voters := 0
+	for _, s := range c.Servers {
+		if s.Suffrage == raft.Voter {
+			voters++
+		}
+	}
+	return voters/2 + 1
 }
 
 // configuration returns a raft configuration in which all members have a vote.
@@ -27,8 +58,9 @@ func configuration(members []uint64) raft.Configuration {
 
 // Server is a member in raft's configuration.
 type Server struct {
-	ID    uint64
-	Voter bool
+	ID      uint64
+	Voter   bool
+	Witness bool
 }
 
 // Servers returns the members in raft's configuration, sorted by ID. The configuration follows the
@@ -36,7 +68,7 @@ type Server struct {
 func (n *Node) Servers() []Server {
 	var out []Server
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		out = append(out, Server{memberID(s.ID), s.Suffrage == raft.Voter})
+		out = append(out, Server{memberID(s.ID), s.Suffrage == raft.Voter, isWitnessAddress(s.Address)})
 	}
 	slices.SortFunc(out, func(a, b Server) int { return cmp.Compare(a.ID, b.ID) })
 	return out
@@ -50,7 +82,14 @@ func (n *Node) AddServer(id uint64, voter bool) error {
 	if voter {
 		add = n.raft.AddVoter
 	}
-	return configurationError(awaitFuture(n.ctx.Done(), add(serverID(id), raft.ServerAddress(serverID(id)), 0, changeTimeout)))
+	address, ms := raft.ServerAddress(serverID(id)), n.Membership()
+	if ms.WasRemoved(id) { // its role is not known any more
+		return txn.ErrMemberRemoved
+	}
+	if m := ms.Member(id); m != nil && m.Witness {
+		address = witnessAddress(serverID(id))
+	}
+	return configurationError(awaitFuture(n.ctx.Done(), add(serverID(id), address, 0, changeTimeout)))
 }
 
 // RemoveServer removes a member from raft's configuration.
@@ -93,27 +132,32 @@ func (n *Node) soleVoter() bool {
 	return self && voters == 1
 }
 
-// otherVoters returns the voters except this member.
+// otherVoters returns the voters except this member and the witness.
 func (n *Node) otherVoters() []raft.ServerID {
 	var out []raft.ServerID
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter && s.ID != serverID(n.cfg.MemberID) {
+		if s.Suffrage == raft.Voter && s.ID != serverID(n.cfg.MemberID) && !isWitnessAddress(s.Address) {
 			out = append(out, s.ID)
 		}
 	}
 	return out
 }
 
-// followers returns the other members of raft's configuration if this member leads in term, else
-// nil.
+// leadsIn reports whether raft regards this member as the leader of term.
+func (n *Node) leadsIn(term uint64) bool {
+	return n.raftStarted.Load() && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
+}
+
+// followers returns the other members of raft's configuration except the witness if this member leads
+// in term, else nil.
 func (n *Node) followers(term uint64) []raft.ServerID {
-	if n.cfg.Peers == nil || !n.raftStarted.Load() || n.raft.State() != raft.Leader || n.raft.CurrentTerm() != term {
+	if n.cfg.Peers == nil || !n.leadsIn(term) {
 		return nil
 	}
 	var others []raft.ServerID
 	self := serverID(n.cfg.MemberID)
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if s.ID != self {
+		if s.ID != self && !isWitnessAddress(s.Address) {
 			others = append(others, s.ID)
 		}
 	}

@@ -22,10 +22,8 @@ type Status struct {
 
 // Status returns the current state.
 func (n *Node) Status() Status {
-	_, leader := n.raft.LeaderWithID()
-	id, _ := strconv.ParseUint(string(leader), 16, 64)
 	return Status{
-		MemberID: n.cfg.MemberID, Leader: id, Term: n.raft.CurrentTerm(),
+		MemberID: n.cfg.MemberID, Leader: n.Leader(), Term: n.raft.CurrentTerm(),
 		Committed: n.Committed(), Applied: n.cfg.Store.Applied(), Durable: n.cfg.Store.Durable(),
 		LastIndex: max(n.raft.LastIndex(), n.cfg.Store.Applied()), Pending: n.proposer.pendingCount(), LogBytes: n.logs.bytesSinceTrim(), Sync: n.logs.slowWriteTime(),
 		State: n.raft.State().String(),
@@ -46,9 +44,12 @@ func (n *Node) Committed() uint64 { return max(n.raft.CommitIndex(), n.cfg.Store
 // Term returns the current raft term.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 
-// Leader returns the ID of the leader, 0 if none is known.
+// Leader returns the ID of the leader, 0 if none is known. A witness that leads for a moment serves
+// nobody, so it counts as none.
 func (n *Node) Leader() uint64 {
-	_, leader := n.raft.LeaderWithID()
-	id, _ := strconv.ParseUint(string(leader), 16, 64)
-	return id
+	at, leader := n.raft.LeaderWithID()
+	if isWitnessAddress(at) {
+		return 0
+	}
+	return memberID(leader)
 }

@@ -15,7 +15,7 @@ const (
 
 // gatedTransport holds back the calls of other members until open is called.
 type gatedTransport struct {
-	*transport
+	*witnessTransport
 	rpcs chan raft.RPC
 }
 
@@ -44,7 +44,7 @@ func (t *gatedTransport) open(done <-chan struct{}) {
 func (n *Node) startUnsynced(conf *raft.Config, logs raft.LogStore, stable raft.StableStore, snaps *manifestStore) (err error) {
 	idle := *conf
 	idle.HeartbeatTimeout, idle.ElectionTimeout = noElectionTimeout, noElectionTimeout
-	t := &gatedTransport{n.transport, make(chan raft.RPC)}
+	t := &gatedTransport{n.witness, make(chan raft.RPC)}
 	if n.raft, err = raft.NewRaft(&idle, n.fsm, logs, stable, snaps, t); err != nil {
 		return err
 	}

@@ -138,7 +138,7 @@ func (s *Server) leaveCluster(ctx context.Context) error {
 	if !s.isBuilt() {
 		return errInNoCluster
 	}
-	if len(s.node.Membership().Members) == 1 {
+	if len(s.node.Membership().Boards()) == 1 {
 		return ErrOnlyMember
 	}
 	_, err := s.api.RemoveMember(ctx, &pb.MemberRemoveRequest{ID: s.dir.Identity().Member()})

@@ -98,7 +98,7 @@ func (s *Server) startBackup(ctx context.Context) error {
 	s.shipper = archive.NewShipper(archive.Config{
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
 		Store: s.store, Member: s.dir.Identity().Member(), Cluster: s.clusterID, Leading: s.node.Leading,
-		Alone:   func() bool { return len(s.node.Membership().Members) == 1 },
+		Alone:   func() bool { return len(s.node.Membership().Boards()) == 1 },
 		CatchUp: s.node.ReadIndex, Others: s.otherBackups, Logger: s.log,
 	})
 	s.metrics.WatchBackup(s.shipper.State)

@@ -52,7 +52,7 @@ func (c *comparison) Leading() bool { return c.server.node.Leading() }
 // List implements scrub.Members.
 func (c *comparison) List() []uint64 {
 	out := []uint64{c.self()}
-	for _, m := range c.server.node.Membership().Members {
+	for _, m := range c.server.node.Membership().Boards() {
 		if m.ID != out[0] && m.Started() {
 			out = append(out, m.ID)
 		}

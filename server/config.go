@@ -41,6 +41,8 @@ type Config struct {
 	Join            []string // gossip addresses of members, host or host:port
 	Discover        bool     // find members on the local network
 	BootstrapExpect int      // found the cluster together with so many members; 0 or 1: alone
+	ExpectWitness   bool     // the cluster should have a witness
+	WitnessAddress  string   // where to call the witness, host or host:port; empty: it calls the members
 	GossipAddress   string   // host:port for gossip; empty: the default, if the member gossips
 	StrictReconfig  bool     // protect the quorum when members change
 	MaxLearners     int

@@ -26,7 +26,7 @@ func (s *Server) onStreamBroken(member uint64) {
 		}
 		rank := 0
 		for _, srv := range s.node.Servers() {
-			if srv.Voter && srv.ID != member && srv.ID < s.dir.Identity().Member() {
+			if srv.Voter && !srv.Witness && srv.ID != member && srv.ID < s.dir.Identity().Member() {
 				rank++
 			}
 		}

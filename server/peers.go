@@ -64,6 +64,8 @@ func (s *Server) openPeers(context.Context) error {
 	if s.tokens != nil {
 		tokens = s.tokens
 	}
+	witnessKeys, witnessTLS := s.witnessTrust()
+	witnessAddress, _ := s.cfg.witnessAddress() // Config.Validate returns the error
 	s.local = cluster.New(cluster.Config{
 		Identity: clusterIdentity(s.dir.Identity()), SaveIdentity: s.saveClusterIdentity, LastLogIndex: last,
 		Name: s.cfg.memberName(), StockName: s.cfg.hasStockName(), Board: boardID("/sys"), Version: s.cfg.Version, Format: raftfsm.EntryFormat,
@@ -73,11 +75,13 @@ func (s *Server) openPeers(context.Context) error {
 		Expect: s.cfg.BootstrapExpect, Join: s.cfg.joinAddresses(), Discover: s.cfg.Discover,
 		AutoAdd: s.cfg.usesGossip(), DiskErr: s.diskErr, Backup: s.backupReport,
 		NoData: s.isUnwritten, OnOtherCluster: s.onOtherCluster,
+		WitnessKeys: witnessKeys, WitnessAddress: witnessAddress, ExpectWitness: s.cfg.ExpectWitness || witnessAddress != "", Election: s.cfg.Election,
 		Tokens: tokens, Gossip: s.gossip, Beacon: s.beacon, Roster: roster, Logger: s.log, OnBroken: s.fail,
 	})
 	methods, images := s.comparison.peerMethods()
 	s.peerPort = peer.Open(peer.Config{
 		Listeners: s.peerListeners, TLS: secure.accept, CallTLS: secure.call, IsPlain: s.local.Plain, LocalAddr: s.chooseLocalAddr(),
+		WitnessTLS: witnessTLS, ServeWitness: s.local.ServeWitness,
 		Self: s.local.Hello, Admit: s.local.Admit, CheckAnswer: s.local.CheckRestore, Addresses: s.local.Addresses, OnRefusal: s.local.HandleRefusal,
 		Services: s.local.Services(append(methods, s.leaderMethods()...), images), OnStreamBroken: s.onStreamBroken, Notices: &s.notices, Logger: s.log,
 	})

@@ -34,8 +34,9 @@ type Survivor struct {
 	Here        bool   `json:"here"`
 	Answers     bool   `json:"answers"`
 	Term, Index uint64 // of the last entry in its log; higher ones mean newer data
-	Leader      bool   `json:"leader"` // it has a leader: the quorum is not lost
-	Voter       bool   `json:"voter"`  // it counts for the quorum
+	Leader      bool   `json:"leader"`            // it has a leader: the quorum is not lost
+	Voter       bool   `json:"voter"`             // it counts for the quorum
+	Witness     bool   `json:"witness,omitempty"` // it has no data, and is not asked
 }
 
 // Survey says what is left of a cluster.
@@ -146,6 +147,8 @@ func (r *Recovery) Survey(ctx context.Context) (*Survey, error) {
 		s := Survivor{ID: datadir.FormatID(m.ID), Name: m.Name, Address: strings.Join(m.PeerURLs, ","), Here: m.ID == id.Member(), Voter: slices.Contains(seen.Voters, m.ID)}
 		if s.Here {
 			s.Answers, s.Term, s.Index = true, seen.Term, seen.Index
+		} else if m.Witness {
+			s.Witness = true
 		} else if d := local.FindMember(ctx, m); d != nil {
 			s.Answers, s.Term, s.Index, s.Leader = true, d.LastTerm, d.Index, d.Leader != 0
 		}

@@ -133,6 +133,9 @@ func (s *Server) listen(context.Context) error {
 	if err := s.cfg.readTokens(s.log); err != nil {
 		return err
 	}
+	if err := s.cfg.checkWitness(); err != nil {
+		return err
+	}
 	var err error
 	s.login, err = login.Open(s.cfg.Login, func(ctx context.Context, index uint64) error { return s.store.WaitApplied(ctx, index) })
 	if err != nil {
@@ -214,6 +217,7 @@ func (s *Server) openDir(context.Context) (err error) {
 	}
 	s.warnOfWritableDir()
 	s.warnOfIgnoredURLs()
+	s.warnOfPair()
 	s.logInitialCluster()
 	if s.dir.Identity().Recovering != "" {
 		return fmt.Errorf("limpet recover did not finish on %s: run it again", s.cfg.DataDir)

@@ -58,7 +58,7 @@ func (s *Server) openState(start *cluster.Start) (err error) {
 	})
 	s.node, err = raftfsm.Open(raftfsm.Config{
 		Dir: s.dir.RaftLog(), MemberID: self, Bootstrap: start.Bootstrap, WasMember: start.WasMember,
-		Store: s.store, Transport: countingTransport{s.transport, s.metrics.Images}, Peers: s.local,
+		Store: s.store, Transport: countingTransport{s.transport, s.metrics.Images}, Peers: s.local, Witnesses: s.local.Witnesses(),
 		ElectionTimeout: s.cfg.Election, HeartbeatTimeout: s.cfg.Election, ProposeTimeout: api.RequestTimeout(s.cfg.Election),
 		MaxRequestBytes: s.cfg.MaxRequestBytes, SnapshotEntries: s.cfg.SnapshotCount, MaxLogBytes: s.cfg.MaxLogBytes, NoSync: s.cfg.NoFsync,
 		Logger:   s.log,
@@ -148,6 +148,7 @@ func (s *Server) buildServices() error {
 		Store: s.store, Node: s.node, Hub: s.hub,
 		MemberID: self, QuotaBytes: s.cfg.QuotaBytes, Version: s.cfg.Version, Peer: s.peerPort.MemberStats, Port: s.peerPort.Stats,
 	})
+	s.metrics.WatchWitness(s.witnessMetrics)
 	s.health = &ops.Health{
 		Alarms: s.alarms, HasLeader: func() bool { return s.node.Leader() != 0 },
 		Learner: func() bool { self := s.node.Membership().Self; return self != nil && self.Learner }, Disk: s.diskErr, Read: s.healthRead,
@@ -232,6 +233,7 @@ func (s *Server) runBackground() error {
 	s.wg.Go(func() { s.watchDiskSpace(ctx) })
 	s.wg.Go(func() { s.local.Run(ctx) })
 	s.wg.Go(func() { s.local.Probe(ctx) })
+	s.wg.Go(func() { s.local.CallWitness(ctx) })
 	s.wg.Go(func() { s.comparison.runRebuilds(ctx) })
 	if s.inPlace != nil {
 		s.wg.Go(func() { s.inPlace.Run(ctx) })

@@ -197,6 +197,9 @@ func (c *Config) checkJoining() error {
 	case c.Token != "" && c.TokenFile != "":
 		return errors.New("--token and --token-file are both given; give one")
 	}
+	if _, err := c.witnessAddress(); err != nil {
+		return err
+	}
 	return checkGossipHosts("gossip-address", []string{c.GossipAddress})
 }
 

@@ -31,6 +31,8 @@ type Member struct {
 	// Restored is the ID of the restore that made the member's data; 0: none, or unknown. Reports have it in
 	// log entries of format 8 (raftfsm).
 	Restored uint64 `json:"restored,omitempty"`
+	// Witness means that the member has no data. It is set only if all members read format 10 (raftfsm).
+	Witness bool `json:"witness,omitempty"`
 }
 
 // Started reports whether the member has ever reported itself.
@@ -154,7 +156,7 @@ func (st *State) memberAdd(c *MemberAdd) error {
 	switch {
 	case st.removed[c.Member.ID]:
 		return ErrMemberRemoved
-	case st.members[c.Member.ID] != nil:
+	case st.members[c.Member.ID] != nil, c.Member.Witness && st.hasWitness():
 		return ErrMemberExists
 	case st.peerURLTaken(c.Member.PeerURLs, c.Member.Replaces):
 		return ErrPeerURLExists
@@ -190,6 +192,9 @@ func (st *State) memberRemove(c *MemberRemove) error {
 	if _, err := st.member(c.ID); err != nil {
 		return err
 	}
+	if st.hasWitness() && !st.hasVotingBoard(c.ID) {
+		return ErrLastBoard
+	}
 	delete(st.members, c.ID)
 	st.removed[c.ID] = true
 	name := strconv.FormatUint(c.ID, 16)
@@ -197,6 +202,15 @@ func (st *State) memberRemove(c *MemberRemove) error {
 	st.kv.SetRecord(recordRemoved, name, []byte("{}"))
 	st.effects.Members = true
 	return nil
+}
+
+func (st *State) hasWitness() bool {
+	return slices.ContainsFunc(st.Members(), func(m *Member) bool { return m.Witness })
+}
+
+// hasVotingBoard reports whether a voter other than except has the data.
+func (st *State) hasVotingBoard(except uint64) bool {
+	return slices.ContainsFunc(st.Members(), func(m *Member) bool { return m.ID != except && m.Started() && !m.Learner && !m.Witness })
 }
 
 func (st *State) memberUpdate(c *MemberUpdate) error {

@@ -27,7 +27,7 @@ func flagsFirst(app *cli.App, line []string) []string {
 			}
 			f := findFlagBelow(below, flagName(word))
 			if f == nil || len(rest) < countFlagWords(f, word) {
-				return slices.Concat(path, rest) // urfave/cli reports the error
+				return slices.Concat(path, flags, rest) // the command itself has the flag, or urfave/cli reports the error
 			}
 			n := countFlagWords(f, word)
 			flags, rest = append(flags, rest[:n]...), rest[n:]

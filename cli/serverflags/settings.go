@@ -191,6 +191,8 @@ func generalSettings() []Setting {
 		listSetting("join", categoryLimpetCluster, "members to join, as host or host:port of their gossip", func(c *C) *[]string { return &c.Join }),
 		boolSetting("discover", categoryLimpetCluster, "find the members to join on the local network; needs the token", func(c *C) *bool { return &c.Discover }),
 		numberSetting("bootstrap-expect", categoryLimpetCluster, "start a new cluster when this many members without data have found each other", func(c *C) *int { return &c.BootstrapExpect }),
+		boolSetting("expect-witness", categoryLimpetCluster, "the cluster is to have a witness (limpet witness --help); status and an alert ask for it until it has joined", func(c *C) *bool { return &c.ExpectWitness }),
+		textSetting("witness-address", categoryLimpetCluster, "host or host:port at which to call a witness that cannot reach this member", func(c *C) *string { return &c.WitnessAddress }),
 		textSetting("gossip-address", categoryLimpetCluster, "host:port for gossip, TCP and UDP (default: 0.0.0.0:2382 with a token, else 127.0.0.1:2382 if gossip is needed)", func(c *C) *string { return &c.GossipAddress }),
 		boolSetting("strict-reconfig-check", categoryEtcdCluster, "refuse changes of members that would endanger the quorum", func(c *C) *bool { return &c.StrictReconfig }),
 		numberSetting("max-learners", categoryEtcdCluster, "maximum number of learners that may be added by hand", func(c *C) *int { return &c.MaxLearners }),

@@ -47,6 +47,7 @@ type Member struct {
 	Auto     bool   // it joined by itself, and is promoted when it is ready
 	Replaces uint64 // the member that it is to replace; 0: none
 	Started  bool   // it has reported itself at least once
+	Witness  bool   // it has no data, so it replaces nobody
 
 	// In raft's configuration:
 	InRaft bool // it is there
@@ -110,7 +111,7 @@ type Step struct {
 //	R4  Promote a learner that joined by itself when it has caught up and has been
 //	    present for Stabilization, if there are fewer than MaxVoters voters, not
 //	    counting those that are being replaced. Operators promote the learners
-//	    that they have added.
+//	    that they have added. A witness is promoted without R5 and MaxVoters.
 //	R5  If the learner was to replace a member that is away, or if a voter has been
 //	    absent for ReplaceAfter, the promotion says that it replaces that one.
 //	    If the number of voters is odd and one of them is absent, but not for so
@@ -283,6 +284,9 @@ func (p *planner) promote() (Step, bool) {
 		m := &p.Members[i]
 		if !p.isReady(m) || !isQuorum(p.voters+1, p.presentVoters+1) {
 			continue
+		}
+		if m.Witness {
+			return Step{Kind: Promote, ID: m.ID, Why: "is a witness and is stable"}, true
 		}
 		gone := p.findPlace(m)
 		if gone == nil && (p.mayReturn(m) || p.standBy()) || p.countVoters(gone) >= p.MaxVoters {

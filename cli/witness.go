@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/printer"
+	"limpet/server/memtune"
+	"limpet/systemd"
+	"limpet/witness"
+	"limpet/witness/link"
+)
+
+// witnessStatusPort is where a witness serves its status by default, on loopback.
+const witnessStatusPort = "2391"
+
+func witnessVariable(flag string) []string {
+	return []string{"LIMPET_WITNESS_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))}
+}
+
+func witnessCommand(version string) *cli.Command {
+	text := func(name, value, usage string) cli.Flag {
+		return &cli.StringFlag{Name: name, Value: value, Usage: usage, EnvVars: witnessVariable(name)}
+	}
+	return &cli.Command{
+		Name:  "witness",
+		Usage: "run the third vote of a cluster of two boards, without the data",
+		Description: "A cluster of two stops if either board is lost. With a witness on any third machine, it\n" +
+			"goes on. The witness never gets the token, and cannot read the data. On a board:\n\n" +
+			"    limpet witness invite >witness.invite\n\n" +
+			"Copy the file to the third machine, and run there:\n\n" +
+			"    limpet witness --invite witness.invite --data-dir witness.limpet\n\n" +
+			"install.sh --witness FILE installs it as a service.",
+		Flags: []cli.Flag{
+			text("invite", "", "file from limpet witness invite; needed at the first start"),
+			text("data-dir", "", "folder for its votes and its log, which must outlive a restart"+requiredMark),
+			text("name", "", "its name in the cluster (default: the hostname)"),
+			text("listen-peer-address", ":"+link.WitnessPort, "host:port at which boards can call it, or off; it also calls them"),
+			text("listen-status-address", "127.0.0.1:"+witnessStatusPort, "host:port for /status, /health, /livez and /metrics, or off"),
+			&cli.GenericFlag{
+				Name: "max-log-bytes", Usage: "bound of the log that it keeps while a board is away", EnvVars: witnessVariable("max-log-bytes"),
+				Value: &cmdline.Amount{Count: witness.DefaultMaxLogBytes}, DefaultText: "64MiB",
+			},
+			text("log-level", "info", "debug, info, warn or error"),
+			text("log-format", "", "json or text (default: text on a terminal, else json)"),
+		},
+		Subcommands: []*cli.Command{witnessInviteCommand(), witnessStatusCommand()},
+		Action:      func(c *cli.Context) error { return runWitness(c, version) },
+	}
+}
+
+// witnessConfig reads the flags of limpet witness. It opens nothing.
+func witnessConfig(c *cli.Context, version string) (cfg witness.Config, err error) {
+	cfg = witness.Config{Dir: c.String("data-dir"), Name: c.String("name"), Version: version, MaxLogBytes: c.Generic("max-log-bytes").(*cmdline.Amount).Count}
+	if cfg.Dir == "" {
+		return cfg, cmdline.NewUsageError(errors.New("--data-dir is missing (the folder for the witness's votes and log); see limpet witness --help"))
+	}
+	if cfg.MaxLogBytes < witness.MinLogBytes {
+		return cfg, cmdline.InvalidValue("max-log-bytes", fmt.Sprint(cfg.MaxLogBytes), "at least 1MiB")
+	}
+	if cfg.Name == "" {
+		if cfg.Name, _ = os.Hostname(); link.CheckName(cfg.Name) != nil {
+			cfg.Name = "witness"
+		}
+	}
+	if err := link.CheckName(cfg.Name); err != nil {
+		return cfg, fmt.Errorf("--name: %w", err)
+	}
+	if file := c.String("invite"); file != "" {
+		cfg.Invite, err = witness.ReadInvite(file)
+	}
+	return cfg, err
+}
+
+// listenUnlessOff listens at the address of a flag. For "off", the listener is nil.
+func listenUnlessOff(c *cli.Context, flag string) (l net.Listener, closeListener func(), err error) {
+	address := strings.TrimSpace(c.String(flag))
+	if strings.EqualFold(address, "off") {
+		return nil, func() {}, nil
+	}
+	if _, port, err := net.SplitHostPort(address); err != nil || port == "" {
+		return nil, nil, cmdline.InvalidValue(flag, address, "HOST:PORT, :PORT or off")
+	}
+	if l, err = net.Listen("tcp", address); err != nil {
+		return nil, nil, fmt.Errorf("%w; give another --%s, or off", err, flag)
+	}
+	return l, func() { _ = l.Close() }, nil
+}
+
+func runWitness(c *cli.Context, version string) error {
+	if c.NumFlags() == 0 && !c.IsSet("data-dir") {
+		return cli.ShowSubcommandHelp(c)
+	}
+	cfg, err := witnessConfig(c, version)
+	if err != nil {
+		return err
+	}
+	format := c.String("log-format")
+	if format == "" {
+		if format = "json"; printer.IsTerminal(os.Stderr) {
+			format = "text"
+		}
+	}
+	log, err := openLog(c.String("log-level"), format, "stderr")
+	if err != nil {
+		return err
+	}
+	defer log.close()
+	peers, closePeers, err := listenUnlessOff(c, "listen-peer-address")
+	if err != nil {
+		return err
+	}
+	defer closePeers()
+	status, closeStatus, err := listenUnlessOff(c, "listen-status-address")
+	if err != nil {
+		return err
+	}
+	defer closeStatus()
+	cfg.Listener, cfg.Logger = peers, log.Logger
+	return serveWitness(c.Context, cfg, status)
+}
+
+// serveWitness runs a witness until it gets a signal or is removed. status may be nil.
+func serveWitness(ctx context.Context, cfg witness.Config, status net.Listener) error {
+	signal.Ignore(syscall.SIGHUP) // there is nothing to reload
+	ctx, stop := signal.NotifyContext(ctx, stopSignals()...)
+	defer stop()
+	runtime.MemProfileRate = 0
+	w, err := witness.Open(cfg)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	if status != nil {
+		srv := &http.Server{
+			Handler: w.Handler(), ReadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10,
+			ErrorLog: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
+		}
+		defer func() { _ = srv.Close() }()
+		// Owner: this call; ends with srv.
+		go func() { _ = srv.Serve(status) }()
+	}
+	cfg.Logger.Info("the witness runs", "member", w.Status().ID, "name", cfg.Name, "version", cfg.Version)
+	manager := systemd.FromEnvironment(cfg.Logger)
+	manager.Ready()
+	defer manager.Stopping()
+	// Owner: this call, for both; they end with ctx.
+	go manager.Feed(ctx, w.Alive)
+	go memtune.RunSmall(ctx)
+	select {
+	case <-ctx.Done():
+		cfg.Logger.Info("stopping")
+	case <-w.Removed():
+		cfg.Logger.Warn("the witness has been permanently removed from the cluster; stopping")
+	}
+	return nil
+}

@@ -1,0 +1,107 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/server"
+	"limpet/textfile"
+	"limpet/trust"
+	"limpet/witness"
+)
+
+func witnessInviteCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "invite",
+		Usage: "print the file with which a witness joins this cluster",
+		Description: "Run it on a board, as root or as the user that limpet runs as:\n\n" +
+			"    limpet witness invite >witness.invite\n\n" +
+			"Then give the file to install.sh --witness, or to limpet witness --invite, on a third\n" +
+			"machine. It has the boards' addresses and a certificate for the role of a witness, but\n" +
+			"not the token. Keep it secret. It is valid until the token is replaced.\n\n" +
+			"If the witness cannot reach the boards, start these with --witness-address.",
+		OnUsageError: cmdline.OnUsageError,
+		Flags: []cli.Flag{
+			connect.DataDirFlag(),
+			&cli.StringFlag{Name: "boards", Usage: "where the witness reaches the boards' peer ports, as HOST or HOST:PORT; comma-separated (default: their peer URLs)"},
+			&cli.StringFlag{Name: "token-file", Usage: "file with the cluster's token; with this and --boards, no member need run"},
+			&cli.StringFlag{Name: "check", Usage: "only check that this file is an invite"},
+		},
+		Action: func(c *cli.Context) error {
+			if c.IsSet("check") {
+				_, err := witness.ReadInvite(c.String("check"))
+				return err
+			}
+			inv, err := newInvite(c)
+			if err != nil {
+				return err
+			}
+			if f, ok := c.App.Writer.(*os.File); ok {
+				if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 {
+					_ = f.Chmod(0o600) // the shell has made it readable for all; not every file system has modes
+				}
+			}
+			_, err = c.App.Writer.Write(inv.Text())
+			return err
+		},
+	}
+}
+
+func newInvite(c *cli.Context) (*witness.Invite, error) {
+	token, err := inviteToken(c)
+	if err != nil {
+		return nil, fmt.Errorf("an invite is made from the cluster's token: %w", err)
+	}
+	boards := cmdline.SplitList(c.String("boards"))
+	if len(boards) == 0 {
+		if boards, err = boardAddresses(c); err != nil {
+			return nil, fmt.Errorf("%w; or give the addresses with --boards", err)
+		}
+	}
+	return witness.NewInvite(token, boards)
+}
+
+func inviteToken(c *cli.Context) (trust.Token, error) {
+	if !c.IsSet("token-file") {
+		return localToken(c)
+	}
+	if isToken(c.String("token-file")) {
+		return trust.Token{}, errors.New("--token-file wants the name of a file, and got a token")
+	}
+	text, err := textfile.Read(c.String("token-file"))
+	if err != nil {
+		return trust.Token{}, err
+	}
+	inUse, _, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
+	return trust.ParseToken(inUse)
+}
+
+// boardAddresses asks the member on this machine for the peer addresses of all boards.
+func boardAddresses(c *cli.Context) (addresses []string, err error) {
+	dir, err := connect.DataDir(c)
+	if err != nil {
+		return nil, err
+	}
+	report, err := server.AdminOf(dir).Report(c.Context)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range report.Members {
+		for _, text := range m.PeerURLs {
+			if u, err := url.Parse(text); err == nil && u.Scheme == "https" && !m.IsWitness() {
+				addresses = append(addresses, u.Host)
+			}
+		}
+	}
+	if len(addresses) == 0 {
+		return nil, errors.New("this member knows no boards yet: wait until limpet status lists them")
+	}
+	return addresses, nil
+}

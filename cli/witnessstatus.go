@@ -1,0 +1,95 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/printer"
+	"limpet/witness"
+	"limpet/witness/link"
+)
+
+func witnessStatusCommand() *cli.Command {
+	return &cli.Command{
+		Name:         "status",
+		Usage:        "show the state of the witness on this machine",
+		Description:  "For the state of the cluster, run limpet status on a board.",
+		OnUsageError: cmdline.OnUsageError,
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "address", Usage: "its --listen-status-address", Value: "127.0.0.1:" + witnessStatusPort},
+			printer.OutputFlag(),
+		},
+		Action: func(c *cli.Context) error {
+			if o := c.String("output"); o != "text" && o != "json" {
+				return cmdline.InvalidValue("output", o, "text or json")
+			}
+			s, err := fetchWitnessStatus(c.String("address"))
+			if err != nil {
+				return err
+			}
+			if c.String("output") == "json" {
+				return printer.JSON(c.App.Writer, s)
+			}
+			return printWitnessStatus(c.App.Writer, s)
+		},
+	}
+}
+
+func fetchWitnessStatus(address string) (*witness.Status, error) {
+	if strings.LastIndex(address, ":") == 0 {
+		address = "127.0.0.1" + address
+	}
+	address, err := link.Address(address, witnessStatusPort)
+	if err != nil {
+		return nil, fmt.Errorf("--address: %w", err)
+	}
+	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	resp, err := client.Get((&url.URL{Scheme: "http", Host: address, Path: "/status"}).String())
+	if err != nil {
+		return nil, fmt.Errorf("no witness answers (%w): start it, or give its --listen-status-address as --address. On a board, use limpet status", errors.Unwrap(err))
+	}
+	defer func() { _ = resp.Body.Close() }()
+	s := new(witness.Status)
+	if json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(s) != nil || s.ID == "" {
+		return nil, fmt.Errorf("the program at %s is not a witness: give the witness's --listen-status-address as --address", address)
+	}
+	return s, nil
+}
+
+func printWitnessStatus(w io.Writer, s *witness.Status) error {
+	var b strings.Builder
+	cluster := "in no cluster yet"
+	if s.Cluster != "" {
+		cluster = "of cluster " + s.Cluster
+	}
+	fmt.Fprintf(&b, "witness %s (%s), %s\n%s\n", s.Name, s.ID, cluster, cmp.Or(s.Trouble(), "it has its vote"))
+	if len(s.Boards) > 0 {
+		t := printer.Table{{"BOARD", "ID", "STATE", "ADDRESS"}}
+		for _, board := range s.Boards {
+			state := "away"
+			if board.Connected {
+				state = "connected"
+			}
+			t.Add(printer.Printable(board.Name), board.ID, state, strings.Join(board.Addresses, ","))
+		}
+		if err := t.Print(&b, 0, 3); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(&b, "log: %d entries, %s of at most %s\n", s.LastIndex-s.BaseIndex, printer.SizeText(s.LogBytes), printer.SizeText(s.MaxLogBytes))
+	if s.Overflowed {
+		b.WriteString("older entries were dropped: a board that is away can only catch up from another board\n")
+	}
+	fmt.Fprintf(&b, "since the start: %s received, %s sent\n", printer.SizeText(s.ReceivedBytes), printer.SizeText(s.SentBytes))
+	return printer.Wrapped(w, b.String())
+}

@@ -1,0 +1,96 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"limpet/cluster/plan"
+	"limpet/raftfsm"
+	"limpet/txn"
+	"limpet/witness/link"
+)
+
+// waitingFor returns in words why a witness has no vote yet. mayJoin is true if only the leader's next steps are
+// missing.
+func (w *witnessLinks) waitingFor(n *raftfsm.Node, l *witnessLink) (text string, mayJoin bool) {
+	ms, h := n.Membership(), l.Witness
+	var old []string
+	voters, starting := 0, false
+	for _, m := range ms.Boards() {
+		if m.Started() && m.Format < raftfsm.WitnessFormat {
+			old = append(old, fmt.Sprintf("%s (%s)", m.Name, m.Version))
+		}
+		if !m.Learner {
+			voters++
+		}
+		starting = starting || !m.Started() && (m.Auto || inRaft(n, m.ID)) // its version is not known yet
+	}
+	switch current := ms.Witness(); {
+	case h.Cluster != 0 && h.Cluster != w.self.Identity().Cluster:
+		return fmt.Sprintf("for its own cluster, %x. To join this one, it needs an empty data directory", h.Cluster), false
+	case ms.WasRemoved(h.ID):
+		return "for its removal to be complete", false
+	case n.Leader() == 0:
+		return "for the boards to have a leader", false
+	case len(old) > 0:
+		return "for all members to know witnesses: upgrade " + strings.Join(old, ", "), false
+	case starting:
+		return "for a new member to start; limpet status shows it", false
+	case voters < 2:
+		return "for a second board: one board with a witness would stop if either is lost", false
+	case l.Newest().Is(link.Failed):
+		return "for its disk to work", false
+	case current != nil && current.ID != h.ID && w.answering(current.ID) != nil:
+		return fmt.Sprintf("for the place of witness %[1]s, since a cluster has only one: limpet member remove %[1]s", current.Name), false
+	case current != nil && current.ID != h.ID:
+		return fmt.Sprintf("to replace witness %s, which is away", current.Name), true
+	}
+	return fmt.Sprintf("for its vote, which it gets %s after it has reached the leader", plan.DefaultStabilization), true
+}
+
+// updateWitness adds a witness that asks to join, or updates the record of the present one. A witness cannot propose
+// anything itself.
+func (a *autopilot) updateWitness(ctx context.Context, n *raftfsm.Node) {
+	for _, l := range a.peers.witnesses.all() {
+		cmd := a.witnessCommand(n, l)
+		if cmd == nil {
+			continue
+		}
+		if _, err := n.ProposeAsLeader(ctx, cmd); err != nil {
+			a.self.log.Debug("the record of the witness could not be changed", "error", err)
+		} else if add, ok := cmd.(*txn.MemberAdd); ok {
+			a.self.log.Info("a witness joins", "member", hex(add.Member.ID), "name", add.Member.Name)
+		}
+		return
+	}
+}
+
+// witnessCommand returns the next change of the membership for a witness; nil if there is none. A witness that is
+// replaced is removed first: it is away, so that costs no vote, and there are never two.
+func (a *autopilot) witnessCommand(n *raftfsm.Node, l *witnessLink) txn.Command {
+	ms, h := n.Membership(), l.Witness
+	current := ms.Witness()
+	record := &txn.Member{ID: h.ID, Name: h.Name, Version: h.Version, PeerURLs: []string{urlAt("https", l.address)}, Witness: true, Learner: true, Auto: true}
+	if slices.ContainsFunc(ms.Boards(), func(m *txn.Member) bool { return m.Name == h.Name }) {
+		record.Name += "-witness"
+	}
+	if current != nil && current.ID == h.ID {
+		if sameRecord(current, record) {
+			return nil
+		}
+		return record
+	}
+	switch _, mayJoin := a.peers.witnesses.waitingFor(n, l); {
+	case !mayJoin:
+	case current != nil:
+		if since := a.absentSince[current.ID]; !since.IsZero() && time.Since(since) >= plan.DefaultStabilization {
+			return &txn.MemberRemove{ID: current.ID}
+		}
+	case !slices.ContainsFunc(n.Servers(), func(s raftfsm.Server) bool { return s.Witness }):
+		return &txn.MemberAdd{Member: record}
+	}
+	return nil
+}

@@ -1,0 +1,291 @@
+package cluster
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"limpet/peer"
+	"limpet/raftfsm"
+	"limpet/witness/link"
+)
+
+const (
+	// maxWitnessLinks bounds the witnesses that wait to join.
+	maxWitnessLinks = 8
+	// witnessPause is the pause between two attempts to connect to the witness, and between two checks whether it
+	// must be told something.
+	witnessPause = 500 * time.Millisecond
+	// witnessRefusalPause is the pause after the other side has answered, but no link was made.
+	witnessRefusalPause = 5 * time.Second
+)
+
+// WitnessKeys has what follows from the cluster's tokens for witnesses. trust.Keyring explains the methods.
+type WitnessKeys interface {
+	WitnessIssuer([]*x509.Certificate) string
+	IssueWitness() (credentials []byte, fingerprint string, err error)
+	EntryKeys(cluster uint64) [][]byte
+}
+
+// witnessLinks has this member's links with witnesses, whether they are members or not. It keeps each one informed
+// about the cluster. All methods may be called concurrently.
+type witnessLinks struct {
+	self *localMember
+
+	mu       sync.Mutex // guards the fields below, and witnessLink.token
+	byID     map[uint64]*witnessLink
+	failures map[string]string // by address: why the last attempt to connect has failed
+}
+
+// witnessLink is the link with one witness.
+type witnessLink struct {
+	*link.Client
+	address string // where it listens, as far as this member can tell
+	token   string // fingerprint of the token from which it has its credentials
+}
+
+// Link implements raftfsm.Witnesses.
+func (w *witnessLinks) Link(id uint64) *link.Client {
+	if l := w.lookup(id); l != nil {
+		return l.Client
+	}
+	return nil
+}
+
+// EntryKeys implements raftfsm.Witnesses.
+func (w *witnessLinks) EntryKeys() [][]byte {
+	return w.self.cfg.WitnessKeys.EntryKeys(w.self.Identity().Cluster)
+}
+
+func (w *witnessLinks) lookup(id uint64) *witnessLink {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.byID[id]
+}
+
+// all returns the links, sorted by ID.
+func (w *witnessLinks) all() (out []*witnessLink) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(w.byID)) {
+		out = append(out, w.byID[id])
+	}
+	return out
+}
+
+// answering returns the link with a witness; nil if there is none, or if it does not answer.
+func (w *witnessLinks) answering(id uint64) *witnessLink {
+	if l := w.lookup(id); l != nil && l.Silence() < absentAfter {
+		return l
+	}
+	return nil
+}
+
+// serve uses a connection until it ends. It returns an error if it does not become a link. dialed is the address
+// that this member has called; empty if the witness has called.
+func (w *witnessLinks) serve(conn peer.WitnessConn, dialed string) error {
+	defer func() { _ = conn.Close() }()
+	n, h := w.self.node.Load(), w.self.Hello()
+	if n == nil || w.self.Identity().Forming {
+		return errors.New("this member is in no cluster yet")
+	}
+	c, err := link.Greet(conn, link.Hello{ID: h.ID, Instance: h.Instance, Cluster: h.Cluster, Name: h.Name, Version: h.Version, ElectionMs: w.self.cfg.Election.Milliseconds()})
+	if err != nil {
+		return err
+	}
+	l := &witnessLink{Client: c, address: dialed, token: w.self.cfg.WitnessKeys.WitnessIssuer(conn.Certificates())}
+	if dialed == "" {
+		l.address = replacePort(conn.RemoteAddr().String(), strconv.Itoa(int(uint16(c.Witness.Port))))
+	}
+	refusal := w.check(n.Membership(), c.Witness)
+	if refusal == nil {
+		conn.SetMember(c.Witness.ID)
+		defer w.add(l)()
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	// Owner: this call; ends with the connection.
+	go func() {
+		defer cancel()
+		w.self.log.Debug("a link with a witness has ended", "member", hex(c.Witness.ID), "error", c.Run())
+	}()
+	if refusal != nil {
+		_ = c.Inform(ctx, link.Info{Waiting: "to be accepted: " + refusal.Error()}) // it is refused either way
+		c.Close()
+	} else {
+		w.keepInformed(ctx, n, l)
+	}
+	<-ctx.Done()
+	return refusal
+}
+
+// check returns why a witness gets no link.
+func (w *witnessLinks) check(ms *raftfsm.Membership, h link.Hello) error {
+	m, old := ms.Member(h.ID), w.lookup(h.ID)
+	switch {
+	case m != nil && !m.Witness, link.CheckName(h.Name) != nil, len(h.Version) > 100, !strconv.CanBackquote(h.Version):
+		return errors.New("its ID, name or version is not valid")
+	case m == nil && old == nil && len(w.all()) >= maxWitnessLinks:
+		return errors.New("too many witnesses ask to join")
+	case old != nil && old.Witness.Instance != h.Instance:
+		ctx, cancel := context.WithTimeout(context.Background(), aliveTimeout)
+		defer cancel()
+		if _, err := old.Call(ctx, link.Request{Op: link.Ping}); err == nil {
+			return fmt.Errorf("witness %x runs at %s, as another process: one of the two data directories is a copy", h.ID, old.address)
+		}
+	}
+	return nil
+}
+
+// add makes l the link with its witness, and closes an older one. The result undoes it.
+func (w *witnessLinks) add(l *witnessLink) (remove func()) {
+	id := l.Witness.ID
+	w.mu.Lock()
+	old := w.byID[id]
+	w.byID[id] = l
+	clear(w.failures)
+	w.mu.Unlock()
+	if old != nil {
+		old.Close()
+	}
+	w.self.Wake()
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.byID[id] == l {
+			delete(w.byID, id)
+		}
+	}
+}
+
+// keepInformed tells a witness each change of the cluster, until ctx ends. It also renews its credentials.
+func (w *witnessLinks) keepInformed(ctx context.Context, n *raftfsm.Node, l *witnessLink) {
+	var told *link.Info
+	for ctx.Err() == nil {
+		applied := n.Status().Applied // read first, so that the rest is at least as new
+		info := w.infoFor(n, l)
+		message, token := info, w.tokenOf(l)
+		if ms := n.Membership(); ms.Member(l.Witness.ID) != nil && token != ms.Rotation.To && w.self.cfg.Tokens.Fingerprints()[0] == ms.Rotation.To {
+			if credentials, issuer, err := w.self.cfg.WitnessKeys.IssueWitness(); err == nil {
+				message.Credentials, token = credentials, issuer
+			}
+		}
+		if !reflect.DeepEqual(&message, told) {
+			if message.Applied = applied; l.Inform(ctx, message) == nil {
+				w.mu.Lock()
+				told, l.token = &info, token
+				w.mu.Unlock()
+			} else {
+				pause(ctx, witnessRefusalPause)
+			}
+		}
+		pause(ctx, witnessPause)
+	}
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+func (w *witnessLinks) tokenOf(l *witnessLink) string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return l.token
+}
+
+func (w *witnessLinks) infoFor(n *raftfsm.Node, l *witnessLink) link.Info {
+	ms, id := n.Membership(), l.Witness.ID
+	info := link.Info{Voter: hasVote(n, id), Removed: ms.WasRemoved(id) && !inRaft(n, id), Recovered: ms.Recovered}
+	if !info.Voter {
+		info.Waiting, _ = w.waitingFor(n, l)
+	}
+	for _, m := range ms.Boards() {
+		b := link.Board{ID: m.ID, Name: m.Name}
+		for _, u := range m.PeerURLs {
+			if address := addressOf([]string{u}); !strings.HasPrefix(address, peer.UnixPrefix) {
+				b.Addresses = append(b.Addresses, address)
+			}
+		}
+		if m.Started() {
+			info.Boards = append(info.Boards, b)
+		}
+	}
+	return info
+}
+
+// dial connects to the witness whenever there is no link with it, until ctx ends.
+func (w *witnessLinks) dial(ctx context.Context, port *peer.Port) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	var busy sync.Map // the addresses of the goroutines below
+	for ; ctx.Err() == nil && w.self.cfg.WitnessKeys != nil; pause(ctx, witnessPause) {
+		for _, address := range w.addresses() {
+			if _, was := busy.LoadOrStore(address, true); was {
+				continue
+			}
+			// Owner: this call; ends with ctx.
+			wg.Go(func() {
+				defer busy.Delete(address)
+				w.dialOnce(ctx, port, address)
+			})
+		}
+	}
+}
+
+// addresses returns where a witness without a link may be.
+func (w *witnessLinks) addresses() (out []string) {
+	m := w.self.node.Load().Membership().Witness()
+	if m != nil && w.lookup(m.ID) != nil || w.self.Identity().Forming {
+		return nil
+	}
+	if m != nil && len(w.all()) == 0 { // another witness may have that address now
+		if address := addressOf(m.PeerURLs); !strings.HasSuffix(address, ":0") {
+			out = append(out, address)
+		}
+	}
+	if address := w.self.cfg.WitnessAddress; address != "" {
+		out = append(out, address)
+	}
+	return out
+}
+
+func (w *witnessLinks) dialOnce(ctx context.Context, port *peer.Port, address string) {
+	conn, err := port.DialWitness(ctx, address)
+	if err == nil {
+		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+		err = w.serve(conn, address)
+	}
+	if err == nil {
+		return
+	}
+	w.mu.Lock()
+	w.failures[address] = link.Explain(err)
+	w.mu.Unlock()
+	if op := new(net.OpError); !errors.As(err, &op) || op.Op != "dial" {
+		pause(ctx, witnessRefusalPause)
+	}
+}
+
+// failureText returns why this member could not connect to the witness, in parentheses; empty if it has not tried.
+func (w *witnessLinks) failureText() (text string) {
+	addresses := slices.Compact(w.addresses())
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, address := range addresses {
+		if reason := w.failures[address]; reason != "" {
+			text += " (" + address + ": " + reason + ")"
+		}
+	}
+	return text
+}

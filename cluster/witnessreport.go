@@ -1,0 +1,133 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"limpet/peer"
+	"limpet/raftfsm"
+	"limpet/witness/link"
+)
+
+// The roles of a witness in a Report, with and without its vote.
+const (
+	roleWitness        = "witness"
+	roleJoiningWitness = "joining witness"
+)
+
+// WitnessReport has the state of a witness's log.
+type WitnessReport struct {
+	LogBytes    int64 `json:"log_bytes"`
+	MaxLogBytes int64 `json:"max_log_bytes"`
+	Overflowed  bool  `json:"overflowed"` // it has dropped entries that a board lacks
+}
+
+// IsWitness reports whether the member is a witness, which has no data.
+func (m *MemberReport) IsWitness() bool { return m.Role == roleWitness || m.Role == roleJoiningWitness }
+
+// WitnessState is what a member knows about the witness without asking anybody.
+type WitnessState struct {
+	Expected bool // the cluster has a witness, or should have one
+	Up       bool // it has a vote, answers this member, and its disk works
+	WitnessReport
+}
+
+func (w *witnessLinks) state() WitnessState {
+	s, n := WitnessState{Expected: w.self.cfg.ExpectWitness}, w.self.node.Load()
+	if n == nil {
+		return s
+	}
+	if m := n.Membership().Witness(); m != nil {
+		s.Expected = true
+		if l := w.answering(m.ID); l != nil {
+			s.Up, s.WitnessReport = hasVote(n, m.ID) && !l.Newest().Is(link.Failed), l.report()
+		}
+	}
+	return s
+}
+
+func (l *witnessLink) report() WitnessReport {
+	resp := l.Newest()
+	return WitnessReport{int64(resp.LogBytes), l.Witness.MaxLogBytes, resp.Is(link.Overflowed)}
+}
+
+// describe returns the description of a witness; nil if it does not answer. It counts as having all tokens, since
+// it accepts members with either one. The token in use is that of its credentials.
+func (w *witnessLinks) describe(ctx context.Context, id uint64) *Description {
+	l := w.lookup(id)
+	if l == nil {
+		return nil
+	}
+	resp, err := l.Call(ctx, link.Request{Op: link.Ping})
+	if err != nil && !resp.Is(link.Failed) {
+		return nil
+	}
+	token := w.tokenOf(l)
+	others := slices.DeleteFunc(w.self.cfg.Tokens.Fingerprints(), func(f string) bool { return f == token })
+	return &Description{
+		Hello: peer.Hello{ID: id}, Index: resp.Last.Index, Tokens: append([]string{token}, others...),
+		DiskError: strings.Trim(fmt.Sprintf("%.300q", resp.Data), `"`), witness: new(l.report()),
+	}
+}
+
+// warnings returns what an operator must know about the witness, or about a pair of boards without one.
+func (w *witnessLinks) warnings(n *raftfsm.Node, r *Report) (out []string) {
+	for _, l := range w.all() {
+		if !hasVote(n, l.Witness.ID) {
+			text, _ := w.waitingFor(n, l)
+			out = append(out, fmt.Sprintf("witness %s waits %s", l.Witness.Name, text))
+		}
+	}
+	const invite = "limpet witness invite --help"
+	switch m := n.Membership().Witness(); {
+	case m != nil && w.answering(m.ID) == nil:
+		out = append(out, fmt.Sprintf("%s has no connection with witness %s%s", r.Name, m.Name, w.failureText()))
+	case m != nil || len(out) > 0:
+	case w.self.cfg.ExpectWitness:
+		out = append(out, fmt.Sprintf("the expected witness has not joined%s; see %s", w.failureText(), invite))
+	case len(r.Members) == 2 && !slices.ContainsFunc(r.Members, func(m MemberReport) bool { return !m.votes() }):
+		out = append(out, "a cluster of two stops if either is lost: add a board, or see "+invite)
+	}
+	return append(out, r.lossWarnings()...)
+}
+
+func (m *MemberReport) votes() bool {
+	return m.Role == "leader" || m.Role == "voter" || m.Role == roleWitness
+}
+
+// lossWarnings says what the next loss would do to a cluster with a witness.
+func (r *Report) lossWarnings() (out []string) {
+	i := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.Role == roleWitness })
+	if i < 0 || r.Leader == "" {
+		return nil
+	}
+	var away []string
+	voters, leader := 0, ""
+	for _, m := range r.Members {
+		if m.ID == r.Leader {
+			leader = m.Name
+		}
+		if !m.votes() {
+			continue
+		}
+		if voters++; !m.Answers || m.DiskError != "" {
+			away = append(away, m.Name)
+		}
+	}
+	switch {
+	case voters == 2:
+		return []string{leader + " holds the only complete copy of the data, and the next loss stops the cluster: add a second board"}
+	case len(away) > 0 && voters-len(away) == voters/2+1:
+		out = append(out, fmt.Sprintf("without %s, the next loss stops the cluster", strings.Join(away, " and ")))
+	}
+	switch log := r.Members[i].Witness; {
+	case log == nil || !log.Overflowed:
+	case voters == 3:
+		out = append(out, fmt.Sprintf("the disk of %s holds the only complete copy of the data: the witness has dropped entries that the other board lacks", leader))
+	default:
+		out = append(out, "only the boards that are up to date hold a complete copy of the data: the witness has dropped entries that the others lack")
+	}
+	return out
+}

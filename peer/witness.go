@@ -1,0 +1,70 @@
+package peer
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"slices"
+)
+
+// errWitness means that the caller is a witness, which sends no greeting of this package.
+var errWitness = errors.New("peer: the caller is a witness")
+
+// WitnessConn is a connection with a witness, after the TLS handshake. It never reaches raft's streams or the gRPC
+// services.
+type WitnessConn struct{ *conn }
+
+// Certificates returns those that the witness has presented.
+func (w WitnessConn) Certificates() []*x509.Certificate {
+	return w.Conn.(*tls.Conn).ConnectionState().PeerCertificates
+}
+
+// SetMember counts the connection for a member from now on. Call it once, while nothing is read or written.
+func (w WitnessConn) SetMember(id uint64) { w.port.setMember(w.conn, id) }
+
+// acceptTLS returns the settings for one incoming connection. If the caller asks for the protocol of witnesses, they
+// are Config.WitnessTLS, and isWitness is set.
+func (p *Port) acceptTLS(isWitness *bool) *tls.Config {
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		switch {
+		case p.cfg.WitnessTLS != nil && slices.Equal(hello.SupportedProtos, p.cfg.WitnessTLS.NextProtos):
+			*isWitness = true
+			return p.cfg.WitnessTLS, nil
+		case p.cfg.TLS.GetConfigForClient != nil:
+			return p.cfg.TLS.GetConfigForClient(hello)
+		}
+		return p.cfg.TLS, nil
+	}}
+}
+
+// DialWitness connects to a witness at addr, host:port. It needs Config.WitnessTLS.
+func (p *Port) DialWitness(ctx context.Context, addr string) (WitnessConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
+	defer cancel()
+	raw, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return WitnessConn{}, err
+	}
+	c := p.newConn(raw, 0, "")
+	if c == nil {
+		return WitnessConn{}, net.ErrClosed
+	}
+	t := tls.Client(raw, p.cfg.WitnessTLS)
+	c.setTLS(t)
+	if err := t.HandshakeContext(ctx); err != nil {
+		_ = c.Close()
+		return WitnessConn{}, err
+	}
+	return WitnessConn{c}, nil
+}
+
+// isTrusted reports whether the certificate of the other side of a connection is still accepted.
+func (p *Port) isTrusted(s tls.ConnectionState) bool {
+	cfg := p.cfg.TLS
+	if w := p.cfg.WitnessTLS; w != nil && slices.Contains(w.NextProtos, s.NegotiatedProtocol) {
+		cfg = w
+	}
+	return cfg == nil || cfg.VerifyConnection == nil || cfg.VerifyConnection(s) == nil
+}

@@ -1,0 +1,289 @@
+package raftfsm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"limpet/witness/link"
+)
+
+var (
+	// errNotElected means that the witness did not become leader, or has ceased to lead. That is normal if another
+	// member is elected.
+	errNotElected = errors.New("raftfsm: the witness does not lead")
+	// errBeforeBase means that the witness cannot bring this member up to date.
+	errBeforeBase = errors.New("the witness no longer has the entries that this member lacks")
+)
+
+// witnessCopier brings this member up to date from a witness that has a newer log, and so refuses its vote:
+//
+//  1. The witness becomes a candidate. This member collects the votes for it, since a witness makes no calls.
+//  2. If the witness has won, its entries go to raft as the appends of a leader. It adds none, and commits none.
+//  3. This member starts an election, as if that leader had handed over.
+//
+// These are ordinary steps of raft, so they may stop anywhere.
+type witnessCopier struct {
+	node    *Node
+	due     chan raft.ServerID // of capacity 1
+	waiting atomic.Pointer[waitReason]
+}
+
+// waitReason says why this member cannot be elected. It is valid until a leader is seen.
+type waitReason struct {
+	text  string
+	after *seenLeader
+}
+
+// request makes run copy the log of a witness. It does not block.
+func (w *witnessCopier) request(id raft.ServerID) {
+	select {
+	case w.due <- id:
+	default:
+	}
+}
+
+// WaitingFor returns in words why this member and the witness have not elected a leader; empty if that is unknown.
+func (n *Node) WaitingFor() string {
+	if r := n.witness.copier.waiting.Load(); r != nil && r.after == n.newestLeader.Load() && n.Leader() == 0 {
+		return r.text
+	}
+	return ""
+}
+
+func (w *witnessCopier) setWaiting(text string) {
+	w.waiting.Store(&waitReason{text, w.node.newestLeader.Load()})
+}
+
+func (w *witnessCopier) run() {
+	for n := w.node; ; {
+		var err error
+		select {
+		case <-n.ctx.Done():
+			return
+		case id := <-w.due:
+			err = w.catchUp(id)
+		}
+		if err == nil || errors.Is(err, errNotElected) || errors.Is(err, link.ErrClosed) || n.ctx.Err() != nil {
+			w.setWaiting("")
+			continue
+		}
+		text := fmt.Sprintf("for a board with the newest data: %v. Start that board, and nothing is lost. If it is gone for good, see limpet recover --help", err)
+		if text != n.WaitingFor() {
+			n.log.Warn("waiting: " + text)
+		}
+		w.setWaiting(text)
+	}
+}
+
+func (w *witnessCopier) catchUp(id raft.ServerID) error {
+	n := w.node
+	c, err := n.witnessLink(id)
+	if err != nil {
+		return err
+	}
+	t := &witnessTerm{node: n, link: c, id: id}
+	if err := t.elect(); err != nil {
+		return err
+	}
+	end := t.outline.End().Index
+	n.log.Info("the witness has entries that this member lacks; fetching them", "entries", end-t.common.Index, "term", t.term)
+	for t.common.Index < end {
+		w.setWaiting(fmt.Sprintf("for %d more entries from the witness", end-t.common.Index))
+		if err := t.copyNext(); err != nil {
+			return err
+		}
+	}
+	if n.raft.CurrentTerm() == t.term {
+		n.transport.startElection(serverID(n.cfg.MemberID))
+	}
+	return nil
+}
+
+// witnessTerm is a term in which a witness is a candidate, and then leads.
+type witnessTerm struct {
+	node    *Node
+	link    *link.Client
+	id      raft.ServerID
+	term    uint64
+	outline link.Outline
+	common  link.Position // this member has the witness's log up to here
+}
+
+func (t *witnessTerm) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.id), Addr: []byte(witnessAddress(t.id))}
+}
+
+// elect returns nil if the witness has become leader. Terms change only after a successful pre-vote, and only if
+// the witness can help.
+func (t *witnessTerm) elect() error {
+	n := t.node
+	if err := t.compareLogs(link.Request{Op: link.Describe}); err != nil {
+		return err
+	}
+	t.term = max(t.term, n.raft.CurrentTerm()) + 1
+	if !t.wins(n.raft.GetConfiguration().Configuration(), t.preVote) {
+		return errNotElected
+	}
+	if err := t.compareLogs(link.Request{Op: link.Campaign, Term: t.term - 1}); err != nil {
+		return err
+	}
+	// The own vote comes first: after it, no older leader changes the log from which the configuration is read.
+	self := serverID(n.cfg.MemberID)
+	if !t.vote(self) {
+		return errNotElected
+	}
+	if err := t.findCommon(); err != nil {
+		return err
+	}
+	conf, err := t.configuration()
+	if err == nil && !t.wins(conf, func(id raft.ServerID) bool { return id == self || t.vote(id) }) {
+		return errNotElected
+	}
+	return err
+}
+
+// compareLogs sends a request whose response has an outline.
+func (t *witnessTerm) compareLogs(req link.Request) error {
+	resp, outline, err := t.link.Outline(t.node.ctx, req)
+	if err != nil {
+		return err
+	}
+	if own, err := t.node.lastPosition(); err != nil || !resp.Is(link.OK) || !outline.End().After(own) {
+		return cmp.Or(err, errNotElected)
+	}
+	t.term, t.outline = resp.Term, outline
+	return t.findCommon()
+}
+
+func (t *witnessTerm) findCommon() (err error) {
+	var found bool
+	if t.common, found, err = t.node.commonEntry(t.outline); err == nil && !found {
+		return fmt.Errorf("%w (its log begins after entry %d)", errBeforeBase, t.outline[0].Last)
+	}
+	return err
+}
+
+// configuration returns the newest configuration in the witness's log, which decides who elects it.
+func (t *witnessTerm) configuration() (raft.Configuration, error) {
+	for i, run := range slices.Backward(t.outline) {
+		if i == 0 || !run.Config || run.First <= t.common.Index {
+			continue
+		}
+		var first *raft.Log
+		err := t.read(t.outline[:i].End(), func(logs []*raft.Log) error {
+			first = cmp.Or(first, logs[0])
+			return nil
+		})
+		if err != nil || first.Type != raft.LogConfiguration {
+			return raft.Configuration{}, cmp.Or(err, link.ErrUnreadable)
+		}
+		return raft.DecodeConfiguration(first.Data), nil
+	}
+	return t.node.configurationAt(t.common.Index)
+}
+
+// wins asks all voters of conf at once, and reports whether a quorum is for the witness.
+func (t *witnessTerm) wins(conf raft.Configuration, ask func(raft.ServerID) bool) bool {
+	answers, asked := make(chan bool, len(conf.Servers)), 0
+	for _, s := range conf.Servers {
+		if s.Suffrage == raft.Voter {
+			asked++
+			// Owner: the transport; ends with the answer, or with its timeout.
+			go func() { answers <- s.ID == t.id || !isWitnessAddress(s.Address) && ask(s.ID) }()
+		}
+	}
+	needed := quorumOf(conf)
+	for timeout := time.After(t.node.cfg.ElectionTimeout); needed > 0 && asked >= needed; asked-- {
+		select {
+		case granted := <-answers:
+			if granted {
+				needed--
+			}
+		case <-timeout:
+			return false
+		case <-t.node.ctx.Done():
+			return false
+		}
+	}
+	return needed == 0
+}
+
+// preVote reports whether a board would vote for the witness. It works on a copy of t, since it may
+// still run when wins has returned.
+func (t witnessTerm) preVote(id raft.ServerID) bool {
+	end := t.outline.End()
+	req, resp := &raft.RequestPreVoteRequest{RPCHeader: t.header(), Term: t.term, LastLogIndex: end.Index, LastLogTerm: end.Term}, new(raft.RequestPreVoteResponse)
+	if id == serverID(t.node.cfg.MemberID) {
+		resp, _ = t.node.transport.callSelf(req).(*raft.RequestPreVoteResponse)
+		return resp != nil && resp.Granted
+	}
+	return t.node.transport.RequestPreVote(id, raft.ServerAddress(id), req, resp) == nil && resp.Granted
+}
+
+// vote reports whether a board has voted for the witness.
+func (t *witnessTerm) vote(id raft.ServerID) bool {
+	end := t.outline.End()
+	req, resp := &raft.RequestVoteRequest{RPCHeader: t.header(), Term: t.term, LastLogIndex: end.Index, LastLogTerm: end.Term}, new(raft.RequestVoteResponse)
+	if id == serverID(t.node.cfg.MemberID) {
+		resp, _ = t.node.transport.callSelf(req).(*raft.RequestVoteResponse)
+		return resp != nil && resp.Granted
+	}
+	return t.node.transport.RequestVote(id, raft.ServerAddress(id), req, resp) == nil && resp.Granted
+}
+
+// read fetches some batches after prev, at least one, and calls use with the entries of each.
+func (t *witnessTerm) read(prev link.Position, use func([]*raft.Log) error) error {
+	resp, err := t.link.Call(t.node.ctx, link.Request{Op: link.Read, Term: t.term, At: link.Position{Index: prev.Index + 1}})
+	if err != nil || !resp.Is(link.OK) {
+		return cmp.Or(err, errNotElected)
+	}
+	for keys, rest := t.node.cfg.Witnesses.EntryKeys(), resp.Data; ; {
+		var batch []byte
+		if batch, rest, err = link.CutField(rest); err != nil {
+			return err
+		}
+		logs, err := openBatch(keys, batch, prev, resp.Last.Index)
+		if err != nil {
+			return err
+		}
+		if err := use(logs); err != nil || len(rest) == 0 {
+			return err
+		}
+		prev = endOf(logs)
+	}
+}
+
+func endOf(logs []*raft.Log) link.Position {
+	return link.Position{Index: logs[len(logs)-1].Index, Term: logs[len(logs)-1].Term}
+}
+
+// copyNext adds some entries of the witness to this member's log. Small batches share a write.
+func (t *witnessTerm) copyNext() error {
+	var pending []*raft.Log
+	err := t.read(t.common, func(logs []*raft.Log) (err error) {
+		if pending = append(pending, logs...); countForCall(pending) < len(pending) {
+			err, pending = t.store(pending), nil
+		}
+		return err
+	})
+	if err != nil || len(pending) == 0 {
+		return err
+	}
+	return t.store(pending)
+}
+
+func (t *witnessTerm) store(logs []*raft.Log) error {
+	req := &raft.AppendEntriesRequest{RPCHeader: t.header(), Term: t.term, PrevLogEntry: t.common.Index, PrevLogTerm: t.common.Term, Entries: logs}
+	resp, _ := t.node.transport.callSelf(withoutSnapshot(t.node.transport.snapshotIndex(), req)).(*raft.AppendEntriesResponse)
+	if resp == nil || !resp.Success {
+		return errNotElected
+	}
+	t.common = endOf(logs)
+	return nil
+}

@@ -1,0 +1,160 @@
+package raftfsm
+
+import (
+	"context"
+	"io"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"limpet/witness/link"
+)
+
+// Witnesses gives a Node its links with witnesses.
+type Witnesses interface {
+	// Link returns the current link with a witness; nil if there is none.
+	Link(id uint64) *link.Client
+	// EntryKeys returns the keys of batches. The first one seals them.
+	EntryKeys() [][]byte
+}
+
+// witnessTransport is the transport that raft uses. It turns raft's calls to a witness into requests on its link,
+// and passes on all others.
+type witnessTransport struct {
+	*transport
+	node   *Node
+	copier *witnessCopier
+
+	feedsMu sync.Mutex // guards feeds
+	feeds   map[raft.ServerID]*witnessFeed
+}
+
+func newWitnessTransport(n *Node) *witnessTransport {
+	t := &witnessTransport{
+		transport: n.transport, node: n, feeds: make(map[raft.ServerID]*witnessFeed),
+		copier: &witnessCopier{node: n, due: make(chan raft.ServerID, 1)},
+	}
+	t.confirmer.send = t.sendConfirmation
+	return t
+}
+
+// witnessLink returns the link with a witness, or link.ErrClosed.
+func (n *Node) witnessLink(id raft.ServerID) (*link.Client, error) {
+	if n.cfg.Witnesses != nil {
+		if c := n.cfg.Witnesses.Link(memberID(id)); c != nil {
+			return c, nil
+		}
+	}
+	return nil, link.ErrClosed
+}
+
+func (n *Node) callWitness(ctx context.Context, id raft.ServerID, req link.Request) (link.Response, error) {
+	c, err := n.witnessLink(id)
+	if err != nil {
+		return link.Response{}, err
+	}
+	return c.Call(ctx, req)
+}
+
+// feed returns the feed of a witness for a term in which this member leads. The first call starts it.
+func (t *witnessTransport) feed(id raft.ServerID, term uint64) (*witnessFeed, error) {
+	t.feedsMu.Lock()
+	defer t.feedsMu.Unlock()
+	if !t.node.leadsIn(term) || t.node.ctx.Err() != nil {
+		return nil, errDeposed
+	}
+	f := t.feeds[id]
+	if f == nil || f.term != term {
+		f = newWitnessFeed(t.node, id, term)
+		t.feeds[id] = f
+		// Owner: transport; ends with the term, the witness's membership, or the Node.
+		t.wg.Go(f.run)
+	}
+	return f, nil
+}
+
+// noteCommit is called when the commit index has grown.
+func (t *witnessTransport) noteCommit() {
+	t.feedsMu.Lock()
+	defer t.feedsMu.Unlock()
+	for _, f := range t.feeds {
+		signal(f.advanced)
+	}
+}
+
+// AppendEntries implements raft.Transport.
+func (t *witnessTransport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if !isWitnessAddress(at) {
+		return t.transport.AppendEntries(id, at, req, resp)
+	}
+	f, err := t.feed(id, req.Term)
+	if err != nil {
+		return err
+	}
+	if isHeartbeat(req) && !f.answers() {
+		return errNoAnswer
+	}
+	if !isHeartbeat(req) {
+		if err := f.await(req); err != nil {
+			return err
+		}
+	}
+	term := max(req.Term, f.newerTerm.Load())
+	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: term, LastLog: lastIndexOf(req), Success: term == req.Term}
+	return nil
+}
+
+// InstallSnapshot implements raft.Transport. A snapshot is committed, so raft need not wait for a witness. Its feed
+// sets its base.
+func (t *witnessTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	if !isWitnessAddress(at) {
+		return t.transport.InstallSnapshot(id, at, req, resp, data)
+	}
+	*resp = raft.InstallSnapshotResponse{RPCHeader: req.RPCHeader, Term: req.Term, Success: true}
+	return nil
+}
+
+// sendConfirmation sends a heartbeat of the leaderConfirmer. Unlike raft's own, it always needs a real answer of a
+// witness. But that is not asked while the boards answer.
+func (t *witnessTransport) sendConfirmation(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if !t.node.isWitness(id) {
+		return t.transport.AppendEntries(id, at, req, resp)
+	}
+	f, err := t.feed(id, req.Term)
+	if err == nil && !f.boards().answer {
+		err = f.call(link.Request{Op: link.Heartbeat})
+		resp.Success = err == nil
+	}
+	return err
+}
+
+// RequestVote implements raft.Transport.
+func (t *witnessTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) (err error) {
+	if !isWitnessAddress(at) {
+		return t.transport.RequestVote(id, at, req, resp)
+	}
+	op := link.Vote
+	if req.LeadershipTransfer {
+		op = link.ForcedVote
+	}
+	resp.Term, resp.Granted, err = t.requestVote(id, op, req.Term, link.Position{Index: req.LastLogIndex, Term: req.LastLogTerm})
+	return err
+}
+
+// RequestPreVote implements raft.WithPreVote.
+func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) (err error) {
+	if !isWitnessAddress(at) {
+		return t.transport.RequestPreVote(id, at, req, resp)
+	}
+	resp.Term, resp.Granted, err = t.requestVote(id, link.PreVote, req.Term, link.Position{Index: req.LastLogIndex, Term: req.LastLogTerm})
+	return err
+}
+
+// requestVote asks a witness. If that has a newer log than this member, the copier fetches it.
+func (t *witnessTransport) requestVote(id raft.ServerID, op link.Op, term uint64, last link.Position) (witnessTerm uint64, granted bool, err error) {
+	resp, err := t.node.callWitness(t.node.ctx, id, link.Request{Op: op, Term: term, At: last})
+	if err == nil && resp.Last.After(last) {
+		t.copier.request(id)
+	}
+	return resp.Term, resp.Is(link.OK), err
+}

@@ -1,0 +1,51 @@
+package server
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+
+	"limpet/api/ops"
+	"limpet/cluster"
+	"limpet/witness/link"
+)
+
+// witnessAddress returns WitnessAddress as host:port; empty if there is none.
+func (c *Config) witnessAddress() (string, error) {
+	if c.WitnessAddress == "" {
+		return "", nil
+	}
+	address, err := link.Address(c.WitnessAddress, link.WitnessPort)
+	if err != nil {
+		return "", fmt.Errorf("--witness-address: %w", err)
+	}
+	return address, nil
+}
+
+// checkWitness returns an error if the settings ask for a witness that could not join. It needs readTokens.
+func (c *startConfig) checkWitness() error {
+	if (c.ExpectWitness || c.WitnessAddress != "") && c.tokens == nil {
+		return errors.New("a cluster with a witness needs a token: make one with limpet token generate, and give it to all boards as LIMPET_TOKEN or with --token-file")
+	}
+	return nil
+}
+
+// warnOfPair warns the founders of a cluster of two.
+func (s *Server) warnOfPair() {
+	if s.cfg.BootstrapExpect == 2 && !s.cfg.ExpectWitness && !s.dir.Identity().InCluster() {
+		s.log.Warn("a cluster of two stops if either member is lost: add a third board, or a witness (--expect-witness; see limpet witness invite --help)")
+	}
+}
+
+// witnessTrust returns what this member needs to talk to a witness; nil without a token.
+func (s *Server) witnessTrust() (cluster.WitnessKeys, *tls.Config) {
+	if s.tokens == nil {
+		return nil, nil
+	}
+	return s.cfg.keyring, s.cfg.keyring.TLSForWitness(s.dir.Identity().Member())
+}
+
+func (s *Server) witnessMetrics() ops.Witness {
+	w := s.local.WitnessState()
+	return ops.Witness{Expected: w.Expected, Up: w.Up, OnlyCopy: w.Overflowed, LogBytes: w.LogBytes, MaxLogBytes: w.MaxLogBytes}
+}
