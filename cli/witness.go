@@ -139,6 +139,7 @@ func serveWitness(ctx context.Context, cfg witness.Config, status net.Listener) 
 	ctx, stop := signal.NotifyContext(ctx, stopSignals()...)
 	defer stop()
 	runtime.MemProfileRate = 0
+	memory := memtune.NewSmall()
 	w, err := witness.Open(cfg)
 	if err != nil {
 		return err
@@ -147,7 +148,8 @@ func serveWitness(ctx context.Context, cfg witness.Config, status net.Listener) 
 	if status != nil {
 		srv := &http.Server{
 			Handler: w.Handler(), ReadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10,
-			ErrorLog: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
+			ErrorLog:  slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
+			ConnState: func(net.Conn, http.ConnState) { memory.Unmap() },
 		}
 		defer func() { _ = srv.Close() }()
 		// Owner: this call; ends with srv.
@@ -159,7 +161,7 @@ func serveWitness(ctx context.Context, cfg witness.Config, status net.Listener) 
 	defer manager.Stopping()
 	// Owner: this call, for both; they end with ctx.
 	go manager.Feed(ctx, w.Alive)
-	go memtune.RunSmall(ctx)
+	go memory.Run(ctx)
 	select {
 	case <-ctx.Done():
 		cfg.Logger.Info("stopping")

@@ -9,6 +9,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -83,18 +84,28 @@ func gcPercent(live uint64) int {
 // the page cache.
 func ReleaseMemory() error {
 	debug.FreeOSMemory()
+	mappings, err := programMappings()
+	return errors.Join(err, unmapPages(mappings))
+}
+
+// programMappings returns the unchanged mappings of the program file.
+func programMappings() ([]mapping, error) {
 	if runtime.GOOS != "linux" {
-		return nil
+		return nil, nil
 	}
 	smaps, err := os.ReadFile("/proc/self/smaps")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	exe, err := os.Readlink("/proc/self/exe")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, m := range cleanMappings(smaps, exe) {
+	return cleanMappings(smaps, exe), nil
+}
+
+func unmapPages(mappings []mapping) error {
+	for _, m := range mappings {
 		// The address is from the kernel and not in Go's heap, so it stays a number.
 		if _, _, errno := syscall.Syscall(syscall.SYS_MADVISE, m.start, m.size, syscall.MADV_DONTNEED); errno != 0 {
 			return fmt.Errorf("madvise %x: %w", m.start, errno)
@@ -133,8 +144,9 @@ func cleanMappings(smaps []byte, exe string) []mapping {
 			ok = path == exe && (perm == "r-xp" || perm == "r--p")
 			continue
 		}
+		// A changed page of a private mapping is anonymous. "Dirty" also counts a program that was just installed.
 		var kb int
-		for _, field := range []string{"Private_Dirty:", "Shared_Dirty:", "Anonymous:"} {
+		for _, field := range []string{"Anonymous:", "Swap:"} {
 			if n, _ := fmt.Sscanf(line, field+" %d kB", &kb); n == 1 && kb > 0 {
 				ok = false
 			}

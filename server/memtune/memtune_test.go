@@ -19,6 +19,7 @@ func TestCleanMappings(t *testing.T) {
 	want := []mapping{
 		{0x400000, 0xa00000},  // code
 		{0xe00000, 0x800000},  // constants
+		{0x1680000, 0x80000},  // dirty only in the page cache, since the file is new
 		{0x2000000, 0x100000}, // the last one, with no line after it
 	}
 	if got := cleanMappings(smaps, "/opt/limpet"); !reflect.DeepEqual(got, want) {

@@ -2,46 +2,77 @@ package memtune
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"strconv"
+	"strings"
 	"time"
 )
 
 const (
 	// smallPercent is the GOGC of a process that allocates little.
 	smallPercent = 25
-	// smallResident is the resident memory above which such a process returns what it does not use.
-	smallResident = 12 << 20
-	// smallInterval is the time between two checks of that.
-	smallInterval = 250 * time.Millisecond
+	// smallResident is the resident memory above which such a process unmaps the pages of the program file. The
+	// kernel maps 64 KiB around each page that is touched, so one TLS handshake adds several megabytes.
+	smallResident = 11 << 20
+	// smallGrowth is by how much its own memory may grow before it returns the free part.
+	smallGrowth = 1 << 20
+	// smallInterval is the time between two checks.
+	smallInterval = 100 * time.Millisecond
 )
 
-// RunSmall replaces Run for a process that needs only a small part of the program and little CPU, as a witness does.
-func RunSmall(ctx context.Context) {
+// Small keeps the memory low in a process that needs a small part of the program and little CPU, as a witness does.
+// It ignores errors, since an operator could not do anything about them.
+type Small struct{ program []mapping }
+
+// NewSmall sets up the runtime, and returns the memory that only the start has needed.
+func NewSmall() *Small {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(smallPercent)
 	}
 	runtime.GOMAXPROCS(1) // each further processor has its own caches of the heap
-	for {
-		pause := smallInterval
-		if resident() > smallResident {
-			_ = ReleaseMemory()  // an operator could not do anything about the error
-			pause = tuneInterval // the memory may be in use
+	program, _ := programMappings()
+	debug.FreeOSMemory()
+	s := &Small{program}
+	s.Unmap()
+	return s
+}
+
+// Unmap unmaps the pages of the program file. Call it after work that is rare.
+func (s *Small) Unmap() { _ = unmapPages(s.program) }
+
+// Run replaces the function Run.
+func (s *Small) Run(ctx context.Context) {
+	statm, err := os.Open("/proc/self/statm")
+	if err != nil {
+		return
+	}
+	defer func() { _ = statm.Close() }()
+	ticker := time.NewTicker(smallInterval)
+	defer ticker.Stop()
+	_, ownAtStart := resident(statm)
+	for freed := time.Now(); ctx.Err() == nil; <-ticker.C {
+		if _, own := resident(statm); own > ownAtStart+smallGrowth && time.Since(freed) > tuneInterval {
+			debug.FreeOSMemory()
+			freed = time.Now()
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
+		if all, _ := resident(statm); all > smallResident {
+			s.Unmap()
 		}
 	}
 }
 
-// resident returns the resident memory of the process in bytes; 0 if it is unknown.
-func resident() int64 {
-	var all, pages int64
-	statm, _ := os.ReadFile("/proc/self/statm")
-	_, _ = fmt.Sscan(string(statm), &all, &pages)
-	return pages * int64(os.Getpagesize())
+// resident returns the resident memory of the process in bytes, with and without pages of files.
+func resident(statm *os.File) (all, own int64) {
+	var text [128]byte
+	n, _ := statm.ReadAt(text[:], 0)
+	fields := strings.Fields(string(text[:n]))
+	if len(fields) < 3 {
+		return 0, 0
+	}
+	pages, _ := strconv.ParseInt(fields[1], 10, 64)
+	shared, _ := strconv.ParseInt(fields[2], 10, 64)
+	size := int64(os.Getpagesize())
+	return pages * size, (pages - shared) * size
 }
