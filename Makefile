@@ -17,6 +17,10 @@ MIRROR  ?= $(shell sed -n 's/^MIRROR=.*MIRROR:-\(.*\)}$$/\1/p' "$(DIST)/install.
 TAGS    := grpcnotrace,urfave_cli_no_docs,nethttpomithttp2
 # Packages that serve no request are compiled without inlining, which saves a megabyte.
 COLD    := limpet/cli/... limpet/archive limpet/backup limpet/migrate filippo.io/... \
+	limpet/witness/... limpet/cluster/... limpet/discovery limpet/server limpet/server/datadir limpet/trust \
+	limpet/certs limpet/scrub limpet/systemd limpet/api/ops github.com/hashicorp/memberlist \
+	github.com/prometheus/procfs/... github.com/prometheus/common/... go.etcd.io/bbolt \
+	github.com/cheggaaa/... github.com/clipperhouse/... gopkg.in/ini.v1 github.com/hashicorp/go-hclog \
 	go.etcd.io/etcd/etcdctl/... github.com/spf13/... github.com/urfave/... \
 	github.com/olekukonko/... go.yaml.in/... github.com/minio/minio-go/... github.com/miekg/dns \
 	go.uber.org/zap/... go.etcd.io/etcd/client/... github.com/tinylib/... github.com/hashicorp/go-sockaddr \

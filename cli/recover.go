@@ -118,8 +118,10 @@ func printSurvey(w io.Writer, s *server.Survey, output string) error {
 			notes = append(notes, "has most")
 		}
 		if m.Witness {
-			_, _ = fmt.Fprintf(tw, "%s\t%s\t-\t-\twitness, not asked: if it runs, first start this member and see limpet status\n", m.Name, m.ID)
-			continue
+			notes = append(notes, "witness")
+		}
+		if m.TooFarAhead {
+			notes = append(notes, "no longer has the entries that the others lack")
 		}
 		if !m.Answers {
 			_, _ = fmt.Fprintf(tw, "%s\t%s\t-\t-\tdoes not answer at %s\n", m.Name, m.ID, m.Address)

@@ -73,6 +73,8 @@ var forms = []struct {
 	{"token-file", "/t", func(c server.Config) any { return c.TokenFile }, "/t"},
 	{"join", "a,b:1", func(c server.Config) any { return c.Join }, []string{"a", "b:1"}},
 	{"discover", "true", func(c server.Config) any { return c.Discover }, true},
+	{"expect-witness", "true", func(c server.Config) any { return c.ExpectWitness }, true},
+	{"witness-address", "nas:2390", func(c server.Config) any { return c.WitnessAddress }, "nas:2390"},
 	{"bootstrap-expect", "3", func(c server.Config) any { return c.BootstrapExpect }, 3},
 	{"gossip-address", "0.0.0.0:1", func(c server.Config) any { return c.GossipAddress }, "0.0.0.0:1"},
 	{"strict-reconfig-check", "false", func(c server.Config) any { return c.StrictReconfig }, false},

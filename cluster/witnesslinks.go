@@ -118,7 +118,7 @@ func (w *witnessLinks) serve(conn peer.WitnessConn, dialed string) error {
 		w.self.log.Debug("a link with a witness has ended", "member", hex(c.Witness.ID), "error", c.Run())
 	}()
 	if refusal != nil {
-		_ = c.Inform(ctx, link.Info{Waiting: "to be accepted: " + refusal.Error()}) // it is refused either way
+		_ = c.Inform(ctx, link.Info{Refused: refusal.Error()}) // it is refused either way
 		c.Close()
 	} else {
 		w.keepInformed(ctx, n, l)

@@ -8,6 +8,7 @@ import (
 
 	"limpet/peer"
 	"limpet/raftfsm"
+	"limpet/txn"
 	"limpet/witness/link"
 )
 
@@ -130,4 +131,26 @@ func (r *Report) lossWarnings() (out []string) {
 		out = append(out, "only the boards that are up to date hold a complete copy of the data: the witness has dropped entries that the others lack")
 	}
 	return out
+}
+
+// AskWitness asks a witness for its log, and whether it follows a leader. The outline is nil if it does not answer.
+// AskWitness works before Enter and SetNode.
+func (l *Local) AskWitness(ctx context.Context, m *txn.Member) (outline link.Outline, hasLeader bool) {
+	conn, err := l.peers.port.DialWitness(ctx, addressOf(m.PeerURLs))
+	if err != nil {
+		return nil, false
+	}
+	defer func() { _ = conn.Close() }()
+	h := l.Hello()
+	c, err := link.Greet(conn, link.Hello{ID: h.ID, Cluster: h.Cluster, Name: h.Name, ElectionMs: absentAfter.Milliseconds()})
+	if err != nil || c.Witness.ID != m.ID {
+		return nil, false
+	}
+	// Owner: this call; ends with the connection.
+	go func() { _ = c.Run() }()
+	resp, outline, err := c.Outline(ctx, link.Request{Op: link.Describe})
+	if err != nil {
+		return nil, false
+	}
+	return outline, !resp.Is(link.OK)
 }

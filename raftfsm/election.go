@@ -112,5 +112,5 @@ func (n *Node) askContact(ctx context.Context, s Server, leader, term uint64) (L
 		return n.cfg.Peers.LeaderContact(ctx, s.ID, leader, term)
 	}
 	resp, err := n.callWitness(ctx, serverID(s.ID), link.Request{Op: link.Ping})
-	return LeaderContact{Lost: resp.Term == term && !resp.Is(link.OK)}, err
+	return LeaderContact{Lost: resp.Term == term && resp.Is(link.OK)}, err
 }

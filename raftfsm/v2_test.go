@@ -27,7 +27,7 @@ func (c *cluster) reportNewestFormat() {
 		c.t.Fatal(err)
 	}
 	for _, p := range c.members {
-		testtime.Until(c.t, "a member to know that all read the newest entries", func() bool { return p.Membership().Format() == newestFormat })
+		testtime.Until(c.t, "a member to know that all read the newest entries", func() bool { return p.Membership().Format() == BoardsFormat })
 	}
 }
 

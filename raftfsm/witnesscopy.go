@@ -17,6 +17,8 @@ var (
 	// errNotElected means that the witness did not become leader, or has ceased to lead. That is normal if another
 	// member is elected.
 	errNotElected = errors.New("raftfsm: the witness does not lead")
+	// errOtherLeader means that the cluster goes on without this member.
+	errOtherLeader = errors.New("the witness follows a leader that does not reach this member")
 	// errBeforeBase means that the witness cannot bring this member up to date.
 	errBeforeBase = errors.New("the witness no longer has the entries that this member lacks")
 )
@@ -74,6 +76,9 @@ func (w *witnessCopier) run() {
 			continue
 		}
 		text := fmt.Sprintf("for a board with the newest data: %v. Start that board, and nothing is lost. If it is gone for good, see limpet recover --help", err)
+		if errors.Is(err, errOtherLeader) {
+			text = fmt.Sprintf("for the other boards: %v. Check the network between them", err)
+		}
 		if text != n.WaitingFor() {
 			n.log.Warn("waiting: " + text)
 		}
@@ -153,6 +158,9 @@ func (t *witnessTerm) compareLogs(req link.Request) error {
 	resp, outline, err := t.link.Outline(t.node.ctx, req)
 	if err != nil {
 		return err
+	}
+	if req.Op == link.Describe && !resp.Is(link.OK) {
+		return errOtherLeader
 	}
 	if own, err := t.node.lastPosition(); err != nil || !resp.Is(link.OK) || !outline.End().After(own) {
 		return cmp.Or(err, errNotElected)

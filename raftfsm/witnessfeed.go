@@ -16,8 +16,8 @@ const (
 	witnessIdleHeartbeat = 2 * time.Second
 	// witnessTrimPause and witnessIdlePause are the least times between two new bases of a witness: if it has
 	// entries that it can drop, and if it has none. Each base is a write to its disk.
-	witnessTrimPause = 2 * time.Second
-	witnessIdlePause = time.Minute
+	witnessTrimPause = 5 * time.Second
+	witnessIdlePause = time.Hour
 	// witnessBatchBytes bounds the entries of a batch before compression. A larger entry is sent alone.
 	witnessBatchBytes = 256 << 10
 )
@@ -40,12 +40,12 @@ type witnessFeed struct {
 
 	match     atomic.Uint64 // the witness has this leader's log up to here, as entries or as its base
 	newerTerm atomic.Uint64 // the witness's term if that is above term, else 0
+	lastSent  atomic.Pointer[time.Time]
 
 	// The fields below are only for the goroutine of run.
 	inStep       bool      // the logs were compared, and no request has failed since
 	base         uint64    // the newest base that the witness is known to have
 	baseSet      time.Time // when this feed has set it
-	lastSent     time.Time
 	boardsStored uint64
 	boardsMoved  time.Time // when the boards last had all entries, or stored more
 }
@@ -124,15 +124,25 @@ func (f *witnessFeed) boards() boardProgress {
 
 func (f *witnessFeed) run() {
 	for !f.hasEnded() {
-		began := time.Now()
 		switch sent, err := f.step(); {
 		case err != nil:
 			f.inStep = false
 			f.wait(nil)
-		case sent:
-			f.lastSent = began
-		default:
+		case !sent:
 			f.wait(f.due)
+		}
+	}
+}
+
+// sendHeartbeats runs beside run, so that no batch waits for the answer to a heartbeat.
+func (f *witnessFeed) sendHeartbeats() {
+	for ; !f.hasEnded(); f.wait(nil) {
+		pause := witnessIdleHeartbeat
+		if !f.boards().answer {
+			pause = 2 * f.tick
+		}
+		if last := f.lastSent.Load(); last == nil || time.Since(*last) >= pause {
+			_ = f.call(link.Request{Op: link.Heartbeat}) // exchange has recorded the outcome
 		}
 	}
 }
@@ -161,8 +171,6 @@ func (f *witnessFeed) step() (sent bool, err error) {
 		return true, f.setBase(base)
 	case needed && last > match:
 		return true, f.sendBatch(c, commit, last)
-	case time.Since(f.lastSent) >= witnessIdleHeartbeat, !boards.answer && time.Since(f.lastSent) >= 2*f.tick:
-		return true, f.call(link.Request{Op: link.Heartbeat})
 	}
 	return false, nil
 }
@@ -248,6 +256,7 @@ func (f *witnessFeed) exchange(send func() (link.Response, error)) error {
 		return errDeposed
 	}
 	began := time.Now()
+	f.lastSent.Store(&began)
 	resp, err := send()
 	if f.node.ctx.Err() != nil {
 		return ErrStopped

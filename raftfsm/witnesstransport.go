@@ -67,8 +67,9 @@ func (t *witnessTransport) feed(id raft.ServerID, term uint64) (*witnessFeed, er
 	if f == nil || f.term != term {
 		f = newWitnessFeed(t.node, id, term)
 		t.feeds[id] = f
-		// Owner: transport; ends with the term, the witness's membership, or the Node.
+		// Owner: transport, for both; they end with the term, the witness's membership, or the Node.
 		t.wg.Go(f.run)
+		t.wg.Go(f.sendHeartbeats)
 	}
 	return f, nil
 }

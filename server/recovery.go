@@ -36,7 +36,9 @@ type Survivor struct {
 	Term, Index uint64 // of the last entry in its log; higher ones mean newer data
 	Leader      bool   `json:"leader"`            // it has a leader: the quorum is not lost
 	Voter       bool   `json:"voter"`             // it counts for the quorum
-	Witness     bool   `json:"witness,omitempty"` // it has no data, and is not asked
+	Witness     bool   `json:"witness,omitempty"` // it has no data
+	// TooFarAhead: it is a witness that has dropped entries which all survivors lack. So it votes for none.
+	TooFarAhead bool `json:"too_far_ahead,omitempty"`
 }
 
 // Survey says what is left of a cluster.
@@ -49,7 +51,7 @@ type Survey struct {
 func (s *Survey) Best() Survivor {
 	best := Survivor{}
 	for _, m := range s.Members {
-		if m.Answers && (m.Term > best.Term || m.Term == best.Term && (m.Index > best.Index || m.Index == best.Index && m.Here)) {
+		if m.Answers && !m.Witness && (m.Term > best.Term || m.Term == best.Term && (m.Index > best.Index || m.Index == best.Index && m.Here)) {
 			best = m
 		}
 	}
@@ -62,7 +64,7 @@ func (s *Survey) Quorum() bool {
 	for _, m := range s.Members {
 		if m.Voter {
 			voters++
-			if m.Answers {
+			if m.Answers && !m.TooFarAhead {
 				answering++
 			}
 		}
@@ -143,16 +145,17 @@ func (r *Recovery) Survey(ctx context.Context) (*Survey, error) {
 	defer cancel()
 	id := r.dir.Identity()
 	out := &Survey{Cluster: id.ClusterID}
-	for _, m := range seen.Membership.Members {
+	for _, m := range seen.Membership.Boards() {
 		s := Survivor{ID: datadir.FormatID(m.ID), Name: m.Name, Address: strings.Join(m.PeerURLs, ","), Here: m.ID == id.Member(), Voter: slices.Contains(seen.Voters, m.ID)}
 		if s.Here {
 			s.Answers, s.Term, s.Index = true, seen.Term, seen.Index
-		} else if m.Witness {
-			s.Witness = true
 		} else if d := local.FindMember(ctx, m); d != nil {
 			s.Answers, s.Term, s.Index, s.Leader = true, d.LastTerm, d.Index, d.Leader != 0
 		}
 		out.Members = append(out.Members, s)
+	}
+	if m := seen.Membership.Witness(); m != nil && r.cfg.keyring != nil {
+		out.addWitness(context.WithoutCancel(ctx), local, m, slices.Contains(seen.Voters, m.ID)) // a board may have used all the time
 	}
 	for _, id := range seen.Voters { // a removed member has its vote until raft's configuration follows
 		if seen.Membership.Member(id) == nil {
@@ -185,9 +188,13 @@ func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err e
 		Identity: clusterIdentity(id), SaveIdentity: func(cluster.Identity) error { return nil }, Name: r.cfg.memberName(),
 		Version: r.cfg.Version, Roster: cluster.OpenRoster(r.dir.File(datadir.PeersFile)), Logger: r.log, OnBroken: func(error) {},
 	})
+	var witnessTLS *tls.Config
+	if r.cfg.keyring != nil {
+		witnessTLS = r.cfg.keyring.TLSForWitness(id.Member())
+	}
 	port := peer.Open(peer.Config{
 		Listeners: []net.Listener{l}, TLS: accept, CallTLS: call, Self: local.Hello, Admit: local.Admit, Addresses: local.Addresses,
-		Services: local.Services(nil), Logger: r.log,
+		Services: local.Services(nil), WitnessTLS: witnessTLS, ServeWitness: local.ServeWitness, Logger: r.log,
 	})
 	local.SetPort(port)
 	return local, func() { _ = port.Close() }, nil

@@ -1,12 +1,16 @@
 package server
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"strings"
 
 	"limpet/api/ops"
 	"limpet/cluster"
+	"limpet/server/datadir"
+	"limpet/txn"
 	"limpet/witness/link"
 )
 
@@ -48,4 +52,15 @@ func (s *Server) witnessTrust() (cluster.WitnessKeys, *tls.Config) {
 func (s *Server) witnessMetrics() ops.Witness {
 	w := s.local.WitnessState()
 	return ops.Witness{Expected: w.Expected, Up: w.Up, OnlyCopy: w.Overflowed, LogBytes: w.LogBytes, MaxLogBytes: w.MaxLogBytes}
+}
+
+// addWitness asks the witness, after the boards.
+func (s *Survey) addWitness(ctx context.Context, local *cluster.Local, m *txn.Member, voter bool) {
+	w := Survivor{ID: datadir.FormatID(m.ID), Name: m.Name, Address: strings.Join(m.PeerURLs, ","), Voter: voter, Witness: true}
+	if outline, hasLeader := local.AskWitness(ctx, m); outline != nil {
+		base, end, best := outline[:1].End(), outline.End(), s.Best()
+		w.Answers, w.Leader, w.Term, w.Index = true, hasLeader, end.Term, end.Index
+		w.TooFarAhead = base.After(link.Position{Index: best.Index, Term: best.Term})
+	}
+	s.Members = append(s.Members, w)
 }

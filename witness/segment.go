@@ -15,7 +15,8 @@ import (
 //	4 bytes   CRC-32C of the batch
 //	bytes     the batch
 //
-// The length has a checksum of its own, so that the search for a record after a damaged one is quick.
+// The length has a checksum of its own, so that the search for a record after a damaged one is quick. Zeros follow
+// the last record.
 const (
 	recordHeadBytes = 12
 	segmentSuffix   = ".batches"
@@ -25,7 +26,8 @@ const (
 type segment struct {
 	link.Run
 	Number uint64 `json:"number"`
-	Bytes  int64  `json:"bytes"`
+	Bytes  int64  `json:"bytes"` // of its records
+	Zeros  int64  `json:"zeros"` // bytes after them
 }
 
 func (s segment) fileName() string { return fmt.Sprintf("%016x%s", s.Number, segmentSuffix) }
@@ -66,6 +68,7 @@ func (s *segment) scan(content []byte) error {
 		}
 		s.Last, s.Bytes = h.Last.Index, s.Bytes+int64(recordHeadBytes+len(batch))
 	}
+	s.Zeros = int64(len(content)) - s.Bytes
 	for rest := content[s.Bytes:]; len(rest) > 0; rest = rest[1:] {
 		if _, _, ok := firstRecord(rest); ok {
 			return errDamaged

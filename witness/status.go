@@ -50,6 +50,7 @@ func (w *Witness) Status() Status {
 		Term: own.Term, BaseIndex: own.Base.Index, LastIndex: own.last.Index, LogBytes: own.logBytes, MaxLogBytes: w.cfg.MaxLogBytes, Overflowed: own.Overflowed,
 		SentBytes: w.links.sent.Load(), ReceivedBytes: w.links.received.Load(),
 	}
+	refusal := w.refusal
 	w.mu.Unlock()
 	if own.Cluster != 0 {
 		s.Cluster = strconv.FormatUint(own.Cluster, 16)
@@ -63,6 +64,8 @@ func (w *Witness) Status() Status {
 		s.Boards = append(s.Boards, BoardStatus{strconv.FormatUint(b.ID, 16), b.Name, b.Addresses, slices.ContainsFunc(connected, isBoard)})
 	}
 	switch {
+	case refusal != "":
+		s.Waiting = "to be accepted: " + refusal
 	case s.connectedBoards() > 0:
 	case len(connected) > 0 && own.Cluster != 0 && connected[0].Cluster != own.Cluster:
 		s.Waiting = fmt.Sprintf("for a board of cluster %x: %s belongs to cluster %x. To join that one, start the witness with an empty data directory", own.Cluster, connected[0].Name, connected[0].Cluster)

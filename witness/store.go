@@ -3,6 +3,7 @@ package witness
 import (
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -90,7 +91,7 @@ func (s *state) outline() link.Outline {
 
 func (s *state) logBytes() (size int64) {
 	for _, seg := range s.Segments {
-		size += seg.Bytes + blockBytes
+		size += seg.Bytes + seg.Zeros + blockBytes
 	}
 	return size
 }
@@ -126,8 +127,10 @@ type store struct {
 }
 
 func newStore(dir string, maxBytes int64) *store {
-	return &store{dir: dir, maxBytes: maxBytes, sync: (*os.File).Sync, freeBytes: freeBytes}
+	return &store{dir: dir, maxBytes: maxBytes, sync: syncData, freeBytes: freeBytes}
 }
+
+func syncData(f *os.File) error { return os.NewSyscallError("fdatasync", unix.Fdatasync(int(f.Fd()))) }
 
 // freeBytes returns the free space on the disk of dir, or very much if that is unknown.
 func freeBytes(dir string) int64 {
@@ -214,22 +217,14 @@ func (s *store) append(h link.Head, batch []byte, commit uint64) error {
 	if s.tail == nil || h.Config || h.Prev != s.last() || h.Prev.Term != h.Last.Term || s.Segments[len(s.Segments)-1].Bytes+size > s.segmentBytes() {
 		return s.beginSegment(h, batch, commit)
 	}
-	if err := s.writeRecord(batch); err != nil {
-		return err
-	}
-	seg := &s.Segments[len(s.Segments)-1]
-	seg.Last, seg.Bytes = h.Last.Index, seg.Bytes+size
-	return nil
+	return s.writeRecord(&s.Segments[len(s.Segments)-1], h, batch)
 }
 
 // beginSegment stores a batch in a new segment. Before that, it makes room for all of the segment.
 func (s *store) beginSegment(h link.Head, batch []byte, commit uint64) (err error) {
 	s.closeTail()
-	seg := segment{
-		Run:    link.Run{First: h.Prev.Index + 1, Last: h.Last.Index, Term: h.Last.Term, Config: h.Config},
-		Number: s.NextSegment, Bytes: int64(recordHeadBytes + len(batch)),
-	}
-	room := min(s.maxBytes, s.logBytes()+s.freeBytes(s.dir)-minFreeBytes) - max(seg.Bytes, s.segmentBytes()) - blockBytes
+	seg := segment{Run: link.Run{First: h.Prev.Index + 1, Term: h.Last.Term, Config: h.Config}, Number: s.NextSegment}
+	room := min(s.maxBytes, s.logBytes()+s.freeBytes(s.dir)-minFreeBytes) - max(int64(recordHeadBytes+len(batch)), s.segmentBytes()) - blockBytes
 	if s.logBytes() > room {
 		// Entries after h.Prev may be those of an older leader, so they are not known to be committed.
 		if err := s.change(func(st *state) { st.trim(room, min(commit, h.Prev.Index)) }); err != nil {
@@ -239,7 +234,7 @@ func (s *store) beginSegment(h link.Head, batch []byte, commit uint64) (err erro
 	if s.tail, err = os.OpenFile(s.path(seg.fileName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 		return err
 	}
-	if err := s.writeRecord(batch); err != nil {
+	if err := s.writeRecord(&seg, h, batch); err != nil {
 		return err
 	}
 	if err := safefile.SyncDir(s.dir); err != nil {
@@ -254,13 +249,26 @@ func (s *store) beginSegment(h link.Head, batch []byte, commit uint64) (err erro
 	})
 }
 
-func (s *store) writeRecord(batch []byte) error {
-	for _, part := range [][]byte{recordHead(batch), batch} {
-		if _, err := s.tail.Write(part); err != nil {
+// writeRecord appends a batch to seg, whose file is tail. The file grows in steps that are filled with zeros. So most
+// syncs change no metadata, and the file system writes no journal.
+func (s *store) writeRecord(seg *segment, h link.Head, batch []byte) error {
+	size := int64(recordHeadBytes + len(batch))
+	parts, zeros := [][]byte{recordHead(batch), batch}, seg.Zeros-size
+	if zeros < 0 {
+		zeros = max(0, min(s.segmentBytes()/16, s.segmentBytes()-seg.Bytes-size))
+		parts = append(parts, make([]byte, zeros))
+	}
+	out := io.NewOffsetWriter(s.tail, seg.Bytes)
+	for _, part := range parts {
+		if _, err := out.Write(part); err != nil {
 			return err
 		}
 	}
-	return s.sync(s.tail)
+	if err := s.sync(s.tail); err != nil {
+		return err
+	}
+	seg.Last, seg.Bytes, seg.Zeros = h.Last.Index, seg.Bytes+size, zeros
+	return nil
 }
 
 // read returns batches from entry index on, as segment.batchesFrom does.

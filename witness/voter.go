@@ -105,7 +105,7 @@ func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Respon
 	}
 	switch req.Op {
 	case link.Ping, link.Inform:
-		return v.hasOtherLeaderLocked(from), nil
+		return !v.hasOtherLeaderLocked(from), nil
 	case link.PreVote, link.Vote, link.ForcedVote:
 		return v.voteLocked(from, req)
 	case link.Heartbeat, link.SetBase, link.Piece:
@@ -117,7 +117,7 @@ func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Respon
 		return ok, err
 	case link.Describe:
 		resp.Data, err = json.Marshal(v.store.outline())
-		return true, err
+		return !v.hasOtherLeaderLocked(from), err
 	case link.Read:
 		if req.Term != v.store.Term || v.store.Vote != v.store.ID || v.leader.board != 0 {
 			return false, nil

@@ -53,8 +53,9 @@ type Witness struct {
 	removed    chan struct{}
 	setRemoved func()
 
-	mu   sync.Mutex // guards info
-	info link.Info  // the newest one
+	mu      sync.Mutex // guards the fields below
+	refusal string     // why a board has closed its link; empty if one has accepted a link since
+	info    link.Info  // the newest one
 }
 
 // Open starts a witness. It connects to the boards in the background.
@@ -158,6 +159,9 @@ func (w *Witness) inform(from *caller, data []byte) error {
 	switch own := w.voter.summary.Load(); {
 	case from.witness != own.ID:
 		return nil
+	case info.Refused != "":
+		w.noteRefusal(from.Name + " refuses it: " + info.Refused)
+		return nil
 	case own.Cluster != 0 && own.Cluster != from.Cluster:
 		if info.Recovered == own.Cluster && time.Since(own.leaderSeen) > recoveredTimeout {
 			return w.startAnew()
@@ -178,10 +182,20 @@ func (w *Witness) inform(from *caller, data []byte) error {
 	})
 }
 
+func (w *Witness) noteRefusal(text string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.refusal == "" {
+		w.cfg.Logger.Warn("the witness is not accepted", "reason", text)
+	}
+	w.refusal = text
+}
+
 // takeInfo keeps info for the status, and reports whether it is the newest one.
 func (w *Witness) takeInfo(info link.Info) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.refusal = ""
 	switch {
 	case info.Applied < w.info.Applied:
 		return false

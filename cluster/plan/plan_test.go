@@ -129,6 +129,8 @@ var nextTable = []struct {
 		members: []Member{voter(1), voter(2), voter(3), auto(4).with(replaces(3))}, want: Step{Kind: Promote, ID: 4}},
 	{name: "R5: a voter that is absent for long is replaced",
 		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), auto(4)}, want: Step{Kind: Promote, ID: 4, Replaces: 3}},
+	{name: "R5: a witness does not replace it",
+		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), auto(4).with(func(m *Member) { m.Witness = true })}, want: Step{Kind: Promote, ID: 4}},
 	{name: "R5: it is replaced even with MaxVoters voters", max: 3,
 		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), auto(4)}, want: Step{Kind: Promote, ID: 4, Replaces: 3}},
 	{name: "R5: only one member replaces it, and MaxVoters holds for the other", max: 3,

@@ -25,8 +25,8 @@ type Op uint64
 
 // The kinds of requests. Each comment names the fields of Request that are used.
 const (
-	Ping       Op = iota + 1 // OK means that the witness has contact with a leader
-	Describe                 // the response has an Outline
+	Ping       Op = iota + 1 // OK unless the witness follows another board
+	Describe                 // the same; the response has an Outline
 	Inform                   // Data is an Info
 	PreVote                  // raft's pre-vote: Term, and At, the end of the candidate's log
 	Vote                     // raft's vote, with the same fields
@@ -139,6 +139,7 @@ type Info struct {
 	Voter     bool    `json:"voter,omitempty"`
 	Removed   bool    `json:"removed,omitempty"`
 	Waiting   string  `json:"waiting,omitempty"`   // why the witness has no vote yet
+	Refused   string  `json:"refused,omitempty"`   // why the board closes the link; no other field is set then
 	Recovered uint64  `json:"recovered,omitempty"` // the cluster from which that of the board was recovered
 	// Credentials replace those of the witness, since the cluster has a new token.
 	Credentials []byte `json:"credentials,omitempty"`

@@ -1,0 +1,287 @@
+package raftfsm
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"limpet/testtime"
+	"limpet/trust"
+	"limpet/txn"
+	"limpet/witness"
+	"limpet/witness/link"
+)
+
+// witnessCluster is a cluster with a real witness. Isolated members still reach it, unless their link is cut.
+type witnessCluster struct {
+	*cluster
+	witness *witness.Witness
+	address string
+	keys    *trust.Keyring
+
+	linksMu sync.Mutex // guards links
+	links   map[uint64]*link.Client
+}
+
+// boardLinks implements Witnesses for one member.
+type boardLinks struct {
+	*witnessCluster
+	id uint64
+}
+
+func (b boardLinks) EntryKeys() [][]byte { return b.keys.EntryKeys(7) }
+
+func (b boardLinks) Link(uint64) *link.Client {
+	b.linksMu.Lock()
+	defer b.linksMu.Unlock()
+	return b.links[b.id]
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func newWitnessCluster(t *testing.T, boards int) *witnessCluster {
+	t.Helper()
+	token, listener := must(trust.ParseToken(trust.GenerateToken())), must(net.Listen("tcp", "127.0.0.1:0"))
+	c := &witnessCluster{address: listener.Addr().String(), keys: must(trust.NewKeyring(token)), links: make(map[uint64]*link.Client)}
+	c.witness = must(witness.Open(witness.Config{
+		Dir: t.TempDir(), Invite: must(witness.NewInvite(token, nil)), MaxLogBytes: witness.MinLogBytes, Listener: listener, Logger: slog.New(slog.DiscardHandler),
+	}))
+	t.Cleanup(c.witness.Close)
+	c.cluster = newCluster(t, boards, c.configure)
+	for id := range c.members {
+		c.openLink(id)
+	}
+	id := must(strconv.ParseUint(c.witness.Status().ID, 16, 64))
+	testtime.Until(t, "the witness to have its vote", func() bool {
+		_, err := c.leader().Propose(t.Context(), &txn.MemberAdd{Member: &txn.Member{ID: id, Name: "w", Witness: true}})
+		return (err == nil || errors.Is(err, txn.ErrMemberExists)) && c.leader().AddServer(id, true) == nil
+	})
+	c.leaderAndFollower()
+	return c
+}
+
+func (c *witnessCluster) configure(cfg *Config) { cfg.Witnesses = boardLinks{c, cfg.MemberID} }
+
+func (c *witnessCluster) openLink(board uint64) {
+	conn := must(tls.Dial("tcp", c.address, c.keys.TLSForWitness(board)))
+	client := must(link.Greet(conn, link.Hello{ID: board, Cluster: 7, ElectionMs: shortTimeout.Milliseconds()}))
+	// Owner: the test; ends with the witness.
+	go func() { _ = client.Run() }()
+	c.linksMu.Lock()
+	defer c.linksMu.Unlock()
+	c.links[board] = client
+}
+
+func (c *witnessCluster) cutLink(board uint64) {
+	c.linksMu.Lock()
+	defer c.linksMu.Unlock()
+	c.links[board].Close()
+	delete(c.links, board)
+}
+
+func (p *peerMember) wantValue(key, want string) {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.t.Context(), testtime.Limit())
+	defer cancel()
+	if err := p.ReadIndex(ctx); err != nil {
+		p.t.Fatalf("member %d: read: %v (it waits %q)", p.id, err, p.WaitingFor())
+	}
+	if got := p.value(key); got != want {
+		p.t.Fatalf("member %d: %s: got %.40q, want %.40q", p.id, key, got, want)
+	}
+}
+
+func incompressible(size int) string {
+	b := make([]byte, size)
+	_, _ = rand.Read(b)
+	return string(b)
+}
+
+// TestWitnessBringsABoardUpToDate lets the boards take turns. They never run together, so each write reaches the other
+// one only through the witness.
+func TestWitnessBringsABoardUpToDate(t *testing.T) {
+	c := newWitnessCluster(t, 2)
+	on, off := c.leaderAndFollower()
+	off.halt()
+	for _, value := range []string{"small", incompressible(400 << 10), strings.Repeat("large", 300<<10)} {
+		for i := range 20 {
+			on.put(fmt.Sprint("k", i), value[:5])
+		}
+		on.put("k", value)
+		on.wantValue("k", value)
+		want := on.hash()
+		on.halt()
+		off.start()
+		on, off = off, on
+		if on.wantValue("k", value); on.hash() != want {
+			t.Fatalf("hash: got %v, want %v", on.hash(), want)
+		}
+	}
+	off.start()
+	testtime.Until(t, "the witness to drop what both boards have", func() bool { return c.witness.Status().LogBytes == 0 })
+}
+
+func TestWitnessGetsNoEntriesThatTheBoardsCommit(t *testing.T) {
+	c := newWitnessCluster(t, 2)
+	value := incompressible(100 << 10)
+	testtime.Until(t, "a write that does not go to the witness", func() bool { // it does if a board stalls
+		before := c.witness.Status().ReceivedBytes
+		c.leader().put("k", value)
+		c.follower().wantValue("k", value)
+		c.leader().put("other", "")
+		return c.witness.Status().ReceivedBytes-before < int64(len(value))
+	})
+	c.witness.Close()
+	c.leader().put("k", "as a pair")
+	c.follower().wantValue("k", "as a pair")
+}
+
+// TestNewLeaderSendsNoBacklog checks that a slow line does not delay a change of leader after a burst.
+func TestNewLeaderSendsNoBacklog(t *testing.T) {
+	c := newWitnessCluster(t, 2)
+	old, next := c.leaderAndFollower()
+	c.cutLink(old.id)
+	c.cutLink(next.id)
+	value := incompressible(500 << 10)
+	old.put("k", value)
+	next.wantValue("k", value)
+	old.halt()
+	c.openLink(next.id)
+	next.put("after", "")
+	if got := c.witness.Status().ReceivedBytes; got > int64(len(value)) {
+		t.Errorf("the witness has received %d bytes, want less than the value that both boards have", got)
+	}
+}
+
+func TestBoardBehindTheWitnessWaits(t *testing.T) {
+	c := newWitnessCluster(t, 2)
+	a, b := c.leaderAndFollower()
+	b.halt()
+	for range 30 {
+		a.put("big", incompressible(100<<10))
+	}
+	a.put("k", "only on a")
+	if s := c.witness.Status(); !s.Overflowed || s.LogBytes > s.MaxLogBytes {
+		t.Fatalf("got %+v, want an overflowed log within its bound", s)
+	}
+	a.halt()
+	b.start()
+	testtime.Until(t, "the board to say why it waits", func() bool { return strings.Contains(b.WaitingFor(), "the witness no longer has") })
+	if b.Leader() != 0 {
+		t.Fatal("a board without the acknowledged writes has a leader")
+	}
+	a.start()
+	b.wantValue("k", "only on a")
+	testtime.Until(t, "the end of the overflow", func() bool { return !c.witness.Status().Overflowed && b.WaitingFor() == "" })
+}
+
+// TestWitnessReplacesEntriesOfAnOldLeader also checks that a leader without any link neither writes nor reads.
+func TestWitnessReplacesEntriesOfAnOldLeader(t *testing.T) {
+	c := newWitnessCluster(t, 2)
+	old, next := c.leaderAndFollower()
+	c.cutLink(old.id)
+	c.isolate(old.id)
+	ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
+	defer cancel()
+	read := make(chan error, 1)
+	// Owner: the test; ends with ctx.
+	go func() { read <- old.ReadIndex(ctx) }()
+	if _, err := old.tryPut(ctx, "lost", "yes"); err == nil || <-read == nil {
+		t.Fatal("a leader that is cut off has answered")
+	}
+	old.halt()
+	next.put("k", "new")
+	next.halt()
+	old.start()
+	c.openLink(old.id)
+	old.wantValue("k", "new")
+	old.wantValue("lost", "")
+}
+
+func TestBoardsThatSeeOnlyTheWitness(t *testing.T) {
+	c := newWitnessCluster(t, 2)
+	a, b := c.leaderAndFollower()
+	c.isolate(b.id)
+	testtime.Until(t, "one board to write, and the other to name the network", func() bool {
+		if b.Leading() {
+			a, b = b, a
+		}
+		_, err := a.tryPut(t.Context(), "k", "new")
+		return err == nil && strings.Contains(b.WaitingFor(), "Check the network")
+	})
+	c.isolate()
+	b.wantValue("k", "new")
+}
+
+func TestFourBoardsAndAWitness(t *testing.T) {
+	c := newWitnessCluster(t, 4)
+	m := c.members
+	m[3].halt()
+	m[4].halt()
+	c.leader().put("k", "on 1, 2 and the witness")
+	m[1].halt()
+	m[2].halt()
+	m[3].start()
+	m[4].start()
+	m[3].wantValue("k", "on 1, 2 and the witness")
+	m[4].wantValue("k", "on 1, 2 and the witness")
+}
+
+// TestWitnessIsElectedByItsOwnConfiguration has a board that does not know of a fourth voter. With the witness it is a
+// quorum of the old configuration only.
+func TestWitnessIsElectedByItsOwnConfiguration(t *testing.T) {
+	c := newWitnessCluster(t, 2)
+	a, b := c.leaderAndFollower()
+	b.halt()
+	late := c.add(3, nil, c.configure) // without a link, so it cannot be elected itself
+	testtime.Until(t, "a fourth voter", func() bool { return c.leader().AddServer(3, true) == nil })
+	a.put("k", "with four voters")
+	a.halt()
+	late.halt()
+	b.start()
+	term, last := c.witness.Status().Term, b.Status().LastIndex
+	testtime.Until(t, "two attempts to elect the witness", func() bool { return c.witness.Status().Term >= term+2 })
+	if got := b.Status().LastIndex; got != last {
+		t.Fatalf("the log has grown from %d to %d: the witness has led with two of four votes", last, got)
+	}
+	late.start()
+	b.wantValue("k", "with four voters")
+}
+
+func TestOpenBatchChecksThePreviousEntry(t *testing.T) {
+	key := make([]byte, 32)
+	batch := must(link.Seal(key, link.Head{Prev: link.Position{Index: 4, Term: 1}, Last: link.Position{Index: 7, Term: 2}}, make([]link.Entry, 3)))
+	for _, c := range []struct{ index, term, last, want uint64 }{
+		{4, 1, 7, 3}, {5, 2, 9, 2}, {4, 1, 5, 1}, // want is the number of entries; 0: an error
+		{4, 2, 7, 0}, {5, 1, 7, 0}, {3, 1, 7, 0}, {7, 2, 7, 0}, {5, 2, 5, 0},
+	} {
+		logs, err := openBatch([][]byte{key}, batch, link.Position{Index: c.index, Term: c.term}, c.last)
+		if uint64(len(logs)) != c.want || (err == nil) != (c.want > 0) {
+			t.Errorf("%+v: got %d entries, %v", c, len(logs), err)
+		}
+	}
+}
+
+func TestFormatFollowsTheWitness(t *testing.T) {
+	ms := &Membership{Members: []*txn.Member{{ID: 1, Name: "a", Format: newestFormat}}}
+	if got := ms.Format(); got != BoardsFormat {
+		t.Errorf("without a witness: got %d, want %d", got, BoardsFormat)
+	}
+	ms.Members = append(ms.Members, &txn.Member{ID: 2, Name: "w", Witness: true})
+	if got := ms.Format(); got != WitnessFormat {
+		t.Errorf("with a witness: got %d, want %d", got, WitnessFormat)
+	}
+}

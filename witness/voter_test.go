@@ -1,0 +1,274 @@
+package witness
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"limpet/witness/link"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// testVoter is a voter with a clock that the test moves.
+type testVoter struct {
+	*voter
+	t     *testing.T
+	clock time.Time
+}
+
+func newTestVoter(t *testing.T, maxBytes int64) *testVoter {
+	v := &testVoter{voter: &voter{store: newStore(t.TempDir(), maxBytes)}, t: t, clock: time.Now()}
+	v.restart()
+	t.Cleanup(func() { v.store.closeTail() })
+	return v
+}
+
+func (v *testVoter) tryRestart() error {
+	v.store.closeTail()
+	next, err := openVoter(newStore(v.store.dir, v.store.maxBytes), slog.New(slog.DiscardHandler))
+	if err == nil {
+		v.voter, next.now = next, func() time.Time { return v.clock }
+	}
+	return err
+}
+
+func (v *testVoter) restart() {
+	v.t.Helper()
+	if err := v.tryRestart(); err != nil {
+		v.t.Fatal(err)
+	}
+}
+
+func (v *testVoter) ask(board uint64, req link.Request) link.Response {
+	return v.handle(&caller{link.Hello{ID: board, Cluster: 7, ElectionMs: 1000}, v.store.ID}, req)
+}
+
+func (v *testVoter) want(ok bool, what string, board uint64, req link.Request) {
+	v.t.Helper()
+	if resp := v.ask(board, req); resp.Is(link.OK) != ok {
+		v.t.Fatalf("%s: got %+v (%s), want OK %t", what, resp, resp.Data, ok)
+	}
+}
+
+func at(index, term uint64) link.Position { return link.Position{Index: index, Term: term} }
+
+// appendOf returns the request of a leader of last.Term with a batch of about 1000 bytes.
+func appendOf(prev, last link.Position, commit uint64) link.Request {
+	batch, _ := link.Seal(make([]byte, 32), link.Head{Prev: prev, Last: last}, nil)
+	batch = append(batch, bytes.Repeat([]byte{1}, 1000)...)
+	return link.Request{Op: link.Piece, Term: last.Term, Commit: commit, Total: uint64(len(batch)), Data: batch}
+}
+
+// fill appends entries from+1 to to of term 1, each in a batch of its own.
+func (v *testVoter) fill(from, to, commit uint64) {
+	v.t.Helper()
+	for i := from; i < to; i++ {
+		v.want(true, "append", 1, appendOf(at(i, min(i, 1)), at(i+1, 1), commit))
+	}
+}
+
+func TestVotes(t *testing.T) {
+	v := newTestVoter(t, MinLogBytes)
+	vote := func(op link.Op, term uint64, last link.Position) link.Request {
+		return link.Request{Op: op, Term: term, At: last}
+	}
+	v.want(true, "a base", 1, link.Request{Op: link.SetBase, Term: 2, At: at(5, 2)})
+	v.want(false, "while the leader is heard", 2, vote(link.PreVote, 3, at(5, 2)))
+	v.want(false, "while the leader is heard", 2, vote(link.Vote, 3, at(5, 2)))
+	v.want(false, "while the leader is heard", 2, link.Request{Op: link.Campaign})
+	v.clock = v.clock.Add(time.Second)
+	v.want(true, "a pre-vote", 2, vote(link.PreVote, 3, at(5, 2)))
+	v.want(true, "the leader after a pre-vote", 1, link.Request{Op: link.Heartbeat, Term: 2})
+	v.want(false, "a log that ends before the base", 2, vote(link.ForcedVote, 3, at(4, 2)))
+	v.want(false, "a longer log of an older term", 2, vote(link.Vote, 3, at(9, 1)))
+	v.want(false, "the old leader", 1, link.Request{Op: link.Heartbeat, Term: 2})
+	v.want(true, "an equal log", 2, vote(link.Vote, 3, at(5, 2)))
+	v.restart()
+	v.want(false, "a second candidate", 1, vote(link.Vote, 3, at(9, 2)))
+	v.want(true, "the same candidate", 2, vote(link.Vote, 3, at(5, 2)))
+	v.want(true, "a campaign", 2, link.Request{Op: link.Campaign})
+	v.want(false, "a second campaign meanwhile", 1, link.Request{Op: link.Campaign})
+	v.restart()
+	v.want(false, "in the witness's own term", 1, vote(link.ForcedVote, 4, at(9, 2)))
+	if resp := v.handle(&caller{link.Hello{ID: 3, Cluster: 8}, v.store.ID}, vote(link.Vote, 9, at(9, 8))); !resp.Is(link.Failed) || resp.Term != 4 {
+		t.Errorf("a board of another cluster: got %+v, want a failure in term 4", resp)
+	}
+}
+
+// TestLogAgainstAModel compares the log with a slice of terms, while leaders change and the witness restarts.
+func TestLogAgainstAModel(t *testing.T) {
+	for seed := range uint64(4) {
+		r, v := rand.New(rand.NewPCG(seed, 0)), newTestVoter(t, 40<<10)
+		terms, term, commit := []uint64{0}, uint64(1), uint64(0) // terms by index
+		for range 120 {
+			last := uint64(len(terms) - 1)
+			switch n := r.IntN(12); n {
+			case 0:
+				v.restart()
+			case 1:
+				base := r.Uint64N(commit + 1)
+				v.want(true, "a base", 1, link.Request{Op: link.SetBase, Term: term, At: at(base, terms[base])})
+			case 2, 3:
+				commit += r.Uint64N(last - commit + 1)
+			case 4:
+				if i := r.Uint64N(last + 1); i > 0 {
+					req := appendOf(at(i-1, terms[i-1]), at(i, terms[i]), commit)
+					req.Term = term
+					v.want(true, "an entry again", 1, req)
+				}
+				v.want(false, "a gap", 1, appendOf(at(last+1, term), at(last+2, term), commit))
+			default:
+				if n == 5 { // a new leader, which lacks some entries
+					term, last = term+1, commit+r.Uint64N(last-commit+1)
+				}
+				terms = append(terms[:last+1], slices.Repeat([]uint64{term}, 1+r.IntN(3))...)
+				v.want(true, "append", 1, appendOf(at(last, terms[last]), at(uint64(len(terms)-1), term), commit))
+			}
+			if base := v.store.Base; base.Index > commit || !slices.Equal(v.readTerms(), terms[base.Index:]) {
+				t.Fatalf("seed %d: got %v from %v on, want %v with commit %d", seed, v.readTerms(), base, terms, commit)
+			}
+		}
+	}
+}
+
+// readTerms returns the term of each entry from the base on, as a board would read them.
+func (v *testVoter) readTerms() []uint64 {
+	v.t.Helper()
+	terms := []uint64{v.store.Base.Term}
+	for next := v.store.Base.Index + 1; next <= v.store.last().Index; {
+		fields, last, err := v.store.read(next)
+		for err == nil && len(fields) > 0 {
+			var batch []byte
+			batch, fields, err = link.CutField(fields)
+			h, _, _ := link.ReadHead(batch)
+			if h.Prev.Index >= next {
+				v.t.Fatalf("got a batch after %v, want one with entry %d", h.Prev, next)
+			}
+			for ; next <= min(h.Last.Index, last.Index); next++ {
+				terms = append(terms, h.Last.Term)
+			}
+		}
+		if err != nil {
+			v.t.Fatal(err)
+		}
+	}
+	var outlined []uint64
+	for _, run := range v.store.outline() {
+		outlined = append(outlined, slices.Repeat([]uint64{run.Term}, int(run.Last-run.First+1))...)
+	}
+	if !slices.Equal(outlined, terms) {
+		v.t.Fatalf("the outline has %v, the batches %v", outlined, terms)
+	}
+	return terms
+}
+
+func TestBound(t *testing.T) {
+	const bound = 40 << 10
+	v := newTestVoter(t, bound)
+	if v.fill(0, 50, 0); v.store.Base.Index != 0 || v.store.Overflowed {
+		t.Fatalf("entries that are not committed were dropped up to %v", v.store.Base)
+	}
+	v.fill(50, 60, 50)
+	v.restart()
+	if files, _ := os.ReadDir(v.store.dir); v.store.logBytes() > bound || len(files) != len(v.store.Segments)+1 {
+		t.Fatalf("got %d bytes in %d files, want at most %d in %d segments and the state", v.store.logBytes(), len(files), bound, len(v.store.Segments))
+	}
+	if !v.ask(1, link.Request{Op: link.SetBase, Term: 1, At: at(1, 1)}).Is(link.Overflowed) {
+		t.Error("the overflow has ended although a board is before the base")
+	}
+	if resp := v.ask(1, link.Request{Op: link.SetBase, Term: 2, At: at(55, 2)}); resp.Is(link.Overflowed) || resp.LogBytes != 0 || resp.Last != at(55, 2) {
+		t.Errorf("after a base that the log does not have: got %+v, want an empty log", resp)
+	}
+}
+
+func TestLogLeavesRoomOnItsDisk(t *testing.T) {
+	v := newTestVoter(t, 80<<10)
+	v.store.freeBytes = func(string) int64 { return minFreeBytes + 30<<10 - v.store.logBytes() }
+	if v.fill(0, 50, 50); v.store.logBytes() > 30<<10 || !v.store.Overflowed {
+		t.Errorf("got %d bytes, want an overflowed log of at most 30 KiB", v.store.logBytes())
+	}
+}
+
+func TestDiskFailsOnce(t *testing.T) {
+	for _, before := range []uint64{0, 2} { // in a new segment, and in one that has records
+		v := newTestVoter(t, MinLogBytes)
+		v.fill(0, before, 0)
+		v.store.sync = func(f *os.File) error {
+			return errors.Join(syscall.EIO, f.Truncate(int64(before*1100+500)))
+		}
+		v.want(false, "an append that was not synced", 1, appendOf(at(before, min(before, 1)), at(before+1, 1), 0))
+		v.store.sync = syncData
+		v.want(false, "a vote before the store is loaded again", 2, link.Request{Op: link.ForcedVote, Term: 2, At: at(9, 1)})
+		v.clock = v.clock.Add(reloadPause)
+		v.fill(before, 5, 0)
+		if v.restart(); len(v.readTerms()) != 6 {
+			t.Errorf("got %v, want the base and five entries", v.readTerms())
+		}
+	}
+}
+
+func TestFilesAfterACrash(t *testing.T) {
+	flip := func(part int) func([]byte) []byte {
+		return func(b []byte) []byte { b[len(b)*part/100] ^= 1; return b }
+	}
+	for name, c := range map[string]struct {
+		file   string
+		change func([]byte) []byte
+		last   uint64 // 0: the witness must not start
+	}{
+		"half a record":    {"", func(b []byte) []byte { return b[:len(b)-500] }, 2},
+		"a torn record":    {"", flip(90), 2},
+		"zeros at the end": {"", func(b []byte) []byte { return append(b, make([]byte, 4096)...) }, 3},
+		"damage inside":    {"", flip(50), 0},
+		"an empty segment": {"", func([]byte) []byte { return nil }, 0},
+		"a damaged state":  {stateName, func(b []byte) []byte { return bytes.Replace(b, []byte(`"term":1`), []byte(`"term":0`), 1) }, 0},
+	} {
+		v := newTestVoter(t, MinLogBytes)
+		if v.fill(0, 3, 0); c.file == "" {
+			c.file = v.store.Segments[0].fileName()
+		}
+		content, _ := os.ReadFile(v.store.path(c.file))
+		if err := os.WriteFile(v.store.path(c.file), c.change(bytes.TrimRight(content, "\x00")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := v.tryRestart(); errors.Is(err, errDamaged) != (c.last == 0) || err == nil && v.store.last().Index != c.last {
+			t.Errorf("%s: got %v, %v, want entry %d", name, v.store.last(), err, c.last)
+		}
+	}
+}
+
+func TestLostStateMeansANewID(t *testing.T) {
+	v := newTestVoter(t, MinLogBytes)
+	v.fill(0, 1, 0)
+	old := v.store.ID
+	if err := os.Remove(v.store.path(stateName)); err != nil {
+		t.Fatal(err)
+	}
+	if v.restart(); v.store.ID == old {
+		t.Error("a witness that has forgotten its votes has its old ID")
+	}
+	v.fill(0, 1, 0)
+}
+
+func FuzzSegment(f *testing.F) {
+	batch := appendOf(at(1, 1), at(3, 1), 0).Data[:60]
+	f.Add(append(recordHead(batch), batch...))
+	f.Fuzz(func(t *testing.T, content []byte) {
+		s := segment{Run: link.Run{First: 2, Last: 1, Term: 1}}
+		if s.scan(content) != nil || s.Last < s.First {
+			return
+		}
+		if _, last, err := s.batchesFrom(bytes.Clone(content), s.First, len(content)); err != nil || last != s.Last {
+			t.Errorf("scanned up to %d, but read up to %d: %v", s.Last, last, err)
+		}
+	})
+}
