@@ -24,6 +24,8 @@ const docs = "../../docs"
 
 // notRun has the command blocks that no test runs, by document and first line, with the reasons.
 var notRun = map[string]string{
+	"clustering.md scp token board2:":                                                                                    "there is no sshd; the test copies the file",
+	"clustering.md scp witness.invite board3:":                                                                           "there is no sshd; the test copies the file",
 	"getting-started.md scp token board2: && scp token board3:":                                                          "there is no sshd; the test copies the file",
 	"encryption.md scp token board2: && scp token board3:":                                                               "there is no sshd; the test copies the file",
 	"backup.md install -m 600 -o limpet /dev/stdin /etc/limpet/s3-secret":                                                "there is no bucket; e2e/s3 does it with one",
@@ -45,7 +47,7 @@ var testedElsewhere = map[string]string{"kubernetes.md": "TestGuide in e2e/kube"
 var blocksNameBoard = []string{"operations.md", "backup.md"}
 
 // guides are the documents with commands, with their number of boards.
-var guides = map[string]int{"getting-started.md": 3, "k3s.md": 1, "schema.md": 1, "history.md": 1, "continuous-backup.md": 1, "encryption.md": 3, "security.md": 1}
+var guides = map[string]int{"getting-started.md": 3, "clustering.md": 3, "k3s.md": 1, "schema.md": 1, "history.md": 1, "continuous-backup.md": 1, "encryption.md": 3, "security.md": 1}
 
 // documents returns the command blocks of all documents in docs/ that have some.
 func documents(t *testing.T) map[string][]Block {
@@ -180,7 +182,7 @@ func takesArguments(reference, name string) bool {
 }
 
 // foreignFlags are flags of other programs that guides mention.
-var foreignFlags = []string{"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from", "restore-at", "restore-revision", "restore-cluster"}
+var foreignFlags = []string{"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from", "restore-at", "restore-revision", "restore-cluster", "witness"}
 
 // TestFlagsAreInTheReference checks that every flag mentioned in a guide exists.
 func TestFlagsAreInTheReference(t *testing.T) {
@@ -199,6 +201,7 @@ func TestFlagsAreInTheReference(t *testing.T) {
 }
 
 func TestGettingStarted(t *testing.T)   { runGuide(t, "getting-started.md") }
+func TestClustering(t *testing.T)       { runGuide(t, "clustering.md") }
 func TestK3s(t *testing.T)              { runGuide(t, "k3s.md") }
 func TestSchema(t *testing.T)           { runGuide(t, "schema.md") }
 func TestContinuousBackup(t *testing.T) { runGuide(t, "continuous-backup.md") }
@@ -257,7 +260,7 @@ func runGuide(t *testing.T, doc string) {
 }
 
 // scpCommand matches a command that copies a file to the other boards.
-var scpCommand = regexp.MustCompile(`^scp (?:-p )?(\S+) board2:`)
+var scpCommand = regexp.MustCompile(`^scp (?:-p )?(\S+) board[23]:`)
 
 // copyFile copies a secret file from board1 to the others.
 func copyFile(t *testing.T, boards map[string]*machine, path string) {
