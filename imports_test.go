@@ -26,8 +26,7 @@ type importRule struct {
 var allowedImports = []importRule{
 	{"main", []string{"cli"}},
 	{"cli", []string{"cli/history", "cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "server/memtune", "migrate", "api", "archive", "backup", "cluster", "witness", "witness/link", "trust", "safefile", "textfile", "systemd"}},
-	{"cli/history", []string{"cli/history/kubeobject", "cli/connect", "cli/printer", "cli/cmdline", "server", "api/keyhistory", "backup"}},
-	{"cli/history/kubeobject", nil},
+	{"cli/history", []string{"kubeobject", "cli/connect", "cli/printer", "cli/cmdline", "server", "api/keyhistory", "backup"}},
 	{"cli/tcpproxy", nil},
 	{"cli/connect", []string{"cli/serverflags", "cli/cmdline", "server", "api/ops", "cluster", "certs", "textfile"}},
 	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile"}},
@@ -59,6 +58,7 @@ var allowedImports = []importRule{
 	{"auth", nil},
 	{"v2tree", nil},
 	{"lease", nil},
+	{"kubeobject", nil},
 	{"discovery", nil},
 	{"peer", nil},
 	{"wire", nil},

@@ -15,8 +15,8 @@ import (
 
 	"limpet/api/keyhistory"
 	"limpet/cli/cmdline"
-	"limpet/cli/history/kubeobject"
 	"limpet/cli/printer"
+	"limpet/kubeobject"
 )
 
 // HistoryCommand returns limpet history.
