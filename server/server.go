@@ -31,6 +31,7 @@ import (
 	"limpet/server/memtune"
 	"limpet/sqlstore"
 	"limpet/watch"
+	"limpet/wear"
 )
 
 // Server is a running member.
@@ -59,6 +60,7 @@ type Server struct {
 	shipper   *archive.Shipper // nil: there is no continuous backup
 
 	metrics    *ops.Metrics
+	wear       *wear.Meter
 	health     *ops.Health
 	progress   *progressCheck
 	comparison *comparison
@@ -101,6 +103,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		servingLocal: make(chan struct{}), serving: make(chan struct{}), stopping: make(chan struct{}), gossipChanged: make(chan struct{}, 1),
 	}
 	s.comparison = newComparison(s)
+	s.wear = wear.NewMeter()
 	for _, stage := range []struct {
 		name string // for people who wait
 		run  func(context.Context) error
