@@ -25,7 +25,7 @@ type importRule struct {
 // that is no longer used.
 var allowedImports = []importRule{
 	{"main", []string{"cli"}},
-	{"cli", []string{"cli/history", "cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "server/memtune", "migrate", "api", "archive", "backup", "cluster", "witness", "witness/link", "trust", "safefile", "textfile", "systemd"}},
+	{"cli", []string{"cli/history", "cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "server/memtune", "migrate", "api/ops", "api", "wear", "archive", "backup", "cluster", "witness", "witness/link", "trust", "safefile", "textfile", "systemd"}},
 	{"cli/history", []string{"kubeobject", "cli/connect", "cli/printer", "cli/cmdline", "server", "api/keyhistory", "backup"}},
 	{"cli/tcpproxy", nil},
 	{"cli/connect", []string{"cli/serverflags", "cli/cmdline", "server", "api/ops", "cluster", "certs", "textfile"}},
@@ -41,7 +41,7 @@ var allowedImports = []importRule{
 	{"api/gateway", []string{"api/recipepb"}},
 	{"api/keyhistory", []string{"auth", "sqlstore"}},
 	{"api/v2", []string{"api", "raftfsm", "txn", "login", "auth", "v2tree"}},
-	{"api/ops", []string{"api", "archive", "raftfsm", "watch", "txn", "sqlstore", "peer"}},
+	{"api/ops", []string{"api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer"}},
 	{"api", []string{"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire"}},
 	{"api/recipepb", nil},
 	{"archive", []string{"backup", "txn", "sqlstore", "safefile"}},
@@ -53,6 +53,7 @@ var allowedImports = []importRule{
 	{"raftfsm", []string{"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile"}},
 	{"witness/link", nil},
 	{"watch", []string{"sqlstore"}},
+	{"wear", []string{"sqlstore"}},
 	{"txn", []string{"auth", "sqlstore", "v2tree"}},
 	{"login", []string{"auth", "textfile"}},
 	{"auth", nil},
@@ -67,7 +68,6 @@ var allowedImports = []importRule{
 	{"certs/certtest", nil},
 	{"docs/doctest", nil},
 	{"sqlstore", []string{"safefile"}},
-	{"wear", nil},
 	{"safefile", nil},
 	{"textfile", nil},
 	{"systemd", nil},

@@ -79,11 +79,16 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Observer has functions that are called with durations. Any of them may be nil. They must not
-// block.
+// Observer has functions that are called with durations and sizes. Any of them may be nil. They
+// must not block.
 type Observer struct {
 	Sync  func(took time.Duration, bytes int)    // entries were written to the log and synced
 	Apply func(took time.Duration, entries int)  // a batch was applied
 	Wait  func(took time.Duration, failed bool)  // the leader confirmed an index for reads, or failed to
 	Snap  func(took time.Duration, index uint64) // a snapshot was taken and the log trimmed
+
+	// These receive what a write to the log costs: its whole blocks, and the zeros that it replaces.
+	LogWritten, ZerosUsed func(bytes, syncs int64)
+	// Batch receives the commits of each applied batch, even if there are none, and the size of its entries.
+	Batch func(commits []*sqlstore.Commit, entryBytes int)
 }

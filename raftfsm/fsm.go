@@ -50,12 +50,13 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		f.announceCommit(logs[len(logs)-1])
 	}
 	answers := f.answers
-	last := uint64(0)
+	last, entryBytes := uint64(0), 0
 	for _, l := range logs {
 		if l.Index <= f.store.Applied() { // I6
 			continue
 		}
 		last = l.Index
+		entryBytes += len(l.Data)
 		if l.Type == raft.LogCommand {
 			answers = f.applyEntry(l, answers)
 		}
@@ -67,6 +68,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		commits := f.store.Writer().Publish(last)
 		if len(commits) > 0 && f.cfg.OnCommit != nil {
 			f.cfg.OnCommit(commits)
+		}
+		if f.cfg.Observe.Batch != nil {
+			f.cfg.Observe.Batch(commits, entryBytes)
 		}
 		if f.commitMark != nil {
 			f.commitMark.note(last, logs[len(logs)-1].Term)

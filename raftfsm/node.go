@@ -86,7 +86,7 @@ func Open(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	logs.vfs.noSync = cfg.NoSync
+	logs.vfs.noSync, logs.vfs.observe = cfg.NoSync, cfg.Observe
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, logs: logs,
 		acceptedEntries: make(chan struct{}, maxAcceptedEntries),

@@ -45,6 +45,8 @@ type walFS struct {
 	size   uint64
 	noSync bool // segments are not synced; set before the first write
 
+	observe Observer // set before the first write
+
 	// mu guards the fields below.
 	mu        sync.Mutex
 	spareDone chan struct{} // closed when the spare segment is complete; nil if none is being prepared

@@ -22,6 +22,7 @@ import (
 	"limpet/sqlstore"
 	"limpet/txn"
 	"limpet/watch"
+	"limpet/wear"
 )
 
 // raftTimeout limits one message of raft. A follower answers when it has the entries on disk.
@@ -40,6 +41,7 @@ func (s *Server) openState(start *cluster.Start) (err error) {
 	}
 	observe := s.metrics.StoreObserver()
 	observe.Failed = s.disks.noteChange
+	observe.WALWritten, observe.Checkpointed = s.wearOf(wear.Database), s.wearOf(wear.Checkpoints)
 	s.store, err = sqlstore.Open(sqlstore.Config{Path: s.dir.Database(), Owner: self, JournalBytes: s.cfg.Backup.journalBytes(), Logger: s.log, Observe: observe})
 	if err != nil {
 		return err
@@ -64,7 +66,7 @@ func (s *Server) openState(start *cluster.Start) (err error) {
 		Logger:   s.log,
 		OnCommit: s.onCommit, OnJump: s.onDatabaseReplaced, OnEffects: s.onEffects, OnLeader: s.onLeading,
 		OnNewLeader: func(uint64) { s.metrics.LeaderChanged() }, OnBroken: s.fail,
-		Observe: s.metrics.RaftObserver(),
+		Observe: s.raftObserver(),
 	})
 	return err
 }
@@ -78,6 +80,7 @@ func (s *Server) onCommit(commits []*sqlstore.Commit) {
 // onDatabaseReplaced is called when the leader's database has replaced that of this member.
 func (s *Server) onDatabaseReplaced() {
 	s.hub.DatabaseReplaced()
+	s.countAdoption()
 	if s.isBuilt() {
 		s.metrics.Images.Received(s.node.Leader())
 	}
@@ -149,6 +152,7 @@ func (s *Server) buildServices() error {
 		MemberID: self, QuotaBytes: s.cfg.QuotaBytes, Version: s.cfg.Version, Peer: s.peerPort.MemberStats, Port: s.peerPort.Stats,
 	})
 	s.metrics.WatchWitness(s.witnessMetrics)
+	s.metrics.WatchWear(s.wear)
 	s.health = &ops.Health{
 		Alarms: s.alarms, HasLeader: func() bool { return s.node.Leader() != 0 },
 		Learner: func() bool { self := s.node.Membership().Self; return self != nil && self.Learner }, Disk: s.diskErr, Read: s.healthRead,

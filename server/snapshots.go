@@ -36,6 +36,7 @@ func (s *Server) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(),
 		Leading: s.node.Leading, Logger: s.log,
 		Done: func(r backup.Outcome) { // the keeper has logged the errors
 			s.metrics.Snapshots.Note(r.Snapshot.Bytes, r.Err)
+			s.countSnapshot(r)
 			if r.Err != nil {
 				s.notices.Add("snapshot", "the scheduled snapshot failed", "error", r.Err)
 			}

@@ -87,6 +87,7 @@ func (d *diskWriter) finishCompaction() error {
 	if err := d.putMeta.exec(metaCompacted, d.compactionFloor); err != nil {
 		return err
 	}
+	d.observeCommit()
 	if err := d.updateSizes(); err != nil { // before WaitCompacted returns, since its caller may read the sizes next
 		return err
 	}

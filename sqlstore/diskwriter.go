@@ -2,6 +2,7 @@ package sqlstore
 
 import (
 	"context"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"os"
@@ -60,6 +61,8 @@ type diskWriter struct {
 		bytes   int64
 		flushes int
 	}
+	checkpointed walPosition // how much of the WAL observeCheckpoint has reported
+
 	flushedFloor      int64     // compaction floor that is in the file
 	retryAt           time.Time // after a failure, nothing is written before this time
 	prunedRows        []ID      // rows that are pruned from the index and still in the file
@@ -334,6 +337,7 @@ func (d *diskWriter) transaction(fn func() error) error {
 		// SQLite may have rolled back already; then this returns an error that does not matter.
 		_ = d.conn.exec("ROLLBACK")
 	}
+	d.observeCommit()
 	return err
 }
 
@@ -350,6 +354,7 @@ func (d *diskWriter) vacuum(n int64) error {
 		if err := d.conn.exec(sql); err != nil {
 			return err
 		}
+		d.observeCommit()
 	}
 	if err := d.checkpoint("PASSIVE"); err != nil {
 		return err
@@ -360,7 +365,11 @@ func (d *diskWriter) vacuum(n int64) error {
 // checkpoint copies SQLite's WAL into the database file, in one of SQLite's checkpoint modes.
 func (d *diskWriter) checkpoint(mode string) error {
 	d.sinceCheckpoint.bytes, d.sinceCheckpoint.flushes = 0, 0
-	return d.conn.exec("PRAGMA wal_checkpoint(" + mode + ")")
+	return d.conn.query("PRAGMA wal_checkpoint("+mode+")", 3, func(row []driver.Value) error {
+		frames, _ := row[2].(int64)
+		d.observeCheckpoint(frames)
+		return nil
+	})
 }
 
 // shrinkWAL empties SQLite's WAL. It gives up after a short time if a reader still needs the WAL.

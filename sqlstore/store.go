@@ -43,6 +43,9 @@ type Observer struct {
 	Image      func(took time.Duration)
 	Defragment func(took time.Duration)
 	Failed     func() // called when writing to the database has failed
+
+	// These receive what was written to SQLite's WAL, and from there to the database file.
+	WALWritten, Checkpointed func(bytes, syncs int64)
 }
 
 func (c Config) withDefaults() Config {

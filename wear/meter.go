@@ -1,14 +1,150 @@
-// Package wear counts what a member writes to its disk, by layer and by key prefix.
 package wear
 
-// Meter counts the writes of a member.
-type Meter struct{}
+import (
+	"sync"
+	"time"
+
+	"limpet/sqlstore"
+)
+
+// LayerID identifies a layer.
+type LayerID int
+
+// The layers, in the order of a report.
+const (
+	Log LayerID = iota
+	Zeros
+	Database
+	Checkpoints
+	Snapshots
+	layerCount
+)
+
+var layers = [layerCount]Layer{
+	Log:         {Name: "log", Meaning: "the raft log, in whole blocks for each sync"},
+	Zeros:       {Name: "zeros", Meaning: "fill each file of the raft log before it is used"},
+	Database:    {Name: "database", Meaning: "changes and compactions, written to SQLite's WAL"},
+	Checkpoints: {Name: "checkpoints", Meaning: "copy SQLite's WAL into the database file"},
+	Snapshots:   {Name: "snapshots", Meaning: "scheduled ones, and databases sent by the leader"},
+}
+
+// written is what a layer has written.
+type written struct{ bytes, syncs int64 }
+
+// hour has the counts of one hour.
+type hour struct {
+	layers   [layerCount]written
+	prefixes []prefixLoad // set when the hour ends, and not changed afterwards
+}
+
+// hoursKept is a whole day, and the current hour.
+const hoursKept = 25
+
+// Meter counts the writes of a member. Any goroutine may use it.
+type Meter struct {
+	elapsed func() time.Duration // since the start, by the monotonic clock
+
+	// mu guards the fields below.
+	mu        sync.Mutex
+	layers    [layerCount]written  // since the start
+	resources [len(resources)]load // since the start
+	current   int                  // number of the current hour, from 0
+	hours     [hoursKept]hour      // hour n is at n % hoursKept
+	prefixes  prefixTable          // of the current hour
+}
 
 // NewMeter returns a meter that counts from now on.
-func NewMeter() *Meter { return &Meter{} }
+func NewMeter() *Meter {
+	start := time.Now()
+	return &Meter{elapsed: func() time.Duration { return time.Since(start) }, prefixes: prefixTable{}}
+}
 
-// Report returns the rates. It names only the prefixes for which mayRead is true.
-func (m *Meter) Report(mayRead func(prefix []byte) bool) *Report { return &Report{} }
+// Add counts what a layer has written.
+func (m *Meter) Add(layer LayerID, bytes, syncs int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advanceLocked()
+	for _, w := range [...]*written{&m.layers[layer], &m.hours[m.current%hoursKept].layers[layer]} {
+		w.bytes += bytes
+		w.syncs += syncs
+	}
+}
+
+// AddBatch counts raft entries of entryBytes that were applied together, and have made these commits.
+func (m *Meter) AddBatch(commits []*sqlstore.Commit, entryBytes int) {
+	rows, rowBytes := 0, 0
+	for _, c := range commits {
+		rows += len(c.Rows)
+		for i := range c.Rows {
+			rowBytes += len(c.Rows[i].Key) + len(c.Rows[i].Value)
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.advanceLocked()
+	if rows == 0 { // such as leases, keys of v2, and transactions whose comparison has failed
+		m.addKeyLocked("", load{writes: 1, batches: 1, bytes: float64(entryBytes)})
+		return
+	}
+	share := 1 / float64(rows)
+	overhead := float64(max(0, entryBytes-rowBytes)) * share // the deletion of a range is smaller than its rows
+	for _, c := range commits {
+		for i := range c.Rows {
+			r := &c.Rows[i]
+			m.addKeyLocked(r.Key, load{writes: 1, batches: share, bytes: float64(len(r.Key)+len(r.Value)) + overhead})
+		}
+	}
+}
+
+func (m *Meter) addKeyLocked(key string, l load) {
+	r := &m.resources[resourceOf(key)]
+	*r = r.plus(l)
+	m.prefixes.add(prefixOf(key), l)
+	if len(m.prefixes) >= maxPrefixes {
+		m.prefixes.shrink()
+	}
+}
+
+// advanceLocked ends the hours that have passed. It returns the time that the hours in memory cover.
+func (m *Meter) advanceLocked() time.Duration {
+	now := m.elapsed()
+	for m.current < int(now/time.Hour) {
+		m.prefixes.shrink()
+		m.hours[m.current%hoursKept].prefixes = m.prefixes.list()
+		m.prefixes = prefixTable{}
+		m.current++
+		m.hours[m.current%hoursKept] = hour{}
+	}
+	return now - time.Duration(max(0, m.current+1-hoursKept))*time.Hour
+}
+
+// lastDay returns the sums of the hours in memory, and the time that they cover.
+func (m *Meter) lastDay() (sums [layerCount]written, prefixes prefixTable, measured time.Duration) {
+	m.mu.Lock()
+	measured = m.advanceLocked()
+	hours := m.hours
+	hours[m.current%hoursKept].prefixes = m.prefixes.list()
+	m.mu.Unlock()
+
+	prefixes = prefixTable{}
+	for _, h := range hours {
+		for id, w := range h.layers {
+			sums[id].bytes += w.bytes
+			sums[id].syncs += w.syncs
+		}
+		for _, p := range h.prefixes {
+			prefixes.add(p.name, p.load)
+		}
+	}
+	return sums, prefixes, measured
+}
 
 // Bytes returns what all layers have written since the start.
-func (m *Meter) Bytes() int64 { return 0 }
+func (m *Meter) Bytes() (n int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, w := range m.layers {
+		n += w.bytes
+	}
+	return n
+}

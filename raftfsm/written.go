@@ -1,0 +1,30 @@
+package raftfsm
+
+// blockBytes is the least that common file systems write.
+const blockBytes = 4 << 10
+
+// WriteAt implements io.WriterAt. raft-wal writes each batch of entries with one call, and then syncs.
+func (f *walFile) WriteAt(p []byte, offset int64) (int, error) {
+	n, err := f.File.WriteAt(p, offset)
+	if n > 0 {
+		f.fs.observeWrite(offset, offset+int64(n))
+	}
+	return n, err
+}
+
+// observeWrite reports what it costs to write and sync the bytes [from, to) of a segment.
+//
+// Zeros are reported when entries replace them. They were written earlier, a whole segment at a time,
+// which would distort the rate of a quiet member for hours.
+func (w *walFS) observeWrite(from, to int64) {
+	if w.observe.ZerosUsed != nil {
+		w.observe.ZerosUsed(to-from, to/zeroSyncBytes-from/zeroSyncBytes)
+	}
+	switch {
+	case w.observe.LogWritten == nil:
+	case w.noSync: // the page cache gathers the writes to a block
+		w.observe.LogWritten(to-from, 0)
+	default:
+		w.observe.LogWritten(((to-1)/blockBytes-from/blockBytes+1)*blockBytes, 1)
+	}
+}
