@@ -243,6 +243,9 @@ func (d *Disk) Remount() {
 		if err := errors.Join(unmount(d.Dir()), d.mount()); err != nil {
 			return err
 		}
+		if d.NeedsRemount() { // the old file system may accept new files, and still fail to read others
+			return errors.New("the file system still fails")
+		}
 		probe := filepath.Join(d.Dir(), "probe")
 		return errors.Join(os.WriteFile(probe, nil, 0o600), os.Remove(probe))
 	})
