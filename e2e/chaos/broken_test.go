@@ -64,7 +64,7 @@ func TestBrokenBuilds(t *testing.T) {
 // returns what the test reported, and whether that was a violation.
 func runChaos(t *testing.T, limpet string, seed int, faults string) (report string, found bool) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestChaos$", "-test.v")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestChaos$/^seed", "-test.v")
 	cmd.Env = append(os.Environ(), "LIMPET_BIN="+limpet, "E2E_FAULTS="+faults, fmt.Sprintf("E2E_SEED=%d", seed), "E2E_MINUTES=")
 	out, err := cmd.CombinedOutput()
 	if exit := new(exec.ExitError); err != nil && !errors.As(err, &exit) {

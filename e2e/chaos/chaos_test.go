@@ -19,6 +19,7 @@ const shortRunSeeds = 3
 
 // TestChaos runs one seed after the other, from E2E_SEED on, until E2E_MINUTES have passed. With E2E_SEED
 // alone it runs only that one. E2E_FAULTS limits the faults to those named, separated by commas.
+// Each seed runs twice: on the cluster that it decides, and on two members and a witness.
 func TestChaos(t *testing.T) {
 	first, count := uint64(1), shortRunSeeds
 	if text := os.Getenv("E2E_SEED"); text != "" {
@@ -41,14 +42,17 @@ func TestChaos(t *testing.T) {
 		only = strings.Split(text, ",")
 	}
 	for seed := first; seed < first+uint64(count) || time.Now().Before(until); seed++ {
-		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			err := run(t, newPlan(seed, only...))
-			if errors.Is(err, verdict.ErrUndecided) && !errors.Is(err, verdict.ErrViolation) {
-				t.Skip(err)
-			}
-			if err != nil {
-				t.Errorf("%v\nrepeat it with: make chaos SEED=%d", err, seed)
-			}
-		})
+		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { checkPlan(t, newPlan(seed, only...)) })
+		t.Run(fmt.Sprintf("witness seed %d", seed), func(t *testing.T) { checkPlan(t, newWitnessPlan(seed, only...)) })
+	}
+}
+
+func checkPlan(t *testing.T, p plan) {
+	err := run(t, p)
+	if errors.Is(err, verdict.ErrUndecided) && !errors.Is(err, verdict.ErrViolation) {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Errorf("%v\nrepeat it with: make chaos SEED=%d", err, p.seed)
 	}
 }

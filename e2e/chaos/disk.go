@@ -59,7 +59,14 @@ func (c *cluster) restartUntilWriting(members []*scenario.Member) {
 	c.Eventually("members with repaired disks apply writes", func(ctx context.Context) error {
 		var waiting error
 		for _, m := range members {
-			if err := checkMoreWrites(ctx, m, first); err != nil {
+			var err error
+			if m.IsWitness() {
+				restartAfterDiskFailure(m) // it seldom writes, so it may not have noticed that its file system is broken
+				err = c.CheckWitness(ctx)
+			} else {
+				err = checkMoreWrites(ctx, m, first)
+			}
+			if err != nil {
 				restartAfterDiskFailure(m)
 				waiting = errors.Join(waiting, err)
 			}

@@ -13,7 +13,8 @@ import (
 // fault breaks something in a cluster whose members all answer.
 type fault struct {
 	name         string
-	members      int  // the smallest cluster for this fault
+	members      int  // the smallest cluster for this fault, with the witness
+	witness      bool // the cluster needs a witness
 	disks        bool // each member needs its own disk
 	failingDisks bool // the disks must be able to fail
 	shortLogs    bool // members must keep short logs
@@ -41,6 +42,7 @@ var faults = []fault{
 	{name: "split", members: 3, inject: split},
 	{name: "isolate the leader", members: 3, inject: isolateLeader},
 	{name: "one-way cut", members: 3, inject: cutOneWay},
+	{name: "isolate in turn", members: 3, witness: true, inject: isolateInTurn},
 }
 
 // cluster is the cluster in which faults are injected.
@@ -55,9 +57,9 @@ type cluster struct {
 // much data may never catch up with new writes.
 func (c *cluster) afterAllRepairs(wait func()) { c.afterRepairs = append(c.afterRepairs, wait) }
 
-// randomMembers returns at least one member, and at most all.
+// randomMembers returns at least one member, and at most all. The witness counts as a member.
 func (c *cluster) randomMembers(rng *rand.Rand) []*scenario.Member {
-	members := c.Members()
+	members := c.Voters()
 	var drawn []*scenario.Member
 	for _, i := range rng.Perm(len(members))[:1+rng.IntN(len(members))] {
 		drawn = append(drawn, members[i])

@@ -3,7 +3,9 @@
 package chaos
 
 import (
+	"fmt"
 	"strings"
+	"testing"
 
 	"limpet/e2e/hosts/scenario"
 	"limpet/e2e/proc"
@@ -11,6 +13,19 @@ import (
 
 // limpet is started with etcd's flags. They need no token, and can also start a cluster of one member.
 var limpet = scenario.Program{Kind: proc.Limpet, Flags: flags, SnapshotMessage: "adopted the database of the leader"}
+
+// startCluster starts a cluster of limpets. With a witness they have a token, and find each other with it.
+func startCluster(t *testing.T, layout scenario.Layout) *scenario.Cluster {
+	program := limpet
+	if layout.Witness {
+		program.Flags = flagsWithWitness
+	}
+	return scenario.StartCluster(t, program, layout)
+}
+
+func flagsWithWitness(m *scenario.Member, members []*scenario.Member, _ bool) []string {
+	return append(commonFlags(m), "--token=00112233445566778899aabbccddeeff", fmt.Sprint("--bootstrap-expect=", len(members)), "--expect-witness")
+}
 
 func flags(m *scenario.Member, members []*scenario.Member, founding bool) []string {
 	state := "existing"
@@ -21,11 +36,15 @@ func flags(m *scenario.Member, members []*scenario.Member, founding bool) []stri
 	for _, o := range members {
 		initial = append(initial, o.Name+"="+o.PeerURL())
 	}
+	return append(commonFlags(m),
+		"--listen-peer-urls=http://0.0.0.0:2380", "--initial-advertise-peer-urls="+m.PeerURL(),
+		"--initial-cluster="+strings.Join(initial, ","), "--initial-cluster-state="+state)
+}
+
+func commonFlags(m *scenario.Member) []string {
 	all := []string{
 		"server", "--name=" + m.Name, "--data-dir=" + m.DataDir,
 		"--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=" + m.ClientURL(),
-		"--listen-peer-urls=http://0.0.0.0:2380", "--initial-advertise-peer-urls=" + m.PeerURL(),
-		"--initial-cluster=" + strings.Join(initial, ","), "--initial-cluster-state=" + state,
 		"--corrupt-check-time=5s",
 	}
 	if m.ShortLog {

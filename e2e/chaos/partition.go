@@ -4,13 +4,15 @@ package chaos
 
 import (
 	"math/rand/v2"
+	"slices"
+	"time"
 
 	"limpet/e2e/hosts"
 )
 
 // split cuts the members into two groups that cannot reach each other. Clients still reach both.
 func split(c *cluster, rng *rand.Rand) (repair func()) {
-	all := hostsOf(c.Members())
+	all := hostsOf(c.Voters())
 	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	size := 1 + rng.IntN(len(all)-1)
 	c.Net.Partition(all[:size], all[size:])
@@ -23,7 +25,8 @@ func isolateLeader(c *cluster, rng *rand.Rand) (repair func()) {
 	if rng.IntN(2) == 0 {
 		c.Net.Isolate(leader.Host)
 	} else {
-		c.Net.Partition([]*hosts.Host{leader.Host}, hostsOf(c.Others(leader)))
+		others := slices.DeleteFunc(hostsOf(c.Voters()), func(h *hosts.Host) bool { return h == leader.Host })
+		c.Net.Partition([]*hosts.Host{leader.Host}, others)
 	}
 	return c.Net.HealAll
 }
@@ -38,5 +41,18 @@ func cutOneWay(c *cluster, rng *rand.Rand) (repair func()) {
 			}
 		}
 	}
+	return c.Net.HealAll
+}
+
+// isolateInTurn cuts the follower off while the leader commits writes with the witness. Then it cuts the
+// leader off instead, so that the follower must get these writes from the witness. Clients reach both.
+func isolateInTurn(c *cluster, _ *rand.Rand) (repair func()) {
+	leader := c.Leader(c.Members()...)
+	follower := c.Others(leader)[0]
+	c.Net.Partition([]*hosts.Host{follower.Host}, []*hosts.Host{leader.Host, c.Witness.Host})
+	time.Sleep(time.Second)
+	c.Net.Partition([]*hosts.Host{leader.Host}, []*hosts.Host{c.Witness.Host})
+	c.Net.Reconnect(follower.Host, c.Witness.Host)
+	c.Leader(follower)
 	return c.Net.HealAll
 }

@@ -17,6 +17,7 @@ import (
 type plan struct {
 	seed         uint64
 	members      int
+	witness      bool // the cluster also has a witness
 	disks        bool // each member has its own disk
 	failingDisks bool // the disks can fail
 	shortLogs    bool // members keep short logs
@@ -71,15 +72,29 @@ const (
 // newPlan returns the plan of a seed. It is the same each time for the same seed and allowed faults; none
 // means all. The first three seeds have one, three and five members, so that a short run has each size.
 func newPlan(seed uint64, allowed ...string) plan {
+	return planForSize(seed, []int{5, 1, 3}[seed%3], false, allowed)
+}
+
+// newWitnessPlan returns the plan of a seed for two members and a witness.
+func newWitnessPlan(seed uint64, allowed ...string) plan {
+	return planForSize(seed, 2, true, allowed)
+}
+
+func planForSize(seed uint64, members int, witness bool, allowed []string) plan {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	p := plan{
 		seed:    seed,
-		members: []int{5, 1, 3}[seed%3],
+		members: members,
+		witness: witness,
 		traffic: trafficKinds[rng.IntN(len(trafficKinds))],
+	}
+	voters := members
+	if witness {
+		voters++
 	}
 	var possible []fault
 	for _, f := range faults {
-		if f.members <= p.members && (len(allowed) == 0 || slices.Contains(allowed, f.name)) {
+		if f.members <= voters && (witness || !f.witness) && (len(allowed) == 0 || slices.Contains(allowed, f.name)) {
 			possible = append(possible, f)
 		}
 	}
@@ -108,5 +123,12 @@ func (p plan) String() string {
 	for _, s := range p.steps {
 		steps = append(steps, s.String())
 	}
-	return fmt.Sprintf("%d members, %s, %s", p.members, p.traffic.name, strings.Join(steps, ", "))
+	return fmt.Sprintf("%s, %s, %s", clusterName(p.members, p.witness), p.traffic.name, strings.Join(steps, ", "))
+}
+
+func clusterName(members int, witness bool) string {
+	if witness {
+		return fmt.Sprint(members, " members and a witness")
+	}
+	return fmt.Sprint(members, " members")
 }

@@ -4,7 +4,6 @@ package chaos
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
@@ -21,27 +20,22 @@ const (
 	cutTimeout  = time.Minute
 )
 
-// TestPowerCuts repeatedly cuts the power of all members at once while clients write, with one member and
-// with three. After each cut the store must have every acknowledged write, and no value that was never
-// written.
+// TestPowerCuts repeatedly cuts the power of all members at once while clients write, with one member,
+// with three, and with two and a witness. After each cut the store must have every acknowledged write, and no
+// value that was never written.
 func TestPowerCuts(t *testing.T) {
-	cuts := defaultCuts
-	if text := os.Getenv("E2E_CUTS"); text != "" {
-		var err error
-		if cuts, err = strconv.Atoi(text); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, members := range []int{1, 3} {
-		t.Run(fmt.Sprint(members, " members"), func(t *testing.T) {
-			c := scenario.StartCluster(t, limpet, scenario.Layout{Founders: members, Disks: true, ShortLog: true})
+	cuts := numberOfCuts(t)
+	for _, layout := range []scenario.Layout{{Founders: 1}, {Founders: 3}, {Founders: 2, Witness: true}} {
+		t.Run(clusterName(layout.Founders, layout.Witness), func(t *testing.T) {
+			layout.Disks, layout.ShortLog = true, true
+			c := startCluster(t, layout)
 			l := newCutLoad(t, c.Members()[0])
 			for cut := range cuts {
 				l.write()
-				c.CutPower(c.Members()...)
+				c.CutPower(c.Voters()...)
 				l.stop()
-				c.RestorePower(c.Members()...)
-				for _, m := range c.Members() {
+				c.RestorePower(c.Voters()...)
+				for _, m := range c.Voters() {
 					m.WaitReady()
 				}
 				if l.check(); t.Failed() {
@@ -51,6 +45,40 @@ func TestPowerCuts(t *testing.T) {
 			t.Logf("%d cuts: %s", cuts, l.ledger.Summary())
 		})
 	}
+}
+
+// TestPowerCutsWithOneBoard cuts the power of the witness and of the only running member at once, while clients
+// write. The other member returns with the witness, whose disk is then the only source of the last writes.
+func TestPowerCutsWithOneBoard(t *testing.T) {
+	cuts := numberOfCuts(t)
+	c := startCluster(t, scenario.Layout{Founders: 2, Witness: true, Disks: true})
+	l := newCutLoad(t, c.Members()[0])
+	c.CutPower(c.Members()[1])
+	l.at.WaitReady()
+	for cut := range cuts {
+		l.write()
+		c.CutPower(l.at, c.Witness)
+		l.stop()
+		l.at = c.Others(l.at)[0]
+		c.RestorePower(l.at, c.Witness)
+		l.at.WaitReady()
+		if l.check(); t.Failed() {
+			t.Fatalf("after cut %d", cut+1)
+		}
+	}
+	t.Logf("%d cuts: %s", cuts, l.ledger.Summary())
+}
+
+func numberOfCuts(t *testing.T) int {
+	text := os.Getenv("E2E_CUTS")
+	if text == "" {
+		return defaultCuts
+	}
+	cuts, err := strconv.Atoi(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cuts
 }
 
 // cutLoad writes to the cluster and records what was acknowledged.

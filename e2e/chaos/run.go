@@ -34,8 +34,8 @@ func run(t *testing.T, p plan) error {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	log := zaptest.NewLogger(t, zaptest.Level(zap.ErrorLevel))
-	layout := scenario.Layout{Founders: p.members, Disks: p.disks, FailingDisks: p.failingDisks, ShortLog: p.shortLogs}
-	c := &cluster{Cluster: scenario.StartCluster(t, limpet, layout), t: t}
+	layout := scenario.Layout{Founders: p.members, Witness: p.witness, Disks: p.disks, FailingDisks: p.failingDisks, ShortLog: p.shortLogs}
+	c := &cluster{Cluster: startCluster(t, layout), t: t}
 	var endpoints []string
 	for _, m := range c.Members() {
 		endpoints = append(endpoints, startProxy(t, c.Net, m))
@@ -68,7 +68,7 @@ func run(t *testing.T, p plan) error {
 			wait()
 		}
 		c.afterRepairs = nil
-		for _, m := range c.Members() {
+		for _, m := range c.Voters() {
 			m.WaitReady()
 		}
 		c.waitMoreWrites()
@@ -128,6 +128,9 @@ func saveRecords(log *zap.Logger, p plan, reports []report.ClientReport, extra *
 	}
 	detail := p.traffic.detail()
 	folder = filepath.Join(folder, fmt.Sprintf("chaos-seed-%d", p.seed))
+	if p.witness {
+		folder += "-witness"
+	}
 	r, err := report.NewTestReport(log, folder, nil, &detail)
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 
 // wipe removes the data of one member. It must come back as a new member in place of the old one.
 func wipe(c *cluster, rng *rand.Rand) (repair func()) {
-	m := c.Members()[rng.IntN(len(c.Members()))]
+	m := c.Voters()[rng.IntN(len(c.Voters()))]
 	m.Process.Kill()
 	if err := os.RemoveAll(m.DataDir); err != nil {
 		c.t.Fatal(err)
@@ -20,6 +20,9 @@ func wipe(c *cluster, rng *rand.Rand) (repair func()) {
 		m.Start()
 		c.afterAllRepairs(func() {
 			m.WaitReady()
+			if m.IsWitness() {
+				return // it is ready only when it has a vote
+			}
 			c.Eventually(m.Name+" has a vote", func(ctx context.Context) error {
 				// Without this vote the next fault could cost the quorum.
 				s, err := m.Status(ctx)

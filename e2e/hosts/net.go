@@ -167,6 +167,14 @@ func (n *Net) Heal(h *Host) {
 	n.applyFilter()
 }
 
+// Reconnect removes the cuts between two hosts.
+func (n *Net) Reconnect(a, b *Host) {
+	n.t.Helper()
+	delete(n.filter.cut, direction{a.name, b.name})
+	delete(n.filter.cut, direction{b.name, a.name})
+	n.applyFilter()
+}
+
 // HealAll removes every cut.
 func (n *Net) HealAll() {
 	n.t.Helper()

@@ -58,6 +58,7 @@ type Program struct {
 type Layout struct {
 	Founders     int  // number of members that start the cluster; 0: three
 	Spares       int  // number of further hosts, whose members can join later
+	Witness      bool // a limpet witness joins the founders, which need a token
 	Disks        bool // the data of each member is on a hosts.Disk
 	FailingDisks bool // the disks have a Fail that works
 	// ShortLog means that members keep no more than a few hundred entries of their log.
@@ -70,6 +71,7 @@ type Layout struct {
 type Cluster struct {
 	Net     *hosts.Net
 	Program Program
+	Witness *Member // nil unless the Layout has one; not among the Members
 
 	t       testing.TB
 	members []*Member
@@ -84,6 +86,9 @@ const founders = 3
 func StartCluster(t testing.TB, program Program, layout Layout) *Cluster {
 	t.Helper()
 	count := cmp.Or(layout.Founders, founders)
+	if layout.Witness {
+		layout.Spares++
+	}
 	c := newCluster(t, program, layout, count+layout.Spares)
 	c.members, c.spares = c.spares[:count:count], c.spares[count:]
 	for _, m := range c.members {
@@ -91,6 +96,9 @@ func StartCluster(t testing.TB, program Program, layout Layout) *Cluster {
 		m.Start()
 	}
 	c.Leader(c.members...)
+	if layout.Witness {
+		c.startWitness()
+	}
 	return c
 }
 

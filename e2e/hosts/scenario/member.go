@@ -45,14 +45,22 @@ func (m *Member) endpoint() string { return net.JoinHostPort(m.Name, strconv.Ito
 // Start starts the member and returns at once.
 func (m *Member) Start() {
 	m.cluster.t.Helper()
+	if m.IsWitness() {
+		m.Process.Launch(m.witnessFlags()...)
+		return
+	}
 	m.Process.Launch(m.cluster.Program.Flags(m, m.cluster.members, m.founding)...)
 }
 
-// WaitReady waits until the member answers a linearizable read.
+// WaitReady waits until the member answers a linearizable read. For the witness, it waits until
+// CheckWitness succeeds.
 func (m *Member) WaitReady() {
 	m.cluster.t.Helper()
-	m.cluster.Eventually(m.Name+" answers a linearizable read", func(ctx context.Context) error {
+	m.cluster.Eventually(m.Name+" is ready", func(ctx context.Context) error {
 		m.checkRunning()
+		if m.IsWitness() {
+			return m.cluster.CheckWitness(ctx)
+		}
 		_, err := m.revision(ctx)
 		return err
 	})
