@@ -16,13 +16,13 @@ import (
 	"limpet/e2e/proc"
 )
 
-// startThree starts a cluster of three members of a release, which share a token.
-func startThree(t *testing.T, release string) []*proc.Server {
+// startMembers starts a cluster of count members of a release, which share a token.
+func startMembers(t *testing.T, release string, count int) []*proc.Server {
 	t.Helper()
 	const token = "LIMPET_TOKEN=0123456789abcdef0123456789abcdef"
 	var members []*proc.Server
 	var initial []string
-	for n := 1; n <= 3; n++ {
+	for n := 1; n <= count; n++ {
 		s := proc.New(t, proc.Limpet, proc.Env(token))
 		s.Name = fmt.Sprint("m", n)
 		s.Use(release)
@@ -55,7 +55,7 @@ func startAll(t *testing.T, members []*proc.Server) {
 // data.
 func TestThreeStopped(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
-		members := startThree(t, release)
+		members := startMembers(t, release, 3)
 		writeData(t, members[0])
 		raiseAlarm(t, members[1])
 		before, metrics := readData(t, members[2]), metricTypes(t, members[2].WebURL())
@@ -79,7 +79,7 @@ func TestThreeStopped(t *testing.T) {
 // TestThreeRolling upgrades three members of a release one after the other while clients write.
 func TestThreeRolling(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
-		members := startThree(t, release)
+		members := startMembers(t, release, 3)
 		writeData(t, members[0])
 		before := readData(t, members[0])
 		l := startLoad(t, members)

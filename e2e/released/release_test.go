@@ -32,19 +32,23 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
 	t.Parallel()
 	for _, commit := range releases {
-		t.Run(commit, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), buildTimeout)
-			defer cancel()
-			path, err := programs.Released(ctx, commit)
-			if errors.Is(err, programs.ErrNoHistory) {
-				t.Skip(err)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			test(t, path)
-		})
+		t.Run(commit, func(t *testing.T) { test(t, releasedProgram(t, commit)) })
 	}
+}
+
+// releasedProgram returns the path of the program of a commit. It skips the test if the repository lacks the commit.
+func releasedProgram(t *testing.T, commit string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), buildTimeout)
+	defer cancel()
+	path, err := programs.Released(ctx, commit)
+	if errors.Is(err, programs.ErrNoHistory) {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
 
 // currentProgram returns the path of the program built from this checkout.
