@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -24,6 +25,7 @@ var slowLine = lineSpeed{delay: 100 * time.Millisecond, perByte: 8 * time.Micros
 
 const (
 	largeValueSize = 1_500_000
+	sampleInterval = 100 * time.Millisecond
 	witnessTimeout = 2 * time.Minute // for each condition
 )
 
@@ -35,7 +37,7 @@ func TestWitnessCost(t *testing.T) {
 	all := []*witnessSetup{both, one}
 	for _, s := range all {
 		s.addWitness()
-		s.logCost("start", s.readCost())
+		s.logCost("start", witnessCost{})
 	}
 	one.members[1].kill()
 	measureIdleWitnesses(t, all, minutes)
@@ -52,7 +54,7 @@ func TestWitnessCost(t *testing.T) {
 
 	from = one.readCost()
 	one.restartBoard(1)
-	time.Sleep(70 * time.Second) // the witness's log is trimmed at least once a minute
+	time.Sleep(30 * time.Second) // the leader trims the witness's log
 	one.logCost("the second board is back", from)
 
 	both.measureCatchUp(30, largeValueSize)
@@ -101,6 +103,9 @@ type witnessSetup struct {
 	disk    *device // of the witness
 	witness *server
 	writes  int // acknowledged so far
+
+	mu      sync.Mutex // guards samples
+	samples []usage    // of the witness's memory, one for each sampleInterval
 }
 
 func startBoards(t *testing.T, name string, speed lineSpeed) *witnessSetup {
@@ -158,6 +163,15 @@ func (s *witnessSetup) startWitness() {
 		return err
 	}))
 	started := s.witness
+	go callEvery(sampleInterval, started.done, func() error { // ends with the process
+		mem, err := started.memory()
+		if err == nil {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.samples = append(s.samples, mem)
+		}
+		return err
+	})
 	s.t.Cleanup(func() { s.end(started) })
 	for _, v := range s.runningBoards() {
 		s.awaitWitness(v)
@@ -205,16 +219,18 @@ func (s *witnessSetup) connect(board *server, clients int) *pool {
 
 // witnessCost holds the counters of a witness at one moment.
 type witnessCost struct {
-	at             time.Time
-	writes         int
-	sent, received int64
-	block          blockStat
+	at              time.Time
+	writes, samples int
+	sent, received  int64
+	block           blockStat
 }
 
 func (s *witnessSetup) readCost() witnessCost {
 	block, err := s.disk.readStats()
 	mustSucceed(s.t, err)
-	return witnessCost{time.Now(), s.writes, s.host.sent.Load(), s.host.received.Load(), block}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return witnessCost{time.Now(), s.writes, len(s.samples), s.host.sent.Load(), s.host.received.Load(), block}
 }
 
 // logCost prints the witness's memory and folder size, and what it has cost since from. The peak of the
@@ -227,8 +243,8 @@ func (s *witnessSetup) logCost(what string, from witnessCost) {
 	folder, err := folderSize(s.witness.config.dir)
 	mustSucceed(s.t, err)
 	seconds, writes := to.at.Sub(from.at).Seconds(), int64(to.writes-from.writes)
-	mb := func(bytes int64) float64 { return float64(bytes) / 1e6 }
 	text := fmt.Sprintf("%s, %s: RSS %.1f MB (anonymous %.1f, peak %.1f), folder %.2f MB", s.name, what, mb(mem.rss), mb(mem.anon), mb(mem.peak), mb(folder))
+	text += s.describeSamples(from.samples)
 	if writes > 0 {
 		rates := func(bytes int64) string {
 			return fmt.Sprintf("%.2f MB, %d B/write, %.1f MB/day", mb(bytes), bytes/writes, mb(bytes)/seconds*24*3600)
@@ -238,6 +254,25 @@ func (s *witnessSetup) logCost(what string, from witnessCost) {
 	}
 	s.t.Log(text)
 }
+
+// describeSamples returns a line about the samples from the number first on, or "" if there are none.
+func (s *witnessSetup) describeSamples(first int) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var rss []int64
+	var anon int64
+	for _, u := range s.samples[first:] {
+		rss, anon = append(rss, u.rss), max(anon, u.anon)
+	}
+	n := len(rss)
+	if n == 0 {
+		return ""
+	}
+	slices.Sort(rss)
+	return fmt.Sprintf("\n%d samples: RSS median %.1f, p99 %.1f, max %.1f MB; anonymous max %.1f MB", n, mb(rss[n/2]), mb(rss[n*99/100]), mb(rss[n-1]), mb(anon))
+}
+
+func mb(bytes int64) float64 { return float64(bytes) / 1e6 }
 
 // measureIdleWitnesses sends the writes of an idle k3s to all setups at the same time.
 func measureIdleWitnesses(t *testing.T, all []*witnessSetup, minutes int) {
