@@ -18,6 +18,8 @@ Installs limpet as a service, or upgrades it. Run it as root, or as somebody who
   sh install.sh --bootstrap-expect 3      the first of three that begin together
   LIMPET_TOKEN=... sh install.sh --join board1      one more board
   sh install.sh --backup /mnt/nas/limpet            with a continuous backup
+  sh install.sh --bootstrap-expect 2 --expect-witness      the first of two boards with a witness
+  sh install.sh --witness FILE            their witness, on a third machine
 
 The first board creates the cluster's token, and prints the command for the next one. You can also
 create the token first, with openssl rand -hex 32, and give it to each board as LIMPET_TOKEN.
@@ -40,6 +42,11 @@ a board that has data. These flags and the recovery key are not stored:
   --restore-cluster ID          the cluster to restore, if the place has several
   --recovery-key-file FILE      key of an encrypted backup (default: the key in LIMPET_RECOVERY_KEY)
 
+A witness needs no token, only the FILE that limpet witness invite writes on a board. Its service is
+limpet-witness. It takes the flags of limpet witness and their LIMPET_WITNESS_* variables, which are
+written into /etc/limpet-witness/witness.env: --name, --data-dir, --max-log-bytes, --log-level,
+--log-format, --listen-peer-address, --listen-status-address. Later runs need no --witness.
+
 Variables of the script:
 
   INSTALL_LIMPET_VERSION        version to install (default: the newest of the channel)
@@ -48,14 +55,14 @@ Variables of the script:
   INSTALL_LIMPET_BIN_DIR        /usr/local/bin, or /opt/bin where that is read-only
   INSTALL_LIMPET_SYSTEMD_DIR    /etc/systemd/system
   INSTALL_LIMPET_EXEC           flags of limpet server, before those of the command line
-  INSTALL_LIMPET_NAME           a second member on this machine: service limpet-NAME
+  INSTALL_LIMPET_NAME           a second member or witness on this machine: service limpet-NAME
   INSTALL_LIMPET_SKIP_DOWNLOAD  true: the program is in BIN_DIR already
   INSTALL_LIMPET_SKIP_ENABLE    true: do not start the service when the machine starts
   INSTALL_LIMPET_SKIP_START     true: do not start it now
   INSTALL_LIMPET_FORCE_RESTART  true: restart it although nothing has changed
   INSTALL_LIMPET_SYMLINK        skip: no link named etcdctl; force: also over another
 
-limpet-uninstall.sh removes limpet.
+limpet-uninstall.sh removes a member, limpet-witness-uninstall.sh a witness.
 EOT
 }
 
@@ -127,6 +134,23 @@ find_source() {
 	fi
 }
 
+# find_role sets WITNESS if this run installs or upgrades a witness. The service of a witness has a
+# name of its own, so that neither a package nor a command takes it for a member.
+find_role() {
+	WITNESS=''
+	if [ -n "$INVITE" ] && [ "$NAME" = limpet ] && [ -e /usr/lib/limpet/prepare ]; then
+		fatal "limpet is installed here as a package, which runs a member. A witness needs a machine without a member of its cluster: use another one, or purge the package first. Nothing was changed"
+	fi
+	if [ "$NAME" = limpet ] && [ ! -e /etc/limpet/config.yaml ] && { [ -n "$INVITE" ] || [ -e /etc/limpet-witness/witness.env ]; }; then
+		NAME='limpet-witness'
+	fi
+	[ -n "$INVITE" ] || [ -e "/etc/$NAME/witness.env" ] || return 0
+	if [ -e "/etc/$NAME/config.yaml" ]; then
+		fatal "this machine has a member (/etc/$NAME/config.yaml), and would lose two votes at once. Install the witness on another machine, or run $NAME-uninstall.sh first. For the witness of another cluster, set INSTALL_LIMPET_NAME to a new name. Nothing was changed"
+	fi
+	WITNESS=true
+}
+
 set_up() {
 	if [ "$(id -u)" -ne 0 ] && ! command -v sudo >/dev/null 2>&1; then
 		fatal "this must run as root, or as somebody who may use sudo"
@@ -141,11 +165,13 @@ set_up() {
 		esac
 		NAME=limpet-$INSTALL_LIMPET_NAME
 	fi
+	find_role
 	if [ "$NAME" = limpet ] && [ -e /usr/lib/limpet/prepare ]; then # a file of the packages
 		fatal "limpet is installed here as a package: upgrade it with apt, dnf or apk, and change settings with limpet config set --file /etc/limpet/config.yaml"
 	fi
 	SERVICE_USER=limpet
 	CONFIG=/etc/$NAME/config.yaml
+	[ -z "$WITNESS" ] || CONFIG=/etc/$NAME/witness.env
 	DATA=/var/lib/$NAME
 	UNIT_DIR=${INSTALL_LIMPET_SYSTEMD_DIR:-/etc/systemd/system}
 	BIN_DIR=${INSTALL_LIMPET_BIN_DIR:-}
@@ -343,7 +369,13 @@ variables() {
 }
 
 # setting prints what the configuration says of a key; nothing: it does not say it.
-setting() { as_root "${NEW:-$BIN}" config get --file "$CONFIG" "$1" 2>/dev/null || true; }
+setting() {
+	if [ -n "$WITNESS" ]; then
+		witness_setting "$CONFIG" "$1"
+	else
+		as_root "${NEW:-$BIN}" config get --file "$CONFIG" "$1" 2>/dev/null || true
+	fi
+}
 
 # put_settings has limpet write what it was told into its configuration file. The
 # variables go there through a pipe: sudo drops them, a command line would show the
@@ -445,10 +477,11 @@ make_backup_folder() {
 	fi
 }
 
-# set_restore_flag stores the value $2 of the flag $1.
-set_restore_flag() {
+# set_own_flag stores the value $2 of the flag $1, which belongs to this script.
+set_own_flag() {
 	case "$2" in '' | --*) fatal "$1 needs a value; see install.sh --help" ;; esac
 	case "$1" in
+	--witness) INVITE=$2 ;;
 	--restore-from) RESTORE_FROM=$2 ;;
 	--restore-at) RESTORE_AT=$2 ;;
 	--restore-revision) RESTORE_REVISION=$2 ;;
@@ -527,18 +560,26 @@ restore() {
 
 # service_file prints one of the files that belong to the program's version.
 service_file() {
-	"$BIN" service --name "$NAME" --bin "$BIN" --config-file "$CONFIG" --user "$SERVICE_USER" --systemd-dir "$UNIT_DIR" "$1"
+	"$BIN" service ${WITNESS:+--witness} --name "$NAME" --bin "$BIN" --config-file "$CONFIG" --user "$SERVICE_USER" --systemd-dir "$UNIT_DIR" "$1"
 }
 
 # put_file writes a file of the service if it is another than the one there.
 put_file() {
 	kind=$1 path=$2 mode=$3
 	service_file "$kind" >"$TMP/$kind" || fatal "the file $path could not be made"
-	if as_root cmp -s "$TMP/$kind" "$path"; then
+	copy_file "$TMP/$kind" "$path" "$mode"
+}
+
+# copy_file replaces the file $2 by a copy of $1 in one step, if they differ. $3 is its mode, and $4
+# its owner, if that is not root.
+copy_file() {
+	path=$2 mode=$3
+	if as_root cmp -s "$1" "$path"; then
 		return 0
 	fi
 	as_root mkdir -p "${path%/*}"
-	as_root cp "$TMP/$kind" "$path.new"
+	as_root cp "$1" "$path.new"
+	[ -z "${4:-}" ] || as_root chown "$4:$4" "$path.new"
 	as_root chmod "$mode" "$path.new"
 	durable "$path.new"
 	as_root mv -f "$path.new" "$path"
@@ -587,7 +628,7 @@ put_help() {
 
 # state is what the running service was started from.
 state() {
-	for file in "$BIN" "$CONFIG" "/etc/$NAME/token" "$UNIT_DIR/$NAME.service" "/etc/init.d/$NAME"; do
+	for file in "$BIN" "$CONFIG" "/etc/$NAME/token" "/etc/$NAME/invite" "$UNIT_DIR/$NAME.service" "/etc/init.d/$NAME"; do
 		as_root sha256sum "$file" 2>/dev/null || true
 	done
 }
@@ -657,7 +698,7 @@ await_service() {
 		n=$((n + 1))
 		case "$(systemctl show -p ActiveState --value "$NAME")/$(systemctl show -p SubState --value "$NAME")" in
 		active/*)
-			info "$NAME serves"
+			[ -n "$WITNESS" ] || info "$NAME serves"
 			return 0
 			;;
 		failed/* | activating/auto-restart*) # the latter: systemd will try again, and again
@@ -708,6 +749,7 @@ await_supervised() {
 			fatal "$NAME does not start: see /var/log/$NAME.log"
 		fi
 	done
+	[ -z "$WITNESS" ] || return 0
 	status=$(member_command status --timeout 1s | sed -n 's/^waiting //p')
 	if [ -n "$status" ]; then report_waiting "$status"; else info "$NAME runs"; fi
 }
@@ -790,23 +832,41 @@ next_board() {
 		flags="--bootstrap-expect $expect"
 		join=$(setting join)
 		[ -z "$join" ] || flags="$flags --join $join"
+		[ "$(setting expect-witness)" != true ] || flags="$flags --expect-witness"
 		;;
 	esac
+	at=$(setting witness-address)
+	[ -z "$at" ] || flags="$flags --witness-address $(quoted "$at")"
 	if [ -t 1 ]; then
 		info "The next board joins by this line. It holds the cluster's token: keep it secret."
 	else
 		secret=TOKEN
 		info "The next board joins by this line, with what limpet token show prints here for TOKEN:"
 	fi
+	printf '\n    %s\n\n' "$(install_line "LIMPET_TOKEN=$secret " "$flags")"
+}
+
+# install_line prints the command that runs this script on another machine, with the variables $1
+# and the flags $2.
+install_line() {
 	case "$0" in
-	*install.sh) line="LIMPET_TOKEN=$secret sh install.sh $flags" ;;
+	*install.sh) echo "${1}sh install.sh $2" ;;
 	*)
 		get='curl -sSfL'
 		command -v curl >/dev/null 2>&1 || get='wget -q -O -'
-		line="$get $MIRROR/install.sh | ${INSTALL_LIMPET_MIRROR:+INSTALL_LIMPET_MIRROR=$MIRROR }LIMPET_TOKEN=$secret sh -s - $flags"
+		echo "$get $MIRROR/install.sh | ${INSTALL_LIMPET_MIRROR:+INSTALL_LIMPET_MIRROR=$MIRROR }${1}sh -s - $2"
 		;;
 	esac
-	printf '\n    %s\n\n' "$line"
+}
+
+# next_witness prints how to add a witness, if the cluster needs one. $1 is the command limpet.
+next_witness() {
+	[ -z "$NOT_JOINED" ] && [ -n "$(token)" ] || return 0
+	[ "$(setting expect-witness)" = true ] || [ "$(setting bootstrap-expect)" = 2 ] || return 0
+	info "The cluster needs a witness to survive the loss of half of its boards. When all boards run, make an invite on one, as root:"
+	printf '\n    %s\n\n' "(umask 077; $1 witness invite >invite)"
+	info "Keep that file secret. Move it to a machine that is not one of the boards, and run there:"
+	printf '\n    %s\n\n' "$(install_line '' '--witness invite')"
 }
 
 next_steps() {
@@ -814,6 +874,7 @@ next_steps() {
 	[ "$(command -v limpet 2>/dev/null)" = "$BIN" ] || limpet=$BIN
 	[ "$NAME" = limpet ] || limpet="LIMPET_CONFIG_FILE=$CONFIG $limpet"
 	next_board
+	next_witness "$limpet"
 	if [ -z "$STARTED" ]; then
 		info "$NAME is installed, and was not started"
 		return 0
@@ -832,6 +893,181 @@ EOT
 	[ -z "$(setting backup)" ] || echo "    $limpet backup status                   how far behind the backup is"
 }
 
+# --- a witness ------------------------------------------------------------------
+
+WITNESS_FLAGS='name data-dir max-log-bytes log-level log-format listen-peer-address listen-status-address'
+
+# witness_variable prints the variable for a flag of limpet witness.
+witness_variable() { echo "LIMPET_WITNESS_$1" | tr 'a-z-' 'A-Z_'; }
+
+# witness_setting prints the value of the flag $2 in the file $1.
+witness_setting() { sed -n "s/^$(witness_variable "$2")=//p" "$1" 2>/dev/null | tail -n 1 | tr -d "\"'"; }
+
+# set_witness_setting sets the flag $1 to $2 in the new settings. An empty value means the default.
+# Both systemd and sh read the file, so values must need no quotes.
+set_witness_setting() {
+	case "$2" in *[!]A-Za-z0-9/._@:%+[-]*) fatal "--$1 is \"$2\": use letters, digits and /._@:%+-[]. Nothing was changed" ;; esac
+	[ "$2" != "$(witness_setting "$TMP/witness.env" "$1")" ] || return 0
+	{
+		grep -v "^$(witness_variable "$1")=" "$TMP/witness.env" || true
+		[ -z "$2" ] || echo "$(witness_variable "$1")=$2"
+	} >"$TMP/witness.next"
+	mv "$TMP/witness.next" "$TMP/witness.env"
+}
+
+# refuse_for_witness ends the run because of the flag or variable $1.
+refuse_for_witness() {
+	advice='see install.sh --help'
+	[ -n "$FIRST" ] || advice="this machine is a witness. To make it a member, run $NAME-uninstall.sh first"
+	fatal "a witness does not take $1; $advice. Nothing was changed"
+}
+
+# read_witness_flags writes the new settings to $TMP/witness.env: the stored ones, changed by variables,
+# and then by the flags in its arguments.
+read_witness_flags() {
+	[ -z "$RESTORE_FROM" ] || refuse_for_witness --restore-from
+	for var in LIMPET_TOKEN LIMPET_TOKEN_FILE LIMPET_JOIN LIMPET_DISCOVER LIMPET_BOOTSTRAP_EXPECT; do
+		eval "[ -z \"\${$var:-}\" ]" || refuse_for_witness "the variable $var"
+	done
+	if [ -n "$FIRST" ]; then
+		echo "# Settings of $NAME; limpet witness --help explains them."
+	else
+		cat "$CONFIG"
+	fi >"$TMP/witness.env"
+	for flag in $WITNESS_FLAGS; do
+		eval "value=\${$(witness_variable "$flag"):-}"
+		[ -z "$value" ] || set_witness_setting "$flag" "$value"
+	done
+	while [ $# -gt 0 ]; do
+		flag=${1%%=*}
+		known=''
+		for word in $WITNESS_FLAGS; do
+			case "$flag" in "--$word" | "-$word") known=$word ;; esac
+		done
+		[ -n "$known" ] || refuse_for_witness "$flag"
+		if [ "$flag" = "$1" ]; then
+			case "${2---}" in --*) fatal "$flag needs a value; see install.sh --help" ;; esac
+			shift
+			set_witness_setting "$known" "$1"
+		else
+			set_witness_setting "$known" "${1#*=}"
+		fi
+		shift
+	done
+	set_witness_setting invite "/etc/$NAME/invite"
+	dir=$(witness_setting "$TMP/witness.env" data-dir)
+	DATA=${dir:-$DATA}
+	set_witness_setting data-dir "$DATA"
+}
+
+# read_invite copies the invite to $TMP/invite. It reads it once, since it may be a pipe.
+read_invite() {
+	case "$INVITE" in
+	'') return 0 ;;
+	# The standard input may be this script, and a message must not show the content of an invite.
+	- | /dev/stdin | *-----BEGIN*) fatal "--witness needs the name of a file" ;;
+	esac
+	(
+		umask 077
+		if [ -r "$INVITE" ]; then cat -- "$INVITE"; else as_root cat -- "$INVITE"; fi >"$TMP/invite"
+	) || fatal "the invite $INVITE cannot be read. Make it on a board: limpet witness invite >FILE. Nothing was changed"
+}
+
+# check_witness checks the invite and the new settings with the program that will run.
+check_witness() {
+	program=${NEW:-$BIN}
+	"$program" service --help | grep -q -e --witness || fatal "limpet $(version_of "$program") is too old to be a witness. Nothing was changed"
+	if [ -n "$INVITE" ] && ! said=$("$program" witness invite --check "$TMP/invite" 2>&1); then
+		case "$said" in *"$TMP/invite"*) said=${said%%"$TMP/invite"*}$INVITE${said#*"$TMP/invite"} ;; esac
+		echo "$said" >&2
+		fatal "$INVITE is not a valid invite. Make it on a board: limpet witness invite >FILE. Nothing was changed"
+	fi
+	"$program" service --witness --name "$NAME" --root-dir "$TMP" --config-file /witness.env systemd >/dev/null ||
+		fatal "invalid settings; nothing was changed"
+	! as_root test -e "$DATA/witness.json" || return 0
+	if as_root ls -A "$DATA" 2>/dev/null | grep -q -v -x 'lost+found' && [ "$DATA" != "$(setting data-dir)" ]; then
+		fatal "$DATA has other files: give --data-dir a new or empty folder. Nothing was changed"
+	fi
+	if [ -z "$FIRST" ] && as_root test -e "$(setting data-dir)/witness.json"; then
+		fatal "the witness has its log in $(setting data-dir): stop $NAME, move that folder to $DATA, and run this command again. Nothing was changed"
+	fi
+}
+
+put_witness_settings() {
+	[ -z "$INVITE" ] || copy_file "$TMP/invite" "/etc/$NAME/invite" 600 "$SERVICE_USER"
+	! cmp -s "$TMP/witness.env" "$CONFIG" || return 0
+	copy_file "$TMP/witness.env" "$CONFIG" 644
+	info "settings in $CONFIG:"
+	sed -e '/^#/d' -e 's/^/          /' "$CONFIG"
+}
+
+# report_witness waits until the witness has its vote, and otherwise says what to do. A witness that
+# has reached a board gets more time: its vote comes about 12 seconds after it has joined.
+report_witness() {
+	at=$(setting listen-status-address)
+	if [ "$at" = off ]; then
+		info "$NAME runs. To see whether it has joined, run limpet status on a board"
+		return 0
+	fi
+	set -- "$BIN" witness status ${at:+--address "$at"}
+	info "waiting for the boards"
+	n=0 limit=8
+	while [ $n -lt $limit ]; do
+		is_running || fatal "$NAME has stopped: see its log. If it was removed from its cluster, run $NAME-uninstall.sh, and install it again"
+		"$@" -o json >"$TMP/status" 2>/dev/null || true
+		if grep -q '"connected": *true' "$TMP/status"; then
+			limit=40
+			if grep -q '"voter": *true' "$TMP/status"; then
+				info "the witness has joined its cluster, and has a vote. To see its state: $*"
+				return 0
+			fi
+		fi
+		sleep 1
+		n=$((n + 1))
+	done
+	"$@" 2>&1 | sed 's/^/          /'
+	if grep -q '"connected": *true' "$TMP/status"; then
+		warn "the witness has reached a board, but has no vote yet, and keeps trying. It needs two boards that run, all boards upgraded, and no other witness. See limpet status on a board"
+	else
+		warn "the witness has not reached a board yet, and keeps trying. Check that the boards run, and that this machine can connect to their peer port, usually 2380. If their addresses or their token have changed, make a new invite (limpet witness invite --boards HOST,HOST), and run install.sh --witness again. If only the boards can open connections, give them --witness-address"
+	fi
+	info "To see whether it still waits: $*"
+}
+
+# install_witness installs or upgrades a witness. Its arguments are the flags of limpet witness.
+install_witness() {
+	read_witness_flags "$@"
+	read_invite
+	get_program
+	check_witness
+	begin_changes
+	put_witness_settings
+	put_program
+	make_folders
+	put_files
+	put_help
+	enable_service
+	start_service
+	if [ -n "$STARTED" ] || is_running; then
+		report_witness
+	else
+		info "$NAME is installed, and was not started"
+	fi
+}
+
+# --- the run --------------------------------------------------------------------
+
+# begin_changes refuses a downgrade, records the state before this run, and makes the user.
+begin_changes() {
+	refuse_downgrade
+	BEFORE=$(state)
+	as_root touch "$CHANGED"
+	if [ -n "$NEW" ] && [ ! -e "$BIN" ]; then
+		info "installing limpet $(version_of "$NEW") to $BIN_DIR"
+	fi
+	make_user
+}
+
 main() {
 	for word; do
 		case "$word" in
@@ -842,6 +1078,7 @@ main() {
 		esac
 	done
 	RESTORE_FROM='' RESTORE_AT='' RESTORE_REVISION='' RESTORE_CLUSTER='' RECOVERY_KEY_FILE=''
+	INVITE=${LIMPET_WITNESS_INVITE:-}
 	RECOVERY_KEY=${LIMPET_RECOVERY_KEY:-}
 	unset LIMPET_RECOVERY_KEY # only limpet restore gets it
 	# shellcheck disable=SC2086 # words, as k3s has it
@@ -851,30 +1088,29 @@ main() {
 	for word; do
 		shift
 		if [ -n "$flag" ]; then
-			set_restore_flag "$flag" "$word"
+			set_own_flag "$flag" "$word"
 			flag=''
 			continue
 		fi
 		case "$word" in
-		--restore-*=* | --recovery-key-file=*) set_restore_flag "${word%%=*}" "${word#*=}" ;;
-		--restore-* | --recovery-key-file) flag=$word ;;
+		--invite | --invite=*) fatal "install.sh takes an invite as --witness FILE" ;;
+		--witness=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
+		--witness | --restore-* | --recovery-key-file) flag=$word ;;
 		*) set -- "$@" "$word" ;;
 		esac
 	done
-	[ -z "$flag" ] || set_restore_flag "$flag" ''
+	[ -z "$flag" ] || set_own_flag "$flag" ''
 	check_restore_flags
 	set_up
 	FIRST=''
 	as_root test -e "$CONFIG" || FIRST=true
+	if [ -n "$WITNESS" ]; then
+		install_witness "$@"
+		return 0
+	fi
 	get_program
 	refuse_restore_over_data "$@"
-	refuse_downgrade
-	BEFORE=$(state)
-	as_root touch "$CHANGED"
-	if [ -n "$NEW" ] && [ ! -e "$BIN" ]; then
-		info "installing limpet $(version_of "$NEW") to $BIN_DIR"
-	fi
-	make_user
+	begin_changes
 	make_token "$@"
 	put_settings "$@"
 	put_program

@@ -41,7 +41,7 @@ var files = map[string]string{
 // start it again.
 const ExitRemoved = 3
 
-// Service describes the service of a member. All paths are absolute.
+// Service describes the service of a member or a witness. All paths are absolute.
 type Service struct {
 	Name    string   // limpet or limpet-NAME
 	Bin     string   // path of the program
@@ -53,6 +53,7 @@ type Service struct {
 	Reads   []string // files that the member reads
 
 	SendsFiles bool // backup-include is set
+	Witness    bool // the service runs a witness; Config has its variables
 }
 
 // safeWord matches words that need no quotes, neither in a unit nor in a shell.

@@ -42,6 +42,20 @@ func TestFiles(t *testing.T) {
 	}
 }
 
+func TestWitnessFiles(t *testing.T) {
+	s := someService()
+	s.Witness, s.Config = true, "/etc/limpet-b/witness.env"
+	for kind, want := range map[string]string{
+		Unit:      "Group=limpet\nEnvironmentFile=/etc/limpet-b/witness.env\nExecStart=/opt/bin/limpet witness\n#",
+		OpenRC:    `command_args="witness"`,
+		Uninstall: "witness=true\n",
+	} {
+		if text, err := s.File(kind); err != nil || !strings.Contains(text, want) || strings.Contains(text, "server --config-file") {
+			t.Errorf("%s: got %v, want %q and no server in\n%s", kind, err, want, text)
+		}
+	}
+}
+
 // TestAccess checks that a unit for the default settings only gets the permissions that other settings need.
 func TestAccess(t *testing.T) {
 	for _, c := range []struct {

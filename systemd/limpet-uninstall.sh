@@ -3,6 +3,7 @@
 # service, settings and data are removed. With --keep-data it remains a member that is
 # switched off, and its settings and data stay, so that install.sh can install it again.
 # Snapshots stay unless --delete-snapshots is given. A continuous backup always stays.
+# A witness cannot leave by itself: the script prints the command that removes it.
 # Written by install.sh.
 # shellcheck disable=SC1083 # the braces belong to the template of this file
 set -u
@@ -12,6 +13,7 @@ bin={{.Bin}}
 config={{.Config}}
 data={{.Data}}
 user={{.User}}
+witness={{.Witness}}
 bin_dir=${bin%/*}
 unit_dir={{.UnitDir}}
 
@@ -115,7 +117,23 @@ cannot() {
 	[ -n "$force" ] || fatal "$1. With --keep-data its data stays. With --force its data is removed, which may be the last copy; then run limpet member remove on another member"
 	warn "$1"
 }
-[ -n "$keep" ] || leave
+
+# check_witness sets member to the ID of a witness that runs. It refuses to go on while a board is
+# away: the others then need the witness's vote, and cannot remove or replace it without.
+check_witness() {
+	at=$(sed -n 's/^LIMPET_WITNESS_LISTEN_STATUS_ADDRESS=//p' "$config" | tail -n 1 | tr -d "\"'")
+	[ "$at" != off ] && running || return 0
+	status=$("$bin" witness status ${at:+--address "$at"} -o json 2>/dev/null) || return 0
+	member=$(echo "$status" | grep -o '"id": *"[0-9a-f]*"' | head -n 1 | cut -d '"' -f 4)
+	if [ -z "$force" ] && echo "$status" | grep -q '"voter": *true' && echo "$status" | grep -q '"connected": *false'; then
+		fatal "a board does not answer, so the cluster may need the vote and the log of this witness. Bring the board back first, or use --keep-data, or --force. Nothing was changed"
+	fi
+}
+
+member=''
+if [ -z "$keep" ]; then
+	if [ "$witness" = true ]; then check_witness; else leave; fi
+fi
 
 say "removing the service $name"
 if systemd; then
@@ -135,8 +153,12 @@ if systemd; then
 	systemctl daemon-reload
 fi
 
-if [ -z "$keep" ]; then
-	say "removing settings and data"
+erase_witness() {
+	(cd "$data" 2>/dev/null && rm -f lock witness.json witness.json.tmp contacts.json contacts.json.tmp ./????????????????.batches)
+	rmdir "$data" 2>/dev/null || [ ! -d "$data" ] || say "$data stays: it has other files, or is a mount point"
+}
+
+erase_member() {
 	if [ -z "$snapshots" ] && [ -n "$(find "$data/snapshots" -type f 2>/dev/null | head -n 1)" ]; then
 		# limpet member erase removes a folder named snapshots, but not one with another name.
 		mv "$data/snapshots" "$data/snapshots.kept" || fatal "the snapshots in $data/snapshots cannot be moved: use --delete-snapshots to remove them"
@@ -149,6 +171,11 @@ if [ -z "$keep" ]; then
 		chown -R root:root "$data/snapshots"
 		say "the snapshots stay, in $data/snapshots"
 	fi
+}
+
+if [ -z "$keep" ]; then
+	say "removing settings and data"
+	if [ "$witness" = true ]; then erase_witness; else erase_member; fi
 	rm -rf "${config%/*}"
 	rm -f "/var/log/$name.log"*
 	rmdir "/var/lib/$name" 2>/dev/null # systemd always creates it, even if the data is elsewhere
@@ -183,7 +210,7 @@ else
 	[ "$bin_dir" != /usr/local/bin ] || remove_help
 	# The user is removed if install.sh has created it, and no other settings need it.
 	if [ -z "$keep" ] && [ "$user" = limpet ] && grep -q '^limpet:[^:]*:[^:]*:[^:]*:limpet service' /etc/passwd &&
-		[ -z "$(find /etc -maxdepth 2 -path '/etc/limpet*/config.yaml')" ]; then
+		[ -z "$(find /etc -maxdepth 2 -path '/etc/limpet*/config.yaml' -o -path '/etc/limpet*/witness.env')" ]; then
 		if command -v userdel >/dev/null 2>&1; then userdel limpet; else deluser limpet; fi >/dev/null 2>&1
 		if command -v groupdel >/dev/null 2>&1; then groupdel limpet; else delgroup limpet; fi >/dev/null 2>&1
 	fi
@@ -191,4 +218,7 @@ fi
 say "$name was removed"
 if [ -n "$keep" ]; then
 	say "its settings are in ${config%/*}, its data in $data"
+elif [ "$witness" = true ]; then
+	say "if limpet member list on a board still shows this witness, install a new one, which replaces it, or run there:"
+	printf '\n    limpet member remove %s\n\n' "${member:-NAME}"
 fi

@@ -19,10 +19,10 @@ var (
 func packageBlocks(t *testing.T) (install, three, purge, reconfigure string) {
 	t.Helper()
 	blocks := blockTexts(t, "install.md")
-	if len(blocks) != 10 {
-		t.Fatalf("install.md has %d blocks for installed machines, want 10: %q", len(blocks), blocks)
+	if len(blocks) != 13 {
+		t.Fatalf("install.md has %d blocks for installed machines, want 13: %q", len(blocks), blocks)
 	}
-	return blocks[6], blocks[7], blocks[8], blocks[9]
+	return blocks[9], blocks[10], blocks[11], blocks[12]
 }
 
 // useOnlyMirror removes Debian's own archive from apt's sources, because machines cannot reach it.

@@ -1,0 +1,182 @@
+//go:build linux
+
+package install
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"limpet/e2e/hosts"
+)
+
+const (
+	witnessService = "limpet-witness"
+	hasVote        = "has joined its cluster, and has a vote"
+)
+
+// checkSays checks that an output has all these texts.
+func checkSays(t testing.TB, output string, wants ...string) {
+	t.Helper()
+	for _, want := range wants {
+		if !strings.Contains(output, want) {
+			t.Errorf("want %q in:\n%s", want, output)
+		}
+	}
+}
+
+// waitOutput repeats a script until its output matches the pattern.
+func (m *Machine) waitOutput(script, pattern string) {
+	m.t.Helper()
+	m.Eventually(script+" on "+m.Name(), func() error {
+		if got := m.Run(script); !regexp.MustCompile(pattern).MatchString(got.Stdout) {
+			return fmt.Errorf("want %q in:\n%s%s", pattern, got.Stdout, got.Stderr)
+		}
+		return nil
+	})
+}
+
+// checkRefusals runs install.sh with each set of flags. Each run must fail with its reason, and change no file.
+func (m *Machine) checkRefusals(reasons map[string]string, env ...string) {
+	m.t.Helper()
+	before := m.fileDetails()
+	for flags, why := range reasons {
+		if text := m.Start("install.sh", "cd /root/here; sh install.sh "+flags, env...).MustFail(why); strings.Contains(text, token) {
+			m.t.Errorf("install.sh %s printed the token:\n%s", flags, text)
+		}
+	}
+	if diff := diffLines(before, m.fileDetails()); len(diff) > 0 {
+		m.t.Errorf("refused runs changed:\n%s", strings.Join(diff, "\n"))
+	}
+}
+
+// writeUnreachableInvite writes /root/here/invite for boards that do not run.
+func (m *Machine) writeUnreachableInvite() {
+	m.t.Helper()
+	m.copyInstaller()
+	m.Write("/root/here/token", token, 0o600)
+	m.Must("cd /root/here; ./limpet witness invite --token-file token --boards 127.0.0.1 >invite")
+}
+
+// TestWitness installs two boards and a witness with the commands of the guide. It upgrades the witness, loses a
+// board, and finally uninstalls the witness.
+func TestWitness(t *testing.T) {
+	t.Parallel()
+	blocks := blockTexts(t, "install.md")
+	boards, invite, install := blocks[4], blocks[5], blocks[6]
+	n, all := newMachines(t, 3)
+	from := newMirror(t, n)
+	a, b, w := all[0], all[1], all[2]
+	for _, m := range all {
+		m.copyInstaller()
+	}
+	a.Write("/root/here/token", token, 0o600)
+	const join = "sh install.sh --bootstrap-expect 2 --expect-witness\n"
+	checkSays(t, a.runGuideText(from, boards), "LIMPET_TOKEN=TOKEN "+join, invite, install)
+	b.runGuideText(from, join, tokenOption)
+	a.waitMembers(2)
+	a.runGuideText(from, invite)
+	a.Install(from, "--witness /root/here/invite").MustFail("this machine has a member")
+
+	w.Write("/root/here/invite", a.Read("/root/here/invite"), 0o600)
+	before := w.fileNames()
+	checkSays(t, w.runGuideText(from, install), hasVote)
+	w.checkSandbox(witnessService, 1.5)
+	checkSays(t, w.Must("stat -c '%A %U' /etc/limpet-witness/invite /var/lib/limpet-witness"), "-rw------- limpet\ndrwx------ limpet")
+	if got := w.Run("grep -rl " + token + " /etc/limpet* /var/lib/limpet*; find /etc/limpet* /var/lib/limpet* -name '*token*'"); got.Stdout != "" {
+		t.Errorf("the witness has a token in %s", got.Stdout)
+	}
+	checkSays(t, w.Install(from, "").MustSucceed(), "no change", hasVote)
+	from.SetStable(newer)
+	checkSays(t, w.Install(from, "").MustSucceed(), "upgrading limpet", hasVote)
+	checkSays(t, w.Must("limpet witness status -o json"), newer)
+
+	a.checkWrites("1")
+	a.Must("systemctl kill --signal KILL limpet; systemctl stop limpet")
+	b.checkWrites("2")
+	reboot(w)
+	b.checkWrites("3")
+	w.Start("uninstall", "limpet-witness-uninstall.sh").MustFail("a board does not answer")
+	a.Must("systemctl start --no-block limpet")
+	a.checkWrites("4")
+
+	w.waitOutput("limpet witness status -o json", `(?s)"connected": *true.*"connected": *true`)
+	text := w.Must("limpet-witness-uninstall.sh")
+	w.checkNothingLeft(before)
+	remove := regexp.MustCompile(`limpet member remove [0-9a-f]+`).FindString(text)
+	if remove == "" {
+		t.Fatalf("uninstalling did not print how to remove the member:\n%s", text)
+	}
+	a.Must(remove)
+	a.waitMembers(2)
+	b.checkWrites("5")
+}
+
+// TestWitnessSettings checks flags and refusals, with a witness that reaches no board.
+func TestWitnessSettings(t *testing.T) {
+	t.Parallel()
+	m, from := newMachineAndMirror(t)
+	m.writeUnreachableInvite()
+	m.Must("cd /root/here; head -c 400 invite >half")
+	m.checkRefusals(map[string]string{
+		"--witness":                                "needs a value",
+		"--witness -":                              "needs the name of a file",
+		"--invite invite":                          "--witness FILE",
+		"--witness missing":                        "cannot be read",
+		"--witness half":                           "half is not a valid invite",
+		"--witness token":                          "token is not a valid invite",
+		"--witness invite --token=" + token:        "does not take --token;",
+		"--witness invite --restore-from /mnt":     "does not take --restore-from",
+		"--witness invite --name":                  "needs a value",
+		"--witness invite --name 'a b'":            "use letters",
+		"--witness invite --max-log-bytes 1kB":     "invalid settings",
+		"--witness invite --listen-peer-address x": "invalid settings",
+		"--witness invite --data-dir here":         "does not begin with /",
+		"--witness invite --data-dir /root/here":   "has other files",
+	})
+	m.checkRefusals(map[string]string{"--witness invite": "does not take the variable LIMPET_TOKEN"}, tokenOption)
+
+	before := m.fileNames()
+	const status = "limpet witness status --address [::1]:2400"
+	text := m.Install(from, "--witness=/root/here/invite --name router --data-dir=/srv/votes --listen-status-address [::1]:2400",
+		"LIMPET_WITNESS_MAX_LOG_BYTES=2MiB").MustSucceed()
+	checkSays(t, text, "[WARN]  the witness has not reached a board", status)
+	checkSays(t, m.Must(status+" -o json"), `"router"`, "2097152")
+	m.checkRefusals(map[string]string{
+		"--join board1":         "To make it a member, run limpet-witness-uninstall.sh",
+		"--log-level loud":      "invalid settings",
+		"--witness half":        "not a valid invite",
+		"--data-dir /srv/other": "move that folder",
+	})
+
+	// After --keep-data, a run without --witness installs the same witness again.
+	id := regexp.MustCompile(`"id": *"\w+"`).FindString(m.Must(status + " -o json"))
+	m.Must("limpet-witness-uninstall.sh --keep-data")
+	checkSays(t, m.Install(from, "--max-log-bytes=", "INSTALL_LIMPET_SKIP_START=true").MustSucceed(), "was not started")
+	m.Must("systemctl start " + witnessService)
+	checkSays(t, m.Must(status+" -o json"), id, `"router"`, "67108864")
+
+	m.Write("/srv/votes/notes", "not of limpet", 0o644)
+	m.Must("limpet-witness-uninstall.sh && rm /srv/votes/notes && rmdir /srv/votes")
+	m.checkNothingLeft(before)
+}
+
+// TestWitnessWithOpenRC installs a witness with busybox's shell, restarts it, and uninstalls it.
+func TestWitnessWithOpenRC(t *testing.T) {
+	t.Parallel()
+	requirePrograms(t, "debootstrap", "systemd-nspawn", "nsenter", "unshare")
+	m := bootMachines(t, withOpenRC, hosts.New(t, 1).Hosts())[0]
+	m.writeUnreachableInvite()
+	text := m.Start("install.sh", "cd /root/here; busybox ash install.sh --witness invite --name router").MustSucceed()
+	checkSays(t, text, "has not reached a board")
+	if got := m.Must("ps -o user= -C limpet"); got != "limpet" {
+		t.Errorf("the service runs as %q, want limpet", got)
+	}
+	reboot(m)
+	m.waitOutput("limpet witness status -o json", `"router"`)
+	checkSays(t, m.Must("limpet-witness-uninstall.sh"), "limpet member remove")
+	if got := m.Run("pgrep -x limpet; getent passwd limpet; find " + installedPaths + " -name '*limpet*' ! -path '/root/here/*'"); got.Stdout != "" {
+		t.Errorf("left after uninstalling: %s", got.Stdout)
+	}
+}
