@@ -22,8 +22,8 @@ import (
 
 const deploy = "../../deploy"
 
-// run runs a program, which must succeed, and returns its output.
-func run(t *testing.T, name string, args ...string) string {
+// command returns a command that runs a program with an empty home directory.
+func command(t *testing.T, name string, args ...string) *exec.Cmd {
 	t.Helper()
 	path, err := programs.Path(context.Background(), name)
 	if err != nil {
@@ -32,6 +32,13 @@ func run(t *testing.T, name string, args ...string) string {
 	cmd := exec.CommandContext(t.Context(), path, args...)
 	home := t.TempDir()
 	cmd.Env = []string{"HOME=" + home, "PATH=" + os.Getenv("PATH")}
+	return cmd
+}
+
+// run runs a program, which must succeed, and returns its output.
+func run(t *testing.T, name string, args ...string) string {
+	t.Helper()
+	cmd := command(t, name, args...)
 	var complaints strings.Builder
 	cmd.Stderr = &complaints
 	out, err := cmd.Output()
@@ -115,11 +122,12 @@ func toYAML(t *testing.T, v any) string {
 // TestChartMatchesOverlays checks that the chart can create the same objects as each overlay.
 func TestChartMatchesOverlays(t *testing.T) {
 	for overlay, values := range map[string][]string{
-		"base":            nil,
-		"overlays/single": {"replicas=1"},
-		"overlays/five":   {"replicas=5"},
-		"overlays/tls":    {"tls=true"},
-		"overlays/ssd":    {"tls=true", "storage.className=ssd"},
+		"base":             nil,
+		"overlays/single":  {"replicas=1"},
+		"overlays/five":    {"replicas=5"},
+		"overlays/tls":     {"tls=true"},
+		"overlays/witness": {"replicas=2", "witness.enabled=true"},
+		"overlays/ssd":     {"tls=true", "storage.className=ssd"},
 	} {
 		t.Run(overlay, func(t *testing.T) {
 			want := objects(t, run(t, "kubectl", "kustomize", filepath.Join(deploy, "kubernetes", overlay)))
@@ -140,8 +148,8 @@ func TestChartMatchesOverlays(t *testing.T) {
 		})
 	}
 	overlays, err := filepath.Glob(deploy + "/kubernetes/overlays/*")
-	if err != nil || len(overlays) != 4 {
-		t.Errorf("got the overlays %q, %v, want 4", overlays, err)
+	if err != nil || len(overlays) != 5 {
+		t.Errorf("got the overlays %q, %v, want 5", overlays, err)
 	}
 }
 
@@ -172,6 +180,60 @@ func TestValues(t *testing.T) {
 	}
 	if policy := toYAML(t, got["NetworkPolicy limpet"]); !strings.Contains(policy, "port: 9000\n") {
 		t.Errorf("members may not connect to the bucket:\n%s", policy)
+	}
+}
+
+// TestWitnessValues checks four members and a witness, which must get none of the members' secrets.
+func TestWitnessValues(t *testing.T) {
+	got := render(t, "replicas=4", "witness.enabled=true", "witness.secret=third", "witness.invite=one\ntwo",
+		"witness.storageClassName=card", "witness.nodeSelector.size=small", "witness.tolerations[0].key=arbiter",
+		"image=registry.example/limpet:v1", "tls=true", "s3.bucket=boards")
+	for name, wants := range map[string][]string{
+		"StatefulSet limpet-witness": {"image: registry.example/limpet:v1\n", "secretName: third\n", "storageClassName: card\n", "size: small\n", "key: arbiter\n"},
+		"StatefulSet limpet":         {"LIMPET_EXPECT_WITNESS\n", "value: \"4\"\n"},
+		"PodDisruptionBudget limpet": {"minAvailable: 4\n", "- limpet\n", "- limpet-witness\n"},
+		"Secret third":               {"invite: |-\n    one\n    two\n"},
+	} {
+		for _, want := range wants {
+			if text := toYAML(t, got[name]); !strings.Contains(text, want) {
+				t.Errorf("%s lacks %q:\n%s", name, want, text)
+			}
+		}
+	}
+	witness := toYAML(t, got["StatefulSet limpet-witness"])
+	for _, secret := range []string{"limpet-token", "limpet-s3", "secretKeyRef"} {
+		if strings.Contains(witness, secret) {
+			t.Errorf("the witness has %s:\n%s", secret, witness)
+		}
+	}
+}
+
+func TestNoServiceSelectsWitness(t *testing.T) {
+	got := render(t, "replicas=2", "witness.enabled=true")
+	labels := got["StatefulSet limpet-witness"]["spec"].(object)["template"].(object)["metadata"].(object)["labels"].(object)
+	for name, o := range got {
+		if o["kind"] != "Service" {
+			continue
+		}
+		selects := true
+		for key, value := range o["spec"].(object)["selector"].(object) {
+			selects = selects && labels[key] == value
+		}
+		if selects {
+			t.Errorf("%s selects the witness, which has the labels %v", name, labels)
+		}
+	}
+}
+
+func TestWitnessRefusedValues(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas=3":                             "needs replicas=2 or replicas=4",
+		"replicas=2,witness.secret=limpet-token": "must not get the token",
+	} {
+		out, err := command(t, "helm", "template", filepath.Join(deploy, "helm/limpet"), "--set=witness.enabled=true,"+values).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s: got %v, want an error with %q:\n%s", values, err, want, out)
+		}
 	}
 }
 

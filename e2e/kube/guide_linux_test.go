@@ -281,6 +281,9 @@ func TestGuide(t *testing.T) {
 	}
 	pods := map[string]corev1.Pod{}
 	for _, part := range sections(t, guideFile) {
+		if part.title == witnessSection {
+			continue
+		}
 		check := checks[part.title]
 		if check == nil {
 			t.Fatalf("no check for the section %q", part.title)
@@ -526,4 +529,31 @@ func TestGrowByOverlays(t *testing.T) {
 	s.checkValue("alone", "yes")
 	apply("overlays/five", 5)
 	s.checkValue("alone", "yes")
+}
+
+// witnessSection is the section of the guide that TestWitnessOverlay runs.
+const witnessSection = "Two members and a witness"
+
+// TestWitnessOverlay starts and upgrades two members and a witness with the commands of the guide. Then the
+// cluster must survive the failure of a member.
+func TestWitnessOverlay(t *testing.T) {
+	all := sections(t, guideFile)
+	i := slices.IndexFunc(all, func(s section) bool { return s.title == witnessSection })
+	if i < 0 || len(all[i].scripts) != 2 {
+		t.Fatalf("want a section %q with two blocks of commands", witnessSection)
+	}
+	apply, upgrade := all[i].scripts[0], all[i].scripts[1]
+	s := newLimpetPods(t, "")
+	restrictPods(t, s.ctx, s.kubectl, s.namespace)
+	s.run(s.ctx, `kubectl create secret generic limpet-token --from-literal=token=`+strings.Repeat("0123456789abcdef", 2))
+	s.run(s.ctx, apply)
+	s.run(s.ctx, "kubectl wait pdb/limpet --for=jsonpath={.status.disruptionsAllowed}=1 --timeout=3m")
+	behind := s.run(s.ctx, "kubectl get endpointslices -o 'jsonpath={.items[*].endpoints[*].targetRef.name}'")
+	if !strings.Contains(behind, "limpet-0") || strings.Contains(behind, "witness") {
+		t.Errorf("the Services have the Pods %q, want only members", behind)
+	}
+	before := s.mustPods()
+	s.run(s.ctx, upgrade)
+	s.waitReplaced(before, "limpet-0", "limpet-1", "limpet-witness-0")
+	s.checkOneFailure("limpet-0", "limpet-1")
 }

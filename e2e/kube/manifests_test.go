@@ -90,7 +90,7 @@ func TestManifests(t *testing.T) {
 	c, ctx := sharedCluster(t)
 	folders, err := filepath.Glob(filepath.Join(deployFolder, "overlays", "*"))
 	must(t, "list overlays", err)
-	replicas := map[string]int{"base": 3, "overlays/single": 1, "overlays/five": 5, "overlays/tls": 3, "overlays/ssd": 3}
+	replicas := map[string]int{"base": 3, "overlays/single": 1, "overlays/five": 5, "overlays/tls": 3, "overlays/ssd": 3, "overlays/witness": 3}
 	if len(folders)+1 != len(replicas) {
 		t.Errorf("got %d overlays, want the %d that this test knows: %q", len(folders), len(replicas)-1, folders)
 	}
@@ -113,7 +113,7 @@ func TestManifests(t *testing.T) {
 				if len(claims.Items) != want {
 					return fmt.Errorf("%d claims, want %d", len(claims.Items), want)
 				}
-				return checkPodCount(ctx, c, namespace, "app.kubernetes.io/name=limpet", want)
+				return checkPodCount(ctx, c, namespace, "app.kubernetes.io/name in (limpet, limpet-witness)", want)
 			})
 			// The Services must select these Pods, and a diff must show no changes.
 			for _, s := range []string{"limpet", "limpet-client"} {

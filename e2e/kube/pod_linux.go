@@ -159,7 +159,7 @@ func (p *pod) start(ctx context.Context) (err error) {
 		if p.env, err = p.environment(ctx); err != nil {
 			return err
 		}
-		box, err := p.makeSandbox()
+		box, err := p.makeSandbox(ctx)
 		if err != nil {
 			return err
 		}
@@ -189,7 +189,7 @@ func (p *pod) start(ctx context.Context) (err error) {
 
 func (p *pod) logFile() string { return filepath.Join(p.node.dir, p.spec.Name+".log") }
 
-func (p *pod) makeSandbox() (*sandbox, error) {
+func (p *pod) makeSandbox(ctx context.Context) (*sandbox, error) {
 	security, of := p.container().SecurityContext, p.spec.Spec.SecurityContext
 	if security == nil || of == nil || of.RunAsUser == nil || of.RunAsGroup == nil || of.FSGroup == nil {
 		return nil, errors.New("the Pod does not set its user and groups")
@@ -201,6 +201,13 @@ func (p *pod) makeSandbox() (*sandbox, error) {
 	}
 	for _, m := range p.container().VolumeMounts {
 		i := slices.IndexFunc(p.spec.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name })
+		if secret := p.spec.Spec.Volumes[i].Secret; secret != nil && m.SubPath == "" {
+			spec.volumes[m.MountPath] = filepath.Join(p.node.dir, "secrets", string(p.spec.UID), m.Name)
+			if err := p.writeSecret(ctx, secret, spec.volumes[m.MountPath]); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		claim := p.spec.Spec.Volumes[i].PersistentVolumeClaim
 		if claim == nil || m.SubPath != "" {
 			return nil, fmt.Errorf("volume %s is not a claim", m.Name)
@@ -219,6 +226,19 @@ func (p *pod) makeSandbox() (*sandbox, error) {
 		spec.volumes[m.MountPath] = folder
 	}
 	return newSandbox(p.node.net, spec)
+}
+
+// writeSecret writes the items of a volume to a folder. Unlike a kubelet, the node does not update them later.
+func (p *pod) writeSecret(ctx context.Context, volume *corev1.SecretVolumeSource, folder string) error {
+	secret, err := p.node.c.Client.CoreV1().Secrets(p.spec.Namespace).Get(ctx, volume.SecretName, metav1.GetOptions{})
+	if err != nil {
+		return err
+	}
+	err = os.MkdirAll(folder, 0o755)
+	for _, item := range volume.Items {
+		err = errors.Join(err, os.WriteFile(filepath.Join(folder, item.Path), secret.Data[item.Key], os.FileMode(*volume.DefaultMode)))
+	}
+	return err
 }
 
 // environment returns the container's variables in the order of a kubelet.

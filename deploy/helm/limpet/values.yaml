@@ -17,6 +17,18 @@ token:
   # A token, for which the chart makes that Secret; empty: it is there already.
   value: ""
 
+# One more vote for 2 or 4 members, on a node of its own. See "Two members and a witness" in docs/kubernetes.md.
+witness:
+  enabled: false
+  # Secret that has the output of limpet witness invite under the key invite.
+  secret: limpet-witness
+  # An invite, for which the chart makes that Secret; empty: you make it.
+  invite: ""
+  # StorageClass of its volume of 1Gi; empty: the cluster's default.
+  storageClassName: ""
+  nodeSelector: {}
+  tolerations: []
+
 # Clients speak TLS, and show certificates that limpet cert client makes.
 tls: false
 

@@ -31,9 +31,10 @@ const waitTimeout = 60 * time.Second
 // pod, or for a machine.
 type container struct {
 	*hosts.Process
-	t    *testing.T
-	host *hosts.Host
-	root string
+	t      *testing.T
+	host   *hosts.Host
+	root   string
+	chroot string // path of that program
 }
 
 // newContainer prepares a container, which start starts.
@@ -53,7 +54,7 @@ func newContainer(t *testing.T, name string, host *hosts.Host, env ...string) *c
 			t.Error(err)
 		}
 	})
-	c := &container{Process: host.NewProcess(name, chroot), t: t, host: host, root: root}
+	c := &container{Process: host.NewProcess(name, chroot), t: t, host: host, root: root, chroot: chroot}
 	// The process is made after the cleanup of its folder is registered, so the process ends before the folder is removed.
 	c.Env = append(env, "PATH=/usr/local/bin:/usr/bin")
 	program, err := os.ReadFile(proc.Binary(t, proc.Limpet))

@@ -5,7 +5,7 @@
 {{- $_ := set .set.spec "replicas" $replicas }}
 {{- $pod := .set.spec.template.spec }}
 {{- $container := first $pod.containers }}
-{{- $_ := set $container "image" (default (printf "limpet:%s" .root.Chart.AppVersion) $values.image) }}
+{{- $_ := set $container "image" (include "limpet.image" .root) }}
 {{- if $values.resources }}
 {{- $_ := set $container "resources" $values.resources }}
 {{- end }}
@@ -14,6 +14,10 @@
 {{- if eq $replicas 1 }}
 {{- include "limpet.patch" (dict "container" $container "file" (.root.Files.Get "manifests/overlays/single/kustomization.yaml")) }}
 {{- else if lt $replicas 3 }}
+{{- include "limpet.variables" (dict "container" $container "env" (list (dict "name" "LIMPET_BOOTSTRAP_EXPECT" "value" (toString $replicas)))) }}
+{{- end }}
+{{- if ($values.witness).enabled }}
+{{- include "limpet.patch" (dict "container" $container "file" (.root.Files.Get "manifests/overlays/witness/kustomization.yaml")) }}
 {{- include "limpet.variables" (dict "container" $container "env" (list (dict "name" "LIMPET_BOOTSTRAP_EXPECT" "value" (toString $replicas)))) }}
 {{- end }}
 {{- if $values.tls }}
@@ -47,6 +51,11 @@
 {{- include "limpet.variables" (dict "container" $container "env" $env) }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{- /* limpet.image prints the image of all pods. */ -}}
+{{- define "limpet.image" }}
+{{- default (printf "limpet:%s" .Chart.AppVersion) .Values.image }}
 {{- end }}
 
 {{- /* limpet.patch changes the variables of .container as the first patch in the kustomization .file does. */ -}}

@@ -4,6 +4,9 @@
 {{- $object := fromYaml $text }}
 {{- if eq $object.kind "StatefulSet" }}
 {{- include "limpet.members" (dict "set" $object "root" $) }}
+{{- else if and (eq $object.kind "PodDisruptionBudget") ($.Values.witness).enabled }}
+{{- $patch := (last (fromYaml ($.Files.Get "manifests/overlays/witness/kustomization.yaml")).patches).patch | fromYaml }}
+{{- $_ := set $object "spec" (dict "minAvailable" (int $.Values.replicas) "selector" (pick $patch.spec.selector "matchExpressions")) }}
 {{- else if and (eq $object.kind "NetworkPolicy") $.Values.s3.bucket }}
 {{- $_ := set $object.spec "egress" (append $object.spec.egress (dict "ports" (list (dict "port" (int $.Values.s3.port))))) }}
 {{- end }}
