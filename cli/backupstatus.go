@@ -44,7 +44,7 @@ func showBackupStatus(c *cli.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w; limpet backup list needs no member", err)
 	}
-	m := shippingMember(report)
+	m := report.ShippingMember()
 	if m == nil {
 		return errors.New("no member that answers has a continuous backup: start them with --backup PLACE (docs/continuous-backup.md)")
 	}
@@ -80,49 +80,15 @@ func printMonthlyCost(w io.Writer, cost *archive.Cost) {
 	printFact(w, "a month", "about %s shipped, %d writes, %d lists, %d deletes", printer.SizeText(cost.Bytes), cost.Writes, cost.Lists, cost.Deletes)
 }
 
-// shippingMember returns the member that knows best how far the backup is; nil if none has one.
-func shippingMember(r *cluster.Report) (best *cluster.MemberReport) {
-	for i, m := range r.Members {
-		switch b := m.Backup; {
-		case b == nil:
-		case best == nil, b.Shipping && !best.Backup.Shipping, b.Shipping == best.Backup.Shipping && b.LagMs < best.Backup.LagMs:
-			best = &r.Members[i]
-		}
-	}
-	return best
-}
-
 // printBackupReport prints what the members say about the backup.
 func printBackupReport(w io.Writer, r *cluster.Report) {
-	best := shippingMember(r)
+	best := r.ShippingMember()
 	if best == nil {
 		return
 	}
-	b := best.Backup
-	state := fmt.Sprintf("%v and %d revisions behind", (time.Duration(b.LagMs) * time.Millisecond).Round(100*time.Millisecond), b.LagRevisions)
-	switch {
-	case b.LagMs == 0:
-		state = "up to date"
-	case b.Revision == 0:
-		state = "not known to be complete"
-	}
-	if b.Shipping {
-		state += ", shipped by " + best.Name
-	}
-	if b.SendsBase {
-		state += "; a new base is on its way"
-	}
-	_, _ = fmt.Fprintf(w, "backup in %s: %s\n", b.Place, state)
-	for _, m := range r.Members {
-		switch {
-		case !m.Answers, m.IsWitness():
-		case m.Backup == nil || m.Backup.Place != b.Place:
-			_, _ = fmt.Fprintf(w, "%s cannot take over this backup: give it the same --backup\n", m.Name)
-		case m.Backup.Error != "":
-			_, _ = fmt.Fprintf(w, "%s could not write the backup: %s\n", m.Name, printer.Printable(m.Backup.Error))
-		case m.Backup.Warning != "":
-			_, _ = fmt.Fprintf(w, "%s: %s\n", m.Name, printer.Printable(m.Backup.Warning))
-		}
+	_, _ = fmt.Fprintf(w, "backup in %s: %s\n", best.Backup.Place, best.BackupState())
+	for _, text := range r.BackupWarnings() {
+		_, _ = fmt.Fprintln(w, printer.Printable(text))
 	}
 }
 

@@ -81,13 +81,6 @@ func outdatedMembers(members []cluster.MemberReport) string {
 	return strings.Join(out, ", ")
 }
 
-const (
-	// slowDiskMicros is the time in microseconds from which on a write to the log slows down the cluster.
-	slowDiskMicros = 1_000_000
-	// stuckLagMillis is the time in milliseconds after which a member whose lag does not shrink is reported.
-	stuckLagMillis = 60_000
-)
-
 // printMembers prints a table of the members, sorted by name. Their addresses are in limpet member list.
 func printMembers(w io.Writer, r *cluster.Report) error {
 	t := printer.Table{{"MEMBER", "ID", "ROLE", "STATE", "LAG", "LAST CONTACT", "DISK p99", "VERSION"}}
@@ -102,7 +95,7 @@ func printMembers(w io.Writer, r *cluster.Report) error {
 	for _, m := range byName {
 		state, lag, contact, disk := "-", "-", "-", "-"
 		if known {
-			state, lag = stateText(m), fmt.Sprint(m.Lag)
+			state, lag = m.State(), fmt.Sprint(m.Lag)
 			switch {
 			case m.ID == r.Leader, r.Leader == "": // the leader alone counts contacts
 			case m.ContactMs < 0:
@@ -135,20 +128,6 @@ func printMembers(w io.Writer, r *cluster.Report) error {
 		}
 	}
 	return nil
-}
-
-func stateText(m cluster.MemberReport) string {
-	switch {
-	case !m.Answers:
-		return "away"
-	case m.DiskError != "":
-		return "disk error"
-	case m.SyncMicro >= slowDiskMicros:
-		return "slow disk"
-	case m.StuckMs >= stuckLagMillis:
-		return "not catching up"
-	}
-	return "ok"
 }
 
 func contactText(ago time.Duration) string {

@@ -67,7 +67,7 @@ func TestStatusFitsOnAScreen(t *testing.T) {
 	for _, name := range []string{"board3", "board1", "", long + "name", "board2"} {
 		r.Members = append(r.Members, cluster.MemberReport{
 			ID: "8e9e05c52164694d", Name: name, Role: "not started", Version: "v0.0.0-20260102030405-0123456789ab-dirty", Answers: true, Lag: 123456,
-			ContactMs: 1_234_567, StuckMs: stuckLagMillis, SyncMicro: 123_456, PeerURLs: []string{"https://192.168.178.101:2380"}, Replaces: "8e9e05c52164694e",
+			ContactMs: 1_234_567, StuckMs: 60_000, SyncMicro: 123_456, PeerURLs: []string{"https://192.168.178.101:2380"}, Replaces: "8e9e05c52164694e",
 		})
 	}
 	row := board

@@ -16,6 +16,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/printer"
+	"limpet/linediff"
 )
 
 // DiffCommand returns limpet diff.
@@ -264,9 +265,9 @@ func (p *diffPrinter) printValues(d difference) error {
 		_, err := fmt.Fprintln(p.w, "    (not text)")
 		return err
 	}
-	for _, l := range dropFarLines(diffLines(before, after)) {
-		text := fmt.Sprintf("    %c %s\n", l.sign, printer.Printable(l.text))
-		if l.sign == 0 {
+	for _, l := range linediff.Changes(before, after) {
+		text := fmt.Sprintf("    %c %s\n", l.Sign, printer.Printable(l.Text))
+		if l.Sign == 0 {
 			text = "      …\n"
 		}
 		if _, err := io.WriteString(p.w, text); err != nil {

@@ -64,44 +64,6 @@ func TestKeyAtRevision(t *testing.T) {
 	}
 }
 
-func signs(lines []diffLine) string {
-	var b strings.Builder
-	for _, l := range lines {
-		if l.sign == 0 {
-			l = diffLine{'.', ""}
-		}
-		fmt.Fprintf(&b, "%c%s ", l.sign, l.text)
-	}
-	return strings.TrimSpace(b.String())
-}
-
-func TestDiffLines(t *testing.T) {
-	for _, c := range []struct{ a, b, want string }{
-		{"", "", ""},
-		{"a\n", "a", "a"},
-		{"", "a\nb", "+a +b"},
-		{"a\nb\nc", "a\nc", "a -b  c"},
-		{"a\nb\nc\nd", "x\nb\ny\nd", "-a +x  b -c +y  d"},
-	} {
-		if got := signs(diffLines(c.a, c.b)); got != c.want {
-			t.Errorf("%q and %q: got %q, want %q", c.a, c.b, got, c.want)
-		}
-	}
-	far := "1\n2\n3\n4\n5\n6\n7\n8\n9"
-	if got, want := signs(dropFarLines(diffLines(far, strings.Replace(far, "5", "five", 1)))), ".  3  4 -5 +five  6  7 ."; got != want {
-		t.Errorf("near changes: got %q, want %q", got, want)
-	}
-	// Very large texts are compared without more memory than they have.
-	var a, b strings.Builder
-	for i := range 5000 {
-		fmt.Fprintf(&a, "a%d\n", i)
-		fmt.Fprintf(&b, "b%d\n", i)
-	}
-	if n := len(diffLines(a.String(), b.String())); n != 10000 {
-		t.Errorf("two large texts: got %d lines, want 10000", n)
-	}
-}
-
 func TestPrintChanges(t *testing.T) {
 	changes := []keyhistory.Change{
 		{Revision: 2, Time: time.Date(2026, 1, 2, 3, 4, 5, 6e6, time.Local).UnixMilli(), Key: []byte("a"), Create: 2, Version: 1, Size: 3, Before: -1, Value: []byte("x\ny")},

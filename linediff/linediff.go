@@ -1,4 +1,5 @@
-package history
+// Package linediff answers: in which lines do two texts differ?
+package linediff
 
 import (
 	"strings"
@@ -9,19 +10,22 @@ import (
 // contextLines is how many unchanged lines are shown before and after a change.
 const contextLines = 2
 
-// diffLine is a line of a comparison. Its sign is ' ' if both texts have it, '-' if only the first has it, and
+// Line is a line of a comparison. Its sign is ' ' if both texts have it, '-' if only the first has it, and
 // '+' if only the second has it.
-type diffLine struct {
-	sign byte
-	text string
+type Line struct {
+	Sign byte
+	Text string
 }
 
-// diffLines compares two texts line by line.
-func diffLines(before, after string) (out []diffLine) {
+// Changes returns the lines that differ, and some around them. A line with the sign 0 stands for those left out.
+func Changes(before, after string) []Line { return dropFarLines(compare(before, after)) }
+
+// compare returns the lines of both texts.
+func compare(before, after string) (out []Line) {
 	a, b := splitLines(before), splitLines(after)
 	add := func(sign byte, lines []string) {
 		for _, l := range lines {
-			out = append(out, diffLine{sign, l})
+			out = append(out, Line{sign, l})
 		}
 	}
 	at := 0
@@ -44,10 +48,10 @@ func splitLines(s string) []string {
 
 // dropFarLines removes the lines that are far from all changes. A line with sign 0 stands for those that were
 // removed.
-func dropFarLines(lines []diffLine) (out []diffLine) {
+func dropFarLines(lines []Line) (out []Line) {
 	shown := make([]bool, len(lines))
 	for i, l := range lines {
-		if l.sign != ' ' {
+		if l.Sign != ' ' {
 			for k := max(0, i-contextLines); k <= min(len(lines)-1, i+contextLines); k++ {
 				shown[k] = true
 			}
@@ -58,7 +62,7 @@ func dropFarLines(lines []diffLine) (out []diffLine) {
 		case shown[i]:
 			out = append(out, l)
 		case i == 0 || shown[i-1]:
-			out = append(out, diffLine{})
+			out = append(out, Line{})
 		}
 	}
 	return out

@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"fmt"
+	"time"
+)
+
+// This file has the words in which limpet status and the console show a Report.
+
+const (
+	// slowDiskMicros is the time in microseconds from which on a write to the log slows down the cluster.
+	slowDiskMicros = 1_000_000
+	// stuckLagMillis is the time in milliseconds after which a member whose lag does not shrink is reported.
+	stuckLagMillis = 60_000
+)
+
+// The results of MemberReport.State.
+const (
+	StateOK        = "ok"
+	StateAway      = "away"
+	StateDiskError = "disk error"
+	StateSlowDisk  = "slow disk"
+	StateStuck     = "not catching up"
+)
+
+// State returns the worst that is known of the member.
+func (m *MemberReport) State() string {
+	switch {
+	case !m.Answers:
+		return StateAway
+	case m.DiskError != "":
+		return StateDiskError
+	case m.SyncMicro >= slowDiskMicros:
+		return StateSlowDisk
+	case m.StuckMs >= stuckLagMillis:
+		return StateStuck
+	}
+	return StateOK
+}
+
+// ShippingMember returns the member that knows best how far the backup is; nil if none has one.
+func (r *Report) ShippingMember() (best *MemberReport) {
+	for i, m := range r.Members {
+		switch b := m.Backup; {
+		case b == nil:
+		case best == nil, b.Shipping && !best.Backup.Shipping, b.Shipping == best.Backup.Shipping && b.LagMs < best.Backup.LagMs:
+			best = &r.Members[i]
+		}
+	}
+	return best
+}
+
+// BackupState returns how far the backup of the member is. It must have one.
+func (m *MemberReport) BackupState() string {
+	b := m.Backup
+	state := fmt.Sprintf("%v and %d revisions behind", (time.Duration(b.LagMs) * time.Millisecond).Round(100*time.Millisecond), b.LagRevisions)
+	switch {
+	case b.LagMs == 0:
+		state = "up to date"
+	case b.Revision == 0:
+		state = "not known to be complete"
+	}
+	if b.Shipping {
+		state += ", shipped by " + m.Name
+	}
+	if b.SendsBase {
+		state += "; a new base is on its way"
+	}
+	return state
+}
+
+// BackupWarnings returns what is wrong with the continuous backup, if there is one.
+func (r *Report) BackupWarnings() (out []string) {
+	best := r.ShippingMember()
+	for _, m := range r.Members {
+		switch {
+		case best == nil, !m.Answers, m.IsWitness():
+		case m.Backup == nil || m.Backup.Place != best.Backup.Place:
+			out = append(out, m.Name+" cannot take over this backup: give it the same --backup")
+		case m.Backup.Error != "":
+			out = append(out, m.Name+" could not write the backup: "+m.Backup.Error)
+		case m.Backup.Warning != "":
+			out = append(out, m.Name+": "+m.Backup.Warning)
+		}
+	}
+	return out
+}
