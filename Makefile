@@ -17,6 +17,7 @@ MIRROR  ?= $(shell sed -n 's/^MIRROR=.*MIRROR:-\(.*\)}$$/\1/p' "$(DIST)/install.
 TAGS    := grpcnotrace,urfave_cli_no_docs,nethttpomithttp2
 # Packages that serve no request are compiled without inlining, which saves a megabyte.
 COLD    := limpet/cli/... limpet/archive limpet/backup limpet/migrate filippo.io/... \
+	limpet/api/console limpet/kubeobject html/template \
 	limpet/witness/... limpet/cluster/... limpet/discovery limpet/server limpet/server/datadir limpet/trust \
 	limpet/certs limpet/scrub limpet/systemd limpet/api/ops github.com/hashicorp/memberlist \
 	github.com/prometheus/procfs/... github.com/prometheus/common/... go.etcd.io/bbolt \

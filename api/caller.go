@@ -34,6 +34,9 @@ func (s *Server) caller(ctx context.Context) (auth.Caller, error) {
 	if !rules.Enabled() {
 		return auth.Caller{}, nil
 	}
+	if user, ok := ctx.Value(directUser{}).(string); ok && user != "" {
+		return auth.Caller{User: user, Revision: rules.Revision()}, nil
+	}
 	token := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
 	if len(token) == 0 {
 		token = metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameSwagger)

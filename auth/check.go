@@ -47,7 +47,25 @@ func (r *Rules) Read(c Caller, key, end []byte) error {
 	return r.check(c, key, end, func(g *grants) spans { return g.read })
 }
 
-// Write does the same for changing keys.
+// Readable returns the ranges of keys that the caller may read, sorted. Each has the first key and the key after the
+// last one, which is empty if the range has no end.
+func (r *Rules) Readable(c Caller) (ranges [][2]string) {
+	if r.Admin(c) == nil {
+		return [][2]string{{}}
+	}
+	if r.users[c.User] == nil {
+		return nil
+	}
+	for _, s := range r.userGrants(c.User).read {
+		if s.open {
+			s.end = ""
+		}
+		ranges = append(ranges, [2]string{s.key, s.end})
+	}
+	return ranges
+}
+
+// Write is like Read, for changing keys.
 func (r *Rules) Write(c Caller, key, end []byte) error {
 	return r.check(c, key, end, func(g *grants) spans { return g.write })
 }

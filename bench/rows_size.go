@@ -6,7 +6,7 @@ import "context"
 func sizeRow() *row {
 	r := &row{name: "size", metrics: []metric{{
 		id: "size.bytes", title: "binary, stripped, its etcdctl included", unit: "MB", isCost: true,
-		floor: 35, aim: 30, absolute: true}}}
+		floor: 38, aim: 30, absolute: true}}}
 	r.run = func(_ context.Context, b *bench, r *row) error {
 		for _, s := range b.sidesOf(r) {
 			bytes, err := s.binarySize()

@@ -85,6 +85,10 @@ type Config struct {
 	CORS          []string // origins of web pages that may send requests; empty or *: all
 	HostWhitelist []string // host names that clients without TLS may use; empty or *: all
 
+	UI         bool     // serve the console
+	UIWritable bool     // the console may change keys without authentication, also for other machines
+	UIHosts    []string // further names by which browsers may call the console without TLS
+
 	Gateway bool // serve JSON over HTTP
 	V2      bool // serve etcd's v2 API
 	Pprof   bool
@@ -169,6 +173,7 @@ func DefaultConfig() Config {
 		CORS:                    []string{"*"},
 		HostWhitelist:           []string{"*"},
 		Gateway:                 true,
+		UI:                      true,
 		V2:                      true,
 		Metrics:                 "basic",
 	}

@@ -28,6 +28,9 @@ func (s *Server) openHTTP(context.Context) error {
 		var h http.Handler = ops.Handler(s.health, report, s.cfg.Pprof, ops.Who{Root: s.api.RootHTTP, Known: s.api.KnownHTTP})
 		h = s.historyHandler().WithFallback(h)
 		h = s.withWear(h)
+		if s.console != nil {
+			h = s.console.WithFallback(h)
+		}
 		if s.cfg.V2 {
 			h = s.v2Handler().WithFallback(h)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/api"
+	"limpet/api/console"
 	"limpet/api/gateway"
 	"limpet/api/ops"
 	"limpet/archive"
@@ -57,6 +58,7 @@ type Server struct {
 	api       *api.Server
 	streams   *api.Streams
 	gateway   *gateway.Gateway // nil: JSON over HTTP is off
+	console   *console.Console // nil: it is off
 	shipper   *archive.Shipper // nil: there is no continuous backup
 
 	metrics    *ops.Metrics

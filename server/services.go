@@ -159,6 +159,7 @@ func (s *Server) buildServices() error {
 		Logger: s.log, Metrics: s.metrics,
 	}
 	s.progress = &progressCheck{now: time.Now, checkRaft: s.node.CheckRaftLoop, progress: s.node.LocalProgress, diskErr: s.diskErr}
+	s.console = s.newConsole()
 	s.buildGRPC()
 	if !s.cfg.Gateway {
 		return nil
@@ -239,6 +240,9 @@ func (s *Server) runBackground() error {
 	s.wg.Go(func() { s.local.Probe(ctx) })
 	s.wg.Go(func() { s.local.CallWitness(ctx) })
 	s.wg.Go(func() { s.comparison.runRebuilds(ctx) })
+	if s.console != nil {
+		s.wg.Go(func() { s.console.Run(ctx) })
+	}
 	if s.inPlace != nil {
 		s.wg.Go(func() { s.inPlace.Run(ctx) })
 	}

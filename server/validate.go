@@ -56,7 +56,7 @@ func (c *Config) setDefaults() {
 // check returns the first error in the settings themselves. It reads no files and asks no DNS.
 func (c *Config) check() error {
 	for _, check := range []func() error{
-		c.checkURLs, c.checkLimits, c.checkInitialCluster, c.checkDiscovery, c.checkJoining, c.checkHTTP, c.checkTLS, c.checkBackups,
+		c.checkURLs, c.checkLimits, c.checkInitialCluster, c.checkDiscovery, c.checkJoining, c.checkHTTP, c.checkConsole, c.checkTLS, c.checkBackups,
 		func() error {
 			_, err := parseRetention(c.AutoCompactionMode, c.AutoCompactionRetention)
 			return err

@@ -12,6 +12,9 @@ import (
 // anything in a list means all origins, or all hosts.
 const anything = "*"
 
+// ConsolePath is where the pages of the console begin. No other page may read them.
+const ConsolePath = "/ui/"
+
 // Access restricts requests to the client port by the page they come from and by the name they call the
 // member by, as etcd's --cors and --host-whitelist. An empty list allows everything.
 type Access struct {
@@ -45,14 +48,14 @@ func (a *Access) MayConnect(r *http.Request) bool {
 
 // Guard returns a handler that refuses requests that a does not allow, and calls next for the others. It adds
 // the headers by which a browser lets a page read the answer, and answers OPTIONS itself, except below
-// debugPath.
+// debugPath and ConsolePath.
 func (a *Access) Guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := withoutPort(r); r.TLS == nil && !contains(a.Hosts, host) {
 			http.Error(w, fmt.Sprintf("limpet: this member may not be asked as %q without TLS (a page in your browser could have led here by its own DNS): ask over https, or list the name in --host-whitelist", host), http.StatusMisdirectedRequest)
 			return
 		}
-		if strings.HasPrefix(r.URL.Path, debugPath) {
+		if strings.HasPrefix(r.URL.Path, debugPath) || strings.HasPrefix(r.URL.Path, ConsolePath) {
 			next.ServeHTTP(w, r)
 			return
 		}

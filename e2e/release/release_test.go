@@ -24,7 +24,7 @@ import (
 
 const (
 	version = "v7.8.9-e2e.1"
-	maxSize = 35_000_000
+	maxSize = 38_000_000
 
 	// A build without a cache takes minutes, also because the machine may be busy.
 	buildTimeout = 30 * time.Minute

@@ -9,7 +9,7 @@ import (
 
 // maxBinarySize is the largest size of a binary in bytes. The aim is 30 MB, since boards with 8 GB of flash
 // need the space for other things.
-const maxBinarySize = 35_000_000
+const maxBinarySize = 38_000_000
 
 // target is an architecture that releases are built for. Its name is the one that install.sh uses.
 type target struct {

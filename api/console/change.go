@@ -1,0 +1,259 @@
+package console
+
+import (
+	"cmp"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"limpet/sqlstore"
+)
+
+// maxEditBytes bounds a value that is edited.
+const maxEditBytes = 64 << 10
+
+// The ways in which a value is written in a form. Browsers send all line ends as CRLF, so the form must say which ones
+// are meant.
+const (
+	encodingLF   = "lf"
+	encodingCRLF = "crlf"
+	encodingHex  = "hex"
+)
+
+var errChanged = refuse(http.StatusConflict, "Somebody has changed this key in the meantime, so nothing was written. Look at it again.")
+
+// whyLocked returns why the user cannot change a key here; empty if the user can. values are those that it has or
+// would get.
+func (q *request) whyLocked(key string, values ...[]byte) string {
+	switch {
+	case isKubernetesKey(key) || slices.ContainsFunc(values, isStoredObject):
+		return "Objects of Kubernetes are read only here. Change them with kubectl."
+	case slices.ContainsFunc(values, func(v []byte) bool { return isSecret(key, v) }):
+		return "Secrets are read only here."
+	case !q.mayChange():
+		return "The console is read only, since other machines reach it and nobody has to log in. Enable authentication, or start limpet with --ui-writable."
+	case q.rules.Write(q.caller, []byte(key), nil) != nil:
+		return q.caller.User + " may read this key, but not change it."
+	}
+	return ""
+}
+
+// change is a form that changes a key. It is carried out only after a question, and only if the key is still as the
+// question has shown it.
+type change struct {
+	Route    string
+	Key      string // as a parameter
+	Name     string
+	Base     int64 // revision of the current value; 0: the key does not exist
+	Rev      int64 // the revision to restore
+	Text     string
+	Encoding string
+	Error    string
+
+	Question, Answer string
+	Remarks          []string
+	Diff             *difference
+
+	current *sqlstore.Change // never nil; a deletion if the key does not exist
+}
+
+// newChange returns an error unless the user may change the key of the request.
+func (q *request) newChange(route string) (*change, error) {
+	key, err := q.readableKey()
+	if err != nil {
+		return nil, err
+	}
+	current, err := q.version(key, 0)
+	if err != nil {
+		return nil, err
+	}
+	c := &change{Route: route, Key: q.text("key"), Name: keyText(key), current: cmp.Or(current, &sqlstore.Change{Row: sqlstore.Row{Key: key}})}
+	if !c.current.Tombstone() {
+		c.Base = c.current.ID.Rev()
+	}
+	return c, q.checkUnlocked(key, c.current.Value)
+}
+
+func (q *request) checkUnlocked(key string, value []byte) error {
+	if why := q.whyLocked(key, value); why != "" {
+		return refuse(http.StatusForbidden, "%s", why)
+	}
+	return nil
+}
+
+// put returns the operation that gives the key a value. An existing key keeps its lease.
+func (c *change) put(value []byte) *pb.RequestOp {
+	if c.current.Lease != 0 {
+		c.Remarks = append(c.Remarks, "The key keeps its lease.")
+	}
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(c.current.Key), Value: value, IgnoreLease: c.current.Lease != 0}}}
+}
+
+// askOrApply executes op if the request answers the question about the current value. Otherwise it asks.
+func (q *request) askOrApply(c *change, op *pb.RequestOp) (_ *page, err error) {
+	key, value := c.current.Key, op.GetRequestPut().GetValue()
+	if err := q.checkUnlocked(key, value); err != nil {
+		return nil, err
+	}
+	p := &page{template: "confirm", Title: c.Question, Section: "keys", Data: c}
+	switch base := q.http.PostForm.Get("base"); {
+	case q.isPost() && base != fmt.Sprint(c.Base):
+		p.status, c.Error = http.StatusConflict, "Somebody has changed this key in the meantime, so nothing was written. Below are the differences from its current value."
+		if base == "0" {
+			c.Error = "This key exists already. Below are the differences from its current value."
+		}
+	case q.http.PostForm.Get("step") == "apply":
+		return q.apply(c, op)
+	}
+	c.Diff, err = compare(key, c.current.Value, value, viewOptions{})
+	return p, err
+}
+
+func (q *request) apply(c *change, op *pb.RequestOp) (*page, error) {
+	if q.cfg.Node.Leader() == 0 {
+		return nil, refuse(http.StatusServiceUnavailable, "The cluster has no leader, so nothing was changed.")
+	}
+	unchanged := &pb.Compare{Key: []byte(c.current.Key), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: c.Base}}
+	resp, err := q.cfg.API.TxnAs(q.http.Context(), q.caller.User, &pb.TxnRequest{Compare: []*pb.Compare{unchanged}, Success: []*pb.RequestOp{op}})
+	switch s := status.Convert(err); s.Code() {
+	case codes.OK:
+	case codes.InvalidArgument, codes.PermissionDenied, codes.ResourceExhausted, codes.FailedPrecondition, codes.DataLoss:
+		return nil, refuse(http.StatusConflict, "Nothing was changed: %s.", s.Message())
+	default:
+		return nil, refuse(http.StatusServiceUnavailable, "The change may or may not have been made (%s). See the history of the key.", s.Message())
+	}
+	if !resp.Succeeded {
+		return nil, errChanged
+	}
+	q.cfg.Logger.Info("a key was changed in the console", "action", c.Route, "rev", resp.Header.Revision, "user", q.caller.User, "remote", q.http.RemoteAddr)
+	return redirect("key", "key", c.Key, "done", resp.Header.Revision), nil
+}
+
+func (q *request) delete() (*page, error) {
+	c, err := q.newChange("delete")
+	if err != nil || c.Base == 0 {
+		return nil, cmp.Or(err, refuse(http.StatusNotFound, "This key does not exist, or was deleted already."))
+	}
+	c.Question, c.Answer, c.Remarks = "Delete this key?", "Delete", []string{"You can undelete it until the next compaction."}
+	return q.askOrApply(c, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte(c.current.Key)}}})
+}
+
+// restore gives a key the value that it had at a revision or, if it was deleted then, just before.
+func (q *request) restore() (*page, error) {
+	c, err := q.newChange("restore")
+	if err != nil {
+		return nil, err
+	}
+	if c.Rev, err = q.number("rev"); err != nil {
+		return nil, err
+	}
+	old, err := q.version(c.current.Key, c.Rev)
+	if old != nil && old.Tombstone() {
+		old, err = q.previous(old)
+	}
+	if err != nil || old == nil {
+		return nil, cmp.Or(err, refuse(http.StatusGone, "The history has no value of this key that could be restored."))
+	}
+	c.Rev = old.ID.Rev()
+	c.Question, c.Answer = fmt.Sprintf("Restore the value of revision %d?", c.Rev), "Restore"
+	if old.Lease != 0 && c.current.Lease == 0 {
+		c.Remarks = []string{"Its lease is not restored, so the key stays until it is deleted."}
+	}
+	return q.askOrApply(c, c.put(old.Value))
+}
+
+// edit serves the form for a value, and its question. If anything fails, the form comes back with the user's text.
+func (q *request) edit() (*page, error) {
+	if !q.isPost() {
+		return q.editForm()
+	}
+	form := &change{Key: q.text("key"), Text: q.text("value"), Encoding: q.text("encoding")}
+	form.Base, _ = q.number("base") // a wrong one counts as a conflict
+	again := editPage(form)
+	if q.text("step") == "back" {
+		return again, nil
+	}
+	p, err := q.save(form)
+	if r := new(refusal); errors.As(err, &r) {
+		again.status, form.Error = r.status, r.text
+		return again, nil
+	}
+	return p, err
+}
+
+func editPage(form *change) *page {
+	p := &page{template: "edit", Title: "Edit key", Section: "keys", Data: form}
+	if form.Base == 0 {
+		p.Title = "New key"
+	}
+	return p
+}
+
+func (q *request) editForm() (*page, error) {
+	if q.text("key") == "" && q.mayChange() {
+		return editPage(&change{Key: q.text("prefix"), Encoding: encodingLF}), nil
+	}
+	c, err := q.newChange("edit")
+	if err != nil || len(c.current.Value) > maxEditBytes {
+		return nil, cmp.Or(err, errTooLarge)
+	}
+	c.Text, c.Encoding = encodeForForm(c.current.Value)
+	return editPage(c), nil
+}
+
+var errTooLarge = refuse(http.StatusRequestEntityTooLarge, "The console edits values up to %s. Use etcdctl put for larger ones.", sizeText(maxEditBytes))
+
+func (q *request) save(form *change) (*page, error) {
+	c, err := q.newChange("edit")
+	if err != nil {
+		return nil, err
+	}
+	value, err := decodeFromForm(form.Text, form.Encoding)
+	if err != nil || len(value) > maxEditBytes {
+		return nil, cmp.Or(err, errTooLarge)
+	}
+	c.Text, c.Encoding, c.Question, c.Answer = form.Text, form.Encoding, "Save this change?", "Save"
+	if c.Base == 0 {
+		c.Question, c.Answer = "Create this key?", "Create"
+	}
+	return q.askOrApply(c, c.put(value))
+}
+
+// encodeForForm returns a value in an encoding in which a browser sends back exactly that value.
+func encodeForForm(value []byte) (text, encoding string) {
+	switch text = string(value); {
+	case isText(text) && !strings.Contains(text, "\r"):
+		return text, encodingLF
+	case isText(text) && !strings.ContainsAny(strings.ReplaceAll(text, "\r\n", ""), "\r\n"):
+		return text, encodingCRLF
+	}
+	var b strings.Builder
+	for line := range slices.Chunk(value, 16) {
+		fmt.Fprintf(&b, "% x\n", line)
+	}
+	return b.String(), encodingHex
+}
+
+func decodeFromForm(text, encoding string) ([]byte, error) {
+	if encoding == encodingHex {
+		value, err := hex.DecodeString(strings.Join(strings.Fields(text), ""))
+		if err != nil {
+			return nil, refuse(http.StatusBadRequest, "Hex needs two digits from 0 to f for each byte. Spaces and line ends between them do not matter.")
+		}
+		return value, nil
+	}
+	if strings.Contains(text, "\x00") { // the page with the question could not carry it
+		return nil, refuse(http.StatusBadRequest, "This text has a zero byte. Write the value as hex.")
+	}
+	if encoding == encodingCRLF {
+		return []byte(text), nil
+	}
+	return []byte(strings.ReplaceAll(text, "\r\n", "\n")), nil
+}

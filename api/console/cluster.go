@@ -1,0 +1,80 @@
+package console
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+
+	"limpet/api/ops"
+	"limpet/backup"
+	"limpet/cluster"
+	"limpet/txn"
+)
+
+// clusterView is the first page.
+type clusterView struct {
+	Report   *cluster.Report
+	Level    string // ok, warning or critical
+	Verdict  string
+	Problems []problem
+	Members  []memberView
+	Alarms   []txn.Alarm
+	Charts   []chart
+
+	Keys, Revision, Size, Quota int64
+
+	Backup           *cluster.MemberReport // the member that ships; nil if there is no continuous backup
+	Snapshots        []backup.Snapshot     // the newest first
+	SnapshotSchedule string
+	SnapshotError    error
+}
+
+// memberView has the texts about a member; "–" if something is unknown.
+type memberView struct {
+	Name, ID, Role, State, Version string
+	Lag, Contact, Disk             string
+	WitnessLog                     string
+	Console                        string // URL; empty if other machines cannot reach it
+	Self                           bool
+}
+
+func (q *request) clusterPage() (*page, error) {
+	r, stats := q.cfg.Report(q.http.Context()), q.cfg.Store.Stats()
+	slices.SortStableFunc(r.Members, func(a, b cluster.MemberReport) int { return cmp.Compare(a.Name, b.Name) })
+	v := &clusterView{
+		Report: r, Alarms: q.cfg.Node.Alarms(), Backup: r.ShippingMember(), SnapshotSchedule: q.cfg.SnapshotSchedule,
+		Keys: int64(stats.Keys), Revision: q.cfg.Store.Rev(), Size: stats.Size, Quota: q.cfg.API.QuotaBytes(),
+	}
+	v.Snapshots, v.SnapshotError = q.snapshots.list()
+	for _, m := range r.Members {
+		v.Members = append(v.Members, newMemberView(r, m))
+	}
+	all := q.samples.all()
+	for _, s := range allSeries {
+		v.Charts = append(v.Charts, s.draw(all))
+	}
+	v.findProblems()
+	return &page{template: "cluster", Title: "Cluster", Section: "cluster", Live: true, Data: v}, nil
+}
+
+func newMemberView(r *cluster.Report, m cluster.MemberReport) memberView {
+	v := memberView{Name: cmp.Or(m.Name, m.ID), ID: m.ID, Role: m.Role, State: m.State(), Version: cmp.Or(m.Version, "–"), Lag: "–", Contact: "–", Disk: "–", Self: m.ID == r.Member}
+	if !m.IsWitness() && (m.Answers || m.Index > 0) {
+		v.Lag = countText(int64(m.Lag))
+	}
+	if m.ContactMs > 0 {
+		v.Contact = secondsText(float64(m.ContactMs) / 1e3)
+	}
+	if m.SyncMicro > 0 {
+		v.Disk = secondsText(float64(m.SyncMicro) / 1e6)
+	}
+	if m.Witness != nil {
+		v.WitnessLog = sizeText(m.Witness.LogBytes) + " of " + sizeText(m.Witness.MaxLogBytes)
+	}
+	for _, text := range m.ClientURLs {
+		if u, err := url.Parse(text); err == nil && !v.Self && (u.Scheme == "http" || u.Scheme == "https") && !isLoopbackHost(u.Hostname()) {
+			v.Console = (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: ops.ConsolePath}).String()
+		}
+	}
+	return v
+}

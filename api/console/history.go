@@ -1,0 +1,135 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+
+	"limpet/kubeobject"
+	"limpet/linediff"
+	"limpet/sqlstore"
+)
+
+const (
+	// historyRows is the number of versions on a page.
+	historyRows = 20
+	// maxDiffLines bounds the lines of two values that are compared, and maxDiffRows those that are shown.
+	maxDiffLines = 50000
+	maxDiffRows  = 2000
+)
+
+// historyView has versions of a key, the newest first, and the differences that the shown one has made.
+type historyView struct {
+	*keyView
+	Rows  []listRow
+	Until int64 // the revision at which the list begins; 0: the newest
+	Older int64 // the same for the next page; 0: there is none
+	Floor int64
+	Diff  *difference
+}
+
+func (q *request) historyPage() (*page, error) {
+	k, err := q.keyView("history")
+	if err != nil {
+		return nil, err
+	}
+	v := &historyView{keyView: k, Floor: q.cfg.Store.Floor()}
+	if v.Until, err = q.number("until"); err != nil {
+		return nil, err
+	}
+	if err := q.listVersions(v); err != nil {
+		return nil, err
+	}
+	before, err := q.previous(k.Shown)
+	if err != nil {
+		return nil, err
+	}
+	v.Diff, err = compare(k.Key, cmp.Or(before, new(sqlstore.Change)).Value, k.Shown.Value, k.viewOptions)
+	if before == nil && k.Shown.Version != 1 {
+		v.Diff.Note = "A compaction has removed the version before this one. " + v.Diff.Note
+	}
+	return &page{template: "history", Title: "History of " + keyText(k.Key), Section: "keys", Data: v}, err
+}
+
+func (q *request) listVersions(v *historyView) error {
+	view, err := q.viewAt(v.Until)
+	if err != nil {
+		return err
+	}
+	var before *kubeobject.Object
+	_, err = view.Changes(sqlstore.ChangesOptions{Span: sqlstore.Span{Key: v.Key, Single: true}, Limit: historyRows + 1, Values: true}, func(c *sqlstore.Change) error {
+		row, object := rowOf(c, 0), kubeobject.Read(c.Value)
+		row.Writer, before = writerOf(object, before), object
+		v.Rows = append(v.Rows, row)
+		return nil
+	})
+	if slices.Reverse(v.Rows); len(v.Rows) > historyRows {
+		v.Rows, v.Older = v.Rows[:historyRows], v.Rows[historyRows].Revision
+	}
+	return err
+}
+
+// difference is how two values differ.
+type difference struct {
+	Lines          []linediff.Line
+	Note           string
+	Secret, Masked bool
+}
+
+// compare compares two values in the best format that both have. Its result is never nil.
+func compare(key string, before, after []byte, o viewOptions) (*difference, error) {
+	a, b := newValue(key, before, o), newValue(key, after, o)
+	d := &difference{Secret: a.Secret || b.Secret, Masked: a.Masked || b.Masked}
+	oldFormat, newFormat := a.format(""), b.format("")
+	if oldFormat != newFormat && a.raw != "" && b.raw != "" {
+		if oldFormat, newFormat = formatHex, formatHex; isText(a.raw) && isText(b.raw) {
+			oldFormat, newFormat = formatText, formatText
+		}
+	}
+	oldText, oldErr := a.comparable(oldFormat)
+	newText, newErr := b.comparable(newFormat)
+	switch err := cmp.Or(oldErr, newErr); {
+	case errors.Is(err, errTooComplex):
+		d.Note = "These values are too large to be compared here."
+	case err != nil:
+		return d, err
+	case slices.Equal(before, after):
+		d.Note = "The value is the same."
+	case strings.TrimSuffix(oldText, "\n") != strings.TrimSuffix(newText, "\n"):
+		d.setLines(linediff.Changes(oldText, newText))
+	case d.Masked || b.Object != nil:
+		d.Note = "The difference is in a part that is hidden: managedFields, or the values of a Secret."
+	default:
+		d.Note = "The values differ only in white space."
+	}
+	return d, nil
+}
+
+// comparable returns the value as lines, or errTooComplex.
+func (v *value) comparable(format string) (string, error) {
+	text, err := v.in(format)
+	switch {
+	case format == formatHex && len(text) > maxEditBytes, strings.Count(text, "\n") > maxDiffLines:
+		return "", errTooComplex
+	case format == formatHex:
+		return hexDump(text, 0), nil
+	}
+	return text, err
+}
+
+func (d *difference) setLines(lines []linediff.Line) {
+	const maxLineBytes = partBytes / 8
+	size := 0
+	for _, l := range lines {
+		if size > partBytes || len(d.Lines) == maxDiffRows {
+			d.Note = "Only the first differences are shown."
+			return
+		}
+		if len(l.Text) > maxLineBytes {
+			l.Text, d.Note = l.Text[:runeStart(l.Text, maxLineBytes)]+"…", "Long lines are cut."
+		}
+		l.Text = visibleText(l.Text)
+		d.Lines, size = append(d.Lines, l), size+len(l.Text)
+	}
+}

@@ -1,0 +1,173 @@
+package console
+
+import (
+	"strings"
+
+	"limpet/sqlstore"
+)
+
+// pageRows is the number of keys and folders on a page.
+const pageRows = 100
+
+// crumb is one step of the way to a key or a folder.
+type crumb struct{ Name, Prefix string }
+
+// crumbsOf returns the folders above a key, and the rest of it. A slash at the start belongs to the first folder.
+func crumbsOf(key string) (folders []crumb, rest string) {
+	start := 0
+	for i := 1; i < min(len(key), maxKeyBytes); i++ {
+		if key[i] == '/' {
+			folders, start = append(folders, crumb{key[start : i+1], escapeKey(key[:i+1])}), i+1
+		}
+	}
+	return folders, key[start:]
+}
+
+// prefixView is what the pages about a prefix share.
+type prefixView struct {
+	Route   string
+	Prefix  string // as a parameter
+	Folders []crumb
+	Rest    string // of the prefix, after its last slash
+	Partial bool   // the user may not read all keys with the prefix
+	MayAdd  bool
+	Rows    []listRow
+	From    string // the first key of this page, as a parameter; empty on the first page
+	Next    string // that of the next page; empty on the last one
+
+	span sqlstore.Span // the keys from From on
+	base int           // bytes that the names in Rows leave out
+}
+
+// listRow is a key, one of its changes, or a folder.
+type listRow struct {
+	Name, Ref string
+	Keys      int64 // in a folder; 0 for a key
+	Revision  int64
+	Time      int64
+	Size      int64
+	Action    string // created, changed or deleted
+	Leased    bool
+	Writer    string
+}
+
+// rowOf returns the row of a change. Its name leaves out the first base bytes of the key.
+func rowOf(c *sqlstore.Change, base int) listRow {
+	if base == len(c.Key) { // the key is named like its folder
+		base = 0
+	}
+	r := listRow{Name: keyText(c.Key[base:]), Ref: keyRef(&c.Row), Revision: c.ID.Rev(), Time: c.Time, Size: c.Size, Leased: c.Lease != 0, Action: "changed"}
+	switch c.Version {
+	case 0:
+		r.Action = "deleted"
+	case 1:
+		r.Action = "created"
+	}
+	return r
+}
+
+func (q *request) prefixView(route string) (*prefixView, error) {
+	prefix := unescapeKey(q.text("prefix"))
+	v := &prefixView{Route: route, Prefix: escapeKey(prefix), From: q.text("from"), span: prefixSpan(prefix)}
+	v.Folders, v.Rest = crumbsOf(prefix)
+	v.base, v.Partial, v.MayAdd = len(prefix)-len(v.Rest), !q.mayReadAll(v.span), q.mayChange() && !isKubernetesKey(prefix)
+	from, err := q.key("from")
+	v.span.Key = max(prefix, from)
+	return v, err
+}
+
+func (q *request) mayReadAll(span sqlstore.Span) bool {
+	parts := q.readable(span)
+	return len(parts) == 1 && parts[0].End == span.End && parts[0].Key <= max(span.Key, "\x00") // the least key
+}
+
+// keysPage lists the keys with a prefix, and sums up those in folders below it. It skips from one folder to the next,
+// so only counting depends on the number of keys.
+func (q *request) keysPage() (*page, error) {
+	v, err := q.prefixView("keys")
+	if err != nil {
+		return nil, err
+	}
+	p := &page{template: "keys", Title: "Keys", Section: "keys", Data: v}
+	view := q.cfg.Store.View()
+	for rest := v.span; ; {
+		first, err := q.firstKey(view, rest)
+		if err != nil || first == nil {
+			return p, err
+		}
+		if len(v.Rows) == pageRows {
+			v.Next = keyRef(first)
+			return p, nil
+		}
+		if folder := folderOf(first.Key, max(v.base+len(v.Rest), 1)); folder != "" {
+			rest.Key, err = prefixSpan(folder).End, q.addFolder(v, view, folder)
+		} else {
+			rest.Key, err = first.Key+"\x00", v.addKey(view, first.Key)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// folderOf returns key up to its first slash at or after offset from; empty if there is none.
+func folderOf(key string, from int) string {
+	if i := strings.IndexByte(key[from:], '/'); i >= 0 && from+i < maxKeyBytes {
+		return key[:from+i+1]
+	}
+	return ""
+}
+
+// firstKey returns the first key in span that the user may read; nil if there is none.
+func (q *request) firstKey(view sqlstore.View, span sqlstore.Span) (*sqlstore.Row, error) {
+	for _, part := range q.readable(span) {
+		found, err := view.Range(part.Key, part.End, sqlstore.RangeOptions{Limit: 1, KeysOnly: true, NoCount: true})
+		if err != nil {
+			return nil, err
+		}
+		if len(found.Rows) > 0 {
+			return found.Rows[0], nil
+		}
+	}
+	return nil, nil
+}
+
+func (q *request) addFolder(v *prefixView, view sqlstore.View, folder string) error {
+	row := listRow{Name: keyText(folder[v.base:]), Ref: escapeKey(folder)}
+	for _, part := range q.readable(prefixSpan(folder)) {
+		found, err := view.Range(part.Key, part.End, sqlstore.RangeOptions{CountOnly: true})
+		if err != nil {
+			return err
+		}
+		row.Keys += int64(found.Count)
+	}
+	v.Rows = append(v.Rows, row)
+	return nil
+}
+
+func (v *prefixView) addKey(view sqlstore.View, key string) error {
+	c, err := oneChange(view, sqlstore.ChangesOptions{Span: sqlstore.Span{Key: key, Single: true}})
+	if c != nil {
+		v.Rows = append(v.Rows, rowOf(c, v.base))
+	}
+	return err
+}
+
+// deletedPage lists the keys with a prefix that can be restored.
+func (q *request) deletedPage() (*page, error) {
+	v, err := q.prefixView("deleted")
+	if err != nil {
+		return nil, err
+	}
+	for _, part := range q.readable(v.span) {
+		for _, key := range q.cfg.Store.Deleted(part, pageRows+1-len(v.Rows)) {
+			if err := v.addKey(q.cfg.Store.View(), key); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if len(v.Rows) > pageRows {
+		v.Rows, v.Next = v.Rows[:pageRows], v.Rows[pageRows].Ref
+	}
+	return &page{template: "keys", Title: "Deleted keys", Section: "keys", Data: v}, nil
+}

@@ -1,0 +1,56 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"limpet/backup"
+)
+
+// snapshotList lists a folder of snapshots. That may be a network mount that hangs, so there is one call at a time, and
+// pages do not wait long for it.
+type snapshotList struct {
+	dir backup.Dir
+
+	mu      sync.Mutex // guards current
+	current *listing
+}
+
+type listing struct {
+	done      chan struct{} // closed when the other fields are set
+	snapshots []backup.Snapshot
+	err       error
+}
+
+// list returns the snapshots, the newest first.
+func (s *snapshotList) list() ([]backup.Snapshot, error) {
+	s.mu.Lock()
+	if s.current == nil {
+		s.current = &listing{done: make(chan struct{})}
+		// Owner: the file system; ends with its answer.
+		go s.read(s.current)
+	}
+	l := s.current
+	s.mu.Unlock()
+	select {
+	case <-l.done:
+		return l.snapshots, l.err
+	case <-time.After(2 * time.Second):
+		return nil, errors.New("their folder does not answer")
+	}
+}
+
+func (s *snapshotList) read(l *listing) {
+	defer close(l.done)
+	if _, err := os.Stat(s.dir.Path); !errors.Is(err, os.ErrNotExist) { // the first snapshot makes it
+		l.snapshots, l.err = s.dir.List(context.Background())
+	}
+	slices.SortFunc(l.snapshots, func(a, b backup.Snapshot) int { return b.Created.Compare(a.Created) })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.current = nil
+}

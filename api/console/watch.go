@@ -1,0 +1,124 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"limpet/sqlstore"
+	"limpet/watch"
+)
+
+const (
+	// maxEvents is the number of changes in one answer. Of more, the newest are shown and the others counted.
+	maxEvents = 50
+	// eventsTimeout is how long a request waits for a change. Proxies end requests that are silent for longer.
+	eventsTimeout = 20 * time.Second
+	// gatherTimeout bounds the time for the changes after the first one.
+	gatherTimeout = time.Second
+	// maxBacklog is the number of revisions by which a page may be behind. Beyond that it skips them, so that
+	// looking at a busy cluster does not slow it down.
+	maxBacklog = 5000
+)
+
+// watchView has changes of keys, the newest first.
+type watchView struct {
+	*prefixView
+	Revision int64 // the changes are known up to here
+	Omitted  int64 // changes before Rows that are not shown
+	Skipped  int64 // revisions before Rows that were not looked at
+}
+
+// watchPage shows the newest changes. console.js adds later ones with nextEvents.
+func (q *request) watchPage() (*page, error) {
+	prefix, err := q.prefixView("watch")
+	if err != nil {
+		return nil, err
+	}
+	view := q.cfg.Store.View()
+	v := &watchView{prefixView: prefix, Revision: view.Rev()}
+	for _, part := range q.readable(v.span) {
+		_, err := view.Changes(sqlstore.ChangesOptions{Span: part, Limit: maxEvents}, func(c *sqlstore.Change) error {
+			v.Rows = append(v.Rows, rowOf(c, v.base))
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		slices.SortStableFunc(v.Rows, func(a, b listRow) int { return cmp.Compare(b.Revision, a.Revision) })
+		v.Rows = v.Rows[:min(len(v.Rows), maxEvents)]
+	}
+	return &page{template: "watch", Title: "Watch", Section: "keys", Live: true, Data: v}, nil
+}
+
+// nextEvents waits for changes after a revision.
+func (q *request) nextEvents() (*page, error) {
+	prefix, err := q.prefixView("watch")
+	if err != nil {
+		return nil, err
+	}
+	after, err := q.number("after")
+	if err != nil {
+		return nil, err
+	}
+	v, rules := &watchView{prefixView: prefix, Revision: after}, q.rules
+	if now := q.cfg.Store.Rev(); after < q.cfg.Store.Floor() || after < now-maxBacklog || after > now {
+		v.Revision = min(now, max(now-maxEvents, q.cfg.Store.Floor(), 1))
+		v.Skipped = max(v.Revision-after, 0)
+	}
+	if err := q.gather(v, q.text("wait") != "false" && v.Skipped == 0); err != nil {
+		return nil, err
+	}
+	if !q.identify() || q.rules != rules { // the permissions have changed meanwhile; the page asks again
+		v.Rows, v.Revision, v.Omitted, v.Skipped = nil, after, 0, 0
+	}
+	slices.Reverse(v.Rows)
+	for i := range v.Rows {
+		moment, _ := q.cfg.Store.FirstChange(v.Rows[i].Revision) // without it, the row has no time
+		v.Rows[i].Time = moment.Time
+	}
+	return &page{template: "events", Data: v}, nil
+}
+
+// gather adds the changes after v.Revision to v, up to the present. With wait, it first waits for one.
+func (q *request) gather(v *watchView, wait bool) error {
+	stream := q.cfg.Hub.NewStream()
+	defer stream.Close()
+	// It starts one revision early, since a watcher of the future gets no progress.
+	if err := stream.Watch(q.http.Context(), watch.Request{Span: v.span, Start: max(v.Revision, 1)}); err != nil {
+		return err
+	}
+	waiting, cancel := context.WithTimeout(q.http.Context(), eventsTimeout)
+	defer cancel()
+	for wait && len(v.Rows) == 0 && q.addEvents(waiting, stream, v) {
+	}
+	stream.RequestProgress()
+	gathering, cancel := context.WithTimeout(q.http.Context(), gatherTimeout)
+	defer cancel()
+	for q.addEvents(gathering, stream, v) {
+	}
+	return nil
+}
+
+// addEvents adds the next response of a stream to v, and reports whether more may follow.
+func (q *request) addEvents(ctx context.Context, stream *watch.Stream, v *watchView) bool {
+	resp, err := stream.Next(ctx, nil)
+	if err != nil || resp.Canceled {
+		return false
+	}
+	if resp.ID == -1 { // the progress that was requested
+		v.Revision = max(v.Revision, resp.Rev)
+		return false
+	}
+	known := v.Revision
+	for _, e := range resp.Events {
+		if v.Revision = max(v.Revision, e.Row.ID.Rev()); e.Row.ID.Rev() <= known || !q.mayRead(e.Row.Key) {
+			continue
+		}
+		if v.Rows = append(v.Rows, rowOf(&sqlstore.Change{Row: *e.Row, Size: int64(len(e.Row.Value))}, v.base)); len(v.Rows) > maxEvents {
+			v.Rows, v.Omitted = v.Rows[1:], v.Omitted+1
+		}
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,49 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"limpet/auth"
+)
+
+// This file serves the console, which has logins of its own and calls the services within the process.
+
+// directUser is the key of a context's value with the name of a user who needs no token.
+type directUser struct{}
+
+// CheckPassword returns nil if Authenticate would accept the password under these rules. It issues no token, and needs
+// no leader.
+func (s *Server) CheckPassword(r *http.Request, rules *auth.Rules, name, password string) error {
+	if s.cfg.Login.NoTokens {
+		return auth.ErrFailed
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), s.RequestTimeout()) // it may have to wait for other logins
+	defer cancel()
+	from := withoutPort(r.RemoteAddr)
+	_, err := s.cfg.Login.Passwords.Check(ctx, rules, from, name, password)
+	s.logFailedLogin(err, rules, name, from)
+	return err
+}
+
+// CertUser returns the user that the client's certificate names; empty if there is none.
+func (s *Server) CertUser(r *http.Request) string { return s.certCaller(r.TLS, s.rules()).User }
+
+// TxnAs executes a transaction for a user who has logged in. Without authentication, user is empty.
+func (s *Server) TxnAs(ctx context.Context, user string, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	if s.refusesRequests() {
+		return nil, rpctypes.ErrGRPCNotSupportedForLearner
+	}
+	return (&kvServer{s: s}).Txn(context.WithValue(ctx, directUser{}, user), r)
+}
+
+// TimeToLiveAs does the same for LeaseTimeToLive.
+func (s *Server) TimeToLiveAs(ctx context.Context, user string, lease int64) (*pb.LeaseTimeToLiveResponse, error) {
+	return (&leaseServer{s: s}).LeaseTimeToLive(context.WithValue(ctx, directUser{}, user), &pb.LeaseTimeToLiveRequest{ID: lease})
+}
+
+// QuotaBytes returns the limit of the database's size; negative: there is none.
+func (s *Server) QuotaBytes() int64 { return s.cfg.QuotaBytes }

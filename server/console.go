@@ -1,0 +1,60 @@
+package server
+
+import (
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"limpet/api/console"
+	"limpet/backup"
+	"limpet/server/clientport"
+)
+
+// checkConsole returns an error if a name for the console could never match.
+func (c *Config) checkConsole() error {
+	for _, name := range c.UIHosts {
+		if strings.ContainsAny(name, "/*") {
+			return fmt.Errorf("--ui-hosts has %q, want names such as board1.example, without a scheme and without *", name)
+		}
+	}
+	return nil
+}
+
+// newConsole returns nil if the console is off.
+func (s *Server) newConsole() *console.Console {
+	if !s.cfg.UI {
+		return nil
+	}
+	cfg := console.Config{
+		API: s.api, Node: s.node, Store: s.store, Hub: s.hub, Metrics: s.metrics, Wear: s.wear,
+		Report: s.local.Report, Name: func() string { return s.local.Hello().Name }, Snapshots: backup.Dir{Path: s.cfg.snapshotDir()},
+		Hosts: s.cfg.consoleHosts(), Writable: s.cfg.UIWritable, Logger: s.log,
+	}
+	if schedule, _ := backup.ParseSchedule(s.cfg.Snapshots.Schedule); schedule != nil { // Config.Validate returns the error
+		cfg.SnapshotSchedule = s.cfg.Snapshots.Schedule
+	}
+	for _, text := range slices.Concat(s.cfg.ListenClientURLs, s.cfg.ListenClientHTTPURLs) {
+		if u, err := url.Parse(text); err == nil && !clientport.IsSocket(u) && (u.Hostname() == "" || net.ParseIP(u.Hostname()).IsUnspecified()) {
+			cfg.OpenPorts = append(cfg.OpenPorts, u.Port())
+		}
+	}
+	return console.New(cfg)
+}
+
+// consoleHosts returns the names of this member that no stranger controls: those that an operator has given, and the
+// hostname, also in the domains that are reserved for local networks.
+func (c *Config) consoleHosts() []string {
+	hosts := slices.Concat(c.UIHosts, c.HostWhitelist)
+	if name, err := os.Hostname(); err == nil {
+		hosts = append(hosts, name, name+".local", name+".home.arpa", name+".internal")
+	}
+	for _, text := range c.AdvertiseClientURLs {
+		if u, err := url.Parse(text); err == nil {
+			hosts = append(hosts, u.Host)
+		}
+	}
+	return hosts
+}
