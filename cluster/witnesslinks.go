@@ -41,9 +41,11 @@ type WitnessKeys interface {
 type witnessLinks struct {
 	self *localMember
 
-	mu       sync.Mutex // guards the fields below, and witnessLink.token
-	byID     map[uint64]*witnessLink
-	failures map[string]string // by address: why the last attempt to connect has failed
+	mu   sync.Mutex // guards the fields below, and witnessLink.token
+	byID map[uint64]*witnessLink
+	// When a link has ended with a witness whose log had overflowed; zero if that is over.
+	lostOverflowed time.Time
+	failures       map[string]string // by address: why the last attempt to connect has failed
 }
 
 // witnessLink is the link with one witness.
@@ -162,6 +164,9 @@ func (w *witnessLinks) add(l *witnessLink) (remove func()) {
 		defer w.mu.Unlock()
 		if w.byID[id] == l {
 			delete(w.byID, id)
+			if w.lostOverflowed = (time.Time{}); l.report().Overflowed {
+				w.lostOverflowed = time.Now()
+			}
 		}
 	}
 }

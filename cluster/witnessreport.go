@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -42,11 +43,23 @@ func (w *witnessLinks) state() WitnessState {
 	}
 	if m := n.Membership().Witness(); m != nil {
 		s.Expected = true
-		if l := w.answering(m.ID); l != nil {
-			s.Up, s.WitnessReport = hasVote(n, m.ID) && !l.Newest().Is(link.Failed), l.report()
+		if l := w.lookup(m.ID); l != nil {
+			s.Up, s.WitnessReport = hasVote(n, m.ID) && w.answering(m.ID) != nil && !l.Newest().Is(link.Failed), l.report()
+		} else {
+			s.Overflowed = w.isStillOverflowed(n)
 		}
 	}
 	return s
+}
+
+// isStillOverflowed is for a witness that is away. Its overflow counts until the boards have a leader without it.
+func (w *witnessLinks) isStillOverflowed(n *raftfsm.Node) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if n.Leader() != 0 && time.Since(w.lostOverflowed) > absentAfter {
+		w.lostOverflowed = time.Time{}
+	}
+	return !w.lostOverflowed.IsZero()
 }
 
 func (l *witnessLink) report() WitnessReport {
