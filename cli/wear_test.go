@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestWear(t *testing.T) {
+	cleanEnv(t)
+	at, stop := runMember(t, filepath.Join(t.TempDir(), "data"))
+	defer stop()
+	client := connectTo(t, at)
+	for _, key := range []string{"config/a", "\x1b[2J\xff/a", "\x1b[2J\xff/b"} {
+		if _, err := client.Put(t.Context(), key, "v"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	older := httptest.NewServer(http.NotFoundHandler())
+	defer older.Close()
+	for output, wants := range map[string][]string{
+		"text": {"\nlog ", "\nconfig/ ", "an endurance of 1.5 TB lasts "},
+		"json": {`"prefix": "config/"`, `"prefix_base64": "G1sySv8v"`, `"endurance_bytes": 1500000000000`, `"life_days": `},
+	} {
+		got := mustRun(t, "wear", "--endpoints", older.URL+","+at, "--endurance", "1.5TB", "--output", output)
+		for _, want := range wants {
+			if !strings.Contains(got, want) || strings.Contains(got, "\x1b") {
+				t.Errorf("got %q, want %q and no escape character", got, want)
+			}
+		}
+	}
+	for flag, want := range map[string]string{"--endurance=32": "such as 32TB", "--output=yaml": "text or json", "--output=text": "older limpet"} {
+		if _, err := limpet("wear", "--endpoints", older.URL, flag); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", flag, err, want)
+		}
+	}
+}
