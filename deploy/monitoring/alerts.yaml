@@ -8,13 +8,18 @@
 #       static_configs:
 #         - targets: [board1:2379, board2:2379, board3:2379]
 #
-# critical: writes fail or soon will; go now. warning: within a day. info: in time.
+# List only the boards: they report the state of a witness. If you also scrape the witness, use a job whose
+# name does not begin with "limpet", or its vote is counted twice.
+#
+# critical: writes fail or soon will, or data is at risk; go now. warning: within a day. info: in time.
 groups:
   - name: limpet
     rules:
+      # A witness has a vote, too. "or 0 * up" stands in for boards that report nothing about it.
       - alert: LimpetQuorumLost
         expr: |
-          sum by (job) (up{job=~"limpet.*"}) < floor(count by (job) (up{job=~"limpet.*"}) / 2) + 1
+          sum by (job) (up{job=~"limpet.*"}) + max by (job) (limpet_witness_up{job=~"limpet.*"} or 0 * up{job=~"limpet.*"})
+            <= (count by (job) (up{job=~"limpet.*"}) + max by (job) (limpet_witness_expected{job=~"limpet.*"} or 0 * up{job=~"limpet.*"})) / 2
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -42,6 +47,39 @@ groups:
           description: >-
             It stays a member as long as it is away, and is missed for the quorum. Switch it on, replace the board,
             or take it out with limpet member remove.
+
+      # For each board: one that cannot reach the witness cannot go on without the other board.
+      - alert: LimpetWitnessAway
+        expr: limpet_witness_up{job=~"limpet.*"} == 0 and limpet_witness_expected{job=~"limpet.*"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has no witness that works'
+          description: >-
+            The witness has not joined, is off or cut off, or cannot write to its disk. With two boards, the next loss
+            stops the cluster. See limpet status on the board, and limpet witness status on the witness.
+
+      - alert: LimpetWitnessLogNearBound
+        expr: |
+          max by (job) (limpet_witness_log_bytes{job=~"limpet.*"} / (limpet_witness_max_log_bytes{job=~"limpet.*"} > 0)) > 0.7
+            unless on (job) limpet_witness_only_copy{job=~"limpet.*"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The log of the witness of {{ $labels.job }} has {{ $value | humanizePercentage }} of its bound'
+          description: >-
+            The witness keeps the writes that a board has missed. At its --max-log-bytes it drops the oldest ones, and
+            writes go on. Bring that board back, or replace it.
+
+      - alert: LimpetOnlyCompleteCopy
+        expr: limpet_witness_only_copy{job=~"limpet.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has writes that neither the absent board nor the witness has'
+          description: >-
+            With two boards, this disk holds the only complete copy. Save a snapshot to another machine. Then bring the
+            other board back, or replace it.
 
       - alert: LimpetMemberLags
         expr: |

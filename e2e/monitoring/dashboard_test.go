@@ -146,7 +146,7 @@ func TestWithMembers(t *testing.T) {
 			expr := withVariables(target.Expr)
 			l.checkNames(t, p.Title, expr)
 			shown := query(t, l.series, expr, l.end)
-			if len(shown) == 0 && !slices.Contains(mayBeEmpty, p.Title) {
+			if len(shown) == 0 && !slices.Contains(mayBeEmpty, p.Title) && !needsWitness(expr) {
 				t.Errorf("%q shows nothing for %s", p.Title, expr)
 			}
 			for _, found := range legendLabel.FindAllStringSubmatch(target.Legend, -1) {

@@ -143,7 +143,7 @@ func freeAddrs(t *testing.T, n int) []string {
 }
 
 // run starts a program that ends with the test.
-func run(t *testing.T, path string, args ...string) {
+func run(t *testing.T, path string, args ...string) *os.Process {
 	t.Helper()
 	var log bytes.Buffer
 	cmd := exec.Command(path, args...)
@@ -164,6 +164,7 @@ func run(t *testing.T, path string, args ...string) {
 			t.Logf("%s\n%s", cmd, log.Bytes()[max(0, log.Len()-2000):])
 		}
 	})
+	return cmd.Process
 }
 
 // waitPage repeats a request until the status is 200 and the body matches the pattern.
