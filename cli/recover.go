@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -128,6 +129,10 @@ func printSurvey(w io.Writer, s *server.Survey, output string) error {
 			continue
 		}
 		_, _ = fmt.Fprintf(tw, "%s\t%s\t%d\t%d\t%s\n", m.Name, m.ID, m.Term, m.Index, strings.Join(notes, ", "))
+	}
+	if slices.ContainsFunc(s.Members, func(m server.Survivor) bool { return m.Witness && !m.Answers }) {
+		_, _ = fmt.Fprintln(tw, "The witness may run although it cannot be called, and have writes that a recovery deletes.\n"+
+			"If it runs, first start this member: it fetches them, or limpet status says why not.")
 	}
 	return tw.Flush()
 }

@@ -33,8 +33,12 @@ func (w *witnessLinks) waitingFor(n *raftfsm.Node, l *witnessLink) (text string,
 		return fmt.Sprintf("for its own cluster, %x. To join this one, it needs an empty data directory", h.Cluster), false
 	case ms.WasRemoved(h.ID):
 		return "for its removal to be complete", false
+	case n.Leader() == 0 && current != nil && current.ID != h.ID:
+		return fmt.Sprintf("for the boards to have a leader without it: it is new, and has neither the vote nor the entries of witness %x", current.ID), false
 	case n.Leader() == 0:
 		return "for the boards to have a leader", false
+	case h.Cluster != 0 && ms.Member(h.ID) == nil:
+		return "for an empty data directory: it was a member before the boards were restored, and has that log", false
 	case len(old) > 0:
 		return "for all members to know witnesses: upgrade " + strings.Join(old, ", "), false
 	case starting:

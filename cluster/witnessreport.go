@@ -44,7 +44,7 @@ func (w *witnessLinks) state() WitnessState {
 	if m := n.Membership().Witness(); m != nil {
 		s.Expected = true
 		if l := w.lookup(m.ID); l != nil {
-			s.Up, s.WitnessReport = hasVote(n, m.ID) && w.answering(m.ID) != nil && !l.Newest().Is(link.Failed), l.report()
+			s.Up, s.WitnessReport = hasVote(n, m.ID) && w.answering(m.ID) != nil && !l.Newest().Is(link.Failed) && n.WitnessErr() == nil, l.report()
 		} else {
 			s.Overflowed = w.isStillOverflowed(n)
 		}
@@ -64,7 +64,7 @@ func (w *witnessLinks) isStillOverflowed(n *raftfsm.Node) bool {
 
 func (l *witnessLink) report() WitnessReport {
 	resp := l.Newest()
-	return WitnessReport{int64(resp.LogBytes), l.Witness.MaxLogBytes, resp.Is(link.Overflowed)}
+	return WitnessReport{int64(resp.LogBytes), int64(resp.MaxLogBytes), resp.Is(link.Overflowed)}
 }
 
 // describe returns the description of a witness; nil if it does not answer. It counts as having all tokens, since
@@ -77,6 +77,9 @@ func (w *witnessLinks) describe(ctx context.Context, id uint64) *Description {
 	resp, err := l.Call(ctx, link.Request{Op: link.Ping})
 	if err != nil && !resp.Is(link.Failed) {
 		return nil
+	}
+	if err := w.self.node.Load().WitnessErr(); err != nil {
+		resp.Data = []byte(err.Error())
 	}
 	token := w.tokenOf(l)
 	others := slices.DeleteFunc(w.self.cfg.Tokens.Fingerprints(), func(f string) bool { return f == token })
@@ -133,6 +136,8 @@ func (r *Report) lossWarnings() (out []string) {
 	switch {
 	case voters == 2:
 		return []string{leader + " holds the only complete copy of the data, and the next loss stops the cluster: add a second board"}
+	case len(away) == 0 && voters%2 == 0:
+		out = append(out, fmt.Sprintf("%d boards survive as many losses without a witness: limpet member remove %s", voters-1, r.Members[i].Name))
 	case len(away) > 0 && voters-len(away) == voters/2+1:
 		out = append(out, fmt.Sprintf("without %s, the next loss stops the cluster", strings.Join(away, " and ")))
 	}

@@ -40,6 +40,7 @@ func (n *Node) watchLeaderContact() {
 			return
 		case <-timer.C:
 		}
+		n.witness.copier.requestWithoutElection()
 		left := n.cfg.HeartbeatTimeout
 		if n.raft.State() == raft.Follower && n.Leader() != 0 {
 			if left -= time.Since(n.raft.LastContact()); left <= 0 {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"limpet/testtime"
 	"limpet/trust"
@@ -54,6 +55,15 @@ func must[T any](v T, err error) T {
 
 func newWitnessCluster(t *testing.T, boards int) *witnessCluster {
 	t.Helper()
+	c := newClusterBeforeWitness(t, boards)
+	c.addWitness(true)
+	c.leaderAndFollower()
+	return c
+}
+
+// newClusterBeforeWitness returns boards that have links with a witness which is no member yet.
+func newClusterBeforeWitness(t *testing.T, boards int) *witnessCluster {
+	t.Helper()
 	token, listener := must(trust.ParseToken(trust.GenerateToken())), must(net.Listen("tcp", "127.0.0.1:0"))
 	c := &witnessCluster{address: listener.Addr().String(), keys: must(trust.NewKeyring(token)), links: make(map[uint64]*link.Client)}
 	c.witness = must(witness.Open(witness.Config{
@@ -64,16 +74,24 @@ func newWitnessCluster(t *testing.T, boards int) *witnessCluster {
 	for id := range c.members {
 		c.openLink(id)
 	}
-	id := must(strconv.ParseUint(c.witness.Status().ID, 16, 64))
-	testtime.Until(t, "the witness to have its vote", func() bool {
-		_, err := c.leader().Propose(t.Context(), &txn.MemberAdd{Member: &txn.Member{ID: id, Name: "w", Witness: true}})
-		return (err == nil || errors.Is(err, txn.ErrMemberExists)) && c.leader().AddServer(id, true) == nil
-	})
-	c.leaderAndFollower()
 	return c
 }
 
-func (c *witnessCluster) configure(cfg *Config) { cfg.Witnesses = boardLinks{c, cfg.MemberID} }
+func (c *witnessCluster) addWitness(voter bool) {
+	t, id := c.t, c.witnessID()
+	testtime.Until(t, "the witness to be added", func() bool {
+		_, err := c.leader().Propose(t.Context(), &txn.MemberAdd{Member: &txn.Member{ID: id, Name: "w", Witness: true}})
+		return (err == nil || errors.Is(err, txn.ErrMemberExists)) && c.leader().AddServer(id, voter) == nil
+	})
+}
+
+func (c *witnessCluster) witnessID() uint64 {
+	return must(strconv.ParseUint(c.witness.Status().ID, 16, 64))
+}
+
+func (c *witnessCluster) configure(cfg *Config) {
+	cfg.Witnesses, cfg.MaxLogBytes = boardLinks{c, cfg.MemberID}, 1<<20
+}
 
 func (c *witnessCluster) openLink(board uint64) {
 	conn := must(tls.Dial("tcp", c.address, c.keys.TLSForWitness(board)))
@@ -259,6 +277,51 @@ func TestWitnessIsElectedByItsOwnConfiguration(t *testing.T) {
 	}
 	late.start()
 	b.wantValue("k", "with four voters")
+}
+
+// TestWritesGoOnAfterTheLeaderHasTrimmed has a board whose last entry, the witness's next base, is no longer in the
+// leader's log.
+func TestWritesGoOnAfterTheLeaderHasTrimmed(t *testing.T) {
+	c := newWitnessCluster(t, 2)
+	a, b := c.leaderAndFollower()
+	c.isolate(b.id)
+	a.put("k", "with the witness")
+	c.isolate()
+	b.wantValue("k", "with the witness")
+	b.halt()
+	for end := time.Now().Add(witnessTrimPause + time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		a.put("big", strings.Repeat("x", 100<<10))
+	}
+}
+
+func TestBoardThatMissedThePromotionOfTheWitness(t *testing.T) {
+	c := newClusterBeforeWitness(t, 2)
+	c.addWitness(false)
+	a, b := c.leaderAndFollower()
+	c.isolate(b.id)
+	if err := a.AddServer(c.witnessID(), true); err != nil {
+		t.Skipf("the leader has stepped down first: %v", err)
+	}
+	b.halt()
+	a.put("k", "new")
+	a.halt()
+	b.start()
+	b.wantValue("k", "new")
+}
+
+// TestWitnessWithAnotherHistoryDoesNotCount is what happens if both boards are put back to older copies of their disks.
+func TestWitnessWithAnotherHistoryDoesNotCount(t *testing.T) {
+	c := newClusterBeforeWitness(t, 2)
+	must(c.links[1].Call(t.Context(), link.Request{Op: link.SetBase, Term: 1, At: link.Position{Index: 1000, Term: 1}}))
+	c.addWitness(true)
+	a, b := c.leaderAndFollower()
+	testtime.Until(t, "the leader to notice", func() bool { return a.WitnessErr() != nil || b.WitnessErr() != nil })
+	b.halt()
+	ctx, cancel := context.WithTimeout(t.Context(), 4*shortTimeout)
+	defer cancel()
+	if _, err := a.tryPut(ctx, "k", "only on a"); err == nil {
+		t.Error("a write was acknowledged that the witness has not stored")
+	}
 }
 
 func TestOpenBatchChecksThePreviousEntry(t *testing.T) {

@@ -50,6 +50,16 @@ func (w *witnessCopier) request(id raft.ServerID) {
 	}
 }
 
+// requestWithoutElection is for a member that has missed its own promotion, or that of the witness. It asks the
+// witness for no vote, so it would not learn that the witness has a newer log.
+func (w *witnessCopier) requestWithoutElection() {
+	for _, s := range w.node.Servers() {
+		if s.Witness && w.node.Leader() == 0 && (!s.Voter || !w.node.isVoter()) {
+			w.request(serverID(s.ID))
+		}
+	}
+}
+
 // WaitingFor returns in words why this member and the witness have not elected a leader; empty if that is unknown.
 func (n *Node) WaitingFor() string {
 	if r := n.witness.copier.waiting.Load(); r != nil && r.after == n.newestLeader.Load() && n.Leader() == 0 {
@@ -104,7 +114,7 @@ func (w *witnessCopier) catchUp(id raft.ServerID) error {
 			return err
 		}
 	}
-	if n.raft.CurrentTerm() == t.term {
+	if n.raft.CurrentTerm() == t.term && n.isVoter() {
 		n.transport.startElection(serverID(n.cfg.MemberID))
 	}
 	return nil
@@ -132,7 +142,7 @@ func (t *witnessTerm) elect() error {
 		return err
 	}
 	t.term = max(t.term, n.raft.CurrentTerm()) + 1
-	if !t.wins(n.raft.GetConfiguration().Configuration(), t.preVote) {
+	if !t.wins(t.likelyConfiguration(), t.preVote) {
 		return errNotElected
 	}
 	if err := t.compareLogs(link.Request{Op: link.Campaign, Term: t.term - 1}); err != nil {
@@ -175,6 +185,20 @@ func (t *witnessTerm) findCommon() (err error) {
 		return fmt.Errorf("%w (its log begins after entry %d)", errBeforeBase, t.outline[0].Last)
 	}
 	return err
+}
+
+// likelyConfiguration is for the pre-vote, before the witness's entries can be read. If these change the
+// configuration, they may give this member or the witness a vote.
+func (t *witnessTerm) likelyConfiguration() raft.Configuration {
+	own := t.node.raft.GetConfiguration().Configuration()
+	conf := own.Clone()
+	changes := slices.ContainsFunc(t.outline, func(r link.Run) bool { return r.Config && r.First > t.common.Index })
+	for i, s := range conf.Servers {
+		if changes && (s.ID == t.id || s.ID == serverID(t.node.cfg.MemberID)) {
+			conf.Servers[i].Suffrage = raft.Voter
+		}
+	}
+	return conf
 }
 
 // configuration returns the newest configuration in the witness's log, which decides who elects it.
@@ -228,8 +252,7 @@ func (t witnessTerm) preVote(id raft.ServerID) bool {
 	end := t.outline.End()
 	req, resp := &raft.RequestPreVoteRequest{RPCHeader: t.header(), Term: t.term, LastLogIndex: end.Index, LastLogTerm: end.Term}, new(raft.RequestPreVoteResponse)
 	if id == serverID(t.node.cfg.MemberID) {
-		resp, _ = t.node.transport.callSelf(req).(*raft.RequestPreVoteResponse)
-		return resp != nil && resp.Granted
+		return t.node.Leader() == 0 // compareLogs has done the rest
 	}
 	return t.node.transport.RequestPreVote(id, raft.ServerAddress(id), req, resp) == nil && resp.Granted
 }
@@ -238,6 +261,8 @@ func (t witnessTerm) preVote(id raft.ServerID) bool {
 func (t *witnessTerm) vote(id raft.ServerID) bool {
 	end := t.outline.End()
 	req, resp := &raft.RequestVoteRequest{RPCHeader: t.header(), Term: t.term, LastLogIndex: end.Index, LastLogTerm: end.Term}, new(raft.RequestVoteResponse)
+	// A voter need not know the candidate as a voter (Raft thesis, 4.1). hashicorp/raft demands that if there is an ID.
+	req.ID = nil
 	if id == serverID(t.node.cfg.MemberID) {
 		resp, _ = t.node.transport.callSelf(req).(*raft.RequestVoteResponse)
 		return resp != nil && resp.Granted

@@ -25,6 +25,9 @@ const (
 // errWitnessRefused means that the witness is in another term, or does not have the entry before a batch.
 var errWitnessRefused = errors.New("raftfsm: the witness has refused a request")
 
+// errOtherHistory means that the witness's base, which was committed, is not in the leader's log.
+var errOtherHistory = errors.New("it has entries that the boards never had, or have lost: start it with an empty data directory")
+
 // witnessFeed sends the log to a witness during one term of this leader. It reads the log itself, so its batches do
 // not depend on raft's calls. It sends entries only while the boards do not commit them alone. DESIGN.md has the
 // reasons.
@@ -38,14 +41,15 @@ type witnessFeed struct {
 	due      chan struct{} // of capacity 1; a value means that there may be something to send
 	advanced chan struct{} // of capacity 1; a value means that match or the commit index has grown
 
-	match     atomic.Uint64 // the witness has this leader's log up to here, as entries or as its base
-	newerTerm atomic.Uint64 // the witness's term if that is above term, else 0
-	lastSent  atomic.Pointer[time.Time]
+	match        atomic.Uint64 // the witness has this leader's log up to here, as entries or as its base
+	newerTerm    atomic.Uint64 // the witness's term if that is above term, else 0
+	otherHistory atomic.Bool   // see errOtherHistory
+	lastSent     atomic.Pointer[time.Time]
 
 	// The fields below are only for the goroutine of run.
 	inStep       bool      // the logs were compared, and no request has failed since
 	base         uint64    // the newest base that the witness is known to have
-	baseSet      time.Time // when this feed has set it
+	baseSet      time.Time // when this feed last tried to set one
 	boardsStored uint64
 	boardsMoved  time.Time // when the boards last had all entries, or stored more
 }
@@ -74,7 +78,7 @@ func (f *witnessFeed) wait(c chan struct{}) {
 // quorum. It would do so after half a second, which a slow line with a batch on it does not allow.
 func (f *witnessFeed) answers() bool {
 	c, err := f.node.witnessLink(f.id)
-	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) && !f.node.diskStalled()
+	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) && !f.otherHistory.Load() && !f.node.diskStalled()
 }
 
 // await returns nil when raft's call can be answered: when the witness has stored its entries, when they are
@@ -167,8 +171,10 @@ func (f *witnessFeed) step() (sent bool, err error) {
 		base = commit // it was committed without the witness, or no other board could need it
 	}
 	switch {
-	case needed && commit > match, base > f.base && time.Since(f.baseSet) > basePause(c):
+	case needed && commit > match:
 		return true, f.setBase(base)
+	case base > f.base && base >= f.node.transport.snapshotIndex() && time.Since(f.baseSet) > basePause(c):
+		return true, f.setBase(base) // the term of an entry before the snapshot may not be known any more
 	case needed && last > match:
 		return true, f.sendBatch(c, commit, last)
 	}
@@ -200,11 +206,14 @@ func (f *witnessFeed) compareLogs(c *link.Client) error {
 	if err != nil || resp.Term != f.term {
 		return errors.Join(errWitnessRefused, err)
 	}
-	common, _, err := f.node.commonEntry(outline)
+	common, found, err := f.node.commonEntry(outline)
 	if err != nil || !f.node.leadsIn(f.term) {
 		return errors.Join(errDeposed, err)
 	}
 	f.base = outline[0].Last
+	if f.otherHistory.Store(!found && f.base >= f.node.transport.snapshotIndex()); f.otherHistory.Load() {
+		return errOtherHistory // it would take all entries up to its base for ones that it has
+	}
 	f.noteMatch(common.Index)
 	f.inStep = true
 	return nil
@@ -216,12 +225,13 @@ func (f *witnessFeed) noteMatch(index uint64) {
 }
 
 func (f *witnessFeed) setBase(index uint64) error {
+	f.baseSet = time.Now() // also if it fails, so that batches get their turn
 	at, err := f.node.positionAt(index)
 	if err == nil {
 		err = f.call(link.Request{Op: link.SetBase, At: at})
 	}
 	if err == nil {
-		f.base, f.baseSet = index, time.Now()
+		f.base = index
 		f.noteMatch(max(f.match.Load(), index))
 	}
 	return err

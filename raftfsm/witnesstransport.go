@@ -74,6 +74,18 @@ func (t *witnessTransport) feed(id raft.ServerID, term uint64) (*witnessFeed, er
 	return f, nil
 }
 
+// WitnessErr returns an error while this member leads, and the witness's log cannot be one of this cluster.
+func (n *Node) WitnessErr() error {
+	n.witness.feedsMu.Lock()
+	defer n.witness.feedsMu.Unlock()
+	for _, f := range n.witness.feeds {
+		if f.otherHistory.Load() && !f.hasEnded() {
+			return errOtherHistory
+		}
+	}
+	return nil
+}
+
 // noteCommit is called when the commit index has grown.
 func (t *witnessTransport) noteCommit() {
 	t.feedsMu.Lock()

@@ -25,7 +25,7 @@ type Status struct {
 	BaseIndex   uint64 `json:"base_index"` // it has the entries after this one
 	LastIndex   uint64 `json:"last_index"`
 	LogBytes    int64  `json:"log_bytes"`
-	MaxLogBytes int64  `json:"max_log_bytes"`
+	MaxLogBytes int64  `json:"max_log_bytes"` // less than configured if the disk has less room
 	Overflowed  bool   `json:"overflowed"`
 	DiskError   string `json:"disk_error,omitempty"`
 
@@ -47,7 +47,7 @@ func (w *Witness) Status() Status {
 	w.mu.Lock()
 	s := Status{
 		ID: strconv.FormatUint(own.ID, 16), Name: w.cfg.Name, Version: w.cfg.Version, Voter: w.info.Voter, Waiting: w.info.Waiting, Boards: []BoardStatus{},
-		Term: own.Term, BaseIndex: own.Base.Index, LastIndex: own.last.Index, LogBytes: own.logBytes, MaxLogBytes: w.cfg.MaxLogBytes, Overflowed: own.Overflowed,
+		Term: own.Term, BaseIndex: own.Base.Index, LastIndex: own.last.Index, LogBytes: own.logBytes, MaxLogBytes: own.maxLogBytes, Overflowed: own.Overflowed,
 		SentBytes: w.links.sent.Load(), ReceivedBytes: w.links.received.Load(),
 	}
 	refusal := w.refusal

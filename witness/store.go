@@ -119,6 +119,7 @@ type store struct {
 	state
 	dir      string
 	maxBytes int64
+	damaged  link.Position // the end of a segment that could not be read
 	// tail is the file of the last segment if this process may append to it, else nil. Files are not continued
 	// after a start or an error: see safefile.DropPageCache.
 	tail      *os.File
@@ -137,6 +138,9 @@ func freeBytes(dir string) int64 {
 	var fs unix.Statfs_t
 	if unix.Statfs(dir, &fs) != nil || fs.Blocks == 0 {
 		return math.MaxInt64 / 2
+	}
+	if fs.Flags&unix.ST_RDONLY != 0 {
+		return 0
 	}
 	return int64(fs.Bavail) * int64(fs.Bsize)
 }
@@ -209,6 +213,21 @@ func (s *store) removeGarbage() {
 	}
 }
 
+// bound returns how large the log may be on this disk.
+func (s *store) bound() int64 {
+	return min(s.maxBytes, max(s.logBytes()+s.freeBytes(s.dir)-minFreeBytes, s.segmentBytes()))
+}
+
+// readable returns the state without the entries up to a damaged segment, as if they had been dropped.
+func (s *store) readable() *state {
+	st := s.state
+	if s.damaged.Index > st.Base.Index && st.has(s.damaged) {
+		st.Segments, st.Overflowed = slices.Clone(st.Segments), true
+		st.setBase(s.damaged)
+	}
+	return &st
+}
+
 func (s *store) segmentBytes() int64 { return min(maxSegmentBytes, s.maxBytes/8) }
 
 // append stores a batch, which replaces all entries after h.Prev. The log must have h.Prev.
@@ -224,7 +243,7 @@ func (s *store) append(h link.Head, batch []byte, commit uint64) error {
 func (s *store) beginSegment(h link.Head, batch []byte, commit uint64) (err error) {
 	s.closeTail()
 	seg := segment{Run: link.Run{First: h.Prev.Index + 1, Term: h.Last.Term, Config: h.Config}, Number: s.NextSegment}
-	room := min(s.maxBytes, s.logBytes()+s.freeBytes(s.dir)-minFreeBytes) - max(int64(recordHeadBytes+len(batch)), s.segmentBytes()) - blockBytes
+	room := s.bound() - max(int64(recordHeadBytes+len(batch)), s.segmentBytes()) - blockBytes
 	if s.logBytes() > room {
 		// Entries after h.Prev may be those of an older leader, so they are not known to be committed.
 		if err := s.change(func(st *state) { st.trim(room, min(commit, h.Prev.Index)) }); err != nil {
@@ -278,12 +297,13 @@ func (s *store) read(index uint64) (fields []byte, last link.Position, err error
 		return nil, last, fmt.Errorf("its log has no entry %d", index)
 	}
 	content, err := os.ReadFile(s.path(seg.fileName()))
-	if err != nil {
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, last, err
 	}
 	last.Term = seg.Term
 	if fields, last.Index, err = seg.batchesFrom(content, index, readBytes); err != nil {
-		return nil, last, fmt.Errorf("%s: %w", seg.fileName(), err)
+		s.damaged = link.Position{Index: seg.Last, Term: seg.Term}
+		return nil, last, fmt.Errorf("its file %s is damaged", seg.fileName())
 	}
 	return fields, last, nil
 }

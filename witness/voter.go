@@ -16,6 +16,9 @@ import (
 const (
 	// reloadPause is the time between an error of the disk and the next attempt to use it.
 	reloadPause = 500 * time.Millisecond
+	// diskCheckPause is the time between two looks at the free space. An idle witness writes too rarely to notice
+	// a full disk.
+	diskCheckPause = 10 * time.Second
 	// copyPause is how long after its last request a board still counts as copying the log. Meanwhile no other
 	// board can make the witness a candidate, which would interrupt the first one.
 	copyPause = 5 * time.Second
@@ -27,14 +30,16 @@ type voter struct {
 	now     func() time.Time
 	summary atomic.Pointer[summary] // can be read while the disk hangs
 
-	mu       sync.Mutex // guards the fields below; held during writes, as raft handles one request at a time
-	store    *store
-	diskErr  error // why the store must be loaded again
-	failedAt time.Time
-	leader   contact // the newest request of a leader
-	copier   contact // the newest request of a board that copies the log
-	batch    []byte  // the pieces of a batch that have arrived
-	batchOf  *caller // their sender
+	mu        sync.Mutex // guards the fields below; held during writes, as raft handles one request at a time
+	store     *store
+	diskErr   error // why the store must be loaded again
+	failedAt  time.Time
+	bound     int64 // of the log, as of checkedAt
+	checkedAt time.Time
+	leader    contact // the newest request of a leader
+	copier    contact // the newest request of a board that copies the log
+	batch     []byte  // the pieces of a batch that have arrived
+	batchOf   *caller // their sender
 }
 
 // contact says when a board has sent a request.
@@ -51,27 +56,27 @@ type caller struct {
 
 // summary is the state of a voter after its newest request.
 type summary struct {
-	state      // without segments
-	last       link.Position
-	logBytes   int64
-	diskErr    error
-	leaderSeen time.Time
+	state                 // without segments
+	last                  link.Position
+	logBytes, maxLogBytes int64
+	diskErr               error
+	leaderSeen            time.Time
 }
 
 func openVoter(s *store, log *slog.Logger) (*voter, error) {
 	if err := s.load(); err != nil {
 		return nil, err
 	}
-	v := &voter{log: log, now: time.Now, store: s, leader: contact{at: time.Now()}}
+	v := &voter{log: log, now: time.Now, store: s, bound: s.bound(), leader: contact{at: time.Now()}}
 	v.publishLocked()
 	return v, nil
 }
 
 func (v *voter) publishLocked() *summary {
-	s := &summary{v.store.state, v.store.last(), v.store.logBytes(), v.diskErr, v.leader.at}
+	s := &summary{*v.store.readable(), v.store.last(), v.store.logBytes(), v.bound, v.diskErr, v.leader.at}
 	s.Segments = nil
 	if old := v.summary.Swap(s); old != nil && s.Overflowed && !old.Overflowed {
-		v.log.Warn("the log has reached its bound, and old entries are dropped: the board that is away can only catch up from another board", "bytes", s.logBytes)
+		v.log.Warn("old entries are gone, since the log has reached its bound, the disk is nearly full, or a file is damaged: the board that is away can only catch up from another board", "bytes", s.logBytes, "bound", s.maxLogBytes)
 	}
 	return s
 }
@@ -80,10 +85,11 @@ func (v *voter) publishLocked() *summary {
 func (v *voter) handle(from *caller, req link.Request) link.Response {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	v.checkSpaceLocked()
 	var resp link.Response
 	ok, err := v.dispatchLocked(from, req, &resp)
 	s := v.publishLocked()
-	resp.Term, resp.LogBytes = s.Term, uint64(s.logBytes)
+	resp.Term, resp.LogBytes, resp.MaxLogBytes = s.Term, uint64(s.logBytes), uint64(s.maxLogBytes)
 	if req.Op != link.Read {
 		resp.Last = s.last
 	}
@@ -112,11 +118,11 @@ func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Respon
 		return v.followLocked(from, req)
 	case link.Campaign:
 		if ok, err = v.campaignLocked(from, req.Term); err == nil {
-			resp.Data, err = json.Marshal(v.store.outline())
+			resp.Data, err = json.Marshal(v.store.readable().outline())
 		}
 		return ok, err
 	case link.Describe:
-		resp.Data, err = json.Marshal(v.store.outline())
+		resp.Data, err = json.Marshal(v.store.readable().outline())
 		return !v.hasOtherLeaderLocked(from), err
 	case link.Read:
 		if req.Term != v.store.Term || v.store.Vote != v.store.ID || v.leader.board != 0 {
@@ -147,11 +153,25 @@ func (v *voter) reloadLocked() error {
 	if v.diskErr == nil || v.now().Sub(v.failedAt) < reloadPause {
 		return v.diskErr
 	}
-	if v.noteLocked(v.store.load()) == nil && v.noteLocked(v.store.change(func(s *state) { s.NextSegment++ })) == nil {
+	if v.noteLocked(v.store.load()) == nil && v.testDiskLocked() == nil {
 		v.diskErr = nil
 		v.log.Info("the disk works again")
 	}
 	return v.diskErr
+}
+
+func (v *voter) testDiskLocked() error {
+	return v.noteLocked(v.store.change(func(s *state) { s.NextSegment++ }))
+}
+
+// checkSpaceLocked tests the disk if it seems to be full or read only.
+func (v *voter) checkSpaceLocked() {
+	if v.diskErr != nil || v.now().Sub(v.checkedAt) < diskCheckPause {
+		return
+	}
+	if v.bound, v.checkedAt = v.store.bound(), v.now(); v.store.freeBytes(v.store.dir) < maxSegmentBytes {
+		_ = v.testDiskLocked() // the request fails with diskErr
+	}
 }
 
 // noteLocked returns err, the result of a write, and remembers it unless it is nil.

@@ -198,6 +198,28 @@ func TestLogLeavesRoomOnItsDisk(t *testing.T) {
 	}
 }
 
+func TestIdleWitnessNoticesAFullDisk(t *testing.T) {
+	v := newTestVoter(t, MinLogBytes)
+	v.store.freeBytes, v.store.dir = func(string) int64 { return 0 }, v.store.path("takes no files")
+	if resp := v.ask(1, link.Request{Op: link.Ping}); !resp.Is(link.Failed) || resp.MaxLogBytes >= MinLogBytes {
+		t.Errorf("got %+v, want a failure and a lower bound", resp)
+	}
+}
+
+func TestDamagedSegmentCountsAsDropped(t *testing.T) {
+	v := newTestVoter(t, 40<<10)
+	v.fill(0, 10, 0)
+	first := v.store.Segments[0]
+	if err := os.Truncate(v.store.path(first.fileName()), 100); err != nil {
+		t.Fatal(err)
+	}
+	v.want(true, "a campaign", 1, link.Request{Op: link.Campaign})
+	resp := v.ask(1, link.Request{Op: link.Read, Term: 2, At: at(1, 0)})
+	if o := v.store.readable().outline(); !resp.Is(link.Failed) || !resp.Is(link.Overflowed) || o[0].Last != first.Last || o.End() != at(10, 1) {
+		t.Errorf("got %+v and %v, want a log that begins after entry %d", resp, o, first.Last)
+	}
+}
+
 func TestDiskFailsOnce(t *testing.T) {
 	for _, before := range []uint64{0, 2} { // in a new segment, and in one that has records
 		v := newTestVoter(t, MinLogBytes)

@@ -135,7 +135,7 @@ func (w *Witness) Alive(ctx context.Context) error {
 // serve answers a board until the link breaks.
 func (w *Witness) serve(s *link.Session) error {
 	own := w.voter.summary.Load()
-	hello := link.Hello{ID: own.ID, Instance: w.instance, Cluster: own.Cluster, Name: w.cfg.Name, Version: w.cfg.Version, MaxLogBytes: w.cfg.MaxLogBytes}
+	hello := link.Hello{ID: own.ID, Instance: w.instance, Cluster: own.Cluster, Name: w.cfg.Name, Version: w.cfg.Version}
 	if l, ok := w.cfg.Listener.(*net.TCPListener); ok {
 		hello.Port = l.Addr().(*net.TCPAddr).Port
 	}

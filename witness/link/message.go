@@ -64,9 +64,10 @@ const (
 
 // Response is the answer of the witness. It is encoded like a Request.
 type Response struct {
-	Flags    Flags
-	Term     uint64
-	LogBytes uint64
+	Flags       Flags
+	Term        uint64
+	LogBytes    uint64
+	MaxLogBytes uint64 // its bound, or less if its disk has less room
 	// Last is the end of the witness's log. After Read, it is the last valid entry of the batches in Data: a newer
 	// leader may have replaced the rest.
 	Last Position
@@ -77,7 +78,7 @@ type Response struct {
 func (r Response) Is(f Flags) bool { return r.Flags&f != 0 }
 
 func (r *Response) numbers() []*uint64 {
-	return []*uint64{(*uint64)(&r.Flags), &r.Term, &r.LogBytes, &r.Last.Index, &r.Last.Term}
+	return []*uint64{(*uint64)(&r.Flags), &r.Term, &r.LogBytes, &r.MaxLogBytes, &r.Last.Index, &r.Last.Term}
 }
 
 func appendNumbers(b []byte, numbers []*uint64) []byte {
@@ -113,8 +114,7 @@ type Hello struct {
 
 	ElectionMs int64 `json:"election_ms,omitempty"` // of a board: its election timeout
 
-	Port        int   `json:"port,omitempty"` // of a witness: where it listens; 0: nowhere
-	MaxLogBytes int64 `json:"max_log_bytes,omitempty"`
+	Port int `json:"port,omitempty"` // of a witness: where it listens; 0: nowhere
 }
 
 // Outline describes the log of a witness without its content, as JSON. The first run is the base: it has one
