@@ -1,7 +1,7 @@
-// Package kubeobject answers: who wrote this object of Kubernetes?
+// Package kubeobject answers: what is in this object of Kubernetes, and who wrote it?
 //
-// It parses the value that a kube-apiserver stores, protobuf or JSON. It only reads the fields that it needs, and
-// expects any value in them. The package is pure.
+// It parses the value that a kube-apiserver stores, protobuf or JSON, and expects any bytes there. Read takes only
+// the type and the writers; JSON decodes all fields. The package is pure.
 package kubeobject
 
 import (

@@ -1,0 +1,118 @@
+package console
+
+import (
+	"encoding/json"
+	"math"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"limpet/auth"
+)
+
+func FuzzKeyText(f *testing.F) {
+	for _, key := range []string{"a/b", "\xff\x00\r\n", `\x41\\x\x#1`, "\\\x01", "\u202egnp.exe", "end  ", "\ufffd"} {
+		f.Add(key)
+	}
+	f.Fuzz(func(t *testing.T, key string) {
+		text := escapeKey(key)
+		if unescapeKey(text) != key || !utf8.ValidString(text) || strings.Contains(text, longKeyMark) || strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+			t.Errorf("%q is shown as %q, and read as %q", key, text, unescapeKey(text))
+		}
+	})
+}
+
+// FuzzValue checks that each value can be shown in all its formats, and survives a form.
+func FuzzValue(f *testing.F) {
+	for _, v := range []string{"", "a\nb\n", "a\r\nb", "a\r\nb\n", "\r", "\x00\xff", `{"a":[1e400,null,"",{}],"a":"\n x"}`, "k8s\x00", "k8s:enc:aescbc:", `{"apiVersion":"v1","kind":"Secret","metadata":null}`} {
+		f.Add([]byte(v))
+	}
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		v := &valueView{Value: newValue("k", raw, viewOptions{})}
+		for _, v.Format = range v.Value.Formats {
+			if err := v.setLines(); err != nil {
+				t.Errorf("as %s: %v", v.Format, err)
+			}
+		}
+		if _, err := compare("k", raw[:len(raw)/2], raw, viewOptions{}); err != nil {
+			t.Error(err)
+		}
+		text, encoding := encodeForForm(raw)
+		sent := strings.NewReplacer("\r\n", "\r\n", "\r", "\r\n", "\n", "\r\n").Replace(text) // as HTML prescribes
+		if got, err := decodeFromForm(sent, encoding); string(got) != string(raw) {
+			t.Errorf("through a form as %s: got %q, %v", encoding, got, err)
+		}
+	})
+}
+
+func TestYAMLMeansTheSame(t *testing.T) {
+	const text = `{"a":["1","true","no","","~"," x\ny","two\nlines\n","a: b","2026-01-01"],"b":[9007199254740993,1.5,null,false,[],{}]}`
+	out, err := newValue("k", []byte(text), viewOptions{}).in(formatYAML)
+	var read any
+	if err != nil || yaml.Unmarshal([]byte(out), &read) != nil || !strings.Contains(out, `"no"`) {
+		t.Fatalf("got %s, %v", out, err)
+	}
+	if again, _ := json.Marshal(read); string(again) != text {
+		t.Errorf("got %s, which means %s", out, again)
+	}
+}
+
+func TestComplexJSONStaysText(t *testing.T) {
+	for _, text := range []string{strings.Repeat("[", 5000) + strings.Repeat("]", 5000), "[" + strings.Repeat("0,", 500_000) + "0]"} {
+		if v := newValue("k", []byte(text), viewOptions{}); v.format(formatYAML) != formatText || v.Note == "" {
+			t.Errorf("%.10s: got formats %q and note %q", text, v.Formats, v.Note)
+		}
+	}
+}
+
+func TestPartsAddUp(t *testing.T) {
+	text := strings.Repeat("€", partBytes)
+	v, got := &valueView{Value: newValue("k", []byte(text), viewOptions{}), Format: formatText, Parts: 1}, ""
+	for v.Part = 1; v.Part <= v.Parts && v.setLines() == nil; v.Part++ {
+		got += v.Lines[0].Rest
+	}
+	if got != text || v.Parts != 3 {
+		t.Errorf("got %d bytes in %d parts, want %d in 3", len(got), v.Parts, len(text))
+	}
+}
+
+func TestChartsShowTheLastHour(t *testing.T) {
+	var ring samples
+	var s sample
+	for i := range 1000 {
+		s.at, s.Writes = s.at.Add(sampleInterval), s.Writes+float64(10*(1000-i))
+		ring.add(s)
+	}
+	if c := allSeries[0].draw(ring.all()); c.Now != "1/s" || c.Highest != "360/s" || c.Top != "400/s" || c.Since != "60 min" {
+		t.Errorf("got %s now, %s at most, %s at the top, since %s", c.Now, c.Highest, c.Top, c.Since)
+	}
+	if line, _ := paths([]float64{1, math.NaN(), 0}, 2); line != "M0 50 120 50H240M480 100 600 100H720" {
+		t.Errorf("a line with a gap: got %s", line)
+	}
+}
+
+func TestSessionsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, rules := newSessions(), auth.NewRulesFrom(true, 1, map[string]*auth.User{"ann": {}, "bob": {}}, nil)
+		idle, busy := s.begin("ann", nil), s.begin("ann", nil)
+		for range 3 * maxSessions {
+			s.begin("bob", nil)
+		}
+		if len(s.byID) != maxSessions+2 {
+			t.Errorf("got %d sessions, want %d of bob and 2 of ann", len(s.byID), maxSessions)
+		}
+		for i := range maxAge / maxIdle {
+			if time.Sleep(maxIdle); s.user(busy, rules) != "ann" || i > 0 && s.user(idle, rules) != "" {
+				t.Fatalf("after %v: want only the session that is used", (i+1)*maxIdle)
+			}
+		}
+		if time.Sleep(time.Second); s.user(busy, rules) != "" {
+			t.Errorf("a session has lasted longer than %v", maxAge)
+		}
+	})
+}

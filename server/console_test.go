@@ -1,0 +1,305 @@
+package server
+
+import (
+	"fmt"
+	"html"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/metadata"
+
+	"limpet/login"
+)
+
+// visitor uses the console as a browser without JavaScript does.
+type visitor struct {
+	t      *testing.T
+	base   string
+	client *http.Client
+	header http.Header // of all requests; it may have Host
+
+	resp *http.Response // the newest one
+	page string
+}
+
+func visit(t *testing.T, m *member) *visitor {
+	jar, _ := cookiejar.New(nil)
+	base := strings.Replace(m.cfg.ListenClientURLs[0], "0.0.0.0", "127.0.0.1", 1)
+	return &visitor{t: t, base: base, header: http.Header{}, client: &http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true}}}
+}
+
+func (v *visitor) do(method, path string, form url.Values) *visitor {
+	v.t.Helper()
+	req, err := http.NewRequestWithContext(v.t.Context(), method, v.base+path, strings.NewReader(form.Encode()))
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	req.Header, req.Host = v.header.Clone(), v.header.Get("Host")
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	if v.resp, err = v.client.Do(req); err != nil {
+		v.t.Fatal(err)
+	}
+	defer func() { _ = v.resp.Body.Close() }()
+	page, _ := io.ReadAll(v.resp.Body)
+	v.page = string(page)
+	return v
+}
+
+func (v *visitor) open(path string) *visitor { v.t.Helper(); return v.do(http.MethodGet, path, nil) }
+
+// find returns the first group of each match in the page.
+func (v *visitor) find(pattern string) (out []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(v.page, -1) {
+		out = append(out, html.UnescapeString(m[1]))
+	}
+	return out
+}
+
+func (v *visitor) click(text string) *visitor {
+	v.t.Helper()
+	links := v.find(`href="([^"]*)"[^>]*>` + regexp.QuoteMeta(text) + `<`)
+	if len(links) == 0 {
+		v.t.Fatalf("no link %q in:\n%s", text, v.page)
+	}
+	return v.open(links[0])
+}
+
+// submit sends the inputs of the page, with some names and values changed.
+func (v *visitor) submit(path string, pairs ...string) *visitor {
+	v.t.Helper()
+	form := url.Values{}
+	for _, m := range regexp.MustCompile(`<input[^>]* name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(v.page, -1) {
+		form.Set(m[1], html.UnescapeString(m[2]))
+	}
+	for pair := range slices.Chunk(pairs, 2) {
+		form.Set(pair[0], pair[1])
+	}
+	return v.do(http.MethodPost, path, form)
+}
+
+// want checks the status and the page. A text that begins with ! must not be in it.
+func (v *visitor) want(status int, texts ...string) *visitor {
+	v.t.Helper()
+	ok := v.resp.StatusCode == status
+	for _, text := range texts {
+		text, absent := strings.CutPrefix(text, "!")
+		ok = ok && strings.Contains(html.UnescapeString(v.page), text) != absent
+	}
+	if !ok {
+		v.t.Fatalf("%s: want status %d with %q, got %d:\n%.6000s", v.resp.Request.URL, status, texts, v.resp.StatusCode, v.page)
+	}
+	return v
+}
+
+const entryNames = `class="entry[^>]*>([^<]*)<`
+
+func TestConsoleListsEveryKeyOnce(t *testing.T) {
+	m := start(t, newConfig(t))
+	long := "/d/k096" + strings.Repeat("l", 100_000) // the first key of the second page
+	keys := []string{"/", "//", "/d", "/d/", "/d//x", "/d/a/b/c", "/d/\xff/\xff", "\xff\xff", "\x00", `a\x41`, "sp ", "<b>&?#+%", long, long + "2"}
+	for i := range 130 {
+		keys = append(keys, fmt.Sprintf("/d/k%03d", i))
+	}
+	for _, key := range keys {
+		m.put(key, key)
+	}
+	v := visit(t, m)
+	var found []string
+	for pages := []string{"/ui/keys"}; len(pages) > 0; pages = pages[1:] {
+		v.open(pages[0]).want(200)
+		pages = append(pages, v.find(`(?:class="entry folder"|rel="next") href="([^"]*)"`)...)
+		for _, link := range v.find(`class="entry" href="([^"]*)"`) {
+			found = append(found, v.open(link).want(200).click("Download").page)
+		}
+	}
+	slices.Sort(keys)
+	if slices.Sort(found); !slices.Equal(found, keys) {
+		t.Errorf("got %.20q, want %.20q", found, keys)
+	}
+	if got := v.open("/ui/keys?prefix=/d/k12").find(entryNames); len(got) != 10 || got[0] != "k120" {
+		t.Errorf("search: got %q, want k120 to k129", got)
+	}
+}
+
+func TestConsoleChangesKeys(t *testing.T) {
+	m := start(t, newConfig(t))
+	v := visit(t, m)
+	v.open("/ui/keys").click("New key").submit("/ui/edit", "key", "k", "value", "one\r\ntwo").want(200, "Create this key?", "+ two")
+	v.submit("/ui/edit", "step", "apply").want(200, "Saved as revision 2")
+	m.wantValue("k", "one\ntwo")
+
+	v.click("Edit").submit("/ui/edit", "value", "0g", "encoding", "hex").want(400, "two digits", "0g</textarea>")
+	v.submit("/ui/edit", "value", "mine").want(200, "- one", "+ mine")
+	m.put("k", "theirs")
+	v.submit("/ui/edit", "step", "apply").want(409, "in the meantime", "- theirs")
+	m.wantValue("k", "theirs")
+	v.submit("/ui/edit", "step", "apply").want(200, "Saved")
+
+	v.open("/ui/delete?key=k&base=4&step=apply").want(200, "Delete this key?")
+	m.wantValue("k", "mine")
+	v.submit("/ui/delete", "step", "apply").want(200, "was deleted")
+	v.open("/ui/deleted").click("k").click("Undelete").submit("/ui/restore", "step", "apply").want(200, "Saved")
+	m.wantValue("k", "mine")
+
+	v.open("/ui/history?key=k&rev=3").want(200, "- two", "+ theirs").click("Restore this version").submit("/ui/restore", "step", "apply")
+	m.wantValue("k", "theirs")
+	if _, err := m.kv.Compact(t.Context(), &pb.CompactionRequest{Revision: m.put("other", "")}); err != nil {
+		t.Fatal(err)
+	}
+	v.open("/ui/restore?key=k&rev=2").want(410, "compaction")
+	v.open("/ui/history?key=k&rev=7").want(200, "has removed the version before")
+}
+
+func TestConsoleKeepsALease(t *testing.T) {
+	m := start(t, newConfig(t))
+	for _, err := range []error{
+		errorOf(pb.NewLeaseClient(m.conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 7, TTL: 3600})),
+		errorOf(m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Lease: 7})),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	visit(t, m).open("/ui/edit?key=k").submit("/ui/edit", "value", "new", "step", "apply").want(200, "Saved", "left of 1h")
+}
+
+func TestConsoleProtectsKubernetes(t *testing.T) {
+	m := start(t, newConfig(t))
+	const secret = `{"apiVersion":"v1","kind":"Secret","metadata":{"uid":"1","annotations":{"applied":"TOPSECRET"}},"data":{"pin":"TOPSECRET%d"}}`
+	v := visit(t, m)
+	for key, value := range map[string]string{"/other/prefix": secret, "/registry/secrets/a/b": "k8s\x00TOPSECRET%d"} {
+		m.put(key, fmt.Sprintf(value, 1))
+		m.put(key, fmt.Sprintf(value, 2))
+		for _, page := range []string{"key?", "key?format=text&", "key?format=hex&", "key?format=json&managed=1&", "key?download=1&", "history?"} {
+			v.open("/ui/"+page+"key="+key).want(200, "are hidden", "!TOPSE", "!54 4f 50")
+		}
+		token := v.submit("/ui/key?format=text&key="+key).want(200, "TOPSECRET2").find(`name="token" value="(\w+)"`)[0]
+		for _, action := range []string{"edit", "delete", "restore"} {
+			v.submit("/ui/"+action, "token", token, "key", key, "step", "apply", "base", fmt.Sprint(m.store.Rev())).want(403, "kubectl", "!TOPSE")
+		}
+	}
+}
+
+func TestConsoleRefusesOtherSites(t *testing.T) {
+	cfg := newConfig(t)
+	cfg.UIHosts = []string{"Board.example"}
+	m := start(t, cfg)
+	m.put("k", "private")
+	for header, status := range map[string]int{
+		"Sec-Fetch-Site: cross-site": 403, "Sec-Fetch-Site: same-site": 403, "Origin: http://other.example": 403, "Origin: null": 403,
+		"Referer: http://127.0.0.1:1/": 403, "Host: rebound.example": 421, "Host: localhost.other.example": 421,
+	} {
+		v := visit(t, m).open("/ui/delete?key=k")
+		name, value, _ := strings.Cut(header, ": ")
+		v.header.Set(name, value)
+		v.submit("/ui/delete", "step", "apply").want(status).open("/ui/key?key=k").want(status, "!private", `!name="token"`)
+	}
+	v := visit(t, m).open("/ui/delete?key=k").submit("/ui/delete", "step", "apply", "token", "").want(403, "Nothing was changed")
+	m.wantValue("k", "private")
+	v.header.Set("Host", "board.example.:80")
+	if h := v.open("/ui/").want(200).resp.Header; h.Get("Access-Control-Allow-Origin") != "" || !strings.Contains(h.Get("Content-Security-Policy"), "default-src 'none'") {
+		t.Errorf("got %v, want a content policy and no CORS", h)
+	}
+}
+
+func TestConsoleFlags(t *testing.T) {
+	cfg := newConfig(t)
+	cfg.ListenClientURLs = []string{strings.Replace(cfg.ListenClientURLs[0], "127.0.0.1", "0.0.0.0", 1)}
+	m := start(t, cfg)
+	m.put("k", "v")
+	visit(t, m).open("/ui/key?key=k").want(200, "--ui-writable").submit("/ui/delete", "key", "k", "base", "2", "step", "apply").want(403, "read only")
+	m.stop()
+	cfg.UIWritable = true
+	m = start(t, cfg)
+	visit(t, m).open("/ui/delete?key=k").submit("/ui/delete", "step", "apply").want(200, "was deleted")
+	m.stop()
+	cfg.UI = false
+	visit(t, start(t, cfg)).open("/ui/").want(404).open("/ui/static/console.js").want(404)
+}
+
+func TestConsoleUsers(t *testing.T) {
+	cfg := newConfig(t)
+	cfg.Login.Cost = login.MinCost
+	m := start(t, cfg)
+	ctx, users := t.Context(), pb.NewAuthClient(m.conn)
+	for _, key := range []string{"/app/own/a", "/app/own/b", "/app/shared", "/app/forbidden", "/forbidden/x", "/forbidden/gone"} {
+		m.put(key, "value")
+	}
+	grant := func(kind authpb.Permission_Type, key, end string) error {
+		return errorOf(users.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: &authpb.Permission{PermType: kind, Key: []byte(key), RangeEnd: []byte(end)}}))
+	}
+	for _, err := range []error{
+		errorOf(m.kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("/forbidden/gone")})),
+		errorOf(users.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "ann", Password: "pw"})), errorOf(users.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"})),
+		grant(authpb.Permission_READWRITE, "/app/own/", "/app/own0"), grant(authpb.Permission_READ, "/app/shared", ""),
+		errorOf(users.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: "ann", Role: "r"})),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	enableAuth(t, m)
+	v, lists := visit(t, m), []string{"", "wear", "keys?prefix=/app/", "deleted", "watch", "events?after=1", "keys"}
+	for _, page := range lists {
+		v.open("/ui/"+page).want(200, "Log in")
+	}
+	v.submit("/ui/login", "user", "ann", "password", "wrong").want(403).submit("/ui/login", "password", "pw").want(200, "3 keys")
+	for _, page := range lists {
+		v.open("/ui/"+page).want(200, "!Log in", "!forbidden")
+	}
+	for _, page := range []string{"key", "history", "edit", "delete", "restore"} {
+		v.open("/ui/"+page+"?key=/app/forbidden").want(403, "may not read")
+	}
+	v.open("/ui/key?key="+url.QueryEscape(fmt.Sprint(`/\x#`, 5<<22))).want(404, "!forbidden") // as a link to a long key
+	v.open("/ui/delete?key=/app/shared").want(403, "not change")
+	v.open("/ui/delete?key=/app/own/a").submit("/ui/delete", "step", "apply").want(200, "was deleted")
+
+	session := v.client.Jar.Cookies(v.resp.Request.URL)[0]
+	other := visit(t, m)
+	other.header = http.Header{"Cookie": {session.String()}, "Authorization": {session.Value}}
+	other.open("/limpet/v1/history?key=/app/shared").want(401).open("/ui/").want(200, "Log out")
+	v.submit("/ui/logout").submit("/ui/login", "user", "ann", "password", "pw", "next", "//other.example/ui/../..").want(200, "Members")
+	other.open("/ui/").want(200, "Log in")
+
+	root, _ := users.Authenticate(ctx, &pb.AuthenticateRequest{Name: "root", Password: "pw"})
+	if _, err := users.UserChangePassword(metadata.AppendToOutgoingContext(ctx, "token", root.GetToken()), &pb.AuthUserChangePasswordRequest{Name: "ann", Password: "new"}); err != nil {
+		t.Fatal(err)
+	}
+	v.open("/ui/").want(200, "Log in")
+}
+
+func TestConsoleWatch(t *testing.T) {
+	m := start(t, newConfig(t))
+	m.put("/w/before", "")
+	v := visit(t, m).open("/ui/watch?prefix=/w/").want(200, "before")
+	next := func() *visitor { return v.open(v.find(`data-next="([^"]*)"`)[0]) }
+	m.put("/elsewhere", "")
+	m.put("/w/after", "")
+	next().want(200, ">after<", "!before", "!elsewhere")
+	var puts pb.TxnRequest
+	for i := range 60 {
+		puts.Success = append(puts.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, "/w/", i)}}})
+	}
+	if _, err := m.kv.Txn(t.Context(), &puts); err != nil {
+		t.Fatal(err)
+	}
+	next().want(200, ">59<", "10 more changes", "!>after<")
+}
+
+func TestConsoleShowsAnAlarm(t *testing.T) {
+	m := start(t, newConfig(t))
+	v := visit(t, m).open("/ui").want(200, "is healthy")
+	if _, err := pb.NewMaintenanceClient(m.conn).Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}); err != nil {
+		t.Fatal(err)
+	}
+	v.open("/ui/").want(200, "accepts no writes", "alarm disarm")
+	v.open("/ui/edit").submit("/ui/edit", "key", "k", "value", "my text", "step", "apply").want(409, "space exceeded", "my text</textarea>")
+}
