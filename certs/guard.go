@@ -33,10 +33,10 @@ type Config struct {
 	// SkipCallerSAN lets members connect from addresses that are not in their certificates.
 	SkipCallerSAN bool
 	// Issued, if set, returns the certificate to present, instead of Files.Cert and Files.Key. local is the
-	// address to which the client has connected.
-	Issued func(local net.Addr) (*tls.Certificate, error)
+	// address to which the client has connected. browser is set if the client does not support Ed25519.
+	Issued func(local net.Addr, browser bool) (*tls.Certificate, error)
 	// Authority, if set, returns the accepted CAs when there is no Files.TrustedCA.
-	Authority func() *x509.CertPool
+	Authority func(browser bool) *x509.CertPool
 	Logger    *slog.Logger
 }
 
@@ -115,14 +115,15 @@ func (g *Guard) Server() *tls.Config {
 
 // serverConfig returns the configuration for one handshake of a listener.
 func (g *Guard) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-	pair, err := g.certificate(hello.Conn.LocalAddr())
+	browser := !slices.Contains(hello.SignatureSchemes, tls.Ed25519)
+	pair, err := g.certificate(hello.Conn.LocalAddr(), browser)
 	if err != nil {
 		return nil, err
 	}
 	cfg := g.tlsConfig(pair)
 	cfg.SessionTicketsDisabled = true // so that every connection is fully verified
 	if g.cfg.Members || g.cfg.ClientAuth || g.trustedCAs != nil {
-		cfg.ClientAuth, cfg.ClientCAs = tls.RequireAndVerifyClientCert, g.roots()
+		cfg.ClientAuth, cfg.ClientCAs = tls.RequireAndVerifyClientCert, g.roots(browser)
 	}
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
 		err := g.verify(s)
@@ -135,9 +136,9 @@ func (g *Guard) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 }
 
 // certificate returns the certificate that a listener presents at the address local.
-func (g *Guard) certificate(local net.Addr) (*tls.Certificate, error) {
+func (g *Guard) certificate(local net.Addr, browser bool) (*tls.Certificate, error) {
 	if g.serverCert == nil {
-		return g.cfg.Issued(local)
+		return g.cfg.Issued(local, browser)
 	}
 	return g.serverCert.get(), nil
 }
@@ -146,7 +147,7 @@ func (g *Guard) certificate(local net.Addr) (*tls.Certificate, error) {
 func (g *Guard) Client(host string) *tls.Config {
 	pair := g.clientCert.get()
 	cfg := g.tlsConfig(pair)
-	cfg.ServerName, cfg.RootCAs = host, g.roots()
+	cfg.ServerName, cfg.RootCAs = host, g.roots(false)
 	// The certificate is presented even if it is not from one of the CAs that the other side accepts. Then the
 	// error of the other side says what is wrong with it, and not that there was none.
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return pair, nil }
@@ -163,12 +164,12 @@ func (g *Guard) tlsConfig(pair *tls.Certificate) *tls.Config {
 }
 
 // roots returns the accepted CAs; nil means those of the system.
-func (g *Guard) roots() *x509.CertPool {
+func (g *Guard) roots(browser bool) *x509.CertPool {
 	switch {
 	case g.trustedCAs != nil:
 		return g.trustedCAs.get()
 	case g.cfg.Authority != nil:
-		return g.cfg.Authority()
+		return g.cfg.Authority(browser)
 	}
 	return nil
 }

@@ -117,8 +117,8 @@ func TestClients(t *testing.T) {
 	pool.AddCert(ca.Cert)
 	issued := open(func(c *Config) {
 		c.Files, c.ClientAuth = Files{}, true
-		c.Issued = func(net.Addr) (*tls.Certificate, error) { return &server.TLS, nil }
-		c.Authority = func() *x509.CertPool { return pool }
+		c.Issued = func(net.Addr, bool) (*tls.Certificate, error) { return &server.TLS, nil }
+		c.Authority = func(bool) *x509.CertPool { return pool }
 	})
 	system := open(func(c *Config) { c.ClientAuth = true })
 

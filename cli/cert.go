@@ -29,7 +29,7 @@ func certCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "ca", Usage: "print the certificate of the authority", OnUsageError: cmdline.OnUsageError,
-				Flags: []cli.Flag{connect.DataDirFlag()},
+				Flags: []cli.Flag{connect.DataDirFlag(), browserFlag()},
 				Action: func(c *cli.Context) error {
 					dir, err := connect.DataDir(c)
 					if err != nil {
@@ -39,7 +39,7 @@ func certCommand() *cli.Command {
 					if err != nil {
 						return err
 					}
-					ca, err := token.CAPEM()
+					ca, err := token.Issuer(c.Bool("browser")).CAPEM()
 					if err != nil {
 						return err
 					}
@@ -47,12 +47,16 @@ func certCommand() *cli.Command {
 					return err
 				},
 			},
-			issueCommand("client", "write a certificate for a client, and its key; if authentication is enabled, --cn is the user", trust.Token.IssueClient),
-			issueCommand("server", "write a certificate for a server, and its key; it is valid for the names --cn and --san", func(t trust.Token, cn string, names []string) ([]byte, []byte, error) {
-				return t.IssueServer(cn, append(names, cn))
+			issueCommand("client", "write a certificate for a client, and its key; if authentication is enabled, --cn is the user", trust.Issuer.IssueClient),
+			issueCommand("server", "write a certificate for a server, and its key; it is valid for the names --cn and --san", func(i trust.Issuer, cn string, names []string) ([]byte, []byte, error) {
+				return i.IssueServer(cn, append(names, cn))
 			}),
 		},
 	}
+}
+
+func browserFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "browser", Usage: "use the authority for browsers, which need P-256 instead of Ed25519"}
 }
 
 func forceFlag() cli.Flag {
@@ -64,7 +68,7 @@ func forceFlag() cli.Flag {
 const stdoutName = "-"
 
 // issueCommand returns the subcommand that writes PREFIX.crt and PREFIX.key, or prints both.
-func issueCommand(name, usage string, issue func(trust.Token, string, []string) (cert, key []byte, err error)) *cli.Command {
+func issueCommand(name, usage string, issue func(trust.Issuer, string, []string) (cert, key []byte, err error)) *cli.Command {
 	return &cli.Command{
 		Name: name, Usage: usage, OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
@@ -72,6 +76,7 @@ func issueCommand(name, usage string, issue func(trust.Token, string, []string) 
 			&cli.StringFlag{Name: "cn", Usage: "common name", Required: true},
 			&cli.StringSliceFlag{Name: "san", Usage: "host name or address; may be repeated, or comma-separated"},
 			&cli.StringFlag{Name: "out", Usage: "PREFIX of the files PREFIX.crt and PREFIX.key, or - to print the certificate and then its key", Required: true},
+			browserFlag(),
 			forceFlag(),
 		},
 		Action: func(c *cli.Context) error {
@@ -83,7 +88,7 @@ func issueCommand(name, usage string, issue func(trust.Token, string, []string) 
 			if err != nil {
 				return err
 			}
-			cert, key, err := issue(token, c.String("cn"), c.StringSlice("san"))
+			cert, key, err := issue(token.Issuer(c.Bool("browser")), c.String("cn"), c.StringSlice("san"))
 			if err != nil {
 				return err
 			}

@@ -89,6 +89,24 @@ func TestCert(t *testing.T) {
 	}
 }
 
+func TestCertForBrowsers(t *testing.T) {
+	cleanEnv(t)
+	dir, roots := tokenDir(t), x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(mustRun(t, "cert", "ca", "--browser", "--data-dir", dir)))
+	for kind, use := range map[string]x509.ExtKeyUsage{"client": x509.ExtKeyUsageClientAuth, "server": x509.ExtKeyUsageServerAuth} {
+		both := []byte(mustRun(t, "cert", kind, "--browser", "--data-dir", dir, "--cn", "a", "--out", "-"))
+		pair, err := tls.X509KeyPair(both, both)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := pair.Leaf
+		_, err = c.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{use}})
+		if err != nil || c.PublicKeyAlgorithm != x509.ECDSA || c.SignatureAlgorithm != x509.ECDSAWithSHA256 {
+			t.Errorf("%s: got key %v, signature %v, %v; want a valid ECDSA certificate", kind, c.PublicKeyAlgorithm, c.SignatureAlgorithm, err)
+		}
+	}
+}
+
 func TestCertRefuses(t *testing.T) {
 	cleanEnv(t)
 	dir, folder := tokenDir(t), t.TempDir()

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"net"
@@ -32,14 +34,33 @@ func (c *startConfig) openClientCerts(log *slog.Logger) (*certs.Guard, error) {
 		Protocols: []string{"http/1.1", "h2"}, Logger: log,
 	}
 	if c.ClientTLS.Cert == "" {
-		issuer := &certIssuer{ring: c.authority, names: c.serverNames()}
-		cfg.Issued, cfg.Authority = issuer.certificate, c.authority.CAs
+		cfg.Issued, cfg.Authority = c.issuedCert(), c.clientCAs
 	}
 	g, err := certs.Open(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("TLS for clients: %w", err)
 	}
 	return g, nil
+}
+
+// issuedCert returns the source of the certificates of --auto-tls.
+func (c *startConfig) issuedCert() func(net.Addr, bool) (*tls.Certificate, error) {
+	others := &certIssuer{ring: c.authority, names: c.serverNames()}
+	browsers := &certIssuer{ring: c.authority, names: others.names, browser: true}
+	return func(local net.Addr, browser bool) (*tls.Certificate, error) {
+		if browser {
+			return browsers.certificate(local)
+		}
+		return others.certificate(local)
+	}
+}
+
+// clientCAs returns the authorities whose client certificates are accepted with --auto-tls.
+func (c *startConfig) clientCAs(browser bool) *x509.CertPool {
+	if browser {
+		return c.authority.BrowserCAs()
+	}
+	return c.authority.CAs()
 }
 
 // serverNames returns the names and addresses by which clients may reach this member. certIssuer adds those of

@@ -12,8 +12,9 @@ import (
 // certIssuer makes the certificate that clients get with --auto-tls. It makes a new one when this machine has a
 // new address, or the cluster has other tokens.
 type certIssuer struct {
-	ring  *trust.Keyring
-	names []string
+	ring    *trust.Keyring
+	names   []string
+	browser bool // use the authority for browsers
 
 	mu     sync.Mutex // guards cert and tokens
 	cert   *tls.Certificate
@@ -43,7 +44,7 @@ func (i *certIssuer) certificate(local net.Addr) (*tls.Certificate, error) {
 		}
 	}
 	slices.Sort(names)
-	certPEM, keyPEM, err := i.ring.InUse().IssueServer("limpet", slices.Compact(names))
+	certPEM, keyPEM, err := i.ring.InUse().Issuer(i.browser).IssueServer("limpet", slices.Compact(names))
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +53,11 @@ func (i *certIssuer) certificate(local net.Addr) (*tls.Certificate, error) {
 		return nil, err
 	}
 	// With the chain, clients that know only the CA of an older token accept the certificate, too.
-	cert.Certificate = append(cert.Certificate, i.ring.Chain()...)
+	chain := i.ring.Chain()
+	if i.browser {
+		chain = i.ring.BrowserChain()
+	}
+	cert.Certificate = append(cert.Certificate, chain...)
 	i.cert, i.tokens = &cert, tokens
 	return i.cert, nil
 }

@@ -170,9 +170,12 @@ func (s *Server) closeUntrustedClients() {
 	if s.cfg.ClientTLS.Cert != "" || s.cfg.ClientTLS.TrustedCA != "" {
 		return // the certificates of clients do not come from the token
 	}
+	pools := []*x509.CertPool{s.cfg.keyring.CAs(), s.cfg.keyring.BrowserCAs()}
 	trusted := func(c *x509.Certificate) bool {
-		_, err := c.Verify(x509.VerifyOptions{Roots: s.cfg.keyring.CAs(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
-		return err == nil
+		return slices.ContainsFunc(pools, func(roots *x509.CertPool) bool {
+			_, err := c.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+			return err == nil
+		})
 	}
 	for _, p := range s.clientPorts() {
 		p.CloseUntrusted(trusted)

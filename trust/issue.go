@@ -1,6 +1,8 @@
 package trust
 
 import (
+	"crypto"
+	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/x509"
@@ -17,10 +19,25 @@ const (
 	pemKey         = "PRIVATE KEY"
 )
 
-// CAPEM returns the certificate of the cluster's authority. With it, clients can check the certificates of
-// servers.
-func (t Token) CAPEM() ([]byte, error) {
-	ca, err := t.authority()
+// CAPEM calls that method of the cluster's Issuer.
+func (t Token) CAPEM() ([]byte, error) { return t.Issuer(false).CAPEM() }
+
+// IssueClient calls that method of the cluster's Issuer.
+func (t Token) IssueClient(cn string, names []string) (cert, key []byte, err error) {
+	return t.Issuer(false).IssueClient(cn, names)
+}
+
+// IssueServer calls that method of the cluster's Issuer.
+func (t Token) IssueServer(cn string, names []string) (cert, key []byte, err error) {
+	return t.Issuer(false).IssueServer(cn, names)
+}
+
+// Issuer makes certificates for clients and servers with one authority of a token.
+type Issuer struct{ authority func() (*authority, error) }
+
+// CAPEM returns the certificate of the authority. With it, clients can check the certificates of servers.
+func (i Issuer) CAPEM() ([]byte, error) {
+	ca, err := i.authority()
 	if err != nil {
 		return nil, err
 	}
@@ -29,19 +46,19 @@ func (t Token) CAPEM() ([]byte, error) {
 
 // IssueClient makes a certificate and a key for a client, both as PEM. If authentication is enabled, cn is
 // the user. names are host names and addresses, as for a server.
-func (t Token) IssueClient(cn string, names []string) (cert, key []byte, err error) {
-	return t.issue(cn, names, x509.ExtKeyUsageClientAuth)
+func (i Issuer) IssueClient(cn string, names []string) (cert, key []byte, err error) {
+	return i.issue(cn, names, x509.ExtKeyUsageClientAuth)
 }
 
 // IssueServer makes a certificate and a key for a server, both as PEM. names are the host names and addresses
 // by which clients reach it.
-func (t Token) IssueServer(cn string, names []string) (cert, key []byte, err error) {
-	return t.issue(cn, names, x509.ExtKeyUsageServerAuth)
+func (i Issuer) IssueServer(cn string, names []string) (cert, key []byte, err error) {
+	return i.issue(cn, names, x509.ExtKeyUsageServerAuth)
 }
 
-// issue makes a certificate. It is never valid for a member, which needs a URI: see keyringState.verify.
-func (t Token) issue(cn string, names []string, use x509.ExtKeyUsage) (cert, key []byte, err error) {
-	ca, err := t.authority()
+// issue makes a certificate. It is never valid for a member, which needs a URI: see authoritySet.verify.
+func (i Issuer) issue(cn string, names []string, use x509.ExtKeyUsage) (cert, key []byte, err error) {
+	ca, err := i.authority()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -49,7 +66,7 @@ func (t Token) issue(cn string, names []string, use x509.ExtKeyUsage) (cert, key
 }
 
 func (a *authority) issue(cn string, names []string, use x509.ExtKeyUsage) (cert, key []byte, err error) {
-	pub, private, err := ed25519.GenerateKey(rand.Reader)
+	private, err := a.generateKey()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -65,7 +82,7 @@ func (a *authority) issue(cn string, names []string, use x509.ExtKeyUsage) (cert
 			tmpl.DNSNames = append(tmpl.DNSNames, name)
 		}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, a.cert, pub, a.key)
+	der, err := x509.CreateCertificate(rand.Reader, tmpl, a.cert, private.Public(), a.key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("make a certificate for %q: %w", cn, err)
 	}
@@ -75,6 +92,15 @@ func (a *authority) issue(cn string, names []string, use x509.ExtKeyUsage) (cert
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: pemCertificate, Bytes: der}),
 		pem.EncodeToMemory(&pem.Block{Type: pemKey, Bytes: secret}), nil
+}
+
+// generateKey returns a new key of the same type as the authority's.
+func (a *authority) generateKey() (crypto.Signer, error) {
+	if own, ok := a.key.(*ecdsa.PrivateKey); ok {
+		return ecdsa.GenerateKey(own.Curve, rand.Reader)
+	}
+	_, key, err := ed25519.GenerateKey(rand.Reader)
+	return key, err
 }
 
 // randomSerial returns a serial number that no other certificate has.

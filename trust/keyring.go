@@ -19,9 +19,14 @@ type Keyring struct{ state atomic.Pointer[keyringState] }
 
 // keyringState is an immutable state of a Keyring.
 type keyringState struct {
-	tokens []Token        // the one in use first
-	cas    []*authority   // of the tokens, in the same order
-	roots  *x509.CertPool // of cas
+	tokens            []Token // the one in use first
+	cluster, browsers *authoritySet
+}
+
+// authoritySet has one authority of each token.
+type authoritySet struct {
+	cas   []*authority   // of the tokens, in the same order
+	roots *x509.CertPool // of cas
 	// chain is sent after each certificate of the first authority. For each other authority it has a
 	// certificate in which that authority certifies the first one.
 	chain [][]byte
@@ -35,11 +40,25 @@ func NewKeyring(inUse Token, others ...Token) (*Keyring, error) {
 
 // Set replaces the tokens. On error it changes nothing.
 func (k *Keyring) Set(inUse Token, others ...Token) error {
-	r := &keyringState{tokens: append([]Token{inUse}, others...), roots: x509.NewCertPool()}
-	for _, t := range r.tokens {
-		ca, err := t.authority()
+	tokens := append([]Token{inUse}, others...)
+	cluster, err := newAuthoritySet(tokens, Token.authority)
+	if err != nil {
+		return err
+	}
+	browsers, err := newAuthoritySet(tokens, Token.browserAuthority)
+	if err != nil {
+		return err
+	}
+	k.state.Store(&keyringState{tokens, cluster, browsers})
+	return nil
+}
+
+func newAuthoritySet(tokens []Token, derive func(Token) (*authority, error)) (*authoritySet, error) {
+	r := &authoritySet{roots: x509.NewCertPool()}
+	for _, t := range tokens {
+		ca, err := derive(t)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		r.cas = append(r.cas, ca)
 		r.roots.AddCert(ca.cert)
@@ -47,12 +66,11 @@ func (k *Keyring) Set(inUse Token, others ...Token) error {
 	for _, ca := range r.cas[1:] {
 		der, err := ca.certify(r.cas[0])
 		if err != nil {
-			return err
+			return nil, err
 		}
 		r.chain = append(r.chain, der)
 	}
-	k.state.Store(r)
-	return nil
+	return r, nil
 }
 
 // InUse returns the token in use.
@@ -71,17 +89,17 @@ func (k *Keyring) Fingerprints() []string {
 }
 
 // CAs returns a new pool with the authorities of all tokens.
-func (k *Keyring) CAs() *x509.CertPool { return k.state.Load().roots.Clone() }
+func (k *Keyring) CAs() *x509.CertPool { return k.state.Load().cluster.roots.Clone() }
 
 // Chain returns the certificates to send after one of the token in use, as DER. With them, machines that know
 // only another one of the tokens accept it, too.
-func (k *Keyring) Chain() [][]byte { return k.state.Load().chain }
+func (k *Keyring) Chain() [][]byte { return k.state.Load().cluster.chain }
 
 // MemberTLS returns the TLS configuration for connections between members, for both sides. It proves that
 // each side is a member. Which one it is follows from the greeting.
 func (k *Keyring) MemberTLS(id uint64) *tls.Config {
 	m := &memberCert{keyring: k, id: id}
-	return mutualTLS("limpet-peer", m.certificate, func(shown []*x509.Certificate) error { return k.state.Load().verify(shown) })
+	return mutualTLS("limpet-peer", m.certificate, func(shown []*x509.Certificate) error { return k.state.Load().cluster.verify(shown) })
 }
 
 // mutualTLS returns a configuration in which both sides have a certificate. verify checks the other side at the end
@@ -139,17 +157,17 @@ func (m *memberCert) certificate() (*tls.Certificate, error) {
 	if m.state == r {
 		return m.cert, nil
 	}
-	cert, err := r.cas[0].memberCertificate(m.id)
+	cert, err := r.cluster.cas[0].memberCertificate(m.id)
 	if err != nil {
 		return nil, err
 	}
-	cert.Certificate = append(cert.Certificate, r.chain...)
+	cert.Certificate = append(cert.Certificate, r.cluster.chain...)
 	m.state, m.cert = r, cert
 	return cert, nil
 }
 
 // verify returns an error unless the certificates are those of a member.
-func (r *keyringState) verify(shown []*x509.Certificate) error {
+func (r *authoritySet) verify(shown []*x509.Certificate) error {
 	if len(shown) == 0 {
 		return ErrNotMember
 	}

@@ -70,7 +70,7 @@ func TestTLSUsesCurrentTokens(t *testing.T) {
 // well as with the new one, if they get the chain.
 func TestChainForClients(t *testing.T) {
 	k := keyring(t, newerText, tokenText)
-	cert, err := k.state.Load().cas[0].memberCertificate(1)
+	cert, err := k.state.Load().cluster.cas[0].memberCertificate(1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestChainIsNotForMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, shown := range [][]*x509.Certificate{nil, {ca}, {k.state.Load().cas[0].cert}} {
+	for _, shown := range [][]*x509.Certificate{nil, {ca}, {k.state.Load().cluster.cas[0].cert}} {
 		if err := k.MemberTLS(1).VerifyConnection(tls.ConnectionState{PeerCertificates: shown}); !errors.Is(err, ErrNotMember) {
 			t.Errorf("%d certificates: %v, want ErrNotMember", len(shown), err)
 		}

@@ -1,6 +1,7 @@
 package trust
 
 import (
+	"crypto"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/sha256"
@@ -29,18 +30,18 @@ const memberScheme = "limpet-member"
 
 // authority is a certificate authority.
 type authority struct {
-	key  ed25519.PrivateKey
+	key  crypto.Signer
 	cert *x509.Certificate
 }
 
-// authority returns the certificate authority of the token. Every member computes the same bytes, since
-// Ed25519 signatures are deterministic.
+// authority returns the certificate authority of the token.
 func (t Token) authority() (*authority, error) {
-	return newAuthority(t.derive("limpet cluster ca 1"), "limpet cluster")
+	return newAuthority(ed25519.NewKeyFromSeed(t.derive("limpet cluster ca 1")), "limpet cluster")
 }
 
-func newAuthority(seed []byte, name string) (*authority, error) {
-	key := ed25519.NewKeyFromSeed(seed)
+// newAuthority returns the same bytes on every member: signatures are deterministic with Ed25519, and with ECDSA
+// if it gets no random source (RFC 6979).
+func newAuthority(key crypto.Signer, name string) (*authority, error) {
 	tmpl := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
 		NotBefore: validFrom, NotAfter: validUntil,
@@ -81,7 +82,7 @@ func (a *authority) certify(other *authority) ([]byte, error) {
 		SerialNumber: new(big.Int).SetBytes(sum[:15]), Subject: other.cert.Subject,
 		NotBefore: validFrom, NotAfter: validUntil,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
-		// Issuer and subject have the same name. Without this, x509 would take the certificate for self-signed.
+		// Issuer and subject can have the same name. Without this, x509 would take the certificate for self-signed.
 		AuthorityKeyId: a.cert.SubjectKeyId,
 	}
 	der, err := x509.CreateCertificate(nil, tmpl, a.cert, other.key.Public(), a.key)

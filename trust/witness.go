@@ -1,6 +1,7 @@
 package trust
 
 import (
+	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -20,7 +21,7 @@ var (
 // witnessAuthority returns the authority for witnesses. It is not that of the cluster, so that nothing else accepts
 // the certificate of a witness: no peer port, no client port and no client.
 func (t Token) witnessAuthority() (*authority, error) {
-	return newAuthority(t.derive("limpet witness ca 1"), "limpet witnesses")
+	return newAuthority(ed25519.NewKeyFromSeed(t.derive("limpet witness ca 1")), "limpet witnesses")
 }
 
 // IssueWitness makes the credentials of a witness, as PEM: its certificate, that of its authority, that of the
@@ -49,7 +50,7 @@ func WitnessTLS(credentials []byte) (*tls.Config, error) {
 		return nil, errCredentials
 	}
 	own.Certificate = own.Certificate[:1]
-	members := &keyringState{roots: x509.NewCertPool()}
+	members := &authoritySet{roots: x509.NewCertPool()}
 	members.roots.AddCert(certs[2])
 	return mutualTLS(WitnessProtocol, func() (*tls.Certificate, error) { return &own, nil }, members.verify), nil
 }

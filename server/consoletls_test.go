@@ -1,0 +1,127 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"limpet/login"
+	"limpet/testtime"
+	"limpet/trust"
+)
+
+// startAutoTLS starts a member that also listens with TLS on all addresses. It returns that port on loopback.
+func startAutoTLS(t *testing.T, clientAuth bool) (m *member, address string) {
+	t.Helper()
+	cfg := secureConfig(t)
+	address = strings.TrimPrefix(freeURL(t), "http://")
+	cfg.Token, cfg.AutoTLS, cfg.ClientTLS.ClientAuth, cfg.Login.Cost = tokenA, true, clientAuth, login.MinCost
+	cfg.ListenClientURLs = append(cfg.ListenClientURLs, "https://"+strings.Replace(address, "127.0.0.1", "0.0.0.0", 1))
+	return start(t, cfg), address
+}
+
+// visitTLS returns a visitor without Ed25519 that trusts the authority for browsers of one token, and has a
+// certificate from another. It connects through openssl, since crypto/tls always offers Ed25519.
+func visitTLS(t *testing.T, address string, trusted, issuer trust.Token, user string) *visitor {
+	t.Helper()
+	if _, err := exec.LookPath("openssl"); err != nil {
+		t.Skip("openssl is not installed")
+	}
+	ca, caErr := trusted.Issuer(true).CAPEM()
+	cert, key, err := issuer.Issuer(true).IssueClient(user, nil)
+	caFile, certFile := filepath.Join(t.TempDir(), "ca"), filepath.Join(t.TempDir(), "cert")
+	if err := errors.Join(caErr, err, os.WriteFile(caFile, ca, 0o600), os.WriteFile(certFile, append(cert, key...), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		cmd := exec.CommandContext(t.Context(), "openssl", "s_client", "-quiet", "-connect", address, "-sigalgs", "ECDSA+SHA256",
+			"-CAfile", caFile, "-verify_return_error", "-verify_ip", "127.0.0.1", "-cert", certFile)
+		cmd.Stdout = far
+		in, err := cmd.StdinPipe()
+		if err != nil {
+			return nil, err
+		}
+		// Owner of both: the test; they end with the connection, or with the test.
+		go func() { _ = cmd.Run(); _ = far.Close() }()
+		go func() { _, _ = io.Copy(in, far) }()
+		return near, nil
+	}
+	return &visitor{t: t, base: "https://" + address, header: http.Header{}, client: &http.Client{Transport: &http.Transport{DialTLSContext: dial}}}
+}
+
+func TestConsoleLoginByCertificate(t *testing.T) {
+	m, address := startAutoTLS(t, true)
+	m.put("k", "private")
+	enableAuth(t, m)
+	token := parseToken(t, tokenA)
+	visitTLS(t, address, token, token, "stranger").open("/ui/key?key=k").want(200, "Log in", "!private")
+	v := visitTLS(t, address, token, token, "root").open("/ui/key?key=k").want(200, "!Log in", "root", "private")
+	v.open("/ui/delete?key=k").submit("/ui/delete", "step", "apply").want(200, "was deleted")
+}
+
+// TestConsoleIsWritableWithACertificate checks a port beyond loopback without authentication. TLS alone is not enough.
+func TestConsoleIsWritableWithACertificate(t *testing.T) {
+	token := parseToken(t, tokenA)
+	remove := func(clientAuth bool) *visitor {
+		m, address := startAutoTLS(t, clientAuth)
+		m.put("k", "v")
+		return visitTLS(t, address, token, token, "ann").open("/ui/key?key=k").submit("/ui/delete", "key", "k", "base", "2", "step", "apply")
+	}
+	remove(true).want(200, "was deleted")
+	remove(false).want(403, "read only")
+}
+
+func TestBrowsersDuringARotation(t *testing.T) {
+	m, address := startAutoTLS(t, true)
+	old, admin := parseToken(t, tokenA), AdminOf(m.cfg.DataDir)
+	refused := func(v *visitor) bool {
+		resp, err := v.client.Head(v.base + "/version")
+		return err != nil || resp.Body.Close() != nil
+	}
+	before := visitTLS(t, address, old, old, "ann").open("/ui/").want(200)
+	before.client.Transport.(*http.Transport).DialTLSContext = nil // without openssl, only the open connection works
+	if _, err := admin.RotateToken(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	testtime.Until(t, "the member to use the new token", func() bool { return m.cfg.keyring.InUse().Fingerprint() != old.Fingerprint() })
+	fresh := m.cfg.keyring.InUse()
+	before.open("/ui/").want(200)
+	visitTLS(t, address, old, old, "ann").open("/ui/").want(200)
+	visitTLS(t, address, fresh, fresh, "ann").open("/ui/").want(200)
+
+	testtime.Until(t, "FinishRotation to succeed", func() bool { _, err := admin.FinishRotation(t.Context()); return err == nil })
+	testtime.Until(t, "the connection with the old certificate to end", func() bool { return refused(before) })
+	if !refused(visitTLS(t, address, fresh, old, "ann")) {
+		t.Error("after the rotation, a certificate from the old token is accepted")
+	}
+	visitTLS(t, address, fresh, fresh, "ann").open("/ui/").want(200)
+}
+
+// TestOtherClientsSeeOnlyTheClusterAuthority checks the handshake of a client that supports Ed25519.
+func TestOtherClientsSeeOnlyTheClusterAuthority(t *testing.T) {
+	_, address := startAutoTLS(t, true)
+	cfg := tlsClient(certOf(t, authorityOf(t, parseToken(t, tokenA))), nil)
+	var accepted [][]byte
+	cfg.GetClientCertificate = func(r *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		accepted = r.AcceptableCAs
+		return new(tls.Certificate), nil
+	}
+	conn, err := tls.Dial("tcp", address, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	if shown := conn.ConnectionState().PeerCertificates; len(shown) != 1 || shown[0].PublicKeyAlgorithm != x509.Ed25519 || len(accepted) != 1 {
+		t.Errorf("got %d certificates, %v, and the authorities %q; want one of each, and Ed25519", len(shown), shown[0].PublicKeyAlgorithm, accepted)
+	}
+}
