@@ -3,14 +3,17 @@ package server
 import (
 	"fmt"
 	"net"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
 	"strings"
 
 	"limpet/api/console"
+	"limpet/api/ops"
 	"limpet/backup"
 	"limpet/server/clientport"
+	"limpet/trust"
 )
 
 // checkConsole returns an error if a name for the console could never match.
@@ -57,4 +60,17 @@ func (c *Config) consoleHosts() []string {
 		}
 	}
 	return hosts
+}
+
+// confineBrowsers lets a certificate for browsers reach only the console. A browser also presents it for the requests of
+// other sites, which the API would carry out.
+func confineBrowsers(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		isConsole := r.URL.Path == "/" || strings.HasPrefix(r.URL.Path+"/", ops.ConsolePath)
+		if !isConsole && r.TLS != nil && slices.ContainsFunc(r.TLS.PeerCertificates, trust.IsForBrowser) {
+			http.Error(w, "limpet: a certificate that was made with --browser is valid only for the console, at "+ops.ConsolePath, http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }

@@ -66,6 +66,9 @@ func TestConsoleLoginByCertificate(t *testing.T) {
 	token := parseToken(t, tokenA)
 	visitTLS(t, address, token, token, "stranger").open("/ui/key?key=k").want(200, "Log in", "!private")
 	v := visitTLS(t, address, token, token, "root").open("/ui/key?key=k").want(200, "!Log in", "root", "private")
+	for _, path := range []string{"/v3/kv/put", "/v2/keys/k", "/limpet/v1/history?key=k"} {
+		v.do(http.MethodPost, path, nil).want(403, "only for the console")
+	}
 	v.open("/ui/delete?key=k").submit("/ui/delete", "step", "apply").want(200, "was deleted")
 }
 

@@ -39,7 +39,7 @@ func (s *Server) openHTTP(context.Context) error {
 		}
 		return s.gateway.WithFallback(h)
 	}
-	s.serveHTTP(s.httpPort.HTTP, s.cfg.httpAccess().Guard(s.addHandler(early, all)))
+	s.serveHTTP(s.httpPort.HTTP, confineBrowsers(s.cfg.httpAccess().Guard(s.addHandler(early, all))))
 	if s.httpPort != s.clientPort {
 		_ = s.httpPort.GRPC.Close() // each port refuses the protocol of the other
 		_ = s.clientPort.HTTP.Close()

@@ -5,7 +5,16 @@ import (
 	"crypto/elliptic"
 	"crypto/x509"
 	"fmt"
+	"strings"
 )
+
+// browserName begins the name of an authority for browsers.
+const browserName = "limpet browsers "
+
+// IsForBrowser reports whether a verified certificate comes from such an authority.
+func IsForBrowser(cert *x509.Certificate) bool {
+	return strings.HasPrefix(cert.Issuer.CommonName, browserName)
+}
 
 // browserAuthority returns the authority for browsers, which do not support Ed25519. The cluster's authority does
 // not certify it, so no peer port accepts its certificates.
@@ -15,7 +24,7 @@ func (t Token) browserAuthority() (*authority, error) {
 	for try := 0; ; try++ { // one in 2³² numbers is too large for a key
 		key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), t.derive(fmt.Sprint("limpet browser ca 1 ", try)))
 		if err == nil {
-			return newAuthority(key, "limpet browsers "+t.Fingerprint())
+			return newAuthority(key, browserName+t.Fingerprint())
 		}
 	}
 }
