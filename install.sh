@@ -984,10 +984,11 @@ check_witness() {
 	fi
 	"$program" service --witness --name "$NAME" --root-dir "$TMP" --config-file /witness.env systemd >/dev/null ||
 		fatal "invalid settings; nothing was changed"
-	! as_root test -e "$DATA/witness.json" || return 0
-	if as_root ls -A "$DATA" 2>/dev/null | grep -q -v -x 'lost+found' && [ "$DATA" != "$(setting data-dir)" ]; then
+	[ "$DATA" != "$(setting data-dir)" ] || return 0
+	if ! as_root test -e "$DATA/witness.json" && as_root ls -A "$DATA" 2>/dev/null | grep -q -v -x 'lost+found'; then
 		fatal "$DATA has other files: give --data-dir a new or empty folder. Nothing was changed"
 	fi
+	# Even if $DATA has a copy: that may lack votes and writes.
 	if [ -z "$FIRST" ] && as_root test -e "$(setting data-dir)/witness.json"; then
 		fatal "the witness has its log in $(setting data-dir): stop $NAME, move that folder to $DATA, and run this command again. Nothing was changed"
 	fi
