@@ -19,7 +19,7 @@ func TestServers(t *testing.T) {
 	}
 	two.awaitReady()
 	testtime.Until(t, "the learner to have the data", func() bool { return two.value("k") == "v" })
-	if got := fmt.Sprint(one.Servers()); got != "[{1 true} {2 false}]" {
+	if got := fmt.Sprint(one.Servers()); got != "[{1 true false} {2 false false}]" {
 		t.Errorf("servers %s", got)
 	}
 	if err := one.AddServer(2, true); err != nil {
