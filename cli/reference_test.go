@@ -52,7 +52,7 @@ func writeCommand(b *strings.Builder, above string, c *cli.Command) {
 		}
 		b.WriteString("| flag | variables | default | what it does |\n|---|---|---|---|\n")
 		for _, f := range in {
-			writeFlag(b, f, c.Name == "server")
+			writeFlag(b, f, name == "limpet server")
 		}
 		b.WriteString("\n")
 	}

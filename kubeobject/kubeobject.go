@@ -43,15 +43,20 @@ type Entry struct {
 // list is returned, since the order is not known.
 func (o *Object) Writer(before *Object) (Entry, bool) {
 	if before != nil {
-		inBefore := func(e Entry) bool {
-			return slices.ContainsFunc(before.entries, func(b Entry) bool { return b.hash == e.hash })
-		}
-		if e, ok := newestEntry(slices.DeleteFunc(slices.Clone(o.entries), inBefore)); ok {
+		if e, ok := newestEntry(slices.DeleteFunc(slices.Clone(o.entries), before.Has)); ok {
 			return e, true
 		}
 	}
 	return newestEntry(o.entries)
 }
+
+// Has reports whether the object has exactly this entry.
+func (o *Object) Has(e Entry) bool {
+	return slices.ContainsFunc(o.entries, func(own Entry) bool { return own.hash == e.hash })
+}
+
+// maxEntries bounds the managedFields that are read, and so the cost of Writer. Real objects have a few.
+const maxEntries = 256
 
 // newestEntry returns the newest entry with a manager.
 func newestEntry(entries []Entry) (out Entry, ok bool) {
@@ -165,7 +170,7 @@ func readProtobuf(unknown []byte) *Object {
 			return
 		}
 		parseFields(b, func(n protowire.Number, b []byte) {
-			if n == metaManagedFields {
+			if n == metaManagedFields && len(o.entries) < maxEntries {
 				o.entries = append(o.entries, readEntry(b))
 			}
 		}, nil)
@@ -216,7 +221,7 @@ func readJSON(value []byte) *Object {
 		APIVersion string `json:"apiVersion"`
 		Kind       string `json:"kind"`
 		Metadata   struct {
-			ManagedFields []json.RawMessage `json:"managedFields"`
+			ManagedFields [maxEntries]json.RawMessage `json:"managedFields"` // further ones are skipped
 		} `json:"metadata"`
 	}
 	if json.Unmarshal(value, &object) != nil || object.APIVersion == "" || object.Kind == "" {
@@ -225,7 +230,7 @@ func readJSON(value []byte) *Object {
 	o := &Object{APIVersion: object.APIVersion, Kind: object.Kind}
 	for _, raw := range object.Metadata.ManagedFields {
 		e := Entry{hash: hashOf(raw)}
-		if json.Unmarshal(raw, &e) == nil {
+		if raw != nil && json.Unmarshal(raw, &e) == nil {
 			o.entries = append(o.entries, e)
 		}
 	}

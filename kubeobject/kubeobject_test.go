@@ -112,3 +112,21 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+func TestEntriesAreBounded(t *testing.T) {
+	nested := func(n protowire.Number, content []byte) []byte {
+		return protowire.AppendBytes(protowire.AppendTag(nil, n, protowire.BytesType), content)
+	}
+	entries, list := []byte(nil), "{}"
+	for range 2 * maxEntries {
+		entries, list = append(entries, nested(metaManagedFields, nil)...), list+",{}"
+	}
+	for _, value := range []string{
+		protobufPrefix + string(nested(unknownType, nested(typeKind, []byte("Pod")))) + string(nested(unknownRaw, nested(objectMeta, entries))),
+		`{"apiVersion":"v1","kind":"Pod","metadata":{"managedFields":[` + list + `]}}`,
+	} {
+		if got := len(Read([]byte(value)).entries); got != maxEntries {
+			t.Errorf("%.10q: got %d entries, want %d", value, got, maxEntries)
+		}
+	}
+}

@@ -154,8 +154,27 @@ func TestConsoleChangesKeys(t *testing.T) {
 	if _, err := m.kv.Compact(t.Context(), &pb.CompactionRequest{Revision: m.put("other", "")}); err != nil {
 		t.Fatal(err)
 	}
+	m.put("json", `{"a":1}`)
+	v.open("/ui/edit?key=json").submit("/ui/edit", "value", `{"a":1,}`).want(200, "the new one is not")
 	v.open("/ui/restore?key=k&rev=2").want(410, "compaction")
 	v.open("/ui/history?key=k&rev=7").want(200, "has removed the version before")
+}
+
+func TestConsoleLosesNoEdit(t *testing.T) {
+	m := start(t, newConfig(t))
+	long := strings.Repeat("a", 9000)
+	m.put("k", long+"OLD")
+	v := visit(t, m).open("/ui/edit?key=k")
+	form := v.resp.Request.URL.RequestURI()
+	v.submit("/ui/edit", "value", long+"NEW").want(200, "OLD</del>", "NEW</ins>")
+	m.put("k", "theirs")
+	v.open(form).submit("/ui/edit", "value", "after going back").want(409, "in the meantime")
+	v.submit("/ui/edit", "token", "of an earlier process").want(403, "after going back</textarea>")
+	v.open("/ui/edit").submit("/ui/edit", "key", "k").want(409, "exists already").submit("/ui/edit", "step", "back").want(200, "New key", "!readonly")
+	if _, err := m.kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("k")}); err != nil {
+		t.Fatal(err)
+	}
+	v.open(form).submit("/ui/edit").want(409, "without a lease")
 }
 
 func TestConsoleKeepsALease(t *testing.T) {
@@ -204,6 +223,8 @@ func TestConsoleRefusesOtherSites(t *testing.T) {
 	}
 	v := visit(t, m).open("/ui/delete?key=k").submit("/ui/delete", "step", "apply", "token", "").want(403, "Nothing was changed")
 	m.wantValue("k", "private")
+	v.header = http.Header{"Sec-Fetch-Site": {"same-origin"}, "Referer": {"https://proxy.example/ui/"}}
+	v.open("/ui/edit?key=k").want(403, "read only")
 	v.header.Set("Host", "board.example.:80")
 	if h := v.open("/ui/").want(200).resp.Header; h.Get("Access-Control-Allow-Origin") != "" || !strings.Contains(h.Get("Content-Security-Policy"), "default-src 'none'") {
 		t.Errorf("got %v, want a content policy and no CORS", h)
@@ -251,6 +272,7 @@ func TestConsoleUsers(t *testing.T) {
 	for _, page := range lists {
 		v.open("/ui/"+page).want(200, "Log in")
 	}
+	visit(t, m).open("/ui/login").submit("/ui/key?key=/app/shared").want(403, "login has ended")
 	v.submit("/ui/login", "user", "ann", "password", "wrong").want(403).submit("/ui/login", "password", "pw").want(200, "3 keys")
 	for _, page := range lists {
 		v.open("/ui/"+page).want(200, "!Log in", "!forbidden")

@@ -1,8 +1,10 @@
 package console
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -48,14 +50,15 @@ func (q *request) whyLocked(key string, values ...[]byte) string {
 // change is a form that changes a key. It is carried out only after a question, and only if the key is still as the
 // question has shown it.
 type change struct {
-	Route    string
-	Key      string // as a parameter
-	Name     string
-	Base     int64 // revision of the current value; 0: the key does not exist
-	Rev      int64 // the revision to restore
-	Text     string
-	Encoding string
-	Error    string
+	Route      string
+	Key        string // as a parameter
+	Name       string
+	Base       int64 // revision of the current value; 0: the key does not exist
+	EditedBase int64 // the same when the user began to edit
+	Rev        int64 // the revision to restore
+	Text       string
+	Encoding   string
+	Error      string
 
 	Question, Answer string
 	Remarks          []string
@@ -106,7 +109,9 @@ func (q *request) askOrApply(c *change, op *pb.RequestOp) (_ *page, err error) {
 	switch base := q.http.PostForm.Get("base"); {
 	case q.isPost() && base != fmt.Sprint(c.Base):
 		p.status, c.Error = http.StatusConflict, "Somebody has changed this key in the meantime, so nothing was written. Below are the differences from its current value."
-		if base == "0" {
+		if c.Base == 0 {
+			c.Error = "This key was deleted in the meantime, or its lease has ended. If you go on, it is created again, without a lease."
+		} else if base == "0" {
 			c.Error = "This key exists already. Below are the differences from its current value."
 		}
 	case q.http.PostForm.Get("step") == "apply":
@@ -175,7 +180,10 @@ func (q *request) edit() (*page, error) {
 		return q.editForm()
 	}
 	form := &change{Key: q.text("key"), Text: q.text("value"), Encoding: q.text("encoding")}
-	form.Base, _ = q.number("base") // a wrong one counts as a conflict
+	// A wrong number counts as a conflict.
+	if form.Base, _ = q.number("base"); q.text("edited") != "" {
+		form.Base, _ = q.number("edited")
+	}
 	again := editPage(form)
 	if q.text("step") == "back" {
 		return again, nil
@@ -204,8 +212,13 @@ func (q *request) editForm() (*page, error) {
 	if err != nil || len(c.current.Value) > maxEditBytes {
 		return nil, cmp.Or(err, errTooLarge)
 	}
+	// The base is in the URL, since a browser that goes back loads the form again, and puts the old text into it.
+	if q.text("base") == "" {
+		return redirect("edit", "key", c.Key, "base", fmt.Sprint(c.Base)), nil
+	}
 	c.Text, c.Encoding = encodeForForm(c.current.Value)
-	return editPage(c), nil
+	c.Base, err = q.number("base")
+	return editPage(c), err
 }
 
 var errTooLarge = refuse(http.StatusRequestEntityTooLarge, "The console edits values up to %s. Use etcdctl put for larger ones.", sizeText(maxEditBytes))
@@ -219,7 +232,11 @@ func (q *request) save(form *change) (*page, error) {
 	if err != nil || len(value) > maxEditBytes {
 		return nil, cmp.Or(err, errTooLarge)
 	}
+	c.EditedBase = form.Base
 	c.Text, c.Encoding, c.Question, c.Answer = form.Text, form.Encoding, "Save this change?", "Save"
+	if bytes.ContainsAny(c.current.Value, "{[") && json.Valid(c.current.Value) && !json.Valid(value) {
+		c.Error = "The current value is valid JSON, and the new one is not."
+	}
 	if c.Base == 0 {
 		c.Question, c.Answer = "Create this key?", "Create"
 	}

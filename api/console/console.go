@@ -86,7 +86,7 @@ var routes = map[string]route{
 	"delete":  {serve: (*request).delete, methods: "GET, POST", readsKeys: true},
 	"restore": {serve: (*request).restore, methods: "GET, POST", readsKeys: true},
 	"login":   {serve: (*request).logIn, methods: "GET, POST", anonymous: true},
-	"logout":  {serve: (*request).logOut, methods: "POST", anonymous: true},
+	"logout":  {serve: (*request).logOut, methods: "POST"},
 }
 
 // WithFallback returns a handler that serves the console, and calls other for all other paths.
@@ -138,11 +138,18 @@ func (q *request) answer(name string) (*page, error) {
 	if route.readsKeys {
 		q.catchUp() // before the user's permissions are read
 	}
-	if !q.identify() && !route.anonymous {
+	loggedIn := q.identify()
+	switch {
+	case !loggedIn && name == "logout":
+		return redirect("login"), nil
+	case !loggedIn && !route.anonymous && !q.isPost():
 		return redirect("login", "next", q.ownURL()), nil
 	}
 	if err := q.readForm(name == "edit"); err != nil {
 		return nil, err
+	}
+	if p := q.checkToken(loggedIn || route.anonymous); p != nil {
+		return p, nil
 	}
 	if route.readsKeys {
 		select {

@@ -14,9 +14,9 @@ import (
 const (
 	// historyRows is the number of versions on a page.
 	historyRows = 20
-	// maxDiffLines bounds the lines of two values that are compared, and maxDiffRows those that are shown.
+	// maxDiffLines bounds the lines of two values that are compared, and maxDiffRows those of a kind that are shown.
 	maxDiffLines = 50000
-	maxDiffRows  = 2000
+	maxDiffRows  = 1000
 )
 
 // historyView has versions of a key, the newest first, and the differences that the shown one has made.
@@ -97,11 +97,14 @@ func compare(key string, before, after []byte, o viewOptions) (*difference, erro
 	case slices.Equal(before, after):
 		d.Note = "The value is the same."
 	case strings.TrimSuffix(oldText, "\n") != strings.TrimSuffix(newText, "\n"):
-		d.setLines(linediff.Changes(oldText, newText))
-	case d.Masked || b.Object != nil:
+		if (oldText == "" || strings.Contains(oldText, "\r\n")) && (newText == "" || strings.Contains(newText, "\r\n")) {
+			oldText, newText = strings.ReplaceAll(oldText, "\r\n", "\n"), strings.ReplaceAll(newText, "\r\n", "\n")
+		}
+		d.setLines(linediff.Changes(breakLongLines(oldText), breakLongLines(newText)))
+	case d.Masked || writerOf(b.Object, nil) != "":
 		d.Note = "The difference is in a part that is hidden: managedFields, or the values of a Secret."
 	default:
-		d.Note = "The values differ only in white space."
+		d.Note = "The values differ only in white space, or in how they are written."
 	}
 	return d, nil
 }
@@ -118,18 +121,34 @@ func (v *value) comparable(format string) (string, error) {
 	return text, err
 }
 
-func (d *difference) setLines(lines []linediff.Line) {
-	const maxLineBytes = partBytes / 8
-	size := 0
-	for _, l := range lines {
-		if size > partBytes || len(d.Lines) == maxDiffRows {
-			d.Note = "Only the first differences are shown."
-			return
+// breakLongLines makes a difference visible wherever it is in a long line.
+func breakLongLines(text string) string {
+	const maxLineBytes = 2000
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		for len(line) > maxLineBytes {
+			end := runeStart(line, maxLineBytes)
+			b.WriteString(line[:end] + "…\n")
+			line = line[end:]
 		}
-		if len(l.Text) > maxLineBytes {
-			l.Text, d.Note = l.Text[:runeStart(l.Text, maxLineBytes)]+"…", "Long lines are cut."
+		b.WriteString(line)
+	}
+	return b.String()
+}
+
+// setLines takes the first lines of each kind, so that many removed ones do not hide all that were added.
+func (d *difference) setLines(lines []linediff.Line) {
+	if len(lines) == 0 {
+		d.Note = "The values differ only in their line ends."
+	}
+	sizes, rows := map[byte]int{}, map[byte]int{} // by sign
+	for _, l := range lines {
+		if rows[l.Sign]++; sizes[l.Sign] > partBytes/2 || rows[l.Sign] > maxDiffRows {
+			d.Note = "Only the first differences are shown."
+			continue
 		}
 		l.Text = visibleText(l.Text)
-		d.Lines, size = append(d.Lines, l), size+len(l.Text)
+		d.Lines = append(d.Lines, l)
+		sizes[l.Sign] += len(l.Text)
 	}
 }

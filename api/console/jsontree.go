@@ -37,7 +37,7 @@ func parseJSON(text []byte) (*yaml.Node, error) {
 }
 
 // specialWords are strings in YAML 1.2, but not for readers of YAML 1.1, such as kubectl.
-var specialWords = []string{"y", "n", "yes", "no", "on", "off", "<<"}
+var specialWords = []string{"y", "n", "yes", "no", "on", "off", "<<", "="}
 
 func nodeOf(token json.Token) *yaml.Node {
 	switch token {
@@ -51,7 +51,8 @@ func nodeOf(token json.Token) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(token)}
 	if text, ok := token.(string); ok {
 		n.Tag = "!!str"
-		if len(text) <= 3 && slices.Contains(specialWords, strings.ToLower(text)) || strings.TrimLeft(text, " \t\n") != text {
+		isBase60 := strings.Contains(text, ":") && strings.Trim(text, "0123456789:_.+-") == ""
+		if isBase60 || len(text) <= 3 && slices.Contains(specialWords, strings.ToLower(text)) || strings.TrimLeft(text, " \t\n") != text {
 			n.Style = yaml.DoubleQuotedStyle
 		}
 	}

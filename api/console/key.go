@@ -49,6 +49,9 @@ func (q *request) keyView(route string) (v *keyView, err error) {
 	if err != nil || newest == nil || v.Shown == nil {
 		return nil, cmp.Or(err, refuse(http.StatusNotFound, "There is no key %s, and the history has none.", keyText(v.Key)))
 	}
+	if newest.Tombstone() && newest.ID.Rev() <= q.cfg.Store.Floor() {
+		return nil, refuse(http.StatusGone, "This key was deleted, and a compaction has removed its values.")
+	}
 	v.Newest = rowOf(newest, 0)
 	v.Folders, v.Rest = crumbsOf(v.Key)
 	v.Ref, v.Locked = v.Newest.Ref, q.whyLocked(v.Key, newest.Value, v.Shown.Value)
@@ -69,7 +72,10 @@ func writerOf(object, before *kubeobject.Object) string {
 	if object == nil {
 		return ""
 	}
-	e, _ := object.Writer(before)
+	e, ok := object.Writer(before)
+	if ok && before != nil && before.Has(e) { // deletions and bindings, for example, leave no entry
+		return "not recorded; before: " + keyText(e.Manager)
+	}
 	if e.Subresource != "" {
 		return keyText(e.Manager + " (" + e.Subresource + ")")
 	}

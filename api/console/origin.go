@@ -58,16 +58,24 @@ func isFromOwnPage(r *http.Request) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
 		return site == "same-origin" || site == "none" || isEntry && r.Header.Get("Sec-Fetch-Dest") == "document"
 	}
-	isOwn := func(header string) bool {
-		u, err := url.Parse(r.Header.Get(header))
-		return r.Header.Get(header) == "" || err == nil && strings.EqualFold(u.Host, r.Host)
-	}
-	return isOwn("Origin") && (isEntry || isOwn("Referer"))
+	return namesOwnHost(r, "Origin") && (isEntry || namesOwnHost(r, "Referer"))
+}
+
+// namesOwnHost reports whether a header is missing, or has a URL with the host of r.
+func namesOwnHost(r *http.Request, header string) bool {
+	u, err := url.Parse(r.Header.Get(header))
+	return r.Header.Get(header) == "" || err == nil && strings.EqualFold(u.Host, r.Host)
+}
+
+// isProxied also recognises a proxy that adds no header: the browser's own pages then have another host than r.
+func isProxied(r *http.Request) bool {
+	return slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"}, func(name string) bool { return r.Header.Get(name) != "" }) ||
+		r.Header.Get("Sec-Fetch-Site") == "same-origin" && !(namesOwnHost(r, "Origin") && namesOwnHost(r, "Referer"))
 }
 
 // isLocal reports whether r has come to a port that only this machine reaches, and not through a proxy.
 func (c *Console) isLocal(r *http.Request) bool {
-	if !isLoopbackHost(hostOf(r)) || r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" {
+	if !isLoopbackHost(hostOf(r)) || isProxied(r) {
 		return false
 	}
 	switch at := r.Context().Value(http.LocalAddrContextKey).(type) {

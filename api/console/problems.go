@@ -39,7 +39,8 @@ func (v *clusterView) add(level, what, remedy, command string) {
 func (v *clusterView) findProblems() {
 	r := v.Report
 	if r.Leader == "" {
-		v.add(levelCritical, "The cluster has no leader.", "An election takes seconds. If this lasts, more than half of the voters must come back. If they are lost for good:", "limpet recover --help")
+		v.add(levelCritical, r.Name+" has no leader.", "An election takes seconds. If this lasts, look at the other members: they may work, and only this one be cut off. "+
+			"Otherwise, more than half of the voters must run again. Only if they are lost for good:", "limpet recover --help")
 	}
 	v.findStorageProblems()
 	if r.Waiting != "" {
@@ -53,7 +54,9 @@ func (v *clusterView) findProblems() {
 	if len(v.Problems) > 0 {
 		v.Level, v.Verdict = v.Problems[0].Level, "The cluster works, but needs attention"
 	}
-	if v.Level == levelCritical {
+	if r.Leader == "" {
+		v.Verdict = "This member accepts no writes"
+	} else if v.Level == levelCritical {
 		v.Verdict = "The cluster accepts no writes"
 	}
 	v.findNotes()
@@ -85,6 +88,10 @@ func (v *clusterView) findMemberProblems() {
 	for _, m := range v.Report.Members {
 		switch name := cmp.Or(m.Name, m.ID); m.State() {
 		case cluster.StateAway:
+			if v.Report.Leader == "" { // no member can be removed now
+				v.add(levelWarning, name+" does not answer.", "Check its power, its network and its service.", "")
+				continue
+			}
 			v.add(levelWarning, name+" does not answer.", "Check its power, its network and its service. If it is gone for good, replace it, or:", "limpet member remove "+m.ID)
 		case cluster.StateDiskError:
 			v.add(levelWarning, name+" cannot write to its disk: "+m.DiskError, "Free some space there, or replace its card.", "")

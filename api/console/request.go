@@ -69,7 +69,7 @@ func (q *request) mayChange() bool {
 	return q.rules.Enabled() || q.cfg.Writable || q.isLocal(q.http) || q.http.TLS != nil && len(q.http.TLS.VerifiedChains) > 0
 }
 
-// readForm parses the parameters, and checks the token of a POST.
+// readForm parses the parameters.
 func (q *request) readForm(hasValue bool) error {
 	limit := int64(maxFormBytes)
 	if hasValue {
@@ -85,10 +85,16 @@ func (q *request) readForm(hasValue bool) error {
 	if err := q.http.ParseForm(); err != nil {
 		return refuse(http.StatusBadRequest, "The request cannot be read (%v). Nothing was changed.", err)
 	}
-	if q.isPost() && !hmac.Equal([]byte(q.http.PostForm.Get("token")), []byte(q.token())) {
-		return refuse(http.StatusForbidden, "This form is out of date: the member has restarted, or your login has changed. Nothing was changed. Go back, and reload the page.")
-	}
 	return nil
+}
+
+// checkToken returns nil unless a POST lacks the token of a page. Then it returns a page that gives the user's text
+// back.
+func (q *request) checkToken(loggedIn bool) *page {
+	if !q.isPost() || loggedIn && hmac.Equal([]byte(q.http.PostForm.Get("token")), []byte(q.token())) {
+		return nil
+	}
+	return &page{template: "outdated", Title: "Nothing was changed", status: http.StatusForbidden, Data: &change{Key: q.text("key"), Text: q.text("value")}}
 }
 
 func (q *request) text(name string) string { return q.http.Form.Get(name) }

@@ -27,6 +27,8 @@ const (
 	// indentation grows with the depth.
 	maxNodes = 40000
 	maxDepth = 64
+	// secretStart begins a Secret in protobuf, even if the rest is damaged.
+	secretStart = "k8s\x00\n\x0c\n\x02v1\x12\x06Secret"
 	// hidden replaces the values of a Secret.
 	hidden = "(hidden)"
 )
@@ -47,7 +49,7 @@ func isStoredObject(value []byte) bool {
 
 func isSecret(key string, value []byte) bool {
 	object := kubeobject.Read(value)
-	return strings.HasPrefix(key, "/registry/secrets/") || object != nil && object.Kind == "Secret"
+	return strings.HasPrefix(key, "/registry/secrets/") || bytes.HasPrefix(value, []byte(secretStart)) || object != nil && object.Kind == "Secret"
 }
 
 // value is a stored value, prepared for showing.

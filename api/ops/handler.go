@@ -74,7 +74,10 @@ func Early(waits func() string, report func(context.Context) any) http.Handler {
 		body, _ := json.Marshal(map[string]string{"health": "false", "reason": reason()}) // strings cannot fail
 		http.Error(w, string(body), http.StatusServiceUnavailable)
 	})
-	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == ConsolePath {
+			w.Header().Set("Refresh", "2") // seconds
+		}
 		http.Error(w, reason(), http.StatusServiceUnavailable)
 	})
 	return mux
