@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -52,10 +53,10 @@ func (discardWriter) Write(p []byte) (int, error) { return len(p), nil }
 type raftSink struct{ log *slog.Logger }
 
 // isShutdownError reports whether the argument of a log line is an error that only says that this
-// member stops, or that it has closed a connection.
+// member stops, or that it or another one has closed a connection.
 func isShutdownError(arg any) bool {
 	err, ok := arg.(error)
-	return ok && (errors.Is(err, raft.ErrTransportShutdown) || errors.Is(err, net.ErrClosed))
+	return ok && (errors.Is(err, raft.ErrTransportShutdown) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
 // Accept implements hclog.SinkAdapter.
