@@ -24,7 +24,7 @@ var staticTypes = map[string]string{".css": "text/css; charset=utf-8", ".js": "t
 // templates are parsed at the first request, so that they cost no memory on a board that nobody looks at.
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
-		"link": link, "static": staticURL, "key": keyText, "size": sizeText, "count": countText, "moment": time.UnixMilli,
+		"link": link, "static": staticURL, "key": keyText, "size": sizeText, "count": countText, "moment": time.UnixMilli, "split": strings.Split,
 	}).ParseFS(files, "templates/*.html"))
 })
 
