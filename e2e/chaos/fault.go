@@ -19,30 +19,30 @@ type fault struct {
 	failingDisks bool // the disks must be able to fail
 	shortLogs    bool // members must keep short logs
 	combinable   bool // can be combined with another fault
-	needsFill    bool // it first writes megabytes, which takes too long on slow networks and disks
+	needsSpeed   bool // it first writes megabytes or waits for an election, which takes too long on slow networks and disks
 	// inject breaks something in members that it chooses with rng. It returns a function that repairs it.
 	inject func(c *cluster, rng *rand.Rand) (repair func())
 }
 
 var faults = []fault{
 	{name: "kill", members: 1, inject: kill},
-	{name: "kill after a flush", members: 1, needsFill: true, inject: killAfterFlush},
+	{name: "kill after a flush", members: 1, needsSpeed: true, inject: killAfterFlush},
 	{name: "kill the leader", members: 3, inject: killLeader},
 	{name: "pause", members: 1, inject: pause},
 	{name: "cut the power", members: 1, disks: true, inject: cutPower},
 	{name: "wipe", members: 3, inject: wipe},
-	{name: "outdate", members: 3, shortLogs: true, needsFill: true, inject: outdate},
+	{name: "outdate", members: 3, shortLogs: true, needsSpeed: true, inject: outdate},
 	{name: "compact", members: 1, inject: compact},
 	{name: "move clocks", members: 1, inject: moveClocks},
 	{name: "move the leader", members: 3, inject: moveLeader},
 	{name: "freeze disks", members: 1, disks: true, inject: freezeDisks},
 	{name: "slow disks", members: 1, disks: true, combinable: true, inject: slowDisks},
-	{name: "fail disks", members: 1, disks: true, failingDisks: true, needsFill: true, inject: failDisks},
+	{name: "fail disks", members: 1, disks: true, failingDisks: true, needsSpeed: true, inject: failDisks},
 	{name: "slow lines", members: 3, combinable: true, inject: slowLines},
 	{name: "split", members: 3, inject: split},
 	{name: "isolate the leader", members: 3, inject: isolateLeader},
 	{name: "one-way cut", members: 3, inject: cutOneWay},
-	{name: "isolate in turn", members: 3, witness: true, inject: isolateInTurn},
+	{name: "isolate in turn", members: 3, witness: true, needsSpeed: true, inject: isolateInTurn},
 }
 
 // cluster is the cluster in which faults are injected.

@@ -107,7 +107,7 @@ func planForSize(seed uint64, members int, witness bool, allowed []string) plan 
 			rng:      rand.New(rand.NewPCG(seed, uint64(i+1))),
 			duration: shortestFault + time.Duration(rng.Int64N(int64(longestFault-shortestFault))),
 		}
-		if more := possible[rng.IntN(len(possible))]; s.faults[0].combinable && !more.combinable && !more.needsFill {
+		if more := possible[rng.IntN(len(possible))]; s.faults[0].combinable && !more.combinable && !more.needsSpeed {
 			s.faults = append(s.faults, more)
 		}
 		for _, f := range s.faults {
