@@ -1,12 +1,14 @@
 package kube
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -47,6 +49,9 @@ type Cluster struct {
 	manager    *Process
 	logOffsets logOffsets
 	kubeconfig string
+
+	otherEndpoints []string      // client URLs of the members besides Store
+	compactEvery   time.Duration // 0: compactionInterval
 }
 
 // StartCluster starts all programs, with data, keys and logs below dir.
@@ -100,8 +105,8 @@ func (c *Cluster) StartAPIServer(ctx context.Context) (err error) {
 	// With this variable, the API server panics if its cache differs from the store, instead of logging it.
 	env := []string{"KUBE_WATCHCACHE_CONSISTENCY_CHECKER=true"}
 	c.apiServer, err = StartProcess("kube-apiserver", filepath.Join(c.dir, "kube-apiserver.log"), env, c.binaries.APIServer,
-		"--etcd-servers="+c.Store.Endpoint,
-		"--etcd-compaction-interval="+compactionInterval.String(),
+		"--etcd-servers="+strings.Join(append([]string{c.Store.Endpoint}, c.otherEndpoints...), ","),
+		"--etcd-compaction-interval="+cmp.Or(c.compactEvery, compactionInterval).String(),
 		"--event-ttl="+eventTTL.String(),
 		"--feature-gates="+featureGates,
 		"--bind-address=127.0.0.1",
