@@ -35,7 +35,7 @@ FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-monitoring e2e-s3 e2e-install e2e-long chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
+.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
 build: ## the static binary, ./limpet
 	$(GO) build -trimpath -tags "$(TAGS)" $(GCFLAGS) -ldflags "$(LDFLAGS)" -o "$(BINARY)" .
@@ -61,14 +61,14 @@ test-race:
 test-tools:
 	cd tools && $(GO) test ./...
 
-check: ## format, vet, staticcheck, shellcheck, tsc, mypy, pyflakes, import table
+check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, import table
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
 	GO="$(GO)" sh tools/lint.sh
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product
 
-e2e: e2e-side e2e-conformance e2e-kube e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Prometheus' parser, a real S3 store, and on booted machines
+e2e: e2e-side e2e-conformance e2e-kube e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
 e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
 	cd e2e && $(GO) test -p 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -v '/install$$')
@@ -95,7 +95,18 @@ soak: ## objects come and go in a real kube-apiserver on limpet, whose memory mu
 e2e-kube: ## kube-apiserver and kube-controller-manager on limpet; the Helm chart
 	cd e2e/kubetypes && $(GO) test -count=1 ./...
 	cd e2e/helm && $(GO) test -count=1 -timeout 20m -v ./...
-	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v ./...
+	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v -skip TestConsole ./...
+
+e2e-browser: ## the console in Chromium, on three members under Kubernetes: RUN=keys for one script of e2e/kube/browser
+	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v -run 'TestConsole/$(RUN)' .
+
+screenshots: VERSION = v0.2.0
+screenshots: ## the pictures in docs/images, by the same tests, after MINUTES (5) of load
+	@command -v pngquant >/dev/null && test -d /usr/share/fonts/truetype/roboto || { echo 'please install: pngquant fonts-roboto-unhinted'; exit 1; }
+	$(MAKE) build VERSION=$(VERSION) BINARY="$(CACHE)/screenshots/limpet"
+	LIMPET_BIN="$(CACHE)/screenshots/limpet" LIMPET_E2E_SCREENSHOTS="$(CURDIR)/docs/images" LIMPET_E2E_LOAD_MINUTES=$(or $(MINUTES),5) \
+		FONTCONFIG_FILE="$(CURDIR)/e2e/kube/browser/fonts.conf" $(MAKE) e2e-browser RUN='(cluster|kubernetes|failures)'
+	pngquant --force --strip --nofs --speed 1 --ext .png docs/images/console-*.png
 
 e2e-monitoring: ## alert rules and dashboard, by Prometheus' own parser and engine
 	cd e2e/monitoring && $(GO) test -count=1 ./...

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Checks what git tracks: each Go module with go vet and staticcheck, each shell script with shellcheck,
-# JavaScript with tsc, Python with mypy and pyflakes. All checks run, even if an earlier one fails.
+# JavaScript with tsc and oxlint, Python with mypy and pyflakes. All checks run, even if an earlier one fails.
 set -eu
 cd "$(dirname "$0")/.."
 go=${GO:-go}
@@ -31,4 +31,10 @@ echo 'tsc, mypy, pyflakes: e2e/conformance'
 (cd e2e/conformance/node && sh install.sh && node_modules/.bin/tsc --checkJs) || status=1
 (cd e2e/conformance/python && mypy --no-error-summary .) || status=1
 pyflakes3 e2e/conformance/python || status=1
+
+echo 'tsc, oxlint: the console and its tests'
+browser=e2e/kube/browser
+(cd $browser && sh install.sh && node_modules/.bin/tsc --checkJs) || status=1
+$browser/node_modules/.bin/oxlint --deny-warnings -D correctness -D eqeqeq -D no-shadow -D no-var -D prefer-const \
+	api/console/static/*.js $browser/*.js || status=1
 exit $status
