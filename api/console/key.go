@@ -73,8 +73,8 @@ func writerOf(object, before *kubeobject.Object) string {
 		return ""
 	}
 	e, ok := object.Writer(before)
-	if ok && before != nil && before.Has(e) { // deletions and bindings, for example, leave no entry
-		return "not recorded; before: " + keyText(e.Manager)
+	if ok && before != nil && before.Has(e) { // a deletion, for example, or a second write within a second
+		return "last known: " + keyText(e.Manager)
 	}
 	if e.Subresource != "" {
 		return keyText(e.Manager + " (" + e.Subresource + ")")
