@@ -3,6 +3,7 @@ package wear
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -36,7 +37,8 @@ func (r *Report) findings() []string {
 	}
 	for i, p := range r.Prefixes {
 		if share := p.BytesPerDay / total; len(p.Prefix) > 0 && (i == 0 || share >= largeShare) {
-			out = append(out, fmt.Sprintf("Keys that begin with %q cause %.0f%% of the bytes. %s", p.Prefix, 100*share, adviceFor(p.Prefix)))
+			quoted := strings.ReplaceAll(fmt.Sprintf("%q", p.Prefix), "`", `\x60`) // in a finding, backticks mark commands
+			out = append(out, fmt.Sprintf("Keys that begin with %s cause %.0f%% of the bytes. %s", quoted, 100*share, adviceFor(p.Prefix)))
 		}
 	}
 	if share := r.roundingBytes() / total; share >= largeShare {
