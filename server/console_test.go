@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"limpet/login"
+	"limpet/testtime"
 )
 
 // visitor uses the console as a browser without JavaScript does.
@@ -316,9 +317,13 @@ func TestConsoleWatch(t *testing.T) {
 	next().want(200, ">59<", "10 more changes", "!>after<")
 }
 
-func TestConsoleShowsAnAlarm(t *testing.T) {
-	m := start(t, newConfig(t))
-	v := visit(t, m).open("/ui").want(200, "is healthy")
+func TestConsoleShowsBackupAndAlarms(t *testing.T) {
+	cfg := newConfig(t)
+	cfg.Backup.Place = t.TempDir()
+	m := start(t, cfg)
+	v := visit(t, m)
+	testtime.Until(t, "the backup to be shown", func() bool { return strings.Contains(v.open("/ui").page, "up to date") })
+	v.want(200, cfg.Backup.Place, "!no writes")
 	if _, err := pb.NewMaintenanceClient(m.conn).Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}); err != nil {
 		t.Fatal(err)
 	}

@@ -136,6 +136,9 @@ func TestWitnessForOperators(t *testing.T) {
 		}
 	}
 	p.a.awaitWarning("the disk of a holds the only complete copy")
+	testtime.Until(t, "the console to show the witness's log", func() bool {
+		return strings.Contains(visit(t, p.a).open("/ui/").want(200, "a-witness").page, "of 1 MiB")
+	})
 	if _, metrics := httpGet(t, p.a.cfg.ListenClientURLs[0]+"/metrics"); !strings.Contains(metrics, "limpet_witness_only_copy 1\n") {
 		t.Error("the metrics do not show the only copy")
 	}
