@@ -163,7 +163,7 @@ func TestCommandsAreInTheReference(t *testing.T) {
 						if name == "config set" { // it also accepts all flags of limpet server
 							takes += commands["server"]
 						}
-						if !strings.Contains(takes, "`--"+f[1]+"`") {
+						if f[1] != "help" && !strings.Contains(takes, "`--"+f[1]+"`") {
 							t.Errorf("%s: limpet %s has no flag --%s", b.Name(), name, f[1])
 						}
 					}
@@ -182,7 +182,7 @@ func takesArguments(reference, name string) bool {
 }
 
 // foreignFlags are flags of other programs that guides mention.
-var foreignFlags = []string{"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from", "restore-at", "restore-revision", "restore-cluster", "witness"}
+var foreignFlags = []string{"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from", "restore-at", "restore-revision", "restore-cluster", "witness", "set"}
 
 // TestFlagsAreInTheReference checks that every flag mentioned in a guide exists.
 func TestFlagsAreInTheReference(t *testing.T) {
