@@ -49,14 +49,14 @@ func TestJoinByAnOperator(t *testing.T) {
 		t.Errorf("the new member has ID %x, want 77, which the operator added", id)
 	}
 	// The operator added it as a voter, so it gets its vote as soon as it has caught up.
-	testtime.Until(t, "its vote", func() bool { return fmt.Sprint(bs[0].running().Servers()) == "[{119 true} {161 true}]" })
+	testtime.Until(t, "its vote", func() bool { return fmt.Sprint(bs[0].running().Servers()) == "[{119 true false} {161 true false}]" })
 
 	if _, err := leader(t, bs[0], b).running().Propose(t.Context(), &txn.MemberRemove{ID: 0x77}); err != nil {
 		t.Fatal(err)
 	}
 	testtime.Until(t, "the removed member to stop", func() bool { return b.failure() == ErrRemoved && b.identity().Removed })
 	b.stop()
-	testtime.Until(t, "its removal from raft", func() bool { return fmt.Sprint(bs[0].running().Servers()) == "[{161 true}]" })
+	testtime.Until(t, "its removal from raft", func() bool { return fmt.Sprint(bs[0].running().Servers()) == "[{161 true false}]" })
 	b.start()
 	testtime.Until(t, "it to stop again after a restart", func() bool { return b.failure() == ErrRemoved })
 }
@@ -99,7 +99,7 @@ func TestWiped(t *testing.T) {
 		t.Errorf("saved identity: got %+v, want another ID in cluster %x", id, old.Cluster)
 	}
 	testtime.Until(t, "the new member in raft, without a vote", func() bool {
-		return fmt.Sprint(leader(t, bs...).running().Servers()) == "[{161 true} {162 true} {163 true} {177 false}]"
+		return fmt.Sprint(leader(t, bs...).running().Servers()) == "[{161 true false} {162 true false} {163 true false} {177 false false}]"
 	})
 }
 

@@ -377,7 +377,7 @@ func wantOneCluster(t *testing.T, bs ...*board) {
 	cluster := bs[0].identity().Cluster
 	var want []string
 	for _, b := range bs {
-		want = append(want, fmt.Sprintf("{%d true}", b.identity().Member))
+		want = append(want, fmt.Sprintf("{%d true false}", b.identity().Member))
 	}
 	slices.Sort(want)
 	for _, b := range bs {

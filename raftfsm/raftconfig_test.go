@@ -43,7 +43,7 @@ func TestServers(t *testing.T) {
 	if err := one.RemoveServer(2); err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(one.Servers()); got != "[{1 true}]" {
+	if got := fmt.Sprint(one.Servers()); got != "[{1 true false}]" {
 		t.Errorf("servers %s", got)
 	}
 	one.put("k", "x")
