@@ -64,6 +64,7 @@ test-tools:
 check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, import table
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
 	GO="$(GO)" sh tools/lint.sh
+	GOARCH=arm GOARM=6 $(GO) build -o /dev/null . # constants must fit into 32 bits
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product

@@ -117,7 +117,7 @@ func (q *query) history() (key, rangeEnd []byte, ask sqlstore.ChangesOptions, lo
 }
 
 // maxRevision is the largest revision that fits into the ID of a change.
-const maxRevision = 1<<41 - 1
+const maxRevision int64 = 1<<41 - 1
 
 // refuse answers with an error of MayRead.
 func refuse(w http.ResponseWriter, err error) {
