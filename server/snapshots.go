@@ -55,3 +55,6 @@ func (s *Server) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(),
 	cfg.Bucket = bucket
 	return backup.NewKeeper(cfg), bucket.Close, nil
 }
+
+// backupPublicKey returns the public key of the backup, or "" if there is none. It may change while the member runs.
+func (s *Server) backupPublicKey() string { return s.cfg.Backup.PublicKey }
