@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"limpet/backup"
@@ -58,10 +59,17 @@ func listBundles(ctx context.Context, place backup.Objects, line lineName) (all 
 // storedFiles remembers the bundle that the place has of this member, so that handing it over again needs no
 // request.
 type storedFiles struct {
+	forgotten atomic.Bool // the place may have lost the bundle
+
 	mu      sync.Mutex // held during StoreFiles, before Shipper.mu
 	version uint64
 	rev     int64
 	at      time.Time
+}
+
+// forgetFiles makes the member look again whether the place has its files, and ship them if not. It does not wait.
+func (s *Shipper) forgetFiles() {
+	s.files.forgotten.Store(true)
 }
 
 // StoreFiles ships the results of Bundle.Seal, unless the place has this version. Each member ships its own
@@ -73,6 +81,9 @@ func (s *Shipper) StoreFiles(ctx context.Context, sealed []byte, version uint64)
 	f, rev := &s.files, s.cfg.Store.Rev()
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.forgotten.Swap(false) {
+		f.at = time.Time{}
+	}
 	if f.at.IsZero() || f.version != version || f.rev != rev && time.Since(f.at) >= listEvery {
 		if err := s.shipBundle(ctx, sealed, bundleName{1, rev, s.cfg.Member, version}); err != nil {
 			return err
