@@ -13,6 +13,10 @@ import (
 	"limpet/safefile"
 )
 
+// ErrFolderFull means that a file system takes no more names in a folder, although its disk has room. On FAT32,
+// that happens after some thousand long names.
+var ErrFolderFull = errors.New("the file system takes no more names in this folder")
+
 // Objects is a folder or a bucket with objects that fit into memory. Names have slashes between their
 // folders. All methods may be called concurrently, and return when ctx ends.
 type Objects interface {
@@ -131,6 +135,8 @@ func (f *folderObjects) checkRoot() error {
 func (f *folderObjects) change(ctx context.Context, name string, do func(path string) error) error {
 	_, err := inFolder(ctx, f, name, func(path string) (any, error) { return nil, do(path) })
 	switch {
+	case errors.Is(err, ErrFolderFull):
+		return err
 	case isDiskFull(err):
 		return fmt.Errorf("the disk of %s is full: make room, or lower --backup-retention", f.root)
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
@@ -141,14 +147,33 @@ func (f *folderObjects) change(ctx context.Context, name string, do func(path st
 
 // MakeFolder implements Objects.
 func (f *folderObjects) MakeFolder(ctx context.Context, folder string) error {
-	return f.change(ctx, folder, createFolder)
+	return f.change(ctx, folder, func(path string) error {
+		return f.explainRefusedName(createFolder(path), path, 0)
+	})
+}
+
+// hasRoom reports whether the disk can take a file of this size. It leaves some space free, since a member may
+// have its data on this disk.
+func (f *folderObjects) hasRoom(bytes int) bool {
+	free, reserved, err := diskSpace(f.root)
+	return err != nil || free >= reserved+int64(bytes)
+}
+
+// explainRefusedName returns ErrFolderFull if the creation of path has failed for lack of space, although the disk
+// has room for its bytes. It returns other errors as they are.
+func (f *folderObjects) explainRefusedName(err error, path string, bytes int) error {
+	refused := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EMLINK)
+	if refused && f.hasRoom(bytes) && hasFreeInodes(f.root) {
+		return fmt.Errorf("%s: %w", filepath.Dir(path), ErrFolderFull)
+	}
+	return err
 }
 
 // Write implements Objects.
 func (f *folderObjects) Write(ctx context.Context, name string, data []byte) error {
 	return f.change(ctx, name, func(path string) error {
-		if free, reserved, err := diskSpace(f.root); err == nil && free < reserved+int64(len(data)) {
-			return syscall.ENOSPC // a member may have its data on this disk
+		if !f.hasRoom(len(data)) {
+			return syscall.ENOSPC
 		}
 		p, err := newPart(f.root) // not beside path, since newPart lists its folder
 		if err != nil {
@@ -157,7 +182,7 @@ func (f *folderObjects) Write(ctx context.Context, name string, data []byte) err
 		if _, err := p.Write(data); err != nil {
 			return errors.Join(safefile.WithoutPath(err), p.remove())
 		}
-		return p.moveTo(path, true)
+		return f.explainRefusedName(p.moveTo(path, true), path, len(data))
 	})
 }
 

@@ -176,6 +176,12 @@ func diskSpace(dir string) (free, reserved int64, err error) {
 	return int64(st.Bavail) * int64(st.Bsize), reservedSpace(&st), nil
 }
 
+// hasFreeInodes reports whether the disk of dir can take another file. Some file systems do not count files.
+func hasFreeInodes(dir string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(dir, &st) != nil || st.Files == 0 || st.Ffree > 0
+}
+
 // boundedWriter writes at most left bytes. Then it returns the error of a full disk.
 type boundedWriter struct {
 	w    io.Writer
