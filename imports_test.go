@@ -45,7 +45,7 @@ var allowedImports = []importRule{
 	{"api/ops", []string{"api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer"}},
 	{"api", []string{"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire"}},
 	{"api/recipepb", nil},
-	{"archive", []string{"backup", "txn", "sqlstore", "safefile"}},
+	{"archive", []string{"backup", "internal/encryption", "txn", "sqlstore", "safefile"}},
 	{"backup", []string{"txn", "sqlstore", "safefile", "textfile"}},
 	{"cluster", []string{"cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer", "safefile"}},
 	{"cluster/plan", nil},
@@ -70,6 +70,7 @@ var allowedImports = []importRule{
 	{"certs/certtest", nil},
 	{"docs/doctest", nil},
 	{"sqlstore", []string{"safefile"}},
+	{"internal/encryption", nil},
 	{"safefile", nil},
 	{"textfile", nil},
 	{"systemd", nil},
@@ -95,7 +96,7 @@ var restrictedImports = []struct {
 	{"github.com/minio/minio-go", []string{"backup"}},
 	{"github.com/robfig/cron", []string{"backup"}},
 	{"github.com/klauspost/compress", []string{"archive", "backup", "witness/link"}},
-	{"filippo.io/age", []string{"archive"}},
+	{"filippo.io/age", []string{"internal/encryption"}},
 	{"github.com/grpc-ecosystem/grpc-gateway", []string{"api/gateway", "api/recipepb"}},
 }
 
