@@ -33,6 +33,9 @@ type Config struct {
 	Retention  int           // number of generations to keep
 	WantsFiles bool          // StoreFiles should be called regularly
 
+	FullPlace   string // the place as all members spell it; may be empty
+	FromCluster bool   // the member has no such settings of its own, and uses those of its cluster
+
 	Store   *sqlstore.Store // has a journal
 	Member  uint64
 	Cluster func() uint64
@@ -63,6 +66,15 @@ type State struct {
 	LagMs        int64 // age of the oldest change that cannot be restored, at most since the member's start
 	// These count since its start.
 	Objects, Bytes, Failures int64
+
+	FullPlace   string // as in Config
+	FromCluster bool   // as in Config
+	CheckedAtMs int64  // when the newest state was last read back and found whole, Unix ms; 0: never
+}
+
+// hasPlaceOf reports whether two members ship to the same place.
+func (s State) hasPlaceOf(other State) bool {
+	return s.Place == other.Place || s.FullPlace != "" && s.FullPlace == other.FullPlace
 }
 
 // Shipper ships the history of a cluster while it is this member's turn.
@@ -90,7 +102,10 @@ func NewShipper(cfg Config) *Shipper {
 	}
 	return &Shipper{
 		cfg: cfg, journal: cfg.Store.Journal(), chosen: make(chan struct{}, 1),
-		state:  State{Place: cfg.Place.String(), IntervalMs: cfg.Interval.Milliseconds(), GenerationMs: cfg.Generation.Milliseconds(), Isolated: true},
+		state: State{
+			Place: cfg.Place.String(), FullPlace: cfg.FullPlace, FromCluster: cfg.FromCluster, Isolated: true,
+			IntervalMs: cfg.Interval.Milliseconds(), GenerationMs: cfg.Generation.Milliseconds(),
+		},
 		safeAt: time.Now(), filesAt: time.Now(),
 	}
 }

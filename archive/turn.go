@@ -32,7 +32,7 @@ func (s State) rank() (n int) {
 func isTurnOf(id uint64, self State, others map[uint64]State) bool {
 	bestID, best := id, self
 	for id, st := range others {
-		if st.Place == self.Place && (st.rank() < best.rank() || st.rank() == best.rank() && id < bestID) {
+		if st.hasPlaceOf(self) && (st.rank() < best.rank() || st.rank() == best.rank() && id < bestID) {
 			bestID, best = id, st
 		}
 	}
@@ -74,7 +74,7 @@ func (s *Shipper) choose(ctx context.Context) {
 		s.state.Error = ""
 	}
 	for _, st := range others {
-		if !st.Shipping || st.Isolated || st.Place != s.state.Place {
+		if !st.Shipping || st.Isolated || !st.hasPlaceOf(s.state) {
 			continue
 		}
 		s.stale = true

@@ -75,7 +75,7 @@ func (r *Report) BackupWarnings() (out []string) {
 	for _, m := range r.Members {
 		switch {
 		case best == nil, !m.Answers, m.IsWitness():
-		case m.Backup == nil || m.Backup.Place != best.Backup.Place:
+		case m.Backup == nil || !m.Backup.hasPlaceOf(best.Backup):
 			out = append(out, m.Name+" cannot take over this backup: give it the same --backup")
 		case m.Backup.Error != "":
 			out = append(out, m.Name+" could not write the backup: "+m.Backup.Error)

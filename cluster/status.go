@@ -35,6 +35,8 @@ type Report struct {
 	Plain []string `json:"without_tls,omitempty"`
 	// Warnings are about the witness, and about what the next loss would do.
 	Warnings []string `json:"warnings,omitempty"`
+	// Backup has the settings that members without --backup use; nil if the cluster remembers none.
+	Backup *txn.Backup `json:"backup,omitempty"`
 }
 
 // MemberReport is one member in a Report.
@@ -58,7 +60,7 @@ type MemberReport struct {
 	Replaces  string `json:"replaces,omitempty"`
 	// Tokens has the fingerprints of the tokens that it trusts, the one in use first.
 	Tokens  []string       `json:"tokens,omitempty"`
-	Backup  *BackupReport  `json:"backup,omitempty"`  // nil without --backup
+	Backup  *BackupReport  `json:"backup,omitempty"`  // nil without a backup
 	Witness *WitnessReport `json:"witness,omitempty"` // only for a witness that answers
 }
 
@@ -79,6 +81,14 @@ type BackupReport struct {
 	Objects      int64  `json:"objects_written"`
 	Bytes        int64  `json:"bytes_written"`
 	Failures     int64  `json:"failures"`
+	FullPlace    string `json:"full_place,omitempty"`
+	FromCluster  bool   `json:"from_cluster,omitempty"`
+	CheckedAtMs  int64  `json:"checked_at_ms,omitempty"`
+}
+
+// hasPlaceOf reports whether two members ship to the same place.
+func (b *BackupReport) hasPlaceOf(other *BackupReport) bool {
+	return b.Place == other.Place || b.FullPlace != "" && b.FullPlace == other.FullPlace
 }
 
 // RotationReport says that the token From is being replaced by To. Both are fingerprints.
@@ -132,6 +142,7 @@ func (s *statusReporter) report(ctx context.Context) *Report {
 	if leader := n.Leader(); leader != 0 {
 		r.Leader = hex(leader)
 	}
+	r.Backup = n.Membership().Backup
 	r.Plain = namesWithoutTLS(n.Membership())
 	if rotation := n.Membership().Rotation; rotation.Phase == txn.RotationGathers || rotation.Phase == txn.RotationSwitched {
 		r.Rotation = &RotationReport{rotation.From, rotation.To, rotation.Phase == txn.RotationSwitched}

@@ -12,7 +12,7 @@ import (
 
 // An entry is one raft log entry. It has a batch of commands, which share one time.
 //
-//	byte  0      format: 1, 2, 4, 6, 8 or 10
+//	byte  0      format: 1, 2, 4, 6, 8, 10 or 12
 //	byte  1-8    ID of the member that proposed it, big endian
 //	byte  9-16   the proposer's number for the batch, big endian
 //	byte 17-24   the proposer's wall clock, Unix milliseconds, big endian
@@ -24,13 +24,14 @@ import (
 //	4 bytes      CRC-32C of all bytes before, big endian
 //
 // Format 2 has added the checksum, because raft-wal does not check what it reads and SD cards lose
-// data. Formats 4 to 10 have the same layout, but more kinds of commands:
+// data. Formats 4 to 12 have the same layout, but more kinds of commands:
 //
 //   - 6 has those of etcd's v2 API.
 //   - 8 has reports of members that leave their peer URLs as they are, or tell which restore made
 //     their data.
 //   - 10 has members that are witnesses. It is written only while there is one, so that other
 //     clusters can go back to an older limpet.
+//   - 12 has the settings of the backup. Only an entry with that command has this format.
 //
 // There are no odd formats after 1. Otherwise a single flipped bit could turn a format into 1,
 // which has no checksum.
@@ -39,15 +40,16 @@ import (
 // together during an upgrade. An entry of an unknown format stops the member before it changes
 // anything: then the newer limpet must first be installed everywhere.
 const (
-	newestFormat     = WitnessFormat
+	newestFormat     = backupFormat
 	v2Format         = 6
 	partReportFormat = 8
+	backupFormat     = 12
 	entryHeaderBytes = 25
 	entrySumBytes    = 4
 )
 
 // WitnessFormat is the format that all members must read before a witness joins. BoardsFormat is the
-// newest one that is written without a witness.
+// newest one that is written without a witness and a backup.
 const (
 	WitnessFormat = 10
 	BoardsFormat  = 8
@@ -133,7 +135,7 @@ func decodeHead(b []byte) (h entryHead, rest []byte, err error) {
 	rest = b[entryHeaderBytes:]
 	switch b[0] {
 	case 1:
-	case 2, 4, 6, 8, 10:
+	case 2, 4, 6, 8, 10, 12:
 		if len(rest) < entrySumBytes {
 			return h, nil, fmt.Errorf("%w: %d bytes, want at least %d", errMalformedEntry, len(b), entryHeaderBytes+entrySumBytes)
 		}

@@ -149,6 +149,7 @@ func (f *fsm) publishAlarms() {
 func (f *fsm) publishMembers() {
 	m := &Membership{Members: f.state.Members(), Removed: f.state.Removed(), Rotation: f.state.Rotation()}
 	m.Cluster, m.Recovered = f.state.Cluster()
+	m.Backup = f.state.Backup()
 	m.Self = m.Member(f.cfg.MemberID)
 	f.members.Store(m)
 }

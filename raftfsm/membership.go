@@ -14,6 +14,7 @@ type Membership struct {
 	Removed   []uint64     // IDs of removed members, sorted
 	Self      *txn.Member  // this member; nil if it is not a member, or not yet
 	Rotation  txn.Rotation // state of a change of the cluster's token
+	Backup    *txn.Backup  // settings of the continuous backup; nil if there is none
 }
 
 // Member returns the member with an ID, nil if there is none.
@@ -52,6 +53,11 @@ func (m *Membership) Format() int {
 		}
 	}
 	return min(max(format, 1), BoardsFormat)
+}
+
+// allRead reports whether all boards have reported that they read entries of a format.
+func (m *Membership) allRead(format int) bool {
+	return !slices.ContainsFunc(m.Boards(), func(mb *txn.Member) bool { return mb.Format < format })
 }
 
 // WasRemoved reports whether id was a member and was removed.

@@ -50,7 +50,16 @@ func (n *Node) checkCommand(cmd txn.Command) error {
 	if txn.ForV2(cmd) && n.entryFormat() < v2Format {
 		return ErrOldMember
 	}
+	// If the cluster has the settings of a backup, all members have read such a command before.
+	if ms := n.Membership(); isBackup(cmd) && ms.Backup == nil && !ms.allRead(backupFormat) {
+		return errBackupUnknown
+	}
 	return nil
+}
+
+func isBackup(cmd txn.Command) bool {
+	_, ok := cmd.(*txn.Backup)
+	return ok
 }
 
 // route returns where entries are to be sent.

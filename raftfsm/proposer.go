@@ -319,7 +319,11 @@ func (p *proposer) nextBatchLocked() *batch {
 	p.bytes -= size
 	p.nextNumber++
 	b.entry = make([]byte, 0, entryHeaderBytes+size+n*(1+binary.MaxVarintLen32)+entrySumBytes)
-	b.entry = appendHead(b.entry, entryHead{format: p.format(), member: p.member, batch: b.number, time: b.created.UnixMilli()})
+	format := p.format()
+	if slices.ContainsFunc(b.proposals, func(pr *proposal) bool { return isBackup(pr.cmd) }) {
+		format = backupFormat
+	}
+	b.entry = appendHead(b.entry, entryHead{format: format, member: p.member, batch: b.number, time: b.created.UnixMilli()})
 	for _, pr := range b.proposals {
 		b.entry = appendCommand(b.entry, pr.kind, pr.data)
 		pr.freeData()

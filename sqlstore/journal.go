@@ -76,11 +76,19 @@ type Journal struct {
 	entries  []*journalEntry
 	after    uint64 // Invariant: entries has all updates above this raft index.
 	bytes    int64  // of entries
+	maxBytes int64
 	newBytes int64  // of entries and rows, since grown was last signalled
 }
 
 // Journal returns nil unless Config.JournalBytes is set.
 func (s *Store) Journal() *Journal { return s.journal }
+
+// Resize replaces Config.JournalBytes, from the next update on.
+func (j *Journal) Resize(bytes int64) {
+	j.s.mu.Lock()
+	defer j.s.mu.Unlock()
+	j.maxBytes = bytes
+}
 
 // addLocked takes what a Writer publishes.
 func (j *Journal) addLocked(entries []*journalEntry, commits []*Commit) {
@@ -92,7 +100,7 @@ func (j *Journal) addLocked(entries []*journalEntry, commits []*Commit) {
 		j.newBytes += e.size()
 	}
 	j.entries = append(j.entries, entries...)
-	for j.bytes > j.s.cfg.JournalBytes {
+	for j.bytes > j.maxBytes {
 		j.bytes -= j.entries[0].size()
 		j.after, j.entries[0] = j.entries[0].index, nil
 		j.entries = j.entries[1:]

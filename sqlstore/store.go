@@ -126,7 +126,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s.appliedWaits.nextIndex.Store(noWaits)
 	if cfg.JournalBytes > 0 {
-		s.journal = &Journal{s: s, grown: make(chan struct{}, 1)}
+		s.journal = &Journal{s: s, grown: make(chan struct{}, 1), maxBytes: cfg.JournalBytes}
 	}
 	// Before SQLite reads its WAL: it must not find a transaction that only the page cache has.
 	dropPageCache(cfg.Path)

@@ -73,6 +73,8 @@ var kinds = map[byte]func() Command{
 	29: func() Command { return new(v2tree.Request) },
 	30: func() Command { return new(v2tree.Expire) },
 	31: func() Command { return new(auth.V2Change) },
+
+	32: func() Command { return new(Backup) },
 }
 
 // kindOf is the inverse of kinds.

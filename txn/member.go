@@ -83,6 +83,7 @@ type membership struct {
 	members  map[uint64]*Member
 	removed  map[uint64]bool
 	rotation Rotation
+	backup   *Backup // nil: there is none
 }
 
 func (st *State) loadMember(_ string, data []byte) error {
@@ -289,7 +290,8 @@ func (st *State) Recover(cluster, self uint64) error {
 }
 
 // Restore makes this a new cluster with all data and the members of f. It removes the old members, the list
-// of removed ones, their alarms, and the state of a token rotation.
+// of removed ones, their alarms, and the state of a token rotation. It also removes the settings of the backup, so
+// that a trial of a restore writes nothing to the place.
 func (st *State) Restore(f *Found) {
 	for id := range st.members {
 		st.kv.DeleteRecord(recordMember, strconv.FormatUint(id, 16))
@@ -305,6 +307,7 @@ func (st *State) Restore(f *Found) {
 	clear(st.alarms)
 	st.rotation = Rotation{}
 	st.kv.DeleteRecord(recordRotation, recordRotation)
+	st.setBackup(&Backup{})
 	st.cluster = Found{Cluster: f.Cluster}
 	st.kv.SetRecord(recordCluster, "cluster", encode(st.cluster))
 	for _, m := range f.Members {

@@ -27,6 +27,7 @@ const (
 	recordRemoved  = "removed"
 	recordCluster  = "cluster"
 	recordRotation = "rotation"
+	recordBackup   = "backup"
 )
 
 // State is everything that the cluster has agreed on. Only one goroutine may use it. Others learn about
@@ -144,6 +145,7 @@ func Load(store *sqlstore.Store) (*State, error) {
 		store.Records(recordRemoved, st.loadRemoved),
 		store.Records(recordCluster, st.loadCluster),
 		store.Records(recordRotation, st.loadRotation),
+		store.Records(recordBackup, st.loadBackup),
 		st.loadRules(store),
 		st.loadV2(store))
 	if err != nil {
@@ -258,7 +260,7 @@ func (st *State) execute(caller auth.Caller, cmd Command, at Moment) (resp any, 
 		return st.leaseRevoke(c)
 	case *pb.AlarmRequest:
 		return st.alarm(c), nil
-	case *Found, *Member, *MemberAdd, *MemberRemove, *MemberUpdate, *MemberPromote, *MemberRelease, *RotationStep:
+	case *Found, *Member, *MemberAdd, *MemberRemove, *MemberUpdate, *MemberPromote, *MemberRelease, *RotationStep, *Backup:
 		return st.applyMembership(c)
 	case *Login:
 		return st.issueToken(caller, c, at.Index)
@@ -287,6 +289,8 @@ func (st *State) applyMembership(cmd Command) (resp any, err error) {
 		err = st.memberRelease(c)
 	case *RotationStep:
 		err = st.rotationStep(c)
+	case *Backup:
+		st.setBackup(c)
 	}
 	if err != nil {
 		return nil, err

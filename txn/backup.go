@@ -1,0 +1,30 @@
+package txn
+
+import "encoding/json"
+
+// Backup has the settings of the cluster's continuous backup. It has no secrets. As a command, it replaces the
+// settings; without a place, it removes them. It needs log entries of format 12 (raftfsm).
+type Backup struct {
+	Place        string   `json:"place"`
+	PublicKey    string   `json:"public_key,omitempty"`
+	Include      []string `json:"include,omitempty"`
+	IntervalMs   int64    `json:"interval_ms"`
+	GenerationMs int64    `json:"generation_ms"`
+	Retention    int      `json:"retention"`
+}
+
+// Backup returns the settings of the cluster's backup, or nil if it has none. The caller must not change them.
+func (st *State) Backup() *Backup { return st.backup }
+
+func (st *State) loadBackup(_ string, data []byte) error { return json.Unmarshal(data, &st.backup) }
+
+func (st *State) setBackup(b *Backup) {
+	st.effects.Members = true
+	if b.Place == "" {
+		st.backup = nil
+		st.kv.DeleteRecord(recordBackup, recordBackup)
+		return
+	}
+	st.backup = b
+	st.kv.SetRecord(recordBackup, recordBackup, encode(b))
+}
