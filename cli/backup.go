@@ -49,6 +49,13 @@ func backupCommand() *cli.Command {
 			},
 			Action: sendBackupFiles,
 		},
+		&cli.Command{
+			Name: "end", Usage: "make the cluster forget its continuous backup",
+			Description: "A cluster remembers its backup, and members without --backup go on with it. To end it,\n" +
+				"remove --backup from all members and restart them. Then run this command on one board,\n" +
+				"as root. The place keeps what it has.",
+			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: endBackup,
+		},
 	)
 	for _, c := range commands {
 		c.OnUsageError = cmdline.OnUsageError
@@ -157,6 +164,21 @@ func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err erro
 	}
 	result.Summary = l.Summary()
 	return result, nil
+}
+
+func endBackup(c *cli.Context) error {
+	dir, err := connect.DataDir(c)
+	if err != nil {
+		return err
+	}
+	if err := server.AdminOf(dir).EndBackup(c.Context); err != nil {
+		return err
+	}
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, map[string]bool{"ended": true})
+	}
+	_, err = fmt.Fprintln(c.App.Writer, "the continuous backup has ended; its place keeps what it has")
+	return err
 }
 
 func printBackupKey(c *cli.Context) error {

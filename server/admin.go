@@ -27,6 +27,7 @@ const (
 	reportPath = "/cluster"
 	flushPath  = "/flush"
 	filesPath  = "/backup/files"
+	endPath    = "/backup/end"
 )
 
 const (
@@ -62,6 +63,7 @@ func (s *Server) openAdmin() {
 	mux.HandleFunc("POST "+formPath, s.adminAction(s.formEarly))
 	mux.HandleFunc("POST "+flushPath, s.adminAction(s.flush))
 	mux.HandleFunc("POST "+filesPath, s.adminFiles)
+	mux.HandleFunc("POST "+endPath, s.adminAction(s.endBackup))
 	s.serveHTTP(l, mux)
 }
 

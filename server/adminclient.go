@@ -74,6 +74,12 @@ func (a *Admin) BackUpFiles(ctx context.Context, sealed []byte, version uint64) 
 	return err
 }
 
+// EndBackup makes the cluster forget its continuous backup. It fails while a member has --backup.
+func (a *Admin) EndBackup(ctx context.Context) error {
+	_, err := a.send(ctx, http.MethodPost, endPath)
+	return err
+}
+
 func (a *Admin) send(ctx context.Context, method, path string) (*cluster.Report, error) {
 	return a.sendContent(ctx, method, path, nil)
 }

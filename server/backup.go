@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -73,53 +74,120 @@ func (b Backup) check(keys backup.S3) error {
 	return nil
 }
 
-// journalBytes returns the size of the store's journal.
+// journalBytes returns the size of the store's journal at the start. Without --backup, it keeps nothing until the
+// member uses the settings of its cluster.
 func (b Backup) journalBytes() int64 {
 	if b.Place == "" {
-		return 0
+		return 1
 	}
 	return archive.JournalBytes
 }
 
-// startBackup ships the backup, if there is one, from when the member serves until ctx ends.
+// continuousBackup is the part of a Server that ships the backup.
+type continuousBackup struct {
+	running        atomic.Pointer[runningBackup] // nil: there is no backup
+	membersChanged chan struct{}                 // of capacity 1; the settings of the cluster may have changed
+	onDataDisk     atomic.Bool                   // at the last check, the place was on the disk of the data
+}
+
+// runningBackup is the backup with one set of settings.
+type runningBackup struct {
+	shipper *archive.Shipper // nil: the settings of the cluster do not work on this member
+	state   func() archive.State
+}
+
+func (b *continuousBackup) wake() {
+	select {
+	case b.membersChanged <- struct{}{}:
+	default:
+	}
+}
+
+// state returns the zero value if there is no backup.
+func (b *continuousBackup) state() archive.State {
+	if r := b.running.Load(); r != nil {
+		return r.state()
+	}
+	return archive.State{}
+}
+
+// startBackup ships the backup of this member or of its cluster, from when the member serves until ctx ends.
 func (s *Server) startBackup(ctx context.Context) error {
-	o := s.cfg.Backup
-	if o.Place == "" {
+	s.metrics.WatchBackup(s.backup.state)
+	if s.cfg.Backup.Place == "" {
+		// Owner: Server; ends when Stop cancels ctx.
+		s.wg.Go(func() { s.followClusterBackup(ctx) })
 		return nil
 	}
-	key, err := archive.ParsePublicKey(o.PublicKey)
-	if err != nil {
+	if _, err := s.startShipper(ctx, s.cfg.Backup); err != nil {
 		return err
 	}
-	place, err := backup.OpenObjects(o.Place, s.cfg.Snapshots.S3)
-	if err != nil {
-		return err
-	}
-	s.shipper = archive.NewShipper(archive.Config{
-		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
-		Store: s.store, Member: s.dir.Identity().Member(), Cluster: s.clusterID, Leading: s.node.Leading,
-		Alone:   func() bool { return len(s.node.Membership().Boards()) == 1 },
-		CatchUp: s.node.ReadIndex, Others: s.otherBackups, Logger: s.log,
-	})
-	s.metrics.WatchBackup(s.shipper.State)
-	// Owner: Server; ends when the file system answers. Stop does not wait, since a mount may hang.
-	go s.warnOfBackupOnSameDisk()
 	// Owner: Server; ends when Stop cancels ctx.
 	s.wg.Go(func() {
-		defer place.Close()
-		select {
-		case <-s.serving: // the cluster's ID does not change any more
-			s.shipper.Run(ctx)
-		case <-ctx.Done():
+		if s.awaitServing(ctx) {
+			s.reportBackup(ctx)
 		}
 	})
 	return nil
 }
 
-func (s *Server) warnOfBackupOnSameDisk() {
+// awaitServing returns true when the member serves, and false if ctx ends first.
+func (s *Server) awaitServing(ctx context.Context) bool {
+	select {
+	case <-s.serving:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// startShipper ships with these settings until ctx ends, or stop is called. stop waits for the end.
+func (s *Server) startShipper(ctx context.Context, o Backup) (stop func(), _ error) {
+	key, err := archive.ParsePublicKey(o.PublicKey)
+	if err != nil {
+		return nil, err
+	}
+	place, err := backup.OpenObjects(o.Place, s.cfg.Snapshots.S3)
+	if err != nil {
+		return nil, err
+	}
+	s.store.Journal().Resize(archive.JournalBytes)
+	shipper := archive.NewShipper(archive.Config{
+		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
+		FullPlace: backup.FullPlace(o.Place, s.cfg.Snapshots.S3), FromCluster: s.cfg.Backup.Place == "",
+		Store: s.store, Member: s.dir.Identity().Member(), Cluster: s.clusterID, Leading: s.node.Leading,
+		Alone:   func() bool { return len(s.node.Membership().Boards()) == 1 },
+		CatchUp: s.node.ReadIndex, Others: s.otherBackups, Logger: s.log,
+	})
+	s.backup.running.Store(&runningBackup{shipper, shipper.State})
+	// Owner: Server; ends when the file system answers. Stop does not wait, since a mount may hang.
+	go s.checkBackupDisk(o.Place)
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	// Owner: Server; ends with ctx.
+	s.wg.Go(func() {
+		defer close(done)
+		defer place.Close()
+		if s.awaitServing(ctx) { // the cluster's ID does not change any more
+			shipper.Run(ctx)
+		}
+	})
+	return func() {
+		cancel()
+		<-done
+	}, nil
+}
+
+// checkBackupDisk warns while a folder for the backup is on the disk of the data.
+func (s *Server) checkBackupDisk(folder string) {
 	var place, data unix.Stat_t
-	if unix.Stat(s.cfg.Backup.Place, &place) == nil && unix.Stat(s.cfg.DataDir, &data) == nil && place.Dev == data.Dev {
-		s.warn("backup disk", "the backup is on the same disk as the data, and would be lost with it: mount another disk there", "folder", s.cfg.Backup.Place)
+	same := unix.Stat(folder, &place) == nil && unix.Stat(s.cfg.DataDir, &data) == nil && place.Dev == data.Dev
+	before := s.backup.onDataDisk.Swap(same)
+	switch {
+	case same && !before:
+		s.warn("backup disk", "the backup is on the same disk as the data, and would be lost with it: mount another disk there", "folder", folder)
+	case !same:
+		s.notices.Resolve("backup disk")
 	}
 }
 
@@ -135,10 +203,11 @@ func (s *Server) otherBackups(ctx context.Context) map[uint64]archive.State {
 
 // backupReport returns nil if the member has no backup.
 func (s *Server) backupReport() *cluster.BackupReport {
-	if !s.isBuilt() || s.shipper == nil {
+	running := s.backup.running.Load()
+	if !s.isBuilt() || running == nil {
 		return nil
 	}
-	r := cluster.BackupReport(s.shipper.State())
+	r := cluster.BackupReport(running.state())
 	return &r
 }
 
@@ -150,16 +219,17 @@ func (s *Server) adminFiles(w http.ResponseWriter, r *http.Request) {
 			return err
 		}
 		version, err := strconv.ParseUint(r.URL.Query().Get("version"), 10, 64)
+		running := s.backup.running.Load()
 		switch {
 		case err != nil:
 			return err
 		case !s.hasCaughtUp():
 			return errInNoCluster
-		case s.shipper == nil:
+		case running == nil || running.shipper == nil:
 			return errors.New("the member runs without --backup: restart it with its new settings")
 		}
 		ctx, cancel := context.WithTimeout(ctx, adminTimeout*5/6) // the client must get the answer before its own timeout
 		defer cancel()
-		return s.shipper.StoreFiles(ctx, sealed, version)
+		return running.shipper.StoreFiles(ctx, sealed, version)
 	})(w, r)
 }

@@ -19,7 +19,6 @@ import (
 	"limpet/api/console"
 	"limpet/api/gateway"
 	"limpet/api/ops"
-	"limpet/archive"
 	"limpet/certs"
 	"limpet/cluster"
 	"limpet/discovery"
@@ -59,7 +58,7 @@ type Server struct {
 	streams   *api.Streams
 	gateway   *gateway.Gateway // nil: JSON over HTTP is off
 	console   *console.Console // nil: it is off
-	shipper   *archive.Shipper // nil: there is no continuous backup
+	backup    continuousBackup
 
 	metrics    *ops.Metrics
 	wear       *wear.Meter
@@ -106,6 +105,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 	}
 	s.comparison = newComparison(s)
 	s.wear = wear.NewMeter()
+	s.backup.membersChanged = make(chan struct{}, 1)
 	for _, stage := range []struct {
 		name string // for people who wait
 		run  func(context.Context) error

@@ -100,6 +100,7 @@ func (s *Server) onEffects(e txn.Effects) {
 	s.metrics.Applied(e)
 	if e.Members {
 		s.local.Wake()
+		s.backup.wake()
 	}
 }
 

@@ -57,4 +57,9 @@ func (s *Server) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(),
 }
 
 // backupPublicKey returns the public key of the backup, or "" if there is none. It may change while the member runs.
-func (s *Server) backupPublicKey() string { return s.cfg.Backup.PublicKey }
+func (s *Server) backupPublicKey() string {
+	if known := s.node.Membership().Backup; known != nil && s.cfg.Backup.PublicKey == "" {
+		return known.PublicKey
+	}
+	return s.cfg.Backup.PublicKey
+}

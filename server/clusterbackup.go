@@ -1,0 +1,137 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/txn"
+)
+
+// The cluster remembers the settings of its backup, so that the backup does not end silently with the last member
+// that has --backup. Members with that setting report it; all others use what the cluster remembers. A member with
+// --backup always ships, whatever the cluster remembers.
+
+// rememberRetry is the pause after the cluster has not taken the settings of the backup.
+const rememberRetry = time.Second
+
+// record returns the settings as the cluster remembers them.
+func (b Backup) record(keys backup.S3) *txn.Backup {
+	r := &txn.Backup{
+		Place: backup.FullPlace(b.Place, keys), PublicKey: b.PublicKey, Retention: b.Retention,
+		IntervalMs: b.Interval.Milliseconds(), GenerationMs: b.Generation.Milliseconds(),
+	}
+	if len(b.Include) > 0 {
+		r.Include = b.Include
+	}
+	return r
+}
+
+// backupOfRecord is the inverse of Backup.record.
+func backupOfRecord(r *txn.Backup) Backup {
+	return Backup{
+		Place: r.Place, PublicKey: r.PublicKey, Include: r.Include, Retention: r.Retention,
+		Interval:   time.Duration(r.IntervalMs) * time.Millisecond,
+		Generation: time.Duration(r.GenerationMs) * time.Millisecond,
+	}
+}
+
+// reportBackup makes the cluster remember this member's settings, until ctx ends. It replaces other settings only
+// once after the start, so that members with different ones do not take turns. It never drops the key of a place.
+func (s *Server) reportBackup(ctx context.Context) {
+	own := s.cfg.Backup.record(s.cfg.Snapshots.S3)
+	for mayReplace := true; ctx.Err() == nil; {
+		known := s.node.Membership().Backup
+		dropsKey := known != nil && known.Place == own.Place && known.PublicKey != "" && own.PublicKey == ""
+		replaces := mayReplace && !dropsKey && !reflect.DeepEqual(known, own)
+		var err error
+		if known == nil || replaces {
+			_, err = s.node.Propose(ctx, own)
+		}
+		var retry <-chan time.Time
+		if err == nil {
+			mayReplace = false
+		} else {
+			retry = time.After(rememberRetry)
+		}
+		select {
+		case <-ctx.Done():
+		case <-retry:
+		case <-s.backup.membersChanged:
+		}
+	}
+}
+
+// followClusterBackup ships with the settings that the cluster remembers, until ctx ends.
+func (s *Server) followClusterBackup(ctx context.Context) {
+	var used *txn.Backup
+	stop := func() {}
+	for ctx.Err() == nil {
+		if known := s.node.Membership().Backup; !reflect.DeepEqual(known, used) {
+			stop()
+			used, stop = known, s.shipForCluster(ctx, known)
+		}
+		select {
+		case <-ctx.Done():
+		case <-s.backup.membersChanged:
+		}
+	}
+}
+
+// shipForCluster starts to ship with the settings of the cluster, which may be nil. stop waits for the end.
+func (s *Server) shipForCluster(ctx context.Context, settings *txn.Backup) (stop func()) {
+	if settings == nil {
+		s.log.Info("the continuous backup was ended")
+		s.backup.running.Store(nil)
+		return func() {}
+	}
+	s.log.Info("this member has no --backup, and uses the settings of its cluster; limpet backup end ends that",
+		"place", settings.Place)
+	stop, err := s.startShipper(ctx, backupOfRecord(settings))
+	if err == nil {
+		return stop
+	}
+	s.log.Error("this member cannot ship the backup of its cluster", "error", err)
+	since := time.Now()
+	s.backup.running.Store(&runningBackup{state: func() archive.State {
+		return archive.State{
+			Place: settings.Place, FullPlace: settings.Place, FromCluster: true, Error: err.Error(),
+			IntervalMs: settings.IntervalMs, GenerationMs: settings.GenerationMs,
+			LagMs: max(time.Since(since).Milliseconds(), 1), Isolated: true,
+		}
+	}})
+	return func() {}
+}
+
+// endBackup makes the cluster forget its backup, unless a member that answers has --backup.
+func (s *Server) endBackup(ctx context.Context) error {
+	if !s.hasCaughtUp() {
+		return errInNoCluster
+	}
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout*2/3) // the client must get the answer before its own timeout
+	defer cancel()
+	if err := s.node.ReadIndex(ctx); err != nil {
+		return err
+	}
+	var owners []string
+	for _, m := range s.local.Report(ctx).Members {
+		if m.Backup != nil && !m.Backup.FromCluster {
+			owners = append(owners, m.Name)
+		}
+	}
+	if len(owners) > 0 {
+		return fmt.Errorf("the backup goes on, since --backup is set on %s: remove that setting there "+
+			"(limpet config set --unset backup --unset backup-include), restart limpet, and run this command again",
+			strings.Join(owners, ", "))
+	}
+	if s.node.Membership().Backup == nil {
+		return errors.New("this cluster has no continuous backup")
+	}
+	_, err := s.node.Propose(ctx, &txn.Backup{})
+	return err
+}

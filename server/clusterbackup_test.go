@@ -1,0 +1,90 @@
+package server
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/testtime"
+)
+
+// awaitShipped waits until one of the members has shipped rev.
+func awaitShipped(t *testing.T, members []*member, rev int64) {
+	t.Helper()
+	testtime.Until(t, "a member to ship the revision", func() bool {
+		return slices.ContainsFunc(members, func(m *member) bool {
+			st := m.backup.state()
+			return st.Shipping && st.Revision >= rev
+		})
+	})
+}
+
+// TestClusterRemembersItsBackup loses the only member that has --backup, and then the place.
+func TestClusterRemembersItsBackup(t *testing.T) {
+	_, public, err := archive.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	place, cfgs := t.TempDir(), threeFounders(t)
+	own := &cfgs[0].Backup
+	own.Place, own.PublicKey, own.Interval, own.Retention = place, public, minBackupInterval, 30
+	members := startAll(t, cfgs...)
+	awaitShipped(t, members, members[0].put("a", "1"))
+	others := members[1:]
+	for _, m := range others {
+		testtime.Until(t, "the settings of the cluster", func() bool { return m.backup.state().FromCluster })
+		if got := backupOfRecord(m.node.Membership().Backup); got.Retention != 30 || m.backupPublicKey() != public {
+			t.Errorf("%s has the settings %+v, want %+v", m.cfg.Name, got, *own)
+		}
+	}
+	admin := AdminOf(others[0].cfg.DataDir)
+	testtime.Until(t, "m1 to answer", func() bool { return others[0].local.DescribeOthers(t.Context())[members[0].dir.Identity().Member()] != nil })
+	if err := admin.EndBackup(t.Context()); err == nil || !strings.Contains(err.Error(), "--backup is set on m1") {
+		t.Fatalf("the end of a backup that m1 has as a setting: got %v", err)
+	}
+
+	members[0].stop()
+	others[0].putAfterElection("a", "2")
+	awaitShipped(t, others, others[0].store.Rev())
+	objects, err := backup.OpenObjects(place, backup.S3{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines, err := archive.Lines(t.Context(), objects)
+	if err != nil || len(lines) != 1 || !lines[0].Summary().Encrypted {
+		t.Fatalf("got %v and %v, want one encrypted backup", lines, err)
+	}
+
+	if err := os.Rename(place, filepath.Join(t.TempDir(), "away")); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range others {
+		testtime.Until(t, "an idle member to report that no member can ship", func() bool {
+			st := m.backup.state()
+			return !st.Shipping && st.LagMs > 0 && strings.Contains(st.Error, "does not exist")
+		})
+	}
+
+	if err := admin.EndBackup(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range others {
+		testtime.Until(t, "the end of the backup", func() bool { return m.backupReport() == nil })
+	}
+}
+
+func TestRememberedBackupSurvivesARestart(t *testing.T) {
+	cfg := newConfig(t)
+	with := cfg
+	with.Backup.Place, with.Backup.Interval = t.TempDir(), time.Second
+	m := start(t, with)
+	testtime.Until(t, "the cluster to remember", func() bool { return m.node.Membership().Backup != nil })
+	m.stop()
+	m = start(t, cfg)
+	awaitShipped(t, []*member{m}, m.put("a", "1"))
+}
