@@ -67,9 +67,12 @@ type storedFiles struct {
 	at      time.Time
 }
 
-// forgetFiles makes the member look again whether the place has its files, and ship them if not. It does not wait.
+// forgetFiles makes the member look again whether the place has its files and settings, and ship them if not. It
+// does not wait.
 func (s *Shipper) forgetFiles() {
 	s.files.forgotten.Store(true)
+	s.settingsForgotten.Store(true)
+	s.wakeSettings()
 }
 
 // StoreFiles ships the results of Bundle.Seal, unless the place has this version. Each member ships its own
@@ -150,12 +153,15 @@ func (l *Line) readBundle(ctx context.Context, n bundleName) (b Bundle, _ error)
 // Files returns the files at or below roots, as they were last handed over up to a revision, or else first
 // after it; 0 is the newest. missing has the roots without files.
 //
-// The caller names the roots, because a bundle can be forged with the public key and write access to the place.
+// A bundle can be forged with the public key and write access to the place. So the roots must come from the
+// operator or from encrypted settings, and no existing file may be replaced.
 func (l *Line) Files(ctx context.Context, rev int64, roots []string) (out Bundle, missing []string, _ error) {
 	rev = cmp.Or(rev, math.MaxInt64)
 	later := slices.DeleteFunc(slices.Clone(l.bundles), func(n bundleName) bool { return n.rev <= rev })
 	slices.Reverse(later)
 	names := append(slices.DeleteFunc(slices.Clone(l.bundles), func(n bundleName) bool { return n.rev > rev }), later...)
+	isOthers := func(n bundleName) bool { return n.member != l.filesOf }
+	names = append(slices.DeleteFunc(slices.Clone(names), isOthers), names...)
 	out, missing = Bundle{}, slices.Clone(roots)
 	for ; len(names) > 0 && len(missing) > 0; names = names[1:] {
 		b, err := l.readBundle(ctx, names[0])

@@ -15,6 +15,7 @@ import (
 //
 //	cluster-ID/000001/   the objects of a generation
 //	cluster-ID/files/    the files of --backup-include
+//	cluster-ID/settings/ the settings of each member
 //	cluster-ID.2/        another history with the same ID: its data directory was replaced by an older copy
 
 // lineName names the line of a cluster.

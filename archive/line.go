@@ -33,6 +33,7 @@ type Line struct {
 
 	bundles        []bundleName // the newest first
 	damagedBundles []string
+	filesOf        uint64 // the member whose bundles come first; 0: none
 }
 
 const wasRemoved = "it was removed"

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"limpet/backup"
@@ -46,6 +47,9 @@ type Config struct {
 	// Others returns the states of the other members that answer and have a backup, by their IDs.
 	Others func(context.Context) map[uint64]State
 
+	// Settings returns the current settings of the member; nil: none are shipped. It is called at each Interval.
+	Settings func() Settings
+
 	Now    func() time.Time // nil: the machine's clock
 	Logger *slog.Logger
 }
@@ -84,6 +88,9 @@ type Shipper struct {
 	chosen  chan struct{} // of capacity 1; it has become this member's turn
 	files   storedFiles
 
+	settingsDue       chan struct{} // of capacity 1
+	settingsForgotten atomic.Bool   // the place may have lost the settings
+
 	mu       sync.Mutex // guards the fields below
 	state    State
 	active   bool // it is this member's turn
@@ -93,6 +100,8 @@ type Shipper struct {
 	// All updates before safe can be restored. So can all that this member had at safeAt.
 	safe   sqlstore.Cursor
 	safeAt time.Time
+
+	settingsWarning string // why the settings are not shipped
 }
 
 // NewShipper returns a shipper. It does not check cfg.
@@ -101,7 +110,7 @@ func NewShipper(cfg Config) *Shipper {
 		cfg.Now = time.Now
 	}
 	return &Shipper{
-		cfg: cfg, journal: cfg.Store.Journal(), chosen: make(chan struct{}, 1),
+		cfg: cfg, journal: cfg.Store.Journal(), chosen: make(chan struct{}, 1), settingsDue: make(chan struct{}, 1),
 		state: State{
 			Place: cfg.Place.String(), FullPlace: cfg.FullPlace, FromCluster: cfg.FromCluster, Isolated: true,
 			IntervalMs: cfg.Interval.Milliseconds(), GenerationMs: cfg.Generation.Milliseconds(),
@@ -120,6 +129,9 @@ func (s *Shipper) State() State {
 	st.Leading, st.LagRevisions = leading, max(changed.Rev-st.Revision, 0)
 	if !s.safe.Reaches(changed) {
 		st.LagMs = max(time.Since(s.safeAt).Milliseconds(), 1)
+	}
+	if st.Warning == "" && st.Error == "" {
+		st.Warning = s.settingsWarning
 	}
 	if s.cfg.WantsFiles && time.Since(s.filesAt) > filesDue {
 		st.Warning = "the files of --backup-include are not handed over: run limpet backup send-files as root to see why"
@@ -140,6 +152,8 @@ func (s *Shipper) Run(ctx context.Context) {
 	defer wg.Wait()
 	// Owner: this call; ends with ctx.
 	wg.Go(func() { s.chooseUntilDone(ctx) })
+	// Owner: this call; ends with ctx.
+	wg.Go(func() { s.shipSettingsUntilDone(ctx) })
 	w := newLineWriter(s)
 	defer w.stop()
 	// A segment is begun one tick before the interval ends, to leave time for the upload.
@@ -218,6 +232,7 @@ func (s *Shipper) noteSuccess() {
 	var begins bool
 	s.locked(func() { begins, s.state.Shipping, s.state.Error = s.active && !s.state.Shipping, s.active, "" })
 	if begins {
+		s.wakeSettings()
 		s.cfg.Logger.Info("this member ships the backup", "place", s.cfg.Place.String(), "encrypted", s.cfg.Key.tag != 0)
 	}
 }

@@ -157,7 +157,7 @@ func (s *Server) startShipper(ctx context.Context, o Backup) (stop func(), _ err
 		FullPlace: backup.FullPlace(o.Place, s.cfg.Snapshots.S3), FromCluster: s.cfg.Backup.Place == "",
 		Store: s.store, Member: s.dir.Identity().Member(), Cluster: s.clusterID, Leading: s.node.Leading,
 		Alone:   func() bool { return len(s.node.Membership().Boards()) == 1 },
-		CatchUp: s.node.ReadIndex, Others: s.otherBackups, Logger: s.log,
+		CatchUp: s.node.ReadIndex, Others: s.otherBackups, Settings: s.settingsForBackup(o), Logger: s.log,
 	})
 	s.backup.running.Store(&runningBackup{shipper, shipper.State})
 	// Owner: Server; ends when the file system answers. Stop does not wait, since a mount may hang.

@@ -101,6 +101,9 @@ type Config struct {
 	// chooses a name or an address by which members find each other.
 	Chosen []string
 
+	// Given is shipped with the backup, and has no other effect.
+	Given Given
+
 	// ShowToken, if set, is called once with the token that a new cluster got, after it was stored.
 	ShowToken func(token string)
 	// Doing, if set, shows what a start is doing.

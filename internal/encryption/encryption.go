@@ -63,6 +63,15 @@ func (k PublicKey) Given() bool { return k.recipient != nil }
 // Tag returns a number that tells keys apart, and 0 without a key.
 func (k PublicKey) Tag() uint32 { return k.tag }
 
+// Text returns the key as ParsePublicKey reads it. It must never be stored in clear beside the encrypted data: with
+// the key, that data can be forged.
+func (k PublicKey) Text() string {
+	if k.recipient == nil {
+		return ""
+	}
+	return k.recipient.String()
+}
+
 // Encrypt returns a writer whose data is complete in out after Close.
 func (k PublicKey) Encrypt(out io.Writer) (io.WriteCloser, error) {
 	if k.recipient == nil {
@@ -92,6 +101,20 @@ func ParseRecoveryKeys(text string) (keys RecoveryKeys, _ error) {
 		return nil, errors.New("it has no recovery key, which begins with AGE-SECRET-KEY-1")
 	}
 	return keys, nil
+}
+
+// PublicKey returns the public key with this tag that belongs to one of the keys, or else the zero value.
+func (k RecoveryKeys) PublicKey(tag uint32) PublicKey {
+	for _, id := range k {
+		x, ok := id.(*age.X25519Identity)
+		if !ok {
+			continue
+		}
+		if key, err := ParsePublicKey(x.Recipient().String()); err == nil && key.tag == tag {
+			return key
+		}
+	}
+	return PublicKey{}
 }
 
 // Decrypt returns a reader of the data in clear. If none of the keys fits, the error is ErrNoKey.

@@ -1,0 +1,85 @@
+package serverflags
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/backup"
+	"limpet/server"
+)
+
+// secretFlags are the flags whose values are secrets.
+var secretFlags = []string{"token", "s3-secret-key", "s3-session-token", "discovery-token", "discovery-password"}
+
+// notKeyFiles are the flags with a path that KeyFiles leaves out. The token in use may be another than the one in
+// its file.
+var notKeyFiles = []string{"data-dir", "wal-dir", "snapshot-dir", "backup", "token-file"}
+
+// Given returns the settings that r has read into c, for the backup.
+func (r *Reader) Given(c *cli.Context, all []Setting) server.Given {
+	flags := map[string]string{}
+	for name := range r.IsSet {
+		if !slices.Contains(secretFlags, name) && name != "config-file" {
+			flags[name] = c.String(name)
+		}
+	}
+	for _, s := range all {
+		value, isSet := flags[s.Name]
+		switch {
+		case s.NewerName != "":
+			delete(flags, s.Name) // the newer name has its value
+		case isSet && namesPath(s):
+			flags[s.Name] = absolutePath(value)
+		}
+	}
+	if options, isSet := flags["auth-token"]; isSet {
+		flags["auth-token"] = mapJWTKeyFiles(options, absolutePath)
+	}
+	return server.Given{Flags: flags, Files: slices.Sorted(maps.Keys(KeyFiles(flags)))}
+}
+
+// KeyFiles returns the paths of the keys and certificates that flags name, each with the name of its flag.
+func KeyFiles(flags map[string]string) map[string]string {
+	files := map[string]string{}
+	for _, s := range Settings() {
+		if namesPath(s) && flags[s.Name] != "" && !slices.Contains(notKeyFiles, s.Name) {
+			files[flags[s.Name]] = s.Name
+		}
+	}
+	mapJWTKeyFiles(flags["auth-token"], func(path string) string {
+		files[path] = "auth-token"
+		return path
+	})
+	return files
+}
+
+func namesPath(s Setting) bool {
+	f, ok := s.Flag.(*cli.StringFlag)
+	// The member ignores these two, but commands on its machine use them.
+	return ok && f.TakesFile || s.Name == "client-cert-file" || s.Name == "client-key-file"
+}
+
+// absolutePath leaves a URL and an empty value as they are.
+func absolutePath(value string) string {
+	path, err := filepath.Abs(value)
+	if err != nil || value == "" || backup.IsURL(value) {
+		return value
+	}
+	return path
+}
+
+// mapJWTKeyFiles returns the value of --auth-token with each path replaced by the result of change.
+func mapJWTKeyFiles(value string, change func(path string) string) string {
+	options := strings.Split(value, ",")
+	for i, option := range options {
+		name, path, _ := strings.Cut(option, "=")
+		if path != "" && (name == "pub-key" || name == "priv-key") {
+			options[i] = name + "=" + change(path)
+		}
+	}
+	return strings.Join(options, ",")
+}
