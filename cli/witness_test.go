@@ -76,5 +76,11 @@ func TestStatusOfAWitnessThatWaits(t *testing.T) {
 		if w.Handler().ServeHTTP(got, httptest.NewRequest(http.MethodGet, path, nil)); got.Code != want {
 			t.Errorf("%s: got %d, want %d", path, got.Code, want)
 		}
+		fromPage, refused := httptest.NewRequest(http.MethodGet, srv.URL+path, nil), httptest.NewRecorder()
+		fromPage.Header.Set("Origin", "http://other.example")
+		w.Handler().ServeHTTP(refused, fromPage)
+		if refused.Code != http.StatusForbidden {
+			t.Errorf("%s for a page of another site: got %d, want 403", path, refused.Code)
+		}
 	}
 }

@@ -74,7 +74,7 @@ func TestGatewayStreams(t *testing.T) {
 	g.websocket(streamRequest{"/v3/watch", `{"create_request":{"key":"YQ=="}}`, 1}, "/v3", "Sec-WebSocket-Protocol", "Bearer,<ann>")
 	g.websocket(streamRequest{"/v3/watch", `{"create_request":{"key":"YQ=="}}`, 1}, "/v3", "Sec-WebSocket-Protocol", "chat")
 	g.websocket(streamRequest{"/v3/watch", `{"create_request":{"key":"YQ=="}}`, 1}, "/v3", "Authorization", "<ann>")
-	g.websocket(streamRequest{"/v3/watch", `{"create_request":{"key":"YQ=="}}`, 1}, "/v3", "Origin", "http://example.org")
+	g.websocket(streamRequest{"/v3/watch", `{"create_request":{"key":"YQ=="}}`, 1}, "/v3", "Origin", "http://localhost/") // as some libraries
 	logIsJSON(t, pair.Subject)
 }
 

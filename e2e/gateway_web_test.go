@@ -14,21 +14,27 @@ import (
 )
 
 // TestWebAccess compares the effects of --cors and --host-whitelist. The text for a refused host is not
-// compared.
+// compared. Without --cors, limpet refuses requests from pages of other sites and etcd serves them, so only
+// requests without an Origin are compared then.
 func TestWebAccess(t *testing.T) {
 	t.Parallel()
 	for _, flags := range [][]string{
 		nil,
 		{"--cors=http://a:1,http://b:2"},
 		{"--cors=*", "--host-whitelist=good,127.0.0.1"},
+		{"--cors=*"},
 		{"--host-whitelist=*"},
 		{"--host-whitelist=good", "--cors=http://a:1"},
 	} {
 		t.Run(strings.Join(flags, " "), func(t *testing.T) {
 			pair := side.NewPair(t, subject(), proc.Flags(flags...))
 			g := &gateway{t: t, pair: pair}
+			origins := []string{""}
+			if strings.Contains(strings.Join(flags, " "), "--cors") {
+				origins = append(origins, "http://a:1", "http://b:2", "http://c:3", "null", "*")
+			}
 			for _, host := range []string{"", "good", "good:1", "bad", "bad:2379", "Good", "127.0.0.1", "[::1]:1"} {
-				for _, origin := range []string{"", "http://a:1", "http://b:2", "http://c:3", "null", "*"} {
+				for _, origin := range origins {
 					for _, r := range []string{"GET /version", "OPTIONS /v3/kv/range", "OPTIONS /nothing", "POST /v3/kv/range", "POST /v3beta/kv/range", "GET /health"} {
 						g.compareBrowser(r, host, origin)
 					}

@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/e2e/proc"
 	"limpet/e2e/side"
 )
 
@@ -49,9 +50,9 @@ func TestHTTP(t *testing.T) {
 	t.Run("healthy again", func(t *testing.T) { compareHealth(t, pair) })
 }
 
-// TestCORS compares the headers for browsers.
+// TestCORS compares the headers for browsers. --cors=* is etcd's default, and not limpet's.
 func TestCORS(t *testing.T) {
-	pair := side.NewPair(t, subject())
+	pair := side.NewPair(t, subject(), proc.Flags("--cors=*"))
 	for _, method := range []string{"GET", "POST", "OPTIONS"} {
 		for _, path := range []string{"/version", "/health", "/nothing"} {
 			for _, header := range []map[string]string{nil, {"Origin": "http://example.org"}} {

@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/server/clientport"
+	"limpet/internal/crosssite"
 	"limpet/server/datadir"
 )
 
@@ -64,7 +65,7 @@ func (s *Server) openAdmin() {
 	mux.HandleFunc("POST "+flushPath, s.adminAction(s.flush))
 	mux.HandleFunc("POST "+filesPath, s.adminFiles)
 	mux.HandleFunc("POST "+endPath, s.adminAction(s.endBackup))
-	s.serveHTTP(l, mux)
+	s.serveHTTP(l, crosssite.Guard{}.Wrap(mux)) // ssh can forward a port to a socket file
 }
 
 // listenAdmin opens the admin socket. The caller has locked the data directory, so a socket that is there belongs to no

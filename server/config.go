@@ -82,12 +82,15 @@ type Config struct {
 	Snapshots Snapshots
 	Backup    Backup
 
-	CORS          []string // origins of web pages that may send requests; empty or *: all
-	HostWhitelist []string // host names that clients without TLS may use; empty or *: all
+	// CORS has the origins of web pages that may send requests. Empty: no page of another site; *: all.
+	CORS []string
+	// HostWhitelist has the host names that clients without TLS may use. Empty: programs may use any name, and
+	// browsers the names of the console; *: all.
+	HostWhitelist []string
 
 	UI         bool     // serve the console
 	UIWritable bool     // the console may change keys without authentication, also for other machines
-	UIHosts    []string // further names by which browsers may call the console without TLS
+	UIHosts    []string // further names by which browsers may call the member without TLS
 
 	Gateway bool // serve JSON over HTTP
 	V2      bool // serve etcd's v2 API
@@ -173,8 +176,6 @@ func DefaultConfig() Config {
 		CompareEvery:            24 * time.Hour,
 		Snapshots:               Snapshots{Schedule: "0 */12 * * *", Retention: 5, Name: "scheduled", Compress: true, S3: backup.DefaultS3()},
 		Backup:                  Backup{Interval: 10 * time.Second, Generation: 24 * time.Hour, Retention: 7},
-		CORS:                    []string{"*"},
-		HostWhitelist:           []string{"*"},
 		Gateway:                 true,
 		UI:                      true,
 		V2:                      true,

@@ -5,13 +5,13 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 
 	"limpet/api/console"
 	"limpet/api/ops"
 	"limpet/backup"
+	"limpet/internal/crosssite"
 	"limpet/server/clientport"
 	"limpet/trust"
 )
@@ -50,10 +50,7 @@ func (s *Server) newConsole() *console.Console {
 // consoleHosts returns the names of this member that no stranger controls: those that an operator has given, and the
 // hostname, also in the domains that are reserved for local networks.
 func (c *Config) consoleHosts() []string {
-	hosts := slices.Concat(c.UIHosts, c.HostWhitelist)
-	if name, err := os.Hostname(); err == nil {
-		hosts = append(hosts, name, name+".local", name+".home.arpa", name+".internal")
-	}
+	hosts := slices.Concat(c.UIHosts, c.HostWhitelist, crosssite.MachineNames())
 	for _, text := range c.AdvertiseClientURLs {
 		if u, err := url.Parse(text); err == nil {
 			hosts = append(hosts, u.Host)

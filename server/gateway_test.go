@@ -142,7 +142,9 @@ func TestWebsocketInvalidMessages(t *testing.T) {
 // TestWebsocketToken checks that a websocket can send its token as a subprotocol or in a cookie. A cookie
 // only counts if the page comes from the same host.
 func TestWebsocketToken(t *testing.T) {
-	m := start(t, newConfig(t))
+	cfg := newConfig(t)
+	cfg.CORS = []string{"*"}
+	m := start(t, cfg)
 	authc := pb.NewAuthClient(m.conn)
 	for _, err := range []error{
 		errorOf(authc.UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "root", Password: "pw"})),

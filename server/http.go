@@ -9,10 +9,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"limpet/api/ops"
+	"limpet/internal/crosssite"
 	"limpet/server/clientport"
 )
 
@@ -22,7 +24,8 @@ func (s *Server) openHTTP(context.Context) error {
 	early := ops.Early(s.local.WaitingFor, report)
 	if s.metricsPort != nil {
 		_ = s.metricsPort.GRPC.Close() // refuses gRPC
-		s.serveHTTP(s.metricsPort.HTTP, s.addHandler(early, func() http.Handler { return ops.MetricsHandler(s.health) }))
+		metrics := s.addHandler(early, func() http.Handler { return ops.MetricsHandler(s.health) })
+		s.serveHTTP(s.metricsPort.HTTP, s.refuseOtherSites(metrics))
 	}
 	all := func() http.Handler {
 		var h http.Handler = ops.Handler(s.health, report, s.cfg.Pprof, ops.Who{Root: s.api.RootHTTP, Known: s.api.KnownHTTP})
@@ -39,7 +42,7 @@ func (s *Server) openHTTP(context.Context) error {
 		}
 		return s.gateway.WithFallback(h)
 	}
-	s.serveHTTP(s.httpPort.HTTP, confineBrowsers(s.cfg.httpAccess().Guard(s.addHandler(early, all))))
+	s.serveHTTP(s.httpPort.HTTP, s.guardClientHTTP(s.addHandler(early, all)))
 	if s.httpPort != s.clientPort {
 		_ = s.httpPort.GRPC.Close() // each port refuses the protocol of the other
 		_ = s.clientPort.HTTP.Close()
@@ -49,7 +52,36 @@ func (s *Server) openHTTP(context.Context) error {
 
 // httpAccess returns which web pages and host names may use clients' HTTP.
 func (c *Config) httpAccess() *ops.Access {
-	return &ops.Access{Origins: c.CORS, Hosts: c.HostWhitelist}
+	return &ops.Access{Origins: c.CORS, Hosts: c.HostWhitelist, OnlyPrograms: len(c.CORS) == 0}
+}
+
+// guardClientHTTP returns the handler of the client port. The console refuses other sites by itself, also those in
+// --cors, and explains that on a page of its own.
+func (s *Server) guardClientHTTP(pages *startupHandler) http.Handler {
+	inner := confineBrowsers(s.cfg.httpAccess().Guard(pages))
+	guarded := s.refuseOtherSites(inner)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		hasConsole := s.cfg.UI && pages.ready.Load()
+		if hasConsole && strings.HasPrefix(r.URL.Path, ops.ConsolePath) {
+			inner.ServeHTTP(w, r)
+			return
+		}
+		guarded.ServeHTTP(w, r)
+	})
+}
+
+// refuseOtherSites returns a handler that calls next, unless a browser has sent the request for another site.
+func (s *Server) refuseOtherSites(next http.Handler) http.Handler {
+	guard := crosssite.Guard{
+		Origins:    s.cfg.CORS,
+		OriginHint: "To allow a site, start the member with its origin in --cors.",
+		Hosts:      s.cfg.consoleHosts(),
+		HostHint:   "Or start the member with this name in --ui-hosts.",
+	}
+	if s.cfg.UI {
+		guard.Entries = []string{"/", strings.TrimSuffix(ops.ConsolePath, "/"), ops.ConsolePath}
+	}
+	return guard.Wrap(next)
 }
 
 // startupHandler serves before until finish, and then what build returns.
@@ -61,7 +93,7 @@ type startupHandler struct {
 	http.Handler             // from build
 }
 
-func (s *Server) addHandler(before http.Handler, build func() http.Handler) http.Handler {
+func (s *Server) addHandler(before http.Handler, build func() http.Handler) *startupHandler {
 	h := &startupHandler{before: before, build: build}
 	s.handlers = append(s.handlers, h)
 	return h

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"limpet/internal/crosssite"
 	"limpet/witness/link"
 )
 
@@ -108,7 +109,7 @@ func (w *Witness) Handler() http.Handler {
 		writeJSON(out, code, map[string]string{"health": strconv.FormatBool(s.Trouble() == ""), "reason": s.Trouble()}) // as a member
 	})
 	mux.HandleFunc("GET /metrics", w.serveMetrics)
-	return mux
+	return crosssite.Guard{Hosts: crosssite.MachineNames()}.Wrap(mux)
 }
 
 func writeJSON(out http.ResponseWriter, code int, v any) {

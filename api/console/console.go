@@ -14,6 +14,7 @@ import (
 	"limpet/api/ops"
 	"limpet/backup"
 	"limpet/cluster"
+	"limpet/internal/crosssite"
 	"limpet/raftfsm"
 	"limpet/sqlstore"
 	"limpet/watch"
@@ -106,9 +107,8 @@ func (c *Console) WithFallback(other http.Handler) http.Handler {
 
 func (c *Console) serve(w http.ResponseWriter, r *http.Request, name string) {
 	setSecurityHeaders(w.Header(), r)
-	if !c.allowsHost(r) {
-		http.Error(w, fmt.Sprintf("limpet: the console does not answer to the name %.100q without TLS, since another site could have pointed that name here. "+
-			"Use the member's address, or start it with this name in --ui-hosts.", hostOf(r)), http.StatusMisdirectedRequest)
+	if !crosssite.AllowsHost(r, c.cfg.Hosts) {
+		crosssite.RefuseHost(w, r, "the console", "Or start the member with this name in --ui-hosts.")
 		return
 	}
 	if strings.HasPrefix(name, "static/") && serveStatic(w, r, name) {

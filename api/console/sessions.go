@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"limpet/api/ops"
+	"limpet/internal/crosssite"
 	"limpet/auth"
 	"limpet/login"
 )
@@ -114,7 +115,7 @@ type loginForm struct {
 }
 
 func (q *request) logIn() (*page, error) {
-	form := &loginForm{Next: ops.ConsolePath, User: q.http.PostFormValue("user"), Plain: q.http.TLS == nil && !isLoopbackHost(hostOf(q.http))}
+	form := &loginForm{Next: ops.ConsolePath, User: q.http.PostFormValue("user"), Plain: q.http.TLS == nil && !isLoopbackHost(crosssite.Host(q.http))}
 	if u, err := url.Parse(q.text("next")); err == nil {
 		if r := strings.TrimPrefix(u.Path, ops.ConsolePath); strings.Trim(r, "abcdefghijklmnopqrstuvwxyz") == "" {
 			form.Next = (&url.URL{Path: ops.ConsolePath + r, RawQuery: u.RawQuery}).String()

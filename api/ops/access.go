@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
+
+	"limpet/internal/crosssite"
 )
 
 // anything in a list means all origins, or all hosts.
@@ -20,30 +21,26 @@ const ConsolePath = "/ui/"
 type Access struct {
 	Origins []string // whose pages may read answers, as http://host:port, or anything
 	Hosts   []string // names by which clients without TLS may call this member, or anything
+
+	// OnlyPrograms leaves the CORS headers out of answers to browsers. A page of another site could otherwise read
+	// such an answer from the browser's cache, without a request that could be refused.
+	OnlyPrograms bool
 }
 
 func contains(list []string, what string) bool {
 	return len(list) == 0 || slices.Contains(list, anything) || slices.Contains(list, what)
 }
 
-// allowsOrigin reports whether pages of origin may read answers. Browsers leave the usual port out of an
-// origin, and the list has it.
+// allowsOrigin reports whether pages of origin may read answers.
 func (a *Access) allowsOrigin(origin string) bool {
-	return contains(a.Origins, origin) ||
-		strings.HasPrefix(origin, "http://") && contains(a.Origins, origin+":80") ||
-		strings.HasPrefix(origin, "https://") && contains(a.Origins, origin+":443")
+	return len(a.Origins) == 0 || crosssite.ListsOrigin(a.Origins, origin)
 }
 
 // MayConnect reports whether r may open a websocket. If Origins are listed, r has to come from a page of one
 // of them, or of this host. Without this check every page could read what is sent over a websocket, as it can
 // with etcd.
 func (a *Access) MayConnect(r *http.Request) bool {
-	origin := r.Header.Get("Origin")
-	if origin == "" || a.allowsOrigin(origin) {
-		return true
-	}
-	u, err := url.Parse(origin)
-	return err == nil && strings.EqualFold(u.Host, r.Host)
+	return a.allowsOrigin(r.Header.Get("Origin")) || crosssite.NamesOwnHost(r, "Origin")
 }
 
 // Guard returns a handler that refuses requests that a does not allow, and calls next for the others. It adds
@@ -75,6 +72,9 @@ func (a *Access) Guard(next http.Handler) http.Handler {
 
 // allowedOrigin returns the origin whose pages may read the answer to r, or "".
 func (a *Access) allowedOrigin(r *http.Request) string {
+	if a.OnlyPrograms && crosssite.IsFromPage(r) {
+		return ""
+	}
 	if contains(a.Origins, anything) {
 		return anything
 	}
