@@ -15,7 +15,8 @@ import (
 )
 
 // Snapshots are compressed with zstd. On one core of a small board it takes a fifth of the time of gzip, and
-// the program already contains it for the metrics. Files that somebody has compressed with gzip can be read, too.
+// the program already contains it for the metrics. Files that somebody has compressed with gzip can be read, too,
+// and so can the zip files of k3s.
 
 const (
 	zstdMagic = "\x28\xb5\x2f\xfd"
@@ -30,7 +31,7 @@ const (
 	minSavedPercent = 10
 )
 
-// detectCompression returns "zstd" or "gzip" if the file begins like a file of that format, and "" otherwise.
+// detectCompression returns "zstd", "gzip" or "zip" if the file begins like a file of that format, and "" otherwise.
 // It leaves the file at its beginning.
 func detectCompression(in io.ReadSeeker) (string, error) {
 	head := make([]byte, 4)
@@ -46,6 +47,8 @@ func detectCompression(in io.ReadSeeker) (string, error) {
 		return "zstd", nil
 	case bytes.HasPrefix(head, []byte(gzipMagic)):
 		return "gzip", nil
+	case string(head) == zipMagic:
+		return "zip", nil
 	}
 	return "", nil
 }
@@ -62,7 +65,10 @@ func compress(ctx context.Context, out io.Writer, in io.Reader, progress Progres
 }
 
 // newDecompressor returns a reader of the uncompressed data. kind is a result of detectCompression.
-func newDecompressor(kind string, in io.Reader) (io.ReadCloser, error) {
+func newDecompressor(kind string, in *countingReader) (io.ReadCloser, error) {
+	if kind == "zip" {
+		return openZip(in, in.size)
+	}
 	if kind == "gzip" {
 		return gzip.NewReader(in)
 	}
@@ -88,6 +94,9 @@ func (c *Contents) unpackTo(ctx context.Context, in *os.File, size int64, out *p
 func (c *Contents) unpack(ctx context.Context, in *os.File, size int64, out io.Writer, progress Progress) error {
 	counted := &countingReader{r: in, size: size, progress: progress}
 	z, err := newDecompressor(c.Compressed, counted)
+	if errors.Is(err, ErrDamaged) {
+		return err
+	}
 	if err != nil {
 		return damagedf("invalid %s header: %v", c.Compressed, err)
 	}
@@ -122,7 +131,7 @@ func (c *Contents) finishUnpack(w *tailWriter, out io.Writer) error {
 
 // countingReader reports how much was read, and remembers a read error of the disk.
 type countingReader struct {
-	r          io.Reader
+	r          *os.File
 	done, size int64
 	err        error
 	progress   Progress
@@ -130,9 +139,15 @@ type countingReader struct {
 
 // Read implements io.Reader.
 func (c *countingReader) Read(p []byte) (int, error) {
-	n, err := c.r.Read(p)
+	return c.count(c.r.Read(p))
+}
+
+// ReadAt implements io.ReaderAt.
+func (c *countingReader) ReadAt(p []byte, at int64) (int, error) { return c.count(c.r.ReadAt(p, at)) }
+
+func (c *countingReader) count(n int, err error) (int, error) {
 	c.done += int64(n)
-	c.progress.report(c.done, c.size)
+	c.progress.report(min(c.done, c.size), c.size)
 	if err != nil && !errors.Is(err, io.EOF) {
 		c.err = err
 	}

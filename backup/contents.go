@@ -12,7 +12,9 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 
+	"limpet/internal/encryption"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -42,8 +44,12 @@ type Contents struct {
 	Keys       int      `json:"keys,omitempty"` // number of keys; 0 if they were not counted
 	Cluster    string   `json:"cluster_id"`
 	Members    []string `json:"members"` // names of the members
-	Digest     string   `json:"-"`       // hash of everything except the raft index; stays the same while no data changes
+	Encrypted  bool     `json:"encrypted,omitempty"`
+	Etcd       bool     `json:"etcd,omitempty"` // it is a snapshot of etcd, of which Open checks only the hash
+	Digest     string   `json:"-"`              // hash of everything except the raft index; stays the same while no data changes
 }
+
+func (c *Contents) position() Position { return Position{c.Revision, c.Compacted, c.Index} }
 
 // Database is the uncompressed database of a snapshot, in a file that nobody writes to.
 type Database struct {
@@ -68,11 +74,21 @@ func (d *Database) CountKeys() (int, error) { return sqlstore.CountKeys(d.Path) 
 // compressed snapshot is unpacked into the folder spool. If the snapshot itself is wrong, the error is
 // ErrDamaged.
 func Open(ctx context.Context, file, spool string, progress Progress) (*Contents, *Database, error) {
-	return open(ctx, file, file, spool, progress)
+	return Opening{Title: file, Spool: spool, Progress: progress}.Open(ctx, file)
 }
 
-// open does the same for a file that errors call title.
-func open(ctx context.Context, file, title, spool string, progress Progress) (*Contents, *Database, error) {
+// Opening has the settings for reading a snapshot.
+type Opening struct {
+	Title    string // what errors call the snapshot
+	Spool    string // folder for the decrypted and the unpacked snapshot
+	Progress Progress
+	Keys     encryption.RecoveryKeys // without any, the error for an encrypted snapshot is a *NoKeyError
+	// Etcd accepts a snapshot of etcd, too. The file of its Database is the uncompressed snapshot, with its hash.
+	Etcd bool
+}
+
+// Open does the same as the function Open, with these settings.
+func (o Opening) Open(ctx context.Context, file string) (*Contents, *Database, error) {
 	in, err := os.Open(file)
 	if err != nil {
 		return nil, nil, err
@@ -88,36 +104,64 @@ func open(ctx context.Context, file, title, spool string, progress Progress) (*C
 	if wal, err := os.Stat(file + "-wal"); err == nil && wal.Size() > 0 {
 		return nil, nil, fmt.Errorf("%s is incomplete: the newest changes are in %s-wal; take a snapshot of the member that it belongs to, or start and stop that member first", file, file)
 	}
+	if isEncrypted(in) {
+		return o.openEncrypted(ctx, in, info.Size())
+	}
+	return o.openClear(ctx, in, info.Size())
+}
+
+// openClear does the work of Open for a snapshot of size bytes that is not encrypted.
+func (o Opening) openClear(ctx context.Context, in *os.File, size int64) (*Contents, *Database, error) {
 	kind, err := detectCompression(in)
 	if err != nil {
 		return nil, nil, err
 	}
-	c := &Contents{Kept: info.Size(), Compressed: kind}
-	d := &Database{Path: file}
+	c := &Contents{Kept: size, Compressed: kind}
+	d := &Database{Path: in.Name()}
 	if kind == "" {
-		err = c.copyDatabase(ctx, in, info.Size(), io.Discard, progress)
-	} else if d.unpacked, err = newPart(spool); err == nil {
+		err = c.copyDatabase(ctx, in, size, io.Discard, o.Progress)
+	} else if d.unpacked, err = newPart(o.Spool); err == nil {
 		d.Path = d.unpacked.Name()
-		err = c.unpackTo(ctx, in, info.Size(), d.unpacked, progress)
+		err = c.unpackTo(ctx, in, size, d.unpacked, o.Progress)
 	}
 	if c.Hashed && kind == "" {
 		d.Tail = hashBytes
 	}
 	if isDiskFull(err) {
-		err = fmt.Errorf("the disk of %s has no room for the unpacked snapshot and the space that must stay free: make room, or give another folder with --temp-dir (%w)", spool, err)
+		err = fmt.Errorf("the disk of %s has no room for the unpacked snapshot and the space that must stay free: make room, or give another folder with --temp-dir (%w)", o.Spool, err)
 	}
-	if err == nil {
+	c.Etcd = o.Etcd && isBolt(d.Path)
+	switch {
+	case err == nil && c.Etcd:
+		err = c.shareEtcdFile(d)
+	case err == nil:
 		err = c.readDatabase(ctx, d)
-	} else if errors.Is(err, ErrDamaged) {
+	case errors.Is(err, ErrDamaged) && !c.Etcd:
 		err = c.explainDamage(ctx, d, err)
 	}
 	if err != nil {
-		return nil, nil, errors.Join(withFile(title, err), d.Close())
+		return nil, nil, errors.Join(withFile(o.Title, err), d.Close())
 	}
 	return c, d, nil
 }
 
-// IsCompressed reports whether Open would unpack the file.
+// shareEtcdFile prepares an unpacked snapshot of etcd for package migrate, which expects the hash at its end, and
+// locks it for reading. A shared lock also keeps other processes from removing the file.
+func (c *Contents) shareEtcdFile(d *Database) error {
+	if d.unpacked == nil {
+		return nil
+	}
+	if c.Hashed {
+		sum, _ := hex.DecodeString(c.SHA256) // checkHash has encoded it
+		if _, err := d.unpacked.Write(sum); err != nil {
+			return err
+		}
+		d.Tail = hashBytes
+	}
+	return syscall.Flock(int(d.unpacked.Fd()), syscall.LOCK_SH)
+}
+
+// IsCompressed reports whether Open would unpack or decrypt the file.
 func IsCompressed(file string) (bool, error) {
 	in, err := os.Open(file)
 	if err != nil {
@@ -125,7 +169,7 @@ func IsCompressed(file string) (bool, error) {
 	}
 	defer func() { _ = in.Close() }() // it was only read
 	kind, err := detectCompression(in)
-	return kind != "", err
+	return kind != "" || isEncrypted(in), err
 }
 
 // withFile adds the file's name to an ErrDamaged, once.
@@ -239,9 +283,16 @@ func isBolt(path string) bool {
 		return false
 	}
 	defer func() { _ = f.Close() }()
-	head := make([]byte, 20)
+	head := make([]byte, headBytes)
 	_, err = io.ReadFull(f, head)
-	return err == nil && bytes.Equal(head[16:], []byte{0xed, 0xda, 0x0c, 0xed})
+	return err == nil && isBoltHead(head)
+}
+
+// headBytes is how many bytes of a database tell its kind.
+const headBytes = 20
+
+func isBoltHead(head []byte) bool {
+	return bytes.Equal(head[16:headBytes], []byte{0xed, 0xda, 0x0c, 0xed})
 }
 
 // copyBufferBytes is how much copyAll copies before it checks the context again.

@@ -13,7 +13,7 @@ func (f *Fetched) Path() string { return f.file.Name() }
 
 // Open does the same as the function Open. Errors call the snapshot title.
 func (f *Fetched) Open(ctx context.Context, title, spool string, progress Progress) (*Contents, *Database, error) {
-	return open(ctx, f.Path(), title, spool, progress)
+	return Opening{Title: title, Spool: spool, Progress: progress}.Open(ctx, f.Path())
 }
 
 // Drop removes the file.

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,6 +23,10 @@ type KeeperConfig struct {
 	Bucket    Place // where the member uploads snapshots while it leads; nil: no uploads
 	Retention int   // number of snapshots of the series to keep, in each place
 	Compress  bool
+	// PublicKey returns the key for the next snapshot, or ""; nil: none. With a key, uploads are encrypted, and
+	// so are the snapshots in Dir, unless it is in DataDir.
+	PublicKey func() string
+	DataDir   string
 
 	Source   Source
 	Position func() Position
@@ -166,8 +171,12 @@ func (k *Keeper) run(ctx context.Context) (o Outcome) {
 	series := k.cfg.Series()
 	// Incomplete files are removed first, since the new snapshot may need their space.
 	o.Cleanup = k.cfg.Dir.Tidy(ctx, series)
+	var use keyUse
+	if use, o.Err = k.readKey(); o.Err != nil {
+		return o
+	}
 	var state seriesState
-	if state, o.Taken, o.Err = k.takeIfChanged(ctx, series); o.Err != nil {
+	if state, o.Taken, o.Err = k.takeIfChanged(ctx, series, use); o.Err != nil {
 		return o
 	}
 	o.Snapshot = state.Snapshot
@@ -178,7 +187,7 @@ func (k *Keeper) run(ctx context.Context) (o Outcome) {
 		return o
 	}
 	var uploaded bool
-	if uploaded, o.Err = k.upload(ctx, state); uploaded {
+	if uploaded, o.Err = k.upload(ctx, state, use); uploaded {
 		o.Cleanup = errors.Join(o.Cleanup, k.cfg.Bucket.Tidy(ctx, series), k.prune(ctx, k.cfg.Bucket, series))
 	}
 	return o
@@ -196,6 +205,10 @@ type seriesState struct {
 	Position Position `json:"position"`
 	Digest   string   `json:"digest"`
 	Uploaded string   `json:"uploaded,omitempty"` // name of the last uploaded snapshot
+
+	UploadedBytes int64  `json:"uploaded_bytes,omitempty"` // its size in the bucket; 0: as in the folder
+	Key           uint32 `json:"key,omitempty"`            // tag of the public key when Snapshot was taken
+	Encrypted     bool   `json:"encrypted,omitempty"`      // Snapshot is encrypted in the folder
 }
 
 // readState returns the stored state, or the zero value if there is none or the folder no longer has that
@@ -224,17 +237,17 @@ func (k *Keeper) writeState(state seriesState) error {
 
 // takeIfChanged takes a snapshot into the folder, unless the newest one there has the same data as the
 // member.
-func (k *Keeper) takeIfChanged(ctx context.Context, series string) (state seriesState, taken bool, err error) {
+func (k *Keeper) takeIfChanged(ctx context.Context, series string, use keyUse) (state seriesState, taken bool, err error) {
 	state = k.readState()
+	if state.Key != use.key.Tag() || state.Encrypted != use.inFolder {
+		state = seriesState{} // the newest snapshot must be one for the current key
+	}
 	at := k.cfg.Position()
 	if state.Snapshot.Name != "" && state.Position == at {
 		return state, false, nil
 	}
-	t, err := Take(ctx, Taking{
-		Source: k.cfg.Source, Spool: k.cfg.Dir.Path, Compress: k.cfg.Compress,
-		// The raft index also grows with entries that change no data, such as those of elections.
-		Wanted: func(c *Contents) bool { return c.Digest != state.Digest },
-	})
+	// The raft index also grows with entries that change no data, such as those of elections.
+	t, err := k.take(ctx, use, func(c *Contents) bool { return c.Digest != state.Digest })
 	if err != nil {
 		return state, false, err
 	}
@@ -247,7 +260,7 @@ func (k *Keeper) takeIfChanged(ctx context.Context, series string) (state series
 	if err != nil {
 		return state, false, err
 	}
-	state = seriesState{Snapshot: s, Position: Position{c.Revision, c.Compacted, c.Index}, Digest: c.Digest, Uploaded: state.Uploaded}
+	state = seriesState{Snapshot: s, Position: c.position(), Digest: c.Digest, Key: use.key.Tag(), Encrypted: c.Encrypted}
 	return state, true, k.writeState(state)
 }
 
@@ -284,25 +297,27 @@ func (k *Keeper) prune(ctx context.Context, p Place, series string) error {
 // upload stores the newest snapshot of the folder in the bucket, unless it is there. It always asks the
 // bucket, since somebody may have removed an uploaded snapshot. uploaded means that the snapshot is in the
 // bucket now, and was not known to be there before.
-func (k *Keeper) upload(ctx context.Context, state seriesState) (uploaded bool, err error) {
+func (k *Keeper) upload(ctx context.Context, state seriesState, use keyUse) (uploaded bool, err error) {
 	all, err := k.cfg.Bucket.List(ctx)
 	if err != nil {
 		return false, err
 	}
-	file, name := k.cfg.Dir.File(state.Snapshot.Name), state.Snapshot.Name
+	name := state.uploadName()
 	i := slices.IndexFunc(all, func(s Snapshot) bool { return s.Name == name })
-	if i >= 0 && state.Uploaded == name && all[i].Bytes == state.Snapshot.Bytes {
+	if i >= 0 && state.Uploaded == name && all[i].Bytes == cmp.Or(state.UploadedBytes, state.Snapshot.Bytes) {
 		return false, nil
 	}
+	var stored Snapshot
 	if i >= 0 {
 		// Either this member uploaded it and crashed before it wrote the state, or it belongs to somebody else
 		// and must stay.
-		if err := compareWithFile(ctx, k.cfg.Bucket, file, all[i]); err != nil {
+		stored = all[i]
+		if err := k.compareUpload(ctx, state, stored); err != nil {
 			return false, fmt.Errorf("%s already exists and is not this member's: if another cluster has a member of the same name, give each cluster its own --s3-folder: %w", all[i].Location, err)
 		}
-	} else if _, err := Upload(ctx, k.cfg.Bucket, file, name, nil); err != nil {
+	} else if stored, err = k.uploadCopy(ctx, state, use); err != nil {
 		return false, err
 	}
-	state.Uploaded = state.Snapshot.Name
+	state.Uploaded, state.UploadedBytes = name, stored.Bytes
 	return true, k.writeState(state)
 }

@@ -392,13 +392,13 @@ func TestUploadReadBack(t *testing.T) {
 	}
 	// The member may crash after an upload, before it writes its state. Or another cluster uses the bucket.
 	n := k.readState()
-	if _, err := k.upload(t.Context(), n); err != nil || k.bucket.puts != 2 {
+	if _, err := k.upload(t.Context(), n, keyUse{}); err != nil || k.bucket.puts != 2 {
 		t.Errorf("the same is there: %v after %d uploads", err, k.bucket.puts)
 	}
 	if err := os.WriteFile(k.bucket.File(n.Snapshot.Name), []byte("another"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := k.upload(t.Context(), n); err == nil || !strings.Contains(err.Error(), "is not this member's") || len(k.names(k.bucket)) != 1 {
+	if _, err := k.upload(t.Context(), n, keyUse{}); err == nil || !strings.Contains(err.Error(), "is not this member's") || len(k.names(k.bucket)) != 1 {
 		t.Errorf("another is there: %v", err)
 	}
 }

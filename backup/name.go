@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,10 @@ const partSuffix = ".part"
 // zstdSuffix ends the names of compressed snapshots, for people who read them. limpet itself detects the
 // compression by the first bytes.
 const zstdSuffix = ".zst"
+
+// k3sZipName matches the names of k3s's compressed snapshots, but not those of other zip files, such as
+// photos-2024.zip.
+var k3sZipName = regexp.MustCompile(`-[0-9]{10}\.zip$`)
 
 // Snapshot describes a snapshot in a Place.
 type Snapshot struct {
@@ -105,6 +110,9 @@ func fileName(series string, at time.Time, compressed bool) string {
 // parseName is the inverse of fileName. It returns false if the name is not one of a snapshot.
 func parseName(name string) (Snapshot, bool) {
 	stem, compressed := strings.CutSuffix(name, zstdSuffix)
+	if k3sZipName.MatchString(name) {
+		stem, compressed = strings.TrimSuffix(name, ".zip"), true
+	}
 	series, text, ok := cutLastDash(stem)
 	if !ok || !validName(name) {
 		return Snapshot{}, false

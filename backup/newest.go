@@ -17,6 +17,18 @@ import (
 //
 // If there are several series, note says what was chosen and why.
 func Newest(ctx context.Context, p Place, spool string) (s Snapshot, note string, err error) {
+	return NewestBy(ctx, p, func(file string) (int64, error) {
+		c, db, err := Open(ctx, file, spool, nil)
+		if err != nil {
+			return 0, err
+		}
+		return c.Revision, db.Close()
+	})
+}
+
+// NewestBy does the same as Newest, and calls revisionOf to check a snapshot in a folder and get its revision.
+// If that returns a *NoKeyError, the snapshot counts with the revision in it.
+func NewestBy(ctx context.Context, p Place, revisionOf func(file string) (int64, error)) (s Snapshot, note string, err error) {
 	all, err := p.List(ctx)
 	if err != nil {
 		return Snapshot{}, "", err
@@ -34,7 +46,7 @@ func Newest(ctx context.Context, p Place, spool string) (s Snapshot, note string
 		return newest[0], "", nil
 	}
 	if d, ok := p.(Dir); ok {
-		return newestByRevision(ctx, d, newest, spool)
+		return newestByRevision(ctx, d, newest, revisionOf)
 	}
 	s = slices.MaxFunc(newest, func(a, b Snapshot) int { return cmp.Or(a.Modified.Compare(b.Modified), a.Created.Compare(b.Created)) })
 	return s, fmt.Sprintf("took %s: of the snapshots from %s, it was stored last", s.Name, describeChoice(newest)), nil
@@ -57,11 +69,14 @@ func describeChoice(newest []Snapshot) string {
 
 // newestByRevision returns the snapshot with the highest revision. newest has one snapshot of each series,
 // the latest by its clock first.
-func newestByRevision(ctx context.Context, d Dir, newest []Snapshot, spool string) (best Snapshot, note string, err error) {
+func newestByRevision(ctx context.Context, d Dir, newest []Snapshot, revisionOf func(string) (int64, error)) (best Snapshot, note string, err error) {
 	highest := int64(-1)
 	damaged := ""
 	for _, s := range newest {
-		c, db, err := Open(ctx, d.File(s.Name), spool, nil)
+		revision, err := revisionOf(d.File(s.Name))
+		if noKey, ok := errors.AsType[*NoKeyError](err); ok {
+			revision, err = noKey.Contents.Revision, nil
+		}
 		if errors.Is(err, ErrDamaged) && ctx.Err() == nil {
 			damaged += fmt.Sprintf("; %s is damaged and was skipped", s.Name)
 			continue
@@ -69,11 +84,8 @@ func newestByRevision(ctx context.Context, d Dir, newest []Snapshot, spool strin
 		if err != nil {
 			return Snapshot{}, "", err
 		}
-		if err := db.Close(); err != nil {
-			return Snapshot{}, "", err
-		}
-		if c.Revision > highest {
-			best, highest = s, c.Revision
+		if revision > highest {
+			best, highest = s, revision
 		}
 	}
 	if highest < 0 {

@@ -44,7 +44,7 @@ func (t *Taken) NameIn(all []Snapshot, series string, now time.Time) string {
 			now = s.Created.Add(time.Second)
 		}
 	}
-	return fileName(series, now, t.Contents.Compressed != "")
+	return fileName(series, now, t.Contents.Compressed != "" && !t.Contents.Encrypted)
 }
 
 // Drop removes the file.
@@ -115,7 +115,7 @@ func (t *Taking) receive(ctx context.Context, raw *part) (*Contents, error) {
 	if err := t.Source(ctx, size, w); err != nil {
 		return nil, err
 	}
-	c, d, err := open(ctx, raw.Name(), "", t.Spool, nil)
+	c, d, err := Opening{Spool: t.Spool}.Open(ctx, raw.Name())
 	switch {
 	case errors.Is(err, ErrDamaged):
 		return nil, fmt.Errorf("the member sent a damaged snapshot: %w", err)
