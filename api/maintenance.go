@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"limpet/internal/snapshotcall"
 	"limpet/raftfsm"
 	"limpet/txn"
 )
@@ -65,6 +66,9 @@ func (m *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	s := m.s
 	if err := s.checkKnown(ctx); err != nil {
 		return nil, err
+	}
+	if s.cfg.BackupPublicKey != nil {
+		snapshotcall.AnswerKey(ctx, s.cfg.BackupPublicKey)
 	}
 	st, size := s.cfg.Node.Status(), s.cfg.Store.Stats()
 	resp := &pb.StatusResponse{
@@ -128,7 +132,8 @@ func (m *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 // snapshotChunk is the size of a message of a snapshot.
 const snapshotChunk = 32 << 10
 
-// Snapshot implements pb.MaintenanceServer. It sends the database as one SQLite file, and then its SHA-256.
+// Snapshot implements pb.MaintenanceServer. It sends the database as one SQLite file, or in etcd's format
+// if Config.EtcdImage is set, and then its SHA-256.
 func (m *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
 	if err := m.s.checkAdmin(out.Context()); err != nil {
 		return err
@@ -141,7 +146,11 @@ func (m *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 		cancel()
 	}
 	w := &snapshotWriter{out: out, sum: sha256.New()}
-	err := m.s.cfg.Store.Image(out.Context(), func(n int64) error { w.left = n; return nil }, w)
+	image := m.s.cfg.Store.Image
+	if m.s.cfg.EtcdImage != nil && !snapshotcall.WantsOwnFormat(out.Context()) {
+		image = m.s.cfg.EtcdImage
+	}
+	err := image(out.Context(), func(n int64) error { w.left = n; return nil }, w)
 	if err == nil {
 		err = w.finish()
 	}

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"time"
 
@@ -44,6 +45,11 @@ type Config struct {
 
 	// Connected returns since when there has always been a connection to a member; zero: there is none.
 	Connected func(member uint64) time.Time
+
+	// EtcdImage does the same as Store.Image, in etcd's format; nil: clients get snapshots in limpet's format.
+	EtcdImage func(ctx context.Context, size func(bytes int64) error, w io.Writer) error
+	// BackupPublicKey returns the key that limpet snapshot save is to encrypt with, or "". It may be nil.
+	BackupPublicKey func() string
 
 	CertUsers       bool          // the certificate of a client has the name of its user
 	RelaxedReconfig bool          // do not protect the quorum when members change

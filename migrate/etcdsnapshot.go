@@ -60,11 +60,17 @@ type EtcdSnapshot struct {
 // again afterwards. The memory grows by some bytes for each key that exists, but not with the history or the
 // size of the values.
 func WriteEtcd(ctx context.Context, database string, out *os.File, progress Progress) (*EtcdSnapshot, error) {
+	return WriteEtcdAs(ctx, database, out, etcdStorageVersion, progress)
+}
+
+// WriteEtcdAs does the same as WriteEtcd, with another storage version, such as 3.7.0. An etcd that is older than
+// this version refuses the data.
+func WriteEtcdAs(ctx context.Context, database string, out *os.File, version string, progress Progress) (*EtcdSnapshot, error) {
 	src, err := openLimpet(database)
 	if err != nil {
 		return nil, err
 	}
-	read, size, err := writeBuckets(ctx, src, out, progress)
+	read, size, err := writeBuckets(ctx, src, out, version, progress)
 	if err != nil {
 		return nil, fmt.Errorf("write the snapshot: %w", err)
 	}
@@ -87,7 +93,7 @@ func WriteEtcd(ctx context.Context, database string, out *os.File, progress Prog
 
 // writeBuckets writes all buckets. It returns the hash of the rows that it has read, and the size of the
 // database. The file may be larger than that.
-func writeBuckets(ctx context.Context, src *limpetFile, out *os.File, progress Progress) (read *historyHash, size int64, err error) {
+func writeBuckets(ctx context.Context, src *limpetFile, out *os.File, version string, progress Progress) (read *historyHash, size int64, err error) {
 	w, err := newEtcdWriter(out)
 	if err != nil {
 		return nil, 0, err
@@ -100,7 +106,7 @@ func writeBuckets(ctx context.Context, src *limpetFile, out *os.File, progress P
 	if err != nil {
 		return nil, 0, err
 	}
-	entries = slices.Concat(entries, leaseEntries(src.leases), w.metaEntries(src.extent))
+	entries = slices.Concat(entries, leaseEntries(src.leases), w.metaEntries(src.extent, version))
 	for _, e := range entries {
 		if err := w.put(e); err != nil {
 			return nil, 0, err
@@ -212,12 +218,12 @@ func revisionBytes(id sqlstore.ID) []byte {
 
 // metaEntries returns the entries that say where the history begins and ends. It is called after all rows
 // were written. If limpet has only begun a compaction, etcd finishes it (storage/mvcc, store.restore).
-func (w *etcdWriter) metaEntries(x sqlstore.Extent) []etcdEntry {
+func (w *etcdWriter) metaEntries(x sqlstore.Extent, version string) []etcdEntry {
 	number := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 	entries := []etcdEntry{
 		{bucketMeta, []byte(metaConsistentIndex), number(max(x.Applied, 1))},
 		{bucketMeta, []byte("term"), number(etcdTerm)},
-		{bucketMeta, []byte("storageVersion"), []byte(etcdStorageVersion)},
+		{bucketMeta, []byte("storageVersion"), []byte(version)},
 	}
 	if x.Floor >= 0 {
 		entries = append(entries, etcdEntry{bucketMeta, []byte(metaScheduledCompaction), revisionBytes(sqlstore.MakeID(x.Floor, 0))})

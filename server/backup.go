@@ -50,8 +50,8 @@ func (b Backup) check(keys backup.S3) error {
 		return err
 	}
 	switch {
-	case b.Place == "" && (b.PublicKey != "" || len(b.Include) > 0):
-		return errors.New("--backup-public-key and --backup-include need --backup; they do not apply to snapshots")
+	case b.Place == "" && len(b.Include) > 0:
+		return errors.New("--backup-include needs --backup; it does not apply to snapshots")
 	case b.Place == "":
 		return nil
 	case b.Interval < minBackupInterval:

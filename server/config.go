@@ -140,6 +140,7 @@ type Snapshots struct {
 	Name      string // with which their names begin
 	Compress  bool   // compress snapshots that become smaller by it
 	S3        backup.S3
+	Format    string // of the snapshots that clients get from the API: limpet or etcd; empty: limpet
 }
 
 // DefaultConfig returns etcd's defaults, and those of limpet's own settings.
@@ -174,7 +175,7 @@ func DefaultConfig() Config {
 		SlowRead:                100 * time.Millisecond,
 		SlowRequest:             300 * time.Millisecond,
 		CompareEvery:            24 * time.Hour,
-		Snapshots:               Snapshots{Schedule: "0 */12 * * *", Retention: 5, Name: "scheduled", Compress: true, S3: backup.DefaultS3()},
+		Snapshots:               Snapshots{Schedule: "0 */12 * * *", Retention: 5, Name: "scheduled", Compress: true, Format: limpetFormat, S3: backup.DefaultS3()},
 		Backup:                  Backup{Interval: 10 * time.Second, Generation: 24 * time.Hour, Retention: 7},
 		Gateway:                 true,
 		UI:                      true,

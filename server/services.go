@@ -142,6 +142,7 @@ func (s *Server) buildServices() error {
 		ClusterID: s.clusterID, MemberID: self,
 		Store: s.store, Node: s.node, Hub: s.hub, Lease: s.lessor, Login: s.login, Lead: s.local.CallLeader,
 		Connected: func(member uint64) time.Time { return s.peerPort.MemberStats(member).Since },
+		EtcdImage: s.newEtcdImage(), BackupPublicKey: s.backupPublicKey,
 		CertUsers: s.cfg.ClientTLS.ClientAuth, RelaxedReconfig: !s.cfg.StrictReconfig, MaxLearners: s.cfg.MaxLearners,
 		MaxTxnOps: s.cfg.MaxTxnOps, MaxRequestBytes: s.cfg.MaxRequestBytes, QuotaBytes: s.cfg.QuotaBytes,
 		AnswerBytes: cmp.Or(s.cfg.answerBytes, memtune.Limit()/answerShare), ElectionTimeout: s.cfg.Election, ProgressEvery: s.cfg.ProgressEvery,
@@ -214,6 +215,7 @@ func (s *Server) healthRead(ctx context.Context, serializable bool) error {
 
 // runBackground starts what runs until Stop.
 func (s *Server) runBackground() error {
+	s.removeSnapshotLeftovers()
 	snapshots, closeBucket, err := s.newSnapshotKeeper()
 	if err != nil {
 		return err

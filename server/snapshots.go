@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"path/filepath"
 
 	"limpet/backup"
@@ -28,6 +29,7 @@ func (s *Server) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(),
 	}
 	cfg := backup.KeeperConfig{
 		Schedule: schedule, Retention: o.Retention, Compress: o.Compress, Dir: backup.Dir{Path: s.cfg.snapshotDir()},
+		PublicKey: s.backupPublicKey, DataDir: s.cfg.DataDir,
 		Series: func() string { return backup.Series(o.Name, s.local.Hello().Name, s.clusterID()) },
 		Source: backup.ImageSource(s.store.Image),
 		Position: func() backup.Position {
@@ -62,4 +64,11 @@ func (s *Server) backupPublicKey() string {
 		return known.PublicKey
 	}
 	return s.cfg.Backup.PublicKey
+}
+
+// removeSnapshotLeftovers removes the temporary files that a crash during a snapshot has left in the data directory.
+func (s *Server) removeSnapshotLeftovers() {
+	if err := (backup.Dir{Path: s.cfg.DataDir}).Tidy(context.Background(), ""); err != nil {
+		s.log.Warn(backup.CleanupFailed, "error", err)
+	}
 }

@@ -302,6 +302,9 @@ func (c *Config) tlsLimits() (certs.Limits, error) {
 }
 
 func (s Snapshots) check() error {
+	if s.Format != "" && s.Format != limpetFormat && s.Format != etcdFormat {
+		return fmt.Errorf("--snapshot-format is %q, want %s or %s", s.Format, limpetFormat, etcdFormat)
+	}
 	schedule, err := backup.ParseSchedule(s.Schedule)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ func backupSettings() []Setting {
 		durationSetting("backup-interval", categoryBackup, "a change is shipped within this time", func(c *C) *time.Duration { return &c.Backup.Interval }),
 		durationSetting("backup-generation", categoryBackup, "after this time, all data is shipped again, which begins a new generation", func(c *C) *time.Duration { return &c.Backup.Generation }),
 		numberSetting("backup-retention", categoryBackup, "how many generations to keep", func(c *C) *int { return &c.Backup.Retention }),
-		textSetting("backup-public-key", categoryBackup, "encrypt the backup with this key, from limpet backup key", func(c *C) *string { return &c.Backup.PublicKey }),
+		textSetting("backup-public-key", categoryBackup, "encrypt the backup, and snapshots outside the data directory, with this key from limpet backup key", func(c *C) *string { return &c.Backup.PublicKey }),
 		listSetting("backup-include", categoryBackup, "files and folders to take along, such as the token of k3s; they need encryption", func(c *C) *[]string { return &c.Backup.Include }),
 	}
 }

@@ -20,6 +20,7 @@ func snapshotSettings() []Setting {
 		pathSetting("snapshot-dir", categorySnapshots, "folder for snapshots; on another disk, they survive the loss of this one (default: snapshots in the data directory)", func(c *C) *string { return &c.Snapshots.Dir }),
 		textSetting("snapshot-name", categorySnapshots, "beginning of their names; the member's name, the cluster's ID and the time follow", func(c *C) *string { return &c.Snapshots.Name }),
 		boolSetting("snapshot-compress", categorySnapshots, "compress them, if that saves space", func(c *C) *bool { return &c.Snapshots.Compress }),
+		textSetting("snapshot-format", categorySnapshots, "format of the snapshot that etcdctl snapshot save gets: limpet, or etcd for etcdutl; limpet's own snapshots do not change", func(c *C) *string { return &c.Snapshots.Format }),
 	}, s3Settings()...)
 }
 
