@@ -88,7 +88,7 @@ func TestBadBackupSettings(t *testing.T) {
 		"--backup /b --backup-include /token":              "needs --backup-public-key",
 		"--backup /b --backup-public-key age1":             "mistyped",
 		"--backup /b --backup-public-key AGE-SECRET-KEY-1": "is the recovery key",
-		"--backup-include /token":                          "need --backup",
+		"--backup-include /token":                          "needs --backup",
 	} {
 		cfg := mustReadServerFlags(t, strings.Fields(flags)...)
 		if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), want) {

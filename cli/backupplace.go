@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -15,16 +13,10 @@ import (
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/cli/connect"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/server"
-	"limpet/textfile"
-)
-
-const (
-	recoveryKeyVariable = "LIMPET_RECOVERY_KEY"
-	// maxKeyInput bounds what is read from the standard input.
-	maxKeyInput = 1 << 20
 )
 
 // backupPlaceFlags returns the flags of commands that read a continuous backup.
@@ -36,37 +28,12 @@ func backupPlaceFlags() []cli.Flag {
 	}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()})
 }
 
-func recoveryKeyFlag() cli.Flag {
-	return &cli.StringFlag{Name: "recovery-key-file", TakesFile: true,
-		Usage: "`FILE` with the recovery keys of an encrypted backup; - is the standard input (default: the key in " + recoveryKeyVariable + ")"}
-}
+func recoveryKeyFlag() cli.Flag { return recoverykey.Flag() }
 
 // readRecoveryKeys returns nil if none was given.
-func readRecoveryKeys(c *cli.Context) (keys archive.RecoveryKeys, err error) {
-	file, source := c.String("recovery-key-file"), "--recovery-key-file"
-	var data []byte
-	switch {
-	case strings.HasPrefix(strings.ToUpper(file), "AGE-SECRET-KEY-"):
-		err = errors.New("give the name of a file, or the key itself in " + recoveryKeyVariable)
-	case file == "-":
-		if printer.IsTerminal(os.Stdin) {
-			fmt.Fprintln(os.Stderr, "Enter the recovery key, then press Enter and Ctrl-D:")
-		}
-		data, err = io.ReadAll(io.LimitReader(os.Stdin, maxKeyInput))
-	case file != "":
-		data, err = textfile.Read(file)
-	default:
-		if data, source = []byte(os.Getenv(recoveryKeyVariable)), recoveryKeyVariable; len(data) == 0 {
-			return nil, nil
-		}
-	}
-	if err == nil {
-		keys, err = archive.ParseRecoveryKeys(string(textfile.Decode(data)))
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", source, err)
-	}
-	return keys, nil
+func readRecoveryKeys(c *cli.Context) (archive.RecoveryKeys, error) {
+	keys, err := recoverykey.Read(c)
+	return archive.RecoveryKeys(keys), err
 }
 
 // installedConfig returns the settings of the installed member, or the defaults.

@@ -55,6 +55,7 @@ func exportCommand() *cli.Command {
 			&cli.StringFlag{Name: "out", Usage: "file for the keys as JSON, one per line, instead of --to; - for standard output"},
 			&cli.StringFlag{Name: "format", Usage: "etcd-snapshot: write a snapshot for etcd into FILE"},
 			&cli.StringFlag{Name: "snapshot", Usage: "with --format: read this snapshot of limpet instead of a running member"},
+			recoveryKeyFlag(),
 			&cli.StringFlag{Name: "temp-dir", Usage: "with --format: folder for a temporary copy of the database (default: that of FILE)"},
 			&cli.BoolFlag{Name: "force", Usage: "write even if the target has keys with the prefix, or if the file exists"},
 			printer.OutputFlag(),

@@ -110,11 +110,12 @@ func isSameFile(a, b string) bool {
 }
 
 func exportFromSnapshot(c *cli.Context, from, spool, file string) error {
-	progress := printer.NewProgressLine("reading")
-	contents, db, err := backup.Open(c.Context, from, spool, progress.Update)
-	progress.Clear()
+	contents, db, err := openSnapshotFile(c, from, backup.Opening{Title: from, Spool: spool, Etcd: true})
 	if err != nil {
 		return err
+	}
+	if contents.Etcd {
+		return errors.Join(fmt.Errorf("%s is a snapshot of etcd already; --snapshot converts one of limpet", from), db.Close())
 	}
 	if !contents.Hashed {
 		return errors.Join(fmt.Errorf("%s has no hash, so it cannot be checked: give a snapshot of limpet snapshot save, or start the member and export from it", from), db.Close())

@@ -83,7 +83,7 @@ func importEtcdCommand(version string) *cli.Command {
 			case !live && len(args) != 1:
 				return errors.New("name a snapshot, or give --endpoints of a running etcd: limpet import etcd --data-dir DIR SNAPSHOT.DB")
 			case !live:
-				return runImport(c, version, args[0], func(*importFolder) (migrate.Source, error) { return migrate.OpenEtcd(args[0]) })
+				return runImport(c, version, args[0], func(folder *importFolder) (migrate.Source, error) { return openEtcdFile(c, args[0], folder) })
 			}
 			mc, err := connect.NewRemoteClient(c, "endpoints", "")
 			if err != nil {

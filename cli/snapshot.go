@@ -8,8 +8,6 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
-	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -20,6 +18,7 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/snapshotcall"
 	"limpet/server"
 )
 
@@ -96,13 +95,16 @@ const saveName = "save"
 
 func saveCommand() *cli.Command {
 	flags := append(connect.ClientFlags(10*time.Second), dirFlag(), nameFlag("what the name begins with, in a folder or bucket"),
-		&cli.BoolFlag{Name: "compress", Usage: "compress it with zstd, if that saves space; etcdctl cannot read the result"}, cmdline.TempFlag())
+		&cli.BoolFlag{Name: "compress", Usage: "compress it with zstd, if that saves space; etcdctl cannot read the result"}, cmdline.TempFlag(),
+		publicKeyFlag())
 	return &cli.Command{
 		Name: saveName, Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",
 		Description: "Asks the member at the first endpoint that answers. The snapshot is written to FILE,\n" +
 			"or gets its own name in a folder or bucket. The command checks the whole snapshot\n" +
 			"before it gives it its name. If it fails, it leaves no file, and existing files stay\n" +
 			"as they are.\n\n" +
+			"If the member has a --backup-public-key, the snapshot is encrypted with it, except in\n" +
+			"the data directory, and as a FILE on the disk of the data directory.\n\n" +
 			"    limpet snapshot save backup.db\n" +
 			"    limpet snapshot save --compress --dir /mnt/usb\n" +
 			"    limpet snapshot save --data-dir /var/lib/limpet --endpoints https://board1:2379\n" +
@@ -150,7 +152,8 @@ type sourceMember struct {
 	client        *clientv3.Client
 	name          string // or its ID, if the name is not known
 	clusterID     uint64
-	databaseBytes int64 // about the size of its database
+	databaseBytes int64  // about the size of its database
+	publicKey     string // its --backup-public-key
 }
 
 // findSourceMember returns the first member that answers.
@@ -176,11 +179,11 @@ func askSourceMember(ctx context.Context, mc *connect.Client, endpoint string) (
 	if err != nil {
 		return nil, err
 	}
-	st, err := client.Status(ctx, endpoint)
+	st, publicKey, err := askStatusAndKey(ctx, client)
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
-	source := &sourceMember{client, fmt.Sprintf("%x", st.Header.MemberId), st.Header.ClusterId, st.DbSize}
+	source := &sourceMember{client, fmt.Sprintf("%x", st.Header.MemberId), st.Header.ClusterId, st.DbSize, publicKey}
 	list, err := client.MemberList(ctx, clientv3.WithSerializable()) // also works without a leader
 	if err != nil {
 		return source, nil // with the ID as name
@@ -204,7 +207,7 @@ func (member *sourceMember) snapshotSource(patience time.Duration) backup.Source
 		defer cancel(nil)
 		stalled := time.AfterFunc(patience, func() { cancel(fmt.Errorf("the member sent nothing for %v", patience)) })
 		defer stalled.Stop()
-		resp, err := member.client.SnapshotWithVersion(ctx)
+		resp, err := member.client.SnapshotWithVersion(snapshotcall.AskForOwnFormat(ctx))
 		if err != nil {
 			return errors.Join(context.Cause(ctx), err)
 		}
@@ -251,8 +254,13 @@ func saveSnapshot(c *cli.Context, mc *connect.Client, to backup.Place, file stri
 	if _, ok := to.(backup.Dir); ok { // files of interrupted saves may take the space that this one needs
 		removeLeftovers(c, to, series)
 	}
+	key, err := keyForSave(c, member.publicKey, to, spool)
+	if err != nil {
+		return err
+	}
 	progress := printer.NewProgressLine("saving")
-	t, err := backup.Take(c.Context, backup.Taking{Source: member.snapshotSource(mc.Timeout), Spool: spool, Compress: c.Bool("compress"), Progress: progress.Update})
+	taking := backup.Taking{Source: member.snapshotSource(mc.Timeout), Spool: spool, Compress: c.Bool("compress"), Progress: progress.Update}
+	t, err := takeEncrypted(c, taking, key)
 	progress.Clear()
 	if err != nil {
 		return mc.Explain(mc.Endpoints[0], err)
@@ -270,7 +278,7 @@ func saveSnapshot(c *cli.Context, mc *connect.Client, to backup.Place, file stri
 	if c.String("output") == "json" {
 		return printer.JSON(c.App.Writer, out)
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "saved %s: revision %d, %s\n", out.Location, out.Revision, printer.SizeText(out.Kept))
+	_, err = fmt.Fprintf(c.App.Writer, "saved %s: revision %d, %s%s\n", out.Location, out.Revision, printer.SizeText(out.Kept), encryptedText(out.Contents))
 	return err
 }
 
@@ -305,53 +313,21 @@ func snapshotStatusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Usage: "check a snapshot, and show what it has", ArgsUsage: "FILE|NAME|latest",
 		Description: "Reads snapshots of limpet snapshot save and etcdctl snapshot save, also if they are\n" +
-			"compressed with gzip, and the limpet.db of a stopped member. NAME is a snapshot in the\n" +
-			"folder or bucket that the flags name. The command fails if the snapshot is damaged.\n\n" + latestRule,
+			"compressed with gzip or zip, and the limpet.db of a stopped member. NAME is a snapshot\n" +
+			"in the folder or bucket that the flags name. The command fails if the snapshot is\n" +
+			"damaged. Without its recovery key, it checks only the hash of an encrypted snapshot.\n\n" + latestRule,
 		OnUsageError: cmdline.OnUsageError,
-		Flags:        append(append([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag()}, serverflags.S3Flags()...), printer.OutputFlag()),
+		Flags:        append(append([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoveryKeyFlag()}, serverflags.S3Flags()...), printer.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			args, err := cmdline.Arguments(c, 1, 1)
 			if err != nil {
 				return err
 			}
-			return withSnapshot(c, args[0], func(file string, contents *backup.Contents, d *backup.Database) error {
-				var err error
-				if contents.Keys, err = d.CountKeys(); err != nil {
-					return err
-				}
-				if c.String("output") == "json" {
-					return printer.JSON(c.App.Writer, contents)
-				}
-				return printContents(c.App.Writer, file, contents)
-			})
+			return showSnapshot(c, args[0])
 		},
 	}
 }
 
 func dataDirFolderFlag() cli.Flag {
 	return &cli.StringFlag{Name: "data-dir", Usage: "data directory of a member on this machine, which has its snapshots", EnvVars: serverflags.EnvVars("data-dir")[:1]}
-}
-
-func printContents(w io.Writer, file string, c *backup.Contents) error {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	hash := "none; only pages and rows were checked"
-	if c.Hashed {
-		hash = "right"
-	}
-	compacted := "never"
-	if c.Compacted >= 0 {
-		compacted = fmt.Sprint("up to ", c.Compacted)
-	}
-	kept := printer.SizeText(c.Kept)
-	if c.Compressed != "" {
-		kept += ", " + c.Compressed
-	}
-	for _, row := range [][2]string{
-		{"snapshot", file}, {"hash", hash}, {"sha256", c.SHA256}, {"file", kept}, {"database", printer.SizeText(c.Bytes)},
-		{"revision", fmt.Sprint(c.Revision)}, {"keys", fmt.Sprint(c.Keys)}, {"versions", fmt.Sprint(c.Versions)}, {"compacted", compacted},
-		{"raft index", fmt.Sprint(c.Index)}, {"cluster", c.Cluster}, {"members", strings.Join(c.Members, ", ")},
-	} {
-		_, _ = fmt.Fprintf(tw, "%s\t%s\n", row[0], row[1])
-	}
-	return tw.Flush()
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +10,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 )
 
@@ -23,19 +23,41 @@ const latestRule = "latest is the newest snapshot of the member whose snapshots 
 	"bucket, the one that was uploaded last. The command prints which one it uses.\n"
 
 // withSnapshot finds a snapshot by its name, downloads it if it is in a bucket, checks all of it, and passes it
-// to do.
-func withSnapshot(c *cli.Context, name string, do func(file string, contents *backup.Contents, d *backup.Database) error) error {
+// to do. A snapshot of etcd is imported first, so d is always a database of limpet.
+func withSnapshot(c *cli.Context, name string, do snapshotFunc) error {
+	return withAnySnapshot(c, name, func(title string, contents *backup.Contents, d *backup.Database) error {
+		if contents.Etcd {
+			return withImported(c, title, contents, d, do)
+		}
+		return do(title, contents, d)
+	})
+}
+
+// snapshotFunc uses a snapshot that was checked. Messages call it title.
+type snapshotFunc func(title string, contents *backup.Contents, d *backup.Database) error
+
+// withAnySnapshot does the same as withSnapshot, but passes a snapshot of etcd as it is.
+func withAnySnapshot(c *cli.Context, name string, do snapshotFunc) error {
 	s, err := findSnapshot(c, name)
 	if err != nil {
 		return err
 	}
-	progress := printer.NewProgressLine("reading")
-	contents, d, err := s.open(c.Context, cmdline.TempDir(c), progress.Update)
-	progress.Clear()
+	contents, d, err := openSnapshotFile(c, s.file, backup.Opening{Title: s.title, Spool: cmdline.TempDir(c), Etcd: true})
 	if err != nil {
 		return errors.Join(err, s.removeCopy())
 	}
 	return errors.Join(do(s.title, contents, d), d.Close(), s.removeCopy())
+}
+
+// openSnapshotFile opens a snapshot with the recovery keys of the command, and shows the progress.
+func openSnapshotFile(c *cli.Context, file string, o backup.Opening) (_ *backup.Contents, _ *backup.Database, err error) {
+	if o.Keys, err = recoverykey.Read(c); err != nil {
+		return nil, nil, err
+	}
+	progress := printer.NewProgressLine("reading")
+	defer progress.Clear()
+	o.Progress = progress.Update
+	return o.Open(c.Context, file)
 }
 
 // foundSnapshot is a snapshot that a command reads.
@@ -43,13 +65,6 @@ type foundSnapshot struct {
 	file    string
 	title   string          // for messages
 	fetched *backup.Fetched // the copy from a bucket; nil: file is the snapshot itself
-}
-
-func (f *foundSnapshot) open(ctx context.Context, spool string, progress backup.Progress) (*backup.Contents, *backup.Database, error) {
-	if f.fetched == nil {
-		return backup.Open(ctx, f.file, spool, progress)
-	}
-	return f.fetched.Open(ctx, f.title, spool, progress)
 }
 
 func (f *foundSnapshot) removeCopy() error {
@@ -95,9 +110,22 @@ func findSnapshot(c *cli.Context, name string) (*foundSnapshot, error) {
 // newestSnapshot returns the name of the newest snapshot in a place. If there was a choice, it prints which one
 // it is.
 func newestSnapshot(c *cli.Context, from backup.Place) (string, error) {
-	s, note, err := backup.Newest(c.Context, from, cmdline.TempDir(c))
+	s, note, err := backup.NewestBy(c.Context, from, func(file string) (int64, error) { return revisionOf(c, file) })
 	if err == nil && note != "" {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", note)
 	}
 	return s.Name, err
+}
+
+// revisionOf checks a snapshot of limpet or etcd, and returns its revision. It uses no recovery key: the error for
+// an encrypted snapshot has the revision.
+func revisionOf(c *cli.Context, file string) (int64, error) {
+	contents, d, err := backup.Opening{Title: file, Spool: cmdline.TempDir(c), Etcd: true}.Open(c.Context, file)
+	if err != nil {
+		return 0, err
+	}
+	if contents.Etcd {
+		err = readEtcdContents(c, file, contents, d)
+	}
+	return contents.Revision, errors.Join(err, d.Close())
 }

@@ -21,7 +21,7 @@ func restoreFlags() []cli.Flag {
 	def := server.DefaultConfig()
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: "data-dir", Usage: "folder of the new member, which must be empty or not exist; required", EnvVars: serverflags.EnvVars("data-dir")},
-		dirFlag(), cmdline.TempFlag(),
+		dirFlag(), cmdline.TempFlag(), recoveryKeyFlag(),
 		&cli.StringFlag{Name: "name", Usage: "name of the member", Value: def.Name, EnvVars: serverflags.EnvVars("name")},
 		&cli.StringFlag{Name: "wal-dir", Usage: "folder for the raft log, the same as for limpet server", EnvVars: serverflags.EnvVars("wal-dir")},
 		&cli.StringFlag{Name: "initial-cluster", Usage: "all members that are restored from this snapshot, as name=url (default: only this one)", EnvVars: serverflags.EnvVars("initial-cluster")},
@@ -45,7 +45,8 @@ func restoreCommand(version string) *cli.Command {
 			"If you restore one member, it starts the cluster, and others join it with empty data\n" +
 			"directories. You can also restore the same snapshot on each member, with the same\n" +
 			"--initial-cluster, as with etcd. Once they run, do not restore one of them again: the\n" +
-			"others would refuse it. Start it with an empty data directory, and it joins them.\n\n" + latestRule + "\n" +
+			"others would refuse it. Start it with an empty data directory, and it joins them.\n\n" +
+			"A snapshot of etcd is imported, also one that k3s has compressed as a zip file.\n\n" + latestRule + "\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet backup.db\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet --dir /mnt/usb latest",
 		OnUsageError: cmdline.OnUsageError,

@@ -20,6 +20,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/server"
 )
@@ -42,8 +43,9 @@ func SQLCommand() *cli.Command {
 			"queries on a snapshot.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
-			&cli.StringFlag{Name: "file", Usage: "a snapshot or another copy that no process writes, instead of --data-dir; may be compressed"},
+			&cli.StringFlag{Name: "file", Usage: "a snapshot or another copy that no process writes, instead of --data-dir; may be compressed or encrypted"},
 			cmdline.TempFlag(),
+			recoverykey.Flag(),
 			&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "table, json (one object per line) or csv", Value: "table"},
 			&cli.DurationFlag{Name: "timeout", Usage: "maximum time for the query", Value: 30 * time.Second},
 		},
@@ -66,8 +68,8 @@ func SQLCommand() *cli.Command {
 	return cmd
 }
 
-// withUnpacked calls do with a file. If the file is compressed, it passes an unpacked copy, which it removes
-// afterwards.
+// withUnpacked calls do with a file. If the file is compressed or encrypted, it passes an unpacked copy, which it
+// removes afterwards.
 func withUnpacked(c *cli.Context, file string, do func(file string) error) error {
 	if file == "" {
 		return do("")
@@ -75,8 +77,13 @@ func withUnpacked(c *cli.Context, file string, do func(file string) error) error
 	if packed, err := backup.IsCompressed(file); err != nil || !packed {
 		return do(file) // do reports what is wrong with the file
 	}
+	keys, err := recoverykey.Read(c)
+	if err != nil {
+		return err
+	}
 	progress := printer.NewProgressLine("unpacking")
-	_, d, err := backup.Open(c.Context, file, cmdline.TempDir(c), progress.Update)
+	opening := backup.Opening{Title: file, Spool: cmdline.TempDir(c), Progress: progress.Update, Keys: keys}
+	_, d, err := opening.Open(c.Context, file)
 	progress.Clear()
 	if err != nil {
 		return err

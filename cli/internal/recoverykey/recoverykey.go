@@ -1,0 +1,57 @@
+// Package recoverykey reads the recovery keys that a command is given, for an encrypted backup or snapshot.
+package recoverykey
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/printer"
+	"limpet/internal/encryption"
+	"limpet/textfile"
+)
+
+const (
+	recoveryKeyVariable = "LIMPET_RECOVERY_KEY"
+	// maxKeyInput bounds what is read from the standard input.
+	maxKeyInput = 1 << 20
+)
+
+// Flag returns --recovery-key-file.
+func Flag() cli.Flag {
+	return &cli.StringFlag{Name: "recovery-key-file", TakesFile: true,
+		Usage: "`FILE` with the recovery keys of an encrypted backup or snapshot; - is the standard input (default: the key in " + recoveryKeyVariable + ")"}
+}
+
+// Read returns the keys from Flag or LIMPET_RECOVERY_KEY, or nil if none was given. It may read the standard
+// input, so a command calls it only once.
+func Read(c *cli.Context) (keys encryption.RecoveryKeys, err error) {
+	file, source := c.String("recovery-key-file"), "--recovery-key-file"
+	var data []byte
+	switch {
+	case strings.HasPrefix(strings.ToUpper(file), "AGE-SECRET-KEY-"):
+		err = errors.New("give the name of a file, or the key itself in " + recoveryKeyVariable)
+	case file == "-":
+		if printer.IsTerminal(os.Stdin) {
+			fmt.Fprintln(os.Stderr, "Enter the recovery key, then press Enter and Ctrl-D:")
+		}
+		data, err = io.ReadAll(io.LimitReader(os.Stdin, maxKeyInput))
+	case file != "":
+		data, err = textfile.Read(file)
+	default:
+		if data, source = []byte(os.Getenv(recoveryKeyVariable)), recoveryKeyVariable; len(data) == 0 {
+			return nil, nil
+		}
+	}
+	if err == nil {
+		keys, err = encryption.ParseRecoveryKeys(string(textfile.Decode(data)))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", source, err)
+	}
+	return keys, nil
+}
