@@ -161,7 +161,8 @@ func randomMembership(r *rand.Rand, i int64) Command {
 	return []Command{
 		&RotationStep{Was: steps[r.IntN(3)], Now: steps[r.IntN(3)]}, m, &Found{Cluster: 1 + r.Uint64N(3), Members: []*Member{m}}, &MemberAdd{Member: m, MaxLearners: r.IntN(3)},
 		&MemberRemove{ID: id}, &MemberUpdate{ID: id, PeerURLs: m.PeerURLs}, &MemberPromote{ID: id, Replaces: r.Uint64N(3)}, &MemberRelease{ID: id},
-	}[r.IntN(8)]
+		&Backup{Place: []string{"", "/mnt/nas"}[r.IntN(2)], Include: []string{"/etc/rancher"}, Retention: int(id)},
+	}[r.IntN(9)]
 }
 
 func randomKey(r *rand.Rand) []byte { return fmt.Appendf(nil, "k%02d", r.IntN(15)) }
@@ -275,7 +276,7 @@ func applyLog(t *testing.T, log []logEntry, cut func(i int) (publish, flush, reo
 	}
 	out.hash = fmt.Sprintf("%+v", h)
 	var records []string
-	for _, kind := range []string{recordLease, recordAlarm, recordMember, recordRotation, auth.RecordUser, auth.RecordRole, auth.RecordAuth, v2tree.RecordNode, v2tree.RecordEvent, v2tree.RecordIndex} {
+	for _, kind := range []string{recordLease, recordAlarm, recordMember, recordRotation, recordBackup, auth.RecordUser, auth.RecordRole, auth.RecordAuth, v2tree.RecordNode, v2tree.RecordEvent, v2tree.RecordIndex} {
 		err := m.store.Records(kind, func(name string, data []byte) error {
 			records = append(records, fmt.Sprint(kind, name, string(data)))
 			return nil
@@ -288,7 +289,7 @@ func applyLog(t *testing.T, log []logEntry, cut func(i int) (publish, flush, reo
 	for _, mb := range m.state.Members() {
 		members = append(members, *mb)
 	}
-	out.state = fmt.Sprintf("%q %v %v %+v %v %v", records, m.state.Leases(), m.state.Alarms(), members, m.state.Removed(), m.state.Rotation())
+	out.state = fmt.Sprintf("%q %v %v %+v %v %v %v", records, m.state.Leases(), m.state.Alarms(), members, m.state.Removed(), m.state.Rotation(), m.state.Backup())
 	return out
 }
 
@@ -390,7 +391,7 @@ func TestKindsOnDisk(t *testing.T) {
 		6: &pb.LeaseRevokeRequest{}, 7: &pb.AlarmRequest{}, 8: &Member{}, 9: &Found{}, 10: &MemberAdd{}, 11: &MemberRemove{}, 12: &MemberUpdate{},
 		13: &MemberPromote{}, 14: &MemberRelease{}, 15: &As{Command: &Login{}}, 16: &Login{}, 17: &pb.AuthEnableRequest{},
 		22: &pb.AuthUserGrantRoleRequest{}, 27: &pb.AuthRoleRevokePermissionRequest{}, 28: &RotationStep{},
-		29: &v2tree.Request{}, 30: &v2tree.Expire{}, 31: &auth.V2Change{},
+		29: &v2tree.Request{}, 30: &v2tree.Expire{}, 31: &auth.V2Change{}, 32: &Backup{},
 	} {
 		if got, _, err := Append(nil, cmd); got != want || err != nil {
 			t.Errorf("kind of %T: %d, %v; want %d", cmd, got, err, want)

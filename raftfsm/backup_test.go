@@ -1,0 +1,39 @@
+package raftfsm
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"limpet/txn"
+)
+
+// TestBackupWaitsForTheUpgrade checks that the settings of a backup get into the log only when all boards can read
+// them, and that only their entry has the new format.
+func TestBackupWaitsForTheUpgrade(t *testing.T) {
+	m := start(t, t.TempDir(), nil)
+	members := []*txn.Member{{ID: 0xabc, Name: "m", Format: newestFormat}, {ID: 1, Name: "old", Format: WitnessFormat}}
+	wantFormat := func(cmd txn.Command, want byte) {
+		t.Helper()
+		if _, err := m.Propose(t.Context(), cmd); err != nil {
+			t.Fatal(err)
+		}
+		var entry raft.Log
+		if err := m.logs.GetLog(m.Status().LastIndex, &entry); err != nil || entry.Data[0] != want {
+			t.Fatalf("%T: got the entry %x and %v, want format %d", cmd, entry.Data, err, want)
+		}
+	}
+	wantFormat(&txn.Found{Cluster: 7, Members: members}, 1)
+	settings := &txn.Backup{Place: "/mnt/nas"}
+	if _, err := m.Propose(t.Context(), settings); !errors.Is(err, errBackupUnknown) {
+		t.Fatalf("beside an older board: got %v, want a refusal", err)
+	}
+	upgraded := &txn.Member{ID: 1, Name: "old", Format: newestFormat}
+	wantFormat(upgraded, BoardsFormat)
+	wantFormat(settings, backupFormat)
+	wantFormat(upgraded, BoardsFormat)
+	if got := m.Membership().Backup; got == nil || got.Place != settings.Place {
+		t.Errorf("got %+v, want %+v", got, settings)
+	}
+}
