@@ -10,10 +10,22 @@ type tree map[objectID]*object
 
 func newTree(all []*object) tree {
 	t := make(tree, len(all))
+	t.add(all)
+	return t
+}
+
+func (t tree) add(all []*object) {
 	for _, o := range all {
 		t[o.id] = o
 	}
-	return t
+}
+
+// ancestors returns o, which may be nil, and the objects that lead to it, the newest first.
+func (t tree) ancestors(o *object) (all []*object) {
+	for ; o != nil; o = t.parent(o) {
+		all = append(all, o)
+	}
+	return all
 }
 
 // parent returns the object before o; nil if there is none, or if it is missing.

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -48,7 +49,15 @@ func (j *job) isDone() bool {
 	}
 }
 
-// maxUnlisted is how many bases may get lost in a row. After that, one is shipped each listEvery.
+// lastError returns the error of the last attempt, or nil.
+func (j *job) lastError() error {
+	if p := j.err.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// maxUnlisted is how many bases may get lost or damaged in a row. After that, one is shipped each listEvery.
 const maxUnlisted = 3
 
 // startBase starts to ship a base that follows the head.
@@ -56,12 +65,15 @@ func (w *lineWriter) startBase(ctx context.Context) error {
 	if w.unlisted >= maxUnlisted && time.Since(w.unlistedAt) < listEvery {
 		return fmt.Errorf("%s does not list what was written to it: stop what moves or changes its objects, and restart this member", w.cfg.Place)
 	}
-	s, line, head := w.Shipper, w.line, w.head
+	if w.damagedBases >= maxUnlisted && time.Since(w.unlistedAt) < listEvery {
+		return fmt.Errorf("%s does not return what was written to it: replace its disk, and restart this member", w.cfg.Place)
+	}
+	s, line, head, use := w.Shipper, w.line, w.head, w.folder
 	w.base = startJob(ctx, func(ctx context.Context, j *job) error {
 		if s.cfg.Alone() { // else another member may be writing them
 			s.removeUnfinishedBases(ctx, line, head.generation)
 		}
-		return s.shipBase(ctx, j, line, head)
+		return s.shipBase(ctx, j, line, head, use)
 	})
 	w.base.follows = head.id
 	w.locked(func() { w.state.SendsBase = true })
@@ -70,12 +82,12 @@ func (w *lineWriter) startBase(ctx context.Context) error {
 
 // removeUnfinishedBases ignores errors: what stays is removed with its generation.
 func (s *Shipper) removeUnfinishedBases(ctx context.Context, line lineName, generation int) {
-	all, _, err := listObjects(ctx, s.cfg.Place, line, generation)
+	found, err := listObjects(ctx, s.cfg.Place, line, generation)
 	if err != nil {
 		return
 	}
 	needed := make(map[objectID]bool)
-	for _, o := range slices.Backward(newTree(all).sorted()) {
+	for _, o := range slices.Backward(newTree(found.objects).sorted()) {
 		if o.kind.isSegment() || o.kind == kindBase || needed[o.id] {
 			needed[o.before] = true
 		} else if s.cfg.Place.Remove(ctx, line.path(o)) != nil {
@@ -91,14 +103,12 @@ func (w *lineWriter) stopBase() {
 }
 
 // checkBase returns why the base makes no progress. A base counts only when a list has shown all of it.
-func (w *lineWriter) checkBase() (err error) {
+func (w *lineWriter) checkBase() error {
 	if w.base == nil {
 		return nil
 	}
 	done := w.base.isDone()
-	if p := w.base.err.Load(); p != nil {
-		err = *p
-	}
+	err := w.base.lastError()
 	if done {
 		w.stopBase()
 	}
@@ -111,10 +121,10 @@ func (w *lineWriter) checkBase() (err error) {
 
 // shipBase ships the records, and the rows up to a segment. It repeats a write until it succeeds, so that a large
 // base also gets over a line that often fails.
-func (s *Shipper) shipBase(ctx context.Context, j *job, line lineName, segment *object) error {
+func (s *Shipper) shipBase(ctx context.Context, j *job, line lineName, segment *object, use folderUse) error {
 	w := &objectWriter{key: s.cfg.Key, store: func(o *object, content []byte) error {
 		for pause := min(s.cfg.Interval/10, maxRetryPause); ; pause = s.pause(ctx, pause) {
-			err := s.write(ctx, line.path(o), content)
+			err := s.storeObject(ctx, line, &use, o, content)
 			if j.err.Store(&err); err == nil || ctx.Err() != nil {
 				return err
 			}
@@ -145,25 +155,23 @@ func (w *lineWriter) startPruning(ctx context.Context, generations []int) {
 		for i := 0; i < len(generations) && err == nil; i++ {
 			err = s.removeGeneration(ctx, line, generations[i])
 		}
-		var warning, before string
+		warning := ""
 		if err != nil && ctx.Err() == nil {
 			warning = "old generations of the backup could not be removed: " + err.Error()
 		}
-		s.locked(func() { before, s.state.Warning = s.state.Warning, warning })
-		if warning != "" && before == "" {
-			s.cfg.Logger.Warn(warning)
-		}
+		s.warn(warnPruning, warning)
 		return err
 	})
 }
 
 // removeGeneration removes the segments, the newest first, and then the bases (A3).
 func (s *Shipper) removeGeneration(ctx context.Context, line lineName, generation int) error {
-	all, damaged, err := listObjects(ctx, s.cfg.Place, line, generation)
+	found, err := listObjects(ctx, s.cfg.Place, line, generation)
 	if err != nil {
 		return err
 	}
-	all = newTree(append(all, damaged...)).sorted()
+	all := slices.Concat(found.objects, found.damaged) // an object that was written twice may be in two folders
+	slices.SortFunc(all, func(a, b *object) int { return cmp.Compare(a.number, b.number) })
 	for _, segments := range []bool{true, false} {
 		for _, o := range slices.Backward(all) {
 			if o.kind.isSegment() != segments {
@@ -172,6 +180,11 @@ func (s *Shipper) removeGeneration(ctx context.Context, line lineName, generatio
 			if err := s.cfg.Place.Remove(ctx, line.path(o)); err != nil {
 				return err
 			}
+		}
+	}
+	for _, subfolder := range found.subfolders {
+		if err := s.cfg.Place.Remove(ctx, line.generationFolder(generation)+"/"+subfolder); err != nil {
+			return err
 		}
 	}
 	return s.cfg.Place.Remove(ctx, line.generationFolder(generation))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,7 +14,9 @@ import (
 
 // A place has these folders. Snapshots may be beside them; no release takes a folder for a snapshot.
 //
-//	cluster-ID/000001/   the objects of a generation
+//	cluster-ID/000001/   the objects of a generation; on a file system, those beyond the first thousand are in
+//	                     its subfolders NUMBER_more.v2
+//	cluster-ID/checked_* the mark of the last check
 //	cluster-ID/files/    the files of --backup-include
 //	cluster-ID/settings/ the settings of each member
 //	cluster-ID.2/        another history with the same ID: its data directory was replaced by an older copy
@@ -38,7 +41,11 @@ func (n lineName) generationFolder(generation int) string {
 	return fmt.Sprintf("%s/%06d", n.folder(), generation)
 }
 
-func (n lineName) path(o *object) string { return n.generationFolder(o.generation) + "/" + o.name() }
+func (n lineName) folderOf(o *object) string {
+	return path.Join(n.generationFolder(o.generation), o.subfolder)
+}
+
+func (n lineName) path(o *object) string { return n.folderOf(o) + "/" + o.name() }
 
 // listLines returns the lines in a place, sorted.
 func listLines(ctx context.Context, place backup.Objects) (all []lineName, _ error) {
@@ -54,8 +61,8 @@ func listLines(ctx context.Context, place backup.Objects) (all []lineName, _ err
 	return all, err
 }
 
-// listGenerations returns the generations of a line, the oldest first.
-func listGenerations(ctx context.Context, place backup.Objects, line lineName) (all []int, _ error) {
+// listGenerations returns the generations of a line, the oldest first, and the marks of its checks.
+func listGenerations(ctx context.Context, place backup.Objects, line lineName) (all []int, _ []checkMark, _ error) {
 	entries, err := place.Entries(ctx, line.folder())
 	for _, e := range entries {
 		if n, _ := strconv.Atoi(e.Name); n > 0 && line.generationFolder(n) == line.folder()+"/"+e.Name {
@@ -63,27 +70,44 @@ func listGenerations(ctx context.Context, place backup.Objects, line lineName) (
 		}
 	}
 	slices.Sort(all)
-	return all, err
+	return all, checkMarks(entries), err
 }
 
 var newerFormat = regexp.MustCompile(`^\d{10}_.*\.v([2-9]|\d\d+)$`)
 
-// listObjects returns the objects of a generation. Those of a wrong size are in damaged instead.
-func listObjects(ctx context.Context, place backup.Objects, line lineName, generation int) (all, damaged []*object, _ error) {
-	entries, err := place.Entries(ctx, line.generationFolder(generation))
+// listing has the content of a generation.
+type listing struct {
+	objects    []*object
+	damaged    []*object // of a wrong size; these are not in objects
+	subfolders []string
+}
+
+// listObjects lists a generation with its subfolders.
+func listObjects(ctx context.Context, place backup.Objects, line lineName, generation int) (l listing, _ error) {
+	err := l.addFolder(ctx, place, line, generation, "")
+	for i := 0; i < len(l.subfolders) && err == nil; i++ {
+		err = l.addFolder(ctx, place, line, generation, l.subfolders[i])
+	}
+	return l, err
+}
+
+func (l *listing) addFolder(ctx context.Context, place backup.Objects, line lineName, generation int, subfolder string) error {
+	entries, err := place.Entries(ctx, path.Join(line.generationFolder(generation), subfolder))
 	for _, e := range entries {
 		o := parseObject(e.Name)
-		if o == nil {
-			if newerFormat.MatchString(e.Name) {
-				return nil, nil, fmt.Errorf("a newer limpet has written the backup in %s: upgrade this one", place)
+		switch {
+		case o != nil:
+			o.generation, o.subfolder = generation, subfolder
+			if o.bytes == e.Bytes {
+				l.objects = append(l.objects, o)
+			} else {
+				l.damaged = append(l.damaged, o)
 			}
-			continue
-		}
-		if o.generation = generation; o.bytes == e.Bytes {
-			all = append(all, o)
-		} else {
-			damaged = append(damaged, o)
+		case subfolder == "" && subfolderName.MatchString(e.Name):
+			l.subfolders = append(l.subfolders, e.Name)
+		case newerFormat.MatchString(e.Name):
+			return fmt.Errorf("a newer limpet has written the backup in %s: upgrade this one", place)
 		}
 	}
-	return all, damaged, err
+	return err
 }

@@ -73,16 +73,14 @@ func (l *Line) list(ctx context.Context) (err error) {
 	if l.bundles, err = listBundles(ctx, l.place, l.name); err != nil {
 		return err
 	}
-	generations, err := listGenerations(ctx, l.place, l.name)
+	generations, _, err := listGenerations(ctx, l.place, l.name)
 	for _, generation := range generations {
-		all, damaged, err := listObjects(ctx, l.place, l.name, generation)
+		found, err := listObjects(ctx, l.place, l.name, generation)
 		if err != nil {
 			return err
 		}
-		for _, o := range all {
-			l.objects[o.id] = o
-		}
-		for _, o := range damaged {
+		l.objects.add(found.objects)
+		for _, o := range found.damaged {
 			l.damaged = append(l.damaged, l.damage(o, "its size is wrong"))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"time"
 
+	"limpet/backup"
 	"limpet/sqlstore"
 )
 
@@ -33,6 +34,17 @@ type lineWriter struct {
 	// unlisted counts the bases that were shipped since a list last showed one; the newest at unlistedAt.
 	unlisted   int
 	unlistedAt time.Time
+	// fullGeneration is a generation whose folder takes no more names; 0: none.
+	fullGeneration int
+
+	lookedAt     time.Time
+	lookedAtBase bool
+
+	check         *checkRun // nil: none runs
+	lastCheck     checkMark // of this member, also if the place did not take the mark
+	checkFailedAt time.Time
+	isDamaged     bool // a check has found that the head cannot be restored
+	damagedBases  int  // how often in a row
 }
 
 func newLineWriter(s *Shipper) *lineWriter {
@@ -42,20 +54,27 @@ func newLineWriter(s *Shipper) *lineWriter {
 // stop ends all work in the background. step can begin it again.
 func (w *lineWriter) stop() {
 	w.stopBase()
+	w.stopCheck()
+	w.warn(warnCheck, "")
 	w.pruning.stop()
 	w.pruning, w.mustList, w.segment.compressor = nil, true, nil
 }
 
-// step ships a segment if a change may be maxAge old, and starts a base if there is none. If there is nothing to
-// do, it does not use the place.
+// step ships a segment if a change may be maxAge old, and starts a base or a check if one is due. If there is nothing
+// to do, it only looks at the place now and then.
 func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 	baseErr := w.checkBase()
+	w.noteFullFolder(baseErr)
+	w.advanceCheck(ctx)
+	w.look(ctx)
 	now := time.Now()
 	if _, changed := w.journal.End(); !w.mustList && w.head.end.Reaches(changed) {
 		w.sentAt = now
 	} else if w.mustList || now.Sub(w.sentAt) >= maxAge {
 		if err := w.ship(ctx); err != nil {
 			w.mustList = true
+			w.noteFullFolder(err)
+			w.locked(func() { w.safe = sqlstore.Cursor{} }) // the place may have lost what it had
 			return err
 		}
 	}
@@ -72,9 +91,17 @@ func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 	return baseErr
 }
 
+// noteFullFolder makes the next list end the generation, if err says that its folder takes no more names.
+func (w *lineWriter) noteFullFolder(err error) {
+	if errors.Is(err, backup.ErrFolderFull) {
+		w.fullGeneration = w.generation
+	}
+}
+
 // ship brings the segments up to date.
 func (w *lineWriter) ship(ctx context.Context) error {
-	if w.mustList || time.Since(w.listedAt) >= listEvery || w.began.After(w.cfg.Now()) || w.isGenerationOver() {
+	isStale := w.mustList || time.Since(w.listedAt) >= listEvery || w.began.After(w.cfg.Now())
+	if isStale || w.isGenerationOver() || w.folderLacks(ctx, w.head) {
 		if err := w.list(ctx); err != nil {
 			return err
 		}
@@ -85,6 +112,8 @@ func (w *lineWriter) ship(ctx context.Context) error {
 		err = w.shipChanges(ctx)
 	}
 	switch {
+	case err == nil && w.head != before && w.folderLacks(ctx, before):
+		err = fmt.Errorf("the disk at %s was exchanged during a write", w.cfg.Place)
 	case errors.Is(err, sqlstore.ErrCompacted):
 		err = w.beginAnew(ctx)
 	case err == nil && w.head.end != before.end && w.isGenerationOver():
@@ -123,7 +152,7 @@ func (w *lineWriter) isGenerationOver() bool {
 func (w *lineWriter) startSegment(ctx context.Context, before *object) (add func(*sqlstore.Update) error) {
 	w.segment.start(before)
 	w.segment.store = func(o *object, content []byte) error {
-		if err := w.write(ctx, w.line.path(o), content); err != nil {
+		if err := w.storeObject(ctx, w.line, &w.folder, o, content); err != nil {
 			return err
 		}
 		if w.segments, w.number = w.segments+1, o.number; o.kind.canContinue() {
@@ -205,7 +234,7 @@ func (w *lineWriter) beginAnew(ctx context.Context) error {
 		return err
 	}
 	generation := max(w.generation, 1)
-	if w.isGenerationOver() {
+	if w.isGenerationOver() || generation == w.fullGeneration {
 		generation++
 	}
 	before := w.head
@@ -225,6 +254,9 @@ func (w *lineWriter) begin(ctx context.Context, generation int, before objectID,
 	if err := w.makeFolder(ctx, w.line.generationFolder(generation)); err != nil {
 		return err
 	}
+	if generation != w.generation {
+		w.folder = folderUse{}
+	}
 	w.startSegment(ctx, &object{generation: generation, number: w.number, id: before})
 	w.segment.next.earliest, w.segment.next.latest = now.UnixMilli(), now.UnixMilli()
 	if err := w.endSegment(kindBegin, end); err != nil {
@@ -233,7 +265,8 @@ func (w *lineWriter) begin(ctx context.Context, generation int, before objectID,
 	if generation != w.generation {
 		w.generation, w.began, w.segments = generation, now, 1
 	}
-	w.hasBase, w.continues = false, false
+	w.hasBase, w.baseID, w.continues = false, objectID{}, false
+	w.isDamaged, w.fullGeneration = false, 0
 	return nil
 }
 

@@ -259,10 +259,14 @@ func (m *testMember) shipAll() error {
 		if m.pruning != nil {
 			<-m.pruning.done
 		}
-		if m.base == nil {
+		switch {
+		case m.base != nil:
+			<-m.base.done
+		case m.check != nil:
+			<-m.check.job.done
+		case !m.isCheckDue():
 			return nil
 		}
-		<-m.base.done
 	}
 }
 

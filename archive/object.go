@@ -54,8 +54,9 @@ type objectID [12]byte
 //
 //	number_kind_revision_index_earliest_latest_mark_bytes_key_before_id.v1
 type object struct {
-	generation       int   // its folder
-	number           int64 // higher than that of the object before
+	generation       int    // its folder
+	subfolder        string // below that; may be empty
+	number           int64  // higher than that of the object before
 	kind             kind
 	end              sqlstore.Cursor
 	earliest, latest int64  // times of its updates, Unix ms; 0 if none has one

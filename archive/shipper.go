@@ -36,6 +36,8 @@ type Config struct {
 
 	FullPlace   string // the place as all members spell it; may be empty
 	FromCluster bool   // the member has no such settings of its own, and uses those of its cluster
+	IsNew       bool   // the member has started without data
+	OnList      func() // is called after each list of the place, which may be another disk now; may be nil
 
 	Store   *sqlstore.Store // has a journal
 	Member  uint64
@@ -100,6 +102,9 @@ type Shipper struct {
 	// All updates before safe can be restored. So can all that this member had at safeAt.
 	safe   sqlstore.Cursor
 	safeAt time.Time
+	// shippedByOthers is the revision that another member, which ships now, has reported; 0: none does.
+	shippedByOthers int64
+	warnings        [warningKinds]string
 
 	settingsWarning string // why the settings are not shipped
 }
@@ -127,6 +132,7 @@ func (s *Shipper) State() State {
 	defer s.mu.Unlock()
 	st := s.state
 	st.Leading, st.LagRevisions = leading, max(changed.Rev-st.Revision, 0)
+	st.Warning = joinWarnings(s.warnings)
 	if !s.safe.Reaches(changed) {
 		st.LagMs = max(time.Since(s.safeAt).Milliseconds(), 1)
 	}
@@ -237,9 +243,13 @@ func (s *Shipper) noteSuccess() {
 	}
 }
 
+func transferTimeout(bytes int64) time.Duration {
+	return writeTimeout + time.Duration(bytes/slowestLine)*time.Second
+}
+
 // write stores an object, and counts it.
 func (s *Shipper) write(ctx context.Context, name string, content []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout+time.Duration(len(content)/slowestLine)*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout(int64(len(content))))
 	defer cancel()
 	if err := s.cfg.Place.Write(ctx, name, content); err != nil {
 		return err

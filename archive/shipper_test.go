@@ -12,18 +12,6 @@ import (
 	"limpet/testtime"
 )
 
-func TestNoRequestsAtRest(t *testing.T) {
-	c := newTestCluster(t, 1)
-	c.put("a", "1")
-	c.ship()
-	before := c.place.requests
-	c.commit() // an election
-	c.now = c.now.Add(100 * time.Hour)
-	if c.ship(); c.place.requests != before || c.members[0].State().LagMs != 0 {
-		t.Errorf("%d requests, and the state is %+v", c.place.requests-before, c.members[0].State())
-	}
-}
-
 func TestRetention(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.members[0].cfg.Retention = 2
@@ -216,7 +204,7 @@ func TestMonthlyCost(t *testing.T) {
 	now := time.Now()
 	day := Generation{Range: Range{FromTime: now.Add(-24 * time.Hour)}, HasBase: true, BaseObjects: 10, BaseBytes: 500, Segments: 7990, SegmentBytes: 1500}
 	got := Summary{Generations: []Generation{day}}.MonthlyCost(now, 24*time.Hour)
-	if want := (Cost{Writes: 240000, Lists: 810 * 7, Deletes: 240000, Bytes: 60000}); *got != want {
+	if want := (Cost{Writes: 240000, Lists: 810 * 7, Deletes: 240000, Bytes: 60000, Reads: 240000, ReadBytes: 60000}); *got != want {
 		t.Errorf("got %+v, want %+v", *got, want)
 	}
 }

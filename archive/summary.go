@@ -105,18 +105,22 @@ func (s *Summary) addChain(c *chain) {
 	s.Ranges = append(s.Ranges, r)
 }
 
+const month = 30 * 24 * time.Hour
+
 // Cost has the requests and bytes of a line in 30 days.
 type Cost struct {
 	Writes  int64 `json:"writes"`
 	Lists   int64 `json:"lists"`
 	Deletes int64 `json:"deletes"`
 	Bytes   int64 `json:"bytes"`
+	// Reads and ReadBytes are those of the member that ships, for its checks.
+	Reads     int64 `json:"reads"`
+	ReadBytes int64 `json:"read_bytes"`
 }
 
 // MonthlyCost estimates the cost from the segments of the two newest generations and the newest base. It returns
 // nil if these are of less than a minute.
 func (s Summary) MonthlyCost(now time.Time, generation time.Duration) *Cost {
-	const month = 30 * 24 * time.Hour
 	recent := s.Generations[max(len(s.Generations)-2, 0):]
 	if len(recent) == 0 || now.Sub(recent[0].FromTime) < time.Minute {
 		return nil
@@ -135,5 +139,17 @@ func (s Summary) MonthlyCost(now time.Time, generation time.Duration) *Cost {
 	// A list takes a request for each of three folders, and one more for each thousand objects. A generation has
 	// half of its objects on average, and is listed at its start, its end and its removal.
 	lists := (min(float64(month/listEvery), segments) + 3*bases) * (3 + writes/bases/2/1000)
-	return &Cost{Writes: int64(writes), Lists: int64(lists), Deletes: int64(writes), Bytes: int64(bytes + bases*float64(base.BaseBytes))}
+	cost := &Cost{Writes: int64(writes), Lists: int64(lists), Deletes: int64(writes), Bytes: int64(bytes + bases*float64(base.BaseBytes))}
+	// The checks read each segment once, and a base also if nothing has changed.
+	checks := max(float64(month)/float64(generation), bases)
+	cost.Reads = int64(segments + checks*float64(base.BaseObjects))
+	cost.ReadBytes = int64(bytes + checks*float64(base.BaseBytes))
+	return cost
+}
+
+// AddLooks adds the requests with which a member looks at its place, at this interval of the backup.
+func (c *Cost) AddLooks(interval time.Duration) {
+	if interval > 0 {
+		c.Reads += int64(month / lookPause(interval))
+	}
 }

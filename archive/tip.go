@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,16 +21,25 @@ type tip struct {
 	segments   int       // in the generation
 	number     int64     // of the newest segment
 	head       *object   // the segment to continue; nil: a new chain must begin
+	folder     folderUse // for the next segment
+	marks      []checkMark
 
 	hasBase   bool            // a base of this generation leads to the head
 	baseNeeds sqlstore.Cursor // it can be restored when the head has reached this
+	baseID    objectID        // of its last object
+	baseStart *object         // its first object
 	continues bool            // the generation before leads to the head
 }
 
 // list finds the tip in the place, and starts to remove old generations.
 func (w *lineWriter) list(ctx context.Context) error {
+	var shipped int64 // must be known before the list begins
+	w.locked(func() { shipped = w.shippedByOthers })
 	found, t, older, err := w.findTip(ctx)
 	if err != nil {
+		return err
+	}
+	if err := w.checkSharedPlace(found, shipped); err != nil {
 		return err
 	}
 	if found.head != nil {
@@ -42,18 +52,31 @@ func (w *lineWriter) list(ctx context.Context) error {
 		case !ours:
 			found, older = tip{line: lineName{found.line.cluster, found.line.history + 1}}, nil
 			w.cfg.Logger.Warn("the backup has changes that this member lacks, as if its data were an older copy; that backup is kept, and another begins", "cluster", found.line.String())
-		case found.head.key != w.cfg.Key.tag:
+		case found.head.key != w.cfg.Key.tag, w.isDamaged, found.generation == w.fullGeneration:
 			found.head = nil
 		case w.sendRecords && w.cfg.Store.Floor() == found.head.end.Rev+1:
 			found.head = nil // the rows after it are there, but it cannot be recognised any more
 		}
 	}
 	ancestors := found.findBase(t)
-	found.continues = found.continues && len(older) > 0
+	if found.continues && !found.hasBase {
+		if found.continues, err = w.hasOlderBase(ctx, found, t, older); err != nil {
+			return err
+		}
+	}
+	w.noteLosses(found, t)
 	if w.base != nil && (found.hasBase || !ancestors[w.base.follows]) {
 		w.stopBase()
 	}
 	w.tip, w.mustList, w.listedAt = found, false, time.Now()
+	w.lookedAt = w.cfg.Now()
+	w.noteChecks()
+	if w.cfg.IsNew && w.generation == 0 {
+		w.warnOfOtherClusters(ctx)
+	}
+	if w.cfg.OnList != nil {
+		w.cfg.OnList()
+	}
 	keep := w.cfg.Retention
 	if w.hasBase && w.head.kind.isWhole() && w.head.end.Reaches(w.baseNeeds) {
 		keep--
@@ -62,6 +85,21 @@ func (w *lineWriter) list(ctx context.Context) error {
 		w.startPruning(ctx, older[:len(older)-keep])
 	}
 	return nil
+}
+
+// hasOlderBase reports whether a base of the generation before leads to the head. t has the objects of the head's
+// generation.
+func (w *lineWriter) hasOlderBase(ctx context.Context, found tip, t tree, older []int) (bool, error) {
+	if len(older) == 0 {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	before, err := listObjects(ctx, w.cfg.Place, found.line, older[len(older)-1])
+	both := newTree(before.objects)
+	maps.Copy(both, t)
+	found.findBase(both)
+	return found.hasBase, err
 }
 
 // findTip returns the tip without its base, the objects of its generation, and the generations before.
@@ -76,21 +114,22 @@ func (w *lineWriter) findTip(ctx context.Context) (found tip, t tree, older []in
 	if w.line.history > 0 && w.cfg.Alone() {
 		found.line = w.line // a newer one belongs to a board with a copy of this card
 	}
-	if older, err = listGenerations(short, w.cfg.Place, found.line); err != nil {
+	if older, found.marks, err = listGenerations(short, w.cfg.Place, found.line); err != nil {
 		return tip{}, nil, nil, err
 	}
 	for i, generation := range slices.Backward(older) {
-		all, _, err := listObjects(ctx, w.cfg.Place, found.line, generation)
+		all, err := listObjects(ctx, w.cfg.Place, found.line, generation)
 		if err != nil {
 			return tip{}, nil, nil, err
 		}
-		t = newTree(all)
+		t = newTree(all.objects)
 		if found.findHead(t); found.head != nil { // a crash may have left an empty folder
 			if now := w.cfg.Now(); found.began.After(now) { // the clock was wrong then, or is now
 				if found.began = now; found.generation == w.generation && w.began.Before(now) {
 					found.began = w.began
 				}
 			}
+			found.folder = newestFolder(t)
 			return found, t, older[:i], nil
 		}
 	}
@@ -126,16 +165,16 @@ func (p *tip) findHead(t tree) {
 // findBase returns the head and the segments that lead to it.
 func (p *tip) findBase(t tree) (ancestors map[objectID]bool) {
 	ancestors = make(map[objectID]bool)
-	for o := p.head; o != nil; o = t.parent(o) {
+	for _, o := range t.ancestors(p.head) {
 		ancestors[o.id] = true
 		p.continues = o.kind == kindBegin && o.before != objectID{}
 	}
-	for _, o := range t {
+	for _, o := range t.sorted() {
 		if o.kind != kindBase {
 			continue
 		}
-		if _, segment := t.base(o); segment != nil && ancestors[segment.id] && (!p.hasBase || p.baseNeeds.Reaches(o.end)) {
-			p.hasBase, p.baseNeeds = true, o.end
+		if objects, segment := t.base(o); segment != nil && ancestors[segment.id] && (!p.hasBase || p.baseNeeds.Reaches(o.end)) {
+			p.hasBase, p.baseNeeds, p.baseID, p.baseStart = true, o.end, o.id, objects[0]
 		}
 	}
 	return ancestors

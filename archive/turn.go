@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"limpet/sqlstore"
 )
 
 const (
@@ -73,15 +75,20 @@ func (s *Shipper) choose(ctx context.Context) {
 	if !turn && time.Since(s.failedAt) > forgetFailure {
 		s.state.Error = ""
 	}
+	s.shippedByOthers = 0
+	if !turn {
+		s.safe = sqlstore.Cursor{} // only a member that ships knows what the place has
+	}
 	for _, st := range others {
 		if !st.Shipping || st.Isolated || !st.hasPlaceOf(s.state) {
 			continue
 		}
-		s.stale = true
+		s.stale, s.shippedByOthers = true, max(s.shippedByOthers, st.Revision)
 		if turn {
 			continue
 		}
 		s.state.Revision, s.safeAt = st.Revision, asked.Add(-time.Duration(st.LagMs)*time.Millisecond)
+		s.state.CheckedAtMs = st.CheckedAtMs
 		if st.LagMs == 0 && st.Revision >= end.Rev {
 			s.safe = end
 		}

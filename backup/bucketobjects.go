@@ -46,7 +46,11 @@ func (b bucketObjects) Write(ctx context.Context, name string, data []byte) erro
 // Read implements Objects.
 func (b bucketObjects) Read(ctx context.Context, name string, limit int64) (data []byte, err error) {
 	err = b.request(ctx, func(ctx context.Context) error {
-		in, err := b.client.GetObject(ctx, b.opts.Bucket, b.prefix+name, minio.GetObjectOptions{})
+		var opts minio.GetObjectOptions
+		if limit == 1 { // the caller only asks whether the object is there
+			_ = opts.SetRange(0, 0) // the range is valid
+		}
+		in, err := b.client.GetObject(ctx, b.opts.Bucket, b.prefix+name, opts)
 		if err == nil {
 			data, err = readAndClose(in, limit)
 		}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"limpet/safefile"
 )
 
@@ -193,6 +195,8 @@ func (f *folderObjects) Read(ctx context.Context, name string, limit int64) ([]b
 		if err != nil {
 			return nil, err
 		}
+		// A check must see what the disk has, not the copy in memory. If this fails, it sees that copy.
+		_ = unix.Fadvise(int(in.Fd()), 0, 0, unix.FADV_DONTNEED)
 		return readAndClose(in, limit)
 	})
 }

@@ -152,16 +152,20 @@ func (s *Server) startShipper(ctx context.Context, o Backup) (stop func(), _ err
 		return nil, err
 	}
 	s.store.Journal().Resize(archive.JournalBytes)
+	checkDisk := func() {
+		// Owner: Server; ends when the file system answers. Stop does not wait, since a mount may hang.
+		go s.checkBackupDisk(o.Place)
+	}
 	shipper := archive.NewShipper(archive.Config{
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
 		FullPlace: backup.FullPlace(o.Place, s.cfg.Snapshots.S3), FromCluster: s.cfg.Backup.Place == "",
+		IsNew: !s.cfg.identity.InCluster(), OnList: checkDisk,
 		Store: s.store, Member: s.dir.Identity().Member(), Cluster: s.clusterID, Leading: s.node.Leading,
 		Alone:   func() bool { return len(s.node.Membership().Boards()) == 1 },
 		CatchUp: s.node.ReadIndex, Others: s.otherBackups, Settings: s.settingsForBackup(o), Logger: s.log,
 	})
 	s.backup.running.Store(&runningBackup{shipper, shipper.State})
-	// Owner: Server; ends when the file system answers. Stop does not wait, since a mount may hang.
-	go s.checkBackupDisk(o.Place)
+	checkDisk()
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	// Owner: Server; ends with ctx.

@@ -1,0 +1,117 @@
+package archive
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"limpet/testtime"
+)
+
+func flipBit(data []byte) []byte {
+	data = bytes.Clone(data)
+	data[len(data)/2] ^= 1
+	return data
+}
+
+func TestCheckOnceAGeneration(t *testing.T) {
+	c := newTestCluster(t, 2)
+	c.put("a", "1")
+	c.ship()
+	first := c.now.UnixMilli()
+	c.now = c.now.Add(23 * time.Hour)
+	c.members[0].restart()
+	for _, m := range c.members {
+		check(t, m.shipAll())
+		if got := m.State().CheckedAtMs; got != first {
+			t.Errorf("after a restart, and after a takeover: got a check at %d, want the one at %d", got, first)
+		}
+	}
+	c.now = c.now.Add(time.Hour)
+	c.ship()
+	entries, err := c.place.Entries(t.Context(), "cluster-abc")
+	check(t, err)
+	if got := c.members[0].State().CheckedAtMs; got != c.now.UnixMilli() || len(checkMarks(entries)) != 1 {
+		t.Errorf("after an idle day: got a check at %d and the entries %v, want one at %d", got, entries, c.now.UnixMilli())
+	}
+}
+
+func TestCheckFindsDamageAndShipsAgain(t *testing.T) {
+	for _, k := range []kind{kindRecords, kindBase, kindChanges} {
+		for _, encrypted := range []bool{false, true} {
+			for how, damage := range map[string]func(p *memoryPlace, name string){
+				"changed": func(p *memoryPlace, name string) { p.objects[name] = flipBit(p.objects[name]) },
+				"cut":     func(p *memoryPlace, name string) { p.objects[name] = p.objects[name][:1] },
+				"removed": func(p *memoryPlace, name string) { delete(p.objects, name) },
+			} {
+				t.Run(fmt.Sprint(k, " ", how, ", encrypted ", encrypted), func(t *testing.T) {
+					c := newTestCluster(t, 1)
+					if encrypted {
+						c.keys = c.encrypt()
+					}
+					for i := range 3 {
+						c.put("a", fmt.Sprint(i))
+						c.ship()
+					}
+					damage(c.place, c.place.names(k)[0])
+					c.now = c.now.Add(25 * time.Hour)
+					c.ship()
+					c.wantRestore(Target{}, c.state())
+					if st := c.members[0].State(); st.CheckedAtMs != c.now.UnixMilli() || st.LagMs != 0 {
+						t.Errorf("got %+v, want a new check and no lag", st)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestCheckReadsTheSegmentsOfTheGenerationBefore(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.ship()
+	c.put("a", "1")
+	c.ship()
+	name := c.place.names(kindChanges)[0]
+	c.place.objects[name] = flipBit(c.place.objects[name])
+	c.now = c.now.Add(25 * time.Hour)
+	c.members[0].lastCheck.atMs = c.now.UnixMilli() // the generation ends before a check is due by the time
+	c.put("a", "2")
+	c.ship()
+	if st := c.members[0].State(); !strings.Contains(st.Warning, name) || st.CheckedAtMs != c.now.UnixMilli() {
+		t.Errorf("got %+v, want a check that succeeds, and a warning of %s", st, name)
+	}
+	c.wantRestore(Target{}, c.state())
+}
+
+func TestPlaceThatChangesAllData(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.place.onWrite = func(_ string, data []byte) ([]byte, error) { return flipBit(data), nil }
+	err := c.members[0].shipAll()
+	if st := c.members[0].State(); err == nil || st.LagMs == 0 || st.CheckedAtMs != 0 {
+		t.Errorf("got %v and %+v, want an error, a lag and no check", err, st)
+	}
+}
+
+// writeOnlyPlace is a bucket whose keys may not read objects.
+type writeOnlyPlace struct{ *memoryPlace }
+
+func (writeOnlyPlace) Read(context.Context, string, int64) ([]byte, error) { return nil, errPlace }
+
+func TestShippingGoesOnIfThePlaceCannotBeRead(t *testing.T) {
+	c := newTestCluster(t, 1)
+	m := c.members[0]
+	m.cfg.Place = writeOnlyPlace{c.place}
+	testtime.Until(t, "the warning", func() bool {
+		check(t, m.step(t.Context(), 0))
+		return strings.Contains(m.State().Warning, "cannot be read back")
+	})
+	c.put("a", "1")
+	check(t, m.step(t.Context(), 0))
+	if st := m.State(); st.LagMs != 0 || st.CheckedAtMs != 0 {
+		t.Errorf("got %+v, want no lag and no check", st)
+	}
+	c.wantRestore(Target{}, c.state())
+}

@@ -1,0 +1,101 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+)
+
+// A place can lose objects, or be another one than a moment ago: a disk is mounted or exchanged, or a lifecycle rule
+// empties a bucket. The member notices that by asking for an object that it knows. Each name has a hash of the chain
+// before it, so no other history has that object. If the answer is not a clear yes, the member lists the place, and
+// goes on from what is there.
+
+const (
+	// lookIntervals is after how many intervals the member asks for an object: two minutes by default.
+	lookIntervals = 12
+	maxLookPause  = 5 * time.Minute
+)
+
+func lookPause(interval time.Duration) time.Duration {
+	return min(lookIntervals*interval, maxLookPause)
+}
+
+// look asks for one object if that is due, and sets mustList unless the place has it. It asks for the base and the
+// head in turn: rules for old objects remove the base first, and an older copy of the place lacks only the head.
+func (w *lineWriter) look(ctx context.Context) {
+	now := w.cfg.Now()
+	if w.mustList || now.Sub(w.lookedAt).Abs() < lookPause(w.cfg.Interval) {
+		return
+	}
+	w.lookedAt, w.lookedAtBase = now, !w.lookedAtBase
+	o := w.head
+	if w.lookedAtBase && w.hasBase {
+		o = w.baseStart
+	}
+	w.mustList = w.probe(ctx, o) != nil
+}
+
+// probe reads the first byte of an object.
+func (w *lineWriter) probe(ctx context.Context, o *object) error {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	data, err := w.cfg.Place.Read(ctx, w.line.path(o), 1)
+	if err == nil && len(data) == 0 {
+		return fs.ErrNotExist
+	}
+	return err
+}
+
+// folderLacks reports whether the place is a folder, and o is missing there. The member asks before and after each
+// segment, so that no segment counts as shipped on a disk without the ones before. A bucket is not exchanged, and
+// its requests cost money.
+func (w *lineWriter) folderLacks(ctx context.Context, o *object) bool {
+	return o != nil && !w.isBucket() && errors.Is(w.probe(ctx, o), fs.ErrNotExist)
+}
+
+// noteLosses compares a new list of the place, with the objects t, to what the member knew before.
+func (w *lineWriter) noteLosses(found tip, t tree) {
+	isAhead := cmp.Or(found.line.history-w.line.history, found.generation-w.generation) > 0 // another member has shipped
+	if w.head == nil || isAhead {
+		return
+	}
+	lostBase := w.hasBase && !found.hasBase && found.head != nil
+	if t[w.head.id] != nil && !lostBase {
+		return
+	}
+	w.cfg.Logger.Warn("the place of the backup has lost objects, or is another disk now; shipping what it lacks",
+		"place", w.cfg.Place.String())
+	w.stopCheck()
+	w.forgetFiles()
+	w.locked(func() { w.state.Revision = 0 })
+}
+
+// checkSharedPlace returns an error if the place lacks a revision that another member has shipped to a place of the
+// same name. Then the two have different disks there, and this member must not take over.
+func (w *lineWriter) checkSharedPlace(found tip, shipped int64) error {
+	if shipped == 0 || found.head != nil && found.head.end.Rev >= shipped {
+		return nil
+	}
+	return fmt.Errorf("%s does not have what another member has shipped there: mount the same disk on all boards",
+		w.cfg.Place)
+}
+
+// warnOfOtherClusters warns if a new cluster begins its line in a place that has the backup of another one. Its
+// member may have lost its data.
+func (w *lineWriter) warnOfOtherClusters(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	lines, _ := listLines(ctx, w.cfg.Place) // the next write reports a place that fails
+	i := slices.IndexFunc(lines, func(l lineName) bool { return l.cluster != w.line.cluster })
+	if i < 0 {
+		return
+	}
+	w.warn(warnOtherCluster, fmt.Sprintf("this cluster is new, but %s has the backup of cluster %s. If you expected that "+
+		"data, stop limpet and restore it (limpet restore --help; in a container, --restore-if-empty). "+
+		"Otherwise, a restart ends this warning", w.cfg.Place, lines[i]))
+}

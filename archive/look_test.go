@@ -1,0 +1,136 @@
+package archive
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+)
+
+// rest lets the time of two looks pass without a change.
+func (c *testCluster) rest() {
+	c.Helper()
+	for range 2 {
+		c.now = c.now.Add(lookPause(c.members[0].cfg.Interval))
+		c.ship()
+	}
+}
+
+func TestOneRequestForEachLook(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.put("a", "1")
+	c.ship()
+	c.commit() // an election
+	before := c.place.requests
+	c.ship()
+	c.rest()
+	if got, st := c.place.requests-before, c.members[0].State(); got != 2 || st.LagMs != 0 {
+		t.Errorf("got %d requests for two looks, and the state %+v", got, st)
+	}
+}
+
+// TestPlaceChanges changes the place below a member. Whenever that says "up to date" afterwards, the place must
+// restore its state.
+func TestPlaceChanges(t *testing.T) {
+	type objects = map[string][]byte
+	changes := map[string]func(now, copied, otherChain objects) objects{
+		"emptied":           func(_, _, _ objects) objects { return objects{} },
+		"an older copy":     func(_, copied, _ objects) objects { return copied },
+		"with another base": func(_, _, otherChain objects) objects { return otherChain },
+		"the oldest removed": func(now, copied, _ objects) objects {
+			maps.DeleteFunc(now, func(name string, _ []byte) bool { return copied[name] != nil })
+			return now
+		},
+	}
+	for name, change := range changes {
+		for _, idle := range []bool{true, false} {
+			if name == "the oldest removed" && !idle {
+				continue // that is for the looks to find
+			}
+			t.Run(fmt.Sprint(name, ", idle ", idle), func(t *testing.T) {
+				c := newTestCluster(t, 1)
+				m := c.members[0]
+				c.put("a", "1")
+				c.ship()
+				otherChain := c.place.objects
+				c.place.objects = objects{}
+				c.put("a", "2")
+				m.restart()
+				c.ship()
+				copied := maps.Clone(c.place.objects)
+				c.put("a", "3")
+				c.ship()
+				c.place.objects = change(c.place.objects, copied, otherChain)
+				if idle {
+					c.rest()
+				} else {
+					c.put("a", "4")
+					m.lookedAt = c.now
+					c.ship()
+				}
+				if st := m.State(); st.LagMs != 0 {
+					t.Fatalf("got %+v, want no lag", st)
+				}
+				c.wantRestore(Target{}, c.state())
+			})
+		}
+	}
+}
+
+func TestDiskIsExchangedDuringAWrite(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.ship()
+	c.put("a", "1")
+	c.place.onWrite = func(_ string, data []byte) ([]byte, error) {
+		clear(c.place.objects)
+		c.place.onWrite = nil
+		return data, nil
+	}
+	if err, st := c.members[0].shipAll(), c.members[0].State(); err == nil || st.LagMs == 0 {
+		t.Errorf("got %v and %+v, want an error and a lag", err, st)
+	}
+	c.ship()
+	c.wantRestore(Target{}, c.state())
+}
+
+func TestEmptiedPlaceThatRefusesWritesIsNotUpToDate(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.put("a", "1")
+	c.ship()
+	clear(c.place.objects)
+	c.place.onWrite = func(string, []byte) ([]byte, error) { return nil, errPlace }
+	c.now = c.now.Add(time.Minute)
+	err := c.members[0].shipAll()
+	if st := c.members[0].State(); err == nil || st.LagMs == 0 || st.Revision != 0 || st.CheckedAtMs != 0 {
+		t.Errorf("got %v and %+v, want an error, a lag, no revision and no check", err, st)
+	}
+}
+
+func TestMemberWithAnotherDiskDoesNotTakeOver(t *testing.T) {
+	c := newTestCluster(t, 2)
+	c.put("a", "1")
+	c.ship()
+	other, own := c.members[1], &memoryPlace{objects: map[string][]byte{}}
+	other.cfg.Place, other.shippedByOthers = own, c.state().rev
+	if err := other.shipAll(); err == nil || !strings.Contains(err.Error(), "same disk") || len(own.objects) > 0 {
+		t.Errorf("got %v and %d objects, want a refusal", err, len(own.objects))
+	}
+	other.shippedByOthers = 0 // the first member has died
+	check(t, other.shipAll())
+}
+
+func TestNewClusterWarnsOfAnotherBackup(t *testing.T) {
+	for _, isNew := range []bool{true, false} {
+		old, c := newTestCluster(t, 1), newTestCluster(t, 1)
+		old.members[0].cfg.IsNew = true
+		old.ship()
+		m := c.members[0]
+		m.cfg.Place, m.cfg.IsNew, m.cfg.Cluster = old.place, isNew, func() uint64 { return 0xdef }
+		c.ship()
+		got := m.State().Warning
+		if strings.Contains(got, "backup of cluster abc") != isNew || old.members[0].State().Warning != "" {
+			t.Errorf("new %v: got the warnings %q and %q", isNew, got, old.members[0].State().Warning)
+		}
+	}
+}
