@@ -126,7 +126,7 @@ func verifyBackup(c *cli.Context) error {
 				return fmt.Errorf("cluster %s: %w", l.Cluster(), err)
 			}
 			if list.Clusters = append(list.Clusters, result); len(result.Problems) > 0 || len(result.Ranges) == 0 {
-				failed = errors.New("the backup is not whole; if its newest changes cannot be restored, remove the damaged objects and restart the member that ships: it then ships all data again. Older generations stay incomplete until the retention removes them")
+				failed = errors.New("the backup is not whole; if its newest changes cannot be restored, the member that ships finds that within a generation, and ships all data again; to have it now, remove the damaged objects and restart that member. Older generations stay incomplete until the retention removes them")
 			}
 		}
 		if c.String("output") == "json" {

@@ -64,6 +64,7 @@ func TestBackupCommands(t *testing.T) {
 		t.Errorf("got %v, %v and the token %q", got, err, data)
 	}
 	await(at, "up to date")
+	await(at, "read back and found whole") // a later check would repair the damage below
 	wantRefusal(t, "backups of 2 clusters", "restore", "--from", place, "--data-dir", t.TempDir())
 	if out := mustRun(t, "backup", "verify", "--from", place, "--recovery-key-file", keyFile); strings.Count(out, "a restore of revision") != 2 {
 		t.Errorf("got %s", out)

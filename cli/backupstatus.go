@@ -45,6 +45,9 @@ func showBackupStatus(c *cli.Context) error {
 		return fmt.Errorf("%w; limpet backup list needs no member", err)
 	}
 	m := report.ShippingMember()
+	if m == nil && report.Backup != nil {
+		return fmt.Errorf("the backup in %s has stopped: no member that answers ships it; see limpet status", report.Backup.Place)
+	}
 	if m == nil {
 		return errors.New("no member that answers has a continuous backup: start them with --backup PLACE (docs/continuous-backup.md)")
 	}
@@ -52,11 +55,18 @@ func showBackupStatus(c *cli.Context) error {
 	err = withLines(c, cmp.Or(c.String("from"), st.Place), report.Cluster+".", func(place string, lines []*archive.Line) error {
 		s := lines[0].Summary()
 		st.Contents, st.MonthlyCost = &s, s.MonthlyCost(time.Now(), time.Duration(st.GenerationMs)*time.Millisecond)
+		if st.MonthlyCost != nil {
+			st.MonthlyCost.AddLooks(time.Duration(st.IntervalMs) * time.Millisecond)
+		}
 		if n := len(s.Ranges); st.Revision > 0 && (n == 0 || s.Ranges[n-1].To < st.Revision) {
-			return fmt.Errorf("%s has lost objects, and cannot restore revision %d: restart %s, which then ships what is missing", place, st.Revision, st.Member)
+			return fmt.Errorf("%s has lost objects, and cannot restore revision %d: if this lasts for five minutes, restart %s, which then ships what is missing", place, st.Revision, st.Member)
 		}
 		return nil
 	})
+	state := m.BackupState()
+	if err != nil && st.LagMs == 0 {
+		state = "the member has shipped everything, but the place does not confirm that"
+	}
 	if err == nil && st.Error != "" {
 		err = errors.New("no member can ship the backup")
 	}
@@ -64,7 +74,7 @@ func showBackupStatus(c *cli.Context) error {
 		return errors.Join(printer.JSON(c.App.Writer, st), err)
 	}
 	var text strings.Builder
-	printBackupReport(&text, report)
+	printBackupState(&text, report, state)
 	if st.Contents != nil {
 		printSummary(&text, *st.Contents)
 		printMonthlyCost(&text, st.MonthlyCost)
@@ -78,15 +88,24 @@ func printMonthlyCost(w io.Writer, cost *archive.Cost) {
 		return
 	}
 	printFact(w, "a month", "about %s shipped, %d writes, %d lists, %d deletes", printer.SizeText(cost.Bytes), cost.Writes, cost.Lists, cost.Deletes)
+	printFact(w, "", "for checks, about %s read back, %d reads", printer.SizeText(cost.ReadBytes), cost.Reads)
 }
 
 // printBackupReport prints what the members say about the backup.
 func printBackupReport(w io.Writer, r *cluster.Report) {
-	best := r.ShippingMember()
-	if best == nil {
-		return
+	state := ""
+	if best := r.ShippingMember(); best != nil {
+		state = best.BackupState()
 	}
-	_, _ = fmt.Fprintf(w, "backup in %s: %s\n", best.Backup.Place, best.BackupState())
+	printBackupState(w, r, state)
+}
+
+// printBackupState is printBackupReport with these words for how far the backup is.
+func printBackupState(w io.Writer, r *cluster.Report, state string) {
+	if best := r.ShippingMember(); best != nil {
+		_, _ = fmt.Fprintf(w, "backup in %s: %s\n", printer.Printable(best.Backup.Place), state)
+		_, _ = fmt.Fprintf(w, "the backup was %s\n", best.BackupCheck())
+	}
 	for _, text := range r.BackupWarnings() {
 		_, _ = fmt.Fprintln(w, printer.Printable(text))
 	}

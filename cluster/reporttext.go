@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -69,8 +70,26 @@ func (m *MemberReport) BackupState() string {
 	return state
 }
 
+// BackupCheck returns when the backup of the member was last read back. It must have one.
+func (m *MemberReport) BackupCheck() string {
+	if m.Backup.CheckedAtMs == 0 {
+		return "not read back yet"
+	}
+	return "read back and found whole at " + time.UnixMilli(m.Backup.CheckedAtMs).Format("2006-01-02 15:04:05 MST")
+}
+
+// noMemberShips reports whether the cluster has a backup, and all members that answer fail to ship it.
+func (r *Report) noMemberShips() bool {
+	mayShip := func(m MemberReport) bool { return m.Backup != nil && m.Backup.Error == "" }
+	hasBackup := r.Backup != nil || r.ShippingMember() != nil
+	return hasBackup && !slices.ContainsFunc(r.Members, mayShip)
+}
+
 // BackupWarnings returns what is wrong with the continuous backup, if there is one.
 func (r *Report) BackupWarnings() (out []string) {
+	if r.noMemberShips() {
+		out = append(out, "the continuous backup has stopped: no member can ship it")
+	}
 	best := r.ShippingMember()
 	for _, m := range r.Members {
 		switch {

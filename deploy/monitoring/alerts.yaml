@@ -242,6 +242,25 @@ groups:
           summary: 'The continuous backup of {{ $labels.job }} is {{ $value | humanizeDuration }} late'
           description: The newest changes cannot be restored. limpet backup status has the reason; often a disk is full or not mounted. See docs/continuous-backup.md.
 
+      - alert: LimpetBackupStopped
+        expr: max by (job) (limpet_backup_shipping{job=~"limpet.*"} and limpet_backup_interval_seconds{job=~"limpet.*"} > 0) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'No member of {{ $labels.job }} can ship the continuous backup'
+          description: limpet status has the reason for each member. If the backup is no longer wanted, see limpet backup end --help.
+
+      # The board's clock has set the time of the check. That is 0 until the first one, which the two hours allow for.
+      - alert: LimpetBackupNotChecked
+        expr: |
+          min by (job) (limpet_clock_seconds{job=~"limpet.*"} - limpet_backup_checked_timestamp_seconds{job=~"limpet.*"}
+            - 1.5 * (limpet_backup_generation_seconds{job=~"limpet.*"} > 0)) > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: 'The continuous backup of {{ $labels.job }} is overdue to be read back'
+          description: It is not known whether the backup can be restored. limpet status has the reason; limpet backup verify reads it now.
+
       - alert: LimpetVersionsDiffer
         expr: count by (job) (count by (job, version) (limpet_build_info{job=~"limpet.*"})) > 1
         for: 1d
