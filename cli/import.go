@@ -101,7 +101,7 @@ func importFlags() []cli.Flag {
 		&cli.StringFlag{Name: "wal-dir", Usage: "folder for the raft log, the same as for limpet server", EnvVars: serverflags.EnvVars("wal-dir")},
 		&cli.StringFlag{Name: "token", Usage: "the new cluster's secret (default: a new one)", EnvVars: serverflags.EnvVars("token")},
 		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
-		&cli.Int64Flag{Name: "bump-revision", Usage: "add this to revisions, if clients went on writing to the source after it was copied"},
+		bumpFlag(bumpValue{}),
 		&cli.BoolFlag{Name: "mark-compacted", Usage: "mark all imported revisions as compacted, so that clients that watch must list again"},
 		&cli.StringFlag{Name: "temp-dir", Usage: "folder for temporary files, with space for the database (default: beside the data directory; with --dry-run, the system's)"},
 		&cli.BoolFlag{Name: "dry-run", Usage: "only read the source and print a summary"},
@@ -119,6 +119,9 @@ type importReport struct {
 	// MemberRevision is the newest revision of the new member. It is higher than the source's with
 	// --bump-revision.
 	MemberRevision int64 `json:"member_revision,omitempty"`
+	// RevisionNotes and RevisionWarnings are Notes and Warnings of server.Restored.
+	RevisionNotes    []string `json:"revision_notes,omitempty"`
+	RevisionWarnings []string `json:"revision_warnings,omitempty"`
 }
 
 // runImport builds the database in a folder beside the data directory, and then makes a member with it. file is
@@ -128,7 +131,7 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 	if dir == "" {
 		return errors.New("--data-dir is missing: give the folder of the new member")
 	}
-	if err := server.MayRestore(newMemberConfig(c, version), c.Int64("bump-revision")); err != nil {
+	if err := server.MayRestore(newMemberConfig(c, version), bumpOf(c).by); err != nil {
 		return err
 	}
 	if dry && temp == "" {
@@ -166,6 +169,7 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 			return err
 		}
 		report.DataDir, report.ClusterID, report.MemberID, report.MemberRevision = dir, made.ClusterID, made.MemberID, made.Revision
+		report.RevisionNotes, report.RevisionWarnings = made.Notes, made.Warnings
 	}
 	return printImport(c.App.Writer, report, c.String("output"))
 }
@@ -186,10 +190,13 @@ func createMember(c *cli.Context, version, database string) (server.Restored, er
 		return server.Restored{}, err
 	}
 	defer log.close()
+	restoring, err := restoringOf(c, database)
+	if err != nil {
+		return server.Restored{}, err
+	}
 	progress := printer.NewProgressLine("copying")
-	made, err := server.Restore(c.Context, newMemberConfig(c, version), server.Restoring{
-		Database: database, Bump: c.Int64("bump-revision"), MarkCompacted: c.Bool("mark-compacted"), Progress: progress.Update,
-	}, log.Logger)
+	restoring.Progress = progress.Update
+	made, err := server.Restore(c.Context, newMemberConfig(c, version), restoring, log.Logger)
 	progress.Clear()
 	if err != nil {
 		return made, fmt.Errorf("make a member from the imported data: %w", err)
@@ -218,6 +225,10 @@ func printImport(w io.Writer, r importReport, output string) error {
 	}
 	_, _ = fmt.Fprintf(w, "both sides were compared and are the same: SHA-256 %s\n", r.Hash)
 	_, err := fmt.Fprintf(w, "%s is cluster %s of one member, at revision %d; start it with limpet server --data-dir %s\n", r.DataDir, r.ClusterID, r.MemberRevision, r.DataDir)
+	printRevisionNotes(w, r.RevisionNotes, r.RevisionWarnings)
+	if err == nil && r.MemberRevision > r.Revision {
+		_, err = io.WriteString(w, restartClientsText)
+	}
 	return err
 }
 

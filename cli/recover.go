@@ -87,11 +87,17 @@ func recoverMember(c *cli.Context, r *server.Recovery) error {
 	case !c.Bool("yes-i-lost-quorum") && !confirm(c.App.Writer, "The members that do not answer must never run again with their data.\nData that only they had is lost. Type yes to make a new cluster of this member: "):
 		return errors.New("nothing was changed")
 	}
+	r.Earlier.Members, err = installedMembers()
+	if err != nil {
+		return err
+	}
 	id, rev, err := r.Run()
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "this member is now the only one of cluster %s, at revision %d; start it as before\n", id, rev)
+	printRevisionNotes(c.App.Writer, r.Notes, r.Warnings)
+	_, err = fmt.Fprintf(c.App.Writer, "this member is now the only one of cluster %s, at revision %d; start it as before\n%s",
+		id, rev, restartClientsText)
 	return err
 }
 

@@ -91,7 +91,7 @@ func (r *backupRestore) readFlags() (err error) {
 	if r.keys, err = readRecoveryKeys(c); err != nil || r.cfg.DataDir == "" {
 		return err
 	}
-	if err := server.MayRestore(r.cfg, c.Int64("bump-revision")); err != nil {
+	if err := server.MayRestore(r.cfg, bumpOf(c).by); err != nil {
 		return err
 	}
 	return server.MayMake(r.cfg.DataDir)
@@ -155,16 +155,15 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	if err := r.restoreFiles(line, filesRev); err != nil {
 		return err
 	}
-	// Clients have seen the revisions after the moment, too.
-	bump := c.Int64("bump-revision")
-	if !c.IsSet("bump-revision") && moment.Newest-moment.Revision > bump/2 {
-		bump += moment.Newest - moment.Revision
+	restoring, err := restoringOf(c, folder.database())
+	if err != nil {
+		return err
 	}
 	progress = printer.NewProgressLine("copying")
 	defer progress.Clear()
-	restored, err := server.Restore(c.Context, r.cfg, server.Restoring{
-		Database: folder.database(), Bump: bump, MarkCompacted: c.Bool("mark-compacted"), Progress: progress.Update,
-	}, log.Logger)
+	restoring.Progress = progress.Update
+	restoring.Earlier.Backups = append(restoring.Earlier.Backups, line.Place())
+	restored, err := server.Restore(c.Context, r.cfg, restoring, log.Logger)
 	r.result.Restored, r.result.From = &restored, &moment
 	return err
 }

@@ -92,6 +92,11 @@ func findSnapshot(c *cli.Context, name string) (*foundSnapshot, error) {
 			return nil, err
 		}
 	}
+	return snapshotIn(c, from, name)
+}
+
+// snapshotIn returns the snapshot with this name in a place.
+func snapshotIn(c *cli.Context, from backup.Place, name string) (*foundSnapshot, error) {
 	if d, ok := from.(backup.Dir); ok {
 		if _, err := os.Stat(d.File(name)); err != nil {
 			return nil, fmt.Errorf("%w as %s in %s; see limpet snapshot list", backup.ErrNoSnapshot, name, from)

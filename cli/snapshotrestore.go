@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -29,7 +30,7 @@ func restoreFlags() []cli.Flag {
 		&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: those in --initial-cluster)", EnvVars: serverflags.EnvVars("initial-advertise-peer-urls")},
 		&cli.StringFlag{Name: "token", Usage: "the cluster's secret; LIMPET_TOKEN and --token-file are safer (default: set at the first start, as for a new cluster)", EnvVars: serverflags.EnvVars("token")},
 		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
-		&cli.Int64Flag{Name: "bump-revision", Usage: "add this to revisions, so that new ones are higher than all that clients have seen after the snapshot", Value: server.RestoreBump},
+		bumpFlag(bumpValue{auto: true}),
 		&cli.BoolFlag{Name: "mark-compacted", Usage: "make clients that watch from older revisions list again; off keeps the history", Value: true},
 		&cli.BoolFlag{Name: "skip-hash-check", Usage: "accept a file without a hash, such as limpet.db of a stopped member; if there is a hash, it is still checked"},
 	}
@@ -69,10 +70,14 @@ func restoreCommand(version string) *cli.Command {
 				if !contents.Hashed && !c.Bool("skip-hash-check") {
 					return fmt.Errorf("%s has no hash, so it cannot be checked: give a snapshot of limpet or etcdctl snapshot save; if you trust the file, such as the limpet.db of a stopped member, add --skip-hash-check", title)
 				}
+				restoring, err := restoringOf(c, d.Path)
+				if err != nil {
+					return err
+				}
+				searchSnapshotPlaces(c, restoring.Earlier, args[0], title, contents.Revision)
 				progress := printer.NewProgressLine("copying")
-				out, err := server.Restore(c.Context, cfg, server.Restoring{
-					Database: d.Path, Tail: d.Tail, Bump: c.Int64("bump-revision"), MarkCompacted: c.Bool("mark-compacted"), Progress: progress.Update,
-				}, log.Logger)
+				restoring.Tail, restoring.Progress = d.Tail, progress.Update
+				out, err := server.Restore(c.Context, cfg, restoring, log.Logger)
 				progress.Clear()
 				if err != nil {
 					return err
@@ -83,6 +88,25 @@ func restoreCommand(version string) *cli.Command {
 				return printRestored(c.App.Writer, cfg, out)
 			})
 		},
+	}
+}
+
+// searchSnapshotPlaces adds the place that a snapshot comes from to earlier. arg is the argument that names the
+// snapshot, location is where it was found, and rev is its revision.
+func searchSnapshotPlaces(c *cli.Context, earlier *server.Earlier, arg, location string, rev int64) {
+	place, err := snapshotPlace(c)
+	if err == nil && place != nil { // a FILE needs no place
+		earlier.Snapshots = append(earlier.Snapshots, place)
+	}
+	if arg == location {
+		earlier.Snapshots = append(earlier.Snapshots, backup.Dir{Path: filepath.Dir(location)})
+	}
+	read := earlier.ReadSnapshot
+	earlier.ReadSnapshot = func(place backup.Place, s backup.Snapshot) (int64, error) {
+		if s.Name == filepath.Base(location) {
+			return rev, nil
+		}
+		return read(place, s)
 	}
 }
 
@@ -98,6 +122,8 @@ func restoreConfig(c *cli.Context, version string) server.Config {
 // printRestored prints the result, and what to do next.
 func printRestored(w io.Writer, cfg server.Config, r server.Restored) error {
 	_, _ = fmt.Fprintf(w, "%s is now member %s of the new cluster %s, at revision %d\n", cfg.DataDir, r.MemberID, r.ClusterID, r.Revision)
+	printRevisionNotes(w, r.Notes, r.Warnings)
+	_, _ = io.WriteString(w, restartClientsText)
 	if len(r.Members) > 1 {
 		_, err := fmt.Fprintf(w, "Restore the same snapshot with the same --initial-cluster and --initial-cluster-token on %s,\n"+
 			"then start all of them as before. Each must say cluster %s.\n", strings.Join(without(r.Members, cfg.Name), " and "), r.ClusterID)

@@ -37,7 +37,11 @@ func (s *Server) recoverAlone(r *Recovery) error {
 	if len(seen.Membership.Members) == 1 && !r.Unfinished() {
 		return nil
 	}
+	r.Earlier.Members = []Config{s.cfg.Config}
 	clusterID, rev, err := r.Run()
+	for _, text := range r.Warnings {
+		s.log.Warn("--force-new-cluster: revisions may go back", "reason", text)
+	}
 	if err == nil {
 		s.log.Warn("--force-new-cluster: this member is a cluster of its own now; its others must never run again with their data",
 			"cluster", clusterID, "revision", rev, "members-before", len(seen.Membership.Members))

@@ -25,7 +25,7 @@ func TestForceNewCluster(t *testing.T) {
 	m := start(t, cfg)
 	m.wantValue("a", "1")
 	first := m.put("b", "2")
-	if first < recoverBump {
+	if first < RestoreBump {
 		t.Errorf("got revision %d, want one above all that the other members can have acknowledged", first)
 	}
 	list, err := pb.NewClusterClient(m.conn).MemberList(t.Context(), &pb.MemberListRequest{})

@@ -16,12 +16,10 @@ import (
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/startrev"
 	"limpet/sqlstore"
 	"limpet/trust"
 )
-
-// recoverBump is by how much a recovery raises the revision. The lost members cannot have acknowledged so many.
-const recoverBump = 1_000_000_000
 
 // surveyTimeout limits how long Survey waits for the other members.
 const surveyTimeout = 5 * time.Second
@@ -74,6 +72,11 @@ func (s *Survey) Quorum() bool {
 
 // Recovery turns a stopped member into a cluster of its own.
 type Recovery struct {
+	// Earlier says where Run looks for revisions that clients may have seen, for example of an earlier recovery.
+	Earlier Earlier
+	// Notes and Warnings are set by Run, as in Restored.
+	Notes, Warnings []string
+
 	cfg       *startConfig
 	log       *slog.Logger
 	dir       *datadir.Dir
@@ -100,7 +103,7 @@ func OpenRecovery(cfg Config, log *slog.Logger) (*Recovery, error) {
 	if dir.Identity().ClusterID == "" {
 		return nil, errors.Join(fmt.Errorf("the member in %s was never in a cluster", cfg.DataDir), dir.Close())
 	}
-	return &Recovery{c, log, dir, peerCerts}, nil
+	return &Recovery{cfg: c, log: log, dir: dir, peerCerts: peerCerts}, nil
 }
 
 // Close closes the data directory.
@@ -233,15 +236,23 @@ func (r *Recovery) Run() (clusterID string, rev int64, err error) {
 	if err != nil {
 		return "", 0, err
 	}
+	choice := newRevisionChooser(store.Rev(), r.Earlier.search(context.Background(), r.cfg.DataDir), time.Now())
+	if err := choice.auto(); err != nil {
+		return "", 0, errors.Join(err, store.Close())
+	}
+	r.Notes, r.Warnings = choice.notes, choice.warnings
 	rev, err = raftfsm.Recover(raftfsm.Recovery{
 		Config: raftfsm.Config{
 			Dir: r.dir.RaftLog(), MemberID: id.Member(), Store: store,
 			MaxLogBytes: r.cfg.MaxLogBytes, Logger: r.log,
 		},
-		Cluster: datadir.ParseID(id.Recovering), Bump: recoverBump,
+		Cluster: datadir.ParseID(id.Recovering), Bump: choice.bump,
 	})
 	if err = errors.Join(err, store.Close()); err != nil {
 		return "", 0, err
+	}
+	if err := startrev.WriteNote(r.cfg.DataDir, datadir.ParseID(id.Recovering), rev); err != nil {
+		r.Warnings = append(r.Warnings, "the revision could not be noted for a later restore: "+err.Error())
 	}
 	id.ClusterID, id.Recovering, id.Forming = id.Recovering, "", false
 	if err := r.dir.Save(id); err != nil {

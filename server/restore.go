@@ -16,13 +16,14 @@ import (
 	"limpet/cluster"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/startrev"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
 
-// RestoreBump is by how much a restore raises the revision by default. The cluster cannot have acknowledged so many after the
-// snapshot.
-const RestoreBump = recoverBump
+// RestoreBump is the margin for revisions that a cluster has given out after its snapshot. Members that are restored
+// separately add it by default.
+const RestoreBump = startrev.Margin
 
 // Restoring says what Restore makes a member of.
 type Restoring struct {
@@ -34,6 +35,8 @@ type Restoring struct {
 	MarkCompacted bool
 	// Progress, if set, is called while the database is copied, with numbers of bytes.
 	Progress func(done, total int64)
+	// Earlier, if set, makes the cluster begin above the revisions that clients may have seen. nil: exactly Bump is added.
+	Earlier *Earlier
 }
 
 // Restored describes the member that Restore has made.
@@ -43,6 +46,9 @@ type Restored struct {
 	Revision  int64    `json:"revision"`
 	Members   []string `json:"members"` // names
 	Secured   bool     `json:"secured"` // it has a token; if not, the first start decides
+	// Notes and Warnings say how the revision was chosen, and what could make it too low.
+	Notes    []string `json:"revision_notes,omitempty"`
+	Warnings []string `json:"revision_warnings,omitempty"`
 }
 
 // Restore makes a data directory from a database. Its next start is a member of a new cluster with all keys, leases, users,
@@ -64,7 +70,8 @@ func Restore(ctx context.Context, cfg Config, r Restoring, log *slog.Logger) (Re
 	if err != nil {
 		return Restored{}, err
 	}
-	if err := checkSource(ctx, r, cfg.DataDir); err != nil {
+	rev, err := checkSource(ctx, r, cfg.DataDir)
+	if err != nil {
 		return Restored{}, err
 	}
 	if err := c.readTokens(log); err != nil {
@@ -73,20 +80,27 @@ func Restore(ctx context.Context, cfg Config, r Restoring, log *slog.Logger) (Re
 	if c.newToken { // the first start decides with its own settings whether there is a token
 		c.tokens = nil
 	}
-	dir, err := datadir.BeginRestore(cfg.DataDir)
+	run := &restoreRun{cfg: c, Restoring: r, log: log}
+	choice, err := run.chooseRevision(ctx, rev)
 	if err != nil {
 		return Restored{}, err
 	}
-	out, err := (&restoreRun{cfg: c, Restoring: r, log: log, dir: dir}).run(ctx)
-	return out, errors.Join(err, dir.Close())
+	run.Bump = choice.bump
+	run.dir, err = datadir.BeginRestore(cfg.DataDir)
+	if err != nil {
+		return Restored{}, err
+	}
+	out, err := run.run(ctx)
+	out.Notes, out.Warnings = choice.notes, choice.warnings
+	return out, errors.Join(err, run.dir.Close())
 }
 
-// restoreRun is a restore in a data directory that is marked for it.
+// restoreRun is a call of Restore.
 type restoreRun struct {
 	cfg *startConfig
 	Restoring
 	log *slog.Logger
-	dir *datadir.Dir
+	dir *datadir.Dir // marked for the restore; nil until the revision is chosen
 }
 
 func (r *restoreRun) run(ctx context.Context) (Restored, error) {
@@ -136,22 +150,28 @@ func (r *restoreRun) retryError(err error) error {
 
 // copyDatabase copies the database into the data directory, and returns its hash.
 func (r *restoreRun) copyDatabase(ctx context.Context) (hash []byte, err error) {
+	out, err := os.OpenFile(r.dir.RestoredDatabase(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	hash, err = r.readDatabase(ctx, out)
+	return hash, errors.Join(err, out.Sync(), out.Close())
+}
+
+// readDatabase writes the database to out, and returns its hash.
+func (r *restoreRun) readDatabase(ctx context.Context, out io.Writer) (hash []byte, err error) {
 	in, err := os.Open(r.Database)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()
-	out, err := os.OpenFile(r.dir.RestoredDatabase(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return nil, err
-	}
 	h := sha256.New()
 	info, err := in.Stat()
 	if err == nil {
 		total := info.Size() - r.Tail
 		_, err = io.CopyN(io.MultiWriter(out, h), &progressReader{ctx: ctx, in: in, total: total, report: r.Progress}, total)
 	}
-	return h.Sum(nil), errors.Join(err, out.Sync(), out.Close())
+	return h.Sum(nil), err
 }
 
 // progressReader reports how much was read. It returns an error once ctx has ended.

@@ -85,29 +85,30 @@ func checkBump(bump int64) error {
 	return nil
 }
 
-// checkSource reads the whole database, and returns an error if it is damaged or its copy would not fit on the disk of dir.
-func checkSource(ctx context.Context, r Restoring, dir string) error {
+// checkSource reads the whole database, and returns its revision. It returns an error if it is damaged or its
+// copy would not fit on the disk of dir.
+func checkSource(ctx context.Context, r Restoring, dir string) (rev int64, _ error) {
 	if err := checkBump(r.Bump); err != nil {
-		return err
+		return 0, err
 	}
 	if info, err := os.Stat(r.Database + "-wal"); err == nil && info.Size() > 0 {
-		return fmt.Errorf("%s is not whole: what was written last is in %s-wal; start and stop the member that it belongs to, or take a snapshot of it with limpet snapshot save", r.Database, r.Database)
+		return 0, fmt.Errorf("%s is not whole: what was written last is in %s-wal; start and stop the member that it belongs to, or take a snapshot of it with limpet snapshot save", r.Database, r.Database)
 	}
 	p, err := sqlstore.Inspect(ctx, r.Database, r.Tail, nil)
 	if err != nil {
-		return fmt.Errorf("the snapshot cannot be restored: %w", err)
+		return 0, fmt.Errorf("the snapshot cannot be restored: %w", err)
 	}
 	if r.Bump > sqlstore.MaxRevision-p.Rev {
-		return fmt.Errorf("--bump-revision %d is too much: the snapshot is of revision %d, and the largest to begin with is %d; %d is enough for every cluster", r.Bump, p.Rev, int64(sqlstore.MaxRevision), int64(RestoreBump))
+		return 0, fmt.Errorf("--bump-revision %d is too much: the snapshot is of revision %d, and the largest to begin with is %d; give auto", r.Bump, p.Rev, int64(sqlstore.MaxRevision))
 	}
 	free, err := freeBytes(dir)
 	if err != nil {
-		return nil // writing to the disk will return the error
+		return p.Rev, nil // writing to the disk will return the error
 	}
 	if free += datadir.UnfinishedBytes(dir); free < p.Bytes+minSpare {
-		return fmt.Errorf("the disk of %s has %d bytes free, and the database needs %d: make room, or give another --data-dir", dir, free, p.Bytes+minSpare)
+		return 0, fmt.Errorf("the disk of %s has %d bytes free, and the database needs %d: make room, or give another --data-dir", dir, free, p.Bytes+minSpare)
 	}
-	return nil
+	return p.Rev, nil
 }
 
 // freeBytes returns the free space on the disk of a folder, which may not exist yet.

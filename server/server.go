@@ -112,6 +112,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 	}{
 		{"making a cluster of this member alone", s.forceNewCluster},
 		{"opening ports", s.listen}, // before the data directory, which stays untouched if a port is in use
+		{"noting the revision of a restore", s.noteRestore},
 		{"opening the data directory", s.openDir},
 		{"asking the DNS for the members", s.findInitialMembers},
 		{"opening the ports for other members", s.openPeers}, // the member can now ask others, and answer them

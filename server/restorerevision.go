@@ -1,0 +1,242 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"limpet/backup"
+	"limpet/server/datadir"
+	"limpet/server/internal/startrev"
+	"limpet/sqlstore"
+)
+
+// Earlier says where to look for revisions that clients may have seen. The data directory, and those beside it, are
+// always searched.
+type Earlier struct {
+	// Auto lets Restore choose the revision. Otherwise Restoring.Bump holds, unless it is known to be too small.
+	Auto bool
+	// Members has the settings of members whose places of backups and snapshots are searched.
+	Members []Config
+	// Backups and Snapshots are further places, such as the one that is restored from.
+	Backups   []backup.Objects
+	Snapshots []backup.Place
+	// ReadSnapshot returns the revision of a snapshot. If it is nil, the snapshot is read without a key, and unpacked
+	// in the folder for temporary files.
+	ReadSnapshot func(backup.Place, backup.Snapshot) (int64, error)
+}
+
+// search looks into each place once.
+func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
+	s := &startrev.Search{}
+	s.DataDirs(dataDir)
+	backups := slices.Clone(e.Backups)
+	snapshots := append(slices.Clone(e.Snapshots), backup.Dir{Path: filepath.Join(dataDir, SnapshotsName)})
+	for _, m := range e.Members {
+		snapshots = append(snapshots, backup.Dir{Path: m.snapshotDir()})
+		if m.Snapshots.S3.Given() {
+			bucket, err := backup.OpenBucket(m.Snapshots.S3)
+			if err != nil {
+				s.Failed("the bucket of snapshots", err)
+			} else {
+				defer bucket.Close()
+				snapshots = append(snapshots, bucket)
+			}
+		}
+		if m.Backup.Place != "" {
+			place, err := backup.OpenObjects(m.Backup.Place, m.Snapshots.S3)
+			if err != nil {
+				s.Failed(m.Backup.Place, err)
+			} else {
+				defer place.Close()
+				backups = append(backups, place)
+			}
+		}
+	}
+	for _, place := range distinct(backups) {
+		s.Backups(ctx, place)
+	}
+	for _, place := range distinct(snapshots) {
+		s.Snapshots(ctx, place, func(snapshot backup.Snapshot) (int64, error) {
+			if e.ReadSnapshot != nil {
+				return e.ReadSnapshot(place, snapshot)
+			}
+			return snapshotRevision(ctx, place, snapshot)
+		})
+	}
+	return s
+}
+
+// distinct returns the first place of each name.
+func distinct[P fmt.Stringer](places []P) (out []P) {
+	for _, p := range places {
+		if !slices.ContainsFunc(out, func(o P) bool { return o.String() == p.String() }) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+func snapshotRevision(ctx context.Context, place backup.Place, s backup.Snapshot) (rev int64, err error) {
+	file := s.Location
+	if _, local := place.(backup.Dir); !local {
+		fetched, fetchErr := backup.FetchTo(ctx, place, s.Name, os.TempDir(), nil)
+		if fetchErr != nil {
+			return 0, fetchErr
+		}
+		defer func() { err = errors.Join(err, fetched.Drop()) }()
+		file = fetched.Path()
+	}
+	contents, database, err := backup.Open(ctx, file, os.TempDir(), nil)
+	if err != nil {
+		return 0, err
+	}
+	return contents.Revision, database.Close()
+}
+
+// revisionChoice is by how much a restore raises the revision, and what the operator should know about that.
+type revisionChoice struct {
+	bump            int64
+	notes, warnings []string
+}
+
+// revisionChooser chooses for a database of revision rev.
+type revisionChooser struct {
+	rev    int64
+	search *startrev.Search
+	now    time.Time
+	revisionChoice
+}
+
+func newRevisionChooser(rev int64, search *startrev.Search, now time.Time) *revisionChooser {
+	c := &revisionChooser{rev: rev, search: search, now: now}
+	for _, err := range search.Errors {
+		c.warnings = append(c.warnings, err.Error())
+	}
+	return c
+}
+
+func anyTrace(startrev.Trace) bool { return true }
+
+// auto begins above all that was found, and follows the clock.
+func (c *revisionChooser) auto() error {
+	highest := c.search.Highest(anyTrace)
+	start, err := startrev.Choose(max(c.rev, highest.Revision), c.now)
+	if err != nil {
+		return err
+	}
+	c.bump = start - c.rev
+	if highest.Revision > c.rev {
+		c.notef("revisions continue above %d, the highest that was found (%s)", highest.Revision, highest.Where)
+		return nil
+	}
+	if startrev.UsesClock(c.now) {
+		c.notef("found no trace of an earlier restore; if there was one, only the clock keeps the new revisions above its revisions")
+		return nil
+	}
+	c.warnf("found no trace of an earlier restore, and the clock is wrong (%s); if there was one, revisions may go back",
+		c.now.UTC().Format("2006-01-02 15:04 MST"))
+	return nil
+}
+
+// given adds bump, as etcdutl does. It adds more only if that would surely repeat revisions. 0 keeps the revisions.
+func (c *revisionChooser) given(bump int64) error {
+	c.bump = bump
+	sure := c.search.Highest(func(t startrev.Trace) bool { return !t.Doubtful })
+	if bump > 0 && sure.Revision >= c.rev+bump {
+		c.warnf("--bump-revision %d is too small, so more was added", bump)
+		return c.auto()
+	}
+	c.checkFixed(c.search.Highest(anyTrace))
+	return nil
+}
+
+// shared adds bump for a member of cluster, whose other members are restored separately. All must add the same, so
+// neither the clock nor a trace may change it.
+func (c *revisionChooser) shared(bump int64, cluster uint64) error {
+	c.bump = bump
+	// A trace of the same cluster may be from the members that were restored first, and already run.
+	sure := c.search.Highest(func(t startrev.Trace) bool { return !t.Doubtful && t.Cluster != cluster })
+	if bump > 0 && sure.Revision >= c.rev+bump {
+		enough := ((sure.Revision-c.rev)/startrev.Margin + 2) * startrev.Margin
+		return fmt.Errorf("the cluster would begin at revision %d, but clients may have seen %d (%s): "+
+			"restore all members with --bump-revision %d", c.rev+bump, sure.Revision, sure.Where, enough)
+	}
+	c.checkFixed(c.search.Highest(anyTrace))
+	return nil
+}
+
+// checkFixed says what is known about a revision that the operator has set.
+func (c *revisionChooser) checkFixed(highest startrev.Trace) {
+	switch start := c.rev + c.bump; {
+	case highest.Revision > start:
+		c.warnf("the cluster begins at revision %d, but %d was reached before (%s); "+
+			"clients that have seen it miss changes until they are restarted", start, highest.Revision, highest.Where)
+	case c.bump > 0 && highest.Revision <= c.rev:
+		c.notef("found no trace of an earlier restore; if there was one, --bump-revision must be larger than it was then")
+	}
+}
+
+func (c *revisionChooser) notef(format string, args ...any) {
+	c.notes = append(c.notes, fmt.Sprintf(format, args...))
+}
+
+func (c *revisionChooser) warnf(format string, args ...any) {
+	c.warnings = append(c.warnings, fmt.Sprintf(format, args...))
+}
+
+// chooseRevision chooses for the database of r, which has revision rev.
+func (r *restoreRun) chooseRevision(ctx context.Context, rev int64) (revisionChoice, error) {
+	if r.Earlier == nil {
+		return revisionChoice{bump: r.Bump}, nil
+	}
+	c := newRevisionChooser(rev, r.Earlier.search(ctx, r.cfg.DataDir), time.Now())
+	if err := ctx.Err(); err != nil {
+		return revisionChoice{}, err
+	}
+	var err error
+	switch {
+	case len(r.cfg.initialMembers) > 1:
+		err = r.chooseShared(ctx, c)
+	case r.Earlier.Auto:
+		err = c.auto()
+	default:
+		err = c.given(r.Bump)
+	}
+	return c.revisionChoice, err
+}
+
+func (r *restoreRun) chooseShared(ctx context.Context, c *revisionChooser) error {
+	if r.Earlier.Auto {
+		r.Bump = RestoreBump
+	}
+	hash, err := r.readDatabase(ctx, io.Discard)
+	if err != nil {
+		return err
+	}
+	found, _ := r.newCluster(hash)
+	return c.shared(r.Bump, found.Cluster)
+}
+
+// noteRestore writes the note for a later restore, when a restored member starts for the first time. Until then, no
+// client has seen its revisions.
+func (s *Server) noteRestore(context.Context) error {
+	id, err := datadir.ReadIdentity(s.cfg.DataDir)
+	if err != nil || !id.Fresh {
+		return nil // opening the directory reports the error
+	}
+	ignore := func(string, string, []byte) error { return nil }
+	extent, err := sqlstore.ReadRecords(filepath.Join(s.cfg.DataDir, datadir.DatabaseFile), ignore)
+	if err == nil {
+		err = startrev.WriteNote(s.cfg.DataDir, id.Cluster(), extent.Rev)
+	}
+	if err != nil {
+		s.log.Warn("the revision of this restore could not be noted for a later one", "error", err)
+	}
+	return nil
+}
