@@ -12,6 +12,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
@@ -117,5 +118,5 @@ func momentText(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
-	return t.Add(time.Second - time.Millisecond).Local().Format(time.DateTime)
+	return cmdline.TimeText(t.Add(time.Second - time.Millisecond))
 }

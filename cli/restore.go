@@ -34,12 +34,13 @@ func restoreBackupCommand(version string) *cli.Command {
 			"keys, users, roles, leases and the keys of the v2 API. The member is the only one of a\n" +
 			"new cluster, which others join with empty data directories. The backup is not changed.\n\n" +
 			"    limpet restore --from /mnt/nas/limpet --data-dir /var/lib/limpet\n" +
-			"    limpet restore --from s3://boards/kitchen --at '2026-12-18 14:03' --data-dir old\n\n" +
+			"    limpet restore --from s3://boards/kitchen --at '2026-12-18 14:03 CET' --data-dir old\n\n" +
+			cmdline.TimeHelp + "\n\n" +
 			"limpet backup list shows what a place has. For snapshots, see limpet snapshot restore.",
 		OnUsageError: cmdline.OnUsageError,
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "data-dir", EnvVars: []string{"LIMPET_DATA_DIR"}, Usage: "folder of the new member, which must be empty or not exist"},
-			&cli.StringFlag{Name: "at", Usage: "restore this `TIME`: 2006-01-02 15:04:05 in this machine's zone, RFC 3339, or a duration before now such as 10m"},
+			&cli.StringFlag{Name: "at", Usage: "restore this `TIME`, such as '2006-01-02 15:04 CET', 15:04 or 10m"},
 			&cli.Int64Flag{Name: "revision", Usage: "restore this revision", DefaultText: "the newest"},
 			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; without --data-dir, only these"},
 			recoveryKeyFlag(),
@@ -80,7 +81,7 @@ func (r *backupRestore) readFlags() (err error) {
 	case r.cfg.DataDir == "" && (len(r.roots) == 0 || c.IsSet("at")):
 		return errors.New("limpet restore needs --data-dir, the folder of the new member")
 	case c.IsSet("at"):
-		// The time may be in the future: a board with a new card may not know the date yet.
+		// Whether it is in the future depends on the backup: a board with a new card may not know the date yet.
 		if r.target.Time, err = cmdline.ParseTime(c.String("at"), time.Now()); err != nil {
 			return fmt.Errorf("--at: %w", err)
 		}
@@ -111,6 +112,9 @@ func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
 	}
 	line := lines[0]
 	line.Keys = r.keys
+	if err := r.checkTime(line); err != nil {
+		return err
+	}
 	if r.cfg.DataDir == "" {
 		err = r.restoreFiles(line, r.target.Revision)
 	} else {
@@ -127,6 +131,23 @@ func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
 		return printer.JSON(r.c.App.Writer, r.result)
 	}
 	return r.print(r.c.App.Writer)
+}
+
+// checkTime refuses an --at that is later than both the clock and the backup.
+func (r *backupRestore) checkTime(line *archive.Line) error {
+	if r.target.Time.IsZero() {
+		return nil
+	}
+	var newest time.Time
+	for _, held := range line.Summary().Ranges {
+		if end := held.ToTime.Add(time.Second); end.After(newest) { // momentText rounds up
+			newest = end
+		}
+	}
+	if _, err := cmdline.ParsePastTime(r.c.String("at"), time.Now(), newest); err != nil {
+		return fmt.Errorf("--at: %w. The backup has:%s", err, linesText([]*archive.Line{line}))
+	}
+	return nil
 }
 
 // restoreMember makes the member last, so that the command can be repeated after any failure.
@@ -188,6 +209,9 @@ func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
 func (r *backupRestore) print(w io.Writer) error {
 	if m := r.result.From; m != nil {
 		_, _ = fmt.Fprintf(w, "restored revision %d of cluster %s: %d keys, last changed %s\n", m.Revision, m.Cluster, m.Keys, momentText(m.Time))
+		if at := r.target.Time; !at.IsZero() && m.Revision == m.Newest {
+			_, _ = fmt.Fprintf(w, "warning: this is the newest state: the backup has no change after %s\n", cmdline.TimeText(at))
+		}
 		if m.InGap {
 			_, _ = fmt.Fprintf(w, "this is in a gap of the backup: leases, users and v2 keys are not exact, but of revision %d\n", m.RecordsRevision)
 		}

@@ -212,7 +212,7 @@ func (p *changePrinter) object(c *keyhistory.Change) (*kubeobject.Object, kubeob
 
 // printRow prints columns of fixed widths, so that each row can be printed before the next one has arrived.
 func (p *changePrinter) printRow(rev, at, kind, version, size, change, lease, by, key string) error {
-	line := fmt.Sprintf("%-10s  %-23s  %-6s  %7s  %8s  %8s  %-16s  ", rev, at, kind, version, size, change, lease)
+	line := fmt.Sprintf("%-10s  %-30s  %-6s  %7s  %8s  %8s  %-16s  ", rev, at, kind, version, size, change, lease)
 	if p.showKeys {
 		line += fmt.Sprintf("%-34s  %s", by, key)
 	} else {

@@ -221,7 +221,7 @@ func notInHistory(point historyPoint, f *keyhistory.Found) error {
 	case point.rev > 0:
 		return fmt.Errorf("revision %d is compacted; history begins with %s", point.rev, since)
 	}
-	return fmt.Errorf("history does not go back to %s; it begins with %s", point.at.Format("2006-01-02 15:04:05 MST"), since)
+	return fmt.Errorf("history does not go back to %s; it begins with %s", cmdline.TimeText(point.at), since)
 }
 
 // explainReadError replaces errors of etcd's API about revision rev by ones that say where history begins or

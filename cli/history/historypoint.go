@@ -17,26 +17,11 @@ type historyPoint struct {
 }
 
 // timeHelp explains in the help how times are written, and which revision belongs to a time.
-const timeHelp = "A TIME is written as 2006-01-02T15:04:05Z (RFC 3339), in this machine's time zone as\n" +
-	"2006-01-02 15:04:05, 2006-01-02 15:04 or 2006-01-02, or as a duration before now: 10m,\n" +
-	"2h, 3d. It stands for the newest revision that is not later. The time of a revision\n" +
+const timeHelp = cmdline.TimeHelp + "\n" +
+	"It stands for the newest revision that is not later. The time of a revision\n" +
 	"comes from the clock of the member that received the request. Clocks can be wrong, and\n" +
 	"can jump, so check limpet history if the exact revision matters. History goes back to\n" +
 	"the last compaction."
-
-// parseTime parses a TIME of the help. It refuses times after now, and before 1970.
-func parseTime(text string, now time.Time) (time.Time, error) {
-	at, err := cmdline.ParseTime(text, now)
-	switch {
-	case err != nil:
-		return at, err
-	case at.After(now):
-		return at, fmt.Errorf("%q is in the future by this machine's clock, which shows %s", text, now.Format("2006-01-02 15:04:05 MST"))
-	case at.UnixMilli() <= 0:
-		return at, fmt.Errorf("%q is before 1970; give a later time", text)
-	}
-	return at, nil
-}
 
 // parseHistoryPoint parses a revision, a TIME, or the word now.
 func parseHistoryPoint(text string, now time.Time) (historyPoint, error) {
@@ -47,7 +32,7 @@ func parseHistoryPoint(text string, now time.Time) (historyPoint, error) {
 		rev, err := parseRevision(text)
 		return historyPoint{rev: rev}, err
 	}
-	at, err := parseTime(text, now)
+	at, err := cmdline.ParsePastTime(text, now, time.Time{})
 	return historyPoint{at: at}, err
 }
 
@@ -69,7 +54,7 @@ func parseRevOrAt(rev string, at string, now time.Time) (point historyPoint, err
 			err = fmt.Errorf("--rev: %w", err)
 		}
 	case at != "":
-		if point.at, err = parseTime(at, now); err != nil {
+		if point.at, err = cmdline.ParsePastTime(at, now, time.Time{}); err != nil {
 			err = fmt.Errorf("--at: %w", err)
 		}
 	}
@@ -81,7 +66,8 @@ func timeText(unixMilli int64) string {
 	if unixMilli <= 0 {
 		return "-"
 	}
-	return time.UnixMilli(unixMilli).Format("2006-01-02 15:04:05.000")
+	at := time.UnixMilli(unixMilli)
+	return at.Format("2006-01-02 15:04:05.000 ") + cmdline.ZoneText(at)
 }
 
 // timeJSON returns a time in Unix milliseconds as in RFC 3339, or "" if it is unknown.

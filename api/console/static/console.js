@@ -36,7 +36,7 @@ function say(id, text) {
 function showLocalTimes(root) {
   for (const time of root.querySelectorAll("time")) {
     time.title = time.textContent ?? "";
-    time.textContent = new Date(time.dateTime).toLocaleString("sv"); // 2026-12-31 23:59:59
+    time.textContent = new Date(time.dateTime).toLocaleString("sv", { timeZoneName: "shortOffset" }); // 2026-12-31 23:59:59 GMT+1
   }
 }
 

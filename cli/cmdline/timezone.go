@@ -1,0 +1,101 @@
+package cmdline
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	_ "time/tzdata" // containers and small systems have no zone files
+)
+
+// zoneMinutes has the offsets of abbreviations that date prints. It lacks CST and IST, which each stand for three
+// zones. The abbreviations of this machine's own zone come first.
+var zoneMinutes = map[string]int{
+	"Z": 0, "UTC": 0, "GMT": 0, "WET": 0, "WEST": 60, "BST": 60, "CET": 60, "CEST": 120, "MEZ": 60, "MESZ": 120,
+	"EET": 120, "EEST": 180, "MSK": 180, "WAT": 60, "CAT": 120, "SAST": 120, "EAT": 180, "IDT": 180,
+	"PKT": 300, "WIB": 420, "WITA": 480, "WIT": 540, "HKT": 480, "JST": 540, "KST": 540,
+	"AWST": 480, "ACST": 570, "ACDT": 630, "AEST": 600, "AEDT": 660, "NZST": 720, "NZDT": 780,
+	"NST": -210, "NDT": -150, "AST": -240, "ADT": -180, "EST": -300, "EDT": -240, "CDT": -300,
+	"MST": -420, "MDT": -360, "PST": -480, "PDT": -420, "AKST": -540, "AKDT": -480, "HST": -600,
+}
+
+var (
+	// offsetPattern matches +01, +0100, +01:00 and GMT+1.
+	offsetPattern = regexp.MustCompile(`^(?i:UTC|GMT)?([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?$`)
+	// zoneNamePattern matches names such as Europe/Berlin.
+	zoneNamePattern     = regexp.MustCompile(`^[A-Za-z]+(/[\w+-]+)+$`)
+	abbreviationPattern = regexp.MustCompile(`^[A-Z]{2,4}T$`)
+)
+
+func isZone(word string) bool {
+	_, known := zoneMinutes[strings.ToUpper(word)]
+	abbreviation := abbreviationPattern.MatchString(word) && word != "OCT"
+	return known || abbreviation || offsetPattern.MatchString(word) || zoneNamePattern.MatchString(word)
+}
+
+// findZone returns the zone that words name, or that of now if there are none.
+func findZone(words []string, now time.Time) (*time.Location, error) {
+	switch {
+	case len(words) == 0 && now.Location() == time.Local:
+		return time.Local, checkTZ(os.Getenv("TZ"), time.Local)
+	case len(words) == 0:
+		return now.Location(), nil
+	case len(words) > 2, len(words) == 2 && !offsetPattern.MatchString(words[0]): // Go prints "+0100 CET"
+		return nil, errNoTime
+	}
+	word := words[0]
+	if m := offsetPattern.FindStringSubmatch(word); m != nil {
+		return time.FixedZone("", number(m[1]+"1")*(number(m[2])*3600+number(m[3])*60)), nil
+	}
+	if zoneNamePattern.MatchString(word) {
+		zone, err := time.LoadLocation(word)
+		if err != nil {
+			return nil, fmt.Errorf("there is no zone %s; give one such as Europe/Berlin, or an offset such as +01:00", word)
+		}
+		return zone, nil
+	}
+	word = strings.ToUpper(word)
+	for _, month := range []time.Month{time.January, time.July} {
+		if name, offset := time.Date(now.Year(), month, 1, 0, 0, 0, 0, now.Location()).Zone(); name == word {
+			return time.FixedZone(word, offset), nil
+		}
+	}
+	minutes, known := zoneMinutes[word]
+	if !known {
+		return nil, fmt.Errorf("%s does not name one zone; give an offset such as +01:00, or a name such as Europe/Berlin", word)
+	}
+	return time.FixedZone(word, minutes*60), nil
+}
+
+// checkTZ returns an error if Go has not understood the variable TZ, and has silently made UTC the local zone.
+func checkTZ(tz string, local *time.Location) error {
+	meansUTC := slices.Contains([]string{"", "UTC", "UTC0", "UTC+0", "UTC-0", "GMT0"}, strings.TrimPrefix(tz, ":"))
+	if meansUTC || local.String() != "UTC" {
+		return nil
+	}
+	return fmt.Errorf("it has no zone, and TZ=%s is unknown; set TZ to a name such as Europe/Berlin, "+
+		"or add an offset such as +01:00", tz)
+}
+
+// inZone returns the time at which the clocks of a zone show wall, which is given as if it were in UTC. It refuses a
+// time that they skip or show twice when summer time begins or ends.
+func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
+	var found []time.Time
+	for _, near := range []time.Time{wall.AddDate(0, 0, -1), wall.AddDate(0, 0, 1)} {
+		_, offset := near.In(zone).Zone()
+		at := wall.Add(-time.Duration(offset) * time.Second).In(zone)
+		if _, actual := at.Zone(); actual == offset && !slices.ContainsFunc(found, at.Equal) {
+			found = append(found, at)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return time.Time{}, fmt.Errorf("clocks in the zone %s have skipped it; add an offset such as +01:00", zone)
+	case 1:
+		return found[0], nil
+	}
+	return time.Time{}, fmt.Errorf("clocks have shown it twice; add %s for the first time, or %s for the second",
+		found[0].Format("-07:00"), found[1].Format("-07:00"))
+}
