@@ -35,6 +35,19 @@ type S3 struct {
 	SkipVerify    bool   // accept any certificate
 	Insecure      bool   // use http instead of https
 	Timeout       time.Duration
+
+	CredentialsFile string // file in the format of ~/.aws/credentials, instead of AccessKey
+	Lookup          string // where a request has the bucket's name: a key of lookupTypes
+
+	options string // those of the place that At has read, for locations
+}
+
+const lookupAuto = "auto"
+
+// lookupTypes has the values of --s3-bucket-lookup-type.
+var lookupTypes = map[string]minio.BucketLookupType{
+	"": minio.BucketLookupAuto, lookupAuto: minio.BucketLookupAuto,
+	"dns": minio.BucketLookupDNS, "path": minio.BucketLookupPath,
 }
 
 // DefaultS3 returns the settings for Amazon S3.
@@ -45,15 +58,21 @@ func (o S3) Given() bool { return o.Bucket != "" }
 
 // Check returns an error if the settings are incomplete or contradict each other.
 func (o S3) Check() error {
+	_, knownLookup := lookupTypes[o.Lookup]
+	hasKeys := o.AccessKey != "" || o.SecretKey != "" || o.SecretKeyFile != ""
 	switch {
 	case strings.Contains(o.Endpoint, "@"): // the message does not repeat the value, which may contain a secret
 		return errors.New("--s3-endpoint must not contain keys or a user name before an @: give only host:port, and the keys with --s3-access-key and --s3-secret-key-file")
-	case o.Bucket == "" && (o.Folder != "" || o.AccessKey != "" || o.SecretKey != "" || o.SecretKeyFile != ""):
+	case o.Bucket == "" && (o.Folder != "" || hasKeys || o.CredentialsFile != ""):
 		return errors.New("--s3-bucket is missing; the other --s3 flags need it")
 	case o.Bucket == "":
 		return nil
 	case o.Endpoint == "":
 		return errors.New("--s3-endpoint is empty; give host:port of the store, such as s3.amazonaws.com")
+	case !knownLookup:
+		return fmt.Errorf("--s3-bucket-lookup-type, or lookup= of the bucket, is %q, want auto, dns or path", o.Lookup)
+	case hasKeys && o.CredentialsFile != "":
+		return errors.New("--s3-credentials-file has the keys: omit --s3-access-key and its secret")
 	case o.SecretKey != "" && o.SecretKeyFile != "":
 		return errors.New("--s3-secret-key and --s3-secret-key-file are both given; give one")
 	case (o.AccessKey == "") != (o.SecretKey == "" && o.SecretKeyFile == ""):
@@ -87,6 +106,7 @@ type Bucket struct {
 	client *minio.Client
 	http   *http.Transport
 	clock  *clockCheck
+	keys   *keyChain
 }
 
 // OpenBucket returns a Bucket with these settings. It reads the files with the secret key and the CAs, and
@@ -99,7 +119,7 @@ func OpenBucket(o S3) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	creds, err := o.credentials()
+	keys, err := newKeyChain(o)
 	if err != nil {
 		return nil, err
 	}
@@ -114,11 +134,14 @@ func OpenBucket(o S3) (*Bucket, error) {
 		}
 	}
 	clock := &clockCheck{transport: transport}
-	client, err := minio.New(endpoint, &minio.Options{Creds: creds, Secure: secure, Region: o.Region, Transport: clock, MaxRetries: maxAttempts})
+	client, err := minio.New(endpoint, &minio.Options{
+		Creds: credentials.New(keys), Secure: secure, Region: o.Region, BucketLookup: lookupTypes[o.Lookup],
+		Transport: clock, MaxRetries: maxAttempts,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("--s3-endpoint %s: %w", o.Endpoint, err)
 	}
-	return &Bucket{o, o.prefix(), client, transport, clock}, nil
+	return &Bucket{o, o.prefix(), client, transport, clock, keys}, nil
 }
 
 // prefix returns what the keys of all objects in the folder begin with. S3 compares keys byte by byte, so
@@ -141,24 +164,6 @@ func (o S3) address() (endpoint string, secure bool, err error) {
 	return "", false, fmt.Errorf("--s3-endpoint is %q, want host:port, https://host:port or http://host:port", o.Endpoint)
 }
 
-// credentials returns the keys in the settings, or else those in the environment.
-func (o S3) credentials() (*credentials.Credentials, error) {
-	if o.AccessKey == "" {
-		return credentials.NewEnvAWS(), nil
-	}
-	secret := o.SecretKey
-	if o.SecretKeyFile != "" {
-		data, err := textfile.Read(o.SecretKeyFile)
-		if err != nil {
-			return nil, fmt.Errorf("--s3-secret-key-file: %w", err)
-		}
-		if secret = strings.TrimSpace(string(data)); secret == "" {
-			return nil, fmt.Errorf("--s3-secret-key-file: %s is empty", o.SecretKeyFile)
-		}
-	}
-	return credentials.NewStaticV4(o.AccessKey, secret, o.SessionToken), nil
-}
-
 // tls returns the settings for checking the store's certificate.
 func (o S3) tls() (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: o.SkipVerify} // --s3-skip-ssl-verify
@@ -179,7 +184,10 @@ func (o S3) tls() (*tls.Config, error) {
 func (b *Bucket) Close() { b.http.CloseIdleConnections() }
 
 // String implements Place.
-func (b *Bucket) String() string { return "s3://" + path.Join(b.opts.Bucket, b.prefix) }
+func (b *Bucket) String() string { return b.Location("") }
+
+// Location returns the location of the snapshot with this name, as commands print and take it.
+func (b *Bucket) Location(name string) string { return b.opts.spell(name) + b.opts.options }
 
 // oldPrefix returns what keys begin with that an earlier limpet made for a folder with a leading slash.
 // Snapshots are also found there, but none are added.
@@ -225,12 +233,18 @@ func (b *Bucket) explain(err error) error {
 		return fmt.Errorf("%s: the bucket does not exist: create it first, or give another --s3-bucket", at)
 	case "AuthorizationHeaderMalformed", "PermanentRedirect":
 		return fmt.Errorf("%s: the bucket is in another region: give it with --s3-region (%s)", at, r.Message)
+	case "InvalidObjectState":
+		return fmt.Errorf("%s: the object is in cold storage (%s): restore it with the tools of the store, "+
+			"and let no lifecycle rule move this folder to such a storage class", at, r.Message)
+	case "ExpiredToken", "TokenRefreshRequired":
+		return fmt.Errorf("%s: the temporary keys have expired: renew them; "+
+			"limpet reads new ones from --s3-credentials-file without a restart", at)
 	}
 	if offset := b.clock.offset(); r.Code == minio.RequestTimeTooSkewed || r.StatusCode == http.StatusForbidden && offset.Abs() > maxClockError {
 		return fmt.Errorf("%s: %w", at, wrongClockError(offset))
 	}
 	if r.StatusCode == http.StatusForbidden { // the code differs between stores
-		return fmt.Errorf("%s: the store refuses the keys (%s): check --s3-access-key and --s3-secret-key, and their permissions for the bucket", at, r.Message)
+		return fmt.Errorf("%s: %s", at, b.keys.explainRefusal(r.Message))
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%s: the store takes longer than --s3-timeout allows: %v for an upload or a download, and at most a minute for other requests (%w)", at, b.opts.Timeout, err)
@@ -271,7 +285,7 @@ func (b *Bucket) listBelow(ctx context.Context, prefix string) ([]Snapshot, erro
 		if !below || !ok {
 			continue
 		}
-		s.Bytes, s.Modified, s.Location = o.Size, o.LastModified, "s3://"+b.opts.Bucket+"/"+o.Key
+		s.Bytes, s.Modified, s.Location = o.Size, o.LastModified, bucketScheme+b.opts.Bucket+"/"+o.Key+b.opts.options
 		out = append(out, s)
 	}
 	return out, nil
@@ -298,7 +312,7 @@ func (b *Bucket) Put(ctx context.Context, file, name string, progress Progress) 
 	if _, err := b.client.StatObject(ctx, b.opts.Bucket, b.prefix+name, minio.StatObjectOptions{}); err == nil {
 		return s, fmt.Errorf("%s has %s already", b, name)
 	}
-	s.Bytes, s.Location = info.Size(), b.String()+"/"+name
+	s.Bytes, s.Location = info.Size(), b.Location(name)
 	up, err := b.putObject(ctx, in, info.Size(), name, progress, true)
 	if minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented {
 		up, err = b.putObject(ctx, in, info.Size(), name, progress, false)

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -42,36 +41,6 @@ type Entry struct {
 	Bytes int64
 }
 
-const bucketScheme = "s3://"
-
-// IsBucket reports whether a place has the form s3://bucket/folder.
-func IsBucket(place string) bool { return strings.HasPrefix(strings.ToLower(place), bucketScheme) }
-
-// IsURL reports whether a place is not meant as a path. It may be a mistyped bucket.
-func IsURL(place string) bool {
-	return strings.Contains(place, "://") || strings.HasPrefix(strings.ToLower(place), "s3:")
-}
-
-// At returns the settings with the bucket and the folder of a place for which IsBucket is true.
-func (o S3) At(place string) S3 {
-	o.Bucket, o.Folder, _ = strings.Cut(place[len(bucketScheme):], "/")
-	return o
-}
-
-// CheckPlace returns an error unless a place is a path or s3://bucket/folder.
-func CheckPlace(place string, keys S3) error {
-	if !IsBucket(place) {
-		if IsURL(place) {
-			return errors.New("give a folder, such as /mnt/nas/limpet, or s3://bucket/folder; the address of a store belongs in --s3-endpoint")
-		}
-		return nil
-	}
-	if keys = keys.At(place); keys.Bucket == "" || strings.ContainsAny(keys.Bucket, ":@") {
-		return errors.New("s3:// must be followed by the name of a bucket; give the store's address with --s3-endpoint, and the keys with --s3-access-key and --s3-secret-key-file")
-	}
-	return keys.Check()
-}
-
 // OpenObjects returns the objects of a place. It does not use the place yet.
 func OpenObjects(place string, keys S3) (Objects, error) {
 	if err := CheckPlace(place, keys); err != nil {
@@ -80,7 +49,9 @@ func OpenObjects(place string, keys S3) (Objects, error) {
 	if !IsBucket(place) {
 		return &folderObjects{root: filepath.Clean(place), calls: make(chan struct{}, maxFolderCalls)}, nil
 	}
-	b, err := OpenBucket(keys.At(place))
+	keys = keys.At(place)
+	keys.options = "" // members compare their places by String, however each has spelled it
+	b, err := OpenBucket(keys)
 	if err != nil {
 		return nil, err
 	}

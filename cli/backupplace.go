@@ -56,7 +56,7 @@ func withLines(c *cli.Context, from, cluster string, do func(place string, lines
 	if from = cmp.Or(from, cfg.Backup.Place); from == "" {
 		return errors.New("--from is missing: give the folder or s3://bucket/folder that the members have as --backup")
 	}
-	keys, err := serverflags.S3Over(c, cfg.Snapshots.S3)
+	keys, err := bucketSettings(c, cfg.Snapshots.S3, from)
 	if err != nil {
 		return err
 	}
@@ -88,6 +88,9 @@ func withLines(c *cli.Context, from, cluster string, do func(place string, lines
 			return fmt.Errorf("%s has no backup of cluster %s, but of:%s", place, strings.TrimSuffix(cluster, "."), linesText(lines))
 		}
 		lines = lines[i : i+1]
+	}
+	if backup.IsBucket(from) && strings.Contains(from, "?") {
+		return do(from, lines) // with its endpoint
 	}
 	return do(place.String(), lines)
 }

@@ -124,6 +124,7 @@ func setDefaults(c *cli.Command) {
 		}
 	}
 	checkRequired(c)
+	refuseRemotePaths(c)
 }
 
 // requiredMark ends the help of a flag that has to be given.

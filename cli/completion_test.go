@@ -55,7 +55,7 @@ func TestBashCompletes(t *testing.T) {
 	}{
 		{[]string{"ser"}, []string{"server", "service"}},
 		{[]string{"snapshot", "s"}, []string{"save", "status"}},
-		{[]string{"snapshot", "rm", "--s3-b"}, []string{"--s3-bucket"}}, // another name of delete
+		{[]string{"snapshot", "rm", "--s3-b"}, []string{"--s3-bucket", "--s3-bucket-lookup-type"}}, // another name of delete
 		{[]string{"server", "--snapshot-c"}, []string{"--snapshot-catchup-entries", "--snapshot-compress", "--snapshot-count"}},
 		{[]string{"config", "set", "--max-txn"}, []string{"--max-txn-ops"}},
 		{[]string{"server", "--token-file", ""}, []string{"a folder", "token", "tokens.txt"}},

@@ -16,9 +16,11 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/printer"
+	"limpet/cli/serverflags"
 	"limpet/migrate"
 	"limpet/safefile"
 )
@@ -54,12 +56,11 @@ func exportCommand() *cli.Command {
 			&cli.StringFlag{Name: "prefix", Usage: "only keys that begin with this"},
 			&cli.StringFlag{Name: "out", Usage: "file for the keys as JSON, one per line, instead of --to; - for standard output"},
 			&cli.StringFlag{Name: "format", Usage: "etcd-snapshot: write a snapshot for etcd into FILE"},
-			&cli.StringFlag{Name: "snapshot", Usage: "with --format: read this snapshot of limpet instead of a running member"},
+			&cli.StringFlag{Name: "snapshot", Usage: "with --format: read this snapshot of limpet, a file or s3://bucket/folder/NAME, instead of a running member"},
 			recoveryKeyFlag(),
 			&cli.StringFlag{Name: "temp-dir", Usage: "with --format: folder for a temporary copy of the database (default: that of FILE)"},
 			&cli.BoolFlag{Name: "force", Usage: "write even if the target has keys with the prefix, or if the file exists"},
-			printer.OutputFlag(),
-		}),
+		}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()}),
 		Action: cmdline.CancelOnSignal(func(c *cli.Context) error {
 			args := c.Args().Slice()
 			switch format := c.String("format"); {
@@ -73,6 +74,9 @@ func exportCommand() *cli.Command {
 				return fmt.Errorf("limpet export takes an argument only with --format %s, got %q; see limpet export --help", etcdSnapshotFormat, args[0])
 			case (c.String("to") == "") == (c.String("out") == ""):
 				return errors.New("name one target: --to with the client URL of an etcd, --out with a file, or --format etcd-snapshot FILE")
+			}
+			if err := backup.CheckPath(c.String("out")); err != nil {
+				return fmt.Errorf("--out: %w", err)
 			}
 			return exportKeys(c)
 		}),

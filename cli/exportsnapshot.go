@@ -85,6 +85,9 @@ func checkSnapshotFile(c *cli.Context, args []string) (string, error) {
 	if file == "-" {
 		return "", errors.New("a snapshot cannot be written to standard output, since it is read again to check it: give a FILE, or ./- for a file of that name")
 	}
+	if err := backup.CheckPath(file); err != nil {
+		return "", fmt.Errorf("FILE: %w", err)
+	}
 	if info, err := os.Stat(file); err == nil && info.IsDir() {
 		return "", fmt.Errorf("%s is a folder; give a file in it", file)
 	}
@@ -109,8 +112,15 @@ func isSameFile(a, b string) bool {
 	return err == nil && os.SameFile(one, other)
 }
 
-func exportFromSnapshot(c *cli.Context, from, spool, file string) error {
-	contents, db, err := openSnapshotFile(c, from, backup.Opening{Title: from, Spool: spool, Etcd: true})
+func exportFromSnapshot(c *cli.Context, from, spool, file string) (err error) {
+	snapshot := &foundSnapshot{file: from, title: from}
+	if backup.IsURL(from) {
+		if snapshot, err = findSnapshot(c, from); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, snapshot.removeCopy()) }()
+	}
+	contents, db, err := openSnapshotFile(c, snapshot.file, backup.Opening{Title: from, Spool: spool, Etcd: true})
 	if err != nil {
 		return err
 	}

@@ -127,6 +127,9 @@ type importReport struct {
 // runImport builds the database in a folder beside the data directory, and then makes a member with it. file is
 // the path of the source, or "" if the source is a server.
 func runImport(c *cli.Context, version, file string, open func(*importFolder) (migrate.Source, error)) (err error) {
+	if err := checkLocalPath("the file to import", file); err != nil {
+		return err
+	}
 	dir, temp, dry := c.String("data-dir"), c.String("temp-dir"), c.Bool("dry-run")
 	if dir == "" {
 		return errors.New("--data-dir is missing: give the folder of the new member")

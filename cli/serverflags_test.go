@@ -156,6 +156,8 @@ var forms = []struct {
 	{"s3-endpoint", "h:1", func(c server.Config) any { return c.Snapshots.S3.Endpoint }, "h:1"},
 	{"s3-folder", "f", func(c server.Config) any { return c.Snapshots.S3.Folder }, "f"},
 	{"s3-region", "r", func(c server.Config) any { return c.Snapshots.S3.Region }, "r"},
+	{"s3-bucket-lookup-type", "dns", func(c server.Config) any { return c.Snapshots.S3.Lookup }, "dns"},
+	{"s3-credentials-file", "/k", func(c server.Config) any { return c.Snapshots.S3.CredentialsFile }, "/k"},
 	{"s3-access-key", "a", func(c server.Config) any { return c.Snapshots.S3.AccessKey }, "a"},
 	{"s3-secret-key", "s", func(c server.Config) any { return c.Snapshots.S3.SecretKey }, "s"},
 	{"s3-secret-key-file", "/s", func(c server.Config) any { return c.Snapshots.S3.SecretKeyFile }, "/s"},

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +18,6 @@ import (
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/snapshotcall"
-	"limpet/server"
 )
 
 func snapshotCommand(version string) *cli.Command {
@@ -40,48 +38,11 @@ func snapshotCommand(version string) *cli.Command {
 const onDemandName = "on-demand"
 
 func dirFlag() cli.Flag {
-	return &cli.StringFlag{Name: "dir", Usage: "folder of snapshots (default: snapshots in --data-dir)", EnvVars: serverflags.EnvVars("snapshot-dir")[:1]}
+	return &cli.StringFlag{Name: "dir", Usage: "`PLACE` of snapshots: a folder or s3://bucket/folder (default: snapshots in --data-dir)", EnvVars: serverflags.EnvVars("snapshot-dir")[:1]}
 }
 
 func nameFlag(usage string) cli.Flag {
 	return &cli.StringFlag{Name: "snapshot-name", Usage: usage, Value: onDemandName}
-}
-
-// snapshotPlace returns the folder or bucket of snapshots by flags, variables or the installed member, or nil
-// if none names one. The command line wins over the environment, which may have been made for the service.
-func snapshotPlace(c *cli.Context) (backup.Place, error) {
-	o, err := serverflags.S3FromFlags(c)
-	bucket, dir := o.Given(), c.String("dir") != ""
-	switch {
-	case onCommandLine(c, "dir") == onCommandLine(c, "s3-bucket"):
-		other := c.Command.Name == saveName || c.Command.Name == restoreName // for these, --data-dir does not only name the folder of snapshots
-		if onCommandLine(c, "data-dir") && !onCommandLine(c, "dir") && !other {
-			bucket, dir = false, false
-		}
-	case onCommandLine(c, "dir"):
-		bucket = false
-	default:
-		dir = false
-	}
-	switch {
-	case bucket && dir:
-		return nil, errors.New("--dir and --s3-bucket cannot be combined; give one")
-	case bucket && err == nil:
-		return backup.OpenBucket(o)
-	case bucket:
-		return nil, err
-	case dir: // even if the environment has keys for a bucket
-		return backup.Dir{Path: c.String("dir")}, nil
-	case c.String("data-dir") != "":
-		return backup.Dir{Path: filepath.Join(c.String("data-dir"), server.SnapshotsName)}, nil
-	case err != nil || c.Command.Name == restoreName: // restore makes a new data directory, which has no snapshots
-		return nil, err
-	}
-	m, err := connect.FindInstalledMember()
-	if m == nil || err != nil {
-		return nil, err
-	}
-	return backup.Dir{Path: cmp.Or(m.Config.Snapshots.Dir, filepath.Join(m.Config.DataDir, server.SnapshotsName))}, nil
 }
 
 // onCommandLine reports whether a flag is on the command line, and not only in the environment.
@@ -108,7 +69,7 @@ func saveCommand() *cli.Command {
 			"    limpet snapshot save backup.db\n" +
 			"    limpet snapshot save --compress --dir /mnt/usb\n" +
 			"    limpet snapshot save --data-dir /var/lib/limpet --endpoints https://board1:2379\n" +
-			"    LIMPET_S3_SECRET_KEY=… limpet snapshot save --s3-bucket boards --s3-access-key …",
+			"    limpet snapshot save --dir 's3://boards/kitchen?endpoint=s3.example.org'",
 		OnUsageError: cmdline.OnUsageError,
 		Flags:        append(append(flags, serverflags.S3Flags()...), printer.OutputFlag()),
 		Action: func(c *cli.Context) error {
@@ -129,6 +90,12 @@ func saveCommand() *cli.Command {
 				}
 				if args[0] == "-" {
 					return errors.New("limpet snapshot save cannot write to standard output, since it reads the snapshot again to check it: give a FILE, or ./- for a file of that name")
+				}
+				if backup.IsBucket(args[0]) {
+					return errors.New("a snapshot in a bucket gets its own name: give the bucket with --dir")
+				}
+				if err := backup.CheckPath(args[0]); err != nil {
+					return fmt.Errorf("FILE: %w", err)
 				}
 				if err := backup.CheckFile(args[0]); err != nil {
 					return err
@@ -315,7 +282,8 @@ func snapshotStatusCommand() *cli.Command {
 		Description: "Reads snapshots of limpet snapshot save and etcdctl snapshot save, also if they are\n" +
 			"compressed with gzip or zip, and the limpet.db of a stopped member. NAME is a snapshot\n" +
 			"in the folder or bucket that the flags name. The command fails if the snapshot is\n" +
-			"damaged. Without its recovery key, it checks only the hash of an encrypted snapshot.\n\n" + latestRule,
+			"damaged. Without its recovery key, it checks only the hash of an encrypted snapshot.\n" +
+			"FILE may be a location that limpet snapshot list prints, also in a bucket.\n\n" + latestRule,
 		OnUsageError: cmdline.OnUsageError,
 		Flags:        append(append([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoveryKeyFlag()}, serverflags.S3Flags()...), printer.OutputFlag()),
 		Action: func(c *cli.Context) error {

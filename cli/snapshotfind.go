@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -77,15 +76,17 @@ func (f *foundSnapshot) removeCopy() error {
 // findSnapshot returns the file with this name, or the snapshot with this name in the place that the flags
 // name.
 func findSnapshot(c *cli.Context, name string) (*foundSnapshot, error) {
-	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
+	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() && !backup.IsBucket(name) {
 		return &foundSnapshot{file: name, title: name}, nil
 	}
-	from, err := snapshotPlace(c)
+	given := name
+	from, name, err := locateSnapshot(c, name)
 	if err != nil {
 		return nil, err
 	}
-	if from == nil || strings.ContainsRune(name, os.PathSeparator) {
-		return nil, fmt.Errorf("there is no file %s; for a snapshot in a folder or bucket, add --dir, --data-dir or --s3-bucket", name)
+	_, inFolder := from.(backup.Dir)
+	if from == nil || inFolder && name != given && name != latestName {
+		return nil, fmt.Errorf("there is no file %s; for a snapshot in a folder or bucket, add --dir, --data-dir or --s3-bucket", given)
 	}
 	if name == latestName {
 		if name, err = newestSnapshot(c, from); err != nil {
@@ -109,7 +110,7 @@ func snapshotIn(c *cli.Context, from backup.Place, name string) (*foundSnapshot,
 	if err != nil {
 		return nil, err
 	}
-	return &foundSnapshot{f.Path(), from.String() + "/" + name, f}, nil
+	return &foundSnapshot{f.Path(), from.(*backup.Bucket).Location(name), f}, nil
 }
 
 // newestSnapshot returns the name of the newest snapshot in a place. If there was a choice, it prints which one

@@ -73,6 +73,7 @@ func snapshotListCommand() *cli.Command {
 func snapshotDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "remove snapshots for good", ArgsUsage: "NAME…",
+		Description:  "Give the names or the locations that limpet snapshot list prints.",
 		OnUsageError: cmdline.OnUsageError,
 		Flags:        placeFlags(),
 		Action: func(c *cli.Context) error {
@@ -80,11 +81,14 @@ func snapshotDeleteCommand() *cli.Command {
 			if len(names) == 0 {
 				return errors.New("limpet snapshot delete needs names of snapshots; see limpet snapshot list")
 			}
-			p, err := requiredPlace(c)
-			if err != nil {
-				return err
-			}
-			for _, name := range names {
+			for _, location := range names {
+				p, name, err := locateSnapshot(c, location)
+				if err == nil && p == nil {
+					p, err = requiredPlace(c)
+				}
+				if err != nil {
+					return err
+				}
 				if err := p.Delete(c.Context, name); err != nil {
 					return err
 				}

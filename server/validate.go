@@ -305,6 +305,9 @@ func (s Snapshots) check() error {
 	if s.Format != "" && s.Format != limpetFormat && s.Format != etcdFormat {
 		return fmt.Errorf("--snapshot-format is %q, want %s or %s", s.Format, limpetFormat, etcdFormat)
 	}
+	if err := backup.CheckPath(s.Dir); err != nil {
+		return fmt.Errorf("--snapshot-dir: %w", err)
+	}
 	schedule, err := backup.ParseSchedule(s.Schedule)
 	if err != nil {
 		return err

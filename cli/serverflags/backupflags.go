@@ -10,7 +10,7 @@ import (
 func backupSettings() []Setting {
 	type C = server.Config
 	return []Setting{
-		pathSetting("backup", categoryBackup, "ship all changes to this place: a folder on another disk, which must exist, or s3://bucket/folder with the endpoint and the keys of the --s3 flags", func(c *C) *string { return &c.Backup.Place }),
+		pathSetting("backup", categoryBackup, "ship all changes to this place: a folder on another disk, which must exist, or s3://bucket/folder with the keys of the --s3 flags; ?endpoint=HOST at its end can stand for --s3-endpoint", func(c *C) *string { return &c.Backup.Place }),
 		durationSetting("backup-interval", categoryBackup, "a change is shipped within this time", func(c *C) *time.Duration { return &c.Backup.Interval }),
 		durationSetting("backup-generation", categoryBackup, "after this time, all data is shipped again, which begins a new generation", func(c *C) *time.Duration { return &c.Backup.Generation }),
 		numberSetting("backup-retention", categoryBackup, "how many generations to keep", func(c *C) *int { return &c.Backup.Retention }),

@@ -100,7 +100,7 @@ func (r *Reader) buildConfig(c *cli.Context, all []Setting) error {
 	if q := r.Config.QuotaBytes; q > 0 && q < minQuota {
 		r.warn("--quota-backend-bytes is smaller than an empty database, so nothing can be written; give a unit, such as 4GB", "quota-backend-bytes", q)
 	}
-	return nil
+	return resolvePlaces(&r.Config)
 }
 
 // minQuota is more than the size of an empty database.

@@ -2,6 +2,7 @@ package serverflags
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -17,7 +18,7 @@ func snapshotSettings() []Setting {
 	return append([]Setting{
 		textSetting("snapshot-schedule", categorySnapshots, "when to take a snapshot, as in cron: minute, hour, day of the month, month, day of the week; off for never. None is taken if nothing has changed", func(c *C) *string { return &c.Snapshots.Schedule }),
 		numberSetting("snapshot-retention", categorySnapshots, "how many snapshots of this member to keep, in the folder and in the bucket", func(c *C) *int { return &c.Snapshots.Retention }),
-		pathSetting("snapshot-dir", categorySnapshots, "folder for snapshots; on another disk, they survive the loss of this one (default: snapshots in the data directory)", func(c *C) *string { return &c.Snapshots.Dir }),
+		pathSetting("snapshot-dir", categorySnapshots, "folder for snapshots; on another disk, they survive the loss of this one; s3://bucket/folder stands for --s3-bucket and --s3-folder (default: snapshots in the data directory)", func(c *C) *string { return &c.Snapshots.Dir }),
 		textSetting("snapshot-name", categorySnapshots, "beginning of their names; the member's name, the cluster's ID and the time follow", func(c *C) *string { return &c.Snapshots.Name }),
 		boolSetting("snapshot-compress", categorySnapshots, "compress them, if that saves space", func(c *C) *bool { return &c.Snapshots.Compress }),
 		textSetting("snapshot-format", categorySnapshots, "format of the snapshot that etcdctl snapshot save gets: limpet, or etcd for etcdutl; limpet's own snapshots do not change", func(c *C) *string { return &c.Snapshots.Format }),
@@ -36,10 +37,12 @@ func s3Settings() []Setting {
 		field("s3-endpoint", "address of the store, as host:port or URL", func(o *backup.S3) *string { return &o.Endpoint }),
 		field("s3-folder", "folder in the bucket", func(o *backup.S3) *string { return &o.Folder }),
 		field("s3-region", "region of the bucket (default: the one that the store reports)", func(o *backup.S3) *string { return &o.Region }),
-		field("s3-access-key", "ID of the access key (default: AWS_ACCESS_KEY_ID, with AWS_SECRET_ACCESS_KEY)", func(o *backup.S3) *string { return &o.AccessKey }),
+		field("s3-bucket-lookup-type", "where a request has the bucket's name: dns for bucket.host, path for host/bucket (default: auto, by the store)", func(o *backup.S3) *string { return &o.Lookup }),
+		field("s3-access-key", "ID of the access key (default: the keys in the variables and files of AWS's and MinIO's tools)", func(o *backup.S3) *string { return &o.AccessKey }),
 		field("s3-secret-key", "secret of the access key; LIMPET_S3_SECRET_KEY and a file are safer, since other users cannot see them", func(o *backup.S3) *string { return &o.SecretKey }),
 		pathSetting("s3-secret-key-file", categorySnapshots, "file with the secret", func(c *C) *string { return &get(c).SecretKeyFile }),
 		field("s3-session-token", "session token of temporary keys", func(o *backup.S3) *string { return &o.SessionToken }),
+		pathSetting("s3-credentials-file", categorySnapshots, "file with the keys, as ~/.aws/credentials has them; new keys in it need no restart", func(c *C) *string { return &get(c).CredentialsFile }),
 		pathSetting("s3-endpoint-ca", categorySnapshots, "authorities of the store's certificate, PEM (default: the system's)", func(c *C) *string { return &get(c).CAFile }),
 		boolSetting("s3-skip-ssl-verify", categorySnapshots, "do not check the certificate of the store", func(c *C) *bool { return &get(c).SkipVerify }),
 		boolSetting("s3-insecure", categorySnapshots, "use http for the store", func(c *C) *bool { return &get(c).Insecure }),
@@ -87,11 +90,23 @@ func S3KeyFlags() []cli.Flag {
 // used for another endpoint.
 func S3Over(c *cli.Context, member backup.S3) (backup.S3, error) {
 	cfg := server.DefaultConfig()
-	if !c.IsSet("s3-endpoint") || c.String("s3-endpoint") == member.Endpoint {
-		cfg.Snapshots.S3 = member
+	o := &cfg.Snapshots.S3
+	named := member
+	if c.IsSet("s3-endpoint") {
+		named.Endpoint = c.String("s3-endpoint")
+		named.Insecure = member.Insecure || c.Bool("s3-insecure")
+	}
+	if named.SameStore(member) {
+		*o = member
 	}
 	if c.IsSet("s3-secret-key") || c.IsSet("s3-secret-key-file") {
-		cfg.Snapshots.S3.SecretKey, cfg.Snapshots.S3.SecretKeyFile = "", ""
+		o.SecretKey, o.SecretKeyFile, o.SessionToken, o.CredentialsFile = "", "", "", ""
+	}
+	if c.IsSet("s3-credentials-file") {
+		o.AccessKey, o.SecretKey, o.SecretKeyFile, o.SessionToken = "", "", "", ""
+	}
+	if c.IsSet("s3-skip-ssl-verify") || c.IsSet("s3-endpoint-ca") {
+		o.SkipVerify, o.CAFile = false, ""
 	}
 	for _, s := range s3Settings() {
 		if !c.IsSet(s.Name) {
@@ -102,6 +117,37 @@ func S3Over(c *cli.Context, member backup.S3) (backup.S3, error) {
 		}
 	}
 	return cfg.Snapshots.S3, nil
+}
+
+// resolvePlaces moves a bucket that is spelled as a place into the settings of S3, and gives those the endpoint
+// of a place if they have none.
+func resolvePlaces(cfg *server.Config) error {
+	s := &cfg.Snapshots
+	flag, place := "--snapshot-dir", s.Dir
+	switch {
+	case backup.IsBucket(s.Dir) && s.S3.Given():
+		return errors.New("--snapshot-dir and --s3-bucket both name a bucket; give one")
+	case backup.IsBucket(s.Dir):
+		s.Dir = ""
+	case backup.IsBucket(s.S3.Bucket):
+		flag, place, s.S3.Bucket = "--s3-bucket", s.S3.Bucket, ""
+	}
+	s.S3 = s.S3.WithStoreOf(place).WithStoreOf(cfg.Backup.Place)
+	if !backup.IsBucket(place) {
+		return nil
+	}
+	if err := backup.CheckPlace(place, s.S3); err != nil {
+		return fmt.Errorf("%s: %w", flag, err)
+	}
+	bucket := s.S3.At(place)
+	switch {
+	case s.S3.Folder != "":
+		return fmt.Errorf("%s names the folder in the bucket, too: omit --s3-folder", flag)
+	case !bucket.SameStore(s.S3):
+		return fmt.Errorf("%s and --s3-endpoint name different stores; give one", flag)
+	}
+	s.S3 = bucket
+	return nil
 }
 
 // errSecretInFile refuses a secret in the configuration file, which all users can read.
