@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -25,6 +26,9 @@ const testTimeout = 2 * time.Minute
 //
 //go:embed exceptions.txt
 var exceptions string
+
+// usesEtcdutl matches the tests that give etcdutl a snapshot of a member.
+var usesEtcdutl = regexp.MustCompile(`^Test(CtlV3(Auth)?Snapshot|Issue6361$)`)
 
 // TestEtcds runs each of etcd's tests in its own process.
 func TestEtcds(t *testing.T) {
@@ -46,6 +50,9 @@ func TestEtcds(t *testing.T) {
 					}
 					cmd := exec.CommandContext(t.Context(), tests, "-test.v", "-test.run=^"+name+"$", "-test.timeout="+testTimeout.String(), "-bin-dir="+programs)
 					cmd.Dir = dir
+					if usesEtcdutl.MatchString(name) { // the tests pass only variables with etcd's prefixes on
+						cmd.Env = append(os.Environ(), "ETCD_SNAPSHOT_FORMAT=etcd")
+					}
 					// The exit code also depends on leaked goroutines, which TestMain checks.
 					out, _ := cmd.CombinedOutput()
 					if !slices.ContainsFunc([]string{"PASS", "SKIP"}, func(how string) bool { return strings.Contains(string(out), "\n--- "+how+": "+name+" ") }) {
