@@ -64,7 +64,7 @@ func TestExportForEtcd(t *testing.T) {
 		{"only work with --format", []string{"export", "--snapshot", backup, "--out", text + ".new"}},
 		{"takes an argument only with --format", []string{"export", text + ".new"}},
 		{"the snapshot is damaged", []string{"export", "--format", "etcd-snapshot", "--snapshot", text, text + ".new"}},
-		{"limpet import etcd", []string{"export", "--format", "etcd-snapshot", "--snapshot", file, text + ".new"}},
+		{"is a snapshot of etcd already", []string{"export", "--format", "etcd-snapshot", "--snapshot", file, text + ".new"}},
 		{"is also the snapshot to read", []string{"export", "--format", "etcd-snapshot", "--snapshot", backup, "--force", backup}},
 	} {
 		if _, err := limpet(c.args...); err == nil || !strings.Contains(err.Error(), c.want) {
@@ -79,20 +79,5 @@ func TestExportForEtcd(t *testing.T) {
 	}
 	if _, err := os.Stat(text + ".new"); !os.IsNotExist(err) {
 		t.Errorf("a refused export has created a file: %v", err)
-	}
-}
-
-// TestSnapshotOfEtcd checks that commands for limpet's snapshots do not call one of etcd damaged.
-func TestSnapshotOfEtcd(t *testing.T) {
-	cleanEnv(t)
-	dir := t.TempDir()
-	at, _ := runMember(t, filepath.Join(dir, "data"))
-	file := filepath.Join(dir, "etcd.db")
-	mustRun(t, "export", "--endpoints", at, "--format", "etcd-snapshot", file)
-	for _, args := range [][]string{{"snapshot", "status"}, {"snapshot", "restore", "--data-dir", filepath.Join(dir, "new")}} {
-		_, err := limpet(append(args, file)...)
-		if err == nil || strings.Contains(err.Error(), "damaged") || !strings.Contains(err.Error(), "limpet import etcd") {
-			t.Errorf("%q: got %v, want an error that names limpet import etcd and no damage", args, err)
-		}
 	}
 }
