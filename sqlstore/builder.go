@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
+	"slices"
 )
 
 // buildingSuffix is added to the name of a database until it is complete.
@@ -135,10 +137,9 @@ func (b *Builder) finish(rev, floor int64) error {
 	if rev > MaxRevision {
 		return fmt.Errorf("revision %d is beyond the largest to begin with, %d", rev, int64(MaxRevision))
 	}
-	for name, value := range map[string]int64{
-		metaOwner: 0, metaRevision: rev, metaApplied: 0, metaFloor: floor, metaCompacted: -1,
-	} {
-		if err := b.conn.exec(sqlPutMeta, name, value); err != nil {
+	meta := map[string]int64{metaOwner: 0, metaRevision: rev, metaApplied: 0, metaFloor: floor, metaCompacted: -1}
+	for _, name := range slices.Sorted(maps.Keys(meta)) { // so that the same data gives the same file
+		if err := b.conn.exec(sqlPutMeta, name, meta[name]); err != nil {
 			return err
 		}
 	}
