@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"limpet/server"
@@ -68,7 +69,7 @@ func TestSnapshotsOfEtcd(t *testing.T) {
 	var restored server.Restored
 	restore := func(args ...string) server.Restored {
 		out := mustRun(t, append([]string{"snapshot", "restore", "-o", "json"}, args...)...)
-		if err := json.Unmarshal([]byte(out), &restored); err != nil || restored.Revision < server.RestoreBump {
+		if err := json.Unmarshal([]byte(out), &restored); err != nil || restored.Revision < server.RestoreBump || strings.Contains(out, "could not be searched") {
 			t.Fatalf("restore %q: got %s, %v; want a raised revision", args, out, err)
 		}
 		return restored

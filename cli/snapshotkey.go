@@ -40,10 +40,11 @@ func keyForSave(c *cli.Context, membersKey string, to backup.Place, folder strin
 	if onCommandLine(c, publicKeyName) {
 		return encryption.ParsePublicKey(c.String(publicKeyName))
 	}
-	installed, err := installedConfig()
-	if err != nil {
-		return encryption.PublicKey{}, err
+	key, err := encryption.ParsePublicKey(cmp.Or(c.String(publicKeyName), membersKey))
+	if !key.Given() {
+		return key, err
 	}
+	installed, _ := installedConfig() // without a data directory, the snapshot is encrypted
 	dataDir := cmp.Or(c.String("data-dir"), installed.DataDir)
 	_, inFolder := to.(backup.Dir)
 	fileStays := to == nil && backup.IsOnSameDisk(folder, dataDir)
@@ -51,7 +52,7 @@ func keyForSave(c *cli.Context, membersKey string, to backup.Place, folder strin
 	if fileStays || folderStays {
 		return encryption.PublicKey{}, nil
 	}
-	return encryption.ParsePublicKey(cmp.Or(c.String(publicKeyName), membersKey))
+	return key, nil
 }
 
 // takeEncrypted does the same as backup.Take. With a key, the result is encrypted, and the snapshot in clear is

@@ -63,16 +63,23 @@ func TestEncryptedSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(dir, "backup.db")
+	if !save(file).Encrypted {
+		t.Error("a snapshot of a member that is not installed here is not encrypted")
+	}
+	config := filepath.Join(dir, "config.yaml")
+	if err := os.WriteFile(config, []byte("data-dir: "+data+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("LIMPET_CONFIG_FILE", config)
 	for _, c := range []struct {
 		encrypted bool
 		args      []string
 	}{
-		{false, []string{"--data-dir", data}},
-		{false, []string{"--data-dir", data, file}},
+		{false, nil},
+		{false, []string{file}},
 		{false, []string{"--backup-public-key", "", file}},
-		{true, []string{"--data-dir", data, "--backup-public-key", public, file}},
-		{true, []string{file}}, // the member may be on another machine
-		{true, []string{"--data-dir", data, "--dir", stick}},
+		{true, []string{"--backup-public-key", public, file}},
+		{true, []string{"--dir", stick}},
 		{true, []string{"--dir", stick, "--compress"}},
 	} {
 		if got := save(c.args...).Encrypted; got != c.encrypted {

@@ -73,6 +73,17 @@ func OpenEtcd(path string) (Source, error) {
 	return e, nil
 }
 
+// EtcdRevision returns the newest revision in a file that OpenEtcd can open.
+func EtcdRevision(ctx context.Context, path string) (int64, error) {
+	src, err := OpenEtcd(path)
+	if err != nil {
+		return 0, err
+	}
+	err = src.Rows(ctx, func(*sqlstore.Row) error { return nil })
+	rev, _ := src.Extent()
+	return rev, errors.Join(err, src.Close())
+}
+
 func (e *etcdFile) Kind() string { return e.kind }
 
 func (e *etcdFile) open() (err error) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"limpet/backup"
+	"limpet/migrate"
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"
 	"limpet/sqlstore"
@@ -92,11 +93,14 @@ func snapshotRevision(ctx context.Context, place backup.Place, s backup.Snapshot
 		defer func() { err = errors.Join(err, fetched.Drop()) }()
 		file = fetched.Path()
 	}
-	contents, database, err := backup.Open(ctx, file, os.TempDir(), nil)
+	contents, database, err := backup.Opening{Title: s.Location, Spool: os.TempDir(), Etcd: true}.Open(ctx, file)
 	if err != nil {
 		return 0, err
 	}
-	return contents.Revision, database.Close()
+	if contents.Etcd {
+		contents.Revision, err = migrate.EtcdRevision(ctx, database.Path)
+	}
+	return contents.Revision, errors.Join(err, database.Close())
 }
 
 // revisionChoice is by how much a restore raises the revision, and what the operator should know about that.
