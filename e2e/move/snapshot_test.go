@@ -180,3 +180,37 @@ func TestExportRaisedRevision(t *testing.T) {
 		}
 	}
 }
+
+// TestSnapshotFormat gives the API's snapshot of a member with --snapshot-format etcd to etcdutl, and restores an etcd
+// from it. Then it restores limpet from a snapshot of that etcd.
+func TestSnapshotFormat(t *testing.T) {
+	c := newClient(t, proc.Start(t, proc.Limpet, proc.Flags("--snapshot-format=etcd")).ClientURL())
+	writeTestData(t, c)
+	want, file := keyDetails(t, c, 0), filepath.Join(t.TempDir(), "limpet.db")
+	saveSnapshot(t, c, file)
+
+	etcd := proc.New(t, proc.Etcd)
+	res := proc.Command{Path: proc.Binary(t, proc.Etcdutl), Args: []string{"snapshot", "status", file, "-w", "json"}}.Run(t)
+	if res.Code != 0 || !strings.Contains(res.Stdout, fmt.Sprintf(`"totalKey":%d,`, len(want))) {
+		t.Errorf("etcdutl snapshot status: got %+v, want %d keys", res, len(want))
+	}
+	res = proc.Command{Path: proc.Binary(t, proc.Etcdutl), Args: []string{"snapshot", "restore", file, "--data-dir", etcd.DataDir, "--name", etcd.Name,
+		"--initial-cluster", etcd.Name + "=" + etcd.PeerURL(), "--initial-advertise-peer-urls", etcd.PeerURL()}}.Run(t)
+	if res.Code != 0 {
+		t.Fatalf("etcdutl ended with %d: %s", res.Code, res.Stderr)
+	}
+	etcd.Run()
+	c = newClient(t, etcd.ClientURL())
+	if got := keyDetails(t, c, 0); !slices.Equal(got, want) {
+		t.Errorf("etcd has %d keys, limpet %d, or others", len(got), len(want))
+	}
+
+	file, dir := filepath.Join(t.TempDir(), "etcd.db"), newDir(t)
+	saveSnapshot(t, c, file)
+	var restored struct{ Revision int64 }
+	limpet(t, &restored, "snapshot", "restore", "--data-dir", dir, "-o", "json", file)
+	got := keyDetails(t, newClient(t, startOnImport(t, dir).ClientURL()), 0)
+	if !slices.Equal(got, want) || restored.Revision < 1_000_000_000 {
+		t.Errorf("restored %d keys at revision %d, want the %d of etcd at a raised one", len(got), restored.Revision, len(want))
+	}
+}

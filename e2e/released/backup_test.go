@@ -3,6 +3,7 @@ package released
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -55,4 +56,29 @@ func waitBackup(t *testing.T, member []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// TestEncryptedSnapshots checks what a release does with encrypted snapshots, which it cannot read: it prunes them as
+// complete ones, and does not restore an older snapshot in their place.
+func TestEncryptedSnapshots(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release string) {
+		folder, current := t.TempDir(), currentProgram(t)
+		key := regexp.MustCompile(`age1\w+`).FindString(run(t, current, "backup", "key"))
+		s := proc.Start(t, proc.Limpet, proc.Flags("--backup-public-key="+key))
+		save := []string{"snapshot", "save", "--dir", folder, "--endpoints=" + s.ClientURL()}
+		run(t, release, save...)
+		run(t, current, save...)
+		newest := regexp.MustCompile(`^saved (\S+):.*, encrypted\n$`).FindStringSubmatch(run(t, current, save...))
+		if newest == nil {
+			t.Fatal("the snapshot is not encrypted")
+		}
+		res := proc.Command{Path: release, Args: []string{"snapshot", "restore", "--data-dir", t.TempDir(), "--dir", folder, "latest"}}.Run(t)
+		if res.Code == 0 || !strings.Contains(res.Stderr, newest[1]) {
+			t.Errorf("restore of latest: got %+v, want a refusal of %s", res, newest[1])
+		}
+		res = proc.Command{Path: release, Args: []string{"snapshot", "prune", "--dir", folder, "--snapshot-retention=1"}}.Run(t)
+		if strings.Count(res.Stdout, "removed ") != 2 || strings.Contains(res.Stdout, newest[1]) || res.Stderr != "" {
+			t.Errorf("prune: got %+v, want that only %s stays, without a warning", res, newest[1])
+		}
+	})
 }
