@@ -141,7 +141,7 @@ func actAsOlderLimpet(t *testing.T) {
 // TestFormatLimit checks that a build that acts as an older limpet reads and refuses the same
 // formats as that one.
 func TestFormatLimit(t *testing.T) {
-	for limit, want := range map[string]int{"": newestFormat, "1": 1, "2": 2, "4": 4, "6": 6, "8": 8, "11": newestFormat, "0": newestFormat, "x": newestFormat} {
+	for limit, want := range map[string]int{"": newestFormat, "1": 1, "2": 2, "4": 4, "6": 6, "8": 8, "13": newestFormat, "0": newestFormat, "x": newestFormat} {
 		if got := limitFormat(limit); got != want {
 			t.Errorf("with the limit %q: format %d, want %d", limit, got, want)
 		}

@@ -110,6 +110,7 @@ type memberReport struct {
 		Revision, Failures int64
 		SendsBase          bool  `json:"sends_base"`
 		LagMs              int64 `json:"lag_ms"`
+		CheckedAtMs        int64 `json:"checked_at_ms"`
 	}
 }
 

@@ -3,6 +3,8 @@ package released
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -81,4 +83,42 @@ func TestEncryptedSnapshots(t *testing.T) {
 			t.Errorf("prune: got %+v, want that only %s stays, without a warning", res, newest[1])
 		}
 	})
+}
+
+// TestBackupOfARelease restores a backup that the first release with --backup has written, and then continues it.
+func TestBackupOfARelease(t *testing.T) {
+	t.Parallel()
+	release, folder := releasedProgram(t, "4c69d43"), t.TempDir()
+	s := proc.New(t, proc.Limpet, proc.Flags(cheapPasswords, "--backup="+folder, "--backup-interval=200ms"))
+	s.Use(release)
+	s.Run()
+	writeData(t, s)
+	member := []string{"--endpoints=" + s.ClientURL(), "--user=" + strings.Join(root, ":")}
+	checkBackup := func(what string) {
+		want := readData(t, s)
+		waitBackup(t, member)
+		s.Kill()
+		run(t, currentProgram(t), "backup", "verify", "--from", folder)
+		restored := proc.New(t, proc.Limpet, proc.Flags(cheapPasswords))
+		run(t, currentProgram(t), "restore", "--from", folder, "--data-dir", restored.DataDir, "--name", restored.Name,
+			"--initial-advertise-peer-urls", restored.PeerURL(), "--bump-revision=0", "--mark-compacted=false")
+		restored.Run()
+		checkData(t, what, readData(t, restored), want, snapshotKinds...)
+	}
+	checkBackup("as the release wrote it")
+
+	s.Use(currentProgram(t))
+	s.Run()
+	must[any](t)(connect(t, root, s).Put(timeout(t), "after the upgrade", "1"))
+	checkBackup("continued")
+
+	// The release must refuse a generation with subfolders, of which it would restore only a part.
+	generations := must[[]string](t)(filepath.Glob(folder + "/cluster-*/000001"))
+	if err := os.Mkdir(filepath.Join(generations[0], "0000001001_more.v2"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	res := proc.Command{Path: release, Args: []string{"restore", "--from", folder, "--data-dir", t.TempDir()}}.Run(t)
+	if res.Code == 0 || !strings.Contains(res.Stderr, "a newer limpet") {
+		t.Errorf("the release's restore: got %+v, want a refusal", res)
+	}
 }
