@@ -10,6 +10,7 @@
 //	A2  No object is ever changed. So members that ship at the same time make branches, each of which is right.
 //	A3  A generation is removed only when enough newer ones can be restored, and its base after its segments.
 //	A4  Shipping holds no lock, no transaction and no compaction back, and writes nothing to the member's disk.
+//	A5  State reports no lag only while the member has last seen a base, and the segments up to its end, in the place.
 //
 // Package backup has the folders and buckets. Package server makes a member of a restored database.
 package archive

@@ -174,15 +174,17 @@ func TestTurns(t *testing.T) {
 		states []State
 		want   []int
 	}{
-		"alone":                    {[]State{leader}, []int{0}},
-		"a follower":               {[]State{leader, {}, {}}, []int{1}},
-		"no needless change":       {[]State{leader, {}, {Shipping: true}}, []int{2}},
-		"one of two stops":         {[]State{leader, {Shipping: true}, {Shipping: true}}, []int{1}},
-		"a new leader hands over":  {[]State{{Leading: true, Shipping: true}, {}}, []int{0, 1}},
-		"and stops":                {[]State{{Leading: true, Shipping: true}, {Shipping: true}}, []int{1}},
-		"no follower can":          {[]State{leader, failed, {Isolated: true}}, []int{0}},
-		"all fail":                 {[]State{failed, failed}, []int{0, 1}},
-		"each place has a shipper": {[]State{leader, {Place: "other"}}, []int{0, 1}},
+		"alone":                         {[]State{leader}, []int{0}},
+		"a follower":                    {[]State{leader, {}, {}}, []int{1}},
+		"no needless change":            {[]State{leader, {}, {Shipping: true}}, []int{2}},
+		"one of two stops":              {[]State{leader, {Shipping: true}, {Shipping: true}}, []int{1}},
+		"a new leader hands over":       {[]State{{Leading: true, Shipping: true}, {}}, []int{0, 1}},
+		"and stops":                     {[]State{{Leading: true, Shipping: true}, {Shipping: true}}, []int{1}},
+		"no follower can":               {[]State{leader, failed, {Isolated: true}}, []int{0}},
+		"own settings come first":       {[]State{leader, {FromCluster: true}}, []int{0}},
+		"those of the cluster help out": {[]State{failed, {FromCluster: true}}, []int{1}},
+		"all fail":                      {[]State{failed, failed}, []int{0, 1}},
+		"each place has a shipper":      {[]State{leader, {Place: "other"}}, []int{0, 1}},
 	} {
 		var got []int
 		for i, self := range tc.states {

@@ -21,7 +21,7 @@ var errNotCaughtUp = errors.New("this member cannot catch up with a leader")
 
 // rank is lower for a member that should rather ship.
 func (s State) rank() (n int) {
-	for _, worse := range []bool{s.Isolated, s.Error != "", s.Leading, !s.Shipping} {
+	for _, worse := range []bool{s.Isolated, s.Error != "", s.FromCluster, s.Leading, !s.Shipping} {
 		if n *= 2; worse {
 			n++
 		}
