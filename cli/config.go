@@ -21,6 +21,7 @@ func configCommand() *cli.Command {
 	flags := []cli.Flag{
 		configFileFlag(),
 		&cli.StringSliceFlag{Name: "unset", Usage: "a key to set back to its default"},
+		&cli.BoolFlag{Name: "dry-run", Usage: "print what would change, and write nothing"},
 		&cli.StringFlag{Name: "token-owner", Usage: "owner of the token's file; only root can set another user"},
 	}
 	for _, f := range serverflags.Flags(all) {
@@ -115,6 +116,7 @@ const configHelp = `limpet config set: {{.Usage}}
 
   --file FILE          the configuration file; default: LIMPET_CONFIG_FILE or /etc/limpet/config.yaml
   --unset KEY          a key to set back to its default; may be repeated
+  --dry-run            print what would change, and write nothing
   --token-owner USER   owner of the token's file; only root can set another user
 `
 
@@ -155,6 +157,9 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	}
 	if err := doc.Check(c.App.ErrWriter, all); err != nil {
 		return err
+	}
+	if c.Bool("dry-run") {
+		return doc.PrintChanges(c.App.Writer, token)
 	}
 	if token != "" {
 		// The token is written first, so that the configuration never names a file that is missing.

@@ -39,6 +39,7 @@ func memberCommand() *cli.Command {
 			memberSubcommand("remove", "MEMBER", "remove a member for good; it stops", memberRemove),
 			memberSubcommand("promote", "MEMBER", "give a learner a vote", memberPromote),
 			leaveCommand(),
+			memberCanStopCommand(),
 			foundCommand(),
 			eraseCommand(),
 		},

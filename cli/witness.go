@@ -57,7 +57,7 @@ func witnessCommand(version string) *cli.Command {
 			text("log-level", "info", "debug, info, warn or error"),
 			text("log-format", "", "json or text (default: text on a terminal, else json)"),
 		},
-		Subcommands: []*cli.Command{witnessInviteCommand(), witnessStatusCommand()},
+		Subcommands: []*cli.Command{witnessInviteCommand(), witnessStatusCommand(), witnessCanStopCommand()},
 		Action:      func(c *cli.Context) error { return runWitness(c, version) },
 	}
 }

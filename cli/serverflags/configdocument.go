@@ -116,6 +116,17 @@ func (d *Document) Value(key string) string {
 	return ""
 }
 
+// Flags returns the values of the flags of limpet server that the file has, by their names.
+func (d *Document) Flags() map[string]string {
+	flags := map[string]string{}
+	for _, f := range Flags(Settings()) {
+		if in, i := d.Find(f.Names()[0]); i >= 0 && hasValue(in.Content[i+1]) {
+			flags[f.Names()[0]] = ValueText(in.Content[i+1], f)
+		}
+	}
+	return flags
+}
+
 // Set sets the value of a key, and keeps its comment.
 func (d *Document) Set(key string, value *yaml.Node) {
 	in, i := d.Find(key)
@@ -222,11 +233,22 @@ func (d *Document) Write(w io.Writer, before []byte) error {
 			return err
 		}
 	}
-	if len(d.changes) == 0 {
+	return d.PrintChanges(w, "")
+}
+
+// PrintChanges prints the changes to w. If token is not empty, it counts as one unless its file has it.
+func (d *Document) PrintChanges(w io.Writer, token string) error {
+	changes := slices.Clone(d.changes)
+	if token != "" {
+		if had, _ := os.ReadFile(d.Value("token-file")); string(had) != token+"\n" {
+			changes = append(changes, "the token: differs from that in "+d.Value("token-file"))
+		}
+	}
+	if len(changes) == 0 {
 		_, err := fmt.Fprintf(w, "%s: no change\n", d.file)
 		return err
 	}
-	_, err = fmt.Fprintln(w, strings.Join(d.changes, "\n"))
+	_, err := fmt.Fprintln(w, strings.Join(changes, "\n"))
 	return err
 }
 
@@ -248,6 +270,17 @@ func TextNode(s string) *yaml.Node {
 	n := new(yaml.Node)
 	n.SetString(s)
 	return n
+}
+
+// PlainNode is TextNode, but writes numbers, true and false without quotes.
+func PlainNode(s string) *yaml.Node {
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil && strconv.FormatInt(n, 10) == s {
+		return valueNode(n, s)
+	}
+	if s == "true" || s == "false" {
+		return valueNode(s == "true", s)
+	}
+	return TextNode(s)
 }
 
 // isPrivateTo reports whether only the owner of a file can use it, and whether that is owner. If owner is nil,

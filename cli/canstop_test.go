@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"limpet/cluster"
+	"limpet/witness"
+)
+
+func TestCanStop(t *testing.T) {
+	// The first member is to stop. A member with - does not answer, and one with ! cannot write.
+	for members, want := range map[string]bool{
+		"leader":                            true,
+		"leader voter":                      true,
+		"voter voter-":                      true,
+		"leader learner-":                   true,
+		"leader voter voter":                true,
+		"leader voter voter-":               false,
+		"voter voter voter-":                false, // during an election
+		"voter leader voter!":               false,
+		"voter! leader voter-":              true,
+		"voter voter- voter-":               true,
+		"leader voter voter- learner":       false,
+		"leader voter voter- joining":       false,
+		"learner leader voter voter-":       true,
+		"leader voter witness":              true,
+		"leader voter witness-":             false,
+		"leader voter- witness":             false,
+		"leader voter voter voter voter-":   true,
+		"leader voter voter voter- voter-":  false,
+		"leader voter voter- voter- voter-": true,
+	} {
+		r := &cluster.Report{Member: "a"}
+		for i, m := range strings.Fields(members) {
+			id := string(rune('a' + i))
+			member := cluster.MemberReport{ID: id, Name: id, Role: strings.TrimRight(m, "-!")}
+			member.Answers = !strings.HasSuffix(m, "-")
+			if strings.HasSuffix(m, "!") {
+				member.DiskError = "full"
+			}
+			r.Members = append(r.Members, member)
+		}
+		if got := memberVotes(r).verdict(); got.CanStop != want {
+			t.Errorf("%s: got %+v, want %v", members, got, want)
+		}
+	}
+	for connected, want := range []bool{true, false, true} {
+		s := &witness.Status{Voter: true, Boards: []witness.BoardStatus{{Connected: connected > 0}, {Connected: connected > 1}}}
+		if got := witnessVotes(s).verdict(); got.CanStop != want {
+			t.Errorf("a witness with %d of 2 boards: got %+v, want %v", connected, got, want)
+		}
+	}
+}
