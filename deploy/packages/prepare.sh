@@ -11,7 +11,12 @@
 #
 # Prints what it has found, in one line: "taken-over" if there was such an installation, "enabled" if its
 # service was, and "running".
+#
+# With the arguments "may-restart COMMAND", it changes nothing. It fails with a warning if a restart would stop the
+# cluster, because another member is down. COMMAND is how the operator restarts the service later.
 set -eu
+# After su, PATH lacks the programs for administrators.
+PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 
 program=/usr/bin/limpet
 
@@ -118,6 +123,15 @@ give_access() {
 		rmdir "$dir" 2>/dev/null || true
 	fi
 }
+
+if [ "${1:-}" = may-restart ]; then
+	if is_running && ! said=$("$program" member can-stop 2>&1); then
+		say "WARNING: the service was not restarted, since ${said#limpet: }"
+		say "it goes on as it was started. When all members are back, run: $2"
+		exit 1
+	fi
+	exit 0
+fi
 
 old=$(find_program)
 [ -z "$old" ] || take_over "$old"
