@@ -19,6 +19,7 @@ import (
 func backupCommand() *cli.Command {
 	commands := cmdline.AllCancelOnSignal(
 		backupStatusCommand(),
+		backupFlagsCommand(),
 		&cli.Command{
 			Name: "list", Usage: "list the clusters and generations in a backup",
 			Description: "The command needs neither a member nor the recovery key.",

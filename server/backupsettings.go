@@ -3,10 +3,11 @@ package server
 import (
 	"maps"
 	"os"
+	"strconv"
 	"strings"
 
 	"limpet/archive"
-	"limpet/backup"
+	"limpet/cluster"
 	"limpet/server/datadir"
 )
 
@@ -19,19 +20,35 @@ type Given struct {
 // BoardID returns an ID of this machine that stays the same with a new card; it is empty if there is none.
 func BoardID() string { return boardID("/sys") }
 
+// ClusterBackupFlags returns the flags, by their names, for the backup that a cluster remembers.
+func ClusterBackupFlags(r *cluster.Report) map[string]string {
+	if r.Backup == nil {
+		return nil
+	}
+	return backupOfRecord(r.Backup).flags()
+}
+
+// flags returns the flags that differ from their defaults.
+func (b Backup) flags() map[string]string {
+	all := func(b Backup) map[string]string {
+		return map[string]string{
+			"backup": b.Place, "backup-public-key": b.PublicKey, "backup-include": strings.Join(b.Include, ","),
+			"backup-interval": b.Interval.String(), "backup-generation": b.Generation.String(),
+			"backup-retention": strconv.Itoa(b.Retention),
+		}
+	}
+	flags, defaults := all(b), all(DefaultConfig().Backup)
+	maps.DeleteFunc(flags, func(name, value string) bool { return value == defaults[name] })
+	return flags
+}
+
 // settingsForBackup returns the function with which the shipper of b reads the settings of this member. b may have
 // come from the cluster.
 func (s *Server) settingsForBackup(b Backup) func() archive.Settings {
 	flags := map[string]string{}
 	maps.Copy(flags, s.cfg.Given.Flags)
-	if flags["backup"] == "" {
-		flags["backup"] = backup.FullPlace(b.Place, s.cfg.Snapshots.S3)
-	}
-	if b.PublicKey != "" {
-		flags["backup-public-key"] = b.PublicKey
-	}
-	if len(b.Include) > 0 {
-		flags["backup-include"] = strings.Join(b.Include, ",")
+	if s.cfg.Backup.Place == "" {
+		maps.Copy(flags, b.flags())
 	}
 	fixed := archive.Settings{
 		Name: s.cfg.memberName(), Board: BoardID(), Flags: flags,
