@@ -24,18 +24,30 @@ type restoreResult struct {
 	Files        []string        `json:"files,omitempty"`
 	MissingFiles []string        `json:"missing_files,omitempty"` // in --files, but not in the backup
 	OtherFiles   []string        `json:"other_files,omitempty"`   // in the backup, if there is no --files
+
+	Member           string        `json:"settings_of,omitempty"` // name of the member whose settings were read
+	Config           *configResult `json:"config,omitempty"`
+	SettingsNotes    []string      `json:"settings_notes,omitempty"`
+	SettingsWarnings []string      `json:"settings_warnings,omitempty"`
 }
 
 func restoreBackupCommand(version string) *cli.Command {
 	ofMember := []string{"name", "wal-dir", "token", "token-file", "bump-revision", "mark-compacted"}
 	return &cli.Command{
 		Name: "restore", Usage: "make the data directory of a new cluster from a continuous backup",
+		ArgsUsage: "[-- FLAGS]",
 		Description: "The command restores the newest moment that is whole, or the one of --at or --revision:\n" +
 			"keys, users, roles, leases and the keys of the v2 API. The member is the only one of a\n" +
 			"new cluster, which others join with empty data directories. The backup is not changed.\n\n" +
 			"    limpet restore --from /mnt/nas/limpet --data-dir /var/lib/limpet\n" +
 			"    limpet restore --from s3://boards/kitchen --at '2026-12-18 14:03 CET' --data-dir old\n\n" +
 			cmdline.TimeHelp + "\n\n" +
+			"With --config-file it is the old member again: the command also restores its settings\n" +
+			"and, from an encrypted backup, its keys and the included files. It replaces no file with\n" +
+			"another content. Keys that the configuration file has already win over the backup. So do\n" +
+			"LIMPET_ variables, and flags of limpet config set after --:\n\n" +
+			"    limpet restore --from /mnt/nas/limpet --recovery-key-file key \\\n" +
+			"      --config-file /etc/limpet/config.yaml --owner limpet -- --backup-retention 14\n\n" +
 			"limpet backup list shows what a place has. For snapshots, see limpet snapshot restore.",
 		OnUsageError: cmdline.OnUsageError,
 		Flags: slices.Concat([]cli.Flag{
@@ -44,11 +56,19 @@ func restoreBackupCommand(version string) *cli.Command {
 			&cli.Int64Flag{Name: "revision", Usage: "restore this revision", DefaultText: "the newest"},
 			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; without --data-dir, only these"},
 			recoveryKeyFlag(),
+			&cli.StringFlag{Name: "config-file", TakesFile: true, Usage: "also restore the member's settings into this `FILE`, and its keys and included files"},
+			&cli.StringFlag{Name: "owner", Usage: "with --config-file: the `USER` who gets the data, the token and the keys"},
+			&cli.StringFlag{Name: "member", Usage: "`NAME` of the member whose settings and files are restored (default: the one of this machine, else the one that has changed its settings last)"},
 			&cli.StringFlag{Name: "temp-dir", Usage: "folder in which the database is put together (default: one beside the data directory)"},
 			&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: chosen at its first start)"},
 		}, slices.DeleteFunc(restoreFlags(), func(f cli.Flag) bool { return !slices.Contains(ofMember, f.Names()[0]) }), backupPlaceFlags()),
 		Action: cmdline.CancelOnSignal(func(c *cli.Context) error {
-			r := &backupRestore{c: c, cfg: restoreConfig(c, version)}
+			r := &backupRestore{c: c}
+			var err error
+			if r.config, err = readConfigRestore(c, &r.result); err != nil {
+				return err
+			}
+			r.cfg = restoreConfig(c, version)
 			if err := r.readFlags(); err != nil {
 				return err
 			}
@@ -64,6 +84,8 @@ type backupRestore struct {
 	target archive.Target
 	roots  []string // of the files to restore
 	keys   archive.RecoveryKeys
+	config *configRestore    // nil without --config-file
+	old    *archive.Settings // of the member that is restored; nil if the backup has none
 	result restoreResult
 }
 
@@ -78,7 +100,7 @@ func (r *backupRestore) readFlags() (err error) {
 		return errors.New("--at and --revision are both given; give one")
 	case c.IsSet("revision") && r.target.Revision < 1:
 		return cmdline.InvalidValue("revision", c.String("revision"), "1 or more")
-	case r.cfg.DataDir == "" && (len(r.roots) == 0 || c.IsSet("at")):
+	case r.cfg.DataDir == "" && r.config == nil && (len(r.roots) == 0 || c.IsSet("at")):
 		return errors.New("limpet restore needs --data-dir, the folder of the new member")
 	case c.IsSet("at"):
 		// Whether it is in the future depends on the backup: a board with a new card may not know the date yet.
@@ -89,10 +111,14 @@ func (r *backupRestore) readFlags() (err error) {
 			return cmdline.InvalidValue("at", c.String("at"), "a time after 1970")
 		}
 	}
-	if r.keys, err = readRecoveryKeys(c); err != nil || r.cfg.DataDir == "" {
+	if r.keys, err = readRecoveryKeys(c); err != nil || r.cfg.DataDir == "" || r.config != nil {
 		return err
 	}
-	if err := server.MayRestore(r.cfg, bumpOf(c).by); err != nil {
+	return r.checkDataDir()
+}
+
+func (r *backupRestore) checkDataDir() error {
+	if err := server.MayRestore(r.cfg, bumpOf(r.c).by); err != nil {
 		return err
 	}
 	return server.MayMake(r.cfg.DataDir)
@@ -107,12 +133,20 @@ func absolutePaths(list string) (paths []string, err error) {
 }
 
 func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
-	if len(lines) > 1 {
+	var line *archive.Line
+	if len(lines) == 1 {
+		line = lines[0]
+	} else if r.config != nil {
+		line = r.lastLine(lines)
+	}
+	if line == nil {
 		return fmt.Errorf("%s has the backups of %d clusters; choose one with --cluster:%s", place, len(lines), linesText(lines))
 	}
-	line := lines[0]
 	line.Keys = r.keys
 	if err := r.checkTime(line); err != nil {
+		return err
+	}
+	if err := r.restoreSettings(line); err != nil {
 		return err
 	}
 	if r.cfg.DataDir == "" {
@@ -176,6 +210,11 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	if err := r.restoreFiles(line, filesRev); err != nil {
 		return err
 	}
+	if r.config != nil {
+		if err := r.config.write(); err != nil {
+			return err
+		}
+	}
 	restoring, err := restoringOf(c, folder.database())
 	if err != nil {
 		return err
@@ -183,9 +222,13 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	progress = printer.NewProgressLine("copying")
 	defer progress.Clear()
 	restoring.Progress = progress.Update
+	if r.old != nil {
+		restoring.AutoTLSSecret = r.old.AutoTLSSecret
+	}
 	restoring.Earlier.Backups = append(restoring.Earlier.Backups, line.Place())
 	restored, err := server.Restore(c.Context, r.cfg, restoring, log.Logger)
 	r.result.Restored, r.result.From = &restored, &moment
+	r.checkK3sCertificates()
 	return err
 }
 
@@ -199,10 +242,15 @@ func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
 	if err != nil {
 		return err
 	}
+	if r.config != nil {
+		for _, path := range r.config.ownFiles(r.old) {
+			delete(files, path)
+		}
+	}
 	if err := files.CheckFree(); err != nil {
 		return err
 	}
-	r.result.Files, r.result.MissingFiles = files.Files("/"), missing
+	r.result.Files, r.result.MissingFiles = append(r.result.Files, files.Files("/")...), missing
 	return files.WriteFiles()
 }
 
@@ -234,6 +282,7 @@ func (r *backupRestore) print(w io.Writer) error {
 	for _, path := range r.result.OtherFiles {
 		_, _ = fmt.Fprintf(w, "  %s\n", printer.Printable(path))
 	}
+	r.result.printSettings(w)
 	if r.result.Restored == nil {
 		return nil
 	}

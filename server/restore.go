@@ -18,6 +18,7 @@ import (
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"
 	"limpet/sqlstore"
+	"limpet/trust"
 	"limpet/txn"
 )
 
@@ -37,6 +38,8 @@ type Restoring struct {
 	Progress func(done, total int64)
 	// Earlier, if set, makes the cluster begin above the revisions that clients may have seen. nil: exactly Bump is added.
 	Earlier *Earlier
+	// AutoTLSSecret, if set, is the secret from which a member without a token makes the certificates of --auto-tls.
+	AutoTLSSecret string
 }
 
 // Restored describes the member that Restore has made.
@@ -129,6 +132,9 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 		}
 		id.Secured = true
 	}
+	if err := r.saveAutoTLSSecret(); err != nil {
+		return Restored{}, err
+	}
 	if err := r.dir.FinishRestore(id); err != nil {
 		return Restored{}, err
 	}
@@ -137,6 +143,17 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 		out.Members = append(out.Members, m.Name)
 	}
 	return out, nil
+}
+
+func (r *restoreRun) saveAutoTLSSecret() error {
+	if r.AutoTLSSecret == "" || r.cfg.tokens != nil {
+		return nil
+	}
+	secret, err := trust.ParseToken(r.AutoTLSSecret)
+	if err != nil {
+		return fmt.Errorf("the secret of --auto-tls: %w", err)
+	}
+	return datadir.SaveAutoTLSSecret(r.dir.Path(), secret)
 }
 
 // retryError adds to an error that the same command can run again, and whether the disk is full: SQLite does not always say

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"log/slog"
+
 	"limpet/server/datadir"
 	"limpet/trust"
 )
@@ -12,6 +14,15 @@ func EraseDataDir(path string) (left []string, err error) { return datadir.Erase
 
 // StoredToken returns the token in use of a data directory.
 func StoredToken(dir string) (trust.Token, error) { return datadir.StoredToken(dir) }
+
+// ReadTokenFile returns the token in a file, as --token-file reads it.
+func ReadTokenFile(path string) (string, error) {
+	token, err := (&Config{TokenFile: path}).givenToken(slog.New(slog.DiscardHandler))
+	if token == nil || err != nil {
+		return "", err
+	}
+	return token.Reveal(), nil
+}
 
 // StoredAuthority returns the secret from which the member of a data directory makes certificates: the token in use, or that of
 // --auto-tls if there is no token.
