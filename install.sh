@@ -3,6 +3,8 @@
 set -eu
 set -f # no word here is a pattern of files
 umask 022 # what is secret says so where it is made
+# The PATH of other users than root lacks useradd, rc-service and the like.
+PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 
 # make release writes here where its files are to be found.
 MIRROR=${INSTALL_LIMPET_MIRROR:-}
@@ -32,15 +34,17 @@ Flags and LIMPET_* variables are written into /etc/limpet/config.yaml. A later r
 the settings that you give it. The token goes into /etc/limpet/token, which only the
 service can read.
 
-After the loss of a card, run the same command as on the old card, and add --restore-from. The
-script then restores the keys and the files of --backup-include before the first start. It refuses
-a board that has data. These flags and the recovery key are not stored:
+After the loss of a card, --restore-from makes the new one the old board again: it restores the
+keys and the settings, and from an encrypted backup also the token and the included files. Other
+flags win over the restored settings. The script refuses a board that has data. These flags and
+the recovery key are not stored:
 
   --restore-from PLACE          folder or s3://bucket/folder of a continuous backup
+  --recovery-key-file FILE      key of an encrypted backup (default: the key in LIMPET_RECOVERY_KEY)
   --restore-at TIME             restore this time, such as '2026-12-18 14:03' (default: the newest)
   --restore-revision REVISION   restore this revision
-  --restore-cluster ID          the cluster to restore, if the place has several
-  --recovery-key-file FILE      key of an encrypted backup (default: the key in LIMPET_RECOVERY_KEY)
+  --restore-cluster ID          the cluster to restore (default: the last one of this board)
+  --restore-member NAME         the member whose settings to restore (default: that of this board)
 
 A witness needs no token, only the FILE that limpet witness invite writes on a board. Its service is
 limpet-witness. It takes the flags of limpet witness and their LIMPET_WITNESS_* variables, which are
@@ -58,8 +62,9 @@ Variables of the script:
   INSTALL_LIMPET_NAME           a second member or witness on this machine: service limpet-NAME
   INSTALL_LIMPET_SKIP_DOWNLOAD  true: the program is in BIN_DIR already
   INSTALL_LIMPET_SKIP_ENABLE    true: do not start the service when the machine starts
-  INSTALL_LIMPET_SKIP_START     true: do not start it now
-  INSTALL_LIMPET_FORCE_RESTART  true: restart it although nothing has changed
+  INSTALL_LIMPET_SKIP_START     true: do not start it now; it still starts with the machine
+  INSTALL_LIMPET_FORCE_RESTART  true: restart it although nothing has changed, or although the
+                                cluster then stops because another member is down
   INSTALL_LIMPET_SYMLINK        skip: no link named etcdctl; force: also over another
 
 limpet-uninstall.sh removes a member, limpet-witness-uninstall.sh a witness.
@@ -125,9 +130,8 @@ find_source() {
 	esac
 	[ -f "$0" ] || return 0
 	here=$(cd "$(dirname "$0")" && pwd)
-	if [ -f "$here/go.mod" ] && grep -q '^module limpet$' "$here/go.mod" && command -v go >/dev/null 2>&1; then
-		CHECKOUT=$here
-	elif [ -f "$here/limpet" ]; then
+	! grep -q -s '^module limpet$' "$here/go.mod" || CHECKOUT=$here
+	if [ -f "$here/limpet" ]; then
 		BESIDE=$here/limpet
 	elif [ -f "$here/limpet-linux-$ARCH" ]; then
 		BESIDE=$here/limpet-linux-$ARCH
@@ -151,10 +155,23 @@ find_role() {
 	WITNESS=true
 }
 
+# check_dropped_variables names the variables that stood before sudo, which does not pass them on.
+# Its arguments are the flags of limpet server.
+check_dropped_variables() {
+	[ "$(cat "/proc/$PPID/comm" 2>/dev/null)" = sudo ] || return 0
+	advice='Leave out sudo: this script calls it itself'
+	for var in $(tr '\0' '\n' 2>/dev/null <"/proc/$PPID/environ" | sed -n -E 's/^((INSTALL_)?LIMPET_[A-Z0-9_]*)=.+/\1/p'); do
+		eval "[ -z \"\${$var:-}\" ]" || continue
+		[ "$var" != LIMPET_RECOVERY_KEY ] || [ -z "$RECOVERY_KEY" ] || continue
+		if [ "$var" = LIMPET_TOKEN ] && [ -n "$FIRST" ] && [ -z "$WITNESS$(flag_value token-file "$@")$(flag_value token "$@")" ]; then
+			fatal "sudo has dropped LIMPET_TOKEN, so this board would not get the cluster's token. $advice. Nothing was changed"
+		fi
+		warn "sudo has dropped $var, which therefore has no effect. $advice"
+	done
+}
+
 set_up() {
-	if [ "$(id -u)" -ne 0 ] && ! command -v sudo >/dev/null 2>&1; then
-		fatal "this must run as root, or as somebody who may use sudo"
-	fi
+	as_root true || fatal "this must run as root, or as somebody who may use sudo"
 	find_init
 	find_arch
 	find_source
@@ -273,13 +290,16 @@ get_program() {
 	fi
 	if [ -n "${INSTALL_LIMPET_MIRROR:-}${INSTALL_LIMPET_VERSION:-}" ]; then
 		download
-	elif [ -n "$CHECKOUT" ]; then
+	elif [ -n "$CHECKOUT" ] && command -v go >/dev/null 2>&1; then
 		info "building limpet in $CHECKOUT"
 		command -v make >/dev/null 2>&1 || fatal "a checkout is built with make, which is not here"
 		make -s -C "$CHECKOUT" build BINARY="$TMP/limpet" || fatal "limpet could not be built in $CHECKOUT"
 	elif [ -n "$BESIDE" ]; then
 		info "taking $BESIDE"
+		[ -z "$CHECKOUT" ] || warn "go is not on the PATH of $(id -un), so that program was not built anew"
 		cp "$BESIDE" "$TMP/limpet"
+	elif [ -n "$CHECKOUT" ] && [ -z "$MIRROR" ]; then
+		fatal "$CHECKOUT is a checkout, but go is not on the PATH of $(id -un). Install Go, or run this script as the user who has it, without sudo: the script calls sudo itself. Nothing was changed"
 	else
 		download
 	fi
@@ -334,8 +354,18 @@ put_link() {
 
 # --- settings -------------------------------------------------------------------
 
+# backup_owner prints the ID of the user who owns the folder $1, if this machine has no such user.
+# With that ID, the service can write to the folder although root may not change its owner, as on
+# NFS with root_squash.
+backup_owner() {
+	case "$1" in '' | *://*) return 0 ;; esac
+	uid=$(as_root stat -L -c %u "$1" 2>/dev/null) || return 0
+	# From 1000 on, IDs are for people.
+	[ "$uid" -ge 1000 ] || cut -d : -f 3 /etc/passwd | grep -q -x "$uid" || echo "$uid"
+}
+
 # make_user makes what is missing of the user and its group. By the comment the
-# uninstallation knows that it may remove it.
+# uninstallation knows that it may remove it. $1 is the place of a backup, or empty.
 make_user() {
 	group=--user-group
 	! grep -q "^$SERVICE_USER:" /etc/group || group="-g $SERVICE_USER"
@@ -346,23 +376,24 @@ make_user() {
 			fatal "the group $SERVICE_USER cannot be made"
 		return 0
 	fi
-	info "making the user $SERVICE_USER"
+	uid=$(backup_owner "$1")
+	info "making the user $SERVICE_USER${uid:+ with the ID $uid, which owns $1}"
 	if command -v useradd >/dev/null 2>&1; then
 		# shellcheck disable=SC2086 # one word, or two
-		as_root useradd --system $group --comment 'limpet service' --no-create-home --home-dir "$DATA" --shell /usr/sbin/nologin "$SERVICE_USER"
+		as_root useradd --system $group ${uid:+-u "$uid"} --comment 'limpet service' --no-create-home --home-dir "$DATA" --shell /usr/sbin/nologin "$SERVICE_USER"
 	else
 		as_root addgroup -S "$SERVICE_USER" 2>/dev/null || true
-		as_root adduser -S -D -H -g 'limpet service' -h "$DATA" -s /sbin/nologin -G "$SERVICE_USER" "$SERVICE_USER"
+		as_root adduser -S -D -H ${uid:+-u "$uid"} -g 'limpet service' -h "$DATA" -s /sbin/nologin -G "$SERVICE_USER" "$SERVICE_USER"
 	fi || fatal "the user $SERVICE_USER cannot be made"
 }
 
 # quoted is a word as sh reads it.
 quoted() { printf "'%s'" "$(printf %s "$1" | sed "s/'/'\\\\''/g")"; }
 
-# variables prints those of limpet, as sh reads them.
+# variables prints those of limpet, the keys for a bucket and the time zone, as sh reads them.
 variables() {
 	value=''
-	for var in $(env | sed -n 's/^\(LIMPET_[A-Z0-9_]*\)=.*/\1/p'); do
+	for var in $(env | sed -n -E 's/^((LIMPET|AWS)_[A-Z0-9_]*|TZ)=.*/\1/p'); do
 		eval "value=\${$var-}; [ -n \"\${$var+set}\" ]" || continue # a line of another one's value
 		printf '%s=%s\nexport %s\n' "$var" "$(quoted "$value")" "$var"
 	done
@@ -377,23 +408,33 @@ setting() {
 	fi
 }
 
-# put_settings has limpet write what it was told into its configuration file. The
-# variables go there through a pipe: sudo drops them, a command line would show the
-# token, and a file could stay.
-put_settings() {
-	as_root mkdir -p "/etc/$NAME"
-	as_root chmod 755 "/etc/$NAME"
-	[ "${1:-}" != server ] || shift
-	set -- --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"
+# with_variables runs a command as root, with the variables of limpet. They go through a pipe: sudo
+# drops them, a command line would show the token, and a file could stay.
+with_variables() {
+	# shellcheck disable=SC2016 # for the other shell
+	variables | as_root sh -c 'eval "$(cat)"; exec "$@"' sh "$@"
+}
+
+# set_config runs limpet config set with its arguments.
+set_config() {
 	if [ -z "$(setting data-dir)" ]; then
 		case " $* ${LIMPET_DATA_DIR:+--data-dir}" in
 		*' --data-dir'* | *' -data-dir'*) ;;
 		*) set -- "$@" --data-dir "$DATA" ;;
 		esac
 	fi
-	# shellcheck disable=SC2016 # for the other shell
-	variables | as_root sh -c 'eval "$(cat)"; exec "$@"' sh "${NEW:-$BIN}" config set "$@" >"$TMP/settings" ||
-		fatal "invalid settings; the service was not changed"
+	with_variables "${NEW:-$BIN}" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"
+}
+
+make_config_folder() {
+	as_root mkdir -p "/etc/$NAME"
+	as_root chmod 755 "/etc/$NAME"
+}
+
+# put_settings has limpet write what it was told into its configuration file.
+put_settings() {
+	make_config_folder
+	set_config "$@" >"$TMP/settings" || fatal "invalid settings; the service was not changed"
 	if ! grep -q ': no change$' "$TMP/settings"; then
 		info "settings in $CONFIG:"
 		sed 's/^/          /' "$TMP/settings"
@@ -412,8 +453,31 @@ make_token() {
 	dir=$(printf %s "$*" | sed -n 's/.*-data-dir[= ]\([^ ]*\).*/\1/p')
 	! as_root test -e "${dir:-${LIMPET_DATA_DIR:-$DATA}}/limpet.json" || return 0 # a member that was here before
 	info "making the cluster's token"
+	case "${SUDO_USER:+sudo}$words" in
+	sudo*-bootstrap-expect*) warn "no LIMPET_TOKEN has arrived, and sudo drops variables. That is right on the first board only" ;;
+	esac
 	LIMPET_TOKEN=$("${NEW:-$BIN}" token generate)
 	export LIMPET_TOKEN
+}
+
+device_of() { as_root stat -L -c %d "$1" 2>/dev/null || true; }
+
+# unmounted prints the mount point at or above the folder $1 whose disk is missing: one that
+# /etc/fstab names, or the folder above, if it is empty. What is written there would be hidden later.
+# Without $2, only an empty folder in /mnt or /media counts.
+unmounted() {
+	for point in $(awk '$1 !~ /^#/ && $2 ~ /^\/./ { sub(/\/+$/, "", $2); print $2 }' /etc/fstab 2>/dev/null || true); do
+		case "$1/" in "$point"/*) ;; *) continue ;; esac
+		if ! cut -d ' ' -f 2 /proc/mounts | grep -q -F -x "$(readlink -f "$point" || echo "$point")"; then
+			echo "$point"
+			return 0
+		fi
+	done
+	point=$(dirname "$1")
+	case "$point" in /mnt | /mnt/* | /media | /media/*) ;; *) [ -n "${2:-}" ] || return 0 ;; esac
+	if said=$(as_root ls -A "$point" 2>/dev/null) && [ -z "$said" ] && [ "$(device_of "$point")" = "$(device_of "$point/..")" ]; then
+		echo "$point"
+	fi
 }
 
 # make_folders: systemd makes those that it knows; others the service could not. One
@@ -424,6 +488,8 @@ make_folders() {
 	for dir in "$DATA" "$(setting wal-dir)"; do
 		[ -n "$dir" ] || continue
 		if ! as_root test -d "$dir"; then
+			point=$(unmounted "$dir")
+			[ -z "$point" ] || fatal "no disk is mounted at $point: mount it, or create $dir yourself, and run this command again"
 			as_root mkdir -p "$(dirname "$dir")"
 			as_root mkdir -m 0700 "$dir"
 		elif [ "$(as_root ls -ndL "$dir" | awk '{ print $3 }')" != 0 ] || as_root ls -A "$dir" | grep -q -v -x -e 'lost+found' -e snapshots; then
@@ -450,30 +516,89 @@ flag_value() {
 	printf %s "$value"
 }
 
-service_can_write() { as_root su -s /bin/sh -c "test -w $(quoted "$1")" "$SERVICE_USER" </dev/null >/dev/null 2>&1; }
+# as_service runs a command line of sh as the user of the service.
+as_service() { as_root su -s /bin/sh -c "$1" "$SERVICE_USER" </dev/null >/dev/null 2>&1; }
 
-# make_backup_folder prepares the folder of --backup, if this run names one. An upgrade must not create
-# it: its disk may not be mounted. The service starts without the folder, so failures are warnings.
+service_can_write() { as_service "test -w $(quoted "$1")"; }
+
+# give_backup_folder lets the service write to the folder $1, unless that has other things than
+# backups and snapshots. With root_squash, root may change nothing on NFS, and its own folders belong to nobody.
+# But the owner of a folder can always give it to one of its groups.
+give_backup_folder() {
+	as_owner="setpriv --reuid $(as_root stat -L -c %u "$1") --regid $(id -g "$SERVICE_USER") --clear-groups"
+	# shellcheck disable=SC2086 # several words
+	if { as_root ls "$1" || as_root $as_owner ls "$1"; } 2>/dev/null | grep -q -v -x -e 'lost+found' -e 'cluster-.*' -e '.*-[0-9a-f]\{16\}-[0-9].*'; then
+		return 0
+	fi
+	# shellcheck disable=SC2086,SC2016 # several words; for the other shell
+	as_root chown "$SERVICE_USER:$SERVICE_USER" "$1" 2>/dev/null ||
+		as_root $as_owner sh -c 'chgrp "$2" "$1" && chmod g+rwx "$1"' sh "$1" "$SERVICE_USER" 2>/dev/null || true
+}
+
+# make_backup_folder prepares the folder of --backup. Only a run that names the folder may call it: at
+# an upgrade, its disk may not be mounted. The service starts without the folder, so failures are warnings.
 make_backup_folder() {
-	[ -n "$(flag_value backup "$@")${LIMPET_BACKUP:-}" ] || return 0
-	dir=$(setting backup)
+	dir=$(setting backup) made=''
 	case "$dir" in /*) ;; *) return 0 ;; esac # a bucket
-	if ! as_root test -d "$dir"; then
-		if ! as_root mkdir -m 0700 "$dir"; then
-			warn "there is no backup until $dir exists: mount its disk, and run this command again"
+	again="run install.sh --backup $dir"
+	squash="On NFS with root_squash, do that on the server: install -d -o $(id -u "$SERVICE_USER") -m 700 FOLDER. Then $again"
+	point=$(unmounted "$dir" anywhere)
+	if [ -n "$point" ]; then
+		warn "there is no backup until a disk is mounted at $point: mount it, and $again"
+		return 0
+	elif ! as_root test -d "$(dirname "$dir")"; then
+		warn "there is no backup until $dir exists: mount its disk, and $again"
+		return 0
+	elif ! as_root test -d "$dir" && ! service_can_write "$dir"; then
+		if ! as_service "mkdir -m 0700 $(quoted "$dir")" && ! as_root mkdir -m 0700 "$dir"; then
+			warn "there is no backup until $dir exists, and belongs to the user $SERVICE_USER. $squash"
 			return 0
 		fi
-		PENDING=true # a running service may see the new folder as read-only
+		made=true PENDING=true # a running service may see the new folder as read-only
 	fi
 	if ! service_can_write "$dir"; then
 		# On a new card, the user may have another ID than the one that wrote the backup.
-		if [ -n "$RESTORE_FROM" ] || [ "$(as_root stat -L -c %u "$dir")" = 0 ]; then
-			as_root ls "$dir" | grep -q -v -x -e 'lost+found' -e 'cluster-.*' || as_root chown "$SERVICE_USER:$SERVICE_USER" "$dir" || true
+		if [ -n "$made$RESTORE_FROM" ] || [ "$(as_root stat -L -c %u "$dir")" = 0 ]; then
+			give_backup_folder "$dir"
 		fi
-		service_can_write "$dir" || warn "there is no backup until the user $SERVICE_USER (ID $(id -u "$SERVICE_USER")) may write to $dir"
+		service_can_write "$dir" || warn "there is no backup until the user $SERVICE_USER may write to $dir: give the folder to that user. $squash"
 	fi
-	if [ "$(as_root stat -L -c %d "$dir")" = "$(as_root stat -L -c %d "$DATA")" ]; then
-		warn "$dir is on the same disk as the data, and would be lost with it: mount another disk, and run this command again"
+	if [ "$(device_of "$dir")" = "$(device_of "$DATA")" ]; then
+		warn "$dir is on the same disk as the data, and would be lost with it: mount another disk, and $again"
+	fi
+}
+
+# take_cluster_backup gives a board that has just joined the backup of its cluster, unless it has its
+# own. The member cannot do that alone: its unit must allow the folder, and root reads the files.
+take_cluster_backup() {
+	[ -n "$STARTED" ] && [ -z "$WAITING" ] || return 0
+	! as_root "$BIN" config get --file "$CONFIG" backup >/dev/null 2>&1 || return 0
+	member_command backup flags >"$TMP/flags"
+	set --
+	while read -r flag; do
+		case "$flag" in --backup=* | --backup-*=*) [ -n "$(setting "$(echo "${flag%%=*}" | cut -c 3-)")" ] || set -- "$@" "$flag" ;; esac
+	done <"$TMP/flags"
+	[ $# -gt 0 ] || return 0
+	if [ -z "$JOINS" ]; then
+		info "the cluster has a backup. For this board to take part, run install.sh $*"
+		return 0
+	fi
+	info "taking over the backup of the cluster"
+	if ! set_config "$@" >"$TMP/settings"; then
+		warn "this board cannot ship the backup of its cluster: correct that, and run install.sh $*"
+		return 0
+	fi
+	sed 's/^/          /' "$TMP/settings"
+	case "$(setting backup) $(setting s3-access-key)" in
+	[!/]*' ') warn "the cluster does not pass on the keys of its bucket: run install.sh --s3-access-key ID --s3-secret-key-file FILE" ;;
+	esac
+	make_backup_folder
+	put_files
+	if as_root "$BIN" member can-stop --data-dir "$DATA" >/dev/null; then
+		start_service
+	else
+		warn "$NAME needs a restart for these settings: when all members are back, run install.sh again"
+		as_root touch "$CHANGED"
 	fi
 }
 
@@ -483,29 +608,32 @@ set_own_flag() {
 	case "$1" in
 	--witness) INVITE=$2 ;;
 	--restore-from) RESTORE_FROM=$2 ;;
-	--restore-at) RESTORE_AT=$2 ;;
-	--restore-revision) RESTORE_REVISION=$2 ;;
-	--restore-cluster) RESTORE_CLUSTER=$2 ;;
-	--recovery-key-file) RECOVERY_KEY_FILE=$2 ;;
+	--restore-at | --restore-revision | --restore-cluster | --restore-member)
+		RESTORE_FLAGS="$RESTORE_FLAGS --${1#--restore-}=$(quoted "$2")"
+		;;
+	--recovery-key-file)
+		case "$2" in
+		# The standard input may be this script, and sudo would log a key in a command line.
+		- | /dev/stdin | AGE-SECRET-KEY-*) fatal "--recovery-key-file needs the name of a file; or give the key itself in LIMPET_RECOVERY_KEY" ;;
+		esac
+		RESTORE_FLAGS="$RESTORE_FLAGS $1=$(quoted "$2")"
+		;;
 	*) fatal "there is no flag $1; see install.sh --help" ;;
 	esac
 }
 
-check_restore_flags() {
-	if [ -z "$RESTORE_FROM" ] && [ -n "$RESTORE_AT$RESTORE_REVISION$RESTORE_CLUSTER$RECOVERY_KEY_FILE" ]; then
-		fatal "--restore-at, --restore-revision, --restore-cluster and --recovery-key-file need --restore-from"
-	fi
-	[ -z "$RESTORE_AT" ] || [ -z "$RESTORE_REVISION" ] || fatal "--restore-at and --restore-revision are both given; give one"
-	case "$RECOVERY_KEY_FILE" in
-	# The standard input may be this script, and sudo would log a key in a command line.
-	- | /dev/stdin | AGE-SECRET-KEY-*) fatal "--recovery-key-file needs the name of a file; or give the key itself in LIMPET_RECOVERY_KEY" ;;
-	esac
+# is_restored reports whether an interrupted run with the same flags has finished its restore.
+is_restored() {
+	[ "$(cat "/etc/$NAME/restoring" 2>/dev/null)" = "$RESTORE_FROM$RESTORE_FLAGS" ] &&
+		as_root grep -q -s '"fresh":' "$(setting data-dir)/limpet.json"
 }
 
 # refuse_restore_over_data checks the data directory of the installed member, and the one that this
 # run names. Its arguments are the flags of limpet server.
 refuse_restore_over_data() {
-	[ -n "$RESTORE_FROM" ] || return 0
+	[ -n "$RESTORE_FROM" ] && ! is_restored || return 0
+	"${NEW:-$BIN}" restore --help | grep -q -e --config-file ||
+		fatal "limpet $(version_of "${NEW:-$BIN}") cannot restore settings: use a newer version, or the install.sh of that one. Nothing was changed"
 	installed=$(setting data-dir) named=$(flag_value data-dir "$@")
 	named=${named:-${LIMPET_DATA_DIR:-${installed:-$DATA}}}
 	for dir in "${installed:-$named}" "$named"; do
@@ -531,29 +659,29 @@ remove_service() {
 	fi >/dev/null 2>&1
 }
 
-# restore makes the data directory from a backup. limpet restore reads the settings of S3 from the
-# configuration file. The recovery key goes through a pipe, like the variables in put_settings.
+# restore has limpet restore the settings, the secrets, the files and the data. Its arguments are the
+# flags of limpet server.
 restore() {
-	[ -n "$RESTORE_FROM" ] || return 0
+	FIRST=true # also if a failed attempt has left its settings
+	! is_restored || return 0
 	remove_service
 	put_file uninstall "$BIN_DIR/$NAME-uninstall.sh" 755
-	set -- --from "$RESTORE_FROM" --data-dir "$DATA"
-	for flag in "at=$RESTORE_AT" "revision=$RESTORE_REVISION" "cluster=$RESTORE_CLUSTER" "recovery-key-file=$RECOVERY_KEY_FILE" "files=$(setting backup-include)"; do
-		[ -z "${flag#*=}" ] || set -- "$@" "--$flag"
-	done
-	for flag in name wal-dir token-file initial-advertise-peer-urls; do
-		value=$(setting "$flag")
-		[ -z "$value" ] || set -- "$@" "--$flag=$value"
-	done
+	make_config_folder
+	printf '%s\n' "$RESTORE_FROM$RESTORE_FLAGS" >"$TMP/restoring"
+	copy_file "$TMP/restoring" "/etc/$NAME/restoring" 644
+	eval "set -- $RESTORE_FLAGS -- \"\$@\""
 	info "restoring from $RESTORE_FROM"
-	# shellcheck disable=SC2016 # for the other shell
-	if ! printf %s "$RECOVERY_KEY" | as_root sh -c 'unset LIMPET_TOKEN; LIMPET_RECOVERY_KEY=$(cat) exec env "$@"' sh \
-		"LIMPET_CONFIG_FILE=$CONFIG" "$BIN" restore "$@" >"$TMP/restore" 2>&1; then
-		sed -E -e 's/--(from|at|revision|cluster)([^a-z-]|$)/--restore-\1\2/g' -e 's/limpet restore --help/install.sh --help/' "$TMP/restore" >&2
+	own_flags='s/--(from|at|revision|cluster|member)([^a-z-]|$)/--restore-\1\2/g'
+	# shellcheck disable=SC2030 # the variables are for this command only
+	if ! (
+		export LIMPET_RECOVERY_KEY="$RECOVERY_KEY"
+		[ ! -e "$CONFIG" ] || export LIMPET_CONFIG_FILE="$CONFIG"
+		with_variables "$BIN" restore --from "$RESTORE_FROM" --config-file "$CONFIG" --owner "$SERVICE_USER" "$@"
+	) >"$TMP/restore" 2>&1; then
+		sed -E -e "$own_flags" -e 's/limpet (restore|config set) --help/install.sh --help/' "$TMP/restore" >&2
 		fatal "the restore has failed, so the service was not installed. Correct the cause, and run this command again"
 	fi
-	sed -e '/^Start it as before/,$d' -e 's/^/          /' "$TMP/restore"
-	FIRST=true # also if a failed attempt has left its settings
+	sed -E -e '/^Start it as before/,/limpet token show/d' -e "/^note:/$own_flags" -e 's/^/          /' "$TMP/restore"
 }
 
 # --- the service ----------------------------------------------------------------
@@ -652,6 +780,35 @@ is_running() {
 	fi
 }
 
+# would_restart reports whether this run will restart the service. Its arguments are the flags of
+# limpet server.
+would_restart() {
+	[ -z "$NEW$PENDING" ] || return 0
+	if [ -n "$WITNESS" ]; then
+		cmp -s "$TMP/witness.env" "$CONFIG" || return 0
+		[ -z "$INVITE" ] || as_root cmp -s "$TMP/invite" "/etc/$NAME/invite" || return 0
+	else
+		set_config --dry-run "$@" 2>/dev/null | grep -q ': no change$' || return 0
+	fi
+	file=/etc/init.d/$NAME
+	[ "$INIT" = openrc ] || file=$UNIT_DIR/$NAME.service
+	! service_file "$INIT" | cmp -s - "$file"
+}
+
+# refuse_to_stop_cluster ends the run if its restart would stop the cluster, because another member
+# is down. Its arguments are the flags of limpet server.
+refuse_to_stop_cluster() {
+	[ -z "$FIRST" ] && is_running || return 0
+	! is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START || return 0
+	! is_true "${INSTALL_LIMPET_FORCE_RESTART:-}" INSTALL_LIMPET_FORCE_RESTART || return 0
+	role=member at=$(setting listen-status-address)
+	[ -z "$WITNESS" ] || role=witness
+	"${NEW:-$BIN}" $role --help | grep -q can-stop || return 0 # an older version cannot tell
+	if ! said=$(as_root env "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" $role can-stop ${at:+--address "$at"} 2>&1) && would_restart "$@"; then
+		fatal "this run would restart $NAME, and ${said#limpet: }. Bring the missing member back first, or set INSTALL_LIMPET_FORCE_RESTART=true. Nothing was changed"
+	fi
+}
+
 enable_service() {
 	if is_true "${INSTALL_LIMPET_SKIP_ENABLE:-}" INSTALL_LIMPET_SKIP_ENABLE; then
 		return 0
@@ -667,6 +824,11 @@ enable_service() {
 start_service() {
 	STARTED='' NOT_JOINED='' WAITING=''
 	if is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START; then
+		if [ -e "/etc/runlevels/default/$NAME" ]; then
+			info "$NAME will start at the next boot. To prevent that, run as root: rc-update delete $NAME default"
+		elif systemctl is-enabled --quiet "$NAME" 2>/dev/null; then
+			info "$NAME will start at the next boot. To prevent that, run as root: systemctl disable $NAME"
+		fi
 		return 0
 	fi
 	if [ -z "$PENDING" ] && [ "$BEFORE" = "$(state)" ] && is_running && ! is_true "${INSTALL_LIMPET_FORCE_RESTART:-}" INSTALL_LIMPET_FORCE_RESTART; then
@@ -1041,6 +1203,7 @@ install_witness() {
 	read_invite
 	get_program
 	check_witness
+	refuse_to_stop_cluster
 	begin_changes
 	put_witness_settings
 	put_program
@@ -1058,7 +1221,8 @@ install_witness() {
 
 # --- the run --------------------------------------------------------------------
 
-# begin_changes refuses a downgrade, records the state before this run, and makes the user.
+# begin_changes refuses a downgrade, records the state before this run, and makes the user. Its
+# arguments are the flags of limpet server.
 begin_changes() {
 	refuse_downgrade
 	BEFORE=$(state)
@@ -1066,7 +1230,8 @@ begin_changes() {
 	if [ -n "$NEW" ] && [ ! -e "$BIN" ]; then
 		info "installing limpet $(version_of "$NEW") to $BIN_DIR"
 	fi
-	make_user
+	place=$(flag_value backup "$@")
+	make_user "${RESTORE_FROM:-${place:-${LIMPET_BACKUP:-}}}"
 }
 
 main() {
@@ -1078,8 +1243,9 @@ main() {
 			;;
 		esac
 	done
-	RESTORE_FROM='' RESTORE_AT='' RESTORE_REVISION='' RESTORE_CLUSTER='' RECOVERY_KEY_FILE=''
+	RESTORE_FROM='' RESTORE_FLAGS=''
 	INVITE=${LIMPET_WITNESS_INVITE:-}
+	# shellcheck disable=SC2031 # restore sets it later
 	RECOVERY_KEY=${LIMPET_RECOVERY_KEY:-}
 	unset LIMPET_RECOVERY_KEY # only limpet restore gets it
 	# shellcheck disable=SC2086 # words, as k3s has it
@@ -1101,29 +1267,42 @@ main() {
 		esac
 	done
 	[ -z "$flag" ] || set_own_flag "$flag" ''
-	check_restore_flags
+	[ "${1:-}" != server ] || [ -n "$INVITE" ] || shift
+	if [ -z "$RESTORE_FROM" ] && [ -n "$RESTORE_FLAGS" ]; then
+		fatal "--recovery-key-file and the other flags of a restore need --restore-from"
+	fi
 	set_up
 	FIRST=''
 	as_root test -e "$CONFIG" || FIRST=true
+	check_dropped_variables "$@"
 	if [ -n "$WITNESS" ]; then
 		install_witness "$@"
 		return 0
 	fi
 	get_program
 	refuse_restore_over_data "$@"
-	begin_changes
-	make_token "$@"
-	put_settings "$@"
-	put_program
+	refuse_to_stop_cluster "$@"
+	begin_changes "$@"
+	if [ -n "$RESTORE_FROM" ]; then
+		put_program
+		restore "$@"
+	else
+		make_token "$@"
+		put_settings "$@"
+		put_program
+	fi
 	make_folders
-	restore
-	make_backup_folder "$@"
+	[ -z "$RESTORE_FROM$(flag_value backup "$@")${LIMPET_BACKUP:-}" ] || make_backup_folder
 	put_files
 	put_link
 	put_help
 	enable_service
+	as_root rm -f "/etc/$NAME/restoring"
 	warn_of_machine
+	JOINS=true
+	! as_root grep -q -s '"cluster_id": *"[0-9a-f]' "$DATA/limpet.json" || JOINS=''
 	start_service
+	take_cluster_backup
 	warn_if_apart
 	[ -z "$FIRST" ] || next_steps
 }

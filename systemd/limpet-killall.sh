@@ -2,6 +2,8 @@
 # Stops all limpets on this machine, and kills those that do not stop. Their data stays,
 # and they remain members of their clusters. Written by install.sh.
 set -u
+# After su, PATH lacks the programs for administrators.
+PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 
 if [ "$(id -u)" -ne 0 ]; then
 	exec sudo "$0" "$@"

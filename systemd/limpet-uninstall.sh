@@ -7,6 +7,8 @@
 # Written by install.sh.
 # shellcheck disable=SC1083 # the braces belong to the template of this file
 set -u
+# After su, PATH lacks the programs for administrators.
+PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 
 name={{.Name}}
 bin={{.Bin}}

@@ -21,7 +21,7 @@ const (
 // backup with that file, and the recovery key.
 func (m *Machine) prepareBackup(t *testing.T) (flags, recoveryKey string) {
 	t.Helper()
-	m.Must("mkdir /run/nas /mnt/nas && " + mountNAS)
+	m.Must("mkdir -p /run/nas /mnt/nas && " + mountNAS)
 	m.Write(includedFile, "secret of k3s", 0o600)
 	keys := commandOutput(t, programFile(t, older), "backup", "key")
 	return fmt.Sprintf("--backup %s --backup-interval 200ms --backup-include %s --backup-public-key %s",
@@ -40,8 +40,9 @@ func (m *Machine) waitBackedUp(filesRevision string) {
 	})
 }
 
-// TestNewCard installs a board with an encrypted backup, wipes it, and restores it with one command.
-func TestNewCard(t *testing.T) {
+// TestRestoreWithSameFlags installs a board with an encrypted backup, wipes it, and restores it with the command that
+// has installed it.
+func TestRestoreWithSameFlags(t *testing.T) {
 	t.Parallel()
 	m, from := newMachineAndMirror(t)
 	flags, key := m.prepareBackup(t)

@@ -325,6 +325,8 @@ func TestSkipStart(t *testing.T) {
 	if got := from.Requests(programPath(newer)); got != before {
 		t.Error("INSTALL_LIMPET_SKIP_DOWNLOAD downloaded")
 	}
+	skip := []string{"INSTALL_LIMPET_SKIP_START=true", "INSTALL_LIMPET_SKIP_DOWNLOAD=true", "INSTALL_LIMPET_BIN_DIR=/opt/limpet/bin"}
+	checkSays(t, m.Install(from, "", skip...).MustSucceed(), "will start at the next boot")
 	m.Must("/opt/limpet/bin/limpet-uninstall.sh --force")
 	if got := m.Must("ls -A /opt/limpet/bin"); got != "" {
 		t.Errorf("after uninstalling, /opt/limpet/bin has %s", fmt.Sprintf("%q", got))

@@ -46,7 +46,7 @@ func (m *Machine) runGuideText(from *Mirror, block string, env ...string) string
 func TestGuides(t *testing.T) {
 	t.Parallel()
 	begin, operate := blockTexts(t, "install.md"), blockTexts(t, "operations.md")
-	for doc, want := range map[string]int{"install.md": 13, "operations.md": 2} {
+	for doc, want := range map[string]int{"install.md": 15, "operations.md": 2} {
 		if got := blockTexts(t, doc); len(got) != want {
 			t.Fatalf("%s has %d blocks for installed machines, want %d: %q", doc, len(got), want, got)
 		}
@@ -61,8 +61,8 @@ func TestGuides(t *testing.T) {
 			t.Errorf("%s has blocks for installed machines, which no test runs: %q", doc, blockTexts(t, doc))
 		}
 	}
-	// TestWitness runs begin[4:7].
-	network, files, secret, three, leave, last, upgrade := begin[0], begin[1], begin[2], begin[3], begin[7], begin[8], operate[0]
+	// TestWitness runs begin[4:7], and TestNewCard begin[7:9].
+	network, files, secret, three, leave, last, upgrade := begin[0], begin[1], begin[2], begin[3], begin[9], begin[10], operate[0]
 
 	n, all := newMachines(t, 3)
 	from := newMirror(t, n)

@@ -19,10 +19,10 @@ var (
 func packageBlocks(t *testing.T) (install, three, purge, reconfigure string) {
 	t.Helper()
 	blocks := blockTexts(t, "install.md")
-	if len(blocks) != 13 {
-		t.Fatalf("install.md has %d blocks for installed machines, want 13: %q", len(blocks), blocks)
+	if len(blocks) != 15 {
+		t.Fatalf("install.md has %d blocks for installed machines, want 15: %q", len(blocks), blocks)
 	}
-	return blocks[9], blocks[10], blocks[11], blocks[12]
+	return blocks[11], blocks[12], blocks[13], blocks[14]
 }
 
 // useOnlyMirror removes Debian's own archive from apt's sources, because machines cannot reach it.
@@ -198,6 +198,14 @@ func TestPackagesOfThree(t *testing.T) {
 	}
 	all[0].Must("etcdctl put from first")
 	all[2].waitValue("from", "first")
+
+	// While a member is down, the package of another one must not restart it.
+	all[2].Must("systemctl stop limpet")
+	pid := all[0].pid("limpet")
+	checkSays(t, all[0].apt("install -y --reinstall limpet"), "was not restarted", all[2].Name(), "systemctl restart limpet")
+	if got := all[0].pid("limpet"); got != pid {
+		t.Errorf("the service was restarted: process %s, was %s", got, pid)
+	}
 }
 
 // TestPackageTakesOver installs the package over an installation of install.sh, next to a second member.

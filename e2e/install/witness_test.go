@@ -97,6 +97,8 @@ func TestWitness(t *testing.T) {
 	b.checkWrites("2")
 	reboot(w)
 	b.checkWrites("3")
+	b.Install(from, "--max-txn-ops 200").MustFail("the cluster would stop")
+	w.Install(from, "--log-level debug").MustFail("the cluster would stop")
 	w.Start("uninstall", "limpet-witness-uninstall.sh").MustFail("a board does not answer")
 	a.Must("systemctl start --no-block limpet")
 	a.checkWrites("4")
