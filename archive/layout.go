@@ -19,6 +19,7 @@ import (
 //	cluster-ID/checked_* the mark of the last check
 //	cluster-ID/files/    the files of --backup-include
 //	cluster-ID/settings/ the settings of each member
+//	cluster-ID/replaces.json  the clusters that a restored one has replaced
 //	cluster-ID.2/        another history with the same ID: its data directory was replaced by an older copy
 
 // lineName names the line of a cluster.

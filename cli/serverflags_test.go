@@ -148,6 +148,8 @@ var forms = []struct {
 	{"backup-generation", "1h", func(c server.Config) any { return c.Backup.Generation }, time.Hour},
 	{"backup-retention", "3", func(c server.Config) any { return c.Backup.Retention }, 3},
 	{"backup-public-key", "age1", func(c server.Config) any { return c.Backup.PublicKey }, "age1"},
+	{"restore-if-empty", "true", func(c server.Config) any { return c.RestoreIfEmpty }, true},
+	{"recovery-key-file", "/k", func(c server.Config) any { return c.RecoveryKeyFile }, "/k"},
 	{"backup-include", "/a,/b", func(c server.Config) any { return c.Backup.Include }, []string{"/a", "/b"}},
 	{"snapshot-dir", "/s", func(c server.Config) any { return c.Snapshots.Dir }, "/s"},
 	{"snapshot-name", "s", func(c server.Config) any { return c.Snapshots.Name }, "s"},

@@ -11,6 +11,9 @@
 # command: [etcd, --data-dir=/var/lib/limpet, …]. There is no shell; probes ask
 # /livez and /readyz. Its user owns no folder on any machine: a volume needs
 # fsGroup: 65532, or that owner, or runAsUser: 0 as etcd's images have it.
+#
+# With LIMPET_BACKUP and LIMPET_RESTORE_IF_EMPTY=true, a sole member whose volume is
+# empty restores from its backup. That needs no other folder than the volume.
 FROM scratch
 
 ARG TARGETARCH

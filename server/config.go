@@ -55,6 +55,11 @@ type Config struct {
 	TLSMaxVersion string // empty: the newest
 	CipherSuites  []string
 
+	// RestoreIfEmpty makes a sole member without data restore from Backup.Place before it starts.
+	RestoreIfEmpty  bool
+	RecoveryKey     string // opens an encrypted backup for that
+	RecoveryKeyFile string // the file that has the key, instead of RecoveryKey
+
 	SnapshotCount     uint64
 	MaxLogBytes       int64 // size of the raft log on disk
 	NoFsync           bool  // do not sync the raft log

@@ -11,7 +11,7 @@ import (
 // forceNewCluster does what etcd's --force-new-cluster says: a member that has others becomes a cluster of its own, with all its
 // data. Unlike limpet recover, it does not ask the others. A member that is new or alone stays as it is, so the flag can remain
 // in a manifest.
-func (s *Server) forceNewCluster(context.Context) error {
+func (s *Server) forceNewCluster(ctx context.Context) error {
 	if !s.cfg.ForceNewCluster {
 		return nil
 	}
@@ -26,10 +26,10 @@ func (s *Server) forceNewCluster(context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.recoverAlone(r), r.Close())
+	return errors.Join(s.recoverAlone(ctx, r), r.Close())
 }
 
-func (s *Server) recoverAlone(r *Recovery) error {
+func (s *Server) recoverAlone(ctx context.Context, r *Recovery) error {
 	seen, err := r.inspect()
 	if err != nil {
 		return err
@@ -37,7 +37,8 @@ func (s *Server) recoverAlone(r *Recovery) error {
 	if len(seen.Membership.Members) == 1 && !r.Unfinished() {
 		return nil
 	}
-	r.Earlier.Members = []Config{s.cfg.Config}
+	// A container may have no other folder than the data directory to write to.
+	r.Earlier = Earlier{Members: []Config{s.cfg.Config}, ReadSnapshot: snapshotReader(ctx, s.cfg.DataDir)}
 	clusterID, rev, err := r.Run()
 	for _, text := range r.Warnings {
 		s.log.Warn("--force-new-cluster: revisions may go back", "reason", text)

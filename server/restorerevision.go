@@ -62,13 +62,12 @@ func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
 	for _, place := range distinct(backups) {
 		s.Backups(ctx, place)
 	}
+	read := e.ReadSnapshot
+	if read == nil {
+		read = snapshotReader(ctx, os.TempDir())
+	}
 	for _, place := range distinct(snapshots) {
-		s.Snapshots(ctx, place, func(snapshot backup.Snapshot) (int64, error) {
-			if e.ReadSnapshot != nil {
-				return e.ReadSnapshot(place, snapshot)
-			}
-			return snapshotRevision(ctx, place, snapshot)
-		})
+		s.Snapshots(ctx, place, func(snapshot backup.Snapshot) (int64, error) { return read(place, snapshot) })
 	}
 	return s
 }
@@ -83,17 +82,24 @@ func distinct[P fmt.Stringer](places []P) (out []P) {
 	return out
 }
 
-func snapshotRevision(ctx context.Context, place backup.Place, s backup.Snapshot) (rev int64, err error) {
+// snapshotReader returns a function for Earlier.ReadSnapshot that has its temporary files in spool.
+func snapshotReader(ctx context.Context, spool string) func(backup.Place, backup.Snapshot) (int64, error) {
+	return func(place backup.Place, s backup.Snapshot) (int64, error) {
+		return snapshotRevision(ctx, place, s, spool)
+	}
+}
+
+func snapshotRevision(ctx context.Context, place backup.Place, s backup.Snapshot, spool string) (rev int64, err error) {
 	file := s.Location
 	if _, local := place.(backup.Dir); !local {
-		fetched, fetchErr := backup.FetchTo(ctx, place, s.Name, os.TempDir(), nil)
+		fetched, fetchErr := backup.FetchTo(ctx, place, s.Name, spool, nil)
 		if fetchErr != nil {
 			return 0, fetchErr
 		}
 		defer func() { err = errors.Join(err, fetched.Drop()) }()
 		file = fetched.Path()
 	}
-	contents, database, err := backup.Opening{Title: s.Location, Spool: os.TempDir(), Etcd: true}.Open(ctx, file)
+	contents, database, err := backup.Opening{Title: s.Location, Spool: spool, Etcd: true}.Open(ctx, file)
 	if err != nil {
 		return 0, err
 	}

@@ -110,6 +110,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		name string // for people who wait
 		run  func(context.Context) error
 	}{
+		{"restoring from the backup", s.restoreIfEmpty},
 		{"making a cluster of this member alone", s.forceNewCluster},
 		{"opening ports", s.listen}, // before the data directory, which stays untouched if a port is in use
 		{"noting the revision of a restore", s.noteRestore},

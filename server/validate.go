@@ -57,6 +57,7 @@ func (c *Config) setDefaults() {
 func (c *Config) check() error {
 	for _, check := range []func() error{
 		c.checkURLs, c.checkLimits, c.checkInitialCluster, c.checkDiscovery, c.checkJoining, c.checkHTTP, c.checkConsole, c.checkTLS, c.checkBackups,
+		c.checkRestoreIfEmpty,
 		func() error {
 			_, err := parseRetention(c.AutoCompactionMode, c.AutoCompactionRetention)
 			return err

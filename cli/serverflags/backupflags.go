@@ -16,5 +16,7 @@ func backupSettings() []Setting {
 		numberSetting("backup-retention", categoryBackup, "how many generations to keep", func(c *C) *int { return &c.Backup.Retention }),
 		textSetting("backup-public-key", categoryBackup, "encrypt the backup, and snapshots outside the data directory, with this key from limpet backup key", func(c *C) *string { return &c.Backup.PublicKey }),
 		listSetting("backup-include", categoryBackup, "files and folders to take along, such as the token of k3s; they need encryption", func(c *C) *[]string { return &c.Backup.Include }),
+		boolSetting("restore-if-empty", categoryBackup, "if the data directory is empty, restore from --backup before the start; only for a sole member", func(c *C) *bool { return &c.RestoreIfEmpty }),
+		pathSetting("recovery-key-file", categoryBackup, "file with the recovery key, for --restore-if-empty from an encrypted backup (default: the key in LIMPET_RECOVERY_KEY)", func(c *C) *string { return &c.RecoveryKeyFile }),
 	}
 }

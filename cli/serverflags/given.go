@@ -16,8 +16,8 @@ import (
 var secretFlags = []string{"token", "s3-secret-key", "s3-session-token", "discovery-token", "discovery-password"}
 
 // notKeyFiles are the flags with a path that KeyFiles leaves out. The token in use may be another than the one in
-// its file.
-var notKeyFiles = []string{"data-dir", "wal-dir", "snapshot-dir", "backup", "token-file"}
+// its file. The recovery key does not belong into the backup that it opens.
+var notKeyFiles = []string{"data-dir", "wal-dir", "snapshot-dir", "backup", "token-file", "recovery-key-file"}
 
 // Given returns the settings that r has read into c, for the backup.
 func (r *Reader) Given(c *cli.Context, all []Setting) server.Given {

@@ -1,0 +1,257 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/server/datadir"
+	"limpet/textfile"
+)
+
+// Invariant: with --restore-if-empty, a member founds an empty cluster only after it has listed the place of its backup
+// and found no cluster there. After any doubt it does not start, and the next start tries again.
+
+const (
+	// placeTimeout limits the first look at the place, which may be a mount that hangs.
+	placeTimeout = 30 * time.Second
+
+	restoreByHand = "restore it with limpet restore, into the data directory"
+)
+
+func (c *Config) checkRestoreIfEmpty() error {
+	if !c.RestoreIfEmpty {
+		return nil
+	}
+	if c.Backup.Place == "" {
+		return errors.New("--restore-if-empty needs --backup, the place to restore from")
+	}
+	members, _ := parseInitialCluster(c.InitialCluster) // checkInitialCluster returns the error
+	for _, setting := range []struct {
+		name  string
+		isSet bool
+	}{
+		{"--join", len(c.Join) > 0},
+		{"--discover", c.Discover},
+		{"--bootstrap-expect", c.BootstrapExpect > 1},
+		{"--expect-witness", c.ExpectWitness},
+		{"--witness-address", c.WitnessAddress != ""},
+		{"--discovery-srv", c.SRVDomain != ""},
+		{"--initial-cluster of several members", len(members) > 1},
+		{"--initial-cluster-state existing", c.InitialClusterState == "existing"},
+	} {
+		if setting.isSet {
+			return fmt.Errorf("--restore-if-empty is for a sole member, and cannot be combined with %s: "+
+				"one of several members gets its data from the others; leave out one of the two", setting.name)
+		}
+	}
+	return nil
+}
+
+// restoreIfEmpty restores the member from its backup, if the settings say so and it has no data.
+func (s *Server) restoreIfEmpty(ctx context.Context) error {
+	if !s.cfg.RestoreIfEmpty {
+		return nil
+	}
+	if err := datadir.Inspect(s.cfg.DataDir); err != nil {
+		return err
+	}
+	id, err := datadir.ReadIdentity(s.cfg.DataDir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	place, err := backup.OpenObjects(s.cfg.Backup.Place, s.cfg.Snapshots.S3)
+	if err != nil {
+		return err
+	}
+	defer place.Close()
+	if id.ClusterID == "" || id.Restoring {
+		if err := s.restoreFrom(ctx, place); err != nil {
+			return fmt.Errorf("--restore-if-empty: the member has no data, and does not start: %w", err)
+		}
+	}
+	s.prepareNextRestore(ctx, place)
+	return nil
+}
+
+// prepareNextRestore marks a restored cluster as the successor of the others in the place, and warns of what would
+// stop the next restore. A member that has data starts in any case.
+func (s *Server) prepareNextRestore(ctx context.Context, place backup.Objects) {
+	keys, err := s.cfg.recoveryKeys()
+	if err == nil && keys == nil && s.cfg.Backup.PublicKey != "" {
+		err = errors.New("give the recovery key with --recovery-key-file, or in LIMPET_RECOVERY_KEY")
+	}
+	id, _ := datadir.ReadIdentity(s.cfg.DataDir) // a new cluster has none yet
+	if id.RestoredAs != "" && id.InCluster() {
+		_ = os.RemoveAll(s.cfg.restoreFolder()) // a crash may have left it; it only takes space
+		ctx, cancel := context.WithTimeout(ctx, placeTimeout)
+		defer cancel()
+		err = errors.Join(err, archive.NoteSuccessor(ctx, place, id.Cluster()))
+	}
+	if err != nil {
+		s.warn("restore if empty", "--restore-if-empty could not restore this member if it lost its data now", "error", err)
+	}
+}
+
+// recoveryKeys returns nil if none was given.
+func (c *Config) recoveryKeys() (archive.RecoveryKeys, error) {
+	text := c.RecoveryKey
+	if strings.HasPrefix(strings.ToUpper(c.RecoveryKeyFile), "AGE-SECRET-KEY-") {
+		return nil, errors.New("--recovery-key-file wants the name of a file; give the key itself in LIMPET_RECOVERY_KEY")
+	}
+	if c.RecoveryKeyFile != "" {
+		data, err := textfile.Read(c.RecoveryKeyFile)
+		if err != nil {
+			return nil, fmt.Errorf("--recovery-key-file: %w", err)
+		}
+		text = string(data)
+	} else if text == "" {
+		return nil, nil
+	}
+	return archive.ParseRecoveryKeys(text)
+}
+
+// restoreFolder returns the folder in which the database is put together. A container may be able to write only to its
+// data directory, and that counts as empty while it has nothing but the folder of snapshots.
+func (c *Config) restoreFolder() string { return filepath.Join(c.DataDir, SnapshotsName, ".restoring") }
+
+// restoreFrom restores the newest state in a place. It does nothing if no cluster has used the place.
+func (s *Server) restoreFrom(ctx context.Context, place backup.Objects) (err error) {
+	first, cancel := context.WithTimeout(ctx, placeTimeout)
+	defer cancel()
+	if _, err := place.Entries(first, ""); err != nil {
+		return err
+	}
+	line, err := archive.Successor(ctx, place)
+	switch {
+	case errors.Is(err, archive.ErrNoSuccessor):
+		return fmt.Errorf("%w; move the folders cluster-ID of the wrong ones out of the place (see limpet backup list), "+
+			"or choose one with --cluster and %s", err, restoreByHand)
+	case err != nil:
+		return err
+	case line == nil:
+		s.log.Info("the place of the backup has no cluster, so this member starts a new one", "place", place.String())
+		return nil
+	}
+	if err := datadir.InspectForRestore(s.cfg.DataDir); err != nil {
+		return err
+	}
+	line.Keys, err = s.cfg.recoveryKeys()
+	if err != nil {
+		return err
+	}
+	folder := s.cfg.restoreFolder()
+	lock, err := lockEmptyFolder(folder)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(folder), lock.Close()) }()
+	s.log.Info("the data directory is empty: restoring from the backup", "place", place.String(), "cluster", line.Cluster())
+	return s.restoreLine(ctx, line, folder)
+}
+
+// lockEmptyFolder makes a folder, locks it until the returned file is closed, and removes what a crash has left there.
+func lockEmptyFolder(path string) (*os.File, error) {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, err
+	}
+	lock, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	if syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
+		return nil, errors.Join(fmt.Errorf("another limpet restores in %s; stop that one first", path), lock.Close())
+	}
+	names, err := lock.Readdirnames(0)
+	for _, name := range names {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(path, name)))
+	}
+	if err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	return lock, nil
+}
+
+func (s *Server) restoreLine(ctx context.Context, line *archive.Line, folder string) error {
+	database := filepath.Join(folder, datadir.DatabaseFile)
+	moment, err := line.Restore(ctx, archive.Target{}, database)
+	if errors.Is(err, archive.ErrNotInBackup) {
+		return fmt.Errorf("cluster %s: %w; to do without this cluster, move its folder cluster-%s out of the place",
+			line.Cluster(), err, line.Cluster())
+	}
+	if err != nil {
+		return err
+	}
+	if err := checkRestoredAlone(ctx, moment, database); err != nil {
+		return err
+	}
+	cfg := s.cfg.Config
+	restoring := Restoring{Database: database, MarkCompacted: true, Earlier: &Earlier{
+		Auto: true, Members: []Config{cfg}, ReadSnapshot: snapshotReader(ctx, folder),
+	}}
+	if err := s.takeSecrets(ctx, line, &cfg, &restoring); err != nil {
+		return err
+	}
+	restored, err := Restore(ctx, cfg, restoring, s.log)
+	if err != nil {
+		return err
+	}
+	for _, text := range append(moment.Problems, restored.Warnings...) {
+		s.log.Warn("--restore-if-empty: " + text)
+	}
+	s.log.Warn("restored from the backup, as a new cluster; what was not shipped is lost, and clients must read everything again",
+		"from-cluster", moment.Cluster, "from-revision", moment.Revision, "last-change", moment.Time, "keys", moment.Keys,
+		"cluster", restored.ClusterID, "revision", restored.Revision)
+	return nil
+}
+
+// checkRestoredAlone returns an error if only an operator can decide to use a restored database.
+func checkRestoredAlone(ctx context.Context, moment archive.Moment, database string) error {
+	if moment.Newest > moment.Revision && len(moment.Problems) > 0 {
+		return fmt.Errorf("the backup is whole only up to revision %d of %d (%s); to accept that, %s",
+			moment.Revision, moment.Newest, moment.Problems[0], restoreByHand)
+	}
+	contents, d, err := backup.Open(ctx, database, filepath.Dir(database), nil)
+	if err != nil {
+		return err
+	}
+	if len(contents.Members) > 1 {
+		err = fmt.Errorf("the cluster of the backup has the members %s, which may still run: join them with --join "+
+			"instead; if they are gone, %s", strings.Join(contents.Members, ", "), restoreByHand)
+	}
+	return errors.Join(err, d.Close())
+}
+
+// takeSecrets takes the secret behind the clients' certificates from an encrypted backup, unless a token is given.
+func (s *Server) takeSecrets(ctx context.Context, line *archive.Line, cfg *Config, r *Restoring) error {
+	members, problems, err := line.Settings(ctx)
+	if err != nil {
+		return err
+	}
+	for _, text := range problems {
+		s.log.Warn("--restore-if-empty: " + text)
+	}
+	var old archive.Settings
+	if len(members) > 0 {
+		old = members[0]
+	}
+	c := cfg.inspect()
+	c.identityErr = os.ErrNotExist // an interrupted restore may have left an identity
+	given := cfg.Token != "" || cfg.TokenFile != "" || c.hasTokenFile
+	switch {
+	case given || !c.makesToken():
+	case old.Token != "":
+		cfg.Token = old.Token
+	default:
+		s.log.Warn("the backup has no token, so this member makes a new one, and clients need new certificates; " +
+			"only an encrypted backup has the token")
+	}
+	return nil
+}
