@@ -183,6 +183,54 @@ func TestValues(t *testing.T) {
 	}
 }
 
+// TestBackupValues checks a sole member that restores itself from an encrypted backup.
+func TestBackupValues(t *testing.T) {
+	sole := []string{"replicas=1", "backup.restoreIfEmpty=true", "backup.publicKey=age1x"}
+	got := render(t, append(sole, "backup.place=s3://boards/kitchen", "s3.port=9000")...)
+	set := got["StatefulSet limpet"]
+	env := takeVariables(t, set)
+	for name, want := range map[string]string{
+		"LIMPET_BACKUP": "s3://boards/kitchen", "LIMPET_BACKUP_PUBLIC_KEY": "age1x", "LIMPET_RESTORE_IF_EMPTY": "true",
+		"LIMPET_RECOVERY_KEY": "limpet-recovery-key", "LIMPET_S3_SECRET_KEY": "limpet-s3", "LIMPET_S3_ENDPOINT": "s3.",
+		"LIMPET_S3_BUCKET": "<nil>", "LIMPET_JOIN": "<nil>", "LIMPET_BOOTSTRAP_EXPECT": "<nil>",
+	} {
+		if !strings.Contains(fmt.Sprint(env[name]), want) {
+			t.Errorf("%s: got %v, want %s", name, env[name], want)
+		}
+	}
+	if memberContainer(set)["startupProbe"] == nil {
+		t.Error("the liveness probe would end a long restore")
+	}
+	if policy := toYAML(t, got["NetworkPolicy limpet"]); !strings.Contains(policy, "port: 9000\n") {
+		t.Errorf("the member may not connect to the bucket:\n%s", policy)
+	}
+
+	whole := toYAML(t, render(t, append(sole, "backup.claim=nas", "s3.bucket=boards")...)["StatefulSet limpet"])
+	for _, want := range []string{"claimName: nas\n", "mountPath: /backup\n", "value: /backup\n", "name: limpet-s3-ca\n"} {
+		if !strings.Contains(whole, want) {
+			t.Errorf("the StatefulSet lacks %q:\n%s", want, whole)
+		}
+	}
+	whole = toYAML(t, render(t, "backup.place=s3://boards", "backup.publicKey=age1x")["StatefulSet limpet"])
+	if strings.Contains(whole, "RECOVERY_KEY") {
+		t.Errorf("members that never restore get the recovery key:\n%s", whole)
+	}
+}
+
+func TestBackupRefusedValues(t *testing.T) {
+	for values, want := range map[string]string{
+		"backup.restoreIfEmpty=true,backup.claim=nas": "needs replicas=1",
+		"backup.restoreIfEmpty=true,replicas=1":       "needs backup.place or backup.claim",
+		"backup.place=/mnt/nas":                       "set backup.claim",
+		"backup.place=s3://boards,backup.claim=nas":   "set one",
+	} {
+		out, err := command(t, "helm", "template", filepath.Join(deploy, "helm/limpet"), "--set="+values).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s: got %v, want an error with %q:\n%s", values, err, want, out)
+		}
+	}
+}
+
 // TestWitnessValues checks four members and a witness, which must get none of the members' secrets.
 func TestWitnessValues(t *testing.T) {
 	got := render(t, "replicas=4", "witness.enabled=true", "witness.secret=third", "witness.invite=one\ntwo",

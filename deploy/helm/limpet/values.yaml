@@ -32,7 +32,20 @@ witness:
 # Clients speak TLS, and show certificates that limpet cert client makes.
 tls: false
 
-# Where the leader uploads its snapshots; without a bucket, nowhere.
+# The continuous backup. See "Back up and restore" in docs/kubernetes.md.
+backup:
+  # s3://bucket/folder, with the endpoint and the keys of s3 below; empty: no backup.
+  place: ""
+  # A volume for the backup instead of a bucket: the name of a claim that you have made.
+  claim: ""
+  # The public key from limpet backup key; empty: no encryption.
+  publicKey: ""
+  # A member with an empty volume restores from the backup. Only for replicas: 1.
+  restoreIfEmpty: false
+  # Secret that has the recovery key under the key recovery-key. Needed for restoreIfEmpty with publicKey.
+  recoveryKeySecret: limpet-recovery-key
+
+# The store of backup.place. With a bucket, the leader uploads its snapshots there.
 s3:
   bucket: ""
   folder: ""

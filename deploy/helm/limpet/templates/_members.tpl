@@ -32,9 +32,13 @@
 {{- end }}
 
 {{- with $values.s3 }}
+{{- if or .bucket ($values.backup).place }}
+{{- $env := list }}
 {{- if .bucket }}
-{{- $env := list (dict "name" "LIMPET_S3_BUCKET" "value" .bucket) (dict "name" "LIMPET_S3_ENDPOINT" "value" .endpoint) }}
-{{- if .folder }}
+{{- $env = append $env (dict "name" "LIMPET_S3_BUCKET" "value" .bucket) }}
+{{- end }}
+{{- $env = append $env (dict "name" "LIMPET_S3_ENDPOINT" "value" .endpoint) }}
+{{- if and .bucket .folder }}
 {{- $env = append $env (dict "name" "LIMPET_S3_FOLDER" "value" .folder) }}
 {{- end }}
 {{- if .region }}
@@ -51,6 +55,43 @@
 {{- include "limpet.variables" (dict "container" $container "env" $env) }}
 {{- end }}
 {{- end }}
+{{- include "limpet.backup" (dict "pod" $pod "container" $container "backup" (default dict $values.backup) "replicas" $replicas) }}
+{{- end }}
+
+{{- /* limpet.backup puts the values .backup into .pod and its .container, and prints nothing. */ -}}
+{{- define "limpet.backup" }}
+{{- $backup := .backup }}
+{{- $env := list }}
+{{- if and $backup.place $backup.claim }}
+{{- fail "backup.place and backup.claim are both set; set one" }}
+{{- else if $backup.place }}
+{{- if not (hasPrefix "s3://" $backup.place) }}
+{{- fail "backup.place must be s3://bucket/folder; for a volume, set backup.claim" }}
+{{- end }}
+{{- $env = append $env (dict "name" "LIMPET_BACKUP" "value" $backup.place) }}
+{{- else if $backup.claim }}
+{{- $env = append $env (dict "name" "LIMPET_BACKUP" "value" "/backup") }}
+{{- $_ := set .container "volumeMounts" (append .container.volumeMounts (dict "name" "backup" "mountPath" "/backup")) }}
+{{- $_ := set .pod "volumes" (append (default list .pod.volumes) (dict "name" "backup" "persistentVolumeClaim" (dict "claimName" $backup.claim))) }}
+{{- else if $backup.restoreIfEmpty }}
+{{- fail "backup.restoreIfEmpty needs backup.place or backup.claim" }}
+{{- end }}
+{{- if $backup.publicKey }}
+{{- $env = append $env (dict "name" "LIMPET_BACKUP_PUBLIC_KEY" "value" $backup.publicKey) }}
+{{- end }}
+{{- if $backup.restoreIfEmpty }}
+{{- if ne .replicas 1 }}
+{{- fail "backup.restoreIfEmpty needs replicas=1: one of several members gets its data from the others" }}
+{{- end }}
+{{- $env = append $env (dict "name" "LIMPET_RESTORE_IF_EMPTY" "value" "true") }}
+{{- if $backup.publicKey }}
+{{- $secret := required "backup.restoreIfEmpty with backup.publicKey needs backup.recoveryKeySecret" $backup.recoveryKeySecret }}
+{{- $env = append $env (dict "name" "LIMPET_RECOVERY_KEY" "valueFrom" (dict "secretKeyRef" (dict "name" $secret "key" "recovery-key"))) }}
+{{- end }}
+{{- /* The ports open after the restore, which may take up to a day. */ -}}
+{{- $_ := set .container "startupProbe" (dict "httpGet" .container.livenessProbe.httpGet "periodSeconds" 5 "timeoutSeconds" 5 "failureThreshold" 17280) }}
+{{- end }}
+{{- include "limpet.variables" (dict "container" .container "env" $env) }}
 {{- end }}
 
 {{- /* limpet.image prints the image of all pods. */ -}}

@@ -7,7 +7,7 @@
 {{- else if and (eq $object.kind "PodDisruptionBudget") ($.Values.witness).enabled }}
 {{- $patch := (last (fromYaml ($.Files.Get "manifests/overlays/witness/kustomization.yaml")).patches).patch | fromYaml }}
 {{- $_ := set $object "spec" (dict "minAvailable" (int $.Values.replicas) "selector" (pick $patch.spec.selector "matchExpressions")) }}
-{{- else if and (eq $object.kind "NetworkPolicy") $.Values.s3.bucket }}
+{{- else if and (eq $object.kind "NetworkPolicy") (or $.Values.s3.bucket ($.Values.backup).place) }}
 {{- $_ := set $object.spec "egress" (append $object.spec.egress (dict "ports" (list (dict "port" (int $.Values.s3.port))))) }}
 {{- end }}
 {{- $budgetOfOne := and (eq $object.kind "PodDisruptionBudget") (eq (int $.Values.replicas) 1) }}
