@@ -3,6 +3,7 @@ package kube
 import (
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,8 @@ import (
 
 // TestRestoreIsNoticed saves a snapshot while Kubernetes writes, and later restores it under a running API
 // server. The snapshot must have all objects that were acknowledged before the save began. The API server's
-// caches and a client's informer must change to the restored state without a restart.
+// caches and a client's informer must change to the restored state without a restart. That must
+// also hold for a second restore of the same snapshot.
 func TestRestoreIsNoticed(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
@@ -85,6 +87,19 @@ func TestRestoreIsNoticed(t *testing.T) {
 	m.must(create("after-the-restore"))
 	m.must(Until(ctx, time.Minute, func(context.Context) error {
 		return checkInformer(informer.GetStore(), "after-the-restore", "after-the-save")
+	}))
+
+	m.must(m.Store.Stop())
+	m.must(os.Rename(restored, restored+".old"))
+	m.limpet(ctx, &out, "snapshot", "restore", "--data-dir", restored, "--output", "json", file)
+	m.must(m.Store.Start(ctx))
+	m.must(Until(ctx, 2*time.Minute, func(context.Context) error {
+		return checkInformer(informer.GetStore(), "deleted-later", "after-the-restore")
+	}))
+	m.must(Until(ctx, time.Minute, m.Ready))
+	m.must(create("after-the-second-restore"))
+	m.must(Until(ctx, time.Minute, func(context.Context) error {
+		return checkInformer(informer.GetStore(), "after-the-second-restore", "after-the-restore")
 	}))
 }
 
