@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -119,30 +120,33 @@ func (s *Server) startBackup(ctx context.Context) error {
 		s.wg.Go(func() { s.followClusterBackup(ctx) })
 		return nil
 	}
-	if _, err := s.startShipper(ctx, s.cfg.Backup); err != nil {
+	// The report comes first. During the first base, it would make the revisions up to the next segment a gap.
+	reported := make(chan struct{})
+	if _, err := s.startShipper(ctx, s.cfg.Backup, reported); err != nil {
 		return err
 	}
 	// Owner: Server; ends when Stop cancels ctx.
 	s.wg.Go(func() {
-		if s.awaitServing(ctx) {
-			s.reportBackup(ctx)
+		if awaitClosed(ctx, s.serving) {
+			s.reportBackup(ctx, sync.OnceFunc(func() { close(reported) }))
 		}
 	})
 	return nil
 }
 
-// awaitServing returns true when the member serves, and false if ctx ends first.
-func (s *Server) awaitServing(ctx context.Context) bool {
+// awaitClosed returns true when c is closed, and false if ctx ends first.
+func awaitClosed(ctx context.Context, c <-chan struct{}) bool {
 	select {
-	case <-s.serving:
+	case <-c:
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// startShipper ships with these settings until ctx ends, or stop is called. stop waits for the end.
-func (s *Server) startShipper(ctx context.Context, o Backup) (stop func(), _ error) {
+// startShipper ships with these settings from when ready is closed, until ctx ends or stop is called. stop waits for
+// the end. ready must not be closed before the member serves: until then, the cluster's ID may change.
+func (s *Server) startShipper(ctx context.Context, o Backup, ready <-chan struct{}) (stop func(), _ error) {
 	key, err := archive.ParsePublicKey(o.PublicKey)
 	if err != nil {
 		return nil, err
@@ -172,7 +176,7 @@ func (s *Server) startShipper(ctx context.Context, o Backup) (stop func(), _ err
 	s.wg.Go(func() {
 		defer close(done)
 		defer place.Close()
-		if s.awaitServing(ctx) { // the cluster's ID does not change any more
+		if awaitClosed(ctx, ready) {
 			shipper.Run(ctx)
 		}
 	})

@@ -43,7 +43,8 @@ func backupOfRecord(r *txn.Backup) Backup {
 
 // reportBackup makes the cluster remember this member's settings, until ctx ends. It replaces other settings only
 // once after the start, so that members with different ones do not take turns. It never drops the key of a place.
-func (s *Server) reportBackup(ctx context.Context) {
+// It calls tried after each attempt.
+func (s *Server) reportBackup(ctx context.Context, tried func()) {
 	own := s.cfg.Backup.record(s.cfg.Snapshots.S3)
 	for mayReplace := true; ctx.Err() == nil; {
 		known := s.node.Membership().Backup
@@ -53,6 +54,7 @@ func (s *Server) reportBackup(ctx context.Context) {
 		if known == nil || replaces {
 			_, err = s.node.Propose(ctx, own)
 		}
+		tried()
 		var retry <-chan time.Time
 		if err == nil {
 			mayReplace = false
@@ -92,7 +94,7 @@ func (s *Server) shipForCluster(ctx context.Context, settings *txn.Backup) (stop
 	}
 	s.log.Info("this member has no --backup, and uses the settings of its cluster; limpet backup end ends that",
 		"place", settings.Place)
-	stop, err := s.startShipper(ctx, backupOfRecord(settings))
+	stop, err := s.startShipper(ctx, backupOfRecord(settings), s.serving)
 	if err == nil {
 		return stop
 	}
