@@ -25,10 +25,11 @@ type importRule struct {
 // that is no longer used.
 var allowedImports = []importRule{
 	{"main", []string{"cli"}},
-	{"cli", []string{"cli/internal/recoverykey", "internal/encryption", "internal/snapshotcall", "cli/history", "cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "server/memtune", "migrate", "api/ops", "api", "wear", "archive", "backup", "cluster", "witness", "witness/link", "trust", "safefile", "textfile", "systemd"}},
+	{"cli", []string{"cli/internal/k3s", "cli/internal/recoverykey", "internal/encryption", "internal/snapshotcall", "cli/history", "cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "server/memtune", "migrate", "api/ops", "api", "wear", "archive", "backup", "cluster", "witness", "witness/link", "trust", "safefile", "textfile", "systemd"}},
 	{"cli/history", []string{"cli/internal/recoverykey", "kubeobject", "linediff", "cli/connect", "cli/printer", "cli/cmdline", "server", "api/keyhistory", "backup"}},
 	{"cli/internal/recoverykey", []string{"cli/printer", "internal/encryption", "textfile"}},
 	{"cli/tcpproxy", nil},
+	{"cli/internal/k3s", []string{"server", "server/clientport", "server/datadir", "trust", "certs", "textfile"}},
 	{"cli/connect", []string{"cli/serverflags", "cli/cmdline", "server", "api/ops", "cluster", "certs", "textfile"}},
 	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile"}},
 	{"cli/printer", nil},

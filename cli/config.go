@@ -167,7 +167,11 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 			return err
 		}
 	}
-	return doc.Write(c.App.Writer, before)
+	if err := doc.Write(c.App.Writer, before); err != nil {
+		return err
+	}
+	warnOfMemberSettings(c, file)
+	return nil
 }
 
 // lookUpOwner returns the IDs of a user, or nil if the name is empty.

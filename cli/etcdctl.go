@@ -26,6 +26,7 @@ func etcdctlCommand() *cli.Command {
 		ArgsUsage:       "COMMAND …",
 		SkipFlagParsing: true,
 		Action: func(c *cli.Context) error {
+			warnOfAuthEnable(c.Context, c.App.ErrWriter, c.Args().Slice())
 			if code := runEtcdctl(c.Args().Slice()); code != 0 {
 				return cmdline.ExitCode(code)
 			}

@@ -27,8 +27,8 @@ func k3sCommand() *cli.Command {
 			"other files.\n\n" +
 			"    limpet k3s-config --endpoint https://127.0.0.1:2379 --data-dir /var/lib/limpet\n" +
 			"    limpet k3s-config --endpoint unix:///run/limpet.sock\n\n" +
-			"Older versions of k3s do not support socket files. The command warns if the k3s on\n" +
-			"this machine may be too old.",
+			"The command warns if k3s could not use the installed member with these settings, and if\n" +
+			"the k3s on this machine may be too old for a socket file.",
 		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "endpoint", Usage: "client URLs of members, http, https, unix or unixs; comma-separated", Value: "http://127.0.0.1:2379"},
@@ -53,12 +53,16 @@ func k3sCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			out := c.String("out")
-			if out == "" {
+			if out := c.String("out"); out != "" {
+				err = safefile.Write(out, text)
+			} else {
 				_, err = c.App.Writer.Write(text)
+			}
+			if err != nil {
 				return err
 			}
-			return safefile.Write(out, text)
+			warnOfK3sSettings(c, snippet)
+			return nil
 		},
 	}
 }

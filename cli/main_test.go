@@ -28,6 +28,7 @@ func cleanEnv(t *testing.T) {
 			}
 		}
 	}
+	t.Setenv("K3S_CONFIG_FILE", filepath.Join(t.TempDir(), "config.yaml"))
 	before := connect.InstalledConfigFile
 	t.Cleanup(func() { connect.InstalledConfigFile = before })
 	connect.InstalledConfigFile = filepath.Join(t.TempDir(), "none")

@@ -59,7 +59,8 @@ func statusCommand() *cli.Command {
 				}
 				return errors.New(why)
 			}
-			if err := printStatus(c.App.Writer, report, rows, c.String("output")); err != nil {
+			k3sProblems := currentK3sProblems(c.Context)
+			if err := printStatus(c.App.Writer, report, rows, c.String("output"), k3sProblems...); err != nil {
 				return err
 			}
 			if failed > 0 {
@@ -125,17 +126,21 @@ func fetchStatus(ctx context.Context, mc *connect.Client, endpoint string) (memb
 type clusterStatus struct {
 	Cluster   *cluster.Report `json:"cluster,omitempty"` // from the first endpoint that answered
 	Endpoints []memberStatus  `json:"endpoints"`
+	K3s       []string        `json:"k3s_problems,omitempty"` // of the k3s on this machine
 }
 
-func printStatus(w io.Writer, report *cluster.Report, rows []memberStatus, output string) error {
+func printStatus(w io.Writer, report *cluster.Report, rows []memberStatus, output string, k3sProblems ...string) error {
 	if output == "json" {
 		enc := json.NewEncoder(w)
 		enc.SetIndent("", "  ")
-		return enc.Encode(clusterStatus{report, rows})
+		return enc.Encode(clusterStatus{report, rows, k3sProblems})
 	}
 	var text strings.Builder
 	if err := printStatusText(&text, report, rows); err != nil {
 		return err
+	}
+	for _, problem := range k3sProblems {
+		text.WriteString(problem + "\n")
 	}
 	return printer.Wrapped(w, text.String())
 }

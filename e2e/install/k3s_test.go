@@ -8,8 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"limpet/e2e/guide"
 )
 
 // TestK3s runs k3s's own datastore client against three installed members: first the version from k3s 1.23,
@@ -43,6 +46,54 @@ func TestK3s(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// k3sWithClient replaces k3s by its datastore client, with the settings that limpet k3s-config has written. The client
+// expects an empty datastore.
+const k3sWithClient = `#!/bin/sh
+set -eu
+setting() { sed -n "s/^datastore-$1: //p" ` + k3sConfig + `.d/limpet.yaml; }
+export K3S_DATASTORE_CAFILE=$(setting cafile) K3S_DATASTORE_CERTFILE=$(setting certfile) K3S_DATASTORE_KEYFILE=$(setting keyfile)
+/usr/local/bin/limpet etcdctl del --prefix /bootstrap
+exec /root/k3s "$(setting endpoint)" secret
+`
+
+// TestK3sFollowsSecurityGuide runs docs/security.md, up to the section on browsers, on a board whose k3s uses http.
+// k3s's client must work after each of its restarts and at the end, and the warnings must say when it cannot.
+func TestK3sFollowsSecurityGuide(t *testing.T) {
+	t.Parallel()
+	client := k3sClient(t, "go.mod")
+	blocks, err := guide.Blocks(filepath.Join(docs, "security.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	blocks = slices.DeleteFunc(blocks, func(b guide.Block) bool { return b.Hidden || strings.Contains(b.Text, "--browser") })
+	_, all := newMachines(t, 1)
+	m := all[0]
+	m.copyInstaller()
+	m.runBlock(installedBlocks(t, "k3s.md")[0])
+	m.Write("/root/k3s", client, 0o755)
+	m.Write("/root/k3s.sh", k3sWithClient, 0o755)
+	m.Write("/etc/systemd/system/k3s.service", "[Service]\nType=oneshot\nExecStart=/root/k3s.sh\n", 0o644)
+	m.Must("echo '127.0.0.1 board1' >>/etc/hosts && mkdir -p " + k3sConfig + ".d && systemctl daemon-reload")
+	m.Must("limpet k3s-config --out " + k3sConfig + ".d/limpet.yaml && systemctl start k3s")
+	for i, block := range blocks {
+		block.Text = strings.ReplaceAll(block.Text, "# board1 ", "# "+m.Name()+" ")
+		m.runBlock(block)
+		status := m.Must("limpet status")
+		if isCutOff := i == 0; strings.Contains(status, "k3s cannot use") != isCutOff {
+			t.Errorf("after %s, k3s is cut off: %v, but the status is\n%s", block.Name(), isCutOff, status)
+		}
+	}
+	m.Must("limpet etcdctl auth status | grep true && systemctl restart k3s")
+
+	m.Must("limpet etcdctl user revoke-role k3s root")
+	if got := m.Run("/root/k3s.sh"); !strings.Contains(got.Stderr, "permission denied") {
+		t.Errorf("k3s without its role: got %+v, want that permission is denied", got)
+	}
+	if status := m.Must("limpet status"); !strings.Contains(status, "limpet etcdctl user grant-role k3s root") {
+		t.Errorf("the status does not say how k3s gets its role:\n%s", status)
+	}
 }
 
 // k3sClient compiles the client with the module versions in a file next to its go.mod, and returns the

@@ -4,6 +4,7 @@
 //
 //	k3s ENDPOINTS TOKEN
 //
+// Like k3s, it takes the files for TLS from K3S_DATASTORE_CAFILE, K3S_DATASTORE_CERTFILE and K3S_DATASTORE_KEYFILE.
 // oldest.mod has the versions with which k3s 1.23 was built: go build -modfile oldest.mod
 package main
 
@@ -19,6 +20,7 @@ import (
 
 	"github.com/k3s-io/kine/pkg/client"
 	"github.com/k3s-io/kine/pkg/endpoint"
+	"github.com/k3s-io/kine/pkg/tls"
 )
 
 const timeout = 30 * time.Second
@@ -39,7 +41,12 @@ func main() {
 // testDatastore does what two k3s servers do when they start one after the other.
 func testDatastore(ctx context.Context, endpoints, token string) error {
 	// k3s passes the endpoints to kine, and uses the result for kube-apiserver and for its own client.
-	config, err := endpoint.Listen(ctx, endpoint.Config{Endpoint: endpoints})
+	files := tls.Config{
+		CAFile:   os.Getenv("K3S_DATASTORE_CAFILE"),
+		CertFile: os.Getenv("K3S_DATASTORE_CERTFILE"),
+		KeyFile:  os.Getenv("K3S_DATASTORE_KEYFILE"),
+	}
+	config, err := endpoint.Listen(ctx, endpoint.Config{Endpoint: endpoints, BackendTLSConfig: files})
 	if err != nil {
 		return fmt.Errorf("endpoint.Listen: %w", err)
 	}

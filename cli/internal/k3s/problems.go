@@ -1,0 +1,206 @@
+package k3s
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"limpet/server"
+)
+
+// checkTimeout limits the check of one endpoint. A member without a leader does not answer, and no problem is reported.
+const checkTimeout = 3 * time.Second
+
+// Member is the member on this machine.
+type Member struct {
+	// Config has its settings, which may differ from those that it runs with; nil if they are not known.
+	Config *server.Config
+	// Running means that it should serve k3s now, so a connection that fails is a problem.
+	Running bool
+	// EnablesAuth means that authentication is about to be enabled.
+	EnablesAuth bool
+}
+
+// Problems returns the reasons why k3s cannot use the member, each with its remedy. It returns nothing if k3s uses
+// another datastore, and about what it cannot find out.
+func (d Datastore) Problems(ctx context.Context, m Member) []string {
+	all := parseEndpoints(strings.Split(d.Endpoint, ","))
+	local := slices.DeleteFunc(slices.Clone(all), func(e endpoint) bool { return !m.hasHostOf(e) })
+	if !d.ForLimpet {
+		local = slices.DeleteFunc(local, func(e endpoint) bool { return !slices.ContainsFunc(m.listeners(), e.reaches) })
+	}
+	switch {
+	case !d.ForLimpet && len(local) == 0:
+		return nil
+	case d.invalid != nil:
+		return []string{fmt.Sprintf("k3s cannot read its settings: %v; correct that file", d.invalid)}
+	case len(all) == 0: // the value is not shown, since that of a database has a password
+		file := cmp.Or(d.file, d.ownFile())
+		return []string{fmt.Sprintf("k3s does not use limpet: %s has no datastore-endpoint with a URL of limpet; %s",
+			file, "correct or remove that setting, and restart k3s")}
+	case d.ownEtcd() != "":
+		return []string{fmt.Sprintf("k3s does not use limpet: it starts its own etcd as long as %s exists; %s",
+			d.ownEtcd(), "see \"Move an existing cluster\" in docs/k3s.md")}
+	}
+	var problems []string
+	for _, e := range local {
+		if err := d.check(ctx, m, e); err != nil {
+			problems = append(problems, fmt.Sprintf("k3s cannot use %s: %v", e.Redacted(), err))
+		}
+	}
+	return problems
+}
+
+// hasHostOf reports whether e is on the member's machine.
+func (m Member) hasHostOf(e endpoint) bool {
+	if e.isLocal() {
+		return true
+	}
+	hasName := func(own endpoint) bool { return strings.EqualFold(own.Hostname(), e.Hostname()) }
+	return m.Config != nil && slices.ContainsFunc(parseEndpoints(m.Config.AdvertiseClientURLs), hasName)
+}
+
+func (m Member) listeners() []endpoint {
+	if m.Config == nil {
+		return nil
+	}
+	return parseEndpoints(m.Config.ListenClientURLs)
+}
+
+// check returns the first reason why k3s cannot use an endpoint.
+func (d Datastore) check(ctx context.Context, m Member, e endpoint) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if m.leadsElsewhere(ctx, e) {
+		m.Config = nil
+	}
+	client, err := d.tlsConfig() // k3s also reads the files for an endpoint without TLS
+	if errors.Is(err, os.ErrPermission) {
+		return nil // k3s runs as root
+	}
+	if err == nil {
+		client.ServerName = e.serverName()
+		err = m.checkSettings(ctx, e, client)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; %s", err, d.remedy(m))
+	}
+	return m.checkAuth(ctx, e, client)
+}
+
+// leadsElsewhere reports whether e belongs to limpet gateway or to another member of this machine. Unless the member is
+// Running, an open port may be its own, from before a change of its settings.
+func (m Member) leadsElsewhere(ctx context.Context, e endpoint) bool {
+	if slices.ContainsFunc(m.listeners(), e.reaches) {
+		return false
+	}
+	if !m.Running {
+		return e.Port() == gatewayPort
+	}
+	conn, err := e.connect(ctx)
+	if err != nil {
+		return false
+	}
+	_ = conn.Close()
+	return true
+}
+
+func (d Datastore) ownFile() string { return filepath.Join(configFile()+".d", ownFileName) }
+
+// remedy returns how to give k3s settings that work.
+func (d Datastore) remedy(m Member) string {
+	if m.Config != nil && m.Config.ClientTLS.Cert != "" {
+		return "give k3s an endpoint and files that fit the member's --cert-file (limpet k3s-config --help), and restart it"
+	}
+	if d.file == "" {
+		return "without its flags for endpoints and files, limpet k3s-config uses the settings of the member"
+	}
+	advice := fmt.Sprintf("run limpet k3s-config --force --out %s, and restart k3s", d.ownFile())
+	if d.file != d.ownFile() { // that file has other settings of k3s, which --out would replace
+		return fmt.Sprintf("remove the datastore settings from %s, %s", d.file, advice)
+	}
+	return advice
+}
+
+// checkSettings returns an error if a member with m.Config would not accept a connection of k3s.
+func (m Member) checkSettings(ctx context.Context, e endpoint, client *tls.Config) error {
+	if m.Config == nil {
+		return nil
+	}
+	serves := func(listener endpoint) bool { return e.reaches(listener) && e.Scheme == listener.Scheme }
+	if !slices.ContainsFunc(m.listeners(), serves) {
+		return fmt.Errorf("the member's settings have only %s", strings.Join(m.Config.ListenClientURLs, ", "))
+	}
+	if !e.usesTLS() {
+		return nil
+	}
+	return checkHandshake(ctx, m.Config, client)
+}
+
+// checkAuth connects as k3s does, and returns an error if authentication keeps k3s out. k3s has no setting for a
+// password, so its certificate must name a user. That user needs the role root, since kube-apiserver compacts.
+func (m Member) checkAuth(ctx context.Context, e endpoint, client *tls.Config) error {
+	conn, err := dial(e, client)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = conn.Close() }()
+	users := pb.NewAuthClient(conn)
+	state, err := users.AuthStatus(ctx, &pb.AuthStatusRequest{})
+	switch {
+	case m.Running && isConnectionError(err):
+		return fmt.Errorf("the connection fails (%s); start limpet, or restart it if its settings have changed, %s",
+			rpctypes.ErrorDesc(err), "and compare them with those of k3s")
+	case err != nil, !state.Enabled && !m.EnablesAuth:
+		return nil
+	}
+	takesCertUsers := m.Config == nil || m.Config.ClientTLS.ClientAuth
+	if !e.usesTLS() || len(client.Certificates) == 0 || !takesCertUsers {
+		return errors.New("with authentication, k3s needs TLS, a certificate and a member with --client-cert-auth; " +
+			"follow docs/security.md, or run limpet etcdctl --user root auth disable")
+	}
+	name := client.Certificates[0].Leaf.Subject.CommonName
+	grant := fmt.Sprintf("limpet etcdctl user grant-role %s root", name)
+	user, err := users.UserGet(ctx, &pb.AuthUserGetRequest{Name: name})
+	switch {
+	case errors.Is(rpctypes.Error(err), rpctypes.ErrUserNotFound):
+		return fmt.Errorf("with authentication, it needs the user %[1]s, whom its certificate names; "+
+			"run limpet etcdctl user add %[1]s --no-password, and %[2]s", name, grant)
+	case errors.Is(rpctypes.Error(err), rpctypes.ErrUserEmpty):
+		return errors.New("with authentication, the member must run with --client-cert-auth; set that, and restart limpet")
+	case err == nil && !slices.Contains(user.Roles, "root"):
+		return fmt.Errorf("with authentication, its user %s needs the role root; run %s", name, grant)
+	}
+	return nil
+}
+
+// dial does not use etcd's client, which tries again until its timeout and does not return the reason.
+func dial(e endpoint, client *tls.Config) (*grpc.ClientConn, error) {
+	security := insecure.NewCredentials()
+	if e.usesTLS() {
+		security = credentials.NewTLS(client)
+	}
+	connect := func(ctx context.Context, _ string) (net.Conn, error) { return e.connect(ctx) }
+	return grpc.NewClient("passthrough:///member", grpc.WithTransportCredentials(security), grpc.WithContextDialer(connect))
+}
+
+// isConnectionError reports whether a call has not reached a member. A member's own errors begin with "etcdserver".
+func isConnectionError(err error) bool {
+	return status.Code(err) == codes.Unavailable && !strings.HasPrefix(rpctypes.ErrorDesc(err), "etcdserver")
+}
