@@ -22,7 +22,7 @@ restart reuses its data, series that need existing keys write them once for all 
 sides at the same time. Series use one member and windows of half the length. Values have 256 bytes, gets are
 linearizable, and clients share at most 100 connections to a member, unless a row says otherwise.
 
-Idle k3s is 8 updates of 1 KiB a second. A Kubernetes update is a transaction with a deadline that
+Idle k3s is a generated load of 8 updates of 1 KiB a second. A Kubernetes update is a transaction with a deadline that
 compares a key's revision and then puts the key.
 
 A cell is the median of the rounds, with the lowest and the highest in brackets. limpet/etcd is the ratio of the medians
