@@ -38,6 +38,8 @@ var notRun = map[string]string{
 	"install.md helm install store https://example.org/v0.2.0/limpet-chart.tgz --namespace limpet --create-namespace \\": "e2e/helm renders the chart, and e2e/kube runs what it is made of",
 	"install.md go -C ./limpet install .":                                                                                "TestGoInstall in e2e/release does it with a clone",
 	"getting-started.md go build -o /usr/local/bin/limpet .":                                                             "the program is on the PATH already",
+
+	`k3s.md kubectl patch $(kubectl get nodes -o name) -p '{"metadata":{"$deleteFromPrimitiveList/finalizers":["wrangler.cattle.io/managed-etcd-controller"]}}'`: "TestNodesAfterMove in e2e/kube runs it",
 }
 
 // testedElsewhere has the documents whose commands a test in another package runs.

@@ -32,8 +32,9 @@ const (
 )
 
 // fakeK3s replaces k3s. It chooses a datastore as k3s does (assignManagedDriver in pkg/cluster/managed.go of
-// k3s): its own etcd, if that has data or is to be started; the configured endpoint; or kine with a file. It
-// writes a key to a configured endpoint before it reports that it is ready.
+// k3s): its own etcd, if that has data; the configured endpoint; a new etcd, for cluster-init; or kine with a file.
+// Its etcd also takes the ports that it has in k3s. It writes a key to a configured endpoint before it reports that it
+// is ready.
 const fakeK3s = `#!/bin/sh
 set -eu
 if [ "${1-}" = --version ]; then
@@ -44,8 +45,9 @@ db=/var/lib/rancher/k3s/server/db
 setting() { cat ` + k3sConfig + ` ` + k3sConfig + `.d/*.yaml 2>/dev/null | sed -n "s/^$1: //p"; }
 mkdir -p $db
 endpoint=$(setting datastore-endpoint)
-if [ -d $db/etcd/member/wal ] || [ -n "$(setting cluster-init)" ]; then
-	exec /opt/k3s/etcd --name k3s --data-dir $db/etcd --listen-client-urls http://` + k3sStore + ` --advertise-client-urls http://` + k3sStore + `
+if [ -d $db/etcd/member/wal ] || { [ -z "$endpoint" ] && [ -n "$(setting cluster-init)" ]; }; then
+	exec /opt/k3s/etcd --name k3s --data-dir $db/etcd --advertise-client-urls http://` + k3sStore + ` \
+		--listen-client-urls http://` + k3sStore + `,http://127.0.0.1:2379 --listen-client-http-urls http://127.0.0.1:2382
 fi
 if [ -n "$endpoint" ]; then
 	ca=$(setting datastore-cafile) cert=$(setting datastore-certfile) key=$(setting datastore-keyfile)
@@ -61,17 +63,17 @@ exec /opt/k3s/kine "--endpoint=sqlite://$db/state.db?_journal=WAL&cache=shared&_
 const etcdUnit = "[Service]\nType=notify\nExecStart=/opt/k3s/etcd --data-dir /var/lib/etcd\n[Install]\nWantedBy=multi-user.target\n"
 
 // TestK3sMoves runs the commands in docs/k3s.md that move an existing cluster: from kine and back, from kine
-// through limpet to an etcd, and from a running etcd, an etcd snapshot and k3s's own etcd. Kubernetes'
-// objects must be the same after each move.
+// through limpet to an etcd, and from a running etcd, an etcd snapshot and k3s's own etcd and back. Kubernetes'
+// objects must be the same after each move, also if the machine reboots between the steps.
 func TestK3sMoves(t *testing.T) {
 	t.Parallel()
 	blocks := installedBlocks(t, "k3s.md")
-	if len(blocks) != 11 {
-		t.Fatalf("k3s.md has %d blocks for installed machines, want 11", len(blocks))
+	if len(blocks) != 13 {
+		t.Fatalf("k3s.md has %d blocks for installed machines, want 13", len(blocks))
 	}
 	onLoopback, overSocket, overTLS := blocks[0], blocks[1], blocks[2]
 	install, kine, live, snapshot, own := blocks[3], blocks[4], blocks[5], blocks[6], blocks[7]
-	start, back, export := blocks[8], blocks[9], blocks[10]
+	start, back, backToEtcd, export, empty := blocks[8], blocks[9], blocks[10], blocks[11], blocks[12]
 	_, all := newMachines(t, 1, "--bind-ro="+proc.Binary(t, proc.Kine)+":/opt/k3s/kine", "--bind-ro="+proc.Binary(t, proc.Etcd)+":/opt/k3s/etcd",
 		"--bind-ro="+proc.Binary(t, proc.Etcdutl)+":/usr/local/bin/etcdutl")
 	m := all[0]
@@ -128,17 +130,30 @@ func TestK3sMoves(t *testing.T) {
 		m.runBlock(start)
 		m.checkMoved(block.Name(), loopback, limpetURL, exported)
 	}
+	m.Must("limpet etcdctl put /bootstrap/0123456789ab data")
+	m.runBlock(empty)
+	if got := m.Must("limpet etcdctl get --prefix --keys-only /"); got != "/k3s" {
+		t.Errorf("keys after those of k3s were deleted: %q", got)
+	}
 
 	m.reset()
 	m.Write(k3sConfig, "cluster-init: true\n", 0o600)
-	m.Must("systemctl start k3s")
+	m.Must("systemctl enable --now k3s")
 	m.writeObjects()
 	m.runBlock(install)
 	before = m.objects("--endpoints http://" + k3sStore)
 	m.runBlock(own)
-	m.Must("rm " + k3sConfig)
+	reboot(m)
+	if got := m.Run("systemctl is-active k3s limpet").Stdout; got != "inactive\ninactive\n" {
+		t.Fatalf("k3s and limpet after a reboot in the middle of the move:\n%s", got)
+	}
 	m.runBlock(start)
 	m.checkMoved("k3s's own etcd", loopback, limpetURL, before)
+	m.runBlock(backToEtcd)
+	checkObjects(t, "k3s's own etcd again", m.objects("--endpoints http://"+k3sStore), before)
+	if got := m.Run("systemctl is-enabled k3s limpet").Stdout; got != "enabled\ndisabled\n" {
+		t.Errorf("k3s and limpet after the move back:\n%s", got)
+	}
 }
 
 // runBlock runs a block of a guide in the folder with install.sh and the program. Each command must do what
@@ -162,7 +177,8 @@ func (m *Machine) runBlock(b guide.Block) {
 func (m *Machine) installFakeK3s() {
 	m.t.Helper()
 	m.Write("/usr/local/bin/k3s", fakeK3s, 0o755)
-	m.Write("/etc/systemd/system/k3s.service", "[Service]\nType=notify\nNotifyAccess=all\nExecStart=/usr/local/bin/k3s\n", 0o644)
+	const unit = "[Service]\nType=notify\nNotifyAccess=all\nExecStart=/usr/local/bin/k3s\n[Install]\nWantedBy=multi-user.target\n"
+	m.Write("/etc/systemd/system/k3s.service", unit, 0o644)
 	m.t.Cleanup(func() {
 		if m.t.Failed() {
 			m.t.Logf("the journal:\n%s", lastLines(m.Must("journalctl --no-pager -u k3s -u limpet -u etcd -u etcd1"), 60))
