@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,7 +38,9 @@ const (
 // checkBackups checks the settings of snapshots and of the continuous backup, which share those of S3.
 func (c *Config) checkBackups() error {
 	snapshots := c.Snapshots
-	if backup.IsBucket(c.Backup.Place) && !snapshots.S3.Given() {
+	hasOthers := len(c.Join) > 0 || c.Discover || c.BootstrapExpect > 1 || strings.Contains(c.InitialCluster, ",")
+	mayUseClusterBackup := c.Backup.Place == "" && hasOthers
+	if (backup.IsBucket(c.Backup.Place) || mayUseClusterBackup) && !snapshots.S3.Given() {
 		snapshots.S3 = backup.S3{Folder: snapshots.S3.Folder} // the keys are for the backup alone
 	}
 	if err := c.Backup.check(c.Snapshots.S3); err != nil {

@@ -127,8 +127,8 @@ func (s *Server) endBackup(ctx context.Context) error {
 		}
 	}
 	if len(owners) > 0 {
-		return fmt.Errorf("the backup goes on, since --backup is set on %s: remove that setting there "+
-			"(limpet config set --unset backup --unset backup-include), restart limpet, and run this command again",
+		return fmt.Errorf("the backup goes on, since --backup is set on %s: remove it there, with the settings that need it "+
+			"(limpet config set --unset backup --unset backup-include). Then restart limpet, and run this command again",
 			strings.Join(owners, ", "))
 	}
 	if s.node.Membership().Backup == nil {

@@ -43,7 +43,9 @@ func TestClusterRemembersItsBackup(t *testing.T) {
 		}
 	}
 	admin := AdminOf(others[0].cfg.DataDir)
-	testtime.Until(t, "m1 to answer", func() bool { return others[0].local.DescribeOthers(t.Context())[members[0].dir.Identity().Member()] != nil })
+	testtime.Until(t, "m1 to answer", func() bool {
+		return others[0].local.DescribeOthers(t.Context())[members[0].dir.Identity().Member()] != nil
+	})
 	if err := admin.EndBackup(t.Context()); err == nil || !strings.Contains(err.Error(), "--backup is set on m1") {
 		t.Fatalf("the end of a backup that m1 has as a setting: got %v", err)
 	}
@@ -87,4 +89,16 @@ func TestRememberedBackupSurvivesARestart(t *testing.T) {
 	m.stop()
 	m = start(t, cfg)
 	awaitShipped(t, []*member{m}, m.put("a", "1"))
+}
+
+func TestKeysForTheBucketOfTheCluster(t *testing.T) {
+	cfg := DefaultConfig()
+	cfg.Snapshots.S3.AccessKey, cfg.Snapshots.S3.SecretKey = "board", "secret"
+	if err := cfg.checkBackups(); err == nil {
+		t.Error("a sole member takes keys without a bucket")
+	}
+	cfg.Join = []string{"board1"}
+	if err := cfg.checkBackups(); err != nil {
+		t.Errorf("a member that joins: %v", err)
+	}
 }
