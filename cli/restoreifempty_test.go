@@ -179,6 +179,10 @@ func TestRestoreIfEmptyKeepsTheAuthorityOfCertificates(t *testing.T) {
 			c.ListenPeerURLs = []string{"https://" + servertest.FreeAddr(t)}
 			c.AdvertisePeerURLs = c.ListenPeerURLs
 		},
+		"--auto-tls without a token": func(c *server.Config) {
+			c.AutoTLS = true
+			c.ListenClientURLs = append(c.ListenClientURLs, "https://"+servertest.FreeAddr(t))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newSelfRestoring(t)

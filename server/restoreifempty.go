@@ -242,6 +242,7 @@ func (s *Server) takeSecrets(ctx context.Context, line *archive.Line, cfg *Confi
 	if len(members) > 0 {
 		old = members[0]
 	}
+	r.AutoTLSSecret = old.AutoTLSSecret
 	c := cfg.inspect()
 	c.identityErr = os.ErrNotExist // an interrupted restore may have left an identity
 	given := cfg.Token != "" || cfg.TokenFile != "" || c.hasTokenFile
