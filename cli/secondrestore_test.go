@@ -97,6 +97,12 @@ func TestSecondRestoreBeginsAbove(t *testing.T) {
 			must(os.RemoveAll(dir))
 			return seen, []string{"--dir", place}
 		},
+		"a continuous backup is in the place": func(t *testing.T, dir string) (int64, []string) {
+			place := t.TempDir()
+			seen := useMember(t, dir, awaitShipped(t), shipTo(place))
+			must(os.RemoveAll(dir))
+			return seen, []string{"--dir", place}
+		},
 		"the installed member has a backup": func(t *testing.T, dir string) (int64, []string) {
 			place := t.TempDir()
 			seen := useMember(t, dir, awaitShipped(t), shipTo(place))
@@ -166,6 +172,17 @@ func TestRestoreSaysWhenNothingTells(t *testing.T) {
 	out := mustRun(t, "snapshot", "restore", "--data-dir", newDataDir(t), savedSnapshotFile(t))
 	if !strings.Contains(out, "found no trace of an earlier restore") || !strings.Contains(out, "systemctl restart k3s") {
 		t.Errorf("got %s", out)
+	}
+}
+
+func TestSecondRestoreFindsSnapshotsBesideTheBackup(t *testing.T) {
+	cleanEnv(t)
+	place, first := t.TempDir(), newDataDir(t)
+	useMember(t, newDataDir(t), awaitShipped(t), shipTo(place))
+	mustRun(t, "snapshot", "restore", savedSnapshotFile(t), "--data-dir", first, "--bump-revision", farAhead)
+	seen := useMember(t, first, func(at string) { mustRun(t, "snapshot", "save", "--endpoints", at, "--dir", place) })
+	if second := restoreJSON(t, "restore", "--from", place, "--data-dir", newDataDir(t)); second.Revision <= seen {
+		t.Errorf("got revision %d, want more than %d", second.Revision, seen)
 	}
 }
 

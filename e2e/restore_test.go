@@ -85,7 +85,7 @@ func restoreAndQuery(t *testing.T, kind proc.Kind) string {
 			"--bump-revision", fmt.Sprint(restoreBump), "--mark-compacted")
 	} else {
 		mustRun(t, proc.Binary(t, proc.Limpet), "snapshot", "restore", "--data-dir", after.DataDir, "--name", after.Name,
-			"--initial-cluster", after.Name+"="+after.PeerURL(), file)
+			"--initial-cluster", after.Name+"="+after.PeerURL(), "--bump-revision", fmt.Sprint(restoreBump), file)
 	}
 	after.Run()
 	return queryRestored(ctx, t, newPlainClient(t, after), last.Header.Revision)
@@ -182,7 +182,7 @@ func TestRestoreKilled(t *testing.T) {
 		}
 		after.Run()
 		got, err := newPlainClient(t, after).Get(t.Context(), "k19")
-		if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != value || got.Header.Revision != restoreBump+21 {
+		if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != value || got.Header.Revision < restoreBump+21 {
 			t.Errorf("killed at %s: %v", sign, err)
 		}
 		after.Kill()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"os"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -37,6 +38,28 @@ func TestForceNewCluster(t *testing.T) {
 	m = start(t, cfg)
 	if next := m.put("b", "3"); next != first+1 {
 		t.Errorf("a second start with the flag: got revision %d after %d, want the next one", next, first)
+	}
+}
+
+// TestSecondRecoveryBeginsAbove recovers one member, and then another one of the same old cluster. The data of the
+// first is beside that of the second.
+func TestSecondRecoveryBeginsAbove(t *testing.T) {
+	members := startThree(t)
+	rev := members[0].put("a", "1")
+	testtime.Until(t, "the key at the second member", func() bool { return members[1].store.Rev() == rev })
+	for _, m := range members {
+		m.stop()
+	}
+	first, second := members[0].cfg.Config, members[1].cfg.Config
+	first.ForceNewCluster, second.ForceNewCluster = true, true
+	m := start(t, first)
+	seen := m.put("b", "2")
+	m.stop()
+	if err := os.Rename(first.DataDir, second.DataDir+".old"); err != nil {
+		t.Fatal(err)
+	}
+	if got := start(t, second).put("b", "3"); got < seen+RestoreBump {
+		t.Errorf("got revision %d, want a margin above %d", got, seen)
 	}
 }
 

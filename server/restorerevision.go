@@ -24,7 +24,7 @@ type Earlier struct {
 	Auto bool
 	// Members has the settings of members whose places of backups and snapshots are searched.
 	Members []Config
-	// Backups and Snapshots are further places, such as the one that is restored from.
+	// Backups and Snapshots are further places, such as the one that is restored from. Each is searched for both.
 	Backups   []backup.Objects
 	Snapshots []backup.Place
 	// ReadSnapshot returns the revision of a snapshot. If it is nil, the snapshot is read without a key, and unpacked
@@ -59,8 +59,16 @@ func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
 			}
 		}
 	}
-	for _, place := range distinct(backups) {
-		s.Backups(ctx, place)
+	for _, place := range e.Snapshots {
+		if objects := backup.ObjectsBeside(place); objects != nil {
+			backups = append(backups, objects)
+		}
+	}
+	for _, objects := range distinct(backups) {
+		answers := s.Backups(ctx, objects)
+		if place := backup.SnapshotsBeside(objects); place != nil && answers {
+			snapshots = append(snapshots, place)
+		}
 	}
 	read := e.ReadSnapshot
 	if read == nil {
@@ -146,7 +154,8 @@ func (c *revisionChooser) auto() error {
 		return nil
 	}
 	if startrev.UsesClock(c.now) {
-		c.notef("found no trace of an earlier restore; if there was one, only the clock keeps the new revisions above its revisions")
+		c.notef("found no trace of an earlier restore; " +
+			"if there was one, only this machine's clock keeps the new revisions above its revisions")
 		return nil
 	}
 	c.warnf("found no trace of an earlier restore, and the clock is wrong (%s); if there was one, revisions may go back",

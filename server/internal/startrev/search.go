@@ -52,14 +52,14 @@ func (s *Search) Failed(where string, err error) {
 	s.Errors = append(s.Errors, fmt.Errorf("%s could not be searched for later revisions: %w", where, err))
 }
 
-// Backups adds the continuous backups in a place. It reads only names.
-func (s *Search) Backups(ctx context.Context, place backup.Objects) {
+// Backups adds the continuous backups in a place. It reads only names. It reports whether the place has answered.
+func (s *Search) Backups(ctx context.Context, place backup.Objects) bool {
 	first, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	_, err := place.Entries(first, "")
 	if err != nil {
 		s.Failed(place.String(), err)
-		return
+		return false
 	}
 	reached, err := archive.Reached(ctx, place)
 	if err != nil {
@@ -69,6 +69,7 @@ func (s *Search) Backups(ctx context.Context, place backup.Objects) {
 		where := fmt.Sprintf("the backup of cluster %x in %s", cluster, place)
 		s.Traces = append(s.Traces, Trace{Cluster: cluster, Revision: rev, Where: where})
 	}
+	return true
 }
 
 // Snapshots adds the newest snapshot of each cluster in a place. Names have no revision, so read must return it.
