@@ -466,6 +466,7 @@ device_of() { as_root stat -L -c %d "$1" 2>/dev/null || true; }
 # /etc/fstab names, or the folder above, if it is empty. What is written there would be hidden later.
 # Without $2, only an empty folder in /mnt or /media counts.
 unmounted() {
+	case "$1" in /*) ;; *) return 0 ;; esac
 	for point in $(awk '$1 !~ /^#/ && $2 ~ /^\/./ { sub(/\/+$/, "", $2); print $2 }' /etc/fstab 2>/dev/null || true); do
 		case "$1/" in "$point"/*) ;; *) continue ;; esac
 		if ! cut -d ' ' -f 2 /proc/mounts | grep -q -F -x "$(readlink -f "$point" || echo "$point")"; then
@@ -628,12 +629,15 @@ is_restored() {
 		as_root grep -q -s '"fresh":' "$(setting data-dir)/limpet.json"
 }
 
-# refuse_restore_over_data checks the data directory of the installed member, and the one that this
-# run names. Its arguments are the flags of limpet server.
-refuse_restore_over_data() {
+# check_restore refuses a restore that cannot work, or that would replace data: in the data directory of
+# the installed member, or in the one that this run names. Its arguments are the flags of limpet server.
+check_restore() {
 	[ -n "$RESTORE_FROM" ] && ! is_restored || return 0
 	"${NEW:-$BIN}" restore --help | grep -q -e --config-file ||
 		fatal "limpet $(version_of "${NEW:-$BIN}") cannot restore settings: use a newer version, or the install.sh of that one. Nothing was changed"
+	# The user is made before the restore, with the ID that owns the backup.
+	point=$(unmounted "$RESTORE_FROM" anywhere)
+	[ -z "$point" ] || fatal "$RESTORE_FROM does not exist: mount its disk at $point, and run this command again. Nothing was changed"
 	installed=$(setting data-dir) named=$(flag_value data-dir "$@")
 	named=${named:-${LIMPET_DATA_DIR:-${installed:-$DATA}}}
 	for dir in "${installed:-$named}" "$named"; do
@@ -1280,7 +1284,7 @@ main() {
 		return 0
 	fi
 	get_program
-	refuse_restore_over_data "$@"
+	check_restore "$@"
 	refuse_to_stop_cluster "$@"
 	begin_changes "$@"
 	if [ -n "$RESTORE_FROM" ]; then
