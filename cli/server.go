@@ -57,7 +57,7 @@ func runServer(c *cli.Context, all []serverflags.Setting, version string) error 
 	cfg := settings.Config
 	cfg.Version, cfg.ShowToken = version, func(token string) { showToken(os.Stderr, cfg.DataDir, token) }
 	cfg.Service = installedService(settings.ConfigFile)
-	cfg.RecoveryKey = os.Getenv("LIMPET_RECOVERY_KEY") // it has no flag, so that no configuration stores it
+	cfg.RecoveryKey = os.Getenv(serverflags.RecoveryKeyVariable)
 	cfg.Given = settings.Given(c, all)
 	format := c.String("log-format")
 	if !settings.IsSet["log-format"] && logsToTerminal(c.String("log-outputs")) {

@@ -6,6 +6,9 @@ import (
 	"limpet/server"
 )
 
+// RecoveryKeyVariable has the recovery key for --restore-if-empty. It has no flag, so that no configuration stores it.
+const RecoveryKeyVariable = "LIMPET_RECOVERY_KEY"
+
 // backupSettings returns the flags of the continuous backup.
 func backupSettings() []Setting {
 	type C = server.Config

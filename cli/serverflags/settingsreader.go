@@ -153,7 +153,7 @@ func lookUpVariable(flag string) (name, text string) {
 
 // readVariables sets flags from the environment, unless the command line sets them.
 func (r *Reader) readVariables(c *cli.Context, flags []cli.Flag) error {
-	known := map[string]bool{"ETCD_VERSION": true, "ETCD_UNSUPPORTED_ARCH": true}
+	known := map[string]bool{"ETCD_VERSION": true, "ETCD_UNSUPPORTED_ARCH": true, RecoveryKeyVariable: true}
 	for _, f := range flags {
 		flag := f.Names()[0]
 		if flag == "version" {
