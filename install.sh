@@ -463,8 +463,8 @@ make_token() {
 device_of() { as_root stat -L -c %d "$1" 2>/dev/null || true; }
 
 # unmounted prints the mount point at or above the folder $1 whose disk is missing: one that
-# /etc/fstab names, or the folder above, if it is empty. What is written there would be hidden later.
-# Without $2, only an empty folder in /mnt or /media counts.
+# /etc/fstab names, or the folder above, if it is empty and on the system's disk. What is written
+# there would be hidden later. Without $2, only an empty folder in /mnt or /media counts.
 unmounted() {
 	case "$1" in /*) ;; *) return 0 ;; esac
 	for point in $(awk '$1 !~ /^#/ && $2 ~ /^\/./ { sub(/\/+$/, "", $2); print $2 }' /etc/fstab 2>/dev/null || true); do
@@ -476,7 +476,7 @@ unmounted() {
 	done
 	point=$(dirname "$1")
 	case "$point" in /mnt | /mnt/* | /media | /media/*) ;; *) [ -n "${2:-}" ] || return 0 ;; esac
-	if said=$(as_root ls -A "$point" 2>/dev/null) && [ -z "$said" ] && [ "$(device_of "$point")" = "$(device_of "$point/..")" ]; then
+	if said=$(as_root ls -A "$point" 2>/dev/null) && [ -z "$said" ] && [ "$(device_of "$point")" = "$(device_of /)" ]; then
 		echo "$point"
 	fi
 }
@@ -523,8 +523,8 @@ as_service() { as_root su -s /bin/sh -c "$1" "$SERVICE_USER" </dev/null >/dev/nu
 service_can_write() { as_service "test -w $(quoted "$1")"; }
 
 # give_backup_folder lets the service write to the folder $1, unless that has other things than
-# backups and snapshots. With root_squash, root may change nothing on NFS, and its own folders belong to nobody.
-# But the owner of a folder can always give it to one of its groups.
+# backups and snapshots. With root_squash, root may change nothing on NFS, and its own folders belong
+# to nobody. But the owner of a folder can always give it to one of its groups.
 give_backup_folder() {
 	as_owner="setpriv --reuid $(as_root stat -L -c %u "$1") --regid $(id -g "$SERVICE_USER") --clear-groups"
 	# shellcheck disable=SC2086 # several words
@@ -562,7 +562,7 @@ make_backup_folder() {
 		if [ -n "$made$RESTORE_FROM" ] || [ "$(as_root stat -L -c %u "$dir")" = 0 ]; then
 			give_backup_folder "$dir"
 		fi
-		service_can_write "$dir" || warn "there is no backup until the user $SERVICE_USER may write to $dir: give the folder to that user. $squash"
+		service_can_write "$dir" || warn "there is no backup until the user $SERVICE_USER may write to $dir. If other boards use that folder, the user needs the same ID on all. Otherwise give the folder to the user. $squash"
 	fi
 	if [ "$(device_of "$dir")" = "$(device_of "$DATA")" ]; then
 		warn "$dir is on the same disk as the data, and would be lost with it: mount another disk, and $again"
@@ -576,8 +576,9 @@ take_cluster_backup() {
 	! as_root "$BIN" config get --file "$CONFIG" backup >/dev/null 2>&1 || return 0
 	member_command backup flags >"$TMP/flags"
 	set --
-	while read -r flag; do
-		case "$flag" in --backup=* | --backup-*=*) [ -n "$(setting "$(echo "${flag%%=*}" | cut -c 3-)")" ] || set -- "$@" "$flag" ;; esac
+	while IFS='=' read -r flag value; do
+		case "$flag" in --backup | --backup-*) ;; *) continue ;; esac
+		[ -n "$(setting "${flag#--}")" ] || set -- "$@" "$flag=$value"
 	done <"$TMP/flags"
 	[ $# -gt 0 ] || return 0
 	if [ -z "$JOINS" ]; then
@@ -590,7 +591,7 @@ take_cluster_backup() {
 		return 0
 	fi
 	sed 's/^/          /' "$TMP/settings"
-	case "$(setting backup) $(setting s3-access-key)" in
+	case "$(setting backup) $(setting s3-access-key)$(setting s3-credentials-file)" in
 	[!/]*' ') warn "the cluster does not pass on the keys of its bucket: run install.sh --s3-access-key ID --s3-secret-key-file FILE" ;;
 	esac
 	make_backup_folder
