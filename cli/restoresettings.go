@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -61,7 +60,8 @@ func (m thisMachine) chooseMember(members []archive.Settings, name string) (_ ar
 		return s.Name == name || fmt.Sprintf("%x", s.Member) == name
 	})
 	if i < 0 {
-		return archive.Settings{}, false, fmt.Errorf("--member is %q, but the backup has the settings of %s", name, memberNames(members))
+		err := fmt.Errorf("--member is %q, but the backup has the settings of %s", name, memberNames(members))
+		return archive.Settings{}, false, err
 	}
 	return members[i], true, nil
 }
@@ -86,6 +86,10 @@ func formsCluster(flag string) bool {
 type oldFlags struct {
 	values map[string]string
 	notes  []string // what was changed, for the operator
+}
+
+func (f *oldFlags) notef(format string, args ...any) {
+	f.notes = append(f.notes, fmt.Sprintf(format, args...))
 }
 
 // adaptFlags returns the flags with which the member s can start on this machine, alone. It leaves out those for which
@@ -120,7 +124,7 @@ func (f *oldFlags) leaveOut(reason string, matches func(flag string) bool) {
 		delete(f.values, flag)
 	}
 	if len(names) > 0 {
-		f.notes = append(f.notes, fmt.Sprintf("these settings were left out, since %s: %s", reason, strings.Join(names, ", ")))
+		f.notef("these settings were left out, since %s: %s", reason, strings.Join(names, ", "))
 	}
 }
 
@@ -153,7 +157,7 @@ func (m thisMachine) adaptAddresses(f *oldFlags, flag string, hasToken bool) {
 		result = "was left out"
 		delete(f.values, flag)
 	}
-	f.notes = append(f.notes, fmt.Sprintf("this machine does not have the address %s, so %s %s", strings.Join(lacking, ", "), flag, result))
+	f.notef("this machine does not have the address %s, so %s %s", strings.Join(lacking, ", "), flag, result)
 }
 
 // continueBackup makes the new member ship to the place that it is restored from. A member with encrypted settings keeps
@@ -165,7 +169,7 @@ func (f *oldFlags) continueBackup(from string, encrypted bool) {
 		return
 	}
 	f.values["backup"] = from
-	if old != from && !backup.IsBucket(old) {
-		f.notes = append(f.notes, fmt.Sprintf("the backup goes on in %s; before, it was in %s", from, cmp.Or(old, "the same place")))
+	if old != "" && old != from {
+		f.notef("the backup goes on in %s; before, it was in %s", from, old)
 	}
 }
