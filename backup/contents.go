@@ -89,7 +89,7 @@ type Opening struct {
 
 // Open does the same as the function Open, with these settings.
 func (o Opening) Open(ctx context.Context, file string) (*Contents, *Database, error) {
-	in, err := os.Open(file)
+	in, byOwner, err := openAsOwner(file)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -107,7 +107,38 @@ func (o Opening) Open(ctx context.Context, file string) (*Contents, *Database, e
 	if isEncrypted(in) {
 		return o.openEncrypted(ctx, in, info.Size())
 	}
+	if kind, err := detectCompression(in); byOwner && err == nil && kind == "" {
+		return o.openCopy(ctx, in, info.Size())
+	}
 	return o.openClear(ctx, in, info.Size())
+}
+
+// openCopy is openClear for a copy of an uncompressed snapshot that only its owner may open. The readers of a
+// database open it again by its name.
+func (o Opening) openCopy(ctx context.Context, in *os.File, size int64) (*Contents, *Database, error) {
+	if err := checkSpace(o.Spool, size); err != nil {
+		return nil, nil, err
+	}
+	local, err := newPart(o.Spool)
+	if err != nil {
+		return nil, nil, err
+	}
+	err = copyAll(ctx, local, io.NewSectionReader(in, 0, size), size, o.Progress)
+	if err == nil {
+		_, err = local.Seek(0, io.SeekStart)
+	}
+	if err == nil {
+		err = syscall.Flock(int(local.Fd()), syscall.LOCK_SH) // the reader of etcd's files locks it, too
+	}
+	if err != nil {
+		return nil, nil, errors.Join(err, local.remove())
+	}
+	c, d, err := o.openClear(ctx, local.File, size)
+	if err != nil {
+		return nil, nil, errors.Join(err, local.remove())
+	}
+	d.unpacked = local
+	return c, d, nil
 }
 
 // openClear does the work of Open for a snapshot of size bytes that is not encrypted.

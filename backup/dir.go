@@ -15,15 +15,20 @@ import (
 // Dir is a folder with snapshots.
 type Dir struct{ Path string }
 
-// Create creates the folder if it does not exist.
+// Create creates the folder if it does not exist. It returns an error if the folder's disk is not mounted.
 func (d Dir) Create() error {
-	if _, err := os.Stat(d.Path); err == nil {
+	if err := checkMounted(d.Path); err != nil {
+		return err
+	}
+	return asOwnerIfRefused(d.Path, func() error {
+		if _, err := os.Stat(d.Path); err == nil {
+			return nil
+		}
+		if err := createFolder(filepath.Clean(d.Path)); err != nil {
+			return fmt.Errorf("the folder for snapshots %s cannot be created: %w", d.Path, safefile.WithoutPath(err))
+		}
 		return nil
-	}
-	if err := createFolder(filepath.Clean(d.Path)); err != nil {
-		return fmt.Errorf("the folder for snapshots %s cannot be created: %w", d.Path, safefile.WithoutPath(err))
-	}
-	return nil
+	})
 }
 
 // createFolder creates a folder and the missing ones above it. What root creates gets the owner of the folder
@@ -56,8 +61,19 @@ func (d Dir) String() string { return d.Path }
 // File returns the path of a snapshot.
 func (d Dir) File(name string) string { return filepath.Join(d.Path, name) }
 
-// List implements Place. It ignores files without the name of a snapshot.
-func (d Dir) List(context.Context) ([]Snapshot, error) {
+// List implements Place. It ignores files without the name of a snapshot. It returns when ctx ends, also if a mount
+// hangs.
+func (d Dir) List(ctx context.Context) ([]Snapshot, error) {
+	return onMount(ctx, d.Path, func() (all []Snapshot, err error) {
+		err = asOwnerIfRefused(d.Path, func() (err error) {
+			all, err = d.list()
+			return err
+		})
+		return all, err
+	})
+}
+
+func (d Dir) list() ([]Snapshot, error) {
 	entries, err := os.ReadDir(d.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -135,7 +151,7 @@ func (d Dir) open(name string) (*os.File, error) {
 	if !validName(name) {
 		return nil, noSuchName(name)
 	}
-	f, err := os.Open(d.File(name))
+	f, _, err := openAsOwner(d.File(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%w as %s in %s; see limpet snapshot list", ErrNoSnapshot, name, d.Path)
 	}
@@ -147,14 +163,16 @@ func (d Dir) Delete(_ context.Context, name string) error {
 	if _, ok := parseName(name); !ok {
 		return noSuchName(name)
 	}
-	err := os.Remove(d.File(name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w as %s in %s; see limpet snapshot list", ErrNoSnapshot, name, d.Path)
-	}
-	if err != nil {
-		return err
-	}
-	return safefile.SyncDir(d.Path)
+	return WriteIn(d.Path, func() error {
+		err := os.Remove(d.File(name))
+		if errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%w as %s in %s; see limpet snapshot list", ErrNoSnapshot, name, d.Path)
+		}
+		if err != nil {
+			return err
+		}
+		return safefile.SyncDir(d.Path)
+	})
 }
 
 // Withdraw implements Place. Put never replaces a file, so the name still belongs to the snapshot that Put

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"limpet/safefile"
@@ -54,11 +55,16 @@ type Outcome struct {
 	// Cleanup is the error if older or incomplete snapshots could not be removed. They use space, but no
 	// snapshot is missing.
 	Cleanup error
+	// Advice is a warning about the settings of the bucket, or empty.
+	Advice string
 }
 
 // Keeper takes the scheduled snapshots of a member. Every member keeps its snapshots in its own folder. The
 // leader also uploads them.
-type Keeper struct{ cfg KeeperConfig }
+type Keeper struct {
+	cfg          KeeperConfig
+	sawOtherDisk atomic.Bool // the folder was on another disk than the data directory
+}
 
 // NewKeeper returns a keeper. It does not check cfg.
 func NewKeeper(cfg KeeperConfig) *Keeper {
@@ -111,6 +117,8 @@ func (k *Keeper) firstRun(ctx context.Context) time.Time {
 	now := k.cfg.Now()
 	at := k.cfg.Schedule.Next(now)
 	due := now.Add(overdueDelay)
+	ctx, cancel := context.WithTimeout(ctx, folderTimeout)
+	defer cancel()
 	if all, err := k.cfg.Dir.List(ctx); err == nil {
 		for _, s := range all {
 			if s.Series == k.cfg.Series() {
@@ -139,7 +147,7 @@ func (k *Keeper) nextRun(err error) time.Time {
 // Once takes a snapshot now if something has changed, and removes snapshots beyond the retention. It logs
 // errors.
 func (k *Keeper) Once(ctx context.Context) error {
-	o := k.run(ctx)
+	o := k.runGuarded(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err() // the member is stopping
 	}
@@ -163,14 +171,8 @@ func (k *Keeper) Once(ctx context.Context) error {
 // CleanupFailed is the message for Outcome.Cleanup in the log and in limpet status.
 const CleanupFailed = "older or incomplete snapshots could not be removed"
 
-// run does the work of Once, and returns the result.
-func (k *Keeper) run(ctx context.Context) (o Outcome) {
-	if o.Err = k.cfg.Dir.Create(); o.Err != nil {
-		return o
-	}
-	series := k.cfg.Series()
-	// Incomplete files are removed first, since the new snapshot may need their space.
-	o.Cleanup = k.cfg.Dir.Tidy(ctx, series)
+// run does the work of Once in a folder that exists, and adds the result to o.
+func (k *Keeper) run(ctx context.Context, series string, o Outcome) Outcome {
 	var use keyUse
 	if use, o.Err = k.readKey(); o.Err != nil {
 		return o
@@ -189,6 +191,9 @@ func (k *Keeper) run(ctx context.Context) (o Outcome) {
 	var uploaded bool
 	if uploaded, o.Err = k.upload(ctx, state, use); uploaded {
 		o.Cleanup = errors.Join(o.Cleanup, k.cfg.Bucket.Tidy(ctx, series), k.prune(ctx, k.cfg.Bucket, series))
+	}
+	if bucket, ok := k.cfg.Bucket.(*Bucket); ok && o.Err == nil {
+		o.Advice = bucket.Advice(ctx)
 	}
 	return o
 }

@@ -47,7 +47,7 @@ func OpenObjects(place string, keys S3) (Objects, error) {
 		return nil, err
 	}
 	if !IsBucket(place) {
-		return &folderObjects{root: filepath.Clean(place), calls: make(chan struct{}, maxFolderCalls)}, nil
+		return &folderObjects{root: filepath.Clean(place)}, nil
 	}
 	keys = keys.At(place)
 	keys.options = "" // members compare their places by String, however each has spelled it
@@ -58,39 +58,23 @@ func OpenObjects(place string, keys S3) (Objects, error) {
 	return bucketObjects{b}, nil
 }
 
-// maxFolderCalls bounds the goroutines and the memory that a mount holds while it hangs.
-const maxFolderCalls = 3
-
 // folderObjects implements Objects with files. It never creates root: if a disk is not mounted, the
 // files would be on the disk below.
-type folderObjects struct {
-	root  string
-	calls chan struct{} // has a value for each call of the file system
-}
+type folderObjects struct{ root string }
 
 // inFolder calls do with the path of a name. It returns when ctx ends, also if a mount hangs.
-func inFolder[T any](ctx context.Context, f *folderObjects, name string, do func(path string) (T, error)) (none T, _ error) {
-	var result T
-	done := make(chan error, 1)
-	select {
-	case f.calls <- struct{}{}:
-		// Owner: f; ends when the file system answers.
-		go func() {
-			err := f.checkRoot()
-			if err == nil {
-				result, err = do(filepath.Join(f.root, name))
+func inFolder[T any](ctx context.Context, f *folderObjects, name string, do func(path string) (T, error)) (T, error) {
+	path := filepath.Join(f.root, name)
+	return onMount(ctx, f.root, func() (result T, err error) {
+		err = asOwnerIfRefused(path, func() (err error) {
+			if err := f.checkRoot(); err != nil {
+				return err
 			}
-			<-f.calls
-			done <- err
-		}()
-	case <-ctx.Done():
-	}
-	select {
-	case err := <-done:
+			result, err = do(path)
+			return err
+		})
 		return result, err
-	case <-ctx.Done():
-		return none, fmt.Errorf("%s does not answer: %w", f.root, ctx.Err())
-	}
+	})
 }
 
 func (f *folderObjects) checkRoot() error {
@@ -112,8 +96,9 @@ func (f *folderObjects) change(ctx context.Context, name string, do func(path st
 		return err
 	case isDiskFull(err):
 		return fmt.Errorf("the disk of %s is full: make room, or lower --backup-retention", f.root)
-	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("%w: the user of limpet must be able to write to %s; for a service, run install.sh with --backup", err, f.root)
+	case errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0, errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("%w: the user of limpet must be able to write to %s; for a service, run install.sh with --backup; "+
+			"on NFS with root_squash, give the folder to the user ID %d on the server", err, f.root, os.Geteuid())
 	}
 	return err
 }

@@ -48,6 +48,8 @@ func newPart(dir string) (*part, error) {
 func lockPart(f *os.File) (locked bool, err error) {
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		return false, nil
+	} else if errors.Is(err, syscall.ENOLCK) {
+		return true, nil // NFS without its lock service, where no process can lock the part to remove it, either
 	} else if err != nil {
 		return false, err
 	}
@@ -81,10 +83,24 @@ func (p *part) moveTo(path string, replace bool) error {
 	}
 	if err := rename(p.Name(), path); errors.Is(err, fs.ErrExist) {
 		return errors.Join(fmt.Errorf("%s already exists; give another name, or remove it", path), p.remove())
+	} else if errors.Is(err, unix.EINVAL) && isFAT(filepath.Dir(path)) {
+		return errors.Join(fmt.Errorf(`%s: FAT takes no name with one of "*:<>?\|; give another`, path), p.remove())
 	} else if err != nil {
 		return errors.Join(err, p.remove())
 	}
-	return errors.Join(safefile.SyncDir(filepath.Dir(path)), p.Close())
+	return errors.Join(p.syncMove(filepath.Dir(path)), p.Close())
+}
+
+// syncMove makes it durable that the part was renamed into dir. FAT has no journal, and keeps the size and the
+// position of a file beside its name. There, the new name is that of an empty file until the file is synced again.
+// Before that, the old name must be gone: removing it as a stale part would free the blocks of the file.
+func (p *part) syncMove(dir string) error {
+	if isFAT(dir) {
+		if err := errors.Join(safefile.SyncDir(filepath.Dir(p.Name())), p.Sync()); err != nil {
+			return err
+		}
+	}
+	return safefile.SyncDir(dir)
 }
 
 // renameNew renames a file, and returns fs.ErrExist if there already is a file of the new name. NFS and some
@@ -119,15 +135,6 @@ func CheckFile(path string) error {
 		return fmt.Errorf("%s is a device, a pipe or another special file; give a regular file", path)
 	}
 	return nil
-}
-
-// giveToOwnerOf gives a file or folder to the owner of dir, if this process is root.
-func giveToOwnerOf(dir string, f *os.File) error {
-	owner, err := safefile.OwnerOf(dir)
-	if err != nil || owner == nil {
-		return err
-	}
-	return f.Chown(owner.UID, owner.GID)
 }
 
 // removeStaleParts removes files that match pattern and that no process has locked.

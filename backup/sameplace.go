@@ -16,7 +16,7 @@ func SnapshotsBeside(objects Objects) Place {
 func ObjectsBeside(place Place) Objects {
 	switch p := place.(type) {
 	case Dir:
-		return &folderObjects{root: p.Path, calls: make(chan struct{}, maxFolderCalls)}
+		return &folderObjects{root: p.Path}
 	case *Bucket:
 		return bucketObjects{p}
 	}

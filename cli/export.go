@@ -65,7 +65,7 @@ func exportCommand() *cli.Command {
 			args := c.Args().Slice()
 			switch format := c.String("format"); {
 			case format == etcdSnapshotFormat:
-				return exportEtcdSnapshot(c, args)
+				return backup.WriteIn(filepath.Dir(c.Args().First()), func() error { return exportEtcdSnapshot(c, args) })
 			case format != "":
 				return cmdline.InvalidValue("format", format, etcdSnapshotFormat)
 			case c.String("snapshot") != "" || c.String("temp-dir") != "":
@@ -78,7 +78,7 @@ func exportCommand() *cli.Command {
 			if err := backup.CheckPath(c.String("out")); err != nil {
 				return fmt.Errorf("--out: %w", err)
 			}
-			return exportKeys(c)
+			return backup.WriteIn(filepath.Dir(c.String("out")), func() error { return exportKeys(c) })
 		}),
 	}
 }

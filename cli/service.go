@@ -106,7 +106,7 @@ func readServicePaths(s *systemd.Service, root string) error {
 		writes = append(writes, cfg.WALDir)
 	}
 	if cfg.Snapshots.Dir != "" {
-		writes = append(writes, cfg.Snapshots.Dir)
+		writes = append(writes, writableForBackup(cfg.Snapshots.Dir))
 	}
 	if place := cfg.Backup.Place; place != "" && !backup.IsBucket(place) {
 		writes = append(writes, writableForBackup(place))

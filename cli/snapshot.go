@@ -97,10 +97,12 @@ func saveCommand() *cli.Command {
 				if err := backup.CheckPath(args[0]); err != nil {
 					return fmt.Errorf("FILE: %w", err)
 				}
-				if err := backup.CheckFile(args[0]); err != nil {
-					return err
-				}
-				return saveSnapshot(c, mc, nil, args[0])
+				return backup.WriteIn(filepath.Dir(args[0]), func() error {
+					if err := backup.CheckFile(args[0]); err != nil {
+						return err
+					}
+					return saveSnapshot(c, mc, nil, args[0])
+				})
 			}
 			to, err := snapshotPlace(c)
 			if err == nil && to == nil {
@@ -208,15 +210,21 @@ func saveSnapshot(c *cli.Context, mc *connect.Client, to backup.Place, file stri
 		return err
 	}
 	defer func() { _ = member.client.Close() }()
-	spool := cmdline.TempDir(c)
-	if d, ok := to.(backup.Dir); ok {
-		if err := d.Create(); err != nil {
-			return err
-		}
-		spool = d.Path
-	} else if to == nil {
-		spool = filepath.Dir(file)
+	d, inFolder := to.(backup.Dir)
+	switch {
+	case to == nil:
+		return member.save(c, mc, nil, file, filepath.Dir(file))
+	case !inFolder:
+		return member.save(c, mc, to, "", cmdline.TempDir(c))
 	}
+	if err := d.Create(); err != nil {
+		return err
+	}
+	return backup.WriteIn(d.Path, func() error { return member.save(c, mc, d, "", d.Path) })
+}
+
+// save does the work of saveSnapshot, with the incomplete snapshot in the folder spool.
+func (member *sourceMember) save(c *cli.Context, mc *connect.Client, to backup.Place, file, spool string) error {
 	series := backup.Series(c.String("snapshot-name"), member.name, member.clusterID)
 	if _, ok := to.(backup.Dir); ok { // files of interrupted saves may take the space that this one needs
 		removeLeftovers(c, to, series)

@@ -76,7 +76,8 @@ func (f *foundSnapshot) removeCopy() error {
 // findSnapshot returns the file with this name, or the snapshot with this name in the place that the flags
 // name.
 func findSnapshot(c *cli.Context, name string) (*foundSnapshot, error) {
-	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() && !backup.IsBucket(name) {
+	info, statErr := os.Stat(name)
+	if statErr == nil && info.Mode().IsRegular() && !backup.IsBucket(name) {
 		return &foundSnapshot{file: name, title: name}, nil
 	}
 	given := name
@@ -85,7 +86,11 @@ func findSnapshot(c *cli.Context, name string) (*foundSnapshot, error) {
 		return nil, err
 	}
 	_, inFolder := from.(backup.Dir)
-	if from == nil || inFolder && name != given && name != latestName {
+	isPath := inFolder && name != given && name != latestName
+	if isPath && errors.Is(statErr, os.ErrPermission) {
+		return &foundSnapshot{file: given, title: given}, nil // root may be able to open it as its owner
+	}
+	if from == nil || isPath {
 		return nil, fmt.Errorf("there is no file %s; for a snapshot in a folder or bucket, add --dir, --data-dir or --s3-bucket", given)
 	}
 	if name == latestName {
@@ -99,7 +104,7 @@ func findSnapshot(c *cli.Context, name string) (*foundSnapshot, error) {
 // snapshotIn returns the snapshot with this name in a place.
 func snapshotIn(c *cli.Context, from backup.Place, name string) (*foundSnapshot, error) {
 	if d, ok := from.(backup.Dir); ok {
-		if _, err := os.Stat(d.File(name)); err != nil {
+		if _, err := os.Stat(d.File(name)); err != nil && !errors.Is(err, os.ErrPermission) {
 			return nil, fmt.Errorf("%w as %s in %s; see limpet snapshot list", backup.ErrNoSnapshot, name, from)
 		}
 		return &foundSnapshot{file: d.File(name), title: d.File(name)}, nil

@@ -54,6 +54,9 @@ func WriteFor(path string, data []byte, mode os.FileMode, owner *Owner) error {
 	}
 	if err == nil {
 		err = f.Chmod(mode) // independent of the umask
+		if mode == 0o600 && errors.Is(err, os.ErrPermission) {
+			err = nil // the file was created with this mode, unless the file system has no modes, as FAT
+		}
 	}
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err

@@ -42,6 +42,11 @@ func (s *Server) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(),
 			if r.Err != nil {
 				s.notices.Add("snapshot", "the scheduled snapshot failed", "error", r.Err)
 			}
+			if r.Advice != "" {
+				s.warn("snapshot bucket", r.Advice)
+			} else if r.Err == nil {
+				s.notices.Resolve("snapshot bucket")
+			}
 			if r.Cleanup != nil {
 				s.notices.Add("snapshot cleanup", backup.CleanupFailed, "error", r.Cleanup)
 			}

@@ -1,0 +1,81 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// TestKeeperStopsWhileItsFolderHangs lets the keeper hang in the read of its state, which is a pipe.
+func TestKeeperStopsWhileItsFolderHangs(t *testing.T) {
+	k := NewKeeper(KeeperConfig{
+		Dir: Dir{t.TempDir()}, Series: func() string { return "s" }, Position: func() Position { return Position{} },
+		Logger: slog.New(slog.DiscardHandler),
+		Source: func(context.Context, func(int64) error, io.Writer) error {
+			t.Error("the member's data is read after the keeper has stopped")
+			return io.EOF
+		},
+	})
+	if err := syscall.Mkfifo(k.stateFile("s"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	done := make(chan error)
+	go func() { done <- k.Once(ctx) }()
+	pipe, err := os.OpenFile(k.stateFile("s"), os.O_WRONLY, 0) // returns when the keeper has opened it
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop()
+	select {
+	case <-done:
+	case <-time.After(time.Minute):
+		t.Error("the keeper does not stop")
+	}
+	if err := pipe.Close(); err != nil {
+		t.Fatal(err)
+	}
+	calls, _ := folderCalls.Load(k.cfg.Dir.File("s"))
+	for range maxFolderCalls { // waits for the end of the run
+		calls.(chan struct{}) <- struct{}{}
+	}
+}
+
+func TestWriteThatHangsFreesTheSource(t *testing.T) {
+	defer func(before time.Duration) { folderTimeout = before }(folderTimeout)
+	folderTimeout = 10 * time.Millisecond
+	unread, hanging := io.Pipe()
+	defer func() { _ = unread.Close() }()
+	ctx, cancel := context.WithCancelCause(t.Context())
+	g := &guardedSource{dir: Dir{t.TempDir()}, fail: cancel, source: func(_ context.Context, _ func(int64) error, w io.Writer) error {
+		_, err := w.Write([]byte("page"))
+		return err
+	}}
+	err := g.write(ctx, nil, hanging)
+	if err == nil || !strings.Contains(err.Error(), "does not answer") || !errors.Is(context.Cause(ctx), err) {
+		t.Errorf("got %v, and the run ends with %v", err, context.Cause(ctx))
+	}
+}
+
+func TestNoFolderBelowAMissingDisk(t *testing.T) {
+	defer func(fstab, mounts string) { fstabFile, mountsFile = fstab, mounts }(fstabFile, mountsFile)
+	top := t.TempDir()
+	line := "nas:/volume " + top + `/my\040nas nfs nofail 0 0` + "\n"
+	fstabFile = writeText(t, top+"/fstab", "#/dev/sdb1 "+top+" ext4 defaults\n"+line)
+	mountsFile = writeText(t, top+"/mounts", "/dev/root / ext4 rw 0 0\n")
+	writeText(t, top+"/my nas/NOT-MOUNTED", "")
+	d := Dir{top + "/my nas/limpet/snapshots"}
+	if err := d.Create(); err == nil || !strings.Contains(err.Error(), "no disk is mounted at "+top+"/my nas") {
+		t.Errorf("got %v", err)
+	}
+	writeText(t, mountsFile, line)
+	if err := errors.Join(d.Create(), Dir{top + "/other/snapshots"}.Create()); err != nil {
+		t.Error(err)
+	}
+}
