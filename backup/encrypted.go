@@ -65,7 +65,9 @@ func (t *Taken) Encrypt(ctx context.Context, key encryption.PublicKey, dir strin
 }
 
 // encryptFile writes an encrypted copy of a snapshot into the folder dir, and returns it with its size.
-func encryptFile(ctx context.Context, file string, key encryption.PublicKey, l label, dir string) (*part, int64, error) {
+func encryptFile(
+	ctx context.Context, file string, key encryption.PublicKey, l label, dir string,
+) (*part, int64, error) {
 	in, err := os.Open(file)
 	if err != nil {
 		return nil, 0, err
@@ -87,7 +89,9 @@ func encryptFile(ctx context.Context, file string, key encryption.PublicKey, l l
 }
 
 // writeEncrypted writes the snapshot from in to out in the format above, and returns the number of bytes.
-func writeEncrypted(ctx context.Context, out io.Writer, in io.Reader, key encryption.PublicKey, l label) (int64, error) {
+func writeEncrypted(
+	ctx context.Context, out io.Writer, in io.Reader, key encryption.PublicKey, l label,
+) (int64, error) {
 	sum := sha256.New()
 	hashed := &progressWriter{w: io.MultiWriter(out, sum), report: func(int64) {}}
 	w, err := key.Encrypt(hashed)
@@ -120,9 +124,11 @@ func isEncrypted(in io.ReaderAt) bool {
 // readLabel checks the hash of an encrypted snapshot of size bytes, and returns its label.
 func readLabel(ctx context.Context, in io.ReaderAt, size int64, progress Progress) (l label, err error) {
 	if size < pageBytes || size%pageBytes != hashBytes {
-		return l, damagedf("it is encrypted, and has no hash at its end: it was cut short; if you have encrypted it with age yourself, decrypt it first")
+		return l, damagedf("it is encrypted, and has no hash at its end: it was cut short; " +
+			"if you have encrypted it with age yourself, decrypt it first")
 	}
-	if err := new(Contents).copyDatabase(ctx, io.NewSectionReader(in, 0, size), size, io.Discard, progress); err != nil {
+	whole := io.NewSectionReader(in, 0, size)
+	if err := new(Contents).copyDatabase(ctx, whole, size, io.Discard, progress); err != nil {
 		return l, err
 	}
 	page, at := make([]byte, pageBytes), size-hashBytes-pageBytes
@@ -197,7 +203,8 @@ func compareWithLabel(ctx context.Context, p Place, s Snapshot, want label, spoo
 	}
 	got, err := readLabel(ctx, f.file, s.Bytes, nil)
 	if err == nil && (got.Cluster != want.Cluster || got.Revision != want.Revision) {
-		err = fmt.Errorf("it has revision %d of cluster %s, not %d of %s", got.Revision, got.Cluster, want.Revision, want.Cluster)
+		err = fmt.Errorf("it has revision %d of cluster %s, not %d of %s",
+			got.Revision, got.Cluster, want.Revision, want.Cluster)
 	}
 	return errors.Join(err, f.Drop())
 }

@@ -85,7 +85,8 @@ func (k *Keeper) uploadCopy(ctx context.Context, state seriesState, use keyUse) 
 	if !state.encryptsUpload() {
 		return Upload(ctx, k.cfg.Bucket, file, state.Snapshot.Name, nil)
 	}
-	if err := k.cfg.Dir.Verify(ctx, state.Snapshot); err != nil { // the hash of the encrypted copy would hide the damage
+	// If the file is damaged, the hash of its encrypted copy would hide that.
+	if err := k.cfg.Dir.Verify(ctx, state.Snapshot); err != nil {
 		return Snapshot{}, err
 	}
 	encrypted, _, err := encryptFile(ctx, file, use.key, state.label(), k.cfg.Dir.Path)

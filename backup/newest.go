@@ -26,9 +26,12 @@ func Newest(ctx context.Context, p Place, spool string) (s Snapshot, note string
 	})
 }
 
-// NewestBy does the same as Newest, and calls revisionOf to check a snapshot in a folder and get its revision.
+// RevisionFunc checks the snapshot in a file, and returns its revision.
+type RevisionFunc func(file string) (int64, error)
+
+// NewestBy does the same as Newest, and calls revisionOf for snapshots in a folder.
 // If that returns a *NoKeyError, the snapshot counts with the revision in it.
-func NewestBy(ctx context.Context, p Place, revisionOf func(file string) (int64, error)) (s Snapshot, note string, err error) {
+func NewestBy(ctx context.Context, p Place, revisionOf RevisionFunc) (s Snapshot, note string, err error) {
 	all, err := p.List(ctx)
 	if err != nil {
 		return Snapshot{}, "", err
@@ -69,7 +72,9 @@ func describeChoice(newest []Snapshot) string {
 
 // newestByRevision returns the snapshot with the highest revision. newest has one snapshot of each series,
 // the latest by its clock first.
-func newestByRevision(ctx context.Context, d Dir, newest []Snapshot, revisionOf func(string) (int64, error)) (best Snapshot, note string, err error) {
+func newestByRevision(
+	ctx context.Context, d Dir, newest []Snapshot, revisionOf RevisionFunc,
+) (best Snapshot, note string, err error) {
 	highest := int64(-1)
 	damaged := ""
 	for _, s := range newest {

@@ -65,7 +65,8 @@ func cutZone(words []string) (zone *time.Location, fields []string, err error) {
 		return nil, nil, fmt.Errorf("%q is not a time zone; give a name such as Europe/Berlin or UTC", name)
 	}
 	if len(words) == 1 {
-		return nil, nil, fmt.Errorf("the times are missing after the time zone; give both in quotes, such as '%s 0 3 * * *'", words[0])
+		return nil, nil, fmt.Errorf("the times are missing after the time zone; "+
+			"give both in quotes, such as '%s 0 3 * * *'", words[0])
 	}
 	if _, again := zoneName(words[1]); again {
 		return nil, nil, errors.New("it has two time zones; give one")

@@ -31,7 +31,8 @@ func openZip(in io.ReaderAt, size int64) (io.ReadCloser, error) {
 	}
 	bounded.left = math.MaxInt64
 	if len(archive.File) != 1 {
-		return nil, damagedf("the zip file has %d files, but a snapshot of k3s has one; unpack it, and give the snapshot itself", len(archive.File))
+		return nil, damagedf("the zip file has %d files, but a snapshot of k3s has one; "+
+			"unpack it, and give the snapshot itself", len(archive.File))
 	}
 	entry, err := archive.File[0].Open()
 	if err != nil {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -16,15 +17,15 @@ import (
 
 // readEtcdContents reads all rows of a snapshot of etcd, and sets the fields of contents that describe its data.
 func readEtcdContents(c *cli.Context, title string, contents *backup.Contents, d *backup.Database) error {
-	_, err := readEtcd(title, contents, d, func(src migrate.Source, progress migrate.Progress) (*migrate.Summary, error) {
-		return migrate.Inspect(c.Context, src, progress)
-	})
+	_, err := readEtcd(c.Context, title, contents, d, migrate.Inspect)
 	return err
 }
 
 // withImported makes a temporary database of limpet from a snapshot of etcd, and passes it to do. The same snapshot
 // always gives the same file, so members that are restored from it separately are one cluster.
-func withImported(c *cli.Context, title string, contents *backup.Contents, d *backup.Database, do snapshotFunc) (err error) {
+func withImported(
+	c *cli.Context, title string, contents *backup.Contents, d *backup.Database, do snapshotFunc,
+) (err error) {
 	folder, err := openImportFolder(c.String("data-dir"), cmdline.TempDir(c), d.Path)
 	if err != nil {
 		return err
@@ -33,13 +34,15 @@ func withImported(c *cli.Context, title string, contents *backup.Contents, d *ba
 	if err := folder.checkSpace(contents.Bytes); err != nil {
 		return err
 	}
-	summary, err := readEtcd(title, contents, d, func(src migrate.Source, progress migrate.Progress) (*migrate.Summary, error) {
-		return migrate.Import(c.Context, src, folder.database(), progress)
-	})
+	convert := func(ctx context.Context, src migrate.Source, progress migrate.Progress) (*migrate.Summary, error) {
+		return migrate.Import(ctx, src, folder.database(), progress)
+	}
+	summary, err := readEtcd(c.Context, title, contents, d, convert)
 	if err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s is a snapshot of etcd: read %d keys, revision %d\n", title, summary.Keys, summary.Revision)
+	_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s is a snapshot of etcd: read %d keys, revision %d\n",
+		title, summary.Keys, summary.Revision)
 	for _, note := range summary.Notes {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", note)
 	}
@@ -47,18 +50,22 @@ func withImported(c *cli.Context, title string, contents *backup.Contents, d *ba
 }
 
 // readEtcd calls read with a snapshot of etcd, and copies the summary into contents.
-func readEtcd(title string, contents *backup.Contents, d *backup.Database, read func(migrate.Source, migrate.Progress) (*migrate.Summary, error)) (*migrate.Summary, error) {
+func readEtcd(
+	ctx context.Context, title string, contents *backup.Contents, d *backup.Database,
+	read func(context.Context, migrate.Source, migrate.Progress) (*migrate.Summary, error),
+) (*migrate.Summary, error) {
 	src, err := migrate.OpenEtcd(d.Path)
 	if err != nil {
 		return nil, &etcdSnapshotError{err, d.Path, title}
 	}
 	progress, done := showProgress(os.Stderr)
 	defer done()
-	s, err := read(src, progress)
+	s, err := read(ctx, src, progress)
 	if err := errors.Join(err, src.Close()); err != nil {
 		return nil, &etcdSnapshotError{err, d.Path, title}
 	}
-	contents.Revision, contents.Compacted, contents.Keys, contents.Versions = s.Revision, s.Compacted, int(s.Keys), s.Rows
+	contents.Revision, contents.Compacted = s.Revision, s.Compacted
+	contents.Keys, contents.Versions = int(s.Keys), s.Rows
 	return s, nil
 }
 

@@ -41,7 +41,8 @@ func withAnySnapshot(c *cli.Context, name string, do snapshotFunc) error {
 	if err != nil {
 		return err
 	}
-	contents, d, err := openSnapshotFile(c, s.file, backup.Opening{Title: s.title, Spool: cmdline.TempDir(c), Etcd: true})
+	opening := backup.Opening{Title: s.title, Spool: cmdline.TempDir(c), Etcd: true}
+	contents, d, err := openSnapshotFile(c, s.file, opening)
 	if err != nil {
 		return errors.Join(err, s.removeCopy())
 	}
@@ -49,13 +50,14 @@ func withAnySnapshot(c *cli.Context, name string, do snapshotFunc) error {
 }
 
 // openSnapshotFile opens a snapshot with the recovery keys of the command, and shows the progress.
-func openSnapshotFile(c *cli.Context, file string, o backup.Opening) (_ *backup.Contents, _ *backup.Database, err error) {
-	if o.Keys, err = recoverykey.Read(c); err != nil {
+func openSnapshotFile(c *cli.Context, file string, o backup.Opening) (*backup.Contents, *backup.Database, error) {
+	keys, err := recoverykey.Read(c)
+	if err != nil {
 		return nil, nil, err
 	}
 	progress := printer.NewProgressLine("reading")
 	defer progress.Clear()
-	o.Progress = progress.Update
+	o.Keys, o.Progress = keys, progress.Update
 	return o.Open(c.Context, file)
 }
 

@@ -21,7 +21,8 @@ const publicKeyName = "backup-public-key"
 func publicKeyFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: publicKeyName, EnvVars: []string{"LIMPET_BACKUP_PUBLIC_KEY"},
-		Usage: "encrypt with this key, wherever the snapshot is saved; '' saves it in clear (default: the member's key)",
+		Usage: "encrypt with this key, wherever the snapshot is saved; '' saves it in clear " +
+			"(default: the member's key)",
 	}
 }
 
@@ -30,7 +31,8 @@ func publicKeyFlag() cli.Flag {
 func askStatusAndKey(ctx context.Context, client *clientv3.Client) (_ *pb.StatusResponse, publicKey string, _ error) {
 	var header metadata.MD
 	maintenance := clientv3.RetryMaintenanceClient(client, client.ActiveConnection())
-	st, err := maintenance.Status(snapshotcall.AskForKey(ctx), &pb.StatusRequest{}, grpc.WaitForReady(true), grpc.Header(&header))
+	ctx = snapshotcall.AskForKey(ctx)
+	st, err := maintenance.Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true), grpc.Header(&header))
 	return st, snapshotcall.Key(header), clientv3.ContextError(ctx, err)
 }
 

@@ -65,7 +65,9 @@ func WriteEtcd(ctx context.Context, database string, out *os.File, progress Prog
 
 // WriteEtcdAs does the same as WriteEtcd, with another storage version, such as 3.7.0. An etcd that is older than
 // this version refuses the data.
-func WriteEtcdAs(ctx context.Context, database string, out *os.File, version string, progress Progress) (*EtcdSnapshot, error) {
+func WriteEtcdAs(
+	ctx context.Context, database string, out *os.File, version string, progress Progress,
+) (*EtcdSnapshot, error) {
 	src, err := openLimpet(database)
 	if err != nil {
 		return nil, err
