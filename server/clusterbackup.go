@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,9 @@ func (s *Server) shipForCluster(ctx context.Context, settings *txn.Backup) (stop
 	}
 	s.log.Info("this member has no --backup, and uses the settings of its cluster; limpet backup end ends that",
 		"place", settings.Place)
-	stop, err := s.startShipper(ctx, backupOfRecord(settings), s.serving)
+	b := backupOfRecord(settings)
+	b.PublicKey = cmp.Or(s.cfg.Backup.PublicKey, b.PublicKey) // a member with a key ships nothing in clear
+	stop, err := s.startShipper(ctx, b, s.serving)
 	if err == nil {
 		return stop
 	}

@@ -102,3 +102,27 @@ func TestKeysForTheBucketOfTheCluster(t *testing.T) {
 		t.Errorf("a member that joins: %v", err)
 	}
 }
+
+func TestOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
+	cfg := newConfig(t)
+	with := cfg
+	with.Backup.Place, with.Backup.Interval = t.TempDir(), minBackupInterval
+	m := start(t, with)
+	testtime.Until(t, "the cluster to remember", func() bool { return m.node.Membership().Backup != nil })
+	m.stop()
+	_, public, err := archive.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.Backup.PublicKey = public
+	m = start(t, cfg)
+	awaitShipped(t, []*member{m}, m.put("a", "1"))
+	objects, err := backup.OpenObjects(with.Backup.Place, backup.S3{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines, err := archive.Lines(t.Context(), objects)
+	if err != nil || len(lines) != 1 || !lines[0].Summary().Encrypted {
+		t.Errorf("got %v and %v, want one encrypted backup", lines, err)
+	}
+}
