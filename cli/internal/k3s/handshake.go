@@ -40,8 +40,11 @@ func checkHandshake(ctx context.Context, member *server.Config, client *tls.Conf
 	_ = clientEnd.Close()
 	memberErr := <-refusal
 	switch {
+	case errors.As(clientErr, new(x509.UnknownAuthorityError)):
+		return errors.New("k3s does not trust the member's certificate: " +
+			"its datastore-cafile is not set, or is from another authority or an earlier token")
 	case errors.As(clientErr, new(*tls.CertificateVerificationError)):
-		return fmt.Errorf("with its datastore-cafile, k3s does not trust the member's certificate (%w)", clientErr)
+		return fmt.Errorf("k3s does not trust the member's certificate (%w)", clientErr)
 	case memberErr == nil, ctx.Err() != nil:
 		return nil
 	case len(client.Certificates) == 0:

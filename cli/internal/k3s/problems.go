@@ -197,7 +197,8 @@ func dial(e endpoint, client *tls.Config) (*grpc.ClientConn, error) {
 		security = credentials.NewTLS(client)
 	}
 	connect := func(ctx context.Context, _ string) (net.Conn, error) { return e.connect(ctx) }
-	return grpc.NewClient("passthrough:///member", grpc.WithTransportCredentials(security), grpc.WithContextDialer(connect))
+	const target = "passthrough:///member" // connect has the address, and client the name for TLS
+	return grpc.NewClient(target, grpc.WithTransportCredentials(security), grpc.WithContextDialer(connect))
 }
 
 // isConnectionError reports whether a call has not reached a member. A member's own errors begin with "etcdserver".
