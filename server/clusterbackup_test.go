@@ -117,6 +117,7 @@ func TestOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
 	cfg.Backup.PublicKey = public
 	m = start(t, cfg)
 	awaitShipped(t, []*member{m}, m.put("a", "1"))
+	awaitShipped(t, []*member{m}, m.put("a", "2")) // the first one may be in the base, and the summary looks at segments
 	objects, err := backup.OpenObjects(with.Backup.Place, backup.S3{})
 	if err != nil {
 		t.Fatal(err)
