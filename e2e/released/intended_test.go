@@ -10,6 +10,8 @@ var intendedDifferences = map[string]string{
 	"limpet server --experimental-corrupt-check-time":      "the same flag",
 	"limpet server --compact-hash-check-time":              "it says why it has no effect, and members are compared now",
 	"limpet server --experimental-compact-hash-check-time": "the same flag",
+	"limpet snapshot restore --bump-revision":              "the default is auto: a fixed number made a second restore go back in revisions",
+	"limpet restore --bump-revision":                       "the same",
 }
 
 // isIntended reports whether a difference is intended.
