@@ -35,10 +35,10 @@ func (b *Bucket) Advice(ctx context.Context) string {
 // read, it returns false only if it finds an object that was removed long ago.
 func (b *Bucket) expiresVersions(ctx context.Context) bool {
 	rules, err := b.client.GetBucketLifecycle(ctx, b.opts.Bucket)
-	switch {
+	switch code := minio.ToErrorResponse(err).Code; {
 	case err == nil:
 		return slices.ContainsFunc(rules.Rules, b.expiresVersionsBy)
-	case minio.ToErrorResponse(err).Code == "NoSuchLifecycleConfiguration":
+	case code == "NoSuchLifecycleConfiguration", code == "NotImplemented":
 		return false
 	}
 	listed := 0

@@ -199,6 +199,7 @@ func TestAdviceOnVersions(t *testing.T) {
 		"no versioning":    {"<VersioningConfiguration/>", "", "", false},
 		"may not ask":      {"AccessDenied", "", "", false},
 		"no rules":         {enabled, "NoSuchLifecycleConfiguration", "", true},
+		"no such feature":  {enabled, "NotImplemented", "", true},
 		"a rule":           {enabled, rule("Enabled", "kit", expires), "", false},
 		"disabled":         {enabled, rule("Disabled", "", expires), "", true},
 		"another folder":   {enabled, rule("Enabled", "garage/", expires), "", true},
