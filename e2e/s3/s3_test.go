@@ -198,3 +198,54 @@ func failureCount(t *testing.T, m *member) string {
 	}
 	return string(found[1])
 }
+
+// TestPlaceWithEndpoint gives the commands only what limpet snapshot list prints, and the keys.
+func TestPlaceWithEndpoint(t *testing.T) {
+	t.Parallel()
+	s := newStore(t)
+	m := startMember(t, filepath.Join(t.TempDir(), "data"))
+	run := func(args ...string) string {
+		t.Helper()
+		return mustSucceed(t, append(args, "--s3-access-key", accessKey)...)
+	}
+	options := "?endpoint=http://" + s.addr + "&lookup=path"
+	run("snapshot", "save", "--endpoints", m.addr, "--dir", "s3://boards/kitchen"+options)
+	listed := strings.Fields(run("snapshot", "list", "--dir", "s3://boards/kitchen/"+options))
+	location := listed[len(listed)-1]
+	run("snapshot", "status", location)
+	run("snapshot", "restore", "--data-dir", filepath.Join(t.TempDir(), "new"), "s3://boards/kitchen/latest"+options)
+	run("export", "--format", "etcd-snapshot", "--snapshot", location, filepath.Join(t.TempDir(), "etcd.db"))
+	run("snapshot", "delete", location)
+	if objects, _ := s.objects(); len(objects) > 0 {
+		t.Errorf("after the delete of %s the bucket has %v", location, objects)
+	}
+}
+
+// TestRenewedKeysAndVersions renews the keys of a running member, whose bucket has versioning and no lifecycle rule.
+func TestRenewedKeysAndVersions(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, "--versioning-dir", t.TempDir())
+	if err := s.client.EnableVersioning(t.Context(), bucket); err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "credentials")
+	writeKeys := func(secret string) {
+		text := "[default]\naws_access_key_id=" + accessKey + "\naws_secret_access_key=" + secret
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	writeKeys("expired")
+	m := startMember(t, filepath.Join(t.TempDir(), "data"), "--s3-credentials-file", file, "--snapshot-schedule", "* * * * *",
+		"--snapshot-dir", "s3://boards/snapshots?endpoint=http://"+s.addr, "--backup", "s3://boards/log", "--backup-interval", "200ms")
+	statusHas := func(text string) func() bool {
+		return func() bool {
+			out, _ := limpet(t, "status", "--endpoints", m.addr)
+			return strings.Contains(out, text)
+		}
+	}
+	eventually(t, "status names the keys", statusHas("check --s3-credentials-file"))
+	writeKeys(secretKey)
+	eventuallyScheduled(t, "status warns of the backup's versions", statusHas("pile up in s3://boards/log"))
+	eventuallyScheduled(t, "status warns of the snapshots' versions", statusHas("pile up in s3://boards/snapshots"))
+}

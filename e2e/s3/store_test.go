@@ -140,11 +140,13 @@ type testStore struct {
 	client  *minio.Client
 }
 
-func newStore(t *testing.T) *testStore {
+// newStore starts a store, with more flags for its backend.
+func newStore(t *testing.T, flags ...string) *testStore {
 	t.Helper()
 	s := &testStore{t: t, address: freeAddr(t)}
 	meta := t.TempDir()
-	s.args = []string{"--quiet", "--access", accessKey, "--secret", secretKey, "--port", s.address, "posix", "--sidecar", meta, t.TempDir()}
+	s.args = []string{"--quiet", "--access", accessKey, "--secret", secretKey, "--port", s.address, "posix", "--sidecar", meta}
+	s.args = slices.Concat(s.args, flags, []string{t.TempDir()})
 	s.start()
 	var err error
 	s.client, err = minio.New(s.address, &minio.Options{Creds: credentials.NewStaticV4(accessKey, secretKey, "")})
