@@ -108,6 +108,9 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 	if len(r.roots) == 0 {
 		r.roots = r.config.includes(r.old)
 	}
+	if r.old == nil && len(r.roots) == 0 && !r.config.isGiven("backup-include") && line.Summary().FilesRevision > 0 {
+		r.roots = []string{"/"} // an older release has shipped files, but not the setting
+	}
 	if err := r.checkDataDir(); err != nil {
 		return err
 	}
@@ -124,8 +127,8 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 func (r *backupRestore) explainSettings(members []archive.Settings) {
 	switch {
 	case r.old == nil:
-		r.result.warn("the backup has no settings, as with an older limpet: give the flags of the old board again, " +
-			"above all --backup-include")
+		r.result.warn("the backup has no settings, as with an older limpet: give the flags of the old board again. " +
+			"Without --backup-include, files are no longer shipped")
 	case !r.old.Encrypted:
 		r.result.warn("the backup is not encrypted, so it has no secrets and no files. If you run k3s, put its token " +
 			"back before you start it: /var/lib/rancher/k3s/server/token")
