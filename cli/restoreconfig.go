@@ -96,8 +96,8 @@ func (r *configRestore) takeFlags(c, given *cli.Context) (err error) {
 			err = errors.Join(err, given.Set(name, c.String(name)))
 		}
 	}
-	// A configuration file must not have these. Temporary keys are for the restore only.
-	secrets := []string{"s3-secret-key", "s3-session-token"}
+	// The configuration file does not get these. The recovery key and temporary keys are for the restore only.
+	secrets := []string{"s3-secret-key", "s3-session-token", "recovery-key-file"}
 	if given.String("s3-session-token") == "" {
 		r.s3Secret = given.String("s3-secret-key")
 	} else {

@@ -1,12 +1,19 @@
 package cli
 
 import (
+	"io"
 	"maps"
 	"net/netip"
+	"reflect"
 	"strings"
 	"testing"
 
+	"github.com/urfave/cli/v2"
+
 	"limpet/archive"
+	"limpet/cli/cmdline"
+	"limpet/cli/serverflags"
+	"limpet/server"
 )
 
 var testMachine = thisMachine{hostname: "pi", board: "b2", hasAddress: func(a netip.Addr) bool { return a.String() == "10.0.0.2" }}
@@ -75,5 +82,29 @@ func TestAdaptFlags(t *testing.T) {
 		if !maps.Equal(got.values, parse(c.want)) {
 			t.Errorf("%s: got %v, want %s", c.what, got.values, c.want)
 		}
+	}
+}
+
+// TestShippedFlags checks which settings of a member go into its backup.
+func TestShippedFlags(t *testing.T) {
+	cleanEnv(t)
+	t.Chdir("/")
+	var got server.Given
+	app := newApp("v1", io.Discard)
+	app.Command("server").Action = func(c *cli.Context) error {
+		all := serverflags.Settings()
+		r, err := serverflags.Read(c, all)
+		if err == nil {
+			got = r.Given(c, all)
+		}
+		return err
+	}
+	err := cmdline.Execute(app, strings.Fields("limpet server --data-dir d --backup s3://b/f --token-file t --ca-file ca "+
+		"--auth-token jwt,priv-key=jwt,ttl=1m --s3-secret-key SECRET --token SECRET --restore-if-empty --recovery-key-file key"))
+	want := server.Given{Files: []string{"/ca", "/jwt"}, Flags: map[string]string{
+		"data-dir": "/d", "backup": "s3://b/f", "token-file": "/t", "trusted-ca-file": "/ca", "auth-token": "jwt,priv-key=/jwt,ttl=1m",
+	}}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }

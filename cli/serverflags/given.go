@@ -15,6 +15,9 @@ import (
 // secretFlags are the flags whose values are secrets.
 var secretFlags = []string{"token", "s3-secret-key", "s3-session-token", "discovery-token", "discovery-password"}
 
+// unshippedFlags are left out of the backup, too. A restore must not put the recovery key on a board.
+var unshippedFlags = []string{"config-file", "restore-if-empty", "recovery-key-file"}
+
 // notKeyFiles are the flags with a path that KeyFiles leaves out. The token in use may be another than the one in
 // its file. The recovery key does not belong into the backup that it opens.
 var notKeyFiles = []string{"data-dir", "wal-dir", "snapshot-dir", "backup", "token-file", "recovery-key-file"}
@@ -23,7 +26,7 @@ var notKeyFiles = []string{"data-dir", "wal-dir", "snapshot-dir", "backup", "tok
 func (r *Reader) Given(c *cli.Context, all []Setting) server.Given {
 	flags := map[string]string{}
 	for name := range r.IsSet {
-		if !slices.Contains(secretFlags, name) && name != "config-file" {
+		if !slices.Contains(secretFlags, name) && !slices.Contains(unshippedFlags, name) {
 			flags[name] = c.String(name)
 		}
 	}

@@ -101,9 +101,8 @@ func (c *card) waitUpToDate() {
 	})
 }
 
-// die waits until the place has this many versions of settings, and then loses the card.
-func (c *card) die(p place, versions int) {
-	c.waitUpToDate()
+// waitSettings waits until the place has this many versions of settings.
+func (c *card) waitSettings(p place, versions int) {
 	eventually(c.t, "the settings are shipped", func(context.Context) error {
 		found, err := filepath.Glob(p.folder + "/cluster-*/settings/*")
 		if len(found) < versions {
@@ -111,6 +110,12 @@ func (c *card) die(p place, versions int) {
 		}
 		return nil
 	})
+}
+
+// die waits until the backup is up to date and has this many versions of settings, and then loses the card.
+func (c *card) die(p place, versions int) {
+	c.waitUpToDate()
+	c.waitSettings(p, versions)
 	c.member.Kill()
 	must(c.t, os.RemoveAll(c.dir))
 }
@@ -154,6 +159,7 @@ func TestNewCardWithSecrets(t *testing.T) {
 	c.install("https", p.flags[0], "--backup-public-key="+c.public, "--backup-include="+c.path("k3s"),
 		"--auth-token=jwt,sign-method=HS256,priv-key="+c.write("keys/jwt", "secret of JWT"), "--max-txn-ops=200",
 		"--token=0123456789abcdef0123456789abcdef")
+	c.waitSettings(p, 1)
 	c.must("token", "rotate")
 	c.must("token", "rotate", "--finish")
 	token := c.must("token", "show")
@@ -280,12 +286,16 @@ func TestNewCardWithoutSettings(t *testing.T) {
 	c, p := newCard(t), newFolder(t)
 	c.install("http", p.flags[0], "--backup-public-key="+c.public)
 	c.must("etcdctl", "put", "a", "1")
+	c.must("backup", "send-files", "--backup-include="+c.write("k3s/token", "K10"))
 	c.die(p, 1)
 	folders, err := filepath.Glob(p.folder + "/cluster-*/settings")
 	must(t, errors.Join(err, os.RemoveAll(folders[0])))
 	wantResult(t, c.restore(nil, "--from="+p.folder, "--recovery-key-file="+c.keyFile, "--data-dir="+c.path("data"), "--",
 		"--listen-client-urls=http://"+proc.FreeAddr(t), "--listen-peer-urls=http://"+proc.FreeAddr(t), shortInterval),
-		true, "the backup has no settings", "backup-public-key: "+c.public)
+		true, "the backup has no settings", "backup-public-key: "+c.public, "restored "+c.path("k3s/token"))
+	if config := c.read("config.yaml"); strings.Contains(config, "recovery") {
+		t.Errorf("the settings name the recovery key:\n%s", config)
+	}
 	c.start()
 	if got := c.must("etcdctl", "get", "a", "--print-value-only"); got != "1\n" {
 		t.Errorf("got %q", got)
