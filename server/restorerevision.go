@@ -37,7 +37,8 @@ func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
 	s := &startrev.Search{}
 	s.DataDirs(dataDir)
 	backups := slices.Clone(e.Backups)
-	snapshots := append(slices.Clone(e.Snapshots), backup.Dir{Path: filepath.Join(dataDir, SnapshotsName)})
+	own := backup.Dir{Path: filepath.Join(dataDir, SnapshotsName)}
+	snapshots := append(slices.Clone(e.Snapshots), own)
 	for _, m := range e.Members {
 		snapshots = append(snapshots, backup.Dir{Path: m.snapshotDir()})
 		if m.Snapshots.S3.Given() {
@@ -60,6 +61,9 @@ func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
 		}
 	}
 	for _, place := range e.Snapshots {
+		if place.String() == own.Path {
+			continue // it has no continuous backup, and is missing in a new data directory
+		}
 		if objects := backup.ObjectsBeside(place); objects != nil {
 			backups = append(backups, objects)
 		}
