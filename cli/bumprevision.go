@@ -14,7 +14,8 @@ import (
 )
 
 // restartClientsText is printed after revisions were raised.
-const restartClientsText = "If k3s uses this cluster, restart it on each server once limpet runs: systemctl restart k3s\n"
+const restartClientsText = "If k3s uses this cluster, restart it on each server once limpet runs: " +
+	"systemctl restart k3s\n"
 
 // bumpValue is the value of --bump-revision: a number, or auto.
 type bumpValue struct {

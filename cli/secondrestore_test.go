@@ -151,7 +151,8 @@ func TestSecondImportBeginsAbove(t *testing.T) {
 	cleanEnv(t)
 	dir := newDataDir(t)
 	args := []string{"import", "kine", kineFile(t), "--data-dir", dir, "--bump-revision", "1000000000"}
-	if out := mustRun(t, args...); !strings.Contains(out, "no trace of an earlier") || !strings.Contains(out, "restart k3s") {
+	out := mustRun(t, args...)
+	if !strings.Contains(out, "no trace of an earlier") || !strings.Contains(out, "restart k3s") {
 		t.Errorf("got %s", out)
 	}
 	seen := useMember(t, dir, nil)

@@ -206,7 +206,7 @@ func (s *Server) restoreLine(ctx context.Context, line *archive.Line, folder str
 	for _, text := range append(moment.Problems, restored.Warnings...) {
 		s.log.Warn("--restore-if-empty: " + text)
 	}
-	s.log.Warn("restored from the backup, as a new cluster; what was not shipped is lost, and clients must read everything again",
+	s.log.Warn("restored from the backup, as a new cluster; changes that were not shipped are lost",
 		"from-cluster", moment.Cluster, "from-revision", moment.Revision, "last-change", moment.Time, "keys", moment.Keys,
 		"cluster", restored.ClusterID, "revision", restored.Revision)
 	return nil

@@ -20,7 +20,8 @@ func nowIn(t testing.TB, zone string) time.Time {
 // spellings all mean 18:36 UTC on 25 December 2026, on a machine in Berlin.
 var spellings = []string{
 	"2026-12-25 19:36", "2026-12-25T19:36:00", "19:36", "today 19:36", " 19:36:00 ", "7:36 pm", "18:36 UTC", "19:36 cet",
-	"2026-12-25T18:36:00Z", "2026-12-25t18:36:00z", "2026-12-25 19:36 CET", "2026-12-25 13:36 EST", "2026-12-26 03:36 Asia/Tokyo",
+	"2026-12-25T18:36:00Z", "2026-12-25t18:36:00z", "2026-12-25 19:36 CET", "2026-12-25 13:36 EST",
+	"2026-12-26 03:36 Asia/Tokyo",
 	"25.12.2026 19:36", "25.12.2026, 19:36:00", "2026/12/25 19:36:00", "@1798223760", "84m", "1h24m ago",
 	"Fri Dec 25 19:36:00 CET 2026",                                     // date
 	"Fri 25 Dec 18:36:00 GMT 2026",                                     // date, in Britain

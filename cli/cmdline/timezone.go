@@ -64,7 +64,8 @@ func findZone(words []string, now time.Time) (*time.Location, error) {
 	}
 	minutes, known := zoneMinutes[word]
 	if !known {
-		return nil, fmt.Errorf("%s does not name one zone; give an offset such as +01:00, or a name such as Europe/Berlin", word)
+		return nil, fmt.Errorf("%s does not name one zone; "+
+			"give an offset such as +01:00, or a name such as Europe/Berlin", word)
 	}
 	return time.FixedZone(word, minutes*60), nil
 }
