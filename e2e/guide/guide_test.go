@@ -184,7 +184,7 @@ func takesArguments(reference, name string) bool {
 }
 
 // foreignFlags are flags of other programs that guides mention.
-var foreignFlags = []string{"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from", "restore-at", "restore-revision", "restore-cluster", "witness", "set"}
+var foreignFlags = []string{"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from", "restore-at", "restore-revision", "restore-cluster", "restore-member", "witness", "set"}
 
 // TestFlagsAreInTheReference checks that every flag mentioned in a guide exists.
 func TestFlagsAreInTheReference(t *testing.T) {
