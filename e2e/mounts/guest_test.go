@@ -1,0 +1,191 @@
+//go:build linux
+
+package mounts
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"limpet/e2e/proc"
+	"limpet/e2e/programs"
+)
+
+const (
+	guestVariable = "E2E_IN_GUEST"
+	waitTimeout   = 3 * time.Minute // for each command or condition
+	endpoint      = "127.0.0.1:2379"
+	serviceUser   = 970
+)
+
+// initScript is the first process of the guest. Its arguments are the value of E2E_LONG, the folder with the
+// programs for the guest, the folder of the test, the test's program and its name.
+const initScript = `#!/bin/sh
+export PATH=/run/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/run/home TMPDIR=/run/tmp ` + guestVariable + `=1 E2E_LONG=%q
+mount -t proc proc /proc
+mount -t sysfs sys /sys
+mount -t tmpfs -o mode=755,size=80%% run /run
+mount -t tmpfs -o mode=755 mnt /mnt
+mkdir -p /run/bin /run/lib /run/home
+mkdir -m 1777 /run/tmp
+ln -s /usr/lib/uml/modules /run/lib/modules
+modprobe -d /run -a loop vfat nls_cp437 nls_ascii nls_utf8 nls_iso8859-1 nfsd nfsv4
+ip link set lo up
+install %q/* /run/bin
+cd %q && %q -test.v -test.run '^%s$' </dev/null 2>&1 | cat
+busybox sleep 0.3
+busybox poweroff -n -f
+`
+
+// inGuest reports whether this process runs in the guest. If it does not, inGuest runs the test in a new guest. That has
+// limpet, and these commands of testdata.
+func inGuest(t *testing.T, patience time.Duration, commands ...string) bool {
+	t.Helper()
+	if os.Getenv(guestVariable) != "" {
+		return true
+	}
+	t.Parallel() // a guest mostly waits
+	if os.Geteuid() != 0 {
+		t.Skip("the guest needs root")
+	}
+	for _, program := range []string{"linux.uml", "modprobe", "exportfs", "mkfs.vfat", "busybox"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("%v; see the documentation of this package", err)
+		}
+	}
+	limpet, err := programs.Path(t.Context(), "limpet")
+	must(t, err)
+	self, err := os.Executable()
+	must(t, err)
+	here, err := os.Getwd()
+	must(t, err)
+	dir := t.TempDir()
+	bin := t.TempDir()
+	must(t, os.Symlink(limpet, filepath.Join(bin, "limpet")))
+	for _, name := range commands { // they are built in the module limpet, whose packages they import
+		source := filepath.Join(here, "testdata", name, "main.go")
+		build := exec.CommandContext(t.Context(), "go", "build", "-C", "../..", "-o", filepath.Join(bin, name), source)
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", build, err, out)
+		}
+	}
+	script := filepath.Join(dir, "init")
+	must(t, os.WriteFile(script, fmt.Appendf(nil, initScript, os.Getenv("E2E_LONG"), bin, here, self, t.Name()), 0o700))
+
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	guest := exec.CommandContext(ctx, "linux.uml", "mem=900M", "rootfstype=hostfs", "ro", "quiet", "init="+script,
+		"con=null", "con0=null,fd:1", "uml_dir="+dir)
+	guest.Env = append(os.Environ(), "TMPDIR="+dir) // for the file that is its memory
+	guest.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL, Cloneflags: syscall.CLONE_NEWNET}
+	guest.Cancel = func() error { return syscall.Kill(-guest.Process.Pid, syscall.SIGKILL) }
+	console, err := os.Create(filepath.Join(dir, "console"))
+	must(t, err)
+	guest.Stdout, guest.Stderr = console, console
+	ended := guest.Run()
+	must(t, console.Close())
+	out, err := os.ReadFile(console.Name())
+	must(t, err)
+	// The marks of the guest's test must not look like those of this one.
+	text := strings.NewReplacer("\r", "", "--- ", "guest: ", "=== ", "guest: ").Replace(string(out))
+	if !strings.Contains(text, "\nguest: PASS: "+t.Name()+" ") {
+		t.Fatalf("the test has not passed in the guest (%v):\n%s", ended, text)
+	}
+	t.Log(text[strings.Index(text, "guest: RUN"):])
+	return false
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// try runs a script as root, and returns its output.
+func try(t *testing.T, script string) (string, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "sh", "-ec", script)
+	cmd.Dir, cmd.WaitDelay = "/run/home", time.Second
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// sh runs a script that must succeed, and print all of want.
+func sh(t *testing.T, script string, want ...string) string {
+	t.Helper()
+	out, err := try(t, script)
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	for _, w := range want {
+		if !strings.Contains(out, w) {
+			t.Fatalf("%s: got\n%s\nwant %q", script, out, w)
+		}
+	}
+	return out
+}
+
+// refused runs a script that must fail, and print want.
+func refused(t *testing.T, script, want string) {
+	t.Helper()
+	if out, err := try(t, script); err == nil || !strings.Contains(out, want) {
+		t.Fatalf("%s: got %v\n%s\nwant an error with %q", script, err, out, want)
+	}
+}
+
+// eventually runs a script until it succeeds and prints want.
+func eventually(t *testing.T, script, want string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	must(t, proc.Eventually(ctx, 200*time.Millisecond, func() error {
+		if out, err := try(t, script); err != nil || !strings.Contains(out, want) {
+			return fmt.Errorf("%s: got %v\n%s\nwant %q", script, err, out, want)
+		}
+		return nil
+	}))
+}
+
+// startMember starts limpet server as a user, and returns a function that stops it as a service manager does.
+func startMember(t *testing.T, user, group uint32, flags ...string) (stop func()) {
+	t.Helper()
+	log, err := os.CreateTemp("", "member")
+	must(t, err)
+	ctx, terminate := context.WithCancel(context.Background())
+	member := exec.CommandContext(ctx, "limpet", append([]string{"server"}, flags...)...)
+	member.Dir, member.Stdout, member.Stderr = "/", log, log
+	member.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: group}}
+	member.Cancel = func() error { return member.Process.Signal(syscall.SIGTERM) }
+	member.WaitDelay = time.Minute
+	must(t, member.Start())
+	t.Cleanup(func() {
+		terminate()
+		if text, _ := os.ReadFile(log.Name()); t.Failed() {
+			t.Logf("log of the member:\n%s", text[max(0, len(text)-4000):])
+		}
+	})
+	eventually(t, "limpet status --endpoints "+endpoint, "leader")
+	return func() {
+		t.Helper()
+		terminate()
+		_ = member.Wait() // it reports the cancellation
+		if status := member.ProcessState.Sys().(syscall.WaitStatus); status.Signal() == syscall.SIGKILL {
+			t.Fatal("the member did not stop, and was killed")
+		}
+	}
+}
+
+// startService starts a member as serviceUser, with a new data directory.
+func startService(t *testing.T, flags ...string) (stop func()) {
+	t.Helper()
+	sh(t, fmt.Sprintf("install -d -o %d -m 700 /run/data", serviceUser))
+	return startMember(t, serviceUser, serviceUser, append(flags, "--data-dir=/run/data", "--backup-interval=100ms")...)
+}
