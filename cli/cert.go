@@ -116,7 +116,11 @@ func writeCertAndKey(prefix string, cert, key []byte, force bool) error {
 
 // checkWritable returns an error if the file exists, unless force is set, or if its folder cannot be read.
 func checkWritable(file string, force bool) error {
-	if _, err := os.Lstat(file); !force && !errors.Is(err, os.ErrNotExist) {
+	switch _, err := os.Lstat(file); {
+	case force, errors.Is(err, os.ErrNotExist):
+	case err != nil:
+		return fmt.Errorf("%s cannot be checked: %w", file, safefile.WithoutPath(err))
+	default:
 		return fmt.Errorf("%s exists: choose another name, or replace it with --force", file)
 	}
 	if _, err := os.Stat(filepath.Dir(file)); err != nil {
