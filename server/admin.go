@@ -13,8 +13,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/server/clientport"
 	"limpet/internal/crosssite"
+	"limpet/server/clientport"
 	"limpet/server/datadir"
 )
 

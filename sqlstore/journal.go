@@ -77,7 +77,7 @@ type Journal struct {
 	after    uint64 // Invariant: entries has all updates above this raft index.
 	bytes    int64  // of entries
 	maxBytes int64
-	newBytes int64  // of entries and rows, since grown was last signalled
+	newBytes int64 // of entries and rows, since grown was last signalled
 }
 
 // Journal returns nil unless Config.JournalBytes is set.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"limpet/api/ops"
-	"limpet/internal/crosssite"
 	"limpet/auth"
+	"limpet/internal/crosssite"
 	"limpet/login"
 )
 
