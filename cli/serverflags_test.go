@@ -153,6 +153,7 @@ var forms = []struct {
 	{"backup-include", "/a,/b", func(c server.Config) any { return c.Backup.Include }, []string{"/a", "/b"}},
 	{"snapshot-dir", "/s", func(c server.Config) any { return c.Snapshots.Dir }, "/s"},
 	{"snapshot-name", "s", func(c server.Config) any { return c.Snapshots.Name }, "s"},
+	{"snapshot-format", "etcd", func(c server.Config) any { return c.Snapshots.Format }, "etcd"},
 	{"snapshot-compress", "false", func(c server.Config) any { return c.Snapshots.Compress }, false},
 	{"s3-bucket", "b", func(c server.Config) any { return c.Snapshots.S3.Bucket }, "b"},
 	{"s3-endpoint", "h:1", func(c server.Config) any { return c.Snapshots.S3.Endpoint }, "h:1"},

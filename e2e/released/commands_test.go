@@ -67,7 +67,7 @@ func helpOf(t *testing.T, path string, words ...string) commandHelp {
 }
 
 func (c commandHelp) addOption(line string) {
-	m := optionLine.FindStringSubmatch(line)
+	m := optionLine.FindStringSubmatch(strings.Replace(line, "--dir PLACE", "--dir value", 1))
 	if m == nil {
 		return
 	}

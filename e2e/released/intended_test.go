@@ -12,6 +12,8 @@ var intendedDifferences = map[string]string{
 	"limpet server --experimental-compact-hash-check-time": "the same flag",
 	"limpet snapshot restore --bump-revision":              "the default is auto: a fixed number made a second restore go back in revisions",
 	"limpet restore --bump-revision":                       "the same",
+	"limpet server --cors":                                 "the default * let any web page change keys; a given * works as before",
+	"limpet server --host-whitelist":                       "the same, by DNS rebinding",
 }
 
 // isIntended reports whether a difference is intended.
