@@ -182,14 +182,15 @@ func writeKeys(ctx context.Context, c *cli.Context, from *clientv3.Client) (err 
 	}
 	w := bufio.NewWriterSize(f, 1<<16)
 	keys, rev, err := migrate.Dump(ctx, from, c.String("prefix"), w, progress)
-	if err = errors.Join(err, w.Flush(), f.Sync(), f.Close()); err == nil {
+	if err = errors.Join(err, w.Flush(), f.Sync()); err == nil {
 		err = os.Rename(f.Name(), out)
 	}
 	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
+		return errors.Join(err, f.Close(), os.Remove(f.Name()))
 	}
 	done()
-	if err := safefile.SyncDir(filepath.Dir(out)); err != nil {
+	// On FAT, the new name is that of an empty file until the file is synced again.
+	if err := errors.Join(f.Sync(), f.Close(), safefile.SyncDir(filepath.Dir(out))); err != nil {
 		return err
 	}
 	if c.String("output") == "json" {
