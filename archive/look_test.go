@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"strings"
@@ -132,5 +133,24 @@ func TestNewClusterWarnsOfAnotherBackup(t *testing.T) {
 		if strings.Contains(got, "backup of cluster abc") != isNew || old.members[0].State().Warning != "" {
 			t.Errorf("new %v: got the warnings %q and %q", isNew, got, old.members[0].State().Warning)
 		}
+	}
+}
+
+// TestBackupStaysOnTheRealDisk has a second member whose folder of the same name is on its own card.
+func TestBackupStaysOnTheRealDisk(t *testing.T) {
+	c := newTestCluster(t, 2)
+	c.ship()
+	first, second := c.members[0], c.members[1]
+	second.cfg.Place, second.cfg.FromCluster = &memoryPlace{objects: map[string][]byte{}}, true
+	if err := second.shipAll(); err == nil || !strings.Contains(err.Error(), "does not have the backup of this cluster") {
+		t.Errorf("with the settings of the cluster: got %v, want a refusal", err)
+	}
+	for _, shipping := range []State{{FromCluster: true}, {OnDataDisk: true}} {
+		shipping.Place, shipping.Shipping, shipping.Revision = c.place.String(), true, c.put("a", "1").rev
+		first.cfg.Others = func(context.Context) map[uint64]State { return map[uint64]State{2: shipping} }
+		first.choose(t.Context())
+		check(t, first.attempt(t.Context(), first.lineWriter, 0))
+		c.wantRestore(Target{}, c.state())
+		first.stop()
 	}
 }

@@ -38,6 +38,8 @@ type Config struct {
 	FromCluster bool   // the member has no such settings of its own, and uses those of its cluster
 	IsNew       bool   // the member has started without data
 	OnList      func() // is called after each list of the place, which may be another disk now; may be nil
+	// OnDataDisk reports whether the place is on the disk of the member's data; may be nil.
+	OnDataDisk func() bool
 
 	Store   *sqlstore.Store // has a journal
 	Member  uint64
@@ -76,6 +78,7 @@ type State struct {
 	FullPlace   string // as in Config
 	FromCluster bool   // as in Config
 	CheckedAtMs int64  // when the newest state was last read back and found whole, Unix ms; 0: never
+	OnDataDisk  bool   // as in Config
 }
 
 // hasPlaceOf reports whether two members ship to the same place.
@@ -102,7 +105,7 @@ type Shipper struct {
 	// All updates before safe can be restored. So can all that this member had at safeAt.
 	safe   sqlstore.Cursor
 	safeAt time.Time
-	// shippedByOthers is the revision that another member, which ships now, has reported; 0: none does.
+	// shippedByOthers is the revision that another member ships now, to a place that is no worse; 0: none does.
 	shippedByOthers int64
 	warnings        [warningKinds]string
 
@@ -132,6 +135,7 @@ func (s *Shipper) State() State {
 	defer s.mu.Unlock()
 	st := s.state
 	st.Leading, st.LagRevisions = leading, max(changed.Rev-st.Revision, 0)
+	st.OnDataDisk = s.cfg.OnDataDisk != nil && s.cfg.OnDataDisk()
 	st.Warning = joinWarnings(s.warnings)
 	if !s.safe.Reaches(changed) {
 		st.LagMs = max(time.Since(s.safeAt).Milliseconds(), 1)

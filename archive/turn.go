@@ -21,12 +21,20 @@ var errNotCaughtUp = errors.New("this member cannot catch up with a leader")
 
 // rank is lower for a member that should rather ship.
 func (s State) rank() (n int) {
-	for _, worse := range []bool{s.Isolated, s.Error != "", s.FromCluster, s.Leading, !s.Shipping} {
+	for _, worse := range []bool{s.Isolated, s.Error != "", s.OnDataDisk, s.FromCluster, s.Leading, !s.Shipping} {
 		if n *= 2; worse {
 			n++
 		}
 	}
 	return n
+}
+
+// hasWorsePlace reports whether the member is less likely than another one to see the disk that the operator means.
+func (s State) hasWorsePlace(other State) bool {
+	if s.OnDataDisk != other.OnDataDisk {
+		return s.OnDataDisk
+	}
+	return s.FromCluster && !other.FromCluster
 }
 
 // isTurnOf reports whether a member should ship. Members need not agree on that: if two ship, the only cost is
@@ -62,7 +70,8 @@ func (s *Shipper) choose(ctx context.Context) {
 	asked := time.Now()
 	end, _ := s.journal.End()
 	others := s.cfg.Others(ctx)
-	turn := isTurnOf(s.cfg.Member, s.State(), others)
+	self := s.State()
+	turn := isTurnOf(s.cfg.Member, self, others)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if turn && !s.active {
@@ -83,7 +92,10 @@ func (s *Shipper) choose(ctx context.Context) {
 		if !st.Shipping || st.Isolated || !st.hasPlaceOf(s.state) {
 			continue
 		}
-		s.stale, s.shippedByOthers = true, max(s.shippedByOthers, st.Revision)
+		s.stale = true
+		if !st.hasWorsePlace(self) {
+			s.shippedByOthers = max(s.shippedByOthers, st.Revision)
+		}
 		if turn {
 			continue
 		}

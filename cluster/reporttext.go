@@ -64,6 +64,9 @@ func (m *MemberReport) BackupState() string {
 	if b.Shipping {
 		state += ", shipped by " + m.Name
 	}
+	if b.Shipping && b.OnDataDisk {
+		state += " to the disk of its own data"
+	}
 	if b.SendsBase {
 		state += "; a new base is on its way"
 	}

@@ -84,6 +84,7 @@ type BackupReport struct {
 	FullPlace    string `json:"full_place,omitempty"`
 	FromCluster  bool   `json:"from_cluster,omitempty"`
 	CheckedAtMs  int64  `json:"checked_at_ms,omitempty"`
+	OnDataDisk   bool   `json:"on_data_disk,omitempty"`
 }
 
 // hasPlaceOf reports whether two members ship to the same place.

@@ -166,7 +166,7 @@ func (s *Server) startShipper(ctx context.Context, o Backup, ready <-chan struct
 	shipper := archive.NewShipper(archive.Config{
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
 		FullPlace: backup.FullPlace(o.Place, s.cfg.Snapshots.S3), FromCluster: s.cfg.Backup.Place == "",
-		IsNew: !s.cfg.identity.InCluster(), OnList: checkDisk,
+		IsNew: !s.cfg.identity.InCluster(), OnList: checkDisk, OnDataDisk: s.backup.onDataDisk.Load,
 		Store: s.store, Member: s.dir.Identity().Member(), Cluster: s.clusterID, Leading: s.node.Leading,
 		Alone:   func() bool { return len(s.node.Membership().Boards()) == 1 },
 		CatchUp: s.node.ReadIndex, Others: s.otherBackups, Settings: s.settingsForBackup(o), Logger: s.log,
