@@ -40,6 +40,8 @@ type Config struct {
 	OnList      func() // is called after each list of the place, which may be another disk now; may be nil
 	// OnDataDisk reports whether the place is on the disk of the member's data; may be nil.
 	OnDataDisk func() bool
+	// NeedsKey reports whether the cluster encrypts what it ships to this place; may be nil.
+	NeedsKey func() bool
 
 	Store   *sqlstore.Store // has a journal
 	Member  uint64

@@ -33,6 +33,10 @@ type tip struct {
 
 // list finds the tip in the place, and starts to remove old generations.
 func (w *lineWriter) list(ctx context.Context) error {
+	if w.cfg.Key.tag == 0 && w.cfg.NeedsKey != nil && w.cfg.NeedsKey() {
+		return fmt.Errorf("the backup in %s is encrypted, but this member has no --backup-public-key: give it the key, "+
+			"or another place; to go on without encryption, see limpet backup end --help", w.cfg.Place)
+	}
 	var shipped int64 // must be known before the list begins
 	w.locked(func() { shipped = w.shippedByOthers })
 	found, t, older, err := w.findTip(ctx)

@@ -163,9 +163,14 @@ func (s *Server) startShipper(ctx context.Context, o Backup, ready <-chan struct
 		// Owner: Server; ends when the file system answers. Stop does not wait, since a mount may hang.
 		go s.checkBackupDisk(o.Place)
 	}
+	fullPlace := backup.FullPlace(o.Place, s.cfg.Snapshots.S3)
+	needsKey := func() bool {
+		known := s.node.Membership().Backup
+		return known != nil && known.Place == fullPlace && known.PublicKey != ""
+	}
 	shipper := archive.NewShipper(archive.Config{
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
-		FullPlace: backup.FullPlace(o.Place, s.cfg.Snapshots.S3), FromCluster: s.cfg.Backup.Place == "",
+		FullPlace: fullPlace, FromCluster: s.cfg.Backup.Place == "", NeedsKey: needsKey,
 		IsNew: !s.cfg.identity.InCluster(), OnList: checkDisk, OnDataDisk: s.backup.onDataDisk.Load,
 		Store: s.store, Member: s.dir.Identity().Member(), Cluster: s.clusterID, Leading: s.node.Leading,
 		Alone:   func() bool { return len(s.node.Membership().Boards()) == 1 },

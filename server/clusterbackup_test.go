@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -125,5 +126,27 @@ func TestOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
 	lines, err := archive.Lines(t.Context(), objects)
 	if err != nil || len(lines) != 1 || !lines[0].Summary().Encrypted {
 		t.Errorf("got %v and %v, want one encrypted backup", lines, err)
+	}
+}
+
+func TestMemberWithoutTheKeyShipsNothingInClear(t *testing.T) {
+	_, public, err := archive.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := newConfig(t)
+	cfg.Backup.Place, cfg.Backup.Interval, cfg.Backup.PublicKey = t.TempDir(), minBackupInterval, public
+	m := start(t, cfg)
+	awaitShipped(t, []*member{m}, m.put("a", "1"))
+	testtime.Until(t, "the cluster to remember", func() bool { return m.node.Membership().Backup != nil })
+	m.stop()
+	if err := errors.Join(os.RemoveAll(cfg.Backup.Place), os.Mkdir(cfg.Backup.Place, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	cfg.Backup.PublicKey = ""
+	m = start(t, cfg)
+	testtime.Until(t, "the refusal", func() bool { return strings.Contains(m.backup.state().Error, "no --backup-public-key") })
+	if entries, err := os.ReadDir(cfg.Backup.Place); err != nil || len(entries) > 0 {
+		t.Errorf("the new disk has %v (%v), want nothing", entries, err)
 	}
 }
