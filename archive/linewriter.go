@@ -37,8 +37,9 @@ type lineWriter struct {
 	// fullGeneration is a generation whose folder takes no more names; 0: none.
 	fullGeneration int
 
-	lookedAt     time.Time
-	lookedAtBase bool
+	lookedAt    time.Time
+	looks       int // that had an answer
+	failedLooks int // in a row
 
 	check         *checkRun // nil: none runs
 	lastCheck     checkMark // of this member, also if the place did not take the mark
@@ -56,6 +57,7 @@ func (w *lineWriter) stop() {
 	w.stopBase()
 	w.stopCheck()
 	w.warn(warnCheck, "")
+	w.warn(warnLook, "")
 	w.pruning.stop()
 	w.pruning, w.mustList, w.segment.compressor = nil, true, nil
 }
@@ -83,9 +85,12 @@ func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 	} else if w.base == nil && baseErr == nil {
 		baseErr = w.startBase(ctx)
 	}
-	if w.continues || w.hasBase && w.head.end.Reaches(w.baseNeeds) {
+	switch {
+	case w.isUnreadable():
+		w.locked(func() { w.safe, w.state.Revision = sqlstore.Cursor{}, 0 })
+	case w.continues, w.hasBase && w.head.end.Reaches(w.baseNeeds):
 		w.locked(func() { w.safe, w.safeAt, w.state.Revision = w.head.end, w.sentAt, w.head.end.Rev })
-	} else {
+	default:
 		w.locked(func() { w.safe = sqlstore.Cursor{} })
 	}
 	return baseErr

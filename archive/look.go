@@ -25,20 +25,34 @@ func lookPause(interval time.Duration) time.Duration {
 	return min(lookIntervals*interval, maxLookPause)
 }
 
-// look asks for one object if that is due, and sets mustList unless the place has it. It asks for the base and the
-// head in turn: rules for old objects remove the base first, and an older copy of the place lacks only the head.
+// look asks for one object if that is due, and sets mustList unless it can be read. It asks for three in turn. Rules
+// for old objects remove the first one of the chain first, and move large ones to cold storage. An older copy of the
+// place lacks only the head.
 func (w *lineWriter) look(ctx context.Context) {
 	now := w.cfg.Now()
 	if w.mustList || now.Sub(w.lookedAt).Abs() < lookPause(w.cfg.Interval) {
 		return
 	}
-	w.lookedAt, w.lookedAtBase = now, !w.lookedAtBase
-	o := w.head
-	if w.lookedAtBase && w.hasBase {
-		o = w.baseStart
+	objects := []*object{w.head}
+	if w.hasBase {
+		objects = []*object{w.baseSegment, w.head, w.baseLargest}
 	}
-	w.mustList = w.probe(ctx, o) != nil
+	err := w.probe(ctx, objects[w.looks%len(objects)])
+	w.lookedAt, w.mustList = now, err != nil
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		w.looks++
+		w.failedLooks = 0
+		w.warn(warnLook, "")
+		return
+	}
+	w.failedLooks++ // the next look asks for the same object
+	if w.isUnreadable() {
+		w.warn(warnLook, "the backup cannot be read, so it may not restore: "+err.Error())
+	}
 }
+
+// isUnreadable reports whether the place keeps refusing to return an object that it may well list.
+func (w *lineWriter) isUnreadable() bool { return w.failedLooks >= 2 }
 
 // probe reads the first byte of an object.
 func (w *lineWriter) probe(ctx context.Context, o *object) error {

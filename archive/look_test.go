@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// rest lets the time of two looks pass without a change.
+// rest lets the time of three looks pass without a change.
 func (c *testCluster) rest() {
 	c.Helper()
-	for range 2 {
+	for range 3 {
 		c.now = c.now.Add(lookPause(c.members[0].cfg.Interval))
 		c.ship()
 	}
@@ -26,8 +26,8 @@ func TestOneRequestForEachLook(t *testing.T) {
 	before := c.place.requests
 	c.ship()
 	c.rest()
-	if got, st := c.place.requests-before, c.members[0].State(); got != 2 || st.LagMs != 0 {
-		t.Errorf("got %d requests for two looks, and the state %+v", got, st)
+	if got, st := c.place.requests-before, c.members[0].State(); got != 3 || st.LagMs != 0 {
+		t.Errorf("got %d requests for three looks, and the state %+v", got, st)
 	}
 }
 
@@ -152,5 +152,38 @@ func TestBackupStaysOnTheRealDisk(t *testing.T) {
 		check(t, first.attempt(t.Context(), first.lineWriter, 0))
 		c.wantRestore(Target{}, c.state())
 		first.stop()
+	}
+}
+
+func TestLooksMissNoEndOfTheChain(t *testing.T) {
+	for _, k := range []kind{kindBegin, kindBase, kindChanges} {
+		c := newTestCluster(t, 1)
+		c.put("a", "1")
+		c.ship()
+		c.put("a", "2")
+		c.ship()
+		delete(c.place.objects, c.place.names(k)[0])
+		c.rest()
+		c.wantRestore(Target{}, c.state())
+	}
+}
+
+// TestUnreadablePlaceIsNotUpToDate moves a backup that was checked to cold storage, and back.
+func TestUnreadablePlaceIsNotUpToDate(t *testing.T) {
+	c := newTestCluster(t, 1)
+	m := c.members[0]
+	c.ship()
+	m.cfg.Place = writeOnlyPlace{c.place}
+	c.rest()
+	c.put("a", "1")
+	c.ship()
+	if st := m.State(); st.LagMs == 0 || !strings.Contains(st.Warning, errPlace.Error()) {
+		t.Errorf("got %+v, want a lag and the cause", st)
+	}
+	c.wantRestore(Target{}, c.state())
+	m.cfg.Place = c.place
+	c.rest()
+	if st := m.State(); st.LagMs != 0 || st.Warning != "" {
+		t.Errorf("afterwards: got %+v, want no lag and no warning", st)
 	}
 }

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -24,11 +25,12 @@ type tip struct {
 	folder     folderUse // for the next segment
 	marks      []checkMark
 
-	hasBase   bool            // a base of this generation leads to the head
-	baseNeeds sqlstore.Cursor // it can be restored when the head has reached this
-	baseID    objectID        // of its last object
-	baseStart *object         // its first object
-	continues bool            // the generation before leads to the head
+	hasBase     bool            // a base of this generation leads to the head
+	baseNeeds   sqlstore.Cursor // it can be restored when the head has reached this
+	baseID      objectID        // of its last object
+	baseSegment *object         // that it follows
+	baseLargest *object         // of its objects
+	continues   bool            // the generation before leads to the head
 }
 
 // list finds the tip in the place, and starts to remove old generations.
@@ -178,7 +180,8 @@ func (p *tip) findBase(t tree) (ancestors map[objectID]bool) {
 			continue
 		}
 		if objects, segment := t.base(o); segment != nil && ancestors[segment.id] && (!p.hasBase || p.baseNeeds.Reaches(o.end)) {
-			p.hasBase, p.baseNeeds, p.baseID, p.baseStart = true, o.end, o.id, objects[0]
+			p.hasBase, p.baseNeeds, p.baseID, p.baseSegment = true, o.end, o.id, segment
+			p.baseLargest = slices.MaxFunc(objects, func(a, b *object) int { return cmp.Compare(a.bytes, b.bytes) })
 		}
 	}
 	return ancestors

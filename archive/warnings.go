@@ -10,6 +10,7 @@ type warningKind int
 
 const (
 	warnOtherCluster warningKind = iota
+	warnLook
 	warnCheck
 	warnHistory
 	warnPruning

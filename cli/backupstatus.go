@@ -59,7 +59,7 @@ func showBackupStatus(c *cli.Context) error {
 			st.MonthlyCost.AddLooks(time.Duration(st.IntervalMs) * time.Millisecond)
 		}
 		if n := len(s.Ranges); st.Revision > 0 && (n == 0 || s.Ranges[n-1].To < st.Revision) {
-			return fmt.Errorf("%s has lost objects, and cannot restore revision %d: if this lasts for five minutes, restart %s, which then ships what is missing", place, st.Revision, st.Member)
+			return fmt.Errorf("%s has lost objects, and cannot restore revision %d: if this lasts for ten minutes, restart %s, which then ships what is missing", place, st.Revision, st.Member)
 		}
 		return nil
 	})
