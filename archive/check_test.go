@@ -115,3 +115,30 @@ func TestShippingGoesOnIfThePlaceCannotBeRead(t *testing.T) {
 	}
 	c.wantRestore(Target{}, c.state())
 }
+
+func TestDamagedFilesAndSettingsAreReplaced(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.keys = c.encrypt()
+	m := c.members[0]
+	m.cfg.Settings = func() Settings { return Settings{Name: "board", Token: "secret"} }
+	c.ship()
+	sealed, version, err := Bundle{"/token": {Data: []byte("K10")}}.Seal(m.cfg.Key)
+	check(t, err)
+	settings := &settingsWriter{Shipper: m.Shipper}
+	for range 2 {
+		for name := range c.place.objects {
+			if strings.HasSuffix(name, ".json.age") {
+				c.place.objects[name] = []byte{}
+			}
+		}
+		c.now = c.now.Add(m.cfg.Generation)
+		check(t, m.StoreFiles(t.Context(), sealed, version))
+		check(t, settings.step(t.Context()))
+	}
+	files, _, err := c.line().Files(t.Context(), 0, []string{"/token"})
+	check(t, err)
+	members, problems, err := c.line().Settings(t.Context())
+	if string(files["/token"].Data) != "K10" || err != nil || len(members) != 1 || len(problems) > 0 {
+		t.Errorf("got the files %v, the settings %+v, %q and %v", files, members, problems, err)
+	}
+}

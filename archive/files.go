@@ -61,10 +61,17 @@ func listBundles(ctx context.Context, place backup.Objects, line lineName) (all 
 type storedFiles struct {
 	forgotten atomic.Bool // the place may have lost the bundle
 
-	mu      sync.Mutex // held during StoreFiles, before Shipper.mu
-	version uint64
-	rev     int64
-	at      time.Time
+	mu        sync.Mutex // held during StoreFiles, before Shipper.mu
+	version   uint64
+	rev       int64
+	at        time.Time
+	writtenAt time.Time // when this process last wrote a bundle
+}
+
+// isRewriteDue reports whether files or settings must be written again although the place lists them. Without the
+// recovery key, a member cannot check them. So it replaces them after its start, and once a generation.
+func (s *Shipper) isRewriteDue(writtenAt time.Time) bool {
+	return writtenAt.IsZero() || s.cfg.Now().Sub(writtenAt).Abs() >= s.cfg.Generation
 }
 
 // forgetFiles makes the member look again whether the place has its files and settings, and ship them if not. It
@@ -84,7 +91,7 @@ func (s *Shipper) StoreFiles(ctx context.Context, sealed []byte, version uint64)
 	f, rev := &s.files, s.cfg.Store.Rev()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.forgotten.Swap(false) {
+	if f.forgotten.Swap(false) || s.isRewriteDue(f.writtenAt) {
 		f.at = time.Time{}
 	}
 	if f.at.IsZero() || f.version != version || f.rev != rev && time.Since(f.at) >= listEvery {
@@ -115,7 +122,10 @@ func (s *Shipper) shipBundle(ctx context.Context, sealed []byte, n bundleName) e
 	}
 	own := slices.DeleteFunc(all, func(o bundleName) bool { return o.member != n.member })
 	if len(own) > 0 && own[0].version == n.version {
-		return nil
+		if !s.isRewriteDue(s.files.writtenAt) {
+			return nil
+		}
+		n, own = own[0], own[1:]
 	}
 	if err := s.makeFolder(ctx, filesFolder(line)); err != nil {
 		return err
@@ -123,6 +133,7 @@ func (s *Shipper) shipBundle(ctx context.Context, sealed []byte, n bundleName) e
 	if err := s.write(ctx, n.path(line), sealed); err != nil {
 		return err
 	}
+	s.files.writtenAt = s.cfg.Now()
 	for _, old := range own[min(len(own), keptBundles-1):] {
 		_ = s.cfg.Place.Remove(ctx, old.path(line)) // the pruning of generations reports a place that refuses this
 	}

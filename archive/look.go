@@ -75,7 +75,11 @@ func (w *lineWriter) folderLacks(ctx context.Context, o *object) bool {
 // noteLosses compares a new list of the place, with the objects t, to what the member knew before.
 func (w *lineWriter) noteLosses(found tip, t tree) {
 	isAhead := cmp.Or(found.line.history-w.line.history, found.generation-w.generation) > 0 // another member has shipped
-	if w.head == nil || isAhead {
+	if w.head == nil {
+		return
+	}
+	if isAhead { // or this is a disk that was used for longer
+		w.forgetFiles()
 		return
 	}
 	lostBase := w.hasBase && !found.hasBase && found.head != nil

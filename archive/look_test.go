@@ -187,3 +187,21 @@ func TestUnreadablePlaceIsNotUpToDate(t *testing.T) {
 		t.Errorf("afterwards: got %+v, want no lag and no warning", st)
 	}
 }
+
+func TestDiskThatComesBackGetsTheNewFiles(t *testing.T) {
+	c := newTestCluster(t, 1)
+	for range 2 {
+		c.now = c.now.Add(25 * time.Hour)
+		c.put("a", "1")
+		c.ship()
+	}
+	first := c.place.objects
+	c.place.objects = map[string][]byte{}
+	c.rest()
+	c.members[0].files.forgotten.Store(false)
+	c.place.objects = first
+	c.rest()
+	if !c.members[0].files.forgotten.Load() {
+		t.Error("the member assumes that the first disk has its files")
+	}
+}

@@ -98,9 +98,10 @@ func listSettings(ctx context.Context, place backup.Objects, line lineName) (all
 // settingsWriter keeps the settings of this member in the place. Only one goroutine uses it.
 type settingsWriter struct {
 	*Shipper
-	version uint64
-	path    string    // of that version in the place; empty: it is not known to be there
-	foundAt time.Time // when it was last seen there
+	version   uint64
+	path      string    // of that version in the place; empty: it is not known to be there
+	foundAt   time.Time // when it was last seen there
+	writtenAt time.Time // when this process last wrote settings
 }
 
 // shipSettingsUntilDone ships the settings of this member whenever they have changed, or the place has lost them.
@@ -155,7 +156,7 @@ func (w *settingsWriter) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if w.settingsForgotten.Swap(false) || version != w.version {
+	if w.settingsForgotten.Swap(false) || version != w.version || w.isRewriteDue(w.writtenAt) {
 		w.path = ""
 	}
 	if w.path != "" && w.cfg.Now().Sub(w.foundAt).Abs() < findSettingsEvery {
@@ -195,7 +196,7 @@ func (s Settings) encode(key PublicKey) (content []byte, version uint64, _ error
 	return content, binary.BigEndian.Uint64(sum.Sum(nil)), nil
 }
 
-// ship stores a version, unless it is this member's newest one in the place. It returns its path.
+// ship stores a version, unless it is this member's newest one in the place and was written recently. It returns its path.
 func (w *settingsWriter) ship(ctx context.Context, content []byte, version uint64) (path string, _ error) {
 	line, err := w.newestLine(ctx)
 	if err != nil {
@@ -211,7 +212,10 @@ func (w *settingsWriter) ship(ctx context.Context, content []byte, version uint6
 	}
 	own := slices.DeleteFunc(all, func(o settingsName) bool { return o.member != n.member })
 	if len(own) > 0 && own[0].version == version {
-		return own[0].path(line), nil
+		if !w.isRewriteDue(w.writtenAt) {
+			return own[0].path(line), nil
+		}
+		n, own = own[0], own[1:]
 	}
 	var sealed bytes.Buffer
 	out, err := w.cfg.Key.encrypt(&sealed)
@@ -228,6 +232,7 @@ func (w *settingsWriter) ship(ctx context.Context, content []byte, version uint6
 	if err := w.cfg.Place.Write(ctx, n.path(line), sealed.Bytes()); err != nil {
 		return "", err
 	}
+	w.writtenAt = w.cfg.Now()
 	for _, old := range own[min(len(own), keptSettings-1):] {
 		_ = w.cfg.Place.Remove(ctx, old.path(line)) // the pruning of generations reports a place that refuses this
 	}
