@@ -52,7 +52,11 @@ func showBackupStatus(c *cli.Context) error {
 		return errors.New("no member that answers has a continuous backup: start them with --backup PLACE (docs/continuous-backup.md)")
 	}
 	st := backupStatus{Member: m.Name, BackupReport: m.Backup}
-	err = withLines(c, cmp.Or(c.String("from"), st.Place), report.Cluster+".", func(place string, lines []*archive.Line) error {
+	from := cmp.Or(st.FullPlace, st.Place)
+	if c.IsSet("s3-endpoint") {
+		from = st.Place // this machine may reach the store at another address
+	}
+	err = withLines(c, cmp.Or(c.String("from"), from), report.Cluster+".", func(place string, lines []*archive.Line) error {
 		s := lines[0].Summary()
 		st.Contents, st.MonthlyCost = &s, s.MonthlyCost(time.Now(), time.Duration(st.GenerationMs)*time.Millisecond)
 		if st.MonthlyCost != nil {
