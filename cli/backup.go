@@ -172,8 +172,17 @@ func endBackup(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := server.AdminOf(dir).EndBackup(c.Context); err != nil {
+	admin := server.AdminOf(dir)
+	before, err := admin.Report(c.Context)
+	if err != nil {
 		return err
+	}
+	if err := admin.EndBackup(c.Context); err != nil {
+		return err
+	}
+	if b := before.Backup; b != nil && b.PublicKey != "" {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the cluster has forgotten its public key, too. A member goes on "+
+			"encrypting its snapshots only with --backup-public-key %s\n", printer.Printable(b.PublicKey))
 	}
 	if c.String("output") == "json" {
 		return printer.JSON(c.App.Writer, map[string]bool{"ended": true})
