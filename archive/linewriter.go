@@ -58,6 +58,7 @@ func (w *lineWriter) stop() {
 	w.stopCheck()
 	w.warn(warnCheck, "")
 	w.warn(warnLook, "")
+	w.failedLooks = 0
 	w.pruning.stop()
 	w.pruning, w.mustList, w.segment.compressor = nil, true, nil
 }
