@@ -86,3 +86,17 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 		return nil
 	})
 }
+
+func TestStatusListsTheStoreOfTheMember(t *testing.T) {
+	t.Parallel()
+	s := proc.Start(t, proc.Limpet, proc.Flags(newBucket(t).flags...), proc.Flags(shortInterval))
+	waitChecked(t, s, 0)
+	r := proc.Command{
+		Path: proc.Binary(t, proc.Limpet),
+		Args: []string{"backup", "status", "--endpoints=" + s.ClientURL(), "--s3-access-key=" + accessKey, "--s3-secret-key=" + secretKey},
+		Env:  []string{"HTTPS_PROXY=http://" + proc.FreeAddr(t)}, // a request for another store must not leave this machine
+	}.Run(t)
+	if r.Code != 0 {
+		t.Errorf("got %+v, want success", r)
+	}
+}
