@@ -188,10 +188,10 @@ func (s *Shipper) Run(ctx context.Context) {
 			pause = tick
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 	if s.State().Shipping {
-		if err := w.last(ctx); err != nil {
+		if err := w.last(stopping); err != nil {
 			s.cfg.Logger.Warn("the newest changes are not in the backup yet; another member or the next start ships them", "error", err)
 		}
 	}
