@@ -62,11 +62,12 @@ func TestFaults(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r, c := rand.New(rand.NewPCG(seed, 0)), newTestCluster(t, 3)
 			c.ship()
+			faults := rand.New(rand.NewPCG(seed, 1)) // a check may write its mark while the test goes on
 			c.place.onWrite = func(_ string, data []byte) ([]byte, error) {
-				if r.IntN(4) > 0 {
+				if faults.IntN(4) > 0 {
 					return data, nil
 				}
-				return [][]byte{nil, data, data[:len(data)/2]}[r.IntN(3)], errPlace
+				return [][]byte{nil, data, data[:len(data)/2]}[faults.IntN(3)], errPlace
 			}
 			for range 60 {
 				c.randomFault(r)
