@@ -18,6 +18,9 @@ const (
 	maxSegments = 20000
 )
 
+var errNoOwnSettings = errors.New("a sole member ships only with --backup of its own: " +
+	"give it the flags that limpet backup flags prints, or run limpet backup end")
+
 // lineWriter adds to the line of a cluster. Only the goroutine of Shipper.Run uses it.
 type lineWriter struct {
 	*Shipper
@@ -66,6 +69,11 @@ func (w *lineWriter) stop() {
 // step ships a segment if a change may be maxAge old, and starts a base or a check if one is due. If there is nothing
 // to do, it only looks at the place now and then.
 func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
+	if w.cfg.FromCluster && w.cfg.Alone() { // its data directory may be a copy, whose changes do not belong in the place
+		w.stop()
+		w.locked(func() { w.safe = sqlstore.Cursor{} })
+		return errNoOwnSettings
+	}
 	baseErr := w.checkBase()
 	w.noteFullFolder(baseErr)
 	w.advanceCheck(ctx)

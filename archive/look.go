@@ -97,7 +97,7 @@ func (w *lineWriter) noteLosses(found tip, t tree) {
 // same name. Then the two have different disks there, and this member must not take over. A member that only has
 // the settings of its cluster begins no line in a folder: the path may mean another disk on its board.
 func (w *lineWriter) checkSharedPlace(found tip, shipped int64) error {
-	if found.head == nil && w.cfg.FromCluster && !w.isBucket() && !w.cfg.Alone() {
+	if found.head == nil && w.cfg.FromCluster && !w.isBucket() {
 		return fmt.Errorf("%s does not have the backup of this cluster: mount the same disk on all boards, "+
 			"or give this member --backup to begin anew there", w.cfg.Place)
 	}

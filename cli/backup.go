@@ -52,7 +52,7 @@ func backupCommand() *cli.Command {
 		},
 		&cli.Command{
 			Name: "end", Usage: "make the cluster forget its continuous backup",
-			Description: "A cluster remembers its backup, and members without --backup go on with it. To end it,\n" +
+			Description: "A cluster remembers its backup: it goes on with it, or warns that it has stopped. To end it,\n" +
 				"remove --backup from all members and restart them. Then run this command on one board,\n" +
 				"as root. The place keeps what it has.",
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: endBackup,

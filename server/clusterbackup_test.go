@@ -81,7 +81,8 @@ func TestClusterRemembersItsBackup(t *testing.T) {
 	}
 }
 
-func TestRememberedBackupSurvivesARestart(t *testing.T) {
+// TestSoleMemberWithoutTheSetting may be a copy of a data directory. It must report the backup, and not write to it.
+func TestSoleMemberWithoutTheSetting(t *testing.T) {
 	cfg := newConfig(t)
 	with := cfg
 	with.Backup.Place, with.Backup.Interval = t.TempDir(), time.Second
@@ -89,7 +90,12 @@ func TestRememberedBackupSurvivesARestart(t *testing.T) {
 	testtime.Until(t, "the cluster to remember", func() bool { return m.node.Membership().Backup != nil })
 	m.stop()
 	m = start(t, cfg)
-	awaitShipped(t, []*member{m}, m.put("a", "1"))
+	m.put("a", "1")
+	testtime.Until(t, "the refusal", func() bool { return strings.Contains(m.backup.state().Error, "limpet backup end") })
+	warnings := m.local.Report(t.Context()).BackupWarnings()
+	if st := m.backup.state(); st.Objects > 0 || st.LagMs == 0 || !strings.Contains(warnings[0], "has stopped") {
+		t.Errorf("got %+v and %q, want no object, a lag and a warning", st, warnings)
+	}
 }
 
 func TestKeysForTheBucketOfTheCluster(t *testing.T) {
