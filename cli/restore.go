@@ -155,6 +155,8 @@ func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
 		err = r.restoreMember(line)
 	}
 	switch {
+	case errors.Is(err, archive.ErrNotInBackup) && len(lines) > 1:
+		return fmt.Errorf("%w in cluster %s; choose another one with --cluster:%s", err, line.Cluster(), linesText(lines))
 	case errors.Is(err, archive.ErrNotInBackup):
 		return fmt.Errorf("%w; it has:%s", err, linesText(lines))
 	case err != nil:

@@ -136,10 +136,29 @@ func (r *configRestore) isGiven(flag string) bool {
 		return hasSecret || has("s3-credentials-file")
 	case "s3-credentials-file":
 		return has(flag) || hasSecret
-	case "backup-public-key", "backup-include":
-		return has(flag) || has("backup") && r.doc.Value("backup") == ""
+	case "backup-include":
+		return has(flag) || r.isTrial()
 	}
 	return has(flag)
+}
+
+// isTrial reports whether the operator wants no backup of the restored member.
+func (r *configRestore) isTrial() bool {
+	_, i := r.doc.Find("backup")
+	return (i >= 0 || slices.Contains(r.unset, "backup")) && r.doc.Value("backup") == ""
+}
+
+// leaveOutPlaces keeps a trial from putting its snapshots among those of the real board.
+func (r *configRestore) leaveOutPlaces(flags *oldFlags) {
+	flags.leaveOut("--backup is empty", func(flag string) bool {
+		return flag == "snapshot-dir" || strings.HasPrefix(flag, "s3-")
+	})
+	if r.doc.Value("s3-bucket") == "" && !backup.IsBucket(r.doc.Value("snapshot-dir")) {
+		r.s3Secret = "" // the keys were for the restore only
+		for _, flag := range []string{"s3-access-key", "s3-secret-key-file", "s3-credentials-file"} {
+			r.doc.Unset(flag)
+		}
+	}
 }
 
 // merge adds the settings of a member to the document. old is nil if the backup has none; then publicKey is that of the
@@ -163,6 +182,9 @@ func (r *configRestore) merge(old *archive.Settings, replaces bool, from, public
 	delete(flags.values, "token-file") // writeToken keeps the token beside the configuration file
 	if old != nil && !r.isGiven("s3-secret-key-file") {
 		r.s3Secret = old.S3SecretKey
+	}
+	if r.isTrial() {
+		r.leaveOutPlaces(flags)
 	}
 	if r.s3Secret != "" {
 		flags.values["s3-secret-key-file"] = r.beside("s3-secret-key")

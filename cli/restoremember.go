@@ -32,11 +32,13 @@ func (r *restoreResult) note(text string) { r.SettingsNotes = append(r.SettingsN
 
 // lastLine returns the cluster that this board had last, or nil if that is not clear. Each restore adds a cluster to the
 // place. The last one has both the highest revision and the latest change: a restore that was only tried has just the
-// first, and clocks alone may be wrong.
+// first, and clocks alone may be wrong. A cluster without any change may be a trial, too, and so may one on another
+// board if this board had one.
 func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 	machine := describeThisMachine()
 	var own []*archive.Line
 	clustersWithName := map[string]int{}
+	onThisBoard := map[*archive.Line]bool{}
 	for _, l := range lines {
 		l.Keys = r.keys
 		members, _, _ := l.Settings(r.c.Context) // other clusters may have other keys
@@ -45,6 +47,9 @@ func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 		}
 		for _, s := range members {
 			clustersWithName[s.Name]++
+			if machine.board != "" && s.Board == machine.board {
+				onThisBoard[l] = true
+			}
 		}
 	}
 	// A new card may have another host name. Then all clusters must have had the same member.
@@ -58,7 +63,7 @@ func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 		}
 	}
 	for l, end := range ends {
-		isLast := true
+		isLast := end.To > end.From && (onThisBoard[l] || len(onThisBoard) == 0)
 		for other, otherEnd := range ends {
 			isLast = isLast && (other == l || end.To > otherEnd.To && end.ToTime.After(otherEnd.ToTime))
 		}

@@ -301,3 +301,24 @@ func TestNewCardWithoutSettings(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// TestTrialOfARestore restores a backup beside the real board. The trial must not harm the restore of that board.
+func TestTrialOfARestore(t *testing.T) {
+	t.Parallel()
+	c, p, snapshots := newCard(t), newFolder(t), t.TempDir()
+	c.install("https", p.flags[0], "--backup-public-key="+c.public, "--snapshot-dir="+snapshots)
+	c.must("etcdctl", "put", "a", "1")
+	c.die(p, 1)
+	from := []string{"--from=" + p.folder, "--recovery-key-file=" + c.keyFile}
+	wantResult(t, c.restore(nil, append(from, "--", "--backup=")...), true, "since --backup is empty: snapshot-dir")
+	if config := c.read("config.yaml"); !strings.Contains(config, c.public) || strings.Contains(config, snapshots) {
+		t.Errorf("got the settings:\n%s\nwant the key, and not the folder of snapshots", config)
+	}
+
+	// A trial that ships has the highest revision and the latest time, but no change.
+	must(t, os.RemoveAll(c.dir))
+	wantResult(t, c.restore(nil, append(from, "--revision=1")...), true)
+	c.start()
+	c.die(p, 2)
+	wantResult(t, c.restore(nil, from...), false, "choose one with --cluster")
+}
