@@ -56,7 +56,9 @@ func TestBackupCommands(t *testing.T) {
 	wantRefusal(t, "give its recovery key", restore...)
 	restore = append(restore, "--recovery-key-file", keyFile)
 	wantRefusal(t, "revisions 1 to 2", append(restore, "--revision", "3")...)
-	mustRun(t, restore...)
+	if out := mustRun(t, restore...); !strings.Contains(out, "--backup-public-key="+public) {
+		t.Errorf("the restore does not name the settings of the old cluster's backup:\n%s", out)
+	}
 	wantRefusal(t, "there is a member", restore...)
 	at, _ = runMember(t, restored, withBackup)
 	got, err := connectTo(t, at).Get(t.Context(), "a")

@@ -229,8 +229,14 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	}
 	restoring.Earlier.Backups = append(restoring.Earlier.Backups, line.Place())
 	restored, err := server.Restore(c.Context, r.cfg, restoring, log.Logger)
+	if r.config != nil {
+		restored.OldBackup = nil // the configuration file has what the operator wants
+	}
 	r.result.Restored, r.result.From = &restored, &moment
 	r.checkK3sCertificates()
+	if err == nil && r.config != nil {
+		warnOfMemberSettings(c, r.config.file) // the settings are the newest, but k3s's files may be older
+	}
 	return err
 }
 

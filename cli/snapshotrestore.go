@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -123,6 +125,12 @@ func restoreConfig(c *cli.Context, version string) server.Config {
 func printRestored(w io.Writer, cfg server.Config, r server.Restored) error {
 	_, _ = fmt.Fprintf(w, "%s is now member %s of the new cluster %s, at revision %d\n", cfg.DataDir, r.MemberID, r.ClusterID, r.Revision)
 	printRevisionNotes(w, r.Notes, r.Warnings)
+	if len(r.OldBackup) > 0 {
+		_, _ = io.WriteString(w, "The old cluster had a continuous backup. The new one has none until a member has these settings:\n")
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.OldBackup)) {
+		_, _ = fmt.Fprintf(w, "  --%s=%s\n", name, printer.Printable(r.OldBackup[name]))
+	}
 	_, _ = io.WriteString(w, restartClientsText)
 	if len(r.Members) > 1 {
 		_, err := fmt.Fprintf(w, "Restore the same snapshot with the same --initial-cluster and --initial-cluster-token on %s,\n"+

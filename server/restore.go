@@ -52,6 +52,8 @@ type Restored struct {
 	// Notes and Warnings say how the revision was chosen, and what could make it too low.
 	Notes    []string `json:"revision_notes,omitempty"`
 	Warnings []string `json:"revision_warnings,omitempty"`
+	// OldBackup has the flags of the backup that the old cluster remembered, by their names. The new one has none.
+	OldBackup map[string]string `json:"old_backup,omitempty"`
 }
 
 // Restore makes a data directory from a database. Its next start is a member of a new cluster with all keys, leases, users,
@@ -104,6 +106,8 @@ type restoreRun struct {
 	Restoring
 	log *slog.Logger
 	dir *datadir.Dir // marked for the restore; nil until the revision is chosen
+
+	oldBackup *txn.Backup // that the database remembered; nil: none
 }
 
 func (r *restoreRun) run(ctx context.Context) (Restored, error) {
@@ -139,6 +143,9 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 		return Restored{}, err
 	}
 	out := Restored{ClusterID: id.ClusterID, MemberID: id.MemberID, Revision: rev, Secured: id.Secured}
+	if r.oldBackup != nil {
+		out.OldBackup = backupOfRecord(r.oldBackup).flags()
+	}
 	for _, m := range found.Members {
 		out.Members = append(out.Members, m.Name)
 	}
@@ -253,6 +260,10 @@ func (r *restoreRun) buildState(found *txn.Found, self uint64) (rev int64, err e
 	store, err := sqlstore.Open(sqlstore.Config{Path: r.dir.Database(), Owner: self, TailBytes: -1, Logger: r.log})
 	if err != nil {
 		return 0, err
+	}
+	r.oldBackup, err = txn.StoredBackup(store)
+	if err != nil {
+		return 0, errors.Join(err, store.Close())
 	}
 	rev, err = raftfsm.Restore(raftfsm.Restoration{
 		Config: raftfsm.Config{Dir: r.dir.RaftLog(), MemberID: self, Store: store, MaxLogBytes: r.cfg.MaxLogBytes, Logger: r.log},

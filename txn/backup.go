@@ -1,6 +1,10 @@
 package txn
 
-import "encoding/json"
+import (
+	"encoding/json"
+
+	"limpet/sqlstore"
+)
 
 // Backup has the settings of the cluster's continuous backup. It has no secrets. As a command, it replaces the
 // settings; without a place, it removes them. It needs log entries of format 12 (raftfsm).
@@ -15,6 +19,13 @@ type Backup struct {
 
 // Backup returns the settings of the cluster's backup, or nil if it has none. The caller must not change them.
 func (st *State) Backup() *Backup { return st.backup }
+
+// StoredBackup returns the settings of the backup in the file of a store, or nil if it has none.
+func StoredBackup(store *sqlstore.Store) (*Backup, error) {
+	var st State
+	err := store.Records(recordBackup, st.loadBackup)
+	return st.backup, err
+}
 
 func (st *State) loadBackup(_ string, data []byte) error { return json.Unmarshal(data, &st.backup) }
 
