@@ -119,6 +119,6 @@ func (w *lineWriter) warnOfOtherClusters(ctx context.Context) {
 		return
 	}
 	w.warn(warnOtherCluster, fmt.Sprintf("this cluster is new, but %s has the backup of cluster %s. If you expected that "+
-		"data, stop limpet and restore it (limpet restore --help; in a container, --restore-if-empty). "+
-		"Otherwise, a restart ends this warning", w.cfg.Place, lines[i]))
+		"data, stop limpet, move its data directory and %s of the place away, and restore (limpet restore --help; "+
+		"in a container, --restore-if-empty). Otherwise, a restart ends this warning", w.cfg.Place, lines[i], w.line.folder()))
 }

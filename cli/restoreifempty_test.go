@@ -234,3 +234,24 @@ func TestRestoreIfEmptyIsForASoleMember(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreIfEmptyWarnsOfWhatWouldStopIt(t *testing.T) {
+	m, dir := newSelfRestoring(t), newDataDir(t)
+	public := regexp.MustCompile(`age1\w+`).FindString(mustRun(t, "backup", "key"))
+	otherKey := writeFile(t, "key", mustRun(t, "backup", "key"))
+	plain := m.changes
+	m.changes = append(m.changes, func(c *server.Config) { c.Backup.PublicKey, c.RecoveryKeyFile = public, otherKey })
+	encrypted := m.changes
+	m.run(dir, "", "1")
+	m.changes = plain
+	m.wantNoStart(newDataDir(t), "would go on in clear")
+
+	useMember(t, newDataDir(t), awaitShipped(t), shipTo(m.place))
+	at, _ := runMember(t, dir, encrypted...)
+	status := strings.Join(strings.Fields(mustRun(t, "status", "--endpoints", at)), " ")
+	for _, want := range []string{"does not belong to --backup-public-key", "none of them has replaced all others"} {
+		if !strings.Contains(status, want) {
+			t.Errorf("got %s, want %q", status, want)
+		}
+	}
+}

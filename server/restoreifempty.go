@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/internal/encryption"
 	"limpet/server/datadir"
 	"limpet/textfile"
 )
@@ -88,16 +90,35 @@ func (s *Server) prepareNextRestore(ctx context.Context, place backup.Objects) {
 	if err == nil && keys == nil && s.cfg.Backup.PublicKey != "" {
 		err = errors.New("give the recovery key with --recovery-key-file, or in LIMPET_RECOVERY_KEY")
 	}
+	public, _ := encryption.ParsePublicKey(s.cfg.Backup.PublicKey) // Config.check returns the error
+	if keys != nil && encryption.RecoveryKeys(keys).PublicKey(public.Tag()).Text() != public.Text() {
+		err = errors.New("the recovery key does not belong to --backup-public-key")
+	}
+	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
+	defer cancel()
 	id, _ := datadir.ReadIdentity(s.cfg.DataDir) // a new cluster has none yet
 	if id.RestoredAs != "" && id.InCluster() {
 		_ = os.RemoveAll(s.cfg.restoreFolder()) // a crash may have left it; it only takes space
-		ctx, cancel := context.WithTimeout(ctx, placeTimeout)
-		defer cancel()
 		err = errors.Join(err, archive.NoteSuccessor(ctx, place, id.Cluster()))
+	} else if id.InCluster() {
+		err = errors.Join(err, checkSuccessor(ctx, place))
 	}
 	if err != nil {
 		s.warn("restore if empty", "--restore-if-empty could not restore this member if it lost its data now", "error", err)
 	}
+}
+
+// checkSuccessor returns an error if the place has clusters between which a restore could not choose.
+func checkSuccessor(ctx context.Context, place backup.Objects) error {
+	entries, _ := place.Entries(ctx, "") // the shipper reports a place that fails
+	isOther := func(e backup.Entry) bool { return !strings.HasPrefix(e.Name, "cluster-") }
+	if len(slices.DeleteFunc(entries, isOther)) < 2 {
+		return nil // a list of all objects would delay the start
+	}
+	if _, err := archive.Successor(ctx, place); errors.Is(err, archive.ErrNoSuccessor) {
+		return fmt.Errorf("%w; move the folders cluster-ID of the wrong ones out of the place", err)
+	}
+	return nil
 }
 
 // recoveryKeys returns nil if none was given.
@@ -142,6 +163,9 @@ func (s *Server) restoreFrom(ctx context.Context, place backup.Objects) (err err
 	}
 	if err := datadir.InspectForRestore(s.cfg.DataDir); err != nil {
 		return err
+	}
+	if line.Summary().Encrypted && s.cfg.Backup.PublicKey == "" {
+		return errors.New("the backup is encrypted, and would go on in clear: give --backup-public-key, too")
 	}
 	line.Keys, err = s.cfg.recoveryKeys()
 	if err != nil {
