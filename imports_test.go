@@ -34,7 +34,7 @@ var allowedImports = []importRule{
 	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile"}},
 	{"cli/printer", nil},
 	{"cli/cmdline", nil},
-	{"server", []string{"server/internal/startrev", "internal/crosssite", "server/clientport", "server/datadir", "server/memtune", "api/console", "api/ops", "api/gateway", "api/keyhistory", "api/v2", "api", "archive", "backup", "cluster", "scrub", "raftfsm", "witness/link", "watch", "txn", "login", "auth", "lease", "sqlstore", "wear", "discovery", "peer", "wire", "trust", "certs", "textfile", "migrate"}},
+	{"server", []string{"server/internal/startrev", "internal/crosssite", "server/clientport", "server/datadir", "server/memtune", "api/console", "api/ops", "api/gateway", "api/keyhistory", "api/v2", "api", "archive", "internal/encryption", "backup", "cluster", "scrub", "raftfsm", "witness/link", "watch", "txn", "login", "auth", "lease", "sqlstore", "wear", "discovery", "peer", "wire", "trust", "certs", "textfile", "migrate"}},
 	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore", "safefile"}},
 	{"server/clientport", []string{"wire", "safefile"}},
 	{"server/datadir", []string{"trust", "safefile", "textfile"}},
