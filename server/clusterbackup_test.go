@@ -111,20 +111,25 @@ func TestKeysForTheBucketOfTheCluster(t *testing.T) {
 }
 
 func TestOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
-	cfg := newConfig(t)
-	with := cfg
-	with.Backup.Place, with.Backup.Interval = t.TempDir(), minBackupInterval
-	m := start(t, with)
-	testtime.Until(t, "the cluster to remember", func() bool { return m.node.Membership().Backup != nil })
-	m.stop()
 	_, public, err := archive.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.Backup.PublicKey = public
-	m = start(t, cfg)
-	awaitShipped(t, []*member{m}, m.put("a", "1"))
-	awaitShipped(t, []*member{m}, m.put("a", "2")) // the first one may be in the base, and the summary looks at segments
+	cfgs := threeFounders(t)
+	with := &cfgs[0]
+	with.Backup.Place, with.Backup.Interval = t.TempDir(), minBackupInterval
+	cfgs[1].Backup.PublicKey, cfgs[2].Backup.PublicKey = public, public
+	members := startAll(t, cfgs...)
+	others := members[1:]
+	for _, m := range others {
+		testtime.Until(t, "the settings of the cluster", func() bool { return m.backup.state().FromCluster })
+	}
+	awaitShipped(t, members, members[0].put("a", "0"))
+	members[0].stop()
+	for _, value := range []string{"1", "2"} { // the first one may be in the base, and the summary looks at segments
+		others[0].putAfterElection("a", value)
+		awaitShipped(t, others, others[0].store.Rev())
+	}
 	objects, err := backup.OpenObjects(with.Backup.Place, backup.S3{})
 	if err != nil {
 		t.Fatal(err)

@@ -248,6 +248,7 @@ func TestNewCardFromBucket(t *testing.T) {
 
 	// Keys that are given as settings win.
 	c.must("backup", "send-files")
+	c.must("etcdctl", "put", "a", "1") // a cluster without a change may be a trial
 	c.die(p, 2)
 	ownKeys := []string{"LIMPET_S3_ACCESS_KEY=" + accessKey, "LIMPET_S3_SECRET_KEY=" + secretKey}
 	wantResult(t, c.restore(ownKeys, from...), true, "restored "+c.path("s3-secret-key"))
