@@ -79,6 +79,9 @@ func Successor(ctx context.Context, place backup.Objects) (*Line, error) {
 		if err != nil {
 			return nil, err
 		}
+		if err := checkOlderHistories(ctx, c.line); err != nil {
+			return nil, err
+		}
 		if !c.isUnused() {
 			candidates = append(candidates, c)
 		}
@@ -98,6 +101,26 @@ func Successor(ctx context.Context, place backup.Objects) (*Line, error) {
 		return nil, fmt.Errorf("%s has the backups of the clusters %s, and %w", place, strings.Join(ids, ", "), ErrNoSuccessor)
 	}
 	return successors[0], nil
+}
+
+// checkOlderHistories returns ErrNoSuccessor if another history of the same cluster went on after this one began. Then
+// this one may be that of a copy of the data directory.
+func checkOlderHistories(ctx context.Context, l *Line) error {
+	var began int64 // Unix ms
+	if all := l.objects.sorted(); len(all) > 0 {
+		began = all[0].latest
+	}
+	for history := 1; history < l.name.history; history++ {
+		older := &Line{place: l.place, name: lineName{l.name.cluster, history}, objects: tree{}}
+		if err := older.list(ctx); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(older.objects.sorted(), func(o *object) bool { return o.latest > began }) {
+			return fmt.Errorf("%s has the histories %s and %s of one cluster, and %w",
+				l.place, older.Cluster(), l.Cluster(), ErrNoSuccessor)
+		}
+	}
+	return nil
 }
 
 func readCandidate(ctx context.Context, place backup.Objects, name lineName) (candidate, error) {
