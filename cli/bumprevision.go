@@ -60,25 +60,29 @@ func bumpOf(c *cli.Context) bumpValue { return *c.Generic("bump-revision").(*bum
 
 // restoringOf returns what the flags say about revisions. The places of the installed member are searched for earlier
 // ones.
-func restoringOf(c *cli.Context, database string) (server.Restoring, error) {
+func restoringOf(c *cli.Context, database string) server.Restoring {
 	bump := bumpOf(c)
-	members, err := installedMembers()
-	earlier := &server.Earlier{Auto: bump.auto, Members: members}
+	earlier := &server.Earlier{Auto: bump.auto, Members: installedMembers(c)}
 	earlier.ReadSnapshot = func(place backup.Place, s backup.Snapshot) (int64, error) {
 		return readSnapshotRevision(c, place, s.Name)
 	}
 	return server.Restoring{
 		Database: database, Bump: bump.by, MarkCompacted: c.Bool("mark-compacted"), Earlier: earlier,
-	}, err
+	}
 }
 
-// installedMembers returns the settings of the installed member, if there is one.
-func installedMembers() ([]server.Config, error) {
+// installedMembers returns the settings of the installed member, if there is one. If its file cannot be read, it only
+// warns: the file may have been lost with the data.
+func installedMembers(c *cli.Context) []server.Config {
 	m, err := connect.FindInstalledMember()
-	if m == nil {
-		return nil, err
+	if err != nil {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: the member's places are not searched for later revisions, "+
+			"since its settings cannot be read: %v\n", errors.Unwrap(err))
 	}
-	return []server.Config{m.Config}, nil
+	if m == nil {
+		return nil
+	}
+	return []server.Config{m.Config}
 }
 
 func readSnapshotRevision(c *cli.Context, place backup.Place, name string) (int64, error) {

@@ -193,10 +193,7 @@ func createMember(c *cli.Context, version, database string) (server.Restored, er
 		return server.Restored{}, err
 	}
 	defer log.close()
-	restoring, err := restoringOf(c, database)
-	if err != nil {
-		return server.Restored{}, err
-	}
+	restoring := restoringOf(c, database)
 	progress := printer.NewProgressLine("copying")
 	restoring.Progress = progress.Update
 	made, err := server.Restore(c.Context, newMemberConfig(c, version), restoring, log.Logger)

@@ -87,10 +87,7 @@ func recoverMember(c *cli.Context, r *server.Recovery) error {
 	case !c.Bool("yes-i-lost-quorum") && !confirm(c.App.Writer, "The members that do not answer must never run again with their data.\nData that only they had is lost. Type yes to make a new cluster of this member: "):
 		return errors.New("nothing was changed")
 	}
-	r.Earlier.Members, err = installedMembers()
-	if err != nil {
-		return err
-	}
+	r.Earlier.Members = installedMembers(c)
 	id, rev, err := r.Run()
 	if err != nil {
 		return err

@@ -217,10 +217,7 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 			return err
 		}
 	}
-	restoring, err := restoringOf(c, folder.database())
-	if err != nil {
-		return err
-	}
+	restoring := restoringOf(c, folder.database())
 	progress = printer.NewProgressLine("copying")
 	defer progress.Clear()
 	restoring.Progress = progress.Update

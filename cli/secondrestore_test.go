@@ -209,3 +209,14 @@ func TestSeparateRestoresAgreeOrRefuse(t *testing.T) {
 		t.Errorf("got %+v and %+v, want one cluster above %d", a, b, seen)
 	}
 }
+
+// TestRestoreWithoutTheConfigurationFile has lost the file of the member, too. That must not stop a restore.
+func TestRestoreWithoutTheConfigurationFile(t *testing.T) {
+	cleanEnv(t)
+	snapshot := savedSnapshotFile(t)
+	for _, config := range []string{filepath.Join(t.TempDir(), "missing.yaml"), writeFile(t, "broken.yaml", "a: [")} {
+		t.Setenv("LIMPET_CONFIG_FILE", config)
+		mustRun(t, "snapshot", "restore", "--data-dir", newDataDir(t), snapshot)
+		mustRun(t, "import", "kine", kineFile(t), "--data-dir", newDataDir(t))
+	}
+}

@@ -72,10 +72,7 @@ func restoreCommand(version string) *cli.Command {
 				if !contents.Hashed && !c.Bool("skip-hash-check") {
 					return fmt.Errorf("%s has no hash, so it cannot be checked: give a snapshot of limpet or etcdctl snapshot save; if you trust the file, such as the limpet.db of a stopped member, add --skip-hash-check", title)
 				}
-				restoring, err := restoringOf(c, d.Path)
-				if err != nil {
-					return err
-				}
+				restoring := restoringOf(c, d.Path)
 				searchSnapshotPlaces(c, restoring.Earlier, args[0], title, contents.Revision)
 				progress := printer.NewProgressLine("copying")
 				restoring.Tail, restoring.Progress = d.Tail, progress.Update
