@@ -107,7 +107,8 @@ type Shipper struct {
 	// All updates before safe can be restored. So can all that this member had at safeAt.
 	safe   sqlstore.Cursor
 	safeAt time.Time
-	// shippedByOthers is the revision that another member ships now, to a place that is no worse; 0: none does.
+	// shippedByOthers is the highest revision that the other members that ship have reported; 0: none. Members for
+	// which hasWorsePlace is true do not count.
 	shippedByOthers int64
 	warnings        [warningKinds]string
 
