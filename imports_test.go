@@ -76,6 +76,7 @@ var allowedImports = []importRule{
 	{"sqlstore", []string{"safefile"}},
 	{"internal/encryption", nil},
 	{"internal/snapshotcall", nil},
+	{"internal/invariants", nil},
 	{"safefile", nil},
 	{"textfile", nil},
 	{"systemd", nil},
