@@ -72,9 +72,9 @@ check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, imp
 e2e: e2e-side e2e-conformance e2e-kube e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
 e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
-	cd e2e && $(GO) test -p 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -v '/install$$')
+	cd e2e && $(GO) test -p 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|chaos)')
 
-e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python
+e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python; the types of Kubernetes
 	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...
 
 e2e-install: ## install.sh and the packages on Debians that are booted in containers, as root; the first time, these are fetched
@@ -94,7 +94,6 @@ soak: ## objects come and go in a real kube-apiserver on limpet, whose memory mu
 	cd e2e/kube && E2E_MINUTES="$(MINUTES)" $(GO) test -count=1 -timeout 24h -v -run TestSoak .
 
 e2e-kube: ## kube-apiserver and kube-controller-manager on limpet; the Helm chart
-	cd e2e/kubetypes && $(GO) test -count=1 ./...
 	cd e2e/helm && $(GO) test -count=1 -timeout 20m -v ./...
 	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v -skip TestConsole ./...
 

@@ -122,7 +122,7 @@ func newKine(ctx context.Context, name, binDir string) (*side, error) {
 	if _, err := exec.LookPath("gcc"); err == nil {
 		how, build = "cgo", kineBuildSettings
 	}
-	if err := goBuild(ctx, "kine", s.bin, "github.com/k3s-io/kine", build...); err != nil {
+	if err := goBuild(ctx, "../e2e/k3s", s.bin, "github.com/k3s-io/kine", build...); err != nil {
 		return nil, err
 	}
 	s.version = fmt.Sprintf("%s, sqlite, %s", moduleVersion(s.bin), how)

@@ -11,7 +11,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// These tests cover unknown and invalid values. e2e/kubetypes compares valid ones with Kubernetes' serializers.
+// These tests cover unknown and invalid values. e2e/conformance/kubetypes compares valid ones with
+// Kubernetes' serializers.
 
 func textField(n protowire.Number, s string) []byte { return field(n, []byte(s)) }
 

@@ -201,7 +201,7 @@ func (d *decoder) message(t *messageType, parts []wireValue, depth int) any {
 }
 
 // applyForm does what the MarshalJSON method of Kubernetes' type does. object has the decoded fields, which are
-// listed in customTypes of e2e/kubetypes.
+// listed in customTypes of e2e/conformance/kubetypes.
 func (t *messageType) applyForm(object map[string]any) any {
 	seconds, _ := object["seconds"].(int64)
 	nanos, _ := object["nanos"].(int64)

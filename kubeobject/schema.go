@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-//go:generate go run -C ../e2e/kubetypes . ../../kubeobject/schema.txt
+//go:generate go run -C ../e2e/conformance/kubetypes . ../../../kubeobject/schema.txt
 
 // schemaText describes Kubernetes' built-in types. It has comments and three kinds of lines:
 //

@@ -43,7 +43,7 @@ var sources = map[string]source{
 	"etcd-3.5":                {module: "e2e/etcd35", pkg: "go.etcd.io/etcd/server/v3"},
 	"etcdctl-3.5":             {module: "e2e/etcd35", pkg: "go.etcd.io/etcd/etcdctl/v3"},
 	"helm":                    {module: "e2e/helm", pkg: "helm.sh/helm/v4/cmd/helm"},
-	"kine":                    {module: "bench/kine", pkg: "github.com/k3s-io/kine"}, // without cgo
+	"kine":                    {module: "e2e/k3s", pkg: "github.com/k3s-io/kine"}, // without cgo
 	"kube-apiserver":          {module: "e2e/kube", pkg: "k8s.io/kubernetes/cmd/kube-apiserver", flags: kubeFlags},
 	"kube-controller-manager": {module: "e2e/kube", pkg: "k8s.io/kubernetes/cmd/kube-controller-manager", flags: kubeFlags},
 	"kubectl":                 {module: "e2e/kube", pkg: "k8s.io/kubernetes/cmd/kubectl", flags: kubeFlags},

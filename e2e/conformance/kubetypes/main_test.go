@@ -31,12 +31,12 @@ func check(t *testing.T, err error) {
 }
 
 func TestSchemaIsCurrent(t *testing.T) {
-	committed, err := os.ReadFile("../../kubeobject/schema.txt")
+	committed, err := os.ReadFile("../../../kubeobject/schema.txt")
 	check(t, err)
 	if string(committed) != generate() {
 		t.Error("kubeobject/schema.txt is out of date: run go generate ./kubeobject")
 	}
-	kubeModule, err := os.ReadFile("../kube/go.mod")
+	kubeModule, err := os.ReadFile("../../kube/go.mod")
 	check(t, err)
 	if version := apiModule("Version"); !strings.Contains(string(kubeModule), "k8s.io/api "+version+"\n") {
 		t.Errorf("go.mod has k8s.io/api %s, want the version of e2e/kube", version)
