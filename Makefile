@@ -61,8 +61,9 @@ test-race:
 test-tools:
 	cd tools && $(GO) test ./...
 
-check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, import table
+check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, new lines, import table
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
+	cd tools && $(GO) run ./internal/linecheck
 	GO="$(GO)" sh tools/lint.sh
 	GOARCH=arm GOARM=6 $(GO) build -o /dev/null . # constants must fit into 32 bits
 	$(GO) mod verify >/dev/null
