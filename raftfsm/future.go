@@ -1,29 +1,33 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/hashicorp/raft"
 )
 
-// awaitFuture returns the error of a future, or raft.ErrRaftShutdown when quit is closed: raft
-// leaves some futures without an answer when it shuts down.
-func awaitFuture(quit <-chan struct{}, f raft.Future) error {
-	done := make(chan error, 1)
-	// Owner: this call; ends with the future. If raft was shut down, it may never end.
-	go func() { done <- f.Error() }()
-	select {
-	case err := <-done:
-		return err
-	case <-quit:
-		return raft.ErrRaftShutdown
+// awaitFuture returns the error of a future, or raft.ErrRaftShutdown when ctx ends: raft leaves some futures without
+// an answer when it shuts down. It may be called once for a future.
+//
+// A future has the field ShutdownCh for this purpose, which raft sets only in its own futures. Their types are not
+// exported, so reflection sets it. A goroutine that waited in place of the caller would never end.
+func awaitFuture(ctx context.Context, f raft.Future) error {
+	if v := reflect.ValueOf(f); v.Kind() == reflect.Pointer { // other futures have their error already
+		quit := make(chan struct{})
+		defer context.AfterFunc(ctx, func() { close(quit) })()
+		v.Elem().FieldByName("ShutdownCh").Set(reflect.ValueOf(quit))
 	}
+	return f.Error()
 }
 
-// fromRaftError returns the error of this package for an error of a future.
+// fromRaftError returns the error of this package for the result of a future.
 func fromRaftError(err error) error {
 	switch {
+	case err == nil:
+		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return ErrNotLeader // the entry is in no log
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrAbortedByRestore):

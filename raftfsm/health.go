@@ -45,10 +45,10 @@ func (n *Node) CheckRaftLoop(ctx context.Context) error {
 	if asked == nil {
 		asked = make(chan struct{})
 		n.loopCheck = asked
-		// Owner: Node; ends with raft's answer. The answer itself does not matter, only that there
+		// Owner: Node; ends with raft's answer, or with the Node. The answer itself does not matter, only that there
 		// is one.
 		go func() {
-			_ = n.raft.VerifyLeader().Error()
+			_ = awaitFuture(n.ctx, n.raft.VerifyLeader())
 			n.loopCheckMu.Lock()
 			n.loopCheck = nil
 			n.loopCheckMu.Unlock()

@@ -60,7 +60,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 func (n *Node) applyFirstEntry(term uint64) error {
 	for {
 		head := entryHead{format: n.entryFormat(), member: n.cfg.MemberID, time: time.Now().UnixMilli()}
-		err := awaitFuture(n.ctx.Done(), n.raft.Apply(appendSum(appendHead(nil, head)), 0))
+		err := awaitFuture(n.ctx, n.raft.Apply(appendSum(appendHead(nil, head)), 0))
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || n.raft.CurrentTerm() != term {
 			return err
 		}
@@ -162,7 +162,7 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	quit, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
-	err := awaitFuture(quit.Done(), n.raft.LeadershipTransferToServer(id, raft.ServerAddress(id)))
+	err := awaitFuture(quit, n.raft.LeadershipTransferToServer(id, raft.ServerAddress(id)))
 	if errors.Is(err, raft.ErrRaftShutdown) && ctx.Err() != nil {
 		return ctx.Err()
 	}

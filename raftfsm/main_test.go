@@ -20,12 +20,8 @@ import (
 	"limpet/testtime"
 )
 
-// TestMain checks that no goroutine is left, with one exception: raft does not answer the futures
-// of entries that its FSM goroutine has not taken when it shuts down, and nothing else ends the
-// wait for one (see awaitFuture).
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
-}
+// TestMain checks that no goroutine is left.
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // member is a node and its store, in one folder.
 type member struct {

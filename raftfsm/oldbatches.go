@@ -14,7 +14,7 @@ const checkInterval = 50 * time.Millisecond
 func (p *proposer) startCheckerLocked() {
 	if !p.checkerRuns && !p.closed && len(p.queue)+len(p.retries) > 0 {
 		p.checkerRuns = true
-		// Owner: the proposer; ends when nothing has been pending for a while, or with quit.
+		// Owner: the proposer; ends when nothing has been pending for a while, or with ctx.
 		p.wg.Go(p.checkBatches)
 	}
 }
@@ -29,7 +29,7 @@ func (p *proposer) checkBatches() {
 	for idle := 0; idle < idleTicks; idle++ {
 		select {
 		case <-ticker.C:
-		case <-p.quit:
+		case <-p.ctx.Done():
 			return
 		}
 		p.mu.Lock()
@@ -66,9 +66,9 @@ func (p *proposer) checkLocked() (late, unsent []*proposal) {
 		if b.future != nil && !b.awaited && age >= checkInterval {
 			b.awaited = true
 			future := b.future
-			// Owner: the proposer; ends with the future, or with quit.
+			// Owner: the proposer; ends with the future, or with ctx.
 			p.wg.Go(func() {
-				if err := awaitFuture(p.quit, future); err != nil {
+				if err := awaitFuture(p.ctx, future); err != nil {
 					p.handleFailure(b, err)
 				}
 			})

@@ -1,10 +1,6 @@
 package raftfsm
 
-import (
-	"context"
-
-	"github.com/hashicorp/raft"
-)
+import "context"
 
 // Peers makes limpet's own calls to other members. Its methods return when ctx ends.
 type Peers interface {
@@ -44,22 +40,17 @@ func (n *Node) Accept(ctx context.Context, term uint64, entry []byte) error {
 	case <-quit.Done():
 		return ErrNotLeader
 	}
-	future := &acceptedEntry{ApplyFuture: n.raft.Apply(entry, 0), slots: n.acceptedEntries}
-	if err := awaitFuture(quit.Done(), future); err != nil {
+	future, done := n.raft.Apply(entry, 0), make(chan error, 1)
+	// Owner: Node; ends with the future, or with the Node. The entry keeps its place also if the caller gives up.
+	go func() {
+		err := awaitFuture(n.ctx, future)
+		<-n.acceptedEntries
+		done <- err
+	}()
+	select {
+	case err := <-done:
 		return fromRaftError(err)
+	case <-quit.Done():
+		return ErrStopped
 	}
-	return nil
-}
-
-// acceptedEntry is the future of another member's entry. When raft has finished with the entry, a
-// place in slots becomes free.
-type acceptedEntry struct {
-	raft.ApplyFuture
-	slots chan struct{}
-}
-
-// Error implements raft.Future. It must be called once.
-func (l *acceptedEntry) Error() error {
-	defer func() { <-l.slots }()
-	return l.ApplyFuture.Error()
 }

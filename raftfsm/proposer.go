@@ -109,17 +109,19 @@ type proposer struct {
 	checkerRuns bool              // the goroutine of checkBatches runs
 	closed      bool
 
-	quit chan struct{}
-	wg   sync.WaitGroup
+	ctx    context.Context // ends when the proposer is closed
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 }
 
 func newProposer(member uint64, maxSize int, timeout time.Duration) *proposer {
-	return &proposer{
+	p := &proposer{
 		member: member, maxSize: maxSize, timeout: timeout,
 		nextNumber: firstBatchNumber(),
 		pending:    make(map[uint64]*batch),
-		quit:       make(chan struct{}),
 	}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	return p
 }
 
 // firstBatchNumber returns the number of a process's first batch. It is random because entries of
@@ -436,7 +438,7 @@ func (p *proposer) close() {
 	}
 	clear(p.pending)
 	p.mu.Unlock()
-	close(p.quit)
+	p.cancel()
 	for _, pr := range waiting {
 		pr.fail(ErrStopped)
 	}

@@ -89,25 +89,16 @@ func (n *Node) AddServer(id uint64, voter bool) error {
 	if m := ms.Member(id); m != nil && m.Witness {
 		address = witnessAddress(serverID(id))
 	}
-	return configurationError(awaitFuture(n.ctx.Done(), add(serverID(id), address, 0, changeTimeout)))
+	return fromRaftError(awaitFuture(n.ctx, add(serverID(id), address, 0, changeTimeout)))
 }
 
 // RemoveServer removes a member from raft's configuration.
 func (n *Node) RemoveServer(id uint64) error {
-	err := configurationError(awaitFuture(n.ctx.Done(), n.raft.RemoveServer(serverID(id), 0, changeTimeout)))
+	err := fromRaftError(awaitFuture(n.ctx, n.raft.RemoveServer(serverID(id), 0, changeTimeout)))
 	if err == nil {
 		n.transport.peer(serverID(id)).setRemoved(true)
 	}
 	return err
-}
-
-// configurationError returns the error of this package for the result of a change of raft's
-// configuration.
-func configurationError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fromRaftError(err)
 }
 
 // isVoter reports whether this member has a vote.

@@ -72,7 +72,7 @@ func (n *Node) trimWhenDue() {
 		case <-n.trimDue:
 		}
 		began := time.Now()
-		err := awaitFuture(n.ctx.Done(), n.raft.Snapshot())
+		err := awaitFuture(n.ctx, n.raft.Snapshot())
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			n.bytesAtTrimRequest.Store(-n.cfg.MaxLogBytes) // nothing is applied yet, so the next write must request it again
 			continue
