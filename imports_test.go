@@ -77,6 +77,8 @@ var allowedImports = []importRule{
 	{"internal/encryption", nil},
 	{"internal/snapshotcall", nil},
 	{"internal/invariants", nil},
+	{"internal/fileutil", nil},
+	{"internal/wait", nil},
 	{"safefile", nil},
 	{"textfile", nil},
 	{"systemd", nil},

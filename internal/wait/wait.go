@@ -1,0 +1,61 @@
+// Package wait answers: how does a goroutine wait for a time or a connection until it is stopped, and how is it woken?
+// The argument done is a channel that is closed to stop it, such as ctx.Done().
+package wait
+
+import (
+	"errors"
+	"net"
+	"time"
+)
+
+// Sleep waits for d. It returns false if done is closed before.
+func Sleep(done <-chan struct{}, d time.Duration) bool { return For(done, time.After(d)) }
+
+// For waits for a value from c, such as the next tick. It returns false if done is closed before.
+func For[T any](done <-chan struct{}, c <-chan T) bool {
+	select {
+	case <-done:
+		return false
+	case <-c:
+		return true
+	}
+}
+
+// Signal wakes the goroutine that receives from c, which has room for one signal. It never blocks.
+func Signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// IsClosed reports whether c is closed. Nothing may be sent on c.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// Accept passes each connection of l to handle, which must not block. To end it, close done and then l: it returns nil.
+// It pauses after an error, since the process may be out of file descriptors for a moment. It returns the error instead
+// if l is closed, or if retry returns false. retry may be nil.
+func Accept(
+	done <-chan struct{}, l net.Listener, pause time.Duration, retry func(error) bool, handle func(net.Conn),
+) error {
+	for {
+		c, err := l.Accept()
+		switch {
+		case err == nil:
+			handle(c)
+		case IsClosed(done):
+			return nil
+		case errors.Is(err, net.ErrClosed), retry != nil && !retry(err):
+			return err
+		case !Sleep(done, pause):
+			return nil
+		}
+	}
+}
