@@ -92,7 +92,7 @@ func (c *comparison) Rebuild(ctx context.Context, member, from uint64) error {
 // Alarm implements scrub.Members.
 func (c *comparison) Alarm(ctx context.Context, members []uint64) error {
 	for _, id := range members {
-		if _, err := c.server.node.Propose(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT}); err != nil {
+		if err := c.server.raiseAlarm(ctx, id, pb.AlarmType_CORRUPT); err != nil {
 			return fmt.Errorf("raise the alarm CORRUPT: %w", err)
 		}
 	}
@@ -170,7 +170,7 @@ func (c *comparison) runRebuilds(ctx context.Context) {
 		case from = <-c.rebuildFrom:
 		}
 		need := uint64(s.store.Stats().FileBytes)
-		if dir, free, _ := s.disks.nearlyFullAfter(need); dir != "" {
+		if dir, free, _ := s.disks.NearlyFull(need); dir != "" {
 			s.log.Error("this member has other data than most, or cannot read its own, and no space for theirs: make room", "folder", dir, "free", free, "need", need)
 			continue
 		}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -325,48 +324,5 @@ func TestValidate(t *testing.T) {
 				t.Errorf("Validate:\n got %q\nwant %q", got, c.want)
 			}
 		})
-	}
-}
-
-// TestParseRetention checks which values --auto-compaction-retention accepts in each mode.
-func TestParseRetention(t *testing.T) {
-	bad := func(s, want string) string {
-		return fmt.Sprintf("--auto-compaction-retention is %q, want %s", s, want)
-	}
-	const hours, revisions = "hours, or a duration such as 30m", "a number of revisions to keep"
-	for _, c := range []struct {
-		mode, text string
-		want       retention
-		err        string
-	}{
-		{"periodic", "0", retention{}, ""},
-		{"periodic", "1", retention{period: time.Hour}, ""},
-		{"", "24", retention{period: 24 * time.Hour}, ""},
-		{"periodic", "30m", retention{period: 30 * time.Minute}, ""},
-		{"periodic", "1h30m", retention{period: 90 * time.Minute}, ""},
-		{"periodic", "0s", retention{}, ""},
-		{"periodic", "-1", retention{}, bad("-1", hours)},
-		{"periodic", "-1m", retention{}, bad("-1m", hours)},
-		{"periodic", "", retention{}, bad("", hours)},
-		{"periodic", "1.5", retention{}, bad("1.5", hours)},
-		// More hours than a duration holds: 292 years.
-		{"periodic", "9000000000000000000", retention{}, bad("9000000000000000000", hours)},
-		{"periodic", "3000000", retention{}, bad("3000000", hours)},
-		{"revision", "0", retention{}, ""},
-		{"revision", "1000", retention{revisions: 1000}, ""},
-		{"revision", "-1", retention{}, bad("-1", revisions)},
-		{"revision", "1h", retention{}, bad("1h", revisions)},
-		{"revision", "", retention{}, bad("", revisions)},
-		{"revision", "99999999999999999999", retention{}, bad("99999999999999999999", revisions)},
-		{"daily", "1", retention{}, `unknown auto-compaction-mode "daily": --auto-compaction-mode is periodic or revision`},
-	} {
-		got, err := parseRetention(c.mode, c.text)
-		text := ""
-		if err != nil {
-			text = err.Error()
-		}
-		if got != c.want || text != c.err {
-			t.Errorf("parseRetention(%q, %q):\n got %+v, %q\nwant %+v, %q", c.mode, c.text, got, text, c.want, c.err)
-		}
 	}
 }

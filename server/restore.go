@@ -16,6 +16,7 @@ import (
 	"limpet/cluster"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/diskspace"
 	"limpet/server/internal/startrev"
 	"limpet/sqlstore"
 	"limpet/trust"
@@ -166,7 +167,7 @@ func (r *restoreRun) saveAutoTLSSecret() error {
 // retryError adds to an error that the same command can run again, and whether the disk is full: SQLite does not always say
 // that.
 func (r *restoreRun) retryError(err error) error {
-	if free, ferr := freeBytes(r.dir.Path()); ferr == nil && free < minSpare {
+	if free, ferr := freeBytes(r.dir.Path()); ferr == nil && free < diskspace.MinSpare {
 		return fmt.Errorf("%w: the disk of %s is full; make room, and run the same again", err, r.dir.Path())
 	}
 	return fmt.Errorf("%w; run the same again", err)

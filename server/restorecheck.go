@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/server/datadir"
+	"limpet/server/internal/diskspace"
 	"limpet/sqlstore"
 )
 
@@ -105,8 +106,10 @@ func checkSource(ctx context.Context, r Restoring, dir string) (rev int64, _ err
 	if err != nil {
 		return p.Rev, nil // writing to the disk will return the error
 	}
-	if free += datadir.UnfinishedBytes(dir); free < p.Bytes+minSpare {
-		return 0, fmt.Errorf("the disk of %s has %d bytes free, and the database needs %d: make room, or give another --data-dir", dir, free, p.Bytes+minSpare)
+	free += datadir.UnfinishedBytes(dir)
+	if need := p.Bytes + diskspace.MinSpare; free < need {
+		return 0, fmt.Errorf("the disk of %s has %d bytes free, and the database needs %d: "+
+			"make room, or give another --data-dir", dir, free, need)
 	}
 	return p.Rev, nil
 }

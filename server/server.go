@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sys/unix"
 
 	"limpet/api"
 	"limpet/api/console"
@@ -28,6 +29,8 @@ import (
 	"limpet/raftfsm"
 	"limpet/server/clientport"
 	"limpet/server/datadir"
+	"limpet/server/internal/diskspace"
+	"limpet/server/internal/liveness"
 	"limpet/server/memtune"
 	"limpet/sqlstore"
 	"limpet/watch"
@@ -43,7 +46,7 @@ type Server struct {
 	// The parts of a member, in the order in which Start opens them.
 	login     *login.Authenticator
 	dir       *datadir.Dir
-	disks     *diskSpace
+	disks     *diskspace.Monitor
 	tokens    *datadir.TokenStore // nil: the member has no token
 	gossip    *discovery.Gossip   // nil: the member does not gossip
 	beacon    *discovery.Beacon   // nil: there is none
@@ -63,7 +66,7 @@ type Server struct {
 	metrics    *ops.Metrics
 	wear       *wear.Meter
 	health     *ops.Health
-	progress   *progressCheck
+	progress   *liveness.Checker
 	comparison *comparison
 
 	peerListeners []net.Listener
@@ -239,11 +242,12 @@ func (s *Server) openDir(context.Context) (err error) {
 	if instead != "" {
 		s.log.Warn("--wal-dir has no effect: the raft log stays where it was at the first start of this member", "folder", instead)
 	}
-	s.disks = newDiskSpace(s.dir.Disks()...)
-	if s.cfg.statfs != nil {
-		s.disks.statfs = s.cfg.statfs
+	statfs := s.cfg.statfs
+	if statfs == nil {
+		statfs = unix.Statfs
 	}
-	s.disks.adjustReserves(s.log, false) // the rest of the start writes to the disks
+	s.disks = diskspace.New(s.dir.Disks(), statfs, s.log)
+	s.disks.AdjustReserves(false) // the rest of the start writes to the disks
 	return s.storeTokens()
 }
 
@@ -331,7 +335,7 @@ func (s *Server) Failed() <-chan error { return s.failed }
 
 // Alive returns nil while the member makes progress, else an error that says what does not. It must be called
 // repeatedly by one goroutine.
-func (s *Server) Alive(ctx context.Context) error { return s.progress.check(ctx) }
+func (s *Server) Alive(ctx context.Context) error { return s.progress.Check(ctx) }
 
 // Reload reads the files of TLS again. If one cannot be read, the member keeps using the earlier content, and
 // Reload returns an error.

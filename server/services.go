@@ -18,6 +18,8 @@ import (
 	"limpet/cluster"
 	"limpet/lease"
 	"limpet/raftfsm"
+	"limpet/server/internal/autocompact"
+	"limpet/server/internal/liveness"
 	"limpet/server/memtune"
 	"limpet/sqlstore"
 	"limpet/txn"
@@ -40,13 +42,13 @@ func (s *Server) openState(start *cluster.Start) (err error) {
 		return err
 	}
 	observe := s.metrics.StoreObserver()
-	observe.Failed = s.disks.noteChange
+	observe.Failed = s.disks.NoteChange
 	observe.WALWritten, observe.Checkpointed = s.wearOf(wear.Database), s.wearOf(wear.Checkpoints)
 	s.store, err = sqlstore.Open(sqlstore.Config{Path: s.dir.Database(), Owner: self, JournalBytes: s.cfg.Backup.journalBytes(), Logger: s.log, Observe: observe})
 	if err != nil {
 		return err
 	}
-	s.disks.noteChange() // there may be no reserve yet
+	s.disks.NoteChange() // there may be no reserve yet
 	st := s.store.Stats()
 	s.log.Debug("opened the database", "revision", s.store.Rev(), "keys", st.Keys, "bytes", st.FileBytes, "took", time.Since(began))
 	s.hub = watch.NewHub(s.store)
@@ -74,7 +76,7 @@ func (s *Server) openState(start *cluster.Start) (err error) {
 // onCommit is called with applied changes.
 func (s *Server) onCommit(commits []*sqlstore.Commit) {
 	s.hub.Notify(commits)
-	s.disks.noteChange()
+	s.disks.NoteChange()
 }
 
 // onDatabaseReplaced is called when the leader's database has replaced that of this member.
@@ -88,7 +90,7 @@ func (s *Server) onDatabaseReplaced() {
 
 // onEffects is called with changes that are not in the keys of v3.
 func (s *Server) onEffects(e txn.Effects) {
-	s.disks.noteChange() // above all, for keys of v2
+	s.disks.NoteChange() // above all, for keys of v2
 	for _, l := range e.Leases {
 		if l.Revoked {
 			s.lessor.Revoked(l.ID)
@@ -160,7 +162,7 @@ func (s *Server) buildServices() error {
 		Learner: func() bool { self := s.node.Membership().Self; return self != nil && self.Learner }, Disk: s.diskErr, Read: s.healthRead,
 		Logger: s.log, Metrics: s.metrics,
 	}
-	s.progress = &progressCheck{now: time.Now, checkRaft: s.node.CheckRaftLoop, progress: s.node.LocalProgress, diskErr: s.diskErr}
+	s.progress = &liveness.Checker{CheckRaft: s.node.CheckRaftLoop, Progress: s.node.LocalProgress, DiskErr: s.diskErr}
 	s.console = s.newConsole()
 	s.buildGRPC()
 	if !s.cfg.Gateway {
@@ -222,10 +224,11 @@ func (s *Server) runBackground() error {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
-	retention, _ := parseRetention(s.cfg.AutoCompactionMode, s.cfg.AutoCompactionRetention) // Config.check returns the error
-	compactor := &autoCompactor{
-		retention: retention, revision: s.store.Rev, isLeading: s.node.Leading, log: s.log,
-		compact: func(ctx context.Context, rev int64) error {
+	// Config.check returns the error.
+	retention, _ := autocompact.ParseRetention(s.cfg.AutoCompactionMode, s.cfg.AutoCompactionRetention)
+	compactor := &autocompact.Compactor{
+		Retention: retention, Revision: s.store.Rev, IsLeading: s.node.Leading, Logger: s.log,
+		Compact: func(ctx context.Context, rev int64) error {
 			_, err := s.node.Propose(ctx, &pb.CompactionRequest{Revision: rev})
 			if errors.Is(err, txn.ErrCompacted) {
 				return nil
@@ -236,9 +239,12 @@ func (s *Server) runBackground() error {
 	// Owner: Server, for all of them; each ends when Stop cancels ctx.
 	s.wg.Go(func() { s.lessor.Run(ctx) })
 	s.wg.Go(func() { s.streams.Run(ctx) })
-	s.wg.Go(func() { compactor.run(ctx) })
+	s.wg.Go(func() { compactor.Run(ctx) })
 	s.wg.Go(func() { memtune.Run(ctx) })
-	s.wg.Go(func() { s.watchDiskSpace(ctx) })
+	raise := func(ctx context.Context) error {
+		return s.raiseAlarm(ctx, s.dir.Identity().Member(), pb.AlarmType_NOSPACE)
+	}
+	s.wg.Go(func() { s.disks.Run(ctx, s.hasSpaceAlarm, raise) })
 	s.wg.Go(func() { s.local.Run(ctx) })
 	s.wg.Go(func() { s.local.Probe(ctx) })
 	s.wg.Go(func() { s.local.CallWitness(ctx) })
@@ -262,4 +268,15 @@ func (s *Server) runBackground() error {
 		})
 	}
 	return s.startBackup(ctx)
+}
+
+// hasSpaceAlarm reports whether this member has raised the alarm NOSPACE.
+func (s *Server) hasSpaceAlarm() bool {
+	return slices.Contains(s.node.Alarms(), txn.Alarm{Member: s.dir.Identity().Member(), Type: pb.AlarmType_NOSPACE})
+}
+
+// raiseAlarm raises an alarm in the name of a member.
+func (s *Server) raiseAlarm(ctx context.Context, member uint64, alarm pb.AlarmType) error {
+	_, err := s.node.Propose(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: alarm})
+	return err
 }

@@ -2,6 +2,10 @@ package server
 
 import (
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -9,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/sys/unix"
 
+	"limpet/server/datadir"
 	"limpet/testtime"
 )
 
@@ -25,7 +30,7 @@ func TestDiskNearlyFull(t *testing.T) {
 	m := start(t, cfg)
 	ops := pb.NewMaintenanceClient(m.conn)
 	m.put("k", "v")
-	if m.hasAlarm(pb.AlarmType_NOSPACE) {
+	if m.hasSpaceAlarm() {
 		t.Fatal("there is an alarm although the disk has space")
 	}
 	put := func() error {
@@ -57,30 +62,69 @@ func TestDiskNearlyFull(t *testing.T) {
 	}
 }
 
-// TestNearlyFull checks how much free space counts as nearly full, depending on the size of the disk.
-func TestNearlyFull(t *testing.T) {
-	const mib = 1 << 20
-	for _, c := range []struct {
-		total, free uint64
-		want        bool
-	}{
-		{51 * mib, 9 * mib, false},
-		{51 * mib, 7 * mib, true},
-		{1 << 30, 22 * mib, false},
-		{1 << 30, 20 * mib, true},
-		{32 << 30, 65 * mib, false},
-		{32 << 30, 63 * mib, true},
-	} {
-		p := newDiskSpace("/gone", "/d")
-		p.statfs = func(dir string, st *unix.Statfs_t) error {
-			if dir == "/gone" {
-				return unix.ENOENT
-			}
-			*st = unix.Statfs_t{Bsize: 1024, Blocks: c.total / 1024, Bavail: c.free / 1024}
-			return nil
+// TestFullDisk checks that keys can be deleted and compacted on a disk that other programs have filled,
+// before and after a restart. Writes work again once there is space.
+func TestFullDisk(t *testing.T) {
+	disk := t.TempDir()
+	if err := unix.Mount("limpet-test", disk, "tmpfs", 0, "size=80m"); err != nil {
+		t.Skip("this test mounts a small tmpfs, which takes root: ", err)
+	}
+	t.Cleanup(func() {
+		if err := unix.Unmount(disk, 0); err != nil {
+			t.Error(err)
 		}
-		if dir, _, _ := p.nearlyFull(); (dir == "/d") != c.want {
-			t.Errorf("%d of %d MiB free: got %q, want nearly full: %v", c.free/mib, c.total/mib, dir, c.want)
-		}
+	})
+	cfg := newConfig(t)
+	cfg.DataDir = filepath.Join(disk, "data")
+	m := start(t, cfg)
+	for i := range 200 {
+		m.put(fmt.Sprintf("k%03d", i), strings.Repeat("v", 50<<10))
+	}
+	m.stop()
+	others := filepath.Join(disk, "others")
+	fillDisk(t, others)
+
+	m = start(t, cfg)
+	testtime.Until(t, "the alarm NOSPACE", func() bool {
+		_, err := m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: []byte("v")})
+		return errors.Is(rpctypes.Error(err), rpctypes.ErrNoSpace)
+	})
+	resp, err := m.kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+	if err != nil || resp.Deleted < 200 {
+		t.Fatalf("delete on a full disk: %v, %v", resp, err)
+	}
+	if _, err := m.kv.Compact(t.Context(), &pb.CompactionRequest{Revision: resp.Header.Revision, Physical: true}); err != nil {
+		t.Fatalf("compact on a full disk: %v", err)
+	}
+	m.stop()
+
+	m = start(t, cfg)
+	if err := os.Remove(others); err != nil {
+		t.Fatal(err)
+	}
+	disarm := &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: m.dir.Identity().Member(), Alarm: pb.AlarmType_NOSPACE}
+	if _, err := pb.NewMaintenanceClient(m.conn).Alarm(t.Context(), disarm); err != nil {
+		t.Fatal(err)
+	}
+	m.put("k", "v")
+	testtime.Until(t, "the reserve to be created again", func() bool {
+		info, err := os.Stat(filepath.Join(cfg.DataDir, datadir.DatabaseFile+".reserve"))
+		return err == nil && info.Size() == 16<<20
+	})
+}
+
+// fillDisk writes a file until its disk is full.
+func fillDisk(t *testing.T, path string) {
+	t.Helper()
+	f, err := os.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = f.Close() }()
+	for block := make([]byte, 4096); err == nil; {
+		_, err = f.Write(block)
+	}
+	if !errors.Is(err, unix.ENOSPC) {
+		t.Fatal(err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"limpet/certs"
 	"limpet/cluster"
 	"limpet/server/clientport"
+	"limpet/server/internal/autocompact"
 )
 
 const (
@@ -59,7 +60,7 @@ func (c *Config) check() error {
 		c.checkURLs, c.checkLimits, c.checkInitialCluster, c.checkDiscovery, c.checkJoining, c.checkHTTP, c.checkConsole, c.checkTLS, c.checkBackups,
 		c.checkRestoreIfEmpty,
 		func() error {
-			_, err := parseRetention(c.AutoCompactionMode, c.AutoCompactionRetention)
+			_, err := autocompact.ParseRetention(c.AutoCompactionMode, c.AutoCompactionRetention)
 			return err
 		},
 	} {

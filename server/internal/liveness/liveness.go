@@ -1,4 +1,5 @@
-package server
+// Package liveness answers: does a member make progress, or should its process be restarted?
+package liveness
 
 import (
 	"context"
@@ -12,13 +13,12 @@ import (
 // before it writes changes, and a card may take as long again to write them.
 const maxIdle = 30 * time.Second
 
-// progressCheck finds out whether a member makes progress. Only one goroutine may use it.
-type progressCheck struct {
-	now       func() time.Time
-	checkRaft func(context.Context) error // returns nil if raft's loop answers
-	progress  func() raftfsm.LocalProgress
-	// diskErr returns why the disk cannot be written. The member tries again by itself, and a restart would not help.
-	diskErr func() error
+// Checker compares the positions of a member between its checks. Only one goroutine may use it.
+type Checker struct {
+	CheckRaft func(context.Context) error // returns nil if raft's loop answers
+	Progress  func() raftfsm.LocalProgress
+	// DiskErr returns why the disk cannot be written. The member tries again by itself, and a restart would not help.
+	DiskErr func() error
 
 	applying, flushing workStage
 	received           uint64 // bytes of the leader's database, at the last check
@@ -43,20 +43,20 @@ func (w *workStage) idleFor(done, last uint64, now time.Time) time.Duration {
 // reset starts to count anew, if the stage had to wait for something else.
 func (w *workStage) reset(now time.Time) { w.since = now }
 
-// check returns nil while the member makes progress, else an error that says what does not.
-func (p *progressCheck) check(ctx context.Context) error {
-	v, now := p.progress(), p.now()
-	applying := p.applying.idleFor(v.Applied, v.Committed, now)
-	flushing := p.flushing.idleFor(v.Durable, v.Applied, now)
-	receiving := v.Adopting || v.Received != p.received
-	p.received = v.Received
+// Check returns nil while the member makes progress, else an error that says what does not.
+func (c *Checker) Check(ctx context.Context) error {
+	v, now := c.Progress(), time.Now()
+	applying := c.applying.idleFor(v.Applied, v.Committed, now)
+	flushing := c.flushing.idleFor(v.Durable, v.Applied, now)
+	receiving := v.Adopting || v.Received != c.received
+	c.received = v.Received
 	// While raft's loop receives the leader's database, or waits for the disk, it does nothing else.
-	if receiving || p.diskErr() != nil {
-		p.applying.reset(now)
-		p.flushing.reset(now)
+	if receiving || c.DiskErr() != nil {
+		c.applying.reset(now)
+		c.flushing.reset(now)
 		return nil
 	}
-	if err := p.checkRaft(ctx); err != nil {
+	if err := c.CheckRaft(ctx); err != nil {
 		return err
 	}
 	switch {

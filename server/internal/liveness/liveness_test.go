@@ -1,9 +1,10 @@
-package server
+package liveness
 
 import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"limpet/raftfsm"
@@ -46,21 +47,22 @@ func TestProgressCheck(t *testing.T) {
 		"an image that is no longer received": {{progress: raftfsm.LocalProgress{Committed: 9, Received: 1}, raftErr: hangs, ok: true},
 			{sinceLast: age, progress: raftfsm.LocalProgress{Committed: 9, Received: 1}, raftErr: hangs}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			var now progressStep
-			at := time.Unix(1000, 0)
-			p := &progressCheck{
-				now:       func() time.Time { return at },
-				checkRaft: func(context.Context) error { return now.raftErr },
-				progress:  func() raftfsm.LocalProgress { return now.progress },
-				diskErr:   func() error { return now.diskErr },
-			}
-			for i, step := range steps {
-				now, at = step, at.Add(step.sinceLast)
-				if err := p.check(t.Context()); (err == nil) != step.ok {
-					t.Errorf("check %d: got %v, want success: %v", i, err, step.ok)
-				}
-			}
-		})
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { checkSteps(t, steps) }) })
+	}
+}
+
+func checkSteps(t *testing.T, steps []progressStep) {
+	var now progressStep
+	c := &Checker{
+		CheckRaft: func(context.Context) error { return now.raftErr },
+		Progress:  func() raftfsm.LocalProgress { return now.progress },
+		DiskErr:   func() error { return now.diskErr },
+	}
+	for i, step := range steps {
+		now = step
+		time.Sleep(step.sinceLast)
+		if err := c.Check(t.Context()); (err == nil) != step.ok {
+			t.Errorf("check %d: got %v, want success: %v", i, err, step.ok)
+		}
 	}
 }

@@ -1,0 +1,115 @@
+// Package diskspace answers: is a disk of the member nearly full, and how can keys still be deleted when it is full?
+package diskspace
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// A part of each disk stays free, since deletions and compaction write, too: one in spareShare, within limits.
+	// MinSpare is enough for a segment of the raft log, and for SQLite's WAL between two checkpoints.
+	spareShare = 50
+	MinSpare   = 8 << 20
+	maxSpare   = 64 << 20
+	// checkPause is the shortest pause between two checks of the disks.
+	checkPause = 250 * time.Millisecond
+)
+
+// Monitor checks the free space on the disks of a member after it has written. Without changes it does not wake up.
+type Monitor struct {
+	dirs    []string // one on each disk
+	statfs  func(dir string, st *unix.Statfs_t) error
+	log     *slog.Logger
+	changed chan struct{} // holds one: the member has written since the last check, or could not
+}
+
+// New returns a monitor for the disks of dirs. statfs is unix.Statfs, except in tests.
+func New(dirs []string, statfs func(string, *unix.Statfs_t) error, log *slog.Logger) *Monitor {
+	return &Monitor{dirs: dirs, statfs: statfs, log: log, changed: make(chan struct{}, 1)}
+}
+
+// measure returns how many bytes are free on the disk of dir, and how many must stay free.
+func (m *Monitor) measure(dir string) (free, spare uint64, err error) {
+	var st unix.Statfs_t
+	if err := m.statfs(dir, &st); err != nil {
+		return 0, 0, err
+	}
+	block := uint64(st.Bsize)
+	return st.Bavail * block, min(max(st.Blocks*block/spareShare, MinSpare), maxSpare), nil
+}
+
+// AdjustReserves releases the reserves of full disks. With mayAllocate, it allocates them again where there is space.
+func (m *Monitor) AdjustReserves(mayAllocate bool) {
+	for _, dir := range m.dirs {
+		free, spare, err := m.measure(dir)
+		if err != nil {
+			continue // writing to the disk will return the error
+		}
+		released, err := reserveIn(dir).adjust(free, spare, mayAllocate)
+		switch {
+		case err != nil:
+			m.log.Debug("the reserve of disk space stays as it is", "folder", dir, "error", err)
+		case released:
+			m.log.Warn("the disk is full: its reserve is now free for deletions and compaction",
+				"folder", dir, "free", free, "reserve", reserveBytes)
+		}
+	}
+}
+
+// NoteChange is called when the member has written, or could not. It does not block.
+func (m *Monitor) NoteChange() {
+	select {
+	case m.changed <- struct{}{}:
+	default:
+	}
+}
+
+// NearlyFull returns the folder of a disk that would have less free space than must stay free, after so many more
+// bytes were written to it. A reserve that was released does not count as free. If there is no such disk, dir is empty.
+func (m *Monitor) NearlyFull(bytes uint64) (dir string, free, spare uint64) {
+	for _, dir := range m.dirs {
+		free, spare, err := m.measure(dir)
+		if err != nil {
+			continue
+		}
+		if reserveIn(dir).isReleased() {
+			free -= min(free, reserveBytes)
+		}
+		if free < spare+bytes {
+			return dir, free, spare
+		}
+	}
+	return "", 0, 0
+}
+
+// Run calls raise while a disk is nearly full and isRaised returns false, until ctx ends. The alarm must come before
+// the disk is full: then neither the log nor the database could be written, and so nothing could be deleted.
+func (m *Monitor) Run(ctx context.Context, isRaised func() bool, raise func(context.Context) error) {
+	pause := time.NewTicker(checkPause)
+	defer pause.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.changed:
+		}
+		m.AdjustReserves(true)
+		if dir, free, spare := m.NearlyFull(0); dir != "" && !isRaised() {
+			m.log.Error("the disk is nearly full: what adds is refused in the whole cluster (alarm NOSPACE). "+
+				"Free space, or delete and compact, then: etcdctl alarm disarm",
+				"folder", dir, "free", free, "kept", spare)
+			if err := raise(ctx); err != nil && ctx.Err() == nil {
+				m.log.Warn("the alarm NOSPACE could not be raised; trying again after the next change", "error", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-pause.C:
+		}
+	}
+}
