@@ -169,7 +169,7 @@ func (c *comparison) runRebuilds(ctx context.Context) {
 			return
 		case from = <-c.rebuildFrom:
 		}
-		need := uint64(s.store.Stats().FileBytes)
+		need := s.store.Stats().FileBytes
 		if dir, free, _ := s.disks.NearlyFull(need); dir != "" {
 			s.log.Error("this member has other data than most, or cannot read its own, and no space for theirs: make room", "folder", dir, "free", free, "need", need)
 			continue

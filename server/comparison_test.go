@@ -12,8 +12,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/sys/unix"
 
+	"limpet/internal/fileutil"
 	"limpet/scrub"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
@@ -122,9 +122,8 @@ func TestTwoMembersDiffer(t *testing.T) {
 func TestNoSpaceForARebuild(t *testing.T) {
 	var logged strings.Builder
 	cfg := newConfig(t)
-	cfg.statfs = func(_ string, st *unix.Statfs_t) error {
-		*st = unix.Statfs_t{Bsize: 4096, Blocks: (1 << 30) / 4096, Bavail: (22 << 20) / 4096} // 2 MiB more than must stay free
-		return nil
+	cfg.spaceOf = func(string) (fileutil.Space, error) {
+		return fileutil.Space{Total: 1 << 30, Free: 22 << 20}, nil // 2 MiB more than must stay free
 	}
 	m := start(t, cfg)
 	m.put("k", strings.Repeat("x", 1<<20))

@@ -4,11 +4,10 @@ import (
 	"net"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"limpet/api"
 	"limpet/backup"
 	"limpet/certs"
+	"limpet/internal/fileutil"
 	"limpet/login"
 )
 
@@ -118,9 +117,9 @@ type Config struct {
 	Doing *Doing
 
 	// Tests set these.
-	resolver    *net.Resolver                             // of SRV records and hosts; nil: the system's
-	answerBytes int64                                     // memory that large answers share; 0: a part of the process's memory
-	statfs      func(dir string, st *unix.Statfs_t) error // nil: unix.Statfs
+	resolver    *net.Resolver                            // of SRV records and hosts; nil: the system's
+	answerBytes int64                                    // memory that large answers share; 0: a part of the process's memory
+	spaceOf     func(dir string) (fileutil.Space, error) // nil: fileutil.SpaceOf
 }
 
 // SideTLS has the settings of TLS for one side: clients, or other members.

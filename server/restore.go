@@ -14,9 +14,9 @@ import (
 	"strings"
 
 	"limpet/cluster"
+	"limpet/internal/fileutil"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
-	"limpet/server/internal/diskspace"
 	"limpet/server/internal/startrev"
 	"limpet/sqlstore"
 	"limpet/trust"
@@ -167,7 +167,7 @@ func (r *restoreRun) saveAutoTLSSecret() error {
 // retryError adds to an error that the same command can run again, and whether the disk is full: SQLite does not always say
 // that.
 func (r *restoreRun) retryError(err error) error {
-	if free, ferr := freeBytes(r.dir.Path()); ferr == nil && free < diskspace.MinSpare {
+	if free, ferr := freeBytes(r.dir.Path()); ferr == nil && free < fileutil.MinSpare {
 		return fmt.Errorf("%w: the disk of %s is full; make room, and run the same again", err, r.dir.Path())
 	}
 	return fmt.Errorf("%w; run the same again", err)
@@ -190,33 +190,17 @@ func (r *restoreRun) readDatabase(ctx context.Context, out io.Writer) (hash []by
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()
-	h := sha256.New()
 	info, err := in.Stat()
-	if err == nil {
-		total := info.Size() - r.Tail
-		_, err = io.CopyN(io.MultiWriter(out, h), &progressReader{ctx: ctx, in: in, total: total, report: r.Progress}, total)
+	if err != nil {
+		return nil, err
+	}
+	h, total := sha256.New(), info.Size()-r.Tail
+	copied := &fileutil.ProgressWriter{W: io.MultiWriter(out, h)}
+	err = fileutil.Copy(ctx, copied, io.LimitReader(in, total), total, r.Progress)
+	if err == nil && copied.Done < total {
+		err = io.EOF // the file has become shorter
 	}
 	return h.Sum(nil), err
-}
-
-// progressReader reports how much was read. It returns an error once ctx has ended.
-type progressReader struct {
-	ctx         context.Context
-	in          io.Reader
-	done, total int64
-	report      func(done, total int64) // may be nil
-}
-
-// Read implements io.Reader.
-func (r *progressReader) Read(b []byte) (int, error) {
-	if err := r.ctx.Err(); err != nil {
-		return 0, err
-	}
-	n, err := r.in.Read(b)
-	if r.done += int64(n); r.report != nil {
-		r.report(r.done, r.total)
-	}
-	return n, err
 }
 
 // newCluster returns the new cluster with its members, and the ID of this one. If there are several members, all IDs are derived

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/fileutil"
 	"limpet/server/datadir"
-	"limpet/server/internal/diskspace"
 	"limpet/sqlstore"
 )
 
@@ -36,7 +36,7 @@ func MayMake(path string) error {
 	}
 	for {
 		err := unix.Access(folder, unix.W_OK|unix.X_OK)
-		if parent := filepath.Dir(folder); errors.Is(err, unix.ENOENT) && parent != folder {
+		if parent := filepath.Dir(folder); errors.Is(err, os.ErrNotExist) && parent != folder {
 			folder = parent
 			continue
 		}
@@ -107,7 +107,7 @@ func checkSource(ctx context.Context, r Restoring, dir string) (rev int64, _ err
 		return p.Rev, nil // writing to the disk will return the error
 	}
 	free += datadir.UnfinishedBytes(dir)
-	if need := p.Bytes + diskspace.MinSpare; free < need {
+	if need := p.Bytes + fileutil.MinSpare; free < need {
 		return 0, fmt.Errorf("the disk of %s has %d bytes free, and the database needs %d: "+
 			"make room, or give another --data-dir", dir, free, need)
 	}
@@ -117,11 +117,10 @@ func checkSource(ctx context.Context, r Restoring, dir string) (rev int64, _ err
 // freeBytes returns the free space on the disk of a folder, which may not exist yet.
 func freeBytes(dir string) (int64, error) {
 	for folder := dir; ; folder = filepath.Dir(folder) {
-		var st unix.Statfs_t
-		err := unix.Statfs(folder, &st)
-		if errors.Is(err, unix.ENOENT) && folder != filepath.Dir(folder) {
+		space, err := fileutil.SpaceOf(folder)
+		if errors.Is(err, os.ErrNotExist) && folder != filepath.Dir(folder) {
 			continue
 		}
-		return int64(st.Bavail) * int64(st.Bsize), err
+		return space.Free, err
 	}
 }

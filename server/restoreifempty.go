@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/internal/encryption"
+	"limpet/internal/fileutil"
 	"limpet/server/datadir"
 	"limpet/textfile"
 )
@@ -190,7 +190,7 @@ func lockEmptyFolder(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
+	if fileutil.TryLock(lock) != nil {
 		return nil, errors.Join(fmt.Errorf("another limpet restores in %s; stop that one first", path), lock.Close())
 	}
 	names, err := lock.Readdirnames(0)

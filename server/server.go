@@ -14,7 +14,6 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft"
-	"golang.org/x/sys/unix"
 
 	"limpet/api"
 	"limpet/api/console"
@@ -23,6 +22,7 @@ import (
 	"limpet/certs"
 	"limpet/cluster"
 	"limpet/discovery"
+	"limpet/internal/fileutil"
 	"limpet/lease"
 	"limpet/login"
 	"limpet/peer"
@@ -242,11 +242,11 @@ func (s *Server) openDir(context.Context) (err error) {
 	if instead != "" {
 		s.log.Warn("--wal-dir has no effect: the raft log stays where it was at the first start of this member", "folder", instead)
 	}
-	statfs := s.cfg.statfs
-	if statfs == nil {
-		statfs = unix.Statfs
+	spaceOf := s.cfg.spaceOf
+	if spaceOf == nil {
+		spaceOf = fileutil.SpaceOf
 	}
-	s.disks = diskspace.New(s.dir.Disks(), statfs, s.log)
+	s.disks = diskspace.New(s.dir.Disks(), spaceOf, s.log)
 	s.disks.AdjustReserves(false) // the rest of the start writes to the disks
 	return s.storeTokens()
 }

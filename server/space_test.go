@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/fileutil"
 	"limpet/server/datadir"
 	"limpet/testtime"
 )
@@ -20,12 +21,11 @@ import (
 // TestDiskNearlyFull checks that a member refuses puts if its disk is nearly full, but still deletes and
 // compacts. Puts work again when there is space and the alarm is disarmed.
 func TestDiskNearlyFull(t *testing.T) {
-	var free atomic.Uint64
+	var free atomic.Int64
 	free.Store(1 << 30)
 	cfg := newConfig(t)
-	cfg.statfs = func(_ string, st *unix.Statfs_t) error {
-		*st = unix.Statfs_t{Bsize: 4096, Blocks: (1 << 30) / 4096, Bavail: free.Load() / 4096}
-		return nil
+	cfg.spaceOf = func(string) (fileutil.Space, error) {
+		return fileutil.Space{Total: 1 << 30, Free: free.Load()}, nil
 	}
 	m := start(t, cfg)
 	ops := pb.NewMaintenanceClient(m.conn)

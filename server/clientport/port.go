@@ -4,12 +4,13 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"io"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"limpet/internal/wait"
 
 	"golang.org/x/sys/unix"
 )
@@ -86,22 +87,10 @@ func (p *Port) Close() {
 }
 
 func (p *Port) accept(l *Listener) {
-	for {
-		c, err := l.Accept()
-		if err != nil {
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			select {
-			case <-p.closing:
-				return
-			case <-time.After(acceptPause):
-			}
-			continue
-		}
+	_ = wait.Accept(p.closing, l, acceptPause, nil, func(c net.Conn) { // it fails only if l is closed
 		// Owner: the port; ends when the protocol is known, after HelloTimeout, or with Close.
 		p.wg.Go(func() { p.route(c, l) })
-	}
+	})
 }
 
 // route reads from c until its protocol is known, and hands it to the server of the protocol.
@@ -192,10 +181,8 @@ func setAckTimeout(c net.Conn, timeout time.Duration) {
 func (p *Port) addUndecided(c net.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	select {
-	case <-p.closing:
+	if wait.IsClosed(p.closing) {
 		return false
-	default:
 	}
 	p.undecided[c] = struct{}{}
 	return true

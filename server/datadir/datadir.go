@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"syscall"
 
+	"limpet/internal/fileutil"
 	"limpet/safefile"
 )
 
@@ -144,7 +144,7 @@ func lockDir(path string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the data directory %s is not writable: %w", path, safefile.WithoutPath(err))
 	}
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := fileutil.TryLock(lock); err != nil {
 		_ = lock.Close()
 		return nil, fmt.Errorf("the data directory %s is in use by another limpet; stop that one first", path)
 	}

@@ -8,6 +8,8 @@ import (
 	"math"
 	"strconv"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 // Retention says how much history is kept: that of a period, or a number of revisions. The zero value keeps all.
@@ -42,7 +44,8 @@ func ParseRetention(mode, s string) (Retention, error) {
 		}
 		return Retention{period: d}, nil
 	}
-	return Retention{}, fmt.Errorf("unknown auto-compaction-mode %q: --auto-compaction-mode is periodic or revision", mode)
+	return Retention{},
+		fmt.Errorf("unknown auto-compaction-mode %q: --auto-compaction-mode is periodic or revision", mode)
 }
 
 // Compactor proposes compactions while this member leads, by etcd's rules. In mode periodic it notes the revision ten
@@ -75,11 +78,11 @@ func (c *Compactor) runPeriodic(ctx context.Context) {
 	interval := max(min(c.Retention.period, time.Hour)/samplesPerPeriod, time.Millisecond)
 	retained := int(c.Retention.period/interval) + 1
 	samples := []int64{c.Revision()}
-	last, since, wait := int64(0), time.Now(), c.Retention.period
-	for c.sleep(ctx, interval) {
+	last, since, pause := int64(0), time.Now(), c.Retention.period
+	for wait.Sleep(ctx.Done(), interval) {
 		// samples[0] is the revision of one period ago.
-		if rev := samples[0]; time.Since(since) >= wait && rev != last && c.compactTo(ctx, rev) {
-			last, since, wait = rev, time.Now(), min(c.Retention.period, time.Hour)
+		if rev := samples[0]; time.Since(since) >= pause && rev != last && c.compactTo(ctx, rev) {
+			last, since, pause = rev, time.Now(), min(c.Retention.period, time.Hour)
 		}
 		samples = append(samples, c.Revision())
 		if len(samples) > retained {
@@ -90,20 +93,10 @@ func (c *Compactor) runPeriodic(ctx context.Context) {
 
 func (c *Compactor) runByRevision(ctx context.Context) {
 	last := int64(0)
-	for c.sleep(ctx, revisionInterval) {
+	for wait.Sleep(ctx.Done(), revisionInterval) {
 		if rev := c.Revision() - c.Retention.revisions; rev > 0 && rev != last && c.compactTo(ctx, rev) {
 			last = rev
 		}
-	}
-}
-
-// sleep returns false if ctx has ended.
-func (c *Compactor) sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 

@@ -272,7 +272,8 @@ func TestParseRetention(t *testing.T) {
 		{"revision", "1h", Retention{}, bad("1h", revisions)},
 		{"revision", "", Retention{}, bad("", revisions)},
 		{"revision", "99999999999999999999", Retention{}, bad("99999999999999999999", revisions)},
-		{"daily", "1", Retention{}, `unknown auto-compaction-mode "daily": --auto-compaction-mode is periodic or revision`},
+		{"daily", "1", Retention{},
+			`unknown auto-compaction-mode "daily": --auto-compaction-mode is periodic or revision`},
 	} {
 		got, err := ParseRetention(c.mode, c.text)
 		text := ""

@@ -6,81 +6,60 @@ import (
 	"log/slog"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"limpet/internal/fileutil"
+	"limpet/internal/wait"
 )
 
-const (
-	// A part of each disk stays free, since deletions and compaction write, too: one in spareShare, within limits.
-	// MinSpare is enough for a segment of the raft log, and for SQLite's WAL between two checkpoints.
-	spareShare = 50
-	MinSpare   = 8 << 20
-	maxSpare   = 64 << 20
-	// checkPause is the shortest pause between two checks of the disks.
-	checkPause = 250 * time.Millisecond
-)
+// checkPause is the shortest pause between two checks of the disks.
+const checkPause = 250 * time.Millisecond
 
 // Monitor checks the free space on the disks of a member after it has written. Without changes it does not wake up.
 type Monitor struct {
 	dirs    []string // one on each disk
-	statfs  func(dir string, st *unix.Statfs_t) error
+	spaceOf func(dir string) (fileutil.Space, error)
 	log     *slog.Logger
 	changed chan struct{} // holds one: the member has written since the last check, or could not
 }
 
-// New returns a monitor for the disks of dirs. statfs is unix.Statfs, except in tests.
-func New(dirs []string, statfs func(string, *unix.Statfs_t) error, log *slog.Logger) *Monitor {
-	return &Monitor{dirs: dirs, statfs: statfs, log: log, changed: make(chan struct{}, 1)}
-}
-
-// measure returns how many bytes are free on the disk of dir, and how many must stay free.
-func (m *Monitor) measure(dir string) (free, spare uint64, err error) {
-	var st unix.Statfs_t
-	if err := m.statfs(dir, &st); err != nil {
-		return 0, 0, err
-	}
-	block := uint64(st.Bsize)
-	return st.Bavail * block, min(max(st.Blocks*block/spareShare, MinSpare), maxSpare), nil
+// New returns a monitor for the disks of dirs. spaceOf is fileutil.SpaceOf, except in tests.
+func New(dirs []string, spaceOf func(string) (fileutil.Space, error), log *slog.Logger) *Monitor {
+	return &Monitor{dirs: dirs, spaceOf: spaceOf, log: log, changed: make(chan struct{}, 1)}
 }
 
 // AdjustReserves releases the reserves of full disks. With mayAllocate, it allocates them again where there is space.
 func (m *Monitor) AdjustReserves(mayAllocate bool) {
 	for _, dir := range m.dirs {
-		free, spare, err := m.measure(dir)
+		space, err := m.spaceOf(dir)
 		if err != nil {
 			continue // writing to the disk will return the error
 		}
-		released, err := reserveIn(dir).adjust(free, spare, mayAllocate)
+		released, err := reserveIn(dir).adjust(space.Free, space.Spare(), mayAllocate)
 		switch {
 		case err != nil:
 			m.log.Debug("the reserve of disk space stays as it is", "folder", dir, "error", err)
 		case released:
 			m.log.Warn("the disk is full: its reserve is now free for deletions and compaction",
-				"folder", dir, "free", free, "reserve", reserveBytes)
+				"folder", dir, "free", space.Free, "reserve", reserveBytes)
 		}
 	}
 }
 
 // NoteChange is called when the member has written, or could not. It does not block.
-func (m *Monitor) NoteChange() {
-	select {
-	case m.changed <- struct{}{}:
-	default:
-	}
-}
+func (m *Monitor) NoteChange() { wait.Signal(m.changed) }
 
 // NearlyFull returns the folder of a disk that would have less free space than must stay free, after so many more
 // bytes were written to it. A reserve that was released does not count as free. If there is no such disk, dir is empty.
-func (m *Monitor) NearlyFull(bytes uint64) (dir string, free, spare uint64) {
+func (m *Monitor) NearlyFull(bytes int64) (dir string, free, spare int64) {
 	for _, dir := range m.dirs {
-		free, spare, err := m.measure(dir)
+		space, err := m.spaceOf(dir)
 		if err != nil {
 			continue
 		}
 		if reserveIn(dir).isReleased() {
-			free -= min(free, reserveBytes)
+			space.Free -= min(space.Free, reserveBytes)
 		}
-		if free < spare+bytes {
-			return dir, free, spare
+		if space.Free < space.Spare()+bytes {
+			return dir, space.Free, space.Spare()
 		}
 	}
 	return "", 0, 0
@@ -91,12 +70,7 @@ func (m *Monitor) NearlyFull(bytes uint64) (dir string, free, spare uint64) {
 func (m *Monitor) Run(ctx context.Context, isRaised func() bool, raise func(context.Context) error) {
 	pause := time.NewTicker(checkPause)
 	defer pause.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-m.changed:
-		}
+	for wait.For(ctx.Done(), m.changed) {
 		m.AdjustReserves(true)
 		if dir, free, spare := m.NearlyFull(0); dir != "" && !isRaised() {
 			m.log.Error("the disk is nearly full: what adds is refused in the whole cluster (alarm NOSPACE). "+
@@ -106,10 +80,8 @@ func (m *Monitor) Run(ctx context.Context, isRaised func() bool, raise func(cont
 				m.log.Warn("the alarm NOSPACE could not be raised; trying again after the next change", "error", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx.Done(), pause.C) {
 			return
-		case <-pause.C:
 		}
 	}
 }

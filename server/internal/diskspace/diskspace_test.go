@@ -5,14 +5,14 @@ import (
 	"os"
 	"testing"
 
-	"golang.org/x/sys/unix"
+	"limpet/internal/fileutil"
 )
 
 // TestNearlyFull checks how much free space counts as nearly full, depending on the size of the disk.
 func TestNearlyFull(t *testing.T) {
 	const mib = 1 << 20
 	for _, c := range []struct {
-		total, free uint64
+		total, free int64
 		want        bool
 	}{
 		{51 * mib, 9 * mib, false},
@@ -22,14 +22,13 @@ func TestNearlyFull(t *testing.T) {
 		{32 << 30, 65 * mib, false},
 		{32 << 30, 63 * mib, true},
 	} {
-		statfs := func(dir string, st *unix.Statfs_t) error {
+		spaceOf := func(dir string) (fileutil.Space, error) {
 			if dir == "/gone" {
-				return unix.ENOENT
+				return fileutil.Space{}, os.ErrNotExist
 			}
-			*st = unix.Statfs_t{Bsize: 1024, Blocks: c.total / 1024, Bavail: c.free / 1024}
-			return nil
+			return fileutil.Space{Total: c.total, Free: c.free}, nil
 		}
-		p := New([]string{"/gone", "/d"}, statfs, slog.New(slog.DiscardHandler))
+		p := New([]string{"/gone", "/d"}, spaceOf, slog.New(slog.DiscardHandler))
 		if dir, _, _ := p.NearlyFull(0); (dir == "/d") != c.want {
 			t.Errorf("%d of %d MiB free: got %q, want nearly full: %v", c.free/mib, c.total/mib, dir, c.want)
 		}
@@ -41,9 +40,8 @@ func TestNearlyFull(t *testing.T) {
 func TestReserveFollowsTheDisk(t *testing.T) {
 	const mib = 1 << 20
 	dir := t.TempDir()
-	free := uint64(0)
 	for _, c := range []struct {
-		free uint64
+		free int64
 		want int64 // size of the reserve file; -1 if there is none
 	}{
 		{20 * mib, -1}, // with a reserve, less than the minimum would be free
@@ -54,12 +52,10 @@ func TestReserveFollowsTheDisk(t *testing.T) {
 		{30 * mib, 0},
 		{1 << 30, reserveBytes},
 	} {
-		free = c.free
-		statfs := func(_ string, st *unix.Statfs_t) error {
-			*st = unix.Statfs_t{Bsize: 1024, Blocks: 1 << 20, Bavail: free / 1024}
-			return nil
+		spaceOf := func(_ string) (fileutil.Space, error) {
+			return fileutil.Space{Total: 1 << 30, Free: c.free}, nil
 		}
-		p := New([]string{dir}, statfs, slog.New(slog.DiscardHandler)) // as after a restart
+		p := New([]string{dir}, spaceOf, slog.New(slog.DiscardHandler)) // as after a restart
 		p.AdjustReserves(true)
 		got := int64(-1)
 		if info, err := os.Stat(string(reserveIn(dir))); err == nil {

@@ -38,7 +38,7 @@ func (r reserve) isReleased() bool {
 
 // adjust releases the reserve if the disk is full. With mayAllocate, it allocates the reserve if spare bytes stay free
 // beside it. It reports whether it has released the reserve.
-func (r reserve) adjust(free, spare uint64, mayAllocate bool) (released bool, err error) {
+func (r reserve) adjust(free, spare int64, mayAllocate bool) (released bool, err error) {
 	info, err := os.Stat(string(r))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
