@@ -94,8 +94,8 @@ func (t *transport) sendDue(id raft.ServerID, p *peerState) {
 func (t *transport) sendNext(id raft.ServerID, p *peerState) bool {
 	// Wait for the current call: it may bring the commit itself, and a member handles one call at a
 	// time anyway.
-	p.callMu.Lock()
-	defer p.callMu.Unlock()
+	p.calling <- struct{}{}
+	defer func() { <-p.calling }()
 	req := p.nextRequest()
 	if req == nil {
 		return false

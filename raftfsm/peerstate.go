@@ -13,7 +13,9 @@ const maxHoldTime = 10 * time.Minute
 
 // peerState is what a leader knows of another member, and what it has to send to it.
 type peerState struct {
-	callMu     sync.Mutex // held during a call with entries or a commit; locked before mu
+	// calling is full during a call with entries or a commit; fill it before mu is locked. It is not
+	// a mutex, since a simulated clock stands still while a goroutine waits for one.
+	calling    chan struct{}
 	senderOnce sync.Once
 	sendSignal chan struct{} // of capacity 1; a value makes sendDue look for something to send
 
@@ -42,7 +44,7 @@ type peerState struct {
 }
 
 func newPeerState() *peerState {
-	p := &peerState{sendSignal: make(chan struct{}, 1)}
+	p := &peerState{calling: make(chan struct{}, 1), sendSignal: make(chan struct{}, 1)}
 	p.changed = sync.NewCond(&p.mu)
 	return p
 }
@@ -86,8 +88,7 @@ func (p *peerState) canTakeCall(ctx context.Context, patience time.Duration) boo
 		switch {
 		case !answers:
 			return false
-		case p.callMu.TryLock():
-			p.callMu.Unlock()
+		case len(p.calling) == 0:
 			return true
 		case ctx.Err() != nil, time.Now().After(end):
 			return false

@@ -127,14 +127,14 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *
 // maxAppendEntries entries into one request, whatever their size. A slow connection could not carry
 // that in the time for one call, and the member would need memory for all of it.
 func (t *transport) sendPart(id raft.ServerID, at raft.ServerAddress, p *peerState, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (last bool, err error) {
-	p.callMu.Lock()
-	defer p.callMu.Unlock()
+	p.calling <- struct{}{}
+	defer func() { <-p.calling }()
 	part := p.nextPart(req)
 	err = t.sendAppend(id, at, p, part, resp)
 	return !resp.Success || lastIndexOf(part) == lastIndexOf(req), err
 }
 
-// sendAppend makes the call and records its outcome. The caller holds p.callMu.
+// sendAppend makes the call and records its outcome. The caller has filled p.calling.
 func (t *transport) sendAppend(id raft.ServerID, at raft.ServerAddress, p *peerState, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	switch {
 	case t.diskStalled():
