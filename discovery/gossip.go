@@ -50,6 +50,8 @@ type Config struct {
 	// OnWarning, if set, is called for each logged warning about another machine that an operator
 	// can act on. It must not block, and may be called concurrently.
 	OnWarning func(remote, advice string)
+	// Machine, if set, has the sockets instead of the kernel. It is for tests in simulated time.
+	Machine Machine
 
 	intervals *intervals // nil: defaultIntervals
 	network   *network   // nil: this machine

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -47,7 +48,7 @@ func (g *Gossip) parseAddresses() (netip.AddrPort, error) {
 
 // openList starts the memberlist with this epoch, which advertises addr.
 func (g *Gossip) openList(epoch uint32, addr netip.AddrPort) error {
-	tr, err := listen(g.bind, g.listLog)
+	tr, err := listen(cmp.Or[Machine](g.cfg.Machine, &kernel{log: g.listLog}), g.bind)
 	if err != nil {
 		return err
 	}

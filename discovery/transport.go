@@ -23,10 +23,36 @@ const (
 	maxStreamBytes = 512 << 10
 )
 
+// Machine opens the sockets of gossip.
+type Machine interface {
+	ListenGossip(bind netip.AddrPort) (sockets, error)
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// sockets is the TCP and the UDP socket of one port, as memberlist.NetTransport has them.
+type sockets = interface {
+	memberlist.NodeAwareTransport
+	GetAutoBindPort() int
+}
+
+// kernel is the Machine with real sockets.
+type kernel struct {
+	net.Dialer
+	log *log.Logger
+}
+
+// ListenGossip implements Machine.
+func (k *kernel) ListenGossip(bind netip.AddrPort) (sockets, error) {
+	return memberlist.NewNetTransport(&memberlist.NetTransportConfig{
+		BindAddrs: []string{bind.Addr().String()}, BindPort: int(bind.Port()), Logger: k.log,
+	})
+}
+
 // transport is memberlist's own transport, with limits for what strangers can make it store.
 // Shutdown also closes the open streams.
 type transport struct {
-	*memberlist.NetTransport
+	sockets
+	machine         Machine
 	streams         chan net.Conn
 	dialing         context.Context
 	cancel          context.CancelFunc
@@ -42,18 +68,15 @@ type transport struct {
 }
 
 // listen opens TCP and UDP on an address. With port 0, it uses one that is free for both.
-func listen(bind netip.AddrPort, logger *log.Logger) (*transport, error) {
-	cfg := &memberlist.NetTransportConfig{
-		BindAddrs: []string{bind.Addr().String()}, BindPort: int(bind.Port()), Logger: logger,
-	}
+func listen(machine Machine, bind netip.AddrPort) (*transport, error) {
 	tries := 1
 	if bind.Port() == 0 {
 		tries = 10 // a port that is free for TCP may be in use for UDP
 	}
-	var inner *memberlist.NetTransport
+	var inner sockets
 	var err error
 	for ; tries > 0; tries-- {
-		if inner, err = memberlist.NewNetTransport(cfg); err == nil {
+		if inner, err = machine.ListenGossip(bind); err == nil {
 			break
 		}
 	}
@@ -65,9 +88,9 @@ func listen(bind netip.AddrPort, logger *log.Logger) (*transport, error) {
 		return nil, fmt.Errorf("gossip address %s (--gossip-address): %w", bind, err)
 	}
 	t := &transport{
-		NetTransport: inner,
-		streams:      make(chan net.Conn),
-		closing:      make(chan struct{}), listenersClosed: make(chan struct{}),
+		sockets: inner, machine: machine,
+		streams: make(chan net.Conn),
+		closing: make(chan struct{}), listenersClosed: make(chan struct{}),
 		open: make(map[*stream]struct{}),
 	}
 	t.dialing, t.cancel = context.WithCancel(context.Background())
@@ -81,7 +104,7 @@ func (t *transport) forward() {
 	defer t.forwarding.Done()
 	for {
 		select {
-		case conn := <-t.NetTransport.StreamCh():
+		case conn := <-t.sockets.StreamCh():
 			s := t.track(conn, true)
 			if s == nil {
 				_ = conn.Close() // nothing was written
@@ -124,8 +147,9 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: timeout}
-	conn, err := dialer.DialContext(t.dialing, "tcp", a.Addr)
+	ctx, cancel := context.WithTimeout(t.dialing, timeout)
+	defer cancel()
+	conn, err := t.machine.DialContext(ctx, "tcp", a.Addr)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +168,7 @@ func (t *transport) Shutdown() error {
 		t.cancel()
 		close(t.closing)
 		// The listeners may be blocked by a stream that forward has not taken yet.
-		err = t.NetTransport.Shutdown()
+		err = t.sockets.Shutdown()
 		close(t.listenersClosed)
 		t.forwarding.Wait()
 		t.mu.Lock()

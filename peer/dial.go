@@ -1,12 +1,14 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"syscall"
 	"time"
 )
 
@@ -158,7 +160,7 @@ func (p *Port) connectOnce(ctx context.Context, purpose Purpose, to uint64, addr
 	if network == "tcp" && p.cfg.LocalAddr.IsValid() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(p.cfg.LocalAddr, 0))
 	}
-	raw, err := d.DialContext(ctx, network, address)
+	raw, err := cmp.Or[dialer](p.cfg.Machine, &d).DialContext(ctx, network, address)
 	if err != nil {
 		return greetResult{err: err}
 	}
@@ -301,4 +303,23 @@ func asSilenceError(err error) error {
 		}
 	}
 	return err
+}
+
+// Refuses reports whether all addresses of a member refuse connections: the machine is up, and no process listens.
+// It waits up to patience for each address.
+func (p *Port) Refuses(id uint64, patience time.Duration) bool {
+	addrs := p.cfg.Addresses(id)
+	for _, a := range addrs {
+		network, address := SplitAddress(a)
+		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		c, err := cmp.Or[dialer](p.cfg.Machine, new(net.Dialer)).DialContext(ctx, network, address)
+		cancel()
+		if err == nil {
+			_ = c.Close()
+		}
+		if !errors.Is(err, syscall.ECONNREFUSED) {
+			return false
+		}
+	}
+	return len(addrs) > 0
 }

@@ -55,6 +55,13 @@ type Config struct {
 	// Notices gets the problems with connections. If nil, the port makes its own Notices.
 	Notices *Notices
 	Logger  *slog.Logger
+	// Machine, if set, makes the connections instead of the kernel. It is for tests in simulated time.
+	Machine dialer
+}
+
+// dialer makes connections, as a net.Dialer does.
+type dialer = interface {
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Stats has the counters of a port since its start.

@@ -33,6 +33,9 @@ type Config struct {
 	Format          int // newest format in which entries are written; default: EntryFormat
 	// The log is not synced. A power cut may then remove entries that were acknowledged.
 	NoSync bool
+	// BeforeWrite, if set, is called before entries are written to the log. If it returns an error,
+	// the write fails. It is for tests with a disk that stalls or fails.
+	BeforeWrite func() error
 
 	Logger *slog.Logger
 	// OnCommit is called with the commits of each batch, after they can be read and before their

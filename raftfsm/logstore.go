@@ -41,6 +41,7 @@ type logStore struct {
 	unsynced      atomic.Bool
 	keepBytes     int64             // bytes that stay after a trim, for members that are behind
 	beforeStoring func([]*raft.Log) // called with entries before they are written; may be nil
+	beforeWrite   func() error      // see Config; may be nil
 	afterStoring  func(took time.Duration)
 	onBroken      func(error)
 	observe       func(took time.Duration, bytes int)
@@ -182,10 +183,7 @@ func (l *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	began := time.Now()
 	l.writeStart.Store(began.UnixNano())
-	err := l.WAL.StoreLogs(logs)
-	if errors.Is(err, wal.ErrSealed) && l.finishRotation() == nil {
-		err = l.WAL.StoreLogs(logs) // waits until the next segment exists
-	}
+	err := l.write(logs)
 	l.writeStart.Store(0)
 	if err != nil {
 		l.recent.clear()
@@ -211,6 +209,20 @@ func (l *logStore) StoreLogs(logs []*raft.Log) error {
 		l.afterStoring(took)
 	}
 	return nil
+}
+
+// write appends entries to the log, and syncs them.
+func (l *logStore) write(logs []*raft.Log) error {
+	if l.beforeWrite != nil {
+		if err := l.beforeWrite(); err != nil {
+			return err
+		}
+	}
+	err := l.WAL.StoreLogs(logs)
+	if errors.Is(err, wal.ErrSealed) && l.finishRotation() == nil {
+		err = l.WAL.StoreLogs(logs) // waits until the next segment exists
+	}
+	return err
 }
 
 // reportBroken returns err. If nothing can be written before the next start, it also calls

@@ -86,6 +86,7 @@ func Open(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	logs.beforeWrite = cfg.BeforeWrite
 	logs.vfs.noSync, logs.vfs.observe = cfg.NoSync, cfg.Observe
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, logs: logs,

@@ -44,7 +44,7 @@ var ErrOnlyMember = errors.New("this member is the only one of its cluster, so t
 
 // openAdmin serves the admin socket. If the file system has no sockets, the member runs without it.
 func (s *Server) openAdmin() {
-	l, err := listenAdmin(s.dir.Path())
+	l, err := listenAdmin(s.cfg.Machine, s.dir.Path())
 	if err != nil {
 		s.log.Warn("limpet token rotate, and limpet member leave with a data directory, cannot reach this member", "error", err)
 		return
@@ -70,8 +70,11 @@ func (s *Server) openAdmin() {
 
 // listenAdmin opens the admin socket. The caller has locked the data directory, so a socket that is there belongs to no
 // process any more.
-func listenAdmin(dir string) (net.Listener, error) {
+func listenAdmin(machine Machine, dir string) (net.Listener, error) {
 	file := filepath.Join(dir, datadir.AdminSocket)
+	if machine != nil {
+		return machine.Listen("unix", file)
+	}
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}

@@ -116,6 +116,9 @@ type Config struct {
 	// Doing, if set, shows what a start is doing.
 	Doing *Doing
 
+	// Machine, if set, replaces the network and the disk's timing. It is for tests in simulated time.
+	Machine Machine
+
 	// Tests set these.
 	resolver    *net.Resolver                            // of SRV records and hosts; nil: the system's
 	answerBytes int64                                    // memory that large answers share; 0: a part of the process's memory

@@ -37,11 +37,11 @@ func (s *Server) openGossip(roster *cluster.Roster) (err error) {
 	}
 	s.gossip, err = discovery.Open(discovery.Config{
 		Bind: bind, Advertise: advertise, Key: key, MoreKeys: more, Label: "limpet",
-		Self:     discovery.Info{ID: s.dir.Identity().Member(), Instance: roster.Instance(), Name: s.cfg.memberName(), Version: s.cfg.Version},
-		Logger:   s.log,
+		Self:   discovery.Info{ID: s.dir.Identity().Member(), Instance: roster.Instance(), Name: s.cfg.memberName(), Version: s.cfg.Version},
+		Logger: s.log, Machine: s.cfg.Machine,
 		OnChange: func() { s.onGossipChange() }, OnDuplicateID: s.onDuplicateID, OnWarning: s.onGossipWarning,
 	})
-	if err != nil || key == nil {
+	if err != nil || key == nil || s.cfg.Machine != nil {
 		return err
 	}
 	if host, _, _ := net.SplitHostPort(bind); !isLoopback(host) {

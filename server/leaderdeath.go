@@ -1,12 +1,8 @@
 package server
 
 import (
-	"errors"
-	"net"
-	"syscall"
 	"time"
 
-	"limpet/peer"
 	"limpet/raftfsm"
 )
 
@@ -46,7 +42,7 @@ func (s *Server) hasEnded(leader uint64) bool {
 		if s.node.Leader() != leader {
 			return false
 		}
-		if allRefuse(s.local.Addresses(leader)) {
+		if s.peerPort.Refuses(leader, raftfsm.CandidateDelay) {
 			return true
 		}
 		select {
@@ -56,20 +52,4 @@ func (s *Server) hasEnded(leader uint64) bool {
 		}
 	}
 	return false
-}
-
-// allRefuse reports whether all addresses refuse connections: the machine is up, and no process listens.
-func allRefuse(addrs []string) bool {
-	for _, a := range addrs {
-		network, address := peer.SplitAddress(a)
-		c, err := net.DialTimeout(network, address, raftfsm.CandidateDelay)
-		if err == nil {
-			_ = c.Close()
-			return false
-		}
-		if !errors.Is(err, syscall.ECONNREFUSED) {
-			return false
-		}
-	}
-	return len(addrs) > 0
 }

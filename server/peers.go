@@ -81,7 +81,7 @@ func (s *Server) openPeers(context.Context) error {
 	methods, images := s.comparison.peerMethods()
 	s.peerPort = peer.Open(peer.Config{
 		Listeners: s.peerListeners, TLS: secure.accept, CallTLS: secure.call, IsPlain: s.local.Plain, LocalAddr: s.chooseLocalAddr(),
-		WitnessTLS: witnessTLS, ServeWitness: s.local.ServeWitness,
+		WitnessTLS: witnessTLS, ServeWitness: s.local.ServeWitness, Machine: s.cfg.Machine,
 		Self: s.local.Hello, Admit: s.local.Admit, CheckAnswer: s.local.CheckRestore, Addresses: s.local.Addresses, OnRefusal: s.local.HandleRefusal,
 		Services: s.local.Services(append(methods, s.leaderMethods()...), images), OnStreamBroken: s.onStreamBroken, Notices: &s.notices, Logger: s.log,
 	})

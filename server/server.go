@@ -172,7 +172,7 @@ func (s *Server) listen(context.Context) error {
 		}
 	}
 	urls, _ := s.cfg.peerURLs()
-	listeners, err := clientport.ListenAll("listen-peer-urls", urls, s.cfg.ReusePort)
+	listeners, err := s.cfg.listenAll("listen-peer-urls", urls)
 	for _, l := range listeners {
 		s.peerListeners = append(s.peerListeners, l)
 	}
@@ -183,7 +183,7 @@ func (s *Server) listen(context.Context) error {
 
 // openPort opens a port for clients. If it fails, the port is nil.
 func (s *Server) openPort(flag string, urls []string) (*clientport.Port, error) {
-	listeners, err := clientport.ListenAll(flag, urls, s.cfg.ReusePort)
+	listeners, err := s.cfg.listenAll(flag, urls)
 	if err != nil {
 		return nil, err
 	}

@@ -44,7 +44,10 @@ func (s *Server) openState(start *cluster.Start) (err error) {
 	observe := s.metrics.StoreObserver()
 	observe.Failed = s.disks.NoteChange
 	observe.WALWritten, observe.Checkpointed = s.wearOf(wear.Database), s.wearOf(wear.Checkpoints)
-	s.store, err = sqlstore.Open(sqlstore.Config{Path: s.dir.Database(), Owner: self, JournalBytes: s.cfg.Backup.journalBytes(), Logger: s.log, Observe: observe})
+	s.store, err = sqlstore.Open(sqlstore.Config{
+		Path: s.dir.Database(), Owner: self, JournalBytes: s.cfg.Backup.journalBytes(),
+		Logger: s.log, Observe: observe, BeforeWrite: s.cfg.beforeWrite(),
+	})
 	if err != nil {
 		return err
 	}
@@ -65,7 +68,7 @@ func (s *Server) openState(start *cluster.Start) (err error) {
 		Store: s.store, Transport: countingTransport{s.transport, s.metrics.Images}, Peers: s.local, Witnesses: s.local.Witnesses(),
 		ElectionTimeout: s.cfg.Election, HeartbeatTimeout: s.cfg.Election, ProposeTimeout: api.RequestTimeout(s.cfg.Election),
 		MaxRequestBytes: s.cfg.MaxRequestBytes, SnapshotEntries: s.cfg.SnapshotCount, MaxLogBytes: s.cfg.MaxLogBytes, NoSync: s.cfg.NoFsync,
-		Logger:   s.log,
+		Logger: s.log, BeforeWrite: s.cfg.beforeWrite(),
 		OnCommit: s.onCommit, OnJump: s.onDatabaseReplaced, OnEffects: s.onEffects, OnLeader: s.onLeading,
 		OnNewLeader: func(uint64) { s.metrics.LeaderChanged() }, OnBroken: s.fail,
 		Observe: s.raftObserver(),

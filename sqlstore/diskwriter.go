@@ -326,6 +326,11 @@ func (d *diskWriter) write(commits []*Commit, records map[recordKey][]byte, rev 
 
 // transaction calls fn within a transaction, which it commits if fn returns nil.
 func (d *diskWriter) transaction(fn func() error) error {
+	if hook := d.s.cfg.BeforeWrite; hook != nil {
+		if err := hook(); err != nil {
+			return err
+		}
+	}
 	if err := d.conn.exec("BEGIN IMMEDIATE"); err != nil {
 		return err
 	}

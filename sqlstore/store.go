@@ -32,6 +32,9 @@ type Config struct {
 	Logger *slog.Logger
 	// Observe has functions that are called after each step on disk. They must not block.
 	Observe Observer
+	// BeforeWrite, if set, is called before each transaction. If it returns an error, the transaction
+	// fails. It is for tests with a disk that stalls or fails.
+	BeforeWrite func() error
 }
 
 // Observer has functions that receive how long the disk writer's work took. Each may be nil.

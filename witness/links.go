@@ -27,9 +27,15 @@ const (
 	maxHandshakes = 16
 )
 
+// dialer makes connections, as a net.Dialer does.
+type dialer = interface {
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
 // links keeps a link with each board. All methods may be called concurrently.
 type links struct {
 	contacts       *contactFile
+	dialer         dialer
 	serve          func(*link.Session) error
 	log            *slog.Logger
 	ctx            context.Context // ends with close
@@ -159,7 +165,9 @@ func (l *links) dialMissing() {
 }
 
 func (l *links) dial(address string, t *target) {
-	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(l.ctx, "tcp", address)
+	ctx, cancel := context.WithTimeout(l.ctx, connectTimeout)
+	conn, err := l.dialer.DialContext(ctx, "tcp", address)
+	cancel()
 	began := time.Now()
 	if err == nil {
 		err = l.run(conn, t)

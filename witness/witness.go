@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -39,6 +40,8 @@ type Config struct {
 	MaxLogBytes   int64
 	Listener      net.Listener // for boards; nil: none. Close closes it.
 	Logger        *slog.Logger
+	// Machine, if set, makes the connections instead of the kernel. It is for tests in simulated time.
+	Machine dialer
 }
 
 // Witness is a running witness. All methods may be called concurrently.
@@ -75,6 +78,7 @@ func Open(cfg Config) (_ *Witness, err error) {
 		return nil, errors.Join(err, w.lock.Close())
 	}
 	w.links = newLinks(w.contacts, w.serve, cfg.Logger)
+	w.links.dialer = cmp.Or[dialer](cfg.Machine, new(net.Dialer))
 	w.links.start(cfg.Listener)
 	return w, nil
 }
@@ -136,8 +140,10 @@ func (w *Witness) Alive(ctx context.Context) error {
 func (w *Witness) serve(s *link.Session) error {
 	own := w.voter.summary.Load()
 	hello := link.Hello{ID: own.ID, Instance: w.instance, Cluster: own.Cluster, Name: w.cfg.Name, Version: w.cfg.Version}
-	if l, ok := w.cfg.Listener.(*net.TCPListener); ok {
-		hello.Port = l.Addr().(*net.TCPAddr).Port
+	if w.cfg.Listener != nil {
+		if addr, ok := w.cfg.Listener.Addr().(*net.TCPAddr); ok {
+			hello.Port = addr.Port
+		}
 	}
 	from := &caller{s.Board, own.ID}
 	return s.Serve(hello, func(req link.Request) link.Response {

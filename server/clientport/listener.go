@@ -22,6 +22,15 @@ type Listener struct {
 // open. The error names flag, which has the URLs. With reusePort, other processes may listen on the
 // same ports.
 func ListenAll(flag string, urls []string, reusePort bool) ([]*Listener, error) {
+	return ListenAllWith(flag, urls, func(network, address string) (net.Listener, error) {
+		return listen(network, address, reusePort)
+	})
+}
+
+// ListenAllWith is like ListenAll, but calls listen for each socket.
+func ListenAllWith(
+	flag string, urls []string, listen func(network, address string) (net.Listener, error),
+) ([]*Listener, error) {
 	var out []*Listener
 	byAddress := make(map[string]*Listener)
 	for _, s := range urls {
@@ -35,9 +44,10 @@ func ListenAll(flag string, urls []string, reusePort bool) ([]*Listener, error) 
 		}
 		l := byAddress[network+address]
 		if l == nil {
-			if l, err = listen(flag, network, address, reusePort); err != nil {
+			l = new(Listener)
+			if l.Listener, err = listen(network, address); err != nil {
 				CloseAll(out)
-				return nil, err
+				return nil, listenError(flag, address, err)
 			}
 			byAddress[network+address] = l
 			out = append(out, l)
@@ -51,28 +61,27 @@ func ListenAll(flag string, urls []string, reusePort bool) ([]*Listener, error) 
 	return out, nil
 }
 
-func listen(flag, network, address string, reusePort bool) (_ *Listener, err error) {
-	var l net.Listener
+func listen(network, address string, reusePort bool) (net.Listener, error) {
 	if network == "unix" {
-		l, err = listenSocket(address)
-	} else {
-		var cfg net.ListenConfig
-		if reusePort {
-			cfg.Control = setReusePort
-		}
-		l, err = cfg.Listen(context.Background(), network, address)
-		if unknown := new(net.DNSError); errors.As(err, &unknown) && strings.HasPrefix(address, "localhost:") {
-			// This machine has neither /etc/hosts nor DNS. localhost is always loopback (RFC 6761).
-			l, err = cfg.Listen(context.Background(), network, "127.0.0.1"+strings.TrimPrefix(address, "localhost"))
-		}
+		return listenSocket(address)
 	}
-	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, fmt.Errorf("--%s: %s is in use by another program; stop it or choose another port", flag, address)
-	case err != nil:
-		return nil, fmt.Errorf("--%s: %s cannot be listened on: %w", flag, address, err)
+	var cfg net.ListenConfig
+	if reusePort {
+		cfg.Control = setReusePort
 	}
-	return &Listener{Listener: l}, nil
+	l, err := cfg.Listen(context.Background(), network, address)
+	if unknown := new(net.DNSError); errors.As(err, &unknown) && strings.HasPrefix(address, "localhost:") {
+		// This machine has neither /etc/hosts nor DNS. localhost is always loopback (RFC 6761).
+		return cfg.Listen(context.Background(), network, "127.0.0.1"+strings.TrimPrefix(address, "localhost"))
+	}
+	return l, err
+}
+
+func listenError(flag, address string, err error) error {
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return fmt.Errorf("--%s: %s is in use by another program; stop it or choose another port", flag, address)
+	}
+	return fmt.Errorf("--%s: %s cannot be listened on: %w", flag, address, err)
 }
 
 // setReusePort sets SO_REUSEPORT. It is for net.ListenConfig.Control.
