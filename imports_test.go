@@ -91,6 +91,7 @@ var allowedImports = []importRule{
 	{"safefile", nil},
 	{"textfile", nil},
 	{"systemd", nil},
+	{"internal/sim", nil},
 	{"testtime", nil},
 	{"testlog", nil},
 }
@@ -102,7 +103,7 @@ var restrictedImports = []struct {
 	pkgs []string
 }{
 	{"github.com/hashicorp/raft", []string{"raftfsm", "server"}},
-	{"github.com/hashicorp/memberlist", []string{"discovery"}},
+	{"github.com/hashicorp/memberlist", []string{"discovery", "internal/sim"}},
 	{"github.com/hashicorp/raft-wal", []string{"raftfsm"}},
 	{"modernc.org/sqlite", []string{"sqlstore", "migrate"}},
 	{"go.etcd.io/bbolt", []string{"migrate"}},

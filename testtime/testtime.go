@@ -23,9 +23,20 @@ const maxPause = 20 * time.Millisecond
 const longTests = "LIMPET_LONG_TESTS"
 
 // Limit returns how long a test waits for what an idle machine does in a moment. It
-// grows with the number of processes that want to run, for each processor.
+// grows with the number of processes that want to run, for each processor. In simulated
+// time it is fixed, since the load does not move that clock.
 func Limit() time.Duration {
+	if isSimulated() {
+		return idleLimit
+	}
 	return time.Duration(float64(idleLimit) * (1 + load()/float64(runtime.NumCPU())))
+}
+
+// isSimulated reports whether the caller runs in a bubble of testing/synctest. Only there
+// the time has no monotonic reading, which Round(0) removes.
+func isSimulated() bool {
+	now := time.Now()
+	return now == now.Round(0)
 }
 
 // load returns the average number of processes that ran, or waited for a processor or a

@@ -1,0 +1,29 @@
+// Package sim answers: how do members behave on a network and on disks that a test controls, in simulated time?
+//
+// Run gives a test a bubble of testing/synctest and a Network. The clock of a bubble jumps to the next timer when all
+// its goroutines wait. So a timeout costs no real time, and a busy machine causes no election.
+//
+// A Host is a machine on that network. It fits the field Machine of the Configs of server, peer, witness and
+// discovery, and its BeforeWrite fits those of raftfsm and sqlstore. Clients connect by its DialContext.
+//
+//	sim.Run(t, func(t *testing.T, network *sim.Network) {
+//		a, b := network.Host("10.0.0.1"), network.Host("10.0.0.2")
+//		...
+//		network.Cut(a, b) // packets from a to b are lost; those from b to a still arrive
+//		b.StallDisk(5 * time.Second)
+//	})
+//
+// The clock stands still while a goroutine waits for a real socket or for a sync.Mutex. So code that runs here must
+// not hold a mutex while it waits for the network, the disk hook or a timer; a channel of one can take its place.
+// If that happens, Run ends the program with the stacks of those goroutines.
+//
+// What is not simulated:
+//
+//   - Scheduling, select and raft's random timeouts are not seeded. A seed repeats the faults, not the whole run.
+//   - All hosts have the same clock.
+//   - Files are real, and take no simulated time. There are no power cuts: e2e/chaos has those, on real disks.
+//   - There are no broadcasts, no DNS and no TCP keepalive. A connection that is cut stays open until one side
+//     closes it.
+//
+// The product does not import this package.
+package sim

@@ -1,0 +1,149 @@
+package sim
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+// DefaultDelay is the delay of a line that was not set. Since it is not zero, the clock advances while a client
+// makes one call after the other.
+const DefaultDelay = 250 * time.Microsecond
+
+// Line has the properties of one direction between two hosts.
+type Line struct {
+	Delay          time.Duration // 0: DefaultDelay
+	BytesPerSecond int           // shared by all connections; 0: no limit
+}
+
+// Network connects hosts. All methods of this package may be called concurrently.
+type Network struct {
+	// mu guards everything in the network: its hosts, their sockets and the bytes between them.
+	mu    sync.Mutex
+	hosts map[netip.Addr]*Host // the newest one at each address
+	lines map[route]*line
+	pipes map[*pipe]struct{} // those that may still be read
+}
+
+// route is one direction between two addresses.
+type route struct{ from, to netip.Addr }
+
+type line struct {
+	Line
+	cut       bool
+	busyUntil time.Time // when the last byte will have been sent
+}
+
+func newNetwork() *Network {
+	return &Network{
+		hosts: make(map[netip.Addr]*Host),
+		lines: make(map[route]*line),
+		pipes: make(map[*pipe]struct{}),
+	}
+}
+
+// Host returns the host with an IP address. It makes a new one if there is none, or if the last one was killed.
+func (n *Network) Host(address string) *Host {
+	ip := netip.MustParseAddr(address)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if h := n.hosts[ip]; h == nil || h.killed {
+		n.hosts[ip] = newHost(n, ip)
+	}
+	return n.hosts[ip]
+}
+
+// Cut drops the packets from one host to another, until Heal. The other direction still works. As with TCP, the
+// bytes of a connection arrive after Heal, and a new connection needs both directions. A cut belongs to the
+// addresses, so it also holds for a host that replaces a killed one.
+func (n *Network) Cut(from, to *Host) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.lineLocked(route{from.ip, to.ip}).cut = true
+}
+
+// Partition cuts both directions between the hosts of one group and those of the other.
+func (n *Network) Partition(group, others []*Host) {
+	for _, a := range group {
+		for _, b := range others {
+			n.Cut(a, b)
+			n.Cut(b, a)
+		}
+	}
+}
+
+// Isolate cuts a host off from all other hosts that exist. Clients on the host itself still reach it.
+func (n *Network) Isolate(h *Host) {
+	n.mu.Lock()
+	var others []*Host
+	for ip, other := range n.hosts {
+		if ip != h.ip {
+			others = append(others, other)
+		}
+	}
+	n.mu.Unlock()
+	n.Partition([]*Host{h}, others)
+}
+
+// Heal ends all cuts. It does not change what SetLine has set.
+func (n *Network) Heal() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, l := range n.lines {
+		l.cut = false
+	}
+	for p := range n.pipes {
+		p.resendLocked()
+	}
+}
+
+// SetLine sets the delay and the speed from one host to another, for the bytes that are sent from now on.
+func (n *Network) SetLine(from, to *Host, properties Line) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.lineLocked(route{from.ip, to.ip}).Line = properties
+}
+
+func (n *Network) lineLocked(r route) *line {
+	if n.lines[r] == nil {
+		n.lines[r] = new(line)
+	}
+	return n.lines[r]
+}
+
+// send takes the line for a packet, and returns when the packet arrives.
+func (l *line) send(bytes int) time.Time {
+	sent := latest(time.Now(), l.busyUntil)
+	if l.BytesPerSecond > 0 {
+		sent = sent.Add(time.Duration(bytes) * time.Second / time.Duration(l.BytesPerSecond))
+	}
+	l.busyUntil = sent
+	return sent.Add(l.delay())
+}
+
+func (l *line) delay() time.Duration {
+	if l.Delay == 0 {
+		return DefaultDelay
+	}
+	return l.Delay
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// waitLocked waits until cond is signalled, or until the earliest of the times that are not zero.
+func waitLocked(cond *sync.Cond, times ...time.Time) {
+	times = slices.DeleteFunc(times, time.Time.IsZero)
+	if len(times) > 0 {
+		timer := time.AfterFunc(time.Until(slices.MinFunc(times, time.Time.Compare)), func() {
+			cond.L.Lock() // so that Wait has begun
+			defer cond.L.Unlock()
+			cond.Broadcast()
+		})
+		defer timer.Stop()
+	}
+	cond.Wait()
+}
+
+// isOver reports whether a time is set and has come.
+func isOver(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }

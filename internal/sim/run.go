@@ -1,0 +1,159 @@
+package sim
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// settleTime is how long the timers of libraries get after a test, to end their goroutines.
+	settleTime = time.Minute
+	// watchEvery is the real time between two checks whether a bubble is stuck.
+	watchEvery = 5 * time.Second
+	// unansweredFuture is in the stack of the only goroutines that may outlive a test. raft does not answer all
+	// futures when it shuts down, and nothing else ends the wait for one.
+	unansweredFuture = "github.com/hashicorp/raft.(*deferError).Error"
+)
+
+// Run runs a test in simulated time, with a new network. The clock begins at the real time, so that the times of
+// files fit. The test fails if goroutines are left after its cleanups. It must not call t.Run or t.Parallel.
+func Run(t *testing.T, test func(t *testing.T, network *Network)) {
+	t.Helper()
+	began := time.Now()
+	bubbles, done := make(chan string, 1), make(chan struct{})
+	defer close(done)
+	// Owner: this call; ends with it.
+	go watchBubble(t.Name(), bubbles, done)
+
+	leftChecked := false
+	defer func() {
+		// synctest panics if goroutines are left. The cleanup below has reported those that matter.
+		r := recover()
+		if r != nil && !(leftChecked && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
+			panic(r)
+		}
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(began))
+		bubble := ownBubble()
+		bubbles <- bubble
+		t.Cleanup(func() {
+			time.Sleep(settleTime)
+			synctest.Wait()
+			if left := leftGoroutines(bubble); len(left) > 0 {
+				t.Errorf("goroutines outlive the test:\n\n%s", strings.Join(left, "\n\n"))
+			}
+			leftChecked = true
+		})
+		test(t, newNetwork())
+	})
+}
+
+// bubbleName matches the end of the first line of a stack, such as "goroutine 7 [sleep (durable), synctest bubble 1]:".
+var bubbleName = regexp.MustCompile(`synctest bubble \d+\b`)
+
+// ownBubble returns the name of the caller's bubble, as stacks have it.
+func ownBubble() string {
+	head := make([]byte, 256)
+	return bubbleName.FindString(string(head[:runtime.Stack(head, false)]))
+}
+
+// stacksOf returns the stacks of the goroutines of a bubble.
+func stacksOf(bubble string) []string {
+	all := make([]byte, 256<<10)
+	for runtime.Stack(all, true) == len(all) {
+		all = make([]byte, 4*len(all))
+	}
+	text, _, _ := strings.Cut(string(all), "\x00")
+	return slices.DeleteFunc(strings.Split(text, "\n\n"), func(stack string) bool {
+		return bubbleName.FindString(firstLine(stack)) != bubble
+	})
+}
+
+func firstLine(stack string) string {
+	line, _, _ := strings.Cut(stack, "\n")
+	return line
+}
+
+// leftGoroutines returns the stacks of a bubble, without those of the test itself.
+func leftGoroutines(bubble string) []string {
+	return slices.DeleteFunc(stacksOf(bubble), func(stack string) bool {
+		isTest := strings.Contains(stack, "testing/synctest.") || strings.Contains(stack, "sim.leftGoroutines")
+		return isTest || strings.Contains(stack, unansweredFuture)
+	})
+}
+
+// watchBubble ends the program if the clock of a bubble cannot advance any more. Without that, the test would hang
+// until the timeout of go test. It runs outside the bubble, until done is closed.
+func watchBubble(test string, bubbles <-chan string, done <-chan struct{}) {
+	ticker := time.NewTicker(watchEvery)
+	defer ticker.Stop()
+	bubble, before, checks := "", "", 0
+	for {
+		select {
+		case <-done:
+			return
+		case bubble = <-bubbles:
+			continue
+		case <-ticker.C:
+		}
+		// A mutex may also be held by a goroutine outside the bubble, but not during several checks.
+		now := strings.Join(clockBlockers(stacksOf(bubble)), "\n\n")
+		if bubble == "" || now == "" || now != before {
+			before, checks = now, 0
+			continue
+		}
+		checks++
+		if checks == 2 {
+			panic(fmt.Sprintf("%s: the simulated clock stands still, since these goroutines wait for a mutex or "+
+				"a real socket:\n\n%s\n\nAll goroutines of the test:\n\n%s",
+				test, now, strings.Join(stacksOf(bubble), "\n\n")))
+		}
+	}
+}
+
+// clockBlockers returns the stacks that wait for a mutex or a real socket. It returns nil if any goroutine can
+// still run, however slowly.
+func clockBlockers(stacks []string) []string {
+	var blockers []string
+	for _, stack := range stacks {
+		switch state := firstLine(stack); {
+		case strings.Contains(state, "(durable)"):
+		case strings.Contains(state, "Mutex."), strings.Contains(state, "IO wait"):
+			blockers = append(blockers, stack)
+		default:
+			return nil
+		}
+	}
+	return blockers
+}
+
+// TempDir is like t.TempDir, but in memory if the machine has room there. A sync of a real disk takes no simulated
+// time, but most of the real one.
+func TempDir(t testing.TB) string {
+	t.Helper()
+	const memory, needed = "/dev/shm", 2 << 30
+	var fs unix.Statfs_t
+	if unix.Statfs(memory, &fs) != nil || fs.Bavail*uint64(fs.Bsize) < needed {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp(memory, "limpet-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Errorf("remove the test's folder: %v", err)
+		}
+	})
+	return dir
+}
