@@ -67,6 +67,7 @@ type Config struct {
 	QuotaBytes        int64
 	MaxTxnOps         int
 	MaxRequestBytes   int
+	AnswerBytes       int64  // memory that large answers share; 0: a part of the process's memory
 	GRPCServer        string // wire, or classic for that of grpc-go; empty means wire
 	MaxStreams        uint32
 	KeepaliveMinTime  time.Duration
@@ -120,9 +121,8 @@ type Config struct {
 	Machine Machine
 
 	// Tests set these.
-	resolver    *net.Resolver                            // of SRV records and hosts; nil: the system's
-	answerBytes int64                                    // memory that large answers share; 0: a part of the process's memory
-	spaceOf     func(dir string) (fileutil.Space, error) // nil: fileutil.SpaceOf
+	resolver *net.Resolver                            // of SRV records and hosts; nil: the system's
+	spaceOf  func(dir string) (fileutil.Space, error) // nil: fileutil.SpaceOf
 }
 
 // SideTLS has the settings of TLS for one side: clients, or other members.

@@ -114,56 +114,6 @@ func TestReportWithoutLeader(t *testing.T) {
 	}
 }
 
-// TestPeerMetrics checks that each member has metrics about each other member, labeled with its ID in hex,
-// and drops those of a removed member.
-func TestPeerMetrics(t *testing.T) {
-	testtime.Long(t)
-	members := startThree(t)
-	series := func(m *member) string {
-		_, body := httpGet(t, m.cfg.ListenClientURLs[0]+"/metrics")
-		return "\n" + body
-	}
-	ids := [3]string{}
-	for i, m := range members {
-		ids[i] = fmt.Sprintf("%x", m.dir.Identity().Member())
-	}
-	for i, m := range members {
-		for j, other := range ids {
-			if i == j {
-				continue
-			}
-			for _, want := range []string{
-				fmt.Sprintf("\netcd_network_known_peers{Local=%q,Remote=%q} 1\n", ids[i], other),
-				fmt.Sprintf("\netcd_network_active_peers{Local=%q,Remote=%q} 1\n", ids[i], other),
-				fmt.Sprintf("\netcd_network_disconnected_peers_total{Local=%q,Remote=%q} ", ids[i], other),
-				fmt.Sprintf("\netcd_network_peer_received_failures_total{From=%q} ", other),
-				fmt.Sprintf("\netcd_network_peer_sent_failures_total{To=%q} ", other),
-				fmt.Sprintf("\netcd_network_peer_round_trip_time_seconds_bucket{To=%q,le=\"0.0001\"} ", other),
-			} {
-				testtime.Until(t, "this metric at m"+fmt.Sprint(i+1)+": "+want, func() bool { return strings.Contains(series(m), want) })
-			}
-			for _, name := range []string{"peer_sent_bytes_total{To", "peer_received_bytes_total{From", "peer_round_trip_time_seconds_count{To"} {
-				prefix := fmt.Sprintf("\netcd_network_%s=%q} ", name, other)
-				testtime.Until(t, "a value above 0 at m"+fmt.Sprint(i+1)+": "+prefix, func() bool {
-					text := series(m)
-					return strings.Contains(text, prefix) && !strings.Contains(text, prefix+"0\n")
-				})
-			}
-		}
-	}
-
-	removed := members[2].dir.Identity().Member()
-	testtime.Until(t, "the member to be removed", func() bool {
-		_, err := pb.NewClusterClient(members[0].conn).MemberRemove(t.Context(), &pb.MemberRemoveRequest{ID: removed})
-		return err == nil || strings.Contains(err.Error(), "member not found")
-	})
-	testtime.Until(t, "the metrics of the removed member to disappear", func() bool {
-		text := series(members[0])
-		return !strings.Contains(text, fmt.Sprintf("To=%q", ids[2])) && !strings.Contains(text, fmt.Sprintf("From=%q", ids[2])) &&
-			strings.Contains(text, fmt.Sprintf("\netcd_network_known_peers{Local=%q,Remote=%q} 0\n", ids[0], ids[2]))
-	})
-}
-
 // TestClusterIDIsTheOneAgreedOn checks that a member uses the cluster ID in the raft log, even if its data
 // directory still has the ID of another founder's attempt, and then corrects the file.
 func TestClusterIDIsTheOneAgreedOn(t *testing.T) {

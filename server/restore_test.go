@@ -70,7 +70,7 @@ func startWithData(t *testing.T) (*member, int64) {
 	if _, err := pb.NewAuthClient(m.conn).UserAdd(ctx, &pb.AuthUserAddRequest{Name: "anna", Password: "secret"}); err != nil {
 		t.Fatal(err)
 	}
-	m.v2().do("PUT keys/old value=v2")
+	sendWithHeaders(t, m.cfg.ListenClientURLs[0], "PUT /v2/keys/old?value=v2")
 	added, err := pb.NewClusterClient(m.conn).MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:1"}, IsLearner: true})
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ func TestRestoreAlone(t *testing.T) {
 	if users, err := pb.NewAuthClient(m.conn).UserList(t.Context(), &pb.AuthUserListRequest{}); err != nil || !slices.Equal(users.Users, []string{"anna"}) {
 		t.Errorf("users: got %v, %v; want anna", users, err)
 	}
-	if got := m.v2().do("GET keys/old"); !strings.Contains(got.body, `"value":"v2"`) {
+	if _, got := httpGet(t, m.cfg.ListenClientURLs[0]+"/v2/keys/old"); !strings.Contains(got, `"value":"v2"`) {
 		t.Errorf("the key of the v2 API: got %v, want the value v2", got)
 	}
 	ws := m.watch(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: rev})

@@ -616,22 +616,3 @@ func wantFree(t testing.TB, urls []string) {
 	}
 	clientport.CloseAll(ls)
 }
-
-// TestAlarmMetrics checks the metrics of raised alarms and of the member's clock.
-func TestAlarmMetrics(t *testing.T) {
-	m := start(t, newConfig(t))
-	hasMetric := func(line string) func() bool {
-		return func() bool {
-			_, body := httpGet(t, m.cfg.ListenClientURLs[0]+"/metrics")
-			return strings.Contains(body, "\n"+line)
-		}
-	}
-	testtime.Until(t, "the metric to show no alarm", hasMetric(`limpet_alarms{alarm="NOSPACE"} 0`+"\n"))
-	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_NOSPACE}
-	if _, err := pb.NewMaintenanceClient(m.conn).Alarm(t.Context(), alarm); err != nil {
-		t.Fatal(err)
-	}
-	testtime.Until(t, "the metric to show the alarm NOSPACE", hasMetric(`limpet_alarms{alarm="NOSPACE"} 1`+"\n"))
-	testtime.Until(t, "the metric to show no alarm CORRUPT", hasMetric(`limpet_alarms{alarm="CORRUPT"} 0`+"\n"))
-	testtime.Until(t, "the metric of the clock", hasMetric("limpet_clock_seconds "))
-}

@@ -150,7 +150,8 @@ func (s *Server) buildServices() error {
 		EtcdImage: s.newEtcdImage(), BackupPublicKey: s.backupPublicKey,
 		CertUsers: s.cfg.ClientTLS.ClientAuth, RelaxedReconfig: !s.cfg.StrictReconfig, MaxLearners: s.cfg.MaxLearners,
 		MaxTxnOps: s.cfg.MaxTxnOps, MaxRequestBytes: s.cfg.MaxRequestBytes, QuotaBytes: s.cfg.QuotaBytes,
-		AnswerBytes: cmp.Or(s.cfg.answerBytes, memtune.Limit()/answerShare), ElectionTimeout: s.cfg.Election, ProgressEvery: s.cfg.ProgressEvery,
+		AnswerBytes:     cmp.Or(s.cfg.AnswerBytes, memtune.Limit()/answerShare),
+		ElectionTimeout: s.cfg.Election, ProgressEvery: s.cfg.ProgressEvery,
 		SlowRead: s.cfg.SlowRead, SlowRequest: s.cfg.SlowRequest, Logger: s.log, Metrics: s.metrics.API,
 	})
 	s.streams = api.NewStreams(s.api)

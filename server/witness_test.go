@@ -137,7 +137,8 @@ func TestWitnessForOperators(t *testing.T) {
 	}
 	p.a.awaitWarning("the disk of a holds the only complete copy")
 	testtime.Until(t, "the console to show the witness's log", func() bool {
-		return strings.Contains(visit(t, p.a).open("/ui/").want(200, "a-witness").page, "of 1 MiB")
+		_, page := httpGet(t, p.a.cfg.ListenClientURLs[0]+"/ui/")
+		return strings.Contains(page, "a-witness") && strings.Contains(page, "of 1 MiB")
 	})
 	if _, metrics := httpGet(t, p.a.cfg.ListenClientURLs[0]+"/metrics"); !strings.Contains(metrics, "limpet_witness_only_copy 1\n") {
 		t.Error("the metrics do not show the only copy")

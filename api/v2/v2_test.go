@@ -3,6 +3,7 @@ package v2
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -76,5 +77,27 @@ func TestRequestsWaitUntilServing(t *testing.T) {
 	close(serving)
 	if got := <-waits; got != http.StatusNotFound {
 		t.Errorf("when the member serves: status %d, want 404", got)
+	}
+}
+
+// deadlineRecorder records the deadlines for reading a request's body.
+type deadlineRecorder struct {
+	*httptest.ResponseRecorder
+	deadlines []time.Time
+}
+
+func (w *deadlineRecorder) SetReadDeadline(at time.Time) error {
+	w.deadlines = append(w.deadlines, at)
+	return nil
+}
+
+// TestBodyDeadlineIsRemoved checks that reading a request's body has a deadline, which is removed afterwards.
+func TestBodyDeadlineIsRemoved(t *testing.T) {
+	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
+	if _, err := readBody(w, httptest.NewRequest(http.MethodPut, "/v2/members/1", strings.NewReader("{}"))); err != nil {
+		t.Fatal(err)
+	}
+	if len(w.deadlines) != 2 || w.deadlines[0].IsZero() || !w.deadlines[1].IsZero() {
+		t.Errorf("got deadlines %v, want one that is set and then removed", w.deadlines)
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package api_test
 
 import (
 	"maps"
@@ -14,6 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"limpet/internal/membertest"
 )
 
 // tableRow is a row of a table in docs/compatibility.md.
@@ -69,20 +71,22 @@ func wantRows(t *testing.T, section string, rows map[string]tableRow, have []str
 	}
 }
 
+// startedCalls matches a metric that each method of the gRPC server has, also before its first call.
+var startedCalls = regexp.MustCompile(`(?m)^grpc_server_started_total\{grpc_method="(\w+)",grpc_service="([\w.]+)"`)
+
 // grpcMethods returns the gRPC methods that a member serves.
-func grpcMethods(m *member) []string {
+func grpcMethods(m *membertest.Member) []string {
 	var out []string
-	for service, info := range m.grpc.GetServiceInfo() {
-		for _, method := range info.Methods {
-			out = append(out, service+"/"+method.Name)
-		}
+	_, metrics := m.Get("/metrics")
+	for _, found := range startedCalls.FindAllStringSubmatch(metrics, -1) {
+		out = append(out, found[2]+"/"+found[1])
 	}
 	return out
 }
 
 // TestCompatibilityOfCalls checks that docs/compatibility.md has a row for each gRPC method, and no others.
 func TestCompatibilityOfCalls(t *testing.T) {
-	wantRows(t, "gRPC", compatibilityRows(t, "gRPC"), grpcMethods(start(t, newConfig(t))))
+	wantRows(t, "gRPC", compatibilityRows(t, "gRPC"), grpcMethods(membertest.Start(t, membertest.Config(t))))
 }
 
 // gatewayPaths returns the paths of a gRPC method in the JSON gateway.
@@ -105,7 +109,7 @@ func gatewayPaths(t *testing.T, call string) []string {
 // TestCompatibilityOfTheGateway checks that docs/compatibility.md has a row for each path of the JSON
 // gateway, which names its gRPC method, and no others.
 func TestCompatibilityOfTheGateway(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	rows := compatibilityRows(t, "JSON gateway")
 	var have []string
 	for _, call := range grpcMethods(m) {
@@ -122,15 +126,15 @@ func TestCompatibilityOfTheGateway(t *testing.T) {
 // TestCompatibilityOfPages checks that each HTTP page in docs/compatibility.md is served, unless its row says
 // "refused".
 func TestCompatibilityOfPages(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.Pprof = true
-	m := start(t, cfg)
+	m := membertest.Start(t, cfg)
 	rows := compatibilityRows(t, "HTTP pages")
 	if len(rows) == 0 {
 		t.Error("docs/compatibility.md has no rows for HTTP pages")
 	}
 	for page, r := range rows {
-		code, _ := httpGet(t, m.cfg.ListenClientURLs[0]+page)
+		code, _ := m.Get(page)
 		if (code == http.StatusOK) != (r.state != "refused") {
 			t.Errorf("GET %s: got %d, but its row has the state %q", page, code, r.state)
 		}
@@ -143,10 +147,10 @@ var v2Path = regexp.MustCompile(`/v2/[a-z/]+`)
 // TestCompatibilityOfV2 checks that each path of v2 in docs/compatibility.md is served, and that none is if
 // v2 is off.
 func TestCompatibilityOfV2(t *testing.T) {
-	on := start(t, newConfig(t))
-	cfg := newConfig(t)
+	on := membertest.Start(t, membertest.Config(t))
+	cfg := membertest.Config(t)
 	cfg.V2 = false
-	off := start(t, cfg)
+	off := membertest.Start(t, cfg)
 	const nowhere = "404 page not found\n"
 	checked := 0
 	for name := range compatibilityRows(t, "v2 API") {
@@ -155,10 +159,10 @@ func TestCompatibilityOfV2(t *testing.T) {
 			continue
 		}
 		checked++
-		if code, body := httpGet(t, on.cfg.ListenClientURLs[0]+path); body == nowhere {
+		if code, body := on.Get(path); body == nowhere {
 			t.Errorf("%s: got %d %q, want an answer of v2", path, code, body)
 		}
-		if code, body := httpGet(t, off.cfg.ListenClientURLs[0]+path); body != nowhere {
+		if code, body := off.Get(path); body != nowhere {
 			t.Errorf("%s with v2 switched off: got %d %q, want %q", path, code, body, nowhere)
 		}
 	}
@@ -173,15 +177,15 @@ func TestCompatibilityOfV2(t *testing.T) {
 func TestCompatibilityOfMetrics(t *testing.T) {
 	rows := compatibilityRows(t, "Metrics")
 	shown := map[string]bool{}
-	for _, m := range sharedThree(t) {
-		if _, err := pb.NewLeaseClient(m.conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 10}); err != nil {
+	for _, m := range membertest.StartAll(t, membertest.Founders(t, 3)...) {
+		if _, err := pb.NewLeaseClient(m.Conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 10}); err != nil {
 			t.Fatal(err)
 		}
-		m.put("a", "1")
+		m.Put("a", "1")
 		for _, page := range []string{"/readyz", "/health"} {
-			httpGet(t, m.cfg.ListenClientURLs[0]+page)
+			m.Get(page)
 		}
-		_, body := httpGet(t, m.cfg.ListenClientURLs[0]+"/metrics")
+		_, body := m.Get("/metrics")
 		for _, found := range regexp.MustCompile(`(?m)^# TYPE (\w+) `).FindAllStringSubmatch(body, -1) {
 			shown[found[1]] = true
 		}

@@ -1,13 +1,13 @@
-package server
+package api_test
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -15,20 +15,24 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"limpet/internal/membertest"
+	"limpet/testtime"
 )
 
 // startWithValues starts a member that may use 16 MiB for answers, and stores n values of 200 KiB.
-func startWithValues(t *testing.T, n int) *member {
+func startWithValues(t *testing.T, n int) *membertest.Member {
 	t.Helper()
-	cfg := newConfig(t)
-	cfg.answerBytes = 16 << 20
-	m := start(t, cfg)
+	cfg := membertest.Config(t)
+	cfg.AnswerBytes = 16 << 20
+	m := membertest.Start(t, cfg)
 	value := strings.Repeat("v", 200<<10)
 	for i := range n {
-		m.put(fmt.Sprintf("k%03d", i), value)
+		m.Put(fmt.Sprintf("k%03d", i), value)
 	}
 	return m
 }
@@ -51,7 +55,7 @@ func TestLargeListsWaitForEachOther(t *testing.T) {
 		}
 		// Owner: this test; ends with the answer.
 		wg.Go(func() {
-			resp, err := m.kv.Range(t.Context(), r, anySize)
+			resp, err := m.KV.Range(t.Context(), r, anySize)
 			if err != nil || len(resp.Kvs) != values || resp.Count != values || resp.Header.GetMemberId() == 0 {
 				t.Errorf("one of several lists: got %d keys, count %d, header %v, error %v; want %d keys", len(resp.GetKvs()), resp.GetCount(), resp.GetHeader(), err, values)
 			}
@@ -75,18 +79,18 @@ func TestListBeyondTheMemoryForAnswers(t *testing.T) {
 		name string
 		ask  func() error
 	}{
-		{"a range in descending order", func() error { _, err := m.kv.Range(t.Context(), descending, anySize); return err }},
-		{"a range that is sorted by value", func() error { _, err := m.kv.Range(t.Context(), byValue, anySize); return err }},
+		{"a range in descending order", func() error { _, err := m.KV.Range(t.Context(), descending, anySize); return err }},
+		{"a range that is sorted by value", func() error { _, err := m.KV.Range(t.Context(), byValue, anySize); return err }},
 		{"a transaction that reads", func() error {
-			_, err := m.kv.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{all}}, anySize)
+			_, err := m.KV.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{all}}, anySize)
 			return err
 		}},
 		{"a transaction that writes", func() error {
-			_, err := m.kv.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{put, all}}, anySize)
+			_, err := m.KV.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{put, all}}, anySize)
 			return err
 		}},
 		{"a deletion that returns what was there", func() error {
-			_, err := m.kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true}, anySize)
+			_, err := m.KV.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true}, anySize)
 			return err
 		}},
 	} {
@@ -95,27 +99,27 @@ func TestListBeyondTheMemoryForAnswers(t *testing.T) {
 			t.Errorf("%s: got %v, want an error that names --limit and RangeStream", c.name, err)
 		}
 	}
-	if code, body := m.postJSON("/v3/kv/range", `{"key":"AA==","range_end":"AA=="}`); code != http.StatusTooManyRequests || !strings.Contains(body, "--limit") {
+	if code, body := postJSON(t, m, "/v3/kv/range", `{"key":"AA==","range_end":"AA=="}`); code != http.StatusTooManyRequests || !strings.Contains(body, "--limit") {
 		t.Errorf("a range as JSON: got %d %.200s, want 429 and an error that names --limit", code, body)
 	}
 
 	count := rangeAll()
 	count.CountOnly = true
-	if resp, err := m.kv.Range(t.Context(), count); err != nil || resp.Count != values {
+	if resp, err := m.KV.Range(t.Context(), count); err != nil || resp.Count != values {
 		t.Errorf("after the failed requests: got %d keys, %v; want %d", resp.GetCount(), err, values)
 	}
-	if resp, err := m.kv.Range(t.Context(), rangeAll(), anySize); err != nil || len(resp.Kvs) != values {
+	if resp, err := m.KV.Range(t.Context(), rangeAll(), anySize); err != nil || len(resp.Kvs) != values {
 		t.Errorf("a plain list: got %d keys, %v; want %d", len(resp.GetKvs()), err, values)
 	}
 	page := rangeAll()
 	page.Limit = 10
-	if resp, err := m.kv.Range(t.Context(), page, anySize); err != nil || len(resp.Kvs) != 10 || !resp.More {
+	if resp, err := m.KV.Range(t.Context(), page, anySize); err != nil || len(resp.Kvs) != 10 || !resp.More {
 		t.Errorf("a page: got %d keys, more %v, %v; want 10 keys and more", len(resp.GetKvs()), resp.GetMore(), err)
 	}
-	if n := m.countStreamed(rangeAll()); n != values {
+	if n := countStreamed(t, m, rangeAll()); n != values {
 		t.Errorf("RangeStream: got %d keys, want %d", n, values)
 	}
-	if resp, err := m.kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil || resp.Deleted != values {
+	if resp, err := m.KV.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil || resp.Deleted != values {
 		t.Errorf("a deletion of all keys: got %v, %v", resp, err)
 	}
 }
@@ -127,10 +131,10 @@ func TestWatchBeyondTheMemoryForAnswers(t *testing.T) {
 	for values, whole := range map[int]bool{40: true, 90: false} {
 		m := startWithValues(t, values)
 		want := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true}
-		inOne := m.watch(want, anySize)
+		inOne := m.Watch(want, anySize)
 		want.Fragment = true
-		inParts := m.watch(want, anySize)
-		if _, err := m.kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil {
+		inParts := m.Watch(want, anySize)
+		if _, err := m.KV.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil {
 			t.Fatal(err)
 		}
 		n := 0
@@ -176,7 +180,7 @@ func TestJSONListsShareTheMemory(t *testing.T) {
 	for range 6 {
 		// Owner: this test; ends with the answer.
 		wg.Go(func() {
-			if code, body := m.postJSON("/v3/kv/range", `{"key":"AA==","range_end":"AA=="}`); code != http.StatusOK || strings.Count(body, `"mod_revision"`) != 8 {
+			if code, body := postJSON(t, m, "/v3/kv/range", `{"key":"AA==","range_end":"AA=="}`); code != http.StatusOK || strings.Count(body, `"mod_revision"`) != 8 {
 				t.Errorf("one of several lists: got status %d and %d bytes, want 8 keys", code, len(body))
 			}
 		})
@@ -184,31 +188,31 @@ func TestJSONListsShareTheMemory(t *testing.T) {
 	wg.Wait()
 }
 
-func (m *member) postJSON(path, body string) (code int, answer string) {
-	resp, err := http.Post(m.url("http", path), "application/json", strings.NewReader(body))
+func postJSON(t *testing.T, m *membertest.Member, path, body string) (code int, answer string) {
+	resp, err := m.HTTP.Post(m.URL(path), "application/json", strings.NewReader(body))
 	if err != nil {
-		m.t.Error(err)
+		t.Error(err)
 		return 0, ""
 	}
 	defer func() { _ = resp.Body.Close() }()
 	all, err := io.ReadAll(resp.Body)
 	if err != nil {
-		m.t.Error(err)
+		t.Error(err)
 	}
 	return resp.StatusCode, string(all)
 }
 
 // countStreamed returns the number of keys in the answer to a RangeStream.
-func (m *member) countStreamed(r *pb.RangeRequest) (n int) {
-	m.t.Helper()
-	stream, err := m.kv.RangeStream(m.t.Context(), r, anySize)
+func countStreamed(t *testing.T, m *membertest.Member, r *pb.RangeRequest) (n int) {
+	t.Helper()
+	stream, err := m.KV.RangeStream(t.Context(), r, anySize)
 	for err == nil {
 		var resp *pb.RangeStreamResponse
 		resp, err = stream.Recv()
 		n += len(resp.GetRangeResponse().GetKvs())
 	}
 	if !errors.Is(err, io.EOF) {
-		m.t.Error(err)
+		t.Error(err)
 	}
 	return n
 }
@@ -216,25 +220,24 @@ func (m *member) countStreamed(r *pb.RangeRequest) (n int) {
 // TestRangeStreamWithATarget checks that a RangeStream with a sort target and no sort order sorts the keys
 // within each message, and returns all keys.
 func TestRangeStreamWithATarget(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	const n = 25
 	for i := range n {
-		m.put(fmt.Sprintf("k%02d", n-i), fmt.Sprintf("v%02d", i))
+		m.Put(fmt.Sprintf("k%02d", n-i), fmt.Sprintf("v%02d", i))
 	}
 	// The values sort like the revisions.
 	for _, target := range []pb.RangeRequest_SortTarget{pb.RangeRequest_CREATE, pb.RangeRequest_VALUE} {
 		for _, keysOnly := range []bool{false, true} {
-			m.sortsEachMessage(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), SortTarget: target, KeysOnly: keysOnly}, n)
+			sortsEachMessage(t, m, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), SortTarget: target, KeysOnly: keysOnly}, n)
 		}
 	}
 }
 
 // sortsEachMessage checks that a RangeStream returns n keys, and that each message is sorted by
 // CreateRevision.
-func (m *member) sortsEachMessage(r *pb.RangeRequest, n int) {
-	t := m.t
+func sortsEachMessage(t *testing.T, m *membertest.Member, r *pb.RangeRequest, n int) {
 	t.Helper()
-	stream, err := m.kv.RangeStream(t.Context(), r)
+	stream, err := m.KV.RangeStream(t.Context(), r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,27 +264,70 @@ func (m *member) sortsEachMessage(r *pb.RangeRequest, n int) {
 	}
 }
 
-// TestV2ListBeyondTheMemoryForAnswers checks that a recursive list of v2 that does not fit into the memory
-// for answers fails with a hint, and that one directory of it can still be listed.
-func TestV2ListBeyondTheMemoryForAnswers(t *testing.T) {
-	m := startWithValues(t, 0)
-	value := url.Values{"value": {strings.Repeat("v", 200<<10)}}
-	for i := range 30 {
-		req, err := http.NewRequest(http.MethodPut, m.url("http", fmt.Sprintf("/v2/keys/dir%d/key", i)), strings.NewReader(value.Encode()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		resp, err := http.DefaultClient.Do(req)
-		if err != nil || resp.StatusCode != http.StatusCreated {
-			t.Fatalf("put %d: %v, %v", i, resp, err)
-		}
-		_ = resp.Body.Close()
+// TestClassicServerSendsUncompressed checks that grpc-go sends the bytes that count as memory for answers.
+func TestClassicServerSendsUncompressed(t *testing.T) {
+	cfg := membertest.Config(t)
+	cfg.GRPCServer = "classic"
+	m := membertest.Start(t, cfg)
+	m.Put("k", strings.Repeat("v", 1<<20))
+	if _, err := m.KV.Range(t.Context(), rangeAll(), grpc.UseCompressor("gzip")); err != nil {
+		t.Fatal(err)
 	}
-	if code, body := httpGet(t, m.url("http", "/v2/keys/?recursive=true")); code != http.StatusInternalServerError || !strings.Contains(body, "one directory at a time") {
-		t.Errorf("all directories: got %d %.200s, want an error that says what to do", code, body)
+	testtime.Until(t, "a megabyte to be counted as sent", func() bool {
+		return m.Metric("etcd_network_client_grpc_sent_bytes_total") > 1<<20
+	})
+}
+
+// TestListThatJustFits checks that a list needs no more memory for being sent in parts.
+func TestListThatJustFits(t *testing.T) {
+	cfg := membertest.Config(t)
+	cfg.AnswerBytes = 4 << 20
+	m := membertest.Start(t, cfg)
+	for i := range 5 {
+		m.Put(fmt.Sprint(i), strings.Repeat("v", 600<<10))
 	}
-	if code, body := httpGet(t, m.url("http", "/v2/keys/dir7?recursive=true")); code != http.StatusOK || len(body) < 200<<10 {
-		t.Errorf("one directory: got status %d and %d bytes, want its value", code, len(body))
+	if resp, err := m.KV.Range(t.Context(), rangeAll()); err != nil || len(resp.Kvs) != 5 {
+		t.Errorf("got %d keys, %v, want 5", len(resp.GetKvs()), err)
 	}
+}
+
+// TestRefusedListHoldsNoRows checks that a large list delays no compaction if it is refused after it was read,
+// because permissions have changed meanwhile.
+func TestRefusedListHoldsNoRows(t *testing.T) {
+	m := startWithValues(t, 66)
+	rev := m.Put("last", "")
+	m.EnableAuth()
+	ctx, cancel := context.WithDeadline(m.As("root"), testtime.Deadline())
+	defer cancel()
+	var err error
+	// The list waits for memory after its permission was checked. If the role comes first, try again.
+	for role := 0; !errors.Is(err, rpctypes.ErrGRPCAuthOldRevision); role++ {
+		release := holdMemory(ctx, t, m)
+		listed := make(chan error, 1)
+		// Owner: this test; ends with the answer.
+		go func() { listed <- membertest.ErrorOf(m.KV.Range(ctx, rangeAll(), anySize)) }()
+		_, err = pb.NewAuthClient(m.Conn).RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: fmt.Sprint(role)})
+		membertest.Must(t, err)
+		release()
+		err = <-listed
+	}
+	if _, err := m.KV.Compact(ctx, &pb.CompactionRequest{Revision: rev, Physical: true}); err != nil {
+		t.Error(err)
+	}
+}
+
+// holdMemory asks for all keys and does not read the answer, which keeps its memory until release is called.
+func holdMemory(ctx context.Context, t *testing.T, m *membertest.Member) (release func()) {
+	t.Helper()
+	// With a fixed window, the client takes no more than that of an answer that nobody reads.
+	conn := m.Connect(grpc.WithStaticStreamWindowSize(64 << 10))
+	ctx, release = context.WithCancel(ctx)
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{}, pb.KV_Txn_FullMethodName)
+	membertest.Must(t, err)
+	list := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: rangeAll()}}
+	membertest.Must(t, stream.SendMsg(&pb.TxnRequest{Success: []*pb.RequestOp{list}}))
+	if header, _ := stream.Header(); header == nil {
+		t.Fatalf("the list that is to hold memory: %v", stream.RecvMsg(new(pb.TxnResponse)))
+	}
+	return release
 }

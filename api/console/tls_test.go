@@ -1,4 +1,4 @@
-package server
+package console_test
 
 import (
 	"context"
@@ -14,19 +14,36 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/login"
+	"limpet/internal/membertest"
+	"limpet/server"
+	"limpet/server/datadir"
+	"limpet/server/servertest"
 	"limpet/testtime"
 	"limpet/trust"
 )
 
+// clusterToken is the token of the members in this file.
+const clusterToken = "000102030405060708090a0b0c0d0e0f"
+
 // startAutoTLS starts a member that also listens with TLS on all addresses. It returns that port on loopback.
-func startAutoTLS(t *testing.T, clientAuth bool) (m *member, address string) {
+// The sockets are real, since openssl connects to them.
+func startAutoTLS(t *testing.T, clientAuth bool) (m *membertest.Member, address string) {
 	t.Helper()
-	cfg := secureConfig(t)
-	address = strings.TrimPrefix(freeURL(t), "http://")
-	cfg.Token, cfg.AutoTLS, cfg.ClientTLS.ClientAuth, cfg.Login.Cost = tokenA, true, clientAuth, login.MinCost
+	cfg := membertest.Config(t)
+	cfg.ListenPeerURLs = []string{"https://" + servertest.FreeAddr(t)}
+	cfg.AdvertisePeerURLs, cfg.GossipAddress = cfg.ListenPeerURLs, "127.0.0.1:0"
+	address = servertest.FreeAddr(t)
+	cfg.Token, cfg.AutoTLS, cfg.ClientTLS.ClientAuth = clusterToken, true, clientAuth
 	cfg.ListenClientURLs = append(cfg.ListenClientURLs, "https://"+strings.Replace(address, "127.0.0.1", "0.0.0.0", 1))
-	return start(t, cfg), address
+	return membertest.Start(t, cfg), address
+}
+
+// firstToken returns the token that the members start with.
+func firstToken(t *testing.T) trust.Token {
+	t.Helper()
+	token, err := trust.ParseToken(clusterToken)
+	membertest.Must(t, err)
+	return token
 }
 
 // visitTLS returns a visitor without Ed25519 that trusts the authority for browsers of one token, and has a
@@ -61,9 +78,9 @@ func visitTLS(t *testing.T, address string, trusted, issuer trust.Token, user st
 
 func TestConsoleLoginByCertificate(t *testing.T) {
 	m, address := startAutoTLS(t, true)
-	m.put("k", "private")
-	enableAuth(t, m)
-	token := parseToken(t, tokenA)
+	m.Put("k", "private")
+	m.EnableAuth()
+	token := firstToken(t)
 	visitTLS(t, address, token, token, "stranger").open("/ui/key?key=k").want(200, "Log in", "!private")
 	v := visitTLS(t, address, token, token, "root").open("/ui/key?key=k").want(200, "!Log in", "root", "private")
 	for _, path := range []string{"/v3/kv/put", "/v2/keys/k", "/limpet/v1/history?key=k"} {
@@ -74,10 +91,10 @@ func TestConsoleLoginByCertificate(t *testing.T) {
 
 // TestConsoleIsWritableWithACertificate checks a port beyond loopback without authentication. TLS alone is not enough.
 func TestConsoleIsWritableWithACertificate(t *testing.T) {
-	token := parseToken(t, tokenA)
+	token := firstToken(t)
 	remove := func(clientAuth bool) *visitor {
 		m, address := startAutoTLS(t, clientAuth)
-		m.put("k", "v")
+		m.Put("k", "v")
 		return visitTLS(t, address, token, token, "ann").open("/ui/key?key=k").submit("/ui/delete", "key", "k", "base", "2", "step", "apply")
 	}
 	remove(true).want(200, "was deleted")
@@ -86,7 +103,7 @@ func TestConsoleIsWritableWithACertificate(t *testing.T) {
 
 func TestBrowsersDuringARotation(t *testing.T) {
 	m, address := startAutoTLS(t, true)
-	old, admin := parseToken(t, tokenA), AdminOf(m.cfg.DataDir)
+	old, admin := firstToken(t), server.AdminOf(m.Config.DataDir)
 	refused := func(v *visitor) bool {
 		resp, err := v.client.Head(v.base + "/version")
 		return err != nil || resp.Body.Close() != nil
@@ -96,8 +113,13 @@ func TestBrowsersDuringARotation(t *testing.T) {
 	if _, err := admin.RotateToken(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	testtime.Until(t, "the member to use the new token", func() bool { return m.cfg.keyring.InUse().Fingerprint() != old.Fingerprint() })
-	fresh := m.cfg.keyring.InUse()
+	var fresh trust.Token
+	testtime.Until(t, "the member to use the new token", func() bool {
+		var err error
+		fresh, err = datadir.StoredToken(m.Config.DataDir)
+		membertest.Must(t, err)
+		return fresh.Fingerprint() != old.Fingerprint() && !refused(visitTLS(t, address, fresh, fresh, "ann"))
+	})
 	before.open("/ui/").want(200)
 	visitTLS(t, address, old, old, "ann").open("/ui/").want(200)
 	visitTLS(t, address, fresh, fresh, "ann").open("/ui/").want(200)
@@ -113,7 +135,10 @@ func TestBrowsersDuringARotation(t *testing.T) {
 // TestOtherClientsSeeOnlyTheClusterAuthority checks the handshake of a client that supports Ed25519.
 func TestOtherClientsSeeOnlyTheClusterAuthority(t *testing.T) {
 	_, address := startAutoTLS(t, true)
-	cfg := tlsClient(certOf(t, authorityOf(t, parseToken(t, tokenA))), nil)
+	authority, err := firstToken(t).CAPEM()
+	membertest.Must(t, err)
+	cfg := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
+	cfg.RootCAs.AppendCertsFromPEM(authority)
 	var accepted [][]byte
 	cfg.GetClientCertificate = func(r *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		accepted = r.AcceptableCAs

@@ -1,12 +1,10 @@
-package server
+package v2_test
 
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -17,16 +15,24 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/membertest"
 	"limpet/testtime"
 )
 
 // v2Client sends requests to a member's v2 API.
 type v2Client struct {
 	t    testing.TB
+	m    *membertest.Member
 	base string
 }
 
-func (m *member) v2() v2Client { return v2Client{m.t, m.cfg.ListenClientURLs[0]} }
+func newClient(t testing.TB, m *membertest.Member) v2Client { return v2Client{t, m, m.URL("")} }
+
+// as returns a client that sends a name and a password, written as user:password.
+func (v v2Client) as(user string) v2Client {
+	v.base = "http://" + user + "@" + v.m.Address()
+	return v
+}
 
 type v2Answer struct {
 	status int
@@ -46,8 +52,7 @@ func (v v2Client) begin(ctx context.Context, text string) (*http.Response, error
 		v.t.Fatal(err)
 	}
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	return client.Do(r)
+	return v.m.HTTP.Do(r)
 }
 
 // do sends a request and returns the whole answer.
@@ -82,15 +87,14 @@ func withoutTimes(s string) string { return expirationTime.ReplaceAllString(s, `
 // sendRaw sends text as it is, closes its side of the connection, and returns the answer.
 func (v v2Client) sendRaw(text string) string {
 	v.t.Helper()
-	conn, err := net.Dial("tcp", strings.TrimPrefix(v.base, "http://"))
+	conn, err := v.m.Dial(v.t.Context(), "tcp", v.m.Address())
 	if err != nil {
 		v.t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
 	_, err = io.WriteString(conn, text)
-	if err = errors.Join(err, conn.(*net.TCPConn).CloseWrite(), conn.SetReadDeadline(time.Now().Add(testtime.Limit()))); err != nil {
-		v.t.Fatal(err)
-	}
+	membertest.Must(v.t, err, conn.(interface{ CloseWrite() error }).CloseWrite())
+	membertest.Must(v.t, conn.SetReadDeadline(testtime.Deadline()))
 	answer, err := io.ReadAll(conn)
 	if err != nil {
 		v.t.Fatalf("got %q, then %v", answer, err)
@@ -138,8 +142,8 @@ func wantLine(t testing.TB, lines <-chan string, want string) {
 
 // TestV2Keys compares the answers of a new cluster with those of etcd 3.4.
 func TestV2Keys(t *testing.T) {
-	m := start(t, newConfig(t))
-	v := m.v2()
+	m := membertest.Start(t, membertest.Config(t))
+	v := newClient(t, m)
 	for _, row := range [][2]string{
 		{"GET keys", `200 {"action":"get","node":{"dir":true}}`},
 		{"PUT keys/message value=Hello+world", `201 {"action":"set","node":{"key":"/message","value":"Hello world","modifiedIndex":4,"createdIndex":4}}`},
@@ -178,16 +182,16 @@ func TestV2Keys(t *testing.T) {
 	} {
 		v.want(row[0], row[1])
 	}
-	if resp, err := m.kv.Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil || resp.Count != 0 {
+	if resp, err := m.KV.Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil || resp.Count != 0 {
 		t.Errorf("keys in the v3 API: got %v, %v; want none of the keys of v2", resp, err)
 	}
 }
 
 // TestV2Headers checks the headers with the cluster's ID, its index, and the term and index of raft.
 func TestV2Headers(t *testing.T) {
-	m := start(t, newConfig(t))
-	v := m.v2()
-	cluster := fmt.Sprintf("%x", m.clusterID())
+	m := membertest.Start(t, membertest.Config(t))
+	v := newClient(t, m)
+	cluster := fmt.Sprintf("%x", m.Status().Header.ClusterId)
 	for _, row := range []struct{ ask, index, raft string }{
 		{"PUT keys/a value=1", "4", "term and index"},
 		{"GET keys/a", "4", "term and index"},
@@ -212,8 +216,8 @@ func TestV2Headers(t *testing.T) {
 // TestV2Watch checks the events of watches, with and without stream=true, and those of earlier changes with
 // waitIndex.
 func TestV2Watch(t *testing.T) {
-	m := start(t, newConfig(t))
-	v := m.v2()
+	m := membertest.Start(t, membertest.Config(t))
+	v := newClient(t, m)
 	one, all := v.events("keys/a/b?wait=true"), v.events("keys/?wait=true&recursive=true&stream=true")
 	v.do("PUT keys/a/b value=1")
 	v.do("PUT keys/a/b value=2")
@@ -235,27 +239,27 @@ func TestV2Watch(t *testing.T) {
 
 // TestV2WatcherHangsUp checks that a watcher is removed when its client disconnects.
 func TestV2WatcherHangsUp(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	resp, err := m.v2().begin(ctx, "GET keys/a?wait=true")
+	resp, err := newClient(t, m).begin(ctx, "GET keys/a?wait=true")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = resp.Body.Close() }()
-	if got := m.node.V2().Stats().Watchers; got != 1 {
-		t.Fatalf("got %d watchers, want 1", got)
+	if got := m.Metric(watchers); got != 1 {
+		t.Fatalf("got %v watchers, want 1", got)
 	}
 	cancel()
-	testtime.Until(t, "the watcher to be removed", func() bool { return m.node.V2().Stats().Watchers == 0 })
+	m.AwaitMetric(watchers, 0)
 }
 
 // TestV2BadBodies checks that requests that are too large, incomplete or not a valid form change nothing.
 func TestV2BadBodies(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.MaxRequestBytes = 256 << 10
-	m := start(t, cfg)
-	v := m.v2()
+	m := membertest.Start(t, cfg)
+	v := newClient(t, m)
 	big := strings.Repeat("x", cfg.MaxRequestBytes)
 	v.want("PUT keys/big value="+big, `400 {"errorCode":210,"message":"Invalid POST form","cause":"etcdserver: request is too large","index":0}`)
 	v.want("PUT keys/big value="+strings.Repeat(big, 48), `400 {"errorCode":210,"message":"Invalid POST form","cause":"http: POST too large","index":0}`)
@@ -275,7 +279,7 @@ func TestV2BadBodies(t *testing.T) {
 // TestV2HalfClosedConnection checks that a client that closes its side of the connection after a request
 // still gets the answer.
 func TestV2HalfClosedConnection(t *testing.T) {
-	v := start(t, newConfig(t)).v2()
+	v := newClient(t, membertest.Start(t, membertest.Config(t)))
 	for _, ask := range []string{"PUT /v2/keys/a?value=1", "GET /v2/keys/a?quorum=true"} {
 		if got := v.sendRaw(ask + " HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 20") {
 			t.Errorf("%s: got %q, want status 200 or 201", ask, got)
@@ -285,9 +289,9 @@ func TestV2HalfClosedConnection(t *testing.T) {
 
 // TestV2Off checks that the v2 API does not exist if it is switched off.
 func TestV2Off(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.V2 = false
-	v := start(t, cfg).v2()
+	v := newClient(t, membertest.Start(t, cfg))
 	for _, text := range []string{"GET keys/a", "PUT keys/a value=1", "GET "} {
 		v.want(text, "404 404 page not found")
 	}
@@ -296,16 +300,12 @@ func TestV2Off(t *testing.T) {
 // TestV2KeysOfUsers checks that users can only access the keys of their roles. A request without a user has
 // the rights of the role guest, which does not exist here.
 func TestV2KeysOfUsers(t *testing.T) {
-	cfg := newConfig(t)
-	cfg.Login.Cost = 4
-	m := start(t, cfg)
-	v := m.v2()
-	as := func(user string) v2Client {
-		return v2Client{t, strings.Replace(v.base, "http://", "http://"+user+"@", 1)}
-	}
+	m := membertest.Start(t, membertest.Config(t))
+	v := newClient(t, m)
+	as := v.as
 	v.do("PUT keys/app/x value=1")
 	v.do("PUT keys/other value=1")
-	auth := pb.NewAuthClient(m.conn)
+	auth := pb.NewAuthClient(m.Conn)
 	perm := &authpb.Permission{PermType: authpb.READWRITE, Key: []byte("/app/"), RangeEnd: []byte("/app0")}
 	for _, do := range []func() error{
 		func() error {
@@ -373,20 +373,16 @@ func TestV2KeysOfUsers(t *testing.T) {
 // TestV2WatchEndsWithoutPermission checks that a watch ends when its user loses the right to read the keys,
 // or gets another password.
 func TestV2WatchEndsWithoutPermission(t *testing.T) {
-	cfg := newConfig(t)
-	cfg.Login.Cost = 4
-	m := start(t, cfg)
-	v := m.v2()
-	as := func(user string) v2Client {
-		return v2Client{t, strings.Replace(v.base, "http://", "http://"+user+"@", 1)}
-	}
+	m := membertest.Start(t, membertest.Config(t))
+	v := newClient(t, m)
+	as := v.as
 	put := func(path, body string) {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodPut, as("root:r").base+"/v2/auth/"+path, strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
-		resp, err := http.DefaultClient.Do(r)
+		resp, err := m.HTTP.Do(r)
 		if err != nil || resp.StatusCode >= 300 {
 			t.Fatalf("PUT auth/%s: %v, %v", path, resp, err)
 		}
@@ -414,22 +410,19 @@ func TestV2WatchEndsWithoutPermission(t *testing.T) {
 
 // TestV2WithoutSpace checks that during the alarm NOSPACE keys can be deleted, but not added.
 func TestV2WithoutSpace(t *testing.T) {
-	m := start(t, newConfig(t))
-	v := m.v2()
+	m := membertest.Start(t, membertest.Config(t))
+	v := newClient(t, m)
 	v.do("PUT keys/a value=1")
-	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}
-	if _, err := pb.NewMaintenanceClient(m.conn).Alarm(t.Context(), alarm); err != nil {
-		t.Fatal(err)
-	}
+	m.RaiseNoSpace()
 	v.want("PUT keys/b value=1", `500 {"errorCode":300,"message":"Raft Internal Error","cause":"etcdserver: mvcc: database space exceeded","index":0}`)
 	v.want("DELETE keys/a", `200 {"action":"delete","node":{"key":"/a","modifiedIndex":5,"createdIndex":4},"prevNode":{"key":"/a","value":"1","modifiedIndex":4,"createdIndex":4}}`)
 }
 
 // TestV2Quota checks that keys of v2 count for the quota, and that reaching it raises the alarm.
 func TestV2Quota(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.QuotaBytes = 1 << 20
-	v := start(t, cfg).v2()
+	v := newClient(t, membertest.Start(t, cfg))
 	value := strings.Repeat("x", 100<<10)
 	testtime.Until(t, "the quota to be reached", func() bool { return v.do("PUT keys/a value="+value).status == 500 })
 	v.want("PUT keys/b value=1", `500 {"errorCode":300,"message":"Raft Internal Error","cause":"etcdserver: mvcc: database space exceeded","index":0}`)
@@ -439,13 +432,13 @@ func TestV2Quota(t *testing.T) {
 // them, and that they are kept after a restart.
 func TestV2OnThreeMembers(t *testing.T) {
 	testtime.Long(t)
-	members := startThree(t)
+	members := membertest.StartAll(t, membertest.Founders(t, 3)...)
 	var watches []<-chan string
 	for _, m := range members {
-		watches = append(watches, m.v2().events("keys/app?wait=true&recursive=true&stream=true"))
+		watches = append(watches, newClient(t, m).events("keys/app?wait=true&recursive=true&stream=true"))
 	}
 	for i, m := range members {
-		v, key := m.v2(), fmt.Sprint("keys/app/", i)
+		v, key := newClient(t, m), fmt.Sprint("keys/app/", i)
 		testtime.Until(t, "a successful write at each member", func() bool { return v.do("PUT "+key+"?prevExist=false value=1").status != 500 })
 		if got := v.do("GET " + key); got.status != 200 {
 			t.Errorf("member %d cannot read its own write: got %s", i+1, got)
@@ -457,9 +450,31 @@ func TestV2OnThreeMembers(t *testing.T) {
 			wantLine(t, lines, fmt.Sprintf(`{"action":"create","node":{"key":"/app/%d","value":"1","modifiedIndex":%d,"createdIndex":%d}}`, i, index, index))
 		}
 	}
-	cfg := members[2].cfg.Config
-	members[2].stop()
-	again := start(t, cfg).v2()
+	cfg := members[2].Config
+	members[2].Stop()
+	again := newClient(t, membertest.Start(t, cfg))
 	again.want("GET keys/app/0", `200 {"action":"get","node":{"key":"/app/0","value":"1","modifiedIndex":4,"createdIndex":4}}`)
 	wantLine(t, again.events("keys/app/1?wait=true&waitIndex=4"), `{"action":"create","node":{"key":"/app/1","value":"1","modifiedIndex":5,"createdIndex":5}}`)
+}
+
+// TestV2ListBeyondTheMemoryForAnswers checks that a recursive list of v2 that does not fit into the memory
+// for answers fails with a hint, and that one directory of it can still be listed.
+func TestV2ListBeyondTheMemoryForAnswers(t *testing.T) {
+	cfg := membertest.Config(t)
+	cfg.AnswerBytes = 16 << 20
+	v := newClient(t, membertest.Start(t, cfg))
+	for i := range 30 {
+		got := v.do(fmt.Sprintf("PUT keys/dir%d/key value=%s", i, strings.Repeat("v", 200<<10)))
+		if got.status != http.StatusCreated {
+			t.Fatalf("put %d: %.200s", i, got)
+		}
+	}
+	got := v.do("GET keys/?recursive=true")
+	if got.status != http.StatusInternalServerError || !strings.Contains(got.body, "one directory at a time") {
+		t.Errorf("all directories: got %.200s, want an error that says what to do", got)
+	}
+	got = v.do("GET keys/dir7?recursive=true")
+	if got.status != http.StatusOK || len(got.body) < 200<<10 {
+		t.Errorf("one directory: got status %d and %d bytes, want its value", got.status, len(got.body))
+	}
 }

@@ -1,36 +1,38 @@
-package server
+package v2_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"limpet/testtime"
-	"limpet/v2tree"
+	"limpet/internal/membertest"
 )
 
-// v2API calls a member's v2 API without a network, so that a test can set the client's address and
-// certificate.
+// v2API calls the pages of a member's v2 API that take JSON.
 type v2API struct {
-	t testing.TB
-	http.Handler
+	t         testing.TB
+	client    *http.Client
+	base      string
 	clusterID string
 }
 
-func newV2API(m *member) *v2API {
-	return &v2API{m.t, m.v2Handler().WithFallback(http.NotFoundHandler()), fmt.Sprintf("%x", m.clusterID())}
+func newV2API(t testing.TB, m *membertest.Member) *v2API {
+	return &v2API{t, m.HTTP, m.URL(""), fmt.Sprintf("%x", m.Status().Header.ClusterId)}
 }
 
-// ask sends a request. as is user:password, or empty.
+// ask sends a request. as is user:password, or empty. It may be called concurrently.
 func (f *v2API) ask(method, path, as, body string, change ...func(*http.Request)) *httptest.ResponseRecorder {
 	f.t.Helper()
-	r := httptest.NewRequest(method, path, strings.NewReader(body))
+	r := httptest.NewRequest(method, f.base+path, strings.NewReader(body))
+	r.RequestURI = "" // only a server sets it
 	r.Header.Set("Content-Type", "application/json")
 	if name, password, ok := strings.Cut(as, ":"); ok {
 		r.SetBasicAuth(name, password)
@@ -39,7 +41,16 @@ func (f *v2API) ask(method, path, as, body string, change ...func(*http.Request)
 		c(r)
 	}
 	w := httptest.NewRecorder()
-	f.ServeHTTP(w, r)
+	resp, err := f.client.Do(r)
+	if err == nil {
+		defer func() { _ = resp.Body.Close() }()
+		maps.Copy(w.Header(), resp.Header)
+		w.WriteHeader(resp.StatusCode)
+		_, err = io.Copy(w, resp.Body)
+	}
+	if err != nil {
+		f.t.Errorf("%s %s: %v", method, path, err)
+	}
 	return w
 }
 
@@ -70,11 +81,11 @@ func (f *v2API) checkAll(steps []step) {
 
 // TestV2Members checks the answers of /v2/members, and the methods that each page of the v2 API allows.
 func TestV2Members(t *testing.T) {
-	cfg := newConfig(t)
-	m := start(t, cfg)
-	f := newV2API(m)
+	cfg := membertest.Config(t)
+	m := membertest.Start(t, cfg)
+	f := newV2API(t, m)
 	self := fmt.Sprintf(`{"id":"ID","name":%q,"peerURLs":[%q],"clientURLs":[%q]}`, cfg.Name, cfg.AdvertisePeerURLs[0], cfg.AdvertiseClientURLs[0])
-	own := fmt.Sprintf("/v2/members/%x", m.dir.Identity().Member())
+	own := fmt.Sprintf("/v2/members/%x", m.ID())
 	f.checkAll([]step{
 		{"GET", "/v2/members", "", "", 200, `{"members":[` + self + `]}`},
 		{"GET", "/v2/members/", "", "", 200, `{"members":[` + self + `]}`},
@@ -137,39 +148,12 @@ func TestV2Members(t *testing.T) {
 		{method: "POST", path: "/v2/auth/roles/r", want: "GET,PUT,DELETE"}, {method: "POST", path: "/v2/auth/enable", want: "GET,PUT,DELETE"},
 	} {
 		w := f.ask(tc.method, tc.path, "", "")
-		if allow := w.Header().Get("Allow"); w.Code != 405 || allow != tc.want || w.Body.String() != "Method Not Allowed\n" {
+		allow, text := w.Header().Get("Allow"), "Method Not Allowed\n"
+		if tc.method == "HEAD" {
+			text = ""
+		}
+		if w.Code != 405 || allow != tc.want || w.Body.String() != text {
 			t.Errorf("%s %s: got %d, Allow %q, %s; want 405 and Allow %q", tc.method, tc.path, w.Code, allow, w.Body, tc.want)
-		}
-	}
-}
-
-// deadlineRecorder records the deadlines for reading a request's body.
-type deadlineRecorder struct {
-	*httptest.ResponseRecorder
-	deadlines []time.Time
-}
-
-func (w *deadlineRecorder) SetReadDeadline(at time.Time) error {
-	w.deadlines = append(w.deadlines, at)
-	return nil
-}
-
-// TestV2BodyDeadline checks that reading a request's body has a deadline, which is removed afterwards. A
-// request whose client has disconnected does not count as an internal error.
-func TestV2BodyDeadline(t *testing.T) {
-	f := newV2API(start(t, newConfig(t)))
-	for path, body := range map[string]string{"/v2/members/1": `{"peerURLs":["http://h:1"]}`, "/v2/auth/users/u": `{"user":"u","password":"p"}`} {
-		w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		r := httptest.NewRequestWithContext(ctx, "PUT", path, strings.NewReader(body))
-		r.Header.Set("Content-Type", "application/json")
-		f.ServeHTTP(w, r)
-		if len(w.deadlines) != 2 || w.deadlines[0].IsZero() || !w.deadlines[1].IsZero() {
-			t.Errorf("%s: got deadlines %v, want one that is set and then removed", path, w.deadlines)
-		}
-		if w.Code >= 500 {
-			t.Errorf("%s of a client that has disconnected: got %d %s, want no status from 500", path, w.Code, w.Body)
 		}
 	}
 }
@@ -177,37 +161,18 @@ func TestV2BodyDeadline(t *testing.T) {
 // TestV2MachinesAndStats checks the pages with the client URLs, the leader and the statistics of three
 // members.
 func TestV2MachinesAndStats(t *testing.T) {
-	members := sharedThree(t)
+	members := membertest.StartAll(t, membertest.Founders(t, 3)...)
 	var faces []*v2API
 	var urls []string
 	for _, m := range members {
-		faces = append(faces, newV2API(m))
-		urls = append(urls, m.cfg.AdvertiseClientURLs...)
+		faces = append(faces, newV2API(t, m))
+		urls = append(urls, m.Config.AdvertiseClientURLs...)
 	}
-	lead := -1
-	testtime.Until(t, "a leader that all members know, and that has sent entries to all", func() bool {
-		lead = -1
-		for i, m := range members {
-			if m.node.Leading() {
-				lead = i
-			}
-		}
-		if lead < 0 {
-			return false
-		}
-		for _, m := range members {
-			if m.node.SelfStats().Leader != members[lead].dir.Identity().Member() {
-				return false
-			}
-		}
-		for _, p := range members[lead].node.Progress() {
-			if p.Appends.Done == 0 {
-				return false
-			}
-		}
-		return len(members[lead].node.Progress()) == 2
-	})
-	id := func(i int) string { return fmt.Sprintf("%x", members[i].dir.Identity().Member()) }
+	for _, m := range members {
+		m.Put("k", "v") // the member has an entry of the leader when it answers
+	}
+	lead := slices.IndexFunc(members, func(m *membertest.Member) bool { return m.ID() == m.Status().Leader })
+	id := func(i int) string { return fmt.Sprintf("%x", members[i].ID()) }
 	for i, f := range faces {
 		w := f.ask("GET", "/v2/machines", "", "")
 		if got := strings.Split(w.Body.String(), ", "); len(got) != 3 || !sameSet(got, urls) || w.Header().Get("X-Etcd-Cluster-Id") != "" {
@@ -228,7 +193,7 @@ func TestV2MachinesAndStats(t *testing.T) {
 		info := self["leaderInfo"].(map[string]any)
 		_, uptimeErr := time.ParseDuration(info["uptime"].(string))
 		_, startErr := time.Parse(time.RFC3339Nano, self["startTime"].(string))
-		if self["name"] != members[i].cfg.Name || self["id"] != id(i) || self["state"] != state || self[appends].(float64) == 0 ||
+		if self["name"] != members[i].Config.Name || self["id"] != id(i) || self["state"] != state || self[appends].(float64) == 0 ||
 			info["leader"] != id(lead) || uptimeErr != nil || startErr != nil {
 			t.Errorf("m%d: wrong statistics of the member: %v", i+1, self)
 		}
@@ -274,16 +239,14 @@ func sameSet(a, b []string) bool {
 
 // TestV2StoreStats checks that operations on v2 keys are counted by kind and success.
 func TestV2StoreStats(t *testing.T) {
-	m := start(t, newConfig(t))
-	f := newV2API(m)
-	for _, q := range []v2tree.Request{
-		{Op: v2tree.Set, Path: "/a"}, {Op: v2tree.Create, Path: "/a"}, {Op: v2tree.Create, Path: "/b"}, {Op: v2tree.Update, Path: "/none"},
-		{Op: v2tree.Swap, Path: "/a", PrevValue: "x"}, {Op: v2tree.DeleteIf, Path: "/a", PrevValue: "x"}, {Op: v2tree.Delete, Path: "/b"},
+	m := membertest.Start(t, membertest.Config(t))
+	f, v := newV2API(t, m), newClient(t, m)
+	for _, request := range []string{
+		"PUT keys/a value=1", "PUT keys/a?prevExist=false value=1", "PUT keys/b?prevExist=false value=1",
+		"PUT keys/none?prevExist=true value=1", "PUT keys/a?prevValue=x value=1", "DELETE keys/a?prevValue=x",
+		"DELETE keys/b", "GET keys/a", "GET keys/none", "GET keys/none",
 	} {
-		_, _ = m.node.Propose(t.Context(), &q) // some fail
-	}
-	for _, key := range []string{"/a", "/none", "/none"} {
-		_, _, _ = m.node.V2().Get(key)
+		v.do(request) // some fail
 	}
 	w := f.ask("GET", "/v2/stats/store", "", "")
 	want := `{"getsSuccess":1,"getsFail":2,"setsSuccess":1,"setsFail":0,"deleteSuccess":1,"deleteFail":0,"updateSuccess":0,"updateFail":1,"createSuccess":1,"createFail":1,` +

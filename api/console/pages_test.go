@@ -1,4 +1,4 @@
-package server
+package console_test
 
 import (
 	"fmt"
@@ -14,9 +14,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/metadata"
 
-	"limpet/login"
+	"limpet/internal/membertest"
 	"limpet/testtime"
 )
 
@@ -31,10 +30,10 @@ type visitor struct {
 	page string
 }
 
-func visit(t *testing.T, m *member) *visitor {
+func visit(t *testing.T, m *membertest.Member) *visitor {
 	jar, _ := cookiejar.New(nil)
-	base := strings.Replace(m.cfg.ListenClientURLs[0], "0.0.0.0", "127.0.0.1", 1)
-	return &visitor{t: t, base: base, header: http.Header{}, client: &http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true}}}
+	client := &http.Client{Jar: jar, Transport: m.HTTP.Transport}
+	return &visitor{t: t, base: m.URL(""), header: http.Header{}, client: client}
 }
 
 func (v *visitor) do(method, path string, form url.Values) *visitor {
@@ -103,14 +102,14 @@ func (v *visitor) want(status int, texts ...string) *visitor {
 const entryNames = `class="entry[^>]*>([^<]*)<`
 
 func TestConsoleListsEveryKeyOnce(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	long := "/d/k096" + strings.Repeat("l", 100_000) // the first key of the second page
 	keys := []string{"/", "//", "/d", "/d/", "/d//x", "/d/a/b/c", "/d/\xff/\xff", "\xff\xff", "\x00", `a\x41`, "sp ", "<b>&?#+%", long, long + "2"}
 	for i := range 130 {
 		keys = append(keys, fmt.Sprintf("/d/k%03d", i))
 	}
 	for _, key := range keys {
-		m.put(key, key)
+		m.Put(key, key)
 	}
 	v := visit(t, m)
 	var found []string
@@ -131,88 +130,85 @@ func TestConsoleListsEveryKeyOnce(t *testing.T) {
 }
 
 func TestConsoleChangesKeys(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	v := visit(t, m)
 	v.open("/ui/keys").click("New key").submit("/ui/edit", "key", "k", "value", "one\r\ntwo").want(200, "Create this key?", "+ two")
 	v.submit("/ui/edit", "step", "apply").want(200, "Saved as revision 2")
-	m.wantValue("k", "one\ntwo")
+	m.WantValue("k", "one\ntwo")
 
 	v.click("Edit").submit("/ui/edit", "value", "0g", "encoding", "hex").want(400, "two digits", "0g</textarea>")
 	v.submit("/ui/edit", "value", "mine").want(200, "- one", "+ mine")
-	m.put("k", "theirs")
+	m.Put("k", "theirs")
 	v.submit("/ui/edit", "step", "apply").want(409, "in the meantime", "- theirs")
-	m.wantValue("k", "theirs")
+	m.WantValue("k", "theirs")
 	v.submit("/ui/edit", "step", "apply").want(200, "Saved")
 
 	v.open("/ui/delete?key=k&base=4&step=apply").want(200, "Delete this key?")
-	m.wantValue("k", "mine")
+	m.WantValue("k", "mine")
 	v.submit("/ui/delete", "step", "apply").want(200, "was deleted")
 	v.open("/ui/deleted").click("k").click("Undelete").submit("/ui/restore", "step", "apply").want(200, "Saved")
-	m.wantValue("k", "mine")
+	m.WantValue("k", "mine")
 
 	v.open("/ui/history?key=k&rev=3").want(200, "- two", "+ theirs").click("Restore this version").submit("/ui/restore", "step", "apply")
-	m.wantValue("k", "theirs")
-	if _, err := m.kv.Compact(t.Context(), &pb.CompactionRequest{Revision: m.put("other", "")}); err != nil {
+	m.WantValue("k", "theirs")
+	if _, err := m.KV.Compact(t.Context(), &pb.CompactionRequest{Revision: m.Put("other", "")}); err != nil {
 		t.Fatal(err)
 	}
-	m.put("json", `{"a":1}`)
+	m.Put("json", `{"a":1}`)
 	v.open("/ui/edit?key=json").submit("/ui/edit", "value", `{"a":1,}`).want(200, "the new one is not")
 	v.open("/ui/restore?key=k&rev=2").want(410, "compaction")
 	v.open("/ui/history?key=k&rev=7").want(200, "has removed the version before")
 }
 
 func TestConsoleLosesNoEdit(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	long := strings.Repeat("a", 9000)
-	m.put("k", long+"OLD")
+	m.Put("k", long+"OLD")
 	v := visit(t, m).open("/ui/edit?key=k")
 	form := v.resp.Request.URL.RequestURI()
 	v.submit("/ui/edit", "value", long+"NEW").want(200, "OLD</del>", "NEW</ins>")
-	m.put("k", "theirs")
+	m.Put("k", "theirs")
 	v.open(form).submit("/ui/edit", "value", "after going back").want(409, "in the meantime")
 	v.submit("/ui/edit", "token", "of an earlier process").want(403, "after going back</textarea>")
 	v.open("/ui/edit").submit("/ui/edit", "key", "k").want(409, "exists already").submit("/ui/edit", "step", "back").want(200, "New key", "!readonly")
-	if _, err := m.kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("k")}); err != nil {
+	if _, err := m.KV.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("k")}); err != nil {
 		t.Fatal(err)
 	}
 	v.open(form).submit("/ui/edit").want(409, "without a lease")
 }
 
 func TestConsoleKeepsALease(t *testing.T) {
-	m := start(t, newConfig(t))
-	for _, err := range []error{
-		errorOf(pb.NewLeaseClient(m.conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 7, TTL: 3600})),
-		errorOf(m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Lease: 7})),
-	} {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
+	m := membertest.Start(t, membertest.Config(t))
+	_, err := pb.NewLeaseClient(m.Conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 7, TTL: 3600})
+	membertest.Must(t, err)
+	_, err = m.KV.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Lease: 7})
+	membertest.Must(t, err)
 	visit(t, m).open("/ui/edit?key=k").submit("/ui/edit", "value", "new", "step", "apply").want(200, "Saved", "left of 1h")
 }
 
 func TestConsoleProtectsKubernetes(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	const secret = `{"apiVersion":"v1","kind":"Secret","metadata":{"uid":"1","annotations":{"applied":"TOPSECRET"}},"data":{"pin":"TOPSECRET%d"}}`
 	v := visit(t, m)
 	for key, value := range map[string]string{"/other/prefix": secret, "/registry/secrets/a/b": "k8s\x00TOPSECRET%d"} {
-		m.put(key, fmt.Sprintf(value, 1))
-		m.put(key, fmt.Sprintf(value, 2))
+		m.Put(key, fmt.Sprintf(value, 1))
+		rev := fmt.Sprint(m.Put(key, fmt.Sprintf(value, 2)))
 		for _, page := range []string{"key?", "key?format=text&", "key?format=hex&", "key?format=json&managed=1&", "key?download=1&", "history?"} {
 			v.open("/ui/"+page+"key="+key).want(200, "are hidden", "!TOPSE", "!54 4f 50")
 		}
 		token := v.submit("/ui/key?format=text&key="+key).want(200, "TOPSECRET2").find(`name="token" value="(\w+)"`)[0]
 		for _, action := range []string{"edit", "delete", "restore"} {
-			v.submit("/ui/"+action, "token", token, "key", key, "step", "apply", "base", fmt.Sprint(m.store.Rev())).want(403, "kubectl", "!TOPSE")
+			v.submit("/ui/"+action, "token", token, "key", key, "step", "apply", "base", rev)
+			v.want(403, "kubectl", "!TOPSE")
 		}
 	}
 }
 
 func TestConsoleRefusesOtherSites(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.UIHosts = []string{"Board.example"}
-	m := start(t, cfg)
-	m.put("k", "private")
+	m := membertest.Start(t, cfg)
+	m.Put("k", "private")
 	for header, status := range map[string]int{
 		"Sec-Fetch-Site: cross-site": 403, "Sec-Fetch-Site: same-site": 403, "Origin: http://other.example": 403, "Origin: null": 403,
 		"Referer: http://127.0.0.1:1/": 403, "Host: rebound.example": 421, "Host: localhost.other.example": 421,
@@ -223,7 +219,7 @@ func TestConsoleRefusesOtherSites(t *testing.T) {
 		v.submit("/ui/delete", "step", "apply").want(status).open("/ui/key?key=k").want(status, "!private", `!name="token"`)
 	}
 	v := visit(t, m).open("/ui/delete?key=k").submit("/ui/delete", "step", "apply", "token", "").want(403, "Nothing was changed")
-	m.wantValue("k", "private")
+	m.WantValue("k", "private")
 	v.header = http.Header{"Sec-Fetch-Site": {"same-origin"}, "Referer": {"https://proxy.example/ui/"}}
 	v.open("/ui/edit?key=k").want(403, "read only")
 	v.header.Set("Host", "board.example.:80")
@@ -233,42 +229,30 @@ func TestConsoleRefusesOtherSites(t *testing.T) {
 }
 
 func TestConsoleFlags(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.ListenClientURLs = []string{strings.Replace(cfg.ListenClientURLs[0], "127.0.0.1", "0.0.0.0", 1)}
-	m := start(t, cfg)
-	m.put("k", "v")
+	m := membertest.Start(t, cfg)
+	m.Put("k", "v")
 	visit(t, m).open("/ui/key?key=k").want(200, "--ui-writable").submit("/ui/delete", "key", "k", "base", "2", "step", "apply").want(403, "read only")
-	m.stop()
+	m.Stop()
 	cfg.UIWritable = true
-	m = start(t, cfg)
+	m = membertest.Start(t, cfg)
 	visit(t, m).open("/ui/delete?key=k").submit("/ui/delete", "step", "apply").want(200, "was deleted")
-	m.stop()
+	m.Stop()
 	cfg.UI = false
-	visit(t, start(t, cfg)).open("/ui/").want(404).open("/ui/static/console.js").want(404)
+	visit(t, membertest.Start(t, cfg)).open("/ui/").want(404).open("/ui/static/console.js").want(404)
 }
 
 func TestConsoleUsers(t *testing.T) {
-	cfg := newConfig(t)
-	cfg.Login.Cost = login.MinCost
-	m := start(t, cfg)
-	ctx, users := t.Context(), pb.NewAuthClient(m.conn)
+	m := membertest.Start(t, membertest.Config(t))
 	for _, key := range []string{"/app/own/a", "/app/own/b", "/app/shared", "/app/forbidden", "/forbidden/x", "/forbidden/gone"} {
-		m.put(key, "value")
+		m.Put(key, "value")
 	}
-	grant := func(kind authpb.Permission_Type, key, end string) error {
-		return errorOf(users.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: &authpb.Permission{PermType: kind, Key: []byte(key), RangeEnd: []byte(end)}}))
-	}
-	for _, err := range []error{
-		errorOf(m.kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("/forbidden/gone")})),
-		errorOf(users.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "ann", Password: "pw"})), errorOf(users.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"})),
-		grant(authpb.Permission_READWRITE, "/app/own/", "/app/own0"), grant(authpb.Permission_READ, "/app/shared", ""),
-		errorOf(users.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: "ann", Role: "r"})),
-	} {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	enableAuth(t, m)
+	_, err := m.KV.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("/forbidden/gone")})
+	membertest.Must(t, err)
+	own := membertest.Permit(authpb.READWRITE, "/app/own/", "/app/own0")
+	m.AddUser("ann", own, membertest.Permit(authpb.READ, "/app/shared", ""))
+	m.EnableAuth()
 	v, lists := visit(t, m), []string{"", "wear", "keys?prefix=/app/", "deleted", "watch", "events?after=1", "keys"}
 	for _, page := range lists {
 		v.open("/ui/"+page).want(200, "Log in")
@@ -292,41 +276,38 @@ func TestConsoleUsers(t *testing.T) {
 	v.submit("/ui/logout").submit("/ui/login", "user", "ann", "password", "pw", "next", "//other.example/ui/../..").want(200, "Members")
 	other.open("/ui/").want(200, "Log in")
 
-	root, _ := users.Authenticate(ctx, &pb.AuthenticateRequest{Name: "root", Password: "pw"})
-	if _, err := users.UserChangePassword(metadata.AppendToOutgoingContext(ctx, "token", root.GetToken()), &pb.AuthUserChangePasswordRequest{Name: "ann", Password: "new"}); err != nil {
-		t.Fatal(err)
-	}
+	change := &pb.AuthUserChangePasswordRequest{Name: "ann", Password: "new"}
+	_, err = pb.NewAuthClient(m.Conn).UserChangePassword(m.As("root"), change)
+	membertest.Must(t, err)
 	v.open("/ui/").want(200, "Log in")
 }
 
 func TestConsoleWatch(t *testing.T) {
-	m := start(t, newConfig(t))
-	m.put("/w/before", "")
+	m := membertest.Start(t, membertest.Config(t))
+	m.Put("/w/before", "")
 	v := visit(t, m).open("/ui/watch?prefix=/w/").want(200, "before")
 	next := func() *visitor { return v.open(v.find(`data-next="([^"]*)"`)[0]) }
-	m.put("/elsewhere", "")
-	m.put("/w/after", "")
+	m.Put("/elsewhere", "")
+	m.Put("/w/after", "")
 	next().want(200, ">after<", "!before", "!elsewhere")
 	var puts pb.TxnRequest
 	for i := range 60 {
 		puts.Success = append(puts.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, "/w/", i)}}})
 	}
-	if _, err := m.kv.Txn(t.Context(), &puts); err != nil {
+	if _, err := m.KV.Txn(t.Context(), &puts); err != nil {
 		t.Fatal(err)
 	}
 	next().want(200, ">59<", "10 more changes", "!>after<")
 }
 
 func TestConsoleShowsBackupAndAlarms(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.Backup.Place = t.TempDir()
-	m := start(t, cfg)
+	m := membertest.Start(t, cfg)
 	v := visit(t, m)
 	testtime.Until(t, "the backup to be shown", func() bool { return strings.Contains(v.open("/ui").page, "up to date") })
 	v.want(200, cfg.Backup.Place, "!no writes")
-	if _, err := pb.NewMaintenanceClient(m.conn).Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}); err != nil {
-		t.Fatal(err)
-	}
+	m.RaiseNoSpace()
 	v.open("/ui/").want(200, "accepts no writes", "alarm disarm")
 	v.open("/ui/edit").submit("/ui/edit", "key", "k", "value", "my text", "step", "apply").want(409, "space exceeded", "my text</textarea>")
 }

@@ -1,4 +1,4 @@
-package server
+package gateway_test
 
 import (
 	"bufio"
@@ -11,34 +11,35 @@ import (
 	"testing"
 
 	"github.com/gorilla/websocket"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/api/recipepb"
+	"limpet/internal/membertest"
 	"limpet/testtime"
 )
 
+// watchStreams is the metric with the number of open watch streams.
+const watchStreams = "etcd_debugging_mvcc_watch_stream_total"
+
 // webSocket opens a websocket. Headers have the form "Name: value". If the member refuses the websocket, conn
 // is nil and code is the status.
-func (m *member) webSocket(path string, headers ...string) (conn *websocket.Conn, code int) {
-	m.t.Helper()
+func webSocket(t *testing.T, m *membertest.Member, path string, headers ...string) (conn *websocket.Conn, code int) {
+	t.Helper()
 	header := http.Header{}
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
 		header.Add(name, value)
 	}
-	conn, resp, err := websocket.DefaultDialer.DialContext(m.t.Context(), m.url("ws", path), header)
+	dialer := websocket.Dialer{NetDialContext: m.Dial}
+	conn, resp, err := dialer.DialContext(t.Context(), "ws://"+m.Address()+path, header)
 	if err != nil {
 		if resp == nil {
-			m.t.Fatal(err)
+			t.Fatal(err)
 		}
 		return nil, resp.StatusCode
 	}
-	m.t.Cleanup(func() { _ = conn.Close() })
+	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetReadDeadline(testtime.Deadline())
 	return conn, resp.StatusCode
-}
-
-func (m *member) url(scheme, path string) string {
-	return scheme + strings.TrimPrefix(m.cfg.ListenClientURLs[0], "http") + path
 }
 
 // nextMessage returns the next message of a websocket, or "end" if there is none. It removes the spaces that
@@ -55,9 +56,9 @@ func nextMessage(conn *websocket.Conn) string {
 // TestWebsocketWatch checks a watch over a websocket. Each message of the client is one request, and each
 // response is one message.
 func TestWebsocketWatch(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	for _, path := range []string{"/v3/watch", "/v3beta/watch?method=GET"} {
-		conn, _ := m.webSocket(path)
+		conn, _ := webSocket(t, m, path)
 		for range 2 {
 			if err := conn.WriteMessage(websocket.TextMessage, []byte(`{"create_request":{"key":"Zm9v"}}`)); err != nil {
 				t.Fatal(err)
@@ -66,7 +67,7 @@ func TestWebsocketWatch(t *testing.T) {
 				t.Fatalf("got %s, want the answer that the watch was created", got)
 			}
 		}
-		rev := m.put("foo", "bar")
+		rev := m.Put("foo", "bar")
 		for range 2 {
 			if got := nextMessage(conn); !strings.Contains(got, fmt.Sprintf(`"mod_revision":"%d","value":"YmFy"`, rev)) {
 				t.Errorf("got %s, want the event with revision %d", got, rev)
@@ -75,14 +76,14 @@ func TestWebsocketWatch(t *testing.T) {
 		if err := conn.Close(); err != nil {
 			t.Error(err)
 		}
-		testtime.Until(t, "the watch to end with the websocket", func() bool { return m.hub.Stats().Streams == 0 })
+		m.AwaitMetric(watchStreams, 0)
 	}
 }
 
 // TestWebsocketCalls checks that calls other than watches use the first message of a websocket as their
 // request, and send their response as a message.
 func TestWebsocketCalls(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	for _, c := range []struct{ path, request, want string }{
 		{"/v3/kv/put", `{"key":"Zm9v","value":"YmFy","prev_kv":true}`, `"revision":"2"`},
 		{"/v3/kv/range", `{"key":"Zm9v"}`, `"value":"YmFy"`},
@@ -92,7 +93,7 @@ func TestWebsocketCalls(t *testing.T) {
 		{"/v3/nothing", `{}`, `{"code":5,"message":"Not Found"}`},
 		{"/v3/election/leader", `{"name":"Zm9v"}`, `{"code":2,"message":"election: no leader"}`},
 	} {
-		conn, _ := m.webSocket(c.path)
+		conn, _ := webSocket(t, m, c.path)
 		if err := conn.WriteMessage(websocket.TextMessage, []byte(c.request)); err != nil {
 			t.Fatal(err)
 		}
@@ -100,12 +101,13 @@ func TestWebsocketCalls(t *testing.T) {
 			t.Errorf("%s %s: got %s, want %s", c.path, c.request, got, c.want)
 		}
 	}
-	conn, _ := m.webSocket("/v3/election/observe")
+	conn, _ := webSocket(t, m, "/v3/election/observe")
 	if err := conn.WriteMessage(websocket.TextMessage, []byte(`{"name":"aGVhZA=="}`)); err != nil {
 		t.Fatal(err)
 	}
-	elected, _ := m.campaign("head", "one", 0)
-	<-elected
+	campaign := &recipepb.CampaignRequest{Name: []byte("head"), Value: []byte("one")}
+	_, err := recipepb.NewElectionClient(m.Conn).Campaign(t.Context(), campaign)
+	membertest.Must(t, err)
 	if got := nextMessage(conn); !strings.Contains(got, `"value":"b25l"`) {
 		t.Errorf("the observer of an election got %s, want the new leader", got)
 	}
@@ -114,15 +116,15 @@ func TestWebsocketCalls(t *testing.T) {
 // TestWebsocketInvalidMessages checks that a message that is too large closes the websocket, and that invalid
 // messages do not disturb a watch.
 func TestWebsocketInvalidMessages(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.MaxRequestBytes = 1 << 10
-	m := start(t, cfg)
-	conn, _ := m.webSocket("/v3/watch")
+	m := membertest.Start(t, cfg)
+	conn, _ := webSocket(t, m, "/v3/watch")
 	_ = conn.WriteMessage(websocket.TextMessage, []byte(strings.Repeat(" ", 5<<20))) // may fail, since the member closes the websocket
 	if got := nextMessage(conn); got != "end" {
 		t.Errorf("after a message of 5 MiB: got %s, want the websocket closed", got)
 	}
-	conn, _ = m.webSocket("/v3/watch")
+	conn, _ = webSocket(t, m, "/v3/watch")
 	for _, message := range []string{`{"create_request":{"key":"Zm9v"}}`, `nonsense`, `more of it`, `{}`} {
 		if err := conn.WriteMessage(websocket.TextMessage, []byte(message)); err != nil {
 			t.Fatal(err)
@@ -131,49 +133,37 @@ func TestWebsocketInvalidMessages(t *testing.T) {
 	if got := nextMessage(conn); !strings.Contains(got, `"created":true`) {
 		t.Errorf("got %s, want the watch", got)
 	}
-	m.put("foo", "bar")
+	m.Put("foo", "bar")
 	if got := nextMessage(conn); !strings.Contains(got, `"value":"YmFy"`) {
 		t.Errorf("got %s, want the event of the put", got)
 	}
 	_ = conn.Close()
-	testtime.Until(t, "the watch to end with the websocket", func() bool { return m.hub.Stats().Streams == 0 })
+	m.AwaitMetric(watchStreams, 0)
 }
 
 // TestWebsocketToken checks that a websocket can send its token as a subprotocol or in a cookie. A cookie
 // only counts if the page comes from the same host.
 func TestWebsocketToken(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.CORS = []string{"*"}
-	m := start(t, cfg)
-	authc := pb.NewAuthClient(m.conn)
-	for _, err := range []error{
-		errorOf(authc.UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "root", Password: "pw"})),
-		errorOf(authc.UserGrantRole(t.Context(), &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"})),
-		errorOf(authc.AuthEnable(t.Context(), &pb.AuthEnableRequest{})),
-	} {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	login, err := authc.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "root", Password: "pw"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	m := membertest.Start(t, cfg)
+	m.EnableAuth()
+	token := m.Token("root")
 	const anonymous, known, wrong = `user name is empty`, `"header"`, `invalid auth token`
 	for _, c := range []struct {
 		headers []string
 		want    string
 	}{
 		{nil, anonymous},
-		{[]string{"Sec-WebSocket-Protocol: Bearer, " + login.Token}, known},
-		{[]string{"Sec-WebSocket-Protocol: Bearer," + login.Token}, known},
+		{[]string{"Sec-WebSocket-Protocol: Bearer, " + token}, known},
+		{[]string{"Sec-WebSocket-Protocol: Bearer," + token}, known},
 		{[]string{"Sec-WebSocket-Protocol: Bearer, wrong"}, wrong},
 		{[]string{"Sec-WebSocket-Protocol: chat"}, wrong},
-		{[]string{"Cookie: token=" + login.Token}, known},
-		{[]string{"Cookie: token=" + login.Token, "Origin: " + m.cfg.ListenClientURLs[0]}, known},
-		{[]string{"Cookie: token=" + login.Token, "Origin: http://example.org"}, anonymous},
+		{[]string{"Cookie: token=" + token}, known},
+		{[]string{"Cookie: token=" + token, "Origin: " + m.Config.ListenClientURLs[0]}, known},
+		{[]string{"Cookie: token=" + token, "Origin: http://example.org"}, anonymous},
 	} {
-		conn, _ := m.webSocket("/v3/kv/range", c.headers...)
+		conn, _ := webSocket(t, m, "/v3/kv/range", c.headers...)
 		if err := conn.WriteMessage(websocket.TextMessage, []byte(`{"key":"Zm9v"}`)); err != nil {
 			t.Fatal(err)
 		}
@@ -186,20 +176,23 @@ func TestWebsocketToken(t *testing.T) {
 // TestListedOriginsAndHosts checks that --cors limits the origins that may open websockets, and
 // --host-whitelist the host names that requests may use.
 func TestListedOriginsAndHosts(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.CORS, cfg.HostWhitelist = []string{"http://a:1"}, []string{"127.0.0.1"}
-	if err := cfg.Validate(); err != nil {
-		t.Fatal(err)
-	}
-	m := start(t, cfg)
+	m := membertest.Start(t, cfg)
 	for origin, want := range map[string]int{
 		"http://a:1": http.StatusSwitchingProtocols, cfg.ListenClientURLs[0]: http.StatusSwitchingProtocols, "http://example.org": http.StatusForbidden,
 	} {
-		if _, code := m.webSocket("/v3/watch", "Origin: "+origin); code != want {
+		if _, code := webSocket(t, m, "/v3/watch", "Origin: "+origin); code != want {
 			t.Errorf("a websocket with origin %s: got %d, want %d", origin, code, want)
 		}
 	}
-	if code, body := httpGet(t, strings.Replace(cfg.ListenClientURLs[0], "127.0.0.1", "localhost", 1)+"/version"); code != http.StatusMisdirectedRequest || !strings.Contains(body, `"localhost"`) {
+	_, in := sendRaw(t, m, "GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	resp, err := http.ReadResponse(in, nil)
+	membertest.Must(t, err)
+	body, err := io.ReadAll(resp.Body)
+	membertest.Must(t, err)
+	code := resp.StatusCode
+	if code != http.StatusMisdirectedRequest || !strings.Contains(string(body), `"localhost"`) {
 		t.Errorf("a request for localhost: got %d %s, want 421 and the name", code, body)
 	}
 }
@@ -207,16 +200,16 @@ func TestListedOriginsAndHosts(t *testing.T) {
 // TestStopEndsWebsockets checks that a member that stops closes all websockets, including those that have
 // sent nothing.
 func TestStopEndsWebsockets(t *testing.T) {
-	m := start(t, newConfig(t))
-	silent, _ := m.webSocket("/v3/kv/put")
-	watching, _ := m.webSocket("/v3/watch")
+	m := membertest.Start(t, membertest.Config(t))
+	silent, _ := webSocket(t, m, "/v3/kv/put")
+	watching, _ := webSocket(t, m, "/v3/watch")
 	if err := watching.WriteMessage(websocket.TextMessage, []byte(`{"create_request":{"key":"Zm9v"}}`)); err != nil {
 		t.Fatal(err)
 	}
 	if got := nextMessage(watching); !strings.Contains(got, `"created":true`) {
 		t.Fatalf("got %s, want the watch", got)
 	}
-	m.stop()
+	m.Stop()
 	if got := nextMessage(silent); got != "end" {
 		t.Errorf("the websocket that has sent nothing: got %s, want it closed", got)
 	}
@@ -226,16 +219,16 @@ func TestStopEndsWebsockets(t *testing.T) {
 }
 
 // sendRaw connects to m and sends text as it is.
-func (m *member) sendRaw(text string) (net.Conn, *bufio.Reader) {
-	m.t.Helper()
-	conn, err := net.Dial("tcp", strings.TrimPrefix(m.cfg.ListenClientURLs[0], "http://"))
+func sendRaw(t *testing.T, m *membertest.Member, text string) (net.Conn, *bufio.Reader) {
+	t.Helper()
+	conn, err := m.Dial(t.Context(), "tcp", m.Address())
 	if err != nil {
-		m.t.Fatal(err)
+		t.Fatal(err)
 	}
-	m.t.Cleanup(func() { _ = conn.Close() })
+	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(testtime.Deadline())
 	if _, err := io.WriteString(conn, text); err != nil {
-		m.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return conn, bufio.NewReader(conn)
 }
@@ -245,9 +238,9 @@ func chunk(text string) string { return fmt.Sprintf("%x\r\n%s\r\n", len(text), t
 // TestGatewayLongRequest checks that a client can send more requests on a watch that is open, and that the
 // watch ends if the client disconnects before the end of its request.
 func TestGatewayLongRequest(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	const create = `{"create_request":{"key":"Zm9v"}}`
-	conn, in := m.sendRaw("POST /v3/watch HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk(create+create))
+	conn, in := sendRaw(t, m, "POST /v3/watch HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"+chunk(create+create))
 	resp, err := http.ReadResponse(in, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -269,19 +262,19 @@ func TestGatewayLongRequest(t *testing.T) {
 	if err := conn.Close(); err != nil {
 		t.Fatal(err)
 	}
-	testtime.Until(t, "the watch to end after its client has disconnected", func() bool { return m.hub.Stats().Streams == 0 })
+	m.AwaitMetric(watchStreams, 0)
 }
 
 // TestGatewayUnreadRequest checks that a request body that the member does not read is not taken for the next
 // request.
 func TestGatewayUnreadRequest(t *testing.T) {
-	m := start(t, newConfig(t))
+	m := membertest.Start(t, membertest.Config(t))
 	const next = "GET /version HTTP/1.1\r\nHost: x\r\n\r\n"
 	for body, closes := range map[string]bool{
 		"Content-Length: 5\r\n\r\nhello":                                  false,
 		"Transfer-Encoding: chunked\r\n\r\n" + chunk("hello") + chunk(""): true,
 	} {
-		_, in := m.sendRaw("PUT /v3/watch HTTP/1.1\r\nHost: x\r\n" + body + next)
+		_, in := sendRaw(t, m, "PUT /v3/watch HTTP/1.1\r\nHost: x\r\n"+body+next)
 		for i, want := range []int{http.StatusNotImplemented, http.StatusOK} {
 			resp, err := http.ReadResponse(in, nil)
 			if err != nil {
@@ -299,9 +292,9 @@ func TestGatewayUnreadRequest(t *testing.T) {
 
 // TestGatewayBrokenRequest checks that incomplete and oversized requests change nothing.
 func TestGatewayBrokenRequest(t *testing.T) {
-	cfg := newConfig(t)
+	cfg := membertest.Config(t)
 	cfg.MaxRequestBytes = 1 << 10
-	m := start(t, cfg)
+	m := membertest.Start(t, cfg)
 	const put = `{"key":"Zm9v","value":"YmFy"}`
 	for what, body := range map[string]string{
 		"a body that is cut off":             "Content-Length: 100\r\n\r\n" + put,
@@ -311,8 +304,8 @@ func TestGatewayBrokenRequest(t *testing.T) {
 		"a value without end":                "Transfer-Encoding: chunked\r\n\r\n" + chunk(`{"key":"Zm9v","value":"`) + strings.Repeat(chunk(strings.Repeat("YmFy", 1<<14)), 200),
 		"spaces before anything, in a chunk": "Transfer-Encoding: chunked\r\n\r\n" + chunk(strings.Repeat(" ", 6<<20)) + chunk(put),
 	} {
-		conn, _ := m.trySendRaw("POST /v3/kv/put HTTP/1.1\r\nHost: x\r\n" + body)
-		_ = conn.(*net.TCPConn).CloseWrite()
+		conn, _ := trySendRaw(t, m, "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\n"+body)
+		_ = conn.(interface{ CloseWrite() error }).CloseWrite()
 		answer, _ := io.ReadAll(conn) // the connection may end with an error
 		if strings.Contains(string(answer), "200 OK") {
 			t.Errorf("%s: got %s, want an error", what, answer)
@@ -320,25 +313,25 @@ func TestGatewayBrokenRequest(t *testing.T) {
 	}
 	// A complete request that is too large, since many spaces follow the JSON.
 	more := io.MultiReader(strings.NewReader(put), strings.NewReader(strings.Repeat(" ", 12<<20)))
-	if resp, err := http.Post(m.cfg.ListenClientURLs[0]+"/v3/kv/put", "application/json", more); err == nil {
+	if resp, err := m.HTTP.Post(m.URL("/v3/kv/put"), "application/json", more); err == nil {
 		_ = resp.Body.Close()
 		if resp.StatusCode == http.StatusOK {
 			t.Error("a put that 12 MiB of spaces follow was carried out")
 		}
 	}
-	if rev := m.put("other", "x"); rev != 2 {
+	if rev := m.Put("other", "x"); rev != 2 {
 		t.Errorf("the first valid put has revision %d, want 2", rev)
 	}
 }
 
 // trySendRaw is like sendRaw, but returns an error if the member closes the connection before all is sent.
-func (m *member) trySendRaw(text string) (net.Conn, error) {
-	m.t.Helper()
-	conn, err := net.Dial("tcp", strings.TrimPrefix(m.cfg.ListenClientURLs[0], "http://"))
+func trySendRaw(t *testing.T, m *membertest.Member, text string) (net.Conn, error) {
+	t.Helper()
+	conn, err := m.Dial(t.Context(), "tcp", m.Address())
 	if err != nil {
-		m.t.Fatal(err)
+		t.Fatal(err)
 	}
-	m.t.Cleanup(func() { _ = conn.Close() })
+	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(testtime.Deadline())
 	_, err = io.WriteString(conn, text)
 	return conn, err

@@ -1,0 +1,166 @@
+// Package membertest answers: how does a test outside package server start whole members, and call them?
+package membertest
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"limpet/login"
+	"limpet/server"
+	"limpet/server/servertest"
+)
+
+// Config returns the settings of a sole member with free ports.
+func Config(t testing.TB) server.Config {
+	t.Helper()
+	cfg := server.DefaultConfig()
+	cfg.DataDir = filepath.Join(t.TempDir(), "data")
+	cfg.ListenClientURLs = []string{"http://" + servertest.FreeAddr(t)}
+	cfg.ListenPeerURLs = []string{"http://" + servertest.FreeAddr(t)}
+	cfg.AdvertiseClientURLs, cfg.AdvertisePeerURLs = cfg.ListenClientURLs, cfg.ListenPeerURLs
+	cfg.Heartbeat, cfg.Election = 20*time.Millisecond, 100*time.Millisecond
+	cfg.Login.Cost = login.MinCost
+	return cfg
+}
+
+// Founders returns the settings of the members m1 to mN, which form a cluster.
+func Founders(t testing.TB, n int) []server.Config {
+	t.Helper()
+	cfgs := make([]server.Config, n)
+	var founders []string
+	for i := range cfgs {
+		cfgs[i] = Config(t)
+		cfgs[i].Name = fmt.Sprint("m", i+1)
+		cfgs[i].Heartbeat, cfgs[i].Election = server.DefaultConfig().Heartbeat, server.DefaultConfig().Election
+		founders = append(founders, cfgs[i].Name+"="+cfgs[i].AdvertisePeerURLs[0])
+	}
+	for i := range cfgs {
+		cfgs[i].InitialCluster = strings.Join(founders, ",")
+	}
+	return cfgs
+}
+
+// Member is a running member, with clients for its first client URL. It is stopped at the end of the test.
+type Member struct {
+	Config server.Config
+	Conn   *grpc.ClientConn
+	KV     pb.KVClient
+	HTTP   *http.Client // makes a connection for each request
+
+	t      testing.TB
+	server *server.Server
+}
+
+// Start starts a member, and returns when it serves clients.
+func Start(t testing.TB, cfg server.Config) *Member {
+	t.Helper()
+	return StartAll(t, cfg)[0]
+}
+
+// StartAll starts members that may wait for each other.
+func StartAll(t testing.TB, cfgs ...server.Config) []*Member {
+	t.Helper()
+	return StartWithLog(t, slog.New(slog.DiscardHandler), cfgs...)
+}
+
+// StartWithLog is StartAll for members that write to log.
+func StartWithLog(t testing.TB, log *slog.Logger, cfgs ...server.Config) []*Member {
+	t.Helper()
+	members := make([]*Member, len(cfgs))
+	for i, cfg := range cfgs {
+		members[i] = newMember(t, cfg)
+	}
+	// If one member fails, the others stop waiting.
+	ctx, giveUp := context.WithCancelCause(t.Context())
+	defer giveUp(nil)
+	var wg sync.WaitGroup
+	for _, m := range members {
+		// Owner: this call.
+		wg.Go(func() {
+			var err error
+			m.server, err = server.Start(ctx, m.Config, log)
+			if err != nil {
+				giveUp(fmt.Errorf("start %s: %w", m.Config.Name, err))
+			}
+		})
+	}
+	wg.Wait()
+	Must(t, context.Cause(ctx))
+	return members
+}
+
+// newMember returns a member that has not started yet. Its clients connect at their first call.
+func newMember(t testing.TB, cfg server.Config) *Member {
+	t.Helper()
+	Must(t, cfg.Validate())
+	m := &Member{Config: cfg, t: t}
+	m.Conn = m.Connect()
+	m.KV = pb.NewKVClient(m.Conn)
+	m.HTTP = &http.Client{Transport: &http.Transport{DialContext: m.Dial, DisableKeepAlives: true}}
+	t.Cleanup(func() {
+		_ = m.Conn.Close()
+		if m.server != nil {
+			m.Stop()
+		}
+	})
+	return m
+}
+
+// Connect returns a new gRPC client of the member, which is closed at the end of the test.
+func (m *Member) Connect(opts ...grpc.DialOption) *grpc.ClientConn {
+	m.t.Helper()
+	dial := func(ctx context.Context, address string) (net.Conn, error) { return m.Dial(ctx, "tcp", address) }
+	opts = append(opts, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+m.Address(), opts...)
+	Must(m.t, err)
+	m.t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// Stop stops the member. It may be called again.
+func (m *Member) Stop() {
+	m.t.Helper()
+	if err := m.server.Stop(); err != nil {
+		m.t.Errorf("stop %s: %v", m.Config.Name, err)
+	}
+}
+
+// Dial connects as a program on the member's machine does.
+func (m *Member) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, network, address)
+}
+
+// Address returns the host and port of the first client URL. If that is on all addresses, the host is loopback.
+func (m *Member) Address() string {
+	u, _ := url.Parse(m.Config.ListenClientURLs[0]) // Validate has parsed it
+	return strings.Replace(u.Host, "0.0.0.0", "127.0.0.1", 1)
+}
+
+// URL returns the URL of a page of the member.
+func (m *Member) URL(path string) string { return "http://" + m.Address() + path }
+
+// Must ends the test at the first of errs that is not nil.
+func Must(t testing.TB, errs ...error) {
+	t.Helper()
+	for _, err := range errs {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// ErrorOf returns the error of a call and drops its result.
+func ErrorOf[T any](_ T, err error) error { return err }
