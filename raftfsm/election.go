@@ -14,6 +14,21 @@ import (
 // contact with the leader. It prevents split votes.
 const CandidateDelay = 150 * time.Millisecond
 
+// portChecks is how often the leader's port is checked within CandidateDelay.
+const portChecks = 5
+
+// slowWriteLimit is how many writes in a row must take half an election timeout or longer before the disk counts as
+// slow.
+const slowWriteLimit = 3
+
+// elector replaces a leader sooner than raft would: one whose process has ended, one that does not answer, and this
+// member if its disk is slow.
+type elector struct {
+	node       *Node
+	slowWrites int           // slow writes of the log in a row; only raft's main goroutine uses it
+	diskIsSlow chan struct{} // of capacity 1; a value means that the disk has become slow
+}
+
 // Campaign starts an election if this member is a voter and still follows leader. The caller must
 // know that the leader's process has ended. If the disk fails, Campaign does nothing: raft would
 // handle the request only when the disk works again, and would depose the next leader.
@@ -23,6 +38,41 @@ func (n *Node) Campaign(leader uint64) {
 	}
 }
 
+// CampaignIfEnded is for a raft stream from member that has broken. If that member leads and its process has ended,
+// this member starts an election, and does not wait for the election timeout. refuses reports whether the port of a
+// member refuses connections. CampaignIfEnded returns within some multiples of CandidateDelay, or when stop is closed.
+func (n *Node) CampaignIfEnded(stop <-chan struct{}, member uint64, refuses func(uint64, time.Duration) bool) {
+	if !n.elector.hasEnded(stop, member, refuses) {
+		return
+	}
+	rank := 0
+	for _, s := range n.Servers() {
+		if s.Voter && !s.Witness && s.ID != member && s.ID < n.cfg.MemberID {
+			rank++
+		}
+	}
+	if sleep(stop, time.Duration(rank)*CandidateDelay) {
+		n.Campaign(member)
+	}
+}
+
+// hasEnded reports whether the process of the leader has ended. It checks several times, since the port may stay
+// open a moment longer than the streams.
+func (e *elector) hasEnded(stop <-chan struct{}, leader uint64, refuses func(uint64, time.Duration) bool) bool {
+	for range portChecks {
+		if e.node.Leader() != leader {
+			return false
+		}
+		if refuses(leader, CandidateDelay) {
+			return true
+		}
+		if !sleep(stop, CandidateDelay/portChecks) {
+			return false
+		}
+	}
+	return false
+}
+
 // watchLeaderContact starts an election soon after the leader has stopped to answer, for example
 // because its machine has lost power or network. raft alone checks this at random times, up to two
 // heartbeat timeouts after the last heartbeat, and grants no vote before its own check.
@@ -30,41 +80,33 @@ func (n *Node) Campaign(leader uint64) {
 // Here the voters ask each other. Only if a quorum has lost contact does one of them start an
 // election. If a single member has lost contact, its own network may be the reason, so it does
 // nothing.
-func (n *Node) watchLeaderContact() {
+func (e *elector) watchLeaderContact() {
+	n := e.node
 	every := n.cfg.HeartbeatTimeout / 10
-	timer := time.NewTimer(every)
-	defer timer.Stop()
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-timer.C:
-		}
+	for left := every; sleep(n.ctx.Done(), max(left, every)); {
 		n.witness.copier.requestWithoutElection()
-		left := n.cfg.HeartbeatTimeout
+		left = n.cfg.HeartbeatTimeout
 		if n.raft.State() == raft.Follower && n.Leader() != 0 {
 			if left -= time.Since(n.raft.LastContact()); left <= 0 {
-				n.campaignIfLeaderLost(n.Leader(), n.raft.CurrentTerm())
+				e.campaignIfLeaderLost(n.Leader(), n.raft.CurrentTerm())
 			}
 		}
-		timer.Reset(max(left, every))
 	}
 }
 
 // campaignIfLeaderLost starts an election if a quorum has lost contact with the leader of term.
 // First it waits for the members that should be candidates before this one.
-func (n *Node) campaignIfLeaderLost(leader, term uint64) {
+func (e *elector) campaignIfLeaderLost(leader, term uint64) {
+	n := e.node
 	if n.cfg.Peers == nil || leader == n.cfg.MemberID || !n.isVoter() {
 		return
 	}
-	voters, lost, first := n.askVoters(leader, term)
+	voters, lost, first := e.askVoters(leader, term)
 	if 2*(lost+1) <= voters { // this member counts, too
 		return
 	}
-	select {
-	case <-n.ctx.Done():
+	if !sleep(n.ctx.Done(), time.Duration(first)*CandidateDelay) {
 		return
-	case <-time.After(time.Duration(first) * CandidateDelay):
 	}
 	if n.raft.CurrentTerm() == term && time.Since(n.raft.LastContact()) >= n.cfg.HeartbeatTimeout {
 		n.log.Info("a quorum has lost contact with the leader; starting an election", "leader", string(serverID(leader)), "without-contact", lost+1, "voters", voters)
@@ -75,7 +117,8 @@ func (n *Node) campaignIfLeaderLost(leader, term uint64) {
 // askVoters asks the other voters about their contact with the leader. voters is the number of all
 // voters. lost is how many of the others have lost contact. first is how many of those should be
 // candidates before this member, because they have a newer log, or an equal one and a lower ID.
-func (n *Node) askVoters(leader, term uint64) (voters, lost, first int) {
+func (e *elector) askVoters(leader, term uint64) (voters, lost, first int) {
+	n := e.node
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.HeartbeatTimeout/4)
 	defer cancel()
 	ours := LeaderContact{LastTerm: n.LastTerm(), LastIndex: n.raft.LastIndex()}
@@ -91,7 +134,7 @@ func (n *Node) askVoters(leader, term uint64) (voters, lost, first int) {
 		}
 		// Owner: this call; ends with the answer or its deadline.
 		wg.Go(func() {
-			h, err := n.askContact(ctx, s, leader, term)
+			h, err := e.askContact(ctx, s, leader, term)
 			if err != nil || !h.Lost {
 				return
 			}
@@ -108,10 +151,49 @@ func (n *Node) askVoters(leader, term uint64) (voters, lost, first int) {
 }
 
 // askContact asks one voter. A witness starts no election, so its log counts as empty.
-func (n *Node) askContact(ctx context.Context, s Server, leader, term uint64) (LeaderContact, error) {
+func (e *elector) askContact(ctx context.Context, s Server, leader, term uint64) (LeaderContact, error) {
 	if !s.Witness {
-		return n.cfg.Peers.LeaderContact(ctx, s.ID, leader, term)
+		return e.node.cfg.Peers.LeaderContact(ctx, s.ID, leader, term)
 	}
-	resp, err := n.callWitness(ctx, serverID(s.ID), link.Request{Op: link.Ping})
+	resp, err := e.node.callWitness(ctx, serverID(s.ID), link.Request{Op: link.Ping})
 	return LeaderContact{Lost: resp.Term == term && resp.Is(link.OK)}, err
+}
+
+// noteWrite counts slow writes of the log.
+func (e *elector) noteWrite(took time.Duration) {
+	e.slowWrites++
+	switch {
+	case took < e.node.cfg.ElectionTimeout/2:
+		e.slowWrites = 0
+	case e.slowWrites >= slowWriteLimit:
+		e.slowWrites = 0
+		signal(e.diskIsSlow)
+	}
+}
+
+// leadWithFastDisk hands leadership to a member with a faster disk when writes of this member's log
+// have become slow.
+func (e *elector) leadWithFastDisk() {
+	n := e.node
+	for {
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-e.diskIsSlow:
+		}
+		if !n.leading.Load() {
+			continue
+		}
+		ours := n.logs.newestWriteTime()
+		to, theirs := n.transport.fastestWriter(n.otherVoters())
+		if to == "" || theirs > ours/2 {
+			continue // no other disk is much faster
+		}
+		n.log.Warn("the disk of this member is slow; handing leadership to a member with a faster disk", "write", ours, "to", string(to), "write-there", theirs)
+		ctx, cancel := context.WithTimeout(n.ctx, changeTimeout)
+		if err := n.HandOver(ctx, memberID(to)); err != nil {
+			n.log.Warn("leadership could not be handed over", "error", err)
+		}
+		cancel()
+	}
 }

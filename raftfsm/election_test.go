@@ -45,7 +45,7 @@ func TestNoElectionIfOneMemberLosesContact(t *testing.T) {
 		t.Errorf("the isolated member returns %+v, want lost contact", h)
 	}
 	for range 3 {
-		isolated.campaignIfLeaderLost(leader.id, term)
+		isolated.elector.campaignIfLeaderLost(leader.id, term)
 	}
 	leader.put("k", "w")
 	if got := leader.Term(); got != term || !leader.Leading() {

@@ -15,9 +15,6 @@ const (
 	// stallTimeouts is how many election timeouts one write of the log may take. After that, a
 	// leader stops its heartbeats, so that the others elect another one.
 	stallTimeouts = 4
-	// slowWriteLimit is how many writes in a row must take half an election timeout or longer
-	// before the disk counts as slow.
-	slowWriteLimit = 3
 )
 
 // followOwnLeadership handles raft's notices that this member has become leader or has ceased to
@@ -64,10 +61,8 @@ func (n *Node) applyFirstEntry(term uint64) error {
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || n.raft.CurrentTerm() != term {
 			return err
 		}
-		select {
-		case <-n.ctx.Done():
+		if !sleep(n.ctx.Done(), readRetryPause) {
 			return err
-		case <-time.After(readRetryPause):
 		}
 	}
 }
@@ -114,32 +109,6 @@ func (n *Node) isFollower(term uint64) bool {
 // should lead.
 func (n *Node) diskStalled() bool {
 	return n.logs.currentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout
-}
-
-// leadWithFastDisk hands leadership to a member with a faster disk when writes of this member's log
-// have become slow.
-func (n *Node) leadWithFastDisk() {
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-n.diskIsSlow:
-		}
-		if !n.leading.Load() {
-			continue
-		}
-		ours := n.logs.newestWriteTime()
-		to, theirs := n.transport.fastestWriter(n.otherVoters())
-		if to == "" || theirs > ours/2 {
-			continue // no other disk is much faster
-		}
-		n.log.Warn("the disk of this member is slow; handing leadership to a member with a faster disk", "write", ours, "to", string(to), "write-there", theirs)
-		ctx, cancel := context.WithTimeout(n.ctx, changeTimeout)
-		if err := n.HandOver(ctx, memberID(to)); err != nil {
-			n.log.Warn("leadership could not be handed over", "error", err)
-		}
-		cancel()
-	}
 }
 
 // HandOver hands leadership to the member with the ID to, or to the successor if to is 0. It returns

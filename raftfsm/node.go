@@ -45,12 +45,10 @@ type Node struct {
 	proposer   *proposer
 	transport  *transport
 	witness    *witnessTransport
+	elector    *elector
 
 	// The last entry that was given to the log. Only raft's main goroutine uses it.
 	newestEntry entryPosition
-	// Number of slow writes of the log in a row. Only raft's main goroutine uses it.
-	slowWrites int
-	diskIsSlow chan struct{} // of capacity 1; a value means that the disk has become slow
 	// Of capacity 1; a value makes waiting reads try again, since there is a leader.
 	leaderSeen         chan struct{}
 	bytesAtTrimRequest atomic.Int64 // logs.bytesWritten when trimming was last requested
@@ -93,10 +91,10 @@ func Open(cfg Config) (*Node, error) {
 		acceptedEntries: make(chan struct{}, maxAcceptedEntries),
 		readRequests:    make(chan *readRequest),
 		trimDue:         make(chan struct{}, 1),
-		diskIsSlow:      make(chan struct{}, 1),
 		leaderSeen:      make(chan struct{}, 1),
 		ready:           make(chan struct{}),
 	}
+	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.openAll(); err != nil {
 		n.cancel()
@@ -215,8 +213,8 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go(n.serveReads)
 	n.wg.Go(n.trimWhenDue)
 	n.wg.Go(n.waitUntilCaughtUp)
-	n.wg.Go(n.leadWithFastDisk)
-	n.wg.Go(n.watchLeaderContact)
+	n.wg.Go(n.elector.leadWithFastDisk)
+	n.wg.Go(n.elector.watchLeaderContact)
 	n.wg.Go(n.expireV2)
 	n.wg.Go(n.witness.copier.run)
 	if n.soleVoter() && !n.logs.unsynced.Load() {
@@ -233,16 +231,21 @@ func signal(c chan struct{}) {
 	}
 }
 
+// sleep returns true after d, or false as soon as stop is closed.
+func sleep(stop <-chan struct{}, d time.Duration) bool {
+	select {
+	case <-stop:
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
 // afterStoring runs on raft's main goroutine after each write of the log. It proposes the next
 // entry, counts slow writes, and requests a trim if the log has grown.
 func (n *Node) afterStoring(took time.Duration) {
 	n.proposer.send()
-	if took < n.cfg.ElectionTimeout/2 {
-		n.slowWrites = 0
-	} else if n.slowWrites++; n.slowWrites >= slowWriteLimit {
-		n.slowWrites = 0
-		signal(n.diskIsSlow)
-	}
+	n.elector.noteWrite(took)
 	written := n.logs.bytesWritten.Load()
 	if n.logs.bytesSinceTrim() > n.cfg.MaxLogBytes/2 && written-n.bytesAtTrimRequest.Load() >= n.cfg.MaxLogBytes/16 {
 		n.bytesAtTrimRequest.Store(written)

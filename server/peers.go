@@ -90,6 +90,13 @@ func (s *Server) openPeers(context.Context) error {
 	return nil
 }
 
+// onStreamBroken is called when a raft stream from another member has broken. It does not block.
+func (s *Server) onStreamBroken(member uint64) {
+	if s.isBuilt() {
+		s.goUntilStop(func() { s.node.CampaignIfEnded(s.stopping, member, s.peerPort.Refuses) })
+	}
+}
+
 // clusterIdentity returns an identity in the form that package cluster uses.
 func clusterIdentity(id datadir.Identity) cluster.Identity {
 	return cluster.Identity{
