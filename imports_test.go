@@ -64,7 +64,9 @@ var allowedImports = []importRule{
 	{"cluster/plan", nil},
 	{"scrub", nil},
 	{"witness", []string{"internal/crosssite", "witness/link", "trust", "safefile", "textfile"}},
-	{"raftfsm", []string{"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile"}},
+	{"raftfsm", []string{
+		"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile", "internal/wait",
+	}},
 	{"witness/link", nil},
 	{"watch", []string{"sqlstore"}},
 	{"wear", []string{"sqlstore"}},

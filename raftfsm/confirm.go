@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -74,7 +76,7 @@ func (c *leaderConfirmer) confirm(ctx context.Context, check leaderCheck) error 
 	number := c.newestCheck
 	c.header, c.term = check.header, check.term
 	for _, id := range check.voters {
-		signal(c.voterLocked(id).checkDue)
+		wait.Signal(c.voterLocked(id).checkDue)
 	}
 	for {
 		switch {
@@ -121,12 +123,7 @@ func (c *leaderConfirmer) voterLocked(id raft.ServerID) *voterAnswers {
 
 // sendHeartbeats sends a heartbeat to a voter whenever a check needs one.
 func (c *leaderConfirmer) sendHeartbeats(id raft.ServerID, v *voterAnswers) {
-	for {
-		select {
-		case <-v.checkDue:
-		case <-c.quit:
-			return
-		}
+	for wait.For(c.quit, v.checkDue) {
 		for c.sendHeartbeat(id, v) {
 		}
 	}
@@ -146,12 +143,7 @@ func (c *leaderConfirmer) sendHeartbeat(id raft.ServerID, v *voterAnswers) bool 
 	resp := new(raft.AppendEntriesResponse)
 	if err := c.send(id, raft.ServerAddress(id), req, resp); err != nil || !resp.Success {
 		c.wakeWaiting() // this member may have ceased to lead
-		select {
-		case <-time.After(heartbeatRetryPause):
-			return true
-		case <-c.quit:
-			return false
-		}
+		return wait.Sleep(c.quit, heartbeatRetryPause)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -69,7 +71,7 @@ func (t *transport) sendEarly(ids []raft.ServerID, header raft.RPCHeader, entrie
 // wakeSender makes the goroutine of a member look for something to send, and starts it at the first
 // call.
 func (t *transport) wakeSender(id raft.ServerID, p *peerState) {
-	signal(p.sendSignal)
+	wait.Signal(p.sendSignal)
 	p.senderOnce.Do(func() {
 		// Owner: transport; ends when close closes quit.
 		t.wg.Go(func() { t.sendDue(id, p) })
@@ -78,12 +80,7 @@ func (t *transport) wakeSender(id raft.ServerID, p *peerState) {
 
 // sendDue sends entries and commits to a member until quit is closed.
 func (t *transport) sendDue(id raft.ServerID, p *peerState) {
-	for {
-		select {
-		case <-p.sendSignal:
-		case <-t.quit:
-			return
-		}
+	for wait.For(t.quit, p.sendSignal) {
 		for t.sendNext(id, p) {
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/wait"
 	"limpet/witness/link"
 )
 
@@ -51,7 +52,7 @@ func (n *Node) CampaignIfEnded(stop <-chan struct{}, member uint64, refuses func
 			rank++
 		}
 	}
-	if sleep(stop, time.Duration(rank)*CandidateDelay) {
+	if wait.Sleep(stop, time.Duration(rank)*CandidateDelay) {
 		n.Campaign(member)
 	}
 }
@@ -66,7 +67,7 @@ func (e *elector) hasEnded(stop <-chan struct{}, leader uint64, refuses func(uin
 		if refuses(leader, CandidateDelay) {
 			return true
 		}
-		if !sleep(stop, CandidateDelay/portChecks) {
+		if !wait.Sleep(stop, CandidateDelay/portChecks) {
 			return false
 		}
 	}
@@ -83,7 +84,7 @@ func (e *elector) hasEnded(stop <-chan struct{}, leader uint64, refuses func(uin
 func (e *elector) watchLeaderContact() {
 	n := e.node
 	every := n.cfg.HeartbeatTimeout / 10
-	for left := every; sleep(n.ctx.Done(), max(left, every)); {
+	for left := every; wait.Sleep(n.ctx.Done(), max(left, every)); {
 		n.witness.copier.requestWithoutElection()
 		left = n.cfg.HeartbeatTimeout
 		if n.raft.State() == raft.Follower && n.Leader() != 0 {
@@ -105,7 +106,7 @@ func (e *elector) campaignIfLeaderLost(leader, term uint64) {
 	if 2*(lost+1) <= voters { // this member counts, too
 		return
 	}
-	if !sleep(n.ctx.Done(), time.Duration(first)*CandidateDelay) {
+	if !wait.Sleep(n.ctx.Done(), time.Duration(first)*CandidateDelay) {
 		return
 	}
 	if n.raft.CurrentTerm() == term && time.Since(n.raft.LastContact()) >= n.cfg.HeartbeatTimeout {
@@ -167,7 +168,7 @@ func (e *elector) noteWrite(took time.Duration) {
 		e.slowWrites = 0
 	case e.slowWrites >= slowWriteLimit:
 		e.slowWrites = 0
-		signal(e.diskIsSlow)
+		wait.Signal(e.diskIsSlow)
 	}
 }
 
@@ -175,12 +176,7 @@ func (e *elector) noteWrite(took time.Duration) {
 // have become slow.
 func (e *elector) leadWithFastDisk() {
 	n := e.node
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-e.diskIsSlow:
-		}
+	for wait.For(n.ctx.Done(), e.diskIsSlow) {
 		if !n.leading.Load() {
 			continue
 		}

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 // passRPCs passes the calls of other members to raft, after checking them.
@@ -158,10 +160,9 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 func (t *transport) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 	t.heartbeats.RLock()
 	defer t.heartbeats.RUnlock()
-	select {
-	case <-t.quit:
+	if wait.IsClosed(t.quit) {
 		rpc.Respond(nil, raft.ErrTransportShutdown)
-	default:
-		handle(rpc)
+		return
 	}
+	handle(rpc)
 }

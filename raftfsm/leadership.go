@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -41,7 +43,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 			}
 			n.leaderTerm.Store(term)
 			n.leading.Store(true)
-			signal(n.fsm.v2.expiryChanged)
+			wait.Signal(n.fsm.v2.expiryChanged)
 			if n.cfg.OnLeader != nil {
 				n.cfg.OnLeader(true)
 			}
@@ -61,7 +63,7 @@ func (n *Node) applyFirstEntry(term uint64) error {
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || n.raft.CurrentTerm() != term {
 			return err
 		}
-		if !sleep(n.ctx.Done(), readRetryPause) {
+		if !wait.Sleep(n.ctx.Done(), readRetryPause) {
 			return err
 		}
 	}
@@ -90,7 +92,7 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 			last = id
 			if id != "" {
 				n.proposer.send()
-				signal(n.leaderSeen)
+				wait.Signal(n.leaderSeen)
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/auth"
+	"limpet/internal/wait"
 	"limpet/txn"
 )
 
@@ -223,24 +224,6 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	return nil
 }
 
-// signal sends to a channel of capacity 1, unless a value is in it already.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// sleep returns true after d, or false as soon as stop is closed.
-func sleep(stop <-chan struct{}, d time.Duration) bool {
-	select {
-	case <-stop:
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 // afterStoring runs on raft's main goroutine after each write of the log. It proposes the next
 // entry, counts slow writes, and requests a trim if the log has grown.
 func (n *Node) afterStoring(took time.Duration) {
@@ -249,7 +232,7 @@ func (n *Node) afterStoring(took time.Duration) {
 	written := n.logs.bytesWritten.Load()
 	if n.logs.bytesSinceTrim() > n.cfg.MaxLogBytes/2 && written-n.bytesAtTrimRequest.Load() >= n.cfg.MaxLogBytes/16 {
 		n.bytesAtTrimRequest.Store(written)
-		signal(n.trimDue)
+		wait.Signal(n.trimDue)
 	}
 }
 

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"slices"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 // checkInterval is the time between two checks of old batches. Normally the FSM answers a
@@ -27,9 +29,7 @@ func (p *proposer) checkBatches() {
 	defer ticker.Stop()
 	const idleTicks = 20 // ticks without work after which the goroutine ends
 	for idle := 0; idle < idleTicks; idle++ {
-		select {
-		case <-ticker.C:
-		case <-p.ctx.Done():
+		if !wait.For(p.ctx.Done(), ticker.C) {
 			return
 		}
 		p.mu.Lock()

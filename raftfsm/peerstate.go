@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 // maxHoldTime is how long the log is kept for a member that was sent a database.
@@ -193,7 +195,7 @@ func (p *peerState) noteAppend(req *raft.AppendEntriesRequest, resp *raft.Append
 		p.logHold.index = p.match
 	}
 	if p.commitDueLocked() || p.early != nil && len(p.early.queue) > 0 {
-		signal(p.sendSignal)
+		wait.Signal(p.sendSignal)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 // readRetryPause is the time between two attempts of a read to find a leader (etcd: 500 ms).
@@ -135,10 +137,8 @@ func (n *Node) awaitConfirmedIndex() error {
 // there is a pause before each retry.
 func (n *Node) waitUntilCaughtUp() {
 	for n.ReadIndex(n.ctx) != nil {
-		select {
-		case <-n.ctx.Done():
+		if !wait.Sleep(n.ctx.Done(), readRetryPause) {
 			return
-		case <-time.After(readRetryPause):
 		}
 	}
 	n.setReady()

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 // raft's keys in the stable store.
@@ -61,9 +63,7 @@ func (s *stableStore) writeTerm(term uint64) {
 		case tries == 1:
 			s.log.Error("the disk fails: this member takes no part in the cluster until its term can be written", "term", term, "error", err)
 		}
-		select {
-		case <-time.After(termRetryPause):
-		case <-s.ctx.Done():
+		if !wait.Sleep(s.ctx.Done(), termRetryPause) {
 			// If it returned, raft would answer in a term that is forgotten at the next start.
 			// Goexit runs raft's deferred calls, which answer that nothing was done.
 			runtime.Goexit()

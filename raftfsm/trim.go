@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 // trimAtStart writes a manifest for the index that the database has, and trims the log if that is
@@ -65,12 +67,7 @@ func (n *Node) snapshotAt(meta raft.SnapshotMeta, from, to uint64) (_ raft.Snaps
 // trimWhenDue takes a snapshot when the log has outgrown half its bound. raft then trims the log.
 // The snapshot copies nothing (see virtualSnapshot).
 func (n *Node) trimWhenDue() {
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-n.trimDue:
-		}
+	for wait.For(n.ctx.Done(), n.trimDue) {
 		began := time.Now()
 		err := awaitFuture(n.ctx, n.raft.Snapshot())
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {

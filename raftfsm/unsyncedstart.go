@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -61,16 +63,12 @@ func (n *Node) startUnsynced(conf *raft.Config, logs raft.LogStore, stable raft.
 
 // awaitLogSynced returns true when the end of the log is on disk, or false when the node is closed.
 func (n *Node) awaitLogSynced() bool {
-	for {
-		select {
-		case <-n.ctx.Done():
-			return false
-		case <-time.After(rewriteRetryPause):
-		}
+	for wait.Sleep(n.ctx.Done(), rewriteRetryPause) {
 		if n.logs.meta.rewriteEnd(n.cfg.Dir) == nil {
 			return true
 		}
 	}
+	return false
 }
 
 // takePart makes raft take part in the cluster from now on, with the timeouts of conf.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"limpet/internal/wait"
 	"limpet/v2tree"
 )
 
@@ -76,7 +77,7 @@ func (v *V2) publish(view *v2tree.View, events []*v2tree.Event) {
 	defer v.mu.Unlock()
 	before := v.view.Swap(view)
 	if view.Due() != before.Due() {
-		signal(v.expiryChanged)
+		wait.Signal(v.expiryChanged)
 	}
 	if len(v.watchers) == 0 {
 		return
@@ -98,7 +99,7 @@ func (v *V2) rescanHistoryLocked(index uint64) {
 			if !w.behind {
 				w.behind, w.from = true, max(w.from, index+1)
 			}
-			signal(w.wake)
+			wait.Signal(w.wake)
 		}
 	}
 }
@@ -126,7 +127,7 @@ func (v *V2) notifyPathLocked(at string, e *v2tree.Event) {
 	for w := range v.watchers[at] {
 		if !w.behind && w.next == nil && e.Index() >= w.from && w.interest.Wants(e) {
 			w.next = e
-			signal(w.wake)
+			wait.Signal(w.wake)
 		}
 	}
 }

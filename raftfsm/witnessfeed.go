@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/wait"
 	"limpet/witness/link"
 )
 
@@ -85,7 +86,7 @@ func (f *witnessFeed) answers() bool {
 // committed without it, or when it is in a newer term. It does not fail while the witness is away, since raft
 // would then pause for up to ten seconds.
 func (f *witnessFeed) await(req *raft.AppendEntriesRequest) error {
-	signal(f.due)
+	wait.Signal(f.due)
 	for last := lastIndexOf(req); !f.hasEnded(); f.wait(f.advanced) {
 		switch {
 		case f.newerTerm.Load() != 0:
@@ -221,7 +222,7 @@ func (f *witnessFeed) compareLogs(c *link.Client) error {
 
 func (f *witnessFeed) noteMatch(index uint64) {
 	f.match.Store(index)
-	signal(f.advanced)
+	wait.Signal(f.advanced)
 }
 
 func (f *witnessFeed) setBase(index uint64) error {
@@ -278,7 +279,7 @@ func (f *witnessFeed) exchange(send func() (link.Response, error)) error {
 	}
 	if resp.Term > f.term {
 		f.newerTerm.Store(resp.Term)
-		signal(f.advanced)
+		wait.Signal(f.advanced)
 	}
 	return errWitnessRefused
 }

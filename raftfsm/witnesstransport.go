@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/wait"
 	"limpet/witness/link"
 )
 
@@ -91,7 +92,7 @@ func (t *witnessTransport) noteCommit() {
 	t.feedsMu.Lock()
 	defer t.feedsMu.Unlock()
 	for _, f := range t.feeds {
-		signal(f.advanced)
+		wait.Signal(f.advanced)
 	}
 }
 
