@@ -47,10 +47,12 @@ func checkLogAndStore(cfg Config, logs *logStore) (last uint64, err error) {
 // recognises this by raft's term, which is always synced, and by Config.WasMember, in case the
 // whole folder is missing. Such a member does not found its cluster again, since other members may
 // have what it has lost.
-func (n *Node) warnIfLogLost() {
-	if term, err := n.logs.GetUint64([]byte(keyTerm)); (err != nil || term == 0) && !n.cfg.WasMember {
+func warnIfLogLost(cfg Config, logs *logStore) {
+	if term, err := logs.GetUint64([]byte(keyTerm)); (err != nil || term == 0) && !cfg.WasMember {
 		return
 	}
-	n.log.Warn("the raft log is empty, although this member was in a cluster: a power cut has removed its content, which can happen with --unsafe-no-fsync, or somebody has removed the files. "+
-		"If the cluster has other members, they will send everything again. If not, the data is lost: start with an empty data directory", "log", n.cfg.Dir)
+	cfg.Logger.Warn("the raft log is empty, although this member was in a cluster: a power cut has removed its "+
+		"content, which can happen with --unsafe-no-fsync, or somebody has removed the files. If the cluster has "+
+		"other members, they will send everything again. If not, the data is lost: start with an empty data directory",
+		"log", cfg.Dir)
 }

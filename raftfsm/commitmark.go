@@ -3,11 +3,8 @@ package raftfsm
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"os"
-
-	"github.com/hashicorp/raft"
 )
 
 // commitMark stores, next to the log, up to which index this member has applied it. So a member
@@ -70,33 +67,6 @@ func (m *commitMark) committedIndex(logs *logStore) uint64 {
 	}
 	m.newestIndex = index
 	return index
-}
-
-// replayBatch is how many entries are applied at a time.
-const replayBatch = 64
-
-// replayCommitted applies the entries that are known to be committed and that the database does not
-// have. So this member can answer reads even if there is no leader. raft applies these entries
-// again, which changes nothing (I6).
-func (n *Node) replayCommitted() error {
-	committed := n.commitMark.committedIndex(n.logs)
-	for index := n.cfg.Store.Applied() + 1; index <= committed; {
-		var batch []*raft.Log
-		for ; index <= committed && len(batch) < replayBatch; index++ {
-			e := new(raft.Log)
-			if err := n.logs.GetLog(index, e); err != nil {
-				return fmt.Errorf("read index %d of the log: %w", index, err)
-			}
-			if e.Type == raft.LogCommand {
-				if _, _, err := decodeHead(e.Data); err != nil {
-					return fmt.Errorf("index %d of the log: %w", index, err)
-				}
-			}
-			batch = append(batch, e)
-		}
-		n.fsm.ApplyBatch(batch)
-	}
-	return nil
 }
 
 func (m *commitMark) close() error {

@@ -11,12 +11,8 @@ import (
 	"limpet/internal/wait"
 )
 
-const (
-	// confirmTimeout bounds how long the leader may take to confirm that it leads.
-	confirmTimeout = 2 * time.Second
-	// heartbeatRetryPause is the pause after a heartbeat that failed.
-	heartbeatRetryPause = 100 * time.Millisecond
-)
+// heartbeatRetryPause is the pause after a heartbeat that failed.
+const heartbeatRetryPause = 100 * time.Millisecond
 
 // errDeposed: this member has ceased to lead.
 var errDeposed = errors.New("raftfsm: this member does not lead any more")
@@ -150,60 +146,4 @@ func (c *leaderConfirmer) sendHeartbeat(id raft.ServerID, v *voterAnswers) bool 
 	v.newestAnswer, v.term = number, req.Term
 	c.answersChanged.Broadcast()
 	return true
-}
-
-// ConfirmedIndex returns an index that covers every write that was acknowledged before the call.
-// For that, a quorum confirms that this member leads. If it does not, ConfirmedIndex returns
-// ErrNotLeader or ErrLeaderChanged.
-func (n *Node) ConfirmedIndex(ctx context.Context) (uint64, error) {
-	// raft's notice that this member ceased to lead may be late, and it may lead again by now. Then
-	// it has not yet applied what another leader committed in between.
-	term := n.raft.CurrentTerm()
-	if !n.leading.Load() || n.leaderTerm.Load() != term {
-		return 0, ErrNotLeader
-	}
-	// An entry of this term is applied, so the commit index is that of the cluster (Raft thesis,
-	// 6.4). Entries that no FSM applies, such as the empty one of a new term, are below it.
-	index := n.raft.CommitIndex()
-	if n.transport.confirmer.confirm(ctx, n.newLeaderCheck(term)) != nil || n.raft.CurrentTerm() != term {
-		return 0, ErrLeaderChanged
-	}
-	return index, nil
-}
-
-// StillLeads returns nil if this member leads, else ErrNotLeader. It needs no call if a quorum has
-// answered something that was sent within the last half heartbeat timeout: these members elect no
-// other leader for longer than that. After a pause of the process, or while the disk stalls, it
-// asks them.
-func (n *Node) StillLeads(ctx context.Context) error {
-	check := n.newLeaderCheck(n.raft.CurrentTerm())
-	if n.leading.Load() && check.stillLeads() && n.transport.countConfirmed(check.voters, time.Now().Add(-n.cfg.HeartbeatTimeout/2)) >= check.needed {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
-	defer cancel()
-	if _, err := n.ConfirmedIndex(ctx); err != nil {
-		return ErrNotLeader
-	}
-	return nil
-}
-
-// newLeaderCheck returns a check whether this member leads in term.
-func (n *Node) newLeaderCheck(term uint64) leaderCheck {
-	self := serverID(n.cfg.MemberID)
-	check := leaderCheck{header: n.rpcHeader(), term: term, stillLeads: func() bool {
-		return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.diskStalled()
-	}}
-	voters := 0
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		voters++
-		if s.ID != self {
-			check.voters = append(check.voters, s.ID)
-		}
-	}
-	check.needed = voters/2 + 1 - (voters - len(check.voters)) // this member counts itself if it is a voter
-	return check
 }

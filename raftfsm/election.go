@@ -156,7 +156,7 @@ func (e *elector) askContact(ctx context.Context, s Server, leader, term uint64)
 	if !s.Witness {
 		return e.node.cfg.Peers.LeaderContact(ctx, s.ID, leader, term)
 	}
-	resp, err := e.node.callWitness(ctx, serverID(s.ID), link.Request{Op: link.Ping})
+	resp, err := e.node.witness.call(ctx, serverID(s.ID), link.Request{Op: link.Ping})
 	return LeaderContact{Lost: resp.Term == term && resp.Is(link.OK)}, err
 }
 

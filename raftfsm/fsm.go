@@ -212,3 +212,30 @@ func leaseChanges(before, after []txn.Lease) []txn.LeaseChange {
 	}
 	return out
 }
+
+// replayBatch is how many entries are applied at a time.
+const replayBatch = 64
+
+// replayCommitted applies the entries that are known to be committed and that the database does not
+// have. So this member can answer reads even if there is no leader. raft applies these entries
+// again, which changes nothing (I6).
+func (f *fsm) replayCommitted(logs *logStore) error {
+	committed := f.commitMark.committedIndex(logs)
+	for index := f.store.Applied() + 1; index <= committed; {
+		var batch []*raft.Log
+		for ; index <= committed && len(batch) < replayBatch; index++ {
+			e := new(raft.Log)
+			if err := logs.GetLog(index, e); err != nil {
+				return fmt.Errorf("read index %d of the log: %w", index, err)
+			}
+			if e.Type == raft.LogCommand {
+				if _, _, err := decodeHead(e.Data); err != nil {
+					return fmt.Errorf("index %d of the log: %w", index, err)
+				}
+			}
+			batch = append(batch, e)
+		}
+		f.ApplyBatch(batch)
+	}
+	return nil
+}

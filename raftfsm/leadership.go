@@ -92,7 +92,7 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 			last = id
 			if id != "" {
 				n.proposer.send()
-				wait.Signal(n.leaderSeen)
+				wait.Signal(n.reader.leaderSeen)
 			}
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/auth"
-	"limpet/internal/wait"
 	"limpet/txn"
 )
 
@@ -46,22 +45,19 @@ type Node struct {
 	proposer   *proposer
 	transport  *transport
 	witness    *witnessTransport
+	reader     *reader
 	elector    *elector
+	trimmer    *trimmer
 
 	// The last entry that was given to the log. Only raft's main goroutine uses it.
 	newestEntry entryPosition
-	// Of capacity 1; a value makes waiting reads try again, since there is a leader.
-	leaderSeen         chan struct{}
-	bytesAtTrimRequest atomic.Int64 // logs.bytesWritten when trimming was last requested
-	raftStarted        atomic.Bool  // field raft is set
+	raftStarted atomic.Bool // field raft is set
 	// Newest term in which this member led and applied an entry of its own.
 	leaderTerm atomic.Uint64
 	leading    atomic.Bool // this member leads, and has applied an entry of its term
 	// Has one value for each entry of another member that raft is working on. Its capacity is
 	// maxAcceptedEntries.
 	acceptedEntries chan struct{}
-	readRequests    chan *readRequest
-	trimDue         chan struct{} // of capacity 1; a value means that the log should be trimmed
 	ready           chan struct{} // closed when this member has first caught up with a leader
 	readyOnce       sync.Once
 	ctx             context.Context // ends when the node is closed
@@ -90,11 +86,9 @@ func Open(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, logs: logs,
 		acceptedEntries: make(chan struct{}, maxAcceptedEntries),
-		readRequests:    make(chan *readRequest),
-		trimDue:         make(chan struct{}, 1),
-		leaderSeen:      make(chan struct{}, 1),
 		ready:           make(chan struct{}),
 	}
+	n.reader = &reader{node: n, requests: make(chan *readRequest), leaderSeen: make(chan struct{}, 1)}
 	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.openAll(); err != nil {
@@ -119,7 +113,7 @@ func (n *Node) openAll() error {
 		return err
 	}
 	if last == 0 {
-		n.warnIfLogLost()
+		warnIfLogLost(n.cfg, n.logs)
 	}
 	state, err := txn.Load(n.cfg.Store)
 	if err != nil {
@@ -129,7 +123,8 @@ func (n *Node) openAll() error {
 		return err
 	}
 	n.transport = newTransport(n.cfg.Transport, raft.ServerAddress(serverID(n.cfg.MemberID)), n.diskStalled, n.isFollower, snaps.index.Load, n.logs.checkReadable, n.log)
-	n.witness = newWitnessTransport(n)
+	n.witness = newWitnessTransport(n, snaps)
+	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, snaps: snaps, due: make(chan struct{}, 1)}
 	n.proposer = newProposer(n.cfg.MemberID, n.cfg.MaxRequestBytes, n.cfg.ProposeTimeout)
 	n.proposer.route = n.route
 	n.proposer.format = n.entryFormat
@@ -149,10 +144,10 @@ func (n *Node) openAll() error {
 	n.logs.onBroken = n.cfg.OnBroken
 	n.logs.neededAbove = n.transport.neededAbove
 	if !n.logs.unsynced.Load() { // entries that a power cut could still remove must not get into the database
-		if err := n.trimAtStart(); err != nil {
+		if err := n.trimmer.trimAtStart(); err != nil {
 			n.log.Warn("the log could not be trimmed at the start; trying again when it has grown", "error", err)
 		}
-		err = n.replayCommitted()
+		err = n.fsm.replayCommitted(n.logs)
 	}
 	if err == nil {
 		err = n.startRaft(snaps, last)
@@ -211,12 +206,12 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	// Owner: Node, for all of these; each ends when Close cancels ctx.
 	n.wg.Go(func() { n.followLeaderChanges(seen) })
 	n.wg.Go(func() { n.followOwnLeadership(leader) })
-	n.wg.Go(n.serveReads)
-	n.wg.Go(n.trimWhenDue)
+	n.wg.Go(n.reader.run)
+	n.wg.Go(func() { n.trimmer.run(n.ctx, n.raft) })
 	n.wg.Go(n.waitUntilCaughtUp)
 	n.wg.Go(n.elector.leadWithFastDisk)
 	n.wg.Go(n.elector.watchLeaderContact)
-	n.wg.Go(n.expireV2)
+	n.wg.Go((&v2Expirer{node: n}).run)
 	n.wg.Go(n.witness.copier.run)
 	if n.soleVoter() && !n.logs.unsynced.Load() {
 		n.transport.startElection(conf.LocalID)
@@ -229,11 +224,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 func (n *Node) afterStoring(took time.Duration) {
 	n.proposer.send()
 	n.elector.noteWrite(took)
-	written := n.logs.bytesWritten.Load()
-	if n.logs.bytesSinceTrim() > n.cfg.MaxLogBytes/2 && written-n.bytesAtTrimRequest.Load() >= n.cfg.MaxLogBytes/16 {
-		n.bytesAtTrimRequest.Store(written)
-		wait.Signal(n.trimDue)
-	}
+	n.trimmer.noteWrite()
 }
 
 // Ready returns a channel that is closed when this member has caught up with the cluster and serves

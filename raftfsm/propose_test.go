@@ -23,7 +23,7 @@ func TestProposeAndRead(t *testing.T) {
 	if err := m.ReadIndex(t.Context()); err != nil {
 		t.Errorf("ReadIndex: %v", err)
 	}
-	if err := m.awaitConfirmedIndex(); err != nil {
+	if err := m.reader.awaitConfirmedIndex(); err != nil {
 		t.Errorf("confirm: %v", err)
 	}
 	if _, err := m.Propose(t.Context(), &pb.PutRequest{Key: []byte("a"), Lease: 9}); !errors.Is(err, txn.ErrLeaseNotFound) {

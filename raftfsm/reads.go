@@ -5,16 +5,30 @@ import (
 	"errors"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"limpet/internal/wait"
 )
 
-// readRetryPause is the time between two attempts of a read to find a leader (etcd: 500 ms).
-const readRetryPause = 50 * time.Millisecond
+const (
+	// readRetryPause is the time between two attempts of a read to find a leader (etcd: 500 ms).
+	readRetryPause = 50 * time.Millisecond
+	// confirmTimeout bounds how long the leader may take to confirm that it leads.
+	confirmTimeout = 2 * time.Second
+)
 
 // readRequest is a read that waits until the store is up to date.
 type readRequest struct {
 	ctx  context.Context
 	done chan error // of capacity 1
+}
+
+// reader brings the published view up to date for linearizable reads. Reads that wait together share one
+// confirmation by the leader.
+type reader struct {
+	node       *Node
+	requests   chan *readRequest
+	leaderSeen chan struct{} // of capacity 1; a value makes waiting reads try again, since there is a leader
 }
 
 // ReadIndex returns when the published view has every write that was acknowledged before the call,
@@ -28,7 +42,7 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 	}
 	r := &readRequest{ctx, make(chan error, 1)}
 	select {
-	case n.readRequests <- r:
+	case n.reader.requests <- r:
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-n.ctx.Done():
@@ -49,40 +63,40 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 // write only after publishing it.
 func (n *Node) ReadsLocally() bool { return n.leading.Load() && n.soleVoter() }
 
-// serveReads confirms one index for all waiting reads. Reads that arrive meanwhile wait for the
+// run confirms one index for all waiting reads. Reads that arrive meanwhile wait for the
 // next index, since writes may have been acknowledged after the leader confirmed the current one.
-func (n *Node) serveReads() {
+func (r *reader) run() {
 	for {
 		var waiting []*readRequest
 		select {
-		case <-n.ctx.Done():
+		case <-r.node.ctx.Done():
 			return
-		case r := <-n.readRequests:
-			waiting = append(waiting, r)
+		case req := <-r.requests:
+			waiting = append(waiting, req)
 		}
 		for len(waiting) > 0 {
-			waiting = n.collectReads(waiting, 0)
-			if err := n.awaitConfirmedIndex(); err != nil {
-				waiting = n.collectReads(waiting, readRetryPause)
+			waiting = r.collect(waiting, 0)
+			if err := r.awaitConfirmedIndex(); err != nil {
+				waiting = r.collect(waiting, readRetryPause)
 				continue
 			}
-			for _, r := range waiting {
-				r.done <- nil
+			for _, req := range waiting {
+				req.done <- nil
 			}
 			waiting = nil
 		}
 	}
 }
 
-// collectReads adds the reads that arrive within the given time. It returns earlier if a leader is
+// collect adds the reads that arrive within the given time. It returns earlier if a leader is
 // seen. Reads whose callers have given up are removed.
-func (n *Node) collectReads(waiting []*readRequest, within time.Duration) []*readRequest {
+func (r *reader) collect(waiting []*readRequest, within time.Duration) []*readRequest {
 	timer := time.NewTimer(within)
 	defer timer.Stop()
 	for more := true; more; {
 		select {
-		case r := <-n.readRequests:
-			waiting = append(waiting, r)
+		case req := <-r.requests:
+			waiting = append(waiting, req)
 			continue
 		default:
 		}
@@ -90,20 +104,20 @@ func (n *Node) collectReads(waiting []*readRequest, within time.Duration) []*rea
 			break
 		}
 		select {
-		case r := <-n.readRequests:
-			waiting = append(waiting, r)
+		case req := <-r.requests:
+			waiting = append(waiting, req)
 		case <-timer.C:
 			more = false
-		case <-n.leaderSeen:
+		case <-r.leaderSeen:
 			more = false
-		case <-n.ctx.Done():
+		case <-r.node.ctx.Done():
 			return nil
 		}
 	}
 	live := waiting[:0]
-	for _, r := range waiting {
-		if r.ctx.Err() == nil {
-			live = append(live, r)
+	for _, req := range waiting {
+		if req.ctx.Err() == nil {
+			live = append(live, req)
 		}
 	}
 	return live
@@ -111,8 +125,8 @@ func (n *Node) collectReads(waiting []*readRequest, within time.Duration) []*rea
 
 // awaitConfirmedIndex returns nil when the published view has every write that was acknowledged
 // before the call.
-func (n *Node) awaitConfirmedIndex() error {
-	began := time.Now()
+func (r *reader) awaitConfirmedIndex() error {
+	n, began := r.node, time.Now()
 	ctx, cancel := context.WithTimeout(n.ctx, confirmTimeout)
 	defer cancel()
 	index, err := n.ConfirmedIndex(ctx)
@@ -142,4 +156,60 @@ func (n *Node) waitUntilCaughtUp() {
 		}
 	}
 	n.setReady()
+}
+
+// ConfirmedIndex returns an index that covers every write that was acknowledged before the call.
+// For that, a quorum confirms that this member leads. If it does not, ConfirmedIndex returns
+// ErrNotLeader or ErrLeaderChanged.
+func (n *Node) ConfirmedIndex(ctx context.Context) (uint64, error) {
+	// raft's notice that this member ceased to lead may be late, and it may lead again by now. Then
+	// it has not yet applied what another leader committed in between.
+	term := n.raft.CurrentTerm()
+	if !n.leading.Load() || n.leaderTerm.Load() != term {
+		return 0, ErrNotLeader
+	}
+	// An entry of this term is applied, so the commit index is that of the cluster (Raft thesis,
+	// 6.4). Entries that no FSM applies, such as the empty one of a new term, are below it.
+	index := n.raft.CommitIndex()
+	if n.transport.confirmer.confirm(ctx, n.reader.newCheck(term)) != nil || n.raft.CurrentTerm() != term {
+		return 0, ErrLeaderChanged
+	}
+	return index, nil
+}
+
+// StillLeads returns nil if this member leads, else ErrNotLeader. It needs no call if a quorum has
+// answered something that was sent within the last half heartbeat timeout: these members elect no
+// other leader for longer than that. After a pause of the process, or while the disk stalls, it
+// asks them.
+func (n *Node) StillLeads(ctx context.Context) error {
+	check := n.reader.newCheck(n.raft.CurrentTerm())
+	if n.leading.Load() && check.stillLeads() && n.transport.countConfirmed(check.voters, time.Now().Add(-n.cfg.HeartbeatTimeout/2)) >= check.needed {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	if _, err := n.ConfirmedIndex(ctx); err != nil {
+		return ErrNotLeader
+	}
+	return nil
+}
+
+// newCheck returns a check whether this member leads in term.
+func (r *reader) newCheck(term uint64) leaderCheck {
+	n, self := r.node, serverID(r.node.cfg.MemberID)
+	check := leaderCheck{header: n.rpcHeader(), term: term, stillLeads: func() bool {
+		return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.diskStalled()
+	}}
+	voters := 0
+	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		if s.ID != self {
+			check.voters = append(check.voters, s.ID)
+		}
+	}
+	check.needed = voters/2 + 1 - (voters - len(check.voters)) // this member counts itself if it is a voter
+	return check
 }

@@ -1,10 +1,12 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,47 +14,56 @@ import (
 	"limpet/internal/wait"
 )
 
+// trimmer keeps the log within its bound in bytes.
+type trimmer struct {
+	cfg            *Config
+	logs           *logStore
+	snaps          *manifestStore
+	due            chan struct{} // of capacity 1; a value means that the log should be trimmed
+	bytesAtRequest atomic.Int64  // logs.bytesWritten when trimming was last requested
+}
+
 // trimAtStart writes a manifest for the index that the database has, and trims the log if that is
 // larger than half its bound. raft does this with each snapshot, but takes none before it has
 // applied an entry. So a member that often restarts would never trim its log, and would read all of
 // it several times at each start.
-func (n *Node) trimAtStart() error {
-	man, err := readManifest(filepath.Join(n.cfg.Dir, manifestName))
+func (t *trimmer) trimAtStart() error {
+	man, err := readManifest(filepath.Join(t.cfg.Dir, manifestName))
 	if errors.Is(err, os.ErrNotExist) {
 		man, err = new(manifest), nil
 	}
 	if err != nil {
 		return err
 	}
-	first, err := n.logs.FirstIndex()
+	first, err := t.logs.FirstIndex()
 	if err != nil {
 		return err
 	}
-	last, err := n.logs.LastIndex()
+	last, err := t.logs.LastIndex()
 	if err != nil {
 		return err
 	}
-	from, durable := max(first, man.Index+1), n.cfg.Store.Durable() // I3
+	from, durable := max(first, man.Index+1), t.cfg.Store.Durable() // I3
 	if durable < from || durable > last {
 		return nil
 	}
-	meta, size, err := n.snapshotAt(man.SnapshotMeta, from, durable)
-	outgrown := n.logs.bytesSinceTrim() > n.cfg.MaxLogBytes/2
+	meta, size, err := snapshotAt(t.logs, man.SnapshotMeta, from, durable)
+	outgrown := t.logs.bytesSinceTrim() > t.cfg.MaxLogBytes/2
 	if err != nil || size < sampleBytes && !outgrown {
 		return err // reading so little again is as fast as writing the manifest
 	}
-	if err := n.fsm.snaps.setManifest(&manifest{SnapshotMeta: meta}); err != nil || !outgrown {
+	if err := t.snaps.setManifest(&manifest{SnapshotMeta: meta}); err != nil || !outgrown {
 		return err
 	}
-	return n.logs.DeleteRange(first, min(durable, last-1)) // the newest entry stays, as after raft's own snapshots
+	return t.logs.DeleteRange(first, min(durable, last-1)) // the newest entry stays, as after raft's own snapshots
 }
 
 // snapshotAt returns the snapshot at index to, which follows meta. size is the number of bytes of
 // the entries between from and to. All of them must be committed.
-func (n *Node) snapshotAt(meta raft.SnapshotMeta, from, to uint64) (_ raft.SnapshotMeta, size int, err error) {
+func snapshotAt(logs *logStore, meta raft.SnapshotMeta, from, to uint64) (_ raft.SnapshotMeta, size int, _ error) {
 	e := new(raft.Log)
 	for index := from; index <= to; index++ {
-		if err := n.logs.GetLog(index, e); err != nil {
+		if err := logs.GetLog(index, e); err != nil {
 			return meta, 0, fmt.Errorf("read index %d of the log: %w", index, err)
 		}
 		if size += len(e.Data); e.Type == raft.LogConfiguration {
@@ -64,22 +75,31 @@ func (n *Node) snapshotAt(meta raft.SnapshotMeta, from, to uint64) (_ raft.Snaps
 	return meta, size, nil
 }
 
-// trimWhenDue takes a snapshot when the log has outgrown half its bound. raft then trims the log.
+// noteWrite runs on raft's main goroutine after each write of the log. It requests a trim if the log has grown.
+func (t *trimmer) noteWrite() {
+	written := t.logs.bytesWritten.Load()
+	if t.logs.bytesSinceTrim() > t.cfg.MaxLogBytes/2 && written-t.bytesAtRequest.Load() >= t.cfg.MaxLogBytes/16 {
+		t.bytesAtRequest.Store(written)
+		wait.Signal(t.due)
+	}
+}
+
+// run takes a snapshot when the log has outgrown half its bound. raft then trims the log.
 // The snapshot copies nothing (see virtualSnapshot).
-func (n *Node) trimWhenDue() {
-	for wait.For(n.ctx.Done(), n.trimDue) {
+func (t *trimmer) run(ctx context.Context, r *raft.Raft) {
+	for wait.For(ctx.Done(), t.due) {
 		began := time.Now()
-		err := awaitFuture(n.ctx, n.raft.Snapshot())
+		err := awaitFuture(ctx, r.Snapshot())
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			n.bytesAtTrimRequest.Store(-n.cfg.MaxLogBytes) // nothing is applied yet, so the next write must request it again
+			t.bytesAtRequest.Store(-t.cfg.MaxLogBytes) // nothing is applied yet: the next write requests it again
 			continue
 		}
-		if err != nil && n.ctx.Err() == nil {
-			n.log.Warn("the log could not be trimmed; trying again when it has grown", "error", err)
+		if err != nil && ctx.Err() == nil {
+			t.cfg.Logger.Warn("the log could not be trimmed; trying again when it has grown", "error", err)
 			continue
 		}
-		if n.cfg.Observe.Snap != nil {
-			n.cfg.Observe.Snap(time.Since(began), n.cfg.Store.Durable())
+		if t.cfg.Observe.Snap != nil {
+			t.cfg.Observe.Snap(time.Since(began), t.cfg.Store.Durable())
 		}
 	}
 }

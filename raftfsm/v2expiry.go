@@ -12,27 +12,31 @@ import (
 // TTL.
 const expiryPause = 500 * time.Millisecond
 
-// expireV2 removes v2 keys when they expire, while this member leads. It sleeps until the next one
-// does.
-func (n *Node) expireV2() {
+// v2Expirer removes v2 keys when they expire, while this member leads.
+type v2Expirer struct {
+	node        *Node
+	lastRemoval time.Time
+}
+
+// run sleeps until the next key expires.
+func (e *v2Expirer) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	last := time.Time{}
 	for {
 		var fired <-chan time.Time
-		if wait, ok := n.untilExpiry(last); ok {
+		if wait, ok := e.untilExpiry(); ok {
 			if wait <= 0 {
-				n.proposeExpiry()
-				last = time.Now()
+				e.proposeExpiry()
+				e.lastRemoval = time.Now()
 				continue
 			}
 			timer.Reset(wait)
 			fired = timer.C
 		}
 		select {
-		case <-n.ctx.Done():
+		case <-e.node.ctx.Done():
 			return
-		case <-n.fsm.v2.expiryChanged:
+		case <-e.node.V2().expiryChanged:
 		case <-fired:
 		}
 	}
@@ -40,23 +44,23 @@ func (n *Node) expireV2() {
 
 // untilExpiry returns the time until expired keys must be removed. ok is false if there is no such
 // key, or this member does not lead.
-func (n *Node) untilExpiry(last time.Time) (wait time.Duration, ok bool) {
-	due := n.fsm.v2.View().Due()
-	if due == 0 || !n.Leading() {
+func (e *v2Expirer) untilExpiry() (wait time.Duration, ok bool) {
+	due := e.node.V2().View().Due()
+	if due == 0 || !e.node.Leading() {
 		return 0, false
 	}
 	if now := time.Now().UnixNano(); due > now { // the difference could overflow if due is far below 0
 		wait = time.Duration(due - now)
 	}
-	return max(wait, time.Until(last.Add(expiryPause))), true
+	return max(wait, time.Until(e.lastRemoval.Add(expiryPause))), true
 }
 
 // proposeExpiry removes the expired keys. It fails if this member ceases to lead; otherwise
-// expireV2 tries again.
-func (n *Node) proposeExpiry() {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.ProposeTimeout)
+// run tries again.
+func (e *v2Expirer) proposeExpiry() {
+	ctx, cancel := context.WithTimeout(e.node.ctx, e.node.cfg.ProposeTimeout)
 	defer cancel()
-	if _, err := n.ProposeAsLeader(ctx, &v2tree.Expire{Now: time.Now().UnixNano()}); err != nil {
-		n.log.Debug("expired v2 keys could not be removed; trying again", "error", err)
+	if _, err := e.node.ProposeAsLeader(ctx, &v2tree.Expire{Now: time.Now().UnixNano()}); err != nil {
+		e.node.log.Debug("expired v2 keys could not be removed; trying again", "error", err)
 	}
 }

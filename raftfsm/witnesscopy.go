@@ -98,11 +98,11 @@ func (w *witnessCopier) run() {
 
 func (w *witnessCopier) catchUp(id raft.ServerID) error {
 	n := w.node
-	c, err := n.witnessLink(id)
+	c, err := n.witness.link(id)
 	if err != nil {
 		return err
 	}
-	t := &witnessTerm{node: n, link: c, id: id}
+	t := &witnessTerm{node: n, log: n.witness.log, link: c, id: id}
 	if err := t.elect(); err != nil {
 		return err
 	}
@@ -123,6 +123,7 @@ func (w *witnessCopier) catchUp(id raft.ServerID) error {
 // witnessTerm is a term in which a witness is a candidate, and then leads.
 type witnessTerm struct {
 	node    *Node
+	log     witnessLog
 	link    *link.Client
 	id      raft.ServerID
 	term    uint64
@@ -172,7 +173,7 @@ func (t *witnessTerm) compareLogs(req link.Request) error {
 	if req.Op == link.Describe && !resp.Is(link.OK) {
 		return errOtherLeader
 	}
-	if own, err := t.node.lastPosition(); err != nil || !resp.Is(link.OK) || !outline.End().After(own) {
+	if own, err := t.log.lastPosition(); err != nil || !resp.Is(link.OK) || !outline.End().After(own) {
 		return cmp.Or(err, errNotElected)
 	}
 	t.term, t.outline = resp.Term, outline
@@ -181,7 +182,7 @@ func (t *witnessTerm) compareLogs(req link.Request) error {
 
 func (t *witnessTerm) findCommon() (err error) {
 	var found bool
-	if t.common, found, err = t.node.commonEntry(t.outline); err == nil && !found {
+	if t.common, found, err = t.log.commonEntry(t.outline); err == nil && !found {
 		return fmt.Errorf("%w (its log begins after entry %d)", errBeforeBase, t.outline[0].Last)
 	}
 	return err
@@ -217,7 +218,7 @@ func (t *witnessTerm) configuration() (raft.Configuration, error) {
 		}
 		return raft.DecodeConfiguration(first.Data), nil
 	}
-	return t.node.configurationAt(t.common.Index)
+	return t.log.configurationAt(t.common.Index, t.node.raft.GetConfiguration().Configuration())
 }
 
 // wins asks all voters of conf at once, and reports whether a quorum is for the witness.

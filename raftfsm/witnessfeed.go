@@ -34,6 +34,7 @@ var errOtherHistory = errors.New("it has entries that the boards never had, or h
 // reasons.
 type witnessFeed struct {
 	node *Node
+	log  witnessLog
 	id   raft.ServerID
 	term uint64
 	peer *peerState
@@ -57,7 +58,7 @@ type witnessFeed struct {
 
 func newWitnessFeed(n *Node, id raft.ServerID, term uint64) *witnessFeed {
 	return &witnessFeed{
-		node: n, id: id, term: term, peer: n.transport.peer(id), tick: n.cfg.HeartbeatTimeout / 10,
+		node: n, log: n.witness.log, id: id, term: term, peer: n.transport.peer(id), tick: n.cfg.HeartbeatTimeout / 10,
 		due: make(chan struct{}, 1), advanced: make(chan struct{}, 1), boardsMoved: time.Now(),
 	}
 }
@@ -78,7 +79,7 @@ func (f *witnessFeed) wait(c chan struct{}) {
 // answers reports whether raft may count the witness as reachable. raft uses that only to step down without a
 // quorum. It would do so after half a second, which a slow line with a batch on it does not allow.
 func (f *witnessFeed) answers() bool {
-	c, err := f.node.witnessLink(f.id)
+	c, err := f.node.witness.link(f.id)
 	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) && !f.otherHistory.Load() && !f.node.diskStalled()
 }
 
@@ -154,7 +155,7 @@ func (f *witnessFeed) sendHeartbeats() {
 
 // step sends the next request, if there is one.
 func (f *witnessFeed) step() (sent bool, err error) {
-	c, err := f.node.witnessLink(f.id)
+	c, err := f.node.witness.link(f.id)
 	if err != nil {
 		f.node.transport.noteContact(f.id, f.peer, err)
 		return false, err
@@ -207,7 +208,7 @@ func (f *witnessFeed) compareLogs(c *link.Client) error {
 	if err != nil || resp.Term != f.term {
 		return errors.Join(errWitnessRefused, err)
 	}
-	common, found, err := f.node.commonEntry(outline)
+	common, found, err := f.log.commonEntry(outline)
 	if err != nil || !f.node.leadsIn(f.term) {
 		return errors.Join(errDeposed, err)
 	}
@@ -227,7 +228,7 @@ func (f *witnessFeed) noteMatch(index uint64) {
 
 func (f *witnessFeed) setBase(index uint64) error {
 	f.baseSet = time.Now() // also if it fails, so that batches get their turn
-	at, err := f.node.positionAt(index)
+	at, err := f.log.positionAt(index)
 	if err == nil {
 		err = f.call(link.Request{Op: link.SetBase, At: at})
 	}
@@ -240,7 +241,7 @@ func (f *witnessFeed) setBase(index uint64) error {
 
 // sendBatch sends the entries after match, up to last at most.
 func (f *witnessFeed) sendBatch(c *link.Client, commit, last uint64) error {
-	head, entries, err := f.node.readBatch(f.match.Load(), last)
+	head, entries, err := f.log.readBatch(f.match.Load(), last)
 	if err != nil {
 		return err
 	}
@@ -257,7 +258,7 @@ func (f *witnessFeed) sendBatch(c *link.Client, commit, last uint64) error {
 // call sends a request as the leader of term. It may be called concurrently.
 func (f *witnessFeed) call(req link.Request) error {
 	req.Term = f.term
-	return f.exchange(func() (link.Response, error) { return f.node.callWitness(f.node.ctx, f.id, req) })
+	return f.exchange(func() (link.Response, error) { return f.node.witness.call(f.node.ctx, f.id, req) })
 }
 
 // exchange calls send, and records the outcome. First it checks that this member still leads: only then is all that

@@ -11,11 +11,15 @@ import (
 	"limpet/witness/link"
 )
 
-// This file translates between the log of this member and that of a witness.
+// witnessLog translates between the log of this member and that of a witness.
+type witnessLog struct {
+	logs  *logStore
+	snaps *manifestStore
+}
 
 // newestSnapshot returns the zero value if there is none.
-func (n *Node) newestSnapshot() (raft.SnapshotMeta, error) {
-	list, err := n.fsm.snaps.List()
+func (l witnessLog) newestSnapshot() (raft.SnapshotMeta, error) {
+	list, err := l.snaps.List()
 	if len(list) == 0 {
 		return raft.SnapshotMeta{}, err
 	}
@@ -23,10 +27,10 @@ func (n *Node) newestSnapshot() (raft.SnapshotMeta, error) {
 }
 
 // positionAt returns the position of an entry in the log, or of the snapshot.
-func (n *Node) positionAt(index uint64) (link.Position, error) {
-	term, err := n.logs.termAt(index)
+func (l witnessLog) positionAt(index uint64) (link.Position, error) {
+	term, err := l.logs.termAt(index)
 	if errors.Is(err, raft.ErrLogNotFound) {
-		if snapshot, _ := n.newestSnapshot(); snapshot.Index == index {
+		if snapshot, _ := l.newestSnapshot(); snapshot.Index == index {
 			term, err = snapshot.Term, nil
 		}
 	}
@@ -34,25 +38,25 @@ func (n *Node) positionAt(index uint64) (link.Position, error) {
 }
 
 // lastPosition returns the real end of the log, which raft may not know (see logView).
-func (n *Node) lastPosition() (link.Position, error) {
-	last, err := n.logs.LastIndex()
+func (l witnessLog) lastPosition() (link.Position, error) {
+	last, err := l.logs.LastIndex()
 	if err != nil {
 		return link.Position{}, err
 	}
-	return n.positionAt(max(last, n.transport.snapshotIndex()))
+	return l.positionAt(max(last, l.snaps.index.Load()))
 }
 
 // commonEntry returns the last entry that both this member and a witness have. It looks from this member's snapshot
 // on, and from the witness's base on.
-func (n *Node) commonEntry(outline link.Outline) (at link.Position, found bool, err error) {
-	end, err := n.lastPosition()
+func (l witnessLog) commonEntry(outline link.Outline) (at link.Position, found bool, err error) {
+	end, err := l.lastPosition()
 	for _, run := range slices.Backward(outline) {
-		first, last := max(run.First, n.transport.snapshotIndex()), min(run.Last, end.Index)
+		first, last := max(run.First, l.snaps.index.Load()), min(run.Last, end.Index)
 		if first > last || err != nil {
 			continue
 		}
 		termAt := func(i int) uint64 {
-			p, readErr := n.positionAt(first + uint64(i))
+			p, readErr := l.positionAt(first + uint64(i))
 			err = errors.Join(err, readErr)
 			return p.Term
 		}
@@ -66,13 +70,13 @@ func (n *Node) commonEntry(outline link.Outline) (at link.Position, found bool, 
 }
 
 // readBatch returns as many of the entries after prev, up to last, as may share a batch.
-func (n *Node) readBatch(prev, last uint64) (head link.Head, entries []link.Entry, err error) {
-	if head.Prev, err = n.positionAt(prev); err != nil {
+func (l witnessLog) readBatch(prev, last uint64) (head link.Head, entries []link.Entry, err error) {
+	if head.Prev, err = l.positionAt(prev); err != nil {
 		return head, nil, err
 	}
 	for index, size := prev+1, 0; index <= last; index++ {
 		var e raft.Log
-		if err := n.logs.GetLog(index, &e); err != nil {
+		if err := l.logs.GetLog(index, &e); err != nil {
 			return head, nil, err
 		}
 		size += len(e.Data)
@@ -109,20 +113,21 @@ func openBatch(keys [][]byte, batch []byte, prev link.Position, last uint64) (lo
 	return logs, nil
 }
 
-// configurationAt returns raft's configuration as of an entry that is not before the snapshot.
-func (n *Node) configurationAt(index uint64) (raft.Configuration, error) {
-	latest := n.raft.GetConfiguration().Configuration()
-	end, err := n.lastPosition()
+// configurationAt returns raft's configuration as of an entry that is not before the snapshot. latest is the
+// current one.
+func (l witnessLog) configurationAt(index uint64, latest raft.Configuration) (raft.Configuration, error) {
+	end, err := l.lastPosition()
 	if err != nil {
 		return latest, err
 	}
 	// Usually no later entry changes it. Then the log before index need not be read.
-	if later, _, err := n.snapshotAt(raft.SnapshotMeta{}, index+1, end.Index); err != nil || later.ConfigurationIndex == 0 {
+	later, _, err := snapshotAt(l.logs, raft.SnapshotMeta{}, index+1, end.Index)
+	if err != nil || later.ConfigurationIndex == 0 {
 		return latest, err
 	}
-	snapshot, err := n.newestSnapshot()
+	snapshot, err := l.newestSnapshot()
 	if err == nil {
-		snapshot, _, err = n.snapshotAt(snapshot, snapshot.Index+1, index)
+		snapshot, _, err = snapshotAt(l.logs, snapshot, snapshot.Index+1, index)
 	}
 	return snapshot.Configuration, err
 }

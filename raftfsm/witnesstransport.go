@@ -24,33 +24,35 @@ type Witnesses interface {
 type witnessTransport struct {
 	*transport
 	node   *Node
+	log    witnessLog
 	copier *witnessCopier
 
 	feedsMu sync.Mutex // guards feeds
 	feeds   map[raft.ServerID]*witnessFeed
 }
 
-func newWitnessTransport(n *Node) *witnessTransport {
+func newWitnessTransport(n *Node, snaps *manifestStore) *witnessTransport {
 	t := &witnessTransport{
-		transport: n.transport, node: n, feeds: make(map[raft.ServerID]*witnessFeed),
+		transport: n.transport, node: n, log: witnessLog{n.logs, snaps},
+		feeds:  make(map[raft.ServerID]*witnessFeed),
 		copier: &witnessCopier{node: n, due: make(chan raft.ServerID, 1)},
 	}
 	t.confirmer.send = t.sendConfirmation
 	return t
 }
 
-// witnessLink returns the link with a witness, or link.ErrClosed.
-func (n *Node) witnessLink(id raft.ServerID) (*link.Client, error) {
-	if n.cfg.Witnesses != nil {
-		if c := n.cfg.Witnesses.Link(memberID(id)); c != nil {
+// link returns the link with a witness, or link.ErrClosed.
+func (t *witnessTransport) link(id raft.ServerID) (*link.Client, error) {
+	if t.node.cfg.Witnesses != nil {
+		if c := t.node.cfg.Witnesses.Link(memberID(id)); c != nil {
 			return c, nil
 		}
 	}
 	return nil, link.ErrClosed
 }
 
-func (n *Node) callWitness(ctx context.Context, id raft.ServerID, req link.Request) (link.Response, error) {
-	c, err := n.witnessLink(id)
+func (t *witnessTransport) call(ctx context.Context, id raft.ServerID, req link.Request) (link.Response, error) {
+	c, err := t.link(id)
 	if err != nil {
 		return link.Response{}, err
 	}
@@ -166,7 +168,7 @@ func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddres
 
 // requestVote asks a witness. If that has a newer log than this member, the copier fetches it.
 func (t *witnessTransport) requestVote(id raft.ServerID, op link.Op, term uint64, last link.Position) (witnessTerm uint64, granted bool, err error) {
-	resp, err := t.node.callWitness(t.node.ctx, id, link.Request{Op: op, Term: term, At: last})
+	resp, err := t.call(t.node.ctx, id, link.Request{Op: op, Term: term, At: last})
 	if err == nil && resp.Last.After(last) {
 		t.copier.request(id)
 	}
