@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
+	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/txn"
 )
@@ -217,10 +218,8 @@ func callLeader[Req proto.Message, Resp any, PResp interface {
 		case !errors.Is(err, raftfsm.ErrNoLeader) && !errors.Is(err, raftfsm.ErrNotLeader):
 			return nil, s.ownTimeout(ctx, err)
 		}
-		select {
-		case <-tctx.Done():
+		if !wait.Sleep(tctx.Done(), retryInterval) {
 			return nil, cmp.Or(ctx.Err(), raftfsm.ErrNoLeader)
-		case <-time.After(retryInterval):
 		}
 	}
 }

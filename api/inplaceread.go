@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"limpet/internal/wait"
 	"limpet/txn"
 )
 
@@ -93,10 +94,7 @@ func (q *readQueue) add(g *placedGet) bool {
 	}
 	g.countStart()
 	q.reads = append(q.reads, g)
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(q.wake)
 	return true
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"limpet/api/recipepb"
+	"limpet/internal/wait"
 )
 
 // maxMissingLeader is for how many election timeouts in a row this member must have had no leader before it
@@ -175,12 +176,7 @@ func (t *Streams) Run(ctx context.Context) {
 	ticker := time.NewTicker(t.s.cfg.ElectionTimeout)
 	defer ticker.Stop()
 	missing := 0
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for wait.For(ctx.Done(), ticker.C) {
 		if t.s.cfg.Node.Leader() != 0 {
 			missing = 0
 			continue

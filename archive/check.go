@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"limpet/backup"
+	"limpet/internal/wait"
 )
 
 const (
@@ -89,7 +90,7 @@ func (w *lineWriter) advanceCheck(ctx context.Context) {
 		}
 		return
 	}
-	done := c.job.isDone()
+	done := wait.IsClosed(c.job.done)
 	err := c.job.lastError()
 	damage, isDamage := errors.AsType[*damageError](err)
 	switch {

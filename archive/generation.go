@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"limpet/internal/wait"
 	"limpet/sqlstore"
 )
 
@@ -37,15 +38,6 @@ func (j *job) stop() {
 	if j != nil {
 		j.cancel()
 		<-j.done
-	}
-}
-
-func (j *job) isDone() bool {
-	select {
-	case <-j.done:
-		return true
-	default:
-		return false
 	}
 }
 
@@ -107,7 +99,7 @@ func (w *lineWriter) checkBase() error {
 	if w.base == nil {
 		return nil
 	}
-	done := w.base.isDone()
+	done := wait.IsClosed(w.base.done)
 	err := w.base.lastError()
 	if done {
 		w.stopBase()
@@ -147,7 +139,7 @@ func (s *Shipper) shipBase(ctx context.Context, j *job, line lineName, segment *
 
 // startPruning starts to remove generations, unless that is going on.
 func (w *lineWriter) startPruning(ctx context.Context, generations []int) {
-	if w.pruning != nil && !w.pruning.isDone() {
+	if w.pruning != nil && !wait.IsClosed(w.pruning.done) {
 		return
 	}
 	s, line := w.Shipper, w.line

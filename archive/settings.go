@@ -17,6 +17,7 @@ import (
 
 	"limpet/backup"
 	"limpet/internal/encryption"
+	"limpet/internal/wait"
 )
 
 const (
@@ -130,12 +131,7 @@ func (s *Shipper) shipSettingsUntilDone(ctx context.Context) {
 }
 
 // wakeSettings makes shipSettingsUntilDone take its next step now.
-func (s *Shipper) wakeSettings() {
-	select {
-	case s.settingsDue <- struct{}{}:
-	default:
-	}
-}
+func (s *Shipper) wakeSettings() { wait.Signal(s.settingsDue) }
 
 func (s *Shipper) noteSettingsResult(err error) {
 	var warning, before string

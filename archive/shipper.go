@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"limpet/backup"
+	"limpet/internal/wait"
 	"limpet/sqlstore"
 )
 
@@ -200,10 +201,7 @@ func (s *Shipper) Run(ctx context.Context) {
 
 // pause waits after a failure, and returns how long to wait after the next one.
 func (s *Shipper) pause(ctx context.Context, d time.Duration) time.Duration {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
+	wait.Sleep(ctx.Done(), d)
 	return min(2*d, 3*s.cfg.Interval, maxRetryPause)
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"limpet/internal/wait"
 	"limpet/sqlstore"
 )
 
@@ -55,10 +56,8 @@ func (s *Shipper) chooseUntilDone(ctx context.Context) {
 	defer ticker.Stop()
 	for {
 		s.choose(ctx)
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx.Done(), ticker.C) {
 			return
-		case <-ticker.C:
 		}
 	}
 }
@@ -75,10 +74,7 @@ func (s *Shipper) choose(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if turn && !s.active {
-		select {
-		case s.chosen <- struct{}{}:
-		default:
-		}
+		wait.Signal(s.chosen)
 	}
 	s.active, s.state.Shipping = turn, turn && s.state.Shipping
 	if !turn && time.Since(s.failedAt) > forgetFailure {

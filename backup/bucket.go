@@ -18,6 +18,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"limpet/internal/fileutil"
 	"limpet/textfile"
 )
 
@@ -340,7 +341,8 @@ func (b *Bucket) putObject(ctx context.Context, in *os.File, size int64, name st
 	}
 	opts := minio.PutObjectOptions{
 		ContentType: "application/octet-stream", UserMetadata: map[string]string{sizeKey: strconv.FormatInt(size, 10)},
-		PartSize: partBytes, NumThreads: 1, SendContentMd5: true, Progress: &progressReader{progress: progress, total: size},
+		PartSize: partBytes, NumThreads: 1, SendContentMd5: true,
+		Progress: sentBytes{&fileutil.ProgressWriter{W: io.Discard, Total: size, Report: progress}},
 	}
 	if exclusive && size < partBytes {
 		opts.SetMatchETagExcept("*")
@@ -459,15 +461,8 @@ func (b *Bucket) Verify(ctx context.Context, s Snapshot) error {
 	}
 }
 
-// progressReader reports the progress of an upload. The client reads as many bytes from it as it has sent.
-type progressReader struct {
-	progress    Progress
-	done, total int64
-}
+// sentBytes reports the progress of an upload. The client reads as many bytes from it as it has sent.
+type sentBytes struct{ progress io.Writer }
 
 // Read implements io.Reader.
-func (p *progressReader) Read(b []byte) (int, error) {
-	p.done += int64(len(b))
-	p.progress.report(p.done, p.total)
-	return len(b), nil
-}
+func (s sentBytes) Read(b []byte) (int, error) { return s.progress.Write(b) }

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 
 	"github.com/klauspost/compress/zstd"
+
+	"limpet/internal/fileutil"
 )
 
 // Snapshots are compressed with zstd. On one core of a small board it takes a fifth of the time of gzip, and
@@ -60,7 +62,7 @@ func compress(ctx context.Context, out io.Writer, in io.Reader, progress Progres
 	if err != nil {
 		return err
 	}
-	err = copyAll(ctx, z, in, 0, progress)
+	err = fileutil.Copy(ctx, z, in, 0, progress)
 	return errors.Join(err, z.Close())
 }
 
@@ -102,7 +104,7 @@ func (c *Contents) unpack(ctx context.Context, in *os.File, size int64, out io.W
 	}
 	defer func() { _ = z.Close() }() // it was only read
 	w := &tailWriter{out: out, sum: sha256.New()}
-	if err := copyAll(ctx, w, sourceReader{z}, 0, nil); err != nil {
+	if err := fileutil.Copy(ctx, w, sourceReader{z}, 0, nil); err != nil {
 		if sourceErr := new(sourceError); errors.As(err, sourceErr) && counted.err == nil {
 			return damagedf("the %s stream ends early or is wrong near byte %d of %d, after %d bytes of the database: %v", c.Compressed, counted.done, size, w.written, sourceErr.error)
 		}
@@ -147,7 +149,9 @@ func (c *countingReader) ReadAt(p []byte, at int64) (int, error) { return c.coun
 
 func (c *countingReader) count(n int, err error) (int, error) {
 	c.done += int64(n)
-	c.progress.report(min(c.done, c.size), c.size)
+	if c.progress != nil {
+		c.progress(min(c.done, c.size), c.size)
+	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		c.err = err
 	}

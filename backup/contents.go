@@ -12,9 +12,9 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"limpet/internal/encryption"
+	"limpet/internal/fileutil"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -123,12 +123,12 @@ func (o Opening) openCopy(ctx context.Context, in *os.File, size int64) (*Conten
 	if err != nil {
 		return nil, nil, err
 	}
-	err = copyAll(ctx, local, io.NewSectionReader(in, 0, size), size, o.Progress)
+	err = fileutil.Copy(ctx, local, io.NewSectionReader(in, 0, size), size, o.Progress)
 	if err == nil {
 		_, err = local.Seek(0, io.SeekStart)
 	}
 	if err == nil {
-		err = syscall.Flock(int(local.Fd()), syscall.LOCK_SH) // the reader of etcd's files locks it, too
+		err = fileutil.LockShared(local.File) // the reader of etcd's files locks it, too
 	}
 	if err != nil {
 		return nil, nil, errors.Join(err, local.remove())
@@ -189,7 +189,7 @@ func (c *Contents) shareEtcdFile(d *Database) error {
 		}
 		d.Tail = hashBytes
 	}
-	return syscall.Flock(int(d.unpacked.Fd()), syscall.LOCK_SH)
+	return fileutil.LockShared(d.unpacked.File)
 }
 
 // IsCompressed reports whether Open would unpack or decrypt the file.
@@ -240,7 +240,7 @@ func (c *Contents) copyDatabase(ctx context.Context, in io.Reader, size int64, o
 		return damagedf("%d bytes are neither whole pages nor whole pages and a hash: it was cut short, or is something else", size)
 	}
 	sum := sha256.New()
-	if err := copyAll(ctx, io.MultiWriter(sum, out), io.LimitReader(in, c.Bytes), size, progress); err != nil {
+	if err := fileutil.Copy(ctx, io.MultiWriter(sum, out), io.LimitReader(in, c.Bytes), size, progress); err != nil {
 		return err
 	}
 	return c.checkHash(in, sum)
@@ -324,29 +324,4 @@ const headBytes = 20
 
 func isBoltHead(head []byte) bool {
 	return bytes.Equal(head[16:headBytes], []byte{0xed, 0xda, 0x0c, 0xed})
-}
-
-// copyBufferBytes is how much copyAll copies before it checks the context again.
-const copyBufferBytes = 256 << 10
-
-// copyAll copies in to out until in ends, and reports the progress as a part of total.
-func copyAll(ctx context.Context, out io.Writer, in io.Reader, total int64, progress Progress) error {
-	buf, done := make([]byte, copyBufferBytes), int64(0)
-	for ctx.Err() == nil {
-		n, err := in.Read(buf)
-		if n > 0 {
-			if _, err := out.Write(buf[:n]); err != nil {
-				return err
-			}
-			done += int64(n)
-			progress.report(done, total)
-		}
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
 }

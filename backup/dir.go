@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"limpet/internal/fileutil"
 	"limpet/safefile"
 )
 
@@ -122,7 +123,7 @@ func (d Dir) Put(ctx context.Context, file, name string, progress Progress) (s S
 	if err != nil {
 		return s, err
 	}
-	if err := copyAll(ctx, out, in, info.Size(), progress); err != nil {
+	if err := fileutil.Copy(ctx, out, in, info.Size(), progress); err != nil {
 		return s, errors.Join(err, out.remove())
 	}
 	s.Bytes, s.Location = info.Size(), d.File(name)
@@ -143,7 +144,7 @@ func (d Dir) Fetch(ctx context.Context, name string, size func(bytes int64) erro
 	if err := size(info.Size()); err != nil {
 		return err
 	}
-	return copyAll(ctx, w, io.LimitReader(in, info.Size()), 0, nil)
+	return fileutil.Copy(ctx, w, io.LimitReader(in, info.Size()), 0, nil)
 }
 
 // open opens the file of a snapshot, or returns ErrNoSnapshot.

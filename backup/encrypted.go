@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"limpet/internal/encryption"
+	"limpet/internal/fileutil"
 )
 
 // An encrypted snapshot is a file of
@@ -93,15 +94,15 @@ func writeEncrypted(
 	ctx context.Context, out io.Writer, in io.Reader, key encryption.PublicKey, l label,
 ) (int64, error) {
 	sum := sha256.New()
-	hashed := &progressWriter{w: io.MultiWriter(out, sum), report: func(int64) {}}
+	hashed := &fileutil.ProgressWriter{W: io.MultiWriter(out, sum)}
 	w, err := key.Encrypt(hashed)
 	if err != nil {
 		return 0, err
 	}
-	if err := errors.Join(copyAll(ctx, w, in, 0, nil), w.Close()); err != nil {
+	if err := errors.Join(fileutil.Copy(ctx, w, in, 0, nil), w.Close()); err != nil {
 		return 0, err
 	}
-	l.Format, l.AgeBytes = labelFormat, hashed.done
+	l.Format, l.AgeBytes = labelFormat, hashed.Done
 	text, err := json.Marshal(l)
 	if err != nil {
 		return 0, err
@@ -111,7 +112,7 @@ func writeEncrypted(
 		return 0, err
 	}
 	_, err = out.Write(sum.Sum(nil))
-	return hashed.done + hashBytes, err
+	return hashed.Done + hashBytes, err
 }
 
 // isEncrypted reports whether a file begins like an encrypted snapshot.
@@ -188,7 +189,7 @@ func (o Opening) decrypt(ctx context.Context, in *io.SectionReader) (*part, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := copyAll(ctx, draft.file, plain, in.Size(), o.Progress); err != nil {
+	if err := fileutil.Copy(ctx, draft.file, plain, in.Size(), o.Progress); err != nil {
 		return nil, errors.Join(fmt.Errorf("decrypt it into %s: %w", o.Spool, err), draft.Drop())
 	}
 	return draft.file, nil

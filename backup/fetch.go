@@ -3,6 +3,8 @@ package backup
 import (
 	"context"
 	"errors"
+
+	"limpet/internal/fileutil"
 )
 
 // Fetched is a copy of a snapshot from a Place. limpet chooses the name of its file, not the Place.
@@ -26,12 +28,11 @@ func FetchTo(ctx context.Context, p Place, name, spool string, progress Progress
 	if err != nil {
 		return nil, err
 	}
-	total := int64(0)
+	w := &fileutil.ProgressWriter{W: f, Report: progress}
 	size := func(n int64) error {
-		total = n
+		w.Total = n
 		return checkSpace(spool, n)
 	}
-	w := &progressWriter{w: f, report: func(done int64) { progress.report(done, total) }}
 	if err := p.Fetch(ctx, name, size, w); err != nil {
 		return nil, errors.Join(err, f.remove())
 	}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/fileutil"
 	"limpet/safefile"
 )
 
@@ -46,7 +47,7 @@ func newPart(dir string) (*part, error) {
 // lockPart locks a new part. It returns false without an error if another process was about to remove the
 // part as stale before it was locked.
 func lockPart(f *os.File) (locked bool, err error) {
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+	if err := fileutil.TryLock(f); errors.Is(err, syscall.EWOULDBLOCK) {
 		return false, nil
 	} else if errors.Is(err, syscall.ENOLCK) {
 		return true, nil // NFS without its lock service, where no process can lock the part to remove it, either
@@ -149,7 +150,7 @@ func removeStaleParts(dir, pattern string) error {
 		if oerr != nil {
 			continue // it was removed meanwhile, or belongs to another user
 		}
-		if syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil {
+		if fileutil.TryLock(f) == nil {
 			err = errors.Join(err, os.Remove(name))
 		}
 		err = errors.Join(err, f.Close())
@@ -157,36 +158,30 @@ func removeStaleParts(dir, pattern string) error {
 	return err
 }
 
-// reservedSpace returns how much space snapshots leave free for other files on the disk. It is more than a
-// member keeps free for itself: below a fiftieth of the disk, and at least 8 MiB and at most 64 MiB, a member
-// accepts no more writes (server, diskspace.go). No snapshot may cause that.
-func reservedSpace(st *unix.Statfs_t) int64 {
-	return min(max(int64(st.Blocks)*int64(st.Bsize)/50, 8<<20), 64<<20) + 16<<20
-}
-
 // checkSpace returns an error if the disk of dir has no room for this many bytes.
 func checkSpace(dir string, bytes int64) error {
 	free, reserved, err := diskSpace(dir)
 	if err == nil && free < bytes+reserved {
-		err = fmt.Errorf("the disk of %s has %s free, but a snapshot needs %s: make room, or give another folder", dir, sizeText(free), sizeText(bytes+reserved))
+		err = fmt.Errorf("the disk of %s has %s free, but a snapshot needs %s: make room, or give another folder",
+			dir, fileutil.WholeSizeText(free), fileutil.WholeSizeText(bytes+reserved))
 	}
 	return err
 }
 
 // diskSpace returns how much space is free on the disk of dir, and how much of it is reserved for other
-// files.
+// files. That is more than a member keeps free for itself, so that no snapshot makes it refuse writes.
 func diskSpace(dir string) (free, reserved int64, err error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
+	space, err := fileutil.SpaceOf(dir)
+	if err != nil {
 		return 0, 0, fmt.Errorf("the free space of %s cannot be read: %w", dir, err)
 	}
-	return int64(st.Bavail) * int64(st.Bsize), reservedSpace(&st), nil
+	return space.Free, space.Spare() + 16<<20, nil
 }
 
-// hasFreeInodes reports whether the disk of dir can take another file. Some file systems do not count files.
+// hasFreeInodes reports whether the disk of dir can take another file.
 func hasFreeInodes(dir string) bool {
-	var st unix.Statfs_t
-	return unix.Statfs(dir, &st) != nil || st.Files == 0 || st.Ffree > 0
+	space, err := fileutil.SpaceOf(dir)
+	return err != nil || !space.NoInodes
 }
 
 // boundedWriter writes at most left bytes. Then it returns the error of a full disk.
@@ -203,17 +198,6 @@ func (b *boundedWriter) Write(p []byte) (int, error) {
 	n, err := b.w.Write(p)
 	b.left -= int64(n)
 	return n, err
-}
-
-// sizeText returns a size for people to read.
-func sizeText(n int64) string {
-	switch {
-	case n < 10<<10:
-		return fmt.Sprintf("%d bytes", n)
-	case n < 10<<20:
-		return fmt.Sprintf("%d KiB", n>>10)
-	}
-	return fmt.Sprintf("%d MiB", n>>20)
 }
 
 func isDiskFull(err error) bool {

@@ -11,6 +11,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"limpet/internal/fileutil"
 )
 
 // ErrNoSnapshot means that no snapshot has this name.
@@ -40,12 +42,6 @@ type Place interface {
 // Progress is called with the number of bytes that are done, and their total; 0 if that is unknown. It may be
 // nil.
 type Progress func(done, total int64)
-
-func (p Progress) report(done, total int64) {
-	if p != nil {
-		p(done, total)
-	}
-}
 
 // sortByTime sorts snapshots by their time, the oldest first.
 func sortByTime(all []Snapshot) []Snapshot {
@@ -119,7 +115,7 @@ func compareWithFile(ctx context.Context, p Place, file string, s Snapshot) erro
 		return err
 	}
 	want, got := sha256.New(), sha256.New()
-	if err := copyAll(ctx, want, in, 0, nil); err != nil {
+	if err := fileutil.Copy(ctx, want, in, 0, nil); err != nil {
 		return err
 	}
 	size := func(n int64) error {

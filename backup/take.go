@@ -8,6 +8,8 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"limpet/internal/fileutil"
 )
 
 // Source writes a snapshot to w, as a member sends it: the database, then its hash. It calls size before the
@@ -102,16 +104,15 @@ func (t *Taking) explain(err error) error {
 
 // receive writes the snapshot from the source into raw, and checks it.
 func (t *Taking) receive(ctx context.Context, raw *part) (*Contents, error) {
-	total := int64(0)
+	w := &fileutil.ProgressWriter{W: raw, Report: t.Progress}
 	size := func(n int64) error {
-		total = n
+		w.Total = n
 		need := n
 		if t.Compress {
 			need += n / 2 // for a moment, there are an uncompressed and a compressed file
 		}
 		return checkSpace(t.Spool, need)
 	}
-	w := &progressWriter{w: raw, report: func(done int64) { t.Progress.report(done, total) }}
 	if err := t.Source(ctx, size, w); err != nil {
 		return nil, err
 	}
@@ -192,19 +193,4 @@ func hashDatabase(ctx context.Context, in *os.File) (string, error) {
 		err = damagedf("it has no hash after its pages: it was cut short")
 	}
 	return c.SHA256, err
-}
-
-// progressWriter reports how many bytes were written.
-type progressWriter struct {
-	w      io.Writer
-	done   int64
-	report func(done int64)
-}
-
-// Write implements io.Writer.
-func (p *progressWriter) Write(b []byte) (int, error) {
-	n, err := p.w.Write(b)
-	p.done += int64(n)
-	p.report(p.done)
-	return n, err
 }

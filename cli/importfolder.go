@@ -8,9 +8,7 @@ import (
 	"slices"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
-	"limpet/cli/printer"
+	"limpet/internal/fileutil"
 	"limpet/safefile"
 )
 
@@ -73,7 +71,7 @@ func (folder *importFolder) explainCreateError(err error) error {
 }
 
 func (folder *importFolder) lockAndCheck() error {
-	if err := syscall.Flock(int(folder.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := fileutil.TryLock(folder.lock); err != nil {
 		return fmt.Errorf("another limpet import uses %s: wait until it has ended", folder.path)
 	}
 	there, err := os.ReadDir(folder.path)
@@ -109,14 +107,13 @@ func (folder *importFolder) snapshot() string { return filepath.Join(folder.path
 
 // checkSpace returns an error if the disk has fewer free bytes than that.
 func (folder *importFolder) checkSpace(bytes int64) error {
-	var st unix.Statfs_t
-	if err := unix.Statfs(folder.path, &st); err != nil {
+	space, err := fileutil.SpaceOf(folder.path)
+	if err != nil || space.Free >= bytes {
 		return nil // a full disk is reported when the file is written
 	}
-	if free := st.Bavail * uint64(st.Bsize); free < uint64(bytes) {
-		return fmt.Errorf("the disk of %s has %s free, and the snapshot alone needs %s: free some space, or name another folder with --temp-dir", folder.path, printer.SizeText(int64(free)), printer.SizeText(bytes))
-	}
-	return nil
+	return fmt.Errorf("the disk of %s has %s free, and the snapshot alone needs %s: "+
+		"free some space, or name another folder with --temp-dir",
+		folder.path, fileutil.SizeText(space.Free), fileutil.SizeText(bytes))
 }
 
 // files returns all files that an import may write here, with SQLite's own.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/discovery"
+	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -209,10 +210,7 @@ func (l *Local) WaitReported(ctx context.Context) error { return l.reconciler.wa
 // Wake makes Enter, Run and Probe check for changes now, and not only after their usual pause.
 func (l *Local) Wake() {
 	l.self.Wake()
-	select {
-	case l.peers.membersChanged <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.peers.membersChanged)
 }
 
 // Identity returns this member's current identity.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -264,12 +265,7 @@ func distinctName(ms *raftfsm.Membership, member *txn.Member, want string) strin
 }
 
 // Wake makes the bootstrapper or the reconciler run now.
-func (l *localMember) Wake() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
+func (l *localMember) Wake() { wait.Signal(l.wake) }
 
 func (l *localMember) setStage(stage Stage) {
 	l.mu.Lock()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/discovery"
+	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -150,10 +151,8 @@ func (c *peerClient) unreachable(ctx context.Context, id uint64) bool {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for !c.answers(ctx, id) {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx.Done(), ticker.C) {
 			return true
-		case <-ticker.C:
 		}
 	}
 	return false

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/txn"
 )
@@ -245,10 +246,8 @@ func (r *reconciler) waitReported(ctx context.Context) error {
 			return ErrRemoved
 		}
 		r.self.Wake()
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx.Done(), 10*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 }

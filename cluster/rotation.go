@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -115,9 +116,7 @@ func (r *tokenRotation) catchUp(ctx context.Context, n *raftfsm.Node) error {
 // made but did not get into the log, or belongs to a rotation that was replaced by a newer one. It
 // is not kept for a later rotation, as somebody may have read it.
 func (r *tokenRotation) dropUnused(n *raftfsm.Node, rotation txn.Rotation) error {
-	select {
-	case <-n.Ready():
-	default:
+	if !wait.IsClosed(n.Ready()) {
 		return nil // this member is behind: rotation may be out of date
 	}
 	if !r.beginMu.TryLock() {

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/witness/link"
@@ -189,17 +190,10 @@ func (w *witnessLinks) keepInformed(ctx context.Context, n *raftfsm.Node, l *wit
 				told, l.token = &info, token
 				w.mu.Unlock()
 			} else {
-				pause(ctx, witnessRefusalPause)
+				wait.Sleep(ctx.Done(), witnessRefusalPause)
 			}
 		}
-		pause(ctx, witnessPause)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+		wait.Sleep(ctx.Done(), witnessPause)
 	}
 }
 
@@ -234,7 +228,7 @@ func (w *witnessLinks) dial(ctx context.Context, port *peer.Port) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	var busy sync.Map // the addresses of the goroutines below
-	for ; ctx.Err() == nil && w.self.cfg.WitnessKeys != nil; pause(ctx, witnessPause) {
+	for ; ctx.Err() == nil && w.self.cfg.WitnessKeys != nil; wait.Sleep(ctx.Done(), witnessPause) {
 		for _, address := range w.addresses() {
 			if _, was := busy.LoadOrStore(address, true); was {
 				continue
@@ -278,7 +272,7 @@ func (w *witnessLinks) dialOnce(ctx context.Context, port *peer.Port, address st
 	w.failures[address] = link.Explain(err)
 	w.mu.Unlock()
 	if op := new(net.OpError); !errors.As(err, &op) || op.Op != "dial" {
-		pause(ctx, witnessRefusalPause)
+		wait.Sleep(ctx.Done(), witnessRefusalPause)
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 var (
@@ -125,10 +127,7 @@ func (l *Lessor) clearQueueLocked() {
 func (l *Lessor) setDeadlineLocked(le *lease, extend time.Duration) {
 	le.deadline = time.Now().Add(seconds(le.ttl) + extend)
 	l.enqueueLocked(le, le.deadline)
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.wake)
 }
 
 func (l *Lessor) enqueueLocked(le *lease, look time.Time) {
@@ -260,10 +259,7 @@ func (l *Lessor) revoke(ctx context.Context, id int64) {
 		le.revoking = false
 		l.enqueueLocked(le, time.Now().Add(retryAfter))
 	}
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.wake)
 }
 
 // queue is a heap ordered by checkAt. Each lease has its position in it.

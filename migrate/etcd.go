@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
+	"limpet/internal/fileutil"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -122,7 +123,7 @@ func (e *etcdFile) asDamaged(err error) error {
 // lock locks the file in the same way as readers of bbolt. This fails while an etcd is running, since that
 // has an exclusive lock.
 func (e *etcdFile) lock() error {
-	err := syscall.Flock(int(e.file.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
+	err := fileutil.TryLockShared(e.file)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return fmt.Errorf("%w: an etcd is using %s: take a snapshot of it with etcdctl snapshot save, or import from its --endpoints", ErrInUse, e.path)
 	}

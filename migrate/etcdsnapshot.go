@@ -12,7 +12,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"syscall"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -22,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
+	"limpet/internal/fileutil"
 	"limpet/sqlstore"
 )
 
@@ -77,7 +77,7 @@ func WriteEtcdAs(
 		return nil, fmt.Errorf("write the snapshot: %w", err)
 	}
 	// bbolt has released the lock, which all descriptors of the open file share.
-	if err := syscall.Flock(int(out.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := fileutil.TryLock(out); err != nil {
 		return nil, fmt.Errorf("lock %s: %w", out.Name(), err)
 	}
 	if err := appendHash(out, size); err != nil {

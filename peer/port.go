@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"limpet/internal/wait"
 )
 
 // greetingTimeout limits the time for the TLS handshake and the greeting, on both sides.
@@ -168,23 +170,10 @@ func (p *Port) Stats() Stats {
 
 // accept serves the connections of a listener until it is closed.
 func (p *Port) accept(l net.Listener) {
-	for {
-		c, err := l.Accept()
-		if err != nil {
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			// For example, there are no free file descriptors. Others may be closed soon.
-			select {
-			case <-p.ctx.Done():
-				return
-			case <-time.After(50 * time.Millisecond):
-			}
-			continue
-		}
+	_ = wait.Accept(p.ctx.Done(), l, 50*time.Millisecond, nil, func(c net.Conn) {
 		// Owner: Port; ends with the greeting, its deadline, or cancel.
 		p.wg.Go(func() { p.serveConn(c) })
-	}
+	})
 }
 
 // serveConn serves a connection that a listener has accepted.

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"slices"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -55,7 +57,7 @@ type Scrubber struct {
 
 // Run compares the members regularly until ctx ends.
 func (s *Scrubber) Run(ctx context.Context) {
-	for next := s.Interval / 24; sleep(ctx, next); {
+	for next := s.Interval / 24; wait.Sleep(ctx.Done(), next); {
 		next = s.Interval
 		if !s.Members.Leading() {
 			s.waitedRounds = 0
@@ -68,17 +70,6 @@ func (s *Scrubber) Run(ctx context.Context) {
 		if !done {
 			next = min(s.RetryAfter, s.Interval)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }
 
@@ -101,7 +92,7 @@ func (s *Scrubber) compare(ctx context.Context) (done bool, err error) {
 			return s.handleDifference(ctx, v)
 		}
 		from = through + 1
-		if from <= end && !sleep(ctx, pauseFactor*time.Since(at)) {
+		if from <= end && !wait.Sleep(ctx.Done(), pauseFactor*time.Since(at)) {
 			return false, ctx.Err()
 		}
 	}
@@ -114,7 +105,7 @@ func (s *Scrubber) compare(ctx context.Context) (done bool, err error) {
 // ask members again that have not answered.
 func (s *Scrubber) comparePart(ctx context.Context, from int64, away map[uint64]bool) (through int64, v result, err error) {
 	for try := range tries {
-		if try > 0 && !sleep(ctx, time.Duration(try)*min(s.RetryAfter/60, time.Second)) {
+		if try > 0 && !wait.Sleep(ctx.Done(), time.Duration(try)*min(s.RetryAfter/60, time.Second)) {
 			break
 		}
 		if through, v, err = s.askAll(ctx, from, away); err == nil && v.allAgree() && len(v.absent) == len(away) {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -148,10 +150,7 @@ func (d *diskWriter) wake(why wakeReason) {
 	if why == wakeFlush {
 		d.flushNow.Store(true)
 	}
-	select {
-	case d.wakeups <- struct{}{}:
-	default:
-	}
+	wait.Signal(d.wakeups)
 }
 
 // run does a step, and then waits for the next reason to do one, until quit is closed.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 	"sort"
+
+	"limpet/internal/wait"
 )
 
 // ErrNotInJournal means that the journal no longer has all changes of records that were asked for.
@@ -107,10 +109,7 @@ func (j *Journal) addLocked(entries []*journalEntry, commits []*Commit) {
 	}
 	if j.newBytes >= grownBytes {
 		j.newBytes = 0
-		select {
-		case j.grown <- struct{}{}:
-		default:
-		}
+		wait.Signal(j.grown)
 	}
 }
 

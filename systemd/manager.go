@@ -9,6 +9,8 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -88,10 +90,8 @@ func (m *Manager) Starting(ctx context.Context, doing func() string) {
 		if state != "" {
 			m.notify(state)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx.Done(), tick.C) {
 			return
-		case <-tick.C:
 		}
 	}
 }
@@ -125,10 +125,8 @@ func (m *Manager) Feed(ctx context.Context, alive func(context.Context) error) {
 			failing = true
 			m.logger.Error("this member makes no progress; if this continues, the service manager's watchdog restarts it", "watchdog", m.watchdogTimeout, "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx.Done(), tick.C) {
 			return
-		case <-tick.C:
 		}
 	}
 }

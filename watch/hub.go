@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"limpet/internal/wait"
 	"limpet/sqlstore"
 )
 
@@ -149,7 +150,7 @@ func (h *Hub) attachLocked(w *watcher) {
 	w.attached = true
 	h.behind.Add(-1)
 	h.index.add(w)
-	signal(w.stream.wake) // a progress request may be waiting for this
+	wait.Signal(w.stream.wake) // a progress request may be waiting for this
 }
 
 // detach stops noting commits at w, which then reads history from next on.

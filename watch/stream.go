@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"limpet/internal/wait"
 	"limpet/sqlstore"
 )
 
@@ -88,15 +89,8 @@ func (s *Stream) Close() {
 		s.remove(w)
 	}
 	s.hub.streams.Add(-1)
-	signal(s.wake)
-	signal(s.room)
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.wake)
+	wait.Signal(s.room)
 }
 
 // Watch adds a watcher and queues the response that it was created, before any of its events. If it cannot be
@@ -145,7 +139,7 @@ func (s *Stream) add(req Request, rev int64) (*watcher, error) {
 	s.hub.behind.Add(1)
 	// This response must come before the first event.
 	s.control = append(s.control, Response{ID: id, Rev: rev, Created: true})
-	signal(s.wake)
+	wait.Signal(s.wake)
 	return w, nil
 }
 
@@ -190,7 +184,7 @@ func (s *Stream) RequestProgress() {
 	s.mu.Lock()
 	s.progressRequests++
 	s.mu.Unlock()
-	signal(s.wake)
+	wait.Signal(s.wake)
 }
 
 // queueProgress queues a progress response for each watcher that wants them, has all events, and has received
@@ -211,7 +205,7 @@ func (s *Stream) queueProgress() {
 		w.sentEvents = false
 	}
 	if len(s.control) > 0 {
-		signal(s.wake)
+		wait.Signal(s.wake)
 	}
 }
 
@@ -266,7 +260,7 @@ func (s *Stream) nextWork() (*Response, *watcher, []int64, error) {
 	if len(s.control) > 0 {
 		r := s.control[0]
 		s.control = s.control[1:]
-		signal(s.room)
+		wait.Signal(s.room)
 		return &r, nil, nil, nil
 	}
 	for len(s.ready) > 0 {
@@ -513,7 +507,7 @@ func (s *Stream) enqueueLocked(w *watcher) {
 	}
 	w.queued = true
 	s.ready = append(s.ready, w)
-	signal(s.wake)
+	wait.Signal(s.wake)
 }
 
 // remove removes w from the stream and the hub.
@@ -542,7 +536,7 @@ func (s *Stream) push(r Response) {
 	s.mu.Lock()
 	s.control = append(s.control, r)
 	s.mu.Unlock()
-	signal(s.wake)
+	wait.Signal(s.wake)
 }
 
 func (s *Stream) waitForRoom(ctx context.Context) error {

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
+
+	"limpet/internal/wait"
 )
 
 // maxIdleWorkers is how many goroutines wait for another call after their handler has returned. Their stacks
@@ -123,22 +125,10 @@ func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	s.listeners = append(s.listeners, l)
 	s.mu.Unlock()
-	if s.isStopping() {
+	if wait.IsClosed(s.stopping) {
 		return grpc.ErrServerStopped
 	}
-	for {
-		socket, err := l.Accept()
-		switch {
-		case err == nil:
-			s.startConn(socket)
-		case s.isStopping():
-			return nil
-		case isTemporary(err):
-			time.Sleep(acceptPause)
-		default:
-			return err
-		}
-	}
+	return wait.Accept(s.stopping, l, acceptPause, isTemporary, s.startConn)
 }
 
 // isTemporary reports whether Accept may succeed later, for example when files have been closed.
@@ -155,7 +145,7 @@ func (s *Server) Stop() { s.stop((*conn).abort) }
 
 func (s *Server) stop(end func(*conn)) {
 	s.mu.Lock()
-	if !s.isStopping() {
+	if !wait.IsClosed(s.stopping) {
 		close(s.stopping)
 	}
 	listeners, conns := s.listeners, maps.Clone(s.conns)
@@ -169,19 +159,10 @@ func (s *Server) stop(end func(*conn)) {
 	s.wg.Wait()
 }
 
-func (s *Server) isStopping() bool {
-	select {
-	case <-s.stopping:
-		return true
-	default:
-		return false
-	}
-}
-
 func (s *Server) startConn(socket net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.isStopping() {
+	if wait.IsClosed(s.stopping) {
 		_ = socket.Close()
 		return
 	}

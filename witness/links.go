@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"limpet/internal/wait"
 	"limpet/witness/link"
 )
 
@@ -68,29 +69,20 @@ func newLinks(contacts *contactFile, serve func(*link.Session) error, log *slog.
 func (l *links) start(listener net.Listener) {
 	// Owner: links, for both; they end with close.
 	l.wg.Go(func() {
-		for l.dialMissing(); l.pause(); {
+		l.dialMissing()
+		for wait.Sleep(l.ctx.Done(), dialPause) {
 			l.dialMissing()
 		}
 	})
 	if listener != nil {
 		context.AfterFunc(l.ctx, func() { _ = listener.Close() })
-		l.wg.Go(func() { l.accept(listener) })
+		l.wg.Go(func() { _ = wait.Accept(l.ctx.Done(), listener, dialPause, nil, l.serveAccepted) })
 	}
 }
 
 func (l *links) close() {
 	l.cancel()
 	l.wg.Wait()
-}
-
-// pause waits for dialPause. It returns false after close.
-func (l *links) pause() bool {
-	select {
-	case <-l.ctx.Done():
-		return false
-	case <-time.After(dialPause):
-		return true
-	}
 }
 
 // closeAll closes the current links, so that new ones are made.
@@ -102,28 +94,21 @@ func (l *links) closeAll() {
 	}
 }
 
-func (l *links) accept(listener net.Listener) {
-	for {
-		conn, err := listener.Accept()
-		if err != nil {
-			if !l.pause() {
-				return
-			}
-			continue
-		}
-		l.mu.Lock()
-		if l.handshakes = append(l.handshakes, conn); len(l.handshakes) > maxHandshakes {
-			_ = l.handshakes[0].Close()
-			l.handshakes = l.handshakes[1:]
-		}
-		l.mu.Unlock()
-		// Owner: links; ends with the connection.
-		l.wg.Go(func() {
-			if err := l.run(conn, nil); err != nil {
-				l.log.Debug("a connection was refused", "remote", conn.RemoteAddr().String(), "error", err)
-			}
-		})
+// serveAccepted serves a connection that the listener has accepted.
+func (l *links) serveAccepted(conn net.Conn) {
+	l.mu.Lock()
+	l.handshakes = append(l.handshakes, conn)
+	if len(l.handshakes) > maxHandshakes {
+		_ = l.handshakes[0].Close()
+		l.handshakes = l.handshakes[1:]
 	}
+	l.mu.Unlock()
+	// Owner: links; ends with the connection.
+	l.wg.Go(func() {
+		if err := l.run(conn, nil); err != nil {
+			l.log.Debug("a connection was refused", "remote", conn.RemoteAddr().String(), "error", err)
+		}
+	})
 }
 
 func (l *links) isConnectedLocked(board uint64) bool {

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/fileutil"
 	"limpet/safefile"
 	"limpet/witness/link"
 )
@@ -135,14 +136,14 @@ func syncData(f *os.File) error { return os.NewSyscallError("fdatasync", unix.Fd
 
 // freeBytes returns the free space on the disk of dir, or very much if that is unknown.
 func freeBytes(dir string) int64 {
-	var fs unix.Statfs_t
-	if unix.Statfs(dir, &fs) != nil || fs.Blocks == 0 {
+	space, err := fileutil.SpaceOf(dir)
+	if err != nil || space.Total == 0 {
 		return math.MaxInt64 / 2
 	}
-	if fs.Flags&unix.ST_RDONLY != 0 {
+	if space.ReadOnly {
 		return 0
 	}
-	return int64(fs.Bavail) * int64(fs.Bsize)
+	return space.Free
 }
 
 // load reads the state from the disk. At the first start, it makes one.

@@ -14,8 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"limpet/internal/fileutil"
 	"limpet/safefile"
 	"limpet/witness/link"
 )
@@ -103,7 +102,7 @@ func lockDir(dir string, mayCreate bool) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the data directory %s cannot be used: %w", dir, safefile.WithoutPath(err))
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := fileutil.TryLock(f); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s cannot be locked (%w): stop the limpet that runs with it", dir, err), f.Close())
 	}
 	return f, nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"limpet/api/ops"
+	"limpet/internal/wait"
 )
 
 const (
@@ -53,10 +54,8 @@ func (s *samples) all() []sample {
 func (c *Console) Run(ctx context.Context) {
 	for {
 		c.samples.add(sample{c.cfg.Metrics.Totals(), time.Now(), float64(c.cfg.Wear.Bytes()), float64(c.cfg.Store.Stats().Size)})
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx.Done(), sampleInterval) {
 			return
-		case <-time.After(sampleInterval):
 		}
 	}
 }

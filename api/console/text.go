@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"limpet/internal/fileutil"
 	"limpet/sqlstore"
 )
 
@@ -118,11 +119,8 @@ func numberText(v float64) string {
 func sizeText(n int64) string { return bytesText(float64(n)) }
 
 func bytesText(n float64) string {
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	for ; n >= 1024 && len(units) > 1; units = units[1:] {
-		n /= 1024
-	}
-	return numberText(n) + " " + units[0]
+	n, unit := fileutil.ScaleSize(n)
+	return numberText(n) + " " + unit
 }
 
 func secondsText(s float64) string {

@@ -13,6 +13,7 @@ import (
 
 	"limpet/api"
 	"limpet/auth"
+	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/v2tree"
 )
@@ -80,10 +81,8 @@ func (h *Handler) WithFallback(other http.Handler) http.Handler {
 
 // awaitServing waits until this member serves clients. It returns false if that takes longer than r may.
 func (h *Handler) awaitServing(r *http.Request) bool {
-	select {
-	case <-h.cfg.Serving:
+	if wait.IsClosed(h.cfg.Serving) {
 		return true
-	default:
 	}
 	timer := time.NewTimer(h.cfg.Timeout)
 	defer timer.Stop()

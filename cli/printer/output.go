@@ -2,12 +2,13 @@ package printer
 
 import (
 	"encoding/json"
-	"fmt"
 	"io"
 	"os"
 
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/fileutil"
 )
 
 // OutputFlag returns the flag that selects text or JSON.
@@ -24,15 +25,10 @@ func JSON(w io.Writer, v any) error {
 
 // SizeText returns a number of bytes with a unit, or "none" if it is negative.
 func SizeText(n int64) string {
-	switch {
-	case n < 0:
+	if n < 0 {
 		return "none"
-	case n >= 1<<30:
-		return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
-	case n >= 1<<20:
-		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
 	}
-	return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
+	return fileutil.SizeText(n)
 }
 
 // IsTerminal reports whether f is a terminal.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -46,34 +48,14 @@ func Serve(ctx context.Context, l net.Listener, cfg Config) error {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	// Owner: this call; ends with ctx.
 	running.Go(func() { p.retryFailed(ctx, cfg.RetryDelay) })
-	for {
-		client, err := l.Accept()
-		switch {
-		case ctx.Err() != nil:
-			if err == nil {
-				_ = client.Close()
-			}
-			return nil
-		case errors.Is(err, net.ErrClosed):
-			return err
-		case err != nil:
-			p.log.Warn("a connection could not be accepted", "error", err)
-			sleep(ctx, acceptRetryDelay)
-			continue
-		}
-		// Owner: this call; ends with the connection, or with ctx.
-		running.Go(func() { p.serve(ctx, client) })
-	}
-}
-
-// sleep waits for d, and returns false if ctx ends before.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
+	logAndRetry := func(err error) bool {
+		p.log.Warn("a connection could not be accepted", "error", err)
 		return true
 	}
+	return wait.Accept(ctx.Done(), l, acceptRetryDelay, logAndRetry, func(client net.Conn) {
+		// Owner: this call; ends with the connection, or with ctx.
+		running.Go(func() { p.serve(ctx, client) })
+	})
 }
 
 // proxy forwards connections to endpoints.
@@ -209,7 +191,7 @@ func (p *proxy) chooseByWeightLocked(from []*endpointState) *endpointState {
 
 // retryFailed tries failed endpoints at an interval, so that no client has to wait for one.
 func (p *proxy) retryFailed(ctx context.Context, interval time.Duration) {
-	for sleep(ctx, interval) {
+	for wait.Sleep(ctx.Done(), interval) {
 		p.mu.Lock()
 		failed := slices.DeleteFunc(slices.Clone(p.endpoints), func(e *endpointState) bool { return !e.failed })
 		p.mu.Unlock()

@@ -18,6 +18,8 @@ import (
 	"runtime/metrics"
 	"syscall"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -63,10 +65,8 @@ func Run(ctx context.Context) {
 			_ = ReleaseMemory() // an operator could not do anything about the error
 		}
 		wasBusy, lastAllocs = !idle, allocs
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx.Done(), ticker.C) {
 			return
-		case <-ticker.C:
 		}
 	}
 }

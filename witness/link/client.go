@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 // ErrClosed means that there is no link with the witness.
@@ -95,10 +97,8 @@ func (c *Client) pingWhenIdle() {
 			c.send(Request{Op: Ping})
 			idle = 0
 		}
-		select {
-		case <-c.closed:
+		if !wait.Sleep(c.closed, pingInterval-idle) {
 			return
-		case <-time.After(pingInterval - idle):
 		}
 	}
 }
