@@ -80,8 +80,11 @@ var allowedImports = []importRule{
 		"internal/crosssite", "witness/link", "trust", "safefile", "textfile", "internal/wait", "internal/fileutil",
 	}},
 	{"raftfsm", []string{
+		"raftfsm/internal/entry",
 		"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile", "internal/wait",
 	}},
+	{"raftfsm/internal/entry/entrytest", []string{"raftfsm/internal/entry", "txn", "v2tree"}},
+	{"raftfsm/internal/entry", []string{"txn"}},
 	{"witness/link", []string{"internal/wait"}},
 	{"watch", []string{"sqlstore", "internal/wait"}},
 	{"wear", []string{"sqlstore"}},

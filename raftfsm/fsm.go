@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/auth"
+	"limpet/raftfsm/internal/entry"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -97,13 +98,13 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 		f.term = l.Term
 		f.proposer.answerOlderTerms(l.Term)
 	}
-	head, rest, err := decodeHead(l.Data)
+	head, rest, err := entry.DecodeHead(l.Data)
 	if err != nil {
 		// If this member skipped the entry, its data would differ from that of the others.
 		panic(fmt.Sprintf("apply index %d: %v", l.Index, err))
 	}
 	ours := f.proposer.takeProposals(head, l.Data)
-	at := txn.Moment{Index: l.Index, UnixMilli: head.time}
+	at := txn.Moment{Index: l.Index, UnixMilli: head.Time}
 	if ours != nil {
 		// Use the commands as they were decoded from the client's request.
 		for _, p := range ours {
@@ -111,7 +112,7 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 			answers = append(answers, proposalResult{p, result{resp, err}})
 		}
 	} else {
-		cmds, err := decodeCommands(rest)
+		cmds, err := entry.DecodeCommands(rest)
 		if err != nil {
 			panic(fmt.Sprintf("apply index %d: %v", l.Index, err))
 		}
@@ -229,7 +230,7 @@ func (f *fsm) replayCommitted(logs *logStore) error {
 				return fmt.Errorf("read index %d of the log: %w", index, err)
 			}
 			if e.Type == raft.LogCommand {
-				if _, _, err := decodeHead(e.Data); err != nil {
+				if _, _, err := entry.DecodeHead(e.Data); err != nil {
 					return fmt.Errorf("index %d of the log: %w", index, err)
 				}
 			}

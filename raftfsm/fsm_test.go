@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -40,7 +41,10 @@ func fsmAt(t *testing.T, path string) *fsm {
 
 func entryAt(t *testing.T, index uint64, cmds ...txn.Command) *raft.Log {
 	t.Helper()
-	return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: encode(t, entryHead{member: 2, batch: index, time: 1}, cmds...)}
+	return &raft.Log{
+		Index: index, Term: 1, Type: raft.LogCommand,
+		Data: encode(t, entry.Head{Member: 2, Batch: index, Time: 1}, cmds...),
+	}
 }
 
 // TestAppliedIsSkipped checks that entries that the store has already applied are skipped (I6).
@@ -69,9 +73,9 @@ func TestMalformedEntryStops(t *testing.T) {
 	whole := entryAt(t, 2, put, put).Data
 	for name, data := range map[string][]byte{
 		"short":         whole[:10],
-		"newer format":  append([]byte{newestFormat + 1}, whole[1:]...),
+		"newer format":  append([]byte{entry.NewestFormat + 1}, whole[1:]...),
 		"cut":           whole[:len(whole)-1],
-		"unknown kind":  appendCommand(slices.Clone(whole), 200, nil),
+		"unknown kind":  entry.AppendCommand(slices.Clone(whole), 200, nil),
 		"empty":         nil,
 		"length is off": append(slices.Clone(whole), 1, 0xff, 0xff, 0xff, 0xff, 0x0f),
 	} {

@@ -21,6 +21,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/auth"
+	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/entry/entrytest"
 	"limpet/sqlstore"
 	"limpet/txn"
 	"limpet/v2tree"
@@ -59,25 +61,19 @@ func content(t *testing.T, f *fsm) string {
 	return out.String() + string(data)
 }
 
-// commands returns the part of an entry between its head and its checksum.
-func commands(t testing.TB, cmds ...txn.Command) []byte {
-	whole := encode(t, entryHead{}, cmds...)
-	return whole[entryHeaderBytes : len(whole)-entrySumBytes]
-}
-
 // FuzzApply checks entries that a leader would accept from another member. It must be possible to
 // apply them, also as the first entry. The result must not depend on whether they are applied in
 // one batch with earlier entries, and must be the same after a restart.
 func FuzzApply(f *testing.F) {
-	for _, cmd := range append(allKinds(), &txn.Found{Cluster: 5, Members: []*txn.Member{{ID: 1}, {ID: 2}}},
+	for _, cmd := range append(entrytest.AllKinds(), &txn.Found{Cluster: 5, Members: []*txn.Member{{ID: 1}, {ID: 2}}},
 		&txn.MemberAdd{Member: &txn.Member{ID: 9, Learner: true}}, &txn.MemberRemove{ID: 1}, &txn.MemberUpdate{ID: 1}, &txn.MemberPromote{ID: 1}, &txn.MemberRelease{ID: 1},
 		&pb.PutRequest{}, &pb.PutRequest{IgnoreValue: true, IgnoreLease: true}, &pb.DeleteRangeRequest{RangeEnd: []byte{0}},
 		&pb.TxnRequest{Compare: []*pb.Compare{{}}, Success: []*pb.RequestOp{{}}, Failure: []*pb.RequestOp{{}}},
 		&v2tree.Request{Op: v2tree.Delete, Path: "/a", Recursive: true}, &v2tree.Request{Op: v2tree.CreateInOrder, Path: "/", Value: "\xff"},
 		&pb.CompactionRequest{Revision: 2}, &pb.LeaseGrantRequest{}, &pb.LeaseGrantRequest{TTL: -1, ID: 1}, &pb.AlarmRequest{Action: 7, Alarm: 9},
 	) {
-		f.Add(commands(f, cmd), int64(1))
-		f.Add(commands(f, &txn.As{Caller: auth.Caller{User: "root", Revision: 1}, Command: cmd}), int64(1))
+		f.Add(entrytest.Commands(f, cmd), int64(1))
+		f.Add(entrytest.Commands(f, &txn.As{Caller: auth.Caller{User: "root", Revision: 1}, Command: cmd}), int64(1))
 	}
 	for _, cmds := range [][]txn.Command{
 		{&pb.AuthUserAddRequest{}, &pb.AuthUserAddRequest{Name: "u"}, &pb.AuthRoleGrantPermissionRequest{Name: "root"}, &pb.AuthUserChangePasswordRequest{Name: "root"}},
@@ -85,12 +81,12 @@ func FuzzApply(f *testing.F) {
 		{&pb.AuthEnableRequest{}, &txn.As{Caller: auth.Caller{User: "root", Revision: 4}, Command: &txn.Login{Digest: "p"}}, &pb.AuthDisableRequest{}, &txn.Login{}},
 		{&pb.AuthEnableRequest{}, &pb.TxnRequest{Success: []*pb.RequestOp{{}}}, &pb.AuthUserDeleteRequest{Name: "root"}, &pb.AuthRoleDeleteRequest{Role: "root"}},
 	} {
-		f.Add(commands(f, cmds...), int64(1))
+		f.Add(entrytest.Commands(f, cmds...), int64(1))
 	}
-	f.Add(commands(f, allKinds()...), int64(-1))
+	f.Add(entrytest.Commands(f, entrytest.AllKinds()...), int64(-1))
 	for kind := byte(8); kind <= 14; kind++ { // the kinds that are encoded as JSON
 		for _, text := range []string{`null`, `{"members":[null]}`, `{"member":null}`, `{"members":[{"peer_urls":null}]}`} {
-			f.Add(appendCommand(nil, kind, []byte(text)), int64(1))
+			f.Add(entry.AppendCommand(nil, kind, []byte(text)), int64(1))
 		}
 	}
 	before := []txn.Command{
@@ -101,17 +97,18 @@ func FuzzApply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, cmds []byte, clock int64) {
 		t.Parallel() // the test mostly waits for the disk
 		// The checksum is added here, since the fuzzer would never find a right one.
-		entry := appendSum(append(appendHead(nil, entryHead{format: newestFormat, member: 2, batch: 9, time: clock}), cmds...))
-		if checkEntry(entry) != nil {
+		head := entry.Head{Format: entry.NewestFormat, Member: 2, Batch: 9, Time: clock}
+		data := entry.AppendSum(append(entry.Begin(head, 0, 0), cmds...))
+		if _, err := entry.Decode(data); err != nil {
 			return
 		}
-		logs := []*raft.Log{entryAt(t, 1, before...), {Index: 2, Term: 1, Type: raft.LogCommand, Data: entry}}
+		logs := []*raft.Log{entryAt(t, 1, before...), {Index: 2, Term: 1, Type: raft.LogCommand, Data: data}}
 		path := filepath.Join(t.TempDir(), "limpet.db")
 		one, other, first := fsmAt(t, path), newFSM(t), newFSM(t)
 		one.ApplyBatch(logs[:1])
 		one.ApplyBatch(logs[1:])
 		other.ApplyBatch(logs)
-		first.ApplyBatch([]*raft.Log{{Index: 1, Term: 1, Type: raft.LogCommand, Data: entry}})
+		first.ApplyBatch([]*raft.Log{{Index: 1, Term: 1, Type: raft.LogCommand, Data: data}})
 		want := content(t, one)
 		if got := content(t, other); got != want {
 			t.Errorf("two members differ:\n%s\n%s", got, want)
@@ -271,7 +268,10 @@ func raftStreams(f *testing.F) [][]byte {
 	f.Helper()
 	var out [][]byte
 	header := raft.RPCHeader{ProtocolVersion: 3, ID: []byte("abc"), Addr: []byte("abc")}
-	entries := []*raft.Log{{Index: 4, Term: 2, Type: raft.LogCommand, Data: encode(f, entryHead{}, allKinds()...)}, {Index: 5, Term: 2, Type: raft.LogNoop}}
+	entries := []*raft.Log{
+		{Index: 4, Term: 2, Type: raft.LogCommand, Data: encode(f, entry.Head{}, entrytest.AllKinds()...)},
+		{Index: 5, Term: 2, Type: raft.LogNoop},
+	}
 	for _, send := range []func(*raft.NetworkTransport) error{
 		func(n *raft.NetworkTransport) error {
 			return n.AppendEntries("1", "1", &raft.AppendEntriesRequest{RPCHeader: header, Term: 2, PrevLogEntry: 3, PrevLogTerm: 1, Entries: entries, LeaderCommitIndex: 3}, new(raft.AppendEntriesResponse))

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/entry"
 )
 
 // passRPCs passes the calls of other members to raft, after checking them.
@@ -120,7 +121,7 @@ func checkRPC(call any) error {
 	switch req := call.(type) {
 	case *raft.AppendEntriesRequest:
 		if slices.Contains(req.Entries, nil) {
-			return fmt.Errorf("%w: one of %d entries is missing", errMalformedEntry, len(req.Entries))
+			return fmt.Errorf("%w: one of %d entries is missing", entry.ErrMalformed, len(req.Entries))
 		}
 	case *raft.InstallSnapshotRequest:
 		if req.Size <= sha256.Size {

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 )
 
@@ -45,7 +46,9 @@ func TestDeposedByAHeartbeat(t *testing.T) {
 	testtime.Until(t, "the successor to lead", successor.Leading)
 	answered := make(chan raft.RPCResponse, 1)
 	all[old.id-1].handle(raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: successor.rpcHeader(), Term: successor.Term()}, RespChan: answered})
-	ghost := encode(t, entryHead{member: 9, batch: 1, time: 1}, &pb.PutRequest{Key: []byte("ghost"), Value: []byte("1")})
+	ghost := encode(t, entry.Head{Member: 9, Batch: 1, Time: 1}, &pb.PutRequest{
+		Key: []byte("ghost"), Value: []byte("1"),
+	})
 	_ = old.raft.Apply(ghost, 0)
 	<-answered
 	c.isolate()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/txn"
 )
 
@@ -126,12 +127,8 @@ func addLogMembers(ms *Membership, logs *logStore, applied, self uint64) (*Membe
 
 // addNamedMembers adds the members in an entry to all. It does not delete members that the entry
 // removes, since it may not have been committed.
-func addNamedMembers(all map[uint64]*txn.Member, entry []byte) error {
-	_, rest, err := decodeHead(entry)
-	if err != nil {
-		return err
-	}
-	cmds, err := decodeCommands(rest)
+func addNamedMembers(all map[uint64]*txn.Member, data []byte) error {
+	cmds, err := entry.Decode(data)
 	for _, cmd := range cmds {
 		switch c := cmd.(type) {
 		case *txn.Found:

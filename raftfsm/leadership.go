@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/entry"
 )
 
 const (
@@ -58,8 +59,8 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 // again.
 func (n *Node) applyFirstEntry(term uint64) error {
 	for {
-		head := entryHead{format: n.entryFormat(), member: n.cfg.MemberID, time: time.Now().UnixMilli()}
-		err := awaitFuture(n.ctx, n.raft.Apply(appendSum(appendHead(nil, head)), 0))
+		head := entry.Head{Format: n.entryFormat(), Member: n.cfg.MemberID, Time: time.Now().UnixMilli()}
+		err := awaitFuture(n.ctx, n.raft.Apply(entry.AppendSum(entry.Begin(head, 0, 0)), 0))
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || n.raft.CurrentTerm() != term {
 			return err
 		}

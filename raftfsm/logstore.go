@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
+
+	"limpet/raftfsm/internal/entry"
 )
 
 // segmentBytes is the size of a log segment. It is small, so that trimming soon frees space, but
@@ -150,8 +152,9 @@ func (l *logStore) checkReadable(applied uint64) error {
 		if e.Type != raft.LogCommand {
 			continue
 		}
-		if seen = true; checkFormat(e.Data) != nil {
-			return fmt.Errorf("index %d: %w", index, checkFormat(e.Data))
+		seen = true
+		if err := entry.CheckFormat(e.Data); err != nil {
+			return fmt.Errorf("index %d: %w", index, err)
 		}
 	}
 	return nil
@@ -170,9 +173,9 @@ func (l *logStore) StoreLogs(logs []*raft.Log) error {
 		if e.Type != raft.LogCommand {
 			continue
 		}
-		if err := verifySum(e.Data); err != nil { // a damaged entry must not get into the log, nor to other members
+		if err := entry.VerifySum(e.Data); err != nil { // a damaged entry must reach neither the log nor other members
 			err = fmt.Errorf("index %d: %w", e.Index, err)
-			if errors.Is(err, errNewerFormat) && l.onBroken != nil {
+			if errors.Is(err, entry.ErrNewerFormat) && l.onBroken != nil {
 				l.onBroken(err)
 			}
 			return err

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/entry/entrytest"
 )
 
 // testLog is a log with entries of 8 KiB. 32 of them make a sample.
@@ -228,4 +233,31 @@ func TestAfterStoring(t *testing.T) {
 	if want := []string{"stored 1 <nil>", "stored 2 <nil>", "stored 4 <nil>"}; !slices.Equal(heard, want) {
 		t.Errorf("got calls %v, want %v", heard, want)
 	}
+}
+
+// TestDamagedEntryIsNotStored checks that a damaged entry is not stored, so that it cannot reach
+// other members.
+func TestDamagedEntryIsNotStored(t *testing.T) {
+	l := openTestLog(t, t.TempDir(), 1<<20)
+	data := encode(t, entry.Head{Member: 1, Batch: 1, Time: 1}, &pb.PutRequest{Key: []byte("k")})
+	data[len(data)-6] ^= 1
+	err := l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: data})
+	if !errors.Is(err, entry.ErrMalformed) {
+		t.Errorf("StoreLog of a damaged entry: %v, want errEntry", err)
+	}
+}
+
+// TestNewerEntryIsNotStored checks that a member stops before it stores an entry that it cannot
+// read.
+func TestNewerEntryIsNotStored(t *testing.T) {
+	l := openTestLog(t, t.TempDir(), 1<<20)
+	var broken error
+	l.onBroken = func(err error) { broken = err }
+	data := encode(t, entry.Head{Member: 1, Batch: 1, Time: 1}, &pb.PutRequest{Key: []byte("k")})
+	entrytest.ActAsOlderLimpet(t)
+	err := l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: data})
+	if !errors.Is(err, entry.ErrNewerFormat) || !errors.Is(broken, entry.ErrNewerFormat) {
+		t.Errorf("StoreLog of a newer entry: %v, reported was %v, want errNewer for both", err, broken)
+	}
+	l.wantSpan("after the newer entry", 0, 0)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 )
 
@@ -55,7 +56,9 @@ func (f *follower) append(term uint64, prev entryPosition, commit uint64, entrie
 func puts(t *testing.T, term, from, upTo uint64, value string) (out []*raft.Log) {
 	t.Helper()
 	for i := from; i <= upTo; i++ {
-		data := encode(t, entryHead{member: 9, batch: i, time: 1}, &pb.PutRequest{Key: []byte(fmt.Sprint(i)), Value: []byte(value)})
+		data := encode(t, entry.Head{Member: 9, Batch: i, Time: 1}, &pb.PutRequest{
+			Key: []byte(fmt.Sprint(i)), Value: []byte(value),
+		})
 		out = append(out, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: data})
 	}
 	return out

@@ -16,12 +16,15 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/goleak"
 
+	"limpet/raftfsm/internal/entry/entrytest"
 	"limpet/sqlstore"
 	"limpet/testtime"
 )
 
 // TestMain checks that no goroutine is left.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var encode = entrytest.Encode
 
 // member is a node and its store, in one folder.
 type member struct {

@@ -59,14 +59,14 @@ func isSealed(t *testing.T, path string) bool {
 	}
 }
 
-func entry(index uint64) *raft.Log {
+func smallEntry(index uint64) *raft.Log {
 	return &raft.Log{Index: index, Term: 1, Data: make([]byte, 500)}
 }
 
 func mustStore(t *testing.T, w *logStore, from, to uint64) {
 	t.Helper()
 	for i := from; i <= to; i++ {
-		if err := w.StoreLog(entry(i)); err != nil {
+		if err := w.StoreLog(smallEntry(i)); err != nil {
 			t.Fatalf("store %d: %v", i, err)
 		}
 	}
@@ -138,7 +138,7 @@ func TestCrashBetweenSealAndRotation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := unrepaired.StoreLog(entry(last + 1)); !errors.Is(err, wal.ErrSealed) {
+	if err := unrepaired.StoreLog(smallEntry(last + 1)); !errors.Is(err, wal.ErrSealed) {
 		t.Fatalf("raft-wal without the repair: got %v, want %v: the test does not create the right state, or raft-wal was fixed", err, wal.ErrSealed)
 	}
 	_ = unrepaired.Close()
@@ -338,7 +338,7 @@ func TestMetaRemoved(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(l.StoreLog(entry(1)), l.Close()); err != nil {
+			if err := errors.Join(l.StoreLog(smallEntry(1)), l.Close()); err != nil {
 				t.Fatal(err)
 			}
 			if err := lose(filepath.Join(dir, "wal-meta.db")); err != nil {
@@ -375,7 +375,7 @@ func TestLogFilesArePrivate(t *testing.T) {
 	dir := t.TempDir()
 	for index := range uint64(2) {
 		w := openSmall(t, dir)
-		if err := w.StoreLog(entry(index + 1)); err != nil {
+		if err := w.StoreLog(smallEntry(index + 1)); err != nil {
 			t.Fatal(err)
 		}
 		files, err := os.ReadDir(dir)

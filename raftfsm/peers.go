@@ -1,6 +1,10 @@
 package raftfsm
 
-import "context"
+import (
+	"context"
+
+	"limpet/raftfsm/internal/entry"
+)
 
 // Peers makes limpet's own calls to other members. Its methods return when ctx ends.
 type Peers interface {
@@ -22,11 +26,11 @@ func (n *Node) forward(leader, term uint64, entry []byte) error {
 
 // Accept proposes the entry of another member if this one leads in term, and returns when the entry
 // is applied here. After ErrNotLeader the entry is certainly in no log.
-func (n *Node) Accept(ctx context.Context, term uint64, entry []byte) error {
+func (n *Node) Accept(ctx context.Context, term uint64, data []byte) error {
 	if !n.leading.Load() || n.raft.CurrentTerm() != term {
 		return ErrNotLeader
 	}
-	if err := checkEntry(entry); err != nil {
+	if _, err := entry.Decode(data); err != nil {
 		return err
 	}
 	if n.proposer.isFull() {
@@ -40,7 +44,7 @@ func (n *Node) Accept(ctx context.Context, term uint64, entry []byte) error {
 	case <-quit.Done():
 		return ErrNotLeader
 	}
-	future, done := n.raft.Apply(entry, 0), make(chan error, 1)
+	future, done := n.raft.Apply(data, 0), make(chan error, 1)
 	// Owner: Node; ends with the future, or with the Node. The entry keeps its place also if the caller gives up.
 	go func() {
 		err := awaitFuture(n.ctx, future)

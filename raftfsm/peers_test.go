@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 )
 
@@ -18,15 +19,16 @@ func TestAcceptRefuses(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	l := c.leader()
-	good := encode(t, entryHead{member: 9, batch: 1, time: 1}, &pb.PutRequest{Key: []byte("a"), Value: []byte("1")})
+	good := encode(t, entry.Head{Member: 9, Batch: 1, Time: 1}, &pb.PutRequest{Key: []byte("a"), Value: []byte("1")})
 	if err := l.Accept(t.Context(), l.Term()-1, good); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("an entry for an earlier term: %v, want ErrNotLeader", err)
 	}
 	if err := c.follower().Accept(t.Context(), l.Term(), good); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("an entry for a follower: %v, want ErrNotLeader", err)
 	}
-	for name, entry := range map[string][]byte{"empty": nil, "cut": good[:len(good)-1], "newer": append([]byte{99}, good[1:]...)} {
-		if err := l.Accept(t.Context(), l.Term(), entry); err == nil {
+	for name, data := range map[string][]byte{"empty": nil, "cut": good[:len(good)-1],
+		"newer": append([]byte{99}, good[1:]...)} {
+		if err := l.Accept(t.Context(), l.Term(), data); err == nil {
 			t.Errorf("%s entry: accepted", name)
 		}
 	}
@@ -59,10 +61,10 @@ func TestEntriesOfOthersLeaveRoom(t *testing.T) {
 	testtime.Until(t, "the second proposal waits", func() bool { return m.Status().Pending == 2 })
 	term := m.raft.CurrentTerm()
 	for i := range 3 * maxAppendEntries {
-		entry := appendSum(appendHead(nil, entryHead{format: byte(EntryFormat), member: 0xdef, batch: uint64(i + 1)}))
+		data := encode(t, entry.Head{Member: 0xdef, Batch: uint64(i + 1)})
 		// Owner: this test; ends with the answer.
 		wg.Go(func() {
-			if err := m.Accept(ctx, term, entry); err != nil {
+			if err := m.Accept(ctx, term, data); err != nil {
 				t.Errorf("an entry of another member: %v", err)
 			}
 		})

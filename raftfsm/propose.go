@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/txn"
 )
 
@@ -47,11 +48,11 @@ func (n *Node) checkCommand(cmd txn.Command) error {
 	if err := n.DiskErr(); err != nil {
 		return err
 	}
-	if txn.ForV2(cmd) && n.entryFormat() < v2Format {
+	if txn.ForV2(cmd) && n.entryFormat() < entry.V2Format {
 		return ErrOldMember
 	}
 	// If the cluster has the settings of a backup, all members have read such a command before.
-	if ms := n.Membership(); isBackup(cmd) && ms.Backup == nil && !ms.allRead(backupFormat) {
+	if ms := n.Membership(); isBackup(cmd) && ms.Backup == nil && !ms.allRead(entry.BackupFormat) {
 		return errBackupUnknown
 	}
 	return nil
@@ -84,4 +85,4 @@ func (n *Node) entryFormat() byte { return byte(min(n.cfg.Format, n.Membership()
 
 // PartReports reports whether all members can read a report that leaves their peer URLs as they
 // are.
-func (n *Node) PartReports() bool { return n.entryFormat() >= partReportFormat }
+func (n *Node) PartReports() bool { return n.entryFormat() >= entry.PartReportFormat }

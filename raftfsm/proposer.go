@@ -12,14 +12,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/txn"
 )
 
 const (
-	// maxBatchBytes and maxBatchCount bound one entry. A command that is larger than that gets an
-	// entry of its own.
+	// maxBatchBytes bounds one entry, as entry.MaxCommands does. A larger command gets an entry of its own.
 	maxBatchBytes = 1 << 20
-	maxBatchCount = 1024
 	// maxQueueBytes and maxQueueCount bound the queue. When it is full, proposals are refused
 	// (etcd: 5000 entries between commit and apply).
 	maxQueueBytes = 64 << 20
@@ -308,7 +307,8 @@ func (p *proposer) nextBatchLocked() *batch {
 	}
 	n, size := 0, 0
 	for _, pr := range p.queue {
-		if n > 0 && (n == maxBatchCount || size+len(pr.data) > maxBatchBytes || pr.leaderOnly != p.queue[0].leaderOnly) {
+		isFull := n == entry.MaxCommands || size+len(pr.data) > maxBatchBytes
+		if n > 0 && (isFull || pr.leaderOnly != p.queue[0].leaderOnly) {
 			break
 		}
 		n++
@@ -320,17 +320,16 @@ func (p *proposer) nextBatchLocked() *batch {
 	p.queue = p.queue[:remaining]
 	p.bytes -= size
 	p.nextNumber++
-	b.entry = make([]byte, 0, entryHeaderBytes+size+n*(1+binary.MaxVarintLen32)+entrySumBytes)
-	format := p.format()
+	head := entry.Head{Format: p.format(), Member: p.member, Batch: b.number, Time: b.created.UnixMilli()}
 	if slices.ContainsFunc(b.proposals, func(pr *proposal) bool { return isBackup(pr.cmd) }) {
-		format = backupFormat
+		head.Format = entry.BackupFormat
 	}
-	b.entry = appendHead(b.entry, entryHead{format: format, member: p.member, batch: b.number, time: b.created.UnixMilli()})
+	b.entry = entry.Begin(head, n, size)
 	for _, pr := range b.proposals {
-		b.entry = appendCommand(b.entry, pr.kind, pr.data)
+		b.entry = entry.AppendCommand(b.entry, pr.kind, pr.data)
 		pr.freeData()
 	}
-	b.entry = appendSum(b.entry)
+	b.entry = entry.AppendSum(b.entry)
 	return b
 }
 
@@ -339,17 +338,17 @@ func (p *proposer) nextBatchLocked() *batch {
 //
 // Invariant: the commands of the proposals are those of the entry, which other members apply. So it
 // compares the whole entry, not only the number.
-func (p *proposer) takeProposals(h entryHead, entry []byte) []*proposal {
-	if h.member != p.member {
+func (p *proposer) takeProposals(h entry.Head, data []byte) []*proposal {
+	if h.Member != p.member {
 		return nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	b := p.pending[h.batch]
-	if b == nil || !bytes.Equal(b.entry, entry) {
+	b := p.pending[h.Batch]
+	if b == nil || !bytes.Equal(b.entry, data) {
 		return nil
 	}
-	delete(p.pending, h.batch)
+	delete(p.pending, h.Batch)
 	return b.proposals
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/sqlstore"
 	"limpet/testtime"
 	"limpet/txn"
@@ -23,7 +24,7 @@ import (
 func TestProposalsShareEntries(t *testing.T) {
 	g := newGate()
 	m := start(t, t.TempDir(), func(c *Config) { c.Observe.Sync = func(time.Duration, int) { g.pass() } })
-	const n = 3*maxBatchCount + 10
+	const n = 3*entry.MaxCommands + 10
 	before := m.Status().LastIndex
 	revs := make([]int64, n)
 	var wg sync.WaitGroup
@@ -251,7 +252,7 @@ func TestEntryOfEarlierProcess(t *testing.T) {
 	f := newFSM(t)
 	put := func(key string) txn.Command { return &pb.PutRequest{Key: []byte(key), Value: []byte("v")} }
 	const number = 7
-	head := entryHead{member: f.proposer.member, batch: number, time: 1}
+	head := entry.Head{Member: f.proposer.member, Batch: number, Time: 1}
 	old, own := encode(t, head, put("old")), encode(t, head, put("own"))
 	waiting := &proposal{cmd: put("own"), waiter: make(resultChan, 1)}
 	f.proposer.pending[number] = &batch{number: number, proposals: []*proposal{waiting}, entry: own, created: time.Now()}

@@ -6,9 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/raft"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
+	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/entry/entrytest"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -41,13 +40,13 @@ func TestOlderLimpetLeavesTheData(t *testing.T) {
 	killed := copyDir(t, m.dir)
 	rev, applied := m.store.Rev(), m.store.Applied()
 	m.stop()
-	actAsOlderLimpet(t)
+	entrytest.ActAsOlderLimpet(t)
 	for what, dir := range map[string]string{"stopped": dir, "killed": killed} {
 		older, err := tryStart(t, dir, nil)
 		if older != nil {
 			older.stop()
 		}
-		if !errors.Is(err, errNewerFormat) || !strings.Contains(err.Error(), "upgrade limpet") {
+		if !errors.Is(err, entry.ErrNewerFormat) || !strings.Contains(err.Error(), "upgrade limpet") {
 			t.Errorf("an older limpet started on the data of one that was %s: %v, want errNewer", what, err)
 		}
 	}
@@ -61,26 +60,14 @@ func TestOlderLimpetLeavesTheData(t *testing.T) {
 	}
 }
 
-// TestNewerEntryIsNotStored checks that a member stops before it stores an entry that it cannot
-// read.
-func TestNewerEntryIsNotStored(t *testing.T) {
-	l := openTestLog(t, t.TempDir(), 1<<20)
-	var broken error
-	l.onBroken = func(err error) { broken = err }
-	entry := encode(t, entryHead{member: 1, batch: 1, time: 1}, &pb.PutRequest{Key: []byte("k")})
-	actAsOlderLimpet(t)
-	err := l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: entry})
-	if !errors.Is(err, errNewerFormat) || !errors.Is(broken, errNewerFormat) {
-		t.Errorf("StoreLog of a newer entry: %v, reported was %v, want errNewer for both", err, broken)
-	}
-	l.wantSpan("after the newer entry", 0, 0)
-}
-
 // TestRecoverAppliesTheV2API checks that Recover applies requests of etcd's v2 API that are only in
 // the log.
 func TestRecoverAppliesTheV2API(t *testing.T) {
 	m := start(t, t.TempDir(), nil)
-	if _, err := m.Propose(t.Context(), &txn.Found{Cluster: 7, Members: []*txn.Member{{ID: 0xabc, Name: "a", Format: newestFormat}}}); err != nil {
+	_, err := m.Propose(t.Context(), &txn.Found{
+		Cluster: 7, Members: []*txn.Member{{ID: 0xabc, Name: "a", Format: entry.NewestFormat}},
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	m.setV2("/k", "v", 0)

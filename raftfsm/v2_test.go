@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"limpet/auth"
+	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 	"limpet/txn"
 	"limpet/v2tree"
@@ -21,7 +22,9 @@ func (c *cluster) reportNewestFormat() {
 	c.t.Helper()
 	found := &txn.Found{Cluster: 7}
 	for id := range c.members {
-		found.Members = append(found.Members, &txn.Member{ID: id, Name: fmt.Sprint("m", id), Format: newestFormat})
+		found.Members = append(found.Members, &txn.Member{
+			ID: id, Name: fmt.Sprint("m", id), Format: entry.NewestFormat,
+		})
 	}
 	if _, err := c.leader().Propose(c.t.Context(), found); err != nil {
 		c.t.Fatal(err)
@@ -105,7 +108,10 @@ func TestV2InACluster(t *testing.T) {
 func TestV2Restarts(t *testing.T) {
 	dir := t.TempDir()
 	m := start(t, dir, nil)
-	if _, err := m.Propose(t.Context(), &txn.Found{Cluster: 7, Members: []*txn.Member{{ID: 0xabc, Name: "m", Format: newestFormat}}}); err != nil {
+	_, err := m.Propose(t.Context(), &txn.Found{
+		Cluster: 7, Members: []*txn.Member{{ID: 0xabc, Name: "m", Format: entry.NewestFormat}},
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	const far = 4_000_000_000_000_000_000
@@ -189,7 +195,7 @@ func TestV2Adoption(t *testing.T) {
 // cannot read it.
 func TestV2WaitsForTheUpgrade(t *testing.T) {
 	m := start(t, t.TempDir(), nil)
-	members := []*txn.Member{{ID: 0xabc, Name: "m", Format: newestFormat}, {ID: 1, Name: "old", Format: 4}}
+	members := []*txn.Member{{ID: 0xabc, Name: "m", Format: entry.NewestFormat}, {ID: 1, Name: "old", Format: 4}}
 	if _, err := m.Propose(t.Context(), &txn.Found{Cluster: 7, Members: members}); err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +211,7 @@ func TestV2WaitsForTheUpgrade(t *testing.T) {
 	if after := m.Status().LastIndex; after != before {
 		t.Errorf("the log grew from %d to %d", before, after)
 	}
-	members[1].Format = newestFormat
+	members[1].Format = entry.NewestFormat
 	if _, err := m.Propose(t.Context(), members[1]); err != nil {
 		t.Fatal(err)
 	}

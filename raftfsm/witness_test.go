@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 	"limpet/trust"
 	"limpet/txn"
@@ -339,7 +340,7 @@ func TestOpenBatchChecksThePreviousEntry(t *testing.T) {
 }
 
 func TestFormatFollowsTheWitness(t *testing.T) {
-	ms := &Membership{Members: []*txn.Member{{ID: 1, Name: "a", Format: newestFormat}}}
+	ms := &Membership{Members: []*txn.Member{{ID: 1, Name: "a", Format: entry.NewestFormat}}}
 	if got := ms.Format(); got != BoardsFormat {
 		t.Errorf("without a witness: got %d, want %d", got, BoardsFormat)
 	}

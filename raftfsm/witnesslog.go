@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/entry"
 	"limpet/witness/link"
 )
 
@@ -85,7 +86,7 @@ func (l witnessLog) readBatch(prev, last uint64) (head link.Head, entries []link
 			break
 		}
 		if e.Type == raft.LogCommand {
-			if err := verifySum(e.Data); err != nil { // a board would refuse it, but the witness cannot check it
+			if err := entry.VerifySum(e.Data); err != nil { // a board would refuse it, but the witness cannot check it
 				return head, nil, err
 			}
 		}
