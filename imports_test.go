@@ -80,9 +80,10 @@ var allowedImports = []importRule{
 		"internal/crosssite", "witness/link", "trust", "safefile", "textfile", "internal/wait", "internal/fileutil",
 	}},
 	{"raftfsm", []string{
-		"raftfsm/internal/entry",
+		"raftfsm/internal/raftlog", "raftfsm/internal/entry",
 		"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile", "internal/wait",
 	}},
+	{"raftfsm/internal/raftlog", []string{"raftfsm/internal/entry", "safefile", "internal/wait"}},
 	{"raftfsm/internal/entry/entrytest", []string{"raftfsm/internal/entry", "txn", "v2tree"}},
 	{"raftfsm/internal/entry", []string{"txn"}},
 	{"witness/link", []string{"internal/wait"}},
@@ -123,9 +124,9 @@ var restrictedImports = []struct {
 	name string
 	pkgs []string
 }{
-	{"github.com/hashicorp/raft", []string{"raftfsm", "server"}},
+	{"github.com/hashicorp/raft", []string{"raftfsm", "raftfsm/internal/raftlog", "server"}},
 	{"github.com/hashicorp/memberlist", []string{"discovery", "internal/sim"}},
-	{"github.com/hashicorp/raft-wal", []string{"raftfsm"}},
+	{"github.com/hashicorp/raft-wal", []string{"raftfsm/internal/raftlog"}},
 	{"modernc.org/sqlite", []string{"sqlstore", "migrate"}},
 	{"go.etcd.io/bbolt", []string{"migrate"}},
 	{"github.com/urfave/cli", []string{"cli", "cli/internal/recoverykey", "cli/history", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline"}},

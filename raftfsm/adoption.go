@@ -81,18 +81,8 @@ func (m *manifestStore) finishAdoption() error {
 	if err != nil {
 		return err
 	}
-	first, err := m.logs.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := m.logs.LastIndex()
-	if err != nil {
-		return err
-	}
-	if last > 0 {
-		if err := m.logs.DeleteRange(first, last); err != nil {
-			return fmt.Errorf("remove the log after the database was replaced: %w", err)
-		}
+	if err := m.logs.Clear(); err != nil {
+		return fmt.Errorf("remove the log after the database was replaced: %w", err)
 	}
 	man.Image = m.store.Applied()
 	if err := m.setManifest(man); err != nil {

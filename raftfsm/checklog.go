@@ -5,16 +5,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"limpet/raftfsm/internal/raftlog"
 )
 
 // checkLogAndStore returns an error if the log and the database do not belong together. last is the
 // last index of the log, or of the snapshot if that is newer.
-func checkLogAndStore(cfg Config, logs *logStore) (last uint64, err error) {
-	first, err := logs.FirstIndex()
+func checkLogAndStore(cfg Config, logs *raftlog.Log) (last uint64, err error) {
+	first, last, err := logs.Span()
 	if err != nil {
-		return 0, err
-	}
-	if last, err = logs.LastIndex(); err != nil {
 		return 0, err
 	}
 	trimmed := max(first, 1) - 1 // last index that was removed from the log
@@ -40,15 +39,15 @@ func checkLogAndStore(cfg Config, logs *logStore) (last uint64, err error) {
 	case applied < trimmed:
 		return 0, fmt.Errorf("the database holds index %d, but the raft log in %s was trimmed up to index %d: the database was removed or replaced by an older one; restore it, or start with an empty data directory", applied, cfg.Dir, trimmed)
 	}
-	return last, logs.checkReadable(applied)
+	return last, logs.CheckReadable(applied)
 }
 
 // warnIfLogLost logs why a member with an empty log waits for a leader, if it had a log before. It
 // recognises this by raft's term, which is always synced, and by Config.WasMember, in case the
 // whole folder is missing. Such a member does not found its cluster again, since other members may
 // have what it has lost.
-func warnIfLogLost(cfg Config, logs *logStore) {
-	if term, err := logs.GetUint64([]byte(keyTerm)); (err != nil || term == 0) && !cfg.WasMember {
+func warnIfLogLost(cfg Config, logs *raftlog.Log) {
+	if term, err := logs.GetUint64([]byte(raftlog.KeyTerm)); (err != nil || term == 0) && !cfg.WasMember {
 		return
 	}
 	cfg.Logger.Warn("the raft log is empty, although this member was in a cluster: a power cut has removed its "+

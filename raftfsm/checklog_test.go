@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/raftfsm/internal/raftlog"
 )
 
 // TestLogRemoved checks that a database without its log, or with an older one, is refused with a
@@ -52,11 +54,12 @@ func TestLostLogIsReported(t *testing.T) {
 		t.Fatalf("segments %v, %v", files, err)
 	}
 	for _, f := range files {
-		if err := os.WriteFile(f, make([]byte, segmentBytes), 0o600); err != nil {
+		if err := os.WriteFile(f, make([]byte, raftlog.SegmentBytes), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := errors.Join(os.Remove(filepath.Join(dir, "limpet.db")), os.Remove(filepath.Join(dir, "raft", commitMarkName))); err != nil {
+	err = errors.Join(os.Remove(filepath.Join(dir, "limpet.db")), os.Remove(filepath.Join(dir, "raft", "committed")))
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, bootstrap := range [][]uint64{nil, {0xabc}} {

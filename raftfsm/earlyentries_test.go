@@ -231,28 +231,6 @@ func TestEarlyEntriesCarryCommits(t *testing.T) {
 	l.answer(nil)
 }
 
-// TestEntriesAreSentBeforeStoring checks that beforeStoring is called before the entries are in the
-// log.
-func TestEntriesAreSentBeforeStoring(t *testing.T) {
-	l := openTestLog(t, t.TempDir(), 1<<20)
-	var heard []uint64
-	l.beforeStoring = func(logs []*raft.Log) {
-		last, err := l.LastIndex()
-		if err != nil || last >= logs[0].Index {
-			t.Errorf("called with entry %d when the log ended at %d (%v)", logs[0].Index, last, err)
-		}
-		heard = append(heard, logs[0].Index)
-	}
-	for i := uint64(1); i <= 3; i++ {
-		if err := l.StoreLogs(entries(1, i, i)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if len(heard) != 3 {
-		t.Errorf("called with entries %v, want all three", heard)
-	}
-}
-
 // countingTransport counts how often each entry is sent.
 type countingTransport struct {
 	*raft.InmemTransport

@@ -180,7 +180,7 @@ func (e *elector) leadWithFastDisk() {
 		if !n.leading.Load() {
 			continue
 		}
-		ours := n.logs.newestWriteTime()
+		ours := n.logs.NewestWriteTime()
 		to, theirs := n.transport.fastestWriter(n.otherVoters())
 		if to == "" || theirs > ours/2 {
 			continue // no other disk is much faster

@@ -10,6 +10,7 @@ import (
 
 	"limpet/auth"
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/raftlog"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -21,7 +22,7 @@ type fsm struct {
 	proposer   *proposer
 	cfg        *Config
 	snaps      *manifestStore
-	commitMark *commitMark // nil in tools that apply a log without raft
+	commitMark *raftlog.CommitMark // nil in tools that apply a log without raft
 	// Called with the last entry before each batch is applied; nil like commitMark.
 	announceCommit func(newest *raft.Log)
 
@@ -74,7 +75,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			f.cfg.Observe.Batch(commits, entryBytes)
 		}
 		if f.commitMark != nil {
-			f.commitMark.note(last, logs[len(logs)-1].Term)
+			f.commitMark.Note(last, logs[len(logs)-1].Term)
 		}
 	}
 	for _, a := range answers {
@@ -220,8 +221,8 @@ const replayBatch = 64
 // replayCommitted applies the entries that are known to be committed and that the database does not
 // have. So this member can answer reads even if there is no leader. raft applies these entries
 // again, which changes nothing (I6).
-func (f *fsm) replayCommitted(logs *logStore) error {
-	committed := f.commitMark.committedIndex(logs)
+func (f *fsm) replayCommitted(logs *raftlog.Log) error {
+	committed := f.commitMark.CommittedIndex(logs)
 	for index := f.store.Applied() + 1; index <= committed; {
 		var batch []*raft.Log
 		for ; index <= committed && len(batch) < replayBatch; index++ {

@@ -30,7 +30,7 @@ func (n *Node) LocalProgress() LocalProgress {
 // DiskErr returns ErrLogFailed with the reason while a failing disk keeps this member from taking
 // part in the cluster. During this time raft's main goroutine may hang.
 func (n *Node) DiskErr() error {
-	if err := n.diskError.err(); err != nil {
+	if err := n.logs.DiskErr(); err != nil {
 		return fmt.Errorf("%w: %w", ErrLogFailed, err)
 	}
 	return nil

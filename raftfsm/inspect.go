@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/raftlog"
 	"limpet/txn"
 )
 
@@ -28,7 +29,7 @@ type Inspection struct {
 
 // Inspect returns the state of a member that does not run.
 func Inspect(cfg Config) (in *Inspection, err error) {
-	logs, err := openUnsynced(cfg.Dir, segmentBytes)
+	logs, err := raftlog.OpenUnsynced(cfg.Dir, raftlog.SegmentBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +39,7 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 		return nil, err
 	}
 	in = &Inspection{Index: last}
-	if in.Term, err = logs.termAt(last); err != nil {
+	if in.Term, err = logs.TermAt(last); err != nil {
 		return nil, err
 	}
 	if man, err := readManifest(filepath.Join(cfg.Dir, manifestName)); err == nil && man.Index > last {
@@ -60,17 +61,13 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 
 // newestVoters returns the voters of the last configuration in the log or, if it has none that is newer, in the
 // manifest.
-func newestVoters(dir string, logs *logStore) ([]uint64, error) {
+func newestVoters(dir string, logs *raftlog.Log) ([]uint64, error) {
 	man, err := readManifest(filepath.Join(dir, manifestName))
 	if err != nil {
 		man = new(manifest) // missing or damaged: only the log has a configuration
 	}
 	newest := man.Configuration
-	first, err := logs.FirstIndex()
-	if err != nil {
-		return nil, err
-	}
-	index, err := logs.LastIndex()
+	first, index, err := logs.Span()
 	if err != nil {
 		return nil, err
 	}
@@ -94,12 +91,8 @@ func newestVoters(dir string, logs *logStore) ([]uint64, error) {
 }
 
 // addLogMembers returns ms with the members that appear in the log above index applied.
-func addLogMembers(ms *Membership, logs *logStore, applied, self uint64) (*Membership, error) {
-	first, err := logs.FirstIndex()
-	if err != nil {
-		return nil, err
-	}
-	last, err := logs.LastIndex()
+func addLogMembers(ms *Membership, logs *raftlog.Log, applied, self uint64) (*Membership, error) {
+	first, last, err := logs.Span()
 	if err != nil || last == 0 {
 		return ms, err
 	}
@@ -162,7 +155,7 @@ func LogIndex(dir string) (uint64, error) {
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		return 0, nil
 	}
-	logs, err := openUnsynced(dir, segmentBytes)
+	logs, err := raftlog.OpenUnsynced(dir, raftlog.SegmentBytes)
 	if err != nil {
 		return 0, err
 	}

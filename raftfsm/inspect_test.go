@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/raftlog"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -72,7 +73,7 @@ func TestInspectSeesNewVoters(t *testing.T) {
 // be left beside a newer manifest.
 func TestNewestVoters(t *testing.T) {
 	dir := t.TempDir()
-	logs, err := openLogStore(dir, 1<<20)
+	logs, err := raftlog.Open(dir, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +110,7 @@ func TestInspectSeesTheImage(t *testing.T) {
 	}
 	m.stop()
 	dir := filepath.Join(t.TempDir(), "raft") // no log, as after an adoption
-	logs, err := openLogStore(dir, 1<<20)
+	logs, err := raftlog.Open(dir, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -111,7 +111,7 @@ func (n *Node) isFollower(term uint64) bool {
 // diskStalled reports whether the current write of the log has taken so long that another member
 // should lead.
 func (n *Node) diskStalled() bool {
-	return n.logs.currentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout
+	return n.logs.CurrentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout
 }
 
 // HandOver hands leadership to the member with the ID to, or to the successor if to is 0. It returns

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/auth"
+	"limpet/raftfsm/internal/raftlog"
 	"limpet/txn"
 )
 
@@ -38,9 +38,8 @@ type Node struct {
 	cfg        Config
 	log        *slog.Logger
 	raft       *raft.Raft
-	logs       *logStore
-	diskError  diskError
-	commitMark *commitMark
+	logs       *raftlog.Log
+	commitMark *raftlog.CommitMark
 	fsm        *fsm
 	proposer   *proposer
 	transport  *transport
@@ -77,12 +76,12 @@ type Node struct {
 // raft. AdoptFile must be called before the store is opened.
 func Open(cfg Config) (*Node, error) {
 	cfg = cfg.withDefaults()
-	logs, err := openUnsynced(cfg.Dir, cfg.MaxLogBytes/4)
+	logs, err := raftlog.OpenUnsynced(cfg.Dir, cfg.MaxLogBytes/4)
 	if err != nil {
 		return nil, err
 	}
-	logs.beforeWrite = cfg.BeforeWrite
-	logs.vfs.noSync, logs.vfs.observe = cfg.NoSync, cfg.Observe
+	costs := raftlog.Observer{LogWritten: cfg.Observe.LogWritten, ZerosUsed: cfg.Observe.ZerosUsed}
+	logs.ConfigureWrites(cfg.NoSync, costs)
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, logs: logs,
 		acceptedEntries: make(chan struct{}, maxAcceptedEntries),
@@ -119,10 +118,11 @@ func (n *Node) openAll() error {
 	if err != nil {
 		return err
 	}
-	if n.commitMark, err = openCommitMark(filepath.Join(n.cfg.Dir, commitMarkName)); err != nil {
+	if n.commitMark, err = raftlog.OpenCommitMark(n.cfg.Dir); err != nil {
 		return err
 	}
-	n.transport = newTransport(n.cfg.Transport, raft.ServerAddress(serverID(n.cfg.MemberID)), n.diskStalled, n.isFollower, snaps.index.Load, n.logs.checkReadable, n.log)
+	n.transport = newTransport(n.cfg.Transport, raft.ServerAddress(serverID(n.cfg.MemberID)), n.diskStalled,
+		n.isFollower, snaps.index.Load, n.logs.CheckReadable, n.log)
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, snaps: snaps, due: make(chan struct{}, 1)}
 	n.proposer = newProposer(n.cfg.MemberID, n.cfg.MaxRequestBytes, n.cfg.ProposeTimeout)
@@ -138,12 +138,11 @@ func (n *Node) openAll() error {
 	if n.cfg.OnEffects != nil {
 		n.cfg.OnEffects(txn.Effects{Leases: leaseChanges(nil, state.Leases())})
 	}
-	n.logs.beforeStoring = n.sendWhileStoring
-	n.logs.afterStoring = n.afterStoring
-	n.logs.observe = n.cfg.Observe.Sync
-	n.logs.onBroken = n.cfg.OnBroken
-	n.logs.neededAbove = n.transport.neededAbove
-	if !n.logs.unsynced.Load() { // entries that a power cut could still remove must not get into the database
+	n.logs.Hooks = raftlog.Hooks{
+		BeforeStoring: n.sendWhileStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
+		OnBroken: n.cfg.OnBroken, NeededAbove: n.transport.neededAbove,
+	}
+	if !n.logs.Unsynced() { // entries that a power cut could still remove must not get into the database
 		if err := n.trimmer.trimAtStart(); err != nil {
 			n.log.Warn("the log could not be trimmed at the start; trying again when it has grown", "error", err)
 		}
@@ -155,7 +154,7 @@ func (n *Node) openAll() error {
 	if err != nil {
 		n.proposer.close()
 		n.transport.close()
-		return errors.Join(err, n.commitMark.close())
+		return errors.Join(err, n.commitMark.Close())
 	}
 	return nil
 }
@@ -173,15 +172,14 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	conf.MaxAppendEntries = maxAppendEntries
 	conf.NoSnapshotRestoreOnStart = true // SQLite has the state
 	conf.SnapshotThreshold = n.cfg.SnapshotEntries
-	conf.TrailingLogs = 1         // logStore decides by bytes how many entries stay
+	conf.TrailingLogs = 1         // the log decides by bytes how many entries stay
 	conf.ShutdownOnRemove = false // the caller of Open stops the node, and logs the reason
 	conf.NotifyCh = leader
 	conf.BatchApplyCh = true // commands can be proposed while the log is written
 	conf.Logger = NewRaftLogger(n.log)
 	conf.NoLegacyTelemetry = true
 
-	stable := &stableStore{StableStore: n.logs, ctx: n.ctx, log: n.log, diskError: &n.diskError}
-	logs := &logView{logStore: n.logs, snaps: snaps, diskError: &n.diskError, onBroken: n.cfg.OnBroken}
+	logs, stable := n.logs.View(snaps.index.Load), n.logs.Stable(n.ctx, n.log)
 	if len(n.cfg.Bootstrap) > 0 && last == 0 {
 		err := raft.BootstrapCluster(conf, n.logs, n.logs, snaps, n.transport, configuration(n.cfg.Bootstrap))
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
@@ -189,7 +187,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 		}
 	}
 	var err error
-	if n.logs.unsynced.Load() {
+	if n.logs.Unsynced() {
 		err = n.startUnsynced(conf, logs, stable, snaps)
 	} else {
 		n.raft, err = raft.NewRaft(conf, n.fsm, logs, stable, snaps, n.witness)
@@ -213,7 +211,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go(n.elector.watchLeaderContact)
 	n.wg.Go((&v2Expirer{node: n}).run)
 	n.wg.Go(n.witness.copier.run)
-	if n.soleVoter() && !n.logs.unsynced.Load() {
+	if n.soleVoter() && !n.logs.Unsynced() {
 		n.transport.startElection(conf.LocalID)
 	}
 	return nil
@@ -221,7 +219,10 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 
 // afterStoring runs on raft's main goroutine after each write of the log. It proposes the next
 // entry, counts slow writes, and requests a trim if the log has grown.
-func (n *Node) afterStoring(took time.Duration) {
+func (n *Node) afterStoring(took time.Duration, bytes int) {
+	if n.cfg.Observe.Sync != nil {
+		n.cfg.Observe.Sync(took, bytes)
+	}
 	n.proposer.send()
 	n.elector.noteWrite(took)
 	n.trimmer.noteWrite()
@@ -249,7 +250,7 @@ func (n *Node) Close() error {
 		n.proposer.close()
 		n.transport.close()
 		n.wg.Wait()
-		n.closeErr = errors.Join(err, n.commitMark.close(), n.logs.Close())
+		n.closeErr = errors.Join(err, n.commitMark.Close(), n.logs.Close())
 	})
 	return n.closeErr
 }

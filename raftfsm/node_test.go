@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"limpet/sqlstore"
 	"limpet/testtime"
@@ -162,5 +166,55 @@ func TestWithoutALeader(t *testing.T) {
 	}
 	if m.Leader() != 0 || m.Leading() || m.ReadsLocally() {
 		t.Errorf("leader %x, leading %v, reads locally %v; want none", m.Leader(), m.Leading(), m.ReadsLocally())
+	}
+}
+
+// TestKilledAndAlone checks a member that was killed before its database was ever written, and that
+// starts alone. It must answer reads with everything up to the index that it knows to be committed,
+// and nothing above.
+func TestKilledAndAlone(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	old := c.leader()
+	var others []uint64
+	for id, p := range c.members {
+		if p.put(fmt.Sprint("by", id), "kept"); id != old.id {
+			others = append(others, id)
+		}
+	}
+	testtime.Until(t, "all to be applied", func() bool { s := old.Status(); return s.Applied == s.LastIndex })
+	agreed := old.Status().LastIndex
+	c.isolate(others...)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var wg sync.WaitGroup
+	// Owner: this test; ends with cancel.
+	wg.Go(func() { _, _ = old.tryPut(ctx, "alone", "not agreed on") })
+	testtime.Until(t, "the entry to be in the log", func() bool { return old.Status().LastIndex > agreed })
+	want, stored := old.store.Rev(), old.Status().LastIndex
+	kept := copyDir(t, old.dir)
+	cancel()
+	wg.Wait()
+
+	_, network := raft.NewInmemTransport(raft.ServerAddress(serverID(old.id)))
+	for _, damaged := range []bool{false, true} {
+		dir := copyDir(t, kept)
+		if damaged {
+			if err := os.Truncate(filepath.Join(dir, "raft", "committed"), 7); err != nil {
+				t.Fatal(err)
+			}
+			want = 1 // that of an empty store
+		}
+		alone, err := tryStart(t, dir, func(c *Config) { c.MemberID, c.Transport = old.id, network })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := alone.store.Rev(); got != want {
+			t.Errorf("mark damaged %v: revision %d, want %d", damaged, got, want)
+		}
+		if got := alone.Status(); got.LastIndex != stored || got.Applied >= stored {
+			t.Errorf("mark damaged %v: applied up to %d of %d, want less", damaged, got.Applied, got.LastIndex)
+		}
+		alone.stop()
 	}
 }

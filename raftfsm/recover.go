@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/raftlog"
 	"limpet/txn"
 )
 
@@ -25,7 +26,7 @@ type Recovery struct {
 // Recover may be repeated after a crash.
 func Recover(r Recovery) (rev int64, err error) {
 	r.Config = r.withDefaults()
-	logs, err := openLogStore(r.Dir, r.MaxLogBytes/4)
+	logs, err := raftlog.Open(r.Dir, r.MaxLogBytes/4)
 	if err != nil {
 		return 0, err
 	}
@@ -52,7 +53,7 @@ func Recover(r Recovery) (rev int64, err error) {
 
 // startCluster applies the entries that the store does not have. Then it changes the state to that
 // of the new cluster, at the next index.
-func (r *Recovery) startCluster(state *txn.State, logs *logStore, last uint64) error {
+func (r *Recovery) startCluster(state *txn.State, logs *raftlog.Log, last uint64) error {
 	f := &fsm{state: state, store: r.Store, proposer: newProposer(r.MemberID, 0, time.Second), cfg: &r.Config, v2: newV2(state.V2())}
 	for index := r.Store.Applied() + 1; index <= last; index++ {
 		l := new(raft.Log)
@@ -87,16 +88,12 @@ func (r *Recovery) startCluster(state *txn.State, logs *logStore, last uint64) e
 
 // replaceLog makes the log begin after the index of the store. In its configuration, this member is
 // alone.
-func (r *Recovery) replaceLog(snaps *manifestStore, logs *logStore) error {
-	first, err := logs.FirstIndex()
-	if err != nil {
-		return err
-	}
+func (r *Recovery) replaceLog(snaps *manifestStore, logs *raftlog.Log) error {
 	last, err := logs.LastIndex()
 	if err != nil {
 		return err
 	}
-	term, err := logs.termAt(last)
+	term, err := logs.TermAt(last)
 	if err != nil {
 		return err
 	}
@@ -111,8 +108,8 @@ func (r *Recovery) replaceLog(snaps *manifestStore, logs *logStore) error {
 		},
 		Image: index,
 	})
-	if err != nil || last == 0 {
+	if err != nil {
 		return err
 	}
-	return logs.DeleteRange(first, last)
+	return logs.Clear()
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/raftlog"
 	"limpet/txn"
 )
 
@@ -35,12 +36,12 @@ func Restore(r Restoration) (rev int64, err error) {
 		return 0, fmt.Errorf("raftfsm: %s already has a raft log (%w)", r.Dir, errors.Join(err, os.ErrExist))
 	}
 	r.Config = r.withDefaults()
-	logs, err := openLogStore(r.Dir, r.MaxLogBytes/4)
+	logs, err := raftlog.Open(r.Dir, r.MaxLogBytes/4)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	if err := logs.SetUint64([]byte("CurrentTerm"), restoredTerm); err != nil { // raft's keyCurrentTerm
+	if err := logs.SetUint64([]byte(raftlog.KeyTerm), restoredTerm); err != nil {
 		return 0, err
 	}
 	state, err := txn.Load(r.Store)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/raftlog"
 	"limpet/safefile"
 	"limpet/sqlstore"
 )
@@ -67,7 +68,7 @@ type manifest struct {
 type manifestStore struct {
 	dir      string
 	store    *sqlstore.Store
-	logs     *logStore
+	logs     *raftlog.Log
 	mu       sync.Mutex  // held while the manifest is written
 	onBroken func(error) // called when the member must stop; may be nil
 
@@ -217,11 +218,7 @@ func (m *manifestStore) open() error {
 		return err
 	}
 	m.index.Store(man.Index)
-	first, err := m.logs.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := m.logs.LastIndex()
+	first, last, err := m.logs.Span()
 	if err != nil || last == 0 || last >= man.Index {
 		return err
 	}

@@ -25,7 +25,8 @@ func (n *Node) Status() Status {
 	return Status{
 		MemberID: n.cfg.MemberID, Leader: n.Leader(), Term: n.raft.CurrentTerm(),
 		Committed: n.Committed(), Applied: n.cfg.Store.Applied(), Durable: n.cfg.Store.Durable(),
-		LastIndex: max(n.raft.LastIndex(), n.cfg.Store.Applied()), Pending: n.proposer.pendingCount(), LogBytes: n.logs.bytesSinceTrim(), Sync: n.logs.slowWriteTime(),
+		LastIndex: max(n.raft.LastIndex(), n.cfg.Store.Applied()), Pending: n.proposer.pendingCount(),
+		LogBytes: n.logs.BytesSinceTrim(), Sync: n.logs.SlowWriteTime(),
 		State: n.raft.State().String(),
 	}
 }

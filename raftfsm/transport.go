@@ -105,7 +105,7 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *
 		return err
 	}
 	if slices.ContainsFunc(req.Entries, func(e *raft.Log) bool { return e.Term == 0 }) {
-		return errMissingEntry // logView has made it up (see there); such a leader is about to step down
+		return errMissingEntry // raftlog.Log.View has made it up (see there); such a leader is about to step down
 	}
 	// After failed calls, raft pauses for up to ten seconds, even if the member answers again. Here
 	// its calls wait until a heartbeat is answered; heartbeats are sent without such pauses.

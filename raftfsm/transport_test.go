@@ -196,7 +196,7 @@ func TestAppendRefusedInParts(t *testing.T) {
 	<-done
 }
 
-// TestMadeUpEntriesAreNotSent checks that the entries which logView makes up after the end of the
+// TestMadeUpEntriesAreNotSent checks that the entries which raftlog.Log.View makes up after the end of the
 // log are not sent. They would replace those of other members.
 func TestMadeUpEntriesAreNotSent(t *testing.T) {
 	l, k := newManualTransport(t)

@@ -12,15 +12,16 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/raftlog"
 )
 
 // trimmer keeps the log within its bound in bytes.
 type trimmer struct {
 	cfg            *Config
-	logs           *logStore
+	logs           *raftlog.Log
 	snaps          *manifestStore
 	due            chan struct{} // of capacity 1; a value means that the log should be trimmed
-	bytesAtRequest atomic.Int64  // logs.bytesWritten when trimming was last requested
+	bytesAtRequest atomic.Int64  // logs.BytesWritten when trimming was last requested
 }
 
 // trimAtStart writes a manifest for the index that the database has, and trims the log if that is
@@ -35,11 +36,7 @@ func (t *trimmer) trimAtStart() error {
 	if err != nil {
 		return err
 	}
-	first, err := t.logs.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := t.logs.LastIndex()
+	first, last, err := t.logs.Span()
 	if err != nil {
 		return err
 	}
@@ -48,8 +45,8 @@ func (t *trimmer) trimAtStart() error {
 		return nil
 	}
 	meta, size, err := snapshotAt(t.logs, man.SnapshotMeta, from, durable)
-	outgrown := t.logs.bytesSinceTrim() > t.cfg.MaxLogBytes/2
-	if err != nil || size < sampleBytes && !outgrown {
+	outgrown := t.logs.BytesSinceTrim() > t.cfg.MaxLogBytes/2
+	if err != nil || size < raftlog.SampleBytes && !outgrown {
 		return err // reading so little again is as fast as writing the manifest
 	}
 	if err := t.snaps.setManifest(&manifest{SnapshotMeta: meta}); err != nil || !outgrown {
@@ -60,7 +57,7 @@ func (t *trimmer) trimAtStart() error {
 
 // snapshotAt returns the snapshot at index to, which follows meta. size is the number of bytes of
 // the entries between from and to. All of them must be committed.
-func snapshotAt(logs *logStore, meta raft.SnapshotMeta, from, to uint64) (_ raft.SnapshotMeta, size int, _ error) {
+func snapshotAt(logs *raftlog.Log, meta raft.SnapshotMeta, from, to uint64) (_ raft.SnapshotMeta, size int, _ error) {
 	e := new(raft.Log)
 	for index := from; index <= to; index++ {
 		if err := logs.GetLog(index, e); err != nil {
@@ -77,8 +74,8 @@ func snapshotAt(logs *logStore, meta raft.SnapshotMeta, from, to uint64) (_ raft
 
 // noteWrite runs on raft's main goroutine after each write of the log. It requests a trim if the log has grown.
 func (t *trimmer) noteWrite() {
-	written := t.logs.bytesWritten.Load()
-	if t.logs.bytesSinceTrim() > t.cfg.MaxLogBytes/2 && written-t.bytesAtRequest.Load() >= t.cfg.MaxLogBytes/16 {
+	written := t.logs.BytesWritten()
+	if t.logs.BytesSinceTrim() > t.cfg.MaxLogBytes/2 && written-t.bytesAtRequest.Load() >= t.cfg.MaxLogBytes/16 {
 		t.bytesAtRequest.Store(written)
 		wait.Signal(t.due)
 	}

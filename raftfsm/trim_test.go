@@ -3,13 +3,14 @@ package raftfsm
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/raftfsm/internal/raftlog"
 )
 
 // TestLogStaysBoundedInShortLives checks that the log stays within its bound, and nothing is lost,
@@ -23,7 +24,7 @@ func TestLogStaysBoundedInShortLives(t *testing.T) {
 			m.put(fmt.Sprintf("k%d", i), fmt.Sprint(life, value))
 		}
 		m.stop()
-		if size := segments(t, filepath.Join(dir, "raft")) * segmentBytes; size > bound {
+		if size := logFiles(t, dir); size > bound {
 			t.Fatalf("after %d lives of 900 KiB the log has %d bytes, want at most %d", life+1, size, bound)
 		}
 	}
@@ -88,34 +89,6 @@ func bytesRead(t *testing.T) (n int64) {
 	return n
 }
 
-// TestEntriesOfAllSizes checks that entries of all sizes can be read back, from sealed segments and
-// from the one that is written.
-func TestEntriesOfAllSizes(t *testing.T) {
-	dir := t.TempDir()
-	l := openTestLog(t, dir, 1<<20)
-	sizes := []int{0, 1, 7, 8, 500, 64<<10 - 9, 64<<10 - 8, 64 << 10, 1 << 20, 3 << 20, 2 << 20, 5}
-	for i, size := range sizes {
-		if err := l.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogBarrier, Data: []byte(strings.Repeat("d", size))}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	check := func(when string) {
-		t.Helper()
-		for i, size := range sizes {
-			e := new(raft.Log)
-			if err := l.GetLog(uint64(i+1), e); err != nil || e.Index != uint64(i+1) || string(e.Data) != strings.Repeat("d", size) {
-				t.Errorf("%s, entry %d: got index %d with %d bytes, %v; want %d bytes", when, i+1, e.Index, len(e.Data), err, size)
-			}
-		}
-	}
-	check("as written")
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	l = openTestLog(t, dir, 1<<20)
-	check("opened again")
-}
-
 // TestLogIsBounded checks the size of the log's files, and that no entry is removed that SQLite
 // does not have (I3).
 func TestLogIsBounded(t *testing.T) {
@@ -141,7 +114,7 @@ func TestLogIsBounded(t *testing.T) {
 	}
 	// Only whole segments are removed, one is being filled, one is spare, and trimming runs concurrently with
 	// the writes.
-	if limit := int64(bound + 3*segmentBytes); most > limit {
+	if limit := int64(bound + 3*raftlog.SegmentBytes); most > limit {
 		t.Errorf("25 MiB were written, and the log had %d MiB of files, want at most %d", most>>20, limit>>20)
 	}
 	metas, err := (&manifestStore{dir: m.cfg.Dir, store: m.store}).List()

@@ -50,31 +50,25 @@ func (n *Node) startUnsynced(conf *raft.Config, logs raft.LogStore, stable raft.
 	if n.raft, err = raft.NewRaft(&idle, n.fsm, logs, stable, snaps, t); err != nil {
 		return err
 	}
-	n.diskError.note(n.logs.meta.unsynced)
-	n.log.Error("the raft log cannot be written: until it can, this member only serves serializable reads", "error", n.logs.meta.unsynced)
+	n.log.Error("the raft log cannot be written: until it can, this member only serves serializable reads",
+		"error", n.logs.DiskErr())
 	// Owner: Node; ends when Close cancels ctx.
 	n.wg.Go(func() {
-		if n.awaitLogSynced() && n.takePart(conf) {
+		for n.logs.Unsynced() {
+			if !wait.Sleep(n.ctx.Done(), rewriteRetryPause) {
+				return
+			}
+			_ = n.logs.SyncEnd() // the first error was logged
+		}
+		if n.takePart(conf) {
 			t.open(n.ctx.Done())
 		}
 	})
 	return nil
 }
 
-// awaitLogSynced returns true when the end of the log is on disk, or false when the node is closed.
-func (n *Node) awaitLogSynced() bool {
-	for wait.Sleep(n.ctx.Done(), rewriteRetryPause) {
-		if n.logs.meta.rewriteEnd(n.cfg.Dir) == nil {
-			return true
-		}
-	}
-	return false
-}
-
 // takePart makes raft take part in the cluster from now on, with the timeouts of conf.
 func (n *Node) takePart(conf *raft.Config) bool {
-	n.logs.unsynced.Store(false)
-	n.diskError.note(nil)
 	timeouts := n.raft.ReloadableConfig()
 	timeouts.HeartbeatTimeout, timeouts.ElectionTimeout = conf.HeartbeatTimeout, conf.ElectionTimeout
 	if err := n.raft.ReloadConfig(timeouts); err != nil {

@@ -9,12 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/raftlog"
 	"limpet/witness/link"
 )
 
 // witnessLog translates between the log of this member and that of a witness.
 type witnessLog struct {
-	logs  *logStore
+	logs  *raftlog.Log
 	snaps *manifestStore
 }
 
@@ -29,7 +30,7 @@ func (l witnessLog) newestSnapshot() (raft.SnapshotMeta, error) {
 
 // positionAt returns the position of an entry in the log, or of the snapshot.
 func (l witnessLog) positionAt(index uint64) (link.Position, error) {
-	term, err := l.logs.termAt(index)
+	term, err := l.logs.TermAt(index)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		if snapshot, _ := l.newestSnapshot(); snapshot.Index == index {
 			term, err = snapshot.Term, nil
@@ -38,7 +39,7 @@ func (l witnessLog) positionAt(index uint64) (link.Position, error) {
 	return link.Position{Index: index, Term: term}, err
 }
 
-// lastPosition returns the real end of the log, which raft may not know (see logView).
+// lastPosition returns the real end of the log, which raft may not know (see raftlog.Log.View).
 func (l witnessLog) lastPosition() (link.Position, error) {
 	last, err := l.logs.LastIndex()
 	if err != nil {

@@ -22,12 +22,12 @@ type brokenBuild struct {
 var brokenBuilds = []brokenBuild{
 	{
 		name: "answer before the sync",
-		file: "raftfsm/walfs.go",
-		line: "	err := fdatasync(f.File)\n",
+		file: "raftfsm/internal/raftlog/walfs.go",
+		line: "	err := Fdatasync(f.File)\n",
 		broken: `	var err error
 	go func() {
 		unix.Nanosleep(&unix.Timespec{Nsec: 200e6}, nil)
-		fdatasync(f.File)
+		Fdatasync(f.File)
 	}()
 `,
 		faults: "cut the power",

@@ -1,4 +1,4 @@
-package raftfsm
+package raftlog
 
 import (
 	"errors"
@@ -6,19 +6,21 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/sim"
 	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/entry/entrytest"
 )
 
 // testLog is a log with entries of 8 KiB. 32 of them make a sample.
 type testLog struct {
-	*logStore
+	*Log
 	t *testing.T
 }
 
@@ -26,7 +28,7 @@ const entriesPerSample = 33 // 32 entries and their overhead pass 256 KiB, the s
 
 func openTestLog(t *testing.T, dir string, keep int64) testLog {
 	t.Helper()
-	l, err := openLogStore(dir, keep)
+	l, err := Open(dir, keep)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,11 +52,7 @@ func (l testLog) append(from, to uint64) {
 
 func (l testLog) span() (first, last uint64) {
 	l.t.Helper()
-	first, err := l.FirstIndex()
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	last, err = l.LastIndex()
+	first, last, err := l.Span()
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -79,7 +77,7 @@ func (l testLog) deleteRange(from, to uint64) {
 // to remove more.
 func TestTrimKeepsBytes(t *testing.T) {
 	const keep = 1 << 20
-	l := openTestLog(t, t.TempDir(), keep)
+	l := openTestLog(t, sim.TempDir(t), keep)
 	l.append(1, 400) // 3.2 MiB
 	l.deleteRange(1, 399)
 	first, last := l.span()
@@ -87,10 +85,10 @@ func TestTrimKeepsBytes(t *testing.T) {
 		t.Errorf("the last entry: got %d, want 400", last)
 	}
 	left := int64(last-first+1) * (8<<10 + 64)
-	if left < keep || left > keep+2*sampleBytes {
+	if left < keep || left > keep+2*SampleBytes {
 		t.Errorf("entries %d to %d are left, %d bytes; want %d and at most two samples more", first, last, left, keep)
 	}
-	if size := l.bytesSinceTrim(); size < left-2*sampleBytes || size > left+2*sampleBytes {
+	if size := l.BytesSinceTrim(); size < left-2*SampleBytes || size > left+2*SampleBytes {
 		t.Errorf("size after the trim: got %d, with %d bytes left", size, left)
 	}
 	for i := first; i <= last; i++ {
@@ -107,7 +105,7 @@ func TestTrimKeepsBytes(t *testing.T) {
 // TestTrimNoMoreThanAsked checks that no more entries are removed than raft has requested, on which
 // I3 depends.
 func TestTrimNoMoreThanAsked(t *testing.T) {
-	l := openTestLog(t, t.TempDir(), sampleBytes)
+	l := openTestLog(t, sim.TempDir(t), SampleBytes)
 	l.append(1, 400)
 	l.deleteRange(1, 10)
 	l.wantSpan("trimmed to 10", 11, 400)
@@ -116,7 +114,7 @@ func TestTrimNoMoreThanAsked(t *testing.T) {
 }
 
 func TestTrimOfAShortLog(t *testing.T) {
-	l := openTestLog(t, t.TempDir(), 1<<20)
+	l := openTestLog(t, sim.TempDir(t), 1<<20)
 	l.append(1, entriesPerSample)
 	l.deleteRange(1, entriesPerSample-1)
 	first, _ := l.span()
@@ -128,7 +126,7 @@ func TestTrimOfAShortLog(t *testing.T) {
 // TestTailIsCutExactly checks that the end of the log, or all of it, is removed exactly as
 // requested, and that the log can be written afterwards.
 func TestTailIsCutExactly(t *testing.T) {
-	l := openTestLog(t, t.TempDir(), 1<<20)
+	l := openTestLog(t, sim.TempDir(t), 1<<20)
 	l.append(1, 100)
 	l.deleteRange(90, 100)
 	l.wantSpan("tail cut", 1, 89)
@@ -147,7 +145,7 @@ func TestTailIsCutExactly(t *testing.T) {
 // TestLogFolderStaysBounded checks the size on disk of a log to which many times its bound is
 // written.
 func TestLogFolderStaysBounded(t *testing.T) {
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	const keep = 2 << 20
 	l := openTestLog(t, dir, keep)
 	from := uint64(1)
@@ -173,7 +171,7 @@ func segments(t *testing.T, dir string) int {
 }
 
 func TestLogReopened(t *testing.T) {
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	l := openTestLog(t, dir, 1<<20)
 	l.append(1, 100)
 	if err := l.Set([]byte("vote"), []byte("me")); err != nil {
@@ -193,7 +191,7 @@ func TestLogReopened(t *testing.T) {
 	if got, err := again.Get([]byte("vote")); err != nil || string(got) != "me" {
 		t.Errorf("the vote: got %q, %v, want me", got, err)
 	}
-	if size, files := again.bytesSinceTrim(), int64(segments(t, dir))*segmentBytes; size > files {
+	if size, files := again.BytesSinceTrim(), int64(segments(t, dir))*SegmentBytes; size > files {
 		t.Errorf("size after reopening: got %d, want at most the files' %d", size, files)
 	}
 	again.append(101, 700)
@@ -210,12 +208,12 @@ func TestLogReopened(t *testing.T) {
 	}
 }
 
-// TestAfterStoring checks that afterStoring is called once for each write, when the entries are in
+// TestAfterStoring checks that AfterStoring is called once for each write, when the entries are in
 // the log.
 func TestAfterStoring(t *testing.T) {
-	l := openTestLog(t, t.TempDir(), 1<<20)
+	l := openTestLog(t, sim.TempDir(t), 1<<20)
 	var heard []string
-	l.afterStoring = func(time.Duration) {
+	l.Hooks.AfterStoring = func(time.Duration, int) {
 		last, err := l.LastIndex()
 		heard = append(heard, fmt.Sprintf("stored %d %v", last, err))
 	}
@@ -238,8 +236,8 @@ func TestAfterStoring(t *testing.T) {
 // TestDamagedEntryIsNotStored checks that a damaged entry is not stored, so that it cannot reach
 // other members.
 func TestDamagedEntryIsNotStored(t *testing.T) {
-	l := openTestLog(t, t.TempDir(), 1<<20)
-	data := encode(t, entry.Head{Member: 1, Batch: 1, Time: 1}, &pb.PutRequest{Key: []byte("k")})
+	l := openTestLog(t, sim.TempDir(t), 1<<20)
+	data := entrytest.Encode(t, entry.Head{Member: 1, Batch: 1, Time: 1}, &pb.PutRequest{Key: []byte("k")})
 	data[len(data)-6] ^= 1
 	err := l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: data})
 	if !errors.Is(err, entry.ErrMalformed) {
@@ -250,14 +248,64 @@ func TestDamagedEntryIsNotStored(t *testing.T) {
 // TestNewerEntryIsNotStored checks that a member stops before it stores an entry that it cannot
 // read.
 func TestNewerEntryIsNotStored(t *testing.T) {
-	l := openTestLog(t, t.TempDir(), 1<<20)
+	l := openTestLog(t, sim.TempDir(t), 1<<20)
 	var broken error
-	l.onBroken = func(err error) { broken = err }
-	data := encode(t, entry.Head{Member: 1, Batch: 1, Time: 1}, &pb.PutRequest{Key: []byte("k")})
+	l.Hooks.OnBroken = func(err error) { broken = err }
+	data := entrytest.Encode(t, entry.Head{Member: 1, Batch: 1, Time: 1}, &pb.PutRequest{Key: []byte("k")})
 	entrytest.ActAsOlderLimpet(t)
 	err := l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: data})
 	if !errors.Is(err, entry.ErrNewerFormat) || !errors.Is(broken, entry.ErrNewerFormat) {
 		t.Errorf("StoreLog of a newer entry: %v, reported was %v, want errNewer for both", err, broken)
 	}
 	l.wantSpan("after the newer entry", 0, 0)
+}
+
+// TestEntriesOfAllSizes checks that entries of all sizes can be read back, from sealed segments and
+// from the one that is written.
+func TestEntriesOfAllSizes(t *testing.T) {
+	dir := sim.TempDir(t)
+	l := openTestLog(t, dir, 1<<20)
+	sizes := []int{0, 1, 7, 8, 500, 64<<10 - 9, 64<<10 - 8, 64 << 10, 1 << 20, 3 << 20, 2 << 20, 5}
+	for i, size := range sizes {
+		if err := l.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogBarrier, Data: []byte(strings.Repeat("d", size))}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check := func(when string) {
+		t.Helper()
+		for i, size := range sizes {
+			e := new(raft.Log)
+			if err := l.GetLog(uint64(i+1), e); err != nil || e.Index != uint64(i+1) || string(e.Data) != strings.Repeat("d", size) {
+				t.Errorf("%s, entry %d: got index %d with %d bytes, %v; want %d bytes", when, i+1, e.Index, len(e.Data), err, size)
+			}
+		}
+	}
+	check("as written")
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	l = openTestLog(t, dir, 1<<20)
+	check("opened again")
+}
+
+// TestEntriesAreSentBeforeStoring checks that BeforeStoring is called before the entries are in the
+// log.
+func TestEntriesAreSentBeforeStoring(t *testing.T) {
+	l := openTestLog(t, sim.TempDir(t), 1<<20)
+	var heard []uint64
+	l.Hooks.BeforeStoring = func(logs []*raft.Log) {
+		last, err := l.LastIndex()
+		if err != nil || last >= logs[0].Index {
+			t.Errorf("called with entry %d when the log ended at %d (%v)", logs[0].Index, last, err)
+		}
+		heard = append(heard, logs[0].Index)
+	}
+	for i := uint64(1); i <= 3; i++ {
+		if err := l.StoreLog(smallEntry(i)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(heard) != 3 {
+		t.Errorf("called with entries %v, want all three", heard)
+	}
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package raftlog
 
 import (
 	"bytes"
@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/sim"
 )
 
 // TestRecentEntriesFollowTheLog checks that the entries in memory are those on disk, while entries
 // are appended and the end of the log is replaced.
 func TestRecentEntriesFollowTheLog(t *testing.T) {
-	logs, err := openLogStore(t.TempDir(), 0)
+	logs, err := Open(sim.TempDir(t), 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package raftfsm
+package raftlog
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // raft's keys in the stable store.
 const (
-	keyTerm     = "CurrentTerm"
+	KeyTerm     = "CurrentTerm"
 	keyVoteTerm = "LastVoteTerm"
 	keyVote     = "LastVoteCand"
 )
@@ -34,6 +34,11 @@ type stableStore struct {
 	unwrittenVote []byte // the candidate of that vote while it may not be on disk; else nil
 }
 
+// Stable returns the store for raft's term and vote. When ctx ends, so does the wait for a disk that fails.
+func (l *Log) Stable(ctx context.Context, log *slog.Logger) raft.StableStore {
+	return &stableStore{StableStore: l, ctx: ctx, log: log, diskError: &l.diskError}
+}
+
 // SetUint64 implements raft.StableStore. raft panics if its term cannot be written. So SetUint64
 // returns only when the term is on disk, however long that takes. Meanwhile raft does nothing, and
 // the member serves the data that it has.
@@ -42,7 +47,7 @@ func (s *stableStore) SetUint64(key []byte, value uint64) error {
 	case keyVoteTerm:
 		s.voteTerm = value // raft calls Set next, which writes the term and the candidate
 		return nil
-	case keyTerm:
+	case KeyTerm:
 		s.writeTerm(value)
 		return nil
 	}
@@ -52,7 +57,7 @@ func (s *stableStore) SetUint64(key []byte, value uint64) error {
 // writeTerm writes the term, and tries again until that succeeds or the node is closed.
 func (s *stableStore) writeTerm(term uint64) {
 	for tries := 1; ; tries++ {
-		err := s.StableStore.SetUint64([]byte(keyTerm), term)
+		err := s.StableStore.SetUint64([]byte(KeyTerm), term)
 		s.diskError.note(err)
 		switch {
 		case err == nil && tries == 1:

@@ -149,18 +149,3 @@ func TestLogCutBehindRaft(t *testing.T) {
 	}
 	testtime.Until(t, "the entries to be applied", func() bool { return f.store.Applied() == 7 })
 }
-
-// TestNoGapInTheLog checks that raft cannot write entries after a gap. The missing ones would be
-// lost.
-func TestNoGapInTheLog(t *testing.T) {
-	t.Parallel()
-	f := newFollower(t)
-	var broken error
-	v := &logView{logStore: f.logs, snaps: f.fsm.snaps, diskError: new(diskError), onBroken: func(err error) { broken = err }}
-	if err := v.StoreLogs(puts(t, 2, 3, 4, "v")); err == nil || broken == nil {
-		t.Errorf("entry 3 after entry 1: %v, reported %v; want an error", err, broken)
-	}
-	if err := v.StoreLogs(puts(t, 2, 2, 4, "v")); err != nil {
-		t.Errorf("entry 2 after entry 1: %v", err)
-	}
-}

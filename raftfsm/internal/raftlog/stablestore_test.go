@@ -1,10 +1,9 @@
-package raftfsm
+package raftlog
 
 import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -50,7 +49,7 @@ func TestTermWaitsForTheDisk(t *testing.T) {
 	under, s := newStable(t.Context(), 0)
 	written := make(chan error, 1)
 	// Owner: the test, which waits for written.
-	go func() { written <- s.SetUint64([]byte(keyTerm), 7) }()
+	go func() { written <- s.SetUint64([]byte(KeyTerm), 7) }()
 	testtime.Until(t, "the fault to be known", func() bool { return errors.Is(s.diskError.err(), syscall.EROFS) })
 	select {
 	case err := <-written:
@@ -61,7 +60,7 @@ func TestTermWaitsForTheDisk(t *testing.T) {
 	if err := <-written; err != nil || s.diskError.err() != nil {
 		t.Errorf("with a disk that works again: %v, fault %v; want none", err, s.diskError.err())
 	}
-	if got, err := s.GetUint64([]byte(keyTerm)); got != 7 || err != nil {
+	if got, err := s.GetUint64([]byte(KeyTerm)); got != 7 || err != nil {
 		t.Errorf("the term is %d, %v; want 7", got, err)
 	}
 }
@@ -75,7 +74,7 @@ func TestTermNotWrittenAtTheEnd(t *testing.T) {
 	// Owner: the test, which waits for ended.
 	go func() {
 		defer close(ended)
-		_ = s.SetUint64([]byte(keyTerm), 7)
+		_ = s.SetUint64([]byte(KeyTerm), 7)
 		returned = true
 	}()
 	testtime.Until(t, "the fault to be known", func() bool { return s.diskError.err() != nil })
@@ -136,89 +135,5 @@ func TestNoVoteBeforeItIsWritten(t *testing.T) {
 		if left := under.writesLeft.Load(); term != 6 || err != nil || left != 0 {
 			t.Errorf("with a disk that works again: term %d, %v, %d writes missing; want 6 and none", term, err, left)
 		}
-	}
-}
-
-// TestServesWhileTheDiskFails checks a member whose disk refuses the term of a new leader. It must
-// answer serializable reads, refuse everything else with the reason, and follow the leader when the
-// disk works.
-func TestServesWhileTheDiskFails(t *testing.T) {
-	t.Parallel()
-	f := newFollower(t)
-	f.append(2, entryPosition{1, 1}, 2, puts(t, 2, 2, 2, "before")...)
-	testtime.Until(t, "the first entry to be applied", func() bool { return f.value("2") == "before" })
-	away := f.cfg.Dir + ".away"
-	meta := &f.logs.meta.stableFile
-	meta.mu.Lock()
-	meta.maybeUnsynced = true // a write has failed, and the next ones will
-	err := os.Rename(f.cfg.Dir, away)
-	meta.mu.Unlock()
-	if err != nil {
-		t.Fatal(err)
-	}
-	answered := make(chan *raft.AppendEntriesResponse, 1)
-	next := puts(t, 3, 3, 3, "after")
-	// Owner: the test, which waits for answered.
-	go func() { answered <- f.append(3, entryPosition{2, 2}, 3, next...) }()
-	testtime.Until(t, "the fault to be known", func() bool { return f.DiskErr() != nil })
-	if got := f.value("2"); got != "before" {
-		t.Errorf("a read without the cluster: got %q, want before", got)
-	}
-	if _, err := f.tryPut(t.Context(), "k", "v"); !errors.Is(err, ErrLogFailed) || !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a write: got %v, want ErrLogFailed with the disk's words", err)
-	}
-	if err := f.ReadIndex(t.Context()); !errors.Is(err, ErrLogFailed) {
-		t.Errorf("a read of what is agreed on: got %v, want ErrLogFailed", err)
-	}
-	select {
-	case resp := <-answered:
-		t.Fatalf("the new leader has the answer %+v before the term is written", resp)
-	default:
-	}
-	if err := os.Rename(away, f.cfg.Dir); err != nil {
-		t.Fatal(err)
-	}
-	if resp := <-answered; !resp.Success || resp.Term != 3 {
-		t.Errorf("with a disk that works again: got %+v, want success in term 3", resp)
-	}
-	testtime.Until(t, "the entry to be applied", func() bool { return f.value("3") == "after" })
-	if err := f.DiskErr(); err != nil {
-		t.Errorf("with a disk that works again: %v", err)
-	}
-}
-
-// TestNoCampaignWhileTheDiskFails checks that a member whose disk fails does not start an election,
-// neither now nor when the disk works again.
-func TestNoCampaignWhileTheDiskFails(t *testing.T) {
-	t.Parallel()
-	f := newFollower(t)
-	f.append(2, entryPosition{1, 1}, 1)
-	f.diskError.note(syscall.EIO)
-	f.Campaign(2)
-	if resp := f.append(2, entryPosition{1, 1}, 1); !resp.Success || resp.Term != 2 {
-		t.Errorf("the leader gets %+v, want success in term 2", resp)
-	}
-}
-
-// TestStopWhileTheDiskFails checks that a member whose disk fails can be closed.
-func TestStopWhileTheDiskFails(t *testing.T) {
-	t.Parallel()
-	f := newFollower(t)
-	away := f.cfg.Dir + ".away"
-	meta := &f.logs.meta.stableFile
-	meta.mu.Lock()
-	meta.maybeUnsynced = true
-	err := os.Rename(f.cfg.Dir, away)
-	meta.mu.Unlock()
-	if err != nil {
-		t.Fatal(err)
-	}
-	answered := make(chan *raft.AppendEntriesResponse, 1)
-	// Owner: the test, which waits for answered.
-	go func() { answered <- f.append(3, entryPosition{1, 1}, 1) }()
-	testtime.Until(t, "the fault to be known", func() bool { return f.DiskErr() != nil })
-	f.stop()
-	if resp := <-answered; resp.Success || resp.Term == 3 {
-		t.Errorf("got %+v, want no success in a term that is not written", resp)
 	}
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package raftlog
 
 import (
 	"errors"
@@ -7,25 +7,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// logView is the log as raft sees it. raft remembers where its log ends, and corrects this only
+// view is the log as raft sees it. raft remembers where its log ends, and corrects this only
 // when it stores entries. The remembered end is wrong after an image has replaced the log, and
 // after raft has removed entries but could not write the new ones because the disk failed. Then
 // raft asks for entries that do not exist.
-type logView struct {
-	*logStore
-	snaps     *manifestStore
-	diskError *diskError
-	onBroken  func(error) // may be nil
+type view struct {
+	*Log
+	snapshotIndex func() uint64
 }
+
+// View returns the log as raft must see it. snapshotIndex returns the index of the newest snapshot.
+func (l *Log) View(snapshotIndex func() uint64) raft.LogStore { return &view{l, snapshotIndex} }
 
 // GetLog implements raft.LogStore. After the end of the log it returns an entry of term 0. This
 // differs from every entry of a leader, so raft replaces it. If it returned an error, raft would
 // refuse the leader's entries for ever.
-func (v *logView) GetLog(index uint64, e *raft.Log) error {
+func (v *view) GetLog(index uint64, e *raft.Log) error {
 	if v.recent.get(index, e) {
 		return nil
 	}
-	err := v.logStore.GetLog(index, e)
+	err := v.Log.GetLog(index, e)
 	if !errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
@@ -39,25 +40,25 @@ func (v *logView) GetLog(index uint64, e *raft.Log) error {
 // StoreLogs implements raft.LogStore. It returns an error if there would be a gap, which raft-wal
 // allows in an empty log. raft learns the real end of its log only at a new start, so the member
 // must stop.
-func (v *logView) StoreLogs(logs []*raft.Log) error {
+func (v *view) StoreLogs(logs []*raft.Log) error {
 	end, err := v.end()
 	if err != nil {
 		return err
 	}
 	if first := logs[0].Index; first > end+1 {
 		err := fmt.Errorf("raft writes index %d next, but the log ends at index %d: restart the member", first, end)
-		if v.onBroken != nil {
-			v.onBroken(err)
+		if v.Hooks.OnBroken != nil {
+			v.Hooks.OnBroken(err)
 		}
 		return err
 	}
-	err = v.logStore.StoreLogs(logs)
+	err = v.Log.StoreLogs(logs)
 	v.diskError.note(err)
 	return err
 }
 
 // end returns the last index of the log, or of the snapshot if that is newer.
-func (v *logView) end() (uint64, error) {
+func (v *view) end() (uint64, error) {
 	last, err := v.LastIndex()
-	return max(last, v.snaps.index.Load()), err
+	return max(last, v.snapshotIndex()), err
 }

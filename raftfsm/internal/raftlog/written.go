@@ -1,7 +1,15 @@
-package raftfsm
+package raftlog
 
 // blockBytes is the least that common file systems write.
 const blockBytes = 4 << 10
+
+// Observer receives what a write to the log costs: its whole blocks, and the zeros that it replaces.
+type Observer struct{ LogWritten, ZerosUsed func(bytes, syncs int64) }
+
+// ConfigureWrites must be called before the first write. With noSync, segments are not synced.
+func (l *Log) ConfigureWrites(noSync bool, observe Observer) {
+	l.vfs.noSync, l.vfs.observe = noSync, observe
+}
 
 // WriteAt implements io.WriterAt. raft-wal writes each batch of entries with one call, and then syncs.
 func (f *walFile) WriteAt(p []byte, offset int64) (int, error) {

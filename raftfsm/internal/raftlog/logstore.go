@@ -1,4 +1,4 @@
-package raftfsm
+package raftlog
 
 import (
 	"errors"
@@ -17,12 +17,12 @@ import (
 	"limpet/raftfsm/internal/entry"
 )
 
-// segmentBytes is the size of a log segment. It is small, so that trimming soon frees space, but
+// SegmentBytes is the size of a log segment. It is small, so that trimming soon frees space, but
 // large enough that new segments are rare.
-const segmentBytes = 4 << 20
+const SegmentBytes = 4 << 20
 
-// sampleBytes is how many bytes of the log lie between two samples.
-const sampleBytes = 256 << 10
+// SampleBytes is how many bytes of the log lie between two samples.
+const SampleBytes = 256 << 10
 
 // writeTimesKept is the number of writes whose durations are remembered.
 const writeTimesKept = 128
@@ -31,25 +31,22 @@ const writeTimesKept = 128
 // keepBytes. If the log grows beyond that, the member needs another database.
 const maxKeepFactor = 16
 
-// logStore is raft-wal with three additions: it knows the size of the log in bytes, which the bound
+// Log is raft-wal with three additions: it knows the size of the log in bytes, which the bound
 // needs; it calls functions before and after each write; and it measures the writes.
-type logStore struct {
+type Log struct {
 	*wal.WAL
+	Hooks Hooks // set before entries are written
+
 	vfs    *walFS
 	filer  *segmentFiler
 	meta   *metaStore
-	recent recentEntries // for logView
+	dir    string
+	recent recentEntries // for view
 	// A power cut could still remove the end of the log that was read at the start.
-	unsynced      atomic.Bool
-	keepBytes     int64             // bytes that stay after a trim, for members that are behind
-	beforeStoring func([]*raft.Log) // called with entries before they are written; may be nil
-	beforeWrite   func() error      // see Config; may be nil
-	afterStoring  func(took time.Duration)
-	onBroken      func(error)
-	observe       func(took time.Duration, bytes int)
-	// Returns the index above which a member needs the log; may be nil.
-	neededAbove func() (index uint64, ok bool)
-	writeStart  atomic.Int64 // start of the current write in Unix nanoseconds; 0 if there is none
+	unsynced   atomic.Bool
+	diskError  diskError
+	keepBytes  int64        // bytes that stay after a trim, for members that are behind
+	writeStart atomic.Int64 // start of the current write in Unix nanoseconds; 0 if there is none
 
 	bytesWritten atomic.Int64 // bytes of all entries ever written; the samples refer to it
 	bytesAtTrim  atomic.Int64 // bytesWritten at the first entry that the newest trim has left
@@ -61,38 +58,47 @@ type logStore struct {
 	samples []sample   // sorted
 }
 
+// Hooks has the functions that a Log calls, on the goroutine that writes or trims. Any of them may be nil.
+type Hooks struct {
+	BeforeStoring func([]*raft.Log)                   // gets entries before they are written
+	BeforeWrite   func() error                        // counts as part of the write, which fails with its error
+	AfterStoring  func(took time.Duration, bytes int) // entries were written and synced
+	OnBroken      func(error)                         // the member cannot go on
+	NeededAbove   func() (index uint64, ok bool)      // returns the index above which a member needs the log
+}
+
 // sample says that bytesWritten was bytes after entry index was written.
 type sample struct {
 	index uint64
 	bytes int64
 }
 
-// openLogStore opens the log in dir. It returns an error unless all of the log is on disk.
-func openLogStore(dir string, keep int64) (*logStore, error) {
-	l, err := openUnsynced(dir, keep)
+// Open opens the log in dir. It returns an error unless all of the log is on disk.
+func Open(dir string, keep int64) (*Log, error) {
+	l, err := OpenUnsynced(dir, keep)
 	if err == nil && l.unsynced.Load() {
 		return nil, errors.Join(l.meta.unsynced, l.Close())
 	}
 	return l, err
 }
 
-// openUnsynced opens the log in dir. While unsynced is set, the member must not confirm any entry
-// of the log to other members.
-func openUnsynced(dir string, keep int64) (*logStore, error) {
+// OpenUnsynced opens the log in dir, of which keep bytes stay after a trim. While Unsynced returns true, the member
+// must not confirm any entry of the log to other members.
+func OpenUnsynced(dir string, keep int64) (*Log, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	if err := checkMetaFile(dir); err != nil {
 		return nil, err
 	}
-	vfs := newWALFS(dir, segmentBytes)
+	vfs := newWALFS(dir, SegmentBytes)
 	meta, filer := &metaStore{vfs: vfs}, newSegmentFiler(dir, vfs)
-	w, err := wal.Open(dir, wal.WithSegmentSize(segmentBytes), wal.WithSegmentFiler(filer), wal.WithMetaStore(meta))
+	w, err := wal.Open(dir, wal.WithSegmentSize(SegmentBytes), wal.WithSegmentFiler(filer), wal.WithMetaStore(meta))
 	if err != nil {
 		vfs.close()
 		return nil, fmt.Errorf("open the log in %s: %w", dir, err)
 	}
-	l := &logStore{WAL: w, vfs: vfs, filer: filer, meta: meta, keepBytes: keep}
+	l := &Log{WAL: w, vfs: vfs, filer: filer, meta: meta, dir: dir, keepBytes: keep}
 	l.unsynced.Store(meta.unsynced != nil)
 	first, err := w.FirstIndex()
 	if err != nil {
@@ -102,6 +108,24 @@ func openUnsynced(dir string, keep int64) (*logStore, error) {
 		l.sampleSegments(dir, first)
 	}
 	return l, nil
+}
+
+// Unsynced reports whether a power cut could still remove the end of the log that was read at the start.
+func (l *Log) Unsynced() bool { return l.unsynced.Load() }
+
+// SyncEnd tries again to write that end to the disk. After a success, Unsynced returns false.
+func (l *Log) SyncEnd() error {
+	err := l.meta.rewriteEnd(l.dir)
+	l.unsynced.Store(err != nil)
+	return err
+}
+
+// DiskErr returns why the log is unsynced, or else the error of raft's newest write.
+func (l *Log) DiskErr() error {
+	if l.Unsynced() {
+		return l.meta.unsynced
+	}
+	return l.diskError.err()
 }
 
 // checkMetaFile returns an error if there are segments, but not the file that lists them. raft-wal
@@ -120,27 +144,23 @@ func checkMetaFile(dir string) error {
 
 // sampleSegments creates the samples after a start. A segment's file name has the index of its
 // first entry, and its size bounds the bytes.
-func (l *logStore) sampleSegments(dir string, first uint64) {
+func (l *Log) sampleSegments(dir string, first uint64) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*.wal")) // Glob fails only if the pattern is wrong
 	slices.Sort(files)
 	for i, f := range files {
 		var base, id uint64
 		if n, _ := fmt.Sscanf(filepath.Base(f), "%020d-%016x.wal", &base, &id); n == 2 {
-			l.samples = append(l.samples, sample{max(base, first), int64(i) * segmentBytes})
+			l.samples = append(l.samples, sample{max(base, first), int64(i) * SegmentBytes})
 		}
 	}
-	l.bytesWritten.Store(int64(len(files)) * segmentBytes)
+	l.bytesWritten.Store(int64(len(files)) * SegmentBytes)
 }
 
-// checkReadable returns an error if this program does not know the format of an entry above
+// CheckReadable returns an error if this program does not know the format of an entry above
 // applied, or of the newest entry with commands. A newer limpet has written it; this program could
 // not apply it, and must not change the member's data.
-func (l *logStore) checkReadable(applied uint64) error {
-	first, err := l.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := l.LastIndex()
+func (l *Log) CheckReadable(applied uint64) error {
+	first, last, err := l.Span()
 	if err != nil || last == 0 {
 		return err
 	}
@@ -161,28 +181,28 @@ func (l *logStore) checkReadable(applied uint64) error {
 }
 
 // Close closes the log. It must not be used any more.
-func (l *logStore) Close() error {
+func (l *Log) Close() error {
 	err := l.WAL.Close()
 	l.vfs.close()
 	return err
 }
 
 // StoreLogs implements raft.LogStore.
-func (l *logStore) StoreLogs(logs []*raft.Log) error {
+func (l *Log) StoreLogs(logs []*raft.Log) error {
 	for _, e := range logs {
 		if e.Type != raft.LogCommand {
 			continue
 		}
 		if err := entry.VerifySum(e.Data); err != nil { // a damaged entry must reach neither the log nor other members
 			err = fmt.Errorf("index %d: %w", e.Index, err)
-			if errors.Is(err, entry.ErrNewerFormat) && l.onBroken != nil {
-				l.onBroken(err)
+			if errors.Is(err, entry.ErrNewerFormat) && l.Hooks.OnBroken != nil {
+				l.Hooks.OnBroken(err)
 			}
 			return err
 		}
 	}
-	if l.beforeStoring != nil {
-		l.beforeStoring(logs)
+	if l.Hooks.BeforeStoring != nil {
+		l.Hooks.BeforeStoring(logs)
 	}
 	began := time.Now()
 	l.writeStart.Store(began.UnixNano())
@@ -201,23 +221,20 @@ func (l *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	total := l.bytesWritten.Add(int64(bytes))
 	l.mu.Lock()
-	if n := len(l.samples); n == 0 || total-l.samples[n-1].bytes >= sampleBytes {
+	if n := len(l.samples); n == 0 || total-l.samples[n-1].bytes >= SampleBytes {
 		l.samples = append(l.samples, sample{logs[len(logs)-1].Index, total})
 	}
 	l.mu.Unlock()
-	if l.observe != nil {
-		l.observe(took, bytes)
-	}
-	if l.afterStoring != nil {
-		l.afterStoring(took)
+	if l.Hooks.AfterStoring != nil {
+		l.Hooks.AfterStoring(took, bytes)
 	}
 	return nil
 }
 
 // write appends entries to the log, and syncs them.
-func (l *logStore) write(logs []*raft.Log) error {
-	if l.beforeWrite != nil {
-		if err := l.beforeWrite(); err != nil {
+func (l *Log) write(logs []*raft.Log) error {
+	if l.Hooks.BeforeWrite != nil {
+		if err := l.Hooks.BeforeWrite(); err != nil {
 			return err
 		}
 	}
@@ -231,9 +248,10 @@ func (l *logStore) write(logs []*raft.Log) error {
 // reportBroken returns err. If nothing can be written before the next start, it also calls
 // onBroken. This happens if a segment could not be sealed, or the next one not created, for example
 // on a full disk. The next start completes that.
-func (l *logStore) reportBroken(err error) error {
-	if l.onBroken != nil && (errors.Is(err, wal.ErrSealed) || errors.Is(err, errNotSealed)) {
-		l.onBroken(fmt.Errorf("the raft log cannot be written until the member is restarted with free disk space: %w", err))
+func (l *Log) reportBroken(err error) error {
+	if l.Hooks.OnBroken != nil && (errors.Is(err, wal.ErrSealed) || errors.Is(err, errNotSealed)) {
+		const text = "the raft log cannot be written until the member is restarted with free disk space: %w"
+		l.Hooks.OnBroken(fmt.Errorf(text, err))
 	}
 	return err
 }
@@ -242,7 +260,7 @@ func (l *logStore) reportBroken(err error) error {
 // could not be created, or if a crash came after the file was sealed. raft-wal 0.4 creates it only
 // after an append, and refuses appends to a sealed segment. So it gets an append that writes
 // nothing.
-func (l *logStore) finishRotation() error {
+func (l *Log) finishRotation() error {
 	last, err := l.LastIndex()
 	if err != nil {
 		return err
@@ -255,7 +273,7 @@ func (l *logStore) finishRotation() error {
 // SetUint64 implements raft.StableStore. raft sets its term at each start, even if it has not
 // changed, and panics if that fails. So a value that is already there is not written while the disk
 // fails.
-func (l *logStore) SetUint64(key []byte, value uint64) error {
+func (l *Log) SetUint64(key []byte, value uint64) error {
 	if l.unsynced.Load() {
 		if was, err := l.GetUint64(key); err == nil && was == value {
 			return nil
@@ -265,10 +283,10 @@ func (l *logStore) SetUint64(key []byte, value uint64) error {
 }
 
 // StoreLog implements raft.LogStore.
-func (l *logStore) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// currentWriteTime returns for how long the current write has run; 0 if there is none.
-func (l *logStore) currentWriteTime() time.Duration {
+// CurrentWriteTime returns for how long the current write has run; 0 if there is none.
+func (l *Log) CurrentWriteTime() time.Duration {
 	began := l.writeStart.Load()
 	if began == 0 {
 		return 0
@@ -276,9 +294,9 @@ func (l *logStore) currentWriteTime() time.Duration {
 	return time.Since(time.Unix(0, began))
 }
 
-// slowWriteTime returns the 99th percentile of the durations of the newest writes, or the duration
+// SlowWriteTime returns the 99th percentile of the durations of the newest writes, or the duration
 // of the current write if that is longer. It returns 0 if there was none.
-func (l *logStore) slowWriteTime() time.Duration {
+func (l *Log) SlowWriteTime() time.Duration {
 	n := min(l.writeCount.Load(), writeTimesKept)
 	all := make([]int64, 0, n)
 	for i := range l.writeTimes {
@@ -287,24 +305,27 @@ func (l *logStore) slowWriteTime() time.Duration {
 		}
 	}
 	if len(all) == 0 {
-		return l.currentWriteTime()
+		return l.CurrentWriteTime()
 	}
 	slices.Sort(all)
-	return max(time.Duration(all[len(all)*99/100]), l.currentWriteTime())
+	return max(time.Duration(all[len(all)*99/100]), l.CurrentWriteTime())
 }
 
-// newestWriteTime returns the duration of the newest write.
-func (l *logStore) newestWriteTime() time.Duration {
+// NewestWriteTime returns the duration of the newest write.
+func (l *Log) NewestWriteTime() time.Duration {
 	return time.Duration(l.writeTimes[l.writeCount.Load()%writeTimesKept].Load())
 }
 
-// bytesSinceTrim returns the size of the log in bytes, as far as the samples tell.
-func (l *logStore) bytesSinceTrim() int64 { return l.bytesWritten.Load() - l.bytesAtTrim.Load() }
+// BytesWritten returns the size of all entries that were ever written, as far as the samples tell.
+func (l *Log) BytesWritten() int64 { return l.bytesWritten.Load() }
+
+// BytesSinceTrim returns the size of the log in bytes, as far as the samples tell.
+func (l *Log) BytesSinceTrim() int64 { return l.bytesWritten.Load() - l.bytesAtTrim.Load() }
 
 // DeleteRange implements raft.LogStore. raft asks to remove the entries up to its snapshot. Of
 // these, the newest keepBytes stay for members that are behind. The end of the log, or all of it,
 // is removed exactly as requested: raft does that to correct the log, not to save space.
-func (l *logStore) DeleteRange(from, to uint64) error {
+func (l *Log) DeleteRange(from, to uint64) error {
 	last, err := l.LastIndex()
 	if err != nil {
 		return err
@@ -324,7 +345,7 @@ func (l *logStore) DeleteRange(from, to uint64) error {
 
 // trimPoint returns the highest index, up to upTo, that can be removed while keepBytes stay; 0 if
 // there is none. It removes the samples below.
-func (l *logStore) trimPoint(upTo uint64) uint64 {
+func (l *Log) trimPoint(upTo uint64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	total := l.bytesWritten.Load()
@@ -335,8 +356,8 @@ func (l *logStore) trimPoint(upTo uint64) uint64 {
 		}
 	}
 	to := min(upTo, newest)
-	if l.neededAbove != nil && l.bytesSinceTrim() < maxKeepFactor*l.keepBytes {
-		if index, ok := l.neededAbove(); ok {
+	if l.Hooks.NeededAbove != nil && l.BytesSinceTrim() < maxKeepFactor*l.keepBytes {
+		if index, ok := l.Hooks.NeededAbove(); ok {
 			to = min(to, index)
 		}
 	}
@@ -349,8 +370,25 @@ func (l *logStore) trimPoint(upTo uint64) uint64 {
 	return to
 }
 
-// termAt returns the term of the entry at index, 0 for index 0.
-func (l *logStore) termAt(index uint64) (uint64, error) {
+// Span returns the first and the last index of the log; 0 if it is empty.
+func (l *Log) Span() (first, last uint64, err error) {
+	if first, err = l.FirstIndex(); err == nil {
+		last, err = l.LastIndex()
+	}
+	return first, last, err
+}
+
+// Clear removes all entries.
+func (l *Log) Clear() error {
+	first, last, err := l.Span()
+	if err != nil || last == 0 {
+		return err
+	}
+	return l.DeleteRange(first, last)
+}
+
+// TermAt returns the term of the entry at index, 0 for index 0.
+func (l *Log) TermAt(index uint64) (uint64, error) {
 	if index == 0 {
 		return 0, nil
 	}

@@ -1,13 +1,14 @@
-package raftfsm
+package raftlog
 
 import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
 	"os"
+	"path/filepath"
 )
 
-// commitMark stores, next to the log, up to which index this member has applied it. So a member
+// CommitMark stores, next to the log, up to which index this member has applied it. So a member
 // that was killed knows at the next start which entries were committed, even if its database does
 // not have them yet. The mark is written before any client is answered, and never synced: after a
 // power cut there may be an older one, or none. Then the member knows of fewer commits.
@@ -20,7 +21,7 @@ import (
 //	     0      8  index
 //	     8      8  term of the entry at index
 //	    16      4  CRC-32 (IEEE) of the bytes before
-type commitMark struct {
+type CommitMark struct {
 	file        *os.File
 	newestIndex uint64 // index of the mark; only the goroutine that applies entries uses it and buf
 	buf         [commitMarkBytes]byte
@@ -31,14 +32,15 @@ const (
 	commitMarkBytes = 20
 )
 
-func openCommitMark(path string) (*commitMark, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
-	return &commitMark{file: f}, err
+// OpenCommitMark opens the mark next to the log in dir.
+func OpenCommitMark(dir string) (*CommitMark, error) {
+	f, err := os.OpenFile(filepath.Join(dir, commitMarkName), os.O_RDWR|os.O_CREATE, 0o600)
+	return &CommitMark{file: f}, err
 }
 
-// note writes the mark. Errors are ignored, since the log and the database have everything that
+// Note writes the mark. Errors are ignored, since the log and the database have everything that
 // must not be lost.
-func (m *commitMark) note(index, term uint64) {
+func (m *CommitMark) Note(index, term uint64) {
 	if index <= m.newestIndex { // the entry is applied again
 		return
 	}
@@ -49,8 +51,8 @@ func (m *commitMark) note(index, term uint64) {
 	_, _ = m.file.WriteAt(m.buf[:], 0)
 }
 
-// committedIndex returns the highest index of the log that is known to be committed; 0 if none is.
-func (m *commitMark) committedIndex(logs *logStore) uint64 {
+// CommittedIndex returns the highest index of the log that is known to be committed; 0 if none is.
+func (m *CommitMark) CommittedIndex(logs *Log) uint64 {
 	var b [commitMarkBytes]byte
 	if _, err := m.file.ReadAt(b[:], 0); err != nil || crc32.ChecksumIEEE(b[:16]) != binary.BigEndian.Uint32(b[16:]) {
 		return 0
@@ -62,14 +64,15 @@ func (m *commitMark) committedIndex(logs *logStore) uint64 {
 	// A leader's entry may be committed before it is on the leader's own disk. Then the entries
 	// before it, of the same term, are committed, too.
 	index := min(last, binary.BigEndian.Uint64(b[0:]))
-	if term, err := logs.termAt(index); err != nil || term != binary.BigEndian.Uint64(b[8:]) {
+	if term, err := logs.TermAt(index); err != nil || term != binary.BigEndian.Uint64(b[8:]) {
 		return 0
 	}
 	m.newestIndex = index
 	return index
 }
 
-func (m *commitMark) close() error {
+// Close may be called twice.
+func (m *CommitMark) Close() error {
 	if err := m.file.Close(); !errors.Is(err, os.ErrClosed) {
 		return err
 	}

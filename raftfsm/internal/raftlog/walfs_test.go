@@ -1,4 +1,4 @@
-package raftfsm
+package raftlog
 
 import (
 	"bytes"
@@ -6,13 +6,15 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 const testSegment = 64 << 10
 
 func newTestWALFS(t *testing.T) *walFS {
 	t.Helper()
-	w := newWALFS(t.TempDir(), testSegment)
+	w := newWALFS(sim.TempDir(t), testSegment)
 	t.Cleanup(w.close)
 	return w
 }
@@ -148,7 +150,7 @@ func TestCreateRefusesANameInUse(t *testing.T) {
 }
 
 func TestCreateInAMissingFolder(t *testing.T) {
-	w := newWALFS(filepath.Join(t.TempDir(), "gone"), testSegment)
+	w := newWALFS(filepath.Join(sim.TempDir(t), "gone"), testSegment)
 	defer w.close()
 	if _, err := w.Create(w.dir, "1.wal", testSegment); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Create: got %v, want os.ErrNotExist", err)
@@ -158,7 +160,7 @@ func TestCreateInAMissingFolder(t *testing.T) {
 // TestCreateOfAnotherSize checks that a file of another size does not use the spare, even while one
 // is being prepared.
 func TestCreateOfAnotherSize(t *testing.T) {
-	w := newWALFS(t.TempDir(), 4<<20)
+	w := newWALFS(sim.TempDir(t), 4<<20)
 	defer w.close()
 	w.create(t, "1.wal")
 	for _, c := range []struct {
@@ -182,7 +184,7 @@ func TestCreateOfAnotherSize(t *testing.T) {
 // TestZerosOnly checks that writeZeros leaves nothing of the old content.
 func TestZerosOnly(t *testing.T) {
 	for _, size := range []int{0, 1, zeroWriteBytes - 1, zeroWriteBytes, zeroSyncBytes, zeroSyncBytes + zeroWriteBytes + 1} {
-		file := filepath.Join(t.TempDir(), "spare")
+		file := filepath.Join(sim.TempDir(t), "spare")
 		for range 2 { // first, the file does not exist; then it has other content
 			if err := writeZeros(file, uint64(size)); err != nil {
 				t.Fatalf("%d bytes: %v", size, err)

@@ -1,4 +1,4 @@
-package raftfsm
+package raftlog
 
 import (
 	"bytes"
@@ -16,14 +16,15 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
 // smallSegment is so small that a few entries fill a segment.
 const smallSegment = 4096
 
-// openSmall opens a log with small segments. It repairs the log as openLogStore does.
-func openSmall(t *testing.T, dir string) *logStore {
+// openSmall opens a log with small segments. It repairs the log as Open does.
+func openSmall(t *testing.T, dir string) *Log {
 	t.Helper()
 	vfs := newWALFS(dir, smallSegment)
 	filer := newSegmentFiler(dir, vfs)
@@ -31,7 +32,7 @@ func openSmall(t *testing.T, dir string) *logStore {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &logStore{WAL: w, vfs: vfs, filer: filer}
+	l := &Log{WAL: w, vfs: vfs, filer: filer}
 	t.Cleanup(func() { _ = l.Close() })
 	return l
 }
@@ -63,7 +64,7 @@ func smallEntry(index uint64) *raft.Log {
 	return &raft.Log{Index: index, Term: 1, Data: make([]byte, 500)}
 }
 
-func mustStore(t *testing.T, w *logStore, from, to uint64) {
+func mustStore(t *testing.T, w *Log, from, to uint64) {
 	t.Helper()
 	for i := from; i <= to; i++ {
 		if err := w.StoreLog(smallEntry(i)); err != nil {
@@ -72,7 +73,7 @@ func mustStore(t *testing.T, w *logStore, from, to uint64) {
 	}
 }
 
-func mustHold(t *testing.T, w *logStore, first, last uint64) {
+func mustHold(t *testing.T, w *Log, first, last uint64) {
 	t.Helper()
 	f, _ := w.FirstIndex()
 	l, _ := w.LastIndex()
@@ -298,7 +299,7 @@ func TestUnknownFormat(t *testing.T) {
 			if err := os.WriteFile(path, data, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			l, err := openLogStore(dir, 1<<20)
+			l, err := Open(dir, 1<<20)
 			if err == nil {
 				_ = l.Close()
 			}
@@ -334,7 +335,7 @@ func TestMetaRemoved(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := scratch(t)
-			l, err := openLogStore(dir, 1<<20)
+			l, err := Open(dir, 1<<20)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -345,7 +346,7 @@ func TestMetaRemoved(t *testing.T) {
 				t.Fatal(err)
 			}
 			before, _ := filepath.Glob(filepath.Join(dir, "*.wal"))
-			if l, err := openLogStore(dir, 1<<20); err == nil {
+			if l, err := Open(dir, 1<<20); err == nil {
 				_ = l.Close()
 				t.Fatal("the log was opened without its meta data")
 			}
@@ -361,10 +362,7 @@ func TestMetaRemoved(t *testing.T) {
 // test ends, since its Close does not wait for that.
 func scratch(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "limpet-log-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	dir := sim.TempDir(t)
 	t.Cleanup(func() { testtime.Until(t, dir+" to be removed", func() bool { return os.RemoveAll(dir) == nil }) })
 	return dir
 }
@@ -372,7 +370,7 @@ func scratch(t *testing.T) string {
 // TestLogFilesArePrivate checks that only their owner can read the files of the log, even in a copy of the
 // folder. This includes a file that an older limpet created readable for all users.
 func TestLogFilesArePrivate(t *testing.T) {
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	for index := range uint64(2) {
 		w := openSmall(t, dir)
 		if err := w.StoreLog(smallEntry(index + 1)); err != nil {

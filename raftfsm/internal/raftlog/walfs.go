@@ -1,4 +1,4 @@
-package raftfsm
+package raftlog
 
 import (
 	"errors"
@@ -114,14 +114,9 @@ func (w *walFS) prepareSpare(path string) {
 
 // close waits for the spare segment that is being prepared, and removes it.
 func (w *walFS) close() {
-	w.mu.Lock()
-	spareDone := w.spareDone
-	w.spareDone = nil
-	w.mu.Unlock()
-	if spareDone != nil {
-		<-spareDone
-	}
-	_ = os.Remove(filepath.Join(w.dir, spareName))
+	spare := filepath.Join(w.dir, spareName)
+	w.takeSpare(spare)
+	_ = os.Remove(spare)
 }
 
 // OpenWriter implements types.VFS.
@@ -145,15 +140,15 @@ func (f *walFile) Sync() error {
 	if f.fs.noSync {
 		return nil
 	}
-	err := fdatasync(f.File)
+	err := Fdatasync(f.File)
 	if err != nil {
 		safefile.DropPageCache(f.Name()) // an older limpet may have reserved its blocks only
 	}
 	return err
 }
 
-// fdatasync makes the data of a file durable. Tests replace it by a function that fails.
-var fdatasync = func(f *os.File) error {
+// Fdatasync makes the data of a file durable. Tests replace it by a function that fails.
+var Fdatasync = func(f *os.File) error {
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {
 			return err

@@ -1,0 +1,7 @@
+// Package raftlog answers: what has raft stored on this member's disk, and will it still be there after a power cut?
+//
+// A Log is raft-wal with the repairs and bounds that limpet needs. raft uses it through View and Stable. A CommitMark
+// remembers how much of it was committed. DESIGN.md in raftfsm has the reasons.
+//
+// Invariant: what was written without an error is on disk. So is what Open has read, unless Unsynced says otherwise.
+package raftlog
