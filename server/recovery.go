@@ -72,15 +72,20 @@ func (s *Survey) Quorum() bool {
 
 // Recovery turns a stopped member into a cluster of its own.
 type Recovery struct {
-	// Earlier says where Run looks for revisions that clients may have seen, for example of an earlier recovery.
-	Earlier Earlier
-	// Notes and Warnings are set by Run, as in Restored.
-	Notes, Warnings []string
+	*recoveryRevision // a pointer, so that a Recovery is comparable
 
 	cfg       *startConfig
 	log       *slog.Logger
 	dir       *datadir.Dir
 	peerCerts *certs.Guard // nil: the settings have no certificates
+}
+
+// recoveryRevision has the input and the output of the choice of the first revision.
+type recoveryRevision struct {
+	// Earlier says where Run looks for revisions that clients may have seen, for example of an earlier recovery.
+	Earlier Earlier
+	// Notes and Warnings are set by Run, as in Restored.
+	Notes, Warnings []string
 }
 
 // OpenRecovery opens the data directory of a stopped member.
@@ -103,7 +108,7 @@ func OpenRecovery(cfg Config, log *slog.Logger) (*Recovery, error) {
 	if dir.Identity().ClusterID == "" {
 		return nil, errors.Join(fmt.Errorf("the member in %s was never in a cluster", cfg.DataDir), dir.Close())
 	}
-	return &Recovery{cfg: c, log: log, dir: dir, peerCerts: peerCerts}, nil
+	return &Recovery{recoveryRevision: &recoveryRevision{}, cfg: c, log: log, dir: dir, peerCerts: peerCerts}, nil
 }
 
 // Close closes the data directory.
