@@ -61,6 +61,7 @@ var allowedImports = []importRule{
 		"sqlstore", "kubeobject", "linediff", "internal/wait", "internal/fileutil",
 	}},
 	{"api/gateway", []string{"api/recipepb"}},
+	{"api/look", []string{"api/keyhistory"}},
 	{"api/keyhistory", []string{"auth", "sqlstore"}},
 	{"api/v2", []string{"api", "raftfsm", "txn", "login", "auth", "v2tree", "internal/wait"}},
 	{"api/ops", []string{"internal/crosssite", "api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer"}},
