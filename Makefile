@@ -61,9 +61,10 @@ test-race:
 test-tools:
 	cd tools && $(GO) test ./...
 
-check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, new lines, import table
+check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, new lines, apidiff, import table
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
 	cd tools && $(GO) run ./internal/linecheck
+	cd tools && $(GO) run ./internal/apicheck
 	GO="$(GO)" sh tools/lint.sh
 	GOARCH=arm GOARM=6 $(GO) build -o /dev/null . # constants must fit into 32 bits
 	$(GO) mod verify >/dev/null
