@@ -53,6 +53,7 @@ var allowedImports = []importRule{
 	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore", "safefile"}},
 	{"server/clientport", []string{"wire", "safefile", "internal/wait"}},
 	{"server/datadir", []string{"trust", "safefile", "textfile", "internal/fileutil"}},
+	{"memtune", []string{"server/memtune"}},
 	{"server/memtune", []string{"internal/wait"}},
 	{"server/servertest", nil},
 	{"migrate", []string{"txn", "auth", "v2tree", "sqlstore", "internal/fileutil"}},
@@ -75,7 +76,6 @@ var allowedImports = []importRule{
 	{"cluster", []string{
 		"cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer", "safefile", "internal/wait",
 	}},
-	{"cluster/plan", nil},
 	{"scrub", []string{"internal/wait"}},
 	{"witness", []string{
 		"internal/crosssite", "witness/link", "trust", "safefile", "textfile", "internal/wait", "internal/fileutil",
@@ -98,7 +98,8 @@ var allowedImports = []importRule{
 	{"kubeobject", nil},
 	{"linediff", nil},
 	{"internal/crosssite", nil},
-	{"discovery", nil},
+	{"discovery", []string{"cluster/plan"}}, // plan only for deprecated names
+	{"cluster/plan", nil},
 	{"peer", []string{"internal/wait"}},
 	{"wire", []string{"internal/wait"}},
 	{"trust", nil},
