@@ -5,14 +5,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/archive"
+	"limpet/cluster"
 	"limpet/internal/crosssite"
 	"limpet/server/clientport"
 	"limpet/server/datadir"
@@ -42,30 +46,38 @@ const (
 // ErrOnlyMember means that a member cannot leave its cluster, since it is the only one.
 var ErrOnlyMember = errors.New("this member is the only one of its cluster, so the data would be lost; to delete them, stop the member and remove its data directory")
 
-// openAdmin serves the admin socket. If the file system has no sockets, the member runs without it.
-func (s *Server) openAdmin() {
-	l, err := listenAdmin(s.cfg.Machine, s.dir.Path())
+// adminServer answers on the admin socket, also while the member waits for its cluster.
+type adminServer struct {
+	*environment
+	local *cluster.Local
+	built *builtServices
+}
+
+// serve serves the admin socket. If the file system has no sockets, the member runs without it.
+func (a *adminServer) serve(dir string) {
+	l, err := listenAdmin(a.cfg.Machine, dir)
 	if err != nil {
-		s.log.Warn("limpet token rotate, and limpet member leave with a data directory, cannot reach this member", "error", err)
+		a.log.Warn("limpet token rotate, and limpet member leave with a data directory, cannot reach this member",
+			"error", err)
 		return
 	}
-	rotate, finish := s.local.RotateToken, s.local.FinishRotation
-	if s.tokens == nil {
+	rotate, finish := a.local.RotateToken, a.local.FinishRotation
+	if a.cfg.tokens == nil {
 		noToken := func(context.Context) error {
 			return errors.New("this member has no token, which could be replaced")
 		}
 		rotate, finish = noToken, noToken
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+reportPath, s.adminReport)
-	mux.HandleFunc("POST "+rotatePath, s.adminAction(rotate))
-	mux.HandleFunc("POST "+finishPath, s.adminAction(finish))
-	mux.HandleFunc("POST "+leavePath, s.adminAction(s.leaveCluster))
-	mux.HandleFunc("POST "+formPath, s.adminAction(s.formEarly))
-	mux.HandleFunc("POST "+flushPath, s.adminAction(s.flush))
-	mux.HandleFunc("POST "+filesPath, s.adminFiles)
-	mux.HandleFunc("POST "+endPath, s.adminAction(s.endBackup))
-	s.serveHTTP(l, crosssite.Guard{}.Wrap(mux)) // ssh can forward a port to a socket file
+	mux.HandleFunc("GET "+reportPath, a.report)
+	mux.HandleFunc("POST "+rotatePath, a.action(rotate))
+	mux.HandleFunc("POST "+finishPath, a.action(finish))
+	mux.HandleFunc("POST "+leavePath, a.action(a.leaveCluster))
+	mux.HandleFunc("POST "+formPath, a.action(a.formEarly))
+	mux.HandleFunc("POST "+flushPath, a.action(a.flush))
+	mux.HandleFunc("POST "+filesPath, a.storeFiles)
+	mux.HandleFunc("POST "+endPath, a.action(a.endBackup))
+	a.serveHTTP(l, crosssite.Guard{}.Wrap(mux)) // ssh can forward a port to a socket file
 }
 
 // listenAdmin opens the admin socket. The caller has locked the data directory, so a socket that is there belongs to no
@@ -117,15 +129,15 @@ func adminSocketPath(dir string) (path string, done func(), err error) {
 	return fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), datadir.AdminSocket), func() { _ = d.Close() }, nil
 }
 
-func (s *Server) adminReport(w http.ResponseWriter, r *http.Request) {
+func (a *adminServer) report(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(s.local.Report(r.Context())) // an error means that the client has gone
+	_ = json.NewEncoder(w).Encode(a.local.Report(r.Context())) // an error means that the client has gone
 }
 
-// adminAction returns a handler that runs action, and then answers with the report of the cluster.
-func (s *Server) adminAction(action func(context.Context) error) http.HandlerFunc {
+// action returns a handler that runs do, and then answers with the report of the cluster.
+func (a *adminServer) action(do func(context.Context) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		switch err := action(r.Context()); {
+		switch err := do(r.Context()); {
 		case errors.Is(err, ErrOnlyMember):
 			http.Error(w, err.Error(), http.StatusPreconditionFailed)
 			return
@@ -133,47 +145,81 @@ func (s *Server) adminAction(action func(context.Context) error) http.HandlerFun
 			http.Error(w, err.Error(), http.StatusConflict)
 			return
 		}
-		s.adminReport(w, r)
+		a.report(w, r)
 	}
 }
 
 var errInNoCluster = errors.New("this member is not in a cluster yet")
 
 // leaveCluster removes this member from its cluster for good. Then the member stops.
-func (s *Server) leaveCluster(ctx context.Context) error {
-	if !s.isBuilt() {
+func (a *adminServer) leaveCluster(ctx context.Context) error {
+	s := a.built.Load()
+	if s == nil {
 		return errInNoCluster
 	}
 	if len(s.node.Membership().Boards()) == 1 {
 		return ErrOnlyMember
 	}
-	_, err := s.api.RemoveMember(ctx, &pb.MemberRemoveRequest{ID: s.dir.Identity().Member()})
+	_, err := s.api.RemoveMember(ctx, &pb.MemberRemoveRequest{ID: s.self})
 	return err
 }
 
 // formEarly founds the cluster without the members that are missing.
-func (s *Server) formEarly(ctx context.Context) error {
-	if err := s.local.FormEarly(); err != nil {
+func (a *adminServer) formEarly(ctx context.Context) error {
+	if err := a.local.FormEarly(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout*2/3) // the client must get the answer before its own timeout
 	defer cancel()
 	select {
-	case <-s.built:
+	case <-a.life.built:
 		return nil
 	case <-ctx.Done():
-		s.local.WaitForAll()
-		return fmt.Errorf("no cluster has begun: this member waits %s", s.local.WaitingFor())
+		a.local.WaitForAll()
+		return fmt.Errorf("no cluster has begun: this member waits %s", a.local.WaitingFor())
 	}
 }
 
 // flush writes everything that the member has in memory to its database.
-func (s *Server) flush(ctx context.Context) error {
-	if !s.isBuilt() {
+func (a *adminServer) flush(ctx context.Context) error {
+	s := a.built.Load()
+	if s == nil {
 		return errInNoCluster
 	}
 	confirm, cancel := context.WithTimeout(ctx, confirmTimeout)
 	_ = s.api.LinearizableRead(confirm)
 	cancel()
 	return s.store.WaitDurable(ctx, s.store.Applied())
+}
+
+// storeFiles takes the files of --backup-include, which the member itself may not read.
+func (a *adminServer) storeFiles(w http.ResponseWriter, r *http.Request) {
+	a.action(func(ctx context.Context) error {
+		sealed, err := io.ReadAll(http.MaxBytesReader(w, r.Body, archive.MaxBundleBytes))
+		if err != nil {
+			return err
+		}
+		version, err := strconv.ParseUint(r.URL.Query().Get("version"), 10, 64)
+		if err != nil {
+			return err
+		}
+		s := a.built.caughtUp()
+		if s == nil {
+			return errInNoCluster
+		}
+		running := s.backup.running.Load()
+		if running == nil || running.shipper == nil {
+			return errors.New("the member runs without --backup: restart it with its new settings")
+		}
+		ctx, cancel := context.WithTimeout(ctx, adminTimeout*5/6) // the client must get the answer before its own timeout
+		defer cancel()
+		return running.shipper.StoreFiles(ctx, sealed, version)
+	})(w, r)
+}
+
+func (a *adminServer) endBackup(ctx context.Context) error {
+	if s := a.built.caughtUp(); s != nil {
+		return s.backup.end(ctx)
+	}
+	return errInNoCluster
 }

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +15,8 @@ import (
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/cluster"
+	"limpet/internal/invariants"
+	"limpet/internal/wait"
 )
 
 // Backup has the settings of the continuous backup. A bucket has the endpoint and the keys of Snapshots.S3.
@@ -87,24 +86,17 @@ func (b Backup) journalBytes() int64 {
 	return archive.JournalBytes
 }
 
-// continuousBackup is the part of a Server that ships the backup.
+// continuousBackup ships the changes of a replica.
 type continuousBackup struct {
-	running        atomic.Pointer[runningBackup] // nil: there is no backup
-	membersChanged chan struct{}                 // of capacity 1; the settings of the cluster may have changed
-	onDataDisk     atomic.Bool                   // at the last check, the place was on the disk of the data
+	*replica
+	running    atomic.Pointer[runningBackup] // nil: there is no backup
+	onDataDisk atomic.Bool                   // at the last check, the place was on the disk of the data
 }
 
 // runningBackup is the backup with one set of settings.
 type runningBackup struct {
 	shipper *archive.Shipper // nil: the settings of the cluster do not work on this member
 	state   func() archive.State
-}
-
-func (b *continuousBackup) wake() {
-	select {
-	case b.membersChanged <- struct{}{}:
-	default:
-	}
 }
 
 // state returns the zero value if there is no backup.
@@ -115,76 +107,67 @@ func (b *continuousBackup) state() archive.State {
 	return archive.State{}
 }
 
-// startBackup ships the backup of this member or of its cluster, from when the member serves until ctx ends.
-func (s *Server) startBackup(ctx context.Context) error {
-	s.metrics.WatchBackup(s.backup.state)
-	if s.cfg.Backup.Place == "" {
-		// Owner: Server; ends when Stop cancels ctx.
-		s.wg.Go(func() { s.followClusterBackup(ctx) })
+// start ships the backup of this member or of its cluster, from when the member serves until ctx ends.
+func (b *continuousBackup) start(ctx context.Context) error {
+	b.metrics.WatchBackup(b.state)
+	if b.cfg.Backup.Place == "" {
+		// Owner: lifecycle; ends when Stop cancels ctx.
+		b.life.wg.Go(func() { b.followCluster(ctx) })
 		return nil
 	}
 	// The report comes first. During the first base, it would make the revisions up to the next segment a gap.
 	reported := make(chan struct{})
-	if _, err := s.startShipper(ctx, s.cfg.Backup, reported); err != nil {
+	if _, err := b.startShipper(ctx, b.cfg.Backup, reported); err != nil {
 		return err
 	}
-	// Owner: Server; ends when Stop cancels ctx.
-	s.wg.Go(func() {
-		if awaitClosed(ctx, s.serving) {
-			s.reportBackup(ctx, sync.OnceFunc(func() { close(reported) }))
+	// Owner: lifecycle; ends when Stop cancels ctx.
+	b.life.wg.Go(func() {
+		if wait.For(ctx.Done(), b.life.serving) {
+			b.reportSettings(ctx, sync.OnceFunc(func() { close(reported) }))
 		}
 	})
 	return nil
 }
 
-// awaitClosed returns true when c is closed, and false if ctx ends first.
-func awaitClosed(ctx context.Context, c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // startShipper ships with these settings from when ready is closed, until ctx ends or stop is called. stop waits for
 // the end. ready must not be closed before the member serves: until then, the cluster's ID may change.
-func (s *Server) startShipper(ctx context.Context, o Backup, ready <-chan struct{}) (stop func(), _ error) {
+func (b *continuousBackup) startShipper(ctx context.Context, o Backup, ready <-chan struct{}) (stop func(), _ error) {
 	key, err := archive.ParsePublicKey(o.PublicKey)
 	if err != nil {
 		return nil, err
 	}
-	place, err := backup.OpenObjects(o.Place, s.cfg.Snapshots.S3)
+	place, err := backup.OpenObjects(o.Place, b.cfg.Snapshots.S3)
 	if err != nil {
 		return nil, err
 	}
-	s.store.Journal().Resize(archive.JournalBytes)
+	b.store.Journal().Resize(archive.JournalBytes)
 	checkDisk := func() {
-		// Owner: Server; ends when the file system answers. Stop does not wait, since a mount may hang.
-		go s.checkBackupDisk(o.Place)
+		// Owner: none; ends when the file system answers. Stop does not wait, since a mount may hang.
+		go b.checkDisk(o.Place)
 	}
-	fullPlace := backup.FullPlace(o.Place, s.cfg.Snapshots.S3)
+	fullPlace := backup.FullPlace(o.Place, b.cfg.Snapshots.S3)
 	needsKey := func() bool {
-		known := s.node.Membership().Backup
+		known := b.node.Membership().Backup
 		return known != nil && known.Place == fullPlace && known.PublicKey != ""
 	}
 	shipper := archive.NewShipper(archive.Config{
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
-		FullPlace: fullPlace, FromCluster: s.cfg.Backup.Place == "", NeedsKey: needsKey,
-		IsNew: !s.cfg.identity.InCluster(), OnList: checkDisk, OnDataDisk: s.backup.onDataDisk.Load,
-		Store: s.store, Member: s.dir.Identity().Member(), Cluster: s.clusterID, Leading: s.node.Leading,
-		Alone:   func() bool { return len(s.node.Membership().Boards()) == 1 },
-		CatchUp: s.node.ReadIndex, Others: s.otherBackups, Settings: s.settingsForBackup(o), Logger: s.log,
+		FullPlace: fullPlace, FromCluster: b.cfg.Backup.Place == "", NeedsKey: needsKey,
+		IsNew: !b.cfg.identity.InCluster(), OnList: checkDisk, OnDataDisk: b.onDataDisk.Load,
+		Store: b.store, Member: b.self, Cluster: b.clusterID, Leading: b.node.Leading,
+		Alone:   func() bool { return len(b.node.Membership().Boards()) == 1 },
+		CatchUp: b.node.ReadIndex, Others: b.others, Settings: b.settings(o), Logger: b.log.Logger,
 	})
-	s.backup.running.Store(&runningBackup{shipper, shipper.State})
+	b.running.Store(&runningBackup{shipper, shipper.State})
 	checkDisk()
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	// Owner: Server; ends with ctx.
-	s.wg.Go(func() {
+	// Owner: lifecycle; ends with ctx.
+	b.life.wg.Go(func() {
 		defer close(done)
 		defer place.Close()
-		if awaitClosed(ctx, ready) {
+		if wait.For(ctx.Done(), ready) {
+			invariants.Equal("the member serves when it ships", wait.IsClosed(b.life.serving), true)
 			shipper.Run(ctx)
 		}
 	})
@@ -194,22 +177,24 @@ func (s *Server) startShipper(ctx context.Context, o Backup, ready <-chan struct
 	}, nil
 }
 
-// checkBackupDisk warns while a folder for the backup is on the disk of the data.
-func (s *Server) checkBackupDisk(folder string) {
+// checkDisk warns while a folder for the backup is on the disk of the data.
+func (b *continuousBackup) checkDisk(folder string) {
 	var place, data unix.Stat_t
-	same := unix.Stat(folder, &place) == nil && unix.Stat(s.cfg.DataDir, &data) == nil && place.Dev == data.Dev
-	before := s.backup.onDataDisk.Swap(same)
+	same := unix.Stat(folder, &place) == nil && unix.Stat(b.cfg.DataDir, &data) == nil && place.Dev == data.Dev
+	before := b.onDataDisk.Swap(same)
 	switch {
 	case same && !before:
-		s.warn("backup disk", "the backup is on the same disk as the data, and would be lost with it: mount another disk there", "folder", folder)
+		b.log.warnInStatus("backup disk",
+			"the backup is on the same disk as the data, and would be lost with it: mount another disk there",
+			"folder", folder)
 	case !same:
-		s.notices.Resolve("backup disk")
+		b.log.notices.Resolve("backup disk")
 	}
 }
 
-func (s *Server) otherBackups(ctx context.Context) map[uint64]archive.State {
+func (b *continuousBackup) others(ctx context.Context) map[uint64]archive.State {
 	states := make(map[uint64]archive.State)
-	for id, d := range s.local.DescribeOthers(ctx) {
+	for id, d := range b.local.DescribeOthers(ctx) {
 		if d.Backup != nil {
 			states[id] = archive.State(*d.Backup)
 		}
@@ -217,35 +202,12 @@ func (s *Server) otherBackups(ctx context.Context) map[uint64]archive.State {
 	return states
 }
 
-// backupReport returns nil if the member has no backup.
-func (s *Server) backupReport() *cluster.BackupReport {
-	running := s.backup.running.Load()
-	if !s.isBuilt() || running == nil {
+// report returns nil if the member has no backup.
+func (b *continuousBackup) report() *cluster.BackupReport {
+	running := b.running.Load()
+	if running == nil {
 		return nil
 	}
 	r := cluster.BackupReport(running.state())
 	return &r
-}
-
-// adminFiles takes the files of --backup-include, which the member itself may not read.
-func (s *Server) adminFiles(w http.ResponseWriter, r *http.Request) {
-	s.adminAction(func(ctx context.Context) error {
-		sealed, err := io.ReadAll(http.MaxBytesReader(w, r.Body, archive.MaxBundleBytes))
-		if err != nil {
-			return err
-		}
-		version, err := strconv.ParseUint(r.URL.Query().Get("version"), 10, 64)
-		running := s.backup.running.Load()
-		switch {
-		case err != nil:
-			return err
-		case !s.hasCaughtUp():
-			return errInNoCluster
-		case running == nil || running.shipper == nil:
-			return errors.New("the member runs without --backup: restart it with its new settings")
-		}
-		ctx, cancel := context.WithTimeout(ctx, adminTimeout*5/6) // the client must get the answer before its own timeout
-		defer cancel()
-		return running.shipper.StoreFiles(ctx, sealed, version)
-	})(w, r)
 }

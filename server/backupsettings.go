@@ -42,20 +42,20 @@ func (b Backup) flags() map[string]string {
 	return flags
 }
 
-// settingsForBackup returns the function with which the shipper of b reads the settings of this member. b may have
+// settings returns the function with which the shipper of o reads the settings of this member. o may have
 // come from the cluster.
-func (s *Server) settingsForBackup(b Backup) func() archive.Settings {
+func (b *continuousBackup) settings(o Backup) func() archive.Settings {
 	flags := map[string]string{}
-	maps.Copy(flags, s.cfg.Given.Flags)
-	if s.cfg.Backup.Place == "" {
-		maps.Copy(flags, b.flags())
+	maps.Copy(flags, b.cfg.Given.Flags)
+	if b.cfg.Backup.Place == "" {
+		maps.Copy(flags, o.flags())
 	}
 	fixed := archive.Settings{
-		Name: s.cfg.memberName(), Board: BoardID(), Flags: flags,
-		HasToken: s.cfg.keyring != nil, S3SecretKey: s.cfg.Snapshots.S3.SecretKey,
+		Name: b.cfg.memberName(), Board: BoardID(), Flags: flags,
+		HasToken: b.cfg.keyring != nil, S3SecretKey: b.cfg.Snapshots.S3.SecretKey,
 	}
 	if !fixed.HasToken {
-		if secret, err := datadir.ReadAutoTLSSecret(s.cfg.DataDir); err == nil {
+		if secret, err := datadir.ReadAutoTLSSecret(b.cfg.DataDir); err == nil {
 			fixed.AutoTLSSecret = secret.Reveal()
 		}
 	}
@@ -64,12 +64,12 @@ func (s *Server) settingsForBackup(b Backup) func() archive.Settings {
 	return func() archive.Settings {
 		now := fixed
 		if now.HasToken {
-			now.Token = s.cfg.keyring.InUse().Reveal()
+			now.Token = b.cfg.keyring.InUse().Reveal()
 		}
-		if b.PublicKey == "" {
+		if o.PublicKey == "" {
 			return now
 		}
-		for _, path := range s.cfg.Given.Files {
+		for _, path := range b.cfg.Given.Files {
 			if data, ok := readRegularFile(path); ok {
 				files[path] = data
 			}

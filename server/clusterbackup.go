@@ -11,6 +11,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/internal/wait"
 	"limpet/txn"
 )
 
@@ -42,18 +43,18 @@ func backupOfRecord(r *txn.Backup) Backup {
 	}
 }
 
-// reportBackup makes the cluster remember this member's settings, until ctx ends. It replaces other settings only
+// reportSettings makes the cluster remember this member's settings, until ctx ends. It replaces other settings only
 // once after the start, so that members with different ones do not take turns. It never drops the key of a place.
 // It calls tried after each attempt.
-func (s *Server) reportBackup(ctx context.Context, tried func()) {
-	own := s.cfg.Backup.record(s.cfg.Snapshots.S3)
+func (b *continuousBackup) reportSettings(ctx context.Context, tried func()) {
+	own := b.cfg.Backup.record(b.cfg.Snapshots.S3)
 	for mayReplace := true; ctx.Err() == nil; {
-		known := s.node.Membership().Backup
+		known := b.node.Membership().Backup
 		dropsKey := known != nil && known.Place == own.Place && known.PublicKey != "" && own.PublicKey == ""
 		replaces := mayReplace && !dropsKey && !reflect.DeepEqual(known, own)
 		var err error
 		if known == nil || replaces {
-			_, err = s.node.Propose(ctx, own)
+			_, err = b.node.Propose(ctx, own)
 		}
 		tried()
 		var retry <-chan time.Time
@@ -65,45 +66,42 @@ func (s *Server) reportBackup(ctx context.Context, tried func()) {
 		select {
 		case <-ctx.Done():
 		case <-retry:
-		case <-s.backup.membersChanged:
+		case <-b.membersChanged:
 		}
 	}
 }
 
-// followClusterBackup ships with the settings that the cluster remembers, until ctx ends.
-func (s *Server) followClusterBackup(ctx context.Context) {
+// followCluster ships with the settings that the cluster remembers, until ctx ends.
+func (b *continuousBackup) followCluster(ctx context.Context) {
 	var used *txn.Backup
 	stop := func() {}
 	for ctx.Err() == nil {
-		if known := s.node.Membership().Backup; !reflect.DeepEqual(known, used) {
+		if known := b.node.Membership().Backup; !reflect.DeepEqual(known, used) {
 			stop()
-			used, stop = known, s.shipForCluster(ctx, known)
+			used, stop = known, b.shipForCluster(ctx, known)
 		}
-		select {
-		case <-ctx.Done():
-		case <-s.backup.membersChanged:
-		}
+		wait.For(ctx.Done(), b.membersChanged)
 	}
 }
 
 // shipForCluster starts to ship with the settings of the cluster, which may be nil. stop waits for the end.
-func (s *Server) shipForCluster(ctx context.Context, settings *txn.Backup) (stop func()) {
+func (b *continuousBackup) shipForCluster(ctx context.Context, settings *txn.Backup) (stop func()) {
 	if settings == nil {
-		s.log.Info("the continuous backup was ended")
-		s.backup.running.Store(nil)
+		b.log.Info("the continuous backup was ended")
+		b.running.Store(nil)
 		return func() {}
 	}
-	s.log.Info("this member has no --backup, and uses the settings of its cluster; limpet backup end ends that",
+	b.log.Info("this member has no --backup, and uses the settings of its cluster; limpet backup end ends that",
 		"place", settings.Place)
-	b := backupOfRecord(settings)
-	b.PublicKey = cmp.Or(s.cfg.Backup.PublicKey, b.PublicKey) // a member with a key ships nothing in clear
-	stop, err := s.startShipper(ctx, b, s.serving)
+	o := backupOfRecord(settings)
+	o.PublicKey = cmp.Or(b.cfg.Backup.PublicKey, o.PublicKey) // a member with a key ships nothing in clear
+	stop, err := b.startShipper(ctx, o, b.life.serving)
 	if err == nil {
 		return stop
 	}
-	s.log.Error("this member cannot ship the backup of its cluster", "error", err)
+	b.log.Error("this member cannot ship the backup of its cluster", "error", err)
 	since := time.Now()
-	s.backup.running.Store(&runningBackup{state: func() archive.State {
+	b.running.Store(&runningBackup{state: func() archive.State {
 		return archive.State{
 			Place: settings.Place, FullPlace: settings.Place, FromCluster: true, Error: err.Error(),
 			IntervalMs: settings.IntervalMs, GenerationMs: settings.GenerationMs,
@@ -113,18 +111,15 @@ func (s *Server) shipForCluster(ctx context.Context, settings *txn.Backup) (stop
 	return func() {}
 }
 
-// endBackup makes the cluster forget its backup, unless a member that answers has --backup.
-func (s *Server) endBackup(ctx context.Context) error {
-	if !s.hasCaughtUp() {
-		return errInNoCluster
-	}
+// end makes the cluster forget its backup, unless a member that answers has --backup.
+func (b *continuousBackup) end(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout*2/3) // the client must get the answer before its own timeout
 	defer cancel()
-	if err := s.node.ReadIndex(ctx); err != nil {
+	if err := b.node.ReadIndex(ctx); err != nil {
 		return err
 	}
 	var owners []string
-	for _, m := range s.local.Report(ctx).Members {
+	for _, m := range b.local.Report(ctx).Members {
 		if m.Backup != nil && !m.Backup.FromCluster {
 			owners = append(owners, m.Name)
 		}
@@ -134,9 +129,9 @@ func (s *Server) endBackup(ctx context.Context) error {
 			"(limpet config set --unset backup --unset backup-include). Then restart limpet, and run this command again",
 			strings.Join(owners, ", "))
 	}
-	if s.node.Membership().Backup == nil {
+	if b.node.Membership().Backup == nil {
 		return errors.New("this cluster has no continuous backup")
 	}
-	_, err := s.node.Propose(ctx, &txn.Backup{})
+	_, err := b.node.Propose(ctx, &txn.Backup{})
 	return err
 }

@@ -77,7 +77,7 @@ func TestClusterRemembersItsBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range others {
-		testtime.Until(t, "the end of the backup", func() bool { return m.backupReport() == nil })
+		testtime.Until(t, "the end of the backup", func() bool { return m.backup.report() == nil })
 	}
 }
 

@@ -132,8 +132,9 @@ func TestNoSpaceForARebuild(t *testing.T) {
 		t.Fatal(err)
 	}
 	testtime.Until(t, "the size of the database to be up to date", func() bool { return m.store.Stats().FileBytes > 2<<20 })
-	s := &Server{store: m.store, node: m.node, disks: m.disks, log: slog.New(slog.NewTextHandler(&logged, nil))}
-	c := &comparison{s, make(chan uint64)}
+	log := &statusLog{Logger: slog.New(slog.NewTextHandler(&logged, nil))}
+	state := &appliedState{environment: &environment{log: log}, store: m.store, disks: m.disks}
+	c := &comparison{&replica{appliedState: state, node: m.node}, make(chan uint64)}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); c.runRebuilds(ctx) }()

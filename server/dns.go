@@ -13,14 +13,9 @@ import (
 	"limpet/cluster"
 )
 
-// findInitialMembers asks the DNS for the members of a new cluster, as etcd's --discovery-srv does. A member
-// that belongs to a cluster does not ask. The records have the addresses of the other members, not their
-// names.
-func (s *Server) findInitialMembers(ctx context.Context) error {
-	c := s.cfg
-	if s.dir.Identity().InCluster() {
-		return nil
-	}
+// findInitialMembers asks the DNS for the members of a new cluster, as etcd's --discovery-srv does.
+// The records have the addresses of the other members, not their names.
+func (c *startConfig) findInitialMembers(ctx context.Context, log *statusLog) error {
 	if err := c.refuseDiscoveryService(); err != nil || c.SRVDomain == "" {
 		return err
 	}
@@ -31,7 +26,7 @@ func (s *Server) findInitialMembers(ctx context.Context) error {
 	case !slices.ContainsFunc(found, func(m cluster.Founder) bool { return m.Name == c.Name }):
 		return fmt.Errorf("cannot find local etcd member %q in SRV records: none of those of %s leads to %s", c.Name, c.SRVDomain, strings.Join(c.AdvertisePeerURLs, ","))
 	}
-	s.log.Info("the DNS names the members to begin with", "domain", c.SRVDomain, "members", len(found))
+	log.Info("the DNS names the members to begin with", "domain", c.SRVDomain, "members", len(found))
 	c.initialMembers = found
 	return nil
 }

@@ -1,8 +1,15 @@
 // Package server answers: how do the parts of a member work together?
 //
-// Start opens them in this order: ports, data directory, the peer port and gossip, then the database
-// and the raft log, and last the services for clients. Stop closes them in the reverse order. The parts
-// themselves are in other packages.
+// Start builds these in their order. Each gets the earlier ones that it needs, and none knows the Server.
+//
+//   - clientPorts: the ports for clients and for metrics.
+//   - peering: gossip, the tokens, and the port for other members.
+//   - adminServer: the socket in the data directory.
+//   - appliedState and replica: the database, and the raft log that changes it.
+//   - services: gRPC, the pages over HTTP, the comparison of the data and the continuousBackup.
+//
+// The first three answer long before the services exist, and find them in builtServices. Each part tells the
+// lifecycle how it is closed; stopStep has the order, and its reasons.
 //
 // Config is what an operator says. startConfig adds what a start finds out in the data directory and in
 // the DNS.

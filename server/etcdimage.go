@@ -26,8 +26,8 @@ const etcdGrowth = 2
 //
 // etcd's format cannot be written as a stream, so the function uses two temporary files in the data directory. One
 // conversion runs at a time, which limits the memory. A client that reads slowly does not delay the others.
-func (s *Server) newEtcdImage() func(context.Context, func(int64) error, io.Writer) error {
-	if s.cfg.Snapshots.Format != etcdFormat {
+func (r *replica) newEtcdImage() func(context.Context, func(int64) error, io.Writer) error {
+	if r.cfg.Snapshots.Format != etcdFormat {
 		return nil
 	}
 	converting := make(chan struct{}, 1)
@@ -37,7 +37,7 @@ func (s *Server) newEtcdImage() func(context.Context, func(int64) error, io.Writ
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		converted, bytes, err := s.convertToEtcd(ctx)
+		converted, bytes, err := r.convertToEtcd(ctx)
 		<-converting
 		if errors.Is(err, syscall.ENOMEM) {
 			err = fmt.Errorf("%w: etcd's format is too large for a machine with 32 bits; use limpet snapshot save", err)
@@ -53,13 +53,13 @@ func (s *Server) newEtcdImage() func(context.Context, func(int64) error, io.Writ
 }
 
 // convertToEtcd returns a temporary file that begins with the database in etcd's format, and the size of that.
-func (s *Server) convertToEtcd(ctx context.Context) (_ *backup.Draft, bytes int64, _ error) {
-	own, err := backup.Take(ctx, backup.Taking{Source: backup.ImageSource(s.store.Image), Spool: s.cfg.DataDir})
+func (r *replica) convertToEtcd(ctx context.Context) (_ *backup.Draft, bytes int64, _ error) {
+	own, err := backup.Take(ctx, backup.Taking{Source: backup.ImageSource(r.store.Image), Spool: r.cfg.DataDir})
 	if err != nil {
 		return nil, 0, err
 	}
 	defer func() { _ = own.Drop() }() // if that fails, the next snapshot removes the file
-	converted, err := backup.NewDraft(s.cfg.DataDir, etcdGrowth*own.Contents.Bytes)
+	converted, err := backup.NewDraft(r.cfg.DataDir, etcdGrowth*own.Contents.Bytes)
 	if err != nil {
 		return nil, 0, err
 	}

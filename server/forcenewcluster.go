@@ -11,25 +11,25 @@ import (
 // forceNewCluster does what etcd's --force-new-cluster says: a member that has others becomes a cluster of its own, with all its
 // data. Unlike limpet recover, it does not ask the others. A member that is new or alone stays as it is, so the flag can remain
 // in a manifest.
-func (s *Server) forceNewCluster(ctx context.Context) error {
-	if !s.cfg.ForceNewCluster {
+func (p *dirPreparer) forceNewCluster(ctx context.Context) error {
+	if !p.cfg.ForceNewCluster {
 		return nil
 	}
-	id, err := datadir.ReadIdentity(s.cfg.DataDir)
+	id, err := datadir.ReadIdentity(p.cfg.DataDir)
 	if errors.Is(err, os.ErrNotExist) || err == nil && id.ClusterID == "" {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	r, err := OpenRecovery(s.cfg.Config, s.log)
+	r, err := OpenRecovery(p.cfg, p.log.Logger)
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.recoverAlone(ctx, r), r.Close())
+	return errors.Join(p.recoverAlone(ctx, r), r.Close())
 }
 
-func (s *Server) recoverAlone(ctx context.Context, r *Recovery) error {
+func (p *dirPreparer) recoverAlone(ctx context.Context, r *Recovery) error {
 	seen, err := r.inspect()
 	if err != nil {
 		return err
@@ -38,13 +38,14 @@ func (s *Server) recoverAlone(ctx context.Context, r *Recovery) error {
 		return nil
 	}
 	// A container may have no other folder than the data directory to write to.
-	r.Earlier = Earlier{Members: []Config{s.cfg.Config}, ReadSnapshot: snapshotReader(ctx, s.cfg.DataDir)}
+	r.Earlier = Earlier{Members: []Config{p.cfg}, ReadSnapshot: snapshotReader(ctx, p.cfg.DataDir)}
 	clusterID, rev, err := r.Run()
 	for _, text := range r.Warnings {
-		s.log.Warn("--force-new-cluster: revisions may go back", "reason", text)
+		p.log.Warn("--force-new-cluster: revisions may go back", "reason", text)
 	}
 	if err == nil {
-		s.log.Warn("--force-new-cluster: this member is a cluster of its own now; its others must never run again with their data",
+		p.log.Warn("--force-new-cluster: this member is a cluster of its own now; "+
+			"its others must never run again with their data",
 			"cluster", clusterID, "revision", rev, "members-before", len(seen.Membership.Members))
 	}
 	return err

@@ -192,7 +192,7 @@ func TestPeerAutoTLS(t *testing.T) {
 	members[0].put("k", "v")
 	for _, m := range members {
 		m.wantValue("k", "v")
-		if m.gossip != nil || m.tokens != nil {
+		if m.peering.gossip != nil || m.peering.tokens != nil {
 			t.Errorf("%s has a token, or uses gossip", m.cfg.Name)
 		}
 	}

@@ -9,22 +9,23 @@ import (
 
 	"limpet/cluster"
 	"limpet/discovery"
+	"limpet/internal/wait"
 )
 
 // openGossip opens gossip, and the beacon if gossip reaches other machines.
-func (s *Server) openGossip(roster *cluster.Roster) (err error) {
-	if !s.cfg.usesGossip() {
+func (p *peering) openGossip(roster *cluster.Roster) (err error) {
+	if !p.cfg.usesGossip() {
 		return nil
 	}
 	var key []byte
 	var more [][]byte
-	if s.tokens != nil {
-		key, more = s.tokens.GossipKeys()
+	if p.tokens != nil {
+		key, more = p.tokens.GossipKeys()
 	}
-	bind := s.cfg.GossipAddress
+	bind := p.cfg.GossipAddress
 	if bind == "" {
 		bind = "127.0.0.1"
-		if key != nil && !s.cfg.peersAreLocal() {
+		if key != nil && !p.cfg.peersAreLocal() {
 			bind = "0.0.0.0"
 		}
 	}
@@ -32,20 +33,25 @@ func (s *Server) openGossip(roster *cluster.Roster) (err error) {
 		bind = net.JoinHostPort(bind, gossipPort)
 	}
 	advertise := ""
-	if _, urls := s.cfg.peerURLs(); len(urls) > 0 {
+	if _, urls := p.cfg.peerURLs(); len(urls) > 0 {
 		advertise = gossipAddress(urls[0], bind)
 	}
-	s.gossip, err = discovery.Open(discovery.Config{
+	p.gossip, err = discovery.Open(discovery.Config{
 		Bind: bind, Advertise: advertise, Key: key, MoreKeys: more, Label: "limpet",
-		Self:   discovery.Info{ID: s.dir.Identity().Member(), Instance: roster.Instance(), Name: s.cfg.memberName(), Version: s.cfg.Version},
-		Logger: s.log, Machine: s.cfg.Machine,
-		OnChange: func() { s.onGossipChange() }, OnDuplicateID: s.onDuplicateID, OnWarning: s.onGossipWarning,
+		Self: discovery.Info{
+			ID: p.dir.Identity().Member(), Instance: roster.Instance(), Name: p.cfg.memberName(),
+			Version: p.cfg.Version,
+		},
+		Logger: p.log.Logger, Machine: p.cfg.Machine,
+		OnChange:      func() { wait.Signal(p.gossipChanged) },
+		OnDuplicateID: p.onDuplicateID, OnWarning: p.onGossipWarning,
 	})
-	if err != nil || key == nil || s.cfg.Machine != nil {
+	if err != nil {
 		return err
 	}
-	if host, _, _ := net.SplitHostPort(bind); !isLoopback(host) {
-		s.openBeacon()
+	p.life.closeAt(stepDisconnect, p.gossip.Close)
+	if key != nil && p.cfg.Machine == nil && !isLoopback(bind) {
+		p.openBeacon()
 	}
 	return nil
 }
@@ -66,75 +72,62 @@ func gossipAddress(peerURL, bind string) string {
 
 // openBeacon opens the beacon, by which members on the local network find each other. A member can do without:
 // for example, another member on this machine may use the port.
-func (s *Server) openBeacon() {
-	key, more := s.tokens.BeaconKeys()
+func (p *peering) openBeacon() {
+	key, more := p.tokens.BeaconKeys()
 	beacon, err := discovery.OpenBeacon(discovery.BeaconConfig{
 		Key: key, MoreKeys: more,
-		Self:   func() []string { return []string{s.gossip.Addr()} },
-		Logger: s.log,
+		Self:   func() []string { return []string{p.gossip.Addr()} },
+		Logger: p.log.Logger,
 	})
 	if err != nil {
 		const text = "members on the local network cannot be found without help"
-		s.notices.Add("beacon", text, "error", err)
-		s.log.Warn(text, "error", err)
+		p.log.notices.Add("beacon", text, "error", err)
+		p.log.Warn(text, "error", err)
 		return
 	}
-	s.beacon = beacon
-}
-
-// onGossipChange is called when gossip has found out something about a member. It does not block.
-func (s *Server) onGossipChange() {
-	select {
-	case s.gossipChanged <- struct{}{}:
-	default:
-	}
+	p.beacon = beacon
+	p.life.callAt(stepCloseHelpers, func() { _ = beacon.Close() })
 }
 
 // closeMovedConnections closes the connections to a member when gossip finds it at another address.
-func (s *Server) closeMovedConnections(ctx context.Context) {
+func (p *peering) closeMovedConnections(ctx context.Context) {
 	addresses := make(map[uint64]string)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.gossipChanged:
-		}
-		for _, p := range s.gossip.Peers() {
-			if p.Status != discovery.Alive || p.Peer == "" {
+	for wait.For(ctx.Done(), p.gossipChanged) {
+		for _, other := range p.gossip.Peers() {
+			if other.Status != discovery.Alive || other.Peer == "" {
 				continue
 			}
-			if before, known := addresses[p.ID]; known && before != p.Peer {
-				s.log.Info("a member has moved", "member", fmt.Sprintf("%x", p.ID), "name", p.Name, "from", before, "to", p.Peer)
-				s.peerPort.CloseConnections(p.ID)
+			if before, known := addresses[other.ID]; known && before != other.Peer {
+				p.log.Info("a member has moved", "member", fmt.Sprintf("%x", other.ID), "name", other.Name,
+					"from", before, "to", other.Peer)
+				p.port.CloseConnections(other.ID)
 			}
-			addresses[p.ID] = p.Peer
+			addresses[other.ID] = other.Peer
 		}
-		s.local.Wake()
+		p.local.Wake()
 	}
 }
 
 // onGossipWarning is called with a warning that gossip has logged about another machine. limpet status shows it,
 // too.
-func (s *Server) onGossipWarning(remote, advice string) {
+func (p *peering) onGossipWarning(remote, advice string) {
 	host, _, err := net.SplitHostPort(remote)
 	if err != nil {
 		host = remote
 	}
-	s.notices.Add("gossip "+host+" "+advice, advice, "remote", remote)
+	p.log.notices.Add("gossip "+host+" "+advice, advice, "remote", remote)
 }
 
 // onDuplicateID is called when two processes have the same member ID. If it is that of this member, the one that
 // started later stops.
-func (s *Server) onDuplicateID(id uint64, here, there string) {
+func (p *peering) onDuplicateID(id uint64, here, there string) {
 	const text = "two processes run with the same data directory, or a copy of it"
-	s.notices.Add("conflict "+there, text, "member", fmt.Sprintf("%x", id), "here", here, "there", there)
-	s.log.Error(text, "member", fmt.Sprintf("%x", id), "here", here, "there", there)
-	if id != s.dir.Identity().Member() {
+	p.log.notices.Add("conflict "+there, text, "member", fmt.Sprintf("%x", id), "here", here, "there", there)
+	p.log.Error(text, "member", fmt.Sprintf("%x", id), "here", here, "there", there)
+	if id != p.dir.Identity().Member() {
 		return
 	}
-	select {
-	case <-s.serving: // the other process stops
-	default:
-		s.fail(fmt.Errorf("%w (it runs at %s)", cluster.ErrCopy, there))
+	if !wait.IsClosed(p.life.serving) { // else the other process stops
+		p.life.fail(fmt.Errorf("%w (it runs at %s)", cluster.ErrCopy, there))
 	}
 }

@@ -51,7 +51,7 @@ func TestMembersSwitchToTLS(t *testing.T) {
 						return slices.Equal(got, withoutTLS)
 					})
 				}
-				if i == 0 && members[0].tokens != nil {
+				if i == 0 && members[0].peering.tokens != nil {
 					wantNoToken(t, members[2], members[0])
 				}
 				for _, leader := range members {
@@ -64,7 +64,7 @@ func TestMembersSwitchToTLS(t *testing.T) {
 					}
 				}
 			}
-			if members[0].tokens != nil {
+			if members[0].peering.tokens != nil {
 				return // members with a token cannot go back
 			}
 			for _, m := range members {
@@ -121,7 +121,7 @@ func switchToTLS(t *testing.T, c *Config) {
 func wantNoToken(t *testing.T, plain, of *member) {
 	t.Helper()
 	got := new(wrapperspb.BytesValue)
-	err := plain.local.Call(t.Context(), of.dir.Identity().Member(), "Token", wrapperspb.Bytes([]byte(of.tokens.Fingerprints()[0])), got)
+	err := plain.local.Call(t.Context(), of.dir.Identity().Member(), "Token", wrapperspb.Bytes([]byte(of.peering.tokens.Fingerprints()[0])), got)
 	if err == nil || !strings.Contains(err.Error(), "does not go over a line without TLS") || len(got.Value) > 0 {
 		t.Errorf("the token was sent without TLS, or the error is wrong: %v", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"limpet/api"
+	"limpet/internal/wait"
 	"limpet/server/clientport"
 	"limpet/wire"
 )
@@ -29,6 +31,9 @@ const (
 // classicWorkers is the number of grpc-go's goroutines that handle requests one after the other.
 const classicWorkers = 128
 
+// stopTimeout is how long running requests may continue when the member stops.
+const stopTimeout = 500 * time.Millisecond
+
 // grpcServer is a *wire.Server or a *grpc.Server.
 type grpcServer interface {
 	reflection.GRPCServer
@@ -38,7 +43,7 @@ type grpcServer interface {
 }
 
 // buildGRPC builds the gRPC server for clients.
-func (s *Server) buildGRPC() {
+func (s *services) buildGRPC() {
 	calls := new(api.CallMetrics)
 	cfg := wire.Config{
 		Codec: api.Codec(), Credentials: clientport.Credentials(),
@@ -52,6 +57,7 @@ func (s *Server) buildGRPC() {
 	} else {
 		s.grpc = wire.NewServer(cfg)
 	}
+	s.life.callAt(stepDrain, s.stopGRPC) // runs before the servers of HTTP are closed: their requests go on meanwhile
 	s.api.Register(s.grpc)
 	h := health.NewServer()
 	h.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
@@ -114,17 +120,32 @@ func chainStream(outer, inner grpc.StreamServerInterceptor) grpc.StreamServerInt
 	}
 }
 
-// serveGRPC starts to serve gRPC. It returns false if that has started before.
-func (s *Server) serveGRPC() (started bool) {
-	s.grpcOnce.Do(func() {
-		started = true
-		// Owner: Server; ends when Stop stops the gRPC server.
-		s.wg.Go(func() {
-			if err := s.grpc.Serve(s.clientPort.GRPC); err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
-				s.fail(fmt.Errorf("serve gRPC: %w", err))
-			}
-		})
-		close(s.servingLocal)
+// serveGRPC starts to serve gRPC. It returns false if that has started before. Only Start's goroutine calls it.
+func (s *services) serveGRPC() bool {
+	if wait.IsClosed(s.life.servingLocal) {
+		return false
+	}
+	// Owner: lifecycle; ends with stopGRPC.
+	s.life.wg.Go(func() {
+		err := s.grpc.Serve(s.grpcConns)
+		if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
+			s.life.fail(fmt.Errorf("serve gRPC: %w", err))
+		}
 	})
-	return started
+	close(s.life.servingLocal)
+	return true
+}
+
+// stopGRPC waits for running requests, and ends those that take longer than stopTimeout.
+func (s *services) stopGRPC() {
+	done := make(chan struct{})
+	// Owner: this call; ends when all requests have ended.
+	go func() {
+		s.grpc.GracefulStop()
+		close(done)
+	}()
+	if wait.Sleep(done, stopTimeout) {
+		s.grpc.Stop()
+		<-done
+	}
 }

@@ -10,42 +10,76 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"limpet/api/keyhistory"
 	"limpet/api/ops"
+	v2 "limpet/api/v2"
 	"limpet/internal/crosssite"
 	"limpet/server/clientport"
 )
 
-// openHTTP starts to serve HTTP. Until the services are built, it only says what the member waits for.
-func (s *Server) openHTTP(context.Context) error {
+// newPages returns all that the client port serves over HTTP.
+func (s *services) newPages(health *ops.Health) http.Handler {
 	report := func(ctx context.Context) any { return s.local.Report(ctx) }
-	early := ops.Early(s.local.WaitingFor, report)
-	if s.metricsPort != nil {
-		_ = s.metricsPort.GRPC.Close() // refuses gRPC
-		metrics := s.addHandler(early, func() http.Handler { return ops.MetricsHandler(s.health) })
-		s.serveHTTP(s.metricsPort.HTTP, s.refuseOtherSites(metrics))
+	h := ops.Handler(health, report, s.cfg.Pprof, ops.Who{Root: s.api.RootHTTP, Known: s.api.KnownHTTP})
+	h = keyhistory.New(keyhistory.Config{
+		Store: s.store, Ready: s.waitReadable, MayRead: s.api.MayReadHTTP, Known: s.api.KnownHTTP,
+	}).WithFallback(h)
+	h = s.withWear(h)
+	if s.console != nil {
+		h = s.console.WithFallback(h)
 	}
-	all := func() http.Handler {
-		var h http.Handler = ops.Handler(s.health, report, s.cfg.Pprof, ops.Who{Root: s.api.RootHTTP, Known: s.api.KnownHTTP})
-		h = s.historyHandler().WithFallback(h)
-		h = s.withWear(h)
-		if s.console != nil {
-			h = s.console.WithFallback(h)
-		}
-		if s.cfg.V2 {
-			h = s.v2Handler().WithFallback(h)
-		}
-		if s.gateway == nil {
-			return h
-		}
-		return s.gateway.WithFallback(h)
+	if s.cfg.V2 {
+		h = v2.New(v2.Config{
+			ClusterID: s.clusterID, Node: s.node, Caller: s.api.BasicCaller, Timeout: s.api.RequestTimeout(),
+			Serving: s.life.servingLocal, API: s.api, Hash: s.login.Passwords.Hash, Started: time.Now(),
+			Logger: s.log.Logger,
+		}).WithFallback(h)
 	}
-	s.serveHTTP(s.httpPort.HTTP, s.guardClientHTTP(s.addHandler(early, all)))
-	if s.httpPort != s.clientPort {
-		_ = s.httpPort.GRPC.Close() // each port refuses the protocol of the other
-		_ = s.clientPort.HTTP.Close()
+	return h
+}
+
+// withWear returns a handler that serves ops.WearPath, and calls other for the rest.
+func (s *services) withWear(other http.Handler) http.Handler {
+	page := &ops.Wear{
+		Meter: s.wear, Known: s.api.KnownHTTP,
+		Ready: func(r *http.Request) error { return s.waitReadable(r.Context(), true) },
+		MayRead: func(r *http.Request, key, end []byte) bool {
+			_, err := s.api.MayReadHTTP(r, key, end)
+			return err == nil
+		},
+	}
+	return page.WithFallback(other)
+}
+
+var errNotServing = errors.New("this member does not serve clients yet: ask again, or another one")
+
+// waitReadable waits until the database has everything that was acknowledged before. With local, it only waits until
+// the member serves reads without a leader.
+func (s *services) waitReadable(ctx context.Context, local bool) error {
+	serving := s.life.serving
+	if local {
+		serving = s.life.servingLocal
+	}
+	timeout := time.NewTimer(s.api.RequestTimeout())
+	defer timeout.Stop()
+	select {
+	case <-serving:
+	case <-timeout.C:
+		return errNotServing
+	case <-s.life.stopping:
+		return errNotServing
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if local {
+		return nil
+	}
+	if err := s.api.LinearizableRead(ctx); err != nil {
+		return errors.New(rpctypes.ErrorDesc(err) + ": nobody confirms that what this member knows is up to date; local=true shows it")
 	}
 	return nil
 }
@@ -57,11 +91,11 @@ func (c *Config) httpAccess() *ops.Access {
 
 // guardClientHTTP returns the handler of the client port. The console refuses other sites by itself, also those in
 // --cors, and explains that on a page of its own.
-func (s *Server) guardClientHTTP(pages *startupHandler) http.Handler {
-	inner := confineBrowsers(s.cfg.httpAccess().Guard(pages))
-	guarded := s.refuseOtherSites(inner)
+func (c *Config) guardClientHTTP(pages http.Handler, built *builtServices) http.Handler {
+	inner := confineBrowsers(c.httpAccess().Guard(pages))
+	guarded := c.refuseOtherSites(inner)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		hasConsole := s.cfg.UI && pages.ready.Load()
+		hasConsole := c.UI && built.Load() != nil
 		if hasConsole && strings.HasPrefix(r.URL.Path, ops.ConsolePath) {
 			inner.ServeHTTP(w, r)
 			return
@@ -71,61 +105,33 @@ func (s *Server) guardClientHTTP(pages *startupHandler) http.Handler {
 }
 
 // refuseOtherSites returns a handler that calls next, unless a browser has sent the request for another site.
-func (s *Server) refuseOtherSites(next http.Handler) http.Handler {
+func (c *Config) refuseOtherSites(next http.Handler) http.Handler {
 	guard := crosssite.Guard{
-		Origins:    s.cfg.CORS,
+		Origins:    c.CORS,
 		OriginHint: "To allow a site, start the member with its origin in --cors.",
-		Hosts:      s.cfg.consoleHosts(),
+		Hosts:      c.consoleHosts(),
 		HostHint:   "Or start the member with this name in --ui-hosts.",
 	}
-	if s.cfg.UI {
+	if c.UI {
 		guard.Entries = []string{"/", strings.TrimSuffix(ops.ConsolePath, "/"), ops.ConsolePath}
 	}
 	return guard.Wrap(next)
 }
 
-// startupHandler serves before until finish, and then what build returns.
-type startupHandler struct {
-	before http.Handler
-	build  func() http.Handler
-
-	ready        atomic.Bool // true once http.Handler is set
-	http.Handler             // from build
-}
-
-func (s *Server) addHandler(before http.Handler, build func() http.Handler) *startupHandler {
-	h := &startupHandler{before: before, build: build}
-	s.handlers = append(s.handlers, h)
-	return h
-}
-
-func (h *startupHandler) finish() {
-	h.Handler = h.build()
-	h.ready.Store(true)
-}
-
-// ServeHTTP implements http.Handler.
-func (h *startupHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if h.ready.Load() {
-		h.Handler.ServeHTTP(w, r)
-		return
-	}
-	h.before.ServeHTTP(w, r)
-}
-
-func (s *Server) serveHTTP(l net.Listener, h http.Handler) {
+// serveHTTP serves h on l until the member stops.
+func (e *environment) serveHTTP(l net.Listener, h http.Handler) {
 	srv := &http.Server{
 		Handler:           h,
 		ReadHeaderTimeout: clientport.HelloTimeout,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    1 << 20,
-		ErrorLog:          log.New(httpLog{s.log}, "", 0),
+		ErrorLog:          log.New(httpLog{e.log.Logger}, "", 0),
 	}
-	s.httpServers = append(s.httpServers, srv)
-	// Owner: Server; ends when Stop closes srv.
-	s.wg.Go(func() {
+	e.life.callAt(stepDrain, func() { _ = srv.Close() })
+	// Owner: lifecycle; ends when Stop closes srv.
+	e.life.wg.Go(func() {
 		if err := srv.Serve(l); err != nil && !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
-			s.fail(fmt.Errorf("serve HTTP: %w", err))
+			e.life.fail(fmt.Errorf("serve HTTP: %w", err))
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 // TestPanicsAreLogged checks that the panic of an HTTP handler is logged as an error.
 func TestPanicsAreLogged(t *testing.T) {
 	logged := new(testlog.Buffer)
-	s := &Server{log: slog.New(slog.NewTextHandler(logged, nil))}
+	s := &environment{log: &statusLog{Logger: slog.New(slog.NewTextHandler(logged, nil))}, life: newLifecycle()}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -23,9 +23,8 @@ func TestPanicsAreLogged(t *testing.T) {
 		_ = resp.Body.Close()
 		t.Errorf("a handler that panics: got %s, want no answer", resp.Status)
 	}
-	if err := s.httpServers[0].Close(); err != nil {
+	if err := s.life.stop(); err != nil {
 		t.Error(err)
 	}
-	s.wg.Wait()
 	testtime.Until(t, "the error in the log", func() bool { return logged.Has("level=ERROR") && logged.Has("a mistake") })
 }

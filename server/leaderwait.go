@@ -6,24 +6,9 @@ import (
 	"time"
 )
 
-// awaitReady waits until this member has caught up with the leader, and the cluster knows its present name and
-// addresses.
-func (s *Server) awaitReady(ctx context.Context) error {
-	_, err := runUntilFailure(ctx, s, func(ctx context.Context) (struct{}, error) {
-		if err := s.awaitLeader(ctx); err != nil {
-			return struct{}{}, err
-		}
-		if err := s.local.WaitReported(ctx); err != nil {
-			return struct{}{}, fmt.Errorf("stopped before the member was ready: %w", err)
-		}
-		return struct{}{}, nil
-	})
-	return err
-}
-
 // awaitLeader waits until this member has caught up with the leader. If that takes long, the member serves
 // meanwhile what needs no leader.
-func (s *Server) awaitLeader(ctx context.Context) error {
+func (s *services) awaitLeader(ctx context.Context) error {
 	timeout := time.NewTicker(leaderTimeout(s.cfg.Election))
 	defer timeout.Stop()
 	logged := false
@@ -44,7 +29,7 @@ func leaderTimeout(election time.Duration) time.Duration { return time.Second + 
 
 // serveWithoutLeader starts to serve serializable reads, if the member has data that is known to be committed.
 // Else it logs that once, and returns true; logged is what the call before has returned.
-func (s *Server) serveWithoutLeader(logged bool) bool {
+func (s *services) serveWithoutLeader(logged bool) bool {
 	st := s.node.Status()
 	switch {
 	case s.store.Applied() > 0:

@@ -157,7 +157,7 @@ func TestNoticeForOtherToken(t *testing.T) {
 	}
 	defer func() { _ = g.Close() }()
 	testtime.Until(t, "a notice about the other token", func() bool {
-		if _, err := g.Join(t.Context(), []string{m.gossip.Addr()}); err == nil {
+		if _, err := g.Join(t.Context(), []string{m.peering.gossip.Addr()}); err == nil {
 			t.Fatal("a member with another token could join")
 		}
 		return slices.ContainsFunc(m.local.Report(t.Context()).Notices, func(n peer.Notice) bool {

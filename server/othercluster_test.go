@@ -19,7 +19,7 @@ func TestWriteBeforeJoiningOther(t *testing.T) {
 	alone := cfg
 	alone.Join = nil
 	m := start(t, alone)
-	m.fail(cluster.ErrJoinOther)
+	m.life.fail(cluster.ErrJoinOther)
 	m.put("key", "value")
 	m.stopped = true
 	err := errors.Join(<-m.Failed(), m.Stop())

@@ -58,53 +58,54 @@ func (c *Config) checkRestoreIfEmpty() error {
 }
 
 // restoreIfEmpty restores the member from its backup, if the settings say so and it has no data.
-func (s *Server) restoreIfEmpty(ctx context.Context) error {
-	if !s.cfg.RestoreIfEmpty {
+func (p *dirPreparer) restoreIfEmpty(ctx context.Context) error {
+	if !p.cfg.RestoreIfEmpty {
 		return nil
 	}
-	if err := datadir.Inspect(s.cfg.DataDir); err != nil {
+	if err := datadir.Inspect(p.cfg.DataDir); err != nil {
 		return err
 	}
-	id, err := datadir.ReadIdentity(s.cfg.DataDir)
+	id, err := datadir.ReadIdentity(p.cfg.DataDir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	place, err := backup.OpenObjects(s.cfg.Backup.Place, s.cfg.Snapshots.S3)
+	place, err := backup.OpenObjects(p.cfg.Backup.Place, p.cfg.Snapshots.S3)
 	if err != nil {
 		return err
 	}
 	defer place.Close()
 	if id.ClusterID == "" || id.Restoring {
-		if err := s.restoreFrom(ctx, place); err != nil {
+		if err := p.restoreFrom(ctx, place); err != nil {
 			return fmt.Errorf("--restore-if-empty: the member has no data, and does not start: %w", err)
 		}
 	}
-	s.prepareNextRestore(ctx, place)
+	p.prepareNextRestore(ctx, place)
 	return nil
 }
 
 // prepareNextRestore marks a restored cluster as the successor of the others in the place, and warns of what would
 // stop the next restore. A member that has data starts in any case.
-func (s *Server) prepareNextRestore(ctx context.Context, place backup.Objects) {
-	keys, err := s.cfg.recoveryKeys()
-	if err == nil && keys == nil && s.cfg.Backup.PublicKey != "" {
+func (p *dirPreparer) prepareNextRestore(ctx context.Context, place backup.Objects) {
+	keys, err := p.cfg.recoveryKeys()
+	if err == nil && keys == nil && p.cfg.Backup.PublicKey != "" {
 		err = errors.New("give the recovery key with --recovery-key-file, or in LIMPET_RECOVERY_KEY")
 	}
-	public, _ := encryption.ParsePublicKey(s.cfg.Backup.PublicKey) // Config.check returns the error
+	public, _ := encryption.ParsePublicKey(p.cfg.Backup.PublicKey) // Config.check returns the error
 	if keys != nil && encryption.RecoveryKeys(keys).PublicKey(public.Tag()).Text() != public.Text() {
 		err = errors.New("the recovery key does not belong to --backup-public-key")
 	}
 	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
 	defer cancel()
-	id, _ := datadir.ReadIdentity(s.cfg.DataDir) // a new cluster has none yet
+	id, _ := datadir.ReadIdentity(p.cfg.DataDir) // a new cluster has none yet
 	if id.RestoredAs != "" && id.InCluster() {
-		_ = os.RemoveAll(s.cfg.restoreFolder()) // a crash may have left it; it only takes space
+		_ = os.RemoveAll(p.cfg.restoreFolder()) // a crash may have left it; it only takes space
 		err = errors.Join(err, archive.NoteSuccessor(ctx, place, id.Cluster()))
 	} else if id.InCluster() {
 		err = errors.Join(err, checkSuccessor(ctx, place))
 	}
 	if err != nil {
-		s.warn("restore if empty", "--restore-if-empty could not restore this member if it lost its data now", "error", err)
+		p.log.warnInStatus("restore if empty",
+			"--restore-if-empty could not restore this member if it lost its data now", "error", err)
 	}
 }
 
@@ -144,7 +145,7 @@ func (c *Config) recoveryKeys() (archive.RecoveryKeys, error) {
 func (c *Config) restoreFolder() string { return filepath.Join(c.DataDir, SnapshotsName, ".restoring") }
 
 // restoreFrom restores the newest state in a place. It does nothing if no cluster has used the place.
-func (s *Server) restoreFrom(ctx context.Context, place backup.Objects) (err error) {
+func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (err error) {
 	first, cancel := context.WithTimeout(ctx, placeTimeout)
 	defer cancel()
 	if _, err := place.Entries(first, ""); err != nil {
@@ -158,27 +159,28 @@ func (s *Server) restoreFrom(ctx context.Context, place backup.Objects) (err err
 	case err != nil:
 		return err
 	case line == nil:
-		s.log.Info("the place of the backup has no cluster, so this member starts a new one", "place", place.String())
+		p.log.Info("the place of the backup has no cluster, so this member starts a new one", "place", place.String())
 		return nil
 	}
-	if err := datadir.InspectForRestore(s.cfg.DataDir); err != nil {
+	if err := datadir.InspectForRestore(p.cfg.DataDir); err != nil {
 		return err
 	}
-	if line.Summary().Encrypted && s.cfg.Backup.PublicKey == "" {
+	if line.Summary().Encrypted && p.cfg.Backup.PublicKey == "" {
 		return errors.New("the backup is encrypted, and would go on in clear: give --backup-public-key, too")
 	}
-	line.Keys, err = s.cfg.recoveryKeys()
+	line.Keys, err = p.cfg.recoveryKeys()
 	if err != nil {
 		return err
 	}
-	folder := s.cfg.restoreFolder()
+	folder := p.cfg.restoreFolder()
 	lock, err := lockEmptyFolder(folder)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(folder), lock.Close()) }()
-	s.log.Info("the data directory is empty: restoring from the backup", "place", place.String(), "cluster", line.Cluster())
-	return s.restoreLine(ctx, line, folder)
+	p.log.Info("the data directory is empty: restoring from the backup",
+		"place", place.String(), "cluster", line.Cluster())
+	return p.restoreLine(ctx, line, folder)
 }
 
 // lockEmptyFolder makes a folder, locks it until the returned file is closed, and removes what a crash has left there.
@@ -203,7 +205,7 @@ func lockEmptyFolder(path string) (*os.File, error) {
 	return lock, nil
 }
 
-func (s *Server) restoreLine(ctx context.Context, line *archive.Line, folder string) error {
+func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folder string) error {
 	database := filepath.Join(folder, datadir.DatabaseFile)
 	moment, err := line.Restore(ctx, archive.Target{}, database)
 	if errors.Is(err, archive.ErrNotInBackup) {
@@ -216,21 +218,21 @@ func (s *Server) restoreLine(ctx context.Context, line *archive.Line, folder str
 	if err := checkRestoredAlone(ctx, moment, database); err != nil {
 		return err
 	}
-	cfg := s.cfg.Config
+	cfg := p.cfg
 	restoring := Restoring{Database: database, MarkCompacted: true, Earlier: &Earlier{
 		Auto: true, Members: []Config{cfg}, ReadSnapshot: snapshotReader(ctx, folder),
 	}}
-	if err := s.takeSecrets(ctx, line, &cfg, &restoring); err != nil {
+	if err := p.takeSecrets(ctx, line, &cfg, &restoring); err != nil {
 		return err
 	}
-	restored, err := Restore(ctx, cfg, restoring, s.log)
+	restored, err := Restore(ctx, cfg, restoring, p.log.Logger)
 	if err != nil {
 		return err
 	}
 	for _, text := range append(moment.Problems, restored.Warnings...) {
-		s.log.Warn("--restore-if-empty: " + text)
+		p.log.Warn("--restore-if-empty: " + text)
 	}
-	s.log.Warn("restored from the backup, as a new cluster; changes that were not shipped are lost",
+	p.log.Warn("restored from the backup, as a new cluster; changes that were not shipped are lost",
 		"from-cluster", moment.Cluster, "from-revision", moment.Revision, "last-change", moment.Time, "keys", moment.Keys,
 		"cluster", restored.ClusterID, "revision", restored.Revision)
 	return nil
@@ -254,13 +256,13 @@ func checkRestoredAlone(ctx context.Context, moment archive.Moment, database str
 }
 
 // takeSecrets takes the secret behind the clients' certificates from an encrypted backup, unless a token is given.
-func (s *Server) takeSecrets(ctx context.Context, line *archive.Line, cfg *Config, r *Restoring) error {
+func (p *dirPreparer) takeSecrets(ctx context.Context, line *archive.Line, cfg *Config, r *Restoring) error {
 	members, problems, err := line.Settings(ctx)
 	if err != nil {
 		return err
 	}
 	for _, text := range problems {
-		s.log.Warn("--restore-if-empty: " + text)
+		p.log.Warn("--restore-if-empty: " + text)
 	}
 	var old archive.Settings
 	if len(members) > 0 {
@@ -275,7 +277,7 @@ func (s *Server) takeSecrets(ctx context.Context, line *archive.Line, cfg *Confi
 	case old.Token != "":
 		cfg.Token = old.Token
 	default:
-		s.log.Warn("the backup has no token, so this member makes a new one, and clients need new certificates; " +
+		p.log.Warn("the backup has no token, so this member makes a new one, and clients need new certificates; " +
 			"only an encrypted backup has the token")
 	}
 	return nil

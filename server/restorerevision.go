@@ -248,18 +248,18 @@ func (r *restoreRun) chooseShared(ctx context.Context, c *revisionChooser) error
 
 // noteRestore writes the note for a later restore, when a restored member starts for the first time. Until then, no
 // client has seen its revisions.
-func (s *Server) noteRestore(context.Context) error {
-	id, err := datadir.ReadIdentity(s.cfg.DataDir)
+func (p *dirPreparer) noteRestore(context.Context) error {
+	id, err := datadir.ReadIdentity(p.cfg.DataDir)
 	if err != nil || !id.Fresh {
 		return nil // opening the directory reports the error
 	}
 	ignore := func(string, string, []byte) error { return nil }
-	extent, err := sqlstore.ReadRecords(filepath.Join(s.cfg.DataDir, datadir.DatabaseFile), ignore)
+	extent, err := sqlstore.ReadRecords(filepath.Join(p.cfg.DataDir, datadir.DatabaseFile), ignore)
 	if err == nil {
-		err = startrev.WriteNote(s.cfg.DataDir, id.Cluster(), extent.Rev)
+		err = startrev.WriteNote(p.cfg.DataDir, id.Cluster(), extent.Rev)
 	}
 	if err != nil {
-		s.log.Warn("the revision of this restore could not be noted for a later one", "error", err)
+		p.log.Warn("the revision of this restore could not be noted for a later one", "error", err)
 	}
 	return nil
 }

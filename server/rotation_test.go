@@ -56,7 +56,7 @@ func TestRotationOfARunningCluster(t *testing.T) {
 	if _, err := at.RotateToken(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	inUse := func(m *member) string { return m.tokens.Fingerprints()[0] }
+	inUse := func(m *member) string { return m.peering.tokens.Fingerprints()[0] }
 	old := parseToken(t, tokenA).Fingerprint()
 	for _, m := range members {
 		testtime.Until(t, m.cfg.Name+" to use the new token", func() bool { return inUse(m) != old && inUse(m) == inUse(members[0]) })
@@ -68,7 +68,7 @@ func TestRotationOfARunningCluster(t *testing.T) {
 	testtime.Until(t, "the new member to use the new token", func() bool { return inUse(late) == inUse(members[0]) })
 	testtime.Until(t, "FinishRotation to succeed", func() bool { _, err := at.FinishRotation(t.Context()); return err == nil })
 	for _, m := range append(members, late) {
-		testtime.Until(t, m.cfg.Name+" to drop the old token", func() bool { return len(m.tokens.Fingerprints()) == 1 })
+		testtime.Until(t, m.cfg.Name+" to drop the old token", func() bool { return len(m.peering.tokens.Fingerprints()) == 1 })
 		wantTokens(t, m.cfg.DataDir, fresh)
 	}
 	members[2].put("k", "after")
@@ -167,7 +167,7 @@ func TestClientsDuringARotation(t *testing.T) {
 	}
 	freshConn := openConn(fresh, "GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
 	testtime.Until(t, "FinishRotation to succeed", func() bool { _, err := admin.FinishRotation(t.Context()); return err == nil })
-	testtime.Until(t, "the old token to be dropped", func() bool { return len(m.tokens.Fingerprints()) == 1 })
+	testtime.Until(t, "the old token to be dropped", func() bool { return len(m.peering.tokens.Fingerprints()) == 1 })
 	for i, ended := range oldConns {
 		select {
 		case <-ended:
@@ -204,7 +204,7 @@ func TestDroppedTokenEndsConnections(t *testing.T) {
 			return peer.Hello{Protocol: peer.Protocol, ID: 7, Instance: 7, Cluster: self.Cluster, Address: l.Addr().String()}
 		},
 		Admit:     func(peer.Hello) *peer.Refusal { return nil },
-		Addresses: func(uint64) []string { return []string{m.peerPort.Addr().String()} },
+		Addresses: func(uint64) []string { return []string{m.port.Addr().String()} },
 	})
 	defer func() { _ = other.Close() }()
 	c, err := other.StreamLayer().Dial(fmt.Sprintf("%x", self.ID), testtime.Limit())

@@ -49,6 +49,7 @@ func newConfig(t testing.TB) Config {
 // member is a running member with a client connection.
 type member struct {
 	*Server
+	*services
 	t       testing.TB
 	conn    *grpc.ClientConn
 	kv      pb.KVClient
@@ -102,7 +103,7 @@ func connect(t testing.TB, s *Server) *member {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &member{Server: s, t: t, conn: conn, kv: pb.NewKVClient(conn)}
+	m := &member{Server: s, services: s.built.Load(), t: t, conn: conn, kv: pb.NewKVClient(conn)}
 	t.Cleanup(func() {
 		_ = conn.Close()
 		if !m.stopped {

@@ -6,10 +6,14 @@ import (
 
 	"limpet/backup"
 	"limpet/server/datadir"
+	"limpet/wear"
 )
 
 // SnapshotsName is the folder of snapshots in a data directory.
 const SnapshotsName = datadir.SnapshotsFolder
+
+// snapshotSyncs counts the syncs for a snapshot. Each file and each renaming needs one.
+const snapshotSyncs = 4
 
 // snapshotDir returns the folder of this member's snapshots.
 func (c *Config) snapshotDir() string {
@@ -21,34 +25,36 @@ func (c *Config) snapshotDir() string {
 
 // newSnapshotKeeper returns what takes the scheduled snapshots, and a function that closes its bucket. If there is no schedule,
 // the keeper is nil.
-func (s *Server) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(), err error) {
-	o := s.cfg.Snapshots
+func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(), err error) {
+	o := r.cfg.Snapshots
 	schedule, err := backup.ParseSchedule(o.Schedule)
 	if err != nil || schedule == nil {
 		return nil, nil, err
 	}
 	cfg := backup.KeeperConfig{
-		Schedule: schedule, Retention: o.Retention, Compress: o.Compress, Dir: backup.Dir{Path: s.cfg.snapshotDir()},
-		PublicKey: s.backupPublicKey, DataDir: s.cfg.DataDir,
-		Series: func() string { return backup.Series(o.Name, s.local.Hello().Name, s.clusterID()) },
-		Source: backup.ImageSource(s.store.Image),
+		Schedule: schedule, Retention: o.Retention, Compress: o.Compress, Dir: backup.Dir{Path: r.cfg.snapshotDir()},
+		PublicKey: r.backupPublicKey, DataDir: r.cfg.DataDir,
+		Series: func() string { return backup.Series(o.Name, r.local.Hello().Name, r.clusterID()) },
+		Source: backup.ImageSource(r.store.Image),
 		Position: func() backup.Position {
-			return backup.Position{Revision: s.store.Rev(), Compacted: s.store.Floor(), Index: s.store.Applied()}
+			return backup.Position{Revision: r.store.Rev(), Compacted: r.store.Floor(), Index: r.store.Applied()}
 		},
-		Leading: s.node.Leading, Logger: s.log,
-		Done: func(r backup.Outcome) { // the keeper has logged the errors
-			s.metrics.Snapshots.Note(r.Snapshot.Bytes, r.Err)
-			s.countSnapshot(r)
-			if r.Err != nil {
-				s.notices.Add("snapshot", "the scheduled snapshot failed", "error", r.Err)
+		Leading: r.node.Leading, Logger: r.log.Logger,
+		Done: func(out backup.Outcome) { // the keeper has logged the errors
+			r.metrics.Snapshots.Note(out.Snapshot.Bytes, out.Err)
+			if out.Taken { // even if the upload has failed
+				r.wear.Add(wear.Snapshots, out.Snapshot.Bytes, snapshotSyncs)
 			}
-			if r.Advice != "" {
-				s.warn("snapshot bucket", r.Advice)
-			} else if r.Err == nil {
-				s.notices.Resolve("snapshot bucket")
+			if out.Err != nil {
+				r.log.notices.Add("snapshot", "the scheduled snapshot failed", "error", out.Err)
 			}
-			if r.Cleanup != nil {
-				s.notices.Add("snapshot cleanup", backup.CleanupFailed, "error", r.Cleanup)
+			if out.Advice != "" {
+				r.log.warnInStatus("snapshot bucket", out.Advice)
+			} else if out.Err == nil {
+				r.log.notices.Resolve("snapshot bucket")
+			}
+			if out.Cleanup != nil {
+				r.log.notices.Add("snapshot cleanup", backup.CleanupFailed, "error", out.Cleanup)
 			}
 		},
 	}
@@ -64,16 +70,16 @@ func (s *Server) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(),
 }
 
 // backupPublicKey returns the public key of the backup, or "" if there is none. It may change while the member runs.
-func (s *Server) backupPublicKey() string {
-	if known := s.node.Membership().Backup; known != nil && s.cfg.Backup.PublicKey == "" {
+func (r *replica) backupPublicKey() string {
+	if known := r.node.Membership().Backup; known != nil && r.cfg.Backup.PublicKey == "" {
 		return known.PublicKey
 	}
-	return s.cfg.Backup.PublicKey
+	return r.cfg.Backup.PublicKey
 }
 
 // removeSnapshotLeftovers removes the temporary files that a crash during a snapshot has left in the data directory.
-func (s *Server) removeSnapshotLeftovers() {
-	if err := (backup.Dir{Path: s.cfg.DataDir}).Tidy(context.Background(), ""); err != nil {
-		s.log.Warn(backup.CleanupFailed, "error", err)
+func (r *replica) removeSnapshotLeftovers() {
+	if err := (backup.Dir{Path: r.cfg.DataDir}).Tidy(context.Background(), ""); err != nil {
+		r.log.Warn(backup.CleanupFailed, "error", err)
 	}
 }

@@ -20,12 +20,11 @@ func (d *Doing) set(f func() string) {
 	}
 }
 
-// setStage makes Config.Doing show a stage of the start, or what the member waits for in it.
-func (s *Server) setStage(stage string) {
-	local := s.local // the closure must not read s.local, which a stage sets
-	s.cfg.Doing.set(func() string {
-		if local != nil {
-			if what := local.WaitingFor(); what != "" {
+// setStage shows a stage of the start, or what the member waits for in it. p is nil in the first stages.
+func (d *Doing) setStage(stage string, p *peering) {
+	d.set(func() string {
+		if p != nil {
+			if what := p.local.WaitingFor(); what != "" {
 				return "waiting: " + what
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"limpet/backup"
+	"limpet/certs"
 	"limpet/cluster"
 	"limpet/server/datadir"
 	"limpet/trust"
@@ -34,6 +35,9 @@ type startConfig struct {
 	authority *trust.Keyring
 	// autoTLSSecret is the secret of authority, if this start has made one and not stored it yet.
 	autoTLSSecret *trust.Token
+
+	clientCerts *certs.Guard // nil: no client port has TLS
+	peerCerts   *certs.Guard // given by an operator; nil: none
 }
 
 // inspect reads what a start has to know from the data directory. It changes nothing.

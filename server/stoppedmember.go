@@ -1,8 +1,10 @@
 package server
 
 import (
+	"errors"
 	"log/slog"
 
+	"limpet/cluster"
 	"limpet/server/datadir"
 	"limpet/trust"
 )
@@ -27,3 +29,30 @@ func ReadTokenFile(path string) (string, error) {
 // StoredAuthority returns the secret from which the member of a data directory makes certificates: the token in use, or that of
 // --auto-tls if there is no token.
 func StoredAuthority(dir string) (trust.Token, error) { return datadir.StoredAuthority(dir) }
+
+// Rejoins reports whether a member that has stopped with err can start again at once. If it must join as a new
+// member, Rejoins prepares the data directory for that, and keeps the old data there.
+func Rejoins(err error, cfg Config, log *slog.Logger) bool {
+	if errors.Is(err, ErrRebuilt) || errors.Is(err, errDataWritten) {
+		return true
+	}
+	if !errors.Is(err, cluster.ErrRecovered) && !errors.Is(err, cluster.ErrJoinOther) || !cfg.inspect().usesGossip() {
+		return false
+	}
+	folder := ""
+	d, failed := datadir.Open(cfg.DataDir)
+	if failed == nil {
+		folder, failed = d.SetOldDataAside()
+		failed = errors.Join(failed, d.Close())
+	}
+	if failed != nil {
+		log.Error("the old data cannot be set aside", "error", failed)
+		return false
+	}
+	if errors.Is(err, cluster.ErrJoinOther) {
+		log.Info("starting again as a new member of the other cluster")
+		return true
+	}
+	log.Warn("the cluster was recovered without this member: it joins again as a new one; its old data is kept", "folder", folder)
+	return true
+}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -121,63 +120,43 @@ func (c *startConfig) readAutoTLSSecret() error {
 }
 
 // storeTokens stores what readTokens has found or made, before it is used. Then it shows a new token.
-func (s *Server) storeTokens() error {
-	if s.cfg.tokens == nil {
-		if secret := s.cfg.autoTLSSecret; secret != nil {
-			if err := datadir.SaveAutoTLSSecret(s.cfg.DataDir, *secret); err != nil {
+func (c *startConfig) storeTokens(dir *datadir.Dir) error {
+	if c.tokens == nil {
+		if secret := c.autoTLSSecret; secret != nil {
+			if err := datadir.SaveAutoTLSSecret(c.DataDir, *secret); err != nil {
 				return err
 			}
-			s.cfg.autoTLSSecret = nil
+			c.autoTLSSecret = nil
 		}
-		return s.dir.SaveStarted()
+		return dir.SaveStarted()
 	}
-	if err := s.cfg.tokens.Save(s.dir.Path()); err != nil {
+	if err := c.tokens.Save(dir.Path()); err != nil {
 		return err
 	}
-	if err := errors.Join(s.dir.SaveSecured(), s.dir.SaveStarted()); err != nil {
+	if err := errors.Join(dir.SaveSecured(), dir.SaveStarted()); err != nil {
 		return err
 	}
-	if s.cfg.newToken && s.cfg.ShowToken != nil {
-		s.cfg.ShowToken(s.cfg.tokens.InUse().Reveal())
+	if c.newToken && c.ShowToken != nil {
+		c.ShowToken(c.tokens.InUse().Reveal())
 	}
-	s.tokens = datadir.NewTokenStore(s.dir.Path(), s.cfg.tokens, s.cfg.keyring, s.onTokensChanged)
 	return nil
 }
 
 // onTokensChanged makes everything that is encrypted between members use the new tokens. It closes the
-// connections of members and clients that have a token which is no longer trusted.
-func (s *Server) onTokensChanged() {
-	if s.gossip != nil {
-		key, more := s.tokens.GossipKeys()
-		if err := s.gossip.SetKeys(key, more...); err != nil {
-			s.log.Error("gossip has not taken the keys of the new token: restart this member", "error", err)
+// connections of members that have a token which is no longer trusted.
+func (p *peering) onTokensChanged() {
+	if p.gossip != nil {
+		key, more := p.tokens.GossipKeys()
+		if err := p.gossip.SetKeys(key, more...); err != nil {
+			p.log.Error("gossip has not taken the keys of the new token: restart this member", "error", err)
 		}
 	}
-	if s.beacon != nil {
-		key, more := s.tokens.BeaconKeys()
-		if err := s.beacon.SetKeys(key, more...); err != nil {
-			s.log.Error("the beacon has not taken the keys of the new token: restart this member", "error", err)
+	if p.beacon != nil {
+		key, more := p.tokens.BeaconKeys()
+		if err := p.beacon.SetKeys(key, more...); err != nil {
+			p.log.Error("the beacon has not taken the keys of the new token: restart this member", "error", err)
 		}
 	}
-	s.peerPort.Renew()
-	s.peerPort.Recheck()
-	s.closeUntrustedClients()
-}
-
-// closeUntrustedClients closes connections of clients whose certificates come from a token that is no longer
-// trusted.
-func (s *Server) closeUntrustedClients() {
-	if s.cfg.ClientTLS.Cert != "" || s.cfg.ClientTLS.TrustedCA != "" {
-		return // the certificates of clients do not come from the token
-	}
-	pools := []*x509.CertPool{s.cfg.keyring.CAs(), s.cfg.keyring.BrowserCAs()}
-	trusted := func(c *x509.Certificate) bool {
-		return slices.ContainsFunc(pools, func(roots *x509.CertPool) bool {
-			_, err := c.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
-			return err == nil
-		})
-	}
-	for _, p := range s.clientPorts() {
-		p.CloseUntrusted(trusted)
-	}
+	p.port.Renew()
+	p.port.Recheck()
 }

@@ -77,7 +77,7 @@ func TestTokenIsMadeOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s.gossip == nil || s.local.Hello().Cluster == 0 {
+		if s.peering.gossip == nil || s.peering.local.Hello().Cluster == 0 {
 			t.Error("the member does not use gossip, or has no cluster")
 		}
 		if err := s.Stop(); err != nil {
@@ -205,7 +205,7 @@ func TestNoticeForPlainPeers(t *testing.T) {
 			t.Fatal(err)
 		}
 		const text = "members speak to each other without encryption"
-		reported := slices.ContainsFunc(s.local.Report(t.Context()).Notices, func(n peer.Notice) bool { return strings.Contains(n.Text, text) })
+		reported := slices.ContainsFunc(s.peering.local.Report(t.Context()).Notices, func(n peer.Notice) bool { return strings.Contains(n.Text, text) })
 		if reported != warns || log.Has(text) != warns {
 			t.Errorf("%s: got a warning in the report: %v, in the log: %v; want %v", fmt.Sprint(cfg.ListenPeerURLs), reported, log.Has(text), warns)
 		}
@@ -226,7 +226,7 @@ func TestNoticeForWritableDataDir(t *testing.T) {
 	}
 	m := start(t, cfg)
 	isAboutDir := func(n peer.Notice) bool { return strings.Contains(n.Text, "may change the data directory") }
-	if !slices.ContainsFunc(m.notices.Recent(), isAboutDir) {
-		t.Errorf("notices: got %v, want one about the data directory", m.notices.Recent())
+	if !slices.ContainsFunc(m.log.notices.Recent(), isAboutDir) {
+		t.Errorf("notices: got %v, want one about the data directory", m.log.notices.Recent())
 	}
 }

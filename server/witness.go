@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"strings"
@@ -34,23 +33,8 @@ func (c *startConfig) checkWitness() error {
 	return nil
 }
 
-// warnOfPair warns the founders of a cluster of two.
-func (s *Server) warnOfPair() {
-	if s.cfg.BootstrapExpect == 2 && !s.cfg.ExpectWitness && !s.dir.Identity().InCluster() {
-		s.log.Warn("a cluster of two stops if either member is lost: add a third board, or a witness (--expect-witness; see limpet witness invite --help)")
-	}
-}
-
-// witnessTrust returns what this member needs to talk to a witness; nil without a token.
-func (s *Server) witnessTrust() (cluster.WitnessKeys, *tls.Config) {
-	if s.tokens == nil {
-		return nil, nil
-	}
-	return s.cfg.keyring, s.cfg.keyring.TLSForWitness(s.dir.Identity().Member())
-}
-
-func (s *Server) witnessMetrics() ops.Witness {
-	w := s.local.WitnessState()
+func (p *peering) witnessMetrics() ops.Witness {
+	w := p.local.WitnessState()
 	return ops.Witness{Expected: w.Expected, Up: w.Up, OnlyCopy: w.Overflowed, LogBytes: w.LogBytes, MaxLogBytes: w.MaxLogBytes}
 }
 

@@ -145,7 +145,7 @@ func TestWitnessForOperators(t *testing.T) {
 	}
 	p.a.remove(p.b.dir.Identity().Member())
 	p.a.awaitWarning("add a second board")
-	if err := p.a.leaveCluster(t.Context()); !errors.Is(err, ErrOnlyMember) {
+	if err := AdminOf(p.a.cfg.DataDir).Leave(t.Context()); !errors.Is(err, ErrOnlyMember) {
 		t.Errorf("the last board leaves: got %v, want %v", err, ErrOnlyMember)
 	}
 	p.a.remove(id)
@@ -255,7 +255,7 @@ func TestWitnessDuringARotation(t *testing.T) {
 	})
 	w = p.startWitness(cfg)
 	testtime.Until(t, "the end of the rotation", func() bool {
-		return p.a.local.FinishRotation(t.Context()) == nil && len(p.a.tokens.Fingerprints()) == 1 && len(p.b.tokens.Fingerprints()) == 1
+		return p.a.local.FinishRotation(t.Context()) == nil && len(p.a.peering.tokens.Fingerprints()) == 1 && len(p.b.peering.tokens.Fingerprints()) == 1
 	})
 	w.Close()
 	p.awaitVote(p.startWitness(cfg)) // with the old invite, as a service would

@@ -1,0 +1,125 @@
+package server
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"syscall"
+
+	"limpet/api/ops"
+	"limpet/cluster"
+	"limpet/peer"
+	"limpet/server/clientport"
+)
+
+// clientPorts has the ports for clients and for metrics. They accept connections from the first stage of a start
+// that opens anything. Clients wait there until their protocol is served.
+type clientPorts struct {
+	*environment
+	grpcPort    *clientport.Port // also for HTTP, unless httpPort is another one
+	httpPort    *clientport.Port
+	metricsPort *clientport.Port // nil: there is none
+	all         []*clientport.Port
+	// rejected has the clients whose TLS handshake failed, so that the log has each only once.
+	rejected peer.Notices
+}
+
+func openClientPorts(env *environment) (_ *clientPorts, err error) {
+	p := &clientPorts{environment: env}
+	if p.grpcPort, err = p.open("listen-client-urls", p.cfg.ListenClientURLs); err != nil {
+		return nil, err
+	}
+	p.httpPort = p.grpcPort
+	if len(p.cfg.ListenClientHTTPURLs) > 0 {
+		if p.httpPort, err = p.open("listen-client-http-urls", p.cfg.ListenClientHTTPURLs); err != nil {
+			return nil, err
+		}
+	}
+	if len(p.cfg.ListenMetricsURLs) > 0 {
+		p.metricsPort, err = p.open("listen-metrics-urls", p.cfg.ListenMetricsURLs)
+	}
+	return p, err
+}
+
+func (p *clientPorts) open(flag string, urls []string) (*clientport.Port, error) {
+	listeners, err := p.cfg.listenAll(flag, urls)
+	if err != nil {
+		return nil, err
+	}
+	cfg := clientport.Config{
+		Received: &p.metrics.Traffic.Received, Sent: &p.metrics.Traffic.Sent,
+		OnRejected: p.onRejected, AckTimeout: p.cfg.KeepaliveTimeout,
+	}
+	if p.cfg.clientCerts != nil {
+		cfg.TLS = p.cfg.clientCerts.Server()
+	}
+	port := clientport.Open(listeners, cfg)
+	p.life.callAt(stepClosePorts, port.Close)
+	p.all = append(p.all, port)
+	return port, nil
+}
+
+// onRejected counts and logs a client whose TLS handshake failed.
+func (p *clientPorts) onRejected(remote net.Addr, err error) {
+	p.metrics.Traffic.Rejected.Add(1)
+	host, _, _ := net.SplitHostPort(remote.String()) // a socket file has none
+	if !p.rejected.Add(host, "") {
+		return
+	}
+	level := slog.LevelWarn
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		level = slog.LevelDebug // probably a check whether the port is open
+	}
+	p.log.Log(context.Background(), level, "rejected connection on client endpoint",
+		"remote", remote.String(), "error", err)
+}
+
+// closeUntrustedClients closes connections of clients whose certificates come from a token that is no longer
+// trusted.
+func (p *clientPorts) closeUntrustedClients() {
+	if p.cfg.ClientTLS.Cert != "" || p.cfg.ClientTLS.TrustedCA != "" {
+		return // the certificates of clients do not come from the token
+	}
+	pools := []*x509.CertPool{p.cfg.keyring.CAs(), p.cfg.keyring.BrowserCAs()}
+	trusted := func(c *x509.Certificate) bool {
+		return slices.ContainsFunc(pools, func(roots *x509.CertPool) bool {
+			_, err := c.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+			return err == nil
+		})
+	}
+	for _, port := range p.all {
+		port.CloseUntrusted(trusted)
+	}
+}
+
+// serve starts to serve HTTP. Until the services are built, it only says what the member waits for.
+func (p *clientPorts) serve(local *cluster.Local, built *builtServices) {
+	early := ops.Early(local.WaitingFor, func(ctx context.Context) any { return local.Report(ctx) })
+	if p.metricsPort != nil {
+		_ = p.metricsPort.GRPC.Close() // refuses gRPC
+		probes := untilBuilt(early, built, func(s *services) http.Handler { return s.probes })
+		p.serveHTTP(p.metricsPort.HTTP, p.cfg.refuseOtherSites(probes))
+	}
+	pages := untilBuilt(early, built, func(s *services) http.Handler { return s.pages })
+	p.serveHTTP(p.httpPort.HTTP, p.cfg.guardClientHTTP(pages, built))
+	if p.httpPort != p.grpcPort {
+		_ = p.httpPort.GRPC.Close() // each port refuses the protocol of the other
+		_ = p.grpcPort.HTTP.Close()
+	}
+}
+
+// untilBuilt returns a handler that calls early until the services are built, and then the one that choose returns.
+func untilBuilt(early http.Handler, built *builtServices, choose func(*services) http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s := built.Load(); s != nil {
+			choose(s).ServeHTTP(w, r)
+			return
+		}
+		early.ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,244 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/netip"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"limpet/api"
+	"limpet/cluster"
+	"limpet/discovery"
+	"limpet/peer"
+	"limpet/raftfsm"
+	"limpet/server/datadir"
+	"limpet/trust"
+)
+
+// peerTLS is how members speak to each other.
+type peerTLS struct {
+	scheme string                        // http or https
+	accept *tls.Config                   // nil: without TLS
+	call   func(host string) *tls.Config // nil: with accept
+}
+
+// choosePeerTLS returns how members speak: with certificates that an operator has given, else with those that
+// come from the token, else as PeerAutoTLS says.
+func (c *startConfig) choosePeerTLS(self uint64) (peerTLS, error) {
+	switch {
+	case c.peerCerts != nil:
+		return peerTLS{scheme: "https", accept: c.peerCerts.Server(), call: c.peerCerts.Client}, nil
+	case c.acceptsAnybody():
+		accept, err := trust.AnybodyTLS(self)
+		return peerTLS{scheme: "https", accept: accept}, err
+	case c.tokens != nil:
+		return peerTLS{scheme: "https", accept: c.keyring.MemberTLS(self)}, nil
+	}
+	return peerTLS{scheme: "http"}, nil
+}
+
+// peering connects a member with the others. It answers them before the member is in a cluster.
+type peering struct {
+	*environment
+	dir           *datadir.Dir
+	tokens        *datadir.TokenStore // nil: the member has no token
+	gossip        *discovery.Gossip   // nil: the member does not gossip
+	gossipChanged chan struct{}       // holds one
+	beacon        *discovery.Beacon   // nil: there is none
+	local         *cluster.Local
+	port          *peer.Port
+	replica       atomic.Pointer[replica] // nil until setReplica
+}
+
+// openPeering opens gossip, and serves other members on the listeners.
+func openPeering(
+	env *environment, dir *datadir.Dir, listeners []net.Listener, clients *clientPorts, built *builtServices,
+) (*peering, error) {
+	p := &peering{environment: env, dir: dir, gossipChanged: make(chan struct{}, 1)}
+	self := dir.Identity().Member()
+	secure, err := p.cfg.choosePeerTLS(self)
+	if err != nil {
+		return nil, err
+	}
+	if secure.accept == nil {
+		p.cfg.warnOfPlainPeers(p.log)
+	}
+	// Gossip and the port need the tokens, and must follow their changes. Only a member with a replica changes them.
+	var opened atomic.Pointer[peering]
+	var witnessTLS *tls.Config
+	if p.cfg.tokens != nil {
+		witnessTLS = p.cfg.keyring.TLSForWitness(self)
+		p.tokens = datadir.NewTokenStore(dir.Path(), p.cfg.tokens, p.cfg.keyring, func() {
+			opened.Load().onTokensChanged()
+			clients.closeUntrustedClients()
+		})
+	}
+	roster := cluster.OpenRoster(dir.File(datadir.PeersFile))
+	if err := p.openGossip(roster); err != nil {
+		return nil, err
+	}
+	if p.local, err = p.newLocal(secure.scheme, listeners[0].Addr(), roster, built); err != nil {
+		return nil, err
+	}
+	p.port = peer.Open(peer.Config{
+		Listeners: listeners, TLS: secure.accept, CallTLS: secure.call, IsPlain: p.local.Plain,
+		LocalAddr: p.cfg.chooseLocalAddr(p.log), Machine: p.cfg.Machine,
+		WitnessTLS: witnessTLS, ServeWitness: p.local.ServeWitness,
+		Self: p.local.Hello, Admit: p.local.Admit, CheckAnswer: p.local.CheckRestore, Addresses: p.local.Addresses,
+		OnRefusal: p.local.HandleRefusal, Services: p.local.Services(peerMethods(built), imageStream(built)),
+		OnStreamBroken: func(member uint64) {
+			if s := built.Load(); s != nil {
+				s.life.goUntilStop(func() { s.node.CampaignIfEnded(s.life.stopping, member, s.port.Refuses) })
+			}
+		},
+		Notices: &p.log.notices, Logger: p.log.Logger,
+	})
+	p.life.closeAt(stepDisconnect, p.port.Close)
+	p.local.SetPort(p.port)
+	opened.Store(p)
+	return p, nil
+}
+
+// newLocal returns this member as package cluster sees it. Other members reach it with scheme at addr.
+func (p *peering) newLocal(
+	scheme string, addr net.Addr, roster *cluster.Roster, built *builtServices,
+) (*cluster.Local, error) {
+	last, err := raftfsm.LogIndex(p.dir.RaftLog())
+	if err != nil {
+		return nil, err
+	}
+	c := p.cfg
+	_, peerURLs := c.peerURLs()
+	_, peerPort, _ := net.SplitHostPort(addr.String())
+	clientScheme, clientPort := c.openClientPort()
+	witnessAddress, _ := c.witnessAddress() // Config.Validate returns the error
+	cfg := cluster.Config{
+		Identity: clusterIdentity(p.dir.Identity()), SaveIdentity: p.saveClusterIdentity, LastLogIndex: last,
+		Name: c.memberName(), StockName: c.hasStockName(), Board: BoardID(), Version: c.Version,
+		Format: raftfsm.EntryFormat, PeerURLs: peerURLs, Scheme: scheme, PeerPort: peerPort,
+		ClientURLs: c.advertisedClientURLs(), ClientPort: clientPort, ClientScheme: clientScheme,
+		Static: c.initialMembers, InitialToken: c.InitialClusterToken, Existing: c.InitialClusterState == "existing",
+		Expect: c.BootstrapExpect, Join: c.joinAddresses(), Discover: c.Discover, AutoAdd: c.usesGossip(),
+		WitnessAddress: witnessAddress, ExpectWitness: c.ExpectWitness || witnessAddress != "", Election: c.Election,
+		Gossip: p.gossip, Beacon: p.beacon, Roster: roster, Logger: p.log.Logger, OnBroken: p.life.fail,
+		// Package cluster calls these only after setReplica.
+		DiskErr:        func() error { return p.replica.Load().diskErr() },
+		NoData:         func() bool { return p.replica.Load().isUnwritten() },
+		OnOtherCluster: func(other *cluster.Description) { p.replica.Load().onOtherCluster(other) },
+		Backup: func() *cluster.BackupReport {
+			if s := built.Load(); s != nil {
+				return s.backup.report()
+			}
+			return nil
+		},
+	}
+	if p.tokens != nil { // else the interfaces must be nil
+		cfg.Tokens, cfg.WitnessKeys = p.tokens, c.keyring
+	}
+	return cluster.New(cfg), nil
+}
+
+// setReplica lets the other members use the raft log of this one, and tells them its state.
+func (p *peering) setReplica(r *replica) {
+	p.replica.Store(r)
+	p.local.SetNode(r.node)
+}
+
+// clusterIdentity returns an identity in the form that package cluster uses.
+func clusterIdentity(id datadir.Identity) cluster.Identity {
+	return cluster.Identity{
+		Member: id.Member(), Cluster: id.Cluster(), Forming: id.Forming, Removed: id.Removed, Rejoin: id.Rejoin,
+		Restored: datadir.ParseID(id.RestoredAs), AdvertisedURLs: id.Advertised, InitialToken: id.InitialToken,
+	}
+}
+
+// saveClusterIdentity saves what package cluster has changed in the identity. Package cluster makes one call at a
+// time.
+func (p *peering) saveClusterIdentity(changed cluster.Identity) error {
+	id := p.dir.Identity()
+	id.MemberID, id.Forming, id.Removed, id.Rejoin = datadir.FormatID(changed.Member), changed.Forming, changed.Removed, changed.Rejoin
+	id.Advertised, id.InitialToken = changed.AdvertisedURLs, changed.InitialToken
+	if changed.Cluster != 0 {
+		id.ClusterID = datadir.FormatID(changed.Cluster)
+	}
+	return p.dir.Save(id)
+}
+
+// chooseLocalAddr returns the address from which this member connects to others; the zero value leaves that to the
+// route.
+func (c *startConfig) chooseLocalAddr(log *statusLog) netip.Addr {
+	if !c.CallFromAdvertised {
+		return netip.Addr{}
+	}
+	addr, ok := c.outgoingAddr()
+	if !ok {
+		log.Warn("members are called from whatever address the route has: "+
+			"--initial-advertise-peer-urls names no address, but hosts or loopback alone", "urls", c.AdvertisePeerURLs)
+	}
+	return addr
+}
+
+// peerMethods returns the methods that other members call on the leader, and to compare their data.
+func peerMethods(built *builtServices) []grpc.MethodDesc {
+	return []grpc.MethodDesc{
+		comparisonMethod(built, "Part", (*comparison).servePart),
+		comparisonMethod(built, "Rebuild", (*comparison).serveRebuild),
+		leaderMethod(built, "MemberAdd", (*api.Server).LeadMemberAdd),
+		leaderMethod(built, "MemberRemove", (*api.Server).LeadMemberRemove),
+		leaderMethod(built, "MemberUpdate", (*api.Server).LeadMemberUpdate),
+		leaderMethod(built, "MemberPromote", (*api.Server).LeadMemberPromote),
+		leaderMethod(built, "LeaseKeepAlive", (*api.Server).LeadKeepAlive),
+		leaderMethod(built, "LeaseTimeToLive", (*api.Server).LeadTimeToLive),
+	}
+}
+
+// imageStream describes the stream with which another member gets the database of this one.
+func imageStream(built *builtServices) grpc.StreamDesc {
+	return peer.ByteStream("Image", func(ctx context.Context, index *wrapperspb.UInt64Value, w io.Writer) error {
+		if s := built.Load(); s != nil {
+			return s.node.SendImage(ctx, index.Value, w)
+		}
+		return raftfsm.ErrStopped
+	})
+}
+
+// leaderMethod describes a method that returns an error if this member does not lead. It can be called before the
+// services are built, when the member does not lead either.
+func leaderMethod[Req any, PReq interface {
+	*Req
+	proto.Message
+}, Resp proto.Message](
+	built *builtServices, name string, fn func(*api.Server, context.Context, PReq) (Resp, error),
+) grpc.MethodDesc {
+	return cluster.Method(name, func(ctx context.Context, r PReq) (Resp, error) {
+		s := built.Load()
+		if s == nil || !s.node.Leading() {
+			var none Resp
+			return none, raftfsm.ErrNotLeader
+		}
+		return fn(s.api, ctx, r)
+	})
+}
+
+// comparisonMethod describes a method that returns an error until the services are built.
+func comparisonMethod[Req any, PReq interface {
+	*Req
+	proto.Message
+}, Resp proto.Message](
+	built *builtServices, name string, fn func(*comparison, context.Context, PReq) (Resp, error),
+) grpc.MethodDesc {
+	return cluster.Method(name, func(ctx context.Context, r PReq) (Resp, error) {
+		s := built.Load()
+		if s == nil {
+			var none Resp
+			return none, raftfsm.ErrStopped
+		}
+		return fn(s.comparison, ctx, r)
+	})
+}

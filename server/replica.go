@@ -1,0 +1,254 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/api"
+	"limpet/auth"
+	"limpet/cluster"
+	"limpet/internal/wait"
+	"limpet/lease"
+	"limpet/login"
+	"limpet/peer"
+	"limpet/raftfsm"
+	"limpet/server/datadir"
+	"limpet/server/internal/diskspace"
+	"limpet/sqlstore"
+	"limpet/txn"
+	"limpet/watch"
+	"limpet/wear"
+)
+
+const (
+	// raftTimeout limits one message of raft. A follower answers when it has the entries on disk.
+	raftTimeout = 10 * time.Second
+	// handOverTimeout limits the transfer of leadership when the member stops.
+	handOverTimeout = time.Second
+	// adoptionSyncs counts the syncs for a database from the leader. Each file and each renaming needs one.
+	adoptionSyncs = 6
+)
+
+// appliedState is the database, and all that follows its changes. Raft calls its methods already while it opens and
+// replays its log, so it has no raft node.
+type appliedState struct {
+	*environment
+	store          *sqlstore.Store
+	hub            *watch.Hub
+	lessor         *lease.Lessor
+	login          *login.Authenticator
+	disks          *diskspace.Monitor
+	local          *cluster.Local
+	membersChanged chan struct{} // holds one: the members or the settings of the cluster's backup may have changed
+	built          *builtServices
+}
+
+// openState opens the database.
+func openState(
+	p *peering, users *login.Authenticator, disks *diskspace.Monitor, built *builtServices,
+) (_ *appliedState, err error) {
+	a := &appliedState{
+		environment: p.environment, login: users, disks: disks, local: p.local, built: built,
+		membersChanged: make(chan struct{}, 1),
+	}
+	began, self := time.Now(), p.dir.Identity().Member()
+	if err := raftfsm.AdoptFile(p.dir.RaftLog(), p.dir.Database(), self); err != nil {
+		return nil, err
+	}
+	observe := a.metrics.StoreObserver()
+	observe.Failed = disks.NoteChange
+	observe.WALWritten, observe.Checkpointed = a.wearOf(wear.Database), a.wearOf(wear.Checkpoints)
+	a.store, err = sqlstore.Open(sqlstore.Config{
+		Path: p.dir.Database(), Owner: self, JournalBytes: a.cfg.Backup.journalBytes(),
+		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.beforeWrite(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	a.life.callAt(stepEndWork, a.store.Interrupt)
+	a.life.closeAt(stepCloseFiles, a.store.Close)
+	disks.NoteChange() // there may be no reserve yet
+	st := a.store.Stats()
+	a.log.Debug("opened the database",
+		"revision", a.store.Rev(), "keys", st.Keys, "bytes", st.FileBytes, "took", time.Since(began))
+	a.hub = watch.NewHub(a.store)
+	a.lessor = lease.New(lease.Config{Revoke: a.revokeExpired, Extend: a.cfg.Election, Logger: a.log.Logger})
+	return a, nil
+}
+
+// revokeExpired returns an error until the services are built. The lessor then tries again.
+func (a *appliedState) revokeExpired(ctx context.Context, id int64) error {
+	if s := a.built.Load(); s != nil {
+		return s.api.RevokeExpired(ctx, id)
+	}
+	return raftfsm.ErrStopped
+}
+
+// wearOf returns a function that counts the writes of a layer.
+func (a *appliedState) wearOf(layer wear.LayerID) func(bytes, syncs int64) {
+	return func(bytes, syncs int64) { a.wear.Add(layer, bytes, syncs) }
+}
+
+// raftObserver returns the observer for the metrics and for the wear.
+func (a *appliedState) raftObserver() raftfsm.Observer {
+	o := a.metrics.RaftObserver()
+	o.LogWritten, o.ZerosUsed = a.wearOf(wear.Log), a.wearOf(wear.Zeros)
+	o.Batch = func(commits []*sqlstore.Commit, entryBytes int) {
+		if a.built.Load() != nil { // until then, the member replays what an earlier process has written
+			a.wear.AddBatch(commits, entryBytes)
+		}
+	}
+	return o
+}
+
+// onCommit is called with applied changes.
+func (a *appliedState) onCommit(commits []*sqlstore.Commit) {
+	a.hub.Notify(commits)
+	a.disks.NoteChange()
+}
+
+// onDatabaseReplaced is called when the leader's database has replaced that of this member.
+func (a *appliedState) onDatabaseReplaced() {
+	a.hub.DatabaseReplaced()
+	a.wear.Add(wear.Snapshots, a.store.Stats().FileBytes, adoptionSyncs)
+	if s := a.built.Load(); s != nil {
+		a.metrics.Images.Received(s.node.Leader())
+	}
+}
+
+// onEffects is called with changes that are not in the keys of v3.
+func (a *appliedState) onEffects(e txn.Effects) {
+	a.disks.NoteChange() // above all, for keys of v2
+	for _, l := range e.Leases {
+		if l.Revoked {
+			a.lessor.Revoked(l.ID)
+		} else {
+			a.lessor.Granted(l.ID, l.TTL)
+		}
+	}
+	a.login.SimpleTokens.Apply(a.withoutOldTokens(e.Tokens))
+	a.metrics.Applied(e)
+	if e.Members {
+		a.local.Wake()
+		wait.Signal(a.membersChanged)
+	}
+}
+
+// withoutOldTokens removes login tokens that were issued before this start. They are in the log, but not how much
+// of their lifetime is left.
+func (a *appliedState) withoutOldTokens(changes []auth.TokenChange) []auth.TokenChange {
+	if len(changes) == 0 || a.built.caughtUp() != nil {
+		return changes
+	}
+	return slices.DeleteFunc(changes, func(c auth.TokenChange) bool { return c.Token != "" })
+}
+
+// onLeading is called when this member starts or stops to lead.
+func (a *appliedState) onLeading(leading bool) {
+	if leading {
+		a.lessor.Lead()
+	} else {
+		a.lessor.Follow()
+	}
+}
+
+// replica is this member's copy of the cluster's data: the database, and the raft log that changes it.
+type replica struct {
+	*appliedState
+	dir  *datadir.Dir
+	self uint64 // ID of this member
+	node *raftfsm.Node
+	port *peer.Port
+}
+
+// openReplica opens the raft log, which brings the database up to date.
+func openReplica(a *appliedState, p *peering, start *cluster.Start) (*replica, error) {
+	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: raftStreams{p.port.StreamLayer()}, MaxPool: raftPool, MaxRPCsInFlight: 1,
+		Timeout: raftTimeout, Logger: raftfsm.NewRaftLogger(a.log.Logger),
+	})
+	a.life.closeAt(stepDisconnect, transport.Close)
+	c, self := a.cfg, p.dir.Identity().Member()
+	node, err := raftfsm.Open(raftfsm.Config{
+		Dir: p.dir.RaftLog(), MemberID: self, Bootstrap: start.Bootstrap, WasMember: start.WasMember, Store: a.store,
+		Transport: countingTransport{transport, a.metrics.Images}, Peers: a.local, Witnesses: a.local.Witnesses(),
+		ElectionTimeout: c.Election, HeartbeatTimeout: c.Election, ProposeTimeout: api.RequestTimeout(c.Election),
+		MaxRequestBytes: c.MaxRequestBytes, SnapshotEntries: c.SnapshotCount, MaxLogBytes: c.MaxLogBytes,
+		NoSync: c.NoFsync, BeforeWrite: c.beforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
+		OnCommit: a.onCommit, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
+		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.life.fail,
+	})
+	if err != nil {
+		return nil, err
+	}
+	r := &replica{appliedState: a, dir: p.dir, self: self, node: node, port: p.port}
+	a.life.callAt(stepHandOver, r.handOver)
+	a.life.closeAt(stepDisconnect, r.closeNode)
+	return r, nil
+}
+
+// handOver transfers leadership to another member. That is faster than an election after this member has gone.
+func (r *replica) handOver() {
+	if !r.node.Leading() || r.node.ReadsLocally() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
+	defer cancel()
+	if err := r.node.HandOver(ctx, 0); err != nil {
+		r.log.Warn("leadership could not be handed over; the others will notice", "error", err)
+	}
+}
+
+// closeNode closes the raft log. Only then is it certain that a member which leaves its cluster has no data.
+func (r *replica) closeNode() error {
+	err := r.node.Close()
+	if r.life.leavesCluster.Load() && !r.isUnwritten() {
+		return errors.Join(err, errDataWritten)
+	}
+	return err
+}
+
+// diskErr returns why the database or the raft log cannot be written; nil if both can.
+func (r *replica) diskErr() error { return errors.Join(r.store.Err(), r.node.DiskErr()) }
+
+// clusterID returns the ID of the cluster in the committed state. If several members found a cluster, it can be
+// another one than this member had at the start.
+func (r *replica) clusterID() uint64 {
+	if id := r.node.Membership().Cluster; id != 0 {
+		return id
+	}
+	return r.dir.Identity().Cluster()
+}
+
+func (r *replica) alarms() []*pb.AlarmMember {
+	var out []*pb.AlarmMember
+	for _, a := range r.node.Alarms() {
+		out = append(out, &pb.AlarmMember{MemberID: a.Member, Alarm: a.Type})
+	}
+	return out
+}
+
+// hasSpaceAlarm reports whether this member has raised the alarm NOSPACE.
+func (r *replica) hasSpaceAlarm() bool {
+	return slices.Contains(r.node.Alarms(), txn.Alarm{Member: r.self, Type: pb.AlarmType_NOSPACE})
+}
+
+// raiseAlarm raises an alarm in the name of a member.
+func (r *replica) raiseAlarm(ctx context.Context, member uint64, alarm pb.AlarmType) error {
+	_, err := r.node.Propose(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: alarm})
+	return err
+}
+
+// compact proposes a compaction. It is no error if a client has compacted further.
+func (r *replica) compact(ctx context.Context, rev int64) error {
+	_, err := r.node.Propose(ctx, &pb.CompactionRequest{Revision: rev})
+	if errors.Is(err, txn.ErrCompacted) {
+		return nil
+	}
+	return err
+}
