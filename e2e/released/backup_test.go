@@ -20,7 +20,7 @@ func TestPruneBesideBackup(t *testing.T) {
 		s := proc.Start(t, proc.Limpet, proc.Flags(cheapPasswords, "--backup="+folder, "--backup-interval=200ms"))
 		writeData(t, s)
 		want := readData(t, s)
-		member := []string{"--endpoints=" + s.ClientURL(), "--user=" + strings.Join(root, ":")}
+		member := rootAt(s)
 		for range 3 {
 			run(t, release, append([]string{"snapshot", "save", "--dir", folder}, member...)...)
 		}
@@ -65,7 +65,7 @@ func waitBackup(t *testing.T, member []string) {
 func TestEncryptedSnapshots(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
 		folder, current := t.TempDir(), currentProgram(t)
-		key := regexp.MustCompile(`age1\w+`).FindString(run(t, current, "backup", "key"))
+		key, _ := newBackupKeys(t, current)
 		s := proc.Start(t, proc.Limpet, proc.Flags("--backup-public-key="+key))
 		save := []string{"snapshot", "save", "--dir", folder, "--endpoints=" + s.ClientURL()}
 		run(t, release, save...)
@@ -85,23 +85,101 @@ func TestEncryptedSnapshots(t *testing.T) {
 	})
 }
 
-// TestBackupOfARelease restores a backup that the first release with --backup has written, and then continues it.
+// TestBackupOfARelease restores a backup that a release has written, and then continues it.
 func TestBackupOfARelease(t *testing.T) {
-	t.Parallel()
-	release, folder := releasedProgram(t, "4c69d43"), t.TempDir()
-	s := proc.New(t, proc.Limpet, proc.Flags(cheapPasswords, "--backup="+folder, "--backup-interval=200ms"))
+	forEachReleaseSince(t, withWitnessAndBackup, func(t *testing.T, release string) {
+		folder := t.TempDir()
+		s := startWithBackup(t, release, folder)
+		checkBackupContinues(t, s, "--from="+folder)
+
+		// That release must refuse a generation with subfolders, of which it would restore only a part.
+		generations := must[[]string](t)(filepath.Glob(folder + "/cluster-*/000001"))
+		if err := os.Mkdir(filepath.Join(generations[0], "0000001001_more.v2"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		restore := []string{"restore", "--from", folder, "--data-dir", t.TempDir()}
+		res := proc.Command{Path: releasedProgram(t, withWitnessAndBackup), Args: restore}.Run(t)
+		if res.Code == 0 || !strings.Contains(res.Stderr, "a newer limpet") {
+			t.Errorf("the release's restore: got %+v, want a refusal", res)
+		}
+	})
+}
+
+// TestEncryptedBackupOfARelease is TestBackupOfARelease with the release's keys, and with an included file.
+func TestEncryptedBackupOfARelease(t *testing.T) {
+	forEachReleaseSince(t, withWitnessAndBackup, func(t *testing.T, release string) {
+		const secret = "the token of k3s"
+		publicKey, keyFile := newBackupKeys(t, release)
+		folder, included := t.TempDir(), writeFile(t, secret)
+		encrypted := []string{"--backup-public-key=" + publicKey, "--backup-include=" + included}
+		s := startWithBackup(t, release, folder, encrypted...)
+		run(t, release, append([]string{"backup", "send-files", "--data-dir=" + s.DataDir}, encrypted...)...)
+		if err := os.Remove(included); err != nil {
+			t.Fatal(err)
+		}
+		waitBackup(t, rootAt(s))
+
+		restore := []string{"restore", "--from=" + folder, "--files=" + included}
+		res := proc.Command{Path: currentProgram(t), Args: restore}.Run(t)
+		if res.Code == 0 || !strings.Contains(res.Stderr, "--recovery-key-file") {
+			t.Errorf("a restore without the key: got %+v, want a refusal", res)
+		}
+		run(t, currentProgram(t), append(restore, "--recovery-key-file="+keyFile)...)
+		if got := string(must[[]byte](t)(os.ReadFile(included))); got != secret {
+			t.Errorf("the included file: got %q, want %q", got, secret)
+		}
+		checkBackupContinues(t, s, "--from="+folder, "--recovery-key-file="+keyFile)
+	})
+}
+
+// newBackupKeys makes the keys for an encrypted backup with the program at path.
+func newBackupKeys(t *testing.T, path string) (publicKey, recoveryKeyFile string) {
+	t.Helper()
+	text := run(t, path, "backup", "key")
+	return regexp.MustCompile(`age1\w+`).FindString(text), writeFile(t, text)
+}
+
+// writeFile returns the path of a new file with this text.
+func writeFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// rootAt returns the flags with which a command reaches s as root.
+func rootAt(s *proc.Server) []string {
+	return []string{"--endpoints=" + s.ClientURL(), "--user=" + strings.Join(root, ":")}
+}
+
+// startWithBackup starts a member of a release that ships to folder, and writes data of every kind.
+func startWithBackup(t *testing.T, release, folder string, flags ...string) *proc.Server {
+	t.Helper()
+	backup := proc.Flags(cheapPasswords, "--backup="+folder, "--backup-interval=200ms")
+	s := proc.New(t, proc.Limpet, backup, proc.Flags(flags...))
 	s.Use(release)
 	s.Run()
 	writeData(t, s)
-	member := []string{"--endpoints=" + s.ClientURL(), "--user=" + strings.Join(root, ":")}
+	return s
+}
+
+// checkBackupContinues checks that the current program restores all data from the backup of s, before and after
+// an upgrade of s. from has the flags with which commands read the backup.
+func checkBackupContinues(t *testing.T, s *proc.Server, from ...string) {
+	t.Helper()
 	checkBackup := func(what string) {
 		want := readData(t, s)
-		waitBackup(t, member)
+		waitBackup(t, rootAt(s))
 		s.Kill()
-		run(t, currentProgram(t), "backup", "verify", "--from", folder)
+		run(t, currentProgram(t), append([]string{"backup", "verify"}, from...)...)
 		restored := proc.New(t, proc.Limpet, proc.Flags(cheapPasswords))
-		run(t, currentProgram(t), "restore", "--from", folder, "--data-dir", restored.DataDir, "--name", restored.Name,
-			"--initial-advertise-peer-urls", restored.PeerURL(), "--bump-revision=0", "--mark-compacted=false")
+		restore := []string{
+			"restore", "--data-dir", restored.DataDir, "--name", restored.Name,
+			"--initial-advertise-peer-urls", restored.PeerURL(), "--bump-revision=0", "--mark-compacted=false",
+		}
+		run(t, currentProgram(t), append(restore, from...)...)
 		restored.Run()
 		checkData(t, what, readData(t, restored), want, snapshotKinds...)
 	}
@@ -111,14 +189,4 @@ func TestBackupOfARelease(t *testing.T) {
 	s.Run()
 	must[any](t)(connect(t, root, s).Put(timeout(t), "after the upgrade", "1"))
 	checkBackup("continued")
-
-	// The release must refuse a generation with subfolders, of which it would restore only a part.
-	generations := must[[]string](t)(filepath.Glob(folder + "/cluster-*/000001"))
-	if err := os.Mkdir(filepath.Join(generations[0], "0000001001_more.v2"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	res := proc.Command{Path: release, Args: []string{"restore", "--from", folder, "--data-dir", t.TempDir()}}.Run(t)
-	if res.Code == 0 || !strings.Contains(res.Stderr, "a newer limpet") {
-		t.Errorf("the release's restore: got %+v, want a refusal", res)
-	}
 }

@@ -15,6 +15,7 @@ import (
 
 // flagHelp is a flag in a help text.
 type flagHelp struct {
+	isAlias   bool // another name of the flag comes before it
 	hasValue  bool
 	byDefault string
 	variables string
@@ -29,6 +30,8 @@ type commandHelp struct {
 var (
 	// "   --output value, -o value  text or json (default: "text") [$LIMPET_OUTPUT]"
 	optionLine = regexp.MustCompile(`^   (--?\S+(?: value)?(?:, --?\S+(?: value)?)*)(?: \[ [^\]]* \])?(?:  +(.*))?$`)
+	// "--from PLACE", which is read as "--from value"
+	namedValue = regexp.MustCompile(`( --?[a-z0-9-]+) [A-Z]+\b`)
 	defaultIn  = regexp.MustCompile(`\(default: ([^)]*)\)`)
 	variableIn = regexp.MustCompile(`\[(\$[^\]]*)\]$`)
 	// "   list, ls    show the snapshots …"
@@ -42,7 +45,7 @@ func helpOf(t *testing.T, path string, words ...string) commandHelp {
 	t.Helper()
 	c := commandHelp{options: map[string]flagHelp{}}
 	section, help := "", "--help"
-	if slices.Equal(words, []string{"server"}) && path == currentProgram(t) {
+	if slices.Equal(words, []string{"server"}) && strings.Contains(run(t, path, "server", help), "--help-all") {
 		help = "--help-all" // --help leaves out what has no effect
 	}
 	for line := range strings.Lines(run(t, path, append(slices.Clone(words), help)...)) {
@@ -67,7 +70,7 @@ func helpOf(t *testing.T, path string, words ...string) commandHelp {
 }
 
 func (c commandHelp) addOption(line string) {
-	m := optionLine.FindStringSubmatch(strings.Replace(line, "--dir PLACE", "--dir value", 1))
+	m := optionLine.FindStringSubmatch(namedValue.ReplaceAllString(line, "$1 value"))
 	if m == nil {
 		return
 	}
@@ -80,6 +83,7 @@ func (c commandHelp) addOption(line string) {
 	}
 	for name := range strings.SplitSeq(m[1], ", ") {
 		c.options[strings.TrimSuffix(name, " value")] = o
+		o.isAlias = true
 	}
 }
 
@@ -88,6 +92,7 @@ func (f flagHelp) withValue() flagHelp {
 	if strings.Contains(f.byDefault, " ") {
 		f.byDefault = ""
 	}
+	f.isAlias = false // the order of the names may change
 	return f
 }
 
@@ -131,7 +136,7 @@ func checkAccepted(t *testing.T, release string, words []string, c commandHelp) 
 	values := map[string]string{}
 	for name, o := range c.options {
 		switch {
-		case !o.hasValue, name == "--version", !strings.HasPrefix(name, "--"): // short names such as -o have a long form
+		case !o.hasValue, name == "--version", o.isAlias: // two names of one flag cannot be given together
 			continue
 		case strings.ContainsAny(o.byDefault, " '") || o.byDefault == "":
 			values[name] = "1"
@@ -143,7 +148,7 @@ func checkAccepted(t *testing.T, release string, words []string, c commandHelp) 
 	for _, name := range slices.Sorted(maps.Keys(c.options)) {
 		if value, has := values[name]; has {
 			line = append(line, name+"="+value)
-		} else if name != "--help" && strings.HasPrefix(name, "--") {
+		} else if name != "--help" && !c.options[name].isAlias {
 			line = append(line, name)
 		}
 	}

@@ -53,6 +53,9 @@ var requests = []string{
 	"GET /metrics",
 }
 
+// laterRequests use the routes that later releases have added. They are left out for a release that answers 404.
+var laterRequests = []string{"GET /limpet/v1/wear", "GET /ui/"}
+
 // httpAnswer is the answer to an HTTP request.
 type httpAnswer struct {
 	status      int
@@ -100,8 +103,11 @@ func TestHTTP(t *testing.T) {
 			s.Run()
 			urls[i], metrics[i] = s.WebURL(), at
 		}
-		for _, r := range requests {
+		for _, r := range slices.Concat(laterRequests, requests) {
 			got, want := httpRequest(t, urls[0], r), httpRequest(t, urls[1], r)
+			if want.status == http.StatusNotFound && slices.Contains(laterRequests, r) {
+				continue
+			}
 			if (got.status != want.status || got.contentType != want.contentType) && !isIntended(r) {
 				t.Errorf("%s: got %d, %s: %.300s\nthe release has %d, %s: %.300s", r, got.status, got.contentType, got.body, want.status, want.contentType, want.body)
 			}

@@ -71,6 +71,10 @@ func TestJSON(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
 		sources := importSources(t)
 		now, then := jsonOutputs(t, currentProgram(t), sources), jsonOutputs(t, release, sources)
+		if slices.Contains(helpOf(t, release).subcommands, "backup") {
+			maps.Copy(now, laterJSONOutputs(t, currentProgram(t)))
+			maps.Copy(then, laterJSONOutputs(t, release))
+		}
 		for _, name := range slices.Sorted(maps.Keys(then)) {
 			want := jsonTypesOf(then[name])
 			if want[""] == "text" || len(want) < 2 {
@@ -161,5 +165,33 @@ func jsonOutputs(t *testing.T, path string, sources map[string]string) map[strin
 	s.Terminate(waitTimeout)
 	// This fails, because a single member has a quorum.
 	out["recover"] = proc.Command{Path: path, Args: []string{"recover", "--output=json", "--dry-run", "--data-dir", s.DataDir}}.Run(t).Stdout
+	return out
+}
+
+// laterJSONOutputs is jsonOutputs for the commands that have had JSON output since withWitnessAndBackup.
+func laterJSONOutputs(t *testing.T, path string) map[string]string {
+	t.Helper()
+	out := map[string]string{}
+	add := func(name string, flags ...string) {
+		out[name] = run(t, path, slices.Concat(strings.Fields(name), flags, []string{"--output=json"})...)
+	}
+	add("version")
+	add("backup key")
+
+	publicKey, keyFile := newBackupKeys(t, path)
+	folder := t.TempDir()
+	encrypted := []string{"--backup-public-key=" + publicKey, "--backup-include=" + writeFile(t, "a token")}
+	s := startWithBackup(t, path, folder, encrypted...)
+	add("backup send-files", append(encrypted, "--data-dir="+s.DataDir)...)
+	waitBackup(t, rootAt(s))
+	add("backup status", rootAt(s)...)
+	add("wear", rootAt(s)...)
+	s.Kill()
+	add("backup list", "--from="+folder)
+	add("backup verify", "--from="+folder, "--recovery-key-file="+keyFile)
+	add("restore", "--from="+folder, "--recovery-key-file="+keyFile, "--data-dir="+t.TempDir())
+
+	_, w := startBoardsAndWitness(t, path)
+	add("witness status", "--address="+w.statusAddress)
 	return out
 }

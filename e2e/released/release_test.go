@@ -3,6 +3,7 @@ package released
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -17,7 +18,11 @@ import (
 // releases has the commit of each release, the oldest first.
 var releases = []string{
 	"babf9ea",
+	withWitnessAndBackup,
 }
+
+// withWitnessAndBackup is the first release that has witnesses and the continuous backup.
+const withWitnessAndBackup = "4c69d43"
 
 const (
 	waitTimeout  = 60 * time.Second // for one request, or for a state that members reach by themselves
@@ -30,9 +35,17 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // forEachRelease runs test with the path of each release's program. It is skipped if the repository lacks the
 // commits.
 func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
+	forEachReleaseSince(t, releases[0], test)
+}
+
+// forEachReleaseSince is forEachRelease without the releases before first.
+func forEachReleaseSince(t *testing.T, first string, test func(t *testing.T, release string)) {
 	t.Parallel()
-	for _, commit := range releases {
-		t.Run(commit, func(t *testing.T) { test(t, releasedProgram(t, commit)) })
+	for _, commit := range releases[slices.Index(releases, first):] {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			test(t, releasedProgram(t, commit))
+		})
 	}
 }
 

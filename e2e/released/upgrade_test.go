@@ -3,7 +3,6 @@ package released
 import (
 	"errors"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -71,7 +70,7 @@ func checkWritable(t *testing.T, s *proc.Server) {
 // snapshots saves a snapshot in each form, and returns the files by the names of the forms.
 func snapshots(t *testing.T, release, folder string, s *proc.Server) map[string]string {
 	t.Helper()
-	ask := []string{"--endpoints=" + s.ClientURL(), "--user=" + strings.Join(root, ":")}
+	ask := rootAt(s)
 	plain, ctl := filepath.Join(t.TempDir(), "plain.db"), filepath.Join(t.TempDir(), "etcdctl.db")
 	run(t, release, append([]string{"snapshot", "save"}, append(ask, plain)...)...)
 	run(t, release, append([]string{"snapshot", "save", "--compress", "--dir", folder}, ask...)...)

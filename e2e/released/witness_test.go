@@ -3,7 +3,6 @@ package released
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -31,7 +30,7 @@ func TestWitnessWaitsForUpgrade(t *testing.T) {
 			makeLeader(t, members[leader], members[1-leader])
 			l := startLoad(t, members)
 
-			address := startWitness(t, upgraded)
+			address := startWitness(t, currentProgram(t), upgraded).statusAddress
 			saysWhy := func(s witnessStatus) bool { return !s.Voter && strings.Contains(s.Waiting, "upgrade") }
 			waitWitness(t, address, saysWhy)
 			time.Sleep(joinTime)
@@ -42,13 +41,63 @@ func TestWitnessWaitsForUpgrade(t *testing.T) {
 			}
 
 			upgrade(t, old)
-			waitWitness(t, address, func(s witnessStatus) bool { return s.Voter && s.Waiting == "" })
+			waitWitness(t, address, votes)
 			l.waitWrites(t)
 			upgraded.Kill()
 			l.waitWrites(t)
 			checkWritten(t, old, l.stop())
 		})
 	}
+}
+
+// TestWitnessFolder kills a release's witness while its folder has writes that one board lacks, and the other
+// board is lost. The current witness must open the folder without an invite, and pass on all these writes.
+func TestWitnessFolder(t *testing.T) {
+	forEachReleaseSince(t, withWitnessAndBackup, func(t *testing.T, release string) {
+		members, w := startBoardsAndWitness(t, release)
+		lost, behind := members[0], members[1]
+		behind.Kill()
+		l := startLoad(t, members[:1])
+		l.waitWrites(t)
+		written := l.stop()
+		before := readData(t, lost)
+		lost.Kill()
+		w.Kill()
+
+		w.Path = currentProgram(t)
+		w.Launch(w.args...)
+		behind.Use(currentProgram(t))
+		behind.Run()
+		waitWitness(t, w.statusAddress, votes)
+		checkWritten(t, behind, written)
+		checkData(t, "with the witness's log", readData(t, behind), before)
+	})
+}
+
+// TestWitnessOfARelease upgrades both boards but not their witness, which must still replace a board's vote.
+func TestWitnessOfARelease(t *testing.T) {
+	forEachReleaseSince(t, withWitnessAndBackup, func(t *testing.T, release string) {
+		members, w := startBoardsAndWitness(t, release)
+		l := startLoad(t, members)
+		for _, s := range members {
+			upgrade(t, s)
+			waitWitness(t, w.statusAddress, votes)
+			l.waitWrites(t)
+		}
+		members[0].Kill()
+		l.waitWrites(t)
+		checkWritten(t, members[1], l.stop())
+	})
+}
+
+// startBoardsAndWitness starts two members and a witness of a release, and writes data of every kind.
+func startBoardsAndWitness(t *testing.T, release string) ([]*proc.Server, *witness) {
+	t.Helper()
+	members := startMembers(t, release, 2)
+	w := startWitness(t, release, members[0])
+	writeData(t, members[0])
+	waitWitness(t, w.statusAddress, votes)
+	return members, w
 }
 
 func upgrade(t *testing.T, s *proc.Server) {
@@ -74,23 +123,33 @@ func makeLeader(t *testing.T, s, other *proc.Server) {
 	}
 }
 
-// startWitness starts a witness with an invite from s, and returns its status address.
-func startWitness(t *testing.T, s *proc.Server) string {
+// witness is the process of a witness.
+type witness struct {
+	*proc.Process
+	statusAddress string
+	args          []string // for later starts, without the invite
+}
+
+// startWitness starts the program at path as a witness, with an invite from s.
+func startWitness(t *testing.T, path string, s *proc.Server) *witness {
 	t.Helper()
-	dir, address := t.TempDir(), proc.FreeAddr(t)
-	invite := filepath.Join(dir, "invite")
-	if err := os.WriteFile(invite, []byte(run(t, currentProgram(t), "witness", "invite", "--data-dir="+s.DataDir)), 0o600); err != nil {
-		t.Fatal(err)
+	invite, dir := writeFile(t, run(t, path, "witness", "invite", "--data-dir="+s.DataDir)), t.TempDir()
+	w := &witness{Process: proc.NewProcess(t, "witness", path), statusAddress: proc.FreeAddr(t)}
+	w.args = []string{
+		"witness", "--name=w", "--data-dir=" + filepath.Join(dir, "data"),
+		"--listen-peer-address=" + proc.FreeAddr(t), "--listen-status-address=" + w.statusAddress,
 	}
-	proc.NewProcess(t, "witness", currentProgram(t)).Launch("witness", "--name=w", "--invite="+invite, "--data-dir="+filepath.Join(dir, "data"),
-		"--listen-peer-address="+proc.FreeAddr(t), "--listen-status-address="+address)
-	return address
+	w.Launch(append(w.args, "--invite="+invite)...)
+	return w
 }
 
 type witnessStatus struct {
 	Voter   bool
 	Waiting string
 }
+
+// votes reports whether the witness has its vote.
+func votes(s witnessStatus) bool { return s.Voter && s.Waiting == "" }
 
 // waitWitness returns the first status of the witness that wanted accepts.
 func waitWitness(t *testing.T, address string, wanted func(witnessStatus) bool) (status witnessStatus) {
