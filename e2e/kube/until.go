@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"limpet/e2e/programs"
 )
 
-// pollInterval is the time between two checks of a condition.
+// pollInterval is the shortest time between two checks of a condition.
 const pollInterval = 50 * time.Millisecond
 
 // errExited means that a program has ended, so that waiting for it is useless.
@@ -18,8 +20,7 @@ var errExited = errors.New("has exited")
 func Until(ctx context.Context, deadline time.Duration, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, deadline)
 	defer cancel()
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
+	began := time.Now()
 	var last error
 	for {
 		err := check(ctx)
@@ -33,7 +34,7 @@ func Until(ctx context.Context, deadline time.Duration, check func(context.Conte
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("not within %v: %w", deadline, last)
-		case <-ticker.C:
+		case <-time.After(programs.PollPause(pollInterval, began)):
 		}
 	}
 }

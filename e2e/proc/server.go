@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"limpet/e2e/programs"
 )
 
 const (
@@ -267,18 +269,17 @@ func (s *Server) RSS() int64 {
 	return 0
 }
 
-// Eventually calls check until it returns nil, with a pause between two calls. When ctx ends, it returns an
+// Eventually calls check until it returns nil, with at least pause between two calls. When ctx ends, it returns an
 // error that includes the last one of check.
 func Eventually(ctx context.Context, pause time.Duration, check func() error) error {
-	ticker := time.NewTicker(pause)
-	defer ticker.Stop()
+	began := time.Now()
 	for {
 		err := check()
 		if err == nil {
 			return nil
 		}
 		select {
-		case <-ticker.C:
+		case <-time.After(programs.PollPause(pause, began)):
 		case <-ctx.Done():
 			return fmt.Errorf("%w; last: %w", context.Cause(ctx), err)
 		}

@@ -2,7 +2,8 @@
 //
 // Programs of other projects are built once for each version and kept in the user's cache folder, which all
 // checkouts share, because some take minutes to build. limpet is built from the checkout each time. This is a
-// separate module without dependencies, so that every module with tests can use it.
+// separate module without dependencies, so that every module with tests can use it. For that reason it also has
+// the few settings with which tests save processor time.
 package programs
 
 import (
