@@ -3,6 +3,8 @@ package e2e
 import (
 	"context"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -65,11 +67,21 @@ type crashLoop struct {
 	compared  int          // hashes that could be compared after it
 }
 
+// onDisk moves the data directory to a disk, since TMPDIR may be in memory. Kills then also hit during syncs.
+func onDisk(t *testing.T) proc.Option {
+	dir, err := os.MkdirTemp("/var/tmp", "limpet-crash-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return func(s *proc.Server) { s.DataDir = filepath.Join(dir, "data") }
+}
+
 func newCrashLoop(t *testing.T, seed uint64) *crashLoop {
 	c := &crashLoop{
 		t:      t,
 		rng:    rand.New(rand.NewPCG(seed, 0)),
-		server: proc.Start(t, subject()),
+		server: proc.Start(t, subject(), onDisk(t)),
 		ledger: crash.NewLedger(),
 	}
 	c.dial()

@@ -6,7 +6,13 @@ import (
 	"testing"
 
 	"limpet/e2e/proc"
+	"limpet/e2e/programs"
 )
+
+func TestMain(m *testing.M) {
+	programs.UseMemory()
+	m.Run()
+}
 
 // subject is the server under test: limpet, or a second etcd that checks the tests.
 func subject() proc.Kind {

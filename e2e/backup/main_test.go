@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap"
 
 	"limpet/e2e/proc"
+	"limpet/e2e/programs"
 )
 
 const (
@@ -26,6 +27,11 @@ const (
 	pollInterval  = 50 * time.Millisecond
 	shortInterval = "--backup-interval=200ms"
 )
+
+func TestMain(m *testing.M) {
+	programs.UseMemory()
+	m.Run()
+}
 
 // must ends the test if err is not nil.
 func must(t *testing.T, err error) {

@@ -16,6 +16,8 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+
+	"limpet/e2e/programs"
 )
 
 const (
@@ -103,7 +105,7 @@ func (c *Cluster) prepare() (err error) {
 // StartAPIServer starts kube-apiserver and waits until /readyz succeeds.
 func (c *Cluster) StartAPIServer(ctx context.Context) (err error) {
 	// With this variable, the API server panics if its cache differs from the store, instead of logging it.
-	env := []string{"KUBE_WATCHCACHE_CONSISTENCY_CHECKER=true"}
+	env := []string{"KUBE_WATCHCACHE_CONSISTENCY_CHECKER=true", programs.FewerCollections}
 	c.apiServer, err = StartProcess("kube-apiserver", filepath.Join(c.dir, "kube-apiserver.log"), env, c.binaries.APIServer,
 		"--etcd-servers="+strings.Join(append([]string{c.Store.Endpoint}, c.otherEndpoints...), ","),
 		"--etcd-compaction-interval="+cmp.Or(c.compactEvery, compactionInterval).String(),
@@ -138,7 +140,8 @@ func (c *Cluster) RestartAPIServer(ctx context.Context) error {
 // startManager starts kube-controller-manager and waits until it works: it creates the service account of a
 // namespace.
 func (c *Cluster) startManager(ctx context.Context) (err error) {
-	c.manager, err = StartProcess("kube-controller-manager", filepath.Join(c.dir, "kube-controller-manager.log"), nil, c.binaries.ControllerManager,
+	log, env := filepath.Join(c.dir, "kube-controller-manager.log"), []string{programs.FewerCollections}
+	c.manager, err = StartProcess("kube-controller-manager", log, env, c.binaries.ControllerManager,
 		"--kubeconfig="+c.kubeconfig,
 		"--secure-port=0",
 		"--use-service-account-credentials=true",

@@ -13,6 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"limpet/e2e/programs"
 )
 
 // testTimeout is the time limit of each test.
@@ -27,6 +29,7 @@ var shared struct {
 }
 
 func TestMain(m *testing.M) {
+	programs.UseMemory()
 	code := m.Run()
 	if shared.cluster != nil {
 		if err := shared.cluster.Close(); err != nil {

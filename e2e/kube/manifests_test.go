@@ -15,6 +15,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/clientcmd"
+
+	"limpet/e2e/programs"
 )
 
 // deployFolder is the folder with the manifests, relative to this package.
@@ -49,6 +51,7 @@ func newKubectl(t *testing.T, c *Cluster, namespace string) *kubectl {
 		must(t, "link "+name, os.Symlink(target, filepath.Join(k.folder, name)))
 	}
 	k.env = []string{"KUBECONFIG=" + own, "HOME=" + k.folder, "PATH=" + bin + ":" + os.Getenv("PATH")}
+	k.env = append(k.env, programs.FewerCollections) // for kubectl; the members do not run here
 	return k
 }
 

@@ -15,11 +15,15 @@ import (
 	"go.uber.org/zap"
 
 	"limpet/e2e/proc"
+	"limpet/e2e/programs"
 )
 
 const waitTimeout = 60 * time.Second
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	programs.UseMemory()
+	goleak.VerifyTestMain(m)
+}
 
 func newClient(t *testing.T, url string, user ...string) *clientv3.Client {
 	t.Helper()

@@ -161,6 +161,9 @@ func (s *Server) Ready() error {
 func (s *Server) Launch() {
 	s.t.Helper()
 	s.process.Env = s.env
+	if s.Kind != Limpet {
+		s.process.Env = append([]string{programs.FewerCollections}, s.env...)
+	}
 	s.process.Launch(s.Flags()...)
 }
 

@@ -30,7 +30,10 @@ const (
 	pollInterval = 50 * time.Millisecond // between two attempts
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	programs.UseMemory()
+	goleak.VerifyTestMain(m)
+}
 
 // forEachRelease runs test with the path of each release's program. It is skipped if the repository lacks the
 // commits.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"limpet/e2e/proc"
+	"limpet/e2e/programs"
 	"limpet/e2e/side"
 )
 
@@ -22,6 +23,11 @@ const (
 	waitTimeout    = time.Minute           // for a state that members reach by themselves
 	pollInterval   = 50 * time.Millisecond // between two attempts
 )
+
+func TestMain(m *testing.M) {
+	programs.UseMemory()
+	m.Run()
+}
 
 // subject is the server under test: limpet, or a second etcd that checks the tests.
 func subject() proc.Kind {

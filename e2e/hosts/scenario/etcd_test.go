@@ -10,9 +10,13 @@ import (
 	"go.uber.org/goleak"
 
 	"limpet/e2e/proc"
+	"limpet/e2e/programs"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	programs.UseMemory()
+	goleak.VerifyTestMain(m)
+}
 
 // etcd is etcd itself, with static members and without TLS.
 var etcd = Program{
