@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"limpet/e2e/proc"
 )
 
@@ -21,11 +23,32 @@ type Pair struct {
 // NewPair starts both servers with the same options.
 func NewPair(t testing.TB, subject proc.Kind, options ...proc.Option) *Pair {
 	t.Helper()
-	return &Pair{
+	p := &Pair{
 		Reference: NewTarget(t, "etcd", proc.Start(t, proc.Etcd, options...)),
 		Subject:   NewTarget(t, string(subject), proc.Start(t, subject, options...)),
 		t:         t,
 		comparer:  NewComparer(),
+	}
+	p.waitStorageVersion()
+	return p
+}
+
+// waitStorageVersion waits until both servers report storageVersion. etcd serves before it does.
+func (p *Pair) waitStorageVersion() {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
+	defer cancel()
+	for _, target := range p.Targets() {
+		err := proc.Eventually(ctx, pollInterval, func() error {
+			status, err := pb.NewMaintenanceClient(target.Conn).Status(ctx, &pb.StatusRequest{})
+			if err == nil && status.StorageVersion != storageVersion {
+				err = fmt.Errorf("got storage version %q, want %q", status.StorageVersion, storageVersion)
+			}
+			return err
+		})
+		if err != nil {
+			p.t.Fatalf("%s: %v", target.Label, err)
+		}
 	}
 }
 
