@@ -189,7 +189,7 @@ func leasesAcross(t *testing.T, c *side.ClusterPair) {
 		c.Members(n).Do(timeToLive(8))
 		c.Members(n).Do(leases())
 	}
-	c.Members(2).Do(grant(9, 2))
+	c.Members(2).Do(grant(9, shortTTL))
 	c.Members(2).Do(putLeased("short", 9))
 	onBoth(t, c.Members(3), waitEmpty(get("short")))
 	c.Members(2).Do(timeToLive(9))

@@ -58,6 +58,10 @@ func isEmpty(a side.Answer) bool {
 	return len(a.Messages) == 1 && len(a.Messages[0].(*pb.RangeResponse).Kvs) == 0
 }
 
+// shortTTL is the TTL in seconds of leases that a test lets expire. Also on a busy machine, the steps that need
+// such a lease end before it does.
+const shortTTL = 8
+
 // TestLeaseExpiry lets leases expire and compares the results.
 func TestLeaseExpiry(t *testing.T) {
 	pair := side.NewPair(t, subject())
@@ -66,7 +70,7 @@ func TestLeaseExpiry(t *testing.T) {
 	}
 	t.Run("one lease with several keys", func(t *testing.T) {
 		pair := pair.WithT(t)
-		pair.Do(grant(11, 2))
+		pair.Do(grant(11, shortTTL))
 		for _, key := range []string{"one/c", "one/a", "one/b", "one/moved"} {
 			pair.Do(putLeased(key, 11))
 		}
@@ -92,7 +96,7 @@ func TestLeaseExpiry(t *testing.T) {
 		pair := pair.WithT(t)
 		const n = 40
 		for id := int64(100); id < 100+n; id++ {
-			pair.Do(grant(id, 2))
+			pair.Do(grant(id, shortTTL))
 			pair.Do(putLeased(fmt.Sprintf("many/%d", id), id))
 		}
 		everything := list(&pb.RangeRequest{Key: []byte("many/"), RangeEnd: []byte("many0")})
@@ -103,9 +107,9 @@ func TestLeaseExpiry(t *testing.T) {
 	})
 	t.Run("kept alive and across a restart", func(t *testing.T) {
 		pair := pair.WithT(t)
-		pair.Do(grant(21, 3))
+		pair.Do(grant(21, shortTTL))
 		pair.Do(putLeased("kept", 21))
-		pair.Do(grant(22, 3))
+		pair.Do(grant(22, shortTTL))
 		pair.Do(putLeased("left", 22))
 		onBoth(t, pair, func(target *side.Target) error {
 			renew := side.KeepAlive{IDs: []int64{21}}

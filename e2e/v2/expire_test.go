@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestExpire lets keys expire. It waits for the events of watchers instead of a certain time.
+// TestExpire lets keys expire. It waits for the events of watchers instead of a certain time. The TTLs leave
+// a busy machine the time to start these watchers.
 func TestExpire(t *testing.T) {
 	t.Parallel()
 	b := startEqual(t, 1)
@@ -27,7 +28,7 @@ func TestExpire(t *testing.T) {
 }
 
 func expireFile(b *clusterPair) {
-	b.request("PUT /keys/ex/file value=1&ttl=1")
+	b.request("PUT /keys/ex/file value=1&ttl=4")
 	w := b.watch(fmt.Sprintf("GET /keys/ex?wait=true&recursive=true&waitIndex=%d", b.currentIndex()+1))
 	w.next()
 	w.end()
@@ -41,7 +42,7 @@ func expireFile(b *clusterPair) {
 // including hidden ones.
 func expireDirectory(b *clusterPair) {
 	b.requests(`
-		PUT /keys/exdir?dir=true ttl=1
+		PUT /keys/exdir?dir=true ttl=6
 		PUT /keys/exdir/a value=1
 		PUT /keys/exdir/_h value=1
 		PUT /keys/exdir/d/e value=1&ttl=900`)
@@ -117,7 +118,7 @@ func expireCanceled(b *clusterPair) {
 func expireOrder(b *clusterPair) {
 	w := b.watch("GET /keys/order?wait=true&recursive=true&stream=true")
 	for _, name := range []string{"c", "a", "b", "e", "d"} {
-		b.request("PUT /keys/order/" + name + " value=1&ttl=1")
+		b.request("PUT /keys/order/" + name + " value=1&ttl=4")
 		w.next()
 	}
 	for range 5 {

@@ -184,7 +184,7 @@ func keysOnAllMembers(b *clusterPair) {
 		at.request(fmt.Sprintf("PUT /keys/from/%d?prevExist=false value=again", n))
 		next.request(fmt.Sprintf("DELETE /keys/from/%d?prevValue=%d", n, n))
 	}
-	b.member(3).request("PUT /keys/from/ttl value=1&ttl=1")
+	b.member(3).request("PUT /keys/from/ttl value=1&ttl=4")
 	w := b.member(2).watch(fmt.Sprintf("GET /keys/from?wait=true&recursive=true&waitIndex=%d", b.member(2).currentIndex()+1))
 	w.next()
 	w.end()

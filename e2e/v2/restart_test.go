@@ -22,7 +22,7 @@ func TestRestart(t *testing.T) {
 		PUT /keys/r/refreshed ttl=700&refresh=true
 		PUT /keys/r/gone value=1
 		DELETE /keys/r/gone
-		PUT /keys/r/short value=1&ttl=4`)
+		PUT /keys/r/short value=1&ttl=15`)
 	last := b.currentIndex()
 	b.killMembers(1)
 	b.startMembers(1)
