@@ -74,7 +74,7 @@ check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, new
 e2e: e2e-side e2e-conformance e2e-kube e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
 e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
-	cd e2e && $(GO) test -p 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|chaos)')
+	cd e2e && $(GO) test -p 2 -parallel 4 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|chaos)')
 
 e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python; the types of Kubernetes
 	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...
@@ -97,7 +97,7 @@ soak: ## objects come and go in a real kube-apiserver on limpet, whose memory mu
 
 e2e-kube: ## kube-apiserver and kube-controller-manager on limpet; the Helm chart
 	cd e2e/helm && $(GO) test -count=1 -timeout 20m -v ./...
-	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v -skip TestConsole ./...
+	cd e2e/kube && $(GO) test -parallel 4 -count=1 -timeout 40m -v -skip TestConsole ./...
 
 e2e-browser: ## the console in Chromium, on three members under Kubernetes: RUN=keys for one script of e2e/kube/browser
 	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v -run 'TestConsole/$(RUN)' .

@@ -53,6 +53,7 @@ func writeTextFile(t *testing.T, path, text string) {
 // TestRefusals starts limpet in invalid ways. The exit code must be 1, or 2 if the command line is invalid.
 // There must be one clear line on stderr, nothing on stdout, and no changed file.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -200,6 +201,7 @@ func withoutRoot(cmd *exec.Cmd) {
 
 // TestLocked starts a second limpet with the data directory of a running one.
 func TestLocked(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	first := proc.Start(t, proc.Limpet)
 	args := append([]string{"server"}, validFlags(t, t.TempDir(), "--data-dir="+first.DataDir)...)
@@ -219,6 +221,7 @@ func TestLocked(t *testing.T) {
 // TestPeerPortInUse is a separate test, because both results are allowed: a single member may fail to start,
 // or work without its peer port.
 func TestPeerPortInUse(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -25,6 +25,7 @@ func etcdctl(t *testing.T, s *proc.Server, args ...string) string {
 
 // TestEtcdctl runs the built-in etcdctl by both of its names.
 func TestEtcdctl(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	server := proc.Start(t, subject())
 	limpet := proc.Binary(t, proc.Limpet)
@@ -98,6 +99,7 @@ func TestEtcdctl(t *testing.T) {
 
 // TestStatusAndVersion checks limpet version, limpet status and the help.
 func TestStatusAndVersion(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	limpet := proc.Binary(t, proc.Limpet)
 	server := proc.Start(t, subject())
@@ -139,6 +141,7 @@ func TestStatusAndVersion(t *testing.T) {
 // TestConfiguration passes the same settings in every possible way. Two of them can be checked from outside:
 // --max-txn-ops=1 by its effect, and --name in the member list.
 func TestConfiguration(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	settings := func(s *proc.Server) map[string]string {
 		return map[string]string{

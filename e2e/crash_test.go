@@ -20,6 +20,7 @@ import (
 // TestCrash kills the server under load again and again, and sends it SIGTERM in some rounds. E2E_ROUNDS sets
 // the number of rounds. E2E_SEED determines what is written, and when the server is killed.
 func TestCrash(t *testing.T) {
+	t.Parallel()
 	rounds := numberFromEnv(t, "E2E_ROUNDS", 25)
 	c := newCrashLoop(t, uint64(numberFromEnv(t, "E2E_SEED", 1)))
 	for round := range rounds {

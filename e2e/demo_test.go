@@ -14,6 +14,7 @@ import (
 // TestConcurrentDemos runs deploy/demo-cluster.sh twice at the same time. Each run must have its own cluster
 // and remove its namespaces.
 func TestConcurrentDemos(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
 		t.Skip("the demo needs root and the Debian package iproute2")

@@ -48,6 +48,7 @@ func mustFailLimpet(t *testing.T, s *proc.Server, code int, want string, args ..
 // TestHistoryOnThree checks that three members show the same history of a key: from memory, from disk after a
 // restart, and after a compaction.
 func TestHistoryOnThree(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	c := side.StartCluster(t, proc.Limpet, 3)
 	at := func(n int) *proc.Server { return c.Member(n).Server }
@@ -101,6 +102,7 @@ func TestHistoryOnThree(t *testing.T) {
 // TestUndelete checks that limpet undelete restores a value without its lease, and only if the key has not
 // been written since.
 func TestUndelete(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	s := proc.Start(t, proc.Limpet)
 	lease := strings.Fields(etcdctl(t, s, "lease", "grant", "600"))[1]
@@ -134,6 +136,7 @@ func TestUndelete(t *testing.T) {
 // TestHistoryPermissions checks that users can only see the history of keys that they may read, and only
 // restore keys that they may write.
 func TestHistoryPermissions(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	s := proc.Start(t, proc.Limpet)
 	etcdctl(t, s, "put", "open/a", "1")
@@ -178,6 +181,7 @@ func fillUntil(t *testing.T, kv pb.KVClient, enough func() bool) (puts int) {
 // TestSQLUnderLoad runs a long SQL query while the member accepts writes. The WAL grows meanwhile, and must
 // be reused after the query.
 func TestSQLUnderLoad(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	s := proc.Start(t, proc.Limpet)
 	kv := pb.NewKVClient(side.NewTarget(t, "limpet", s).Conn)
@@ -231,6 +235,7 @@ func TestSQLUnderLoad(t *testing.T) {
 // after a kill and after a normal stop. New files next to the database must belong to that user, so that the
 // member can start again.
 func TestSQLAsRoot(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	if os.Geteuid() != 0 {
 		t.Skip("only root can run a member as another user")

@@ -12,6 +12,7 @@ import (
 
 // TestHTTP compares the answers to HTTP/1 requests on the client port, without and with alarms.
 func TestHTTP(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject())
 	steps := []side.HTTPRequest{
 		{Method: "GET", Path: "/version"},
@@ -52,6 +53,7 @@ func TestHTTP(t *testing.T) {
 
 // TestCORS compares the headers for browsers. --cors=* is etcd's default, and not limpet's.
 func TestCORS(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject(), proc.Flags("--cors=*"))
 	for _, method := range []string{"GET", "POST", "OPTIONS"} {
 		for _, path := range []string{"/version", "/health", "/nothing"} {

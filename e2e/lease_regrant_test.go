@@ -10,6 +10,7 @@ import (
 // TestLeaseGrantedAgain grants a lease ID, revokes it and grants it again. After a crash, the server replays
 // all three steps from its log.
 func TestLeaseGrantedAgain(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject())
 	pair.Do(grant(5, 5000))
 	pair.Do(revoke(5))

@@ -63,6 +63,7 @@ var equalSamples = []string{
 
 // TestMetrics sends the same requests to both servers and compares their metrics.
 func TestMetrics(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject())
 	traffic(pair)
 	want, got := scrape(t, pair.Reference), scrape(t, pair.Subject)

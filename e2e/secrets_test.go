@@ -49,6 +49,7 @@ func encodings(secret string) []string {
 // in the log, in HTTP answers, errors or the process list, in files that others can read, in the database, or
 // in the raft log.
 func TestSecretsStaySecret(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	for _, way := range []string{"a flag", "a variable", "a file", "a file that a variable names"} {
 		for _, logins := range []string{"simple", "jwt"} {

@@ -13,6 +13,7 @@ import (
 // E2E_SEEDS the number of seeds. E2E_STEPS is the number of steps for each seed. E2E_MISMATCHES is the number
 // of mismatches that ends a session early.
 func TestSideBySide(t *testing.T) {
+	t.Parallel()
 	first, seeds := 1, numberFromEnv(t, "E2E_SEEDS", 3)
 	if os.Getenv("E2E_SEED") != "" {
 		first, seeds = numberFromEnv(t, "E2E_SEED", 1), 1
@@ -32,6 +33,7 @@ func TestSideBySide(t *testing.T) {
 // three. E2E_SEED, E2E_SEEDS and E2E_STEPS have the same meaning. The seed also determines the number of
 // members and the kind of tokens.
 func TestAuthSideBySide(t *testing.T) {
+	t.Parallel()
 	first, seeds := 1, numberFromEnv(t, "E2E_SEEDS", 5)
 	if os.Getenv("E2E_SEED") != "" {
 		first, seeds = numberFromEnv(t, "E2E_SEED", 1), 1

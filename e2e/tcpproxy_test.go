@@ -13,6 +13,7 @@ import (
 // TestTCPProxy checks that a link named etcd accepts the command line of etcd's gateway. Clients must reach
 // the members through either program, although one endpoint is down.
 func TestTCPProxy(t *testing.T) {
+	t.Parallel()
 	server := proc.Start(t, subject())
 	link := filepath.Join(t.TempDir(), "etcd")
 	if err := os.Symlink(proc.Binary(t, proc.Limpet), link); err != nil {

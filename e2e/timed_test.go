@@ -64,6 +64,7 @@ const shortTTL = 8
 
 // TestLeaseExpiry lets leases expire and compares the results.
 func TestLeaseExpiry(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject())
 	for _, s := range watchAll(1, 2) {
 		pair.Do(s)
@@ -133,6 +134,7 @@ func TestLeaseExpiry(t *testing.T) {
 
 // TestProgressNotify checks that only the watcher that requested progress notifications gets them.
 func TestProgressNotify(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject(), proc.Flags("--watch-progress-notify-interval=200ms"))
 	pair.Do(put("a", "1"))
 	pair.Do(side.WatchOpen{Handle: 1})
@@ -150,6 +152,7 @@ func TestProgressNotify(t *testing.T) {
 
 // TestPeriodicCompaction waits until the servers have compacted automatically.
 func TestPeriodicCompaction(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject(), proc.Flags("--auto-compaction-mode=periodic", "--auto-compaction-retention=2s"))
 	for i := range 10 {
 		pair.Do(put("a", fmt.Sprint(i)))
@@ -167,6 +170,7 @@ func TestPeriodicCompaction(t *testing.T) {
 // TestQuota fills a small database and empties it again. The servers are checked separately, because the
 // number of writes that fit depends on the storage engine.
 func TestQuota(t *testing.T) {
+	t.Parallel()
 	const quota = 4 << 20
 	pair := side.NewPair(t, subject(), proc.Flags(fmt.Sprintf("--quota-backend-bytes=%d", quota)))
 	for _, target := range pair.Targets() {
@@ -220,6 +224,7 @@ func fillAndEmpty(t *testing.T, target *side.Target, quota int64) {
 
 // TestOtherLimits runs generated steps with much lower limits than the defaults.
 func TestOtherLimits(t *testing.T) {
+	t.Parallel()
 	limits := proc.Flags("--max-txn-ops=5", "--max-request-bytes=3000")
 	side.NewSession(t, 5, subject(), limits).Run(500)
 }

@@ -138,6 +138,7 @@ func (k *kubeadmCluster) rejectedConnections(i int) map[string]string {
 // TestMembersWithGivenTLS runs a cluster with kubeadm's flags: other clients connect to both ports,
 // certificates are replaced, and a member is added.
 func TestMembersWithGivenTLS(t *testing.T) {
+	t.Parallel()
 	skipUnlessLimpet(t)
 	k := newKubeadm(t, 3)
 	k.checkReplication("first")

@@ -94,6 +94,7 @@ type tlsClient struct {
 // TestClientTLS connects the same clients to both servers, with several TLS configurations. Both must accept
 // the same clients.
 func TestClientTLS(t *testing.T) {
+	t.Parallel()
 	ca, foreign := pki.New(t, "ours"), pki.New(t, "foreign")
 	server := ca.Issue(pki.Leaf{CN: "server", Names: loopbackNames, Usages: pki.Server})
 	revoked := ca.Issue(pki.Leaf{CN: "mallory", Names: []string{"alice.local"}})
@@ -172,6 +173,7 @@ func flagNames(flags []string) (names []string) {
 // TestRotatedFiles replaces the certificate and the revocation list of running servers. They must apply to
 // the next connection.
 func TestRotatedFiles(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []proc.Kind{proc.Etcd, subject()} {
 		ca := pki.New(t, "ours")
 		server := ca.Issue(pki.Leaf{CN: "old", Names: loopbackNames})
@@ -209,6 +211,7 @@ func TestRotatedFiles(t *testing.T) {
 
 // TestSocketFile starts both servers with a socket file, through which k3s can connect.
 func TestSocketFile(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []proc.Kind{proc.Etcd, subject()} {
 		file := filepath.Join(t.TempDir(), "s")
 		s := proc.New(t, kind)

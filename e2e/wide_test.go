@@ -12,6 +12,7 @@ import (
 
 // TestWide reads thousands of keys in every way that splits the answer.
 func TestWide(t *testing.T) {
+	t.Parallel()
 	const keys, perTxn = 6000, 100
 	pair := side.NewPair(t, subject())
 	for first := 0; first < keys; first += perTxn {
@@ -76,6 +77,7 @@ func wideKey(i int) string { return fmt.Sprintf("wide/%06d", i) }
 
 // TestFragments watches revisions that are larger than a message may be, with and without fragments.
 func TestFragments(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject())
 	big := strings.Repeat("x", 700_000)
 	for i := range 4 {

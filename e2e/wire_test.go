@@ -16,6 +16,7 @@ import (
 
 // TestWire compares the answers to requests that gRPC client libraries never send.
 func TestWire(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject())
 	get, err := proto.Marshal(&pb.RangeRequest{Key: []byte("a")})
 	if err != nil {
@@ -64,6 +65,7 @@ func TestWire(t *testing.T) {
 
 // TestGarbage compares the answers to bytes that match no protocol, or hardly one.
 func TestGarbage(t *testing.T) {
+	t.Parallel()
 	pair := side.NewPair(t, subject())
 	steps := []side.RawBytes{
 		{Name: "nothing, half-closed", HalfClose: true},

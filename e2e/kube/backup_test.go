@@ -16,6 +16,7 @@ import (
 // TestLostCard kills Kubernetes and its member, removes the data directory, and restores the continuous backup. A
 // Deployment must keep its Pods, and the controller manager must be able to scale it.
 func TestLostCard(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	m, folder := newMigration(t, ctx, Limpet), t.TempDir()

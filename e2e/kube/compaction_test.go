@@ -21,6 +21,7 @@ const compactRevKey = "compact_rev_key"
 // TestAPIServerCompacts checks that the API server compacts the store regularly. Requests for older revisions
 // must then fail with 410, and clients must be able to continue with the token in that error.
 func TestAPIServerCompacts(t *testing.T) {
+	t.Parallel()
 	c, ctx := sharedCluster(t)
 	namespace := newNamespace(t, ctx, c, "compact")
 	maps := c.Client.CoreV1().ConfigMaps(namespace)

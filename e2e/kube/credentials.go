@@ -83,14 +83,18 @@ func (c *credentials) restConfig(server, name string) *rest.Config {
 	}
 }
 
-// kubeconfig writes NAME.kubeconfig for a program and returns its path.
+// kubeconfig writes a new kubeconfig for a program and returns its path.
 func (c *credentials) kubeconfig(server, name string) (string, error) {
 	config := clientcmdapi.NewConfig()
 	config.Clusters["e2e"] = &clientcmdapi.Cluster{Server: server, CertificateAuthority: c.path("ca.crt")}
 	config.AuthInfos[name] = &clientcmdapi.AuthInfo{ClientCertificate: c.path(name + ".crt"), ClientKey: c.path(name + ".key")}
 	config.Contexts["e2e"] = &clientcmdapi.Context{Cluster: "e2e", AuthInfo: name}
 	config.CurrentContext = "e2e"
-	path := c.path(name + ".kubeconfig")
+	folder, err := os.MkdirTemp(c.path(""), "kubeconfig-") // parallel tests must not write the same file
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(folder, name)
 	return path, clientcmd.WriteToFile(*config, path)
 }
 

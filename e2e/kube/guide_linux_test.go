@@ -274,6 +274,7 @@ func (s *limpetPods) waitReplaced(before map[string]corev1.Pod, names ...string)
 
 // TestGuide runs the commands of the guide, and checks the result of each section.
 func TestGuide(t *testing.T) {
+	t.Parallel()
 	s := newLimpetPods(t, "limpet")
 	checks := map[string]func(*limpetPods){
 		"Apply": checkApply, "Credentials for clients": checkCredentials, "Scale up": checkScaleUp, "Scale down": checkScaleDown,
@@ -516,6 +517,7 @@ func checkBackOut(s *limpetPods) {
 // TestGrowByOverlays grows a cluster from one member to three and to five, by applying one overlay after the
 // other.
 func TestGrowByOverlays(t *testing.T) {
+	t.Parallel()
 	s := newLimpetPods(t, "")
 	restrictPods(t, s.ctx, s.kubectl, s.namespace)
 	s.run(s.ctx, `kubectl create secret generic limpet-token --from-literal=token=`+strings.Repeat("0123456789abcdef", 2))
@@ -537,6 +539,7 @@ const witnessSection = "Two members and a witness"
 // TestWitnessOverlay starts and upgrades two members and a witness with the commands of the guide. Then the
 // cluster must survive the failure of a member.
 func TestWitnessOverlay(t *testing.T) {
+	t.Parallel()
 	all := sections(t, guideFile)
 	i := slices.IndexFunc(all, func(s section) bool { return s.title == witnessSection })
 	if i < 0 || len(all[i].scripts) != 2 {

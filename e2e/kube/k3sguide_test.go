@@ -14,6 +14,7 @@ import (
 // TestNodesAfterMove runs the commands with which docs/k3s.md removes what k3s's own etcd has left on the nodes. They
 // must keep other finalizers, and work on a node that has none.
 func TestNodesAfterMove(t *testing.T) {
+	t.Parallel()
 	const ofEtcd, ofK3s = "wrangler.cattle.io/managed-etcd-controller", "wrangler.cattle.io/node"
 	text, err := os.ReadFile("../../docs/k3s.md")
 	must(t, "read the guide", err)

@@ -26,6 +26,8 @@ var shared struct {
 	dir     string
 	cluster *Cluster
 	err     error
+
+	mu sync.Mutex // lets one of the parallel tests at a time use err or search the logs
 }
 
 func TestMain(m *testing.M) {
@@ -69,7 +71,7 @@ func startShared() {
 var errReportedBefore = errors.New("see the error of the first test")
 
 // sharedCluster returns the running cluster. After the test, the logs are searched for errors, and printed if
-// it failed.
+// it failed. Tests that stop one of its programs, or keep it busy, must not be parallel.
 func sharedCluster(t *testing.T) (*Cluster, context.Context) {
 	t.Helper()
 	return sharedClusterFor(t, testTimeout)
@@ -79,16 +81,22 @@ func sharedCluster(t *testing.T) (*Cluster, context.Context) {
 func sharedClusterFor(t *testing.T, deadline time.Duration) (*Cluster, context.Context) {
 	t.Helper()
 	shared.once.Do(startShared)
-	if shared.err != nil {
-		err := shared.err
+	shared.mu.Lock()
+	err := shared.err
+	if err != nil {
 		shared.err = errReportedBefore
+	}
+	shared.mu.Unlock()
+	if err != nil {
 		t.Fatalf("no cluster: %v", err)
 	}
 	c := shared.cluster
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
 	t.Cleanup(func() {
 		cancel()
+		shared.mu.Lock()
 		complaints, err := c.LogErrors()
+		shared.mu.Unlock()
 		if err != nil {
 			t.Errorf("read the logs: %v", err)
 		}

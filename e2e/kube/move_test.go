@@ -22,8 +22,10 @@ import (
 // must continue with the same resource versions. The API server is stopped for each step, as users have to
 // stop k3s.
 func TestClusterMoves(t *testing.T) {
+	t.Parallel()
 	for _, from := range []StoreKind{"kine", Etcd} {
 		t.Run("from "+string(from), func(t *testing.T) {
+			t.Parallel()
 			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 			defer cancel()
 			m := newMigration(t, ctx, from)

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// nodeName is the name of the simulated node.
-	nodeName = "shore"
+	// syncInterval is how often the node lists Pods, claims and policies.
+	syncInterval = 250 * time.Millisecond
 	// statusInterval is how often the node updates its status. After 50 s without an update, the controller
 	// manager would regard it as failed.
 	statusInterval = 10 * time.Second
@@ -69,7 +69,7 @@ func startNode(ctx context.Context, c *Cluster, namespace, dir, program string, 
 	// It returns when close closes the server.
 	n.wg.Go(func() { _ = n.http.ServeTLS(l, c.keys.path("apiserver.crt"), c.keys.path("apiserver.key")) })
 	_, err = c.Client.CoreV1().Nodes().Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{
-		Name: nodeName, Labels: map[string]string{corev1.LabelHostname: nodeName},
+		Name: n.name(), Labels: map[string]string{corev1.LabelHostname: n.name()},
 	}}, metav1.CreateOptions{})
 	if err != nil {
 		return nil, err
@@ -80,9 +80,12 @@ func startNode(ctx context.Context, c *Cluster, namespace, dir, program string, 
 	}
 	// Both return when close cancels ctx.
 	n.wg.Go(func() { n.repeat(ctx, statusInterval, beat) })
-	n.wg.Go(func() { n.repeat(ctx, pollInterval, n.syncPods) })
+	n.wg.Go(func() { n.repeat(ctx, syncInterval, n.syncPods) })
 	return n, nil
 }
+
+// name returns the name of the node. Nodes of other namespaces may run at the same time.
+func (n *node) name() string { return "node-of-" + n.namespace }
 
 // report reports an error, each text only once.
 func (n *node) report(what string) {
@@ -112,7 +115,7 @@ func (n *node) repeat(ctx context.Context, interval time.Duration, do func(conte
 // updateNodeStatus reports the node as ready, with the port for kubectl exec.
 func (n *node) updateNodeStatus(ctx context.Context, port int) error {
 	nodes := n.c.Client.CoreV1().Nodes()
-	self, err := nodes.Get(ctx, nodeName, metav1.GetOptions{})
+	self, err := nodes.Get(ctx, n.name(), metav1.GetOptions{})
 	if err != nil {
 		return err
 	}
@@ -228,7 +231,7 @@ func hasClaims(p *corev1.Pod, claims map[string]string) bool {
 func (n *node) bind(ctx context.Context, p *corev1.Pod) error {
 	err := n.c.Client.CoreV1().Pods(p.Namespace).Bind(ctx, &corev1.Binding{
 		ObjectMeta: metav1.ObjectMeta{Name: p.Name, Namespace: p.Namespace, UID: p.UID},
-		Target:     corev1.ObjectReference{Kind: "Node", Name: nodeName},
+		Target:     corev1.ObjectReference{Kind: "Node", Name: n.name()},
 	}, metav1.CreateOptions{})
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 		return nil // it was deleted, or bound by an earlier call
@@ -276,7 +279,7 @@ func (n *node) close() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), readyDeadline)
 	defer cancel()
-	err := n.c.Client.CoreV1().Nodes().Delete(ctx, nodeName, metav1.DeleteOptions{})
+	err := n.c.Client.CoreV1().Nodes().Delete(ctx, n.name(), metav1.DeleteOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil
 	}

@@ -22,6 +22,7 @@ import (
 // caches and a client's informer must change to the restored state without a restart. That must
 // also hold for a second restore of the same snapshot.
 func TestRestoreIsNoticed(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	m := newMigration(t, ctx, Limpet)

@@ -172,6 +172,7 @@ func checkEvents(t *testing.T, who string, got, want []observedEvent) {
 // TestBookmarksFollowTheStore checks that a watcher of unchanged objects gets bookmarks with the store's
 // current revision. The API server knows this revision only from the store's progress notifications.
 func TestBookmarksFollowTheStore(t *testing.T) {
+	t.Parallel()
 	c, ctx := sharedCluster(t)
 	namespace := newNamespace(t, ctx, c, "bookmark")
 	// PriorityLevelConfigurations do not change after the start, so their cache

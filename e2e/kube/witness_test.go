@@ -19,6 +19,7 @@ import (
 // API server must accept writes while each is away. All acknowledged writes must exist afterwards, and an
 // informer must have the same objects as a new list.
 func TestTwoBoardsAndWitness(t *testing.T) {
+	t.Parallel()
 	binaries, err := BuildBinaries(t.Context())
 	must(t, "build", err)
 	if binaries.StoreKind != Limpet {

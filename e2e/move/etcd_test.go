@@ -52,6 +52,7 @@ func hashKV(t *testing.T, c *clientv3.Client, rev int64) string {
 // TestEtcd imports from a running etcd, from a snapshot, and from the file of a stopped etcd. Each import
 // must have the same history and the same hash.
 func TestEtcd(t *testing.T) {
+	t.Parallel()
 	etcd := proc.Start(t, proc.Etcd)
 	c := newClient(t, etcd.ClientURL())
 	writeTestData(t, c)
@@ -130,6 +131,7 @@ func saveSnapshot(t *testing.T, c *clientv3.Client, file string) {
 // TestEtcdRaisedRevision imports from an etcd that was restored with a raised revision. Such an etcd has an
 // empty entry at the raised revision. etcd's HashKV includes that entry, limpet's does not.
 func TestEtcdRaisedRevision(t *testing.T) {
+	t.Parallel()
 	before := proc.Start(t, proc.Etcd)
 	c := newClient(t, before.ClientURL())
 	writeHistory(t, c, 100, false)
@@ -200,6 +202,7 @@ func TestEtcdRaisedRevision(t *testing.T) {
 // TestEtcdKilled checks that the file of a killed etcd is refused, because it lacks the entries that are only
 // in etcd's log.
 func TestEtcdKilled(t *testing.T) {
+	t.Parallel()
 	etcd := proc.Start(t, proc.Etcd, proc.Flags("--backend-batch-interval=1h"))
 	c := newClient(t, etcd.ClientURL())
 	writeHistory(t, c, 50, false)
@@ -217,6 +220,7 @@ func TestEtcdKilled(t *testing.T) {
 // TestEtcdHangs pauses etcd while it sends a snapshot. The import must fail and leave no files, and it must
 // succeed when it is repeated.
 func TestEtcdHangs(t *testing.T) {
+	t.Parallel()
 	etcd := proc.Start(t, proc.Etcd)
 	c := newClient(t, etcd.ClientURL())
 	for i := range 40 {
@@ -244,6 +248,7 @@ func TestEtcdHangs(t *testing.T) {
 
 // TestEtcdUsers checks that users and roles are imported, and that authentication stays enabled.
 func TestEtcdUsers(t *testing.T) {
+	t.Parallel()
 	etcd := proc.Start(t, proc.Etcd)
 	c := newClient(t, etcd.ClientURL())
 	ctx := timeout(t)
@@ -286,6 +291,7 @@ func errorOf[T any](_ T, err error) error { return err }
 
 // TestImportFromLimpet checks that limpet import etcd refuses a limpet, and names the right command.
 func TestImportFromLimpet(t *testing.T) {
+	t.Parallel()
 	s := proc.Start(t, proc.Limpet)
 	if text := mustFail(t, "import", "etcd", "--data-dir", newDir(t), "--endpoints", s.ClientURL()); !strings.Contains(text, "limpet snapshot restore") {
 		t.Errorf("wrong error: %s", text)
@@ -295,6 +301,7 @@ func TestImportFromLimpet(t *testing.T) {
 // TestExport exports keys and leases, with their remaining time, to an etcd. A second run must write only
 // what is different.
 func TestExport(t *testing.T) {
+	t.Parallel()
 	s := proc.Start(t, proc.Limpet)
 	c := newClient(t, s.ClientURL())
 	writeTestData(t, c)

@@ -41,6 +41,7 @@ func startKine(t *testing.T) *kine {
 // TestKine imports from a kine. limpet must return the same keys and events, with the same revisions, and
 // continue from there.
 func TestKine(t *testing.T) {
+	t.Parallel()
 	k := startKine(t)
 	writeHistory(t, k.client, 400, true)
 	ctx := timeout(t)
@@ -105,6 +106,7 @@ func TestKine(t *testing.T) {
 // TestImportIsKilled kills an import at different times. There must be either no data directory that a member
 // would start with, or a complete one. Repeating the import must work.
 func TestImportIsKilled(t *testing.T) {
+	t.Parallel()
 	k := startKine(t)
 	writeHistory(t, k.client, 400, true)
 	_, now := listKeys(t, k.client, 0)

@@ -65,6 +65,7 @@ func usersOf(t *testing.T, c *clientv3.Client) (text []string) {
 // TestExportSnapshot exports an etcd snapshot and restores it to an etcd. The etcd must have the same keys,
 // revisions, history, leases, users and hashes as limpet.
 func TestExportSnapshot(t *testing.T) {
+	t.Parallel()
 	s := proc.Start(t, proc.Limpet)
 	c := newClient(t, s.ClientURL())
 	writeTestData(t, c)
@@ -153,6 +154,7 @@ func TestExportSnapshot(t *testing.T) {
 
 // TestExportRaisedRevision checks that an exported snapshot keeps a revision that a restore has raised.
 func TestExportRaisedRevision(t *testing.T) {
+	t.Parallel()
 	before := proc.Start(t, proc.Limpet)
 	writeHistory(t, newClient(t, before.ClientURL()), 50, false)
 	saved, dir := filepath.Join(t.TempDir(), "limpet.db"), newDir(t)
@@ -184,6 +186,7 @@ func TestExportRaisedRevision(t *testing.T) {
 // TestSnapshotFormat gives the API's snapshot of a member with --snapshot-format etcd to etcdutl, and restores an etcd
 // from it. Then it restores limpet from a snapshot of that etcd.
 func TestSnapshotFormat(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, proc.Start(t, proc.Limpet, proc.Flags("--snapshot-format=etcd")).ClientURL())
 	writeTestData(t, c)
 	want, file := keyDetails(t, c, 0), filepath.Join(t.TempDir(), "limpet.db")

@@ -63,10 +63,12 @@ func limpetFlags(m *Member) []string {
 
 // TestStatic checks limpets that replace etcds, with the same flags.
 func TestStatic(t *testing.T) {
+	t.Parallel()
 	Run(t, staticLimpet, "LeaderKilled", "AllKilled", "LeaderIsolated", "FollowerOvertaken", "PowerLoss", "MemberAdded")
 }
 
 // TestGossip checks limpets that find each other with a token.
 func TestGossip(t *testing.T) {
+	t.Parallel()
 	Run(t, gossipLimpet, "AllAddressesChanged")
 }

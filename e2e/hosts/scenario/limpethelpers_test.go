@@ -35,7 +35,10 @@ func runAll(t *testing.T, scenarios []limpetScenario, selected ...string) {
 		if !Long() && !slices.Contains(selected, s.name) {
 			continue
 		}
-		t.Run(s.name, func(t *testing.T) { s.run(t, newCluster(t, s.program, Layout{}, s.hosts)) })
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			s.run(t, newCluster(t, s.program, Layout{}, s.hosts))
+		})
 	}
 }
 

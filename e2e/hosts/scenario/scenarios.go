@@ -54,6 +54,7 @@ func Run(t *testing.T, program Program, selected ...string) {
 			continue
 		}
 		t.Run(s.Name, func(t *testing.T) {
+			t.Parallel()
 			if s.Layout.NeedsFindsMembers && !program.FindsMembers {
 				t.Skipf("members of %s do not find each other under new addresses", program.Kind)
 			}
