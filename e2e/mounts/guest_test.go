@@ -82,7 +82,7 @@ func inGuest(t *testing.T, patience time.Duration, commands ...string) bool {
 	defer cancel()
 	guest := exec.CommandContext(ctx, "linux.uml", "mem=900M", "rootfstype=hostfs", "ro", "quiet", "init="+script,
 		"con=null", "con0=null,fd:1", "uml_dir="+dir)
-	guest.Env = append(os.Environ(), "TMPDIR="+dir) // for the file that is its memory
+	guest.Env = append(os.Environ(), "TMPDIR="+programs.FastTempDir()) // for the file that is its memory
 	guest.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL, Cloneflags: syscall.CLONE_NEWNET}
 	guest.Cancel = func() error { return syscall.Kill(-guest.Process.Pid, syscall.SIGKILL) }
 	console, err := os.Create(filepath.Join(dir, "console"))

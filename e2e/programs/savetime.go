@@ -24,13 +24,19 @@ var FewerCollections = "GOGC=" + strconv.Itoa(gcPercent)
 // Servers then do not wait for syncs, which on a busy disk take long enough to cause elections.
 func UseMemory() {
 	debug.SetGCPercent(gcPercent)
+	_ = os.Setenv("TMPDIR", FastTempDir()) // it fails only for invalid names
+}
+
+// FastTempDir returns a folder in memory if that has room and TMPDIR is not set, and otherwise os.TempDir().
+func FastTempDir() string {
 	var fs syscall.Statfs_t
 	if os.Getenv("TMPDIR") != "" || syscall.Statfs(memoryFolder, &fs) != nil {
-		return
+		return os.TempDir()
 	}
-	if fs.Flags&noExec == 0 && uint64(fs.Bavail)*uint64(fs.Bsize) >= memoryNeeded {
-		_ = os.Setenv("TMPDIR", memoryFolder) // it fails only for invalid names
+	if fs.Flags&noExec != 0 || uint64(fs.Bavail)*uint64(fs.Bsize) < memoryNeeded {
+		return os.TempDir()
 	}
+	return memoryFolder
 }
 
 // PollPause returns the pause before the next check of a condition for which a test has waited since began.
