@@ -1,48 +1,49 @@
 package raftfsm
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"os"
 	"path/filepath"
-	"sync"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 	"limpet/testtime"
 )
 
-// cluster runs several members in one process. Members can be isolated.
+// cluster runs several members on a simulated network.
 type cluster struct {
-	t       *testing.T
-	dir     string
-	members map[uint64]*peerMember
-
-	mu   sync.Mutex // guards down and the fields of members that the test changes, since members call each other
-	down map[uint64]bool
+	t        *testing.T
+	network  *sim.Network
+	dir      string
+	members  map[uint64]*peerMember
+	isolated []uint64
 }
 
 // peerMember is a member of a cluster; member is nil while it is stopped.
 type peerMember struct {
 	*member
-	c         *cluster
-	id        uint64
-	transport *raft.InmemTransport
-	jumps     atomic.Int64
-	set       func(*Config)
+	c       *cluster
+	id      uint64
+	host    *sim.Host
+	sockets []io.Closer
+	jumps   atomic.Int64
+	set     func(*Config)
 }
 
-// shortTimeout is short for a test, but long enough for a busy machine.
+// shortTimeout is the election timeout of a cluster. A simulated clock does not reach it because of load.
 const shortTimeout = 500 * time.Millisecond
 
-func newCluster(t *testing.T, n int, set func(*Config)) *cluster {
+func newCluster(t *testing.T, network *sim.Network, n int, set func(*Config)) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir(), members: make(map[uint64]*peerMember), down: make(map[uint64]bool)}
+	c := &cluster{t: t, network: network, dir: sim.TempDir(t), members: make(map[uint64]*peerMember)}
 	var ids []uint64
 	for id := uint64(1); id <= uint64(n); id++ {
 		ids = append(ids, id)
@@ -64,9 +65,7 @@ func (c *cluster) add(id uint64, first []uint64, set func(*Config)) *peerMember 
 			set(cfg)
 		}
 	}}
-	c.mu.Lock()
 	c.members[id] = p
-	c.mu.Unlock()
 	p.start()
 	return p
 }
@@ -85,10 +84,12 @@ func (p *peerMember) start() {
 	if err != nil {
 		p.c.t.Fatal(err)
 	}
-	_, p.transport = raft.NewInmemTransportWithTimeout(raft.ServerAddress(serverID(p.id)), shortTimeout)
+	p.host = p.c.network.Host(ipOf(p.id))
+	streams, calls := newNetworkTransport(p.host), must(p.host.Listen("tcp", peersPort))
+	p.sockets = []io.Closer{streams, calls}
 	cfg := Config{
-		Dir: logs, MemberID: p.id, Store: store, Transport: p.transport, Peers: directPeers{p},
-		ElectionTimeout: shortTimeout, HeartbeatTimeout: shortTimeout,
+		Dir: logs, MemberID: p.id, Store: store, Transport: streams, Peers: simPeers{p.host},
+		ElectionTimeout: shortTimeout, HeartbeatTimeout: shortTimeout, BeforeWrite: p.host.BeforeWrite,
 		OnJump: func() { p.jumps.Add(1) },
 	}
 	p.set(&cfg)
@@ -96,24 +97,23 @@ func (p *peerMember) start() {
 	if err != nil {
 		p.c.t.Fatal(errors.Join(err, store.Close()))
 	}
-	p.setMember(&member{n, p.c.t, dir, store})
+	p.member = &member{n, p.c.t, dir, store}
 	p.c.t.Cleanup(p.halt)
-	p.c.connect()
+	// Owner: the test; ends with halt.
+	go servePeers(calls, n)
 }
 
+// halt stops a member without a word to the others. Its database is written.
 func (p *peerMember) halt() {
-	if p.member != nil {
-		p.member.stop()
-		p.setMember(nil)
-		p.c.connect()
+	if p.member == nil {
+		return
 	}
-}
-
-// setMember sets the running member, which the other members read.
-func (p *peerMember) setMember(m *member) {
-	p.c.mu.Lock()
-	p.member = m
-	p.c.mu.Unlock()
+	p.host.Kill()
+	p.stop()
+	for _, s := range p.sockets {
+		_ = s.Close()
+	}
+	p.member = nil
 }
 
 func (p *peerMember) awaitReady() {
@@ -125,88 +125,55 @@ func (p *peerMember) awaitReady() {
 	}
 }
 
-// isolate disconnects members from the network, and connects all others.
+// isolate cuts members off from all other members, and ends all earlier cuts. A witness stays within reach.
 func (c *cluster) isolate(ids ...uint64) {
-	c.mu.Lock()
-	clear(c.down)
+	c.isolated = ids
+	c.network.Heal()
 	for _, id := range ids {
-		c.down[id] = true
-	}
-	c.mu.Unlock()
-	c.connect()
-}
-
-func (c *cluster) reaches(from, to uint64) bool { return c.memberFrom(from, to) != nil }
-
-// memberFrom returns the running member to, or nil if from cannot reach it.
-func (c *cluster) memberFrom(from, to uint64) *member {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.members[to] == nil || from != to && (c.down[from] || c.down[to]) {
-		return nil
-	}
-	return c.members[to].member
-}
-
-func (c *cluster) connect() {
-	for from, p := range c.members {
-		for to, q := range c.members {
-			at := raft.ServerAddress(serverID(to))
-			switch {
-			case from == to || p.member == nil:
-			case c.reaches(from, to):
-				p.transport.Connect(at, q.transport)
-			default:
-				p.transport.Disconnect(at)
+		for _, other := range c.members {
+			if other.id != id {
+				c.network.Partition([]*sim.Host{c.members[id].host}, []*sim.Host{other.host})
 			}
 		}
 	}
 }
 
-// directPeers implements Peers by calling the other members directly.
-type directPeers struct{ from *peerMember }
-
-// Propose implements Peers.
-func (l directPeers) Propose(ctx context.Context, leader, term uint64, entry []byte) error {
-	m := l.from.c.memberFrom(l.from.id, leader)
-	if m == nil {
-		return errors.New("out of reach")
-	}
-	return m.Accept(ctx, term, entry)
+// connected returns the members that run and are not isolated.
+func (c *cluster) connected() []*peerMember {
+	return slices.DeleteFunc(slices.Collect(maps.Values(c.members)), func(p *peerMember) bool {
+		return p.member == nil || slices.Contains(c.isolated, p.id)
+	})
 }
 
-// ReadIndex implements Peers.
-func (l directPeers) ReadIndex(ctx context.Context, leader uint64) (uint64, error) {
-	m := l.from.c.memberFrom(l.from.id, leader)
-	if m == nil {
-		return 0, errors.New("out of reach")
-	}
-	return m.ConfirmedIndex(ctx)
-}
-
-// LeaderContact implements Peers.
-func (l directPeers) LeaderContact(_ context.Context, member, leader, term uint64) (LeaderContact, error) {
-	m := l.from.c.memberFrom(l.from.id, member)
-	if m == nil {
-		return LeaderContact{}, errors.New("out of reach")
-	}
-	return m.LeaderContact(leader, term), nil
-}
-
-// leader waits for a leader among the members that are connected, and returns it.
+// leader waits until one of the connected members leads and none of them follows another one, and returns it.
 func (c *cluster) leader() *peerMember {
 	c.t.Helper()
-	var found *peerMember
+	all, i := c.connected(), 0
 	testtime.Until(c.t, "a leader", func() bool {
-		for _, p := range c.members {
-			if p.member != nil && c.reaches(p.id, p.id) && !c.down[p.id] && p.Leading() {
-				found = p
-				return true
-			}
-		}
-		return false
+		i = slices.IndexFunc(all, func(p *peerMember) bool { return p.Leading() })
+		return i >= 0 && !slices.ContainsFunc(all, func(p *peerMember) bool {
+			return p.Leader() != 0 && p.Leader() != all[i].id
+		})
 	})
-	return found
+	return all[i]
+}
+
+// handOverTo makes a follower the leader.
+func (c *cluster) handOverTo(p *peerMember) {
+	c.t.Helper()
+	if err := c.leader().HandOver(c.t.Context(), p.id); err != nil {
+		c.t.Fatalf("hand over to member %d: %v", p.id, err)
+	}
+	if got := c.leader(); got != p {
+		c.t.Fatalf("member %d leads after a hand-over to member %d", got.id, p.id)
+	}
+}
+
+// others returns the connected members except p, sorted by ID.
+func (c *cluster) others(p *peerMember) []*peerMember {
+	all := slices.DeleteFunc(c.connected(), func(other *peerMember) bool { return other == p })
+	slices.SortFunc(all, func(a, b *peerMember) int { return cmp.Compare(a.id, b.id) })
+	return all
 }
 
 // leaderAndFollower puts k=old. When all members have it, it returns the leader and another member.
@@ -223,15 +190,8 @@ func (c *cluster) leaderAndFollower() (old, follower *peerMember) {
 	return old, follower
 }
 
-// follower returns a running member that does not lead.
+// follower returns a connected member that does not lead.
 func (c *cluster) follower() *peerMember {
 	c.t.Helper()
-	leader := c.leader()
-	for id := uint64(1); id <= uint64(len(c.members)); id++ {
-		if p := c.members[id]; p != leader && p.member != nil && !c.down[id] {
-			return p
-		}
-	}
-	c.t.Fatal("no follower")
-	return nil
+	return c.others(c.leader())[0]
 }

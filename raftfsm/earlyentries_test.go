@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -99,141 +100,162 @@ func storeUpTo(t *testing.T, l *manualTransport, k *transport, term, first, last
 // TestEarlyEntriesAreSentOnce checks that raft gets the answer to early entries without sending
 // them again, also if it sends several at once, or while they are on their way.
 func TestEarlyEntriesAreSentOnce(t *testing.T) {
-	l, k := newManualTransport(t)
-	storeUpTo(t, l, k, 3, 1, 4)
-	sendEarlyToB(k, 3, 5, 6)
-	l.expectCall(t, 5, 6)
-	sendEarlyToB(k, 3, 7, 7)
-	sendEarlyToB(k, 3, 8, 9)
-	asked := raftAppend(k, 3, 5, 9)
-	l.answer(nil)
-	l.expectCall(t, 7, 9) // the entries that came in the meantime are sent together
-	select {
-	case <-asked:
-		t.Fatal("raft got an answer before the member had stored the entries")
-	default:
-	}
-	l.answer(nil)
-	if !<-asked {
-		t.Error("raft got a refusal for entries that the member has stored")
-	}
-	if got := k.peer("b").progress(0).Match; got != 9 {
-		t.Errorf("match is %d, want 9", got)
-	}
-	if !<-raftAppend(k, 3, 6, 8) {
-		t.Error("the answer for entries that raft sent again was lost")
-	}
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		storeUpTo(t, l, k, 3, 1, 4)
+		sendEarlyToB(k, 3, 5, 6)
+		l.expectCall(t, 5, 6)
+		sendEarlyToB(k, 3, 7, 7)
+		sendEarlyToB(k, 3, 8, 9)
+		asked := raftAppend(k, 3, 5, 9)
+		l.answer(nil)
+		l.expectCall(t, 7, 9) // the entries that came in the meantime are sent together
+		select {
+		case <-asked:
+			t.Fatal("raft got an answer before the member had stored the entries")
+		default:
+		}
+		l.answer(nil)
+		if !<-asked {
+			t.Error("raft got a refusal for entries that the member has stored")
+		}
+		if got := k.peer("b").progress(0).Match; got != 9 {
+			t.Errorf("match is %d, want 9", got)
+		}
+		if !<-raftAppend(k, 3, 6, 8) {
+			t.Error("the answer for entries that raft sent again was lost")
+		}
+	})
 }
 
 // TestEarlyEntriesWaitForPrevious checks that early entries are sent only when the member has the
 // entry before them.
 func TestEarlyEntriesWaitForPrevious(t *testing.T) {
-	l, k := newManualTransport(t)
-	sendEarlyToB(k, 3, 5, 5)
-	asked := raftAppend(k, 3, 4, 4)
-	l.expectCall(t, 4, 4)
-	sendEarlyToB(k, 3, 6, 6)
-	l.answer(nil)
-	if !<-asked {
-		t.Error("raft's own append is reported as failed")
-	}
-	l.expectCall(t, 5, 6)
-	l.answer(nil)
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		sendEarlyToB(k, 3, 5, 5)
+		asked := raftAppend(k, 3, 4, 4)
+		l.expectCall(t, 4, 4)
+		sendEarlyToB(k, 3, 6, 6)
+		l.answer(nil)
+		if !<-asked {
+			t.Error("raft's own append is reported as failed")
+		}
+		l.expectCall(t, 5, 6)
+		l.answer(nil)
+	})
 }
 
 // TestRefusedEarlyEntriesAreSentAgain checks that raft sends the entries that the member did not
 // accept.
 func TestRefusedEarlyEntriesAreSentAgain(t *testing.T) {
-	for _, answer := range []error{errRefused, errors.New("no way there")} {
-		l, k := newManualTransport(t)
-		storeUpTo(t, l, k, 3, 1, 4)
-		sendEarlyToB(k, 3, 5, 5)
-		l.expectCall(t, 5, 5)
-		asked := raftAppend(k, 3, 5, 5)
-		l.answer(answer)
-		l.expectCall(t, 5, 5)
-		l.answer(nil)
-		if !<-asked {
-			t.Errorf("after %v: raft's own append is reported as failed", answer)
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		for _, answer := range []error{errRefused, errors.New("no way there")} {
+			l, k := newManualTransport(t)
+			storeUpTo(t, l, k, 3, 1, 4)
+			sendEarlyToB(k, 3, 5, 5)
+			l.expectCall(t, 5, 5)
+			asked := raftAppend(k, 3, 5, 5)
+			l.answer(answer)
+			l.expectCall(t, 5, 5)
+			l.answer(nil)
+			if !<-asked {
+				t.Errorf("after %v: raft's own append is reported as failed", answer)
+			}
+			sendEarlyToB(k, 3, 6, 6) // the next entries are sent early again
+			l.expectCall(t, 6, 6)
+			l.answer(nil)
 		}
-		sendEarlyToB(k, 3, 6, 6) // the next entries are sent early again
-		l.expectCall(t, 6, 6)
-		l.answer(nil)
-	}
+	})
 }
 
 // TestEarlyAnswerOfAnotherTerm checks that an answer counts only in its own term.
 func TestEarlyAnswerOfAnotherTerm(t *testing.T) {
-	l, k := newManualTransport(t)
-	storeUpTo(t, l, k, 3, 1, 4)
-	sendEarlyToB(k, 3, 5, 5)
-	l.expectCall(t, 5, 5)
-	l.answer(nil)
-	storeUpTo(t, l, k, 4, 5, 5)
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		storeUpTo(t, l, k, 3, 1, 4)
+		sendEarlyToB(k, 3, 5, 5)
+		l.expectCall(t, 5, 5)
+		l.answer(nil)
+		storeUpTo(t, l, k, 4, 5, 5)
+	})
 }
 
 // TestOldEarlyAnswer checks that an old answer is not given to raft, which would take it as a sign
 // that the member is reachable.
 func TestOldEarlyAnswer(t *testing.T) {
-	l, k := newManualTransport(t)
-	storeUpTo(t, l, k, 3, 1, 4)
-	sendEarlyToB(k, 3, 5, 5)
-	l.expectCall(t, 5, 5)
-	l.answer(nil)
-	p := k.peer("b")
-	testtime.Until(t, "the answer", func() bool { return p.progress(0).Match == 5 })
-	p.mu.Lock()
-	p.early.storedAt = p.early.storedAt.Add(-2 * maxAnswerAge)
-	p.mu.Unlock()
-	asked := raftAppend(k, 3, 5, 5)
-	l.expectCall(t, 6, 5) // a call without entries, since it has stored them already
-	l.answer(nil)
-	if !<-asked {
-		t.Error("raft got a refusal for an entry that the member has stored")
-	}
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		storeUpTo(t, l, k, 3, 1, 4)
+		sendEarlyToB(k, 3, 5, 5)
+		l.expectCall(t, 5, 5)
+		l.answer(nil)
+		p := k.peer("b")
+		testtime.Until(t, "the answer", func() bool { return p.progress(0).Match == 5 })
+		p.mu.Lock()
+		p.early.storedAt = p.early.storedAt.Add(-2 * maxAnswerAge)
+		p.mu.Unlock()
+		asked := raftAppend(k, 3, 5, 5)
+		l.expectCall(t, 6, 5) // a call without entries, since it has stored them already
+		l.answer(nil)
+		if !<-asked {
+			t.Error("raft got a refusal for an entry that the member has stored")
+		}
+	})
 }
 
 // TestEarlyEntriesAreBounded checks the memory that early entries need if a member is far behind.
 func TestEarlyEntriesAreBounded(t *testing.T) {
-	l, k := newManualTransport(t)
-	storeUpTo(t, l, k, 3, 1, 4)
-	big := func(i uint64) []*raft.Log {
-		return []*raft.Log{{Index: i, Term: 3, Type: raft.LogCommand, Data: make([]byte, 3<<20)}}
-	}
-	for i := uint64(5); i < 50; i++ { // the first call has no answer yet
-		k.sendEarly([]raft.ServerID{"b"}, raft.RPCHeader{}, big(i))
-		if i == 5 {
-			l.expectCall(t, 5, 5)
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		storeUpTo(t, l, k, 3, 1, 4)
+		big := func(i uint64) []*raft.Log {
+			return []*raft.Log{{Index: i, Term: 3, Type: raft.LogCommand, Data: make([]byte, 3<<20)}}
 		}
-		p := k.peer("b")
-		p.mu.Lock()
-		if p.early != nil && p.early.bytes > maxEarlyBytes {
-			t.Fatalf("%d bytes wait, want at most %d", p.early.bytes, maxEarlyBytes)
+		for i := uint64(5); i < 50; i++ { // the first call has no answer yet
+			k.sendEarly([]raft.ServerID{"b"}, raft.RPCHeader{}, big(i))
+			if i == 5 {
+				l.expectCall(t, 5, 5)
+			}
+			p := k.peer("b")
+			p.mu.Lock()
+			if p.early != nil && p.early.bytes > maxEarlyBytes {
+				t.Fatalf("%d bytes wait, want at most %d", p.early.bytes, maxEarlyBytes)
+			}
+			p.mu.Unlock()
 		}
-		p.mu.Unlock()
-	}
-	k.peer("b").stopEarly()
-	l.answer(nil)
+		k.peer("b").stopEarly()
+		l.answer(nil)
+	})
 }
 
 // TestEarlyEntriesCarryCommits checks that a call with early entries also has the commit index.
 func TestEarlyEntriesCarryCommits(t *testing.T) {
-	l, k := newManualTransport(t)
-	storeUpTo(t, l, k, 3, 1, 4)
-	sendEarlyToB(k, 3, 5, 5)
-	l.expectCall(t, 5, 5)
-	sendEarlyToB(k, 3, 6, 6)
-	k.sendCommitHint([]raft.ServerID{"b"}, commitHint{term: 3, index: 5})
-	l.answer(nil)
-	if req := l.expectCall(t, 6, 6); req.LeaderCommitIndex != 5 {
-		t.Errorf("sent %s, want commit 5", describeAppend(req))
-	}
-	l.answer(nil)
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		storeUpTo(t, l, k, 3, 1, 4)
+		sendEarlyToB(k, 3, 5, 5)
+		l.expectCall(t, 5, 5)
+		sendEarlyToB(k, 3, 6, 6)
+		k.sendCommitHint([]raft.ServerID{"b"}, commitHint{term: 3, index: 5})
+		l.answer(nil)
+		if req := l.expectCall(t, 6, 6); req.LeaderCommitIndex != 5 {
+			t.Errorf("sent %s, want commit 5", describeAppend(req))
+		}
+		l.answer(nil)
+	})
 }
 
 // countingTransport counts how often each entry is sent.
 type countingTransport struct {
-	*raft.InmemTransport
+	*raft.NetworkTransport
 	mu        sync.Mutex
 	timesSent map[uint64]int
 }
@@ -244,56 +266,59 @@ func (c *countingTransport) AppendEntries(id raft.ServerID, at raft.ServerAddres
 		c.timesSent[e.Index]++
 	}
 	c.mu.Unlock()
-	return c.InmemTransport.AppendEntries(id, at, req, resp)
+	return c.NetworkTransport.AppendEntries(id, at, req, resp)
 }
 
 // TestEntriesAreSentOnce checks that a leader sends each entry once to each other member.
 func TestEntriesAreSentOnce(t *testing.T) {
 	t.Parallel()
-	var all []*countingTransport
-	c := newCluster(t, 3, func(cfg *Config) {
-		counts := &countingTransport{InmemTransport: cfg.Transport.(*raft.InmemTransport), timesSent: make(map[uint64]int)}
-		all = append(all, counts)
-		cfg.Transport = counts
-	})
-	storedByAll := func(leader *peerMember) bool {
-		for _, p := range leader.Progress() {
-			if p.Match < leader.Status().LastIndex {
-				return false
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		var all []*countingTransport
+		c := newCluster(t, network, 3, func(cfg *Config) {
+			counts := &countingTransport{
+				NetworkTransport: cfg.Transport.(*raft.NetworkTransport), timesSent: make(map[uint64]int),
 			}
-		}
-		return true
-	}
-	// On a busy machine an answer may come too late to count, or there may be another leader. Then the
-	// entries are sent again.
-	testtime.Until(t, "50 entries of which few are sent again", func() bool {
-		leader := c.leader()
-		term := leader.Term()
-		leader.put("k", "v")
-		testtime.Until(t, "the others to have it", func() bool { return storedByAll(leader) || !leader.Leading() })
+			all = append(all, counts)
+			cfg.Transport = counts
+		})
+		leader, _ := c.leaderAndFollower()
 		first := leader.Status().LastIndex + 1
 		for range 50 {
 			leader.put("k", "v")
 		}
-		testtime.Until(t, "the others to have all", func() bool { return storedByAll(leader) || !leader.Leading() })
-		if !leader.Leading() || leader.Term() != term {
-			return false
-		}
+		time.Sleep(2 * commitInterval)
 		counts := all[leader.id-1]
 		counts.mu.Lock()
 		defer counts.mu.Unlock()
-		again := 0
-		for i := first; i <= leader.Status().LastIndex; i++ {
-			if counts.timesSent[i] < 2 {
+		for i := first; i < first+50; i++ {
+			if counts.timesSent[i] != 2 {
 				t.Errorf("entry %d was sent %d times, want once to each of two members", i, counts.timesSent[i])
 			}
-			again += counts.timesSent[i] - 2
 		}
-		return again <= 10
+		for _, p := range c.members {
+			if got, want := p.Status().Applied, leader.Status().Applied; got != want {
+				t.Errorf("member %d has applied up to %d, want %d", p.id, got, want)
+			}
+		}
 	})
-	for _, p := range c.members {
-		testtime.Until(t, "the commits at each member", func() bool { return p.Status().Applied >= c.leader().Status().Applied })
-	}
+}
+
+// TestFollowersWriteWhileTheLeaderWrites checks that a put waits for one write of a disk, not for two in a row.
+func TestFollowersWriteWhileTheLeaderWrites(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		const diskTime = 20 * time.Millisecond
+		c := newCluster(t, network, 3, nil)
+		leader, _ := c.leaderAndFollower()
+		for _, p := range c.members {
+			p.host.SetDiskTime(diskTime)
+		}
+		began := time.Now()
+		leader.put("k", "v")
+		if took := time.Since(began); took < diskTime || took >= 2*diskTime {
+			t.Errorf("a put took %v of simulated time, want one write of %v and a round trip", took, diskTime)
+		}
+	})
 }
 
 // TestRefusalWithEarlyEntries checks a member that refuses a call of raft while more early entries
@@ -327,14 +352,15 @@ func TestRefusalWithEarlyEntries(t *testing.T) {
 // send it only after commitInterval.
 func TestCommitHints(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	f := c.follower()
-	// Without hints the follower gets no commit before commitInterval. On a busy machine that can also happen
-	// with hints, so the test tries again.
-	testtime.Until(t, "a commit at the follower before raft sends it", func() bool {
-		rev := c.leader().put("k", "v")
-		began := time.Now()
-		testtime.Until(t, "the commit at the follower", func() bool { return f.store.Rev() >= rev })
-		return time.Since(began) < commitInterval/2
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		f := c.follower()
+		for range 10 {
+			rev := c.leader().put("k", "v")
+			time.Sleep(commitInterval / 50)
+			if got := f.store.Rev(); got != rev {
+				t.Fatalf("the follower has revision %d, want %d", got, rev)
+			}
+		}
 	})
 }

@@ -1,33 +1,113 @@
 package raftfsm
 
 import (
+	"errors"
 	"log/slog"
+	"sync"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"limpet/internal/sim"
+	"limpet/testlog"
 	"limpet/testtime"
 )
 
-// TestLeaderWithoutContactIsReplaced checks that the other members replace a leader once a quorum
-// has lost contact with it.
+// TestLeaderWithoutContactIsReplaced checks that the other members replace a leader once a quorum has lost contact
+// with it: in one election, which the one with the lower ID starts.
 func TestLeaderWithoutContactIsReplaced(t *testing.T) {
 	t.Parallel()
-	logs := new(logBuffer)
-	c := newCluster(t, 3, func(cfg *Config) {
-		// raft's own timers run for up to twice this time.
-		cfg.ElectionTimeout, cfg.HeartbeatTimeout = 2*time.Second, 2*time.Second
-		cfg.Logger = slog.New(slog.NewTextHandler(logs, nil))
-	})
-	// raft's own timer may be faster by chance, and more often on a busy machine.
-	testtime.Until(t, "the others to agree that they have lost contact", func() bool {
-		old := c.leader()
-		old.put("k", "v")
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		const timeout = 400 * time.Millisecond // so the members lose contact less than CandidateDelay apart
+		logs := new(testlog.Buffer)
+		c := newCluster(t, network, 3, func(cfg *Config) {
+			cfg.ElectionTimeout, cfg.HeartbeatTimeout = timeout, timeout
+			cfg.Logger = slog.New(slog.NewTextHandler(logs, nil))
+		})
+		old, _ := c.leaderAndFollower()
+		others, term := c.others(old), old.Term()
+		for _, p := range others { // raft's own timers must not come first by chance
+			timeouts := p.raft.ReloadableConfig()
+			timeouts.ElectionTimeout, timeouts.HeartbeatTimeout = time.Hour, time.Hour
+			if err := p.raft.ReloadConfig(timeouts); err != nil {
+				t.Fatal(err)
+			}
+		}
 		c.isolate(old.id)
-		c.leader().put("k", "w")
-		c.isolate()
-		return logs.contains("a quorum has lost contact with the leader")
+		time.Sleep(timeout + CandidateDelay)
+		others[0].wantToLead(term + 1)
+		if !logs.Has("a quorum has lost contact with the leader") {
+			t.Errorf("the log does not give the reason:\n%s", logs)
+		}
+	})
+}
+
+func (p *peerMember) wantToLead(term uint64) {
+	p.t.Helper()
+	if !p.Leading() || p.Term() != term {
+		p.t.Fatalf("member %d: leading %v in term %d, want it to lead in term %d", p.id, p.Leading(), p.Term(), term)
+	}
+}
+
+// TestLeaderWhoseProcessHasEndedIsReplaced checks that a broken stream causes an election long before the timeout,
+// but only if the leader's port refuses connections.
+func TestLeaderWhoseProcessHasEndedIsReplaced(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		old, _ := c.leaderAndFollower()
+		others, term := c.others(old), old.Term()
+		breakStreams := func() {
+			var wg sync.WaitGroup
+			for _, p := range others {
+				// Owner: this call, which waits for it.
+				wg.Go(func() { p.CampaignIfEnded(t.Context().Done(), old.id, simPeers{p.host}.refuses) })
+			}
+			wg.Wait()
+		}
+		breakStreams()
+		old.wantToLead(term)
+		old.halt()
+		breakStreams() // takes CandidateDelay, for the second member
+		others[0].wantToLead(term + 1)
+	})
+}
+
+// TestLeaderWithASlowDiskHandsOver checks that the member with the fastest disk takes over after slowWriteLimit slow
+// writes in a row, and not before.
+func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		old := c.leader()
+		others, term := c.others(old), old.Term()
+		others[0].host.SetDiskTime(shortTimeout / 10)
+		for _, slowWrites := range []int{slowWriteLimit - 1, slowWriteLimit - 1, slowWriteLimit} {
+			old.wantToLead(term)
+			old.host.SetDiskTime(0)
+			old.put("k", "fast")
+			old.host.SetDiskTime(shortTimeout / 2)
+			for range slowWrites {
+				_, _ = old.tryPut(t.Context(), "k", "slow") // the hand-over may overtake the last answer
+			}
+			time.Sleep(2 * shortTimeout)
+		}
+		others[1].wantToLead(term + 1)
+	})
+}
+
+// TestLeaderWhoseDiskHangsIsReplaced checks that such a leader stops its heartbeats, which do not need the disk.
+func TestLeaderWhoseDiskHangsIsReplaced(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		old, follower := c.leaderAndFollower()
+		old.host.StallDisk(time.Hour)
+		if _, err := old.tryPut(t.Context(), "other", "v"); !errors.Is(err, ErrTimeout) || old.Leading() {
+			t.Fatalf("a put: got %v, leading %v; want ErrTimeout from a member that does not lead", err, old.Leading())
+		}
+		follower.put("k", "new")
+		old.host.StallDisk(0)
+		old.wantValue("k", "new")
 	})
 }
 
@@ -35,37 +115,42 @@ func TestLeaderWithoutContactIsReplaced(t *testing.T) {
 // others still have contact with the leader.
 func TestNoElectionIfOneMemberLosesContact(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	leader, isolated := c.leader(), c.follower()
-	leader.put("k", "v")
-	term := leader.Term()
-	leader.transport.Disconnect(raft.ServerAddress(serverID(isolated.id)))
-	testtime.Until(t, "the loss of contact", func() bool { return time.Since(isolated.raft.LastContact()) > 2*shortTimeout })
-	if h := isolated.LeaderContact(leader.id, term); !h.Lost {
-		t.Errorf("the isolated member returns %+v, want lost contact", h)
-	}
-	for range 3 {
-		isolated.elector.campaignIfLeaderLost(leader.id, term)
-	}
-	leader.put("k", "w")
-	if got := leader.Term(); got != term || !leader.Leading() {
-		t.Errorf("term %d, leading %v; want term %d as before", got, leader.Leading(), term)
-	}
-	if h := leader.LeaderContact(leader.id, term); h.Lost {
-		t.Errorf("the leader returns %+v, want contact with itself", h)
-	}
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		leader, isolated := c.leader(), c.follower()
+		leader.put("k", "v")
+		term := leader.Term()
+		network.Cut(leader.host, isolated.host)
+		testtime.Until(t, "the loss of contact", func() bool { return time.Since(isolated.raft.LastContact()) > 2*shortTimeout })
+		if h := isolated.LeaderContact(leader.id, term); !h.Lost {
+			t.Errorf("the isolated member returns %+v, want lost contact", h)
+		}
+		for range 3 {
+			isolated.elector.campaignIfLeaderLost(leader.id, term)
+		}
+		leader.put("k", "w")
+		if got := leader.Term(); got != term || !leader.Leading() {
+			t.Errorf("term %d, leading %v; want term %d as before", got, leader.Leading(), term)
+		}
+		if h := leader.LeaderContact(leader.id, term); h.Lost {
+			t.Errorf("the leader returns %+v, want contact with itself", h)
+		}
+	})
 }
 
 // TestSoleVoterLeadsAtOnce checks that a sole voter leads without waiting for an election timeout,
 // at the first start and at later ones. The timeout is longer than the test.
 func TestSoleVoterLeadsAtOnce(t *testing.T) {
-	dir := t.TempDir()
-	for i := range 3 {
-		m := start(t, dir, func(c *Config) { c.ElectionTimeout, c.HeartbeatTimeout = time.Hour, time.Hour })
-		if !m.Leading() || m.Leader() != 0xabc || !m.ReadsLocally() {
-			t.Fatalf("start %d: leading %v, leader %x, reads locally %v; want it to lead", i, m.Leading(), m.Leader(), m.ReadsLocally())
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		dir := sim.TempDir(t)
+		for i := range 3 {
+			m := start(t, dir, func(c *Config) { c.ElectionTimeout, c.HeartbeatTimeout = time.Hour, time.Hour })
+			if !m.Leading() || m.Leader() != 0xabc || !m.ReadsLocally() {
+				t.Fatalf("start %d: leading %v, leader %x, reads locally %v; want it to lead", i, m.Leading(), m.Leader(), m.ReadsLocally())
+			}
+			m.put("k", "v")
+			m.stop()
 		}
-		m.put("k", "v")
-		m.stop()
-	}
+	})
 }

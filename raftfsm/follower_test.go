@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/sim"
 	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 )
@@ -16,15 +17,18 @@ import (
 // follower is a member that never starts an election. The test sends it the calls of leaders.
 type follower struct {
 	*member
-	t  *testing.T
-	to *raft.InmemTransport
+	t    *testing.T
+	to   *raft.InmemTransport
+	host *sim.Host
 }
 
-func newFollower(t *testing.T) *follower {
+func newFollower(t *testing.T, network *sim.Network) *follower {
 	t.Helper()
+	host := network.Host(ipOf(1))
 	_, here := raft.NewInmemTransport("abc")
-	m, err := tryStart(t, t.TempDir(), func(c *Config) {
+	m, err := tryStart(t, sim.TempDir(t), func(c *Config) {
 		c.Bootstrap, c.Transport = []uint64{2, 3, 0xabc}, here
+		c.BeforeWrite = host.BeforeWrite
 		c.ElectionTimeout, c.HeartbeatTimeout = time.Hour, time.Hour
 	})
 	if err != nil {
@@ -32,7 +36,7 @@ func newFollower(t *testing.T) *follower {
 	}
 	_, to := raft.NewInmemTransportWithTimeout("2", testtime.Limit())
 	to.Connect("abc", here)
-	return &follower{m, t, to}
+	return &follower{m, t, to, host}
 }
 
 func headerOf(leader string) raft.RPCHeader {
@@ -88,7 +92,7 @@ func (f *follower) install(term uint64, from *member, at entryPosition) {
 // startWithSnapshot starts a member and takes a snapshot at the returned index.
 func startWithSnapshot(t *testing.T) (from *member, index uint64) {
 	t.Helper()
-	from = start(t, t.TempDir(), nil)
+	from = start(t, sim.TempDir(t), nil)
 	for i := range 10 {
 		from.put("image", fmt.Sprint(i))
 	}
@@ -107,10 +111,11 @@ func startWithSnapshot(t *testing.T) (from *member, index uint64) {
 // leader's entries.
 func TestImageBelowTheEndOfTheLog(t *testing.T) {
 	t.Parallel()
-	from, at := startWithSnapshot(t)
-	for name, end := range map[string]uint64{"beyond the image": at + 20, "at the image": at, "just after the image": at + 1} {
-		t.Run(name, func(t *testing.T) {
-			f := newFollower(t)
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		from, at := startWithSnapshot(t)
+		for _, end := range []uint64{at + 20, at, at + 1} {
+			t.Logf("the log ends at index %d, the image at %d", end, at)
+			f := newFollower(t, network)
 			if resp := f.append(2, entryPosition{1, 1}, 1, puts(t, 2, 2, end, "never agreed on")...); !resp.Success {
 				t.Fatalf("the old leader's entries: %+v", resp)
 			}
@@ -131,21 +136,23 @@ func TestImageBelowTheEndOfTheLog(t *testing.T) {
 			if last := f.raft.LastIndex(); last != at+3 {
 				t.Errorf("raft's log ends at %d, want %d", last, at+3)
 			}
-		})
-	}
+		}
+	})
 }
 
 // TestLogCutBehindRaft checks a log whose end was removed, but whose new entries could not be
 // written. The leader's next call must succeed.
 func TestLogCutBehindRaft(t *testing.T) {
 	t.Parallel()
-	f := newFollower(t)
-	f.append(2, entryPosition{1, 1}, 1, puts(t, 2, 2, 20, "never agreed on")...)
-	if err := f.logs.DeleteRange(5, 20); err != nil { // as raft does before it stores
-		t.Fatal(err)
-	}
-	if resp := f.append(3, entryPosition{4, 2}, 7, puts(t, 3, 5, 7, "new")...); !resp.Success {
-		t.Fatalf("the entries again: %+v, want success", resp)
-	}
-	testtime.Until(t, "the entries to be applied", func() bool { return f.store.Applied() == 7 })
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		f := newFollower(t, network)
+		f.append(2, entryPosition{1, 1}, 1, puts(t, 2, 2, 20, "never agreed on")...)
+		if err := f.logs.DeleteRange(5, 20); err != nil { // as raft does before it stores
+			t.Fatal(err)
+		}
+		if resp := f.append(3, entryPosition{4, 2}, 7, puts(t, 3, 5, 7, "new")...); !resp.Success {
+			t.Fatalf("the entries again: %+v, want success", resp)
+		}
+		testtime.Until(t, "the entries to be applied", func() bool { return f.store.Applied() == 7 })
+	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 	"limpet/txn"
 )
@@ -16,58 +17,60 @@ import (
 // read it, while they are upgraded one by one.
 func TestRollingUpgradeOfTheFormat(t *testing.T) {
 	t.Parallel()
-	var newer sync.Map // IDs of the members that were upgraded
-	old := func(cfg *Config) {
-		cfg.Format = 1
-		if _, ok := newer.Load(cfg.MemberID); ok {
-			cfg.Format = 2
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		var newer sync.Map // IDs of the members that were upgraded
+		old := func(cfg *Config) {
+			cfg.Format = 1
+			if _, ok := newer.Load(cfg.MemberID); ok {
+				cfg.Format = 2
+			}
 		}
-	}
-	c := newCluster(t, 3, old)
-	report := func(p *peerMember) {
-		t.Helper()
-		if _, err := p.Propose(t.Context(), &txn.Member{ID: p.id, Name: fmt.Sprint("m", p.id), Format: p.cfg.Format}); err != nil {
+		c := newCluster(t, network, 3, old)
+		report := func(p *peerMember) {
+			t.Helper()
+			if _, err := p.Propose(t.Context(), &txn.Member{ID: p.id, Name: fmt.Sprint("m", p.id), Format: p.cfg.Format}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		first := &txn.Found{Cluster: 7, Members: []*txn.Member{{ID: 1}, {ID: 2}, {ID: 3}}}
+		if _, err := c.leader().Propose(t.Context(), first); err != nil {
 			t.Fatal(err)
 		}
-	}
-	first := &txn.Found{Cluster: 7, Members: []*txn.Member{{ID: 1}, {ID: 2}, {ID: 3}}}
-	if _, err := c.leader().Propose(t.Context(), first); err != nil {
-		t.Fatal(err)
-	}
-	for id := uint64(1); id <= 3; id++ {
-		report(c.members[id])
-	}
-	newest := func(p *peerMember) byte {
-		t.Helper()
-		p.put("k", "v")
-		last, err := p.logs.LastIndex()
-		l := new(raft.Log)
-		if err = errors.Join(err, p.logs.GetLog(last, l)); err != nil {
-			t.Fatal(err)
+		for id := uint64(1); id <= 3; id++ {
+			report(c.members[id])
 		}
-		return l.Data[0]
-	}
-	for id := uint64(1); id <= 3; id++ {
-		if got := newest(c.leader()); got != 1 {
-			t.Errorf("with %d members upgraded, entries have format %d, want 1", id-1, got)
+		newest := func(p *peerMember) byte {
+			t.Helper()
+			p.put("k", "v")
+			last, err := p.logs.LastIndex()
+			l := new(raft.Log)
+			if err = errors.Join(err, p.logs.GetLog(last, l)); err != nil {
+				t.Fatal(err)
+			}
+			return l.Data[0]
 		}
-		p := c.members[id]
-		p.halt()
-		newer.Store(id, true)
-		c.leader().put("k", "while it was away")
-		p.start()
-		p.awaitReady()
-		report(p)
-	}
-	leader := c.leader()
-	testtime.Until(t, "the leader to know of the last report", func() bool { return leader.Membership().Format() == 2 })
-	if got := newest(leader); got != 2 {
-		t.Errorf("with all members upgraded, entries have format %d, want 2", got)
-	}
-	for _, p := range c.members {
-		testtime.Until(t, "everybody to have applied it", func() bool { return p.store.Rev() == leader.store.Rev() })
-		if p.hash() != leader.hash() {
-			t.Errorf("member %d has another hash", p.id)
+		for id := uint64(1); id <= 3; id++ {
+			if got := newest(c.leader()); got != 1 {
+				t.Errorf("with %d members upgraded, entries have format %d, want 1", id-1, got)
+			}
+			p := c.members[id]
+			p.halt()
+			newer.Store(id, true)
+			c.leader().put("k", "while it was away")
+			p.start()
+			p.awaitReady()
+			report(p)
 		}
-	}
+		leader := c.leader()
+		testtime.Until(t, "the leader to know of the last report", func() bool { return leader.Membership().Format() == 2 })
+		if got := newest(leader); got != 2 {
+			t.Errorf("with all members upgraded, entries have format %d, want 2", got)
+		}
+		for _, p := range c.members {
+			testtime.Until(t, "everybody to have applied it", func() bool { return p.store.Rev() == leader.store.Rev() })
+			if p.hash() != leader.hash() {
+				t.Errorf("member %d has another hash", p.id)
+			}
+		}
+	})
 }

@@ -16,13 +16,14 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/sim"
 	"limpet/raftfsm/internal/entry"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
 
 // newFSM returns an fsm without raft.
-func newFSM(t *testing.T) *fsm { return fsmAt(t, filepath.Join(t.TempDir(), "limpet.db")) }
+func newFSM(t *testing.T) *fsm { return fsmAt(t, filepath.Join(sim.TempDir(t), "limpet.db")) }
 
 func fsmAt(t *testing.T, path string) *fsm {
 	t.Helper()
@@ -97,95 +98,103 @@ func TestMalformedEntryStops(t *testing.T) {
 // TestPublishedThenMarkedThenAnswered checks I9: when a proposer gets revision R, R can be read and
 // the watchers have been notified.
 func TestPublishedThenMarkedThenAnswered(t *testing.T) {
-	var m *member
-	var marked atomic.Int64
-	ready := make(chan struct{})
-	m = start(t, t.TempDir(), func(c *Config) {
-		store := c.Store
-		c.OnCommit = func(commits []*sqlstore.Commit) {
-			select {
-			case <-ready:
-			default:
-				return
-			}
-			last := commits[len(commits)-1].Rev
-			if rev := store.Rev(); rev < last {
-				t.Errorf("OnCommit got revision %d, and the view is at %d", last, rev)
-			}
-			marked.Store(last)
-		}
-	})
-	close(ready)
-	var wg sync.WaitGroup
-	for w := range 8 {
-		// Owner: this test; ends with its puts.
-		wg.Go(func() {
-			for range 50 {
-				rev, err := m.tryPut(context.Background(), fmt.Sprint("w", w), "v")
-				if err != nil || m.store.Rev() < rev || marked.Load() < rev {
-					t.Errorf("got revision %d (%v), with the view at %d and watchers notified up to %d", rev, err, m.store.Rev(), marked.Load())
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		var m *member
+		var marked atomic.Int64
+		ready := make(chan struct{})
+		m = start(t, sim.TempDir(t), func(c *Config) {
+			store := c.Store
+			c.OnCommit = func(commits []*sqlstore.Commit) {
+				select {
+				case <-ready:
+				default:
+					return
 				}
+				last := commits[len(commits)-1].Rev
+				if rev := store.Rev(); rev < last {
+					t.Errorf("OnCommit got revision %d, and the view is at %d", last, rev)
+				}
+				marked.Store(last)
 			}
 		})
-	}
-	wg.Wait()
+		close(ready)
+		var wg sync.WaitGroup
+		for w := range 8 {
+			// Owner: this test; ends with its puts.
+			wg.Go(func() {
+				for range 50 {
+					rev, err := m.tryPut(context.Background(), fmt.Sprint("w", w), "v")
+					if err != nil || m.store.Rev() < rev || marked.Load() < rev {
+						t.Errorf("got revision %d (%v), with the view at %d and watchers notified up to %d", rev, err, m.store.Rev(), marked.Load())
+					}
+				}
+			})
+		}
+		wg.Wait()
+	})
 }
 
 // TestReplayGivesTheSame checks that a member that has lost its database gets the same state from
 // the log. It then decodes each command, which it had in memory before.
 func TestReplayGivesTheSame(t *testing.T) {
-	var effects []txn.Effects
-	m := start(t, t.TempDir(), func(c *Config) { c.OnEffects = func(e txn.Effects) { effects = append(effects, e) } })
-	r := rand.New(rand.NewPCG(1, 1))
-	commands := []txn.Command{
-		&pb.LeaseGrantRequest{ID: 5, TTL: 100}, &pb.LeaseGrantRequest{ID: 6, TTL: 100},
-		&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 3, Alarm: pb.AlarmType_CORRUPT},
-		&pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: 3, Alarm: pb.AlarmType_CORRUPT},
-		&txn.Found{Cluster: 1, Members: []*txn.Member{{ID: 7, Name: "seven", ClientURLs: []string{"http://c"}}}},
-	}
-	for i := range 300 {
-		key := fmt.Appendf(nil, "k%d", r.IntN(20))
-		switch r.IntN(4) {
-		case 0:
-			commands = append(commands, &pb.DeleteRangeRequest{Key: key})
-		case 1:
-			commands = append(commands, &pb.TxnRequest{
-				Compare: []*pb.Compare{{Key: key, Target: pb.Compare_VERSION, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_Version{Version: 1}}},
-				Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}},
-				Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Lease: 5}}}},
-			})
-		default:
-			commands = append(commands, &pb.PutRequest{Key: key, Value: fmt.Append(nil, i), Lease: 6 * (r.Int64N(2))})
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		var effects []txn.Effects
+		m := start(t, sim.TempDir(t), func(c *Config) {
+			c.OnEffects = func(e txn.Effects) { effects = append(effects, e) }
+		})
+		r := rand.New(rand.NewPCG(1, 1))
+		commands := []txn.Command{
+			&pb.LeaseGrantRequest{ID: 5, TTL: 100}, &pb.LeaseGrantRequest{ID: 6, TTL: 100},
+			&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 3, Alarm: pb.AlarmType_CORRUPT},
+			&pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: 3, Alarm: pb.AlarmType_CORRUPT},
+			&txn.Found{Cluster: 1, Members: []*txn.Member{{ID: 7, Name: "seven", ClientURLs: []string{"http://c"}}}},
 		}
-	}
-	commands = append(commands, &pb.CompactionRequest{Revision: 50}, &pb.LeaseRevokeRequest{ID: 5})
-	for _, c := range commands {
-		_, _ = m.Propose(t.Context(), c) // some are refused
-	}
-	want, members, rev := m.hash(), m.Membership().Members, m.store.Rev()
-	dir := t.TempDir()
-	m.stop()
-	if err := os.Rename(filepath.Join(m.dir, "raft"), filepath.Join(dir, "raft")); err != nil {
-		t.Fatal(err)
-	}
-	after := start(t, dir, nil)
-	if after.hash() != want || after.store.Rev() != rev {
-		t.Errorf("hash %+v at revision %d, want %+v at %d", after.hash(), after.store.Rev(), want, rev)
-	}
-	if got := after.Membership().Members; len(got) != len(members) || got[0].Name != "seven" || len(after.Alarms()) != 0 {
-		t.Errorf("members %v, alarms %v; want member seven and no alarm", got, after.Alarms())
-	}
-	var granted, revoked int
-	for _, e := range effects {
-		for _, l := range e.Leases {
-			if l.Revoked {
-				revoked++
-			} else {
-				granted++
+		for i := range 300 {
+			key := fmt.Appendf(nil, "k%d", r.IntN(20))
+			switch r.IntN(4) {
+			case 0:
+				commands = append(commands, &pb.DeleteRangeRequest{Key: key})
+			case 1:
+				commands = append(commands, &pb.TxnRequest{
+					Compare: []*pb.Compare{{Key: key, Target: pb.Compare_VERSION, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_Version{Version: 1}}},
+					Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}},
+					Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Lease: 5}}}},
+				})
+			default:
+				commands = append(commands, &pb.PutRequest{Key: key, Value: fmt.Append(nil, i), Lease: 6 * (r.Int64N(2))})
 			}
 		}
-	}
-	if granted != 2 || revoked != 1 {
-		t.Errorf("OnEffects got %d grants and %d revocations, want 2 and 1", granted, revoked)
-	}
+		commands = append(commands, &pb.CompactionRequest{Revision: 50}, &pb.LeaseRevokeRequest{ID: 5})
+		for _, c := range commands {
+			_, _ = m.Propose(t.Context(), c) // some are refused
+		}
+		want, members, rev := m.hash(), m.Membership().Members, m.store.Rev()
+		dir := sim.TempDir(t)
+		m.stop()
+		if err := os.Rename(filepath.Join(m.dir, "raft"), filepath.Join(dir, "raft")); err != nil {
+			t.Fatal(err)
+		}
+		after := start(t, dir, nil)
+		if after.hash() != want || after.store.Rev() != rev {
+			t.Errorf("hash %+v at revision %d, want %+v at %d", after.hash(), after.store.Rev(), want, rev)
+		}
+		if got := after.Membership().Members; len(got) != len(members) || got[0].Name != "seven" || len(after.Alarms()) != 0 {
+			t.Errorf("members %v, alarms %v; want member seven and no alarm", got, after.Alarms())
+		}
+		var granted, revoked int
+		for _, e := range effects {
+			for _, l := range e.Leases {
+				if l.Revoked {
+					revoked++
+				} else {
+					granted++
+				}
+			}
+		}
+		if granted != 2 || revoked != 1 {
+			t.Errorf("OnEffects got %d grants and %d revocations, want 2 and 1", granted, revoked)
+		}
+	})
 }

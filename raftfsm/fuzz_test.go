@@ -21,6 +21,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/auth"
+	"limpet/internal/sim"
 	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/entry/entrytest"
 	"limpet/sqlstore"
@@ -103,7 +104,7 @@ func FuzzApply(f *testing.F) {
 			return
 		}
 		logs := []*raft.Log{entryAt(t, 1, before...), {Index: 2, Term: 1, Type: raft.LogCommand, Data: data}}
-		path := filepath.Join(t.TempDir(), "limpet.db")
+		path := filepath.Join(sim.TempDir(t), "limpet.db")
 		one, other, first := fsmAt(t, path), newFSM(t), newFSM(t)
 		one.ApplyBatch(logs[:1])
 		one.ApplyBatch(logs[1:])
@@ -138,7 +139,7 @@ func FuzzImage(f *testing.F) {
 		if len(stream) == 0 {
 			return // the transport refuses an image of this size before anything is written
 		}
-		m := &manifestStore{dir: t.TempDir()}
+		m := &manifestStore{dir: sim.TempDir(t)}
 		sink, err := m.Create(1, 5, 2, raft.Configuration{}, 1, nil)
 		if err != nil {
 			t.Fatal(err)

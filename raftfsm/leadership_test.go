@@ -5,99 +5,109 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
 // TestHandOver checks that leadership can be handed to a given member.
 func TestHandOver(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	f := c.follower()
-	if err := f.HandOver(t.Context(), 0); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("HandOver at a follower: %v, want ErrNotLeader", err)
-	}
-	// raft gives up if the machine is too busy for an election in time.
-	testtime.Until(t, "the new leader", func() bool { return f.Leading() || c.leader().HandOver(t.Context(), f.id) == nil && f.Leading() })
-	f.put("k", "v")
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		f := c.follower()
+		if err := f.HandOver(t.Context(), 0); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("HandOver at a follower: %v, want ErrNotLeader", err)
+		}
+		c.handOverTo(f)
+		f.put("k", "v")
+	})
 }
 
 // TestHandOverToUnreachableMember checks that handing leadership to an unreachable member fails each time, and
 // that the leader still accepts writes.
 func TestHandOverToUnreachableMember(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	f := c.follower()
-	c.isolate(f.id)
-	leader := c.leader()
-	testtime.Until(t, "the leader to lose contact with it", func() bool {
-		return slices.ContainsFunc(leader.Progress(), func(p Progress) bool { return p.ID == f.id && p.AnsweringSince.IsZero() })
-	})
-	leader.put("k", "1")
-	time.Sleep(2 * unreachableAfter) // raft waits for the member during this time
-	for range 3 {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*shortTimeout)
-		if err := leader.HandOver(ctx, f.id); err == nil {
-			t.Error("an unreachable member leads")
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		f := c.follower()
+		c.isolate(f.id)
+		leader := c.leader()
+		testtime.Until(t, "the leader to lose contact with it", func() bool {
+			return slices.ContainsFunc(leader.Progress(), func(p Progress) bool { return p.ID == f.id && p.AnsweringSince.IsZero() })
+		})
+		leader.put("k", "1")
+		time.Sleep(2 * unreachableAfter) // raft waits for the member during this time
+		for range 3 {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*shortTimeout)
+			if err := leader.HandOver(ctx, f.id); err == nil {
+				t.Error("an unreachable member leads")
+			}
+			cancel()
 		}
-		cancel()
-	}
-	// On a busy machine the members may elect another leader in the meantime.
-	if _, err := leader.tryPut(t.Context(), "k", "2"); err != nil && !errors.Is(err, ErrLeaderChanged) {
-		t.Errorf("a put afterwards: %v", err)
-	}
-	// If no member is named, the reachable one becomes the leader.
-	testtime.Until(t, "another leader", func() bool { return leader.HandOver(t.Context(), 0) == nil || !leader.Leading() })
-	c.leader().put("k", "3")
+		leader.put("k", "2")
+		// If no member is named, the reachable one becomes the leader.
+		if err := leader.HandOver(t.Context(), 0); err != nil || c.leader() == leader {
+			t.Fatalf("a hand-over to any member: got %v, leading %v; want another leader", err, leader.Leading())
+		}
+		c.leader().put("k", "3")
+	})
 }
 
 // TestFirstEntryDuringAHandOver checks that a new leader commits the first entry of its term after
 // a failed hand-over, although raft refuses entries during the hand-over.
 func TestFirstEntryDuringAHandOver(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	f := c.follower()
-	c.isolate(f.id)
-	leader := c.leader()
-	leader.put("k", "1")
-	testtime.Until(t, "a hand-over under way", func() bool {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		f := c.follower()
+		c.isolate(f.id)
+		leader := c.leader()
+		leader.put("k", "1")
 		_ = leader.raft.LeadershipTransferToServer(serverID(f.id), raft.ServerAddress(serverID(f.id)))
-		return errors.Is(leader.raft.Barrier(0).Error(), raft.ErrLeadershipTransferInProgress)
+		synctest.Wait()
+		if err := leader.raft.Barrier(0).Error(); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+			t.Fatalf("an entry during the hand-over: got %v, want a refusal", err)
+		}
+		if err := leader.applyFirstEntry(leader.Term()); err != nil {
+			t.Errorf("the first entry of the term was not committed: %v", err)
+		}
 	})
-	if err := leader.applyFirstEntry(leader.Term()); err != nil {
-		t.Errorf("the first entry of the term was not committed: %v", err)
-	}
 }
 
 // TestSameLeaderAgain checks that a leader counts as new when it is elected again after a time without one,
 // as in etcd.
 func TestSameLeaderAgain(t *testing.T) {
-	seen := make(chan uint64, 3)
-	m := start(t, t.TempDir(), func(c *Config) { c.OnNewLeader = func(id uint64) { seen <- id } })
-	self := <-seen
-	changes := make(chan raft.Observation, 4)
-	for _, id := range []raft.ServerID{serverID(self), serverID(self), "", serverID(self)} {
-		changes <- raft.Observation{Data: raft.LeaderObservation{LeaderID: id}}
-	}
-	ended := make(chan struct{})
-	// Owner: this test; ends when the member stops.
-	go func() {
-		defer close(ended)
-		m.followLeaderChanges(changes)
-	}()
-	for range 2 {
-		select {
-		case <-seen:
-		case <-time.After(10 * time.Second):
-			t.Fatal("a leader was not counted")
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		seen := make(chan uint64, 3)
+		m := start(t, sim.TempDir(t), func(c *Config) { c.OnNewLeader = func(id uint64) { seen <- id } })
+		self := <-seen
+		changes := make(chan raft.Observation, 4)
+		for _, id := range []raft.ServerID{serverID(self), serverID(self), "", serverID(self)} {
+			changes <- raft.Observation{Data: raft.LeaderObservation{LeaderID: id}}
 		}
-	}
-	m.stop()
-	<-ended
-	if len(seen) > 0 {
-		t.Error("a leader was counted twice")
-	}
+		ended := make(chan struct{})
+		// Owner: this test; ends when the member stops.
+		go func() {
+			defer close(ended)
+			m.followLeaderChanges(changes)
+		}()
+		for range 2 {
+			select {
+			case <-seen:
+			case <-time.After(10 * time.Second):
+				t.Fatal("a leader was not counted")
+			}
+		}
+		m.stop()
+		<-ended
+		if len(seen) > 0 {
+			t.Error("a leader was counted twice")
+		}
+	})
 }

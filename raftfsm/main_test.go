@@ -1,13 +1,10 @@
 package raftfsm
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/goleak"
 
+	"limpet/internal/sim"
 	"limpet/raftfsm/internal/entry/entrytest"
 	"limpet/sqlstore"
 	"limpet/testtime"
@@ -76,19 +74,14 @@ func (m *member) stop() {
 	}
 }
 
-// put writes a key and returns the revision. On a busy machine the members may elect
-// another leader meanwhile, or take too long: then put tries again.
+// put writes a key and returns the revision.
 func (m *member) put(key, value string) int64 {
 	m.t.Helper()
-	for end := time.Now().Add(testtime.Limit()); ; {
-		rev, err := m.tryPut(context.Background(), key, value)
-		switch {
-		case err == nil:
-			return rev
-		case !errors.Is(err, ErrLeaderChanged) && !errors.Is(err, ErrNoLeader) && !errors.Is(err, ErrTimeout) || time.Now().After(end):
-			m.t.Fatalf("put %s: %v", key, err)
-		}
+	rev, err := m.tryPut(context.Background(), key, value)
+	if err != nil {
+		m.t.Fatalf("put %s: %v", key, err)
 	}
+	return rev
 }
 
 func (m *member) tryPut(ctx context.Context, key, value string) (int64, error) {
@@ -141,7 +134,7 @@ func (g *gate) pass() {
 // database, then the log, which still grows.
 func copyDir(t testing.TB, from string) string {
 	t.Helper()
-	to := t.TempDir()
+	to := sim.TempDir(t)
 	if err := os.Mkdir(filepath.Join(to, "raft"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -173,22 +166,4 @@ func logFiles(t testing.TB, dir string) (n int64) {
 		}
 	}
 	return n
-}
-
-// logBuffer collects the log lines of members.
-type logBuffer struct {
-	mu  sync.Mutex // guards buf
-	buf bytes.Buffer
-}
-
-func (w *logBuffer) Write(b []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.buf.Write(b)
-}
-
-func (w *logBuffer) contains(part string) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return strings.Contains(w.buf.String(), part)
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/sim"
 )
 
 // TestStuckMember checks that Stuck is set only for a member that does not come closer to the
@@ -42,55 +44,58 @@ func TestStuckMember(t *testing.T) {
 // TestAppendsWaitForContact checks that raft's calls to an unreachable member wait until a
 // heartbeat is answered, and that this wait can be ended.
 func TestAppendsWaitForContact(t *testing.T) {
-	l, k := newManualTransport(t)
-	away := func(next uint64) <-chan bool {
-		sent := raftAppend(k, 3, next, next)
-		l.expectCall(t, next, next)
-		l.answer(errors.New("no way there"))
-		<-sent
-		p := k.peer("b")
-		p.mu.Lock()
-		p.silentSince = p.silentSince.Add(-2 * unreachableAfter)
-		p.mu.Unlock()
-		sent = raftAppend(k, 3, next, next)
-		select {
-		case req := <-l.calls:
-			t.Fatalf("sent %s to a member that does not answer", describeAppend(req))
-		case <-time.After(20 * time.Millisecond):
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		away := func(next uint64) <-chan bool {
+			sent := raftAppend(k, 3, next, next)
+			l.expectCall(t, next, next)
+			l.answer(errors.New("no way there"))
+			<-sent
+			p := k.peer("b")
+			p.mu.Lock()
+			p.silentSince = p.silentSince.Add(-2 * unreachableAfter)
+			p.mu.Unlock()
+			sent = raftAppend(k, 3, next, next)
+			select {
+			case req := <-l.calls:
+				t.Fatalf("sent %s to a member that does not answer", describeAppend(req))
+			case <-time.After(20 * time.Millisecond):
+			}
+			return sent
 		}
-		return sent
-	}
-	beat := func() {
-		beaten := make(chan error, 1)
-		go func() {
-			beaten <- k.AppendEntries("b", "b", &raft.AppendEntriesRequest{Term: 3}, new(raft.AppendEntriesResponse))
-		}()
-		<-l.calls
-		l.answer(nil)
-		if err := <-beaten; err != nil {
-			t.Fatal(err)
+		beat := func() {
+			beaten := make(chan error, 1)
+			go func() {
+				beaten <- k.AppendEntries("b", "b", &raft.AppendEntriesRequest{Term: 3}, new(raft.AppendEntriesResponse))
+			}()
+			<-l.calls
+			l.answer(nil)
+			if err := <-beaten; err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	sent := away(1)
-	beat()
-	l.expectCall(t, 1, 1)
-	l.answer(nil)
-	if !<-sent {
-		t.Error("the append that waited is reported as failed")
-	}
-	removal := func() { k.peer("b").setRemoved(true) }
-	for what, end := range map[string]func(){"a removal": removal, "another term": k.resetPeers} {
-		sent = away(2)
-		end()
-		if <-sent {
-			t.Errorf("after %s: reported as sent", what)
-		}
-		k.peer("b").setRemoved(false)
+		sent := away(1)
 		beat()
-	}
-	sent = away(2)
-	k.interrupt()
-	if <-sent {
-		t.Error("at the end: reported as sent")
-	}
+		l.expectCall(t, 1, 1)
+		l.answer(nil)
+		if !<-sent {
+			t.Error("the append that waited is reported as failed")
+		}
+		removal := func() { k.peer("b").setRemoved(true) }
+		for what, end := range map[string]func(){"a removal": removal, "another term": k.resetPeers} {
+			sent = away(2)
+			end()
+			if <-sent {
+				t.Errorf("after %s: reported as sent", what)
+			}
+			k.peer("b").setRemoved(false)
+			beat()
+		}
+		sent = away(2)
+		k.interrupt()
+		if <-sent {
+			t.Error("at the end: reported as sent")
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 )
 
@@ -18,7 +19,7 @@ import (
 func TestManifest(t *testing.T) {
 	f := newFSM(t)
 	f.ApplyBatch([]*raft.Log{entryAt(t, 4, &pb.PutRequest{Key: []byte("a"), Value: []byte("1")})})
-	m := &manifestStore{dir: t.TempDir(), store: f.store}
+	m := &manifestStore{dir: sim.TempDir(t), store: f.store}
 	if metas, err := m.List(); len(metas) != 0 || err != nil {
 		t.Fatalf("List of none: %v, %v", metas, err)
 	}
@@ -62,7 +63,7 @@ func TestManifest(t *testing.T) {
 	if err := stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	if err := os.WriteFile(path, image, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +81,7 @@ func TestManifest(t *testing.T) {
 // reading it.
 func TestImageNotRead(t *testing.T) {
 	f := newFSM(t)
-	m := &manifestStore{dir: t.TempDir(), store: f.store}
+	m := &manifestStore{dir: sim.TempDir(t), store: f.store}
 	sink, _ := m.Create(1, 1, 1, raft.Configuration{}, 1, nil)
 	if err := sink.Close(); err != nil {
 		t.Fatal(err)
@@ -96,7 +97,7 @@ func TestImageNotRead(t *testing.T) {
 
 func TestManifestRefuses(t *testing.T) {
 	f := newFSM(t)
-	m := &manifestStore{dir: t.TempDir(), store: f.store}
+	m := &manifestStore{dir: sim.TempDir(t), store: f.store}
 	if _, _, err := m.Open("1-1"); err == nil || !strings.Contains(err.Error(), "1-1") {
 		t.Errorf("Open of none: %v", err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -133,88 +134,99 @@ func askFor(k *transport, commit uint64, all []*raft.Log) <-chan *raft.AppendEnt
 // TestAppendInParts checks that raft gets the answer only after the last part of its request, since
 // it then counts all entries as stored.
 func TestAppendInParts(t *testing.T) {
-	l, k := newManualTransport(t)
-	done := askFor(k, 6, large(5, 8))
-	for i := uint64(5); i <= 8; i++ {
-		select {
-		case resp := <-done:
-			t.Fatalf("raft has the answer %+v before entry %d is stored", resp, i)
-		default:
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		done := askFor(k, 6, large(5, 8))
+		for i := uint64(5); i <= 8; i++ {
+			select {
+			case resp := <-done:
+				t.Fatalf("raft has the answer %+v before entry %d is stored", resp, i)
+			default:
+			}
+			part := l.expectCall(t, i, i)
+			if want := min(i, 6); part.LeaderCommitIndex != want {
+				t.Errorf("with entry %d goes commit index %d, want %d", i, part.LeaderCommitIndex, want)
+			}
+			if want := uint64(3); i > 5 && part.PrevLogTerm != want {
+				t.Errorf("the entry before %d has term %d, want %d", i, part.PrevLogTerm, want)
+			}
+			l.answer(nil)
 		}
-		part := l.expectCall(t, i, i)
-		if want := min(i, 6); part.LeaderCommitIndex != want {
-			t.Errorf("with entry %d goes commit index %d, want %d", i, part.LeaderCommitIndex, want)
+		if resp := <-done; resp == nil || !resp.Success {
+			t.Errorf("got %+v, want success", resp)
 		}
-		if want := uint64(3); i > 5 && part.PrevLogTerm != want {
-			t.Errorf("the entry before %d has term %d, want %d", i, part.PrevLogTerm, want)
-		}
-		l.answer(nil)
-	}
-	if resp := <-done; resp == nil || !resp.Success {
-		t.Errorf("got %+v, want success", resp)
-	}
+	})
 }
 
 // TestAppendGoesOnWhereItFailed checks that after a failure, the parts that the member has stored
 // are not sent again. Otherwise a slow connection would never reach the last one.
 func TestAppendGoesOnWhereItFailed(t *testing.T) {
-	l, k := newManualTransport(t)
-	done := askFor(k, 0, large(5, 8))
-	l.expectCall(t, 5, 5)
-	l.answer(nil)
-	l.expectCall(t, 6, 6)
-	l.answer(errors.New("no way there"))
-	if resp := <-done; resp != nil {
-		t.Errorf("one part failed: got %+v, want an error", resp)
-	}
-	k.peer("b").noteContact(nil) // on a busy machine, raft's next call may come so late that it waits for an answer
-	done = askFor(k, 0, large(5, 7))
-	l.expectCall(t, 6, 6)
-	l.answer(nil)
-	l.expectCall(t, 7, 7)
-	l.answer(nil)
-	if resp := <-done; resp == nil || !resp.Success {
-		t.Errorf("the second try: got %+v, want success", resp)
-	}
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		done := askFor(k, 0, large(5, 8))
+		l.expectCall(t, 5, 5)
+		l.answer(nil)
+		l.expectCall(t, 6, 6)
+		l.answer(errors.New("no way there"))
+		if resp := <-done; resp != nil {
+			t.Errorf("one part failed: got %+v, want an error", resp)
+		}
+		done = askFor(k, 0, large(5, 7))
+		l.expectCall(t, 6, 6)
+		l.answer(nil)
+		l.expectCall(t, 7, 7)
+		l.answer(nil)
+		if resp := <-done; resp == nil || !resp.Success {
+			t.Errorf("the second try: got %+v, want success", resp)
+		}
+	})
 }
 
 // TestAppendRefusedInParts checks that everything is sent again after a member has refused a part,
 // since it may have lost entries.
 func TestAppendRefusedInParts(t *testing.T) {
-	l, k := newManualTransport(t)
-	done := askFor(k, 0, large(5, 8))
-	l.expectCall(t, 5, 5)
-	l.answer(nil)
-	l.expectCall(t, 6, 6)
-	l.answer(errRefused)
-	if resp := <-done; resp == nil || resp.Success {
-		t.Errorf("one part was refused: got %+v, want a refusal", resp)
-	}
-	done = askFor(k, 0, large(5, 5))
-	l.expectCall(t, 5, 5)
-	l.answer(nil)
-	<-done
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		done := askFor(k, 0, large(5, 8))
+		l.expectCall(t, 5, 5)
+		l.answer(nil)
+		l.expectCall(t, 6, 6)
+		l.answer(errRefused)
+		if resp := <-done; resp == nil || resp.Success {
+			t.Errorf("one part was refused: got %+v, want a refusal", resp)
+		}
+		done = askFor(k, 0, large(5, 5))
+		l.expectCall(t, 5, 5)
+		l.answer(nil)
+		<-done
+	})
 }
 
 // TestMadeUpEntriesAreNotSent checks that the entries which raftlog.Log.View makes up after the end of the
 // log are not sent. They would replace those of other members.
 func TestMadeUpEntriesAreNotSent(t *testing.T) {
-	l, k := newManualTransport(t)
-	done := make(chan error, 1)
-	// Owner: the test, which waits for done.
-	go func() {
-		done <- k.AppendEntries("b", "b", &raft.AppendEntriesRequest{
-			Term: 3, PrevLogEntry: 4, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 5}},
-		}, new(raft.AppendEntriesResponse))
-	}()
-	select {
-	case req := <-l.calls:
-		t.Errorf("sent %s", describeAppend(req))
-		l.answers <- nil
-		<-done
-	case err := <-done:
-		if err == nil {
-			t.Error("an entry that does not exist was reported as stored")
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		l, k := newManualTransport(t)
+		done := make(chan error, 1)
+		// Owner: the test, which waits for done.
+		go func() {
+			done <- k.AppendEntries("b", "b", &raft.AppendEntriesRequest{
+				Term: 3, PrevLogEntry: 4, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 5}},
+			}, new(raft.AppendEntriesResponse))
+		}()
+		select {
+		case req := <-l.calls:
+			t.Errorf("sent %s", describeAppend(req))
+			l.answers <- nil
+			<-done
+		case err := <-done:
+			if err == nil {
+				t.Error("an entry that does not exist was reported as stored")
+			}
 		}
-	}
+	})
 }

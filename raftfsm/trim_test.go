@@ -10,70 +10,79 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/sim"
 	"limpet/raftfsm/internal/raftlog"
 )
 
 // TestLogStaysBoundedInShortLives checks that the log stays within its bound, and nothing is lost,
 // if the member always stops before raft takes a snapshot.
 func TestLogStaysBoundedInShortLives(t *testing.T) {
-	const bound, lives = 16 << 20, 30
-	dir, value := t.TempDir(), strings.Repeat("v", 90<<10)
-	for life := range lives {
-		m := start(t, dir, func(c *Config) { c.MaxLogBytes, c.NoSync = bound, true })
-		for i := range 10 { // 900 KiB, less than the growth after which raft is asked again
-			m.put(fmt.Sprintf("k%d", i), fmt.Sprint(life, value))
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		const bound, lives = 16 << 20, 30
+		dir, value := sim.TempDir(t), strings.Repeat("v", 90<<10)
+		for life := range lives {
+			m := start(t, dir, func(c *Config) { c.MaxLogBytes, c.NoSync = bound, true })
+			for i := range 10 { // 900 KiB, less than the growth after which raft is asked again
+				m.put(fmt.Sprintf("k%d", i), fmt.Sprint(life, value))
+			}
+			m.stop()
+			if size := logFiles(t, dir); size > bound {
+				t.Fatalf("after %d lives of 900 KiB the log has %d bytes, want at most %d", life+1, size, bound)
+			}
 		}
-		m.stop()
-		if size := logFiles(t, dir); size > bound {
-			t.Fatalf("after %d lives of 900 KiB the log has %d bytes, want at most %d", life+1, size, bound)
+		m := start(t, dir, nil)
+		if got := m.value("k9"); got != fmt.Sprint(lives-1, value) {
+			t.Errorf("the newest value begins with %.8q, want that of life %d", got, lives-1)
 		}
-	}
-	m := start(t, dir, nil)
-	if got := m.value("k9"); got != fmt.Sprint(lives-1, value) {
-		t.Errorf("the newest value begins with %.8q, want that of life %d", got, lives-1)
-	}
-	if conf := m.raft.GetConfiguration().Configuration(); len(conf.Servers) != 1 || conf.Servers[0].ID != serverID(0xabc) {
-		t.Errorf("the configuration is %+v, want this member alone", conf)
-	}
+		if conf := m.raft.GetConfiguration().Configuration(); len(conf.Servers) != 1 || conf.Servers[0].ID != serverID(0xabc) {
+			t.Errorf("the configuration is %+v, want this member alone", conf)
+		}
+	})
 }
 
 // TestEntriesBeforeATrimmedLog checks that a leader can send entries from before the beginning of a
 // trimmed log. It must not have to send its database.
 func TestEntriesBeforeATrimmedLog(t *testing.T) {
-	dir := t.TempDir()
-	m := start(t, dir, nil)
-	for i := range 8 {
-		m.put(fmt.Sprint("k", i), strings.Repeat("v", 900<<10))
-	}
-	m.stop()
-	m = start(t, dir, func(c *Config) { c.MaxLogBytes = 4 << 20 })
-	metas, err := m.fsm.snaps.List()
-	if err != nil || len(metas) != 1 {
-		t.Fatal(metas, err)
-	}
-	at := metas[0].Index
-	req := withoutSnapshot(m.transport.snapshotIndex(), &raft.AppendEntriesRequest{Term: 9, PrevLogEntry: at - 1, PrevLogTerm: 1, Entries: entries(9, at, at+1)})
-	if req.PrevLogEntry != 0 || len(req.Entries) != 1 {
-		t.Errorf("with a snapshot at %d raft gets %s, want entry %d alone", at, describeAppend(req), at+1)
-	}
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		dir := sim.TempDir(t)
+		m := start(t, dir, nil)
+		for i := range 8 {
+			m.put(fmt.Sprint("k", i), strings.Repeat("v", 900<<10))
+		}
+		m.stop()
+		m = start(t, dir, func(c *Config) { c.MaxLogBytes = 4 << 20 })
+		metas, err := m.fsm.snaps.List()
+		if err != nil || len(metas) != 1 {
+			t.Fatal(metas, err)
+		}
+		at := metas[0].Index
+		req := withoutSnapshot(m.transport.snapshotIndex(), &raft.AppendEntriesRequest{Term: 9, PrevLogEntry: at - 1, PrevLogTerm: 1, Entries: entries(9, at, at+1)})
+		if req.PrevLogEntry != 0 || len(req.Entries) != 1 {
+			t.Errorf("with a snapshot at %d raft gets %s, want entry %d alone", at, describeAppend(req), at+1)
+		}
+	})
 }
 
 // TestStartReadsTheLogOnce checks that a start reads the log about once, even if its entries are
 // small.
 func TestStartReadsTheLogOnce(t *testing.T) {
-	const entries, size = 4000, 500
-	dir := t.TempDir()
-	m := start(t, dir, func(c *Config) { c.NoSync = true })
-	for i := range entries {
-		m.put(fmt.Sprint("k", i), strings.Repeat("v", size))
-	}
-	m.stop()
-	before := bytesRead(t)
-	start(t, dir, nil)
-	// A start reads the log once, the database once for its index, and the zeros after the end of the log.
-	if read, most := bytesRead(t)-before, int64(8*entries*size); read > most {
-		t.Errorf("a start with a log of %d bytes read %d, want at most %d", entries*size, read, most)
-	}
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		const entries, size = 4000, 500
+		dir := sim.TempDir(t)
+		m := start(t, dir, func(c *Config) { c.NoSync = true })
+		for i := range entries {
+			m.put(fmt.Sprint("k", i), strings.Repeat("v", size))
+		}
+		m.stop()
+		before := bytesRead(t)
+		start(t, dir, nil)
+		// A start reads the log once, the database once for its index, and the zeros after the end of the log.
+		if read, most := bytesRead(t)-before, int64(8*entries*size); read > most {
+			t.Errorf("a start with a log of %d bytes read %d, want at most %d", entries*size, read, most)
+		}
+	})
 }
 
 // bytesRead returns how many bytes this process has read from files.
@@ -92,62 +101,69 @@ func bytesRead(t *testing.T) (n int64) {
 // TestLogIsBounded checks the size of the log's files, and that no entry is removed that SQLite
 // does not have (I3).
 func TestLogIsBounded(t *testing.T) {
-	const bound = 8 << 20
-	var m *member
-	var started atomic.Bool
-	m = start(t, t.TempDir(), func(c *Config) {
-		c.MaxLogBytes = bound
-		c.Observe.Snap = func(time.Duration, uint64) {
-			if !started.Load() {
-				return
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		const bound = 8 << 20
+		var m *member
+		var started atomic.Bool
+		m = start(t, sim.TempDir(t), func(c *Config) {
+			c.MaxLogBytes = bound
+			c.Observe.Snap = func(time.Duration, uint64) {
+				if !started.Load() {
+					return
+				}
+				if first, err := m.logs.FirstIndex(); err != nil || first > m.store.Durable()+1 {
+					t.Errorf("the log begins at %d, the database ends at %d, %v", first, m.store.Durable(), err)
+				}
 			}
-			if first, err := m.logs.FirstIndex(); err != nil || first > m.store.Durable()+1 {
-				t.Errorf("the log begins at %d, the database ends at %d, %v", first, m.store.Durable(), err)
-			}
+		})
+		started.Store(true)
+		most := int64(0)
+		for i := range 200 {
+			m.put(fmt.Sprint("k", i%10), strings.Repeat("x", 128<<10))
+			time.Sleep(time.Millisecond) // a trim that was requested ends meanwhile
+			most = max(most, logFiles(t, m.dir))
+		}
+		// Only whole segments are removed, one is being filled, one is spare, and trimming runs concurrently with
+		// the writes.
+		if limit := int64(bound + 3*raftlog.SegmentBytes); most > limit {
+			t.Errorf("25 MiB were written, and the log had %d MiB of files, want at most %d", most>>20, limit>>20)
+		}
+		metas, err := (&manifestStore{dir: m.cfg.Dir, store: m.store}).List()
+		if err != nil || len(metas) != 1 || metas[0].Index > m.store.Durable() {
+			t.Errorf("manifest %+v, %v; want one at most at %d", metas, err, m.store.Durable())
+		}
+		hash := m.hash()
+		m.stop()
+		after := start(t, m.dir, func(c *Config) { c.MaxLogBytes = bound })
+		if after.hash() != hash {
+			t.Errorf("hash %+v after a restart with a cut log, want %+v", after.hash(), hash)
 		}
 	})
-	started.Store(true)
-	most := int64(0)
-	for i := range 200 {
-		m.put(fmt.Sprint("k", i%10), strings.Repeat("x", 128<<10))
-		most = max(most, logFiles(t, m.dir))
-	}
-	// Only whole segments are removed, one is being filled, one is spare, and trimming runs concurrently with
-	// the writes.
-	if limit := int64(bound + 3*raftlog.SegmentBytes); most > limit {
-		t.Errorf("25 MiB were written, and the log had %d MiB of files, want at most %d", most>>20, limit>>20)
-	}
-	metas, err := (&manifestStore{dir: m.cfg.Dir, store: m.store}).List()
-	if err != nil || len(metas) != 1 || metas[0].Index > m.store.Durable() {
-		t.Errorf("manifest %+v, %v; want one at most at %d", metas, err, m.store.Durable())
-	}
-	hash := m.hash()
-	m.stop()
-	after := start(t, m.dir, func(c *Config) { c.MaxLogBytes = bound })
-	if after.hash() != hash {
-		t.Errorf("hash %+v after a restart with a cut log, want %+v", after.hash(), hash)
-	}
 }
 
 // TestRestartDoesNotTrimAtEachWrite checks that after a restart with a large log, not every write
 // takes a snapshot, which would flush the database.
 func TestRestartDoesNotTrimAtEachWrite(t *testing.T) {
-	dir := t.TempDir()
-	m := start(t, dir, func(c *Config) { c.MaxLogBytes = 8 << 20 })
-	for i := range 40 {
-		m.put("k", strings.Repeat("x", 128<<10)+fmt.Sprint(i))
-	}
-	m.stop()
-	var snaps atomic.Int64
-	m = start(t, dir, func(c *Config) {
-		c.MaxLogBytes = 8 << 20
-		c.Observe.Snap = func(time.Duration, uint64) { snaps.Add(1) }
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		dir := sim.TempDir(t)
+		m := start(t, dir, func(c *Config) { c.MaxLogBytes = 8 << 20 })
+		for i := range 40 {
+			m.put("k", strings.Repeat("x", 128<<10)+fmt.Sprint(i))
+		}
+		m.stop()
+		var snaps atomic.Int64
+		m = start(t, dir, func(c *Config) {
+			c.MaxLogBytes = 8 << 20
+			c.Observe.Snap = func(time.Duration, uint64) { snaps.Add(1) }
+		})
+		for i := range 50 {
+			m.put("k", fmt.Sprint(i))
+		}
+		m.stop()
+		if n := snaps.Load(); n > 3 {
+			t.Errorf("%d snapshots during 50 small writes after a restart, want a few at most", n)
+		}
 	})
-	for i := range 50 {
-		m.put("k", fmt.Sprint(i))
-	}
-	m.stop()
-	if n := snaps.Load(); n > 3 {
-		t.Errorf("%d snapshots during 50 small writes after a restart, want a few at most", n)
-	}
 }

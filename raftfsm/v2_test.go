@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"limpet/auth"
+	"limpet/internal/sim"
 	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 	"limpet/txn"
@@ -34,20 +35,15 @@ func (c *cluster) reportNewestFormat() {
 	}
 }
 
-// setV2 writes a v2 key. It tries again if the members elect another leader meanwhile, as on a busy
-// machine.
+// setV2 writes a v2 key.
 func (m *member) setV2(path, value string, expires int64) *v2tree.Event {
 	m.t.Helper()
 	q := &v2tree.Request{Op: v2tree.Set, Path: path, Value: value, Expires: expires, Time: time.Now().UnixNano()}
-	for end := time.Now().Add(testtime.Limit()); ; {
-		resp, err := m.Propose(m.t.Context(), q)
-		switch {
-		case err == nil:
-			return resp.(*v2tree.Event)
-		case !errors.Is(err, ErrLeaderChanged) && !errors.Is(err, ErrNoLeader) || time.Now().After(end):
-			m.t.Fatalf("set %s: %v", path, err)
-		}
+	resp, err := m.Propose(m.t.Context(), q)
+	if err != nil {
+		m.t.Fatalf("set %s: %v", path, err)
 	}
+	return resp.(*v2tree.Event)
 }
 
 func (m *member) watchV2(path string, recursive bool, since uint64) *V2Watcher {
@@ -77,145 +73,155 @@ func wantNext(t *testing.T, w *V2Watcher, want string) {
 // members get its event, and that it expires under the next leader.
 func TestV2InACluster(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.reportNewestFormat()
-	f, old := c.follower(), c.leader()
-	var watchers []*V2Watcher
-	for _, p := range c.members {
-		w := p.watchV2("/", true, 0)
-		defer w.Close()
-		watchers = append(watchers, w)
-	}
-	testtime.Until(t, "another leader", func() bool { return f.Leading() || old.HandOver(t.Context(), f.id) == nil && f.Leading() })
-	e := old.setV2("/app/key", "v", time.Now().Add(time.Second).UnixNano())
-	if _, n, err := old.V2().Get("/app/key"); err != nil || n != e.Node {
-		t.Errorf("after its write the member reads %v, %v; want %v", n, err, e.Node)
-	}
-	testtime.Until(t, "yet another leader", func() bool { return old.Leading() || c.leader().HandOver(t.Context(), old.id) == nil && old.Leading() })
-	for _, w := range watchers {
-		wantNext(t, w, "set /app/key=v")
-		wantNext(t, w, "expire /app/key=")
-	}
-	for _, p := range c.members {
-		if _, _, err := p.V2().Get("/app/key"); err == nil || err.Code != v2tree.KeyNotFound || err.Index != e.Index()+1 {
-			t.Errorf("member %d still has the expired key: %v", p.id, err)
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		c.reportNewestFormat()
+		f, old := c.follower(), c.leader()
+		var watchers []*V2Watcher
+		for _, p := range c.members {
+			w := p.watchV2("/", true, 0)
+			defer w.Close()
+			watchers = append(watchers, w)
 		}
-	}
+		c.handOverTo(f)
+		e := old.setV2("/app/key", "v", time.Now().Add(time.Second).UnixNano())
+		if _, n, err := old.V2().Get("/app/key"); err != nil || n != e.Node {
+			t.Errorf("after its write the member reads %v, %v; want %v", n, err, e.Node)
+		}
+		c.handOverTo(old)
+		for _, w := range watchers {
+			wantNext(t, w, "set /app/key=v")
+			wantNext(t, w, "expire /app/key=")
+		}
+		for _, p := range c.members {
+			if _, _, err := p.V2().Get("/app/key"); err == nil || err.Code != v2tree.KeyNotFound || err.Index != e.Index()+1 {
+				t.Errorf("member %d still has the expired key: %v", p.id, err)
+			}
+		}
+	})
 }
 
 // TestV2Restarts checks that the keys, the history and the expiry are the same after a restart,
 // from the database or from the log.
 func TestV2Restarts(t *testing.T) {
-	dir := t.TempDir()
-	m := start(t, dir, nil)
-	_, err := m.Propose(t.Context(), &txn.Found{
-		Cluster: 7, Members: []*txn.Member{{ID: 0xabc, Name: "m", Format: entry.NewestFormat}},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	const far = 4_000_000_000_000_000_000
-	first := m.setV2("/a", "1", far)
-	m.setV2("/a", "2", far)
-	if err := m.store.WaitDurable(t.Context(), m.store.Applied()); err != nil {
-		t.Fatal(err)
-	}
-	m.setV2("/b/c", "3", 0) // only in the log if the process is killed
-	for range 2 {
-		m.stop()
-		m = start(t, dir, nil)
-		if v := m.V2().View(); v.Index() != first.Index()+2 || v.Due() != far {
-			t.Errorf("after a restart: index %d, due %d; want %d, %d", v.Index(), v.Due(), first.Index()+2, int64(far))
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		dir := sim.TempDir(t)
+		m := start(t, dir, nil)
+		_, err := m.Propose(t.Context(), &txn.Found{
+			Cluster: 7, Members: []*txn.Member{{ID: 0xabc, Name: "m", Format: entry.NewestFormat}},
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
-		w := m.watchV2("/", true, first.Index())
-		wantNext(t, w, "set /a=1")
-		wantNext(t, w, "set /a=2")
-		wantNext(t, w, "set /b/c=3")
-		w.Close()
-	}
+		const far = 4_000_000_000_000_000_000
+		first := m.setV2("/a", "1", far)
+		m.setV2("/a", "2", far)
+		if err := m.store.WaitDurable(t.Context(), m.store.Applied()); err != nil {
+			t.Fatal(err)
+		}
+		m.setV2("/b/c", "3", 0) // only in the log if the process is killed
+		for range 2 {
+			m.stop()
+			m = start(t, dir, nil)
+			if v := m.V2().View(); v.Index() != first.Index()+2 || v.Due() != far {
+				t.Errorf("after a restart: index %d, due %d; want %d, %d", v.Index(), v.Due(), first.Index()+2, int64(far))
+			}
+			w := m.watchV2("/", true, first.Index())
+			wantNext(t, w, "set /a=1")
+			wantNext(t, w, "set /a=2")
+			wantNext(t, w, "set /b/c=3")
+			w.Close()
+		}
+	})
 }
 
 // TestV2Adoption checks the watchers of a member that adopts another database. They must miss no
 // event that is in the history, and get an error if events are missing.
 func TestV2Adoption(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, func(cfg *Config) { cfg.MaxLogBytes, cfg.SnapshotEntries = 1<<20, 10 })
-	c.reportNewestFormat()
-	lag := c.follower()
-	at := lag.setV2("/a", "before", 0).Index()
-	near := lag.watchV2("/near", false, at+1)
-	defer near.Close()
-	testtime.Until(t, "everybody to have it", func() bool {
-		for _, p := range c.members {
-			if p.V2().View().Index() < at {
-				return false
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, func(cfg *Config) { cfg.MaxLogBytes, cfg.SnapshotEntries = 1<<20, 10 })
+		c.reportNewestFormat()
+		lag := c.follower()
+		at := lag.setV2("/a", "before", 0).Index()
+		near := lag.watchV2("/near", false, at+1)
+		defer near.Close()
+		testtime.Until(t, "everybody to have it", func() bool {
+			for _, p := range c.members {
+				if p.V2().View().Index() < at {
+					return false
+				}
 			}
+			return true
+		})
+		c.isolate(lag.id)
+		leader := c.leader()
+		big := strings.Repeat("x", 64<<10)
+		leader.setV2("/near", "1", 0)
+		for i := range 200 {
+			leader.put(fmt.Sprint("big", i%10), big)
 		}
-		return true
-	})
-	c.isolate(lag.id)
-	leader := c.leader()
-	big := strings.Repeat("x", 64<<10)
-	leader.setV2("/near", "1", 0)
-	for i := range 200 {
-		leader.put(fmt.Sprint("big", i%10), big)
-	}
-	testtime.Until(t, "the log to be trimmed", func() bool {
-		first, err := leader.logs.FirstIndex()
-		return err == nil && first > lag.Status().LastIndex+1
-	})
-	c.isolate()
-	testtime.Until(t, "the database to be adopted", func() bool { return lag.jumps.Load() == 1 })
-	wantNext(t, near, "set /near=1")
+		testtime.Until(t, "the log to be trimmed", func() bool {
+			first, err := leader.logs.FirstIndex()
+			return err == nil && first > lag.Status().LastIndex+1
+		})
+		c.isolate()
+		testtime.Until(t, "the database to be adopted", func() bool { return lag.jumps.Load() == 1 })
+		wantNext(t, near, "set /near=1")
 
-	gone := lag.watchV2("/gone", false, 0)
-	defer gone.Close()
-	c.isolate(lag.id)
-	leader = c.leader()
-	for i := range 1100 {
-		leader.setV2("/x", fmt.Sprint(i), 0)
-	}
-	for i := range 200 {
-		leader.put(fmt.Sprint("big", i%10), big)
-	}
-	testtime.Until(t, "the log to be trimmed again", func() bool {
-		first, err := leader.logs.FirstIndex()
-		return err == nil && first > lag.Status().LastIndex+1
+		gone := lag.watchV2("/gone", false, 0)
+		defer gone.Close()
+		c.isolate(lag.id)
+		leader = c.leader()
+		for i := range 1100 {
+			leader.setV2("/x", fmt.Sprint(i), 0)
+		}
+		for i := range 200 {
+			leader.put(fmt.Sprint("big", i%10), big)
+		}
+		testtime.Until(t, "the log to be trimmed again", func() bool {
+			first, err := leader.logs.FirstIndex()
+			return err == nil && first > lag.Status().LastIndex+1
+		})
+		c.isolate()
+		ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit())
+		defer cancel()
+		var cleared *v2tree.Error
+		if _, err := gone.Next(ctx); !errors.As(err, &cleared) || cleared.Code != v2tree.EventIndexCleared {
+			t.Errorf("a watcher whose events were dropped meanwhile: %v, want that they were", err)
+		}
 	})
-	c.isolate()
-	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit())
-	defer cancel()
-	var cleared *v2tree.Error
-	if _, err := gone.Next(ctx); !errors.As(err, &cleared) || cleared.Code != v2tree.EventIndexCleared {
-		t.Errorf("a watcher whose events were dropped meanwhile: %v, want that they were", err)
-	}
 }
 
 // TestV2WaitsForTheUpgrade checks that no command of the v2 API gets into the log while a member
 // cannot read it.
 func TestV2WaitsForTheUpgrade(t *testing.T) {
-	m := start(t, t.TempDir(), nil)
-	members := []*txn.Member{{ID: 0xabc, Name: "m", Format: entry.NewestFormat}, {ID: 1, Name: "old", Format: 4}}
-	if _, err := m.Propose(t.Context(), &txn.Found{Cluster: 7, Members: members}); err != nil {
-		t.Fatal(err)
-	}
-	before := m.Status().LastIndex
-	q := &v2tree.Request{Op: v2tree.Set, Path: "/a"}
-	for _, cmd := range []txn.Command{q, &txn.As{Command: q}, &v2tree.Expire{}, &auth.V2Change{}} {
-		for name, propose := range map[string]func(context.Context, txn.Command) (any, error){"Propose": m.Propose, "ProposeAsLeader": m.ProposeAsLeader} {
-			if _, err := propose(t.Context(), cmd); !errors.Is(err, ErrOldMember) {
-				t.Errorf("%s %T: %v, want ErrOldMember", name, cmd, err)
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		m := start(t, sim.TempDir(t), nil)
+		members := []*txn.Member{{ID: 0xabc, Name: "m", Format: entry.NewestFormat}, {ID: 1, Name: "old", Format: 4}}
+		if _, err := m.Propose(t.Context(), &txn.Found{Cluster: 7, Members: members}); err != nil {
+			t.Fatal(err)
+		}
+		before := m.Status().LastIndex
+		q := &v2tree.Request{Op: v2tree.Set, Path: "/a"}
+		for _, cmd := range []txn.Command{q, &txn.As{Command: q}, &v2tree.Expire{}, &auth.V2Change{}} {
+			for name, propose := range map[string]func(context.Context, txn.Command) (any, error){"Propose": m.Propose, "ProposeAsLeader": m.ProposeAsLeader} {
+				if _, err := propose(t.Context(), cmd); !errors.Is(err, ErrOldMember) {
+					t.Errorf("%s %T: %v, want ErrOldMember", name, cmd, err)
+				}
 			}
 		}
-	}
-	if after := m.Status().LastIndex; after != before {
-		t.Errorf("the log grew from %d to %d", before, after)
-	}
-	members[1].Format = entry.NewestFormat
-	if _, err := m.Propose(t.Context(), members[1]); err != nil {
-		t.Fatal(err)
-	}
-	m.setV2("/a", "1", 0)
+		if after := m.Status().LastIndex; after != before {
+			t.Errorf("the log grew from %d to %d", before, after)
+		}
+		members[1].Format = entry.NewestFormat
+		if _, err := m.Propose(t.Context(), members[1]); err != nil {
+			t.Fatal(err)
+		}
+		m.setV2("/a", "1", 0)
+	})
 }
 
 // TestV2WatchersMissNothing checks that watchers get the events at their path, below it, and of

@@ -4,16 +4,16 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
-	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"limpet/internal/sim"
 	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 	"limpet/trust"
@@ -54,24 +54,26 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func newWitnessCluster(t *testing.T, boards int) *witnessCluster {
+func newWitnessCluster(t *testing.T, network *sim.Network, boards int) *witnessCluster {
 	t.Helper()
-	c := newClusterBeforeWitness(t, boards)
+	c := newClusterBeforeWitness(t, network, boards)
 	c.addWitness(true)
 	c.leaderAndFollower()
 	return c
 }
 
 // newClusterBeforeWitness returns boards that have links with a witness which is no member yet.
-func newClusterBeforeWitness(t *testing.T, boards int) *witnessCluster {
+func newClusterBeforeWitness(t *testing.T, network *sim.Network, boards int) *witnessCluster {
 	t.Helper()
-	token, listener := must(trust.ParseToken(trust.GenerateToken())), must(net.Listen("tcp", "127.0.0.1:0"))
+	host := network.Host("10.0.1.1")
+	token, listener := must(trust.ParseToken(trust.GenerateToken())), must(host.Listen("tcp", host.IP()+":0"))
 	c := &witnessCluster{address: listener.Addr().String(), keys: must(trust.NewKeyring(token)), links: make(map[uint64]*link.Client)}
 	c.witness = must(witness.Open(witness.Config{
-		Dir: t.TempDir(), Invite: must(witness.NewInvite(token, nil)), MaxLogBytes: witness.MinLogBytes, Listener: listener, Logger: slog.New(slog.DiscardHandler),
+		Dir: sim.TempDir(t), Invite: must(witness.NewInvite(token, nil)), MaxLogBytes: witness.MinLogBytes,
+		Listener: listener, Logger: slog.New(slog.DiscardHandler), Machine: host,
 	}))
 	t.Cleanup(c.witness.Close)
-	c.cluster = newCluster(t, boards, c.configure)
+	c.cluster = newCluster(t, network, boards, c.configure)
 	for id := range c.members {
 		c.openLink(id)
 	}
@@ -79,11 +81,11 @@ func newClusterBeforeWitness(t *testing.T, boards int) *witnessCluster {
 }
 
 func (c *witnessCluster) addWitness(voter bool) {
-	t, id := c.t, c.witnessID()
-	testtime.Until(t, "the witness to be added", func() bool {
-		_, err := c.leader().Propose(t.Context(), &txn.MemberAdd{Member: &txn.Member{ID: id, Name: "w", Witness: true}})
-		return (err == nil || errors.Is(err, txn.ErrMemberExists)) && c.leader().AddServer(id, voter) == nil
-	})
+	leader, id := c.leader(), c.witnessID()
+	must(leader.Propose(c.t.Context(), &txn.MemberAdd{Member: &txn.Member{ID: id, Name: "w", Witness: true}}))
+	if err := leader.AddServer(id, voter); err != nil {
+		c.t.Fatal(err)
+	}
 }
 
 func (c *witnessCluster) witnessID() uint64 {
@@ -92,10 +94,13 @@ func (c *witnessCluster) witnessID() uint64 {
 
 func (c *witnessCluster) configure(cfg *Config) {
 	cfg.Witnesses, cfg.MaxLogBytes = boardLinks{c, cfg.MemberID}, 1<<20
+	if cfg.Witnesses.Link(0) != nil { // it has ended with the member's last process
+		c.openLink(cfg.MemberID)
+	}
 }
 
 func (c *witnessCluster) openLink(board uint64) {
-	conn := must(tls.Dial("tcp", c.address, c.keys.TLSForWitness(board)))
+	conn := tls.Client(must(c.members[board].host.Dial(c.t.Context(), c.address)), c.keys.TLSForWitness(board))
 	client := must(link.Greet(conn, link.Hello{ID: board, Cluster: 7, ElectionMs: shortTimeout.Milliseconds()}))
 	// Owner: the test; ends with the witness.
 	go func() { _ = client.Run() }()
@@ -132,197 +137,241 @@ func incompressible(size int) string {
 // TestWitnessBringsABoardUpToDate lets the boards take turns. They never run together, so each write reaches the other
 // one only through the witness.
 func TestWitnessBringsABoardUpToDate(t *testing.T) {
-	c := newWitnessCluster(t, 2)
-	on, off := c.leaderAndFollower()
-	off.halt()
-	for _, value := range []string{"small", incompressible(400 << 10), strings.Repeat("large", 300<<10)} {
-		for i := range 20 {
-			on.put(fmt.Sprint("k", i), value[:5])
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 2)
+		on, off := c.leaderAndFollower()
+		off.halt()
+		for _, value := range []string{"small", incompressible(400 << 10), strings.Repeat("large", 300<<10)} {
+			for i := range 20 {
+				on.put(fmt.Sprint("k", i), value[:5])
+			}
+			on.put("k", value)
+			on.wantValue("k", value)
+			want := on.hash()
+			on.halt()
+			off.start()
+			on, off = off, on
+			if on.wantValue("k", value); on.hash() != want {
+				t.Fatalf("hash: got %v, want %v", on.hash(), want)
+			}
 		}
-		on.put("k", value)
-		on.wantValue("k", value)
-		want := on.hash()
-		on.halt()
 		off.start()
-		on, off = off, on
-		if on.wantValue("k", value); on.hash() != want {
-			t.Fatalf("hash: got %v, want %v", on.hash(), want)
-		}
-	}
-	off.start()
-	testtime.Until(t, "the witness to drop what both boards have", func() bool { return c.witness.Status().LogBytes == 0 })
+		testtime.Until(t, "the witness to drop what both boards have", func() bool { return c.witness.Status().LogBytes == 0 })
+	})
 }
 
 func TestWitnessGetsNoEntriesThatTheBoardsCommit(t *testing.T) {
-	c := newWitnessCluster(t, 2)
-	value := incompressible(100 << 10)
-	testtime.Until(t, "a write that does not go to the witness", func() bool { // it does if a board stalls
-		before := c.witness.Status().ReceivedBytes
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 2)
+		value := incompressible(100 << 10)
 		c.leader().put("k", value)
 		c.follower().wantValue("k", value)
-		c.leader().put("other", "")
-		return c.witness.Status().ReceivedBytes-before < int64(len(value))
+		time.Sleep(2 * witnessIdleHeartbeat)
+		if got := c.witness.Status().ReceivedBytes; got >= int64(len(value)) {
+			t.Errorf("the witness has received %d bytes, want less than the value that both boards have", got)
+		}
+		c.witness.Close()
+		c.leader().put("k", "as a pair")
+		c.follower().wantValue("k", "as a pair")
 	})
-	c.witness.Close()
-	c.leader().put("k", "as a pair")
-	c.follower().wantValue("k", "as a pair")
 }
 
 // TestNewLeaderSendsNoBacklog checks that a slow line does not delay a change of leader after a burst.
 func TestNewLeaderSendsNoBacklog(t *testing.T) {
-	c := newWitnessCluster(t, 2)
-	old, next := c.leaderAndFollower()
-	c.cutLink(old.id)
-	c.cutLink(next.id)
-	value := incompressible(500 << 10)
-	old.put("k", value)
-	next.wantValue("k", value)
-	old.halt()
-	c.openLink(next.id)
-	next.put("after", "")
-	if got := c.witness.Status().ReceivedBytes; got > int64(len(value)) {
-		t.Errorf("the witness has received %d bytes, want less than the value that both boards have", got)
-	}
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 2)
+		old, next := c.leaderAndFollower()
+		c.cutLink(old.id)
+		c.cutLink(next.id)
+		value := incompressible(500 << 10)
+		old.put("k", value)
+		next.wantValue("k", value)
+		old.halt()
+		c.openLink(next.id)
+		c.leader().put("after", "")
+		if got := c.witness.Status().ReceivedBytes; got > int64(len(value)) {
+			t.Errorf("the witness has received %d bytes, want less than the value that both boards have", got)
+		}
+	})
 }
 
 func TestBoardBehindTheWitnessWaits(t *testing.T) {
-	c := newWitnessCluster(t, 2)
-	a, b := c.leaderAndFollower()
-	b.halt()
-	for range 30 {
-		a.put("big", incompressible(100<<10))
-	}
-	a.put("k", "only on a")
-	if s := c.witness.Status(); !s.Overflowed || s.LogBytes > s.MaxLogBytes {
-		t.Fatalf("got %+v, want an overflowed log within its bound", s)
-	}
-	a.halt()
-	b.start()
-	testtime.Until(t, "the board to say why it waits", func() bool { return strings.Contains(b.WaitingFor(), "the witness no longer has") })
-	if b.Leader() != 0 {
-		t.Fatal("a board without the acknowledged writes has a leader")
-	}
-	a.start()
-	b.wantValue("k", "only on a")
-	testtime.Until(t, "the end of the overflow", func() bool { return !c.witness.Status().Overflowed && b.WaitingFor() == "" })
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 2)
+		a, b := c.leaderAndFollower()
+		b.halt()
+		for range 30 {
+			a.put("big", incompressible(100<<10))
+		}
+		a.put("k", "only on a")
+		if s := c.witness.Status(); !s.Overflowed || s.LogBytes > s.MaxLogBytes {
+			t.Fatalf("got %+v, want an overflowed log within its bound", s)
+		}
+		a.halt()
+		b.start()
+		testtime.Until(t, "the board to say why it waits", func() bool { return strings.Contains(b.WaitingFor(), "the witness no longer has") })
+		if b.Leader() != 0 {
+			t.Fatal("a board without the acknowledged writes has a leader")
+		}
+		a.start()
+		b.wantValue("k", "only on a")
+		testtime.Until(t, "the end of the overflow", func() bool { return !c.witness.Status().Overflowed && b.WaitingFor() == "" })
+	})
 }
 
 // TestWitnessReplacesEntriesOfAnOldLeader also checks that a leader without any link neither writes nor reads.
 func TestWitnessReplacesEntriesOfAnOldLeader(t *testing.T) {
-	c := newWitnessCluster(t, 2)
-	old, next := c.leaderAndFollower()
-	c.cutLink(old.id)
-	c.isolate(old.id)
-	ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
-	defer cancel()
-	read := make(chan error, 1)
-	// Owner: the test; ends with ctx.
-	go func() { read <- old.ReadIndex(ctx) }()
-	if _, err := old.tryPut(ctx, "lost", "yes"); err == nil || <-read == nil {
-		t.Fatal("a leader that is cut off has answered")
-	}
-	old.halt()
-	next.put("k", "new")
-	next.halt()
-	old.start()
-	c.openLink(old.id)
-	old.wantValue("k", "new")
-	old.wantValue("lost", "")
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 2)
+		old, next := c.leaderAndFollower()
+		c.cutLink(old.id)
+		c.isolate(old.id)
+		ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
+		defer cancel()
+		read := make(chan error, 1)
+		// Owner: the test; ends with ctx.
+		go func() { read <- old.ReadIndex(ctx) }()
+		if _, err := old.tryPut(ctx, "lost", "yes"); err == nil || <-read == nil {
+			t.Fatal("a leader that is cut off has answered")
+		}
+		old.halt()
+		c.leader().put("k", "new")
+		next.halt()
+		old.start()
+		c.openLink(old.id)
+		old.wantValue("k", "new")
+		old.wantValue("lost", "")
+	})
 }
 
 func TestBoardsThatSeeOnlyTheWitness(t *testing.T) {
-	c := newWitnessCluster(t, 2)
-	a, b := c.leaderAndFollower()
-	c.isolate(b.id)
-	testtime.Until(t, "one board to write, and the other to name the network", func() bool {
-		if b.Leading() {
-			a, b = b, a
-		}
-		_, err := a.tryPut(t.Context(), "k", "new")
-		return err == nil && strings.Contains(b.WaitingFor(), "Check the network")
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 2)
+		a, b := c.leaderAndFollower()
+		c.isolate(b.id)
+		a.put("k", "new")
+		testtime.Until(t, "the other board to name the network", func() bool {
+			return strings.Contains(b.WaitingFor(), "Check the network")
+		})
+		c.isolate()
+		b.wantValue("k", "new")
 	})
-	c.isolate()
-	b.wantValue("k", "new")
 }
 
 func TestFourBoardsAndAWitness(t *testing.T) {
-	c := newWitnessCluster(t, 4)
-	m := c.members
-	m[3].halt()
-	m[4].halt()
-	c.leader().put("k", "on 1, 2 and the witness")
-	m[1].halt()
-	m[2].halt()
-	m[3].start()
-	m[4].start()
-	m[3].wantValue("k", "on 1, 2 and the witness")
-	m[4].wantValue("k", "on 1, 2 and the witness")
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 4)
+		m := c.members
+		m[3].halt()
+		m[4].halt()
+		c.leader().put("k", "on 1, 2 and the witness")
+		m[1].halt()
+		m[2].halt()
+		m[3].start()
+		m[4].start()
+		m[3].wantValue("k", "on 1, 2 and the witness")
+		m[4].wantValue("k", "on 1, 2 and the witness")
+	})
 }
 
 // TestWitnessIsElectedByItsOwnConfiguration has a board that does not know of a fourth voter. With the witness it is a
 // quorum of the old configuration only.
 func TestWitnessIsElectedByItsOwnConfiguration(t *testing.T) {
-	c := newWitnessCluster(t, 2)
-	a, b := c.leaderAndFollower()
-	b.halt()
-	late := c.add(3, nil, c.configure) // without a link, so it cannot be elected itself
-	testtime.Until(t, "a fourth voter", func() bool { return c.leader().AddServer(3, true) == nil })
-	a.put("k", "with four voters")
-	a.halt()
-	late.halt()
-	b.start()
-	term, last := c.witness.Status().Term, b.Status().LastIndex
-	testtime.Until(t, "two attempts to elect the witness", func() bool { return c.witness.Status().Term >= term+2 })
-	if got := b.Status().LastIndex; got != last {
-		t.Fatalf("the log has grown from %d to %d: the witness has led with two of four votes", last, got)
-	}
-	late.start()
-	b.wantValue("k", "with four voters")
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 2)
+		a, b := c.leaderAndFollower()
+		b.halt()
+		late := c.add(3, nil, c.configure) // without a link, so it cannot be elected itself
+		if err := a.AddServer(3, true); err != nil {
+			t.Fatal(err)
+		}
+		a.put("k", "with four voters")
+		a.halt()
+		late.halt()
+		b.start()
+		term, last := c.witness.Status().Term, b.Status().LastIndex
+		testtime.Until(t, "two attempts to elect the witness", func() bool { return c.witness.Status().Term >= term+2 })
+		if got := b.Status().LastIndex; got != last {
+			t.Fatalf("the log has grown from %d to %d: the witness has led with two of four votes", last, got)
+		}
+		late.start()
+		b.wantValue("k", "with four voters")
+	})
 }
 
 // TestWritesGoOnAfterTheLeaderHasTrimmed has a board whose last entry, the witness's next base, is no longer in the
 // leader's log.
 func TestWritesGoOnAfterTheLeaderHasTrimmed(t *testing.T) {
-	c := newWitnessCluster(t, 2)
-	a, b := c.leaderAndFollower()
-	c.isolate(b.id)
-	a.put("k", "with the witness")
-	c.isolate()
-	b.wantValue("k", "with the witness")
-	b.halt()
-	for end := time.Now().Add(witnessTrimPause + time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		a.put("big", strings.Repeat("x", 100<<10))
-	}
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 2)
+		a, b := c.leaderAndFollower()
+		c.isolate(b.id)
+		a.put("k", "with the witness")
+		c.isolate()
+		b.wantValue("k", "with the witness")
+		lastOfB, term := b.Status().LastIndex, a.Term()
+		b.halt()
+		for range 20 {
+			a.put("big", strings.Repeat("x", 100<<10))
+		}
+		if first := must(a.logs.FirstIndex()); first <= lastOfB {
+			t.Fatalf("the leader's log begins at entry %d, want it trimmed above entry %d", first, lastOfB)
+		}
+		time.Sleep(witnessTrimPause + time.Second) // now the next base is due
+		a.put("k", "after the trim")
+		a.wantValue("k", "after the trim")
+		if a.Term() != term {
+			t.Errorf("the term has changed from %d to %d", term, a.Term())
+		}
+	})
 }
 
 func TestBoardThatMissedThePromotionOfTheWitness(t *testing.T) {
-	c := newClusterBeforeWitness(t, 2)
-	c.addWitness(false)
-	a, b := c.leaderAndFollower()
-	c.isolate(b.id)
-	if err := a.AddServer(c.witnessID(), true); err != nil {
-		t.Skipf("the leader has stepped down first: %v", err)
-	}
-	b.halt()
-	a.put("k", "new")
-	a.halt()
-	b.start()
-	b.wantValue("k", "new")
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newClusterBeforeWitness(t, network, 2)
+		c.addWitness(false)
+		a, b := c.leaderAndFollower()
+		c.isolate(b.id)
+		if err := a.AddServer(c.witnessID(), true); err != nil {
+			t.Fatal(err)
+		}
+		if slices.ContainsFunc(b.Servers(), func(s Server) bool { return s.Witness && s.Voter }) {
+			t.Fatal("the isolated board knows of the promotion")
+		}
+		b.halt()
+		a.put("k", "new")
+		a.halt()
+		b.start()
+		b.wantValue("k", "new")
+	})
 }
 
 // TestWitnessWithAnotherHistoryDoesNotCount is what happens if both boards are put back to older copies of their disks.
 func TestWitnessWithAnotherHistoryDoesNotCount(t *testing.T) {
-	c := newClusterBeforeWitness(t, 2)
-	must(c.links[1].Call(t.Context(), link.Request{Op: link.SetBase, Term: 1, At: link.Position{Index: 1000, Term: 1}}))
-	c.addWitness(true)
-	a, b := c.leaderAndFollower()
-	testtime.Until(t, "the leader to notice", func() bool { return a.WitnessErr() != nil || b.WitnessErr() != nil })
-	b.halt()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*shortTimeout)
-	defer cancel()
-	if _, err := a.tryPut(ctx, "k", "only on a"); err == nil {
-		t.Error("a write was acknowledged that the witness has not stored")
-	}
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newClusterBeforeWitness(t, network, 2)
+		must(c.links[1].Call(t.Context(), link.Request{Op: link.SetBase, Term: 1, At: link.Position{Index: 1000, Term: 1}}))
+		c.addWitness(true)
+		a, b := c.leaderAndFollower()
+		testtime.Until(t, "the leader to notice", func() bool { return a.WitnessErr() != nil })
+		b.halt()
+		ctx, cancel := context.WithTimeout(t.Context(), 4*shortTimeout)
+		defer cancel()
+		if _, err := a.tryPut(ctx, "k", "only on a"); err == nil {
+			t.Error("a write was acknowledged that the witness has not stored")
+		}
+	})
 }
 
 func TestOpenBatchChecksThePreviousEntry(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -46,43 +47,49 @@ func newStable(ctx context.Context, after int64) (*failingStore, *stableStore) {
 
 // TestTermWaitsForTheDisk checks that SetUint64 returns only when the term is written.
 func TestTermWaitsForTheDisk(t *testing.T) {
-	under, s := newStable(t.Context(), 0)
-	written := make(chan error, 1)
-	// Owner: the test, which waits for written.
-	go func() { written <- s.SetUint64([]byte(KeyTerm), 7) }()
-	testtime.Until(t, "the fault to be known", func() bool { return errors.Is(s.diskError.err(), syscall.EROFS) })
-	select {
-	case err := <-written:
-		t.Fatalf("the term counts as written (%v) while the disk refuses it", err)
-	default:
-	}
-	under.writesLeft.Store(1 << 30)
-	if err := <-written; err != nil || s.diskError.err() != nil {
-		t.Errorf("with a disk that works again: %v, fault %v; want none", err, s.diskError.err())
-	}
-	if got, err := s.GetUint64([]byte(KeyTerm)); got != 7 || err != nil {
-		t.Errorf("the term is %d, %v; want 7", got, err)
-	}
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		under, s := newStable(t.Context(), 0)
+		written := make(chan error, 1)
+		// Owner: the test, which waits for written.
+		go func() { written <- s.SetUint64([]byte(KeyTerm), 7) }()
+		testtime.Until(t, "the fault to be known", func() bool { return errors.Is(s.diskError.err(), syscall.EROFS) })
+		select {
+		case err := <-written:
+			t.Fatalf("the term counts as written (%v) while the disk refuses it", err)
+		default:
+		}
+		under.writesLeft.Store(1 << 30)
+		if err := <-written; err != nil || s.diskError.err() != nil {
+			t.Errorf("with a disk that works again: %v, fault %v; want none", err, s.diskError.err())
+		}
+		if got, err := s.GetUint64([]byte(KeyTerm)); got != 7 || err != nil {
+			t.Errorf("the term is %d, %v; want 7", got, err)
+		}
+	})
 }
 
 // TestTermNotWrittenAtTheEnd checks that raft's goroutine ends if the node is closed before its
 // term could be written. It must not continue.
 func TestTermNotWrittenAtTheEnd(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	_, s := newStable(ctx, 0)
-	ended, returned := make(chan bool), false
-	// Owner: the test, which waits for ended.
-	go func() {
-		defer close(ended)
-		_ = s.SetUint64([]byte(KeyTerm), 7)
-		returned = true
-	}()
-	testtime.Until(t, "the fault to be known", func() bool { return s.diskError.err() != nil })
-	cancel()
-	<-ended
-	if returned {
-		t.Error("SetUint64 has returned, although the term was not written")
-	}
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		ctx, cancel := context.WithCancel(t.Context())
+		_, s := newStable(ctx, 0)
+		ended, returned := make(chan bool), false
+		// Owner: the test, which waits for ended.
+		go func() {
+			defer close(ended)
+			_ = s.SetUint64([]byte(KeyTerm), 7)
+			returned = true
+		}()
+		testtime.Until(t, "the fault to be known", func() bool { return s.diskError.err() != nil })
+		cancel()
+		<-ended
+		if returned {
+			t.Error("SetUint64 has returned, although the term was not written")
+		}
+	})
 }
 
 // TestCrashWhileAVoteIsWritten checks that a candidate never has a vote in a term in which it did
