@@ -39,7 +39,7 @@ var allowedImports = []importRule{
 	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile"}},
 	{"cli/printer", []string{"internal/fileutil"}},
 	{"cli/cmdline", nil},
-	{"internal/membertest", []string{"server", "server/servertest", "login", "testtime"}},
+	{"internal/membertest", []string{"internal/sim", "server", "server/servertest", "login", "testtime"}},
 	{"server", []string{
 		"server/internal/startrev", "internal/crosssite", "server/clientport", "server/datadir", "server/memtune",
 		"api/console", "api/ops", "api/gateway", "api/keyhistory", "api/v2", "api", "archive", "internal/encryption",

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 )
 
 // tableRow is a row of a table in docs/compatibility.md.
@@ -85,8 +86,10 @@ func grpcMethods(m *membertest.Member) []string {
 }
 
 // TestCompatibilityOfCalls checks that docs/compatibility.md has a row for each gRPC method, and no others.
-func TestCompatibilityOfCalls(t *testing.T) {
-	wantRows(t, "gRPC", compatibilityRows(t, "gRPC"), grpcMethods(membertest.Start(t, membertest.Config(t))))
+func TestCompatibilityOfCalls(t *testing.T) { sim.Run(t, testCompatibilityOfCalls) }
+
+func testCompatibilityOfCalls(t *testing.T, network *sim.Network) {
+	wantRows(t, "gRPC", compatibilityRows(t, "gRPC"), grpcMethods(membertest.Start(t, membertest.Config(t, network))))
 }
 
 // gatewayPaths returns the paths of a gRPC method in the JSON gateway.
@@ -108,8 +111,10 @@ func gatewayPaths(t *testing.T, call string) []string {
 
 // TestCompatibilityOfTheGateway checks that docs/compatibility.md has a row for each path of the JSON
 // gateway, which names its gRPC method, and no others.
-func TestCompatibilityOfTheGateway(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestCompatibilityOfTheGateway(t *testing.T) { sim.Run(t, testCompatibilityOfTheGateway) }
+
+func testCompatibilityOfTheGateway(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	rows := compatibilityRows(t, "JSON gateway")
 	var have []string
 	for _, call := range grpcMethods(m) {
@@ -125,8 +130,10 @@ func TestCompatibilityOfTheGateway(t *testing.T) {
 
 // TestCompatibilityOfPages checks that each HTTP page in docs/compatibility.md is served, unless its row says
 // "refused".
-func TestCompatibilityOfPages(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestCompatibilityOfPages(t *testing.T) { sim.Run(t, testCompatibilityOfPages) }
+
+func testCompatibilityOfPages(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.Pprof = true
 	m := membertest.Start(t, cfg)
 	rows := compatibilityRows(t, "HTTP pages")
@@ -146,9 +153,11 @@ var v2Path = regexp.MustCompile(`/v2/[a-z/]+`)
 
 // TestCompatibilityOfV2 checks that each path of v2 in docs/compatibility.md is served, and that none is if
 // v2 is off.
-func TestCompatibilityOfV2(t *testing.T) {
-	on := membertest.Start(t, membertest.Config(t))
-	cfg := membertest.Config(t)
+func TestCompatibilityOfV2(t *testing.T) { sim.Run(t, testCompatibilityOfV2) }
+
+func testCompatibilityOfV2(t *testing.T, network *sim.Network) {
+	on := membertest.Start(t, membertest.Config(t, network))
+	cfg := membertest.Config(t, network)
 	cfg.V2 = false
 	off := membertest.Start(t, cfg)
 	const nowhere = "404 page not found\n"
@@ -174,10 +183,12 @@ func TestCompatibilityOfV2(t *testing.T) {
 // TestCompatibilityOfMetrics checks that docs/compatibility.md has a row for each metric with a name of
 // etcd's, and no others. Metrics of Go's collectors share a row for each prefix, and limpet's own metrics
 // need none.
-func TestCompatibilityOfMetrics(t *testing.T) {
+func TestCompatibilityOfMetrics(t *testing.T) { sim.Run(t, testCompatibilityOfMetrics) }
+
+func testCompatibilityOfMetrics(t *testing.T, network *sim.Network) {
 	rows := compatibilityRows(t, "Metrics")
 	shown := map[string]bool{}
-	for _, m := range membertest.StartAll(t, membertest.Founders(t, 3)...) {
+	for _, m := range membertest.StartAll(t, membertest.Founders(t, network, 3)...) {
 		if _, err := pb.NewLeaseClient(m.Conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 10}); err != nil {
 			t.Fatal(err)
 		}

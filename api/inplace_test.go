@@ -3,12 +3,14 @@ package api_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -63,11 +66,13 @@ var callCounters = regexp.MustCompile(`(?m)^(grpc_server_\w+_(total|count)|etcd_
 
 // TestBothGRPCServersAgree checks that the same calls give the same answers, events and metrics with both
 // values of --grpc-server.
-func TestBothGRPCServersAgree(t *testing.T) {
+func TestBothGRPCServersAgree(t *testing.T) { sim.Run(t, testBothGRPCServersAgree) }
+
+func testBothGRPCServersAgree(t *testing.T, network *sim.Network) {
 	var answers [2][]proto.Message
 	var texts [2][]string
 	for i, kind := range []string{"wire", "classic"} {
-		cfg := membertest.Config(t)
+		cfg := membertest.Config(t, network)
 		cfg.GRPCServer, cfg.Metrics, cfg.MaxRequestBytes = kind, "extensive", 128<<10
 		m := membertest.Start(t, cfg)
 		self := m.Status().Header
@@ -83,7 +88,8 @@ func TestBothGRPCServersAgree(t *testing.T) {
 		_, metrics := m.Get("/metrics")
 		texts[i] = append(texts[i], callCounters.FindAllString(metrics, -1)...)
 
-		events := m.Watch(&pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte("z"), StartRevision: 1, PrevKv: true})
+		all := &pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte("z"), StartRevision: 1, PrevKv: true}
+		events := m.Watch(all)
 		for rev, last := int64(0), m.Status().Header.Revision; rev < last; {
 			resp, err := events.Recv()
 			if err != nil {
@@ -114,8 +120,10 @@ func TestBothGRPCServersAgree(t *testing.T) {
 
 // TestSharedReadsAreUpToDate checks that reads that share a question to the leader see what another member has
 // acknowledged before.
-func TestSharedReadsAreUpToDate(t *testing.T) {
-	members := membertest.StartAll(t, membertest.Founders(t, 3)...)
+func TestSharedReadsAreUpToDate(t *testing.T) { sim.Run(t, testSharedReadsAreUpToDate) }
+
+func testSharedReadsAreUpToDate(t *testing.T, network *sim.Network) {
+	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	var wg sync.WaitGroup
 	for client := range 12 {
 		// Owner: this test; ends after its rounds.
@@ -137,27 +145,40 @@ func TestSharedReadsAreUpToDate(t *testing.T) {
 	wg.Wait()
 }
 
-// stalledLog takes no line about a slow request until it is closed.
-type stalledLog chan struct{}
+// stalledLog takes no line about a slow request until resume is closed. It holds no mutex meanwhile, as the
+// handlers of slog would: that stops the simulated clock.
+type stalledLog struct {
+	slog.Handler
+	stalled atomic.Int64
+	resume  chan struct{}
+}
 
-func (l stalledLog) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "request stats") {
-		<-l
+func (l *stalledLog) Handle(_ context.Context, r slog.Record) error {
+	if r.Message == "request stats" {
+		l.stalled.Add(1)
+		<-l.resume
 	}
-	return len(line), nil
+	return nil
 }
 
 // TestWritesGoOnWhileTheLogStalls checks that the state machine does not wait for the log of slow requests.
-func TestWritesGoOnWhileTheLogStalls(t *testing.T) {
-	cfg, log := membertest.Config(t), make(stalledLog)
-	defer close(log)
+func TestWritesGoOnWhileTheLogStalls(t *testing.T) { sim.Run(t, testWritesGoOnWhileTheLogStalls) }
+
+func testWritesGoOnWhileTheLogStalls(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
+	log := &stalledLog{Handler: slog.NewTextHandler(io.Discard, nil), resume: make(chan struct{})}
+	defer close(log.resume)
 	cfg.SlowRequest = time.Nanosecond
-	m := membertest.StartWithLog(t, slog.New(slog.NewTextHandler(log, nil)), cfg)[0]
+	m := membertest.StartWithLog(t, slog.New(log), cfg)[0]
+	m.Host.SetDiskTime(time.Millisecond) // each write is slow
 	ctx, cancel := context.WithDeadline(t.Context(), testtime.Deadline())
 	defer cancel()
 	for range 3 {
 		if _, err := m.KV.Put(ctx, &pb.PutRequest{Key: []byte("k")}); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if log.stalled.Load() == 0 {
+		t.Error("no slow request was logged")
 	}
 }

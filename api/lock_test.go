@@ -14,6 +14,7 @@ import (
 
 	"limpet/api/recipepb"
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -26,17 +27,18 @@ func wantStatus(t testing.TB, what string, err error, code codes.Code, text stri
 }
 
 // queueLength returns how many calls hold the lock name or wait for it, according to m.
-func queueLength(m *membertest.Member, name string) int64 {
-	resp, err := m.KV.Range(context.Background(), &pb.RangeRequest{Key: []byte(name + "/"), RangeEnd: []byte(name + "0"), CountOnly: true})
-	if err != nil {
-		return -1 // the caller retries
-	}
+func queueLength(t *testing.T, m *membertest.Member, name string) int64 {
+	t.Helper()
+	count := &pb.RangeRequest{Key: []byte(name + "/"), RangeEnd: []byte(name + "0"), CountOnly: true}
+	resp, err := m.KV.Range(t.Context(), count)
+	membertest.Must(t, err)
 	return resp.Count
 }
 
 func wantQueueLength(t *testing.T, m *membertest.Member, name string, n int64) {
 	t.Helper()
-	testtime.Until(t, fmt.Sprintf("%d calls in the queue of %s", n, name), func() bool { return queueLength(m, name) == n })
+	what := fmt.Sprintf("%d calls in the queue of %s", n, name)
+	testtime.Until(t, what, func() bool { return queueLength(t, m, name) == n })
 }
 
 // waiter is a call that waits for a lock.
@@ -101,8 +103,10 @@ func grant(t *testing.T, m *membertest.Member, id int64) int64 {
 }
 
 // TestLockIsPassedOn checks that calls get a lock in the order in which they came, through whichever members.
-func TestLockIsPassedOn(t *testing.T) {
-	members := membertest.StartAll(t, membertest.Founders(t, 3)...)
+func TestLockIsPassedOn(t *testing.T) { sim.Run(t, testLockIsPassedOn) }
+
+func testLockIsPassedOn(t *testing.T, network *sim.Network) {
+	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	first := lock(t.Context(), t, members[0], "work", 0)
 	if key := first.wait(t); !strings.HasPrefix(string(key), "work/") {
 		t.Fatalf("got key %q and %v, want one under work/", key, first.err)
@@ -133,8 +137,10 @@ func TestLockIsPassedOn(t *testing.T) {
 
 // TestLockOfAClientThatLeft checks that a canceled call leaves the queue, and that the next one does not wait
 // for it.
-func TestLockOfAClientThatLeft(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestLockOfAClientThatLeft(t *testing.T) { sim.Run(t, testLockOfAClientThatLeft) }
+
+func testLockOfAClientThatLeft(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	first := lock(t.Context(), t, m, "work", 0)
 	first.wait(t)
 	second := lock(t.Context(), t, m, "work", 0)
@@ -154,8 +160,10 @@ func TestLockOfAClientThatLeft(t *testing.T) {
 
 // TestLockLease checks that a waiting call fails if its lease ends, and that a compaction does not disturb
 // waiting calls.
-func TestLockLease(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestLockLease(t *testing.T) { sim.Run(t, testLockLease) }
+
+func testLockLease(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	first := lock(t.Context(), t, m, "work", 0)
 	first.wait(t)
 	second := lock(t.Context(), t, m, "work", grant(t, m, 2))
@@ -180,8 +188,10 @@ func TestLockLease(t *testing.T) {
 }
 
 // TestStopEndsWaiters checks that waiting calls get an error when the member stops.
-func TestStopEndsWaiters(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestStopEndsWaiters(t *testing.T) { sim.Run(t, testStopEndsWaiters) }
+
+func testStopEndsWaiters(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	first := lock(t.Context(), t, m, "work", 0)
 	first.wait(t)
 	second := lock(t.Context(), t, m, "work", 0)
@@ -193,8 +203,10 @@ func TestStopEndsWaiters(t *testing.T) {
 
 // TestLockRights checks that a lock needs the rights for the keys that it reads and writes. They are checked
 // when the call begins: if the user is deleted while the call waits, its key is still removed afterwards.
-func TestLockRights(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestLockRights(t *testing.T) { sim.Run(t, testLockRights) }
+
+func testLockRights(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	m.AddUser("ann", membertest.Permit(authpb.READWRITE, "work/", "work0"))
 	m.EnableAuth()
 	ann, root := m.As("ann"), m.As("root")
@@ -230,13 +242,14 @@ func election(m *membertest.Member) recipepb.ElectionClient {
 }
 
 // campaign starts a call that waits to be elected. The result is sent to the channel.
-func campaign(t *testing.T, m *membertest.Member, name, value string, lease int64) (chan *recipepb.LeaderKey, context.CancelFunc) {
+func campaign(t *testing.T, m *membertest.Member, name, value string, lease int64) (chan *recipepb.LeaderKey, func()) {
 	ctx, stop := context.WithCancel(t.Context())
 	t.Cleanup(stop)
 	elected := make(chan *recipepb.LeaderKey, 1)
 	// Owner: the test; ends with the call, at the latest with the test.
 	go func() {
-		resp, err := election(m).Campaign(ctx, &recipepb.CampaignRequest{Name: []byte(name), Value: []byte(value), Lease: lease})
+		request := &recipepb.CampaignRequest{Name: []byte(name), Value: []byte(value), Lease: lease}
+		resp, err := election(m).Campaign(ctx, request)
 		if err == nil {
 			elected <- resp.Leader
 		}
@@ -258,8 +271,10 @@ func nextLeaderValue(t testing.TB, in grpc.ServerStreamingClient[recipepb.Leader
 }
 
 // TestElection checks the calls of an election, made through three members.
-func TestElection(t *testing.T) {
-	members := membertest.StartAll(t, membertest.Founders(t, 3)...)
+func TestElection(t *testing.T) { sim.Run(t, testElection) }
+
+func testElection(t *testing.T, network *sim.Network) {
+	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	client := election(members[1])
 	_, err := client.Leader(t.Context(), &recipepb.LeaderRequest{Name: []byte("head")})
 	wantStatus(t, "Leader without candidates", err, codes.Unknown, "election: no leader")

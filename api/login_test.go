@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -14,13 +13,16 @@ import (
 
 	"limpet/api"
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 )
 
 // TestPasswordGuessesAreDelayed checks that a client that guesses passwords has to wait, even if it sends
 // false addresses in headers. All clients of a socket file count as one, since they have no address.
-func TestPasswordGuessesAreDelayed(t *testing.T) {
-	cfg := membertest.Config(t)
-	socket := filepath.Join(t.TempDir(), "limpet.sock")
+func TestPasswordGuessesAreDelayed(t *testing.T) { sim.Run(t, testPasswordGuessesAreDelayed) }
+
+func testPasswordGuessesAreDelayed(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
+	const socket = "/run/limpet.sock" // on the simulated host
 	cfg.ListenClientURLs = append(cfg.ListenClientURLs, "unix://"+socket)
 	m := membertest.Start(t, cfg)
 	m.EnableAuth()
@@ -59,12 +61,15 @@ func TestPasswordGuessesAreDelayed(t *testing.T) {
 
 // TestLoginWithoutTokens checks that a login fails with --auth-token="", since members would not accept the
 // token.
-func TestLoginWithoutTokens(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestLoginWithoutTokens(t *testing.T) { sim.Run(t, testLoginWithoutTokens) }
+
+func testLoginWithoutTokens(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.Login.Token = ""
 	m := membertest.Start(t, cfg)
 	m.EnableAuth()
-	resp, err := pb.NewAuthClient(m.Conn).Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "root", Password: "pw"})
+	login := &pb.AuthenticateRequest{Name: "root", Password: membertest.Password}
+	resp, err := pb.NewAuthClient(m.Conn).Authenticate(t.Context(), login)
 	if !strings.Contains(status.Convert(err).Message(), "authentication failed") {
 		t.Errorf("got %v, %v, want the error that authentication failed", resp, err)
 	}

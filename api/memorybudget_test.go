@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -21,13 +22,14 @@ import (
 	"google.golang.org/grpc/status"
 
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
 // startWithValues starts a member that may use 16 MiB for answers, and stores n values of 200 KiB.
-func startWithValues(t *testing.T, n int) *membertest.Member {
+func startWithValues(t *testing.T, network *sim.Network, n int) *membertest.Member {
 	t.Helper()
-	cfg := membertest.Config(t)
+	cfg := membertest.Config(t, network)
 	cfg.AnswerBytes = 16 << 20
 	m := membertest.Start(t, cfg)
 	value := strings.Repeat("v", 200<<10)
@@ -42,11 +44,18 @@ var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 // rangeAll returns a request for all keys.
 func rangeAll() *pb.RangeRequest { return &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}} }
 
+// deleteAll returns a request to delete all keys.
+func deleteAll(prevKV bool) *pb.DeleteRangeRequest {
+	return &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: prevKV}
+}
+
 // TestLargeListsWaitForEachOther checks that several large lists are all answered, although only one fits
 // into the memory for answers at a time.
-func TestLargeListsWaitForEachOther(t *testing.T) {
+func TestLargeListsWaitForEachOther(t *testing.T) { sim.Run(t, testLargeListsWaitForEachOther) }
+
+func testLargeListsWaitForEachOther(t *testing.T, network *sim.Network) {
 	const values = 50
-	m := startWithValues(t, values)
+	m := startWithValues(t, network, values)
 	var wg sync.WaitGroup
 	for i := range 6 {
 		r := rangeAll()
@@ -66,9 +75,11 @@ func TestLargeListsWaitForEachOther(t *testing.T) {
 
 // TestListBeyondTheMemoryForAnswers checks that requests whose answer does not fit into the memory for
 // answers fail with a hint, and change nothing. Plain lists, pages and RangeStream still work.
-func TestListBeyondTheMemoryForAnswers(t *testing.T) {
+func TestListBeyondTheMemoryForAnswers(t *testing.T) { sim.Run(t, testListBeyondTheMemoryForAnswers) }
+
+func testListBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
 	const values = 90
-	m := startWithValues(t, values)
+	m := startWithValues(t, network, values)
 	all := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: rangeAll()}}
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("new"), Value: []byte("v")}}}
 	descending := rangeAll()
@@ -79,8 +90,14 @@ func TestListBeyondTheMemoryForAnswers(t *testing.T) {
 		name string
 		ask  func() error
 	}{
-		{"a range in descending order", func() error { _, err := m.KV.Range(t.Context(), descending, anySize); return err }},
-		{"a range that is sorted by value", func() error { _, err := m.KV.Range(t.Context(), byValue, anySize); return err }},
+		{"a range in descending order", func() error {
+			_, err := m.KV.Range(t.Context(), descending, anySize)
+			return err
+		}},
+		{"a range that is sorted by value", func() error {
+			_, err := m.KV.Range(t.Context(), byValue, anySize)
+			return err
+		}},
 		{"a transaction that reads", func() error {
 			_, err := m.KV.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{all}}, anySize)
 			return err
@@ -90,7 +107,7 @@ func TestListBeyondTheMemoryForAnswers(t *testing.T) {
 			return err
 		}},
 		{"a deletion that returns what was there", func() error {
-			_, err := m.KV.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true}, anySize)
+			_, err := m.KV.DeleteRange(t.Context(), deleteAll(true), anySize)
 			return err
 		}},
 	} {
@@ -99,7 +116,8 @@ func TestListBeyondTheMemoryForAnswers(t *testing.T) {
 			t.Errorf("%s: got %v, want an error that names --limit and RangeStream", c.name, err)
 		}
 	}
-	if code, body := postJSON(t, m, "/v3/kv/range", `{"key":"AA==","range_end":"AA=="}`); code != http.StatusTooManyRequests || !strings.Contains(body, "--limit") {
+	code, body := postJSON(t, m, "/v3/kv/range", `{"key":"AA==","range_end":"AA=="}`)
+	if code != http.StatusTooManyRequests || !strings.Contains(body, "--limit") {
 		t.Errorf("a range as JSON: got %d %.200s, want 429 and an error that names --limit", code, body)
 	}
 
@@ -119,7 +137,7 @@ func TestListBeyondTheMemoryForAnswers(t *testing.T) {
 	if n := countStreamed(t, m, rangeAll()); n != values {
 		t.Errorf("RangeStream: got %d keys, want %d", n, values)
 	}
-	if resp, err := m.KV.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil || resp.Deleted != values {
+	if resp, err := m.KV.DeleteRange(t.Context(), deleteAll(false)); err != nil || resp.Deleted != values {
 		t.Errorf("a deletion of all keys: got %v, %v", resp, err)
 	}
 }
@@ -127,14 +145,16 @@ func TestListBeyondTheMemoryForAnswers(t *testing.T) {
 // TestWatchBeyondTheMemoryForAnswers checks that a watcher with PrevKv gets a large deletion in one message,
 // as with etcd, if it fits into the memory for answers. Otherwise its watch is canceled with a reason. A
 // watcher that accepts fragments gets all events in both cases.
-func TestWatchBeyondTheMemoryForAnswers(t *testing.T) {
+func TestWatchBeyondTheMemoryForAnswers(t *testing.T) { sim.Run(t, testWatchBeyondTheMemoryForAnswers) }
+
+func testWatchBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
 	for values, whole := range map[int]bool{40: true, 90: false} {
-		m := startWithValues(t, values)
+		m := startWithValues(t, network, values)
 		want := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true}
 		inOne := m.Watch(want, anySize)
 		want.Fragment = true
 		inParts := m.Watch(want, anySize)
-		if _, err := m.KV.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil {
+		if _, err := m.KV.DeleteRange(t.Context(), deleteAll(false)); err != nil {
 			t.Fatal(err)
 		}
 		n := 0
@@ -174,13 +194,16 @@ func withPrevious(resp *pb.WatchResponse) (n int) {
 
 // TestJSONListsShareTheMemory checks that several lists in JSON are all answered. JSON takes several times
 // the memory until the client has received it.
-func TestJSONListsShareTheMemory(t *testing.T) {
-	m := startWithValues(t, 8)
+func TestJSONListsShareTheMemory(t *testing.T) { sim.Run(t, testJSONListsShareTheMemory) }
+
+func testJSONListsShareTheMemory(t *testing.T, network *sim.Network) {
+	m := startWithValues(t, network, 8)
 	var wg sync.WaitGroup
 	for range 6 {
 		// Owner: this test; ends with the answer.
 		wg.Go(func() {
-			if code, body := postJSON(t, m, "/v3/kv/range", `{"key":"AA==","range_end":"AA=="}`); code != http.StatusOK || strings.Count(body, `"mod_revision"`) != 8 {
+			code, body := postJSON(t, m, "/v3/kv/range", `{"key":"AA==","range_end":"AA=="}`)
+			if code != http.StatusOK || strings.Count(body, `"mod_revision"`) != 8 {
 				t.Errorf("one of several lists: got status %d and %d bytes, want 8 keys", code, len(body))
 			}
 		})
@@ -219,8 +242,10 @@ func countStreamed(t *testing.T, m *membertest.Member, r *pb.RangeRequest) (n in
 
 // TestRangeStreamWithATarget checks that a RangeStream with a sort target and no sort order sorts the keys
 // within each message, and returns all keys.
-func TestRangeStreamWithATarget(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestRangeStreamWithATarget(t *testing.T) { sim.Run(t, testRangeStreamWithATarget) }
+
+func testRangeStreamWithATarget(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	const n = 25
 	for i := range n {
 		m.Put(fmt.Sprintf("k%02d", n-i), fmt.Sprintf("v%02d", i))
@@ -228,7 +253,8 @@ func TestRangeStreamWithATarget(t *testing.T) {
 	// The values sort like the revisions.
 	for _, target := range []pb.RangeRequest_SortTarget{pb.RangeRequest_CREATE, pb.RangeRequest_VALUE} {
 		for _, keysOnly := range []bool{false, true} {
-			sortsEachMessage(t, m, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), SortTarget: target, KeysOnly: keysOnly}, n)
+			r := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), SortTarget: target, KeysOnly: keysOnly}
+			sortsEachMessage(t, m, r, n)
 		}
 	}
 }
@@ -265,8 +291,10 @@ func sortsEachMessage(t *testing.T, m *membertest.Member, r *pb.RangeRequest, n 
 }
 
 // TestClassicServerSendsUncompressed checks that grpc-go sends the bytes that count as memory for answers.
-func TestClassicServerSendsUncompressed(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestClassicServerSendsUncompressed(t *testing.T) { sim.Run(t, testClassicServerSendsUncompressed) }
+
+func testClassicServerSendsUncompressed(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.GRPCServer = "classic"
 	m := membertest.Start(t, cfg)
 	m.Put("k", strings.Repeat("v", 1<<20))
@@ -279,8 +307,10 @@ func TestClassicServerSendsUncompressed(t *testing.T) {
 }
 
 // TestListThatJustFits checks that a list needs no more memory for being sent in parts.
-func TestListThatJustFits(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestListThatJustFits(t *testing.T) { sim.Run(t, testListThatJustFits) }
+
+func testListThatJustFits(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.AnswerBytes = 4 << 20
 	m := membertest.Start(t, cfg)
 	for i := range 5 {
@@ -293,23 +323,24 @@ func TestListThatJustFits(t *testing.T) {
 
 // TestRefusedListHoldsNoRows checks that a large list delays no compaction if it is refused after it was read,
 // because permissions have changed meanwhile.
-func TestRefusedListHoldsNoRows(t *testing.T) {
-	m := startWithValues(t, 66)
+func TestRefusedListHoldsNoRows(t *testing.T) { sim.Run(t, testRefusedListHoldsNoRows) }
+
+func testRefusedListHoldsNoRows(t *testing.T, network *sim.Network) {
+	m := startWithValues(t, network, 66)
 	rev := m.Put("last", "")
 	m.EnableAuth()
 	ctx, cancel := context.WithDeadline(m.As("root"), testtime.Deadline())
 	defer cancel()
-	var err error
-	// The list waits for memory after its permission was checked. If the role comes first, try again.
-	for role := 0; !errors.Is(err, rpctypes.ErrGRPCAuthOldRevision); role++ {
-		release := holdMemory(ctx, t, m)
-		listed := make(chan error, 1)
-		// Owner: this test; ends with the answer.
-		go func() { listed <- membertest.ErrorOf(m.KV.Range(ctx, rangeAll(), anySize)) }()
-		_, err = pb.NewAuthClient(m.Conn).RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: fmt.Sprint(role)})
-		membertest.Must(t, err)
-		release()
-		err = <-listed
+	release := holdMemory(ctx, t, m)
+	listed := make(chan error, 1)
+	// Owner: this test; ends with the answer.
+	go func() { listed <- membertest.ErrorOf(m.KV.Range(ctx, rangeAll(), anySize)) }()
+	time.Sleep(time.Second) // the list waits for memory, after its permission was checked
+	_, err := pb.NewAuthClient(m.Conn).RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "new"})
+	membertest.Must(t, err)
+	release()
+	if err := <-listed; !errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) {
+		t.Fatalf("the list: got %v, want the error that the permissions have changed", err)
 	}
 	if _, err := m.KV.Compact(ctx, &pb.CompactionRequest{Revision: rev, Physical: true}); err != nil {
 		t.Error(err)

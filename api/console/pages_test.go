@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -101,8 +102,10 @@ func (v *visitor) want(status int, texts ...string) *visitor {
 
 const entryNames = `class="entry[^>]*>([^<]*)<`
 
-func TestConsoleListsEveryKeyOnce(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestConsoleListsEveryKeyOnce(t *testing.T) { sim.Run(t, testConsoleListsEveryKeyOnce) }
+
+func testConsoleListsEveryKeyOnce(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	long := "/d/k096" + strings.Repeat("l", 100_000) // the first key of the second page
 	keys := []string{"/", "//", "/d", "/d/", "/d//x", "/d/a/b/c", "/d/\xff/\xff", "\xff\xff", "\x00", `a\x41`, "sp ", "<b>&?#+%", long, long + "2"}
 	for i := range 130 {
@@ -129,8 +132,10 @@ func TestConsoleListsEveryKeyOnce(t *testing.T) {
 	}
 }
 
-func TestConsoleChangesKeys(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestConsoleChangesKeys(t *testing.T) { sim.Run(t, testConsoleChangesKeys) }
+
+func testConsoleChangesKeys(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	v := visit(t, m)
 	v.open("/ui/keys").click("New key").submit("/ui/edit", "key", "k", "value", "one\r\ntwo").want(200, "Create this key?", "+ two")
 	v.submit("/ui/edit", "step", "apply").want(200, "Saved as revision 2")
@@ -160,8 +165,10 @@ func TestConsoleChangesKeys(t *testing.T) {
 	v.open("/ui/history?key=k&rev=7").want(200, "has removed the version before")
 }
 
-func TestConsoleLosesNoEdit(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestConsoleLosesNoEdit(t *testing.T) { sim.Run(t, testConsoleLosesNoEdit) }
+
+func testConsoleLosesNoEdit(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	long := strings.Repeat("a", 9000)
 	m.Put("k", long+"OLD")
 	v := visit(t, m).open("/ui/edit?key=k")
@@ -177,8 +184,10 @@ func TestConsoleLosesNoEdit(t *testing.T) {
 	v.open(form).submit("/ui/edit").want(409, "without a lease")
 }
 
-func TestConsoleKeepsALease(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestConsoleKeepsALease(t *testing.T) { sim.Run(t, testConsoleKeepsALease) }
+
+func testConsoleKeepsALease(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	_, err := pb.NewLeaseClient(m.Conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 7, TTL: 3600})
 	membertest.Must(t, err)
 	_, err = m.KV.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Lease: 7})
@@ -186,8 +195,10 @@ func TestConsoleKeepsALease(t *testing.T) {
 	visit(t, m).open("/ui/edit?key=k").submit("/ui/edit", "value", "new", "step", "apply").want(200, "Saved", "left of 1h")
 }
 
-func TestConsoleProtectsKubernetes(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestConsoleProtectsKubernetes(t *testing.T) { sim.Run(t, testConsoleProtectsKubernetes) }
+
+func testConsoleProtectsKubernetes(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	const secret = `{"apiVersion":"v1","kind":"Secret","metadata":{"uid":"1","annotations":{"applied":"TOPSECRET"}},"data":{"pin":"TOPSECRET%d"}}`
 	v := visit(t, m)
 	for key, value := range map[string]string{"/other/prefix": secret, "/registry/secrets/a/b": "k8s\x00TOPSECRET%d"} {
@@ -204,8 +215,10 @@ func TestConsoleProtectsKubernetes(t *testing.T) {
 	}
 }
 
-func TestConsoleRefusesOtherSites(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestConsoleRefusesOtherSites(t *testing.T) { sim.Run(t, testConsoleRefusesOtherSites) }
+
+func testConsoleRefusesOtherSites(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.UIHosts = []string{"Board.example"}
 	m := membertest.Start(t, cfg)
 	m.Put("k", "private")
@@ -228,8 +241,10 @@ func TestConsoleRefusesOtherSites(t *testing.T) {
 	}
 }
 
-func TestConsoleFlags(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestConsoleFlags(t *testing.T) { sim.Run(t, testConsoleFlags) }
+
+func testConsoleFlags(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.ListenClientURLs = []string{strings.Replace(cfg.ListenClientURLs[0], "127.0.0.1", "0.0.0.0", 1)}
 	m := membertest.Start(t, cfg)
 	m.Put("k", "v")
@@ -243,8 +258,10 @@ func TestConsoleFlags(t *testing.T) {
 	visit(t, membertest.Start(t, cfg)).open("/ui/").want(404).open("/ui/static/console.js").want(404)
 }
 
-func TestConsoleUsers(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestConsoleUsers(t *testing.T) { sim.Run(t, testConsoleUsers) }
+
+func testConsoleUsers(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	for _, key := range []string{"/app/own/a", "/app/own/b", "/app/shared", "/app/forbidden", "/forbidden/x", "/forbidden/gone"} {
 		m.Put(key, "value")
 	}
@@ -282,8 +299,10 @@ func TestConsoleUsers(t *testing.T) {
 	v.open("/ui/").want(200, "Log in")
 }
 
-func TestConsoleWatch(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestConsoleWatch(t *testing.T) { sim.Run(t, testConsoleWatch) }
+
+func testConsoleWatch(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	m.Put("/w/before", "")
 	v := visit(t, m).open("/ui/watch?prefix=/w/").want(200, "before")
 	next := func() *visitor { return v.open(v.find(`data-next="([^"]*)"`)[0]) }
@@ -300,8 +319,10 @@ func TestConsoleWatch(t *testing.T) {
 	next().want(200, ">59<", "10 more changes", "!>after<")
 }
 
-func TestConsoleShowsBackupAndAlarms(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestConsoleShowsBackupAndAlarms(t *testing.T) { sim.Run(t, testConsoleShowsBackupAndAlarms) }
+
+func testConsoleShowsBackupAndAlarms(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.Backup.Place = t.TempDir()
 	m := membertest.Start(t, cfg)
 	v := visit(t, m)

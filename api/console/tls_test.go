@@ -29,7 +29,7 @@ const clusterToken = "000102030405060708090a0b0c0d0e0f"
 // The sockets are real, since openssl connects to them.
 func startAutoTLS(t *testing.T, clientAuth bool) (m *membertest.Member, address string) {
 	t.Helper()
-	cfg := membertest.Config(t)
+	cfg := membertest.SocketConfig(t)
 	cfg.ListenPeerURLs = []string{"https://" + servertest.FreeAddr(t)}
 	cfg.AdvertisePeerURLs, cfg.GossipAddress = cfg.ListenPeerURLs, "127.0.0.1:0"
 	address = servertest.FreeAddr(t)

@@ -14,6 +14,7 @@ import (
 
 	"limpet/api/recipepb"
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -55,8 +56,10 @@ func nextMessage(conn *websocket.Conn) string {
 
 // TestWebsocketWatch checks a watch over a websocket. Each message of the client is one request, and each
 // response is one message.
-func TestWebsocketWatch(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestWebsocketWatch(t *testing.T) { sim.Run(t, testWebsocketWatch) }
+
+func testWebsocketWatch(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	for _, path := range []string{"/v3/watch", "/v3beta/watch?method=GET"} {
 		conn, _ := webSocket(t, m, path)
 		for range 2 {
@@ -82,8 +85,10 @@ func TestWebsocketWatch(t *testing.T) {
 
 // TestWebsocketCalls checks that calls other than watches use the first message of a websocket as their
 // request, and send their response as a message.
-func TestWebsocketCalls(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestWebsocketCalls(t *testing.T) { sim.Run(t, testWebsocketCalls) }
+
+func testWebsocketCalls(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	for _, c := range []struct{ path, request, want string }{
 		{"/v3/kv/put", `{"key":"Zm9v","value":"YmFy","prev_kv":true}`, `"revision":"2"`},
 		{"/v3/kv/range", `{"key":"Zm9v"}`, `"value":"YmFy"`},
@@ -115,8 +120,10 @@ func TestWebsocketCalls(t *testing.T) {
 
 // TestWebsocketInvalidMessages checks that a message that is too large closes the websocket, and that invalid
 // messages do not disturb a watch.
-func TestWebsocketInvalidMessages(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestWebsocketInvalidMessages(t *testing.T) { sim.Run(t, testWebsocketInvalidMessages) }
+
+func testWebsocketInvalidMessages(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.MaxRequestBytes = 1 << 10
 	m := membertest.Start(t, cfg)
 	conn, _ := webSocket(t, m, "/v3/watch")
@@ -143,8 +150,10 @@ func TestWebsocketInvalidMessages(t *testing.T) {
 
 // TestWebsocketToken checks that a websocket can send its token as a subprotocol or in a cookie. A cookie
 // only counts if the page comes from the same host.
-func TestWebsocketToken(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestWebsocketToken(t *testing.T) { sim.Run(t, testWebsocketToken) }
+
+func testWebsocketToken(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.CORS = []string{"*"}
 	m := membertest.Start(t, cfg)
 	m.EnableAuth()
@@ -175,8 +184,10 @@ func TestWebsocketToken(t *testing.T) {
 
 // TestListedOriginsAndHosts checks that --cors limits the origins that may open websockets, and
 // --host-whitelist the host names that requests may use.
-func TestListedOriginsAndHosts(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestListedOriginsAndHosts(t *testing.T) { sim.Run(t, testListedOriginsAndHosts) }
+
+func testListedOriginsAndHosts(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.CORS, cfg.HostWhitelist = []string{"http://a:1"}, []string{"127.0.0.1"}
 	m := membertest.Start(t, cfg)
 	for origin, want := range map[string]int{
@@ -199,8 +210,10 @@ func TestListedOriginsAndHosts(t *testing.T) {
 
 // TestStopEndsWebsockets checks that a member that stops closes all websockets, including those that have
 // sent nothing.
-func TestStopEndsWebsockets(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestStopEndsWebsockets(t *testing.T) { sim.Run(t, testStopEndsWebsockets) }
+
+func testStopEndsWebsockets(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	silent, _ := webSocket(t, m, "/v3/kv/put")
 	watching, _ := webSocket(t, m, "/v3/watch")
 	if err := watching.WriteMessage(websocket.TextMessage, []byte(`{"create_request":{"key":"Zm9v"}}`)); err != nil {
@@ -237,10 +250,13 @@ func chunk(text string) string { return fmt.Sprintf("%x\r\n%s\r\n", len(text), t
 
 // TestGatewayLongRequest checks that a client can send more requests on a watch that is open, and that the
 // watch ends if the client disconnects before the end of its request.
-func TestGatewayLongRequest(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestGatewayLongRequest(t *testing.T) { sim.Run(t, testGatewayLongRequest) }
+
+func testGatewayLongRequest(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	const create = `{"create_request":{"key":"Zm9v"}}`
-	conn, in := sendRaw(t, m, "POST /v3/watch HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"+chunk(create+create))
+	const head = "POST /v3/watch HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
+	conn, in := sendRaw(t, m, head+chunk(create+create))
 	resp, err := http.ReadResponse(in, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -267,8 +283,10 @@ func TestGatewayLongRequest(t *testing.T) {
 
 // TestGatewayUnreadRequest checks that a request body that the member does not read is not taken for the next
 // request.
-func TestGatewayUnreadRequest(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestGatewayUnreadRequest(t *testing.T) { sim.Run(t, testGatewayUnreadRequest) }
+
+func testGatewayUnreadRequest(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	const next = "GET /version HTTP/1.1\r\nHost: x\r\n\r\n"
 	for body, closes := range map[string]bool{
 		"Content-Length: 5\r\n\r\nhello":                                  false,
@@ -291,8 +309,10 @@ func TestGatewayUnreadRequest(t *testing.T) {
 }
 
 // TestGatewayBrokenRequest checks that incomplete and oversized requests change nothing.
-func TestGatewayBrokenRequest(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestGatewayBrokenRequest(t *testing.T) { sim.Run(t, testGatewayBrokenRequest) }
+
+func testGatewayBrokenRequest(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.MaxRequestBytes = 1 << 10
 	m := membertest.Start(t, cfg)
 	const put = `{"key":"Zm9v","value":"YmFy"}`

@@ -16,6 +16,7 @@ import (
 
 	"limpet/api/keyhistory"
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 )
 
 // history returns the changes that the history page has for query. It checks that the answer is complete.
@@ -56,8 +57,10 @@ func findRevision(t *testing.T, m *membertest.Member, query url.Values) keyhisto
 
 // TestHistoryIsTheSameEverywhere checks that all members return the same history with the same times, before
 // and after a compaction.
-func TestHistoryIsTheSameEverywhere(t *testing.T) {
-	members := membertest.StartAll(t, membertest.Founders(t, 3)...)
+func TestHistoryIsTheSameEverywhere(t *testing.T) { sim.Run(t, testHistoryIsTheSameEverywhere) }
+
+func testHistoryIsTheSameEverywhere(t *testing.T, network *sim.Network) {
+	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	m := members[0]
 	m.Put("a", "1")
 	members[1].Put("a", "22")
@@ -90,10 +93,12 @@ func TestHistoryIsTheSameEverywhere(t *testing.T) {
 			t.Errorf("change %d: got time %d, want one in the minute before %d", i, got.Time, now)
 		}
 	}
-	if f := findRevision(t, m, url.Values{"at": {fmt.Sprint(now)}}); f.Found == nil || f.Found.Revision != last || f.Newest.Revision != last {
+	f := findRevision(t, m, url.Values{"at": {fmt.Sprint(now)}})
+	if f.Found == nil || f.Found.Revision != last || f.Newest.Revision != last {
 		t.Errorf("revision at the current time: got %+v, want %d", f, last)
 	}
-	if f := findRevision(t, m, url.Values{"at": {"1"}}); f.Found != nil || f.Oldest != (keyhistory.Moment{Revision: a[0].Revision, Time: a[0].Time}) {
+	f = findRevision(t, m, url.Values{"at": {"1"}})
+	if f.Found != nil || f.Oldest != (keyhistory.Moment{Revision: a[0].Revision, Time: a[0].Time}) {
 		t.Errorf("revision in 1970: got %+v, want none, and the start of the history", f)
 	}
 	if _, err := m.KV.Compact(t.Context(), &pb.CompactionRequest{Revision: a[1].Revision, Physical: true}); err != nil {
@@ -106,19 +111,24 @@ func TestHistoryIsTheSameEverywhere(t *testing.T) {
 	}
 	same("a, compacted", url.Values{"key": {"a"}}, 3)
 	same("all", url.Values{"key": {"\x00"}, "range_end": {"\x00"}, "limit": {"2"}}, 2)
-	if f := findRevision(t, m, url.Values{"revision": {fmt.Sprint(a[0].Revision)}}); f.Found != nil || f.Oldest.Revision != a[1].Revision || f.Oldest.Time != a[1].Time {
+	f = findRevision(t, m, url.Values{"revision": {fmt.Sprint(a[0].Revision)}})
+	if f.Found != nil || f.Oldest.Revision != a[1].Revision || f.Oldest.Time != a[1].Time {
 		t.Errorf("a compacted revision: got %+v, want none, and the start of the history", f)
 	}
 }
 
 // TestHostileHistory checks that invalid requests for history get an error, and that keys and values with any
 // bytes are returned unchanged.
-func TestHostileHistory(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestHostileHistory(t *testing.T) { sim.Run(t, testHostileHistory) }
+
+func testHostileHistory(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	binary := string([]byte{0, 255, '/', '&', '='})
 	m.Put(binary, strings.Repeat("x", 1<<20))
 	m.Put(binary, "")
-	if got, _ := history(t, m, url.Values{"key": {binary}, "values": {"true"}}); len(got) != 2 || string(got[0].Key) != binary || len(got[0].Value) != 1<<20 || got[1].Before != 1<<20 {
+	got, _ := history(t, m, url.Values{"key": {binary}, "values": {"true"}})
+	if len(got) != 2 || string(got[0].Key) != binary || len(got[0].Value) != 1<<20 ||
+		got[1].Before != 1<<20 {
 		t.Errorf("a binary key with a large value: got %d changes, want 2 with the right sizes", len(got))
 	}
 	if got, more := history(t, m, url.Values{"key": {"nothing"}}); len(got) != 0 || more {
@@ -128,7 +138,9 @@ func TestHostileHistory(t *testing.T) {
 		"", "key=", "key=a&limit=0", "key=a&limit=-1", "key=a&limit=10001", "key=a&limit=99999999999999999999", "key=a&limit=x",
 		"key=a&from=-1", "key=a&from=9223372036854775807", "key=a&after=-1", "key=a&oldest=perhaps", "key=a&key=b", "key=a&rage_end=b", "key=%zz", "key=a;b",
 	} {
-		if status, body := m.Get(keyhistory.HistoryPath + "?" + raw); status != http.StatusBadRequest || !strings.HasPrefix(body, "limpet: ") && !strings.Contains(body, "key") {
+		status, body := m.Get(keyhistory.HistoryPath + "?" + raw)
+		if status != http.StatusBadRequest ||
+			!strings.HasPrefix(body, "limpet: ") && !strings.Contains(body, "key") {
 			t.Errorf("history?%s: got %d, %s; want 400 and a reason", raw, status, body)
 		}
 	}
@@ -138,7 +150,8 @@ func TestHostileHistory(t *testing.T) {
 		}
 	}
 	for _, raw := range []string{"at=9223372036854775807", "revision=0", "revision=1", "revision=99", "local=true", ""} {
-		if status, body := m.Get(keyhistory.RevisionPath + "?" + raw); status != http.StatusOK || !strings.Contains(body, `"newest":{"revision":3`) {
+		status, body := m.Get(keyhistory.RevisionPath + "?" + raw)
+		if status != http.StatusOK || !strings.Contains(body, `"newest":{"revision":3`) {
 			t.Errorf("revision?%s: got %d, %s; want 200 and newest revision 3", raw, status, body)
 		}
 	}
@@ -154,8 +167,10 @@ func TestHostileHistory(t *testing.T) {
 
 // TestHistoryRights checks that a user needs the right to read keys to see their history, even on the same
 // machine.
-func TestHistoryRights(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestHistoryRights(t *testing.T) { sim.Run(t, testHistoryRights) }
+
+func testHistoryRights(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	m.Put("open/1", "o")
 	m.Put("secret/1", "s")
 	m.AddUser("ann", membertest.Permit(authpb.READ, "open/", "open0"))

@@ -3,51 +3,38 @@ package ops_test
 import (
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/api/ops"
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 	"limpet/testtime"
 	"limpet/wear"
 )
 
-// anotherAddress returns an address of this machine that is not loopback. A client that connects to it seems
-// to come from another machine.
-func anotherAddress(t *testing.T) string {
-	t.Helper()
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, a := range addrs {
-		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() && n.IP.To4() != nil {
-			return n.IP.String()
-		}
-	}
-	t.Skip("this machine has no address but loopback")
-	return ""
-}
-
 // TestDebugIsForThisMachine checks that the pages below /debug are only served to this machine, even if the
 // client port is open to others.
-func TestDebugIsForThisMachine(t *testing.T) {
-	address := anotherAddress(t)
-	cfg := membertest.Config(t)
+func TestDebugIsForThisMachine(t *testing.T) { sim.Run(t, testDebugIsForThisMachine) }
+
+func testDebugIsForThisMachine(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.ListenClientURLs = []string{strings.Replace(cfg.ListenClientURLs[0], "127.0.0.1", "0.0.0.0", 1)}
 	cfg.Pprof = true
 	m := membertest.Start(t, cfg)
+	other := &http.Client{Transport: &http.Transport{DialContext: network.Host("10.0.0.2").DialContext}}
+	defer other.CloseIdleConnections()
 	for path, want := range map[string]int{
 		"/debug/vars": 403, "/debug/pprof/": 403, "/debug/pprof/heap": 403, "/debug/pprof/cmdline": 403, "/debug/anything": 403,
 		"/version": 200, "/health": 200, "/livez": 200, "/readyz": 200, "/metrics": 200,
 	} {
-		resp, err := m.HTTP.Get(strings.Replace(m.URL(path), "127.0.0.1", address, 1))
+		resp, err := other.Get(strings.Replace(m.URL(path), "127.0.0.1", m.Host.IP(), 1))
 		membertest.Must(t, err)
 		_ = resp.Body.Close()
 		if resp.StatusCode != want {
@@ -60,8 +47,10 @@ func TestDebugIsForThisMachine(t *testing.T) {
 }
 
 // TestAlarmMetrics checks the metrics of raised alarms and of the member's clock.
-func TestAlarmMetrics(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestAlarmMetrics(t *testing.T) { sim.Run(t, testAlarmMetrics) }
+
+func testAlarmMetrics(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	m.AwaitMetric(`limpet_alarms{alarm="NOSPACE"}`, 0)
 	m.RaiseNoSpace()
 	m.AwaitMetric(`limpet_alarms{alarm="NOSPACE"}`, 1)
@@ -73,9 +62,10 @@ func TestAlarmMetrics(t *testing.T) {
 
 // TestPeerMetrics checks that each member has metrics about each other member, labeled with its ID in hex,
 // and drops those of a removed member.
-func TestPeerMetrics(t *testing.T) {
-	testtime.Long(t)
-	members := membertest.StartAll(t, membertest.Founders(t, 3)...)
+func TestPeerMetrics(t *testing.T) { sim.Run(t, testPeerMetrics) }
+
+func testPeerMetrics(t *testing.T, network *sim.Network) {
+	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	series := func(m *membertest.Member) string {
 		_, body := m.Get("/metrics")
 		return "\n" + body
@@ -109,11 +99,10 @@ func TestPeerMetrics(t *testing.T) {
 		}
 	}
 
-	removed := members[2].ID()
-	testtime.Until(t, "the member to be removed", func() bool {
-		_, err := pb.NewClusterClient(members[0].Conn).MemberRemove(t.Context(), &pb.MemberRemoveRequest{ID: removed})
-		return err == nil || strings.Contains(err.Error(), "member not found")
-	})
+	time.Sleep(10 * time.Second) // a member can be removed when the others have been connected for five seconds
+	remove := &pb.MemberRemoveRequest{ID: members[2].ID()}
+	_, err := pb.NewClusterClient(members[0].Conn).MemberRemove(t.Context(), remove)
+	membertest.Must(t, err)
 	testtime.Until(t, "the metrics of the removed member to disappear", func() bool {
 		text := series(members[0])
 		return !strings.Contains(text, fmt.Sprintf("To=%q", ids[2])) && !strings.Contains(text, fmt.Sprintf("From=%q", ids[2])) &&
@@ -122,8 +111,10 @@ func TestPeerMetrics(t *testing.T) {
 }
 
 // TestWearRights checks that a user sees only the prefixes that it may read entirely, and the metrics only fixed ones.
-func TestWearRights(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestWearRights(t *testing.T) { sim.Run(t, testWearRights) }
+
+func testWearRights(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	all := []string{"/registry/leases/hidden/", "hidden/", "open/"}
 	for _, prefix := range all {
 		m.Put(prefix+"1", "v")

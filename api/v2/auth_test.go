@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -16,7 +15,7 @@ import (
 	"limpet/certs"
 	"limpet/certs/certtest"
 	"limpet/internal/membertest"
-	"limpet/server/servertest"
+	"limpet/internal/sim"
 )
 
 const (
@@ -27,8 +26,10 @@ const (
 )
 
 // TestV2Auth checks the answers of the v2 API for users and roles, and that v3 has the same roles.
-func TestV2Auth(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2Auth(t *testing.T) { sim.Run(t, testV2Auth) }
+
+func testV2Auth(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	f := newV2API(t, m)
 	f.checkAll([]step{
 		{"GET", "/v2/auth/enable", "", "", 200, `{"enabled":false}`},
@@ -97,8 +98,10 @@ func TestV2Auth(t *testing.T) {
 
 // TestV2AuthIsForRoot checks that with authentication on, only root can see and change users, roles and
 // members. All others get the same error, whether the user exists or not. Some pages are open to everybody.
-func TestV2AuthIsForRoot(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2AuthIsForRoot(t *testing.T) { sim.Run(t, testV2AuthIsForRoot) }
+
+func testV2AuthIsForRoot(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	f, own := newV2API(t, m), fmt.Sprintf("/v2/members/%x", m.ID())
 	f.checkAll([]step{
 		{"PUT", "/v2/auth/users/root", "", `{"user":"root","password":"pw"}`, 201, `{"user":"root","roles":["root"]}`},
@@ -120,11 +123,8 @@ func TestV2AuthIsForRoot(t *testing.T) {
 			f.checkAll([]step{tc})
 		}
 	}
-	token, err := pb.NewAuthClient(m.Conn).Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "root", Password: "pw"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, header := range []string{"Basic !", "Basic", token.Token, "Bearer " + token.Token} {
+	token := m.Token("root")
+	for _, header := range []string{"Basic !", "Basic", token, "Bearer " + token} {
 		w := f.ask("GET", "/v2/auth/users", "", "", func(r *http.Request) { r.Header.Set("Authorization", header) })
 		if w.Code != 401 {
 			t.Errorf("Authorization %.10s…: got %d %s, want 401", header, w.Code, w.Body)
@@ -145,17 +145,20 @@ func TestV2AuthIsForRoot(t *testing.T) {
 
 // TestV2GuessesDoNotBlockOthers checks that password guesses from one address are limited, and that root can
 // still log in from another address.
-func TestV2GuessesDoNotBlockOthers(t *testing.T) {
-	t.Skip("it needs a second machine: all of loopback counts as one client")
-	f := newV2API(t, membertest.Start(t, membertest.Config(t)))
+func TestV2GuessesDoNotBlockOthers(t *testing.T) { sim.Run(t, testV2GuessesDoNotBlockOthers) }
+
+func testV2GuessesDoNotBlockOthers(t *testing.T, network *sim.Network) {
+	f := newV2API(t, membertest.StartAll(t, membertest.Founders(t, network, 1)...)[0])
 	f.checkAll([]step{
 		{"PUT", "/v2/auth/users/root", "", `{"user":"root","password":"pw"}`, 201, `{"user":"root","roles":["root"]}`},
 		{"PUT", "/v2/auth/enable", "", "", 200, ""},
 		{"GET", "/v2/auth/roles/root", "root:pw", "", 200, rootR},
 	})
-	guesser := *f
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 66)}}
-	guesser.client = &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}}
+	from := func(address string) *v2API {
+		transport := &http.Transport{DialContext: network.Host(address).DialContext, DisableKeepAlives: true}
+		return &v2API{t: t, client: &http.Client{Transport: transport}, base: f.base}
+	}
+	guesser, root := from("192.0.2.66"), from("192.0.2.1")
 	var wg sync.WaitGroup
 	var refused atomic.Int64
 	for range 200 {
@@ -171,7 +174,7 @@ func TestV2GuessesDoNotBlockOthers(t *testing.T) {
 		})
 	}
 	for range 20 {
-		if w := f.ask("GET", "/v2/auth/users", "root:pw", ""); w.Code != 200 {
+		if w := root.ask("GET", "/v2/auth/users", "root:pw", ""); w.Code != 200 {
 			t.Errorf("root from another address during the guesses: got %d %s, want 200", w.Code, w.Body)
 		}
 	}
@@ -183,9 +186,11 @@ func TestV2GuessesDoNotBlockOthers(t *testing.T) {
 
 // TestV2CertificateUsers checks that the user is taken from the client's certificate, unless the request has
 // a password.
-func TestV2CertificateUsers(t *testing.T) {
-	cfg := membertest.Config(t)
-	ca, secure := certtest.NewCA(t, "ca"), "https://"+servertest.FreeAddr(t)
+func TestV2CertificateUsers(t *testing.T) { sim.Run(t, testV2CertificateUsers) }
+
+func testV2CertificateUsers(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
+	ca, secure := certtest.NewCA(t, "ca"), "https://127.0.0.1:2379"
 	own := ca.Issue(certtest.Leaf{Names: []string{"127.0.0.1"}})
 	cfg.ClientTLS.Files = certs.Files{Cert: own.CertFile, Key: own.KeyFile, TrustedCA: ca.File}
 	cfg.ClientTLS.ClientAuth = true

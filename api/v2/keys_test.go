@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -141,8 +142,10 @@ func wantLine(t testing.TB, lines <-chan string, want string) {
 }
 
 // TestV2Keys compares the answers of a new cluster with those of etcd 3.4.
-func TestV2Keys(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2Keys(t *testing.T) { sim.Run(t, testV2Keys) }
+
+func testV2Keys(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	v := newClient(t, m)
 	for _, row := range [][2]string{
 		{"GET keys", `200 {"action":"get","node":{"dir":true}}`},
@@ -182,14 +185,17 @@ func TestV2Keys(t *testing.T) {
 	} {
 		v.want(row[0], row[1])
 	}
-	if resp, err := m.KV.Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil || resp.Count != 0 {
+	resp, err := m.KV.Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+	if err != nil || resp.Count != 0 {
 		t.Errorf("keys in the v3 API: got %v, %v; want none of the keys of v2", resp, err)
 	}
 }
 
 // TestV2Headers checks the headers with the cluster's ID, its index, and the term and index of raft.
-func TestV2Headers(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2Headers(t *testing.T) { sim.Run(t, testV2Headers) }
+
+func testV2Headers(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	v := newClient(t, m)
 	cluster := fmt.Sprintf("%x", m.Status().Header.ClusterId)
 	for _, row := range []struct{ ask, index, raft string }{
@@ -215,8 +221,10 @@ func TestV2Headers(t *testing.T) {
 
 // TestV2Watch checks the events of watches, with and without stream=true, and those of earlier changes with
 // waitIndex.
-func TestV2Watch(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2Watch(t *testing.T) { sim.Run(t, testV2Watch) }
+
+func testV2Watch(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	v := newClient(t, m)
 	one, all := v.events("keys/a/b?wait=true"), v.events("keys/?wait=true&recursive=true&stream=true")
 	v.do("PUT keys/a/b value=1")
@@ -238,8 +246,10 @@ func TestV2Watch(t *testing.T) {
 }
 
 // TestV2WatcherHangsUp checks that a watcher is removed when its client disconnects.
-func TestV2WatcherHangsUp(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2WatcherHangsUp(t *testing.T) { sim.Run(t, testV2WatcherHangsUp) }
+
+func testV2WatcherHangsUp(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	resp, err := newClient(t, m).begin(ctx, "GET keys/a?wait=true")
@@ -255,8 +265,10 @@ func TestV2WatcherHangsUp(t *testing.T) {
 }
 
 // TestV2BadBodies checks that requests that are too large, incomplete or not a valid form change nothing.
-func TestV2BadBodies(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestV2BadBodies(t *testing.T) { sim.Run(t, testV2BadBodies) }
+
+func testV2BadBodies(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.MaxRequestBytes = 256 << 10
 	m := membertest.Start(t, cfg)
 	v := newClient(t, m)
@@ -278,8 +290,10 @@ func TestV2BadBodies(t *testing.T) {
 
 // TestV2HalfClosedConnection checks that a client that closes its side of the connection after a request
 // still gets the answer.
-func TestV2HalfClosedConnection(t *testing.T) {
-	v := newClient(t, membertest.Start(t, membertest.Config(t)))
+func TestV2HalfClosedConnection(t *testing.T) { sim.Run(t, testV2HalfClosedConnection) }
+
+func testV2HalfClosedConnection(t *testing.T, network *sim.Network) {
+	v := newClient(t, membertest.Start(t, membertest.Config(t, network)))
 	for _, ask := range []string{"PUT /v2/keys/a?value=1", "GET /v2/keys/a?quorum=true"} {
 		if got := v.sendRaw(ask + " HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 20") {
 			t.Errorf("%s: got %q, want status 200 or 201", ask, got)
@@ -288,8 +302,10 @@ func TestV2HalfClosedConnection(t *testing.T) {
 }
 
 // TestV2Off checks that the v2 API does not exist if it is switched off.
-func TestV2Off(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestV2Off(t *testing.T) { sim.Run(t, testV2Off) }
+
+func testV2Off(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.V2 = false
 	v := newClient(t, membertest.Start(t, cfg))
 	for _, text := range []string{"GET keys/a", "PUT keys/a value=1", "GET "} {
@@ -299,8 +315,10 @@ func TestV2Off(t *testing.T) {
 
 // TestV2KeysOfUsers checks that users can only access the keys of their roles. A request without a user has
 // the rights of the role guest, which does not exist here.
-func TestV2KeysOfUsers(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2KeysOfUsers(t *testing.T) { sim.Run(t, testV2KeysOfUsers) }
+
+func testV2KeysOfUsers(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	v := newClient(t, m)
 	as := v.as
 	v.do("PUT keys/app/x value=1")
@@ -372,8 +390,10 @@ func TestV2KeysOfUsers(t *testing.T) {
 
 // TestV2WatchEndsWithoutPermission checks that a watch ends when its user loses the right to read the keys,
 // or gets another password.
-func TestV2WatchEndsWithoutPermission(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2WatchEndsWithoutPermission(t *testing.T) { sim.Run(t, testV2WatchEndsWithoutPermission) }
+
+func testV2WatchEndsWithoutPermission(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	v := newClient(t, m)
 	as := v.as
 	put := func(path, body string) {
@@ -409,8 +429,10 @@ func TestV2WatchEndsWithoutPermission(t *testing.T) {
 }
 
 // TestV2WithoutSpace checks that during the alarm NOSPACE keys can be deleted, but not added.
-func TestV2WithoutSpace(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2WithoutSpace(t *testing.T) { sim.Run(t, testV2WithoutSpace) }
+
+func testV2WithoutSpace(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	v := newClient(t, m)
 	v.do("PUT keys/a value=1")
 	m.RaiseNoSpace()
@@ -419,8 +441,10 @@ func TestV2WithoutSpace(t *testing.T) {
 }
 
 // TestV2Quota checks that keys of v2 count for the quota, and that reaching it raises the alarm.
-func TestV2Quota(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestV2Quota(t *testing.T) { sim.Run(t, testV2Quota) }
+
+func testV2Quota(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.QuotaBytes = 1 << 20
 	v := newClient(t, membertest.Start(t, cfg))
 	value := strings.Repeat("x", 100<<10)
@@ -430,16 +454,19 @@ func TestV2Quota(t *testing.T) {
 
 // TestV2OnThreeMembers checks that a member can read its own writes at once, that watches at all members get
 // them, and that they are kept after a restart.
-func TestV2OnThreeMembers(t *testing.T) {
-	testtime.Long(t)
-	members := membertest.StartAll(t, membertest.Founders(t, 3)...)
+func TestV2OnThreeMembers(t *testing.T) { sim.Run(t, testV2OnThreeMembers) }
+
+func testV2OnThreeMembers(t *testing.T, network *sim.Network) {
+	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	var watches []<-chan string
 	for _, m := range members {
 		watches = append(watches, newClient(t, m).events("keys/app?wait=true&recursive=true&stream=true"))
 	}
 	for i, m := range members {
 		v, key := newClient(t, m), fmt.Sprint("keys/app/", i)
-		testtime.Until(t, "a successful write at each member", func() bool { return v.do("PUT "+key+"?prevExist=false value=1").status != 500 })
+		if got := v.do("PUT " + key + "?prevExist=false value=1"); got.status != 201 {
+			t.Fatalf("a write at member %d: got %s, want 201", i+1, got)
+		}
 		if got := v.do("GET " + key); got.status != 200 {
 			t.Errorf("member %d cannot read its own write: got %s", i+1, got)
 		}
@@ -460,7 +487,11 @@ func TestV2OnThreeMembers(t *testing.T) {
 // TestV2ListBeyondTheMemoryForAnswers checks that a recursive list of v2 that does not fit into the memory
 // for answers fails with a hint, and that one directory of it can still be listed.
 func TestV2ListBeyondTheMemoryForAnswers(t *testing.T) {
-	cfg := membertest.Config(t)
+	sim.Run(t, testV2ListBeyondTheMemoryForAnswers)
+}
+
+func testV2ListBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	cfg.AnswerBytes = 16 << 20
 	v := newClient(t, membertest.Start(t, cfg))
 	for i := range 30 {

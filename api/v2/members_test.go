@@ -1,6 +1,7 @@
 package v2_test
 
 import (
+	"bufio"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"limpet/internal/membertest"
+	"limpet/internal/sim"
 )
 
 // v2API calls the pages of a member's v2 API that take JSON.
@@ -80,8 +82,10 @@ func (f *v2API) checkAll(steps []step) {
 }
 
 // TestV2Members checks the answers of /v2/members, and the methods that each page of the v2 API allows.
-func TestV2Members(t *testing.T) {
-	cfg := membertest.Config(t)
+func TestV2Members(t *testing.T) { sim.Run(t, testV2Members) }
+
+func testV2Members(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
 	m := membertest.Start(t, cfg)
 	f := newV2API(t, m)
 	self := fmt.Sprintf(`{"id":"ID","name":%q,"peerURLs":[%q],"clientURLs":[%q]}`, cfg.Name, cfg.AdvertisePeerURLs[0], cfg.AdvertiseClientURLs[0])
@@ -158,10 +162,54 @@ func TestV2Members(t *testing.T) {
 	}
 }
 
+// TestV2BodyDeadline checks that a member gives up on a body that does not arrive.
+func TestV2BodyDeadline(t *testing.T) { sim.Run(t, testV2BodyDeadline) }
+
+func testV2BodyDeadline(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	for _, path := range []string{"/v2/members/1", "/v2/auth/users/u"} {
+		conn, err := m.Dial(t.Context(), "tcp", m.Address())
+		membertest.Must(t, err)
+		began := time.Now()
+		_, err = io.WriteString(conn, rawPut(path, `{"cut":"off"}`, 100))
+		membertest.Must(t, err, conn.SetReadDeadline(began.Add(time.Hour)))
+		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		membertest.Must(t, err, conn.Close())
+		if took := time.Since(began).Round(time.Second); resp.StatusCode != 400 || took != time.Minute {
+			t.Errorf("%s: got %s after %v, want 400 after a minute", path, resp.Status, took)
+		}
+	}
+}
+
+// TestV2ClientLeavesEarly checks that it is no internal error if a client closes its side of the connection before the
+// member has carried out the request.
+func TestV2ClientLeavesEarly(t *testing.T) { sim.Run(t, testV2ClientLeavesEarly) }
+
+func testV2ClientLeavesEarly(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	m.Host.SetDiskTime(100 * time.Millisecond)
+	for _, c := range []struct{ path, body, want string }{
+		{"/v2/members/1", `{"peerURLs":["http://h:1"]}`, "HTTP/1.1 404"},
+		{"/v2/auth/users/u", `{"user":"u","password":"p"}`, "HTTP/1.1 201"},
+	} {
+		if got := newClient(t, m).sendRaw(rawPut(c.path, c.body, len(c.body))); !strings.HasPrefix(got, c.want) {
+			t.Errorf("%s: got %q, want %s", c.path, got, c.want)
+		}
+	}
+}
+
+// rawPut returns the text of a request whose header announces length bytes of JSON.
+func rawPut(path, body string, length int) string {
+	const format = "PUT %s HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+	return fmt.Sprintf(format, path, length, body)
+}
+
 // TestV2MachinesAndStats checks the pages with the client URLs, the leader and the statistics of three
 // members.
-func TestV2MachinesAndStats(t *testing.T) {
-	members := membertest.StartAll(t, membertest.Founders(t, 3)...)
+func TestV2MachinesAndStats(t *testing.T) { sim.Run(t, testV2MachinesAndStats) }
+
+func testV2MachinesAndStats(t *testing.T, network *sim.Network) {
+	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	var faces []*v2API
 	var urls []string
 	for _, m := range members {
@@ -193,8 +241,8 @@ func TestV2MachinesAndStats(t *testing.T) {
 		info := self["leaderInfo"].(map[string]any)
 		_, uptimeErr := time.ParseDuration(info["uptime"].(string))
 		_, startErr := time.Parse(time.RFC3339Nano, self["startTime"].(string))
-		if self["name"] != members[i].Config.Name || self["id"] != id(i) || self["state"] != state || self[appends].(float64) == 0 ||
-			info["leader"] != id(lead) || uptimeErr != nil || startErr != nil {
+		if self["name"] != members[i].Config.Name || self["id"] != id(i) || self["state"] != state ||
+			self[appends].(float64) == 0 || info["leader"] != id(lead) || uptimeErr != nil || startErr != nil {
 			t.Errorf("m%d: wrong statistics of the member: %v", i+1, self)
 		}
 		w = f.ask("GET", "/v2/stats/leader", "", "")
@@ -238,8 +286,10 @@ func sameSet(a, b []string) bool {
 }
 
 // TestV2StoreStats checks that operations on v2 keys are counted by kind and success.
-func TestV2StoreStats(t *testing.T) {
-	m := membertest.Start(t, membertest.Config(t))
+func TestV2StoreStats(t *testing.T) { sim.Run(t, testV2StoreStats) }
+
+func testV2StoreStats(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
 	f, v := newV2API(t, m), newClient(t, m)
 	for _, request := range []string{
 		"PUT keys/a value=1", "PUT keys/a?prevExist=false value=1", "PUT keys/b?prevExist=false value=1",

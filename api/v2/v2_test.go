@@ -94,7 +94,8 @@ func (w *deadlineRecorder) SetReadDeadline(at time.Time) error {
 // TestBodyDeadlineIsRemoved checks that reading a request's body has a deadline, which is removed afterwards.
 func TestBodyDeadlineIsRemoved(t *testing.T) {
 	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
-	if _, err := readBody(w, httptest.NewRequest(http.MethodPut, "/v2/members/1", strings.NewReader("{}"))); err != nil {
+	r := httptest.NewRequest(http.MethodPut, "/v2/members/1", strings.NewReader("{}"))
+	if _, err := readBody(w, r); err != nil {
 		t.Fatal(err)
 	}
 	if len(w.deadlines) != 2 || w.deadlines[0].IsZero() || !w.deadlines[1].IsZero() {

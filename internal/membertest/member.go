@@ -1,4 +1,15 @@
 // Package membertest answers: how does a test outside package server start whole members, and call them?
+//
+// Members run in simulated time, each on a host of a sim.Network:
+//
+//	func TestX(t *testing.T) { sim.Run(t, testX) }
+//
+//	func testX(t *testing.T, network *sim.Network) {
+//		m := membertest.Start(t, membertest.Config(t, network))
+//		m.Put("k", "v")
+//	}
+//
+// A test that needs real sockets uses SocketConfig, outside sim.Run.
 package membertest
 
 import (
@@ -12,39 +23,41 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"limpet/internal/sim"
 	"limpet/login"
 	"limpet/server"
 	"limpet/server/servertest"
 )
 
-// Config returns the settings of a sole member with free ports.
-func Config(t testing.TB) server.Config {
+// Config returns the settings of a sole member on the host 10.0.0.1. It has ports of its own on that host's loopback.
+func Config(t testing.TB, network *sim.Network) server.Config {
 	t.Helper()
-	cfg := server.DefaultConfig()
-	cfg.DataDir = filepath.Join(t.TempDir(), "data")
-	cfg.ListenClientURLs = []string{"http://" + servertest.FreeAddr(t)}
-	cfg.ListenPeerURLs = []string{"http://" + servertest.FreeAddr(t)}
-	cfg.AdvertiseClientURLs, cfg.AdvertisePeerURLs = cfg.ListenClientURLs, cfg.ListenPeerURLs
-	cfg.Heartbeat, cfg.Election = 20*time.Millisecond, 100*time.Millisecond
-	cfg.Login.Cost = login.MinCost
+	host := network.Host("10.0.0.1")
+	cfg := configWith(t, host.FreeAddr(), host.FreeAddr())
+	cfg.Machine = host
 	return cfg
 }
 
-// Founders returns the settings of the members m1 to mN, which form a cluster.
-func Founders(t testing.TB, n int) []server.Config {
+// SocketConfig returns the settings of a sole member in real time, with free ports on this machine's loopback.
+func SocketConfig(t testing.TB) server.Config {
+	t.Helper()
+	return configWith(t, servertest.FreeAddr(t), servertest.FreeAddr(t))
+}
+
+// Founders returns the settings of the members m1 to mN, which form a cluster. Their hosts begin at 10.0.0.1.
+func Founders(t testing.TB, network *sim.Network, n int) []server.Config {
 	t.Helper()
 	cfgs := make([]server.Config, n)
 	var founders []string
 	for i := range cfgs {
-		cfgs[i] = Config(t)
-		cfgs[i].Name = fmt.Sprint("m", i+1)
-		cfgs[i].Heartbeat, cfgs[i].Election = server.DefaultConfig().Heartbeat, server.DefaultConfig().Election
+		host := network.Host(fmt.Sprint("10.0.0.", i+1))
+		cfgs[i] = configWith(t, host.IP()+":2379", host.IP()+":2380")
+		cfgs[i].Name, cfgs[i].Machine = fmt.Sprint("m", i+1), host
 		founders = append(founders, cfgs[i].Name+"="+cfgs[i].AdvertisePeerURLs[0])
 	}
 	for i := range cfgs {
@@ -53,9 +66,20 @@ func Founders(t testing.TB, n int) []server.Config {
 	return cfgs
 }
 
+func configWith(t testing.TB, clientAddress, peerAddress string) server.Config {
+	t.Helper()
+	cfg := server.DefaultConfig()
+	cfg.DataDir = filepath.Join(sim.TempDir(t), "data")
+	cfg.ListenClientURLs, cfg.ListenPeerURLs = []string{"http://" + clientAddress}, []string{"http://" + peerAddress}
+	cfg.AdvertiseClientURLs, cfg.AdvertisePeerURLs = cfg.ListenClientURLs, cfg.ListenPeerURLs
+	cfg.Login.Cost = login.MinCost
+	return cfg
+}
+
 // Member is a running member, with clients for its first client URL. It is stopped at the end of the test.
 type Member struct {
 	Config server.Config
+	Host   *sim.Host // nil: the sockets are real
 	Conn   *grpc.ClientConn
 	KV     pb.KVClient
 	HTTP   *http.Client // makes a connection for each request
@@ -107,6 +131,7 @@ func newMember(t testing.TB, cfg server.Config) *Member {
 	t.Helper()
 	Must(t, cfg.Validate())
 	m := &Member{Config: cfg, t: t}
+	m.Host, _ = cfg.Machine.(*sim.Host)
 	m.Conn = m.Connect()
 	m.KV = pb.NewKVClient(m.Conn)
 	m.HTTP = &http.Client{Transport: &http.Transport{DialContext: m.Dial, DisableKeepAlives: true}}
@@ -140,6 +165,9 @@ func (m *Member) Stop() {
 
 // Dial connects as a program on the member's machine does.
 func (m *Member) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if m.Host != nil {
+		return m.Host.DialContext(ctx, network, address)
+	}
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
