@@ -18,16 +18,6 @@ type authServer struct {
 	s *Server
 }
 
-// changeRules proposes a change of users, roles or permissions.
-func changeRules[Resp interface{ GetHeader() *pb.ResponseHeader }](ctx context.Context, a *authServer, cmd txn.Command) (Resp, error) {
-	resp, err := write[Resp](ctx, a.s, cmd)
-	if err != nil {
-		return resp, err
-	}
-	a.s.fillHeader(resp.GetHeader())
-	return resp, nil
-}
-
 // newestRules returns the rules after all changes before the call, and the caller.
 func (a *authServer) newestRules(ctx context.Context) (*auth.Rules, auth.Caller, error) {
 	c, err := a.s.caller(ctx)
@@ -39,12 +29,12 @@ func (a *authServer) newestRules(ctx context.Context) (*auth.Rules, auth.Caller,
 
 // AuthEnable implements pb.AuthServer.
 func (a *authServer) AuthEnable(ctx context.Context, r *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
-	return changeRules[*pb.AuthEnableResponse](ctx, a, r)
+	return execute[*pb.AuthEnableResponse](ctx, a.s, r)
 }
 
 // AuthDisable implements pb.AuthServer.
 func (a *authServer) AuthDisable(ctx context.Context, r *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
-	return changeRules[*pb.AuthDisableResponse](ctx, a, r)
+	return execute[*pb.AuthDisableResponse](ctx, a.s, r)
 }
 
 // AuthStatus implements pb.AuthServer. Every client may call it.
@@ -115,7 +105,7 @@ func (a *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 			return nil, err
 		}
 	}
-	return changeRules[*pb.AuthUserAddResponse](ctx, a, add)
+	return execute[*pb.AuthUserAddResponse](ctx, a.s, add)
 }
 
 // hash hashes a password for root. Other callers must not be able to keep this member busy.
@@ -160,7 +150,7 @@ func (a *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*
 
 // UserDelete implements pb.AuthServer.
 func (a *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error) {
-	return changeRules[*pb.AuthUserDeleteResponse](ctx, a, r)
+	return execute[*pb.AuthUserDeleteResponse](ctx, a.s, r)
 }
 
 // UserChangePassword implements pb.AuthServer. Without a password, it uses the hash in the request.
@@ -172,22 +162,22 @@ func (a *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChang
 			return nil, err
 		}
 	}
-	return changeRules[*pb.AuthUserChangePasswordResponse](ctx, a, change)
+	return execute[*pb.AuthUserChangePasswordResponse](ctx, a.s, change)
 }
 
 // UserGrantRole implements pb.AuthServer.
 func (a *authServer) UserGrantRole(ctx context.Context, r *pb.AuthUserGrantRoleRequest) (*pb.AuthUserGrantRoleResponse, error) {
-	return changeRules[*pb.AuthUserGrantRoleResponse](ctx, a, r)
+	return execute[*pb.AuthUserGrantRoleResponse](ctx, a.s, r)
 }
 
 // UserRevokeRole implements pb.AuthServer.
 func (a *authServer) UserRevokeRole(ctx context.Context, r *pb.AuthUserRevokeRoleRequest) (*pb.AuthUserRevokeRoleResponse, error) {
-	return changeRules[*pb.AuthUserRevokeRoleResponse](ctx, a, r)
+	return execute[*pb.AuthUserRevokeRoleResponse](ctx, a.s, r)
 }
 
 // RoleAdd implements pb.AuthServer.
 func (a *authServer) RoleAdd(ctx context.Context, r *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error) {
-	return changeRules[*pb.AuthRoleAddResponse](ctx, a, r)
+	return execute[*pb.AuthRoleAddResponse](ctx, a.s, r)
 }
 
 // RoleGet implements pb.AuthServer. Users may call it for their roles.
@@ -220,15 +210,15 @@ func (a *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (*
 
 // RoleDelete implements pb.AuthServer.
 func (a *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error) {
-	return changeRules[*pb.AuthRoleDeleteResponse](ctx, a, r)
+	return execute[*pb.AuthRoleDeleteResponse](ctx, a.s, r)
 }
 
 // RoleGrantPermission implements pb.AuthServer.
 func (a *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
-	return changeRules[*pb.AuthRoleGrantPermissionResponse](ctx, a, r)
+	return execute[*pb.AuthRoleGrantPermissionResponse](ctx, a.s, r)
 }
 
 // RoleRevokePermission implements pb.AuthServer.
 func (a *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (*pb.AuthRoleRevokePermissionResponse, error) {
-	return changeRules[*pb.AuthRoleRevokePermissionResponse](ctx, a, r)
+	return execute[*pb.AuthRoleRevokePermissionResponse](ctx, a.s, r)
 }

@@ -60,10 +60,7 @@ func (w *placedWrite) Answer(result any, err error) {
 		w.Fail(err)
 		return
 	}
-	resp := result.(interface {
-		proto.Message
-		GetHeader() *pb.ResponseHeader
-	})
+	resp := result.(response)
 	w.s.fillHeader(resp.GetHeader())
 	w.countEnd(w.request, resp, nil)
 	w.Reply(resp)

@@ -179,12 +179,7 @@ func (k *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 	if err := checkPut(r); err != nil {
 		return nil, err
 	}
-	resp, err := write[*pb.PutResponse](ctx, k.s, r)
-	if err != nil {
-		return nil, err
-	}
-	k.s.fillHeader(resp.Header)
-	return resp, nil
+	return execute[*pb.PutResponse](ctx, k.s, r)
 }
 
 // DeleteRange implements pb.KVServer.
@@ -192,12 +187,7 @@ func (k *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	if err := checkDeleteRange(r); err != nil {
 		return nil, err
 	}
-	resp, err := write[*pb.DeleteRangeResponse](ctx, k.s, r)
-	if err != nil {
-		return nil, err
-	}
-	k.s.fillHeader(resp.Header)
-	return resp, nil
+	return execute[*pb.DeleteRangeResponse](ctx, k.s, r)
 }
 
 // Txn implements pb.KVServer, for callers within the process.
@@ -213,12 +203,7 @@ func (k *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 		resp := &pb.TxnResponse{}
 		return resp, a.unmarshalTo(resp)
 	}
-	resp, err := write[*pb.TxnResponse](ctx, k.s, r)
-	if err != nil {
-		return nil, err
-	}
-	k.s.fillHeader(resp.Header)
-	return resp, nil
+	return execute[*pb.TxnResponse](ctx, k.s, r)
 }
 
 // readTxn executes a transaction that only reads, without the log.
@@ -271,6 +256,21 @@ func (k *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 	}
 	k.s.fillHeader(resp.Header)
 	return resp, nil
+}
+
+// response is a response of etcd's API.
+type response interface {
+	proto.Message
+	GetHeader() *pb.ResponseHeader
+}
+
+// execute calls write, and completes the header of the response.
+func execute[Resp response](ctx context.Context, s *Server, cmd txn.Command) (Resp, error) {
+	resp, err := write[Resp](ctx, s, cmd)
+	if err == nil {
+		s.fillHeader(resp.GetHeader())
+	}
+	return resp, err
 }
 
 // write proposes cmd for the caller, if the quota allows it.

@@ -31,12 +31,7 @@ func (l *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	for grant.ID == 0 {
 		grant.ID = rand.Int64()
 	}
-	resp, err := write[*pb.LeaseGrantResponse](ctx, l.s, grant)
-	if err != nil {
-		return nil, err
-	}
-	l.s.fillHeader(resp.Header)
-	return resp, nil
+	return execute[*pb.LeaseGrantResponse](ctx, l.s, grant)
 }
 
 // LeaseRevoke implements pb.LeaseServer.
@@ -44,12 +39,7 @@ func (l *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	if err := l.s.checkKnown(ctx); err != nil {
 		return nil, err
 	}
-	resp, err := write[*pb.LeaseRevokeResponse](ctx, l.s, r)
-	if err != nil {
-		return nil, err
-	}
-	l.s.fillHeader(resp.Header)
-	return resp, nil
+	return execute[*pb.LeaseRevokeResponse](ctx, l.s, r)
 }
 
 // RevokeExpired removes a lease that has expired. It returns no error if the lease does not exist. Package

@@ -49,12 +49,7 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 		}
 		return resp, nil
 	}
-	resp, err := write[*pb.AlarmResponse](ctx, m.s, r)
-	if err != nil {
-		return nil, err
-	}
-	m.s.fillHeader(resp.Header)
-	return resp, nil
+	return execute[*pb.AlarmResponse](ctx, m.s, r)
 }
 
 func wireAlarm(a txn.Alarm) *pb.AlarmMember {
