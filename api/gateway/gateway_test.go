@@ -99,9 +99,7 @@ func testWebsocketCalls(t *testing.T, network *sim.Network) {
 		{"/v3/election/leader", `{"name":"Zm9v"}`, `{"code":2,"message":"election: no leader"}`},
 	} {
 		conn, _ := webSocket(t, m, c.path)
-		if err := conn.WriteMessage(websocket.TextMessage, []byte(c.request)); err != nil {
-			t.Fatal(err)
-		}
+		_ = conn.WriteMessage(websocket.TextMessage, []byte(c.request)) // an unknown path is answered before that
 		if got := nextMessage(conn); !strings.Contains(got, c.want) {
 			t.Errorf("%s %s: got %s, want %s", c.path, c.request, got, c.want)
 		}
