@@ -69,7 +69,7 @@ var allowedImports = []importRule{
 	{"api/ops", []string{"internal/crosssite", "api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer"}},
 	{"api", []string{
 		"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire",
-		"internal/snapshotcall", "internal/wait",
+		"internal/snapshotcall", "internal/wait", "internal/invariants",
 	}},
 	{"api/recipepb", nil},
 	{"archive", []string{"backup", "internal/encryption", "txn", "sqlstore", "safefile", "internal/wait"}},

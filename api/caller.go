@@ -188,13 +188,13 @@ func (s *Server) checkAdmin(ctx context.Context) error {
 	return wireError(err)
 }
 
-// readGuarded calls read if the caller may do it. If the permissions change meanwhile, it returns an error,
+// readGuarded calls read if admit accepts the request. If the permissions change meanwhile, it returns an error,
 // since the caller may have lost the permission.
-func readGuarded[Resp any](ctx context.Context, s *Server, may func(*auth.Rules, auth.Caller) error, read func() (Resp, error)) (Resp, error) {
+func readGuarded[Resp any](ctx context.Context, s *Server, request any, read func() (Resp, error)) (Resp, error) {
 	var none Resp
 	c, err := s.caller(ctx)
 	if err == nil {
-		err = may(s.rules(), c)
+		err = s.admit(admission{request: request, caller: c})
 	}
 	if err != nil {
 		return none, err

@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"limpet/auth"
 )
@@ -34,8 +33,8 @@ func (s *Server) CertUser(r *http.Request) string { return s.certCaller(r.TLS, s
 
 // TxnAs executes a transaction for a user who has logged in. Without authentication, user is empty.
 func (s *Server) TxnAs(ctx context.Context, user string, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	if s.refusesRequests() {
-		return nil, rpctypes.ErrGRPCNotSupportedForLearner
+	if err := s.admit(admission{needsVoter: true}); err != nil {
+		return nil, err
 	}
 	return (&kvServer{s: s}).Txn(context.WithValue(ctx, directUser{}, user), r)
 }

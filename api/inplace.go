@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -9,12 +10,13 @@ import (
 	"google.golang.org/grpc"
 
 	"limpet/auth"
+	"limpet/internal/invariants"
 	"limpet/wire"
 )
 
 // InPlace handles the most frequent calls without a goroutine each: writes with small responses, and reads of
-// one key. It only takes requests that pass all checks. The others go to the services, which have the errors
-// and their order.
+// one key. It only takes valid requests that Server.admit accepts. The others go to the services, which
+// return the errors.
 type InPlace struct {
 	s     *Server
 	reads readQueue
@@ -32,7 +34,9 @@ func NewInPlace(s *Server, g *wire.Server, calls *CallMetrics) *InPlace {
 		m := &placedMethod{s: s, info: grpc.UnaryServerInfo{FullMethod: name}, metrics: calls.methods[name]}
 		g.HandleInPlace(name, func(call *wire.Call, request []byte) bool {
 			c := placedCall{call, m, s.metadataOf(call), time.Now()}
-			return c.isAdmitted() && handle(c, request)
+			// A signature takes longer to check than many calls, which would wait for it.
+			hasJWT := s.cfg.Login.JWT != nil && s.rules().Enabled()
+			return !hasJWT && s.admit(c.metadata.admission) == nil && handle(c, request)
 		})
 	}
 	return p
@@ -46,9 +50,9 @@ type placedMethod struct {
 
 // callMetadata has what follows from the metadata of a call. Calls with the same headers share it.
 type callMetadata struct {
-	requests      prometheus.Counter // nil if the metadata is invalid
-	requireLeader bool
-	ended         context.Context // has the metadata and is canceled, so that nothing waits with it
+	requests  prometheus.Counter // nil if the metadata is invalid
+	admission admission
+	ended     context.Context // has the metadata and is canceled, so that nothing waits with it
 }
 
 func (s *Server) metadataOf(call *wire.Call) *callMetadata {
@@ -57,8 +61,9 @@ func (s *Server) metadataOf(call *wire.Call) *callMetadata {
 	}
 	ctx, cancel := context.WithCancel(call.Context())
 	cancel()
-	m := &callMetadata{requireLeader: requiresLeader(ctx), ended: ctx}
-	if version, err := clientVersion(ctx); err == nil {
+	a, version := readMetadata(ctx, true)
+	m := &callMetadata{admission: a, ended: ctx}
+	if !a.badMetadata {
 		m.requests = s.cfg.Metrics.requestCounter("unary", version)
 	}
 	*call.Memo() = m
@@ -73,18 +78,17 @@ type placedCall struct {
 	began    time.Time // when the request was complete
 }
 
-func (c placedCall) isAdmitted() bool {
-	s := c.s
-	// A signature takes longer to check than many calls, which would wait for it.
-	hasJWT := s.cfg.Login.JWT != nil && s.rules().Enabled()
-	return c.metadata.requests != nil && !hasJWT && !s.refusesRequests() && (!c.metadata.requireLeader || s.cfg.Node.Leader() != 0)
-}
-
 // caller returns the user of the call. If this member does not know the token yet, that is an error.
 func (c placedCall) caller() (auth.Caller, error) { return c.s.caller(c.metadata.ended) }
 
+// placedCalls counts the calls that were handled in place, in test builds only. Clients cannot tell the paths apart.
+var placedCalls atomic.Int64
+
 // countStart is called once it is certain that no service gets the call.
 func (c placedCall) countStart() {
+	if invariants.Enabled {
+		placedCalls.Add(1)
+	}
 	c.metrics.startUnary()
 	c.metadata.requests.Inc()
 }

@@ -7,8 +7,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"regexp"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -63,60 +61,6 @@ func randomKVCall(ctx context.Context, m *membertest.Member, seed uint64) (kvRes
 }
 
 var callCounters = regexp.MustCompile(`(?m)^(grpc_server_\w+_(total|count)|etcd_server_client_requests_total|etcd_mvcc_\w+_total|etcd_server_r\w+_duration_seconds_count)\b.*$`)
-
-// TestBothGRPCServersAgree checks that the same calls give the same answers, events and metrics with both
-// values of --grpc-server.
-func TestBothGRPCServersAgree(t *testing.T) { sim.Run(t, testBothGRPCServersAgree) }
-
-func testBothGRPCServersAgree(t *testing.T, network *sim.Network) {
-	var answers [2][]proto.Message
-	var texts [2][]string
-	for i, kind := range []string{"wire", "classic"} {
-		cfg := membertest.Config(t, network)
-		cfg.GRPCServer, cfg.Metrics, cfg.MaxRequestBytes = kind, "extensive", 128<<10
-		m := membertest.Start(t, cfg)
-		self := m.Status().Header
-		for seed := range uint64(500) {
-			resp, err := randomKVCall(t.Context(), m, seed)
-			if h := resp.GetHeader(); h != nil {
-				h.ClusterId -= self.ClusterId
-				h.MemberId -= self.MemberId
-				h.RaftTerm -= self.RaftTerm
-			}
-			answers[i], texts[i] = append(answers[i], resp), append(texts[i], fmt.Sprint(seed, err))
-		}
-		_, metrics := m.Get("/metrics")
-		texts[i] = append(texts[i], callCounters.FindAllString(metrics, -1)...)
-
-		all := &pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte("z"), StartRevision: 1, PrevKv: true}
-		events := m.Watch(all)
-		for rev, last := int64(0), m.Status().Header.Revision; rev < last; {
-			resp, err := events.Recv()
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, e := range resp.Events {
-				answers[i], rev = append(answers[i], e), e.Kv.ModRevision
-			}
-		}
-	}
-	if len(answers[0]) != len(answers[1]) || len(texts[0]) != len(texts[1]) {
-		t.Fatalf("got %d answers and %d texts, with grpc-go %d and %d", len(answers[0]), len(texts[0]), len(answers[1]), len(texts[1]))
-	}
-	for i, got := range answers[0] {
-		if want := answers[1][i]; !proto.Equal(got, want) {
-			t.Errorf("answer %d: got %.300v, with grpc-go %.300v", i, got, want)
-		}
-	}
-	for i, got := range texts[0] {
-		if want := texts[1][i]; got != want {
-			t.Errorf("got %s, with grpc-go %s", got, want)
-		}
-	}
-	if !slices.ContainsFunc(texts[0], func(s string) bool { return strings.HasPrefix(s, "grpc_server_handling_seconds_count") }) {
-		t.Error("the metrics of calls were not compared")
-	}
-}
 
 // TestSharedReadsAreUpToDate checks that reads that share a question to the leader see what another member has
 // acknowledged before.

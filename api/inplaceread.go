@@ -47,7 +47,7 @@ func (g *placedGet) answer() {
 	caller, err := g.caller()
 	view := s.cfg.Store.View()
 	row, inMemory := view.GetFromMemory(string(g.request.Key))
-	if err != nil || rules.Read(caller, g.request.Key, nil) != nil || rules != s.rules() ||
+	if err != nil || s.admit(admission{request: &g.request, caller: caller}) != nil || rules != s.rules() ||
 		!inMemory || row != nil && len(row.Value) > pieceBytes { // larger ones count for the memoryBudget
 		g.answerOnGoroutine(true)
 		return

@@ -29,8 +29,8 @@ func placeTxn(c placedCall, request []byte) bool {
 func placeWrite(c placedCall, cmd txn.Command, request []byte) bool {
 	s := c.s
 	caller, err := c.caller()
-	if err != nil || txn.Permit(s.rules(), caller, cmd, s.cfg.Store) != nil || s.overQuota(cmd) ||
-		len(request)+raftfsm.WireOverhead > s.cfg.MaxRequestBytes {
+	tooLarge := len(request)+raftfsm.WireOverhead > s.cfg.MaxRequestBytes
+	if err != nil || tooLarge || s.admit(admission{request: cmd, caller: caller}) != nil {
 		return false
 	}
 	c.countStart()

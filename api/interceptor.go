@@ -2,14 +2,13 @@ package api
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"limpet/api/recipepb"
 	"limpet/internal/wait"
@@ -21,10 +20,7 @@ const maxMissingLeader = 3
 
 // UnaryInterceptor checks the metadata of etcd's clients, and logs slow requests.
 func (s *Server) UnaryInterceptor(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if s.refusesRequests() && !learnersAccept(req) {
-		return nil, rpctypes.ErrGRPCNotSupportedForLearner
-	}
-	if _, err := s.checkMetadata(ctx, "unary"); err != nil {
+	if _, err := s.admitArrival(ctx, "unary", !learnersAccept(req)); err != nil {
 		return nil, err
 	}
 	began := time.Now()
@@ -59,37 +55,16 @@ func learnersAccept(req any) bool {
 	return false
 }
 
-// checkMetadata checks the metadata of a request. requireLeader is true if the client wants an error when
-// there is no leader.
-func (s *Server) checkMetadata(ctx context.Context, kind string) (requireLeader bool, err error) {
-	version, err := clientVersion(ctx)
-	if err != nil {
-		return false, err
-	}
-	if s.cfg.Metrics != nil {
+// admitArrival admits a call that has arrived for a service. As in etcd, it counts the call also if the leader is
+// missing. requireLeader is true if the client wants an error when there is no leader.
+func (s *Server) admitArrival(ctx context.Context, kind string, needsVoter bool) (requireLeader bool, err error) {
+	a, version := readMetadata(ctx, needsVoter)
+	err = s.admit(a)
+	counts := err == nil || errors.Is(err, rpctypes.ErrGRPCNoLeader)
+	if counts && s.cfg.Metrics != nil {
 		s.cfg.Metrics.requestCounter(kind, version).Inc()
 	}
-	if requireLeader = requiresLeader(ctx); requireLeader && s.cfg.Node.Leader() == 0 {
-		return true, rpctypes.ErrGRPCNoLeader
-	}
-	return requireLeader, nil
-}
-
-// clientVersion returns the version of etcd's API that the client names.
-func clientVersion(ctx context.Context) (string, error) {
-	// Looking up a key is much cheaper than copying all metadata.
-	switch v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); {
-	case len(v) == 0:
-		return "unknown", nil
-	case utf8.ValidString(v[0]):
-		return v[0], nil
-	}
-	return "", rpctypes.ErrGRPCInvalidClientAPIVersion
-}
-
-func requiresLeader(ctx context.Context) bool {
-	v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
-	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader
+	return a.requireLeader, err
 }
 
 // Streams has the open streams, and unary calls that last as long. It ends them when the server stops. It
@@ -115,10 +90,7 @@ func NewStreams(s *Server) *Streams {
 
 // Interceptor does for streams what Server.UnaryInterceptor does for unary calls.
 func (t *Streams) Interceptor(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if t.s.refusesRequests() && info.FullMethod != pb.Maintenance_Snapshot_FullMethodName {
-		return rpctypes.ErrGRPCNotSupportedForLearner
-	}
-	require, err := t.s.checkMetadata(ss.Context(), "stream")
+	require, err := t.s.admitArrival(ss.Context(), "stream", info.FullMethod != pb.Maintenance_Snapshot_FullMethodName)
 	if err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ func (k *kvServer) encodeRange(ctx context.Context, r *pb.RangeRequest, appendRo
 // readRange is encodeRange for a valid request for which this member is up to date.
 func (k *kvServer) readRange(ctx context.Context, r *pb.RangeRequest, began time.Time, appendRows rangeAppender) (*wireResponse, error) {
 	reading := time.Now()
-	a, err := k.read(ctx, mayRange(r), func(a *wireResponse, v sqlstore.View) error {
+	a, err := k.read(ctx, r, func(a *wireResponse, v sqlstore.View) error {
 		resp, err := appendRows(a, v, r)
 		if err != nil {
 			return err
@@ -73,8 +73,10 @@ func (k *kvServer) readRange(ctx context.Context, r *pb.RangeRequest, began time
 }
 
 // read returns the response that fill writes from the newest state, if the caller may read it.
-func (k *kvServer) read(ctx context.Context, may func(*auth.Rules, auth.Caller) error, fill func(*wireResponse, sqlstore.View) error) (*wireResponse, error) {
-	a, err := readGuarded(ctx, k.s, may, func() (a *wireResponse, err error) {
+func (k *kvServer) read(
+	ctx context.Context, request any, fill func(*wireResponse, sqlstore.View) error,
+) (*wireResponse, error) {
+	a, err := readGuarded(ctx, k.s, request, func() (a *wireResponse, err error) {
 		return newest(k.s, func(v sqlstore.View) (*wireResponse, error) {
 			err := k.s.withMemory(ctx, func(c *reservation) error {
 				a = &wireResponse{reservation: c}
@@ -88,10 +90,6 @@ func (k *kvServer) read(ctx context.Context, may func(*auth.Rules, auth.Caller) 
 		})
 	})
 	return a, wireError(err)
-}
-
-func mayRange(r *pb.RangeRequest) func(*auth.Rules, auth.Caller) error {
-	return func(rules *auth.Rules, c auth.Caller) error { return rules.Read(c, r.Key, r.RangeEnd) }
 }
 
 // newest reads from the newest view. If a compaction overtakes the view while it is read, newest reads again,
@@ -119,7 +117,7 @@ func (k *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 			return wireError(err)
 		}
 	}
-	_, err := readGuarded(out.Context(), k.s, mayRange(r), func() (struct{}, error) {
+	_, err := readGuarded(out.Context(), k.s, r, func() (struct{}, error) {
 		return newest(k.s, func(v sqlstore.View) (struct{}, error) { return struct{}{}, k.stream(v, r, out) })
 	})
 	return wireError(err)
@@ -174,7 +172,8 @@ func (k *kvServer) stream(v sqlstore.View, r *pb.RangeRequest, out pb.KV_RangeSt
 	return send(resp)
 }
 
-// Put implements pb.KVServer.
+// Put implements pb.KVServer. An ordinary put never reaches it: InPlace answers that. It gets the puts that InPlace
+// leaves to the services, and all puts with --grpc-server=classic.
 func (k *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
 	if err := checkPut(r); err != nil {
 		return nil, err
@@ -182,7 +181,7 @@ func (k *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 	return execute[*pb.PutResponse](ctx, k.s, r)
 }
 
-// DeleteRange implements pb.KVServer.
+// DeleteRange implements pb.KVServer. An ordinary deletion never reaches it, see Put.
 func (k *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	if err := checkDeleteRange(r); err != nil {
 		return nil, err
@@ -190,7 +189,7 @@ func (k *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	return execute[*pb.DeleteRangeResponse](ctx, k.s, r)
 }
 
-// Txn implements pb.KVServer, for callers within the process.
+// Txn implements pb.KVServer. An ordinary transaction that writes never reaches it, see Put.
 func (k *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if err := checkTxn(r, k.s.cfg.MaxTxnOps); err != nil {
 		return nil, err
@@ -214,8 +213,7 @@ func (k *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (*wireResponse
 			return nil, wireError(err)
 		}
 	}
-	may := func(rules *auth.Rules, c auth.Caller) error { return rules.Txn(c, r, nil) } // only puts need the keys of leases
-	a, err := k.read(ctx, may, func(a *wireResponse, v sqlstore.View) error {
+	a, err := k.read(ctx, r, func(a *wireResponse, v sqlstore.View) error {
 		resp, err := txn.ReadTxn(v, r, func(r *pb.RangeRequest) error {
 			inner := &wireResponse{reservation: a.reservation}
 			resp, err := inner.appendRange(v, r)
@@ -276,7 +274,7 @@ func execute[Resp response](ctx context.Context, s *Server, cmd txn.Command) (Re
 // write proposes cmd for the caller, if the quota allows it.
 func write[Resp any](ctx context.Context, s *Server, cmd txn.Command) (Resp, error) {
 	c, err := s.mayPropose(ctx, cmd)
-	if err == nil {
+	if errors.Is(err, errOverQuota) {
 		err = s.CheckQuota(ctx, cmd)
 	}
 	if err != nil {
@@ -289,7 +287,7 @@ func write[Resp any](ctx context.Context, s *Server, cmd txn.Command) (Resp, err
 	return propose[Resp](ctx, s, cmd)
 }
 
-// mayPropose returns the caller, and an error if it may not execute cmd. Commands that would be refused
+// mayPropose returns the caller, and an error if admit refuses cmd. Commands that would be refused
 // anyway must not use the disks. The permission is checked again when cmd is applied, and that counts.
 func (s *Server) mayPropose(ctx context.Context, cmd txn.Command) (auth.Caller, error) {
 	for fresh := false; ; fresh = true {
@@ -297,10 +295,10 @@ func (s *Server) mayPropose(ctx context.Context, cmd txn.Command) (auth.Caller, 
 		if err != nil {
 			return c, err
 		}
-		denied := txn.Permit(s.rules(), c, cmd, s.cfg.Store)
+		denied := s.admit(admission{request: cmd, caller: c})
 		switch {
-		case denied == nil:
-			return c, nil
+		case denied == nil, errors.Is(denied, errOverQuota):
+			return c, denied
 		case fresh:
 			return c, cmp.Or(s.earlierError(cmd), denied)
 		}

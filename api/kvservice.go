@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -45,6 +46,7 @@ func handler[Req any](method string, call func(*kvServer, context.Context, *Req)
 	}
 }
 
+// answerRange answers a Range. An ordinary read of one key never reaches it, see Put.
 func (k *kvServer) answerRange(ctx context.Context, r *pb.RangeRequest) (any, error) {
 	// The gateway needs the whole response in memory anyway, and the memoryBudget must know that.
 	if !k.streamsMessages || !txn.IsPlainList(r) || isFromGateway(ctx) {
@@ -112,7 +114,7 @@ func executeWithMemory[Req txn.Command, Resp proto.Message](ctx context.Context,
 	if err := check(); err != nil {
 		return nil, err
 	}
-	if _, err := s.mayPropose(ctx, r); err != nil {
+	if _, err := s.mayPropose(ctx, r); err != nil && !errors.Is(err, errOverQuota) { // do raises the alarm
 		return nil, wireError(err)
 	}
 	p := &piece{}
