@@ -48,8 +48,11 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	control := http.NewResponseController(w)
 	// Only connections without a network have no deadlines.
 	_ = control.SetReadDeadline(time.Now().Add(bodyTimeout))
-	defer func() { _ = control.SetReadDeadline(time.Time{}) }()
-	return io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	if err == nil { // else net/http reads the rest of the body before it answers, and needs the deadline
+		_ = control.SetReadDeadline(time.Time{})
+	}
+	return body, err
 }
 
 // fail answers r when the client is not to blame. The answer has etcd's text; the log has the reason.

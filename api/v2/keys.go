@@ -45,7 +45,9 @@ func readForm(w http.ResponseWriter, r *http.Request) (*keyRequest, *v2tree.Erro
 	// Only connections without a network have no deadlines.
 	_ = control.SetReadDeadline(time.Now().Add(bodyTimeout))
 	a, err := parse(r, time.Now())
-	_ = control.SetReadDeadline(time.Time{}) // a watch reads until the client hangs up
+	if err == nil { // see readBody
+		_ = control.SetReadDeadline(time.Time{}) // a watch reads until the client hangs up
+	}
 	return a, err
 }
 

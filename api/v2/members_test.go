@@ -167,11 +167,15 @@ func TestV2BodyDeadline(t *testing.T) { sim.Run(t, testV2BodyDeadline) }
 
 func testV2BodyDeadline(t *testing.T, network *sim.Network) {
 	m := membertest.Start(t, membertest.Config(t, network))
-	for _, path := range []string{"/v2/members/1", "/v2/auth/users/u"} {
+	for _, path := range []string{"/v2/members/1", "/v2/auth/users/u", "/v2/keys/k"} {
 		conn, err := m.Dial(t.Context(), "tcp", m.Address())
 		membertest.Must(t, err)
 		began := time.Now()
-		_, err = io.WriteString(conn, rawPut(path, `{"cut":"off"}`, 100))
+		request := rawPut(path, `{"cut":"off"}`, 100)
+		if path == "/v2/keys/k" {
+			request = strings.Replace(request, "application/json", "application/x-www-form-urlencoded", 1)
+		}
+		_, err = io.WriteString(conn, request)
 		membertest.Must(t, err, conn.SetReadDeadline(began.Add(time.Hour)))
 		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		membertest.Must(t, err, conn.Close())
