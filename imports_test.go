@@ -102,7 +102,7 @@ var allowedImports = []importRule{
 	{"discovery", []string{"cluster/plan"}}, // plan only for deprecated names
 	{"cluster/plan", nil},
 	{"peer", []string{"internal/wait"}},
-	{"wire", []string{"internal/wait"}},
+	{"wire", []string{"internal/wait", "internal/invariants"}},
 	{"trust", nil},
 	{"certs", []string{"textfile"}},
 	{"certs/certtest", nil},

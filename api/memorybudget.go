@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"limpet/internal/invariants"
 )
 
 const (
@@ -75,6 +77,7 @@ func (b *memoryBudget) reserve(n, size int64) (freed <-chan struct{}) {
 func (b *memoryBudget) release(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	invariants.AtMost("released memory <= reserved memory", n, b.used)
 	b.used -= n
 	if b.freed != nil {
 		close(b.freed)

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"limpet/internal/invariants"
 )
 
 // Call is one gRPC call, which is one stream of HTTP/2. Its exported methods are for InPlace handlers.
@@ -200,6 +202,9 @@ func (c *Call) expire() {
 
 // closeLocked removes an open call from its connection, and cancels its handler.
 func (c *Call) closeLocked() {
+	if invariants.Enabled {
+		invariants.Equal("an open call is in conn.calls", c.conn.calls[c.id], c)
+	}
 	c.closed, c.inbox.data = true, nil
 	delete(c.conn.calls, c.id)
 	expired := c.timer != nil && !c.timer.Stop()

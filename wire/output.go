@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"golang.org/x/net/http2"
+
+	"limpet/internal/invariants"
 )
 
 const (
@@ -132,6 +134,7 @@ func (o *output) startWriterLocked() {
 			}
 		})
 	}
+	invariants.Equal("writing is set when the writer is woken", o.writing, true)
 	o.wake <- struct{}{} // it is empty: only the goroutine that has set writing gets here
 }
 
