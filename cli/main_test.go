@@ -86,3 +86,30 @@ func writeFile(t *testing.T, name, content string) string {
 	}
 	return file
 }
+
+// wantError compares an error with want. If want ends with …, only its beginning must match.
+func wantError(t *testing.T, err error, want string) {
+	t.Helper()
+	begin, open := strings.CutSuffix(want, "…")
+	switch {
+	case err == nil:
+		t.Errorf("got no error, want %s", want)
+	case open && !strings.HasPrefix(err.Error(), begin), !open && err.Error() != want:
+		t.Errorf("\n got %s\nwant %s", err, want)
+	case strings.Contains(err.Error(), "\n"):
+		t.Errorf("got more than one sentence: %s", err)
+	}
+}
+
+// writeMember writes files like those of a member with a token.
+func writeMember(t *testing.T, dir string) {
+	t.Helper()
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range map[string]string{"token": oneToken + "\n", "limpet.json": "{}"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

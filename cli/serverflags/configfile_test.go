@@ -1,4 +1,4 @@
-package cli
+package serverflags_test
 
 import (
 	"fmt"

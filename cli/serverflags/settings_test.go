@@ -1,8 +1,7 @@
-package cli
+package serverflags_test
 
 import (
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -276,39 +275,4 @@ func TestBadVariable(t *testing.T) {
 	t.Setenv("ETCD_QUOTA_BACKEND_BYTES", "much")
 	_, _, err := readServerFlags(t)
 	wantError(t, err, `invalid value "much" for ETCD_QUOTA_BACKEND_BYTES: want a whole number of bytes, or a size such as 512MiB or 4GB`)
-}
-
-// wantError compares an error with want. If want ends with …, only its beginning must match.
-func wantError(t *testing.T, err error, want string) {
-	t.Helper()
-	begin, open := strings.CutSuffix(want, "…")
-	switch {
-	case err == nil:
-		t.Errorf("got no error, want %s", want)
-	case open && !strings.HasPrefix(err.Error(), begin), !open && err.Error() != want:
-		t.Errorf("\n got %s\nwant %s", err, want)
-	case strings.Contains(err.Error(), "\n"):
-		t.Errorf("got more than one sentence: %s", err)
-	}
-}
-
-func TestStrayVariables(t *testing.T) {
-	cleanEnv(t)
-	for name, text := range map[string]string{
-		"ETCD_NAME": "x", "LIMPET_DATA_DIR": "x", "LIMPET_LOG_LEVEL": "info", // flags
-		"ETCD_VERSION": "3.5.0", "ETCD_UNSUPPORTED_ARCH": "arm", // tolerated
-		"LIMPET_ENDPOINTS": "a:1", "LIMPET_CACERT": "x", "LIMPET_USER": "root:secret", "LIMPET_TO_USER": "x", // of other commands
-		"ETCD_PORT": "tcp://10.0.0.1:2379", "LIMPET_NAM": "x", "ETCD_": "x", "ETCD_ROOT_PASSWORD": "secret", // stray
-		"ETCDCTL_API": "3", "MY_ETCD_NAME": "x", "LIMPETS": "x", // variables of other programs
-	} {
-		t.Setenv(name, text)
-	}
-	_, got, err := readServerFlags(t)
-	want := []string{
-		"unrecognized environment variable variable ETCD_", "unrecognized environment variable variable ETCD_PORT",
-		"unrecognized environment variable variable ETCD_ROOT_PASSWORD", "unrecognized environment variable variable LIMPET_NAM did-you-mean LIMPET_NAME",
-	}
-	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("stray variables: got %q, %v, want %q", got, err, want)
-	}
 }

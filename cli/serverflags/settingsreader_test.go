@@ -1,4 +1,4 @@
-package cli
+package serverflags_test
 
 import (
 	"fmt"
@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/datadriven"
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
@@ -114,7 +113,7 @@ func TestOlderNamesOfTheLog(t *testing.T) {
 	for args, want := range map[string]string{
 		"--debug": "debug default", "--debug=false": "info default", "--debug --log-level=warn": "warn default", "--log-output=/a,stderr": "info /a,stderr",
 	} {
-		app, got := newApp("v1", nil), ""
+		app, got := newApp(), ""
 		app.Commands[0].Action = func(c *cli.Context) error {
 			_, err := serverflags.Read(c, serverflags.Settings())
 			got = c.String("log-level") + " " + c.String("log-outputs")
@@ -173,7 +172,7 @@ func writeMember(t *testing.T, dir string) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range map[string]string{"token": oneToken + "\n", "limpet.json": "{}"} {
+	for name, text := range map[string]string{"token": aToken + "\n", "limpet.json": "{}"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -185,7 +184,7 @@ func TestMessageLevels(t *testing.T) {
 	cleanEnv(t)
 	t.Setenv("ETCD_PORT", "tcp://10.0.0.1:2379") // Kubernetes makes it for a Service named etcd
 	t.Setenv("LIMPET_NAM", "a")
-	app, warnings := newApp("v1", nil), []string(nil)
+	app, warnings := newApp(), []string(nil)
 	app.Command("server").Action = func(c *cli.Context) error {
 		r, err := serverflags.Read(c, serverflags.Settings())
 		if err != nil {
@@ -212,19 +211,6 @@ func TestAdvertiseDefaultIsDropped(t *testing.T) {
 	def := server.DefaultConfig().AdvertiseClientURLs
 	if got := mustReadServerFlags(t, "--config-file", writeFile(t, "f", "listen-client-urls: http://127.0.0.1:1\n")).AdvertiseClientURLs; !slices.Equal(got, def) {
 		t.Errorf("in a file: got %v, want etcd's default, %v", got, def)
-	}
-}
-
-// TestServerHelp checks that testdata has the present help. go test ./cli -rewrite writes it.
-func TestServerHelp(t *testing.T) {
-	for _, file := range []string{"testdata/server-help.txt", "testdata/server-help-all.txt"} {
-		datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
-			out, err := limpet("server", "--"+d.Cmd)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return out
-		})
 	}
 }
 

@@ -1,0 +1,101 @@
+package serverflags_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/serverflags"
+	"limpet/server"
+)
+
+const aToken = "000102030405060708090a0b0c0d0e0f"
+
+// cleanEnv removes the variables of limpet and etcd until the test ends.
+func cleanEnv(t *testing.T) {
+	t.Helper()
+	for _, kv := range os.Environ() {
+		name, _, _ := strings.Cut(kv, "=")
+		if strings.HasPrefix(name, "ETCD") || strings.HasPrefix(name, "LIMPET") {
+			t.Setenv(name, "") // restores the value when the test ends
+			if err := os.Unsetenv(name); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// newApp returns a program with the command server and its flags. The caller sets the action.
+func newApp() *cli.App {
+	flags := cmdline.WithCachedNames(serverflags.Flags(serverflags.Settings()))
+	return &cli.App{
+		Name:           "limpet",
+		Commands:       []*cli.Command{{Name: "server", Flags: flags, OnUsageError: cmdline.OnUsageError}},
+		ExitErrHandler: func(*cli.Context, error) {},
+	}
+}
+
+// readServerFlags returns the configuration that limpet server makes of a command line, a file and the
+// environment, and the messages about it for the log. The configuration is not validated.
+func readServerFlags(t *testing.T, args ...string) (cfg server.Config, notes []string, err error) {
+	t.Helper()
+	app := newApp()
+	for _, c := range app.Commands {
+		if c.Name != "server" {
+			continue
+		}
+		c.Action = func(c *cli.Context) error {
+			r, err := serverflags.Read(c, serverflags.Settings())
+			if err != nil {
+				return err
+			}
+			cfg = r.Config
+			for _, n := range r.Messages {
+				notes = append(notes, strings.TrimSpace(fmt.Sprintln(append([]any{n.Text}, n.Attrs...)...)))
+			}
+			return nil
+		}
+	}
+	err = cmdline.Execute(app, append([]string{"limpet", "server"}, args...))
+	return cfg, notes, err
+}
+
+// mustReadServerFlags returns the configuration without the list of flags that were set, which TestChosen
+// checks.
+func mustReadServerFlags(t *testing.T, args ...string) server.Config {
+	t.Helper()
+	cfg, _, err := readServerFlags(t, args...)
+	if err != nil {
+		t.Fatalf("limpet server %s: %v", strings.Join(args, " "), err)
+	}
+	cfg.Chosen = nil
+	return cfg
+}
+
+func writeFile(t *testing.T, name, content string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// wantError compares an error with want. If want ends with …, only its beginning must match.
+func wantError(t *testing.T, err error, want string) {
+	t.Helper()
+	begin, open := strings.CutSuffix(want, "…")
+	switch {
+	case err == nil:
+		t.Errorf("got no error, want %s", want)
+	case open && !strings.HasPrefix(err.Error(), begin), !open && err.Error() != want:
+		t.Errorf("\n got %s\nwant %s", err, want)
+	case strings.Contains(err.Error(), "\n"):
+		t.Errorf("got more than one sentence: %s", err)
+	}
+}
