@@ -82,10 +82,10 @@ var allowedImports = []importRule{
 		"internal/crosssite", "witness/link", "trust", "safefile", "textfile", "internal/wait", "internal/fileutil",
 	}},
 	{"raftfsm", []string{
-		"raftfsm/internal/raftlog", "raftfsm/internal/entry",
+		"raftfsm/internal/raftlog", "raftfsm/internal/entry", "internal/invariants",
 		"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile", "internal/wait",
 	}},
-	{"raftfsm/internal/raftlog", []string{"raftfsm/internal/entry", "safefile", "internal/wait"}},
+	{"raftfsm/internal/raftlog", []string{"raftfsm/internal/entry", "safefile", "internal/invariants", "internal/wait"}},
 	{"raftfsm/internal/entry/entrytest", []string{"raftfsm/internal/entry", "txn", "v2tree"}},
 	{"raftfsm/internal/entry", []string{"txn"}},
 	{"witness/link", []string{"internal/wait"}},

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/invariants"
 	"limpet/internal/wait"
 )
 
@@ -131,6 +132,7 @@ func (p *peerState) queueEarly(header raft.RPCHeader, entries []*raft.Log) {
 	p.header = header
 	a.queue = append(a.queue, entries...)
 	a.newest = entries[len(entries)-1].Index
+	invariants.Equal("early entries have no gaps", a.queue[0].Index+uint64(len(a.queue)-1), a.newest)
 }
 
 // nextRequest returns the next call for the member: early entries if it has the one before them,

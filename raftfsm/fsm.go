@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/auth"
+	"limpet/internal/invariants"
 	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/sqlstore"
@@ -68,6 +69,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		// permissions and tokens here.
 		f.publishEffects(f.state.TakeEffects())
 		commits := f.store.Writer().Publish(last)
+		invariants.Equal("I9: the view has the batch before anybody is told", f.store.Applied(), last)
 		if len(commits) > 0 && f.cfg.OnCommit != nil {
 			f.cfg.OnCommit(commits)
 		}
@@ -107,6 +109,10 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 	ours := f.proposer.takeProposals(head, l.Data)
 	at := txn.Moment{Index: l.Index, UnixMilli: head.Time}
 	if ours != nil {
+		if invariants.Enabled {
+			cmds, _ := entry.DecodeCommands(rest)
+			invariants.Equal("each command of an entry has its proposal", len(cmds), len(ours))
+		}
 		// Use the commands as they were decoded from the client's request.
 		for _, p := range ours {
 			resp, err := f.state.Apply(p.cmd, at)

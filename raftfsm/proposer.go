@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/invariants"
 	"limpet/raftfsm/internal/entry"
 	"limpet/txn"
 )
@@ -282,6 +283,7 @@ func (p *proposer) takeBatch(to route) *batch {
 		b.term = to.term
 		p.wg.Add(1)
 		p.forwarded++
+		invariants.AtMost("entries on their way to the leader <= maxForwarded", p.forwarded, maxForwarded)
 		p.sendPlanned = p.forwarded >= maxForwarded
 	}
 	p.pending[b.number] = b

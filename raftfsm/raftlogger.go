@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"slices"
@@ -41,14 +42,10 @@ func firstElection(msg string, args []any) bool {
 // NewRaftLogger returns a logger for raft that writes to log. raft's info lines do not help
 // operators, so they become debug lines.
 func NewRaftLogger(log *slog.Logger) hclog.Logger {
-	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: discardWriter{}, Level: hclog.Debug})
+	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: io.Discard, Level: hclog.Debug})
 	l.RegisterSink(raftSink{log})
 	return l
 }
-
-type discardWriter struct{}
-
-func (discardWriter) Write(p []byte) (int, error) { return len(p), nil }
 
 type raftSink struct{ log *slog.Logger }
 

@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/invariants"
 )
 
 // maxRecentEntries and maxRecentBytes bound recentEntries.
@@ -29,6 +31,7 @@ func (r *recentEntries) add(logs []*raft.Log) {
 	defer r.mu.Unlock()
 	for _, e := range logs {
 		r.entries = append(r.entries, *e)
+		invariants.Equal("recent entries have no gaps", r.entries[0].Index+uint64(len(r.entries)-1), e.Index)
 		r.bytes += len(e.Data)
 	}
 	n := 0
