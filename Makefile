@@ -15,20 +15,12 @@ MIRROR  ?= $(shell sed -n 's/^MIRROR=.*MIRROR:-\(.*\)}$$/\1/p' "$(DIST)/install.
 # What nobody asks for here, and a megabyte: traces of gRPC's own on a debug page,
 # manual pages of urfave/cli, HTTP/2 of net/http (gRPC has its own, and all others use HTTP/1.1).
 TAGS    := grpcnotrace,urfave_cli_no_docs,nethttpomithttp2
-# Packages that serve no request are compiled without inlining, which saves a megabyte.
-COLD    := limpet/cli/... limpet/archive limpet/backup limpet/migrate filippo.io/... \
-	limpet/api/console limpet/kubeobject html/template \
-	limpet/witness/... limpet/cluster/... limpet/discovery limpet/server limpet/server/datadir limpet/trust \
-	limpet/certs limpet/scrub limpet/systemd limpet/api/ops github.com/hashicorp/memberlist \
-	github.com/prometheus/procfs/... github.com/prometheus/common/... go.etcd.io/bbolt \
-	github.com/cheggaaa/... github.com/clipperhouse/... gopkg.in/ini.v1 github.com/hashicorp/go-hclog \
-	go.etcd.io/etcd/etcdctl/... github.com/spf13/... github.com/urfave/... \
-	github.com/olekukonko/... go.yaml.in/... github.com/minio/minio-go/... github.com/miekg/dns \
-	go.uber.org/zap/... go.etcd.io/etcd/client/... github.com/tinylib/... github.com/hashicorp/go-sockaddr \
-	github.com/klauspost/compress/s2 google.golang.org/protobuf/reflect/protodesc \
-	encoding/gob encoding/xml text/template/... database/sql runtime/pprof internal/profile
-GCFLAGS := $(patsubst %,-gcflags=%=-l,$(COLD))
-LDFLAGS  = -s -w -X main.version=$(VERSION) -X limpet/cli.linkedCommit=$(COMMIT)
+# On amd64 the linker pads each function to 32 bytes. 8 bytes save half a megabyte, and keep the binary below its limit.
+ALIGN    = $(if $(filter amd64,$(shell $(GO) env GOARCH)),-funcalign=8)
+LDFLAGS  = -s -w $(ALIGN) -X main.version=$(VERSION) -X limpet/cli.linkedCommit=$(COMMIT)
+# For tests that need a limpet with one difference: a file for go build -overlay, and a -X of the linker.
+OVERLAY :=
+DEFINE  :=
 CACHE   := $(CURDIR)/.cache
 
 FUZZTIME ?= 30s
@@ -37,12 +29,13 @@ export CGO_ENABLED ?= 0
 
 .PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
-build: ## the static binary, ./limpet
-	$(GO) build -trimpath -tags "$(TAGS)" $(GCFLAGS) -ldflags "$(LDFLAGS)" -o "$(BINARY)" .
+build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
+	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
+		-ldflags "$(LDFLAGS)$(if $(DEFINE), -X $(DEFINE))" -o "$(BINARY)" .
 
 release: ## binaries and packages of all architectures, hashes, SBOMs, image: DIST/VERSION; ARCH=amd64,arm64 for some; MIRROR=URL for install.sh; APT_KEY=FILE signs for apt
 	cd tools && $(GO) run ./release -repo "$(CURDIR)" -out "$(abspath $(DIST))" -arch "$(ARCH)" \
-		-version "$(VERSION)" -tags "$(TAGS)" -no-inline "$(COLD)" -channel "$(CHANNEL)" -mirror "$(MIRROR)" -apt-key "$(abspath $(APT_KEY))" -commit "$(COMMIT)" -time "$(SOURCE_DATE_EPOCH)"
+		-version "$(VERSION)" -channel "$(CHANNEL)" -mirror "$(MIRROR)" -apt-key "$(abspath $(APT_KEY))" -commit "$(COMMIT)" -time "$(SOURCE_DATE_EPOCH)"
 
 release-check: ## two clones, two empty build caches, the same bytes
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m -v -run TestReproducible ./release

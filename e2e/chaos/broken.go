@@ -5,9 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"limpet/e2e/programs"
 )
 
 // brokenBuild is limpet with one line changed, so that it breaks a promise.
@@ -99,11 +100,5 @@ func (b brokenBuild) build(ctx context.Context, repository, path string) error {
 	if err := os.WriteFile(overlay, list, 0o600); err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-overlay", overlay, "-o", path, ".")
-	cmd.Dir = repository
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
-	}
-	return nil
+	return programs.BuildLimpet(ctx, path, "OVERLAY="+overlay)
 }

@@ -129,7 +129,18 @@ func limpet(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer unlock()
-	return path, source{module: repository, pkg: "."}.build(ctx, path)
+	return path, BuildLimpet(ctx, path)
+}
+
+// BuildLimpet builds the program of this checkout to the absolute path, with make build as a release does. Variables
+// are for the Makefile, such as OVERLAY=file.
+func BuildLimpet(ctx context.Context, path string, variables ...string) error {
+	repository, err := repository(ctx)
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "make", append([]string{"-s", "build", "BINARY=" + path}, variables...)...)
+	return runBuild(cmd, repository)
 }
 
 func (s source) build(ctx context.Context, path string) error {
@@ -137,7 +148,11 @@ func (s source) build(ctx context.Context, path string) error {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, "go", append(append([]string{"build", "-o", path}, s.flags...), s.pkg)...)
-	cmd.Dir = s.module
+	return runBuild(cmd, s.module)
+}
+
+func runBuild(cmd *exec.Cmd, dir string) error {
+	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", cmd, err, text)

@@ -44,8 +44,6 @@ type release struct {
 	out        string // the folder with all releases
 	version    string
 	commit     string
-	tags       string    // build tags, separated by commas
-	noInline   string    // package patterns, separated by spaces
 	time       time.Time // time of the commit, which all files get
 	channel    string
 	mirror     string // address of the folder with all releases; if it is empty, install.sh needs INSTALL_LIMPET_MIRROR
@@ -74,8 +72,6 @@ func parseFlags(args []string) (release, error) {
 	f.StringVar(&r.out, "out", "../dist", "`folder` with all releases")
 	f.StringVar(&r.version, "version", "", "version of the release, such as v0.2.0")
 	f.StringVar(&r.commit, "commit", "", "hash of the commit, with -dirty if the source has changed since")
-	f.StringVar(&r.noInline, "no-inline", "", "patterns of packages to compile without inlining, separated by spaces")
-	f.StringVar(&r.tags, "tags", "", "build tags, separated by commas")
 	f.StringVar(&seconds, "time", "", "time of the commit in seconds since 1970")
 	f.StringVar(&r.channel, "channel", "stable", "channel of which this becomes the latest release")
 	f.StringVar(&r.mirror, "mirror", "", "address of the folder with all releases, for install.sh, such as https://example.org/limpet")

@@ -67,17 +67,11 @@ func (t target) platform() platform {
 
 func (t target) fileName() string { return "limpet-linux-" + t.name }
 
-// build builds the binary of an architecture. The binary must not depend on the machine, so paths, a C
-// compiler and the user's Go flags are excluded. The linker gets version and commit from here, because what
-// the go command adds about the commit differs between a clone and a worktree.
+// build builds the binary of an architecture with make build, which has the flags. The binary must not depend on the
+// machine, so a C compiler and the user's Go flags are excluded. The linker gets version and commit from here,
+// because what the go command would add about the commit differs between a clone and a worktree.
 func (r release) build(t target, path string) error {
-	args := []string{"build", "-trimpath", "-buildvcs=false", "-tags", r.tags}
-	for pattern := range strings.FieldsSeq(r.noInline) {
-		args = append(args, "-gcflags="+pattern+"=-l")
-	}
-	cmd := exec.Command("go", append(args,
-		"-ldflags", fmt.Sprintf("-s -w -X main.version=%s -X limpet/cli.linkedCommit=%s", r.version, r.commit),
-		"-o", path, ".")...)
+	cmd := exec.Command("make", "-s", "build", "BINARY="+path, "VERSION="+r.version, "COMMIT="+r.commit)
 	cmd.Dir = r.repo
 	// With an empty GOFLAGS, the value from go env -w would apply.
 	cmd.Env = append(os.Environ(), "GOFLAGS=-mod=readonly", "GOEXPERIMENT=", "GOWORK=off", "CGO_ENABLED=0", "GOOS=linux")

@@ -9,12 +9,12 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
 
 	"limpet/e2e/proc"
+	"limpet/e2e/programs"
 )
 
 // upgradeScenarios are about clusters with two versions of limpet.
@@ -27,9 +27,6 @@ var upgradeScenarios = []limpetScenario{
 	{"OlderJoinsStatic", staticLimpet, 4, olderJoins},
 }
 
-// repository is the folder in which limpet is built, relative to this package.
-const repository = "../../.."
-
 // olderLimpet returns the path of a limpet that supports only format 1 of log entries, and tells the other
 // members so. It is LIMPET_OLDER_BIN, or built for the test.
 func olderLimpet(t *testing.T) string {
@@ -38,10 +35,8 @@ func olderLimpet(t *testing.T) string {
 		return path
 	}
 	path := filepath.Join(t.TempDir(), "limpet-older")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-X limpet/raftfsm.formatLimit=1", "-o", path, ".")
-	cmd.Dir, cmd.Env = repository, append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	if err := programs.BuildLimpet(t.Context(), path, "DEFINE=limpet/raftfsm.formatLimit=1"); err != nil {
+		t.Fatal(err)
 	}
 	return path
 }
