@@ -41,18 +41,28 @@ func TestChaos(t *testing.T) {
 	if text := os.Getenv("E2E_FAULTS"); text != "" {
 		only = strings.Split(text, ",")
 	}
+	runs, undecided := 0, 0
+	check := func(t *testing.T, p plan) {
+		runs++
+		err := run(t, p)
+		if errors.Is(err, verdict.ErrUndecided) && !errors.Is(err, verdict.ErrViolation) {
+			undecided++
+			t.Skip(err)
+		}
+		if err != nil {
+			t.Errorf("%v\nrepeat it with: make chaos SEED=%d", err, p.seed)
+		}
+	}
 	for seed := first; seed < first+uint64(count) || time.Now().Before(until); seed++ {
-		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { checkPlan(t, newPlan(seed, only...)) })
-		t.Run(fmt.Sprintf("witness seed %d", seed), func(t *testing.T) { checkPlan(t, newWitnessPlan(seed, only...)) })
+		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { check(t, newPlan(seed, only...)) })
+		t.Run(fmt.Sprintf("witness seed %d", seed), func(t *testing.T) { check(t, newWitnessPlan(seed, only...)) })
+	}
+	if limit := maxUndecided(runs); undecided > limit {
+		t.Errorf("%d of %d histories are undecided, want at most %d: the runs prove too little", undecided, runs, limit)
 	}
 }
 
-func checkPlan(t *testing.T, p plan) {
-	err := run(t, p)
-	if errors.Is(err, verdict.ErrUndecided) && !errors.Is(err, verdict.ErrViolation) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Errorf("%v\nrepeat it with: make chaos SEED=%d", err, p.seed)
-	}
+// maxUndecided returns how many histories may be undecided: a tenth, or two if they are not more than half.
+func maxUndecided(runs int) int {
+	return max(runs/10, min(2, runs/2))
 }
