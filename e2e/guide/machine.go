@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"limpet/e2e/hosts"
+	"limpet/e2e/proc"
 )
 
 // stepTimeout is the time limit for a command with all its repetitions, and pollInterval the pause between
@@ -78,6 +79,7 @@ func newMachine(t *testing.T, h *hosts.Host, name, limpet, others string) *machi
 			for _, l := range logs {
 				text, _ := os.ReadFile(l)
 				t.Logf("%s: end of %s\n%s", name, filepath.Base(l), text[max(0, len(text)-1500):])
+				proc.LogCrashes(t, name, string(text))
 			}
 		}
 	})

@@ -100,6 +100,11 @@ func startMachine(t testing.TB, h *hosts.Host, f debianVariant, root string, bin
 		"--register=no", "--keep-unit", "--link-journal=no", "--resolv-conf=off", "--timezone=off", "--console=read-only", "--boot"}
 	args = append(args, binds...)
 	m.container = h.Start("machine", "/bin/sh", args...)
+	t.Cleanup(func() {
+		if _, err := m.initPID(); err == nil && t.Failed() {
+			proc.LogCrashes(t, m.Name(), m.Run("journalctl --no-pager -o cat; cat /var/log/limpet*").Stdout)
+		}
+	})
 	return m
 }
 

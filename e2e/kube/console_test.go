@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +23,9 @@ import (
 
 // shop is the namespace of browser/shop.yaml.
 const shop = "shop"
+
+// crashLine matches the lines after which .ci/run gives a test no second try.
+var crashLine = regexp.MustCompile(`^panic: |^fatal error: |DATA RACE|panic serving `)
 
 // TestConsole runs the scripts of the folder browser, which use the console in Chromium, on three members under
 // Kubernetes. Each subtest also runs alone.
@@ -65,6 +69,15 @@ func startBoards(t *testing.T) *consoleBoards {
 	must(t, "prepare", b.prepare())
 	t.Cleanup(func() { _ = b.Close() })
 	b.members = map[string]*Store{"board1": b.Store}
+	t.Cleanup(func() {
+		if !t.Failed() {
+			return
+		}
+		for name, s := range b.members {
+			crashes, err := logOffsets{}.newErrors(s.log, crashLine, nil)
+			t.Logf("crashes of %s: %q, %v", name, crashes, err)
+		}
+	})
 	for _, name := range []string{"board2", "board3"} {
 		s, err := NewStore(binaries, t.TempDir())
 		must(t, "prepare "+name, err)

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
+	"testing"
 )
 
 // Log has the output of a process. Tests can wait for a text in it. Its methods may be called concurrently.
@@ -76,4 +78,22 @@ func (l *Log) Tail(n int) string {
 		}
 	}
 	return strings.Join(lines, "\n")
+}
+
+var crashLine = regexp.MustCompile(`(?m)^(panic: |fatal error: |WARNING: DATA RACE).*|panic serving .*`)
+
+// LogCrashes logs the lines in a program's output that report a panic, a fatal error or a data race. Call it for a
+// failed test: the end of a log may lack these lines, and .ci/run gives no second try to a test that shows one.
+func LogCrashes(t testing.TB, name, output string) {
+	t.Helper()
+	for _, line := range crashLine.FindAllString(output, 10) {
+		t.Logf("%s has crashed: %s", name, line)
+	}
+}
+
+// allRuns returns the output of all runs.
+func (l *Log) allRuns() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
 }

@@ -31,6 +31,7 @@ func NewProcess(t testing.TB, name, path string) *Process {
 		p.kill()
 		if t.Failed() {
 			t.Logf("end of the log of %s:\n%s", p.Name, p.Log.Tail(tailLines))
+			LogCrashes(t, p.Name, p.Log.allRuns())
 		}
 	})
 	return p
