@@ -1,0 +1,134 @@
+# shellcheck shell=bash
+# How .ci/run runs steps, gives second tries, and ends. tools/internal/cisteps tests this file.
+# The current folder must be the top of the repository.
+
+max_second_tries=3 # in the whole run
+logs=$(mktemp -d)
+trap 'rm -rf "$logs"' EXIT
+touch "$logs/table" "$logs/tried"
+
+# step NAME COMMAND... runs a command, prints what it says when it has ended, and adds a row to the table.
+step() {
+	local name=$1 began=$SECONDS result=passed
+	shift
+	echo "== $name begins: $*"
+	"$@" >"$logs/$name" 2>&1 || result=FAILED
+	(
+		flock 9 # steps run side by side
+		echo "== $name $result: $*"
+		if [ "$result" = passed ]; then grep -E '^ok |^--- SKIP' "$logs/$name"; else said "$logs/$name"; fi
+		printf '%-12s %7d %7d   %s\n' "$name" $((SECONDS - began)) "$(grep -c '^--- PASS' "$logs/$name")" "$result" >>"$logs/table"
+	) 9>"$logs/lock"
+	[ "$result" = passed ]
+}
+
+# said prints a log without what tests said that passed.
+said() {
+	awk 'NR == FNR { if (/^--- FAIL/) failed[$3]; next }
+		/^=== / { split($3, test, "/"); hide = !(test[1] in failed); next }
+		/^(--- FAIL|FAIL|ok|panic:|fatal error:|WARNING: DATA RACE)/ { hide = 0 }
+		!hide && !/^ *--- PASS/' "$1" "$1"
+}
+
+# red NAME REASON makes the whole run fail.
+red() {
+	echo "$2" >>"$logs/$1"
+	echo "$logs/$1" >>"$logs/red"
+}
+
+# must is a step without which all have failed.
+must() { step "$@" || echo "$logs/$1" >>"$logs/red"; }
+
+# tests is a step that runs go test once. Tests say their names here; make check has vetted them.
+# Two busy cores may upset a member that an end-to-end test has started, so a few tests get a second try.
+tests() {
+	local name=$1 refusal package test again
+	local -x GOFLAGS="${GOFLAGS:-} -v -vet=off"
+	shift
+	if step "$name" "$@"; then
+		grep -q '^--- PASS' "$logs/$name" || red "$name" "FAIL: no test has run"
+		return 0
+	fi
+	if ! refusal=$(reserve_second_tries "$name"); then
+		red "$name" "FAIL: no second try: $refusal"
+		return 0
+	fi
+	while read -r -u 3 package test; do
+		again="second try of ${package##*/}.$test"
+		must "$again" go test -C "${package#limpet/}" -count=1 -timeout 30m -run "^$test\$" .
+		grep -q "^--- PASS: $test " "$logs/$again" || red "$again" "FAIL: $test has not passed"
+	done 3<"$logs/$name.failed"
+}
+
+# reserve_second_tries NAME writes the failed tests of a step to NAME.failed. It prints a reason and fails unless all
+# of them may run again.
+reserve_second_tries() {
+	local log=$logs/$1 package test
+	said "$log" >"$log.said"
+	if grep -E -m 1 'DATA RACE|panic: |panic serving |fatal error: |goroutine [0-9]+ .*\[|violation: ' "$log.said"; then
+		return 1
+	fi
+	if ! failures "$log" >"$log.failed"; then
+		echo 'a package has failed without a test, or before its last one'
+		return 1
+	fi
+	while read -r package test; do
+		if ! may_try_again "$package" "$test"; then
+			echo "$package.$test is not in .ci/second-tries.txt"
+			return 1
+		fi
+	done <"$log.failed"
+	(
+		flock 9
+		if [ "$(cat "$logs/tried" "$log.failed" | wc -l)" -gt "$max_second_tries" ]; then
+			echo "more than $max_second_tries tests have failed in this run"
+			exit 1
+		fi
+		cat "$log.failed" >>"$logs/tried"
+	) 9>"$logs/lock"
+}
+
+# failures LOG prints the package and the name of each test that failed. It fails if these do not explain the log.
+# A package whose tests have all run prints a line FAIL before its last line.
+failures() {
+	awk '/^--- FAIL/ { failed[++n] = $3 }
+		/^FAIL$/ { complete = 1 }
+		/^FAIL\t/ {
+			if (!n || !complete) unexplained = 1
+			for (i = 1; i <= n; i++) { print $2, failed[i]; found = 1 }
+			n = complete = 0
+		}
+		END { exit unexplained || n || !found }' "$1"
+}
+
+# may_try_again PACKAGE TEST succeeds for an end-to-end test that .ci/second-tries.txt names.
+may_try_again() {
+	local folder patterns pattern
+	while read -r -a patterns; do
+		folder=${patterns[0]:-}
+		[[ $folder == e2e* && $1 == "limpet/$folder" ]] || continue
+		for pattern in "${patterns[@]:1}"; do
+			# shellcheck disable=SC2053 # it is a pattern
+			[[ $2 == Test$pattern ]] && return 0
+		done
+	done <.ci/second-tries.txt
+	return 1
+}
+
+# finish NAME... prints the table, and fails if a step has failed or one of the named steps has no result.
+finish() {
+	local name log
+	for name; do
+		grep -q "^$name " "$logs/table" || red "$name" "FAIL: $name has not run to its end"
+	done
+	printf '\n%-12s %7s %7s\n' step seconds tests
+	cat "$logs/table"
+	printf '%-12s %7d\n' all "$SECONDS"
+	[ -e "$logs/red" ] || return 0
+	sort -u "$logs/red" | while read -r log; do
+		echo "== ${log##*/}:"
+		said "$log" | grep -E '^(panic|fatal error|WARNING): |^ *--- FAIL|^FAIL|^running tests|^\s+Test\S+ \(|\.go:[0-9]+|Error ' | head -n 60 || true
+		grep '^FAIL: ' "$log" || true
+	done
+	return 1
+}
