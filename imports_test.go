@@ -313,3 +313,59 @@ func hasFile(folder, name string) bool {
 	_, err := os.Stat(filepath.Join(folder, name))
 	return err == nil
 }
+
+// importablePackages has the packages of all modules that are not below a folder named internal. Other programs may
+// depend on them, so they can never be changed freely. Add nothing here.
+const importablePackages = `
+	api api/console api/gateway api/keyhistory api/look api/ops api/recipepb api/v2 archive auth backup bench/kine
+	certs certs/certtest cli cli/cmdline cli/connect cli/history cli/printer cli/serverflags cli/tcpproxy cluster
+	cluster/plan discovery docs/doctest e2e e2e/backup e2e/chaos e2e/chaos/leases e2e/chaos/v2keys e2e/chaos/verdict
+	e2e/conformance e2e/crash e2e/guide e2e/helm e2e/hosts e2e/hosts/scenario e2e/hosts/witness e2e/install e2e/kube
+	e2e/monitoring e2e/mounts e2e/move e2e/pki e2e/proc e2e/programs e2e/programs/port e2e/release e2e/released e2e/s3
+	e2e/side e2e/v2 kubeobject lease linediff login memtune migrate peer raftfsm safefile scrub server
+	server/clientport server/datadir server/memtune server/servertest sqlstore systemd testlog testtime textfile trust
+	txn v2tree watch wear wire witness witness/link
+`
+
+// TestImportsOfNewPackagesAreInternal checks that no module has a new package that other programs can import.
+func TestImportsOfNewPackagesAreInternal(t *testing.T) {
+	known := strings.Fields(importablePackages)
+	err := filepath.WalkDir(".", func(file string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		name := d.Name()
+		hidden := slices.Contains([]string{"internal", "testdata", "node_modules"}, name) || name[0] == '.'
+		if d.IsDir() && hidden && file != "." {
+			return filepath.SkipDir
+		}
+		isCode := !d.IsDir() && strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
+		if !isCode || slices.Contains(known, path.Dir(filepath.ToSlash(file))) {
+			return nil
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.PackageClauseOnly)
+		if err == nil && f.Name.Name != "main" {
+			t.Errorf("%s: package %s is new: move it below a folder named internal", file, f.Name.Name)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// isForTests reports whether only tests may use a package.
+func isForTests(pkg string) bool {
+	return strings.HasSuffix(pkg, "test") || strings.HasPrefix(path.Base(pkg), "test") || within(pkg, "internal/sim")
+}
+
+// TestImportsOfTheProductHaveNoTestCode checks that only tests and their helpers import helpers of tests.
+func TestImportsOfTheProductHaveNoTestCode(t *testing.T) {
+	for pkg, imports := range projectImports(t) {
+		for name, file := range inProject(imports) {
+			if isForTests(name) && !isForTests(pkg) {
+				t.Errorf("%s: package %s imports limpet/%s, which is only for tests", file, pkg, name)
+			}
+		}
+	}
+}
