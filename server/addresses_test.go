@@ -51,7 +51,9 @@ func TestChosenDefaults(t *testing.T) {
 
 // TestDataOverridesInitialCluster checks that a member with data starts, even if --initial-cluster and its
 // name have changed.
-func TestDataOverridesInitialCluster(t *testing.T) {
+func TestDataOverridesInitialCluster(t *testing.T) { simulate(t, testDataOverridesInitialCluster) }
+
+func testDataOverridesInitialCluster(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.Name, cfg.InitialCluster = "one", "one="+cfg.AdvertisePeerURLs[0]
 	s := start(t, cfg)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"limpet/cluster"
 	"limpet/server/datadir"
@@ -14,28 +15,20 @@ import (
 
 // TestLeave checks that a member can leave the cluster by a call to the socket in its data directory, which
 // needs no port, user or certificate. The last member refuses to leave.
-func TestLeave(t *testing.T) {
-	testtime.Long(t)
+func TestLeave(t *testing.T) { simulate(t, testLeave) }
+
+func testLeave(t *testing.T) {
 	members := startThree(t)
 	for left := 3; left > 1; left-- {
 		// Remove the leader each time.
+		time.Sleep(10 * time.Second) // as with etcd, the others must have been connected for some time
 		i := slices.IndexFunc(members, func(m *member) bool { return m.node.Leading() })
-		if i < 0 {
-			testtime.Until(t, "a leader", func() bool {
-				i = slices.IndexFunc(members, func(m *member) bool { return m.node.Leading() })
-				return i >= 0
-			})
-		}
 		leaver := members[i]
 		members = slices.Delete(members, i, i+1)
-		admin := AdminOf(leaver.cfg.DataDir)
-		testtime.Until(t, "the member to leave", func() bool {
-			err := admin.Leave(t.Context()) // may fail until the others have been connected for some time, as with etcd
-			if err != nil {
-				t.Log(err)
-			}
-			return err == nil
-		})
+		admin := adminOf(t, leaver.cfg.DataDir)
+		if err := admin.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		if err := <-leaver.Failed(); !errors.Is(err, cluster.ErrRemoved) {
 			t.Errorf("the member that left fails with %v, want %v", err, cluster.ErrRemoved)
 		}
@@ -44,26 +37,31 @@ func TestLeave(t *testing.T) {
 			t.Errorf("its identity file has %+v, %v; want Removed", id, err)
 		}
 	}
-	if err := AdminOf(members[0].cfg.DataDir).Leave(t.Context()); !errors.Is(err, ErrOnlyMember) {
+	if err := adminOf(t, members[0].cfg.DataDir).Leave(t.Context()); !errors.Is(err, ErrOnlyMember) {
 		t.Errorf("Leave of the last member: got %v, want %v", err, ErrOnlyMember)
 	}
 	members[0].put("k", "still here")
 }
 
 // TestAdminWithoutToken checks that RotateToken fails with a clear error if the cluster has no token.
-func TestAdminWithoutToken(t *testing.T) {
+func TestAdminWithoutToken(t *testing.T) { simulate(t, testAdminWithoutToken) }
+
+func testAdminWithoutToken(t *testing.T) {
 	m := start(t, newConfig(t))
-	if _, err := AdminOf(m.cfg.DataDir).RotateToken(t.Context()); err == nil || !strings.Contains(err.Error(), "has no token") {
+	if _, err := adminOf(t, m.cfg.DataDir).RotateToken(t.Context()); err == nil ||
+		!strings.Contains(err.Error(), "has no token") {
 		t.Errorf("RotateToken: got %v, want an error that says there is no token", err)
 	}
 }
 
 // TestFound checks that an operator can form the cluster while one founder is missing. Until then, the report
 // names the missing one.
-func TestFound(t *testing.T) {
+func TestFound(t *testing.T) { simulate(t, testFound) }
+
+func testFound(t *testing.T) {
 	cfgs := threeFounders(t)
 	missing := strings.TrimPrefix(cfgs[2].AdvertisePeerURLs[0], "http://")
-	admin := AdminOf(cfgs[0].DataDir)
+	admin := adminOf(t, cfgs[0].DataDir)
 	// Owner: this test; ends when it has asked.
 	var wg sync.WaitGroup
 	wg.Go(func() {

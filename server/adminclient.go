@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -18,10 +19,13 @@ import (
 )
 
 // Admin sends requests to the member that runs with a data directory on this machine.
-type Admin struct{ dir string }
+type Admin struct {
+	dir     string
+	machine Machine // nil except in tests
+}
 
 // AdminOf returns an Admin for the member that runs with dir.
-func AdminOf(dir string) *Admin { return &Admin{dir} }
+func AdminOf(dir string) *Admin { return &Admin{dir: dir} }
 
 // RotateToken starts to replace the cluster's token.
 func (a *Admin) RotateToken(ctx context.Context) (*cluster.Report, error) {
@@ -112,6 +116,9 @@ func (a *Admin) sendContent(ctx context.Context, method, path string, content []
 }
 
 func (a *Admin) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	if a.machine != nil {
+		return a.machine.DialContext(ctx, "unix", filepath.Join(a.dir, datadir.AdminSocket))
+	}
 	address, done, err := adminSocketPath(a.dir)
 	if err != nil {
 		return nil, err

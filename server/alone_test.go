@@ -11,7 +11,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"limpet/server/datadir"
@@ -48,8 +47,9 @@ func crashImage(t *testing.T, from string) string {
 
 // TestServesAlone checks that a member that was killed before it wrote its database, and starts without the
 // others, answers serializable reads with all acknowledged data and the right cluster ID. Writes fail.
-func TestServesAlone(t *testing.T) {
-	testtime.Long(t)
+func TestServesAlone(t *testing.T) { simulate(t, testServesAlone) }
+
+func testServesAlone(t *testing.T) {
 	members := startThree(t)
 	m := members[0]
 	m.put("k", "v")
@@ -68,7 +68,7 @@ func TestServesAlone(t *testing.T) {
 		_, err := Start(ctx, cfg, slog.New(slog.NewTextHandler(logged, nil)))
 		ended <- err
 	}()
-	conn, err := grpc.NewClient(strings.TrimPrefix(cfg.ListenClientURLs[0], "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(t, "tcp", strings.TrimPrefix(cfg.ListenClientURLs[0], "http://"), insecure.NewCredentials())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +101,9 @@ func TestServesAlone(t *testing.T) {
 
 // TestLostFilesAreLogged checks that a member whose log and database were removed waits for the others, and
 // logs why.
-func TestLostFilesAreLogged(t *testing.T) {
+func TestLostFilesAreLogged(t *testing.T) { simulate(t, testLostFilesAreLogged) }
+
+func testLostFilesAreLogged(t *testing.T) {
 	m := start(t, newConfig(t))
 	m.put("k", "v")
 	m.stop()

@@ -3,7 +3,6 @@ package server
 import (
 	"crypto/tls"
 	"errors"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +12,9 @@ import (
 // TestAutoTLSWithoutToken checks that --auto-tls works for clients without a token, when the members use
 // plain HTTP among themselves, as in etcd's manifests. The certificate authority stays the same after a
 // restart.
-func TestAutoTLSWithoutToken(t *testing.T) {
+func TestAutoTLSWithoutToken(t *testing.T) { simulate(t, testAutoTLSWithoutToken) }
+
+func testAutoTLSWithoutToken(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.AutoTLS, cfg.PeerAutoTLS, cfg.ClientTLS.ClientAuth = true, true, true
 	cfg.ListenClientURLs = []string{withHTTPS(cfg.ListenClientURLs[0])}
@@ -44,7 +45,7 @@ func TestAutoTLSWithoutToken(t *testing.T) {
 			certs []tls.Certificate
 			ok    bool
 		}{{"with a certificate", []tls.Certificate{pair}, true}, {"without a certificate", nil, false}} {
-			client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: poolOf(t, authority), Certificates: c.certs}}}
+			client := httpClient(t, &tls.Config{RootCAs: poolOf(t, authority), Certificates: c.certs})
 			resp, err := client.Get(cfg.ListenClientURLs[0] + "/version")
 			if err == nil {
 				_ = resp.Body.Close()

@@ -17,7 +17,6 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -52,10 +51,11 @@ func askGRPC(t *testing.T, at string, cfg *tls.Config) error {
 	if strings.HasSuffix(scheme, "s") {
 		creds = credentials.NewTLS(cfg)
 	}
+	network := "tcp"
 	if strings.HasPrefix(scheme, "unix") {
-		address = "unix:" + address
+		network = "unix"
 	}
-	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(creds))
+	conn, err := dialGRPC(t, network, address, creds)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,8 +67,9 @@ func askGRPC(t *testing.T, at string, cfg *tls.Config) error {
 }
 
 // askHTTP gets a path from the member at a URL. Like curl, it offers HTTP/2 over TLS.
-func askHTTP(at, path string, cfg *tls.Config) (string, error) {
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: cfg, ForceAttemptHTTP2: true}
+func askHTTP(t *testing.T, at, path string, cfg *tls.Config) (string, error) {
+	transport := httpClient(t, cfg).Transport.(*http.Transport)
+	transport.ForceAttemptHTTP2 = true
 	scheme, address, _ := strings.Cut(at, "://")
 	if strings.HasPrefix(scheme, "unix") {
 		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -109,12 +110,14 @@ func TestClientListeners(t *testing.T) {
 		if err := askGRPC(t, u, tlsClient(ca.Cert, nil)); err != nil {
 			t.Errorf("gRPC at %s: %v", u, err)
 		}
-		if body, err := askHTTP(u, "/version", tlsClient(ca.Cert, nil)); err != nil || !strings.Contains(body, "etcdserver") {
+		if body, err := askHTTP(t, u, "/version", tlsClient(ca.Cert, nil)); err != nil ||
+			!strings.Contains(body, "etcdserver") {
 			t.Errorf("HTTP at %s: %q, %v", u, body, err)
 		}
 	}
 	for _, u := range metrics {
-		if body, err := askHTTP(u, "/metrics", tlsClient(ca.Cert, nil)); err != nil || !strings.Contains(body, "\netcd_server_has_leader 1\n") {
+		if body, err := askHTTP(t, u, "/metrics", tlsClient(ca.Cert, nil)); err != nil ||
+			!strings.Contains(body, "\netcd_server_has_leader 1\n") {
 			t.Errorf("metrics at %s: got %d bytes, %v; want etcd_server_has_leader 1", u, len(body), err)
 		}
 		if err := askGRPC(t, u, tlsClient(ca.Cert, nil)); err == nil {
@@ -188,7 +191,7 @@ func TestClientCertificates(t *testing.T) {
 			}, ca.Cert, ofFiles, []*tls.Certificate{nil, ofCluster, member},
 		},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		runSimulated(t, c.name, func(t *testing.T) {
 			cfg := newConfig(t)
 			cfg.Token, cfg.GossipAddress = oneToken, strings.TrimPrefix(freeURL(t), "http://")
 			cfg.ListenPeerURLs = []string{withHTTPS(cfg.ListenPeerURLs[0])}
@@ -203,7 +206,7 @@ func TestClientCertificates(t *testing.T) {
 			if err := askGRPC(t, at, tlsClient(c.authority, c.good)); err != nil {
 				t.Errorf("gRPC with a valid client certificate: %v", err)
 			}
-			if _, err := askHTTP(at, "/version", tlsClient(c.authority, c.good)); err != nil {
+			if _, err := askHTTP(t, at, "/version", tlsClient(c.authority, c.good)); err != nil {
 				t.Errorf("HTTP with a valid client certificate: %v", err)
 			}
 			before := m.metrics.Traffic.Rejected.Load()
@@ -211,13 +214,13 @@ func TestClientCertificates(t *testing.T) {
 				if err := askGRPC(t, at, tlsClient(c.authority, cert)); err == nil {
 					t.Errorf("invalid certificate %d is accepted for gRPC", i)
 				}
-				if _, err := askHTTP(at, "/version", tlsClient(c.authority, cert)); err == nil {
+				if _, err := askHTTP(t, at, "/version", tlsClient(c.authority, cert)); err == nil {
 					t.Errorf("invalid certificate %d is accepted for HTTP", i)
 				}
 			}
 			const series = "\nlimpet_client_rejected_connections_total "
 			testtime.Until(t, "all rejected connections to be counted", func() bool {
-				text, err := askHTTP(cfg.ListenClientURLs[0], "/metrics", nil)
+				text, err := askHTTP(t, cfg.ListenClientURLs[0], "/metrics", nil)
 				n := m.metrics.Traffic.Rejected.Load() - before
 				return err == nil && n >= int64(2*len(c.bad)) && strings.Contains(text, series+fmt.Sprint(before+n)+"\n")
 			})
@@ -227,7 +230,9 @@ func TestClientCertificates(t *testing.T) {
 
 // TestClientURLsFromGossip checks that a member that builds its client URLs from the address that gossip
 // finds advertises https if its clients must use TLS.
-func TestClientURLsFromGossip(t *testing.T) {
+func TestClientURLsFromGossip(t *testing.T) { simulate(t, testClientURLsFromGossip) }
+
+func testClientURLsFromGossip(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.Token, cfg.GossipAddress, cfg.AutoTLS = oneToken, strings.TrimPrefix(freeURL(t), "http://"), true
 	cfg.ListenPeerURLs = []string{withHTTPS(cfg.ListenPeerURLs[0])}
@@ -361,7 +366,7 @@ func TestInvalidTLSFiles(t *testing.T) {
 			c.PeerTLS.Cert, c.PeerTLS.Key = client.CertFile, client.KeyFile
 		}, "both server and client authentication"},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		runSimulated(t, c.name, func(t *testing.T) {
 			cfg := newConfig(t)
 			cfg.ListenClientURLs = append(cfg.ListenClientURLs, withHTTPS(freeURL(t)))
 			c.set(&cfg)
@@ -380,7 +385,9 @@ func TestInvalidTLSFiles(t *testing.T) {
 }
 
 // TestNoticeForPlainClients checks that the report has a notice if other machines can connect without TLS.
-func TestNoticeForPlainClients(t *testing.T) {
+func TestNoticeForPlainClients(t *testing.T) { simulate(t, testNoticeForPlainClients) }
+
+func testNoticeForPlainClients(t *testing.T) {
 	cfg := newConfig(t)
 	m := start(t, cfg)
 	if n := m.local.Report(t.Context()).Notices; len(n) > 0 {

@@ -63,7 +63,7 @@ func TestHandlersSeeTLS(t *testing.T) {
 		if got := <-seen; got != want {
 			t.Errorf("gRPC at %s: the handler got the certificate of %s, want %s", u, got, want)
 		}
-		if _, err := askHTTP(u, "/", tlsClient(ca.Cert, &alice.TLS)); err != nil {
+		if _, err := askHTTP(t, u, "/", tlsClient(ca.Cert, &alice.TLS)); err != nil {
 			t.Fatal(err)
 		}
 		if got := <-seen; got != want {

@@ -26,7 +26,9 @@ func awaitShipped(t *testing.T, members []*member, rev int64) {
 }
 
 // TestClusterRemembersItsBackup loses the only member that has --backup, and then the place.
-func TestClusterRemembersItsBackup(t *testing.T) {
+func TestClusterRemembersItsBackup(t *testing.T) { simulate(t, testClusterRemembersItsBackup) }
+
+func testClusterRemembersItsBackup(t *testing.T) {
 	_, public, err := archive.NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +45,7 @@ func TestClusterRemembersItsBackup(t *testing.T) {
 			t.Errorf("%s has the settings %+v, want %+v", m.cfg.Name, got, *own)
 		}
 	}
-	admin := AdminOf(others[0].cfg.DataDir)
+	admin := adminOf(t, others[0].cfg.DataDir)
 	testtime.Until(t, "m1 to answer", func() bool {
 		return others[0].local.DescribeOthers(t.Context())[members[0].dir.Identity().Member()] != nil
 	})
@@ -82,7 +84,9 @@ func TestClusterRemembersItsBackup(t *testing.T) {
 }
 
 // TestSoleMemberWithoutTheSetting may be a copy of a data directory. It must report the backup, and not write to it.
-func TestSoleMemberWithoutTheSetting(t *testing.T) {
+func TestSoleMemberWithoutTheSetting(t *testing.T) { simulate(t, testSoleMemberWithoutTheSetting) }
+
+func testSoleMemberWithoutTheSetting(t *testing.T) {
 	cfg := newConfig(t)
 	with := cfg
 	with.Backup.Place, with.Backup.Interval = t.TempDir(), time.Second
@@ -111,6 +115,10 @@ func TestKeysForTheBucketOfTheCluster(t *testing.T) {
 }
 
 func TestOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
+	simulate(t, testOwnKeyEncryptsTheBackupOfTheCluster)
+}
+
+func testOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
 	_, public, err := archive.NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -141,6 +149,10 @@ func TestOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
 }
 
 func TestMemberWithoutTheKeyShipsNothingInClear(t *testing.T) {
+	simulate(t, testMemberWithoutTheKeyShipsNothingInClear)
+}
+
+func testMemberWithoutTheKeyShipsNothingInClear(t *testing.T) {
 	_, public, err := archive.NewKey()
 	if err != nil {
 		t.Fatal(err)

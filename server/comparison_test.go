@@ -58,8 +58,9 @@ func addWrongKey(t *testing.T, m *member) *member {
 
 // TestDamagedMemberIsRepaired checks that a member whose data differ from those of the others copies theirs,
 // fails with ErrRebuilt, and works after a restart.
-func TestDamagedMemberIsRepaired(t *testing.T) {
-	testtime.Long(t)
+func TestDamagedMemberIsRepaired(t *testing.T) { simulate(t, testDamagedMemberIsRepaired) }
+
+func testDamagedMemberIsRepaired(t *testing.T) {
 	members := startAll(t, configsToCompare(t, 3)...)
 	members[0].put("k", "v")
 	bad := members[1]
@@ -97,8 +98,9 @@ func TestDamagedMemberIsRepaired(t *testing.T) {
 
 // TestTwoMembersDiffer checks that two members with different data raise the alarm CORRUPT and refuse writes.
 // Neither copies the other's data, since it is unknown which are right.
-func TestTwoMembersDiffer(t *testing.T) {
-	testtime.Long(t)
+func TestTwoMembersDiffer(t *testing.T) { simulate(t, testTwoMembersDiffer) }
+
+func testTwoMembersDiffer(t *testing.T) {
 	members := startAll(t, configsToCompare(t, 2)...)
 	members[0].put("k", "v")
 	addWrongKey(t, members[1])
@@ -119,7 +121,9 @@ func TestTwoMembersDiffer(t *testing.T) {
 
 // TestNoSpaceForARebuild checks that a member does not copy the others' data if that would fill its disk. A
 // full disk would raise the alarm NOSPACE for the whole cluster.
-func TestNoSpaceForARebuild(t *testing.T) {
+func TestNoSpaceForARebuild(t *testing.T) { simulate(t, testNoSpaceForARebuild) }
+
+func testNoSpaceForARebuild(t *testing.T) {
 	var logged strings.Builder
 	cfg := newConfig(t)
 	cfg.spaceOf = func(string) (fileutil.Space, error) {
@@ -148,7 +152,9 @@ func TestNoSpaceForARebuild(t *testing.T) {
 
 // TestPartOfAnotherHistory checks that a member gives no hash if the one that asks has more revisions at the
 // same raft index. The data differ in this case.
-func TestPartOfAnotherHistory(t *testing.T) {
+func TestPartOfAnotherHistory(t *testing.T) { simulate(t, testPartOfAnotherHistory) }
+
+func testPartOfAnotherHistory(t *testing.T) {
 	m := start(t, newConfig(t))
 	rev := m.put("k", "v")
 	q := scrub.Question{Index: m.store.Applied(), Rev: rev, Through: rev}

@@ -91,7 +91,9 @@ func TestDiscoverySRVRefuses(t *testing.T) {
 
 // TestDiscoveryServicesAreRefused checks that a new member does not start with the flags for a discovery
 // service, which limpet does not support. A member with data ignores them.
-func TestDiscoveryServicesAreRefused(t *testing.T) {
+func TestDiscoveryServicesAreRefused(t *testing.T) { simulate(t, testDiscoveryServicesAreRefused) }
+
+func testDiscoveryServicesAreRefused(t *testing.T) {
 	cfg := newConfig(t)
 	for set, want := range map[string]func(*Config){
 		"--discovery: ":           func(c *Config) { c.DiscoveryURL = "https://discovery.etcd.io/x" },

@@ -14,7 +14,9 @@ import (
 
 // TestErase checks that all files of limpet are removed, including a raft log in another folder, and that
 // other files stay.
-func TestErase(t *testing.T) {
+func TestErase(t *testing.T) { simulate(t, testErase) }
+
+func testErase(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.WALDir = t.TempDir()
 	m := start(t, cfg)
@@ -60,7 +62,9 @@ func TestErase(t *testing.T) {
 
 // TestEraseInterrupted checks that a member does not start if a crash has interrupted its removal, and that
 // the next call removes the rest.
-func TestEraseInterrupted(t *testing.T) {
+func TestEraseInterrupted(t *testing.T) { simulate(t, testEraseInterrupted) }
+
+func testEraseInterrupted(t *testing.T) {
 	cfg := newConfig(t)
 	m := start(t, cfg)
 	m.put("k", "v")

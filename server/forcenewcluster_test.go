@@ -12,7 +12,9 @@ import (
 // TestForceNewCluster checks that one of three members with --force-new-cluster becomes a cluster of its own,
 // with the data and a higher revision. k3s calls this cluster-reset. The flag has no effect at the next
 // start.
-func TestForceNewCluster(t *testing.T) {
+func TestForceNewCluster(t *testing.T) { simulate(t, testForceNewCluster) }
+
+func testForceNewCluster(t *testing.T) {
 	members := startThree(t)
 	members[0].put("a", "1")
 	cfg := members[0].cfg.Config
@@ -43,7 +45,9 @@ func TestForceNewCluster(t *testing.T) {
 
 // TestSecondRecoveryBeginsAbove recovers one member, and then another one of the same old cluster. The data of the
 // first is beside that of the second.
-func TestSecondRecoveryBeginsAbove(t *testing.T) {
+func TestSecondRecoveryBeginsAbove(t *testing.T) { simulate(t, testSecondRecoveryBeginsAbove) }
+
+func testSecondRecoveryBeginsAbove(t *testing.T) {
 	members := startThree(t)
 	rev := members[0].put("a", "1")
 	testtime.Until(t, "the key at the second member", func() bool { return members[1].store.Rev() == rev })
@@ -64,7 +68,9 @@ func TestSecondRecoveryBeginsAbove(t *testing.T) {
 }
 
 // TestForceNewClusterWithoutData checks that a member without data starts normally with --force-new-cluster.
-func TestForceNewClusterWithoutData(t *testing.T) {
+func TestForceNewClusterWithoutData(t *testing.T) { simulate(t, testForceNewClusterWithoutData) }
+
+func testForceNewClusterWithoutData(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.ForceNewCluster = true
 	start(t, cfg).put("a", "1")

@@ -42,9 +42,8 @@ func configsWithCertificates(t *testing.T, ca *certtest.CA, set func(*Config)) (
 // without a token. New connections use renewed files, and the peer port rejects client certificates of the
 // same authority.
 func TestMembersWithGivenCertificates(t *testing.T) {
-	testtime.Long(t)
 	for name, token := range map[string]string{"without a token": "", "with a token": oneToken} {
-		t.Run(name, func(t *testing.T) {
+		runSimulated(t, name, func(t *testing.T) {
 			ca := certtest.NewCA(t, "ours")
 			cfgs := configsWithCertificates(t, ca, func(c *Config) {
 				if c.Token = token; token != "" {
@@ -59,7 +58,7 @@ func TestMembersWithGivenCertificates(t *testing.T) {
 			}
 			at := strings.TrimPrefix(cfgs[0].ListenPeerURLs[0], "https://")
 			client := ca.Issue(certtest.Leaf{CN: "m1", Names: loopbackNames, Usages: certtest.Client})
-			if c, err := tls.Dial("tcp", at, tlsClient(ca.Cert, &client.TLS)); err == nil {
+			if c, err := dialTLS(t, at, tlsClient(ca.Cert, &client.TLS)); err == nil {
 				_, err = io.ReadAll(c)
 				_ = c.Close()
 				if err == nil {
@@ -74,7 +73,8 @@ func TestMembersWithGivenCertificates(t *testing.T) {
 			// The third member gets a new certificate, uses it at once, and restarts with it.
 			renewed := ca.Issue(certtest.Leaf{CN: "renewed", Names: loopbackNames})
 			renewed.Copy(t, &certtest.Pair{CertFile: cfgs[2].PeerTLS.Cert, KeyFile: cfgs[2].PeerTLS.Key})
-			seen, err := tls.Dial("tcp", strings.TrimPrefix(cfgs[2].ListenPeerURLs[0], "https://"), tlsClient(ca.Cert, &renewed.TLS))
+			seen, err := dialTLS(t, strings.TrimPrefix(cfgs[2].ListenPeerURLs[0], "https://"),
+				tlsClient(ca.Cert, &renewed.TLS))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -94,8 +94,9 @@ func TestMembersWithGivenCertificates(t *testing.T) {
 
 // TestRecoveryWithGivenCertificates checks that the survey of a recovery uses the given certificates to ask
 // the other members.
-func TestRecoveryWithGivenCertificates(t *testing.T) {
-	testtime.Long(t)
+func TestRecoveryWithGivenCertificates(t *testing.T) { simulate(t, testRecoveryWithGivenCertificates) }
+
+func testRecoveryWithGivenCertificates(t *testing.T) {
 	ca := certtest.NewCA(t, "ours")
 	cfgs := configsWithCertificates(t, ca, func(*Config) {})
 	members := startAll(t, cfgs[:]...)
@@ -104,7 +105,7 @@ func TestRecoveryWithGivenCertificates(t *testing.T) {
 	members[2].stop()
 	survey := func(set func(*Config)) (*Survey, error) {
 		cfg := DefaultConfig()
-		cfg.DataDir = cfgs[0].DataDir
+		cfg.DataDir, cfg.Machine = cfgs[0].DataDir, machineOf(t)
 		set(&cfg)
 		r, err := OpenRecovery(cfg, slog.New(slog.DiscardHandler))
 		if err != nil {
@@ -131,8 +132,9 @@ func TestRecoveryWithGivenCertificates(t *testing.T) {
 
 // TestMemberOfAnotherAuthority checks that a member with a certificate of another authority cannot join, and
 // that all members report why.
-func TestMemberOfAnotherAuthority(t *testing.T) {
-	testtime.Long(t)
+func TestMemberOfAnotherAuthority(t *testing.T) { simulate(t, testMemberOfAnotherAuthority) }
+
+func testMemberOfAnotherAuthority(t *testing.T) {
 	ca, foreign := certtest.NewCA(t, "ours"), certtest.NewCA(t, "foreign")
 	cfgs := configsWithCertificates(t, ca, func(*Config) {})
 	stray := foreign.Issue(certtest.Leaf{Names: loopbackNames})
@@ -150,7 +152,7 @@ func TestMemberOfAnotherAuthority(t *testing.T) {
 	}
 	for i, cfg := range cfgs {
 		testtime.Until(t, cfg.Name+" to report the certificates", func() bool {
-			text, err := askHTTP(cfg.ListenClientURLs[0], "/limpet/v1/cluster", nil)
+			text, err := askHTTP(t, cfg.ListenClientURLs[0], "/limpet/v1/cluster", nil)
 			return err == nil && strings.Contains(text, "do not accept each other's certificates") && (i != 2 || !strings.Contains(text, `"leader"`))
 		})
 	}
@@ -160,7 +162,9 @@ func TestMemberOfAnotherAuthority(t *testing.T) {
 
 // TestMembersOfAnyAuthority checks that the report has a notice if --peer-trusted-ca-file is missing. Members
 // then accept certificates of all authorities that the system trusts.
-func TestMembersOfAnyAuthority(t *testing.T) {
+func TestMembersOfAnyAuthority(t *testing.T) { simulate(t, testMembersOfAnyAuthority) }
+
+func testMembersOfAnyAuthority(t *testing.T) {
 	cfg := configsWithCertificates(t, certtest.NewCA(t, "ours"), func(c *Config) { c.PeerTLS.TrustedCA = "" })[0]
 	cfg.InitialCluster = cfg.Name + "=" + cfg.AdvertisePeerURLs[0]
 	m := start(t, cfg)
@@ -171,8 +175,9 @@ func TestMembersOfAnyAuthority(t *testing.T) {
 
 // TestPeerAutoTLS checks that members with only --peer-auto-tls form a cluster over TLS, and do not use
 // gossip.
-func TestPeerAutoTLS(t *testing.T) {
-	testtime.Long(t)
+func TestPeerAutoTLS(t *testing.T) { simulate(t, testPeerAutoTLS) }
+
+func testPeerAutoTLS(t *testing.T) {
 	var cfgs []Config
 	var founders []string
 	for i := range 3 {
@@ -197,7 +202,7 @@ func TestPeerAutoTLS(t *testing.T) {
 		}
 	}
 	at := strings.TrimPrefix(cfgs[0].ListenPeerURLs[0], "https://")
-	c, err := tls.Dial("tcp", at, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"limpet-peer"}})
+	c, err := dialTLS(t, at, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"limpet-peer"}})
 	if err != nil {
 		t.Fatalf("the peer port does not speak TLS: %v", err)
 	}

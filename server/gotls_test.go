@@ -17,26 +17,25 @@ import (
 // a time. After each step every member accepts writes, whichever one leads, and the report names the members
 // without TLS.
 func TestMembersSwitchToTLS(t *testing.T) {
-	testtime.Long(t)
 	ca := certtest.NewCA(t, "ours")
-	for name, secure := range map[string]func(*Config){
-		"by a token": func(c *Config) {
+	for name, secure := range map[string]func(*testing.T, *Config){
+		"by a token": func(t *testing.T, c *Config) {
 			c.Token, c.GossipAddress = oneToken, strings.TrimPrefix(freeURL(t), "http://")
 		},
-		"by certificates": func(c *Config) {
+		"by certificates": func(t *testing.T, c *Config) {
 			pair := ca.Issue(certtest.Leaf{CN: c.Name, Names: loopbackNames})
 			c.PeerTLS.Cert, c.PeerTLS.Key, c.PeerTLS.TrustedCA = pair.CertFile, pair.KeyFile, ca.File
 		},
-		"unchecked": func(c *Config) { c.PeerAutoTLS = true },
+		"unchecked": func(t *testing.T, c *Config) { c.PeerAutoTLS = true },
 	} {
-		t.Run(name, func(t *testing.T) {
+		runSimulated(t, name, func(t *testing.T) {
 			cfgs := threeFounders(t)
 			plain := slices.Clone(cfgs)
 			members := startAll(t, cfgs...)
 			for i := range members {
 				members[i].stop()
 				c := &cfgs[i]
-				secure(c)
+				secure(t, c)
 				c.ListenPeerURLs = []string{strings.Replace(c.ListenPeerURLs[0], "http:", "https:", 1)}
 				c.AdvertisePeerURLs = c.ListenPeerURLs
 				members[i] = start(t, *c)
@@ -77,8 +76,9 @@ func TestMembersSwitchToTLS(t *testing.T) {
 
 // TestJoinDuringSwitchToTLS checks that a member can join while only some members use TLS, even if the leader
 // does not use the same as the new member.
-func TestJoinDuringSwitchToTLS(t *testing.T) {
-	testtime.Long(t)
+func TestJoinDuringSwitchToTLS(t *testing.T) { simulate(t, testJoinDuringSwitchToTLS) }
+
+func testJoinDuringSwitchToTLS(t *testing.T) {
 	cfgs := threeFounders(t)
 	members := startAll(t, cfgs...)
 	members[0].stop()
@@ -121,7 +121,8 @@ func switchToTLS(t *testing.T, c *Config) {
 func wantNoToken(t *testing.T, plain, of *member) {
 	t.Helper()
 	got := new(wrapperspb.BytesValue)
-	err := plain.local.Call(t.Context(), of.dir.Identity().Member(), "Token", wrapperspb.Bytes([]byte(of.peering.tokens.Fingerprints()[0])), got)
+	err := plain.local.Call(t.Context(), of.dir.Identity().Member(),
+		"Token", wrapperspb.Bytes([]byte(of.peering.tokens.Fingerprints()[0])), got)
 	if err == nil || !strings.Contains(err.Error(), "does not go over a line without TLS") || len(got.Value) > 0 {
 		t.Errorf("the token was sent without TLS, or the error is wrong: %v", err)
 	}
@@ -131,13 +132,10 @@ func wantNoToken(t *testing.T, plain, of *member) {
 func makeLeader(t *testing.T, members []*member, m *member) {
 	t.Helper()
 	id := m.dir.Identity().Member()
-	testtime.Until(t, m.cfg.Name+" to lead", func() bool {
-		for _, other := range members {
-			if other.node.Leading() && other != m {
-				_, err := pb.NewMaintenanceClient(other.conn).MoveLeader(t.Context(), &pb.MoveLeaderRequest{TargetID: id})
-				return err == nil && m.node.Leading()
-			}
-		}
-		return m.node.Leading()
-	})
+	leader := members[slices.IndexFunc(members, func(other *member) bool { return other.node.Leading() })]
+	_, err := pb.NewMaintenanceClient(leader.conn).MoveLeader(t.Context(), &pb.MoveLeaderRequest{TargetID: id})
+	if err != nil {
+		t.Fatalf("move the leadership to %s: %v", m.cfg.Name, err)
+	}
+	testtime.Until(t, m.cfg.Name+" to lead", m.node.Leading)
 }

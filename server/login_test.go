@@ -29,7 +29,9 @@ func enableAuth(t *testing.T, m *member) {
 
 // TestTokensDieWithTheProcess checks that a login token is invalid after a crash, even if the log still has
 // the login. The member cannot know how long the token had been valid.
-func TestTokensDieWithTheProcess(t *testing.T) {
+func TestTokensDieWithTheProcess(t *testing.T) { simulate(t, testTokensDieWithTheProcess) }
+
+func testTokensDieWithTheProcess(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.Login.Cost = login.MinCost
 	m := start(t, cfg)

@@ -11,17 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"limpet/server/servertest"
 	"limpet/testtime"
 )
 
 // TestMain fails if goroutines are left after all tests.
 func TestMain(m *testing.M) {
 	code := m.Run()
-	if err := stopShared(); err != nil {
-		fmt.Fprintln(os.Stderr, "stop the shared members:", err)
-		code = 1
-	}
 	if code == 0 {
 		if left := leaked(testtime.Limit()); left != "" {
 			fmt.Fprintf(os.Stderr, "goroutines outlive the tests:\n\n%s\n", left)
@@ -60,9 +55,3 @@ func leaked(patience time.Duration) string {
 
 // discardLogger returns a logger that drops the errors that a test causes on purpose.
 func discardLogger() *log.Logger { return slog.NewLogLogger(slog.DiscardHandler, slog.LevelError) }
-
-// freeURL returns a URL with a port that no other test uses.
-func freeURL(t testing.TB) string {
-	t.Helper()
-	return "http://" + servertest.FreeAddr(t)
-}

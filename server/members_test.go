@@ -1,14 +1,12 @@
 package server
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -23,55 +21,6 @@ import (
 func startThree(t *testing.T) []*member {
 	t.Helper()
 	return startAll(t, threeFounders(t)...)
-}
-
-// shared has three members for all tests that do not change them. mu guards it.
-var shared struct {
-	mu      sync.Mutex
-	dir     string
-	servers []*Server
-}
-
-// sharedThree returns three members that other tests use, too. The test must use its own keys and leases, and
-// must not stop a member or change a setting.
-func sharedThree(t *testing.T) []*member {
-	t.Helper()
-	shared.mu.Lock()
-	defer shared.mu.Unlock()
-	if shared.servers == nil {
-		dir, err := os.MkdirTemp("", "limpet-shared")
-		if err != nil {
-			t.Fatal(err)
-		}
-		shared.dir = dir
-		cfgs := threeFounders(t)
-		for i := range cfgs {
-			cfgs[i].DataDir = filepath.Join(dir, cfgs[i].Name)
-		}
-		for _, m := range startAll(t, cfgs...) {
-			m.stopped = true // stopShared stops it
-			shared.servers = append(shared.servers, m.Server)
-		}
-	}
-	var members []*member
-	for _, s := range shared.servers {
-		m := connect(t, s)
-		m.stopped = true
-		members = append(members, m)
-	}
-	return members
-}
-
-// stopShared stops the shared members, if a test has started them.
-func stopShared() error {
-	var errs []error
-	for _, s := range shared.servers {
-		errs = append(errs, s.Stop())
-	}
-	if shared.dir != "" {
-		errs = append(errs, os.RemoveAll(shared.dir))
-	}
-	return errors.Join(errs...)
 }
 
 // threeFounders returns the settings of m1, m2 and m3, which form a cluster.
@@ -93,8 +42,9 @@ func threeFounders(t *testing.T) []Config {
 
 // TestReportWithoutLeader checks that a member without a leader still reports which members answer and how
 // much data they have.
-func TestReportWithoutLeader(t *testing.T) {
-	testtime.Long(t)
+func TestReportWithoutLeader(t *testing.T) { simulate(t, testReportWithoutLeader) }
+
+func testReportWithoutLeader(t *testing.T) {
 	members := startThree(t)
 	members[0].put("k", "v")
 	left, stopped := members[0], members[1:]
@@ -116,7 +66,9 @@ func TestReportWithoutLeader(t *testing.T) {
 
 // TestClusterIDIsTheOneAgreedOn checks that a member uses the cluster ID in the raft log, even if its data
 // directory still has the ID of another founder's attempt, and then corrects the file.
-func TestClusterIDIsTheOneAgreedOn(t *testing.T) {
+func TestClusterIDIsTheOneAgreedOn(t *testing.T) { simulate(t, testClusterIDIsTheOneAgreedOn) }
+
+func testClusterIDIsTheOneAgreedOn(t *testing.T) {
 	cfg := newConfig(t)
 	m := start(t, cfg)
 	m.put("k", "v")
@@ -145,12 +97,15 @@ func TestClusterIDIsTheOneAgreedOn(t *testing.T) {
 
 // TestNoticeForOtherToken checks that the report has a notice if a member with another token tries to join by
 // gossip.
-func TestNoticeForOtherToken(t *testing.T) {
+func TestNoticeForOtherToken(t *testing.T) { simulate(t, testNoticeForOtherToken) }
+
+func testNoticeForOtherToken(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.Token, cfg.GossipAddress = "000102030405060708090a0b0c0d0e0f", strings.TrimPrefix(freeURL(t), "http://")
 	m := start(t, cfg)
 	g, err := discovery.Open(discovery.Config{
 		Bind: "127.0.0.1:0", Label: "limpet", Key: make([]byte, discovery.KeySize), Self: discovery.Info{ID: 1, Instance: 1, Peer: "127.0.0.1:1"},
+		Machine: machineOf(t),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -167,7 +122,9 @@ func TestNoticeForOtherToken(t *testing.T) {
 }
 
 // TestAddAfterTheLeaderIsGone checks that a member can be added immediately after the leader was removed.
-func TestAddAfterTheLeaderIsGone(t *testing.T) {
+func TestAddAfterTheLeaderIsGone(t *testing.T) { simulate(t, testAddAfterTheLeaderIsGone) }
+
+func testAddAfterTheLeaderIsGone(t *testing.T) {
 	cfgs := threeFounders(t)
 	for i := range cfgs {
 		cfgs[i].StrictReconfig = false // otherwise members must have been connected for five seconds

@@ -12,7 +12,9 @@ import (
 
 // TestWriteBeforeJoiningOther checks that a member keeps its data if it gets a write while it stops to join
 // another cluster. It only joins another one while its own has no data.
-func TestWriteBeforeJoiningOther(t *testing.T) {
+func TestWriteBeforeJoiningOther(t *testing.T) { simulate(t, testWriteBeforeJoiningOther) }
+
+func testWriteBeforeJoiningOther(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.Join = []string{freeURL(t)[len("http://"):]}
 	cfg.Token, cfg.GossipAddress = "000102030405060708090a0b0c0d0e0f", freeURL(t)[len("http://"):]
@@ -34,7 +36,9 @@ func TestWriteBeforeJoiningOther(t *testing.T) {
 
 // TestRejoinWithoutFlags checks that a member that has left its cluster to join another one does not start
 // without the flags that name the other cluster. Otherwise it would form a cluster of its own.
-func TestRejoinWithoutFlags(t *testing.T) {
+func TestRejoinWithoutFlags(t *testing.T) { simulate(t, testRejoinWithoutFlags) }
+
+func testRejoinWithoutFlags(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.DataDir = t.TempDir()
 	setIdentity(t, cfg.DataDir, datadir.Identity{Format: 1, MemberID: "a", Rejoin: true})

@@ -25,8 +25,8 @@ func sendWithHeaders(t *testing.T, listener, request string, headers ...string) 
 		req.Header.Set(name, value)
 	}
 	req.Host = req.Header.Get("Host")
-	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial(network, address) }
-	resp, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(req)
+	connect := func(context.Context, string, string) (net.Conn, error) { return dial(t, network, address) }
+	resp, err := (&http.Transport{DialContext: connect, DisableKeepAlives: true}).RoundTrip(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,6 +37,10 @@ func sendWithHeaders(t *testing.T, listener, request string, headers ...string) 
 const browserAgent = "User-Agent: Mozilla/5.0"
 
 func TestEveryListenerRefusesOtherSites(t *testing.T) {
+	simulate(t, testEveryListenerRefusesOtherSites)
+}
+
+func testEveryListenerRefusesOtherSites(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.Pprof, cfg.ListenMetricsURLs = true, []string{freeURL(t)}
 	cfg.ListenClientURLs = append(cfg.ListenClientURLs, "unix://"+filepath.Join(t.TempDir(), "s"))
@@ -78,7 +82,9 @@ func TestEveryListenerRefusesOtherSites(t *testing.T) {
 	}
 }
 
-func TestGivenCORSAllowsOtherSites(t *testing.T) {
+func TestGivenCORSAllowsOtherSites(t *testing.T) { simulate(t, testGivenCORSAllowsOtherSites) }
+
+func testGivenCORSAllowsOtherSites(t *testing.T) {
 	for _, origin := range []string{"*", "http://app.example:8080"} {
 		cfg := newConfig(t)
 		cfg.CORS = []string{origin}

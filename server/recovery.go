@@ -188,7 +188,11 @@ func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err e
 			return nil, nil, err
 		}
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0") // a peer.Port needs a listener; no member connects to it
+	listen := net.Listen
+	if r.cfg.Machine != nil {
+		listen = r.cfg.Machine.Listen
+	}
+	l, err := listen("tcp", "127.0.0.1:0") // a peer.Port needs a listener; no member connects to it
 	if err != nil {
 		return nil, nil, err
 	}
@@ -203,6 +207,7 @@ func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err e
 	port := peer.Open(peer.Config{
 		Listeners: []net.Listener{l}, TLS: accept, CallTLS: call, Self: local.Hello, Admit: local.Admit, Addresses: local.Addresses,
 		Services: local.Services(nil), WitnessTLS: witnessTLS, ServeWitness: local.ServeWitness, Logger: r.log,
+		Machine: r.cfg.Machine,
 	})
 	local.SetPort(port)
 	return local, func() { _ = port.Close() }, nil

@@ -80,11 +80,13 @@ var groups = []struct{ title, prefix string }{
 
 // TestReferenceOfMetrics checks that the tables of metrics in docs/reference.md match the code. With -rewrite
 // it writes them.
-func TestReferenceOfMetrics(t *testing.T) {
+func TestReferenceOfMetrics(t *testing.T) { simulate(t, testReferenceOfMetrics) }
+
+func testReferenceOfMetrics(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.Metrics = "extensive"
 	extensive := start(t, cfg)
-	three := sharedThree(t)
+	three := startThree(t)
 	for _, m := range []*member{extensive, three[0]} {
 		m.put("a", "1")
 		for _, page := range []string{"/readyz", "/metrics"} {

@@ -11,7 +11,9 @@ import (
 )
 
 // TestReflection checks that clients can list the gRPC services, and get complete descriptions of them.
-func TestReflection(t *testing.T) {
+func TestReflection(t *testing.T) { simulate(t, testReflection) }
+
+func testReflection(t *testing.T) {
 	m := start(t, newConfig(t))
 	// Each request uses a new stream, since a stream sends each file only once.
 	ask := func(r *reflectv1.ServerReflectionRequest) *reflectv1.ServerReflectionResponse {

@@ -38,7 +38,9 @@ func dataFiles(t *testing.T, dir string) map[string]fileState {
 
 // TestStartReplacesNoUnchangedFile checks that a start does not rewrite files that stay the same. On a full
 // disk there would be no space for a second copy.
-func TestStartReplacesNoUnchangedFile(t *testing.T) {
+func TestStartReplacesNoUnchangedFile(t *testing.T) { simulate(t, testStartReplacesNoUnchangedFile) }
+
+func testStartReplacesNoUnchangedFile(t *testing.T) {
 	cfg := secureConfig(t)
 	for range 2 { // the first two starts create and complete the files
 		start(t, cfg).stop()

@@ -17,6 +17,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sys/unix"
@@ -89,7 +90,9 @@ func startWithData(t *testing.T) (*member, int64) {
 
 // TestRestoreAlone checks that a restored member starts as a new cluster of one, with all data of the
 // snapshot and without the former members and alarms.
-func TestRestoreAlone(t *testing.T) {
+func TestRestoreAlone(t *testing.T) { simulate(t, testRestoreAlone) }
+
+func testRestoreAlone(t *testing.T) {
 	before, rev := startWithData(t)
 	file, was := before.saveSnapshot(), before.clusterID()
 	cfg := newConfig(t)
@@ -130,7 +133,9 @@ func TestRestoreAlone(t *testing.T) {
 
 // TestRestoreKeepsHistory checks that earlier revisions can still be read and watched if
 // Restoring.MarkCompacted is not set.
-func TestRestoreKeepsHistory(t *testing.T) {
+func TestRestoreKeepsHistory(t *testing.T) { simulate(t, testRestoreKeepsHistory) }
+
+func testRestoreKeepsHistory(t *testing.T) {
 	before, rev := startWithData(t)
 	cfg := newConfig(t)
 	out := restore(t, cfg, Restoring{Database: before.saveSnapshot(), Bump: 10})
@@ -161,7 +166,9 @@ func TestRestoreKeepsHistory(t *testing.T) {
 
 // TestRestoreThree checks that three members that are restored separately from the same snapshot form one
 // cluster, as in etcd's tutorial. A member restored from another snapshot belongs to another cluster.
-func TestRestoreThree(t *testing.T) {
+func TestRestoreThree(t *testing.T) { simulate(t, testRestoreThree) }
+
+func testRestoreThree(t *testing.T) {
 	before, rev := startWithData(t)
 	file := before.saveSnapshot()
 	if _, err := before.kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("k")}); err != nil {
@@ -210,8 +217,9 @@ func TestRestoreThree(t *testing.T) {
 
 // TestRestoredTwice checks that a member that is restored a second time from the same snapshot cannot form a
 // quorum with a member that missed the newest writes. It has lost writes that it had acknowledged.
-func TestRestoredTwice(t *testing.T) {
-	testtime.Long(t)
+func TestRestoredTwice(t *testing.T) { simulate(t, testRestoredTwice) }
+
+func testRestoredTwice(t *testing.T) {
 	before, _ := startWithData(t)
 	file := before.saveSnapshot()
 	cfgs := threeFounders(t)
@@ -260,7 +268,9 @@ func TestRestoredTwice(t *testing.T) {
 
 // TestRestoreRefuses checks that Restore refuses damaged snapshots, directories in use and invalid settings
 // with a clear error, and changes nothing.
-func TestRestoreRefuses(t *testing.T) {
+func TestRestoreRefuses(t *testing.T) { simulate(t, testRestoreRefuses) }
+
+func testRestoreRefuses(t *testing.T) {
 	before, _ := startWithData(t)
 	file := before.saveSnapshot()
 	whole, err := os.ReadFile(file)
@@ -318,7 +328,9 @@ func TestRestoreRefuses(t *testing.T) {
 
 // TestRestoreAfterCrash checks that a member does not start after an interrupted restore, and that a second
 // restore completes it. Snapshots in the directory are kept.
-func TestRestoreAfterCrash(t *testing.T) {
+func TestRestoreAfterCrash(t *testing.T) { simulate(t, testRestoreAfterCrash) }
+
+func testRestoreAfterCrash(t *testing.T) {
 	before, rev := startWithData(t)
 	file := before.saveSnapshot()
 	for _, walDir := range []string{"", t.TempDir()} {
@@ -365,7 +377,9 @@ func TestRestoreAfterCrash(t *testing.T) {
 
 // TestRestoreFullDisk checks that the error names a disk that becomes full during a restore, and that the
 // second run first removes the files of the first one.
-func TestRestoreFullDisk(t *testing.T) {
+func TestRestoreFullDisk(t *testing.T) { simulate(t, testRestoreFullDisk) }
+
+func testRestoreFullDisk(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can mount a small disk")
 	}
@@ -410,7 +424,9 @@ func TestRestoreFullDisk(t *testing.T) {
 
 // TestRestoreToken checks that Restore stores the given token. Without one, the first start makes a token as
 // in a new cluster, unless the peer URLs say http. Later starts make none.
-func TestRestoreToken(t *testing.T) {
+func TestRestoreToken(t *testing.T) { simulate(t, testRestoreToken) }
+
+func testRestoreToken(t *testing.T) {
 	before, _ := startWithData(t)
 	file := before.saveSnapshot()
 	for what, given := range map[string]string{"none": "", "one": trust.GenerateToken()} {
@@ -445,7 +461,9 @@ func TestRestoreToken(t *testing.T) {
 
 // TestRestoreOwner checks that if root restores into a directory of another user, all new files belong to
 // that user.
-func TestRestoreOwner(t *testing.T) {
+func TestRestoreOwner(t *testing.T) { simulate(t, testRestoreOwner) }
+
+func testRestoreOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can change the owner of files")
 	}
@@ -478,8 +496,10 @@ func TestRestoreOwner(t *testing.T) {
 
 // TestSnapshotHasWhatWasAnswered checks that a snapshot from one member has all writes that another member
 // acknowledged before.
-func TestSnapshotHasWhatWasAnswered(t *testing.T) {
-	members := sharedThree(t)
+func TestSnapshotHasWhatWasAnswered(t *testing.T) { simulate(t, testSnapshotHasWhatWasAnswered) }
+
+func testSnapshotHasWhatWasAnswered(t *testing.T) {
+	members := startThree(t)
 	for i := range 30 {
 		at, of := members[i%3], members[(i+1)%3]
 		value := fmt.Sprintf("answered-%04d", i)
@@ -512,8 +532,9 @@ func (m *member) downloadSnapshot() []byte {
 
 // TestRestoreThreeUnderLoad checks that a snapshot that is taken while clients write to all members has all
 // writes that were acknowledged before, after it is restored on three new members.
-func TestRestoreThreeUnderLoad(t *testing.T) {
-	testtime.Long(t)
+func TestRestoreThreeUnderLoad(t *testing.T) { simulate(t, testRestoreThreeUnderLoad) }
+
+func testRestoreThreeUnderLoad(t *testing.T) {
 	const atLeast = 50
 	members := startThree(t)
 	loading, stop := context.WithCancel(t.Context())
@@ -525,6 +546,7 @@ func TestRestoreThreeUnderLoad(t *testing.T) {
 				key := fmt.Appendf(nil, "writer-%d/%06d", i, n)
 				if _, err := m.kv.Put(loading, &pb.PutRequest{Key: key, Value: key}); err == nil {
 					answered[i].Store(int64(n + 1))
+					time.Sleep(time.Millisecond) // else the simulated clock stands still
 				} else if loading.Err() == nil {
 					t.Errorf("put %s: %v", key, err)
 					return

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"limpet/peer"
@@ -50,9 +51,11 @@ func joinConfig(t *testing.T, m *member, token string) Config {
 // TestRotationOfARunningCluster checks that a running cluster can replace its token. A new member can join
 // with the old token until the rotation is finished. A member that restarts with the old token in its
 // settings uses the stored one.
-func TestRotationOfARunningCluster(t *testing.T) {
+func TestRotationOfARunningCluster(t *testing.T) { simulate(t, testRotationOfARunningCluster) }
+
+func testRotationOfARunningCluster(t *testing.T) {
 	members := startSecure(t, tokenA)
-	at := AdminOf(members[0].cfg.DataDir)
+	at := adminOf(t, members[0].cfg.DataDir)
 	if _, err := at.RotateToken(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +71,8 @@ func TestRotationOfARunningCluster(t *testing.T) {
 	testtime.Until(t, "the new member to use the new token", func() bool { return inUse(late) == inUse(members[0]) })
 	testtime.Until(t, "FinishRotation to succeed", func() bool { _, err := at.FinishRotation(t.Context()); return err == nil })
 	for _, m := range append(members, late) {
-		testtime.Until(t, m.cfg.Name+" to drop the old token", func() bool { return len(m.peering.tokens.Fingerprints()) == 1 })
+		testtime.Until(t, m.cfg.Name+" to drop the old token",
+			func() bool { return len(m.peering.tokens.Fingerprints()) == 1 })
 		wantTokens(t, m.cfg.DataDir, fresh)
 	}
 	members[2].put("k", "after")
@@ -106,7 +110,9 @@ func wantRefused(t *testing.T, cfg Config) {
 
 // TestClientsDuringARotation checks which client certificates are accepted during a rotation. Those from the
 // old token are valid until its end, and those from the new token as soon as the member uses it.
-func TestClientsDuringARotation(t *testing.T) {
+func TestClientsDuringARotation(t *testing.T) { simulate(t, testClientsDuringARotation) }
+
+func testClientsDuringARotation(t *testing.T) {
 	cfg := secureConfig(t)
 	at := withHTTPS(freeURL(t))
 	cfg.Token, cfg.AutoTLS, cfg.ClientTLS.ClientAuth = tokenA, true, true
@@ -126,7 +132,7 @@ func TestClientsDuringARotation(t *testing.T) {
 		}
 		return askGRPC(t, at, tlsClient(certOf(t, authorityOf(t, token)), &pair))
 	}
-	old, admin := parseToken(t, tokenA), AdminOf(cfg.DataDir)
+	old, admin := parseToken(t, tokenA), adminOf(t, cfg.DataDir)
 	if err := request(old); err != nil {
 		t.Errorf("before the rotation: %v", err)
 	}
@@ -141,7 +147,7 @@ func TestClientsDuringARotation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := tls.Dial("tcp", strings.TrimPrefix(at, "https://"), tlsClient(certOf(t, authorityOf(t, token)), &pair))
+		c, err := dialTLS(t, strings.TrimPrefix(at, "https://"), tlsClient(certOf(t, authorityOf(t, token)), &pair))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -187,9 +193,11 @@ func TestClientsDuringARotation(t *testing.T) {
 
 // TestDroppedTokenEndsConnections checks that a member closes streams that were opened with a token when it
 // drops the token.
-func TestDroppedTokenEndsConnections(t *testing.T) {
+func TestDroppedTokenEndsConnections(t *testing.T) { simulate(t, testDroppedTokenEndsConnections) }
+
+func testDroppedTokenEndsConnections(t *testing.T) {
 	m := start(t, func() Config { c := secureConfig(t); c.Token = tokenA; return c }())
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := machineOf(t).Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,6 +208,7 @@ func TestDroppedTokenEndsConnections(t *testing.T) {
 	self := m.local.Hello()
 	other := peer.Open(peer.Config{
 		Listeners: []net.Listener{l}, TLS: ring.MemberTLS(7), Services: m.local.Services(nil),
+		Machine: machineOf(t),
 		Self: func() peer.Hello {
 			return peer.Hello{Protocol: peer.Protocol, ID: 7, Instance: 7, Cluster: self.Cluster, Address: l.Addr().String()}
 		},
@@ -211,7 +220,7 @@ func TestDroppedTokenEndsConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := AdminOf(m.cfg.DataDir)
+	at := adminOf(t, m.cfg.DataDir)
 	if _, err := at.RotateToken(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -219,6 +228,7 @@ func TestDroppedTokenEndsConnections(t *testing.T) {
 	if _, err := c.Read(make([]byte, 1)); err == nil {
 		t.Error("the stream is still open after the token was dropped")
 	}
+	synctest.Wait() // the member has checked all its connections
 	if _, err := other.StreamLayer().Dial(fmt.Sprintf("%x", self.ID), testtime.Limit()); !errors.Is(err, peer.ErrOtherToken) {
 		t.Errorf("a new stream with the old token: got %v, want %v", err, peer.ErrOtherToken)
 	}

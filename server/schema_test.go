@@ -45,10 +45,9 @@ func writtenDatabase(t *testing.T) *sql.DB {
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp, err := http.DefaultClient.Do(r)
+	resp, err := httpClient(t, nil).Do(r)
 	do(resp, err)
 	_ = resp.Body.Close()
-	http.DefaultClient.CloseIdleConnections()
 	m.stop()
 
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(cfg.DataDir, "limpet.db")+"?mode=ro")
@@ -158,7 +157,9 @@ func declaredNames(t *testing.T, pattern string, files ...string) []string {
 
 // TestSchemaIsDescribed checks that docs/schema.md has all tables and columns with their types, all kinds of
 // records and all names in meta, and no others.
-func TestSchemaIsDescribed(t *testing.T) {
+func TestSchemaIsDescribed(t *testing.T) { simulate(t, testSchemaIsDescribed) }
+
+func testSchemaIsDescribed(t *testing.T) {
 	db := writtenDatabase(t)
 	tables := queryRows(t, db, "SELECT name FROM sqlite_schema WHERE type = 'table'")
 	for _, table := range tables {
@@ -197,7 +198,9 @@ func TestSchemaIsDescribed(t *testing.T) {
 var sqlBlock = regexp.MustCompile("(?s)\n```sql\n(.*?)```\n")
 
 // TestSchemaQueries checks that the queries in docs/schema.md have the results that are written below them.
-func TestSchemaQueries(t *testing.T) {
+func TestSchemaQueries(t *testing.T) { simulate(t, testSchemaQueries) }
+
+func testSchemaQueries(t *testing.T) {
 	db := writtenDatabase(t)
 	text, err := os.ReadFile(schemaDoc)
 	if err != nil {

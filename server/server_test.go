@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -23,6 +22,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"limpet/internal/sim"
+	"limpet/login"
 	"limpet/server/clientport"
 	"limpet/server/datadir"
 	"limpet/server/servertest"
@@ -34,7 +35,8 @@ import (
 func newConfig(t testing.TB) Config {
 	t.Helper()
 	cfg := DefaultConfig()
-	cfg.DataDir = filepath.Join(t.TempDir(), "data")
+	cfg.DataDir, cfg.Machine = filepath.Join(sim.TempDir(t), "data"), machineOf(t)
+	cfg.Login.Cost = login.MinCost
 	cfg.ListenClientURLs = []string{freeURL(t)}
 	cfg.AdvertiseClientURLs = cfg.ListenClientURLs
 	cfg.ListenPeerURLs = []string{freeURL(t)}
@@ -63,7 +65,7 @@ func start(t testing.TB, cfg Config) *member {
 }
 
 // startAll starts members that may wait for each other. If one fails, the others stop waiting. Members of a
-// cluster use the default timeouts, since with shorter ones a busy machine causes elections.
+// cluster use the default timeouts.
 func startAll(t testing.TB, cfgs ...Config) []*member {
 	t.Helper()
 	ctx, giveUp := context.WithCancelCause(t.Context())
@@ -99,7 +101,7 @@ func startAll(t testing.TB, cfgs ...Config) []*member {
 // connect connects to a running member. At the end of the test it closes the connection and stops the member.
 func connect(t testing.TB, s *Server) *member {
 	t.Helper()
-	conn, err := grpc.NewClient(strings.TrimPrefix(s.cfg.ListenClientURLs[0], "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(t, "tcp", strings.TrimPrefix(s.cfg.ListenClientURLs[0], "http://"), insecure.NewCredentials())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,8 +162,7 @@ func (m *member) watch(create *pb.WatchCreateRequest, opts ...grpc.CallOption) p
 
 func httpGet(t testing.TB, url string) (code int, body string) {
 	t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get(url)
+	resp, err := httpClient(t, nil).Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +177,9 @@ func httpGet(t testing.TB, url string) (code int, body string) {
 }
 
 // TestMemberServes checks the main calls and HTTP pages of a member.
-func TestMemberServes(t *testing.T) {
+func TestMemberServes(t *testing.T) { simulate(t, testMemberServes) }
+
+func testMemberServes(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.ListenMetricsURLs = []string{freeURL(t)}
 	cfg.Metrics = "extensive"
@@ -232,7 +235,9 @@ func TestMemberServes(t *testing.T) {
 
 // TestMemberRestartKeepsEverything checks that a member keeps its data, revision and ID after restarts with
 // another name and address.
-func TestMemberRestartKeepsEverything(t *testing.T) {
+func TestMemberRestartKeepsEverything(t *testing.T) { simulate(t, testMemberRestartKeepsEverything) }
+
+func testMemberRestartKeepsEverything(t *testing.T) {
 	cfg := newConfig(t)
 	var last int64
 	var id uint64
@@ -263,7 +268,9 @@ func TestMemberRestartKeepsEverything(t *testing.T) {
 }
 
 // TestMemberStop checks that Stop closes the ports and keeps the data, and that it can be called twice.
-func TestMemberStop(t *testing.T) {
+func TestMemberStop(t *testing.T) { simulate(t, testMemberStop) }
+
+func testMemberStop(t *testing.T) {
 	cfg := newConfig(t)
 	m := start(t, cfg)
 	m.put("k", "v")
@@ -271,7 +278,7 @@ func TestMemberStop(t *testing.T) {
 	if err := m.Stop(); err != nil {
 		t.Errorf("the second Stop: %v", err)
 	}
-	if c, err := net.Dial("tcp", strings.TrimPrefix(cfg.ListenClientURLs[0], "http://")); err == nil {
+	if c, err := dial(t, "tcp", strings.TrimPrefix(cfg.ListenClientURLs[0], "http://")); err == nil {
 		_ = c.Close()
 		t.Error("the port still takes connections after Stop")
 	}
@@ -283,7 +290,9 @@ func TestMemberStop(t *testing.T) {
 }
 
 // TestMemberStopEndsWatches checks that open streams get the error Unavailable when the member stops.
-func TestMemberStopEndsWatches(t *testing.T) {
+func TestMemberStopEndsWatches(t *testing.T) { simulate(t, testMemberStopEndsWatches) }
+
+func testMemberStopEndsWatches(t *testing.T) {
 	m := start(t, newConfig(t))
 	idle := m.watch(&pb.WatchCreateRequest{Key: []byte("never")})
 	busy := m.watch(&pb.WatchCreateRequest{Key: []byte("k")})
@@ -311,7 +320,9 @@ func TestMemberStopEndsWatches(t *testing.T) {
 
 // TestMemberStopUnderLoad checks that all writes that were acknowledged before Stop are kept, and that other
 // requests get an error.
-func TestMemberStopUnderLoad(t *testing.T) {
+func TestMemberStopUnderLoad(t *testing.T) { simulate(t, testMemberStopUnderLoad) }
+
+func testMemberStopUnderLoad(t *testing.T) {
 	cfg := newConfig(t)
 	m := start(t, cfg)
 	const writers = 8
@@ -357,7 +368,9 @@ func TestMemberStopUnderLoad(t *testing.T) {
 
 // TestMemberRefusesAFolderInUse checks that a second member cannot start in the data directory of a running
 // one, and does not disturb it.
-func TestMemberRefusesAFolderInUse(t *testing.T) {
+func TestMemberRefusesAFolderInUse(t *testing.T) { simulate(t, testMemberRefusesAFolderInUse) }
+
+func testMemberRefusesAFolderInUse(t *testing.T) {
 	cfg := newConfig(t)
 	m := start(t, cfg)
 	m.put("k", "v")
@@ -405,7 +418,9 @@ func TestMemberRefusesAPortInUse(t *testing.T) {
 
 // TestMemberRefusesAForeignFolder checks that a member does not start in a directory of another program or
 // with a damaged identity or database. It leaves the directory unchanged and its ports closed.
-func TestMemberRefusesAForeignFolder(t *testing.T) {
+func TestMemberRefusesAForeignFolder(t *testing.T) { simulate(t, testMemberRefusesAForeignFolder) }
+
+func testMemberRefusesAForeignFolder(t *testing.T) {
 	const goodIdentity = `{"format": 1, "member_id": "8e9e05c52164694d", "cluster_id": "cdf818194e3a8c32", "created": "2026-01-02T03:04:05Z"}`
 	for _, holds := range []servertest.Files{
 		{"photo.jpg": "x"},
@@ -433,7 +448,9 @@ func TestMemberRefusesAForeignFolder(t *testing.T) {
 
 // TestMemberStoppedBeforeReady checks that a start whose context has ended leaves no port open, and that the
 // member can be started afterwards.
-func TestMemberStoppedBeforeReady(t *testing.T) {
+func TestMemberStoppedBeforeReady(t *testing.T) { simulate(t, testMemberStoppedBeforeReady) }
+
+func testMemberStoppedBeforeReady(t *testing.T) {
 	cfg := newConfig(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -454,7 +471,9 @@ func TestMemberStoppedBeforeReady(t *testing.T) {
 
 // TestMemberExpiresLeases checks that keys are deleted when their lease expires, and that leases continue
 // after a restart.
-func TestMemberExpiresLeases(t *testing.T) {
+func TestMemberExpiresLeases(t *testing.T) { simulate(t, testMemberExpiresLeases) }
+
+func testMemberExpiresLeases(t *testing.T) {
 	cfg := newConfig(t)
 	m := start(t, cfg)
 	leases := pb.NewLeaseClient(m.conn)
@@ -514,7 +533,9 @@ func (m *member) wantExpired(ws pb.Watch_WatchClient, key string) {
 
 // TestMemberWatchDuringCompaction checks that a watcher gets each event once and in order during compactions,
 // or one error that its revision is compacted (I8 in package watch).
-func TestMemberWatchDuringCompaction(t *testing.T) {
+func TestMemberWatchDuringCompaction(t *testing.T) { simulate(t, testMemberWatchDuringCompaction) }
+
+func testMemberWatchDuringCompaction(t *testing.T) {
 	m := start(t, newConfig(t))
 	first := m.put("other", "")
 	const puts = 400
@@ -566,7 +587,9 @@ func TestMemberWatchDuringCompaction(t *testing.T) {
 
 // TestMemberCompactsByItself checks that a member with --auto-compaction-retention compacts.
 // autocompact_test.go checks when.
-func TestMemberCompactsByItself(t *testing.T) {
+func TestMemberCompactsByItself(t *testing.T) { simulate(t, testMemberCompactsByItself) }
+
+func testMemberCompactsByItself(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.AutoCompactionRetention = "50ms"
 	m := start(t, cfg)
@@ -580,7 +603,9 @@ func TestMemberCompactsByItself(t *testing.T) {
 
 // TestMemberLogsReady checks that a normal start and stop only log at level INFO, and that the log has the
 // message that scripts wait for.
-func TestMemberLogsReady(t *testing.T) {
+func TestMemberLogsReady(t *testing.T) { simulate(t, testMemberLogsReady) }
+
+func testMemberLogsReady(t *testing.T) {
 	var log testlog.Buffer
 	cfg := newConfig(t)
 	s, err := Start(t.Context(), cfg, slog.New(slog.NewJSONHandler(&log, nil)))
@@ -611,7 +636,7 @@ func TestMemberLogsReady(t *testing.T) {
 // wantFree checks that the ports of the URLs are free.
 func wantFree(t testing.TB, urls []string) {
 	t.Helper()
-	ls, err := clientport.ListenAll("x", urls, false)
+	ls, err := (&Config{Machine: machineOf(t)}).listenAll("x", urls)
 	if err != nil {
 		t.Errorf("the ports are not free: %v", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -20,7 +21,9 @@ import (
 
 // TestSnapshotsOfMember checks that a member can be restored from its scheduled snapshots, and that they
 // appear in its metrics.
-func TestSnapshotsOfMember(t *testing.T) {
+func TestSnapshotsOfMember(t *testing.T) { simulate(t, testSnapshotsOfMember) }
+
+func testSnapshotsOfMember(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.Name = "board 1"
 	m := start(t, cfg)
@@ -62,7 +65,9 @@ func TestSnapshotsOfMember(t *testing.T) {
 }
 
 // TestSnapshotsOff checks that a member takes no snapshots without a schedule.
-func TestSnapshotsOff(t *testing.T) {
+func TestSnapshotsOff(t *testing.T) { simulate(t, testSnapshotsOff) }
+
+func testSnapshotsOff(t *testing.T) {
 	for _, off := range []string{"", "off"} {
 		cfg := newConfig(t)
 		cfg.Snapshots.Schedule = off
@@ -111,8 +116,9 @@ func TestSnapshotsRefused(t *testing.T) {
 // TestPruneThreeUnderLoad checks three members that take snapshots into the same folder and remove older ones
 // at the same time, while clients write. Each member must only remove its own snapshots. The remaining ones
 // must be complete, and have all writes that were acknowledged before.
-func TestPruneThreeUnderLoad(t *testing.T) {
-	testtime.Long(t)
+func TestPruneThreeUnderLoad(t *testing.T) { simulate(t, testPruneThreeUnderLoad) }
+
+func testPruneThreeUnderLoad(t *testing.T) {
 	const keep, runs = 2, 5
 	folder := backup.Dir{Path: filepath.Join(t.TempDir(), "shared")}
 	cfgs := threeFounders(t)
@@ -222,6 +228,7 @@ func startWriters(t *testing.T, members []*member) (stop func(), answered []atom
 				key := fmt.Appendf(nil, "writer-%d/%06d", i, n)
 				if _, err := m.kv.Put(ctx, &pb.PutRequest{Key: key, Value: key}); err == nil {
 					answered[i].Store(int64(n + 1))
+					time.Sleep(time.Millisecond) // else the simulated clock stands still
 				} else if ctx.Err() == nil {
 					t.Errorf("put %s: %v", key, err)
 					return

@@ -20,7 +20,9 @@ import (
 
 // TestDiskNearlyFull checks that a member refuses puts if its disk is nearly full, but still deletes and
 // compacts. Puts work again when there is space and the alarm is disarmed.
-func TestDiskNearlyFull(t *testing.T) {
+func TestDiskNearlyFull(t *testing.T) { simulate(t, testDiskNearlyFull) }
+
+func testDiskNearlyFull(t *testing.T) {
 	var free atomic.Int64
 	free.Store(1 << 30)
 	cfg := newConfig(t)
@@ -64,7 +66,9 @@ func TestDiskNearlyFull(t *testing.T) {
 
 // TestFullDisk checks that keys can be deleted and compacted on a disk that other programs have filled,
 // before and after a restart. Writes work again once there is space.
-func TestFullDisk(t *testing.T) {
+func TestFullDisk(t *testing.T) { simulate(t, testFullDisk) }
+
+func testFullDisk(t *testing.T) {
 	disk := t.TempDir()
 	if err := unix.Mount("limpet-test", disk, "tmpfs", 0, "size=80m"); err != nil {
 		t.Skip("this test mounts a small tmpfs, which takes root: ", err)

@@ -64,7 +64,9 @@ func wantTokens(t *testing.T, dir string, want ...string) {
 
 // TestTokenIsMadeOnce checks that the first member of a cluster makes the token at its first start, shows it
 // once, and stores it in a file that only its user can read. Later starts use the stored token.
-func TestTokenIsMadeOnce(t *testing.T) {
+func TestTokenIsMadeOnce(t *testing.T) { simulate(t, testTokenIsMadeOnce) }
+
+func testTokenIsMadeOnce(t *testing.T) {
 	cfg := secureConfig(t)
 	var shown []string
 	cfg.ShowToken = func(token string) {
@@ -104,7 +106,9 @@ func TestTokenIsMadeOnce(t *testing.T) {
 
 // TestLostToken checks that a member whose token file is missing does not start, not even without TLS. It
 // starts again with the token of another member.
-func TestLostToken(t *testing.T) {
+func TestLostToken(t *testing.T) { simulate(t, testLostToken) }
+
+func testLostToken(t *testing.T) {
 	cfg := secureConfig(t)
 	start(t, cfg).stop()
 	token, err := StoredToken(cfg.DataDir)
@@ -170,7 +174,9 @@ func TestWhenTokenIsMade(t *testing.T) {
 
 // TestGivenTokenIsStored checks that a member stores the token from --token-file, so that later starts do not
 // need the flag.
-func TestGivenTokenIsStored(t *testing.T) {
+func TestGivenTokenIsStored(t *testing.T) { simulate(t, testGivenTokenIsStored) }
+
+func testGivenTokenIsStored(t *testing.T) {
 	cfg := secureConfig(t)
 	cfg.TokenFile = filepath.Join(t.TempDir(), "t")
 	if err := os.WriteFile(cfg.TokenFile, []byte("\ufeff "+strings.ToUpper(tokenA)+"\r\nalso "+tokenB+"\n"), 0o644); err != nil {
@@ -194,7 +200,9 @@ func TestGivenTokenIsStored(t *testing.T) {
 
 // TestNoticeForPlainPeers checks that the log and the report warn if members talk to other machines without
 // TLS. On loopback there is no warning.
-func TestNoticeForPlainPeers(t *testing.T) {
+func TestNoticeForPlainPeers(t *testing.T) { simulate(t, testNoticeForPlainPeers) }
+
+func testNoticeForPlainPeers(t *testing.T) {
 	for host, warns := range map[string]bool{"127.0.0.1": false, "0.0.0.0": true} {
 		cfg := newConfig(t)
 		cfg.ListenPeerURLs[0] = strings.Replace(cfg.ListenPeerURLs[0], "127.0.0.1", host, 1)
@@ -205,7 +213,8 @@ func TestNoticeForPlainPeers(t *testing.T) {
 			t.Fatal(err)
 		}
 		const text = "members speak to each other without encryption"
-		reported := slices.ContainsFunc(s.peering.local.Report(t.Context()).Notices, func(n peer.Notice) bool { return strings.Contains(n.Text, text) })
+		reported := slices.ContainsFunc(s.peering.local.Report(t.Context()).Notices,
+			func(n peer.Notice) bool { return strings.Contains(n.Text, text) })
 		if reported != warns || log.Has(text) != warns {
 			t.Errorf("%s: got a warning in the report: %v, in the log: %v; want %v", fmt.Sprint(cfg.ListenPeerURLs), reported, log.Has(text), warns)
 		}
@@ -216,7 +225,9 @@ func TestNoticeForPlainPeers(t *testing.T) {
 }
 
 // TestNoticeForWritableDataDir checks that there is a notice if other users can change the data directory.
-func TestNoticeForWritableDataDir(t *testing.T) {
+func TestNoticeForWritableDataDir(t *testing.T) { simulate(t, testNoticeForWritableDataDir) }
+
+func testNoticeForWritableDataDir(t *testing.T) {
 	cfg := newConfig(t)
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		t.Fatal(err)

@@ -33,7 +33,7 @@ func wantWaiting(t *testing.T, want string, cfgs ...Config) {
 	}
 	last := ""
 	testtime.Until(t, "the report to say: "+want, func() bool {
-		if r, err := AdminOf(cfgs[0].DataDir).Report(ctx); err == nil && r.Waiting != last {
+		if r, err := adminOf(t, cfgs[0].DataDir).Report(ctx); err == nil && r.Waiting != last {
 			last = r.Waiting
 			t.Log("waiting", last)
 		}
@@ -41,7 +41,9 @@ func wantWaiting(t *testing.T, want string, cfgs ...Config) {
 	})
 }
 
-func TestWaitingNamesWrongCertificate(t *testing.T) {
+func TestWaitingNamesWrongCertificate(t *testing.T) { simulate(t, testWaitingNamesWrongCertificate) }
+
+func testWaitingNamesWrongCertificate(t *testing.T) {
 	ca := certtest.NewCA(t, "ours")
 	cfgs := threeFounders(t)
 	for i, names := range [][]string{loopbackNames, loopbackNames, {"127.0.0.9"}} {

@@ -10,7 +10,9 @@ import (
 
 // TestWALDir checks that the raft log is in the folder that --wal-dir named at the first start. Later starts
 // use it without the flag, or with another folder in the flag.
-func TestWALDir(t *testing.T) {
+func TestWALDir(t *testing.T) { simulate(t, testWALDir) }
+
+func testWALDir(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.WALDir = filepath.Join(cfg.DataDir, "wal") // like in the manifest in etcd's documentation
 	if err := os.MkdirAll(filepath.Join(cfg.WALDir, "lost+found"), 0o700); err != nil {
@@ -51,7 +53,9 @@ func TestWALDir(t *testing.T) {
 
 // TestWALDirForExistingMember checks that a member that has started without --wal-dir keeps its log where it
 // is, and logs that the flag has no effect.
-func TestWALDirForExistingMember(t *testing.T) {
+func TestWALDirForExistingMember(t *testing.T) { simulate(t, testWALDirForExistingMember) }
+
+func testWALDirForExistingMember(t *testing.T) {
 	cfg := newConfig(t)
 	m := start(t, cfg)
 	m.put("a", "1")
@@ -74,7 +78,9 @@ func TestWALDirForExistingMember(t *testing.T) {
 }
 
 // TestRecoveryFindsTheWALDir checks that a recovery uses the log in the folder of --wal-dir.
-func TestRecoveryFindsTheWALDir(t *testing.T) {
+func TestRecoveryFindsTheWALDir(t *testing.T) { simulate(t, testRecoveryFindsTheWALDir) }
+
+func testRecoveryFindsTheWALDir(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.WALDir = t.TempDir()
 	m := start(t, cfg)

@@ -5,7 +5,9 @@ import (
 	"testing"
 )
 
-func TestWearOfAllLayers(t *testing.T) {
+func TestWearOfAllLayers(t *testing.T) { simulate(t, testWearOfAllLayers) }
+
+func testWearOfAllLayers(t *testing.T) {
 	m := start(t, newConfig(t))
 	m.put("k", "v")
 	keeper, release, err := m.newSnapshotKeeper()

@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
 // TestHTTPOnSeparatePort checks that with --listen-client-http-urls, HTTP is only served there, and gRPC only
 // at the client URLs.
-func TestHTTPOnSeparatePort(t *testing.T) {
+func TestHTTPOnSeparatePort(t *testing.T) { simulate(t, testHTTPOnSeparatePort) }
+
+func testHTTPOnSeparatePort(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.ListenClientHTTPURLs = []string{freeURL(t)}
 	m := start(t, cfg)
@@ -24,19 +25,18 @@ func TestHTTPOnSeparatePort(t *testing.T) {
 			t.Errorf("%s: got %d %s, want 200", path, code, body)
 		}
 	}
-	resp, err := http.Post(web+"/v3/kv/range", "application/json", strings.NewReader(`{"key":"Zm9v"}`))
+	resp, err := httpClient(t, nil).Post(web+"/v3/kv/range", "application/json", strings.NewReader(`{"key":"Zm9v"}`))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := resp.Body.Close(); err != nil || resp.StatusCode != http.StatusOK {
 		t.Errorf("the gateway: got %s, %v, want 200", resp.Status, err)
 	}
-	http.DefaultClient.CloseIdleConnections()
-	if resp, err := http.Get(cfg.ListenClientURLs[0] + "/version"); err == nil {
+	if resp, err := httpClient(t, nil).Get(cfg.ListenClientURLs[0] + "/version"); err == nil {
 		_ = resp.Body.Close()
 		t.Errorf("HTTP at the port for gRPC: got %s, want no answer", resp.Status)
 	}
-	conn, err := grpc.NewClient(strings.TrimPrefix(web, "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dialGRPC(t, "tcp", strings.TrimPrefix(web, "http://"), insecure.NewCredentials())
 	if err != nil {
 		t.Fatal(err)
 	}

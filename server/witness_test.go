@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -13,19 +12,19 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/sim"
 	"limpet/server/servertest"
 	"limpet/testtime"
 	"limpet/witness"
 )
 
-// pair is a cluster of two boards. Its tests run in parallel, since each witness waits ten seconds for its vote.
+// pair is a cluster of two boards.
 type pair struct {
 	t    *testing.T
 	a, b *member
 }
 
 func startPair(t *testing.T, witnessAddress string) *pair {
-	t.Parallel()
 	a, b := secureConfig(t), secureConfig(t)
 	a.Name, b.Name = "a", "b"
 	for _, cfg := range []*Config{&a, &b} {
@@ -42,7 +41,10 @@ func (p *pair) witnessConfig(name, token string) witness.Config {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	return witness.Config{Dir: p.t.TempDir(), Invite: inv, Name: name, MaxLogBytes: witness.MinLogBytes, Logger: slog.New(slog.DiscardHandler)}
+	return witness.Config{
+		Dir: sim.TempDir(p.t), Invite: inv, Name: name, MaxLogBytes: witness.MinLogBytes,
+		Machine: machineOf(p.t), Logger: slog.New(slog.DiscardHandler),
+	}
 }
 
 func (p *pair) startWitness(cfg witness.Config) *witness.Witness {
@@ -75,13 +77,11 @@ func (m *member) awaitWarning(text string) {
 	})
 }
 
-// putAfterElection tries again while the leader changes.
+// putAfterElection waits for a leader that a quorum confirms, and writes once.
 func (m *member) putAfterElection(key, value string) {
 	m.t.Helper()
-	testtime.Until(m.t, "a write", func() bool {
-		_, err := m.kv.Put(m.t.Context(), &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
-		return err == nil
-	})
+	testtime.Until(m.t, "a leader", func() bool { return m.node.ReadIndex(m.t.Context()) == nil })
+	m.put(key, value)
 }
 
 // overflowWitness writes more than the witness keeps, and returns the value.
@@ -102,7 +102,9 @@ func (m *member) remove(id uint64) {
 	})
 }
 
-func TestWitnessForOperators(t *testing.T) {
+func TestWitnessForOperators(t *testing.T) { simulate(t, testWitnessForOperators) }
+
+func testWitnessForOperators(t *testing.T) {
 	p := startPair(t, "")
 	p.a.awaitWarning("a cluster of two stops if either is lost")
 	cfg := p.witnessConfig("a", tokenA) // boards from one image have the same hostname
@@ -145,7 +147,7 @@ func TestWitnessForOperators(t *testing.T) {
 	}
 	p.a.remove(p.b.dir.Identity().Member())
 	p.a.awaitWarning("add a second board")
-	if err := AdminOf(p.a.cfg.DataDir).Leave(t.Context()); !errors.Is(err, ErrOnlyMember) {
+	if err := adminOf(t, p.a.cfg.DataDir).Leave(t.Context()); !errors.Is(err, ErrOnlyMember) {
 		t.Errorf("the last board leaves: got %v, want %v", err, ErrOnlyMember)
 	}
 	p.a.remove(id)
@@ -153,8 +155,9 @@ func TestWitnessForOperators(t *testing.T) {
 	p.a.wantValue("secret key", "secret value")
 }
 
-func TestWitnessIsReplaced(t *testing.T) {
-	testtime.Long(t)
+func TestWitnessIsReplaced(t *testing.T) { simulate(t, testWitnessIsReplaced) }
+
+func testWitnessIsReplaced(t *testing.T) {
 	p := startPair(t, "")
 	cfg := p.witnessConfig("w", tokenA)
 	old := p.startWitness(cfg)
@@ -189,8 +192,9 @@ func TestWitnessIsReplaced(t *testing.T) {
 	p.b.putAfterElection("k", "with the new witness")
 }
 
-func TestWipedBoardBesideAWitness(t *testing.T) {
-	testtime.Long(t)
+func TestWipedBoardBesideAWitness(t *testing.T) { simulate(t, testWipedBoardBesideAWitness) }
+
+func testWipedBoardBesideAWitness(t *testing.T) {
 	p := startPair(t, "")
 	p.awaitVote(p.startWitness(p.witnessConfig("w", tokenA)))
 	old, cfg := p.b.dir.Identity().Member(), p.b.cfg.Config
@@ -206,8 +210,10 @@ func TestWipedBoardBesideAWitness(t *testing.T) {
 	p.b.wantValue("k", "while b was away")
 }
 
-func TestBoardsCallTheWitness(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+func TestBoardsCallTheWitness(t *testing.T) { simulate(t, testBoardsCallTheWitness) }
+
+func testBoardsCallTheWitness(t *testing.T) {
+	listener, err := machineOf(t).Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,7 +247,9 @@ func TestBoardsCallTheWitness(t *testing.T) {
 	}
 }
 
-func TestWitnessDuringARotation(t *testing.T) {
+func TestWitnessDuringARotation(t *testing.T) { simulate(t, testWitnessDuringARotation) }
+
+func testWitnessDuringARotation(t *testing.T) {
 	p := startPair(t, "")
 	cfg := p.witnessConfig("w", tokenA)
 	w := p.startWitness(cfg)
@@ -255,7 +263,8 @@ func TestWitnessDuringARotation(t *testing.T) {
 	})
 	w = p.startWitness(cfg)
 	testtime.Until(t, "the end of the rotation", func() bool {
-		return p.a.local.FinishRotation(t.Context()) == nil && len(p.a.peering.tokens.Fingerprints()) == 1 && len(p.b.peering.tokens.Fingerprints()) == 1
+		return p.a.local.FinishRotation(t.Context()) == nil && len(p.a.peering.tokens.Fingerprints()) == 1 &&
+			len(p.b.peering.tokens.Fingerprints()) == 1
 	})
 	w.Close()
 	p.awaitVote(p.startWitness(cfg)) // with the old invite, as a service would
@@ -268,7 +277,10 @@ func TestWitnessDuringARotation(t *testing.T) {
 }
 
 func TestWitnessFollowsARecoveredCluster(t *testing.T) {
-	testtime.Long(t)
+	simulate(t, testWitnessFollowsARecoveredCluster)
+}
+
+func testWitnessFollowsARecoveredCluster(t *testing.T) {
 	p := startPair(t, "")
 	w := p.startWitness(p.witnessConfig("w", tokenA))
 	p.awaitVote(w)
@@ -282,7 +294,9 @@ func TestWitnessFollowsARecoveredCluster(t *testing.T) {
 	p.awaitVote(w)
 }
 
-func TestWitnessNeedsAToken(t *testing.T) {
+func TestWitnessNeedsAToken(t *testing.T) { simulate(t, testWitnessNeedsAToken) }
+
+func testWitnessNeedsAToken(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.ExpectWitness = true
 	if _, err := Start(t.Context(), cfg, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "needs a token") {
