@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"net"
@@ -16,13 +17,17 @@ type conn struct {
 	ownCalls bool            // used for gRPC calls by this member
 	plain    bool            // without TLS, though this member has it
 	counters *memberCounters // nil before the greeting, and for other purposes than Raft and Call
+
+	handshakeDone chan struct{} // closed when the handshake has ended; nil without TLS
 }
 
-// setTLS replaces the connection by one with TLS.
-func (c *conn) setTLS(t *tls.Conn) {
+// startTLS replaces the connection by one with TLS, and does the handshake.
+func (c *conn) startTLS(ctx context.Context, t *tls.Conn) error {
 	c.port.mu.Lock()
-	c.Conn = t
+	c.Conn, c.handshakeDone = t, make(chan struct{})
 	c.port.mu.Unlock()
+	defer close(c.handshakeDone)
+	return t.HandshakeContext(ctx)
 }
 
 // Read implements net.Conn.

@@ -241,9 +241,7 @@ func (p *Port) exchangeHellos(ctx context.Context, c *conn, host string, purpose
 		cfg = nil
 	}
 	if cfg != nil {
-		t := tls.Client(c.Conn, cfg)
-		c.setTLS(t)
-		if err := t.HandshakeContext(ctx); err != nil {
+		if err := c.startTLS(ctx, tls.Client(c.Conn, cfg)); err != nil {
 			return nil, err
 		}
 	}

@@ -327,10 +327,9 @@ func (p *Port) serveTLS(c *conn) error {
 	}
 	isWitness := false
 	t := tls.Server(c.Conn, p.acceptTLS(&isWitness))
-	c.setTLS(t)
 	ctx, cancel := context.WithTimeout(p.ctx, greetingTimeout)
 	defer cancel()
-	err := t.HandshakeContext(ctx)
+	err := c.startTLS(ctx, t)
 	if err == nil && isWitness {
 		return errWitness
 	}
@@ -418,6 +417,7 @@ func (p *Port) Recheck() {
 	}
 	p.mu.Unlock()
 	for c, t := range streams {
+		<-c.handshakeDone // ConnectionState would wait, too, but for a mutex, which stops a simulated clock
 		if !p.isTrusted(t.ConnectionState()) {
 			_ = c.Close()
 		}

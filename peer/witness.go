@@ -53,8 +53,7 @@ func (p *Port) DialWitness(ctx context.Context, addr string) (WitnessConn, error
 		return WitnessConn{}, net.ErrClosed
 	}
 	t := tls.Client(raw, p.cfg.WitnessTLS)
-	c.setTLS(t)
-	if err := t.HandshakeContext(ctx); err != nil {
+	if err := c.startTLS(ctx, t); err != nil {
 		_ = c.Close()
 		return WitnessConn{}, err
 	}
