@@ -12,10 +12,18 @@ import (
 	"time"
 
 	"limpet/testtime"
+	"limpet/witness/link"
 )
 
 // TestMain fails if goroutines are left after all tests.
 func TestMain(m *testing.M) {
+	// The compressors of batches are made at their first use, with channels that must not belong to a bubble.
+	key := make([]byte, 32)
+	head := link.Head{Last: link.Position{Index: 1, Term: 1}}
+	batch, _ := link.Seal(key, head, make([]link.Entry, 1))
+	if _, _, err := link.Open([][]byte{key}, batch); err != nil {
+		log.Fatal(err)
+	}
 	code := m.Run()
 	if code == 0 {
 		if left := leaked(testtime.Limit()); left != "" {
