@@ -17,8 +17,7 @@ func contains(s, part string) bool { return strings.Contains(s, part) }
 // begins before all are there.
 func TestFormTogether(t *testing.T) {
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
-		t.Run(fmt.Sprint(order), func(t *testing.T) {
-			t.Parallel()
+		t.Run(fmt.Sprint(order), simulated(func(t *simT) {
 			bs := emptyBoards(t, 3)
 			for _, i := range order[:2] {
 				bs[i].start()
@@ -31,12 +30,14 @@ func TestFormTogether(t *testing.T) {
 			}
 			bs[order[2]].start()
 			wantOneCluster(t, bs...)
-		})
+		}))
 	}
 }
 
 // TestFormAlone checks that a member that is to be alone forms a cluster, and is still in it after a restart.
-func TestFormAlone(t *testing.T) {
+func TestFormAlone(t *testing.T) { simulate(t, testFormAlone) }
+
+func testFormAlone(t *simT) {
 	b := newBoard(t, "m1", 0xa1, nil)
 	b.start()
 	wantOneCluster(t, b)
@@ -52,40 +53,34 @@ func TestFormAlone(t *testing.T) {
 // lowest ID, has crashed at one of the steps. It starts again with its data or with an empty disk.
 func TestCoordinatorCrashes(t *testing.T) {
 	// Each step makes the coordinator crash there.
-	steps := map[string]func(t *testing.T, bs []*board){
-		"before it has written anything": func(_ *testing.T, bs []*board) {
+	steps := map[string]func(t *simT, bs []*board){
+		"before it has written anything": func(_ *simT, bs []*board) {
 			bs[0].setOnSave(func(Identity) error { return errCrash })
 			startAll(bs)
 		},
-		"before it asks": func(_ *testing.T, bs []*board) {
+		"before it asks": func(_ *simT, bs []*board) {
 			bs[0].setOnSave(func(id Identity) error { bs[0].setIdentity(id); return errCrash })
 			startAll(bs)
 		},
-		"when one member has agreed": func(_ *testing.T, bs []*board) {
+		"when one member has agreed": func(_ *simT, bs []*board) {
 			bs[1].setOnSave(func(Identity) error { bs[0].cancel(); bs[0].fail(errCrash); return nil })
 			bs[2].setOnSave(func(Identity) error { return errCrash })
 			startAll(bs)
 		},
-		"when all have agreed, and nothing has begun": func(_ *testing.T, bs []*board) {
+		"when all have agreed, and nothing has begun": func(_ *simT, bs []*board) {
 			for _, b := range bs[1:] {
 				b.start()
 			}
 			ctx := bs[0].open()
 			bs[0].wg.Go(func() {
-				var with []*Description
-				for len(with) < 2 && ctx.Err() == nil { // on a busy machine a member may answer too late
-					with = bs[0].local.peers.describeAddresses(ctx, []string{bs[1].addr, bs[2].addr}).empty
-				}
-				if ctx.Err() != nil {
-					return
-				}
+				with := bs[0].local.peers.describeAddresses(ctx, []string{bs[1].addr, bs[2].addr}).empty
 				_, _ = bs[0].local.formation.createCluster(nil)
 				hellos := []peer.Hello{bs[0].local.Hello(), with[0].Hello, with[1].Hello}
 				_, _ = bs[0].local.formation.askAll(ctx, with, formRequest{Cluster: bs[0].local.Identity().Cluster, Members: hellos})
 				bs[0].fail(errCrash)
 			})
 		},
-		"when it has begun, and raft has not started": func(_ *testing.T, bs []*board) {
+		"when it has begun, and raft has not started": func(_ *simT, bs []*board) {
 			for _, b := range bs[1:] {
 				b.start()
 			}
@@ -95,8 +90,7 @@ func TestCoordinatorCrashes(t *testing.T) {
 	}
 	for name, step := range steps {
 		for _, wiped := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s, wiped: %v", name, wiped), func(t *testing.T) {
-				t.Parallel()
+			t.Run(fmt.Sprintf("%s, wiped: %v", name, wiped), simulated(func(t *simT) {
 				bs := emptyBoards(t, 3)
 				step(t, bs)
 				testtime.Until(t, "the crash", func() bool { return bs[0].failure() != nil })
@@ -109,7 +103,7 @@ func TestCoordinatorCrashes(t *testing.T) {
 				}
 				bs[0].start()
 				wantOneCluster(t, bs...)
-			})
+			}))
 		}
 	}
 }
@@ -138,7 +132,7 @@ func TestAgreeToOneCoordinator(t *testing.T) {
 		{"higher, when the first has given up", 5, 6, stageNone, false, true},
 		{"higher, when the first is gone", 5, 6, stageStarted, true, true},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(c.name, simulated(func(t *simT) {
 			bs := emptyBoards(t, 3)
 			first, second, common := bs[0], bs[1], bs[2]
 			first.disk.Member, second.disk.Member = c.first, c.second
@@ -171,13 +165,15 @@ func TestAgreeToOneCoordinator(t *testing.T) {
 			if id := common.identity(); id.Cluster != want || !id.Forming {
 				t.Errorf("saved identity: got %+v, want cluster %x", id, want)
 			}
-		})
+		}))
 	}
 }
 
 // TestCoordinatorAgreedToAnother checks that a coordinator does not start its cluster if it has agreed to
 // another coordinator in the meantime.
-func TestCoordinatorAgreedToAnother(t *testing.T) {
+func TestCoordinatorAgreedToAnother(t *testing.T) { simulate(t, testCoordinatorAgreedToAnother) }
+
+func testCoordinatorAgreedToAnother(t *simT) {
 	bs := emptyBoards(t, 2)
 	bs[0].open()
 	bs[1].open()
@@ -216,7 +212,7 @@ func TestFormRefused(t *testing.T) {
 		{"in a cluster", func(c *Config) { c.Expect = 3 }, Identity{Member: 9, Cluster: 8}, formRequest{Cluster: 7, Members: three}, "belongs to cluster 8"},
 		{"in this very cluster", func(c *Config) { c.Expect = 3 }, Identity{Member: 9, Cluster: 7}, formRequest{Cluster: 7, Members: three}, "belongs to cluster 7"},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(c.name, simulated(func(t *simT) {
 			founder, b := newBoard(t, "f", 1, nil), newBoard(t, "b", 9, c.set)
 			b.disk = c.id
 			founder.open()
@@ -232,13 +228,15 @@ func TestFormRefused(t *testing.T) {
 			if b.identity() != want {
 				t.Errorf("saved identity: got %+v, want %+v", b.identity(), want)
 			}
-		})
+		}))
 	}
 }
 
 // TestFormOnAFullDisk checks that Enter returns the error if the identity cannot be written. It must not try
 // again, since that would not help.
-func TestFormOnAFullDisk(t *testing.T) {
+func TestFormOnAFullDisk(t *testing.T) { simulate(t, testFormOnAFullDisk) }
+
+func testFormOnAFullDisk(t *simT) {
 	b := newBoard(t, "m1", 0xa1, nil)
 	b.setOnSave(func(Identity) error { return errCrash })
 	ctx := b.open()
@@ -251,7 +249,9 @@ func TestFormOnAFullDisk(t *testing.T) {
 }
 
 // TestEnterStopped checks that Enter says what the member was waiting for if it is stopped.
-func TestEnterStopped(t *testing.T) {
+func TestEnterStopped(t *testing.T) { simulate(t, testEnterStopped) }
+
+func testEnterStopped(t *simT) {
 	bs := emptyBoards(t, 2)
 	ctx, cancel := context.WithCancel(bs[0].open())
 	done := make(chan error, 1)
@@ -265,7 +265,9 @@ func TestEnterStopped(t *testing.T) {
 
 // TestMemberWithFoundersInLog checks that a member whose log has the founders is not empty, even before raft
 // runs. It must not agree to form another cluster, and must continue with its log.
-func TestMemberWithFoundersInLog(t *testing.T) {
+func TestMemberWithFoundersInLog(t *testing.T) { simulate(t, testMemberWithFoundersInLog) }
+
+func testMemberWithFoundersInLog(t *simT) {
 	bs := emptyBoards(t, 3)
 	three := bs[2].configure
 	bs[2].configure = func(c *Config) { three(c); c.LastLogIndex = 1 }
@@ -297,10 +299,8 @@ func TestMemberWithFoundersInLog(t *testing.T) {
 // TestFormEarly checks that an operator can let one of two waiting members form the cluster without the third
 // one. The third member must join when it starts.
 func TestFormEarly(t *testing.T) {
-	t.Parallel()
 	for _, first := range []int{0, 1} {
-		t.Run(fmt.Sprint("by m", first+1), func(t *testing.T) {
-			t.Parallel()
+		t.Run(fmt.Sprint("by m", first+1), simulated(func(t *simT) {
 			bs := emptyBoards(t, 3)
 			bs[first].start()
 			bs[first].awaitWaiting("; m3 is missing (" + bs[2].addr + ": nothing listens there)")
@@ -323,13 +323,14 @@ func TestFormEarly(t *testing.T) {
 			if is, want := bs[2].identity().Cluster, bs[0].identity().Cluster; is != want {
 				t.Errorf("m3 is in cluster %x, want %x", is, want)
 			}
-		})
+		}))
 	}
 }
 
 // TestFormEarlyRefused checks that FormEarly returns an error at a member that is to join a cluster.
-func TestFormEarlyRefused(t *testing.T) {
-	t.Parallel()
+func TestFormEarlyRefused(t *testing.T) { simulate(t, testFormEarlyRefused) }
+
+func testFormEarlyRefused(t *simT) {
 	bs := emptyBoards(t, 1)
 	b := joiner(t, "m2", 0xb1, bs[0], true)
 	b.start()

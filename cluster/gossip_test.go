@@ -9,13 +9,13 @@ import (
 	"limpet/txn"
 )
 
-// withGossip gives a board gossip on the loopback interface. join returns the addresses for Config.Join, and
+// withGossip gives a board gossip. join returns the addresses for Config.Join, and
 // set changes the rest of the Config.
-func withGossip(t *testing.T, b *board, join func() []string, set func(*Config)) *discovery.Gossip {
+func withGossip(t *simT, b *board, join func() []string, set func(*Config)) *discovery.Gossip {
 	t.Helper()
 	roster := OpenRoster(b.dir + "/peers.json")
 	g, err := discovery.Open(discovery.Config{
-		Bind: "127.0.0.1:0", Label: "limpet",
+		Bind: b.host.IP() + ":2382", Label: "limpet", Key: make([]byte, discovery.KeySize), Machine: b.host,
 		Self: discovery.Info{ID: b.disk.Member, Instance: roster.Instance(), Name: b.name, Peer: b.addr},
 	})
 	if err != nil {
@@ -31,8 +31,9 @@ func withGossip(t *testing.T, b *board, join func() []string, set func(*Config))
 
 // TestFormByGossip checks that three members that expect three find each other by gossip and form a cluster.
 // A fourth one must join it, although it has the lowest ID.
-func TestFormByGossip(t *testing.T) {
-	t.Parallel()
+func TestFormByGossip(t *testing.T) { simulate(t, testFormByGossip) }
+
+func testFormByGossip(t *simT) {
 	var bs []*board
 	var seed *discovery.Gossip
 	join := func() []string { return []string{seed.Addr()} }
@@ -63,8 +64,9 @@ func TestFormByGossip(t *testing.T) {
 
 // TestMoreThanExpected checks that three of four members form a cluster if all expect three and start at the
 // same time, and that the fourth joins it.
-func TestMoreThanExpected(t *testing.T) {
-	t.Parallel()
+func TestMoreThanExpected(t *testing.T) { simulate(t, testMoreThanExpected) }
+
+func testMoreThanExpected(t *simT) {
 	var bs []*board
 	var seed *discovery.Gossip
 	join := func() []string { return []string{seed.Addr()} }
@@ -94,8 +96,9 @@ func TestMoreThanExpected(t *testing.T) {
 
 // TestJoinByGossip checks that a member can join at a gossip address, and that the others find its peer
 // address by gossip.
-func TestJoinByGossip(t *testing.T) {
-	t.Parallel()
+func TestJoinByGossip(t *testing.T) { simulate(t, testJoinByGossip) }
+
+func testJoinByGossip(t *simT) {
 	first := newBoard(t, "m1", 0xa1, nil)
 	g := withGossip(t, first, func() []string { return nil }, func(*Config) {})
 	first.start()
@@ -112,8 +115,9 @@ func TestJoinByGossip(t *testing.T) {
 
 // TestJoinUnderAnOperatorsID checks that a member uses the ID under which an operator has added it in gossip,
 // too. Otherwise the others would miss it.
-func TestJoinUnderAnOperatorsID(t *testing.T) {
-	t.Parallel()
+func TestJoinUnderAnOperatorsID(t *testing.T) { simulate(t, testJoinUnderAnOperatorsID) }
+
+func testJoinUnderAnOperatorsID(t *simT) {
 	first := newBoard(t, "m1", 0xa1, nil)
 	g := withGossip(t, first, func() []string { return nil }, func(*Config) {})
 	first.start()

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -12,8 +11,9 @@ import (
 )
 
 // TestJoinThroughAFollower checks that a new member can join through any member. The leader must add it.
-func TestJoinThroughAFollower(t *testing.T) {
-	t.Parallel()
+func TestJoinThroughAFollower(t *testing.T) { simulate(t, testJoinThroughAFollower) }
+
+func testJoinThroughAFollower(t *simT) {
 	bs := runningCluster(t, 2)
 	b := joiner(t, "m3", 0xb1, follower(t, bs...), true)
 	b.start()
@@ -29,8 +29,9 @@ func TestJoinThroughAFollower(t *testing.T) {
 
 // TestJoinByAnOperator checks that without AutoAdd a new member waits until an operator has added it, and
 // reports the command for that. It also checks the removal of this member.
-func TestJoinByAnOperator(t *testing.T) {
-	t.Parallel()
+func TestJoinByAnOperator(t *testing.T) { simulate(t, testJoinByAnOperator) }
+
+func testJoinByAnOperator(t *simT) {
 	bs := []*board{newBoard(t, "m1", 0xa1, nil)}
 	bs[0].start()
 	awaitMember(t, bs...)
@@ -62,15 +63,16 @@ func TestJoinByAnOperator(t *testing.T) {
 }
 
 // TestRemovedWhileAway checks that a member that was removed while it was off stops when it is started again.
-func TestRemovedWhileAway(t *testing.T) {
-	t.Parallel()
+func TestRemovedWhileAway(t *testing.T) { simulate(t, testRemovedWhileAway) }
+
+func testRemovedWhileAway(t *simT) {
 	bs := runningCluster(t, 3)
 	gone := bs[2]
 	gone.stop()
-	testtime.Until(t, "its removal", func() bool {
-		_, err := leader(t, bs[:2]...).running().Propose(t.Context(), &txn.MemberRemove{ID: gone.identity().Member})
-		return err == nil || errors.Is(err, txn.ErrMemberRemoved) || errors.Is(err, txn.ErrMemberNotFound)
-	})
+	remove := &txn.MemberRemove{ID: gone.identity().Member}
+	if _, err := leader(t, bs[:2]...).running().Propose(t.Context(), remove); err != nil {
+		t.Fatal(err)
+	}
 	for _, b := range bs[:2] {
 		testtime.Until(t, "its removal from raft at "+b.name, func() bool { return !inRaft(b.running(), gone.identity().Member) })
 		testtime.Until(t, "its removal from the roster of "+b.name, func() bool { return b.local.self.cfg.Roster.lookup(gone.identity().Member) == knownPeer{} })
@@ -84,8 +86,9 @@ func TestRemovedWhileAway(t *testing.T) {
 
 // TestWiped checks that a member with a wiped disk is a new member that replaces the old one. The vote of the
 // old one must never be used again.
-func TestWiped(t *testing.T) {
-	t.Parallel()
+func TestWiped(t *testing.T) { simulate(t, testWiped) }
+
+func testWiped(t *simT) {
 	bs := runningCluster(t, 3)
 	old := bs[2].identity()
 	bs[2].wipe(0xb1)
@@ -105,8 +108,9 @@ func TestWiped(t *testing.T) {
 
 // TestWipedTwice checks that a member whose disk is wiped again, before it has replaced the old one, is
 // replaced by the next new member without an operator.
-func TestWipedTwice(t *testing.T) {
-	t.Parallel()
+func TestWipedTwice(t *testing.T) { simulate(t, testWipedTwice) }
+
+func testWipedTwice(t *simT) {
 	bs := runningCluster(t, 3)
 	old := bs[2].identity().Member
 	for _, id := range []uint64{0xb1, 0xb2, 0xb3} {
@@ -122,8 +126,9 @@ func TestWipedTwice(t *testing.T) {
 
 // TestTwoWiped checks that two wiped members wait for the third, which has the data, and do not form a new
 // cluster.
-func TestTwoWiped(t *testing.T) {
-	t.Parallel()
+func TestTwoWiped(t *testing.T) { simulate(t, testTwoWiped) }
+
+func testTwoWiped(t *simT) {
 	bs := runningCluster(t, 3)
 	was := bs[0].identity()
 	bs[1].wipe(0x1)
@@ -147,8 +152,9 @@ func TestTwoWiped(t *testing.T) {
 }
 
 // TestJoinWithANameTaken checks that a new member gets another name if a running member has its name.
-func TestJoinWithANameTaken(t *testing.T) {
-	t.Parallel()
+func TestJoinWithANameTaken(t *testing.T) { simulate(t, testJoinWithANameTaken) }
+
+func testJoinWithANameTaken(t *simT) {
 	bs := runningCluster(t, 1)
 	var twins []*board
 	for i := range 3 {
@@ -172,8 +178,9 @@ func TestJoinWithANameTaken(t *testing.T) {
 
 // TestJoinTogetherWithOneName checks that only one of two new members gets a name if both join with it at the
 // same time.
-func TestJoinTogetherWithOneName(t *testing.T) {
-	t.Parallel()
+func TestJoinTogetherWithOneName(t *testing.T) { simulate(t, testJoinTogetherWithOneName) }
+
+func testJoinTogetherWithOneName(t *simT) {
 	bs := runningCluster(t, 1)
 	twins := []*board{joiner(t, "twin", 0xb1, bs[0], true), joiner(t, "twin", 0xb2, bs[0], true)}
 	startAll(twins)
@@ -186,7 +193,6 @@ func TestJoinTogetherWithOneName(t *testing.T) {
 
 // TestServeJoin checks the leader's answer to a process that asks to join. Only the leader runs.
 func TestServeJoin(t *testing.T) {
-	t.Parallel()
 	const elsewhere = "http://127.0.0.1:1"
 	for _, c := range []struct {
 		name string
@@ -231,8 +237,7 @@ func TestServeJoin(t *testing.T) {
 			last: func(m *txn.Member) bool { return m.Replaces == 8 }},
 		{name: "the name of a running member", set: autoAdd, req: joinRequest{ID: 9, Name: "m1"}, want: joinReply{ID: 9, Name: "m1-0009"}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(c.name, simulated(func(t *simT) {
 			b := newBoard(t, "m1", 0xa1, c.set)
 			b.start()
 			awaitMember(t, b)
@@ -268,7 +273,7 @@ func TestServeJoin(t *testing.T) {
 			if err := asker.local.peers.ask(t.Context(), b.addr, "Join", c.req, reply); err != nil || *reply != c.want {
 				t.Errorf("second request: got %+v, %v; want the same answer", *reply, err)
 			}
-		})
+		}))
 	}
 }
 
@@ -276,8 +281,9 @@ func autoAdd(c *Config) { c.AutoAdd = true }
 
 // TestIDWithAVoteIsNotReused checks that a new process does not get an ID that has a vote in raft. The member
 // with that ID may have voted before it lost its disk, even if it has never reported itself.
-func TestIDWithAVoteIsNotReused(t *testing.T) {
-	t.Parallel()
+func TestIDWithAVoteIsNotReused(t *testing.T) { simulate(t, testIDWithAVoteIsNotReused) }
+
+func testIDWithAVoteIsNotReused(t *simT) {
 	bs := runningCluster(t, 3)
 	lost := bs[2].identity().Member
 	bs[2].wipe(0xb1)
@@ -293,7 +299,9 @@ func TestIDWithAVoteIsNotReused(t *testing.T) {
 }
 
 // TestJoinWithoutACluster checks that a member without a cluster refuses a process that asks to join.
-func TestJoinWithoutACluster(t *testing.T) {
+func TestJoinWithoutACluster(t *testing.T) { simulate(t, testJoinWithoutACluster) }
+
+func testJoinWithoutACluster(t *simT) {
 	b, asker := newBoard(t, "m1", 0xa1, nil), newBoard(t, "x", 9, nil)
 	b.open()
 	asker.open()
@@ -305,8 +313,9 @@ func TestJoinWithoutACluster(t *testing.T) {
 
 // TestTwoClustersFound checks that a member that finds two clusters joins neither, since it cannot know which
 // one is meant.
-func TestTwoClustersFound(t *testing.T) {
-	t.Parallel()
+func TestTwoClustersFound(t *testing.T) { simulate(t, testTwoClustersFound) }
+
+func testTwoClustersFound(t *simT) {
 	one, two := newBoard(t, "one", 1, nil), newBoard(t, "two", 2, nil)
 	startAll([]*board{one, two})
 	awaitMember(t, one, two)

@@ -13,8 +13,9 @@ import (
 
 // TestRemovedLeaderHandsOver checks that a removed leader hands over to another member, which then removes it
 // from raft. This must work until one member is left.
-func TestRemovedLeaderHandsOver(t *testing.T) {
-	t.Parallel()
+func TestRemovedLeaderHandsOver(t *testing.T) { simulate(t, testRemovedLeaderHandsOver) }
+
+func testRemovedLeaderHandsOver(t *simT) {
 	bs := runningCluster(t, 3)
 	for len(bs) > 1 {
 		old := leader(t, bs...)
@@ -30,8 +31,9 @@ func TestRemovedLeaderHandsOver(t *testing.T) {
 
 // TestRemovedMemberIsNeeded checks that a removed member keeps running until a leader can remove it
 // from raft, since its vote is needed.
-func TestRemovedMemberIsNeeded(t *testing.T) {
-	t.Parallel()
+func TestRemovedMemberIsNeeded(t *testing.T) { simulate(t, testRemovedMemberIsNeeded) }
+
+func testRemovedMemberIsNeeded(t *simT) {
 	bs := runningCluster(t, 2)
 	b := follower(t, bs...)
 	r := &reconciler{self: b.local.self, removalPendingSince: time.Now().Add(-time.Hour)}
@@ -50,8 +52,9 @@ func TestRemovedMemberIsNeeded(t *testing.T) {
 
 // TestStopIfRecovered checks that a member whose cluster was recovered as another one stops only after a long
 // time without a leader. While there is a leader, writes are still acknowledged.
-func TestStopIfRecovered(t *testing.T) {
-	t.Parallel()
+func TestStopIfRecovered(t *testing.T) { simulate(t, testStopIfRecovered) }
+
+func testStopIfRecovered(t *simT) {
 	bs := runningCluster(t, 2)
 	b := follower(t, bs...)
 	n := b.running()

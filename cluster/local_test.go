@@ -21,7 +21,7 @@ func (b *board) ping(id uint64) error {
 }
 
 // copyOf returns a board with the identity of b and, if withRoster is true, its roster.
-func copyOf(t *testing.T, b *board, withRoster bool) *board {
+func copyOf(t *simT, b *board, withRoster bool) *board {
 	t.Helper()
 	c := newBoard(t, b.name, 0, b.configure)
 	c.disk = b.identity()
@@ -39,18 +39,16 @@ func copyOf(t *testing.T, b *board, withRoster bool) *board {
 
 // TestCopyAtStart checks that a copy of a running member's data directory does not take part in the cluster,
 // since it first asks the members in its roster.
-func TestCopyAtStart(t *testing.T) {
-	t.Parallel()
+func TestCopyAtStart(t *testing.T) { simulate(t, testCopyAtStart) }
+
+func testCopyAtStart(t *simT) {
 	bs := runningCluster(t, 3)
-	// On a busy machine the original may answer too late. Then the copy takes part for a while, and the test
-	// tries again.
-	testtime.Until(t, "a copy that gives up before it takes part", func() bool {
-		c := copyOf(t, bs[2], true)
-		c.start()
-		defer c.stop()
-		testtime.Until(t, "the copy to give up", func() bool { return errors.Is(c.failure(), ErrCopy) })
-		return c.running() == nil
-	})
+	c := copyOf(t, bs[2], true)
+	c.start()
+	testtime.Until(t, "the copy to give up", func() bool { return errors.Is(c.failure(), ErrCopy) })
+	if c.running() != nil {
+		t.Error("the copy has started raft")
+	}
 	for _, b := range bs {
 		if b.failure() != nil {
 			t.Errorf("%s: %v", b.name, b.failure())
@@ -60,8 +58,9 @@ func TestCopyAtStart(t *testing.T) {
 
 // TestCopyAtRuntime checks that a copy without a roster is refused by the first member that it calls, even if
 // that is the original.
-func TestCopyAtRuntime(t *testing.T) {
-	t.Parallel()
+func TestCopyAtRuntime(t *testing.T) { simulate(t, testCopyAtRuntime) }
+
+func testCopyAtRuntime(t *simT) {
 	bs := runningCluster(t, 3)
 	for _, called := range []*board{bs[0], bs[2]} {
 		c := copyOf(t, bs[2], false)
@@ -85,8 +84,9 @@ func TestCopyAtRuntime(t *testing.T) {
 
 // TestRestartIsNotACopy checks that a restarted member is not taken for a copy, at the same address or at
 // another one. The cluster's record of it must then be updated, also if it was the leader.
-func TestRestartIsNotACopy(t *testing.T) {
-	t.Parallel()
+func TestRestartIsNotACopy(t *testing.T) { simulate(t, testRestartIsNotACopy) }
+
+func testRestartIsNotACopy(t *simT) {
 	bs := runningCluster(t, 3)
 	old := leader(t, bs...)
 	old.stop()
@@ -96,7 +96,7 @@ func TestRestartIsNotACopy(t *testing.T) {
 	awaitMember(t, old)
 
 	old.stop()
-	old.addr = newBoard(t, "", 1, nil).addr
+	old.readdress()
 	set := old.configure
 	old.configure = func(c *Config) { set(c); c.Version, c.ClientURLs = "0.2", []string{"http://new"} }
 	old.start()
@@ -121,8 +121,9 @@ func TestRestartIsNotACopy(t *testing.T) {
 
 // TestAdmit checks which connections Admit refuses, and with which reason. Any process may use the purpose
 // Ask, except removed members and copies.
-func TestAdmit(t *testing.T) {
-	t.Parallel()
+func TestAdmit(t *testing.T) { simulate(t, testAdmit) }
+
+func testAdmit(t *simT) {
 	b := runningCluster(t, 1)[0]
 	n := b.running()
 	if _, err := n.Propose(t.Context(), &txn.MemberAdd{Member: &txn.Member{ID: 5, PeerURLs: []string{"http://x:1"}}}); err != nil {
@@ -164,7 +165,9 @@ func TestAdmit(t *testing.T) {
 
 // TestRosterHasOnlyMembers checks that only members of the cluster are added to the roster, since there may
 // be thousands of other processes.
-func TestRosterHasOnlyMembers(t *testing.T) {
+func TestRosterHasOnlyMembers(t *testing.T) { simulate(t, testRosterHasOnlyMembers) }
+
+func testRosterHasOnlyMembers(t *simT) {
 	b := newBoard(t, "m1", 0xa1, nil)
 	b.disk.Cluster = 7
 	b.open()
@@ -190,7 +193,9 @@ func TestIdentifyIsAnsweredAtOnce(t *testing.T) {
 }
 
 // TestAdmitBeforeSetPort checks that other members may connect to the port before SetPort is called.
-func TestAdmitBeforeSetPort(t *testing.T) {
+func TestAdmitBeforeSetPort(t *testing.T) { simulate(t, testAdmitBeforeSetPort) }
+
+func testAdmitBeforeSetPort(t *simT) {
 	b := newBoard(t, "m1", 0xa1, nil)
 	b.open()
 	l := New(Config{Identity: Identity{Member: 1, Cluster: 7}, Roster: OpenRoster(filepath.Join(t.TempDir(), "peers.json"))})
@@ -206,7 +211,9 @@ func TestAdmitBeforeSetPort(t *testing.T) {
 }
 
 // TestHandleRefusal checks with which refusals a member stops, and that it saves that it was removed.
-func TestHandleRefusal(t *testing.T) {
+func TestHandleRefusal(t *testing.T) { simulate(t, testHandleRefusal) }
+
+func testHandleRefusal(t *simT) {
 	for code, want := range map[peer.Code]error{
 		peer.Removed: ErrRemoved, peer.Copy: ErrCopy, peer.Recovered: nil, peer.OtherCluster: nil, peer.OtherMember: nil, peer.NoMember: nil, peer.OtherProtocol: nil,
 	} {
@@ -225,6 +232,10 @@ func TestHandleRefusal(t *testing.T) {
 
 // TestIdentityIsReadableDuringAWrite checks that the identity can be read while it is written to a slow disk.
 func TestIdentityIsReadableDuringAWrite(t *testing.T) {
+	simulate(t, testIdentityIsReadableDuringAWrite)
+}
+
+func testIdentityIsReadableDuringAWrite(t *simT) {
 	b := newBoard(t, "m1", 0xa1, nil)
 	writing, written := make(chan struct{}), make(chan struct{})
 	b.setOnSave(func(Identity) error { close(writing); <-written; return nil })

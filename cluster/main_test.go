@@ -3,21 +3,20 @@ package cluster
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"go.uber.org/goleak"
 
+	"limpet/internal/sim"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/sqlstore"
@@ -25,30 +24,34 @@ import (
 	"limpet/txn"
 )
 
-func TestMain(m *testing.M) {
-	// The tests mostly wait. With two at a time, as on two cores, they would take three times as
-	// long.
-	if err := flag.Set("test.parallel", "8"); err != nil {
-		panic(err)
-	}
-	goleak.VerifyTestMain(m,
-		// raft does not answer some futures when it is shut down.
-		goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"),
-		// memberlist does not wait for its calls when it is shut down. Each ends by itself, within
-		// ten seconds.
-		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probe"),
-		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).pushPull"))
+// electionTimeout is the default of a member.
+const electionTimeout = time.Second
+
+// simT is a test in simulated time.
+type simT struct {
+	*testing.T
+	network *sim.Network
+	hosts   int // how many addresses were given out
 }
 
-// shortTimeout is short for a test, but long enough for a busy machine.
-const shortTimeout = 500 * time.Millisecond
+// simulate runs a test in simulated time, beside others.
+func simulate(t *testing.T, test func(*simT)) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) { test(&simT{T: t, network: network}) })
+}
+
+// simulated is simulate for t.Run.
+func simulated(test func(*simT)) func(*testing.T) {
+	return func(t *testing.T) { simulate(t, test) }
+}
 
 // errCrash is the error of a member that a test lets crash.
 var errCrash = errors.New("crash")
 
 // board is a machine with a data directory. Its member runs between start and stop.
 type board struct {
-	t         *testing.T
+	t         *simT
+	host      *sim.Host
 	name      string
 	dir       string
 	addr      string        // address of the peer port
@@ -75,11 +78,10 @@ type process struct {
 
 const rosterName = "peers.json"
 
-// newBoard returns an empty board with a peer address that no other one has. It is not on
-// 127.0.0.1, where another program could take the port while the member is stopped.
-func newBoard(t *testing.T, name string, id uint64, configure func(*Config)) *board {
+// newBoard returns an empty board with a peer address that no other one has.
+func newBoard(t *simT, name string, id uint64, configure func(*Config)) *board {
 	t.Helper()
-	b := &board{t: t, name: name, dir: t.TempDir(), configure: configure, disk: Identity{Member: id}}
+	b := &board{t: t, name: name, dir: sim.TempDir(t), configure: configure, disk: Identity{Member: id}}
 	b.readdress()
 	t.Cleanup(b.stop)
 	return b
@@ -87,14 +89,9 @@ func newBoard(t *testing.T, name string, id uint64, configure func(*Config)) *bo
 
 // readdress gives the board another address. Its member must not run.
 func (b *board) readdress() {
-	b.t.Helper()
-	host := fmt.Sprintf("127.%d.%d.%d:0", 64+rand.IntN(128), rand.IntN(256), 1+rand.IntN(254))
-	l, err := net.Listen("tcp", host)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	b.addr = l.Addr().String()
+	b.t.hosts++
+	b.host = b.t.network.Host(fmt.Sprint("10.0.0.", b.t.hosts))
+	b.addr = b.host.IP() + ":2380"
 }
 
 func (b *board) url() string { return "http://" + b.addr }
@@ -116,7 +113,7 @@ func (b *board) start() {
 // open opens the member's port and returns the context of its process, without starting the rest.
 func (b *board) open() context.Context {
 	b.t.Helper()
-	l, err := net.Listen("tcp", b.addr)
+	l, err := b.host.Listen("tcp", b.addr)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -139,7 +136,7 @@ func (b *board) open() context.Context {
 	}
 	b.local = New(cfg)
 	b.port = peer.Open(peer.Config{
-		Listeners: []net.Listener{l}, Logger: cfg.Logger,
+		Listeners: []net.Listener{l}, Logger: cfg.Logger, Machine: b.host,
 		Self: b.local.Hello, Admit: b.local.Admit, CheckAnswer: b.local.CheckRestore, Addresses: b.local.Addresses, OnRefusal: b.local.HandleRefusal,
 		Services: b.local.Services(nil),
 	})
@@ -174,7 +171,7 @@ func (b *board) openNode(ctx context.Context, start *Start) error {
 	})
 	n, err := raftfsm.Open(raftfsm.Config{
 		Dir: logs, MemberID: id, Bootstrap: start.Bootstrap, Store: b.store, Transport: b.raft, Peers: b.local,
-		ElectionTimeout: shortTimeout, HeartbeatTimeout: shortTimeout, OnBroken: b.fail,
+		ElectionTimeout: electionTimeout, HeartbeatTimeout: electionTimeout, OnBroken: b.fail,
 		OnEffects: func(e txn.Effects) {
 			if e.Members {
 				b.local.Wake()
@@ -225,7 +222,7 @@ func (b *board) restart() {
 func (b *board) wipe(id uint64) {
 	b.t.Helper()
 	b.stop()
-	b.dir = b.t.TempDir()
+	b.dir = sim.TempDir(b.t)
 	b.setIdentity(Identity{Member: id})
 }
 
@@ -285,7 +282,7 @@ func (b *board) running() *raftfsm.Node {
 
 // awaitMember waits until the members take part in raft, and their records in the cluster and their
 // identities are up to date.
-func awaitMember(t *testing.T, boards ...*board) {
+func awaitMember(t *simT, boards ...*board) {
 	t.Helper()
 	for _, b := range boards {
 		testtime.Until(t, b.name+" to be a member", func() bool {
@@ -303,6 +300,7 @@ func awaitMember(t *testing.T, boards ...*board) {
 		}
 		testtime.Until(t, b.name+" to save its advertised URLs", func() bool { return b.identity().AdvertisedURLs == b.local.self.advertisedURLs() })
 	}
+	synctest.Wait() // the other members apply these records, too
 }
 
 func (b *board) awaitWaiting(what string) {
@@ -310,7 +308,7 @@ func (b *board) awaitWaiting(what string) {
 	testtime.Until(b.t, b.name+" to wait "+what, func() bool { return contains(b.local.WaitingFor(), what) })
 }
 
-func leader(t *testing.T, boards ...*board) *board {
+func leader(t *simT, boards ...*board) *board {
 	t.Helper()
 	var found *board
 	testtime.Until(t, "a leader", func() bool {
@@ -323,7 +321,7 @@ func leader(t *testing.T, boards ...*board) *board {
 	return found
 }
 
-func follower(t *testing.T, boards ...*board) *board {
+func follower(t *simT, boards ...*board) *board {
 	t.Helper()
 	l := leader(t, boards...)
 	return boards[slices.IndexFunc(boards, func(b *board) bool { return b != l })]
@@ -339,7 +337,7 @@ func founders(boards ...*board) []Founder {
 }
 
 // emptyBoards returns n empty boards that are to form a cluster together.
-func emptyBoards(t *testing.T, n int) []*board {
+func emptyBoards(t *simT, n int) []*board {
 	t.Helper()
 	var out []*board
 	for i := range n {
@@ -352,7 +350,7 @@ func emptyBoards(t *testing.T, n int) []*board {
 }
 
 // runningCluster returns n boards whose members run as one cluster.
-func runningCluster(t *testing.T, n int) []*board {
+func runningCluster(t *simT, n int) []*board {
 	t.Helper()
 	bs := emptyBoards(t, n)
 	for _, b := range bs {
@@ -363,7 +361,7 @@ func runningCluster(t *testing.T, n int) []*board {
 }
 
 // joiner returns an empty board that is to join the cluster of at.
-func joiner(t *testing.T, name string, id uint64, at *board, auto bool) *board {
+func joiner(t *simT, name string, id uint64, at *board, auto bool) *board {
 	t.Helper()
 	return newBoard(t, name, id, func(c *Config) {
 		c.Existing, c.AutoAdd, c.Static = true, auto, []Founder{{"seed", []string{at.url()}}}
@@ -371,7 +369,7 @@ func joiner(t *testing.T, name string, id uint64, at *board, auto bool) *board {
 }
 
 // wantOneCluster checks that the members are in the same cluster, and are its voters.
-func wantOneCluster(t *testing.T, bs ...*board) {
+func wantOneCluster(t *simT, bs ...*board) {
 	t.Helper()
 	awaitMember(t, bs...)
 	cluster := bs[0].identity().Cluster

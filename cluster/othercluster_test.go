@@ -13,7 +13,6 @@ import (
 // TestJoinOtherCluster checks two members that ran alone first and then find each other. One that was told to
 // join must leave its own cluster if no data is lost.
 func TestJoinOtherCluster(t *testing.T) {
-	t.Parallel()
 	for name, c := range map[string]struct {
 		joins, written [2]bool
 		leaves         [2]bool
@@ -25,8 +24,7 @@ func TestJoinOtherCluster(t *testing.T) {
 		"one joins, with data":    {joins: [2]bool{false, true}, written: [2]bool{false, true}, told: [2]bool{false, true}},
 		"both join, one has data": {joins: [2]bool{true, true}, written: [2]bool{true, false}, leaves: [2]bool{false, true}, told: [2]bool{true, false}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, simulated(func(t *simT) {
 			var bs [2]*board
 			var gs [2]*discovery.Gossip
 			var told [2]atomic.Bool
@@ -52,25 +50,25 @@ func TestJoinOtherCluster(t *testing.T) {
 			for _, b := range bs {
 				b.restart()
 			}
+			time.Sleep(2 * idleDiscoveryInterval) // both members look for other clusters many times
 			for i, b := range bs {
-				testtime.Until(t, b.name+" to leave its cluster or to report the other one", func() bool {
-					return errors.Is(b.failure(), ErrJoinOther) == c.leaves[i] && told[i].Load() == c.told[i]
-				})
-			}
-			time.Sleep(shortTimeout) // this must not change later
-			for i, b := range bs {
+				peers := gs[i].Peers()
+				if len(peers) != 1 || peers[0].Cluster != bs[1-i].identity().Cluster {
+					t.Fatalf("%s has the peers %+v, want the other member with its cluster", b.name, peers)
+				}
 				if left := errors.Is(b.failure(), ErrJoinOther); left != c.leaves[i] || told[i].Load() != c.told[i] {
 					t.Errorf("%s has left its cluster: %v, want %v; it has reported the other one: %v, want %v", b.name, left, c.leaves[i], told[i].Load(), c.told[i])
 				}
 			}
-		})
+		}))
 	}
 }
 
 // TestKeepOwnCluster checks a member that has formed its cluster alone, and then finds that the other members
 // of --initial-cluster have formed one, too. It must report that and keep its own cluster.
-func TestKeepOwnCluster(t *testing.T) {
-	t.Parallel()
+func TestKeepOwnCluster(t *testing.T) { simulate(t, testKeepOwnCluster) }
+
+func testKeepOwnCluster(t *simT) {
 	bs := runningCluster(t, 3)
 	var told atomic.Bool
 	alone := newBoard(t, "m3", 0xb1, nil)
@@ -82,6 +80,7 @@ func TestKeepOwnCluster(t *testing.T) {
 	}
 	alone.restart()
 	testtime.Until(t, "a report of the other cluster", told.Load)
+	time.Sleep(2 * idleDiscoveryInterval) // it asks the others again
 	if err := alone.failure(); err != nil {
 		t.Errorf("the member has stopped: %v", err)
 	}

@@ -8,8 +8,9 @@ import (
 )
 
 // TestProbe checks that members measure the round trips to each other, whichever of them leads.
-func TestProbe(t *testing.T) {
-	t.Parallel()
+func TestProbe(t *testing.T) { simulate(t, testProbe) }
+
+func testProbe(t *simT) {
 	bs := runningCluster(t, 2)
 	for i, b := range bs {
 		done := make(chan struct{})
@@ -26,8 +27,9 @@ func TestProbe(t *testing.T) {
 
 // TestProbeAfterChangeOfMembers checks that a follower connects to a new member without waiting for
 // the end of its pause.
-func TestProbeAfterChangeOfMembers(t *testing.T) {
-	t.Parallel()
+func TestProbeAfterChangeOfMembers(t *testing.T) { simulate(t, testProbeAfterChangeOfMembers) }
+
+func testProbeAfterChangeOfMembers(t *simT) {
 	bs := runningCluster(t, 2)
 	b := follower(t, bs...)
 	done := make(chan struct{})

@@ -10,8 +10,9 @@ import (
 
 // TestReportKeepsUpdatedURLs checks that a member's report about itself does not undo an update of its peer
 // URLs. The update is committed after the member has read the old URLs.
-func TestReportKeepsUpdatedURLs(t *testing.T) {
-	t.Parallel()
+func TestReportKeepsUpdatedURLs(t *testing.T) { simulate(t, testReportKeepsUpdatedURLs) }
+
+func testReportKeepsUpdatedURLs(t *simT) {
 	b := runningCluster(t, 3)[1]
 	n := b.running()
 	testtime.Until(t, "all members to accept such reports", n.PartReports)

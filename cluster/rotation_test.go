@@ -94,7 +94,7 @@ func giveTokens(bs ...*board) []*fakeTokens {
 }
 
 // withTokens returns n boards whose members run as one cluster with a token.
-func withTokens(t *testing.T, n int) ([]*board, []*fakeTokens) {
+func withTokens(t *simT, n int) ([]*board, []*fakeTokens) {
 	t.Helper()
 	bs := emptyBoards(t, n)
 	ks := giveTokens(bs...)
@@ -109,7 +109,14 @@ func (b *board) rotate(do func(*Local, context.Context) error) error {
 	return do(b.local, ctx)
 }
 
-func awaitHeld(t *testing.T, ks []*fakeTokens, want ...string) {
+func (b *board) mustRotate(do func(*Local, context.Context) error) {
+	b.t.Helper()
+	if err := b.rotate(do); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+func awaitHeld(t *simT, ks []*fakeTokens, want ...string) {
 	t.Helper()
 	for _, k := range ks {
 		testtime.Until(t, fmt.Sprint(k.name, " to have the tokens ", want), func() bool { return slices.Equal(k.Fingerprints(), want) })
@@ -118,8 +125,9 @@ func awaitHeld(t *testing.T, ks []*fakeTokens, want ...string) {
 
 // TestRotation checks that an operator can replace the token in two steps, each at another member, and then
 // replace it again.
-func TestRotation(t *testing.T) {
-	t.Parallel()
+func TestRotation(t *testing.T) { simulate(t, testRotation) }
+
+func testRotation(t *simT) {
 	bs, ks := withTokens(t, 3)
 	a, b := follower(t, bs...), leader(t, bs...)
 	if err := b.rotate((*Local).FinishRotation); err == nil || !strings.Contains(err.Error(), "not being replaced") {
@@ -127,7 +135,7 @@ func TestRotation(t *testing.T) {
 	}
 	for i, old := range []string{"old", fmt.Sprint("by-", a.name, "-1")} {
 		fresh := fmt.Sprint("by-", a.name, "-", i+1)
-		testtime.Until(t, "the beginning", func() bool { return a.rotate((*Local).RotateToken) == nil }) // it fails until all members have reported themselves
+		a.mustRotate((*Local).RotateToken)
 		awaitHeld(t, ks, fresh, old)
 		if err := b.rotate((*Local).RotateToken); err == nil || !strings.Contains(err.Error(), "--finish") {
 			t.Errorf("RotateToken before FinishRotation: got error %v, want one that mentions --finish", err)
@@ -136,7 +144,7 @@ func TestRotation(t *testing.T) {
 		if r.Rotation == nil || *r.Rotation != (RotationReport{old, fresh, true}) || len(r.RotationWaitsFor()) > 0 {
 			t.Errorf("the report has the rotation %+v, which waits for %v; want it switched and waiting for no member", r.Rotation, r.RotationWaitsFor())
 		}
-		testtime.Until(t, "the end", func() bool { return b.rotate((*Local).FinishRotation) == nil })
+		b.mustRotate((*Local).FinishRotation)
 		awaitHeld(t, ks, fresh)
 		if r := b.local.Report(t.Context()); r.Rotation != nil {
 			t.Errorf("after the end the report has the rotation %+v, want none", r.Rotation)
@@ -150,16 +158,17 @@ func TestRotation(t *testing.T) {
 // TestRotationWaitsForAbsentMember checks that a member that is off delays the switch to the new token and
 // the end of the rotation. Errors must name this member, and the rotation must continue when it is back.
 func TestRotationWaitsForAbsentMember(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRotationWaitsForAbsentMember)
+}
+
+func testRotationWaitsForAbsentMember(t *simT) {
 	bs, ks := withTokens(t, 3)
 	away := follower(t, bs...)
 	away.stop()
 	here := slices.DeleteFunc(slices.Clone(bs), func(b *board) bool { return b == away })
 	at := leader(t, here...)
 	for range 2 { // the second call changes nothing
-		if err := at.rotate((*Local).RotateToken); err != nil {
-			t.Fatal(err)
-		}
+		at.mustRotate((*Local).RotateToken)
 	}
 	fresh := fmt.Sprint("by-", at.name, "-1")
 	for i, b := range bs {
@@ -181,27 +190,32 @@ func TestRotationWaitsForAbsentMember(t *testing.T) {
 		t.Errorf("FinishRotation while a member is absent: got error %v, want its name", err)
 	}
 	away.start()
-	testtime.Until(t, "the end", func() bool { return at.rotate((*Local).FinishRotation) == nil })
+	awaitMember(t, away)
+	testtime.Until(t, "a call to the member that is back", func() bool {
+		return at.ping(away.identity().Member) == nil
+	})
+	at.mustRotate((*Local).FinishRotation)
 	awaitHeld(t, ks, fresh)
 }
 
 // TestRotationWithoutRemovedMember checks that the rotation continues when a missing member is removed from
 // the cluster.
 func TestRotationWithoutRemovedMember(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRotationWithoutRemovedMember)
+}
+
+func testRotationWithoutRemovedMember(t *simT) {
 	bs, ks := withTokens(t, 3)
 	bs[2].stop()
 	at := leader(t, bs[:2]...)
-	if err := at.rotate((*Local).RotateToken); err != nil {
-		t.Fatal(err)
-	}
+	at.mustRotate((*Local).RotateToken)
 	fresh := fmt.Sprint("by-", at.name, "-1")
 	awaitHeld(t, ks[:2], "old", fresh)
 	if _, err := at.running().Propose(t.Context(), &txn.MemberRemove{ID: bs[2].identity().Member}); err != nil {
 		t.Fatal(err)
 	}
 	awaitHeld(t, ks[:2], fresh, "old")
-	testtime.Until(t, "the end", func() bool { return at.rotate((*Local).FinishRotation) == nil })
+	at.mustRotate((*Local).FinishRotation)
 	awaitHeld(t, ks[:2], fresh)
 }
 
@@ -211,8 +225,7 @@ func TestRotationWithoutRemovedMember(t *testing.T) {
 func TestRotationSurvivesCrashes(t *testing.T) {
 	for _, who := range []string{"the first member", "another one"} {
 		for _, step := range []string{"add", "use", "drop"} {
-			t.Run(who+" before "+step, func(t *testing.T) {
-				t.Parallel()
+			t.Run(who+" before "+step, simulated(func(t *simT) {
 				bs, ks := withTokens(t, 3)
 				at, victim := bs[0], 0
 				if who == "another one" {
@@ -243,14 +256,14 @@ func TestRotationSurvivesCrashes(t *testing.T) {
 				testtime.Until(t, "the end", func() bool { return advance(t, at, ks) })
 				in := ks[0].Fingerprints()[0]
 				awaitHeld(t, ks, in)
-			})
+			}))
 		}
 	}
 }
 
 // advance requests the next step of the rotation, and returns whether the rotation is finished. It also
 // checks that all members trust every token that is in use.
-func advance(t *testing.T, at *board, ks []*fakeTokens) (done bool) {
+func advance(t *simT, at *board, ks []*fakeTokens) (done bool) {
 	t.Helper()
 	for _, k := range ks {
 		inUse := k.Fingerprints()[0]
@@ -277,8 +290,9 @@ func advance(t *testing.T, at *board, ks []*fakeTokens) (done bool) {
 
 // TestRotationWithLostToken checks that another token is created if the only member that had the new one is
 // gone.
-func TestRotationWithLostToken(t *testing.T) {
-	t.Parallel()
+func TestRotationWithLostToken(t *testing.T) { simulate(t, testRotationWithLostToken) }
+
+func testRotationWithLostToken(t *simT) {
 	bs, ks := withTokens(t, 3)
 	lost := follower(t, bs...)
 	here := slices.DeleteFunc(slices.Clone(bs), func(b *board) bool { return b == lost })
@@ -286,36 +300,32 @@ func TestRotationWithLostToken(t *testing.T) {
 	if _, err := at.running().Propose(t.Context(), &txn.RotationStep{Now: txn.Rotation{From: "old", To: "gone", Phase: txn.RotationGathers}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := at.rotate((*Local).RotateToken); err != nil {
-		t.Fatal(err)
-	}
+	at.mustRotate((*Local).RotateToken)
 	awaitHeld(t, ks, fmt.Sprint("by-", at.name, "-1"), "old")
 }
 
 // TestUnusedTokenIsDropped checks that a token that was created, but never got into the log, is dropped and
 // not used, since somebody may have read it.
-func TestUnusedTokenIsDropped(t *testing.T) {
-	t.Parallel()
+func TestUnusedTokenIsDropped(t *testing.T) { simulate(t, testUnusedTokenIsDropped) }
+
+func testUnusedTokenIsDropped(t *simT) {
 	bs, ks := withTokens(t, 1)
 	if err := ks[0].Add("spare", "SPARE"); err != nil {
 		t.Fatal(err)
 	}
-	if err := bs[0].rotate((*Local).RotateToken); err != nil {
-		t.Fatal(err)
-	}
+	bs[0].mustRotate((*Local).RotateToken)
 	awaitHeld(t, ks, "by-m1-1", "old")
-	testtime.Until(t, "the end", func() bool { return bs[0].rotate((*Local).FinishRotation) == nil })
+	bs[0].mustRotate((*Local).FinishRotation)
 	awaitHeld(t, ks, "by-m1-1")
 }
 
 // TestJoinDuringARotation checks that a member that joins with the old token after the switch gets the new
 // one, and that the rotation cannot be finished before that.
-func TestJoinDuringARotation(t *testing.T) {
-	t.Parallel()
+func TestJoinDuringARotation(t *testing.T) { simulate(t, testJoinDuringARotation) }
+
+func testJoinDuringARotation(t *simT) {
 	bs, ks := withTokens(t, 2)
-	if err := bs[0].rotate((*Local).RotateToken); err != nil {
-		t.Fatal(err)
-	}
+	bs[0].mustRotate((*Local).RotateToken)
 	awaitHeld(t, ks, "by-m1-1", "old")
 	late := joiner(t, "late", 0xb1, bs[1], true)
 	more := giveTokens(late)
@@ -328,33 +338,33 @@ func TestJoinDuringARotation(t *testing.T) {
 	})
 	more[0].onChange(nil)
 	awaitHeld(t, more, "by-m1-1", "old")
-	testtime.Until(t, "the end", func() bool { return bs[0].rotate((*Local).FinishRotation) == nil })
+	bs[0].mustRotate((*Local).FinishRotation)
 	awaitHeld(t, append(ks, more...), "by-m1-1")
 }
 
 // TestRotationAfterAnOperatorsToken checks that a token that an operator has given to all members is kept,
 // and can be replaced later.
 func TestRotationAfterAnOperatorsToken(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRotationAfterAnOperatorsToken)
+}
+
+func testRotationAfterAnOperatorsToken(t *simT) {
 	bs, ks := withTokens(t, 1)
-	if err := bs[0].rotate((*Local).RotateToken); err != nil {
-		t.Fatal(err)
-	}
+	bs[0].mustRotate((*Local).RotateToken)
 	awaitHeld(t, ks, "by-m1-1", "old")
 	bs[0].stop()
 	ks[0].fingerprints = []string{"wish"}
 	bs[0].start()
 	awaitMember(t, bs...)
-	if err := bs[0].rotate((*Local).RotateToken); err != nil {
-		t.Fatal(err)
-	}
+	bs[0].mustRotate((*Local).RotateToken)
 	awaitHeld(t, ks, "by-m1-2", "wish")
 }
 
 // TestRotationRefused checks the errors for a cluster without a token, a member without a cluster, and
 // members that need an upgrade.
-func TestRotationRefused(t *testing.T) {
-	t.Parallel()
+func TestRotationRefused(t *testing.T) { simulate(t, testRotationRefused) }
+
+func testRotationRefused(t *simT) {
 	bs := runningCluster(t, 1)
 	if err := bs[0].rotate((*Local).RotateToken); err == nil || !strings.Contains(err.Error(), "no token") {
 		t.Errorf("without a token: got %v, want an error that says so", err)
@@ -386,8 +396,9 @@ func (b *board) token(from *board, fp string) (string, error) {
 }
 
 // TestTokensAreForMembers checks that only members of the cluster can get tokens.
-func TestTokensAreForMembers(t *testing.T) {
-	t.Parallel()
+func TestTokensAreForMembers(t *testing.T) { simulate(t, testTokensAreForMembers) }
+
+func testTokensAreForMembers(t *simT) {
 	bs, _ := withTokens(t, 2)
 	if got, err := bs[0].token(bs[1], "old"); err != nil || got != "OLD" {
 		t.Errorf("a member got %q, %v; want the token", got, err)

@@ -9,8 +9,9 @@ import (
 
 // TestAllAddressesChange checks that the members find each other if all got new addresses while they were
 // off, and --initial-cluster has these. The cluster's records must get the new URLs.
-func TestAllAddressesChange(t *testing.T) {
-	t.Parallel()
+func TestAllAddressesChange(t *testing.T) { simulate(t, testAllAddressesChange) }
+
+func testAllAddressesChange(t *simT) {
 	bs := runningCluster(t, 3)
 	for _, b := range bs {
 		b.stop()
@@ -32,8 +33,9 @@ func TestAllAddressesChange(t *testing.T) {
 
 // TestOtherInitialToken checks that an empty member with another --initial-cluster-token does not join the
 // old cluster. Once all members are empty, they must form a new one.
-func TestOtherInitialToken(t *testing.T) {
-	t.Parallel()
+func TestOtherInitialToken(t *testing.T) { simulate(t, testOtherInitialToken) }
+
+func testOtherInitialToken(t *simT) {
 	bs := emptyBoards(t, 3)
 	token := "old"
 	for _, b := range bs {

@@ -60,6 +60,7 @@ func checkFind(t *testing.T, b *Beacon, want ...string) {
 // TestBeaconFinds checks that beacons with the same key find the addresses that the others announce, and that
 // a beacon with another key finds none.
 func TestBeaconFinds(t *testing.T) {
+	t.Parallel()
 	l := &testBeacons{t: t}
 	a := l.add("127.0.0.1", nil, "10.0.0.1:2382")
 	b := l.add("127.0.0.2", nil, "0.0.0.0:2382", ":7", "[::]:8", "no address", "10.0.0.2:0")
@@ -81,6 +82,7 @@ func TestBeaconFinds(t *testing.T) {
 // TestBeaconsDuringAKeyChange checks that beacons find each other during a change of the key if they have a
 // key in common.
 func TestBeaconsDuringAKeyChange(t *testing.T) {
+	t.Parallel()
 	newer := bytes.Repeat([]byte{8}, KeySize)
 	l := &testBeacons{t: t}
 	old := l.add("127.0.0.1", nil, "10.0.0.1:1")
@@ -277,6 +279,7 @@ func FuzzPacket(f *testing.F) {
 // TestBeaconOnALink checks that two beacons find each other over a link between two network namespaces. One
 // link has IPv4 addresses, the other one only IPv6.
 func TestBeaconOnALink(t *testing.T) {
+	t.Parallel()
 	if os.Getenv("BEACON_ROLE") != "" {
 		t.Skip("this is the helper process")
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"limpet/internal/wait"
 )
 
 // delegate has the functions that memberlist calls, often while it holds its locks. So they must
@@ -35,7 +37,7 @@ func (d *delegate) NotifyJoin(n *memberlist.Node) {
 	}
 	if d.g.table.add(d.epoch, node) {
 		d.g.noteChange()
-		signal(d.g.checkNow)
+		wait.Signal(d.g.checkNow)
 	}
 }
 
@@ -61,7 +63,7 @@ func (d *delegate) NotifyConflict(known, other *memberlist.Node) {
 	}
 	here, _ := netip.AddrFromSlice(known.Addr)
 	d.g.table.addCopy(node, netip.AddrPortFrom(here.Unmap(), known.Port))
-	signal(d.g.checkNow)
+	wait.Signal(d.g.checkNow)
 }
 
 // The other functions are for messages of our own, of which there are none.

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"limpet/internal/wait"
 )
 
 // ErrClosed means that the Gossip or the Beacon was closed.
@@ -229,7 +231,7 @@ func (g *Gossip) Update(change func(*Info)) {
 		change(&info)
 		if info.ID != g.id {
 			g.id = info.ID
-			signal(g.idChanged)
+			wait.Signal(g.idChanged)
 		}
 		info.ID, info.Instance = g.self.ID, g.cfg.Self.Instance
 		g.self = info
@@ -313,20 +315,12 @@ func (g *Gossip) callOnChange() {
 	}
 }
 
-func (g *Gossip) noteChange() { signal(g.changes) }
+func (g *Gossip) noteChange() { wait.Signal(g.changes) }
 
 // noteIf notes a change if there was one.
 func (g *Gossip) noteIf(changed bool) {
 	if changed {
-		signal(g.changes)
-	}
-}
-
-// signal sends to a channel that holds one, unless it is full.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		wait.Signal(g.changes)
 	}
 }
 

@@ -14,20 +14,17 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/sim"
+	"limpet/internal/wait"
 	"limpet/testtime"
 )
-
-// fastIntervals are the default intervals divided by twenty.
-var fastIntervals = intervals{
-	gossip: 50 * time.Millisecond, probe: 50 * time.Millisecond, probeTimeout: 25 * time.Millisecond,
-	pushPull: time.Second, check: 50 * time.Millisecond, reconnect: 200 * time.Millisecond,
-}
 
 var key = bytes.Repeat([]byte{7}, KeySize)
 
 // testGossip starts the members of a test, and stores their log and the duplicates that they report.
 type testGossip struct {
-	t *testing.T
+	t     *testing.T
+	world *sim.Network // nil: real sockets
 
 	mu         sync.Mutex
 	duplicates []string // reported duplicates as "at MEMBER: ID ADDRESS ADDRESS"
@@ -35,8 +32,13 @@ type testGossip struct {
 	instance   uint64
 }
 
-func newTestGossip(t *testing.T) *testGossip {
-	s := &testGossip{t: t}
+// simulated is sim.Run for t.Run.
+func simulated(test func(*testing.T, *sim.Network)) func(*testing.T) {
+	return func(t *testing.T) { sim.Run(t, test) }
+}
+
+func newTestGossip(t *testing.T, world *sim.Network) *testGossip {
+	s := &testGossip{t: t, world: world}
 	t.Cleanup(func() {
 		if t.Failed() {
 			s.mu.Lock()
@@ -53,14 +55,13 @@ func (s *testGossip) Write(p []byte) (int, error) {
 	return s.log.Write(p)
 }
 
-// warnings returns the warnings and errors in the log. It omits one that only means that a busy machine has
-// answered a packet late.
+// warnings returns the warnings and errors in the log.
 func (s *testGossip) warnings() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var lines []string
 	for line := range strings.Lines(s.log.String()) {
-		if !strings.Contains(line, "level=DEBUG") && !strings.Contains(line, "level=INFO") && !strings.Contains(line, "over TCP only") {
+		if !strings.Contains(line, "level=DEBUG") && !strings.Contains(line, "level=INFO") {
 			lines = append(lines, line)
 		}
 	}
@@ -86,14 +87,20 @@ func (s *testGossip) start(id uint64, bind string, change func(*Config)) *Gossip
 	s.instance++
 	cfg := Config{
 		Bind: bind, Key: key, Label: "limpet", Logger: slog.New(slog.NewTextHandler(s, &slog.HandlerOptions{Level: slog.LevelDebug})),
-		Self:      Info{ID: id, Instance: s.instance, Name: fmt.Sprintf("m%d", id), Peer: "127.0.0.1:2380"},
-		intervals: &fastIntervals,
+		Self: Info{ID: id, Instance: s.instance, Name: fmt.Sprintf("m%d", id), Peer: "127.0.0.1:2380"},
 	}
 	s.mu.Unlock()
 	cfg.OnDuplicateID = func(of uint64, here, there string) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.duplicates = append(s.duplicates, fmt.Sprintf("at %d: %d %s %s", id, of, here, there))
+	}
+	if s.world != nil {
+		ip := netip.MustParseAddrPort(bind).Addr()
+		if ip.IsUnspecified() || ip.IsLoopback() {
+			ip = netip.MustParseAddr("10.0.0.1") // such members share a host, and use its loopback addresses
+		}
+		cfg.Machine = s.world.Host(ip.String())
 	}
 	if change != nil {
 		change(&cfg)
@@ -140,12 +147,14 @@ func hasPeer(g *Gossip, id uint64, status Status, at string) func() bool {
 
 // TestMembersFindEachOther checks that members that join one of them find all others, and get later changes
 // of their data.
-func TestMembersFindEachOther(t *testing.T) {
-	s := newTestGossip(t)
+func TestMembersFindEachOther(t *testing.T) { sim.Run(t, testMembersFindEachOther) }
+
+func testMembersFindEachOther(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
 	changes := make(chan struct{}, 1)
-	a := s.start(1, "127.0.0.1:0", func(c *Config) { c.OnChange = func() { signal(changes) } })
-	b := s.start(2, "127.0.0.2:0", nil)
-	c := s.start(3, "127.0.0.3:0", nil)
+	a := s.start(1, "10.0.0.1:0", func(c *Config) { c.OnChange = func() { wait.Signal(changes) } })
+	b := s.start(2, "10.0.0.2:0", nil)
+	c := s.start(3, "10.0.0.3:0", nil)
 	s.join(b, a)
 	s.join(c, a)
 	for _, g := range []*Gossip{a, b, c} {
@@ -167,10 +176,13 @@ func TestMembersFindEachOther(t *testing.T) {
 	}
 }
 
-// TestMembersOverIPv6 checks gossip between IPv6 addresses.
+// TestMembersOverIPv6 checks gossip between IPv6 addresses, on real sockets.
 func TestMembersOverIPv6(t *testing.T) {
-	s := newTestGossip(t)
-	a, b := s.start(1, "[::1]:0", nil), s.start(2, "[::1]:0", nil)
+	s := newTestGossip(t, nil)
+	fast := defaultIntervals
+	fast.gossip, fast.probe, fast.probeTimeout = 50*time.Millisecond, 50*time.Millisecond, 25*time.Millisecond
+	set := func(c *Config) { c.intervals = &fast }
+	a, b := s.start(1, "[::1]:0", set), s.start(2, "[::1]:0", set)
 	s.join(b, a)
 	testtime.Until(t, "b at a", hasPeer(a, 2, Alive, b.Addr()))
 	testtime.Until(t, "answers to probes", func() bool { return a.currentList().GetHealthScore() == 0 })
@@ -183,7 +195,7 @@ func TestMembersOverIPv6(t *testing.T) {
 // reach.
 func TestAnAddressIsChosen(t *testing.T) {
 	for _, bind := range []string{"0.0.0.0:0", "[::]:0", ":0"} {
-		g := newTestGossip(t).start(1, bind, nil)
+		g := newTestGossip(t, nil).start(1, bind, nil)
 		got, err := netip.ParseAddrPort(g.Addr())
 		if err != nil || got.Addr().IsUnspecified() || got.Port() == 0 {
 			t.Errorf("on %s: Addr is %s, want one that others can connect to", bind, g.Addr())
@@ -193,12 +205,14 @@ func TestAnAddressIsChosen(t *testing.T) {
 
 // TestDeadMemberComesBack checks that a member that is gone is first suspected, then dead, and alive again
 // when a new process runs at its address.
-func TestDeadMemberComesBack(t *testing.T) {
-	s := newTestGossip(t)
+func TestDeadMemberComesBack(t *testing.T) { sim.Run(t, testDeadMemberComesBack) }
+
+func testDeadMemberComesBack(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
 	var mu sync.Mutex
 	var a *Gossip
 	var seen []Status // statuses of b at a
-	started := s.start(1, "127.0.0.1:0", func(c *Config) {
+	started := s.start(1, "10.0.0.1:0", func(c *Config) {
 		c.OnChange = func() {
 			mu.Lock()
 			defer mu.Unlock()
@@ -208,7 +222,7 @@ func TestDeadMemberComesBack(t *testing.T) {
 	mu.Lock()
 	a = started // OnChange is not called before b joins
 	mu.Unlock()
-	b := s.start(2, "127.0.0.2:0", nil)
+	b := s.start(2, "10.0.0.2:0", nil)
 	s.join(b, a)
 	addr := b.Addr()
 	testtime.Until(t, "b to be alive", hasPeer(a, 2, Alive, addr))
@@ -234,14 +248,14 @@ func TestDeadMemberComesBack(t *testing.T) {
 // once, and that the two are not reported as a duplicate.
 func TestRestartedMemberIsFoundAtOnce(t *testing.T) {
 	for _, where := range []string{"at its old address", "at a new address"} {
-		t.Run(where, func(t *testing.T) {
-			s := newTestGossip(t)
+		t.Run(where, simulated(func(t *testing.T, world *sim.Network) {
+			s := newTestGossip(t, world)
 			// Probes are so rare that the old process would count as alive for minutes.
-			slow := fastIntervals
+			slow := defaultIntervals
 			slow.probe, slow.pushPull = time.Hour, time.Hour
 			set := func(c *Config) { c.intervals = &slow }
-			a, b := s.start(1, "127.0.0.1:0", set), s.start(2, "127.0.0.2:0", set)
-			c := s.start(3, "127.0.0.4:0", set)
+			a, b := s.start(1, "10.0.0.1:0", set), s.start(2, "10.0.0.2:0", set)
+			c := s.start(3, "10.0.0.4:0", set)
 			s.join(b, a)
 			s.join(c, a)
 			old := b.Addr()
@@ -250,7 +264,7 @@ func TestRestartedMemberIsFoundAtOnce(t *testing.T) {
 			}
 			bind := old
 			if where != "at its old address" {
-				bind = "127.0.0.3:0"
+				bind = "10.0.0.3:0"
 			}
 			b = s.start(2, bind, set)
 			s.join(b, a)
@@ -266,7 +280,7 @@ func TestRestartedMemberIsFoundAtOnce(t *testing.T) {
 					t.Errorf("member %d got duplicates %v, want none", id+1, got)
 				}
 			}
-		})
+		}))
 	}
 }
 
@@ -283,13 +297,15 @@ func hasRejectedDuplicate(g *Gossip) bool {
 }
 
 // TestDuplicateIDIsReported checks that all members report it once if two running processes have the same ID.
-func TestDuplicateIDIsReported(t *testing.T) {
-	s := newTestGossip(t)
-	a := s.start(1, "127.0.0.1:0", nil)
-	b := s.start(2, "127.0.0.2:0", nil)
+func TestDuplicateIDIsReported(t *testing.T) { sim.Run(t, testDuplicateIDIsReported) }
+
+func testDuplicateIDIsReported(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
+	a := s.start(1, "10.0.0.1:0", nil)
+	b := s.start(2, "10.0.0.2:0", nil)
 	s.join(b, a)
 	testtime.Until(t, "b at a", func() bool { return peerOf(a, 2).ID == 2 })
-	clone := s.start(2, "127.0.0.3:0", nil)
+	clone := s.start(2, "10.0.0.3:0", nil)
 	s.join(clone, a)
 
 	testtime.Until(t, "reports of all three processes", func() bool {
@@ -309,7 +325,10 @@ func TestDuplicateIDIsReported(t *testing.T) {
 		t.Errorf("the third process reported %q, want %q", got, want)
 	}
 	// The duplicate remains, but must not be reported again.
-	testtime.Until(t, "another probe", func() bool { return peerOf(a, 2).Status == Alive })
+	time.Sleep(time.Minute)
+	if got := peerOf(a, 2).Status; got != Alive {
+		t.Errorf("the member with two processes is %v, want it alive", got)
+	}
 	if n := len(s.duplicatesAt(1)); n != 1 {
 		t.Errorf("the duplicate was reported %d times, want once", n)
 	}
@@ -318,10 +337,14 @@ func TestDuplicateIDIsReported(t *testing.T) {
 // TestCopyOfARunningProcessIsReported checks that a copy with the same ID and instance is reported, as after
 // a copy of a running virtual machine.
 func TestCopyOfARunningProcessIsReported(t *testing.T) {
-	s := newTestGossip(t)
-	a := s.start(1, "127.0.0.1:0", nil)
+	sim.Run(t, testCopyOfARunningProcessIsReported)
+}
+
+func testCopyOfARunningProcessIsReported(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
+	a := s.start(1, "10.0.0.1:0", nil)
 	same := func(c *Config) { c.Self.Instance = 99 }
-	b, twin := s.start(2, "127.0.0.2:0", same), s.start(2, "127.0.0.3:0", same)
+	b, twin := s.start(2, "10.0.0.2:0", same), s.start(2, "10.0.0.3:0", same)
 	s.join(b, a)
 	testtime.Until(t, "b at a", func() bool { return peerOf(a, 2).ID == 2 })
 	s.join(twin, a)
@@ -331,12 +354,14 @@ func TestCopyOfARunningProcessIsReported(t *testing.T) {
 
 // TestLeaveIsSentAtOnce checks that other members know at once that a member has left, and that a closed
 // Gossip can be closed again, but not used.
-func TestLeaveIsSentAtOnce(t *testing.T) {
-	s := newTestGossip(t)
-	slow := fastIntervals
+func TestLeaveIsSentAtOnce(t *testing.T) { sim.Run(t, testLeaveIsSentAtOnce) }
+
+func testLeaveIsSentAtOnce(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
+	slow := defaultIntervals
 	slow.gossip, slow.probe, slow.pushPull = time.Hour, time.Hour, time.Hour
 	set := func(c *Config) { c.intervals = &slow }
-	a, b := s.start(1, "127.0.0.1:0", set), s.start(2, "127.0.0.2:0", set)
+	a, b := s.start(1, "10.0.0.1:0", set), s.start(2, "10.0.0.2:0", set)
 	s.join(b, a)
 	if err := b.Leave(t.Context()); err != nil {
 		t.Fatalf("Leave: %v", err)
@@ -373,9 +398,11 @@ func (m *testHost) host() *network {
 }
 
 // TestNewAddressIsSentAtOnce checks that the others know at once if the address of a member has changed.
-func TestNewAddressIsSentAtOnce(t *testing.T) {
-	s := newTestGossip(t)
-	slow := fastIntervals // as in TestRestartedMemberIsFoundAtOnce
+func TestNewAddressIsSentAtOnce(t *testing.T) { sim.Run(t, testNewAddressIsSentAtOnce) }
+
+func testNewAddressIsSentAtOnce(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
+	slow := defaultIntervals // as in TestRestartedMemberIsFoundAtOnce
 	slow.probe, slow.pushPull = time.Hour, time.Hour
 	var ms []*testHost
 	var gs []*Gossip
@@ -410,6 +437,10 @@ func TestNewAddressIsSentAtOnce(t *testing.T) {
 // TestAddressOfRouteToPeersIsAdvertised checks that a member advertises the address from which it reaches the
 // peers that it joins.
 func TestAddressOfRouteToPeersIsAdvertised(t *testing.T) {
+	sim.Run(t, testAddressOfRouteToPeersIsAdvertised)
+}
+
+func testAddressOfRouteToPeersIsAdvertised(t *testing.T, world *sim.Network) {
 	local := []netip.Addr{netip.MustParseAddr("10.1.1.1"), netip.MustParseAddr("10.2.2.2")}
 	h := network{
 		addrs: func() ([]netip.Addr, error) { return slices.Clone(local), nil },
@@ -420,7 +451,7 @@ func TestAddressOfRouteToPeersIsAdvertised(t *testing.T) {
 			return local[0], true
 		},
 	}
-	g := newTestGossip(t).start(1, "0.0.0.0:0", func(c *Config) { c.network = &h })
+	g := newTestGossip(t, world).start(1, "0.0.0.0:0", func(c *Config) { c.network = &h })
 	at := func(ip string) string { return netip.AddrPortFrom(netip.MustParseAddr(ip), g.bind.Port()).String() }
 	if got := g.Addr(); got != at("10.1.1.1") {
 		t.Errorf("before Join: got %s, want the address of the default route", got)
@@ -437,8 +468,10 @@ func TestAddressOfRouteToPeersIsAdvertised(t *testing.T) {
 
 // TestAllAddressesChange checks that members find each other again after all their addresses have changed, if
 // they join at the new ones, as after a search by beacons.
-func TestAllAddressesChange(t *testing.T) {
-	s := newTestGossip(t)
+func TestAllAddressesChange(t *testing.T) { sim.Run(t, testAllAddressesChange) }
+
+func testAllAddressesChange(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
 	var ms []*testHost
 	var gs []*Gossip
 	for i := range 3 {
@@ -472,9 +505,11 @@ func TestAllAddressesChange(t *testing.T) {
 }
 
 // TestAPartitionHealsByItself checks that two members that regard each other as dead find each other again.
-func TestAPartitionHealsByItself(t *testing.T) {
-	s := newTestGossip(t)
-	a, b := s.start(1, "127.0.0.1:0", nil), s.start(2, "127.0.0.2:0", nil)
+func TestAPartitionHealsByItself(t *testing.T) { sim.Run(t, testAPartitionHealsByItself) }
+
+func testAPartitionHealsByItself(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
+	a, b := s.start(1, "10.0.0.1:0", nil), s.start(2, "10.0.0.2:0", nil)
 	s.join(b, a)
 	// After this each member regards the other one as dead, as after a long partition. a gets a new
 	// memberlist, as after a change of its address, but does not join.
@@ -492,9 +527,11 @@ func TestAPartitionHealsByItself(t *testing.T) {
 
 // TestMemberTakesAnotherID checks that a member that changes its ID is known only by the new one, also to
 // itself and to members that join later.
-func TestMemberTakesAnotherID(t *testing.T) {
-	s := newTestGossip(t)
-	a, b := s.start(1, "127.0.0.1:0", nil), s.start(2, "127.0.0.2:0", nil)
+func TestMemberTakesAnotherID(t *testing.T) { sim.Run(t, testMemberTakesAnotherID) }
+
+func testMemberTakesAnotherID(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
+	a, b := s.start(1, "10.0.0.1:0", nil), s.start(2, "10.0.0.2:0", nil)
 	s.join(b, a)
 	testtime.Until(t, "b at a", hasPeer(a, 2, Alive, b.Addr()))
 	where := b.Addr()
@@ -502,7 +539,7 @@ func TestMemberTakesAnotherID(t *testing.T) {
 	testtime.Until(t, "a to have it only with its new ID", func() bool {
 		return len(a.Peers()) == 1 && hasPeer(a, 7, Alive, where)() && peerOf(a, 7).Cluster == 9
 	})
-	c := s.start(3, "127.0.0.3:0", nil)
+	c := s.start(3, "10.0.0.3:0", nil)
 	s.join(c, a)
 	testtime.Until(t, "each member to have two peers", func() bool {
 		return len(c.Peers()) == 2 && len(b.Peers()) == 2 && len(a.Peers()) == 2 && hasPeer(c, 7, Alive, where)() && hasPeer(b, 1, Alive, a.Addr())()
@@ -514,10 +551,12 @@ func TestMemberTakesAnotherID(t *testing.T) {
 
 // TestKeyChangeKeepsAllMembers checks that no member loses another one while the key is changed in three
 // steps. In each step one member after the other accepts the new key, uses it, or drops the old one.
-func TestKeyChangeKeepsAllMembers(t *testing.T) {
+func TestKeyChangeKeepsAllMembers(t *testing.T) { sim.Run(t, testKeyChangeKeepsAllMembers) }
+
+func testKeyChangeKeepsAllMembers(t *testing.T, world *sim.Network) {
 	newer := bytes.Repeat([]byte{8}, KeySize)
-	s := newTestGossip(t)
-	gs := []*Gossip{s.start(1, "127.0.0.1:0", nil), s.start(2, "127.0.0.2:0", nil), s.start(3, "127.0.0.3:0", nil)}
+	s := newTestGossip(t, world)
+	gs := []*Gossip{s.start(1, "10.0.0.1:0", nil), s.start(2, "10.0.0.2:0", nil), s.start(3, "10.0.0.3:0", nil)}
 	s.join(gs[0], gs[1:]...)
 	checkUpdates := func(step string) {
 		t.Helper()
@@ -544,9 +583,9 @@ func TestKeyChangeKeepsAllMembers(t *testing.T) {
 			checkUpdates(fmt.Sprint("step", n, i))
 		}
 	}
-	late := s.start(4, "127.0.0.4:0", func(c *Config) { c.Key, c.MoreKeys = newer, [][]byte{key} })
+	late := s.start(4, "10.0.0.4:0", func(c *Config) { c.Key, c.MoreKeys = newer, [][]byte{key} })
 	s.join(late, gs[0])
-	old := newTestGossip(t).start(5, "127.0.0.5:0", nil)
+	old := newTestGossip(t, world).start(5, "10.0.0.5:0", nil)
 	if n, err := old.Join(t.Context(), []string{gs[0].Addr()}); n != 0 || err == nil {
 		t.Errorf("Join with the old key: got %d, %v; want an error", n, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -24,8 +25,8 @@ func TestAnotherKeyIsLoggedOnce(t *testing.T) {
 		{"no token", nil, "started without a token"},
 	}
 	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			here, there := newTestGossip(t), newTestGossip(t)
+		t.Run(tt.name, simulated(func(t *testing.T, world *sim.Network) {
+			here, there := newTestGossip(t, world), newTestGossip(t, world)
 			a := here.start(1, "127.0.0.1:0", nil)
 			b := there.start(2, "127.0.0.2:0", func(c *Config) { c.Key = tt.key })
 			for range 3 {
@@ -34,7 +35,8 @@ func TestAnotherKeyIsLoggedOnce(t *testing.T) {
 				}
 			}
 			testtime.Until(t, "a warning at a", func() bool { return len(here.warnings()) > 0 })
-			if w := here.warnings(); len(w) != 1 || !strings.Contains(w[0], tt.want) || !strings.Contains(w[0], "remote=127.0.0.") {
+			w := here.warnings()
+			if len(w) != 1 || !strings.Contains(w[0], tt.want) || !strings.Contains(w[0], "remote=127.0.0.") {
 				t.Errorf("called member: got warnings %q, want one with %q and the address", w, tt.want)
 			}
 			if w := there.warnings(); len(w) != 1 || !strings.Contains(w[0], a.Addr()) {
@@ -43,16 +45,20 @@ func TestAnotherKeyIsLoggedOnce(t *testing.T) {
 			if len(a.Peers())+len(b.Peers()) != 0 {
 				t.Errorf("got peers %v and %v, want none", a.Peers(), b.Peers())
 			}
-		})
+		}))
 	}
 }
 
 // TestPacketsWithAnotherKeyAreLoggedOnce checks that packets with another key get no answer, and that only
 // the first one is logged.
 func TestPacketsWithAnotherKeyAreLoggedOnce(t *testing.T) {
-	here, there := newTestGossip(t), newTestGossip(t)
-	a := here.start(1, "127.0.0.1:0", nil)
-	b := there.start(2, "127.0.0.2:0", func(c *Config) { c.Key = bytes.Repeat([]byte{8}, KeySize) })
+	sim.Run(t, testPacketsWithAnotherKeyAreLoggedOnce)
+}
+
+func testPacketsWithAnotherKeyAreLoggedOnce(t *testing.T, world *sim.Network) {
+	here, there := newTestGossip(t, world), newTestGossip(t, world)
+	a := here.start(1, "10.0.0.1:0", nil)
+	b := there.start(2, "10.0.0.2:0", func(c *Config) { c.Key = bytes.Repeat([]byte{8}, KeySize) })
 	target, err := net.ResolveUDPAddr("udp", a.Addr())
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +76,7 @@ func TestPacketsWithAnotherKeyAreLoggedOnce(t *testing.T) {
 
 // TestOpenRefuses checks the errors for invalid settings.
 func TestOpenRefuses(t *testing.T) {
-	taken := newTestGossip(t).start(1, "127.0.0.1:0", nil).Addr()
+	taken := newTestGossip(t, nil).start(1, "127.0.0.1:0", nil).Addr()
 	tests := []struct {
 		name string
 		cfg  Config
@@ -100,10 +106,12 @@ func TestOpenRefuses(t *testing.T) {
 
 // TestJoinEndsWithItsContext checks that Join returns when its context ends, although an address does not
 // answer. It also checks Join with its own address and with an invalid one.
-func TestJoinEndsWithItsContext(t *testing.T) {
-	s := newTestGossip(t)
-	a := s.start(1, "127.0.0.1:0", nil)
-	mute, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections, and sends nothing
+func TestJoinEndsWithItsContext(t *testing.T) { sim.Run(t, testJoinEndsWithItsContext) }
+
+func testJoinEndsWithItsContext(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
+	a := s.start(1, "10.0.0.1:0", nil)
+	mute, err := world.Host("10.0.0.9").Listen("tcp", "10.0.0.9:0") // accepts connections, and sends nothing
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,12 +131,14 @@ func TestJoinEndsWithItsContext(t *testing.T) {
 
 // TestConnectionsAreLimited checks that connections above maxStreams are closed, so that they cannot fill the
 // memory, and that members can join afterwards.
-func TestConnectionsAreLimited(t *testing.T) {
-	s := newTestGossip(t)
-	a := s.start(1, "127.0.0.1:0", nil)
+func TestConnectionsAreLimited(t *testing.T) { sim.Run(t, testConnectionsAreLimited) }
+
+func testConnectionsAreLimited(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
+	a := s.start(1, "10.0.0.1:0", nil)
 	var conns []net.Conn
 	for range 2 * maxStreams {
-		c, err := net.Dial("tcp", a.Addr())
+		c, err := world.Host("10.0.0.9").Dial(t.Context(), a.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -150,7 +160,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 	for _, c := range conns {
 		c.Close()
 	}
-	b := s.start(2, "127.0.0.2:0", nil)
+	b := s.start(2, "10.0.0.2:0", nil)
 	testtime.Until(t, "a member to join", func() bool {
 		n, err := b.Join(t.Context(), []string{a.Addr()})
 		return n == 1 && err == nil
@@ -160,10 +170,14 @@ func TestConnectionsAreLimited(t *testing.T) {
 // TestUnauthenticatedStreamIsLimited checks that a connection without the key is closed before it has sent
 // much more than maxStreamBytes.
 func TestUnauthenticatedStreamIsLimited(t *testing.T) {
-	s := newTestGossip(t)
-	a := s.start(1, "127.0.0.1:0", nil)
+	sim.Run(t, testUnauthenticatedStreamIsLimited)
+}
+
+func testUnauthenticatedStreamIsLimited(t *testing.T, world *sim.Network) {
+	s := newTestGossip(t, world)
+	a := s.start(1, "10.0.0.1:0", nil)
 	// The connection sends the label, and then the beginning of an encrypted state with a length of 16 MiB.
-	c, err := net.Dial("tcp", a.Addr())
+	c, err := world.Host("10.0.0.9").Dial(t.Context(), a.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,8 @@ package discovery
 import (
 	"net/netip"
 	"slices"
+
+	"limpet/internal/wait"
 )
 
 // chooseAddrFor advertises the address of the route to targets, if no peer was found with the
@@ -116,5 +118,5 @@ func (g *Gossip) rejoin() {
 		g.log.Debug("gossip: not all peers have heard of the new address", "error", err)
 	}
 	g.noteIf(g.table.markUnseenDead())
-	signal(g.checkNow)
+	wait.Signal(g.checkNow)
 }

@@ -12,6 +12,7 @@ import (
 
 // TestBeaconListsOtherKeys checks that a host with another key is listed until it has the right one.
 func TestBeaconListsOtherKeys(t *testing.T) {
+	t.Parallel()
 	l := &testBeacons{t: t}
 	a := l.add("127.0.0.1", nil, "10.0.0.1:2382")
 	b := l.add("127.0.0.2", func(c *BeaconConfig) { c.Key = bytes.Repeat([]byte{9}, KeySize) })

@@ -17,8 +17,9 @@ const bytesMethod = "/test.Member/Bytes"
 
 // TestReceive checks that Receive returns either all bytes that the other member has written, or the error of
 // one of the members.
-func TestReceive(t *testing.T) {
-	w := newNetwork(t)
+func TestReceive(t *testing.T) { simulate(t, testReceive) }
+
+func testReceive(t *testing.T, w *network) {
 	a := w.open(0xa)
 	w.open(0xb)
 	for _, n := range []uint64{0, 2, chunkBytes, 3*chunkBytes + 2} {
@@ -51,8 +52,9 @@ type failingWriter struct{ err error }
 func (f failingWriter) Write([]byte) (int, error) { return 0, f.err }
 
 // TestWhoMayReceive checks that a connection with the purpose Ask cannot call streaming methods.
-func TestWhoMayReceive(t *testing.T) {
-	w := newNetwork(t)
+func TestWhoMayReceive(t *testing.T) { simulate(t, testWhoMayReceive) }
+
+func testWhoMayReceive(t *testing.T, w *network) {
 	a, b := w.open(0xa), w.open(0xb)
 	c, _, err := a.dial(t.Context(), Ask, 0, []string{b.addr()})
 	if err != nil {

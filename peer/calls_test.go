@@ -13,8 +13,9 @@ import (
 
 // TestWhoMayCall checks that a connection with the purpose Ask can only call methods with AskPrefix, and that
 // one with the purpose Call can call all.
-func TestWhoMayCall(t *testing.T) {
-	w := newNetwork(t)
+func TestWhoMayCall(t *testing.T) { simulate(t, testWhoMayCall) }
+
+func testWhoMayCall(t *testing.T, w *network) {
 	a, b := w.open(0xa), w.open(0xb)
 	ask := func(method string) error {
 		_, err := a.AskAt(t.Context(), b.addr(), method, new(emptypb.Empty), new(wrapperspb.UInt64Value))
@@ -47,11 +48,12 @@ func TestWhoMayCall(t *testing.T) {
 }
 
 // TestFromContext checks that Admit and the handlers of calls get the greeting of the caller.
-func TestFromContext(t *testing.T) {
+func TestFromContext(t *testing.T) { simulate(t, testFromContext) }
+
+func testFromContext(t *testing.T, w *network) {
 	if _, ok := FromContext(context.Background()); ok {
 		t.Error("FromContext found a caller in a context without a call")
 	}
-	w := newNetwork(t)
 	came := make(chan Hello, 1)
 	a := w.open(0xa)
 	w.open(0xb, func(c *Config) { c.Admit = func(h Hello) *Refusal { came <- h; return nil } })

@@ -27,10 +27,11 @@ func withCerts(t *testing.T, ca *certtest.CA, pair *certtest.Pair) func(*Config)
 
 // TestGivenCertificates checks that members can use certificates of a common authority. The certificate must
 // name the host that is called.
-func TestGivenCertificates(t *testing.T) {
+func TestGivenCertificates(t *testing.T) { simulate(t, testGivenCertificates) }
+
+func testGivenCertificates(t *testing.T, w *network) {
 	ca, foreign := certtest.NewCA(t, "ours"), certtest.NewCA(t, "foreign")
 	here := certtest.Leaf{Names: []string{"127.0.0.1"}}
-	w := newNetwork(t)
 	a, b := w.open(0xa, withCerts(t, ca, ca.Issue(here))), w.open(0xb, withCerts(t, ca, ca.Issue(here)))
 	if n, err := a.instance(0xb); n != 1 || err != nil {
 		t.Errorf("call between members: got %d, %v; want 1", n, err)
@@ -87,11 +88,11 @@ func TestStrangersAreCounted(t *testing.T) {
 			if name == "token" && !s.token {
 				continue
 			}
-			t.Run(name+"/"+s.name, func(t *testing.T) {
-				h := newNetwork(t).open(0xb, with, func(c *Config) {
+			t.Run(name+"/"+s.name, simulated(func(t *testing.T, w *network) {
+				h := w.open(0xb, with, func(c *Config) {
 					c.Admit = func(Hello) *Refusal { t.Error("Admit was called"); return nil }
 				})
-				c := dialRaw(t, h.addr())
+				c := w.dialRaw(h.addr())
 				if s.tls != nil {
 					c = tls.Client(c, s.tls)
 				}
@@ -109,7 +110,7 @@ func TestStrangersAreCounted(t *testing.T) {
 				if name == "certificates" && h.log.lines("token") > 0 {
 					t.Errorf("the log mentions a token, although the member uses certificates:\n%s", h.log)
 				}
-			})
+			}))
 		}
 	}
 }

@@ -15,42 +15,35 @@ import (
 )
 
 // silentAddr returns an address where connections are accepted and then get no answer.
-func silentAddr(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = l.Close() })
-	return l.Addr().String()
-}
+func (w *network) silentAddr() string { return w.listen().Addr().String() }
 
 // closedAddr returns an address that refuses connections.
-func closedAddr(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
+func (w *network) closedAddr() string {
+	l := w.listen()
+	_ = l.Close()
 	return l.Addr().String()
 }
 
 // TestDialSeveralAddresses checks that dial finds the right member among several addresses. Addresses that do
 // not answer do not delay it much, since greetingTimeout is for all of them together.
-func TestDialSeveralAddresses(t *testing.T) {
-	w := newNetwork(t)
+func TestDialSeveralAddresses(t *testing.T) { simulate(t, testDialSeveralAddresses) }
+
+func testDialSeveralAddresses(t *testing.T, w *network) {
 	a, b, c := w.open(0xa), w.open(0xb), w.open(0xc)
 	for name, addrs := range map[string][]string{
 		"only one":        {b.addr()},
-		"closed first":    {closedAddr(t), b.addr()},
+		"closed first":    {w.closedAddr(), b.addr()},
 		"another first":   {c.addr(), b.addr()},
-		"silent first":    {silentAddr(t), b.addr()},
-		"all three first": {silentAddr(t), closedAddr(t), c.addr(), silentAddr(t), b.addr()},
-		"silent last":     {b.addr(), silentAddr(t)},
+		"silent first":    {w.silentAddr(), b.addr()},
+		"all three first": {w.silentAddr(), w.closedAddr(), c.addr(), w.silentAddr(), b.addr()},
+		"silent last":     {b.addr(), w.silentAddr()},
 		"twice":           {b.addr(), b.addr()},
 	} {
+		began := time.Now()
 		conn, answer, err := a.dial(t.Context(), Call, 0xb, addrs)
+		if took := time.Since(began); took >= greetingTimeout/2 {
+			t.Errorf("%s: took %v, want much less than the timeout of %v", name, took, greetingTimeout)
+		}
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -69,16 +62,18 @@ func TestDialSeveralAddresses(t *testing.T) {
 
 // TestDialTellsTheReason checks which error dial returns if no address works: the refusal of the member if
 // there is one, otherwise a network error.
-func TestDialTellsTheReason(t *testing.T) {
-	w := newNetwork(t)
+func TestDialTellsTheReason(t *testing.T) { simulate(t, testDialTellsTheReason) }
+
+func testDialTellsTheReason(t *testing.T, w *network) {
 	a, c := w.open(0xa), w.open(0xc)
 	b := w.open(0xb, func(c *Config) { c.Admit = func(Hello) *Refusal { return &Refusal{Removed, "removed"} } })
-	_, _, err := a.dial(t.Context(), Call, 0xb, []string{closedAddr(t), c.addr(), b.addr()})
+	_, _, err := a.dial(t.Context(), Call, 0xb, []string{w.closedAddr(), c.addr(), b.addr()})
 	var r *Refusal
 	if !errors.As(err, &r) || r.Code != Removed {
 		t.Errorf("got %v, want a refusal with %s", err, Removed)
 	}
-	if _, _, err = a.dial(t.Context(), Call, 0xb, []string{closedAddr(t), closedAddr(t)}); err == nil || errors.As(err, &r) {
+	_, _, err = a.dial(t.Context(), Call, 0xb, []string{w.closedAddr(), w.closedAddr()})
+	if err == nil || errors.As(err, &r) {
 		t.Errorf("got %v, want a network error", err)
 	}
 }
@@ -86,14 +81,13 @@ func TestDialTellsTheReason(t *testing.T) {
 // TestDialEnds checks that dial returns before greetingTimeout if its context ends or the port is closed.
 func TestDialEnds(t *testing.T) {
 	for name, token := range map[string]string{"plain": "", "with a token": oneToken} {
-		t.Run(name, func(t *testing.T) {
-			w := newNetwork(t)
+		t.Run(name, simulated(func(t *testing.T, w *network) {
 			a := w.open(0xa, withToken(t, token))
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error, 2)
 			begin := func(ctx context.Context) {
 				go func() {
-					_, err := a.Greet(ctx, silentAddr(t))
+					_, err := a.Greet(ctx, w.silentAddr())
 					done <- err
 				}()
 				testtime.Until(t, "the greeting to begin", func() bool {
@@ -112,14 +106,15 @@ func TestDialEnds(t *testing.T) {
 			if err := <-done; err == nil || isTimeout(err) {
 				t.Errorf("closed: got %v, want an error other than a timeout", err)
 			}
-		})
+		}))
 	}
 }
 
 // TestCloseConnections checks that the next call after CloseConnections uses the member's new address.
 // Without CloseConnections, calls use the old connection as long as it works.
-func TestCloseConnections(t *testing.T) {
-	w := newNetwork(t)
+func TestCloseConnections(t *testing.T) { simulate(t, testCloseConnections) }
+
+func testCloseConnections(t *testing.T, w *network) {
 	a, old := w.open(0xa), w.open(0xb)
 	stream, err := a.StreamLayer().Dial("b", testtime.Limit())
 	if err != nil {
@@ -159,8 +154,9 @@ func (h *testMember) acceptFrom(a *testMember) (net.Conn, error) {
 }
 
 // TestRestartAtAnotherAddress checks that calls reach a member that has started again at another address.
-func TestRestartAtAnotherAddress(t *testing.T) {
-	w := newNetwork(t)
+func TestRestartAtAnotherAddress(t *testing.T) { simulate(t, testRestartAtAnotherAddress) }
+
+func testRestartAtAnotherAddress(t *testing.T, w *network) {
 	a, b := w.open(0xa), w.open(0xb)
 	if _, err := a.instance(0xb); err != nil {
 		t.Fatal(err)
@@ -182,7 +178,7 @@ func TestRestartAtAnotherAddress(t *testing.T) {
 
 // TestDialFrom checks that connections are made from Config.LocalAddr.
 func TestDialFrom(t *testing.T) {
-	w := newNetwork(t)
+	w := kernelNetwork(t)
 	from := netip.MustParseAddr("127.0.0.9")
 	a, b := w.open(0xa, func(c *Config) { c.LocalAddr = from }), w.open(0xb)
 	conn, _, err := a.dial(t.Context(), Call, 0xb, []string{b.addr()})
@@ -197,15 +193,16 @@ func TestDialFrom(t *testing.T) {
 
 // TestAskAt checks that AskAt calls the member at an address, and also returns the member's answer to the
 // greeting.
-func TestAskAt(t *testing.T) {
-	w := newNetwork(t)
+func TestAskAt(t *testing.T) { simulate(t, testAskAt) }
+
+func testAskAt(t *testing.T, w *network) {
 	a, b := w.open(0xa, withToken(t, oneToken)), w.open(0xb, withToken(t, oneToken))
 	resp := new(wrapperspb.UInt64Value)
 	answer, err := a.AskAt(t.Context(), b.addr(), askWho, new(emptypb.Empty), resp)
 	if err != nil || answer.Hello != b.hello || resp.Value != b.hello.Instance {
 		t.Errorf("got %+v, %v, %v; want %+v", answer, resp, err, b.hello)
 	}
-	if _, err := a.AskAt(t.Context(), closedAddr(t), askWho, new(emptypb.Empty), resp); err == nil {
+	if _, err := a.AskAt(t.Context(), w.closedAddr(), askWho, new(emptypb.Empty), resp); err == nil {
 		t.Error("AskAt succeeded at an address that refuses connections, want an error")
 	}
 	// AskAt closes its connection.

@@ -24,8 +24,9 @@ func withPlainMembers(plain ...uint64) func(*Config) {
 // TestWithTLSAndWithout checks that a member with TLS and one without can call each other and open raft
 // connections in both directions. For this the first must know that the second has no TLS, and lend it
 // connections.
-func TestWithTLSAndWithout(t *testing.T) {
-	w := newNetwork(t)
+func TestWithTLSAndWithout(t *testing.T) { simulate(t, testWithTLSAndWithout) }
+
+func testWithTLSAndWithout(t *testing.T, w *network) {
 	a, b := w.open(0xa, withToken(t, oneToken), withPlainMembers(0xb)), w.open(0xb)
 	if n, err := a.instance(0xb); n != 1 || err != nil {
 		t.Errorf("call by the member with TLS: got %d, %v; want 1", n, err)
@@ -65,8 +66,9 @@ func TestWithTLSAndWithout(t *testing.T) {
 
 // TestLenderRestarts checks that calls use the new connections after the member that lent the old ones was
 // restarted.
-func TestLenderRestarts(t *testing.T) {
-	w := newNetwork(t)
+func TestLenderRestarts(t *testing.T) { simulate(t, testLenderRestarts) }
+
+func testLenderRestarts(t *testing.T, w *network) {
 	a, b := w.open(0xa, withToken(t, oneToken), withPlainMembers(0xb)), w.open(0xb)
 	a.Lend(0xb)
 	testtime.Until(t, "a call", func() bool { n, _ := b.instance(0xa); return n == 1 })
@@ -85,7 +87,10 @@ func TestLenderRestarts(t *testing.T) {
 // that member is known to have no TLS. A connection that was lent to one member cannot be used by another
 // one.
 func TestCallsWithoutTLSOnlyToPlainMembers(t *testing.T) {
-	w := newNetwork(t)
+	simulate(t, testCallsWithoutTLSOnlyToPlainMembers)
+}
+
+func testCallsWithoutTLSOnlyToPlainMembers(t *testing.T, w *network) {
 	a := w.open(0xa, withToken(t, oneToken), withPlainMembers(0xc))
 	w.open(0xb)
 	if _, err := a.instance(0xb); err == nil {

@@ -18,20 +18,53 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 	"limpet/trust"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// network has the addresses of all members.
+// network has the addresses of all members. They run on one machine.
 type network struct {
-	t     *testing.T
+	t    *testing.T
+	host *sim.Host // nil: the real machine
+
 	mu    sync.Mutex // guards addrs
 	addrs map[uint64][]string
 }
 
-func newNetwork(t *testing.T) *network { return &network{t: t, addrs: make(map[uint64][]string)} }
+// kernelNetwork is for the tests that need options of real sockets.
+func kernelNetwork(t *testing.T) *network { return &network{t: t, addrs: make(map[uint64][]string)} }
+
+// simulate runs a test in simulated time.
+func simulate(t *testing.T, test func(*testing.T, *network)) {
+	sim.Run(t, func(t *testing.T, n *sim.Network) {
+		host := n.Host("10.0.0.1")
+		n.SetLine(host, host, sim.Line{Delay: 100 * time.Microsecond}) // round trips are measured
+		test(t, &network{t: t, host: host, addrs: make(map[uint64][]string)})
+	})
+}
+
+// simulated is simulate for t.Run.
+func simulated(test func(*testing.T, *network)) func(*testing.T) {
+	return func(t *testing.T) { simulate(t, test) }
+}
+
+// listen listens at a free address of 127.0.0.1 until the test ends.
+func (w *network) listen() net.Listener {
+	w.t.Helper()
+	listen := net.Listen
+	if w.host != nil {
+		listen = w.host.Listen
+	}
+	l, err := listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { _ = l.Close() })
+	return l
+}
 
 func (w *network) addresses(id uint64) []string {
 	w.mu.Lock()
@@ -66,10 +99,7 @@ const (
 // open opens the port of member id at a free address of 127.0.0.1.
 func (w *network) open(id uint64, set ...func(*Config)) *testMember {
 	w.t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	l := w.listen()
 	h := &testMember{
 		hello: Hello{Protocol: Protocol, ID: id, Instance: 1, Cluster: 7, Name: "m", Address: l.Addr().String()},
 		log:   new(testLog), refusals: make(chan *Refusal, 100), brokenStreams: make(chan uint64, 100),
@@ -80,6 +110,9 @@ func (w *network) open(id uint64, set ...func(*Config)) *testMember {
 		Self: func() Hello { return h.hello }, Admit: func(Hello) *Refusal { return nil },
 		OnRefusal: func(r *Refusal) { h.refusals <- r }, OnStreamBroken: func(id uint64) { h.brokenStreams <- id },
 		Logger: slog.New(slog.NewTextHandler(h.log, nil)),
+	}
+	if w.host != nil {
+		cfg.Machine = w.host
 	}
 	for _, s := range set {
 		s(&cfg)
@@ -213,9 +246,10 @@ func (s Stats) foreign() (n int64) {
 }
 
 // dialRaw returns a TCP connection on which nothing was sent yet.
-func dialRaw(t *testing.T, addr string) net.Conn {
+func (w *network) dialRaw(addr string) net.Conn {
+	t := w.t
 	t.Helper()
-	c, err := net.Dial("tcp", addr)
+	c, err := w.host.Dial(t.Context(), addr)
 	if err != nil {
 		t.Fatal(err)
 	}

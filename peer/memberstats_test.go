@@ -19,8 +19,9 @@ func (h *testMember) probe(t *testing.T, id uint64) error {
 }
 
 // TestMemberStats checks that both members count the bytes and the connections between them.
-func TestMemberStats(t *testing.T) {
-	w := newNetwork(t)
+func TestMemberStats(t *testing.T) { simulate(t, testMemberStats) }
+
+func testMemberStats(t *testing.T, w *network) {
 	a, b := w.open(0xa), w.open(0xb)
 	if f := *a.MemberStats(0xb); f != (MemberStats{}) {
 		t.Errorf("before the first connection: got %+v, want zeros", f)
@@ -74,7 +75,7 @@ func TestMemberStats(t *testing.T) {
 
 // TestReceiveFailures checks that a broken connection counts as a failure, and one that was closed does not.
 func TestReceiveFailures(t *testing.T) {
-	w := newNetwork(t)
+	w := kernelNetwork(t)
 	a, b := w.open(0xa), w.open(0xb)
 	for i, hard := range []bool{false, true} {
 		c, err := a.StreamLayer().Dial("b", testtime.Limit())
@@ -121,8 +122,9 @@ func TestRoundTripBuckets(t *testing.T) {
 
 // TestForgetLetsCallsEnd checks that a call that began before Forget gets its answer, and that later calls
 // use a new connection.
-func TestForgetLetsCallsEnd(t *testing.T) {
-	w := newNetwork(t)
+func TestForgetLetsCallsEnd(t *testing.T) { simulate(t, testForgetLetsCallsEnd) }
+
+func testForgetLetsCallsEnd(t *testing.T, w *network) {
 	a := w.open(0xa)
 	b := w.open(0xb)
 	if _, err := a.instance(0xb); err != nil {

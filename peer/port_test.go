@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"sync"
@@ -21,8 +22,7 @@ import (
 // it tries.
 func TestRefusals(t *testing.T) {
 	for _, code := range []Code{OtherCluster, Removed, Recovered, Copy} {
-		t.Run(string(code), func(t *testing.T) {
-			w := newNetwork(t)
+		t.Run(string(code), simulated(func(t *testing.T, w *network) {
 			b := w.open(0xb, func(c *Config) {
 				c.Admit = func(Hello) *Refusal { return &Refusal{code, "because of " + string(code)} }
 			})
@@ -51,14 +51,15 @@ func TestRefusals(t *testing.T) {
 			if n := b.Notices(); len(n) != want || want > 0 && !strings.Contains(n[0].Text, "because of "+string(code)) {
 				t.Errorf("got notices %v, want one with the reason", n)
 			}
-		})
+		}))
 	}
 }
 
 // TestRefusalWithoutACluster checks that a refusal is neither logged nor counted if its reason is that a
 // member belongs to no cluster yet.
-func TestRefusalWithoutACluster(t *testing.T) {
-	w := newNetwork(t)
+func TestRefusalWithoutACluster(t *testing.T) { simulate(t, testRefusalWithoutACluster) }
+
+func testRefusalWithoutACluster(t *testing.T, w *network) {
 	b := w.open(0xb, func(c *Config) { c.Admit = func(Hello) *Refusal { return &Refusal{NoMember, "in no cluster yet"} } })
 	a := w.open(0xa)
 	_, err := a.Greet(t.Context(), b.addr())
@@ -74,8 +75,9 @@ func TestRefusalWithoutACluster(t *testing.T) {
 
 // TestOtherProtocol checks that members without a common version of the protocol are refused before Admit is
 // called, and that the reason has both versions.
-func TestOtherProtocol(t *testing.T) {
-	w := newNetwork(t)
+func TestOtherProtocol(t *testing.T) { simulate(t, testOtherProtocol) }
+
+func testOtherProtocol(t *testing.T, w *network) {
 	b := w.open(0xb, func(c *Config) {
 		c.Admit = func(Hello) *Refusal { t.Error("Admit was called"); return nil }
 	})
@@ -88,8 +90,9 @@ func TestOtherProtocol(t *testing.T) {
 }
 
 // TestAddressOfAnotherMember checks that calls and connections fail if another member now has the address.
-func TestAddressOfAnotherMember(t *testing.T) {
-	w := newNetwork(t)
+func TestAddressOfAnotherMember(t *testing.T) { simulate(t, testAddressOfAnotherMember) }
+
+func testAddressOfAnotherMember(t *testing.T, w *network) {
 	a, b := w.open(0xa), w.open(0xb)
 	w.setAddresses(0xc, b.addr())
 	_, err := a.StreamLayer().Dial("c", testtime.Limit())
@@ -107,14 +110,11 @@ func TestAddressOfAnotherMember(t *testing.T) {
 
 // TestAnswerWithAnotherID checks that the caller compares the ID in the answer, and does not rely on the
 // other member's refusal.
-func TestAnswerWithAnotherID(t *testing.T) {
-	w := newNetwork(t)
+func TestAnswerWithAnotherID(t *testing.T) { simulate(t, testAnswerWithAnotherID) }
+
+func testAnswerWithAnotherID(t *testing.T, w *network) {
 	a := w.open(0xa)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
+	l := w.listen()
 	w.setAddresses(0xb, l.Addr().String())
 	done := make(chan error, 1)
 	go func() {
@@ -143,8 +143,7 @@ func TestTokens(t *testing.T) {
 		{"", oneToken, "it speaks TLS, and this member has no token", "speaks without TLS"},
 		{oneToken, "", "has another token, or none", "speaks TLS"},
 	} {
-		t.Run(fmt.Sprintf("%.2s at %.2s", c.caller, c.port), func(t *testing.T) {
-			w := newNetwork(t)
+		t.Run(fmt.Sprintf("%.2s at %.2s", c.caller, c.port), simulated(func(t *testing.T, w *network) {
 			a, b := w.open(0xa, withToken(t, c.caller)), w.open(0xb, withToken(t, c.port))
 			for range 2 {
 				_, err := a.Greet(t.Context(), b.addr())
@@ -166,7 +165,7 @@ func TestTokens(t *testing.T) {
 			if n := b.log.lines(c.portSays); n != 1 {
 				t.Errorf("the port has logged %q %d times, want once:\n%s", c.portSays, n, b.log)
 			}
-		})
+		}))
 	}
 }
 
@@ -174,8 +173,7 @@ func TestTokens(t *testing.T) {
 // called.
 func TestGarbage(t *testing.T) {
 	for name, token := range map[string]string{"plain": "", "with a token": oneToken} {
-		t.Run(name, func(t *testing.T) {
-			w := newNetwork(t)
+		t.Run(name, simulated(func(t *testing.T, w *network) {
 			h := w.open(0xb, withToken(t, token), func(c *Config) {
 				c.Admit = func(Hello) *Refusal { t.Error("Admit was called"); return nil }
 			})
@@ -184,7 +182,7 @@ func TestGarbage(t *testing.T) {
 				magic + "\xff\xff\xff\xff" + strings.Repeat("{", 100000), magic + "\x00\x00\x00\x02{{", "\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00",
 			}
 			for _, g := range garbage {
-				c := dialRaw(t, h.addr())
+				c := w.dialRaw(h.addr())
 				_, _ = c.Write([]byte(g))
 				// TLS may send an alert before it closes the connection.
 				if _, err := io.ReadAll(c); err != nil && isTimeout(err) {
@@ -196,15 +194,15 @@ func TestGarbage(t *testing.T) {
 			if n := h.log.lines("rejected connection"); n != 1 {
 				t.Errorf("invalid greetings from one host were logged %d times, want once:\n%s", n, h.log)
 			}
-		})
+		}))
 	}
 }
 
 // TestSilence checks that connections on which nothing is sent are closed after a timeout, and also raft
 // connections that raft does not accept.
-func TestSilence(t *testing.T) {
-	t.Parallel()
-	w := newNetwork(t)
+func TestSilence(t *testing.T) { simulate(t, testSilence) }
+
+func testSilence(t *testing.T, w *network) {
 	plain, secret := w.open(0xa), w.open(0xb, withToken(t, oneToken))
 	untaken, _, err := w.open(0xc).dial(t.Context(), Raft, 0xa, []string{plain.addr()})
 	if err != nil {
@@ -212,7 +210,7 @@ func TestSilence(t *testing.T) {
 	}
 	idle := []net.Conn{untaken}
 	for range 100 {
-		idle = append(idle, dialRaw(t, plain.addr()), dialRaw(t, secret.addr()))
+		idle = append(idle, w.dialRaw(plain.addr()), w.dialRaw(secret.addr()))
 	}
 	for _, c := range idle {
 		if _, err := c.Read(make([]byte, 1)); err == nil || isTimeout(err) {
@@ -229,12 +227,13 @@ func TestSilence(t *testing.T) {
 
 // TestCloseWithIdleConnections checks that Close closes connections on which nothing or only part of a
 // handshake was sent.
-func TestCloseWithIdleConnections(t *testing.T) {
-	w := newNetwork(t)
+func TestCloseWithIdleConnections(t *testing.T) { simulate(t, testCloseWithIdleConnections) }
+
+func testCloseWithIdleConnections(t *testing.T, w *network) {
 	h := w.open(0xa, withToken(t, oneToken))
 	var idle []net.Conn
 	for i := range 50 {
-		c := dialRaw(t, h.addr())
+		c := w.dialRaw(h.addr())
 		if i%2 == 0 {
 			_, _ = c.Write([]byte("\x16\x03\x01\x02"))
 		}
@@ -257,8 +256,9 @@ func TestCloseWithIdleConnections(t *testing.T) {
 
 // TestCloseWaitsForCalls checks that Close waits until the handlers of calls have returned, since what they
 // use is closed after it.
-func TestCloseWaitsForCalls(t *testing.T) {
-	w := newNetwork(t)
+func TestCloseWaitsForCalls(t *testing.T) { simulate(t, testCloseWaitsForCalls) }
+
+func testCloseWaitsForCalls(t *testing.T, w *network) {
 	a, b := w.open(0xa), w.open(0xb)
 	failed := make(chan error, 1)
 	go func() {
@@ -279,8 +279,9 @@ func TestCloseWaitsForCalls(t *testing.T) {
 }
 
 // TestCloseInUse checks that no method hangs if a port is closed while it is used.
-func TestCloseInUse(t *testing.T) {
-	w := newNetwork(t)
+func TestCloseInUse(t *testing.T) { simulate(t, testCloseInUse) }
+
+func testCloseInUse(t *testing.T, w *network) {
 	a, b := w.open(0xa, withToken(t, oneToken)), w.open(0xb, withToken(t, oneToken))
 	use := []func() error{
 		func() error { _, err := a.instance(0xb); return err },
@@ -320,7 +321,7 @@ func TestCloseInUse(t *testing.T) {
 				select {
 				case <-stop:
 					return
-				default:
+				case <-time.After(rand.N(5 * time.Millisecond)): // a busy loop would hold the simulated clock
 				}
 			}
 		})
@@ -341,8 +342,9 @@ func TestCloseInUse(t *testing.T) {
 
 // TestStreamLayer checks that a raft connection carries bytes in both directions, and that OnStreamBroken is
 // called when it ends.
-func TestStreamLayer(t *testing.T) {
-	w := newNetwork(t)
+func TestStreamLayer(t *testing.T) { simulate(t, testStreamLayer) }
+
+func testStreamLayer(t *testing.T, w *network) {
 	a, b := w.open(0xa, withToken(t, oneToken)), w.open(0xb, withToken(t, oneToken))
 	out, err := a.StreamLayer().Dial("b", testtime.Limit())
 	if err != nil {

@@ -21,8 +21,9 @@ func token(t *testing.T, text string) trust.Token {
 
 // TestRecheckClosesConnections checks that Recheck closes the connections that were made with a removed
 // token, and no others. Calls then use new connections.
-func TestRecheckClosesConnections(t *testing.T) {
-	w := newNetwork(t)
+func TestRecheckClosesConnections(t *testing.T) { simulate(t, testRecheckClosesConnections) }
+
+func testRecheckClosesConnections(t *testing.T, w *network) {
 	old, newer := token(t, oneToken), token(t, otherToken)
 	rings := []*trust.Keyring{keyring(t, old), keyring(t, old)}
 	a := w.open(0xa, func(c *Config) { c.TLS = rings[0].MemberTLS(0xa) })
@@ -75,8 +76,9 @@ func connections(h *testMember) map[any]bool {
 
 // TestRenewLetsCallsEnd checks that a call that began before Renew ends on its old connection, and that the
 // next call uses a new one.
-func TestRenewLetsCallsEnd(t *testing.T) {
-	w := newNetwork(t)
+func TestRenewLetsCallsEnd(t *testing.T) { simulate(t, testRenewLetsCallsEnd) }
+
+func testRenewLetsCallsEnd(t *testing.T, w *network) {
 	a := w.open(0xa)
 	w.open(0xb)
 	if _, err := a.instance(0xb); err != nil {

@@ -27,7 +27,6 @@ const (
 // voter follows raft's rules for a follower and for a candidate. All methods may be called concurrently.
 type voter struct {
 	log     *slog.Logger
-	now     func() time.Time
 	summary atomic.Pointer[summary] // can be read while the disk hangs
 
 	mu        sync.Mutex // guards the fields below; held during writes, as raft handles one request at a time
@@ -67,7 +66,7 @@ func openVoter(s *store, log *slog.Logger) (*voter, error) {
 	if err := s.load(); err != nil {
 		return nil, err
 	}
-	v := &voter{log: log, now: time.Now, store: s, bound: s.bound(), leader: contact{at: time.Now()}}
+	v := &voter{log: log, store: s, bound: s.bound(), leader: contact{at: time.Now()}}
 	v.publishLocked()
 	return v, nil
 }
@@ -128,7 +127,7 @@ func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Respon
 		if req.Term != v.store.Term || v.store.Vote != v.store.ID || v.leader.board != 0 {
 			return false, nil
 		}
-		v.copier = contact{from.ID, v.now()}
+		v.copier = contact{from.ID, time.Now()}
 		resp.Data, resp.Last, err = v.store.read(req.At.Index)
 		return true, err
 	}
@@ -150,7 +149,7 @@ func (v *voter) checkLocked(from *caller) error {
 
 // reloadLocked returns nil if the store can be used. After an error, it tests the disk by a write.
 func (v *voter) reloadLocked() error {
-	if v.diskErr == nil || v.now().Sub(v.failedAt) < reloadPause {
+	if v.diskErr == nil || time.Since(v.failedAt) < reloadPause {
 		return v.diskErr
 	}
 	if v.noteLocked(v.store.load()) == nil && v.testDiskLocked() == nil {
@@ -166,10 +165,11 @@ func (v *voter) testDiskLocked() error {
 
 // checkSpaceLocked tests the disk if it seems to be full or read only.
 func (v *voter) checkSpaceLocked() {
-	if v.diskErr != nil || v.now().Sub(v.checkedAt) < diskCheckPause {
+	if v.diskErr != nil || time.Since(v.checkedAt) < diskCheckPause {
 		return
 	}
-	if v.bound, v.checkedAt = v.store.bound(), v.now(); v.store.freeBytes(v.store.dir) < maxSegmentBytes {
+	v.bound, v.checkedAt = v.store.bound(), time.Now()
+	if v.store.freeBytes(v.store.dir) < maxSegmentBytes {
 		_ = v.testDiskLocked() // the request fails with diskErr
 	}
 }
@@ -182,7 +182,7 @@ func (v *voter) noteLocked(err error) error {
 	if v.diskErr == nil {
 		v.log.Error("the disk fails: the witness does not vote until it works again", "error", err)
 	}
-	v.diskErr, v.failedAt = err, v.now()
+	v.diskErr, v.failedAt = err, time.Now()
 	return err
 }
 
@@ -200,7 +200,8 @@ func (v *voter) change(edit func(*state)) error {
 // hasOtherLeaderLocked reports whether another board has sent a request as leader within the election timeout. Then
 // the witness grants no vote (Raft thesis, 4.2.3). It waits a quarter less, so that it is ready when a board is.
 func (v *voter) hasOtherLeaderLocked(from *caller) bool {
-	return v.leader.board != 0 && v.leader.board != from.ID && v.now().Sub(v.leader.at) < time.Duration(from.ElectionMs)*time.Millisecond*3/4
+	isRecent := time.Since(v.leader.at) < time.Duration(from.ElectionMs)*time.Millisecond*3/4
+	return v.leader.board != 0 && v.leader.board != from.ID && isRecent
 }
 
 // setTermLocked stores the term and the vote in it. The first call also binds the witness to the board's cluster.
@@ -235,10 +236,10 @@ func (v *voter) voteLocked(from *caller, req link.Request) (granted bool, err er
 
 // campaignLocked makes the witness a candidate. The board collects the votes.
 func (v *voter) campaignLocked(from *caller, above uint64) (bool, error) {
-	if v.hasOtherLeaderLocked(from) || v.copier.board != from.ID && v.now().Sub(v.copier.at) < copyPause {
+	if v.hasOtherLeaderLocked(from) || v.copier.board != from.ID && time.Since(v.copier.at) < copyPause {
 		return false, nil
 	}
-	v.copier = contact{from.ID, v.now()}
+	v.copier = contact{from.ID, time.Now()}
 	return true, v.setTermLocked(from, max(above, v.store.Term)+1, v.store.ID)
 }
 
@@ -252,7 +253,7 @@ func (v *voter) followLocked(from *caller, req link.Request) (bool, error) {
 			return false, err
 		}
 	}
-	v.leader, v.copier = contact{from.ID, v.now()}, contact{}
+	v.leader, v.copier = contact{from.ID, time.Now()}, contact{}
 	switch {
 	case req.Op == link.Piece:
 		return v.addPieceLocked(from, req)

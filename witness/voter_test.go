@@ -9,24 +9,29 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
+	"limpet/internal/sim"
 	"limpet/witness/link"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// The first batch makes the channels of the shared compressor. They must not belong to one test's bubble.
+	_, _ = link.Seal(make([]byte, 32), link.Head{}, []link.Entry{{Data: []byte("x")}})
+	goleak.VerifyTestMain(m)
+}
 
-// testVoter is a voter with a clock that the test moves.
+// testVoter is a voter that the test can restart. Its tests run in simulated time.
 type testVoter struct {
 	*voter
-	t     *testing.T
-	clock time.Time
+	t *testing.T
 }
 
 func newTestVoter(t *testing.T, maxBytes int64) *testVoter {
-	v := &testVoter{voter: &voter{store: newStore(t.TempDir(), maxBytes)}, t: t, clock: time.Now()}
+	v := &testVoter{voter: &voter{store: newStore(sim.TempDir(t), maxBytes)}, t: t}
 	v.restart()
 	t.Cleanup(func() { v.store.closeTail() })
 	return v
@@ -36,7 +41,7 @@ func (v *testVoter) tryRestart() error {
 	v.store.closeTail()
 	next, err := openVoter(newStore(v.store.dir, v.store.maxBytes), slog.New(slog.DiscardHandler))
 	if err == nil {
-		v.voter, next.now = next, func() time.Time { return v.clock }
+		v.voter = next
 	}
 	return err
 }
@@ -76,7 +81,9 @@ func (v *testVoter) fill(from, to, commit uint64) {
 	}
 }
 
-func TestVotes(t *testing.T) {
+func TestVotes(t *testing.T) { synctest.Test(t, testVotes) }
+
+func testVotes(t *testing.T) {
 	v := newTestVoter(t, MinLogBytes)
 	vote := func(op link.Op, term uint64, last link.Position) link.Request {
 		return link.Request{Op: op, Term: term, At: last}
@@ -85,7 +92,7 @@ func TestVotes(t *testing.T) {
 	v.want(false, "while the leader is heard", 2, vote(link.PreVote, 3, at(5, 2)))
 	v.want(false, "while the leader is heard", 2, vote(link.Vote, 3, at(5, 2)))
 	v.want(false, "while the leader is heard", 2, link.Request{Op: link.Campaign})
-	v.clock = v.clock.Add(time.Second)
+	time.Sleep(time.Second)
 	v.want(true, "a pre-vote", 2, vote(link.PreVote, 3, at(5, 2)))
 	v.want(true, "the leader after a pre-vote", 1, link.Request{Op: link.Heartbeat, Term: 2})
 	v.want(false, "a log that ends before the base", 2, vote(link.ForcedVote, 3, at(4, 2)))
@@ -105,7 +112,9 @@ func TestVotes(t *testing.T) {
 }
 
 // TestLogAgainstAModel compares the log with a slice of terms, while leaders change and the witness restarts.
-func TestLogAgainstAModel(t *testing.T) {
+func TestLogAgainstAModel(t *testing.T) { synctest.Test(t, testLogAgainstAModel) }
+
+func testLogAgainstAModel(t *testing.T) {
 	for seed := range uint64(4) {
 		r, v := rand.New(rand.NewPCG(seed, 0)), newTestVoter(t, 40<<10)
 		terms, term, commit := []uint64{0}, uint64(1), uint64(0) // terms by index
@@ -171,7 +180,9 @@ func (v *testVoter) readTerms() []uint64 {
 	return terms
 }
 
-func TestBound(t *testing.T) {
+func TestBound(t *testing.T) { synctest.Test(t, testBound) }
+
+func testBound(t *testing.T) {
 	const bound = 40 << 10
 	v := newTestVoter(t, bound)
 	if v.fill(0, 50, 0); v.store.Base.Index != 0 || v.store.Overflowed {
@@ -190,7 +201,9 @@ func TestBound(t *testing.T) {
 	}
 }
 
-func TestLogLeavesRoomOnItsDisk(t *testing.T) {
+func TestLogLeavesRoomOnItsDisk(t *testing.T) { synctest.Test(t, testLogLeavesRoomOnItsDisk) }
+
+func testLogLeavesRoomOnItsDisk(t *testing.T) {
 	v := newTestVoter(t, 80<<10)
 	v.store.freeBytes = func(string) int64 { return minFreeBytes + 30<<10 - v.store.logBytes() }
 	if v.fill(0, 50, 50); v.store.logBytes() > 30<<10 || !v.store.Overflowed {
@@ -199,6 +212,10 @@ func TestLogLeavesRoomOnItsDisk(t *testing.T) {
 }
 
 func TestIdleWitnessNoticesAFullDisk(t *testing.T) {
+	synctest.Test(t, testIdleWitnessNoticesAFullDisk)
+}
+
+func testIdleWitnessNoticesAFullDisk(t *testing.T) {
 	v := newTestVoter(t, MinLogBytes)
 	v.store.freeBytes, v.store.dir = func(string) int64 { return 0 }, v.store.path("takes no files")
 	if resp := v.ask(1, link.Request{Op: link.Ping}); !resp.Is(link.Failed) || resp.MaxLogBytes >= MinLogBytes {
@@ -207,6 +224,10 @@ func TestIdleWitnessNoticesAFullDisk(t *testing.T) {
 }
 
 func TestDamagedSegmentCountsAsDropped(t *testing.T) {
+	synctest.Test(t, testDamagedSegmentCountsAsDropped)
+}
+
+func testDamagedSegmentCountsAsDropped(t *testing.T) {
 	v := newTestVoter(t, 40<<10)
 	v.fill(0, 10, 0)
 	first := v.store.Segments[0]
@@ -220,7 +241,9 @@ func TestDamagedSegmentCountsAsDropped(t *testing.T) {
 	}
 }
 
-func TestDiskFailsOnce(t *testing.T) {
+func TestDiskFailsOnce(t *testing.T) { synctest.Test(t, testDiskFailsOnce) }
+
+func testDiskFailsOnce(t *testing.T) {
 	for _, before := range []uint64{0, 2} { // in a new segment, and in one that has records
 		v := newTestVoter(t, MinLogBytes)
 		v.fill(0, before, 0)
@@ -230,7 +253,7 @@ func TestDiskFailsOnce(t *testing.T) {
 		v.want(false, "an append that was not synced", 1, appendOf(at(before, min(before, 1)), at(before+1, 1), 0))
 		v.store.sync = syncData
 		v.want(false, "a vote before the store is loaded again", 2, link.Request{Op: link.ForcedVote, Term: 2, At: at(9, 1)})
-		v.clock = v.clock.Add(reloadPause)
+		time.Sleep(reloadPause)
 		v.fill(before, 5, 0)
 		if v.restart(); len(v.readTerms()) != 6 {
 			t.Errorf("got %v, want the base and five entries", v.readTerms())
@@ -238,7 +261,9 @@ func TestDiskFailsOnce(t *testing.T) {
 	}
 }
 
-func TestFilesAfterACrash(t *testing.T) {
+func TestFilesAfterACrash(t *testing.T) { synctest.Test(t, testFilesAfterACrash) }
+
+func testFilesAfterACrash(t *testing.T) {
 	flip := func(part int) func([]byte) []byte {
 		return func(b []byte) []byte { b[len(b)*part/100] ^= 1; return b }
 	}
@@ -268,7 +293,9 @@ func TestFilesAfterACrash(t *testing.T) {
 	}
 }
 
-func TestLostStateMeansANewID(t *testing.T) {
+func TestLostStateMeansANewID(t *testing.T) { synctest.Test(t, testLostStateMeansANewID) }
+
+func testLostStateMeansANewID(t *testing.T) {
 	v := newTestVoter(t, MinLogBytes)
 	v.fill(0, 1, 0)
 	old := v.store.ID

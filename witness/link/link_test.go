@@ -67,7 +67,9 @@ func connect(t *testing.T, handle func(Request) Response) *Client {
 	return c
 }
 
-func TestAppendInPieces(t *testing.T) {
+func TestAppendInPieces(t *testing.T) { synctest.Test(t, testAppendInPieces) }
+
+func testAppendInPieces(t *testing.T) {
 	var got []byte
 	c := connect(t, func(req Request) Response {
 		got = append(got[:req.Offset], req.Data...)
