@@ -106,13 +106,14 @@ type Gossip struct {
 	closeOnce sync.Once
 
 	// replacing is held while memberlist is replaced or closed, but never while waiting for other
-	// machines. Lock it before updating and mu.
-	replacing sync.Mutex
+	// machines. Lock it before updating and mu. Both are channels of one, since their holders wait
+	// for a timer of memberlist, and a mutex would then stop a simulated clock.
+	replacing chan struct{}
 	closed    bool // guarded by replacing
 
 	// updating is held while memberlist gets changes of self, so that they keep their order. Lock
 	// it after replacing and before mu.
-	updating sync.Mutex
+	updating chan struct{}
 
 	// mu guards the fields below.
 	mu          sync.Mutex
@@ -136,6 +137,7 @@ func Open(cfg Config) (*Gossip, error) {
 		cfg: cfg, intervals: defaultIntervals, network: thisMachine, log: cfg.Logger, self: cfg.Self, id: cfg.Self.ID,
 		table:   newNodeTable(cfg.Self.ID, cfg.Self.Instance, time.Now),
 		changes: make(chan struct{}, 1), checkNow: make(chan struct{}, 1), idChanged: make(chan struct{}, 1),
+		replacing: make(chan struct{}, 1), updating: make(chan struct{}, 1),
 	}
 	if cfg.intervals != nil {
 		g.intervals = *cfg.intervals
@@ -240,8 +242,8 @@ func (g *Gossip) Update(change func(*Info)) {
 
 // update makes a change under mu, and broadcasts the result if it differs.
 func (g *Gossip) update(change func()) {
-	g.updating.Lock()
-	defer g.updating.Unlock()
+	g.updating <- struct{}{}
+	defer func() { <-g.updating }()
 	g.mu.Lock()
 	before := encodeInfo(&g.self, g.leaving)
 	change()
@@ -257,8 +259,8 @@ func (g *Gossip) update(change func()) {
 // a broadcast, see DESIGN.md. Otherwise others would get it with the next exchange of states, after
 // up to half a minute.
 func (g *Gossip) repeatBroadcast() {
-	g.updating.Lock()
-	defer g.updating.Unlock()
+	g.updating <- struct{}{}
+	defer func() { <-g.updating }()
 	g.mu.Lock()
 	again := g.rebroadcast
 	g.rebroadcast = false
@@ -292,10 +294,10 @@ func (g *Gossip) Close() error {
 	var err error
 	g.closeOnce.Do(func() {
 		g.cancel()
-		g.replacing.Lock()
+		g.replacing <- struct{}{}
 		g.closed = true
 		err = g.currentList().Shutdown()
-		g.replacing.Unlock()
+		<-g.replacing
 		g.wg.Wait()
 	})
 	return err

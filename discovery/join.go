@@ -124,8 +124,8 @@ func (g *Gossip) exchangeAll(ctx context.Context, targets []netip.AddrPort, resu
 
 // goUntilClose runs fn in a goroutine that Close waits for. It returns false after Close.
 func (g *Gossip) goUntilClose(fn func()) bool {
-	g.replacing.Lock()
-	defer g.replacing.Unlock()
+	g.replacing <- struct{}{}
+	defer func() { <-g.replacing }()
 	if g.closed {
 		return false
 	}

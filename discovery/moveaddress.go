@@ -91,13 +91,13 @@ func (g *Gossip) checkID() {
 // cannot change the address that it advertises, and others would not accept a new one for a live
 // node.
 func (g *Gossip) replaceList(to netip.AddrPort) (bool, error) {
-	g.replacing.Lock()
-	defer g.replacing.Unlock()
+	g.replacing <- struct{}{}
+	defer func() { <-g.replacing }()
 	if g.closed {
 		return false, nil
 	}
-	g.updating.Lock() // an Update must reach the new list
-	defer g.updating.Unlock()
+	g.updating <- struct{}{} // an Update must reach the new list
+	defer func() { <-g.updating }()
 	g.mu.Lock()
 	old, epoch := g.list, g.epoch+1
 	g.epoch, g.isDown = epoch, true // also if this fails, each name is used only once
