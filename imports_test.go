@@ -99,7 +99,7 @@ var allowedImports = []importRule{
 	{"kubeobject", nil},
 	{"linediff", nil},
 	{"internal/crosssite", nil},
-	{"discovery", []string{"cluster/plan"}}, // plan only for deprecated names
+	{"discovery", []string{"internal/wait", "cluster/plan"}}, // plan only for deprecated names
 	{"cluster/plan", nil},
 	{"peer", []string{"internal/wait"}},
 	{"wire", []string{"internal/wait", "internal/invariants"}},
