@@ -82,10 +82,13 @@ var allowedImports = []importRule{
 		"internal/crosssite", "witness/link", "trust", "safefile", "textfile", "internal/wait", "internal/fileutil",
 	}},
 	{"raftfsm", []string{
-		"raftfsm/internal/raftlog", "raftfsm/internal/entry", "internal/invariants",
+		"raftfsm/internal/transport", "raftfsm/internal/raftlog", "raftfsm/internal/entry", "internal/invariants",
 		"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile", "internal/wait",
 	}},
-	{"raftfsm/internal/raftlog", []string{"raftfsm/internal/entry", "safefile", "internal/invariants", "internal/wait"}},
+	{"raftfsm/internal/transport", []string{"raftfsm/internal/entry", "internal/invariants", "internal/wait"}},
+	{"raftfsm/internal/raftlog", []string{
+		"raftfsm/internal/entry", "safefile", "internal/invariants", "internal/wait",
+	}},
 	{"raftfsm/internal/entry/entrytest", []string{"raftfsm/internal/entry", "txn", "v2tree"}},
 	{"raftfsm/internal/entry", []string{"txn"}},
 	{"witness/link", []string{"internal/wait"}},
@@ -127,7 +130,9 @@ var restrictedImports = []struct {
 	name string
 	pkgs []string
 }{
-	{"github.com/hashicorp/raft", []string{"raftfsm", "raftfsm/internal/raftlog", "server"}},
+	{"github.com/hashicorp/raft", []string{
+		"raftfsm", "raftfsm/internal/raftlog", "raftfsm/internal/transport", "server",
+	}},
 	{"github.com/hashicorp/memberlist", []string{"discovery", "internal/sim"}},
 	{"github.com/hashicorp/raft-wal", []string{"raftfsm/internal/raftlog"}},
 	{"modernc.org/sqlite", []string{"sqlstore", "migrate"}},

@@ -7,7 +7,7 @@
 //   - The proposer puts commands into entries. Commands that arrive while the log is being written
 //     share the next entry. Each proposer gets the result of its own command when the entry is applied.
 //   - The fsm applies committed entries to the state and the store.
-//   - The transport carries raft's calls, and sends entries and commits earlier than raft does.
+//   - Package internal/transport carries raft's calls, and sends entries and commits earlier than raft does.
 //   - The reader confirms indexes for linearizable reads, the elector replaces a leader sooner than raft would, the
 //     trimmer bounds the log, and the v2Expirer removes expired v2 keys.
 //   - Package internal/raftlog keeps the log, the term and the vote on disk. Package internal/entry has the bytes of

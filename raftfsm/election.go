@@ -35,7 +35,7 @@ type elector struct {
 // handle the request only when the disk works again, and would depose the next leader.
 func (n *Node) Campaign(leader uint64) {
 	if n.Leader() == leader && leader != n.cfg.MemberID && n.isVoter() && n.DiskErr() == nil {
-		n.transport.startElection(serverID(n.cfg.MemberID))
+		n.transport.StartElection()
 	}
 }
 
@@ -181,7 +181,7 @@ func (e *elector) leadWithFastDisk() {
 			continue
 		}
 		ours := n.logs.NewestWriteTime()
-		to, theirs := n.transport.fastestWriter(n.otherVoters())
+		to, theirs := n.transport.FastestWriter(n.otherVoters())
 		if to == "" || theirs > ours/2 {
 			continue // no other disk is much faster
 		}

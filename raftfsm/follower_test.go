@@ -156,3 +156,6 @@ func TestLogCutBehindRaft(t *testing.T) {
 		testtime.Until(t, "the entries to be applied", func() bool { return f.store.Applied() == 7 })
 	})
 }
+
+// entryPosition is the position of an entry in the log.
+type entryPosition struct{ index, term uint64 }

@@ -9,10 +9,9 @@ import (
 	"io"
 	"os"
 
+	"limpet/raftfsm/internal/transport"
 	"limpet/sqlstore"
 )
-
-var errImageDamaged = errors.New("raftfsm: the image was damaged on the way")
 
 // sendImage writes the live database to w, followed by a checksum, since SQLite's pages have none.
 // Before that, it calls size with the number of all bytes.
@@ -57,7 +56,7 @@ func (i *imageFile) Write(p []byte) (int, error) {
 // If the image is damaged, finish removes it.
 func (i *imageFile) finish(path string) error {
 	if !bytes.Equal(i.newestBytes, i.sum.Sum(nil)) {
-		return errors.Join(errImageDamaged, i.remove())
+		return errors.Join(transport.ErrImageDamaged, i.remove())
 	}
 	if err := errors.Join(i.file.Sync(), i.file.Close()); err != nil {
 		return errors.Join(err, os.Remove(i.file.Name()))

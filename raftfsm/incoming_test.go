@@ -2,9 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -48,7 +46,8 @@ func TestDeposedByAHeartbeat(t *testing.T) {
 		testtime.Until(t, "the successor to lead", successor.Leading)
 		old.wantToLead(successor.Term() - 1)
 		answered := make(chan raft.RPCResponse, 1)
-		all[old.id-1].handle(raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: successor.rpcHeader(), Term: successor.Term()}, RespChan: answered})
+		beat := &raft.AppendEntriesRequest{RPCHeader: headerOf(string(serverID(successor.id))), Term: successor.Term()}
+		all[old.id-1].handle(raft.RPC{Command: beat, RespChan: answered})
 		ghost := encode(t, entry.Head{Member: 9, Batch: 1, Time: 1}, &pb.PutRequest{
 			Key: []byte("ghost"), Value: []byte("1"),
 		})
@@ -64,74 +63,6 @@ func TestDeposedByAHeartbeat(t *testing.T) {
 			t.Error("the states of two members differ")
 		}
 	})
-}
-
-// TestHeartbeatsOfAnotherTermMustWait checks that the handler only gets the heartbeats of a
-// follower's own term. If it changed the term of a leader, raft's main goroutine would go on
-// writing entries, in the new term.
-func TestHeartbeatsOfAnotherTermMustWait(t *testing.T) {
-	under := &heartbeatTransport{incomingTransport: newIncomingTransport()}
-	follows := uint64(3)
-	k := newTransport(under, "here", func() bool { return false }, func(term uint64) bool { return term == follows }, func() uint64 { return 0 }, nil, slog.New(slog.DiscardHandler))
-	defer k.close()
-	var handled []uint64
-	k.SetHeartbeatHandler(func(rpc raft.RPC) { handled = append(handled, rpc.Command.(*raft.AppendEntriesRequest).Term) })
-	for _, term := range []uint64{3, 4, 2} {
-		under.handle(raft.RPC{Command: &raft.AppendEntriesRequest{Term: term}})
-		if term == follows {
-			continue
-		}
-		if got := nextRPC(t, k.Consumer()).Command.(*raft.AppendEntriesRequest).Term; got != term {
-			t.Errorf("raft's main goroutine got a heartbeat of term %d, want %d", got, term)
-		}
-	}
-	if len(handled) != 1 || handled[0] != follows {
-		t.Errorf("heartbeats of terms %v overtook, want that of term %d only", handled, follows)
-	}
-}
-
-// TestCloseWaitsForHeartbeats checks that close waits for the heartbeat that is being handled, and
-// that none is handled after that. Otherwise raft would write its term to a closed log.
-func TestCloseWaitsForHeartbeats(t *testing.T) {
-	under := &heartbeatTransport{incomingTransport: newIncomingTransport()}
-	k := newTestTransport(under)
-	handling, goOn, closed := make(chan bool, 2), make(chan bool), make(chan bool)
-	k.SetHeartbeatHandler(func(rpc raft.RPC) {
-		handling <- true
-		<-goOn
-		rpc.Respond(nil, nil)
-	})
-	beat := func() chan raft.RPCResponse {
-		answered := make(chan raft.RPCResponse, 1)
-		// Owner: the test; ends when the heartbeat is answered.
-		go under.handle(raft.RPC{Command: &raft.AppendEntriesRequest{}, RespChan: answered})
-		return answered
-	}
-	first := beat()
-	<-handling
-	// Owner: the test, which waits for closed.
-	go func() {
-		k.close()
-		close(closed)
-	}()
-	testtime.Until(t, "close to wait", func() bool {
-		waits := !k.heartbeats.TryRLock()
-		if !waits {
-			k.heartbeats.RUnlock()
-		}
-		return waits
-	})
-	select {
-	case <-closed:
-		t.Error("close did not wait for a heartbeat")
-	default:
-	}
-	close(goOn)
-	<-first
-	<-closed
-	if got := <-beat(); !errors.Is(got.Error, raft.ErrTransportShutdown) {
-		t.Errorf("a heartbeat after close: got %v, want %v", got.Error, raft.ErrTransportShutdown)
-	}
 }
 
 // TestImageKeepsLaterEntries checks a leader that sends its database although the member has all of

@@ -10,6 +10,7 @@ import (
 
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/transport"
 )
 
 const (
@@ -29,7 +30,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 		case <-n.ctx.Done():
 			return
 		case leads := <-notices:
-			n.transport.resetPeers()
+			n.transport.ResetPeers()
 			if !leads {
 				n.leading.Store(false)
 				if n.cfg.OnLeader != nil {
@@ -128,8 +129,8 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 		to = n.successor()
 	}
 	id := serverID(to)
-	if to == 0 || n.isWitness(id) || !n.transport.peer(id).canTakeCall(ctx, n.cfg.HeartbeatTimeout) {
-		return errNoAnswer
+	if to == 0 || n.isWitness(id) || !n.transport.Peer(id).CanTakeCall(ctx, n.cfg.HeartbeatTimeout) {
+		return transport.ErrNoAnswer
 	}
 	quit, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -41,7 +41,7 @@ func TestHandOverToUnreachableMember(t *testing.T) {
 			return slices.ContainsFunc(leader.Progress(), func(p Progress) bool { return p.ID == f.id && p.AnsweringSince.IsZero() })
 		})
 		leader.put("k", "1")
-		time.Sleep(2 * unreachableAfter) // raft waits for the member during this time
+		time.Sleep(time.Second) // raft waits for the member during this time
 		for range 3 {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*shortTimeout)
 			if err := leader.HandOver(ctx, f.id); err == nil {

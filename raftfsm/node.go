@@ -13,6 +13,7 @@ import (
 
 	"limpet/auth"
 	"limpet/raftfsm/internal/raftlog"
+	"limpet/raftfsm/internal/transport"
 	"limpet/txn"
 )
 
@@ -42,14 +43,12 @@ type Node struct {
 	commitMark *raftlog.CommitMark
 	fsm        *fsm
 	proposer   *proposer
-	transport  *transport
+	transport  *transport.Transport
 	witness    *witnessTransport
 	reader     *reader
 	elector    *elector
 	trimmer    *trimmer
 
-	// The last entry that was given to the log. Only raft's main goroutine uses it.
-	newestEntry entryPosition
 	raftStarted atomic.Bool // field raft is set
 	// Newest term in which this member led and applied an entry of its own.
 	leaderTerm atomic.Uint64
@@ -121,8 +120,10 @@ func (n *Node) openAll() error {
 	if n.commitMark, err = raftlog.OpenCommitMark(n.cfg.Dir); err != nil {
 		return err
 	}
-	n.transport = newTransport(n.cfg.Transport, raft.ServerAddress(serverID(n.cfg.MemberID)), n.diskStalled,
-		n.isFollower, snaps.index.Load, n.logs.CheckReadable, n.log)
+	n.transport = transport.New(n.cfg.Transport, transport.Config{
+		Self: serverID(n.cfg.MemberID), Logger: n.log, DiskStalled: n.diskStalled, IsFollower: n.isFollower,
+		Followers: n.followers, SnapshotIndex: snaps.index.Load, CheckReadable: n.logs.CheckReadable,
+	})
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, snaps: snaps, due: make(chan struct{}, 1)}
 	n.proposer = newProposer(n.cfg.MemberID, n.cfg.MaxRequestBytes, n.cfg.ProposeTimeout)
@@ -139,8 +140,8 @@ func (n *Node) openAll() error {
 		n.cfg.OnEffects(txn.Effects{Leases: leaseChanges(nil, state.Leases())})
 	}
 	n.logs.Hooks = raftlog.Hooks{
-		BeforeStoring: n.sendWhileStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
-		OnBroken: n.cfg.OnBroken, NeededAbove: n.transport.neededAbove,
+		BeforeStoring: n.transport.SendWhileStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
+		OnBroken: n.cfg.OnBroken, NeededAbove: n.transport.NeededAbove,
 	}
 	if !n.logs.Unsynced() { // entries that a power cut could still remove must not get into the database
 		if err := n.trimmer.trimAtStart(); err != nil {
@@ -153,7 +154,7 @@ func (n *Node) openAll() error {
 	}
 	if err != nil {
 		n.proposer.close()
-		n.transport.close()
+		n.transport.Stop()
 		return errors.Join(err, n.commitMark.Close())
 	}
 	return nil
@@ -212,7 +213,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go((&v2Expirer{node: n}).run)
 	n.wg.Go(n.witness.copier.run)
 	if n.soleVoter() && !n.logs.Unsynced() {
-		n.transport.startElection(conf.LocalID)
+		n.transport.StartElection()
 	}
 	return nil
 }
@@ -245,12 +246,19 @@ func (n *Node) Close() error {
 	n.closeOnce.Do(func() {
 		n.leading.Store(false)
 		n.cancel()
-		n.transport.interrupt()
+		n.transport.Interrupt()
 		err := n.raft.Shutdown().Error()
 		n.proposer.close()
-		n.transport.close()
+		n.transport.Stop()
 		n.wg.Wait()
 		n.closeErr = errors.Join(err, n.commitMark.Close(), n.logs.Close())
 	})
 	return n.closeErr
+}
+
+// announceCommit runs on the FSM's goroutine before each batch is applied. It sends the commit
+// index to the other members, so that they apply the batch at the same time.
+func (n *Node) announceCommit(newest *raft.Log) {
+	n.witness.noteCommit()
+	n.transport.AnnounceCommit(newest)
 }

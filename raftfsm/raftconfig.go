@@ -77,7 +77,7 @@ func (n *Node) Servers() []Server {
 // AddServer adds a member to raft's configuration. If the member is in it already, voter makes it a
 // voter.
 func (n *Node) AddServer(id uint64, voter bool) error {
-	n.transport.peer(serverID(id)).setRemoved(false)
+	n.transport.Peer(serverID(id)).SetRemoved(false)
 	add := n.raft.AddNonvoter
 	if voter {
 		add = n.raft.AddVoter
@@ -96,7 +96,7 @@ func (n *Node) AddServer(id uint64, voter bool) error {
 func (n *Node) RemoveServer(id uint64) error {
 	err := fromRaftError(awaitFuture(n.ctx, n.raft.RemoveServer(serverID(id), 0, changeTimeout)))
 	if err == nil {
-		n.transport.peer(serverID(id)).setRemoved(true)
+		n.transport.Peer(serverID(id)).SetRemoved(true)
 	}
 	return err
 }

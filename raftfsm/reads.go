@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/transport"
 )
 
 const (
@@ -171,7 +172,7 @@ func (n *Node) ConfirmedIndex(ctx context.Context) (uint64, error) {
 	// An entry of this term is applied, so the commit index is that of the cluster (Raft thesis,
 	// 6.4). Entries that no FSM applies, such as the empty one of a new term, are below it.
 	index := n.raft.CommitIndex()
-	if n.transport.confirmer.confirm(ctx, n.reader.newCheck(term)) != nil || n.raft.CurrentTerm() != term {
+	if n.transport.Confirm(ctx, n.reader.newCheck(term)) != nil || n.raft.CurrentTerm() != term {
 		return 0, ErrLeaderChanged
 	}
 	return index, nil
@@ -183,7 +184,8 @@ func (n *Node) ConfirmedIndex(ctx context.Context) (uint64, error) {
 // asks them.
 func (n *Node) StillLeads(ctx context.Context) error {
 	check := n.reader.newCheck(n.raft.CurrentTerm())
-	if n.leading.Load() && check.stillLeads() && n.transport.countConfirmed(check.voters, time.Now().Add(-n.cfg.HeartbeatTimeout/2)) >= check.needed {
+	if n.leading.Load() && check.StillLeads() &&
+		n.transport.CountConfirmed(check.Voters, time.Now().Add(-n.cfg.HeartbeatTimeout/2)) >= check.Needed {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
@@ -195,9 +197,9 @@ func (n *Node) StillLeads(ctx context.Context) error {
 }
 
 // newCheck returns a check whether this member leads in term.
-func (r *reader) newCheck(term uint64) leaderCheck {
+func (r *reader) newCheck(term uint64) transport.LeaderCheck {
 	n, self := r.node, serverID(r.node.cfg.MemberID)
-	check := leaderCheck{header: n.rpcHeader(), term: term, stillLeads: func() bool {
+	check := transport.LeaderCheck{Term: term, StillLeads: func() bool {
 		return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.diskStalled()
 	}}
 	voters := 0
@@ -207,9 +209,9 @@ func (r *reader) newCheck(term uint64) leaderCheck {
 		}
 		voters++
 		if s.ID != self {
-			check.voters = append(check.voters, s.ID)
+			check.Voters = append(check.Voters, s.ID)
 		}
 	}
-	check.needed = voters/2 + 1 - (voters - len(check.voters)) // this member counts itself if it is a voter
+	check.Needed = voters/2 + 1 - (voters - len(check.Voters)) // this member counts itself if it is a voter
 	return check
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"limpet/internal/sim"
+	"limpet/raftfsm/internal/transport"
 	"limpet/sqlstore"
 )
 
@@ -102,7 +103,8 @@ func TestRebuildBreaksOff(t *testing.T) {
 				return errors.Join(c.leader().SendImage(ctx, index, w), func() error { _, err := w.Write([]byte("x")); return err }())
 			},
 		} {
-			if err := f.Rebuild(t.Context(), receive); !errors.Is(err, broken) && !errors.Is(err, errImageDamaged) {
+			err := f.Rebuild(t.Context(), receive)
+			if !errors.Is(err, broken) && !errors.Is(err, transport.ErrImageDamaged) {
 				t.Errorf("%s: %v, want the reason", what, err)
 			}
 			wantNoRebuild(t, f)

@@ -1,8 +1,13 @@
 package raftfsm
 
 import (
-	"math"
+	"cmp"
+	"slices"
 	"time"
+
+	"github.com/hashicorp/raft"
+
+	"limpet/raftfsm/internal/transport"
 )
 
 // SelfStats has the numbers that etcd's v2 API returns under /v2/stats/self. They begin when the
@@ -15,7 +20,8 @@ type SelfStats struct {
 
 // SelfStats returns the current numbers.
 func (n *Node) SelfStats() SelfStats {
-	f := SelfStats{SentAppends: n.transport.appendsSent.Load(), ReceivedAppends: n.transport.appendsReceived.Load()}
+	var f SelfStats
+	f.SentAppends, f.ReceivedAppends = n.transport.Appends()
 	if r := n.newestLeader.Load(); r != nil {
 		f.Leader, f.LeaderSince = r.id, r.since
 	}
@@ -28,28 +34,25 @@ type seenLeader struct {
 	since time.Time
 }
 
-// AppendStats counts the calls with entries to a member, and has the durations in milliseconds of
-// those that were answered.
-type AppendStats struct {
-	Failed, Done                    uint64
-	Newest, Mean, Shortest, Longest float64 // 0 until a call was answered
-	meanOfSquares                   float64
-}
+// Progress is what a leader knows of another member.
+type Progress = transport.Progress
 
-// Deviation returns the standard deviation.
-func (a AppendStats) Deviation() float64 {
-	return math.Sqrt(max(0, a.meanOfSquares-a.Mean*a.Mean)) // rounding can make it negative
-}
+// AppendStats counts the calls with entries to a member, and has their durations.
+type AppendStats = transport.AppendStats
 
-// done adds a call that was answered.
-func (a *AppendStats) done(took time.Duration) {
-	ms := float64(took) / float64(time.Millisecond)
-	if a.Done == 0 {
-		a.Shortest = ms
+// Progress returns the state of the other members, sorted by ID. It returns nil if this member does
+// not lead.
+func (n *Node) Progress() []Progress {
+	if n.raft.State() != raft.Leader {
+		return nil
 	}
-	n := float64(a.Done)
-	a.Mean = (n*a.Mean + ms) / (n + 1)
-	a.meanOfSquares = (n*a.meanOfSquares + ms*ms) / (n + 1)
-	a.Newest, a.Shortest, a.Longest = ms, min(a.Shortest, ms), max(a.Longest, ms)
-	a.Done++
+	var out []Progress
+	self := serverID(n.cfg.MemberID)
+	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+		if s.ID != self {
+			out = append(out, n.transport.Peer(s.ID).Progress(memberID(s.ID)))
+		}
+	}
+	slices.SortFunc(out, func(a, b Progress) int { return cmp.Compare(a.ID, b.ID) })
+	return out
 }

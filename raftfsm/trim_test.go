@@ -58,9 +58,12 @@ func TestEntriesBeforeATrimmedLog(t *testing.T) {
 			t.Fatal(metas, err)
 		}
 		at := metas[0].Index
-		req := withoutSnapshot(m.transport.snapshotIndex(), &raft.AppendEntriesRequest{Term: 9, PrevLogEntry: at - 1, PrevLogTerm: 1, Entries: entries(9, at, at+1)})
-		if req.PrevLogEntry != 0 || len(req.Entries) != 1 {
-			t.Errorf("with a snapshot at %d raft gets %s, want entry %d alone", at, describeAppend(req), at+1)
+		// raft would refuse this request if it looked for the entry before the snapshot.
+		resp := m.transport.AppendToSelf(&raft.AppendEntriesRequest{
+			RPCHeader: headerOf("2"), Term: 9, PrevLogEntry: at - 1, PrevLogTerm: 1, Entries: puts(t, 9, at, at+1, "v"),
+		})
+		if resp == nil || !resp.Success || must(m.logs.TermAt(at)) == 9 || must(m.logs.TermAt(at+1)) != 9 {
+			t.Errorf("with a snapshot at %d: got %+v, want entry %d alone to be stored", at, resp, at+1)
 		}
 	})
 }

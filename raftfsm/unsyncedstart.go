@@ -28,7 +28,7 @@ func (t *gatedTransport) Consumer() <-chan raft.RPC { return t.rpcs }
 func (t *gatedTransport) open(done <-chan struct{}) {
 	for {
 		select {
-		case rpc := <-t.transport.rpcs:
+		case rpc := <-t.Transport.Consumer():
 			select {
 			case t.rpcs <- rpc:
 			case <-done:

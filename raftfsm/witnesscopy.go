@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/transport"
 	"limpet/witness/link"
 )
 
@@ -115,7 +116,7 @@ func (w *witnessCopier) catchUp(id raft.ServerID) error {
 		}
 	}
 	if n.raft.CurrentTerm() == t.term && n.isVoter() {
-		n.transport.startElection(serverID(n.cfg.MemberID))
+		n.transport.StartElection()
 	}
 	return nil
 }
@@ -265,7 +266,7 @@ func (t *witnessTerm) vote(id raft.ServerID) bool {
 	// A voter need not know the candidate as a voter (Raft thesis, 4.1). hashicorp/raft demands that if there is an ID.
 	req.ID = nil
 	if id == serverID(t.node.cfg.MemberID) {
-		resp, _ = t.node.transport.callSelf(req).(*raft.RequestVoteResponse)
+		resp, _ = t.node.transport.CallSelf(req).(*raft.RequestVoteResponse)
 		return resp != nil && resp.Granted
 	}
 	return t.node.transport.RequestVote(id, raft.ServerAddress(id), req, resp) == nil && resp.Granted
@@ -301,7 +302,7 @@ func endOf(logs []*raft.Log) link.Position {
 func (t *witnessTerm) copyNext() error {
 	var pending []*raft.Log
 	err := t.read(t.common, func(logs []*raft.Log) (err error) {
-		if pending = append(pending, logs...); countForCall(pending) < len(pending) {
+		if pending = append(pending, logs...); transport.CountForCall(pending) < len(pending) {
 			err, pending = t.store(pending), nil
 		}
 		return err
@@ -314,7 +315,7 @@ func (t *witnessTerm) copyNext() error {
 
 func (t *witnessTerm) store(logs []*raft.Log) error {
 	req := &raft.AppendEntriesRequest{RPCHeader: t.header(), Term: t.term, PrevLogEntry: t.common.Index, PrevLogTerm: t.common.Term, Entries: logs}
-	resp, _ := t.node.transport.callSelf(withoutSnapshot(t.node.transport.snapshotIndex(), req)).(*raft.AppendEntriesResponse)
+	resp := t.node.transport.AppendToSelf(req)
 	if resp == nil || !resp.Success {
 		return errNotElected
 	}

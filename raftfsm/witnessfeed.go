@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/transport"
 	"limpet/witness/link"
 )
 
@@ -37,7 +38,7 @@ type witnessFeed struct {
 	log  witnessLog
 	id   raft.ServerID
 	term uint64
-	peer *peerState
+	peer *transport.Peer
 	tick time.Duration // how often conditions are checked that no signal announces
 
 	due      chan struct{} // of capacity 1; a value means that there may be something to send
@@ -58,7 +59,7 @@ type witnessFeed struct {
 
 func newWitnessFeed(n *Node, id raft.ServerID, term uint64) *witnessFeed {
 	return &witnessFeed{
-		node: n, log: n.witness.log, id: id, term: term, peer: n.transport.peer(id), tick: n.cfg.HeartbeatTimeout / 10,
+		node: n, log: n.witness.log, id: id, term: term, peer: n.transport.Peer(id), tick: n.cfg.HeartbeatTimeout / 10,
 		due: make(chan struct{}, 1), advanced: make(chan struct{}, 1), boardsMoved: time.Now(),
 	}
 }
@@ -88,7 +89,7 @@ func (f *witnessFeed) answers() bool {
 // would then pause for up to ten seconds.
 func (f *witnessFeed) await(req *raft.AppendEntriesRequest) error {
 	wait.Signal(f.due)
-	for last := lastIndexOf(req); !f.hasEnded(); f.wait(f.advanced) {
+	for last := transport.LastIndexOf(req); !f.hasEnded(); f.wait(f.advanced) {
 		switch {
 		case f.newerTerm.Load() != 0:
 			return nil
@@ -100,7 +101,7 @@ func (f *witnessFeed) await(req *raft.AppendEntriesRequest) error {
 			return nil
 		}
 	}
-	return errDeposed
+	return transport.ErrDeposed
 }
 
 // boardProgress is what the voters with data achieve without the witness.
@@ -115,7 +116,7 @@ func (f *witnessFeed) boards() boardProgress {
 	matches, answering := []uint64{n.raft.LastIndex()}, 1
 	since := time.Now().Add(-4 * f.tick) // raft sends a heartbeat after two ticks at most
 	for _, id := range n.otherVoters() {
-		match, follows := n.transport.peer(id).following(f.term, since)
+		match, follows := n.transport.Peer(id).Following(f.term, since)
 		if matches = append(matches, match); follows {
 			answering++
 		}
@@ -157,16 +158,16 @@ func (f *witnessFeed) sendHeartbeats() {
 func (f *witnessFeed) step() (sent bool, err error) {
 	c, err := f.node.witness.link(f.id)
 	if err != nil {
-		f.node.transport.noteContact(f.id, f.peer, err)
+		f.node.transport.NoteCall(f.id, time.Time{}, false, err)
 		return false, err
 	}
 	if !f.inStep {
 		return true, f.compareLogs(c)
 	}
 	// The commit index is read first. So if the boards have less, the witness has helped to commit.
-	commit, match := max(f.node.Committed(), f.node.transport.snapshotIndex()), f.match.Load()
+	commit, match := max(f.node.Committed(), f.log.snaps.index.Load()), f.match.Load()
 	last, boards := f.node.raft.LastIndex(), f.boards()
-	f.peer.setMatch(f.term, max(match, commit))
+	f.peer.SetMatch(f.term, max(match, commit))
 	needed := f.haveStalled(boards, last) || !boards.answer || boards.stored < commit
 	base := min(commit, boards.stored)
 	if commit > match || !boards.enough {
@@ -175,7 +176,7 @@ func (f *witnessFeed) step() (sent bool, err error) {
 	switch {
 	case needed && commit > match:
 		return true, f.setBase(base)
-	case base > f.base && base >= f.node.transport.snapshotIndex() && time.Since(f.baseSet) > basePause(c):
+	case base > f.base && base >= f.log.snaps.index.Load() && time.Since(f.baseSet) > basePause(c):
 		return true, f.setBase(base) // the term of an entry before the snapshot may not be known any more
 	case needed && last > match:
 		return true, f.sendBatch(c, commit, last)
@@ -210,10 +211,11 @@ func (f *witnessFeed) compareLogs(c *link.Client) error {
 	}
 	common, found, err := f.log.commonEntry(outline)
 	if err != nil || !f.node.leadsIn(f.term) {
-		return errors.Join(errDeposed, err)
+		return errors.Join(transport.ErrDeposed, err)
 	}
 	f.base = outline[0].Last
-	if f.otherHistory.Store(!found && f.base >= f.node.transport.snapshotIndex()); f.otherHistory.Load() {
+	f.otherHistory.Store(!found && f.base >= f.log.snaps.index.Load())
+	if f.otherHistory.Load() {
 		return errOtherHistory // it would take all entries up to its base for ones that it has
 	}
 	f.noteMatch(common.Index)
@@ -265,7 +267,7 @@ func (f *witnessFeed) call(req link.Request) error {
 // the caller has read from the log that of the leader of term.
 func (f *witnessFeed) exchange(send func() (link.Response, error)) error {
 	if !f.node.leadsIn(f.term) || f.node.diskStalled() {
-		return errDeposed
+		return transport.ErrDeposed
 	}
 	began := time.Now()
 	f.lastSent.Store(&began)
@@ -273,8 +275,7 @@ func (f *witnessFeed) exchange(send func() (link.Response, error)) error {
 	if f.node.ctx.Err() != nil {
 		return ErrStopped
 	}
-	f.node.transport.noteContact(f.id, f.peer, err)
-	f.peer.noteConfirmed(began, err == nil && resp.Is(link.OK))
+	f.node.transport.NoteCall(f.id, began, err == nil && resp.Is(link.OK), err)
 	if err != nil || resp.Is(link.OK) {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/transport"
 	"limpet/witness/link"
 )
 
@@ -22,7 +23,7 @@ type Witnesses interface {
 // witnessTransport is the transport that raft uses. It turns raft's calls to a witness into requests on its link,
 // and passes on all others.
 type witnessTransport struct {
-	*transport
+	*transport.Transport
 	node   *Node
 	log    witnessLog
 	copier *witnessCopier
@@ -33,11 +34,11 @@ type witnessTransport struct {
 
 func newWitnessTransport(n *Node, snaps *manifestStore) *witnessTransport {
 	t := &witnessTransport{
-		transport: n.transport, node: n, log: witnessLog{n.logs, snaps},
+		Transport: n.transport, node: n, log: witnessLog{n.logs, snaps},
 		feeds:  make(map[raft.ServerID]*witnessFeed),
 		copier: &witnessCopier{node: n, due: make(chan raft.ServerID, 1)},
 	}
-	t.confirmer.send = t.sendConfirmation
+	t.ConfirmBy(t.sendConfirmation)
 	return t
 }
 
@@ -64,15 +65,15 @@ func (t *witnessTransport) feed(id raft.ServerID, term uint64) (*witnessFeed, er
 	t.feedsMu.Lock()
 	defer t.feedsMu.Unlock()
 	if !t.node.leadsIn(term) || t.node.ctx.Err() != nil {
-		return nil, errDeposed
+		return nil, transport.ErrDeposed
 	}
 	f := t.feeds[id]
 	if f == nil || f.term != term {
 		f = newWitnessFeed(t.node, id, term)
 		t.feeds[id] = f
 		// Owner: transport, for both; they end with the term, the witness's membership, or the Node.
-		t.wg.Go(f.run)
-		t.wg.Go(f.sendHeartbeats)
+		t.Go(f.run)
+		t.Go(f.sendHeartbeats)
 	}
 	return f, nil
 }
@@ -101,22 +102,24 @@ func (t *witnessTransport) noteCommit() {
 // AppendEntries implements raft.Transport.
 func (t *witnessTransport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if !isWitnessAddress(at) {
-		return t.transport.AppendEntries(id, at, req, resp)
+		return t.Transport.AppendEntries(id, at, req, resp)
 	}
 	f, err := t.feed(id, req.Term)
 	if err != nil {
 		return err
 	}
-	if isHeartbeat(req) && !f.answers() {
-		return errNoAnswer
+	if transport.IsHeartbeat(req) && !f.answers() {
+		return transport.ErrNoAnswer
 	}
-	if !isHeartbeat(req) {
+	if !transport.IsHeartbeat(req) {
 		if err := f.await(req); err != nil {
 			return err
 		}
 	}
 	term := max(req.Term, f.newerTerm.Load())
-	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: term, LastLog: lastIndexOf(req), Success: term == req.Term}
+	*resp = raft.AppendEntriesResponse{
+		RPCHeader: req.RPCHeader, Term: term, LastLog: transport.LastIndexOf(req), Success: term == req.Term,
+	}
 	return nil
 }
 
@@ -124,17 +127,17 @@ func (t *witnessTransport) AppendEntries(id raft.ServerID, at raft.ServerAddress
 // sets its base.
 func (t *witnessTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !isWitnessAddress(at) {
-		return t.transport.InstallSnapshot(id, at, req, resp, data)
+		return t.Transport.InstallSnapshot(id, at, req, resp, data)
 	}
 	*resp = raft.InstallSnapshotResponse{RPCHeader: req.RPCHeader, Term: req.Term, Success: true}
 	return nil
 }
 
-// sendConfirmation sends a heartbeat of the leaderConfirmer. Unlike raft's own, it always needs a real answer of a
+// sendConfirmation sends a heartbeat of Confirm. Unlike raft's own, it always needs a real answer of a
 // witness. But that is not asked while the boards answer.
 func (t *witnessTransport) sendConfirmation(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if !t.node.isWitness(id) {
-		return t.transport.AppendEntries(id, at, req, resp)
+		return t.Transport.AppendEntries(id, at, req, resp)
 	}
 	f, err := t.feed(id, req.Term)
 	if err == nil && !f.boards().answer {
@@ -147,7 +150,7 @@ func (t *witnessTransport) sendConfirmation(id raft.ServerID, at raft.ServerAddr
 // RequestVote implements raft.Transport.
 func (t *witnessTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) (err error) {
 	if !isWitnessAddress(at) {
-		return t.transport.RequestVote(id, at, req, resp)
+		return t.Transport.RequestVote(id, at, req, resp)
 	}
 	op := link.Vote
 	if req.LeadershipTransfer {
@@ -160,7 +163,7 @@ func (t *witnessTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, 
 // RequestPreVote implements raft.WithPreVote.
 func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) (err error) {
 	if !isWitnessAddress(at) {
-		return t.transport.RequestPreVote(id, at, req, resp)
+		return t.Transport.RequestPreVote(id, at, req, resp)
 	}
 	resp.Term, resp.Granted, err = t.requestVote(id, link.PreVote, req.Term, link.Position{Index: req.LastLogIndex, Term: req.LastLogTerm})
 	return err

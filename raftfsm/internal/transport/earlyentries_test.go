@@ -1,9 +1,8 @@
-package raftfsm
+package transport
 
 import (
 	"errors"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -22,11 +21,11 @@ type manualTransport struct {
 
 var errRefused = errors.New("refused")
 
-func newManualTransport(t *testing.T) (*manualTransport, *transport) {
+func newManualTransport(t *testing.T) (*manualTransport, *Transport) {
 	t.Helper()
 	l := &manualTransport{newIncomingTransport(), make(chan *raft.AppendEntriesRequest), make(chan error)}
 	k := newTestTransport(l)
-	t.Cleanup(k.close)
+	t.Cleanup(k.Stop)
 	return l, k
 }
 
@@ -71,7 +70,7 @@ func entries(term, first, last uint64) (out []*raft.Log) {
 }
 
 // raftAppend sends entries as raft does. The channel returns whether the member has stored them.
-func raftAppend(k *transport, term, first, last uint64) <-chan bool {
+func raftAppend(k *Transport, term, first, last uint64) <-chan bool {
 	done := make(chan bool, 1)
 	req := &raft.AppendEntriesRequest{Term: term, PrevLogEntry: first - 1, PrevLogTerm: term, Entries: entries(term, first, last)}
 	go func() {
@@ -82,12 +81,12 @@ func raftAppend(k *transport, term, first, last uint64) <-chan bool {
 	return done
 }
 
-func sendEarlyToB(k *transport, term, first, last uint64) {
+func sendEarlyToB(k *Transport, term, first, last uint64) {
 	k.sendEarly([]raft.ServerID{"b"}, raft.RPCHeader{}, entries(term, first, last))
 }
 
 // storeUpTo sends entries as raft does, and answers that the member has stored them.
-func storeUpTo(t *testing.T, l *manualTransport, k *transport, term, first, last uint64) {
+func storeUpTo(t *testing.T, l *manualTransport, k *Transport, term, first, last uint64) {
 	t.Helper()
 	sent := raftAppend(k, term, first, last)
 	l.expectCall(t, first, last)
@@ -120,7 +119,7 @@ func TestEarlyEntriesAreSentOnce(t *testing.T) {
 		if !<-asked {
 			t.Error("raft got a refusal for entries that the member has stored")
 		}
-		if got := k.peer("b").progress(0).Match; got != 9 {
+		if got := k.Peer("b").Progress(0).Match; got != 9 {
 			t.Errorf("match is %d, want 9", got)
 		}
 		if !<-raftAppend(k, 3, 6, 8) {
@@ -195,8 +194,8 @@ func TestOldEarlyAnswer(t *testing.T) {
 		sendEarlyToB(k, 3, 5, 5)
 		l.expectCall(t, 5, 5)
 		l.answer(nil)
-		p := k.peer("b")
-		testtime.Until(t, "the answer", func() bool { return p.progress(0).Match == 5 })
+		p := k.Peer("b")
+		testtime.Until(t, "the answer", func() bool { return p.Progress(0).Match == 5 })
 		p.mu.Lock()
 		p.early.storedAt = p.early.storedAt.Add(-2 * maxAnswerAge)
 		p.mu.Unlock()
@@ -223,14 +222,14 @@ func TestEarlyEntriesAreBounded(t *testing.T) {
 			if i == 5 {
 				l.expectCall(t, 5, 5)
 			}
-			p := k.peer("b")
+			p := k.Peer("b")
 			p.mu.Lock()
 			if p.early != nil && p.early.bytes > maxEarlyBytes {
 				t.Fatalf("%d bytes wait, want at most %d", p.early.bytes, maxEarlyBytes)
 			}
 			p.mu.Unlock()
 		}
-		k.peer("b").stopEarly()
+		k.Peer("b").stopEarly()
 		l.answer(nil)
 	})
 }
@@ -250,74 +249,6 @@ func TestEarlyEntriesCarryCommits(t *testing.T) {
 			t.Errorf("sent %s, want commit 5", describeAppend(req))
 		}
 		l.answer(nil)
-	})
-}
-
-// countingTransport counts how often each entry is sent.
-type countingTransport struct {
-	*raft.NetworkTransport
-	mu        sync.Mutex
-	timesSent map[uint64]int
-}
-
-func (c *countingTransport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	c.mu.Lock()
-	for _, e := range req.Entries {
-		c.timesSent[e.Index]++
-	}
-	c.mu.Unlock()
-	return c.NetworkTransport.AppendEntries(id, at, req, resp)
-}
-
-// TestEntriesAreSentOnce checks that a leader sends each entry once to each other member.
-func TestEntriesAreSentOnce(t *testing.T) {
-	t.Parallel()
-	sim.Run(t, func(t *testing.T, network *sim.Network) {
-		var all []*countingTransport
-		c := newCluster(t, network, 3, func(cfg *Config) {
-			counts := &countingTransport{
-				NetworkTransport: cfg.Transport.(*raft.NetworkTransport), timesSent: make(map[uint64]int),
-			}
-			all = append(all, counts)
-			cfg.Transport = counts
-		})
-		leader, _ := c.leaderAndFollower()
-		first := leader.Status().LastIndex + 1
-		for range 50 {
-			leader.put("k", "v")
-		}
-		time.Sleep(2 * commitInterval)
-		counts := all[leader.id-1]
-		counts.mu.Lock()
-		defer counts.mu.Unlock()
-		for i := first; i < first+50; i++ {
-			if counts.timesSent[i] != 2 {
-				t.Errorf("entry %d was sent %d times, want once to each of two members", i, counts.timesSent[i])
-			}
-		}
-		for _, p := range c.members {
-			if got, want := p.Status().Applied, leader.Status().Applied; got != want {
-				t.Errorf("member %d has applied up to %d, want %d", p.id, got, want)
-			}
-		}
-	})
-}
-
-// TestFollowersWriteWhileTheLeaderWrites checks that a put waits for one write of a disk, not for two in a row.
-func TestFollowersWriteWhileTheLeaderWrites(t *testing.T) {
-	t.Parallel()
-	sim.Run(t, func(t *testing.T, network *sim.Network) {
-		const diskTime = 20 * time.Millisecond
-		c := newCluster(t, network, 3, nil)
-		leader, _ := c.leaderAndFollower()
-		for _, p := range c.members {
-			p.host.SetDiskTime(diskTime)
-		}
-		began := time.Now()
-		leader.put("k", "v")
-		if took := time.Since(began); took < diskTime || took >= 2*diskTime {
-			t.Errorf("a put took %v of simulated time, want one write of %v and a round trip", took, diskTime)
-		}
 	})
 }
 
@@ -346,21 +277,4 @@ func TestRefusalWithEarlyEntries(t *testing.T) {
 		t.Error("raft got no answer for entries that were not sent")
 		p.stopEarly()
 	}
-}
-
-// TestCommitHints checks that a follower gets the commit index sooner with hints. Without them, raft would
-// send it only after commitInterval.
-func TestCommitHints(t *testing.T) {
-	t.Parallel()
-	sim.Run(t, func(t *testing.T, network *sim.Network) {
-		c := newCluster(t, network, 3, nil)
-		f := c.follower()
-		for range 10 {
-			rev := c.leader().put("k", "v")
-			time.Sleep(commitInterval / 50)
-			if got := f.store.Rev(); got != rev {
-				t.Fatalf("the follower has revision %d, want %d", got, rev)
-			}
-		}
-	})
 }

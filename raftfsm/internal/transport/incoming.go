@@ -1,4 +1,4 @@
-package raftfsm
+package transport
 
 import (
 	"crypto/sha256"
@@ -14,7 +14,7 @@ import (
 )
 
 // passRPCs passes the calls of other members to raft, after checking them.
-func (t *transport) passRPCs() {
+func (t *Transport) passRPCs() {
 	for {
 		select {
 		case rpc := <-t.Transport.Consumer():
@@ -24,9 +24,9 @@ func (t *transport) passRPCs() {
 			}
 			switch req := rpc.Command.(type) {
 			case *raft.AppendEntriesRequest:
-				if !isHeartbeat(req) {
+				if !IsHeartbeat(req) {
 					t.appendsReceived.Add(1)
-					rpc.Command = withoutSnapshot(t.snapshotIndex(), req)
+					rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), req)
 				}
 			case *raft.InstallSnapshotRequest:
 				if t.refuseImage(rpc, req) {
@@ -44,8 +44,8 @@ func (t *transport) passRPCs() {
 	}
 }
 
-// isHeartbeat reports whether req is a heartbeat, which has no entries and no commit index.
-func isHeartbeat(req *raft.AppendEntriesRequest) bool {
+// IsHeartbeat reports whether req is a heartbeat, which has no entries and no commit index.
+func IsHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.PrevLogEntry == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
 
@@ -57,7 +57,7 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 // entries in the log as committed, although an older leader may have sent them.
 func withoutSnapshot(snapshot uint64, req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	out := *req // the sender may still read req
-	out.LeaderCommitIndex = min(req.LeaderCommitIndex, lastIndexOf(req))
+	out.LeaderCommitIndex = min(req.LeaderCommitIndex, LastIndexOf(req))
 	if req.PrevLogEntry > snapshot {
 		return &out
 	}
@@ -73,12 +73,13 @@ func withoutSnapshot(snapshot uint64, req *raft.AppendEntriesRequest) *raft.Appe
 // A leader sends its database if this member's disk has refused entries for a while. raft would
 // then remove the whole log, also the entries after the image, which may have been acknowledged.
 // They must stay (Raft paper, figure 13, step 6). Only a log that cannot be read is replaced.
-func (t *transport) refuseImage(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool {
+func (t *Transport) refuseImage(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool {
 	resp := t.compareLastEntry(req)
 	if resp == nil || !resp.Success {
 		return false
 	}
-	if err := t.checkReadable(req.LastLogIndex); err != nil && !errors.Is(err, raft.ErrLogNotFound) { // the log was trimmed meanwhile
+	// ErrLogNotFound means that the log was trimmed meanwhile.
+	if err := t.cfg.CheckReadable(req.LastLogIndex); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		return false
 	}
 	// Owner: the connection that is read; ends with it.
@@ -91,16 +92,21 @@ func (t *transport) refuseImage(rpc raft.RPC, req *raft.InstallSnapshotRequest) 
 
 // compareLastEntry has raft compare the last entry in an image with the log. It returns nil if raft
 // does not answer.
-func (t *transport) compareLastEntry(req *raft.InstallSnapshotRequest) *raft.AppendEntriesResponse {
-	resp, _ := t.callSelf(withoutSnapshot(t.snapshotIndex(), &raft.AppendEntriesRequest{
+func (t *Transport) compareLastEntry(req *raft.InstallSnapshotRequest) *raft.AppendEntriesResponse {
+	return t.AppendToSelf(&raft.AppendEntriesRequest{
 		RPCHeader: req.RPCHeader, Term: req.Term, PrevLogEntry: req.LastLogIndex, PrevLogTerm: req.LastLogTerm,
-	})).(*raft.AppendEntriesResponse)
+	})
+}
+
+// AppendToSelf is CallSelf for an append.
+func (t *Transport) AppendToSelf(req *raft.AppendEntriesRequest) *raft.AppendEntriesResponse {
+	resp, _ := t.CallSelf(withoutSnapshot(t.cfg.SnapshotIndex(), req)).(*raft.AppendEntriesResponse)
 	return resp
 }
 
-// callSelf gives raft a request as if another member had sent it. It returns the response, or nil if
+// CallSelf gives raft a request as if another member had sent it. It returns the response, or nil if
 // raft does not answer.
-func (t *transport) callSelf(req any) any {
+func (t *Transport) CallSelf(req any) any {
 	answer := make(chan raft.RPCResponse, 1)
 	select {
 	case t.rpcs <- raft.RPC{RespChan: answer, Command: req}:
@@ -125,7 +131,7 @@ func checkRPC(call any) error {
 		}
 	case *raft.InstallSnapshotRequest:
 		if req.Size <= sha256.Size {
-			return fmt.Errorf("%w: it has %d bytes, want more than its checksum", errImageDamaged, req.Size)
+			return fmt.Errorf("%w: it has %d bytes, want more than its checksum", ErrImageDamaged, req.Size)
 		}
 	}
 	return nil
@@ -138,14 +144,14 @@ func checkRPC(call any) error {
 // others go to raft's main goroutine.
 //
 // raft does not wait for the handler when it shuts down, and panics if it cannot write its term
-// then. So close waits for the handler.
-func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
+// then. So Stop waits for the handler.
+func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	if handle == nil {
 		t.Transport.SetHeartbeatHandler(nil)
 		return
 	}
 	t.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && t.isFollower(req.Term) {
+		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && t.cfg.IsFollower(req.Term) {
 			t.handleHeartbeat(rpc, handle)
 			return
 		}
@@ -158,7 +164,7 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 }
 
 // handleHeartbeat calls the handler unless the transport is closed.
-func (t *transport) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
+func (t *Transport) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 	t.heartbeats.RLock()
 	defer t.heartbeats.RUnlock()
 	if wait.IsClosed(t.quit) {

@@ -1,4 +1,4 @@
-package raftfsm
+package transport
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 // heartbeatRetryPause is the pause after a heartbeat that failed.
 const heartbeatRetryPause = 100 * time.Millisecond
 
-// errDeposed: this member has ceased to lead.
-var errDeposed = errors.New("raftfsm: this member does not lead any more")
+// ErrDeposed: this member has ceased to lead.
+var ErrDeposed = errors.New("raftfsm: this member does not lead any more")
 
 // leaderConfirmer asks the other voters whether this member still leads. Concurrent checks share
 // the heartbeats: the answer to a heartbeat counts for every check that began before it was sent.
@@ -44,25 +44,33 @@ type voterAnswers struct {
 	term         uint64        // term of that check
 }
 
-func newLeaderConfirmer(t *transport) *leaderConfirmer {
+func newLeaderConfirmer(t *Transport) *leaderConfirmer {
 	c := &leaderConfirmer{send: t.AppendEntries, quit: t.quit, wg: &t.wg, voters: make(map[raft.ServerID]*voterAnswers)}
+	c.header = t.header()
 	c.answersChanged = sync.NewCond(&c.mu)
 	return c
 }
 
-// leaderCheck asks the other voters whether this member leads in term.
-type leaderCheck struct {
-	header raft.RPCHeader
-	term   uint64
-	voters []raft.ServerID // without this member
-	needed int             // number of them that form a quorum together with this member
+// LeaderCheck asks the other voters whether this member leads in term.
+type LeaderCheck struct {
+	Term   uint64
+	Voters []raft.ServerID // without this member
+	Needed int             // number of them that form a quorum together with this member
 	// Reports whether raft still considers this member the leader; if not, the check fails.
-	stillLeads func() bool
+	StillLeads func() bool
 }
 
-// confirm returns nil when enough voters have answered heartbeats that were sent after the call. It
+// ConfirmBy makes Confirm send its heartbeats by send, in place of AppendEntries. It must be called before Confirm.
+func (t *Transport) ConfirmBy(
+	send func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error,
+) {
+	t.confirmer.send = send
+}
+
+// Confirm returns nil when enough voters have answered heartbeats that were sent after the call. It
 // returns an error when ctx ends, or when this member does not lead any more.
-func (c *leaderConfirmer) confirm(ctx context.Context, check leaderCheck) error {
+func (t *Transport) Confirm(ctx context.Context, check LeaderCheck) error {
+	c := t.confirmer
 	defer context.AfterFunc(ctx, c.wakeWaiting)()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,34 +78,34 @@ func (c *leaderConfirmer) confirm(ctx context.Context, check leaderCheck) error 
 	c.waitingChecks++
 	defer func() { c.waitingChecks-- }()
 	number := c.newestCheck
-	c.header, c.term = check.header, check.term
-	for _, id := range check.voters {
+	c.term = check.Term
+	for _, id := range check.Voters {
 		wait.Signal(c.voterLocked(id).checkDue)
 	}
 	for {
 		switch {
-		case c.confirmationsLocked(check, number) >= check.needed:
+		case c.confirmationsLocked(check, number) >= check.Needed:
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case !check.stillLeads():
-			return errDeposed
+		case !check.StillLeads():
+			return ErrDeposed
 		}
 		c.answersChanged.Wait()
 	}
 }
 
 // confirmationsLocked returns how many voters have confirmed the check with this number.
-func (c *leaderConfirmer) confirmationsLocked(check leaderCheck, number uint64) (count int) {
-	for _, id := range check.voters {
-		if v := c.voters[id]; v.newestAnswer >= number && v.term == check.term {
+func (c *leaderConfirmer) confirmationsLocked(check LeaderCheck, number uint64) (count int) {
+	for _, id := range check.Voters {
+		if v := c.voters[id]; v.newestAnswer >= number && v.term == check.Term {
 			count++
 		}
 	}
 	return count
 }
 
-// wakeWaiting makes all waiting checks look at the answers, at their contexts and at stillLeads
+// wakeWaiting makes all waiting checks look at the answers, at their contexts and at StillLeads
 // again.
 func (c *leaderConfirmer) wakeWaiting() {
 	c.mu.Lock()
@@ -111,7 +119,7 @@ func (c *leaderConfirmer) voterLocked(id raft.ServerID) *voterAnswers {
 	if v == nil {
 		v = &voterAnswers{checkDue: make(chan struct{}, 1)}
 		c.voters[id] = v
-		// Owner: transport; ends when close closes quit.
+		// Owner: transport; ends when Stop closes quit.
 		c.wg.Go(func() { c.sendHeartbeats(id, v) })
 	}
 	return v

@@ -1,4 +1,4 @@
-package raftfsm
+package transport
 
 import (
 	"errors"
@@ -19,8 +19,11 @@ type incomingTransport struct {
 }
 
 // newTestTransport returns the transport of a member called "here", whose disk works.
-func newTestTransport(under raft.Transport) *transport {
-	return newTransport(under, "here", func() bool { return false }, func(uint64) bool { return true }, func() uint64 { return 0 }, nil, slog.New(slog.DiscardHandler))
+func newTestTransport(under raft.Transport) *Transport {
+	return New(under, Config{
+		Self: "here", Logger: slog.New(slog.DiscardHandler), DiskStalled: func() bool { return false },
+		IsFollower: func(uint64) bool { return true }, SnapshotIndex: func() uint64 { return 0 },
+	})
 }
 
 func newIncomingTransport() *incomingTransport { return &incomingTransport{rpcs: make(chan raft.RPC)} }
@@ -51,16 +54,16 @@ func nextRPC(t *testing.T, from <-chan raft.RPC) raft.RPC {
 func TestTransportPassesCalls(t *testing.T) {
 	under := newIncomingTransport()
 	k := newTestTransport(under)
-	defer k.close()
+	defer k.Stop()
 	for range 3 {
 		under.rpcs <- raft.RPC{Command: "append"}
 		if got := nextRPC(t, k.Consumer()).Command; got != "append" {
 			t.Errorf("got %v, want the call that was sent", got)
 		}
-		k.startElection("abc")
+		k.StartElection()
 		req, ok := nextRPC(t, k.Consumer()).Command.(*raft.TimeoutNowRequest)
-		if !ok || string(req.ID) != "abc" || string(req.Addr) != "here" {
-			t.Errorf("after kick: got %+v, want a TimeoutNowRequest of abc, here", req)
+		if !ok || string(req.ID) != "here" || string(req.Addr) != "here" {
+			t.Errorf("after kick: got %+v, want a TimeoutNowRequest of here", req)
 		}
 	}
 }
@@ -69,8 +72,8 @@ func TestTransportPassesCalls(t *testing.T) {
 // answer.
 func TestStartElectionCanBeAnswered(t *testing.T) {
 	k := newTestTransport(newIncomingTransport())
-	defer k.close()
-	k.startElection("abc")
+	defer k.Stop()
+	k.StartElection()
 	rpc := nextRPC(t, k.Consumer())
 	rpc.Respond(&raft.TimeoutNowResponse{}, nil)
 }
@@ -79,11 +82,11 @@ func TestStartElectionCanBeAnswered(t *testing.T) {
 func TestTransportClose(t *testing.T) {
 	under := newIncomingTransport()
 	k := newTestTransport(under)
-	k.startElection("abc") // fills the queue, which has room for one call
+	k.StartElection() // fills the queue, which has room for one call
 	under.rpcs <- raft.RPC{Command: "append"}
 	kicked := make(chan struct{})
-	go func() { defer close(kicked); k.startElection("abc") }()
-	k.close()
+	go func() { defer close(kicked); k.StartElection() }()
+	k.Stop()
 	<-kicked
 	select {
 	case under.rpcs <- raft.RPC{Command: "append"}:
@@ -94,13 +97,13 @@ func TestTransportClose(t *testing.T) {
 
 func TestTransportPreVote(t *testing.T) {
 	k := newTestTransport(newIncomingTransport())
-	defer k.close()
+	defer k.Stop()
 	if err := k.RequestPreVote("b", "there", nil, nil); err == nil {
 		t.Error("pre-vote over a transport that knows none: got no error")
 	}
 	_, inmem := raft.NewInmemTransport("")
 	over := newTestTransport(inmem)
-	defer over.close()
+	defer over.Stop()
 	err := over.RequestPreVote("b", "there", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})
 	if err == nil || err.Error() == k.RequestPreVote("b", "there", nil, nil).Error() {
 		t.Errorf("pre-vote to a member that is not there: got %v, want the transport's own error", err)
@@ -117,7 +120,7 @@ func large(first, last uint64) []*raft.Log {
 }
 
 // askFor sends entries and a commit index as raft does.
-func askFor(k *transport, commit uint64, all []*raft.Log) <-chan *raft.AppendEntriesResponse {
+func askFor(k *Transport, commit uint64, all []*raft.Log) <-chan *raft.AppendEntriesResponse {
 	done := make(chan *raft.AppendEntriesResponse, 1)
 	// Owner: the test; ends with the last answer. A call that fails gives nil.
 	go func() {

@@ -1,4 +1,4 @@
-package raftfsm
+package transport
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 // maxHoldTime is how long the log is kept for a member that was sent a database.
 const maxHoldTime = 10 * time.Minute
 
-// peerState is what a leader knows of another member, and what it has to send to it.
-type peerState struct {
+// Peer is what a leader knows of another member, and what it has to send to it.
+type Peer struct {
 	// calling is full during a call with entries or a commit; fill it before mu is locked. It is not
 	// a mutex, since a simulated clock stands still while a goroutine waits for one.
 	calling    chan struct{}
@@ -45,14 +45,14 @@ type peerState struct {
 	appendStats AppendStats
 }
 
-func newPeerState() *peerState {
-	p := &peerState{calling: make(chan struct{}, 1), sendSignal: make(chan struct{}, 1)}
+func newPeerState() *Peer {
+	p := &Peer{calling: make(chan struct{}, 1), sendSignal: make(chan struct{}, 1)}
 	p.changed = sync.NewCond(&p.mu)
 	return p
 }
 
 // reset clears what is only valid while this member leads, and ends the waits of awaitAnswer.
-func (p *peerState) reset(interrupted bool) {
+func (p *Peer) reset(interrupted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.resets++
@@ -68,7 +68,7 @@ const unreachableAfter = 500 * time.Millisecond
 // awaitAnswer returns true when the member answers, or at once if it has not been silent for long.
 // It returns false if the wait has become useless: the member was removed, or this member stops or
 // has ceased to lead.
-func (p *peerState) awaitAnswer() bool {
+func (p *Peer) awaitAnswer() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for resets := p.resets; !p.silentSince.IsZero() && time.Since(p.silentSince) > unreachableAfter; {
@@ -80,9 +80,9 @@ func (p *peerState) awaitAnswer() bool {
 	return true
 }
 
-// canTakeCall reports whether the member has answered within patience and can be called now. If it
-// is in a call, canTakeCall waits for the end of that, up to patience and no longer than ctx.
-func (p *peerState) canTakeCall(ctx context.Context, patience time.Duration) bool {
+// CanTakeCall reports whether the member has answered within patience and can be called now. If it
+// is in a call, CanTakeCall waits for the end of that, up to patience and no longer than ctx.
+func (p *Peer) CanTakeCall(ctx context.Context, patience time.Duration) bool {
 	for end := time.Now().Add(patience); ; time.Sleep(patience / 100) {
 		p.mu.Lock()
 		answers := time.Since(p.newestAnswer) <= patience
@@ -99,15 +99,15 @@ func (p *peerState) canTakeCall(ctx context.Context, patience time.Duration) boo
 }
 
 // isInterrupted reports whether nothing may be sent to the member any more, since raft ends.
-func (p *peerState) isInterrupted() bool {
+func (p *Peer) isInterrupted() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.interrupted
 }
 
-// setRemoved records whether the member was removed from raft's configuration. Then nothing waits
+// SetRemoved records whether the member was removed from raft's configuration. Then nothing waits
 // for it.
-func (p *peerState) setRemoved(removed bool) {
+func (p *Peer) SetRemoved(removed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.removed = removed
@@ -122,7 +122,7 @@ type logHold struct {
 
 // noteContact records whether a call was answered. changed is true if the call before had the other
 // outcome.
-func (p *peerState) noteContact(err error) (changed bool) {
+func (p *Peer) noteContact(err error) (changed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
@@ -145,7 +145,7 @@ func (p *peerState) noteContact(err error) (changed bool) {
 
 // noteConfirmed records that the member follows this leader, in answer to a call that was sent at
 // that time.
-func (p *peerState) noteConfirmed(sent time.Time, follows bool) {
+func (p *Peer) noteConfirmed(sent time.Time, follows bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if follows && sent.After(p.confirmedAt) {
@@ -153,9 +153,9 @@ func (p *peerState) noteConfirmed(sent time.Time, follows bool) {
 	}
 }
 
-// following returns up to where the member has the log of the leader of term, and whether it has
+// Following returns up to where the member has the log of the leader of term, and whether it has
 // answered a call that was sent after since.
-func (p *peerState) following(term uint64, since time.Time) (match uint64, follows bool) {
+func (p *Peer) Following(term uint64, since time.Time) (match uint64, follows bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.matchTerm == term {
@@ -164,15 +164,15 @@ func (p *peerState) following(term uint64, since time.Time) (match uint64, follo
 	return match, p.silentSince.IsZero() && p.confirmedAt.After(since)
 }
 
-// setMatch records that a witness needs no entry up to index.
-func (p *peerState) setMatch(term, index uint64) {
+// SetMatch records that a witness needs no entry up to index.
+func (p *Peer) SetMatch(term, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.match, p.matchTerm = index, term
 }
 
 // noteAppend records the answer to a call with entries or a commit.
-func (p *peerState) noteAppend(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+func (p *Peer) noteAppend(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !resp.Success {
@@ -183,7 +183,7 @@ func (p *peerState) noteAppend(req *raft.AppendEntriesRequest, resp *raft.Append
 	if req.Term != p.matchTerm {
 		p.match, p.matchTerm = 0, req.Term
 	}
-	last := lastIndexOf(req)
+	last := LastIndexOf(req)
 	if last > p.match {
 		p.match = last
 		p.noteLagLocked()
@@ -200,7 +200,7 @@ func (p *peerState) noteAppend(req *raft.AppendEntriesRequest, resp *raft.Append
 }
 
 // noteCommit records a commit that is to be sent to the member.
-func (p *peerState) noteCommit(h commitHint) {
+func (p *Peer) noteCommit(h commitHint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	hadAll := p.lagLocked() == 0
@@ -211,13 +211,13 @@ func (p *peerState) noteCommit(h commitHint) {
 }
 
 // lagLocked returns the number of committed entries that the member does not have.
-func (p *peerState) lagLocked() uint64 {
+func (p *Peer) lagLocked() uint64 {
 	return p.newestCommit.index - min(p.newestCommit.index, p.match)
 }
 
 // noteLagLocked is called when the member has stored more entries. If its lag has not grown, it is
 // catching up.
-func (p *peerState) noteLagLocked() {
+func (p *Peer) noteLagLocked() {
 	if lag := p.lagLocked(); lag <= p.lag {
 		p.lag, p.lagShrunk = lag, time.Now()
 	}
@@ -225,26 +225,26 @@ func (p *peerState) noteLagLocked() {
 
 // commitDueLocked reports whether the newest commit must be sent. That is only possible when the
 // member has the entry; noteAppend checks it again then.
-func (p *peerState) commitDueLocked() bool {
+func (p *Peer) commitDueLocked() bool {
 	return p.newestCommit.index > p.toldCommit && p.newestCommit.index <= p.match
 }
 
 // noteWriteTime records the duration of a call with entries.
-func (p *peerState) noteWriteTime(took time.Duration) {
+func (p *Peer) noteWriteTime(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.writeTime = took
 }
 
 // holdLog keeps the log above index until the member has it, for maxHoldTime at most.
-func (p *peerState) holdLog(index uint64) {
+func (p *Peer) holdLog(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.logHold = &logHold{index, time.Now().Add(maxHoldTime)}
 }
 
 // releaseLog ends holdLog.
-func (p *peerState) releaseLog() {
+func (p *Peer) releaseLog() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.logHold = nil
@@ -252,7 +252,7 @@ func (p *peerState) releaseLog() {
 
 // heldAbove returns the index above which the log is kept for the member. ok is false if it is not
 // kept.
-func (p *peerState) heldAbove() (index uint64, ok bool) {
+func (p *Peer) heldAbove() (index uint64, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.logHold == nil || time.Now().After(p.logHold.until) {
@@ -261,8 +261,8 @@ func (p *peerState) heldAbove() (index uint64, ok bool) {
 	return p.logHold.index, true
 }
 
-// progress returns the exported part of the state.
-func (p *peerState) progress(id uint64) Progress {
+// Progress returns the exported part of the state.
+func (p *Peer) Progress(id uint64) Progress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	out := Progress{ID: id, Match: p.match, SinceAnswer: -1, Appends: p.appendStats}
@@ -277,7 +277,7 @@ func (p *peerState) progress(id uint64) Progress {
 }
 
 // noteCallTime counts a call that took so long, or failed.
-func (p *peerState) noteCallTime(took time.Duration, err error) {
+func (p *Peer) noteCallTime(took time.Duration, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {

@@ -1,4 +1,4 @@
-package raftfsm
+package transport
 
 import (
 	"time"
@@ -50,9 +50,9 @@ type earlyEntries struct {
 
 // sendCommitHint sends a commit to members. It does not block. If several hints wait for a member,
 // only the newest is sent.
-func (t *transport) sendCommitHint(ids []raft.ServerID, h commitHint) {
+func (t *Transport) sendCommitHint(ids []raft.ServerID, h commitHint) {
 	for _, id := range ids {
-		p := t.peer(id)
+		p := t.Peer(id)
 		p.noteCommit(h)
 		t.wakeSender(id, p)
 	}
@@ -61,9 +61,9 @@ func (t *transport) sendCommitHint(ids []raft.ServerID, h commitHint) {
 // sendEarly sends entries to members as soon as they have the entry before. It does not block. All
 // entries must be of the term in which this member leads, and so must the entry before them: then
 // none of these entries changes any more.
-func (t *transport) sendEarly(ids []raft.ServerID, header raft.RPCHeader, entries []*raft.Log) {
+func (t *Transport) sendEarly(ids []raft.ServerID, header raft.RPCHeader, entries []*raft.Log) {
 	for _, id := range ids {
-		p := t.peer(id)
+		p := t.Peer(id)
 		p.queueEarly(header, entries)
 		t.wakeSender(id, p)
 	}
@@ -71,16 +71,16 @@ func (t *transport) sendEarly(ids []raft.ServerID, header raft.RPCHeader, entrie
 
 // wakeSender makes the goroutine of a member look for something to send, and starts it at the first
 // call.
-func (t *transport) wakeSender(id raft.ServerID, p *peerState) {
+func (t *Transport) wakeSender(id raft.ServerID, p *Peer) {
 	wait.Signal(p.sendSignal)
 	p.senderOnce.Do(func() {
-		// Owner: transport; ends when close closes quit.
+		// Owner: transport; ends when Stop closes quit.
 		t.wg.Go(func() { t.sendDue(id, p) })
 	})
 }
 
 // sendDue sends entries and commits to a member until quit is closed.
-func (t *transport) sendDue(id raft.ServerID, p *peerState) {
+func (t *Transport) sendDue(id raft.ServerID, p *Peer) {
 	for wait.For(t.quit, p.sendSignal) {
 		for t.sendNext(id, p) {
 		}
@@ -89,7 +89,7 @@ func (t *transport) sendDue(id raft.ServerID, p *peerState) {
 
 // sendNext sends the next entries to a member, or else the newest commit. It reports whether there
 // may be more to send.
-func (t *transport) sendNext(id raft.ServerID, p *peerState) bool {
+func (t *Transport) sendNext(id raft.ServerID, p *Peer) bool {
 	// Wait for the current call: it may bring the commit itself, and a member handles one call at a
 	// time anyway.
 	p.calling <- struct{}{}
@@ -109,7 +109,7 @@ func (t *transport) sendNext(id raft.ServerID, p *peerState) bool {
 
 // queueEarly adds entries to those that are sent early. If there are too many, or the member does
 // not answer, they are all left to raft.
-func (p *peerState) queueEarly(header raft.RPCHeader, entries []*raft.Log) {
+func (p *Peer) queueEarly(header raft.RPCHeader, entries []*raft.Log) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.silentSince.IsZero() {
@@ -137,7 +137,7 @@ func (p *peerState) queueEarly(header raft.RPCHeader, entries []*raft.Log) {
 
 // nextRequest returns the next call for the member: early entries if it has the one before them,
 // else the newest commit. It returns nil if there is nothing to send.
-func (p *peerState) nextRequest() *raft.AppendEntriesRequest {
+func (p *Peer) nextRequest() *raft.AppendEntriesRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if a := p.early; a != nil {
@@ -159,8 +159,8 @@ func (p *peerState) nextRequest() *raft.AppendEntriesRequest {
 }
 
 // nextEntriesLocked returns a call with the next early entries, and removes them from the queue.
-func (p *peerState) nextEntriesLocked(a *earlyEntries) *raft.AppendEntriesRequest {
-	n := countForCall(a.queue)
+func (p *Peer) nextEntriesLocked(a *earlyEntries) *raft.AppendEntriesRequest {
+	n := CountForCall(a.queue)
 	entries := a.queue[:n:n]
 	req := &raft.AppendEntriesRequest{
 		RPCHeader: p.header, Term: a.term, Entries: entries,
@@ -176,8 +176,8 @@ func (p *peerState) nextEntriesLocked(a *earlyEntries) *raft.AppendEntriesReques
 	return req
 }
 
-// countForCall returns how many of the entries fit into one call, at least one.
-func countForCall(entries []*raft.Log) (n int) {
+// CountForCall returns how many of the entries fit into one call, at least one.
+func CountForCall(entries []*raft.Log) (n int) {
 	size := 0
 	for _, e := range entries {
 		if n > 0 && (n == maxCallEntries || size+len(e.Data) > maxCallBytes) {
@@ -192,7 +192,7 @@ func countForCall(entries []*raft.Log) (n int) {
 // nextPart returns the next part of a request of raft: without the entries that the member has
 // stored, and with no more than fit into one call. If the member has stored everything, the part
 // has no entries. Then the member only compares the last one.
-func (p *peerState) nextPart(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+func (p *Peer) nextPart(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	part := *req
@@ -201,14 +201,14 @@ func (p *peerState) nextPart(req *raft.AppendEntriesRequest) *raft.AppendEntries
 		last := req.Entries[stored-1]
 		part.PrevLogEntry, part.PrevLogTerm, part.Entries = last.Index, last.Term, req.Entries[stored:]
 	}
-	part.Entries = part.Entries[:countForCall(part.Entries)]
-	part.LeaderCommitIndex = min(req.LeaderCommitIndex, lastIndexOf(&part))
+	part.Entries = part.Entries[:CountForCall(part.Entries)]
+	part.LeaderCommitIndex = min(req.LeaderCommitIndex, LastIndexOf(&part))
 	return &part
 }
 
-// lastIndexOf returns the index up to which a member has the leader's log after it has accepted
+// LastIndexOf returns the index up to which a member has the leader's log after it has accepted
 // req.
-func lastIndexOf(req *raft.AppendEntriesRequest) uint64 {
+func LastIndexOf(req *raft.AppendEntriesRequest) uint64 {
 	return req.PrevLogEntry + uint64(len(req.Entries))
 }
 
@@ -229,7 +229,7 @@ func (a *earlyEntries) noteStored(term, index uint64) {
 
 // awaitEarlyAnswer returns true when the member has stored the entries of req because they were
 // sent early. It returns false if raft has to send them.
-func (p *peerState) awaitEarlyAnswer(req *raft.AppendEntriesRequest) bool {
+func (p *Peer) awaitEarlyAnswer(req *raft.AppendEntriesRequest) bool {
 	if len(req.Entries) == 0 {
 		return false
 	}
@@ -249,25 +249,25 @@ func (p *peerState) awaitEarlyAnswer(req *raft.AppendEntriesRequest) bool {
 }
 
 // stopEarly leaves all entries without an answer to raft.
-func (p *peerState) stopEarly() {
+func (p *Peer) stopEarly() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stopEarlyLocked()
 }
 
-func (p *peerState) stopEarlyLocked() {
+func (p *Peer) stopEarlyLocked() {
 	p.early = nil
 	p.changed.Broadcast()
 }
 
-// sendWhileStoring runs on raft's main goroutine before each write of the log. If this member
+// SendWhileStoring runs on raft's main goroutine before each write of the log. If this member
 // leads, it sends the entries to the others while the disk writes them. Configuration changes and
 // other entries without commands are left to raft, which sends them after the write. So is the
 // first entry of a term, since the entry before it has another term.
-func (n *Node) sendWhileStoring(logs []*raft.Log) {
+func (t *Transport) SendWhileStoring(logs []*raft.Log) {
 	first, last := logs[0], logs[len(logs)-1]
-	follows := n.newestEntry == entryPosition{first.Index - 1, first.Term}
-	n.newestEntry = entryPosition{last.Index, last.Term}
+	follows := t.newestEntry == entryPosition{first.Index - 1, first.Term}
+	t.newestEntry = entryPosition{last.Index, last.Term}
 	if !follows {
 		return
 	}
@@ -276,21 +276,14 @@ func (n *Node) sendWhileStoring(logs []*raft.Log) {
 			return
 		}
 	}
-	if others := n.followers(first.Term); len(others) > 0 {
-		n.transport.sendEarly(others, n.rpcHeader(), logs)
+	if others := t.cfg.Followers(first.Term); len(others) > 0 {
+		t.sendEarly(others, t.header(), logs)
 	}
 }
 
-// announceCommit runs on the FSM's goroutine before each batch is applied. It sends the commit
-// index to the other members, so that they apply the batch at the same time.
-func (n *Node) announceCommit(newest *raft.Log) {
-	n.witness.noteCommit()
-	if others := n.followers(newest.Term); len(others) > 0 {
-		n.transport.sendCommitHint(others, commitHint{header: n.rpcHeader(), term: newest.Term, index: newest.Index})
+// AnnounceCommit sends the newest committed entry's position to the followers, if this member leads in its term.
+func (t *Transport) AnnounceCommit(newest *raft.Log) {
+	if others := t.cfg.Followers(newest.Term); len(others) > 0 {
+		t.sendCommitHint(others, commitHint{header: t.header(), term: newest.Term, index: newest.Index})
 	}
-}
-
-func (n *Node) rpcHeader() raft.RPCHeader {
-	self := serverID(n.cfg.MemberID)
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: []byte(self)}
 }

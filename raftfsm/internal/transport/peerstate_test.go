@@ -1,4 +1,4 @@
-package raftfsm
+package transport
 
 import (
 	"errors"
@@ -14,7 +14,7 @@ import (
 // commit index.
 func TestStuckMember(t *testing.T) {
 	p := newPeerState()
-	stuck := func() bool { return p.progress(1).Stuck > 0 }
+	stuck := func() bool { return p.Progress(1).Stuck > 0 }
 	store := func(last uint64) {
 		p.noteAppend(&raft.AppendEntriesRequest{Term: 3, PrevLogEntry: last}, &raft.AppendEntriesResponse{Success: true})
 	}
@@ -52,7 +52,7 @@ func TestAppendsWaitForContact(t *testing.T) {
 			l.expectCall(t, next, next)
 			l.answer(errors.New("no way there"))
 			<-sent
-			p := k.peer("b")
+			p := k.Peer("b")
 			p.mu.Lock()
 			p.silentSince = p.silentSince.Add(-2 * unreachableAfter)
 			p.mu.Unlock()
@@ -82,18 +82,18 @@ func TestAppendsWaitForContact(t *testing.T) {
 		if !<-sent {
 			t.Error("the append that waited is reported as failed")
 		}
-		removal := func() { k.peer("b").setRemoved(true) }
-		for what, end := range map[string]func(){"a removal": removal, "another term": k.resetPeers} {
+		removal := func() { k.Peer("b").SetRemoved(true) }
+		for what, end := range map[string]func(){"a removal": removal, "another term": k.ResetPeers} {
 			sent = away(2)
 			end()
 			if <-sent {
 				t.Errorf("after %s: reported as sent", what)
 			}
-			k.peer("b").setRemoved(false)
+			k.Peer("b").SetRemoved(false)
 			beat()
 		}
 		sent = away(2)
-		k.interrupt()
+		k.Interrupt()
 		if <-sent {
 			t.Error("at the end: reported as sent")
 		}

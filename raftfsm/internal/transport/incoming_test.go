@@ -1,0 +1,79 @@
+package transport
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"limpet/testtime"
+)
+
+// TestHeartbeatsOfAnotherTermMustWait checks that the handler only gets the heartbeats of a
+// follower's own term. If it changed the term of a leader, raft's main goroutine would go on
+// writing entries, in the new term.
+func TestHeartbeatsOfAnotherTermMustWait(t *testing.T) {
+	under := &heartbeatTransport{incomingTransport: newIncomingTransport()}
+	follows := uint64(3)
+	k := newTestTransport(under)
+	k.cfg.IsFollower = func(term uint64) bool { return term == follows }
+	defer k.Stop()
+	var handled []uint64
+	k.SetHeartbeatHandler(func(rpc raft.RPC) { handled = append(handled, rpc.Command.(*raft.AppendEntriesRequest).Term) })
+	for _, term := range []uint64{3, 4, 2} {
+		under.handle(raft.RPC{Command: &raft.AppendEntriesRequest{Term: term}})
+		if term == follows {
+			continue
+		}
+		if got := nextRPC(t, k.Consumer()).Command.(*raft.AppendEntriesRequest).Term; got != term {
+			t.Errorf("raft's main goroutine got a heartbeat of term %d, want %d", got, term)
+		}
+	}
+	if len(handled) != 1 || handled[0] != follows {
+		t.Errorf("heartbeats of terms %v overtook, want that of term %d only", handled, follows)
+	}
+}
+
+// TestCloseWaitsForHeartbeats checks that close waits for the heartbeat that is being handled, and
+// that none is handled after that. Otherwise raft would write its term to a closed log.
+func TestCloseWaitsForHeartbeats(t *testing.T) {
+	under := &heartbeatTransport{incomingTransport: newIncomingTransport()}
+	k := newTestTransport(under)
+	handling, goOn, closed := make(chan bool, 2), make(chan bool), make(chan bool)
+	k.SetHeartbeatHandler(func(rpc raft.RPC) {
+		handling <- true
+		<-goOn
+		rpc.Respond(nil, nil)
+	})
+	beat := func() chan raft.RPCResponse {
+		answered := make(chan raft.RPCResponse, 1)
+		// Owner: the test; ends when the heartbeat is answered.
+		go under.handle(raft.RPC{Command: &raft.AppendEntriesRequest{}, RespChan: answered})
+		return answered
+	}
+	first := beat()
+	<-handling
+	// Owner: the test, which waits for closed.
+	go func() {
+		k.Stop()
+		close(closed)
+	}()
+	testtime.Until(t, "close to wait", func() bool {
+		waits := !k.heartbeats.TryRLock()
+		if !waits {
+			k.heartbeats.RUnlock()
+		}
+		return waits
+	})
+	select {
+	case <-closed:
+		t.Error("close did not wait for a heartbeat")
+	default:
+	}
+	close(goOn)
+	<-first
+	<-closed
+	if got := <-beat(); !errors.Is(got.Error, raft.ErrTransportShutdown) {
+		t.Errorf("a heartbeat after close: got %v, want %v", got.Error, raft.ErrTransportShutdown)
+	}
+}

@@ -1,0 +1,312 @@
+// Package transport answers: what does raft send to the other members and get from them, and when?
+package transport
+
+import (
+	"errors"
+	"io"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+var (
+	errDiskStalled = errors.New("raftfsm: the disk of this member has stalled")
+	ErrNoAnswer    = errors.New("raftfsm: the member does not answer")
+	// ErrImageDamaged: a database that another member has sent is incomplete or was changed.
+	ErrImageDamaged = errors.New("raftfsm: the image was damaged on the way")
+	errNoPreVote    = errors.New("raftfsm: the transport does not support pre-votes")
+	errMissingEntry = errors.New("raftfsm: the log of this member ends before an entry that is to be sent")
+)
+
+// Config has what a Transport needs to know of its member.
+type Config struct {
+	Self        raft.ServerID
+	Logger      *slog.Logger
+	DiskStalled func() bool
+	IsFollower  func(term uint64) bool            // reports whether this member is a follower in term
+	Followers   func(term uint64) []raft.ServerID // returns the other members with data, if this one leads in term
+	// Returns the index of this member's newest snapshot, 0 if it has none.
+	SnapshotIndex func() uint64
+	CheckReadable func(index uint64) error // returns an error if an entry above index cannot be read
+}
+
+// Transport wraps raft's transport and adds what hashicorp/raft does not do:
+//
+//   - It records how far each member has come, and when it last answered.
+//   - It sends commit hints, so that followers learn of a commit at once. raft sends a commit only
+//     with the next entry, which may come much later (raft#282).
+//   - It sends entries to the others while this leader's own disk writes them (Raft thesis,
+//     10.2.1). raft does one after the other.
+//   - It confirms for reads that a quorum still follows this leader.
+//   - A heartbeat cannot change the term of a leader while that adds entries (raft#695).
+//   - Members that were unreachable get their entries as soon as they answer.
+//   - A leader whose disk has stalled sends nothing, so that the others elect another one. raft's
+//     heartbeats do not wait for the disk (raft#503).
+//   - This member can start an election at once.
+type Transport struct {
+	raft.Transport
+	cfg         Config
+	newestEntry entryPosition // the last entry that was given to the log; only raft's main goroutine uses it
+	rpcs        chan raft.RPC // calls for raft, from other members and from this one
+	quit        chan struct{}
+	wg          sync.WaitGroup
+	confirmer   *leaderConfirmer
+	heartbeats  sync.RWMutex // read-locked while a heartbeat is handled
+
+	appendsSent, appendsReceived atomic.Uint64 // calls with entries or commits, without heartbeats
+
+	mu          sync.Mutex // guards the fields below
+	peers       map[raft.ServerID]*Peer
+	interrupted bool // raft ends, so nothing may wait for a member
+}
+
+// New returns a Transport whose calls t carries.
+func New(t raft.Transport, cfg Config) *Transport {
+	wrapped := &Transport{
+		Transport: t, cfg: cfg, rpcs: make(chan raft.RPC, 1), quit: make(chan struct{}),
+		peers: make(map[raft.ServerID]*Peer),
+	}
+	wrapped.confirmer = newLeaderConfirmer(wrapped)
+	// Owner: Node; ends when Stop closes quit.
+	wrapped.wg.Go(wrapped.passRPCs)
+	return wrapped
+}
+
+// Interrupt ends all waits for members. raft is about to end.
+func (t *Transport) Interrupt() {
+	t.mu.Lock()
+	t.interrupted = true
+	t.mu.Unlock()
+	t.ResetPeers()
+}
+
+// Stop returns when no call of another member is being handled any more. Then the stores that raft
+// writes to may be closed.
+func (t *Transport) Stop() {
+	t.Interrupt()
+	t.heartbeats.Lock()
+	close(t.quit)
+	t.heartbeats.Unlock()
+	t.wg.Wait()
+}
+
+// Go runs f in a goroutine that Stop waits for.
+func (t *Transport) Go(f func()) { t.wg.Go(f) }
+
+// Appends returns how many calls with entries or commits were sent and received.
+func (t *Transport) Appends() (sent, received uint64) {
+	return t.appendsSent.Load(), t.appendsReceived.Load()
+}
+
+func (t *Transport) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.cfg.Self), Addr: []byte(t.cfg.Self)}
+}
+
+// Consumer implements raft.Transport.
+func (t *Transport) Consumer() <-chan raft.RPC { return t.rpcs }
+
+// LocalAddr implements raft.Transport. The address is the member's ID; the transport below finds
+// out where the member is.
+func (t *Transport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(t.cfg.Self) }
+
+// AppendEntries implements raft.Transport.
+func (t *Transport) AppendEntries(
+	id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	p := t.Peer(id)
+	if IsHeartbeat(req) {
+		if t.cfg.DiskStalled() {
+			return errDiskStalled
+		}
+		began := time.Now()
+		err := t.Transport.AppendEntries(id, at, req, resp)
+		t.NoteCall(id, began, err == nil && resp.Success, err)
+		return err
+	}
+	if slices.ContainsFunc(req.Entries, func(e *raft.Log) bool { return e.Term == 0 }) {
+		return errMissingEntry // raftlog.Log.View has made it up (see there); such a leader is about to step down
+	}
+	// After failed calls, raft pauses for up to ten seconds, even if the member answers again. Here
+	// its calls wait until a heartbeat is answered; heartbeats are sent without such pauses.
+	if !p.awaitAnswer() {
+		return ErrNoAnswer
+	}
+	if p.awaitEarlyAnswer(req) {
+		*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, LastLog: req.PrevLogEntry + uint64(len(req.Entries)), Success: true}
+		return nil
+	}
+	for {
+		if last, err := t.sendPart(id, at, p, req, resp); last || err != nil {
+			return err
+		}
+	}
+}
+
+// sendPart sends the next part of req. last is true if no other part follows. raft puts up to
+// maxAppendEntries entries into one request, whatever their size. A slow connection could not carry
+// that in the time for one call, and the member would need memory for all of it.
+func (t *Transport) sendPart(
+	id raft.ServerID, at raft.ServerAddress, p *Peer, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) (last bool, err error) {
+	p.calling <- struct{}{}
+	defer func() { <-p.calling }()
+	part := p.nextPart(req)
+	err = t.sendAppend(id, at, p, part, resp)
+	return !resp.Success || LastIndexOf(part) == LastIndexOf(req), err
+}
+
+// sendAppend makes the call and records its outcome. The caller has filled p.calling.
+func (t *Transport) sendAppend(
+	id raft.ServerID, at raft.ServerAddress, p *Peer, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	switch {
+	case t.cfg.DiskStalled():
+		return errDiskStalled
+	case p.isInterrupted():
+		return ErrNoAnswer
+	}
+	began := time.Now()
+	t.appendsSent.Add(1)
+	err := t.Transport.AppendEntries(id, at, req, resp)
+	t.NoteCall(id, began, err == nil && resp.Success, err)
+	p.noteCallTime(time.Since(began), err)
+	if err != nil {
+		return err
+	}
+	p.noteAppend(req, resp)
+	if len(req.Entries) > 0 {
+		p.noteWriteTime(time.Since(began))
+	}
+	return nil
+}
+
+// AppendEntriesPipeline implements raft.Transport. Pipelines are not used: they are no faster on
+// short connections, and have hung for others (raft#612).
+func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
+// InstallSnapshot implements raft.Transport. The entries after the image stay in the log until the
+// member has them.
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
+	p := t.Peer(id)
+	p.holdLog(req.LastLogIndex)
+	t.cfg.Logger.Info("sending the whole database to a member: the log no longer has all entries that it needs",
+		"member", string(id), "bytes", req.Size)
+	err := t.Transport.InstallSnapshot(id, at, req, resp, data)
+	t.NoteCall(id, time.Time{}, false, err)
+	if err != nil || !resp.Success {
+		p.releaseLog()
+	}
+	return err
+}
+
+// RequestPreVote implements raft.WithPreVote.
+func (t *Transport) RequestPreVote(
+	id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
+	pre, ok := t.Transport.(raft.WithPreVote)
+	if !ok {
+		return errNoPreVote
+	}
+	return pre.RequestPreVote(id, at, req, resp)
+}
+
+// Peer returns the state of a member, a new one at the first call.
+func (t *Transport) Peer(id raft.ServerID) *Peer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.peers[id]
+	if p == nil {
+		p = newPeerState()
+		p.interrupted = t.interrupted
+		t.peers[id] = p
+	}
+	return p
+}
+
+// NoteCall records the outcome of a call, and whether the member has answered as a follower of this leader. It logs
+// when a member stops answering, and when it answers again.
+func (t *Transport) NoteCall(id raft.ServerID, sent time.Time, follows bool, err error) {
+	p := t.Peer(id)
+	defer p.noteConfirmed(sent, follows)
+	switch changed := p.noteContact(err); {
+	case !changed:
+	case err != nil:
+		t.cfg.Logger.Warn("a member does not answer", "member", string(id), "error", err)
+	default:
+		t.cfg.Logger.Info("a member answers again", "member", string(id))
+	}
+}
+
+// CountConfirmed returns how many of the members have followed this leader in answer to a call that
+// was sent after since.
+func (t *Transport) CountConfirmed(ids []raft.ServerID, since time.Time) (n int) {
+	for _, id := range ids {
+		p := t.Peer(id)
+		p.mu.Lock()
+		if p.confirmedAt.After(since) {
+			n++
+		}
+		p.mu.Unlock()
+	}
+	return n
+}
+
+// ResetPeers clears what is only valid while this member leads. It is called when that begins or
+// ends, and when raft ends.
+func (t *Transport) ResetPeers() {
+	t.confirmer.wakeWaiting()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range t.peers {
+		p.reset(t.interrupted)
+	}
+}
+
+// NeededAbove returns the lowest index above which a member that gets a database still needs the
+// log. ok is false if there is no such member.
+func (t *Transport) NeededAbove() (index uint64, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range t.peers {
+		if i, held := p.heldAbove(); held && (!ok || i < index) {
+			index, ok = i, true
+		}
+	}
+	return index, ok
+}
+
+// FastestWriter returns the member that wrote its newest entries in the least time, and that time.
+// id is empty if none answers.
+func (t *Transport) FastestWriter(ids []raft.ServerID) (id raft.ServerID, took time.Duration) {
+	for _, i := range ids {
+		p := t.Peer(i)
+		p.mu.Lock()
+		ok, d := p.silentSince.IsZero() && p.writeTime > 0, p.writeTime
+		p.mu.Unlock()
+		if ok && (id == "" || d < took) {
+			id, took = i, d
+		}
+	}
+	return id, took
+}
+
+// StartElection makes raft start an election, as it does when a leader hands over to this member.
+func (t *Transport) StartElection() {
+	rpc := raft.RPC{
+		Command:  &raft.TimeoutNowRequest{RPCHeader: t.header()},
+		RespChan: make(chan raft.RPCResponse, 1),
+	}
+	select {
+	case t.rpcs <- rpc:
+	case <-t.quit:
+	}
+}
