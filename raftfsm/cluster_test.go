@@ -150,7 +150,8 @@ func (c *cluster) leader() *peerMember {
 	c.t.Helper()
 	all, i := c.connected(), 0
 	testtime.Until(c.t, "a leader", func() bool {
-		i = slices.IndexFunc(all, func(p *peerMember) bool { return p.Leading() })
+		// Leading alone is still true for a moment after a hand-over.
+		i = slices.IndexFunc(all, func(p *peerMember) bool { return p.Leading() && p.Leader() == p.id })
 		return i >= 0 && !slices.ContainsFunc(all, func(p *peerMember) bool {
 			return p.Leader() != 0 && p.Leader() != all[i].id
 		})
