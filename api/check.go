@@ -1,6 +1,8 @@
 package api
 
 import (
+	"slices"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -114,20 +116,12 @@ type branchWrites struct {
 }
 
 func (t *branchWrites) put(key string) error {
-	if t.puts[key] || t.deletes(key) {
+	isDeleted := slices.ContainsFunc(t.deleted, func(d sqlstore.Span) bool { return d.Contains(key) })
+	if t.puts[key] || isDeleted {
 		return rpctypes.ErrGRPCDuplicateKey
 	}
 	t.puts[key] = true
 	return nil
-}
-
-func (t *branchWrites) deletes(key string) bool {
-	for _, d := range t.deleted {
-		if d.Contains(key) {
-			return true
-		}
-	}
-	return false
 }
 
 // checkOverlap refuses a branch that puts a key twice, or puts and deletes it: the result would depend on the

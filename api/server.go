@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -89,24 +90,12 @@ type Server struct {
 
 // New returns a Server. It fills in defaults.
 func New(cfg Config) *Server {
-	if cfg.MaxTxnOps == 0 {
-		cfg.MaxTxnOps = DefaultMaxTxnOps
-	}
-	if cfg.MaxRequestBytes == 0 {
-		cfg.MaxRequestBytes = DefaultMaxRequestBytes
-	}
-	if cfg.QuotaBytes == 0 {
-		cfg.QuotaBytes = DefaultQuotaBytes
-	}
-	if cfg.AnswerBytes == 0 {
-		cfg.AnswerBytes = 256 << 20
-	}
-	if cfg.ElectionTimeout == 0 {
-		cfg.ElectionTimeout = time.Second
-	}
-	if cfg.ProgressEvery == 0 {
-		cfg.ProgressEvery = 10 * time.Minute
-	}
+	cfg.MaxTxnOps = cmp.Or(cfg.MaxTxnOps, DefaultMaxTxnOps)
+	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, DefaultMaxRequestBytes)
+	cfg.QuotaBytes = cmp.Or(cfg.QuotaBytes, DefaultQuotaBytes)
+	cfg.AnswerBytes = cmp.Or(cfg.AnswerBytes, 256<<20)
+	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, time.Second)
+	cfg.ProgressEvery = cmp.Or(cfg.ProgressEvery, 10*time.Minute)
 	cfg.ProgressEvery = max(cfg.ProgressEvery, 100*time.Millisecond)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)

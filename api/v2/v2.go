@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -97,10 +98,8 @@ func (h *Handler) awaitServing(r *http.Request) bool {
 
 // allow reports whether r has one of the methods. If not, it answers r (etcd allowMethod).
 func allow(w http.ResponseWriter, r *http.Request, methods ...string) bool {
-	for _, m := range methods {
-		if r.Method == m {
-			return true
-		}
+	if slices.Contains(methods, r.Method) {
+		return true
 	}
 	w.Header().Set("Allow", strings.Join(methods, ","))
 	http.Error(w, "Method Not Allowed", http.StatusMethodNotAllowed)
