@@ -80,6 +80,7 @@ var allowedImports = []importRule{
 	{"scrub", []string{"internal/wait"}},
 	{"witness", []string{
 		"internal/crosssite", "witness/link", "trust", "safefile", "textfile", "internal/wait", "internal/fileutil",
+		"internal/invariants",
 	}},
 	{"raftfsm", []string{
 		"raftfsm/internal/transport", "raftfsm/internal/raftlog", "raftfsm/internal/entry", "internal/invariants",
@@ -92,7 +93,7 @@ var allowedImports = []importRule{
 	{"raftfsm/internal/entry/entrytest", []string{"raftfsm/internal/entry", "txn", "v2tree"}},
 	{"raftfsm/internal/entry", []string{"txn"}},
 	{"witness/link", []string{"internal/wait"}},
-	{"watch", []string{"sqlstore", "internal/wait"}},
+	{"watch", []string{"sqlstore", "internal/wait", "internal/invariants"}},
 	{"wear", []string{"sqlstore"}},
 	{"txn", []string{"auth", "sqlstore", "v2tree"}},
 	{"login", []string{"auth", "textfile"}},
@@ -110,7 +111,7 @@ var allowedImports = []importRule{
 	{"certs", []string{"textfile"}},
 	{"certs/certtest", nil},
 	{"docs/doctest", nil},
-	{"sqlstore", []string{"safefile", "internal/wait"}},
+	{"sqlstore", []string{"safefile", "internal/wait", "internal/invariants"}},
 	{"internal/encryption", nil},
 	{"internal/snapshotcall", nil},
 	{"safefile", nil},

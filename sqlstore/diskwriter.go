@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"limpet/internal/invariants"
 	"limpet/internal/wait"
 )
 
@@ -274,6 +275,7 @@ func (d *diskWriter) flush() error {
 	s.tail.markFlushed(rev)
 	s.flushBuffer.recordBytes -= recordBytes
 	s.mu.Unlock()
+	invariants.AtMost("I3: durable index <= applied index", applied, s.applied.Load())
 	s.durable.Store(applied)
 	d.flushedFloor = floor
 	d.rowsWritten.Add(int64(rows))

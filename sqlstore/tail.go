@@ -1,5 +1,7 @@
 package sqlstore
 
+import "limpet/internal/invariants"
+
 // tail has the newest commits, one for each revision without gaps. It has three uses: it returns
 // values that are not in SQLite yet, it is the recent history for watchers, and the next flush
 // writes from it. Store.mu guards it.
@@ -22,6 +24,7 @@ func (t *tail) firstRev(current int64) int64 {
 }
 
 func (t *tail) append(c *Commit) {
+	invariants.Equal("the tail has no gap", c.Rev, t.firstRev(c.Rev-1)+int64(len(t.commits)))
 	t.commits = append(t.commits, c)
 }
 

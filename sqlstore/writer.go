@@ -3,6 +3,8 @@ package sqlstore
 import (
 	"fmt"
 	"time"
+
+	"limpet/internal/invariants"
 )
 
 // Writer makes commits. Only one goroutine uses it: the one that applies raft entries. For each
@@ -185,6 +187,8 @@ func (w *Writer) Publish(index uint64) []*Commit {
 	if first {
 		s.flushBuffer.oldestChange = time.Now()
 	}
+	invariants.AtMost("published revision <= the writer's", s.current.Load(), w.rev)
+	invariants.AtMost("published floor <= the writer's", s.floor.Load(), w.floor)
 	s.current.Store(w.rev)
 	s.applied.Store(index)
 	compact := w.floor > s.floor.Load()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"limpet/internal/invariants"
 	"limpet/internal/wait"
 	"limpet/sqlstore"
 )
@@ -401,6 +402,7 @@ func (s *Stream) catchUp(w *watcher) (Response, bool) {
 			return s.fail(w, err)
 		}
 	}
+	invariants.AtMost("I8: a watcher never goes back", from, through+1)
 	s.mu.Lock()
 	w.next = through + 1
 	s.mu.Unlock()

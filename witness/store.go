@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/invariants"
 	"limpet/safefile"
 	"limpet/witness/link"
 )
@@ -99,6 +100,7 @@ func (s *state) logBytes() (size int64) {
 
 // setBase drops the entries up to p, or all if the log does not have p (Raft paper, figure 13, steps 6 and 7).
 func (s *state) setBase(p link.Position) {
+	invariants.AtMost("the base never moves back", s.Base.Index, p.Index)
 	keepsRest := s.has(p)
 	s.Segments = slices.DeleteFunc(s.Segments, func(seg segment) bool { return !keepsRest || seg.Last <= p.Index })
 	s.Base = p
