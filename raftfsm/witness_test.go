@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -11,7 +12,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"limpet/internal/sim"
 	"limpet/raftfsm/internal/entry"
@@ -320,11 +324,12 @@ func TestWritesGoOnAfterTheLeaderHasTrimmed(t *testing.T) {
 		b.wantValue("k", "with the witness")
 		lastOfB, term := b.Status().LastIndex, a.Term()
 		b.halt()
-		for range 20 {
+		for range 60 { // more than a segment: raft-wal still reads trimmed entries from its last one
 			a.put("big", strings.Repeat("x", 100<<10))
 		}
-		if first := must(a.logs.FirstIndex()); first <= lastOfB {
-			t.Fatalf("the leader's log begins at entry %d, want it trimmed above entry %d", first, lastOfB)
+		synctest.Wait()
+		if _, err := a.logs.TermAt(lastOfB); !errors.Is(err, raft.ErrLogNotFound) {
+			t.Fatalf("entry %d of the leader's log: got %v, want it trimmed", lastOfB, err)
 		}
 		time.Sleep(witnessTrimPause + time.Second) // now the next base is due
 		a.put("k", "after the trim")
