@@ -126,10 +126,8 @@ func (c *startConfig) warnOfIgnoredURLs(log *statusLog) {
 // warnOfPair warns the founders of a cluster of two.
 func (c *startConfig) warnOfPair(log *statusLog) {
 	if c.BootstrapExpect == 2 && !c.ExpectWitness {
-		log.Warn("a cluster of two stops if either member is lost: add a third board, or a witness (--expect-witness; " +
-			"" +
-			"" +
-			"see limpet witness invite --help)")
+		log.Warn("a cluster of two stops if either member is lost: add a third board, or a witness " +
+			"(--expect-witness; see limpet witness invite --help)")
 	}
 }
 
