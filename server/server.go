@@ -222,8 +222,10 @@ func (s *Server) awaitReady(ctx context.Context) error {
 func (s *Server) serve(context.Context) error {
 	all := s.built.Load()
 	all.serveGRPC()
-	if err := memtune.ReleaseMemory(); err != nil {
-		s.log.Debug("memory of the start was not given back", "error", err)
+	if s.cfg.Machine == nil { // else the process has many members
+		if err := memtune.ReleaseMemory(); err != nil {
+			s.log.Debug("memory of the start was not given back", "error", err)
+		}
 	}
 	close(s.life.serving)
 	s.log.Info("ready to serve client requests",
