@@ -17,17 +17,10 @@ import (
 	"limpet/raftfsm/internal/entry/entrytest"
 	"limpet/sqlstore"
 	"limpet/testtime"
-	"limpet/witness/link"
 )
 
 // TestMain checks that no goroutine is left.
-func TestMain(m *testing.M) {
-	// The compressors of batches are made at their first use, with channels that must not belong to a bubble.
-	key := make([]byte, 32)
-	batch := must(link.Seal(key, link.Head{Last: link.Position{Index: 1, Term: 1}}, make([]link.Entry, 1)))
-	must(openBatch([][]byte{key}, batch, link.Position{}, 1))
-	goleak.VerifyTestMain(m)
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var encode = entrytest.Encode
 

@@ -12,18 +12,10 @@ import (
 	"time"
 
 	"limpet/testtime"
-	"limpet/witness/link"
 )
 
 // TestMain fails if goroutines are left after all tests.
 func TestMain(m *testing.M) {
-	// The compressors of batches are made at their first use, with channels that must not belong to a bubble.
-	key := make([]byte, 32)
-	head := link.Head{Last: link.Position{Index: 1, Term: 1}}
-	batch, _ := link.Seal(key, head, make([]link.Entry, 1))
-	if _, _, err := link.Open([][]byte{key}, batch); err != nil {
-		log.Fatal(err)
-	}
 	code := m.Run()
 	if code == 0 {
 		if left := leaked(testtime.Limit()); left != "" {
@@ -35,8 +27,7 @@ func TestMain(m *testing.M) {
 }
 
 // leaked waits until no goroutine but the test's own is left. If this takes longer than patience, it returns
-// the stacks of the others. Goroutines of raftfsm.awaitFuture are allowed: raft does not complete some futures when
-// it is shut down, so they wait forever.
+// the stacks of the others.
 func leaked(patience time.Duration) string {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -45,8 +36,8 @@ func leaked(patience time.Duration) string {
 		stacks := make([]byte, 1<<20)
 		stacks = stacks[:runtime.Stack(stacks, true)]
 		for _, s := range strings.Split(string(stacks), "\n\n") {
-			if !strings.Contains(s, "testing.(*M).Run") && !strings.Contains(s, "server.leaked") && !strings.Contains(s, "os/signal.") &&
-				!strings.Contains(s, "created by limpet/raftfsm.awaitFuture in") {
+			isTest := strings.Contains(s, "testing.(*M).Run") || strings.Contains(s, "server.leaked")
+			if !isTest && !strings.Contains(s, "os/signal.") {
 				left = append(left, s)
 			}
 		}

@@ -7,11 +7,14 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/witness/link"
 )
 
 const (
@@ -19,15 +22,13 @@ const (
 	settleTime = time.Minute
 	// watchEvery is the real time between two checks whether a bubble is stuck.
 	watchEvery = 5 * time.Second
-	// unansweredFuture is in the stack of the only goroutines that may outlive a test. raft does not answer all
-	// futures when it shuts down, and nothing else ends the wait for one.
-	unansweredFuture = "github.com/hashicorp/raft.(*deferError).Error"
 )
 
 // Run runs a test in simulated time, with a new network. The clock begins at the real time, so that the times of
 // files fit. The test fails if goroutines are left after its cleanups. It must not call t.Run or t.Parallel.
 func Run(t *testing.T, test func(t *testing.T, network *Network)) {
 	t.Helper()
+	makeCompressors()
 	began := time.Now()
 	bubbles, done := make(chan string, 1), make(chan struct{})
 	defer close(done)
@@ -36,7 +37,7 @@ func Run(t *testing.T, test func(t *testing.T, network *Network)) {
 
 	leftChecked := false
 	defer func() {
-		// synctest panics if goroutines are left. The cleanup below has reported those that matter.
+		// synctest panics if goroutines are left. The cleanup below has reported them, and other tests can go on.
 		r := recover()
 		if r != nil && !(leftChecked && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
 			panic(r)
@@ -57,6 +58,16 @@ func Run(t *testing.T, test func(t *testing.T, network *Network)) {
 		test(t, newNetwork())
 	})
 }
+
+// makeCompressors makes package link create its compressors, which it does at their first use. They have channels,
+// and a channel that was made in one bubble cannot be used in another.
+var makeCompressors = sync.OnceFunc(func() {
+	key := make([]byte, 32)
+	batch, _ := link.Seal(key, link.Head{Last: link.Position{Index: 1, Term: 1}}, make([]link.Entry, 1))
+	if _, _, err := link.Open([][]byte{key}, batch); err != nil {
+		panic(err)
+	}
+})
 
 // bubbleName matches the end of the first line of a stack, such as "goroutine 7 [sleep (durable), synctest bubble 1]:".
 var bubbleName = regexp.MustCompile(`synctest bubble \d+\b`)
@@ -87,8 +98,7 @@ func firstLine(stack string) string {
 // leftGoroutines returns the stacks of a bubble, without those of the test itself.
 func leftGoroutines(bubble string) []string {
 	return slices.DeleteFunc(stacksOf(bubble), func(stack string) bool {
-		isTest := strings.Contains(stack, "testing/synctest.") || strings.Contains(stack, "sim.leftGoroutines")
-		return isTest || strings.Contains(stack, unansweredFuture)
+		return strings.Contains(stack, "testing/synctest.") || strings.Contains(stack, "sim.leftGoroutines")
 	})
 }
 

@@ -1,0 +1,18 @@
+// Package stories answers: do whole members keep their promises while the network, the disks and the membership
+// change? It has only tests.
+//
+// A story starts a cluster in simulated time (package sim): three members, five, or two with a witness. Clients
+// write, read and watch on all members, while faults come and go. The seed chooses the cluster and the faults. A
+// story fails if
+//
+//   - the calls are not linearizable, or an acknowledged write is lost (history_test.go);
+//   - no write succeeds for half a minute, although a quorum can talk;
+//   - a watcher misses a change, or two members have different histories;
+//   - a member ends without a fault of its disk, or does not come back after all faults have ended.
+//
+// The scheduler and raft's timeouts are not seeded. So a seed that has failed may need many runs to fail again:
+//
+//	make sim SEEDS=5000       # more seeds
+//	make sim SEED=17 RUNS=200 # one seed, again and again
+//	make sim-broken           # each build that is broken on purpose must fail a story
+package stories
