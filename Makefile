@@ -27,7 +27,7 @@ FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-helm e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
+.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-helm e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long sim sim-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -78,6 +78,13 @@ e2e-install: ## install.sh and the packages on Debians that are booted in contai
 e2e-long: ## all scenarios of e2e/hosts, on limpet and on etcd, and more requests to both; over an hour, as root
 	cd e2e && E2E_LONG=1 E2E_REFERENCE=1 $(GO) test -count=1 -timeout 120m -v ./hosts/scenario
 	cd e2e && E2E_SEEDS=40 $(GO) test -count=1 -timeout 60m -v -run SideBySide .
+
+sim: ## seeded stories on whole members in simulated time: SEEDS=N of them, or SEED=N for one, RUNS=N times
+	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run TestStories ./internal/stories \
+		-first-seed=$(or $(SEED),1) -seeds=$(or $(SEEDS),$(if $(SEED),1,1000))
+
+sim-broken: ## the stories must find the fault of each build that is broken on purpose
+	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/stories -broken
 
 chaos: ## etcd's robustness checks while members die and lines are cut: SEED=N for one run, MINUTES=M for many from there on
 	cd e2e/chaos && E2E_SEED="$(SEED)" E2E_MINUTES="$(MINUTES)" $(GO) test -count=1 -timeout $(if $(MINUTES),24h,20m) -v -skip 'TestPowerCuts$$|TestBrokenBuilds' $(if $(MINUTES),.,./...)

@@ -1,0 +1,131 @@
+package stories
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"limpet/cluster"
+	"limpet/internal/sim"
+	"limpet/server"
+	"limpet/witness"
+)
+
+// restartPause is how long the service manager waits before it starts a process again that has failed.
+const restartPause = time.Second
+
+// board is a machine with a member or a witness. Only the story's own goroutine changes it.
+type board struct {
+	name, ip string
+	host     *sim.Host
+	log      *slog.Logger
+
+	member  *server.Config  // nil: it has a witness
+	witness *witness.Config // nil: it has a member
+	conn    *grpc.ClientConn
+	id      uint64   // of the member; 0 until it is known
+	seen    *watcher // at this member
+
+	process  *process // nil: none runs
+	diskDown bool     // its disk stalls or fails
+	// mayFail is set once the board has a reason to end by itself: an error of its disk, or its removal.
+	mayFail atomic.Bool
+	leaves  bool        // the story removes it from the cluster
+	removed atomic.Bool // its process has ended because of that
+
+	running atomic.Pointer[witness.Witness] // the newest witness that was started
+}
+
+// process is a member or a witness that is started again when it fails, as by a service manager.
+type process struct {
+	end    context.CancelFunc
+	ended  chan struct{}
+	killed atomic.Bool
+}
+
+// start starts the board's process. It does not wait until that is ready.
+func (s *story) start(b *board) {
+	b.host = s.network.Host(b.ip)
+	ctx, end := context.WithCancel(context.Background())
+	p := &process{end: end, ended: make(chan struct{})}
+	b.process, b.diskDown = p, false
+	run, host := b.runMember, b.host
+	if b.witness != nil {
+		run = b.runWitness
+	}
+	// Owner: the board; ends in stop.
+	go func() {
+		defer close(p.ended)
+		for ok := true; ok; ok = sleep(ctx, restartPause) {
+			err := run(ctx, host)
+			wasAsked := ctx.Err() != nil && errors.Is(err, context.Canceled)
+			if err != nil && !wasAsked && !p.killed.Load() && !b.mayFail.Load() {
+				s.violation("%s has ended: %v", b.name, err)
+			}
+			if errors.Is(err, cluster.ErrRemoved) || errors.Is(err, witness.ErrRemoved) {
+				b.removed.Store(true)
+			}
+			b.log.Info("the process has ended", "error", err)
+		}
+	}()
+}
+
+// runMember runs a member until it fails or ctx ends.
+func (b *board) runMember(ctx context.Context, host *sim.Host) error {
+	cfg := *b.member
+	cfg.Machine = host
+	if err := cfg.Validate(); err != nil {
+		return err
+	}
+	member, err := server.Start(ctx, cfg, b.log)
+	if err != nil {
+		return err
+	}
+	select {
+	case err = <-member.Failed():
+	case <-ctx.Done():
+	}
+	return errors.Join(err, member.Stop())
+}
+
+// runWitness runs a witness until ctx ends.
+func (b *board) runWitness(ctx context.Context, host *sim.Host) error {
+	cfg := *b.witness
+	cfg.Machine, cfg.Logger = host, b.log
+	w, err := witness.Open(cfg)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	b.running.Store(w)
+	select {
+	case <-w.Removed():
+		return witness.ErrRemoved
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// hasVote reports whether the board's witness was told that it votes.
+func (b *board) hasVote() bool {
+	w := b.running.Load()
+	return w != nil && w.Status().Voter
+}
+
+// stop ends the process as SIGTERM does, and waits for that.
+func (b *board) stop() {
+	b.process.end()
+	<-b.process.ended
+	b.process = nil
+}
+
+// kill ends the process as SIGKILL does: it says nothing more to others, and writes neither log nor database.
+func (b *board) kill() {
+	b.process.killed.Store(true)
+	b.host.Kill()
+	b.stop()
+}

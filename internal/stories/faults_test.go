@@ -1,0 +1,277 @@
+package stories
+
+import (
+	"context"
+	"math/bits"
+	"slices"
+	"syscall"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/internal/sim"
+)
+
+const (
+	// rounds is the number of times that a story adds faults.
+	rounds = 3
+	// smallLogBytes is the least bound of the raft log, so that floodBytes make the members trim it.
+	smallLogBytes = 1 << 20
+	floodBytes    = 1 << 20
+)
+
+// faults has what can happen to a board. One that stands twice happens twice as often.
+var faults = []func(*story, *board){
+	(*story).kill, (*story).kill, (*story).switchOff, (*story).restart,
+	(*story).isolate, (*story).isolate, (*story).split, (*story).cutOneWay, (*story).cutOneLine,
+	(*story).slowDown, (*story).stallDisk, (*story).failDisk,
+	(*story).moveLeader, (*story).flood,
+}
+
+// round adds faults to those that are left, demands progress if a quorum can talk, and ends some of the faults.
+func (s *story) round() {
+	if s.random.IntN(8) == 0 {
+		s.changeMembers()
+		return
+	}
+	for range 1 + s.random.IntN(2) {
+		s.addFault()
+		time.Sleep(upTo(s.random, 1500*time.Millisecond))
+	}
+	s.awaitProgressOfQuorum()
+	switch s.random.IntN(3) {
+	case 0:
+		s.healLines()
+	case 1:
+		s.endAllFaults()
+	}
+	s.awaitProgressOfQuorum()
+}
+
+// addFault hits the leader half of the time.
+func (s *story) addFault() {
+	fault := faults[s.random.IntN(len(faults))]
+	victim, atLeader := s.anyBoard(), s.random.IntN(2) == 0
+	if leader := s.leader(); leader != nil && atLeader {
+		victim = leader
+	}
+	if victim.process == nil {
+		s.step("start %s", victim.name)
+		s.start(victim)
+		return
+	}
+	fault(s, victim)
+}
+
+func (s *story) anyBoard() *board { return s.boards[s.random.IntN(len(s.boards))] }
+
+// leader returns the member that leads in the newest term; nil if none says that it leads.
+func (s *story) leader() (leader *board) {
+	var term uint64
+	for _, b := range s.memberBoards() {
+		ctx, cancel := context.WithTimeout(s.clientsCtx, 10*time.Millisecond)
+		status, err := pb.NewMaintenanceClient(b.conn).Status(ctx, new(pb.StatusRequest))
+		cancel()
+		if err == nil && status.Leader == b.id && status.RaftTerm > term {
+			leader, term = b, status.RaftTerm
+		}
+	}
+	return leader
+}
+
+func (s *story) awaitProgressOfQuorum() {
+	if s.quorumCanTalk() {
+		s.awaitProgress()
+	}
+}
+
+// quorumCanTalk reports whether more than half of the boards run, can write, and reach each other.
+func (s *story) quorumCanTalk() bool {
+	for subset := range uint(1) << len(s.boards) {
+		if 2*bits.OnesCount(subset) <= len(s.boards) {
+			continue
+		}
+		var group []*board
+		for i, b := range s.boards {
+			if subset&(1<<i) != 0 {
+				group = append(group, b)
+			}
+		}
+		if s.canTalk(group) {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *story) canTalk(group []*board) bool {
+	for _, from := range group {
+		isCutOff := slices.ContainsFunc(group, func(to *board) bool { return s.broken[[2]*board{from, to}] })
+		if from.process == nil || from.diskDown || isCutOff {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *story) kill(b *board) {
+	s.step("kill %s", b.name)
+	b.kill()
+}
+
+// switchOff ends a process without a word to the others. Its files keep all that it has written.
+func (s *story) switchOff(b *board) {
+	s.isolate(b)
+	s.kill(b)
+}
+
+func (s *story) restart(b *board) {
+	s.step("restart %s", b.name)
+	s.mendDisk(b)
+	b.stop()
+	s.start(b)
+}
+
+func (s *story) cut(from, to *board) {
+	if from != to {
+		s.network.Cut(from.host, to.host)
+		s.broken[[2]*board{from, to}] = true
+	}
+}
+
+func (s *story) isolate(b *board) {
+	s.step("isolate %s", b.name)
+	s.separate([]*board{b})
+}
+
+func (s *story) split(b *board) {
+	with := s.anyBoard()
+	s.step("split %s and %s from the others", b.name, with.name)
+	s.separate([]*board{b, with})
+}
+
+func (s *story) separate(group []*board) {
+	for _, other := range s.boards {
+		for _, b := range group {
+			if !slices.Contains(group, other) {
+				s.cut(b, other)
+				s.cut(other, b)
+			}
+		}
+	}
+}
+
+// cutOneWay lets a board only send, or only receive.
+func (s *story) cutOneWay(b *board) {
+	sends := s.random.IntN(2) == 0
+	s.step("%s can send: %t, receive: %t", b.name, sends, !sends)
+	for _, other := range s.boards {
+		if sends {
+			s.cut(other, b)
+		} else {
+			s.cut(b, other)
+		}
+	}
+}
+
+func (s *story) cutOneLine(b *board) {
+	other := s.anyBoard()
+	s.step("cut between %s and %s", b.name, other.name)
+	s.cut(b, other)
+	s.cut(other, b)
+}
+
+// slowDown gives a board a slow card, and lines as by radio. Sometimes these are slower than raft's timeouts.
+func (s *story) slowDown(b *board) {
+	line := sim.Line{Delay: upTo(s.random, 100*time.Millisecond), BytesPerSecond: 1 << 20}
+	tooSlow := s.random.IntN(3) == 0
+	if tooSlow {
+		line = sim.Line{Delay: 500*time.Millisecond + upTo(s.random, time.Second), BytesPerSecond: 16 << 10}
+	}
+	writeTime := upTo(s.random, 200*time.Millisecond)
+	s.step("slow %s: lines %+v, writes take %v", b.name, line, writeTime)
+	b.host.SetDiskTime(writeTime)
+	for _, other := range s.boards {
+		for _, way := range [][2]*board{{b, other}, {other, b}} {
+			s.network.SetLine(way[0].host, way[1].host, line)
+			s.broken[way] = s.broken[way] || tooSlow && other != b
+		}
+	}
+}
+
+// stallDisk stops the writes of a member. The disk of a witness has no hook, so that is killed instead.
+func (s *story) stallDisk(b *board) {
+	if b.member == nil {
+		s.kill(b)
+		return
+	}
+	s.step("stall the disk of %s", b.name)
+	b.host.StallDisk(time.Hour)
+	b.diskDown = true
+}
+
+// failDisk is like stallDisk, but the writes fail.
+func (s *story) failDisk(b *board) {
+	if b.member == nil {
+		s.kill(b)
+		return
+	}
+	s.step("fail the disk of %s", b.name)
+	b.mayFail.Store(true)
+	b.host.FailDisk(syscall.EIO)
+	b.diskDown = true
+}
+
+func (s *story) mendDisk(b *board) {
+	b.host.SetDiskTime(0)
+	b.host.StallDisk(0)
+	b.host.FailDisk(nil)
+	b.diskDown = false
+}
+
+func (s *story) moveLeader(from *board) {
+	to := s.anyBoard()
+	if from.member == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.clientsCtx, callTimeout)
+	defer cancel()
+	_, err := pb.NewMaintenanceClient(from.conn).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: to.id})
+	s.step("move the leader from %s to %s: %v", from.name, to.name, err)
+}
+
+// flood writes so much that the members trim their logs. One that is away then needs the whole database.
+func (s *story) flood(b *board) {
+	if b.member == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.clientsCtx, callTimeout)
+	defer cancel()
+	const parts = 4
+	part := &pb.PutRequest{Key: []byte("a"), Value: make([]byte, floodBytes/parts)}
+	var err error
+	for i := 0; i < parts && err == nil; i++ {
+		_, err = pb.NewKVClient(b.conn).Put(ctx, part)
+	}
+	s.step("flood at %s: %v", b.name, err)
+}
+
+func (s *story) healLines() {
+	s.step("heal the lines")
+	s.network.Heal()
+	for way := range s.broken {
+		s.network.SetLine(way[0].host, way[1].host, sim.Line{})
+	}
+	clear(s.broken)
+}
+
+func (s *story) endAllFaults() {
+	s.healLines()
+	s.step("mend all disks, start all boards")
+	for _, b := range s.boards {
+		s.mendDisk(b)
+		if b.process == nil {
+			s.start(b)
+		}
+	}
+}

@@ -1,0 +1,39 @@
+package stories
+
+import (
+	"flag"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"testing"
+
+	"limpet/internal/sim"
+)
+
+var (
+	seeds     = flag.Uint64("seeds", defaultSeeds(), "number of stories")
+	firstSeed = flag.Uint64("first-seed", 1, "seed of the first story")
+)
+
+// defaultSeeds returns fewer with the race detector, which makes a story ten times as slow.
+func defaultSeeds() uint64 {
+	info, ok := debug.ReadBuildInfo()
+	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		return 20
+	}
+	return 200
+}
+
+func TestStories(all *testing.T) {
+	before := debug.SetGCPercent(400) // saves a sixth of the time
+	all.Cleanup(func() { debug.SetGCPercent(before) })
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		all.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			if flag.Lookup("test.failfast").Value.String() == "true" && all.Failed() {
+				t.Skip("an earlier story has failed") // go test itself skips no test that waits for its turn
+			}
+			sim.Run(t, func(t *testing.T, network *sim.Network) { tell(t, network, seed) })
+		})
+	}
+}
