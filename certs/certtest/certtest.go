@@ -1,5 +1,7 @@
 // Package certtest answers: which certificates does a test need? It writes the files of CAs, valid and invalid
 // certificates, and revocation lists.
+//
+// e2e/internal/certtest is a link to this file, so it may import only the standard library.
 package certtest
 
 import (
@@ -40,6 +42,7 @@ type Pair struct {
 // Leaf describes a certificate. The zero value is valid now, for servers and clients, and has no names.
 type Leaf struct {
 	CN          string
+	Groups      []string // the organizations, which Kubernetes uses as groups
 	Names       []string // host names and addresses
 	Usages      []x509.ExtKeyUsage
 	From, Until time.Time // zero: from an hour ago until in an hour
@@ -126,7 +129,7 @@ func (ca *CA) template(l Leaf) *x509.Certificate {
 		l.Usages = Both
 	}
 	tmpl := &x509.Certificate{
-		SerialNumber: big.NewInt(1000 + serials.Add(1)), Subject: pkix.Name{CommonName: l.CN},
+		SerialNumber: big.NewInt(1000 + serials.Add(1)), Subject: pkix.Name{CommonName: l.CN, Organization: l.Groups},
 		NotBefore: l.From, NotAfter: l.Until, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: l.Usages,
 	}

@@ -1,0 +1,1 @@
+../../../certs/certtest/certtest.go
