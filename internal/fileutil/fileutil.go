@@ -32,9 +32,14 @@ func SpaceOf(dir string) (Space, error) {
 	var st unix.Statfs_t
 	err := unix.Statfs(dir, &st)
 	return Space{
-		Free: int64(st.Bavail) * int64(st.Bsize), Total: int64(st.Blocks) * int64(st.Bsize),
+		Free: bytesOf(st.Bavail, uint64(st.Bsize)), Total: bytesOf(st.Blocks, uint64(st.Bsize)),
 		ReadOnly: st.Flags&unix.ST_RDONLY != 0, NoInodes: st.Files != 0 && st.Ffree == 0,
 	}, err
+}
+
+// bytesOf returns the size of blocks, at most 4 EiB. A file system without a limit may report more than an int64 holds.
+func bytesOf(blocks, blockSize uint64) int64 {
+	return int64(min(blocks, 1<<62/max(blockSize, 1)) * blockSize)
 }
 
 // MinSpare is enough for a segment of the raft log, and for SQLite's WAL between two checkpoints.

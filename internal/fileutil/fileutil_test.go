@@ -89,3 +89,11 @@ func TestSizesAsText(t *testing.T) {
 		}
 	}
 }
+
+func TestDiskWithoutALimitIsNotFull(t *testing.T) {
+	for blocks, want := range map[uint64]int64{0: 0, 3: 3 * 4096, 1 << 51: 1 << 62, 1<<64 - 1: 1 << 62} {
+		if got := bytesOf(blocks, 4096); got != want {
+			t.Errorf("%d blocks: got %d bytes, want %d", blocks, got, want)
+		}
+	}
+}
