@@ -417,7 +417,9 @@ func (p *Port) Recheck() {
 	}
 	p.mu.Unlock()
 	for c, t := range streams {
-		<-c.handshakeDone // ConnectionState would wait, too, but for a mutex, which stops a simulated clock
+		if c.handshakeDone != nil { // else the listener does the TLS
+			<-c.handshakeDone // ConnectionState would wait, too, but for a mutex, which stops a simulated clock
+		}
 		if !p.isTrusted(t.ConnectionState()) {
 			_ = c.Close()
 		}
