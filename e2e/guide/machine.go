@@ -72,15 +72,17 @@ func newMachine(t *testing.T, h *hosts.Host, name, limpet, others string) *machi
 		for _, f := range m.files {
 			_ = f.Close()
 		}
+		logs, _ := filepath.Glob(filepath.Join(m.dir, "*.log"))
+		for _, l := range logs {
+			text, _ := os.ReadFile(l)
+			proc.CheckCrashes(t, l, string(text))
+			if t.Failed() {
+				t.Logf("%s: end of %s\n%s", name, filepath.Base(l), text[max(0, len(text)-1500):])
+			}
+		}
 		if t.Failed() {
 			text, _ := os.ReadFile(log.Name())
 			t.Logf("%s: %s", name, text)
-			logs, _ := filepath.Glob(filepath.Join(m.dir, "*.log"))
-			for _, l := range logs {
-				text, _ := os.ReadFile(l)
-				t.Logf("%s: end of %s\n%s", name, filepath.Base(l), text[max(0, len(text)-1500):])
-				proc.LogCrashes(t, name, string(text))
-			}
 		}
 	})
 	return m

@@ -101,8 +101,8 @@ func startMachine(t testing.TB, h *hosts.Host, f debianVariant, root string, bin
 	args = append(args, binds...)
 	m.container = h.Start("machine", "/bin/sh", args...)
 	t.Cleanup(func() {
-		if _, err := m.initPID(); err == nil && t.Failed() {
-			proc.LogCrashes(t, m.Name(), m.Run("journalctl --no-pager -o cat; cat /var/log/limpet*").Stdout)
+		if _, err := m.initPID(); err == nil {
+			proc.CheckCrashes(t, m.Name(), m.Run("journalctl --no-pager -o cat; cat /var/log/limpet*").Stdout)
 		}
 	})
 	return m

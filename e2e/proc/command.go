@@ -42,7 +42,7 @@ func (c Command) Run(t testing.TB) Result {
 		c.Setup(cmd)
 	}
 	err := cmd.Run()
-	LogCrashes(t, c.Path, stderr.String())
+	CheckCrashes(t, c.Path, stderr.String())
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
@@ -82,12 +83,17 @@ func (l *Log) Tail(n int) string {
 
 var crashLine = regexp.MustCompile(`(?m)^(panic: |fatal error: |WARNING: DATA RACE).*|panic serving .*`)
 
-// LogCrashes logs the lines in a program's output that report a panic, a fatal error or a data race. Call it for a
-// failed test: the end of a log may lack these lines, and .ci/run gives no second try to a test that shows one.
-func LogCrashes(t testing.TB, name, output string) {
+// CheckCrashes fails the test if the output of a program reports a panic, a fatal error or a data race, also if the
+// program was started again. .ci/run gives no second try to such a test. The crashes of etcd and its tools are only
+// logged, since some tests provoke them.
+func CheckCrashes(t testing.TB, program, output string) {
 	t.Helper()
+	report := t.Errorf
+	if strings.HasPrefix(filepath.Base(program), "etcd") {
+		report = t.Logf
+	}
 	for _, line := range crashLine.FindAllString(output, 10) {
-		t.Logf("%s has crashed: %s", name, line)
+		report("%s has crashed: %s", program, line)
 	}
 }
 

@@ -22,16 +22,16 @@ type Process struct {
 	ended chan struct{} // closed when cmd has ended
 }
 
-// NewProcess returns a Process for the program at path. It is killed when the test ends. If the test has
-// failed, the end of its log is printed.
+// NewProcess returns a Process for the program at path. It is killed when the test ends. A crash fails
+// the test. If the test has failed, the end of its log is printed.
 func NewProcess(t testing.TB, name, path string) *Process {
 	t.Helper()
 	p := &Process{Name: name, Path: path, Log: newLog(), t: t}
 	t.Cleanup(func() {
 		p.kill()
+		CheckCrashes(t, p.Path, p.Log.allRuns())
 		if t.Failed() {
 			t.Logf("end of the log of %s:\n%s", p.Name, p.Log.Tail(tailLines))
-			LogCrashes(t, p.Name, p.Log.allRuns())
 		}
 	})
 	return p
