@@ -34,6 +34,10 @@ var brokenBuilds = []struct {
 		"rev <= w.lastNoted {", "rev <= w.lastNoted || rev%10 == 0 {",
 	},
 	{
+		"a watcher gets only its first event", "watch/watcher.go",
+		"rev <= w.lastNoted {", "w.lastNoted != 0 {",
+	},
+	{
 		"the witness votes for a board that is behind", "witness/voter.go",
 		"upToDate := !v.store.last().After(req.At)", "upToDate := true",
 	},

@@ -243,6 +243,9 @@ func (s *story) judge() {
 			return last.answered
 		})
 	}
+	for _, b := range s.memberBoards() {
+		s.await(progressLimit, "the watcher at "+b.name, func() bool { return b.seen.newest() >= last.rev })
+	}
 	s.stopClients()
 	s.clients.Wait()
 
