@@ -2,6 +2,7 @@ package stories
 
 import (
 	"context"
+	"fmt"
 	"math/bits"
 	"slices"
 	"syscall"
@@ -18,6 +19,8 @@ const (
 	// smallLogBytes is the least bound of the raft log, so that floodBytes make the members trim it.
 	smallLogBytes = 1 << 20
 	floodBytes    = 1 << 20
+	// burstTime is about as long as a write through a follower takes.
+	burstTime = 6 * sim.DefaultDelay
 )
 
 // faults has what can happen to a board. One that stands twice happens twice as often.
@@ -60,7 +63,22 @@ func (s *story) addFault() {
 		s.start(victim)
 		return
 	}
+	s.startBurst()
 	fault(s, victim)
+}
+
+// startBurst starts writes at all members, and returns while they are on their way. So a fault hits entries that
+// are only in some logs, or committed and not answered yet.
+func (s *story) startBurst() {
+	for _, b := range s.memberBoards() {
+		key, after := fmt.Sprint("k", s.random.IntN(keyCount)), upTo(s.random, burstTime)
+		// Owner: the story; ends with the call.
+		s.clients.Go(func() {
+			time.Sleep(after)
+			s.do(s.clientsCtx, b, call{kind: put, key: key})
+		})
+	}
+	time.Sleep(burstTime)
 }
 
 func (s *story) anyBoard() *board { return s.boards[s.random.IntN(len(s.boards))] }
