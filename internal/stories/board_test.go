@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -32,10 +33,11 @@ type board struct {
 
 	process  *process // nil: none runs
 	diskDown bool     // its disk stalls or fails
-	// mayFail is set once the board has a reason to end by itself: an error of its disk, or its removal.
-	mayFail atomic.Bool
-	leaves  bool        // the story removes it from the cluster
-	removed atomic.Bool // its process has ended because of that
+	// mayFailUntil is the time, in Unix seconds, until which the board has a reason to end by itself: an error of its
+	// disk, or a change of its membership.
+	mayFailUntil atomic.Int64
+	leaves       bool        // the story removes it from the cluster
+	removed      atomic.Bool // its process has ended because of that
 
 	running atomic.Pointer[witness.Witness] // the newest witness that was started
 }
@@ -63,7 +65,8 @@ func (s *story) start(b *board) {
 		for ok := true; ok; ok = sleep(ctx, restartPause) {
 			err := run(ctx, host)
 			wasAsked := ctx.Err() != nil && errors.Is(err, context.Canceled)
-			if err != nil && !wasAsked && !p.killed.Load() && !b.mayFail.Load() {
+			isExcused := p.killed.Load() || time.Now().Unix() <= b.mayFailUntil.Load()
+			if err != nil && !wasAsked && !isExcused {
 				s.violation("%s has ended: %v", b.name, err)
 			}
 			if errors.Is(err, cluster.ErrRemoved) || errors.Is(err, witness.ErrRemoved) {
@@ -108,6 +111,15 @@ func (b *board) runWitness(ctx context.Context, host *sim.Host) error {
 	case <-ctx.Done():
 		return nil
 	}
+}
+
+// allowFailure lets the board end by itself, until forbidFailure is called.
+func (b *board) allowFailure() { b.mayFailUntil.Store(math.MaxInt64) }
+
+// forbidFailure is called when the board works again. A process that has failed before may still be stopping.
+func (b *board) forbidFailure() {
+	const stopTime = 5 * time.Second
+	b.mayFailUntil.Store(min(b.mayFailUntil.Load(), time.Now().Add(stopTime).Unix()))
 }
 
 // hasVote reports whether the board's witness was told that it votes.

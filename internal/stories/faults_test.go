@@ -235,7 +235,7 @@ func (s *story) failDisk(b *board) {
 		return
 	}
 	s.step("fail the disk of %s", b.name)
-	b.mayFail.Store(true)
+	b.allowFailure()
 	b.host.FailDisk(syscall.EIO)
 	b.diskDown = true
 }

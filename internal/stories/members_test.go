@@ -60,7 +60,7 @@ func (s *story) listMembers() (members []*pb.Member) {
 // removal returns a function that tries to remove a board, and reports whether that is done.
 func (s *story) removal(b *board) func() bool {
 	s.step("remove %s", b.name)
-	b.mayFail.Store(true)
+	b.allowFailure()
 	b.leaves = true
 	return func() bool {
 		_ = s.askAnyMember(func(ctx context.Context, c pb.ClusterClient) error {
@@ -99,7 +99,7 @@ func (s *story) addition() func() bool {
 	} else {
 		cluster = append(cluster, b.name+"="+b.member.AdvertisePeerURLs[0])
 		b.member.InitialCluster, b.member.InitialClusterState = strings.Join(cluster, ","), "existing"
-		b.mayFail.Store(true) // as with etcd, a member that starts before it was added gives up
+		b.allowFailure() // as with etcd, a member that starts before it was added gives up
 	}
 	s.start(b)
 	s.startClients(b)

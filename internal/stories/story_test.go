@@ -199,10 +199,12 @@ func (s *story) memberBoards() []*board {
 	return slices.DeleteFunc(slices.Clone(s.boards), func(b *board) bool { return b.member == nil })
 }
 
-// awaitVoters waits until each member knows that exactly the boards vote. It also notes their IDs.
+// awaitVoters waits until each member knows that exactly the boards vote. It also notes their IDs. No fault
+// may be left.
 func (s *story) awaitVoters() {
 	for _, b := range s.memberBoards() {
 		s.await(returnLimit, b.name+" to know all voters", func() bool { return s.knowsVoters(b) })
+		b.forbidFailure()
 	}
 }
 
