@@ -586,7 +586,7 @@ func testMemberWatchDuringCompaction(t *testing.T) {
 }
 
 // TestMemberCompactsByItself checks that a member with --auto-compaction-retention compacts.
-// autocompact_test.go checks when.
+// The tests of internal/autocompact check when.
 func TestMemberCompactsByItself(t *testing.T) { simulate(t, testMemberCompactsByItself) }
 
 func testMemberCompactsByItself(t *testing.T) {
