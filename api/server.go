@@ -97,9 +97,7 @@ func New(cfg Config) *Server {
 	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, time.Second)
 	cfg.ProgressEvery = cmp.Or(cfg.ProgressEvery, 10*time.Minute)
 	cfg.ProgressEvery = max(cfg.ProgressEvery, 100*time.Millisecond)
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Server{cfg: cfg, log: cfg.Logger, memory: newMemoryBudget(cfg.AnswerBytes), slow: newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest)}
 }
 

@@ -47,9 +47,7 @@ func (r *Range) extend(o *object) {
 	if r.To = o.end.Rev; o.latest > 0 {
 		r.ToTime = time.UnixMilli(o.latest)
 	}
-	if r.From == 0 {
-		r.From = r.To
-	}
+	r.From = cmp.Or(r.From, r.To)
 	if r.FromTime.IsZero() {
 		r.FromTime = r.ToTime
 	}

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -215,10 +216,7 @@ func (a access) role() *Role {
 		}
 	}
 	slices.SortFunc(out.Perms, func(p, q Perm) int {
-		if d := bytes.Compare(p.Key, q.Key); d != 0 {
-			return d
-		}
-		return bytes.Compare(p.End, q.End)
+		return cmp.Or(bytes.Compare(p.Key, q.Key), bytes.Compare(p.End, q.End))
 	})
 	return out
 }

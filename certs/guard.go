@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -51,9 +52,7 @@ type Guard struct {
 
 // Open returns a Guard. It reads all files.
 func Open(cfg Config) (*Guard, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	g := &Guard{cfg: cfg}
 	f := cfg.Files
 	var errs [4]error

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -35,9 +36,7 @@ func ParseLimits(oldest, newest string, ciphers []string) (l Limits, err error) 
 	if l.Min == tls.VersionTLS13 && len(ciphers) > 0 {
 		return l, errors.New("cipher suites cannot be configured when only TLS1.3 is enabled")
 	}
-	if l.Min == 0 {
-		l.Min = tls.VersionTLS12
-	}
+	l.Min = cmp.Or(l.Min, tls.VersionTLS12)
 	for _, name := range ciphers {
 		id, ok := findCipher(name)
 		if !ok {

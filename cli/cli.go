@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -111,9 +112,7 @@ func setDefaults(c *cli.Command) {
 	case c.ArgsUsage != "":
 		// Otherwise urfave/cli takes an argument "help" or "h", which may be a key, for its command help.
 		c.HideHelpCommand = true
-		if c.CustomHelpTemplate == "" {
-			c.CustomHelpTemplate = cli.CommandHelpTemplate
-		}
+		c.CustomHelpTemplate = cmp.Or(c.CustomHelpTemplate, cli.CommandHelpTemplate)
 	case c.Name != "server": // which must not repeat a token that stands in the wrong place
 		do := c.Action
 		c.Action = func(c *cli.Context) error {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -34,10 +35,7 @@ func exportEtcdSnapshot(c *cli.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	spool := c.String("temp-dir")
-	if spool == "" {
-		spool = filepath.Dir(file)
-	}
+	spool := cmp.Or(c.String("temp-dir"), filepath.Dir(file))
 	if from := c.String("snapshot"); from != "" {
 		return exportFromSnapshot(c, from, spool, file)
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -181,9 +182,7 @@ func newMemberConfig(c *cli.Context, version string) server.Config {
 	cfg := server.DefaultConfig()
 	cfg.DataDir, cfg.WALDir, cfg.Version = c.String("data-dir"), c.String("wal-dir"), version
 	cfg.Token, cfg.TokenFile = c.String("token"), c.String("token-file")
-	if name := c.String("name"); name != "" {
-		cfg.Name = name
-	}
+	cfg.Name = cmp.Or(c.String("name"), cfg.Name)
 	return cfg
 }
 

@@ -59,9 +59,7 @@ func serviceCommand() *cli.Command {
 					s.Name = "limpet-witness"
 				}
 			}
-			if s.Config == "" {
-				s.Config = "/etc/" + s.Name + "/" + file
-			}
+			s.Config = cmp.Or(s.Config, "/etc/"+s.Name+"/"+file)
 			if err := readPaths(&s, c.String("root-dir")); err != nil {
 				return err
 			}
@@ -94,10 +92,7 @@ func readServicePaths(s *systemd.Service, root string) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	s.Data = cfg.DataDir
-	if s.Data == "" {
-		s.Data = "/var/lib/" + s.Name // as install.sh has it
-	}
+	s.Data = cmp.Or(cfg.DataDir, "/var/lib/"+s.Name) // as install.sh has it
 	var writes []string
 	if s.Data != "/var/lib/"+s.Name {
 		writes = append(writes, s.Data)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -115,9 +116,7 @@ type Local struct {
 
 // New returns a member that is not in its cluster yet: SetPort and Enter come next.
 func New(cfg Config) *Local {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	self := &localMember{
 		cfg: &cfg, log: cfg.Logger, instance: cfg.Roster.instance, wake: make(chan struct{}, 1),
 		id: cfg.Identity, name: cfg.Name,

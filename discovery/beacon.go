@@ -101,9 +101,7 @@ func (r *rateLimit) allow(now time.Time, most int) bool {
 
 // OpenBeacon opens the port, and answers questions if there is anything to announce.
 func OpenBeacon(cfg BeaconConfig) (*Beacon, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Port == 0 && !cfg.bind.IsValid() {
 		cfg.Port = BeaconPort
 	}

@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,9 +131,7 @@ type Gossip struct {
 // Open opens the port and starts to gossip. There are no peers until Join, or until another member
 // joins. An error names the flag that helps.
 func Open(cfg Config) (*Gossip, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	g := &Gossip{
 		cfg: cfg, intervals: defaultIntervals, network: thisMachine, log: cfg.Logger, self: cfg.Self, id: cfg.Self.ID,
 		table:   newNodeTable(cfg.Self.ID, cfg.Self.Instance, time.Now),

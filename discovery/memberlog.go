@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
 	"slices"
@@ -120,10 +121,7 @@ func (l *memberLog) findRemote(text string) string {
 	}
 	for _, ends := range [][2]string{{"Push/Pull with ", " failed"}, {"able to connect to ", " over TCP"}} {
 		if node, ok := between(text, ends[0], ends[1]); ok {
-			if addr := l.address(node); addr != "" {
-				return addr
-			}
-			return node
+			return cmp.Or(l.address(node), node)
 		}
 	}
 	return "unknown"

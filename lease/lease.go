@@ -7,6 +7,7 @@
 package lease
 
 import (
+	"cmp"
 	"container/heap"
 	"context"
 	"errors"
@@ -70,9 +71,7 @@ type lease struct {
 
 // New returns a Lessor. It revokes leases while Run runs.
 func New(cfg Config) *Lessor {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Lessor{cfg: cfg, leases: make(map[int64]*lease), wake: make(chan struct{}, 1)}
 }
 
@@ -190,10 +189,7 @@ func (l *Lessor) Leases() []int64 {
 				return c
 			}
 		}
-		if a.id < b.id {
-			return -1
-		}
-		return 1
+		return cmp.Compare(a.id, b.id)
 	})
 	ids := make([]int64, len(all))
 	for i, le := range all {

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -103,12 +104,8 @@ type Port struct {
 
 // Open returns a port that accepts connections.
 func Open(cfg Config) *Port {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.Notices == nil {
-		cfg.Notices = new(Notices)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Notices = cmp.Or(cfg.Notices, new(Notices))
 	p := &Port{
 		cfg: cfg, log: cfg.Logger,
 		incomingRaft: make(chan net.Conn), incomingCalls: make(chan net.Conn),

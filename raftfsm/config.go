@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -58,27 +59,13 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.ElectionTimeout == 0 {
-		c.ElectionTimeout = time.Second
-	}
-	if c.HeartbeatTimeout == 0 {
-		c.HeartbeatTimeout = time.Second
-	}
-	if c.ProposeTimeout == 0 {
-		c.ProposeTimeout = 7 * time.Second
-	}
-	if c.MaxLogBytes == 0 {
-		c.MaxLogBytes = 64 << 20
-	}
-	if c.SnapshotEntries == 0 {
-		c.SnapshotEntries = 10000
-	}
-	if c.Format == 0 {
-		c.Format = EntryFormat
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
+	c.HeartbeatTimeout = cmp.Or(c.HeartbeatTimeout, time.Second)
+	c.ProposeTimeout = cmp.Or(c.ProposeTimeout, 7*time.Second)
+	c.MaxLogBytes = cmp.Or(c.MaxLogBytes, 64<<20)
+	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 10000)
+	c.Format = cmp.Or(c.Format, EntryFormat)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,9 +108,4 @@ func (c *Config) hostPorts(ctx context.Context, host, port string) []string {
 	return out
 }
 
-func (c *Config) dns() *net.Resolver {
-	if c.resolver == nil {
-		return net.DefaultResolver
-	}
-	return c.resolver
-}
+func (c *Config) dns() *net.Resolver { return cmp.Or(c.resolver, net.DefaultResolver) }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,9 +63,7 @@ func (c Config) inspectForRestore() (*startConfig, error) {
 			}
 		}
 	}
-	if c.InitialClusterState == "" {
-		c.InitialClusterState = "new"
-	}
+	c.InitialClusterState = cmp.Or(c.InitialClusterState, "new")
 	if err := c.checkInitialCluster(); err != nil {
 		return nil, err
 	}

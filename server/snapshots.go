@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 
@@ -17,10 +18,7 @@ const snapshotSyncs = 4
 
 // snapshotDir returns the folder of this member's snapshots.
 func (c *Config) snapshotDir() string {
-	if c.Snapshots.Dir != "" {
-		return c.Snapshots.Dir
-	}
-	return filepath.Join(c.DataDir, SnapshotsName)
+	return cmp.Or(c.Snapshots.Dir, filepath.Join(c.DataDir, SnapshotsName))
 }
 
 // newSnapshotKeeper returns what takes the scheduled snapshots, and a function that closes its bucket. If there is no schedule,

@@ -1,6 +1,7 @@
 package sqlstore
 
 import (
+	"cmp"
 	"database/sql/driver"
 	"fmt"
 	"log/slog"
@@ -52,24 +53,13 @@ type Observer struct {
 }
 
 func (c Config) withDefaults() Config {
-	def := func(p *int64, v int64) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	def(&c.FlushBytes, 2<<20)
-	def(&c.MaxPending, 32<<20)
-	def(&c.TailBytes, 2<<20)
-	def(&c.CacheBytes, 16<<20)
-	if c.FlushAge == 0 {
-		c.FlushAge = 10 * time.Second
-	}
-	if c.ReaderConns == 0 {
-		c.ReaderConns = 2
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.FlushBytes = cmp.Or(c.FlushBytes, 2<<20)
+	c.MaxPending = cmp.Or(c.MaxPending, 32<<20)
+	c.TailBytes = cmp.Or(c.TailBytes, 2<<20)
+	c.CacheBytes = cmp.Or(c.CacheBytes, 16<<20)
+	c.FlushAge = cmp.Or(c.FlushAge, 10*time.Second)
+	c.ReaderConns = cmp.Or(c.ReaderConns, 2)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

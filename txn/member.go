@@ -132,9 +132,7 @@ func (st *State) updateMember(r *Member) error {
 	}
 	now := *m
 	now.Name, now.ClientURLs, now.Version, now.Format = r.Name, r.ClientURLs, r.Version, r.Format
-	if r.Restored != 0 {
-		now.Restored = r.Restored
-	}
+	now.Restored = cmp.Or(r.Restored, now.Restored)
 	if len(r.PeerURLs) > 0 {
 		now.PeerURLs = r.PeerURLs
 	}

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -101,9 +102,7 @@ func (s *Stream) Watch(ctx context.Context, req Request) error {
 		return err
 	}
 	rev := s.hub.source.Rev()
-	if req.Start == 0 {
-		req.Start = rev + 1 // the first revision after the one in the response
-	}
+	req.Start = cmp.Or(req.Start, rev+1) // the first revision after the one in the response
 	w, err := s.add(req, rev)
 	if err != nil {
 		s.push(Response{ID: -1, Rev: rev, Created: true, Canceled: true, Err: err})

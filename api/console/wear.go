@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"math"
 	"net/http"
 	"strconv"
@@ -47,10 +48,7 @@ func (q *request) wearPage() (*page, error) {
 		v.Layers = append(v.Layers, row(l.Name, l.Meaning, "", l.Rate))
 	}
 	for _, p := range r.Prefixes {
-		name := keyText(string(p.Prefix))
-		if name == "" {
-			name = "all others"
-		}
+		name := cmp.Or(keyText(string(p.Prefix)), "all others")
 		v.Prefixes = append(v.Prefixes, row(name, numberText(p.WritesPerDay)+" writes", escapeKey(string(p.Prefix)), p.Rate))
 	}
 	return &page{template: "wear", Title: "Wear", Section: "wear", Live: true, Data: v}, nil

@@ -1,14 +1,14 @@
 package cmdline
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // Hint returns what to do about a misspelt command or flag: the known name that was probably meant, after
 // prefix, or where to find help.
 func Hint(prefix, misspelt string, known []string, help string) string {
-	near := Nearest(misspelt, known)
-	if near == "" {
-		near = uniqueCompletion(misspelt, known)
-	}
+	near := cmp.Or(Nearest(misspelt, known), uniqueCompletion(misspelt, known))
 	if near == "" {
 		return "see " + help + " --help"
 	}

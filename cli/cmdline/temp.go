@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"cmp"
 	"os"
 
 	"github.com/urfave/cli/v2"
@@ -12,9 +13,4 @@ func TempFlag() cli.Flag {
 }
 
 // TempDir returns the folder for temporary files by TempFlag, or the default of the system.
-func TempDir(c *cli.Context) string {
-	if dir := c.String("temp-dir"); dir != "" {
-		return dir
-	}
-	return os.TempDir()
-}
+func TempDir(c *cli.Context) string { return cmp.Or(c.String("temp-dir"), os.TempDir()) }

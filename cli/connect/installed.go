@@ -51,9 +51,7 @@ func FindInstalledMember() (*InstalledMember, error) {
 		return nil, fmt.Errorf("the configuration of this machine's member cannot be read: %w; name a member with --endpoints or --data-dir", err)
 	}
 	m.Config, m.clientCert, m.clientKey = cfg, c.String("client-cert-file"), c.String("client-key-file")
-	if m.Config.DataDir == "" {
-		m.Config.DataDir = "/var/lib/limpet"
-	}
+	m.Config.DataDir = cmp.Or(m.Config.DataDir, "/var/lib/limpet")
 	m.Endpoint = m.localURL(cfg.ListenClientURLs)
 	m.httpEndpoint = m.localURL(cfg.ListenClientHTTPURLs)
 	return m, nil

@@ -3,6 +3,7 @@ package history
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -223,10 +224,7 @@ type stateJSON struct {
 var changeNames = map[byte]string{'+': "added", '-': "removed", '~': "changed"}
 
 func (p *diffPrinter) print(d difference) error {
-	kv := d.after
-	if kv == nil {
-		kv = d.before
-	}
+	kv := cmp.Or(d.after, d.before)
 	if p.asJSON {
 		key := printer.NewJSONBytes(kv.Key)
 		return p.json.Encode(diffJSON{changeNames[d.sign], key.Text, key.Base64, p.toStateJSON(d.before), p.toStateJSON(d.after)})

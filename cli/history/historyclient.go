@@ -2,6 +2,7 @@ package history
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -161,12 +162,7 @@ func (h *historyClient) readChanges(ctx context.Context, query url.Values, fn fu
 }
 
 // cancelCause returns why ctx was cancelled, or err if it was not.
-func cancelCause(ctx context.Context, err error) error {
-	if why := context.Cause(ctx); why != nil {
-		return why
-	}
-	return err
-}
+func cancelCause(ctx context.Context, err error) error { return cmp.Or(context.Cause(ctx), err) }
 
 // findRevision returns the revision at a point in history, and the limits of history.
 func (h *historyClient) findRevision(ctx context.Context, point historyPoint) (*keyhistory.Found, error) {

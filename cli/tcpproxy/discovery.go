@@ -1,6 +1,7 @@
 package tcpproxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -60,10 +61,7 @@ func (d Discovery) lookupSRV(ctx context.Context, service string) ([]Endpoint, e
 	if d.Name != "" {
 		service += "-" + d.Name
 	}
-	resolver := d.Resolver
-	if resolver == nil {
-		resolver = net.DefaultResolver
-	}
+	resolver := cmp.Or(d.Resolver, net.DefaultResolver)
 	_, records, err := resolver.LookupSRV(ctx, service, "tcp", d.Domain)
 	var out []Endpoint
 	for _, r := range records { // valid records are also returned with an error about others

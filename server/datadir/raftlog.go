@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -12,12 +13,7 @@ import (
 )
 
 // RaftLog returns the folder of the raft log.
-func (d *Dir) RaftLog() string {
-	if folder := d.Identity().RaftDir; folder != "" {
-		return folder
-	}
-	return d.File(raftFolder)
-}
+func (d *Dir) RaftLog() string { return cmp.Or(d.Identity().RaftDir, d.File(raftFolder)) }
 
 // Disks returns a folder on each disk that the member writes to.
 func (d *Dir) Disks() []string {

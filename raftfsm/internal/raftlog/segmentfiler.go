@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -132,10 +133,7 @@ func (s *tailSegment) GetLog(index uint64) (*types.PooledBuffer, error) {
 // Close implements types.SegmentWriter.
 func (s *tailSegment) Close() error {
 	err := s.reader.Close()
-	if e := s.Writer.Close(); e != nil {
-		return e
-	}
-	return err
+	return cmp.Or(s.Writer.Close(), err)
 }
 
 // entryReader reads entries from a segment file by their offsets.
