@@ -2,6 +2,7 @@ package archive
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -53,14 +54,9 @@ func (t tree) base(last *object) (objects []*object, segment *object) {
 
 // sorted returns all objects. Each comes after its parent.
 func (t tree) sorted() []*object {
-	all := make([]*object, 0, len(t))
-	for _, o := range t {
-		all = append(all, o)
-	}
-	slices.SortFunc(all, func(a, b *object) int {
+	return slices.SortedFunc(maps.Values(t), func(a, b *object) int {
 		return cmp.Or(cmp.Compare(a.number, b.number), slices.Compare(a.id[:], b.id[:]))
 	})
-	return all
 }
 
 // chain is a base, and the segments that lead furthest from it.

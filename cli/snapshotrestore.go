@@ -146,11 +146,5 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored) error {
 }
 
 func without(names []string, but string) []string {
-	var out []string
-	for _, n := range names {
-		if n != but {
-			out = append(out, n)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == but })
 }

@@ -215,12 +215,8 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 	if len(seen.settled) > 0 {
 		return b.joinCluster(ctx, seen.settled)
 	}
-	var founders []*Description
-	for _, d := range seen.empty {
-		if d.Expect == b.self.cfg.Expect {
-			founders = append(founders, d)
-		}
-	}
+	expectsOther := func(d *Description) bool { return d.Expect != b.self.cfg.Expect }
+	founders := slices.DeleteFunc(slices.Clone(seen.empty), expectsOther)
 	slices.SortFunc(founders, compareIDs)
 	if len(founders)+1 < b.self.cfg.Expect {
 		if b.formation.withoutMissing.Load() {

@@ -136,12 +136,7 @@ func (g *Gossip) goUntilClose(fn func()) bool {
 // tryDead tries to reach the next dead member after last, ordered by ID, and returns its ID. After
 // a partition both sides consider each other dead, and memberlist soon forgets dead nodes.
 func (g *Gossip) tryDead(last uint64) uint64 {
-	var dead []Peer
-	for _, p := range g.table.peers() {
-		if p.Status == Dead {
-			dead = append(dead, p)
-		}
-	}
+	dead := slices.DeleteFunc(g.table.peers(), func(p Peer) bool { return p.Status != Dead })
 	if len(dead) == 0 {
 		return last
 	}

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -179,11 +180,7 @@ func (l *Lessor) TimeToLive(id int64) (remaining, granted int64, err error) {
 func (l *Lessor) Leases() []int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	all := make([]*lease, 0, len(l.leases))
-	for _, le := range l.leases {
-		all = append(all, le)
-	}
-	slices.SortFunc(all, func(a, b *lease) int {
+	all := slices.SortedFunc(maps.Values(l.leases), func(a, b *lease) int {
 		if l.leading {
 			if c := a.deadline.Compare(b.deadline); c != 0 {
 				return c

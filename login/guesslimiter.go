@@ -2,6 +2,7 @@ package login
 
 import (
 	"crypto/sha256"
+	"maps"
 	"net/netip"
 	"sync"
 	"time"
@@ -77,11 +78,7 @@ func (l *guessLimiter) evictLocked(now time.Time) {
 	if len(l.buckets) < maxBuckets {
 		return
 	}
-	for key, b := range l.buckets {
-		if b.TokensAt(now) >= float64(b.Burst()) {
-			delete(l.buckets, key)
-		}
-	}
+	maps.DeleteFunc(l.buckets, func(_ string, b *rate.Limiter) bool { return b.TokensAt(now) >= float64(b.Burst()) })
 	for key := range l.buckets {
 		if len(l.buckets) <= maxBuckets/2 {
 			return

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"slices"
 	"syscall"
 )
 
@@ -45,13 +46,8 @@ func reasonOf(err error, otherwise reason) reason {
 		return tlsText
 	case errors.As(err, &cert):
 		return badCertificate
-	case isTimeout(err):
+	case isTimeout(err), slices.ContainsFunc(closeErrors, func(end error) bool { return errors.Is(err, end) }):
 		return noGreeting
-	}
-	for _, end := range closeErrors {
-		if errors.Is(err, end) {
-			return noGreeting
-		}
 	}
 	return otherwise
 }

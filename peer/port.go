@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -136,10 +138,7 @@ func (p *Port) Close() error {
 		p.closed = true
 		callers := p.callConns
 		p.callConns = nil
-		var open []*conn
-		for c := range p.conns {
-			open = append(open, c)
-		}
+		open := slices.Collect(maps.Keys(p.conns))
 		p.mu.Unlock()
 		for _, k := range callers {
 			_ = k.conn.Close()

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -115,13 +116,7 @@ func (r *reader) collect(waiting []*readRequest, within time.Duration) []*readRe
 			return nil
 		}
 	}
-	live := waiting[:0]
-	for _, req := range waiting {
-		if req.ctx.Err() == nil {
-			live = append(live, req)
-		}
-	}
-	return live
+	return slices.DeleteFunc(waiting, func(req *readRequest) bool { return req.ctx.Err() != nil })
 }
 
 // awaitConfirmedIndex returns nil when the published view has every write that was acknowledged

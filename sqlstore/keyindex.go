@@ -1,6 +1,7 @@
 package sqlstore
 
 import (
+	"maps"
 	"slices"
 	"sort"
 	"sync"
@@ -239,10 +240,7 @@ func (x *keyIndex) prune(e *entry, floor int64, pruned []ID) (ids []ID, more boo
 
 // load fills an empty index with the entries of a file.
 func (x *keyIndex) load(entries map[string]*entry) {
-	keys := make([]string, 0, len(entries))
-	for k := range entries {
-		keys = append(keys, k)
-	}
+	keys := slices.AppendSeq(make([]string, 0, len(entries)), maps.Keys(entries))
 	slices.Sort(keys)
 	for _, k := range keys {
 		e := entries[k]

@@ -5,7 +5,9 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -234,11 +236,8 @@ func (s *Store) Records(kind string, fn func(name string, data []byte) error) er
 func (s *Store) LeaseKeys(lease int64) []string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	keys := make([]string, 0, len(s.index.keysByLease[lease]))
-	for k := range s.index.keysByLease[lease] {
-		keys = append(keys, k)
-	}
-	return keys
+	keys := s.index.keysByLease[lease]
+	return slices.AppendSeq(make([]string, 0, len(keys)), maps.Keys(keys))
 }
 
 // Stats has the current sizes of a store, for metrics and status.

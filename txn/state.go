@@ -173,10 +173,7 @@ func (st *State) Leases() []Lease {
 
 // Alarms returns the active alarms, ordered by type and member.
 func (st *State) Alarms() []Alarm {
-	out := make([]Alarm, 0, len(st.alarms))
-	for a := range st.alarms {
-		out = append(out, a)
-	}
+	out := slices.AppendSeq(make([]Alarm, 0, len(st.alarms)), maps.Keys(st.alarms))
 	slices.SortFunc(out, func(a, b Alarm) int {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Member, b.Member))
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -82,10 +83,7 @@ func (s *Stream) Close() {
 		return
 	}
 	s.closed = true
-	all := make([]*watcher, 0, len(s.watchers))
-	for _, w := range s.watchers {
-		all = append(all, w)
-	}
+	all := slices.Collect(maps.Values(s.watchers))
 	s.mu.Unlock()
 	for _, w := range all {
 		s.remove(w)
@@ -194,7 +192,7 @@ func (s *Stream) queueProgress() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	rev := s.hub.notified.Load()
-	for _, id := range sortedIDs(s.watchers) {
+	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 		w := s.watchers[id]
 		if !w.req.Progress {
 			continue
@@ -207,15 +205,6 @@ func (s *Stream) queueProgress() {
 	if len(s.control) > 0 {
 		wait.Signal(s.wake)
 	}
-}
-
-func sortedIDs(m map[int64]*watcher) []int64 {
-	ids := make([]int64, 0, len(m))
-	for id := range m {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
 }
 
 // Next waits for what to send next, and returns it. At each tick it queues the periodic progress responses.

@@ -124,12 +124,8 @@ func (h *Health) noCorruption(context.Context) error {
 func (h *Health) addChecks(mux *http.ServeMux, kind string, checks []check) {
 	mux.HandleFunc("/"+kind, func(w http.ResponseWriter, r *http.Request) {
 		exclude := r.URL.Query()["exclude"]
-		var chosen []check
-		for _, c := range checks {
-			if !slices.Contains(exclude, c.name) {
-				chosen = append(chosen, c)
-			}
-		}
+		isExcluded := func(c check) bool { return slices.Contains(exclude, c.name) }
+		chosen := slices.DeleteFunc(slices.Clone(checks), isExcluded)
 		h.serveChecks(w, r, kind, chosen)
 	})
 	for _, c := range checks {

@@ -10,15 +10,8 @@ import (
 // IsText reports whether b can be printed on a terminal: valid UTF-8 without control characters, except tabs
 // and line ends.
 func IsText(b []byte) bool {
-	if !utf8.Valid(b) {
-		return false
-	}
-	for _, r := range string(b) {
-		if !unicode.IsPrint(r) && r != '\n' && r != '\t' && r != '\r' {
-			return false
-		}
-	}
-	return true
+	isControl := func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' && r != '\r' }
+	return utf8.Valid(b) && !strings.ContainsFunc(string(b), isControl)
 }
 
 // OneLine returns b in one line: text with \n for line ends, and other bytes in hex as in SQL.

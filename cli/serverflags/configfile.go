@@ -50,11 +50,7 @@ func applyConfigFile(c *cli.Context, file string, data []byte) (given, unknown [
 		}
 		delete(values, name)
 	}
-	for name := range values {
-		unknown = append(unknown, name)
-	}
-	slices.Sort(unknown)
-	return given, unknown, nil
+	return given, slices.Sorted(maps.Keys(values)), nil
 }
 
 // defaultContext returns a context in which all flags of limpet server have their defaults.

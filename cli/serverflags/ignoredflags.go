@@ -2,6 +2,7 @@ package serverflags
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,10 +46,8 @@ func ignoredChoice(name, def, why string, values ...string) Setting {
 	s := ignored(name, def, why)
 	s.apply = func(c *cli.Context, _ *server.Config) error {
 		got := c.String(name)
-		for _, v := range values {
-			if got == v {
-				return nil
-			}
+		if slices.Contains(values, got) {
+			return nil
 		}
 		return cmdline.InvalidValue(name, got, "one of "+strings.Join(values, ", "))
 	}
