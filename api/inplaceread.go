@@ -109,12 +109,7 @@ func (q *readQueue) swap(empty []*placedGet) (reads []*placedGet) {
 // Run answers the linearizable reads of a member that must ask others, until ctx ends.
 func (p *InPlace) Run(ctx context.Context) {
 	var reads []*placedGet
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-p.reads.wake:
-		}
+	for wait.For(ctx.Done(), p.reads.wake) {
 		if reads = p.reads.swap(reads[:0]); len(reads) > 0 {
 			p.answerReads(ctx, reads)
 			clear(reads)

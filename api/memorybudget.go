@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"limpet/internal/invariants"
+	"limpet/internal/wait"
 )
 
 const (
@@ -117,9 +118,7 @@ func (c *reservation) reserve(n int64) error {
 		if !c.mayWait {
 			return errMemoryUsed
 		}
-		select {
-		case <-freed:
-		case <-c.ctx.Done():
+		if !wait.For(c.ctx.Done(), freed) {
 			return context.Cause(c.ctx)
 		}
 	}

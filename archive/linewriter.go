@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"limpet/backup"
+	"limpet/internal/wait"
 	"limpet/sqlstore"
 )
 
@@ -148,10 +149,7 @@ func (w *lineWriter) last(ctx context.Context) error {
 	}
 	err := w.shipChanges(ctx)
 	if err == nil && w.base != nil && !w.continues {
-		select {
-		case <-w.base.done:
-		case <-ctx.Done():
-		}
+		wait.For(ctx.Done(), w.base.done)
 	}
 	return err
 }

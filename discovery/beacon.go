@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -334,13 +336,8 @@ func broadcastOf(a net.Addr) (netip.Addr, bool) {
 func (b *Beacon) keepGroups() {
 	ticker := time.NewTicker(joinInterval)
 	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			b.joinGroups()
-		case <-b.done:
-			return
-		}
+	for wait.For(b.done, ticker.C) {
+		b.joinGroups()
 	}
 }
 
@@ -382,9 +379,7 @@ func (b *Beacon) receive(c *net.UDPConn) {
 		}
 		if err != nil {
 			b.log.Debug("beacon: receive", "error", err)
-			select {
-			case <-time.After(time.Second): // the error may last
-			case <-b.done:
+			if !wait.Sleep(b.done, time.Second) { // the error may last
 				return
 			}
 			continue

@@ -304,14 +304,9 @@ func (g *Gossip) Close() error {
 
 // callOnChange calls OnChange whenever peers have changed.
 func (g *Gossip) callOnChange() {
-	for {
-		select {
-		case <-g.changes:
-			if g.cfg.OnChange != nil {
-				g.cfg.OnChange()
-			}
-		case <-g.ctx.Done():
-			return
+	for wait.For(g.ctx.Done(), g.changes) {
+		if g.cfg.OnChange != nil {
+			g.cfg.OnChange()
 		}
 	}
 }

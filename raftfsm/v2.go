@@ -180,9 +180,7 @@ func (w *V2Watcher) Next(ctx context.Context) (*v2tree.Event, error) {
 		if e, err := w.tryNext(); e != nil || err != nil {
 			return e, err
 		}
-		select {
-		case <-w.wake:
-		case <-ctx.Done():
+		if !wait.For(ctx.Done(), w.wake) {
 			return nil, ctx.Err()
 		}
 	}

@@ -100,9 +100,7 @@ func (l *lifecycle) runClosers() error {
 func (l *lifecycle) goUntilStop(fn func()) {
 	l.stopMu.RLock()
 	defer l.stopMu.RUnlock()
-	select {
-	case <-l.stopping:
-	default:
+	if !wait.IsClosed(l.stopping) {
 		l.wg.Go(fn)
 	}
 }

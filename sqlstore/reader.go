@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"limpet/internal/wait"
 )
 
 // reader is a connection for reading, with its prepared statements. Invariant: a transaction on it
@@ -103,9 +105,7 @@ func (s *Store) acquireReader() (*reader, error) {
 func (s *Store) releaseReader(r *reader) {
 	p := r.pool
 	p.idle <- r
-	select {
-	case <-p.retired:
+	if wait.IsClosed(p.retired) {
 		p.closeIdle()
-	default:
 	}
 }

@@ -540,9 +540,7 @@ func (s *Stream) waitForRoom(ctx context.Context) error {
 		case !full:
 			return nil
 		}
-		select {
-		case <-s.room:
-		case <-ctx.Done():
+		if !wait.For(ctx.Done(), s.room) {
 			return ctx.Err()
 		}
 	}
