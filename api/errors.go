@@ -90,8 +90,7 @@ func wireError(err error) error {
 	if err == nil {
 		return nil
 	}
-	var disk syscall.Errno
-	if errors.Is(err, raftfsm.ErrLogFailed) && errors.As(err, &disk) {
+	if disk, ok := errors.AsType[syscall.Errno](err); ok && errors.Is(err, raftfsm.ErrLogFailed) {
 		return status.Error(codes.Unavailable, "limpet: the disk of this member fails: "+disk.Error())
 	}
 	for _, e := range wireErrors {

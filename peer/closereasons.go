@@ -35,16 +35,12 @@ var closeErrors = []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, sysca
 
 // reasonOf returns the reason that belongs to an error, or otherwise if the error does not show it.
 func reasonOf(err error, otherwise reason) reason {
-	var (
-		record tls.RecordHeaderError
-		cert   *tls.CertificateVerificationError
-	)
 	switch {
-	case errors.Is(err, errPlain), errors.As(err, &record):
+	case errors.Is(err, errPlain), errors.As(err, new(tls.RecordHeaderError)):
 		return plainText
 	case errors.Is(err, errToken):
 		return tlsText
-	case errors.As(err, &cert):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return badCertificate
 	case isTimeout(err), slices.ContainsFunc(closeErrors, func(end error) bool { return errors.Is(err, end) }):
 		return noGreeting

@@ -85,8 +85,7 @@ func (p *Port) dial(ctx context.Context, purpose Purpose, to uint64, addrs []str
 // pickError returns the first refusal by the right member, or else the first error.
 func pickError(errs []error) error {
 	for _, err := range errs {
-		var r *Refusal
-		if errors.As(err, &r) && r.Code != OtherMember {
+		if r, ok := errors.AsType[*Refusal](err); ok && r.Code != OtherMember {
 			return err
 		}
 	}

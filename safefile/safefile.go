@@ -98,8 +98,7 @@ func SyncDir(path string) error {
 // WithoutPath returns the reason of a file error without the operation and the path, for sentences that
 // name the path themselves.
 func WithoutPath(err error) error {
-	var pe *os.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*os.PathError](err); ok {
 		return pe.Err
 	}
 	return err

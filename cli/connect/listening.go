@@ -83,14 +83,11 @@ func dialError(endpoint string) error {
 		_ = conn.Close()
 		return nil
 	}
-	var (
-		errno syscall.Errno
-		dns   *net.DNSError
-	)
-	if errors.As(err, &errno) && slices.Contains([]syscall.Errno{syscall.ECONNREFUSED, syscall.ENOENT, syscall.EACCES, syscall.ENETUNREACH, syscall.EHOSTUNREACH}, errno) {
+	switch errno, _ := errors.AsType[syscall.Errno](err); errno {
+	case syscall.ECONNREFUSED, syscall.ENOENT, syscall.EACCES, syscall.ENETUNREACH, syscall.EHOSTUNREACH:
 		return errno
 	}
-	if errors.As(err, &dns) && dns.IsNotFound {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
 		return errors.New("no such host")
 	}
 	return nil

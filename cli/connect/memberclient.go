@@ -291,15 +291,12 @@ func (mc *Client) Explain(endpoint string, err error) error {
 // ExplainHTTPError returns the reason why a request over HTTP failed, without the URL, and what to do about it
 // if that is known.
 func ExplainHTTPError(why error) error {
-	var (
-		get    *url.Error
-		verify *tls.CertificateVerificationError
-		op     *net.OpError
-	)
-	if errors.As(why, &get) {
+	if get, ok := errors.AsType[*url.Error](why); ok {
 		why = get.Err // removes the URL
 	}
-	if errors.As(why, &verify) || errors.As(why, &op) && op.Op == "remote error" {
+	var op *net.OpError
+	isAlert := errors.As(why, &op) && op.Op == "remote error"
+	if isAlert || errors.As(why, new(*tls.CertificateVerificationError)) {
 		return fmt.Errorf("%w; give --cacert, --cert and --key, or a member's --data-dir", why)
 	}
 	return why
