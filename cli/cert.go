@@ -31,11 +31,7 @@ func certCommand() *cli.Command {
 				Name: "ca", Usage: "print the certificate of the authority", OnUsageError: cmdline.OnUsageError,
 				Flags: []cli.Flag{connect.DataDirFlag(), browserFlag()},
 				Action: func(c *cli.Context) error {
-					dir, err := connect.DataDir(c)
-					if err != nil {
-						return err
-					}
-					token, err := server.StoredAuthority(dir)
+					token, err := storedAuthority(c)
 					if err != nil {
 						return err
 					}
@@ -80,11 +76,7 @@ func issueCommand(name, usage string, issue func(trust.Issuer, string, []string)
 			forceFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			dir, err := connect.DataDir(c)
-			if err != nil {
-				return err
-			}
-			token, err := server.StoredAuthority(dir)
+			token, err := storedAuthority(c)
 			if err != nil {
 				return err
 			}
@@ -132,4 +124,13 @@ func checkWritable(file string, force bool) error {
 // writePublicFile writes a file that all users may read.
 func writePublicFile(file string, data []byte) error {
 	return errors.Join(safefile.Write(file, data), os.Chmod(file, certMode))
+}
+
+// storedAuthority returns the authority in the data directory that the flags name.
+func storedAuthority(c *cli.Context) (trust.Token, error) {
+	dir, err := connect.DataDir(c)
+	if err != nil {
+		return trust.Token{}, err
+	}
+	return server.StoredAuthority(dir)
 }

@@ -13,7 +13,6 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/safefile"
-	"limpet/server"
 )
 
 func k3sCommand() *cli.Command {
@@ -132,11 +131,7 @@ func checkScheme(endpoints []string) (secure bool, err error) {
 
 // issueCertificates writes a client's certificate and that of the authority for k3s.
 func (s *k3sDatastore) issueCertificates(c *cli.Context) error {
-	dir, err := connect.DataDir(c)
-	if err != nil {
-		return err
-	}
-	token, err := server.StoredAuthority(dir)
+	token, err := storedAuthority(c)
 	if err != nil {
 		return err
 	}
