@@ -149,9 +149,7 @@ func copyToEtcd(ctx context.Context, c *cli.Context, from *clientv3.Client, targ
 		return connect.WithConnectionLoss(there, err)
 	}
 	if c.String("output") == "json" {
-		enc := json.NewEncoder(c.App.Writer)
-		enc.SetIndent("", "  ")
-		return enc.Encode(out)
+		return printer.JSON(c.App.Writer, out)
 	}
 	_, err = fmt.Fprintf(c.App.Writer, "the target has %d keys of revision %d; %d were written now, with %d leases\n"+
 		"both sides were compared and are the same: SHA-256 %s\n", out.Keys, out.Revision, out.Written, out.Leases, out.Hash)

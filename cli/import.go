@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -205,9 +204,7 @@ func createMember(c *cli.Context, version, database string) (server.Restored, er
 
 func printImport(w io.Writer, r importReport, output string) error {
 	if output == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		return enc.Encode(r)
+		return printer.JSON(w, r)
 	}
 	compacted := "never compacted"
 	if r.Compacted >= 0 {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bufio"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -106,9 +105,7 @@ func confirm(w io.Writer, question string) bool {
 
 func printSurvey(w io.Writer, s *server.Survey, output string) error {
 	if output == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		return enc.Encode(s)
+		return printer.JSON(w, s)
 	}
 	best := s.Best()
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -131,9 +130,7 @@ type clusterStatus struct {
 
 func printStatus(w io.Writer, report *cluster.Report, rows []memberStatus, output string, k3sProblems ...string) error {
 	if output == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		return enc.Encode(clusterStatus{report, rows, k3sProblems})
+		return printer.JSON(w, clusterStatus{report, rows, k3sProblems})
 	}
 	var text strings.Builder
 	if err := printStatusText(&text, report, rows); err != nil {
