@@ -385,13 +385,7 @@ func (e *etcdFile) Notes() []string {
 	return append(slices.Clone(e.notes), fmt.Sprintf("%d rows without a key were left out, with which etcdutl raised the revision; the raised revision is kept", e.emptyRows))
 }
 
-func (e *etcdFile) CheckUnchanged() error {
-	now, err := fileStamp(e.path)
-	if err == nil && now != e.stamp {
-		err = fmt.Errorf("%w: %s was changed meanwhile", ErrInUse, e.path)
-	}
-	return err
-}
+func (e *etcdFile) CheckUnchanged() error { return checkStamp(e.path, e.stamp) }
 
 func (e *etcdFile) Close() error {
 	if e.file == nil {

@@ -69,12 +69,6 @@ func (l *limpetFile) Notes() []string {
 	return []string{fmt.Sprintf("%d keys of the v2 API were left out: etcd has had no v2 API since 3.6", l.v2Keys)}
 }
 
-func (l *limpetFile) CheckUnchanged() error {
-	now, err := fileStamp(l.path)
-	if err == nil && now != l.stamp {
-		err = fmt.Errorf("%w: %s was changed meanwhile", ErrInUse, l.path)
-	}
-	return err
-}
+func (l *limpetFile) CheckUnchanged() error { return checkStamp(l.path, l.stamp) }
 
 func (l *limpetFile) Close() error { return nil }

@@ -58,3 +58,12 @@ func fileStamp(path string, beside ...string) (string, error) {
 	}
 	return stamp.String(), nil
 }
+
+// checkStamp returns an error unless fileStamp still returns stamp for the file.
+func checkStamp(path, stamp string) error {
+	now, err := fileStamp(path)
+	if err == nil && now != stamp {
+		err = fmt.Errorf("%w: %s was changed meanwhile", ErrInUse, path)
+	}
+	return err
+}
