@@ -93,9 +93,12 @@ func (h *Handler) setAuthHeaders(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "application/json")
 }
 
-// roles serves rolesPath and the paths below.
-func (h *Handler) roles(w http.ResponseWriter, r *http.Request) {
-	name, ok := nameInPath(w, r, rolesPath)
+// serveNamed serves the users or the roles to root. It calls list for the path base, and one for a name below it.
+func (h *Handler) serveNamed(
+	w http.ResponseWriter, r *http.Request, base string,
+	list func(http.ResponseWriter), one func(http.ResponseWriter, *http.Request, auth.Caller, string),
+) {
+	name, ok := nameInPath(w, r, base)
 	switch {
 	case !ok:
 	case name == "":
@@ -103,13 +106,18 @@ func (h *Handler) roles(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		if _, ok := h.authorizeRoot(w, r); ok {
-			h.listRoles(w)
+			list(w)
 		}
 	case allow(w, r, http.MethodGet, http.MethodPut, http.MethodDelete):
 		if c, ok := h.authorizeRoot(w, r); ok {
-			h.role(w, r, c, name)
+			one(w, r, c, name)
 		}
 	}
+}
+
+// roles serves rolesPath and the paths below.
+func (h *Handler) roles(w http.ResponseWriter, r *http.Request) {
+	h.serveNamed(w, r, rolesPath, h.listRoles, h.role)
 }
 
 func (h *Handler) listRoles(w http.ResponseWriter) {
@@ -178,21 +186,7 @@ func (h *Handler) putRole(w http.ResponseWriter, r *http.Request, c auth.Caller,
 
 // users serves usersPath and the paths below.
 func (h *Handler) users(w http.ResponseWriter, r *http.Request) {
-	name, ok := nameInPath(w, r, usersPath)
-	switch {
-	case !ok:
-	case name == "":
-		if !allow(w, r, http.MethodGet) {
-			return
-		}
-		if _, ok := h.authorizeRoot(w, r); ok {
-			h.listUsers(w)
-		}
-	case allow(w, r, http.MethodGet, http.MethodPut, http.MethodDelete):
-		if c, ok := h.authorizeRoot(w, r); ok {
-			h.user(w, r, c, name)
-		}
-	}
+	h.serveNamed(w, r, usersPath, h.listUsers, h.user)
 }
 
 func (h *Handler) listUsers(w http.ResponseWriter) {
