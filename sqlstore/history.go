@@ -32,16 +32,7 @@ func (p Span) Contains(key string) bool {
 // result is complete up to revision through, and the next call must begin after it. History returns
 // ErrCompacted if from is below the compaction floor. to must be published.
 func (s *Store) History(span Span, from, to int64) (commits []*Commit, through int64, err error) {
-	s.mu.RLock()
-	first := s.tail.firstRev(s.current.Load())
-	if from >= first {
-		through = s.tailHistory(from, to, &commits)
-		s.mu.RUnlock()
-		return commits, through, s.checkFloor(from)
-	}
-	s.mu.RUnlock()
-	// Everything below the tail is flushed (I3), so it is in the file.
-	commits, through, err = s.diskHistory(span, from, min(to, first-1))
+	commits, through, err = s.uncheckedHistory(span, from, to)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -146,5 +137,6 @@ func (s *Store) uncheckedHistory(span Span, from, to int64) ([]*Commit, int64, e
 		return commits, through, nil
 	}
 	s.mu.RUnlock()
+	// Everything below the tail is flushed (I3), so it is in the file.
 	return s.diskHistory(span, from, min(to, first-1))
 }
