@@ -106,10 +106,7 @@ func (m *InstalledMember) localHost(u *url.URL) string {
 }
 
 func firstCertificate(file string) *x509.Certificate {
-	if file == "" {
-		return nil
-	}
-	data, err := os.ReadFile(file)
+	data, err := os.ReadFile(file) // fails if the name is empty
 	if err != nil {
 		return nil
 	}
