@@ -113,8 +113,6 @@ func exportKeys(c *cli.Context) error {
 	return connect.WithConnectionLoss(there, err)
 }
 
-func countOnly() []clientv3.OpOption { return []clientv3.OpOption{clientv3.WithCountOnly()} }
-
 // openClient returns a client of a server that has answered a request. The answer may be that the user may not
 // read the key.
 func openClient(ctx context.Context, mc *connect.Client) (*clientv3.Client, error) {
@@ -124,7 +122,8 @@ func openClient(ctx context.Context, mc *connect.Client) (*clientv3.Client, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
 	defer cancel()
-	if _, err := client.Get(ctx, "limpet", countOnly()...); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	_, err = client.Get(ctx, "limpet", clientv3.WithCountOnly())
+	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, errors.Join(mc.Explain(mc.Endpoints[0], fmt.Errorf("connect to %s: %w", strings.Join(mc.Endpoints, ","), err)), client.Close())
 	}
 	return client, nil

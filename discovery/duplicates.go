@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"cmp"
+	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -161,7 +162,7 @@ func (g *Gossip) answers(n node) bool {
 		if g.ctx.Err() != nil {
 			return false
 		}
-		if _, err := list.Ping(n.name, udpAddr(n.addr)); err == nil {
+		if _, err := list.Ping(n.name, net.UDPAddrFromAddrPort(n.addr)); err == nil {
 			return true
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -319,5 +318,3 @@ func (g *Gossip) noteIf(changed bool) {
 		wait.Signal(g.changes)
 	}
 }
-
-func udpAddr(a netip.AddrPort) net.Addr { return net.UDPAddrFromAddrPort(a) }
