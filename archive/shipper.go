@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -267,4 +269,31 @@ func (s *Shipper) makeFolder(ctx context.Context, folder string) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	return s.cfg.Place.MakeFolder(ctx, folder)
+}
+
+// warningKind is a source of State.Warning. Each has at most one warning at a time.
+type warningKind int
+
+const (
+	warnOtherCluster warningKind = iota
+	warnLook
+	warnCheck
+	warnHistory
+	warnPruning
+	warnPlace
+	warningKinds // their number
+)
+
+// warn replaces the warning of a kind; an empty text removes it. It logs a warning if that kind had none.
+func (s *Shipper) warn(kind warningKind, text string) {
+	var before string
+	s.locked(func() { before, s.warnings[kind] = s.warnings[kind], text })
+	if text != "" && before == "" {
+		s.cfg.Logger.Warn(text)
+	}
+}
+
+// joinWarnings returns the texts that are not empty as one.
+func joinWarnings(texts [warningKinds]string) string {
+	return strings.Join(slices.DeleteFunc(texts[:], func(text string) bool { return text == "" }), ". Also, ")
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -319,4 +320,16 @@ func (p *Port) Refuses(id uint64, patience time.Duration) bool {
 		}
 	}
 	return len(addrs) > 0
+}
+
+// UnixPrefix is the prefix of the address of a member that listens on a Unix socket. Other addresses are
+// host:port.
+const UnixPrefix = "unix:"
+
+// SplitAddress returns a member's address as the two arguments of net.Dial.
+func SplitAddress(addr string) (network, address string) {
+	if file, ok := strings.CutPrefix(addr, UnixPrefix); ok {
+		return "unix", file
+	}
+	return "tcp", addr
 }

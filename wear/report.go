@@ -3,7 +3,10 @@ package wear
 import (
 	"bytes"
 	"cmp"
+	"fmt"
+	"math"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -107,4 +110,90 @@ func (r *Report) divide(t prefixTable, perDay float64, mayRead func([]byte) bool
 
 func largestFirst(a, b Prefix) int {
 	return cmp.Or(cmp.Compare(b.BytesPerDay, a.BytesPerDay), bytes.Compare(a.Prefix, b.Prefix))
+}
+
+// DefaultEndurance is what a card of 32 GB can write if its cells last 1000 cycles, in bytes.
+const DefaultEndurance = 32_000_000_000_000
+
+// amplification is how much more a card is assumed to write than it gets. No card tells its own.
+const amplification = 10
+
+// LifeAssumptions tells users what LifeText assumes.
+const LifeAssumptions = "This is a rough guess: it assumes that nothing else writes to the card, and that the card writes 10 bytes " +
+	"to its cells for each byte that it gets. Cheap cards can be ten times worse, and SSDs are better."
+
+// LifeDays returns how many days a card lasts at this rate, or +Inf if nothing was written.
+func (r *Report) LifeDays(enduranceBytes int64) float64 {
+	if r.Total.BytesPerDay <= 0 {
+		return math.Inf(1)
+	}
+	return float64(enduranceBytes) / (r.Total.BytesPerDay * amplification)
+}
+
+// LifeText returns how long a card lasts at this rate, such as "about 12 years".
+func (r *Report) LifeText(enduranceBytes int64) string {
+	const year = 365.25
+	switch days := r.LifeDays(enduranceBytes); {
+	case days > 30*year:
+		return "more than 30 years"
+	case days >= 2*year:
+		return fmt.Sprintf("about %.0f years", days/year)
+	case days >= 60:
+		return fmt.Sprintf("about %.0f months", days/year*12)
+	case days >= 2:
+		return fmt.Sprintf("about %.0f days", days)
+	}
+	return "less than 2 days"
+}
+
+const (
+	// largeShare is the part of all bytes from which a cause gets a finding.
+	largeShare = 0.25
+	// littleBytes a day need no advice: DefaultEndurance lasts for more than 30 years.
+	littleBytes = 250e6
+)
+
+// advice has what to do about the writes below a prefix. The first match counts.
+var advice = []struct{ prefix, text string }{
+	{registry + "leases/kube-node-lease/", "These are the heartbeats of the nodes. A larger nodeLeaseDurationSeconds of the kubelets " +
+		"makes them rarer; raise node-monitor-grace-period with it."},
+	{registry + "leases/", "Controllers renew these leases to stay leader. Raise their retry period and lease duration, " +
+		"or turn leader election off for a controller that can never run twice."},
+	{registry + "events/", "Look for events that repeat: `kubectl get events -A`."},
+	{registry + "pods/", "Look for pods that restart, and for frequent jobs: `kubectl get pods -A --watch`."},
+	{"", "`limpet history --prefix` with this prefix shows which keys change."},
+}
+
+// findings returns sentences about the largest causes. They name only prefixes that r has.
+func (r *Report) findings() []string {
+	out := []string{}
+	if r.Seconds < time.Hour.Seconds() {
+		out = append(out, "This member has run for less than an hour, so a whole day may look very different.")
+	}
+	total := r.Total.BytesPerDay
+	if total < littleBytes {
+		return append(out, "This member writes little. There is nothing to do.")
+	}
+	for i, p := range r.Prefixes {
+		if share := p.BytesPerDay / total; len(p.Prefix) > 0 && (i == 0 || share >= largeShare) {
+			quoted := strings.ReplaceAll(fmt.Sprintf("%q", p.Prefix), "`", `\x60`) // in a finding, backticks mark commands
+			out = append(out, fmt.Sprintf("Keys that begin with %s cause %.0f%% of the bytes. %s", quoted, 100*share, adviceFor(p.Prefix)))
+		}
+	}
+	if share := r.roundingBytes() / total; share >= largeShare {
+		out = append(out, fmt.Sprintf("%.0f%% of the bytes only complete the blocks of small writes. Fewer writes save more than smaller values.", 100*share))
+	}
+	if share := r.Layers[Snapshots].BytesPerDay / total; share >= largeShare {
+		out = append(out, fmt.Sprintf("Snapshots are %.0f%% of the bytes. Take fewer with --snapshot-schedule, unless --snapshot-dir is on another disk.", 100*share))
+	}
+	return out
+}
+
+func adviceFor(prefix []byte) string {
+	for _, a := range advice {
+		if bytes.HasPrefix(prefix, []byte(a.prefix)) {
+			return a.text
+		}
+	}
+	return ""
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/api"
@@ -258,4 +259,34 @@ func filesOpen() float64 {
 		return 0
 	}
 	return float64(len(entries))
+}
+
+// Traffic counts the bytes of gRPC connections, including HTTP/2 frames, and clients' connections whose TLS
+// handshake failed.
+type Traffic struct {
+	Sent, Received, Rejected atomic.Int64
+}
+
+// Totals are a few counters since the start, for the charts of the console.
+type Totals struct {
+	Writes           float64 // puts and deletions that this member has applied
+	Reads            float64
+	LogSyncs, Ranges Timing
+}
+
+// Timing is how often something was done, and how long that took in all.
+type Timing struct{ Count, Seconds float64 }
+
+// Totals reads them without gathering the whole registry.
+func (m *Metrics) Totals() Totals {
+	read := func(metric any) *dto.Metric {
+		out := new(dto.Metric)
+		_ = metric.(prometheus.Metric).Write(out) // counters and histograms return no error
+		return out
+	}
+	timing := func(metric any) Timing {
+		h := read(metric).GetHistogram()
+		return Timing{float64(h.GetSampleCount()), h.GetSampleSum()}
+	}
+	return Totals{float64(m.puts.Load() + m.deletes.Load()), read(m.API.Ranges).GetCounter().GetValue(), timing(m.WALSync), timing(m.API.RequestTook)}
 }

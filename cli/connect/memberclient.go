@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -21,8 +22,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"limpet/api/ops"
 	"limpet/certs"
 	"limpet/cli/cmdline"
+	"limpet/cluster"
 	"limpet/server"
 	"limpet/textfile"
 )
@@ -300,4 +303,39 @@ func ExplainHTTPError(why error) error {
 		return fmt.Errorf("%w; give --cacert, --cert and --key, or a member's --data-dir", why)
 	}
 	return why
+}
+
+// FetchReport returns the report of the first endpoint that answers.
+func FetchReport(ctx context.Context, mc *Client) (*cluster.Report, error) {
+	var errs []error
+	for _, ep := range mc.Endpoints {
+		r, err := fetchReportFrom(ctx, mc, ep)
+		if err == nil {
+			return r, nil
+		}
+		errs = append(errs, err)
+	}
+	return nil, errors.Join(errs...)
+}
+
+func fetchReportFrom(ctx context.Context, mc *Client, endpoint string) (*cluster.Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
+	defer cancel()
+	client, req, err := mc.HTTPRequest(ctx, endpoint, ops.ReportPath)
+	if err != nil {
+		return nil, err
+	}
+	if err := mc.LogIn(ctx, endpoint, req); err != nil {
+		return nil, err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s: %s", endpoint, resp.Status)
+	}
+	r := new(cluster.Report)
+	return r, json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(r)
 }
