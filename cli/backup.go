@@ -59,9 +59,6 @@ func backupCommand() *cli.Command {
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: endBackup,
 		},
 	)
-	for _, c := range commands {
-		c.OnUsageError = cmdline.OnUsageError
-	}
 	return &cli.Command{
 		Name: "backup", Usage: "show and check the continuous backup", Subcommands: commands,
 		Description: "With limpet server --backup PLACE, a cluster ships each change to a folder or a bucket\n" +

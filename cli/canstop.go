@@ -10,7 +10,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/printer"
 	"limpet/cluster"
@@ -91,9 +90,8 @@ func witnessVotes(s *witness.Status) (v votes) {
 func memberCanStopCommand() *cli.Command {
 	return &cli.Command{
 		Name: "can-stop", Usage: "check that the cluster goes on while the member on this machine is stopped",
-		Description:  canStopDescription + " Run it as root.",
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()},
+		Description: canStopDescription + " Run it as root.",
+		Flags:       []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()},
 		Action: func(c *cli.Context) error {
 			dir, err := connect.DataDir(c)
 			if err != nil {
@@ -114,9 +112,8 @@ func memberCanStopCommand() *cli.Command {
 func witnessCanStopCommand() *cli.Command {
 	return &cli.Command{
 		Name: "can-stop", Usage: "check that the cluster goes on while the witness on this machine is stopped",
-		Description:  canStopDescription,
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        witnessStatusCommand().Flags,
+		Description: canStopDescription,
+		Flags:       witnessStatusCommand().Flags,
 		Action: func(c *cli.Context) error {
 			return reportCanStop(c, func(context.Context) (votes, error) {
 				s, err := fetchWitnessStatus(c.String("address"))

@@ -8,7 +8,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/safefile"
 	"limpet/server"
@@ -28,7 +27,7 @@ func certCommand() *cli.Command {
 			"--client-cert-auth, it accepts clients that have one.",
 		Subcommands: []*cli.Command{
 			{
-				Name: "ca", Usage: "print the certificate of the authority", OnUsageError: cmdline.OnUsageError,
+				Name: "ca", Usage: "print the certificate of the authority",
 				Flags: []cli.Flag{connect.DataDirFlag(), browserFlag()},
 				Action: func(c *cli.Context) error {
 					token, err := storedAuthority(c)
@@ -66,7 +65,7 @@ const stdoutName = "-"
 // issueCommand returns the subcommand that writes PREFIX.crt and PREFIX.key, or prints both.
 func issueCommand(name, usage string, issue func(trust.Issuer, string, []string) (cert, key []byte, err error)) *cli.Command {
 	return &cli.Command{
-		Name: name, Usage: usage, OnUsageError: cmdline.OnUsageError,
+		Name: name, Usage: usage,
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.StringFlag{Name: "cn", Usage: "common name", Required: true},

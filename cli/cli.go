@@ -95,10 +95,10 @@ func setDefaults(c *cli.Command) {
 	for _, below := range c.Subcommands {
 		setDefaults(below)
 	}
+	c.OnUsageError = cmdline.OnUsageError
 	switch {
 	case c.SkipFlagParsing:
 	case len(c.Subcommands) > 0:
-		c.OnUsageError = cmdline.OnUsageError
 		do := c.Action
 		if do == nil {
 			do = cli.ShowSubcommandHelp

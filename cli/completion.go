@@ -39,7 +39,6 @@ func completionCommand() *cli.Command {
 			"    source <(limpet completion bash)    # in ~/.bashrc\n" +
 			"    source <(limpet completion zsh)     # in ~/.zshrc, after compinit\n" +
 			"    limpet completion fish | source     # in ~/.config/fish/config.fish",
-		OnUsageError: cmdline.OnUsageError,
 		Action: func(c *cli.Context) error {
 			write := completionWriters[c.Args().First()]
 			if write == nil || c.NArg() != 1 {

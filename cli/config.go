@@ -43,17 +43,15 @@ func configCommand() *cli.Command {
 				"    limpet config set --unset join\n" +
 				"    limpet config set --file other.yaml",
 			CustomHelpTemplate: configHelp,
-			OnUsageError:       cmdline.OnUsageError,
 			Flags:              cmdline.WithCachedNames(flags),
 			Action:             func(c *cli.Context) error { return setConfig(c, all) },
 		}, {
-			Name:         "get",
-			Usage:        "print the value of a key in a configuration file",
-			ArgsUsage:    "KEY",
-			Description:  "The command fails if the file does not have the key. A member uses the default then.",
-			OnUsageError: cmdline.OnUsageError,
-			Flags:        []cli.Flag{configFileFlag()},
-			Action:       getConfig,
+			Name:        "get",
+			Usage:       "print the value of a key in a configuration file",
+			ArgsUsage:   "KEY",
+			Description: "The command fails if the file does not have the key. A member uses the default then.",
+			Flags:       []cli.Flag{configFileFlag()},
+			Action:      getConfig,
 		}},
 	}
 }

@@ -51,7 +51,6 @@ func exportCommand() *cli.Command {
 			"--out writes the keys as JSON, one per line.\n\n" +
 			"    limpet export --out keys.jsonl\n\n" +
 			"First stop all clients that write: later changes are not exported.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: slices.Concat(connect.ClientFlags(10*time.Second), connect.RemoteFlags("to", "to-", "client URLs of the etcd to write to; comma-separated"), []cli.Flag{
 			&cli.StringFlag{Name: "prefix", Usage: "only keys that begin with this"},
 			&cli.StringFlag{Name: "out", Usage: "file for the keys as JSON, one per line, instead of --to; - for standard output"},

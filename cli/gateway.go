@@ -33,10 +33,9 @@ const gatewayEndpoint = "127.0.0.1:2379"
 
 func gatewayCommand() *cli.Command {
 	return &cli.Command{
-		Name:         gatewayName,
-		Usage:        "give clients one local address for all members",
-		OnUsageError: cmdline.OnUsageError,
-		Subcommands:  []*cli.Command{gatewayStartCommand()},
+		Name:        gatewayName,
+		Usage:       "give clients one local address for all members",
+		Subcommands: []*cli.Command{gatewayStartCommand()},
 	}
 }
 
@@ -54,7 +53,6 @@ func gatewayStartCommand() *cli.Command {
 			"With --discovery-srv, the DNS records _etcd-client-ssl._tcp.DOMAIN and\n" +
 			"_etcd-client._tcp.DOMAIN name the members. The gateway uses their priorities and\n" +
 			"weights.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "listen-addr", Usage: "host:port to listen on for clients", Value: "127.0.0.1:23790"},
 			&cli.StringSliceFlag{Name: "endpoints", Usage: "client addresses of members, as host:port or URLs; comma-separated (default: " + gatewayEndpoint + ")"},

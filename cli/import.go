@@ -45,8 +45,7 @@ func importKineCommand(version string) *cli.Command {
 			"kine does not store the versions of keys. They are counted in the history that it has\n" +
 			"kept. For keys that expire, kine stores how long they live, but not since when. Their\n" +
 			"time begins again when limpet starts.",
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        importFlags(),
+		Flags: importFlags(),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
 			if len(args) != 1 {
@@ -70,7 +69,6 @@ func importEtcdCommand(version string) *cli.Command {
 			"From a stopped member, import the file member/snap/db in its data directory. The\n" +
 			"member must have been stopped normally. If it was killed, its log has more data, and\n" +
 			"the file is refused.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: slices.Concat(importFlags(), connect.RemoteFlags("endpoints", "", "client URLs of a running etcd, instead of a file; comma-separated"), []cli.Flag{
 			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for an answer, and for an etcd that stops to answer during the import", Value: 10 * time.Second},
 		}),

@@ -28,7 +28,6 @@ func k3sCommand() *cli.Command {
 			"    limpet k3s-config --endpoint unix:///run/limpet.sock\n\n" +
 			"The command warns if k3s could not use the installed member with these settings, and if\n" +
 			"the k3s on this machine may be too old for a socket file.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "endpoint", Usage: "client URLs of members, http, https, unix or unixs; comma-separated", Value: "http://127.0.0.1:2379"},
 			connect.DataDirFlag(),

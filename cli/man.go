@@ -27,8 +27,7 @@ func manCommand(version string) *cli.Command {
 		Description: "install.sh and the packages install all pages. Otherwise:\n\n" +
 			"    limpet man server | man -l -\n" +
 			"    limpet man --dir /usr/local/share/man/man1",
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        []cli.Flag{&cli.StringFlag{Name: "dir", Usage: "write all pages into this folder, which must exist, instead of printing one"}},
+		Flags: []cli.Flag{&cli.StringFlag{Name: "dir", Usage: "write all pages into this folder, which must exist, instead of printing one"}},
 		Action: func(c *cli.Context) error {
 			dir, name := c.String("dir"), c.Args().First()
 			if c.NArg() > 1 || dir != "" && name != "" {

@@ -50,7 +50,7 @@ func memberCommand() *cli.Command {
 // arguments.
 func memberSubcommand(name, args, usage string, do func(context.Context, *cli.Context, *clientv3.Client) error, flags ...cli.Flag) *cli.Command {
 	return &cli.Command{
-		Name: name, Usage: usage, ArgsUsage: args, OnUsageError: cmdline.OnUsageError,
+		Name: name, Usage: usage, ArgsUsage: args,
 		Flags: append(connect.ClientFlags(10*time.Second), flags...),
 		Action: func(c *cli.Context) error {
 			if want := len(strings.Fields(args)); c.NArg() != want {
@@ -218,7 +218,6 @@ func eraseCommand() *cli.Command {
 			"there, and the raft log, also if --wal-dir has put it elsewhere. Other files stay. The\n" +
 			"cluster is not informed: unless you remove the whole cluster, first run limpet member\n" +
 			"leave or limpet member remove.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of the stopped member", Required: true},
 			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
@@ -290,7 +289,6 @@ func foundCommand() *cli.Command {
 			"they start. Run the command on the member's machine, as root or as the user that\n" +
 			"limpet runs as.\n\n" +
 			"Do this only if no missing member has data: the new cluster is empty.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},

@@ -12,7 +12,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/cmdline"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/server"
@@ -29,7 +28,6 @@ func recoverCommand(version string) *cli.Command {
 			"Members with the token join the new cluster by themselves, and keep their old data in\n" +
 			"a separate folder. Add other members with limpet member add, and start them with an\n" +
 			"empty data directory.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of the stopped member", EnvVars: serverflags.EnvVars("data-dir"), Required: true},
 			&cli.StringFlag{Name: "token", Usage: "the cluster's secret", EnvVars: serverflags.EnvVars("token")},

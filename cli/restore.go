@@ -49,7 +49,6 @@ func restoreBackupCommand(version string) *cli.Command {
 			"    limpet restore --from /mnt/nas/limpet --recovery-key-file key \\\n" +
 			"      --config-file /etc/limpet/config.yaml --owner limpet -- --backup-retention 14\n\n" +
 			"limpet backup list shows what a place has. For snapshots, see limpet snapshot restore.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "data-dir", EnvVars: []string{"LIMPET_DATA_DIR"}, Usage: "folder of the new member, which must be empty or not exist"},
 			&cli.StringFlag{Name: "at", Usage: "restore this `TIME`, such as '2006-01-02 15:04 CET', 15:04 or 10m"},

@@ -31,7 +31,6 @@ func serverCommand(version string) *cli.Command {
 		Usage:              "run a member",
 		Flags:              cmdline.WithCachedNames(flags),
 		CustomHelpTemplate: serverflags.Help(flags, false),
-		OnUsageError:       cmdline.OnUsageError,
 		Action:             func(c *cli.Context) error { return runServer(c, all, version) },
 	}
 }

@@ -34,7 +34,6 @@ func serviceCommand() *cli.Command {
 			"    limpet service access > /etc/systemd/system/limpet.service.d/access.conf\n\n" +
 			"With backup-include, the unit needs two more: files-unit as limpet-backup-files.service,\n" +
 			"and files-timer as limpet-backup-files.timer.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "name", Usage: "name of the service", Value: "limpet"},
 			&cli.StringFlag{Name: "bin", Usage: "absolute path of the program", Value: "/usr/local/bin/limpet"},

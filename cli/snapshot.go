@@ -70,8 +70,7 @@ func saveCommand() *cli.Command {
 			"    limpet snapshot save --compress --dir /mnt/usb\n" +
 			"    limpet snapshot save --data-dir /var/lib/limpet --endpoints https://board1:2379\n" +
 			"    limpet snapshot save --dir 's3://boards/kitchen?endpoint=s3.example.org'",
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        append(append(flags, serverflags.S3Flags()...), printer.OutputFlag()),
+		Flags: append(append(flags, serverflags.S3Flags()...), printer.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			args, err := cmdline.Arguments(c, 0, 1)
 			if err != nil {
@@ -292,8 +291,7 @@ func snapshotStatusCommand() *cli.Command {
 			"in the folder or bucket that the flags name. The command fails if the snapshot is\n" +
 			"damaged. Without its recovery key, it checks only the hash of an encrypted snapshot.\n" +
 			"FILE may be a location that limpet snapshot list prints, also in a bucket.\n\n" + latestRule,
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        append(append([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoveryKeyFlag()}, serverflags.S3Flags()...), printer.OutputFlag()),
+		Flags: append(append([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoveryKeyFlag()}, serverflags.S3Flags()...), printer.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			args, err := cmdline.Arguments(c, 1, 1)
 			if err != nil {

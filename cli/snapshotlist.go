@@ -12,7 +12,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
-	"limpet/cli/cmdline"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 )
@@ -34,8 +33,7 @@ func requiredPlace(c *cli.Context) (backup.Place, error) {
 func snapshotListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "show the snapshots in a folder or a bucket, the newest last",
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        placeFlags(printer.OutputFlag()),
+		Flags: placeFlags(printer.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			p, err := requiredPlace(c)
 			if err != nil {
@@ -73,9 +71,8 @@ func snapshotListCommand() *cli.Command {
 func snapshotDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "remove snapshots for good", ArgsUsage: "NAME…",
-		Description:  "Give the names or the locations that limpet snapshot list prints.",
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        placeFlags(),
+		Description: "Give the names or the locations that limpet snapshot list prints.",
+		Flags:       placeFlags(),
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
 			if len(names) == 0 {
@@ -108,7 +105,6 @@ func snapshotPruneCommand() *cli.Command {
 			"the snapshots to see which are complete. Snapshots with other names than\n" +
 			"--snapshot-name stay. Damaged ones that are newer than the oldest that it keeps stay,\n" +
 			"too, and are listed.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: placeFlags(
 			nameFlag("the --snapshot-name with which they were taken"),
 			&cli.Int64Flag{Name: "snapshot-retention", Usage: "how many to keep of each member", Value: 5, EnvVars: serverflags.EnvVars("snapshot-retention")[:1]}),

@@ -52,8 +52,7 @@ func restoreCommand(version string) *cli.Command {
 			"A snapshot of etcd is imported, also one that k3s has compressed as a zip file.\n\n" + latestRule + "\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet backup.db\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet --dir /mnt/usb latest",
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        restoreFlags(),
+		Flags: restoreFlags(),
 		Action: func(c *cli.Context) error {
 			args, err := cmdline.Arguments(c, 1, 1)
 			if err != nil {

@@ -37,10 +37,9 @@ type memberStatus struct {
 
 func statusCommand() *cli.Command {
 	return &cli.Command{
-		Name:         "status",
-		Usage:        "show the state of the cluster and its members",
-		Flags:        append(connect.ClientFlags(5*time.Second), printer.OutputFlag()),
-		OnUsageError: cmdline.OnUsageError,
+		Name:  "status",
+		Usage: "show the state of the cluster and its members",
+		Flags: append(connect.ClientFlags(5*time.Second), printer.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			if o := c.String("output"); o != "text" && o != "json" {
 				return cmdline.InvalidValue("output", o, "text or json")

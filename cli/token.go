@@ -10,7 +10,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/printer"
 	"limpet/cluster"
@@ -27,10 +26,9 @@ func tokenCommand() *cli.Command {
 			"directory. Anyone who has it can join the cluster and read everything.",
 		Subcommands: []*cli.Command{
 			{
-				Name:         "show",
-				Usage:        "print the token in a data directory",
-				OnUsageError: cmdline.OnUsageError,
-				Flags:        []cli.Flag{connect.DataDirFlag()},
+				Name:  "show",
+				Usage: "print the token in a data directory",
+				Flags: []cli.Flag{connect.DataDirFlag()},
 				Action: func(c *cli.Context) error {
 					token, err := localToken(c)
 					if err != nil {
@@ -41,10 +39,9 @@ func tokenCommand() *cli.Command {
 				},
 			},
 			{
-				Name:         "generate",
-				Usage:        "print a new token",
-				Description:  "Give the same token to every member, as LIMPET_TOKEN or with --token-file.",
-				OnUsageError: cmdline.OnUsageError,
+				Name:        "generate",
+				Usage:       "print a new token",
+				Description: "Give the same token to every member, as LIMPET_TOKEN or with --token-file.",
 				Action: func(c *cli.Context) error {
 					_, err := fmt.Fprintln(c.App.Writer, trust.GenerateToken())
 					return err
@@ -92,7 +89,6 @@ func rotateCommand() *cli.Command {
 			"new authority (limpet cert ca) to everyone who uses the old ones. The rotation waits\n" +
 			"for members that are switched off. Remove members that will not come back with limpet\n" +
 			"member remove.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.BoolFlag{Name: "finish", Usage: "stop trusting the old token"},

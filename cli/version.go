@@ -16,10 +16,9 @@ import (
 
 func versionCommand(version string) *cli.Command {
 	return &cli.Command{
-		Name:         "version",
-		Usage:        "print the versions of limpet and of the etcd whose API it has",
-		OnUsageError: cmdline.OnUsageError,
-		Flags:        []cli.Flag{printer.OutputFlag(), &cli.StringFlag{Name: "newer-than", Usage: "only print whether limpet is newer than this version: newer, or not newer"}},
+		Name:  "version",
+		Usage: "print the versions of limpet and of the etcd whose API it has",
+		Flags: []cli.Flag{printer.OutputFlag(), &cli.StringFlag{Name: "newer-than", Usage: "only print whether limpet is newer than this version: newer, or not newer"}},
 		Action: func(c *cli.Context) error {
 			if other := c.String("newer-than"); other != "" {
 				answer := "not newer"

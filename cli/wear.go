@@ -33,9 +33,8 @@ func wearCommand() *cli.Command {
 		Usage: "show what a member writes to its disk, and how long a card lasts",
 		Description: "Shows bytes and syncs a day, by layer and by key prefix, for the first endpoint that\n" +
 			"answers. They are measured over the last day, or since the member has started.",
-		Flags:        append([]cli.Flag{endurance, printer.OutputFlag()}, connect.ClientFlags(10*time.Second)...),
-		OnUsageError: cmdline.OnUsageError,
-		Action:       runWear,
+		Flags:  append([]cli.Flag{endurance, printer.OutputFlag()}, connect.ClientFlags(10*time.Second)...),
+		Action: runWear,
 	}
 }
 

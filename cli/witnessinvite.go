@@ -27,7 +27,6 @@ func witnessInviteCommand() *cli.Command {
 			"machine. It has the boards' addresses and a certificate for the role of a witness, but\n" +
 			"not the token. Keep it secret. It is valid until the token is replaced.\n\n" +
 			"If the witness cannot reach the boards, start these with --witness-address.",
-		OnUsageError: cmdline.OnUsageError,
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.StringFlag{Name: "boards", Usage: "where the witness reaches the boards' peer ports, as HOST or HOST:PORT; comma-separated (default: their peer URLs)"},

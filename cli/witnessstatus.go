@@ -21,10 +21,9 @@ import (
 
 func witnessStatusCommand() *cli.Command {
 	return &cli.Command{
-		Name:         "status",
-		Usage:        "show the state of the witness on this machine",
-		Description:  "For the state of the cluster, run limpet status on a board.",
-		OnUsageError: cmdline.OnUsageError,
+		Name:        "status",
+		Usage:       "show the state of the witness on this machine",
+		Description: "For the state of the cluster, run limpet status on a board.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "address", Usage: "its --listen-status-address", Value: "127.0.0.1:" + witnessStatusPort},
 			printer.OutputFlag(),
