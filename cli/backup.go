@@ -166,12 +166,7 @@ func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err erro
 }
 
 func endBackup(c *cli.Context) error {
-	dir, err := connect.DataDir(c)
-	if err != nil {
-		return err
-	}
-	admin := server.AdminOf(dir)
-	before, err := admin.Report(c.Context)
+	admin, before, err := askLocalMember(c)
 	if err != nil {
 		return err
 	}
@@ -264,11 +259,7 @@ func backupFlagsCommand() *cli.Command {
 }
 
 func printBackupFlags(c *cli.Context) error {
-	dir, err := connect.DataDir(c)
-	if err != nil {
-		return err
-	}
-	r, err := server.AdminOf(dir).Report(c.Context)
+	_, r, err := askLocalMember(c)
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/printer"
+	"limpet/cluster"
 	"limpet/server"
 )
 
@@ -294,12 +295,7 @@ func foundCommand() *cli.Command {
 			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
 		},
 		Action: func(c *cli.Context) error {
-			dir, err := connect.DataDir(c)
-			if err != nil {
-				return err
-			}
-			admin := server.AdminOf(dir)
-			r, err := admin.Report(c.Context)
+			admin, r, err := askLocalMember(c)
 			if err != nil {
 				return err
 			}
@@ -316,4 +312,15 @@ func foundCommand() *cli.Command {
 			return err
 		},
 	}
+}
+
+// askLocalMember returns the member that runs with the data directory of the command, and its report.
+func askLocalMember(c *cli.Context) (*server.Admin, *cluster.Report, error) {
+	dir, err := connect.DataDir(c)
+	if err != nil {
+		return nil, nil, err
+	}
+	admin := server.AdminOf(dir)
+	report, err := admin.Report(c.Context)
+	return admin, report, err
 }

@@ -11,7 +11,6 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
-	"limpet/server"
 	"limpet/textfile"
 	"limpet/trust"
 	"limpet/witness"
@@ -84,11 +83,7 @@ func inviteToken(c *cli.Context) (trust.Token, error) {
 
 // boardAddresses asks the member on this machine for the peer addresses of all boards.
 func boardAddresses(c *cli.Context) (addresses []string, err error) {
-	dir, err := connect.DataDir(c)
-	if err != nil {
-		return nil, err
-	}
-	report, err := server.AdminOf(dir).Report(c.Context)
+	_, report, err := askLocalMember(c)
 	if err != nil {
 		return nil, err
 	}
