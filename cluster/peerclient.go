@@ -51,15 +51,9 @@ func (c *peerClient) setPort(p *peer.Port) {
 func (c *peerClient) addresses(id uint64) []string {
 	var out []string
 	add := func(addr string) {
-		if addr == "" {
-			return
+		if addr != "" && !slices.Contains(out, addr) {
+			out = append(out, addr)
 		}
-		for _, a := range out {
-			if a == addr {
-				return
-			}
-		}
-		out = append(out, addr)
 	}
 	if c.self.cfg.Gossip != nil {
 		for _, p := range c.self.cfg.Gossip.Peers() {
