@@ -118,7 +118,7 @@ func TestMessagesAreWritten(t *testing.T) {
 	}
 	tables, _, _ := strings.Cut(string(text), "\n| sign |") // messages of other programs
 	var code strings.Builder
-	for _, pattern := range []string{"*/*.go", "*/*/*.go"} {
+	for _, pattern := range []string{"*/*.go", "*/*/*.go", "*/internal/*/*.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
