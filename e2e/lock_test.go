@@ -32,10 +32,10 @@ func TestLocks(t *testing.T) {
 	} {
 		t.Run(scenario.name, func(t *testing.T) {
 			etcd, limpet := runOnBoth(t, clusters, scenario.run)
-			// On a busy machine, etcd sometimes does not tell a waiting caller that it has the lock.
-			for tries := 1; etcd != limpet && strings.Contains(etcd, "DeadlineExceeded") && tries < 3; tries++ {
+			// Only etcd's result is replaced: limpet's first one counts.
+			for tries := 1; etcd != limpet && etcdGaveUp.MatchString(etcd) && tries < 4; tries++ {
 				t.Logf("etcd did not answer; the scenario is repeated on new clusters:\n%s", etcd)
-				etcd, limpet = runOnBoth(t, side.StartClusterPair(t, subject(), 3), scenario.run)
+				etcd, _ = runOnBoth(t, side.StartClusterPair(t, subject(), 3), scenario.run)
 			}
 			if etcd != limpet {
 				t.Errorf("results of etcd:\n%s\nand of limpet:\n%s", etcd, limpet)
@@ -43,6 +43,10 @@ func TestLocks(t *testing.T) {
 		})
 	}
 }
+
+// etcdGaveUp matches what etcd sometimes does with a waiting caller on a busy machine: it does not say that the caller
+// has the lock, or it ends the call with an error of the election.
+var etcdGaveUp = regexp.MustCompile(`DeadlineExceeded|(?m)^second: (Unknown|Unavailable)$`)
 
 // runOnBoth runs a scenario on both clusters and returns the recorded results.
 func runOnBoth(t *testing.T, clusters *side.ClusterPair, run func(*lockScenario)) (etcd, limpet string) {
