@@ -97,8 +97,9 @@ var peerMetrics = []string{
 func comparePeerMetrics(t *testing.T, c *side.ClusterPair, n int) {
 	t.Helper()
 	at := c.Members(n)
-	want := scrape(t, at.Reference)
+	var want map[string]*dto.MetricFamily
 	err := eventually(at.Subject, side.HTTPRequest{Method: "GET", Path: "/metrics"}, func(side.Answer) bool {
+		want = scrape(t, at.Reference) // etcd's connections may still change, too
 		return len(peerMetricDifferences(t, at, want)) == 0
 	})
 	if err != nil {
@@ -130,6 +131,9 @@ func peerMetricDifferences(t *testing.T, at *side.Pair, want map[string]*dto.Met
 		for series, w := range samples(at.Reference, want[name]) {
 			if slices.ContainsFunc(skip, func(id string) bool { return strings.Contains(series, id) }) {
 				continue
+			}
+			if name == "etcd_network_active_peers" {
+				w = min(w, 1) // a member of etcd that has just joined may count another one twice
 			}
 			g, known := gs[series]
 			switch {
