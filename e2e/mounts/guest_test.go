@@ -19,7 +19,7 @@ import (
 
 const (
 	guestVariable = "E2E_IN_GUEST"
-	waitTimeout   = 3 * time.Minute // for each command or condition
+	waitTimeout   = 10 * time.Minute // for each command or condition; a guest starts processes slowly
 	endpoint      = "127.0.0.1:2379"
 	serviceUser   = 970
 )
@@ -50,7 +50,7 @@ func inGuest(t *testing.T, patience time.Duration, commands ...string) bool {
 	if os.Getenv(guestVariable) != "" {
 		return true
 	}
-	t.Parallel() // a guest mostly waits
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("the guest needs root")
 	}
