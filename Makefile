@@ -67,7 +67,7 @@ check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, new
 e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
 e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
-	cd e2e && $(GO) test -p 2 -parallel 4 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|chaos)')
+	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|chaos)')
 
 e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python; the types of Kubernetes
 	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...
