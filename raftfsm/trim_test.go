@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -53,6 +54,7 @@ func TestEntriesBeforeATrimmedLog(t *testing.T) {
 		}
 		m.stop()
 		m = start(t, dir, func(c *Config) { c.MaxLogBytes = 4 << 20 })
+		synctest.Wait() // the log is above its bound, so the member may be taking a further snapshot
 		metas, err := m.fsm.snaps.List()
 		if err != nil || len(metas) != 1 {
 			t.Fatal(metas, err)
