@@ -207,7 +207,8 @@ func TestKilledAndAlone(t *testing.T) {
 		old := c.leader()
 		var others []uint64
 		for id, p := range c.members {
-			if p.put(fmt.Sprint("by", id), "kept"); id != old.id {
+			p.put(fmt.Sprint("by", id), "kept")
+			if id != old.id {
 				others = append(others, id)
 			}
 		}

@@ -156,7 +156,8 @@ func TestWitnessBringsABoardUpToDate(t *testing.T) {
 			on.halt()
 			off.start()
 			on, off = off, on
-			if on.wantValue("k", value); on.hash() != want {
+			on.wantValue("k", value)
+			if on.hash() != want {
 				t.Fatalf("hash: got %v, want %v", on.hash(), want)
 			}
 		}
