@@ -350,7 +350,7 @@ func testRefusedListHoldsNoRows(t *testing.T, network *sim.Network) {
 // holdMemory asks for all keys and does not read the answer, which keeps its memory until release is called.
 func holdMemory(ctx context.Context, t *testing.T, m *membertest.Member) (release func()) {
 	t.Helper()
-	// With a fixed window, the client takes no more than that of an answer that nobody reads.
+	// With a fixed window, the client receives at most one window of an answer that the test does not read.
 	conn := m.Connect(grpc.WithStaticStreamWindowSize(64 << 10))
 	ctx, release = context.WithCancel(ctx)
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{}, pb.KV_Txn_FullMethodName)

@@ -185,8 +185,8 @@ func testV2BodyDeadline(t *testing.T, network *sim.Network) {
 	}
 }
 
-// TestV2ClientLeavesEarly checks that it is no internal error if a client closes its side of the connection before the
-// member has carried out the request.
+// TestV2ClientLeavesEarly checks that no internal error is reported if a client closes its side of the connection
+// before the member has carried out the request.
 func TestV2ClientLeavesEarly(t *testing.T) { sim.Run(t, testV2ClientLeavesEarly) }
 
 func testV2ClientLeavesEarly(t *testing.T, network *sim.Network) {

@@ -16,7 +16,7 @@ import (
 // packetBacklog is how many packets may wait for memberlist. Further ones are dropped, as by the kernel.
 const packetBacklog = 256
 
-// GossipSockets is what package discovery needs of memberlist.NetTransport.
+// GossipSockets has the methods of memberlist.NetTransport that package discovery calls.
 type GossipSockets = interface {
 	memberlist.NodeAwareTransport
 	GetAutoBindPort() int
