@@ -74,9 +74,23 @@ func Until(t testing.TB, what string, cond func() bool) {
 // Long skips the test unless long tests are turned on.
 func Long(t testing.TB) {
 	t.Helper()
-	if on, _ := strconv.ParseBool(os.Getenv(longTests)); !on {
+	if !isLong() {
 		t.Skipf("a long test; %s=1 go test -run '^%s$' runs it, and make test runs all of them", longTests, t.Name())
 	}
+}
+
+// Size returns usual, or long if long tests are turned on. It is for sizes and numbers of seeds that only add
+// confidence. A test that calls OneThing cannot use it, since make test runs long tests with the race detector.
+func Size[T any](usual, long T) T {
+	if isLong() {
+		return long
+	}
+	return usual
+}
+
+func isLong() bool {
+	on, _ := strconv.ParseBool(os.Getenv(longTests))
+	return on
 }
 
 // OneThing says that a test does one thing at a time, and is expensive: the race detector, which makes it ten times as
