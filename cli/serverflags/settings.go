@@ -33,10 +33,12 @@ type Setting struct {
 	NewerName string
 }
 
+// defaults has the default of every setting. It is only read.
+var defaults = server.DefaultConfig()
+
 func textSetting(name, category, usage string, get func(*server.Config) *string) Setting {
-	def := server.DefaultConfig()
 	return Setting{
-		Flag:  &cli.StringFlag{Name: name, Category: category, Usage: usage, Value: *get(&def)},
+		Flag:  &cli.StringFlag{Name: name, Category: category, Usage: usage, Value: *get(&defaults)},
 		Name:  name,
 		apply: func(c *cli.Context, cfg *server.Config) error { *get(cfg) = c.String(name); return nil },
 	}
@@ -50,9 +52,9 @@ func pathSetting(name, category, usage string, get func(*server.Config) *string)
 }
 
 func listSetting(name, category, usage string, get func(*server.Config) *[]string) Setting {
-	def := server.DefaultConfig()
+	def := strings.Join(*get(&defaults), ",")
 	return Setting{
-		Flag: &cli.StringFlag{Name: name, Category: category, Usage: usage + "; comma-separated", Value: strings.Join(*get(&def), ",")},
+		Flag: &cli.StringFlag{Name: name, Category: category, Usage: usage + "; comma-separated", Value: def},
 		Name: name,
 		apply: func(c *cli.Context, cfg *server.Config) error {
 			*get(cfg) = cmdline.SplitList(c.String(name))
@@ -62,9 +64,8 @@ func listSetting(name, category, usage string, get func(*server.Config) *[]strin
 }
 
 func numberSetting[T ~int | ~int64 | ~uint32 | ~uint64](name, category, usage string, get func(*server.Config) *T) Setting {
-	def := server.DefaultConfig()
 	return Setting{
-		Flag: &cli.Int64Flag{Name: name, Category: category, Usage: usage, Value: int64(*get(&def))},
+		Flag: &cli.Int64Flag{Name: name, Category: category, Usage: usage, Value: int64(*get(&defaults))},
 		Name: name,
 		apply: func(c *cli.Context, cfg *server.Config) error {
 			v := c.Int64(name)
@@ -90,9 +91,9 @@ func millisecondsSetting(name, category, usage string, get func(*server.Config) 
 }
 
 func unitSetting(name, category, usage string, unit time.Duration, get func(*server.Config) *time.Duration) Setting {
-	def := server.DefaultConfig()
+	def := &cmdline.Amount{Count: int64(*get(&defaults) / unit), Unit: unit}
 	return Setting{
-		Flag: &cli.GenericFlag{Name: name, Category: category, Usage: usage, Value: &cmdline.Amount{Count: int64(*get(&def) / unit), Unit: unit}},
+		Flag: &cli.GenericFlag{Name: name, Category: category, Usage: usage, Value: def},
 		Name: name,
 		apply: func(c *cli.Context, cfg *server.Config) error {
 			*get(cfg) = time.Duration(c.Value(name).(int64)) * unit
@@ -103,9 +104,9 @@ func unitSetting(name, category, usage string, unit time.Duration, get func(*ser
 
 // sizeSetting is a number of bytes.
 func sizeSetting[T ~int | ~int64](name, category, usage string, get func(*server.Config) *T) Setting {
-	def := server.DefaultConfig()
+	def := &cmdline.Amount{Count: int64(*get(&defaults))}
 	return Setting{
-		Flag: &cli.GenericFlag{Name: name, Category: category, Usage: usage, Value: &cmdline.Amount{Count: int64(*get(&def))}},
+		Flag: &cli.GenericFlag{Name: name, Category: category, Usage: usage, Value: def},
 		Name: name,
 		apply: func(c *cli.Context, cfg *server.Config) error {
 			n := c.Value(name).(int64)
@@ -119,18 +120,16 @@ func sizeSetting[T ~int | ~int64](name, category, usage string, get func(*server
 }
 
 func durationSetting(name, category, usage string, get func(*server.Config) *time.Duration) Setting {
-	def := server.DefaultConfig()
 	return Setting{
-		Flag:  &cli.DurationFlag{Name: name, Category: category, Usage: usage, Value: *get(&def)},
+		Flag:  &cli.DurationFlag{Name: name, Category: category, Usage: usage, Value: *get(&defaults)},
 		Name:  name,
 		apply: func(c *cli.Context, cfg *server.Config) error { *get(cfg) = c.Duration(name); return nil },
 	}
 }
 
 func boolSetting(name, category, usage string, get func(*server.Config) *bool) Setting {
-	def := server.DefaultConfig()
 	return Setting{
-		Flag:  &cli.BoolFlag{Name: name, Category: category, Usage: usage, Value: *get(&def)},
+		Flag:  &cli.BoolFlag{Name: name, Category: category, Usage: usage, Value: *get(&defaults)},
 		Name:  name,
 		apply: func(c *cli.Context, cfg *server.Config) error { *get(cfg) = c.Bool(name); return nil },
 	}
