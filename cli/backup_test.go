@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/server"
 	"limpet/testtime"
 )
@@ -22,7 +23,7 @@ func wantRefusal(t *testing.T, want string, args ...string) {
 // TestBackupCommands loses a card, and restores its keys and a file from an encrypted backup.
 func TestBackupCommands(t *testing.T) {
 	cleanEnv(t)
-	place, dir, restored := filepath.Join(t.TempDir(), "nas"), t.TempDir(), filepath.Join(t.TempDir(), "data")
+	place, dir, restored := filepath.Join(sim.TempDir(t), "nas"), sim.TempDir(t), filepath.Join(sim.TempDir(t), "data")
 	shown := mustRun(t, "backup", "key")
 	public, keyFile := regexp.MustCompile(`age1\w+`).FindString(shown), writeFile(t, "key", "\ufeff"+strings.ReplaceAll(shown, "\n", "\r\n"))
 	withBackup := func(c *server.Config) {
@@ -67,7 +68,7 @@ func TestBackupCommands(t *testing.T) {
 	}
 	await(at, "up to date")
 	await(at, "read back and found whole") // a later check would repair the damage below
-	wantRefusal(t, "backups of 2 clusters", "restore", "--from", place, "--data-dir", t.TempDir())
+	wantRefusal(t, "backups of 2 clusters", "restore", "--from", place, "--data-dir", sim.TempDir(t))
 	if out := mustRun(t, "backup", "verify", "--from", place, "--recovery-key-file", keyFile); strings.Count(out, "a restore of revision") != 2 {
 		t.Errorf("got %s", out)
 	}

@@ -9,8 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 )
@@ -20,7 +22,7 @@ const oneToken = "000102030405060708090a0b0c0d0e0f"
 // tokenDir returns a data directory that has only a token, which is enough for these commands.
 func tokenDir(t *testing.T) string {
 	t.Helper()
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	if err := os.WriteFile(filepath.Join(dir, "token"), []byte(oneToken+"\nretired 0123\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +33,7 @@ func tokenDir(t *testing.T) string {
 // read both from one file.
 func TestCertIsPrinted(t *testing.T) {
 	cleanEnv(t)
-	t.Chdir(t.TempDir())
+	t.Chdir(sim.TempDir(t))
 	both := []byte(mustRun(t, "cert", "client", "--data-dir", tokenDir(t), "--cn", "alice", "--out", "-"))
 	pair, err := tls.X509KeyPair(both, both)
 	if err != nil {
@@ -47,7 +49,7 @@ func TestCertIsPrinted(t *testing.T) {
 
 func TestCert(t *testing.T) {
 	cleanEnv(t)
-	dir, out := tokenDir(t), filepath.Join(t.TempDir(), "pair")
+	dir, out := tokenDir(t), filepath.Join(sim.TempDir(t), "pair")
 	block, _ := pem.Decode([]byte(mustRun(t, "cert", "ca", "--data-dir", dir)))
 	ca, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
@@ -109,12 +111,12 @@ func TestCertForBrowsers(t *testing.T) {
 
 func TestCertRefuses(t *testing.T) {
 	cleanEnv(t)
-	dir, folder := tokenDir(t), t.TempDir()
+	dir, folder := tokenDir(t), sim.TempDir(t)
 	there := filepath.Join(folder, "there")
 	if err := os.WriteFile(there+".key", []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	empty := t.TempDir()
+	empty := sim.TempDir(t)
 	for _, c := range []struct{ args, want string }{
 		{"cert ca --data-dir " + empty, "there is no token in " + empty + ": give the data directory of a member that has one with --data-dir"},
 		{"cert client --data-dir " + dir + " --out x", "--cn is missing (common name); see limpet cert client --help"},
@@ -134,7 +136,7 @@ func TestCertRefuses(t *testing.T) {
 
 func TestK3sConfig(t *testing.T) {
 	cleanEnv(t)
-	dir, certs := tokenDir(t), filepath.Join(t.TempDir(), "certs")
+	dir, certs := tokenDir(t), filepath.Join(sim.TempDir(t), "certs")
 	plain := "datastore-endpoint: unix:///run/limpet.sock\n"
 	if out := mustRun(t, "k3s-config", "--endpoint", "unix:///run/limpet.sock"); out != plain {
 		t.Errorf("a socket file: got %q, want %q", out, plain)
@@ -154,7 +156,7 @@ func TestK3sConfig(t *testing.T) {
 	}
 	_, err = limpet(args...)
 	wantError(t, err, certs+"/limpet-ca.crt exists: choose another name, or replace it with --force")
-	file := filepath.Join(t.TempDir(), "limpet.yaml")
+	file := filepath.Join(sim.TempDir(t), "limpet.yaml")
 	mustRun(t, append(args, "--force", "--out", file)...)
 	if data, err := os.ReadFile(file); err != nil || string(data) != secure {
 		t.Errorf("the file: got %q, %v, want %q", data, err, secure)
@@ -180,7 +182,7 @@ func TestK3sConfig(t *testing.T) {
 // token, and over socket files.
 func TestTLSOfMemberClient(t *testing.T) {
 	cleanEnv(t)
-	folder := t.TempDir()
+	folder := sim.TempDir(t)
 	cfg := server.DefaultConfig()
 	cfg.Name, cfg.DataDir, cfg.Token, cfg.GossipAddress = "board", filepath.Join(folder, "data"), oneToken, servertest.FreeAddr(t)
 	at, gone := servertest.FreeAddr(t), servertest.FreeAddr(t)
@@ -228,6 +230,7 @@ func TestTLSOfMemberClient(t *testing.T) {
 	}
 	// The error names the cause if the member refuses the connection.
 	const remedy = "; give --cacert, --cert and --key, or a member's --data-dir"
+	var refused sync.WaitGroup
 	for _, c := range []struct {
 		endpoint string
 		flags    []string
@@ -238,14 +241,17 @@ func TestTLSOfMemberClient(t *testing.T) {
 		{"http://" + at, nil, "EOF; it may accept only TLS"},
 		{"https://" + gone, []string{"--data-dir", dir}, "connection refused"},
 	} {
-		flags := append([]string{"--timeout=500ms", "--endpoints", c.endpoint}, c.flags...)
-		if out, err := limpet(append([]string{"status"}, flags...)...); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("limpet status %v: %v, want %q in\n%s", flags, err, c.want, out)
-		}
-		if out, err := limpet(append([]string{"member", "list"}, flags...)...); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("limpet member list %v: %v, want %q; %s", flags, err, c.want, out)
+		for _, command := range [][]string{{"status"}, {"member", "list"}} {
+			args := slices.Concat(command, []string{"--timeout=1s", "--endpoints", c.endpoint}, c.flags)
+			// Owner: this test; ends with the command, which waits until its timeout.
+			refused.Go(func() {
+				if out, err := limpet(args...); err == nil || !strings.Contains(err.Error(), c.want) {
+					t.Errorf("limpet %v: %v, want %q in\n%s", args, err, c.want, out)
+				}
+			})
 		}
 	}
+	refused.Wait()
 	for _, c := range []struct{ args, want string }{
 		{"--cert=/c", "--cert and --key belong together; give both"},
 		{"--data-dir=" + dir + " --cacert=/c", "--data-dir replaces --cacert, --cert and --key; give only one of them"},

@@ -9,6 +9,7 @@ import (
 
 	"limpet/api"
 	"limpet/cli/serverflags"
+	"limpet/internal/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 )
@@ -110,7 +111,7 @@ func TestStatus(t *testing.T) {
 	here, nobody := servertest.FreeAddr(t), servertest.FreeAddr(t)
 	cfg := server.DefaultConfig()
 	cfg.Name = "board"
-	cfg.DataDir = filepath.Join(t.TempDir(), "data")
+	cfg.DataDir = filepath.Join(sim.TempDir(t), "data")
 	cfg.ListenClientURLs = []string{"http://" + here}
 	cfg.ListenPeerURLs = []string{"http://" + servertest.FreeAddr(t)}
 	cfg.AdvertisePeerURLs = cfg.ListenPeerURLs

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"limpet/cli/connect"
+	"limpet/internal/sim"
 )
 
 const someToken = "0123456789abcdef0123456789abcdef"
@@ -30,7 +31,7 @@ func TestConfigSet(t *testing.T) {
 	t.Setenv("LIMPET_QUOTA_BACKEND_BYTES", "1")
 	t.Setenv("ETCD_NAME", "somebody-else's")
 	t.Setenv("LIMPET_ENDPOINTS", "for limpet status")
-	file := filepath.Join(t.TempDir(), "config.yaml")
+	file := filepath.Join(sim.TempDir(t), "config.yaml")
 	out, err := limpet("config", "set", "--file", file, "--data-dir", "/var/lib/limpet", "--quota-backend-bytes=123456789", "--enable-pprof", "--watch-progress-notify-interval", "5s", "--token-file", "")
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +67,7 @@ func TestConfigSet(t *testing.T) {
 // another folder.
 func TestConfigSetFromAnotherFolder(t *testing.T) {
 	cleanEnv(t)
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	t.Chdir(dir)
 	if err := os.Mkdir("cfg", 0o755); err != nil {
 		t.Fatal(err)
@@ -161,7 +162,7 @@ func TestConfigGet(t *testing.T) {
 		"join: [board1, board2]\ndata-dir: '/x'\n": "/x\n",
 		"name: a\n": "",
 	} {
-		file := filepath.Join(t.TempDir(), "config.yaml")
+		file := filepath.Join(sim.TempDir(t), "config.yaml")
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -177,7 +178,7 @@ func TestConfigGet(t *testing.T) {
 func TestConfigSetRepairsTheTokenFile(t *testing.T) {
 	cleanEnv(t)
 	t.Setenv("LIMPET_TOKEN", someToken)
-	file := filepath.Join(t.TempDir(), "config.yaml")
+	file := filepath.Join(sim.TempDir(t), "config.yaml")
 	token := filepath.Join(filepath.Dir(file), "token")
 	if err := os.WriteFile(token, []byte(someToken+"\n"), 0o644); err != nil {
 		t.Fatal(err)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,13 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -77,7 +74,7 @@ func stallingProxy(t *testing.T, server string, bytes int64) (at string) {
 func TestExportLosesConnection(t *testing.T) {
 	testtime.Long(t)
 	cleanEnv(t)
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	from, _ := runMember(t, filepath.Join(dir, "from"))
 	to, _ := runMember(t, filepath.Join(dir, "to"))
 	c := connectTo(t, from)
@@ -87,7 +84,6 @@ func TestExportLosesConnection(t *testing.T) {
 		}
 	}
 	out := filepath.Join(dir, "keys.jsonl")
-	var parsing sync.Mutex // all programs of urfave/cli share the flag --help
 	for _, run := range []struct {
 		name  string
 		args  []string
@@ -102,13 +98,7 @@ func TestExportLosesConnection(t *testing.T) {
 			t.Parallel()
 			ended := make(chan error, 1)
 			go func() {
-				var b bytes.Buffer
-				app := newApp("v1", &b)
-				parsed := sync.OnceFunc(parsing.Unlock)
-				app.Command("export").Before = func(*cli.Context) error { parsed(); return nil }
-				parsing.Lock()
-				err := app.Run(append([]string{"limpet", "export", "--timeout", "1s"}, run.args...))
-				parsed()
+				_, err := limpet(append([]string{"export", "--timeout", "1s"}, run.args...)...)
 				ended <- err
 			}()
 			select {

@@ -7,10 +7,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
 
+	"limpet/internal/sim"
 	"limpet/server/servertest"
 )
 
@@ -29,8 +31,10 @@ func TestEtcdctlMisspelt(t *testing.T) {
 		"lock a -- echo --prefix":            "nothing listens at …",
 	} {
 		t.Run(line, func(t *testing.T) {
-			_, err := addMemberFlags(strings.Fields(line))
-			wantError(t, err, want)
+			synctest.Test(t, func(t *testing.T) { // skips the wait for a member that may be starting
+				_, err := addMemberFlags(strings.Fields(line))
+				wantError(t, err, want)
+			})
 		})
 	}
 	// etcdctl reports these mistakes itself.
@@ -44,7 +48,7 @@ func TestEtcdctlMisspelt(t *testing.T) {
 // TestEtcdctlGlobalFlags checks that the list of global flags is the same as that of etcdctl.
 func TestEtcdctlGlobalFlags(t *testing.T) {
 	cleanEnv(t)
-	file := filepath.Join(t.TempDir(), "options")
+	file := filepath.Join(sim.TempDir(t), "options")
 	out, err := os.Create(file)
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"limpet/internal/sim"
 )
 
 // enableAuth enables authentication, with a user alice who may use the keys below /app/.
@@ -29,7 +31,7 @@ func enableAuth(t *testing.T, c *clientv3.Client) {
 // others.
 func TestExportOfAPrefix(t *testing.T) {
 	cleanEnv(t)
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	from, _ := runMember(t, filepath.Join(dir, "from"))
 	to, _ := runMember(t, filepath.Join(dir, "to"))
 	c := connectTo(t, from)

@@ -7,13 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/migrate"
 )
 
 // TestExportForEtcd checks that a running member and a snapshot of it result in the same file for etcd.
 func TestExportForEtcd(t *testing.T) {
 	cleanEnv(t)
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	at, _ := runMember(t, filepath.Join(dir, "data"))
 	c := connectTo(t, at)
 	for _, value := range []string{"1", "2"} {

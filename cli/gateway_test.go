@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/sim"
 	"limpet/server/servertest"
 	"limpet/testtime"
 )
@@ -16,7 +17,7 @@ import (
 // TestGateway checks that a client that connects to the gateway reaches the member.
 func TestGateway(t *testing.T) {
 	cleanEnv(t)
-	at, _ := runMember(t, filepath.Join(t.TempDir(), "data"))
+	at, _ := runMember(t, filepath.Join(sim.TempDir(t), "data"))
 	local := servertest.FreeAddr(t)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)

@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	_ "modernc.org/sqlite" // the driver, whose name is sqlite
+
+	"limpet/internal/sim"
 )
 
 func TestImportAndExportRefuse(t *testing.T) {
 	cleanEnv(t)
 	text := writeFile(t, "text", strings.Repeat("no database ", 100))
-	dir := filepath.Join(t.TempDir(), "limpet")
+	dir := filepath.Join(sim.TempDir(t), "limpet")
 	for _, c := range []struct {
 		want string
 		args []string
@@ -50,7 +52,7 @@ func TestImportAndExportRefuse(t *testing.T) {
 // source is opened.
 func TestImportRefusesAUsedDataDirectory(t *testing.T) {
 	cleanEnv(t)
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	if err := os.WriteFile(filepath.Join(dir, "precious"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +82,7 @@ func leaveInterruptedImport(t *testing.T, dataDir string) {
 // TestImportFolder checks that only one import can use the folder, and that it removes the files of an
 // interrupted one.
 func TestImportFolder(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "limpet")
+	dir := filepath.Join(sim.TempDir(t), "limpet")
 	leaveInterruptedImport(t, dir)
 	folder, err := openImportFolder(dir, "", "")
 	if err != nil {
@@ -159,7 +161,7 @@ func TestImportKeepsFilesOfOthers(t *testing.T) {
 			return dir + ".import/limpet.db.mine", dir + ".not"
 		}, "limpet.db.mine"},
 		{"a folder elsewhere", func(dir string) (string, string) {
-			elsewhere := t.TempDir()
+			elsewhere := sim.TempDir(t)
 			write(elsewhere + "/" + importMarkerName)
 			write(elsewhere + "/snapshot.db")
 			if err := os.Symlink(elsewhere, dir+".import"); err != nil {
@@ -168,7 +170,7 @@ func TestImportKeepsFilesOfOthers(t *testing.T) {
 			return elsewhere + "/snapshot.db", dir + ".not"
 		}, "cannot be created"},
 	} {
-		dir := filepath.Join(t.TempDir(), "limpet")
+		dir := filepath.Join(sim.TempDir(t), "limpet")
 		file, source := c.make(dir)
 		if _, err := limpet("import", "etcd", "--data-dir", dir, source); err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), dir+".import") {
 			t.Errorf("%s: got %v, want an error with %q that names the folder", c.name, err, c.want)
@@ -182,7 +184,7 @@ func TestImportKeepsFilesOfOthers(t *testing.T) {
 // kineFile returns a datastore of k3s with one key.
 func kineFile(t *testing.T) string {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "state.db")
+	file := filepath.Join(sim.TempDir(t), "state.db")
 	db, err := sql.Open("sqlite", file)
 	if err != nil {
 		t.Fatal(err)
@@ -205,7 +207,7 @@ func kineFile(t *testing.T) string {
 func TestImportTempDir(t *testing.T) {
 	cleanEnv(t)
 	file := kineFile(t)
-	dir, temp := filepath.Join(t.TempDir(), "limpet"), t.TempDir()
+	dir, temp := filepath.Join(sim.TempDir(t), "limpet"), sim.TempDir(t)
 	if err := os.WriteFile(dir+".import", nil, 0o600); err != nil { // where an import creates its folder by default
 		t.Fatal(err)
 	}
@@ -230,7 +232,7 @@ func TestImportWithoutRights(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Skip("root may write everywhere")
 	}
-	above, file := t.TempDir(), kineFile(t)
+	above, file := sim.TempDir(t), kineFile(t)
 	dir := filepath.Join(above, "limpet")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -246,5 +248,5 @@ func TestImportWithoutRights(t *testing.T) {
 		t.Errorf("a data directory that cannot be created: got %v", err)
 	}
 	mustRun(t, "import", "kine", file, "--data-dir", dir+"2", "--dry-run")
-	mustRun(t, "import", "kine", file, "--data-dir", dir, "--temp-dir", t.TempDir())
+	mustRun(t, "import", "kine", file, "--data-dir", dir, "--temp-dir", sim.TempDir(t))
 }

@@ -10,6 +10,7 @@ import (
 
 	"limpet/certs/certtest"
 	"limpet/cli/connect"
+	"limpet/internal/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 	"limpet/testtime"
@@ -20,7 +21,7 @@ import (
 func writeInstalledConfig(t *testing.T, text string) (dir string) {
 	t.Helper()
 	cleanEnv(t)
-	dir = filepath.Join(t.TempDir(), "data")
+	dir = filepath.Join(sim.TempDir(t), "data")
 	peer := "http://" + servertest.FreeAddr(t)
 	text += fmt.Sprintf("data-dir: %s\nname: board\nlisten-peer-urls: %s\ninitial-advertise-peer-urls: %s\n", dir, peer, peer)
 	file := writeFile(t, "config.yaml", text)
@@ -55,7 +56,7 @@ func TestInstalledMemberIsFound(t *testing.T) {
 	for name, text := range map[string]string{
 		"http":              urls(at("http")),
 		"http, everywhere":  urls(everywhere("http")),
-		"socket file":       urls("unix://" + filepath.Join(t.TempDir(), "s")),
+		"socket file":       urls("unix://" + filepath.Join(sim.TempDir(t), "s")),
 		"http beside https": "auto-tls: true\nlisten-client-urls: " + at("https") + "," + at("http") + "\n",
 		"HTTP of its own":   urls(at("http")) + "listen-client-http-urls: " + at("http") + "\n",
 		"automatic TLS":     "auto-tls: true\nclient-cert-auth: true\n" + urls(everywhere("https")),
@@ -66,7 +67,7 @@ func TestInstalledMemberIsFound(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			writeInstalledConfig(t, text)
-			folder := t.TempDir()
+			folder := sim.TempDir(t)
 			m, err := connect.FindInstalledMember()
 			if err != nil || m == nil {
 				t.Fatalf("the configuration is not found: %v", err)
@@ -114,7 +115,7 @@ func putAKey(t *testing.T, m *connect.InstalledMember) {
 func TestInstalledDataDirectory(t *testing.T) {
 	url := strings.Replace("https://"+servertest.FreeAddr(t), "127.0.0.1", "0.0.0.0", 1)
 	dir := writeInstalledConfig(t, "auto-tls: true\nlisten-client-urls: "+url+"\nadvertise-client-urls: "+url+"\n")
-	t.Chdir(t.TempDir())
+	t.Chdir(sim.TempDir(t))
 	for _, line := range []string{"cert ca", "k3s-config --certs certs"} {
 		if _, err := limpet(strings.Fields(line)...); err != nil {
 			t.Errorf("limpet %s: %v", line, err)
@@ -140,7 +141,7 @@ func TestInstalledDataDirectory(t *testing.T) {
 // also for etcdctl.
 func TestFlagsOverrideInstalledMember(t *testing.T) {
 	writeInstalledConfig(t, "listen-client-urls: http://"+servertest.FreeAddr(t)+"\n")
-	other, _ := runMember(t, filepath.Join(t.TempDir(), "other"))
+	other, _ := runMember(t, filepath.Join(sim.TempDir(t), "other"))
 	if _, err := connectTo(t, other).Put(t.Context(), "only", "there"); err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +170,7 @@ func TestBrokenInstalledConfig(t *testing.T) {
 	if _, err := limpet("status"); err == nil || !strings.Contains(err.Error(), "give") && !strings.Contains(err.Error(), "--endpoints") {
 		t.Errorf("got %v, want an error with the remedy", err)
 	}
-	t.Setenv("LIMPET_CONFIG_FILE", filepath.Join(t.TempDir(), "none"))
+	t.Setenv("LIMPET_CONFIG_FILE", filepath.Join(sim.TempDir(t), "none"))
 	if _, err := limpet("status"); err == nil || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("a missing file in the variable: got %v, want an error that says so", err)
 	}

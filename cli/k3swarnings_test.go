@@ -11,6 +11,7 @@ import (
 	"limpet/certs/certtest"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/internal/sim"
 	"limpet/server/servertest"
 )
 
@@ -82,7 +83,7 @@ func TestK3sWarningsWithoutTLS(t *testing.T) {
 		"http://board2.invalid:2379,http://" + at:                    "",
 		"https://" + at:                            onlyHTTP,
 		"http://" + closed:                         onlyHTTP + "; run limpet k3s-config --force --out " + k3sFile(t, "limpet.yaml"),
-		"unix://" + t.TempDir() + "/s":             onlyHTTP,
+		"unix://" + sim.TempDir(t) + "/s":          onlyHTTP,
 		"http://" + at + "\ndatastore-cafile: /no": "datastore-cafile: open /no",
 		"[":                            "k3s cannot read its settings",
 		"postgres://k3s:secret@db/k3s": "has no datastore-endpoint with a URL of limpet",
@@ -97,7 +98,7 @@ func TestK3sWarningsWithoutTLS(t *testing.T) {
 
 	writeK3sFile(t, "z.YML", "datastore-endpoint: http://"+closed+"\n")
 	wantK3sWarning(t, "remove the datastore settings from "+k3sFile(t, "z.YML"), "k3s-config", "--force", "--out", k3sFile(t, "limpet.yaml"))
-	dataDir := t.TempDir()
+	dataDir := sim.TempDir(t)
 	if err := os.MkdirAll(dataDir+"/server/db/etcd/member/wal", 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +107,7 @@ func TestK3sWarningsWithoutTLS(t *testing.T) {
 	writeK3sFile(t, "z.YML", "")
 
 	toTLS := []string{"config", "set", "--auto-tls", "--listen-client-urls", "https://" + at}
-	wantK3sWarning(t, "", append(toTLS, "--file", filepath.Join(t.TempDir(), "other.yaml"))...)
+	wantK3sWarning(t, "", append(toTLS, "--file", filepath.Join(sim.TempDir(t), "other.yaml"))...)
 	wantK3sWarning(t, "k3s cannot use http://"+at+": the member's settings have only https://", toTLS...)
 }
 
@@ -138,7 +139,7 @@ func TestK3sWarningsWithoutInstalledMember(t *testing.T) {
 func TestK3sWarningsWithTLS(t *testing.T) {
 	at := "https://" + servertest.FreeAddr(t)
 	writeInstalledConfig(t, "auto-tls: true\nclient-cert-auth: true\nlisten-client-urls: "+at+"\n")
-	folder := t.TempDir()
+	folder := sim.TempDir(t)
 	write := []string{"k3s-config", "--force", "--certs", folder, "--out", k3sFile(t, "limpet.yaml")}
 	wantK3sWarning(t, "", write...)
 	wantK3sStatus(t, "")

@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"fmt"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,27 +18,37 @@ func TestNothingListens(t *testing.T) {
 	cleanEnv(t)
 	nobody := servertest.FreeAddr(t)
 	const timeout = 10 * time.Minute // longer than any test
+	var commands sync.WaitGroup
 	for _, line := range []string{
 		"status", "member list", "member leave", "get k", "history k", "diff 1 now", "undelete k", "snapshot save " + filepath.Join(t.TempDir(), "s"), "export --out -",
 	} {
 		for _, endpoint := range []string{nobody, "http://" + nobody, "unix://" + filepath.Join(t.TempDir(), "none.sock")} {
 			args := append(strings.Fields(line), "--endpoints", endpoint, "--timeout", timeout.String())
-			said := make(chan error, 1)
-			go func() {
+			// Owner: this test; ends with the command. Each waits a moment for a member that may be starting.
+			commands.Go(func() {
 				_, err := limpet(args...)
-				said <- err
-			}()
-			select {
-			case err := <-said:
-				if err == nil || !strings.Contains(err.Error(), "nothing listens at "+endpoint+" (") || !strings.Contains(err.Error(), "--endpoints") {
-					t.Errorf("limpet %s: got %v, want an error with the address and the remedy", strings.Join(args, " "), err)
+				text := fmt.Sprint(err)
+				if !strings.Contains(text, "nothing listens at "+endpoint+" (") {
+					t.Errorf("limpet %s: got %v, want an error with the address", strings.Join(args, " "), err)
 				}
-				if strings.Count(err.Error(), endpoint) != 1 {
+				if !strings.Contains(text, "--endpoints") {
+					t.Errorf("limpet %s: got %v, want an error with the remedy", strings.Join(args, " "), err)
+				}
+				if strings.Count(text, endpoint) > 1 {
 					t.Errorf("limpet %s names the address more than once: %v", strings.Join(args, " "), err)
 				}
-			case <-time.After(testtime.Limit()):
-				t.Fatalf("limpet %s did not end before its timeout", strings.Join(args, " "))
-			}
+			})
 		}
+	}
+	ended := make(chan struct{})
+	// Owner: this test; ends with the commands.
+	go func() {
+		commands.Wait()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+	case <-time.After(testtime.Limit()):
+		t.Fatal("not all commands have ended before their timeout")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/urfave/cli/v2"
@@ -71,11 +72,32 @@ func mustReadServerFlags(t *testing.T, args ...string) server.Config {
 	return cfg
 }
 
-// limpet runs a command line and returns what it prints.
+// parsing is held while a command line is parsed, since all programs of urfave/cli share the flag --help.
+var parsing sync.Mutex
+
+// limpet runs a command line and returns what it prints. It may be called concurrently, but not to print help.
 func limpet(args ...string) (out string, err error) {
 	var b bytes.Buffer
-	err = cmdline.Execute(newApp("v1", &b), append([]string{"limpet"}, args...))
+	parsing.Lock()
+	parsed := sync.OnceFunc(parsing.Unlock)
+	defer parsed()
+	app := newApp("v1", &b)
+	beforeActions(app.Commands, parsed)
+	err = cmdline.Execute(app, append([]string{"limpet"}, args...))
 	return b.String(), err
+}
+
+// beforeActions makes the actions of these commands and of their subcommands call first.
+func beforeActions(commands []*cli.Command, first func()) {
+	for _, command := range commands {
+		beforeActions(command.Subcommands, first)
+		if action := command.Action; action != nil {
+			command.Action = func(c *cli.Context) error {
+				first()
+				return action(c)
+			}
+		}
+	}
 }
 
 func writeFile(t *testing.T, name, content string) string {

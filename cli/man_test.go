@@ -7,13 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
 // TestManPages checks that every command has a page with all its flags, which man reads without warnings.
 func TestManPages(t *testing.T) {
-	testtime.OneThing(t)
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	if _, err := limpet("man", "--dir", dir); err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,16 @@ func TestManPages(t *testing.T) {
 	if _, err := exec.LookPath("man"); err != nil {
 		t.Skip("there is no man here to read the pages")
 	}
+	wants := map[string][]string{
+		"limpet.1":          {"limpet etcdctl put greeting hello\n", "limpet-server(1)", "/etc/limpet/config.yaml"},
+		"limpet-server.1":   {"--quota-backend-bytes VALUE", "SECURITY", "--unsafe-no-fsync\n"},
+		"limpet-snapshot.1": {"limpet snapshot save [flags] [FILE]\n", "LIMPET SNAPSHOT RESTORE", "--output, -o VALUE"},
+	}
+	readsAll := testtime.Size(false, true)
 	for _, page := range pages {
+		if !readsAll && wants[filepath.Base(page)] == nil {
+			continue
+		}
 		cmd := exec.Command("man", "--warnings", "--local-file", page)
 		cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8", "MANROFFSEQ=", "MANWIDTH=100", "PAGER=cat", "MANPAGER=cat")
 		var warnings strings.Builder
@@ -33,11 +42,7 @@ func TestManPages(t *testing.T) {
 		if err != nil || warnings.Len() > 0 {
 			t.Errorf("%s: %v\n%s", filepath.Base(page), err, warnings.String())
 		}
-		for _, want := range map[string][]string{
-			"limpet.1":          {"limpet etcdctl put greeting hello\n", "limpet-server(1)", "/etc/limpet/config.yaml"},
-			"limpet-server.1":   {"--quota-backend-bytes VALUE", "SECURITY", "--unsafe-no-fsync\n"},
-			"limpet-snapshot.1": {"limpet snapshot save [flags] [FILE]\n", "LIMPET SNAPSHOT RESTORE", "--output, -o VALUE"},
-		}[filepath.Base(page)] {
+		for _, want := range wants[filepath.Base(page)] {
 			if !strings.Contains(string(text), want) {
 				t.Errorf("%s lacks %q:\n%s", filepath.Base(page), want, text)
 			}

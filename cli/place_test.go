@@ -10,12 +10,13 @@ import (
 	"testing"
 
 	"limpet/cli/connect"
+	"limpet/internal/sim"
 )
 
 func TestRemoteAddressIsNeverAPath(t *testing.T) {
 	cleanEnv(t)
-	t.Chdir(t.TempDir())
-	at, _ := runMember(t, t.TempDir()+"/data")
+	t.Chdir(sim.TempDir(t))
+	at, _ := runMember(t, sim.TempDir(t)+"/data")
 	for _, address := range []string{"s3:/b/f", "https://nas/b", "nas:/volume1", "pi@nas:backups", "//nas.invalid/share"} {
 		for _, line := range []string{
 			"snapshot save --endpoints AT %s", "snapshot save --endpoints AT --dir %s", "snapshot list --dir %s",
@@ -57,7 +58,7 @@ func newListeningStore(t *testing.T) *listeningStore {
 
 func TestCommandsUseTheStoreOfTheMember(t *testing.T) {
 	cleanEnv(t)
-	t.Setenv("HOME", t.TempDir())
+	t.Setenv("HOME", sim.TempDir(t))
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	own, other := newListeningStore(t), newListeningStore(t)
 	keys := "s3-access-key: member\ns3-secret-key-file: " + writeFile(t, "secret", "hush") + "\n"

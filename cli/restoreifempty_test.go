@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 	"limpet/testtime"
@@ -22,7 +23,7 @@ type selfRestoring struct {
 
 func newSelfRestoring(t *testing.T) *selfRestoring {
 	cleanEnv(t)
-	m := &selfRestoring{T: t, place: t.TempDir()}
+	m := &selfRestoring{T: t, place: sim.TempDir(t)}
 	m.changes = append(m.changes, shipTo(m.place), func(c *server.Config) { c.RestoreIfEmpty = true })
 	return m
 }

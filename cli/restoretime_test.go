@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"limpet/internal/sim"
 )
 
 func TestRestoreAtATime(t *testing.T) {
 	cleanEnv(t)
-	place := t.TempDir()
+	place := sim.TempDir(t)
 	useMember(t, newDataDir(t), awaitShipped(t), shipTo(place))
 	restore := []string{"restore", "--from", place, "--data-dir", newDataDir(t), "--at"}
 	inAnHour := time.Now().Add(time.Hour).UTC().Format("2006-01-02 15:04 UTC")

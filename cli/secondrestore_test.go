@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"limpet/internal/sim"
 	"limpet/server"
 	"limpet/testtime"
 )
@@ -42,16 +44,19 @@ func useMember(t *testing.T, dir string, before func(at string), changes ...func
 // savedSnapshotFile returns a snapshot of revision 2.
 func savedSnapshotFile(t *testing.T) string {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "saved.db")
+	file := filepath.Join(sim.TempDir(t), "saved.db")
 	useMember(t, newDataDir(t), func(at string) { mustRun(t, "snapshot", "save", "--endpoints", at, file) })
 	return file
 }
 
 // newDataDir returns a path that has nothing beside it.
-func newDataDir(t *testing.T) string { return filepath.Join(t.TempDir(), "limpet") }
+func newDataDir(t *testing.T) string { return filepath.Join(sim.TempDir(t), "limpet") }
+
+// shortestInterval is the lowest valid --backup-interval.
+const shortestInterval = 100 * time.Millisecond
 
 func shipTo(place string) func(*server.Config) {
-	return func(c *server.Config) { c.Backup.Place, c.Backup.Interval = place, c.Heartbeat }
+	return func(c *server.Config) { c.Backup.Place, c.Backup.Interval = place, shortestInterval }
 }
 
 func awaitShipped(t *testing.T) func(at string) {
@@ -92,19 +97,19 @@ func TestSecondRestoreBeginsAbove(t *testing.T) {
 			return seen, nil
 		},
 		"a snapshot is in the place": func(t *testing.T, dir string) (int64, []string) {
-			place := t.TempDir()
+			place := sim.TempDir(t)
 			seen := useMember(t, dir, func(at string) { mustRun(t, "snapshot", "save", "--endpoints", at, "--dir", place) })
 			must(os.RemoveAll(dir))
 			return seen, []string{"--dir", place}
 		},
 		"a continuous backup is in the place": func(t *testing.T, dir string) (int64, []string) {
-			place := t.TempDir()
+			place := sim.TempDir(t)
 			seen := useMember(t, dir, awaitShipped(t), shipTo(place))
 			must(os.RemoveAll(dir))
 			return seen, []string{"--dir", place}
 		},
 		"the installed member has a backup": func(t *testing.T, dir string) (int64, []string) {
-			place := t.TempDir()
+			place := sim.TempDir(t)
 			seen := useMember(t, dir, awaitShipped(t), shipTo(place))
 			must(os.RemoveAll(dir))
 			t.Setenv("LIMPET_CONFIG_FILE", writeFile(t, "config.yaml", "backup: "+place+"\ndata-dir: "+dir+"\n"))
@@ -129,7 +134,7 @@ func TestSecondRestoreBeginsAbove(t *testing.T) {
 
 func TestSecondRestoreFromABackupBeginsAbove(t *testing.T) {
 	cleanEnv(t)
-	place, first := t.TempDir(), newDataDir(t)
+	place, first := sim.TempDir(t), newDataDir(t)
 	useMember(t, newDataDir(t), awaitShipped(t), shipTo(place))
 	var moment restoreResult
 	out := mustRun(t, "restore", "--from", place, "--data-dir", first, "--bump-revision", farAhead, "-o", "json")
@@ -178,7 +183,7 @@ func TestRestoreSaysWhenNothingTells(t *testing.T) {
 
 func TestSecondRestoreFindsSnapshotsBesideTheBackup(t *testing.T) {
 	cleanEnv(t)
-	place, first := t.TempDir(), newDataDir(t)
+	place, first := sim.TempDir(t), newDataDir(t)
 	useMember(t, newDataDir(t), awaitShipped(t), shipTo(place))
 	mustRun(t, "snapshot", "restore", savedSnapshotFile(t), "--data-dir", first, "--bump-revision", farAhead)
 	seen := useMember(t, first, func(at string) { mustRun(t, "snapshot", "save", "--endpoints", at, "--dir", place) })

@@ -10,12 +10,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"limpet/internal/sim"
 )
 
 // logLines returns the lines that a logger writes to a file.
 func logLines(t *testing.T, level, format string, say func(log *slog.Logger)) []string {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "log")
+	file := filepath.Join(sim.TempDir(t), "log")
 	log, err := openLog(level, format, file)
 	if err != nil {
 		t.Fatalf("openLog(%s, %s): %v", level, format, err)
@@ -109,7 +111,7 @@ func TestLoggerRefuses(t *testing.T) {
 	wantError(t, err, `--log-level is "loud", want debug, info, warn or error`)
 	_, err = openLog("info", "xml", "default")
 	wantError(t, err, `--log-format is "xml", want json or text`)
-	gone := filepath.Join(t.TempDir(), "gone", "log")
+	gone := filepath.Join(sim.TempDir(t), "gone", "log")
 	_, err = openLog("info", "json", gone)
 	wantError(t, err, "--log-outputs: open "+gone+": no such file or directory")
 }
@@ -139,7 +141,7 @@ func TestLogOnATerminal(t *testing.T) {
 // TestLoggerOutputs checks that all outputs get the same lines, and that these are appended to existing
 // files.
 func TestLoggerOutputs(t *testing.T) {
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	a, b := filepath.Join(dir, "a"), filepath.Join(dir, "b")
 	for range 2 {
 		log, err := openLog("info", "json", a+" , "+b)
@@ -165,7 +167,7 @@ func TestLoggerOutputs(t *testing.T) {
 // TestServerRefuses checks that wrong settings are reported before anything is written.
 func TestServerRefuses(t *testing.T) {
 	cleanEnv(t)
-	taken := filepath.Join(t.TempDir(), "file")
+	taken := filepath.Join(sim.TempDir(t), "file")
 	if err := os.WriteFile(taken, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +183,7 @@ func TestServerRefuses(t *testing.T) {
 		{[]string{"--data-dir", taken}, "the data directory " + taken + " is a file; give a folder with --data-dir"},
 	} {
 		t.Run(strings.Join(c.args, " "), func(t *testing.T) {
-			t.Chdir(t.TempDir())
+			t.Chdir(sim.TempDir(t))
 			_, err := limpet(append([]string{"server"}, c.args...)...)
 			wantError(t, err, c.want)
 			if left, err := os.ReadDir("."); err != nil || len(left) != 0 {

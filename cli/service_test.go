@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/systemd"
 )
 
@@ -20,7 +21,7 @@ func TestWitnessServiceSettings(t *testing.T) {
 		{text: "LIMPET_WITNESS_LOG_LEVEL=loud", err: "loud"},
 		{text: "LIMPET_WITNESS_LOG_FORMAT=xml", err: "xml"},
 	} {
-		s := systemd.Service{Name: "limpet-witness", Config: filepath.Join(t.TempDir(), "witness.env")}
+		s := systemd.Service{Name: "limpet-witness", Config: filepath.Join(sim.TempDir(t), "witness.env")}
 		if err := os.WriteFile(s.Config, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
 		}

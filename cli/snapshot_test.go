@@ -15,6 +15,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/connect"
+	"limpet/internal/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 	"limpet/testtime"
@@ -33,6 +34,9 @@ func runMember(t *testing.T, dir string, changes ...func(*server.Config)) (at st
 	}
 	if err := cfg.Validate(); err != nil {
 		t.Fatal(err)
+	}
+	if cfg.Backup.Interval == shortestInterval {
+		cfg.Backup.Interval /= 10 // less than a user may choose; tests wait for it after each change
 	}
 	s, err := server.Start(t.Context(), cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -72,7 +76,7 @@ func mustRun(t *testing.T, args ...string) string {
 // restore and delete.
 func TestSnapshotCommands(t *testing.T) {
 	cleanEnv(t)
-	dir, dirs := t.TempDir(), t.TempDir()
+	dir, dirs := sim.TempDir(t), sim.TempDir(t)
 	at, stop := runMember(t, filepath.Join(dir, "data"))
 	if _, err := connectTo(t, at).Put(t.Context(), "k", "v"); err != nil {
 		t.Fatal(err)
@@ -107,7 +111,7 @@ func TestSnapshotCommands(t *testing.T) {
 	if err := json.Unmarshal([]byte(mustRun(t, "snapshot", "status", "--output", "json", file)), &contents); err != nil || contents.Revision != 2 || contents.Keys != 1 || !contents.Hashed {
 		t.Errorf("status: %+v, %v", contents, err)
 	}
-	spool := t.TempDir()
+	spool := sim.TempDir(t)
 	if out := mustRun(t, "sql", "--file", all[2].Location, "--temp-dir", spool, "--output", "csv", "SELECT key FROM revisions"); out != "key\nk\n" {
 		t.Errorf("sql of a compressed snapshot: %q", out)
 	}
@@ -143,7 +147,7 @@ func TestSnapshotCommands(t *testing.T) {
 // TestSnapshotMistakes checks that each mistake has an error that explains it.
 func TestSnapshotMistakes(t *testing.T) {
 	cleanEnv(t)
-	none := filepath.Join(t.TempDir(), "none")
+	none := filepath.Join(sim.TempDir(t), "none")
 	text := writeFile(t, "x", "text")
 	for line, says := range map[string]string{
 		"save":                             "needs a FILE, or --dir, --data-dir or --s3-bucket",
@@ -183,7 +187,7 @@ func TestSnapshotMistakes(t *testing.T) {
 // read.
 func TestSecretOfBucket(t *testing.T) {
 	cleanEnv(t)
-	file := filepath.Join(t.TempDir(), "config.yaml")
+	file := filepath.Join(sim.TempDir(t), "config.yaml")
 	for _, flag := range []string{"--s3-secret-key", "--s3-session-token"} {
 		line := "limpet snapshot list " + flag + " hush"
 		var args []string
@@ -217,8 +221,8 @@ func TestSecretOfBucket(t *testing.T) {
 // names have dashes.
 func TestPruneOneName(t *testing.T) {
 	cleanEnv(t)
-	dir := backup.Dir{Path: t.TempDir()}
-	at, _ := runMember(t, filepath.Join(t.TempDir(), "data"))
+	dir := backup.Dir{Path: sim.TempDir(t)}
+	at, _ := runMember(t, filepath.Join(sim.TempDir(t), "data"))
 	nightly, upgrade := "nightly", "nightly-before-upgrade"
 	for _, name := range []string{nightly, nightly, upgrade, upgrade} {
 		mustRun(t, "snapshot", "save", "--endpoints", at, "--dir", dir.Path, "--snapshot-name", name)
@@ -277,7 +281,7 @@ func TestPruneOneName(t *testing.T) {
 // service.
 func TestSnapshotFlagsOverrideVariables(t *testing.T) {
 	cleanEnv(t)
-	data, env, dir := filepath.Join(t.TempDir(), "data"), t.TempDir(), t.TempDir()
+	data, env, dir := filepath.Join(sim.TempDir(t), "data"), sim.TempDir(t), sim.TempDir(t)
 	at, _ := runMember(t, data)
 	save := []string{"snapshot", "save", "--endpoints", at}
 	for what, set := range map[string]map[string]string{
@@ -289,7 +293,7 @@ func TestSnapshotFlagsOverrideVariables(t *testing.T) {
 			for k, v := range set {
 				t.Setenv("LIMPET_"+k, v)
 			}
-			file := filepath.Join(t.TempDir(), "saved.db")
+			file := filepath.Join(sim.TempDir(t), "saved.db")
 			mustRun(t, append(save, file)...)
 			mustRun(t, "snapshot", "status", file)
 			mustRun(t, append(save, "--dir", dir)...)
@@ -323,9 +327,9 @@ func TestSnapshotFlagsOverrideVariables(t *testing.T) {
 // TestSnapshotFlagsAfterArguments checks that flags may also stand after arguments.
 func TestSnapshotFlagsAfterArguments(t *testing.T) {
 	cleanEnv(t)
-	dir := t.TempDir()
-	at, _ := runMember(t, filepath.Join(t.TempDir(), "data"))
-	file, again := filepath.Join(t.TempDir(), "b1.db"), filepath.Join(t.TempDir(), "again")
+	dir := sim.TempDir(t)
+	at, _ := runMember(t, filepath.Join(sim.TempDir(t), "data"))
+	file, again := filepath.Join(sim.TempDir(t), "b1.db"), filepath.Join(sim.TempDir(t), "again")
 	if out := mustRun(t, "snapshot", "save", file, "--endpoints", at, "--output", "json"); !strings.Contains(out, `"location": "`+file) {
 		t.Errorf("save: %q", out)
 	}
@@ -351,9 +355,9 @@ func TestSnapshotFlagsAfterArguments(t *testing.T) {
 // TestSaveReplacesOnlyRegularFiles checks that save does not replace a folder, a pipe, a device or a link.
 func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
 	cleanEnv(t)
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	t.Chdir(dir)
-	at, _ := runMember(t, filepath.Join(t.TempDir(), "data"))
+	at, _ := runMember(t, filepath.Join(sim.TempDir(t), "data"))
 	file := filepath.Join(dir, "saved.db")
 	for _, err := range []error{
 		os.Mkdir("folder", 0o700), syscall.Mkfifo("pipe", 0o600), os.WriteFile("elsewhere", nil, 0o600), os.Symlink("elsewhere", "link"), os.Symlink("nowhere", "dangling"),

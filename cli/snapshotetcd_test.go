@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/server"
 )
 
@@ -52,7 +53,7 @@ func writeAsK3s(t *testing.T, dir, name string, snapshot []byte) string {
 // TestSnapshotsOfEtcd checks that the commands read snapshots in etcd's format, also as k3s keeps them.
 func TestSnapshotsOfEtcd(t *testing.T) {
 	cleanEnv(t)
-	data, k3s, dir, temp := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
+	data, k3s, dir, temp := sim.TempDir(t), sim.TempDir(t), sim.TempDir(t), sim.TempDir(t)
 	t.Setenv("TMPDIR", temp)
 	at, _ := runMember(t, data, func(c *server.Config) { c.Snapshots.Format = "etcd" })
 	older := writeAsK3s(t, k3s, "on-demand-board1-1797799999", fetchAsEtcdctl(t, at))
@@ -80,7 +81,7 @@ func TestSnapshotsOfEtcd(t *testing.T) {
 		t.Errorf("after the restore: got %v, %v", got, err)
 	}
 	const members = "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"
-	a := restore("--data-dir", t.TempDir()+"/a", "--name", "a", members, zipped).ClusterID
+	a := restore("--data-dir", sim.TempDir(t)+"/a", "--name", "a", members, zipped).ClusterID
 	b := restore("--data-dir", t.TempDir()+"/b", "--name", "b", members, writeAsK3s(t, dir, "plain", snapshot)).ClusterID
 	if a != b {
 		t.Errorf("members that are restored separately are in clusters %s and %s", a, b)
@@ -101,7 +102,7 @@ func TestSnapshotsOfEtcd(t *testing.T) {
 // TestOwnCommandsWithEtcdFormat checks that limpet's commands get limpet's format, whatever --snapshot-format is.
 func TestOwnCommandsWithEtcdFormat(t *testing.T) {
 	cleanEnv(t)
-	data, dir := t.TempDir(), t.TempDir()
+	data, dir := sim.TempDir(t), sim.TempDir(t)
 	etcdFormat := func(c *server.Config) { c.Snapshots.Format = "etcd" }
 	_, stop := runMember(t, data, etcdFormat)
 	stop()

@@ -12,6 +12,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/internal/sim"
 	"limpet/server"
 )
 
@@ -37,7 +38,7 @@ func wantNoTemporaryFiles(t *testing.T, folders ...string) {
 // all commands.
 func TestEncryptedSnapshots(t *testing.T) {
 	cleanEnv(t)
-	data, stick, dir, temp := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
+	data, stick, dir, temp := sim.TempDir(t), sim.TempDir(t), sim.TempDir(t), sim.TempDir(t)
 	t.Setenv("TMPDIR", temp)
 	recovery, public, err := archive.NewKey()
 	keyFile := filepath.Join(dir, "key")

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/sim"
 )
 
 const aToken = "000102030405060708090a0b0c0d0e0f"
@@ -25,7 +27,7 @@ func TestTokenShow(t *testing.T) {
 	if out, err := limpet("token", "show"); err != nil || out != aToken+"\n" {
 		t.Errorf("by the variable: got %q, %v", out, err)
 	}
-	_, err := limpet("token", "show", "--data-dir", t.TempDir())
+	_, err := limpet("token", "show", "--data-dir", sim.TempDir(t))
 	if err == nil || !strings.Contains(err.Error(), "there is no token in ") {
 		t.Errorf("no token: %v", err)
 	}
@@ -97,7 +99,7 @@ func TestShowToken(t *testing.T) {
 // TestTokenIsNotInALog checks that a journal, a pipe or a file gets the path of the token and not the token,
 // since it may be kept.
 func TestTokenIsNotInALog(t *testing.T) {
-	f, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	f, err := os.Create(filepath.Join(sim.TempDir(t), "log"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,11 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 func TestWear(t *testing.T) {
 	cleanEnv(t)
-	at, stop := runMember(t, filepath.Join(t.TempDir(), "data"))
+	at, stop := runMember(t, filepath.Join(sim.TempDir(t), "data"))
 	defer stop()
 	client := connectTo(t, at)
 	for _, key := range []string{"config/a", "\x1b[2J\xff/a", "\x1b[2J\xff/b"} {

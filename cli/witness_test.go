@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/server/servertest"
 	"limpet/testtime"
 	"limpet/trust"
@@ -27,7 +28,7 @@ func writeInvite(t *testing.T) string {
 }
 
 func TestWitnessRefusesBadSettings(t *testing.T) {
-	invite, dir := writeInvite(t), filepath.Join(t.TempDir(), "new")
+	invite, dir := writeInvite(t), filepath.Join(sim.TempDir(t), "new")
 	for want, flags := range map[string][]string{
 		"needs --invite":             {"--invite", ""},
 		"cannot be read":             {"--invite", invite + "x"},
