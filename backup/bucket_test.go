@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"limpet/internal/sim"
 )
 
 // object is an object in the answers of a test's store.
@@ -76,7 +78,7 @@ func TestHostileStore(t *testing.T) {
 	if err != nil || len(all) != 1 || all[0].Name != "good-m-1" {
 		t.Errorf("listed %+v, %v; want the good one", all, err)
 	}
-	spool := t.TempDir()
+	spool := sim.TempDir(t)
 	for _, name := range evil {
 		if _, err := FetchTo(t.Context(), b, name, spool, nil); !errors.Is(err, ErrNoSnapshot) {
 			t.Errorf("%q: %v", name, err)

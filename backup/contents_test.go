@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -55,7 +56,7 @@ func TestOpenWhole(t *testing.T) {
 		"compressed, without hash": {compressZstd(t, bare), "zstd", false},
 		"through gzip":             {compressGzip(t, sealed), "gzip", true},
 	} {
-		spool := t.TempDir()
+		spool := sim.TempDir(t)
 		got, d, err := Open(t.Context(), write(t, c.data), spool, nil)
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
@@ -124,7 +125,7 @@ func TestOpenDamaged(t *testing.T) {
 		"gzip, cut short":                  {compressGzip(t, sealed)[:1000], "gzip stream"},
 		"gzip, its header":                 {[]byte(gzipMagic + "garbage"), "gzip header"},
 	} {
-		spool := t.TempDir()
+		spool := sim.TempDir(t)
 		file := write(t, c.data)
 		_, _, err := Open(t.Context(), file, spool, nil)
 		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), c.says) || !strings.HasPrefix(err.Error(), file+": ") {
@@ -186,7 +187,7 @@ func TestOpenEveryByte(t *testing.T) {
 	for _, data := range [][]byte{sealed, compressZstd(t, sealed)} {
 		for at := 3; at < len(data); at += len(data)/150 + 1 {
 			file := write(t, slices.Concat(data[:at], []byte{data[at] ^ 0x10}, data[at+1:]))
-			if _, _, err := Open(t.Context(), file, t.TempDir(), nil); err == nil {
+			if _, _, err := Open(t.Context(), file, sim.TempDir(t), nil); err == nil {
 				t.Errorf("with byte %d of %d changed it is taken for whole", at, len(data))
 			}
 		}
@@ -197,7 +198,7 @@ func TestOpenEveryByte(t *testing.T) {
 func TestDigest(t *testing.T) {
 	b := newTestMember(t)
 	digest := func() string {
-		c, d, err := Open(t.Context(), write(t, b.snapshot()), t.TempDir(), nil)
+		c, d, err := Open(t.Context(), write(t, b.snapshot()), sim.TempDir(t), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // TestDraft checks that a draft is removed, or gets its name when it is complete, and only replaces a file if
 // it may.
 func TestDraft(t *testing.T) {
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	if _, err := NewDraft(dir, math.MaxInt64/2); err == nil || !strings.Contains(err.Error(), "make room") {
 		t.Errorf("more than the disk has: got %v", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"limpet/internal/encryption"
+	"limpet/internal/sim"
 )
 
 func newKey(t testing.TB) (public string, keys encryption.RecoveryKeys) {
@@ -44,7 +45,7 @@ func encrypted(t testing.TB, content []byte, public string) []byte {
 // openWith reads a snapshot, and checks that no temporary file stays.
 func openWith(t *testing.T, file string, keys encryption.RecoveryKeys) (*Contents, error) {
 	t.Helper()
-	spool := t.TempDir()
+	spool := sim.TempDir(t)
 	c, d, err := Opening{Title: file, Spool: spool, Keys: keys}.Open(t.Context(), file)
 	if err == nil {
 		err = d.Close()
@@ -56,7 +57,7 @@ func openWith(t *testing.T, file string, keys encryption.RecoveryKeys) (*Content
 // newest returns the file of the newest snapshot in a folder.
 func newest(t *testing.T, d Dir) string {
 	t.Helper()
-	s, _, err := Newest(t.Context(), d, t.TempDir())
+	s, _, err := Newest(t.Context(), d, sim.TempDir(t))
 	if err != nil {
 		t.Fatal(err)
 	}

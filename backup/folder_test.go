@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/minio/minio-go/v7"
+
+	"limpet/internal/sim"
 )
 
 // TestFolderSpellings checks that slashes and dots around the folder do not matter: snapshots that were
@@ -55,7 +57,7 @@ func TestFolderOfRelease(t *testing.T) {
 		if got := names(t, b); got != "[s-m-1 s-m-2 s-m-3]" {
 			t.Errorf("%q: listed %s, want all three", folder, got)
 		}
-		f, err := FetchTo(t.Context(), b, "s-m-2", t.TempDir(), nil)
+		f, err := FetchTo(t.Context(), b, "s-m-2", sim.TempDir(t), nil)
 		if err != nil {
 			t.Fatalf("%q: %v", folder, err)
 		}

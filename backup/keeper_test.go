@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -285,7 +286,7 @@ func TestKeeperWithoutClock(t *testing.T) {
 		}
 	}
 	names := k.names(k.cfg.Dir)
-	c, d, err := Open(t.Context(), k.cfg.Dir.File(names[len(names)-1]), t.TempDir(), nil)
+	c, d, err := Open(t.Context(), k.cfg.Dir.File(names[len(names)-1]), sim.TempDir(t), nil)
 	if err != nil || c.Revision != k.b.Rev() {
 		t.Errorf("the newest of %v is at %+v, %v; want revision %d", names, c, err, k.b.Rev())
 	}

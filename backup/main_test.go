@@ -9,14 +9,20 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/minio/minio-go/v7"
 	"go.uber.org/goleak"
 
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	minio.DefaultRetryUnit = time.Millisecond // the pause before a request is sent again
+	goleak.VerifyTestMain(m)
+}
 
 // testMember is the store of a member.
 type testMember struct {
@@ -26,7 +32,7 @@ type testMember struct {
 
 func newTestMember(t testing.TB) *testMember {
 	t.Helper()
-	s, err := sqlstore.Open(sqlstore.Config{Path: filepath.Join(t.TempDir(), "limpet.db"), Owner: 7})
+	s, err := sqlstore.Open(sqlstore.Config{Path: filepath.Join(sim.TempDir(t), "limpet.db"), Owner: 7})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +86,7 @@ func (b *testMember) snapshot() []byte {
 // write writes data to a new file, and returns its path.
 func write(t testing.TB, data []byte) string {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "x.db")
+	file := filepath.Join(sim.TempDir(t), "x.db")
 	if err := os.WriteFile(file, data, 0o600); err != nil {
 		t.Fatal(err)
 	}

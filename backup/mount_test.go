@@ -9,11 +9,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"limpet/testtime"
 )
 
 // TestKeeperStopsWhileItsFolderHangs lets the keeper hang in the read of its state, which is a pipe.
 func TestKeeperStopsWhileItsFolderHangs(t *testing.T) {
+	testtime.Long(t) // a hanging call of the file system would stop a simulated clock
 	k := NewKeeper(KeeperConfig{
 		Dir: Dir{t.TempDir()}, Series: func() string { return "s" }, Position: func() Position { return Position{} },
 		Logger: slog.New(slog.DiscardHandler),
@@ -44,6 +48,33 @@ func TestKeeperStopsWhileItsFolderHangs(t *testing.T) {
 	calls, _ := folderCalls.Load(k.cfg.Dir.File("s"))
 	for range maxFolderCalls { // waits for the end of the run
 		calls.(chan struct{}) <- struct{}{}
+	}
+}
+
+// TestKeeperStopsWhileItsRunHangs lets the keeper hang directly after the read of its state, in simulated time.
+func TestKeeperStopsWhileItsRunHangs(t *testing.T) { synctest.Test(t, testKeeperStopsWhileItsRunHangs) }
+
+func testKeeperStopsWhileItsRunHangs(t *testing.T) {
+	ctx, stop := context.WithCancel(t.Context())
+	hanging := make(chan struct{})
+	defer synctest.Wait() // for the end of the run
+	defer close(hanging)
+	k := NewKeeper(KeeperConfig{
+		Dir: Dir{t.TempDir()}, Series: func() string { return "s" }, Logger: slog.New(slog.DiscardHandler),
+		Position: func() Position {
+			stop()
+			<-hanging
+			return Position{}
+		},
+		Source: func(context.Context, func(int64) error, io.Writer) error {
+			t.Error("the member's data is read after the keeper has stopped")
+			return io.EOF
+		},
+	})
+	began := time.Now()
+	err := k.Once(ctx)
+	if waited := time.Since(began); !errors.Is(err, context.Canceled) || waited != stopTimeout {
+		t.Errorf("got %v after %v, want the context's error after %v", err, waited, stopTimeout)
 	}
 }
 

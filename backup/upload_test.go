@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"limpet/internal/sim"
 )
 
 // testStore is a bucket at a store that keeps uploaded objects. The test can change its answers. Nobody may
@@ -208,7 +210,7 @@ func TestReadBackFails(t *testing.T) {
 	if _, err := Upload(ctx, s, file, "s-m-2", nil); !errors.Is(err, context.Canceled) || s.dataOf("s-m-2") != "" {
 		t.Errorf("%v, and %q is there", err, s.dataOf("s-m-2"))
 	}
-	stays := &brokenPlace{Dir{t.TempDir()}}
+	stays := &brokenPlace{Dir{sim.TempDir(t)}}
 	if _, err := Upload(t.Context(), stays, file, "s-m-1", nil); err == nil || !strings.Contains(err.Error(), stays.File("s-m-1")+" could not be removed") {
 		t.Errorf("neither read nor removed: %v", err)
 	}
@@ -232,7 +234,7 @@ func TestStall(t *testing.T) {
 	s.opts.Timeout = 100 * time.Millisecond
 	s.put("s-m-1", "data")
 	_, errList := s.List(t.Context())
-	_, errFetch := FetchTo(t.Context(), s, "s-m-1", t.TempDir(), nil)
+	_, errFetch := FetchTo(t.Context(), s, "s-m-1", sim.TempDir(t), nil)
 	for what, err := range map[string]error{"list": errList, "fetch": errFetch} {
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "longer than --s3-timeout allows: 100ms") {
 			t.Errorf("%s: %v", what, err)

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"limpet/testtime"
@@ -84,23 +85,19 @@ func TestNotifications(t *testing.T) {
 func TestStartingAsksForTime(t *testing.T) {
 	e := newNotifySocket(t, 0)
 	m, _ := manager()
-	ctx, cancel := context.WithCancel(t.Context())
 	doings := []string{"waits for 2 members", "waits for 2 members", "waits for 1 member"}
-	ended := make(chan struct{})
-	// Owner: this test; ends with cancel.
-	go func() {
-		defer close(ended)
+	synctest.Test(t, func(t *testing.T) { // the socket keeps the notifications
+		ctx, cancel := context.WithTimeout(t.Context(), extendInterval/2)
+		defer cancel()
 		m.Starting(ctx, func() string {
 			if len(doings) > 1 {
 				defer func() { doings = doings[1:] }()
 			}
 			return doings[0]
 		})
-	}()
+	})
 	e.want("EXTEND_TIMEOUT_USEC=60000000", "STATUS=waits for 2 members")
 	e.want("STATUS=waits for 1 member")
-	cancel()
-	<-ended
 	m.Ready()
 	e.want("STATUS=serving")
 	again, cancel := context.WithCancel(t.Context())
