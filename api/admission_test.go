@@ -194,7 +194,7 @@ func (s situation) record(t *testing.T, network *sim.Network, kind string) (out 
 		}
 		note(resp, err)
 	}
-	for seed := range s.calls {
+	for seed := range testtime.Size(min(s.calls, 100), s.calls) {
 		note(randomKVCall(ctx, m, seed))
 	}
 	after := readCallCounters(t, m)
@@ -227,7 +227,14 @@ func readCallCounters(t *testing.T, m *membertest.Member) map[string]float64 {
 		t.Fatal("the metrics of calls are missing")
 	}
 	counters := map[string]float64{}
-	for _, line := range callCounters.FindAllString(page, -1) {
+	lastName, counts := "", false // most lines repeat the name, and the expression is slow
+	for line := range strings.SplitSeq(page, "\n") {
+		if name, _, _ := strings.Cut(line, "{"); name != lastName {
+			lastName, counts = name, callCounters.MatchString(name)
+		}
+		if !counts {
+			continue
+		}
 		cut := strings.LastIndex(line, " ")
 		value, err := strconv.ParseFloat(line[cut+1:], 64)
 		membertest.Must(t, err)

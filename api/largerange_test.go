@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -34,7 +35,7 @@ func TestLargeRange(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	store, err := sqlstore.Open(sqlstore.Config{Path: filepath.Join(t.TempDir(), "db")})
+	store, err := sqlstore.Open(sqlstore.Config{Path: filepath.Join(sim.TempDir(t), "db")})
 	must(err)
 	defer func() { must(store.Close()) }()
 	s := New(Config{AnswerBytes: 5 << 20})

@@ -26,13 +26,13 @@ import (
 	"limpet/testtime"
 )
 
-// startWithValues starts a member that may use 16 MiB for answers, and stores n values of 200 KiB.
+// startWithValues starts a member that may use 8 MiB for answers, and stores n values of 100 KiB.
 func startWithValues(t *testing.T, network *sim.Network, n int) *membertest.Member {
 	t.Helper()
 	cfg := membertest.Config(t, network)
-	cfg.AnswerBytes = 16 << 20
+	cfg.AnswerBytes = 8 << 20
 	m := membertest.Start(t, cfg)
-	value := strings.Repeat("v", 200<<10)
+	value := strings.Repeat("v", 100<<10)
 	for i := range n {
 		m.Put(fmt.Sprintf("k%03d", i), value)
 	}

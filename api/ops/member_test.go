@@ -75,6 +75,15 @@ func testPeerMetrics(t *testing.T, network *sim.Network) {
 		ids[i] = fmt.Sprintf("%x", m.ID())
 	}
 	for i, m := range members {
+		page := ""
+		await := func(what string, holds func() bool) { // fetches the page only if the last one does not fit
+			testtime.Until(t, fmt.Sprintf("at m%d: %s", i+1, what), func() bool {
+				if !holds() {
+					page = series(m)
+				}
+				return holds()
+			})
+		}
 		for j, other := range ids {
 			if i == j {
 				continue
@@ -87,13 +96,12 @@ func testPeerMetrics(t *testing.T, network *sim.Network) {
 				fmt.Sprintf("\netcd_network_peer_sent_failures_total{To=%q} ", other),
 				fmt.Sprintf("\netcd_network_peer_round_trip_time_seconds_bucket{To=%q,le=\"0.0001\"} ", other),
 			} {
-				testtime.Until(t, "this metric at m"+fmt.Sprint(i+1)+": "+want, func() bool { return strings.Contains(series(m), want) })
+				await(want, func() bool { return strings.Contains(page, want) })
 			}
 			for _, name := range []string{"peer_sent_bytes_total{To", "peer_received_bytes_total{From", "peer_round_trip_time_seconds_count{To"} {
 				prefix := fmt.Sprintf("\netcd_network_%s=%q} ", name, other)
-				testtime.Until(t, "a value above 0 at m"+fmt.Sprint(i+1)+": "+prefix, func() bool {
-					text := series(m)
-					return strings.Contains(text, prefix) && !strings.Contains(text, prefix+"0\n")
+				await(prefix+"above 0", func() bool {
+					return strings.Contains(page, prefix) && !strings.Contains(page, prefix+"0\n")
 				})
 			}
 		}

@@ -492,10 +492,10 @@ func TestV2ListBeyondTheMemoryForAnswers(t *testing.T) {
 
 func testV2ListBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
 	cfg := membertest.Config(t, network)
-	cfg.AnswerBytes = 16 << 20
+	cfg.AnswerBytes = 4 << 20
 	v := newClient(t, membertest.Start(t, cfg))
 	for i := range 30 {
-		got := v.do(fmt.Sprintf("PUT keys/dir%d/key value=%s", i, strings.Repeat("v", 200<<10)))
+		got := v.do(fmt.Sprintf("PUT keys/dir%d/key value=%s", i, strings.Repeat("v", 50<<10)))
 		if got.status != http.StatusCreated {
 			t.Fatalf("put %d: %.200s", i, got)
 		}
@@ -505,7 +505,7 @@ func testV2ListBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
 		t.Errorf("all directories: got %.200s, want an error that says what to do", got)
 	}
 	got = v.do("GET keys/dir7?recursive=true")
-	if got.status != http.StatusOK || len(got.body) < 200<<10 {
+	if got.status != http.StatusOK || len(got.body) < 50<<10 {
 		t.Errorf("one directory: got status %d and %d bytes, want its value", got.status, len(got.body))
 	}
 }
