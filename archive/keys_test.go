@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // encrypt restarts the first member with a new key, and returns its recovery key.
@@ -53,7 +55,7 @@ func TestEncryption(t *testing.T) {
 }
 
 func TestFiles(t *testing.T) {
-	c, dir := newTestCluster(t, 1), t.TempDir()
+	c, dir := newTestCluster(t, 1), sim.TempDir(t)
 	c.keys = c.encrypt()
 	m, token, other := c.members[0], filepath.Join(dir, "server", "token"), filepath.Join(dir, "server2")
 	check(t, errors.Join(os.Mkdir(filepath.Dir(token), 0o750), os.WriteFile(other, nil, 0o600)))

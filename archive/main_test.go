@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"limpet/backup"
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 )
 
@@ -133,7 +134,7 @@ func newTestCluster(t *testing.T, members int) *testCluster {
 	c := &testCluster{T: t, place: &memoryPlace{objects: map[string][]byte{}}, now: time.Date(2026, 12, 18, 14, 0, 0, 0, time.UTC)}
 	c.states = []modelState{{1, c.now, map[string]uint32{}, map[string]uint32{}}}
 	for i := range members {
-		m := &testMember{c: c, path: filepath.Join(t.TempDir(), "limpet.db")}
+		m := &testMember{c: c, path: filepath.Join(sim.TempDir(t), "limpet.db")}
 		m.start(Config{
 			Place: c.place, Interval: 10 * time.Millisecond, Generation: 24 * time.Hour, Retention: 100, Member: uint64(i + 1),
 			Cluster: func() uint64 { return 0xabc }, Leading: func() bool { return i == 0 }, Alone: func() bool { return members == 1 },
@@ -288,7 +289,7 @@ func (c *testCluster) line() *Line {
 // restore returns the content of the restored database. Records of leases are among those of users.
 func (c *testCluster) restore(target Target) (modelState, Moment, error) {
 	c.Helper()
-	path := filepath.Join(c.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(c), "limpet.db")
 	m, err := c.line().Restore(c.Context(), target, path)
 	if err != nil {
 		return modelState{}, m, err

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"limpet/testtime"
 )
 
 func (c *testCluster) commitRandom(r *rand.Rand) {
@@ -58,7 +60,7 @@ func TestEveryMomentIsExact(t *testing.T) {
 // TestFaults lets members ship without regard to each other, while the place fails, and members restart, are cut
 // off and compact.
 func TestFaults(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range testtime.Size[uint64](2, 8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r, c := rand.New(rand.NewPCG(seed, 0)), newTestCluster(t, 3)
 			c.ship()

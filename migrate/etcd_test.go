@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 )
 
@@ -109,7 +110,7 @@ func (f etcdFixture) write(t *testing.T, path string, snapshot bool) string {
 
 func (f etcdFixture) snapshot(t *testing.T) string {
 	t.Helper()
-	return f.write(t, filepath.Join(t.TempDir(), "snapshot.db"), true)
+	return f.write(t, filepath.Join(sim.TempDir(t), "snapshot.db"), true)
 }
 
 func TestEtcdHistory(t *testing.T) {
@@ -170,7 +171,7 @@ func TestEtcdBumped(t *testing.T) {
 		f.put(8, 0, "b", "1", 8, 1, 0)
 		f["key"][string(revBytes(1008, 0))] = nil
 		f["meta"]["scheduledCompactRev"] = revBytes(1008, 0)
-		src, err := OpenEtcd(f.write(t, filepath.Join(t.TempDir(), "db"), snapshot))
+		src, err := OpenEtcd(f.write(t, filepath.Join(sim.TempDir(t), "db"), snapshot))
 		sum, store, _ := imported(t, src, err)
 		if store.Rev() != 1008 || store.Floor() != 1008 || sum.Revision != 1008 || sum.Compacted != 1008 || sum.Keys != 2 || sum.Rows != 2 {
 			t.Errorf("snapshot %v: store at %d, floor %d; summary %+v", snapshot, store.Rev(), store.Floor(), sum)
@@ -208,7 +209,7 @@ func TestEtcdStopped(t *testing.T) {
 		{"entries that were replaced", []uint64{41, 42, 40}, false},
 		{"log with newer entries", []uint64{12, 41}, true},
 	} {
-		dir := t.TempDir()
+		dir := sim.TempDir(t)
 		for _, d := range []string{"snap", "wal"} {
 			if err := os.Mkdir(filepath.Join(dir, d), 0o700); err != nil {
 				t.Fatal(err)
@@ -266,7 +267,7 @@ func writeEtcdLog(t *testing.T, file string, entries []uint64) {
 }
 
 func TestEtcdInUse(t *testing.T) {
-	path := newEtcdFixture().write(t, filepath.Join(t.TempDir(), "db"), false)
+	path := newEtcdFixture().write(t, filepath.Join(sim.TempDir(t), "db"), false)
 	db, err := bbolt.Open(path, 0o600, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -307,7 +308,7 @@ func TestEtcdRefuses(t *testing.T) {
 		src, err := OpenEtcd(f.snapshot(t))
 		wantRefused(t, c.name, src, err, c.is, c.text)
 	}
-	small := filepath.Join(t.TempDir(), "small")
+	small := filepath.Join(sim.TempDir(t), "small")
 	if err := os.WriteFile(small, []byte("small"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -315,7 +316,7 @@ func TestEtcdRefuses(t *testing.T) {
 	wantRefused(t, "small", src, err, ErrDamaged, "too few")
 	src, err = OpenEtcd(kineDB(t))
 	wantRefused(t, "SQLite", src, err, ErrForeign, "limpet import kine")
-	src, err = OpenEtcd(t.TempDir())
+	src, err = OpenEtcd(sim.TempDir(t))
 	wantRefused(t, "a folder", src, err, ErrForeign, "is not a regular file")
 }
 
@@ -364,7 +365,7 @@ func writeCopy(t *testing.T, data []byte, at int) string {
 	torn := append([]byte{}, data...)
 	torn[at] ^= 0xff
 	torn[at+1] ^= 0x7f
-	path := filepath.Join(t.TempDir(), "db")
+	path := filepath.Join(sim.TempDir(t), "db")
 	if err := os.WriteFile(path, torn, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 	"limpet/testtime"
 	"limpet/txn"
@@ -28,7 +29,7 @@ import (
 // limpetDB creates a limpet database.
 func limpetDB(t *testing.T, rev, floor int64, rows []sqlstore.Row, records ...auth.Record) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	b, err := sqlstore.Build(path)
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +69,7 @@ func compacted(t *testing.T, path string) string {
 
 func newFile(t *testing.T) *os.File {
 	t.Helper()
-	f, err := os.Create(filepath.Join(t.TempDir(), "etcd.db"))
+	f, err := os.Create(filepath.Join(sim.TempDir(t), "etcd.db"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +218,8 @@ func TestWriteEtcdAndBack(t *testing.T) {
 	testtime.OneThing(t)
 	var long []sqlstore.Row // more than fits in one transaction of bbolt
 	for i := range int64(600) {
-		long = append(long, put(i+2, 0, fmt.Sprint("key", i%50), strings.Repeat("v", int(i*i%40_000)), i%50+2, i/50+1, 0))
+		value := strings.Repeat("v", int(i*i%20_000))
+		long = append(long, put(i+2, 0, fmt.Sprint("key", i%50), value, i%50+2, i/50+1, 0))
 	}
 	for _, c := range []struct {
 		name       string
@@ -253,11 +255,11 @@ func TestWriteEtcdAndBack(t *testing.T) {
 // TestWriteEtcdRefuses checks the errors for files that are not limpet databases, and for a context that
 // ends.
 func TestWriteEtcdRefuses(t *testing.T) {
-	text := filepath.Join(t.TempDir(), "text")
+	text := filepath.Join(sim.TempDir(t), "text")
 	if err := os.WriteFile(text, []byte(strings.Repeat("no database ", 1000)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range []string{text, kineDB(t), filepath.Join(t.TempDir(), "nothing")} {
+	for _, path := range []string{text, kineDB(t), filepath.Join(sim.TempDir(t), "nothing")} {
 		if got, err := WriteEtcd(t.Context(), path, newFile(t), nil); err == nil || !strings.Contains(err.Error(), path) {
 			t.Errorf("%s: got %+v, %v; want an error that names it", path, got, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -27,7 +28,7 @@ INSERT INTO kine(name, created, deleted, create_revision, prev_revision, lease, 
 // kineDB creates a database in the same way as kine, and runs the statements on it.
 func kineDB(t *testing.T, statements ...string) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "state.db")
+	path := filepath.Join(sim.TempDir(t), "state.db")
 	db := openSQL(t, path)
 	for _, s := range append([]string{"PRAGMA journal_mode = WAL", kineSchema}, statements...) {
 		if _, err := db.Exec(s); err != nil {
@@ -173,7 +174,7 @@ func TestKineWAL(t *testing.T) {
 	if _, err := db.Exec(row(2, "/a", 1, 0, 0, 0, 0, "in the WAL")); err != nil {
 		t.Fatal(err)
 	}
-	killed := filepath.Join(t.TempDir(), "state.db")
+	killed := filepath.Join(sim.TempDir(t), "state.db")
 	for _, suffix := range []string{"", "-wal"} {
 		data, err := os.ReadFile(path + suffix)
 		if err != nil {
@@ -265,13 +266,13 @@ func TestKineRefuses(t *testing.T) {
 		src, err := OpenKine(kineDB(t, c.sql))
 		wantRefused(t, c.name, src, err, c.is, c.text)
 	}
-	text := filepath.Join(t.TempDir(), "text")
+	text := filepath.Join(sim.TempDir(t), "text")
 	if err := os.WriteFile(text, []byte(strings.Repeat("no database ", 1000)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	src, err := OpenKine(text)
 	wantRefused(t, "a text", src, err, ErrForeign, "is not a SQLite database")
-	_, err = OpenKine(filepath.Join(t.TempDir(), "nothing"))
+	_, err = OpenKine(filepath.Join(sim.TempDir(t), "nothing"))
 	if !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("nothing there: got %v", err)
 	}
@@ -305,7 +306,7 @@ func TestKineDamaged(t *testing.T) {
 		for i := range 200 {
 			torn[page*4096+i] ^= 0x5a
 		}
-		file := filepath.Join(t.TempDir(), "torn.db")
+		file := filepath.Join(sim.TempDir(t), "torn.db")
 		if err := os.WriteFile(file, torn, 0o600); err != nil {
 			t.Fatal(err)
 		}

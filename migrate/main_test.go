@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -23,7 +24,7 @@ func imported(t *testing.T, src Source, err error) (*Summary, *sqlstore.Store, *
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	sum, err := Import(context.Background(), src, path, nil)
 	if err := errors.Join(err, src.Close()); err != nil {
 		t.Fatalf("Import: %v", err)
@@ -76,7 +77,7 @@ func wantLines(t *testing.T, what string, got []string, want string) {
 func wantRefused(t *testing.T, name string, src Source, err error, is error, text string) {
 	t.Helper()
 	if err == nil {
-		path := filepath.Join(t.TempDir(), "limpet.db")
+		path := filepath.Join(sim.TempDir(t), "limpet.db")
 		_, err = Import(context.Background(), src, path, nil)
 		err = errors.Join(err, src.Close())
 		if left, _ := filepath.Glob(path + "*"); len(left) > 0 {
@@ -101,7 +102,7 @@ func copyTo(t *testing.T, from string, n int64) string {
 	if n < 0 {
 		n += int64(len(data))
 	}
-	to := filepath.Join(t.TempDir(), filepath.Base(from))
+	to := filepath.Join(sim.TempDir(t), filepath.Base(from))
 	if err := os.WriteFile(to, data[:n], 0o600); err != nil {
 		t.Fatal(err)
 	}

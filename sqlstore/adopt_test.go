@@ -12,6 +12,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"limpet/internal/sim"
+	"limpet/testtime"
 )
 
 // writeImage writes an image of s to file, complete and synced.
@@ -41,7 +44,7 @@ func adopt(t testing.TB, follower, leader *Store) {
 // the image of a store that has applied all, again and again. Flushes and compactions happen at any
 // time.
 func TestAdoptAgainstModel(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range testtime.Size[uint64](2, 4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			adoptRun(t, rand.New(rand.NewPCG(seed, 2)))
@@ -211,7 +214,7 @@ func TestAdoptWaitsForNobody(t *testing.T) {
 	if err = errors.Join(err, <-read, <-streamed); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	if err := os.WriteFile(path, append(first, rest...), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -234,7 +237,7 @@ func TestAdoptWhileCompacting(t *testing.T) {
 	const keys = 6000 // several steps of a compaction
 	image := ""
 	var leader *Store
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	leader = newStore(t, Config{Owner: 1, Observe: Observer{Flush: func(time.Duration, int) {
 		if leader.diskWriter.flushedFloor > 0 && image == "" { // the floor is in the file, and so are the rows
 			image = copyDatabase(t, leader.cfg.Path, dir)

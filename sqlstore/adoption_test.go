@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -24,7 +25,7 @@ func (c crashedMember) image() string { return filepath.Join(c.dir, "image") }
 // copy copies the folder, since opening the store changes it.
 func (c crashedMember) copy(t *testing.T) crashedMember {
 	t.Helper()
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	if err := os.CopyFS(dir, os.DirFS(c.dir)); err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +52,7 @@ func (c crashedMember) wantNoLeftovers(t *testing.T) {
 // returns the hashes of both. A part of the member's own state is only in the WAL.
 func behindAndAhead(t *testing.T) (c crashedMember, behind, ahead Hash) {
 	t.Helper()
-	c = crashedMember{t.TempDir()}
+	c = crashedMember{sim.TempDir(t)}
 	leader, follower := newStore(t, Config{Owner: 1}), newStore(t, Config{Owner: 2})
 	for _, s := range []*Store{leader, follower} {
 		fill(t, s, 40, 3000)
@@ -82,7 +83,7 @@ func writeOwnerToWAL(t *testing.T, a adoption) error {
 		return err
 	}
 	// Copy the files as they are now, since closing would remove the WAL.
-	half := t.TempDir()
+	half := sim.TempDir(t)
 	copyDatabase(t, a.nextPath(), half)
 	if err := c.close(); err != nil {
 		return err
@@ -170,7 +171,7 @@ func adoptFileTwice(t *testing.T, c crashedMember, want Hash) {
 // image, or a newer one.
 func TestAdoptAfterACrash(t *testing.T) {
 	c, _, ahead := behindAndAhead(t)
-	fresh := filepath.Join(t.TempDir(), "fresh")
+	fresh := filepath.Join(sim.TempDir(t), "fresh")
 	data, err := os.ReadFile(c.image())
 	if err == nil {
 		err = os.WriteFile(fresh, data, 0o600)
@@ -253,7 +254,7 @@ func TestAdoptFileWithoutDatabase(t *testing.T) {
 			adoptFileTwice(t, c, ahead)
 		})
 	}
-	c := crashedMember{t.TempDir()}
+	c := crashedMember{sim.TempDir(t)}
 	if err := AdoptFile(c.path(), c.image(), 2); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("AdoptFile without image and database: %v, want ErrNotExist", err)
 	}
@@ -320,7 +321,7 @@ func TestAdoptRefuses(t *testing.T) {
 	s := c.open(t)
 	for _, d := range damagedImages {
 		t.Run(d.name, func(t *testing.T) {
-			bad := filepath.Join(t.TempDir(), "image")
+			bad := filepath.Join(sim.TempDir(t), "image")
 			data := slices.Clone(whole)
 			if d.edit != nil {
 				data = d.edit(data)
@@ -375,7 +376,7 @@ func TestFlippedBits(t *testing.T) {
 	s := newStore(t, Config{Owner: 1})
 	s.Writer().SetRecord("kind", "name", []byte("1"))
 	fill(t, s, 200, 5) // values are small, so that most bits belong to SQLite's structures
-	file := filepath.Join(t.TempDir(), "image")
+	file := filepath.Join(sim.TempDir(t), "image")
 	writeImage(t, s, file)
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -427,7 +428,7 @@ func readAll(t *testing.T, file string) {
 // TestOddPath checks that characters with a meaning in URIs can be used in a path.
 func TestOddPath(t *testing.T) {
 	for _, name := range []string{"a#b", "100%41", "with space&mode=rw", "ümlaut"} {
-		dir := filepath.Join(t.TempDir(), name)
+		dir := filepath.Join(sim.TempDir(t), name)
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -450,7 +451,11 @@ func TestAdoptFromAnotherDisk(t *testing.T) {
 	for _, open := range []bool{true, false} {
 		t.Run(fmt.Sprintf("open %v", open), func(t *testing.T) {
 			c, _, ahead := behindAndAhead(t)
-			other, err := os.MkdirTemp("/dev/shm", "limpet-test-")
+			parent := "/dev/shm"
+			if strings.HasPrefix(c.path(), parent) {
+				parent = os.TempDir()
+			}
+			other, err := os.MkdirTemp(parent, "limpet-test-")
 			if err != nil {
 				t.Skip("no second file system:", err)
 			}
@@ -461,7 +466,7 @@ func TestAdoptFromAnotherDisk(t *testing.T) {
 			}
 			image := filepath.Join(other, "image")
 			if err := os.Rename(c.image(), image); !errors.Is(err, syscall.EXDEV) {
-				t.Skip("/dev/shm is no other file system:", err)
+				t.Skip(parent, "is no other file system:", err)
 			}
 			// as if a power cut had interrupted the copying of an image
 			part := c.path() + nextSuffix + copySuffix

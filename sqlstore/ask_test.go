@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"limpet/internal/sim"
 )
 
 // answerLines returns the names of the columns, and a line for each row of the answer.
@@ -59,14 +61,14 @@ func TestAskALiveStore(t *testing.T) {
 func TestAskOnlyReads(t *testing.T) {
 	s := newStore(t, Config{})
 	put(s, "a", "1")
-	image := filepath.Join(t.TempDir(), "image.db")
+	image := filepath.Join(sim.TempDir(t), "image.db")
 	writeImage(t, s, image)
 	flush(t, s)
 	before, err := os.ReadFile(image)
 	if err != nil {
 		t.Fatal(err)
 	}
-	other := filepath.Join(t.TempDir(), "other.db")
+	other := filepath.Join(sim.TempDir(t), "other.db")
 	for _, sql := range []string{
 		"INSERT INTO meta VALUES ('x', 1)",
 		"UPDATE revisions SET value = x'00'",
@@ -156,7 +158,7 @@ func TestAskSaysWhatIsRefused(t *testing.T) {
 			t.Errorf("%s: got %v, want %v, %s", sql, err, ErrReadOnly, want)
 		}
 	}
-	file := filepath.Join(t.TempDir(), "text")
+	file := filepath.Join(sim.TempDir(t), "text")
 	if err := os.WriteFile(file, []byte("no database at all"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // TestBuildAgainstModel builds databases from the rows of stores with a random history, with and
@@ -25,7 +27,7 @@ func TestBuildAgainstModel(t *testing.T) {
 				replay(s, b)
 			}
 			flush(t, s)
-			image := filepath.Join(t.TempDir(), "image")
+			image := filepath.Join(sim.TempDir(t), "image")
 			writeImage(t, s, image)
 			built := newStore(t, Config{Path: rebuild(t, image, s.Rev(), s.Floor())})
 			checkAll(t, r, built, m)
@@ -41,7 +43,7 @@ func TestBuildAgainstModel(t *testing.T) {
 // rebuild builds a database from the rows of another one.
 func rebuild(t *testing.T, from string, rev, floor int64) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	b, err := Build(path)
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +68,7 @@ func TestBuildRefusesRows(t *testing.T) {
 		"create_revision 0 a": {ID: MakeID(6, 0), Version: 1, Key: "b"},
 		"lease 4":             {ID: MakeID(6, 0), Lease: 4, Key: "b"},
 	} {
-		b, err := Build(filepath.Join(t.TempDir(), "limpet.db"))
+		b, err := Build(filepath.Join(sim.TempDir(t), "limpet.db"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +87,7 @@ func TestBuildRefusesRows(t *testing.T) {
 // TestBuildAppearsWhole checks that the file has its name only after Publish, and that a build
 // overwrites what a crash has left of an earlier one.
 func TestBuildAppearsWhole(t *testing.T) {
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	path := filepath.Join(dir, "limpet.db")
 	wantFiles := func(when string, want ...string) {
 		t.Helper()
@@ -147,7 +149,7 @@ func TestBuildAppearsWhole(t *testing.T) {
 }
 
 func TestReadFileOfSomethingElse(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "image")
+	file := filepath.Join(sim.TempDir(t), "image")
 	if err := os.WriteFile(file, []byte("no database"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"limpet/internal/sim"
 )
 
 // changeLines returns a line for each change that Changes returns.
@@ -123,7 +125,7 @@ func TestChangesOvertaken(t *testing.T) {
 func TestChangesAndTimesAgainstModel(t *testing.T) {
 	for seed := range uint64(2) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		cfg := Config{Path: t.TempDir() + "/limpet.db", TailBytes: 2000, FlushAge: never}
+		cfg := Config{Path: sim.TempDir(t) + "/limpet.db", TailBytes: 2000, FlushAge: never}
 		s := newStore(t, cfg)
 		var all []Change
 		floor := int64(-1)
@@ -274,7 +276,7 @@ func TestChangesAndTimesAfterAdoption(t *testing.T) {
 // TestAsOfAfterARestore checks a store whose revisions have no time, as after a restore: for every
 // time since it was opened, AsOf returns the revision that it was opened with.
 func TestAsOfAfterARestore(t *testing.T) {
-	s := newStore(t, Config{Path: filepath.Join(t.TempDir(), "limpet.db"), TailBytes: -1})
+	s := newStore(t, Config{Path: filepath.Join(sim.TempDir(t), "limpet.db"), TailBytes: -1})
 	put(s, "k", "old")
 	flush(t, s)
 	if err := s.Writer().Bump(100); err != nil {

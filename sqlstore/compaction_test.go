@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"limpet/internal/sim"
 )
 
 // TestCompactionNeverPassesTheFlush checks that rows are deleted only when the new floor, and the
@@ -15,7 +17,7 @@ import (
 func TestCompactionNeverPassesTheFlush(t *testing.T) {
 	var s *Store
 	var crashed string
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	flushes, slices := 0, 0
 	s = newStore(t, Config{Observe: Observer{
 		Flush: func(time.Duration, int) {
@@ -54,7 +56,7 @@ func TestCompactionNeverPassesTheFlush(t *testing.T) {
 func TestCompactionResumes(t *testing.T) {
 	var s *Store
 	var crashed []string
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	crash := func() {
 		sub := filepath.Join(dir, fmt.Sprint(len(crashed)))
 		if err := os.Mkdir(sub, 0o700); err != nil {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // TestInspect checks that Inspect describes a valid file correctly and does not change it.
@@ -22,7 +24,7 @@ func TestInspect(t *testing.T) {
 	s.Writer().End()
 	s.Writer().SetRecord("kind", "name", []byte("data"))
 	s.Writer().Publish(s.Applied() + 1)
-	file := filepath.Join(t.TempDir(), "x.db")
+	file := filepath.Join(sim.TempDir(t), "x.db")
 	writeImage(t, s, file)
 	before, err := os.ReadFile(file)
 	if err != nil {

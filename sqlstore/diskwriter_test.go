@@ -14,12 +14,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"limpet/internal/sim"
 )
 
 // TestFlushByAge checks that changes are written once the oldest is old enough, and that a store
 // without changes writes nothing.
 func TestFlushByAge(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	synctest.Test(t, func(t *testing.T) {
 		var flushes atomic.Int64
 		s := newStore(t, Config{Path: path, FlushAge: 10 * time.Second, Observe: Observer{
@@ -44,7 +46,7 @@ func TestFlushByAge(t *testing.T) {
 
 // TestFlushByBytes checks that many bytes of changes are written at once.
 func TestFlushByBytes(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path, FlushBytes: 10_000})
 		put(s, "a", strings.Repeat("x", 9_000))
@@ -63,7 +65,7 @@ func TestFlushByBytes(t *testing.T) {
 // TestRecordsCountAsPending checks that many bytes of records are written at once, and no longer
 // count as pending after that.
 func TestRecordsCountAsPending(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path, FlushBytes: 10_000})
 		record := func(index uint64, size int) {
@@ -85,7 +87,7 @@ func TestRecordsCountAsPending(t *testing.T) {
 // TestBackPressure checks that Publish waits while MaxPending bytes or more are not on disk, and
 // returns once they are.
 func TestBackPressure(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path, FlushBytes: 1 << 20, MaxPending: 10_000})
 		hold := make(chan struct{})
@@ -134,7 +136,7 @@ func TestTornFlush(t *testing.T) {
 	s.Writer().SetRecord("kind", "name", []byte("2"))
 	s.Writer().Publish(s.Applied() + 1)
 	flush(t, s)
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	path := ""
 	onDiskWriter(t, s, func() { path = copyDatabase(t, s.cfg.Path, dir) })
 	wal, err = os.ReadFile(path + "-wal")
@@ -150,7 +152,7 @@ func TestTornFlush(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := filepath.Join(t.TempDir(), "limpet.db")
+		at := filepath.Join(sim.TempDir(t), "limpet.db")
 		if err := errors.Join(os.WriteFile(at, db, 0o600), os.WriteFile(at+"-wal", wal[:cut], 0o600)); err != nil {
 			t.Fatal(err)
 		}
@@ -170,7 +172,7 @@ func TestTornFlush(t *testing.T) {
 // TestDiskFull checks that reads and writes continue in memory while the disk is full, that Err
 // returns the reason, and that everything is written once there is room.
 func TestDiskFull(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path, FlushAge: time.Second})
 		put(s, "a", "1")

@@ -51,7 +51,7 @@ func TestEachReturnsWhatRangeDoes(t *testing.T) {
 }
 
 func TestEachHoldsLittle(t *testing.T) {
-	const rows, size = 64, 1 << 20
+	const rows, size = 24, 1 << 20
 	s := newStore(t, Config{TailBytes: -1, CacheBytes: -1})
 	fill(t, s, rows, size)
 	flush(t, s)

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // FuzzImage changes bytes of an image. Either the image is refused and stays as it is, or the store
@@ -53,7 +55,7 @@ func FuzzImage(f *testing.F) {
 		data := bytes.Clone(whole)
 		copy(data[int(at)%len(data):], patch)
 		data = data[:len(data)-int(cut)%len(data)]
-		dir := t.TempDir()
+		dir := sim.TempDir(t)
 		image, path := filepath.Join(dir, "image"), filepath.Join(dir, "limpet.db")
 		if err := os.WriteFile(image, data, 0o600); err != nil {
 			t.Fatal(err)

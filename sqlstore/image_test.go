@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -26,7 +27,7 @@ func (w blockedWriter) Write(p []byte) (int, error) {
 // TestImageStalls checks that a reader that has stopped reading does not keep SQLite's WAL in use
 // for ever.
 func TestImageStalls(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path})
 		for i := range 2 * imagePagesAhead {
@@ -49,7 +50,7 @@ func TestImageStalls(t *testing.T) {
 
 // TestOwner checks that the database of another member is refused.
 func TestOwner(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	s := newStore(t, Config{Path: path, Owner: 1})
 	put(s, "a", "1")
 	if err := s.Close(); err != nil {
@@ -69,7 +70,8 @@ func TestOwner(t *testing.T) {
 
 // TestInterrupt checks that a member can stop while another program has locked the database.
 func TestInterrupt(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	t.Parallel() // SQLite waits for the lock in real time
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	s, err := Open(Config{Path: path, MaxPending: 1000})
 	if err != nil {
 		t.Fatal(err)
@@ -131,7 +133,7 @@ func TestImage(t *testing.T) {
 	if err != nil || size != int64(img.Len()) {
 		t.Fatalf("Image: %d bytes announced, %d sent, %v", size, img.Len(), err)
 	}
-	path := filepath.Join(t.TempDir(), "image.db")
+	path := filepath.Join(sim.TempDir(t), "image.db")
 	if err := os.WriteFile(path, img.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"limpet/internal/sim"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -20,7 +22,7 @@ const never = 24 * time.Hour
 func newStore(t testing.TB, cfg Config) *Store {
 	t.Helper()
 	if cfg.Path == "" {
-		cfg.Path = filepath.Join(t.TempDir(), "limpet.db")
+		cfg.Path = filepath.Join(sim.TempDir(t), "limpet.db")
 	}
 	if cfg.FlushAge == 0 {
 		cfg.FlushAge = never

@@ -7,6 +7,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"limpet/internal/sim"
+	"limpet/testtime"
 )
 
 // model is the simplest form of the store: a list of all versions that ever existed. It has no
@@ -348,7 +351,7 @@ func checkRecords(t *testing.T, s *Store, m *model) {
 // cuts, and compares everything with the model. A second store gets the same log and flushes at
 // other times.
 func TestAgainstModel(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range testtime.Size[uint64](1, 4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			modelRun(t, rand.New(rand.NewPCG(seed, 1)), 250)
@@ -408,7 +411,7 @@ func restart(t *testing.T, s *Store, graceful bool) *Store {
 	t.Helper()
 	cfg := s.cfg
 	if !graceful {
-		dir := t.TempDir()
+		dir := sim.TempDir(t)
 		onDiskWriter(t, s, func() { cfg.Path = copyDatabase(t, s.cfg.Path, dir) })
 	}
 	if err := s.Close(); err != nil {

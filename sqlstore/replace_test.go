@@ -3,6 +3,8 @@ package sqlstore
 import (
 	"os"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // TestReplaceFile checks that a database with wrong content can be replaced by an older one,
@@ -37,7 +39,7 @@ func TestReplaceFile(t *testing.T) {
 				}
 			}
 			c.wantNoLeftovers(t)
-			kept := crashedMember{t.TempDir()}
+			kept := crashedMember{sim.TempDir(t)}
 			if err := os.Rename(c.path()+ReplacedSuffix, kept.path()); err != nil {
 				t.Fatal(err)
 			}

@@ -10,11 +10,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // TestForeignFileUntouched checks that the database of another program is refused and not changed.
 func TestForeignFileUntouched(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	c, err := openConn(path, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +82,7 @@ func TestRefusedFiles(t *testing.T) {
 		}, "unable to open"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			path := filepath.Join(t.TempDir(), "sub", "limpet.db")
+			path := filepath.Join(sim.TempDir(t), "sub", "limpet.db")
 			if err := os.Mkdir(filepath.Dir(path), 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -120,7 +122,7 @@ func TestPragmas(t *testing.T) {
 // TestOpenWritesNothing checks that a store can be opened on a full disk, where SQLite's WAL has no
 // room for a page.
 func TestOpenWritesNothing(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	for _, what := range []string{"a new file", "a file with tables"} {
 		s, err := Open(Config{Path: path})
 		if err != nil {

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
+
+	"limpet/internal/sim"
 )
 
 // TestScripts runs testdata/scripts/*.txt. Verbs:
@@ -298,7 +300,7 @@ func (sc *script) history() string {
 
 // crash copies the files between two steps of the disk writer and opens the copy.
 func (sc *script) crash() string {
-	dir := sc.t.TempDir()
+	dir := sim.TempDir(sc.t)
 	path := ""
 	onDiskWriter(sc.t, sc.s, func() { path = copyDatabase(sc.t, sc.s.cfg.Path, dir) })
 	cfg := sc.s.cfg

@@ -8,12 +8,14 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+
+	"limpet/internal/sim"
 )
 
 // TestWaitApplied checks that a wait ends with its index, its context or the store, and leaves
 // nothing in appliedWaits.
 func TestWaitApplied(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path})
 		wait := func(ctx context.Context, index uint64) <-chan error {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -21,7 +22,7 @@ func TestWALIsWrittenAgain(t *testing.T) {
 	s := newStore(t, Config{})
 	put(s, "a", "1")
 	flush(t, s)
-	path := copyDatabase(t, s.cfg.Path, t.TempDir()) // as a kill leaves it
+	path := copyDatabase(t, s.cfg.Path, sim.TempDir(t)) // as a kill leaves it
 	old := time.Unix(1e9, 0)
 	if err := os.Chtimes(path+"-wal", old, old); err != nil {
 		t.Fatal(err)
@@ -74,12 +75,12 @@ func TestWALIsWrittenAgain(t *testing.T) {
 
 // TestWALStaysSmall checks that SQLite's WAL does not grow with each start of a member that is killed soon after.
 func TestWALStaysSmall(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	for life := range 12 {
 		s := newStore(t, Config{Path: path})
 		put(s, fmt.Sprint("k", life), strings.Repeat("x", 1<<20))
 		flush(t, s)
-		path = copyDatabase(t, path, t.TempDir())
+		path = copyDatabase(t, path, sim.TempDir(t))
 	}
 	if info, err := os.Stat(path + "-wal"); err != nil || info.Size() > 2*checkpointBytes {
 		t.Errorf("after 12 MiB in 12 lives the WAL has %d bytes (%v), want at most %d", info.Size(), err, 2*checkpointBytes)
@@ -118,7 +119,7 @@ func TestTransactionOnlyInThePageCache(t *testing.T) {
 	}
 	put(s, "a", "only in the page cache")
 	flush(t, s)
-	path := copyDatabase(t, s.cfg.Path, t.TempDir())
+	path := copyDatabase(t, s.cfg.Path, sim.TempDir(t))
 
 	original := dropPageCache
 	t.Cleanup(func() { dropPageCache = original })
@@ -140,7 +141,7 @@ func TestTransactionOnlyInThePageCache(t *testing.T) {
 
 // TestUnreadableFileIsNamed checks that an I/O error is not reported as a damaged database alone.
 func TestUnreadableFileIsNamed(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	if err := explainUnreadable(path, ErrClosed); err != ErrClosed {
 		t.Errorf("without an I/O error: got %v, want the error unchanged", err)
 	}

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // TestBumpMarkCompacted checks that revisions continue at a higher number, and that earlier ones
 // can be read until MarkCompacted.
 func TestBumpMarkCompacted(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "limpet.db")
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	s := newStore(t, Config{Path: path, TailBytes: -1})
 	rev := put(s, "k", "old")
 	flush(t, s)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
+	"limpet/testtime"
 	"limpet/v2tree"
 )
 
@@ -296,7 +297,7 @@ func applyLog(t *testing.T, log []logEntry, cut func(i int) (publish, flush, reo
 // TestSameLogSameState checks that the same commands always have the same answers, and lead to the same hash
 // and the same records (I4). Neither batches, flushes nor restarts may make a difference.
 func TestSameLogSameState(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range testtime.Size[uint64](2, 4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 2))

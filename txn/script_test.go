@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 	"limpet/v2tree"
 )
@@ -84,7 +85,7 @@ func openState(t testing.TB, path string) *storedState {
 }
 
 func newState(t testing.TB) *storedState {
-	return openState(t, filepath.Join(t.TempDir(), "limpet.db"))
+	return openState(t, filepath.Join(sim.TempDir(t), "limpet.db"))
 }
 
 func (m *storedState) publish() { m.state.kv.Publish(m.store.Applied() + 1) }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"limpet/sqlstore"
+	"limpet/testtime"
 )
 
 // watcherRecord has what one watcher requested and received, to check I8.
@@ -164,7 +165,7 @@ func randomChanges(r *rand.Rand) []string {
 // TestEveryEventOnce checks that each watcher gets each of its events once and in order (I8). One goroutine
 // does random commits, flushes, compactions and replacements of the database, and creates and reads watchers.
 func TestEveryEventOnce(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range testtime.Size[uint64](3, 8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			randomRun(t, rand.New(rand.NewPCG(seed, 3)))

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"limpet/internal/sim"
 	"limpet/sqlstore"
 )
 
@@ -133,7 +134,7 @@ func (s *fakeSource) Previous(key string, rev int64) (*sqlstore.Row, error) {
 func openStore(t testing.TB, tail int64) *sqlstore.Store {
 	t.Helper()
 	s, err := sqlstore.Open(sqlstore.Config{
-		Path: filepath.Join(t.TempDir(), "limpet.db"), TailBytes: tail, FlushAge: 24 * time.Hour,
+		Path: filepath.Join(sim.TempDir(t), "limpet.db"), TailBytes: tail, FlushAge: 24 * time.Hour,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -173,7 +174,7 @@ func compactStore(t testing.TB, s *sqlstore.Store, rev int64) {
 // adopt replaces the database of store by that of ahead. It does not call DatabaseReplaced.
 func adopt(t testing.TB, store, ahead *sqlstore.Store) {
 	t.Helper()
-	f, err := os.CreateTemp(t.TempDir(), "image")
+	f, err := os.CreateTemp(sim.TempDir(t), "image")
 	if err != nil {
 		t.Fatal(err)
 	}

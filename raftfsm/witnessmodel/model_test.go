@@ -24,14 +24,17 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"limpet/testtime"
 )
 
 var boundsFlag = flag.String("bounds", "", "search only with these bounds: boards=N,terms=N,entries=N[,early][,delay][,elected]")
 
 func TestInvariantsHold(t *testing.T) {
 	all := []string{
-		"boards=2,terms=3,entries=2,early",
-		"boards=2,terms=2,entries=2,delay,elected",
+		testtime.Size("boards=2,terms=3,entries=1,early", "boards=2,terms=3,entries=2,early"),
+		testtime.Size("boards=2,terms=2,entries=1,delay,elected", "boards=2,terms=2,entries=2,delay,elected"),
+		"boards=2,terms=2,entries=2,early",
 		"boards=4,terms=1,entries=2,early,elected",
 		"boards=4,terms=2,entries=1,elected",
 	}
