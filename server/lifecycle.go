@@ -120,14 +120,13 @@ func (l *lifecycle) fail(err error) {
 func runUntilFailure[T any](ctx context.Context, l *lifecycle, stage func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	done := make(chan struct{})
-	defer close(done)
 	// Owner: this call; ends with it.
 	l.wg.Go(func() {
 		select {
 		case err := <-l.failed:
+			l.fail(err) // for the next reader, since the stage may have succeeded meanwhile
 			cancel(err)
-		case <-done:
+		case <-ctx.Done():
 		}
 	})
 	v, err := stage(ctx)
