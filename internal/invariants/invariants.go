@@ -20,13 +20,6 @@ func AtMost[T cmp.Ordered](rule string, a, b T) {
 	}
 }
 
-// Less checks that a < b.
-func Less[T cmp.Ordered](rule string, a, b T) {
-	if Enabled && a >= b {
-		panic(fmt.Sprintf("broken invariant: %s: %v >= %v", rule, a, b))
-	}
-}
-
 // Equal checks that a == b.
 func Equal[T comparable](rule string, a, b T) {
 	if Enabled && a != b {

@@ -9,8 +9,6 @@ func TestBrokenInvariantPanicsWithBothSides(t *testing.T) {
 	}{
 		{func() { AtMost("a <= b", 2, 2) }, nil},
 		{func() { AtMost("a <= b", 3, 2) }, "broken invariant: a <= b: 3 > 2"},
-		{func() { Less("a < b", 1, 2) }, nil},
-		{func() { Less("a < b", 2, 2) }, "broken invariant: a < b: 2 >= 2"},
 		{func() { Equal("a == b", "x", "x") }, nil},
 		{func() { Equal("a == b", "x", "y") }, "broken invariant: a == b: x != y"},
 	} {
@@ -26,7 +24,6 @@ func TestShippedBinaryChecksNothing(t *testing.T) {
 	large := int64(1 << 40) // small numbers become interfaces without an allocation
 	allocs := testing.AllocsPerRun(10, func() {
 		AtMost("a <= b", large, 0)
-		Less("a < b", large, 0)
 		Equal("a == b", large, 0)
 	})
 	if allocs != 0 {
