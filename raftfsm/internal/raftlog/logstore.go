@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,7 +20,12 @@ import (
 
 // SegmentBytes is the size of a log segment. It is small, so that trimming soon frees space, but
 // large enough that new segments are rare.
-const SegmentBytes = 4 << 20
+var SegmentBytes = func() int64 {
+	if testing.Testing() {
+		return 256 << 10 // a start fills two with zeros, and short tests also shall reach the end of one
+	}
+	return 4 << 20
+}()
 
 // SampleBytes is how many bytes of the log lie between two samples.
 const SampleBytes = 256 << 10
@@ -91,9 +97,9 @@ func OpenUnsynced(dir string, keep int64) (*Log, error) {
 	if err := checkMetaFile(dir); err != nil {
 		return nil, err
 	}
-	vfs := newWALFS(dir, SegmentBytes)
+	vfs := newWALFS(dir, uint64(SegmentBytes))
 	meta, filer := &metaStore{vfs: vfs}, newSegmentFiler(dir, vfs)
-	w, err := wal.Open(dir, wal.WithSegmentSize(SegmentBytes), wal.WithSegmentFiler(filer), wal.WithMetaStore(meta))
+	w, err := wal.Open(dir, wal.WithSegmentSize(int(vfs.size)), wal.WithSegmentFiler(filer), wal.WithMetaStore(meta))
 	if err != nil {
 		vfs.close()
 		return nil, fmt.Errorf("open the log in %s: %w", dir, err)

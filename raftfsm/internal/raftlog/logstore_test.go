@@ -155,9 +155,9 @@ func TestLogFolderStaysBounded(t *testing.T) {
 		first, _ := l.span()
 		l.deleteRange(first, from-2)
 	}
-	// The kept bytes lie in at most two segments, beside the spare.
-	if n := segments(t, dir); n > 3 {
-		t.Errorf("segments after 32 MiB with %d bytes kept: got %d, want at most 3", keep, n)
+	// The log is trimmed at a sample, and the first and the last segment are only partly used.
+	if n, most := int64(segments(t, dir)), (keep+SampleBytes)/SegmentBytes+2; n > most {
+		t.Errorf("segments after 32 MiB with %d bytes kept: got %d, want at most %d", keep, n, most)
 	}
 }
 
