@@ -8,7 +8,7 @@ import (
 )
 
 // Machine has the sockets of a member instead of the kernel, and decides how long its writes take. A member on a
-// Machine has no beacon.
+// Machine has no beacon, and keeps no reserve of disk space.
 type Machine interface {
 	discovery.Machine
 	Listen(network, address string) (net.Listener, error)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"testing"
 
 	"limpet/api/ops"
 	"limpet/certs"
@@ -144,11 +145,13 @@ func (s *Server) openDir(context.Context) (err error) {
 	if instead != "" {
 		s.log.Warn("--wal-dir has no effect: the raft log stays where it was at the first start of this member", "folder", instead)
 	}
-	spaceOf := s.cfg.spaceOf
-	if spaceOf == nil {
+	disks, spaceOf := s.dir.Disks(), s.cfg.spaceOf
+	if spaceOf == nil && s.cfg.Machine != nil {
+		disks = nil // a simulated disk is never full
+	} else if spaceOf == nil {
 		spaceOf = fileutil.SpaceOf
 	}
-	s.disks = diskspace.New(s.dir.Disks(), spaceOf, s.log.Logger)
+	s.disks = diskspace.New(disks, spaceOf, s.log.Logger)
 	s.disks.AdjustReserves(false) // the rest of the start writes to the disks
 	return s.cfg.storeTokens(s.dir)
 }
@@ -222,7 +225,7 @@ func (s *Server) awaitReady(ctx context.Context) error {
 func (s *Server) serve(context.Context) error {
 	all := s.built.Load()
 	all.serveGRPC()
-	if s.cfg.Machine == nil { // else the process has many members
+	if !testing.Testing() { // the process of a test has many members
 		if err := memtune.ReleaseMemory(); err != nil {
 			s.log.Debug("memory of the start was not given back", "error", err)
 		}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -143,7 +144,9 @@ func (s *services) runBackground(p *peering) error {
 	run(s.lessor.Run)
 	run(s.streams.Run)
 	run(compactor.Run)
-	run(memtune.Run)
+	if !testing.Testing() { // the process of a test has many members
+		run(memtune.Run)
+	}
 	run(func(ctx context.Context) { s.disks.Run(ctx, s.hasSpaceAlarm, raise) })
 	run(s.local.Run)
 	run(s.local.Probe)

@@ -79,7 +79,7 @@ func testFullDisk(t *testing.T) {
 		}
 	})
 	cfg := newConfig(t)
-	cfg.DataDir = filepath.Join(disk, "data")
+	cfg.DataDir, cfg.spaceOf = filepath.Join(disk, "data"), fileutil.SpaceOf
 	m := start(t, cfg)
 	for i := range 200 {
 		m.put(fmt.Sprintf("k%03d", i), strings.Repeat("v", 50<<10))
