@@ -29,6 +29,7 @@ const (
 func Run(t *testing.T, test func(t *testing.T, network *Network)) {
 	t.Helper()
 	makeCompressors()
+	collectLess()
 	began := time.Now()
 	bubbles, done := make(chan string, 1), make(chan struct{})
 	defer close(done)
@@ -68,6 +69,10 @@ var makeCompressors = sync.OnceFunc(func() {
 		panic(err)
 	}
 })
+
+// collectLess makes collections rare, since each one scans the stacks of all members. It keeps a slice that is never
+// touched, and only raises the size of the heap at which the collector starts.
+var collectLess = sync.OnceValue(func() []byte { return make([]byte, 64<<20) })
 
 // bubbleName matches the end of the first line of a stack, such as "goroutine 7 [sleep (durable), synctest bubble 1]:".
 var bubbleName = regexp.MustCompile(`synctest bubble \d+\b`)

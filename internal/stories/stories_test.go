@@ -25,8 +25,6 @@ func defaultSeeds() uint64 {
 }
 
 func TestStories(all *testing.T) {
-	before := debug.SetGCPercent(400) // saves a sixth of the time
-	all.Cleanup(func() { debug.SetGCPercent(before) })
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		all.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
