@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bufio"
 	"bytes"
+	"compress/gzip"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -138,7 +139,7 @@ func (r release) writePlatformImage(t target, a imageArchive, f stagingFolder, r
 	if err != nil {
 		return manifest, docker, err
 	}
-	zipped, err := gzipData(layer)
+	zipped, err := gzipAtLevel(layer, gzip.DefaultCompression) // the best level takes several times as long
 	if err != nil {
 		return manifest, docker, err
 	}

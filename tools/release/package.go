@@ -188,9 +188,11 @@ func (r release) writeManPages(p packageFiles, program string) error {
 }
 
 // gzipData compresses data as gzip -n -9 does, without name and time.
-func gzipData(data []byte) ([]byte, error) {
+func gzipData(data []byte) ([]byte, error) { return gzipAtLevel(data, gzip.BestCompression) }
+
+func gzipAtLevel(data []byte, level int) ([]byte, error) {
 	var b bytes.Buffer
-	w, err := gzip.NewWriterLevel(&b, gzip.BestCompression)
+	w, err := gzip.NewWriterLevel(&b, level)
 	if err != nil {
 		return nil, err
 	}
@@ -227,6 +229,7 @@ func (r release) writePackage(p packageFiles, t target, format string, f staging
 		info.Scripts = nfpm.Scripts{PreInstall: scripts("pre"), PostInstall: scripts("post"), PreRemove: scripts("preun"), PostRemove: scripts("postun")}
 		info.Depends = []string{"systemd", "/usr/sbin/useradd"}
 		info.RPM.BuildHost = "localhost"
+		info.RPM.Compression = "gzip:8" // the default, 9, takes several times as long
 	case "apk":
 		info.Scripts = nfpm.Scripts{PreInstall: scripts("pre-install"), PostInstall: scripts("post-install"), PreRemove: scripts("pre-deinstall")}
 		info.Description, _, _ = strings.Cut(info.Description, "\n") // .PKGINFO has one line for each field
