@@ -8,10 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"limpet/e2e/proc"
 	"limpet/e2e/programs"
@@ -54,7 +58,7 @@ func inGuest(t *testing.T, patience time.Duration, commands ...string) bool {
 	if os.Geteuid() != 0 {
 		t.Skip("the guest needs root")
 	}
-	for _, program := range []string{"linux.uml", "modprobe", "exportfs", "mkfs.vfat", "busybox"} {
+	for _, program := range []string{"linux.uml", "taskset", "modprobe", "exportfs", "mkfs.vfat", "busybox"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("%v; see the documentation of this package", err)
 		}
@@ -70,7 +74,8 @@ func inGuest(t *testing.T, patience time.Duration, commands ...string) bool {
 	must(t, os.Symlink(limpet, filepath.Join(bin, "limpet")))
 	for _, name := range commands { // they are built in the module limpet, whose packages they import
 		source := filepath.Join(here, "testdata", name, "main.go")
-		build := exec.CommandContext(t.Context(), "go", "build", "-C", "../..", "-o", filepath.Join(bin, name), source)
+		build := exec.CommandContext(t.Context(), "go", "build", "-C", "../..", "-ldflags=-s",
+			"-o", filepath.Join(bin, name), source)
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", build, err, out)
 		}
@@ -78,9 +83,11 @@ func inGuest(t *testing.T, patience time.Duration, commands ...string) bool {
 	script := filepath.Join(dir, "init")
 	must(t, os.WriteFile(script, fmt.Appendf(nil, initScript, os.Getenv("E2E_LONG"), bin, here, self, t.Name()), 0o700))
 
+	processor := takeProcessor(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	guest := exec.CommandContext(ctx, "linux.uml", "mem=900M", "rootfstype=hostfs", "ro", "quiet", "init="+script,
+	guest := exec.CommandContext(ctx, "taskset", "--cpu-list", strconv.Itoa(processor),
+		"linux.uml", "mem=900M", "rootfstype=hostfs", "ro", "quiet", "init="+script,
 		"con=null", "con0=null,fd:1", "uml_dir="+dir)
 	guest.Env = append(os.Environ(), "TMPDIR="+programs.FastTempDir()) // for the file that is its memory
 	guest.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL, Cloneflags: syscall.CLONE_NEWNET}
@@ -99,6 +106,32 @@ func inGuest(t *testing.T, patience time.Duration, commands ...string) bool {
 	}
 	t.Log(text[strings.Index(text, "guest: RUN"):])
 	return false
+}
+
+// freeProcessors has the numbers of the processors that have no guest.
+var freeProcessors = sync.OnceValues(func() (chan int, error) {
+	var allowed unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
+		return nil, err
+	}
+	free := make(chan int, allowed.Count())
+	for n := 0; len(free) < cap(free); n++ {
+		if allowed.IsSet(n) {
+			free <- n
+		}
+	}
+	return free, nil
+})
+
+// takeProcessor waits for a processor that has no guest, and reserves it until the test ends. A guest's kernel and its
+// processes take turns at each system call and page fault, which is much faster on one processor than between two.
+func takeProcessor(t *testing.T) int {
+	t.Helper()
+	free, err := freeProcessors()
+	must(t, err)
+	n := <-free
+	t.Cleanup(func() { free <- n })
+	return n
 }
 
 func must(t *testing.T, err error) {

@@ -18,16 +18,17 @@ func insertCard(t *testing.T, name string) {
 	sh(t, `for dir in `+cardFolders+`; do
 			card=/run/`+name+`$dir; mkdir -p $card/files $card/work
 			mount -t overlay -o lowerdir=$dir,upperdir=$card/files,workdir=$card/work card $dir
-		done
-		ln -sf /run/bin/limpet /usr/local/bin/limpet`)
+		done`)
 }
 
-// install runs install.sh. The guest has no service manager, so startInstalled must follow.
+// install runs install.sh. The guest has no service manager, so startInstalled must follow. With the program
+// in /run/bin, install.sh copies no manual pages, for which it would start hundreds of processes.
 func install(t *testing.T, flags string, want ...string) {
 	t.Helper()
 	script, err := filepath.Abs("../../install.sh")
 	must(t, err)
 	sh(t, "export INSTALL_LIMPET_SKIP_DOWNLOAD=true INSTALL_LIMPET_SKIP_START=true INSTALL_LIMPET_SKIP_ENABLE=true\n"+
+		"export INSTALL_LIMPET_BIN_DIR=/run/bin\n"+
 		"sh -s -- "+flags+" <"+script, want...)
 }
 
