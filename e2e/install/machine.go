@@ -27,7 +27,8 @@ const (
 )
 
 // bootScript boots a machine in a mount namespace of its own. With these options, systemd-nspawn exits with
-// 133 if the machine is to reboot.
+// 133 if the machine is to reboot. It masks the generators of systemd that have nothing to do in a container,
+// because each boot and each reload would start them all.
 const bootScript = `set -eu
 root=$1 groups=$2
 shift 2
@@ -39,6 +40,11 @@ shift
 mount -t tmpfs -o mode=0755 tmpfs /run
 mkdir -p /run/machine/upper /run/machine/work /run/machine/root
 mount -t overlay -o lowerdir="$root",upperdir=/run/machine/upper,workdir=/run/machine/work overlay /run/machine/root
+generators=/run/machine/root/etc/systemd/system-generators
+mkdir -p $generators
+for name in cryptsetup debug getty gpt-auto hibernate-resume integritysetup rc-local run system-update veritysetup; do
+	ln -s /dev/null $generators/systemd-$name-generator
+done
 code=133
 while [ "$code" = 133 ]; do
 	code=0
