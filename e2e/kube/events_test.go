@@ -3,6 +3,8 @@ package kube
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,6 +17,9 @@ import (
 // the API server does not cache, so their pages come from the store, at the revision of the first page. They
 // are also the only one with leases. A watcher must get the expiration of each Event once, with its last
 // value.
+//
+// On a busy machine the first Events expire before the last are created. So the watch decides which Events the
+// pages must have.
 func TestEventsArePagedAndExpire(t *testing.T) {
 	c, ctx := sharedCluster(t)
 	namespace := newNamespace(t, ctx, c, "events")
@@ -22,15 +27,15 @@ func TestEventsArePagedAndExpire(t *testing.T) {
 	n := numberFromEnv(t, "LIMPET_E2E_EVENTS", 1500)
 	start, err := objects.List(ctx, metav1.ListOptions{})
 	must(t, "list", err)
+	watcher, err := objects.Watch(ctx, metav1.ListOptions{ResourceVersion: start.GetResourceVersion()})
+	must(t, "watch", err)
+	defer watcher.Stop()
 	inParallel(t, 16, n, func(i int) error {
 		_, err := objects.Create(ctx, newObject(namespace, fmt.Sprintf("event-%05d", i)), metav1.CreateOptions{})
 		return err
 	})
-	listEventsInPages(t, ctx, objects, n)
+	pages := listEventsInPages(t, ctx, objects, n)
 
-	watcher, err := objects.Watch(ctx, metav1.ListOptions{ResourceVersion: start.GetResourceVersion()})
-	must(t, "watch", err)
-	defer watcher.Stop()
 	created, expired := map[string]string{}, map[string]string{} // versions by name
 	for event := range watcher.ResultChan() {
 		object, ok := event.Object.(*unstructured.Unstructured)
@@ -57,6 +62,14 @@ func TestEventsArePagedAndExpire(t *testing.T) {
 	if len(created) != n || len(expired) != n {
 		t.Fatalf("the watch ended with %d created and %d expired: want %d", len(created), len(expired), n)
 	}
+	listedAt := parseRevision(t, pages[0].GetResourceVersion())
+	var existing []string
+	for _, name := range slices.Sorted(maps.Keys(created)) {
+		if parseRevision(t, created[name]) <= listedAt && listedAt < parseRevision(t, expired[name]) {
+			existing = append(existing, name)
+		}
+	}
+	checkEventPages(t, pages, existing)
 	until(t, ctx, eventTTL, "no lease left behind by the events", func(ctx context.Context) error {
 		left, err := c.Store.Revisions(ctx, "/registry/events/"+namespace+"/")
 		if err == nil && len(left) > 0 {
@@ -66,38 +79,51 @@ func TestEventsArePagedAndExpire(t *testing.T) {
 	})
 }
 
-// listEventsInPages checks that the pages have n Events of one version, with the exact number of remaining
-// ones, although an Event is deleted after the first page.
-func listEventsInPages(t *testing.T, ctx context.Context, objects dynamic.ResourceInterface, n int) {
+// listEventsInPages returns all pages of a list. After the first page, it deletes the last of the n Events.
+func listEventsInPages(t *testing.T, ctx context.Context, objects dynamic.ResourceInterface, n int) []*eventPage {
 	t.Helper()
 	options := metav1.ListOptions{Limit: int64(n/8 + 1)}
-	version, last, got := "", "", 0
-	for page := 0; ; page++ {
-		list, err := objects.List(ctx, options)
-		must(t, fmt.Sprintf("page %d", page), err)
-		if page == 0 {
-			version = list.GetResourceVersion()
-			must(t, "delete between pages", objects.Delete(ctx, fmt.Sprintf("event-%05d", n-1), metav1.DeleteOptions{}))
+	var pages []*eventPage
+	for {
+		page, err := objects.List(ctx, options)
+		must(t, fmt.Sprintf("page %d", len(pages)), err)
+		if len(pages) == 0 {
+			last := fmt.Sprintf("event-%05d", n-1)
+			must(t, "delete between pages", objects.Delete(ctx, last, metav1.DeleteOptions{}))
 		}
-		if list.GetResourceVersion() != version {
-			t.Errorf("page %d is of version %s, the first of %s", page, list.GetResourceVersion(), version)
+		pages = append(pages, page)
+		options.Continue = page.GetContinue()
+		if options.Continue == "" {
+			return pages
 		}
-		for _, item := range list.Items {
-			if item.GetName() <= last {
-				t.Errorf("page %d: %s comes after %s", page, item.GetName(), last)
-			}
-			last = item.GetName()
-			got++
+	}
+}
+
+type eventPage = unstructured.UnstructuredList
+
+// checkEventPages checks that the pages are of one version, have the names in want in that order, and have the exact
+// number of remaining Events.
+func checkEventPages(t *testing.T, pages []*eventPage, want []string) {
+	t.Helper()
+	if len(pages) < 2 {
+		t.Errorf("%d Events were listed in one page, want several pages", len(want))
+	}
+	var got []string
+	for i, page := range pages {
+		if version, first := page.GetResourceVersion(), pages[0].GetResourceVersion(); version != first {
+			t.Errorf("page %d is of version %s, the first of %s", i, version, first)
 		}
-		if list.GetContinue() == "" {
+		for _, item := range page.Items {
+			got = append(got, item.GetName())
+		}
+		if page.GetContinue() == "" {
 			break
 		}
-		if left := list.GetRemainingItemCount(); left == nil || *left != int64(n-got) {
-			t.Errorf("page %d has the remaining count %s, want %d", page, formatCount(left), n-got)
+		if left := page.GetRemainingItemCount(); left == nil || *left != int64(len(want)-len(got)) {
+			t.Errorf("page %d has the remaining count %s, want %d", i, formatCount(left), len(want)-len(got))
 		}
-		options.Continue = list.GetContinue()
 	}
-	if got != n {
-		t.Errorf("pages held %d events, want %d", got, n)
+	if !slices.Equal(got, want) {
+		t.Errorf("the pages have %d Events, want %d:\n got %v\nwant %v", len(got), len(want), got, want)
 	}
 }
