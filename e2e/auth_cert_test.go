@@ -1,120 +1,43 @@
 package e2e
 
 import (
-	"crypto"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"io"
-	"math/big"
-	"net"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/credentials"
 
+	"limpet/e2e/pki"
 	"limpet/e2e/proc"
 	"limpet/e2e/side"
 )
 
-// authority is the certificate authority of a test.
-type authority struct {
-	t          *testing.T
-	cert       *x509.Certificate
-	key        crypto.Signer
-	lastSerial int64
-}
-
-func newAuthority(t *testing.T) *authority {
-	t.Helper()
-	a := &authority{t: t}
-	template := a.template("the authority")
-	template.IsCA, template.BasicConstraintsValid, template.KeyUsage = true, true, x509.KeyUsageCertSign
-	a.cert, a.key = template, nil
-	issued := a.issue(template)
-	a.cert, a.key = issued.Leaf, issued.PrivateKey.(crypto.Signer)
-	return a
-}
-
-func (a *authority) template(name string) *x509.Certificate {
-	a.lastSerial++
-	return &x509.Certificate{
-		SerialNumber: big.NewInt(a.lastSerial),
-		Subject:      pkix.Name{CommonName: name},
-		NotBefore:    time.Now().Add(-time.Hour),
-		NotAfter:     time.Now().Add(time.Hour),
-		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
-		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-}
-
-// issue creates a key and signs a certificate for it. The first certificate is the authority's own, which is
-// self-signed.
-func (a *authority) issue(template *x509.Certificate) tls.Certificate {
-	a.t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	signer := a.key
-	if signer == nil {
-		signer = key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, key.Public(), signer)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
-}
-
-// files writes a certificate and its key to files.
-func (a *authority) files(cert tls.Certificate) (certFile, keyFile string) {
-	a.t.Helper()
-	folder := a.t.TempDir()
-	certFile, keyFile = filepath.Join(folder, "cert.pem"), filepath.Join(folder, "key.pem")
-	key, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	writeFile(a.t, certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Leaf.Raw}))
-	writeFile(a.t, keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
-	return certFile, keyFile
-}
-
-// credentials returns credentials with a new client certificate for name, which trust the authority.
-func (a *authority) credentials(name string) credentials.TransportCredentials {
+// clientWithCertificate returns the settings of a client that trusts ca and has a new certificate for name.
+func clientWithCertificate(ca *pki.CA, name string) *tls.Config {
 	pool := x509.NewCertPool()
-	pool.AddCert(a.cert)
-	return credentials.NewTLS(&tls.Config{Certificates: []tls.Certificate{a.issue(a.template(name))}, RootCAs: pool})
+	pool.AddCert(ca.Cert)
+	return &tls.Config{Certificates: []tls.Certificate{ca.Issue(pki.Leaf{CN: name}).TLS}, RootCAs: pool}
 }
 
 // TestAuthCertificates authenticates users by certificates over https. Clients that use http have none.
 func TestAuthCertificates(t *testing.T) {
 	t.Parallel()
-	ca := newAuthority(t)
-	certFile, keyFile := ca.files(ca.issue(ca.template("server")))
-	caFile, _ := ca.files(tls.Certificate{Leaf: ca.cert, PrivateKey: ca.key})
+	ca := pki.New(t, "the authority")
+	server := ca.Issue(pki.Leaf{CN: "server", Names: []string{"127.0.0.1"}})
 	https := map[*proc.Server]string{}
 	pair := side.NewPair(t, subject(), func(s *proc.Server) {
 		https[s] = proc.FreeAddr(t)
-		proc.Flags("--listen-client-urls=http://"+s.Client+",https://"+https[s], "--cert-file="+certFile, "--key-file="+keyFile,
-			"--client-cert-auth", "--trusted-ca-file="+caFile, cheapHash)(s)
+		proc.Flags("--listen-client-urls=http://"+s.Client+",https://"+https[s],
+			"--cert-file="+server.CertFile, "--key-file="+server.KeyFile,
+			"--client-cert-auth", "--trusted-ca-file="+ca.File, cheapHash)(s)
 	})
 	by := func(name string) *side.Pair {
 		return pair.WithConnections(func(target *side.Target) *side.Target {
-			return target.WithConnection(t, https[target.Server], ca.credentials(name))
+			return target.WithConnection(t, https[target.Server], credentials.NewTLS(clientWithCertificate(ca, name)))
 		})
 	}
 	steps := func(at *side.Pair, steps ...side.Step) {
@@ -134,7 +57,8 @@ func TestAuthCertificates(t *testing.T) {
 	certificateCalls := func() {
 		t.Helper()
 		for _, name := range []string{"root", "alice", "stranger", ""} {
-			compareGateway(t, pair, ca.httpClient(name), https)
+			transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: clientWithCertificate(ca, name)}
+			compareGateway(t, pair, &http.Client{Transport: transport}, https)
 		}
 		for _, at := range pairs {
 			for _, token := range []string{"", "<bob>", "garbage"} { // tokens take precedence over the certificate
@@ -158,16 +82,6 @@ func TestAuthCertificates(t *testing.T) {
 	steps(alice, authDisable())
 	steps(root, authDisable(), put("a/1", "by root"))
 	certificateCalls()
-}
-
-// httpClient returns an HTTP client with a certificate for name.
-func (a *authority) httpClient(name string) *http.Client {
-	pool := x509.NewCertPool()
-	pool.AddCert(a.cert)
-	return &http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true,
-		TLSClientConfig:   &tls.Config{Certificates: []tls.Certificate{a.issue(a.template(name))}, RootCAs: pool},
-	}}
 }
 
 // compareGateway sends requests to the JSON gateway, which ignores the client's certificate.
