@@ -52,7 +52,7 @@ test-race:
 	CGO_ENABLED=1 LIMPET_LONG_TESTS=1 $(GO) test -race -timeout 30m ./...
 
 test-tools:
-	cd tools && $(GO) test ./...
+	cd tools && $(GO) test -count=1 ./... # the cache would miss changes outside the module, such as in .ci
 
 check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, new lines, apidiff, import table
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
