@@ -87,7 +87,8 @@ sim-broken: ## the stories must find the fault of each build that is broken on p
 	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/stories -broken
 
 chaos: ## etcd's robustness checks while members die and lines are cut: SEED=N for one run, MINUTES=M for many from there on
-	cd e2e/chaos && E2E_SEED="$(SEED)" E2E_MINUTES="$(MINUTES)" $(GO) test -count=1 -timeout $(if $(MINUTES),24h,20m) -v -skip 'TestPowerCuts$$|TestBrokenBuilds' $(if $(MINUTES),.,./...)
+	cd e2e/chaos && E2E_SEED="$(SEED)" E2E_MINUTES="$(MINUTES)" $(GO) test -parallel 6 -count=1 -v \
+		-timeout $(if $(MINUTES),24h,20m) -skip 'TestPowerCuts$$|TestBrokenBuilds' $(if $(MINUTES),.,./...)
 
 power-cuts: ## the power of one member, and of three at once, is cut under load: CUTS=N times
 	cd e2e/chaos && E2E_CUTS="$(CUTS)" $(GO) test -count=1 -timeout 24h -v -run TestPowerCuts .
