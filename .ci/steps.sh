@@ -8,16 +8,18 @@ trap 'rm -rf "$logs"' EXIT
 touch "$logs/table" "$logs/tried"
 
 # step NAME COMMAND... runs a command, prints what it says when it has ended, and adds a row to the table.
+# The row also has the seconds for which the command has used the processors.
 step() {
-	local name=$1 began=$SECONDS result=passed
+	local name=$1 began=$SECONDS result=passed TIMEFORMAT='%0U + %0S'
 	shift
 	echo "== $name begins: $*"
-	"$@" >"$logs/$name" 2>&1 || result=FAILED
+	{ time "$@" >"$logs/$name" 2>&1; } 2>"$logs/$name.cpu" || result=FAILED
 	(
 		flock 9 # steps run side by side
 		echo "== $name $result: $*"
 		if [ "$result" = passed ]; then grep -E '^ok |^--- SKIP' "$logs/$name"; else said "$logs/$name"; fi
-		printf '%-12s %7d %7d   %s\n' "$name" $((SECONDS - began)) "$(grep -c '^--- PASS' "$logs/$name")" "$result" >>"$logs/table"
+		printf '%-12s %7d %10s %7d   %s\n' "$name" $((SECONDS - began)) "$(tail -n 1 "$logs/$name.cpu")" \
+			"$(grep -c '^--- PASS' "$logs/$name")" "$result" >>"$logs/table"
 	) 9>"$logs/lock"
 	[ "$result" = passed ]
 }
@@ -39,7 +41,7 @@ red() {
 # must is a step without which all have failed.
 must() { step "$@" || echo "$logs/$1" >>"$logs/red"; }
 
-# tests is a step that runs go test once. Tests say their names here; make check has vetted them.
+# tests is a step that runs go test once. Tests say their names here; make check vets them.
 # Two busy cores may upset a member that an end-to-end test has started, so a few tests get a second try.
 tests() {
 	local name=$1 refusal package test again
@@ -121,7 +123,7 @@ finish() {
 	for name; do
 		grep -q "^$name " "$logs/table" || red "$name" "FAIL: $name has not run to its end"
 	done
-	printf '\n%-12s %7s %7s\n' step seconds tests
+	printf '\n%-12s %7s %10s %7s\n' step seconds 'user + sys' tests
 	cat "$logs/table"
 	printf '%-12s %7d\n' all "$SECONDS"
 	[ -e "$logs/red" ] || return 0
