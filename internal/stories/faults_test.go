@@ -98,19 +98,19 @@ func (s *story) leader() (leader *board) {
 }
 
 func (s *story) awaitProgressOfQuorum() {
-	if s.quorumCanTalk() {
+	if s.quorumCanTalk(s.boards) {
 		s.awaitProgress()
 	}
 }
 
-// quorumCanTalk reports whether more than half of the boards run, can write, and reach each other.
-func (s *story) quorumCanTalk() bool {
-	for subset := range uint(1) << len(s.boards) {
-		if 2*bits.OnesCount(subset) <= len(s.boards) {
+// quorumCanTalk reports whether more than half of the voters run, can write, and reach each other.
+func (s *story) quorumCanTalk(voters []*board) bool {
+	for subset := range uint(1) << len(voters) {
+		if 2*bits.OnesCount(subset) <= len(voters) {
 			continue
 		}
 		var group []*board
-		for i, b := range s.boards {
+		for i, b := range voters {
 			if subset&(1<<i) != 0 {
 				group = append(group, b)
 			}

@@ -10,10 +10,12 @@ import (
 )
 
 // changeMembers adds or removes a board while a fault happens. It then ends the faults, and completes the change as
-// an operator would. No progress is demanded meanwhile, since the story cannot know which boards vote.
+// an operator would. The story cannot know which boards vote meanwhile. So it demands progress only if a quorum can
+// talk both before and after the change.
 func (s *story) changeMembers() {
 	s.endAllFaults()
 	s.awaitVoters()
+	before := slices.Clone(s.boards)
 	var attempt func() (done bool)
 	switch {
 	case s.witness && len(s.memberBoards()) < len(s.boards):
@@ -32,6 +34,10 @@ func (s *story) changeMembers() {
 	s.addFault()
 	time.Sleep(upTo(s.random, 1500*time.Millisecond))
 	done = done || attempt()
+	after := slices.DeleteFunc(slices.Clone(s.boards), func(b *board) bool { return b.leaves })
+	if s.quorumCanTalk(before) && s.quorumCanTalk(after) {
+		s.awaitProgress()
+	}
 	s.endAllFaults()
 	s.await(returnLimit, "the change of the members", func() bool { return done || attempt() })
 	s.finishRemovals()
