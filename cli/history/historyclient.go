@@ -134,7 +134,7 @@ func (h *historyClient) readChanges(ctx context.Context, query url.Values, fn fu
 	defer patience.Stop()
 	resp, err := h.httpGet(ctx, keyhistory.HistoryPath, query)
 	if err != nil {
-		return head, false, cancelCause(ctx, err)
+		return head, false, cmp.Or(context.Cause(ctx), err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	for dec := json.NewDecoder(resp.Body); ; {
@@ -143,7 +143,7 @@ func (h *historyClient) readChanges(ctx context.Context, query url.Values, fn fu
 			if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 				err = errors.New("the answer is incomplete: run the command again")
 			}
-			return head, false, cancelCause(ctx, err)
+			return head, false, cmp.Or(context.Cause(ctx), err)
 		}
 		patience.Reset(h.Timeout)
 		switch {
@@ -160,9 +160,6 @@ func (h *historyClient) readChanges(ctx context.Context, query url.Values, fn fu
 		}
 	}
 }
-
-// cancelCause returns why ctx was cancelled, or err if it was not.
-func cancelCause(ctx context.Context, err error) error { return cmp.Or(context.Cause(ctx), err) }
 
 // findRevision returns the revision at a point in history, and the limits of history.
 func (h *historyClient) findRevision(ctx context.Context, point historyPoint) (*keyhistory.Found, error) {
