@@ -48,8 +48,10 @@ run: build ## a member on localhost:2379 with its data in ./default.limpet
 
 test: test-race test-tools ## unit tests with the race detector, the long ones too
 
+# SQLite's translated C code is built without the detector, which makes tests of databases three times as slow. Its
+# memory is outside Go's heap, where the detector sees nothing. Its driver and its libc are checked.
 test-race:
-	CGO_ENABLED=1 LIMPET_LONG_TESTS=1 $(GO) test -race -timeout 30m ./...
+	CGO_ENABLED=1 LIMPET_LONG_TESTS=1 $(GO) test -race -gcflags=modernc.org/sqlite/lib=-race=false -timeout 30m ./...
 
 test-tools:
 	cd tools && $(GO) test -count=1 ./... # the cache would miss changes outside the module, such as in .ci
