@@ -18,13 +18,13 @@ import (
 
 func configCommand() *cli.Command {
 	all := serverflags.Settings()
-	flags := []cli.Flag{
+	flags := cmdline.WithCachedNames([]cli.Flag{
 		configFileFlag(),
 		&cli.StringSliceFlag{Name: "unset", Usage: "a key to set back to its default"},
 		&cli.BoolFlag{Name: "dry-run", Usage: "print what would change, and write nothing"},
 		&cli.StringFlag{Name: "token-owner", Usage: "owner of the token's file; only root can set another user"},
-	}
-	for _, f := range serverflags.Flags(all) {
+	})
+	for _, f := range cmdline.WithCachedNames(serverflags.Flags(all)) {
 		if name := f.Names()[0]; name != "config-file" && name != "version" {
 			flags = append(flags, f)
 		}
@@ -43,7 +43,7 @@ func configCommand() *cli.Command {
 				"    limpet config set --unset join\n" +
 				"    limpet config set --file other.yaml",
 			CustomHelpTemplate: configHelp,
-			Flags:              cmdline.WithCachedNames(flags),
+			Flags:              flags,
 			Action:             func(c *cli.Context) error { return setConfig(c, all) },
 		}, {
 			Name:        "get",
