@@ -229,6 +229,9 @@ func readCallCounters(t *testing.T, m *membertest.Member) map[string]float64 {
 	counters := map[string]float64{}
 	lastName, counts := "", false // most lines repeat the name, and the expression is slow
 	for line := range strings.SplitSeq(page, "\n") {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
 		if name, _, _ := strings.Cut(line, "{"); name != lastName {
 			lastName, counts = name, callCounters.MatchString(name)
 		}
