@@ -13,6 +13,7 @@ import (
 
 	"limpet/internal/sim"
 	"limpet/raftfsm/internal/raftlog"
+	"limpet/testtime"
 )
 
 // TestLogStaysBoundedInShortLives checks that the log stays within its bound, and nothing is lost,
@@ -20,7 +21,7 @@ import (
 func TestLogStaysBoundedInShortLives(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, _ *sim.Network) {
-		const bound, lives = 16 << 20, 30
+		bound, lives := testtime.Size[int64](4<<20, 16<<20), testtime.Size(9, 30)
 		dir, value := sim.TempDir(t), strings.Repeat("v", 90<<10)
 		for life := range lives {
 			m := start(t, dir, func(c *Config) { c.MaxLogBytes, c.NoSync = bound, true })
@@ -108,7 +109,7 @@ func bytesRead(t *testing.T) (n int64) {
 func TestLogIsBounded(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, _ *sim.Network) {
-		const bound = 8 << 20
+		bound, writes := testtime.Size[int64](2<<20, 8<<20), testtime.Size(50, 200)
 		var m *member
 		var started atomic.Bool
 		m = start(t, sim.TempDir(t), func(c *Config) {
@@ -124,15 +125,15 @@ func TestLogIsBounded(t *testing.T) {
 		})
 		started.Store(true)
 		most := int64(0)
-		for i := range 200 {
+		for i := range writes {
 			m.put(fmt.Sprint("k", i%10), strings.Repeat("x", 128<<10))
 			time.Sleep(time.Millisecond) // a trim that was requested ends meanwhile
 			most = max(most, logFiles(t, m.dir))
 		}
 		// Only whole segments are removed, one is being filled, one is spare, and trimming runs concurrently with
 		// the writes.
-		if limit := int64(bound + 3*raftlog.SegmentBytes); most > limit {
-			t.Errorf("25 MiB were written, and the log had %d MiB of files, want at most %d", most>>20, limit>>20)
+		if limit := bound + 3*int64(raftlog.SegmentBytes); most > limit {
+			t.Errorf("the log had %d KiB of files, want at most %d", most>>10, limit>>10)
 		}
 		metas, err := (&manifestStore{dir: m.cfg.Dir, store: m.store}).List()
 		if err != nil || len(metas) != 1 || metas[0].Index > m.store.Durable() {
