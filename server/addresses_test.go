@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/server/datadir"
 )
 
@@ -30,7 +31,7 @@ func TestChosenDefaults(t *testing.T) {
 		{"all, before", all, true, true, host, everywhere, nil},
 	} {
 		cfg := DefaultConfig()
-		cfg.DataDir, cfg.Chosen = t.TempDir(), c.chosen
+		cfg.DataDir, cfg.Chosen = sim.TempDir(t), c.chosen
 		if c.old {
 			setIdentity(t, cfg.DataDir, datadir.Identity{Format: 1, MemberID: "a"})
 		}

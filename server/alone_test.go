@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"limpet/internal/sim"
 	"limpet/server/datadir"
 	"limpet/testlog"
 	"limpet/testtime"
@@ -22,7 +23,7 @@ import (
 // database before the log, since the log grows in the meantime.
 func crashImage(t *testing.T, from string) string {
 	t.Helper()
-	to := filepath.Join(t.TempDir(), "data")
+	to := filepath.Join(sim.TempDir(t), "data")
 	if err := os.MkdirAll(filepath.Join(to, raftFolder), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // TestAutoTLSWithoutToken checks that --auto-tls works for clients without a token, when the members use
@@ -68,7 +70,7 @@ func testAutoTLSWithoutToken(t *testing.T) {
 	if err := cfg.inspect().readAutoTLSSecret(); err == nil || !strings.Contains(err.Error(), file+" is damaged: remove it") {
 		t.Errorf("a damaged secret: got %v, want an error that names the file", err)
 	}
-	if _, err := StoredAuthority(t.TempDir()); err == nil || errors.Is(err, os.ErrNotExist) {
+	if _, err := StoredAuthority(sim.TempDir(t)); err == nil || errors.Is(err, os.ErrNotExist) {
 		t.Errorf("no data directory: got %v, want an error that explains it", err)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"limpet/certs/certtest"
+	"limpet/internal/sim"
 	"limpet/testtime"
 	"limpet/trust"
 )
@@ -96,7 +97,7 @@ func TestClientListeners(t *testing.T) {
 	pair := ca.Issue(certtest.Leaf{CN: "board", Names: loopbackNames})
 	cfg := newConfig(t)
 	both := freeURL(t)
-	folder := t.TempDir()
+	folder := sim.TempDir(t)
 	plainSocket, tlsSocket := "unix://"+filepath.Join(folder, "open.sock"), "unixs://"+filepath.Join(folder, "tls.sock")
 	metrics := []string{withHTTPS(freeURL(t)), freeURL(t)}
 	cfg.ListenClientURLs = []string{cfg.ListenClientURLs[0], withHTTPS(freeURL(t)), both, withHTTPS(both), plainSocket, tlsSocket}

@@ -11,6 +11,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -33,7 +34,7 @@ func testClusterRemembersItsBackup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	place, cfgs := t.TempDir(), threeFounders(t)
+	place, cfgs := sim.TempDir(t), threeFounders(t)
 	own := &cfgs[0].Backup
 	own.Place, own.PublicKey, own.Interval, own.Retention = place, public, minBackupInterval, 30
 	members := startAll(t, cfgs...)
@@ -65,7 +66,7 @@ func testClusterRemembersItsBackup(t *testing.T) {
 		t.Fatalf("got %v and %v, want one encrypted backup", lines, err)
 	}
 
-	if err := os.Rename(place, filepath.Join(t.TempDir(), "away")); err != nil {
+	if err := os.Rename(place, filepath.Join(sim.TempDir(t), "away")); err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range others {
@@ -89,7 +90,7 @@ func TestSoleMemberWithoutTheSetting(t *testing.T) { simulate(t, testSoleMemberW
 func testSoleMemberWithoutTheSetting(t *testing.T) {
 	cfg := newConfig(t)
 	with := cfg
-	with.Backup.Place, with.Backup.Interval = t.TempDir(), time.Second
+	with.Backup.Place, with.Backup.Interval = sim.TempDir(t), time.Second
 	m := start(t, with)
 	testtime.Until(t, "the cluster to remember", func() bool { return m.node.Membership().Backup != nil })
 	m.stop()
@@ -125,7 +126,7 @@ func testOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
 	}
 	cfgs := threeFounders(t)
 	with := &cfgs[0]
-	with.Backup.Place, with.Backup.Interval = t.TempDir(), minBackupInterval
+	with.Backup.Place, with.Backup.Interval = sim.TempDir(t), minBackupInterval
 	cfgs[1].Backup.PublicKey, cfgs[2].Backup.PublicKey = public, public
 	members := startAll(t, cfgs...)
 	others := members[1:]
@@ -158,7 +159,7 @@ func testMemberWithoutTheKeyShipsNothingInClear(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := newConfig(t)
-	cfg.Backup.Place, cfg.Backup.Interval, cfg.Backup.PublicKey = t.TempDir(), minBackupInterval, public
+	cfg.Backup.Place, cfg.Backup.Interval, cfg.Backup.PublicKey = sim.TempDir(t), minBackupInterval, public
 	m := start(t, cfg)
 	awaitShipped(t, []*member{m}, m.put("a", "1"))
 	testtime.Until(t, "the cluster to remember", func() bool { return m.node.Membership().Backup != nil })

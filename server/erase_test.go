@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/server/datadir"
 )
 
@@ -18,7 +19,7 @@ func TestErase(t *testing.T) { simulate(t, testErase) }
 
 func testErase(t *testing.T) {
 	cfg := newConfig(t)
-	cfg.WALDir = t.TempDir()
+	cfg.WALDir = sim.TempDir(t)
 	m := start(t, cfg)
 	m.put("k", "v")
 	if _, err := EraseDataDir(cfg.DataDir); err == nil || !strings.Contains(err.Error(), "in use") {

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // TestStockHostnames checks which host names count as the default name of an image for boards.
@@ -21,7 +23,7 @@ func TestStockHostnames(t *testing.T) {
 // TestBoardID checks that a board's ID comes from its serial number, or else from a network card with a
 // permanent address. Bridges and invalid serial numbers do not count.
 func TestBoardID(t *testing.T) {
-	sys := t.TempDir()
+	sys := sim.TempDir(t)
 	write := func(file, text string) {
 		t.Helper()
 		file = filepath.Join(sys, file)

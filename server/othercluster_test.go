@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"limpet/cluster"
+	"limpet/internal/sim"
 	"limpet/server/datadir"
 )
 
@@ -40,7 +41,7 @@ func TestRejoinWithoutFlags(t *testing.T) { simulate(t, testRejoinWithoutFlags) 
 
 func testRejoinWithoutFlags(t *testing.T) {
 	cfg := newConfig(t)
-	cfg.DataDir = t.TempDir()
+	cfg.DataDir = sim.TempDir(t)
 	setIdentity(t, cfg.DataDir, datadir.Identity{Format: 1, MemberID: "a", Rejoin: true})
 	if _, err := Start(t.Context(), cfg, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "--join") {
 		t.Errorf("got %v, want an error that names --join", err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/server/datadir"
 )
 
@@ -43,7 +44,7 @@ func TestEveryListenerRefusesOtherSites(t *testing.T) {
 func testEveryListenerRefusesOtherSites(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.Pprof, cfg.ListenMetricsURLs = true, []string{freeURL(t)}
-	cfg.ListenClientURLs = append(cfg.ListenClientURLs, "unix://"+filepath.Join(t.TempDir(), "s"))
+	cfg.ListenClientURLs = append(cfg.ListenClientURLs, "unix://"+filepath.Join(sim.TempDir(t), "s"))
 	m := start(t, cfg)
 	m.put("k", "v")
 	admin := "unix://" + filepath.Join(cfg.DataDir, datadir.AdminSocket)

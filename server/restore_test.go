@@ -22,6 +22,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/sim"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 	"limpet/testlog"
@@ -33,7 +34,7 @@ import (
 // saveSnapshot writes the database of a running member to a file.
 func (m *member) saveSnapshot() string {
 	m.t.Helper()
-	file := filepath.Join(m.t.TempDir(), "saved.db")
+	file := filepath.Join(sim.TempDir(m.t), "saved.db")
 	f, err := os.Create(file)
 	if err != nil {
 		m.t.Fatal(err)
@@ -209,7 +210,7 @@ func testRestoreThree(t *testing.T) {
 	if len(hashes) != 1 {
 		t.Errorf("hashes of the members: got %v, want the same for all", hashes)
 	}
-	cfgs[0].DataDir = filepath.Join(t.TempDir(), "another")
+	cfgs[0].DataDir = filepath.Join(sim.TempDir(t), "another")
 	if out := restore(t, cfgs[0], Restoring{Database: other, Bump: RestoreBump, MarkCompacted: true}); clusters[out.ClusterID] || ids[out.MemberID] {
 		t.Errorf("another snapshot gives the same cluster or member ID: %+v", out)
 	}
@@ -278,7 +279,7 @@ func testRestoreRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	write := func(data []byte) string {
-		name := filepath.Join(t.TempDir(), "x.db")
+		name := filepath.Join(sim.TempDir(t), "x.db")
 		if err := os.WriteFile(name, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -290,7 +291,7 @@ func testRestoreRefuses(t *testing.T) {
 	if err := os.WriteFile(wal+"-wal", []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	foreign := filepath.Join(t.TempDir(), "data")
+	foreign := filepath.Join(sim.TempDir(t), "data")
 	if err := os.MkdirAll(filepath.Join(foreign, "member"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -333,9 +334,9 @@ func TestRestoreAfterCrash(t *testing.T) { simulate(t, testRestoreAfterCrash) }
 func testRestoreAfterCrash(t *testing.T) {
 	before, rev := startWithData(t)
 	file := before.saveSnapshot()
-	for _, walDir := range []string{"", t.TempDir()} {
+	for _, walDir := range []string{"", sim.TempDir(t)} {
 		cfg := newConfig(t)
-		cfg.DataDir, cfg.WALDir = filepath.Join(t.TempDir(), "a[b"), walDir // the name must not be used as a pattern
+		cfg.DataDir, cfg.WALDir = filepath.Join(sim.TempDir(t), "a[b"), walDir // the name must not be used as a pattern
 		if err := os.MkdirAll(filepath.Join(cfg.DataDir, SnapshotsName, "kept"), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -431,7 +432,7 @@ func testRestoreToken(t *testing.T) {
 	file := before.saveSnapshot()
 	for what, given := range map[string]string{"none": "", "one": trust.GenerateToken()} {
 		cfg := DefaultConfig()
-		cfg.DataDir, cfg.Token = filepath.Join(t.TempDir(), "data"), given
+		cfg.DataDir, cfg.Token = filepath.Join(sim.TempDir(t), "data"), given
 		out := restore(t, cfg, Restoring{Database: file})
 		if token, err := StoredToken(cfg.DataDir); out.Secured != (given != "") || given != "" && (err != nil || token.Reveal() != given) {
 			t.Errorf("%s given: got %+v, want the given token to be stored (%v)", what, out, err)
@@ -470,7 +471,7 @@ func testRestoreOwner(t *testing.T) {
 	before, _ := startWithData(t)
 	cfg := DefaultConfig()
 	cfg.Token = trust.GenerateToken()
-	cfg.DataDir, cfg.WALDir = filepath.Join(t.TempDir(), "data"), t.TempDir()
+	cfg.DataDir, cfg.WALDir = filepath.Join(sim.TempDir(t), "data"), sim.TempDir(t)
 	stored := filepath.Join(cfg.DataDir, tokenFile) // differs from the given token
 	if err := errors.Join(os.Mkdir(cfg.DataDir, 0o700), os.WriteFile(stored, []byte(trust.GenerateToken()), 0o600),
 		os.Chown(stored, 12345, 54321), os.Chown(cfg.DataDir, 12345, 54321)); err != nil {
@@ -574,7 +575,7 @@ func testRestoreThreeUnderLoad(t *testing.T) {
 		m.stop()
 	}
 
-	file := filepath.Join(t.TempDir(), "saved.db")
+	file := filepath.Join(sim.TempDir(t), "saved.db")
 	if err := os.WriteFile(file, image[:len(image)-sha256.Size], 0o600); err != nil {
 		t.Fatal(err)
 	}

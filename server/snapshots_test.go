@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/backup"
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -52,7 +53,7 @@ func testSnapshotsOfMember(t *testing.T) {
 	m.stop()
 	start(t, cfg).stop() // a folder with snapshots does not prevent a start
 
-	_, d, err := backup.Open(t.Context(), all[0].Location, t.TempDir(), nil)
+	_, d, err := backup.Open(t.Context(), all[0].Location, sim.TempDir(t), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +121,7 @@ func TestPruneThreeUnderLoad(t *testing.T) { simulate(t, testPruneThreeUnderLoad
 
 func testPruneThreeUnderLoad(t *testing.T) {
 	const keep, runs = 2, 5
-	folder := backup.Dir{Path: filepath.Join(t.TempDir(), "shared")}
+	folder := backup.Dir{Path: filepath.Join(sim.TempDir(t), "shared")}
 	cfgs := threeFounders(t)
 	for i := range cfgs {
 		cfgs[i].Snapshots.Dir, cfgs[i].Snapshots.Retention = folder.Path, keep
@@ -193,7 +194,7 @@ func wantNewest(t *testing.T, folder backup.Dir, member, prefix string, keep int
 	}
 	revision := int64(0)
 	for i, s := range mine {
-		c, d, err := backup.Open(t.Context(), s.Location, t.TempDir(), nil)
+		c, d, err := backup.Open(t.Context(), s.Location, sim.TempDir(t), nil)
 		if err != nil || !c.Hashed || c.Revision <= revision {
 			t.Fatalf("%s: got %+v, %v; want a complete snapshot above revision %d", s.Name, c, err, revision)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/peer"
 	"limpet/server/datadir"
 	"limpet/testlog"
@@ -163,7 +164,7 @@ func TestWhenTokenIsMade(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cfg := DefaultConfig()
-			cfg.DataDir = t.TempDir()
+			cfg.DataDir = sim.TempDir(t)
 			c.set(&cfg)
 			if got := cfg.inspect().makesToken(); got != c.want {
 				t.Errorf("makesToken: got %v, want %v", got, c.want)
@@ -178,7 +179,7 @@ func TestGivenTokenIsStored(t *testing.T) { simulate(t, testGivenTokenIsStored) 
 
 func testGivenTokenIsStored(t *testing.T) {
 	cfg := secureConfig(t)
-	cfg.TokenFile = filepath.Join(t.TempDir(), "t")
+	cfg.TokenFile = filepath.Join(sim.TempDir(t), "t")
 	if err := os.WriteFile(cfg.TokenFile, []byte("\ufeff "+strings.ToUpper(tokenA)+"\r\nalso "+tokenB+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/sim"
 	"limpet/testtime"
 )
 
@@ -14,7 +15,7 @@ func TestMembersMeetOnSocketFiles(t *testing.T) {
 	testtime.Long(t)
 	for name, token := range map[string]string{"plain": "", "with a token": oneToken} {
 		t.Run(name, func(t *testing.T) {
-			dir, cfgs := t.TempDir(), threeFounders(t)
+			dir, cfgs := sim.TempDir(t), threeFounders(t)
 			var founders []string
 			for i := range cfgs {
 				c := &cfgs[i]

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/internal/sim"
 )
 
 // TestWALDir checks that the raft log is in the folder that --wal-dir named at the first start. Later starts
@@ -34,7 +36,7 @@ func testWALDir(t *testing.T) {
 	m = start(t, cfg)
 	m.wantValue("a", "1")
 	m.stop()
-	cfg.WALDir = t.TempDir()
+	cfg.WALDir = sim.TempDir(t)
 	m = start(t, cfg)
 	m.wantValue("a", "1")
 	m.stop()
@@ -60,7 +62,7 @@ func testWALDirForExistingMember(t *testing.T) {
 	m := start(t, cfg)
 	m.put("a", "1")
 	m.stop()
-	cfg.WALDir = t.TempDir()
+	cfg.WALDir = sim.TempDir(t)
 	var logged strings.Builder
 	s, err := Start(t.Context(), cfg, slog.New(slog.NewTextHandler(&logged, nil)))
 	if err != nil {
@@ -82,7 +84,7 @@ func TestRecoveryFindsTheWALDir(t *testing.T) { simulate(t, testRecoveryFindsThe
 
 func testRecoveryFindsTheWALDir(t *testing.T) {
 	cfg := newConfig(t)
-	cfg.WALDir = t.TempDir()
+	cfg.WALDir = sim.TempDir(t)
 	m := start(t, cfg)
 	m.put("a", "1")
 	m.stop()

@@ -200,7 +200,7 @@ func testWipedBoardBesideAWitness(t *testing.T) {
 	old, cfg := p.b.dir.Identity().Member(), p.b.cfg.Config
 	p.b.stop()
 	p.a.putAfterElection("k", "while b was away")
-	cfg.DataDir = t.TempDir()
+	cfg.DataDir = sim.TempDir(t)
 	p.b = start(t, cfg)
 	testtime.Until(t, "the new board to replace the old one", func() bool {
 		return p.b.node.Membership().WasRemoved(old) && len(p.b.node.Servers()) == 3
