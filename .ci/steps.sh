@@ -28,7 +28,7 @@ step() {
 said() {
 	awk 'NR == FNR { if (/^--- FAIL/) failed[$3]; next }
 		/^=== / { split($3, test, "/"); hide = !(test[1] in failed); next }
-		/^(--- FAIL|FAIL|ok|panic:|fatal error:|WARNING: DATA RACE)/ { hide = 0 }
+		/^(--- FAIL|FAIL|ok|panic:|fatal error:|WARNING: DATA RACE|SIG[A-Z]+: |signal: |ThreadSanitizer)/ { hide = 0 }
 		!hide && !/^ *--- PASS/' "$1" "$1"
 }
 
@@ -129,7 +129,7 @@ finish() {
 	[ -e "$logs/red" ] || return 0
 	sort -u "$logs/red" | while read -r log; do
 		echo "== ${log##*/}:"
-		said "$log" | grep -E '^(panic|fatal error|WARNING): |^ *--- FAIL|^FAIL|^running tests|^\s+Test\S+ \(|\.go:[0-9]+|Error ' | head -n 60 || true
+		said "$log" | grep -E '^(panic|fatal error|WARNING|SIG[A-Z]+|signal|ThreadSanitizer): |^ *--- FAIL|^FAIL|^running tests|^\s+Test\S+ \(|\.go:[0-9]+|Error ' | head -n 60 || true
 		grep '^FAIL: ' "$log" || true
 	done
 	return 1

@@ -22,6 +22,7 @@ func once(t *testing.T) {
 	}
 	if how == "panic" { panic("boom") }
 	if how == "exit" { t.Cleanup(func() { os.Stdout.WriteString("--- FAIL: TestA (0s)\n"); os.Exit(3) }) }
+	if how == "crash" { println("SIGSEGV: segmentation violation"); os.Exit(2) }
 	t.Error(how)
 }
 func TestA(t *testing.T) { once(t) }
@@ -58,6 +59,7 @@ func TestSteps(t *testing.T) {
 		{"does not compile", "timeout", one + " ./e2e/broken", false, 0},
 		{"ends early", "exit", one, false, 0},
 		{"panic", "panic", one, false, 0},
+		{"crash of the runtime", "crash", one, false, 0},
 		{"race", "WARNING: DATA RACE", one, false, 0},
 		{"panic of a member", "m1 has crashed: panic: boom", one, false, 0},
 		{"fatal error of a member", "m1 has crashed: fatal error: concurrent map writes", one, false, 0},
@@ -83,6 +85,9 @@ func TestSteps(t *testing.T) {
 			tries := strings.Count(table, "\nsecond try of e2e.Test")
 			if !finished || (err == nil) != c.green || tries != c.tries {
 				t.Errorf("got %v, %d second tries; want green = %v, %d\n%s", err, tries, c.green, c.tries, out)
+			}
+			if c.how == "crash" && !strings.Contains(string(out), "SIGSEGV") {
+				t.Errorf("the output does not say why the step has failed:\n%s", out)
 			}
 		})
 	}
