@@ -93,7 +93,7 @@ var allowedImports = []importRule{
 	{"raftfsm/internal/entry/entrytest", []string{"raftfsm/internal/entry", "txn", "v2tree"}},
 	{"raftfsm/internal/entry", []string{"txn"}},
 	{"internal/stories", nil},
-	{"internal/sim", []string{"witness/link"}},
+	{"internal/sim", []string{"witness/link", "testtime"}},
 	{"witness/link", []string{"internal/wait"}},
 	{"watch", []string{"sqlstore", "internal/wait", "internal/invariants"}},
 	{"wear", []string{"sqlstore"}},

@@ -52,7 +52,9 @@ func TestKeeperStopsWhileItsFolderHangs(t *testing.T) {
 }
 
 // TestKeeperStopsWhileItsRunHangs lets the keeper hang directly after the read of its state, in simulated time.
-func TestKeeperStopsWhileItsRunHangs(t *testing.T) { synctest.Test(t, testKeeperStopsWhileItsRunHangs) }
+func TestKeeperStopsWhileItsRunHangs(t *testing.T) {
+	testtime.Simulate(t, testKeeperStopsWhileItsRunHangs)
+}
 
 func testKeeperStopsWhileItsRunHangs(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())

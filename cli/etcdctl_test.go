@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
 
 	"limpet/internal/sim"
 	"limpet/server/servertest"
+	"limpet/testtime"
 )
 
 // TestEtcdctlMisspelt checks that mistakes are reported even if no member listens.
@@ -31,7 +31,7 @@ func TestEtcdctlMisspelt(t *testing.T) {
 		"lock a -- echo --prefix":            "nothing listens at …",
 	} {
 		t.Run(line, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // skips the wait for a member that may be starting
+			testtime.Simulate(t, func(t *testing.T) { // skips the wait for a member that may be starting
 				_, err := addMemberFlags(strings.Fields(line))
 				wantError(t, err, want)
 			})

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"limpet/testtime"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -87,7 +89,7 @@ func (c *testLessor) checkRevoked(revoked ...string) {
 
 // TestExpiry checks that leases are revoked when their time has passed, in the order in which they expire.
 func TestExpiry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		c.Lead()
@@ -110,7 +112,7 @@ func TestExpiry(t *testing.T) {
 // TestRenew checks that a renewed lease gets its full time again, and that an expired or unknown one cannot
 // be renewed.
 func TestRenew(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		c.Lead()
@@ -134,7 +136,7 @@ func TestRenew(t *testing.T) {
 // TestExpiredLeaseCannotBeRenewed checks that an expired lease cannot be renewed, even if its revocation has
 // failed.
 func TestExpiredLeaseCannotBeRenewed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		c.revokeErr = func(int64) error { return errors.New("no leader") }
@@ -158,7 +160,7 @@ func TestExpiredLeaseCannotBeRenewed(t *testing.T) {
 
 // TestRetry checks that a failed revocation is repeated until it succeeds.
 func TestRetry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		c.revokeErr = func(int64) error {
@@ -181,7 +183,7 @@ func TestRetry(t *testing.T) {
 // TestLeaderChange checks that only the leader revokes and renews leases. With a new leader, each lease gets
 // its full time again and the extension.
 func TestLeaderChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, time.Second)
 		defer c.stop()
 		c.Granted(1, 10)
@@ -215,7 +217,7 @@ func TestLeaderChange(t *testing.T) {
 // TestOldLeaderDoesNotRevoke checks that a member does not repeat a failed revocation when it no longer
 // leads. When it leads again, it revokes the lease once.
 func TestOldLeaderDoesNotRevoke(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		entered, lost := make(chan struct{}), make(chan struct{})
@@ -248,7 +250,7 @@ func TestOldLeaderDoesNotRevoke(t *testing.T) {
 // TestOrder checks that Leases returns the leases in the order in which they expire, and by ID if that is
 // equal.
 func TestOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		for id, ttl := range map[int64]int64{5: 100, -3: 30, 9: 200, 2: 30} {
@@ -276,7 +278,7 @@ func TestOrder(t *testing.T) {
 
 // TestTimeToLive checks that TimeToLive rounds the remaining time down to whole seconds, as etcd does.
 func TestTimeToLive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		c.Lead()
@@ -291,7 +293,7 @@ func TestTimeToLive(t *testing.T) {
 // TestLongestLease checks the longest lease that etcd allows. It is close to the longest time.Duration, so an
 // overflow could make it expire at once.
 func TestLongestLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, time.Minute)
 		defer c.stop()
 		c.Granted(1, maxTTL)
@@ -311,7 +313,7 @@ func TestLongestLease(t *testing.T) {
 // TestGrantedAgain checks that an ID can be granted again after its lease was revoked, and that the new lease
 // has its full time.
 func TestGrantedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		c.Lead()
@@ -330,7 +332,7 @@ func TestGrantedAgain(t *testing.T) {
 // TestRevocationsAreLimited checks that at most maxRevoking revocations run at the same time, and that all
 // expired leases are revoked in the end.
 func TestRevocationsAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		const n = 3 * maxRevoking
@@ -364,7 +366,7 @@ func TestRevocationsAreLimited(t *testing.T) {
 
 // TestRunWaits checks that Run returns only when the running revocations have ended.
 func TestRunWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		c.cfg.Revoke = func(ctx context.Context, _ int64) error {
 			<-ctx.Done()
@@ -386,7 +388,7 @@ func TestRunWaits(t *testing.T) {
 // TestRevokedLeasesLeaveTheQueue checks that the memory for the deadlines of revoked leases is freed long
 // before these deadlines.
 func TestRevokedLeasesLeaveTheQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		c.Lead()
@@ -406,7 +408,7 @@ func TestRevokedLeasesLeaveTheQueue(t *testing.T) {
 
 // TestFollowerDoesNotRevoke checks that a follower does not try to revoke expired leases.
 func TestFollowerDoesNotRevoke(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := startLessor(t, 0)
 		defer c.stop()
 		for id := range int64(100) {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"limpet/testtime"
 )
 
 // fakeMembers is a cluster whose members have a string as data. Each letter stands for ten revisions.
@@ -98,7 +100,7 @@ func TestScrubber(t *testing.T) {
 		{name: "a follower", data: []string{"a", "x", "a"}, follows: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testtime.Simulate(t, func(t *testing.T) {
 				w := &fakeMembers{data: make(map[uint64]string), down: make(map[uint64]bool), flaky: c.flaky, follows: c.follows}
 				for i, data := range c.data {
 					w.order = append(w.order, uint64(i+1))
@@ -127,7 +129,7 @@ func TestScrubber(t *testing.T) {
 // TestAbsentMemberMayDecide checks that a difference between two members is not reported at once while the
 // third one is absent. When it is back after minutes, it decides which data is right.
 func TestAbsentMemberMayDecide(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		w := &fakeMembers{order: []uint64{1, 2, 3}, data: map[uint64]string{1: "a", 2: "x", 3: "a"}, down: map[uint64]bool{3: true}}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Hour)
 		defer cancel()

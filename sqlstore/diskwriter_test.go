@@ -16,13 +16,14 @@ import (
 	"time"
 
 	"limpet/internal/sim"
+	"limpet/testtime"
 )
 
 // TestFlushByAge checks that changes are written once the oldest is old enough, and that a store
 // without changes writes nothing.
 func TestFlushByAge(t *testing.T) {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		var flushes atomic.Int64
 		s := newStore(t, Config{Path: path, FlushAge: 10 * time.Second, Observe: Observer{
 			Flush: func(time.Duration, int) { flushes.Add(1) },
@@ -47,7 +48,7 @@ func TestFlushByAge(t *testing.T) {
 // TestFlushByBytes checks that many bytes of changes are written at once.
 func TestFlushByBytes(t *testing.T) {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path, FlushBytes: 10_000})
 		put(s, "a", strings.Repeat("x", 9_000))
 		synctest.Wait()
@@ -66,7 +67,7 @@ func TestFlushByBytes(t *testing.T) {
 // count as pending after that.
 func TestRecordsCountAsPending(t *testing.T) {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path, FlushBytes: 10_000})
 		record := func(index uint64, size int) {
 			s.Writer().SetRecord("kind", "name", make([]byte, size))
@@ -88,7 +89,7 @@ func TestRecordsCountAsPending(t *testing.T) {
 // returns once they are.
 func TestBackPressure(t *testing.T) {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path, FlushBytes: 1 << 20, MaxPending: 10_000})
 		hold := make(chan struct{})
 		// Owner: this test; ends when hold is closed.
@@ -173,7 +174,7 @@ func TestTornFlush(t *testing.T) {
 // returns the reason, and that everything is written once there is room.
 func TestDiskFull(t *testing.T) {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path, FlushAge: time.Second})
 		put(s, "a", "1")
 		s.Writer().SetRecord("kind", "name", []byte("1"))

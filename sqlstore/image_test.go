@@ -28,7 +28,7 @@ func (w blockedWriter) Write(p []byte) (int, error) {
 // for ever.
 func TestImageStalls(t *testing.T) {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path})
 		for i := range 2 * imagePagesAhead {
 			put(s, fmt.Sprint("key", i), strings.Repeat("x", pageSize))

@@ -10,13 +10,14 @@ import (
 	"testing/synctest"
 
 	"limpet/internal/sim"
+	"limpet/testtime"
 )
 
 // TestWaitApplied checks that a wait ends with its index, its context or the store, and leaves
 // nothing in appliedWaits.
 func TestWaitApplied(t *testing.T) {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path})
 		wait := func(ctx context.Context, index uint64) <-chan error {
 			woken := make(chan error, 1)

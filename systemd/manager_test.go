@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"limpet/testtime"
@@ -86,7 +85,7 @@ func TestStartingAsksForTime(t *testing.T) {
 	e := newNotifySocket(t, 0)
 	m, _ := manager()
 	doings := []string{"waits for 2 members", "waits for 2 members", "waits for 1 member"}
-	synctest.Test(t, func(t *testing.T) { // the socket keeps the notifications
+	testtime.Simulate(t, func(t *testing.T) { // the socket keeps the notifications
 		ctx, cancel := context.WithTimeout(t.Context(), extendInterval/2)
 		defer cancel()
 		m.Starting(ctx, func() string {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"limpet/sqlstore"
+	"limpet/testtime"
 )
 
 // TestFromNowMeansAfterTheCreatedRevision checks that a watcher without a start revision gets only events
@@ -94,7 +95,7 @@ func TestSpanOfAllKeys(t *testing.T) {
 // TestControlIsBounded checks that a client that does not read the answers to its requests has to wait. The
 // wait ends when the client reads an answer or gives up, or when the stream is closed.
 func TestControlIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		h := NewHub(newFakeSource())
 		s := h.NewStream()
 		span := sqlstore.Span{Key: "a", Single: true}
@@ -138,7 +139,7 @@ func TestControlIsBounded(t *testing.T) {
 
 // TestNextWaits checks that Next waits until there is a response, its context ends or the stream is closed.
 func TestNextWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		src := newFakeSource()
 		h := NewHub(src)
 		s := h.NewStream()
@@ -181,7 +182,7 @@ func TestNextWaits(t *testing.T) {
 // TestPeriodicProgress checks that a watcher gets a progress response at each tick if it has requested them
 // and got no event since the last tick.
 func TestPeriodicProgress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		src := newFakeSource()
 		h := NewHub(src)
 		s := h.NewStream()

@@ -14,6 +14,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"limpet/testtime"
 )
 
 // frames collects what a client is to send. The methods of its Framer cannot fail.
@@ -131,7 +133,7 @@ type client struct {
 func scenario(t *testing.T, cfg Config, body func(*testing.T, *testServer, *client)) {
 	for _, try := range []bool{true, false} {
 		t.Run(fmt.Sprint("TryWrite=", try), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testtime.Simulate(t, func(t *testing.T) {
 				s := newTestServer(t, cfg)
 				body(t, s, connect(t, listen(s), try).greet())
 			})

@@ -10,6 +10,8 @@ import (
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"limpet/testtime"
 )
 
 const firstGoAway = "GOAWAY 2147483647 NO_ERROR graceful_stop"
@@ -82,7 +84,7 @@ func TestStopEndsDrainAndWaitsForHandlers(t *testing.T) {
 // crypto/tls replaces the deadline by one of five seconds when it sends its last alert.
 func TestStopDoesNotWaitForTLSClient(t *testing.T) {
 	serverTLS, clientTLS := tlsConfigs()
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s := newTestServer(t, Config{})
 		line, remote := newPipe()
 		listen(s).conns <- tls.Server(remote, serverTLS)
@@ -98,7 +100,7 @@ func TestStopDoesNotWaitForTLSClient(t *testing.T) {
 
 func TestHandshakeTimeout(t *testing.T) {
 	for _, sent := range []string{"", http2.ClientPreface[:10], http2.ClientPreface, http2.ClientPreface + "\x00\x00\x06\x04\x00\x00\x00\x00\x00"} {
-		synctest.Test(t, func(t *testing.T) {
+		testtime.Simulate(t, func(t *testing.T) {
 			l := listen(newTestServer(t, Config{HandshakeTimeout: time.Minute}))
 			good, silent := connect(t, l, true).greet(), connect(t, l, true)
 			silent.unsent.WriteString(sent)
@@ -111,7 +113,7 @@ func TestHandshakeTimeout(t *testing.T) {
 
 func TestWrongPreface(t *testing.T) {
 	for _, sent := range []string{"GET / HTTP/1.1\r\nHost: test\r\n\r\n", http2.ClientPreface + "\x00\x00\x00\x04\x01\x00\x00\x00\x00"} {
-		synctest.Test(t, func(t *testing.T) {
+		testtime.Simulate(t, func(t *testing.T) {
 			c := connect(t, listen(newTestServer(t, Config{})), true)
 			c.unsent.WriteString(sent)
 			c.expect("SETTINGS", "0 WINDOW *", "GOAWAY 0 PROTOCOL_ERROR *", "EOF")

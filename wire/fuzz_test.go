@@ -5,16 +5,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"limpet/testtime"
 )
 
 // fuzzConn runs send on a new connection. The server must send only valid frames, answer a ping unless it has
 // closed the connection, and leave no call or goroutine behind. send returns false if it may end within a frame.
 func fuzzConn(t *testing.T, try bool, send func(*client) (complete bool)) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s := newTestServer(t, Config{MaxStreams: 8, MaxMessageBytes: 100_000})
 		delete(s.methods, "/t/Later") // these two need a test that answers
 		delete(s.methods, "/t/Manual")

@@ -32,7 +32,7 @@ func tlsConfigs() (server, client *tls.Config) {
 }
 
 func TestResultOfServe(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s := newTestServer(t, Config{})
 		broken, good := listen(s), listen(s)
 		broken.errs <- io.ErrClosedPipe
@@ -45,7 +45,7 @@ func TestResultOfServe(t *testing.T) {
 }
 
 func TestServeOutlastsLackOfFiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		l := listen(newTestServer(t, Config{}))
 		l.errs <- &net.OpError{Op: "accept", Err: syscall.EMFILE}
 		synctest.Wait()

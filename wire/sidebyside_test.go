@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -19,6 +18,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"limpet/testtime"
 )
 
 // commands are the words that obey knows. The last ones end the call.
@@ -198,7 +199,7 @@ func (c *client) outcome(id uint32, call rawCall) string {
 // TestSideBySide compares the headers, messages, trailers and resets of both servers.
 func TestSideBySide(t *testing.T) {
 	for seed := range uint64(4) {
-		synctest.Test(t, func(t *testing.T) {
+		testtime.Simulate(t, func(t *testing.T) {
 			ours, theirs := connectPair(t)
 			r := rand.New(rand.NewPCG(seed, 0))
 			for _, id := range streamIDs(500) {
@@ -236,7 +237,7 @@ func TestDeliberateDifferences(t *testing.T) {
 		{"content-type=text/html", ":status=415.*grpc-status=3.*data This port", ":status=415.*grpc-status=3; data $", "a browser can show a text"},
 		{":path=/t/" + text(300), `method \w{256} for`, `method \w{300} for`, "an error repeats only a bounded part of a request"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testtime.Simulate(t, func(t *testing.T) {
 			ours, theirs := connectPair(t)
 			call := rawCall{fields: requestFields("Unary"), body: message("")}
 			call.change(row.change)

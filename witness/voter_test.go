@@ -9,12 +9,12 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"limpet/internal/sim"
+	"limpet/testtime"
 	"limpet/witness/link"
 )
 
@@ -81,7 +81,7 @@ func (v *testVoter) fill(from, to, commit uint64) {
 	}
 }
 
-func TestVotes(t *testing.T) { synctest.Test(t, testVotes) }
+func TestVotes(t *testing.T) { testtime.Simulate(t, testVotes) }
 
 func testVotes(t *testing.T) {
 	v := newTestVoter(t, MinLogBytes)
@@ -112,7 +112,7 @@ func testVotes(t *testing.T) {
 }
 
 // TestLogAgainstAModel compares the log with a slice of terms, while leaders change and the witness restarts.
-func TestLogAgainstAModel(t *testing.T) { synctest.Test(t, testLogAgainstAModel) }
+func TestLogAgainstAModel(t *testing.T) { testtime.Simulate(t, testLogAgainstAModel) }
 
 func testLogAgainstAModel(t *testing.T) {
 	for seed := range uint64(4) {
@@ -180,7 +180,7 @@ func (v *testVoter) readTerms() []uint64 {
 	return terms
 }
 
-func TestBound(t *testing.T) { synctest.Test(t, testBound) }
+func TestBound(t *testing.T) { testtime.Simulate(t, testBound) }
 
 func testBound(t *testing.T) {
 	const bound = 40 << 10
@@ -201,7 +201,7 @@ func testBound(t *testing.T) {
 	}
 }
 
-func TestLogLeavesRoomOnItsDisk(t *testing.T) { synctest.Test(t, testLogLeavesRoomOnItsDisk) }
+func TestLogLeavesRoomOnItsDisk(t *testing.T) { testtime.Simulate(t, testLogLeavesRoomOnItsDisk) }
 
 func testLogLeavesRoomOnItsDisk(t *testing.T) {
 	v := newTestVoter(t, 80<<10)
@@ -212,7 +212,7 @@ func testLogLeavesRoomOnItsDisk(t *testing.T) {
 }
 
 func TestIdleWitnessNoticesAFullDisk(t *testing.T) {
-	synctest.Test(t, testIdleWitnessNoticesAFullDisk)
+	testtime.Simulate(t, testIdleWitnessNoticesAFullDisk)
 }
 
 func testIdleWitnessNoticesAFullDisk(t *testing.T) {
@@ -224,7 +224,7 @@ func testIdleWitnessNoticesAFullDisk(t *testing.T) {
 }
 
 func TestDamagedSegmentCountsAsDropped(t *testing.T) {
-	synctest.Test(t, testDamagedSegmentCountsAsDropped)
+	testtime.Simulate(t, testDamagedSegmentCountsAsDropped)
 }
 
 func testDamagedSegmentCountsAsDropped(t *testing.T) {
@@ -241,7 +241,7 @@ func testDamagedSegmentCountsAsDropped(t *testing.T) {
 	}
 }
 
-func TestDiskFailsOnce(t *testing.T) { synctest.Test(t, testDiskFailsOnce) }
+func TestDiskFailsOnce(t *testing.T) { testtime.Simulate(t, testDiskFailsOnce) }
 
 func testDiskFailsOnce(t *testing.T) {
 	for _, before := range []uint64{0, 2} { // in a new segment, and in one that has records
@@ -261,7 +261,7 @@ func testDiskFailsOnce(t *testing.T) {
 	}
 }
 
-func TestFilesAfterACrash(t *testing.T) { synctest.Test(t, testFilesAfterACrash) }
+func TestFilesAfterACrash(t *testing.T) { testtime.Simulate(t, testFilesAfterACrash) }
 
 func testFilesAfterACrash(t *testing.T) {
 	flip := func(part int) func([]byte) []byte {
@@ -293,7 +293,7 @@ func testFilesAfterACrash(t *testing.T) {
 	}
 }
 
-func TestLostStateMeansANewID(t *testing.T) { synctest.Test(t, testLostStateMeansANewID) }
+func TestLostStateMeansANewID(t *testing.T) { testtime.Simulate(t, testLostStateMeansANewID) }
 
 func testLostStateMeansANewID(t *testing.T) {
 	v := newTestVoter(t, MinLogBytes)

@@ -5,7 +5,6 @@ import (
 	"math"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -13,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"limpet/auth"
+	"limpet/testtime"
 )
 
 func FuzzKeyText(f *testing.F) {
@@ -97,7 +97,7 @@ func TestChartsShowTheLastHour(t *testing.T) {
 }
 
 func TestSessionsEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		s, rules := newSessions(), auth.NewRulesFrom(true, 1, map[string]*auth.User{"ann": {}, "bob": {}}, nil)
 		idle, busy := s.begin("ann", nil), s.begin("ann", nil)
 		for range 3 * maxSessions {

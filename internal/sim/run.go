@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"limpet/testtime"
 	"limpet/witness/link"
 )
 
@@ -44,7 +45,7 @@ func Run(t *testing.T, test func(t *testing.T, network *Network)) {
 			panic(r)
 		}
 	}()
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		time.Sleep(time.Until(began))
 		bubble := ownBubble()
 		bubbles <- bubble

@@ -5,12 +5,13 @@ import (
 	"net"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"limpet/testtime"
 )
 
 func TestSleepEndsEarlyWhenDone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		done, began := make(chan struct{}), time.Now()
 		time.AfterFunc(90*time.Second, func() { close(done) })
 		first, second := Sleep(done, time.Minute), Sleep(done, time.Minute)
@@ -57,7 +58,7 @@ func TestAccept(t *testing.T) {
 		"returns a final error":  {never, time.Hour, 1, 0, syscall.EMFILE},
 		"stops during its pause": {nil, time.Millisecond, 1, time.Millisecond, nil},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testtime.Simulate(t, func(t *testing.T) {
 			done, began, conns := make(chan struct{}), time.Now(), 0
 			defer time.AfterFunc(tc.stopAfter, func() { close(done) }).Stop()
 			l := &scriptedListener{results: []error{nil, syscall.EMFILE, nil}}

@@ -6,7 +6,8 @@ import (
 	"reflect"
 	"runtime/debug"
 	"testing"
-	"testing/synctest"
+
+	"limpet/testtime"
 )
 
 // TestCleanMappings checks which mappings cleanMappings finds in a text from the kernel. Each mapping has a
@@ -71,7 +72,7 @@ func TestGCPercentFallsAsHeapGrows(t *testing.T) {
 func gcPercentAfterRun(t *testing.T) int {
 	t.Helper()
 	before := debug.SetGCPercent(77)
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*tuneInterval)
 		defer cancel()
 		Run(ctx)

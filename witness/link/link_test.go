@@ -8,8 +8,9 @@ import (
 	"reflect"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"limpet/testtime"
 )
 
 var (
@@ -67,7 +68,7 @@ func connect(t *testing.T, handle func(Request) Response) *Client {
 	return c
 }
 
-func TestAppendInPieces(t *testing.T) { synctest.Test(t, testAppendInPieces) }
+func TestAppendInPieces(t *testing.T) { testtime.Simulate(t, testAppendInPieces) }
 
 func testAppendInPieces(t *testing.T) {
 	var got []byte
@@ -85,7 +86,7 @@ func testAppendInPieces(t *testing.T) {
 
 // TestOnlySilenceEndsALink runs in simulated time.
 func TestOnlySilenceEndsALink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c := connect(t, func(req Request) (resp Response) {
 			if req.Op == Heartbeat {
 				time.Sleep(2 * maxSilence)

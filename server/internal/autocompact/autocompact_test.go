@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"limpet/testtime"
 )
 
 // compactionRecorder stands for a member whose revision grows by one each minute, starting at 1. It records
@@ -44,7 +46,7 @@ func (c *compactionRecorder) minute() int64 { return int64(time.Since(c.began) /
 // run runs a compactor for the given fake time, and calls the events at equal distances.
 func (c *compactionRecorder) run(t *testing.T, keep Retention, for_ time.Duration, events ...func()) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		c.began = time.Now()
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
@@ -131,7 +133,7 @@ func TestPeriodicLongPeriods(t *testing.T) {
 
 // TestPeriodicWithoutChangesCompactsOnce checks that the same revision is not compacted twice.
 func TestPeriodicWithoutChangesCompactsOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		asked := 0
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
@@ -190,7 +192,7 @@ func TestRevisionModeRetries(t *testing.T) {
 // since.
 func TestFailedCompactionIsNotForgotten(t *testing.T) {
 	for _, keep := range []Retention{{period: 5 * time.Minute}, {revisions: 2}} {
-		synctest.Test(t, func(t *testing.T) {
+		testtime.Simulate(t, func(t *testing.T) {
 			var asked []int64
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
@@ -225,7 +227,7 @@ func TestPeriodicWithATinyPeriod(t *testing.T) {
 	if err != nil {
 		return // refusing it is fine, too
 	}
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		defer func() {
 			if r := recover(); r != nil {
 				t.Errorf("the period %v was accepted, but causes a panic: %v", keep.period, r)

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"limpet/raftfsm"
+	"limpet/testtime"
 )
 
 // progressStep is the state of a member at one check, and whether the check should succeed.
@@ -47,7 +47,7 @@ func TestProgressCheck(t *testing.T) {
 		"an image that is no longer received": {{progress: raftfsm.LocalProgress{Committed: 9, Received: 1}, raftErr: hangs, ok: true},
 			{sinceLast: age, progress: raftfsm.LocalProgress{Committed: 9, Received: 1}, raftErr: hangs}},
 	} {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { checkSteps(t, steps) }) })
+		t.Run(name, func(t *testing.T) { testtime.Simulate(t, func(t *testing.T) { checkSteps(t, steps) }) })
 	}
 }
 
