@@ -21,16 +21,18 @@ import (
 func TestLogStaysBoundedInShortLives(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, _ *sim.Network) {
-		bound, lives := testtime.Size[int64](4<<20, 16<<20), testtime.Size(9, 30)
-		dir, value := sim.TempDir(t), strings.Repeat("v", 90<<10)
+		const lives = 30
+		bound := testtime.Size[int64](4<<20, 16<<20)
+		perLife := bound / 18 // less than the growth after which raft is asked again
+		dir, value := sim.TempDir(t), strings.Repeat("v", int(perLife/10))
 		for life := range lives {
 			m := start(t, dir, func(c *Config) { c.MaxLogBytes, c.NoSync = bound, true })
-			for i := range 10 { // 900 KiB, less than the growth after which raft is asked again
+			for i := range 10 {
 				m.put(fmt.Sprintf("k%d", i), fmt.Sprint(life, value))
 			}
 			m.stop()
 			if size := logFiles(t, dir); size > bound {
-				t.Fatalf("after %d lives of 900 KiB the log has %d bytes, want at most %d", life+1, size, bound)
+				t.Fatalf("after %d lives the log has %d bytes, want at most %d", life+1, size, bound)
 			}
 		}
 		m := start(t, dir, nil)
@@ -85,7 +87,7 @@ func TestStartReadsTheLogOnce(t *testing.T) {
 		before := bytesRead(t)
 		start(t, dir, nil)
 		// A start reads the log once, the database once for its index, and the zeros after the end of the log.
-		if read, most := bytesRead(t)-before, int64(8*entries*size); read > most {
+		if read, most := bytesRead(t)-before, 3*entries*size+2*raftlog.SegmentBytes; read > most {
 			t.Errorf("a start with a log of %d bytes read %d, want at most %d", entries*size, read, most)
 		}
 	})
