@@ -9,8 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/fileutil"
 	"limpet/internal/sim"
 	"limpet/server/datadir"
+	"limpet/testtime"
 )
 
 // TestErase checks that all files of limpet are removed, including a raft log in another folder, and that
@@ -19,9 +21,13 @@ func TestErase(t *testing.T) { simulate(t, testErase) }
 
 func testErase(t *testing.T) {
 	cfg := newConfig(t)
-	cfg.WALDir = sim.TempDir(t)
+	cfg.WALDir, cfg.spaceOf = sim.TempDir(t), fileutil.SpaceOf
 	m := start(t, cfg)
 	m.put("k", "v")
+	testtime.Until(t, "the reserve of disk space", func() bool {
+		_, err := os.Stat(filepath.Join(cfg.DataDir, datadir.DatabaseFile+".reserve"))
+		return err == nil
+	})
 	if _, err := EraseDataDir(cfg.DataDir); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("erase a running member: got %v, want an error that the directory is in use", err)
 	}
