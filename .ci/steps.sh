@@ -41,11 +41,11 @@ red() {
 # must is a step without which all have failed.
 must() { step "$@" || echo "$logs/$1" >>"$logs/red"; }
 
-# tests is a step that runs go test once. Tests say their names here; make check vets them.
+# tests is a step that runs go test once, without cached results. Tests say their names here; make check vets them.
 # Two busy cores may upset a member that an end-to-end test has started, so a few tests get a second try.
 tests() {
 	local name=$1 refusal package test again
-	local -x GOFLAGS="${GOFLAGS:-} -v -vet=off"
+	local -x GOFLAGS="${GOFLAGS:-} -v -vet=off -count=1"
 	shift
 	if step "$name" "$@"; then
 		grep -q '^--- PASS' "$logs/$name" || red "$name" "FAIL: no test has run"
