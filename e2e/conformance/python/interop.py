@@ -3,6 +3,7 @@
 import os
 import pathlib
 import queue
+import time
 import unittest
 from typing import Any, Iterable
 
@@ -79,8 +80,12 @@ class Interop(unittest.TestCase):
 
     def test_timeout_on_sleeping_server(self) -> None:
         self.requests.put({"payload": PINGS[0]["payload"]})
-        call = self.method("FullDuplexCall")(self.queued, timeout=0.001)
-        self.assertEqual(call.code(), grpc.StatusCode.DEADLINE_EXCEEDED)
+        began = time.monotonic()
+        call = self.method("FullDuplexCall")(self.queued, timeout=0.05)
+        # The server resets the stream at the deadline, as grpc-go does. The client calls that CANCELLED unless its own
+        # clock, in whole milliseconds, is past the deadline already.
+        self.assertIn(call.code(), (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED))
+        self.assertGreater(time.monotonic() - began, 0.04, "the call has ended before its deadline")
 
     def test_cancel_after_begin(self) -> None:
         call = self.method("StreamingInputCall").future(self.queued)
