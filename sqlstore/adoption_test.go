@@ -466,7 +466,7 @@ func TestAdoptFromAnotherDisk(t *testing.T) {
 			}
 			image := filepath.Join(other, "image")
 			if err := os.Rename(c.image(), image); !errors.Is(err, syscall.EXDEV) {
-				t.Skip(parent, "is no other file system:", err)
+				t.Skipf("%s is on the same file system as the database; the rename returned %v", parent, err)
 			}
 			// as if a power cut had interrupted the copying of an image
 			part := c.path() + nextSuffix + copySuffix
