@@ -113,7 +113,7 @@ var allowedImports = []importRule{
 	{"certs", []string{"textfile"}},
 	{"certs/certtest", nil},
 	{"docs/doctest", nil},
-	{"sqlstore", []string{"safefile", "internal/wait", "internal/invariants"}},
+	{"sqlstore", []string{"safefile", "internal/fileutil", "internal/wait", "internal/invariants"}},
 	{"internal/encryption", nil},
 	{"internal/snapshotcall", nil},
 	{"safefile", nil},

@@ -88,20 +88,26 @@ func (d *diskWriter) adopt(a adoption, index *keyIndex, at position) error {
 		conn, readers, err = d.s.openConns()
 	}
 	if err != nil {
-		d.reopenErr = fmt.Errorf("%s has become another member's database, and the store has not: close it and open it again: %w", a.path, err)
-		d.handleFailure(d.reopenErr)
-		return d.reopenErr
+		return d.demandReopen(err)
 	}
-	old := d.writeConn
-	d.writeConn = conn
+	old := d.useConn(conn)
 	d.s.replaceState(index, at, readers).retire()
 	d.reset(at)
 	// The old connection is to a file that no longer has a name. SQLite detects that
 	// (SQLITE_FCNTL_HAS_MOVED), and does not remove the WAL of the new database.
-	if err := errors.Join(old.conn.close(), a.cleanUp(), d.updateSizes()); err != nil {
+	if err := errors.Join(old.close(), a.cleanUp(), d.updateSizes()); err != nil {
 		d.s.log.Warn("the database adopted is in use; files of the one before may be left beside it until the next start", "error", err)
 	}
 	return nil
+}
+
+// demandReopen stops all writing, since the disk writer's connection may not be to the file that has the name of the
+// database. It returns the error that Err returns from now on.
+func (d *diskWriter) demandReopen(cause error) error {
+	const text = "%s was being replaced, and the store could not follow: close it and open it again: %w"
+	d.reopenErr = fmt.Errorf(text, d.s.cfg.Path, cause)
+	d.handleFailure(d.reopenErr)
+	return d.reopenErr
 }
 
 // openConns opens the connections to the file that is now at the store's path.
@@ -110,7 +116,7 @@ func (s *Store) openConns() (w writeConn, readers *readerPool, err error) {
 	if err != nil {
 		return writeConn{}, nil, err
 	}
-	if w, err = newWriteConn(c, s.cfg.Path); err == nil {
+	if w, err = openForWriting(c, s.cfg.Path); err == nil {
 		readers, err = s.openPool()
 	}
 	if err != nil {
@@ -123,7 +129,6 @@ func (s *Store) openConns() (w writeConn, readers *readerPool, err error) {
 // compacted in the new file.
 func (d *diskWriter) reset(at position) {
 	d.compactionFloor, d.compactionEntries, d.prunedRows = 0, nil, nil
-	d.flushedFloor = at.floor
 	d.compactedFloor.Store(at.compacted)
 	d.sinceCheckpoint.bytes, d.sinceCheckpoint.flushes = 0, 0
 	d.retryAt = time.Time{}

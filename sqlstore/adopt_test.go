@@ -239,7 +239,7 @@ func TestAdoptWhileCompacting(t *testing.T) {
 	var leader *Store
 	dir := sim.TempDir(t)
 	leader = newStore(t, Config{Owner: 1, Observe: Observer{Flush: func(time.Duration, int) {
-		if leader.diskWriter.flushedFloor > 0 && image == "" { // the floor is in the file, and so are the rows
+		if leader.diskWriter.at.floor > 0 && image == "" { // the floor is in the file, and so are the rows
 			image = copyDatabase(t, leader.cfg.Path, dir)
 		}
 	}}})

@@ -1,7 +1,6 @@
 package sqlstore
 
 import (
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -110,13 +109,23 @@ func (a adoption) setOwner() error {
 
 // writeOwner writes the owner and copies the WAL into the file.
 func (a adoption) writeOwner(c *conn) error {
-	if err := c.exec(sqlPutMeta, metaOwner, int64(a.owner)); err != nil {
+	if err := a.putOwner(c); err != nil {
 		return err
 	}
-	return c.query("PRAGMA wal_checkpoint(TRUNCATE)", 3, func(row []driver.Value) error {
-		if busy := row[0]; busy != int64(0) {
-			return fmt.Errorf("%s is in use by another program", a.nextPath())
-		}
+	return emptyWAL(c)
+}
+
+// putOwner writes the owner into SQLite's WAL.
+func (a adoption) putOwner(c *conn) error {
+	if err := c.checkSchema(); err != nil {
+		return refusedError(a.nextPath(), err)
+	}
+	w, err := newWriteConn(c)
+	if err != nil {
+		return refusedError(a.nextPath(), err)
+	}
+	return w.transaction(func() error {
+		w.at.owner, w.at.hasOwner = a.owner, true
 		return nil
 	})
 }

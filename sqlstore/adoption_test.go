@@ -1,7 +1,6 @@
 package sqlstore
 
 import (
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -79,7 +78,7 @@ func writeOwnerToWAL(t *testing.T, a adoption) error {
 	if err != nil {
 		return err
 	}
-	if err := c.exec(sqlPutMeta, metaOwner, int64(a.owner)); err != nil {
+	if err := a.putOwner(c); err != nil {
 		return err
 	}
 	// Copy the files as they are now, since closing would remove the WAL.
@@ -294,10 +293,10 @@ var damagedImages = []struct {
 	{name: "other page size", edit: func(b []byte) []byte { b[16] = 0x20; return b }, says: "8192 bytes"},
 	{name: "a page of zeros", edit: func(b []byte) []byte { clear(b[2*pageSize : 3*pageSize]); return b }, says: "quick_check: *** in database main *** "},
 	{name: "other program", sql: "PRAGMA application_id = 1", says: "another program"},
-	{name: "newer schema", sql: "PRAGMA user_version = 2", says: "schema is 2, this program knows 1"},
+	{name: "newer schema", sql: "PRAGMA user_version = 3", says: "schema is 3, this program knows 1 to 2"},
 	{name: "older schema", sql: "PRAGMA user_version = 0", says: "schema is 0"},
-	{name: "no records", sql: "DROP TABLE records", says: "records"},
-	{name: "other columns", sql: "ALTER TABLE revisions RENAME COLUMN lease TO rent", says: "lease"},
+	{name: "no records", sql: "DROP TABLE records", says: "not those of schema"},
+	{name: "other columns", sql: "ALTER TABLE revisions RENAME COLUMN lease TO rent", says: "not those of schema"},
 	{name: "never flushed to", sql: "DELETE FROM meta", says: "never written"},
 	{name: "text in meta", sql: "UPDATE meta SET value = 'x' WHERE name = 'floor'", says: "table meta holds floor = x"},
 	{name: "floor above revision", sql: "UPDATE meta SET value = 1000000 WHERE name = 'floor'", says: "floor 1000000"},
@@ -311,9 +310,12 @@ var damagedImages = []struct {
 }
 
 // TestAdoptRefuses checks that the error says what is wrong with an image, and that the image, the
-// store and its files stay as they were.
+// store and its files stay as they were. The image has no checksums, which would refuse most of them first.
 func TestAdoptRefuses(t *testing.T) {
 	c, behind, ahead := behindAndAhead(t)
+	leader := newStore(t, Config{Path: copyDatabase(t, c.image(), sim.TempDir(t)), Owner: 1})
+	setChecksums(t, leader, false)
+	writeImage(t, leader, c.image())
 	whole, err := os.ReadFile(c.image())
 	if err != nil {
 		t.Fatal(err)
@@ -369,12 +371,13 @@ func editDatabase(t *testing.T, file, sql string) {
 	}
 }
 
-// TestFlippedBits checks that a flipped bit in an image is detected, or changes only a value, a key
+// TestFlippedBits checks that a flipped bit in an image without checksums is detected, or changes only a value, a key
 // or a number in the rows that have it.
 func TestFlippedBits(t *testing.T) {
 	testtime.OneThing(t)
 	s := newStore(t, Config{Owner: 1})
 	s.Writer().SetRecord("kind", "name", []byte("1"))
+	setChecksums(t, s, false)
 	fill(t, s, 200, 5) // values are small, so that most bits belong to SQLite's structures
 	file := filepath.Join(sim.TempDir(t), "image")
 	writeImage(t, s, file)
@@ -412,15 +415,7 @@ func TestFlippedBits(t *testing.T) {
 // readAll reads every row of a database, as a store does.
 func readAll(t *testing.T, file string) {
 	t.Helper()
-	c, err := openImmutable(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = c.query(sqlScanRows, rowCols, func(cols []driver.Value) error {
-		_, err := rowOf(cols)
-		return err
-	}, int64(0), int64(1<<62))
-	if err = errors.Join(err, c.close()); err != nil {
+	if err := ReadFile(file, func(*Row) error { return nil }); err != nil {
 		t.Errorf("%s: %v", file, err)
 	}
 }

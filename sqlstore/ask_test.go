@@ -42,7 +42,7 @@ func TestAskALiveStore(t *testing.T) {
 		"WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 3) SELECT i FROM n;  ": "1 2 3",
 		"SELECT ';' AS \"a;b\" /* ; */ -- ; DROP TABLE revisions\n; -- that is all; really":        ";",
 		"SELECT name FROM pragma_table_info('meta')":                                               "name value",
-		"PRAGMA user_version":                   "1",
+		"PRAGMA user_version":                   "2",
 		"PRAGMA integrity_check":                "ok",
 		"VALUES (1, NULL, 2.5)":                 "1|<nil>|2.5",
 		"EXPLAIN QUERY PLAN SELECT * FROM meta": "",

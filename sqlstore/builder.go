@@ -1,12 +1,11 @@
 package sqlstore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
-	"slices"
 )
 
 // buildingSuffix is added to the name of a database until it is complete.
@@ -25,13 +24,10 @@ var builderPragmas = []string{
 }
 
 // Builder writes a new database with the history of another store. Only one goroutine may use it.
-// Its memory does not grow with the number of rows, except during Finish, which builds one key
-// index, as Open will.
+// Its memory does not grow with the number of rows.
 type Builder struct {
 	path      string
-	conn      *conn // nil once it is closed
-	insertRow *stmt
-	putRecord *stmt
+	writeConn // its conn is nil once it is closed
 	lastID    ID
 	finished  bool // Finish has succeeded, and Publish was not called yet
 }
@@ -46,7 +42,7 @@ func Build(path string) (*Builder, error) {
 		return nil, fmt.Errorf("build %s: %w", path, fs.ErrExist)
 	}
 	b := &Builder{path: path}
-	if err := b.open(); err != nil {
+	if err := b.open(true); err != nil {
 		return nil, errors.Join(fmt.Errorf("build %s: %w", path, err), b.Discard())
 	}
 	return b, nil
@@ -54,7 +50,7 @@ func Build(path string) (*Builder, error) {
 
 func (b *Builder) tempPath() string { return b.path + buildingSuffix }
 
-func (b *Builder) open() error {
+func (b *Builder) open(checksums bool) error {
 	if err := removeIfExists(b.tempPath()); err != nil {
 		return err
 	}
@@ -65,18 +61,12 @@ func (b *Builder) open() error {
 	if err := f.Close(); err != nil {
 		return err
 	}
-	if b.conn, err = openConn(b.tempPath(), builderPragmas); err != nil {
-		return err
-	}
-	err = b.conn.exec(fmt.Sprintf("BEGIN IMMEDIATE; %s PRAGMA application_id = %d; PRAGMA user_version = %d;",
-		schema, ApplicationID, schemaVersion))
+	c, err := openConn(b.tempPath(), builderPragmas)
 	if err != nil {
 		return err
 	}
-	if b.insertRow, err = b.conn.prepare(sqlInsertRow, 0); err != nil {
-		return err
-	}
-	b.putRecord, err = b.conn.prepare(sqlPutRecord, 0)
+	b.writeConn, err = createTables(c, checksums)
+	b.conn = c
 	return err
 }
 
@@ -87,15 +77,7 @@ func (b *Builder) Add(r *Row, unixMilli int64) error {
 	if err := b.check(r); err != nil {
 		return err
 	}
-	var value any // NULL for a tombstone
-	switch {
-	case r.Tombstone():
-	case r.Value == nil:
-		value = []byte{}
-	default:
-		value = r.Value
-	}
-	if err := b.insertRow.exec(int64(r.ID), r.KeyBytes(), r.Create, r.Version, r.Lease, unixMilli, value); err != nil {
+	if err := b.insertOne(r, unixMilli); err != nil {
 		return fmt.Errorf("write to %s: %w", b.tempPath(), err)
 	}
 	b.lastID = r.ID
@@ -111,7 +93,10 @@ func (b *Builder) check(r *Row) error {
 
 // SetRecord writes a record, and replaces one with the same kind and name.
 func (b *Builder) SetRecord(kind, name string, data []byte) error {
-	if err := b.putRecord.exec(kind, name, data); err != nil {
+	if data == nil {
+		data = []byte{} // setRecord would delete it
+	}
+	if err := b.setRecord(kind, name, data); err != nil {
 		return fmt.Errorf("write to %s: %w", b.tempPath(), err)
 	}
 	return nil
@@ -137,11 +122,15 @@ func (b *Builder) finish(rev, floor int64) error {
 	if rev > MaxRevision {
 		return fmt.Errorf("revision %d is beyond the largest to begin with, %d", rev, int64(MaxRevision))
 	}
-	meta := map[string]int64{metaOwner: 0, metaRevision: rev, metaApplied: 0, metaFloor: floor, metaCompacted: -1}
-	for _, name := range slices.Sorted(maps.Keys(meta)) { // so that the same data gives the same file
-		if err := b.conn.exec(sqlPutMeta, name, meta[name]); err != nil {
-			return err
-		}
+	return b.finishAt(context.Background(), position{rev: rev, floor: floor, compacted: -1, hasOwner: true})
+}
+
+// finishAt writes a position with the sums of the Builder, syncs the file and checks it.
+func (b *Builder) finishAt(ctx context.Context, at position) error {
+	at.rowsSum, at.recordsSum = b.at.rowsSum, b.at.recordsSum
+	b.at = at
+	if err := b.putPosition(); err != nil {
+		return err
 	}
 	if err := b.conn.exec("COMMIT"); err != nil {
 		return err
@@ -152,7 +141,7 @@ func (b *Builder) finish(rev, floor int64) error {
 	if err := syncFile(b.tempPath()); err != nil {
 		return err
 	}
-	_, _, err := checkImage(b.tempPath(), position{rev: rev, floor: floor})
+	_, err := Inspect(ctx, b.tempPath(), 0, nil)
 	b.finished = err == nil
 	return err
 }

@@ -27,14 +27,10 @@ type ChangesOptions struct {
 }
 
 // changeIDs has the ID of a change, and that of the version which it replaced; 0 if there was none.
-type changeIDs struct{ id, previous ID }
-
-const (
-	sqlChange      = `SELECT key, create_revision, version, lease, time, length(value) FROM revisions WHERE id = ?`
-	sqlChangeValue = `SELECT key, create_revision, version, lease, time, length(value), value FROM revisions WHERE id = ?`
-	sqlValueSize   = `SELECT length(value) FROM revisions WHERE id = ?`
-	changeCols     = 6 // sqlChangeValue has one more: the value
-)
+type changeIDs struct {
+	key          string
+	id, previous ID
+}
 
 // Changes calls fn for changes of keys up to the view's revision, in the order in which they
 // happened. more is true if the limit has left some out.
@@ -46,9 +42,10 @@ const (
 // The key index has the IDs of all changes, so only their rows are read. Memory is bounded by the
 // limit and one value.
 func (v View) Changes(c ChangesOptions, fn func(*Change) error) (more bool, err error) {
-	changes, more := v.findChanges(c)
+	atFloor := View{s: v.s, rev: v.s.floor.Load()} // it has all rows that are found, until the floor rises
+	changes, more := v.findChanges(c, atFloor.rev)
 	for _, ids := range changes {
-		change, err := v.s.readChange(ids, c.Values)
+		change, err := atFloor.readChange(ids, c.Values)
 		if err != nil {
 			return more, err
 		}
@@ -60,7 +57,7 @@ func (v View) Changes(c ChangesOptions, fn func(*Change) error) (more bool, err 
 }
 
 // findChanges returns the IDs of the changes in ascending order.
-func (v View) findChanges(c ChangesOptions) (found []changeIDs, dropped bool) {
+func (v View) findChanges(c ChangesOptions, floor int64) (found []changeIDs, dropped bool) {
 	lo := max(c.After+1, MakeID(c.From, 0))
 	applyLimit := func() {
 		slices.SortFunc(found, func(a, b changeIDs) int { return cmp.Compare(a.id, b.id) })
@@ -75,7 +72,6 @@ func (v View) findChanges(c ChangesOptions) (found []changeIDs, dropped bool) {
 		}
 		dropped = true
 	}
-	floor := v.s.floor.Load()
 	for from, more := c.Span.Key, true; more; {
 		more = false
 		n := 0
@@ -125,7 +121,7 @@ func (e *entry) appendChanges(found []changeIDs, lo ID, rev, floor int64, c Chan
 		begin = end - c.Limit - 1
 	}
 	for i := begin; i < end; i++ {
-		ids := changeIDs{id: at(i).id()}
+		ids := changeIDs{key: e.key, id: at(i).id()}
 		if i > kept && !at(i-1).tombstone() {
 			ids.previous = at(i - 1).id()
 		}
@@ -135,68 +131,63 @@ func (e *entry) appendChanges(found []changeIDs, lo ID, rev, floor int64, c Chan
 }
 
 // readChange reads one change from the tail or the disk.
-func (s *Store) readChange(ids changeIDs, values bool) (*Change, error) {
-	c, err := s.readChangeRow(ids.id, values)
+func (v View) readChange(ids changeIDs, values bool) (*Change, error) {
+	c, err := v.readVersion(rowRequest{id: ids.id, key: ids.key}, values)
 	if err != nil || ids.previous == 0 {
 		return c, err
 	}
-	s.mu.RLock()
-	previous := s.tail.row(ids.previous)
-	s.mu.RUnlock()
-	if previous != nil {
-		c.PreviousSize = int64(len(previous.Value))
-		return c, nil
+	previous, err := v.readVersion(rowRequest{id: ids.previous, key: ids.key}, false)
+	if err != nil {
+		return nil, err
 	}
-	return c, s.queryChange(ids.previous, func(r *reader) *stmt { return r.getValueSize }, func(cols []driver.Value) { c.PreviousSize, _ = cols[0].(int64) })
+	c.PreviousSize = previous.Size
+	return c, nil
 }
 
-// readChangeRow reads everything of a change but PreviousSize.
-func (s *Store) readChangeRow(id ID, values bool) (*Change, error) {
-	s.mu.RLock()
-	if row := s.tail.row(id); row != nil {
-		c := &Change{Row: *row, Time: s.tail.commit(id.Rev()).Time, Size: int64(len(row.Value)), PreviousSize: -1}
-		s.mu.RUnlock()
+// readVersion reads everything of a change but PreviousSize.
+func (v View) readVersion(want rowRequest, values bool) (*Change, error) {
+	c := v.s.tailChange(want.id)
+	if c != nil {
 		if !values {
 			c.Value = nil
 		}
 		return c, nil
 	}
-	s.mu.RUnlock()
-	c := &Change{Row: Row{ID: id}, PreviousSize: -1}
-	statement := func(r *reader) *stmt { return r.getChange }
-	if values {
-		statement = func(r *reader) *stmt { return r.getChangeValue }
-	}
-	return c, s.queryChange(id, statement, func(cols []driver.Value) {
-		key, _ := cols[0].([]byte)
-		c.Key = stringOf(key)
-		c.Create, _ = cols[1].(int64)
-		c.Version, _ = cols[2].(int64)
-		c.Lease, _ = cols[3].(int64)
-		c.Time, _ = cols[4].(int64)
-		c.Size, _ = cols[5].(int64)
+	err := v.s.read(func(r *reader) error {
+		statement := r.getSize
 		if values {
-			c.Value, _ = cols[changeCols].([]byte)
+			statement = r.getRow
 		}
+		err := statement.query(func(cols []driver.Value) error {
+			var row storedRow
+			size, isSize := cols[headCols].(int64)
+			if !values {
+				cols = cols[:headCols]
+			}
+			if err := r.conn.decodeRow(cols, &row); err != nil || row.ID != want.id {
+				return err
+			}
+			if !isSize {
+				size = int64(len(row.Value))
+			}
+			c = &Change{Row: row.Row, Time: row.time, Size: size, PreviousSize: -1}
+			return errStop
+		}, int64(want.id))
+		if err == nil && c == nil {
+			err = v.missingRowError()
+		}
+		return damageAt(want, err)
 	})
+	return c, err
 }
 
-// queryChange runs a statement for the row with an ID and calls fn with its columns. If a
-// compaction has deleted the row, it returns ErrCompacted.
-func (s *Store) queryChange(id ID, statement func(*reader) *stmt, fn func(cols []driver.Value)) error {
-	r, err := s.acquireReader()
-	if err != nil {
-		return err
+// tailChange returns a change without PreviousSize, or nil if the tail does not have it.
+func (s *Store) tailChange(id ID) *Change {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	row := s.tail.row(id)
+	if row == nil {
+		return nil
 	}
-	defer s.releaseReader(r)
-	found := false
-	err = statement(r).query(func(cols []driver.Value) error {
-		found = true
-		fn(cols)
-		return errStop
-	}, int64(id))
-	if err == nil && !found {
-		err = ErrCompacted
-	}
-	return err
+	return &Change{Row: *row, Time: s.tail.commit(id.Rev()).Time, Size: int64(len(row.Value)), PreviousSize: -1}
 }

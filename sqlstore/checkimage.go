@@ -17,7 +17,7 @@ import (
 // it happens while the header is read. It changes nothing. The index is the only large thing in
 // memory, and is built last.
 //
-// SQLite has no checksums, so a changed bit inside a key or a value is not detected. Whoever has
+// In a file without checksums, a changed bit inside a key or a value is not detected. Whoever has
 // received the file must have compared its hash.
 func checkImage(file string, ours position) (*keyIndex, position, error) {
 	if err := checkHeader(file, 0); err != nil {
@@ -95,13 +95,13 @@ func checkContent(c *conn, ours position) (*keyIndex, position, error) {
 	if err := quickCheck(context.Background(), c); err != nil {
 		return nil, at, err
 	}
-	index, err := scanIndex(c, at.rev)
+	index, err := scanIndex(c, at, withValues)
 	return index, at, err
 }
 
 // checkPosition checks the schema and table meta, and returns the position.
 func checkPosition(c *conn) (position, error) {
-	if err := checkSchema(c); err != nil {
+	if err := c.checkSchema(); err != nil {
 		return position{}, err
 	}
 	at, err := readPosition(c)
@@ -116,38 +116,12 @@ func checkPosition(c *conn) (position, error) {
 	return at, nil
 }
 
-func checkSchema(c *conn) error {
-	app, err := c.int64("PRAGMA application_id")
-	if err != nil {
-		return err
-	}
-	version, err := c.int64("PRAGMA user_version")
-	switch {
-	case err != nil:
-		return err
-	case app != ApplicationID:
-		return fmt.Errorf("it is a database of another program (application_id %#x)", app)
-	case version != schemaVersion:
-		return fmt.Errorf("its schema is %d, this program knows %d", version, schemaVersion)
-	}
-	for _, sql := range []string{
-		sqlInsertRow, sqlDeleteRow, sqlPutRecord, sqlDeleteRecord, sqlPutMeta,
-		sqlGetRow, sqlScanRows, sqlScanKey, sqlScanIndex, sqlRecords,
-	} {
-		if _, err := c.prepare(sql, 0); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// quickCheck makes SQLite check every page, including those of large values, which scanIndex does
-// not read.
+// quickCheck makes SQLite check every page, also those that have no rows.
 func quickCheck(ctx context.Context, c *conn) error {
 	return c.queryContext(ctx, "PRAGMA quick_check(1)", 1, func(row []driver.Value) error {
 		text, _ := row[0].(string)
 		if text != "ok" {
-			return fmt.Errorf("quick_check: %s", strings.ReplaceAll(text, "\n", " "))
+			return damagef("quick_check: %s", strings.ReplaceAll(text, "\n", " "))
 		}
 		return nil
 	})

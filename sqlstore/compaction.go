@@ -29,7 +29,7 @@ func (d *diskWriter) compactSlice() error {
 		if err := d.flush(); err != nil {
 			return err
 		}
-		d.compactionFloor = min(d.flushedFloor, s.removableFloor())
+		d.compactionFloor = min(d.at.floor, s.removableFloor())
 		s.mu.Lock()
 		d.compactionEntries, s.index.compactible = s.index.compactible, nil
 		s.mu.Unlock()
@@ -42,7 +42,7 @@ func (d *diskWriter) compactSlice() error {
 		slices.Sort(d.prunedRows)
 		err := d.transaction(func() error {
 			for _, id := range d.prunedRows {
-				if err := d.deleteRow.exec(int64(id)); err != nil {
+				if err := d.removeRow(id); err != nil {
 					return err
 				}
 			}
@@ -84,15 +84,19 @@ func (d *diskWriter) pruneChunk() {
 // finishCompaction records that all rows below the floor are deleted, and gives pages back if many
 // are free.
 func (d *diskWriter) finishCompaction() error {
-	if err := d.putMeta.exec(metaCompacted, d.compactionFloor); err != nil {
+	err := d.transaction(func() error {
+		d.at.compacted = d.compactionFloor
+		return nil
+	})
+	if err != nil {
 		return err
 	}
-	d.observeCommit()
 	if err := d.updateSizes(); err != nil { // before WaitCompacted returns, since its caller may read the sizes next
 		return err
 	}
 	d.s.mu.Lock()
 	d.s.index.times.dropBelow(d.compactionFloor)
+	d.s.index.ids.dropBelow(MakeID(d.compactionFloor, 0))
 	d.s.mu.Unlock()
 	took := time.Since(d.compactionStart)
 	d.s.log.Info("finished scheduled compaction", "compact-revision", d.compactionFloor, "rows", d.compactionRows, "took", took)

@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"os"
@@ -26,7 +25,7 @@ type FileSummary struct {
 // If the file is damaged or no limpet database, Inspect returns ErrImageRefused with the reason. It
 // returns ctx.Err() when ctx ends.
 //
-// SQLite has no checksums, so a changed bit inside a key or a value is not detected.
+// In a file without checksums, a changed bit inside a key or a value is not detected.
 func Inspect(ctx context.Context, file string, tail int64, record func(kind, name string, data []byte) error) (*FileSummary, error) {
 	if err := checkHeader(file, tail); err != nil {
 		return nil, err
@@ -59,26 +58,33 @@ func (p *FileSummary) read(ctx context.Context, c *conn, record func(kind, name 
 	if err := quickCheck(ctx, c); err != nil {
 		return err
 	}
-	if err := scanVersions(ctx, c, at.rev, func([]byte, version, int64) { p.Versions++ }); err != nil {
+	err = scanAllRows(ctx, c, at, withValues, func(*storedRow) error {
+		p.Versions++
+		return nil
+	})
+	if err != nil {
 		return err
 	}
-	if record == nil {
-		return nil
-	}
-	return scanRecords(c, record)
+	return scanAllRecords(c, at, record)
 }
 
-// scanRecords calls record for each record, ordered by kind and name.
-func scanRecords(c *conn, record func(kind, name string, data []byte) error) error {
-	return c.query("SELECT kind, name, data FROM records ORDER BY kind, name", 3, func(row []driver.Value) error {
-		kind, isKind := row[0].(string)
-		name, isName := row[1].(string)
-		data, isBlob := row[2].([]byte)
-		if !isKind || !isName || !isBlob {
-			return errors.New("table records holds a value of the wrong type")
-		}
-		return record(kind, name, data)
-	})
+// readFile calls fn with a connection to a file that no program writes, and with the position of the file.
+func readFile(file string, fn func(*conn, position) error) error {
+	c, err := openImmutable(file)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", file, err)
+	}
+	at, err := position{}, c.checkSchema()
+	if err == nil {
+		at, err = readPosition(c)
+	}
+	if err == nil {
+		err = fn(c, at)
+	}
+	if err = errors.Join(err, c.close()); err != nil {
+		return fmt.Errorf("read %s: %w", file, err)
+	}
+	return nil
 }
 
 // Extent says which part of the history a database file has.
@@ -92,62 +98,31 @@ type Extent struct {
 // ReadRecords calls record for each record of a database file, and returns the extent of the file.
 // No program may write the file meanwhile. Unlike Inspect, ReadRecords reads no rows and checks no
 // pages.
-func ReadRecords(file string, record func(kind, name string, data []byte) error) (Extent, error) {
-	c, err := openImmutable(file)
-	if err != nil {
-		return Extent{}, fmt.Errorf("read %s: %w", file, err)
-	}
-	err = checkSchema(c)
-	var at position
-	if err == nil {
-		at, err = readPosition(c)
-	}
-	if err == nil {
-		err = scanRecords(c, record)
-	}
-	if err = errors.Join(err, c.close()); err != nil {
-		return Extent{}, fmt.Errorf("read %s: %w", file, err)
-	}
-	return Extent{Rev: at.rev, Floor: at.floor, Compacted: at.compacted, Applied: at.applied}, nil
+func ReadRecords(file string, record func(kind, name string, data []byte) error) (e Extent, err error) {
+	err = readFile(file, func(c *conn, at position) error {
+		e = Extent{Rev: at.rev, Floor: at.floor, Compacted: at.compacted, Applied: at.applied}
+		return scanAllRecords(c, at, record)
+	})
+	return e, err
 }
 
 // CountKeys returns the number of keys at the newest revision of a database file. No program may
 // write the file meanwhile. It needs memory for each key, as an open store does.
-func CountKeys(file string) (int, error) {
-	c, err := openImmutable(file)
-	if err != nil {
-		return 0, err
-	}
-	at, err := readPosition(c)
-	if err != nil {
-		return 0, errors.Join(err, c.close())
-	}
-	index, err := scanIndex(c, at.rev)
-	if err = errors.Join(err, c.close()); err != nil {
-		return 0, err
-	}
-	return index.liveKeys, nil
+func CountKeys(file string) (keys int, err error) {
+	err = readFile(file, func(c *conn, at position) error {
+		index, err := scanIndex(c, at, headsOnly)
+		if err == nil {
+			keys = index.liveKeys
+		}
+		return err
+	})
+	return keys, err
 }
 
 // ReadFile calls fn for each row of a database file, in the order of the IDs. No program may write
 // the file meanwhile. fn must not keep the row. ReadFile changes nothing.
 func ReadFile(path string, fn func(*Row) error) error {
-	c, err := openImmutable(path)
-	if err != nil {
-		return fmt.Errorf("read %s: %w", path, err)
-	}
-	err = checkSchema(c)
-	if err == nil {
-		err = c.query(sqlAllRows, rowCols, func(cols []driver.Value) error {
-			row, err := rowOf(cols)
-			if err != nil {
-				return err
-			}
-			return fn(row)
-		})
-	}
-	if err = errors.Join(err, c.close()); err != nil {
-		return fmt.Errorf("read %s: %w", path, err)
-	}
-	return nil
+	return readFile(path, func(c *conn, at position) error {
+		return scanAllRows(context.Background(), c, at, withValues, func(r *storedRow) error { return fn(&r.Row) })
+	})
 }

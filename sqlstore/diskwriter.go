@@ -58,6 +58,7 @@ type diskWriter struct {
 	fileBytes      atomic.Int64 // bytes of all pages of the database
 	usedBytes      atomic.Int64 // bytes of the pages that are not free
 	rowsWritten    atomic.Int64
+	hasChecksums   atomic.Bool
 	err            atomic.Pointer[error] // of the last attempt to write; nil after a success
 
 	sinceCheckpoint struct {
@@ -66,7 +67,6 @@ type diskWriter struct {
 	}
 	checkpointed walPosition // how much of the WAL observeCheckpoint has reported
 
-	flushedFloor      int64     // compaction floor that is in the file
 	retryAt           time.Time // after a failure, nothing is written before this time
 	prunedRows        []ID      // rows that are pruned from the index and still in the file
 	compactionEntries []*entry  // entries that the current compaction has not visited yet
@@ -99,13 +99,13 @@ func newDiskWriter(s *Store, c *conn) (*diskWriter, error) {
 		done:        make(chan struct{}),
 		progress:    make(chan struct{}),
 	}
-	var err error
-	if d.writeConn, err = newWriteConn(c, s.cfg.Path); err != nil {
+	w, err := openForWriting(c, s.cfg.Path)
+	if err != nil {
 		return nil, err
 	}
+	d.useConn(w)
 	rewriteErr := rewriteWAL(s.cfg.Path)
-	at, err := s.load(c)
-	if err != nil {
+	if err := s.load(c, d.at); err != nil {
 		return nil, err
 	}
 	if rewriteErr != nil {
@@ -117,13 +117,32 @@ func newDiskWriter(s *Store, c *conn) (*diskWriter, error) {
 	if info, err := os.Stat(s.cfg.Path + "-wal"); err == nil {
 		d.sinceCheckpoint.bytes = info.Size()
 	}
-	d.compactedFloor.Store(at.compacted)
-	d.flushedFloor = at.floor
+	d.compactedFloor.Store(d.at.compacted)
 	if err := d.updateSizes(); err != nil {
 		s.readers.Swap(nil).retire()
 		return nil, err
 	}
 	return d, nil
+}
+
+// openForWriting prepares the file of c for writing: its schema, pragmas and statements. If it returns an error, the
+// caller still has to close c.
+func openForWriting(c *conn, path string) (writeConn, error) {
+	if err := initSchema(c, path); err != nil {
+		return writeConn{}, err
+	}
+	w, err := newWriteConn(c)
+	if err != nil {
+		return writeConn{}, fmt.Errorf("%s: %w", path, err)
+	}
+	return w, nil
+}
+
+// useConn makes the disk writer write with w, and returns its previous connection.
+func (d *diskWriter) useConn(w writeConn) (old *conn) {
+	old, d.writeConn = d.conn, w
+	d.hasChecksums.Store(w.conn.hasChecksums)
+	return old
 }
 
 // start runs the goroutine.
@@ -206,6 +225,7 @@ func (d *diskWriter) step() time.Duration {
 // handleFailure sets the error that Err returns, logs it if it is a new one, and schedules the next
 // attempt. It also runs a checkpoint, which may make room on a full disk.
 func (d *diskWriter) handleFailure(err error) {
+	err = d.s.noteDamage(err)
 	if last := d.err.Swap(&err); last == nil || (*last).Error() != err.Error() {
 		d.s.log.Error("the database cannot be written; trying again", "error", err)
 	}
@@ -277,7 +297,6 @@ func (d *diskWriter) flush() error {
 	s.mu.Unlock()
 	invariants.AtMost("I3: durable index <= applied index", applied, s.applied.Load())
 	s.durable.Store(applied)
-	d.flushedFloor = floor
 	d.rowsWritten.Add(int64(rows))
 	d.signalProgress()
 	if s.cfg.Observe.Flush != nil {
@@ -306,21 +325,13 @@ func (d *diskWriter) write(commits []*Commit, records map[recordKey][]byte, rev 
 		}
 		for key, data := range records {
 			bytes += key.size() + int64(len(data))
-			var err error
-			if data == nil {
-				err = d.deleteRecord.exec(key.kind, key.name)
-			} else {
-				err = d.putRecord.exec(key.kind, key.name, data)
-			}
-			if err != nil {
+			if err := d.setRecord(key.kind, key.name, data); err != nil {
 				return err
 			}
 		}
-		return errors.Join(
-			d.putMeta.exec(metaOwner, int64(d.s.cfg.Owner)),
-			d.putMeta.exec(metaRevision, rev),
-			d.putMeta.exec(metaApplied, int64(applied)),
-			d.putMeta.exec(metaFloor, floor))
+		d.at.owner, d.at.hasOwner = d.s.cfg.Owner, true
+		d.at.rev, d.at.applied, d.at.floor = rev, applied, floor
+		return nil
 	})
 	return rows, bytes, err
 }
@@ -332,17 +343,7 @@ func (d *diskWriter) transaction(fn func() error) error {
 			return err
 		}
 	}
-	if err := d.conn.exec("BEGIN IMMEDIATE"); err != nil {
-		return err
-	}
-	err := fn()
-	if err == nil {
-		err = d.conn.exec("COMMIT")
-	}
-	if err != nil {
-		// SQLite may have rolled back already; then this returns an error that does not matter.
-		_ = d.conn.exec("ROLLBACK")
-	}
+	err := d.writeConn.transaction(fn)
 	d.observeCommit()
 	return err
 }

@@ -20,6 +20,7 @@
 //	    and replaces the state when it adopts an image. Only the disk writer writes SQLite.
 //	I3  Durable <= Applied. The tail keeps every commit that is not in SQLite.
 //	I5  Rows at or above the compaction floor never change. A View at R >= floor returns exactly the state at R.
+//	I10 A read returns what was written, or a Damage. That needs the checksums of schema 2.
 //
 // Other packages decide what a request means (txn), agree on the order of requests (raftfsm) and
 // deliver events (watch).

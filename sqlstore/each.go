@@ -51,7 +51,7 @@ func (v View) Values(rows []*Row, fn func(*Row) error) error {
 		v.s.mu.RLock()
 		for i, row := range rows[:n] {
 			if piece[i] = v.s.tail.row(row.ID); piece[i] == nil {
-				want = append(want, rowRequest{row.ID, i})
+				want = append(want, rowRequest{row.ID, row.Key, i})
 			}
 		}
 		v.s.mu.RUnlock()
@@ -68,7 +68,7 @@ func (v View) Values(rows []*Row, fn func(*Row) error) error {
 // readAheadBytes, the remaining rows are read one by one, each before its call of fn. size is how
 // many rows were read together this time; next is how many to read next time.
 func (v View) deliver(rows []*Row, want []rowRequest, size int, fn func(*Row) error) (next int, err error) {
-	left, err := v.s.fetch(want, rows, readAheadBytes)
+	left, err := v.fetch(want, rows, readAheadBytes)
 	if err == nil {
 		err = v.checkFloor() // before the first call of fn
 	}
@@ -82,7 +82,7 @@ func (v View) deliver(rows []*Row, want []rowRequest, size int, fn func(*Row) er
 	}
 	for i, row := range rows {
 		if row == nil {
-			if _, err := v.s.fetch(left[:1:1], rows, readAheadBytes); err != nil {
+			if _, err := v.fetch(left[:1:1], rows, readAheadBytes); err != nil {
 				return 0, err
 			}
 			row, left = rows[i], left[1:]

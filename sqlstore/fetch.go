@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"cmp"
 	"database/sql/driver"
-	"fmt"
 	"math"
 	"slices"
 )
@@ -11,6 +10,7 @@ import (
 // rowRequest is a row that must be read from disk, and its position in the result.
 type rowRequest struct {
 	id  ID
+	key string
 	pos int
 }
 
@@ -28,7 +28,8 @@ const noByteLimit = math.MaxInt64
 // fetch reads the requested rows into out, from the row cache or from disk. It stops after about
 // maxBytes and returns the requests that are left. If a compaction has deleted one of the rows, it
 // returns ErrCompacted.
-func (s *Store) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []rowRequest, err error) {
+func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []rowRequest, err error) {
+	s := v.s
 	uncached := want[:0]
 	for _, m := range want {
 		if r := s.cache.get(m.id); r != nil && maxBytes > 0 {
@@ -42,65 +43,65 @@ func (s *Store) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []r
 		return uncached, nil
 	}
 	slices.SortFunc(uncached, func(a, b rowRequest) int { return int(min(max(a.id-b.id, -1), 1)) })
-	r, err := s.acquireReader()
-	if err != nil {
-		return nil, err
-	}
-	defer s.releaseReader(r)
-	for chunk := range slices.Chunk(uncached, fetchChunkRows) {
-		if maxBytes, err = s.fetchChunk(r, chunk, out, maxBytes); err != nil {
-			return nil, err
+	err = s.read(func(r *reader) (err error) {
+		for chunk := range slices.Chunk(uncached, fetchChunkRows) {
+			if maxBytes, err = v.fetchChunk(r, chunk, out, maxBytes); err != nil || maxBytes <= 0 {
+				return err
+			}
 		}
-		if maxBytes <= 0 {
-			break
-		}
-	}
-	unread = slices.DeleteFunc(uncached, func(m rowRequest) bool { return out[m.pos] != nil })
-	if len(unread) > 0 && maxBytes > 0 {
-		return nil, ErrCompacted
-	}
-	return unread, nil
+		return nil
+	})
+	return slices.DeleteFunc(uncached, func(m rowRequest) bool { return out[m.pos] != nil }), err
 }
 
 // fetchChunk reads the requested rows from disk until room bytes are used up, and returns how many
 // bytes are left.
-func (s *Store) fetchChunk(r *reader, want []rowRequest, out []*Row, room int64) (int64, error) {
-	addRow := func(pos int, cols []driver.Value) error {
-		row, err := rowOf(cols)
-		if err != nil {
-			return fmt.Errorf("%s: %w", s.cfg.Path, err)
+func (v View) fetchChunk(r *reader, want []rowRequest, out []*Row, room int64) (int64, error) {
+	addRow := func(m rowRequest, cols []driver.Value) error {
+		row := new(storedRow)
+		if err := r.conn.decodeRow(cols, row); err != nil || row.ID != m.id {
+			return err
 		}
-		s.cache.add(row)
-		out[pos] = row
-		if room -= row.size(); room <= 0 {
-			return errStop
-		}
+		v.s.cache.add(&row.Row)
+		out[m.pos] = &row.Row
+		room -= row.size()
 		return nil
 	}
 	first, last := want[0].id, want[len(want)-1].id
 	if len(want) > 8 && last.Rev()-first.Rev() < denseRatio*int64(len(want)) {
 		i := 0
-		err := r.scanRows.query(func(cols []driver.Value) error {
-			for i < len(want) && int64(want[i].id) < cols[0].(int64) {
+		// After an error the rest is read row by row. The damage may be in a row that was not requested.
+		_ = r.scanRows.query(func(cols []driver.Value) error {
+			id, _ := cols[0].(int64)
+			for i < len(want) && want[i].id < ID(id) {
 				i++
 			}
-			if i < len(want) && int64(want[i].id) == cols[0].(int64) {
-				return addRow(want[i].pos, cols)
+			switch {
+			case room <= 0 || i == len(want):
+				return errStop
+			case want[i].id == ID(id):
+				return addRow(want[i], cols)
 			}
 			return nil
 		}, int64(first), int64(last)+1)
-		return room, err
 	}
 	for _, m := range want {
-		if room <= 0 {
-			break
+		if room <= 0 || out[m.pos] != nil {
+			continue
 		}
 		err := r.getRow.query(func(cols []driver.Value) error {
-			return cmp.Or(addRow(m.pos, cols), errStop) // there is only one row
+			return cmp.Or(addRow(m, cols), errStop) // there is only one row
 		}, int64(m.id))
+		if err == nil && out[m.pos] == nil {
+			err = v.missingRowError()
+		}
 		if err != nil {
-			return room, err
+			return room, damageAt(m, err)
 		}
 	}
 	return room, nil
 }
+
+// missingRowError returns why the file lacks a row that the view needs. No compaction deletes such a row before the
+// floor is above the view.
+func (v View) missingRowError() error { return cmp.Or(v.checkFloor(), damagef("the row is missing")) }

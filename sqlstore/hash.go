@@ -69,6 +69,9 @@ func (s *Store) HashKV(ctx context.Context, rev int64) (Hash, error) {
 		// A compaction has begun meanwhile, and may have deleted some of its rows.
 		return s.HashKV(ctx, asked)
 	}
+	if missing := len(visible) - h.foundVisible; missing > 0 {
+		return Hash{}, s.noteDamage(damagef("%d rows up to the compaction floor are missing", missing))
+	}
 	if s.cfg.Observe.Hash != nil {
 		s.cfg.Observe.Hash(time.Since(began))
 	}
@@ -128,9 +131,14 @@ type hasher struct {
 	visible    map[ID]bool     // rows at or below floor to hash
 	isRetained func(*Row) bool // used instead of visible, if set
 	buf        []byte
+
+	foundVisible int // number of rows that are in visible
 }
 
 func (h *hasher) add(r *Row) {
+	if h.visible[r.ID] {
+		h.foundVisible++
+	}
 	if r.ID.Rev() <= h.floor && !h.includes(r) {
 		return
 	}

@@ -1,10 +1,5 @@
 package sqlstore
 
-import (
-	"database/sql/driver"
-	"fmt"
-)
-
 // historyRows and historyBytes bound the result of one call of History. A revision is never split,
 // so a large transaction may exceed them.
 const (
@@ -76,28 +71,12 @@ func (s *Store) Recent(revs []int64) []*Commit {
 // diskHistory does what History does, for revisions that are in the file, without comparing from
 // with the floor.
 func (s *Store) diskHistory(span Span, from, to int64) (commits []*Commit, through int64, err error) {
-	lo, hi := int64(MakeID(from, 0)), int64(MakeID(to+1, 0))
-	sql, args := sqlScanFrom, []driver.Value{lo, hi, []byte(span.Key)}
-	switch {
-	case span.Single:
-		sql = sqlScanKey
-	case span.End != "":
-		sql, args = sqlScanRange, append(args, []byte(span.End))
-	case span.Key == "" || span.Key == "\x00":
-		sql, args = sqlScanRows, args[:2]
-	}
-	r, err := s.acquireReader()
-	if err != nil {
-		return nil, 0, err
-	}
-	defer s.releaseReader(r)
 	through = to
 	n, bytes := 0, int64(0)
 	var c *Commit
-	err = r.conn.query(sql, rowCols, func(cols []driver.Value) error {
-		row, err := rowOf(cols)
-		if err != nil {
-			return fmt.Errorf("%s: %w", s.cfg.Path, err)
+	err = s.scanRange(MakeID(from, 0), MakeID(to+1, 0), &span, func(row *storedRow) error {
+		if !span.Contains(row.Key) {
+			return nil
 		}
 		if c == nil || c.Rev != row.ID.Rev() {
 			if n >= historyRows || bytes >= historyBytes {
@@ -107,11 +86,11 @@ func (s *Store) diskHistory(span Span, from, to int64) (commits []*Commit, throu
 			c = &Commit{Rev: row.ID.Rev()}
 			commits = append(commits, c)
 		}
-		c.Rows = append(c.Rows, *row)
+		c.Rows = append(c.Rows, row.Row)
 		n++
 		bytes += row.size()
 		return nil
-	}, args...)
+	})
 	return commits, through, err
 }
 

@@ -23,26 +23,45 @@ const (
 // everything that is published. Before the first byte, Image calls size with the exact size, which
 // is a multiple of 4096. If w accepts no data for ten seconds while there are more pages to read,
 // Image returns ErrStalled.
+//
+// The database is checked meanwhile. If Image returns an error, such as a Damage, what w has got must
+// not be used, even if it has the full size.
 func (s *Store) Image(ctx context.Context, size func(bytes int64) error, w io.Writer) error {
 	began := time.Now()
 	var (
-		c *conn
-		n int64
+		c, checker *conn
+		at         position
 	)
-	// The transaction begins between two steps of the disk writer. During an adoption,
-	// the connection could open one file with the WAL of another.
 	err := s.diskWriter.do(ctx, func() (err error) {
 		if err := s.diskWriter.flush(); err != nil {
 			return err
 		}
-		c, n, err = openSnapshot(s.cfg.Path)
-		return err
+		if c, at, err = s.diskWriter.openSnapshot(); err != nil {
+			return err
+		}
+		if checker, _, err = s.diskWriter.openSnapshot(); err != nil {
+			return errors.Join(err, c.close())
+		}
+		return nil
 	})
 	if err != nil {
-		return err
+		return s.noteDamage(err)
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	checked := make(chan error, 1)
+	// Owner: this call; ends with the check, or with cancel.
+	go func() {
+		err := s.noteDamage(errors.Join(checkEverything(ctx, checker, at), checker.close()))
+		if errors.Is(err, ErrUnreadable) {
+			cancel(err)
+		}
+		checked <- err
+	}()
+	n, err := c.int64("PRAGMA page_count")
+	if err != nil {
+		return errors.Join(err, c.close())
+	}
 	pages := make(chan []byte, imagePagesAhead)
 	result := make(chan error, 1)
 	// Owner: this call; ends with the last page, the stall timeout, or cancel.
@@ -51,30 +70,20 @@ func (s *Store) Image(ctx context.Context, size func(bytes int64) error, w io.Wr
 		result <- readPages(ctx, c, pages)
 		close(pages)
 	}()
-	if err := size(n); err != nil {
+	if err := size(n * pageSize); err != nil {
 		return err
 	}
 	err = writePages(ctx, pages, result, w)
+	if err == nil {
+		err = <-checked
+	}
+	if cause := context.Cause(ctx); errors.Is(cause, ErrUnreadable) {
+		return cause
+	}
 	if err == nil && s.cfg.Observe.Image != nil {
 		s.cfg.Observe.Image(time.Since(began))
 	}
 	return err
-}
-
-// openSnapshot opens a connection, begins a read transaction, and returns the size of the database
-// in it. It does not use a connection of the pool, since the pool is small and the image may take
-// long.
-func openSnapshot(path string) (c *conn, bytes int64, err error) {
-	if c, err = openReadOnly(path, readerPragmas); err != nil {
-		return nil, 0, err
-	}
-	if err = c.exec("BEGIN"); err == nil {
-		bytes, err = c.int64("PRAGMA page_count")
-	}
-	if err != nil {
-		return nil, 0, errors.Join(err, c.close())
-	}
-	return c, bytes * pageSize, nil
 }
 
 // writePages writes pages to w, and returns the result of readPages after the last one.

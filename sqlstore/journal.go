@@ -188,7 +188,7 @@ func (j *Journal) Records(ctx context.Context, fn func(*Update) error) (end, cha
 		}
 	}
 	durable := j.s.Durable()
-	if err := j.storedRecords(fn); err != nil {
+	if err := j.storedRecords(ctx, fn); err != nil {
 		return end, changed, err
 	}
 	end, changed = j.End()
@@ -202,44 +202,43 @@ func (j *Journal) Records(ctx context.Context, fn func(*Update) error) (end, cha
 }
 
 // storedRecords calls fn with UpdateClearRecords, and then for each record in the file.
-func (j *Journal) storedRecords(fn func(*Update) error) error {
-	const sql = `SELECT kind, name, data FROM records WHERE (kind, name) > (?, ?) ORDER BY kind, name`
+func (j *Journal) storedRecords(ctx context.Context, fn func(*Update) error) error {
+	const sql = `SELECT ` + recordColumns + ` FROM records WHERE (kind, name) > (?, ?) ORDER BY kind, name`
 	for piece := []Update{{Kind: UpdateClearRecords}}; len(piece) > 0; {
 		err := eachUpdate(piece, fn)
 		if err != nil {
 			return err
 		}
 		last := piece[len(piece)-1].Record
-		piece, err = j.queryPiece(sql, 3, func(cols []driver.Value) (Update, error) {
-			u := Update{Kind: UpdateRecord}
-			u.Record.Kind, _ = cols[0].(string)
-			u.Record.Name, _ = cols[1].(string)
-			u.Record.Data, _ = cols[2].([]byte)
-			return u, nil
-		}, last.Kind, last.Name)
-		if err != nil {
+		if piece, err = j.queryPiece(sql, recordCols, decodeRecordUpdate, last.Kind, last.Name); err != nil {
 			return err
 		}
 	}
-	return nil
+	// The pieces are of different states of the file, so their sum does not show whether records are missing.
+	return j.s.inSnapshot(ctx, func(c *conn, at position) error { return scanAllRecords(c, at, nil) })
+}
+
+func decodeRecordUpdate(c *conn, cols []driver.Value) (Update, error) {
+	record, _, err := c.decodeRecord(cols)
+	return Update{Kind: UpdateRecord, Record: record}, err
 }
 
 // queryPiece returns the first rows of a query, of about historyBytes.
-func (j *Journal) queryPiece(sql string, cols int, read func([]driver.Value) (Update, error), args ...driver.Value) (piece []Update, err error) {
-	r, err := j.s.acquireReader()
-	if err != nil {
-		return nil, err
-	}
-	defer j.s.releaseReader(r)
+func (j *Journal) queryPiece(
+	sql string, cols int, decode func(*conn, []driver.Value) (Update, error), args ...driver.Value,
+) (piece []Update, err error) {
 	bytes := int64(0)
-	err = r.conn.query(sql, cols, func(cols []driver.Value) error {
-		u, err := read(cols)
-		piece = append(piece, u)
-		if bytes += u.Row.size() + int64(len(u.Record.Name)+len(u.Record.Data)); err == nil && bytes >= historyBytes {
-			return errStop
-		}
-		return err
-	}, args...)
+	err = j.s.read(func(r *reader) error {
+		return r.conn.query(r.conn.adapt(sql), cols, func(cols []driver.Value) error {
+			u, err := decode(r.conn, cols)
+			piece = append(piece, u)
+			bytes += u.Row.size() + int64(len(u.Record.Name)+len(u.Record.Data))
+			if err == nil && bytes >= historyBytes {
+				return errStop
+			}
+			return err
+		}, args...)
+	})
 	return piece, err
 }
 

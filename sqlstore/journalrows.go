@@ -1,12 +1,11 @@
 package sqlstore
 
 import (
+	"context"
 	"database/sql/driver"
 	"errors"
 	"slices"
 )
-
-const sqlTimedRows = `SELECT id, key, create_revision, version, lease, value, time FROM revisions WHERE id >= ? AND id < ? ORDER BY id`
 
 var errReplaced = errors.New("sqlstore: the database was replaced while it was read")
 
@@ -37,7 +36,7 @@ func (j *Journal) Rows(after, to int64, fn func(*Update) error, done func(rev in
 			continue
 		}
 		stop := min(end, MakeID(first, 0))
-		piece, err := j.queryPiece(sqlTimedRows, rowCols+1, timedRowOf, int64(next), int64(stop))
+		piece, err := j.rowPiece(next, stop)
 		if err := errors.Join(err, j.s.checkFloor(next.Rev())); err != nil {
 			return err
 		}
@@ -68,7 +67,13 @@ func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, 
 		rev--
 	}
 	for below := MakeID(rev+1, 0); ; {
-		piece, err := j.queryPiece(sqlTimedRows+" DESC", rowCols+1, timedRowOf, int64(0), int64(below))
+		piece, err := j.queryPiece(sqlScanRows+" DESC", rowCols, decodeRowUpdate, int64(0), int64(below))
+		if err == nil && len(piece) == 0 {
+			err = j.s.checkNoRowIsMissing(context.Background())
+		}
+		if err == nil && len(piece) > 0 && piece[len(piece)-1].Row.ID >= below {
+			err = j.s.noteDamage(damagef("the rows below %d are not in their order", below))
+		}
 		if err == nil && j.s.readers.Load() != file {
 			err = errReplaced // the other member may have compacted less
 		}
@@ -90,11 +95,26 @@ func (j *Journal) tailCommit(rev int64) (c *Commit, first int64) {
 	return j.s.tail.commit(rev), j.s.tail.firstRev(j.s.current.Load())
 }
 
-func timedRowOf(cols []driver.Value) (Update, error) {
-	row, err := rowOf(cols)
-	if err != nil {
-		return Update{}, err
-	}
-	at, _ := cols[rowCols].(int64)
-	return Update{Kind: UpdateRow, Rev: row.ID.Rev(), Time: at, Row: *row}, nil
+// rowPiece returns the first rows with IDs in [lo, hi), of about historyBytes.
+func (j *Journal) rowPiece(lo, hi ID) (piece []Update, err error) {
+	bytes := int64(0)
+	err = j.s.scanRange(lo, hi, &Span{}, func(row *storedRow) error {
+		if bytes >= historyBytes {
+			return errStop
+		}
+		piece = append(piece, row.update())
+		bytes += row.size()
+		return nil
+	})
+	return piece, err
+}
+
+func decodeRowUpdate(c *conn, cols []driver.Value) (Update, error) {
+	var row storedRow
+	err := c.decodeRow(cols, &row)
+	return row.update(), err
+}
+
+func (r *storedRow) update() Update {
+	return Update{Kind: UpdateRow, Rev: r.ID.Rev(), Time: r.time, Row: r.Row}
 }

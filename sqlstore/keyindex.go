@@ -130,6 +130,7 @@ type keyIndex struct {
 	// keysByLease has for each lease the keys whose newest version is attached to it.
 	keysByLease map[int64]map[string]struct{}
 	times       timeIndex
+	ids         idRuns
 }
 
 func newKeyIndex() *keyIndex {
@@ -155,6 +156,7 @@ func (x *keyIndex) ascend(from string, fn func(key string, e *entry) bool) {
 
 // add sets the newest version of key and returns the one before. e is the result of get.
 func (x *keyIndex) add(e *entry, key string, v version) (prev version) {
+	x.ids.add(v.id)
 	if e == nil {
 		e = &entry{key: key, head: v}
 		x.tree.Set(e)

@@ -77,6 +77,13 @@ func waitCompacted(t testing.TB, s *Store) {
 	}
 }
 
+func setChecksums(t testing.TB, s *Store, on bool) {
+	t.Helper()
+	if err := s.SetChecksums(context.Background(), on); err != nil || s.HasChecksums() != on {
+		t.Fatalf("SetChecksums(%t): %v, and HasChecksums is %t", on, err, s.HasChecksums())
+	}
+}
+
 // onDiskWriter runs fn on the disk writer's goroutine, between two of its steps.
 func onDiskWriter(t testing.TB, s *Store, fn func()) {
 	t.Helper()

@@ -55,7 +55,7 @@ func (v View) HashPart(ctx context.Context, from, through int64) (p PartHash, er
 	if compacted := v.checkFloor(); compacted != nil {
 		return PartHash{}, compacted
 	}
-	if err != nil && !errors.Is(err, ErrClosed) {
+	if err != nil && !errors.Is(err, ErrClosed) && !errors.Is(err, ErrUnreadable) {
 		err = fmt.Errorf("%w: %w", ErrUnreadable, err)
 	}
 	sum.Sum(p.Sum[:0])

@@ -76,14 +76,16 @@ func TestPartsAreTheSame(t *testing.T) {
 	}
 }
 
-// TestPartReadsTheDisk checks that a change in the file changes the hash of the part that has it,
+// TestPartReadsTheDisk checks that a change in a file without checksums changes the hash of the part that has it,
 // and no other, even if the row was read before.
 func TestPartReadsTheDisk(t *testing.T) {
 	s := newStore(t, Config{Owner: 1, TailBytes: -1})
+	setChecksums(t, s, false)
 	for _, key := range []string{"a", "b", "c"} {
 		put(s, key, "v")
 	}
-	flush(t, s)
+	compact(t, s, s.Rev()) // else the store would know that a row is missing
+	waitCompacted(t, s)
 	rev := s.Rev()
 	cuts := []int64{rev - 2, rev - 1, rev}
 	before := partsOf(t, s, rev, cuts)

@@ -14,6 +14,8 @@ type position struct {
 	compacted int64
 	owner     uint64
 	hasOwner  bool // the file has an owner: it was written by a flush or a Builder
+
+	rowsSum, recordsSum int64 // see checksum.go; they are stored only in a file with checksums
 }
 
 // String implements fmt.Stringer.
@@ -21,28 +23,53 @@ func (p position) String() string {
 	return fmt.Sprintf("applied %d, revision %d, floor %d", p.applied, p.rev, p.floor)
 }
 
-// readPosition reads table meta. An empty table is that of an empty store.
+// meta returns the rows of table meta.
+func (p position) meta(checksums bool) map[string]int64 {
+	meta := map[string]int64{
+		metaRevision: p.rev, metaApplied: int64(p.applied), metaFloor: p.floor, metaCompacted: p.compacted,
+	}
+	if p.hasOwner {
+		meta[metaOwner] = int64(p.owner)
+	}
+	if checksums {
+		meta[metaRowsSum], meta[metaRecordsSum] = p.rowsSum, p.recordsSum
+		meta[metaChecksumName] = metaChecksum(meta)
+	}
+	return meta
+}
+
+// readPosition reads table meta. Without checksums, an empty table is that of an empty store.
 func readPosition(c *conn) (position, error) {
-	meta := map[string]int64{metaRevision: Initial, metaFloor: -1, metaCompacted: -1}
+	meta := map[string]int64{}
+	if !c.hasChecksums {
+		meta = emptyPosition.meta(false)
+	}
 	err := c.query("SELECT name, value FROM meta", 2, func(row []driver.Value) error {
 		name, isText := row[0].(string)
 		value, isNumber := row[1].(int64)
 		if !isText || !isNumber {
-			return fmt.Errorf("table meta holds %v = %v", row[0], row[1])
+			return damagef("table meta holds %v = %v", row[0], row[1])
 		}
 		meta[name] = value
 		return nil
 	})
+	checksum, hasChecksum := meta[metaChecksumName]
+	switch {
+	case err != nil:
+	case hasChecksum != c.hasChecksums, hasChecksum && checksum != metaChecksum(meta):
+		err = damagef("table meta does not match its checksum")
+	}
 	owner, hasOwner := meta[metaOwner]
 	return position{
 		rev: meta[metaRevision], applied: uint64(meta[metaApplied]),
 		floor: meta[metaFloor], compacted: meta[metaCompacted],
 		owner: uint64(owner), hasOwner: hasOwner,
+		rowsSum: meta[metaRowsSum], recordsSum: meta[metaRecordsSum],
 	}, err
 }
 
 // emptyPosition is the position of an empty store.
-var emptyPosition = position{rev: Initial, floor: -1}
+var emptyPosition = position{rev: Initial, floor: -1, compacted: -1}
 
 // filePosition returns the position of a database that is not open, or emptyPosition if it cannot
 // be read. Since its connection is the only one, closing it copies the WAL into the file.
@@ -55,7 +82,10 @@ func filePosition(path string) position {
 	if err != nil {
 		return emptyPosition
 	}
-	at, err := readPosition(c)
+	at, err := emptyPosition, c.checkSchema()
+	if err == nil {
+		at, err = readPosition(c)
+	}
 	if errors.Join(err, c.close()) != nil {
 		return emptyPosition
 	}

@@ -15,8 +15,7 @@ type reader struct {
 	conn     *conn
 	getRow   *stmt
 	scanRows *stmt
-	// These are for View.Changes.
-	getChange, getChangeValue, getValueSize *stmt
+	getSize  *stmt
 }
 
 // readerPool has the connections for reading one file. When the store changes to another file, the
@@ -48,16 +47,12 @@ func (p *readerPool) add(path string) error {
 	if err != nil {
 		return err
 	}
+	if err := c.checkSchema(); err != nil {
+		return errors.Join(err, c.close())
+	}
 	r := &reader{pool: p, conn: c}
-	for _, s := range []struct {
-		to   **stmt
-		sql  string
-		cols int
-	}{
-		{&r.getRow, sqlGetRow, rowCols}, {&r.scanRows, sqlScanRows, rowCols},
-		{&r.getChange, sqlChange, changeCols}, {&r.getChangeValue, sqlChangeValue, changeCols + 1}, {&r.getValueSize, sqlValueSize, 1},
-	} {
-		if *s.to, err = c.prepare(s.sql, s.cols); err != nil {
+	for to, sql := range map[**stmt]string{&r.getRow: sqlGetRow, &r.scanRows: sqlScanRows, &r.getSize: sqlGetSize} {
+		if *to, err = c.prepare(c.adapt(sql), rowCols); err != nil {
 			return errors.Join(err, c.close())
 		}
 	}
@@ -84,6 +79,16 @@ func (p *readerPool) closeIdle() {
 			return
 		}
 	}
+}
+
+// read calls fn with a reader, and reports the damage that fn finds.
+func (s *Store) read(fn func(*reader) error) error {
+	r, err := s.acquireReader()
+	if err != nil {
+		return err
+	}
+	defer s.releaseReader(r)
+	return s.noteDamage(fn(r))
 }
 
 func (s *Store) acquireReader() (*reader, error) {

@@ -1,7 +1,6 @@
 package sqlstore
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,11 +9,10 @@ import (
 // Replayer writes a new database from updates. It repeats their compactions, so that the file does not
 // become larger than that of the store was. It needs about the memory of the store's key index.
 type Replayer struct {
-	b         *Builder
-	deleteRow *stmt
-	floor     int64
-	live      map[string]liveRow
-	obsolete  []obsoleteRow // in the order in which they became obsolete
+	b        *Builder
+	floor    int64
+	live     map[string]liveRow
+	obsolete []obsoleteRow // in the order in which they became obsolete
 }
 
 type liveRow struct {
@@ -35,11 +33,7 @@ func Replay(path string) (*Replayer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Replayer{b: b, floor: -1, live: make(map[string]liveRow)}
-	if r.deleteRow, err = b.conn.prepare(sqlDeleteRow, 0); err != nil {
-		return nil, errors.Join(err, b.Discard())
-	}
-	return r, nil
+	return &Replayer{b: b, floor: -1, live: make(map[string]liveRow)}, nil
 }
 
 // Apply writes an update. Rows must come in the order of their IDs.
@@ -51,9 +45,9 @@ func (r *Replayer) Apply(u *Update) error {
 	case UpdateRecord:
 		return r.b.SetRecord(u.Record.Kind, u.Record.Name, u.Record.Data)
 	case UpdateDeleteRecord:
-		return r.b.conn.exec(sqlDeleteRecord, u.Record.Kind, u.Record.Name)
+		return r.b.setRecord(u.Record.Kind, u.Record.Name, nil)
 	case UpdateClearRecords:
-		return r.b.conn.exec("DELETE FROM records")
+		return r.b.clearRecords()
 	case UpdateFloor:
 		return r.compact(u.Floor)
 	}
@@ -76,7 +70,7 @@ func (r *Replayer) noteRow(row *Row) {
 func (r *Replayer) compact(floor int64) error {
 	r.floor = max(r.floor, floor)
 	for ; len(r.obsolete) > 0 && r.obsolete[0].floor <= r.floor; r.obsolete = r.obsolete[1:] {
-		if err := r.deleteRow.exec(int64(r.obsolete[0].id)); err != nil {
+		if err := r.b.removeRow(r.obsolete[0].id); err != nil {
 			return err
 		}
 	}
@@ -98,12 +92,14 @@ func (r *Replayer) Leases() []int64 {
 
 // AddRecord writes a record unless there is one of this kind and name.
 func (r *Replayer) AddRecord(kind, name string, data []byte) error {
-	return r.b.conn.exec(`INSERT OR IGNORE INTO records(kind, name, data) VALUES (?,?,?)`, kind, name, data)
+	if _, found, err := r.b.storedRecordSum(kind, name); err != nil || found {
+		return err
+	}
+	return r.b.SetRecord(kind, name, data)
 }
 
 // Finish completes the database at revision rev, checks it, and gives it its name.
 func (r *Replayer) Finish(rev int64) error {
-	r.live, r.obsolete = nil, nil // the check builds a key index
 	if err := r.b.Finish(rev, r.floor); err != nil {
 		return err
 	}

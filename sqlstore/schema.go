@@ -1,13 +1,16 @@
 package sqlstore
 
 import (
+	"database/sql/driver"
 	"fmt"
 	"slices"
+	"strings"
 )
 
-// schemaVersion is stored as PRAGMA user_version. Migrations only go forward; a newer file is
-// refused.
-const schemaVersion = 1
+// schemaVersion is the newest version of the schema, which is stored as PRAGMA user_version. A newer file is
+// refused. Version 1 is the same without checksums (checksum.go). It is still written while an older member needs
+// the images.
+const schemaVersion = 2
 
 // ApplicationID is stored as PRAGMA application_id. It spells "LMPT". By it, file(1) and Open
 // recognise a limpet database.
@@ -24,6 +27,7 @@ CREATE TABLE revisions (
 	version         INTEGER NOT NULL,
 	lease           INTEGER NOT NULL,
 	time            INTEGER NOT NULL,
+	checksum        INTEGER NOT NULL,
 	value           BLOB,
 	revision        INTEGER GENERATED ALWAYS AS (id >> 22) VIRTUAL
 );
@@ -31,6 +35,7 @@ CREATE TABLE records (
 	kind TEXT NOT NULL,
 	name TEXT NOT NULL,
 	data BLOB NOT NULL,
+	checksum INTEGER NOT NULL,
 	PRIMARY KEY (kind, name)
 ) WITHOUT ROWID;
 CREATE TABLE meta (
@@ -39,31 +44,65 @@ CREATE TABLE meta (
 ) WITHOUT ROWID;
 `
 
+// schemaOf returns the statements that create the tables, and the version of that schema.
+func schemaOf(checksums bool) (tables string, version int) {
+	if checksums {
+		return schema, schemaVersion
+	}
+	isChecksum := func(line string) bool { return strings.HasPrefix(line, "\tchecksum ") }
+	return strings.Join(slices.DeleteFunc(strings.Split(schema, "\n"), isChecksum), "\n"), 1
+}
+
+// Queries name the column checksum. conn.adapt makes them fit a file without it.
 const (
-	sqlInsertRow    = `INSERT INTO revisions(id, key, create_revision, version, lease, time, value) VALUES (?,?,?,?,?,?,?)`
-	sqlDeleteRow    = `DELETE FROM revisions WHERE id = ?`
-	sqlPutRecord    = `INSERT INTO records(kind, name, data) VALUES (?,?,?) ON CONFLICT(kind, name) DO UPDATE SET data = excluded.data`
-	sqlDeleteRecord = `DELETE FROM records WHERE kind = ? AND name = ?`
-	sqlPutMeta      = `INSERT INTO meta(name, value) VALUES (?,?) ON CONFLICT(name) DO UPDATE SET value = excluded.value`
-	sqlGetRow       = `SELECT id, key, create_revision, version, lease, value FROM revisions WHERE id = ?`
-	sqlScanRows     = `SELECT id, key, create_revision, version, lease, value FROM revisions WHERE id >= ? AND id < ? ORDER BY id`
-	sqlScanKey      = `SELECT id, key, create_revision, version, lease, value FROM revisions WHERE id >= ? AND id < ? AND key = ? ORDER BY id`
-	sqlScanRange    = `SELECT id, key, create_revision, version, lease, value FROM revisions WHERE id >= ? AND id < ? AND key >= ? AND key < ? ORDER BY id`
-	sqlScanFrom     = `SELECT id, key, create_revision, version, lease, value FROM revisions WHERE id >= ? AND id < ? AND key >= ? ORDER BY id`
-	sqlAllRows      = `SELECT id, key, create_revision, version, lease, value FROM revisions ORDER BY id`
-	sqlScanIndex    = `SELECT id, key, create_revision, version, lease, time FROM revisions ORDER BY id`
-	sqlRecords      = `SELECT name, data FROM records WHERE kind = ? ORDER BY name`
-	rowCols         = 6
+	headColumns   = `id, key, create_revision, version, lease, time, checksum`
+	headCols      = 7
+	rowCols       = headCols + 1 // the value follows
+	recordColumns = `kind, name, data, checksum`
+	recordCols    = 4
+
+	sqlGetRow     = `SELECT ` + headColumns + `, value FROM revisions WHERE id = ?`
+	sqlGetSize    = `SELECT ` + headColumns + `, length(value) FROM revisions WHERE id = ?`
+	sqlScanRows   = `SELECT ` + headColumns + `, value FROM revisions WHERE id >= ? AND id < ? ORDER BY id`
+	sqlAllRows    = `SELECT ` + headColumns + `, value FROM revisions ORDER BY id`
+	sqlAllHeads   = `SELECT ` + headColumns + ` FROM revisions ORDER BY id`
+	sqlRecords    = `SELECT ` + recordColumns + ` FROM records WHERE kind = ? ORDER BY name`
+	sqlAllRecords = `SELECT ` + recordColumns + ` FROM records ORDER BY kind, name`
+	sqlRecordSum  = `SELECT checksum FROM records WHERE kind = ? AND name = ?`
 )
 
-// Names in table meta. A flush writes all but metaCompacted, in the same transaction as the rows
-// that they describe (I1). metaCompacted is written after compacted rows have been deleted.
 const (
-	metaRevision  = "revision"  // newest revision in the file
-	metaApplied   = "applied"   // raft index up to which the file has all effects
-	metaFloor     = "floor"     // compaction floor, -1 if never compacted
-	metaOwner     = "owner"     // member that the file belongs to
-	metaCompacted = "compacted" // floor up to which compacted rows have been removed, -1 if none were
+	sqlInsertRow = `INSERT INTO revisions(id, key, create_revision, version, lease, time, value, checksum)
+		VALUES (?,?,?,?,?,?,?,?)`
+	sqlInsertRowV1 = `INSERT INTO revisions(id, key, create_revision, version, lease, time, value)
+		VALUES (?,?,?,?,?,?,?)`
+	sqlPutRecord = `INSERT INTO records(kind, name, data, checksum) VALUES (?,?,?,?)
+		ON CONFLICT(kind, name) DO UPDATE SET data = excluded.data, checksum = excluded.checksum`
+	sqlPutRecordV1 = `INSERT INTO records(kind, name, data) VALUES (?,?,?)
+		ON CONFLICT(kind, name) DO UPDATE SET data = excluded.data`
+	sqlDeleteRow    = `DELETE FROM revisions WHERE id = ?`
+	sqlDeleteRecord = `DELETE FROM records WHERE kind = ? AND name = ?`
+	sqlPutMeta      = `INSERT INTO meta(name, value) VALUES (?,?) ON CONFLICT(name) DO UPDATE SET value = excluded.value`
+)
+
+// adapt returns a query for the schema of c's file. Without checksums, their column is read as 0.
+func (c *conn) adapt(query string) string {
+	if c.hasChecksums {
+		return query
+	}
+	return strings.Replace(query, "checksum", "0", 1)
+}
+
+// Names in table meta. Each transaction writes them together with the rows that they describe (I1).
+const (
+	metaRevision     = "revision"  // newest revision in the file
+	metaApplied      = "applied"   // raft index up to which the file has all effects
+	metaFloor        = "floor"     // compaction floor, -1 if never compacted
+	metaOwner        = "owner"     // member that the file belongs to
+	metaCompacted    = "compacted" // floor up to which compacted rows have been removed, -1 if none were
+	metaRowsSum      = "rows_sum"  // for these three, see checksum.go
+	metaRecordsSum   = "records_sum"
+	metaChecksumName = "checksum"
 )
 
 // newFilePragmas are run before all others, and only for an empty file. With auto_vacuum =
@@ -121,12 +160,63 @@ func initSchema(c *conn, path string) error {
 	case version > schemaVersion:
 		return fmt.Errorf("%s was written by a newer limpet (schema %d, this program knows %d): upgrade this program", path, version, schemaVersion)
 	}
-	if tables > 0 {
+	if tables > 0 || app == ApplicationID {
+		if err := c.checkSchema(); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
 		return c.setPragmas(writerPragmas)
 	}
 	if err := c.setPragmas(slices.Concat(newFilePragmas, writerPragmas)); err != nil {
 		return err
 	}
-	return c.exec(fmt.Sprintf("BEGIN IMMEDIATE; %s PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT;",
-		schema, ApplicationID, schemaVersion))
+	w, err := createTables(c, true)
+	if err == nil {
+		err = w.putPosition()
+	}
+	if err != nil {
+		return err
+	}
+	return c.exec("COMMIT")
+}
+
+// createTables begins a transaction, and creates the tables of an empty file in it.
+func createTables(c *conn, checksums bool) (writeConn, error) {
+	tables, version := schemaOf(checksums)
+	const sql = "BEGIN IMMEDIATE; %s PRAGMA application_id = %d; PRAGMA user_version = %d;"
+	if err := c.exec(fmt.Sprintf(sql, tables, ApplicationID, version)); err != nil {
+		return writeConn{}, err
+	}
+	c.hasChecksums = checksums
+	w := writeConn{at: emptyPosition}
+	err := w.prepare(c)
+	return w, err
+}
+
+// checkSchema returns an error unless the file has a schema that this program knows. It sets hasChecksums.
+func (c *conn) checkSchema() error {
+	app, err := c.int64("PRAGMA application_id")
+	if err != nil {
+		return err
+	}
+	version, err := c.int64("PRAGMA user_version")
+	switch {
+	case err != nil:
+		return err
+	case app != ApplicationID:
+		return fmt.Errorf("it is a database of another program (application_id %#x)", app)
+	case version < 1 || version > schemaVersion:
+		return fmt.Errorf("its schema is %d, this program knows 1 to %d", version, schemaVersion)
+	}
+	c.hasChecksums = version >= 2
+	// The text of a table decides how SQLite reads and writes it, so a changed bit there changes all its rows.
+	const sql = `SELECT sql FROM sqlite_schema WHERE name IN ('revisions', 'records', 'meta') ORDER BY rowid`
+	found := "\n"
+	err = c.query(sql, 1, func(row []driver.Value) error {
+		found += fmt.Sprint(row[0], ";\n")
+		return nil
+	})
+	if want, _ := schemaOf(c.hasChecksums); err == nil && found != want {
+		return damagef("its tables are not those of schema %d", version)
+	}
+	return err
 }

@@ -17,6 +17,8 @@ import (
 type conn struct {
 	driver driver.Conn
 	stmts  []driver.Stmt // closed by close; SQLite keeps a connection open as long as it has open statements
+
+	hasChecksums bool // the file has schema 2; set by checkSchema
 }
 
 // openConn opens the database at path and runs the pragmas in their order.
@@ -68,7 +70,7 @@ func (c *conn) close() error {
 
 func (c *conn) exec(sql string, args ...driver.Value) error {
 	_, err := c.driver.(driver.ExecerContext).ExecContext(context.Background(), sql, namedValues(args))
-	return err
+	return asDamage(err)
 }
 
 // int64 runs a query that returns one number, such as a PRAGMA.
@@ -94,7 +96,7 @@ func (c *conn) query(sql string, cols int, fn func(row []driver.Value) error, ar
 func (c *conn) queryContext(ctx context.Context, sql string, cols int, fn func(row []driver.Value) error, args ...driver.Value) error {
 	rows, err := c.driver.(driver.QueryerContext).QueryContext(ctx, sql, namedValues(args))
 	if err != nil {
-		return err
+		return asDamage(err)
 	}
 	return forEachRow(rows, make([]driver.Value, cols), fn)
 }
@@ -109,7 +111,7 @@ type stmt struct {
 func (c *conn) prepare(sql string, cols int) (*stmt, error) {
 	s, err := c.driver.Prepare(sql)
 	if err != nil {
-		return nil, fmt.Errorf("prepare %q: %w", sql, err)
+		return nil, fmt.Errorf("prepare %q: %w", sql, asDamage(err))
 	}
 	c.stmts = append(c.stmts, s)
 	return &stmt{s: s, cols: make([]driver.Value, cols)}, nil
@@ -127,13 +129,13 @@ func (s *stmt) bind(args []driver.Value) []driver.NamedValue {
 
 func (s *stmt) exec(args ...driver.Value) error {
 	_, err := s.s.(driver.StmtExecContext).ExecContext(context.Background(), s.bind(args))
-	return err
+	return asDamage(err)
 }
 
 func (s *stmt) query(fn func(row []driver.Value) error, args ...driver.Value) error {
 	rows, err := s.s.(driver.StmtQueryContext).QueryContext(context.Background(), s.bind(args))
 	if err != nil {
-		return err
+		return asDamage(err)
 	}
 	return forEachRow(rows, s.cols, fn)
 }
@@ -154,7 +156,7 @@ func forEachRow(rows driver.Rows, dest []driver.Value, fn func([]driver.Value) e
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return err
+			return asDamage(err)
 		}
 		if err := fn(dest); err != nil {
 			if errors.Is(err, errStop) {

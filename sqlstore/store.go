@@ -48,7 +48,8 @@ type Observer struct {
 	Hash       func(took time.Duration)
 	Image      func(took time.Duration)
 	Defragment func(took time.Duration)
-	Failed     func() // called when writing to the database has failed
+	Failed     func()        // called when writing to the database has failed
+	Damage     func(*Damage) // called each time that damage is found in the open database
 
 	// These receive what was written to SQLite's WAL, and from there to the database file.
 	WALWritten, Checkpointed func(bytes, syncs int64)
@@ -128,6 +129,9 @@ func Open(cfg Config) (*Store, error) {
 	if err := cleanUpAdoption(cfg.Path); err != nil {
 		return nil, fmt.Errorf("finish what a crash left of an adoption: %w", err)
 	}
+	if err := removeIfExists(cfg.Path + buildingSuffix); err != nil { // of an interrupted SetChecksums
+		return nil, err
+	}
 	// SQLite gives its other files the mode of this one.
 	if f, err := os.OpenFile(cfg.Path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, fmt.Errorf("unable to open %s: %w", cfg.Path, err)
@@ -174,26 +178,23 @@ func (s *Store) Newest() (index uint64, rev int64) {
 // Durable returns the highest raft index whose effects are synced in SQLite.
 func (s *Store) Durable() uint64 { return s.durable.Load() }
 
-// load sets the store's state from the file, opens the connections for reading, and returns the
-// file's position.
-func (s *Store) load(c *conn) (position, error) {
-	at, err := readPosition(c)
-	if err != nil {
-		return at, err
-	}
+// load sets the store's state from the file, which is at a position, and opens the connections for reading.
+func (s *Store) load(c *conn, at position) error {
 	if at.hasOwner && at.owner != s.cfg.Owner {
-		return at, fmt.Errorf("%s belongs to member %x, not to %x: a database goes with its member's raft log; restore the whole data directory", s.cfg.Path, at.owner, s.cfg.Owner)
+		const text = "%s belongs to member %x, not to %x: " +
+			"a database goes with its member's raft log; restore the whole data directory"
+		return fmt.Errorf(text, s.cfg.Path, at.owner, s.cfg.Owner)
 	}
-	index, err := scanIndex(c, at.rev)
+	index, err := scanIndex(c, at, headsOnly)
 	if err != nil {
-		return at, err
+		return fmt.Errorf("%s: %w", s.cfg.Path, err)
 	}
 	readers, err := s.openPool()
 	if err != nil {
-		return at, err
+		return err
 	}
 	s.replaceState(index, at, readers)
-	return at, nil
+	return nil
 }
 
 // replaceState replaces the whole state in memory by that of a database file, and returns the
@@ -220,15 +221,15 @@ func (s *Store) replaceState(index *keyIndex, at position, readers *readerPool) 
 // Records calls fn for each stored record of a kind, ordered by name. It reads only the file, not
 // what waits to be written: call it before the first write.
 func (s *Store) Records(kind string, fn func(name string, data []byte) error) error {
-	r, err := s.acquireReader()
-	if err != nil {
-		return err
-	}
-	defer s.releaseReader(r)
-	return r.conn.query(sqlRecords, 2, func(row []driver.Value) error {
-		data, _ := row[1].([]byte)
-		return fn(row[0].(string), data)
-	}, kind)
+	return s.read(func(r *reader) error {
+		return r.conn.query(r.conn.adapt(sqlRecords), recordCols, func(cols []driver.Value) error {
+			record, _, err := r.conn.decodeRecord(cols)
+			if err != nil {
+				return err
+			}
+			return fn(record.Name, record.Data)
+		}, kind)
+	})
 }
 
 // LeaseKeys returns the keys that are attached to a lease in the newest applied state, in no

@@ -1,9 +1,6 @@
 package sqlstore
 
-import (
-	"database/sql/driver"
-	"math"
-)
+import "math"
 
 // blockRevs is how many revisions share an entry of timeIndex. With more, a search reads more rows
 // from disk. With fewer, the index takes more memory: an entry has 24 bytes.
@@ -75,11 +72,6 @@ type Moment struct {
 	Time int64 // clock of the member that proposed it, Unix ms; 0: unknown
 }
 
-const (
-	sqlTimeBefore = `SELECT id, time FROM revisions WHERE id >= ? AND id < ? AND time <= ? AND time > 0 ORDER BY id DESC LIMIT 1`
-	sqlTimeFrom   = `SELECT id, time FROM revisions WHERE id >= ? ORDER BY id LIMIT 1`
-)
-
 // AsOf returns the newest revision whose time is not later than unixMilli. It looks at the
 // revisions from the compaction floor to the view's, and returns false if there is none.
 //
@@ -136,22 +128,12 @@ func (s *Store) searchTimes(lo, hi, unixMilli int64) (m Moment, ok bool, err err
 		return Moment{}, false, nil
 	}
 	// Everything below the tail is flushed (I3), so it is in the file.
-	return s.readMoment(sqlTimeBefore, int64(MakeID(lo, 0)), int64(MakeID(hi+1, 0)), unixMilli)
-}
-
-// readMoment runs a query that returns the ID and the time of at most one row.
-func (s *Store) readMoment(sql string, args ...driver.Value) (m Moment, ok bool, err error) {
-	r, err := s.acquireReader()
-	if err != nil {
-		return Moment{}, false, err
-	}
-	defer s.releaseReader(r)
-	err = r.conn.query(sql, 2, func(row []driver.Value) error {
-		id, _ := row[0].(int64)
-		m.Rev, ok = ID(id).Rev(), true
-		m.Time, _ = row[1].(int64)
-		return errStop
-	}, args...)
+	err = s.scanRange(MakeID(lo, 0), MakeID(hi+1, 0), nil, func(row *storedRow) error {
+		if row.time > 0 && row.time <= unixMilli {
+			m, ok = Moment{row.ID.Rev(), row.time}, true
+		}
+		return nil
+	})
 	return m, ok, err
 }
 
@@ -169,9 +151,10 @@ func (s *Store) FirstChange(rev int64) (Moment, error) {
 	if rev >= first {
 		return inTail, nil
 	}
-	m, ok, err := s.readMoment(sqlTimeFrom, int64(MakeID(rev, 0)))
-	if err != nil || ok && (inTail.Rev == 0 || m.Rev < inTail.Rev) {
-		return m, err
-	}
-	return inTail, nil
+	m := inTail
+	err := s.scanRange(MakeID(rev, 0), MakeID(first, 0), nil, func(row *storedRow) error {
+		m = Moment{row.ID.Rev(), row.time}
+		return errStop
+	})
+	return m, err
 }

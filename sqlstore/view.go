@@ -65,7 +65,7 @@ func (v View) Get(key string) (*Row, error) {
 	id, row := v.find(key)
 	if id != 0 && row == nil {
 		var out [1]*Row
-		if _, err := v.s.fetch([]rowRequest{{id: id}}, out[:], noByteLimit); err != nil {
+		if _, err := v.fetch([]rowRequest{{id: id, key: key}}, out[:], noByteLimit); err != nil {
 			return nil, err
 		}
 		row = out[0]
@@ -127,7 +127,7 @@ func (v View) Range(key, end string, o RangeOptions) (Range, error) {
 		from, more = v.rangeChunk(from, end, o, &res, &want)
 	}
 	if len(want) > 0 {
-		if _, err := v.s.fetch(want, res.Rows, noByteLimit); err != nil {
+		if _, err := v.fetch(want, res.Rows, noByteLimit); err != nil {
 			return Range{}, err
 		}
 	}
@@ -167,7 +167,7 @@ func (v View) rangeChunk(from, end string, o RangeOptions, res *Range, want *[]r
 		case o.KeysOnly && ver.version != 0:
 			row = &Row{ID: ver.id, Create: ver.create, Version: ver.version, Lease: ver.lease, Key: key}
 		case row == nil:
-			*want = append(*want, rowRequest{ver.id, len(res.Rows)})
+			*want = append(*want, rowRequest{ver.id, key, len(res.Rows)})
 		}
 		res.Rows = append(res.Rows, row)
 		return true

@@ -1,0 +1,71 @@
+package sqlstore
+
+import (
+	"database/sql/driver"
+	"errors"
+)
+
+// scanRange calls fn for the rows with IDs in [lo, hi), which must be in the file, in ascending order. Only rows
+// whose keys are in values get their value; nil means none. fn must not keep its argument. It may return errStop
+// instead of using a row.
+//
+// It reads the heads of all rows, also where a caller wants few keys: a row with a damaged key would not match a
+// condition in SQL, and would be left out silently. From the compaction floor on, it returns a Damage if rows are
+// missing. That shows only at the end, so the caller must not use the rows before.
+func (s *Store) scanRange(lo, hi ID, values *Span, fn func(*storedRow) error) error {
+	sql, args := rangeQuery(lo, hi, values)
+	floor := s.floor.Load()
+	counted, found, end := max(lo, MakeID(floor, 0)), int64(0), hi
+	err := s.read(func(r *reader) error {
+		row := &storedRow{Row: Row{ID: lo - 1}}
+		return r.conn.query(r.conn.adapt(sql), rowCols, func(cols []driver.Value) error {
+			previous := row.ID
+			err := r.conn.decodeHead(cols, row)
+			switch {
+			case err != nil:
+			case row.ID <= previous || row.ID >= hi:
+				err = damagef("row %d comes after row %d", row.ID, previous)
+			case values != nil && values.Contains(row.Key):
+				err = r.conn.decodeValue(cols[headCols], row)
+			}
+			if err == nil {
+				err = fn(row)
+			}
+			if errors.Is(err, errStop) {
+				end = row.ID
+			} else if row.ID >= counted {
+				found++
+			}
+			return err
+		}, args...)
+	})
+	if err != nil {
+		return err
+	}
+	s.mu.RLock()
+	want, isCompacted := s.index.ids.between(counted, end), s.floor.Load() > counted.Rev()
+	s.mu.RUnlock()
+	if found != want && !isCompacted {
+		const text = "the revisions %d to %d have %d rows instead of %d"
+		return s.noteDamage(damagef(text, counted.Rev(), (end - 1).Rev(), found, want))
+	}
+	return nil
+}
+
+// rangeQuery returns the statement for scanRange, and its arguments.
+func rangeQuery(lo, hi ID, values *Span) (sql string, args []driver.Value) {
+	value := "NULL"
+	switch {
+	case values == nil:
+	case values.Single:
+		value, args = "iif(key = ?, value, NULL)", []driver.Value{[]byte(values.Key)}
+	case values.End != "":
+		value, args = "iif(key >= ? AND key < ?, value, NULL)", []driver.Value{[]byte(values.Key), []byte(values.End)}
+	case values.Key != "":
+		value, args = "iif(key >= ?, value, NULL)", []driver.Value{[]byte(values.Key)}
+	default:
+		value = "value"
+	}
+	sql = "SELECT " + headColumns + ", " + value + " FROM revisions WHERE id >= ? AND id < ? ORDER BY id"
+	return sql, append(args, int64(lo), int64(hi))
+}
