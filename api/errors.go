@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 	"syscall"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -93,6 +94,9 @@ func wireError(err error) error {
 	if disk, ok := errors.AsType[syscall.Errno](err); ok && errors.Is(err, raftfsm.ErrLogFailed) {
 		return status.Error(codes.Unavailable, "limpet: the disk of this member fails: "+disk.Error())
 	}
+	if damage, ok := errors.AsType[*sqlstore.Damage](err); ok {
+		return dataLossError(damage, errors.Is(err, txn.ErrResponseLost))
+	}
 	for _, e := range wireErrors {
 		if errors.Is(err, e.inner) {
 			return e.wire
@@ -102,6 +106,19 @@ func wireError(err error) error {
 		return err
 	}
 	return status.Error(codes.Unknown, err.Error())
+}
+
+// dataLossError returns the error for a client whose request has met damage. It names no file.
+func dataLossError(damage *sqlstore.Damage, wasExecuted bool) error {
+	text := "the database of this member is damaged"
+	if damage.ID != 0 {
+		const format = "the value of key %q at revision %d is damaged on the disk of this member"
+		text = fmt.Sprintf(format, damage.Key, damage.ID.Rev())
+	}
+	if wasExecuted {
+		text = txn.ErrResponseLost.Error() + ": " + text
+	}
+	return status.Error(codes.DataLoss, "limpet: "+text)
 }
 
 // Reason returns etcd's text for err, for APIs without the codes of gRPC.

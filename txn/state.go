@@ -41,6 +41,8 @@ type State struct {
 	membership
 	effects   Effects
 	replaying bool // see Replay
+	// responseErr is why the response of the current command is incomplete; nil if it is not.
+	responseErr error
 }
 
 // Moment is when a command is applied.
@@ -229,6 +231,9 @@ func (st *State) Apply(cmd Command, at Moment) (resp any, err error) {
 	st.kv.End()
 	if st.effects.Ops.total() > before+1 {
 		st.effects.Ops.Txns++
+	}
+	if st.responseErr != nil {
+		resp, err, st.responseErr = nil, st.responseErr, nil
 	}
 	return resp, err
 }

@@ -134,7 +134,9 @@ func (st *State) runOps(r *pb.TxnRequest, p path) *pb.TxnResponse {
 		case *pb.RequestOp_RequestRange:
 			st.effects.Ops.Ranges++
 			if !st.replaying {
-				out.Response = &pb.ResponseOp_ResponseRange{ResponseRange: mustRead(Range(st.kv.View(), o.RequestRange))}
+				rows, err := Range(st.kv.View(), o.RequestRange)
+				st.noteResponseError(err)
+				out.Response = &pb.ResponseOp_ResponseRange{ResponseRange: rows}
 			}
 		case *pb.RequestOp_RequestPut:
 			out.Response = &pb.ResponseOp_ResponsePut{ResponsePut: st.doPut(o.RequestPut)}

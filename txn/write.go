@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -16,6 +17,27 @@ func mustRead[T any](v T, err error) T {
 		panic(fmt.Sprintf("txn: the database cannot be read while applying: %v", err))
 	}
 	return v
+}
+
+// ErrResponseLost means that a command was executed, but a value for its response could not be read.
+var ErrResponseLost = errors.New("the request was carried out, but a part of its response cannot be read")
+
+// noteResponseError is for reads that only the response needs. The other members do not make them, so the command
+// must have the same effect if they fail. Apply then returns ErrResponseLost.
+func (st *State) noteResponseError(err error) {
+	if err != nil && st.responseErr == nil {
+		st.responseErr = fmt.Errorf("%w: %w", ErrResponseLost, err)
+	}
+}
+
+// previous returns the current version of a key for a response; nil if there is none, or if it cannot be read.
+func (st *State) previous(key string) *mvccpb.KeyValue {
+	row, err := st.kv.View().Get(key)
+	st.noteResponseError(err)
+	if err != nil || row == nil {
+		return nil
+	}
+	return KeyValue(row)
 }
 
 func (st *State) put(r *pb.PutRequest) (*pb.PutResponse, error) {
@@ -48,14 +70,12 @@ func (st *State) doPut(r *pb.PutRequest) *pb.PutResponse {
 	if r.IgnoreValue || r.IgnoreLease || r.PrevKv {
 		st.effects.Ops.Ranges++
 	}
-	if r.IgnoreValue || withPrev {
+	if withPrev {
+		prevKV = st.previous(key)
+	}
+	if r.IgnoreValue {
 		if prev := mustRead(st.kv.View().Get(key)); prev != nil {
-			if r.IgnoreValue {
-				value = prev.Value
-			}
-			if withPrev {
-				prevKV = KeyValue(prev)
-			}
+			value = prev.Value
 		}
 	}
 	if r.IgnoreLease {
@@ -104,15 +124,19 @@ func (st *State) doDelete(r *pb.DeleteRangeRequest) *pb.DeleteRangeResponse {
 	switch {
 	case single:
 		if withPrev {
-			if prev := mustRead(view.Get(key)); prev != nil {
-				resp.PrevKvs = []*mvccpb.KeyValue{KeyValue(prev)}
+			if prev := st.previous(key); prev != nil {
+				resp.PrevKvs = []*mvccpb.KeyValue{prev}
 			}
 		}
 		if st.kv.Delete(key) {
 			resp.Deleted = 1
 		}
 	default:
-		res := mustRead(view.Range(key, end, sqlstore.RangeOptions{KeysOnly: !withPrev}))
+		res, err := view.Range(key, end, sqlstore.RangeOptions{KeysOnly: !withPrev})
+		if err != nil {
+			st.noteResponseError(err)
+			res = mustRead(view.Range(key, end, sqlstore.RangeOptions{KeysOnly: true}))
+		}
 		for _, row := range res.Rows {
 			if withPrev {
 				resp.PrevKvs = append(resp.PrevKvs, KeyValue(row))
