@@ -178,7 +178,7 @@ func TestRestoreIfEmptyKeepsTheAuthorityOfCertificates(t *testing.T) {
 	for name, secure := range map[string]func(*server.Config){
 		"a token": func(c *server.Config) {
 			c.ListenPeerURLs = []string{"https://" + servertest.FreeAddr(t)}
-			c.AdvertisePeerURLs, c.GossipAddress = c.ListenPeerURLs, servertest.FreeAddr(t)
+			c.AdvertisePeerURLs = c.ListenPeerURLs
 		},
 		"--auto-tls without a token": func(c *server.Config) {
 			c.AutoTLS = true

@@ -111,7 +111,7 @@ func (j *joinServer) addMember(ctx context.Context, n *raftfsm.Node, req *joinRe
 	if ms.Cluster == 0 {
 		return nil, errors.New("limpet: the cluster is being founded")
 	}
-	if logFormat := ms.Format(); max(req.Format, 1) < logFormat {
+	if logFormat := ms.JoinFormat(); max(req.Format, 1) < logFormat {
 		return nil, fmt.Errorf("limpet: the log of this cluster has format %d, member %s reads format %d: upgrade limpet there", logFormat, req.Name, max(req.Format, 1))
 	}
 	maps.DeleteFunc(j.promisedNames, func(id uint64, _ string) bool { return ms.Member(id) == nil })

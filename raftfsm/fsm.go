@@ -10,6 +10,7 @@ import (
 
 	"limpet/auth"
 	"limpet/internal/invariants"
+	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/sqlstore"
@@ -35,6 +36,8 @@ type fsm struct {
 	v2      *V2
 	term    uint64           // term of the newest entry applied
 	answers []proposalResult // empty; each batch uses its memory
+
+	membersChanged chan struct{} // holds one: members was replaced, and maybe the database; nil like commitMark
 
 	// Rebuild runs or has succeeded; until the next start, nothing may be removed from the log.
 	rebuilding atomic.Bool
@@ -160,6 +163,7 @@ func (f *fsm) publishMembers() {
 	m.Backup = f.state.Backup()
 	m.Self = m.Member(f.cfg.MemberID)
 	f.members.Store(m)
+	wait.Signal(f.membersChanged)
 }
 
 // Apply implements raft.FSM. raft calls ApplyBatch instead.

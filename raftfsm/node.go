@@ -132,7 +132,7 @@ func (n *Node) openAll() error {
 	n.proposer.apply = func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, 0) }
 	n.proposer.forward = n.forward
 	n.fsm = &fsm{state: state, store: n.cfg.Store, proposer: n.proposer, cfg: &n.cfg, snaps: snaps, commitMark: n.commitMark, announceCommit: n.announceCommit}
-	n.fsm.v2 = newV2(state.V2())
+	n.fsm.v2, n.fsm.membersChanged = newV2(state.V2()), make(chan struct{}, 1)
 	n.fsm.publishAlarms()
 	n.fsm.publishMembers()
 	n.fsm.rules.Store(state.Rules())
@@ -212,6 +212,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go(n.elector.watchLeaderContact)
 	n.wg.Go((&v2Expirer{node: n}).run)
 	n.wg.Go(n.witness.copier.run)
+	n.wg.Go(func() { keepSchemaReadable(n.ctx, n.fsm) })
 	if n.soleVoter() && !n.logs.Unsynced() {
 		n.transport.StartElection()
 	}

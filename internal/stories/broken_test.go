@@ -27,7 +27,7 @@ var brokenBuilds = []struct {
 	},
 	{
 		"a restart applies entries again", "sqlstore/diskwriter.go",
-		"metaApplied, int64(applied))", "metaApplied, int64(applied-min(applied, 5)))",
+		"d.at.floor = rev, applied, floor", "d.at.floor = rev, applied-min(applied, 5), floor",
 	},
 	{
 		"a watcher misses events", "watch/watcher.go",

@@ -13,7 +13,7 @@ import (
 
 // An entry is one raft log entry. It has a batch of commands, which share one time.
 //
-//	byte  0      format: 1, 2, 4, 6, 8, 10 or 12
+//	byte  0      format: 1, 2, 4, 6, 8, 10, 12 or 14
 //	byte  1-8    ID of the member that proposed it, big endian
 //	byte  9-16   the proposer's number for the batch, big endian
 //	byte 17-24   the proposer's wall clock, Unix milliseconds, big endian
@@ -25,7 +25,7 @@ import (
 //	4 bytes      CRC-32C of all bytes before, big endian
 //
 // Format 2 has added the checksum, because raft-wal does not check what it reads and SD cards lose
-// data. Formats 4 to 12 have the same layout, but more kinds of commands:
+// data. Formats 4 to 14 have the same layout, but more kinds of commands:
 //
 //   - 6 has those of etcd's v2 API.
 //   - 8 has reports of members that leave their peer URLs as they are, or tell which restore made
@@ -34,6 +34,8 @@ import (
 //     clusters can go back to an older limpet.
 //   - 12 has the settings of the backup. Only an entry with that command has this format.
 //
+// No entry is written in format 14. A member reports it to say that it reads databases with checksums.
+//
 // There are no odd formats after 1. Otherwise a single flipped bit could turn a format into 1,
 // which has no checksum.
 //
@@ -41,10 +43,11 @@ import (
 // together during an upgrade. An entry of an unknown format stops the member before it changes
 // anything: then the newer limpet must first be installed everywhere.
 const (
-	NewestFormat     = BackupFormat
+	NewestFormat     = ChecksumsFormat
 	V2Format         = 6
 	PartReportFormat = 8
 	BackupFormat     = 12
+	ChecksumsFormat  = 14
 	headerBytes      = 25
 	sumBytes         = 4
 	MaxCommands      = 1024
@@ -131,7 +134,7 @@ func DecodeHead(b []byte) (h Head, rest []byte, err error) {
 	rest = b[headerBytes:]
 	switch b[0] {
 	case 1:
-	case 2, 4, 6, 8, 10, 12:
+	case 2, 4, 6, 8, 10, 12, 14:
 		if len(rest) < sumBytes {
 			return h, nil, fmt.Errorf("%w: %d bytes, want at least %d", ErrMalformed, len(b), headerBytes+sumBytes)
 		}
