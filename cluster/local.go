@@ -279,6 +279,11 @@ func (l *Local) DescribeOthers(ctx context.Context) map[uint64]*Description {
 	return all
 }
 
+// FindOtherBoards returns the descriptions of the other boards of this member's cluster that answer. It needs neither
+// the database nor the log: it asks at the addresses of the roster, of gossip and of the configuration. A board whose
+// own log is not open is in the result, but has no Members.
+func (l *Local) FindOtherBoards(ctx context.Context) []*Description { return l.peers.findOtherBoards(ctx) }
+
 // RotateToken starts to replace the cluster's token; Report shows the progress. It does nothing if
 // a replacement is in progress and waits for members.
 func (l *Local) RotateToken(ctx context.Context) error { return l.rotation.begin(ctx) }

@@ -189,16 +189,30 @@ func (c *peerClient) fetchMembers(ctx context.Context) {
 	if c.self.Identity().Cluster == 0 || len(c.self.members()) > 0 {
 		return
 	}
-	addrs := c.self.cfg.Roster.addresses(c.self.Identity().Member)
-	for _, f := range c.self.cfg.Static {
-		if f.Name != c.self.cfg.Name {
-			addrs = append(addrs, addressOf(f.URLs))
-		}
-	}
-	for _, d := range c.describeAddresses(ctx, addrs).settled {
-		if d.Cluster == c.self.Identity().Cluster && len(d.Members) > 0 {
+	for _, d := range c.findOtherBoards(ctx) {
+		if len(d.Members) > 0 {
 			c.self.setMembersFromPeers(d.Members)
 			return
 		}
 	}
+}
+
+// findOtherBoards implements Local.FindOtherBoards.
+func (c *peerClient) findOtherBoards(ctx context.Context) []*Description {
+	cfg, self := c.self.cfg, c.self.Identity()
+	addrs := cfg.Roster.addresses(self.Member)
+	for _, f := range cfg.Static {
+		if f.Name != cfg.Name {
+			addrs = append(addrs, addressOf(f.URLs))
+		}
+	}
+	if cfg.Gossip != nil {
+		for _, p := range cfg.Gossip.Peers() {
+			if p.ID != self.Member && p.Status == discovery.Alive && !slices.Contains(addrs, p.Peer) {
+				addrs = append(addrs, p.Peer)
+			}
+		}
+	}
+	found := c.describeAddresses(ctx, addrs).settled
+	return slices.DeleteFunc(found, func(d *Description) bool { return d.Cluster != self.Cluster })
 }
