@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/damage"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -56,6 +57,7 @@ type Config struct {
 	// OnBroken is called when this member cannot go on and should be stopped.
 	OnBroken func(error)
 	Observe  Observer
+	Damage   *damage.History // counts damage of the log; may be nil
 }
 
 func (c Config) withDefaults() Config {

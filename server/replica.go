@@ -181,7 +181,7 @@ func openReplica(a *appliedState, p *peering, start *cluster.Start) (*replica, e
 		MaxRequestBytes: c.MaxRequestBytes, SnapshotEntries: c.SnapshotCount, MaxLogBytes: c.MaxLogBytes,
 		NoSync: c.NoFsync, BeforeWrite: c.beforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
 		OnCommit: a.onCommit, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
-		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.life.fail,
+		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.life.fail, Damage: a.damage,
 	})
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 
 	"limpet/api/ops"
 	"limpet/certs"
+	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/login"
 	"limpet/server/clientport"
@@ -40,6 +41,7 @@ type environment struct {
 	life    *lifecycle
 	metrics *ops.Metrics
 	wear    *wear.Meter
+	damage  *damage.History
 }
 
 // dirPreparer has the stages of a start that change the data directory before it is opened.
@@ -53,7 +55,7 @@ type dirPreparer struct {
 func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 	s := &Server{environment: &environment{
 		cfg: &startConfig{Config: cfg}, log: &statusLog{Logger: log}, life: newLifecycle(),
-		metrics: ops.NewMetrics(), wear: wear.NewMeter(),
+		metrics: ops.NewMetrics(), wear: wear.NewMeter(), damage: damage.OpenHistory(cfg.DataDir, log),
 	}}
 	prepare := &dirPreparer{cfg, s.log}
 	for _, stage := range []struct {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 
+	"limpet/internal/damage"
 	"limpet/safefile"
 )
 
@@ -92,6 +93,8 @@ var oldDataName = regexp.MustCompile(`^old-[0-9a-f]+-[0-9]{8}T[0-9]{6}$`)
 func isLimpetFile(name string) bool {
 	switch strings.TrimSuffix(name, ".tmp") {
 	case identityFile, lockFile, tokenFile, tokenFile + replacedSuffix, autoTLSFile, PeersFile, raftFolder, AdminSocket, SnapshotsFolder, restoredFile:
+		return true
+	case damage.FileName:
 		return true
 	}
 	return name == DatabaseFile || strings.HasPrefix(name, DatabaseFile+"-") || strings.HasPrefix(name, DatabaseFile+".") || oldDataName.MatchString(name)
