@@ -116,7 +116,7 @@ var allowedImports = []importRule{
 	{"sqlstore", []string{"safefile", "internal/fileutil", "internal/wait", "internal/invariants"}},
 	{"internal/encryption", nil},
 	{"internal/snapshotcall", nil},
-	{"internal/damage", []string{"safefile"}},
+	{"internal/damage", []string{"safefile", "internal/wait"}},
 	{"safefile", nil},
 	{"textfile", nil},
 	{"systemd", []string{"internal/wait"}},

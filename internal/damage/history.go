@@ -23,14 +23,24 @@ const maxUnrepaired = 100
 type Finding struct {
 	File string `json:"file"`
 	What string `json:"what"`
+	// Copied means that it came with the data from a disk that was replaced. It is not counted.
+	Copied bool `json:"copied,omitempty"`
 }
 
-// Summary has what was found in a data directory since it was made.
+// Summary has what was found since the data directory came onto its present disk.
 type Summary struct {
 	Found      int       `json:"found"`
 	Repaired   int       `json:"repaired"`
 	Unrepaired []Finding `json:"unrepaired,omitempty"`
 	LastFound  time.Time `json:"last_found,omitzero"`
+	// LastScrub is the end of the last pass that found all files whole; zero if there was none since the start.
+	LastScrub time.Time `json:"last_scrub,omitzero"`
+}
+
+// historyFile is the content of the file.
+type historyFile struct {
+	Summary
+	Disk disk `json:"disk"`
 }
 
 // History counts and logs damage. It is kept in a file, since many repairs restart the member. All methods may be
@@ -41,30 +51,45 @@ type History struct {
 
 	fileMu sync.Mutex // held while the file is written; locked before mu
 
-	mu      sync.Mutex // guards summary
+	mu      sync.Mutex // guards the fields below
 	summary Summary
+	disk    disk
 }
 
-// OpenHistory reads the history of a data directory. If the file is missing or damaged, the history is empty.
+// OpenHistory reads the history of a data directory. If the file is missing or damaged, the history is empty. If
+// the disk was replaced, the counts begin anew. It writes nothing.
 func OpenHistory(dir string, log *slog.Logger) *History {
 	h := &History{path: filepath.Join(dir, FileName), log: log}
 	data, err := os.ReadFile(h.path)
-	if err != nil || json.Unmarshal(data, &h.summary) != nil {
-		h.summary = Summary{}
+	var stored historyFile
+	if err != nil || json.Unmarshal(data, &stored) != nil {
+		return h
+	}
+	h.summary, h.disk = stored.Summary, stored.Disk
+	h.summary.LastScrub = time.Time{}
+	if h.disk.isReplaced(dir) {
+		h.summary, h.disk = Summary{Unrepaired: stored.Unrepaired}, disk{}
+		for i := range h.summary.Unrepaired {
+			h.summary.Unrepaired[i].Copied = true
+		}
 	}
 	return h
 }
 
 // Found notes that file does not have what was written to it. The same finding counts once until it is repaired.
 func (h *History) Found(file string, what error) {
-	finding := Finding{file, what.Error()}
+	if h == nil {
+		return
+	}
+	finding, onDisk := Finding{File: file, What: what.Error()}, identifyDisk(filepath.Dir(h.path), filepath.Dir(file))
+	isSame := func(f Finding) bool { return f.File == finding.File && f.What == finding.What }
 	isNew := h.update(func(s *Summary) bool {
-		if slices.Contains(s.Unrepaired, finding) || len(s.Unrepaired) >= maxUnrepaired {
+		if slices.ContainsFunc(s.Unrepaired, isSame) || len(s.Unrepaired) >= maxUnrepaired {
 			return false
 		}
 		s.Found++
 		s.Unrepaired = append(s.Unrepaired, finding)
-		s.LastFound = time.Now().UTC()
+		s.LastFound, h.disk = time.Now().UTC(), onDisk
 		return true
 	})
 	if isNew {
@@ -74,13 +99,26 @@ func (h *History) Found(file string, what error) {
 
 // Repaired notes that all damage that was found in file is repaired. It does nothing if there was none.
 func (h *History) Repaired(file, how string) {
-	wasDamaged := h.update(func(s *Summary) bool {
-		before := len(s.Unrepaired)
-		s.Unrepaired = slices.DeleteFunc(s.Unrepaired, func(f Finding) bool { return f.File == file })
-		s.Repaired += before - len(s.Unrepaired)
-		return len(s.Unrepaired) < before
+	h.resolve(how, func(f Finding) bool { return f.File == file })
+}
+
+// resolve removes the findings that are repaired. isRepaired must not block.
+func (h *History) resolve(how string, isRepaired func(Finding) bool) {
+	var files []string
+	h.update(func(s *Summary) bool {
+		s.Unrepaired = slices.DeleteFunc(s.Unrepaired, func(f Finding) bool {
+			if !isRepaired(f) {
+				return false
+			}
+			if !f.Copied {
+				s.Repaired++
+			}
+			files = append(files, f.File)
+			return true
+		})
+		return len(files) > 0
 	})
-	if wasDamaged {
+	for _, file := range slices.Compact(files) {
 		h.log.Warn("the damage is repaired", "file", file, "how", how)
 	}
 }
@@ -97,7 +135,7 @@ func (h *History) Summary() Summary {
 	return s
 }
 
-// update calls change, and writes the file if that returns true. It returns the result of change.
+// update calls change with mu locked, and writes the file if that returns true. It returns the result of change.
 func (h *History) update(change func(*Summary) bool) bool {
 	if h == nil {
 		return false
@@ -110,7 +148,9 @@ func (h *History) update(change func(*Summary) bool) bool {
 	}
 	h.fileMu.Lock()
 	defer h.fileMu.Unlock()
-	data, err := json.Marshal(h.Summary())
+	h.mu.Lock()
+	data, err := json.Marshal(historyFile{h.summary, h.disk})
+	h.mu.Unlock()
 	if err == nil {
 		err = safefile.Write(h.path, append(data, '\n'))
 	}
