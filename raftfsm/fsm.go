@@ -41,6 +41,18 @@ type fsm struct {
 
 	// Rebuild runs or has succeeded; until the next start, nothing may be removed from the log.
 	rebuilding atomic.Bool
+
+	haltErr   error // set by halt
+	replaying bool  // replayCommitted runs; it returns haltErr itself
+}
+
+// halt ends the applying for good, since an entry cannot be applied. If this member skipped the entry, its data
+// would differ from that of the others. Nothing of the current batch is published or answered.
+func (f *fsm) halt(err error) {
+	f.haltErr = err
+	if !f.replaying && f.cfg.OnBroken != nil {
+		f.cfg.OnBroken(err)
+	}
 }
 
 // proposalResult is the result of a proposal that is answered at the end of the batch.
@@ -58,7 +70,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	answers := f.answers
 	last, entryBytes := uint64(0), 0
 	for _, l := range logs {
-		if l.Index <= f.store.Applied() { // I6
+		if l.Index <= f.store.Applied() || f.haltErr != nil { // I6
 			continue
 		}
 		last = l.Index
@@ -66,6 +78,15 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		if l.Type == raft.LogCommand {
 			answers = f.applyEntry(l, answers)
 		}
+	}
+	if f.haltErr != nil {
+		if f.commitMark != nil && last != 0 { // so the next start meets the entry before it serves
+			f.commitMark.Note(logs[len(logs)-1].Index, logs[len(logs)-1].Term)
+		}
+		for i := range answers {
+			answers[i].result = result{nil, ErrTimeout} // the entry is committed, and its result is unknown
+		}
+		last = 0
 	}
 	if last != 0 {
 		// Before Publish: clients of other members wait for the applied index, and may then use new
@@ -106,8 +127,8 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 	}
 	head, rest, err := entry.DecodeHead(l.Data)
 	if err != nil {
-		// If this member skipped the entry, its data would differ from that of the others.
-		panic(fmt.Sprintf("apply index %d: %v", l.Index, err))
+		f.halt(fmt.Errorf("apply index %d: %w", l.Index, err))
+		return answers
 	}
 	ours := f.proposer.takeProposals(head, l.Data)
 	at := txn.Moment{Index: l.Index, UnixMilli: head.Time}
@@ -124,11 +145,15 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 	} else {
 		cmds, err := entry.DecodeCommands(rest)
 		if err != nil {
-			panic(fmt.Sprintf("apply index %d: %v", l.Index, err))
+			f.halt(fmt.Errorf("apply index %d: %w", l.Index, err))
+			return answers
 		}
 		for _, cmd := range cmds {
 			f.state.Replay(cmd, at)
 		}
+	}
+	if err := f.state.Err(); err != nil {
+		f.halt(err)
 	}
 	return answers
 }
@@ -172,7 +197,7 @@ func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 // Snapshot implements raft.FSM. It copies nothing, since the database is on disk. Persist waits
 // until the database has the current index.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
-	if f.rebuilding.Load() {
+	if f.rebuilding.Load() || f.haltErr != nil {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
 	return &virtualSnapshot{store: f.store, index: f.store.Applied()}, nil
@@ -184,14 +209,17 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 	if err := source.Close(); err != nil {
 		return err
 	}
+	if f.haltErr != nil {
+		return f.haltErr // the next start adopts the image
+	}
 	began := time.Now()
 	if err := f.snaps.adopt(f.store); err != nil {
 		return fmt.Errorf("adopt the image from the leader: %w", err)
 	}
 	state, err := txn.Load(f.store)
 	if err != nil {
-		// the old state does not fit the new database
-		panic(fmt.Sprintf("read the adopted database: %v", err))
+		f.halt(fmt.Errorf("read the adopted database: %w", err)) // the old state does not fit it
+		return f.haltErr
 	}
 	// It is unknown which users have logged in or changed their passwords in between.
 	effects := txn.Effects{Alarms: true, Members: true, Rules: true, V2: true, Tokens: []auth.TokenChange{{}}}
@@ -233,7 +261,9 @@ const replayBatch = 64
 // again, which changes nothing (I6).
 func (f *fsm) replayCommitted(logs *raftlog.Log) error {
 	committed := f.commitMark.CommittedIndex(logs)
-	for index := f.store.Applied() + 1; index <= committed; {
+	f.replaying = true
+	defer func() { f.replaying = false }()
+	for index := f.store.Applied() + 1; index <= committed && f.haltErr == nil; {
 		var batch []*raft.Log
 		for ; index <= committed && len(batch) < replayBatch; index++ {
 			e := new(raft.Log)
@@ -249,5 +279,5 @@ func (f *fsm) replayCommitted(logs *raftlog.Log) error {
 		}
 		f.ApplyBatch(batch)
 	}
-	return nil
+	return f.haltErr
 }

@@ -81,14 +81,16 @@ func TestMalformedEntryStops(t *testing.T) {
 		"length is off": append(slices.Clone(whole), 1, 0xff, 0xff, 0xff, 0xff, 0x0f),
 	} {
 		f := newFSM(t)
-		func() {
-			defer func() {
-				if p := recover(); p == nil || !strings.Contains(fmt.Sprint(p), "apply index 2") {
-					t.Errorf("%s: panic %v, want one that names the index", name, p)
-				}
-			}()
-			f.ApplyBatch([]*raft.Log{{Index: 2, Type: raft.LogCommand, Data: data}})
-		}()
+		var broken error
+		f.cfg.OnBroken = func(err error) { broken = err }
+		f.ApplyBatch([]*raft.Log{{Index: 2, Type: raft.LogCommand, Data: data}})
+		f.ApplyBatch([]*raft.Log{entryAt(t, 3, put)})
+		if !strings.Contains(fmt.Sprint(broken), "apply index 2") {
+			t.Errorf("%s: OnBroken got %v, want an error that names the index", name, broken)
+		}
+		if _, err := f.Snapshot(); err == nil {
+			t.Errorf("%s: raft could take a snapshot of entries that were not applied", name)
+		}
 		if f.store.Applied() != 0 || f.store.Rev() != 1 {
 			t.Errorf("%s: applied %d, revision %d; want 0, 1", name, f.store.Applied(), f.store.Rev())
 		}

@@ -63,6 +63,9 @@ func (r *Recovery) startCluster(state *txn.State, logs *raftlog.Log, last uint64
 		if l.Type == raft.LogCommand {
 			f.ApplyBatch([]*raft.Log{l})
 		}
+		if f.haltErr != nil {
+			return f.haltErr
+		}
 	}
 	last = max(last, r.Store.Applied()) // the database of an image may be newer than the log
 	ctx := context.Background()

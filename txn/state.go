@@ -43,6 +43,7 @@ type State struct {
 	replaying bool // see Replay
 	// responseErr is why the response of the current command is incomplete; nil if it is not.
 	responseErr error
+	err         error // see Err
 }
 
 // Moment is when a command is applied.
@@ -214,6 +215,9 @@ func Admit(alarms []Alarm, cmd Command) error {
 // Apply executes a command. The response is a response message of etcd, Membership or *RulesChange. On error
 // nothing has changed.
 func (st *State) Apply(cmd Command, at Moment) (resp any, err error) {
+	if st.err != nil {
+		return nil, st.err
+	}
 	caller := auth.Caller{}
 	if as, ok := cmd.(*As); ok {
 		caller, cmd = as.Caller, as.Command
@@ -227,7 +231,10 @@ func (st *State) Apply(cmd Command, at Moment) (resp any, err error) {
 	st.kv.SetIndex(at.Index)
 	st.kv.Begin(at.UnixMilli)
 	before := st.effects.Ops.total()
-	resp, err = st.execute(caller, cmd, at)
+	resp, err = st.executeOrAbandon(caller, cmd, at)
+	if st.err != nil {
+		return nil, st.err
+	}
 	st.kv.End()
 	if st.effects.Ops.total() > before+1 {
 		st.effects.Ops.Txns++

@@ -7,17 +7,39 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"limpet/auth"
 	"limpet/sqlstore"
 )
 
-// mustRead is for reads while a command is applied. Without the value this member could not stay equal to the
-// others, so it must stop.
+// mustRead is for reads that decide the effect of a command. Without the value this member could not stay equal to
+// the others. So it abandons the command: see State.Err.
 func mustRead[T any](v T, err error) T {
 	if err != nil {
-		panic(fmt.Sprintf("txn: the database cannot be read while applying: %v", err))
+		panic(abandoned{err})
 	}
 	return v
 }
+
+// abandoned is the panic of mustRead. It never leaves Apply.
+type abandoned struct{ cause error }
+
+// executeOrAbandon is execute, and sets st.err if the command is abandoned.
+func (st *State) executeOrAbandon(caller auth.Caller, cmd Command, at Moment) (resp any, err error) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case abandoned:
+			st.err = fmt.Errorf("apply index %d: %w", at.Index, p.cause)
+		default:
+			panic(p)
+		}
+	}()
+	return st.execute(caller, cmd, at)
+}
+
+// Err returns an error once a command could not read a value on which its effect depends. That command may be half
+// done. So nothing must be published any more, and Apply executes no further command.
+func (st *State) Err() error { return st.err }
 
 // ErrResponseLost means that a command was executed, but a value for its response could not be read.
 var ErrResponseLost = errors.New("the request was carried out, but a part of its response cannot be read")
