@@ -30,6 +30,11 @@ func (d *Damage) Error() string {
 // Unwrap returns the cause and ErrUnreadable.
 func (d *Damage) Unwrap() []error { return []error{d.Err, ErrUnreadable} }
 
+var (
+	errValueChanged    = errors.New("the value does not match its checksum")
+	errValueUnreadable = errors.New("the pages of the value cannot be read")
+)
+
 func damagef(format string, args ...any) error { return &Damage{Err: fmt.Errorf(format, args...)} }
 
 // asDamage returns an error of SQLite as a Damage, if it says that the file is damaged or cannot be read.

@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"context"
 	"database/sql/driver"
-	"errors"
 )
 
 // storedRow is a row with all its columns.
@@ -41,7 +40,7 @@ func (c *conn) decodeHead(cols []driver.Value, r *storedRow) error {
 func (c *conn) decodeValue(col driver.Value, r *storedRow) error {
 	r.Value, _ = col.([]byte)
 	if c.hasChecksums && crcOf(r.Value) != valueCRCOf(r.checksum) {
-		return &Damage{ID: r.ID, Key: r.Key, Err: errors.New("the value does not match its checksum")}
+		return &Damage{ID: r.ID, Key: r.Key, Err: errValueChanged}
 	}
 	return nil
 }

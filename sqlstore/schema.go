@@ -64,6 +64,7 @@ const (
 	sqlGetRow     = `SELECT ` + headColumns + `, value FROM revisions WHERE id = ?`
 	sqlGetSize    = `SELECT ` + headColumns + `, length(value) FROM revisions WHERE id = ?`
 	sqlScanRows   = `SELECT ` + headColumns + `, value FROM revisions WHERE id >= ? AND id < ? ORDER BY id`
+	sqlScanHeads  = `SELECT ` + headColumns + ` FROM revisions WHERE id >= ? AND id < ? ORDER BY id`
 	sqlAllRows    = `SELECT ` + headColumns + `, value FROM revisions ORDER BY id`
 	sqlAllHeads   = `SELECT ` + headColumns + ` FROM revisions ORDER BY id`
 	sqlRecords    = `SELECT ` + recordColumns + ` FROM records WHERE kind = ? ORDER BY name`

@@ -1,0 +1,102 @@
+package sqlstore
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"slices"
+)
+
+// Source is a place that may have a good copy of what is damaged in a database. Each field may be nil. The functions
+// return the first error of fn, which may keep its arguments.
+type Source struct {
+	// Rows calls fn for the rows with IDs in [from, to) that the place has, and that pass their check there. They
+	// must be of the same history as the database.
+	Rows func(ctx context.Context, from, to ID, fn func(r *Row, unixMilli int64) error) error
+	// Records calls fn for the records that pass their check. They may be of any moment: the store uses only those
+	// that fit its sum.
+	Records func(ctx context.Context, fn func(Record) error) error
+	// Values calls fn for values that a key may have had. The store uses only one that fits the row's checksum.
+	Values func(ctx context.Context, key string, fn func(value []byte) error) error
+}
+
+// Sources returns the places to ask, the cheapest first. A Source is used only until the next one is requested.
+type Sources func(context.Context) iter.Seq[Source]
+
+// FileSource returns what is good in a database file that no program writes.
+func FileSource(path string) Source {
+	return sourceOf(func(fn func(*conn) error) error {
+		hasWAL, err := exists(path + "-wal")
+		if err != nil {
+			return err
+		}
+		mode := "mode=ro&immutable=1" // creates no files
+		if hasWAL {
+			mode = "mode=ro"
+		}
+		return withConn(uri(path, mode), fn)
+	})
+}
+
+// Source returns what is good in this store, for a member with damage. It asks no other source.
+func (s *Store) Source() Source {
+	src := sourceOf(func(fn func(*conn) error) error {
+		return s.read(func(r *reader) error { return fn(r.conn) })
+	})
+	fileRows := src.Rows
+	src.Rows = func(ctx context.Context, from, to ID, fn func(*Row, int64) error) error {
+		s.mu.RLock()
+		rev := s.current.Load()
+		first, commits := s.tail.firstRev(rev), slices.Clone(s.tail.commits)
+		s.mu.RUnlock()
+		for _, c := range commits {
+			if c.Rev > rev {
+				break // the Writer may still add to it
+			}
+			for i := range c.Rows {
+				if id := c.Rows[i].ID; id < from || id >= to {
+					continue
+				}
+				if err := fn(&c.Rows[i], c.Time); err != nil {
+					return err
+				}
+			}
+		}
+		return fileRows(ctx, from, min(to, MakeID(first, 0)), fn)
+	}
+	return src
+}
+
+// withConn calls fn with a new connection whose schema is checked.
+func withConn(name string, fn func(*conn) error) error {
+	c, err := openConn(name, readerPragmas)
+	if err != nil {
+		return err
+	}
+	if err = c.checkSchema(); err == nil {
+		err = fn(c)
+	}
+	return errors.Join(err, c.close())
+}
+
+// sourceOf returns the Source of the file to which use connects.
+func sourceOf(use func(func(*conn) error) error) Source {
+	return Source{
+		Rows: func(ctx context.Context, from, to ID, fn func(*Row, int64) error) error {
+			return use(func(c *conn) error {
+				_, err := walkRows(ctx, c, idRange{from, to}, func(r *storedRow, valueErr error) error {
+					if valueErr != nil {
+						return nil
+					}
+					return fn(new(r.Row), r.time)
+				})
+				return err
+			})
+		},
+		Records: func(_ context.Context, fn func(Record) error) error {
+			return use(func(c *conn) error {
+				return walkRecords(c, func(r Record, _ int64) error { return fn(r) })
+			})
+		},
+	}
+}
