@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -150,9 +152,15 @@ func TestLookupType(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		u, err := b.client.PresignedGetObject(t.Context(), "boards", "x", time.Minute, nil) // sends nothing
-		if err != nil || u.Host+u.Path != want {
-			t.Errorf("%q: got %v, %v; want %s", lookup, u, err, want)
+		got := ""
+		ctx, cancel := context.WithCancel(t.Context())
+		b.http.Proxy = func(r *http.Request) (*url.URL, error) { // is called before anything is sent
+			got = r.URL.Host + r.URL.Path
+			cancel()
+			return nil, ctx.Err()
+		}
+		if _, err := b.stat(ctx, "x"); got != want {
+			t.Errorf("%q: got %v, %v; want %s", lookup, got, err, want)
 		}
 	}
 }
