@@ -290,7 +290,7 @@ var damagedImages = []struct {
 	{name: "a page short", edit: func(b []byte) []byte { return b[:len(b)-pageSize] }, says: "header speaks of"},
 	{name: "a page long", edit: func(b []byte) []byte { return append(b, make([]byte, pageSize)...) }, says: "header speaks of"},
 	{name: "no SQLite database", edit: func(b []byte) []byte { return make([]byte, len(b)) }, says: "does not begin"},
-	{name: "other page size", edit: func(b []byte) []byte { b[16] = 0x20; return b }, says: "8192 bytes"},
+	{name: "other page size", edit: func(b []byte) []byte { b[16] = 0x20; return b }, says: "header speaks of"},
 	{name: "a page of zeros", edit: func(b []byte) []byte { clear(b[2*pageSize : 3*pageSize]); return b }, says: "quick_check: *** in database main *** "},
 	{name: "other program", sql: "PRAGMA application_id = 1", says: "another program"},
 	{name: "newer schema", sql: "PRAGMA user_version = 3", says: "schema is 3, this program knows 1 to 2"},

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
 	"os"
 	"strings"
 )
@@ -46,7 +47,7 @@ func refusedError(file string, why error) error {
 //
 //	offset  size  is
 //	 0      16    "SQLite format 3" and a zero byte
-//	16       2    page size, big-endian
+//	16       2    page size, big-endian: a power of two from 512 on; 1 means 65536
 //	18       1    format to write, 1 or 2; SQLite does not write a newer one
 //	19       1    format to read
 //	28       4    pages in the file, big-endian
@@ -72,13 +73,17 @@ func checkHeader(file string, tail int64) (err error) {
 	if string(h[:16]) != "SQLite format 3\x00" {
 		return refusedError(file, errors.New("it does not begin as a SQLite database does"))
 	}
-	if n := binary.BigEndian.Uint16(h[16:]); n != pageSize {
-		return refusedError(file, fmt.Errorf("its pages have %d bytes, not %d", n, pageSize))
+	pageBytes := int64(binary.BigEndian.Uint16(h[16:]))
+	if pageBytes == 1 {
+		pageBytes = 1 << 16
+	}
+	if pageBytes < 512 || bits.OnesCount64(uint64(pageBytes)) != 1 {
+		return refusedError(file, fmt.Errorf("its pages have %d bytes, which SQLite does not allow", pageBytes))
 	}
 	if h[18] > maxFormat || h[19] > maxFormat {
 		return refusedError(file, fmt.Errorf("its format is %d to write and %d to read, want at most %d", h[18], h[19], maxFormat))
 	}
-	if n := int64(binary.BigEndian.Uint32(h[28:])) * pageSize; n != info.Size()-tail {
+	if n := int64(binary.BigEndian.Uint32(h[28:])) * pageBytes; n != info.Size()-tail {
 		return refusedError(file, fmt.Errorf("it has %d bytes, and its header speaks of %d", info.Size()-tail, n))
 	}
 	return nil

@@ -12,9 +12,9 @@ const (
 	sliceRows = 2000
 	// pruneChunkKeys is how many keys are pruned from the index each time mu is locked.
 	pruneChunkKeys = 256
-	// minFreePages is 4 MiB. If more than this, and more than a quarter of the file, is free after
+	// If more than minFreeBytes, and more than a quarter of the file, is free after
 	// a compaction, half of the free pages are given back. New rows will use the others.
-	minFreePages = 1024
+	minFreeBytes = 4 << 20
 )
 
 // compactSlice does the next step of a compaction: it deletes about sliceRows rows below the floor.
@@ -111,7 +111,7 @@ func (d *diskWriter) finishCompaction() error {
 			return err
 		}
 	}
-	if free := (d.fileBytes.Load() - d.usedBytes.Load()) / pageSize; free > minFreePages && free*4 > d.fileBytes.Load()/pageSize {
+	if free := d.freeBytes(); free > minFreeBytes && free*4 > d.fileBytes.Load() {
 		return d.vacuum(free / 2)
 	}
 	return nil

@@ -20,12 +20,13 @@ const (
 	checkpointBytes = 4 << 20
 	// checkpointFlushes bounds the WAL if flushes are small.
 	checkpointFlushes = 64
-	// vacuumPages is how many pages one step gives back to the file system.
-	vacuumPages = 256
+	// vacuumBytes is how much one step gives back to the file system.
+	vacuumBytes = 1 << 20
 	retryAfter  = time.Second
 	// closeBusyTimeout is how long the last flush waits if another program has locked the file.
 	closeBusyTimeout = 500 * time.Millisecond
-	pageSize         = 4096
+	// pageSize is that of new files, and SQLite's default. A file from elsewhere may have any other (conn.pageSize).
+	pageSize = 4096
 )
 
 // wakeReason says why the disk writer is woken.
@@ -348,10 +349,14 @@ func (d *diskWriter) transaction(fn func() error) error {
 	return err
 }
 
-// vacuum gives up to n free pages back to the file system. It empties the WAL before each step,
+// freeBytes returns the size of the free pages.
+func (d *diskWriter) freeBytes() int64 { return d.fileBytes.Load() - d.usedBytes.Load() }
+
+// vacuum gives up to so many bytes of free pages back to the file system. It empties the WAL before each step,
 // since there may be no space for the WAL to grow.
-func (d *diskWriter) vacuum(n int64) error {
-	for ; n > 0; n -= vacuumPages {
+func (d *diskWriter) vacuum(bytes int64) error {
+	vacuumPages := vacuumBytes / d.conn.pageSize
+	for n := bytes / d.conn.pageSize; n > 0; n -= vacuumPages {
 		if err := d.checkpoint("PASSIVE"); err != nil {
 			return err
 		}
@@ -398,8 +403,8 @@ func (d *diskWriter) updateSizes() error {
 	if err != nil {
 		return err
 	}
-	d.fileBytes.Store(pages * pageSize)
-	d.usedBytes.Store((pages - free) * pageSize)
+	d.fileBytes.Store(pages * d.conn.pageSize)
+	d.usedBytes.Store((pages - free) * d.conn.pageSize)
 	return nil
 }
 
@@ -504,7 +509,7 @@ func (s *Store) Defragment(ctx context.Context) error {
 		if err := s.diskWriter.compactHeldRows(); err != nil {
 			return err
 		}
-		if err := s.diskWriter.vacuum((s.diskWriter.fileBytes.Load() - s.diskWriter.usedBytes.Load()) / pageSize); err != nil {
+		if err := s.diskWriter.vacuum(s.diskWriter.freeBytes()); err != nil {
 			return err
 		}
 		s.diskWriter.shrinkWAL()

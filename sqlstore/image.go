@@ -21,7 +21,7 @@ const (
 
 // Image writes the whole database, as it is when the call begins, to w as one SQLite file. It has
 // everything that is published. Before the first byte, Image calls size with the exact size, which
-// is a multiple of 4096. If w accepts no data for ten seconds while there are more pages to read,
+// is a multiple of 512. If w accepts no data for ten seconds while there are more pages to read,
 // Image returns ErrStalled.
 //
 // The database is checked meanwhile. If Image returns an error, such as a Damage, what w has got must
@@ -62,6 +62,7 @@ func (s *Store) Image(ctx context.Context, size func(bytes int64) error, w io.Wr
 	if err != nil {
 		return errors.Join(err, c.close())
 	}
+	bytes := n * c.pageSize
 	pages := make(chan []byte, imagePagesAhead)
 	result := make(chan error, 1)
 	// Owner: this call; ends with the last page, the stall timeout, or cancel.
@@ -70,7 +71,7 @@ func (s *Store) Image(ctx context.Context, size func(bytes int64) error, w io.Wr
 		result <- readPages(ctx, c, pages)
 		close(pages)
 	}()
-	if err := size(n * pageSize); err != nil {
+	if err := size(bytes); err != nil {
 		return err
 	}
 	err = writePages(ctx, pages, result, w)

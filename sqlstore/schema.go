@@ -187,7 +187,7 @@ func createTables(c *conn, checksums bool) (writeConn, error) {
 	if err := c.exec(fmt.Sprintf(sql, tables, ApplicationID, version)); err != nil {
 		return writeConn{}, err
 	}
-	c.hasChecksums = checksums
+	c.hasChecksums, c.pageSize = checksums, pageSize
 	w := writeConn{at: emptyPosition}
 	err := w.prepare(c)
 	return w, err
@@ -209,6 +209,9 @@ func (c *conn) checkSchema() error {
 		return fmt.Errorf("its schema is %d, this program knows 1 to %d", version, schemaVersion)
 	}
 	c.hasChecksums = version >= 2
+	if c.pageSize, err = c.int64("PRAGMA page_size"); err != nil {
+		return err
+	}
 	// The text of a table decides how SQLite reads and writes it, so a changed bit there changes all its rows.
 	const sql = `SELECT sql FROM sqlite_schema WHERE name IN ('revisions', 'records', 'meta') ORDER BY rowid`
 	found := "\n"

@@ -18,7 +18,9 @@ type conn struct {
 	driver driver.Conn
 	stmts  []driver.Stmt // closed by close; SQLite keeps a connection open as long as it has open statements
 
-	hasChecksums bool // the file has schema 2; set by checkSchema
+	// checkSchema sets these.
+	hasChecksums bool  // the file has schema 2
+	pageSize     int64 // of the file, in bytes
 }
 
 // openConn opens the database at path and runs the pragmas in their order.

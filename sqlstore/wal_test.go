@@ -97,7 +97,7 @@ func TestVacuumNeedsLittleSpace(t *testing.T) {
 	flush(t, s)
 	onDiskWriter(t, s, func() {
 		s.diskWriter.shrinkWAL()
-		if err := s.diskWriter.vacuum((s.diskWriter.fileBytes.Load() - s.diskWriter.usedBytes.Load()) / pageSize); err != nil {
+		if err := s.diskWriter.vacuum(s.diskWriter.freeBytes()); err != nil {
 			t.Error(err)
 		}
 	})

@@ -15,8 +15,10 @@ import (
 const (
 	walHeaderSize = 32
 	walSaltOffset = 16
-	walFrameSize  = 24 + pageSize
+	walFrameHead  = 24 // the page follows
 )
+
+const diskBlockSize = 4096
 
 // walPosition is the end of a frame in SQLite's WAL.
 type walPosition struct {
@@ -32,7 +34,7 @@ func (d *diskWriter) observeCommit() {
 	}
 	if frames, _, err := status.Status(sqlite.DBStatusCacheWrite, true); err == nil && frames > 0 {
 		// Frames are not aligned with the blocks of the disk, which costs one block on average.
-		d.s.cfg.Observe.WALWritten(int64(frames)*walFrameSize+pageSize, 1)
+		d.s.cfg.Observe.WALWritten(int64(frames)*(walFrameHead+d.conn.pageSize)+diskBlockSize, 1)
 	}
 }
 
@@ -42,37 +44,38 @@ func (d *diskWriter) observeCheckpoint(frames int64) {
 	if frames <= 0 || d.s.cfg.Observe.Checkpointed == nil {
 		return
 	}
-	if pages, err := d.checkpointed.advance(d.s.cfg.Path+"-wal", frames); err == nil && pages > 0 {
+	pages, err := d.checkpointed.advance(d.s.cfg.Path+"-wal", frames, walFrameHead+d.conn.pageSize)
+	if err == nil && pages > 0 {
 		// SQLite syncs the WAL, the database file, and then the new header of the WAL.
-		d.s.cfg.Observe.Checkpointed(int64(pages)*pageSize, 3)
+		d.s.cfg.Observe.Checkpointed(int64(pages)*d.conn.pageSize, 3)
 	}
 }
 
 // advance moves p to the end of so many frames, and returns the number of different pages on the way.
 // A checkpoint writes each of them once, and SQLite does not tell their number. It has just read the
 // frames, so they are in the page cache. It has no locks on the WAL that closing the file would release.
-func (p *walPosition) advance(path string, frames int64) (int, error) {
+func (p *walPosition) advance(path string, frames, frameSize int64) (int, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = f.Close() }()
-	var frame [walFrameSize]byte
+	frame := make([]byte, frameSize)
 	if _, err := f.ReadAt(frame[:8], walSaltOffset); err != nil {
 		return 0, err
 	}
-	if salt := binary.BigEndian.Uint64(frame[:]); salt != p.salt {
+	if salt := binary.BigEndian.Uint64(frame); salt != p.salt {
 		*p = walPosition{salt: salt}
 	}
-	if _, err := f.Seek(walHeaderSize+p.frames*walFrameSize, io.SeekStart); err != nil {
+	if _, err := f.Seek(walHeaderSize+p.frames*frameSize, io.SeekStart); err != nil {
 		return 0, err
 	}
 	var pages []uint32
-	for r := bufio.NewReaderSize(f, 16*walFrameSize); p.frames < frames; p.frames++ {
-		if _, err := io.ReadFull(r, frame[:]); err != nil {
+	for r := bufio.NewReaderSize(f, 64<<10); p.frames < frames; p.frames++ {
+		if _, err := io.ReadFull(r, frame); err != nil {
 			return 0, err
 		}
-		pages = append(pages, binary.BigEndian.Uint32(frame[:]))
+		pages = append(pages, binary.BigEndian.Uint32(frame))
 	}
 	slices.Sort(pages)
 	return len(slices.Compact(pages)), nil
