@@ -51,7 +51,7 @@ var allowedImports = []importRule{
 	{"server/internal/autocompact", []string{"internal/wait"}},
 	{"server/internal/diskspace", []string{"server/datadir", "internal/fileutil", "internal/wait"}},
 	{"server/internal/liveness", []string{"raftfsm"}},
-	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore", "safefile"}},
+	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore"}},
 	{"server/clientport", []string{"wire", "safefile", "internal/wait"}},
 	{"server/datadir", []string{"trust", "safefile", "textfile", "internal/fileutil", "internal/damage"}},
 	{"memtune", []string{"server/memtune"}},
@@ -73,9 +73,11 @@ var allowedImports = []importRule{
 	}},
 	{"api/recipepb", nil},
 	{"archive", []string{"backup", "internal/encryption", "txn", "sqlstore", "safefile", "internal/wait"}},
-	{"backup", []string{"internal/encryption", "txn", "sqlstore", "safefile", "textfile", "internal/fileutil"}},
+	{"backup", []string{
+		"internal/encryption", "txn", "sqlstore", "safefile", "textfile", "internal/fileutil", "internal/damage",
+	}},
 	{"cluster", []string{
-		"cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer", "safefile", "internal/wait",
+		"cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer", "internal/damage", "internal/wait",
 	}},
 	{"scrub", []string{"internal/wait"}},
 	{"witness", []string{

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"limpet/safefile"
+	"limpet/internal/damage"
 )
 
 // KeeperConfig has the settings of a Keeper, and its connections to the member.
@@ -216,12 +215,11 @@ type seriesState struct {
 	Encrypted     bool   `json:"encrypted,omitempty"`      // Snapshot is encrypted in the folder
 }
 
-// readState returns the stored state, or the zero value if there is none or the folder no longer has that
-// snapshot.
+// readState returns the stored state, or the zero value if there is none, it is damaged, or the folder no longer
+// has that snapshot.
 func (k *Keeper) readState() seriesState {
 	var state seriesState
-	data, err := os.ReadFile(k.stateFile(k.cfg.Series()))
-	if err != nil || json.Unmarshal(data, &state) != nil || state.Snapshot.Name == "" {
+	if damage.ReadSealed(k.stateFile(k.cfg.Series()), &state) != nil || state.Snapshot.Name == "" {
 		return seriesState{}
 	}
 	info, err := os.Stat(k.cfg.Dir.File(state.Snapshot.Name))
@@ -233,11 +231,7 @@ func (k *Keeper) readState() seriesState {
 
 // writeState stores the state of a series.
 func (k *Keeper) writeState(state seriesState) error {
-	data, err := json.MarshalIndent(state, "", " ")
-	if err != nil {
-		return err
-	}
-	return safefile.Write(k.stateFile(state.Snapshot.Series), append(data, '\n'))
+	return damage.WriteSealed(k.stateFile(state.Snapshot.Series), state)
 }
 
 // takeIfChanged takes a snapshot into the folder, unless the newest one there has the same data as the

@@ -116,6 +116,8 @@ var errNoGossip = errors.New("this member gave up its cluster to join another on
 // Start nor an error if it should be tried again.
 func (b *bootstrapper) attempt(ctx context.Context) (*Start, error) {
 	switch {
+	case b.self.Identity().Rejoin && b.self.Identity().FormerCluster != 0:
+		return b.joinFormerCluster(ctx)
 	case b.self.Identity().Rejoin && b.self.cfg.Gossip == nil:
 		return nil, errNoGossip
 	case b.self.Identity().Rejoin:
@@ -291,7 +293,7 @@ func (b *bootstrapper) requestJoin(ctx context.Context, d *Description) (*joinRe
 	h, reply := b.self.Hello(), new(joinReply)
 	err := b.peers.ask(ctx, d.Address, "Join", joinRequest{
 		ID: h.ID, Name: h.Name, PeerURLs: b.self.PeerURLs(), ClientURLs: b.self.clientURLs(), Format: b.self.cfg.Format, Follows: len(b.self.cfg.PeerURLs) == 0,
-		StockName: b.self.cfg.StockName, Board: b.self.cfg.Board,
+		StockName: b.self.cfg.StockName, Board: b.self.cfg.Board, Replaces: b.self.Identity().Replaces,
 	}, reply)
 	return reply, err
 }
@@ -300,6 +302,7 @@ func (b *bootstrapper) requestJoin(ctx context.Context, d *Description) (*joinRe
 func (b *bootstrapper) saveJoin(r *joinReply, initialToken string) (*Start, error) {
 	err := b.self.changeIdentity(func(id *Identity) error {
 		id.Member, id.Cluster, id.Forming, id.Rejoin, id.InitialToken = r.ID, r.Cluster, false, false, initialToken
+		id.FormerCluster, id.Replaces = 0, 0
 		return nil
 	})
 	if err != nil {

@@ -252,6 +252,8 @@ func (f *formation) checkForm(ctx context.Context, req *formRequest, coordinator
 	switch {
 	case d.Settled():
 		return fmt.Errorf("limpet: %s belongs to cluster %x", d.Name, d.Cluster)
+	case f.self.Identity().Rejoin:
+		return fmt.Errorf("limpet: %s is to join a cluster that exists", d.Name)
 	case d.Cluster == req.Cluster:
 		return nil
 	case !f.expects(len(req.Members)) && !(req.Early && f.self.waitsForFounders()):

@@ -31,6 +31,8 @@ type joinRequest struct {
 	// StockName and Board are as in Config.
 	StockName bool   `json:"stock_name,omitempty"`
 	Board     string `json:"board,omitempty"`
+	// Replaces is as in Identity. An older leader ignores it, and goes by the peer URLs and the name.
+	Replaces uint64 `json:"replaces,omitempty"`
 }
 
 type joinReply struct {
@@ -142,6 +144,7 @@ func (j *joinServer) removeUnfinishedReplacements(ctx context.Context, n *raftfs
 	for _, m := range ms.Members {
 		samePlace := !req.Follows && slices.ContainsFunc(req.PeerURLs, func(u string) bool { return slices.Contains(m.PeerURLs, u) }) ||
 			(m.Name == req.Name || j.promisedNames[m.ID] == req.Name) && j.sameBoard(m.ID, req.Board)
+		samePlace = samePlace || m.ID == req.Replaces
 		if m.ID == req.ID || !m.Auto || !m.Learner || m.Replaces == 0 || !samePlace || hasVote(n, m.ID) || !j.peers.unreachable(ctx, m.ID) {
 			continue
 		}
@@ -177,6 +180,12 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 			return nil, nil
 		}
 		newMember.Replaces = m.ID
+	}
+	if old := ms.Member(req.Replaces); old != nil && !old.Witness && newMember.Replaces == 0 {
+		if !j.peers.unreachable(ctx, old.ID) {
+			return nil, fmt.Errorf("limpet: member %x, %s, which it is to replace, still runs", old.ID, old.Name)
+		}
+		newMember.Replaces = old.ID
 	}
 	if !j.self.cfg.AutoAdd && newMember.Replaces == 0 {
 		return nil, fmt.Errorf("limpet: the cluster has no member with the peer URLs %v; add it first: etcdctl member add %s --peer-urls=%s", req.PeerURLs, req.Name, firstURL(req.PeerURLs))

@@ -24,6 +24,9 @@ type Identity struct {
 	// Rejoin: the data of this member was set aside, so that it joins another cluster. It must not
 	// form one.
 	Rejoin bool
+	// FormerCluster is set with Rejoin if the data was set aside because of damage: this member joins only that
+	// cluster. It takes the place of the member Replaces, which is 0 if the damage has taken that ID.
+	FormerCluster, Replaces uint64
 	// Restored identifies the restore of a snapshot that made the data; 0 if there was none. If the
 	// same snapshot is restored again on other machines, their members have the same IDs, but lack
 	// the entries that the first ones have acknowledged since.

@@ -197,8 +197,8 @@ func (c *peerClient) fetchMembers(ctx context.Context) {
 	}
 }
 
-// findOtherBoards implements Local.FindOtherBoards.
-func (c *peerClient) findOtherBoards(ctx context.Context) []*Description {
+// knownAddresses returns the peer addresses of other processes that the roster, the configuration and gossip have.
+func (c *peerClient) knownAddresses() []string {
 	cfg, self := c.self.cfg, c.self.Identity()
 	addrs := cfg.Roster.addresses(self.Member)
 	for _, f := range cfg.Static {
@@ -213,6 +213,12 @@ func (c *peerClient) findOtherBoards(ctx context.Context) []*Description {
 			}
 		}
 	}
-	found := c.describeAddresses(ctx, addrs).settled
+	return addrs
+}
+
+// findOtherBoards implements Local.FindOtherBoards.
+func (c *peerClient) findOtherBoards(ctx context.Context) []*Description {
+	self := c.self.Identity()
+	found := c.describeAddresses(ctx, c.knownAddresses()).settled
 	return slices.DeleteFunc(found, func(d *Description) bool { return d.Cluster != self.Cluster })
 }

@@ -1,17 +1,15 @@
 package cluster
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"sync"
 
+	"limpet/internal/damage"
 	"limpet/peer"
-	"limpet/safefile"
 )
 
 // Roster remembers where members were last seen, also after a restart: after a power cut, gossip
@@ -47,12 +45,8 @@ type rosterFile struct {
 // empty.
 func OpenRoster(file string) *Roster {
 	r := &Roster{file: file, instance: rand.Uint64(), peers: make(map[uint64]knownPeer)}
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return r
-	}
 	var f rosterFile
-	if json.Unmarshal(data, &f) != nil {
+	if damage.ReadSealed(file, &f) != nil {
 		return r
 	}
 	for name, s := range f.Members {
@@ -128,11 +122,8 @@ func (r *Roster) save() {
 	for id, s := range r.peers {
 		f.Members[fmt.Sprintf("%x", id)] = s
 	}
-	data, err := json.MarshalIndent(f, "", " ")
 	r.mu.Unlock()
-	if err == nil {
-		_ = safefile.Write(r.file, append(data, '\n'))
-	}
+	_ = damage.WriteSealed(r.file, f)
 }
 
 // lookup returns where member id was last seen; the zero value if it never was.

@@ -64,9 +64,11 @@ func testAutoTLSWithoutToken(t *testing.T) {
 		}
 		m.stop()
 	}
-	if err := os.WriteFile(file, []byte("half a sec"), 0o600); err != nil {
-		t.Fatal(err)
+	changeFile(t, file, zeroed)
+	if err := cfg.inspect().readAutoTLSSecret(); err != nil {
+		t.Errorf("a damaged secret with a good copy: %v", err)
 	}
+	changeFile(t, file+".copy", zeroed)
 	if err := cfg.inspect().readAutoTLSSecret(); err == nil || !strings.Contains(err.Error(), file+" is damaged: remove it") {
 		t.Errorf("a damaged secret: got %v, want an error that names the file", err)
 	}

@@ -155,6 +155,7 @@ func clusterIdentity(id datadir.Identity) cluster.Identity {
 	return cluster.Identity{
 		Member: id.Member(), Cluster: id.Cluster(), Forming: id.Forming, Removed: id.Removed, Rejoin: id.Rejoin,
 		Restored: datadir.ParseID(id.RestoredAs), AdvertisedURLs: id.Advertised, InitialToken: id.InitialToken,
+		FormerCluster: datadir.ParseID(id.FormerCluster), Replaces: datadir.ParseID(id.Replaces),
 	}
 }
 
@@ -164,6 +165,9 @@ func (p *peering) saveClusterIdentity(changed cluster.Identity) error {
 	id := p.dir.Identity()
 	id.MemberID, id.Forming, id.Removed, id.Rejoin = datadir.FormatID(changed.Member), changed.Forming, changed.Removed, changed.Rejoin
 	id.Advertised, id.InitialToken = changed.AdvertisedURLs, changed.InitialToken
+	if changed.FormerCluster == 0 {
+		id.FormerCluster, id.Replaces = "", ""
+	}
 	if changed.Cluster != 0 {
 		id.ClusterID = datadir.FormatID(changed.Cluster)
 	}

@@ -59,7 +59,7 @@ func (c *Config) checkRestoreIfEmpty() error {
 
 // restoreIfEmpty restores the member from its backup, if the settings say so and it has no data.
 func (p *dirPreparer) restoreIfEmpty(ctx context.Context) error {
-	if !p.cfg.RestoreIfEmpty {
+	if !p.cfg.RestoreIfEmpty || p.cfg.inspect().replacesMember() {
 		return nil
 	}
 	if err := datadir.Inspect(p.cfg.DataDir); err != nil {

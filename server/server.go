@@ -92,6 +92,11 @@ func (s *Server) listen(context.Context) (err error) {
 	if err := s.cfg.readTokens(s.log.Logger); err != nil {
 		return err
 	}
+	if err := s.cfg.givenTokenErr; err != nil {
+		s.log.warnInStatus("given token", "the token given seems damaged; the one in the data directory is used. "+
+			"Put that one into the settings (limpet token show). To replace it instead, remove "+
+			datadir.TokenFile(s.cfg.DataDir), "error", err)
+	}
 	if err := s.cfg.checkWitness(); err != nil {
 		return err
 	}
@@ -122,10 +127,14 @@ func (s *Server) listen(context.Context) (err error) {
 }
 
 func (s *Server) openDir(context.Context) (err error) {
-	if s.dir, err = datadir.Open(s.cfg.DataDir); err != nil {
+	if s.dir, err = datadir.OpenDamaged(s.cfg.DataDir); err != nil {
 		return err
 	}
 	s.life.closeAt(stepCloseFiles, s.dir.Close)
+	mendErr := s.dir.MendFiles(s.damage)
+	if s.dir.LostIdentity() != nil {
+		return nil // see enterCluster
+	}
 	s.cfg.warnOfWritableDir(s.log)
 	s.cfg.warnOfIgnoredURLs(s.log)
 	if s.dir.Identity().InCluster() {
@@ -155,7 +164,14 @@ func (s *Server) openDir(context.Context) (err error) {
 	}
 	s.disks = diskspace.New(disks, spaceOf, s.log.Logger)
 	s.disks.AdjustReserves(false) // the rest of the start writes to the disks
-	return s.cfg.storeTokens(s.dir)
+	if err := s.cfg.storeTokens(s.dir); err != nil || mendErr == nil {
+		return err
+	}
+	// The reserve may have made room, and a given token may have replaced a damaged one.
+	if err := s.dir.MendFiles(s.damage); err != nil {
+		s.log.Warn("a small file of the data directory could not be repaired or copied", "error", err)
+	}
+	return nil
 }
 
 func (s *Server) findInitialMembers(ctx context.Context) error {
@@ -183,6 +199,9 @@ func (s *Server) openHTTP(context.Context) error {
 // enterCluster waits until the member belongs to a cluster. Then it opens the database, the raft log and the
 // services.
 func (s *Server) enterCluster(ctx context.Context) error {
+	if err := s.dir.LostIdentity(); err != nil {
+		return s.peering.joinAsEmpty(ctx, err)
+	}
 	start, err := runUntilFailure(ctx, s.life, s.peering.local.Enter)
 	if err != nil {
 		return err

@@ -417,7 +417,7 @@ func TestMemberRefusesAPortInUse(t *testing.T) {
 }
 
 // TestMemberRefusesAForeignFolder checks that a member does not start in a directory of another program or
-// with a damaged identity or database. It leaves the directory unchanged and its ports closed.
+// with a damaged identity or database. It leaves the data unchanged and its ports closed.
 func TestMemberRefusesAForeignFolder(t *testing.T) { simulate(t, testMemberRefusesAForeignFolder) }
 
 func testMemberRefusesAForeignFolder(t *testing.T) {
@@ -438,6 +438,12 @@ func testMemberRefusesAForeignFolder(t *testing.T) {
 		after := servertest.Contents(t, cfg.DataDir)
 		if _, had := before[lockFile]; !had {
 			delete(after, lockFile) // created when limpet's own directories are locked
+		}
+		for _, name := range []string{identityFile + ".copy", identityFile + ".damaged", "damage.json"} {
+			delete(after, name)
+		}
+		if holds[identityFile] == goodIdentity {
+			after[identityFile] = before[identityFile] // it has got its checksum
 		}
 		if fmt.Sprint(after) != fmt.Sprint(before) {
 			t.Errorf("the directory was changed:\n got %v\nwant %v", after, before)

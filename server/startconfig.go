@@ -13,6 +13,7 @@ import (
 	"limpet/backup"
 	"limpet/certs"
 	"limpet/cluster"
+	"limpet/internal/damage"
 	"limpet/server/datadir"
 	"limpet/trust"
 )
@@ -30,6 +31,8 @@ type startConfig struct {
 	tokens   *datadir.Tokens // nil: the member has none
 	newToken bool            // this start has made the token
 	keyring  *trust.Keyring  // trusts tokens, and those of later rotations
+	// givenTokenErr says why the token of the settings is ignored; nil if it is not.
+	givenTokenErr error
 
 	// authority makes the certificates of --auto-tls. It is keyring if the member has a token.
 	authority *trust.Keyring
@@ -53,7 +56,7 @@ func (c Config) inspect() *startConfig {
 // check returns the first error in settings whose validity depends on the data directory, on other files
 // or on the DNS.
 func (c *startConfig) check() error {
-	if !c.inCluster() { // else the data directory has the members, and addresses of some
+	if !c.inCluster() && !c.replacesMember() { // else the data directory has the members, and addresses of some
 		if err := c.compareInitialCluster(); err != nil {
 			return err
 		}
@@ -80,6 +83,12 @@ func (c *startConfig) check() error {
 
 // inCluster reports whether the member belonged to a cluster when the start began.
 func (c *startConfig) inCluster() bool { return c.identityErr == nil && c.identity.InCluster() }
+
+// replacesMember reports whether the member is to take the place of its damaged former self, if the others answer.
+func (c *startConfig) replacesMember() bool {
+	_, isLost := errors.AsType[*damage.FileError](c.identityErr)
+	return isLost || c.identity.FormerCluster != ""
+}
 
 // isNew reports whether the data directory was new when the start began.
 func (c *startConfig) isNew() bool { return errors.Is(c.identityErr, os.ErrNotExist) }
@@ -206,7 +215,7 @@ func (c *startConfig) isUnset(flag string, value, def []string) bool {
 // obeysChosen returns false for members that began with an older limpet, which took a default for "not
 // given" also if an operator had chosen it. Their clusters may rely on the ports that it opened.
 func (c *startConfig) obeysChosen() bool {
-	return c.isNew() || c.identityErr == nil && c.identity.ObeysChosen
+	return c.identityErr != nil || c.identity.ObeysChosen // a new or a lost identity
 }
 
 // usesGossip reports whether members can find each other by gossip.

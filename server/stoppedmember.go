@@ -36,6 +36,9 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 	if errors.Is(err, ErrRebuilt) || errors.Is(err, errDataWritten) {
 		return true
 	}
+	if asEmpty, ok := errors.AsType[*joinAsEmptyError](err); ok {
+		return asEmpty.prepare(cfg.DataDir, log)
+	}
 	if !errors.Is(err, cluster.ErrRecovered) && !errors.Is(err, cluster.ErrJoinOther) || !cfg.inspect().usesGossip() {
 		return false
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"limpet/internal/damage"
 	"limpet/server/clientport"
 	"limpet/server/datadir"
 	"limpet/textfile"
@@ -37,12 +38,20 @@ func (c *startConfig) makesToken() bool {
 // readTokens finds the cluster's tokens: the stored ones, unless an operator gives another, or a new one if
 // makesToken. It writes nothing. It leaves tokens and keyring nil if there are none.
 func (c *startConfig) readTokens(log *slog.Logger) error {
-	given, err := c.givenToken(log)
-	if err != nil {
-		return err
-	}
+	given, givenErr := c.givenToken(log)
 	stored, err := datadir.ReadTokens(c.DataDir)
+	if err == nil && (c.inCluster() || c.replacesMember()) {
+		c.givenTokenErr = givenTokenDamage(given, givenErr, stored)
+	}
+	if c.givenTokenErr != nil {
+		given = nil
+	} else if givenErr != nil {
+		return givenErr
+	}
+	_, isLost := errors.AsType[*damage.FileError](err)
 	switch {
+	case isLost && given != nil:
+		c.tokens = datadir.NewTokens(*given)
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err
 	case err == nil:
@@ -73,6 +82,21 @@ func (c *startConfig) readTokens(log *slog.Logger) error {
 	return nil
 }
 
+// givenTokenDamage returns why the result of givenToken seems to come from a damaged file; nil if it does not. The
+// settings are often on the same card as the data, and a wrong token would lock the member out of its cluster.
+func givenTokenDamage(given *trust.Token, err error, stored *datadir.Tokens) error {
+	if _, isInvalid := errors.AsType[invalidTokenFileError](err); isInvalid || damage.IsReadError(err) {
+		return err
+	}
+	if err == nil && given != nil && stored.Resembles(*given) {
+		return errors.New("it differs in one digit from a token of this member")
+	}
+	return nil
+}
+
+// invalidTokenFileError means that the file of --token-file has no token.
+type invalidTokenFileError struct{ error }
+
 // givenToken returns the token that an operator gives by flag, variable or file; nil: none.
 func (c *Config) givenToken(log *slog.Logger) (*trust.Token, error) {
 	text := c.Token
@@ -88,13 +112,17 @@ func (c *Config) givenToken(log *slog.Logger) (*trust.Token, error) {
 		// It can be the token file of another data directory, whose first line is the token in use.
 		text, _, _ = strings.Cut(strings.TrimSpace(string(data)), "\n")
 		if text == "" {
-			return nil, fmt.Errorf("--token-file: %s is empty; limpet token generate makes a token", c.TokenFile)
+			err := fmt.Errorf("--token-file: %s is empty; limpet token generate makes a token", c.TokenFile)
+			return nil, invalidTokenFileError{err}
 		}
 	}
 	if text == "" {
 		return nil, nil
 	}
 	token, err := trust.ParseToken(text)
+	if err != nil && c.TokenFile != "" {
+		return nil, invalidTokenFileError{err}
+	}
 	return &token, err
 }
 

@@ -4,7 +4,6 @@ package damage
 import (
 	"encoding/json"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -60,9 +59,8 @@ type History struct {
 // the disk was replaced, the counts begin anew. It writes nothing.
 func OpenHistory(dir string, log *slog.Logger) *History {
 	h := &History{path: filepath.Join(dir, FileName), log: log}
-	data, err := os.ReadFile(h.path)
 	var stored historyFile
-	if err != nil || json.Unmarshal(data, &stored) != nil {
+	if ReadSealed(h.path, &stored) != nil {
 		return h
 	}
 	h.summary, h.disk = stored.Summary, stored.Disk
@@ -152,7 +150,7 @@ func (h *History) update(change func(*Summary) bool) bool {
 	data, err := json.Marshal(historyFile{h.summary, h.disk})
 	h.mu.Unlock()
 	if err == nil {
-		err = safefile.Write(h.path, append(data, '\n'))
+		err = safefile.Write(h.path, Seal(data))
 	}
 	if err != nil {
 		h.log.Warn("the count of damage will be lost at the next start", "error", err)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
+	"limpet/internal/damage"
 	"limpet/safefile"
 	"limpet/trust"
 )
@@ -19,23 +19,23 @@ const autoTLSFile = "auto-tls"
 // ReadAutoTLSSecret reads the secret of --auto-tls. If there is none, the error is os.ErrNotExist.
 func ReadAutoTLSSecret(dir string) (trust.Token, error) {
 	file := filepath.Join(dir, autoTLSFile)
-	data, err := os.ReadFile(file)
-	if err != nil {
+	data, err := tokensIn(dir, autoTLSFile).Read()
+	if _, isLost := errors.AsType[*damage.FileError](err); err != nil && !isLost {
 		return trust.Token{}, err
 	}
 	if isForeign(dir, file) {
 		return trust.Token{}, fmt.Errorf("%s belongs to another user of this machine, who may have put it there: remove it, and the next start makes another", file)
 	}
-	secret, err := trust.ParseToken(strings.TrimSpace(string(data)))
+	secrets, err := parseTokens(data)
 	if err != nil {
 		return trust.Token{}, fmt.Errorf("%s is damaged: remove it, and the next start makes another, of which clients need the certificate then", file)
 	}
-	return secret, nil
+	return secrets.InUse(), nil
 }
 
 // SaveAutoTLSSecret stores the secret of --auto-tls durably.
 func SaveAutoTLSSecret(dir string, secret trust.Token) error {
-	if err := safefile.Write(filepath.Join(dir, autoTLSFile), []byte(secret.Reveal()+"\n")); err != nil {
+	if err := tokensIn(dir, autoTLSFile).Write([]byte(secret.Reveal() + "\n")); err != nil {
 		return fmt.Errorf("the secret of --auto-tls cannot be stored in %s: %w", dir, safefile.WithoutPath(err))
 	}
 	return nil

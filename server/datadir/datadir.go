@@ -6,8 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
+	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/safefile"
 )
@@ -39,6 +41,7 @@ const (
 type Dir struct {
 	path string
 	lock *os.File
+	lost error // see LostIdentity
 
 	mu sync.Mutex // guards id
 	id Identity
@@ -63,10 +66,10 @@ func Inspect(path string) error {
 	}
 	hasIdentity, foreign := false, ""
 	for _, e := range entries {
-		switch e.Name() {
-		case identityFile:
-			hasIdentity = true
-		case lockFile, identityFile + ".tmp", tokenFile, tokenFile + ".tmp", tokenFile + replacedSuffix, "lost+found", SnapshotsFolder:
+		hasIdentity = hasIdentity || e.Name() == identityFile
+		switch mainName(e.Name()) {
+		case lockFile, identityFile, tokenFile, tokenFile + replacedSuffix, damage.FileName, "lost+found",
+			SnapshotsFolder:
 			// They can be there without an identity: a crash may have come before the identity was
 			// written, an operator may have put the token there, and snapshots outlive a member.
 		default:
@@ -82,6 +85,14 @@ func Inspect(path string) error {
 		return fmt.Errorf("the data directory %s belongs to etcd (it holds %q); give an empty one with --data-dir", path, foreign)
 	}
 	return fmt.Errorf("the data directory %s belongs to another program (it holds %q and no %s); give an empty one with --data-dir", path, foreign, identityFile)
+}
+
+// mainName returns the name of the file to which a temporary file, a copy or a damaged version belongs.
+func mainName(name string) string {
+	for _, suffix := range []string{".tmp", damage.CopySuffix, damage.AsideSuffix} {
+		name = strings.TrimSuffix(name, suffix)
+	}
+	return name
 }
 
 // isEmptyFolder reports whether path is a folder that holds nothing but lost+found, as a freshly

@@ -80,7 +80,7 @@ func TestPathOfAFile(t *testing.T) {
 
 // TestDamagedIdentity: Open refuses a damaged identity, and changes nothing.
 func TestDamagedIdentity(t *testing.T) {
-	const restore = "; restore it from another copy of the data directory"
+	const restore = ", and has no good copy: run limpet check --salvage --data-dir DIR"
 	for _, c := range []struct {
 		name, identity, want string
 	}{
@@ -100,7 +100,8 @@ func TestDamagedIdentity(t *testing.T) {
 				t.Errorf("Inspect: %v; only Open reads the identity", err)
 			}
 			d, err := Open(dir)
-			wantError(t, "Open", err, strings.ReplaceAll(c.want, "FILE", filepath.Join(dir, identityFile)))
+			names := strings.NewReplacer("FILE", filepath.Join(dir, identityFile), "DIR", dir)
+			wantError(t, "Open", err, names.Replace(c.want))
 			if err == nil {
 				closed(t, d)
 			}

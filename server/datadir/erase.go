@@ -36,13 +36,11 @@ func Erase(path string) (left []string, err error) {
 		return nil, err
 	default:
 		id.Removed = true // so that an incomplete member does not start
-		if err := writeIdentity(path, id, nil); err != nil {
+		if err := writeIdentity(path, id); err != nil {
 			return nil, err
 		}
-		if id.RaftDir != "" {
-			if err := os.RemoveAll(id.RaftDir); err != nil {
-				return nil, err
-			}
+		if err := errors.Join(os.RemoveAll(id.RaftDir), os.RemoveAll(id.OldRaftDir)); err != nil {
+			return nil, err
 		}
 	}
 	left, err = removeLimpetFiles(path)
@@ -91,10 +89,10 @@ var oldDataName = regexp.MustCompile(`^old-[0-9a-f]+-[0-9]{8}T[0-9]{6}$`)
 
 // isLimpetFile reports whether limpet makes files of this name in a data directory.
 func isLimpetFile(name string) bool {
-	switch strings.TrimSuffix(name, ".tmp") {
+	switch mainName(name) {
 	case identityFile, lockFile, tokenFile, tokenFile + replacedSuffix, autoTLSFile, PeersFile, raftFolder, AdminSocket, SnapshotsFolder, restoredFile:
 		return true
-	case damage.FileName:
+	case damage.FileName, damagedFolder:
 		return true
 	}
 	return name == DatabaseFile || strings.HasPrefix(name, DatabaseFile+"-") || strings.HasPrefix(name, DatabaseFile+".") || oldDataName.MatchString(name)

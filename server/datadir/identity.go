@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"limpet/internal/damage"
 	"limpet/safefile"
 )
 
@@ -30,6 +31,11 @@ type Identity struct {
 	RaftDir string `json:"raft_dir,omitempty"`
 	// OldData is the folder in the directory for the data of the identity before this one.
 	OldData string `json:"aside,omitempty"`
+	// OldRaftDir is the RaftDir of a member that ReplaceMember has replaced.
+	OldRaftDir string `json:"old_raft_dir,omitempty"`
+	// Replaces and FormerCluster are those of cluster.Identity.
+	Replaces      string `json:"replaces,omitempty"`
+	FormerCluster string `json:"former_cluster,omitempty"`
 	// Recovering is the ID of the cluster that limpet recover is making of this member.
 	Recovering string `json:"recovering,omitempty"`
 	// Restoring: limpet snapshot restore or limpet import has begun here, and has not finished.
@@ -63,25 +69,51 @@ func (i Identity) Cluster() uint64 { return ParseID(i.ClusterID) }
 // InCluster reports whether the member belongs to a cluster that has been founded.
 func (i Identity) InCluster() bool { return i.ClusterID != "" && !i.Forming }
 
-// ReadIdentity reads the identity of a data directory. If there is none, the error is
-// os.ErrNotExist.
+// ReadIdentity reads the identity of a data directory, from its copy if the file is damaged. If there is none, the
+// error is os.ErrNotExist.
 func ReadIdentity(path string) (Identity, error) {
-	var id Identity
-	file := filepath.Join(path, identityFile)
-	data, err := os.ReadFile(file)
+	file := identityIn(path)
+	data, err := file.Read()
+	if _, isLost := errors.AsType[*damage.FileError](err); isLost {
+		return Identity{}, fmt.Errorf("%w, and has no good copy: run limpet check --salvage --data-dir %s", err, path)
+	}
 	if err != nil {
+		return Identity{}, err
+	}
+	id, err := parseIdentity(data)
+	if id.Format > identityFormat {
+		return id, fmt.Errorf("%s was written by a newer limpet (format %d, this program knows %d); "+
+			"upgrade this program", file.Path, id.Format, identityFormat)
+	}
+	return id, err
+}
+
+func parseIdentity(data []byte) (id Identity, err error) {
+	if err := json.Unmarshal(data, &id); err != nil || id.Format > identityFormat {
 		return id, err
 	}
-	if err := json.Unmarshal(data, &id); err != nil {
-		return id, fmt.Errorf("%s is damaged (%w); restore it from another copy of the data directory", file, err)
-	}
-	if id.Format > identityFormat {
-		return id, fmt.Errorf("%s was written by a newer limpet (format %d, this program knows %d); upgrade this program", file, id.Format, identityFormat)
-	}
 	if id.Member() == 0 || id.ClusterID != "" && id.Cluster() == 0 {
-		return id, fmt.Errorf("%s is damaged (member_id %q, cluster_id %q); restore it from another copy of the data directory", file, id.MemberID, id.ClusterID)
+		return id, fmt.Errorf("member_id %q, cluster_id %q", id.MemberID, id.ClusterID)
 	}
 	return id, nil
+}
+
+// identityIn returns the file with the identity of a data directory.
+func identityIn(dir string) damage.CopiedFile {
+	return damage.CopiedFile{
+		Path: filepath.Join(dir, identityFile), Sealed: true,
+		Check: func(content []byte) error {
+			_, err := parseIdentity(content)
+			return err
+		},
+		// An older program writes no checksum. But it never changes the ID of a member that is in a cluster.
+		IsDamaged: func(content, copied []byte) bool {
+			now, _ := parseIdentity(content)
+			before, _ := parseIdentity(copied)
+			isSame := before.InCluster() && now.ClusterID == before.ClusterID && now.Created == before.Created
+			return isSame && now.MemberID != before.MemberID && now.OldData == before.OldData
+		},
+	}
 }
 
 // Identity returns the present identity.
@@ -94,11 +126,10 @@ func (d *Dir) Identity() Identity {
 // Save makes id durable, and then the present identity. Only one goroutine at a time may change the
 // identity.
 func (d *Dir) Save(id Identity) error {
-	owner, err := safefile.OwnerOf(d.path)
-	if err != nil {
-		return err
+	if d.lost != nil {
+		return d.lost
 	}
-	if err := writeIdentity(d.path, id, owner); err != nil {
+	if err := writeIdentity(d.path, id); err != nil {
 		return err
 	}
 	d.mu.Lock()
@@ -127,12 +158,12 @@ func (d *Dir) SaveStarted() error {
 	return d.Save(id)
 }
 
-func writeIdentity(path string, id Identity, owner *safefile.Owner) error {
+func writeIdentity(path string, id Identity) error {
 	data, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return err
 	}
-	if err := safefile.WriteFor(filepath.Join(path, identityFile), append(data, '\n'), 0o600, owner); err != nil {
+	if err := identityIn(path).Write(data); err != nil {
 		return fmt.Errorf("the data directory %s is not writable: %w", path, safefile.WithoutPath(err))
 	}
 	return nil
@@ -143,7 +174,7 @@ func writeIdentity(path string, id Identity, owner *safefile.Owner) error {
 // placed stays where it is, under the ID of the old member.
 func (d *Dir) SetOldDataAside() (folder string, err error) {
 	old, id := d.Identity(), newIdentity()
-	id.ObeysChosen, id.Rejoin = old.ObeysChosen, true
+	id.ObeysChosen, id.Rejoin, id.OldRaftDir = old.ObeysChosen, true, old.OldRaftDir
 	id.OldData = fmt.Sprintf("old-%s-%s", old.ClusterID, time.Now().UTC().Format("20060102T150405"))
 	return d.File(id.OldData), d.Save(id)
 }

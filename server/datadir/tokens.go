@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"limpet/internal/damage"
 	"limpet/safefile"
 	"limpet/textfile"
 	"limpet/trust"
@@ -45,24 +46,24 @@ type Tokens struct {
 // NewTokens returns the tokens of a member that knows only this one.
 func NewTokens(inUse trust.Token) *Tokens { return &Tokens{trusted: []trust.Token{inUse}} }
 
-// ReadTokens reads the token file of a data directory. If there is none, the error is os.ErrNotExist.
+// ReadTokens reads the token file of a data directory, or its copy if it is damaged. If there is none, the error is
+// os.ErrNotExist.
 func ReadTokens(dir string) (*Tokens, error) {
 	file := TokenFile(dir)
-	data, err := os.ReadFile(file)
+	data, err := tokensIn(dir, tokenFile).Read()
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
 	if isForeign(dir, file) {
 		return nil, fmt.Errorf("%s belongs to another user of this machine, who may have put it there: see whose token it is, then chown it", file)
 	}
+	if _, isLost := errors.AsType[*damage.FileError](err); isLost {
+		return nil, fmt.Errorf("%w; put the cluster's token into it, from another member: limpet token show", err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the token in %s cannot be read (%w); ask as the user that limpet runs as, or as root", file, safefile.WithoutPath(err))
 	}
-	t, err := parseTokens(data)
-	if err != nil {
-		return nil, fmt.Errorf("%s is damaged (%w); put the cluster's token into it, from another member: limpet token show", file, err)
-	}
-	return t, nil
+	return parseTokens(data)
 }
 
 // parseTokens reads the content of a token file. An operator may have saved it with any editor.
@@ -99,6 +100,10 @@ func (t *Tokens) Save(dir string) error {
 		if err := t.replaced.write(dir, tokenFile+replacedSuffix); err != nil {
 			return err
 		}
+		// Otherwise the replaced tokens would count as damage if the operator put them back.
+		if err := tokensIn(dir, tokenFile).RemoveCopy(); err != nil {
+			return err
+		}
 		t.replaced = nil
 	}
 	return t.write(dir, tokenFile)
@@ -115,7 +120,7 @@ func (t *Tokens) write(dir, name string) error {
 	for _, fingerprint := range t.retired {
 		b.WriteString(retiredWord + " " + fingerprint + "\n")
 	}
-	if err := safefile.Write(filepath.Join(dir, name), b.Bytes()); err != nil {
+	if err := tokensIn(dir, name).Write(b.Bytes()); err != nil {
 		return fmt.Errorf("the token cannot be stored in %s: %w", dir, safefile.WithoutPath(err))
 	}
 	return nil

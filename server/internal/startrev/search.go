@@ -14,7 +14,6 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
-	"limpet/safefile"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 )
@@ -165,28 +164,23 @@ func (s *Search) readDataDir(dir string, doubtful bool) {
 	}
 }
 
-// notePath returns the file that says at which revision the last restored cluster in a data directory began. It is
-// among the snapshots, because they stay when people empty the directory for a restore.
-func notePath(dataDir string) string {
-	return filepath.Join(dataDir, datadir.SnapshotsFolder, ".last-restore")
-}
-
 // WriteNote records in a data directory that a cluster begins at a revision.
 func WriteNote(dataDir string, cluster uint64, rev int64) error {
 	data, err := json.Marshal(Trace{Cluster: cluster, Revision: rev})
 	if err != nil {
 		return err
 	}
-	path := notePath(dataDir)
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	note := datadir.RestoreNote(dataDir)
+	if err := os.MkdirAll(filepath.Dir(note.Path), 0o700); err != nil {
 		return err
 	}
-	return safefile.Write(path, append(data, '\n'))
+	return note.Write(data)
 }
 
 func (s *Search) readNote(dataDir string, doubtful bool) {
 	trace := Trace{Where: "the last restore into " + dataDir, Doubtful: doubtful}
-	data, err := os.ReadFile(notePath(dataDir))
+	note := datadir.RestoreNote(dataDir)
+	data, err := note.Read()
 	if err == nil {
 		err = json.Unmarshal(data, &trace)
 	}
@@ -194,6 +188,6 @@ func (s *Search) readNote(dataDir string, doubtful bool) {
 	case err == nil:
 		s.Traces = append(s.Traces, trace)
 	case !errors.Is(err, os.ErrNotExist):
-		s.Failed(notePath(dataDir), err)
+		s.Failed(note.Path, err)
 	}
 }
