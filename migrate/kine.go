@@ -106,15 +106,24 @@ func (k *kineSource) dsn() (string, error) {
 
 // checkUnused returns an error if another process has the database open. A connection in WAL mode always
 // holds a lock on some bytes of the file (https://www.sqlite.org/src/file/src/os.h, PENDING_BYTE to
-// SHARED_FIRST + SHARED_SIZE). It must be called before this process opens the file with SQLite: closing any
-// descriptor of a file releases all locks that the process has on it.
+// SHARED_FIRST + SHARED_SIZE).
+//
+// Once this process reads the WAL, it has such a lock itself, and would see it: package sqlstore makes SQLite lock
+// by descriptor. Then the lock on byte 128 of the WAL's index tells (https://www.sqlite.org/walformat.html), which
+// belongs to a process.
 func (k *kineSource) checkUnused() (err error) {
-	f, err := os.Open(k.path)
+	path, lock := k.path, syscall.Flock_t{Type: syscall.F_WRLCK, Start: 0x40000000, Len: 512}
+	if k.hasWAL {
+		path, lock.Start, lock.Len = k.path+"-shm", 128, 1
+	}
+	f, err := os.Open(path)
+	if k.hasWAL && errors.Is(err, os.ErrNotExist) {
+		return nil // it has a journal instead
+	}
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	lock := syscall.Flock_t{Type: syscall.F_WRLCK, Start: 0x40000000, Len: 512}
 	if err := syscall.FcntlFlock(f.Fd(), syscall.F_GETLK, &lock); err != nil {
 		return fmt.Errorf("check whether another process has %s open: %w", k.path, err)
 	}

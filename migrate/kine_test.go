@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"modernc.org/sqlite"
+
 	"limpet/internal/sim"
 	"limpet/sqlstore"
 	"limpet/txn"
@@ -188,26 +190,20 @@ func TestKineWAL(t *testing.T) {
 		t.Fatal(err)
 	}
 	src, err := OpenKine(killed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pid, release := holdKine(t, killed)
+	wantRefused(t, "opened meanwhile", nil, src.CheckUnchanged(), ErrInUse, fmt.Sprintf("process %d", pid))
+	release()
 	sum, _, _ := imported(t, src, err)
 	if sum.Keys != 1 {
 		t.Errorf("summary %+v, want the key in the WAL", sum)
 	}
 }
 
-// TestKineInUse checks that a database is refused that another process has open. Since a process does not see
-// its own locks, the test starts its own binary as the other process.
-func TestKineInUse(t *testing.T) {
-	if path := os.Getenv("LIMPET_TEST_HOLD"); path != "" {
-		db := openSQL(t, path)
-		defer func() { _ = db.Close() }()
-		if _, err := db.Exec("SELECT count(*) FROM kine"); err != nil {
-			t.Fatal(err)
-		}
-		fmt.Println("holding")
-		_, _ = os.Stdin.Read(make([]byte, 1)) // until the parent closes the pipe
-		return
-	}
-	path := kineDB(t, row(2, "/a", 1, 0, 0, 0, 0, "1"))
+// holdKine starts a process that has the database open until release is called.
+func holdKine(t *testing.T, path string) (pid int, release func()) {
 	holder := exec.Command(os.Args[0], "-test.run=^TestKineInUse$")
 	holder.Env = append(os.Environ(), "LIMPET_TEST_HOLD="+path)
 	in, err := holder.StdinPipe()
@@ -224,11 +220,32 @@ func TestKineInUse(t *testing.T) {
 	if _, err := out.Read(make([]byte, len("holding"))); err != nil {
 		t.Fatal(err)
 	}
-	_, err = OpenKine(path)
-	wantRefused(t, "held", nil, err, ErrInUse, fmt.Sprintf("process %d", holder.Process.Pid))
-	if err := errors.Join(in.Close(), holder.Wait()); err != nil {
-		t.Fatal(err)
+	return holder.Process.Pid, func() {
+		if err := errors.Join(in.Close(), holder.Wait()); err != nil {
+			t.Fatal(err)
+		}
 	}
+}
+
+// TestKineInUse checks that a database is refused that another process has open. Since a process does not see
+// its own locks, the test starts its own binary as the other process.
+func TestKineInUse(t *testing.T) {
+	if path := os.Getenv("LIMPET_TEST_HOLD"); path != "" {
+		_, _ = sqlite.OFDLocking(false) // as kine
+		db := openSQL(t, path)
+		defer func() { _ = db.Close() }()
+		if _, err := db.Exec("SELECT count(*) FROM kine"); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Println("holding")
+		_, _ = os.Stdin.Read(make([]byte, 1)) // until the parent closes the pipe
+		return
+	}
+	path := kineDB(t, row(2, "/a", 1, 0, 0, 0, 0, "1"))
+	pid, release := holdKine(t, path)
+	_, err := OpenKine(path)
+	wantRefused(t, "held", nil, err, ErrInUse, fmt.Sprintf("process %d", pid))
+	release()
 	src, err := OpenKine(path)
 	if err != nil {
 		t.Fatalf("after the other process has ended: %v", err)

@@ -11,6 +11,11 @@ import (
 	"modernc.org/sqlite"
 )
 
+// A process loses its POSIX locks on a file when it closes any descriptor of that file, as the scrub and
+// dropPageCache do. A sqlite3 shell would then take itself for the last user of the database, and delete its WAL. So
+// SQLite must use locks that belong to its own descriptors. Linux has them since 3.15.
+func init() { _, _ = sqlite.OFDLocking(true) }
+
 // conn is one SQLite connection. Only one goroutine at a time may use it. It calls the driver
 // directly: the pool and the conversions of database/sql take a third more time for each row, and a
 // store with one writer and a few readers does not need them.
