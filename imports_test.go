@@ -66,7 +66,10 @@ var allowedImports = []importRule{
 	{"api/look", []string{"api/keyhistory"}},
 	{"api/keyhistory", []string{"auth", "sqlstore"}},
 	{"api/v2", []string{"api", "raftfsm", "txn", "login", "auth", "v2tree", "internal/wait"}},
-	{"api/ops", []string{"internal/crosssite", "api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer"}},
+	{"api/ops", []string{
+		"internal/crosssite", "api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer",
+		"internal/damage",
+	}},
 	{"api", []string{
 		"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire",
 		"internal/snapshotcall", "internal/wait", "internal/invariants",

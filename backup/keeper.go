@@ -241,6 +241,9 @@ func (k *Keeper) takeIfChanged(ctx context.Context, series string, use keyUse) (
 	if state.Key != use.key.Tag() || state.Encrypted != use.inFolder {
 		state = seriesState{} // the newest snapshot must be one for the current key
 	}
+	if state.Snapshot.Name != "" && k.cfg.Dir.Verify(ctx, state.Snapshot) != nil {
+		state = seriesState{} // otherwise a member without changes would keep no good snapshot of its data
+	}
 	at := k.cfg.Position()
 	if state.Snapshot.Name != "" && state.Position == at {
 		return state, false, nil

@@ -33,6 +33,9 @@ func printReport(w io.Writer, r *cluster.Report) error {
 			return err
 		}
 	}
+	for _, text := range r.DamageWarnings() {
+		_, _ = fmt.Fprintln(w, text)
+	}
 	printWitnessReport(w, r)
 	printBackupReport(w, r)
 	if who := outdatedMembers(r.Members); who != "" {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 
 	"limpet/cli/printer"
@@ -56,6 +57,34 @@ func TestPrintReport(t *testing.T) {
 	r.Members[1].Format = 2
 	if got := outdatedMembers(r.Members); got != "" {
 		t.Errorf("all members can read the newest format, but got %q as the reason for an older one", got)
+	}
+}
+
+func TestReportOfDamage(t *testing.T) {
+	repaired := &cluster.DamageReport{Found: 2, Repaired: 2, LastFound: time.Date(2030, 1, 2, 3, 0, 0, 0, time.UTC)}
+	unrepaired := &cluster.DamageReport{Found: 1, Files: []string{"limpet.db"}}
+	copied := &cluster.DamageReport{Files: []string{"limpet.db"}}
+	withDamage := func(d *cluster.DamageReport) *cluster.Report {
+		return &cluster.Report{Members: []cluster.MemberReport{{Name: "b", Answers: true, Damage: d}}}
+	}
+	for _, c := range []struct {
+		report *cluster.Report
+		want   []string
+	}{
+		{withDamage(repaired), []string{" ok ", "(2 found, 2 repaired, the last on 2030-01-02): replace this card\n"}},
+		{withDamage(unrepaired), []string{" damaged ", "replace this card. Not repaired yet: limpet.db; if that"}},
+		{withDamage(copied), []string{" damaged ", "\nb has damage from its earlier disk in limpet.db: run limpet"}},
+		{&cluster.Report{Name: "a", Damage: unrepaired}, []string{"the disk of a has changed"}}, // while it heals
+	} {
+		var out bytes.Buffer
+		if err := printReport(&out, c.report); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range c.want {
+			if !strings.Contains(out.String(), want) {
+				t.Errorf("%q is missing in\n%s", want, out.String())
+			}
+		}
 	}
 }
 

@@ -43,6 +43,7 @@ type Description struct {
 	DiskError    string `json:"disk_error,omitempty"` // why it cannot write its data; empty if it can
 
 	Backup *BackupReport `json:"backup,omitempty"`
+	Damage *DamageReport `json:"damage,omitempty"`
 
 	witness *WitnessReport // set if the member is a witness
 }
@@ -54,6 +55,7 @@ func (d *Description) Settled() bool { return d.Cluster != 0 && (!d.Forming || d
 // Description returns what this member says about itself.
 func (l *localMember) Description() *Description {
 	d := &Description{Hello: l.Hello(), Expect: l.cfg.Expect, Index: l.cfg.LastLogIndex}
+	d.Damage = l.cfg.Damage.Summary().Report()
 	l.mu.Lock()
 	d.Forming, d.Stage, d.InitialToken = l.id.Forming, l.stage, l.id.InitialToken
 	if l.id.Cluster == 0 {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/discovery"
+	"limpet/internal/damage"
 	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -77,6 +78,8 @@ type Config struct {
 	NoData         func() bool
 	OnOtherCluster func(other *Description)
 
+	// Damage has what this member's disk has changed or lost; may be nil.
+	Damage *damage.History
 	// DiskErr returns an error while this member cannot write its data. It is called once the member has a
 	// node, and may be nil.
 	DiskErr func() error
@@ -282,7 +285,9 @@ func (l *Local) DescribeOthers(ctx context.Context) map[uint64]*Description {
 // FindOtherBoards returns the descriptions of the other boards of this member's cluster that answer. It needs neither
 // the database nor the log: it asks at the addresses of the roster, of gossip and of the configuration. A board whose
 // own log is not open is in the result, but has no Members.
-func (l *Local) FindOtherBoards(ctx context.Context) []*Description { return l.peers.findOtherBoards(ctx) }
+func (l *Local) FindOtherBoards(ctx context.Context) []*Description {
+	return l.peers.findOtherBoards(ctx)
+}
 
 // RotateToken starts to replace the cluster's token; Report shows the progress. It does nothing if
 // a replacement is in progress and waits for members.

@@ -20,6 +20,7 @@ const (
 	StateOK        = "ok"
 	StateAway      = "away"
 	StateDiskError = "disk error"
+	StateDamaged   = "damaged"
 	StateSlowDisk  = "slow disk"
 	StateStuck     = "not catching up"
 )
@@ -31,6 +32,8 @@ func (m *MemberReport) State() string {
 		return StateAway
 	case m.DiskError != "":
 		return StateDiskError
+	case m.Damage != nil && len(m.Damage.Files) > 0:
+		return StateDamaged
 	case m.SyncMicro >= slowDiskMicros:
 		return StateSlowDisk
 	case m.StuckMs >= stuckLagMillis:

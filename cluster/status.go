@@ -37,6 +37,8 @@ type Report struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Backup has the settings that members without --backup use; nil if the cluster remembers none.
 	Backup *txn.Backup `json:"backup,omitempty"`
+	// Damage is that of the member that made the report. It is also set while Members is empty.
+	Damage *DamageReport `json:"damage,omitempty"`
 }
 
 // MemberReport is one member in a Report.
@@ -62,6 +64,7 @@ type MemberReport struct {
 	Tokens  []string       `json:"tokens,omitempty"`
 	Backup  *BackupReport  `json:"backup,omitempty"`  // nil without a backup
 	Witness *WitnessReport `json:"witness,omitempty"` // only for a witness that answers
+	Damage  *DamageReport  `json:"damage,omitempty"`  // nil if its disk has changed nothing
 }
 
 // BackupReport has the state of the continuous backup on one member. archive.State explains the fields.
@@ -133,6 +136,7 @@ type statusReporter struct {
 func (s *statusReporter) report(ctx context.Context) *Report {
 	h := s.self.Hello()
 	r := &Report{Member: hex(h.ID), Name: h.Name, Waiting: s.self.WaitingFor(), CanFormEarly: s.self.checkFormEarly() == nil, Notices: s.peers.port.Notices(), Others: s.gossip.foreignProcesses(h)}
+	r.Damage = s.self.cfg.Damage.Summary().Report()
 	if h.Cluster != 0 {
 		r.Cluster = hex(h.Cluster)
 	}
@@ -207,7 +211,7 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 		}
 		if d := answers[m.ID]; d != nil {
 			r.Answers, r.Index, r.SyncMicro, r.Tokens = true, d.Index, d.SyncMicro, d.Tokens
-			r.DiskError, r.Backup, r.Witness = d.DiskError, d.Backup, d.witness
+			r.DiskError, r.Backup, r.Witness, r.Damage = d.DiskError, d.Backup, d.witness, d.Damage
 			r.Lag = last - min(last, d.Index)
 		}
 		if i := slices.IndexFunc(progress, func(p raftfsm.Progress) bool { return p.ID == m.ID }); i >= 0 {

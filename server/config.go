@@ -119,6 +119,8 @@ type Config struct {
 
 	// Machine, if set, replaces the network and the disk's timing. It is for tests in simulated time.
 	Machine Machine
+	// ScrubEvery, if set, is the time between two passes of the scrub, which then makes no pauses. It is for tests.
+	ScrubEvery time.Duration
 
 	// Tests set these.
 	resolver *net.Resolver                            // of SRV records and hosts; nil: the system's

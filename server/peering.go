@@ -127,6 +127,7 @@ func (p *peering) newLocal(
 		Expect: c.BootstrapExpect, Join: c.joinAddresses(), Discover: c.Discover, AutoAdd: c.usesGossip(),
 		WitnessAddress: witnessAddress, ExpectWitness: c.ExpectWitness || witnessAddress != "", Election: c.Election,
 		Gossip: p.gossip, Beacon: p.beacon, Roster: roster, Logger: p.log.Logger, OnBroken: p.life.fail,
+		Damage: p.damage,
 		// Package cluster calls these only after setReplica.
 		DiskErr:        func() error { return p.replica.Load().diskErr() },
 		NoData:         func() bool { return p.replica.Load().isUnwritten() },

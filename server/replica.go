@@ -63,6 +63,7 @@ func openState(
 	observe := a.metrics.StoreObserver()
 	observe.Failed = disks.NoteChange
 	observe.WALWritten, observe.Checkpointed = a.wearOf(wear.Database), a.wearOf(wear.Checkpoints)
+	observe.Rewritten = a.wearOf(wear.Snapshots)
 	a.store, err = sqlstore.Open(sqlstore.Config{
 		Path: p.dir.Database(), Owner: self, JournalBytes: a.cfg.Backup.journalBytes(),
 		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.beforeWrite(),

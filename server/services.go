@@ -71,6 +71,7 @@ func newServices(r *replica, p *peering, grpcConns *clientport.Queue) (*services
 	})
 	s.metrics.WatchWitness(p.witnessMetrics)
 	s.metrics.WatchWear(s.wear)
+	s.metrics.WatchDamage(s.damage)
 	health := &ops.Health{
 		Alarms: s.alarms, HasLeader: func() bool { return s.node.Leader() != 0 },
 		Learner: func() bool {
@@ -152,6 +153,7 @@ func (s *services) runBackground(p *peering) error {
 	run(s.local.Probe)
 	run(s.local.CallWitness)
 	run(s.comparison.runRebuilds)
+	run(s.runScrub)
 	if s.console != nil {
 		run(s.console.Run)
 	}

@@ -291,6 +291,10 @@ func askDamaged(t *testing.T, name string, whole, damaged []byte, running bool, 
 		writeCard(t, cfg.Path, damaged)
 	}
 	checkErr := s.Check(t.Context())
+	slowErr := s.CheckSlowly(t.Context(), func(context.Context, int) error { return nil })
+	if errors.Is(slowErr, ErrUnreadable) != (checkErr != nil) {
+		t.Errorf("%s: CheckSlowly says %v, and Check says %v", name, slowErr, checkErr)
+	}
 	answers, errs := askAll(s)
 	for question, answer := range answers {
 		if answer != right[question] {

@@ -118,6 +118,7 @@ func (d *diskWriter) switchTo(b *Builder) error {
 	if err != nil {
 		return err
 	}
+	d.observeRewrite()
 	old := d.useConn(conn)
 	d.s.readers.Swap(readers).retire()
 	return old.close()

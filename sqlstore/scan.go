@@ -100,10 +100,18 @@ func scanAllRows(ctx context.Context, c *conn, at position, d depth, fn func(*st
 		}
 		return fn(row)
 	})
-	if err == nil && c.hasChecksums && sum != at.rowsSum {
+	if err != nil {
+		return err
+	}
+	return c.checkRowsSum(sum, at)
+}
+
+// checkRowsSum compares the sum of all rows of a file with that in its position.
+func (c *conn) checkRowsSum(sum int64, at position) error {
+	if c.hasChecksums && sum != at.rowsSum {
 		return damagef("rows are missing, or deleted ones have come back")
 	}
-	return err
+	return nil
 }
 
 // scanAllRecords is scanAllRows for the records, ordered by kind and name.

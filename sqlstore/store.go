@@ -53,6 +53,8 @@ type Observer struct {
 
 	// These receive what was written to SQLite's WAL, and from there to the database file.
 	WALWritten, Checkpointed func(bytes, syncs int64)
+	// Rewritten receives what was written for a new copy of the whole file.
+	Rewritten func(bytes, syncs int64)
 }
 
 func (c Config) withDefaults() Config {

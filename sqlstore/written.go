@@ -51,6 +51,15 @@ func (d *diskWriter) observeCheckpoint(frames int64) {
 	}
 }
 
+// observeRewrite reports that the whole file was written anew.
+func (d *diskWriter) observeRewrite() {
+	const syncs = 3 // of the file, and of its folder before and after the renaming
+	info, err := os.Stat(d.s.cfg.Path)
+	if err == nil && d.s.cfg.Observe.Rewritten != nil {
+		d.s.cfg.Observe.Rewritten(info.Size(), syncs)
+	}
+}
+
 // advance moves p to the end of so many frames, and returns the number of different pages on the way.
 // A checkpoint writes each of them once, and SQLite does not tell their number. It has just read the
 // frames, so they are in the page cache. It has no locks on the WAL that closing the file would release.

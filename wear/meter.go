@@ -25,7 +25,7 @@ var layers = [layerCount]Layer{
 	Zeros:       {Name: "zeros", Meaning: "fill each file of the raft log before it is used"},
 	Database:    {Name: "database", Meaning: "changes and compactions, written to SQLite's WAL"},
 	Checkpoints: {Name: "checkpoints", Meaning: "copy SQLite's WAL into the database file"},
-	Snapshots:   {Name: "snapshots", Meaning: "scheduled ones, and databases sent by the leader"},
+	Snapshots:   {Name: "snapshots", Meaning: "scheduled ones, and whole databases, received or rewritten"},
 }
 
 // written is what a layer has written.

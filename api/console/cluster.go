@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"net/url"
 	"slices"
 
@@ -33,7 +34,7 @@ type clusterView struct {
 type memberView struct {
 	Name, ID, Role, State, Version string
 	Lag, Contact, Disk             string
-	WitnessLog                     string
+	WitnessLog, Damage             string
 	Console                        string // URL; empty if other machines cannot reach it
 	Self                           bool
 }
@@ -70,6 +71,9 @@ func newMemberView(r *cluster.Report, m cluster.MemberReport) memberView {
 	}
 	if m.Witness != nil {
 		v.WitnessLog = sizeText(m.Witness.LogBytes) + " of " + sizeText(m.Witness.MaxLogBytes)
+	}
+	if m.Damage != nil {
+		v.Damage = fmt.Sprintf("%d found, %d repaired", m.Damage.Found, m.Damage.Repaired)
 	}
 	for _, text := range m.ClientURLs {
 		if u, err := url.Parse(text); err == nil && !v.Self && (u.Scheme == "http" || u.Scheme == "https") && !isLoopbackHost(u.Hostname()) {

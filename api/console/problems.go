@@ -47,7 +47,7 @@ func (v *clusterView) findProblems() {
 		v.add(levelWarning, r.Name+" waits "+r.Waiting, "", "")
 	}
 	v.findMemberProblems()
-	for _, text := range slices.Concat(r.Warnings, r.BackupWarnings()) {
+	for _, text := range slices.Concat(r.DamageWarnings(), r.Warnings, r.BackupWarnings()) {
 		v.add(levelWarning, text, "", "")
 	}
 	v.Level, v.Verdict = "ok", "The cluster is healthy"

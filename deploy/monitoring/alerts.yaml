@@ -143,6 +143,26 @@ groups:
           summary: '{{ $labels.instance }} cannot write its database'
           description: The disk is full, or the card has turned read-only. Its log has the error. See "A full disk" in docs/operations.md.
 
+      # The count survives restarts, and begins anew on another disk.
+      - alert: LimpetDiskChangesData
+        expr: limpet_damage_found_total{job=~"limpet.*"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} has changed or lost data {{ $value }} times: replace this card'
+          description: >-
+            A card that has done so once will do it again, even if all is repaired now. See "A card that changes its
+            data" in docs/operations.md.
+
+      - alert: LimpetDamageNotRepaired
+        expr: limpet_damage_unrepaired{job=~"limpet.*"} > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has damaged data that it could not repair'
+          description: >-
+            No other member, snapshot or backup has given it a good copy, or a snapshot is damaged. limpet status names
+            the files, and limpet check on that board names the keys.
+
       - alert: LimpetDatabaseBehind
         expr: limpet_tail_pending_bytes{job=~"limpet.*"} > 8 * 1024 * 1024
         for: 10m

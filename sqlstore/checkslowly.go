@@ -1,0 +1,95 @@
+package sqlstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql/driver"
+	"errors"
+)
+
+const (
+	// sliceBytes is how much CheckSlowly reads in one transaction.
+	sliceBytes = 256 << 10
+	// rowCheckBytes is added for each row, since a small row takes more time than its size suggests.
+	rowCheckBytes = 128
+)
+
+// CheckSlowly finds what Check finds, beside clients. It reads the rows in short transactions, so SQLite's WAL does
+// not grow, and calls pause after each with the bytes that it has read. Only the structure is checked at once. It
+// passes each damaged value to Observer.Damage, and returns the first Damage.
+func (s *Store) CheckSlowly(ctx context.Context, pause func(ctx context.Context, bytes int) error) error {
+	var first error
+	end := MakeID(s.Rev()+1, 0) // so that it ends, however fast clients write
+	for from := ID(0); from < end; {
+		slice := rowSlice{next: from}
+		err := s.read(func(r *reader) error { return slice.read(ctx, r.conn, end) })
+		for _, valueErr := range slice.valueErrs {
+			first = cmp.Or(first, s.noteDamage(valueErr))
+		}
+		if err == nil {
+			err = pause(ctx, slice.bytes)
+		}
+		if err != nil {
+			return cmp.Or(first, err)
+		}
+		from = slice.next
+	}
+	err := s.inSnapshot(ctx, func(c *conn, at position) error { return checkStructure(ctx, c, at) })
+	return cmp.Or(first, err)
+}
+
+// rowSlice is one transaction of CheckSlowly.
+type rowSlice struct {
+	next      ID // where the slice begins; after read, where the next one does
+	bytes     int
+	valueErrs []error
+}
+
+// read checks rows below end. It returns an error for all damage but that of values.
+func (r *rowSlice) read(ctx context.Context, c *conn, end ID) error {
+	if err := c.exec("PRAGMA shrink_memory"); err != nil { // SQLite's cache would hide what the file has now
+		return err
+	}
+	gaps, err := walkRows(ctx, c, idRange{r.next, end}, func(row *storedRow, valueErr error) error {
+		if row.ID < r.next {
+			return damagef("row %d comes after row %d", row.ID, r.next-1)
+		}
+		if valueErr != nil {
+			r.valueErrs = append(r.valueErrs, valueErr)
+		}
+		r.next = row.ID + 1
+		r.bytes += len(row.Key) + len(row.Value) + rowCheckBytes
+		if r.bytes >= sliceBytes {
+			return errStop
+		}
+		return nil
+	})
+	switch {
+	case len(gaps) > 0:
+		return damagef("rows from revision %d on cannot be read", gaps[0].from.Rev())
+	case errors.Is(err, errStop):
+		return nil
+	}
+	r.next = end
+	return err
+}
+
+// checkStructure checks all that needs one state of the whole file: the sum of the rows, the records and the pages.
+func checkStructure(ctx context.Context, c *conn, at position) error {
+	sum := int64(0)
+	err := c.queryContext(ctx, "SELECT id FROM revisions", 1, func(cols []driver.Value) error {
+		id, _ := cols[0].(int64)
+		sum += sumOfID(ID(id))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if err := c.checkRowsSum(sum, at); err != nil {
+		return err
+	}
+	if err := scanAllRecords(c, at, nil); err != nil {
+		return err
+	}
+	return quickCheck(ctx, c)
+}
