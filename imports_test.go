@@ -85,7 +85,7 @@ var allowedImports = []importRule{
 	{"scrub", []string{"internal/wait"}},
 	{"witness", []string{
 		"internal/crosssite", "witness/link", "trust", "safefile", "textfile", "internal/wait", "internal/fileutil",
-		"internal/invariants",
+		"internal/invariants", "internal/damage",
 	}},
 	{"raftfsm", []string{
 		"raftfsm/internal/transport", "raftfsm/internal/raftlog", "raftfsm/internal/entry", "internal/invariants",

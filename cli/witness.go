@@ -82,8 +82,14 @@ func witnessConfig(c *cli.Context, version string) (cfg witness.Config, err erro
 	if file := c.String("invite"); file != "" {
 		cfg.Invite, err = witness.ReadInvite(file)
 	}
+	if err != nil && witness.HasContacts(cfg.Dir) && !errors.Is(err, os.ErrNotExist) {
+		return cfg, unusedInviteError{err}
+	}
 	return cfg, err
 }
+
+// unusedInviteError means that the invite is damaged, and that the witness can start without it.
+type unusedInviteError struct{ error }
 
 // listenUnlessOff listens at the address of a flag. For "off", the listener is nil.
 func listenUnlessOff(c *cli.Context, flag string) (l net.Listener, closeListener func(), err error) {
@@ -105,7 +111,8 @@ func runWitness(c *cli.Context, version string) error {
 		return cli.ShowSubcommandHelp(c)
 	}
 	cfg, err := witnessConfig(c, version)
-	if err != nil {
+	inviteErr, ignoresInvite := errors.AsType[unusedInviteError](err)
+	if err != nil && !ignoresInvite {
 		return err
 	}
 	format := c.String("log-format")
@@ -119,6 +126,9 @@ func runWitness(c *cli.Context, version string) error {
 		return err
 	}
 	defer log.close()
+	if ignoresInvite {
+		log.Warn("the invite is ignored; the witness uses the certificate in its data directory", "error", inviteErr)
+	}
 	peers, closePeers, err := listenUnlessOff(c, "listen-peer-address")
 	if err != nil {
 		return err

@@ -156,7 +156,9 @@ if systemd; then
 fi
 
 erase_witness() {
-	(cd "$data" 2>/dev/null && rm -f lock witness.json witness.json.tmp contacts.json contacts.json.tmp ./????????????????.batches)
+	(cd "$data" 2>/dev/null && for name in witness.json contacts.json damage.json; do
+		rm -f "$name" "$name.tmp" "$name.copy" "$name.copy.tmp" "$name.damaged" "$name.damaged.tmp"
+	done && rm -f lock acknowledged batches.damaged ./????????????????.batches)
 	rmdir "$data" 2>/dev/null || [ ! -d "$data" ] || say "$data stays: it has other files, or is a mount point"
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"limpet/internal/damage"
 	"limpet/trust"
 	"limpet/witness/link"
 )
@@ -33,23 +34,32 @@ type contacts struct {
 
 // contactFile stores contacts. All methods may be called concurrently.
 type contactFile struct {
-	path    string
+	file    damage.CopiedFile
 	current atomic.Pointer[contacts]
 	mu      sync.Mutex // held during a change
 }
 
+// HasContacts reports whether a witness has started in dir before, so that it needs no invite.
+func HasContacts(dir string) bool {
+	return readStateFile(stateFileAt(filepath.Join(dir, contactsName)), new(contacts)) == nil
+}
+
 // openContacts reads the contacts in dir, and adds the invite. That may be nil, except at the first start.
-func openContacts(dir string, inv *Invite) (*contactFile, error) {
-	f, stored := &contactFile{path: filepath.Join(dir, contactsName)}, new(contacts)
-	switch err := readStateFile(f.path, stored); {
+func openContacts(dir string, inv *Invite, h *damage.History) (*contactFile, error) {
+	f, stored := &contactFile{file: stateFileAt(filepath.Join(dir, contactsName))}, new(contacts)
+	mendErr := f.file.Mend(h) // the scrub tries again
+	switch err := readStateFile(f.file, stored); {
 	case errors.Is(err, os.ErrNotExist) && inv == nil:
 		return nil, errNoInvite
-	case errors.Is(err, os.ErrNotExist), errors.Is(err, errDamaged) && inv != nil:
+	case errors.Is(err, os.ErrNotExist), isLost(err) && inv != nil:
+	case isLost(err):
+		return nil, fmt.Errorf("%w, and has no good copy: start the witness with --invite FILE. "+
+			"Make the file on a board: limpet witness invite >FILE", err)
 	case err != nil:
 		return nil, err
 	}
 	f.current.Store(stored)
-	return f, f.change(func(c *contacts) {
+	err := f.change(func(c *contacts) {
 		if inv == nil {
 			return
 		}
@@ -58,6 +68,18 @@ func openContacts(dir string, inv *Invite) (*contactFile, error) {
 			c.InviteHash, c.Credentials = hash, inv.Credentials
 		}
 	})
+	if err == nil && isLost(mendErr) {
+		err = f.file.Mend(h) // ends the findings
+	}
+	return f, err
+}
+
+// mend repairs the file from its copy, or else from memory.
+func (f *contactFile) mend(h *damage.History) error {
+	if err := f.file.Mend(h); !isLost(err) {
+		return err
+	}
+	return errors.Join(f.change(func(*contacts) {}), f.file.Mend(h))
 }
 
 // change replaces the contacts by a changed copy. The file is written only if its content changes.
@@ -69,7 +91,7 @@ func (f *contactFile) change(edit func(*contacts)) (err error) {
 	if next.tls, err = trust.WitnessTLS(next.Credentials); err != nil {
 		return err
 	}
-	if err := writeStateFile(f.path, next); err != nil {
+	if err := writeStateFile(f.file, next); err != nil {
 		return err
 	}
 	f.current.Store(&next)

@@ -1,7 +1,9 @@
 package witness
 
 import (
+	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 
@@ -20,14 +22,22 @@ import (
 const (
 	recordHeadBytes = 12
 	segmentSuffix   = ".batches"
+	// sectorBytes is the smallest piece that a disk writes, or fails to write, as a whole.
+	sectorBytes = 512
+	// tagBytes is the size of the random tag at the end of a batch.
+	tagBytes = 16
 )
+
+var errBadRecord = errors.New("a record is damaged or missing")
 
 // segment describes such a file. The file may go on after Last, with entries that a newer leader has replaced.
 type segment struct {
 	link.Run
 	Number uint64 `json:"number"`
-	Bytes  int64  `json:"bytes"` // of its records
-	Zeros  int64  `json:"zeros"` // bytes after them
+	Bytes  int64  `json:"bytes"`            // of its records
+	Zeros  int64  `json:"zeros"`            // bytes after them
+	Sender uint64 `json:"sender,omitempty"` // the board that has sent all of its batches; 0 if unknown
+	Closed bool   `json:"closed,omitempty"` // the file has not grown since this was noted
 }
 
 func (s segment) fileName() string { return fmt.Sprintf("%016x%s", s.Number, segmentSuffix) }
@@ -53,10 +63,11 @@ func firstRecord(b []byte) (batch []byte, h link.Head, ok bool) {
 }
 
 // scan adds to s the records that were appended after s was noted. content is the whole file. Only the last record
-// may be incomplete, since each one is synced before the next is written.
-func (s *segment) scan(content []byte) error {
+// may be incomplete, since each one is synced before the next is written. scan returns the size of such a rest, and an
+// error for any other rest.
+func (s *segment) scan(content []byte) (torn int, err error) {
 	if int64(len(content)) < s.Bytes {
-		return errDamaged
+		return 0, errBadRecord
 	}
 	for {
 		batch, h, ok := firstRecord(content[s.Bytes:])
@@ -64,27 +75,55 @@ func (s *segment) scan(content []byte) error {
 			break
 		}
 		if h.Prev != (link.Position{Index: s.Last, Term: s.Term}) || h.Last.Term != s.Term {
-			return errDamaged
+			return 0, errBadRecord
 		}
 		s.Last, s.Bytes = h.Last.Index, s.Bytes+int64(recordHeadBytes+len(batch))
 	}
 	s.Zeros = int64(len(content)) - s.Bytes
 	for rest := content[s.Bytes:]; len(rest) > 0; rest = rest[1:] {
 		if _, _, ok := firstRecord(rest); ok {
-			return errDamaged
+			return 0, errBadRecord
 		}
 	}
-	return nil
+	if !isTorn(content, int(s.Bytes)) {
+		return 0, errors.New("its last record is complete, but has a wrong checksum")
+	}
+	return len(bytes.TrimRight(content[s.Bytes:], "\x00")), nil
 }
+
+// isTorn reports whether the invalid record at start looks like an interrupted write: the file ends within it, or a
+// part of it still has the zeros that were there before. A batch is encrypted, and so has no runs of zeros.
+func isTorn(content []byte, start int) bool {
+	record := content[start:]
+	if len(record) < recordHeadBytes {
+		return true
+	}
+	from, end := start, start+8 // the length and its checksum
+	if binary.BigEndian.Uint32(record[4:]) == crc32.Checksum(record[:4], castagnoli) {
+		size := binary.BigEndian.Uint32(record)
+		if uint64(size) > uint64(len(record)-recordHeadBytes) {
+			return true
+		}
+		from, end = end, start+recordHeadBytes+int(size)
+	}
+	for at := from; at < end; at += sectorBytes - at%sectorBytes {
+		if isZero(content[at:min(end, at+sectorBytes-at%sectorBytes)]) {
+			return true
+		}
+	}
+	return isZero(content[max(from, end-tagBytes):end]) // the process was killed between the head and the batch
+}
+
+func isZero(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }
 
 // batchesFrom returns the batches of s from the one with entry index on, as fields of a response: at least one, and
 // no further one after maxBytes. last is the last valid entry in them. The result overwrites content.
 func (s segment) batchesFrom(content []byte, index uint64, maxBytes int) (fields []byte, last uint64, err error) {
 	fields = content[:0] // a field is shorter than its record
-	for last < s.Last && len(fields) < maxBytes {
+	for last = s.First - 1; last < s.Last && len(fields) < maxBytes; {
 		batch, h, ok := firstRecord(content)
-		if !ok {
-			return nil, 0, errDamaged
+		if !ok || h.Prev.Index != last || h.Last.Term != s.Term { // an old block may have records of another segment
+			return nil, 0, errBadRecord
 		}
 		if last, content = h.Last.Index, content[recordHeadBytes+len(batch):]; last >= index {
 			fields = link.AppendField(fields, batch)

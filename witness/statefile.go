@@ -5,13 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"os"
 
-	"limpet/safefile"
+	"limpet/internal/damage"
 )
-
-// errDamaged means that a file of the witness does not have what was written to it.
-var errDamaged = errors.New("the witness's data is damaged. Empty its data directory and start it again: it joins as a new witness when the boards have a quorum without it")
 
 // stateFormat is the version of all files in the data directory.
 const stateFormat = 1
@@ -25,7 +21,15 @@ type stateFile struct {
 	Content json.RawMessage `json:"content"`
 }
 
-func writeStateFile(path string, v any) error {
+// stateFileAt returns the file at path, which has a copy.
+func stateFileAt(path string) damage.CopiedFile {
+	return damage.CopiedFile{Path: path, Sealed: true, Check: func(data []byte) error {
+		_, err := decodeStateFile(data, new(struct{}))
+		return err
+	}}
+}
+
+func writeStateFile(file damage.CopiedFile, v any) error {
 	content, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -34,21 +38,38 @@ func writeStateFile(path string, v any) error {
 	if err != nil {
 		return err
 	}
-	return safefile.Write(path, append(data, '\n'))
+	return file.Write(data)
 }
 
-func readStateFile(path string, v any) error {
-	data, err := os.ReadFile(path)
+func readStateFile(file damage.CopiedFile, v any) error {
+	data, err := file.Read()
 	if err != nil {
 		return err
 	}
+	format, err := decodeStateFile(data, v)
+	if format > stateFormat {
+		return fmt.Errorf("%s has format %d, this program knows %d: upgrade limpet", file.Path, format, stateFormat)
+	}
+	return err
+}
+
+// decodeStateFile returns the format of a file. It sets v unless the format is a newer one.
+func decodeStateFile(data []byte, v any) (format int, err error) {
 	var f stateFile
 	err = json.Unmarshal(data, &f)
-	if f.Format > stateFormat {
-		return fmt.Errorf("%s has format %d, this program knows %d: upgrade limpet", path, f.Format, stateFormat)
+	switch {
+	case f.Format > stateFormat:
+		return f.Format, nil
+	case err != nil:
+		return 0, err
+	case f.CRC != crc32.Checksum(f.Content, castagnoli):
+		return 0, errors.New("the checksum of its content does not match")
 	}
-	if err != nil || f.CRC != crc32.Checksum(f.Content, castagnoli) || json.Unmarshal(f.Content, v) != nil {
-		return fmt.Errorf("%s: %w", path, errDamaged)
-	}
-	return nil
+	return f.Format, json.Unmarshal(f.Content, v)
+}
+
+// isLost reports whether err means that a file and its copy are both damaged.
+func isLost(err error) bool {
+	_, ok := errors.AsType[*damage.FileError](err)
+	return ok
 }

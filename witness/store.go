@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -13,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/internal/invariants"
 	"limpet/safefile"
@@ -37,6 +39,8 @@ type state struct {
 	ID      uint64 `json:"id"`
 	Cluster uint64 `json:"cluster"` // 0: none yet
 	Removed bool   `json:"removed,omitempty"`
+	// FormerID is the ID before the witness began anew in this data directory; 0 if unknown.
+	FormerID uint64 `json:"former_id,omitempty"`
 
 	Term uint64        `json:"term"`
 	Vote uint64        `json:"vote"` // the candidate in Term; 0: none
@@ -47,6 +51,7 @@ type state struct {
 	// have grown since the state was written.
 	Segments    []segment `json:"segments"`
 	NextSegment uint64    `json:"next_segment"`
+	Lost        lostTail  `json:"lost,omitzero"` // see mayLackEntries
 }
 
 // newState returns the state of a witness that has never voted.
@@ -122,10 +127,13 @@ type store struct {
 	state
 	dir      string
 	maxBytes int64
+	log      *slog.Logger
+	damage   *damage.History
 	damaged  link.Position // the end of a segment that could not be read
 	// tail is the file of the last segment if this process may append to it, else nil. Files are not continued
 	// after a start or an error: see safefile.DropPageCache.
 	tail      *os.File
+	mark      *os.File // see writeMark; nil until tail has a second record
 	sync      func(*os.File) error
 	freeBytes func(dir string) int64
 }
@@ -151,8 +159,12 @@ func freeBytes(dir string) int64 {
 // load reads the state from the disk. At the first start, it makes one.
 func (s *store) load() error {
 	s.closeTail()
+	s.mendMark()
+	if err := s.mendState(); err != nil && s.ID == 0 { // later, the caller logs that the disk fails
+		s.log.Warn("the witness's state could not be repaired or copied", "error", err)
+	}
 	var read state
-	err := readStateFile(s.path(stateName), &read)
+	err := readStateFile(s.stateFile(), &read)
 	if errors.Is(err, os.ErrNotExist) && s.ID == 0 {
 		return s.change(func(st *state) { *st = newState() })
 	}
@@ -162,20 +174,27 @@ func (s *store) load() error {
 	if err := safefile.SyncDir(s.dir); err != nil { // the state may have been renamed, and not synced
 		return err
 	}
-	if n := len(read.Segments); n > 0 {
-		path := s.path(read.Segments[n-1].fileName())
-		safefile.DropPageCache(path)
-		content, err := os.ReadFile(path)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		if err := read.Segments[n-1].scan(content); err != nil {
-			return fmt.Errorf("%s: %w", path, err)
-		}
+	if n := len(read.Segments); n > 0 && !read.Segments[n-1].Closed {
+		err = s.closeLastSegment(read)
+	} else {
+		s.state = read
 	}
-	s.state = read
+	if err != nil {
+		return err
+	}
+	if n := len(s.Segments); n > 0 {
+		s.noteDamage(s.Segments[n-1].Number, s.checkSegment(s.Segments[n-1]))
+	}
 	s.removeGarbage()
 	return nil
+}
+
+// close notes where the log ends, so that damage there cannot be taken for an interrupted write.
+func (s *store) close() {
+	s.closeTail()
+	if n := len(s.Segments); n > 0 && !s.Segments[n-1].Closed {
+		_ = s.change(func(st *state) { st.Segments[n-1].Closed = true }) // the next start can do without
+	}
 }
 
 func (s *store) path(name string) string { return filepath.Join(s.dir, name) }
@@ -183,7 +202,8 @@ func (s *store) path(name string) string { return filepath.Join(s.dir, name) }
 func (s *store) closeTail() {
 	if s.tail != nil {
 		_ = s.tail.Close() // all that counts was synced
-		s.tail = nil
+		_ = s.mark.Close() // it may be nil
+		s.tail, s.mark = nil, nil
 	}
 }
 
@@ -192,7 +212,7 @@ func (s *store) change(edit func(*state)) error {
 	next := s.state
 	next.Segments = slices.Clone(next.Segments)
 	edit(&next)
-	if err := writeStateFile(s.path(stateName), next); err != nil {
+	if err := writeStateFile(s.stateFile(), next); err != nil {
 		return err
 	}
 	if s.state = next; len(s.Segments) == 0 {
@@ -211,7 +231,7 @@ func (s *store) removeGarbage() {
 	files, _ := os.ReadDir(s.dir)
 	for _, f := range files {
 		if strings.HasSuffix(f.Name(), segmentSuffix) && !used[f.Name()] {
-			_ = os.Remove(s.path(f.Name()))
+			s.removeSegmentFile(s.path(f.Name()))
 		}
 	}
 }
@@ -224,7 +244,7 @@ func (s *store) bound() int64 {
 // readable returns the state without the entries up to a damaged segment, as if they had been dropped.
 func (s *store) readable() *state {
 	st := s.state
-	if s.damaged.Index > st.Base.Index && st.has(s.damaged) {
+	if s.hasDamage() {
 		st.Segments, st.Overflowed = slices.Clone(st.Segments), true
 		st.setBase(s.damaged)
 	}
@@ -233,19 +253,30 @@ func (s *store) readable() *state {
 
 func (s *store) segmentBytes() int64 { return min(maxSegmentBytes, s.maxBytes/8) }
 
-// append stores a batch, which replaces all entries after h.Prev. The log must have h.Prev.
-func (s *store) append(h link.Head, batch []byte, commit uint64) error {
-	size := int64(recordHeadBytes + len(batch))
-	if s.tail == nil || h.Config || h.Prev != s.last() || h.Prev.Term != h.Last.Term || s.Segments[len(s.Segments)-1].Bytes+size > s.segmentBytes() {
-		return s.beginSegment(h, batch, commit)
+// append stores a batch of a board, which replaces all entries after h.Prev. The log must have h.Prev.
+func (s *store) append(sender uint64, h link.Head, batch []byte, commit uint64) error {
+	if err := s.dropDamaged(min(commit, h.Prev.Index)); err != nil {
+		return err
 	}
-	return s.writeRecord(&s.Segments[len(s.Segments)-1], h, batch)
+	if s.tail == nil || h.Config || h.Prev != s.last() || h.Prev.Term != h.Last.Term {
+		return s.beginSegment(sender, h, batch, commit)
+	}
+	seg := &s.Segments[len(s.Segments)-1]
+	if seg.Sender != sender || seg.Bytes+int64(recordHeadBytes+len(batch)) > s.segmentBytes() {
+		return s.beginSegment(sender, h, batch, commit)
+	}
+	if err := s.writeRecord(seg, h, batch); err != nil {
+		return err
+	}
+	s.writeMark(*seg)
+	return nil
 }
 
 // beginSegment stores a batch in a new segment. Before that, it makes room for all of the segment.
-func (s *store) beginSegment(h link.Head, batch []byte, commit uint64) (err error) {
+func (s *store) beginSegment(sender uint64, h link.Head, batch []byte, commit uint64) (err error) {
 	s.closeTail()
 	seg := segment{Run: link.Run{First: h.Prev.Index + 1, Term: h.Last.Term, Config: h.Config}, Number: s.NextSegment}
+	seg.Sender = sender
 	room := s.bound() - max(int64(recordHeadBytes+len(batch)), s.segmentBytes()) - blockBytes
 	if s.logBytes() > room {
 		// Entries after h.Prev may be those of an older leader, so they are not known to be committed.
@@ -299,14 +330,8 @@ func (s *store) read(index uint64) (fields []byte, last link.Position, err error
 	if !ok {
 		return nil, last, fmt.Errorf("its log has no entry %d", index)
 	}
-	content, err := os.ReadFile(s.path(seg.fileName()))
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, last, err
-	}
 	last.Term = seg.Term
-	if fields, last.Index, err = seg.batchesFrom(content, index, readBytes); err != nil {
-		s.damaged = link.Position{Index: seg.Last, Term: seg.Term}
-		return nil, last, fmt.Errorf("its file %s is damaged", seg.fileName())
-	}
-	return fields, last, nil
+	fields, last.Index, err = s.readBatches(seg, index, readBytes)
+	s.noteDamage(seg.Number, err)
+	return fields, last, err
 }

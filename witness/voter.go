@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -63,6 +64,7 @@ type summary struct {
 }
 
 func openVoter(s *store, log *slog.Logger) (*voter, error) {
+	s.log = log
 	if err := s.load(); err != nil {
 		return nil, err
 	}
@@ -121,7 +123,11 @@ func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Respon
 		}
 		return ok, err
 	case link.Describe:
-		resp.Data, err = json.Marshal(v.store.readable().outline())
+		shown := v.store.readable()
+		if v.leader.board == from.ID {
+			shown = &v.store.state // a leader takes the base for committed, which damaged entries need not be
+		}
+		resp.Data, err = json.Marshal(shown.outline())
 		return !v.hasOtherLeaderLocked(from), err
 	case link.Read:
 		if req.Term != v.store.Term || v.store.Vote != v.store.ID || v.leader.board != 0 {
@@ -186,6 +192,17 @@ func (v *voter) noteLocked(err error) error {
 	return err
 }
 
+// close closes the files. No request may run or follow.
+func (v *voter) close() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.diskErr == nil { // else the disk may have another state
+		v.store.close()
+	}
+	v.store.closeTail()
+	v.diskErr = os.ErrClosed
+}
+
 // change changes the state outside of raft's rules.
 func (v *voter) change(edit func(*state)) error {
 	v.mu.Lock()
@@ -220,7 +237,7 @@ func (v *voter) voteLocked(from *caller, req link.Request) (granted bool, err er
 	if req.Term < v.store.Term || req.Op != link.ForcedVote && v.hasOtherLeaderLocked(from) {
 		return false, nil
 	}
-	upToDate := !v.store.last().After(req.At)
+	upToDate := v.store.isCoveredBy(from.ID, req.At)
 	if req.Op == link.PreVote {
 		return upToDate, nil
 	}
@@ -238,6 +255,9 @@ func (v *voter) voteLocked(from *caller, req link.Request) (granted bool, err er
 func (v *voter) campaignLocked(from *caller, above uint64) (bool, error) {
 	if v.hasOtherLeaderLocked(from) || v.copier.board != from.ID && time.Since(v.copier.at) < copyPause {
 		return false, nil
+	}
+	if v.store.mayLackEntries() {
+		return false, errors.New("its disk has lost entries that this board may lack")
 	}
 	v.copier = contact{from.ID, time.Now()}
 	return true, v.setTermLocked(from, max(above, v.store.Term)+1, v.store.ID)
@@ -287,5 +307,5 @@ func (v *voter) addPieceLocked(from *caller, req link.Request) (bool, error) {
 	case v.store.has(h.Last):
 		return true, nil // it was sent twice; the entries after it must stay
 	}
-	return true, v.noteLocked(v.store.append(h, v.batch, req.Commit))
+	return true, v.noteLocked(v.store.append(from.ID, h, v.batch, req.Commit))
 }

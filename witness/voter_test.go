@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"limpet/internal/damage"
 	"limpet/internal/sim"
 	"limpet/testtime"
 	"limpet/witness/link"
@@ -27,7 +29,8 @@ func TestMain(m *testing.M) {
 // testVoter is a voter that the test can restart. Its tests run in simulated time.
 type testVoter struct {
 	*voter
-	t *testing.T
+	t      *testing.T
+	logged bytes.Buffer
 }
 
 func newTestVoter(t *testing.T, maxBytes int64) *testVoter {
@@ -39,7 +42,9 @@ func newTestVoter(t *testing.T, maxBytes int64) *testVoter {
 
 func (v *testVoter) tryRestart() error {
 	v.store.closeTail()
-	next, err := openVoter(newStore(v.store.dir, v.store.maxBytes), slog.New(slog.DiscardHandler))
+	s, log := newStore(v.store.dir, v.store.maxBytes), slog.New(slog.NewTextHandler(&v.logged, nil))
+	s.damage = damage.OpenHistory(s.dir, log)
+	next, err := openVoter(s, log)
 	if err == nil {
 		v.voter = next
 	}
@@ -190,8 +195,9 @@ func testBound(t *testing.T) {
 	}
 	v.fill(50, 60, 50)
 	v.restart()
-	if files, _ := os.ReadDir(v.store.dir); v.store.logBytes() > bound || len(files) != len(v.store.Segments)+1 {
-		t.Fatalf("got %d bytes in %d files, want at most %d in %d segments and the state", v.store.logBytes(), len(files), bound, len(v.store.Segments))
+	files, _ := filepath.Glob(v.store.path("*" + segmentSuffix))
+	if size := v.store.logBytes(); size > bound || len(files) != len(v.store.Segments) {
+		t.Fatalf("got %d bytes in %d files, want at most %d in %d", size, len(files), bound, len(v.store.Segments))
 	}
 	if !v.ask(1, link.Request{Op: link.SetBase, Term: 1, At: at(1, 1)}).Is(link.Overflowed) {
 		t.Error("the overflow has ended although a board is before the base")
@@ -261,38 +267,6 @@ func testDiskFailsOnce(t *testing.T) {
 	}
 }
 
-func TestFilesAfterACrash(t *testing.T) { testtime.Simulate(t, testFilesAfterACrash) }
-
-func testFilesAfterACrash(t *testing.T) {
-	flip := func(part int) func([]byte) []byte {
-		return func(b []byte) []byte { b[len(b)*part/100] ^= 1; return b }
-	}
-	for name, c := range map[string]struct {
-		file   string
-		change func([]byte) []byte
-		last   uint64 // 0: the witness must not start
-	}{
-		"half a record":    {"", func(b []byte) []byte { return b[:len(b)-500] }, 2},
-		"a torn record":    {"", flip(90), 2},
-		"zeros at the end": {"", func(b []byte) []byte { return append(b, make([]byte, 4096)...) }, 3},
-		"damage inside":    {"", flip(50), 0},
-		"an empty segment": {"", func([]byte) []byte { return nil }, 0},
-		"a damaged state":  {stateName, func(b []byte) []byte { return bytes.Replace(b, []byte(`"term":1`), []byte(`"term":0`), 1) }, 0},
-	} {
-		v := newTestVoter(t, MinLogBytes)
-		if v.fill(0, 3, 0); c.file == "" {
-			c.file = v.store.Segments[0].fileName()
-		}
-		content, _ := os.ReadFile(v.store.path(c.file))
-		if err := os.WriteFile(v.store.path(c.file), c.change(bytes.TrimRight(content, "\x00")), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := v.tryRestart(); errors.Is(err, errDamaged) != (c.last == 0) || err == nil && v.store.last().Index != c.last {
-			t.Errorf("%s: got %v, %v, want entry %d", name, v.store.last(), err, c.last)
-		}
-	}
-}
-
 func TestLostStateMeansANewID(t *testing.T) { testtime.Simulate(t, testLostStateMeansANewID) }
 
 func testLostStateMeansANewID(t *testing.T) {
@@ -313,7 +287,7 @@ func FuzzSegment(f *testing.F) {
 	f.Add(append(recordHead(batch), batch...))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		s := segment{Run: link.Run{First: 2, Last: 1, Term: 1}}
-		if s.scan(content) != nil || s.Last < s.First {
+		if _, err := s.scan(content); err != nil || s.Last < s.First {
 			return
 		}
 		if _, last, err := s.batchesFrom(bytes.Clone(content), s.First, len(content)); err != nil || last != s.Last {

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/safefile"
 	"limpet/witness/link"
@@ -41,6 +42,8 @@ type Config struct {
 	Logger        *slog.Logger
 	// Machine, if set, makes the connections instead of the kernel. It is for tests in simulated time.
 	Machine dialer
+	// ScrubEvery, if set, is the time between two scrubs, which then make no pauses. It is for tests.
+	ScrubEvery time.Duration
 }
 
 // Witness is a running witness. All methods may be called concurrently.
@@ -50,6 +53,7 @@ type Witness struct {
 	voter    *voter
 	contacts *contactFile
 	links    *links
+	damage   *damage.History
 	instance uint64
 
 	removed    chan struct{}
@@ -67,8 +71,12 @@ func Open(cfg Config) (_ *Witness, err error) {
 	if w.lock, err = lockDir(cfg.Dir, cfg.Invite != nil); err != nil {
 		return nil, err
 	}
-	if w.contacts, err = openContacts(cfg.Dir, cfg.Invite); err == nil {
-		w.voter, err = openVoter(newStore(cfg.Dir, cfg.MaxLogBytes), cfg.Logger)
+	w.damage = damage.OpenHistory(cfg.Dir, cfg.Logger)
+	_ = w.damage.DropIfDamaged(filepath.Join(cfg.Dir, damage.FileName)) // the scrub tries again
+	if w.contacts, err = openContacts(cfg.Dir, cfg.Invite, w.damage); err == nil {
+		s := newStore(cfg.Dir, cfg.MaxLogBytes)
+		s.damage = w.damage
+		w.voter, err = openVoter(s, cfg.Logger)
 	}
 	if err == nil && w.voter.summary.Load().Removed {
 		err = ErrRemoved
@@ -79,6 +87,9 @@ func Open(cfg Config) (_ *Witness, err error) {
 	w.links = newLinks(w.contacts, w.serve, cfg.Logger)
 	w.links.dialer = cmp.Or[dialer](cfg.Machine, new(net.Dialer))
 	w.links.start(cfg.Listener)
+	scrub := &damage.Scrub{History: w.damage, Parts: w.scrubParts, Every: cfg.ScrubEvery}
+	// Owner: links; ends with Close.
+	w.links.wg.Go(func() { scrub.Run(w.links.ctx) })
 	return w, nil
 }
 
@@ -111,7 +122,7 @@ func lockDir(dir string, mayCreate bool) (*os.File, error) {
 // Close stops the witness. It may be called twice.
 func (w *Witness) Close() {
 	w.links.close()
-	w.voter.store.closeTail()
+	w.voter.close()
 	_ = w.lock.Close() // nothing was written to it
 }
 
@@ -215,7 +226,9 @@ func (w *Witness) takeInfo(info link.Info) bool {
 
 // startAnew makes this a new witness with an empty log.
 func (w *Witness) startAnew() error {
-	if err := w.voter.change(func(s *state) { *s = newState() }); err != nil {
+	next := newState()
+	next.FormerID = w.voter.summary.Load().ID
+	if err := w.voter.change(func(s *state) { *s = next }); err != nil {
 		return err
 	}
 	w.cfg.Logger.Warn("the cluster was recovered as a new one: the witness joins it with an empty log")

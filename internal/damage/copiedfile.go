@@ -144,7 +144,7 @@ func (f CopiedFile) Write(content []byte) error {
 		next.Earlier = slices.DeleteFunc(next.Earlier, func(v uint32) bool { return v == f.version(content) })
 		next.Earlier = next.Earlier[max(len(next.Earlier)-maxEarlier, 0):]
 	}
-	if err := f.replace("", content); err != nil {
+	if err := f.replace("", content); err != nil && !f.lacksOnlySeal(content) {
 		return err
 	}
 	if err == nil && bytes.Equal(before.Content, content) {
@@ -154,6 +154,12 @@ func (f CopiedFile) Write(content []byte) error {
 		return f.RemoveCopy()
 	}
 	return nil
+}
+
+// lacksOnlySeal reports whether the file has content, but without the checksum. It may stay so on a full disk.
+func (f CopiedFile) lacksOnlySeal(content []byte) bool {
+	stored, err := readChecked(f.Path, f.check)
+	return err == nil && f.Sealed && !bytes.Equal(stored, content) && bytes.Equal(Seal(stored), content)
 }
 
 // RemoveCopy removes the copy durably. The versions so far then do not count as earlier ones after the next Write.
