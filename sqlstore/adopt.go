@@ -34,6 +34,7 @@ func (s *Store) Adopt(image string) error {
 	if err != nil {
 		return fmt.Errorf("adopt %s: %w", image, err)
 	}
+	s.writer.OfferRecords(nil)
 	if err := s.diskWriter.do(context.Background(), func() error { return s.diskWriter.adopt(a, index, at) }); err != nil {
 		return fmt.Errorf("adopt %s: %w", image, err)
 	}
@@ -70,6 +71,14 @@ func ReplaceFile(path, image string, owner uint64) error {
 // is the key index of the image, and at its position. It must run on the disk writer's goroutine:
 // then nothing else writes SQLite, and no Image begins meanwhile.
 func (d *diskWriter) adopt(a adoption, index *keyIndex, at position) error {
+	return d.install(a, func(readers *readerPool) {
+		d.s.replaceState(index, at, readers).retire()
+		d.reset(at)
+	})
+}
+
+// install gives the staged file the name of the database, and opens it. use must give its readers to the store.
+func (d *diskWriter) install(a adoption, use func(*readerPool)) error {
 	if d.reopenErr != nil {
 		return d.reopenErr
 	}
@@ -91,8 +100,9 @@ func (d *diskWriter) adopt(a adoption, index *keyIndex, at position) error {
 		return d.demandReopen(err)
 	}
 	old := d.useConn(conn)
-	d.s.replaceState(index, at, readers).retire()
-	d.reset(at)
+	use(readers)
+	d.sinceCheckpoint.bytes, d.sinceCheckpoint.flushes = 0, 0
+	d.retryAt = time.Time{}
 	// The old connection is to a file that no longer has a name. SQLite detects that
 	// (SQLITE_FCNTL_HAS_MOVED), and does not remove the WAL of the new database.
 	if err := errors.Join(old.close(), a.cleanUp(), d.updateSizes()); err != nil {
@@ -130,7 +140,5 @@ func (s *Store) openConns() (w writeConn, readers *readerPool, err error) {
 func (d *diskWriter) reset(at position) {
 	d.compactionFloor, d.compactionEntries, d.prunedRows = 0, nil, nil
 	d.compactedFloor.Store(at.compacted)
-	d.sinceCheckpoint.bytes, d.sinceCheckpoint.flushes = 0, 0
-	d.retryAt = time.Time{}
 	d.signalProgress()
 }

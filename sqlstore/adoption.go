@@ -143,8 +143,8 @@ func (a adoption) moveSidecarsAside() error {
 
 // linkOld gives the old database a second name. Its WAL was copied into it before, unless the
 // database is too damaged to be opened.
-func (a adoption) linkOld() error {
-	replaced := a.path + ReplacedSuffix
+func (a adoption) linkOld(suffix string) error {
+	replaced := a.path + suffix
 	if err := removeIfExists(replaced); err != nil {
 		return err
 	}
@@ -219,7 +219,7 @@ func (a adoption) replace() error {
 		return err
 	}
 	if a.keepOld {
-		if err := a.linkOld(); err != nil {
+		if err := a.linkOld(ReplacedSuffix); err != nil {
 			return err
 		}
 	}

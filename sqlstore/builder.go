@@ -127,6 +127,16 @@ func (b *Builder) finish(rev, floor int64) error {
 
 // finishAt writes a position with the sums of the Builder, syncs the file and checks it.
 func (b *Builder) finishAt(ctx context.Context, at position) error {
+	if err := b.commitAt(at); err != nil {
+		return err
+	}
+	_, err := Inspect(ctx, b.tempPath(), 0, nil)
+	b.finished = err == nil
+	return err
+}
+
+// commitAt is finishAt without the check.
+func (b *Builder) commitAt(at position) error {
 	at.rowsSum, at.recordsSum = b.at.rowsSum, b.at.recordsSum
 	b.at = at
 	if err := b.putPosition(); err != nil {
@@ -138,12 +148,7 @@ func (b *Builder) finishAt(ctx context.Context, at position) error {
 	if err := b.close(); err != nil {
 		return err
 	}
-	if err := syncFile(b.tempPath()); err != nil {
-		return err
-	}
-	_, err := Inspect(ctx, b.tempPath(), 0, nil)
-	b.finished = err == nil
-	return err
+	return syncFile(b.tempPath())
 }
 
 // Rows calls fn for each row of the finished database, as ReadFile does.

@@ -167,6 +167,9 @@ func (v View) readVersion(want rowRequest, values bool) (*Change, error) {
 			if err := r.conn.decodeRow(cols, &row); err != nil || row.ID != want.id {
 				return err
 			}
+			if !isSize && !values && !row.Tombstone() && r.conn.hasChecksums {
+				return &Damage{Err: errValueChanged} // the value is lost, and with it its size
+			}
 			if !isSize {
 				size = int64(len(row.Value))
 			}
@@ -178,7 +181,18 @@ func (v View) readVersion(want rowRequest, values bool) (*Change, error) {
 		}
 		return damageAt(want, err)
 	})
-	return c, err
+	if err == nil {
+		return c, nil
+	}
+	row, err := v.s.refetch(err)
+	if err != nil {
+		return nil, err
+	}
+	c = &Change{Row: row.Row, Time: row.time, Size: int64(len(row.Value)), PreviousSize: -1}
+	if !values {
+		c.Value = nil
+	}
+	return c, nil
 }
 
 // tailChange returns a change without PreviousSize, or nil if the tail does not have it.

@@ -123,10 +123,25 @@ func checkPosition(c *conn) (position, error) {
 
 // quickCheck makes SQLite check every page, also those that have no rows.
 func quickCheck(ctx context.Context, c *conn) error {
+	if err := checkFirstPage(c); err != nil {
+		return err
+	}
 	return c.queryContext(ctx, "PRAGMA quick_check(1)", 1, func(row []driver.Value) error {
 		text, _ := row[0].(string)
 		if text != "ok" {
 			return damagef("quick_check: %s", strings.ReplaceAll(text, "\n", " "))
+		}
+		return nil
+	})
+}
+
+// checkFirstPage finds what checkHeader would refuse in an image of c's file, although SQLite reads it.
+func checkFirstPage(c *conn) error {
+	const sql = "SELECT substr(data, 1, 32), page_count FROM sqlite_dbpage, pragma_page_count WHERE pgno = 1"
+	return c.query(sql, 2, func(row []driver.Value) error {
+		h, _ := row[0].([]byte)
+		if len(h) < 32 || h[18] > maxFormat || int64(binary.BigEndian.Uint32(h[28:])) != row[1] {
+			return damagef("its header is %x, and it has %v pages", h, row[1])
 		}
 		return nil
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
@@ -48,7 +49,13 @@ func asDamage(err error) error {
 		return &Damage{Err: err}
 	}
 	switch primary := e.Code() & 0xff; primary {
+	case sqlite3.SQLITE_ERROR:
+		if strings.Contains(e.Error(), "unsupported file format") { // a number in the header
+			return &Damage{Err: err}
+		}
 	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB:
+		return &Damage{Err: err}
+	case sqlite3.SQLITE_CONSTRAINT: // no row is inserted twice, so another one has got its ID
 		return &Damage{Err: err}
 	}
 	return err
@@ -69,7 +76,7 @@ func (s *Store) noteDamage(err error) error {
 		return err
 	}
 	d.Path = s.cfg.Path
-	if s.cfg.Observe.Damage != nil {
+	if s.cfg.Observe.Damage != nil && !s.repairs.isLost(d.ID) {
 		s.cfg.Observe.Damage(d)
 	}
 	return err

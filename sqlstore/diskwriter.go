@@ -156,6 +156,7 @@ func (d *diskWriter) start() {
 // when the member is about to stop: changes that are not in the file are in the raft log. The store
 // still accepts changes until Close.
 func (s *Store) Interrupt() {
+	s.repairs.stop()
 	s.diskWriter.interruptOnce.Do(func() { close(s.diskWriter.interrupted) })
 }
 

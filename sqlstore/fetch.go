@@ -43,15 +43,30 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 		return uncached, nil
 	}
 	slices.SortFunc(uncached, func(a, b rowRequest) int { return int(min(max(a.id-b.id, -1), 1)) })
-	err = s.read(func(r *reader) (err error) {
-		for chunk := range slices.Chunk(uncached, fetchChunkRows) {
-			if maxBytes, err = v.fetchChunk(r, chunk, out, maxBytes); err != nil || maxBytes <= 0 {
-				return err
+	isRead := func(m rowRequest) bool { return out[m.pos] != nil }
+	for len(uncached) > 0 && maxBytes > 0 {
+		err = s.read(func(r *reader) (err error) {
+			for chunk := range slices.Chunk(uncached, fetchChunkRows) {
+				if maxBytes, err = v.fetchChunk(r, chunk, out, maxBytes); err != nil || maxBytes <= 0 {
+					return err
+				}
 			}
+			return nil
+		})
+		uncached = slices.DeleteFunc(uncached, isRead)
+		if err == nil {
+			break
 		}
-		return nil
-	})
-	return slices.DeleteFunc(uncached, func(m rowRequest) bool { return out[m.pos] != nil }), err
+		row, err := s.refetch(err)
+		if err != nil {
+			return uncached, err
+		}
+		// fetchChunk has stopped at the first row that it could not read.
+		s.cache.add(&row.Row)
+		out[uncached[0].pos], uncached = &row.Row, uncached[1:]
+		maxBytes -= row.size()
+	}
+	return uncached, nil
 }
 
 // fetchChunk reads the requested rows from disk until room bytes are used up, and returns how many

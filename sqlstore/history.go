@@ -106,16 +106,19 @@ func (s *Store) Previous(key string, rev int64) (*Row, error) {
 
 // uncheckedHistory does what History does, without comparing from with the floor. The caller must
 // ignore rows that a compaction would delete.
-func (s *Store) uncheckedHistory(span Span, from, to int64) ([]*Commit, int64, error) {
+func (s *Store) uncheckedHistory(span Span, from, to int64) (commits []*Commit, through int64, err error) {
 	s.mu.RLock()
 	first := s.tail.firstRev(s.current.Load())
 	if from >= first {
 		defer s.mu.RUnlock()
-		var commits []*Commit
-		through := s.tailHistory(from, to, &commits)
+		through = s.tailHistory(from, to, &commits)
 		return commits, through, nil
 	}
 	s.mu.RUnlock()
 	// Everything below the tail is flushed (I3), so it is in the file.
-	return s.diskHistory(span, from, min(to, first-1))
+	err = s.scanMended(func() (err error) {
+		commits, through, err = s.diskHistory(span, from, min(to, first-1))
+		return err
+	})
+	return commits, through, err
 }

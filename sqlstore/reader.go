@@ -88,7 +88,11 @@ func (s *Store) read(fn func(*reader) error) error {
 		return err
 	}
 	defer s.releaseReader(r)
-	return s.noteDamage(fn(r))
+	err = fn(r)
+	if errors.Is(err, ErrUnreadable) {
+		_ = r.conn.exec("PRAGMA shrink_memory") // the disk may return the page rightly next time
+	}
+	return s.noteDamage(err)
 }
 
 func (s *Store) acquireReader() (*reader, error) {

@@ -58,9 +58,14 @@ func (d *diskWriter) rewrite(ctx context.Context, checksums bool) (err error) {
 }
 
 func (d *diskWriter) checkRoomForCopy() error {
-	dir := filepath.Dir(d.s.cfg.Path)
+	return checkRoomFor(d.s.cfg.Path, d.usedBytes.Load()*5/4) // checksums make the smallest rows a quarter larger
+}
+
+// checkRoomFor returns an error if a file of so many bytes does not fit beside the database at path.
+func checkRoomFor(path string, bytes int64) error {
+	dir := filepath.Dir(path)
 	space, err := fileutil.SpaceOf(dir)
-	need := d.usedBytes.Load()*5/4 + space.Spare() // checksums make the smallest rows a quarter larger
+	need := bytes + space.Spare()
 	if err != nil || space.Free >= need {
 		return nil // a full disk is reported when the file is written
 	}

@@ -1,6 +1,7 @@
 package sqlstore
 
 import (
+	"cmp"
 	"database/sql/driver"
 	"fmt"
 	"slices"
@@ -157,12 +158,13 @@ func initSchema(c *conn, path string) error {
 	}
 	switch {
 	case tables > 0 && app != ApplicationID:
-		return fmt.Errorf("%s is a SQLite database of another program (application_id %#x)", path, app)
+		return c.headerError(fmt.Errorf("%s is a SQLite database of another program (application_id %#x)", path, app))
 	case version > schemaVersion:
-		return fmt.Errorf("%s was written by a newer limpet (schema %d, this program knows %d): upgrade this program", path, version, schemaVersion)
+		const text = "%s was written by a newer limpet (schema %d, this program knows %d): upgrade this program"
+		return c.headerError(fmt.Errorf(text, path, version, schemaVersion))
 	}
 	if tables > 0 || app == ApplicationID {
-		if err := c.checkSchema(); err != nil {
+		if err := cmp.Or(c.checkSchema(), checkFirstPage(c)); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		return c.setPragmas(writerPragmas)
@@ -204,23 +206,38 @@ func (c *conn) checkSchema() error {
 	case err != nil:
 		return err
 	case app != ApplicationID:
-		return fmt.Errorf("it is a database of another program (application_id %#x)", app)
+		return c.headerError(fmt.Errorf("it is a database of another program (application_id %#x)", app))
 	case version < 1 || version > schemaVersion:
-		return fmt.Errorf("its schema is %d, this program knows 1 to %d", version, schemaVersion)
+		return c.headerError(fmt.Errorf("its schema is %d, this program knows 1 to %d", version, schemaVersion))
 	}
 	c.hasChecksums = version >= 2
 	if c.pageSize, err = c.int64("PRAGMA page_size"); err != nil {
 		return err
 	}
 	// The text of a table decides how SQLite reads and writes it, so a changed bit there changes all its rows.
-	const sql = `SELECT sql FROM sqlite_schema WHERE name IN ('revisions', 'records', 'meta') ORDER BY rowid`
-	found := "\n"
-	err = c.query(sql, 1, func(row []driver.Value) error {
-		found += fmt.Sprint(row[0], ";\n")
-		return nil
-	})
+	found, err := c.tablesText()
 	if want, _ := schemaOf(c.hasChecksums); err == nil && found != want {
 		return damagef("its tables are not those of schema %d", version)
+	}
+	return err
+}
+
+// tablesText returns the statements that have created limpet's tables in c's file.
+func (c *conn) tablesText() (string, error) {
+	const sql = `SELECT sql FROM sqlite_schema WHERE name IN ('revisions', 'records', 'meta') ORDER BY rowid`
+	text := "\n"
+	err := c.query(sql, 1, func(row []driver.Value) error {
+		text += fmt.Sprint(row[0], ";\n")
+		return nil
+	})
+	return text, err
+}
+
+// headerError returns err, which says that the header names another program or schema. If the tables are those of
+// schema 2, the header is damaged. So each later schema must change the text of a table.
+func (c *conn) headerError(err error) error {
+	if text, _ := c.tablesText(); text == schema {
+		return damagef("its header does not fit its tables, and says: %w", err)
 	}
 	return err
 }

@@ -23,19 +23,9 @@ type Source struct {
 // Sources returns the places to ask, the cheapest first. A Source is used only until the next one is requested.
 type Sources func(context.Context) iter.Seq[Source]
 
-// FileSource returns what is good in a database file that no program writes.
+// FileSource returns what is good in a database file. It ignores a WAL, and creates no files.
 func FileSource(path string) Source {
-	return sourceOf(func(fn func(*conn) error) error {
-		hasWAL, err := exists(path + "-wal")
-		if err != nil {
-			return err
-		}
-		mode := "mode=ro&immutable=1" // creates no files
-		if hasWAL {
-			mode = "mode=ro"
-		}
-		return withConn(uri(path, mode), fn)
-	})
+	return sourceOf(func(fn func(*conn) error) error { return withConn(uri(path, "mode=ro&immutable=1"), fn) })
 }
 
 // Source returns what is good in this store, for a member with damage. It asks no other source.
@@ -67,9 +57,12 @@ func (s *Store) Source() Source {
 	return src
 }
 
+// readCutFile makes SQLite read a file that is shorter than its header says (lockBtree in btree.c).
+const readCutFile = "writable_schema = ON"
+
 // withConn calls fn with a new connection whose schema is checked.
 func withConn(name string, fn func(*conn) error) error {
-	c, err := openConn(name, readerPragmas)
+	c, err := openConn(name, slices.Concat([]string{readCutFile}, readerPragmas))
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,10 @@ type Config struct {
 	// JournalBytes bounds the memory of the Journal; 0: there is none.
 	JournalBytes int64
 
+	// Sources may have good copies of damaged rows; nil: there are none. If it is set, the caller must answer
+	// Observer.Damage with a call of Mend, since some reads wait for that.
+	Sources Sources
+
 	Logger *slog.Logger
 	// Observe has functions that are called after each step on disk. They must not block.
 	Observe Observer
@@ -79,6 +83,7 @@ type Store struct {
 	openReaders sync.WaitGroup // counts open connections for reading, those of retired pools too
 	diskWriter  *diskWriter
 	writer      *Writer
+	repairs     *repairs
 	journal     *Journal // nil: there is none
 	openedAt    Moment   // the revision that the store had when it was opened, and the time of that
 
@@ -118,9 +123,10 @@ func (k recordKey) size() int64 { return int64(len(k.kind) + len(k.name)) }
 func Open(cfg Config) (*Store, error) {
 	cfg = cfg.withDefaults()
 	s := &Store{
-		cfg:   cfg,
-		log:   cfg.Logger,
-		cache: newRowCache(cfg.CacheBytes),
+		cfg:     cfg,
+		log:     cfg.Logger,
+		cache:   newRowCache(cfg.CacheBytes),
+		repairs: newRepairs(),
 	}
 	s.appliedWaits.nextIndex.Store(noWaits)
 	if cfg.JournalBytes > 0 {
@@ -280,6 +286,7 @@ func (s *Store) Err() error {
 // Close flushes what is published and closes the file. It may be called twice. The Writer must not
 // be used any more when Close is called.
 func (s *Store) Close() error {
+	s.repairs.stop()
 	return s.diskWriter.stop()
 }
 

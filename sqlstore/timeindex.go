@@ -128,11 +128,13 @@ func (s *Store) searchTimes(lo, hi, unixMilli int64) (m Moment, ok bool, err err
 		return Moment{}, false, nil
 	}
 	// Everything below the tail is flushed (I3), so it is in the file.
-	err = s.scanRange(MakeID(lo, 0), MakeID(hi+1, 0), nil, func(row *storedRow) error {
-		if row.time > 0 && row.time <= unixMilli {
-			m, ok = Moment{row.ID.Rev(), row.time}, true
-		}
-		return nil
+	err = s.scanMended(func() error {
+		return s.scanRange(MakeID(lo, 0), MakeID(hi+1, 0), nil, func(row *storedRow) error {
+			if row.time > 0 && row.time <= unixMilli {
+				m, ok = Moment{row.ID.Rev(), row.time}, true
+			}
+			return nil
+		})
 	})
 	return m, ok, err
 }
@@ -152,9 +154,11 @@ func (s *Store) FirstChange(rev int64) (Moment, error) {
 		return inTail, nil
 	}
 	m := inTail
-	err := s.scanRange(MakeID(rev, 0), MakeID(first, 0), nil, func(row *storedRow) error {
-		m = Moment{row.ID.Rev(), row.time}
-		return errStop
+	err := s.scanMended(func() error {
+		return s.scanRange(MakeID(rev, 0), MakeID(first, 0), nil, func(row *storedRow) error {
+			m = Moment{row.ID.Rev(), row.time}
+			return errStop
+		})
 	})
 	return m, err
 }

@@ -85,6 +85,17 @@ func (w *writeConn) insertOne(r *Row, unixMilli int64) error {
 	return w.insertRow.exec(w.appendColumns(make([]driver.Value, 0, w.rowColumns), r, unixMilli)...)
 }
 
+func (w *writeConn) insertStored(r *storedRow) error { return w.insertOne(&r.Row, r.time) }
+
+// insertLost inserts a row without its value. Its head keeps the CRC of the value, so that reads fail, and a good copy
+// can still be recognised.
+func (w *writeConn) insertLost(head *storedRow) error {
+	w.at.rowsSum += sumOfID(head.ID)
+	checksum := rowChecksum(&head.Row, head.time, valueCRCOf(head.checksum))
+	return w.insertRow.exec(
+		int64(head.ID), head.KeyBytes(), head.Create, head.Version, head.Lease, head.time, nil, checksum)
+}
+
 // insert inserts the rows of commits.
 func (w *writeConn) insert(commits []*Commit) error {
 	args, size := make([]driver.Value, 0, rowsPerInsert*w.rowColumns), int64(0)

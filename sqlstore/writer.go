@@ -2,6 +2,7 @@ package sqlstore
 
 import (
 	"fmt"
+	"sync"
 	"time"
 
 	"limpet/internal/invariants"
@@ -29,6 +30,21 @@ type Writer struct {
 	index   uint64          // of the current command's raft entry
 	entries []*journalEntry // for the journal, since the last Publish
 	ended   int             // number of entries whose commands have ended
+
+	// batchMu is held from the first Begin of a batch until Publish. It guards eachRecord, and what that reads.
+	batchMu    sync.Mutex
+	inBatch    bool
+	eachRecord func(set func(kind, name string, data []byte)) // may be nil
+}
+
+// OfferRecords tells the store where it finds all records in memory, in case those of the file are damaged. Mend calls
+// each on another goroutine, between a Publish and the next Begin. The offer ends when an image is adopted.
+func (w *Writer) OfferRecords(each func(set func(kind, name string, data []byte))) {
+	if !w.inBatch {
+		w.batchMu.Lock()
+		defer w.batchMu.Unlock()
+	}
+	w.eachRecord = each
 }
 
 type recordChange struct {
@@ -37,7 +53,13 @@ type recordChange struct {
 }
 
 // Begin starts a command. unixMilli is the clock of the member that proposed it, at that time.
-func (w *Writer) Begin(unixMilli int64) { w.proposedAt = unixMilli }
+func (w *Writer) Begin(unixMilli int64) {
+	if !w.inBatch {
+		w.batchMu.Lock()
+		w.inBatch = true
+	}
+	w.proposedAt = unixMilli
+}
 
 // SetIndex sets the raft index of the next commands. Only the Journal needs it.
 func (w *Writer) SetIndex(index uint64) { w.index = index }
@@ -198,6 +220,10 @@ func (w *Writer) Publish(index uint64) []*Commit {
 	pending := s.pendingLocked()
 	s.mu.Unlock()
 	w.unpublished, w.records = nil, w.records[:0]
+	if w.inBatch {
+		w.inBatch = false
+		w.batchMu.Unlock()
+	}
 	s.appliedWaits.wake(index)
 
 	if compact {

@@ -1,0 +1,292 @@
+package sqlstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"limpet/internal/wait"
+)
+
+const (
+	// damagedSuffix is added to the name of the database from which Mend has last copied without some rows.
+	damagedSuffix = ".damaged"
+	// maxLostHeads is how many unreadable rows Mend gives up at most. If more are unreadable, an inner page is
+	// damaged, and the rows themselves may still be good.
+	maxLostHeads = 512
+)
+
+// Mend repairs the file of an open store. It copies all rows that the index knows into a new file, and takes those
+// that are damaged from Config.Sources. The old file cannot be repaired in place: SQLite would follow its damaged
+// pointers when it frees pages. Room and concurrency are as for SetChecksums.
+//
+// lost has the rows that no source has. They stay without a value, so only the reads that need one of them fail, and
+// they end with their compaction. Observer.Damage is not called for them again. After an error the file is unchanged.
+func (s *Store) Mend(ctx context.Context) (lost []*Damage, err error) {
+	defer func() { s.repairs.endMend(lost, err) }()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.repairs.stopping, cancel)()
+	missing, err := s.findBadValues(ctx)
+	needsCopy := errors.Is(err, ErrUnreadable) || errors.Is(s.Err(), ErrUnreadable)
+	if err != nil && !needsCopy {
+		return nil, err
+	}
+	if !needsCopy {
+		_, err = findRows(ctx, s.sources(), missing, func(*storedRow) error { return errStop })
+		needsCopy = err != nil
+	}
+	if needsCopy {
+		err = s.diskWriter.do(ctx, func() (err error) {
+			missing, err = s.diskWriter.mend(ctx)
+			return err
+		})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("repair %s: %w", s.cfg.Path, err)
+	}
+	for _, head := range missing {
+		lost = append(lost, &Damage{Path: s.cfg.Path, ID: head.ID, Key: head.Key, Err: errValueChanged})
+	}
+	return lost, nil
+}
+
+// findBadValues returns the heads of the rows whose values are damaged. It returns a Damage if anything else is.
+func (s *Store) findBadValues(ctx context.Context) (heads []*storedRow, err error) {
+	var (
+		c  *conn
+		at position
+	)
+	err = s.diskWriter.do(ctx, func() (err error) {
+		c, at, err = s.diskWriter.openSnapshot()
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	heads, err = checkAllButValues(ctx, c, at)
+	return heads, errors.Join(err, c.close())
+}
+
+// checkAllButValues is checkEverything, except that it returns the heads of rows with damaged values.
+func checkAllButValues(ctx context.Context, c *conn, at position) (heads []*storedRow, err error) {
+	if err := scanAllRows(ctx, c, at, headsOnly, nil); err != nil {
+		return nil, err
+	}
+	_, err = walkRows(ctx, c, idRange{0, endOfIDs}, func(r *storedRow, valueErr error) error {
+		if valueErr != nil {
+			heads = append(heads, r.head())
+		}
+		return nil
+	})
+	if err == nil {
+		err = scanAllRecords(c, at, nil)
+	}
+	if err == nil {
+		err = quickCheck(ctx, c)
+	}
+	return heads, err
+}
+
+// head returns a copy of r without the value.
+func (r *storedRow) head() *storedRow {
+	head := *r
+	head.Value = nil
+	return &head
+}
+
+// sources returns Config.Sources, and then the file that an earlier Mend has kept: a read error may pass.
+func (s *Store) sources() Sources {
+	return func(ctx context.Context) iter.Seq[Source] {
+		return func(yield func(Source) bool) {
+			if s.cfg.Sources != nil {
+				for source := range s.cfg.Sources(ctx) {
+					if !yield(source) {
+						return
+					}
+				}
+			}
+			yield(FileSource(s.cfg.Path + damagedSuffix))
+		}
+	}
+}
+
+// mend replaces the file by a repaired copy. It returns the heads of the rows that are lost.
+func (d *diskWriter) mend(ctx context.Context) (lost []*storedRow, err error) {
+	if err := cmp.Or(d.reopenErr, d.checkRoomForCopy()); err != nil {
+		return nil, err
+	}
+	damaged := d.conn
+	_ = damaged.exec("PRAGMA " + readCutFile)
+	defer func() {
+		if d.conn == damaged {
+			_ = damaged.exec("PRAGMA writable_schema = OFF")
+		}
+	}()
+	b := &Builder{path: d.s.cfg.Path}
+	defer func() { err = errors.Join(err, b.Discard()) }()
+	if err := b.open(d.conn.hasChecksums); err != nil {
+		return nil, err
+	}
+	at := d.at
+	at.owner, at.hasOwner = d.s.cfg.Owner, true
+	err = b.copyRecords(ctx, d.conn, at, noSources)
+	if errors.Is(err, ErrUnreadable) {
+		err = d.copyRecordsFromMemory(ctx, b, &at)
+	}
+	if err != nil {
+		return nil, err
+	}
+	missing, wereLost, err := d.copyGoodRows(ctx, b, at.rev)
+	if err != nil {
+		return nil, err
+	}
+	if lost, err = d.copyMissingRows(ctx, b, missing); err != nil {
+		return nil, err
+	}
+	a, err := b.stageRepaired(ctx, at, lost)
+	if err != nil {
+		return nil, err
+	}
+	isNewLoss := slices.ContainsFunc(lost, func(head *storedRow) bool { return !wereLost[head.ID] })
+	if err := a.keepDamaged(len(lost) > 0, isNewLoss); err != nil {
+		return nil, err
+	}
+	err = d.install(a, func(readers *readerPool) { d.s.readers.Swap(readers).retire() })
+	if err != nil {
+		return nil, err
+	}
+	d.prunedRows = nil // they were not copied
+	d.s.mu.Lock()
+	d.s.tail.markFlushed(at.rev)
+	d.s.mu.Unlock()
+	d.err.Store(nil)
+	d.observeRewrite()
+	return lost, nil
+}
+
+func noSources(context.Context) iter.Seq[Source] { return func(func(Source) bool) {} }
+
+// copyRecordsFromMemory replaces the records of b by those that the Writer offers. They are of the published state,
+// so it moves at there. The next flush writes some of them again.
+func (d *diskWriter) copyRecordsFromMemory(ctx context.Context, b *Builder, at *position) error {
+	const pause, tries = 10 * time.Millisecond, 1000 // a batch that cannot be applied never ends
+	s := d.s
+	for try := 0; !s.writer.batchMu.TryLock(); try++ {
+		if try == tries || !wait.Sleep(ctx.Done(), pause) {
+			return damagef("records are damaged, and those in memory are being changed")
+		}
+	}
+	defer s.writer.batchMu.Unlock()
+	if s.writer.eachRecord == nil {
+		return damagef("records are damaged, and no good copy of them was found")
+	}
+	s.mu.RLock()
+	at.rev, at.applied, at.floor = s.current.Load(), s.applied.Load(), s.floor.Load()
+	s.mu.RUnlock()
+	err := b.clearRecords()
+	s.writer.eachRecord(func(kind, name string, data []byte) { err = cmp.Or(err, b.SetRecord(kind, name, data)) })
+	return err
+}
+
+// keepDamaged gives the old file a second name if rows of it are given up. It removes such a file once none is lost.
+func (a adoption) keepDamaged(isAnyLost, isNewLoss bool) error {
+	switch {
+	case isNewLoss:
+		return a.linkOld(damagedSuffix)
+	case isAnyLost:
+		return nil
+	}
+	return removeIfExists(a.path + damagedSuffix)
+}
+
+// storedIDs returns the rows that a file at rev must have, in ascending order. Only the disk writer removes them from
+// the index, so they do not change meanwhile.
+func (d *diskWriter) storedIDs(rev int64) (rows []rowRequest) {
+	for from, more := "", true; more; {
+		more = false
+		n := 0
+		d.s.mu.RLock()
+		d.s.index.ascend(from, func(key string, e *entry) bool {
+			if n == indexChunk {
+				from, more = key, true
+				return false
+			}
+			n++
+			for _, id := range append(slices.Clip(e.olderIDs()), e.head.signedID()) {
+				if id.id().Rev() <= rev {
+					rows = append(rows, rowRequest{id: id.id(), key: key})
+				}
+			}
+			return true
+		})
+		d.s.mu.RUnlock()
+	}
+	slices.SortFunc(rows, func(a, b rowRequest) int { return cmp.Compare(a.id, b.id) })
+	return rows
+}
+
+// copyGoodRows copies the rows that the tail or the file has, and returns the heads of the others. wereLost has those
+// of them that the file has without a value.
+func (d *diskWriter) copyGoodRows(
+	ctx context.Context, b *Builder, rev int64,
+) (missing []*storedRow, wereLost map[ID]bool, err error) {
+	getRow, err := d.conn.prepare(d.conn.adapt(sqlGetRow), rowCols)
+	if err != nil {
+		return nil, nil, err
+	}
+	wereLost = make(map[ID]bool)
+	for _, want := range d.storedIDs(rev) {
+		row := new(storedRow)
+		err := getRow.query(func(cols []driver.Value) error {
+			err := d.conn.decodeRow(cols, row)
+			if errors.Is(err, errValueChanged) && cols[headCols] == nil {
+				wereLost[want.id] = true
+			}
+			return cmp.Or(err, errStop)
+		}, int64(want.id))
+		if err != nil && !errors.Is(err, ErrUnreadable) {
+			return nil, nil, err
+		}
+		if err == nil && row.ID == want.id {
+			err = b.insertOne(&row.Row, row.time)
+		} else if c := d.s.tailChange(want.id); c != nil {
+			err = b.insertOne(&c.Row, c.Time)
+		} else {
+			missing, err = append(missing, d.s.headOf(d.conn, want)), nil
+		}
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return nil, nil, err
+		}
+	}
+	return missing, wereLost, nil
+}
+
+// copyMissingRows copies rows from the sources, or else from memory. It returns the heads of the others.
+func (d *diskWriter) copyMissingRows(ctx context.Context, b *Builder, missing []*storedRow) ([]*storedRow, error) {
+	missing, err := findRows(ctx, d.s.sources(), missing, b.insertStored)
+	var lost []*storedRow
+	lostHeads := 0
+	for _, head := range missing {
+		switch cached := d.s.cache.get(head.ID); {
+		case cached != nil:
+			err = cmp.Or(err, b.insertOne(cached, head.time))
+		case head.Tombstone(): // only its time is lost
+			err = cmp.Or(err, b.insertStored(head))
+		default:
+			lost = append(lost, head)
+			if valueCRCOf(head.checksum) == unknownCRC {
+				lostHeads++
+			}
+		}
+	}
+	if lostHeads > maxLostHeads || lostHeads > 0 && !d.conn.hasChecksums {
+		err = cmp.Or(err, damagef("%d rows cannot be read, and no good copy of them was found", lostHeads))
+	}
+	return lost, cmp.Or(err, ctx.Err())
+}

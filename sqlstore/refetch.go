@@ -1,0 +1,234 @@
+package sqlstore
+
+import (
+	"context"
+	"database/sql/driver"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// refetchTimeout is how long a read waits for a row from the sources.
+	refetchTimeout = 5 * time.Second
+	// mendTimeout is how long a scan waits for Mend.
+	mendTimeout = 30 * time.Second
+	// unknownCRC stands in the checksum of a row that was lost together with its head.
+	unknownCRC = 1<<32 - 1
+	// maxRunGap is how many revisions may lie between two rows that one call of a source asks for.
+	maxRunGap = 64
+)
+
+// repairs has what reads and Mend know of each other.
+type repairs struct {
+	stopping   context.Context // ends at Interrupt or Close
+	stop       context.CancelFunc
+	refetching chan struct{} // of capacity 1; full while a read asks the sources
+
+	mu          sync.Mutex       // guards the fields below
+	pausedUntil map[ID]time.Time // rows that no source had; reads do not ask again before that time
+	lost        map[ID]bool      // rows that the last Mend could not repair
+	mendFailed  bool             // the last Mend has returned an error
+	mendEnded   chan struct{}    // closed and replaced when Mend returns
+}
+
+func newRepairs() *repairs {
+	r := &repairs{
+		refetching: make(chan struct{}, 1), pausedUntil: make(map[ID]time.Time), mendEnded: make(chan struct{}),
+	}
+	r.stopping, r.stop = context.WithCancel(context.Background())
+	return r
+}
+
+// endMend notes the result of Mend, and wakes the scans that wait for it.
+func (r *repairs) endMend(lost []*Damage, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lost, r.mendFailed = make(map[ID]bool), err != nil
+	for _, d := range lost {
+		r.lost[d.ID] = true
+	}
+	clear(r.pausedUntil)
+	close(r.mendEnded)
+	r.mendEnded = make(chan struct{})
+}
+
+func (r *repairs) isLost(id ID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.lost[id]
+}
+
+// scanMended calls scan. If that finds damage that Mend may repair, it waits for Mend and calls scan again.
+func (s *Store) scanMended(scan func() error) error {
+	r := s.repairs
+	r.mu.Lock()
+	mendEnded, mendFailed := r.mendEnded, r.mendFailed
+	r.mu.Unlock()
+	err := scan()
+	d, isDamage := errors.AsType[*Damage](err)
+	if !isDamage || s.cfg.Sources == nil || mendFailed || r.isLost(d.ID) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(r.stopping, mendTimeout)
+	defer cancel()
+	select {
+	case <-mendEnded:
+		return scan()
+	case <-ctx.Done():
+		return err
+	}
+}
+
+// refetch returns the row that err names from the sources. It returns err if that names none, or no source has it.
+func (s *Store) refetch(err error) (*storedRow, error) {
+	d, isDamage := errors.AsType[*Damage](err)
+	if !isDamage || d.ID == 0 || s.cfg.Sources == nil {
+		return nil, err
+	}
+	r := s.repairs
+	ctx, cancel := context.WithTimeout(r.stopping, refetchTimeout)
+	defer cancel()
+	select {
+	case r.refetching <- struct{}{}:
+		defer func() { <-r.refetching }()
+	case <-ctx.Done():
+		return nil, err
+	}
+	r.mu.Lock()
+	isPaused := time.Now().Before(r.pausedUntil[d.ID])
+	r.mu.Unlock()
+	if isPaused {
+		return nil, err
+	}
+	var missing, found *storedRow
+	if s.read(func(r *reader) error {
+		missing = s.headOf(r.conn, rowRequest{id: d.ID, key: d.Key})
+		return nil
+	}) != nil {
+		return nil, err
+	}
+	began := time.Now()
+	_, _ = findRows(ctx, s.sources(), []*storedRow{missing}, func(row *storedRow) error {
+		found = row
+		return nil
+	})
+	if found != nil {
+		return found, nil
+	}
+	r.mu.Lock()
+	r.pausedUntil[d.ID] = time.Now().Add(10 * time.Since(began)) // so asking takes a tenth of the time at most
+	r.mu.Unlock()
+	return nil, err
+}
+
+// headOf returns all that is known of a row but its value: from the file, or else from the index.
+func (s *Store) headOf(c *conn, want rowRequest) *storedRow {
+	row := new(storedRow)
+	_ = c.query(c.adapt(sqlGetSize), rowCols, func(cols []driver.Value) error {
+		if c.decodeHead(cols, row) != nil {
+			row.ID = 0
+		}
+		return errStop
+	}, int64(want.id))
+	if row.ID == want.id && c.hasChecksums {
+		return row
+	}
+	// Of an older version, the index knows only whether it is a deletion. No read returns the numbers that are made up.
+	row = &storedRow{Row: Row{ID: want.id, Key: want.key, Create: want.id.Rev(), Version: 1}, checksum: unknownCRC}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	switch e := s.index.get(want.key); {
+	case e == nil:
+	case e.head.id == want.id:
+		row.Create, row.Version, row.Lease = e.head.create, e.head.version, e.head.lease
+	case slices.Contains(e.olderIDs(), signedID(-want.id)):
+		row.Create, row.Version = 0, 0
+	}
+	return row
+}
+
+// findRows asks the sources for rows, of which the heads are given in ascending order. It calls fn for each row that
+// it finds, and returns the others. The only errors are those of fn.
+func findRows(
+	ctx context.Context, sources Sources, missing []*storedRow, fn func(*storedRow) error,
+) (left []*storedRow, err error) {
+	f := &rowFinder{missing: make(map[ID]*storedRow), fn: fn}
+	for _, head := range missing {
+		f.missing[head.ID] = head
+		f.offerValue(head, nil) // an empty value needs no source
+	}
+	isFound := func(head *storedRow) bool { return f.missing[head.ID] == nil }
+	left = slices.DeleteFunc(slices.Clone(missing), isFound)
+	if len(left) == 0 {
+		return nil, f.err
+	}
+	for source := range sources(ctx) {
+		f.askForRows(ctx, source, left)
+		f.askForValues(ctx, source, left)
+		left = slices.DeleteFunc(left, isFound)
+		if len(left) == 0 || f.err != nil || ctx.Err() != nil {
+			break
+		}
+	}
+	return left, f.err
+}
+
+// rowFinder ignores the errors of sources: the next one may have the rows.
+type rowFinder struct {
+	missing map[ID]*storedRow
+	fn      func(*storedRow) error
+	err     error // the first one of fn
+}
+
+func (f *rowFinder) askForRows(ctx context.Context, source Source, heads []*storedRow) {
+	for source.Rows != nil && len(heads) > 0 {
+		n := 1
+		for n < len(heads) && heads[n].ID.Rev()-heads[n-1].ID.Rev() <= maxRunGap {
+			n++
+		}
+		if source.Rows(ctx, heads[0].ID, heads[n-1].ID+1, f.offerRow) != nil {
+			return
+		}
+		heads = heads[n:]
+	}
+}
+
+func (f *rowFinder) askForValues(ctx context.Context, source Source, heads []*storedRow) {
+	for _, head := range heads {
+		if source.Values == nil || f.missing[head.ID] == nil || valueCRCOf(head.checksum) == unknownCRC {
+			continue
+		}
+		_ = source.Values(ctx, head.Key, func(value []byte) error {
+			f.offerValue(head, value)
+			return f.err
+		})
+	}
+}
+
+func (f *rowFinder) offerRow(r *Row, unixMilli int64) error {
+	switch head := f.missing[r.ID]; {
+	case head == nil || head.Key != r.Key:
+	case valueCRCOf(head.checksum) != unknownCRC:
+		f.offerValue(head, r.Value)
+	case r.Check() == nil && r.Tombstone() == head.Tombstone():
+		f.accept(&storedRow{Row: *r, time: unixMilli})
+	}
+	return f.err
+}
+
+func (f *rowFinder) offerValue(head *storedRow, value []byte) {
+	if f.missing[head.ID] != nil && crcOf(value) == valueCRCOf(head.checksum) {
+		row := *head
+		row.Value = value
+		f.accept(&row)
+	}
+}
+
+func (f *rowFinder) accept(row *storedRow) {
+	delete(f.missing, row.ID)
+	if f.err == nil {
+		f.err = f.fn(row)
+	}
+}
