@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
+	"limpet/sqlstore"
 	"limpet/testtime"
 	"limpet/v2tree"
 )
@@ -286,6 +287,7 @@ func applyLog(t *testing.T, log []logEntry, cut func(i int) (publish, flush, reo
 			t.Fatal(err)
 		}
 	}
+	checkRecordsInMemory(t, m)
 	var members []Member
 	for _, mb := range m.state.Members() {
 		members = append(members, *mb)
@@ -492,5 +494,26 @@ func BenchmarkApplyTxn(b *testing.B) {
 		}
 		rev = resp.(*pb.TxnResponse).Header.Revision
 		m.publish()
+	}
+}
+
+// checkRecordsInMemory checks that eachRecord has the records of the file, from which the store could lose any. It
+// closes the store.
+func checkRecordsInMemory(t *testing.T, m *storedState) {
+	t.Helper()
+	if err := m.store.Close(); err != nil {
+		t.Fatal(err)
+	}
+	inFile, inMemory := map[string]string{}, map[string]string{}
+	_, err := sqlstore.ReadRecords(m.path, func(kind, name string, data []byte) error {
+		inFile[kind+" "+name] = string(data)
+		return nil
+	})
+	m.state.eachRecord(func(kind, name string, data []byte) { inMemory[kind+" "+name] = string(data) })
+	if name := auth.RecordAuth + " "; inFile[name] == "" { // the rules were never changed
+		delete(inMemory, name)
+	}
+	if err != nil || !reflect.DeepEqual(inFile, inMemory) {
+		t.Errorf("the records differ (%v):\nfile   %q\nmemory %q", err, inFile, inMemory)
 	}
 }

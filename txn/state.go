@@ -154,6 +154,7 @@ func Load(store *sqlstore.Store) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the records: %w", err)
 	}
+	st.kv.OfferRecords(st.eachRecord)
 	return st, nil
 }
 

@@ -107,6 +107,20 @@ func HoldsKey(kind string, data []byte) (bool, error) {
 	return !r.Dir, nil
 }
 
+// EachRecord calls set for each record of the tree.
+func (t *Tree) EachRecord(set func(kind, name string, data []byte)) {
+	t.view.nodes.Scan(func(path string, n *Node) bool {
+		set(RecordNode, path, encodeNode(n))
+		return true
+	})
+	for _, e := range t.view.events {
+		set(RecordEvent, eventSlot(e.Index()), encodeEvent(e))
+	}
+	if t.view.index != firstIndex {
+		set(RecordIndex, "", encode(indexRecord{t.view.start, t.view.index}))
+	}
+}
+
 // Load adds a record to a tree that is not in use yet.
 func (t *Tree) Load(kind, name string, data []byte) error {
 	var err error
