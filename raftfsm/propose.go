@@ -42,8 +42,8 @@ func (n *Node) ProposeAsLeader(ctx context.Context, cmd txn.Command) (any, error
 	return n.proposer.propose(ctx, cmd, true)
 }
 
-// checkCommand returns an error if the disk of this member fails, or if another member cannot read
-// cmd.
+// checkCommand returns an error if the disk of this member fails, if another member cannot read
+// cmd, or if cmd needs a value that is lost.
 func (n *Node) checkCommand(cmd txn.Command) error {
 	if err := n.DiskErr(); err != nil {
 		return err
@@ -55,7 +55,7 @@ func (n *Node) checkCommand(cmd txn.Command) error {
 	if ms := n.Membership(); isBackup(cmd) && ms.Backup == nil && !ms.allRead(entry.BackupFormat) {
 		return errBackupUnknown
 	}
-	return nil
+	return txn.CheckValues(n.Rules(), cmd, n.cfg.Store)
 }
 
 func isBackup(cmd txn.Command) bool {
