@@ -54,15 +54,39 @@ func (n *Node) Rebuild(ctx context.Context, receive func(ctx context.Context, in
 			n.fsm.rebuilding.Store(false)
 		}
 	}()
-	image, err := createImage(filepath.Join(n.cfg.Dir, rebuildPartialName))
+	// A snapshot that began earlier may still trim the log up to this index.
+	return receiveRebuild(ctx, n.cfg.Dir, n.cfg.Store.Applied(), receive)
+}
+
+// RebuildStopped is Rebuild for a member whose database does not open. dir is the folder of its log.
+func RebuildStopped(
+	ctx context.Context, dir string, receive func(ctx context.Context, index uint64, w io.Writer) error,
+) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	man, err := readManifestOrNone(dir)
+	if err == nil {
+		err = receiveRebuild(ctx, dir, man.Index, receive)
+	}
+	if err != nil {
+		return errors.Join(err, removeRebuild(dir))
+	}
+	return nil
+}
+
+// receiveRebuild receives and checks a database that has index, and writes its marker.
+func receiveRebuild(
+	ctx context.Context, dir string, index uint64, receive func(context.Context, uint64, io.Writer) error,
+) error {
+	image, err := createImage(filepath.Join(dir, rebuildPartialName))
 	if err != nil {
 		return err
 	}
-	// A snapshot that began earlier may still trim the log up to this index.
-	if err := receive(ctx, n.cfg.Store.Applied(), image); err != nil {
+	if err := receive(ctx, index, image); err != nil {
 		return errors.Join(err, image.remove())
 	}
-	path := filepath.Join(n.cfg.Dir, rebuildImageName)
+	path := filepath.Join(dir, rebuildImageName)
 	if err := image.finish(path); err != nil {
 		return err
 	}
@@ -70,12 +94,17 @@ func (n *Node) Rebuild(ctx context.Context, receive func(ctx context.Context, in
 	if err != nil {
 		return err
 	}
-	// The log must have the entries that follow the image.
-	if err := n.cfg.Store.WaitApplied(ctx, got.Applied); err != nil {
-		return err
-	}
 	// This also syncs the folder, and so the name of the image.
-	return safefile.Write(filepath.Join(n.cfg.Dir, rebuildMarkerName), fmt.Appendf(nil, "%d\n", got.Applied))
+	return safefile.Write(filepath.Join(dir, rebuildMarkerName), fmt.Appendf(nil, "%d\n", got.Applied))
+}
+
+// readManifestOrNone returns an empty manifest if the log has all entries.
+func readManifestOrNone(dir string) (*manifest, error) {
+	man, err := readManifest(filepath.Join(dir, manifestName))
+	if errors.Is(err, os.ErrNotExist) {
+		return new(manifest), nil
+	}
+	return man, err
 }
 
 // Rebuilding reports whether Rebuild runs or has succeeded.
@@ -96,13 +125,16 @@ func finishRebuild(dir, path string, owner uint64) error {
 	if _, err := fmt.Sscan(string(data), &index); err != nil {
 		return removeRebuild(dir) // the file is damaged, too; the next comparison of members starts another Rebuild
 	}
-	man, err := readManifest(filepath.Join(dir, manifestName))
-	switch {
-	case errors.Is(err, os.ErrNotExist): // the log has all entries
-	case err != nil:
+	man, err := readManifestOrNone(dir)
+	if err != nil {
 		return err
-	case man.Index > index: // raft has sent a newer database since
+	}
+	if man.Index > index { // raft has sent a newer database since
 		return removeRebuild(dir)
+	}
+	man.Image = index // the image may be newer than the end of the log
+	if err := writeManifest(filepath.Join(dir, manifestName), man); err != nil {
+		return err
 	}
 	err = sqlstore.ReplaceFile(path, filepath.Join(dir, rebuildImageName), owner)
 	if err != nil && !errors.Is(err, sqlstore.ErrImageRefused) {

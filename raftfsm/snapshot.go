@@ -87,11 +87,8 @@ func (m *manifestStore) Create(version raft.SnapshotVersion, index, term uint64,
 
 // List implements raft.SnapshotStore.
 func (m *manifestStore) List() ([]*raft.SnapshotMeta, error) {
-	man, err := readManifest(filepath.Join(m.dir, manifestName))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
+	man, err := readManifestOrNone(m.dir)
+	if err != nil || man.Index == 0 { // a manifest may have only Image
 		return nil, err
 	}
 	return []*raft.SnapshotMeta{&man.SnapshotMeta}, nil
