@@ -26,6 +26,9 @@ type Question struct {
 	Rev     int64  `json:"rev"`     // the revision at which the keys are read
 	From    int64  `json:"from"`    // the first revision of the part
 	Through int64  `json:"through"` // the last one; 0: the member that is asked chooses it
+	// Check: the member also checks its whole database, and answers with Damage if that fails. A part alone does not
+	// show that rows are missing.
+	Check bool `json:"check,omitempty"`
 }
 
 // Members gives access to the members of the cluster.
@@ -108,7 +111,9 @@ func (s *Scrubber) comparePart(ctx context.Context, from int64, away map[uint64]
 		if try > 0 && !wait.Sleep(ctx.Done(), time.Duration(try)*min(s.RetryAfter/60, time.Second)) {
 			break
 		}
-		if through, v, err = s.askAll(ctx, from, away); err == nil && v.allAgree() && len(v.absent) == len(away) {
+		// The last try decides. With Check, a copy that fails its own check never wins.
+		through, v, err = s.askAll(ctx, Question{From: from, Check: try == tries-1}, away)
+		if err == nil && v.allAgree() && len(v.absent) == len(away) {
 			break
 		}
 	}
@@ -125,16 +130,15 @@ func (s *Scrubber) comparePart(ctx context.Context, from int64, away map[uint64]
 const fallbackPart = 1000
 
 // askAll asks all members about a part once.
-func (s *Scrubber) askAll(ctx context.Context, from int64, away map[uint64]bool) (through int64, v result, err error) {
+func (s *Scrubber) askAll(ctx context.Context, q Question, away map[uint64]bool) (through int64, v result, err error) {
 	members := s.Members.List()
-	q := Question{From: from}
 	q.Index, q.Rev = s.Members.Now()
 	own, err := s.Members.Ask(ctx, members[0], q)
 	if err != nil {
 		return 0, v, err
 	}
 	if q.Through = own.Through; own.Damage != "" {
-		q.Through = min(from+fallbackPart, q.Rev)
+		q.Through = min(q.From+fallbackPart, q.Rev)
 	}
 	answers := map[uint64]Answer{members[0]: own}
 	type reply struct {
@@ -181,7 +185,8 @@ func (s *Scrubber) handleDifference(ctx context.Context, v result) (done bool, e
 		err := s.Members.Alarm(ctx, v.different)
 		return err == nil, err
 	default:
-		s.Logger.Error("a member cannot read a part of its data, and too few have it to take theirs", "member", formatIDs(v.unreadable))
+		s.Logger.Error("a member cannot read a part of its data: its own log says whether it finds a good copy",
+			"member", formatIDs(v.unreadable))
 		return true, nil
 	}
 }

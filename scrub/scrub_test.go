@@ -19,7 +19,7 @@ type fakeMembers struct {
 	order    []uint64
 	follows  bool
 	mu       sync.Mutex        // guards the fields below, since members are asked concurrently
-	data     map[uint64]string // data by member; '!' is a part that cannot be read
+	data     map[uint64]string // data by member; '!' is a part that cannot be read, '?' one that fails the check
 	down     map[uint64]bool
 	flaky    int // number of first calls that fail
 	rebuilds []string
@@ -49,7 +49,7 @@ func (w *fakeMembers) Ask(_ context.Context, m uint64, q Question) (Answer, erro
 	if through == 0 {
 		through = 10*part + 9
 	}
-	if w.data[m][part] == '!' {
+	if w.data[m][part] == '!' || q.Check && w.data[m][part] == '?' {
 		return Answer{Damage: "the disk"}, nil
 	}
 	return Answer{Through: through, Sum: []byte(w.data[m][part : through/10+1])}, nil
@@ -94,6 +94,8 @@ func TestScrubber(t *testing.T) {
 		{name: "two of three differ while the third is absent", data: []string{"a", "b", "a"}, down: []uint64{3}, alarms: [][]uint64{{1, 2}, {1, 2}}},
 		{name: "half of four is no majority", data: []string{"a", "a", "b", "b"}, alarms: [][]uint64{{1, 2, 3, 4}, {1, 2, 3, 4}}},
 		{name: "one of two members cannot read its data", data: []string{"a", "!"}},
+		{name: "two equal copies that fail their checks do not win", data: []string{"?", "a", "?"}},
+		{name: "one of two copies fails its check", data: []string{"a", "?"}},
 		{name: "a single member cannot read its data", data: []string{"!"}},
 		{name: "two of three are equal while the third is absent", data: []string{"a", "a", "x"}, down: []uint64{3}},
 		{name: "the first calls fail", data: []string{"a", "x", "a"}, flaky: 2, rebuilds: []string{"2 from 3"}},

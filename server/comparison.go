@@ -24,6 +24,8 @@ var ErrRebuilt = errors.New("this member had other data than most, or could not 
 const (
 	// compareTimeout limits how long another member may take to hash one part of its data.
 	compareTimeout = time.Minute
+	// checkTimeout limits how long it may take to check its whole database.
+	checkTimeout = 30 * time.Minute
 	// compareRetry is the pause after a comparison that failed.
 	compareRetry = time.Minute
 )
@@ -66,7 +68,11 @@ func (c *comparison) Ask(ctx context.Context, member uint64, q scrub.Question) (
 	if err != nil {
 		return a, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
+	timeout := compareTimeout
+	if q.Check {
+		timeout = checkTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	resp := new(wrapperspb.BytesValue)
 	if err := c.local.Call(ctx, member, "Part", wrapperspb.Bytes(data), resp); err != nil {
@@ -110,6 +116,9 @@ func (c *comparison) hashPart(ctx context.Context, q scrub.Question) (a scrub.An
 		return a, err
 	}
 	p, err := v.HashPart(ctx, q.From, q.Through)
+	if err == nil && q.Check {
+		err = c.store.Check(ctx)
+	}
 	if errors.Is(err, sqlstore.ErrUnreadable) {
 		return scrub.Answer{Damage: err.Error()}, nil
 	}
