@@ -289,6 +289,9 @@ func (l *Local) FindOtherBoards(ctx context.Context) []*Description {
 	return l.peers.findOtherBoards(ctx)
 }
 
+// KnowsOtherBoards reports whether FindOtherBoards has an address to ask. If not, this member is a sole one.
+func (l *Local) KnowsOtherBoards() bool { return len(l.peers.knownAddresses()) > 0 }
+
 // RotateToken starts to replace the cluster's token; Report shows the progress. It does nothing if
 // a replacement is in progress and waits for members.
 func (l *Local) RotateToken(ctx context.Context) error { return l.rotation.begin(ctx) }

@@ -91,7 +91,8 @@ func openPeering(
 		LocalAddr: p.cfg.chooseLocalAddr(p.log), Machine: p.cfg.Machine,
 		WitnessTLS: witnessTLS, ServeWitness: p.local.ServeWitness,
 		Self: p.local.Hello, Admit: p.local.Admit, CheckAnswer: p.local.CheckRestore, Addresses: p.local.Addresses,
-		OnRefusal: p.local.HandleRefusal, Services: p.local.Services(peerMethods(built), imageStream(built)),
+		OnRefusal: p.local.HandleRefusal,
+		Services:  p.local.Services(peerMethods(built), imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
 		OnStreamBroken: func(member uint64) {
 			if s := built.Load(); s != nil {
 				s.life.goUntilStop(func() { s.node.CampaignIfEnded(s.life.stopping, member, s.port.Refuses) })

@@ -46,6 +46,7 @@ type appliedState struct {
 	local          *cluster.Local
 	membersChanged chan struct{} // holds one: the members or the settings of the cluster's backup may have changed
 	built          *builtServices
+	damageFound    chan *sqlstore.Damage // holds one
 }
 
 // openState opens the database.
@@ -54,19 +55,19 @@ func openState(
 ) (_ *appliedState, err error) {
 	a := &appliedState{
 		environment: p.environment, login: users, disks: disks, local: p.local, built: built,
-		membersChanged: make(chan struct{}, 1),
+		membersChanged: make(chan struct{}, 1), damageFound: make(chan *sqlstore.Damage, 1),
 	}
 	began, self := time.Now(), p.dir.Identity().Member()
 	if err := raftfsm.AdoptFile(p.dir.RaftLog(), p.dir.Database(), self); err != nil {
 		return nil, err
 	}
 	observe := a.metrics.StoreObserver()
-	observe.Failed = disks.NoteChange
+	observe.Failed, observe.Damage = disks.NoteChange, a.noteDamage
 	observe.WALWritten, observe.Checkpointed = a.wearOf(wear.Database), a.wearOf(wear.Checkpoints)
 	observe.Rewritten = a.wearOf(wear.Snapshots)
 	a.store, err = sqlstore.Open(sqlstore.Config{
 		Path: p.dir.Database(), Owner: self, JournalBytes: a.cfg.Backup.journalBytes(),
-		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.beforeWrite(),
+		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.beforeWrite(), Sources: p.goodCopies,
 	})
 	if err != nil {
 		return nil, err
@@ -182,7 +183,7 @@ func openReplica(a *appliedState, p *peering, start *cluster.Start) (*replica, e
 		MaxRequestBytes: c.MaxRequestBytes, SnapshotEntries: c.SnapshotCount, MaxLogBytes: c.MaxLogBytes,
 		NoSync: c.NoFsync, BeforeWrite: c.beforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
 		OnCommit: a.onCommit, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
-		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.life.fail, Damage: a.damage,
+		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.onBroken, Damage: a.damage,
 	})
 	if err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ import (
 	"limpet/server/datadir"
 	"limpet/server/internal/diskspace"
 	"limpet/server/memtune"
+	"limpet/sqlstore"
 	"limpet/wear"
 )
 
@@ -207,10 +208,16 @@ func (s *Server) enterCluster(ctx context.Context) error {
 		return err
 	}
 	state, err := openState(s.peering, s.login, s.disks, &s.built)
+	if errors.Is(err, sqlstore.ErrUnreadable) {
+		return s.peering.healAtStart(ctx, err, false)
+	}
 	if err != nil {
 		return err
 	}
 	r, err := openReplica(state, s.peering, start)
+	if errors.Is(err, sqlstore.ErrUnreadable) {
+		return s.peering.healAtStart(ctx, err, true)
+	}
 	if err != nil {
 		return err
 	}

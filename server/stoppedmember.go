@@ -33,7 +33,7 @@ func StoredAuthority(dir string) (trust.Token, error) { return datadir.StoredAut
 // Rejoins reports whether a member that has stopped with err can start again at once. If it must join as a new
 // member, Rejoins prepares the data directory for that, and keeps the old data there.
 func Rejoins(err error, cfg Config, log *slog.Logger) bool {
-	if errors.Is(err, ErrRebuilt) || errors.Is(err, errDataWritten) {
+	if errors.Is(err, ErrRebuilt) || errors.Is(err, errStartAgain) || errors.Is(err, errDataWritten) {
 		return true
 	}
 	if asEmpty, ok := errors.AsType[*joinAsEmptyError](err); ok {

@@ -1,0 +1,156 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"limpet/internal/damage"
+	"limpet/internal/wait"
+	"limpet/raftfsm"
+	"limpet/sqlstore"
+)
+
+// The pauses between attempts to repair the database. Each attempt reads all of it.
+const (
+	firstHealPause  = time.Second
+	maxStartPause   = 30 * time.Second
+	maxRunningPause = time.Hour
+)
+
+// errStartAgain means that the member has stopped to repair its database. Rejoins returns true for it.
+var errStartAgain = errors.New("this member must start again to repair its database")
+
+// onBroken stops a member whose raft node cannot go on. After damage it starts again, and healAtStart meets the same.
+func (e *environment) onBroken(err error) {
+	if errors.Is(err, sqlstore.ErrUnreadable) {
+		err = fmt.Errorf("%w: %w", errStartAgain, err)
+	}
+	e.life.fail(err)
+}
+
+// noteDamage implements sqlstore.Observer.Damage. It does not block.
+func (a *appliedState) noteDamage(d *sqlstore.Damage) {
+	select {
+	case a.damageFound <- d:
+	default: // the next repair examines the whole file
+	}
+}
+
+// keepHealed repairs the database whenever damage is found, until ctx ends.
+func (s *services) keepHealed(ctx context.Context, p *peering) {
+	file := s.dir.Database()
+	var retry <-chan time.Time
+	if slices.ContainsFunc(s.damage.Summary().Unrepaired, func(f damage.Finding) bool { return f.File == file }) {
+		retry = time.After(0)
+	}
+	for pause, attempt := firstHealPause, 0; ; attempt++ {
+		select {
+		case <-ctx.Done():
+			return
+		case d := <-s.damageFound:
+			s.damage.Found(file, d)
+			s.handOver()
+		case <-retry:
+		}
+		lost, err := s.store.Mend(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		select {
+		case <-s.damageFound: // it was found in the old file
+		default:
+		}
+		if err == nil && len(lost) == 0 {
+			s.damage.Repaired(file, "all rows and records pass their checks again")
+			retry, pause = nil, firstHealPause
+			continue
+		}
+		s.reportUnhealed(lost, err)
+		if boards := p.answeringBoards(ctx); len(boards) > 0 {
+			_ = s.comparison.requestRebuild(boards[attempt%len(boards)]) // one may be running already
+		}
+		retry = time.After(pause)
+		if err != nil && !wait.Sleep(ctx.Done(), pause) { // else each failing read would start an attempt
+			return
+		}
+		pause = min(2*pause, maxRunningPause)
+	}
+}
+
+// reportUnhealed logs the result of a repair that has not succeeded.
+func (s *services) reportUnhealed(lost []*sqlstore.Damage, err error) {
+	for _, d := range lost {
+		s.damage.Found(d.Path, d)
+	}
+	if err != nil {
+		s.log.Error("the database could not be repaired; trying again. If it has no other copy, "+
+			"stop this member and run: limpet check --salvage", "error", err)
+		return
+	}
+	s.log.Error("no good copy of some values was found, so reads of them fail; trying again. "+
+		"To give them up, overwrite or delete their keys, and compact",
+		"values", len(lost), "first-key", lost[0].Key, "revision", lost[0].ID.Rev())
+}
+
+// healAtStart repairs a database that keeps the member from starting. cause is the Damage. isOpen says that the
+// store is open, and only its content does not fit the log. The start must end with the result, for which Rejoins
+// returns true after a success.
+func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool) error {
+	file := p.dir.Database()
+	p.damage.Found(file, cause)
+	p.cfg.Doing.setStage("waiting: for a good copy of the damaged database", nil)
+	_, err := runUntilFailure(ctx, p.life, func(ctx context.Context) (struct{}, error) {
+		for pause := firstHealPause; ; pause = min(2*pause, maxStartPause) {
+			err := p.replaceDatabase(ctx, isOpen)
+			if err == nil {
+				return struct{}{}, nil
+			}
+			if !p.local.KnowsOtherBoards() {
+				return struct{}{}, fmt.Errorf("no good copy of %s was found. "+
+					"To start with all that is still good, run: limpet check --salvage", file)
+			}
+			p.log.Warn("waiting for a good copy of the database from another member. "+
+				"If none will come back, stop this one and run: limpet check --salvage", "file", file, "error", err)
+			if !wait.Sleep(ctx.Done(), pause) {
+				return struct{}{}, fmt.Errorf("stopped before the database was repaired: %w", ctx.Err())
+			}
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("%w; %w", cause, err)
+	}
+	p.log.Warn("this member has got a good copy of its database, and starts again", "file", file)
+	return errStartAgain
+}
+
+// replaceDatabase tries once to get the rows that the database lacks, or else the database of another board. The log,
+// the term and the vote stay, so the member has lost nothing that it has acknowledged.
+func (p *peering) replaceDatabase(ctx context.Context, isOpen bool) error {
+	err := errors.New("no other board has its database open")
+	if !isOpen {
+		if err = sqlstore.MendFile(ctx, p.dir.Database(), p.goodCopies); err == nil {
+			return nil
+		}
+	}
+	for _, board := range p.local.FindOtherBoards(ctx) {
+		if len(board.Members) == 0 {
+			continue
+		}
+		err = raftfsm.RebuildStopped(ctx, p.dir.RaftLog(), func(ctx context.Context, index uint64, w io.Writer) error {
+			if board.Applied < index {
+				return fmt.Errorf("member %x is behind: it has index %d of %d", board.ID, board.Applied, index)
+			}
+			return p.local.Receive(ctx, board.ID, "Image", wrapperspb.UInt64(index), w)
+		})
+		if err == nil {
+			return nil
+		}
+	}
+	return err
+}

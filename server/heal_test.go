@@ -1,0 +1,268 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"limpet/server/datadir"
+	"limpet/testtime"
+)
+
+// changeText flips a bit of text wherever the database of a stopped member has it.
+func changeText(t *testing.T, cfg Config, text string) {
+	t.Helper()
+	editDatabase(t, cfg, func(data []byte) []byte {
+		if !bytes.Contains(data, []byte(text)) {
+			t.Fatalf("the database does not have %q", text)
+		}
+		return bytes.ReplaceAll(data, []byte(text), append([]byte{text[0] ^ 2}, text[1:]...))
+	})
+}
+
+func editDatabase(t *testing.T, cfg Config, edit func([]byte) []byte) {
+	t.Helper()
+	file := filepath.Join(cfg.DataDir, datadir.DatabaseFile)
+	data, err := os.ReadFile(file)
+	if err == nil {
+		err = os.WriteFile(file, edit(data), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// stoppedWithData returns the settings of stopped members that have the keys key-0 to key-2.
+func stoppedWithData(t *testing.T, n int) []Config {
+	t.Helper()
+	cfgs := configsToCompare(t, n)
+	for i := range cfgs {
+		cfgs[i].CompareEvery = 0
+	}
+	members := startAll(t, cfgs...)
+	for i := range 3 {
+		members[0].put(fmt.Sprint("key-", i), fmt.Sprint("value-", i))
+	}
+	for _, m := range members {
+		m.wantValue("key-2", "value-2")
+	}
+	for _, m := range members {
+		m.stop()
+	}
+	return cfgs
+}
+
+// healAll starts members together, each of which must get a good copy of its database and ask to start again.
+func healAll(t *testing.T, cfgs ...Config) {
+	t.Helper()
+	log := slog.New(slog.DiscardHandler)
+	ctx, cancel := context.WithTimeout(t.Context(), testtime.Limit())
+	defer cancel()
+	servers := make([]*Server, len(cfgs))
+	var wg sync.WaitGroup
+	for i, cfg := range cfgs {
+		// Owner: this call.
+		wg.Go(func() {
+			_, err := Start(ctx, cfg, log)
+			if !Rejoins(err, cfg, log) {
+				t.Errorf("start %s: got %v, want it to start again", cfg.Name, err)
+				return
+			}
+			if servers[i], err = Start(ctx, cfg, log); err != nil {
+				t.Errorf("start %s again: %v", cfg.Name, err)
+			}
+		})
+	}
+	wg.Wait()
+	for _, s := range slices.DeleteFunc(servers, func(s *Server) bool { return s == nil }) {
+		if err := s.Stop(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func (m *member) wantHealed() {
+	m.t.Helper()
+	for i := range 3 {
+		m.wantValue(fmt.Sprint("key-", i), fmt.Sprint("value-", i))
+	}
+	testtime.Until(m.t, "the repair", func() bool {
+		s := m.damage.Summary()
+		return s.Found > 0 && s.Repaired == s.Found
+	})
+	if err := m.store.Check(m.t.Context()); err != nil {
+		m.t.Error(err)
+	}
+}
+
+// TestBadValuesAreFetched checks that clients notice nothing, although each member has another bad value.
+func TestBadValuesAreFetched(t *testing.T) { simulate(t, testBadValuesAreFetched) }
+
+func testBadValuesAreFetched(t *testing.T) {
+	cfgs := stoppedWithData(t, 2)
+	for i, cfg := range cfgs {
+		changeText(t, cfg, fmt.Sprint("value-", i))
+	}
+	for _, m := range startAll(t, cfgs...) {
+		m.wantHealed()
+	}
+}
+
+func TestLeaderWithDamageHandsOver(t *testing.T) { simulate(t, testLeaderWithDamageHandsOver) }
+
+func testLeaderWithDamageHandsOver(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	changeText(t, cfgs[0], "value-1")
+	members := startAll(t, cfgs...)
+	bad := members[0]
+	testtime.Until(t, "that the damaged member leads", func() bool {
+		for _, m := range members[1:] {
+			_ = m.node.HandOver(t.Context(), bad.self) // only the leader can
+		}
+		return bad.node.Leading()
+	})
+	bad.wantHealed()
+	if bad.node.Leading() {
+		t.Error("the member with damage still leads")
+	}
+}
+
+func TestDamagedKeysOnAllMembers(t *testing.T) { simulate(t, testDamagedKeysOnAllMembers) }
+
+func testDamagedKeysOnAllMembers(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	for i, cfg := range cfgs {
+		changeText(t, cfg, fmt.Sprint("key-", i))
+	}
+	healAll(t, cfgs...)
+	for _, m := range startAll(t, cfgs...) {
+		m.wantHealed()
+	}
+}
+
+// TestImageReplacesADatabaseThatDoesNotOpen also checks that the image may be newer than the member's log.
+func TestImageReplacesADatabaseThatDoesNotOpen(t *testing.T) {
+	for name, edit := range map[string]func([]byte) []byte{
+		"first block zeroed":   func(data []byte) []byte { return append(make([]byte, 512), data[512:]...) },
+		"newer schema":         flipAt(63, 1),
+		"another program":      flipAt(68, 1),
+		"newer format of file": flipAt(18, 4),
+		"newer format of SQL":  flipAt(47, 1),
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				cfgs := stoppedWithData(t, 3)
+				editDatabase(t, cfgs[0], edit)
+				startAll(t, cfgs[1:]...)[0].put("later", "v")
+				healAll(t, cfgs[0])
+				m := start(t, cfgs[0])
+				m.wantHealed()
+				m.wantValue("later", "v")
+			})
+		})
+	}
+}
+
+func flipAt(offset int, bit byte) func([]byte) []byte {
+	return func(data []byte) []byte {
+		data[offset] ^= bit
+		return data
+	}
+}
+
+func compareAndSwap(key, old string) *pb.TxnRequest {
+	compare := &pb.Compare{Key: []byte(key), Target: pb.Compare_VALUE}
+	compare.TargetUnion = &pb.Compare_Value{Value: []byte(old)}
+	put := &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("swapped"), Value: []byte("yes")}}
+	return &pb.TxnRequest{Compare: []*pb.Compare{compare}, Success: []*pb.RequestOp{{Request: put}}}
+}
+
+func TestFollowerFetchesAValueToApply(t *testing.T) { simulate(t, testFollowerFetchesAValueToApply) }
+
+func testFollowerFetchesAValueToApply(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	changeText(t, cfgs[0], "value-1")
+	members := startAll(t, cfgs...)
+	if _, err := members[1].kv.Txn(t.Context(), compareAndSwap("key-1", "value-1")); err != nil {
+		t.Fatal(err)
+	}
+	members[0].wantValue("swapped", "yes")
+	members[0].wantHealed()
+}
+
+// TestValueThatNoMemberHasAnyMore checks that a member which cannot apply an entry gets an image.
+func TestValueThatNoMemberHasAnyMore(t *testing.T) { simulate(t, testValueThatNoMemberHasAnyMore) }
+
+func testValueThatNoMemberHasAnyMore(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	others := startAll(t, cfgs[1:]...)
+	_, err := others[0].kv.Txn(t.Context(), compareAndSwap("key-1", "other"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	rev := others[0].put("key-1", "value-1")
+	if _, err := others[0].kv.Compact(t.Context(), &pb.CompactionRequest{Revision: rev}); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range others {
+		if err := m.store.WaitCompacted(t.Context(), rev); err != nil {
+			t.Fatal(err)
+		}
+	}
+	changeText(t, cfgs[0], "value-1")
+	log := slog.New(slog.DiscardHandler)
+	s, err := Start(t.Context(), cfgs[0], log)
+	for ; err != nil; s, err = Start(t.Context(), cfgs[0], log) {
+		if !Rejoins(err, cfgs[0], log) {
+			t.Fatal(err)
+		}
+	}
+	if err := s.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	start(t, cfgs[0]).wantHealed()
+}
+
+func TestSoleMemberWithADamagedKey(t *testing.T) { simulate(t, testSoleMemberWithADamagedKey) }
+
+func testSoleMemberWithADamagedKey(t *testing.T) {
+	cfg, log := stoppedWithData(t, 1)[0], slog.New(slog.DiscardHandler)
+	changeText(t, cfg, "key-1")
+	_, err := Start(t.Context(), cfg, log)
+	for _, want := range []string{datadir.DatabaseFile, "limpet check --salvage"} {
+		if !strings.Contains(fmt.Sprint(err), want) || Rejoins(err, cfg, log) {
+			t.Errorf("got %v, want a final error with %q", err, want)
+		}
+	}
+}
+
+// TestCommandThatNeedsALostValue checks that it is refused before the log, so that the member starts again.
+func TestCommandThatNeedsALostValue(t *testing.T) { simulate(t, testCommandThatNeedsALostValue) }
+
+func testCommandThatNeedsALostValue(t *testing.T) {
+	cfg := stoppedWithData(t, 1)[0]
+	changeText(t, cfg, "value-1")
+	m := start(t, cfg)
+	before := m.store.Applied()
+	_, txnErr := m.kv.Txn(t.Context(), compareAndSwap("key-1", "other"))
+	_, putErr := m.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("key-1"), IgnoreValue: true})
+	for _, err := range []error{txnErr, putErr} {
+		if status.Code(err) != codes.DataLoss || !strings.Contains(err.Error(), `"key-1"`) {
+			t.Errorf("got %v, want DataLoss with the key", err)
+		}
+	}
+	if m.store.Applied() != before {
+		t.Error("the commands have got into the log")
+	}
+}
