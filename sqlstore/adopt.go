@@ -27,6 +27,8 @@ import (
 // Meanwhile there are two key indexes in memory, which takes 160 bytes more for each key. Replacing
 // the files takes milliseconds, between two steps of the disk writer.
 func (s *Store) Adopt(image string) error {
+	s.repairs.replacing <- struct{}{}
+	defer func() { <-s.repairs.replacing }()
 	began := time.Now()
 	a := adoption{path: s.cfg.Path, image: image, owner: s.cfg.Owner}
 	ours := position{rev: s.Rev(), applied: s.Applied(), floor: s.Floor()}

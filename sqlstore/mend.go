@@ -42,10 +42,12 @@ func (s *Store) Mend(ctx context.Context) (lost []*Damage, err error) {
 		needsCopy = err != nil
 	}
 	if needsCopy {
+		s.repairs.replacing <- struct{}{}
 		err = s.diskWriter.do(ctx, func() (err error) {
 			missing, err = s.diskWriter.mend(ctx)
 			return err
 		})
+		<-s.repairs.replacing
 	}
 	if err != nil {
 		return nil, fmt.Errorf("repair %s: %w", s.cfg.Path, err)

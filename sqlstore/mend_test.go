@@ -12,7 +12,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"limpet/internal/sim"
 	"limpet/internal/wait"
@@ -228,5 +230,45 @@ func TestOnlyAValueThatFitsTheChecksumIsUsed(t *testing.T) {
 	)
 	if row, err := newStore(t, cfg).View().Get("k"); err != nil || string(row.Value) != "the right value" {
 		t.Errorf("Get: %v, %v", row, err)
+	}
+}
+
+// TestAdoptionWaitsForMend checks that the two do not stage their files under the same name at once.
+func TestAdoptionWaitsForMend(t *testing.T) { testtime.Simulate(t, testAdoptionWaitsForMend) }
+
+func testAdoptionWaitsForMend(t *testing.T) {
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
+	s := newStore(t, cardConfig(path))
+	put(s, "the key", "old")
+	flush(t, s)
+	if err := s.Defragment(t.Context()); err != nil { // empties the WAL
+		t.Fatal(err)
+	}
+	data, _ := os.ReadFile(path)
+	writeCard(t, path, bytes.Replace(data, []byte("the key"), []byte("the kez"), 1))
+	other := newStore(t, cardConfig(path+".image"))
+	put(other, "the key", "old")
+	put(other, "the key", "new")
+	if err := other.Close(); err != nil {
+		t.Fatal(err)
+	}
+	s.cfg.Sources = func(context.Context) iter.Seq[Source] {
+		time.Sleep(2 * time.Second)
+		return slices.Values([]Source{})
+	}
+	var wg sync.WaitGroup
+	// Owner: the test.
+	wg.Go(func() {
+		if _, err := s.Mend(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+	time.Sleep(time.Second)
+	if err := s.Adopt(path + ".image"); err != nil {
+		t.Error(err)
+	}
+	wg.Wait()
+	if row, err := s.View().Get("the key"); err != nil || string(row.Value) != "new" {
+		t.Errorf("Get: %v, %v, want the value of the image", row, err)
 	}
 }

@@ -25,6 +25,7 @@ type repairs struct {
 	stopping   context.Context // ends at Interrupt or Close
 	stop       context.CancelFunc
 	refetching chan struct{} // of capacity 1; full while a read asks the sources
+	replacing  chan struct{} // of capacity 1; full while Mend or Adopt has a file with nextSuffix
 
 	mu          sync.Mutex       // guards the fields below
 	pausedUntil map[ID]time.Time // rows that no source had; reads do not ask again before that time
@@ -35,7 +36,8 @@ type repairs struct {
 
 func newRepairs() *repairs {
 	r := &repairs{
-		refetching: make(chan struct{}, 1), pausedUntil: make(map[ID]time.Time), mendEnded: make(chan struct{}),
+		refetching: make(chan struct{}, 1), replacing: make(chan struct{}, 1),
+		pausedUntil: make(map[ID]time.Time), mendEnded: make(chan struct{}),
 	}
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	return r
