@@ -58,6 +58,7 @@ func (s *services) keepHealed(ctx context.Context, p *peering) {
 			s.handOver()
 		case <-retry:
 		}
+		began := time.Now()
 		lost, err := s.store.Mend(ctx)
 		if ctx.Err() != nil {
 			return
@@ -75,6 +76,7 @@ func (s *services) keepHealed(ctx context.Context, p *peering) {
 		if boards := p.answeringBoards(ctx); len(boards) > 0 {
 			_ = s.comparison.requestRebuild(boards[attempt%len(boards)]) // one may be running already
 		}
+		pause = max(pause, 4*time.Since(began)) // a small board has other things to do
 		retry = time.After(pause)
 		if err != nil && !wait.Sleep(ctx.Done(), pause) { // else each failing read would start an attempt
 			return
