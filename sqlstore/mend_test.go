@@ -246,6 +246,10 @@ func testAdoptionWaitsForMend(t *testing.T) {
 	}
 	data, _ := os.ReadFile(path)
 	writeCard(t, path, bytes.Replace(data, []byte("the key"), []byte("the kez"), 1))
+	err := s.diskWriter.do(t.Context(), func() error { return s.diskWriter.conn.exec("PRAGMA shrink_memory") })
+	if err != nil {
+		t.Fatal(err)
+	}
 	other := newStore(t, cardConfig(path+".image"))
 	put(other, "the key", "old")
 	put(other, "the key", "new")
