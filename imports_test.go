@@ -93,7 +93,7 @@ var allowedImports = []importRule{
 	}},
 	{"raftfsm/internal/transport", []string{"raftfsm/internal/entry", "internal/invariants", "internal/wait"}},
 	{"raftfsm/internal/raftlog", []string{
-		"raftfsm/internal/entry", "safefile", "internal/invariants", "internal/wait",
+		"raftfsm/internal/entry", "safefile", "internal/invariants", "internal/wait", "internal/damage",
 	}},
 	{"raftfsm/internal/entry/entrytest", []string{"raftfsm/internal/entry", "txn", "v2tree"}},
 	{"raftfsm/internal/entry", []string{"txn"}},

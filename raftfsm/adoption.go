@@ -42,6 +42,9 @@ func removeIncoming(dir string) error {
 // Rebuild has prepared it. Otherwise it does nothing. It must be called before the database is
 // opened.
 func AdoptFile(dir, path string, owner uint64) error {
+	if err := setOtherHistoryAside(dir, path, owner); err != nil {
+		return fmt.Errorf("set aside the data that differs from the cluster's: %w", err)
+	}
 	_, err := os.Stat(filepath.Join(dir, incomingName))
 	if errors.Is(err, os.ErrNotExist) {
 		// Without incoming.json, the image was not received completely.
@@ -83,6 +86,9 @@ func (m *manifestStore) finishAdoption() error {
 	}
 	if err := m.logs.Clear(); err != nil {
 		return fmt.Errorf("remove the log after the database was replaced: %w", err)
+	}
+	if err := m.logs.NoteConfiguration(man.configuration()); err != nil {
+		return err
 	}
 	man.Image = m.store.Applied()
 	if err := m.setManifest(man); err != nil {

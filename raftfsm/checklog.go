@@ -1,15 +1,13 @@
 package raftfsm
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"limpet/raftfsm/internal/raftlog"
+	"limpet/sqlstore"
 )
 
-// checkLogAndStore returns an error if the log and the database do not belong together. last is the
+// checkLogAndStore returns an error if the log does not continue the database. last is the
 // last index of the log, or of the snapshot if that is newer.
 func checkLogAndStore(cfg Config, logs *raftlog.Log) (last uint64, err error) {
 	first, last, err := logs.Span()
@@ -17,27 +15,17 @@ func checkLogAndStore(cfg Config, logs *raftlog.Log) (last uint64, err error) {
 		return 0, err
 	}
 	trimmed := max(first, 1) - 1 // last index that was removed from the log
-	man, err := readManifest(filepath.Join(cfg.Dir, manifestName))
-	known := err == nil
-	switch {
-	case known:
-		trimmed = max(trimmed, man.Index) // raft does not read entries below its snapshot
-		last = max(last, man.Index)
-	case errors.Is(err, os.ErrNotExist):
-		man = new(manifest)
-	default:
+	man, err := readManifestOrNone(cfg.Dir)
+	if err != nil {
 		return 0, err
 	}
+	trimmed = max(trimmed, man.Index) // raft does not read entries below its snapshot
+	last = max(last, man.Index)
 	applied := cfg.Store.Applied()
-	switch {
-	case applied > max(last, man.Image):
-		// SQLite only has entries that were in the log and synced, so the log was lost. In a new
-		// log, the first entries would count as applied and be skipped (I6).
-		return 0, fmt.Errorf("the raft log in %s ends at index %d, but the database holds index %d: the log was removed or is damaged; restore the folder, or start with an empty data directory", cfg.Dir, last, applied)
-	case first > 1 && !known:
-		return 0, fmt.Errorf("the raft log in %s begins at index %d, but %s is missing: it was removed; restore the folder", cfg.Dir, first, manifestName)
-	case applied < trimmed:
-		return 0, fmt.Errorf("the database holds index %d, but the raft log in %s was trimmed up to index %d: the database was removed or replaced by an older one; restore it, or start with an empty data directory", applied, cfg.Dir, trimmed)
+	if applied < trimmed {
+		const text = "it holds index %d, but the raft log in %s was trimmed up to index %d: " +
+			"the database was removed or replaced by an older one"
+		return 0, &sqlstore.Damage{Err: fmt.Errorf(text, applied, cfg.Dir, trimmed)}
 	}
 	return last, logs.CheckReadable(applied)
 }
@@ -47,6 +35,9 @@ func checkLogAndStore(cfg Config, logs *raftlog.Log) (last uint64, err error) {
 // whole folder is missing. Such a member does not found its cluster again, since other members may
 // have what it has lost.
 func warnIfLogLost(cfg Config, logs *raftlog.Log) {
+	if logs.Lost() != (raftlog.Position{}) {
+		return // a repair has emptied it, and has logged that
+	}
 	if term, err := logs.GetUint64([]byte(raftlog.KeyTerm)); (err != nil || term == 0) && !cfg.WasMember {
 		return
 	}

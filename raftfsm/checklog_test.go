@@ -34,7 +34,7 @@ func TestLogRemoved(t *testing.T) {
 			if err := spoil(filepath.Join(dir, "raft")); err != nil {
 				t.Fatal(err)
 			}
-			if m, err := tryStart(t, dir, nil); err == nil || !strings.Contains(err.Error(), "the log was removed or is damaged") {
+			if m, err := tryStart(t, dir, nil); err == nil || !strings.Contains(err.Error(), "limpet check --salvage") {
 				t.Errorf("%s: %v, %v; want a refusal", name, m, err)
 			}
 		}

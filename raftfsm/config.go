@@ -56,8 +56,12 @@ type Config struct {
 	OnNewLeader func(id uint64)
 	// OnBroken is called when this member cannot go on and should be stopped.
 	OnBroken func(error)
-	Observe  Observer
-	Damage   *damage.History // counts damage of the log; may be nil
+	// BeforeLoss is called by Open before it drops damaged entries that may have been acknowledged. It returns nil when
+	// another member can send them again. Open returns any other result. If BeforeLoss is nil, Open returns refusal.
+	BeforeLoss func(refusal error) error
+
+	Observe Observer
+	Damage  *damage.History // counts damage of the log; may be nil
 }
 
 func (c Config) withDefaults() Config {

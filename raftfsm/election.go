@@ -86,6 +86,9 @@ func (e *elector) watchLeaderContact() {
 	every := n.cfg.HeartbeatTimeout / 10
 	for left := every; wait.Sleep(n.ctx.Done(), max(left, every)); {
 		n.witness.copier.requestWithoutElection()
+		if n.raft.State() != raft.Leader && time.Since(n.raft.LastContact()) > compareAfterSilence {
+			n.history.noteSilence()
+		}
 		left = n.cfg.HeartbeatTimeout
 		if n.raft.State() == raft.Follower && n.Leader() != 0 {
 			if left -= time.Since(n.raft.LastContact()); left <= 0 {

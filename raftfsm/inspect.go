@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -29,7 +28,7 @@ type Inspection struct {
 
 // Inspect returns the state of a member that does not run.
 func Inspect(cfg Config) (in *Inspection, err error) {
-	logs, err := raftlog.OpenUnsynced(cfg.Dir, raftlog.SegmentBytes)
+	logs, _, err := openLog(cfg.withDefaults())
 	if err != nil {
 		return nil, err
 	}
@@ -59,27 +58,34 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 	return in, err
 }
 
-// newestVoters returns the voters of the last configuration in the log or, if it has none that is newer, in the
-// manifest.
+// newestConfiguration returns the last configuration in the log or, if it has none after the snapshot, that of man.
+func newestConfiguration(man *manifest, logs *raftlog.Log) (raftlog.Configuration, error) {
+	first, index, err := logs.Span()
+	if err != nil {
+		return raftlog.Configuration{}, err
+	}
+	e := new(raft.Log)
+	for ; first > 0 && index >= max(first, man.Index+1, man.ConfigurationIndex+1); index-- {
+		if err := logs.GetLog(index, e); err != nil {
+			return raftlog.Configuration{}, fmt.Errorf("read index %d of the log: %w", index, err)
+		}
+		if e.Type == raft.LogConfiguration {
+			at := raftlog.Position{Index: index, Term: e.Term}
+			return raftlog.Configuration{Position: at, Servers: raft.DecodeConfiguration(e.Data).Servers}, nil
+		}
+	}
+	return man.configuration(), nil
+}
+
+// newestVoters returns the voters of the newest configuration.
 func newestVoters(dir string, logs *raftlog.Log) ([]uint64, error) {
 	man, err := readManifest(filepath.Join(dir, manifestName))
 	if err != nil {
-		man = new(manifest) // missing or damaged: only the log has a configuration
+		man = new(manifest) // missing: only the log has a configuration
 	}
-	newest := man.Configuration
-	first, index, err := logs.Span()
+	newest, err := newestConfiguration(man, logs)
 	if err != nil {
 		return nil, err
-	}
-	e := new(raft.Log)
-	for ; first > 0 && index >= max(first, man.ConfigurationIndex+1); index-- {
-		if err := logs.GetLog(index, e); err != nil {
-			return nil, fmt.Errorf("read index %d of the log: %w", index, err)
-		}
-		if e.Type == raft.LogConfiguration {
-			newest = raft.DecodeConfiguration(e.Data)
-			break
-		}
 	}
 	var out []uint64
 	for _, s := range newest.Servers {
@@ -147,18 +153,4 @@ func addNamedMembers(all map[uint64]*txn.Member, data []byte) error {
 		}
 	}
 	return err
-}
-
-// LogIndex returns the last index in the log of a member that does not run. It returns 0 if the log
-// is empty or missing.
-func LogIndex(dir string) (uint64, error) {
-	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
-		return 0, nil
-	}
-	logs, err := raftlog.OpenUnsynced(dir, raftlog.SegmentBytes)
-	if err != nil {
-		return 0, err
-	}
-	last, err := logs.LastIndex()
-	return last, errors.Join(err, logs.Close())
 }

@@ -131,14 +131,14 @@ func (g *gate) pass() {
 }
 
 // copyDir copies the files that a power cut would leave of a member that never flushed: first the
-// database, then the log, which still grows.
+// database and the commit mark, then the log, which still grows.
 func copyDir(t testing.TB, from string) string {
 	t.Helper()
 	to := sim.TempDir(t)
 	if err := os.Mkdir(filepath.Join(to, "raft"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, pattern := range []string{"limpet.db", "limpet.db-wal", "raft/*"} {
+	for _, pattern := range []string{"limpet.db", "limpet.db-wal", "raft/committed", "raft/*.*"} {
 		files, err := filepath.Glob(filepath.Join(from, pattern))
 		if err != nil {
 			t.Fatal(err)

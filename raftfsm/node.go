@@ -48,6 +48,9 @@ type Node struct {
 	reader     *reader
 	elector    *elector
 	trimmer    *trimmer
+	snaps      *manifestStore
+	lost       *lostEntries
+	history    *historyCheck
 
 	raftStarted atomic.Bool // field raft is set
 	// Newest term in which this member led and applied an entry of its own.
@@ -75,7 +78,7 @@ type Node struct {
 // raft. AdoptFile must be called before the store is opened.
 func Open(cfg Config) (*Node, error) {
 	cfg = cfg.withDefaults()
-	logs, err := raftlog.OpenUnsynced(cfg.Dir, cfg.MaxLogBytes/4)
+	logs, unchecked, err := openLog(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -88,11 +91,17 @@ func Open(cfg Config) (*Node, error) {
 	}
 	n.reader = &reader{node: n, requests: make(chan *readRequest), leaderSeen: make(chan struct{}, 1)}
 	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1)}
+	n.lost, n.history = &lostEntries{node: n}, &historyCheck{node: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.openAll(); err != nil {
 		n.cancel()
+		if _, isDamaged := errors.AsType[*LogDamage](err); isDamaged { // the disk has changed since openLog
+			err = fmt.Errorf("%w: %w", err, ErrRepairAtStart)
+		}
 		return nil, errors.Join(err, logs.Close())
 	}
+	// Owner: Node; ends by itself, or when Close cancels ctx.
+	n.wg.Go(func() { n.checkOldSegments(unchecked) })
 	return n, nil
 }
 
@@ -100,6 +109,7 @@ func Open(cfg Config) (*Node, error) {
 // starts raft.
 func (n *Node) openAll() error {
 	snaps := &manifestStore{dir: n.cfg.Dir, store: n.cfg.Store, logs: n.logs, onBroken: n.cfg.OnBroken}
+	n.snaps = snaps
 	if err := snaps.finishAdoption(); err != nil {
 		return err
 	}
@@ -120,9 +130,17 @@ func (n *Node) openAll() error {
 	if n.commitMark, err = raftlog.OpenCommitMark(n.cfg.Dir); err != nil {
 		return err
 	}
+	n.noteConfiguration()
+	n.lost.load()
+	n.history.load(snaps.newest())
+	if !n.lost.areMissing() && !n.logs.Unsynced() {
+		n.noteLogRepaired("the start has replaced the file, or has found it whole; nothing is missing")
+	}
+	n.logs.OnDamage = n.onLogDamage // before the transport's goroutine reads the log
 	n.transport = transport.New(n.cfg.Transport, transport.Config{
 		Self: serverID(n.cfg.MemberID), Logger: n.log, DiskStalled: n.diskStalled, IsFollower: n.isFollower,
 		Followers: n.followers, SnapshotIndex: snaps.index.Load, CheckReadable: n.logs.CheckReadable,
+		Screen: func(rpc *raft.RPC, isOwn bool) bool { return n.history.screen(rpc, isOwn) || n.lost.screen(rpc) },
 	})
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, snaps: snaps, due: make(chan struct{}, 1)}
@@ -180,7 +198,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	conf.Logger = NewRaftLogger(n.log)
 	conf.NoLegacyTelemetry = true
 
-	logs, stable := n.logs.View(snaps.index.Load), n.logs.Stable(n.ctx, n.log)
+	logs, stable := n.logs.View(snaps.index.Load, n.endRaftGoroutine), n.logs.Stable(n.ctx, n.log)
 	if len(n.cfg.Bootstrap) > 0 && last == 0 {
 		err := raft.BootstrapCluster(conf, n.logs, n.logs, snaps, n.transport, configuration(n.cfg.Bootstrap))
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
@@ -188,10 +206,13 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 		}
 	}
 	var err error
-	if n.logs.Unsynced() {
-		err = n.startUnsynced(conf, logs, stable, snaps)
-	} else {
-		n.raft, err = raft.NewRaft(conf, n.fsm, logs, stable, snaps, n.witness)
+	switch {
+	case n.logs.Unsynced():
+		err = n.startUnsynced(conf, logs, stable)
+	case n.lost.areMissing():
+		err = n.newRaft(withoutElections(conf), logs, stable, n.witness)
+	default:
+		err = n.newRaft(conf, logs, stable, n.witness)
 	}
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
@@ -213,10 +234,24 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go((&v2Expirer{node: n}).run)
 	n.wg.Go(n.witness.copier.run)
 	n.wg.Go(func() { keepSchemaReadable(n.ctx, n.fsm) })
+	if n.lost.areMissing() {
+		n.wg.Go(func() { n.lost.awaitRestored(conf) })
+	}
 	if n.soleVoter() && !n.logs.Unsynced() {
 		n.transport.StartElection()
 	}
 	return nil
+}
+
+// noteConfiguration stores the newest configuration with the term, unless that has it. If this fails, only a later
+// repair of the log knows less.
+func (n *Node) noteConfiguration() {
+	if n.logs.Configuration().Index > 0 || n.logs.Unsynced() {
+		return
+	}
+	if conf, err := newestConfiguration(n.snaps.newest(), n.logs); err == nil && conf.Index > 0 {
+		_ = n.logs.NoteConfiguration(conf)
+	}
 }
 
 // afterStoring runs on raft's main goroutine after each write of the log. It proposes the next

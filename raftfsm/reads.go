@@ -132,6 +132,9 @@ func (r *reader) awaitConfirmedIndex() error {
 		} else {
 			index, err = n.cfg.Peers.ReadIndex(ctx, leader)
 		}
+		if err == nil && !n.history.agreesWith(n.raft.CurrentTerm()) {
+			err = ErrNoLeader
+		}
 	}
 	if err == nil {
 		err = n.cfg.Store.WaitApplied(n.ctx, index)

@@ -26,11 +26,14 @@ type Recovery struct {
 // Recover may be repeated after a crash.
 func Recover(r Recovery) (rev int64, err error) {
 	r.Config = r.withDefaults()
-	logs, err := raftlog.Open(r.Dir, r.MaxLogBytes/4)
+	logs, _, err := openLog(r.Config)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
+	if logs.Unsynced() {
+		return 0, logs.DiskErr()
+	}
 	snaps := &manifestStore{dir: r.Dir, store: r.Store, logs: logs}
 	if err := snaps.finishAdoption(); err != nil {
 		return 0, err
@@ -112,6 +115,10 @@ func (r *Recovery) replaceLog(snaps *manifestStore, logs *raftlog.Log) error {
 		Image: index,
 	})
 	if err != nil {
+		return err
+	}
+	// The next start notes the configuration. What the old cluster has committed does not bind the new one.
+	if err := errors.Join(logs.NoteConfiguration(raftlog.Configuration{}), logs.ForgetLost()); err != nil {
 		return err
 	}
 	return logs.Clear()

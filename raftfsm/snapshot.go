@@ -2,8 +2,6 @@ package raftfsm
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/damage"
 	"limpet/raftfsm/internal/raftlog"
-	"limpet/safefile"
 	"limpet/sqlstore"
 )
 
@@ -51,6 +49,12 @@ type manifest struct {
 	Image uint64 `json:",omitempty"`
 }
 
+// configuration returns raft's configuration as of the snapshot.
+func (m *manifest) configuration() raftlog.Configuration {
+	at := raftlog.Position{Index: m.Index, Term: m.Term}
+	return raftlog.Configuration{Position: at, Servers: m.Configuration.Servers}
+}
+
 // manifestStore is a raft.SnapshotStore. Its only snapshot is a manifest of a few hundred bytes;
 // the data is the database itself. A reader of the snapshot gets the live database as a stream.
 // This may be newer than the manifest says, which is harmless because applied entries are skipped
@@ -72,6 +76,8 @@ type manifestStore struct {
 	mu       sync.Mutex  // held while the manifest is written
 	onBroken func(error) // called when the member must stop; may be nil
 
+	current atomic.Pointer[manifest] // nil if there is none
+
 	index    atomic.Uint64 // index of the manifest; 0 if there is none
 	received atomic.Uint64 // number of pieces of images that have arrived since the start
 	adopting atomic.Bool   // a received image is being synced, or is replacing the database
@@ -87,21 +93,40 @@ func (m *manifestStore) Create(version raft.SnapshotVersion, index, term uint64,
 
 // List implements raft.SnapshotStore.
 func (m *manifestStore) List() ([]*raft.SnapshotMeta, error) {
-	man, err := readManifestOrNone(m.dir)
-	if err != nil || man.Index == 0 { // a manifest may have only Image
-		return nil, err
+	if m.current.Load() == nil {
+		if err := m.read(); err != nil {
+			return nil, err
+		}
 	}
-	return []*raft.SnapshotMeta{&man.SnapshotMeta}, nil
+	if meta := m.newest().SnapshotMeta; meta.Index > 0 { // a manifest may have only Image
+		return []*raft.SnapshotMeta{&meta}, nil
+	}
+	return nil, nil
+}
+
+// newest returns the manifest, which must not be changed. It is zero if there is none.
+func (m *manifestStore) newest() *manifest {
+	if man := m.current.Load(); man != nil {
+		return man
+	}
+	return new(manifest)
+}
+
+// read reads the manifest, if there is one. After that the file is only written.
+func (m *manifestStore) read() error {
+	man, err := readManifest(filepath.Join(m.dir, manifestName))
+	if err != nil {
+		return ignoreMissing(err)
+	}
+	m.current.Store(man)
+	m.index.Store(man.Index)
+	return nil
 }
 
 func readManifest(file string) (*manifest, error) {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
 	man := new(manifest)
-	if err := json.Unmarshal(data, man); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+	if err := damage.ReadSealed(file, man); err != nil {
+		return nil, err
 	}
 	return man, nil
 }
@@ -111,19 +136,14 @@ func (m *manifestStore) setManifest(man *manifest) error {
 	if err := writeManifest(filepath.Join(m.dir, manifestName), man); err != nil {
 		return err
 	}
+	m.current.Store(man)
 	m.index.Store(man.Index)
 	return nil
 }
 
 // writeManifest replaces the file in one step. After a crash there is either the old or the new
 // one.
-func writeManifest(file string, man *manifest) error {
-	data, err := json.MarshalIndent(man, "", " ")
-	if err != nil {
-		return err
-	}
-	return safefile.Write(file, append(data, '\n'))
-}
+func writeManifest(file string, man *manifest) error { return damage.WriteSealed(file, man) }
 
 // Open implements raft.SnapshotStore. For an image that was just received, it returns the file.
 // Otherwise another member needs the data of this one, and it returns the live database as a
@@ -192,7 +212,11 @@ func (s *manifestSink) Close() error {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	if s.image == nil {
-		return s.m.setManifest(&manifest{SnapshotMeta: s.meta})
+		man := &manifest{SnapshotMeta: s.meta}
+		if image := s.m.newest().Image; image > man.Index {
+			man.Image = image
+		}
+		return s.m.setManifest(man)
 	}
 	s.m.adopting.Store(true)
 	defer s.m.adopting.Store(false)
@@ -207,16 +231,11 @@ func (s *manifestSink) Close() error {
 // manifest was written and before the log was removed. New entries would leave a gap after the old
 // ones.
 func (m *manifestStore) open() error {
-	man, err := readManifest(filepath.Join(m.dir, manifestName))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
+	if err := m.read(); err != nil {
 		return err
 	}
-	m.index.Store(man.Index)
 	first, last, err := m.logs.Span()
-	if err != nil || last == 0 || last >= man.Index {
+	if err != nil || last == 0 || last >= m.index.Load() {
 		return err
 	}
 	return m.logs.DeleteRange(first, last)

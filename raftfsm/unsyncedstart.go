@@ -43,11 +43,9 @@ func (t *gatedTransport) open(done <-chan struct{}) {
 // startUnsynced starts raft on a log whose end may be only in the page cache. Until it is on disk,
 // raft accepts and confirms no entries, does not vote and starts no election. Meanwhile this member
 // answers serializable reads from its database.
-func (n *Node) startUnsynced(conf *raft.Config, logs raft.LogStore, stable raft.StableStore, snaps *manifestStore) (err error) {
-	idle := *conf
-	idle.HeartbeatTimeout, idle.ElectionTimeout = noElectionTimeout, noElectionTimeout
+func (n *Node) startUnsynced(conf *raft.Config, logs raft.LogStore, stable raft.StableStore) error {
 	t := &gatedTransport{n.witness, make(chan raft.RPC)}
-	if n.raft, err = raft.NewRaft(&idle, n.fsm, logs, stable, snaps, t); err != nil {
+	if err := n.newRaft(withoutElections(conf), logs, stable, t); err != nil {
 		return err
 	}
 	n.log.Error("the raft log cannot be written: until it can, this member only serves serializable reads",
@@ -60,21 +58,28 @@ func (n *Node) startUnsynced(conf *raft.Config, logs raft.LogStore, stable raft.
 			}
 			_ = n.logs.SyncEnd() // the first error was logged
 		}
-		if n.takePart(conf) {
+		if n.lost.areMissing() || n.takePart(conf, "the raft log can be written") {
 			t.open(n.ctx.Done())
 		}
 	})
 	return nil
 }
 
+// withoutElections returns conf with timeouts after which raft never starts an election.
+func withoutElections(conf *raft.Config) *raft.Config {
+	idle := *conf
+	idle.HeartbeatTimeout, idle.ElectionTimeout = noElectionTimeout, noElectionTimeout
+	return &idle
+}
+
 // takePart makes raft take part in the cluster from now on, with the timeouts of conf.
-func (n *Node) takePart(conf *raft.Config) bool {
+func (n *Node) takePart(conf *raft.Config, why string) bool {
 	timeouts := n.raft.ReloadableConfig()
 	timeouts.HeartbeatTimeout, timeouts.ElectionTimeout = conf.HeartbeatTimeout, conf.ElectionTimeout
 	if err := n.raft.ReloadConfig(timeouts); err != nil {
 		n.log.Error("raft does not accept its timeouts", "error", err)
 		return false
 	}
-	n.log.Info("the raft log can be written: this member takes part in the cluster again")
+	n.log.Info(why + ": this member takes part in the cluster again")
 	return true
 }

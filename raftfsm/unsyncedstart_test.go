@@ -104,7 +104,7 @@ func TestFollowerReadyAfterTheDiskFailed(t *testing.T) {
 func TestIdleBeforeARotation(t *testing.T) {
 	sim.Run(t, func(t *testing.T, _ *sim.Network) {
 		dir := sim.TempDir(t)
-		meta := filepath.Join(dir, "raft", "wal-meta.db")
+		meta, spare := filepath.Join(dir, "raft", "wal-meta.db"), filepath.Join(dir, "raft", "wal-meta.copy")
 		var before []byte
 		m := start(t, dir, nil)
 		// the last put fills the segment
@@ -113,7 +113,7 @@ func TestIdleBeforeARotation(t *testing.T) {
 			m.put("a", large)
 		}
 		m.stop()
-		if err := os.WriteFile(meta, before, 0o600); err != nil {
+		if err := errors.Join(os.WriteFile(meta, before, 0o600), os.WriteFile(spare, before, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 

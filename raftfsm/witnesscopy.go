@@ -66,6 +66,9 @@ func (n *Node) WaitingFor() string {
 	if r := n.witness.copier.waiting.Load(); r != nil && r.after == n.newestLeader.Load() && n.Leader() == 0 {
 		return r.text
 	}
+	if n.lost.areMissing() && n.Leader() == 0 {
+		return waitingForLostEntries
+	}
 	return ""
 }
 

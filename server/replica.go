@@ -169,7 +169,7 @@ type replica struct {
 }
 
 // openReplica opens the raft log, which brings the database up to date.
-func openReplica(a *appliedState, p *peering, start *cluster.Start) (*replica, error) {
+func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluster.Start) (*replica, error) {
 	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: raftStreams{p.port.StreamLayer()}, MaxPool: raftPool, MaxRPCsInFlight: 1,
 		Timeout: raftTimeout, Logger: raftfsm.NewRaftLogger(a.log.Logger),
@@ -184,7 +184,11 @@ func openReplica(a *appliedState, p *peering, start *cluster.Start) (*replica, e
 		NoSync: c.NoFsync, BeforeWrite: c.beforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
 		OnCommit: a.onCommit, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
 		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.onBroken, Damage: a.damage,
+		BeforeLoss: func(refusal error) error { return p.awaitBoardWithLog(ctx, refusal) },
 	})
+	if errors.Is(err, raftfsm.ErrVoteLost) {
+		return nil, p.joinAsEmpty(ctx, err)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,8 @@ func (r *replica) runScrub(ctx context.Context) {
 			Files: datadir.SmallFiles(r.dir.Path()),
 			Check: func(context.Context) error { return r.dir.MendFiles(r.damage) },
 		}
-		return append([]damage.Part{small, database}, r.snapshotParts(ctx)...)
+		log := damage.Part{Files: damage.FilesIn(r.dir.RaftLog()), Check: r.node.CheckLog}
+		return append([]damage.Part{small, log, database}, r.snapshotParts(ctx)...)
 	}
 	done := make(chan struct{})
 	// Owner: this call; ends with ctx, or later with a call of a mount that hangs. It then checks nothing more.

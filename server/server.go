@@ -214,7 +214,7 @@ func (s *Server) enterCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r, err := openReplica(state, s.peering, start)
+	r, err := openReplica(ctx, state, s.peering, start)
 	if errors.Is(err, sqlstore.ErrUnreadable) {
 		return s.peering.healAtStart(ctx, err, true)
 	}

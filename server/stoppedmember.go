@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"limpet/cluster"
+	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/trust"
 )
@@ -34,6 +35,9 @@ func StoredAuthority(dir string) (trust.Token, error) { return datadir.StoredAut
 // member, Rejoins prepares the data directory for that, and keeps the old data there.
 func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 	if errors.Is(err, ErrRebuilt) || errors.Is(err, errStartAgain) || errors.Is(err, errDataWritten) {
+		return true
+	}
+	if errors.Is(err, raftfsm.ErrRepairAtStart) {
 		return true
 	}
 	if asEmpty, ok := errors.AsType[*joinAsEmptyError](err); ok {

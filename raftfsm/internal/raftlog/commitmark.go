@@ -6,6 +6,10 @@ import (
 	"hash/crc32"
 	"os"
 	"path/filepath"
+	"sync"
+
+	"limpet/internal/damage"
+	"limpet/safefile"
 )
 
 // CommitMark stores, next to the log, up to which index this member has applied it. So a member
@@ -25,6 +29,9 @@ type CommitMark struct {
 	file        *os.File
 	newestIndex uint64 // index of the mark; only the goroutine that applies entries uses it and buf
 	buf         [commitMarkBytes]byte
+
+	mu     sync.Mutex // guards newest
+	newest Position   // what Note has last written
 }
 
 const (
@@ -45,16 +52,28 @@ func (m *CommitMark) Note(index, term uint64) {
 		return
 	}
 	m.newestIndex = index
+	m.mu.Lock()
+	m.newest = Position{index, term}
+	m.mu.Unlock()
 	binary.BigEndian.PutUint64(m.buf[0:], index)
 	binary.BigEndian.PutUint64(m.buf[8:], term)
 	binary.BigEndian.PutUint32(m.buf[16:], crc32.ChecksumIEEE(m.buf[:16]))
 	_, _ = m.file.WriteAt(m.buf[:], 0)
 }
 
+// Newest returns what Note has last written; zero if nothing. It may be called concurrently.
+func (m *CommitMark) Newest() Position {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.newest
+}
+
 // CommittedIndex returns the highest index of the log that is known to be committed; 0 if none is.
 func (m *CommitMark) CommittedIndex(logs *Log) uint64 {
 	var b [commitMarkBytes]byte
-	if _, err := m.file.ReadAt(b[:], 0); err != nil || crc32.ChecksumIEEE(b[:16]) != binary.BigEndian.Uint32(b[16:]) {
+	_, _ = m.file.ReadAt(b[:], 0) // the checksum decides
+	mark, ok := decodeCommitMark(b[:])
+	if !ok {
 		return 0
 	}
 	last, err := logs.LastIndex()
@@ -63,12 +82,42 @@ func (m *CommitMark) CommittedIndex(logs *Log) uint64 {
 	}
 	// A leader's entry may be committed before it is on the leader's own disk. Then the entries
 	// before it, of the same term, are committed, too.
-	index := min(last, binary.BigEndian.Uint64(b[0:]))
-	if term, err := logs.TermAt(index); err != nil || term != binary.BigEndian.Uint64(b[8:]) {
+	index := min(last, mark.Index)
+	if term, err := logs.TermAt(index); err != nil || term != mark.Term {
 		return 0
 	}
 	m.newestIndex = index
 	return index
+}
+
+func decodeCommitMark(b []byte) (_ Position, ok bool) {
+	if len(b) < commitMarkBytes || crc32.ChecksumIEEE(b[:16]) != binary.BigEndian.Uint32(b[16:]) {
+		return Position{}, false
+	}
+	return Position{Index: binary.BigEndian.Uint64(b), Term: binary.BigEndian.Uint64(b[8:])}, true
+}
+
+// ReadCommitMark returns the mark in dir; zero if there is none. A power cut may leave the file empty, or with zeros.
+// Any other content without the right checksum is damage.
+func ReadCommitMark(dir string) (Position, *Damage) {
+	path := filepath.Join(dir, commitMarkName)
+	data, err := os.ReadFile(path)
+	if damage.IsReadError(err) {
+		return Position{}, &Damage{File: path, Err: safefile.WithoutPath(err)}
+	}
+	mark, ok := decodeCommitMark(data)
+	if !ok && !isZero(data) {
+		return Position{}, &Damage{File: path, Err: errors.New("its checksum is wrong")}
+	}
+	return mark, nil
+}
+
+// RemoveCommitMark removes the mark in dir, if there is one.
+func RemoveCommitMark(dir string) error {
+	if err := os.Remove(filepath.Join(dir, commitMarkName)); !errors.Is(err, os.ErrNotExist) {
+		return errors.Join(err, safefile.SyncDir(dir))
+	}
+	return nil
 }
 
 // Close may be called twice.

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/types"
 )
 
@@ -59,6 +58,7 @@ func (f *failingFile) Sync() error {
 	dirty := f.d.dirty[f.name]
 	f.d.dirty[f.name] = make(map[int]bool)
 	if f.d.fails {
+		f.WritableFile.(*walFile).failed = true
 		return syscall.EIO
 	}
 	data, err := os.ReadFile(filepath.Join(f.d.dir, f.name))
@@ -85,12 +85,10 @@ func TestNothingIsLostAfterAFailedSync(t *testing.T) {
 		var w *Log
 		open := func() {
 			t.Helper()
-			filer := newSegmentFiler(disk.dir, disk)
-			log, err := wal.Open(disk.dir, wal.WithSegmentSize(testSegment), wal.WithSegmentFiler(filer), wal.WithMetaStore(&metaStore{vfs: disk}))
-			if err != nil {
+			var err error
+			if w, err = examine(t, disk.dir).open(0, disk.walFS, disk); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			w = &Log{WAL: log, vfs: disk.walFS, filer: filer}
 		}
 		open()
 		sizes := map[uint64]int{} // of the entries that were acknowledged
@@ -134,9 +132,7 @@ func TestNothingIsLostAfterAFailedSync(t *testing.T) {
 			if r.IntN(2) == 0 {
 				continue
 			}
-			if err := w.Close(); err != nil { // killed
-				t.Fatal(err)
-			}
+			kill(t, w)
 			if r.IntN(2) == 0 {
 				disk = powerCut(t, disk)
 			}

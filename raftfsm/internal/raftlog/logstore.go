@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -13,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/metadb"
+	"github.com/hashicorp/raft-wal/types"
 
 	"limpet/raftfsm/internal/entry"
 )
@@ -42,6 +43,8 @@ const maxKeepFactor = 16
 type Log struct {
 	*wal.WAL
 	Hooks Hooks // set before entries are written
+	// OnDamage, if set, is called on each goroutine that reads a damaged entry. It is set before entries are read.
+	OnDamage func(*Damage)
 
 	vfs    *walFS
 	filer  *segmentFiler
@@ -56,6 +59,8 @@ type Log struct {
 
 	bytesWritten atomic.Int64 // bytes of all entries ever written; the samples refer to it
 	bytesAtTrim  atomic.Int64 // bytesWritten at the first entry that the newest trim has left
+
+	writeFailed atomic.Bool // the newest write has failed, and may have left a part of its record
 
 	writeTimes [writeTimesKept]atomic.Int64 // durations of the newest writes in nanoseconds
 	writeCount atomic.Uint64                // number of all writes
@@ -91,29 +96,56 @@ func Open(dir string, keep int64) (*Log, error) {
 // OpenUnsynced opens the log in dir, of which keep bytes stay after a trim. While Unsynced returns true, the member
 // must not confirm any entry of the log to other members.
 func OpenUnsynced(dir string, keep int64) (*Log, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	s, err := Examine(context.Background(), dir, Scope{})
+	if err != nil {
 		return nil, err
 	}
-	if err := checkMetaFile(dir); err != nil {
+	return s.Open(keep)
+}
+
+// Open does what OpenUnsynced does, without reading the files again. It returns a Damage if the log needs a repair.
+func (s *Survey) Open(keep int64) (*Log, error) {
+	vfs := newWALFS(s.dir, uint64(SegmentBytes))
+	return s.open(keep, vfs, vfs)
+}
+
+// open is Open for segments that are written through disk, which is vfs or wraps it.
+func (s *Survey) open(keep int64, vfs *walFS, disk types.VFS) (*Log, error) {
+	if s.VoteLost || s.NeedsRepair() {
+		return nil, s.Findings[len(s.Findings)-1]
+	}
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return nil, err
 	}
-	vfs := newWALFS(dir, uint64(SegmentBytes))
-	meta, filer := &metaStore{vfs: vfs}, newSegmentFiler(dir, vfs)
-	w, err := wal.Open(dir, wal.WithSegmentSize(int(vfs.size)), wal.WithSegmentFiler(filer), wal.WithMetaStore(meta))
+	meta := &metaStore{vfs: disk, end: s.end, last: s.Last, files: s.files}
+	filer := newSegmentFiler(s.dir, disk, s.segments)
+	w, err := wal.Open(s.dir, wal.WithSegmentSize(int(vfs.size)), wal.WithSegmentFiler(filer), wal.WithMetaStore(meta))
 	if err != nil {
 		vfs.close()
-		return nil, fmt.Errorf("open the log in %s: %w", dir, err)
+		return nil, errors.Join(fmt.Errorf("open the log in %s: %w", s.dir, err), meta.Close())
 	}
-	l := &Log{WAL: w, vfs: vfs, filer: filer, meta: meta, dir: dir, keepBytes: keep}
+	filer.scanned = nil
+	l := &Log{WAL: w, vfs: vfs, filer: filer, meta: meta, dir: s.dir, keepBytes: keep}
 	l.unsynced.Store(meta.unsynced != nil)
-	first, err := w.FirstIndex()
-	if err != nil {
-		return nil, errors.Join(err, l.Close())
-	}
-	if first > 0 {
-		l.sampleSegments(dir, first)
+	if s.First > 0 {
+		l.sampleSegments(s.dir, s.First)
 	}
 	return l, nil
+}
+
+// GetLog implements raft.LogStore. An entry that has changed since it was written is never returned: the error is a
+// Damage then, or raft.ErrLogNotFound if OnDamage has removed the entry.
+func (l *Log) GetLog(index uint64, e *raft.Log) error {
+	err := l.WAL.GetLog(index, e)
+	d, isDamaged := errors.AsType[*Damage](err)
+	if !isDamaged || l.OnDamage == nil {
+		return err
+	}
+	l.OnDamage(d)
+	if first, firstErr := l.FirstIndex(); firstErr == nil && index < first {
+		return raft.ErrLogNotFound
+	}
+	return err
 }
 
 // Unsynced reports whether a power cut could still remove the end of the log that was read at the start.
@@ -132,20 +164,6 @@ func (l *Log) DiskErr() error {
 		return l.meta.unsynced
 	}
 	return l.diskError.err()
-}
-
-// checkMetaFile returns an error if there are segments, but not the file that lists them. raft-wal
-// would delete the segments.
-func checkMetaFile(dir string) error {
-	files, _ := filepath.Glob(filepath.Join(dir, "*.wal")) // Glob fails only if the pattern is wrong
-	info, err := os.Stat(filepath.Join(dir, metadb.FileName))
-	switch {
-	case err == nil && info.Size() == 0, errors.Is(err, os.ErrNotExist) && len(files) > 0:
-		return fmt.Errorf("the raft log in %s has %d segments, but %s is missing or empty: it was removed or is damaged; restore the folder", dir, len(files), metadb.FileName)
-	case errors.Is(err, os.ErrNotExist):
-		return nil
-	}
-	return err
 }
 
 // sampleSegments creates the samples after a start. A segment's file name has the index of its
@@ -172,7 +190,11 @@ func (l *Log) CheckReadable(applied uint64) error {
 	}
 	e, seen := new(raft.Log), false
 	for index := last; index >= first && (index > applied || !seen); index-- {
-		if err := l.GetLog(index, e); err != nil {
+		err := l.GetLog(index, e)
+		if _, isDamaged := errors.AsType[*Damage](err); isDamaged && index <= applied {
+			return nil // the database has the entry
+		}
+		if err != nil {
 			return fmt.Errorf("read index %d of the log: %w", index, err)
 		}
 		if e.Type != raft.LogCommand {
@@ -188,6 +210,7 @@ func (l *Log) CheckReadable(applied uint64) error {
 
 // Close closes the log. It must not be used any more.
 func (l *Log) Close() error {
+	l.noteClosed()
 	err := l.WAL.Close()
 	l.vfs.close()
 	return err
@@ -214,6 +237,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	l.writeStart.Store(began.UnixNano())
 	err := l.write(logs)
 	l.writeStart.Store(0)
+	l.writeFailed.Store(err != nil)
 	if err != nil {
 		l.recent.clear()
 		return l.reportBroken(err)
@@ -243,6 +267,9 @@ func (l *Log) write(logs []*raft.Log) error {
 		if err := l.Hooks.BeforeWrite(); err != nil {
 			return err
 		}
+	}
+	if err := l.noteConfigurationIn(logs); err != nil {
+		return err
 	}
 	err := l.WAL.StoreLogs(logs)
 	if errors.Is(err, wal.ErrSealed) && l.finishRotation() == nil {
@@ -274,18 +301,6 @@ func (l *Log) finishRotation() error {
 	l.filer.skipAppends = true
 	defer func() { l.filer.skipAppends = false }()
 	return l.WAL.StoreLog(&raft.Log{Index: last + 1})
-}
-
-// SetUint64 implements raft.StableStore. raft sets its term at each start, even if it has not
-// changed, and panics if that fails. So a value that is already there is not written while the disk
-// fails.
-func (l *Log) SetUint64(key []byte, value uint64) error {
-	if l.unsynced.Load() {
-		if was, err := l.GetUint64(key); err == nil && was == value {
-			return nil
-		}
-	}
-	return l.WAL.SetUint64(key, value)
 }
 
 // StoreLog implements raft.LogStore.
@@ -341,7 +356,11 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		l.mu.Lock()
 		l.samples = nil
 		l.mu.Unlock()
-		return l.reportBroken(l.WAL.DeleteRange(from, to))
+		err := l.WAL.DeleteRange(from, to)
+		if err != nil {
+			l.writeFailed.Store(true)
+		}
+		return l.reportBroken(err)
 	}
 	if to = l.trimPoint(to); to < from {
 		return nil

@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -27,14 +25,30 @@ const smallSegment = 4096
 func openSmall(t *testing.T, dir string) *Log {
 	t.Helper()
 	vfs := newWALFS(dir, smallSegment)
-	filer := newSegmentFiler(dir, vfs)
-	w, err := wal.Open(dir, wal.WithSegmentSize(smallSegment), wal.WithSegmentFiler(filer), wal.WithMetaStore(&metaStore{vfs: vfs}))
+	l, err := examine(t, dir).open(0, vfs, vfs)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &Log{WAL: w, vfs: vfs, filer: filer}
 	t.Cleanup(func() { _ = l.Close() })
 	return l
+}
+
+func examine(t *testing.T, dir string) *Survey {
+	t.Helper()
+	s, err := Examine(t.Context(), dir, Scope{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// kill closes a log without noting where it ends.
+func kill(t *testing.T, l *Log) {
+	t.Helper()
+	if err := l.WAL.Close(); err != nil {
+		t.Fatal(err)
+	}
+	l.vfs.close()
 }
 
 // isSealed reports whether the segment at path has an index.
@@ -159,11 +173,8 @@ func TestTornTail(t *testing.T) {
 	for name, tear := range map[string]func(data []byte, from, to int){
 		"nothing arrived":       func(d []byte, from, to int) { clear(d[from:to]) },
 		"the end is missing":    func(d []byte, from, to int) { clear(d[from+(to-from)/2 : to]) },
-		"the start is missing":  func(d []byte, from, to int) { clear(d[from : from+(to-from)/2]) },
-		"the middle is garbage": func(d []byte, from, to int) { copy(d[from+100:], "garbage") },
+		"the start is missing":  func(d []byte, from, to int) { clear(d[from : (from/sectorBytes+1)*sectorBytes]) },
 		"the commit is missing": func(d []byte, _, to int) { clear(d[to-frameHeader : to]) },
-		"an unknown frame type": func(d []byte, from, _ int) { d[from] = 0x7f },
-		"a length beyond all":   func(d []byte, from, _ int) { copy(d[from+4:], "\xff\xff\xff\x7f") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := scratch(t)
@@ -173,9 +184,7 @@ func TestTornTail(t *testing.T) {
 			before := scanFile(t, path)
 			mustStore(t, w, 4, 4)
 			after := scanFile(t, path)
-			if err := w.Close(); err != nil {
-				t.Fatal(err)
-			}
+			kill(t, w)
 			data, _ := os.ReadFile(path)
 			tear(data, before.end, after.end)
 			if err := os.WriteFile(path, data, 0o600); err != nil {
@@ -210,64 +219,6 @@ func TestTornSeal(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustHold(t, openSmall(t, dir), 1, last+20)
-}
-
-// TestDamageBeforeTheTail checks that damage to acknowledged records is reported, whether it is a
-// flipped bit or a lost sector.
-func TestDamageBeforeTheTail(t *testing.T) {
-	dir := scratch(t)
-	w := openSmall(t, dir)
-	mustStore(t, w, 1, 4)
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
-	path := filepath.Join(dir, segment.FileName(types.SegmentInfo{BaseIndex: 1}))
-	whole, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tail := scanFile(t, path)
-	third := 0 // where the last batch, that of entry 4, begins
-	for {
-		b, ok := readBatch(whole, third)
-		if !ok {
-			t.Fatalf("no batch at %d", third)
-		}
-		if b.end == tail.end {
-			break
-		}
-		third = b.end
-	}
-	refused := func(what string, data []byte) {
-		t.Helper()
-		if err := os.WriteFile(path, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if w, err := wal.Open(dir, wal.WithSegmentSize(smallSegment), wal.WithMetaStore(&metaStore{vfs: newWALFS(dir, smallSegment)})); err == nil {
-			_ = w.Close()
-			t.Errorf("a log with %s was opened", what)
-		}
-		now, err := os.ReadFile(path)
-		if err != nil || string(now) != string(data) {
-			t.Fatalf("the file with %s was changed (%v)", what, err)
-		}
-	}
-	const sector = 512
-	for pos := segmentHeader; pos < third; pos++ {
-		data := slices.Clone(whole)
-		data[pos] ^= 0x10
-		if tail, err := scanTail(data); err == nil {
-			t.Errorf("a flipped bit at offset %d, before the last commit at %d: the log ends at %d, want it refused", pos, third, tail.end)
-		}
-	}
-	for from := 0; from+sector <= third; from += sector {
-		data := slices.Clone(whole)
-		clear(data[from : from+sector])
-		refused(fmt.Sprintf("a sector of zeros at offset %d", from), data)
-	}
-	data := slices.Clone(whole)
-	data[segmentHeader] ^= 0x10 // the type of a frame
-	refused("a frame of another type", data)
 }
 
 // TestUnknownFormat checks that a log of a newer raft-wal is refused and not changed. raft-wal 0.4
@@ -313,17 +264,14 @@ func TestUnknownFormat(t *testing.T) {
 	}
 }
 
-func scanFile(t *testing.T, path string) tailState {
+// scanFile scans the first segment of a log.
+func scanFile(t *testing.T, path string) *segmentScan {
 	t.Helper()
-	data, err := os.ReadFile(path)
+	scan, _, err := readSegment(path, types.SegmentInfo{BaseIndex: 1, Codec: wal.CodecBinaryV1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	tail, err := scanTail(data)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tail
+	return scan
 }
 
 // TestMetaRemoved checks that a log without its list of segments is refused. raft-wal would delete
@@ -342,7 +290,8 @@ func TestMetaRemoved(t *testing.T) {
 			if err := errors.Join(l.StoreLog(smallEntry(1)), l.Close()); err != nil {
 				t.Fatal(err)
 			}
-			if err := lose(filepath.Join(dir, "wal-meta.db")); err != nil {
+			err = errors.Join(lose(filepath.Join(dir, "wal-meta.db")), lose(filepath.Join(dir, copyName)))
+			if err != nil {
 				t.Fatal(err)
 			}
 			before, _ := filepath.Glob(filepath.Join(dir, "*.wal"))

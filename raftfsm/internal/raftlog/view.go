@@ -14,10 +14,14 @@ import (
 type view struct {
 	*Log
 	snapshotIndex func() uint64
+	onDamage      func()
 }
 
-// View returns the log as raft must see it. snapshotIndex returns the index of the newest snapshot.
-func (l *Log) View(snapshotIndex func() uint64) raft.LogStore { return &view{l, snapshotIndex} }
+// View returns the log as raft must see it. snapshotIndex returns the index of the newest snapshot. onDamage is called
+// before raft would get a Damage, on raft's goroutine.
+func (l *Log) View(snapshotIndex func() uint64, onDamage func()) raft.LogStore {
+	return &view{l, snapshotIndex, onDamage}
+}
 
 // GetLog implements raft.LogStore. After the end of the log it returns an entry of term 0. This
 // differs from every entry of a leader, so raft replaces it. If it returned an error, raft would
@@ -27,6 +31,9 @@ func (v *view) GetLog(index uint64, e *raft.Log) error {
 		return nil
 	}
 	err := v.Log.GetLog(index, e)
+	if _, isDamaged := errors.AsType[*Damage](err); isDamaged {
+		v.onDamage()
+	}
 	if !errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}

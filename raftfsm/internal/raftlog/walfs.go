@@ -125,13 +125,28 @@ func (w *walFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &walFile{f, w}, nil
+	return &walFile{File: f, fs: w}, nil
 }
 
 // walFile is a segment that is open for writing.
 type walFile struct {
 	*os.File
 	fs *walFS
+
+	from, to int64 // the bytes of the newest write
+	failed   bool  // that write or its sync has failed
+}
+
+// clearFailedWrite puts zeros back where a write has failed. If its bytes stayed, a later write that is interrupted
+// would leave no blank sector, and would look like damage.
+func (f *walFile) clearFailedWrite() error {
+	if !f.failed {
+		return nil
+	}
+	if _, err := f.File.WriteAt(make([]byte, f.to-f.from), f.from); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // Sync makes the data durable. fdatasync is enough, since the size and the blocks of the file do
@@ -141,6 +156,7 @@ func (f *walFile) Sync() error {
 		return nil
 	}
 	err := Fdatasync(f.File)
+	f.failed = err != nil
 	if err != nil {
 		safefile.DropPageCache(f.Name()) // an older limpet may have reserved its blocks only
 	}

@@ -13,7 +13,11 @@ func (l *Log) ConfigureWrites(noSync bool, observe Observer) {
 
 // WriteAt implements io.WriterAt. raft-wal writes each batch of entries with one call, and then syncs.
 func (f *walFile) WriteAt(p []byte, offset int64) (int, error) {
+	if err := f.clearFailedWrite(); err != nil {
+		return 0, err
+	}
 	n, err := f.File.WriteAt(p, offset)
+	f.from, f.to, f.failed = offset, offset+int64(n), err != nil
 	if n > 0 {
 		f.fs.observeWrite(offset, offset+int64(n))
 	}

@@ -22,6 +22,9 @@ func (t *Transport) passRPCs() {
 				rpc.Respond(nil, err)
 				continue
 			}
+			if t.screen(&rpc, false) {
+				continue
+			}
 			switch req := rpc.Command.(type) {
 			case *raft.AppendEntriesRequest:
 				if !IsHeartbeat(req) {
@@ -42,6 +45,11 @@ func (t *Transport) passRPCs() {
 			return
 		}
 	}
+}
+
+// screen reports whether Config.Screen has answered the call.
+func (t *Transport) screen(rpc *raft.RPC, isOwn bool) bool {
+	return t.cfg.Screen != nil && t.cfg.Screen(rpc, isOwn)
 }
 
 // IsHeartbeat reports whether req is a heartbeat, which has no entries and no commit index.
@@ -100,7 +108,7 @@ func (t *Transport) compareLastEntry(req *raft.InstallSnapshotRequest) *raft.App
 
 // AppendToSelf is CallSelf for an append.
 func (t *Transport) AppendToSelf(req *raft.AppendEntriesRequest) *raft.AppendEntriesResponse {
-	resp, _ := t.CallSelf(withoutSnapshot(t.cfg.SnapshotIndex(), req)).(*raft.AppendEntriesResponse)
+	resp, _ := t.CallSelf(req).(*raft.AppendEntriesResponse)
 	return resp
 }
 
@@ -108,8 +116,15 @@ func (t *Transport) AppendToSelf(req *raft.AppendEntriesRequest) *raft.AppendEnt
 // raft does not answer.
 func (t *Transport) CallSelf(req any) any {
 	answer := make(chan raft.RPCResponse, 1)
+	rpc := raft.RPC{RespChan: answer, Command: req}
+	if t.screen(&rpc, true) {
+		return (<-answer).Response
+	}
+	if entries, ok := req.(*raft.AppendEntriesRequest); ok {
+		rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), entries)
+	}
 	select {
-	case t.rpcs <- raft.RPC{RespChan: answer, Command: req}:
+	case t.rpcs <- rpc:
 	case <-t.quit:
 		return nil
 	}
@@ -128,6 +143,9 @@ func checkRPC(call any) error {
 	case *raft.AppendEntriesRequest:
 		if slices.Contains(req.Entries, nil) {
 			return fmt.Errorf("%w: one of %d entries is missing", entry.ErrMalformed, len(req.Entries))
+		}
+		if slices.ContainsFunc(req.Entries, func(e *raft.Log) bool { return e.Type > raft.LogConfiguration }) {
+			return fmt.Errorf("%w: an entry has an unknown type", entry.ErrMalformed)
 		}
 	case *raft.InstallSnapshotRequest:
 		if req.Size <= sha256.Size {

@@ -32,6 +32,9 @@ type Config struct {
 	// Returns the index of this member's newest snapshot, 0 if it has none.
 	SnapshotIndex func() uint64
 	CheckReadable func(index uint64) error // returns an error if an entry above index cannot be read
+	// Screen, if set, gets each call before raft, except heartbeats. It may change the call, and returns true if it has
+	// answered it. isOwn is set for calls that this member makes to itself.
+	Screen func(rpc *raft.RPC, isOwn bool) bool
 }
 
 // Transport wraps raft's transport and adds what hashicorp/raft does not do:
@@ -304,6 +307,9 @@ func (t *Transport) StartElection() {
 	rpc := raft.RPC{
 		Command:  &raft.TimeoutNowRequest{RPCHeader: t.header()},
 		RespChan: make(chan raft.RPCResponse, 1),
+	}
+	if t.screen(&rpc, true) {
+		return
 	}
 	select {
 	case t.rpcs <- rpc:

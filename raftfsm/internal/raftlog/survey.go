@@ -1,0 +1,329 @@
+package raftlog
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	wal "github.com/hashicorp/raft-wal"
+	"github.com/hashicorp/raft-wal/segment"
+	"github.com/hashicorp/raft-wal/types"
+
+	"limpet/safefile"
+)
+
+// Scope says what Examine reads.
+type Scope struct {
+	From       uint64 // segments that end before this index are skipped, except the one with the last entry
+	FromDevice bool   // no segment is read from the page cache; the last one never is
+}
+
+// Survey is the state of the files of a log.
+type Survey struct {
+	Findings []*Damage
+	// VoteLost means that the term, the vote and the list of segments are lost. Then only Findings is valid.
+	VoteLost bool
+	IsNew    bool // there is no log yet
+
+	First, Last uint64 // the indexes that the log should have; 0 if it is empty
+	// OpenEnd means that entries after Last may have been lost, too.
+	OpenEnd bool
+	// Closed means that the log was closed in order, and had no entry after Last then.
+	Closed bool
+	// Interrupted is the size of an incomplete record at the end, which was never acknowledged.
+	Interrupted int
+	Skipped     []uint64 // the first index of each segment that was not read
+
+	dir      string
+	files    *metaFiles
+	lost     []indexRange            // sorted
+	segments map[uint64]*segmentScan // by ID; only damaged ones have their data
+	end      tailEnd
+}
+
+// indexRange is the entries from first to last.
+type indexRange struct{ first, last uint64 }
+
+// Examine reads the log in dir, and changes nothing. It returns an error only for other reasons than damage.
+func Examine(ctx context.Context, dir string, scope Scope) (*Survey, error) {
+	present, err := segmentFiles(dir) // before the list is read, in case the member runs
+	if err != nil {
+		return nil, err
+	}
+	files, err := readMetaFiles(dir)
+	if err != nil {
+		return nil, err
+	}
+	s := &Survey{dir: dir, files: files, Findings: files.findings(), segments: make(map[uint64]*segmentScan)}
+	state := files.content.state
+	if !files.exists() && len(s.Findings) > 0 {
+		s.VoteLost = true
+		return s, nil
+	}
+	if slices.ContainsFunc(present, s.isUnlisted) {
+		s.VoteLost = true
+		s.addFinding(files.main.path, errors.New("it is missing, or older than the segments"), 0)
+		return s, nil
+	}
+	s.IsNew = len(state.Segments) == 0
+	for i, info := range slices.Backward(state.Segments) {
+		isTail := i == len(state.Segments)-1
+		if !isTail && info.MaxIndex < min(scope.From, s.Last) {
+			s.Skipped = append(s.Skipped, info.MinIndex)
+			continue
+		}
+		if err := errors.Join(ctx.Err(), s.examineSegment(info, isTail, scope.FromDevice)); err != nil {
+			return nil, err
+		}
+	}
+	if !s.IsNew && s.Last >= state.Segments[0].MinIndex {
+		s.First = state.Segments[0].MinIndex
+	} else {
+		s.Last = 0
+	}
+	return s, nil
+}
+
+// segmentFiles returns what the names of the segments in dir tell, sorted by their first indexes.
+func segmentFiles(dir string) (list []types.SegmentInfo, err error) {
+	names, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	for _, name := range names {
+		info := types.SegmentInfo{Codec: wal.CodecBinaryV1}
+		_, _ = fmt.Sscanf(name.Name(), "%020d-%016x.wal", &info.BaseIndex, &info.ID) // the result is compared
+		if name.Name() == segment.FileName(info) {
+			info.MinIndex = info.BaseIndex
+			list = append(list, info)
+		}
+	}
+	return list, err
+}
+
+// isUnlisted reports whether a segment has records, and is newer than the list. raft-wal would delete it.
+func (s *Survey) isUnlisted(info types.SegmentInfo) bool {
+	if info.ID < s.files.content.state.NextSegmentID {
+		return false
+	}
+	data, err := os.ReadFile(s.pathOf(info))
+	return err == nil && !isZero(data)
+}
+
+func (s *Survey) addFinding(path string, err error, last uint64) {
+	s.Findings = append(s.Findings, &Damage{File: path, Err: err, Last: last})
+}
+
+func (s *Survey) pathOf(info types.SegmentInfo) string {
+	return filepath.Join(s.dir, segment.FileName(info))
+}
+
+// examineSegment must be called for the newest segment first.
+func (s *Survey) examineSegment(info types.SegmentInfo, isTail, fromDevice bool) (err error) {
+	path := s.pathOf(info)
+	switch {
+	case fromDevice:
+		dropCleanPages(path)
+	case isTail:
+		safefile.DropPageCache(path)
+	}
+	var scan *segmentScan
+	if isTail {
+		scan, err = s.readTail(path, info)
+	} else {
+		scan, err = readSealed(path, info)
+	}
+	if err != nil {
+		return err
+	}
+	s.segments[info.ID] = scan
+	if scan.damage == nil {
+		scan.data = nil
+		return nil
+	}
+	s.addFinding(path, scan.damage, scan.info.MaxIndex)
+	s.lost = append(scan.lostRanges(), s.lost...)
+	return nil
+}
+
+// readSegment scans a file. A missing one counts as empty. unreadable is set if a part is cut off or cannot be read.
+func readSegment(path string, info types.SegmentInfo) (scan *segmentScan, unreadable, err error) {
+	if info.Codec != wal.CodecBinaryV1 {
+		return nil, nil, fmt.Errorf("%s: codec %d: %w", path, info.Codec, errSegmentFormat)
+	}
+	data, unreadable, err := readDespiteErrors(path)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		unreadable = os.ErrNotExist
+	case err != nil:
+		return nil, nil, err
+	case unreadable == nil && int64(len(data)) < int64(info.SizeLimit):
+		unreadable = fmt.Errorf("it ends after %d of %d bytes", len(data), info.SizeLimit)
+	}
+	if scan, err = scanSegment(data, info); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return scan, unreadable, nil
+}
+
+// readSealed scans a segment that is not written any more.
+func readSealed(path string, info types.SegmentInfo) (*segmentScan, error) {
+	scan, unreadable, err := readSegment(path, info)
+	if err != nil {
+		return nil, err
+	}
+	isComplete := scan.hasIndex && scan.nextIndex() > info.MaxIndex
+	switch {
+	case isComplete && scan.damage == nil: // the rest of the file is never read
+	case unreadable != nil:
+		scan.damage = unreadable
+	case !isComplete:
+		scan.noteDamage("the records from offset %d on are damaged", scan.end)
+	}
+	return scan, nil
+}
+
+// readTail scans the segment to which entries are appended, and decides what the bytes after its last good record are.
+func (s *Survey) readTail(path string, info types.SegmentInfo) (*segmentScan, error) {
+	scan, unreadable, err := readSegment(path, info)
+	if err != nil {
+		return nil, err
+	}
+	notes, lastGood := s.files.content.notes, scan.nextIndex()-1
+	s.Last = max(lastGood, notes.Synced)
+	s.Closed = notes.Closed && max(notes.Synced, info.BaseIndex-1) == s.Last
+	scan.info.MaxIndex = s.Last
+	rest := scan.data[scan.end:]
+	written := len(bytes.TrimRight(rest, "\x00"))
+	isMissing := errors.Is(unreadable, os.ErrNotExist)
+	switch {
+	case isMissing && lastGood == s.Last:
+		return scan, nil // raft-wal lists a segment before it creates it
+	case unreadable != nil:
+		scan.damage = unreadable
+		endsHere := scan.hasIndex || len(rest) >= frameHeader && isZero(rest[:frameHeader])
+		s.OpenEnd = !endsHere || lastGood < s.Last
+	case lastGood < s.Last:
+		scan.noteDamage("the entries from index %d on are damaged or missing, although they were synced", lastGood+1)
+		s.OpenEnd = true
+	case written == 0:
+	case s.Closed:
+		scan.noteDamage("the unused part after offset %d has changed", scan.end)
+	case s.files.hasSum && scan.restLooksComplete(written): // older programs leave the rest of a failed write there
+		scan.noteDamage("the last record, at offset %d, was written completely, but its checksum is wrong", scan.end)
+		s.OpenEnd = true
+	default:
+		s.Interrupted = written
+	}
+	s.OpenEnd = s.OpenEnd && !s.Closed
+	end := slices.Concat(scan.data[scan.lastRecord:scan.end], make([]byte, written))
+	s.end = tailEnd{segment.FileName(info), int64(scan.lastRecord), end}
+	return scan, nil
+}
+
+// lostRanges returns the entries that the segment should have, but has not.
+func (s *segmentScan) lostRanges() (lost []indexRange) {
+	for index := s.info.MinIndex; index < min(s.nextIndex(), s.info.MaxIndex+1); index++ {
+		switch n := len(lost); {
+		case s.places[index-s.info.BaseIndex] != place{}:
+		case n > 0 && lost[n-1].last == index-1:
+			lost[n-1].last = index
+		default:
+			lost = append(lost, indexRange{index, index})
+		}
+	}
+	if first := max(s.nextIndex(), s.info.MinIndex); first <= s.info.MaxIndex {
+		lost = append(lost, indexRange{first, s.info.MaxIndex})
+	}
+	return lost
+}
+
+// Expect adds a finding unless the log reaches index. why says how it is known that the log had that entry.
+func (s *Survey) Expect(index uint64, why string) {
+	if index <= s.Last {
+		return
+	}
+	path := s.dir
+	if list := s.files.content.state.Segments; len(list) > 0 {
+		path = s.pathOf(list[len(list)-1])
+	}
+	if !slices.ContainsFunc(s.Findings, func(d *Damage) bool { return d.File == path }) {
+		s.addFinding(path, fmt.Errorf("the raft log ends at index %d, but %s index %d", s.Last, why, index), index)
+	}
+	s.lost = append(s.lost, indexRange{s.Last + 1, index})
+	// A log that was closed before it had the entry is an older copy, and so are its term and its vote.
+	s.VoteLost = s.VoteLost || s.IsNew || s.Closed && s.Last > 0
+	s.Last, s.OpenEnd, s.Closed, s.Interrupted = index, true, false, 0
+}
+
+// NeedsRepair reports whether entries are lost, or a segment is damaged. Other damage is mended when the log is opened.
+func (s *Survey) NeedsRepair() bool {
+	for _, scan := range s.segments {
+		if scan.damage != nil {
+			return true
+		}
+	}
+	return len(s.lost) > 0
+}
+
+// LastLost returns the highest index, at most upTo, whose entry is lost; 0 if there is none.
+func (s *Survey) LastLost(upTo uint64) (index uint64) {
+	for _, r := range s.lost {
+		if r.first <= upTo {
+			index = min(r.last, upTo)
+		}
+	}
+	return index
+}
+
+// GoodUntil returns the last index up to which no entry after index is lost.
+func (s *Survey) GoodUntil(index uint64) uint64 {
+	for _, r := range s.lost {
+		if r.last > index {
+			return max(r.first-1, index)
+		}
+	}
+	return s.Last
+}
+
+// Term returns raft's current term.
+func (s *Survey) Term() uint64 {
+	if value := s.files.content.stable[KeyTerm]; len(value) == 8 {
+		return binary.LittleEndian.Uint64(value)
+	}
+	return 0
+}
+
+// TermAt returns the term of an entry; 0 if the log does not have it.
+func (s *Survey) TermAt(index uint64) uint64 {
+	for _, scan := range s.segments {
+		if index < scan.info.MinIndex || index > scan.info.MaxIndex || index >= scan.nextIndex() {
+			continue
+		}
+		var source io.ReaderAt = bytes.NewReader(scan.data)
+		if scan.data == nil {
+			f, err := os.Open(s.pathOf(scan.info))
+			if err != nil {
+				return 0
+			}
+			defer func() { _ = f.Close() }() // it was only read
+			source = f
+		}
+		if e, ok := scan.entryAt(source, index); ok {
+			return e.Term
+		}
+	}
+	return 0
+}
+
+// Configuration returns what Log.Configuration would.
+func (s *Survey) Configuration() Configuration { return s.files.content.notes.Configuration }
+
+// Lost returns what Log.Lost would.
+func (s *Survey) Lost() Position { return s.files.content.notes.Lost }
