@@ -159,7 +159,8 @@ func TestLookupType(t *testing.T) {
 			cancel()
 			return nil, ctx.Err()
 		}
-		if _, err := b.stat(ctx, "x"); got != want {
+		_, err = b.stat(ctx, "x")
+		if got != want {
 			t.Errorf("%q: got %v, %v; want %s", lookup, got, err, want)
 		}
 	}
