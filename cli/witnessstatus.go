@@ -89,6 +89,9 @@ func printWitnessStatus(w io.Writer, s *witness.Status) error {
 	if s.Overflowed {
 		b.WriteString("older entries were dropped: a board that is away can only catch up from another board\n")
 	}
+	if s.Damage != nil {
+		b.WriteString(s.Damage.Text(s.Name) + "\n")
+	}
 	fmt.Fprintf(&b, "since the start: %s received, %s sent\n", printer.SizeText(s.ReceivedBytes), printer.SizeText(s.SentBytes))
 	return printer.Wrapped(w, b.String())
 }

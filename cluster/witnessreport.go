@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,6 +34,7 @@ func (m *MemberReport) IsWitness() bool { return m.Role == roleWitness || m.Role
 type WitnessState struct {
 	Expected bool // the cluster has a witness, or should have one
 	Up       bool // it has a vote, answers this member, and its disk works
+	Damaged  bool // it answers this member, and its disk has changed or lost data
 	WitnessReport
 }
 
@@ -45,6 +47,7 @@ func (w *witnessLinks) state() WitnessState {
 		s.Expected = true
 		if l := w.lookup(m.ID); l != nil {
 			s.Up, s.WitnessReport = hasVote(n, m.ID) && w.answering(m.ID) != nil && !l.Newest().Is(link.Failed) && n.WitnessErr() == nil, l.report()
+			s.Damaged = l.Newest().Is(link.Damaged)
 		} else {
 			s.Overflowed = w.isStillOverflowed(n)
 		}
@@ -86,7 +89,20 @@ func (w *witnessLinks) describe(ctx context.Context, id uint64) *Description {
 	return &Description{
 		Hello: peer.Hello{ID: id}, Index: resp.Last.Index, Tokens: append([]string{token}, others...),
 		DiskError: strings.Trim(fmt.Sprintf("%.300q", resp.Data), `"`), witness: new(l.report()),
+		Damage: l.askDamage(ctx),
 	}
+}
+
+// askDamage returns nil if the witness has no damage, or does not say which.
+func (l *witnessLink) askDamage(ctx context.Context) (report *DamageReport) {
+	if !l.Newest().Is(link.Damaged) {
+		return nil
+	}
+	resp, err := l.Call(ctx, link.Request{Op: link.AskDamage})
+	if err != nil || json.Unmarshal(resp.Data, &report) != nil {
+		return nil
+	}
+	return report
 }
 
 // warnings returns what an operator must know about the witness, or about a pair of boards without one.

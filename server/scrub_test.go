@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -191,4 +192,31 @@ func TestScrubReadsTheDeviceAndWritesNothing(t *testing.T) {
 			t.Errorf("the change in %s was not found: %v", snapshot, found)
 		}
 	})
+}
+
+func TestBoardsShowTheDamageOfTheWitness(t *testing.T) {
+	simulate(t, testBoardsShowTheDamageOfTheWitness)
+}
+
+func testBoardsShowTheDamageOfTheWitness(t *testing.T) {
+	p := startPair(t, "")
+	cfg := p.witnessConfig("nas", tokenA)
+	cfg.ScrubEvery = testScrubEvery
+	w := p.startWitness(cfg)
+	p.awaitVote(w)
+	p.a.wantOnPage("/metrics", "\nlimpet_witness_damaged 0\n")
+	writeAt(t, filepath.Join(cfg.Dir, "contacts.json"), 20, "changed")
+	testtime.Until(t, "both boards to know it", func() bool {
+		d := w.Status().Damage
+		return d != nil && d.Repaired == 1 && p.a.local.WitnessState().Damaged && p.b.local.WitnessState().Damaged
+	})
+	for _, m := range []*member{p.a, p.b} {
+		m.wantOnPage(ops.ConsolePath, "the disk of nas has changed or lost data (1 found, 1 repaired")
+		m.wantOnPage("/metrics", "\nlimpet_witness_damaged 1\n", "\nlimpet_witness_up 1\n")
+	}
+	page := httptest.NewRecorder()
+	w.Handler().ServeHTTP(page, httptest.NewRequest("GET", "http://localhost/metrics", nil))
+	if !strings.Contains(page.Body.String(), "\nlimpet_witness_self_damage_found_total 1\n") {
+		t.Errorf("the witness's metrics:\n%s", page.Body)
+	}
 }

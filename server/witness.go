@@ -35,7 +35,10 @@ func (c *startConfig) checkWitness() error {
 
 func (p *peering) witnessMetrics() ops.Witness {
 	w := p.local.WitnessState()
-	return ops.Witness{Expected: w.Expected, Up: w.Up, OnlyCopy: w.Overflowed, LogBytes: w.LogBytes, MaxLogBytes: w.MaxLogBytes}
+	return ops.Witness{
+		Expected: w.Expected, Up: w.Up, OnlyCopy: w.Overflowed, Damaged: w.Damaged,
+		LogBytes: w.LogBytes, MaxLogBytes: w.MaxLogBytes,
+	}
 }
 
 // addWitness asks the witness, after the boards.

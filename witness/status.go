@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"limpet/internal/crosssite"
+	"limpet/internal/damage"
 	"limpet/witness/link"
 )
 
@@ -29,6 +30,8 @@ type Status struct {
 	MaxLogBytes int64  `json:"max_log_bytes"` // less than configured if the disk has less room
 	Overflowed  bool   `json:"overflowed"`
 	DiskError   string `json:"disk_error,omitempty"`
+
+	Damage *damage.Report `json:"damage,omitempty"` // nil if its disk has changed nothing
 
 	SentBytes     int64 `json:"sent_bytes"` // since the start, with TLS and without TCP's headers
 	ReceivedBytes int64 `json:"received_bytes"`
@@ -53,6 +56,7 @@ func (w *Witness) Status() Status {
 	}
 	refusal := w.refusal
 	w.mu.Unlock()
+	s.Damage = w.damage.Summary().Report()
 	if own.Cluster != 0 {
 		s.Cluster = strconv.FormatUint(own.Cluster, 16)
 	}
@@ -121,7 +125,7 @@ func writeJSON(out http.ResponseWriter, code int, v any) {
 // serveMetrics writes Prometheus' text format itself. With no labels there is nothing to escape, and the pages of
 // Prometheus' library stay out of memory.
 func (w *Witness) serveMetrics(out http.ResponseWriter, _ *http.Request) {
-	s := w.Status()
+	s, history := w.Status(), w.damage.Summary()
 	out.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	for _, m := range []struct {
 		name, kind, help string
@@ -133,6 +137,8 @@ func (w *Witness) serveMetrics(out http.ResponseWriter, _ *http.Request) {
 		{"max_log_bytes", "gauge", "Bound of the log.", s.MaxLogBytes},
 		{"overflowed", "gauge", "1 if entries were dropped that a board may need.", oneIf(s.Overflowed)},
 		{"disk_error", "gauge", "1 while the disk fails.", oneIf(s.DiskError != "")},
+		{"damage_found_total", "counter", "Times that this disk has changed or lost data.", int64(history.Found)},
+		{"damage_repaired_total", "counter", "How many of these are repaired.", int64(history.Repaired)},
 		{"sent_bytes_total", "counter", "Bytes sent to boards.", s.SentBytes},
 		{"received_bytes_total", "counter", "Bytes received from boards.", s.ReceivedBytes},
 	} {

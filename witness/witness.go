@@ -162,8 +162,24 @@ func (w *Witness) serve(s *link.Session) error {
 				return link.Response{Flags: link.Failed, Data: []byte(err.Error())}
 			}
 		}
-		return w.voter.handle(from, req)
+		return w.answer(from, req)
 	})
+}
+
+// answer returns the voter's response, with what the boards must know about damage.
+func (w *Witness) answer(from *caller, req link.Request) link.Response {
+	asksDamage := req.Op == link.AskDamage
+	if asksDamage {
+		req.Op = link.Ping // a board takes the witness's state from every response
+	}
+	resp, report := w.voter.handle(from, req), w.damage.Summary().Report()
+	if report != nil {
+		resp.Flags |= link.Damaged
+	}
+	if asksDamage && !resp.Is(link.Failed) {
+		resp.Data, _ = json.Marshal(report) // its time was read from JSON, or from the clock
+	}
+	return resp
 }
 
 // inform acts on what a board says about the cluster.

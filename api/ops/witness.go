@@ -5,6 +5,7 @@ import "github.com/prometheus/client_golang/prometheus"
 // Witness is what a member knows about the witness of its cluster. The metrics explain the fields.
 type Witness struct {
 	Expected, Up, OnlyCopy bool
+	Damaged                bool
 	LogBytes, MaxLogBytes  int64
 }
 
@@ -17,6 +18,9 @@ func (m *Metrics) WatchWitness(state func() Witness) {
 		{"expected", "1 if the cluster has a witness, or with --expect-witness.", func() float64 { return boolToFloat(state().Expected) }},
 		{"up", "1 if the witness has a vote, answers this member, and its disk works.", func() float64 { return boolToFloat(state().Up) }},
 		{"only_copy", "1 if the witness has dropped entries that a board lacks.", func() float64 { return boolToFloat(state().OnlyCopy) }},
+		{"damaged", "1 if the witness's disk has changed or lost data.", func() float64 {
+			return boolToFloat(state().Damaged)
+		}},
 		{"log_bytes", "Size of the witness's log.", func() float64 { return float64(state().LogBytes) }},
 		{"max_log_bytes", "Bound of the witness's log; 0 while it does not answer.", func() float64 { return float64(state().MaxLogBytes) }},
 	} {

@@ -59,6 +59,13 @@ groups:
             The witness has not joined, is off or cut off, or cannot write to its disk. With two boards, the next loss
             stops the cluster. See limpet status on the board, and limpet witness status on the witness.
 
+      - alert: LimpetWitnessDiskChangesData
+        expr: max by (job) (limpet_witness_damaged{job=~"limpet.*"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk of the witness of {{ $labels.job }} has changed or lost data: replace this card'
+          description: limpet status has the counts. See "A card that changes its data" in docs/operations.md.
+
       - alert: LimpetWitnessLogNearBound
         expr: |
           max by (job) (limpet_witness_log_bytes{job=~"limpet.*"} / (limpet_witness_max_log_bytes{job=~"limpet.*"} > 0)) > 0.7

@@ -36,6 +36,7 @@ const (
 	Piece                    // Data is the part of a batch that begins at Offset, and has Total bytes in all; Term
 	Campaign                 // the witness becomes a candidate in a term above Term; the response has an Outline
 	Read                     // the response has batches from At.Index on, if the witness is still in Term
+	AskDamage                // the response has a damage.Report as JSON; only for a witness that has said Damaged
 )
 
 // Request is a message of a board. On the wire, the numbers are uvarints in this order. Data is the rest.
@@ -60,6 +61,7 @@ const (
 	OK         Flags = 1 << iota // the vote is granted, or the request is carried out
 	Failed                       // the witness could not handle the request; Data is the reason
 	Overflowed                   // the witness has dropped entries that a board may still need
+	Damaged                      // its disk has changed or lost data; an older witness never says so
 )
 
 // Response is the answer of the witness. It is encoded like a Request.
