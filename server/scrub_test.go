@@ -3,7 +3,7 @@ package server
 import (
 	"bytes"
 	"errors"
-	"fmt"
+	"log/slog"
 	"net/http/httptest"
 	"os"
 	"os/exec"
@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sys/unix"
 
 	"limpet/api/ops"
 	"limpet/backup"
 	"limpet/cluster"
+	"limpet/testlog"
 	"limpet/testtime"
 )
 
@@ -161,7 +161,12 @@ func TestScrubReadsTheDeviceAndWritesNothing(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		cfg := newConfig(t)
 		cfg.DataDir, cfg.ScrubEvery, cfg.Snapshots.Compress = filepath.Join(disk.dir, "data"), time.Minute, false
-		m := start(t, cfg)
+		log := new(testlog.Buffer)
+		s, err := Start(t.Context(), cfg, slog.New(slog.NewTextHandler(log, nil)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := connect(t, s)
 		m.put("k", "the value that the card changes")
 		m.put("large", strings.Repeat("x", 1<<20))
 		snapshot := m.takeSnapshot()
@@ -169,16 +174,13 @@ func TestScrubReadsTheDeviceAndWritesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.put("last", "it is in SQLite's WAL")
-		if _, err := m.kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")}); err != nil {
-			t.Fatal(err)
-		}
 		time.Sleep(cfg.ScrubEvery * 5 / 2) // the first scheduled snapshot is taken meanwhile
 
 		readBefore, writtenBefore := disk.traffic()
 		time.Sleep(cfg.ScrubEvery)
 		read, written := disk.traffic()
 		t.Logf("a pass has read %d bytes and written %d", read-readBefore, written-writtenBefore)
-		const oneInode = 16 << 10 // as root, SQLite gives its WAL to the owner of the database whenever it opens it
+		const oneInode = 32 << 10 // with the journal: as root, SQLite sets the owner of its WAL when it opens it
 		if read-readBefore < 3<<20 || written-writtenBefore > oneInode || m.damage.Summary().Found > 0 {
 			t.Errorf("want the database, the log and the snapshot read, and no write; %+v", m.damage.Summary())
 		}
@@ -188,8 +190,10 @@ func TestScrubReadsTheDeviceAndWritesNothing(t *testing.T) {
 			t.Fatalf("the page cache should hide the change: %v", err)
 		}
 		time.Sleep(cfg.ScrubEvery)
-		if found := m.damage.Summary().Unrepaired; !strings.Contains(fmt.Sprint(found), snapshot) {
-			t.Errorf("the change in %s was not found: %v", snapshot, found)
+		for _, file := range []string{m.dir.Database(), m.dir.RaftLog(), snapshot} {
+			if !log.Has(`replace this card or disk" file=` + file) {
+				t.Errorf("the change in %s was not found:\n%s", file, log)
+			}
 		}
 	})
 }
