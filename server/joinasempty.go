@@ -52,7 +52,6 @@ func (e *joinAsEmptyError) prepare(dataDir string, log *slog.Logger) bool {
 		log.Error("the damaged data cannot be set aside", "error", err)
 		return false
 	}
-	log.Warn("this member joins its cluster again as an empty one; its old data is kept",
-		"reason", e.cause, "folder", folder)
+	log.Warn("this member joins its cluster again as an empty one; its old data is kept", "folder", folder)
 	return true
 }

@@ -71,6 +71,24 @@ func testSmallFilesAreMendedAtTheStart(t *testing.T) {
 	}
 }
 
+func TestScrubWritesLostFilesFromMemory(t *testing.T) {
+	simulate(t, testScrubWritesLostFilesFromMemory)
+}
+
+func testScrubWritesLostFilesFromMemory(t *testing.T) {
+	cfg := secureConfig(t)
+	cfg.Token, cfg.ScrubEvery = tokenA, 3*time.Second
+	m := start(t, cfg)
+	loseIdentity(t, cfg.DataDir)
+	changeFile(t, filepath.Join(cfg.DataDir, tokenFile), zeroed)
+	changeFile(t, filepath.Join(cfg.DataDir, tokenFile+damage.CopySuffix), zeroed)
+	testtime.Until(t, "four repairs", func() bool { return m.damage.Summary().Repaired == 4 })
+	wantTokens(t, cfg.DataDir, tokenA)
+	if id, err := datadir.ReadIdentity(cfg.DataDir); id != m.dir.Identity() {
+		t.Errorf("got %+v, %v, want %+v", id, err, m.dir.Identity())
+	}
+}
+
 func TestDamagedTokenInTheSettings(t *testing.T) { simulate(t, testDamagedTokenInTheSettings) }
 
 func testDamagedTokenInTheSettings(t *testing.T) {

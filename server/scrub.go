@@ -20,7 +20,7 @@ const (
 )
 
 // runScrub reads and checks all files of the member once a week. It returns when ctx ends.
-func (r *replica) runScrub(ctx context.Context) {
+func (r *replica) runScrub(ctx context.Context, tokens *datadir.TokenStore) {
 	scrub := &damage.Scrub{History: r.damage, Every: r.cfg.ScrubEvery}
 	scrub.Parts = func(ctx context.Context) []damage.Part {
 		database := damage.Part{
@@ -29,7 +29,7 @@ func (r *replica) runScrub(ctx context.Context) {
 		}
 		small := damage.Part{
 			Files: datadir.SmallFiles(r.dir.Path()),
-			Check: func(context.Context) error { return r.dir.MendFiles(r.damage) },
+			Check: func(context.Context) error { return r.dir.MendFromMemory(r.damage, tokens, r.cfg.authority) },
 		}
 		log := damage.Part{Files: damage.FilesIn(r.dir.RaftLog()), Check: r.node.CheckLog}
 		return append([]damage.Part{small, log, database}, r.snapshotParts(ctx)...)

@@ -153,7 +153,7 @@ func (s *services) runBackground(p *peering) error {
 	run(s.local.Probe)
 	run(s.local.CallWitness)
 	run(s.comparison.runRebuilds)
-	run(s.runScrub)
+	run(func(ctx context.Context) { s.runScrub(ctx, p.tokens) })
 	run(func(ctx context.Context) { s.keepHealed(ctx, p) })
 	if s.console != nil {
 		run(s.console.Run)

@@ -86,8 +86,7 @@ func (c *startConfig) inCluster() bool { return c.identityErr == nil && c.identi
 
 // replacesMember reports whether the member is to take the place of its damaged former self, if the others answer.
 func (c *startConfig) replacesMember() bool {
-	_, isLost := errors.AsType[*damage.FileError](c.identityErr)
-	return isLost || c.identity.FormerCluster != ""
+	return damage.IsLost(c.identityErr) || c.identity.FormerCluster != ""
 }
 
 // isNew reports whether the data directory was new when the start began.

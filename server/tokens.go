@@ -48,9 +48,8 @@ func (c *startConfig) readTokens(log *slog.Logger) error {
 	} else if givenErr != nil {
 		return givenErr
 	}
-	_, isLost := errors.AsType[*damage.FileError](err)
 	switch {
-	case isLost && given != nil:
+	case damage.IsLost(err) && given != nil:
 		c.tokens = datadir.NewTokens(*given)
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err

@@ -51,8 +51,8 @@ func openContacts(dir string, inv *Invite, h *damage.History) (*contactFile, err
 	switch err := readStateFile(f.file, stored); {
 	case errors.Is(err, os.ErrNotExist) && inv == nil:
 		return nil, errNoInvite
-	case errors.Is(err, os.ErrNotExist), isLost(err) && inv != nil:
-	case isLost(err):
+	case errors.Is(err, os.ErrNotExist), damage.IsLost(err) && inv != nil:
+	case damage.IsLost(err):
 		return nil, fmt.Errorf("%w, and has no good copy: start the witness with --invite FILE. "+
 			"Make the file on a board: limpet witness invite >FILE", err)
 	case err != nil:
@@ -68,7 +68,7 @@ func openContacts(dir string, inv *Invite, h *damage.History) (*contactFile, err
 			c.InviteHash, c.Credentials = hash, inv.Credentials
 		}
 	})
-	if err == nil && isLost(mendErr) {
+	if err == nil && damage.IsLost(mendErr) {
 		err = f.file.Mend(h) // ends the findings
 	}
 	return f, err
@@ -76,7 +76,7 @@ func openContacts(dir string, inv *Invite, h *damage.History) (*contactFile, err
 
 // mend repairs the file from its copy, or else from memory.
 func (f *contactFile) mend(h *damage.History) error {
-	if err := f.file.Mend(h); !isLost(err) {
+	if err := f.file.Mend(h); !damage.IsLost(err) {
 		return err
 	}
 	return errors.Join(f.change(func(*contacts) {}), f.file.Mend(h))

@@ -59,7 +59,7 @@ func (s *store) stateFile() damage.CopiedFile {
 // memory, and one that starts becomes a new witness.
 func (s *store) mendState() error {
 	err := s.stateFile().Mend(s.damage)
-	if !isLost(err) {
+	if !damage.IsLost(err) {
 		return err
 	}
 	next := s.state
@@ -169,13 +169,19 @@ func (s *store) noteDamage(number uint64, err error) {
 	if !ok || i < 0 {
 		return
 	}
-	s.damage.Found(damaged.File, damaged.Cause)
+	if !s.hasFinding(damaged.File) {
+		s.damage.Found(damaged.File, damaged.Cause)
+	}
 	if i == len(s.Segments)-1 {
 		s.closeTail()
 	}
 	if seg := s.Segments[i]; !s.hasDamage() || seg.Last > s.damaged.Index {
 		s.damaged = link.Position{Index: seg.Last, Term: seg.Term}
 	}
+}
+
+func (s *store) hasFinding(path string) bool {
+	return slices.ContainsFunc(s.damage.Summary().Unrepaired, func(f damage.Finding) bool { return f.File == path })
 }
 
 // hasDamage reports whether the log has entries that cannot be read.
@@ -193,7 +199,7 @@ func (s *store) dropDamaged(commit uint64) error {
 
 // removeSegmentFile removes a file that is no longer in use, or sets it aside if it is damaged.
 func (s *store) removeSegmentFile(path string) {
-	if !slices.ContainsFunc(s.damage.Summary().Unrepaired, func(f damage.Finding) bool { return f.File == path }) {
+	if !s.hasFinding(path) {
 		_ = os.Remove(path)
 	} else if os.Rename(path, s.path(asideName)) == nil {
 		s.damage.Repaired(path, "the boards have its entries; the file is set aside")
@@ -271,7 +277,7 @@ func (s *store) examine() []damage.Finding {
 	_, err := readMark(s.path(markName), 0, segment{})
 	add(s.path(markName), err)
 	var read state
-	if err := readStateFile(s.stateFile(), &read); !isLost(err) && !errors.Is(err, os.ErrNotExist) {
+	if err := readStateFile(s.stateFile(), &read); !damage.IsLost(err) && !errors.Is(err, os.ErrNotExist) {
 		add(s.path(stateName), err)
 	}
 	for i, seg := range read.Segments {

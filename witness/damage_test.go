@@ -2,6 +2,7 @@ package witness
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -108,9 +109,7 @@ func testEndOfTheLogAfterACrash(t *testing.T) {
 		v.want(true, name+": a base", 1, link.Request{Op: link.SetBase, Term: 3, At: at(4, 3)})
 		time.Sleep(time.Second)
 		v.want(true, name+": a campaign after the repair", 2, link.Request{Op: link.Campaign})
-		if got := v.store.damage.Summary(); got.Found == 0 || len(got.Unrepaired) > 0 || len(Check(v.store.dir)) > 0 {
-			t.Errorf("%s: got %+v, want damage that is repaired", name, got)
-		}
+		v.wantCounts(name, 1, 1)
 	}
 }
 
@@ -155,6 +154,29 @@ func testScrubDropsDamagedEntriesOnceTheyAreCommitted(t *testing.T) {
 	}
 	if err := v.scrub(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestReadErrors(t *testing.T) { testtime.Simulate(t, testReadErrors) }
+
+func testReadErrors(t *testing.T) {
+	const unreadable = "/proc/self/mem" // a read at its start returns EIO
+	if _, err := os.ReadFile(unreadable); !damage.IsReadError(err) {
+		t.Skipf("no file that returns EIO: %v", err)
+	}
+	for _, name := range []string{stateName, stateName + damage.CopySuffix, markName, segment{}.fileName()} {
+		v := newTestVoter(t, MinLogBytes)
+		v.fill(0, 3, 0)
+		path := v.store.path(name)
+		if err := errors.Join(os.Remove(path), os.Symlink(unreadable, path)); err != nil {
+			t.Fatal(err)
+		}
+		v.restart()
+		if v.wouldVote(2, at(2, 1)) || !v.wouldVote(1, at(3, 1)) {
+			t.Errorf("%s: wrong votes", name)
+		}
+		v.want(true, name+": a base", 1, link.Request{Op: link.SetBase, Term: 3, At: at(4, 3)})
+		v.wantCounts(name, 1, 1)
 	}
 }
 

@@ -67,9 +67,3 @@ func decodeStateFile(data []byte, v any) (format int, err error) {
 	}
 	return f.Format, json.Unmarshal(f.Content, v)
 }
-
-// isLost reports whether err means that a file and its copy are both damaged.
-func isLost(err error) bool {
-	_, ok := errors.AsType[*damage.FileError](err)
-	return ok
-}

@@ -74,7 +74,7 @@ func (s fileState) result() ([]byte, error) {
 	if s.err == nil {
 		return s.content, nil
 	}
-	if _, isDamaged := errors.AsType[*FileError](s.err); isDamaged && s.copyErr == nil {
+	if IsLost(s.err) && s.copyErr == nil {
 		return s.copied.Content, nil
 	}
 	return nil, s.err

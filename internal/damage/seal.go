@@ -34,6 +34,12 @@ func (e *FileError) Error() string { return fmt.Sprintf("%s is damaged (%v)", e.
 // Unwrap returns the cause.
 func (e *FileError) Unwrap() error { return e.Cause }
 
+// IsLost reports whether err is or wraps a *FileError.
+func IsLost(err error) bool {
+	_, ok := errors.AsType[*FileError](err)
+	return ok
+}
+
 // IsReadError reports whether err means that the device cannot return a block, or that the file system has found a
 // wrong checksum.
 func IsReadError(err error) bool {

@@ -20,7 +20,7 @@ const autoTLSFile = "auto-tls"
 func ReadAutoTLSSecret(dir string) (trust.Token, error) {
 	file := filepath.Join(dir, autoTLSFile)
 	data, err := tokensIn(dir, autoTLSFile).Read()
-	if _, isLost := errors.AsType[*damage.FileError](err); err != nil && !isLost {
+	if err != nil && !damage.IsLost(err) {
 		return trust.Token{}, err
 	}
 	if isForeign(dir, file) {

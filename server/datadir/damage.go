@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"limpet/internal/damage"
+	"limpet/trust"
 )
 
 // RestoreNote returns the file that says at which revision the last restored cluster in a data directory began. It is
@@ -64,4 +65,32 @@ func (d *Dir) MendFiles(h *damage.History) error {
 		errs = append(errs, f.Mend(h))
 	}
 	return errors.Join(errs...)
+}
+
+// MendFromMemory is MendFiles for a running member. If a file and its copy are both damaged, it writes them from
+// memory. tokens may be nil. authority is the secret of --auto-tls if there are no tokens, and may be nil.
+func (d *Dir) MendFromMemory(h *damage.History, tokens *TokenStore, authority *trust.Keyring) error {
+	if err := d.MendFiles(h); err == nil {
+		return nil
+	}
+	var errs []error
+	if isLost(identityIn(d.path)) {
+		d.saveMu.Lock()
+		errs = append(errs, writeIdentity(d.path, d.Identity()))
+		d.saveMu.Unlock()
+	}
+	if tokens != nil && isLost(tokensIn(d.path, tokenFile)) {
+		tokens.mu.Lock()
+		errs = append(errs, tokens.tokens.Save(d.path))
+		tokens.mu.Unlock()
+	}
+	if tokens == nil && authority != nil && isLost(tokensIn(d.path, autoTLSFile)) {
+		errs = append(errs, SaveAutoTLSSecret(d.path, authority.InUse()))
+	}
+	return errors.Join(append(errs, d.MendFiles(h))...)
+}
+
+func isLost(f damage.CopiedFile) bool {
+	_, err := f.Read()
+	return damage.IsLost(err)
 }

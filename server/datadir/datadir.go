@@ -43,6 +43,8 @@ type Dir struct {
 	lock *os.File
 	lost error // see LostIdentity
 
+	saveMu sync.Mutex // held while the identity is written; locked before mu
+
 	mu sync.Mutex // guards id
 	id Identity
 }

@@ -74,7 +74,7 @@ func (i Identity) InCluster() bool { return i.ClusterID != "" && !i.Forming }
 func ReadIdentity(path string) (Identity, error) {
 	file := identityIn(path)
 	data, err := file.Read()
-	if _, isLost := errors.AsType[*damage.FileError](err); isLost {
+	if damage.IsLost(err) {
 		return Identity{}, fmt.Errorf("%w, and has no good copy: run limpet check --salvage --data-dir %s", err, path)
 	}
 	if err != nil {
@@ -126,6 +126,8 @@ func (d *Dir) Identity() Identity {
 // Save makes id durable, and then the present identity. Only one goroutine at a time may change the
 // identity.
 func (d *Dir) Save(id Identity) error {
+	d.saveMu.Lock()
+	defer d.saveMu.Unlock()
 	if d.lost != nil {
 		return d.lost
 	}

@@ -17,7 +17,7 @@ const damagedFolder = "damaged-member"
 // only, with which the member can ask others. LostIdentity then returns the damage, and Save returns it, too.
 func OpenDamaged(path string) (*Dir, error) {
 	d, err := Open(path)
-	if _, isLost := errors.AsType[*damage.FileError](err); !isLost {
+	if !damage.IsLost(err) {
 		return d, err
 	}
 	d = &Dir{path: path, id: newIdentity(), lost: err}

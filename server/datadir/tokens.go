@@ -57,7 +57,7 @@ func ReadTokens(dir string) (*Tokens, error) {
 	if isForeign(dir, file) {
 		return nil, fmt.Errorf("%s belongs to another user of this machine, who may have put it there: see whose token it is, then chown it", file)
 	}
-	if _, isLost := errors.AsType[*damage.FileError](err); isLost {
+	if damage.IsLost(err) {
 		return nil, fmt.Errorf("%w; put the cluster's token into it, from another member: limpet token show", err)
 	}
 	if err != nil {
