@@ -39,7 +39,7 @@ var brokenBuilds = []struct {
 	},
 	{
 		"the witness votes for a board that is behind", "witness/voter.go",
-		"upToDate := !v.store.last().After(req.At)", "upToDate := true",
+		"upToDate := v.store.isCoveredBy(from.ID, req.At)", "upToDate := true",
 	},
 	{
 		"a leader whose disk hangs leads for ever", "raftfsm/leadership.go",
