@@ -118,7 +118,10 @@ var allowedImports = []importRule{
 	{"certs", []string{"textfile"}},
 	{"certs/certtest", nil},
 	{"docs/doctest", nil},
-	{"sqlstore", []string{"safefile", "internal/fileutil", "internal/wait", "internal/invariants"}},
+	{"sqlstore", []string{
+		"sqlstore/internal/pages", "safefile", "internal/fileutil", "internal/wait", "internal/invariants",
+	}},
+	{"sqlstore/internal/pages", nil},
 	{"internal/encryption", nil},
 	{"internal/snapshotcall", nil},
 	{"internal/damage", []string{"safefile", "internal/wait"}},

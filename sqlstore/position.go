@@ -4,6 +4,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"maps"
 )
 
 // position has the values of table meta, which say up to where a file has the history.
@@ -38,25 +39,37 @@ func (p position) meta(checksums bool) map[string]int64 {
 	return meta
 }
 
-// readPosition reads table meta. Without checksums, an empty table is that of an empty store.
+// readPosition reads table meta.
 func readPosition(c *conn) (position, error) {
 	meta := map[string]int64{}
-	if !c.hasChecksums {
-		meta = emptyPosition.meta(false)
+	err := c.query("SELECT name, value FROM meta", 2, func(row []driver.Value) error { return addMeta(meta, row) })
+	if err != nil {
+		return position{}, err
 	}
-	err := c.query("SELECT name, value FROM meta", 2, func(row []driver.Value) error {
-		name, isText := row[0].(string)
-		value, isNumber := row[1].(int64)
-		if !isText || !isNumber {
-			return damagef("table meta holds %v = %v", row[0], row[1])
-		}
-		meta[name] = value
-		return nil
-	})
+	return positionOf(meta, c.hasChecksums)
+}
+
+// addMeta adds a row of table meta to meta.
+func addMeta(meta map[string]int64, row []driver.Value) error {
+	name, isText := row[0].(string)
+	value, isNumber := row[1].(int64)
+	if !isText || !isNumber {
+		return damagef("table meta holds %v = %v", row[0], row[1])
+	}
+	meta[name] = value
+	return nil
+}
+
+// positionOf converts the rows of table meta, and checks them. Without checksums, an empty table is that of an empty
+// store.
+func positionOf(rows map[string]int64, checksums bool) (_ position, err error) {
+	meta := rows
+	if !checksums {
+		meta = emptyPosition.meta(false)
+		maps.Copy(meta, rows)
+	}
 	checksum, hasChecksum := meta[metaChecksumName]
-	switch {
-	case err != nil:
-	case hasChecksum != c.hasChecksums, hasChecksum && checksum != metaChecksum(meta):
+	if hasChecksum != checksums || hasChecksum && checksum != metaChecksum(meta) {
 		err = damagef("table meta does not match its checksum")
 	}
 	owner, hasOwner := meta[metaOwner]
