@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"bytes"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"limpet/internal/membertest"
 	"limpet/internal/sim"
+	"limpet/server"
 	"limpet/server/datadir"
 )
 
@@ -29,6 +31,9 @@ func testDamagedValueOfASoleMember(t *testing.T, network *sim.Network) {
 	m.Put("c/2", "good")
 	m.Put("good", "good")
 	m.Stop()
+	restoring := server.Restoring{Database: filepath.Join(cfg.DataDir, datadir.DatabaseFile)}
+	cfg = membertest.Config(t, network) // a restored member has no log from which it could repair the values
+	membertest.Must(t, membertest.ErrorOf(server.Restore(t.Context(), cfg, restoring, slog.New(slog.DiscardHandler))))
 	file := filepath.Join(cfg.DataDir, datadir.DatabaseFile)
 	data, err := os.ReadFile(file)
 	membertest.Must(t, err)

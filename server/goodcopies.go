@@ -30,7 +30,7 @@ type copiedItem struct {
 	Key, Value                   []byte // of a record: its name and its data
 }
 
-// goodCopies implements sqlstore.Sources. The other boards come first.
+// goodCopies implements sqlstore.Sources. The other boards come first, then the own log, backup and snapshots.
 func (p *peering) goodCopies(ctx context.Context) iter.Seq[sqlstore.Source] {
 	return func(yield func(sqlstore.Source) bool) {
 		for _, member := range p.answeringBoards(ctx) {
@@ -38,6 +38,7 @@ func (p *peering) goodCopies(ctx context.Context) iter.Seq[sqlstore.Source] {
 				return
 			}
 		}
+		p.ownSources(p.dir)(ctx)(yield)
 	}
 }
 

@@ -251,7 +251,7 @@ func testSoleMemberWithADamagedKey(t *testing.T) {
 func TestCommandThatNeedsALostValue(t *testing.T) { simulate(t, testCommandThatNeedsALostValue) }
 
 func testCommandThatNeedsALostValue(t *testing.T) {
-	cfg := stoppedWithData(t, 1)[0]
+	cfg := withoutLog(t, stoppedWithData(t, 1)[0])
 	changeText(t, cfg, "value-1")
 	m := start(t, cfg)
 	before := m.store.Applied()

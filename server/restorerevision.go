@@ -102,23 +102,36 @@ func snapshotReader(ctx context.Context, spool string) func(backup.Place, backup
 }
 
 func snapshotRevision(ctx context.Context, place backup.Place, s backup.Snapshot, spool string) (rev int64, err error) {
+	opening := backup.Opening{Title: s.Location, Spool: spool, Etcd: true}
+	err = useSnapshot(ctx, place, s, opening, func(contents *backup.Contents, database *backup.Database) (err error) {
+		rev = contents.Revision
+		if contents.Etcd {
+			rev, err = migrate.EtcdRevision(ctx, database.Path)
+		}
+		return err
+	})
+	return rev, err
+}
+
+// useSnapshot opens a snapshot, calls use, and removes the temporary files.
+func useSnapshot(
+	ctx context.Context, place backup.Place, s backup.Snapshot, o backup.Opening,
+	use func(*backup.Contents, *backup.Database) error,
+) (err error) {
 	file := s.Location
 	if _, local := place.(backup.Dir); !local {
-		fetched, fetchErr := backup.FetchTo(ctx, place, s.Name, spool, nil)
+		fetched, fetchErr := backup.FetchTo(ctx, place, s.Name, o.Spool, nil)
 		if fetchErr != nil {
-			return 0, fetchErr
+			return fetchErr
 		}
 		defer func() { err = errors.Join(err, fetched.Drop()) }()
 		file = fetched.Path()
 	}
-	contents, database, err := backup.Opening{Title: s.Location, Spool: spool, Etcd: true}.Open(ctx, file)
+	contents, database, err := o.Open(ctx, file)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	if contents.Etcd {
-		contents.Revision, err = migrate.EtcdRevision(ctx, database.Path)
-	}
-	return contents.Revision, errors.Join(err, database.Close())
+	return errors.Join(use(contents, database), database.Close())
 }
 
 // revisionChoice is by how much a restore raises the revision, and what the operator should know about that.

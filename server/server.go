@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync"
 	"testing"
 
 	"limpet/api/ops"
@@ -43,6 +44,8 @@ type environment struct {
 	metrics *ops.Metrics
 	wear    *wear.Meter
 	damage  *damage.History
+
+	snapshotRevisions sync.Map // see ownCopies.revisions
 }
 
 // dirPreparer has the stages of a start that change the data directory before it is opened.

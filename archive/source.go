@@ -1,0 +1,108 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sort"
+
+	"limpet/backup"
+	"limpet/sqlstore"
+)
+
+// CurrentLine returns the newest history of a cluster in a place; nil if there is none.
+func CurrentLine(ctx context.Context, place backup.Objects, cluster uint64) (*Line, error) {
+	lines, err := Lines(ctx, place, fmt.Sprintf("%x", cluster))
+	if len(lines) == 0 {
+		return nil, err
+	}
+	return slices.MaxFunc(lines, func(a, b *Line) int { return a.name.history - b.name.history }), nil
+}
+
+// Source returns the line as a source of rows and records for a damaged database. It writes no files, and for rows it
+// downloads only a few objects besides those that have them.
+func (l *Line) Source() sqlstore.Source { return sqlstore.Source{Rows: l.rows, Records: l.records} }
+
+// withNewestChain calls fn with the newest chain, if there is one. If fn meets a damaged object, it is called again,
+// with the newest chain that is left.
+func (l *Line) withNewestChain(fn func(*chain) error) (err error) {
+	for again := true; again; again = l.dropDamaged(err) {
+		chains := l.objects.chains()
+		if len(chains) == 0 {
+			return err
+		}
+		err = fn(newest(chains))
+	}
+	return err
+}
+
+func (l *Line) rows(ctx context.Context, from, to sqlstore.ID, fn func(*sqlstore.Row, int64) error) error {
+	return l.withNewestChain(func(c *chain) error {
+		objects, err := l.baseObjectsWith(ctx, c, from, to)
+		if err != nil {
+			return err
+		}
+		for i, o := range c.segments[1:] {
+			// A large revision may begin in the segment before.
+			if before := c.segments[i]; o.end.Rev >= from.Rev() && before.end.Rev <= (to-1).Rev() {
+				objects = append(objects, o)
+			}
+		}
+		return l.readEach(ctx, objects, func(u *sqlstore.Update) error {
+			if u.Kind != sqlstore.UpdateRow || u.Row.ID < from || u.Row.ID >= to {
+				return nil
+			}
+			from = u.Row.ID + 1 // for another chain
+			return fn(&u.Row, u.Time)
+		})
+	})
+}
+
+// baseObjectsWith returns the objects of a base that may have rows in [from, to). Their names do not tell that.
+func (l *Line) baseObjectsWith(ctx context.Context, c *chain, from, to sqlstore.ID) (_ []*object, err error) {
+	if from.Rev() > c.segments[0].end.Rev {
+		return nil, nil
+	}
+	objects := slices.DeleteFunc(slices.Clone(c.base), func(o *object) bool { return o.kind == kindRecords })
+	// firstReaching returns the first object with a row from id on, or else the last one, which it does not read.
+	firstReaching := func(id sqlstore.ID) int {
+		return sort.Search(len(objects)-1, func(i int) (reaches bool) {
+			err = cmp.Or(err, l.readEach(ctx, objects[i:i+1], func(u *sqlstore.Update) error {
+				reaches = u.Row.ID >= id
+				return nil
+			}))
+			return reaches
+		})
+	}
+	objects = objects[firstReaching(from):]
+	if to == from+1 {
+		return objects[:1], err
+	}
+	objects = objects[:firstReaching(to-1)+1]
+	return objects, err
+}
+
+func (l *Line) records(ctx context.Context, fn func(sqlstore.Record) error) error {
+	return l.withNewestChain(func(c *chain) error {
+		objects := slices.DeleteFunc(slices.Clone(c.base), func(o *object) bool { return o.kind != kindRecords })
+		return l.readEach(ctx, append(objects, c.segments[1:]...), func(u *sqlstore.Update) error {
+			if u.Kind != sqlstore.UpdateRecord {
+				return nil
+			}
+			return fn(u.Record)
+		})
+	})
+}
+
+// readEach calls fn for each update in the objects, the oldest first.
+func (l *Line) readEach(ctx context.Context, objects []*object, fn func(*sqlstore.Update) error) error {
+	return l.read(ctx, objects, func(_ int, updates []sqlstore.Update) error {
+		for i := range updates {
+			if err := fn(&updates[i]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,278 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"math"
+	"slices"
+	"sync"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/internal/encryption"
+	"limpet/raftfsm"
+	"limpet/server/datadir"
+	"limpet/sqlstore"
+	"limpet/txn"
+)
+
+const (
+	// maxSourceSnapshots is how many good snapshots are asked for a row. The newest one has every row of the database
+	// that an older one has, but a wrong clock may hide which one that is.
+	maxSourceSnapshots = 2
+	// comparedRevisions is how many revisions on each side of a damaged range are compared with a snapshot.
+	comparedRevisions = 64
+)
+
+var errOtherHistory = errors.New("it has other data for the same revisions, so it is of another history")
+
+// ownCopies finds the copies of a member's data that need no other member: its backup and its snapshots. It uses only
+// those of the member's cluster. A restore makes another cluster, in which a revision may mean something else.
+type ownCopies struct {
+	cfg     *Config
+	cluster uint64
+	backup  string                  // the place of the continuous backup; empty: there is none
+	keys    encryption.RecoveryKeys // nil: encrypted copies cannot be read
+	spool   string                  // folder for a snapshot that is downloaded or unpacked
+	skipped func(where string, why error)
+
+	// revisions has the revision of each snapshot that was read, by its location. A snapshot below
+	// oldestWanted is not read again. Otherwise each attempt to repair a lost value would unpack it onto the card.
+	revisions    *sync.Map
+	oldestWanted int64
+}
+
+// ownSources returns where a member finds a good copy of a row without other members: in its log, its backup and its
+// snapshots. The database and the log need not be open. A temporary file is removed when the next source is requested,
+// or else by the next start.
+func (e *environment) ownSources(dir *datadir.Dir) sqlstore.Sources {
+	return func(ctx context.Context) iter.Seq[sqlstore.Source] {
+		return func(yield func(sqlstore.Source) bool) {
+			if yield(logSource(dir.RaftLog())) {
+				e.copiesOf(dir).yieldSources(ctx, sqlstore.FileSource(dir.Database()), yield)
+			}
+		}
+	}
+}
+
+func (e *environment) copiesOf(dir *datadir.Dir) *ownCopies {
+	skipped := func(where string, why error) {
+		level := slog.LevelWarn
+		if errors.Is(why, context.Canceled) {
+			level = slog.LevelDebug
+		}
+		e.log.Log(context.Background(), level, "a copy cannot be used for the repair", "copy", where, "error", why)
+	}
+	keys, err := e.cfg.recoveryKeys()
+	if err != nil {
+		skipped("encrypted copies", err)
+	}
+	return &ownCopies{
+		cfg: &e.cfg.Config, cluster: dir.Identity().Cluster(), backup: e.cfg.Backup.Place,
+		keys: encryption.RecoveryKeys(keys), spool: dir.Path(), skipped: skipped, revisions: &e.snapshotRevisions,
+	}
+}
+
+// logSource returns the values that the commands in a raft log put, or compare with.
+func logSource(dir string) sqlstore.Source {
+	return sqlstore.Source{Values: func(ctx context.Context, key string, fn func([]byte) error) error {
+		_, err := raftfsm.ReadLog(dir, func(e raftfsm.LogEntry) error {
+			for _, cmd := range e.Commands {
+				for _, m := range txn.Mentions(cmd) {
+					if !m.Covers(key) {
+						continue
+					}
+					if err := fn(m.Value); err != nil {
+						return err
+					}
+				}
+			}
+			return ctx.Err()
+		})
+		return err
+	}}
+}
+
+// yieldSources yields the backup, and then the newest snapshots. own is the member's database.
+func (o *ownCopies) yieldSources(ctx context.Context, own sqlstore.Source, yield func(sqlstore.Source) bool) {
+	for line := range o.lines(ctx) {
+		if !yield(o.reportErrors(o.backup, line.Source())) {
+			return
+		}
+	}
+	if !yield(o.noteWanted()) {
+		return
+	}
+	asked := 0
+	for s := range o.snapshots(ctx) {
+		asked++
+		source := unlessContradicted(sqlstore.FileSource(s.path), own)
+		if !yield(o.reportErrors(s.where, source)) || asked == maxSourceSnapshots {
+			return
+		}
+	}
+}
+
+// noteWanted returns an empty source that sets oldestWanted by what it is asked for.
+func (o *ownCopies) noteWanted() sqlstore.Source {
+	o.oldestWanted = math.MaxInt64
+	return sqlstore.Source{
+		Rows: func(_ context.Context, from, _ sqlstore.ID, _ func(*sqlstore.Row, int64) error) error {
+			o.oldestWanted = min(o.oldestWanted, from.Rev())
+			return nil
+		},
+		Records: func(context.Context, func(sqlstore.Record) error) error {
+			o.oldestWanted = 0
+			return nil
+		},
+	}
+}
+
+// reportErrors returns s, which then also reports why its rows cannot be read.
+func (o *ownCopies) reportErrors(where string, s sqlstore.Source) sqlstore.Source {
+	rows := s.Rows
+	s.Rows = func(ctx context.Context, from, to sqlstore.ID, fn func(*sqlstore.Row, int64) error) error {
+		var fnErr error
+		err := rows(ctx, from, to, func(r *sqlstore.Row, unixMilli int64) error {
+			fnErr = fn(r, unixMilli)
+			return fnErr
+		})
+		if err != nil && fnErr == nil {
+			o.skip(where, err)
+		}
+		return err
+	}
+	return s
+}
+
+// skip reports a copy that cannot be used.
+func (o *ownCopies) skip(where string, why error) {
+	if errors.Is(why, encryption.ErrNoKey) {
+		why = errors.New("it is encrypted, and the recovery key is missing: " +
+			"give it to limpet check --salvage with --recovery-key-file")
+	}
+	o.skipped(where, why)
+}
+
+// unlessContradicted returns s, which then has no rows in a range if those around it differ from own. One cluster ID
+// has two histories if a data directory was replaced by an older copy.
+func unlessContradicted(s, own sqlstore.Source) sqlstore.Source {
+	const margin = sqlstore.ID(comparedRevisions * (sqlstore.MaxChanges + 1))
+	rows := s.Rows
+	s.Rows = func(ctx context.Context, from, to sqlstore.ID, fn func(*sqlstore.Row, int64) error) error {
+		for _, side := range [][2]sqlstore.ID{{max(from-margin, 0), from}, {to, max(to+margin, to)}} {
+			ours := make(map[sqlstore.ID]string)
+			// The database is damaged, so an error is expected.
+			_ = own.Rows(ctx, side[0], side[1], func(r *sqlstore.Row, unixMilli int64) error {
+				ours[r.ID] = fmt.Sprint(unixMilli, r.Key)
+				return nil
+			})
+			err := rows(ctx, side[0], side[1], func(r *sqlstore.Row, unixMilli int64) error {
+				if our, ok := ours[r.ID]; ok && our != fmt.Sprint(unixMilli, r.Key) {
+					return errOtherHistory
+				}
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return rows(ctx, from, to, fn)
+	}
+	return s
+}
+
+// lines yields the cluster's continuous backup, if there is one.
+func (o *ownCopies) lines(ctx context.Context) iter.Seq[*archive.Line] {
+	return func(yield func(*archive.Line) bool) {
+		if o.backup == "" {
+			return
+		}
+		place, err := backup.OpenObjects(o.backup, o.cfg.Snapshots.S3)
+		if err != nil {
+			o.skip(o.backup, err)
+			return
+		}
+		defer place.Close()
+		first, cancel := context.WithTimeout(ctx, placeTimeout)
+		defer cancel()
+		var line *archive.Line
+		if _, err = place.Entries(first, ""); err == nil {
+			line, err = archive.CurrentLine(ctx, place, o.cluster)
+		}
+		if err != nil {
+			o.skip(o.backup, err)
+		} else if line != nil {
+			line.Keys = archive.RecoveryKeys(o.keys)
+			yield(line)
+		}
+	}
+}
+
+// openSnapshot is a snapshot that was read completely, and found whole.
+type openSnapshot struct {
+	where    string // its location
+	path     string // of its database
+	contents *backup.Contents
+}
+
+// snapshots yields the good snapshots of the cluster, the newest first: those in the folder, and then those that only
+// the bucket has. Each is valid until the next one is requested.
+func (o *ownCopies) snapshots(ctx context.Context) iter.Seq[openSnapshot] {
+	return func(yield func(openSnapshot) bool) {
+		good := make(map[int64]bool) // by the time, since an encrypted upload has another name
+		if !o.yieldSnapshots(ctx, backup.Dir{Path: o.cfg.snapshotDir()}, good, yield) || !o.cfg.Snapshots.S3.Given() {
+			return
+		}
+		bucket, err := backup.OpenBucket(o.cfg.Snapshots.S3)
+		if err != nil {
+			o.skip("the bucket of snapshots", err)
+			return
+		}
+		defer bucket.Close()
+		o.yieldSnapshots(ctx, bucket, good, yield)
+	}
+}
+
+// yieldSnapshots yields the snapshots of a place whose times are not in good, and adds those. It returns false if no
+// further ones are wanted.
+func (o *ownCopies) yieldSnapshots(
+	ctx context.Context, place backup.Place, good map[int64]bool, yield func(openSnapshot) bool,
+) (goesOn bool) {
+	listing, cancel := context.WithTimeout(ctx, placeTimeout)
+	defer cancel()
+	all, err := place.List(listing)
+	if err != nil {
+		o.skip(place.String(), err)
+	}
+	goesOn = true
+	for _, s := range slices.Backward(all) {
+		isOfOther := s.Cluster != "" && datadir.ParseID(s.Cluster) != o.cluster
+		if isOfOther || good[s.Created.Unix()] {
+			continue
+		}
+		if rev, isKnown := o.revisions.Load(s.Location); isKnown && rev.(int64) < o.oldestWanted {
+			return false
+		}
+		err := useSnapshot(ctx, place, s, backup.Opening{Title: s.Location, Spool: o.spool, Keys: o.keys},
+			func(contents *backup.Contents, database *backup.Database) error {
+				if datadir.ParseID(contents.Cluster) == o.cluster {
+					good[s.Created.Unix()] = true
+					o.revisions.Store(s.Location, contents.Revision)
+					goesOn = yield(openSnapshot{s.Location, database.Path, contents})
+				}
+				return nil
+			})
+		if err != nil {
+			o.skip(s.Location, err)
+		}
+		// The older ones are most likely encrypted, too, and each would be downloaded.
+		if !goesOn || ctx.Err() != nil || errors.Is(err, encryption.ErrNoKey) {
+			break
+		}
+	}
+	return goesOn && ctx.Err() == nil
+}
