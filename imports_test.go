@@ -41,6 +41,7 @@ var allowedImports = []importRule{
 	{"cli/cmdline", nil},
 	{"internal/membertest", []string{"internal/sim", "server", "server/servertest", "login", "testtime"}},
 	{"server", []string{
+		"server/internal/salvage", "witness", "safefile",
 		"server/internal/startrev", "internal/crosssite", "server/clientport", "server/datadir", "server/memtune",
 		"api/console", "api/ops", "api/gateway", "api/keyhistory", "api/v2", "api", "archive", "internal/encryption",
 		"backup", "cluster", "scrub", "raftfsm", "witness/link", "watch", "txn", "login", "auth", "lease", "sqlstore",
@@ -48,6 +49,7 @@ var allowedImports = []importRule{
 		"server/internal/diskspace", "server/internal/liveness", "internal/fileutil", "internal/invariants",
 		"internal/wait", "internal/damage",
 	}},
+	{"server/internal/salvage", []string{"raftfsm", "txn", "login", "auth", "v2tree", "sqlstore"}},
 	{"server/internal/autocompact", []string{"internal/wait"}},
 	{"server/internal/diskspace", []string{"server/datadir", "internal/fileutil", "internal/wait"}},
 	{"server/internal/liveness", []string{"raftfsm"}},

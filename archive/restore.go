@@ -27,6 +27,8 @@ type Moment struct {
 	InGap           bool     `json:"in_gap"`          // they are those of an end of the gap
 	Newest          int64    `json:"newest_revision"` // of all segments, also those that cannot be restored
 	Problems        []string `json:"problems,omitempty"`
+	// Index is the raft index of the state. It is set only for the newest target.
+	Index uint64 `json:"-"`
 }
 
 // Restore writes the database of a target to path, where no file may exist. If it meets a damaged object, it
@@ -36,6 +38,9 @@ func (l *Line) Restore(ctx context.Context, target Target, path string) (m Momen
 		var p *plan
 		if p, err = l.plan(ctx, target); err == nil {
 			m, err = l.replay(ctx, p, path)
+		}
+		if err == nil && target == (Target{}) {
+			m.Index = p.head().end.Index
 		}
 	}
 	m.Problems, m.Newest = l.problems(), l.newestRev()

@@ -69,8 +69,15 @@ func newApp(version string, out io.Writer) *cli.App {
 			"If install.sh has installed limpet on this machine, the commands use that member. They\n" +
 			"find it with /etc/limpet/config.yaml, or with the file that LIMPET_CONFIG_FILE names.\n" +
 			"Flags and variables win over that file.",
-		Flags:    []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the versions, as limpet version does"}, cli.HelpFlag},
-		Commands: []*cli.Command{serverCommand(version), statusCommand(), wearCommand(), history.GetCommand(), history.HistoryCommand(), history.DiffCommand(), history.UndeleteCommand(), history.SQLCommand(), memberCommand(), witnessCommand(version), snapshotCommand(version), backupCommand(), restoreBackupCommand(version), recoverCommand(version), importCommand(version), exportCommand(), tokenCommand(), certCommand(), configCommand(), serviceCommand(), k3sCommand(), etcdctlCommand(), gatewayCommand(), grpcProxyCommand(), completionCommand(), manCommand(version), versionCommand(version), helpCommand()},
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "version", Aliases: []string{"v"}, Usage: "print the versions, as limpet version does"}, cli.HelpFlag},
+		Commands: []*cli.Command{
+			serverCommand(version), statusCommand(), wearCommand(), history.GetCommand(), history.HistoryCommand(),
+			history.DiffCommand(), history.UndeleteCommand(), history.SQLCommand(), memberCommand(),
+			witnessCommand(version), snapshotCommand(version), backupCommand(), restoreBackupCommand(version),
+			recoverCommand(version), checkCommand(), importCommand(version), exportCommand(), tokenCommand(),
+			certCommand(), configCommand(), serviceCommand(), k3sCommand(), etcdctlCommand(), gatewayCommand(),
+			grpcProxyCommand(), completionCommand(), manCommand(version), versionCommand(version), helpCommand(),
+		},
 		// Run prints errors, once and without the whole help.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError:   cmdline.OnUsageError,

@@ -58,6 +58,9 @@ func OpenRoster(file string) *Roster {
 	return r
 }
 
+// HasOthers reports whether the roster has the address of another member than self.
+func (r *Roster) HasOthers(self uint64) bool { return len(r.addresses(self)) > 0 }
+
 // Instance returns a random number that identifies this process among others with the same data.
 func (r *Roster) Instance() uint64 { return r.instance }
 

@@ -18,9 +18,10 @@ import (
 // (sqlstore.Config.TailBytes is -1).
 type Restoration struct {
 	Config
-	Found         *txn.Found // founds the new cluster; this member is among its members
-	Bump          int64      // added to the current revision
-	MarkCompacted bool       // older revisions count as compacted
+	Found         *txn.Found  // founds the new cluster; this member is among its members
+	Bump          int64       // added to the current revision
+	MarkCompacted bool        // older revisions count as compacted
+	Backup        *txn.Backup // the settings of the backup that the new cluster remembers; nil: none
 }
 
 // restoredTerm is the term in which all members of a restored cluster begin. Each of them makes the
@@ -52,6 +53,9 @@ func Restore(r Restoration) (rev int64, err error) {
 	w.Begin(time.Now().UnixMilli())
 	state.Restore(r.Found)
 	w.End()
+	if r.Backup != nil {
+		state.Replay(r.Backup, txn.Moment{Index: index, UnixMilli: time.Now().UnixMilli()})
+	}
 	if err := w.Bump(r.Bump); err != nil {
 		return 0, err
 	}

@@ -27,6 +27,15 @@ func StoredBackup(store *sqlstore.Store) (*Backup, error) {
 	return st.backup, err
 }
 
+// ParseBackup returns the settings of the backup if a record has them, or else nil.
+func ParseBackup(r sqlstore.Record) *Backup {
+	var st State
+	if r.Kind != recordBackup || st.loadBackup(r.Name, r.Data) != nil {
+		return nil
+	}
+	return st.backup
+}
+
 func (st *State) loadBackup(_ string, data []byte) error { return json.Unmarshal(data, &st.backup) }
 
 func (st *State) setBackup(b *Backup) {

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -83,6 +84,9 @@ func Inspect(path string) error {
 	switch {
 	case hasIdentity || foreign == "":
 		return nil
+	case isPresent(filepath.Join(path, DatabaseFile)) && isPresent(filepath.Join(path, identityFile+damage.CopySuffix)):
+		const text = "%s is missing: run limpet check --salvage --data-dir %s"
+		return fmt.Errorf(text, filepath.Join(path, identityFile), path)
 	case foreign == "member":
 		return fmt.Errorf("the data directory %s belongs to etcd (it holds %q); give an empty one with --data-dir", path, foreign)
 	}
@@ -107,7 +111,7 @@ func isEmptyFolder(path string) bool {
 // Open locks the directory and reads its identity. If there is no directory or no identity, Open
 // makes them.
 func Open(path string) (*Dir, error) {
-	if err := Inspect(path); err != nil {
+	if err := cmp.Or(CheckNoSalvage(path), Inspect(path)); err != nil {
 		return nil, err
 	}
 	lock, err := lockDir(path)
@@ -115,6 +119,7 @@ func Open(path string) (*Dir, error) {
 		return nil, err
 	}
 	d := &Dir{path: path, lock: lock}
+	_ = os.RemoveAll(d.File(salvageNew)) // of an interrupted salvage; it only takes space
 	d.id, err = ReadIdentity(path)
 	if errors.Is(err, os.ErrNotExist) {
 		err = d.Save(newIdentity())
@@ -159,7 +164,7 @@ func lockDir(path string) (*os.File, error) {
 	}
 	if err := fileutil.TryLock(lock); err != nil {
 		_ = lock.Close()
-		return nil, fmt.Errorf("the data directory %s is in use by another limpet; stop that one first", path)
+		return nil, fmt.Errorf("the data directory %s %w", path, ErrInUse)
 	}
 	return lock, nil
 }

@@ -42,6 +42,9 @@ func Erase(path string) (left []string, err error) {
 		if err := errors.Join(os.RemoveAll(id.RaftDir), os.RemoveAll(id.OldRaftDir)); err != nil {
 			return nil, err
 		}
+		if err := removeSalvagedLogs(id); err != nil {
+			return nil, err
+		}
 	}
 	left, err = removeLimpetFiles(path)
 	if err != nil || len(left) > 0 {
@@ -92,7 +95,7 @@ func isLimpetFile(name string) bool {
 	switch mainName(name) {
 	case identityFile, lockFile, tokenFile, tokenFile + replacedSuffix, autoTLSFile, PeersFile, raftFolder, AdminSocket, SnapshotsFolder, restoredFile:
 		return true
-	case damage.FileName, damagedFolder:
+	case damage.FileName, damagedFolder, salvageNew, salvageReady, BeforeSalvage, LossesFile, RootPasswordFile:
 		return true
 	}
 	return name == DatabaseFile || strings.HasPrefix(name, DatabaseFile+"-") || strings.HasPrefix(name, DatabaseFile+".") || oldDataName.MatchString(name)

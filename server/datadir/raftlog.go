@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -13,7 +12,7 @@ import (
 )
 
 // RaftLog returns the folder of the raft log.
-func (d *Dir) RaftLog() string { return cmp.Or(d.Identity().RaftDir, d.File(raftFolder)) }
+func (d *Dir) RaftLog() string { return RaftLogOf(d.path, d.Identity()) }
 
 // Disks returns a folder on each disk that the member writes to.
 func (d *Dir) Disks() []string {

@@ -1,0 +1,184 @@
+package salvage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"os"
+
+	"limpet/sqlstore"
+)
+
+// Copy is a whole database from the backup or from a snapshot.
+type Copy struct {
+	Where   string // for people
+	Path    string
+	Applied uint64 // raft index of its state
+}
+
+// Input is what Build works with.
+type Input struct {
+	Database *sqlstore.Remains
+	LogDir   string
+	// Copies has the copies of the same cluster, in the order in which they are tried. Each is used only until the
+	// next one is requested.
+	Copies iter.Seq[Copy]
+
+	Path  string // of the new database; no file may exist there
+	Owner uint64 // of the new database
+}
+
+// Result is what Build has made.
+type Result struct {
+	// Store is the new database, opened without a tail and with all changes on disk. The caller must close it.
+	Store  *sqlstore.Store
+	Report Report
+	Notes  []string // say where the data is from
+	// RootPassword is set if Build had to give the user root a new one.
+	RootPassword string
+}
+
+// maxCopies is how many copies are used. The newest one has all that an older one could add. But the first may be a
+// backup that has stopped, or a snapshot from a wrong clock.
+const maxCopies = 2
+
+// errOtherState means that a log has not led from a copy to the state of the database.
+var errOtherState = errors.New("the log leads from it to another revision than that of the database")
+
+// builder is a call of Build.
+type builder struct {
+	Input
+	log      *raftLog
+	notes    []string
+	filledTo uint64 // raft index of the newest copy that has filled the database
+}
+
+// Build makes a new database from what is good. It changes none of the files that it reads.
+func Build(ctx context.Context, in Input) (*Result, error) {
+	log, err := readLog(ctx, in.LogDir)
+	if err != nil {
+		return nil, err
+	}
+	if err := log.offerValues(ctx, in.Database); err != nil {
+		return nil, err
+	}
+	b := &builder{Input: in, log: log}
+	result, err := b.build(ctx)
+	if err != nil {
+		return nil, err
+	}
+	result.Notes = append(b.notes, result.Notes...)
+	return result, nil
+}
+
+func (b *builder) build(ctx context.Context) (*Result, error) {
+	if b.needsNoCopy() {
+		return b.fromDatabase(ctx)
+	}
+	if b.log.reach(0) > 0 {
+		result, err := b.fromCopy(ctx, sqlstore.EmptyRemains(), Copy{Where: "an empty database"})
+		if result != nil || err != nil {
+			return result, err
+		}
+	}
+	tried := 0
+	for found := range b.Copies {
+		result, err := b.useCopy(ctx, found)
+		if result != nil || err != nil {
+			return result, err
+		}
+		tried++
+		if tried == maxCopies || b.needsNoCopy() {
+			break
+		}
+	}
+	return b.fromDatabase(ctx)
+}
+
+func (b *builder) needsNoCopy() bool {
+	at, _, _ := b.Database.Position()
+	return b.Database.IsWhole() && b.log.reach(at.Applied) >= b.log.last()
+}
+
+// useCopy builds from a copy if that leads at least as far as the database. Otherwise it fills the gaps of the
+// database, and returns nil.
+func (b *builder) useCopy(ctx context.Context, found Copy) (*Result, error) {
+	copied, err := sqlstore.ReadRemains(ctx, found.Path, nil)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", found.Where, err)
+	}
+	if !copied.IsWhole() || b.Database.Contradicts(copied) {
+		b.notef("%s was not used: it is damaged, or has other data for the same revisions", found.Where)
+		return nil, copied.Close()
+	}
+	result, err := b.fromCopy(ctx, copied, found)
+	if result != nil || err != nil || b.Database.IsWhole() || found.Applied <= b.filledTo {
+		_ = copied.Close() // it was only read
+		return result, err
+	}
+	b.notef("the gaps of the database were filled from %s", found.Where)
+	b.Database.FillFrom(copied)
+	b.filledTo = found.Applied
+	return nil, nil
+}
+
+// fromCopy builds from a copy and the log. It returns nil if they do not lead as far as the database and the log.
+func (b *builder) fromCopy(ctx context.Context, copied *sqlstore.Remains, found Copy) (*Result, error) {
+	at, _, hasPosition := b.Database.Position()
+	copiedAt, _, _ := copied.Position()
+	reach, goal := b.log.reach(found.Applied), b.log.reach(at.Applied)
+	if b.Database.IsWhole() {
+		goal++ // a copy helps only if it leads past a missing entry
+	}
+	// Without a position, only the revision shows whether the copy is the newer one.
+	isNewer := copiedAt.Rev > at.Rev || copiedAt.Rev == at.Rev && b.Database.Losses().LacksRecords
+	isBehind := !hasPosition && reach == found.Applied && !isNewer
+	if reach < goal || isBehind {
+		return nil, nil
+	}
+	r := &replay{builder: b, base: copied, applied: found.Applied}
+	result, err := r.run(ctx)
+	if errors.Is(err, errOtherState) {
+		b.notef("%s was not used as the base: %v", found.Where, err)
+		return nil, removeDatabase(b.Path)
+	}
+	if err == nil {
+		b.notef("the data is from %s%s", found.Where, r.describeEntries())
+	}
+	return result, err
+}
+
+// fromDatabase builds from what is good in the database, and the log.
+func (b *builder) fromDatabase(ctx context.Context) (_ *Result, err error) {
+	at, _, hasPosition := b.Database.Position()
+	r := &replay{builder: b, base: b.Database, applied: at.Applied}
+	if !hasPosition {
+		r.applied, err = b.log.estimateApplied(ctx, b.Database)
+		if err != nil {
+			return nil, err
+		}
+		r.isInexact = true
+		r.report.addf("the position of the database is lost, and was estimated from the log: " +
+			"the newest changes may be missing, and changes of users, leases and v2 keys may have been made twice")
+	}
+	result, err := r.run(ctx)
+	if err == nil {
+		b.notef("the data is from what is good in the database%s", r.describeEntries())
+	}
+	return result, err
+}
+
+func (b *builder) notef(format string, args ...any) {
+	b.notes = append(b.notes, fmt.Sprintf(format, args...))
+}
+
+// removeDatabase removes a database that is not open, with the files of SQLite beside it.
+func removeDatabase(path string) error {
+	for _, suffix := range []string{"-wal", "-shm", ""} {
+		if err := os.RemoveAll(path + suffix); err != nil {
+			return err
+		}
+	}
+	return nil
+}
