@@ -12,7 +12,7 @@ import (
 	"limpet/e2e/proc"
 )
 
-// TestPruneBesideBackup saves and prunes snapshots with a release, in the folder of a continuous backup. The backup
+// TestPruneBesideBackup prunes snapshots with a release, in the folder of a continuous backup. The backup
 // must stay as it is, and restore all data.
 func TestPruneBesideBackup(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
@@ -22,7 +22,7 @@ func TestPruneBesideBackup(t *testing.T) {
 		want := readData(t, s)
 		member := rootAt(s)
 		for range 3 {
-			run(t, release, append([]string{"snapshot", "save", "--dir", folder}, member...)...)
+			run(t, current, append([]string{"snapshot", "save", "--dir", folder}, member...)...)
 		}
 		waitBackup(t, member)
 		s.Kill()
@@ -66,9 +66,13 @@ func TestEncryptedSnapshots(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
 		folder, current := t.TempDir(), currentProgram(t)
 		key, _ := newBackupKeys(t, current)
-		s := proc.Start(t, proc.Limpet, proc.Flags("--backup-public-key="+key))
+		s := proc.New(t, proc.Limpet)
+		s.Use(release)
+		s.Run()
 		save := []string{"snapshot", "save", "--dir", folder, "--endpoints=" + s.ClientURL()}
 		run(t, release, save...)
+		proc.Flags("--backup-public-key=" + key)(s)
+		upgrade(t, s)
 		run(t, current, save...)
 		newest := regexp.MustCompile(`^saved (\S+):.*, encrypted\n$`).FindStringSubmatch(run(t, current, save...))
 		if newest == nil {

@@ -17,13 +17,13 @@ import (
 )
 
 // startMembers starts a cluster of count members of a release, which share a token.
-func startMembers(t *testing.T, release string, count int) []*proc.Server {
+func startMembers(t *testing.T, release string, count int, flags ...string) []*proc.Server {
 	t.Helper()
 	const token = "LIMPET_TOKEN=0123456789abcdef0123456789abcdef"
 	var members []*proc.Server
 	var initial []string
 	for n := 1; n <= count; n++ {
-		s := proc.New(t, proc.Limpet, proc.Env(token))
+		s := proc.New(t, proc.Limpet, proc.Env(token), proc.Flags(flags...))
 		s.Name = fmt.Sprint("m", n)
 		s.Use(release)
 		initial = append(initial, s.Name+"=https://"+s.Peer)
@@ -68,6 +68,7 @@ func TestThreeStopped(t *testing.T) {
 			s.Use(currentProgram(t))
 		}
 		startAll(t, members)
+		waitSchema(t, schemaWithChecksums, members...)
 		for _, s := range members {
 			checkData(t, s.Name+" after the upgrade", readData(t, s), before)
 		}

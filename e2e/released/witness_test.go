@@ -84,6 +84,7 @@ func TestWitnessOfARelease(t *testing.T) {
 			waitWitness(t, w.statusAddress, votes)
 			l.waitWrites(t)
 		}
+		waitSchema(t, schemaWithChecksums, members...) // a witness has no database, so the boards do not wait for it
 		members[0].Kill()
 		l.waitWrites(t)
 		checkWritten(t, members[1], l.stop())
@@ -107,10 +108,10 @@ func upgrade(t *testing.T, s *proc.Server) {
 	s.Run()
 }
 
-// makeLeader makes s the leader of a cluster of two.
-func makeLeader(t *testing.T, s, other *proc.Server) {
+// makeLeader makes s the leader. One of others must lead, unless s does.
+func makeLeader(t *testing.T, s *proc.Server, others ...*proc.Server) {
 	t.Helper()
-	c, ctx := connect(t, root, other), timeout(t)
+	c, ctx := connect(t, root, others...), timeout(t)
 	err := proc.Eventually(ctx, pollInterval, func() error {
 		status, err := c.Status(ctx, s.ClientURL())
 		if err == nil && status.Leader != status.Header.MemberId {
