@@ -105,7 +105,8 @@ func TestGoingBack(t *testing.T) {
 		want := readData(t, s)
 		waitBackup(t, rootAt(s))
 		exported := filepath.Join(t.TempDir(), "etcd.db")
-		run(t, currentProgram(t), append(append([]string{"export", "--format=etcd-snapshot"}, rootAt(s)...), exported)...)
+		export := append([]string{"export", "--format=etcd-snapshot"}, rootAt(s)...)
+		run(t, currentProgram(t), append(export, exported)...)
 		save := append([]string{"snapshot", "save", "--dir", t.TempDir()}, rootAt(s)...)
 		res := proc.Command{Path: release, Args: save}.Run(t)
 		if res.Code == 0 || !strings.Contains(res.Stderr, "its schema is 2") {
