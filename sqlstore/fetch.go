@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"math"
 	"slices"
+	"strings"
 )
 
 // rowRequest is a row that must be read from disk, and its position in the result.
@@ -72,9 +73,13 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 // fetchChunk reads the requested rows from disk until room bytes are used up, and returns how many
 // bytes are left.
 func (v View) fetchChunk(r *reader, want []rowRequest, out []*Row, room int64) (int64, error) {
-	addRow := func(m rowRequest, cols []driver.Value) error {
+	addRow := func(m rowRequest, cols []driver.Value) error { // numberColumns and the value
 		row := new(storedRow)
-		if err := r.conn.decodeRow(cols, row); err != nil || row.ID != m.id {
+		key := strings.Clone(m.key) // the cache keeps the row, and m.key may be a part of a request's buffer
+		if err := r.conn.decodeNumbers(m.id, key, cols, row); err != nil {
+			return err
+		}
+		if err := r.conn.decodeValue(cols[numberCols], row); err != nil {
 			return err
 		}
 		v.s.cache.add(&row.Row)
@@ -95,7 +100,7 @@ func (v View) fetchChunk(r *reader, want []rowRequest, out []*Row, room int64) (
 			case room <= 0 || i == len(want):
 				return errStop
 			case want[i].id == ID(id):
-				return addRow(want[i], cols)
+				return addRow(want[i], cols[headCols-numberCols:])
 			}
 			return nil
 		}, int64(first), int64(last)+1)
@@ -104,7 +109,7 @@ func (v View) fetchChunk(r *reader, want []rowRequest, out []*Row, room int64) (
 		if room <= 0 || out[m.pos] != nil {
 			continue
 		}
-		err := r.getRow.query(func(cols []driver.Value) error {
+		err := r.getKnown.query(func(cols []driver.Value) error {
 			return cmp.Or(addRow(m, cols), errStop) // there is only one row
 		}, int64(m.id))
 		if err == nil && out[m.pos] == nil {

@@ -16,6 +16,7 @@ type reader struct {
 	getRow   *stmt
 	scanRows *stmt
 	getSize  *stmt
+	getKnown *stmt // getRow without ID and key: the driver takes a tenth of a get's time for two columns
 }
 
 // readerPool has the connections for reading one file. When the store changes to another file, the
@@ -55,6 +56,9 @@ func (p *readerPool) add(path string) error {
 		if *to, err = c.prepare(c.adapt(sql), rowCols); err != nil {
 			return errors.Join(err, c.close())
 		}
+	}
+	if r.getKnown, err = c.prepare(c.adapt(sqlGetKnown), numberCols+1); err != nil {
+		return errors.Join(err, c.close())
 	}
 	p.openReaders.Add(1)
 	p.idle <- r

@@ -12,22 +12,30 @@ type storedRow struct {
 	checksum int64
 }
 
-// Invariant (I10): rows and records leave the file only through decodeHead, decodeValue and decodeRecord.
+// Invariant (I10): rows and records leave the file only through decodeNumbers, decodeValue and decodeRecord.
 
 // decodeHead sets all of r but the value from headColumns, and checks it. It also checks the types, since SQLite
 // stores values of any type in any column.
 func (c *conn) decodeHead(cols []driver.Value, r *storedRow) error {
 	id, isID := cols[0].(int64)
 	key, isKey := cols[1].([]byte)
-	create, isCreate := cols[2].(int64)
-	n, isVersion := cols[3].(int64)
-	lease, isLease := cols[4].(int64)
-	r.Row = Row{ID: ID(id), Key: stringOf(key), Create: create, Version: n, Lease: lease}
-	r.time, _ = cols[5].(int64) // without checksums, a wrong type counts as unknown: no decision depends on the time
-	r.checksum, _ = cols[6].(int64)
-	switch {
-	case !isID || !isKey || !isCreate || !isVersion || !isLease:
+	if !isID || !isKey {
 		return damagef("row %v holds a value of the wrong type", cols[0])
+	}
+	return c.decodeNumbers(ID(id), stringOf(key), cols[2:], r)
+}
+
+// decodeNumbers is decodeHead for numberColumns, if ID and key are known. The checksum covers these, too.
+func (c *conn) decodeNumbers(id ID, key string, cols []driver.Value, r *storedRow) error {
+	create, isCreate := cols[0].(int64)
+	n, isVersion := cols[1].(int64)
+	lease, isLease := cols[2].(int64)
+	r.Row = Row{ID: id, Key: key, Create: create, Version: n, Lease: lease}
+	r.time, _ = cols[3].(int64) // without checksums, a wrong type counts as unknown: no decision depends on the time
+	r.checksum, _ = cols[4].(int64)
+	switch {
+	case !isCreate || !isVersion || !isLease:
+		return damagef("row %d holds a value of the wrong type", id)
 	case r.ID.Rev() < Initial, create < 0, create > r.ID.Rev(), n < 0, n > 0 && create == 0:
 		return damagef("row %d holds create_revision %d, version %d", id, create, n)
 	case c.hasChecksums && r.checksum != rowChecksum(&r.Row, r.time, valueCRCOf(r.checksum)):

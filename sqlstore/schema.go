@@ -56,13 +56,16 @@ func schemaOf(checksums bool) (tables string, version int) {
 
 // Queries name the column checksum. conn.adapt makes them fit a file without it.
 const (
-	headColumns   = `id, key, create_revision, version, lease, time, checksum`
-	headCols      = 7
+	numberColumns = `create_revision, version, lease, time, checksum`
+	numberCols    = 5
+	headColumns   = `id, key, ` + numberColumns
+	headCols      = numberCols + 2
 	rowCols       = headCols + 1 // the value follows
 	recordColumns = `kind, name, data, checksum`
 	recordCols    = 4
 
 	sqlGetRow     = `SELECT ` + headColumns + `, value FROM revisions WHERE id = ?`
+	sqlGetKnown   = `SELECT ` + numberColumns + `, value FROM revisions WHERE id = ?`
 	sqlGetSize    = `SELECT ` + headColumns + `, length(value) FROM revisions WHERE id = ?`
 	sqlScanRows   = `SELECT ` + headColumns + `, value FROM revisions WHERE id >= ? AND id < ? ORDER BY id`
 	sqlScanHeads  = `SELECT ` + headColumns + ` FROM revisions WHERE id >= ? AND id < ? ORDER BY id`
