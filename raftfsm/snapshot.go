@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -143,7 +144,11 @@ func (m *manifestStore) setManifest(man *manifest) error {
 
 // writeManifest replaces the file in one step. After a crash there is either the old or the new
 // one.
-func writeManifest(file string, man *manifest) error { return damage.WriteSealed(file, man) }
+func writeManifest(file string, man *manifest) error {
+	// A manifest may have only Image. Older programs give it to raft, which cannot read version 0.
+	man.Version = cmp.Or(man.Version, raft.SnapshotVersionMax)
+	return damage.WriteSealed(file, man)
+}
 
 // Open implements raft.SnapshotStore. For an image that was just received, it returns the file.
 // Otherwise another member needs the data of this one, and it returns the live database as a
