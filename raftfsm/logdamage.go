@@ -102,7 +102,7 @@ func (n *Node) checkOldSegments(indexes []uint64) {
 func (n *Node) noteLogRepaired(how string) {
 	dir := filepath.Clean(n.cfg.Dir)
 	for _, f := range n.cfg.Damage.Summary().Unrepaired {
-		if filepath.Dir(f.File) == dir || filepath.Clean(f.File) == dir {
+		if filepath.Dir(f.File) == dir {
 			n.cfg.Damage.Repaired(f.File, how)
 		}
 	}

@@ -20,11 +20,13 @@ import (
 	"limpet/safefile"
 )
 
+// OtherHistorySuffix is added to the name of a database with entries that the leader does not have, when AdoptFile
+// sets it aside.
+const OtherHistorySuffix = ".other-history"
+
 const (
 	// replacedName is the marker in the folder of the log that makes the next start set the log and the database aside.
 	replacedName = "replaced"
-	// otherHistorySuffix is added to the name of that database.
-	otherHistorySuffix = ".other-history"
 	// compareAfterSilence is the time without a leader after which a member compares an entry with the next one.
 	compareAfterSilence = 10 * time.Second
 	// maxStepsToCommand bounds the search for an entry with commands.
@@ -171,7 +173,8 @@ func (h *historyCheck) contradicts(req *raft.AppendEntriesRequest, committed raf
 	return false
 }
 
-// noteReplaced stops the member, and makes its next start begin with no data.
+// noteReplaced stops the member, and makes its next start begin with no data. It does not count as damage, since
+// this member's disk has done nothing wrong.
 func (h *historyCheck) noteReplaced() {
 	n := h.node
 	if h.replaced.Swap(true) {
@@ -179,7 +182,6 @@ func (h *historyCheck) noteReplaced() {
 	}
 	n.log.Error("this member's data differs from the cluster's; it is set aside, and the member gets the leader's",
 		"reason", errReplaced, "applied", n.cfg.Store.Applied())
-	n.cfg.Damage.Found(n.cfg.Dir, errReplaced)
 	if err := safefile.Write(filepath.Join(n.cfg.Dir, replacedName), nil); err != nil {
 		n.stopWith(errors.Join(errReplaced, err))
 		return
@@ -200,7 +202,7 @@ func setOtherHistoryAside(dir, path string, member uint64) error {
 	if err := s.Repair(1, 0, lostPosition(s, s.Configuration(), member, math.MaxUint64)); err != nil {
 		return err
 	}
-	if err := moveDatabase(path, path+otherHistorySuffix); err != nil {
+	if err := moveDatabase(path, path+OtherHistorySuffix); err != nil {
 		return err
 	}
 	if err := errors.Join(removeRebuild(dir), raftlog.RemoveCommitMark(dir)); err != nil {

@@ -3,11 +3,14 @@ package server
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"limpet/cluster"
 	"limpet/internal/wait"
+	"limpet/raftfsm"
 )
 
 // askBoardsEvery is the pause between two searches for another board.
@@ -35,4 +38,15 @@ func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error) error {
 		return struct{}{}, nil
 	})
 	return err
+}
+
+// warnOfOtherHistory warns as long as the data directory has a database whose writes the cluster has lost.
+func (p *peering) warnOfOtherHistory() {
+	file := p.dir.Database() + raftfsm.OtherHistorySuffix
+	if _, err := os.Stat(file); err != nil {
+		return
+	}
+	p.log.warnInStatus("other history", "the cluster has lost acknowledged writes, probably because another member "+
+		"came back with an older copy of its data. This member had them, and has kept its old database as "+
+		filepath.Base(file)+": take from it what you need, then delete it and restart the member", "file", file)
 }

@@ -61,6 +61,7 @@ func openState(
 	if err := raftfsm.AdoptFile(p.dir.RaftLog(), p.dir.Database(), self); err != nil {
 		return nil, err
 	}
+	p.warnOfOtherHistory()
 	observe := a.metrics.StoreObserver()
 	observe.Failed, observe.Damage = disks.NoteChange, a.noteDamage
 	observe.WALWritten, observe.Checkpointed = a.wearOf(wear.Database), a.wearOf(wear.Checkpoints)

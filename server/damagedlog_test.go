@@ -1,0 +1,59 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"limpet/raftfsm"
+	"limpet/server/datadir"
+)
+
+// TestDamagedLogWaitsForAnotherBoard checks that a board drops no entry while it is alone, and then heals.
+func TestDamagedLogWaitsForAnotherBoard(t *testing.T) {
+	simulate(t, testDamagedLogWaitsForAnotherBoard)
+}
+
+func testDamagedLogWaitsForAnotherBoard(t *testing.T) {
+	cfgs := stoppedWithData(t, 2)
+	logDir := filepath.Join(cfgs[0].DataDir, "raft")
+	segments, err := filepath.Glob(filepath.Join(logDir, "*.wal"))
+	if err != nil || len(segments) != 1 {
+		t.Fatal(segments, err)
+	}
+	changeFile(t, segments[0], func(data []byte) []byte {
+		clear(data[bytes.Index(data, []byte("value-1")):])
+		return data
+	})
+	changeFile(t, filepath.Join(logDir, "committed"), zeroed) // else it has the term that a trim needs
+	if err := failedStart(t, cfgs[0], time.Minute); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("alone: got %v, want it to wait", err)
+	}
+	if found, err := raftfsm.CheckLog(t.Context(), logDir); len(found) != 1 || err != nil {
+		t.Errorf("alone: got %v, %v; want the log as it was", found, err)
+	}
+	members := startAll(t, cfgs...)
+	members[0].wantHealed()
+	members[0].put("k", "v")
+}
+
+func TestOtherHistoryIsShown(t *testing.T) { simulate(t, testOtherHistoryIsShown) }
+
+func testOtherHistoryIsShown(t *testing.T) {
+	cfg := newConfig(t)
+	start(t, cfg).stop()
+	file := filepath.Join(cfg.DataDir, datadir.DatabaseFile+raftfsm.OtherHistorySuffix)
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	notices := start(t, cfg).local.Report(t.Context()).Notices
+	if !strings.Contains(fmt.Sprint(notices), "the cluster has lost acknowledged writes") {
+		t.Errorf("got the notices %v, want one about the lost writes", notices)
+	}
+}
