@@ -41,8 +41,8 @@ func openLog(cfg Config) (logs *raftlog.Log, unchecked []uint64, err error) {
 		return nil, nil, fmt.Errorf("%w: %w; %s", s.worstFinding(), ErrVoteLost, salvageAdvice)
 	}
 	if s.Interrupted > 0 {
-		cfg.Logger.Warn("dropping the incomplete record of an interrupted write at the end of the raft log; "+
-			"it was never acknowledged", "after-index", s.Last, "bytes", s.Interrupted)
+		cfg.Logger.Warn("dropping an incomplete record at the end of the raft log, as an interrupted write leaves it",
+			"after-index", s.Last, "bytes", s.Interrupted)
 	}
 	if s.markDamaged {
 		if err := raftlog.RemoveCommitMark(cfg.Dir); err != nil {

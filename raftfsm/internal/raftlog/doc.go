@@ -3,5 +3,9 @@
 // A Log is raft-wal with the repairs and bounds that limpet needs. raft uses it through View and Stable. A CommitMark
 // remembers how much of it was committed. DESIGN.md in raftfsm has the reasons.
 //
-// Invariant: what was written without an error is on disk. So is what Open has read, unless Unsynced says otherwise.
+// Examine reads the files without changing them, and tells damage from an interrupted write. Its Survey can repair the
+// log, and open it.
+//
+// Invariant: a read returns what was written, or a Damage. What was written without an error is on disk.
+// So is what Open has read, unless Unsynced says otherwise.
 package raftlog

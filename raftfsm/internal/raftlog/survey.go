@@ -36,7 +36,7 @@ type Survey struct {
 	OpenEnd bool
 	// Closed means that the log was closed in order, and had no entry after Last then.
 	Closed bool
-	// Interrupted is the size of an incomplete record at the end, which was never acknowledged.
+	// Interrupted is the size of an incomplete record at the end, which opening the log removes.
 	Interrupted int
 	Skipped     []uint64 // the first index of each segment that was not read
 

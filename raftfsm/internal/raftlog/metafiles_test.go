@@ -1,0 +1,126 @@
+package raftlog
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	wal "github.com/hashicorp/raft-wal"
+	"github.com/hashicorp/raft-wal/metadb"
+)
+
+// TestEitherFileMendsTheOther damages each part of either file. The term and the vote must stay the newest ones.
+func TestEitherFileMendsTheOther(t *testing.T) {
+	for _, name := range []string{metadb.FileName, copyName} {
+		l, _ := writeLog(t, 100)
+		path := filepath.Join(l.dir, name)
+		var versions [][]byte
+		for term := range uint64(3) {
+			versions = append(versions, must(os.ReadFile(path)))
+			check(t, l.SetUint64([]byte(KeyTerm), term+1), l.Set([]byte(keyVote), []byte{byte(term + 1)}))
+		}
+		kill(t, l)
+		whole := must(os.ReadFile(path))
+		for at := 0; at < len(whole); at += blockBytes {
+			zeroed := slices.Clone(whole)
+			clear(zeroed[at : at+blockBytes])
+			versions = append(versions, zeroed, whole[:at])
+			for _, older := range versions[:3] {
+				versions = append(versions, slices.Concat(whole[:at], older[at:at+blockBytes], whole[at+blockBytes:]))
+			}
+			for i := 0; i < len(bytes.TrimRight(whole[at:at+blockBytes], "\x00")); i += 5 {
+				flipped := slices.Clone(whole)
+				flipped[at+i] ^= 1 << (i % 8)
+				versions = append(versions, flipped)
+			}
+		}
+		for i, data := range versions {
+			check(t, os.WriteFile(path, data, 0o600))
+			got := must(readMetaFiles(l.dir)).content
+			if got.stable[KeyTerm][0] != 3 || got.stable[keyVote][0] != 3 || len(got.state.Segments) != 1 {
+				t.Fatalf("version %d of %s: got %+v, want term and vote 3", i, name, got)
+			}
+		}
+		check(t, os.WriteFile(path, versions[0], 0o600))
+		if s := examine(t, l.dir); len(s.Findings) != 1 || s.Findings[0].File != path {
+			t.Errorf("an old %s: got %v, want one finding", name, s.Findings)
+		}
+		check(t, must(Open(l.dir, 0)).Close())
+		if s := examine(t, l.dir); len(s.Findings) > 0 {
+			t.Errorf("%s after a start: %v", name, s.Findings)
+		}
+	}
+}
+
+// TestCrashWhileTheTermIsWritten stops after each step of a change. That is no damage, and leaves one of the two terms.
+func TestCrashWhileTheTermIsWritten(t *testing.T) {
+	for done := range 5 {
+		l, _ := writeLog(t, 100)
+		check(t, l.SetUint64([]byte(KeyTerm), 1))
+		m := l.meta.files
+		m.content.stable[KeyTerm][0] = 2
+		content := must(m.content.encode(m.transaction + 1))
+		steps := append(m.main.steps(m.transaction+1, content), m.spare.steps(m.transaction+1, content)...)
+		for _, step := range steps[:done] {
+			check(t, step())
+		}
+		kill(t, l)
+		if s, want := examine(t, l.dir), uint64(1+min(done/2, 1)); len(s.Findings) > 0 || s.Term() != want {
+			t.Errorf("after %d steps: term %d, %v; want %d", done, s.Term(), s.Findings, want)
+		}
+	}
+}
+
+// TestOlderProgramSharesTheLog lets raft-wal with bbolt and this package take turns. The list outgrows a page.
+func TestOlderProgramSharesTheLog(t *testing.T) {
+	dir := scratch(t)
+	last := uint64(0)
+	for term := uint64(1); term <= 8; term++ {
+		var w *wal.WAL
+		if term%2 == 1 {
+			w = must(wal.Open(dir, wal.WithSegmentSize(smallSegment)))
+		} else {
+			if s := examine(t, dir); len(s.Findings) > 0 {
+				t.Fatalf("term %d: %v", term, s.Findings)
+			}
+			l := openSmall(t, dir)
+			mustHold(t, l, 1, last)
+			w = l.WAL
+		}
+		if got := must(w.GetUint64([]byte(KeyTerm))); got != term-1 || must(w.LastIndex()) != last {
+			t.Fatalf("got term %d and index %d, want %d and %d", got, must(w.LastIndex()), term-1, last)
+		}
+		for range 41 { // raft-wal alone cannot go on after a last entry that fills a segment
+			last++
+			check(t, w.StoreLog(smallEntry(last)))
+		}
+		check(t, w.SetUint64([]byte(KeyTerm), term), w.Close())
+	}
+}
+
+// TestOlderListIsRefused checks two files that are both older than the segments. Their term may be old, too.
+func TestOlderListIsRefused(t *testing.T) {
+	l, _ := writeLog(t, 100)
+	older := must(os.ReadFile(filepath.Join(l.dir, copyName)))
+	check(t, l.StoreLog(textEntry(2, int(SegmentBytes))), l.StoreLog(textEntry(3, 100)), l.Close())
+	for _, name := range []string{metadb.FileName, copyName} {
+		check(t, os.WriteFile(filepath.Join(l.dir, name), older, 0o600))
+	}
+	if s := examine(t, l.dir); !s.VoteLost {
+		t.Errorf("got %+v, want the vote lost", s)
+	}
+}
+
+func FuzzMetaFile(f *testing.F) {
+	content := must(metadata{stable: map[string][]byte{KeyTerm: make([]byte, 8)}}.encode(1))
+	c := boltLayout{pageSize: 128}.change(1, content) // small pages keep the input short
+	f.Add(slices.Concat(c.head, c.head, c.pages))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var file metaFile
+		if file.decode(data) == nil && file.layout.to*file.layout.pageSize > len(data) {
+			t.Errorf("%+v is beyond the end of %d bytes", file.layout, len(data))
+		}
+	})
+}
