@@ -17,6 +17,9 @@ MIRROR  ?= $(shell sed -n 's/^MIRROR=.*MIRROR:-\(.*\)}$$/\1/p' "$(DIST)/install.
 TAGS    := grpcnotrace,urfave_cli_no_docs,nethttpomithttp2
 # On amd64 the linker pads each function to 32 bytes. 8 bytes save half a megabyte, and keep the binary below its limit.
 ALIGN    = $(if $(filter amd64,$(shell $(GO) env GOARCH)),-funcalign=8)
+# A member serves its clients without these packages. Without inlining they are 0.6 MB smaller.
+COLD    := limpet/cli/... go.etcd.io/etcd/etcdctl/... github.com/spf13/... github.com/urfave/... \
+	github.com/olekukonko/... go.yaml.in/... github.com/minio/minio-go/... github.com/miekg/dns
 LDFLAGS  = -s -w $(ALIGN) -X main.version=$(VERSION) -X limpet/cli.linkedCommit=$(COMMIT)
 # For tests that need a limpet with one difference: a file for go build -overlay, and a -X of the linker.
 OVERLAY :=
@@ -31,6 +34,7 @@ export CGO_ENABLED ?= 0
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
+		$(foreach p,$(COLD),-gcflags=$(p)=-l) \
 		-ldflags "$(LDFLAGS)$(if $(DEFINE), -X $(DEFINE))" -o "$(BINARY)" .
 
 release: ## binaries and packages of all architectures, hashes, SBOMs, image: DIST/VERSION; ARCH=amd64,arm64 for some; MIRROR=URL for install.sh; APT_KEY=FILE signs for apt
