@@ -35,9 +35,9 @@ type logState struct {
 	adopting                  bool // an image has replaced the database, and the log is about to be removed
 }
 
-// examineLog reads the folder of a log, and changes nothing. Unless whole is set, it skips the segments before the
+// examineLog reads the folder of a log, and changes nothing. If scope is nil, it skips the segments before the
 // manifest's index, which a start does not need.
-func examineLog(ctx context.Context, dir string, whole bool) (*logState, error) {
+func examineLog(ctx context.Context, dir string, scope *raftlog.Scope) (*logState, error) {
 	var findings []*LogDamage
 	mark, markDamage := raftlog.ReadCommitMark(dir) // first, since a running member adds to the log meanwhile
 	if markDamage != nil {
@@ -60,12 +60,11 @@ func examineLog(ctx context.Context, dir string, whole bool) (*logState, error) 
 		}
 		s.adopting = name == incomingName
 	}
-	scope := raftlog.Scope{From: s.manifest.Index}
-	if whole {
-		scope = raftlog.Scope{FromDevice: true}
+	if scope == nil {
+		scope = &raftlog.Scope{From: s.manifest.Index}
 	}
 	var err error
-	if s.Survey, err = raftlog.Examine(ctx, dir, scope); err != nil {
+	if s.Survey, err = raftlog.Examine(ctx, dir, *scope); err != nil {
 		return nil, err
 	}
 	if s.First > s.manifest.Index+1 && !s.manifestLost && !s.adopting {
@@ -96,8 +95,12 @@ func (s *logState) expectApplied(applied uint64) {
 // CheckLog reads all files of the raft log in dir from the device, and returns their damage. It changes nothing, and
 // the member may run. An interrupted write at the end of the log is no damage.
 func CheckLog(ctx context.Context, dir string) (findings []*LogDamage, err error) {
+	return checkLogFiles(ctx, dir, &raftlog.Scope{FromDevice: true})
+}
+
+func checkLogFiles(ctx context.Context, dir string, scope *raftlog.Scope) (findings []*LogDamage, err error) {
 	for try := range checkLogTries {
-		s, err := examineLog(ctx, dir, true)
+		s, err := examineLog(ctx, dir, scope)
 		if err != nil {
 			return nil, err
 		}
@@ -130,7 +133,7 @@ type LogEnd struct {
 // ReadLog calls visit with each good entry of the raft log in dir, in order. Damaged entries are left out. It changes
 // nothing, and the member may run.
 func ReadLog(dir string, visit func(LogEntry) error) (LogEnd, error) {
-	s, err := examineLog(context.Background(), dir, false)
+	s, err := examineLog(context.Background(), dir, nil)
 	if err != nil {
 		return LogEnd{}, err
 	}

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"time"
 
+	"limpet/raftfsm/internal/raftlog"
+
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
@@ -21,8 +23,10 @@ const checkOldSegmentsAfter = 5 * time.Second
 
 // CheckLog does what the function CheckLog does, for this member's log. It returns nil if the log is whole. Otherwise
 // it counts and repairs the damage; if that needs a new start, it calls OnBroken with ErrRepairAtStart.
+//
+// It reads through the page cache, which the scrub has filled from the device, slowly.
 func (n *Node) CheckLog(ctx context.Context) error {
-	findings, err := CheckLog(ctx, n.cfg.Dir)
+	findings, err := checkLogFiles(ctx, n.cfg.Dir, new(raftlog.Scope))
 	for _, d := range findings {
 		n.onLogDamage(d)
 		err = errors.Join(err, d)

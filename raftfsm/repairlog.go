@@ -62,7 +62,7 @@ func openLog(cfg Config) (logs *raftlog.Log, unchecked []uint64, err error) {
 }
 
 func examineForStart(cfg Config) (*logState, error) {
-	s, err := examineLog(context.Background(), cfg.Dir, false)
+	s, err := examineLog(context.Background(), cfg.Dir, nil)
 	if err != nil {
 		return nil, err
 	}
