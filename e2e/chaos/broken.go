@@ -50,8 +50,8 @@ var brokenBuilds = []brokenBuild{
 	{
 		name:   "lost applied index",
 		file:   "sqlstore/diskwriter.go",
-		line:   "			d.putMeta.exec(metaApplied, int64(applied)),\n",
-		broken: "			d.putMeta.exec(metaApplied, int64(applied-min(applied, 20))),\n",
+		line:   "		d.at.rev, d.at.applied, d.at.floor = rev, applied, floor\n",
+		broken: "		d.at.rev, d.at.applied, d.at.floor = rev, applied-min(applied, 20), floor\n",
 		faults: "kill after a flush",
 	},
 	{
