@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
@@ -113,7 +114,15 @@ func (m *metadata) setState(state types.PersistentState) {
 	m.state = state
 }
 
-// GetStable implements types.MetaStore.
+func (m *metaStore) writeVote(term uint64, candidate []byte) error {
+	return m.write(func(c *metadata) {
+		c.stable[keyVoteTerm] = binary.LittleEndian.AppendUint64(nil, term) // as raft-wal encodes numbers
+		c.stable[keyVote] = bytes.Clone(candidate)
+	})
+}
+
+// GetStable implements types.MetaStore. It never returns a value whose write has failed: when a candidate repeats its
+// request, raft grants the vote that it finds.
 func (m *metaStore) GetStable(key []byte) ([]byte, error) {
 	return bytes.Clone(m.read().stable[string(key)]), nil
 }

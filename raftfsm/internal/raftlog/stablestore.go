@@ -27,16 +27,16 @@ const termRetryPause = time.Second
 // its vote could vote twice.
 type stableStore struct {
 	raft.StableStore
-	ctx           context.Context // ends when the node is closed
-	log           *slog.Logger
-	diskError     *diskError
-	voteTerm      uint64 // term of the vote that raft is writing or has last written
-	unwrittenVote []byte // the candidate of that vote while it may not be on disk; else nil
+	ctx       context.Context // ends when the node is closed
+	log       *slog.Logger
+	diskError *diskError
+	voteTerm  uint64 // term of the vote that raft is writing or has last written
+	writeVote func(term uint64, candidate []byte) error
 }
 
 // Stable returns the store for raft's term and vote. When ctx ends, so does the wait for a disk that fails.
 func (l *Log) Stable(ctx context.Context, log *slog.Logger) raft.StableStore {
-	return &stableStore{StableStore: l, ctx: ctx, log: log, diskError: &l.diskError}
+	return &stableStore{StableStore: l, ctx: ctx, log: log, diskError: &l.diskError, writeVote: l.meta.writeVote}
 }
 
 // SetUint64 implements raft.StableStore. raft panics if its term cannot be written. So SetUint64
@@ -78,31 +78,10 @@ func (s *stableStore) writeTerm(term uint64) {
 
 // Set implements raft.StableStore. raft writes the term of a vote first, then the candidate. After
 // a crash in between, the new term would have the candidate of an earlier vote, and raft would
-// grant that vote again without comparing the logs. So Set writes the candidate first. A candidate
-// without its term does no harm, since the current term is newer already.
+// grant that vote again without comparing the logs. So Set writes both at once.
 func (s *stableStore) Set(key, value []byte) error {
 	if string(key) != keyVote {
 		return s.StableStore.Set(key, value)
 	}
-	s.unwrittenVote = value
-	if err := s.StableStore.Set(key, value); err != nil {
-		return err
-	}
-	if err := s.StableStore.SetUint64([]byte(keyVoteTerm), s.voteTerm); err != nil {
-		return err
-	}
-	s.unwrittenVote = nil
-	return nil
-}
-
-// GetUint64 implements raft.StableStore. When a candidate repeats its request, raft grants the vote
-// that it finds here. If the write of a vote has failed, the vote can be read, but a power cut can
-// still remove it. So GetUint64 writes it again first.
-func (s *stableStore) GetUint64(key []byte) (uint64, error) {
-	if string(key) == keyVoteTerm && s.unwrittenVote != nil {
-		if err := s.Set([]byte(keyVote), s.unwrittenVote); err != nil {
-			return 0, err
-		}
-	}
-	return s.StableStore.GetUint64(key)
+	return s.writeVote(s.voteTerm, value)
 }

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"syscall"
@@ -17,26 +18,14 @@ import (
 // failingStore is a stable store whose writes fail when writesLeft is used up.
 type failingStore struct {
 	*raft.InmemStore
-	writesLeft       atomic.Int64 // number of writes that still succeed
-	failedWritesShow bool         // failed writes can still be read, as after a failed sync
+	writesLeft atomic.Int64 // number of writes that still succeed
 }
 
 func (f *failingStore) SetUint64(key []byte, value uint64) error {
-	return f.write(func() error { return f.InmemStore.SetUint64(key, value) })
-}
-
-func (f *failingStore) Set(key, value []byte) error {
-	return f.write(func() error { return f.InmemStore.Set(key, value) })
-}
-
-func (f *failingStore) write(set func() error) error {
-	if f.writesLeft.Add(-1) >= 0 {
-		return set()
+	if f.writesLeft.Add(-1) < 0 {
+		return syscall.EROFS
 	}
-	if f.failedWritesShow {
-		_ = set() // it cannot fail
-	}
-	return syscall.EROFS
+	return f.InmemStore.SetUint64(key, value)
 }
 
 func newStable(ctx context.Context, after int64) (*failingStore, *stableStore) {
@@ -92,55 +81,32 @@ func TestTermNotWrittenAtTheEnd(t *testing.T) {
 	})
 }
 
-// TestCrashWhileAVoteIsWritten checks that a candidate never has a vote in a term in which it did
-// not get one, at whichever step the disk fails. raft would grant such a vote again, whatever the
-// candidate's log.
-func TestCrashWhileAVoteIsWritten(t *testing.T) {
-	const old, next = 5, 6
-	for after := range int64(3) {
-		under, s := newStable(t.Context(), 1<<30)
+// TestVoteIsWrittenAtOnce checks that a candidate never has a vote in a term in which it did not get one, whichever
+// file fails. And raft must find no vote that a power cut could still remove, since it would grant it again.
+func TestVoteIsWrittenAtOnce(t *testing.T) {
+	for failing := range 2 {
+		l, _ := writeLog(t)
+		s := l.Stable(t.Context(), slog.New(slog.DiscardHandler))
 		vote := func(term uint64, candidate string) error { // as raft does
-			if err := s.SetUint64([]byte(keyVoteTerm), term); err != nil {
-				return err
-			}
-			return s.Set([]byte(keyVote), []byte(candidate))
+			return errors.Join(s.SetUint64([]byte(keyVoteTerm), term), s.Set([]byte(keyVote), []byte(candidate)))
 		}
-		if err := vote(old, "a"); err != nil {
-			t.Fatal(err)
+		found := func() string {
+			return fmt.Sprintf("%d %s", must(s.GetUint64([]byte(keyVoteTerm))), must(s.Get([]byte(keyVote))))
 		}
-		under.writesLeft.Store(after)
-		err := vote(next, "b")
-		term, termErr := under.GetUint64([]byte(keyVoteTerm))
-		candidate, voteErr := under.Get([]byte(keyVote))
-		if termErr != nil || voteErr != nil {
-			t.Fatal(termErr, voteErr)
+		check(t, vote(5, "a"))
+		broken := []*metaFile{l.meta.files.main, l.meta.files.spare}[failing]
+		check(t, broken.file.Close())
+		if err := vote(6, "b"); err == nil || found() != "5 a" {
+			t.Errorf("file %d fails: got %v and the vote %s, want an error and 5 a", failing, err, found())
 		}
-		if (err == nil) != (term == next) || term == next && string(candidate) != "b" {
-			t.Errorf("after %d writes: %v, the vote of term %d is for %s", after, err, term, candidate)
+		stored := must(readMetaFiles(l.dir)).content.stable
+		if got := fmt.Sprintf("%d %s", stored[keyVoteTerm][0], stored[keyVote]); got != "5 a" && got != "6 b" {
+			t.Errorf("file %d fails: a start would find the vote %s", failing, got)
 		}
-	}
-}
-
-// TestNoVoteBeforeItIsWritten checks that raft finds no vote that a power cut could still remove,
-// since it would grant it again.
-func TestNoVoteBeforeItIsWritten(t *testing.T) {
-	const writes = 2 // of a vote: its candidate and its term
-	for after := range int64(writes) {
-		under, s := newStable(t.Context(), after)
-		under.failedWritesShow = true
-		if err := s.SetUint64([]byte(keyVoteTerm), 6); err != nil {
-			t.Fatal(err)
-		}
-		if err := s.Set([]byte(keyVote), []byte("b")); err == nil {
-			t.Fatal("the vote was reported as written")
-		}
-		if term, err := s.GetUint64([]byte(keyVoteTerm)); err == nil && term == 6 {
-			t.Errorf("after %d writes: raft finds a vote that is not on the disk", after)
-		}
-		under.writesLeft.Store(writes)
-		term, err := s.GetUint64([]byte(keyVoteTerm))
-		if left := under.writesLeft.Load(); term != 6 || err != nil || left != 0 {
-			t.Errorf("with a disk that works again: term %d, %v, %d writes missing; want 6 and none", term, err, left)
+		broken.file = nil
+		check(t, vote(6, "b"))
+		if s := examine(t, l.dir); found() != "6 b" || len(s.Findings) > 0 {
+			t.Errorf("with a disk that works again: got the vote %s and %v, want 6 b", found(), s.Findings)
 		}
 	}
 }
