@@ -79,9 +79,9 @@ func newestConfiguration(man *manifest, logs *raftlog.Log) (raftlog.Configuratio
 
 // newestVoters returns the voters of the newest configuration.
 func newestVoters(dir string, logs *raftlog.Log) ([]uint64, error) {
-	man, err := readManifest(filepath.Join(dir, manifestName))
+	man, err := readManifestOrNone(dir)
 	if err != nil {
-		man = new(manifest) // missing: only the log has a configuration
+		return nil, err
 	}
 	newest, err := newestConfiguration(man, logs)
 	if err != nil {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -29,13 +27,7 @@ type trimmer struct {
 // applied an entry. So a member that often restarts would never trim its log, and would read all of
 // it several times at each start.
 func (t *trimmer) trimAtStart() error {
-	man, err := readManifest(filepath.Join(t.cfg.Dir, manifestName))
-	if errors.Is(err, os.ErrNotExist) {
-		man, err = new(manifest), nil
-	}
-	if err != nil {
-		return err
-	}
+	man := t.snaps.newest()
 	first, last, err := t.logs.Span()
 	if err != nil {
 		return err

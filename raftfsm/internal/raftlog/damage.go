@@ -55,16 +55,6 @@ func readDespiteErrors(path string) (data []byte, unreadable, err error) {
 	return data, unreadable, nil
 }
 
-// dropCleanPages makes the next read of a file come from the device. It writes nothing.
-func dropCleanPages(path string) {
-	f, err := os.Open(path)
-	if err != nil {
-		return
-	}
-	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
-	_ = f.Close()
-}
-
 // setAside replaces the content of the folder asideName by the files at paths. move is os.Rename or os.Link. Errors are
 // ignored, since a repair must also succeed on a full disk.
 func setAside(dir string, paths []string, move func(from, to string) error) {

@@ -86,24 +86,19 @@ type sample struct {
 
 // Open opens the log in dir. It returns an error unless all of the log is on disk.
 func Open(dir string, keep int64) (*Log, error) {
-	l, err := OpenUnsynced(dir, keep)
+	s, err := Examine(context.Background(), dir, Scope{})
+	if err != nil {
+		return nil, err
+	}
+	l, err := s.Open(keep)
 	if err == nil && l.unsynced.Load() {
 		return nil, errors.Join(l.meta.unsynced, l.Close())
 	}
 	return l, err
 }
 
-// OpenUnsynced opens the log in dir, of which keep bytes stay after a trim. While Unsynced returns true, the member
-// must not confirm any entry of the log to other members.
-func OpenUnsynced(dir string, keep int64) (*Log, error) {
-	s, err := Examine(context.Background(), dir, Scope{})
-	if err != nil {
-		return nil, err
-	}
-	return s.Open(keep)
-}
-
-// Open does what OpenUnsynced does, without reading the files again. It returns a Damage if the log needs a repair.
+// Open opens the log, of which keep bytes stay after a trim. It returns a Damage if the log needs a repair. While
+// Unsynced returns true, the member must not confirm any entry of the log to other members.
 func (s *Survey) Open(keep int64) (*Log, error) {
 	vfs := newWALFS(s.dir, uint64(SegmentBytes))
 	return s.open(keep, vfs, vfs)

@@ -77,7 +77,7 @@ type metaFile struct {
 // readMetaFile returns an error only if the file cannot be read for another reason than damage.
 func readMetaFile(path string) (*metaFile, error) {
 	f := &metaFile{path: path}
-	dropCleanPages(path) // after a failed sync, the cache may have what the disk has not
+	safefile.DropPageCache(path) // after a failed sync, the cache may have what the disk has not
 	data, err := os.ReadFile(path)
 	switch {
 	case err == nil:

@@ -29,7 +29,6 @@ type Survey struct {
 	Findings []*Damage
 	// VoteLost means that the term, the vote and the list of segments are lost. Then only Findings is valid.
 	VoteLost bool
-	IsNew    bool // there is no log yet
 
 	First, Last uint64 // the indexes that the log should have; 0 if it is empty
 	// OpenEnd means that entries after Last may have been lost, too.
@@ -71,7 +70,6 @@ func Examine(ctx context.Context, dir string, scope Scope) (*Survey, error) {
 		s.addFinding(files.main.path, errors.New("it is missing, or older than the segments"), 0)
 		return s, nil
 	}
-	s.IsNew = len(state.Segments) == 0
 	for i, info := range slices.Backward(state.Segments) {
 		isTail := i == len(state.Segments)-1
 		if !isTail && info.MaxIndex < min(scope.From, s.Last) {
@@ -82,7 +80,7 @@ func Examine(ctx context.Context, dir string, scope Scope) (*Survey, error) {
 			return nil, err
 		}
 	}
-	if !s.IsNew && s.Last >= state.Segments[0].MinIndex {
+	if len(state.Segments) > 0 && s.Last >= state.Segments[0].MinIndex {
 		s.First = state.Segments[0].MinIndex
 	} else {
 		s.Last = 0
@@ -127,10 +125,7 @@ func (s *Survey) pathOf(info types.SegmentInfo) string {
 // examineSegment must be called for the newest segment first.
 func (s *Survey) examineSegment(info types.SegmentInfo, isTail, fromDevice bool) (err error) {
 	path := s.pathOf(info)
-	switch {
-	case fromDevice:
-		dropCleanPages(path)
-	case isTail:
+	if fromDevice || isTail {
 		safefile.DropPageCache(path)
 	}
 	var scan *segmentScan
@@ -250,15 +245,17 @@ func (s *Survey) Expect(index uint64, why string) {
 		return
 	}
 	path := s.dir
-	if list := s.files.content.state.Segments; len(list) > 0 {
+	list := s.files.content.state.Segments
+	if len(list) > 0 {
 		path = s.pathOf(list[len(list)-1])
 	}
 	if !slices.ContainsFunc(s.Findings, func(d *Damage) bool { return d.File == path }) {
 		s.addFinding(path, fmt.Errorf("the raft log ends at index %d, but %s index %d", s.Last, why, index), index)
 	}
 	s.lost = append(s.lost, indexRange{s.Last + 1, index})
-	// A log that was closed before it had the entry is an older copy, and so are its term and its vote.
-	s.VoteLost = s.VoteLost || s.IsNew || s.Closed && s.Last > 0
+	// A log that was closed before it had the entry is an older copy, and so are its term and its vote. If there is no
+	// log, they are gone.
+	s.VoteLost = s.VoteLost || len(list) == 0 || s.Closed && s.Last > 0
 	s.Last, s.OpenEnd, s.Closed, s.Interrupted = index, true, false, 0
 }
 
