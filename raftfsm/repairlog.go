@@ -35,7 +35,10 @@ func openLog(cfg Config) (logs *raftlog.Log, unchecked []uint64, err error) {
 		return nil, nil, err
 	}
 	for _, d := range s.Findings {
-		cfg.Damage.Found(d.File, d.Err)
+		isSameFile := func(f damage.Finding) bool { return f.File == d.File }
+		if !slices.ContainsFunc(cfg.Damage.Summary().Unrepaired, isSameFile) { // else it has caused this start
+			cfg.Damage.Found(d.File, d.Err)
+		}
 	}
 	if s.VoteLost {
 		return nil, nil, fmt.Errorf("%w: %w; %s", s.worstFinding(), ErrVoteLost, salvageAdvice)
