@@ -26,6 +26,8 @@ type Remains struct {
 	hasPosition  bool
 	rows         rowRemains
 	records      recordRemains
+	// newer has the frames of the WAL that SQLite drops, too, but is not whole. It is nil unless r is whole.
+	newer *Remains
 }
 
 // ReadRemains reads the database at path and its WAL, from the disk and not from the page cache. No program may write
@@ -129,7 +131,21 @@ func (r *Remains) preferIfBetter(ctx context.Context, f pages.File, progress fun
 	if always || other.IsWhole() && (!r.IsWhole() || other.at.applied > r.at.applied) {
 		other.Damage = r.Damage
 		*r = *other
+	} else if r.IsWhole() && other.at.rev > r.at.rev {
+		r.newer = other
 	}
+}
+
+// PreferNewer is for a caller that can bring r only up to the raft index reach. If damaged frames of the WAL lead
+// further, it takes them. Then r is no longer whole, but less is lost.
+func (r *Remains) PreferNewer(reach uint64) {
+	newer := r.newer
+	if newer == nil || newer.at.applied <= reach && (newer.hasPosition || reach > r.at.applied) {
+		return
+	}
+	newer.Damage, newer.files = r.Damage, nil
+	newer.FillFrom(r)
+	*r = *newer
 }
 
 func (r *Remains) setPath(path string) {

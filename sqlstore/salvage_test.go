@@ -176,7 +176,7 @@ func TestRemainsWithDamagedWAL(t *testing.T) {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	s := newStore(t, cardConfig(path))
 	for i := range 10 {
-		put(s, fmt.Sprint("key/", i), strings.Repeat("v", 3000))
+		put(s, fmt.Sprint("key/", i), fmt.Sprint("value ", i, strings.Repeat("v", 3000)))
 		flush(t, s)
 	}
 	database, _ := os.ReadFile(path)
@@ -205,6 +205,16 @@ func TestRemainsWithDamagedWAL(t *testing.T) {
 		r := remainsOf(t, c.database, c.edit(slices.Clone(wal)))
 		if keys := len(valuesOf(t, r)); len(r.Damage) > 0 != c.isDamaged || keys != c.keys || !r.IsWhole() {
 			t.Errorf("%s: got %d keys, damage %v and %+v; want %d keys", c.name, keys, r.Damage, r.Losses(), c.keys)
+		}
+	}
+
+	// With a changed value, the choice is between an older state that is whole, and the newest one without that value.
+	for _, c := range [][2]int{{10, 5}, {5, 10}} {
+		reach, keys := c[0], c[1]
+		r := remainsOf(t, database, bytes.ReplaceAll(wal, []byte("value 5"), []byte("valve 5")))
+		r.PreferNewer(uint64(reach))
+		if got := valuesOf(t, r); len(got) != keys || len(r.LostValues()) != keys/10 {
+			t.Errorf("with a log up to %d: got %d keys, of which %v are lost", reach, len(got), r.LostValues())
 		}
 	}
 }

@@ -235,7 +235,12 @@ func (r *Remains) Losses() (l Losses) {
 		} else {
 			last = MaxRevision
 		}
-		l.Revisions = append(l.Revisions, [2]int64{min(max((gap.after+1).Rev(), Initial), last), last})
+		first := min(max((gap.after+1).Rev(), Initial), last)
+		if n := len(l.Revisions); n > 0 && l.Revisions[n-1][1]+1 >= first {
+			l.Revisions[n-1][1] = last
+		} else {
+			l.Revisions = append(l.Revisions, [2]int64{first, last})
+		}
 		// A key has only one row up to the revision that is compacted. So a row that is lost there has no older one.
 		if last > r.at.compacted || r.rows.isShuffled || gap.isGuess {
 			doubtBelow = gap.before

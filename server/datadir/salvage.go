@@ -239,7 +239,8 @@ func (d *Dir) moveAside(id Identity) error {
 		return err
 	}
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), DatabaseFile) {
+		isReserve := strings.HasSuffix(e.Name(), ".reserve") // of disk space; the member goes on using it
+		if !strings.HasPrefix(e.Name(), DatabaseFile) || isReserve {
 			continue
 		}
 		if err := move(d.File(e.Name()), filepath.Join(aside, e.Name())); err != nil {

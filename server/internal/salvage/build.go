@@ -60,6 +60,10 @@ func Build(ctx context.Context, in Input) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	at, _, _ := in.Database.Position()
+	if reach := log.reach(at.Applied); reach < log.last() || len(log.runs) == 0 {
+		in.Database.PreferNewer(reach)
+	}
 	if err := log.offerValues(ctx, in.Database); err != nil {
 		return nil, err
 	}
