@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -73,20 +72,12 @@ func checkedConfig(c *cli.Context) (server.Config, error) {
 	if err != nil {
 		return server.Config{}, err
 	}
-	cfg := server.DefaultConfig()
 	if m, _ := connect.FindInstalledMember(); m != nil && isSameFolder(m.Config.DataDir, dir) {
-		cfg = m.Config
+		return m.Config, nil
 	}
+	cfg, err := serverflags.ReadVariables()
 	cfg.DataDir = dir
-	for name, setting := range map[string]*string{
-		"wal-dir": &cfg.WALDir, "snapshot-dir": &cfg.Snapshots.Dir, "backup": &cfg.Backup.Place,
-		"token": &cfg.Token, "token-file": &cfg.TokenFile,
-	} {
-		for _, variable := range serverflags.EnvVars(name) {
-			*setting = cmp.Or(os.Getenv(variable), *setting)
-		}
-	}
-	return cfg, nil
+	return cfg, err
 }
 
 func isSameFolder(a, b string) bool {

@@ -50,6 +50,9 @@ func TestCheckAndSalvage(t *testing.T) {
 	snapshot := filepath.Join(dir, server.SnapshotsName, "saved-1700000000")
 	mustRun(t, "snapshot", "save", "--endpoints", at, snapshot)
 	wantTexts(t, mustRun(t, "check", "--data-dir", dir), "1 snapshots", "no damage found")
+	t.Setenv("LIMPET_SNAPSHOT_DIR", sim.TempDir(t))
+	wantTexts(t, mustRun(t, "check", "--data-dir", dir), "0 snapshots")
+	cleanEnv(t)
 	stop()
 
 	changeValue(t, filepath.Join(dir, "limpet.db"))

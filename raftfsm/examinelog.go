@@ -116,6 +116,23 @@ func checkLogFiles(ctx context.Context, dir string, scope *raftlog.Scope) (findi
 	return findings, nil
 }
 
+// CheckFit returns an error if the log in dir does not continue a database that has the entries up to applied. Then one
+// of them is old or incomplete, although each may be whole by itself. The member must not run. CheckFit changes
+// nothing.
+func CheckFit(ctx context.Context, dir string, applied uint64) error {
+	s, err := examineLog(ctx, dir, nil)
+	if err != nil || s.adopting {
+		return err
+	}
+	if last := max(s.Last, s.manifest.Index, s.manifest.Image); applied > last {
+		return fmt.Errorf("the database has index %d, but the raft log ends at index %d", applied, last)
+	}
+	if trimmed := max(max(s.First, 1)-1, s.manifest.Index); applied < trimmed {
+		return fmt.Errorf("the database has index %d, but it had index %d before", applied, trimmed)
+	}
+	return nil
+}
+
 // LogEntry is an entry of the raft log.
 type LogEntry struct {
 	Index, Term uint64

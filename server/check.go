@@ -229,7 +229,7 @@ func (c *checker) checkLog(ctx context.Context, db *sqlstore.Remains) error {
 	if owner != 0 && owner != c.identity.Member() {
 		c.add(database, fmt.Errorf("it belongs to member %x, not to %s", owner, c.identity.MemberID))
 	}
-	if err := raftfsm.CheckFit(dir, at.Applied); err != nil && len(found) == 0 {
+	if err := raftfsm.CheckFit(ctx, dir, at.Applied); err != nil && len(found) == 0 {
 		c.add(database, err)
 	}
 	return nil

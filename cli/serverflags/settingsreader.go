@@ -287,3 +287,18 @@ func ReadFile(file string) (*cli.Context, server.Config, error) {
 	err = r.buildConfig(c, all)
 	return c, r.Config, cmp.Or(fileErr, err)
 }
+
+// ReadVariables reads the environment as limpet server would without a configuration file. It validates nothing.
+func ReadVariables() (server.Config, error) {
+	all := Settings()
+	r := &Reader{Config: server.DefaultConfig(), IsSet: map[string]bool{}}
+	c, err := defaultContext(all)
+	if err == nil {
+		c.App = new(cli.App)
+		err = r.readVariables(c, Flags(all))
+	}
+	if err == nil {
+		err = r.buildConfig(c, all)
+	}
+	return r.Config, err
+}
