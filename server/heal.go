@@ -115,7 +115,8 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool) err
 			}
 			if !p.local.KnowsOtherBoards() {
 				return struct{}{}, fmt.Errorf("no good copy of %s was found. "+
-					"To start with all that is still good, run: limpet check --salvage --data-dir %s", file, p.dir.Path())
+					"To start with all that is still good, run: limpet check --salvage --data-dir %s",
+					file, p.dir.Path())
 			}
 			p.log.Warn("waiting for a good copy of the database from another member. "+
 				"If none will come back, stop this one and run: limpet check --salvage", "file", file, "error", err)

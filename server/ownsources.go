@@ -12,6 +12,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/internal/damage"
 	"limpet/internal/encryption"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -38,6 +39,8 @@ type ownCopies struct {
 	keys    encryption.RecoveryKeys // nil: encrypted copies cannot be read
 	spool   string                  // folder for a snapshot that is downloaded or unpacked
 	skipped func(where string, why error)
+	// hasUnread: a skipped copy may be good. For example, its key is missing, or its disk is not mounted.
+	hasUnread bool
 
 	// revisions has the revision of each snapshot that was read, by its location. A snapshot below
 	// oldestWanted is not read again. Otherwise each attempt to repair a lost value would unpack it onto the card.
@@ -151,9 +154,10 @@ func (o *ownCopies) reportErrors(where string, s sqlstore.Source) sqlstore.Sourc
 // skip reports a copy that cannot be used.
 func (o *ownCopies) skip(where string, why error) {
 	if errors.Is(why, encryption.ErrNoKey) {
-		why = errors.New("it is encrypted, and the recovery key is missing: " +
-			"give it to limpet check --salvage with --recovery-key-file")
+		why = errors.New("it is encrypted, and its recovery key is missing (--recovery-key-file)")
 	}
+	isBad := errors.Is(why, backup.ErrDamaged) || errors.Is(why, archive.ErrNotInBackup) || damage.IsReadError(why)
+	o.hasUnread = o.hasUnread || !isBad
 	o.skipped(where, why)
 }
 

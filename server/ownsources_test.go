@@ -162,7 +162,9 @@ func (m *member) awaitBase(recoveryKey string) (path string) {
 }
 
 // TestLostValueIsNeitherShippedNorSaved also checks that both say why, and go on once the value is given up.
-func TestLostValueIsNeitherShippedNorSaved(t *testing.T) { simulate(t, testLostValueIsNeitherShippedNorSaved) }
+func TestLostValueIsNeitherShippedNorSaved(t *testing.T) {
+	simulate(t, testLostValueIsNeitherShippedNorSaved)
+}
 
 func testLostValueIsNeitherShippedNorSaved(t *testing.T) {
 	cfg := withoutLog(t, stoppedWithData(t, 1)[0])

@@ -180,7 +180,7 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 		return err
 	}
 	s.out.Report, s.out.Notes = built.Report, built.Notes
-	err = s.checkWorthwhile(built.Store)
+	err = s.checkLossIsNeeded(copies)
 	if err == nil {
 		err = s.foundCluster(ctx, built.Store, id, raftLog, copies.spool)
 	}
@@ -203,13 +203,14 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 	return s.dir.CommitSalvage(id, texts)
 }
 
-// checkWorthwhile returns an error if no key is left while a copy could not be read, unless the operator accepts that.
-func (s *salvageRun) checkWorthwhile(store *sqlstore.Store) error {
-	if store.Stats().Keys > 0 || s.out.IsEmpty() || len(s.out.Warnings) == 0 {
+// checkLossIsNeeded returns an error if a skipped copy may have what is lost, unless the operator accepts the loss.
+// After the salvage, the copy is of another cluster.
+func (s *salvageRun) checkLossIsNeeded(copies *ownCopies) error {
+	if s.out.IsEmpty() || !copies.hasUnread {
 		return nil
 	}
-	why := "no key is left, and " + strings.Join(s.out.Warnings, "; ")
-	if s.confirm("The member would be empty: " + why + ".") {
+	why := "data would be lost, and " + strings.Join(s.out.Warnings, "; ")
+	if s.confirm(why) {
 		return nil
 	}
 	return errors.New(why)

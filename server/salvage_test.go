@@ -17,6 +17,7 @@ import (
 	"limpet/archive"
 	"limpet/internal/sim"
 	"limpet/server/datadir"
+	"limpet/testtime"
 )
 
 const databasePage = 4096
@@ -173,6 +174,9 @@ func TestSalvageWithoutLoss(t *testing.T) {
 		},
 	} {
 		runSimulated(t, name, func(t *testing.T) {
+			if slices.Contains([]string{"records", "value", "database", "old entry", "wal-meta"}, name) {
+				testtime.Long(t)
+			}
 			d := newDamagedMember(t, newConfig(t), nil)
 			token, _ := os.ReadFile(d.file("token"))
 			damage(d)
@@ -259,7 +263,7 @@ func TestSalvageUsesCopies(t *testing.T) {
 				o.Keys, _ = archive.ParseRecoveryKeys(recovery)
 			} else {
 				_, err := Salvage(t.Context(), cfg, o, slog.New(slog.DiscardHandler))
-				wantErrorWith(t, "without the key", err, "no key is left")
+				wantErrorWith(t, "without the key", err, "--recovery-key-file")
 				o.Confirm = func(string) bool { return true }
 			}
 			s, m := d.salvage(o)
