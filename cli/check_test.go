@@ -80,3 +80,11 @@ func TestCheckAndSalvage(t *testing.T) {
 		t.Errorf("got %v and %v", got, err)
 	}
 }
+
+func TestCheckWitness(t *testing.T) {
+	cleanEnv(t)
+	dir := filepath.Dir(writeFile(t, "witness.json", "\x00\x00"))
+	out, _ := limpet("check", "--data-dir", dir)
+	wantTexts(t, out, "damaged: "+filepath.Join(dir, "witness.json"), "Start the witness")
+	wantRefusal(t, "belongs to a witness", "check", "--salvage", "--data-dir", dir)
+}

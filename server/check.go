@@ -54,6 +54,9 @@ type Checked struct {
 func Check(ctx context.Context, cfg Config, o Checking) (Checked, error) {
 	c := &checker{Checking: o, cfg: &cfg, Checked: Checked{DataDir: cfg.DataDir, Findings: []CheckFinding{}}}
 	if isWitnessDir(cfg.DataDir) {
+		for _, file := range damage.FilesIn(cfg.DataDir) {
+			safefile.DropPageCache(file)
+		}
 		c.Witness = true
 		c.addFiles(witness.Check(cfg.DataDir))
 		c.advise(len(c.Findings))

@@ -100,10 +100,7 @@ func OpenForSalvage(path string) (*Dir, error) {
 }
 
 // IsLost reports whether an error from reading a small file means that it is missing, or damaged with no good copy.
-func IsLost(err error) bool {
-	_, isDamaged := errors.AsType[*damage.FileError](err)
-	return isDamaged || errors.Is(err, os.ErrNotExist)
-}
+func IsLost(err error) bool { return damage.IsLost(err) || errors.Is(err, os.ErrNotExist) }
 
 // DropLostAutoTLSSecret removes a secret of --auto-tls that is damaged and has no good copy, and reports whether it has
 // done so. The next start makes another.
