@@ -5,6 +5,9 @@ import (
 	"context"
 	"database/sql/driver"
 	"errors"
+	"os"
+
+	"limpet/sqlstore/internal/pages"
 )
 
 const (
@@ -14,11 +17,11 @@ const (
 	rowCheckBytes = 128
 )
 
-// CheckSlowly finds what Check finds, beside clients. It reads the rows in short transactions, so SQLite's WAL does
-// not grow, and calls pause after each with the bytes that it has read. Only the structure is checked at once. It
+// CheckSlowly finds what Check finds, and damage of SQLite's WAL. It reads the rows in short transactions, so the WAL
+// does not grow, and calls pause after each with the bytes that it has read. Only the structure is checked at once. It
 // passes each damaged value to Observer.Damage, and returns the first Damage.
 func (s *Store) CheckSlowly(ctx context.Context, pause func(ctx context.Context, bytes int) error) error {
-	var first error
+	first := s.noteDamage(s.diskWriter.do(ctx, s.diskWriter.checkWAL))
 	end := MakeID(s.Rev()+1, 0) // so that it ends, however fast clients write
 	for from := ID(0); from < end; {
 		slice := rowSlice{next: from}
@@ -36,6 +39,30 @@ func (s *Store) CheckSlowly(ctx context.Context, pause func(ctx context.Context,
 	}
 	err := s.inSnapshot(ctx, func(c *conn, at position) error { return checkStructure(ctx, c, at) })
 	return cmp.Or(first, err)
+}
+
+// checkWAL returns a Damage if SQLite would drop a part of its WAL after a crash. Only then does SQLite compare the
+// checksums of the frames, so checkWAL can still copy them into the file. The check of the rows finds changed pages.
+func (d *diskWriter) checkWAL() error {
+	var inUse int64
+	err := d.conn.query("PRAGMA wal_checkpoint(NOOP)", 3, func(row []driver.Value) error {
+		inUse, _ = row[1].(int64)
+		return nil
+	})
+	if err != nil || inUse <= 0 || d.walUnsynced || d.reopenErr != nil {
+		return err
+	}
+	f, err := os.Open(d.s.cfg.Path + "-wal")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	size := walHeaderSize + inUse*(walFrameHead+d.conn.pageSize)
+	valid := pages.ReadWAL(f, size, int(d.conn.pageSize)).ValidFrames()
+	if int64(valid) == inUse {
+		return nil
+	}
+	return errors.Join(damagef("frame %d of its WAL does not match its checksum", valid+1), emptyWAL(d.conn))
 }
 
 // rowSlice is one transaction of CheckSlowly.

@@ -56,3 +56,24 @@ func TestCheckSlowlyReportsEachDamagedValue(t *testing.T) {
 		t.Errorf("got %v, and reports of the keys %q", err, keys)
 	}
 }
+
+// SQLite would find this damage only after a crash, and then drop the transaction.
+func TestCheckSlowlyEmptiesADamagedWAL(t *testing.T) {
+	s := newStore(t, cardConfig(filepath.Join(sim.TempDir(t), "limpet.db")))
+	put(s, "a", "b")
+	flush(t, s)
+	check := func() error { return s.CheckSlowly(t.Context(), func(context.Context, int) error { return nil }) }
+	wal, err := os.ReadFile(s.cfg.Path + "-wal")
+	if err := errors.Join(err, check()); err != nil {
+		t.Fatal(err)
+	}
+	wal[len(wal)-pageSize/2] ^= 1 // in the unused middle of the last page
+	writeCard(t, s.cfg.Path+"-wal", wal)
+	if err := check(); !errors.Is(err, ErrUnreadable) {
+		t.Errorf("got %v, want a Damage", err)
+	}
+	afterCrash := newStore(t, cardConfig(copyDatabase(t, s.cfg.Path, sim.TempDir(t))))
+	if value, _ := get(t, afterCrash, "a", s.Rev()); value != "b" || check() != nil {
+		t.Errorf("after a crash, a = %q, want b; the next check says %v", value, check())
+	}
+}

@@ -84,6 +84,9 @@ func ReadWAL(file io.ReaderAt, size int64, pageSize int) *WAL {
 	return w
 }
 
+// ValidFrames returns the number of frames before the first fault.
+func (w *WAL) ValidFrames() int { return w.valid }
+
 // readAt fills b and returns it. After an error, b is all zeros.
 func (w *WAL) readAt(b []byte, offset int64) []byte {
 	if n, err := w.file.ReadAt(b, offset); n < len(b) {
