@@ -59,6 +59,8 @@ type Config struct {
 	// BeforeLoss is called by Open before it drops damaged entries that may have been acknowledged. It returns nil when
 	// another member can send them again. Open returns any other result. If BeforeLoss is nil, Open returns refusal.
 	BeforeLoss func(refusal error) error
+	// SalvageCommand is what an error tells the user to run if the log cannot be repaired.
+	SalvageCommand string
 
 	Observe Observer
 	Damage  *damage.History // counts damage of the log; may be nil

@@ -22,7 +22,9 @@ import (
 var ErrVoteLost = errors.New("raft's term and vote are lost")
 
 // salvageAdvice ends the errors of a member that cannot repair its log.
-const salvageAdvice = "to build a data directory from what is good, run limpet check --salvage"
+func (c Config) salvageAdvice() string {
+	return "to build a data directory from what is good, run " + cmp.Or(c.SalvageCommand, "limpet check --salvage")
+}
 
 // trimmedText is logged when damaged entries are dropped that are not needed.
 const trimmedText = "dropping the raft log up to its damage; nothing is lost, since the database has these entries"
@@ -41,7 +43,7 @@ func openLog(cfg Config) (logs *raftlog.Log, unchecked []uint64, err error) {
 		}
 	}
 	if s.VoteLost {
-		return nil, nil, fmt.Errorf("%w: %w; %s", s.worstFinding(), ErrVoteLost, salvageAdvice)
+		return nil, nil, fmt.Errorf("%w: %w; %s", s.worstFinding(), ErrVoteLost, cfg.salvageAdvice())
 	}
 	if s.Interrupted > 0 {
 		cfg.Logger.Warn("dropping an incomplete record at the end of the raft log, as an interrupted write leaves it",
@@ -97,7 +99,7 @@ func repairLog(cfg Config, s *logState) (err error) {
 	if man := r.coveringManifest(); man != nil {
 		return r.trim(man)
 	}
-	refusal := fmt.Errorf("%w; acknowledged writes may be lost with it: %s", s.worstFinding(), salvageAdvice)
+	refusal := fmt.Errorf("%w; acknowledged writes may be lost with it: %s", s.worstFinding(), cfg.salvageAdvice())
 	if cfg.BeforeLoss == nil || r.isSole() && r.conf.Index > 0 {
 		return refusal
 	}

@@ -275,7 +275,7 @@ func (c *checker) advise(ofMember int) {
 	if c.Running {
 		begin = "Leave the member running."
 	}
-	salvage := "limpet check --salvage --data-dir " + c.cfg.DataDir
+	salvage := salvageCommand(c.cfg.DataDir)
 	switch {
 	case ofMember == 0:
 	case c.Witness:

@@ -26,6 +26,8 @@ const (
 // errStartAgain means that the member has stopped to repair its database. Rejoins returns true for it.
 var errStartAgain = errors.New("this member must start again to repair its database")
 
+func salvageCommand(dataDir string) string { return "limpet check --salvage --data-dir " + dataDir }
+
 // onBroken stops a member whose raft node cannot go on. After damage it starts again, and healAtStart meets the same.
 func (e *environment) onBroken(err error) {
 	if errors.Is(err, sqlstore.ErrUnreadable) {
@@ -92,7 +94,7 @@ func (s *services) reportUnhealed(lost []*sqlstore.Damage, err error) {
 	}
 	if err != nil {
 		s.log.Error("the database could not be repaired; trying again. If it has no other copy, "+
-			"stop this member and run: limpet check --salvage", "error", err)
+			"stop this member and run the command", "command", salvageCommand(s.dir.Path()), "error", err)
 		return
 	}
 	s.log.Error("no good copy of some values was found, so reads of them fail; trying again. "+
@@ -115,11 +117,11 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool) err
 			}
 			if !p.local.KnowsOtherBoards() {
 				return struct{}{}, fmt.Errorf("no good copy of %s was found. "+
-					"To start with all that is still good, run: limpet check --salvage --data-dir %s",
-					file, p.dir.Path())
+					"To start with all that is still good, run: %s", file, salvageCommand(p.dir.Path()))
 			}
 			p.log.Warn("waiting for a good copy of the database from another member. "+
-				"If none will come back, stop this one and run: limpet check --salvage", "file", file, "error", err)
+				"If none will come back, stop this one and run the command",
+				"command", salvageCommand(p.dir.Path()), "file", file, "error", err)
 			if !wait.Sleep(ctx.Done(), pause) {
 				return struct{}{}, fmt.Errorf("stopped before the database was repaired: %w", ctx.Err())
 			}
