@@ -205,7 +205,7 @@ func (a adoption) replace() error {
 	if done, err := a.isDone(); done || err != nil {
 		return err
 	}
-	if err := rewriteWAL(a.path); err != nil {
+	if err := rewriteWAL(a.path); err != nil && !errors.Is(err, ErrUnreadable) { // the image replaces that WAL
 		return err
 	}
 	ours := filePosition(a.path)

@@ -106,6 +106,9 @@ func newDiskWriter(s *Store, c *conn) (*diskWriter, error) {
 	}
 	d.useConn(w)
 	rewriteErr := rewriteWAL(s.cfg.Path)
+	if errors.Is(rewriteErr, ErrUnreadable) { // SQLite may not need that block, but nothing could ever be written
+		return nil, rewriteErr
+	}
 	if err := s.load(c, d.at); err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"net/url"
 
 	"modernc.org/sqlite"
+	sqlite3 "modernc.org/sqlite/lib"
 )
 
 // A process loses its POSIX locks on a file when it closes any descriptor of that file, as the scrub and
@@ -31,6 +32,10 @@ type conn struct {
 // openConn opens the database at path and runs the pragmas in their order.
 func openConn(path string, pragmas []string) (*conn, error) {
 	dc, err := (&sqlite.Driver{}).Open(path)
+	// Opening only reads the header of the file. The driver turns on SQLite's extended codes after that.
+	if e, ok := errors.AsType[*sqlite.Error](err); ok && e.Code() == sqlite3.SQLITE_IOERR {
+		return nil, &Damage{Err: err}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -140,6 +140,9 @@ func Open(cfg Config) (*Store, error) {
 	if err := removeIfExists(cfg.Path + buildingSuffix); err != nil { // of an interrupted SetChecksums
 		return nil, err
 	}
+	if err := removeUnreadableWALIndex(cfg.Path); err != nil {
+		return nil, err
+	}
 	// SQLite gives its other files the mode of this one.
 	if f, err := os.OpenFile(cfg.Path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, fmt.Errorf("unable to open %s: %w", cfg.Path, err)
@@ -148,7 +151,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	c, err := openConn(cfg.Path, nil) // newDiskWriter sets the pragmas once it knows the file
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", cfg.Path, err)
+		return nil, explainUnreadable(cfg.Path, fmt.Errorf("open %s: %w", cfg.Path, err))
 	}
 	s.diskWriter, err = newDiskWriter(s, c)
 	if err != nil {

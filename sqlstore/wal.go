@@ -30,7 +30,7 @@ var dropPageCache = func(path string) {
 // written after it. And if a power cut interrupts a checkpoint, the database needs the WAL to be
 // repaired.
 //
-// Nothing else may write to the database meanwhile.
+// Nothing else may write to the database meanwhile. If the WAL cannot be read, the error is a Damage.
 func rewriteWAL(path string) error {
 	dropPageCache(path)
 	f, err := os.OpenFile(path+"-wal", os.O_RDWR, 0)
@@ -41,10 +41,22 @@ func rewriteWAL(path string) error {
 		return err
 	}
 	_, err = io.Copy(io.NewOffsetWriter(f, 0), io.NewSectionReader(f, 0, 1<<62))
+	if e, ok := errors.AsType[*fs.PathError](err); ok && e.Op == "read" {
+		err = &Damage{Err: err}
+	}
 	if err == nil {
 		err = syncWAL(f)
 	}
 	return errors.Join(err, f.Close(), syncFolder(path))
+}
+
+// removeUnreadableWALIndex removes the -shm file of a closed database if the disk cannot read it. SQLite builds that
+// file anew from the WAL, but fails to open the database if it cannot read the first block.
+func removeUnreadableWALIndex(path string) error {
+	if _, err := os.ReadFile(path + "-shm"); !errors.Is(err, syscall.EIO) {
+		return nil
+	}
+	return os.Remove(path + "-shm")
 }
 
 // explainUnreadable adds cause and remedy to err if a file of the database cannot be read. SQLite
