@@ -20,7 +20,7 @@ const asideName = "damaged"
 type Damage struct {
 	File string // its path
 	Err  error  // what was found
-	Last uint64 // the last index in the file if that is a segment, else 0
+	Last uint64 // the last index in the file if that is a sealed segment, else 0
 }
 
 // Error implements error.

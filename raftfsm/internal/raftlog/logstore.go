@@ -43,7 +43,7 @@ const maxKeepFactor = 16
 type Log struct {
 	*wal.WAL
 	Hooks Hooks // set before entries are written
-	// OnDamage, if set, is called on each goroutine that reads a damaged entry. It is set before entries are read.
+	// OnDamage, if set, is called on each goroutine that meets damage. It is set before entries are read.
 	OnDamage func(*Damage)
 
 	vfs    *walFS
@@ -232,9 +232,13 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	l.writeStart.Store(began.UnixNano())
 	err := l.write(logs)
 	l.writeStart.Store(0)
-	l.writeFailed.Store(err != nil)
+	d, isDamaged := errors.AsType[*Damage](err)
+	l.writeFailed.Store(err != nil && !isDamaged) // the next start replaces a damaged segment, and needs its end
 	if err != nil {
 		l.recent.clear()
+		if isDamaged && l.OnDamage != nil {
+			l.OnDamage(d)
+		}
 		return l.reportBroken(err)
 	}
 	l.recent.add(logs)

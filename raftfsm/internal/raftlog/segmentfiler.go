@@ -174,7 +174,7 @@ func (s *tailSegment) GetLog(index uint64) (*types.PooledBuffer, error) {
 		at.sum = s.sums[i]
 	}
 	s.sumsMu.Unlock()
-	return s.reader.read(at, s.LastIndex())
+	return s.reader.read(at, 0)
 }
 
 // Close implements types.SegmentWriter.

@@ -142,7 +142,7 @@ func (s *Survey) examineSegment(info types.SegmentInfo, isTail, fromDevice bool)
 		scan.data = nil
 		return nil
 	}
-	s.addFinding(path, scan.damage, scan.info.MaxIndex)
+	s.addFinding(path, scan.damage, info.MaxIndex)
 	s.lost = append(scan.lostRanges(), s.lost...)
 	return nil
 }
@@ -250,7 +250,7 @@ func (s *Survey) Expect(index uint64, why string) {
 		path = s.pathOf(list[len(list)-1])
 	}
 	if !slices.ContainsFunc(s.Findings, func(d *Damage) bool { return d.File == path }) {
-		s.addFinding(path, fmt.Errorf("the raft log ends at index %d, but %s index %d", s.Last, why, index), index)
+		s.addFinding(path, fmt.Errorf("the raft log ends at index %d, but %s index %d", s.Last, why, index), 0)
 	}
 	s.lost = append(s.lost, indexRange{s.Last + 1, index})
 	// A log that was closed before it had the entry is an older copy, and so are its term and its vote. If there is no

@@ -1,5 +1,12 @@
 package raftlog
 
+import (
+	"errors"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
 // blockBytes is the least that common file systems write.
 const blockBytes = 4 << 10
 
@@ -20,6 +27,11 @@ func (f *walFile) WriteAt(p []byte, offset int64) (int, error) {
 	f.from, f.to, f.failed = offset, offset+int64(n), err != nil
 	if n > 0 {
 		f.fs.observeWrite(offset, offset+int64(n))
+	}
+	if errors.Is(err, unix.EIO) { // the kernel must read a block before it changes a part of it
+		if _, err := f.ReadAt(make([]byte, 1), f.to); errors.Is(err, unix.EIO) {
+			return n, &Damage{File: f.Name(), Err: fmt.Errorf("offset %d cannot be read: %w", f.to, unix.EIO)}
+		}
 	}
 	return n, err
 }
