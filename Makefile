@@ -30,7 +30,7 @@ FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-helm e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long sim sim-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
+.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-helm e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long sim sim-broken damage damage-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -91,6 +91,13 @@ sim: ## seeded stories on whole members in simulated time: SEEDS=N of them, or S
 
 sim-broken: ## the stories must find the fault of each build that is broken on purpose
 	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/stories -broken
+
+damage: ## damaged files on whole members in simulated time: SEEDS=N for more, ONE_IN=N or CASE=NAME for some; read errors need root
+	cd internal/damagematrix && $(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestMatrix/$(CASE)' \
+		-one-in=$(or $(ONE_IN),1) -seeds=$(or $(SEEDS),1) -thorough $(if $(CASE),-logs)
+
+damage-broken: ## the matrix must find the fault of each build whose checks are broken on purpose
+	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/damagematrix -broken
 
 chaos: ## etcd's robustness checks while members die and lines are cut: SEED=N for one run, MINUTES=M for many from there on
 	cd e2e/chaos && E2E_SEED="$(SEED)" E2E_MINUTES="$(MINUTES)" $(GO) test -parallel 6 -count=1 -v \

@@ -1,49 +1,44 @@
 package stories
 
 import (
-	"encoding/json"
 	"flag"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/internal/brokenbuild"
 )
 
 var broken = flag.Bool("broken", false, "compile each broken build, and run the stories on it")
 
 // brokenBuilds has changes of one line, by which limpet breaks a promise.
-var brokenBuilds = []struct {
-	name, file string
-	old, new   string // old must be in the file exactly once
-}{
+var brokenBuilds = []brokenbuild.Build{
 	{
-		"a follower reads without asking the leader", "raftfsm/reads.go",
-		"	if n.ReadsLocally() {\n", "	if n.ReadsLocally() || !n.leading.Load() {\n",
+		Name: "a follower reads without asking the leader", File: "raftfsm/reads.go",
+		Old: "	if n.ReadsLocally() {\n", New: "	if n.ReadsLocally() || !n.leading.Load() {\n",
 	},
 	{
-		"a read does not wait for the newest entry", "raftfsm/reads.go",
-		"WaitApplied(n.ctx, index)", "WaitApplied(n.ctx, index-1)",
+		Name: "a read does not wait for the newest entry", File: "raftfsm/reads.go",
+		Old: "WaitApplied(n.ctx, index)", New: "WaitApplied(n.ctx, index-1)",
 	},
 	{
-		"a restart applies entries again", "sqlstore/diskwriter.go",
-		"d.at.floor = rev, applied, floor", "d.at.floor = rev, applied-min(applied, 5), floor",
+		Name: "a restart applies entries again", File: "sqlstore/diskwriter.go",
+		Old: "d.at.floor = rev, applied, floor", New: "d.at.floor = rev, applied-min(applied, 5), floor",
 	},
 	{
-		"a watcher misses events", "watch/watcher.go",
-		"rev <= w.lastNoted {", "rev <= w.lastNoted || rev%10 == 0 {",
+		Name: "a watcher misses events", File: "watch/watcher.go",
+		Old: "rev <= w.lastNoted {", New: "rev <= w.lastNoted || rev%10 == 0 {",
 	},
 	{
-		"a watcher gets only its first event", "watch/watcher.go",
-		"rev <= w.lastNoted {", "w.lastNoted != 0 {",
+		Name: "a watcher gets only its first event", File: "watch/watcher.go",
+		Old: "rev <= w.lastNoted {", New: "w.lastNoted != 0 {",
 	},
 	{
-		"the witness votes for a board that is behind", "witness/voter.go",
-		"upToDate := v.store.isCoveredBy(from.ID, req.At)", "upToDate := true",
+		Name: "the witness votes for a board that is behind", File: "witness/voter.go",
+		Old: "upToDate := v.store.isCoveredBy(from.ID, req.At)", New: "upToDate := true",
 	},
 	{
-		"a leader whose disk hangs leads for ever", "raftfsm/leadership.go",
-		"n.logs.CurrentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout", "false",
+		Name: "a leader whose disk hangs leads for ever", File: "raftfsm/leadership.go",
+		Old: "n.logs.CurrentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout", New: "false",
 	},
 }
 
@@ -51,40 +46,19 @@ var brokenBuilds = []struct {
 // the lines to change still exist.
 func TestBrokenBuilds(t *testing.T) {
 	for _, b := range brokenBuilds {
-		t.Run(b.name, func(t *testing.T) {
-			file, err := filepath.Abs(filepath.Join("..", "..", b.file))
-			if err != nil {
-				t.Fatal(err)
-			}
-			source, err := os.ReadFile(file)
-			if n := strings.Count(string(source), b.old); n != 1 {
-				t.Fatalf("%s has %q %d times (%v), want once: choose the line to break again", b.file, b.old, n, err)
-			}
+		t.Run(b.Name, func(t *testing.T) {
+			b.Check(t)
 			if *broken {
-				wantViolation(t, file, strings.Replace(string(source), b.old, b.new, 1))
+				wantViolation(t, b.GoTest(t, "-run", "TestStories", "-seeds=1000"))
 			}
 		})
 	}
 }
 
-// wantViolation runs the stories with another source of one file, until the first one fails.
-func wantViolation(t *testing.T, file, source string) {
-	changed, overlay := filepath.Join(t.TempDir(), "changed.go"), filepath.Join(t.TempDir(), "overlay.json")
-	list, err := json.Marshal(map[string]map[string]string{"Replace": {file: changed}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, content := range map[string][]byte{changed: []byte(source), overlay: list} {
-		if err := os.WriteFile(name, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-failfast",
-		"-run", "TestStories", ".", "-seeds=1000")
-	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir()) // for the logs of the story that fails
-	out, _ := cmd.CombinedOutput()
+// wantViolation checks that a story has failed, by the output of go test.
+func wantViolation(t *testing.T, out string) {
 	var seed string
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(out) {
 		if _, name, isHead := strings.Cut(line, "--- FAIL: TestStories/"); isHead {
 			seed, _, _ = strings.Cut(name, " ")
 		}
