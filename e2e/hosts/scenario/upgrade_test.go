@@ -187,7 +187,8 @@ func olderJoins(t *testing.T, c *Cluster) {
 	} else {
 		late.Process.Launch(c.Program.Flags(late, append(slices.Clone(b), late), false)...)
 	}
-	late.waitStatus("is in no cluster yet", fmt.Sprint("the log of this cluster has format ", newestFormat), upgradeMessage)
+	const needed = "the log of this cluster has format 14" // a new member must read databases with checksums
+	late.waitStatus("is in no cluster yet", needed, upgradeMessage)
 	late.checkStatusStays("is in no cluster yet", upgradeMessage)
 	checkUnharmed(t, s, before)
 }
