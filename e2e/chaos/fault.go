@@ -31,6 +31,7 @@ var faults = []fault{
 	{name: "pause", members: 1, inject: pause},
 	{name: "cut the power", members: 1, disks: true, inject: cutPower},
 	{name: "wipe", members: 3, inject: wipe},
+	{name: "damage", members: 3, needsSpeed: true, inject: damage},
 	{name: "outdate", members: 3, shortLogs: true, needsSpeed: true, inject: outdate},
 	{name: "compact", members: 1, inject: compact},
 	{name: "move clocks", members: 1, inject: moveClocks},
@@ -50,7 +51,8 @@ type cluster struct {
 	*scenario.Cluster
 	t            *testing.T
 	load         *load
-	afterRepairs []func() // waits that begin when all faults of a step are repaired
+	damaged      *scenario.Member // the machine whose files were damaged; nil if none
+	afterRepairs []func()         // waits that begin when all faults of a step are repaired
 }
 
 // afterAllRepairs calls wait when all faults of the step are repaired. On a slow network a member that lacks

@@ -113,6 +113,9 @@ func planForSize(seed uint64, members int, witness bool, allowed []string) plan 
 		for _, f := range s.faults {
 			p.disks, p.failingDisks, p.shortLogs = p.disks || f.disks, p.failingDisks || f.failingDisks, p.shortLogs || f.shortLogs
 		}
+		if s.faults[0].name == "damage" { // a wipe could then take the last good copy
+			possible = slices.DeleteFunc(possible, func(f fault) bool { return f.name == "wipe" })
+		}
 		p.steps = append(p.steps, s)
 	}
 	return p

@@ -76,7 +76,8 @@ func run(t *testing.T, p plan) error {
 	defer time.AfterFunc(endTimeout, cancel).Stop()
 	reports, err := c.load.stop(ctx)
 	// Differences between members come first: they can be the reason for missing events.
-	if err := errors.Join(checkNoReplacedData(c.Members()), compareHashes(t.Context(), c.Members()), err, extra.check(ctx)); err != nil {
+	replaced := checkNoReplacedData(c.Others(c.damaged))
+	if err := errors.Join(replaced, compareHashes(t.Context(), c.Members()), err, extra.check(ctx)); err != nil {
 		return err
 	}
 	began := time.Now()

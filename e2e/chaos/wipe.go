@@ -7,6 +7,8 @@ import (
 	"errors"
 	"math/rand/v2"
 	"os"
+
+	"limpet/e2e/hosts/scenario"
 )
 
 // wipe removes the data of one member. It must come back as a new member in place of the old one.
@@ -18,19 +20,22 @@ func wipe(c *cluster, rng *rand.Rand) (repair func()) {
 	}
 	return func() {
 		m.Start()
-		c.afterAllRepairs(func() {
-			m.WaitReady()
-			if m.IsWitness() {
-				return // it is ready only when it has a vote
-			}
-			c.Eventually(m.Name+" has a vote", func(ctx context.Context) error {
-				// Without this vote the next fault could cost the quorum.
-				s, err := m.Status(ctx)
-				if err == nil && s.IsLearner {
-					err = errors.New("it is still a learner")
-				}
-				return err
-			})
-		})
+		c.afterAllRepairs(func() { c.waitForVote(m) })
 	}
+}
+
+// waitForVote waits until a member that may have joined as a new one votes. Without this vote the next fault could
+// cost the quorum.
+func (c *cluster) waitForVote(m *scenario.Member) {
+	m.WaitReady()
+	if m.IsWitness() {
+		return // it is ready only when it has a vote
+	}
+	c.Eventually(m.Name+" has a vote", func(ctx context.Context) error {
+		s, err := m.Status(ctx)
+		if err == nil && s.IsLearner {
+			err = errors.New("it is still a learner")
+		}
+		return err
+	})
 }
