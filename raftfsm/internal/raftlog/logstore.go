@@ -132,6 +132,10 @@ func (s *Survey) open(keep int64, vfs *walFS, disk types.VFS) (*Log, error) {
 // Damage then, or raft.ErrLogNotFound if OnDamage has removed the entry.
 func (l *Log) GetLog(index uint64, e *raft.Log) error {
 	err := l.WAL.GetLog(index, e)
+	if _, isDamaged := errors.AsType[*Damage](err); isDamaged {
+		// raft-wal may close and delete a trimmed segment while it is read. A new read no longer finds that segment.
+		err = l.WAL.GetLog(index, e)
+	}
 	d, isDamaged := errors.AsType[*Damage](err)
 	if !isDamaged || l.OnDamage == nil {
 		return err

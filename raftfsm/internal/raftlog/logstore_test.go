@@ -1,12 +1,14 @@
 package raftlog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -307,5 +309,30 @@ func TestEntriesAreSentBeforeStoring(t *testing.T) {
 	}
 	if len(heard) != 3 {
 		t.Errorf("called with entries %v, want all three", heard)
+	}
+}
+
+func TestReadDuringTrimIsNoDamage(t *testing.T) {
+	l := openTestLog(t, sim.TempDir(t), 0)
+	l.OnDamage = func(d *Damage) { t.Errorf("got %v, want no damage", d) }
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	for range 4 {
+		// Owner: this test; ends with stop.
+		readers.Go(func() {
+			for ctx.Err() == nil {
+				first, _ := l.FirstIndex()
+				_, _ = l.TermAt(first)
+			}
+		})
+	}
+	const perRound = 2 * entriesPerSample
+	for from := uint64(1); from < 6*perRound; from += perRound {
+		l.append(from, from+perRound-1)
+		if err := l.WAL.DeleteRange(1, from+perRound-2); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

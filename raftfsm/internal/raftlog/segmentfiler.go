@@ -191,7 +191,7 @@ type entryReader struct {
 	file *os.File
 }
 
-// read returns the entry at a place. last is the last index of the segment.
+// read returns the entry at a place. last is for Damage.Last.
 func (r *entryReader) read(at place, last uint64) (*types.PooledBuffer, error) {
 	f, err := r.open()
 	if err != nil && !errors.Is(err, os.ErrNotExist) && !damage.IsReadError(err) {
