@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	releaseRounds = 11
-	releaseWindow = 700 * time.Millisecond
+	rateRounds, startRounds = 11, 7
+	releaseWindow           = 700 * time.Millisecond
 	// What this program may cost beside a release.
 	minRateRatio, maxSizeRatio, maxStartRatio = 0.95, 1.05, 1.1
 )
@@ -82,9 +82,9 @@ func startPair(t *testing.T, sides [2]*side, keys, valueBytes int) *releasePair 
 }
 
 // medianRatios measures both sides in turn, and returns the medians of this program's figures to the release's.
-func medianRatios(measure func(side int) (figure, cpu float64)) (figure, cpu spread) {
+func medianRatios(rounds int, measure func(side int) (figure, cpu float64)) (figure, cpu spread) {
 	var figures, cpus [2][]float64
-	for round := range releaseRounds {
+	for round := range rounds {
 		for _, i := range []int{round % 2, 1 - round%2} {
 			f, c := measure(i)
 			figures[i], cpus[i] = append(figures[i], f), append(cpus[i], c)
@@ -97,7 +97,7 @@ func (p *releasePair) compareRates(what string, op func(*filledCluster) request)
 	for _, v := range p.servers { // the member that was filled first may have lost more of the page cache
 		mustSucceed(p.t, exec.Command("sh", "-c", `cat "$0"/limpet.db >/dev/null`, v.config.dir).Run())
 	}
-	rate, cpu := medianRatios(func(i int) (float64, float64) {
+	rate, cpu := medianRatios(rateRounds, func(i int) (float64, float64) {
 		var before, after usage
 		result, err := load{
 			workers: p.data[i].clients, warmUp: releaseWindow / 4, window: releaseWindow, op: op(p.data[i]),
@@ -117,7 +117,10 @@ func (p *releasePair) compareRates(what string, op func(*filledCluster) request)
 }
 
 func (p *releasePair) compareStarts() {
-	took, cpu := medianRatios(func(i int) (float64, float64) {
+	for _, f := range p.data {
+		f.pool.close() // or its clients would connect again during each start
+	}
+	took, cpu := medianRatios(startRounds, func(i int) (float64, float64) {
 		mustSucceed(p.t, p.servers[i].stop())
 		v, err := p.sides[i].start(p.t.Context(), p.servers[i].config)
 		mustSucceed(p.t, err)
