@@ -2,8 +2,8 @@
 // change? It has only tests.
 //
 // A story starts a cluster in simulated time (package sim): three members, five, or two with a witness. Clients
-// write, read and watch on all members, while faults come and go. The seed chooses the cluster and the faults. A
-// story fails if
+// write, read and watch on all members, while faults come and go. The seed chooses the cluster and the faults. In
+// every fourth story, the last fault damages a file. A story fails if
 //
 //   - the calls are not linearizable, or an acknowledged write is lost (history_test.go);
 //   - no write succeeds for half a minute, although a quorum can talk;

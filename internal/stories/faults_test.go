@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"math/bits"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/damage/damagetest"
+	"limpet/internal/membertest"
 	"limpet/internal/sim"
 )
 
@@ -245,6 +248,29 @@ func (s *story) mendDisk(b *board) {
 	b.host.StallDisk(0)
 	b.host.FailDisk(nil)
 	b.diskDown = false
+}
+
+// damage kills a board during writes, changes one of its files as a bad card does, and starts it among the faults that
+// are left. It is the last fault of a story, since the board may not vote until it is healed.
+func (s *story) damage() {
+	b := s.anyBoard()
+	if len(s.boards) < 3 || b.process == nil {
+		return
+	}
+	dir := filepath.Join(s.dir, b.name)
+	older, err := damagetest.Read(dir)
+	membertest.Must(s.t, err)
+	s.startBurst()
+	s.kill(b)
+	files, err := damagetest.Read(dir)
+	membertest.Must(s.t, err)
+	names, kind := files.Used(), damagetest.ContentKinds[s.random.IntN(len(damagetest.ContentKinds))]
+	d := damagetest.Choose(s.random, kind, names[s.random.IntN(len(names))], files, []damagetest.Files{older})
+	s.step("damage %s: %v", b.name, d)
+	membertest.Must(s.t, d.Apply(dir))
+	b.allowFailure() // some repairs need a new start
+	s.start(b)
+	time.Sleep(upTo(s.random, 5*time.Second))
 }
 
 func (s *story) moveLeader(from *board) {

@@ -84,6 +84,9 @@ func tell(t *testing.T, network *sim.Network, seed uint64) {
 	for range rounds {
 		s.round()
 	}
+	if s.random.IntN(4) == 0 {
+		s.damage()
+	}
 	s.endAllFaults()
 	s.judge()
 }
