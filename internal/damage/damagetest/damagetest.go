@@ -43,7 +43,9 @@ type Damage struct {
 }
 
 // String implements fmt.Stringer.
-func (d Damage) String() string { return fmt.Sprintf("%s in %s at offset %d", d.Kind, d.File, d.Offset) }
+func (d Damage) String() string {
+	return fmt.Sprintf("%s in %s at offset %d", d.Kind, d.File, d.Offset)
+}
 
 // Choose returns damage for a file of now, which must be one of now.Used. older has earlier copies of the directory.
 func Choose(random *rand.Rand, kind Kind, file string, now Files, older []Files) Damage {
