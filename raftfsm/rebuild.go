@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"limpet/internal/damage"
 	"limpet/safefile"
 	"limpet/sqlstore"
 )
@@ -66,6 +67,9 @@ func RebuildStopped(
 		return err
 	}
 	man, err := readManifestOrNone(dir)
+	if damage.IsLost(err) { // the start after the rebuild repairs it
+		man, err = new(manifest), nil
+	}
 	if err == nil {
 		err = receiveRebuild(ctx, dir, man.Index, receive)
 	}
@@ -125,16 +129,17 @@ func finishRebuild(dir, path string, owner uint64) error {
 	if _, err := fmt.Sscan(string(data), &index); err != nil {
 		return removeRebuild(dir) // the file is damaged, too; the next comparison of members starts another Rebuild
 	}
-	man, err := readManifestOrNone(dir)
-	if err != nil {
+	switch man, err := readManifestOrNone(dir); {
+	case damage.IsLost(err): // Open repairs it
+	case err != nil:
 		return err
-	}
-	if man.Index > index { // raft has sent a newer database since
+	case man.Index > index: // raft has sent a newer database since
 		return removeRebuild(dir)
-	}
-	man.Image = index // the image may be newer than the end of the log
-	if err := writeManifest(filepath.Join(dir, manifestName), man); err != nil {
-		return err
+	default:
+		man.Image = index // the image may be newer than the end of the log
+		if err := writeManifest(filepath.Join(dir, manifestName), man); err != nil {
+			return err
+		}
 	}
 	err = sqlstore.ReplaceFile(path, filepath.Join(dir, rebuildImageName), owner)
 	if err != nil && !errors.Is(err, sqlstore.ErrImageRefused) {

@@ -154,7 +154,7 @@ func testDamagedKeysOnAllMembers(t *testing.T) {
 // TestImageReplacesADatabaseThatDoesNotOpen also checks that the image may be newer than the member's log.
 func TestImageReplacesADatabaseThatDoesNotOpen(t *testing.T) {
 	for name, edit := range map[string]func([]byte) []byte{
-		"first block zeroed":   func(data []byte) []byte { return append(make([]byte, 512), data[512:]...) },
+		"first block zeroed":   zeroFirstBlock,
 		"newer schema":         flipAt(63, 1),
 		"another program":      flipAt(68, 1),
 		"newer format of file": flipAt(18, 4),
@@ -265,4 +265,20 @@ func testCommandThatNeedsALostValue(t *testing.T) {
 	if m.store.Applied() != before {
 		t.Error("the commands have got into the log")
 	}
+}
+
+func zeroFirstBlock(data []byte) []byte { return append(make([]byte, 512), data[512:]...) }
+
+func TestDamagedDatabaseAndManifest(t *testing.T) { simulate(t, testDamagedDatabaseAndManifest) }
+
+func testDamagedDatabaseAndManifest(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	editDatabase(t, cfgs[0], zeroFirstBlock)
+	manifest := filepath.Join(cfgs[0].DataDir, "raft", "manifest.json")
+	if err := os.WriteFile(manifest, make([]byte, 300), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	startAll(t, cfgs[1:]...)
+	healAll(t, cfgs[0])
+	start(t, cfgs[0]).wantHealed()
 }
