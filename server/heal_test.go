@@ -282,3 +282,18 @@ func testDamagedDatabaseAndManifest(t *testing.T) {
 	healAll(t, cfgs[0])
 	start(t, cfgs[0]).wantHealed()
 }
+
+// TestIdentityThatHasGone checks what a file system leaves that has dropped a bad inode.
+func TestIdentityThatHasGone(t *testing.T) { simulate(t, testIdentityThatHasGone) }
+
+func testIdentityThatHasGone(t *testing.T) {
+	cfg := stoppedWithData(t, 1)[0]
+	file := filepath.Join(cfg.DataDir, "limpet.json")
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	start(t, cfg).wantHealed()
+	if _, err := os.Stat(file); err != nil {
+		t.Error(err)
+	}
+}

@@ -165,6 +165,7 @@ func TestSalvageWithoutLoss(t *testing.T) {
 		"identity":   func(d *damagedMember) { d.zero("limpet.json", "limpet.json.copy") },
 		"no identity": func(d *damagedMember) {
 			d.remove("limpet.json")
+			d.zero("limpet.json.copy")
 			_, err := Start(d.t.Context(), d.cfg, slog.New(slog.DiscardHandler))
 			wantErrorWith(d.t, "the start", err, "limpet check --salvage")
 		},

@@ -22,13 +22,17 @@ const (
 	maxEarlier = 16
 )
 
-var errOutdated = errors.New("it is an earlier or a changed version of what its copy has")
+var (
+	errOutdated = errors.New("it is an earlier or a changed version of what its copy has")
+	errMissing  = errors.New("it is missing")
+)
 
 // CopiedFile is a small file that must not be lost. It keeps the form that people and older programs know, and these
 // may replace it. Beside it lies a sealed copy, which they do not change:
 //
 //	the file                                 the copy     what counts
-//	is missing                               any          nothing: somebody has removed the file
+//	is missing, but not NeededBy             good         the copy
+//	is missing otherwise                     any          nothing: somebody has removed the file
 //	is damaged, or an earlier version        good         the copy
 //	is damaged                               not good     nothing: the error is a *FileError
 //	has any other content                    any          the file
@@ -38,6 +42,8 @@ var errOutdated = errors.New("it is an earlier or a changed version of what its 
 // All methods may be called concurrently, also by several processes.
 type CopiedFile struct {
 	Path string
+	// NeededBy is the path of a file that is never there without this one; it may be empty.
+	NeededBy string
 	// Sealed: the content is a JSON object, which gets a checksum.
 	Sealed bool
 	// Check returns an error if content is not valid. It may be nil.
@@ -84,6 +90,9 @@ func (s fileState) result() ([]byte, error) {
 func (f CopiedFile) inspect() (s fileState) {
 	s.copied, s.copyErr = f.readCopy()
 	s.content, s.err = readChecked(f.Path, f.check)
+	if errors.Is(s.err, os.ErrNotExist) && !errors.Is(s.copyErr, os.ErrNotExist) {
+		s.err = &FileError{f.Path, errMissing}
+	}
 	if s.err != nil || s.copyErr != nil || f.version(s.content) == f.version(s.copied.Content) {
 		return s
 	}
@@ -98,7 +107,8 @@ func (f CopiedFile) inspect() (s fileState) {
 func (f CopiedFile) readCopy() (c fileCopy, err error) {
 	var file, copied syscall.Stat_t
 	path := f.Path + CopySuffix
-	if syscall.Stat(f.Path, &file) != nil || syscall.Stat(path, &copied) != nil || file.Uid != copied.Uid {
+	isWanted := syscall.Stat(f.Path, &file) == nil || syscall.Stat(f.NeededBy, &file) == nil
+	if !isWanted || syscall.Stat(path, &copied) != nil || file.Uid != copied.Uid {
 		return c, os.ErrNotExist
 	}
 	if err := ReadSealed(path, &c); err != nil {

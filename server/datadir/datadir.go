@@ -84,9 +84,8 @@ func Inspect(path string) error {
 	switch {
 	case hasIdentity || foreign == "":
 		return nil
-	case isPresent(filepath.Join(path, DatabaseFile)) && isPresent(filepath.Join(path, identityFile+damage.CopySuffix)):
-		const text = "%s is missing: run limpet check --salvage --data-dir %s"
-		return fmt.Errorf(text, filepath.Join(path, identityFile), path)
+	case len(identityIn(path).Examine()) > 0: // only the copy is there
+		return nil
 	case foreign == "member":
 		return fmt.Errorf("the data directory %s belongs to etcd (it holds %q); give an empty one with --data-dir", path, foreign)
 	}

@@ -101,7 +101,7 @@ func parseIdentity(data []byte) (id Identity, err error) {
 // identityIn returns the file with the identity of a data directory.
 func identityIn(dir string) damage.CopiedFile {
 	return damage.CopiedFile{
-		Path: filepath.Join(dir, identityFile), Sealed: true,
+		Path: filepath.Join(dir, identityFile), NeededBy: filepath.Join(dir, DatabaseFile), Sealed: true,
 		Check: func(content []byte) error {
 			_, err := parseIdentity(content)
 			return err
