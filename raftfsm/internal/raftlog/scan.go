@@ -203,6 +203,22 @@ func (s *segmentScan) restLooksComplete(size int) bool {
 	return binary.LittleEndian.Uint32(s.data[end-frameHeader:]) == frameCommit && !hasBlankSector(s.data, s.end, end)
 }
 
+// entriesInRest returns the number of entries in the size bytes after the last good record, if these are the frames of
+// one record. It returns 0 if the frames themselves are damaged.
+func (s *segmentScan) entriesInRest(size int) (entries uint64) {
+	commit := s.end + padded(size) - frameHeader
+	pos := max(s.end, segmentHeader)
+	for pos < commit && binary.LittleEndian.Uint32(s.data[pos:]) == frameEntry {
+		length := binary.LittleEndian.Uint32(s.data[pos+4:])
+		pos += frameHeader + padded(int(min(length, uint32(size))))
+		entries++
+	}
+	if pos != commit {
+		return 0
+	}
+	return entries
+}
+
 // batch describes a record.
 type batch struct {
 	end     int  // offset after its commit

@@ -212,7 +212,9 @@ func (s *Survey) readTail(path string, info types.SegmentInfo) (*segmentScan, er
 		scan.noteDamage("the unused part after offset %d has changed", scan.end)
 	case s.files.hasSum && scan.restLooksComplete(written): // older programs leave the rest of a failed write there
 		scan.noteDamage("the last record, at offset %d, was written completely, but its checksum is wrong", scan.end)
-		s.OpenEnd = true
+		entries := scan.entriesInRest(written)
+		s.Last, s.OpenEnd = s.Last+entries, entries == 0
+		scan.info.MaxIndex = s.Last
 	default:
 		s.Interrupted = written
 	}

@@ -110,6 +110,7 @@ func TestDamageAtTheEnd(t *testing.T) {
 		}
 	}
 	inLast := overwrite(func(s *segmentScan) int { return s.lastRecord + 100 })
+	inLastFrame := overwrite(func(s *segmentScan) int { return s.lastRecord })
 	inMiddle := overwrite(func(s *segmentScan) int { return s.lastRecord - 100 })
 	inUnused := overwrite(func(s *segmentScan) int { return s.end + 100 })
 	cutAtLast := func(s *segmentScan) []byte { return s.data[:s.lastRecord] }
@@ -123,7 +124,8 @@ func TestDamageAtTheEnd(t *testing.T) {
 		spoil  func(*segmentScan) []byte
 		want   result
 	}{
-		"garbage in the last record":      {false, inLast, result{2, 0, true}},
+		"garbage in the last record":      {false, inLast, result{3, 3, false}},
+		"garbage in its first frame":      {false, inLastFrame, result{2, 0, true}},
 		"the same after a clean stop":     {true, inLast, result{3, 3, false}},
 		"zeros after a clean stop":        {true, zeroLast, result{3, 3, false}},
 		"garbage in the record before":    {false, inMiddle, result{3, 2, false}},
