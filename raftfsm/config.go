@@ -57,8 +57,9 @@ type Config struct {
 	// OnBroken is called when this member cannot go on and should be stopped.
 	OnBroken func(error)
 	// BeforeLoss is called by Open before it drops damaged entries that may have been acknowledged. It returns nil when
-	// another member can send them again. Open returns any other result. If BeforeLoss is nil, Open returns refusal.
-	BeforeLoss func(refusal error) error
+	// another member can send them again: if that leads, or isEnough accepts the end of its log. Open returns any other
+	// result. If BeforeLoss is nil, Open returns refusal.
+	BeforeLoss func(refusal error, isEnough func(term, index uint64) bool) error
 	// SalvageCommand is what an error tells the user to run if the log cannot be repaired.
 	SalvageCommand string
 

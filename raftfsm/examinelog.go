@@ -156,6 +156,7 @@ func ReadLog(dir string, visit func(LogEntry) error) (LogEnd, error) {
 	}
 	s.expectMarked()
 	end := LogEnd{Last: s.Last, Committed: max(s.mark.Index, s.manifest.Index), MayLackMore: s.OpenEnd || s.VoteLost}
+	end.MayLackMore = end.MayLackMore || s.Lost() != raftlog.Position{} // an earlier start has cut the log
 	err = s.ReadEntries(func(l *raft.Log) error {
 		end.Last = max(end.Last, l.Index)
 		e, err := decodeLogEntry(l)

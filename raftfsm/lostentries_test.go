@@ -39,7 +39,7 @@ func replaceDir(t *testing.T, dir, by string) {
 // loseFrom cuts the power of a member, and zeros its log from text on. Its next start may drop entries.
 func (p *peerMember) loseFrom(text string) {
 	spoilLog(p.c.t, p.cutPower(), text, zeroRest)
-	p.also(func(c *Config) { c.BeforeLoss = func(error) error { return nil } })
+	p.also(allowLoss)
 }
 
 func (p *peerMember) awaitValue(key, want string) {
@@ -258,4 +258,8 @@ func testOldCardReturns(t *testing.T, network *sim.Network, story oldCardCase) {
 	if _, err := os.Stat(kept.dir + "/limpet.db" + OtherHistorySuffix); err != nil {
 		t.Errorf("the old database is not kept: %v", err)
 	}
+}
+
+func allowLoss(c *Config) {
+	c.BeforeLoss = func(error, func(term, index uint64) bool) error { return nil }
 }

@@ -103,10 +103,12 @@ func repairLog(cfg Config, s *logState) (err error) {
 	if cfg.BeforeLoss == nil || r.isSole() && r.conf.Index > 0 {
 		return refusal
 	}
-	if err := cfg.BeforeLoss(refusal); err != nil {
+	lost := r.positionAfterTruncation()
+	isEnough := func(term, index uint64) bool { return !raftlog.Position{Index: index, Term: term}.Before(lost) }
+	if err := cfg.BeforeLoss(refusal, isEnough); err != nil {
 		return err
 	}
-	return r.truncate()
+	return r.truncate(lost)
 }
 
 func votersInDatabase(cfg Config) ([]raft.Server, error) {
@@ -191,14 +193,8 @@ func (r *logRepair) trim(man *manifest) error {
 	return r.Repair(lastLost+1, r.Last, r.Lost())
 }
 
-// truncate removes the log from its first lost entry on. The leader will send the entries again, or an image.
-func (r *logRepair) truncate() error {
-	first, last := r.LastLost(r.manifest.Index)+1, r.GoodUntil(r.manifest.Index)
-	if r.manifestLost || r.adopting {
-		last = 0
-	}
-	r.cfg.Logger.Warn("dropping the raft log from its damage on; the leader will send these entries again",
-		"first", max(last+1, r.First), "last", r.Last, "maybe-more", r.OpenEnd)
+// positionAfterTruncation returns the lostPosition for truncate.
+func (r *logRepair) positionAfterTruncation() raftlog.Position {
 	end := max(r.Last, r.manifest.Index, r.applied)
 	if r.OpenEnd || r.adopting {
 		end = math.MaxUint64
@@ -207,7 +203,18 @@ func (r *logRepair) truncate() error {
 	if conf.Index == 0 {
 		conf.Position = raftlog.Position{Index: r.applied, Term: r.Term()}
 	}
-	if err := r.Repair(first, last, lostPosition(r.Survey, conf, r.cfg.MemberID, end)); err != nil {
+	return lostPosition(r.Survey, conf, r.cfg.MemberID, end)
+}
+
+// truncate removes the log from its first lost entry on. The leader will send the entries again, or an image.
+func (r *logRepair) truncate(lost raftlog.Position) error {
+	first, last := r.LastLost(r.manifest.Index)+1, r.GoodUntil(r.manifest.Index)
+	if r.manifestLost || r.adopting {
+		last = 0
+	}
+	r.cfg.Logger.Warn("dropping the raft log from its damage on; the leader will send these entries again",
+		"first", max(last+1, r.First), "last", r.Last, "maybe-more", r.OpenEnd)
+	if err := r.Repair(first, last, lost); err != nil {
 		return err
 	}
 	// After a crash here, the next start finds the log too short again.

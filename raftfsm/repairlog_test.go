@@ -100,7 +100,7 @@ func TestSoleMemberWithDamagedLog(t *testing.T) {
 func wantRefusal(t *testing.T, dir, path string) {
 	t.Helper()
 	before := must(os.ReadFile(path))
-	_, err := tryStart(t, dir, func(c *Config) { c.BeforeLoss = func(error) error { return nil } })
+	_, err := tryStart(t, dir, allowLoss)
 	if text := fmt.Sprint(err); !strings.Contains(text, path) || !strings.Contains(text, "limpet check --salvage") {
 		t.Errorf("got %v, want a refusal with the file and the command", err)
 	}

@@ -16,12 +16,16 @@ import (
 // askBoardsEvery is the pause between two searches for another board.
 const askBoardsEvery = 500 * time.Millisecond
 
-// awaitBoardWithLog returns nil when another board answers whose raft log is open. Only then may this member drop
-// damaged entries: until then they may be all that is left, and limpet check --salvage can still read those after the
-// damage. If the member knows no other board, awaitBoardWithLog returns refusal.
-func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error) error {
-	const stage = "waiting: for another board, which has what this member's damaged raft log has lost"
-	hasLog := func(d *cluster.Description) bool { return len(d.Members) > 0 }
+// awaitBoardWithLog returns nil when another board answers that has a leader, or whose log isEnough. Only then may this
+// member drop damaged entries: until then they may be all that is left, and limpet check --salvage can still name their
+// keys. If the member knows no other board, awaitBoardWithLog returns refusal.
+func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough func(term, index uint64) bool) error {
+	const stage = "waiting: for another board that has what this member's damaged raft log has lost. " +
+		"Start all others. If that elects no leader, run limpet recover on one whose log is whole"
+	hasLog := func(d *cluster.Description) bool {
+		hasLeader := d.Leader != 0 && d.Leader != p.dir.Identity().Member()
+		return len(d.Members) > 0 && (hasLeader || isEnough(d.LastTerm, d.Index))
+	}
 	_, err := runUntilFailure(ctx, p.life, func(ctx context.Context) (struct{}, error) {
 		for tries := 0; !slices.ContainsFunc(p.local.FindOtherBoards(ctx), hasLog); tries++ {
 			if !p.local.KnowsOtherBoards() {

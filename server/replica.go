@@ -185,7 +185,9 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		NoSync: c.NoFsync, BeforeWrite: c.beforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
 		OnCommit: a.onCommit, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
 		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.onBroken, Damage: a.damage,
-		BeforeLoss:     func(refusal error) error { return p.awaitBoardWithLog(ctx, refusal) },
+		BeforeLoss: func(refusal error, isEnough func(term, index uint64) bool) error {
+			return p.awaitBoardWithLog(ctx, refusal, isEnough)
+		},
 		SalvageCommand: salvageCommand(c.DataDir),
 	})
 	if errors.Is(err, raftfsm.ErrVoteLost) {
