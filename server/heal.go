@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/internal/damage"
+	"limpet/internal/fileutil"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
+	"limpet/server/internal/diskspace"
 	"limpet/sqlstore"
 )
 
@@ -109,13 +112,13 @@ func (s *services) reportUnhealed(lost []*sqlstore.Damage, err error) {
 // healAtStart repairs a database that keeps the member from starting. cause is the Damage. isOpen says that the
 // store is open, and only its content does not fit the log. The start must end with the result, for which Rejoins
 // returns true after a success.
-func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool) error {
+func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, disks *diskspace.Monitor) error {
 	file := p.dir.Database()
 	p.damage.Found(file, cause)
 	p.cfg.Doing.setStage("waiting: for a good copy of the damaged database", nil)
 	_, err := runUntilFailure(ctx, p.life, func(ctx context.Context) (struct{}, error) {
 		for pause := firstHealPause; ; pause = min(2*pause, maxStartPause) {
-			err := p.replaceDatabase(ctx, isOpen)
+			err := p.replaceDatabase(ctx, isOpen, disks)
 			if err == nil {
 				return struct{}{}, nil
 			}
@@ -140,7 +143,7 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool) err
 
 // replaceDatabase tries once to get the rows that the database lacks, or else the database of another board. The log,
 // the term and the vote stay, so the member has lost nothing that it has acknowledged.
-func (p *peering) replaceDatabase(ctx context.Context, isOpen bool) error {
+func (p *peering) replaceDatabase(ctx context.Context, isOpen bool, disks *diskspace.Monitor) error {
 	err := errors.New("no other board has its database open")
 	if !isOpen {
 		if err = sqlstore.MendFile(ctx, p.dir.Database(), p.goodCopies); err == nil {
@@ -155,11 +158,46 @@ func (p *peering) replaceDatabase(ctx context.Context, isOpen bool) error {
 			if board.Applied < index {
 				return fmt.Errorf("member %x is behind: it has index %d of %d", board.ID, board.Applied, index)
 			}
-			return p.local.Receive(ctx, board.ID, "Image", wrapperspb.UInt64(index), w)
+			receive := func(w io.Writer) error {
+				return p.local.Receive(ctx, board.ID, "Image", wrapperspb.UInt64(index), w)
+			}
+			if err := p.makeRoomForImage(disks, !isOpen && board.Leader != 0, receive); err != nil {
+				return err
+			}
+			return receive(w)
 		})
 		if err == nil {
 			return nil
 		}
 	}
 	return err
+}
+
+// makeRoomForImage returns an error unless a second database fits. If mayRemove is set, it removes the damaged one
+// instead, once receive has shown that a good one can be had.
+func (p *peering) makeRoomForImage(disks *diskspace.Monitor, mayRemove bool, receive func(io.Writer) error) error {
+	file := p.dir.Database()
+	info, err := os.Stat(file)
+	if err != nil {
+		return nil // it takes no room
+	}
+	dir, free, _ := disks.NearlyFull(info.Size())
+	if dir == "" {
+		return nil
+	}
+	if !mayRemove {
+		return fmt.Errorf("the disk of %s has %s free, and a second database needs %s: make room",
+			dir, fileutil.SizeText(free), fileutil.SizeText(info.Size()))
+	}
+	if err := receive(io.Discard); err != nil {
+		return err
+	}
+	p.log.Warn("removing the damaged database, since there is no room to keep it beside the good one", "file", file)
+	// After a crash, the start finds an empty database. That gets the entries from the log, or an image.
+	for _, suffix := range []string{"-wal", ""} {
+		if err := os.Truncate(file+suffix, 0); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }

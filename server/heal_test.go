@@ -16,7 +16,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"limpet/internal/fileutil"
 	"limpet/server/datadir"
+	"limpet/sqlstore"
 	"limpet/testtime"
 )
 
@@ -295,5 +297,26 @@ func testIdentityThatHasGone(t *testing.T) {
 	start(t, cfg).wantHealed()
 	if _, err := os.Stat(file); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestNoRoomForASecondDatabase(t *testing.T) { simulate(t, testNoRoomForASecondDatabase) }
+
+func testNoRoomForASecondDatabase(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	editDatabase(t, cfgs[0], zeroFirstBlock)
+	startAll(t, cfgs[1:]...)
+	file := filepath.Join(cfgs[0].DataDir, datadir.DatabaseFile)
+	cfgs[0].spaceOf = func(string) (fileutil.Space, error) {
+		space := fileutil.Space{Total: 1 << 30, Free: 1 << 29}
+		if data, _ := os.ReadFile(file); len(data) > 0 && data[0] == 0 {
+			space.Free = 0
+		}
+		return space, nil
+	}
+	healAll(t, cfgs[0])
+	start(t, cfgs[0]).wantHealed()
+	if info, err := os.Stat(file + sqlstore.ReplacedSuffix); err == nil && info.Size() > 0 {
+		t.Errorf("the damaged database still takes %d bytes", info.Size())
 	}
 }

@@ -212,14 +212,14 @@ func (s *Server) enterCluster(ctx context.Context) error {
 	}
 	state, err := openState(s.peering, s.login, s.disks, &s.built)
 	if errors.Is(err, sqlstore.ErrUnreadable) {
-		return s.peering.healAtStart(ctx, err, false)
+		return s.peering.healAtStart(ctx, err, false, s.disks)
 	}
 	if err != nil {
 		return err
 	}
 	r, err := openReplica(ctx, state, s.peering, start)
 	if errors.Is(err, sqlstore.ErrUnreadable) {
-		return s.peering.healAtStart(ctx, err, true)
+		return s.peering.healAtStart(ctx, err, true, s.disks)
 	}
 	if err != nil {
 		return err
