@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -55,5 +56,34 @@ func testOtherHistoryIsShown(t *testing.T) {
 	notices := start(t, cfg).local.Report(t.Context()).Notices
 	if !strings.Contains(fmt.Sprint(notices), "the cluster has lost acknowledged writes") {
 		t.Errorf("got the notices %v, want one about the lost writes", notices)
+	}
+}
+
+// TestDamagedLogIsNotCutForABoardThatIsBehind checks that the entries stay, for a salvage.
+func TestDamagedLogIsNotCutForABoardThatIsBehind(t *testing.T) {
+	simulate(t, testDamagedLogIsNotCutForABoardThatIsBehind)
+}
+
+func testDamagedLogIsNotCutForABoardThatIsBehind(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	members := startAll(t, cfgs[:2]...)
+	members[0].put("k", "only on two")
+	members[0].stop()
+	members[1].stop()
+	logDir := filepath.Join(cfgs[0].DataDir, "raft")
+	segments, _ := filepath.Glob(filepath.Join(logDir, "*.wal"))
+	changeFile(t, segments[len(segments)-1], func(data []byte) []byte {
+		clear(data[bytes.Index(data, []byte("only on two")):])
+		return data
+	})
+	changeFile(t, filepath.Join(logDir, "committed"), zeroed)
+	var wg sync.WaitGroup
+	for _, cfg := range []Config{cfgs[0], cfgs[2]} {
+		// Owner: the test.
+		wg.Go(func() { _ = failedStart(t, cfg, time.Minute) }) // neither finds a leader
+	}
+	wg.Wait()
+	if found, err := raftfsm.CheckLog(t.Context(), logDir); len(found) != 1 || err != nil {
+		t.Errorf("got %v, %v; want the log as it was", found, err)
 	}
 }
