@@ -115,8 +115,8 @@ func (p *peering) serveCopies(ctx context.Context, request *wrapperspb.BytesValu
 		return err
 	}
 	source := sqlstore.FileSource(p.dir.Database())
-	if r := p.replica.Load(); r != nil {
-		source = r.store.Source()
+	if better := p.ownRows.Load(); better != nil {
+		source = *better
 	}
 	encoder := json.NewEncoder(w)
 	if q.Records {

@@ -141,6 +141,18 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 	return errStartAgain
 }
 
+// offerRemains gives other members also the rows that SQLite cannot reach. They may need one before they can send an
+// image.
+func (p *peering) offerRemains(ctx context.Context) {
+	if p.ownRows.Load() != nil {
+		return
+	}
+	if remains, err := sqlstore.ReadRemains(ctx, p.dir.Database(), nil); err == nil {
+		p.life.closeAt(stepCloseFiles, remains.Close)
+		p.ownRows.Store(new(remains.Source()))
+	}
+}
+
 // replaceDatabase tries once to get the rows that the database lacks, or else the database of another board. The log,
 // the term and the vote stay, so the member has lost nothing that it has acknowledged.
 func (p *peering) replaceDatabase(ctx context.Context, isOpen bool, disks *diskspace.Monitor) error {
@@ -151,6 +163,7 @@ func (p *peering) replaceDatabase(ctx context.Context, isOpen bool, disks *disks
 		}
 	}
 	for _, board := range p.local.FindOtherBoards(ctx) {
+		p.offerRemains(ctx)
 		if len(board.Members) == 0 {
 			continue
 		}

@@ -320,3 +320,32 @@ func testNoRoomForASecondDatabase(t *testing.T) {
 		t.Errorf("the damaged database still takes %d bytes", info.Size())
 	}
 }
+
+// TestRowFromADatabaseThatDoesNotOpen checks that the other board takes the row before it sends its image.
+func TestRowFromADatabaseThatDoesNotOpen(t *testing.T) {
+	simulate(t, testRowFromADatabaseThatDoesNotOpen)
+}
+
+func testRowFromADatabaseThatDoesNotOpen(t *testing.T) {
+	cfgs := stoppedWithData(t, 2)
+	editDatabase(t, cfgs[0], zeroFirstBlock)
+	withoutLog(t, cfgs[1])
+	changeText(t, cfgs[1], "value-1")
+	log := slog.New(slog.DiscardHandler)
+	var wg sync.WaitGroup
+	// Owner: the test.
+	wg.Go(func() {
+		s, err := Start(t.Context(), cfgs[0], log)
+		if Rejoins(err, cfgs[0], log) {
+			s, err = Start(t.Context(), cfgs[0], log)
+		}
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		connect(t, s).wantHealed()
+	})
+	other := start(t, cfgs[1])
+	wg.Wait()
+	other.wantHealed()
+}

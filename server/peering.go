@@ -18,6 +18,7 @@ import (
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/sqlstore"
 	"limpet/trust"
 )
 
@@ -54,6 +55,8 @@ type peering struct {
 	local         *cluster.Local
 	port          *peer.Port
 	replica       atomic.Pointer[replica] // nil until setReplica
+	// ownRows has what this member gives others of its database: the open store, or the remains of a damaged file.
+	ownRows atomic.Pointer[sqlstore.Source]
 }
 
 // openPeering opens gossip, and serves other members on the listeners.

@@ -73,6 +73,7 @@ func openState(
 	if err != nil {
 		return nil, err
 	}
+	p.ownRows.Store(new(a.store.Source()))
 	a.life.callAt(stepEndWork, a.store.Interrupt)
 	a.life.closeAt(stepCloseFiles, a.store.Close)
 	disks.NoteChange() // there may be no reserve yet

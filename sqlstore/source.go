@@ -93,3 +93,29 @@ func sourceOf(use func(func(*conn) error) error) Source {
 		},
 	}
 }
+
+// Source returns the good rows and records of r. Its functions may run concurrently with each other.
+func (r *Remains) Source() Source {
+	reading := make(chan struct{}, 1) // full while the pages are read
+	return Source{
+		Rows: func(_ context.Context, from, to ID, fn func(*Row, int64) error) (err error) {
+			i, _ := r.rows.search(from)
+			for ; err == nil && i < len(r.rows.found) && r.rows.found[i].id < to; i++ {
+				found := &r.rows.found[i]
+				reading <- struct{}{}
+				row, readErr := found.read(nil)
+				<-reading
+				if readErr == nil && !found.isLost {
+					err = fn(&row, found.time)
+				}
+			}
+			return err
+		},
+		Records: func(_ context.Context, fn func(Record) error) (err error) {
+			for i := 0; err == nil && i < len(r.records.found); i++ {
+				err = fn(r.records.found[i].Record)
+			}
+			return err
+		},
+	}
+}
