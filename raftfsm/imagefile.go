@@ -17,7 +17,11 @@ import (
 // Before that, it calls size with the number of all bytes.
 func sendImage(ctx context.Context, store *sqlstore.Store, size func(int64), w io.Writer) error {
 	sum := sha256.New()
-	err := store.Image(ctx, func(n int64) error { size(n + sha256.Size); return nil }, io.MultiWriter(w, sum))
+	withSum := func(n int64) error {
+		size(n + sha256.Size)
+		return nil
+	}
+	err := store.ImageForMember(ctx, withSum, io.MultiWriter(w, sum))
 	if err == nil {
 		_, err = w.Write(sum.Sum(nil))
 	}

@@ -56,7 +56,13 @@ func (n *Node) Rebuild(ctx context.Context, receive func(ctx context.Context, in
 		}
 	}()
 	// A snapshot that began earlier may still trim the log up to this index.
-	return receiveRebuild(ctx, n.cfg.Dir, n.cfg.Store.Applied(), receive)
+	return receiveRebuild(ctx, n.cfg.Dir, n.cfg.Store.Applied(), receive, func(image string) (uint64, error) {
+		got, err := sqlstore.Inspect(ctx, image, 0, nil) // an image with lost values may be worse than what is here
+		if err != nil {
+			return 0, err
+		}
+		return got.Applied, nil
+	})
 }
 
 // RebuildStopped is Rebuild for a member whose database does not open. dir is the folder of its log.
@@ -71,7 +77,7 @@ func RebuildStopped(
 		man, err = new(manifest), nil
 	}
 	if err == nil {
-		err = receiveRebuild(ctx, dir, man.Index, receive)
+		err = receiveRebuild(ctx, dir, man.Index, receive, sqlstore.CheckImage)
 	}
 	if err != nil {
 		return errors.Join(err, removeRebuild(dir))
@@ -82,6 +88,7 @@ func RebuildStopped(
 // receiveRebuild receives and checks a database that has index, and writes its marker.
 func receiveRebuild(
 	ctx context.Context, dir string, index uint64, receive func(context.Context, uint64, io.Writer) error,
+	check func(image string) (applied uint64, err error),
 ) error {
 	image, err := createImage(filepath.Join(dir, rebuildPartialName))
 	if err != nil {
@@ -94,12 +101,12 @@ func receiveRebuild(
 	if err := image.finish(path); err != nil {
 		return err
 	}
-	got, err := sqlstore.Inspect(ctx, path, 0, nil)
+	applied, err := check(path)
 	if err != nil {
 		return err
 	}
 	// This also syncs the folder, and so the name of the image.
-	return safefile.Write(filepath.Join(dir, rebuildMarkerName), fmt.Appendf(nil, "%d\n", got.Applied))
+	return safefile.Write(filepath.Join(dir, rebuildMarkerName), fmt.Appendf(nil, "%d\n", applied))
 }
 
 // readManifestOrNone returns an empty manifest if the log has all entries.

@@ -26,6 +26,9 @@ const (
 	maxRunningPause = time.Hour
 )
 
+// maxImagesForValues is how often a member asks for an image because of values that no source has.
+const maxImagesForValues = 3
+
 // errStartAgain means that the member has stopped to repair its database. Rejoins returns true for it.
 var errStartAgain = errors.New("this member must start again to repair its database")
 
@@ -54,7 +57,7 @@ func (s *services) keepHealed(ctx context.Context, p *peering) {
 	if slices.ContainsFunc(s.damage.Summary().Unrepaired, func(f damage.Finding) bool { return f.File == file }) {
 		retry = time.After(0)
 	}
-	for pause, attempt := firstHealPause, 0; ; attempt++ {
+	for pause, failures := firstHealPause, 0; ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -78,12 +81,14 @@ func (s *services) keepHealed(ctx context.Context, p *peering) {
 		}
 		if err == nil && len(lost) == 0 {
 			s.damage.Repaired(file, "all rows and records pass their checks again")
-			retry, pause = nil, firstHealPause
+			retry, pause, failures = nil, firstHealPause, 0
 			continue
 		}
 		s.reportUnhealed(lost, err)
-		if boards := p.answeringBoards(ctx); len(boards) > 0 {
-			_ = s.comparison.requestRebuild(boards[attempt%len(boards)]) // one may be running already
+		failures++
+		// If the others have lost the value, too, each image is written in vain.
+		if boards := p.answeringBoards(ctx); len(boards) > 0 && (err != nil || failures <= maxImagesForValues) {
+			_ = s.comparison.requestRebuild(boards[failures%len(boards)]) // one may be running already
 		}
 		pause = max(pause, 4*time.Since(began)) // a small board has other things to do
 		retry = time.After(pause)

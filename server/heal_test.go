@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -328,8 +329,8 @@ func TestRowFromADatabaseThatDoesNotOpen(t *testing.T) {
 
 func testRowFromADatabaseThatDoesNotOpen(t *testing.T) {
 	cfgs := stoppedWithData(t, 2)
+	putAndTrim(t, cfgs, "k", "v")
 	editDatabase(t, cfgs[0], zeroFirstBlock)
-	withoutLog(t, cfgs[1])
 	changeText(t, cfgs[1], "value-1")
 	log := slog.New(slog.DiscardHandler)
 	var wg sync.WaitGroup
@@ -348,4 +349,49 @@ func testRowFromADatabaseThatDoesNotOpen(t *testing.T) {
 	other := start(t, cfgs[1])
 	wg.Wait()
 	other.wantHealed()
+}
+
+// TestLostValueDoesNotCostTheQuorum checks that the member that is needed for it gets an image all the same.
+func TestLostValueDoesNotCostTheQuorum(t *testing.T) { simulate(t, testLostValueDoesNotCostTheQuorum) }
+
+func testLostValueDoesNotCostTheQuorum(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	putAndTrim(t, cfgs[:2], "late", "only on two")
+	changeText(t, cfgs[0], "only on two")
+	for _, m := range startAll(t, cfgs[0], cfgs[2]) {
+		m.wantValue("key-1", "value-1")
+		_, err := m.kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("late")})
+		if status.Code(err) != codes.DataLoss {
+			t.Errorf("%s: got %v, want DataLoss", m.cfg.Name, err)
+		}
+		defer m.put("late", "overwritten")
+	}
+}
+
+// putAndTrim starts members, puts a key, writes until their logs no longer have it, and stops them.
+func putAndTrim(t *testing.T, cfgs []Config, key, value string) {
+	t.Helper()
+	for i := range cfgs {
+		cfgs[i].MaxLogBytes = 1 << 20
+	}
+	members := startAll(t, cfgs...)
+	members[0].put(key, value)
+	for range 12 {
+		members[0].put("filler", strings.Repeat("x", 200<<10))
+		time.Sleep(time.Second)
+	}
+	for _, m := range members {
+		m.stop()
+	}
+	time.Sleep(time.Minute) // an image that was being sent ends
+	for i, m := range members {
+		file := filepath.Join(cfgs[i].DataDir, datadir.DatabaseFile)
+		store, err := sqlstore.Open(sqlstore.Config{Path: file, Owner: m.self})
+		if err == nil {
+			err = store.Close() // this empties SQLite's WAL
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 }

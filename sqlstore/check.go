@@ -8,12 +8,12 @@ import (
 // Check reads the whole database, as it is in the file now, and returns a Damage if anything is wrong. Reads and
 // writes go on meanwhile, but SQLite's WAL grows. Without checksums it finds only damage of the structure.
 func (s *Store) Check(ctx context.Context) error {
-	return s.inSnapshot(ctx, func(c *conn, at position) error { return checkEverything(ctx, c, at) })
+	return s.inSnapshot(ctx, func(c *conn, at position) error { return checkEverything(ctx, c, at, withValues) })
 }
 
 // checkEverything checks all pages, rows and records of a file at a position.
-func checkEverything(ctx context.Context, c *conn, at position) error {
-	if err := scanAllRows(ctx, c, at, withValues, nil); err != nil { // first, since it can name a key
+func checkEverything(ctx context.Context, c *conn, at position, d depth) error {
+	if err := scanAllRows(ctx, c, at, d, nil); err != nil { // first, since it can name a key
 		return err
 	}
 	if err := scanAllRecords(c, at, nil); err != nil {

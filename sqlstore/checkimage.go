@@ -35,6 +35,13 @@ func checkImage(file string, ours position) (*keyIndex, position, error) {
 	return index, at, nil
 }
 
+// CheckImage checks a file as Adopt does, and returns its raft index. Unlike Inspect, it accepts rows whose values
+// their member has lost for good.
+func CheckImage(file string) (applied uint64, err error) {
+	_, at, err := checkImage(file, emptyPosition)
+	return at.applied, err
+}
+
 // maxFormat is the newest version of SQLite's file format: 2 means that the database uses a WAL.
 const maxFormat = 2
 
@@ -100,7 +107,7 @@ func checkContent(c *conn, ours position) (*keyIndex, position, error) {
 	if err := quickCheck(context.Background(), c); err != nil {
 		return nil, at, err
 	}
-	index, err := scanIndex(c, at, withValues)
+	index, err := scanIndex(c, at, withKeptValues)
 	return index, at, err
 }
 

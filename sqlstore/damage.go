@@ -33,6 +33,7 @@ func (d *Damage) Unwrap() []error { return []error{d.Err, ErrUnreadable} }
 
 var (
 	errValueChanged    = errors.New("the value does not match its checksum")
+	errValueLost       = fmt.Errorf("%w", errValueChanged) // Mend has written the row without its value
 	errValueUnreadable = errors.New("the pages of the value cannot be read")
 )
 

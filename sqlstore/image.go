@@ -27,6 +27,23 @@ const (
 // The database is checked meanwhile. If Image returns an error, such as a Damage, what w has got must
 // not be used, even if it has the full size.
 func (s *Store) Image(ctx context.Context, size func(bytes int64) error, w io.Writer) error {
+	return s.image(ctx, withValues, size, w)
+}
+
+// ImageForMember is Image, except that it also has the rows whose values no source has. They are marked as lost there,
+// too. Otherwise one such value could keep a cluster from its quorum, which it needs to overwrite the key.
+func (s *Store) ImageForMember(ctx context.Context, size func(bytes int64) error, w io.Writer) error {
+	if s.repairs.hasLost() {
+		// The sources are asked once more: the image may replace the last good copy.
+		if _, err := s.mend(ctx, true); err != nil {
+			return err
+		}
+		return s.image(ctx, withKeptValues, size, w)
+	}
+	return s.image(ctx, withValues, size, w)
+}
+
+func (s *Store) image(ctx context.Context, d depth, size func(bytes int64) error, w io.Writer) error {
 	began := time.Now()
 	var (
 		c, checker *conn
@@ -52,7 +69,7 @@ func (s *Store) Image(ctx context.Context, size func(bytes int64) error, w io.Wr
 	checked := make(chan error, 1)
 	// Owner: this call; ends with the check, or with cancel.
 	go func() {
-		err := s.noteDamage(errors.Join(checkEverything(ctx, checker, at), checker.close()))
+		err := s.noteDamage(errors.Join(checkEverything(ctx, checker, at, d), checker.close()))
 		if errors.Is(err, ErrUnreadable) {
 			cancel(err)
 		}

@@ -27,7 +27,11 @@ const (
 //
 // lost has the rows that no source has. They stay without a value, so only the reads that need one of them fail, and
 // they end with their compaction. Observer.Damage is not called for them again. After an error the file is unchanged.
-func (s *Store) Mend(ctx context.Context) (lost []*Damage, err error) {
+func (s *Store) Mend(ctx context.Context) (lost []*Damage, err error) { return s.mend(ctx, false) }
+
+// mend copies a file of which only values are damaged if it finds one of them, or if markLost is set and they are not
+// yet marked as lost.
+func (s *Store) mend(ctx context.Context, markLost bool) (lost []*Damage, err error) {
 	defer func() { s.repairs.endMend(lost, err) }()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -39,7 +43,8 @@ func (s *Store) Mend(ctx context.Context) (lost []*Damage, err error) {
 	}
 	if !needsCopy {
 		_, err = findRows(ctx, s.sources(), missing, func(*storedRow) error { return errStop })
-		needsCopy = err != nil
+		isUnmarked := func(head *storedRow) bool { return !head.isMarkedLost }
+		needsCopy = err != nil || markLost && slices.ContainsFunc(missing, isUnmarked)
 	}
 	if needsCopy {
 		s.repairs.replacing <- struct{}{}
@@ -82,7 +87,9 @@ func checkAllButValues(ctx context.Context, c *conn, at position) (heads []*stor
 	}
 	_, err = walkRows(ctx, c, idRange{0, endOfIDs}, func(r *storedRow, valueErr error) error {
 		if valueErr != nil {
-			heads = append(heads, r.head())
+			head := r.head()
+			head.isMarkedLost = errors.Is(valueErr, errValueLost)
+			heads = append(heads, head)
 		}
 		return nil
 	})
@@ -247,7 +254,7 @@ func (d *diskWriter) copyGoodRows(
 		row := new(storedRow)
 		err := getRow.query(func(cols []driver.Value) error {
 			err := d.conn.decodeRow(cols, row)
-			if errors.Is(err, errValueChanged) && cols[headCols] == nil {
+			if errors.Is(err, errValueLost) {
 				wereLost[want.id] = true
 			}
 			return cmp.Or(err, errStop)

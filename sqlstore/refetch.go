@@ -56,6 +56,12 @@ func (r *repairs) endMend(lost []*Damage, err error) {
 	r.mendEnded = make(chan struct{})
 }
 
+func (r *repairs) hasLost() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.lost) > 0
+}
+
 func (r *repairs) isLost(id ID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

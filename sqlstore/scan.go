@@ -3,6 +3,7 @@ package sqlstore
 import (
 	"context"
 	"database/sql/driver"
+	"errors"
 )
 
 // storedRow is a row with all its columns.
@@ -10,6 +11,8 @@ type storedRow struct {
 	Row
 	time     int64
 	checksum int64
+
+	isMarkedLost bool // the file has it without its value; only checkAllButValues sets this
 }
 
 // Invariant (I10): rows and records leave the file only through decodeNumbers, decodeValue and decodeRecord.
@@ -47,10 +50,14 @@ func (c *conn) decodeNumbers(id ID, key string, cols []driver.Value, r *storedRo
 // decodeValue sets the value of r, whose head is decoded, and checks it.
 func (c *conn) decodeValue(col driver.Value, r *storedRow) error {
 	r.Value, _ = col.([]byte)
-	if c.hasChecksums && crcOf(r.Value) != valueCRCOf(r.checksum) {
-		return &Damage{ID: r.ID, Key: r.Key, Err: errValueChanged}
+	isChanged := c.hasChecksums && crcOf(r.Value) != valueCRCOf(r.checksum)
+	switch {
+	case !isChanged:
+		return nil
+	case col == nil:
+		return &Damage{ID: r.ID, Key: r.Key, Err: errValueLost}
 	}
-	return nil
+	return &Damage{ID: r.ID, Key: r.Key, Err: errValueChanged}
 }
 
 // decodeRow sets r from headColumns, and from the value if that follows.
@@ -77,25 +84,26 @@ func (c *conn) decodeRecord(cols []driver.Value) (r Record, checksum int64, err 
 }
 
 // depth says how much of each row a scan reads and checks.
-type depth bool
+type depth int
 
 const (
-	headsOnly  depth = false
-	withValues depth = true
+	headsOnly depth = iota
+	withValues
+	withKeptValues // as withValues, but a row that was written without its lost value is no error
 )
 
 // scanAllRows calls fn for each row of a file at a position, in the order of the IDs. fn may be nil, and must not
 // keep its argument. That rows are missing shows only at the end, so the caller must not use them before.
 func scanAllRows(ctx context.Context, c *conn, at position, d depth, fn func(*storedRow) error) error {
 	sql, cols := sqlAllHeads, headCols
-	if d == withValues {
+	if d != headsOnly {
 		sql, cols = sqlAllRows, rowCols
 	}
 	row, sum := new(storedRow), int64(0)
 	err := c.queryContext(ctx, c.adapt(sql), cols, func(cols []driver.Value) error {
 		previous := row.ID
 		switch err := c.decodeRow(cols, row); {
-		case err != nil:
+		case err != nil && (d != withKeptValues || !errors.Is(err, errValueLost)):
 			return err
 		case row.ID.Rev() > at.rev:
 			return damagef("a row of revision %d in a file of revision %d", row.ID.Rev(), at.rev)
