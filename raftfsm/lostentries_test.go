@@ -191,6 +191,7 @@ func TestDamageWhileRunning(t *testing.T) {
 func TestOldCardReturns(t *testing.T) {
 	for name, c := range map[string]oldCardCase{
 		"in a new term":                  {writes: 1},
+		"after a power cut":              {writes: 1, powerCut: true},
 		"in a used term, without writes": {usedTerm: true},
 		"in a used term, fewer writes":   {usedTerm: true, writes: 1},
 		"in a used term, more writes":    {usedTerm: true, writes: 9},
@@ -206,6 +207,7 @@ func TestOldCardReturns(t *testing.T) {
 type oldCardCase struct {
 	usedTerm bool // the two elect their leader in a term that has had one
 	writes   int
+	powerCut bool // the member with the writes has them only in its log
 	nextTerm bool // then another one, which has no reason to send entries of that term
 }
 
@@ -222,7 +224,11 @@ func testOldCardReturns(t *testing.T, network *sim.Network, story oldCardCase) {
 		c.leader().put("k", "alice")
 	}
 	kept.awaitValue("k", "alice")
-	kept.halt()
+	if story.powerCut {
+		kept.cutPower()
+	} else {
+		kept.halt()
+	}
 	returns.halt()
 	replaceDir(t, dir, image)
 	returns.start()

@@ -31,7 +31,7 @@ type CommitMark struct {
 	buf         [commitMarkBytes]byte
 
 	mu     sync.Mutex // guards newest
-	newest Position   // what Note has last written
+	newest Position   // see Newest
 }
 
 const (
@@ -51,17 +51,21 @@ func (m *CommitMark) Note(index, term uint64) {
 	if index <= m.newestIndex { // the entry is applied again
 		return
 	}
-	m.newestIndex = index
-	m.mu.Lock()
-	m.newest = Position{index, term}
-	m.mu.Unlock()
+	m.setNewest(Position{index, term})
 	binary.BigEndian.PutUint64(m.buf[0:], index)
 	binary.BigEndian.PutUint64(m.buf[8:], term)
 	binary.BigEndian.PutUint32(m.buf[16:], crc32.ChecksumIEEE(m.buf[:16]))
 	_, _ = m.file.WriteAt(m.buf[:], 0)
 }
 
-// Newest returns what Note has last written; zero if nothing. It may be called concurrently.
+func (m *CommitMark) setNewest(p Position) {
+	m.newestIndex = p.Index
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.newest = p
+}
+
+// Newest returns what Note has last written or CommittedIndex has found; else zero. It may be called concurrently.
 func (m *CommitMark) Newest() Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -86,7 +90,7 @@ func (m *CommitMark) CommittedIndex(logs *Log) uint64 {
 	if term, err := logs.TermAt(index); err != nil || term != mark.Term {
 		return 0
 	}
-	m.newestIndex = index
+	m.setNewest(Position{index, mark.Term})
 	return index
 }
 
