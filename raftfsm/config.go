@@ -56,6 +56,8 @@ type Config struct {
 	OnNewLeader func(id uint64)
 	// OnBroken is called when this member cannot go on and should be stopped.
 	OnBroken func(error)
+	// MayHaveVoted: Open has succeeded before, and there are other members. Without the folder, it returns ErrVoteLost.
+	MayHaveVoted bool
 	// BeforeLoss is called by Open before it drops damaged entries that may have been acknowledged. It returns nil when
 	// another member can send them again: if that leads, or isEnough accepts the end of its log. Open returns any other
 	// result. If BeforeLoss is nil, Open returns refusal.

@@ -71,6 +71,9 @@ func examineForStart(cfg Config) (*logState, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cfg.MayHaveVoted {
+		s.ExpectVote()
+	}
 	s.expectApplied(cfg.Store.Applied())
 	if !cfg.NoSync { // else a power cut may leave the mark, and take the entry
 		s.expectMarked()

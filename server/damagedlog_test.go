@@ -87,3 +87,27 @@ func testDamagedLogIsNotCutForABoardThatIsBehind(t *testing.T) {
 		t.Errorf("got %v, %v; want the log as it was", found, err)
 	}
 }
+
+// TestMemberWithoutItsFilesDoesNotVote checks that it cannot elect a member that lacks what it had acknowledged.
+func TestMemberWithoutItsFilesDoesNotVote(t *testing.T) {
+	simulate(t, testMemberWithoutItsFilesDoesNotVote)
+}
+
+func testMemberWithoutItsFilesDoesNotVote(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	for _, name := range []string{"raft", datadir.DatabaseFile} {
+		if err := os.RemoveAll(filepath.Join(cfgs[1].DataDir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var wg sync.WaitGroup
+	for _, cfg := range cfgs[1:] {
+		// Owner: the test.
+		wg.Go(func() {
+			if err := failedStart(t, cfg, time.Minute); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s: got %v, want it to wait for the first member", cfg.Name, err)
+			}
+		})
+	}
+	wg.Wait()
+}

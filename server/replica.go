@@ -190,12 +190,16 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 			return p.awaitBoardWithLog(ctx, refusal, isEnough)
 		},
 		SalvageCommand: salvageCommand(c.DataDir),
+		MayHaveVoted:   p.dir.Identity().HasLog && p.local.KnowsOtherBoards(),
 	})
 	if errors.Is(err, raftfsm.ErrVoteLost) {
 		return nil, p.joinAsEmpty(ctx, err)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if err := p.dir.SaveHasLog(); err != nil {
+		a.log.Debug("the identity could not be written; the next start tries again", "error", err)
 	}
 	r := &replica{appliedState: a, dir: p.dir, self: self, node: node, port: p.port}
 	a.life.callAt(stepHandOver, r.handOver)

@@ -45,6 +45,8 @@ type Identity struct {
 	// Fresh: the member was restored and has not started yet. Its first start decides whether it
 	// gets a token, as that of a new cluster does.
 	Fresh bool `json:"fresh,omitempty"`
+	// HasLog: the member has opened its raft log. If that is missing later, it has lost its term and its vote.
+	HasLog bool `json:"has_log,omitempty"`
 	// Secured: the member has had a token, and does not start without one.
 	Secured bool `json:"secured,omitempty"`
 	// ObeysChosen: the directory was made by a limpet that obeys a flag also where its value is the
@@ -147,6 +149,16 @@ func (d *Dir) SaveSecured() error {
 		return nil
 	}
 	id.Secured = true
+	return d.Save(id)
+}
+
+// SaveHasLog notes that this member has a raft log.
+func (d *Dir) SaveHasLog() error {
+	id := d.Identity()
+	if id.HasLog {
+		return nil
+	}
+	id.HasLog = true
 	return d.Save(id)
 }
 

@@ -261,6 +261,14 @@ func (s *Survey) Expect(index uint64, why string) {
 	s.Last, s.OpenEnd, s.Closed, s.Interrupted = index, true, false, 0
 }
 
+// ExpectVote adds a finding if the files with the term and the vote are missing.
+func (s *Survey) ExpectVote() {
+	if !s.files.exists() && !s.VoteLost {
+		s.VoteLost = true
+		s.addFinding(s.files.main.path, errors.New("it is missing, although this member has had it"), 0)
+	}
+}
+
 // NeedsRepair reports whether entries are lost, or a segment is damaged. Other damage is mended when the log is opened.
 func (s *Survey) NeedsRepair() bool {
 	for _, scan := range s.segments {
