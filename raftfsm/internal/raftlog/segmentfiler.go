@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
@@ -23,8 +24,9 @@ import (
 type segmentFiler struct {
 	*segment.Filer
 	dir         string
-	scanned     map[uint64]*segmentScan // by ID, what Examine has read; nil once the log is open
-	skipAppends bool                    // appends write nothing; only the goroutine that appends uses it
+	scanned     map[uint64]*segmentScan     // by ID, what Examine has read; nil once the log is open
+	skipAppends bool                        // appends write nothing; only the goroutine that appends uses it
+	newest      atomic.Pointer[tailSegment] // the one to which entries are appended now
 }
 
 func newSegmentFiler(dir string, vfs types.VFS, scanned map[uint64]*segmentScan) *segmentFiler {
@@ -69,6 +71,7 @@ func (f *segmentFiler) wrapTail(info types.SegmentInfo, w types.SegmentWriter, e
 			s.sums = append(s.sums, at.sum)
 		}
 	}
+	f.newest.Store(s)
 	return s, nil
 }
 
@@ -174,7 +177,10 @@ func (s *tailSegment) GetLog(index uint64) (*types.PooledBuffer, error) {
 		at.sum = s.sums[i]
 	}
 	s.sumsMu.Unlock()
-	return s.reader.read(at, 0)
+	if s.filer.newest.Load() == s {
+		return s.reader.read(at, 0) // it cannot be dropped
+	}
+	return s.reader.read(at, s.LastIndex())
 }
 
 // Close implements types.SegmentWriter.
