@@ -42,8 +42,9 @@ type Description struct {
 	SyncMicro    int64  `json:"sync_us"`              // 99th percentile of the time that a write of its log takes
 	DiskError    string `json:"disk_error,omitempty"` // why it cannot write its data; empty if it can
 
-	Backup *BackupReport `json:"backup,omitempty"`
-	Damage *DamageReport `json:"damage,omitempty"`
+	Backup        *BackupReport `json:"backup,omitempty"`
+	Damage        *DamageReport `json:"damage,omitempty"`
+	HasLostWrites bool          `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
 
 	witness *WitnessReport // set if the member is a witness
 }
@@ -56,6 +57,7 @@ func (d *Description) Settled() bool { return d.Cluster != 0 && (!d.Forming || d
 func (l *localMember) Description() *Description {
 	d := &Description{Hello: l.Hello(), Expect: l.cfg.Expect, Index: l.cfg.LastLogIndex}
 	d.Damage = l.cfg.Damage.Summary().Report()
+	d.HasLostWrites = l.cfg.HasLostWrites != nil && l.cfg.HasLostWrites()
 	l.mu.Lock()
 	d.Forming, d.Stage, d.InitialToken = l.id.Forming, l.stage, l.id.InitialToken
 	if l.id.Cluster == 0 {

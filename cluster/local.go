@@ -80,6 +80,8 @@ type Config struct {
 
 	// Damage has what this member's disk has changed or lost; may be nil.
 	Damage *damage.History
+	// HasLostWrites: this member keeps a database with acknowledged writes that the cluster has lost.
+	HasLostWrites func() bool
 	// DiskErr returns an error while this member cannot write its data. It is called once the member has a
 	// node, and may be nil.
 	DiskErr func() error

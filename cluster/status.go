@@ -65,6 +65,8 @@ type MemberReport struct {
 	Backup  *BackupReport  `json:"backup,omitempty"`  // nil without a backup
 	Witness *WitnessReport `json:"witness,omitempty"` // only for a witness that answers
 	Damage  *DamageReport  `json:"damage,omitempty"`  // nil if its disk has changed nothing
+
+	HasLostWrites bool `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
 }
 
 // BackupReport has the state of the continuous backup on one member. archive.State explains the fields.
@@ -212,6 +214,7 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 		if d := answers[m.ID]; d != nil {
 			r.Answers, r.Index, r.SyncMicro, r.Tokens = true, d.Index, d.SyncMicro, d.Tokens
 			r.DiskError, r.Backup, r.Witness, r.Damage = d.DiskError, d.Backup, d.witness, d.Damage
+			r.HasLostWrites = d.HasLostWrites
 			r.Lag = last - min(last, d.Index)
 		}
 		if i := slices.IndexFunc(progress, func(p raftfsm.Progress) bool { return p.ID == m.ID }); i >= 0 {

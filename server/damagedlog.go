@@ -50,6 +50,7 @@ func (p *peering) warnOfOtherHistory() {
 	if _, err := os.Stat(file); err != nil {
 		return
 	}
+	p.hasOtherHistory.Store(true)
 	p.log.warnInStatus("other history", "the cluster has lost acknowledged writes, probably because another member "+
 		"came back with an older copy of its data. This member had them, and has kept its old database as "+
 		filepath.Base(file)+": take from it what you need, then delete it and restart the member", "file", file)

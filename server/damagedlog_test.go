@@ -47,13 +47,16 @@ func testDamagedLogWaitsForAnotherBoard(t *testing.T) {
 func TestOtherHistoryIsShown(t *testing.T) { simulate(t, testOtherHistoryIsShown) }
 
 func testOtherHistoryIsShown(t *testing.T) {
-	cfg := newConfig(t)
-	start(t, cfg).stop()
-	file := filepath.Join(cfg.DataDir, datadir.DatabaseFile+raftfsm.OtherHistorySuffix)
+	cfgs := stoppedWithData(t, 2)
+	file := filepath.Join(cfgs[0].DataDir, datadir.DatabaseFile+raftfsm.OtherHistorySuffix)
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	notices := start(t, cfg).local.Report(t.Context()).Notices
+	members := startAll(t, cfgs...)
+	if warnings := members[1].local.Report(t.Context()).DamageWarnings(); len(warnings) != 1 {
+		t.Errorf("the other member: got the warnings %q, want one about the lost writes", warnings)
+	}
+	notices := members[0].local.Report(t.Context()).Notices
 	if !strings.Contains(fmt.Sprint(notices), "the cluster has lost acknowledged writes") {
 		t.Errorf("got the notices %v, want one about the lost writes", notices)
 	}

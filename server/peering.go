@@ -47,14 +47,15 @@ func (c *startConfig) choosePeerTLS(self uint64) (peerTLS, error) {
 // peering connects a member with the others. It answers them before the member is in a cluster.
 type peering struct {
 	*environment
-	dir           *datadir.Dir
-	tokens        *datadir.TokenStore // nil: the member has no token
-	gossip        *discovery.Gossip   // nil: the member does not gossip
-	gossipChanged chan struct{}       // holds one
-	beacon        *discovery.Beacon   // nil: there is none
-	local         *cluster.Local
-	port          *peer.Port
-	replica       atomic.Pointer[replica] // nil until setReplica
+	dir             *datadir.Dir
+	tokens          *datadir.TokenStore // nil: the member has no token
+	gossip          *discovery.Gossip   // nil: the member does not gossip
+	gossipChanged   chan struct{}       // holds one
+	beacon          *discovery.Beacon   // nil: there is none
+	local           *cluster.Local
+	port            *peer.Port
+	replica         atomic.Pointer[replica] // nil until setReplica
+	hasOtherHistory atomic.Bool             // see warnOfOtherHistory
 	// ownRows has what this member gives others of its database: the open store, or the remains of a damaged file.
 	ownRows atomic.Pointer[sqlstore.Source]
 }
@@ -131,7 +132,8 @@ func (p *peering) newLocal(
 		Expect: c.BootstrapExpect, Join: c.joinAddresses(), Discover: c.Discover, AutoAdd: c.usesGossip(),
 		WitnessAddress: witnessAddress, ExpectWitness: c.ExpectWitness || witnessAddress != "", Election: c.Election,
 		Gossip: p.gossip, Beacon: p.beacon, Roster: roster, Logger: p.log.Logger, OnBroken: p.life.fail,
-		Damage: p.damage,
+		Damage:        p.damage,
+		HasLostWrites: p.hasOtherHistory.Load,
 		// Package cluster calls these only after setReplica.
 		DiskErr:        func() error { return p.replica.Load().diskErr() },
 		NoData:         func() bool { return p.replica.Load().isUnwritten() },
