@@ -83,6 +83,9 @@ func (r *reconciler) run(ctx context.Context) {
 				r.gossip.logOtherClusters()
 			}
 			r.otherCluster.run(ctx)
+			if time.Since(r.leaderLastSeen) > discoveryInterval {
+				r.peers.callKnownMembers(ctx) // this member may have missed its own removal
+			}
 			lastDiscovery = time.Now()
 		}
 		select {

@@ -163,6 +163,9 @@ func (m *Member) Stop() {
 	}
 }
 
+// Failed returns a channel with the error that makes the member unable to go on.
+func (m *Member) Failed() <-chan error { return m.server.Failed() }
+
 // Dial connects as a program on the member's machine does.
 func (m *Member) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if m.Host != nil {
