@@ -216,8 +216,8 @@ func TestV2WaitsForTheUpgrade(t *testing.T) {
 		if after := m.Status().LastIndex; after != before {
 			t.Errorf("the log grew from %d to %d", before, after)
 		}
-		members[1].Format = entry.NewestFormat
-		if _, err := m.Propose(t.Context(), members[1]); err != nil {
+		upgraded := &txn.Member{ID: 1, Name: "old", Format: entry.NewestFormat}
+		if _, err := m.Propose(t.Context(), upgraded); err != nil {
 			t.Fatal(err)
 		}
 		m.setV2("/a", "1", 0)
