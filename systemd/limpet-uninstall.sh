@@ -156,8 +156,8 @@ if systemd; then
 fi
 
 erase_witness() {
-	(cd "$data" 2>/dev/null && for name in witness.json contacts.json damage.json; do
-		rm -f "$name" "$name.tmp" "$name.copy" "$name.copy.tmp" "$name.damaged" "$name.damaged.tmp"
+	(cd "$data" 2>/dev/null && for file in witness.json contacts.json damage.json; do
+		rm -f "$file" "$file.tmp" "$file.copy" "$file.copy.tmp" "$file.damaged" "$file.damaged.tmp"
 	done && rm -f lock acknowledged batches.damaged ./????????????????.batches)
 	rmdir "$data" 2>/dev/null || [ ! -d "$data" ] || say "$data stays: it has other files, or is a mount point"
 }
