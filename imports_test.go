@@ -127,6 +127,8 @@ var allowedImports = []importRule{
 		"sqlstore/internal/pages", "safefile", "internal/fileutil", "internal/wait", "internal/invariants",
 	}},
 	{"sqlstore/internal/pages", nil},
+	{"internal/kubelease", nil},
+	{"internal/kubelease/kubeleasetest", nil},
 	{"internal/encryption", nil},
 	{"internal/snapshotcall", nil},
 	{"internal/damage", []string{"safefile", "internal/wait"}},
