@@ -205,6 +205,9 @@ func (d *diskWriter) step() time.Duration {
 		d.err.Store(&d.reopenErr)
 		return time.Hour
 	}
+	if d.s.unlogged.Load() {
+		return time.Hour // SetUnlogged wakes the goroutine
+	}
 	if wait := time.Until(d.retryAt); wait > 0 {
 		return wait
 	}
@@ -230,6 +233,10 @@ func (d *diskWriter) step() time.Duration {
 // handleFailure sets the error that Err returns, logs it if it is a new one, and schedules the next
 // attempt. It also runs a checkpoint, which may make room on a full disk.
 func (d *diskWriter) handleFailure(err error) {
+	if errors.Is(err, errUnlogged) { // the step began just before SetUnlogged
+		d.flushNow.Store(true)
+		return
+	}
 	err = d.s.noteDamage(err)
 	if last := d.err.Swap(&err); last == nil || (*last).Error() != err.Error() {
 		d.s.log.Error("the database cannot be written; trying again", "error", err)
@@ -277,6 +284,10 @@ func (d *diskWriter) flush() error {
 	s := d.s
 	began := time.Now()
 	s.mu.Lock()
+	if s.unlogged.Load() {
+		s.mu.Unlock()
+		return errUnlogged
+	}
 	rev, applied, floor := s.current.Load(), s.applied.Load(), s.floor.Load()
 	commits := s.tail.unflushed(rev)
 	records, recordBytes := s.flushBuffer.records, s.flushBuffer.recordBytes
@@ -417,7 +428,9 @@ func (d *diskWriter) updateSizes() error {
 func (d *diskWriter) shutdown() error {
 	// Another program may have locked the file. The member must not wait long for it.
 	flushErr := d.conn.exec(fmt.Sprintf("PRAGMA busy_timeout = %d", closeBusyTimeout.Milliseconds()))
-	flushErr = errors.Join(flushErr, d.flush())
+	if !d.s.unlogged.Load() {
+		flushErr = errors.Join(flushErr, d.flush())
+	}
 	d.signalProgress()
 	if d.walUnsynced {
 		// The last connection that closes copies the WAL into the file, which must not
@@ -470,11 +483,7 @@ func (d *diskWriter) waitUntil(ctx context.Context, ok func() bool) error {
 // called or the store closes.
 func (d *diskWriter) waitForRoom() {
 	d.wake(wakeFlush)
-	_ = d.waitUntil(context.Background(), func() bool {
-		d.s.mu.RLock()
-		defer d.s.mu.RUnlock()
-		return d.s.pendingLocked() < d.s.cfg.MaxPending
-	})
+	_ = d.waitUntil(context.Background(), d.s.HasRoom)
 }
 
 // WaitDurable starts a flush and returns when the effects of raft entries up to index are synced in

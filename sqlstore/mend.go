@@ -195,6 +195,9 @@ func (d *diskWriter) copyRecordsFromMemory(ctx context.Context, b *Builder, at *
 	if s.writer.eachRecord == nil {
 		return damagef("records are damaged, and no good copy of them was found")
 	}
+	if s.unlogged.Load() {
+		return errUnlogged
+	}
 	s.mu.RLock()
 	at.rev, at.applied, at.floor = s.current.Load(), s.applied.Load(), s.floor.Load()
 	s.mu.RUnlock()

@@ -93,6 +93,8 @@ type Store struct {
 	floor   atomic.Int64
 	applied atomic.Uint64 // raft index of the published state; changes only under mu
 	durable atomic.Uint64 // raft index of the state that is synced in SQLite
+	// unlogged is set by Writer.SetUnlogged; it changes only under mu.
+	unlogged atomic.Bool
 	// appliedWaits has the goroutines that wait until applied reaches some index.
 	appliedWaits appliedWaits
 
