@@ -1,11 +1,14 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"limpet/raftfsm"
 )
 
 // namedTest matches a test as the documents name it: package.Test.
@@ -143,6 +146,35 @@ func TestMessagesAreWritten(t *testing.T) {
 	}
 	if lines < 20 {
 		t.Errorf("found %d messages, want at least 20", lines)
+	}
+}
+
+// TestOneLimitForSlowDisks checks that the alert rules and the guides have the limits that the code has.
+func TestOneLimitForSlowDisks(t *testing.T) {
+	slowMs, stalledSeconds := raftfsm.SlowSync.Milliseconds(), raftfsm.StalledSync.Seconds()
+	for _, c := range []struct {
+		file, pattern string
+		want          any
+	}{
+		{"deploy/monitoring/alerts.yaml", `quantile\(0\.99, .*wal_fsync.* > (\S+)`, raftfsm.SlowSync.Seconds()},
+		{"deploy/monitoring/alerts.yaml", `current_write_seconds\S* >= (\S+)`, stalledSeconds},
+		{"docs/operations.md", "`DISK p99`[^.|]*?(\\d+) ms", slowMs},
+		{"docs/operations.md", "`stalled`[^.|]*?(\\d+) s", stalledSeconds},
+		{"docs/troubleshooting.md", "`DISK p99`[^.|]*?(\\d+) ms", slowMs},
+	} {
+		text, err := os.ReadFile(c.file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		places := regexp.MustCompile(c.pattern).FindAllStringSubmatch(string(text), -1)
+		if len(places) == 0 {
+			t.Errorf("%s has nothing that matches %s", c.file, c.pattern)
+		}
+		for _, found := range places {
+			if found[1] != fmt.Sprint(c.want) {
+				t.Errorf("%s: got %q, want the limit %v", c.file, found[0], c.want)
+			}
+		}
 	}
 }
 

@@ -41,6 +41,7 @@ type Description struct {
 	InitialToken string `json:"initial_token,omitempty"`
 	SyncMicro    int64  `json:"sync_us"`              // 99th percentile of the time that a write of its log takes
 	DiskError    string `json:"disk_error,omitempty"` // why it cannot write its data; empty if it can
+	StalledMs    int64  `json:"stalled_ms,omitempty"` // as in MemberReport
 
 	Backup        *BackupReport `json:"backup,omitempty"`
 	Damage        *DamageReport `json:"damage,omitempty"`
@@ -73,6 +74,9 @@ func (l *localMember) Description() *Description {
 		d.Recovered, d.Members = ms.Recovered, ms.Members
 		d.LastTerm = n.LastTerm()
 		d.Applied, d.SyncMicro, d.Leaves = st.Applied, st.Sync.Microseconds(), l.leavesCluster()
+		if st.Syncing >= raftfsm.StalledSync {
+			d.StalledMs = st.Syncing.Milliseconds()
+		}
 		if l.cfg.Backup != nil {
 			d.Backup = l.cfg.Backup()
 		}

@@ -4,22 +4,21 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"limpet/raftfsm"
 )
 
 // This file has the words in which limpet status and the console show a Report.
 
-const (
-	// slowDiskMicros is the time in microseconds from which on a write to the log slows down the cluster.
-	slowDiskMicros = 1_000_000
-	// stuckLagMillis is the time in milliseconds after which a member whose lag does not shrink is reported.
-	stuckLagMillis = 60_000
-)
+// stuckLagMillis is the time in milliseconds after which a member whose lag does not shrink is reported.
+const stuckLagMillis = 60_000
 
 // The results of MemberReport.State.
 const (
 	StateOK        = "ok"
 	StateAway      = "away"
 	StateDiskError = "disk error"
+	StateStalled   = "stalled"
 	StateDamaged   = "damaged"
 	StateSlowDisk  = "slow disk"
 	StateStuck     = "not catching up"
@@ -32,9 +31,11 @@ func (m *MemberReport) State() string {
 		return StateAway
 	case m.DiskError != "":
 		return StateDiskError
+	case m.StalledMs > 0:
+		return StateStalled
 	case m.Damage != nil && len(m.Damage.Files) > 0:
 		return StateDamaged
-	case m.SyncMicro >= slowDiskMicros:
+	case m.SyncMicro >= raftfsm.SlowSync.Microseconds():
 		return StateSlowDisk
 	case m.StuckMs >= stuckLagMillis:
 		return StateStuck

@@ -59,6 +59,7 @@ type MemberReport struct {
 	StuckMs   int64  `json:"not_catching_up_ms,omitempty"` // for how long Lag has not become smaller
 	SyncMicro int64  `json:"log_sync_us,omitempty"`        // 99th percentile of the time that a write of its log takes
 	DiskError string `json:"disk_error,omitempty"`         // why it cannot write its data; empty if it can
+	StalledMs int64  `json:"stalled_ms,omitempty"`         // for how long a write of its log hangs, if it is stalled
 	Replaces  string `json:"replaces,omitempty"`
 	// Tokens has the fingerprints of the tokens that it trusts, the one in use first.
 	Tokens  []string       `json:"tokens,omitempty"`
@@ -214,7 +215,7 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 		if d := answers[m.ID]; d != nil {
 			r.Answers, r.Index, r.SyncMicro, r.Tokens = true, d.Index, d.SyncMicro, d.Tokens
 			r.DiskError, r.Backup, r.Witness, r.Damage = d.DiskError, d.Backup, d.witness, d.Damage
-			r.HasLostWrites = d.HasLostWrites
+			r.HasLostWrites, r.StalledMs = d.HasLostWrites, d.StalledMs
 			r.Lag = last - min(last, d.Index)
 		}
 		if i := slices.IndexFunc(progress, func(p raftfsm.Progress) bool { return p.ID == m.ID }); i >= 0 {

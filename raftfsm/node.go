@@ -69,6 +69,8 @@ type Node struct {
 
 	newestLeader atomic.Pointer[seenLeader] // the last leader that this member has seen; nil if none
 
+	slowDiskLogged atomic.Bool // the newest line in the log about the disk's speed says that it is slow
+
 	loopCheckMu sync.Mutex // guards loopCheck
 	// Closed when raft's main goroutine has answered the current question; nil if there is none.
 	loopCheck chan struct{}
@@ -263,6 +265,7 @@ func (n *Node) afterStoring(took time.Duration, bytes int) {
 	n.proposer.send()
 	n.elector.noteWrite(took)
 	n.trimmer.noteWrite()
+	n.logDiskSpeed()
 }
 
 // Ready returns a channel that is closed when this member has caught up with the cluster and serves

@@ -23,6 +23,7 @@ type Status struct {
 	Pending   int           // proposals without a result
 	LogBytes  int64         // bytes written to the log since the newest trim
 	Sync      time.Duration // 99th percentile of the durations of the newest writes of the log
+	Syncing   time.Duration // for how long the current write of the log has run; 0 if there is none
 	State     string
 }
 
@@ -32,7 +33,7 @@ func (n *Node) Status() Status {
 		MemberID: n.cfg.MemberID, Leader: n.Leader(), Term: n.raft.CurrentTerm(),
 		Committed: n.Committed(), Applied: n.cfg.Store.Applied(), Durable: n.cfg.Store.Durable(),
 		LastIndex: max(n.raft.LastIndex(), n.cfg.Store.Applied()), Pending: n.proposer.pendingCount(),
-		LogBytes: n.logs.BytesSinceTrim(), Sync: n.logs.SlowWriteTime(),
+		LogBytes: n.logs.BytesSinceTrim(), Sync: n.logs.SlowWriteTime(), Syncing: n.logs.CurrentWriteTime(),
 		State: n.raft.State().String(),
 	}
 }

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/cluster"
+	"limpet/raftfsm"
 	"limpet/txn"
 )
 
@@ -96,7 +97,11 @@ func (v *clusterView) findMemberProblems() {
 		case cluster.StateDiskError:
 			v.add(levelWarning, name+" cannot write to its disk: "+m.DiskError, "Free some space there, or replace its card.", "")
 		case cluster.StateSlowDisk:
-			v.add(levelWarning, name+" has a slow disk.", "Find out what else writes to it. A card that has become slow may fail soon.", "")
+			v.add(levelWarning, fmt.Sprintf("%s has a slow disk: its p99 is %v or more.", name, raftfsm.SlowSync),
+				"Find out what else writes to it. A card that has become slow may fail soon.", "")
+		case cluster.StateStalled:
+			v.add(levelWarning, fmt.Sprintf("The disk of %s has stalled for %d s.", name, m.StalledMs/1000),
+				"Look for errors in dmesg there. If it happens often, replace the card.", "")
 		case cluster.StateStuck:
 			v.add(levelWarning, name+" is not catching up.", "Its line or its disk is slower than the writes. Check both.", "")
 		}

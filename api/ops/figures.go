@@ -51,6 +51,8 @@ func (m *Metrics) gauges() []scrapedMetric {
 		{"os_fd_used", "The number of used file descriptors.", filesOpen},
 		{"limpet_tail_pending_bytes", "Bytes that are applied but not written to SQLite yet.", func() float64 { return float64(src.Store.Stats().Pending) }},
 		{"limpet_raft_log_bytes", "Size of the raft log in bytes.", func() float64 { return float64(src.Node.Status().LogBytes) }},
+		{"limpet_raft_log_current_write_seconds", "For how long the current write of the raft log has run; 0 if none.",
+			func() float64 { return src.Node.Status().Syncing.Seconds() }},
 		{"limpet_raft_durable_index", "Raft index up to which the SQLite database is synced to the disk.", func() float64 { return float64(src.Store.Durable()) }},
 		{"limpet_clock_seconds", "This member's wall clock in Unix time. If it differs from the time of the scrape, a clock is wrong.", func() float64 { return float64(time.Now().UnixMilli()) / 1000 }},
 		{"limpet_disk_writable", "1 if this member can write its database and its raft log, else 0.", func() float64 { return boolToFloat(src.Store.Err() == nil && src.Node.DiskErr() == nil) }},

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"syscall"
@@ -146,7 +147,11 @@ func (m *Metrics) histograms() {
 		m.Registry.MustRegister(h)
 		return h
 	}
-	m.WALSync = hist("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of writing and syncing the raft log.", fast)
+	// Prometheus interpolates within a bucket. With a bound at SlowSync, its percentile is on the right side of that.
+	syncs := append(slices.Clone(fast), raftfsm.SlowSync.Seconds())
+	slices.Sort(syncs)
+	m.WALSync = hist("etcd_disk_wal_fsync_duration_seconds",
+		"The latency distributions of writing and syncing the raft log.", syncs)
 	m.WALWrite = hist("etcd_disk_wal_write_duration_seconds", "The latency distributions of writing the raft log, sync included.", fast)
 	m.Flush = hist("etcd_disk_backend_commit_duration_seconds", "The latency distributions of flushes to SQLite.", fast)
 	m.Defragment = hist("etcd_disk_backend_defrag_duration_seconds", "The latency distribution of defragmentation.", prometheus.ExponentialBuckets(.1, 2, 13))

@@ -122,9 +122,10 @@ groups:
           summary: '{{ $labels.instance }} has started {{ $value }} times in an hour'
           description: Its log says why it stopped. Often the power supply of a board, or too little memory.
 
+      # limpet status and the console say "slow disk" and "stalled" at the limits of these two rules.
       - alert: LimpetDiskSlow
         expr: |
-          histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"limpet.*"}[10m]))) > 0.25
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"limpet.*"}[10m]))) > 0.5
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -134,13 +135,12 @@ groups:
             leads. Kubernetes renews leases within seconds and gives up when it cannot.
 
       - alert: LimpetDiskStalls
-        expr: |
-          histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"limpet.*"}[5m]))) > 1
-        for: 5m
+        expr: limpet_raft_log_current_write_seconds{job=~"limpet.*"} >= 5
+        for: 1m
         labels: {severity: critical}
         annotations:
-          summary: 'Writes take {{ $value | humanizeDuration }} to reach the disk of {{ $labels.instance }}'
-          description: A leader with such a disk hands leadership over. Replace the card.
+          summary: 'A write has waited {{ $value | humanizeDuration }} for the disk of {{ $labels.instance }}'
+          description: This member stores nothing meanwhile. Look for errors in dmesg, and replace the card.
 
       - alert: LimpetDiskRefusesWrites
         expr: limpet_disk_writable{job=~"limpet.*"} == 0

@@ -319,20 +319,19 @@ func (l *Log) CurrentWriteTime() time.Duration {
 }
 
 // SlowWriteTime returns the 99th percentile of the durations of the newest writes, or the duration
-// of the current write if that is longer. It returns 0 if there was none.
+// of the current write if that is longer. Of writeTimesKept writes, the percentile is the second longest. The
+// same is used for fewer, so that one long write after a start does not count. It returns 0 if there was none.
 func (l *Log) SlowWriteTime() time.Duration {
-	n := min(l.writeCount.Load(), writeTimesKept)
-	all := make([]int64, 0, n)
+	if l.writeCount.Load() == 1 {
+		return max(l.NewestWriteTime(), l.CurrentWriteTime())
+	}
+	var longest, second int64
 	for i := range l.writeTimes {
-		if d := l.writeTimes[i].Load(); d > 0 {
-			all = append(all, d)
-		}
+		took := l.writeTimes[i].Load()
+		second = max(second, min(longest, took))
+		longest = max(longest, took)
 	}
-	if len(all) == 0 {
-		return l.CurrentWriteTime()
-	}
-	slices.Sort(all)
-	return max(time.Duration(all[len(all)*99/100]), l.CurrentWriteTime())
+	return max(time.Duration(second), l.CurrentWriteTime())
 }
 
 // NewestWriteTime returns the duration of the newest write.

@@ -1,0 +1,29 @@
+package raftfsm
+
+import "time"
+
+// The limits by which status, the console, the log, the alert rules and the guides judge a disk.
+const (
+	// SlowSync is the 99th percentile of the log's syncs from which on a disk is slow. The SD specification lets a
+	// sound card stay busy for 250 ms after a write, and an SDXC card for 500 ms (Physical Layer, 4.6.2.2). So a lower
+	// limit would name ordinary cards. Two syncs of SlowSync use up the default election timeout.
+	SlowSync = 500 * time.Millisecond
+	// StalledSync is the time after which a write of the log that has not ended counts as stalled. Kubernetes waits
+	// so long for the renewal of a Lease.
+	StalledSync = 5 * time.Second
+)
+
+// diskIsSlow reports whether the newest writes of the log, or the current one, have reached SlowSync.
+func (n *Node) diskIsSlow() bool { return n.logs.SlowWriteTime() >= SlowSync }
+
+// logDiskSpeed logs when the disk has become slow, and when it has ceased to be.
+func (n *Node) logDiskSpeed() {
+	slow := n.diskIsSlow()
+	switch {
+	case n.slowDiskLogged.Swap(slow) == slow:
+	case slow:
+		n.log.Warn("the disk of this member is slow", "p99", n.logs.SlowWriteTime(), "limit", SlowSync)
+	default:
+		n.log.Info("the disk of this member is no longer slow", "p99", n.logs.SlowWriteTime())
+	}
+}
