@@ -26,9 +26,9 @@ const (
 	// leader writes its log for each entry. So the member catches up.
 	//
 	// raft's queue of proposed entries has the same length. After a write of the log, raft's main
-	// goroutine itself adds an entry to this queue (Node.afterStoring). It would block forever if
+	// goroutine itself adds entries to this queue (Node.afterStoring). It would block forever if
 	// the queue was full. So at most maxAcceptedEntries places are used for entries of other
-	// members. The others are for that entry and for the first entry of a term.
+	// members. The others are for this member's own entries.
 	maxAppendEntries   = 16
 	maxAcceptedEntries = maxAppendEntries - 2
 )
@@ -55,17 +55,14 @@ type Node struct {
 	raftStarted atomic.Bool // field raft is set
 	// Newest term in which this member led and applied an entry of its own.
 	leaderTerm atomic.Uint64
-	leading    atomic.Bool // this member leads, and has applied an entry of its term
-	// Has one value for each entry of another member that raft is working on. Its capacity is
-	// maxAcceptedEntries.
-	acceptedEntries chan struct{}
-	ready           chan struct{} // closed when this member has first caught up with a leader
-	readyOnce       sync.Once
-	ctx             context.Context // ends when the node is closed
-	cancel          context.CancelFunc
-	wg              sync.WaitGroup
-	closeOnce       sync.Once
-	closeErr        error
+	leading    atomic.Bool   // this member leads, and has applied an entry of its term
+	ready      chan struct{} // closed when this member has first caught up with a leader
+	readyOnce  sync.Once
+	ctx        context.Context // ends when the node is closed
+	cancel     context.CancelFunc
+	wg         sync.WaitGroup
+	closeOnce  sync.Once
+	closeErr   error
 
 	newestLeader atomic.Pointer[seenLeader] // the last leader that this member has seen; nil if none
 
@@ -86,11 +83,7 @@ func Open(cfg Config) (*Node, error) {
 	}
 	costs := raftlog.Observer{LogWritten: cfg.Observe.LogWritten, ZerosUsed: cfg.Observe.ZerosUsed}
 	logs.ConfigureWrites(cfg.NoSync, costs)
-	n := &Node{
-		cfg: cfg, log: cfg.Logger, logs: logs,
-		acceptedEntries: make(chan struct{}, maxAcceptedEntries),
-		ready:           make(chan struct{}),
-	}
+	n := &Node{cfg: cfg, log: cfg.Logger, logs: logs, ready: make(chan struct{})}
 	n.reader = &reader{node: n, requests: make(chan *readRequest), leaderSeen: make(chan struct{}, 1)}
 	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1)}
 	n.lost, n.history = &lostEntries{node: n}, &historyCheck{node: n}
@@ -148,6 +141,7 @@ func (n *Node) openAll() error {
 	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, snaps: snaps, due: make(chan struct{}, 1)}
 	n.proposer = newProposer(n.cfg.MemberID, n.cfg.MaxRequestBytes, n.cfg.ProposeTimeout)
 	n.proposer.route = n.route
+	n.proposer.term = func() uint64 { return n.raft.CurrentTerm() }
 	n.proposer.format = n.entryFormat
 	n.proposer.apply = func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, 0) }
 	n.proposer.forward = n.forward
@@ -262,7 +256,7 @@ func (n *Node) afterStoring(took time.Duration, bytes int) {
 	if n.cfg.Observe.Sync != nil {
 		n.cfg.Observe.Sync(took, bytes)
 	}
-	n.proposer.send()
+	n.proposer.logWritten()
 	n.elector.noteWrite(took)
 	n.trimmer.noteWrite()
 	n.logDiskSpeed()

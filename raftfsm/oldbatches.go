@@ -3,8 +3,6 @@ package raftfsm
 import (
 	"slices"
 	"time"
-
-	"limpet/internal/wait"
 )
 
 // checkInterval is the time between two checks of old batches. Normally the FSM answers a
@@ -12,50 +10,42 @@ import (
 // future after this time.
 const checkInterval = 50 * time.Millisecond
 
-// startCheckerLocked starts checkBatches unless it runs, or there is nothing to send.
-func (p *proposer) startCheckerLocked() {
-	if !p.checkerRuns && !p.closed && len(p.queue)+len(p.retries) > 0 {
-		p.checkerRuns = true
-		// Owner: the proposer; ends when nothing has been pending for a while, or with ctx.
-		p.wg.Go(p.checkBatches)
+// checkInLocked makes sure that check runs within d. An idle proposer has no timer.
+func (p *proposer) checkInLocked(d time.Duration) {
+	at := time.Now().Add(d)
+	if p.checkAt.IsZero() || at.Before(p.checkAt) {
+		p.checkAt = at
+		p.checkTimer.Reset(d)
 	}
 }
 
-// checkBatches looks at old batches and proposals until there have been none for a while. It has a
-// goroutine wait for the futures of old batches, answers proposals after the timeout, and sends
-// what was waiting for a leader.
-func (p *proposer) checkBatches() {
-	ticker := time.NewTicker(checkInterval)
-	defer ticker.Stop()
-	const idleTicks = 20 // ticks without work after which the goroutine ends
-	for idle := 0; idle < idleTicks; idle++ {
-		if !wait.For(p.ctx.Done(), ticker.C) {
-			return
-		}
-		p.mu.Lock()
-		if len(p.pending)+len(p.queue)+len(p.retries) > 0 {
-			idle = 0
-		}
-		late, unsent := p.checkLocked()
-		unplanned := !p.sendPlanned && len(p.queue)+len(p.retries) > 0
-		if idle == idleTicks-1 {
-			p.checkerRuns = false
-		}
+// check looks at old batches and proposals. It has a goroutine wait for the futures of old batches, answers
+// proposals after the timeout, and sends what was waiting for a leader. It runs on the goroutine of checkTimer.
+func (p *proposer) check() {
+	p.mu.Lock()
+	if p.closed {
 		p.mu.Unlock()
-		for _, pr := range late {
-			pr.fail(ErrTimeout)
-		}
-		for _, pr := range unsent {
-			err := ErrUnsent
-			if to := p.route(); to.toOwnLog || to.leader != 0 {
-				err = ErrTimeout // there is a leader, but the queue does not move
-			}
-			pr.fail(err)
-		}
-		if unplanned {
-			p.send()
-		}
+		return
 	}
+	p.checkAt = time.Time{}
+	late, unsent := p.checkLocked()
+	if len(p.pending) > 0 {
+		p.checkInLocked(checkInterval)
+	}
+	errUnsent := ErrUnsent
+	if to := p.route(); to.toOwnLog || to.leader != 0 {
+		errUnsent = ErrTimeout // there is a leader, but the queue does not move
+	}
+	p.wg.Add(1)
+	defer p.wg.Done()
+	p.mu.Unlock()
+	for _, pr := range late {
+		pr.fail(ErrTimeout)
+	}
+	for _, pr := range unsent {
+		pr.fail(errUnsent)
+	}
+	p.send()
 }
 
 // checkLocked starts a goroutine for the future of each old batch. It returns the proposals whose

@@ -36,25 +36,16 @@ func (n *Node) Accept(ctx context.Context, term uint64, data []byte) error {
 	if n.proposer.isFull() {
 		return ErrTooManyRequests
 	}
-	quit, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
+	a := &acceptedEntry{data: data, term: term, done: make(chan error, 1)}
+	n.proposer.accept(a)
 	select {
-	case n.acceptedEntries <- struct{}{}:
-	case <-quit.Done():
+	case err := <-a.done:
+		return err
+	case <-ctx.Done():
+	case <-n.ctx.Done():
+	}
+	if n.proposer.withdraw(a) {
 		return ErrNotLeader
 	}
-	future, done := n.raft.Apply(data, 0), make(chan error, 1)
-	// Owner: Node; ends with the future, or with the Node. The entry keeps its place also if the caller gives up.
-	go func() {
-		err := awaitFuture(n.ctx, future)
-		<-n.acceptedEntries
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return fromRaftError(err)
-	case <-quit.Done():
-		return ErrStopped
-	}
+	return ErrStopped
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/sim"
@@ -76,8 +78,77 @@ func TestEntriesOfOthersLeaveRoom(t *testing.T) {
 				}
 			})
 		}
-		testtime.Until(t, "as many as there may be are with raft", func() bool { return len(m.acceptedEntries) == cap(m.acceptedEntries) })
+		testtime.Until(t, "all entries wait", func() bool { return m.waitingEntries() == 3*maxAppendEntries })
 		close(g.open)
 		wg.Wait()
 	})
+}
+
+// waitingEntries returns the number of entries of other members that raft does not have yet.
+func (m *member) waitingEntries() int {
+	m.proposer.mu.Lock()
+	defer m.proposer.mu.Unlock()
+	return len(m.proposer.accepted)
+}
+
+// TestLeaveOwnLog checks what happens to each kind of write if the leader gives up while its log is being written.
+func TestLeaveOwnLog(t *testing.T) {
+	t.Parallel()
+	testtime.Simulate(t, func(t *testing.T) {
+		var left atomic.Bool
+		var inRaft, forwarded atomic.Int64
+		p := newProposer(1, 0, time.Hour)
+		defer p.close()
+		p.term, p.format = func() uint64 { return 5 }, func() byte { return 2 }
+		p.route = func() route { return route{toOwnLog: !left.Load(), leader: 2, term: 6} }
+		p.forward = func(uint64, uint64, []byte) error { forwarded.Add(1); return nil }
+		p.apply = func([]byte) raft.ApplyFuture { inRaft.Add(1); return new(hangingFuture) }
+		put := func() resultChan {
+			done := make(resultChan, 1)
+			if err := p.submit(&proposal{cmd: &pb.PutRequest{Key: []byte("k")}, waiter: done}, nil); err != nil {
+				t.Fatal(err)
+			}
+			return done
+		}
+		accept := func(term uint64) chan error {
+			a := &acceptedEntry{term: term, done: make(chan error, 1)}
+			p.accept(a)
+			return a.done
+		}
+		want := func(what string, got, want error) {
+			t.Helper()
+			if !errors.Is(got, want) {
+				t.Errorf("%s: got %v, want %v", what, got, want)
+			}
+		}
+		accept(5)
+		ownInWrite, otherInWrite, ofOldTerm := put(), accept(5), accept(4)
+		p.logWritten() // the next write never ends
+		ownWaiting, otherWaiting := put(), accept(5)
+		want("an entry of an earlier term", <-ofOldTerm, ErrNotLeader)
+
+		left.Store(true)
+		p.leaveOwnLog()
+		want("a waiting entry", <-otherWaiting, ErrNotLeader)
+		want("an entry in the write", <-otherInWrite, ErrLeaderChanged)
+		put()
+		p.answerOlderTerms(6)
+		want("a proposal in the write", (<-ownInWrite).err, ErrLeaderChanged)
+		time.Sleep(time.Second)
+		if inRaft.Load() != 3 || forwarded.Load() != 2 || len(ownWaiting) != 0 {
+			t.Errorf("got %d entries in raft, %d forwarded, %d answers; want 3, 2 and 0",
+				inRaft.Load(), forwarded.Load(), len(ownWaiting))
+		}
+	})
+}
+
+// hangingFuture is the future of an entry whose write never ends.
+type hangingFuture struct {
+	raft.ApplyFuture
+	ShutdownCh chan struct{} // set by awaitFuture
+}
+
+func (f *hangingFuture) Error() error {
+	<-f.ShutdownCh
+	return raft.ErrRaftShutdown
 }

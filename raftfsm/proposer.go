@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/invariants"
 	"limpet/raftfsm/internal/entry"
 	"limpet/txn"
 )
@@ -43,6 +42,7 @@ type batch struct {
 	created   time.Time
 	term      uint64           // term in which it was sent to the leader; 0 if it went to this member's own log
 	future    raft.ApplyFuture // set if it went to this member's own log
+	group     uint64           // number of the group in which it went there
 	awaited   bool             // a goroutine waits for the future
 }
 
@@ -81,12 +81,16 @@ type route struct {
 // in the queue; then the next entry carries all of them. If nothing is being written, a proposal is
 // sent at once, on its own goroutine: there is no timer and no other goroutine in between.
 //
+// At the leader, the entries of other members wait here, too (accepted.go). They go to raft
+// together with the next entry of this member, as one group.
+//
 // A member that does not lead sends its entries to the leader, up to maxForwarded at a time. It
 // answers its clients when it has applied the entry itself. So they can read there what they have
 // written.
 type proposer struct {
 	member uint64
-	route  func() route                        // returns where entries are sent now
+	route  func() route                        // returns where entries are sent now; called with mu held
+	term   func() uint64                       // returns raft's current term; called with mu held
 	format func() byte                         // returns the format of new entries
 	apply  func(entry []byte) raft.ApplyFuture // gives an entry to raft; must not block for long
 	// Returns when the entry is committed or has failed.
@@ -106,8 +110,14 @@ type proposer struct {
 	forwarded   int               // number of entries on their way to the leader
 	nextNumber  uint64            // number of the next batch
 	pending     map[uint64]*batch // batches that were sent and not answered, by number
-	checkerRuns bool              // the goroutine of checkBatches runs
+	checkTimer  *time.Timer       // calls check
+	checkAt     time.Time         // when checkTimer fires; zero if it is not set
 	closed      bool
+
+	accepted []*acceptedEntry // entries of other members that raft does not have yet
+	given    []*acceptedEntry // those that raft is working on; at most maxAcceptedEntries
+	group    uint64           // number of the newest group that raft has got
+	writing  bool             // since then, the log was not written and that group has not failed
 
 	ctx    context.Context // ends when the proposer is closed
 	cancel context.CancelFunc
@@ -121,6 +131,8 @@ func newProposer(member uint64, maxSize int, timeout time.Duration) *proposer {
 		pending:    make(map[uint64]*batch),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.checkTimer = time.AfterFunc(time.Hour, p.check)
+	p.checkTimer.Stop()
 	return p
 }
 
@@ -180,40 +192,111 @@ func (p *proposer) enqueue(pr *proposal) error {
 	}
 	p.queue = append(p.queue, pr)
 	p.bytes += len(pr.data)
-	idle := !p.sendPlanned
-	p.sendPlanned = true
-	p.mu.Unlock()
-	if idle {
-		p.send()
-	}
+	p.sendUnlessPlannedAndUnlock()
 	return nil
 }
 
-// send proposes the commands in the queue. Only one entry at a time is written to this member's own
-// log; the log calls send again when it is written. Up to maxForwarded entries may be on their way
-// to a leader.
-func (p *proposer) send() {
-	for {
-		to := p.route()
-		b := p.takeBatch(to)
-		if b == nil {
-			return
-		}
-		if !to.toOwnLog {
-			// Owner: the proposer; ends with the leader's answer or the call's deadline. takeBatch
-			// has called wg.Add.
-			go func() {
-				defer p.wg.Done()
-				p.forwardBatch(to, b)
-			}()
-			continue
-		}
-		future := p.apply(b.entry)
-		p.mu.Lock()
-		b.future = future
+// sendUnlessPlannedAndUnlock is called with mu held, after something was added to queue or accepted.
+func (p *proposer) sendUnlessPlannedAndUnlock() {
+	if p.sendPlanned {
+		p.checkInLocked(checkInterval)
 		p.mu.Unlock()
 		return
 	}
+	p.sendAndUnlock()
+}
+
+// send proposes what waits. Only one group at a time is written to this member's own log; the log
+// calls logWritten then. Up to maxForwarded entries may be on their way to a leader.
+func (p *proposer) send() {
+	p.mu.Lock()
+	p.sendAndUnlock()
+}
+
+// logWritten is called after each write of the log.
+func (p *proposer) logWritten() {
+	p.mu.Lock()
+	p.writing = false
+	p.sendAndUnlock()
+}
+
+// sendAndUnlock is send for a caller that holds mu. It calls raft without the lock.
+func (p *proposer) sendAndUnlock() {
+	var own *batch
+	var others []*acceptedEntry
+	p.sendPlanned = false
+	if !p.closed && p.waitingLocked() > 0 {
+		to := p.route()
+		p.refuseAcceptedLocked(to)
+		if to.toOwnLog {
+			own, others = p.takeGroupLocked()
+		} else {
+			p.forwardLocked(to)
+		}
+		p.checkInLocked(checkInterval)
+	}
+	group := p.group
+	p.mu.Unlock()
+	p.giveToRaft(group, own, others)
+}
+
+// waitingLocked returns the number of proposals, batches and entries that are still to be sent.
+func (p *proposer) waitingLocked() int { return len(p.queue) + len(p.retries) + len(p.accepted) }
+
+// takeGroupLocked returns what raft is to write next; nothing while the log is being written.
+func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
+	if !p.writing {
+		others = p.takeAcceptedLocked()
+		if len(p.retries)+len(p.queue) > 0 {
+			own = p.nextBatchLocked()
+			own.group = p.group + 1
+			p.pending[own.number] = own
+		}
+		if own != nil || len(others) > 0 {
+			p.group++
+			p.writing = true
+		}
+	}
+	p.sendPlanned = p.writing
+	return own, others
+}
+
+// giveToRaft gives a group to raft. raft writes all entries that it finds in its queue with one sync, so nothing
+// else is done between the calls.
+func (p *proposer) giveToRaft(group uint64, own *batch, others []*acceptedEntry) {
+	var future raft.ApplyFuture
+	if own != nil {
+		future = p.apply(own.entry)
+	}
+	for _, a := range others {
+		a.future = p.apply(a.data)
+	}
+	for _, a := range others {
+		// Owner: the proposer; ends with the future, or with ctx. takeAcceptedLocked has called wg.Add.
+		go p.awaitAccepted(group, a)
+	}
+	if own != nil {
+		p.mu.Lock()
+		own.future = future
+		p.mu.Unlock()
+	}
+}
+
+// forwardLocked starts to send batches to the leader, if one is known.
+func (p *proposer) forwardLocked(to route) {
+	p.refuseLeaderOnlyLocked()
+	if to.leader == 0 || time.Now().Before(p.pausedUntil) {
+		return
+	}
+	for len(p.retries)+len(p.queue) > 0 && p.forwarded < maxForwarded {
+		b := p.nextBatchLocked()
+		b.term = to.term
+		p.pending[b.number] = b
+		p.forwarded++
+		// Owner: the proposer; ends with the leader's answer or the call's deadline.
+		p.wg.Go(func() { p.forwardBatch(to, b) })
+	}
+	p.sendPlanned = p.forwarded >= maxForwarded
 }
 
 // forwardBatch sends b to the leader. If the leader refuses it, the batch is sent again later.
@@ -221,16 +304,14 @@ func (p *proposer) forwardBatch(to route, b *batch) {
 	err := p.forward(to.leader, to.term, b.entry)
 	p.mu.Lock()
 	p.forwarded--
-	p.sendPlanned = p.sendPlanned && p.forwarded > 0
 	if errors.Is(err, ErrNotLeader) {
 		p.pausedUntil = time.Now().Add(refusalPause)
 		p.retryLocked(b)
 	}
-	p.mu.Unlock()
 	// After any other error it is unknown whether the entry will be committed. The proposals are
 	// answered when the FSM applies the entry, when it applies one of a newer term, or after the
 	// timeout.
-	p.send()
+	p.sendAndUnlock()
 }
 
 // retryLocked puts a batch that is in no log into retries. Its proposals with leaderOnly are
@@ -255,39 +336,6 @@ func refuseLeaderOnly(all []*proposal) []*proposal {
 		}
 		return pr.leaderOnly
 	})
-}
-
-// takeBatch returns the next batch to send, and adds it to pending. It returns nil if nothing can
-// be sent now.
-func (p *proposer) takeBatch(to route) *batch {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !to.toOwnLog {
-		p.refuseLeaderOnlyLocked()
-	}
-	p.startCheckerLocked()
-	p.sendPlanned = false
-	switch {
-	case p.closed, len(p.retries)+len(p.queue) == 0, !to.toOwnLog && to.leader == 0:
-		return nil
-	case !to.toOwnLog && time.Now().Before(p.pausedUntil):
-		return nil
-	case !to.toOwnLog && p.forwarded >= maxForwarded:
-		p.sendPlanned = true
-		return nil
-	}
-	b := p.nextBatchLocked()
-	if to.toOwnLog {
-		p.sendPlanned = true
-	} else {
-		b.term = to.term
-		p.wg.Add(1)
-		p.forwarded++
-		invariants.AtMost("entries on their way to the leader <= maxForwarded", p.forwarded, maxForwarded)
-		p.sendPlanned = p.forwarded >= maxForwarded
-	}
-	p.pending[b.number] = b
-	return b
 }
 
 // refuseLeaderOnlyLocked refuses the proposals with leaderOnly that are in the queue.
@@ -358,14 +406,13 @@ func (p *proposer) takeProposals(h entry.Head, data []byte) []*proposal {
 // sent again; else its proposals are answered with the error. Then the next batch is sent, since
 // the log will not call send for this one.
 func (p *proposer) handleFailure(b *batch, err error) {
-	if err = fromRaftError(err); errors.Is(err, ErrNotLeader) {
-		p.mu.Lock()
-		p.retryLocked(b)
-		p.mu.Unlock()
-	} else {
+	if err = fromRaftError(err); !errors.Is(err, ErrNotLeader) {
 		p.answerBatch(b.number, err)
 	}
-	p.send()
+	p.mu.Lock()
+	p.retryLocked(b) // does nothing if it was answered
+	p.writing = p.writing && b.group != p.group
+	p.sendAndUnlock()
 }
 
 // answerOlderTerms answers the batches that were sent to a leader of an earlier term with
@@ -438,6 +485,8 @@ func (p *proposer) close() {
 		waiting = append(waiting, b.proposals...)
 	}
 	clear(p.pending)
+	p.refuseAcceptedLocked(route{})
+	p.checkTimer.Stop()
 	p.mu.Unlock()
 	p.cancel()
 	for _, pr := range waiting {

@@ -1,0 +1,94 @@
+package raftfsm
+
+import (
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// acceptedEntry is an entry that another member has sent to this leader. While the log is being written, it waits in
+// the proposer and not in raft's queue: from there, nothing could take it back if the write hangs.
+type acceptedEntry struct {
+	data   []byte
+	term   uint64           // the only term in which it may get into the log
+	future raft.ApplyFuture // set when raft has it
+	done   chan error       // of capacity 1; gets the first result
+}
+
+func (a *acceptedEntry) answer(err error) {
+	select {
+	case a.done <- err:
+	default:
+	}
+}
+
+// accept gives a to raft, at once or after the current write of the log.
+func (p *proposer) accept(a *acceptedEntry) {
+	p.mu.Lock()
+	p.accepted = append(p.accepted, a)
+	p.sendUnlessPlannedAndUnlock()
+}
+
+// withdraw removes a, and reports whether it was still waiting. Then it is in no log.
+func (p *proposer) withdraw(a *acceptedEntry) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.Index(p.accepted, a)
+	if i >= 0 {
+		p.accepted = slices.Delete(p.accepted, i, i+1)
+	}
+	return i >= 0
+}
+
+// refuseAcceptedLocked answers the waiting entries with ErrNotLeader, unless this member leads in their term.
+func (p *proposer) refuseAcceptedLocked(to route) {
+	p.accepted = slices.DeleteFunc(p.accepted, func(a *acceptedEntry) bool {
+		refuse := !to.toOwnLog || a.term != p.term()
+		if refuse {
+			a.answer(ErrNotLeader)
+		}
+		return refuse
+	})
+}
+
+// takeAcceptedLocked returns as many waiting entries as raft's queue has room for. The caller must start
+// awaitAccepted for each.
+func (p *proposer) takeAcceptedLocked() []*acceptedEntry {
+	n := min(len(p.accepted), maxAcceptedEntries-len(p.given))
+	taken := slices.Clone(p.accepted[:n])
+	p.accepted = slices.Delete(p.accepted, 0, n)
+	p.given = append(p.given, taken...)
+	p.wg.Add(n)
+	return taken
+}
+
+// awaitAccepted answers a when raft has applied or refused it, and gives its place to the next entry.
+func (p *proposer) awaitAccepted(group uint64, a *acceptedEntry) {
+	defer p.wg.Done()
+	err := fromRaftError(awaitFuture(p.ctx, a.future))
+	a.answer(err)
+	p.mu.Lock()
+	p.given = slices.DeleteFunc(p.given, func(other *acceptedEntry) bool { return other == a })
+	if err != nil && group == p.group {
+		p.writing = false // the log will not call logWritten for this group
+	}
+	p.sendAndUnlock()
+}
+
+// leaveOwnLog is for a leader that gives up while a write of its log hangs. route must not return toOwnLog any more.
+//
+// What waits is in no log: entries of other members are refused, and proposals take the new route. What raft has may
+// still be committed by the next leader. Other members are told so at once, and proposals are answered like those
+// that were sent to another leader.
+func (p *proposer) leaveOwnLog() {
+	p.mu.Lock()
+	for _, a := range p.given {
+		a.answer(ErrLeaderChanged)
+	}
+	for _, b := range p.pending {
+		if b.term == 0 {
+			b.term = p.term()
+		}
+	}
+	p.sendAndUnlock()
+}
