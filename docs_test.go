@@ -186,13 +186,9 @@ func TestFiguresAreMeasured(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ doc, row, limpet, etcd string }{
-		{"README.md", "↓ bytes reaching the device, idle k3s (KiB/s)", "59.4", "260"},
 		{"README.md", "↓ time without writes after kill -9 of the leader, 3 members (ms)", "5.52", "1 275"},
 		{"README.md", "↓ time without writes after SIGSTOP of the leader, 3 members (ms)", "1 006", "1 185"},
 		{"README.md", "puts/s, 200 clients (1/s)", "24 410", "11 447"},
-		{"docs/k3s.md", "↓ bytes reaching the device, idle k3s (KiB/s)", "59.4", "260"},
-		{"docs/k3s.md", "↓ device flushes, idle k3s (1/s)", "8.45", "23.8"},
-		{"docs/k3s.md", "↓ RSS at the end, idle k3s (MiB)", "29.1", "33.9"},
 	} {
 		text, err := os.ReadFile(c.doc)
 		if err != nil {

@@ -15,6 +15,9 @@ import (
 	"time"
 )
 
+// backupConns is the number of connections that the clients of a setup share.
+const backupConns = 24
+
 // backupSetup is a server that may ship to a folder.
 type backupSetup struct {
 	name       string
@@ -33,9 +36,10 @@ func TestBackupCost(t *testing.T) {
 	if litestream == "" {
 		t.Skip("LITESTREAM_BIN is not set")
 	}
-	b := &bench{workDir: t.TempDir()}
+	b := &bench{workDir: t.TempDir(), rec: newRecorder()}
 	limpet, err := newSide(t.Context(), "limpet", b.workDir)
 	mustSucceed(t, err)
+	limpet = b.withHeldRenewals(t.Context(), idleRow(), limpet)
 	kine, err := newSide(t.Context(), "kine", b.workDir)
 	mustSucceed(t, err)
 	all := func(t *testing.T, onDisks bool) []*backupSetup {
@@ -86,18 +90,19 @@ func timeCommand(t *testing.T, bin string, args ...string) {
 
 func (b *bench) startBackupSetup(t *testing.T, of *side, ships, onDisks bool) *backupSetup {
 	s := &backupSetup{name: fmt.Sprintf("%s, backup %t", of.name, ships), place: t.TempDir(), files: map[string]int64{}}
-	if args := of.args; ships && !of.kubernetesOnly {
-		of = &side{name: of.name, bin: of.bin, args: func(c serverConfig) []string { return append(args(c), "--backup", s.place) }}
+	if ships && !of.kubernetesOnly {
+		of = of.withArgs("--backup", s.place)
 	}
 	var err error
 	if onDisks {
-		s.cluster, s.disks, err = b.startClusterOnDisks(t.Context(), of, &row{name: fmt.Sprint(ships)})
+		layout := diskLayout{name: fmt.Sprint(ships), members: 1}
+		s.cluster, s.disks, err = b.startClusterOnDisks(t.Context(), of, layout)
 	} else {
 		s.cluster, err = b.startEmptyCluster(t.Context(), of, 1)
 	}
 	mustSucceed(t, err)
 	t.Cleanup(func() { s.cluster.members[0].kill(); mustSucceed(t, s.disks.close()) })
-	s.pool, err = newPool(t.Context(), of, s.cluster.addresses(), fastLeases+slowLeases)
+	s.pool, err = newPool(t.Context(), of, s.cluster.addresses(), backupConns)
 	mustSucceed(t, err)
 	t.Cleanup(s.pool.close)
 	if ships && of.kubernetesOnly {
@@ -160,28 +165,40 @@ func (s *backupSetup) lag(t *testing.T) time.Duration {
 	return report.Members[0].Backup.Lag * time.Millisecond
 }
 
-// measureIdleBackups runs all setups at the same time.
+// measureIdleBackups replays an idle k3s to all setups at the same time. Each store gets the requests of a single
+// server that is set up for it.
 func measureIdleBackups(t *testing.T, all []*backupSetup) {
-	const seconds, perDay = 90, 24 * 3600 / 90
+	var reports []func()
 	for _, s := range all {
-		stop := newIdleKubernetes(s.pool).run(t.Context())
-		defer func() { mustSucceed(t, stop()) }()
-	}
-	time.Sleep(idleWarmUp)
-	for _, s := range all {
-		from, before := s.usage(t)
+		kind := singleServer
+		if s.cluster.side.kubernetesOnly {
+			kind = noElections
+		}
+		p := startK3sReplay(t, kind, 0, s.cluster.address())
+		from, objectsBefore := s.usage(t)
 		diskBefore, err := s.disks.readStats()
 		mustSucceed(t, err)
-		defer func() {
+		reports = append(reports, func() {
+			for at := p.trace.idle; at < p.trace.end; at += 10 * time.Second {
+				mustSucceed(t, p.sleepUntil(t.Context(), at))
+				for _, other := range all {
+					other.usage(t) // sees the objects before they are deleted
+				}
+			}
+			finishReplay(t, p)
 			to, objects := s.usage(t)
 			disk, err := s.disks.readStats()
 			mustSucceed(t, err)
-			u := to.minus(from)
-			t.Logf("%s: CPU %.1f ms/s, RSS %.0f MiB, device %.1f KiB/s; a day: %.0f MiB in %d objects", s.name, millis(u.cpu)/seconds, mib(u.rss),
-				float64(disk.sectors-diskBefore.sectors)*sectorSize/1024/seconds, mib(u.written*perDay), (objects-before)*perDay)
-		}()
+			u, seconds := to.minus(from), (p.trace.end - p.trace.idle).Seconds()
+			perDay := 24 * 3600 / seconds
+			t.Logf("%s: CPU %.1f ms/s, RSS %.0f MiB, device %.1f KiB/s; a day: %.1f MiB in %.0f objects", s.name,
+				millis(u.cpu)/seconds, mib(u.rss), float64(disk.sectors-diskBefore.sectors)*sectorSize/1024/seconds,
+				mib(u.written)*perDay, float64(objects-objectsBefore)*perDay)
+		})
 	}
-	time.Sleep(seconds * time.Second)
+	for _, report := range reports {
+		report()
+	}
 }
 
 // measureLoad sends updates with values that cannot be compressed, as fast as they are answered.

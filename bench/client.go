@@ -24,20 +24,22 @@ const maxConns = 100
 
 // dial opens a plain gRPC connection. Rows use it instead of clientv3 if their client must use as little CPU
 // as possible.
-func dial(address string) (*grpc.ClientConn, error) { return dialTLS(address, nil) }
+func dial(address string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
+	return dialTLS(address, nil, options...)
+}
 
 // dialTLS is like dial, but uses TLS unless config is nil.
-func dialTLS(address string, config *tls.Config) (*grpc.ClientConn, error) {
+func dialTLS(address string, config *tls.Config, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	creds := insecure.NewCredentials()
 	if config != nil {
 		creds = credentials.NewTLS(config)
 	}
-	return grpc.NewClient("passthrough:///"+address,
+	return grpc.NewClient("passthrough:///"+address, append(options,
 		grpc.WithTransportCredentials(creds),
 		grpc.WithNoProxy(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 5 * time.Second, Backoff: backoff.Config{
-			BaseDelay: 5 * time.Millisecond, Multiplier: 1, MaxDelay: 5 * time.Millisecond}}))
+			BaseDelay: 5 * time.Millisecond, Multiplier: 1, MaxDelay: 5 * time.Millisecond}}))...)
 }
 
 // linearizableGet reads a key with a linearizable get, and returns an error if there is no answer.

@@ -1,13 +1,16 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // sectorSize is the unit of the sectors in /sys/block/*/stat. It does not depend on the device.
@@ -25,7 +28,7 @@ type device struct {
 type blockStat struct{ writes, sectors, flushes int64 }
 
 // mountDevice creates an ext4 image and mounts it at dir. It needs root, losetup, mkfs.ext4 and mount.
-func mountDevice(dir string) (*device, error) {
+func mountDevice(dir string, lazytime bool) (*device, error) {
 	d := &device{dir: dir, image: dir + ".img"}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -44,7 +47,11 @@ func mountDevice(dir string) (*device, error) {
 	if d.loop, err = runCommand("losetup", "--find", "--show", d.image); err != nil {
 		return nil, err
 	}
-	if _, err := runCommand("mount", "-t", "ext4", d.loop, dir); err != nil {
+	options := "defaults"
+	if lazytime {
+		options = "lazytime"
+	}
+	if _, err := runCommand("mount", "-t", "ext4", "-o", options, d.loop, dir); err != nil {
 		return nil, errors.Join(err, d.detach())
 	}
 	return d, nil
@@ -54,18 +61,25 @@ func mountDevice(dir string) (*device, error) {
 type disks []*device
 
 // mountDisks mounts a device at each dir. If this program is not root, it mounts none and returns no error.
-func mountDisks(dirs []string) (d disks, err error) {
-	if os.Geteuid() != 0 {
+func mountDisks(dirs []string, lazytime bool) (d disks, err error) {
+	if !canMount() {
 		return nil, nil
 	}
 	for _, dir := range dirs {
-		dev, err := mountDevice(dir)
+		dev, err := mountDevice(dir, lazytime)
 		if err != nil {
 			return nil, errors.Join(err, d.close())
 		}
 		d = append(d, dev)
 	}
 	return d, nil
+}
+
+func canMount() bool { return os.Geteuid() == 0 }
+
+// of returns the device that has the data of a member.
+func (d disks) of(v *server) *device {
+	return d[slices.IndexFunc(d, func(dev *device) bool { return dev.dir == filepath.Dir(v.config.dir) })]
 }
 
 // readStats returns the sum of the counters of all devices.
@@ -123,6 +137,16 @@ func parseBlockStat(text string) (blockStat, error) {
 		*f.to = n
 	}
 	return s, nil
+}
+
+// freezeFor makes all writes to the file system wait, for a time or until ctx ends.
+func (d *device) freezeFor(ctx context.Context, duration time.Duration) error {
+	if _, err := runCommand("fsfreeze", "--freeze", d.dir); err != nil {
+		return err
+	}
+	sleepErr := sleep(ctx, duration)
+	_, err := runCommand("fsfreeze", "--unfreeze", d.dir)
+	return errors.Join(sleepErr, err)
 }
 
 // close unmounts the device and removes its image.

@@ -13,6 +13,7 @@
 //   - series: a row that repeats its work at several points, such as value sizes
 //   - round: one run of a row on every side
 //   - sample: the figures of one row, one round and one side
+//   - trace: the recorded requests of a Kubernetes API server, which the row idle replays
 //   - archive: the newest samples of every row, from which RESULTS.md and the charts are written
 //
 // The three members of a cluster share the loopback interface, the cores and the disk. What members on

@@ -13,17 +13,36 @@ limpet and etcd on the same machine. ↓ marks costs: less is better. [Method](#
 [Runs](#runs) has the machine, the commits and the commands. The [bench program](README.md) generates this file.
 `
 
+const idleNote = `
+The store gets the [recorded requests](kubetrace/README.md) of a real Kubernetes 1.34 with one node: 804 idle seconds with
+two compactions. The Leases of k3s are imitated, and those of add-ons are left out; k3s itself was not run.
+
+- **No elections** is k3s on its own SQLite, which is kine. kine answers before it syncs; limpet and etcd sync first.
+- **Single server** is k3s with the [settings for one server](../docs/k3s.md). Of its four elections, one remains,
+  with a renewal every 30 s.
+- **Elections** is k3s with its defaults for an etcd endpoint: four Leases, each renewed 2 s after the last answer.
+
+limpet holds renewals for up to 900 ms, as it does by default on an SD card. That is the p99 of its transactions, and the
+reason why it gets fewer of them.
+`
+
+const idleMethod = `
+All stores run once, at the same time, without TLS. Each member has an ext4 image of its own. Bytes and flushes are those of
+the loop device, with ext4's journal. limpet fills its log with zeros 4 MiB at a time, too rarely to show in one replay, so the
+share that the replay used up is added. Wake-ups are voluntary context switches. The figures of three members are sums, and
+the one API server talks to a follower. Ratios with lazytime are to etcd and kine without it.
+`
+
 const kineNote = `kine gets Kubernetes' transaction instead of a plain put. By default it answers a write before the write is synced to
 the disk (synchronous=NORMAL in WAL mode); limpet and etcd answer after the sync. Its figures may come from another run.
 `
 
 const method = `Each row runs on every side in turn, round after round, each time with a new data folder. There are three exceptions:
-restart reuses its data, series that need existing keys write them once for all rounds, and idle k3s runs once on all
+restart reuses its data, series that need existing keys write them once for all rounds, and idle runs once on all
 sides at the same time. Series use one member and windows of half the length. Values have 256 bytes, gets are
 linearizable, and clients share at most 100 connections to a member, unless a row says otherwise.
 
-Idle k3s is a generated load of 8 updates of 1 KiB a second. A Kubernetes update is a transaction with a deadline that
-compares a key's revision and then puts the key.
+A Kubernetes update is a transaction with a deadline that compares a key's revision and then puts the key.
 
 A cell is the median of the rounds, with the lowest and the highest in brackets. limpet/etcd is the ratio of the medians
 of one run, with the lowest and the highest ratio of a single round. The floor is the least that limpet must reach, and
@@ -35,13 +54,17 @@ For puts and updates it includes a clean stop, so that work which the server put
 pages of its memory-mapped file; RssAnon is RSS without mapped files. For the row rss, each binary is first dropped from the page
 cache, as after a boot.
 
-Three members are processes on the loopback interface that share the cores and the disk. For idle k3s, and for bytes
+Three members are processes on the loopback interface that share the cores and the disk. For stalls, and for bytes
 reaching the devices, each has an ext4 image of its own. Costs are sums over the three, so the binary's shared pages count
 three times in RSS. Each client sends its requests to all three in turn, as clientv3 does with three endpoints, unless a row
 says "at the leader".
 
 Time without writes is the longest time without an answered write after the leader fails. Puts go to the two other members
 every 5 ms, and none waits for another. The figure of a round is the median of 3 failures.
+
+For a stalled card, the file system with the data and the output of one member is frozen for 60 s (fsfreeze). One client,
+which knows only this member, renews a Lease as Kubernetes' leaders do: it pauses for 2 s after each answer, and gives a
+request 5 s. So the time without a renewal is at least 2 s, and 2.9 s with held renewals. Kubernetes gives up after 10 s.
 `
 
 // comparedSides are the sides of every ratio and every chart.
@@ -78,6 +101,9 @@ func generatedFiles(a archive) map[string]string {
 	d.rows, d.rec = a.figures()
 	d.text.WriteString(introduction)
 	d.addChart("overview", "Ratios of limpet to etcd", overviewChart(d.rows, d.rec))
+	if slices.ContainsFunc(d.rows, func(r *row) bool { return r.name == "idle" }) {
+		d.add("## An idle k3s", idleNote, idleTables(d.rec), limits["idle"]+idleMethod)
+	}
 	d.addGroup("One member", "single")
 	d.addGroup("Three members", "x3")
 	for _, r := range d.group("series") {

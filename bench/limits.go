@@ -11,7 +11,7 @@ var limits = map[string]string{
 	"list":    "The rows come from the cache, and decoding them costs the client more than sending them costs the server.",
 	"watch":   "Each watcher needs a message of its own, which the load generator decodes on the same cores.",
 	"rss":     "Memory holds the index of all keys, the newest revisions, caches and the used pages of the binary.",
-	"idle":    "Each update needs one sync of the log, which writes at least one block.",
+	"idle":    "Each group of writes needs one sync of the log, which writes at least one block.",
 	"restart": "The index of the keys is rebuilt from SQLite.",
 	"size":    "The binary contains SQLite, gRPC, etcdctl and an S3 client.",
 
@@ -26,7 +26,7 @@ var limits = map[string]string{
 	"term":        "Writes wait while the leader transfers its leadership.",
 	"freeze":      "The connections stay open, so the followers wait for the election timeout.",
 	"rest":        "Heartbeats wake the members even without requests.",
-	"idlex3":      "Each member syncs its log once for each update.",
+	"stall":       "The holder pauses for 2 s after each answer, and a leader must notice the stall and hand over.",
 	"device1x3":   "Each member writes and flushes at least one block for each put.",
 	"device200x3": "Each member writes a value to raft's log, to SQLite's log and to the database.",
 

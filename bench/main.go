@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -46,6 +47,12 @@ func run(ctx context.Context, c config) (err error) {
 		command: strings.Join(append([]string{"go run ."}, os.Args[1:]...), " ")}
 	if p.rows, err = selectRows(c.rows); err != nil {
 		return err
+	}
+	hasIdle := c.names("limpet") && slices.ContainsFunc(p.rows, func(r *row) bool { return r.name == "idle" })
+	c.kineForIdle = c.kineForIdle && hasIdle
+	wholeIdle := c.idleDuration == 0 && len(c.idleSetups) == len(idleSetups) && (c.kineForIdle || c.names("kine"))
+	if c.write && hasIdle && !wholeIdle {
+		return errors.New("-write needs all of the row idle: the whole trace, all setups, and kine")
 	}
 	b := &bench{config: c, rec: p.rec}
 	if b.workDir, err = os.MkdirTemp(c.workDir, "limpet-bench-"); err != nil {
@@ -114,6 +121,9 @@ func (b *bench) finish(p report, runErr error) error {
 // in the report. With -write it is an error.
 func (b *bench) build(ctx context.Context) error {
 	wanted := strings.Split(b.config.sides, ",")
+	if b.config.kineForIdle {
+		wanted = append(wanted, "kine")
+	}
 	for _, name := range wanted {
 		if !slices.Contains(sideNames, name) {
 			return fmt.Errorf("unknown side %q; there are %s", name, strings.Join(sideNames, ", "))
@@ -124,7 +134,7 @@ func (b *bench) build(ctx context.Context) error {
 			continue
 		}
 		b.say("building %s", name)
-		s, err := newSide(ctx, name, b.workDir)
+		s, err := newSide(ctx, name, cmp.Or(b.config.binDir, b.workDir))
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}

@@ -58,29 +58,43 @@ func readCost(pid int) (usage, error) {
 	return u, err
 }
 
-// readCPUTime returns the CPU time of the threads of a running process, in nanoseconds. clockTick is too
-// coarse for idle servers. The time of threads that have ended is missing, but Go's threads seldom end.
-func readCPUTime(pid int) (time.Duration, error) {
-	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
-	if err != nil || len(files) == 0 {
-		return 0, fmt.Errorf("pid %d has no schedstat: %w", pid, errors.Join(err, os.ErrNotExist))
+// threadUsage holds sums over the threads of a running process, since its start. Threads that have ended are
+// missing, but Go's threads seldom end.
+type threadUsage struct {
+	cpu     time.Duration // in nanoseconds; clockTick is too coarse for idle servers
+	wakeups int64         // voluntary context switches
+}
+
+func readThreads(pid int) (sum threadUsage, err error) {
+	dirs, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid))
+	if err != nil || len(dirs) == 0 {
+		return sum, fmt.Errorf("pid %d has no threads: %w", pid, errors.Join(err, os.ErrNotExist))
 	}
-	var sum time.Duration
-	for _, name := range files {
-		text, err := os.ReadFile(name)
-		if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+	for _, dir := range dirs {
+		schedstat, schedErr := os.ReadFile(filepath.Join(dir, "schedstat"))
+		status, statusErr := os.ReadFile(filepath.Join(dir, "status"))
+		if errors.Is(statusErr, os.ErrNotExist) || errors.Is(statusErr, unix.ESRCH) {
 			continue // the thread has ended
 		}
-		if err != nil {
-			return 0, err
+		if err := errors.Join(schedErr, statusErr); err != nil {
+			return sum, err
 		}
 		var onCPU int64 // the first of three numbers, see proc_pid_schedstat(5)
-		if _, err := fmt.Sscan(string(text), &onCPU); err != nil {
-			return 0, fmt.Errorf("%s: %w", name, err)
+		_, cpuErr := fmt.Sscan(string(schedstat), &onCPU)
+		wakeups, wakeupsErr := parseField(status, "voluntary_ctxt_switches:")
+		if err := errors.Join(cpuErr, wakeupsErr); err != nil {
+			return sum, fmt.Errorf("%s: %w", dir, err)
 		}
-		sum += time.Duration(onCPU)
+		sum.cpu += time.Duration(onCPU)
+		sum.wakeups += wakeups
 	}
 	return sum, nil
+}
+
+// readCPUTime returns the CPU time of the threads of a running process.
+func readCPUTime(pid int) (time.Duration, error) {
+	threads, err := readThreads(pid)
+	return threads.cpu, err
 }
 
 // readMemory reads rss, anon and peak.

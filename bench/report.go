@@ -27,6 +27,11 @@ func (p report) tables() string {
 	for _, s := range p.sides {
 		names = append(names, s.name)
 	}
+	for _, r := range p.rows {
+		if r.tables != nil {
+			b.WriteString(r.tables(p.rec) + "\n")
+		}
+	}
 	b.WriteString(mainTable(p.rows, names, p.rec))
 	if t := plainTable(p.rows, names, p.rec, true); t != "" {
 		b.WriteString("\n" + t)
@@ -68,8 +73,8 @@ func (p report) savedRun() savedRun {
 // conditions returns the settings of the run, and what else the machine did.
 func (p report) conditions() string {
 	others := 100 * max(0, p.otherCPU.Seconds()/(p.duration.Seconds()*float64(p.machine.cores)))
-	return fmt.Sprintf("rounds: %d; window: %v; idle k3s: %v; whole run: %v; fdatasync of 4 KiB: %.2f ms; "+
+	return fmt.Sprintf("rounds: %d; window: %v; whole run: %v; fdatasync of 4 KiB: %.2f ms; "+
 		"load averages at the start: %s; CPU of other processes: %.0f %% of all cores",
-		p.config.rounds, p.config.duration, p.config.idleDuration, p.duration.Round(time.Second),
+		p.config.rounds, p.config.duration, p.duration.Round(time.Second),
 		millis(p.machine.sync), p.machine.load, others)
 }

@@ -43,13 +43,16 @@ type row struct {
 	metrics []metric
 	series  *series // nil unless the row is a series
 	run     func(ctx context.Context, b *bench, r *row) error
+	tables  func(*recorder) string // nil unless the row has tables of its own instead of lines in the common ones
 }
 
 // goal holds the floor and the aim of a metric. Zero means that the metric has no verdict.
 type goal struct{ floor, aim float64 }
 
 // allRows returns the rows in the order of the tables.
-func allRows() []*row { return slices.Concat(singleRows(), threeMemberRows(), seriesRows()) }
+func allRows() []*row {
+	return slices.Concat([]*row{idleRow()}, singleRows(), threeMemberRows(), seriesRows())
+}
 
 // singleRows returns the rows with one member, without the series.
 func singleRows() []*row {
@@ -60,7 +63,7 @@ func singleRows() []*row {
 		putRow(putLoad{name: "txn200", clients: 200, members: 1, update: true}),
 		getRow(getLoad{name: "get200", clients: 200, members: 1, rate: goal{2, 2.3}, cpu: goal{0.3, 0.25}}),
 		getRow(getLoad{name: "sget200", clients: 200, members: 1, serializable: true}),
-		listRow(), watchRow(), rssRow(), idleK3sRow("idle", 1), restartRow(), sizeRow(),
+		listRow(), watchRow(), rssRow(), restartRow(), sizeRow(),
 	}
 }
 
@@ -75,16 +78,16 @@ func threeMemberRows() []*row {
 		putRow(putLoad{name: "lead200x3", clients: 200, members: threeMembers, leaderOnly: true, rate: goal{1.2, 1.5}, cpu: cpu}),
 		getRow(getLoad{name: "get200x3", clients: 200, members: threeMembers, rate: goal{1.6, 2}}), followRow(),
 		outageRow(leaderKilled), outageRow(leaderTerminated), outageRow(leaderFrozen),
-		restRow(), idleK3sRow("idlex3", threeMembers), deviceRow("device1x3", 1), deviceRow("device200x3", 200),
+		restRow(), stallRow(), deviceRow("device1x3", 1), deviceRow("device200x3", 200),
 	}
 }
 
-// kineRows are the only rows in which kine is measured.
+// kineRows are the rows in which kine is measured, besides idle.
 var kineRows = []string{"put1", "put200", "get200", "list"}
 
 // rowGroups are the names for groups of rows on the command line.
 var rowGroups = map[string]func(*row) bool{
-	"single": func(r *row) bool { return r.members <= 1 && r.series == nil },
+	"single": func(r *row) bool { return r.members <= 1 && r.series == nil && r.tables == nil },
 	"series": func(r *row) bool { return r.series != nil },
 	"kine":   func(r *row) bool { return slices.Contains(kineRows, r.name) },
 	"x3":     func(r *row) bool { return r.members == threeMembers },
@@ -136,7 +139,10 @@ type bench struct {
 // sidesOf returns the sides that are measured in a row.
 func (b *bench) sidesOf(r *row) []*side {
 	return slices.DeleteFunc(slices.Clone(b.sides), func(s *side) bool {
-		return s.kubernetesOnly && !slices.Contains(kineRows, r.name)
+		if r.name == "idle" {
+			return !b.config.names("limpet") // its ratios must come from one run
+		}
+		return s.kubernetesOnly && !(b.config.names(s.name) && slices.Contains(kineRows, r.name))
 	})
 }
 

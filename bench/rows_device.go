@@ -3,6 +3,9 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
 )
 
 // deviceRow measures what is written to the devices of three members for each put. Each member has an ext4
@@ -25,7 +28,7 @@ func deviceRow(name string, clients int) *row {
 }
 
 func (b *bench) measureDevices(ctx context.Context, s *side, r *row, clients int) (got sample, err error) {
-	c, d, err := b.startClusterOnDisks(ctx, s, r)
+	c, d, err := b.startClusterOnDisks(ctx, s, diskLayout{name: r.name, members: r.members})
 	if err != nil {
 		return nil, err
 	}
@@ -67,4 +70,64 @@ func (b *bench) measureDevices(ctx context.Context, s *side, r *row, clients int
 		r.name + ".flushes": float64(block.flushes-from.block.flushes) / puts,
 		r.name + ".writes":  float64(block.writes-from.block.writes) / puts,
 	}, nil
+}
+
+// remarkNoDevice adds a remark to the report if this program is not root and so cannot mount devices.
+func (b *bench) remarkNoDevice(r *row) {
+	if !canMount() {
+		b.rec.remark(r.name + ": not run as root, so no devices could be mounted. The bytes are those of write_bytes.")
+	}
+}
+
+// diskLayout describes the devices of a cluster.
+type diskLayout struct {
+	name        string // unique among the clusters of a side that run at the same time
+	members     int
+	lazytime    bool // mount option
+	logOnDevice bool // the servers' output goes to their devices too; otherwise it is not counted
+}
+
+// startClusterOnDisks starts a cluster in which each member has its data on a device of its own. If this
+// program is not root, the data is in ordinary folders.
+func (b *bench) startClusterOnDisks(ctx context.Context, s *side, layout diskLayout) (*cluster, disks, error) {
+	var mounts, dirs []string
+	for i := range layout.members {
+		mount := filepath.Join(b.workDir, fmt.Sprintf("%s-%s-%d", layout.name, s.name, i+1))
+		mounts, dirs = append(mounts, mount), append(dirs, filepath.Join(mount, "data"))
+	}
+	d, err := mountDisks(mounts, layout.lazytime)
+	if err != nil {
+		return nil, nil, err
+	}
+	configs, err := newServerConfigs(dirs...)
+	if err != nil {
+		return nil, nil, errors.Join(err, d.close())
+	}
+	if !layout.logOnDevice {
+		for i, mount := range mounts {
+			configs[i].log = mount + ".log"
+		}
+	}
+	c, err := s.startCluster(ctx, configs, false)
+	if err != nil {
+		return nil, nil, errors.Join(err, d.close())
+	}
+	return c, d, nil
+}
+
+// costReading holds the counters of a cluster and its devices at one moment.
+type costReading struct {
+	at    time.Time
+	cost  usage
+	block blockStat
+}
+
+// readCosts syncs the file systems first, so that data in the page cache is written and counted.
+func readCosts(d disks, c *cluster) (m costReading, err error) {
+	if m.block, err = d.readStats(); err != nil {
+		return m, err
+	}
+	m.at = time.Now()
+	m.cost, err = c.cost()
+	return m, err
 }

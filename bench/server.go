@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -63,19 +64,29 @@ func newServerConfigs(dirs ...string) ([]serverConfig, error) {
 	return configs, nil
 }
 
+// Servers get ports below those that Linux gives to connections, 32768 and up. Otherwise the clients of one cluster
+// could take a port of another that is just starting.
+const firstPort, portCount = 20000, 12000
+
+// portsTried counts the ports that freePorts has tried, so that clusters which start together get different ones.
+var portsTried atomic.Int64
+
 // freePorts returns n ports on which no program listens. Another program may take one before the server
 // listens on it. The server then fails to start, and the report says so.
-func freePorts(n int) ([]int, error) {
-	var ports []int
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
+func freePorts(n int) (ports []int, err error) {
+	for range portCount {
+		port := firstPort + (100*os.Getpid()+int(portsTried.Add(1)))%portCount
+		var l net.Listener
+		if l, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err != nil {
+			continue
 		}
-		defer l.Close()
-		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
+		l.Close()
+		ports = append(ports, port)
+		if len(ports) == n {
+			return ports, nil
+		}
 	}
-	return ports, nil
+	return nil, fmt.Errorf("found no %d free ports: %w", n, err)
 }
 
 // start starts a server and waits until it answers a linearizable get.

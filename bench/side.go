@@ -16,7 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sideNames are the sides in the order of the tables. kine and kine-full run only if -sides names them.
+// sideNames are the sides in the order of the tables. kine and kine-full run only if -sides names them, except
+// that the row idle includes kine by default.
 var sideNames = []string{"limpet", "etcd", "kine", "kine-full"}
 
 // side is a program under test.
@@ -83,6 +84,25 @@ func newLimpet(ctx context.Context, binDir string) (*side, error) {
 	}
 	s.version = sourceVersion(ctx, "..")
 	return s, nil
+}
+
+// withArgs returns a side whose servers get further arguments.
+func (s *side) withArgs(args ...string) *side {
+	return &side{name: s.name, bin: s.bin, args: func(c serverConfig) []string { return append(s.args(c), args...) }}
+}
+
+// withHeldRenewals returns limpet with the setting that it chooses on an SD card, which a loop device is not. It
+// returns s itself if that is another program, or, with a remark, a limpet that lacks the flag.
+func (b *bench) withHeldRenewals(ctx context.Context, r *row, s *side) *side {
+	if s.name != "limpet" {
+		return s
+	}
+	help, _ := exec.CommandContext(ctx, s.bin, "server", "--help").CombinedOutput() // if it fails, so will the start
+	if !bytes.Contains(help, []byte("--hold-renewals")) {
+		b.rec.remark(r.name + ": this limpet has no --hold-renewals, so it held no renewals.")
+		return s
+	}
+	return s.withArgs("--hold-renewals=900ms")
 }
 
 // newEtcd builds etcd and etcdctl with the settings of their releases: without cgo, trimmed and stripped.

@@ -17,7 +17,7 @@ func mainTable(rows []*row, sides []string, rec *recorder) string {
 	t := [][]string{append(head, "limpet/etcd", "floor", "aim", "verdict")}
 	for _, r := range rows {
 		for _, m := range r.metrics {
-			if m.secondary {
+			if m.secondary || r.tables != nil {
 				continue
 			}
 			line := []string{label(m)}
@@ -27,6 +27,9 @@ func mainTable(rows []*row, sides []string, rec *recorder) string {
 			limpet, etcd := rec.values[cell{m.id, "limpet"}], rec.values[cell{m.id, "etcd"}]
 			t = append(t, append(line, formatRatio(limpet, etcd), formatLimit(m, m.floor), formatLimit(m, m.aim), verdict(m, limpet, etcd)))
 		}
+	}
+	if len(t) == 1 {
+		return ""
 	}
 	return markdown(t)
 }
@@ -38,7 +41,7 @@ func plainTable(rows []*row, sides []string, rec *recorder, secondary bool) stri
 	t := [][]string{append(head, "limpet/etcd")}
 	for _, r := range rows {
 		for _, m := range r.metrics {
-			if m.secondary != secondary {
+			if m.secondary != secondary || r.tables != nil {
 				continue
 			}
 			line := []string{label(m)}
@@ -122,6 +125,8 @@ func formatLimit(m metric, value float64) string {
 	return "≥ " + text + "×"
 }
 
+const floorMet, aimMet = "met", "met, aim too"
+
 // verdict says whether limpet's figure reaches the floor and the aim.
 func verdict(m metric, limpet, etcd []float64) string {
 	if m.floor == 0 || len(limpet) == 0 {
@@ -136,9 +141,9 @@ func verdict(m metric, limpet, etcd []float64) string {
 	}
 	switch {
 	case m.reaches(value, m.aim):
-		return "met, aim too"
+		return aimMet
 	case m.reaches(value, m.floor):
-		return "met"
+		return floorMet
 	}
 	return "**below**"
 }

@@ -130,7 +130,7 @@ func TestSelectRows(t *testing.T) {
 	}
 }
 
-func TestEveryRowIsInOneGroup(t *testing.T) {
+func TestEveryRowButIdleIsInOneGroup(t *testing.T) {
 	single, err := selectRows("single")
 	if err != nil {
 		t.Fatal(err)
@@ -139,7 +139,7 @@ func TestEveryRowIsInOneGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(single) == 0 || len(three) == 0 || len(single)+len(three)+len(seriesRows()) != len(allRows()) {
+	if len(single) == 0 || len(three) == 0 || 1+len(single)+len(three)+len(seriesRows()) != len(allRows()) {
 		t.Errorf("%d single rows and %d of three members, of %d", len(single), len(three), len(allRows()))
 	}
 	if got, err := selectRows("x3,put1,kill"); err != nil || len(got) != len(three)+1 {
@@ -147,16 +147,22 @@ func TestEveryRowIsInOneGroup(t *testing.T) {
 	}
 }
 
-func TestKineHasFourRows(t *testing.T) {
-	b := &bench{sides: []*side{{name: "limpet"}, {name: "kine", kubernetesOnly: true}}}
-	var rows []string
-	for _, r := range allRows() {
-		if len(b.sidesOf(r)) == 2 {
-			rows = append(rows, r.name)
+func TestRowsOfKine(t *testing.T) {
+	for named, want := range map[string]string{
+		"limpet,kine": "idle,put1,put200,get200,list",
+		"limpet,etcd": "idle",
+		"kine":        "put1,put200,get200,list",
+	} {
+		b := &bench{config: config{sides: named}, sides: []*side{{name: "kine", kubernetesOnly: true}}}
+		var rows []string
+		for _, r := range allRows() {
+			if len(b.sidesOf(r)) > 0 {
+				rows = append(rows, r.name)
+			}
 		}
-	}
-	if got, want := strings.Join(rows, ","), "put1,put200,get200,list"; got != want {
-		t.Errorf("rows with kine: got %s, want %s", got, want)
+		if got := strings.Join(rows, ","); got != want {
+			t.Errorf("rows of kine with -sides %s: got %s, want %s", named, got, want)
+		}
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 var slowLine = lineSpeed{delay: 100 * time.Millisecond, perByte: 8 * time.Microsecond}
 
 const (
+	smallValueSize = 1 << 10
 	largeValueSize = 1_500_000
 	sampleInterval = 100 * time.Millisecond
 	witnessTimeout = 2 * time.Minute // for each condition
@@ -42,14 +43,14 @@ func TestWitnessCost(t *testing.T) {
 	one.members[1].kill()
 	measureIdleWitnesses(t, all, minutes)
 	for _, s := range all {
-		s.measureBurst(200, 500, leaseSize)
+		s.measureBurst(200, 500, smallValueSize)
 		s.measureBurst(4, 25, largeValueSize)
 	}
 
 	from := one.readCost()
 	one.witness.kill()
 	one.startWitness()
-	one.put(1, 1, leaseSize)
+	one.put(1, 1, smallValueSize)
 	one.logCost("restart with a full log", from)
 
 	from = one.readCost()
@@ -75,11 +76,11 @@ func TestWitnessLine(t *testing.T) {
 			t.Logf("%s to the %s: no writes for %v, the median of %v", unix.SignalName(signal), role, percentile(gaps, 50), gaps)
 		}
 	}
-	s.measureCatchUp(50, 10*leaseSize)
+	s.measureCatchUp(50, 10*smallValueSize)
 	measureLatencies(t, "one board", 50, s)
-	s.measureBurst(50, 20, leaseSize)
+	s.measureBurst(50, 20, smallValueSize)
 	s.measureBurst(1, 1, largeValueSize)
-	s.measureBurst(1, 10, leaseSize)
+	s.measureBurst(1, 10, smallValueSize)
 }
 
 // setUpWitnessTest returns WITNESS_MINUTES, and skips the test if it is not set.
@@ -146,7 +147,7 @@ func (s *witnessSetup) addWitness() {
 	// The witness has its own copy of the program, so that it shares no pages with the boards.
 	_, err = runCommand("cp", s.side.bin, s.witnessProgram())
 	mustSucceed(s.t, errors.Join(err, dropFromCache(s.witnessProgram())))
-	s.disk, err = mountDevice(filepath.Join(s.dir, "witness"))
+	s.disk, err = mountDevice(filepath.Join(s.dir, "witness"), false)
 	mustSucceed(s.t, err)
 	s.t.Cleanup(func() { mustSucceed(s.t, s.disk.close()) })
 	s.startWitness()
@@ -274,32 +275,19 @@ func (s *witnessSetup) describeSamples(first int) string {
 
 func mb(bytes int64) float64 { return float64(bytes) / 1e6 }
 
-// measureIdleWitnesses sends the writes of an idle k3s to all setups at the same time.
+// measureIdleWitnesses replays an idle k3s to all setups at the same time.
 func measureIdleWitnesses(t *testing.T, all []*witnessSetup, minutes int) {
-	var loads []*idleKubernetes
+	var replays []*replay
 	var from []witnessCost
 	for _, s := range all {
-		k := newIdleKubernetes(s.connect(s.members[0], fastLeases+slowLeases))
-		defer k.pool.close()
-		k.setCounting(true)
-		loads, from = append(loads, k), append(from, s.readCost())
+		p := startK3sReplay(t, allElections, time.Duration(minutes)*time.Minute, s.members[0].address())
+		defer p.stop()
+		s.logCost("start of Kubernetes", witnessCost{})
+		replays, from = append(replays, p), append(from, s.readCost())
 	}
-	// A load ends at its first error. It is started anew each minute, so that one error does not spoil an hour.
-	for minute := 1; minute <= minutes; minute++ {
-		var stops []func() error
-		for _, k := range loads {
-			stops = append(stops, k.run(t.Context()))
-		}
-		time.Sleep(time.Minute)
-		for i, s := range all {
-			if err := stops[i](); err != nil {
-				t.Errorf("%s, minute %d: %v", s.name, minute, err)
-			}
-			s.writes = from[i].writes + len(loads[i].latencies)
-			if minute == 1 || minute%10 == 0 || minute == minutes {
-				s.logCost(fmt.Sprintf("%d min of an idle k3s", minute), from[i])
-			}
-		}
+	for i, s := range all {
+		s.writes += len(finishReplay(t, replays[i]).txns)
+		s.logCost("idle k3s", from[i])
 	}
 }
 
@@ -364,7 +352,7 @@ func measureLatencies(t *testing.T, what string, count int, all ...*witnessSetup
 			targets = append(targets, &target{name: fmt.Sprintf("%s, %s, at the %s", s.name, what, []string{"leader", "follower"}[i]), pool: p})
 		}
 	}
-	vals := values(leaseSize)
+	vals := values(smallValueSize)
 	for n := range count {
 		for _, to := range targets {
 			began := time.Now()

@@ -1,0 +1,309 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// idleSetup is a way to run the store of an idle k3s.
+type idleSetup struct {
+	name, title string
+	elections   elections
+	members     int
+	held        bool // limpet holds renewals, as it does by default on an SD card
+	lazytime    bool // mount option
+	sides       []string
+}
+
+var (
+	limpetAndKine = []string{"limpet", "kine"}
+	limpetAlone   = []string{"limpet"}
+)
+
+// idleSetups are in the order of the table.
+var idleSetups = []idleSetup{
+	{name: "none", title: "no elections", elections: noElections, members: 1, held: true, sides: limpetAndKine},
+	{name: "single", title: "single server", elections: singleServer, members: 1, held: true, sides: comparedSides},
+	{name: "single-lazy", title: "single server, lazytime", elections: singleServer, members: 1, held: true,
+		lazytime: true, sides: limpetAlone},
+	{name: "one", title: "elections, 1 member", members: 1, held: true, sides: comparedSides},
+	{name: "one-lazy", title: "elections, 1 member, lazytime", members: 1, held: true, lazytime: true,
+		sides: limpetAlone},
+	{name: "one-unheld", title: "elections, 1 member, renewals not held", members: 1, sides: limpetAlone},
+	{name: "three", title: "elections, 3 members", members: threeMembers, held: true, sides: comparedSides},
+	{name: "three-lazy", title: "elections, 3 members, lazytime", members: threeMembers, held: true, lazytime: true,
+		sides: limpetAlone},
+}
+
+// idleFigures are measured in each setup. Their ids lack the prefix that idleID adds.
+var idleFigures = []metric{
+	{id: "bytes", title: "bytes", unit: "KiB/s", isCost: true},
+	{id: "flushes", title: "flushes", unit: "/s", isCost: true},
+	{id: "cpu", title: "CPU", unit: "ms/s", isCost: true},
+	{id: "wakeups", title: "wake-ups", unit: "/s", isCost: true},
+	{id: "rss", title: "RSS", unit: "MiB", isCost: true},
+	{id: "txns", title: "transactions", unit: "/s"},
+	{id: "p99", title: "their p99", unit: "ms", isCost: true},
+}
+
+// idleGoal limits a figure of limpet in a setup. The floor holds with the default mount options. The aim may also be
+// reached in the setup with lazytime.
+type idleGoal struct {
+	setup, figure string
+	baseSetup     string // with baseSide, the figure that limpet's is divided by; "" if the goal is absolute
+	baseSide      string
+	goal
+}
+
+var idleGoals = []idleGoal{
+	{"single", "bytes", "none", "kine", goal{0.4, 0.15}},
+	{"single", "flushes", "", "", goal{0.7, 0.35}},
+	{"one", "bytes", "one", "etcd", goal{0.16, 0.07}},
+	{"one", "flushes", "one", "etcd", goal{0.17, 0.1}},
+	{"one", "cpu", "one", "etcd", goal{0.45, 0.3}},
+	{"one", "wakeups", "one", "etcd", goal{0.35, 0.15}},
+	{"three", "bytes", "three", "etcd", goal{0.16, 0.07}},
+	{"three", "flushes", "three", "etcd", goal{0.17, 0.1}},
+	{"three", "cpu", "three", "etcd", goal{0.45, 0.3}},
+	{"three", "wakeups", "three", "etcd", goal{0.35, 0.15}},
+}
+
+func idleID(setup, figure string) string { return "idle." + setup + "." + figure }
+
+func idleSetupNames() []string {
+	var names []string
+	for _, setup := range idleSetups {
+		names = append(names, setup.name)
+	}
+	return names
+}
+
+// idleRow measures what the recorded requests of an idle Kubernetes cost. All setups and sides run at the same time,
+// once, and each member has an ext4 image of its own. The figures of several members are sums.
+func idleRow() *row {
+	r := &row{name: "idle", run: measureIdle, tables: idleTables}
+	for _, setup := range idleSetups {
+		for _, m := range idleFigures {
+			for _, g := range idleGoals {
+				if g.setup == setup.name && g.figure == m.id && g.baseSide == "etcd" {
+					m.floor, m.aim = g.floor, g.aim // for the overview chart
+				}
+			}
+			m.id, m.title = idleID(setup.name, m.id), fmt.Sprintf("idle k3s, %s: %s", setup.title, m.title)
+			r.metrics = append(r.metrics, m)
+		}
+	}
+	return r
+}
+
+// idleRun is the measurement of one side in one setup.
+type idleRun struct {
+	setup   idleSetup
+	side    *side
+	got     sample
+	remarks []string
+	err     error
+}
+
+func measureIdle(ctx context.Context, b *bench, r *row) error {
+	b.remarkNoDevice(r)
+	b.remarkWriteback(r)
+	var runs []*idleRun
+	for _, setup := range idleSetups {
+		for _, s := range b.sidesOf(r) {
+			if !slices.Contains(b.config.idleSetups, setup.name) || !slices.Contains(setup.sides, s.name) {
+				continue
+			}
+			if setup.held {
+				s = b.withHeldRenewals(ctx, r, s)
+			}
+			runs = append(runs, &idleRun{setup: setup, side: s})
+		}
+	}
+	b.say("%s: replaying to %d stores", r.name, len(runs))
+	var wg sync.WaitGroup
+	for _, run := range runs {
+		wg.Go(func() { run.err = run.measure(ctx, b) }) // ends with the trace
+	}
+	wg.Wait()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	for _, run := range runs {
+		b.record(r, run.side, run.got, run.err, run.setup.name)
+		for _, text := range run.remarks {
+			b.rec.remark(fmt.Sprintf("%s: %s in the setup %s %s.", r.name, run.side.name, run.setup.name, text))
+		}
+	}
+	return nil
+}
+
+// remarkWriteback adds a remark if the kernel keeps unsynced data for another time than Linux does by default.
+func (b *bench) remarkWriteback(r *row) {
+	text, err := os.ReadFile("/proc/sys/vm/dirty_expire_centisecs")
+	if value := strings.TrimSpace(string(text)); err == nil && value != "3000" {
+		b.rec.remark(fmt.Sprintf("%s: vm.dirty_expire_centisecs was %s, not the usual 3000. The longer that time, "+
+			"the more rarely unsynced data reaches the device. That matters most for kine.", r.name, value))
+	}
+}
+
+func (run *idleRun) measure(ctx context.Context, b *bench) (err error) {
+	t, err := k3sTrace(run.setup.elections, b.config.idleDuration)
+	if err != nil {
+		return err
+	}
+	c, d, err := b.startClusterOnDisks(ctx, run.side,
+		diskLayout{name: "idle-" + run.setup.name, members: run.setup.members, lazytime: run.setup.lazytime})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(b.discard(c, err), d.close()) }()
+	leader := c.members[0]
+	p, err := startReplay(ctx, t, c.members[len(c.members)-1].address()) // of three members, a follower
+	if err != nil {
+		return err
+	}
+	defer p.stop()
+	from, err := readIdleCosts(ctx, d, c)
+	if err != nil {
+		return err
+	}
+	answered, err := p.finish(ctx)
+	if err != nil {
+		return err
+	}
+	to, err := readIdleCosts(ctx, d, c)
+	if err != nil {
+		return err
+	}
+	run.evaluate(from, to, answered, len(d) > 0)
+	if to.wear != nil {
+		b.say("idle %s: limpet itself counts %s", run.setup.name, to.wear.describeSince(from.wear, to.at.Sub(from.at)))
+	}
+	if err := c.moveLeaderFirst(ctx); err != nil {
+		return err
+	}
+	if c.members[0] != leader {
+		run.remarks = append(run.remarks, "changed its leader")
+	}
+	return nil
+}
+
+// idleCosts holds the counters of a cluster and its devices at one moment.
+type idleCosts struct {
+	costReading
+	threads  threadUsage
+	rss      int64
+	wear     wearCounts // nil unless the side is limpet
+	segments []string   // files of limpet's raft logs
+}
+
+func readIdleCosts(ctx context.Context, d disks, c *cluster) (idleCosts, error) {
+	reading, costErr := readCosts(d, c)
+	mem, memErr := c.memory()
+	costs, errs := idleCosts{costReading: reading, rss: mem.rss}, []error{costErr, memErr}
+	for _, v := range c.members {
+		threads, err := readThreads(v.pid)
+		costs.threads.cpu += threads.cpu
+		costs.threads.wakeups += threads.wakeups
+		errs = append(errs, err)
+	}
+	if c.side.name != "limpet" {
+		return costs, errors.Join(errs...)
+	}
+	for _, v := range c.members {
+		segments, err := filepath.Glob(filepath.Join(v.config.dir, "*", "*.wal"))
+		if len(segments) == 0 {
+			err = fmt.Errorf("found no raft log below %s", v.config.dir)
+		}
+		costs.segments, errs = append(costs.segments, segments...), append(errs, err)
+	}
+	var err error
+	costs.wear, err = readWear(ctx, c.addresses()...)
+	return costs, errors.Join(append(errs, err)...)
+}
+
+// evaluate sets the figures and remarks of the run.
+func (run *idleRun) evaluate(from, to idleCosts, answered answers, onDevice bool) {
+	seconds := to.at.Sub(from.at).Seconds()
+	run.got = sample{}
+	set := func(figure string, value float64) { run.got[idleID(run.setup.name, figure)] = value }
+	// limpet fills its log with zeros a whole segment at a time, about once an hour at this load. So the device sees
+	// none in a replay, and the share that the replay has used up is added.
+	zeroBytes := to.wear["zeros"].bytes - from.wear["zeros"].bytes
+	written := float64(to.cost.written - from.cost.written)
+	if onDevice {
+		written = float64(to.block.sectors-from.block.sectors) * sectorSize
+		zeroSyncs := to.wear["zeros"].syncs - from.wear["zeros"].syncs
+		set("flushes", (float64(to.block.flushes-from.block.flushes)+zeroSyncs)/seconds)
+	}
+	set("bytes", (written+zeroBytes)/1024/seconds)
+	set("cpu", millis(to.threads.cpu-from.threads.cpu)/seconds)
+	set("wakeups", float64(to.threads.wakeups-from.threads.wakeups)/seconds)
+	set("rss", mib(to.rss))
+	set("txns", float64(len(answered.txns))/seconds)
+	set("p99", millis(percentile(answered.txns, 99)))
+	if !slices.Equal(from.segments, to.segments) {
+		run.remarks = append(run.remarks, "began a new segment of its log, so its zeros are counted twice")
+	}
+	if answered.failures > 0 {
+		run.remarks = append(run.remarks,
+			fmt.Sprintf("failed %d requests, first %v", answered.failures, answered.firstFailure))
+	}
+	if answered.events == 0 && to.at.Sub(from.at) > time.Minute {
+		run.remarks = append(run.remarks, "sent no events to the watches")
+	}
+}
+
+// idleTables returns the table of all figures, and that of the goals.
+func idleTables(rec *recorder) string {
+	head := []string{"setup", "store"}
+	for _, m := range idleFigures {
+		head = append(head, label(m))
+	}
+	figures := [][]string{head}
+	for _, setup := range idleSetups {
+		for _, side := range setup.sides {
+			if len(rec.values[cell{idleID(setup.name, "bytes"), side}]) == 0 {
+				continue
+			}
+			line := []string{setup.title, side}
+			for _, m := range idleFigures {
+				line = append(line, formatValues(rec.values[cell{idleID(setup.name, m.id), side}]))
+			}
+			figures = append(figures, line)
+		}
+	}
+	goals := [][]string{{"limpet", "default options", "lazytime", "floor", "aim", "verdict"}}
+	for _, g := range idleGoals {
+		goals = append(goals, g.line(rec))
+	}
+	return markdown(figures) + "\n" + markdown(goals)
+}
+
+// line returns the line of a goal in its table.
+func (g idleGoal) line(rec *recorder) []string {
+	setup := idleSetups[slices.Index(idleSetupNames(), g.setup)]
+	m := idleFigures[slices.IndexFunc(idleFigures, func(m metric) bool { return m.id == g.figure })]
+	m.floor, m.aim, m.absolute = g.floor, g.aim, g.baseSide == ""
+	plain := rec.values[cell{idleID(g.setup, g.figure), "limpet"}]
+	lazy := rec.values[cell{idleID(g.setup+"-lazy", g.figure), "limpet"}]
+	base := rec.values[cell{idleID(g.baseSetup, g.figure), g.baseSide}]
+	line := []string{fmt.Sprintf("%s: %s / %s's", setup.title, m.title, g.baseSide),
+		formatRatio(plain, base), formatRatio(lazy, base)}
+	if m.absolute {
+		line = []string{setup.title + ": " + m.title + " a second", formatValues(plain), formatValues(lazy)}
+	}
+	result := verdict(m, plain, base)
+	if result == floorMet && verdict(m, lazy, base) == aimMet {
+		result = aimMet + " with lazytime"
+	}
+	return append(line, formatLimit(m, m.floor), formatLimit(m, m.aim), result)
+}
