@@ -10,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/types"
@@ -150,6 +151,7 @@ func checkSegmentList(state types.PersistentState) error {
 // survives the loss of either file, and an old block in either.
 type metaFiles struct {
 	main, spare *metaFile
+	contentMu   sync.Mutex // write holds it while it replaces content, and never while it waits for the disk
 	content     metadata
 	hasSum      bool
 	transaction uint64 // of the newest change that was begun
@@ -222,6 +224,8 @@ func (m *metaFiles) write(change func(*metadata)) error {
 	if err := m.finish(); err != nil {
 		return err
 	}
+	m.contentMu.Lock()
+	defer m.contentMu.Unlock()
 	m.content = next
 	return nil
 }

@@ -89,10 +89,10 @@ func (m *metaStore) rewriteTail(dir string) error {
 	return nil
 }
 
-// read returns the current content. The caller must not change it.
+// read returns the current content, without waiting for a write. The caller must not change it.
 func (m *metaStore) read() metadata {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	m.files.contentMu.Lock()
+	defer m.files.contentMu.Unlock()
 	return m.files.content
 }
 
