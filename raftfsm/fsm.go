@@ -67,6 +67,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if f.announceCommit != nil {
 		f.announceCommit(logs[len(logs)-1])
 	}
+	f.markCommitted(logs[len(logs)-1])
 	answers := f.answers
 	last, entryBytes := uint64(0), 0
 	for _, l := range logs {
@@ -80,9 +81,6 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	if f.haltErr != nil {
-		if f.commitMark != nil && last != 0 { // so the next start meets the entry before it serves
-			f.commitMark.Note(logs[len(logs)-1].Index, logs[len(logs)-1].Term)
-		}
 		for i := range answers {
 			answers[i].result = result{nil, ErrTimeout} // the entry is committed, and its result is unknown
 		}
@@ -100,9 +98,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		if f.cfg.Observe.Batch != nil {
 			f.cfg.Observe.Batch(commits, entryBytes)
 		}
-		if f.commitMark != nil {
-			f.commitMark.Note(last, logs[len(logs)-1].Term)
-		}
+	}
+	if f.commitMark != nil && len(answers) > 0 {
+		f.commitMark.Wait()
 	}
 	for _, a := range answers {
 		a.proposal.waiter.Answer(a.resp, a.err)
@@ -116,6 +114,18 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		f.cfg.Observe.Apply(time.Since(began), len(logs))
 	}
 	return make([]any, len(logs))
+}
+
+// markCommitted writes the commit mark before a batch is applied. If the FSM halts, the next start therefore meets the
+// entry before it serves.
+func (f *fsm) markCommitted(newest *raft.Log) {
+	switch {
+	case f.commitMark == nil:
+	case len(f.members.Load().Members) > 1:
+		f.commitMark.NoteInBackground(newest.Index, newest.Term)
+	default: // a sole member cannot go on without its disk anyway, and saves the change of goroutines
+		f.commitMark.Note(newest.Index, newest.Term)
+	}
 }
 
 // applyEntry applies the commands of an entry. If this process has proposed it, applyEntry adds

@@ -4,18 +4,22 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"limpet/internal/damage"
+	"limpet/internal/wait"
 	"limpet/safefile"
 )
 
 // CommitMark stores, next to the log, up to which index this member has applied it. So a member
 // that was killed knows at the next start which entries were committed, even if its database does
-// not have them yet. The mark is written before any client is answered, and never synced: after a
-// power cut there may be an older one, or none. Then the member knows of fewer commits.
+// not have them yet. The mark is written before any client is answered, unless the file system hangs.
+// It is never synced: after a power cut there may be an older one, or none. Then the member knows
+// of fewer commits.
 //
 // Invariant: the index counts only if the entry there has the term of the mark. If two logs have
 // the same term at an index, they are equal up to that index (Log Matching in the Raft paper). So a
@@ -26,17 +30,28 @@ import (
 //	     8      8  term of the entry at index
 //	    16      4  CRC-32 (IEEE) of the bytes before
 type CommitMark struct {
-	file        *os.File
-	newestIndex uint64 // index of the mark; only the goroutine that applies entries uses it and buf
-	buf         [commitMarkBytes]byte
+	file markFile
+	buf  [commitMarkBytes]byte // only write uses it
 
-	mu     sync.Mutex // guards newest
-	newest Position   // see Newest
+	mu       sync.Mutex    // guards the fields below
+	newest   Position      // see Newest
+	written  chan struct{} // closed when the file has newest; nil unless write runs
+	deadline time.Time     // until then Wait waits for the current write
+}
+
+// markFile is an os.File, or one that hangs in a test.
+type markFile interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
 }
 
 const (
 	commitMarkName  = "committed"
 	commitMarkBytes = 20
+	// markPatience is how long clients wait for a write of the mark. It goes only to the page cache, and takes
+	// microseconds unless the file system hangs.
+	markPatience = 100 * time.Millisecond
 )
 
 // OpenCommitMark opens the mark next to the log in dir.
@@ -48,24 +63,61 @@ func OpenCommitMark(dir string) (*CommitMark, error) {
 // Note writes the mark. Errors are ignored, since the log and the database have everything that
 // must not be lost.
 func (m *CommitMark) Note(index, term uint64) {
-	if index <= m.newestIndex { // the entry is applied again
-		return
+	if m.advance(Position{index, term}) {
+		m.write()
 	}
-	m.setNewest(Position{index, term})
-	binary.BigEndian.PutUint64(m.buf[0:], index)
-	binary.BigEndian.PutUint64(m.buf[8:], term)
-	binary.BigEndian.PutUint32(m.buf[16:], crc32.ChecksumIEEE(m.buf[:16]))
-	_, _ = m.file.WriteAt(m.buf[:], 0)
 }
 
-func (m *CommitMark) setNewest(p Position) {
-	m.newestIndex = p.Index
+// NoteInBackground is like Note, but never waits for the disk.
+func (m *CommitMark) NoteInBackground(index, term uint64) {
+	if m.advance(Position{index, term}) {
+		go m.write() // Owner: CommitMark; Close waits for it.
+	}
+}
+
+// advance sets the newest position. It reports whether the caller must call write.
+func (m *CommitMark) advance(p Position) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if p.Index <= m.newest.Index { // the entry is applied again
+		return false
+	}
 	m.newest = p
+	if m.written != nil {
+		return false
+	}
+	m.written, m.deadline = make(chan struct{}), time.Now().Add(markPatience)
+	return true
 }
 
-// Newest returns what Note has last written or CommittedIndex has found; else zero. It may be called concurrently.
+// write writes the newest position until the file has it.
+func (m *CommitMark) write() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for p := (Position{}); p != m.newest; {
+		p, m.deadline = m.newest, time.Now().Add(markPatience)
+		m.mu.Unlock()
+		binary.BigEndian.PutUint64(m.buf[0:], p.Index)
+		binary.BigEndian.PutUint64(m.buf[8:], p.Term)
+		binary.BigEndian.PutUint32(m.buf[16:], crc32.ChecksumIEEE(m.buf[:16]))
+		_, _ = m.file.WriteAt(m.buf[:], 0)
+		m.mu.Lock()
+	}
+	close(m.written)
+	m.written = nil
+}
+
+// Wait returns when the file has the newest mark, or when its write has hung for markPatience.
+func (m *CommitMark) Wait() {
+	m.mu.Lock()
+	written, deadline := m.written, m.deadline
+	m.mu.Unlock()
+	if written != nil {
+		wait.Sleep(written, time.Until(deadline))
+	}
+}
+
+// Newest returns what was last noted, or what CommittedIndex has found; else zero. It may be called concurrently.
 func (m *CommitMark) Newest() Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -90,7 +142,9 @@ func (m *CommitMark) CommittedIndex(logs *Log) uint64 {
 	if term, err := logs.TermAt(index); err != nil || term != mark.Term {
 		return 0
 	}
-	m.setNewest(Position{index, mark.Term})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.newest = Position{index, mark.Term}
 	return index
 }
 
@@ -126,6 +180,12 @@ func RemoveCommitMark(dir string) error {
 
 // Close may be called twice.
 func (m *CommitMark) Close() error {
+	m.mu.Lock()
+	written := m.written
+	m.mu.Unlock()
+	if written != nil {
+		<-written
+	}
 	if err := m.file.Close(); !errors.Is(err, os.ErrClosed) {
 		return err
 	}

@@ -4,10 +4,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/sim"
+	"limpet/testtime"
 )
 
 // TestCommitMark checks that a mark counts only if its term is that of the entry. The log has
@@ -102,4 +104,47 @@ func TestCommitMarkGoesForward(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// hangingFile is a file whose writes wait until resume is closed.
+type hangingFile struct {
+	markFile
+	resume chan struct{}
+}
+
+func (f hangingFile) WriteAt(b []byte, offset int64) (int, error) {
+	<-f.resume
+	return f.markFile.WriteAt(b, offset)
+}
+
+func TestCommitMarkOnAFileSystemThatHangs(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		dir := sim.TempDir(t)
+		m, err := OpenCommitMark(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.NoteInBackground(1, 1)
+		m.Wait()
+		if got, _ := ReadCommitMark(dir); got.Index != 1 {
+			t.Errorf("after Wait: got index %d, want 1", got.Index)
+		}
+
+		resume, began := make(chan struct{}), time.Now()
+		m.file = hangingFile{m.file, resume}
+		for index := uint64(2); index <= 9; index++ {
+			m.NoteInBackground(index, 1)
+			m.Wait()
+		}
+		if took := time.Since(began); took != markPatience {
+			t.Errorf("all batches together have waited %v, want %v", took, markPatience)
+		}
+		close(resume)
+		if err := m.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := ReadCommitMark(dir); got.Index != 9 {
+			t.Errorf("after Close: got index %d, want 9", got.Index)
+		}
+	})
 }
