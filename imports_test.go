@@ -47,7 +47,7 @@ var allowedImports = []importRule{
 		"backup", "cluster", "scrub", "raftfsm", "witness/link", "watch", "txn", "login", "auth", "lease", "sqlstore",
 		"wear", "discovery", "peer", "wire", "trust", "certs", "textfile", "migrate", "server/internal/autocompact",
 		"server/internal/diskspace", "server/internal/liveness", "internal/fileutil", "internal/invariants",
-		"internal/wait", "internal/damage",
+		"internal/wait", "internal/damage", "internal/kubelease",
 	}},
 	{"server/internal/salvage", []string{"raftfsm", "txn", "login", "auth", "v2tree", "sqlstore"}},
 	{"server/internal/autocompact", []string{"internal/wait"}},

@@ -11,6 +11,7 @@ type LocalProgress struct {
 	Committed uint64 // the highest index that this member knows to be committed
 	Applied   uint64 // the last index applied in memory
 	Durable   uint64 // the last index that the database on disk has
+	Deferred  uint64 // the last index that the database leaves in the log on purpose, or else Durable
 	Received  uint64 // number of pieces of other members' databases that have arrived
 	// Adopting: a received database is replacing this member's. raft's main goroutine waits for
 	// that.
@@ -20,7 +21,7 @@ type LocalProgress struct {
 // LocalProgress returns the current state.
 func (n *Node) LocalProgress() LocalProgress {
 	v := LocalProgress{
-		Durable: n.cfg.Store.Durable(), Applied: n.cfg.Store.Applied(),
+		Deferred: n.cfg.Store.Deferred(), Durable: n.cfg.Store.Durable(), Applied: n.cfg.Store.Applied(),
 		Received: n.fsm.snaps.received.Load(), Adopting: n.fsm.snaps.adopting.Load(),
 	}
 	v.Committed = n.Committed() // read last, so that it is not below Applied

@@ -211,6 +211,7 @@ func (d *diskWriter) step() time.Duration {
 	if wait := time.Until(d.retryAt); wait > 0 {
 		return wait
 	}
+	d.deferHeartbeats()
 	due := d.flushDueIn()
 	if due <= 0 || d.flushNow.Swap(false) {
 		if err := d.flush(); err != nil {
@@ -259,10 +260,14 @@ func (d *diskWriter) handleFailure(err error) {
 func (d *diskWriter) flushDueIn() time.Duration {
 	d.s.mu.RLock()
 	defer d.s.mu.RUnlock()
-	if d.s.flushBuffer.oldestChange.IsZero() {
-		return time.Hour
+	due := time.Hour
+	if oldest := d.s.flushBuffer.oldestChange; !oldest.IsZero() {
+		due = d.s.cfg.FlushAge - time.Since(oldest)
 	}
-	return d.s.cfg.FlushAge - time.Since(d.s.flushBuffer.oldestChange)
+	if oldest := d.s.flushBuffer.deferred.oldest; !oldest.IsZero() {
+		due = min(due, d.s.cfg.Heartbeats.MaxAge-time.Since(oldest))
+	}
+	return due
 }
 
 // flush writes everything that is published to SQLite, in one transaction (I1).
@@ -310,6 +315,7 @@ func (d *diskWriter) flush() error {
 	s.mu.Lock()
 	s.tail.markFlushed(rev)
 	s.flushBuffer.recordBytes -= recordBytes
+	s.flushBuffer.deferred = deferral{}
 	s.mu.Unlock()
 	invariants.AtMost("I3: durable index <= applied index", applied, s.applied.Load())
 	s.durable.Store(applied)

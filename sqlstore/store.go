@@ -31,6 +31,8 @@ type Config struct {
 	ReaderConns int           // number of SQLite connections for reading; 2
 	// JournalBytes bounds the memory of the Journal; 0: there is none.
 	JournalBytes int64
+	// Heartbeats says which changes are not flushed after FlushAge.
+	Heartbeats Heartbeats
 
 	// Sources may have good copies of damaged rows; nil: there are none. If it is set, the caller must answer
 	// Observer.Damage with a call of Mend, since some reads wait for that.
@@ -67,6 +69,7 @@ func (c Config) withDefaults() Config {
 	c.TailBytes = cmp.Or(c.TailBytes, 2<<20)
 	c.CacheBytes = cmp.Or(c.CacheBytes, 16<<20)
 	c.FlushAge = cmp.Or(c.FlushAge, 10*time.Second)
+	c.Heartbeats.MaxAge = cmp.Or(c.Heartbeats.MaxAge, 10*time.Minute)
 	c.ReaderConns = cmp.Or(c.ReaderConns, 2)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
@@ -113,8 +116,9 @@ type flushBuffer struct {
 	records     map[recordKey][]byte // nil: the record is deleted
 	recordBytes int64                // bytes of all record changes that are not in SQLite
 	// oldestChange is when the oldest change that is not in SQLite was published, of a key or a
-	// record; zero if there is none.
+	// record; zero if there is none. Deferred changes do not count.
 	oldestChange time.Time
+	deferred     deferral
 }
 
 type recordKey struct{ kind, name string }

@@ -47,7 +47,7 @@ func (w *workStage) reset(now time.Time) { w.since = now }
 func (c *Checker) Check(ctx context.Context) error {
 	v, now := c.Progress(), time.Now()
 	applying := c.applying.idleFor(v.Applied, v.Committed, now)
-	flushing := c.flushing.idleFor(v.Durable, v.Applied, now)
+	flushing := c.flushing.idleFor(max(v.Durable, v.Deferred), v.Applied, now)
 	receiving := v.Adopting || v.Received != c.received
 	c.received = v.Received
 	// While raft's loop receives the leader's database, or waits for the disk, it does nothing else.

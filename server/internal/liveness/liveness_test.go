@@ -27,12 +27,20 @@ func TestProgressCheck(t *testing.T) {
 	idle := raftfsm.LocalProgress{Committed: 7, Applied: 7, Durable: 7}
 	unwritten := raftfsm.LocalProgress{Committed: 9, Applied: 9, Durable: 7}
 	unapplied := raftfsm.LocalProgress{Committed: 9, Applied: 7, Durable: 7}
+	deferredAt := func(applied uint64) raftfsm.LocalProgress {
+		return raftfsm.LocalProgress{Committed: applied, Applied: applied, Durable: 7, Deferred: 11}
+	}
 	for name, steps := range map[string][]progressStep{
 		"idle for a long time":        {{progress: idle, ok: true}, {sinceLast: long, progress: idle, ok: true}},
 		"changes are not written yet": {{progress: idle, ok: true}, {sinceLast: long, progress: unwritten, ok: true}, {sinceLast: age, progress: unwritten, ok: true}},
 		"changes are never written":   {{progress: unwritten, ok: true}, {sinceLast: age, progress: unwritten, ok: true}, {sinceLast: age, progress: unwritten}},
 		"written late": {{progress: unwritten, ok: true}, {sinceLast: long, progress: unwritten},
 			{sinceLast: age, progress: raftfsm.LocalProgress{Committed: 12, Applied: 12, Durable: 9}, ok: true}},
+		"heartbeats stay in the log": {
+			{progress: unwritten, ok: true},
+			{sinceLast: long, progress: deferredAt(12), ok: true},
+			{sinceLast: long, progress: deferredAt(15)},
+		},
 		"nothing is applied": {{progress: unapplied, ok: true}, {sinceLast: long, progress: unapplied}},
 		"applied slowly": {{progress: unapplied, ok: true},
 			{sinceLast: long, progress: raftfsm.LocalProgress{Committed: 9, Applied: 8, Durable: 8}, ok: true}},
