@@ -30,7 +30,7 @@ FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-helm e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long sim sim-broken damage damage-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
+.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long sim sim-broken damage damage-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -73,7 +73,7 @@ check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, new
 e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
 e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
-	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|chaos)')
+	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|node$$|chaos)')
 
 e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python; the types of Kubernetes
 	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...
@@ -111,6 +111,10 @@ soak: ## objects come and go in a real kube-apiserver on limpet, whose memory mu
 
 e2e-kube: ## kube-apiserver and kube-controller-manager on limpet
 	cd e2e/kube && $(GO) test -parallel 4 -count=1 -timeout 40m -v -skip TestConsole ./...
+
+e2e-node: ## kubeadm, a real kubelet and pods on limpet, as root; fetches them with micromamba and apt-get; RUN=Frozen for one test
+	e2e/node/fetch.sh "$(CACHE)/node"
+	cd e2e && E2E_NODE_TOOLS="$(CACHE)/node" $(GO) test -count=1 -timeout 90m -v -run '$(RUN)' ./node
 
 e2e-helm: ## the Helm chart
 	cd e2e/helm && $(GO) test -count=1 -timeout 20m -v ./...

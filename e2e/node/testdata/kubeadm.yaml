@@ -1,0 +1,31 @@
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+localAPIEndpoint: {advertiseAddress: $ADDRESS}
+nodeRegistration:
+  criSocket: unix:///run/containerd/containerd.sock
+  imagePullPolicy: Never
+  taints: []
+  ignorePreflightErrors: [SystemVerification]
+skipPhases: [addon]
+timeouts: {kubernetesAPICall: 4m}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: $VERSION
+imageRepository: localhost
+encryptionAlgorithm: ECDSA-P256
+networking: {serviceSubnet: 203.0.113.0/24}
+etcd: $ETCD
+---
+# The kubelet leaves the machine's control groups, kernel settings, firewall and disk space alone.
+apiVersion: kubelet.config.k8s.io/v1beta1
+kind: KubeletConfiguration
+cgroupDriver: cgroupfs
+cgroupsPerQOS: false
+enforceNodeAllocatable: [none]
+protectKernelDefaults: true
+makeIPTablesUtilChains: false
+failSwapOn: false
+oomScoreAdj: 1
+imageGCHighThresholdPercent: 100
+evictionHard: {nodefs.available: 100Mi}
