@@ -44,7 +44,8 @@ func copyAfterPowerCut(t *testing.T, dir string) string {
 			continue
 		}
 		path = filepath.Join(to, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, file.data, 0o600)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, file.data, 0o600))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -140,7 +140,7 @@ func (s *Store) openConns() (w writeConn, readers *readerPool, err error) {
 // reset drops all work on the old file. The new index has in compactible what still has to be
 // compacted in the new file.
 func (d *diskWriter) reset(at position) {
-	d.compactionFloor, d.compactionEntries, d.prunedRows = 0, nil, nil
+	d.compactionEntries = nil
 	d.compactedFloor.Store(at.compacted)
 	d.signalProgress()
 }

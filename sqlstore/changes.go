@@ -105,13 +105,7 @@ func (v View) findChanges(c ChangesOptions, floor int64) (found []changeIDs, dro
 // floor keeps. It appends at most one more than the limit, from which the caller sees that there
 // are more.
 func (e *entry) appendChanges(found []changeIDs, lo ID, rev, floor int64, c ChangesOptions) []changeIDs {
-	older := e.olderIDs()
-	at := func(i int) signedID {
-		if i < len(older) {
-			return older[i]
-		}
-		return e.head.signedID()
-	}
+	older, at := e.olderIDs(), e.idAt
 	kept := firstKept(len(older)+1, at, floor)
 	begin := max(kept, sort.Search(len(older)+1, func(i int) bool { return at(i).id() >= lo }))
 	end := sort.Search(len(older)+1, func(i int) bool { return at(i).id().Rev() > rev })

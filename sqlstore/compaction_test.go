@@ -1,13 +1,17 @@
 package sqlstore
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"limpet/internal/sim"
+	"limpet/testtime"
 )
 
 // TestCompactionNeverPassesTheFlush checks that rows are deleted only when the new floor, and the
@@ -120,5 +124,76 @@ func TestRowsAtTheFloorStay(t *testing.T) {
 	}
 	if v, ok := get(t, s, "a", 3); v != "2" || !ok {
 		t.Errorf("a = %q, %v at 3; want 2", v, ok)
+	}
+}
+
+// TestCompactionSharesItsTransaction compacts as Kubernetes does: to the revision of the compaction before.
+func TestCompactionSharesItsTransaction(t *testing.T) {
+	var written, transactions int64 // only the disk writer uses them
+	s := newStore(t, Config{Observe: Observer{WALWritten: func(bytes, syncs int64) {
+		written, transactions = written+bytes, transactions+syncs
+	}}})
+	const puts, size = 600, 450
+	previous := s.Rev()
+	for round := range 4 {
+		for i := range puts {
+			put(s, fmt.Sprint("k", i%4), strings.Repeat("x", size))
+		}
+		compact(t, s, previous)
+		previous = s.Rev()
+		waitCompacted(t, s)
+		onDiskWriter(t, s, func() {
+			if limit := int64(puts * size * 3 / 2); transactions != 1 || written > limit {
+				t.Errorf("round %d: %d transactions wrote %d bytes, want 1 and at most %d",
+					round, transactions, written, limit)
+			}
+			written, transactions = 0, 0
+		})
+	}
+}
+
+func TestCompactedRowsAreNeverWritten(t *testing.T) {
+	s := newStore(t, Config{})
+	put(s, "a", "stored")
+	flush(t, s)
+	for i := range 100 {
+		put(s, "a", fmt.Sprint(i))
+	}
+	compact(t, s, s.Rev()-1)
+	want := hashOf(t, s)
+	if got := s.Stats().Rows; got != 3 {
+		t.Errorf("%d rows were written, want 3", got)
+	}
+	s = restart(t, s, false) // compares the sums with the rows
+	if got, rows := hashOf(t, s), count(t, s, "SELECT count(*) FROM revisions"); got != want || rows != 2 {
+		t.Errorf("after a crash: %d rows with %+v, want 2 with %+v", rows, got, want)
+	}
+}
+
+// TestMendAfterAFailedCompaction checks that the repaired file has all rows of its own revision, although newer ones
+// that are not flushed have replaced them.
+func TestMendAfterAFailedCompaction(t *testing.T) {
+	var failing atomic.Bool
+	s := newStore(t, Config{BeforeWrite: func() error {
+		if failing.Load() {
+			return errors.New("the disk fails")
+		}
+		return nil
+	}})
+	defer failing.Store(false)
+	stored := put(s, "a", "stored")
+	flush(t, s)
+	failing.Store(true)
+	compact(t, s, put(s, "a", "pending"))
+	testtime.Until(t, "the failure", func() bool { return s.Err() != nil })
+	var crashed string
+	onDiskWriter(t, s, func() {
+		if _, err := s.diskWriter.mend(t.Context()); err != nil {
+			t.Error(err)
+		}
+		crashed = copyDatabase(t, s.cfg.Path, sim.TempDir(t))
+	})
+	if got, _ := get(t, newStore(t, Config{Path: crashed}), "a", stored); got != "stored" {
+		t.Errorf("a = %q at revision %d, want stored", got, stored)
 	}
 }

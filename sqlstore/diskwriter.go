@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -69,9 +70,8 @@ type diskWriter struct {
 	checkpointed walPosition // how much of the WAL observeCheckpoint has reported
 
 	retryAt           time.Time // after a failure, nothing is written before this time
-	prunedRows        []ID      // rows that are pruned from the index and still in the file
-	compactionEntries []*entry  // entries that the current compaction has not visited yet
-	compactionFloor   int64     // floor of the current compaction; 0 if there is none
+	compactionEntries []*entry  // entries that the current compaction has not visited yet; empty between compactions
+	compactionFloor   int64     // floor of the current compaction
 	compactionStart   time.Time
 	compactionRows    int // deleted by the current compaction
 	// reopenErr is set if an adoption has replaced the file while the state in memory is still
@@ -220,7 +220,7 @@ func (d *diskWriter) step() time.Duration {
 		}
 		due = d.flushDueIn()
 	}
-	if d.compactedFloor.Load() < d.s.removableFloor() || len(d.prunedRows) > 0 {
+	if d.compactedFloor.Load() < d.s.removableFloor() {
 		if err := d.compactSlice(); err != nil {
 			d.handleFailure(fmt.Errorf("compact %s: %w", d.s.cfg.Path, err))
 			return retryAfter
@@ -270,8 +270,18 @@ func (d *diskWriter) flushDueIn() time.Duration {
 	return due
 }
 
-// flush writes everything that is published to SQLite, in one transaction (I1).
+// flush writes everything that is published to SQLite.
 func (d *diskWriter) flush() error {
+	if err := d.commit(nil, d.at.compacted); err != nil {
+		return err
+	}
+	return d.checkpointIfDue()
+}
+
+// commit writes everything that is published to SQLite, in one transaction (I1). This also deletes the rows of a step
+// of a compaction, given in ascending order, and stores the floor up to which all rows are deleted then. After an
+// error, the transaction is not committed.
+func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 	if d.reopenErr != nil {
 		return d.reopenErr
 	}
@@ -300,7 +310,14 @@ func (d *diskWriter) flush() error {
 	s.flushBuffer.oldestChange = time.Time{}
 	s.mu.Unlock()
 
-	rows, bytes, err := d.write(commits, records, rev, applied, floor)
+	var rows int
+	var bytes int64
+	err := d.transaction(func() (err error) {
+		rows, bytes, err = d.write(commits, records, deleted)
+		d.at.owner, d.at.hasOwner, d.at.compacted = s.cfg.Owner, true, compacted
+		d.at.rev, d.at.applied, d.at.floor = rev, applied, floor
+		return err
+	})
 	if err != nil {
 		s.mu.Lock()
 		for key, data := range records {
@@ -326,6 +343,11 @@ func (d *diskWriter) flush() error {
 	}
 	d.sinceCheckpoint.bytes += bytes
 	d.sinceCheckpoint.flushes++
+	return nil
+}
+
+// checkpointIfDue follows each commit. It runs a checkpoint if SQLite's WAL has grown enough, and reads the sizes.
+func (d *diskWriter) checkpointIfDue() error {
 	if d.sinceCheckpoint.bytes >= checkpointBytes || d.sinceCheckpoint.flushes >= checkpointFlushes {
 		if err := d.checkpoint("PASSIVE"); err != nil {
 			return err
@@ -334,28 +356,34 @@ func (d *diskWriter) flush() error {
 	return d.updateSizes()
 }
 
-// write writes commits, records and the position of the file in one transaction. It returns how
-// many rows and about how many bytes it has written.
-func (d *diskWriter) write(commits []*Commit, records map[recordKey][]byte, rev int64, applied uint64, floor int64) (rows int, bytes int64, err error) {
-	err = d.transaction(func() error {
-		for _, c := range commits {
-			bytes += c.size()
-			rows += len(c.Rows)
+// write deletes rows, and then writes commits and records, within a transaction. In this order the new rows get the
+// pages of the deleted ones, which SQLite would write anyway. A deleted row that is still among the commits is never
+// written. write returns how many rows and about how many bytes it has written.
+func (d *diskWriter) write(
+	commits []*Commit, records map[recordKey][]byte, deleted []ID,
+) (rows int, bytes int64, err error) {
+	stored, _ := slices.BinarySearch(deleted, MakeID(d.at.rev+1, 0))
+	for _, id := range deleted[:stored] {
+		if err := d.removeRow(id); err != nil {
+			return 0, 0, err
 		}
-		if err := d.insert(commits); err != nil {
-			return err
+		bytes += deletedRowBytes
+	}
+	omitted := deleted[stored:]
+	for _, c := range commits {
+		bytes += c.size()
+		rows += len(c.Rows)
+	}
+	if err := d.insert(commits, omitted); err != nil {
+		return 0, 0, err
+	}
+	for key, data := range records {
+		bytes += key.size() + int64(len(data))
+		if err := d.setRecord(key.kind, key.name, data); err != nil {
+			return 0, 0, err
 		}
-		for key, data := range records {
-			bytes += key.size() + int64(len(data))
-			if err := d.setRecord(key.kind, key.name, data); err != nil {
-				return err
-			}
-		}
-		d.at.owner, d.at.hasOwner = d.s.cfg.Owner, true
-		d.at.rev, d.at.applied, d.at.floor = rev, applied, floor
-		return nil
-	})
-	return rows, bytes, err
+	}
+	return rows - len(omitted), bytes, nil
 }
 
 // transaction calls fn within a transaction, which it commits if fn returns nil.

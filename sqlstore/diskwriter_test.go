@@ -225,6 +225,7 @@ func TestDefragment(t *testing.T) {
 	for i := range 500 {
 		put(s, fmt.Sprint("k", i%10), strings.Repeat("x", 4000))
 	}
+	flush(t, s)
 	compact(t, s, s.Rev())
 	waitCompacted(t, s)
 	want := hashOf(t, s)

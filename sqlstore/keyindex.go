@@ -217,27 +217,40 @@ func firstKept(n int, at func(int) signedID, floor int64) int {
 	return i - 1
 }
 
-// prune removes the versions from e that a compaction to floor does not keep, and appends the IDs
-// of their rows to pruned. more is true if a later compaction may have to change e again, so that e
-// must stay in compactible.
-func (x *keyIndex) prune(e *entry, floor int64, pruned []ID) (ids []ID, more bool) {
-	all := append(e.olderIDs(), e.head.signedID())
-	keep := firstKept(len(all), func(i int) signedID { return all[i] }, floor)
-	for _, m := range all[:keep] {
-		pruned = append(pruned, m.id())
+// idAt returns the ID of a version of e. The oldest is at 0, and the newest at len(e.olderIDs()).
+func (e *entry) idAt(i int) signedID {
+	if older := e.olderIDs(); i < len(older) {
+		return older[i]
 	}
-	if keep == len(all) {
+	return e.head.signedID()
+}
+
+// appendCompacted appends the IDs of the rows of e that a compaction to floor does not keep. Later changes of the key
+// do not affect which these are.
+func (e *entry) appendCompacted(ids []ID, floor int64) []ID {
+	for i := range firstKept(len(e.olderIDs())+1, e.idAt, floor) {
+		ids = append(ids, e.idAt(i).id())
+	}
+	return ids
+}
+
+// prune removes the versions from e that a compaction to floor does not keep. more is true if a later
+// compaction may have to change e again, so that e must stay in compactible.
+func (x *keyIndex) prune(e *entry, floor int64) (more bool) {
+	older := e.olderIDs()
+	keep := firstKept(len(older)+1, e.idAt, floor)
+	if keep > len(older) {
 		x.tree.Delete(e)
 		e.older, e.only[0] = nil, 0
-		return pruned, false
+		return false
 	}
 	if keep > 0 {
-		e.setOlder(all[keep : len(all)-1])
+		e.setOlder(older[keep:])
 	}
 	if len(e.olderIDs()) == 0 && e.head.version != 0 {
 		e.older = nil
 	}
-	return pruned, e.older != nil
+	return e.older != nil
 }
 
 // load fills an empty index with the entries of a file.

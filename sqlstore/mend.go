@@ -170,7 +170,6 @@ func (d *diskWriter) mend(ctx context.Context) (lost []*storedRow, err error) {
 	if err != nil {
 		return nil, err
 	}
-	d.prunedRows = nil // they were not copied
 	d.s.mu.Lock()
 	d.s.tail.markFlushed(at.rev)
 	d.s.mu.Unlock()

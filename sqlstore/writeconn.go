@@ -96,11 +96,15 @@ func (w *writeConn) insertLost(head *storedRow) error {
 		int64(head.ID), head.KeyBytes(), head.Create, head.Version, head.Lease, head.time, nil, checksum)
 }
 
-// insert inserts the rows of commits.
-func (w *writeConn) insert(commits []*Commit) error {
+// insert inserts the rows of commits, except for some of them, which omitted has in ascending order.
+func (w *writeConn) insert(commits []*Commit, omitted []ID) error {
 	args, size := make([]driver.Value, 0, rowsPerInsert*w.rowColumns), int64(0)
 	for _, c := range commits {
 		for i := range c.Rows {
+			if len(omitted) > 0 && omitted[0] == c.Rows[i].ID {
+				omitted = omitted[1:]
+				continue
+			}
 			args = w.appendColumns(args, &c.Rows[i], c.Time)
 			size += c.Rows[i].size()
 			if len(args) < cap(args) && size < maxInsertBytes {
