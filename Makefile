@@ -30,7 +30,7 @@ FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long sim sim-broken damage damage-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
+.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long sim sim-broken damage damage-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -70,7 +70,7 @@ check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, new
 	$(GO) mod tidy -diff
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product
 
-e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
+e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-k3sconfig e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
 e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
 	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|node$$|chaos)')
@@ -118,6 +118,9 @@ e2e-node: ## kubeadm, a real kubelet and pods on limpet, as root; fetches them w
 
 e2e-helm: ## the Helm chart
 	cd e2e/helm && $(GO) test -count=1 -timeout 20m -v ./...
+
+e2e-k3sconfig: ## the files of limpet k3s-config, by k3s's own parser
+	cd e2e/k3sconfig && $(GO) test -count=1 ./...
 
 e2e-browser: ## the console in Chromium, on three members under Kubernetes: RUN=keys for one script of e2e/kube/browser
 	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v -run 'TestConsole/$(RUN)' .

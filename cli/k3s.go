@@ -12,6 +12,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/k3s"
 	"limpet/safefile"
 )
 
@@ -26,6 +27,10 @@ func k3sCommand() *cli.Command {
 			"other files.\n\n" +
 			"    limpet k3s-config --endpoint https://127.0.0.1:2379 --data-dir /var/lib/limpet\n" +
 			"    limpet k3s-config --endpoint unix:///run/limpet.sock\n\n" +
+			"--single-server turns off the leader elections, which cause most writes of an idle k3s.\n" +
+			"If --out is a file of the k3s on this machine, it also adds three variables to\n" +
+			"/etc/default/k3s (OpenRC: /etc/conf.d/k3s). Before you add a second server of k3s, run\n" +
+			"the command again without the flag, and restart k3s. Agents do not count.\n\n" +
 			"The command warns if k3s could not use the installed member with these settings, and if\n" +
 			"the k3s on this machine may be too old for a socket file.",
 		Flags: []cli.Flag{
@@ -36,6 +41,7 @@ func k3sCommand() *cli.Command {
 			&cli.StringFlag{Name: "datastore-cafile", Usage: "authorities of the members' certificates"},
 			&cli.StringFlag{Name: "datastore-certfile", Usage: "client certificate of k3s"},
 			&cli.StringFlag{Name: "datastore-keyfile", Usage: "key of --datastore-certfile"},
+			&cli.BoolFlag{Name: "single-server", Usage: "k3s has only one server: turn off its leader elections"},
 			&cli.StringFlag{Name: "out", Usage: "write to this file instead of standard output"},
 			forceFlag(),
 		},
@@ -47,16 +53,7 @@ func k3sCommand() *cli.Command {
 			if err := checkK3sVersion(c.Context, snippet.Endpoint); err != nil {
 				_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v\n", err)
 			}
-			text, err := yaml.Marshal(snippet)
-			if err != nil {
-				return err
-			}
-			if out := c.String("out"); out != "" {
-				err = safefile.Write(out, text)
-			} else {
-				_, err = c.App.Writer.Write(text)
-			}
-			if err != nil {
+			if err := writeK3sConfig(c, snippet); err != nil {
 				return err
 			}
 			warnOfK3sSettings(c, snippet)
@@ -65,12 +62,53 @@ func k3sCommand() *cli.Command {
 	}
 }
 
+// writeK3sConfig prints or writes the settings. If they are for the k3s on this machine, it also makes the environment
+// of k3s agree with --single-server.
+func writeK3sConfig(c *cli.Context, snippet *k3sDatastore) error {
+	text, err := yaml.Marshal(snippet)
+	if err != nil {
+		return err
+	}
+	single, out, before := c.Bool("single-server"), c.String("out"), k3s.Installed()
+	if single {
+		warnings, err := snippet.settings().CheckSingleServer(c.Context)
+		if err != nil {
+			return err
+		}
+		printK3sProblems(c.App.ErrWriter, warnings)
+		text = append(text, k3s.SingleServerYAML()...)
+	}
+	if out != "" {
+		err = safefile.Write(out, text)
+	} else {
+		_, err = c.App.Writer.Write(text)
+	}
+	if err != nil {
+		return err
+	}
+	after := k3s.Installed()
+	if !after.HasFile(out) {
+		printK3sProblems(c.App.ErrWriter, k3s.LeaseAdvice(single))
+		return nil
+	}
+	if before.SingleServer() && !after.SingleServer() && !single {
+		_, _ = fmt.Fprintln(c.App.ErrWriter, "without --single-server, k3s has leader elections after its next restart")
+	}
+	warnings, err := k3s.SetLeaseVariables(single)
+	printK3sProblems(c.App.ErrWriter, append(warnings, after.ElectionWarnings(single)...))
+	return err
+}
+
 // k3sDatastore has the keys of k3s's configuration, which are the names of its flags.
 type k3sDatastore struct {
 	Endpoint string `yaml:"datastore-endpoint"`
 	CA       string `yaml:"datastore-cafile,omitempty"`
 	Cert     string `yaml:"datastore-certfile,omitempty"`
 	Key      string `yaml:"datastore-keyfile,omitempty"`
+}
+
+func (s *k3sDatastore) settings() k3s.Datastore {
+	return k3s.Datastore{Endpoint: s.Endpoint, CA: s.CA, Cert: s.Cert, Key: s.Key, ForLimpet: true}
 }
 
 // makeK3sDatastore returns the keys for k3s. If k3s needs certificates and no flag names them, it writes new

@@ -62,7 +62,7 @@ func warnOfK3sSettings(c *cli.Context, made *k3sDatastore) {
 	if cfg == nil || c.IsSet("data-dir") && filepath.Clean(c.String("data-dir")) != filepath.Clean(cfg.DataDir) {
 		return
 	}
-	settings := k3s.Datastore{Endpoint: made.Endpoint, CA: made.CA, Cert: made.Cert, Key: made.Key, ForLimpet: true}
+	settings := made.settings()
 	if installed := k3s.Installed(); installed.HasFile(c.String("out")) {
 		settings = installed // with the keys of k3s's other files
 		settings.ForLimpet = true

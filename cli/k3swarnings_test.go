@@ -93,6 +93,9 @@ func TestK3sWarningsWithoutTLS(t *testing.T) {
 		wantK3sWarning(t, want, "config", "set")
 	}
 	wantK3sWarning(t, onlyHTTP, "k3s-config", "--endpoint", "http://"+closed)
+	wantK3sWarning(t, "run limpet k3s-config --force --single-server --out", "k3s-config", "--single-server",
+		"--endpoint", "http://"+closed, "--force", "--out", k3sFile(t, "limpet.yaml"))
+	wantK3sWarning(t, "has leader elections", "k3s-config", "--force", "--out", k3sFile(t, "limpet.yaml"))
 	wantK3sWarning(t, "", "k3s-config", "--force", "--out", k3sFile(t, "limpet.yaml"))
 	wantAuthEnableWarning(t, "k3s needs TLS")
 

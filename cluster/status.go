@@ -33,7 +33,7 @@ type Report struct {
 	Others   []string        `json:"others,omitempty"` // processes of no or another cluster that gossip sees
 	// Plain has the names of the members without TLS, if others have it.
 	Plain []string `json:"without_tls,omitempty"`
-	// Warnings are about the witness, and about what the next loss would do.
+	// Warnings are about the witness, about what the next loss would do, and about Kubernetes without elections.
 	Warnings []string `json:"warnings,omitempty"`
 	// Backup has the settings that members without --backup use; nil if the cluster remembers none.
 	Backup *txn.Backup `json:"backup,omitempty"`

@@ -33,8 +33,9 @@ func (s *services) newConsole() *console.Console {
 	}
 	cfg := console.Config{
 		API: s.api, Node: s.node, Store: s.store, Hub: s.hub, Metrics: s.metrics, Wear: s.wear,
-		Report: s.local.Report, Name: func() string { return s.local.Hello().Name }, Snapshots: backup.Dir{Path: s.cfg.snapshotDir()},
-		Hosts: s.cfg.consoleHosts(), Writable: s.cfg.UIWritable, Logger: s.log.Logger,
+		Report: s.report, Name: func() string { return s.local.Hello().Name },
+		Snapshots: backup.Dir{Path: s.cfg.snapshotDir()},
+		Hosts:     s.cfg.consoleHosts(), Writable: s.cfg.UIWritable, Logger: s.log.Logger,
 	}
 	if schedule, _ := backup.ParseSchedule(s.cfg.Snapshots.Schedule); schedule != nil { // Config.Validate returns the error
 		cfg.SnapshotSchedule = s.cfg.Snapshots.Schedule

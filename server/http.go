@@ -17,13 +17,16 @@ import (
 	"limpet/api/keyhistory"
 	"limpet/api/ops"
 	v2 "limpet/api/v2"
+	"limpet/cluster"
 	"limpet/internal/crosssite"
+	"limpet/internal/kubeservers"
+	"limpet/raftfsm"
 	"limpet/server/clientport"
 )
 
 // newPages returns all that the client port serves over HTTP.
 func (s *services) newPages(health *ops.Health) http.Handler {
-	report := func(ctx context.Context) any { return s.local.Report(ctx) }
+	report := func(ctx context.Context) any { return s.report(ctx) }
 	h := ops.Handler(health, report, s.cfg.Pprof, ops.Who{Root: s.api.RootHTTP, Known: s.api.KnownHTTP})
 	h = keyhistory.New(keyhistory.Config{
 		Store: s.store, Ready: s.waitReadable, MayRead: s.api.MayReadHTTP, Known: s.api.KnownHTTP,
@@ -40,6 +43,16 @@ func (s *services) newPages(health *ops.Health) http.Handler {
 		}).WithFallback(h)
 	}
 	return h
+}
+
+// report returns the state of the cluster for limpet status and the console. It reads the keys of Kubernetes only if
+// they are current, and if the disk answers.
+func (s *services) report(ctx context.Context) *cluster.Report {
+	r := s.local.Report(ctx)
+	if r.Leader != "" && s.node.Status().Syncing < raftfsm.SlowSync {
+		r.Warnings = append(r.Warnings, kubeservers.Warnings(s.store.View())...)
+	}
+	return r
 }
 
 // withWear returns a handler that serves ops.WearPath, and calls other for the rest.

@@ -158,7 +158,8 @@ var advice = []struct{ prefix, text string }{
 	{registry + "leases/kube-node-lease/", "These are the heartbeats of the nodes. A larger nodeLeaseDurationSeconds of the kubelets " +
 		"makes them rarer; raise node-monitor-grace-period with it."},
 	{registry + "leases/", "Controllers renew these leases to stay leader. Raise their retry period and lease duration, " +
-		"or turn leader election off for a controller that can never run twice."},
+		"or turn leader election off for a controller that can never run twice. " +
+		"For a k3s with one server: `limpet k3s-config --single-server`."},
 	{registry + "events/", "Look for events that repeat: `kubectl get events -A`."},
 	{registry + "pods/", "Look for pods that restart, and for frequent jobs: `kubectl get pods -A --watch`."},
 	{"", "`limpet history --prefix` with this prefix shows which keys change."},

@@ -14,11 +14,14 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"limpet/certs"
+	"limpet/internal/kubeservers"
 	"limpet/textfile"
 )
 
 // ownFileName is the name that the guides give to the output of limpet k3s-config.
 const ownFileName = "limpet.yaml"
+
+const defaultConfigFile = "/etc/rancher/k3s/config.yaml"
 
 // Datastore has the settings of k3s for its datastore.
 type Datastore struct {
@@ -30,10 +33,18 @@ type Datastore struct {
 	file    string   // the file that has Endpoint
 	dataDir string   // of k3s
 	invalid error    // a file is not valid YAML
+
+	elections map[string]election // by the keys in electionLists
+}
+
+// election says whether a leader election is off, and which file has decided that.
+type election struct {
+	file string
+	off  bool
 }
 
 // configFile returns the main file of k3s's configuration.
-func configFile() string { return cmp.Or(os.Getenv("K3S_CONFIG_FILE"), "/etc/rancher/k3s/config.yaml") }
+func configFile() string { return cmp.Or(os.Getenv("K3S_CONFIG_FILE"), defaultConfigFile) }
 
 // Installed returns the settings of the k3s on this machine. They are empty if it has none, or if this user may not
 // read them. As in k3s (pkg/configfilearg), the files in config.yaml.d follow config.yaml in the order of their names,
@@ -46,7 +57,7 @@ func Installed() Datastore {
 			files = append(files, filepath.Join(configFile()+".d", entry.Name()))
 		}
 	}
-	d := Datastore{dataDir: "/var/lib/rancher/k3s"}
+	d := Datastore{dataDir: "/var/lib/rancher/k3s", elections: map[string]election{}}
 	for _, file := range files {
 		data, err := textfile.Read(file)
 		if errors.Is(err, os.ErrNotExist) {
@@ -78,6 +89,7 @@ func (d *Datastore) merge(file string, data []byte) {
 	}
 	pairs := document.Content[0].Content
 	for i := 0; i+1 < len(pairs); i += 2 {
+		d.mergeElection(file, pairs[i].Value, pairs[i+1])
 		field := fields[pairs[i].Value]
 		if field == nil {
 			continue
@@ -87,6 +99,21 @@ func (d *Datastore) merge(file string, data []byte) {
 		if field == &d.Endpoint {
 			d.file = file
 		}
+	}
+}
+
+// mergeElection takes a key if it is one of electionLists. With a plus, its value is appended; else it replaces.
+func (d *Datastore) mergeElection(file, key string, value *yaml.Node) {
+	list, appends := strings.CutSuffix(key, "+")
+	if !slices.Contains(electionLists, list) {
+		return
+	}
+	var args []string
+	if value.Decode(&args) != nil {
+		args = []string{value.Value}
+	}
+	if off, isSet := kubeservers.ElectionOff(args); isSet || !appends {
+		d.elections[list] = election{file, off}
 	}
 }
 

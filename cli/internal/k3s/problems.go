@@ -131,7 +131,11 @@ func (d Datastore) remedy(m Member) string {
 	if d.file == "" {
 		return "without its flags for endpoints and files, limpet k3s-config uses the settings of the member"
 	}
-	advice := fmt.Sprintf("run limpet k3s-config --force --out %s, and restart k3s", d.ownFile())
+	flags := "--force"
+	if d.SingleServer() {
+		flags += " --single-server"
+	}
+	advice := fmt.Sprintf("run limpet k3s-config %s --out %s, and restart k3s", flags, d.ownFile())
 	if d.file != d.ownFile() { // that file has other settings of k3s, which --out would replace
 		return fmt.Sprintf("remove the datastore settings from %s, %s", d.file, advice)
 	}

@@ -1,0 +1,88 @@
+package kubeservers_test
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"limpet/api/ops"
+	"limpet/cluster"
+	"limpet/internal/kubeservers"
+	"limpet/internal/membertest"
+	"limpet/internal/sim"
+)
+
+// node returns the part of a Node that has k3s's arguments.
+func node(args ...string) string {
+	text, _ := json.Marshal(append([]string{"server"}, args...))
+	return string(protowire.AppendBytes([]byte("k3s.io/node-args\x12"), text))
+}
+
+// TestWarnings writes keys as Kubernetes does, and asks each of three members.
+func TestWarnings(t *testing.T) {
+	single, err := os.ReadFile("testdata/node.pb") // stored by kube-apiserver 1.34
+	membertest.Must(t, err)
+	const scheduler = "--kube-scheduler-arg"
+	steps := map[string][2]string{
+		"a":           {kubeservers.Prefix + "10.0.0.1"},
+		"b":           {kubeservers.Prefix + "10.0.0.2"},
+		"controllers": {"/registry/serviceaccounts/default/default"},
+		"lease":       {"/registry/leases/kube-system/kube-scheduler"},
+		"manager":     {"/registry/leases/kube-system/kube-controller-manager"},
+		"single":      {"/registry/minions/board1", string(single)},
+		"gone":        {"/registry/minions/board1", string(single) + "node.kubernetes.io/unreachable"},
+		"back":        {"/registry/minions/board1", node(scheduler, "v=2")},
+		"overridden":  {"/registry/minions/board1", node(scheduler, "leader-elect=false", scheduler, "leader-elect")},
+		"oldname":     {"/registry/minions/board1", node("--kube-controller-arg", "--leader-elect=0")},
+	}
+	minute := strings.Repeat(" a b", 7)
+	for _, c := range []struct{ name, story, want string }{
+		{"no Kubernetes", "", ""},
+		{"one server", "controllers single a a a a a a a a", ""},
+		{"its address changes", "controllers single a a b b b b b b b b", ""},
+		{"a second server has elections", "controllers single a b lease a", "off on board1,"},
+		{"an older name of the list", "oldname a b a", "off on board1,"},
+		{"elections are on again", "controllers single a back" + minute + " lease", ""},
+		{"a later flag turns them on", "overridden a b a", ""},
+		{"the single server is gone", "controllers single gone" + minute + " lease", ""},
+		{"no Lease", "controllers" + minute, "off on every server,"},
+		{"a Lease from earlier times", "controllers lease" + minute, "off on every server,"},
+		{"the election may still come", "controllers a b a b", ""},
+		{"no scheduler", "controllers" + minute + " manager", ""},
+		{"only API servers", minute, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
+				for step := range strings.FieldsSeq(c.story) {
+					put := &pb.PutRequest{Key: []byte(steps[step][0]), Value: []byte(steps[step][1])}
+					membertest.Must(t, membertest.ErrorOf(members[0].KV.Put(t.Context(), put)))
+				}
+				time.Sleep(time.Second) // until all have applied
+				for _, m := range members {
+					wantWarning(t, m, c.want)
+				}
+			})
+		})
+	}
+}
+
+func wantWarning(t *testing.T, m *membertest.Member, want string) {
+	t.Helper()
+	_, body := m.Get(ops.ReportPath)
+	var report cluster.Report
+	membertest.Must(t, json.Unmarshal([]byte(body), &report))
+	got := strings.Join(report.Warnings, "\n")
+	if !strings.Contains(got, want) || want == "" && got != "" {
+		t.Errorf("%s: got the warnings %q, want %q", m.Config.Name, got, want)
+	}
+	_, page := m.Get(ops.ConsolePath)
+	if shown := strings.Contains(page, "2 API servers use this store (10.0.0.1, 10.0.0.2)"); shown != (want != "") {
+		t.Errorf("%s: the console shows the warning: %v, want %q", m.Config.Name, shown, want)
+	}
+}
