@@ -6,14 +6,23 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"limpet/auth"
+	"limpet/internal/wait"
 	"limpet/lease"
 	"limpet/raftfsm"
 	"limpet/txn"
+)
+
+const (
+	// allLeases is the one ID that no lease can have.
+	allLeases = 0
+	// leaseEndPause is the time between two checks whether an expired lease is revoked.
+	leaseEndPause = 10 * time.Millisecond
 )
 
 type leaseServer struct {
@@ -116,6 +125,12 @@ func (s *Server) LeadKeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest)
 		return nil, err
 	}
 	ttl, err := s.cfg.Lease.Renew(r.ID)
+	if errors.Is(err, lease.ErrNotFound) {
+		if err := s.awaitLeaseEnd(ctx, r.ID); err != nil {
+			return nil, err
+		}
+		ttl, err = s.cfg.Lease.Renew(r.ID)
+	}
 	switch {
 	case errors.Is(err, lease.ErrNotFound):
 		return &pb.LeaseKeepAliveResponse{ID: r.ID}, nil
@@ -129,10 +144,41 @@ func (s *Server) LeadKeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest)
 	return &pb.LeaseKeepAliveResponse{ID: r.ID, TTL: ttl}, nil
 }
 
+// awaitLeaseEnd returns when a lease without keys that has expired is revoked, or this member has ceased to lead.
+// With the ID allLeases, it does that for each lease.
+//
+// The revocation of such a lease waits for the next write. Until it is committed, a new leader would give the lease
+// its full time again. So no client must be told earlier that the lease is gone.
+func (s *Server) awaitLeaseEnd(ctx context.Context, id int64) error {
+	ids := []int64{id}
+	if id == allLeases {
+		ids = s.cfg.Lease.Leases()
+	}
+	for _, id := range ids {
+		for s.cfg.Lease.HasExpired(id) && s.hasNoKeys(id) {
+			s.cfg.Node.SendHeld() // in each round, since the revocation may not be proposed yet
+			if !wait.Sleep(ctx.Done(), leaseEndPause) {
+				return ctx.Err()
+			}
+		}
+	}
+	return nil
+}
+
+func (s *Server) hasNoKeys(id int64) bool { return len(s.cfg.Store.LeaseKeys(id)) == 0 }
+
 // LeadTimeToLive returns the remaining time of a lease on the leader. For an unknown lease, it is -1.
-func (s *Server) LeadTimeToLive(_ context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+func (s *Server) LeadTimeToLive(
+	ctx context.Context, r *pb.LeaseTimeToLiveRequest,
+) (*pb.LeaseTimeToLiveResponse, error) {
 	resp := &pb.LeaseTimeToLiveResponse{ID: r.ID}
 	remaining, granted, err := s.cfg.Lease.TimeToLive(r.ID)
+	if errors.Is(err, lease.ErrNotFound) {
+		if err := s.awaitLeaseEnd(ctx, r.ID); err != nil {
+			return nil, err
+		}
+		remaining, granted, err = s.cfg.Lease.TimeToLive(r.ID)
+	}
 	switch {
 	case errors.Is(err, lease.ErrNotFound):
 		resp.TTL = -1
@@ -183,6 +229,7 @@ func (l *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	if err := l.s.checkKnown(ctx); err != nil {
 		return nil, err
 	}
+	l.s.dropExpiredLeases(ctx)
 	resp := &pb.LeaseLeasesResponse{Header: l.s.fillHeader(&pb.ResponseHeader{})}
 	for _, id := range l.s.cfg.Lease.Leases() {
 		if err := checkLeaseKeys(ctx, l.s, id, (*auth.Rules).ReadLease); err != nil {
@@ -191,4 +238,18 @@ func (l *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: id})
 	}
 	return resp, nil
+}
+
+// dropExpiredLeases has the leader revoke the expired leases that wait for the next write, and waits until this member
+// has applied that. If there is no leader or it does not answer soon, the local state stays as it is.
+func (s *Server) dropExpiredLeases(ctx context.Context) {
+	if s.cfg.Node.Leader() == 0 || !slices.ContainsFunc(s.cfg.Lease.Leases(), s.hasNoKeys) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.ElectionTimeout)
+	defer cancel()
+	all := &pb.LeaseTimeToLiveRequest{ID: allLeases}
+	if _, err := callLeaderOnce(ctx, s, "LeaseTimeToLive", all, s.LeadTimeToLive); err == nil {
+		_ = s.waitUpToDate(ctx)
+	}
 }

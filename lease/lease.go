@@ -195,6 +195,14 @@ func (l *Lessor) Leases() []int64 {
 	return ids
 }
 
+// HasExpired reports whether this member leads, and a lease has expired but is not revoked yet.
+func (l *Lessor) HasExpired(id int64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	le := l.leases[id]
+	return l.leading && le != nil && !time.Now().Before(le.deadline)
+}
+
 // Run revokes leases that have expired, while this member leads. It returns when ctx has ended and no
 // revocation runs any more.
 func (l *Lessor) Run(ctx context.Context) {

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -9,10 +10,11 @@ import (
 // acceptedEntry is an entry that another member has sent to this leader. While the log is being written, it waits in
 // the proposer and not in raft's queue: from there, nothing could take it back if the write hangs.
 type acceptedEntry struct {
-	data   []byte
-	term   uint64           // the only term in which it may get into the log
-	future raft.ApplyFuture // set when raft has it
-	done   chan error       // of capacity 1; gets the first result
+	data      []byte
+	term      uint64           // the only term in which it may get into the log
+	heldUntil time.Time        // it may wait so long for other writes
+	future    raft.ApplyFuture // set when raft has it
+	done      chan error       // of capacity 1; gets the first result
 }
 
 func (a *acceptedEntry) answer(err error) {

@@ -125,6 +125,7 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	if n.raft.State() != raft.Leader {
 		return ErrNotLeader
 	}
+	n.SendHeld() // else the next leader would give an expired lease its full time again
 	if to == 0 {
 		to = n.successor()
 	}

@@ -68,6 +68,9 @@ type Node struct {
 
 	slowDiskLogged atomic.Bool // the newest line in the log about the disk's speed says that it is slow
 
+	holdLimit      atomic.Int64 // a time.Duration; see SetHoldLimit
+	holdingStopped atomic.Bool
+
 	loopCheckMu sync.Mutex // guards loopCheck
 	// Closed when raft's main goroutine has answered the current question; nil if there is none.
 	loopCheck chan struct{}
@@ -142,6 +145,7 @@ func (n *Node) openAll() error {
 	n.proposer = newProposer(n.cfg.MemberID, n.cfg.MaxRequestBytes, n.cfg.ProposeTimeout)
 	n.proposer.route = n.route
 	n.proposer.term = func() uint64 { return n.raft.CurrentTerm() }
+	n.proposer.mayHold = n.mayHold
 	n.proposer.format = n.entryFormat
 	n.proposer.apply = func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, 0) }
 	n.proposer.forward = n.forward

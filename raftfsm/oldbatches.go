@@ -19,6 +19,11 @@ func (p *proposer) checkInLocked(d time.Duration) {
 	}
 }
 
+// planCheckLocked makes sure that check looks at a batch that was sent, but not while the leader may be holding it.
+func (p *proposer) planCheckLocked(b *batch) {
+	p.checkInLocked(max(0, b.hold-time.Since(b.created)) + checkInterval)
+}
+
 // check looks at old batches and proposals. It has a goroutine wait for the futures of old batches, answers
 // proposals after the timeout, and sends what was waiting for a leader. It runs on the goroutine of checkTimer.
 func (p *proposer) check() {
@@ -29,8 +34,8 @@ func (p *proposer) check() {
 	}
 	p.checkAt = time.Time{}
 	late, unsent := p.checkLocked()
-	if len(p.pending) > 0 {
-		p.checkInLocked(checkInterval)
+	for _, b := range p.pending {
+		p.planCheckLocked(b)
 	}
 	errUnsent := ErrUnsent
 	if to := p.route(); to.toOwnLog || to.leader != 0 {
@@ -75,12 +80,17 @@ func (p *proposer) checkLocked() (late, unsent []*proposal) {
 		}
 		return old
 	})
-	n := 0
-	for n < len(p.queue) && time.Since(p.queue[n].created) >= p.timeout {
-		p.bytes -= len(p.queue[n].data)
-		n++
+	now := time.Now()
+	p.queue = slices.DeleteFunc(p.queue, func(pr *proposal) bool {
+		old := now.Sub(pr.created) >= pr.hold+p.timeout
+		if old {
+			p.bytes -= len(pr.data)
+			unsent = append(unsent, pr)
+		}
+		return old
+	})
+	if len(p.queue) == 0 {
+		p.queue = nil // frees the memory after a burst
 	}
-	unsent = append(unsent, p.queue[:n]...)
-	p.queue = append([]*proposal(nil), p.queue[n:]...)
 	return late, unsent
 }

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"time"
 
 	"limpet/raftfsm/internal/entry"
 )
@@ -30,13 +31,15 @@ func (n *Node) Accept(ctx context.Context, term uint64, data []byte) error {
 	if !n.leading.Load() || n.raft.CurrentTerm() != term {
 		return ErrNotLeader
 	}
-	if _, err := entry.Decode(data); err != nil {
+	cmds, err := entry.Decode(data)
+	if err != nil {
 		return err
 	}
 	if n.proposer.isFull() {
 		return ErrTooManyRequests
 	}
-	a := &acceptedEntry{data: data, term: term, done: make(chan error, 1)}
+	heldUntil := time.Now().Add(n.holdOfEntry(cmds))
+	a := &acceptedEntry{data: data, term: term, heldUntil: heldUntil, done: make(chan error, 1)}
 	n.proposer.accept(a)
 	select {
 	case err := <-a.done:

@@ -15,7 +15,7 @@ func (n *Node) Propose(ctx context.Context, cmd txn.Command) (any, error) {
 	if err := n.checkCommand(cmd); err != nil {
 		return nil, err
 	}
-	return n.proposer.propose(ctx, cmd, false)
+	return n.proposer.propose(ctx, &proposal{cmd: cmd, hold: n.HoldTime(cmd)})
 }
 
 // Submit is like Propose, but does not wait: unless it returns an error, w gets the result. encoded
@@ -25,7 +25,7 @@ func (n *Node) Submit(cmd txn.Command, encoded []byte, w Waiter) error {
 	if err := n.checkCommand(cmd); err != nil {
 		return err
 	}
-	return n.proposer.submit(&proposal{cmd: cmd, waiter: w}, encoded)
+	return n.proposer.submit(&proposal{cmd: cmd, hold: n.HoldTime(cmd), waiter: w}, encoded)
 }
 
 // ProposeAsLeader is like Propose, for commands that only a leader may propose, such as those that
@@ -39,7 +39,7 @@ func (n *Node) ProposeAsLeader(ctx context.Context, cmd txn.Command) (any, error
 	if _, err := n.ConfirmedIndex(ctx); err != nil {
 		return nil, err
 	}
-	return n.proposer.propose(ctx, cmd, true)
+	return n.proposer.propose(ctx, &proposal{cmd: cmd, leaderOnly: true, hold: n.holdAsLeader(cmd)})
 }
 
 // checkCommand returns an error if the disk of this member fails, if another member cannot read

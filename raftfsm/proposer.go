@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -40,6 +41,7 @@ type batch struct {
 	proposals []*proposal
 	entry     []byte
 	created   time.Time
+	hold      time.Duration    // how long the leader to which it was sent may hold it
 	term      uint64           // term in which it was sent to the leader; 0 if it went to this member's own log
 	future    raft.ApplyFuture // set if it went to this member's own log
 	group     uint64           // number of the group in which it went there
@@ -48,7 +50,8 @@ type batch struct {
 
 type proposal struct {
 	cmd        txn.Command
-	leaderOnly bool // refuse it unless this member leads
+	leaderOnly bool          // refuse it unless this member leads
+	hold       time.Duration // how long it may wait for other writes (hold.go)
 	kind       byte
 	data       []byte
 	buffer     *[]byte // from commandBuffers, for data
@@ -79,7 +82,7 @@ type route struct {
 
 // proposer puts proposals into entries. While one entry is written to the log, new proposals wait
 // in the queue; then the next entry carries all of them. If nothing is being written, a proposal is
-// sent at once, on its own goroutine: there is no timer and no other goroutine in between.
+// sent at once, on its own goroutine, unless it is one of the few that are held (hold.go).
 //
 // At the leader, the entries of other members wait here, too (accepted.go). They go to raft
 // together with the next entry of this member, as one group.
@@ -88,11 +91,12 @@ type route struct {
 // answers its clients when it has applied the entry itself. So they can read there what they have
 // written.
 type proposer struct {
-	member uint64
-	route  func() route                        // returns where entries are sent now; called with mu held
-	term   func() uint64                       // returns raft's current term; called with mu held
-	format func() byte                         // returns the format of new entries
-	apply  func(entry []byte) raft.ApplyFuture // gives an entry to raft; must not block for long
+	member  uint64
+	route   func() route                        // returns where entries are sent now; called with mu held
+	term    func() uint64                       // returns raft's current term; called with mu held
+	mayHold func() bool                         // reports whether commands may be held now; called with mu held
+	format  func() byte                         // returns the format of new entries
+	apply   func(entry []byte) raft.ApplyFuture // gives an entry to raft; must not block for long
 	// Returns when the entry is committed or has failed.
 	forward func(leader, term uint64, entry []byte) error
 	maxSize int
@@ -107,7 +111,8 @@ type proposer struct {
 	// Invariant: if sendPlanned is true, send will be called again without a new proposal: when the
 	// log is written, or when the leader has answered.
 	sendPlanned bool
-	forwarded   int               // number of entries on their way to the leader
+	forwarded   int               // number of entries on their way to the leader, without those in heldThere
+	heldThere   int               // number of entries that the leader may be holding
 	nextNumber  uint64            // number of the next batch
 	pending     map[uint64]*batch // batches that were sent and not answered, by number
 	checkTimer  *time.Timer       // calls check
@@ -145,11 +150,12 @@ func firstBatchNumber() uint64 {
 	return max(binary.BigEndian.Uint64(b[:]), 1)
 }
 
-// propose commits cmd and returns its result. If ctx ends first, the command may still be applied.
+// propose commits the command of pr and returns its result. If ctx ends first, the command may still be applied.
 // With leaderOnly it returns ErrNotLeader if the entry was not given to this member's own log.
-func (p *proposer) propose(ctx context.Context, cmd txn.Command, leaderOnly bool) (any, error) {
+func (p *proposer) propose(ctx context.Context, pr *proposal) (any, error) {
 	done := make(resultChan, 1)
-	if err := p.submit(&proposal{cmd: cmd, leaderOnly: leaderOnly, waiter: done}, nil); err != nil {
+	pr.waiter = done
+	if err := p.submit(pr, nil); err != nil {
 		return nil, err
 	}
 	select {
@@ -233,7 +239,6 @@ func (p *proposer) sendAndUnlock() {
 		} else {
 			p.forwardLocked(to)
 		}
-		p.checkInLocked(checkInterval)
 	}
 	group := p.group
 	p.mu.Unlock()
@@ -243,9 +248,13 @@ func (p *proposer) sendAndUnlock() {
 // waitingLocked returns the number of proposals, batches and entries that are still to be sent.
 func (p *proposer) waitingLocked() int { return len(p.queue) + len(p.retries) + len(p.accepted) }
 
-// takeGroupLocked returns what raft is to write next; nothing while the log is being written.
+// takeGroupLocked returns what raft is to write next; nothing while the log is being written, or while all is held.
 func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
 	if !p.writing {
+		if left := p.holdLeftLocked(); left > 0 {
+			p.checkInLocked(left)
+			return nil, nil
+		}
 		others = p.takeAcceptedLocked()
 		if len(p.retries)+len(p.queue) > 0 {
 			own = p.nextBatchLocked()
@@ -258,6 +267,7 @@ func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
 		}
 	}
 	p.sendPlanned = p.writing
+	p.checkInLocked(checkInterval)
 	return own, others
 }
 
@@ -283,27 +293,36 @@ func (p *proposer) giveToRaft(group uint64, own *batch, others []*acceptedEntry)
 }
 
 // forwardLocked starts to send batches to the leader, if one is known.
+//
+// Batches that the leader may hold do not count towards maxForwarded, or other writes would wait behind them. The
+// leader ends the holding when it has maxAcceptedEntries, so further ones can count again.
 func (p *proposer) forwardLocked(to route) {
 	p.refuseLeaderOnlyLocked()
-	if to.leader == 0 || time.Now().Before(p.pausedUntil) {
-		return
-	}
-	for len(p.retries)+len(p.queue) > 0 && p.forwarded < maxForwarded {
-		b := p.nextBatchLocked()
+	hasLeader := to.leader != 0 && !time.Now().Before(p.pausedUntil)
+	for hasLeader && len(p.retries)+len(p.queue) > 0 && p.forwarded < maxForwarded {
+		b, count := p.nextBatchLocked(), &p.forwarded
 		b.term = to.term
+		b.hold = slices.MinFunc(b.proposals, func(a, b *proposal) int { return cmp.Compare(a.hold, b.hold) }).hold
+		if b.hold > 0 && p.heldThere < maxAcceptedEntries {
+			count = &p.heldThere
+		}
+		*count++
 		p.pending[b.number] = b
-		p.forwarded++
+		p.planCheckLocked(b)
 		// Owner: the proposer; ends with the leader's answer or the call's deadline.
-		p.wg.Go(func() { p.forwardBatch(to, b) })
+		p.wg.Go(func() { p.forwardBatch(to, b, count) })
 	}
 	p.sendPlanned = p.forwarded >= maxForwarded
+	if p.waitingLocked() > 0 {
+		p.checkInLocked(checkInterval)
+	}
 }
 
-// forwardBatch sends b to the leader. If the leader refuses it, the batch is sent again later.
-func (p *proposer) forwardBatch(to route, b *batch) {
+// forwardBatch sends b to the leader, and then decrements count. If the leader refuses b, it is sent again later.
+func (p *proposer) forwardBatch(to route, b *batch, count *int) {
 	err := p.forward(to.leader, to.term, b.entry)
 	p.mu.Lock()
-	p.forwarded--
+	*count--
 	if errors.Is(err, ErrNotLeader) {
 		p.pausedUntil = time.Now().Add(refusalPause)
 		p.retryLocked(b)
@@ -321,10 +340,14 @@ func (p *proposer) retryLocked(b *batch) {
 		return
 	}
 	delete(p.pending, b.number)
+	before := len(b.proposals)
 	if b.proposals = refuseLeaderOnly(b.proposals); len(b.proposals) == 0 {
 		return
 	}
-	b.term, b.future, b.awaited = 0, nil, false
+	if len(b.proposals) < before {
+		p.encode(b)
+	}
+	b.term, b.future, b.awaited, b.hold = 0, nil, false, 0
 	p.retries = append(p.retries, b)
 }
 
@@ -347,8 +370,7 @@ func (p *proposer) refuseLeaderOnlyLocked() {
 	}
 }
 
-// nextBatchLocked returns the first batch of retries, or a new batch from the queue. All proposals
-// of a batch have the same leaderOnly.
+// nextBatchLocked returns the first batch of retries, or a new batch from the queue.
 func (p *proposer) nextBatchLocked() *batch {
 	if len(p.retries) > 0 {
 		b := p.retries[0]
@@ -358,7 +380,7 @@ func (p *proposer) nextBatchLocked() *batch {
 	n, size := 0, 0
 	for _, pr := range p.queue {
 		isFull := n == entry.MaxCommands || size+len(pr.data) > maxBatchBytes
-		if n > 0 && (isFull || pr.leaderOnly != p.queue[0].leaderOnly) {
+		if n > 0 && isFull {
 			break
 		}
 		n++
@@ -370,17 +392,30 @@ func (p *proposer) nextBatchLocked() *batch {
 	p.queue = p.queue[:remaining]
 	p.bytes -= size
 	p.nextNumber++
+	p.encode(b)
+	return b
+}
+
+// encode makes the entry of a batch. If a proposal has leaderOnly, the encoded commands are kept: a retry needs an
+// entry without that one.
+func (p *proposer) encode(b *batch) {
 	head := entry.Head{Format: p.format(), Member: p.member, Batch: b.number, Time: b.created.UnixMilli()}
-	if slices.ContainsFunc(b.proposals, func(pr *proposal) bool { return isBackup(pr.cmd) }) {
-		head.Format = entry.BackupFormat
+	size, keepData := 0, false
+	for _, pr := range b.proposals {
+		size += len(pr.data)
+		keepData = keepData || pr.leaderOnly
+		if isBackup(pr.cmd) {
+			head.Format = entry.BackupFormat
+		}
 	}
-	b.entry = entry.Begin(head, n, size)
+	b.entry = entry.Begin(head, len(b.proposals), size)
 	for _, pr := range b.proposals {
 		b.entry = entry.AppendCommand(b.entry, pr.kind, pr.data)
-		pr.freeData()
+		if !keepData {
+			pr.freeData()
+		}
 	}
 	b.entry = entry.AppendSum(b.entry)
-	return b
 }
 
 // takeProposals returns the proposals of an entry, and removes them from pending. It returns nil if

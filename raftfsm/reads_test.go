@@ -112,7 +112,8 @@ func TestProposeAsLeader(t *testing.T) {
 		}
 		// This is a member that learns too late that it was replaced: the proposal is in its queue when another
 		// member leads.
-		if _, err := follower.proposer.propose(t.Context(), revoke, true); !errors.Is(err, ErrNotLeader) {
+		queued := &proposal{cmd: revoke, leaderOnly: true}
+		if _, err := follower.proposer.propose(t.Context(), queued); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("a member that does not know yet that it was replaced: %v, want ErrNotLeader", err)
 		}
 		if _, err := leader.ProposeAsLeader(t.Context(), &pb.LeaseRevokeRequest{ID: 2}); err != nil {

@@ -7,6 +7,7 @@ package kubelease
 import (
 	"bytes"
 	"encoding/json"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -55,6 +56,14 @@ func Read(value []byte) (Lease, bool) {
 // Renews reports whether l has a holder and a duration, and the same holder as its previous version.
 func (l Lease) Renews(previous Lease) bool {
 	return l.Holder != "" && l.Seconds > 0 && l.Holder == previous.Holder
+}
+
+// MaxHold is the longest time that a renewal waits for other writes. An API server gives a request five seconds.
+const MaxHold = 900 * time.Millisecond
+
+// Hold returns how long a renewal of l may wait for other writes: limit, but at most a fifteenth of l's duration.
+func (l Lease) Hold(limit time.Duration) time.Duration {
+	return min(limit, max(0, time.Duration(l.Seconds)*time.Second/15))
 }
 
 // readProtobuf reads a Lease from a runtime.Unknown.

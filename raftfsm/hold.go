@@ -1,0 +1,143 @@
+package raftfsm
+
+import (
+	"bytes"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/internal/kubelease"
+	"limpet/txn"
+)
+
+// A leader holds two kinds of commands back, so that they share a sync with a later write: renewals of Kubernetes
+// Leases, and the ends of expired etcd leases without keys. A held command is in no log, and has no answer yet.
+const (
+	// maxLeaseEndHold bounds the wait of an expired lease. The lease of an API server's address expires five seconds
+	// before the API server writes again.
+	maxLeaseEndHold = 6 * time.Second
+	// holdAfterElection is how long a new leader holds nothing. The election has used up a part of the ten seconds
+	// in which Kubernetes must renew a Lease.
+	holdAfterElection = 10 * time.Second
+	// maxHeldProposals is how many held proposals are worth a sync of their own.
+	maxHeldProposals = 64
+)
+
+// SetHoldLimit sets how long a renewal of a Kubernetes Lease may wait for other writes. At the start it is 0: not at
+// all. All members should have the same limit, and that of the leader counts.
+func (n *Node) SetHoldLimit(limit time.Duration) { n.holdLimit.Store(int64(limit)) }
+
+// SendHeld ends the wait of all commands that are held now.
+func (n *Node) SendHeld() {
+	p := n.proposer
+	p.mu.Lock()
+	for _, pr := range p.queue {
+		pr.hold = 0
+	}
+	for _, a := range p.accepted {
+		a.heldUntil = time.Time{}
+	}
+	p.sendAndUnlock()
+}
+
+// StopHolding is like SendHeld, and no command is held from now on. It is for a member that is about to stop.
+func (n *Node) StopHolding() {
+	n.holdingStopped.Store(true)
+	n.SendHeld()
+}
+
+// HoldTime returns how long the leader may hold cmd, if that is proposed now. It is 0 unless cmd is what an API server
+// sends to renew a Lease: a transaction that compares the key's current revision, and puts a Lease with the same
+// holder. HoldTime never reads the disk, so it is also 0 if the current value is not in memory.
+func (n *Node) HoldTime(cmd txn.Command) time.Duration {
+	limit := time.Duration(n.holdLimit.Load())
+	r, isTxn := withoutCaller(cmd).(*pb.TxnRequest)
+	if limit == 0 || !isTxn || len(r.GetCompare()) != 1 || len(r.Success) != 1 {
+		return 0
+	}
+	compare, put := r.Compare[0], r.Success[0].GetRequestPut()
+	next, isLease := kubelease.Read(put.GetValue())
+	if !isLease || compare.GetResult() != pb.Compare_EQUAL || !bytes.Equal(compare.GetKey(), put.Key) {
+		return 0
+	}
+	row, _ := n.cfg.Store.View().GetFromMemory(string(put.Key))
+	if row == nil || row.ID.Rev() != compare.GetModRevision() {
+		return 0
+	}
+	previous, _ := kubelease.Read(row.Value)
+	if !next.Renews(previous) {
+		return 0
+	}
+	if n.leading.Load() && !n.mayHold() {
+		return 0
+	}
+	return min(next.Hold(limit), previous.Hold(limit))
+}
+
+// holdOfEntry returns how long the entry of another member with these commands may be held.
+func (n *Node) holdOfEntry(cmds []txn.Command) (hold time.Duration) {
+	for i, cmd := range cmds {
+		h := n.HoldTime(cmd)
+		if h == 0 {
+			return 0
+		}
+		if i == 0 || h < hold {
+			hold = h
+		}
+	}
+	return hold
+}
+
+// holdAsLeader returns how long a command of ProposeAsLeader may be held. No client waits for the end of an expired
+// lease without keys. A write that is not applied yet could still attach a key, though.
+func (n *Node) holdAsLeader(cmd txn.Command) time.Duration {
+	r, isRevoke := withoutCaller(cmd).(*pb.LeaseRevokeRequest)
+	if !isRevoke || n.proposer.hasUnapplied() || len(n.cfg.Store.LeaseKeys(r.ID)) > 0 {
+		return 0
+	}
+	return maxLeaseEndHold
+}
+
+func withoutCaller(cmd txn.Command) txn.Command {
+	if as, ok := cmd.(*txn.As); ok {
+		return as.Command
+	}
+	return cmd
+}
+
+// mayHold reports whether this member has led for a while, and the disks that a commit needs are fast. Otherwise
+// clients need all of their time for the write itself.
+func (n *Node) mayHold() bool {
+	leader := n.newestLeader.Load()
+	if leader == nil || leader.id != n.cfg.MemberID || time.Since(leader.since) < holdAfterElection {
+		return false
+	}
+	_, fastestOther := n.transport.FastestWriter(n.otherVoters())
+	return n.leading.Load() && !n.holdingStopped.Load() && !n.diskIsSlow() && fastestOther < SlowSync
+}
+
+// hasUnapplied reports whether entries were sent whose results are not known yet.
+func (p *proposer) hasUnapplied() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.pending)+len(p.given) > 0
+}
+
+// holdLeftLocked returns how much longer the leader holds all that waits. It is 0 as soon as one command may wait no
+// longer, so any other write takes the held ones along.
+func (p *proposer) holdLeftLocked() time.Duration {
+	if len(p.retries) > 0 || len(p.queue) >= maxHeldProposals || len(p.accepted) >= maxAcceptedEntries {
+		return 0
+	}
+	now, left := time.Now(), maxLeaseEndHold
+	for _, pr := range p.queue {
+		left = min(left, pr.hold-now.Sub(pr.created))
+	}
+	for _, a := range p.accepted {
+		left = min(left, a.heldUntil.Sub(now))
+	}
+	if left <= 0 || !p.mayHold() {
+		return 0
+	}
+	return left
+}
