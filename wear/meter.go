@@ -2,6 +2,7 @@ package wear
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"limpet/sqlstore"
@@ -34,6 +35,7 @@ type written struct{ bytes, syncs int64 }
 // hour has the counts of one hour.
 type hour struct {
 	layers   [layerCount]written
+	renewals renewalCounts
 	prefixes []prefixLoad // set when the hour ends, and not changed afterwards
 }
 
@@ -42,7 +44,8 @@ const hoursKept = 25
 
 // Meter counts the writes of a member. Any goroutine may use it.
 type Meter struct {
-	elapsed func() time.Duration // since the start, by the monotonic clock
+	elapsed   func() time.Duration // since the start, by the monotonic clock
+	holdLimit atomic.Int64         // a time.Duration
 
 	// mu guards the fields below.
 	mu        sync.Mutex
@@ -51,6 +54,7 @@ type Meter struct {
 	current   int                  // number of the current hour, from 0
 	hours     [hoursKept]hour      // hour n is at n % hoursKept
 	prefixes  prefixTable          // of the current hour
+	heldUntil time.Duration        // since the start: the newest renewals would have waited so long
 }
 
 // NewMeter returns a meter that counts from now on.
@@ -82,6 +86,7 @@ func (m *Meter) AddBatch(commits []*sqlstore.Commit, entryBytes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advanceLocked()
+	m.addRenewalsLocked(commits)
 	if rows == 0 { // such as leases, keys of v2, and transactions whose comparison has failed
 		m.addKeyLocked("", load{writes: 1, batches: 1, bytes: float64(entryBytes)})
 		return

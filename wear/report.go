@@ -44,6 +44,7 @@ type Report struct {
 	Total    Rate     `json:"total"`
 	Layers   []Layer  `json:"layers"`
 	Prefixes []Prefix `json:"prefixes"` // largest first
+	Holding  Holding  `json:"hold_renewals"`
 	Findings []string `json:"findings"` // sentences: what causes most, and what to do
 }
 
@@ -63,6 +64,7 @@ func (m *Meter) Report(mayRead func(prefix []byte) bool) *Report {
 		r.Total.SyncsPerDay += r.Layers[id].SyncsPerDay
 	}
 	r.Prefixes = r.divide(prefixes, perDay, mayRead)
+	r.Holding = m.holding(perDay)
 	r.Findings = r.findings()
 	return r
 }
@@ -170,6 +172,9 @@ func (r *Report) findings() []string {
 	out := []string{}
 	if r.Seconds < time.Hour.Seconds() {
 		out = append(out, "This member has run for less than an hour, so a whole day may look very different.")
+	}
+	if r.Total.SyncsPerDay > 0 && r.Holding.SyncsPerDay >= r.Total.SyncsPerDay/100 {
+		out = append(out, r.Holding.finding(r.Total))
 	}
 	total := r.Total.BytesPerDay
 	if total < littleBytes {
