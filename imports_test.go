@@ -50,8 +50,9 @@ var allowedImports = []importRule{
 		"backup", "cluster", "scrub", "raftfsm", "witness/link", "watch", "txn", "login", "auth", "lease", "sqlstore",
 		"wear", "discovery", "peer", "wire", "trust", "certs", "textfile", "migrate", "server/internal/autocompact",
 		"server/internal/diskspace", "server/internal/liveness", "internal/fileutil", "internal/invariants",
-		"internal/wait", "internal/damage", "internal/kubelease",
+		"internal/wait", "internal/damage", "internal/kubelease", "server/internal/card",
 	}},
+	{"server/internal/card", nil},
 	{"server/internal/salvage", []string{"raftfsm", "txn", "login", "auth", "v2tree", "sqlstore"}},
 	{"server/internal/autocompact", []string{"internal/wait"}},
 	{"server/internal/diskspace", []string{"server/datadir", "internal/fileutil", "internal/wait"}},
@@ -95,6 +96,7 @@ var allowedImports = []importRule{
 	{"raftfsm", []string{
 		"raftfsm/internal/transport", "raftfsm/internal/raftlog", "raftfsm/internal/entry", "internal/invariants",
 		"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile", "internal/wait", "internal/damage",
+		"internal/kubelease",
 	}},
 	{"raftfsm/internal/transport", []string{"raftfsm/internal/entry", "internal/invariants", "internal/wait"}},
 	{"raftfsm/internal/raftlog", []string{
@@ -109,8 +111,8 @@ var allowedImports = []importRule{
 	{"internal/sim", []string{"witness/link", "testtime"}},
 	{"witness/link", []string{"internal/wait"}},
 	{"watch", []string{"sqlstore", "internal/wait", "internal/invariants"}},
-	{"wear", []string{"sqlstore"}},
 	{"internal/kubeservers", []string{"sqlstore"}},
+	{"wear", []string{"sqlstore", "internal/kubelease"}},
 	{"txn", []string{"auth", "sqlstore", "v2tree"}},
 	{"login", []string{"auth", "textfile"}},
 	{"auth", nil},

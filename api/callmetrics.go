@@ -9,11 +9,16 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"limpet/txn"
 )
 
 // CallMetrics counts gRPC calls, with the names and labels of go-grpc-middleware, which etcd uses. That library
 // only counts in interceptors, and finds each counter by its labels, which costs more than a small call.
 type CallMetrics struct {
+	// HoldTime returns how long a request may wait on purpose, which does not count as its latency. It may be nil.
+	HoldTime func(req txn.Command) time.Duration
+
 	methods map[string]*methodMetrics // by full name
 }
 
@@ -92,6 +97,9 @@ func callType(m grpc.MethodInfo) string {
 // UnaryInterceptor counts a unary call.
 func (c *CallMetrics) UnaryInterceptor(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	m, began := c.methods[info.FullMethod], time.Now()
+	if c.HoldTime != nil && m.took != nil {
+		began = began.Add(c.HoldTime(req))
+	}
 	m.startUnary()
 	resp, err := handler(ctx, req)
 	m.endUnary(began, err)
@@ -123,7 +131,7 @@ func (m *methodMetrics) end(began time.Time, err error) {
 	}
 	m.handled[st.Code()].Add(1)
 	if m.took != nil {
-		m.took.Observe(time.Since(began).Seconds())
+		m.took.Observe(max(0, time.Since(began)).Seconds())
 	}
 }
 

@@ -34,6 +34,7 @@ func placeWrite(c placedCall, cmd txn.Command, request []byte) bool {
 		return false
 	}
 	c.countStart()
+	c.began = c.began.Add(s.cfg.Node.HoldTime(cmd)) // a held write is not a slow one
 	w := &placedWrite{c, cmd}
 	if caller == (auth.Caller{}) {
 		err = s.cfg.Node.Submit(cmd, request, w)

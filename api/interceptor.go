@@ -23,7 +23,7 @@ func (s *Server) UnaryInterceptor(ctx context.Context, req any, info *grpc.Unary
 	if _, err := s.admitArrival(ctx, "unary", !learnersAccept(req)); err != nil {
 		return nil, err
 	}
-	began := time.Now()
+	began := time.Now().Add(s.cfg.Node.HoldTime(req)) // a held write is not a slow one
 	resp, err := handler(ctx, req)
 	s.slow.logIfSlow(ctx, info, began, req, resp, err)
 	return resp, err

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -43,6 +44,8 @@ type Description struct {
 	DiskError    string `json:"disk_error,omitempty"` // why it cannot write its data; empty if it can
 	StalledMs    int64  `json:"stalled_ms,omitempty"` // as in MemberReport
 
+	Hold time.Duration `json:"hold_ns,omitempty"` // see Config.Hold
+
 	Backup        *BackupReport `json:"backup,omitempty"`
 	Damage        *DamageReport `json:"damage,omitempty"`
 	HasLostWrites bool          `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
@@ -56,7 +59,7 @@ func (d *Description) Settled() bool { return d.Cluster != 0 && (!d.Forming || d
 
 // Description returns what this member says about itself.
 func (l *localMember) Description() *Description {
-	d := &Description{Hello: l.Hello(), Expect: l.cfg.Expect, Index: l.cfg.LastLogIndex}
+	d := &Description{Hello: l.Hello(), Expect: l.cfg.Expect, Index: l.cfg.LastLogIndex, Hold: l.cfg.Hold}
 	d.Damage = l.cfg.Damage.Summary().Report()
 	d.HasLostWrites = l.cfg.HasLostWrites != nil && l.cfg.HasLostWrites()
 	l.mu.Lock()

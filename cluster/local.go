@@ -93,6 +93,9 @@ type Config struct {
 	ExpectWitness  bool          // reports say so while there is none
 	Election       time.Duration // raft's election timeout
 
+	// Hold is how long this member asks the leader to hold renewals of Kubernetes Leases, or AnyHold.
+	Hold time.Duration
+
 	Tokens Tokens            // nil if the cluster has no token
 	Gossip *discovery.Gossip // nil if gossip is off
 	Beacon *discovery.Beacon // nil if the local network is not searched

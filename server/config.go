@@ -75,6 +75,10 @@ type Config struct {
 	KeepaliveTimeout  time.Duration
 	ProgressEvery     time.Duration
 
+	// HoldRenewals is how long renewals of Kubernetes Leases wait to share a sync: auto, off or a duration. Empty
+	// means auto.
+	HoldRenewals string
+
 	Login login.Config
 
 	AutoCompactionMode      string // periodic or revision
@@ -172,6 +176,7 @@ func DefaultConfig() Config {
 		QuotaBytes:              api.DefaultQuotaBytes,
 		MaxTxnOps:               api.DefaultMaxTxnOps,
 		MaxRequestBytes:         api.DefaultMaxRequestBytes,
+		HoldRenewals:            holdAuto,
 		GRPCServer:              grpcWire,
 		MaxStreams:              1<<32 - 1,
 		KeepaliveMinTime:        5 * time.Second,

@@ -44,7 +44,7 @@ type grpcServer interface {
 
 // buildGRPC builds the gRPC server for clients.
 func (s *services) buildGRPC() {
-	calls := new(api.CallMetrics)
+	calls := &api.CallMetrics{HoldTime: s.node.HoldTime}
 	cfg := wire.Config{
 		Codec: api.Codec(), Credentials: clientport.Credentials(),
 		UnaryInterceptor:  chainUnary(calls.UnaryInterceptor, chainUnary(s.api.UnaryInterceptor, s.streams.UnaryInterceptor)),

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"io"
@@ -132,6 +133,7 @@ func (p *peering) newLocal(
 		Expect: c.BootstrapExpect, Join: c.joinAddresses(), Discover: c.Discover, AutoAdd: c.usesGossip(),
 		WitnessAddress: witnessAddress, ExpectWitness: c.ExpectWitness || witnessAddress != "", Election: c.Election,
 		Gossip: p.gossip, Beacon: p.beacon, Roster: roster, Logger: p.log.Logger, OnBroken: p.life.fail,
+		Hold:          c.holdFor(cmp.Or(p.dir.Identity().RaftDir, c.DataDir)),
 		Damage:        p.damage,
 		HasLostWrites: p.hasOtherHistory.Load,
 		// Package cluster calls these only after setReplica.

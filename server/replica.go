@@ -210,6 +210,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 
 // handOver transfers leadership to another member. That is faster than an election after this member has gone.
 func (r *replica) handOver() {
+	r.node.StopHolding()
 	if !r.node.Leading() || r.node.ReadsLocally() {
 		return
 	}

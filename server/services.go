@@ -151,6 +151,7 @@ func (s *services) runBackground(p *peering) error {
 	run(func(ctx context.Context) { s.disks.Run(ctx, s.hasSpaceAlarm, raise) })
 	run(s.local.Run)
 	run(s.local.Probe)
+	run(func(ctx context.Context) { s.local.AgreeOnHold(ctx, s.setHoldLimit) })
 	run(s.local.CallWitness)
 	run(s.comparison.runRebuilds)
 	run(func(ctx context.Context) { s.runScrub(ctx, p.tokens) })

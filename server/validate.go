@@ -71,6 +71,9 @@ func (c *Config) check() error {
 	if c.GRPCServer != "" && c.GRPCServer != grpcWire && c.GRPCServer != grpcClassic {
 		return fmt.Errorf("--grpc-server is %q, want wire or classic", c.GRPCServer)
 	}
+	if _, err := c.parseHold(); err != nil {
+		return err
+	}
 	if c.Metrics != "basic" && c.Metrics != "extensive" {
 		return fmt.Errorf("--metrics is %q, want basic or extensive", c.Metrics)
 	}

@@ -168,6 +168,10 @@ func generalSettings() []Setting {
 		pathSetting("wal-dir", CategoryMember, "folder for the raft log, for example on its own disk; cannot be changed after the first start (default: the data directory)", func(c *C) *string { return &c.WALDir }),
 		numberSetting("snapshot-count", CategoryMember, "log entries after which the log may be trimmed", func(c *C) *uint64 { return &c.SnapshotCount }),
 		sizeSetting("max-log-bytes", CategoryMember, "maximum size of the raft log on disk, such as 64MiB; a quarter of it is kept for members that lag", func(c *C) *int64 { return &c.MaxLogBytes }),
+		textSetting("hold-renewals", CategoryMember,
+			"how long renewals of Kubernetes Leases wait to share a sync: off, a duration up to 900ms, or auto for "+
+				"900ms if a member is on an SD card or eMMC; the shortest of all members counts",
+			func(c *C) *string { return &c.HoldRenewals }),
 		millisecondsSetting("heartbeat-interval", CategoryMember, "only checked: --election-timeout must be at least five times as long; heartbeats are sent every tenth to fifth of that", func(c *C) *time.Duration { return &c.Heartbeat }),
 		millisecondsSetting("election-timeout", CategoryMember, "time without a leader before an election; one and a half times it is the shortest lease", func(c *C) *time.Duration { return &c.Election }),
 		durationSetting("corrupt-check-time", CategoryMember, "time between two comparisons of the members' data, which go part by part; 0 for none", func(c *C) *time.Duration { return &c.CompareEvery }),

@@ -139,6 +139,7 @@ var forms = []struct {
 	{"feature-gates", "SetMemberLocalAddr=true", func(c server.Config) any { return c.CallFromAdvertised }, true},
 	{"experimental-set-member-localaddr", "true", func(c server.Config) any { return c.CallFromAdvertised }, true},
 	{"force-new-cluster", "true", func(c server.Config) any { return c.ForceNewCluster }, true},
+	{"hold-renewals", "450ms", func(c server.Config) any { return c.HoldRenewals }, "450ms"},
 	{"unsafe-no-fsync", "true", func(c server.Config) any { return c.NoFsync }, true},
 	{"snapshot-schedule", "@daily", func(c server.Config) any { return c.Snapshots.Schedule }, "@daily"},
 	{"snapshot-retention", "7", func(c server.Config) any { return c.Snapshots.Retention }, 7},
