@@ -35,11 +35,17 @@ func openLog(level, format, outputs string) (*logger, error) {
 	if err := log.setLevel(level); err != nil {
 		return nil, err
 	}
-	w, closeAll, err := logOutput(outputs)
+	out, closeAll, err := logOutput(outputs)
 	if err != nil {
 		return nil, err
 	}
-	log.close = closeAll
+	w := &logQueue{out: out, onDropped: func(lines int) {
+		log.Error("lines of this log were dropped, since its output had stalled", "lines", lines)
+	}}
+	log.close = func() {
+		w.flush()
+		closeAll()
+	}
 	opts := &slog.HandlerOptions{Level: log.level, ReplaceAttr: etcdAttr, AddSource: format == "json"}
 	switch format {
 	case "json":
