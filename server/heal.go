@@ -63,10 +63,6 @@ func (s *services) keepHealed(ctx context.Context, p *peering) {
 			return
 		case d := <-s.damageFound:
 			s.damage.Found(file, d)
-			if errors.Is(d, sqlstore.ErrWALIndex) {
-				s.onBroken(d)
-				return
-			}
 			s.handOver()
 		case <-retry:
 		}

@@ -48,8 +48,6 @@ func asDamage(err error) error {
 	switch e.Code() {
 	case sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR_SHORT_READ, sqlite3.SQLITE_IOERR_CORRUPTFS:
 		return &Damage{Err: err}
-	case sqlite3.SQLITE_IOERR_IN_PAGE:
-		return &Damage{Err: ErrWALIndex}
 	}
 	switch primary := e.Code() & 0xff; primary {
 	case sqlite3.SQLITE_ERROR:

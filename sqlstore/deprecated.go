@@ -1,5 +1,12 @@
 package sqlstore
 
+import "errors"
+
+// ErrWALIndex was the cause of a Damage of SQLite's -shm file.
+//
+// Deprecated: The store keeps that index in memory, and no longer returns this error.
+var ErrWALIndex = errors.New("the disk cannot read the index of its WAL")
+
 // Changes is the former name of ChangesOptions.
 //
 // Deprecated: Use ChangesOptions.

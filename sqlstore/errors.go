@@ -14,6 +14,4 @@ var (
 	ErrImageRefused = errors.New("sqlstore: image refused")
 	// ErrClosed means that the store is closed, or that Interrupt has ended a wait.
 	ErrClosed = errors.New("sqlstore: store is closed")
-	// ErrWALIndex is the cause of a Damage of SQLite's -shm file. No data is lost: Open makes that file anew.
-	ErrWALIndex = errors.New("the disk cannot read the index of its WAL")
 )

@@ -10,12 +10,17 @@ import (
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"limpet/sqlstore/internal/walindex"
 )
 
 // A process loses its POSIX locks on a file when it closes any descriptor of that file, as the scrub and
 // dropPageCache do. A sqlite3 shell would then take itself for the last user of the database, and delete its WAL. So
 // SQLite must use locks that belong to its own descriptors. Linux has them since 3.15.
-func init() { _, _ = sqlite.OFDLocking(true) }
+func init() {
+	_, _ = sqlite.OFDLocking(true)
+	walindex.Install()
+}
 
 // conn is one SQLite connection. Only one goroutine at a time may use it. It calls the driver
 // directly: the pool and the conversions of database/sql take a third more time for each row, and a

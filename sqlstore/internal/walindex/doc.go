@@ -1,0 +1,19 @@
+// Package walindex answers: how does SQLite share the index of its WAL with other processes, without mapping a file?
+//
+// SQLite maps its -shm file, and both readers and the writer store into it. If the disk stalls, such a store waits in
+// a page fault. The Go runtime cannot interrupt a goroutine there, so the next garbage collection stops the whole
+// process until the disk answers. A goroutine that waits in a system call stops nothing else.
+//
+// So SQLite gets anonymous memory instead, and this package copies between it and the file with pread and pwrite.
+// Other processes, such as the sqlite3 shell, map the file as usual. The copies are correct because SQLite follows
+// these rules (https://www.sqlite.org/walformat.html, and wal.c):
+//
+//  1. It changes a part of the index only under an exclusive lock. So it is enough to write the changes to the file
+//     before a lock is released.
+//  2. What it has read without a lock, it compares again when it has the lock. So it is enough to read the changes of
+//     other processes after a lock is taken.
+//  3. The hash tables matter only up to the frame that the header names, and each commit changes the header. So they
+//     are copied only with a changed header, and before it.
+//
+// If the file cannot be read or written, this process goes on with its memory, and copies at the next change.
+package walindex

@@ -1,0 +1,98 @@
+package walindex
+
+import (
+	"sync"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+	"modernc.org/libc"
+	sqlite3 "modernc.org/sqlite/lib"
+)
+
+// The system calls that SQLite had before Install.
+var (
+	realMmap   func(*libc.TLS, uintptr, sqlite3.Tsize_t, int32, int32, int32, sqlite3.Toff_t) uintptr
+	realMunmap func(*libc.TLS, uintptr, sqlite3.Tsize_t) int32
+	realFcntl  func(*libc.TLS, int32, int32, uintptr) int32
+)
+
+// indexes has an *index for the descriptor (int32) of each open -shm file.
+var indexes sync.Map
+
+// Install replaces three system calls for all connections of the process (xSetSystemCall in
+// https://www.sqlite.org/c3ref/vfs.html). Call it once, before a connection is opened.
+func Install() {
+	tls := libc.NewTLS()
+	defer tls.Close()
+	realMmap = replace(tls, "mmap", mmap)
+	realMunmap = replace(tls, "munmap", munmap)
+	realFcntl = replace(tls, "fcntl", fcntl)
+}
+
+// replace makes SQLite call fn, which must be no closure, and returns the function that it has called until now.
+func replace[F any](tls *libc.TLS, name string, fn F) F {
+	vfs := sqlite3.Xsqlite3_vfs_find(tls, 0)
+	methods := cast[*sqlite3.Tsqlite3_vfs](vfs)
+	cName, _ := libc.CString(name) // it fails only without memory
+	defer libc.Xfree(tls, cName)
+	old := cast[func(*libc.TLS, uintptr, uintptr) F](methods.FxGetSystemCall)(tls, vfs, cName)
+	cast[func(*libc.TLS, uintptr, uintptr, F) int32](methods.FxSetSystemCall)(tls, vfs, cName, fn)
+	return old
+}
+
+// cast returns a pointer of C as the Go pointer or function that it is.
+func cast[T any](address uintptr) T { return *(*T)(unsafe.Pointer(&address)) }
+
+func mmap(tls *libc.TLS, at uintptr, size sqlite3.Tsize_t, prot, flags, fd int32, offset sqlite3.Toff_t) uintptr {
+	const failed = ^uintptr(0)
+	if prot&unix.PROT_WRITE == 0 { // only the -shm file is mapped for writing
+		return realMmap(tls, at, size, prot, flags, fd, offset)
+	}
+	at = realMmap(tls, 0, size, prot, unix.MAP_PRIVATE|unix.MAP_ANON, -1, 0)
+	if at == failed {
+		return failed
+	}
+	x := indexOf(fd)
+	if x == nil {
+		x = &index{fd: int(fd), address: at}
+		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, unix.O_NOATIME) // else reads would write the file's time
+	}
+	if x.addRegion(unsafe.Slice(cast[*byte](at), size)) != nil {
+		realMunmap(tls, at, size)
+		return failed
+	}
+	indexes.Store(fd, x)
+	return at
+}
+
+// munmap forgets the index whose first region is at an address. SQLite unmaps only before it closes the file.
+func munmap(tls *libc.TLS, at uintptr, size sqlite3.Tsize_t) int32 {
+	for fd, x := range indexes.Range {
+		if x.(*index).address == at {
+			indexes.Delete(fd)
+		}
+	}
+	return realMunmap(tls, at, size)
+}
+
+func fcntl(tls *libc.TLS, fd, command int32, args uintptr) int32 {
+	x := indexOf(fd)
+	if x == nil || command != sqlite3.F_SETLK {
+		return realFcntl(tls, fd, command, args)
+	}
+	lock := **cast[**sqlite3.Tflock](args)
+	if lock.Fl_type == unix.F_UNLCK {
+		x.beforeUnlock(lock.Fl_start)
+	}
+	result := realFcntl(tls, fd, command, args)
+	if result == 0 && lock.Fl_type != unix.F_UNLCK {
+		x.afterLock(lock.Fl_start)
+	}
+	return result
+}
+
+func indexOf(fd int32) *index {
+	value, _ := indexes.Load(fd)
+	x, _ := value.(*index)
+	return x
+}

@@ -1,0 +1,147 @@
+package sqlstore
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// shell is a sqlite3 shell, which maps the -shm file as SQLite usually does.
+type shell struct {
+	t   *testing.T
+	in  io.Writer
+	out *bufio.Reader
+}
+
+func openShell(t *testing.T, s *Store) *shell {
+	if _, err := exec.LookPath("sqlite3"); err != nil {
+		t.Skip("this test needs the program sqlite3")
+	}
+	cmd := exec.Command("sqlite3", "-batch", "-bail", "-cmd", ".timeout 60000", s.cfg.Path)
+	cmd.Stderr = t.Output()
+	in, _ := cmd.StdinPipe()
+	out, _ := cmd.StdoutPipe()
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = in.Close()
+		_ = cmd.Wait()
+	})
+	return &shell{t, in, bufio.NewReader(out)}
+}
+
+// ask runs statements that print one line together.
+func (sh *shell) ask(sql string) string {
+	sh.t.Helper()
+	_, _ = fmt.Fprintln(sh.in, sql)
+	line, err := sh.out.ReadString('\n')
+	if err != nil {
+		sh.t.Fatalf("%s: %v", sql, err)
+	}
+	return strings.TrimSpace(line)
+}
+
+func (sh *shell) want(sql string, want any) {
+	sh.t.Helper()
+	if got := sh.ask(sql); got != fmt.Sprint(want) {
+		sh.t.Fatalf("%s: got %s, want %v", sql, got, want)
+	}
+}
+
+// flushRows writes n rows of a page each.
+func flushRows(t *testing.T, s *Store, n int) {
+	for range n {
+		put(s, "key", strings.Repeat("v", 4000))
+	}
+	flush(t, s)
+}
+
+const sqlCountRows = "SELECT count(*) FROM revisions;"
+
+// A page fault in such a mapping would stop the whole process while the disk stalls.
+func TestNoFileOfTheDatabaseIsMapped(t *testing.T) {
+	s := newStore(t, Config{TailBytes: -1})
+	flushRows(t, s, 1)
+	get(t, s, "key", s.Rev())
+	maps, err := os.ReadFile("/proc/self/maps")
+	if err != nil || strings.Contains(string(maps), s.cfg.Path) {
+		t.Errorf("%v; the mappings are:\n%s", err, maps)
+	}
+}
+
+// The WAL grows beyond the first region of its index meanwhile, which has 4062 frames.
+func TestShellKeepsItsSnapshot(t *testing.T) {
+	s := newStore(t, Config{TailBytes: -1})
+	old, fresh := openShell(t, s), openShell(t, s)
+	flushRows(t, s, 10)
+	old.want("PRAGMA cache_size = 0; BEGIN; "+sqlCountRows, 10)
+	for i := range 10 {
+		flushRows(t, s, 500)
+		fresh.want(sqlCountRows, 10+500*(i+1))
+	}
+	compact(t, s, s.Rev())
+	waitCompacted(t, s)
+	fresh.want(sqlCountRows, 1)
+	fresh.want("PRAGMA integrity_check;", "ok")
+	old.want("SELECT sum(length(value)) FROM revisions;", 10*4000)
+	old.want("PRAGMA integrity_check;", "ok")
+	old.want("COMMIT; "+sqlCountRows, 1)
+}
+
+// The shell reads all the time, while the store commits, runs checkpoints and begins its WAL anew.
+func TestShellReadsWhileTheStoreWrites(t *testing.T) {
+	s := newStore(t, Config{TailBytes: -1})
+	sh := openShell(t, s)
+	flushRows(t, s, 1)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for i := range 400 {
+			flushRows(t, s, 10)
+			if i%20 == 0 {
+				compact(t, s, s.Rev())
+			}
+		}
+	}()
+	defer func() { <-done }()
+	const newest = "SELECT max(revision) = (SELECT value FROM meta WHERE name = 'revision') FROM revisions;"
+	for {
+		select {
+		case <-done:
+			sh.want("SELECT max(revision) FROM revisions;", s.Rev())
+			return
+		default:
+			sh.want(newest, 1)
+			sh.want("PRAGMA quick_check;", "ok")
+		}
+	}
+}
+
+func TestStoreSeesWhatTheShellWrites(t *testing.T) {
+	s := newStore(t, Config{TailBytes: -1, CacheBytes: -1})
+	sh := openShell(t, s)
+	for i := range 3 {
+		flushRows(t, s, 10)
+		sh.want(fmt.Sprintf("CREATE TABLE IF NOT EXISTS mine (n); INSERT INTO mine VALUES (%d); SELECT 1;", i), 1)
+		if i == 1 {
+			sh.want("PRAGMA wal_checkpoint(TRUNCATE);", "0|0|0")
+		}
+		var rows int64
+		err := s.read(func(r *reader) (err error) {
+			rows, err = r.conn.int64("SELECT count(*) FROM mine")
+			return err
+		})
+		if err != nil || rows != int64(i+1) {
+			t.Fatalf("the store sees %d rows of the shell, %v; want %d", rows, err, i+1)
+		}
+	}
+	flushRows(t, s, 10)
+	sh.want(sqlCountRows, 40)
+	sh.want("SELECT count(*) FROM mine;", 3)
+	sh.want("PRAGMA integrity_check;", "ok")
+}
