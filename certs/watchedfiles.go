@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"limpet/internal/wait"
 )
 
 // watchedFiles has the content of some files, and reads them again when they change. Invariant: it always has
@@ -15,6 +17,8 @@ type watchedFiles[T any] struct {
 	read    func() (T, error)
 	log     *slog.Logger
 	current atomic.Pointer[fileContent[T]]
+
+	refreshing wait.Detached
 }
 
 // fileContent is the result of reading the files once.
@@ -35,22 +39,19 @@ func watchFiles[T any](log *slog.Logger, read func() (T, error), files ...string
 	return w, nil
 }
 
-// get returns the current content. It checks whether the files have changed, which takes microseconds.
-// Several callers at once may read changed files twice.
+// get returns the current content, or the last known one if the disk stalls.
 func (w *watchedFiles[T]) get() T {
+	w.refreshing.Run(w.refresh)
+	return w.current.Load().value
+}
+
+// refresh reads the files if they have changed. The check takes microseconds.
+func (w *watchedFiles[T]) refresh() {
 	was := w.current.Load()
-	now := &fileContent[T]{infos: w.stat()}
 	// After an error, every call reads the files again, since files are often replaced one after the other.
-	if was.err == nil && slices.EqualFunc(was.infos, now.infos, isUnchanged) {
-		return was.value
+	if was.err != nil || !slices.EqualFunc(was.infos, w.stat(), isUnchanged) {
+		_ = w.reread() // it logs the error
 	}
-	if now.value, now.err = w.read(); now.err != nil {
-		now.value = was.value
-	}
-	if w.current.CompareAndSwap(was, now) {
-		w.logChange(was.err, now.err)
-	}
-	return now.value
 }
 
 // reread reads the files even if they have not changed. If that fails, it returns the error and keeps the old

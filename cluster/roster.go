@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"limpet/internal/damage"
+	"limpet/internal/wait"
 	"limpet/peer"
 )
 
@@ -19,7 +20,7 @@ type Roster struct {
 	file     string
 	instance uint64 // random; identifies this process
 
-	fileMu sync.Mutex // held while the file is written; locked before mu
+	saving wait.Detached // a member that has restarted can connect while this one's disk stalls
 
 	mu    sync.Mutex // guards peers and gossip
 	peers map[uint64]knownPeer
@@ -111,15 +112,13 @@ func (r *Roster) update(mutate func() bool) {
 	changed := mutate()
 	r.mu.Unlock()
 	if changed {
-		r.save()
+		r.saving.Run(r.save)
 	}
 }
 
-// save writes the current roster to the file. Only other writers wait for the disk. Errors are
-// ignored: the addresses are also in memory, and are found again after a restart.
+// save writes the current roster to the file. Errors are ignored: the addresses are also in memory, and are
+// found again after a restart.
 func (r *Roster) save() {
-	r.fileMu.Lock()
-	defer r.fileMu.Unlock()
 	r.mu.Lock()
 	f := rosterFile{Members: make(map[string]knownPeer), Gossip: r.gossip}
 	for id, s := range r.peers {
