@@ -62,7 +62,10 @@ func newServices(r *replica, p *peering, grpcConns *clientport.Queue) (*services
 		replica: r, grpcConns: grpcConns, api: r.newAPI(), backup: &continuousBackup{replica: r},
 		comparison: &comparison{replica: r, rebuildFrom: make(chan uint64, 1)},
 	}
-	s.liveness = &liveness.Checker{CheckRaft: r.node.CheckRaftLoop, Progress: r.node.LocalProgress, DiskErr: r.diskErr}
+	s.liveness = &liveness.Checker{
+		CheckRaft: r.node.CheckRaftLoop, Progress: r.node.LocalProgress, DiskErr: r.diskErr,
+		DiskStalls: liveness.ThreadWaitsForDisk,
+	}
 	s.streams = api.NewStreams(s.api)
 	s.life.callAt(stepEndStreams, s.streams.Stop)
 	s.metrics.Watch(ops.Sources{

@@ -19,6 +19,9 @@ type Checker struct {
 	Progress  func() raftfsm.LocalProgress
 	// DiskErr returns why the disk cannot be written. The member tries again by itself, and a restart would not help.
 	DiskErr func() error
+	// DiskStalls reports whether a call waits for the disk. The member may still serve through the others. And it
+	// could neither end nor start before the disk answers.
+	DiskStalls func() bool
 
 	applying, flushing workStage
 	received           uint64 // bytes of the leader's database, at the last check
@@ -45,6 +48,14 @@ func (w *workStage) reset(now time.Time) { w.since = now }
 
 // Check returns nil while the member makes progress, else an error that says what does not.
 func (c *Checker) Check(ctx context.Context) error {
+	err := c.checkProgress(ctx)
+	if err != nil && c.DiskStalls() {
+		return nil
+	}
+	return err
+}
+
+func (c *Checker) checkProgress(ctx context.Context) error {
 	v, now := c.Progress(), time.Now()
 	applying := c.applying.idleFor(v.Applied, v.Committed, now)
 	flushing := c.flushing.idleFor(max(v.Durable, v.Deferred), v.Applied, now)

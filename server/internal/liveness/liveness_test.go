@@ -16,6 +16,7 @@ type progressStep struct {
 	progress  raftfsm.LocalProgress
 	raftErr   error // set if raft's loop does not answer
 	diskErr   error
+	stalls    bool
 	ok        bool
 }
 
@@ -48,6 +49,10 @@ func TestProgressCheck(t *testing.T) {
 		"the disk is full":                    {{progress: unwritten, diskErr: full, ok: true}, {sinceLast: long, progress: unwritten, diskErr: full, ok: true}},
 		"raft's loop waits for the full disk": {{progress: idle, raftErr: hangs, diskErr: full, ok: true}, {sinceLast: long, progress: idle, raftErr: hangs, diskErr: full, ok: true}},
 		"no longer full, still not written":   {{progress: unwritten, diskErr: full, ok: true}, {sinceLast: age, progress: unwritten, ok: true}, {sinceLast: age, progress: unwritten}},
+		"the disk stalls": {
+			{progress: unwritten, raftErr: hangs, stalls: true, ok: true},
+			{sinceLast: long, progress: unwritten, stalls: true, ok: true},
+			{sinceLast: age, progress: unwritten}},
 		"an image is being received": {{progress: unapplied, ok: true},
 			{sinceLast: long, progress: raftfsm.LocalProgress{Committed: 9, Applied: 7, Durable: 7, Received: 1}, raftErr: hangs, ok: true},
 			{sinceLast: long, progress: raftfsm.LocalProgress{Committed: 9, Applied: 7, Durable: 7, Received: 1, Adopting: true}, raftErr: hangs, ok: true},
@@ -65,6 +70,8 @@ func checkSteps(t *testing.T, steps []progressStep) {
 		CheckRaft: func(context.Context) error { return now.raftErr },
 		Progress:  func() raftfsm.LocalProgress { return now.progress },
 		DiskErr:   func() error { return now.diskErr },
+
+		DiskStalls: func() bool { return now.stalls },
 	}
 	for i, step := range steps {
 		now = step
