@@ -33,12 +33,23 @@ type copiedItem struct {
 // goodCopies implements sqlstore.Sources. The other boards come first, then the own log, backup and snapshots.
 func (p *peering) goodCopies(ctx context.Context) iter.Seq[sqlstore.Source] {
 	return func(yield func(sqlstore.Source) bool) {
+		for source := range p.otherBoards(ctx) {
+			if !yield(source) {
+				return
+			}
+		}
+		p.ownSources(p.dir)(ctx)(yield)
+	}
+}
+
+// otherBoards implements sqlstore.Sources without the places that may be on this member's disk.
+func (p *peering) otherBoards(ctx context.Context) iter.Seq[sqlstore.Source] {
+	return func(yield func(sqlstore.Source) bool) {
 		for _, member := range p.answeringBoards(ctx) {
 			if !yield(p.sourceAt(member)) {
 				return
 			}
 		}
-		p.ownSources(p.dir)(ctx)(yield)
 	}
 }
 

@@ -69,7 +69,8 @@ func openState(
 	a.store, err = sqlstore.Open(sqlstore.Config{
 		Path: p.dir.Database(), Owner: self, JournalBytes: a.cfg.Backup.journalBytes(),
 		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.beforeWrite(), Sources: p.goodCopies,
-		Heartbeats: kubernetesHeartbeats(),
+		Heartbeats:   kubernetesHeartbeats(),
+		OtherMembers: p.otherBoards,
 	})
 	if err != nil {
 		return nil, err

@@ -59,7 +59,7 @@ func BenchmarkAppend(b *testing.B) {
 
 // BenchmarkGet reads random keys from disk, without cache or tail.
 func BenchmarkGet(b *testing.B) {
-	s := newStore(b, Config{TailBytes: -1, CacheBytes: -1})
+	s := newStore(b, Config{TailBytes: -1, CacheBytes: -1, OtherMembers: noMembers})
 	fill(b, s, 20_000, 256)
 	flush(b, s)
 	v := s.View()
@@ -72,7 +72,7 @@ func BenchmarkGet(b *testing.B) {
 
 // BenchmarkList lists 500 of 20 000 keys of 1 KiB, from disk.
 func BenchmarkList(b *testing.B) {
-	s := newStore(b, Config{TailBytes: -1, CacheBytes: -1})
+	s := newStore(b, Config{TailBytes: -1, CacheBytes: -1, OtherMembers: noMembers})
 	fill(b, s, 20_000, 1024)
 	flush(b, s)
 	v := s.View()

@@ -2,6 +2,7 @@ package sqlstore
 
 import (
 	"cmp"
+	"context"
 	"database/sql/driver"
 	"math"
 	"slices"
@@ -46,23 +47,29 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 	slices.SortFunc(uncached, func(a, b rowRequest) int { return int(min(max(a.id-b.id, -1), 1)) })
 	isRead := func(m rowRequest) bool { return out[m.pos] != nil }
 	for len(uncached) > 0 && maxBytes > 0 {
-		err = s.read(func(r *reader) (err error) {
-			for chunk := range slices.Chunk(uncached, fetchChunkRows) {
-				if maxBytes, err = v.fetchChunk(r, chunk, out, maxBytes); err != nil || maxBytes <= 0 {
-					return err
-				}
+		chunk := slices.Clone(uncached[:min(len(uncached), fetchChunkRows)])
+		for i := range chunk {
+			chunk[i].key = strings.Clone(chunk[i].key) // the cache keeps it, and it may be a part of a request's buffer
+		}
+		room := maxBytes
+		rows, err := readOrAsk(s,
+			func() ([]*Row, error) { return v.readRows(chunk, room) },
+			func(ctx context.Context, source Source) ([]*Row, error) { return s.rowsFrom(ctx, source, chunk, room) })
+		for i, row := range rows {
+			if row != nil {
+				out[chunk[i].pos] = row
+				maxBytes -= row.size()
 			}
-			return nil
-		})
+		}
 		uncached = slices.DeleteFunc(uncached, isRead)
 		if err == nil {
-			break
+			continue
 		}
 		row, err := s.refetch(err)
 		if err != nil {
 			return uncached, err
 		}
-		// fetchChunk has stopped at the first row that it could not read.
+		// readRows has stopped at the first row that it could not read.
 		s.cache.add(&row.Row)
 		out[uncached[0].pos], uncached = &row.Row, uncached[1:]
 		maxBytes -= row.size()
@@ -70,20 +77,24 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 	return uncached, nil
 }
 
-// fetchChunk reads the requested rows from disk until room bytes are used up, and returns how many
-// bytes are left.
-func (v View) fetchChunk(r *reader, want []rowRequest, out []*Row, room int64) (int64, error) {
-	addRow := func(m rowRequest, cols []driver.Value) error { // numberColumns and the value
+// readRows reads rows from disk until room bytes are used up. It returns them in the order of want, with nil for those
+// that it has not read, also with an error.
+func (v View) readRows(want []rowRequest, room int64) ([]*Row, error) {
+	out := make([]*Row, len(want))
+	return out, v.s.read(func(r *reader) error { return v.readRowsInto(out, r, want, room) })
+}
+
+func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64) error {
+	addRow := func(i int, cols []driver.Value) error { // numberColumns and the value
 		row := new(storedRow)
-		key := strings.Clone(m.key) // the cache keeps the row, and m.key may be a part of a request's buffer
-		if err := r.conn.decodeNumbers(m.id, key, cols, row); err != nil {
+		if err := r.conn.decodeNumbers(want[i].id, want[i].key, cols, row); err != nil {
 			return err
 		}
 		if err := r.conn.decodeValue(cols[numberCols], row); err != nil {
 			return err
 		}
 		v.s.cache.add(&row.Row)
-		out[m.pos] = &row.Row
+		out[i] = &row.Row
 		room -= row.size()
 		return nil
 	}
@@ -100,26 +111,26 @@ func (v View) fetchChunk(r *reader, want []rowRequest, out []*Row, room int64) (
 			case room <= 0 || i == len(want):
 				return errStop
 			case want[i].id == ID(id):
-				return addRow(want[i], cols[headCols-numberCols:])
+				return addRow(i, cols[headCols-numberCols:])
 			}
 			return nil
 		}, int64(first), int64(last)+1)
 	}
-	for _, m := range want {
-		if room <= 0 || out[m.pos] != nil {
+	for i, m := range want {
+		if room <= 0 || out[i] != nil {
 			continue
 		}
 		err := r.getKnown.query(func(cols []driver.Value) error {
-			return cmp.Or(addRow(m, cols), errStop) // there is only one row
+			return cmp.Or(addRow(i, cols), errStop) // there is only one row
 		}, int64(m.id))
-		if err == nil && out[m.pos] == nil {
+		if err == nil && out[i] == nil {
 			err = v.missingRowError()
 		}
 		if err != nil {
-			return room, damageAt(m, err)
+			return damageAt(m, err)
 		}
 	}
-	return room, nil
+	return nil
 }
 
 // missingRowError returns why the file lacks a row that the view needs. No compaction deletes such a row before the

@@ -1,11 +1,16 @@
 package sqlstore
 
+import "context"
+
 // historyRows and historyBytes bound the result of one call of History. A revision is never split,
 // so a large transaction may exceed them.
 const (
 	historyRows  = 1000
 	historyBytes = 256 << 10
 )
+
+// historyScanRevs bounds the revisions that one call of History scans, so that it is not slow on a healthy disk.
+const historyScanRevs = 4096
 
 // Span is a range of keys: only Key if Single is set, else [Key, End). If End is empty, the range
 // has all keys from Key on.
@@ -27,7 +32,7 @@ func (p Span) Contains(key string) bool {
 // result is complete up to revision through, and the next call must begin after it. History returns
 // ErrCompacted if from is below the compaction floor. to must be published.
 func (s *Store) History(span Span, from, to int64) (commits []*Commit, through int64, err error) {
-	commits, through, err = s.uncheckedHistory(span, from, to)
+	commits, through, err = s.historyWith(s.diskOrOthersHistory, span, from, to)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -68,30 +73,50 @@ func (s *Store) Recent(revs []int64) []*Commit {
 	return out
 }
 
+// historyPart collects the result of one call of History.
+type historyPart struct {
+	span    Span
+	commits []*Commit
+	through int64
+	rows    int
+	bytes   int64
+}
+
+// add takes the next row. It returns errStop instead if the part is full.
+func (p *historyPart) add(row *Row) error {
+	if !p.span.Contains(row.Key) {
+		return nil
+	}
+	if n := len(p.commits); n == 0 || p.commits[n-1].Rev != row.ID.Rev() {
+		if p.rows >= historyRows || p.bytes >= historyBytes {
+			p.through = p.commits[n-1].Rev
+			return errStop
+		}
+		p.commits = append(p.commits, &Commit{Rev: row.ID.Rev()})
+	}
+	c := p.commits[len(p.commits)-1]
+	c.Rows = append(c.Rows, *row)
+	p.rows++
+	p.bytes += row.size()
+	return nil
+}
+
 // diskHistory does what History does, for revisions that are in the file, without comparing from
 // with the floor.
-func (s *Store) diskHistory(span Span, from, to int64) (commits []*Commit, through int64, err error) {
-	through = to
-	n, bytes := 0, int64(0)
-	var c *Commit
-	err = s.scanRange(MakeID(from, 0), MakeID(to+1, 0), &span, func(row *storedRow) error {
-		if !span.Contains(row.Key) {
-			return nil
-		}
-		if c == nil || c.Rev != row.ID.Rev() {
-			if n >= historyRows || bytes >= historyBytes {
-				through = c.Rev
-				return errStop
-			}
-			c = &Commit{Rev: row.ID.Rev()}
-			commits = append(commits, c)
-		}
-		c.Rows = append(c.Rows, row.Row)
-		n++
-		bytes += row.size()
-		return nil
-	})
-	return commits, through, err
+func (s *Store) diskHistory(span Span, from, to int64) (*historyPart, error) {
+	part := &historyPart{span: span, through: to}
+	add := func(row *storedRow) error { return part.add(&row.Row) }
+	return part, s.scanRange(MakeID(from, 0), MakeID(to+1, 0), &span, add)
+}
+
+// diskOrOthersHistory is diskHistory for a disk that may stall.
+func (s *Store) diskOrOthersHistory(span Span, from, to int64) (*historyPart, error) {
+	to = min(to, from+historyScanRevs-1)
+	return readOrAsk(s,
+		func() (*historyPart, error) { return s.diskHistory(span, from, to) },
+		func(ctx context.Context, source Source) (*historyPart, error) {
+			return s.historyFrom(ctx, source, span, from, to)
+		})
 }
 
 // Previous returns the version that key had before revision rev. It returns nil if the key did not
@@ -106,7 +131,15 @@ func (s *Store) Previous(key string, rev int64) (*Row, error) {
 
 // uncheckedHistory does what History does, without comparing from with the floor. The caller must
 // ignore rows that a compaction would delete.
+// It never asks other members, so hashes are those of this member's data.
 func (s *Store) uncheckedHistory(span Span, from, to int64) (commits []*Commit, through int64, err error) {
+	return s.historyWith(s.diskHistory, span, from, to)
+}
+
+// historyWith returns commits of the tail, or else calls read.
+func (s *Store) historyWith(
+	read func(span Span, from, to int64) (*historyPart, error), span Span, from, to int64,
+) (commits []*Commit, through int64, err error) {
 	s.mu.RLock()
 	first := s.tail.firstRev(s.current.Load())
 	if from >= first {
@@ -116,9 +149,10 @@ func (s *Store) uncheckedHistory(span Span, from, to int64) (commits []*Commit, 
 	}
 	s.mu.RUnlock()
 	// Everything below the tail is flushed (I3), so it is in the file.
+	var part *historyPart
 	err = s.scanMended(func() (err error) {
-		commits, through, err = s.diskHistory(span, from, min(to, first-1))
+		part, err = read(span, from, min(to, first-1))
 		return err
 	})
-	return commits, through, err
+	return part.commits, part.through, err
 }

@@ -143,8 +143,13 @@ func (s *Store) headOf(c *conn, want rowRequest) *storedRow {
 	if row.ID == want.id && c.hasChecksums {
 		return row
 	}
+	return s.headInIndex(want)
+}
+
+// headInIndex returns what the index knows of a row.
+func (s *Store) headInIndex(want rowRequest) *storedRow {
 	// Of an older version, the index knows only whether it is a deletion. No read returns the numbers that are made up.
-	row = &storedRow{Row: Row{ID: want.id, Key: want.key, Create: want.id.Rev(), Version: 1}, checksum: unknownCRC}
+	row := &storedRow{Row: Row{ID: want.id, Key: want.key, Create: want.id.Rev(), Version: 1}, checksum: unknownCRC}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	switch e := s.index.get(want.key); {

@@ -29,6 +29,7 @@ func FileSource(path string) Source {
 }
 
 // Source returns what is good in this store, for a member with damage. It asks no other source.
+// Rows come in the order of their IDs.
 func (s *Store) Source() Source {
 	src := sourceOf(func(fn func(*conn) error) error {
 		return s.read(func(r *reader) error { return fn(r.conn) })
@@ -39,6 +40,11 @@ func (s *Store) Source() Source {
 		rev := s.current.Load()
 		first, commits := s.tail.firstRev(rev), slices.Clone(s.tail.commits)
 		s.mu.RUnlock()
+		if from < MakeID(first, 0) {
+			if err := fileRows(ctx, from, min(to, MakeID(first, 0)), fn); err != nil {
+				return err
+			}
+		}
 		for _, c := range commits {
 			if c.Rev > rev {
 				break // the Writer may still add to it
@@ -52,7 +58,7 @@ func (s *Store) Source() Source {
 				}
 			}
 		}
-		return fileRows(ctx, from, min(to, MakeID(first, 0)), fn)
+		return nil
 	}
 	return src
 }

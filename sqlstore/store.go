@@ -37,6 +37,8 @@ type Config struct {
 	// Sources may have good copies of damaged rows; nil: there are none. If it is set, the caller must answer
 	// Observer.Damage with a call of Mend, since some reads wait for that.
 	Sources Sources
+	// OtherMembers are asked for rows while the disk does not answer a read; nil: reads wait for it.
+	OtherMembers Sources
 
 	Logger *slog.Logger
 	// Observe has functions that are called after each step on disk. They must not block.
@@ -87,6 +89,7 @@ type Store struct {
 	diskWriter  *diskWriter
 	writer      *Writer
 	repairs     *repairs
+	workers     readWorkers
 	journal     *Journal // nil: there is none
 	openedAt    Moment   // the revision that the store had when it was opened, and the time of that
 
@@ -167,6 +170,7 @@ func Open(cfg Config) (*Store, error) {
 	s.openedAt = Moment{Rev: s.current.Load(), Time: time.Now().UnixMilli()}
 	s.writer = &Writer{s: s, rev: s.current.Load(), floor: s.floor.Load()}
 	s.diskWriter.start()
+	s.workers.start(s.repairs.stopping, cfg.ReaderConns)
 	return s, nil
 }
 
@@ -296,6 +300,7 @@ func (s *Store) Err() error {
 // be used any more when Close is called.
 func (s *Store) Close() error {
 	s.repairs.stop()
+	s.workers.running.Wait()
 	return s.diskWriter.stop()
 }
 

@@ -1,0 +1,144 @@
+package sqlstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// slowRead is how long a read waits for the disk before it asks the other members, and then between two attempts.
+const slowRead = 500 * time.Millisecond
+
+// readWorkers read the file for callers that must be able to stop waiting. They are not started for each read, since a
+// new goroutine would have to grow its stack for SQLite.
+type readWorkers struct {
+	jobs    chan func()
+	isLate  atomic.Bool // a read has taken longer than slowRead, and none has ended since
+	running sync.WaitGroup
+}
+
+// start starts n goroutines. Owner: the Store; they end with ctx.
+func (w *readWorkers) start(ctx context.Context, n int) {
+	w.jobs = make(chan func())
+	for range n {
+		w.running.Go(func() {
+			for {
+				select {
+				case job := <-w.jobs:
+					job()
+				case <-ctx.Done():
+					return
+				}
+			}
+		})
+	}
+}
+
+// readOrAsk returns the result of fromDisk. While that is late, it calls fromOther for the other members, and returns
+// the first result without an error. fromDisk may then still run, so it must share no memory that the caller changes.
+// A slow disk is not damage, and causes no error: if no member has the rows, the read waits.
+func readOrAsk[T any](
+	s *Store, fromDisk func() (T, error), fromOther func(context.Context, Source) (T, error),
+) (T, error) {
+	if s.cfg.OtherMembers == nil {
+		return fromDisk()
+	}
+	var result T
+	var err error
+	reading, endReading := context.WithCancel(context.Background())
+	defer endReading()
+	job := func() {
+		result, err = fromDisk()
+		s.workers.isLate.Store(false)
+		endReading()
+	}
+	late := time.NewTimer(slowRead)
+	defer late.Stop()
+	if s.workers.isLate.Load() {
+		late.Reset(0)
+	}
+	for jobs := s.workers.jobs; ; {
+		select {
+		case jobs <- job:
+			jobs = nil
+		case <-reading.Done():
+			return result, err
+		case <-s.repairs.stopping.Done():
+			return fromDisk()
+		case <-late.C:
+			s.workers.isLate.Store(true)
+			if answer, ok := askOthers(reading, s.cfg.OtherMembers, fromOther); ok {
+				return answer, nil
+			}
+			late.Reset(slowRead)
+		}
+	}
+}
+
+func askOthers[T any](ctx context.Context, others Sources, ask func(context.Context, Source) (T, error)) (T, bool) {
+	ctx, cancel := context.WithTimeout(ctx, refetchTimeout)
+	defer cancel()
+	for source := range others(ctx) {
+		if answer, err := ask(ctx, source); err == nil {
+			return answer, true
+		}
+	}
+	return *new(T), false
+}
+
+var errRowsMissing = errors.New("the member lacks these rows")
+
+// rowsFrom does what readRows does, at a source. It may leave out any row, but not all.
+func (s *Store) rowsFrom(ctx context.Context, source Source, want []rowRequest, room int64) ([]*Row, error) {
+	rows, heads := make([]*Row, len(want)), make([]*storedRow, len(want))
+	finder := &rowFinder{missing: make(map[ID]*storedRow)}
+	for i, m := range want {
+		heads[i] = s.headInIndex(m)
+		finder.missing[m.id] = heads[i]
+	}
+	finder.fn = func(row *storedRow) error {
+		rows[slices.IndexFunc(want, func(m rowRequest) bool { return m.id == row.ID })] = &row.Row
+		s.cache.add(&row.Row)
+		room -= row.size()
+		if room <= 0 {
+			return errStop
+		}
+		return nil
+	}
+	finder.askForRows(ctx, source, heads)
+	if len(finder.missing) == len(want) {
+		return nil, errRowsMissing
+	}
+	return rows, nil
+}
+
+// historyFrom does what diskHistory does, at a source. The caller must then compare from with the floor.
+func (s *Store) historyFrom(ctx context.Context, source Source, span Span, from, to int64) (*historyPart, error) {
+	part := &historyPart{span: span, through: min(to, from+historyRows-1)} // the source sends the rows of all keys
+	first, end := MakeID(from, 0), MakeID(part.through+1, 0)
+	next, found := first, int64(0)
+	err := source.Rows(ctx, first, end, func(row *Row, _ int64) error {
+		if row.ID < next || row.ID >= end || row.Check() != nil {
+			return errRowsMissing
+		}
+		if err := part.add(row); err != nil {
+			end = row.ID
+			return err
+		}
+		next = row.ID + 1
+		found++
+		return nil
+	})
+	if err != nil && !errors.Is(err, errStop) {
+		return nil, err
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if found != s.index.ids.between(first, end) && s.checkFloor(from) == nil {
+		return nil, errRowsMissing
+	}
+	return part, nil
+}
