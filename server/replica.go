@@ -18,6 +18,7 @@ import (
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/card"
 	"limpet/server/internal/diskspace"
 	"limpet/sqlstore"
 	"limpet/txn"
@@ -66,6 +67,8 @@ func openState(
 	observe.Failed, observe.Damage = disks.NoteChange, a.noteDamage
 	observe.WALWritten, observe.Checkpointed = a.wearOf(wear.Database), a.wearOf(wear.Checkpoints)
 	observe.Rewritten = a.wearOf(wear.Snapshots)
+	logDir := p.dir.RaftLog()
+	a.wear.CheckMount(func() bool { return card.LacksLazytime(logDir) })
 	a.store, err = sqlstore.Open(sqlstore.Config{
 		Path: p.dir.Database(), Owner: self, JournalBytes: a.cfg.Backup.journalBytes(),
 		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.beforeWrite(), Sources: p.goodCopies,

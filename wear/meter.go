@@ -47,6 +47,8 @@ type Meter struct {
 	elapsed   func() time.Duration // since the start, by the monotonic clock
 	holdLimit atomic.Int64         // a time.Duration
 
+	lacksLazytime atomic.Pointer[func() bool] // see CheckMount
+
 	// mu guards the fields below.
 	mu        sync.Mutex
 	layers    [layerCount]written  // since the start
@@ -62,6 +64,9 @@ func NewMeter() *Meter {
 	start := time.Now()
 	return &Meter{elapsed: func() time.Duration { return time.Since(start) }, prefixes: prefixTable{}}
 }
+
+// CheckMount makes each report call lacksLazytime, and recommend that option if the raft log's mount lacks it.
+func (m *Meter) CheckMount(lacksLazytime func() bool) { m.lacksLazytime.Store(&lacksLazytime) }
 
 // Add counts what a layer has written.
 func (m *Meter) Add(layer LayerID, bytes, syncs int64) {

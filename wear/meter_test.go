@@ -199,3 +199,19 @@ func BenchmarkWrite(b *testing.B) {
 		})
 	}
 }
+
+func TestLazytimeIsRecommendedForSteadyWrites(t *testing.T) {
+	for _, c := range []struct {
+		syncs       int64
+		lacks, want bool
+	}{{40_000, true, true}, {40_000, false, false}, {100, true, false}} {
+		m := NewMeter()
+		m.elapsed = func() time.Duration { return day }
+		m.CheckMount(func() bool { return c.lacks })
+		m.Add(Log, c.syncs*blockBytes, c.syncs)
+		got := fmt.Sprint(m.Report(nil).Findings)
+		if strings.Contains(got, "Add lazytime") != c.want || strings.Contains(got, "nothing to do") == c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}

@@ -65,7 +65,8 @@ func (m *Meter) Report(mayRead func(prefix []byte) bool) *Report {
 	}
 	r.Prefixes = r.divide(prefixes, perDay, mayRead)
 	r.Holding = m.holding(perDay)
-	r.Findings = r.findings()
+	lacksLazytime := m.lacksLazytime.Load()
+	r.Findings = r.findings(lacksLazytime != nil && (*lacksLazytime)())
 	return r
 }
 
@@ -153,7 +154,13 @@ const (
 	largeShare = 0.25
 	// littleBytes a day need no advice: DefaultEndurance lasts for more than 30 years.
 	littleBytes = 250e6
+	// steadySyncs a day are one in ten seconds. From there on, ext4 commits its journal about as often as it ever does.
+	steadySyncs = 8640
 )
+
+const lazytimeAdvice = "The raft log is on ext4 without lazytime. So ext4 also writes its journal every few seconds, " +
+	"only for the times of the files, which is not counted here. Add lazytime to the options of that mount in " +
+	"/etc/fstab."
 
 // advice has what to do about the writes below a prefix. The first match counts.
 var advice = []struct{ prefix, text string }{
@@ -168,7 +175,7 @@ var advice = []struct{ prefix, text string }{
 }
 
 // findings returns sentences about the largest causes. They name only prefixes that r has.
-func (r *Report) findings() []string {
+func (r *Report) findings(lacksLazytime bool) []string {
 	out := []string{}
 	if r.Seconds < time.Hour.Seconds() {
 		out = append(out, "This member has run for less than an hour, so a whole day may look very different.")
@@ -177,7 +184,9 @@ func (r *Report) findings() []string {
 		out = append(out, r.Holding.finding(r.Total))
 	}
 	total := r.Total.BytesPerDay
-	if total < littleBytes {
+	if lacksLazytime && r.Layers[Log].SyncsPerDay >= steadySyncs {
+		out = append(out, lazytimeAdvice)
+	} else if total < littleBytes {
 		return append(out, "This member writes little. There is nothing to do.")
 	}
 	for i, p := range r.Prefixes {

@@ -1,4 +1,4 @@
-// Package card answers: is this folder on an SD card or eMMC?
+// Package card answers: is this folder on an SD card or eMMC, and is it mounted so that it writes little?
 //
 // Linux names both mmcblkN, and their partitions mmcblkNpM (drivers/mmc/core/block.c). A card in a USB reader looks
 // like any other disk. The package reads only /sys and /proc, since the service has no disks in its /dev.
@@ -17,6 +17,10 @@ import (
 // Holds reports whether dir is on a card. It returns false if that cannot be found out.
 func Holds(dir string) bool { return system("/").holds(dir) }
 
+// LacksLazytime reports whether dir is on ext4 that is mounted without lazytime. Each write then also changes the time
+// of its file in the journal. It returns false if that cannot be found out.
+func LacksLazytime(dir string) bool { return system("/").lacksLazytime(dir) }
+
 // system is the folder that has sys and proc.
 type system string
 
@@ -34,10 +38,7 @@ func (s system) holds(dir string) bool {
 		return s.isCard(filepath.Base(device))
 	}
 	// The file system has a number of its own, as btrfs has. The mount names one of its devices.
-	dir, _ = filepath.Abs(dir)
-	dir, _ = filepath.EvalSymlinks(dir)
-	mounts, _ := os.ReadFile(s.path("proc/self/mounts"))
-	source := mountSource(string(mounts), dir)
+	source := s.mountOf(dir).source
 	if name, ok := strings.CutPrefix(source, "/dev/mapper/"); ok {
 		return s.isCard(s.mappedDevice(name))
 	}
@@ -62,17 +63,35 @@ func (s system) mappedDevice(name string) string {
 	return ""
 }
 
-// mountSource returns the source of the mount that dir is on. mounts has the format of fstab. Of two mounts at one
-// place, the later one hides the other.
-func mountSource(mounts, dir string) (source string) {
+func (s system) lacksLazytime(dir string) bool {
+	m := s.mountOf(dir)
+	return m.kind == "ext4" && !slices.Contains(strings.Split(m.options, ","), "lazytime")
+}
+
+// mount has fields of a line of /proc/self/mounts.
+type mount struct{ source, kind, options string }
+
+// mountOf returns the mount that dir is on; zero if it is unknown.
+func (s system) mountOf(dir string) mount {
+	dir, _ = filepath.Abs(dir)
+	dir, _ = filepath.EvalSymlinks(dir)
+	mounts, _ := os.ReadFile(s.path("proc/self/mounts"))
+	return findMount(string(mounts), dir)
+}
+
+// findMount returns the mount that dir is on. mounts has the format of fstab. Of two mounts at one place, the later
+// one hides the other.
+func findMount(mounts, dir string) (found mount) {
 	longest := 0
 	for line := range strings.Lines(mounts) {
-		device, rest, _ := strings.Cut(line, " ")
-		at, _, _ := strings.Cut(rest, " ")
-		at = strings.TrimSuffix(strings.ReplaceAll(at, `\040`, " "), "/") + "/"
+		fields := strings.Split(line, " ")
+		if len(fields) < 4 {
+			continue
+		}
+		at := strings.TrimSuffix(strings.ReplaceAll(fields[1], `\040`, " "), "/") + "/"
 		if len(at) >= longest && strings.HasPrefix(dir+"/", at) {
-			source, longest = device, len(at)
+			found, longest = mount{source: fields[0], kind: fields[2], options: fields[3]}, len(at)
 		}
 	}
-	return source
+	return found
 }

@@ -81,10 +81,31 @@ func TestByMount(t *testing.T) {
 	}
 }
 
+func TestLacksLazytime(t *testing.T) {
+	for mounts, want := range map[string]bool{
+		"/dev/mmcblk0p2 / ext4 rw,noatime 0 0\n":                             true,
+		"/dev/mmcblk0p2 / ext4 rw,lazytime,noatime 0 0\n":                    false,
+		"/dev/mmcblk0p2 / ext4 rw 0 0\n/dev/sda1 DIR ext4 rw,lazytime 0 0\n": false,
+		"/dev/mmcblk0p2 / btrfs rw 0 0\n":                                    false,
+		"":                                                                   false,
+	} {
+		s := newSystem(t)
+		dir, err := filepath.EvalSymlinks(s.path())
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.write(t, "proc/self/mounts", strings.ReplaceAll(mounts, "DIR", dir))
+		if got := s.lacksLazytime(dir); got != want {
+			t.Errorf("%q: got %v, want %v", mounts, got, want)
+		}
+	}
+}
+
 func FuzzMountSource(f *testing.F) {
 	f.Add("/dev/mmcblk0p2 / btrfs rw 0 0\ntmpfs /a\\040b tmpfs rw 0 0\n", "/a b/c")
 	f.Fuzz(func(t *testing.T, mounts, dir string) {
-		if source := mountSource(mounts, dir); !strings.Contains(mounts, source) || strings.Contains(source, " ") {
+		source := findMount(mounts, dir).source
+		if !strings.Contains(mounts, source) || strings.Contains(source, " ") {
 			t.Errorf("got %q, want the first field of a line", source)
 		}
 	})
