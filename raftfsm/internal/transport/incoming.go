@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -27,23 +28,63 @@ func (t *Transport) passRPCs() {
 			}
 			switch req := rpc.Command.(type) {
 			case *raft.AppendEntriesRequest:
-				if !IsHeartbeat(req) {
-					t.appendsReceived.Add(1)
-					rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), req)
+				if IsHeartbeat(req) {
+					break
 				}
+				if t.openImages.Load() > 0 {
+					rpc.Respond(nil, errReceivingImage)
+					continue
+				}
+				t.appendsReceived.Add(1)
+				rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), req)
 			case *raft.InstallSnapshotRequest:
 				if t.refuseImage(rpc, req) {
 					continue
 				}
+				t.countUntilAnswered(&rpc)
 			}
-			select {
-			case t.rpcs <- rpc:
-			case <-t.quit:
-				return
-			}
+			t.offer(rpc)
 		case <-t.quit:
 			return
 		}
+	}
+}
+
+// countUntilAnswered counts an image in openImages. An append that waited behind it could have entries which the image
+// contains. raft would write them into the emptied log, and could never append to that again.
+func (t *Transport) countUntilAnswered(rpc *raft.RPC) {
+	caller, answered := *rpc, make(chan raft.RPCResponse, 1)
+	rpc.RespChan = answered
+	t.openImages.Add(1)
+	// Owner: transport; ends with the answer, or when Stop closes quit.
+	t.wg.Go(func() {
+		answer := raft.RPCResponse{Error: raft.ErrTransportShutdown}
+		select {
+		case answer = <-answered:
+		case <-t.quit:
+		}
+		t.openImages.Add(-1)
+		caller.Respond(answer.Response, answer.Error)
+	})
+}
+
+// maxOfferTime is how long a call of another member may wait for raft's main goroutine. A caller gives up after ten
+// seconds or more, and calls again. So calls do not pile up in memory while the disk hangs.
+const maxOfferTime = 5 * time.Second
+
+// offer passes a call to raft, or else refuses it.
+func (t *Transport) offer(rpc raft.RPC) {
+	select {
+	case t.rpcs <- rpc:
+		return
+	default:
+	}
+	select {
+	case t.rpcs <- rpc:
+	case <-time.After(maxOfferTime):
+		rpc.Respond(nil, errDiskStalled)
+	case <-t.quit:
+		rpc.Respond(nil, raft.ErrTransportShutdown)
 	}
 }
 
@@ -173,11 +214,7 @@ func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 			t.handleHeartbeat(rpc, handle)
 			return
 		}
-		select {
-		case t.rpcs <- rpc:
-		case <-t.quit:
-			rpc.Respond(nil, raft.ErrTransportShutdown)
-		}
+		t.offer(rpc)
 	})
 }
 

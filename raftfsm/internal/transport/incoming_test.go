@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -76,4 +77,47 @@ func TestCloseWaitsForHeartbeats(t *testing.T) {
 	if got := <-beat(); !errors.Is(got.Error, raft.ErrTransportShutdown) {
 		t.Errorf("a heartbeat after close: got %v, want %v", got.Error, raft.ErrTransportShutdown)
 	}
+}
+
+// call sends a request as another member would, and returns the channel of its answer.
+func (s *incomingTransport) call(req any) <-chan raft.RPCResponse {
+	answered := make(chan raft.RPCResponse, 1)
+	s.rpcs <- raft.RPC{Command: req, RespChan: answered}
+	return answered
+}
+
+// TestNoAppendWaitsBehindAnImage checks that raft gets no entries which were compared with the snapshot before it.
+func TestNoAppendWaitsBehindAnImage(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		under := newIncomingTransport()
+		k := newTestTransport(under)
+		defer k.Stop()
+		entries := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Index: 1, Term: 1}}}
+		installed := under.call(&raft.InstallSnapshotRequest{LastLogIndex: 9, Size: 100})
+		comparison := nextRPC(t, k.Consumer())
+		comparison.Respond(new(raft.AppendEntriesResponse), nil)
+		image := nextRPC(t, k.Consumer())
+		if err := (<-under.call(entries)).Error; !errors.Is(err, errReceivingImage) {
+			t.Errorf("an append during the image: got %v, want errReceivingImage", err)
+		}
+		image.Respond("installed", nil)
+		if got := (<-installed).Response; got != "installed" {
+			t.Errorf("the leader got %v, want raft's answer", got)
+		}
+		under.call(entries)
+		nextRPC(t, k.Consumer())
+	})
+}
+
+func TestCallsDoNotPileUpWhileRaftHangs(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		under := newIncomingTransport()
+		k := newTestTransport(under)
+		defer k.Stop()
+		under.call("waits in raft's channel")
+		began := time.Now()
+		if err := (<-under.call("the next one")).Error; err == nil || time.Since(began) != maxOfferTime {
+			t.Errorf("got %v after %v, want an error after %v", err, time.Since(began), maxOfferTime)
+		}
+	})
 }

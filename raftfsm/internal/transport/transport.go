@@ -17,9 +17,10 @@ var (
 	errDiskStalled = errors.New("raftfsm: the disk of this member has stalled")
 	ErrNoAnswer    = errors.New("raftfsm: the member does not answer")
 	// ErrImageDamaged: a database that another member has sent is incomplete or was changed.
-	ErrImageDamaged = errors.New("raftfsm: the image was damaged on the way")
-	errNoPreVote    = errors.New("raftfsm: the transport does not support pre-votes")
-	errMissingEntry = errors.New("raftfsm: the log of this member ends before an entry that is to be sent")
+	ErrImageDamaged   = errors.New("raftfsm: the image was damaged on the way")
+	errReceivingImage = errors.New("raftfsm: this member is receiving a database")
+	errNoPreVote      = errors.New("raftfsm: the transport does not support pre-votes")
+	errMissingEntry   = errors.New("raftfsm: the log of this member ends before an entry that is to be sent")
 )
 
 // Config has what a Transport needs to know of its member.
@@ -61,6 +62,7 @@ type Transport struct {
 	heartbeats  sync.RWMutex // read-locked while a heartbeat is handled
 
 	appendsSent, appendsReceived atomic.Uint64 // calls with entries or commits, without heartbeats
+	openImages                   atomic.Int32  // images that were passed to raft, and are not answered yet
 
 	mu          sync.Mutex // guards the fields below
 	peers       map[raft.ServerID]*Peer
@@ -300,6 +302,12 @@ func (t *Transport) FastestWriter(ids []raft.ServerID) (id raft.ServerID, took t
 		}
 	}
 	return id, took
+}
+
+// AskToCampaign makes another member start an election, in which the voters disregard their current leader.
+func (t *Transport) AskToCampaign(id raft.ServerID) error {
+	req := &raft.TimeoutNowRequest{RPCHeader: t.header()}
+	return t.TimeoutNow(id, raft.ServerAddress(id), req, new(raft.TimeoutNowResponse))
 }
 
 // StartElection makes raft start an election, as it does when a leader hands over to this member.

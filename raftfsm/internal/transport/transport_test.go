@@ -83,7 +83,7 @@ func TestTransportClose(t *testing.T) {
 	under := newIncomingTransport()
 	k := newTestTransport(under)
 	k.StartElection() // fills the queue, which has room for one call
-	under.rpcs <- raft.RPC{Command: "append"}
+	under.call("append")
 	kicked := make(chan struct{})
 	go func() { defer close(kicked); k.StartElection() }()
 	k.Stop()
