@@ -3,7 +3,7 @@ package sqlstore
 import "errors"
 
 // errUnlogged is the result of a flush while the published state is ahead of the raft log.
-var errUnlogged = errors.New("sqlstore: the disk of this member is behind the cluster: try again, or use another member")
+var errUnlogged = errors.New("sqlstore: the disk of this member is behind: try again, or use another member")
 
 // SetUnlogged tells the store whether it may publish entries that the raft log of this member does not have. Call it
 // with true before the first Begin of such an entry, and with false when the log has all published entries.

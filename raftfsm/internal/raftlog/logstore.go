@@ -52,10 +52,10 @@ type Log struct {
 	dir    string
 	recent recentEntries // for view
 	// A power cut could still remove the end of the log that was read at the start.
-	unsynced   atomic.Bool
-	diskError  diskError
-	keepBytes  int64        // bytes that stay after a trim, for members that are behind
-	writeStart atomic.Int64 // start of the current write in Unix nanoseconds; 0 if there is none
+	unsynced  atomic.Bool
+	diskError diskError
+	keepBytes int64 // bytes that stay after a trim, for members that are behind
+	current   currentWrite
 
 	bytesWritten atomic.Int64 // bytes of all entries ever written; the samples refer to it
 	bytesAtTrim  atomic.Int64 // bytesWritten at the first entry that the newest trim has left
@@ -233,9 +233,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 		l.Hooks.BeforeStoring(logs)
 	}
 	began := time.Now()
-	l.writeStart.Store(began.UnixNano())
-	err := l.write(logs)
-	l.writeStart.Store(0)
+	err := l.timed(func() error { return l.write(logs) })
 	d, isDamaged := errors.AsType[*Damage](err)
 	l.writeFailed.Store(err != nil && !isDamaged) // the next start replaces a damaged segment, and needs its end
 	if err != nil {
@@ -266,11 +264,6 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 
 // write appends entries to the log, and syncs them.
 func (l *Log) write(logs []*raft.Log) error {
-	if l.Hooks.BeforeWrite != nil {
-		if err := l.Hooks.BeforeWrite(); err != nil {
-			return err
-		}
-	}
 	if err := l.noteConfigurationIn(logs); err != nil {
 		return err
 	}
@@ -308,15 +301,6 @@ func (l *Log) finishRotation() error {
 
 // StoreLog implements raft.LogStore.
 func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
-
-// CurrentWriteTime returns for how long the current write has run; 0 if there is none.
-func (l *Log) CurrentWriteTime() time.Duration {
-	began := l.writeStart.Load()
-	if began == 0 {
-		return 0
-	}
-	return time.Since(time.Unix(0, began))
-}
 
 // SlowWriteTime returns the 99th percentile of the durations of the newest writes, or the duration
 // of the current write if that is longer. Of writeTimesKept writes, the percentile is the second longest. The

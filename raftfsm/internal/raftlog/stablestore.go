@@ -32,11 +32,14 @@ type stableStore struct {
 	diskError *diskError
 	voteTerm  uint64 // term of the vote that raft is writing or has last written
 	writeVote func(term uint64, candidate []byte) error
+	timed     func(write func() error) error
 }
 
 // Stable returns the store for raft's term and vote. When ctx ends, so does the wait for a disk that fails.
 func (l *Log) Stable(ctx context.Context, log *slog.Logger) raft.StableStore {
-	return &stableStore{StableStore: l, ctx: ctx, log: log, diskError: &l.diskError, writeVote: l.meta.writeVote}
+	return &stableStore{
+		StableStore: l, ctx: ctx, log: log, diskError: &l.diskError, writeVote: l.meta.writeVote, timed: l.timed,
+	}
 }
 
 // SetUint64 implements raft.StableStore. raft panics if its term cannot be written. So SetUint64
@@ -56,8 +59,11 @@ func (s *stableStore) SetUint64(key []byte, value uint64) error {
 
 // writeTerm writes the term, and tries again until that succeeds or the node is closed.
 func (s *stableStore) writeTerm(term uint64) {
+	if stored, err := s.GetUint64([]byte(KeyTerm)); err == nil && stored == term {
+		return // raft sets it again at each start
+	}
 	for tries := 1; ; tries++ {
-		err := s.StableStore.SetUint64([]byte(KeyTerm), term)
+		err := s.timed(func() error { return s.StableStore.SetUint64([]byte(KeyTerm), term) })
 		s.diskError.note(err)
 		switch {
 		case err == nil && tries == 1:
@@ -83,5 +89,5 @@ func (s *stableStore) Set(key, value []byte) error {
 	if string(key) != keyVote {
 		return s.StableStore.Set(key, value)
 	}
-	return s.writeVote(s.voteTerm, value)
+	return s.timed(func() error { return s.writeVote(s.voteTerm, value) })
 }

@@ -64,6 +64,14 @@ func (v *view) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
+// DeleteRange implements raft.LogStore. raft's main goroutine removes the end of the log; another one trims it.
+func (v *view) DeleteRange(from, to uint64) error {
+	if last, err := v.LastIndex(); err == nil && to >= last {
+		return v.timed(func() error { return v.Log.DeleteRange(from, to) })
+	}
+	return v.Log.DeleteRange(from, to)
+}
+
 // end returns the last index of the log, or of the snapshot if that is newer.
 func (v *view) end() (uint64, error) {
 	last, err := v.LastIndex()
