@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/discovery"
 	"limpet/internal/damage"
@@ -161,6 +162,7 @@ func (l *Local) Services(methods []grpc.MethodDesc, streams ...grpc.StreamDesc) 
 			peer.Unary(memberService, "Propose", l.server.servePropose),
 			peer.Unary(memberService, "ReadIndex", l.server.serveReadIndex),
 			peer.Unary(memberService, "Hear", l.server.serveHear),
+			peer.Unary(memberService, "FetchEntries", l.server.serveFetchEntries),
 			peer.Unary(memberService, "Token", l.rotation.serveToken),
 		)}, l)
 	}
@@ -259,6 +261,13 @@ func (l *Local) ReadIndex(ctx context.Context, leader uint64) (uint64, error) {
 // LeaderContact implements raftfsm.Peers.
 func (l *Local) LeaderContact(ctx context.Context, member, leader, term uint64) (raftfsm.LeaderContact, error) {
 	return l.peers.hear(ctx, member, leader, term)
+}
+
+// FetchEntries is the Fetch of raftfsm.Config.
+func (l *Local) FetchEntries(ctx context.Context, member uint64, request []byte) ([]byte, error) {
+	answer := new(wrapperspb.BytesValue)
+	err := l.Call(ctx, member, "FetchEntries", wrapperspb.Bytes(request), answer)
+	return answer.Value, err
 }
 
 // CallLeader calls a method of the leader.

@@ -61,6 +61,15 @@ func (s *peerServer) serveHear(_ context.Context, r *wrapperspb.BytesValue) (*wr
 	return wrapperspb.Bytes(b), nil
 }
 
+func (s *peerServer) serveFetchEntries(ctx context.Context, r *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
+	n := s.self.node.Load()
+	if n == nil {
+		return nil, toWire(raftfsm.ErrStopped)
+	}
+	answer, err := n.ServeFetch(ctx, r.Value)
+	return wrapperspb.Bytes(answer), toWire(err)
+}
+
 // Method describes a method for Services. If fn returns an error of package raftfsm, the caller on the other
 // member gets the same error.
 func Method[Req any, PReq interface {

@@ -90,7 +90,7 @@ func (p *peerMember) start() {
 	cfg := Config{
 		Dir: logs, MemberID: p.id, Store: store, Transport: streams, Peers: simPeers{p.host},
 		ElectionTimeout: shortTimeout, HeartbeatTimeout: shortTimeout, BeforeWrite: p.host.BeforeWrite,
-		OnJump: func() { p.jumps.Add(1) },
+		OnJump: func() { p.jumps.Add(1) }, Fetch: simPeers{p.host}.fetch,
 	}
 	p.set(&cfg)
 	n, err := Open(cfg)

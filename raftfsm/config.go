@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"time"
 
@@ -24,6 +25,8 @@ type Config struct {
 	Transport raft.Transport // sends raft's calls to other members; the addresses are member IDs in hex
 	Peers     Peers          // makes limpet's own calls to other members; nil if there are none
 	Witnesses Witnesses      // nil if the cluster cannot have a witness
+	// Fetch calls Node.ServeFetch at a member. If it is nil, the clients of this member wait while its disk hangs.
+	Fetch func(ctx context.Context, member uint64, request []byte) ([]byte, error)
 
 	ElectionTimeout  time.Duration // default: 1 s
 	HeartbeatTimeout time.Duration // default: 1 s
@@ -35,7 +38,7 @@ type Config struct {
 	Format          int // newest format in which entries are written; default: EntryFormat
 	// The log is not synced. A power cut may then remove entries that were acknowledged.
 	NoSync bool
-	// BeforeWrite, if set, is called before entries are written to the log. If it returns an error,
+	// BeforeWrite, if set, is called before entries, the term or a vote are written. If it returns an error,
 	// the write fails. It is for tests with a disk that stalls or fails.
 	BeforeWrite func() error
 

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,18 +24,22 @@ const portChecks = 5
 const slowWriteLimit = 3
 
 // elector replaces a leader sooner than raft would: one whose process has ended, one that does not answer, and this
-// member if its disk is slow.
+// member if its disk is slow or hangs.
 type elector struct {
 	node       *Node
 	slowWrites int           // slow writes of the log in a row; only raft's main goroutine uses it
 	diskIsSlow chan struct{} // of capacity 1; a value means that the disk has become slow
+	writeHangs chan struct{} // of capacity 1; a value means that a write has run for hangTime
+
+	resignedTerm atomic.Uint64 // the newest term that this member has given up because a write hung
 }
 
 // Campaign starts an election if this member is a voter and still follows leader. The caller must
-// know that the leader's process has ended. If the disk fails, Campaign does nothing: raft would
+// know that the leader's process has ended. If the disk fails or hangs, Campaign does nothing: raft would
 // handle the request only when the disk works again, and would depose the next leader.
 func (n *Node) Campaign(leader uint64) {
-	if n.Leader() == leader && leader != n.cfg.MemberID && n.isVoter() && n.DiskErr() == nil {
+	diskWorks := n.DiskErr() == nil && !n.writeHangs()
+	if n.Leader() == leader && leader != n.cfg.MemberID && n.isVoter() && diskWorks {
 		n.transport.StartElection()
 	}
 }

@@ -1,11 +1,12 @@
 package raftfsm
 
 import (
-	"errors"
 	"log/slog"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"limpet/internal/sim"
 	"limpet/testlog"
@@ -95,16 +96,20 @@ func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 	})
 }
 
-// TestLeaderWhoseDiskHangsIsReplaced checks that such a leader stops its heartbeats, which do not need the disk.
+// TestLeaderWhoseDiskHangsIsReplaced checks that such a leader stops its heartbeats, which do not need the disk. It
+// hangs in a change of the configuration, which no other member gets early. So it finds no successor itself.
 func TestLeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		c := newCluster(t, network, 3, nil)
 		old, follower := c.leaderAndFollower()
 		old.host.StallDisk(time.Hour)
-		if _, err := old.tryPut(t.Context(), "other", "v"); !errors.Is(err, ErrTimeout) || old.Leading() {
-			t.Fatalf("a put: got %v, leading %v; want ErrTimeout from a member that does not lead", err, old.Leading())
+		old.raft.AddNonvoter(serverID(9), raft.ServerAddress(serverID(9)), 0, 0)
+		testtime.Until(t, "another leader", func() bool { return old.Leader() != 0 && old.Leader() != old.id })
+		if old.Leading() {
+			t.Fatal("the member still says that it leads")
 		}
+		old.put("other", "v")
 		follower.put("k", "new")
 		old.host.StallDisk(0)
 		old.wantValue("k", "new")

@@ -17,7 +17,7 @@ import (
 	"limpet/txn"
 )
 
-// fsm applies committed entries to the state. raft calls it from one goroutine.
+// fsm applies committed entries to the state. One goroutine at a time may use it; sharedFSM ensures that.
 type fsm struct {
 	state      *txn.State
 	store      *sqlstore.Store
@@ -61,13 +61,19 @@ type proposalResult struct {
 	result
 }
 
-// ApplyBatch implements raft.BatchingFSM. Its last steps are in the order of I9.
+// ApplyBatch applies committed entries that this member's log has.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
-	began := time.Now()
 	if f.announceCommit != nil {
 		f.announceCommit(logs[len(logs)-1])
 	}
 	f.markCommitted(logs[len(logs)-1])
+	f.apply(logs)
+	return make([]any, len(logs))
+}
+
+// apply applies committed entries. Its last steps are in the order of I9.
+func (f *fsm) apply(logs []*raft.Log) {
+	began := time.Now()
 	answers := f.answers
 	last, entryBytes := uint64(0), 0
 	for _, l := range logs {
@@ -113,7 +119,6 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if f.cfg.Observe.Apply != nil && last != 0 {
 		f.cfg.Observe.Apply(time.Since(began), len(logs))
 	}
-	return make([]any, len(logs))
 }
 
 // markCommitted writes the commit mark before a batch is applied. If the FSM halts, the next start therefore meets the
@@ -200,9 +205,6 @@ func (f *fsm) publishMembers() {
 	f.members.Store(m)
 	wait.Signal(f.membersChanged)
 }
-
-// Apply implements raft.FSM. raft calls ApplyBatch instead.
-func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
 // Snapshot implements raft.FSM. It copies nothing, since the database is on disk. Persist waits
 // until the database has the current index.

@@ -57,7 +57,7 @@ func TestAppliedIsSkipped(t *testing.T) {
 		t.Fatalf("applied %d, revision %d; want 5, 4", f.store.Applied(), f.store.Rev())
 	}
 	f.ApplyBatch([]*raft.Log{entryAt(t, 4, put("4")), entryAt(t, 5, put("5"))})
-	f.Apply(entryAt(t, 1, put("6")))
+	f.ApplyBatch([]*raft.Log{entryAt(t, 1, put("6"))})
 	if f.store.Applied() != 5 || f.store.Rev() != 4 {
 		t.Errorf("applied %d, revision %d after old entries; want 5, 4", f.store.Applied(), f.store.Rev())
 	}

@@ -16,8 +16,8 @@ import (
 const (
 	// changeTimeout bounds a change of raft's configuration, and a hand-over of leadership.
 	changeTimeout = 10 * time.Second
-	// stallTimeouts is how many election timeouts one write of the log may take. After that, a
-	// leader stops its heartbeats, so that the others elect another one.
+	// stallTimeouts is how many election timeouts one write of the log may take. After that, a leader
+	// that has found no successor stops its heartbeats, so that the others can elect another one.
 	stallTimeouts = 4
 )
 
@@ -112,7 +112,7 @@ func (n *Node) isFollower(term uint64) bool {
 // diskStalled reports whether the current write of the log has taken so long that another member
 // should lead.
 func (n *Node) diskStalled() bool {
-	return n.logs.CurrentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout
+	return n.hasResigned() || n.logs.CurrentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout
 }
 
 // HandOver hands leadership to the member with the ID to, or to the successor if to is 0. It returns

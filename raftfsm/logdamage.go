@@ -86,7 +86,7 @@ func (n *Node) newRaft(conf *raft.Config, logs raft.LogStore, stable raft.Stable
 			panic(cause)
 		}
 	}()
-	n.raft, err = raft.NewRaft(conf, n.fsm, logs, stable, n.snaps, t)
+	n.raft, err = raft.NewRaft(conf, n.fetcher.fsm, logs, stable, n.snaps, t)
 	return err
 }
 

@@ -55,6 +55,7 @@ type (
 	peersResponse struct {
 		Index   uint64
 		Contact LeaderContact
+		Fetched []byte
 		Error   string
 	}
 )
@@ -75,6 +76,11 @@ func (p simPeers) ReadIndex(ctx context.Context, leader uint64) (uint64, error) 
 func (p simPeers) LeaderContact(ctx context.Context, member, leader, term uint64) (LeaderContact, error) {
 	resp, err := p.call(ctx, member, peersRequest{Method: "LeaderContact", Leader: leader, Term: term})
 	return resp.Contact, err
+}
+
+func (p simPeers) fetch(ctx context.Context, member uint64, request []byte) ([]byte, error) {
+	resp, err := p.call(ctx, member, peersRequest{Method: "Fetch", Entry: request})
+	return resp.Fetched, err
 }
 
 func (p simPeers) call(ctx context.Context, to uint64, req peersRequest) (resp peersResponse, err error) {
@@ -129,6 +135,8 @@ func answerPeer(n *Node, req peersRequest) (resp peersResponse) {
 		err = n.Accept(n.ctx, req.Term, req.Entry)
 	case "ReadIndex":
 		resp.Index, err = n.ConfirmedIndex(n.ctx)
+	case "Fetch":
+		resp.Fetched, err = n.ServeFetch(n.ctx, req.Entry)
 	case "LeaderContact":
 		resp.Contact = n.LeaderContact(req.Leader, req.Term)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/auth"
+	"limpet/internal/wait"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/raftfsm/internal/transport"
 	"limpet/txn"
@@ -47,6 +48,7 @@ type Node struct {
 	witness    *witnessTransport
 	reader     *reader
 	elector    *elector
+	fetcher    *fetcher
 	trimmer    *trimmer
 	snaps      *manifestStore
 	lost       *lostEntries
@@ -88,7 +90,7 @@ func Open(cfg Config) (*Node, error) {
 	logs.ConfigureWrites(cfg.NoSync, costs)
 	n := &Node{cfg: cfg, log: cfg.Logger, logs: logs, ready: make(chan struct{})}
 	n.reader = &reader{node: n, requests: make(chan *readRequest), leaderSeen: make(chan struct{}, 1)}
-	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1)}
+	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1), writeHangs: make(chan struct{}, 1)}
 	n.lost, n.history = &lostEntries{node: n}, &historyCheck{node: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.openAll(); err != nil {
@@ -151,6 +153,8 @@ func (n *Node) openAll() error {
 	n.proposer.forward = n.forward
 	n.fsm = &fsm{state: state, store: n.cfg.Store, proposer: n.proposer, cfg: &n.cfg, snaps: snaps, commitMark: n.commitMark, announceCommit: n.announceCommit}
 	n.fsm.v2, n.fsm.membersChanged = newV2(state.V2()), make(chan struct{}, 1)
+	n.fetcher = newFetcher(n)
+	n.logs.OnHang(n.hangTime(), n.onWriteHangs)
 	n.fsm.publishAlarms()
 	n.fsm.publishMembers()
 	n.fsm.rules.Store(state.Rules())
@@ -230,6 +234,8 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go(func() { n.trimmer.run(n.ctx, n.raft) })
 	n.wg.Go(n.waitUntilCaughtUp)
 	n.wg.Go(n.elector.leadWithFastDisk)
+	n.wg.Go(n.elector.resignWhenWriteHangs)
+	n.wg.Go(n.fetcher.run)
 	n.wg.Go(n.elector.watchLeaderContact)
 	n.wg.Go((&v2Expirer{node: n}).run)
 	n.wg.Go(n.witness.copier.run)
@@ -264,6 +270,12 @@ func (n *Node) afterStoring(took time.Duration, bytes int) {
 	n.elector.noteWrite(took)
 	n.trimmer.noteWrite()
 	n.logDiskSpeed()
+}
+
+// onWriteHangs is called when raft's main goroutine has waited for the disk for hangTime.
+func (n *Node) onWriteHangs() {
+	wait.Signal(n.elector.writeHangs)
+	wait.Signal(n.fetcher.writeHangs)
 }
 
 // Ready returns a channel that is closed when this member has caught up with the cluster and serves

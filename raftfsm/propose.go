@@ -68,15 +68,14 @@ func (n *Node) route() route {
 	if !n.raftStarted.Load() {
 		return route{}
 	}
-	if n.raft.State() == raft.Leader {
+	if n.raft.State() == raft.Leader && !n.hasResigned() {
 		return route{toOwnLog: true}
 	}
-	term := n.raft.CurrentTerm() // read before the leader: a leader of a newer term refuses an entry with the older term
-	id := n.Leader()
-	if id == n.cfg.MemberID || n.cfg.Peers == nil {
-		id = 0
+	known := n.knownLeader()
+	if known.Leader == n.cfg.MemberID || n.cfg.Peers == nil {
+		known.Leader = 0
 	}
-	return route{leader: id, term: term}
+	return route{leader: known.Leader, term: known.Term}
 }
 
 // entryFormat returns the format in which this member writes entries: the newest that all members

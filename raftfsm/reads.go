@@ -127,12 +127,14 @@ func (r *reader) awaitConfirmedIndex() error {
 	defer cancel()
 	index, err := n.ConfirmedIndex(ctx)
 	if errors.Is(err, ErrNotLeader) {
-		if leader := n.route().leader; leader == 0 || n.cfg.Peers == nil {
+		leader := n.route().leader
+		if leader == 0 || n.cfg.Peers == nil {
 			err = ErrNoLeader
 		} else {
 			index, err = n.cfg.Peers.ReadIndex(ctx, leader)
 		}
-		if err == nil && !n.history.agreesWith(n.raft.CurrentTerm()) {
+		hasOurHistory := n.history.agreesWith(n.raft.CurrentTerm()) || leader == n.fetcher.told.Load().Leader
+		if err == nil && !hasOurHistory {
 			err = ErrNoLeader
 		}
 	}
@@ -164,7 +166,7 @@ func (n *Node) ConfirmedIndex(ctx context.Context) (uint64, error) {
 	// raft's notice that this member ceased to lead may be late, and it may lead again by now. Then
 	// it has not yet applied what another leader committed in between.
 	term := n.raft.CurrentTerm()
-	if !n.leading.Load() || n.leaderTerm.Load() != term {
+	if !n.leading.Load() || n.leaderTerm.Load() != term || n.hasResigned() {
 		return 0, ErrNotLeader
 	}
 	// An entry of this term is applied, so the commit index is that of the cluster (Raft thesis,

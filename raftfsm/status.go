@@ -29,12 +29,16 @@ type Status struct {
 
 // Status returns the current state.
 func (n *Node) Status() Status {
+	state := n.raft.State()
+	if state == raft.Leader && n.hasResigned() {
+		state = raft.Follower
+	}
 	return Status{
-		MemberID: n.cfg.MemberID, Leader: n.Leader(), Term: n.raft.CurrentTerm(),
+		MemberID: n.cfg.MemberID, Leader: n.Leader(), Term: n.Term(),
 		Committed: n.Committed(), Applied: n.cfg.Store.Applied(), Durable: n.cfg.Store.Durable(),
-		LastIndex: max(n.raft.LastIndex(), n.cfg.Store.Applied()), Pending: n.proposer.pendingCount(),
+		LastIndex: max(n.raft.LastIndex(), n.cfg.Store.Durable()), Pending: n.proposer.pendingCount(),
 		LogBytes: n.logs.BytesSinceTrim(), Sync: n.logs.SlowWriteTime(), Syncing: n.logs.CurrentWriteTime(),
-		State: n.raft.State().String(),
+		State: state.String(),
 	}
 }
 
@@ -50,16 +54,26 @@ func (n *Node) LastTerm() uint64 {
 func (n *Node) Committed() uint64 { return max(n.raft.CommitIndex(), n.cfg.Store.Applied()) }
 
 // Term returns the current raft term.
-func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
+func (n *Node) Term() uint64 { return max(n.raft.CurrentTerm(), n.fetcher.told.Load().Term) }
 
 // Leader returns the ID of the leader, 0 if none is known. A witness that leads for a moment serves
 // nobody, so it counts as none.
-func (n *Node) Leader() uint64 {
-	at, leader := n.raft.LeaderWithID()
-	if isWitnessAddress(at) {
-		return 0
+func (n *Node) Leader() uint64 { return n.knownLeader().Leader }
+
+// knownLeader returns what raft knows of the leader, or what other members have said if that is newer.
+func (n *Node) knownLeader() knownLeader {
+	// The term is read first: a leader of a newer term refuses an entry with the older one.
+	known := knownLeader{Term: n.raft.CurrentTerm()}
+	if at, id := n.raft.LeaderWithID(); !isWitnessAddress(at) {
+		known.Leader = memberID(id)
 	}
-	return memberID(leader)
+	if told := n.fetcher.told.Load(); told.Term > known.Term || told.Term == known.Term && known.Leader == 0 {
+		known = *told
+	}
+	if known.Leader == n.cfg.MemberID && (n.hasResigned() || n.raft.State() != raft.Leader) {
+		known.Leader = 0
+	}
+	return known
 }
 
 // SelfStats has the numbers that etcd's v2 API returns under /v2/stats/self. They begin when the
@@ -95,7 +109,7 @@ type AppendStats = transport.AppendStats
 // Progress returns the state of the other members, sorted by ID. It returns nil if this member does
 // not lead.
 func (n *Node) Progress() []Progress {
-	if n.raft.State() != raft.Leader {
+	if n.raft.State() != raft.Leader || n.hasResigned() {
 		return nil
 	}
 	var out []Progress

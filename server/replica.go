@@ -194,6 +194,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		BeforeLoss: func(refusal error, isEnough func(term, index uint64) bool) error {
 			return p.awaitBoardWithLog(ctx, refusal, isEnough)
 		},
+		Fetch:          a.local.FetchEntries,
 		SalvageCommand: salvageCommand(c.DataDir),
 		MayHaveVoted:   p.dir.Identity().HasLog && p.local.KnowsOtherBoards(),
 	})
