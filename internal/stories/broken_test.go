@@ -38,7 +38,15 @@ var brokenBuilds = []brokenbuild.Build{
 	},
 	{
 		Name: "a leader whose disk hangs leads for ever", File: "raftfsm/leadership.go",
-		Old: "n.logs.CurrentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout", New: "false",
+		Old: "n.hasResigned() || n.logs.CurrentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout", New: "false",
+	},
+	{
+		Name: "a member whose disk hangs fetches nothing", File: "raftfsm/node.go",
+		Old: "	wait.Signal(n.fetcher.writeHangs)\n", New: "",
+	},
+	{
+		Name: "fetched entries get into the commit mark", File: "raftfsm/sharedfsm.go",
+		Old: "	s.fsm.apply(logs)\n", New: "	s.fsm.ApplyBatch(logs)\n",
 	},
 }
 

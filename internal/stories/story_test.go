@@ -81,6 +81,9 @@ func tell(t *testing.T, network *sim.Network, seed uint64) {
 	s.clientsCtx, s.stopClients = context.WithCancel(context.Background())
 	defer s.end()
 	s.found()
+	if s.random.IntN(3) == 0 {
+		s.stallAlone()
+	}
 	for range rounds {
 		s.round()
 	}
