@@ -16,8 +16,12 @@ import (
 	"limpet/raftfsm/internal/entry"
 )
 
-// maxFetchBytes bounds the entries of one answer. A larger entry is sent alone.
-const maxFetchBytes = 256 << 10
+const (
+	// maxFetchBytes ends an answer: no entry is added once it has so many bytes.
+	maxFetchBytes = 256 << 10
+	// maxHangTime is hangTime at the default election timeout. A longer timeout is no reason to let clients wait.
+	maxHangTime = 250 * time.Millisecond
+)
 
 var errOtherEntries = errors.New("raftfsm: the members have not applied the same entries")
 
@@ -65,7 +69,7 @@ func newFetcher(n *Node) *fetcher {
 }
 
 // hangTime returns after how long a write of the log counts as hanging.
-func (n *Node) hangTime() time.Duration { return n.cfg.ElectionTimeout / 4 }
+func (n *Node) hangTime() time.Duration { return min(n.cfg.ElectionTimeout/4, maxHangTime) }
 
 // writeHangs reports whether raft's main goroutine has been waiting for the disk for hangTime.
 func (n *Node) writeHangs() bool { return n.logs.CurrentWriteTime() >= n.hangTime() }

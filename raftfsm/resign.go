@@ -8,6 +8,10 @@ import (
 	"limpet/internal/wait"
 )
 
+// maxResignTime bounds how long a leader waits for a write that the others have stored, also with a long election
+// timeout. Then the hand-over is complete within two seconds.
+const maxResignTime = 1500 * time.Millisecond
+
 // hasResigned reports whether this member must not act as the leader of raft's current term, whatever raft says: it
 // has given that term up, or other members have told it of a newer one. It stays true until raft's term changes.
 func (n *Node) hasResigned() bool {
@@ -22,11 +26,12 @@ func (n *Node) hasResigned() bool {
 // stored its entries. raft's own hand-over would wait for that write.
 func (e *elector) resignWhenWriteHangs() {
 	n := e.node
+	limit := min(n.cfg.ElectionTimeout/2, maxResignTime)
 	for wait.For(n.ctx.Done(), e.writeHangs) {
 		for term := n.raft.CurrentTerm(); n.leadsIn(term) && n.writeHangs() && !n.hasResigned(); {
-			if to := e.memberAhead(term); to != "" && n.logs.CurrentWriteTime() > n.cfg.ElectionTimeout/2 {
+			if to := e.memberAhead(term); to != "" && n.logs.CurrentWriteTime() > limit {
 				e.resign(term, to)
-			} else if !wait.Sleep(n.ctx.Done(), n.cfg.ElectionTimeout/20) {
+			} else if !wait.Sleep(n.ctx.Done(), n.hangTime()/5) {
 				return
 			}
 		}
