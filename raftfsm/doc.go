@@ -10,6 +10,7 @@
 //   - Package internal/transport carries raft's calls, and sends entries and commits earlier than raft does.
 //   - The reader confirms indexes for linearizable reads, the elector replaces a leader sooner than raft would, the
 //     trimmer bounds the log, and the v2Expirer removes expired v2 keys.
+//   - The fetcher gets committed entries from other members while this member's disk hangs.
 //   - Package internal/raftlog keeps the log, the term and the vote on disk. Package internal/entry has the bytes of
 //     an entry.
 //
