@@ -145,10 +145,8 @@ func (s *streamWithContext) Context() context.Context { return s.ctx }
 
 // Run checks once per election timeout whether there is a leader, until ctx ends.
 func (t *Streams) Run(ctx context.Context) {
-	ticker := time.NewTicker(t.s.cfg.ElectionTimeout)
-	defer ticker.Stop()
 	missing := 0
-	for wait.For(ctx.Done(), ticker.C) {
+	for wait.Tick(ctx.Done(), t.s.cfg.ElectionTimeout) {
 		if t.s.cfg.Node.Leader() != 0 {
 			missing = 0
 			continue

@@ -54,8 +54,6 @@ type reconciler struct {
 // run reconciles every stepInterval, and whenever the member is woken, until ctx ends.
 func (r *reconciler) run(ctx context.Context) {
 	n := r.self.node.Load()
-	ticker := time.NewTicker(stepInterval)
-	defer ticker.Stop()
 	lastDiscovery, lastSearch := time.Now(), time.Now()
 	r.leaderLastSeen = time.Now()
 	for {
@@ -91,7 +89,7 @@ func (r *reconciler) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-time.After(wait.UntilTick(stepInterval)):
 		case <-r.self.wake:
 		}
 	}

@@ -228,7 +228,7 @@ func (w *witnessLinks) dial(ctx context.Context, port *peer.Port) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	var busy sync.Map // the addresses of the goroutines below
-	for ; ctx.Err() == nil && w.self.cfg.WitnessKeys != nil; wait.Sleep(ctx.Done(), witnessPause) {
+	for ; ctx.Err() == nil && w.self.cfg.WitnessKeys != nil; wait.Tick(ctx.Done(), w.dialPause()) {
 		for _, address := range w.addresses() {
 			if _, was := busy.LoadOrStore(address, true); was {
 				continue
@@ -240,6 +240,14 @@ func (w *witnessLinks) dial(ctx context.Context, port *peer.Port) {
 			})
 		}
 	}
+}
+
+// dialPause returns the time between two rounds of dial. It is longer in a cluster without a witness.
+func (w *witnessLinks) dialPause() time.Duration {
+	if w.self.cfg.WitnessAddress == "" && w.self.node.Load().Membership().Witness() == nil {
+		return stepInterval
+	}
+	return witnessPause
 }
 
 // addresses returns where a witness without a link may be.

@@ -321,7 +321,7 @@ func (g *Gossip) noteIf(changed bool) {
 
 // maintain checks the address and the ID of this process, duplicates, and dead peers.
 func (g *Gossip) maintain() {
-	look := time.NewTicker(g.intervals.check)
+	look := time.NewTimer(wait.UntilTick(g.intervals.check))
 	defer look.Stop()
 	reconnect := time.NewTicker(g.intervals.reconnect)
 	defer reconnect.Stop()
@@ -329,6 +329,7 @@ func (g *Gossip) maintain() {
 	for {
 		select {
 		case <-look.C:
+			look.Reset(wait.UntilTick(g.intervals.check))
 			g.checkAddress()
 			g.checkID()
 			g.repeatBroadcast()

@@ -95,6 +95,9 @@ func (e *elector) watchLeaderContact() {
 			n.history.noteSilence()
 		}
 		left = n.cfg.HeartbeatTimeout
+		if n.raft.State() == raft.Leader {
+			left = wait.UntilTick(left)
+		}
 		if n.raft.State() == raft.Follower && n.Leader() != 0 {
 			if left -= time.Since(n.raft.LastContact()); left <= 0 {
 				e.campaignIfLeaderLost(n.Leader(), n.raft.CurrentTerm())

@@ -11,6 +11,20 @@ import (
 // Sleep waits for d. It returns false if done is closed before.
 func Sleep(done <-chan struct{}, d time.Duration) bool { return For(done, time.After(d)) }
 
+// UntilTick returns the time until the clock next shows a multiple of period. Loops that sleep so long wake together.
+// That saves energy, since waking an idle process costs more than their work.
+func UntilTick(period time.Duration) time.Duration {
+	now := time.Now()
+	left := now.Truncate(period).Add(period).Sub(now)
+	if left < period/10 { // the previous tick may have come a little early, if the clock is being adjusted
+		left += period
+	}
+	return left
+}
+
+// Tick sleeps for UntilTick(period). It returns false if done is closed before.
+func Tick(done <-chan struct{}, period time.Duration) bool { return Sleep(done, UntilTick(period)) }
+
 // For waits for a value from c, such as the next tick. It returns false if done is closed before.
 func For[T any](done <-chan struct{}, c <-chan T) bool {
 	select {

@@ -21,6 +21,19 @@ func TestSleepEndsEarlyWhenDone(t *testing.T) {
 	})
 }
 
+func TestTicksComeTogether(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		began := time.Now() // a whole second
+		for _, c := range []struct{ work, want time.Duration }{{0, 1000}, {300, 2000}, {1500, 4000}, {999, 6000}} {
+			time.Sleep(c.work * time.Millisecond)
+			Tick(nil, time.Second)
+			if got := time.Since(began); got != c.want*time.Millisecond {
+				t.Errorf("after %d ms of work: got a tick at %v, want %d ms", c.work, got, c.want)
+			}
+		}
+	})
+}
+
 func TestSignalsMerge(t *testing.T) {
 	c := make(chan struct{}, 1)
 	Signal(c)

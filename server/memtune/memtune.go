@@ -50,8 +50,6 @@ func Run(ctx context.Context) {
 		{Name: "/gc/heap/allocs:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"},
 	}
-	ticker := time.NewTicker(tuneInterval)
-	defer ticker.Stop()
 	lastPercent, lastAllocs, wasBusy := 0, uint64(0), false
 	for {
 		metrics.Read(sample)
@@ -65,7 +63,7 @@ func Run(ctx context.Context) {
 			_ = ReleaseMemory() // an operator could not do anything about the error
 		}
 		wasBusy, lastAllocs = !idle, allocs
-		if !wait.For(ctx.Done(), ticker.C) {
+		if !wait.Tick(ctx.Done(), tuneInterval) {
 			return
 		}
 	}
