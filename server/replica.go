@@ -118,7 +118,6 @@ func (a *appliedState) raftObserver() raftfsm.Observer {
 // onCommit is called with applied changes.
 func (a *appliedState) onCommit(commits []*sqlstore.Commit) {
 	a.hub.Notify(commits)
-	a.disks.NoteChange()
 }
 
 // onDatabaseReplaced is called when the leader's database has replaced that of this member.
@@ -132,7 +131,7 @@ func (a *appliedState) onDatabaseReplaced() {
 
 // onEffects is called with changes that are not in the keys of v3.
 func (a *appliedState) onEffects(e txn.Effects) {
-	a.disks.NoteChange() // above all, for keys of v2
+	a.disks.NoteChange() // each batch comes here, also one without effects
 	for _, l := range e.Leases {
 		if l.Revoked {
 			a.lessor.Revoked(l.ID)
