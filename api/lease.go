@@ -156,6 +156,9 @@ func (s *Server) awaitLeaseEnd(ctx context.Context, id int64) error {
 	}
 	for _, id := range ids {
 		for s.cfg.Lease.HasExpired(id) && s.hasNoKeys(id) {
+			if !s.cfg.Node.Leading() {
+				return raftfsm.ErrNotLeader
+			}
 			s.cfg.Node.SendHeld() // in each round, since the revocation may not be proposed yet
 			if !wait.Sleep(ctx.Done(), leaseEndPause) {
 				return ctx.Err()

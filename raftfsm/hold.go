@@ -68,7 +68,7 @@ func (n *Node) HoldTime(cmd txn.Command) time.Duration {
 	if !next.Renews(previous) {
 		return 0
 	}
-	if n.leading.Load() && !n.mayHold() {
+	if n.route().toOwnLog && !n.mayHold() {
 		return 0
 	}
 	return min(next.Hold(limit), previous.Hold(limit))

@@ -300,6 +300,29 @@ func TestHeldRenewalsSurviveAChangeOfLeader(t *testing.T) {
 	})
 }
 
+// TestStalledLeaderForwardsRenewalsAsHeld checks that a leader which has handed over in a write that hangs knows that
+// the next one holds. Else its other writes would wait behind its renewals.
+func TestStalledLeaderForwardsRenewalsAsHeld(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		gates := map[uint64]*gate{}
+		c := newHoldingCluster(t, network, maxForwarded, func(c *Config) {
+			g := newGate()
+			gates[c.MemberID], c.BeforeWrite = g, func() error { g.pass(); return nil }
+		})
+		old := c.leader()
+		gates[old.id].closed.Store(true)
+		defer close(gates[old.id].open)
+		<-old.beginRenewal("0").done
+		time.Sleep(2 * holdAfterElection)
+		for i := range maxForwarded {
+			old.beginRenewal(fmt.Sprint(i))
+			time.Sleep(atOnce)
+		}
+		old.begin(&pb.PutRequest{Key: []byte("pod")}).wantAfter("another write", 0)
+	})
+}
+
 func TestEndOfLeaseWithoutKeysIsHeld(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, _ *sim.Network) {
