@@ -16,6 +16,8 @@ imageRepository: localhost
 encryptionAlgorithm: ECDSA-P256
 networking: {serviceSubnet: 203.0.113.0/24}
 etcd: $ETCD
+apiServer:
+  extraArgs: [{name: etcd-compaction-interval, value: 15s}] # no test lasts long enough for the default
 ---
 # The kubelet leaves the machine's control groups, kernel settings, firewall and disk space alone.
 apiVersion: kubelet.config.k8s.io/v1beta1
