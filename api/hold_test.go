@@ -83,7 +83,8 @@ func TestHeldRenewalIsNotSlow(t *testing.T) {
 					}
 				}
 			})
-			if text := log.String(); strings.Contains(text, "request stats") || !strings.Contains(text, "at-most=900ms") {
+			text := log.String()
+			if strings.Contains(text, "request stats") || !strings.Contains(text, "at-most=900ms") {
 				t.Errorf("want a line on the limit and none on a slow request, got:\n%s", text)
 			}
 		})

@@ -11,7 +11,8 @@ import (
 )
 
 func renewalOf(seconds int32) []*sqlstore.Commit {
-	return []*sqlstore.Commit{{Rows: []sqlstore.Row{{Key: "l", Version: 2, Value: kubeleasetest.Value("a", seconds, 0)}}}}
+	row := sqlstore.Row{Key: "l", Version: 2, Value: kubeleasetest.Value("a", seconds, 0)}
+	return []*sqlstore.Commit{{Rows: []sqlstore.Row{row}}}
 }
 
 func TestWhatHoldingSaves(t *testing.T) {
@@ -24,7 +25,7 @@ func TestWhatHoldingSaves(t *testing.T) {
 		want    float64
 		text    string
 	}{
-		{"three fit into 900 ms", 0, batches{long, long, long, long, long, long}, 4, "would save about 4 syncs a day, or 67%"},
+		{"three fit", 0, batches{long, long, long, long, long, long}, 4, "would save about 4 syncs a day, or 67%"},
 		{"another write ends the wait", 0, batches{long, other, other, long}, 1, "or 25%"},
 		{"a short Lease ends it soon", 0, batches{long, short, long}, 1, "or 33%"},
 		{"no renewals", 0, batches{other, other, nil}, 0, ""},

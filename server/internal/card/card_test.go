@@ -28,7 +28,8 @@ func newSystem(t *testing.T) system {
 func (s system) write(t *testing.T, file, content string) {
 	t.Helper()
 	path := s.path(file)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(content), 0o600)); err != nil {
+	err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(content), 0o600))
+	if err != nil {
 		t.Fatal(err)
 	}
 }
