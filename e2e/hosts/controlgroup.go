@@ -77,15 +77,33 @@ func (g *controlGroup) limitWrites(device string, iops int) error {
 	return g.write("io.max", fmt.Sprintf("%s wiops=%s", device, limit))
 }
 
+// setHanging limits the reads and writes of a device to two bytes a second, or removes that limit. A request then
+// waits for hours.
+func (g *controlGroup) setHanging(device string, hangs bool) error {
+	limit := "2"
+	if !hangs && g.v2 {
+		limit = "max"
+	} else if !hangs {
+		limit = "0"
+	}
+	if g.v2 {
+		return g.write("io.max", fmt.Sprintf("%s rbps=%s wbps=%s", device, limit, limit))
+	}
+	return errors.Join(
+		g.write("blkio.throttle.read_bps_device", device+" "+limit),
+		g.write("blkio.throttle.write_bps_device", device+" "+limit))
+}
+
 func (g *controlGroup) write(name, value string) error {
 	return os.WriteFile(filepath.Join(g.folder, name), []byte(value), 0)
 }
 
-// remove kills every process in the group and deletes the group. It first removes the write limit of device,
+// remove kills every process in the group and deletes the group. It first removes the limits of device,
 // because a process that waits for a write cannot end.
 func (g *controlGroup) remove(device string) error {
 	if device != "" {
-		if err := g.limitWrites(device, 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		err := errors.Join(g.limitWrites(device, 0), g.setHanging(device, false))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

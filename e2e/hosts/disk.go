@@ -39,6 +39,7 @@ const (
 type Disk struct {
 	host   *Host
 	folder string // the run folder
+	device string // MAJOR:MINOR of the loop device
 	group  *controlGroup
 	iops   int // 0: no limit
 }
@@ -126,7 +127,15 @@ func allocate(path string, size int64) error {
 	return errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, size), f.Close())
 }
 
-func (d *Disk) mount() error { return command("mount", "-o", "loop", d.image(), d.Dir()) }
+func (d *Disk) mount() error {
+	if err := command("mount", "-o", "loop", d.image(), d.Dir()); err != nil {
+		return err
+	}
+	var stat unix.Stat_t
+	err := unix.Stat(d.Dir(), &stat)
+	d.device = fmt.Sprintf("%d:%d", unix.Major(stat.Dev), unix.Minor(stat.Dev))
+	return err
+}
 
 // command runs a program and returns an error with its output if it fails.
 func command(name string, args ...string) error {
@@ -145,12 +154,39 @@ func (d *Disk) Throttle(iops int) {
 	}
 }
 
-func (d *Disk) throttle() error {
-	var stat unix.Stat_t
-	if err := unix.Stat(d.Dir(), &stat); err != nil {
-		return err
+func (d *Disk) throttle() error { return d.group.limitWrites(d.device, d.iops) }
+
+// Hang makes the reads and syncs of the host's programs hang until Resume, like a card that does not answer. It also
+// drops the disk's files from the page cache. Unlike Freeze, it does not write what was not synced.
+func (d *Disk) Hang() {
+	d.host.net.t.Helper()
+	err := d.group.setHanging(d.device, true)
+	if err == nil {
+		err = filepath.WalkDir(d.Dir(), dropFromCache)
 	}
-	return d.group.limitWrites(fmt.Sprintf("%d:%d", unix.Major(stat.Dev), unix.Minor(stat.Dev)), d.iops)
+	if err != nil {
+		d.host.net.t.Fatalf("make the disk of %s hang: %v", d.host.name, err)
+	}
+}
+
+func dropFromCache(path string, entry fs.DirEntry, err error) error {
+	if err != nil || !entry.Type().IsRegular() {
+		return nil // the programs may have removed it
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+}
+
+// Resume ends a Hang.
+func (d *Disk) Resume() {
+	d.host.net.t.Helper()
+	if err := d.group.setHanging(d.device, false); err != nil {
+		d.host.net.t.Fatalf("resume the disk of %s: %v", d.host.name, err)
+	}
 }
 
 // Freeze makes every write to the disk hang until Thaw. A program that hangs in a write cannot be killed.

@@ -284,3 +284,26 @@ func TestFailOfOnePage(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestHang checks that reads and syncs hang, and that the power can be cut meanwhile.
+func TestHang(t *testing.T) {
+	h := New(t, 1).Host(1)
+	d := h.NewDisk(diskMiB)
+	synced := filepath.Join(d.Dir(), "synced")
+	if err := command("dd", "if=/dev/zero", "of="+synced, "bs=100", "count=1", "conv=fsync"); err != nil {
+		t.Fatal(err)
+	}
+	d.Hang()
+	reader := h.Start("reader", "cat", synced)
+	writer := h.Start("writer", "dd", "if=/dev/zero", "of="+synced+"2", "bs=4k", "count=1", "conv=fsync")
+	waitState(t, reader, "D")
+	waitState(t, writer, "D")
+	d.Shutdown()
+	d.Resume()
+	reader.WaitExit(time.Now(), testTimeout)
+	writer.WaitExit(time.Now(), testTimeout)
+	d.Remount()
+	if got, err := os.ReadFile(synced); len(got) != 100 {
+		t.Errorf("the synced file holds %d bytes, %v, want 100", len(got), err)
+	}
+}

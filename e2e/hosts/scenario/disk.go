@@ -67,6 +67,13 @@ func powerLoss(t *testing.T, c *Cluster) {
 // CutPower cuts the power of members that have a Disk, and ends them. Data that they have not synced is lost.
 func (c *Cluster) CutPower(members ...*Member) {
 	c.t.Helper()
+	c.CutPowerDuringStall(func() {}, members...)
+}
+
+// CutPowerDuringStall is CutPower if the disk of one of the members stalls. A process that waits for its disk cannot
+// be killed. So endStall is called first, when the file systems are shut down and the members are stopped.
+func (c *Cluster) CutPowerDuringStall(endStall func(), members ...*Member) {
+	c.t.Helper()
 	// The members must be stopped first. When the disk loses its power during a sync, the kernel still reports
 	// success, and a running member would acknowledge a write that is lost.
 	for _, m := range members {
@@ -78,6 +85,7 @@ func (c *Cluster) CutPower(members ...*Member) {
 	for _, m := range members {
 		m.Disk.Shutdown()
 	}
+	endStall()
 	for _, m := range members {
 		if m.Process.Alive() { // it may have ended because of an error
 			m.Process.Kill()
