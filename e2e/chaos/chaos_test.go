@@ -62,6 +62,19 @@ func TestChaos(t *testing.T) {
 	}
 }
 
+// TestShortRunStallsADisk fails if a change of the list of faults takes that fault out of the default seeds.
+func TestShortRunStallsADisk(t *testing.T) {
+	for _, planOf := range []func(uint64, ...string) plan{newPlan, newWitnessPlan} {
+		plans := ""
+		for seed := range uint64(shortRunSeeds) {
+			plans += planOf(seed+1).String() + "\n"
+		}
+		if !strings.Contains(plans, "stall and cut the power") {
+			t.Errorf("no disk stalls in these plans; change the order of the faults:\n%s", plans)
+		}
+	}
+}
+
 // maxUndecided returns how many histories may be undecided: a tenth, or two if they are not more than half.
 func maxUndecided(runs int) int {
 	return max(runs/10, min(2, runs/2))

@@ -38,6 +38,7 @@ var faults = []fault{
 	{name: "move the leader", members: 3, inject: moveLeader},
 	{name: "freeze disks", members: 1, disks: true, inject: freezeDisks},
 	{name: "slow disks", members: 1, disks: true, combinable: true, inject: slowDisks},
+	{name: "stall and cut the power", members: 3, disks: true, needsSpeed: true, inject: stallAndCutPower},
 	{name: "fail disks", members: 1, disks: true, failingDisks: true, needsSpeed: true, inject: failDisks},
 	{name: "slow lines", members: 3, combinable: true, inject: slowLines},
 	{name: "split", members: 3, inject: split},

@@ -87,10 +87,12 @@ func run(t *testing.T, p plan) error {
 }
 
 // waitMoreWrites waits until writesBetween further writes are applied.
-func (c *cluster) waitMoreWrites() {
+func (c *cluster) waitMoreWrites() { c.waitMoreWritesAt(c.Members()[0]) }
+
+func (c *cluster) waitMoreWritesAt(m *scenario.Member) {
 	first := map[*scenario.Member]int64{}
 	c.Eventually("writes go on", func(ctx context.Context) error {
-		return checkMoreWrites(ctx, c.Members()[0], first)
+		return checkMoreWrites(ctx, m, first)
 	})
 }
 
