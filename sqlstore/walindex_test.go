@@ -78,19 +78,21 @@ func TestNoFileOfTheDatabaseIsMapped(t *testing.T) {
 func TestShellKeepsItsSnapshot(t *testing.T) {
 	s := newStore(t, Config{TailBytes: -1})
 	old, fresh := openShell(t, s), openShell(t, s)
-	flushRows(t, s, 10)
-	old.want("PRAGMA cache_size = 0; BEGIN; "+sqlCountRows, 10)
-	for i := range 10 {
-		flushRows(t, s, 500)
-		fresh.want(sqlCountRows, 10+500*(i+1))
-	}
+	const manyRows = 1100 // they cause a checkpoint
+	flushRows(t, s, manyRows)
+	flushRows(t, s, 1)
+	const oldRows = manyRows + 1
+	old.want("PRAGMA cache_size = 0; BEGIN; "+sqlCountRows, oldRows)
 	compact(t, s, s.Rev())
 	waitCompacted(t, s)
-	fresh.want(sqlCountRows, 1)
+	for i := range 4 {
+		flushRows(t, s, manyRows)
+		fresh.want(sqlCountRows, 1+manyRows*(i+1))
+	}
 	fresh.want("PRAGMA integrity_check;", "ok")
-	old.want("SELECT sum(length(value)) FROM revisions;", 10*4000)
+	old.want("SELECT sum(length(value)), max(revision) FROM revisions;", fmt.Sprint(oldRows*4000, "|", oldRows+1))
 	old.want("PRAGMA integrity_check;", "ok")
-	old.want("COMMIT; "+sqlCountRows, 1)
+	old.want("COMMIT; "+sqlCountRows, 1+4*manyRows)
 }
 
 // The shell reads all the time, while the store commits, runs checkpoints and begins its WAL anew.
