@@ -143,6 +143,18 @@ func (s *backupSetup) usage(t *testing.T) (sum usage, objects int) {
 	return sum, len(s.files)
 }
 
+// cardBytes returns the bytes written to the device so far. It adds the zeros of limpet's log as the row idle does.
+func (s *backupSetup) cardBytes(t *testing.T) float64 {
+	disk, err := s.disks.readStats()
+	mustSucceed(t, err)
+	var wear wearCounts
+	if !s.cluster.side.kubernetesOnly {
+		wear, err = readWear(t.Context(), s.cluster.address())
+		mustSucceed(t, err)
+	}
+	return float64(disk.sectors)*sectorSize + wear["zeros"].bytes
+}
+
 // lag returns how far limpet's backup is behind; 0 if there is none.
 func (s *backupSetup) lag(t *testing.T) time.Duration {
 	if s.cluster.side.kubernetesOnly {
@@ -176,8 +188,7 @@ func measureIdleBackups(t *testing.T, all []*backupSetup) {
 		}
 		p := startK3sReplay(t, kind, 0, s.cluster.address())
 		from, objectsBefore := s.usage(t)
-		diskBefore, err := s.disks.readStats()
-		mustSucceed(t, err)
+		cardBefore := s.cardBytes(t)
 		reports = append(reports, func() {
 			for at := p.trace.idle; at < p.trace.end; at += 10 * time.Second {
 				mustSucceed(t, p.sleepUntil(t.Context(), at))
@@ -187,12 +198,10 @@ func measureIdleBackups(t *testing.T, all []*backupSetup) {
 			}
 			finishReplay(t, p)
 			to, objects := s.usage(t)
-			disk, err := s.disks.readStats()
-			mustSucceed(t, err)
 			u, seconds := to.minus(from), (p.trace.end - p.trace.idle).Seconds()
 			perDay := 24 * 3600 / seconds
 			t.Logf("%s: CPU %.1f ms/s, RSS %.0f MiB, device %.1f KiB/s; a day: %.1f MiB in %.0f objects", s.name,
-				millis(u.cpu)/seconds, mib(u.rss), float64(disk.sectors-diskBefore.sectors)*sectorSize/1024/seconds,
+				millis(u.cpu)/seconds, mib(u.rss), (s.cardBytes(t)-cardBefore)/1024/seconds,
 				mib(u.written)*perDay, float64(objects-objectsBefore)*perDay)
 		})
 	}
