@@ -29,8 +29,9 @@ reason why it gets fewer of them.
 const idleMethod = `
 All stores run once, at the same time, without TLS. Each member has an ext4 image of its own. Bytes and flushes are those of
 the loop device, with ext4's journal. limpet fills its log with zeros 4 MiB at a time, too rarely to show in one replay, so the
-share that the replay used up is added. Wake-ups are voluntary context switches. The figures of three members are sums, and
-the one API server talks to a follower. Ratios with lazytime are to etcd and kine without it.
+share that the replay used up is added. Nothing is added for limpet's checkpoints of SQLite, which can also be too rare.
+Wake-ups are voluntary context switches. The figures of three members are sums, and the one API server talks to a follower.
+Ratios with lazytime are to etcd and kine without it.
 `
 
 const kineNote = `kine gets Kubernetes' transaction instead of a plain put. By default it answers a write before the write is synced to

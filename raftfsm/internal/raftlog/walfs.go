@@ -31,7 +31,7 @@ const (
 // walFS is raft-wal's file system, except that segments are filled with zeros before they are used.
 // Writing to such blocks changes no metadata, so fdatasync needs one flush of the device. If the
 // blocks were only reserved, as by fallocate, each sync would also commit the file system's
-// journal: twice the flushes, and about four times the bytes (bench/, row idle).
+// journal, with a second flush and several more blocks.
 //
 // It is also needed for durability. ext4 regards a reserved block as written once it has tried to
 // write it, even if that has failed. If the block is written again and synced without an error, its
