@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/sim"
+	"limpet/internal/wait"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/testtime"
 )
@@ -184,6 +185,8 @@ func TestStallBeyondTheBoundOfMemory(t *testing.T) {
 		leader, stalled := c.leaderAndFollower()
 		stalled.host.StallDisk(time.Hour)
 		stalled.put("k", "from memory")
+		// Owner: the test; ends with the image, which must not wait for this flush.
+		go func() { _ = stalled.store.WaitDurable(t.Context(), stalled.store.Applied()) }()
 		for range 60 {
 			leader.put("big", strings.Repeat("x", valueBytes))
 		}
@@ -197,6 +200,30 @@ func TestStallBeyondTheBoundOfMemory(t *testing.T) {
 		stalled.awaitDurable()
 		if images := stalled.jumps.Load(); images == 0 || stalled.hash() != leader.hash() {
 			t.Errorf("got %d images and hash %v, want an image and %v", images, stalled.hash(), leader.hash())
+		}
+	})
+}
+
+// TestMemberThatStaysAheadOfItsLogFlushes has a disk so slow that each write hangs, and writes without a pause.
+func TestMemberThatStaysAheadOfItsLogFlushes(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		leader, slow := newCluster(t, network, 3, nil).leaderAndFollower()
+		slow.host.SetDiskTime(shortTimeout)
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		// Owner: the test; ends with cancel.
+		wg.Go(func() {
+			for wait.Sleep(ctx.Done(), shortTimeout/5) {
+				_, _ = leader.tryPut(ctx, "k", "v")
+			}
+		})
+		defer wg.Wait()
+		defer cancel()
+		testtime.Until(t, "fetched entries", func() bool { return slow.store.Applied() > slow.raft.LastIndex()+2 })
+		slow.awaitDurable()
+		if durable, logged := slow.store.Durable(), slow.raft.LastIndex(); durable > logged {
+			t.Errorf("the database has index %d, the log ends at %d", durable, logged)
 		}
 	})
 }

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/sqlstore"
 )
 
 // errNoRoom means that as many entries are applied ahead of the log as memory may hold.
@@ -22,36 +24,56 @@ type sharedFSM struct {
 	maxAhead int                      // bound of aheadBytes
 	newest   atomic.Pointer[raft.Log] // the last entry that was applied; nil or an older one if it is unknown
 
-	// turn is full while a side uses the fsm; it guards aheadBytes. It is not a mutex, since a simulated clock stands
-	// still while a goroutine waits for one.
+	// turn is full while a side uses the fsm; it guards the fields below. It is not a mutex, since a simulated clock
+	// stands still while a goroutine waits for one.
 	turn       chan struct{}
-	aheadBytes int // size of the entries that were fetched since the log last had all applied ones
+	ahead      []fetchedBatch // those that raft has not delivered yet, oldest first
+	aheadBytes int            // their size
+}
+
+// fetchedBatch describes entries that were applied ahead of the log.
+type fetchedBatch struct {
+	last  uint64 // index of the last one
+	hash  []byte // hashOfEntry of that
+	bytes int
 }
 
 // ApplyBatch implements raft.BatchingFSM.
 func (s *sharedFSM) ApplyBatch(logs []*raft.Log) []any {
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
-	last := logs[len(logs)-1]
-	if s.aheadBytes > 0 && last.Index >= s.fsm.store.Applied() {
-		s.rejoinLog(logs)
+	for _, l := range logs {
+		if len(s.ahead) > 0 && s.ahead[0].last <= l.Index {
+			s.confirmFetched(l)
+		}
 	}
 	results := s.fsm.ApplyBatch(logs)
-	s.noteApplied(last)
+	s.noteApplied(logs[len(logs)-1])
 	return results
 }
 
-// rejoinLog lets the store flush again. logs is the batch of raft that has the last fetched entry.
-func (s *sharedFSM) rejoinLog(logs []*raft.Log) {
-	fetched := s.newest.Load()
-	for _, l := range logs {
-		if fetched != nil && l.Index == fetched.Index && !bytes.Equal(hashOfEntry(l), hashOfEntry(fetched)) {
-			s.fsm.halt(errReplaced) // the next start has no trace of the fetched entries
-			return
-		}
+// confirmFetched lets the store flush the oldest fetched batch, whose last entry raft has delivered as l.
+func (s *sharedFSM) confirmFetched(l *raft.Log) {
+	if s.fsm.haltErr != nil {
+		return
 	}
-	s.aheadBytes = 0
-	s.fsm.store.Writer().SetUnlogged(false)
+	if !bytes.Equal(hashOfEntry(l), s.ahead[0].hash) {
+		s.fsm.halt(errReplaced) // the next start has no trace of the batch
+		return
+	}
+	s.aheadBytes -= s.ahead[0].bytes
+	s.ahead = s.ahead[1:]
+	if len(s.ahead) > 0 {
+		s.fsm.store.SetLogged(l.Index)
+		return
+	}
+	s.rejoinLog()
+}
+
+// rejoinLog is called when no applied entry is ahead of the log any more.
+func (s *sharedFSM) rejoinLog() {
+	s.ahead, s.aheadBytes = nil, 0
+	s.fsm.store.SetLogged(sqlstore.AllLogged)
 }
 
 func (s *sharedFSM) noteApplied(last *raft.Log) {
@@ -72,10 +94,15 @@ func (s *sharedFSM) applyFetched(logs []*raft.Log) error {
 	if s.aheadBytes >= s.maxAhead || !store.HasRoom() {
 		return errNoRoom
 	}
-	for _, l := range logs {
-		s.aheadBytes += fetchedSize(l)
+	if len(s.ahead) == 0 {
+		store.SetLogged(store.Applied())
 	}
-	store.Writer().SetUnlogged(true)
+	batch := fetchedBatch{last: last.Index, hash: hashOfEntry(last)}
+	for _, l := range logs {
+		batch.bytes += fetchedSize(l)
+	}
+	s.ahead = append(s.ahead, batch)
+	s.aheadBytes += batch.bytes
 	s.fsm.apply(logs)
 	s.noteApplied(last)
 	return s.fsm.haltErr
@@ -99,6 +126,6 @@ func (s *sharedFSM) Restore(source io.ReadCloser) error {
 		return err
 	}
 	s.newest.Store(nil)
-	s.rejoinLog(nil)
+	s.rejoinLog()
 	return nil
 }

@@ -27,6 +27,9 @@ import (
 // Meanwhile there are two key indexes in memory, which takes 160 bytes more for each key. Replacing
 // the files takes milliseconds, between two steps of the disk writer.
 func (s *Store) Adopt(image string) error {
+	s.adopting.Store(true)
+	defer s.adopting.Store(false)
+	s.diskWriter.signalProgress() // a flush may be waiting for the log
 	s.repairs.replacing <- struct{}{}
 	defer func() { <-s.repairs.replacing }()
 	began := time.Now()

@@ -205,9 +205,6 @@ func (d *diskWriter) step() time.Duration {
 		d.err.Store(&d.reopenErr)
 		return time.Hour
 	}
-	if d.s.unlogged.Load() {
-		return time.Hour // SetUnlogged wakes the goroutine
-	}
 	if wait := time.Until(d.retryAt); wait > 0 {
 		return wait
 	}
@@ -234,7 +231,7 @@ func (d *diskWriter) step() time.Duration {
 // handleFailure sets the error that Err returns, logs it if it is a new one, and schedules the next
 // attempt. It also runs a checkpoint, which may make room on a full disk.
 func (d *diskWriter) handleFailure(err error) {
-	if errors.Is(err, errUnlogged) { // the step began just before SetUnlogged
+	if errors.Is(err, errUnlogged) { // the disk has not failed
 		d.flushNow.Store(true)
 		return
 	}
@@ -299,10 +296,6 @@ func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 	s := d.s
 	began := time.Now()
 	s.mu.Lock()
-	if s.unlogged.Load() {
-		s.mu.Unlock()
-		return errUnlogged
-	}
 	rev, applied, floor := s.current.Load(), s.applied.Load(), s.floor.Load()
 	commits := s.tail.unflushed(rev)
 	records, recordBytes := s.flushBuffer.records, s.flushBuffer.recordBytes
@@ -312,12 +305,15 @@ func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 
 	var rows int
 	var bytes int64
-	err := d.transaction(func() (err error) {
-		rows, bytes, err = d.write(commits, records, deleted)
-		d.at.owner, d.at.hasOwner, d.at.compacted = s.cfg.Owner, true, compacted
-		d.at.rev, d.at.applied, d.at.floor = rev, applied, floor
-		return err
-	})
+	err := d.awaitLogged(applied)
+	if err == nil {
+		err = d.transaction(func() (err error) {
+			rows, bytes, err = d.write(commits, records, deleted)
+			d.at.owner, d.at.hasOwner, d.at.compacted = s.cfg.Owner, true, compacted
+			d.at.rev, d.at.applied, d.at.floor = rev, applied, floor
+			return err
+		})
+	}
 	if err != nil {
 		s.mu.Lock()
 		for key, data := range records {
@@ -462,8 +458,8 @@ func (d *diskWriter) updateSizes() error {
 func (d *diskWriter) shutdown() error {
 	// Another program may have locked the file. The member must not wait long for it.
 	flushErr := d.conn.exec(fmt.Sprintf("PRAGMA busy_timeout = %d", closeBusyTimeout.Milliseconds()))
-	if !d.s.unlogged.Load() {
-		flushErr = errors.Join(flushErr, d.flush())
+	if err := d.flush(); !errors.Is(err, errUnlogged) {
+		flushErr = errors.Join(flushErr, err)
 	}
 	d.signalProgress()
 	if d.walUnsynced {
@@ -488,13 +484,18 @@ func (d *diskWriter) signalProgress() {
 	d.mu.Unlock()
 }
 
+// nextProgress returns a channel that the next signalProgress closes.
+func (d *diskWriter) nextProgress() <-chan struct{} {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.progress
+}
+
 // waitUntil returns nil when ok returns true, which it checks after each signalProgress. It returns
 // ctx.Err() when ctx ends, and ErrClosed after Interrupt or when the store is closed.
 func (d *diskWriter) waitUntil(ctx context.Context, ok func() bool) error {
 	for {
-		d.mu.Lock()
-		progress := d.progress
-		d.mu.Unlock()
+		progress := d.nextProgress()
 		if ok() {
 			return nil
 		}

@@ -194,7 +194,7 @@ func (d *diskWriter) copyRecordsFromMemory(ctx context.Context, b *Builder, at *
 	if s.writer.eachRecord == nil {
 		return damagef("records are damaged, and no good copy of them was found")
 	}
-	if s.unlogged.Load() {
+	if s.logged.Load() < s.applied.Load() {
 		return errUnlogged
 	}
 	s.mu.RLock()

@@ -99,8 +99,9 @@ type Store struct {
 	floor   atomic.Int64
 	applied atomic.Uint64 // raft index of the published state; changes only under mu
 	durable atomic.Uint64 // raft index of the state that is synced in SQLite
-	// unlogged is set by Writer.SetUnlogged; it changes only under mu.
-	unlogged atomic.Bool
+	logged  atomic.Uint64 // see SetLogged
+
+	adopting atomic.Bool // Adopt runs
 	// appliedWaits has the goroutines that wait until applied reaches some index.
 	appliedWaits appliedWaits
 
@@ -138,6 +139,7 @@ func Open(cfg Config) (*Store, error) {
 		repairs: newRepairs(),
 	}
 	s.appliedWaits.nextIndex.Store(noWaits)
+	s.logged.Store(AllLogged)
 	if cfg.JournalBytes > 0 {
 		s.journal = &Journal{s: s, grown: make(chan struct{}, 1), maxBytes: cfg.JournalBytes}
 	}

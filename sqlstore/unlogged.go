@@ -1,26 +1,25 @@
 package sqlstore
 
-import "errors"
+import (
+	"errors"
+	"math"
+)
 
-// errUnlogged is the result of a flush while the published state is ahead of the raft log.
-var errUnlogged = errors.New("sqlstore: the disk of this member is behind: try again, or use another member")
+// AllLogged is the argument of SetLogged if the raft log has each entry before it is published, as is usual.
+const AllLogged = math.MaxUint64
 
-// SetUnlogged tells the store whether it may publish entries that the raft log of this member does not have. Call it
-// with true before the first Begin of such an entry, and with false when the log has all published entries.
+// errUnlogged is the result of a flush that has stopped waiting for the raft log.
+var errUnlogged = errors.New("sqlstore: the raft log of this member is behind its data")
+
+// SetLogged tells the store up to which index the raft log of this member has the entries. Call it before an entry
+// is published that the log lacks, and whenever the log has grown.
 //
-// Meanwhile nothing is flushed, also not by Close: a database that is ahead of its log would count as proof that the
-// log has lost entries. Publish does not wait for room then, so the caller must ask HasRoom.
-func (w *Writer) SetUnlogged(unlogged bool) {
-	s := w.s
-	if s.unlogged.Load() == unlogged {
-		return
-	}
-	s.mu.Lock()
-	s.unlogged.Store(unlogged)
-	s.mu.Unlock()
-	if !unlogged {
-		s.diskWriter.wake(wakeAge)
-	}
+// A flush takes the published state, and then waits until the log has reached it: a database that is ahead of its log
+// would count as proof that the log has lost entries. Close does not wait, and then flushes nothing. Publish does not
+// wait for room while it is ahead of the log, so its caller must ask HasRoom.
+func (s *Store) SetLogged(index uint64) {
+	s.logged.Store(index)
+	s.diskWriter.signalProgress()
 }
 
 // HasRoom reports whether less than Config.MaxPending bytes are not in SQLite.
@@ -28,4 +27,23 @@ func (s *Store) HasRoom() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.pendingLocked() < s.cfg.MaxPending
+}
+
+// awaitLogged returns nil when the raft log has index. It gives up when the store is about to close, or to adopt an
+// image: the log gets no entries until that is done.
+func (d *diskWriter) awaitLogged(index uint64) error {
+	for {
+		progress := d.nextProgress()
+		if d.s.logged.Load() >= index {
+			return nil
+		}
+		if d.s.adopting.Load() {
+			return errUnlogged
+		}
+		select {
+		case <-progress:
+		case <-d.quit:
+			return errUnlogged
+		}
+	}
 }

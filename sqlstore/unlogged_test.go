@@ -1,8 +1,6 @@
 package sqlstore
 
 import (
-	"errors"
-	"io"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,37 +10,34 @@ import (
 	"limpet/testtime"
 )
 
-// TestUnloggedEntriesStayInMemory tries each way in which published changes get into the file.
-func TestUnloggedEntriesStayInMemory(t *testing.T) {
+// TestFileIsNeverAheadOfTheLog has a log that stalls, and then stays one entry behind.
+func TestFileIsNeverAheadOfTheLog(t *testing.T) {
 	testtime.Simulate(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: filepath.Join(sim.TempDir(t), "limpet.db"), FlushBytes: 1, MaxPending: 1000})
 		put(s, "k", "logged")
 		flush(t, s)
 		logged := s.Applied()
 
-		s.Writer().SetUnlogged(true)
-		compact(t, s, put(s, "k", strings.Repeat("x", 2000))) // Publish must not wait for room
+		s.SetLogged(logged)
+		put(s, "k", strings.Repeat("x", 2000)) // Publish must not wait for room
 		time.Sleep(time.Hour)
-		for name, err := range map[string]error{
-			"Defragment":   s.Defragment(t.Context()),
-			"Image":        s.Image(t.Context(), func(int64) error { return nil }, io.Discard),
-			"SetChecksums": s.SetChecksums(t.Context(), !s.HasChecksums()),
-		} {
-			if !errors.Is(err, errUnlogged) {
-				t.Errorf("%s: got %v, want errUnlogged", name, err)
-			}
-		}
 		if s.Durable() != logged || s.HasRoom() || s.Err() != nil {
 			t.Fatalf("got durable index %d, room %t, %v; want %d, no room", s.Durable(), s.HasRoom(), s.Err(), logged)
 		}
 
-		s.Writer().SetUnlogged(false)
-		testtime.Until(t, "the flush", func() bool { return s.Durable() == s.Applied() })
-		logged = s.Applied()
-		s.Writer().SetUnlogged(true)
-		put(s, "k", "not in the log")
-		if s = restart(t, s, true); s.Applied() != logged {
-			t.Errorf("after Close: got index %d, want %d", s.Applied(), logged)
+		for range 3 {
+			compact(t, s, s.Rev())
+			put(s, "k", "ahead")
+			logged = s.Applied() - 1
+			before := s.Durable()
+			s.SetLogged(logged)
+			time.Sleep(time.Hour)
+			if got := s.Durable(); got <= before || got > logged {
+				t.Fatalf("got durable index %d, want more than %d and at most %d", got, before, logged)
+			}
+		}
+		if s = restart(t, s, true); s.Applied() > logged {
+			t.Errorf("after Close: got index %d, want at most %d", s.Applied(), logged)
 		}
 	})
 }

@@ -230,7 +230,7 @@ func (w *Writer) Publish(index uint64) []*Commit {
 		s.diskWriter.wake(wakeCompact)
 	}
 	switch {
-	case pending >= s.cfg.MaxPending && !s.unlogged.Load():
+	case pending >= s.cfg.MaxPending && s.logged.Load() >= index:
 		s.diskWriter.waitForRoom()
 	case pending >= s.cfg.FlushBytes:
 		s.diskWriter.wake(wakeFlush)
