@@ -441,11 +441,17 @@ func (p *proposer) takeProposals(h entry.Head, data []byte) []*proposal {
 // sent again; else its proposals are answered with the error. Then the next batch is sent, since
 // the log will not call send for this one.
 func (p *proposer) handleFailure(b *batch, err error) {
-	if err = fromRaftError(err); !errors.Is(err, ErrNotLeader) {
-		p.answerBatch(b.number, err)
-	}
+	err = fromRaftError(err)
 	p.mu.Lock()
-	p.retryLocked(b) // does nothing if it was answered
+	switch {
+	case errors.Is(err, ErrNotLeader):
+		p.retryLocked(b)
+	case errors.Is(err, ErrLeaderChanged) && b.term != 0: // after leaveOwnLog: the next leader probably commits it
+	default:
+		p.mu.Unlock()
+		p.answerBatch(b.number, err)
+		p.mu.Lock()
+	}
 	p.writing = p.writing && b.group != p.group
 	p.sendAndUnlock()
 }
