@@ -14,14 +14,11 @@ import (
 
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/transport"
 )
 
-const (
-	// maxFetchBytes ends an answer: no entry is added once it has so many bytes.
-	maxFetchBytes = 256 << 10
-	// maxHangTime is hangTime at the default election timeout. A longer timeout is no reason to let clients wait.
-	maxHangTime = 250 * time.Millisecond
-)
+// maxFetchBytes ends an answer: no entry is added once it has so many bytes.
+const maxFetchBytes = 256 << 10
 
 var errOtherEntries = errors.New("raftfsm: the members have not applied the same entries")
 
@@ -68,8 +65,9 @@ func newFetcher(n *Node) *fetcher {
 	return f
 }
 
-// hangTime returns after how long a write of the log counts as hanging.
-func (n *Node) hangTime() time.Duration { return min(n.cfg.ElectionTimeout/4, maxHangTime) }
+// hangTime returns after how long a write of the log counts as hanging. A long election timeout is no reason to let
+// clients wait.
+func (n *Node) hangTime() time.Duration { return min(n.cfg.ElectionTimeout/4, transport.PauseTime) }
 
 // writeHangs reports whether raft's main goroutine has been waiting for the disk for hangTime.
 func (n *Node) writeHangs() bool { return n.logs.CurrentWriteTime() >= n.hangTime() }

@@ -176,6 +176,44 @@ func TestLeaderKeepsLeadingIfNoDiskIsBetter(t *testing.T) {
 	})
 }
 
+// TestStallThatEndsJustAfterTheHandOver has raft step down before the write is applied.
+func TestStallThatEndsJustAfterTheHandOver(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		for _, p := range c.members {
+			p.host.SetDiskTime(shortTimeout / 20) // so that an election takes some time
+		}
+		leader, _ := c.leaderAndFollower()
+		term := leader.Term()
+		leader.host.StallDisk(shortTimeout * 6 / 10)
+		leader.put("k", "committed by the next leader")
+		if leader.Term() == term {
+			t.Error("the leader has not handed over")
+		}
+	})
+}
+
+// TestLeadershipDoesNotGoRound has disks that all pause now and then, as when each board pulls an image.
+func TestLeadershipDoesNotGoRound(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		leader, _ := c.leaderAndFollower()
+		term := leader.Term()
+		for range 3 {
+			for _, p := range append(c.others(leader), leader) {
+				p.host.StallDisk(2 * shortTimeout)
+				leader.put("k", "v")
+				time.Sleep(3 * shortTimeout)
+			}
+		}
+		leader.wantToLead(term)
+		leader.host.StallDisk(time.Hour)
+		leader.put("k", "a long stall is still a reason to hand over")
+	})
+}
+
 // TestStallBeyondTheBoundOfMemory also makes the leader trim what the member lacks, so that it needs an image.
 func TestStallBeyondTheBoundOfMemory(t *testing.T) {
 	t.Parallel()

@@ -8,9 +8,14 @@ import (
 	"limpet/internal/wait"
 )
 
-// maxResignTime bounds how long a leader waits for a write that the others have stored, also with a long election
-// timeout. Then the hand-over is complete within two seconds.
-const maxResignTime = 1500 * time.Millisecond
+const (
+	// maxResignTime bounds how long a leader waits for a write that the others have stored. Then the hand-over is
+	// complete within two seconds.
+	maxResignTime = 1500 * time.Millisecond
+	// steadyTime is how long the other disks must have had no pause, or else the leader waits for maxResignTime. If all
+	// disks pause now and then, leadership would only go round.
+	steadyTime = time.Minute
+)
 
 // hasResigned reports whether this member must not act as the leader of raft's current term, whatever raft says: it
 // has given that term up, or other members have told it of a newer one. It stays true until raft's term changes.
@@ -22,14 +27,13 @@ func (n *Node) hasResigned() bool {
 	return term != 0 && term == n.elector.resignedTerm.Load() || term < n.fetcher.told.Load().Term
 }
 
-// resignWhenWriteHangs hands leadership over if a write takes more than half an election timeout, and the others have
-// stored its entries. raft's own hand-over would wait for that write.
+// resignWhenWriteHangs hands leadership over if a write hangs, and the others have stored its entries. raft's own
+// hand-over would wait for that write.
 func (e *elector) resignWhenWriteHangs() {
 	n := e.node
-	limit := min(n.cfg.ElectionTimeout/2, maxResignTime)
 	for wait.For(n.ctx.Done(), e.writeHangs) {
 		for term := n.raft.CurrentTerm(); n.leadsIn(term) && n.writeHangs() && !n.hasResigned(); {
-			if to := e.memberAhead(term); to != "" && n.logs.CurrentWriteTime() > limit {
+			if to := e.successorOfHungLeader(term); to != "" {
 				e.resign(term, to)
 			} else if !wait.Sleep(n.ctx.Done(), n.hangTime()/5) {
 				return
@@ -38,9 +42,21 @@ func (e *elector) resignWhenWriteHangs() {
 	}
 }
 
+// successorOfHungLeader returns the member to hand over to; "" if it is too early, or if there is none.
+func (e *elector) successorOfHungLeader(term uint64) raft.ServerID {
+	switch hung := e.node.logs.CurrentWriteTime(); {
+	case hung > maxResignTime:
+		return e.memberAhead(term, time.Now())
+	case hung > e.node.cfg.ElectionTimeout/2:
+		return e.memberAhead(term, time.Now().Add(-steadyTime))
+	}
+	return ""
+}
+
 // memberAhead returns the board with the newest log, if the boards that have more than this leader's disk are a
-// quorum, or are one with the witness. Otherwise an election would not help, and it returns "".
-func (e *elector) memberAhead(term uint64) (best raft.ServerID) {
+// quorum, or are one with the witness. Otherwise an election would not help, and it returns "". Boards whose disks
+// have paused after steadySince do not count.
+func (e *elector) memberAhead(term uint64, steadySince time.Time) (best raft.ServerID) {
 	n := e.node
 	conf := n.raft.GetConfiguration().Configuration()
 	stored, since := n.raft.LastIndex(), time.Now().Add(-n.cfg.HeartbeatTimeout)
@@ -55,8 +71,9 @@ func (e *elector) memberAhead(term uint64) (best raft.ServerID) {
 			}
 			continue
 		}
-		match, follows := n.transport.Peer(s.ID).Following(term, since)
-		if !follows || match <= stored {
+		peer := n.transport.Peer(s.ID)
+		match, follows := peer.Following(term, since)
+		if !follows || match <= stored || peer.HasPausedSince(steadySince) {
 			continue
 		}
 		votes++
