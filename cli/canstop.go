@@ -53,7 +53,7 @@ func (v votes) verdict() stopVerdict {
 		needed, v.total, printer.Printable(strings.Join(v.missing, " and ")))}
 }
 
-// memberVotes uses only fields that the reports of older releases have: it runs before an upgrade.
+// memberVotes needs only fields that the reports of older releases have: it runs before an upgrade.
 func memberVotes(r *cluster.Report) (v votes) {
 	hasVote := false
 	for _, m := range r.Members {
@@ -61,10 +61,10 @@ func memberVotes(r *cluster.Report) (v votes) {
 			continue
 		}
 		v.total++
-		works := m.Answers && m.DiskError == ""
+		canWrite := m.DiskError == "" && m.StalledMs == 0
 		if m.ID == r.Member {
-			hasVote = m.DiskError == ""
-		} else if !works {
+			hasVote = canWrite
+		} else if !m.Answers || !canWrite {
 			v.missing = append(v.missing, m.Name)
 		}
 	}

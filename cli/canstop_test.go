@@ -9,7 +9,8 @@ import (
 )
 
 func TestCanStop(t *testing.T) {
-	// The first member is to stop. A member with - does not answer, and one with ! cannot write.
+	// The first member is to stop. A member with - does not answer, one with ! cannot write, and the disk of one
+	// with ~ stalls.
 	for members, want := range map[string]bool{
 		"leader":                            true,
 		"leader voter":                      true,
@@ -19,6 +20,8 @@ func TestCanStop(t *testing.T) {
 		"leader voter voter-":               false,
 		"voter voter voter-":                false, // during an election
 		"voter leader voter!":               false,
+		"voter leader voter~":               false,
+		"voter~ leader voter":               true,
 		"voter! leader voter-":              true,
 		"voter voter- voter-":               true,
 		"leader voter voter- learner":       false,
@@ -34,10 +37,13 @@ func TestCanStop(t *testing.T) {
 		r := &cluster.Report{Member: "a"}
 		for i, m := range strings.Fields(members) {
 			id := string(rune('a' + i))
-			member := cluster.MemberReport{ID: id, Name: id, Role: strings.TrimRight(m, "-!")}
+			member := cluster.MemberReport{ID: id, Name: id, Role: strings.TrimRight(m, "-!~")}
 			member.Answers = !strings.HasSuffix(m, "-")
 			if strings.HasSuffix(m, "!") {
 				member.DiskError = "full"
+			}
+			if strings.HasSuffix(m, "~") {
+				member.StalledMs = 5000
 			}
 			r.Members = append(r.Members, member)
 		}
