@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"limpet/archive"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/server"
@@ -24,7 +25,11 @@ const k3sCAFile = "limpet-ca.crt"
 
 // k3sConfigCommand returns the command that writes new certificates for k3s into a folder.
 func k3sConfigCommand(folder string) string {
-	return fmt.Sprintf("limpet k3s-config --force --certs %s --out %[1]s/config.yaml.d/limpet.yaml", folder)
+	command := "limpet k3s-config --force"
+	if k3s.Installed().SingleServer() {
+		command += " --single-server"
+	}
+	return fmt.Sprintf("%s --certs %s --out %[2]s/config.yaml.d/limpet.yaml", command, folder)
 }
 
 func (r *restoreResult) warn(text string) { r.SettingsWarnings = append(r.SettingsWarnings, text) }
