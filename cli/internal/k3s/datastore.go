@@ -105,7 +105,7 @@ func (d *Datastore) merge(file string, data []byte) {
 // mergeElection takes a key if it is one of electionLists. With a plus, its value is appended; else it replaces.
 func (d *Datastore) mergeElection(file, key string, value *yaml.Node) {
 	list, appends := strings.CutSuffix(key, "+")
-	if !slices.Contains(electionLists, list) {
+	if !slices.Contains(electionLists, list) && !slices.Contains(olderElectionLists, list) {
 		return
 	}
 	var args []string

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -20,6 +21,9 @@ import (
 
 // electionLists are the keys of k3s's configuration that have the flags of components with a leader election.
 var electionLists = []string{"kube-controller-manager-arg", "kube-scheduler-arg", "kube-cloud-controller-manager-arg"}
+
+// olderElectionLists are other names that k3s accepts for two of these lists.
+var olderElectionLists = []string{"kube-controller-arg", "kube-cloud-controller-arg"}
 
 // leaseVariables slow down the Lease k3s, which cannot be turned off. k3s reads them in package leader of
 // rancher/wrangler, where the defaults are 45s, 30s and 2s. k3s does not start unless each is well above the next.
@@ -86,9 +90,9 @@ func (d Datastore) apiServers(ctx context.Context, e endpoint) ([]string, error)
 
 // ElectionWarnings returns the lists that other files keep from being as wanted.
 func (d Datastore) ElectionWarnings(wantOff bool) (warnings []string) {
-	for _, list := range electionLists {
+	for _, list := range slices.Concat(electionLists, olderElectionLists) {
 		switch e := d.elections[list]; {
-		case wantOff && !e.off:
+		case wantOff && !e.off && slices.Contains(electionLists, list):
 			warnings = append(warnings, fmt.Sprintf("an election stays on, since %s is read later and sets %s; "+
 				"there, write %[2]s+ as the key, and leave out leader-elect", e.file, list))
 		case !wantOff && e.off:
@@ -133,7 +137,8 @@ func SetLeaseVariables(add bool) (warnings []string, err error) {
 	own := regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(block), "\n", `[ \t]*(\r?\n|$)`))
 	text := own.ReplaceAllString(string(old), "")
 	if other := fileWithLeaseVariables(root, file, text); other != "" {
-		warnings = []string{other + " has settings of your own for CATTLE_ELECTION_; they were left as they are"}
+		warnings = []string{other + " has settings of your own for CATTLE_ELECTION_; they were left as they are. " +
+			"With several servers, a long lease delays the takeover by another one"}
 	} else if add && text != "" {
 		text = strings.TrimSuffix(text, "\n") + "\n" + block
 	} else if add {
