@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -217,6 +218,11 @@ func (s *manifestSink) Close() error {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	if s.image == nil {
+		// Persist may have waited for a stalled disk. With the older index, raft would accept entries from before the
+		// image into the emptied log, and could never append to that again.
+		if s.m.adopting.Load() || s.meta.Index < s.m.index.Load() {
+			return errors.New("raftfsm: the leader's database has overtaken this snapshot")
+		}
 		man := &manifest{SnapshotMeta: s.meta}
 		if image := s.m.newest().Image; image > man.Index {
 			man.Image = image

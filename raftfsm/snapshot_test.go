@@ -131,3 +131,15 @@ func TestManifestRefuses(t *testing.T) {
 		t.Error("an image of a closed database can be opened")
 	}
 }
+
+// TestOwnSnapshotDoesNotReplaceANewerOne has a snapshot that began before the leader's image was adopted.
+func TestOwnSnapshotDoesNotReplaceANewerOne(t *testing.T) {
+	m := &manifestStore{dir: sim.TempDir(t)}
+	own := must(m.Create(raft.SnapshotVersionMax, 25, 1, raft.Configuration{}, 1, nil))
+	if err := m.setManifest(&manifest{SnapshotMeta: raft.SnapshotMeta{Index: 64, Term: 1}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := own.Close(); err == nil || m.newest().Index != 64 {
+		t.Errorf("got %v and index %d, want an error and index 64", err, m.newest().Index)
+	}
+}
