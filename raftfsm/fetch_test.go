@@ -158,7 +158,8 @@ func TestStalledMemberFollowsANewLeader(t *testing.T) {
 	})
 }
 
-// TestLeaderKeepsLeadingIfNoDiskIsBetter has a quorum that needs the stalled disk, and disks that all hang.
+// TestLeaderKeepsLeadingIfNoDiskIsBetter has a quorum that needs the stalled disk, disks that all hang, and
+// disks that are too slow for an election.
 func TestLeaderKeepsLeadingIfNoDiskIsBetter(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
@@ -173,6 +174,12 @@ func TestLeaderKeepsLeadingIfNoDiskIsBetter(t *testing.T) {
 			leader.wantToLead(term)
 			time.Sleep(shortTimeout)
 		}
+		for _, p := range c.others(leader) {
+			p.host.SetDiskTime(shortTimeout / 3)
+		}
+		leader.host.StallDisk(maxResignTime + shortTimeout/2)
+		leader.put("k", "late")
+		leader.wantToLead(term)
 	})
 }
 

@@ -55,7 +55,7 @@ func (e *elector) successorOfHungLeader(term uint64) raft.ServerID {
 
 // memberAhead returns the board with the newest log, if the boards that have more than this leader's disk are a
 // quorum, or are one with the witness. Otherwise an election would not help, and it returns "". Boards whose disks
-// have paused after steadySince do not count.
+// are slow, or have paused after steadySince, do not count.
 func (e *elector) memberAhead(term uint64, steadySince time.Time) (best raft.ServerID) {
 	n := e.node
 	conf := n.raft.GetConfiguration().Configuration()
@@ -73,7 +73,9 @@ func (e *elector) memberAhead(term uint64, steadySince time.Time) (best raft.Ser
 		}
 		peer := n.transport.Peer(s.ID)
 		match, follows := peer.Following(term, since)
-		if !follows || match <= stored || peer.HasPausedSince(steadySince) {
+		// An election takes several syncs. It would never end with disks that need a quarter of its timeout for each.
+		isFast := peer.NewestWriteTime() < n.cfg.ElectionTimeout/4 && !peer.HasPausedSince(steadySince)
+		if !follows || match <= stored || !isFast {
 			continue
 		}
 		votes++

@@ -241,6 +241,13 @@ func (p *Peer) noteWriteTime(took time.Duration) {
 	}
 }
 
+// NewestWriteTime returns the duration of the last call with entries.
+func (p *Peer) NewestWriteTime() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.writeTime
+}
+
 // PauseTime is how long a member's write must take to count as a pause of its disk.
 const PauseTime = 250 * time.Millisecond
 
