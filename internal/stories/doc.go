@@ -2,9 +2,9 @@
 // change? It has only tests.
 //
 // A story starts a cluster in simulated time (package sim): three members, five, or two with a witness. Clients
-// write, read and watch on all members, while faults come and go. The seed chooses the cluster and the faults. Every
-// third story begins with a disk that stalls, often with a power cut in the middle. In every fourth story, the last
-// fault damages a file. A story fails if
+// write, read, watch and renew Kubernetes Leases on all members, while faults come and go. The seed chooses the cluster
+// and the faults. Every third story begins with a disk that stalls, often with a power cut in the middle. In every
+// fourth story, the last fault damages a file. A story fails if
 //
 //   - the calls are not linearizable, or an acknowledged write is lost (history_test.go);
 //   - no write succeeds for half a minute, although a quorum can talk;

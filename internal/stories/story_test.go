@@ -157,7 +157,7 @@ func (s *story) addMember() *board {
 		cfg.ListenPeerURLs = []string{"https://" + b.ip + ":2380"}
 	}
 	cfg.AdvertiseClientURLs, cfg.AdvertisePeerURLs = cfg.ListenClientURLs, cfg.ListenPeerURLs
-	cfg.MaxLogBytes = smallLogBytes
+	cfg.MaxLogBytes, cfg.HoldRenewals = smallLogBytes, "900ms"
 	cfg.UI, cfg.Gateway = false, false // they only make the start slower
 	b.member = &cfg
 
@@ -195,8 +195,10 @@ func (s *story) addWitness() *board {
 
 func (s *story) startClients(b *board) {
 	random := rand.New(rand.NewPCG(s.random.Uint64(), 0))
+	renewalRandom := rand.New(rand.NewPCG(s.random.Uint64(), 0))
 	b.seen = new(watcher)
-	// Owner: the story, for both; they end with stopClients.
+	// Owner: the story, for all three; they end with stopClients.
+	s.clients.Go(func() { s.renewLease(s.clientsCtx, b, renewalRandom) })
 	s.clients.Go(func() { s.runClient(s.clientsCtx, b, random) })
 	s.clients.Go(func() { b.seen.run(s.clientsCtx, b) })
 }
@@ -256,6 +258,10 @@ func (s *story) judge() {
 	}
 	s.stopClients()
 	s.clients.Wait()
+	// The highest revision may be that of a renewal, which no watcher gets.
+	s.await(progressLimit, "a last write", func() bool {
+		return s.do(context.Background(), s.memberBoards()[0], call{kind: put, key: "k0"}).answered
+	})
 
 	// A call without an answer may still be made, so the history ends where the clients have seen it end.
 	changes := s.historyAt(s.memberBoards()[0], s.highest)
