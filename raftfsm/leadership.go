@@ -119,8 +119,8 @@ func (n *Node) diskStalled() bool {
 // when this member has ceased to lead.
 //
 // During a transfer of leadership, raft refuses all entries and waits for its calls to that member,
-// even if they hang. So HandOver returns an error if the member does not answer or is in a long
-// call.
+// even if they hang. So HandOver returns an error if the member does not answer, refuses
+// entries, or is in a long call.
 func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	if n.raft.State() != raft.Leader {
 		return ErrNotLeader

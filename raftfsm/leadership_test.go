@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/sim"
+	"limpet/raftfsm/internal/transport"
 	"limpet/testtime"
 )
 
@@ -108,6 +110,21 @@ func TestSameLeaderAgain(t *testing.T) {
 		<-ended
 		if len(seen) > 0 {
 			t.Error("a leader was counted twice")
+		}
+	})
+}
+
+// TestNoHandOverToAMemberThatRefusesEntries checks that raft is not asked. It would refuse all writes for an election
+// timeout, and after a second attempt until its next call to that member.
+func TestNoHandOverToAMemberThatRefusesEntries(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		leader, follower := newCluster(t, network, 3, nil).leaderAndFollower()
+		follower.host.FailDisk(syscall.EIO)
+		leader.put("k", "refused by one")
+		time.Sleep(shortTimeout)
+		if err := leader.HandOver(t.Context(), follower.id); !errors.Is(err, transport.ErrNoAnswer) {
+			t.Errorf("got %v, want ErrNoAnswer", err)
 		}
 	})
 }

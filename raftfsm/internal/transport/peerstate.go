@@ -83,16 +83,17 @@ func (p *Peer) awaitAnswer() bool {
 }
 
 // CanTakeCall reports whether the member has answered within patience and can be called now. If it
-// is in a call, CanTakeCall waits for the end of that, up to patience and no longer than ctx.
+// is in a call, or has refused the last entries, CanTakeCall waits for the end of that, up to
+// patience and no longer than ctx.
 func (p *Peer) CanTakeCall(ctx context.Context, patience time.Duration) bool {
 	for end := time.Now().Add(patience); ; time.Sleep(patience / 100) {
 		p.mu.Lock()
-		answers := time.Since(p.newestAnswer) <= patience
+		answers, takesEntries := time.Since(p.newestAnswer) <= patience, p.match > 0
 		p.mu.Unlock()
 		switch {
 		case !answers:
 			return false
-		case len(p.calling) == 0:
+		case len(p.calling) == 0 && takesEntries:
 			return true
 		case ctx.Err() != nil, time.Now().After(end):
 			return false
