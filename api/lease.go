@@ -126,7 +126,7 @@ func (s *Server) LeadKeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest)
 	}
 	ttl, err := s.cfg.Lease.Renew(r.ID)
 	if errors.Is(err, lease.ErrNotFound) {
-		if err := s.awaitLeaseEnd(ctx, r.ID); err != nil {
+		if err := s.confirmUnknown(ctx, r.ID); err != nil {
 			return nil, err
 		}
 		ttl, err = s.cfg.Lease.Renew(r.ID)
@@ -142,6 +142,15 @@ func (s *Server) LeadKeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest)
 		s.cfg.Metrics.LeaseRenewed.Inc()
 	}
 	return &pb.LeaseKeepAliveResponse{ID: r.ID, TTL: ttl}, nil
+}
+
+// confirmUnknown waits until this leader may tell a client that it has no such lease. The grant may be committed and
+// not applied here yet, while a follower has already answered it.
+func (s *Server) confirmUnknown(ctx context.Context, id int64) error {
+	if err := s.cfg.Store.WaitApplied(ctx, s.cfg.Node.Committed()); err != nil {
+		return err
+	}
+	return s.awaitLeaseEnd(ctx, id)
 }
 
 // awaitLeaseEnd returns when a lease without keys that has expired is revoked, or this member has ceased to lead.
@@ -177,7 +186,7 @@ func (s *Server) LeadTimeToLive(
 	resp := &pb.LeaseTimeToLiveResponse{ID: r.ID}
 	remaining, granted, err := s.cfg.Lease.TimeToLive(r.ID)
 	if errors.Is(err, lease.ErrNotFound) {
-		if err := s.awaitLeaseEnd(ctx, r.ID); err != nil {
+		if err := s.confirmUnknown(ctx, r.ID); err != nil {
 			return nil, err
 		}
 		remaining, granted, err = s.cfg.Lease.TimeToLive(r.ID)
