@@ -185,7 +185,13 @@ func TestFiguresAreMeasured(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct{ doc, row, limpet, etcd string }{
+	const stall = "↓ longest time without a renewal (one every 2 s), card stalled at the leader (s)"
+	for _, c := range []struct{ doc, row, first, second string }{
+		{"README.md", "no elections | kine", "15.2", "0.250"},
+		{"README.md", "single server | limpet", "5.05", "0.693"},
+		{"README.md", "elections, 1 member | limpet", "9.20", "0.940"},
+		{"README.md", "elections, 1 member | etcd", "67.4", "7.47"},
+		{"README.md", stall, "2.62", "65.0"},
 		{"README.md", "↓ time without writes after kill -9 of the leader, 3 members (ms)", "5.52", "1 275"},
 		{"README.md", "↓ time without writes after SIGSTOP of the leader, 3 members (ms)", "1 006", "1 185"},
 		{"README.md", "puts/s, 200 clients (1/s)", "24 410", "11 447"},
@@ -195,11 +201,12 @@ func TestFiguresAreMeasured(t *testing.T) {
 			t.Fatal(err)
 		}
 		const spread = `( \([^)]*\))?` // lowest and highest of several rounds
-		row := regexp.QuoteMeta("| "+c.row+" | "+c.limpet) + spread + regexp.QuoteMeta(" | "+c.etcd) + spread + ` \|`
+		row := regexp.QuoteMeta("| "+c.row+" | "+c.first) + spread + regexp.QuoteMeta(" | "+c.second) + spread + ` \|`
 		if !regexp.MustCompile(row).Match(results) {
-			t.Errorf("%s quotes %s and %s, which bench/RESULTS.md does not have in a row %s", c.doc, c.limpet, c.etcd, c.row)
+			t.Errorf("%s quotes %s and %s, which bench/RESULTS.md does not have in a row %s",
+				c.doc, c.first, c.second, c.row)
 		}
-		for _, figure := range []string{c.limpet, c.etcd} {
+		for _, figure := range []string{c.first, c.second} {
 			if !strings.Contains(string(text), figure) {
 				t.Errorf("%s does not have the figure %s of the row %s", c.doc, figure, c.row)
 			}

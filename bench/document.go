@@ -18,18 +18,18 @@ The store gets the [recorded requests](kubetrace/README.md) of a real Kubernetes
 two compactions. The Leases of k3s are imitated, and those of add-ons are left out; k3s itself was not run.
 
 - **No elections** is k3s on its own SQLite, which is kine. kine answers before it syncs; limpet and etcd sync first.
-- **Single server** is k3s with the [settings for one server](../docs/k3s.md). Of its four elections, one remains,
-  with a renewal every 30 s.
+- **Single server** is k3s with the [settings for one server](../docs/k3s.md#one-server-needs-no-elections). Of its four
+  elections, one remains, with a renewal every 30 s.
 - **Elections** is k3s with its defaults for an etcd endpoint: four Leases, each renewed 2 s after the last answer.
 
-limpet holds renewals for up to 900 ms, as it does by default on an SD card. That is the p99 of its transactions, and the
-reason why it gets fewer of them.
+limpet holds renewals for up to 900 ms, as it does by default on an SD card. So its transactions have a p99 of about
+a second, and it gets fewer of them. An SD card itself was not measured.
 `
 
 const idleMethod = `
 All stores run once, at the same time, without TLS. Each member has an ext4 image of its own. Bytes and flushes are those of
 the loop device, with ext4's journal. limpet fills its log with zeros 4 MiB at a time, too rarely to show in one replay, so the
-share that the replay used up is added. Nothing is added for limpet's checkpoints of SQLite, which can also be too rare.
+share that the replay used up is added. limpet's checkpoints of SQLite are also too rare to show, and are not added.
 Wake-ups are voluntary context switches. The figures of three members are sums, and the one API server talks to a follower.
 Ratios with lazytime are to etcd and kine without it.
 `
@@ -66,6 +66,7 @@ every 5 ms, and none waits for another. The figure of a round is the median of 3
 For a stalled card, the file system with the data and the output of one member is frozen for 60 s (fsfreeze). One client,
 which knows only this member, renews a Lease as Kubernetes' leaders do: it pauses for 2 s after each answer, and gives a
 request 5 s. So the time without a renewal is at least 2 s, and 2.9 s with held renewals. Kubernetes gives up after 10 s.
+The cluster has no other clients.
 `
 
 // comparedSides are the sides of every ratio and every chart.
