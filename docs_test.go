@@ -187,11 +187,11 @@ func TestFiguresAreMeasured(t *testing.T) {
 	}
 	const stall = "↓ longest time without a renewal (one every 2 s), card stalled at the leader (s)"
 	for _, c := range []struct{ doc, row, first, second string }{
-		{"README.md", "no elections | kine", "15.2", "0.250"},
-		{"README.md", "single server | limpet", "5.05", "0.693"},
-		{"README.md", "elections, 1 member | limpet", "9.20", "0.940"},
-		{"README.md", "elections, 1 member | etcd", "67.4", "7.47"},
-		{"README.md", stall, "2.62", "65.0"},
+		{"README.md", "no elections | kine", "15.1", "0.255"},
+		{"README.md", "single server | limpet", "4.83", "0.654"},
+		{"README.md", "elections, 1 member | limpet", "9.14", "0.953"},
+		{"README.md", "elections, 1 member | etcd", "66.1", "7.33"},
+		{"README.md", stall, "2.61", "65.0"},
 		{"README.md", "↓ time without writes after kill -9 of the leader, 3 members (ms)", "5.52", "1 275"},
 		{"README.md", "↓ time without writes after SIGSTOP of the leader, 3 members (ms)", "1 006", "1 185"},
 		{"README.md", "puts/s, 200 clients (1/s)", "24 410", "11 447"},
