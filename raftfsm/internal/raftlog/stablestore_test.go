@@ -31,7 +31,10 @@ func (f *failingStore) SetUint64(key []byte, value uint64) error {
 func newStable(ctx context.Context, after int64) (*failingStore, *stableStore) {
 	under := &failingStore{InmemStore: raft.NewInmemStore()}
 	under.writesLeft.Store(after)
-	return under, &stableStore{StableStore: under, ctx: ctx, log: slog.New(slog.DiscardHandler), diskError: new(diskError)}
+	return under, &stableStore{
+		StableStore: under, ctx: ctx, log: slog.New(slog.DiscardHandler), diskError: new(diskError),
+		timed: new(Log).timed,
+	}
 }
 
 // TestTermWaitsForTheDisk checks that SetUint64 returns only when the term is written.
