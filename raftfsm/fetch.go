@@ -65,8 +65,8 @@ func newFetcher(n *Node) *fetcher {
 	return f
 }
 
-// hangTime returns after how long a write of the log counts as hanging. A long election timeout is no reason to let
-// clients wait.
+// hangTime returns after how long a write of the log counts as hanging. It has an upper limit, so that clients do
+// not wait longer with a long election timeout.
 func (n *Node) hangTime() time.Duration { return min(n.cfg.ElectionTimeout/4, transport.PauseTime) }
 
 // writeHangs reports whether raft's main goroutine has been waiting for the disk for hangTime.

@@ -74,7 +74,7 @@ func (s *Store) hasOnlyHeartbeatRecordsLocked() bool {
 }
 
 // hasOnlyRenewals reports whether all rows of a revision that is not flushed are renewals. It does not read SQLite:
-// a put whose previous version is not in memory is no renewal.
+// a put whose previous version is not in memory does not count as a renewal.
 func (s *Store) hasOnlyRenewals(rev int64) bool {
 	isRenewal := s.cfg.Heartbeats.IsRenewal
 	c := s.Recent([]int64{rev})[0]

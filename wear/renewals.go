@@ -8,7 +8,7 @@ import (
 	"limpet/sqlstore"
 )
 
-// Holding is what the raft log saves if renewals of Kubernetes Leases wait for other writes.
+// Holding has the bytes and syncs that are saved if renewals of Kubernetes Leases wait for other writes.
 type Holding struct {
 	On bool `json:"on"` // false: Rate is what it would save
 	Rate
