@@ -16,12 +16,14 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/history"
 	"limpet/cluster"
+	"limpet/internal/memory"
 	"limpet/systemd"
 	"limpet/witness"
 )
 
 // Run executes the command line, which is os.Args, and returns the exit code.
 func Run(args []string, version string) int {
+	memory.LimitHeap()
 	// The name by which the program was started selects what it is: etcdctl, or etcd, which runs the server unless
 	// one of etcd's other commands is named.
 	switch strings.TrimSuffix(filepath.Base(args[0]), ".exe") {

@@ -68,6 +68,7 @@ type Config struct {
 	MaxTxnOps         int
 	MaxRequestBytes   int
 	AnswerBytes       int64  // memory that large answers share; 0: a part of the process's memory
+	MemoryBytes       int64  // memory that the member plans with; 0: that of the process
 	GRPCServer        string // wire, or classic for that of grpc-go; empty means wire
 	MaxStreams        uint32
 	KeepaliveMinTime  time.Duration

@@ -70,7 +70,8 @@ func openState(
 	logDir := p.dir.RaftLog()
 	a.wear.CheckMount(func() bool { return card.LacksLazytime(logDir) })
 	a.store, err = sqlstore.Open(sqlstore.Config{
-		Path: p.dir.Database(), Owner: self, JournalBytes: a.cfg.Backup.journalBytes(),
+		MemoryBytes: a.cfg.plan().Store,
+		Path:        p.dir.Database(), Owner: self, JournalBytes: a.cfg.Backup.journalBytes(),
 		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.beforeWrite(), Sources: p.goodCopies,
 		Heartbeats:   kubernetesHeartbeats(),
 		OtherMembers: p.otherBoards,

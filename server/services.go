@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -23,10 +22,6 @@ import (
 	"limpet/server/memtune"
 	"limpet/sqlstore"
 )
-
-// answerShare is which part of the memory answers to clients may take: one in answerShare. With 128 MB, a member
-// needs half for itself, and the garbage collector its share of all.
-const answerShare = 4
 
 // services answer clients from a replica, and do the work in the background.
 type services struct {
@@ -110,7 +105,7 @@ func (r *replica) newAPI() *api.Server {
 		EtcdImage: r.newEtcdImage(), BackupPublicKey: r.backupPublicKey,
 		CertUsers: c.ClientTLS.ClientAuth, RelaxedReconfig: !c.StrictReconfig, MaxLearners: c.MaxLearners,
 		MaxTxnOps: c.MaxTxnOps, MaxRequestBytes: c.MaxRequestBytes, QuotaBytes: c.QuotaBytes,
-		AnswerBytes: cmp.Or(c.AnswerBytes, memtune.Limit()/answerShare), ElectionTimeout: c.Election,
+		AnswerBytes: c.plan().Answers, ElectionTimeout: c.Election,
 		ProgressEvery: c.ProgressEvery, SlowRead: c.SlowRead, SlowRequest: c.SlowRequest,
 		Logger: r.log.Logger, Metrics: r.metrics.API,
 	})

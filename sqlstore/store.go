@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 	"unsafe"
+
+	"limpet/internal/memory"
 )
 
 // Config has the settings of a store. Numbers and durations that are 0 get the default in their
@@ -22,6 +24,10 @@ type Config struct {
 	// the raft log of the same member. So the owner is written into the file, and Open refuses a
 	// file of another owner.
 	Owner uint64
+
+	// MemoryBytes is the memory for rows, of which a quarter is left to the raft log. If it is little, the defaults
+	// of the sizes below are lower. 0 stands for the part of the process's memory that is planned for this.
+	MemoryBytes int64
 
 	FlushBytes  int64         // flush when so many bytes are not in SQLite; 2 MiB
 	FlushAge    time.Duration // flush when the oldest change that is not in SQLite is this old; 10 s
@@ -66,10 +72,11 @@ type Observer struct {
 }
 
 func (c Config) withDefaults() Config {
-	c.FlushBytes = cmp.Or(c.FlushBytes, 2<<20)
-	c.MaxPending = cmp.Or(c.MaxPending, 32<<20)
-	c.TailBytes = cmp.Or(c.TailBytes, 2<<20)
-	c.CacheBytes = cmp.Or(c.CacheBytes, 16<<20)
+	eighth := cmp.Or(c.MemoryBytes, memory.PlanFor(memory.Limit()).Store) / 8
+	c.FlushBytes = cmp.Or(c.FlushBytes, min(2<<20, 2*eighth))
+	c.MaxPending = cmp.Or(c.MaxPending, min(32<<20, 3*eighth))
+	c.TailBytes = cmp.Or(c.TailBytes, min(2<<20, eighth))
+	c.CacheBytes = cmp.Or(c.CacheBytes, min(16<<20, 2*eighth))
 	c.FlushAge = cmp.Or(c.FlushAge, 10*time.Second)
 	c.Heartbeats.MaxAge = cmp.Or(c.Heartbeats.MaxAge, 10*time.Minute)
 	c.ReaderConns = cmp.Or(c.ReaderConns, 2)

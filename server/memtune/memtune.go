@@ -19,6 +19,7 @@ import (
 	"syscall"
 	"time"
 
+	"limpet/internal/memory"
 	"limpet/internal/wait"
 )
 
@@ -39,11 +40,9 @@ const (
 
 // Run sets GOGC so that the collector starts at the live heap plus headroom, until ctx ends. When the process
 // becomes idle, Run returns free memory to the system. It also sets a memory limit below that of the system,
-// near which the collector works harder. It does not change GOGC or GOMEMLIMIT if an operator has set them.
+// near which the collector works harder. It does not change GOGC if an operator has set it.
 func Run(ctx context.Context) {
-	if limit := systemLimit(os.DirFS("/")); debug.SetMemoryLimit(-1) == math.MaxInt64 && limit < math.MaxInt64 {
-		debug.SetMemoryLimit(limit / 4 * 3) // the rest is for the pages of the program file, and for the kernel
-	}
+	memory.LimitHeap() // for programs that run a member without package cli
 	setPercent := os.Getenv("GOGC") == ""
 	sample := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
@@ -68,6 +67,10 @@ func Run(ctx context.Context) {
 		}
 	}
 }
+
+// Limit returns how much memory the process may use: the lowest of GOMEMLIMIT, the limits of its control
+// groups, and the memory of the machine. If none is known, it returns math.MaxInt64.
+func Limit() int64 { return memory.Limit() }
 
 // gcPercent returns the GOGC that gives a live heap its headroom. It is a multiple of 10, so that small
 // changes of the heap do not change it.

@@ -1,4 +1,5 @@
-package memtune
+// Package memory answers: how much memory does this process have, and what may use it?
+package memory
 
 import (
 	"fmt"
@@ -9,11 +10,34 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+	"sync"
 )
+
+// addressSpace is what a process of 32 bits can count on. Linux leaves it 2 or 3 GiB, with gaps.
+const addressSpace = 3 << 29
+
+// goLimitAtStart is GOMEMLIMIT, or math.MaxInt64.
+var goLimitAtStart = debug.SetMemoryLimit(-1)
+
+// kernelLimit is read once: what a member has accepted under one limit, it cannot give back under another.
+var kernelLimit = sync.OnceValue(func() int64 {
+	limit := systemLimit(os.DirFS("/"))
+	if strconv.IntSize == 32 {
+		return min(limit, addressSpace)
+	}
+	return limit
+})
 
 // Limit returns how much memory the process may use: the lowest of GOMEMLIMIT, the limits of its control
 // groups, and the memory of the machine. If none is known, it returns math.MaxInt64.
-func Limit() int64 { return min(debug.SetMemoryLimit(-1), systemLimit(os.DirFS("/"))) }
+func Limit() int64 { return min(goLimitAtStart, kernelLimit()) }
+
+// LimitHeap makes the garbage collector work harder near the limit of the kernel. Every command calls it first.
+func LimitHeap() {
+	if limit := kernelLimit(); limit < math.MaxInt64 {
+		debug.SetMemoryLimit(min(goLimitAtStart, heapLimit(limit)))
+	}
+}
 
 // systemLimit reads the limits of the kernel from the files in root.
 func systemLimit(root fs.FS) int64 {
@@ -32,6 +56,8 @@ func systemLimit(root fs.FS) int64 {
 		case len(fields) < 3:
 		case fields[1] == "":
 			limit = min(limit, groupLimit(root, "sys/fs/cgroup", fields[2], "memory.max"))
+			// Above this one, the kernel slows a process down until it gives memory back.
+			limit = min(limit, groupLimit(root, "sys/fs/cgroup", fields[2], "memory.high"))
 		case fields[1] == "memory":
 			limit = min(limit, groupLimit(root, "sys/fs/cgroup/memory", fields[2], "memory.limit_in_bytes"))
 		}

@@ -1,8 +1,7 @@
-package memtune
+package memory
 
 import (
 	"math"
-	"runtime/debug"
 	"testing"
 	"testing/fstest"
 )
@@ -22,6 +21,10 @@ func TestSystemLimit(t *testing.T) {
 			"proc/meminfo": meminfo, "proc/self/cgroup": "0::/system.slice/limpet.service\n",
 			"sys/fs/cgroup/system.slice/limpet.service/memory.max": "max\n", "sys/fs/cgroup/system.slice/memory.max": "134217728\n",
 		}, 128 << 20},
+		{"cgroup version 2, MemoryHigh of systemd", map[string]string{
+			"proc/self/cgroup": "0::/a\n", "sys/fs/cgroup/a/memory.max": "max\n",
+			"sys/fs/cgroup/a/memory.high": "67108864\n",
+		}, 64 << 20},
 		{"cgroup version 1", map[string]string{
 			"proc/meminfo": meminfo, "proc/self/cgroup": "5:cpu:/a\n4:memory:/a\n0::/\n",
 			"sys/fs/cgroup/memory/a/memory.limit_in_bytes": "268435456\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n",
@@ -42,8 +45,8 @@ func TestSystemLimit(t *testing.T) {
 
 // TestLimitUsesGOMEMLIMIT checks that Limit is at most GOMEMLIMIT.
 func TestLimitUsesGOMEMLIMIT(t *testing.T) {
-	before := debug.SetMemoryLimit(64 << 20)
-	defer debug.SetMemoryLimit(before)
+	defer func(before int64) { goLimitAtStart = before }(goLimitAtStart)
+	goLimitAtStart = 64 << 20
 	if got := Limit(); got > 64<<20 {
 		t.Errorf("Limit with GOMEMLIMIT=64MiB: got %d, want at most that", got)
 	}
