@@ -119,7 +119,9 @@ func fourVoters(t *testing.T, c *side.ClusterPair) {
 func unstartedVoters(t *testing.T, c *side.ClusterPair) {
 	c.Members(2).Do(memberAdd(6, false, "http://127.0.0.9:6"))
 	c.Members(1).Do(put("with an absent one", "v"))
+	listEverywhere(c)
 	c.Members(3).Do(memberAdd(7, false, "http://127.0.0.9:7"))
+	listEverywhere(c)
 	for n := 1; n <= 3; n++ {
 		at := c.Members(n)
 		at.Do(memberAdd(0, false, "http://127.0.0.9:8"))
@@ -131,8 +133,17 @@ func unstartedVoters(t *testing.T, c *side.ClusterPair) {
 		at.Do(memberList(true))
 	}
 	c.Members(1).Do(memberRemove(6))
+	listEverywhere(c)
 	c.Members(2).Do(memberRemove(7))
-	c.Members(3).Do(memberList(true))
+	listEverywhere(c)
+}
+
+// listEverywhere returns when members 1 to 3 have applied all changes of the membership. etcd judges a change by
+// what one member has applied, and its leader silently drops a change that comes before it has applied the last one.
+func listEverywhere(c *side.ClusterPair) {
+	for n := 1; n <= 3; n++ {
+		c.Members(n).Do(memberList(true))
+	}
 }
 
 // waitRemovedExit waits until a removed member has exited.
