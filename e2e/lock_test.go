@@ -37,7 +37,7 @@ func TestLocks(t *testing.T) {
 				t.Logf("etcd did not answer; the scenario is repeated on new clusters:\n%s", etcd)
 				etcd, _ = runOnBoth(t, side.StartClusterPair(t, subject(), 3), scenario.run)
 			}
-			if etcd != limpet {
+			if etcd != limpet || strings.Contains(limpet, gaveUp) {
 				t.Errorf("results of etcd:\n%s\nand of limpet:\n%s", etcd, limpet)
 			}
 		})
@@ -45,8 +45,15 @@ func TestLocks(t *testing.T) {
 }
 
 // etcdGaveUp matches what etcd sometimes does with a waiting caller on a busy machine: it does not say that the caller
-// has the lock, or it ends the call with an error of the election.
-var etcdGaveUp = regexp.MustCompile(`DeadlineExceeded|(?m)^second: (Unknown|Unavailable)$`)
+// has the lock, or it ends the call with an error of the election. It also keeps the key of a caller that goes away
+// just after the key was written.
+var etcdGaveUp = regexp.MustCompile(gaveUp + `|DeadlineExceeded|(?m)^second: (Unknown|Unavailable)$`)
+
+// gaveUp begins the last line of a scenario that has waited in vain.
+const gaveUp = "gave up: "
+
+// abandoned is the panic that ends such a scenario.
+type abandoned struct{ cause error }
 
 // runOnBoth runs a scenario on both clusters and returns the recorded results.
 func runOnBoth(t *testing.T, clusters *side.ClusterPair, run func(*lockScenario)) (etcd, limpet string) {
@@ -58,7 +65,7 @@ func runOnBoth(t *testing.T, clusters *side.ClusterPair, run func(*lockScenario)
 			s.members = append(s.members, c.Member(n))
 		}
 		s.setBaseRevision()
-		run(s)
+		s.play(run)
 		results = append(results, s.text.String())
 	}
 	return results[0], results[1]
@@ -76,6 +83,20 @@ type lockScenario struct {
 var serverChosenLease = regexp.MustCompile(`/[0-9a-f]{12,16}$`)
 
 func (s *lockScenario) record(format string, args ...any) { fmt.Fprintf(&s.text, format+"\n", args...) }
+
+// play runs a scenario. A wait in vain is a result, so that the caller can tell on which cluster it has happened.
+func (s *lockScenario) play(run func(*lockScenario)) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case abandoned:
+			s.record("%s%v", gaveUp, p.cause)
+		default:
+			panic(p)
+		}
+	}()
+	run(s)
+}
 
 func (s *lockScenario) context() context.Context {
 	ctx, cancel := context.WithTimeout(s.t.Context(), waitTimeout)
@@ -134,7 +155,7 @@ func (s *lockScenario) waitQueued(name string, n int64) {
 		return err
 	})
 	if err != nil {
-		s.t.Fatal(err)
+		panic(abandoned{err})
 	}
 }
 
@@ -160,7 +181,7 @@ func (s *lockScenario) recordAnswer(who string, c *call) {
 	case a := <-c.answer:
 		s.record("%s: %s", who, a)
 	case <-s.context().Done():
-		s.t.Fatalf("%s got no answer", who)
+		panic(abandoned{fmt.Errorf("%s got no answer", who)})
 	}
 }
 
