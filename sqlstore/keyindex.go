@@ -138,6 +138,9 @@ func newKeyIndex() *keyIndex {
 	return &keyIndex{tree: tree, keysByLease: make(map[int64]map[string]struct{})}
 }
 
+// bytes estimates the memory of the index, for keys of 48 bytes.
+func (x *keyIndex) bytes() int64 { return 128*int64(x.tree.Len()) + 8*int64(len(x.compactible)) }
+
 // probes has entries that only carry a key into a search, so that it allocates nothing.
 var probes = sync.Pool{New: func() any { return new(entry) }}
 

@@ -279,12 +279,15 @@ type Stats struct {
 	SizeInUse int64 // Size without the free pages of the file
 	Rows      int64 // rows written to SQLite since the store was opened
 	FileBytes int64 // bytes of the pages of the database, without SQLite's WAL
+	// KeyBytes is the memory of the key index, with older versions, tombstones and the keys of leases. The next start
+	// needs no more, nor does another member with the same rows.
+	KeyBytes int64
 }
 
 // Stats returns the current sizes.
 func (s *Store) Stats() Stats {
 	s.mu.RLock()
-	st := Stats{Keys: s.index.liveKeys, Pending: s.pendingLocked()}
+	st := Stats{Keys: s.index.liveKeys, Pending: s.pendingLocked(), KeyBytes: s.index.bytes()}
 	s.mu.RUnlock()
 	st.FileBytes = s.diskWriter.fileBytes.Load()
 	st.Size = st.FileBytes + st.Pending
