@@ -1,12 +1,14 @@
 package sqlstore
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -56,80 +58,82 @@ func Ask(ctx context.Context, q Question, columns func([]string) error, row func
 	if err != nil {
 		return err
 	}
-	c, err := openForQuestion(q)
+	c, err := openForQuestion(ctx, q)
 	if err != nil {
-		return err
-	}
-	closeAll, err := c.setLimit(sqlite3.SQLITE_LIMIT_LENGTH, maxComputedValue)
-	if err != nil {
-		return errors.Join(err, closeAll())
+		return asDamage(err)
 	}
 	authorizer := &readOnlyAuthorizer{}
-	err = c.driver.(sqlite.AuthorizerRegisterer).RegisterAuthorizer(authorizer.authorize)
+	_, err = sqlite.Limit(c.Conn, sqlite3.SQLITE_LIMIT_LENGTH, maxComputedValue)
 	if err == nil {
-		err = c.runQuestion(ctx, statement, columns, row)
+		err = c.Raw(func(raw any) error {
+			return raw.(sqlite.AuthorizerRegisterer).RegisterAuthorizer(authorizer.authorize)
+		})
+	}
+	if err == nil {
+		err = c.run(ctx, statement, columns, row)
 	}
 	if err != nil && authorizer.refusal != "" {
 		err = fmt.Errorf("%w; this one wants %s", ErrReadOnly, authorizer.refusal)
 	}
-	return errors.Join(err, closeAll())
+	return errors.Join(err, c.close())
 }
 
-// fixedConnector makes database/sql use an existing connection. The driver's function for limits
-// needs a connection of database/sql.
-type fixedConnector struct{ conn driver.Conn }
+// questionConn is a connection of database/sql. Its driver has what only questions need: limits, an authorizer, and
+// values of all types.
+type questionConn struct {
+	*sql.Conn
+	db *sql.DB
+}
 
-func (f fixedConnector) Connect(context.Context) (driver.Conn, error) { return f.conn, nil }
-func (f fixedConnector) Driver() driver.Driver                        { return &sqlite.Driver{} }
-
-// setLimit sets one of SQLite's limits. Afterwards the caller must call closeAll instead of
-// c.close, also after an error.
-func (c *conn) setLimit(id, to int) (closeAll func() error, err error) {
-	db := sql.OpenDB(fixedConnector{c.driver})
-	locked, err := db.Conn(context.Background())
-	if err != nil {
-		return func() error { return errors.Join(db.Close(), c.close()) }, err
+func openQuestionConn(ctx context.Context, name string) (c questionConn, err error) {
+	if c.db, err = sql.Open("sqlite", name); err != nil {
+		return c, err
 	}
-	_, err = sqlite.Limit(locked, id, to)
-	return func() error { return errors.Join(locked.Close(), db.Close()) }, err
+	if c.Conn, err = c.db.Conn(ctx); err != nil {
+		return c, errors.Join(err, c.db.Close())
+	}
+	return c, nil
 }
+
+func (c questionConn) close() error { return errors.Join(c.Conn.Close(), c.db.Close()) }
 
 // openForQuestion opens the file. If a member replaces the file meanwhile, SQLite may have opened
 // the old file with the WAL of the new one; then it tries again.
-func openForQuestion(q Question) (*conn, error) {
+func openForQuestion(ctx context.Context, q Question) (c questionConn, err error) {
 	for range 10 {
 		before, err := os.Stat(q.Path)
 		if err != nil {
-			return nil, err
+			return c, err
 		}
 		if err := checkMagic(q.Path); err != nil {
-			return nil, err
+			return c, err
 		}
-		query := "mode=ro&_defensive=1"
+		query := "mode=ro&_defensive=1&" + url.Values{"_pragma": questionPragmas}.Encode()
 		if q.Immutable {
 			query += "&immutable=1"
 		} else if err := checkFileOwner(q.Path, before); err != nil {
-			return nil, err
+			return c, err
 		}
-		c, err := openConn(uri(q.Path, query), questionPragmas)
+		c, err := openQuestionConn(ctx, uri(q.Path, query))
 		if err != nil {
-			return nil, err
+			return c, err
 		}
-		app, err := c.int64("PRAGMA application_id") // this also opens the WAL
+		var app int64
+		err = c.QueryRowContext(ctx, "PRAGMA application_id").Scan(&app) // this also opens the WAL
 		if err == nil && app != ApplicationID {
 			err = fmt.Errorf("%s is a SQLite database of another program (application_id %#x)", q.Path, app)
 		}
 		if err != nil {
-			return nil, errors.Join(err, c.close())
+			return c, errors.Join(err, c.close())
 		}
 		if after, err := os.Stat(q.Path); err == nil && os.SameFile(before, after) {
 			return c, nil
 		}
 		if err := c.close(); err != nil {
-			return nil, err
+			return c, err
 		}
 	}
-	return nil, fmt.Errorf("%s is replaced again and again; ask again later", q.Path)
+	return c, fmt.Errorf("%s is replaced again and again; ask again later", q.Path)
 }
 
 // checkMagic returns an error if the file is no SQLite database. SQLite's own error is less clear.
@@ -158,22 +162,28 @@ func checkFileOwner(path string, info os.FileInfo) error {
 	return nil
 }
 
-// runQuestion runs sql, and calls columns once and fn for each row.
-func (c *conn) runQuestion(ctx context.Context, sql string, columns func([]string) error, fn func([]driver.Value) error) error {
-	rows, err := c.driver.(driver.QueryerContext).QueryContext(ctx, sql, nil)
+// run runs a statement, and calls columns once and fn for each row.
+func (c questionConn) run(
+	ctx context.Context, statement string, columns func([]string) error, fn func([]driver.Value) error,
+) error {
+	rows, err := c.QueryContext(ctx, statement)
 	if err != nil {
 		return err
 	}
-	names := rows.Columns()
-	if err := columns(names); err != nil {
-		return errors.Join(err, rows.Close())
+	names, err := rows.Columns()
+	if err == nil {
+		err = columns(names)
 	}
-	return forEachRow(rows, make([]driver.Value, len(names)), func(row []driver.Value) error {
-		if err := ctx.Err(); err != nil {
-			return err
+	row, pointers := make([]driver.Value, len(names)), make([]any, len(names))
+	for i := range row {
+		pointers[i] = (*any)(&row[i])
+	}
+	for err == nil && rows.Next() {
+		if err = cmp.Or(ctx.Err(), rows.Scan(pointers...)); err == nil {
+			err = fn(row)
 		}
-		return fn(row)
-	})
+	}
+	return cmp.Or(err, asDamage(rows.Err()), rows.Close())
 }
 
 // readOnlyAuthorizer is an authorizer of SQLite, which calls it for each action of a statement

@@ -184,8 +184,8 @@ func TestAskEnds(t *testing.T) {
 		cancel()
 	}
 	onDiskWriter(t, s, func() {
-		err := s.diskWriter.conn.query("PRAGMA wal_checkpoint(TRUNCATE)", 3, func(row []driver.Value) error {
-			if row[0] != int64(0) {
+		err := s.diskWriter.conn.query("PRAGMA wal_checkpoint(TRUNCATE)", func(row []column) error {
+			if row[0].Int != 0 {
 				t.Errorf("the WAL cannot be emptied: busy %v", row[0])
 			}
 			return nil

@@ -2,9 +2,10 @@ package sqlstore
 
 import (
 	"cmp"
-	"database/sql/driver"
 	"slices"
 	"sort"
+
+	"limpet/sqlstore/internal/sqlite"
 )
 
 // Change is one version of a key with more about it. Value is nil unless ChangesOptions.Values is
@@ -152,9 +153,9 @@ func (v View) readVersion(want rowRequest, values bool) (*Change, error) {
 		if values {
 			statement = r.getRow
 		}
-		err := statement.query(func(cols []driver.Value) error {
+		err := statement.query(func(cols []column) error {
 			var row storedRow
-			size, isSize := cols[headCols].(int64)
+			size, isSize := cols[headCols].Int, cols[headCols].Type == sqlite.Integer
 			if !values {
 				cols = cols[:headCols]
 			}

@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -133,8 +132,8 @@ func quickCheck(ctx context.Context, c *conn) error {
 	if err := checkFirstPage(c); err != nil {
 		return err
 	}
-	return c.queryContext(ctx, "PRAGMA quick_check(1)", 1, func(row []driver.Value) error {
-		text, _ := row[0].(string)
+	return c.scan(ctx, "PRAGMA quick_check(1)", func(row []column) error {
+		text := row[0].String()
 		if text != "ok" {
 			return damagef("quick_check: %s", strings.ReplaceAll(text, "\n", " "))
 		}
@@ -145,9 +144,9 @@ func quickCheck(ctx context.Context, c *conn) error {
 // checkFirstPage finds what checkHeader would refuse in an image of c's file, although SQLite reads it.
 func checkFirstPage(c *conn) error {
 	const sql = "SELECT substr(data, 1, 32), page_count FROM sqlite_dbpage, pragma_page_count WHERE pgno = 1"
-	return c.query(sql, 2, func(row []driver.Value) error {
-		h, _ := row[0].([]byte)
-		if len(h) < 32 || h[18] > maxFormat || int64(binary.BigEndian.Uint32(h[28:])) != row[1] {
+	return c.query(sql, func(row []column) error {
+		h := row[0].Bytes
+		if len(h) < 32 || h[18] > maxFormat || int64(binary.BigEndian.Uint32(h[28:])) != row[1].Int {
 			return damagef("its header is %x, and it has %v pages", h, row[1])
 		}
 		return nil

@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"cmp"
 	"context"
-	"database/sql/driver"
 	"errors"
 	"os"
 
@@ -45,8 +44,8 @@ func (s *Store) CheckSlowly(ctx context.Context, pause func(ctx context.Context,
 // checksums of the frames, so checkWAL can still copy them into the file. The check of the rows finds changed pages.
 func (d *diskWriter) checkWAL() error {
 	var inUse int64
-	err := d.conn.query("PRAGMA wal_checkpoint(NOOP)", 3, func(row []driver.Value) error {
-		inUse, _ = row[1].(int64)
+	err := d.conn.query("PRAGMA wal_checkpoint(NOOP)", func(row []column) error {
+		inUse = row[1].Int
 		return nil
 	})
 	if err != nil || inUse <= 0 || d.walUnsynced || d.reopenErr != nil {
@@ -104,9 +103,8 @@ func (r *rowSlice) read(ctx context.Context, c *conn, end ID) error {
 // checkStructure checks all that needs one state of the whole file: the sum of the rows, the records and the pages.
 func checkStructure(ctx context.Context, c *conn, at position) error {
 	sum := int64(0)
-	err := c.queryContext(ctx, "SELECT id FROM revisions", 1, func(cols []driver.Value) error {
-		id, _ := cols[0].(int64)
-		sum += sumOfID(ID(id))
+	err := c.scan(ctx, "SELECT id FROM revisions", func(cols []column) error {
+		sum += sumOfID(ID(cols[0].Int))
 		return nil
 	})
 	if err != nil {

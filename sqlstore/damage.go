@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 )
 
@@ -39,9 +38,15 @@ var (
 
 func damagef(format string, args ...any) error { return &Damage{Err: fmt.Errorf(format, args...)} }
 
+// sqliteError is an error of SQLite, from internal/sqlite or from the driver that Ask uses.
+type sqliteError interface {
+	error
+	Code() int
+}
+
 // asDamage returns an error of SQLite as a Damage, if it says that the file is damaged or cannot be read.
 func asDamage(err error) error {
-	e, ok := errors.AsType[*sqlite.Error](err)
+	e, ok := errors.AsType[sqliteError](err)
 	if !ok {
 		return err
 	}

@@ -1,10 +1,12 @@
 package sqlstore
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 )
 
 // FileSummary describes the content of a database file.
@@ -123,6 +125,9 @@ func CountKeys(file string) (keys int, err error) {
 // the file meanwhile. fn must not keep the row. ReadFile changes nothing.
 func ReadFile(path string, fn func(*Row) error) error {
 	return readFile(path, func(c *conn, at position) error {
-		return scanAllRows(context.Background(), c, at, withValues, func(r *storedRow) error { return fn(&r.Row) })
+		return scanAllRows(context.Background(), c, at, withValues, func(r *storedRow) error {
+			r.Key, r.Value = strings.Clone(r.Key), bytes.Clone(r.Value)
+			return fn(&r.Row)
+		})
 	})
 }

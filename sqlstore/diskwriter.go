@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"os"
@@ -422,9 +421,8 @@ func (d *diskWriter) vacuum(bytes int64) error {
 // checkpoint copies SQLite's WAL into the database file, in one of SQLite's checkpoint modes.
 func (d *diskWriter) checkpoint(mode string) error {
 	d.sinceCheckpoint.bytes, d.sinceCheckpoint.flushes = 0, 0
-	return d.conn.query("PRAGMA wal_checkpoint("+mode+")", 3, func(row []driver.Value) error {
-		frames, _ := row[2].(int64)
-		d.observeCheckpoint(frames)
+	return d.conn.query("PRAGMA wal_checkpoint("+mode+")", func(row []column) error {
+		d.observeCheckpoint(row[2].Int)
 		return nil
 	})
 }

@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"cmp"
 	"context"
-	"database/sql/driver"
 	"math"
 	"slices"
 	"strings"
@@ -85,7 +84,7 @@ func (v View) readRows(want []rowRequest, room int64) ([]*Row, error) {
 }
 
 func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64) error {
-	addRow := func(i int, cols []driver.Value) error { // numberColumns and the value
+	addRow := func(i int, cols []column) error { // numberColumns and the value
 		row := new(storedRow)
 		if err := r.conn.decodeNumbers(want[i].id, want[i].key, cols, row); err != nil {
 			return err
@@ -102,8 +101,8 @@ func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64)
 	if len(want) > 8 && last.Rev()-first.Rev() < denseRatio*int64(len(want)) {
 		i := 0
 		// After an error the rest is read row by row. The damage may be in a row that was not requested.
-		_ = r.scanRows.query(func(cols []driver.Value) error {
-			id, _ := cols[0].(int64)
+		_ = r.scanRows.query(func(cols []column) error {
+			id := cols[0].Int
 			for i < len(want) && want[i].id < ID(id) {
 				i++
 			}
@@ -120,7 +119,7 @@ func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64)
 		if room <= 0 || out[i] != nil {
 			continue
 		}
-		err := r.getKnown.query(func(cols []driver.Value) error {
+		err := r.getKnown.query(func(cols []column) error {
 			return cmp.Or(addRow(i, cols), errStop) // there is only one row
 		}, int64(m.id))
 		if err == nil && out[i] == nil {

@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"errors"
 	"io"
 	"time"
@@ -123,10 +122,10 @@ func readPages(ctx context.Context, c *conn, pages chan<- []byte) (err error) {
 	defer func() { err = errors.Join(err, c.close()) }()
 	stall := time.NewTimer(imageStallTimeout)
 	defer stall.Stop()
-	return c.query("SELECT data FROM sqlite_dbpage ORDER BY pgno", 1, func(row []driver.Value) error {
+	return c.query("SELECT data FROM sqlite_dbpage ORDER BY pgno", func(row []column) error {
 		stall.Reset(imageStallTimeout)
 		select {
-		case pages <- row[0].([]byte):
+		case pages <- row[0].Bytes:
 			return nil
 		case <-stall.C:
 			return ErrStalled

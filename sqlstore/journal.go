@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"errors"
 	"slices"
 	"sort"
@@ -210,7 +209,7 @@ func (j *Journal) storedRecords(ctx context.Context, fn func(*Update) error) err
 			return err
 		}
 		last := piece[len(piece)-1].Record
-		if piece, err = j.queryPiece(sql, recordCols, decodeRecordUpdate, last.Kind, last.Name); err != nil {
+		if piece, err = j.queryPiece(sql, decodeRecordUpdate, last.Kind, last.Name); err != nil {
 			return err
 		}
 	}
@@ -218,18 +217,18 @@ func (j *Journal) storedRecords(ctx context.Context, fn func(*Update) error) err
 	return j.s.inSnapshot(ctx, func(c *conn, at position) error { return scanAllRecords(c, at, nil) })
 }
 
-func decodeRecordUpdate(c *conn, cols []driver.Value) (Update, error) {
+func decodeRecordUpdate(c *conn, cols []column) (Update, error) {
 	record, _, err := c.decodeRecord(cols)
 	return Update{Kind: UpdateRecord, Record: record}, err
 }
 
 // queryPiece returns the first rows of a query, of about historyBytes.
 func (j *Journal) queryPiece(
-	sql string, cols int, decode func(*conn, []driver.Value) (Update, error), args ...driver.Value,
+	sql string, decode func(*conn, []column) (Update, error), args ...any,
 ) (piece []Update, err error) {
 	bytes := int64(0)
 	err = j.s.read(func(r *reader) error {
-		return r.conn.query(r.conn.adapt(sql), cols, func(cols []driver.Value) error {
+		return r.conn.query(r.conn.adapt(sql), func(cols []column) error {
 			u, err := decode(r.conn, cols)
 			piece = append(piece, u)
 			bytes += u.Row.size() + int64(len(u.Record.Name)+len(u.Record.Data))

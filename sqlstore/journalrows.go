@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"errors"
 	"slices"
 )
@@ -67,7 +66,7 @@ func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, 
 		rev--
 	}
 	for below := MakeID(rev+1, 0); ; {
-		piece, err := j.queryPiece(sqlScanRows+" DESC", rowCols, decodeRowUpdate, int64(0), int64(below))
+		piece, err := j.queryPiece(sqlScanRows+" DESC", decodeRowUpdate, int64(0), int64(below))
 		if err == nil && len(piece) == 0 {
 			err = j.s.checkNoRowIsMissing(context.Background())
 		}
@@ -109,7 +108,7 @@ func (j *Journal) rowPiece(lo, hi ID) (piece []Update, err error) {
 	return piece, err
 }
 
-func decodeRowUpdate(c *conn, cols []driver.Value) (Update, error) {
+func decodeRowUpdate(c *conn, cols []column) (Update, error) {
 	var row storedRow
 	err := c.decodeRow(cols, &row)
 	return row.update(), err

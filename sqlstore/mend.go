@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"cmp"
 	"context"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"iter"
@@ -247,14 +246,14 @@ func (d *diskWriter) storedIDs(rev int64) (rows []rowRequest) {
 func (d *diskWriter) copyGoodRows(
 	ctx context.Context, b *Builder, rev int64,
 ) (missing []*storedRow, wereLost map[ID]bool, err error) {
-	getRow, err := d.conn.prepare(d.conn.adapt(sqlGetRow), rowCols)
+	getRow, err := d.conn.prepare(d.conn.adapt(sqlGetRow))
 	if err != nil {
 		return nil, nil, err
 	}
 	wereLost = make(map[ID]bool)
 	for _, want := range d.storedIDs(rev) {
 		row := new(storedRow)
-		err := getRow.query(func(cols []driver.Value) error {
+		err := getRow.query(func(cols []column) error {
 			err := d.conn.decodeRow(cols, row)
 			if errors.Is(err, errValueLost) {
 				wereLost[want.id] = true

@@ -1,10 +1,11 @@
 package sqlstore
 
 import (
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"maps"
+
+	"limpet/sqlstore/internal/sqlite"
 )
 
 // position has the values of table meta, which say up to where a file has the history.
@@ -42,7 +43,7 @@ func (p position) meta(checksums bool) map[string]int64 {
 // readPosition reads table meta.
 func readPosition(c *conn) (position, error) {
 	meta := map[string]int64{}
-	err := c.query("SELECT name, value FROM meta", 2, func(row []driver.Value) error { return addMeta(meta, row) })
+	err := c.query("SELECT name, value FROM meta", func(row []column) error { return addMeta(meta, row) })
 	if err != nil {
 		return position{}, err
 	}
@@ -50,13 +51,11 @@ func readPosition(c *conn) (position, error) {
 }
 
 // addMeta adds a row of table meta to meta.
-func addMeta(meta map[string]int64, row []driver.Value) error {
-	name, isText := row[0].(string)
-	value, isNumber := row[1].(int64)
-	if !isText || !isNumber {
+func addMeta(meta map[string]int64, row []column) error {
+	if row[0].Type != sqlite.Text || row[1].Type != sqlite.Integer {
 		return damagef("table meta holds %v = %v", row[0], row[1])
 	}
-	meta[name] = value
+	meta[row[0].String()] = row[1].Int
 	return nil
 }
 

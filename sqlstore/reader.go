@@ -13,10 +13,10 @@ import (
 type reader struct {
 	pool     *readerPool
 	conn     *conn
-	getRow   *stmt
-	scanRows *stmt
-	getSize  *stmt
-	getKnown *stmt // getRow without ID and key: the driver takes a tenth of a get's time for two columns
+	getRow   stmt
+	scanRows stmt
+	getSize  stmt
+	getKnown stmt // getRow without ID and key
 }
 
 // readerPool has the connections for reading one file. When the store changes to another file, the
@@ -52,12 +52,12 @@ func (p *readerPool) add(path string) error {
 		return errors.Join(err, c.close())
 	}
 	r := &reader{pool: p, conn: c}
-	for to, sql := range map[**stmt]string{&r.getRow: sqlGetRow, &r.scanRows: sqlScanRows, &r.getSize: sqlGetSize} {
-		if *to, err = c.prepare(c.adapt(sql), rowCols); err != nil {
+	for to, sql := range map[*stmt]string{&r.getRow: sqlGetRow, &r.scanRows: sqlScanRows, &r.getSize: sqlGetSize} {
+		if *to, err = c.prepare(c.adapt(sql)); err != nil {
 			return errors.Join(err, c.close())
 		}
 	}
-	if r.getKnown, err = c.prepare(c.adapt(sqlGetKnown), numberCols+1); err != nil {
+	if r.getKnown, err = c.prepare(c.adapt(sqlGetKnown)); err != nil {
 		return errors.Join(err, c.close())
 	}
 	p.openReaders.Add(1)

@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"errors"
 	"slices"
 	"sync"
@@ -134,7 +133,7 @@ func (s *Store) refetch(err error) (*storedRow, error) {
 // headOf returns all that is known of a row but its value: from the file, or else from the index.
 func (s *Store) headOf(c *conn, want rowRequest) *storedRow {
 	row := new(storedRow)
-	_ = c.query(c.adapt(sqlGetSize), rowCols, func(cols []driver.Value) error {
+	_ = c.query(c.adapt(sqlGetSize), func(cols []column) error {
 		if c.decodeHead(cols, row) != nil {
 			row.ID = 0
 		}

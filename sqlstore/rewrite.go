@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -77,8 +76,8 @@ var errInUse = errors.New("the database is in use by a long read or by another p
 
 // emptyWAL copies SQLite's WAL into the file and empties it. Then the file alone has the whole database.
 func emptyWAL(c *conn) error {
-	return c.query("PRAGMA wal_checkpoint(TRUNCATE)", 3, func(row []driver.Value) error {
-		if busy := row[0]; busy != int64(0) {
+	return c.query("PRAGMA wal_checkpoint(TRUNCATE)", func(row []column) error {
+		if busy := row[0].Int; busy != 0 {
 			return errInUse
 		}
 		return nil

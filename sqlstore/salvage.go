@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"bytes"
 	"context"
-	"database/sql/driver"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -216,13 +215,13 @@ func (r *Remains) readTransaction(ctx context.Context, c *conn, progress func(do
 	if err != nil {
 		return err
 	}
-	getPage, err := c.prepare("SELECT data FROM sqlite_dbpage WHERE pgno = ?", 1)
+	getPage, err := c.prepare("SELECT data FROM sqlite_dbpage WHERE pgno = ?")
 	if err != nil {
 		return err
 	}
 	read := func(number uint32) (data []byte, err error) {
-		err = getPage.query(func(cols []driver.Value) error {
-			data, _ = cols[0].([]byte)
+		err = getPage.query(func(cols []column) error {
+			data = cols[0].Bytes
 			return errStop
 		}, int64(number))
 		if err == nil && len(data) != int(size) {

@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"cmp"
 	"context"
-	"database/sql/driver"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"strings"
 
 	"limpet/sqlstore/internal/pages"
+	"limpet/sqlstore/internal/sqlite"
 )
 
 // The root pages of the tables. SQLite gives them out in the order of the schema, after the first page of the pointer
@@ -103,7 +103,7 @@ func (r *Remains) readMeta(f pages.File) {
 	var failed error
 	walk := pages.Walk{File: f, Visit: func(c *pages.Cell, err error) {
 		if err == nil {
-			err = cmp.Or(c.Cut, addMeta(meta, padColumns(c.Columns, 2)))
+			err = cmp.Or(c.Cut, addMeta(meta, padColumns(c, 2)))
 		}
 		failed = cmp.Or(failed, err)
 	}}
@@ -124,19 +124,28 @@ func (r *Remains) readMeta(f pages.File) {
 // which is also the sum of a table that is lost.
 func (r *Remains) isStoredSum(sum int64) bool { return r.hasChecksums && (r.hasPosition || sum != 0) }
 
-// padColumns returns n columns. Those that are missing are NULL.
-func padColumns(columns []driver.Value, n int) []driver.Value {
-	padded := make([]driver.Value, n)
-	copy(padded, columns)
+// padColumns converts the columns of a cell, and returns n of them. Those that are missing are NULL.
+func padColumns(c *pages.Cell, n int) []column {
+	padded := make([]column, n)
+	for i, value := range c.Columns[:min(n, len(c.Columns))] {
+		switch value := value.(type) {
+		case int64:
+			padded[i] = column{Type: sqlite.Integer, Int: value}
+		case string:
+			padded[i] = column{Type: sqlite.Text, Bytes: []byte(value)}
+		case []byte:
+			padded[i] = column{Type: sqlite.Blob, Bytes: value}
+		}
+	}
 	return padded
 }
 
 // decodeCell converts a cell of table revisions, and checks it. If only the value is damaged, hasHead is set.
 func decodeCell(c *pages.Cell, hasChecksums bool) (row storedRow, hasHead bool, err error) {
-	cols := padColumns(c.Columns, rowCols)
-	cols[0] = c.RowID
+	cols := padColumns(c, rowCols)
+	cols[0] = column{Type: sqlite.Integer, Int: c.RowID}
 	if !hasChecksums {
-		cols[headCols-1], cols[headCols] = nil, cols[headCols-1]
+		cols[headCols-1], cols[headCols] = column{}, cols[headCols-1]
 	}
 	decoder := conn{hasChecksums: hasChecksums}
 	if err := decoder.decodeHead(cols, &row); err != nil {
@@ -303,7 +312,7 @@ func (r *Remains) walkRecords(f pages.File, useMap bool) (damage []error) {
 			damage = append(damage, damagef("table records: %w", err))
 			return
 		}
-		record, _, err := decoder.decodeRecord(padColumns(c.Columns, recordCols))
+		record, _, err := decoder.decodeRecord(padColumns(c, recordCols))
 		if err == nil && !r.hasChecksums && !json.Valid(record.Data) {
 			err = damagef("the record %q of kind %q is not JSON", record.Name, record.Kind)
 		}

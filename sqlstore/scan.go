@@ -2,8 +2,10 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"errors"
+	"strings"
+
+	"limpet/sqlstore/internal/sqlite"
 )
 
 // storedRow is a row with all its columns.
@@ -15,29 +17,26 @@ type storedRow struct {
 	isMarkedLost bool // the file has it without its value; only checkAllButValues sets this
 }
 
-// Invariant (I10): rows and records leave the file only through decodeNumbers, decodeValue and decodeRecord.
+// Invariant (I10): rows and records leave the file only through decodeNumbers, decodeValue and decodeRecord. Their
+// results share the bytes of the columns.
 
 // decodeHead sets all of r but the value from headColumns, and checks it. It also checks the types, since SQLite
 // stores values of any type in any column.
-func (c *conn) decodeHead(cols []driver.Value, r *storedRow) error {
-	id, isID := cols[0].(int64)
-	key, isKey := cols[1].([]byte)
-	if !isID || !isKey {
+func (c *conn) decodeHead(cols []column, r *storedRow) error {
+	if cols[0].Type != sqlite.Integer || cols[1].Type != sqlite.Blob {
 		return damagef("row %v holds a value of the wrong type", cols[0])
 	}
-	return c.decodeNumbers(ID(id), stringOf(key), cols[2:], r)
+	return c.decodeNumbers(ID(cols[0].Int), stringOf(cols[1].Bytes), cols[2:], r)
 }
 
 // decodeNumbers is decodeHead for numberColumns, if ID and key are known. The checksum covers these, too.
-func (c *conn) decodeNumbers(id ID, key string, cols []driver.Value, r *storedRow) error {
-	create, isCreate := cols[0].(int64)
-	n, isVersion := cols[1].(int64)
-	lease, isLease := cols[2].(int64)
+func (c *conn) decodeNumbers(id ID, key string, cols []column, r *storedRow) error {
+	create, n, lease := cols[0].Int, cols[1].Int, cols[2].Int
 	r.Row = Row{ID: id, Key: key, Create: create, Version: n, Lease: lease}
-	r.time, _ = cols[3].(int64) // without checksums, a wrong type counts as unknown: no decision depends on the time
-	r.checksum, _ = cols[4].(int64)
+	r.time = cols[3].Int // without checksums, a wrong type counts as unknown: no decision depends on the time
+	r.checksum = cols[4].Int
 	switch {
-	case !isCreate || !isVersion || !isLease:
+	case cols[0].Type != sqlite.Integer, cols[1].Type != sqlite.Integer, cols[2].Type != sqlite.Integer:
 		return damagef("row %d holds a value of the wrong type", id)
 	case r.ID.Rev() < Initial, create < 0, create > r.ID.Rev(), n < 0, n > 0 && create == 0:
 		return damagef("row %d holds create_revision %d, version %d", id, create, n)
@@ -48,20 +47,23 @@ func (c *conn) decodeNumbers(id ID, key string, cols []driver.Value, r *storedRo
 }
 
 // decodeValue sets the value of r, whose head is decoded, and checks it.
-func (c *conn) decodeValue(col driver.Value, r *storedRow) error {
-	r.Value, _ = col.([]byte)
+func (c *conn) decodeValue(col column, r *storedRow) error {
+	r.Value = nil
+	if col.Type == sqlite.Blob {
+		r.Value = col.Bytes
+	}
 	isChanged := c.hasChecksums && crcOf(r.Value) != valueCRCOf(r.checksum)
 	switch {
 	case !isChanged:
 		return nil
-	case col == nil:
-		return &Damage{ID: r.ID, Key: r.Key, Err: errValueLost}
+	case col.Type == sqlite.Null:
+		return &Damage{ID: r.ID, Key: strings.Clone(r.Key), Err: errValueLost}
 	}
-	return &Damage{ID: r.ID, Key: r.Key, Err: errValueChanged}
+	return &Damage{ID: r.ID, Key: strings.Clone(r.Key), Err: errValueChanged}
 }
 
 // decodeRow sets r from headColumns, and from the value if that follows.
-func (c *conn) decodeRow(cols []driver.Value, r *storedRow) error {
+func (c *conn) decodeRow(cols []column, r *storedRow) error {
 	if err := c.decodeHead(cols, r); err != nil || len(cols) == headCols {
 		return err
 	}
@@ -69,13 +71,11 @@ func (c *conn) decodeRow(cols []driver.Value, r *storedRow) error {
 }
 
 // decodeRecord converts recordColumns, and checks them.
-func (c *conn) decodeRecord(cols []driver.Value) (r Record, checksum int64, err error) {
-	kind, isKind := cols[0].(string)
-	name, isName := cols[1].(string)
-	data, isData := cols[2].([]byte)
-	checksum, _ = cols[3].(int64)
+func (c *conn) decodeRecord(cols []column) (r Record, checksum int64, err error) {
+	kind, name, data := stringOf(cols[0].Bytes), stringOf(cols[1].Bytes), cols[2].Bytes
+	checksum = cols[3].Int
 	switch {
-	case !isKind || !isName || !isData:
+	case cols[0].Type != sqlite.Text, cols[1].Type != sqlite.Text, cols[2].Type != sqlite.Blob:
 		return r, 0, damagef("table records holds a value of the wrong type")
 	case c.hasChecksums && checksum != recordChecksum(kind, name, data):
 		return r, 0, damagef("the record %q of kind %q does not match its checksum", name, kind)
@@ -92,15 +92,16 @@ const (
 	withKeptValues // as withValues, but a row that was written without its lost value is no error
 )
 
-// scanAllRows calls fn for each row of a file at a position, in the order of the IDs. fn may be nil, and must not
-// keep its argument. That rows are missing shows only at the end, so the caller must not use them before.
+// scanAllRows calls fn for each row of a file at a position, in the order of the IDs. fn may be nil. It must
+// copy what it keeps: key and value are in SQLite's memory. That rows are missing shows only at the end, so the caller
+// must not use them before.
 func scanAllRows(ctx context.Context, c *conn, at position, d depth, fn func(*storedRow) error) error {
-	sql, cols := sqlAllHeads, headCols
+	sql := sqlAllHeads
 	if d != headsOnly {
-		sql, cols = sqlAllRows, rowCols
+		sql = sqlAllRows
 	}
 	row, sum := new(storedRow), int64(0)
-	err := c.queryContext(ctx, c.adapt(sql), cols, func(cols []driver.Value) error {
+	err := c.scan(ctx, c.adapt(sql), func(cols []column) error {
 		previous := row.ID
 		switch err := c.decodeRow(cols, row); {
 		case err != nil && (d != withKeptValues || !errors.Is(err, errValueLost)):
@@ -133,7 +134,7 @@ func (c *conn) checkRowsSum(sum int64, at position) error {
 // scanAllRecords is scanAllRows for the records, ordered by kind and name.
 func scanAllRecords(c *conn, at position, fn func(kind, name string, data []byte) error) error {
 	sum := int64(0)
-	err := c.query(c.adapt(sqlAllRecords), recordCols, func(cols []driver.Value) error {
+	err := c.query(c.adapt(sqlAllRecords), func(cols []column) error {
 		r, checksum, err := c.decodeRecord(cols)
 		sum += checksum
 		if err != nil || fn == nil {
@@ -159,7 +160,8 @@ func scanIndex(c *conn, at position, d depth) (*keyIndex, error) {
 		v := version{id: r.ID, create: r.Create, version: r.Version, lease: r.Lease}
 		e := entries[r.Key]
 		if e == nil {
-			entries[r.Key] = &entry{key: r.Key, head: v}
+			key := strings.Clone(r.Key)
+			entries[key] = &entry{key: key, head: v}
 			return nil
 		}
 		e.pushHead()

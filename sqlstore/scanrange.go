@@ -1,7 +1,6 @@
 package sqlstore
 
 import (
-	"database/sql/driver"
 	"errors"
 )
 
@@ -18,7 +17,7 @@ func (s *Store) scanRange(lo, hi ID, values *Span, fn func(*storedRow) error) er
 	counted, found, end := max(lo, MakeID(floor, 0)), int64(0), hi
 	err := s.read(func(r *reader) error {
 		row := &storedRow{Row: Row{ID: lo - 1}}
-		return r.conn.query(r.conn.adapt(sql), rowCols, func(cols []driver.Value) error {
+		return r.conn.query(r.conn.adapt(sql), func(cols []column) error {
 			previous := row.ID
 			err := r.conn.decodeHead(cols, row)
 			switch {
@@ -53,16 +52,16 @@ func (s *Store) scanRange(lo, hi ID, values *Span, fn func(*storedRow) error) er
 }
 
 // rangeQuery returns the statement for scanRange, and its arguments.
-func rangeQuery(lo, hi ID, values *Span) (sql string, args []driver.Value) {
+func rangeQuery(lo, hi ID, values *Span) (sql string, args []any) {
 	value := "NULL"
 	switch {
 	case values == nil:
 	case values.Single:
-		value, args = "iif(key = ?, value, NULL)", []driver.Value{[]byte(values.Key)}
+		value, args = "iif(key = ?, value, NULL)", []any{[]byte(values.Key)}
 	case values.End != "":
-		value, args = "iif(key >= ? AND key < ?, value, NULL)", []driver.Value{[]byte(values.Key), []byte(values.End)}
+		value, args = "iif(key >= ? AND key < ?, value, NULL)", []any{[]byte(values.Key), []byte(values.End)}
 	case values.Key != "":
-		value, args = "iif(key >= ?, value, NULL)", []driver.Value{[]byte(values.Key)}
+		value, args = "iif(key >= ?, value, NULL)", []any{[]byte(values.Key)}
 	default:
 		value = "value"
 	}

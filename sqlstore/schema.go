@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"cmp"
-	"database/sql/driver"
 	"fmt"
 	"slices"
 	"strings"
@@ -229,8 +228,8 @@ func (c *conn) checkSchema() error {
 func (c *conn) tablesText() (string, error) {
 	const sql = `SELECT sql FROM sqlite_schema WHERE name IN ('revisions', 'records', 'meta') ORDER BY rowid`
 	text := "\n"
-	err := c.query(sql, 1, func(row []driver.Value) error {
-		text += fmt.Sprint(row[0], ";\n")
+	err := c.query(sql, func(row []column) error {
+		text += row[0].String() + ";\n"
 		return nil
 	})
 	return text, err

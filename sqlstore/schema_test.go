@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"bytes"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"os"
@@ -151,8 +150,8 @@ func TestReadableBySqlite3(t *testing.T) {
 	flush(t, s)
 	var got []string
 	onDiskWriter(t, s, func() {
-		err := s.diskWriter.conn.query("SELECT revision, CAST(key AS TEXT), create_revision, version, lease, time, coalesce(CAST(value AS TEXT), 'NULL') FROM revisions ORDER BY id", 7,
-			func(row []driver.Value) error {
+		err := s.diskWriter.conn.query("SELECT revision, CAST(key AS TEXT), create_revision, version, lease, time, coalesce(CAST(value AS TEXT), 'NULL') FROM revisions ORDER BY id",
+			func(row []column) error {
 				got = append(got, fmt.Sprint(row))
 				return nil
 			})

@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"cmp"
 	"context"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -99,16 +98,16 @@ func (sc *script) inspect() string {
 	var out strings.Builder
 	switch sc.d.Cmd {
 	case "rows":
-		sc.query("SELECT id >> 22, id & 4194303, CAST(key AS TEXT), version, value IS NULL FROM revisions ORDER BY id", 5, func(row []driver.Value) {
-			what := fmt.Sprintf("version %d", row[3])
-			if row[4].(int64) == 1 {
+		sc.query("SELECT id >> 22, id & 4194303, CAST(key AS TEXT), version, value IS NULL FROM revisions ORDER BY id", func(row []column) {
+			what := fmt.Sprintf("version %d", row[3].Int)
+			if row[4].Int == 1 {
 				what = "deleted"
 			}
-			fmt.Fprintf(&out, "%d.%d %s %s\n", row[0], row[1], row[2], what)
+			fmt.Fprintf(&out, "%s.%s %s %s\n", row[0], row[1], row[2], what)
 		})
 	case "meta-table":
-		sc.query("SELECT name, value FROM meta ORDER BY name", 2, func(row []driver.Value) {
-			fmt.Fprintf(&out, "%s %d\n", row[0], row[1])
+		sc.query("SELECT name, value FROM meta ORDER BY name", func(row []column) {
+			fmt.Fprintf(&out, "%s %s\n", row[0], row[1])
 		})
 	case "records":
 		err := sc.s.Records(sc.arg(0), func(name string, data []byte) error {
@@ -309,12 +308,12 @@ func (sc *script) crash() string {
 	return sc.position()
 }
 
-func (sc *script) query(sql string, cols int, fn func(row []driver.Value)) {
+func (sc *script) query(sql string, fn func(row []column)) {
 	c, err := openConn(filepath.Clean(sc.s.cfg.Path), readerPragmas)
 	if err != nil {
 		sc.t.Fatal(err)
 	}
-	err = c.query(sql, cols, func(row []driver.Value) error { fn(row); return nil })
+	err = c.query(sql, func(row []column) error { fn(row); return nil })
 	if err = cmp.Or(err, c.close()); err != nil {
 		sc.t.Fatalf("%s: %v", sql, err)
 	}

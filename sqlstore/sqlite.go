@@ -1,16 +1,17 @@
 package sqlstore
 
 import (
+	"bytes"
+	"cmp"
 	"context"
-	"database/sql/driver"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 
-	"modernc.org/sqlite"
+	driver "modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"limpet/sqlstore/internal/sqlite"
 	"limpet/sqlstore/internal/walindex"
 )
 
@@ -18,16 +19,17 @@ import (
 // dropPageCache do. A sqlite3 shell would then take itself for the last user of the database, and delete its WAL. So
 // SQLite must use locks that belong to its own descriptors. Linux has them since 3.15.
 func init() {
-	_, _ = sqlite.OFDLocking(true)
+	_, _ = driver.OFDLocking(true)
 	walindex.Install()
 }
 
-// conn is one SQLite connection. Only one goroutine at a time may use it. It calls the driver
-// directly: the pool and the conversions of database/sql take a third more time for each row, and a
-// store with one writer and a few readers does not need them.
+// column is a value in a row of a query.
+type column = sqlite.Column
+
+// conn is one SQLite connection. Only one goroutine at a time may use it.
 type conn struct {
-	driver driver.Conn
-	stmts  []driver.Stmt // closed by close; SQLite keeps a connection open as long as it has open statements
+	db    *sqlite.Conn
+	stmts []stmt // closed by close; SQLite keeps a connection open as long as it has open statements
 
 	// checkSchema sets these.
 	hasChecksums bool  // the file has schema 2
@@ -36,17 +38,17 @@ type conn struct {
 
 // openConn opens the database at path and runs the pragmas in their order.
 func openConn(path string, pragmas []string) (*conn, error) {
-	dc, err := (&sqlite.Driver{}).Open(path)
-	// Opening only reads the header of the file. The driver turns on SQLite's extended codes after that.
+	db, err := sqlite.Open(path)
+	// Opening only reads the header of the file. SQLite's extended codes are turned on after that.
 	if e, ok := errors.AsType[*sqlite.Error](err); ok && e.Code() == sqlite3.SQLITE_IOERR {
 		return nil, &Damage{Err: err}
 	}
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{driver: dc}
+	c := &conn{db: db}
 	if err := c.setPragmas(pragmas); err != nil {
-		return nil, errors.Join(err, dc.Close())
+		return nil, errors.Join(err, db.Close())
 	}
 	return c, nil
 }
@@ -77,117 +79,100 @@ func (c *conn) setPragmas(pragmas []string) error {
 }
 
 func (c *conn) close() error {
-	var errs []error
 	for _, s := range c.stmts {
-		errs = append(errs, s.Close())
+		s.Close()
 	}
 	c.stmts = nil
-	return errors.Join(append(errs, c.driver.Close())...)
+	return c.db.Close()
 }
 
-func (c *conn) exec(sql string, args ...driver.Value) error {
-	_, err := c.driver.(driver.ExecerContext).ExecContext(context.Background(), sql, namedValues(args))
-	return asDamage(err)
-}
+func (c *conn) exec(sql string) error { return asDamage(c.db.Exec(sql)) }
 
 // int64 runs a query that returns one number, such as a PRAGMA.
 func (c *conn) int64(sql string) (int64, error) {
 	var n int64
-	err := c.query(sql, 1, func(row []driver.Value) error {
-		v, ok := row[0].(int64)
-		if !ok {
-			return fmt.Errorf("%s: got %T, want a number", sql, row[0])
+	err := c.query(sql, func(row []column) error {
+		if row[0].Type != sqlite.Integer {
+			return fmt.Errorf("%s: got %v, want a number", sql, row[0])
 		}
-		n = v
+		n = row[0].Int
 		return errStop
 	})
 	return n, err
 }
 
-// query runs sql once and calls fn for each row. fn must not keep the slice.
-func (c *conn) query(sql string, cols int, fn func(row []driver.Value) error, args ...driver.Value) error {
-	return c.queryContext(context.Background(), sql, cols, fn, args...)
+// query runs sql once and calls fn for each row. fn may keep the bytes of the columns, but not the slice.
+func (c *conn) query(sql string, fn func(row []column) error, args ...any) error {
+	return c.scan(context.Background(), sql, withCopies(fn), args...)
 }
 
-// queryContext does what query does, and ends when ctx ends, also between two rows.
-func (c *conn) queryContext(ctx context.Context, sql string, cols int, fn func(row []driver.Value) error, args ...driver.Value) error {
-	rows, err := c.driver.(driver.QueryerContext).QueryContext(ctx, sql, namedValues(args))
+// scan is query without copies: the bytes are valid only until fn returns. It ends with the error of ctx when that
+// ends, also between two rows.
+func (c *conn) scan(ctx context.Context, sql string, fn func(row []column) error, args ...any) error {
+	s, err := c.db.Prepare(sql)
 	if err != nil {
 		return asDamage(err)
 	}
-	return forEachRow(rows, make([]driver.Value, cols), fn)
+	defer s.Close()
+	if ctx.Done() == nil {
+		return stmt{s}.scan(fn, args...)
+	}
+	defer c.db.EndWith(ctx)()
+	err = stmt{s}.scan(fn, args...)
+	return cmp.Or(ctx.Err(), err)
 }
 
-// stmt is a prepared statement. Its slices for arguments and columns are used again for each call.
-type stmt struct {
-	s    driver.Stmt
-	args []driver.NamedValue
-	cols []driver.Value
-}
+// stmt is a prepared statement.
+type stmt struct{ *sqlite.Stmt }
 
-func (c *conn) prepare(sql string, cols int) (*stmt, error) {
-	s, err := c.driver.Prepare(sql)
+func (c *conn) prepare(sql string) (stmt, error) {
+	s, err := c.db.Prepare(sql)
 	if err != nil {
-		return nil, fmt.Errorf("prepare %q: %w", sql, asDamage(err))
+		return stmt{}, fmt.Errorf("prepare %q: %w", sql, asDamage(err))
 	}
-	c.stmts = append(c.stmts, s)
-	return &stmt{s: s, cols: make([]driver.Value, cols)}, nil
+	c.stmts = append(c.stmts, stmt{s})
+	return stmt{s}, nil
 }
 
-func (s *stmt) bind(args []driver.Value) []driver.NamedValue {
-	if len(s.args) != len(args) {
-		s.args = namedValues(args)
-	}
-	for i := range args {
-		s.args[i].Value = args[i]
-	}
-	return s.args
-}
+func (s stmt) exec(args ...any) error { return s.scan(nil, args...) }
 
-func (s *stmt) exec(args ...driver.Value) error {
-	_, err := s.s.(driver.StmtExecContext).ExecContext(context.Background(), s.bind(args))
-	return asDamage(err)
-}
-
-func (s *stmt) query(fn func(row []driver.Value) error, args ...driver.Value) error {
-	rows, err := s.s.(driver.StmtQueryContext).QueryContext(context.Background(), s.bind(args))
-	if err != nil {
-		return asDamage(err)
-	}
-	return forEachRow(rows, s.cols, fn)
+func (s stmt) query(fn func(row []column) error, args ...any) error {
+	return s.scan(withCopies(fn), args...)
 }
 
 // errStop is returned by a callback to end an iteration without an error.
 var errStop = errors.New("stop")
 
-// forEachRow calls fn for each row, until fn returns an error, and closes rows. dest has room for
-// the columns.
-func forEachRow(rows driver.Rows, dest []driver.Value, fn func([]driver.Value) error) (err error) {
+// scan calls fn for each row, until fn returns an error. The bytes are valid only until fn returns.
+func (s stmt) scan(fn func(row []column) error, args ...any) (err error) {
 	defer func() {
-		if cerr := rows.Close(); err == nil {
-			err = cerr
+		if resetErr := s.Reset(); err == nil {
+			err = asDamage(resetErr)
 		}
 	}()
+	if err := s.Bind(args...); err != nil {
+		return err
+	}
 	for {
-		switch err := rows.Next(dest); {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
+		row, err := s.Step()
+		if row == nil {
 			return asDamage(err)
 		}
-		if err := fn(dest); err != nil {
-			if errors.Is(err, errStop) {
-				return nil
-			}
+		switch err := fn(row); {
+		case errors.Is(err, errStop):
+			return nil
+		case err != nil:
 			return err
 		}
 	}
 }
 
-func namedValues(args []driver.Value) []driver.NamedValue {
-	out := make([]driver.NamedValue, len(args))
-	for i, a := range args {
-		out[i] = driver.NamedValue{Ordinal: i + 1, Value: a}
+// withCopies returns a function that copies the bytes of a row out of SQLite's memory, and then calls fn.
+func withCopies(fn func(row []column) error) func(row []column) error {
+	return func(row []column) error {
+		for i := range row {
+			row[i].Bytes = bytes.Clone(row[i].Bytes)
+		}
+		return fn(row)
 	}
-	return out
 }

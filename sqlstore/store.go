@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"cmp"
-	"database/sql/driver"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -252,7 +251,7 @@ func (s *Store) replaceState(index *keyIndex, at position, readers *readerPool) 
 // what waits to be written: call it before the first write.
 func (s *Store) Records(kind string, fn func(name string, data []byte) error) error {
 	return s.read(func(r *reader) error {
-		return r.conn.query(r.conn.adapt(sqlRecords), recordCols, func(cols []driver.Value) error {
+		return r.conn.query(r.conn.adapt(sqlRecords), func(cols []column) error {
 			record, _, err := r.conn.decodeRecord(cols)
 			if err != nil {
 				return err

@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"context"
-	"database/sql/driver"
 	"errors"
 )
 
@@ -47,7 +46,7 @@ type rowWalker struct {
 // scan reads from seek on, until SQLite returns an error.
 func (w *rowWalker) scan(seek ID) error {
 	row := new(storedRow)
-	return w.conn.query(w.conn.adapt(sqlScanRows), rowCols, func(cols []driver.Value) error {
+	return w.conn.query(w.conn.adapt(sqlScanRows), func(cols []column) error {
 		if w.conn.decodeHead(cols, row) != nil {
 			w.inGap = true
 			return nil
@@ -109,7 +108,7 @@ func (w *rowWalker) passDamage(failed ID) ID {
 
 // firstHead returns the first row with a good head from an ID on, without its value; nil if there is none.
 func (w *rowWalker) firstHead(from ID) (found *storedRow, err error) {
-	err = w.conn.query(w.conn.adapt(sqlScanHeads), headCols, func(cols []driver.Value) error {
+	err = w.conn.query(w.conn.adapt(sqlScanHeads), func(cols []column) error {
 		row := new(storedRow)
 		if w.conn.decodeHead(cols, row) != nil {
 			w.inGap = true
@@ -127,7 +126,7 @@ func walkRecords(c *conn, fn func(r Record, checksum int64) error) error {
 	const backward = `SELECT ` + recordColumns + ` FROM records ORDER BY kind DESC, name DESC`
 	for _, sql := range []string{sqlAllRecords, backward} {
 		var fnErr error
-		err := c.query(c.adapt(sql), recordCols, func(cols []driver.Value) error {
+		err := c.query(c.adapt(sql), func(cols []column) error {
 			if r, checksum, err := c.decodeRecord(cols); err == nil {
 				fnErr = fn(r, checksum)
 			}

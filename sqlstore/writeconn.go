@@ -1,7 +1,6 @@
 package sqlstore
 
 import (
-	"database/sql/driver"
 	"maps"
 	"slices"
 	"strings"
@@ -10,7 +9,7 @@ import (
 const (
 	// rowsPerInsert rows share a statement, which then finds the end of the table only once.
 	rowsPerInsert = 32
-	// maxInsertBytes bounds these rows, since the driver copies all of them first.
+	// maxInsertBytes bounds these rows, since all of them are copied first.
 	maxInsertBytes = 256 << 10
 )
 
@@ -21,10 +20,9 @@ type writeConn struct {
 	// at is the position of the file with the changes so far. putPosition must be called before each commit.
 	at position
 
-	rowColumns                             int // number of parameters of insertRow
-	insertRow, insertRows, deleteRow       *stmt
-	putRecord, deleteRecord, recordSumStmt *stmt
-	putMeta                                *stmt
+	insertRow, insertRows, deleteRow       stmt
+	putRecord, deleteRecord, recordSumStmt stmt
+	putMeta                                stmt
 }
 
 // newWriteConn prepares the statements for a file whose schema is checked, and reads its position. If it returns an
@@ -42,47 +40,51 @@ func (w *writeConn) prepare(c *conn) (err error) {
 	if c.hasChecksums {
 		insert, putRecord = sqlInsertRow, sqlPutRecord
 	}
-	w.conn, w.rowColumns = c, strings.Count(insert, "?")
+	w.conn = c
 	// With OR FAIL, SQLite keeps no journal to undo a part of the statement. After an error the whole transaction
 	// is rolled back anyway.
 	_, values, _ := strings.Cut(insert, "VALUES")
 	insertMany := strings.Replace(insert, "INSERT", "INSERT OR FAIL", 1) + strings.Repeat(","+values, rowsPerInsert-1)
 	for _, s := range []struct {
-		to  **stmt
+		to  *stmt
 		sql string
 	}{
 		{&w.insertRow, insert}, {&w.insertRows, insertMany}, {&w.deleteRow, sqlDeleteRow},
 		{&w.putRecord, putRecord}, {&w.deleteRecord, sqlDeleteRecord}, {&w.recordSumStmt, c.adapt(sqlRecordSum)},
 		{&w.putMeta, sqlPutMeta},
 	} {
-		if *s.to, err = c.prepare(s.sql, 1); err != nil {
+		if *s.to, err = c.prepare(s.sql); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// appendColumns appends the parameters of insertRow to args, and adds the row to the sum.
-func (w *writeConn) appendColumns(args []driver.Value, r *Row, unixMilli int64) []driver.Value {
-	var value any // NULL for a tombstone
-	switch {
-	case r.Tombstone():
-	case r.Value == nil:
+// bindRow sets the next parameters of insertRow or insertRows, and adds the row to the sum.
+func (w *writeConn) bindRow(s stmt, r *Row, unixMilli int64) error {
+	value := r.Value
+	if r.Tombstone() {
+		value = nil // NULL
+	} else if value == nil {
 		value = []byte{}
-	default:
-		value = r.Value
 	}
-	args = append(args, int64(r.ID), r.KeyBytes(), r.Create, r.Version, r.Lease, unixMilli, value)
-	if !w.conn.hasChecksums {
-		return args
+	err := s.Bind(int64(r.ID), r.KeyBytes(), r.Create, r.Version, r.Lease, unixMilli, value)
+	if err == nil && w.conn.hasChecksums {
+		w.at.rowsSum += sumOfID(r.ID)
+		err = s.Bind(rowChecksum(r, unixMilli, crcOf(r.Value)))
 	}
-	w.at.rowsSum += sumOfID(r.ID)
-	return append(args, rowChecksum(r, unixMilli, crcOf(r.Value)))
+	if err != nil {
+		_ = s.Reset() // no step has run
+	}
+	return err
 }
 
 // insertOne inserts one row.
 func (w *writeConn) insertOne(r *Row, unixMilli int64) error {
-	return w.insertRow.exec(w.appendColumns(make([]driver.Value, 0, w.rowColumns), r, unixMilli)...)
+	if err := w.bindRow(w.insertRow, r, unixMilli); err != nil {
+		return err
+	}
+	return w.insertRow.exec()
 }
 
 func (w *writeConn) insertStored(r *storedRow) error { return w.insertOne(&r.Row, r.time) }
@@ -98,38 +100,46 @@ func (w *writeConn) insertLost(head *storedRow) error {
 
 // insert inserts the rows of commits, except for some of them, which omitted has in ascending order.
 func (w *writeConn) insert(commits []*Commit, omitted []ID) error {
-	args, size := make([]driver.Value, 0, rowsPerInsert*w.rowColumns), int64(0)
+	group, size := make([]timedRow, 0, rowsPerInsert), int64(0)
 	for _, c := range commits {
 		for i := range c.Rows {
 			if len(omitted) > 0 && omitted[0] == c.Rows[i].ID {
 				omitted = omitted[1:]
 				continue
 			}
-			args = w.appendColumns(args, &c.Rows[i], c.Time)
+			group = append(group, timedRow{&c.Rows[i], c.Time})
 			size += c.Rows[i].size()
-			if len(args) < cap(args) && size < maxInsertBytes {
+			if len(group) < rowsPerInsert && size < maxInsertBytes {
 				continue
 			}
-			if err := w.insertColumns(args); err != nil {
+			if err := w.insertGroup(group); err != nil {
 				return err
 			}
-			args, size = args[:0], 0
+			group, size = group[:0], 0
 		}
 	}
-	return w.insertColumns(args)
+	return w.insertGroup(group)
 }
 
-// insertColumns inserts up to rowsPerInsert rows, given as their columns.
-func (w *writeConn) insertColumns(args []driver.Value) error {
-	if len(args) == rowsPerInsert*w.rowColumns {
-		return w.insertRows.exec(args...)
+type timedRow struct {
+	row       *Row
+	unixMilli int64
+}
+
+// insertGroup inserts up to rowsPerInsert rows.
+func (w *writeConn) insertGroup(group []timedRow) (err error) {
+	if len(group) < rowsPerInsert {
+		for i := 0; i < len(group) && err == nil; i++ {
+			err = w.insertOne(group[i].row, group[i].unixMilli)
+		}
+		return err
 	}
-	for row := range slices.Chunk(args, w.rowColumns) {
-		if err := w.insertRow.exec(row...); err != nil {
+	for _, r := range group {
+		if err := w.bindRow(w.insertRows, r.row, r.unixMilli); err != nil {
 			return err
 		}
 	}
-	return nil
+	return w.insertRows.exec()
 }
 
 // removeRow deletes a row that the file has.
@@ -142,8 +152,8 @@ func (w *writeConn) removeRow(id ID) error {
 
 // storedRecordSum returns the checksum of a record in the file, which is 0 without checksums.
 func (w *writeConn) storedRecordSum(kind, name string) (checksum int64, found bool, err error) {
-	err = w.recordSumStmt.query(func(cols []driver.Value) error {
-		checksum, found = cols[0].(int64)
+	err = w.recordSumStmt.query(func(cols []column) error {
+		checksum, found = cols[0].Int, true
 		return errStop
 	}, kind, name)
 	return checksum, found, err
@@ -151,7 +161,7 @@ func (w *writeConn) storedRecordSum(kind, name string) (checksum int64, found bo
 
 // setRecord writes a record, or deletes it if data is nil.
 func (w *writeConn) setRecord(kind, name string, data []byte) error {
-	args := []driver.Value{kind, name, data}
+	args := []any{kind, name, data}
 	if w.conn.hasChecksums {
 		old, _, err := w.storedRecordSum(kind, name)
 		if err != nil {

@@ -6,8 +6,6 @@ import (
 	"io"
 	"os"
 	"slices"
-
-	"modernc.org/sqlite"
 )
 
 // SQLite's WAL is a header and frames (https://www.sqlite.org/fileformat2.html#walformat). A frame
@@ -28,13 +26,9 @@ type walPosition struct {
 
 // observeCommit reports what the transaction that has just ended wrote to the WAL.
 func (d *diskWriter) observeCommit() {
-	status, ok := d.conn.driver.(sqlite.DBStatus)
-	if !ok || d.s.cfg.Observe.WALWritten == nil {
-		return
-	}
-	if frames, _, err := status.Status(sqlite.DBStatusCacheWrite, true); err == nil && frames > 0 {
+	if frames := d.conn.db.PagesWritten(); frames > 0 && d.s.cfg.Observe.WALWritten != nil {
 		// Frames are not aligned with the blocks of the disk, which costs one block on average.
-		d.s.cfg.Observe.WALWritten(int64(frames)*(walFrameHead+d.conn.pageSize)+diskBlockSize, 1)
+		d.s.cfg.Observe.WALWritten(frames*(walFrameHead+d.conn.pageSize)+diskBlockSize, 1)
 	}
 }
 
