@@ -11,7 +11,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -19,16 +18,13 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/olekukonko/tablewriter/pkg/twwidth"
+
 	"limpet/internal/memory"
 	"limpet/internal/wait"
 )
 
 const (
-	// minHeadroom is how much garbage may exist at least before a collection. With less, collections of a
-	// small heap would follow each other too closely.
-	minHeadroom = 6.5 * (1 << 20)
-	// minPercent keeps collections of a large heap from following each other too closely.
-	minPercent = 30
 	// tuneInterval is the time between two checks of the heap.
 	tuneInterval = 2 * time.Second
 	// The process counts as idle if it has allocated less than maxIdleAllocs since the last check. Free memory
@@ -38,25 +34,26 @@ const (
 	minReleased   = 4 << 20
 )
 
-// Run sets GOGC so that the collector starts at the live heap plus headroom, until ctx ends. When the process
-// becomes idle, Run returns free memory to the system. It also sets a memory limit below that of the system,
-// near which the collector works harder. It does not change GOGC if an operator has set it.
+// Run sets GOGC by the rate of allocations until ctx ends, unless an operator has set it. When the process becomes
+// idle, Run returns free memory to the system. It also sets a memory limit below that of the system, near which the
+// collector works harder.
 func Run(ctx context.Context) {
 	memory.LimitHeap() // for programs that run a member without package cli
-	setPercent := os.Getenv("GOGC") == ""
-	sample := []metrics.Sample{
-		{Name: "/gc/heap/live:bytes"},
-		{Name: "/gc/heap/allocs:bytes"},
-		{Name: "/memory/classes/heap/free:bytes"},
+	// etcdctl's tables reserve 600 kB for a cache when the program starts.
+	twwidth.SetCacheCapacity(0)
+	var p pacer
+	paced := os.Getenv("GOGC") == ""
+	if paced {
+		p.follow(ctx)
 	}
-	lastPercent, lastAllocs, wasBusy := 0, uint64(0), false
+	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}
+	lastAllocs, wasBusy := uint64(0), false
 	for {
-		metrics.Read(sample)
-		live, allocs, free := sample[0].Value.Uint64(), sample[1].Value.Uint64(), sample[2].Value.Uint64()
-		if p := gcPercent(live); setPercent && p != lastPercent {
-			debug.SetGCPercent(p)
-			lastPercent = p
+		if paced {
+			p.adjust(time.Now())
 		}
+		metrics.Read(sample)
+		allocs, free := sample[0].Value.Uint64(), sample[1].Value.Uint64()
 		idle := allocs-lastAllocs < maxIdleAllocs
 		if idle && (wasBusy || free > minReleased) {
 			_ = ReleaseMemory() // an operator could not do anything about the error
@@ -71,14 +68,6 @@ func Run(ctx context.Context) {
 // Limit returns how much memory the process may use: the lowest of GOMEMLIMIT, the limits of its control
 // groups, and the memory of the machine. If none is known, it returns math.MaxInt64.
 func Limit() int64 { return memory.Limit() }
-
-// gcPercent returns the GOGC that gives a live heap its headroom. It is a multiple of 10, so that small
-// changes of the heap do not change it.
-func gcPercent(live uint64) int {
-	base := float64(max(live, 4<<20)) // Go also applies GOGC to its minimum heap of 4 MiB
-	p := 100 * minHeadroom / base
-	return max(int(math.Round(p/10))*10, minPercent)
-}
 
 // ReleaseMemory returns unused memory to the system: garbage, and the unchanged pages of the program file,
 // many of which were only needed to initialise packages. If a page is needed again, the kernel reads it from

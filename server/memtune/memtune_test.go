@@ -4,8 +4,10 @@ import (
 	"context"
 	"os"
 	"reflect"
+	"runtime"
 	"runtime/debug"
 	"testing"
+	"time"
 
 	"limpet/testtime"
 )
@@ -34,44 +36,51 @@ func TestCleanMappings(t *testing.T) {
 	}
 }
 
-// TestGCPercent checks the value for GOGC at different sizes of the heap.
-func TestGCPercent(t *testing.T) {
+// TestHeadroom checks the headroom and GOGC under typical loads.
+func TestHeadroom(t *testing.T) {
+	const mib = 1 << 20
 	for _, c := range []struct {
-		live uint64
-		want int
+		name                string
+		scanned, live, rate float64
+		mib, percent        int
 	}{
-		{0, 160},       // 6.5 MiB for Go's minimum heap of 4 MiB
-		{1 << 20, 160}, // the same below that minimum
-		{4 << 20, 160},
-		{6 << 20, 110},
-		{30 << 20, 30},
-		{60 << 20, 30},
-		{200 << 20, 30}, // the minimum
-		{1 << 30, 30},
-		{1 << 40, 30},
+		{"just started", 0, 0, 0, 1, 25},
+		{"an idle Kubernetes", 4 * mib, 8 * mib, 30 << 10, 1, 13},
+		{"idle with a large index", 4 * mib, 200 * mib, 30 << 10, 1, 1},
+		{"small puts", 8 * mib, 16 * mib, 36 * mib, 12, 75},
+		{"large puts", 8 * mib, 32 * mib, 900 * mib, 32, 100},
+		{"large puts beside many v2 keys", 400 * mib, 800 * mib, 900 * mib, 200, 25},
 	} {
-		if got := gcPercent(c.live); got != c.want {
-			t.Errorf("gcPercent(%d MiB): got %d, want %d", c.live>>20, got, c.want)
+		room := headroom(c.scanned, c.rate)
+		if percent := gcPercent(room, c.live); int(room/mib) != c.mib || percent != c.percent {
+			t.Errorf("%s: got %.1f MiB and GOGC %d, want %d and %d", c.name, room/mib, percent, c.mib, c.percent)
 		}
 	}
 }
 
-// TestGCPercentFallsAsHeapGrows checks that the value for GOGC never rises while the heap grows.
-func TestGCPercentFallsAsHeapGrows(t *testing.T) {
-	last := gcPercent(0)
-	for live := uint64(0); live < 2<<30; live += 1 << 20 {
-		p := gcPercent(live)
-		if p > last || p%10 != 0 || p <= 0 {
-			t.Fatalf("gcPercent(%d MiB): got %d after %d, want at most that, a multiple of 10 above 0", live>>20, p, last)
-		}
-		last = p
+// TestPacerFollowsCollections checks that collections alone, without a timer, lead to new measurements.
+func TestPacerFollowsCollections(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(100))
+	ctx, cancel := context.WithCancel(t.Context())
+	var p pacer
+	p.follow(ctx)
+	seen := map[time.Time]bool{}
+	for len(seen) < 4 {
+		runtime.GC()
+		p.mu.Lock()
+		seen[p.at] = true
+		p.mu.Unlock()
 	}
+	cancel()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.at = time.Now().Add(time.Hour) // an adjustment that has begun must not disturb the next test
 }
 
-// gcPercentAfterRun returns GOGC after Run has checked the heap a few times. Before Run it is 77.
+// gcPercentAfterRun returns GOGC after Run has checked the heap a few times. Before Run it is 7777.
 func gcPercentAfterRun(t *testing.T) int {
 	t.Helper()
-	before := debug.SetGCPercent(77)
+	before := debug.SetGCPercent(7777)
 	testtime.Simulate(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*tuneInterval)
 		defer cancel()
@@ -86,7 +95,7 @@ func gcPercentAfterRun(t *testing.T) int {
 // TestRunSetsGCPercent checks that Run changes GOGC.
 func TestRunSetsGCPercent(t *testing.T) {
 	t.Setenv("GOGC", "")
-	if got := gcPercentAfterRun(t); got < 30 || got > 170 || got%10 != 0 {
+	if got := gcPercentAfterRun(t); got < 1 || got == 7777 {
 		t.Errorf("GOGC after Run: got %d, want a value of gcPercent", got)
 	}
 }
@@ -94,8 +103,8 @@ func TestRunSetsGCPercent(t *testing.T) {
 // TestRunKeepsGOGC checks that Run does not change GOGC if the environment sets it.
 func TestRunKeepsGOGC(t *testing.T) {
 	t.Setenv("GOGC", "100")
-	if got := gcPercentAfterRun(t); got != 77 {
-		t.Errorf("GOGC after Run with GOGC in the environment: got %d, want 77 as before", got)
+	if got := gcPercentAfterRun(t); got != 7777 {
+		t.Errorf("GOGC after Run with GOGC in the environment: got %d, want 7777 as before", got)
 	}
 }
 
