@@ -141,7 +141,7 @@ func (v View) readChange(ids changeIDs, values bool) (*Change, error) {
 
 // readVersion reads everything of a change but PreviousSize.
 func (v View) readVersion(want rowRequest, values bool) (*Change, error) {
-	c := v.s.tailChange(want.id)
+	c := v.s.tailChange(want)
 	if c != nil {
 		if !values {
 			c.Value = nil
@@ -191,12 +191,16 @@ func (v View) readVersion(want rowRequest, values bool) (*Change, error) {
 }
 
 // tailChange returns a change without PreviousSize, or nil if the tail does not have it.
-func (s *Store) tailChange(id ID) *Change {
+func (s *Store) tailChange(want rowRequest) *Change {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	row := s.tail.row(id)
-	if row == nil {
+	c := s.tail.commit(want.id.Rev())
+	if c == nil {
 		return nil
 	}
-	return &Change{Row: *row, Time: s.tail.commit(id.Rev()).Time, Size: int64(len(row.Value)), PreviousSize: -1}
+	row := s.tail.row(want.id)
+	if row == nil { // a tombstone of a large commit
+		row = &Row{ID: want.id, Key: want.key}
+	}
+	return &Change{Row: *row, Time: c.Time, Size: int64(len(row.Value)), PreviousSize: -1}
 }

@@ -366,8 +366,8 @@ func (d *diskWriter) write(
 	}
 	omitted := deleted[stored:]
 	for _, c := range commits {
-		bytes += c.size()
-		rows += len(c.Rows)
+		bytes += c.size() + int64(c.Len()-len(c.Rows))*RowOverhead
+		rows += c.Len()
 	}
 	if err := d.insert(commits, omitted); err != nil {
 		return 0, 0, err

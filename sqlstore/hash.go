@@ -50,11 +50,11 @@ func (s *Store) HashKV(ctx context.Context, rev int64) (Hash, error) {
 		h.isRetained = s.hasVersion
 	}
 	span := Span{}
-	for from := int64(0); from <= rev; {
+	for from := ID(0); from.Rev() <= rev; {
 		if err := ctx.Err(); err != nil {
 			return Hash{}, err
 		}
-		commits, through, err := s.uncheckedHistory(span, from, rev)
+		commits, next, err := s.uncheckedHistory(span, from, rev)
 		if err != nil {
 			return Hash{}, err
 		}
@@ -63,7 +63,7 @@ func (s *Store) HashKV(ctx context.Context, rev int64) (Hash, error) {
 				h.add(&c.Rows[i])
 			}
 		}
-		from = through + 1
+		from = next
 	}
 	if s.Floor() != floor {
 		// A compaction has begun meanwhile, and may have deleted some of its rows.

@@ -2,8 +2,8 @@ package sqlstore
 
 import "context"
 
-// historyRows and historyBytes bound the result of one call of History. A revision is never split,
-// so a large transaction may exceed them.
+// historyRows and historyBytes bound the result of one call of HistoryFrom. It may exceed them up to twice, so as to
+// end with a whole revision.
 const (
 	historyRows  = 1000
 	historyBytes = 256 << 10
@@ -31,12 +31,32 @@ func (p Span) Contains(key string) bool {
 // changes of keys in span, and maybe changes of other keys. One call may return only a part: the
 // result is complete up to revision through, and the next call must begin after it. History returns
 // ErrCompacted if from is below the compaction floor. to must be published.
+//
+// A revision is never split, so the result can be as large as the largest one. HistoryFrom needs bounded memory.
 func (s *Store) History(span Span, from, to int64) (commits []*Commit, through int64, err error) {
-	commits, through, err = s.historyWith(s.diskOrOthersHistory, span, from, to)
+	commits, next, err := s.HistoryFrom(span, MakeID(from, 0), to)
+	for err == nil && next.Sub() > 0 { // the last commit is only a part
+		var rest []*Commit
+		rest, next, err = s.HistoryFrom(span, next, next.Rev())
+		for _, c := range rest {
+			last := commits[len(commits)-1]
+			last.Rows = append(last.Rows, c.Rows...)
+		}
+	}
 	if err != nil {
 		return nil, 0, err
 	}
-	return commits, through, s.checkFloor(from)
+	return commits, next.Rev() - 1, nil
+}
+
+// HistoryFrom is like History, but begins at a row, and may end within a revision. The next call must begin at next,
+// which is the first ID of a revision if the one before is complete.
+func (s *Store) HistoryFrom(span Span, from ID, to int64) (commits []*Commit, next ID, err error) {
+	commits, next, err = s.historyWith(s.diskOrOthersHistory, span, from, to)
+	if err != nil {
+		return nil, 0, err
+	}
+	return commits, next, s.checkFloor(from.Rev())
 }
 
 func (s *Store) checkFloor(from int64) error {
@@ -46,38 +66,42 @@ func (s *Store) checkFloor(from int64) error {
 	return nil
 }
 
-// tailHistory appends the commits of [from, to] to commits, and returns the revision up to which it
-// has done so. All must be in the tail, and mu must be held.
-func (s *Store) tailHistory(from, to int64, commits *[]*Commit) (through int64) {
+// tailHistoryLocked returns the first commits of [from, to], which must be in the tail. It stops before a large one.
+func (s *Store) tailHistoryLocked(from ID, to int64) (commits []*Commit, next ID) {
 	n, bytes := 0, int64(0)
-	for rev := from; rev <= to; rev++ {
-		if n >= historyRows || bytes >= historyBytes {
-			return rev - 1
+	for next = from; next.Rev() <= to && n < historyRows && bytes < historyBytes; next = MakeID(next.Rev()+1, 0) {
+		c := s.tail.commit(next.Rev())
+		if c.IsLarge() {
+			break
 		}
-		c := s.tail.commit(rev)
-		*commits = append(*commits, c)
+		if next.Sub() > 0 {
+			c = &Commit{Rev: c.Rev, Time: c.Time, Rows: c.Rows[c.keptBelow(next):]}
+		}
+		commits = append(commits, c)
 		n += len(c.Rows)
 		bytes += c.size()
 	}
-	return to
+	return commits, next
 }
 
-// Recent returns the commits of revs, with nil for each one that is no longer in the tail.
+// Recent returns the commits of revs, with nil for each one that is large or no longer in the tail.
 func (s *Store) Recent(revs []int64) []*Commit {
 	out := make([]*Commit, len(revs))
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for i, rev := range revs {
-		out[i] = s.tail.commit(rev)
+		if c := s.tail.commit(rev); c != nil && !c.IsLarge() {
+			out[i] = c
+		}
 	}
 	return out
 }
 
-// historyPart collects the result of one call of History.
+// historyPart collects the result of one call of HistoryFrom.
 type historyPart struct {
 	span    Span
 	commits []*Commit
-	through int64
+	next    ID
 	rows    int
 	bytes   int64
 }
@@ -87,12 +111,16 @@ func (p *historyPart) add(row *Row) error {
 	if !p.span.Contains(row.Key) {
 		return nil
 	}
-	if n := len(p.commits); n == 0 || p.commits[n-1].Rev != row.ID.Rev() {
+	switch n := len(p.commits); {
+	case n == 0 || p.commits[n-1].Rev != row.ID.Rev():
 		if p.rows >= historyRows || p.bytes >= historyBytes {
-			p.through = p.commits[n-1].Rev
+			p.next = MakeID(p.commits[n-1].Rev+1, 0)
 			return errStop
 		}
 		p.commits = append(p.commits, &Commit{Rev: row.ID.Rev()})
+	case p.rows >= 2*historyRows || p.bytes >= 2*historyBytes:
+		p.next = row.ID
+		return errStop
 	}
 	c := p.commits[len(p.commits)-1]
 	c.Rows = append(c.Rows, *row)
@@ -101,17 +129,17 @@ func (p *historyPart) add(row *Row) error {
 	return nil
 }
 
-// diskHistory does what History does, for revisions that are in the file, without comparing from
+// diskHistory does what HistoryFrom does, for revisions that are in the file, without comparing from
 // with the floor.
-func (s *Store) diskHistory(span Span, from, to int64) (*historyPart, error) {
-	part := &historyPart{span: span, through: to}
+func (s *Store) diskHistory(span Span, from ID, to int64) (*historyPart, error) {
+	part := &historyPart{span: span, next: MakeID(to+1, 0)}
 	add := func(row *storedRow) error { return part.add(&row.Row) }
-	return part, s.scanRange(MakeID(from, 0), MakeID(to+1, 0), &span, add)
+	return part, s.scanRange(from, part.next, &span, add)
 }
 
 // diskOrOthersHistory is diskHistory for a disk that may stall.
-func (s *Store) diskOrOthersHistory(span Span, from, to int64) (*historyPart, error) {
-	to = min(to, from+historyScanRevs-1)
+func (s *Store) diskOrOthersHistory(span Span, from ID, to int64) (*historyPart, error) {
+	to = min(to, from.Rev()+historyScanRevs-1)
 	return readOrAsk(s,
 		func() (*historyPart, error) { return s.diskHistory(span, from, to) },
 		func(ctx context.Context, source Source) (*historyPart, error) {
@@ -129,30 +157,37 @@ func (s *Store) Previous(key string, rev int64) (*Row, error) {
 	return row, err
 }
 
-// uncheckedHistory does what History does, without comparing from with the floor. The caller must
+// uncheckedHistory does what HistoryFrom does, without comparing from with the floor. The caller must
 // ignore rows that a compaction would delete.
 // It never asks other members, so hashes are those of this member's data.
-func (s *Store) uncheckedHistory(span Span, from, to int64) (commits []*Commit, through int64, err error) {
+func (s *Store) uncheckedHistory(span Span, from ID, to int64) (commits []*Commit, next ID, err error) {
 	return s.historyWith(s.diskHistory, span, from, to)
 }
 
 // historyWith returns commits of the tail, or else calls read.
 func (s *Store) historyWith(
-	read func(span Span, from, to int64) (*historyPart, error), span Span, from, to int64,
-) (commits []*Commit, through int64, err error) {
+	read func(span Span, from ID, to int64) (*historyPart, error), span Span, from ID, to int64,
+) (commits []*Commit, next ID, err error) {
 	s.mu.RLock()
-	first := s.tail.firstRev(s.current.Load())
-	if from >= first {
+	first, c := s.tail.firstRev(s.current.Load()), s.tail.commit(from.Rev())
+	isLarge := c != nil && c.IsLarge() && from.Rev() <= to
+	if from.Rev() >= first && !isLarge {
 		defer s.mu.RUnlock()
-		through = s.tailHistory(from, to, &commits)
-		return commits, through, nil
+		commits, next = s.tailHistoryLocked(from, to)
+		return commits, next, nil
 	}
 	s.mu.RUnlock()
+	if isLarge {
+		if rows, next, err := c.part(span, from); err == nil {
+			return []*Commit{{Rev: c.Rev, Time: c.Time, Rows: rows}}, next, nil
+		}
+		first = c.Rev + 1 // it has left the tail meanwhile
+	}
 	// Everything below the tail is flushed (I3), so it is in the file.
 	var part *historyPart
 	err = s.scanMended(func() (err error) {
 		part, err = read(span, from, min(to, first-1))
 		return err
 	})
-	return part.commits, part.through, err
+	return part.commits, part.next, err
 }

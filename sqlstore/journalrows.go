@@ -25,11 +25,12 @@ func (j *Journal) Rows(after, to int64, fn func(*Update) error, done func(rev in
 	for u := new(Update); next < end; {
 		c, first := j.tailCommit(next.Rev())
 		if c != nil { // compactions leave the tail as it is
-			for _, row := range c.Rows[next.Sub():] {
-				*u = Update{Kind: UpdateRow, Rev: c.Rev, Time: c.Time, Row: row}
-				if err := pass(u); err != nil {
-					return err
-				}
+			err := c.eachBetween(next, end, func(row *Row, unixMilli int64) error {
+				*u = Update{Kind: UpdateRow, Rev: c.Rev, Time: unixMilli, Row: *row}
+				return pass(u)
+			})
+			if err != nil {
+				return err
 			}
 			next = MakeID(c.Rev+1, 0)
 			continue
@@ -57,15 +58,21 @@ func (j *Journal) Rows(after, to int64, fn func(*Update) error, done func(rev in
 // forward, a put could be found and its tombstone not.
 func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, err error) {
 	file := j.s.readers.Load()
-	for c, _ := j.tailCommit(rev); c != nil; c, _ = j.tailCommit(rev) {
-		for _, row := range slices.Backward(c.Rows) {
+	below := MakeID(rev+1, 0)
+	for c, _ := j.tailCommit(rev); c != nil; c, _ = j.tailCommit((below - 1).Rev()) {
+		last := min(below, MakeID(c.Rev, c.Len())) - 1
+		rows, _, err := c.part(Span{}, last-last%partRows)
+		if err != nil {
+			break // the commit is flushed, and the file has what is left of it
+		}
+		for _, row := range slices.Backward(rows) {
 			if err := fn(&Update{Kind: UpdateRow, Rev: c.Rev, Time: c.Time, Row: row}); err != nil {
 				return 0, err
 			}
 		}
-		rev--
+		below = rows[0].ID
 	}
-	for below := MakeID(rev+1, 0); ; {
+	for {
 		piece, err := j.queryPiece(sqlScanRows+" DESC", decodeRowUpdate, int64(0), int64(below))
 		if err == nil && len(piece) == 0 {
 			err = j.s.checkNoRowIsMissing(context.Background())

@@ -228,6 +228,15 @@ func (e *entry) idAt(i int) signedID {
 	return e.head.signedID()
 }
 
+// before returns the ID of the newest version below id; 0 if there is none.
+func (e *entry) before(id ID) signedID {
+	n := sort.Search(len(e.olderIDs())+1, func(i int) bool { return e.idAt(i).id() >= id })
+	if n == 0 {
+		return 0
+	}
+	return e.idAt(n - 1)
+}
+
 // appendCompacted appends the IDs of the rows of e that a compaction to floor does not keep. Later changes of the key
 // do not affect which these are.
 func (e *entry) appendCompacted(ids []ID, floor int64) []ID {

@@ -265,7 +265,7 @@ func (d *diskWriter) copyGoodRows(
 		}
 		if err == nil && row.ID == want.id {
 			err = b.insertOne(&row.Row, row.time)
-		} else if c := d.s.tailChange(want.id); c != nil {
+		} else if c := d.s.tailChange(want); c != nil {
 			err = b.insertOne(&c.Row, c.Time)
 		} else {
 			missing, err = append(missing, d.s.headOf(d.conn, want)), nil

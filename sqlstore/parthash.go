@@ -31,12 +31,13 @@ func (v View) HashPart(ctx context.Context, from, through int64) (p PartHash, er
 	}
 	sum := sha256.New()
 	var b []byte
-	for p.Through = from - 1; p.Through < through && (whole || size < partBytes); {
+	next := MakeID(from, 0)
+	for next.Rev() <= through && (whole || size < partBytes || next.Sub() > 0) {
 		if err := ctx.Err(); err != nil {
 			return PartHash{}, err
 		}
 		var commits []*Commit
-		if commits, p.Through, err = v.s.uncheckedHistory(Span{}, p.Through+1, through); err != nil {
+		if commits, next, err = v.s.uncheckedHistory(Span{}, next, through); err != nil {
 			break
 		}
 		for _, c := range commits {
@@ -58,6 +59,7 @@ func (v View) HashPart(ctx context.Context, from, through int64) (p PartHash, er
 	if err != nil && !errors.Is(err, ErrClosed) && !errors.Is(err, ErrUnreadable) {
 		err = fmt.Errorf("%w: %w", ErrUnreadable, err)
 	}
+	p.Through = next.Rev() - 1
 	sum.Sum(p.Sum[:0])
 	return p, err
 }

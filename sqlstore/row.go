@@ -67,10 +67,12 @@ func (r *Row) size() int64 { return int64(len(r.Key)+len(r.Value)) + RowOverhead
 type Commit struct {
 	Rev  int64
 	Time int64 // clock of the member that proposed it, Unix ms; 0 if read from disk
-	Rows []Row
+	Rows []Row // all of them, unless IsLarge
 	// Prev[i] is the ID of the version that Rows[i] replaced, 0 if the key
 	// did not exist. Prev is nil if the commit was read from disk.
 	Prev []ID
+
+	deleted *deletionRuns // nil unless it is large
 }
 
 // newCommit has room for one row in the same object, since most commits have one.
@@ -84,10 +86,16 @@ func newCommit(rev, time int64) *Commit {
 	return &c.Commit
 }
 
+// size returns about how much memory the commit takes.
 func (c *Commit) size() int64 {
 	n := int64(64)
 	for i := range c.Rows {
 		n += c.Rows[i].size() + 8
+	}
+	if c.IsLarge() {
+		for _, run := range c.deleted.runs {
+			n += RowOverhead + int64(len(run.firstKey)+len(run.lastKey))
+		}
 	}
 	return n
 }

@@ -116,9 +116,9 @@ func (s *Store) rowsFrom(ctx context.Context, source Source, want []rowRequest, 
 }
 
 // historyFrom does what diskHistory does, at a source. The caller must then compare from with the floor.
-func (s *Store) historyFrom(ctx context.Context, source Source, span Span, from, to int64) (*historyPart, error) {
-	part := &historyPart{span: span, through: min(to, from+historyRows-1)} // the source sends the rows of all keys
-	first, end := MakeID(from, 0), MakeID(part.through+1, 0)
+func (s *Store) historyFrom(ctx context.Context, source Source, span Span, from ID, to int64) (*historyPart, error) {
+	first, end := from, MakeID(min(to+1, from.Rev()+historyRows), 0) // the source sends the rows of all keys
+	part := &historyPart{span: span, next: end}
 	next, found := first, int64(0)
 	err := source.Rows(ctx, first, end, func(row *Row, _ int64) error {
 		if row.ID < next || row.ID >= end || row.Check() != nil {
@@ -137,7 +137,7 @@ func (s *Store) historyFrom(ctx context.Context, source Source, span Span, from,
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if found != s.index.ids.between(first, end) && s.checkFloor(from) == nil {
+	if found != s.index.ids.between(first, end) && s.checkFloor(from.Rev()) == nil {
 		return nil, errRowsMissing
 	}
 	return part, nil

@@ -49,13 +49,8 @@ func (s *Store) Source() Source {
 			if c.Rev > rev {
 				break // the Writer may still add to it
 			}
-			for i := range c.Rows {
-				if id := c.Rows[i].ID; id < from || id >= to {
-					continue
-				}
-				if err := fn(&c.Rows[i], c.Time); err != nil {
-					return err
-				}
+			if err := c.eachBetween(from, to, fn); err != nil {
+				return err
 			}
 		}
 		return nil

@@ -48,13 +48,16 @@ func (t *tail) commit(rev int64) *Commit {
 	return t.commits[i]
 }
 
-// row returns the row with an ID, or nil if the tail does not have it.
+// row returns the row with an ID, or nil if the tail does not have it. It may lack the tombstones of a large commit.
 func (t *tail) row(id ID) *Row {
 	c := t.commit(id.Rev())
-	if c == nil || id.Sub() >= int64(len(c.Rows)) {
+	if c == nil {
 		return nil
 	}
-	return &c.Rows[id.Sub()]
+	if i := c.keptBelow(id); i < len(c.Rows) && c.Rows[i].ID == id {
+		return &c.Rows[i]
+	}
+	return nil
 }
 
 // unflushed returns the commits up to rev that are not in SQLite.
@@ -71,18 +74,26 @@ func (t *tail) unflushed(rev int64) []*Commit {
 }
 
 // markFlushed records that all commits up to rev are in SQLite, and drops the oldest commits if the
-// tail is too large.
+// tail is too large. It always drops large commits, see deletionRuns.
 func (t *tail) markFlushed(rev int64) {
+	lastLarge := int64(0)
 	for _, c := range t.unflushed(rev) {
 		t.pending -= c.size()
+		if c.IsLarge() {
+			lastLarge = c.Rev
+		}
 	}
 	t.flushed = rev
-	t.trim()
+	t.trim(lastLarge)
 }
 
-func (t *tail) trim() {
+// trim drops the commits up to rev, and further flushed ones while the tail is too large.
+func (t *tail) trim(rev int64) {
 	n := 0
-	for n < len(t.commits) && t.bytes > t.maxBytes && t.commits[n].Rev <= t.flushed {
+	for n < len(t.commits) && t.commits[n].Rev <= t.flushed {
+		if t.commits[n].Rev > rev && t.bytes <= t.maxBytes {
+			break
+		}
 		t.bytes -= t.commits[n].size()
 		n++
 	}

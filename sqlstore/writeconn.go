@@ -101,21 +101,23 @@ func (w *writeConn) insertLost(head *storedRow) error {
 // insert inserts the rows of commits, except for some of them, which omitted has in ascending order.
 func (w *writeConn) insert(commits []*Commit, omitted []ID) error {
 	group, size := make([]timedRow, 0, rowsPerInsert), int64(0)
+	add := func(row *Row, unixMilli int64) error {
+		if len(omitted) > 0 && omitted[0] == row.ID {
+			omitted = omitted[1:]
+			return nil
+		}
+		group = append(group, timedRow{row, unixMilli})
+		size += row.size()
+		if len(group) < rowsPerInsert && size < maxInsertBytes {
+			return nil
+		}
+		full := group
+		group, size = group[:0], 0
+		return w.insertGroup(full)
+	}
 	for _, c := range commits {
-		for i := range c.Rows {
-			if len(omitted) > 0 && omitted[0] == c.Rows[i].ID {
-				omitted = omitted[1:]
-				continue
-			}
-			group = append(group, timedRow{&c.Rows[i], c.Time})
-			size += c.Rows[i].size()
-			if len(group) < rowsPerInsert && size < maxInsertBytes {
-				continue
-			}
-			if err := w.insertGroup(group); err != nil {
-				return err
-			}
-			group, size = group[:0], 0
+		if err := c.eachBetween(0, endOfIDs, add); err != nil {
+			return err
 		}
 	}
 	return w.insertGroup(group)

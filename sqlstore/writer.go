@@ -2,6 +2,8 @@ package sqlstore
 
 import (
 	"fmt"
+	"iter"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,7 +13,7 @@ import (
 // Writer makes commits. Only one goroutine uses it: the one that applies raft entries. For each
 // batch of entries it calls:
 //
-//	for each command: Begin, any Put, Delete, SetRecord, DeleteRecord or Compact, End
+//	for each command: Begin, any changes of keys, of records or of the floor, End
 //	then Publish(raft index)
 //
 // Until Publish, other goroutines do not see the changes in a View; the Writer's own View shows
@@ -26,6 +28,8 @@ type Writer struct {
 
 	unpublished []*Commit // commits since the last Publish
 	records     []recordChange
+	// deletionBytes is the size of the rows that deleteInOrder has kept since the last Publish.
+	deletionBytes int64
 
 	index   uint64          // of the current command's raft entry
 	entries []*journalEntry // for the journal, since the last Publish
@@ -121,14 +125,66 @@ func (w *Writer) deleteLocked(key string) bool {
 	return true
 }
 
-// addLocked adds a version of key. e is its entry; nil if it has none.
-func (w *Writer) addLocked(e *entry, key string, v version, value []byte) {
+// DeleteRange deletes the keys in [key, end), or all from key on if end is empty. It returns their number. Its memory
+// does not depend on that number.
+func (w *Writer) DeleteRange(key, end string) int {
+	return w.deleteInOrder(func(yield func(string) bool) {
+		// This cannot fail: the index has all that it reads, and the view is not below the floor.
+		_, _ = w.View().Each(key, end, RangeOptions{KeysOnly: true}, func(row *Row) error {
+			yield(row.Key)
+			return nil
+		})
+	})
+}
+
+// DeleteLeaseKeys is like DeleteRange for the keys of a lease, which it deletes in their order.
+func (w *Writer) DeleteLeaseKeys(lease int64) int {
+	keys := w.s.LeaseKeys(lease)
+	slices.Sort(keys)
+	return w.deleteInOrder(slices.Values(keys))
+}
+
+// deleteInOrder deletes keys, which must exist and be ascending, and returns their number.
+func (w *Writer) deleteInOrder(keys iter.Seq[string]) (n int) {
+	inRun := false
+	for key := range keys {
+		w.s.mu.Lock()
+		if w.deletionBytes < keptDeletionBytes {
+			w.deletionBytes += RowOverhead + int64(len(key))
+			w.deleteLocked(key)
+		} else {
+			w.addToRunLocked(key, inRun)
+			inRun = true
+		}
+		w.s.mu.Unlock()
+		n++
+	}
+	return n
+}
+
+// addToRunLocked deletes key without keeping a row. isNext is as for deletionRuns.add.
+func (w *Writer) addToRunLocked(key string, isNext bool) {
+	id := w.nextIDLocked()
+	w.s.index.add(w.s.index.get(key), key, version{id: id})
+	if !w.openCommit.IsLarge() {
+		w.openCommit.deleted = &deletionRuns{s: w.s}
+	}
+	w.openCommit.deleted.add(id, key, isNext)
+}
+
+// nextIDLocked returns the ID of the next change, and begins the commit if that is its first one.
+func (w *Writer) nextIDLocked() ID {
 	if w.openCommit == nil {
 		w.openCommit = newCommit(w.rev+1, w.proposedAt)
 		w.s.tail.append(w.openCommit)
 		w.s.index.times.add(w.openCommit.Rev, w.proposedAt)
 	}
-	v.id = MakeID(w.openCommit.Rev, len(w.openCommit.Rows))
+	return MakeID(w.openCommit.Rev, w.openCommit.Len())
+}
+
+// addLocked adds a version of key. e is its entry; nil if it has none.
+func (w *Writer) addLocked(e *entry, key string, v version, value []byte) {
+	v.id = w.nextIDLocked()
 	prev := w.s.index.add(e, key, v)
 	var prevID ID
 	if prev.version != 0 {
@@ -143,7 +199,7 @@ func (w *Writer) Changes() int {
 	if w.openCommit == nil {
 		return 0
 	}
-	return len(w.openCommit.Rows)
+	return w.openCommit.Len()
 }
 
 // End completes a command and returns the revision after it. The revision stays the same if no key
@@ -219,7 +275,7 @@ func (w *Writer) Publish(index uint64) []*Commit {
 	}
 	pending := s.pendingLocked()
 	s.mu.Unlock()
-	w.unpublished, w.records = nil, w.records[:0]
+	w.unpublished, w.records, w.deletionBytes = nil, w.records[:0], 0
 	if w.inBatch {
 		w.inBatch = false
 		w.batchMu.Unlock()

@@ -373,12 +373,7 @@ func (st *State) leaseRevoke(r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse,
 	if _, ok := st.leases[r.ID]; !ok {
 		return nil, ErrLeaseNotFound
 	}
-	keys := st.kv.View().Store().LeaseKeys(r.ID)
-	slices.Sort(keys)
-	for _, k := range keys {
-		st.kv.Delete(k)
-	}
-	st.effects.Ops.Deletes += int64(len(keys))
+	st.effects.Ops.Deletes += int64(st.kv.DeleteLeaseKeys(r.ID))
 	delete(st.leases, r.ID)
 	st.kv.DeleteRecord(recordLease, strconv.FormatInt(r.ID, 10))
 	st.effects.Leases = append(st.effects.Leases, LeaseChange{Lease: Lease{ID: r.ID}, Revoked: true})

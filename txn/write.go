@@ -154,18 +154,12 @@ func (st *State) doDelete(r *pb.DeleteRangeRequest) *pb.DeleteRangeResponse {
 			resp.Deleted = 1
 		}
 	default:
-		res, err := view.Range(key, end, sqlstore.RangeOptions{KeysOnly: !withPrev})
-		if err != nil {
+		if withPrev {
+			rows, err := Range(view, &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd})
 			st.noteResponseError(err)
-			res = mustRead(view.Range(key, end, sqlstore.RangeOptions{KeysOnly: true}))
+			resp.PrevKvs = rows.GetKvs()
 		}
-		for _, row := range res.Rows {
-			if withPrev {
-				resp.PrevKvs = append(resp.PrevKvs, KeyValue(row))
-			}
-			st.kv.Delete(row.Key)
-		}
-		resp.Deleted = int64(len(res.Rows))
+		resp.Deleted = int64(st.kv.DeleteRange(key, end))
 	}
 	resp.Header = st.header()
 	return resp

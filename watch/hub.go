@@ -67,16 +67,25 @@ func (h *Hub) Notify(commits []*sqlstore.Commit) {
 	defer h.mu.RUnlock()
 	for _, c := range commits {
 		if h.index.size > 0 {
-			for i := range c.Rows {
-				row := &c.Rows[i]
-				h.index.match(row.Key, func(w *watcher) {
-					if w.wants(row) {
-						w.stream.notify(w, c.Rev)
-					}
-				})
-			}
+			h.noteLocked(c)
 		}
 		h.notified.Store(c.Rev)
+	}
+}
+
+// noteLocked notes a commit at the watchers of its keys.
+func (h *Hub) noteLocked(c *sqlstore.Commit) {
+	err := c.Each(func(row *sqlstore.Row) {
+		h.index.match(row.Key, func(w *watcher) {
+			if w.wants(row) {
+				w.stream.notify(w, c.Rev)
+			}
+		})
+	})
+	if err != nil { // its keys are compacted already, so any watcher may have missed an event
+		for _, w := range h.index.all() {
+			w.stream.notify(w, c.Rev)
+		}
 	}
 }
 

@@ -83,7 +83,7 @@ func (m *Meter) Add(layer LayerID, bytes, syncs int64) {
 func (m *Meter) AddBatch(commits []*sqlstore.Commit, entryBytes int) {
 	rows, rowBytes := 0, 0
 	for _, c := range commits {
-		rows += len(c.Rows)
+		rows += c.Len()
 		for i := range c.Rows {
 			rowBytes += len(c.Rows[i].Key) + len(c.Rows[i].Value)
 		}
@@ -99,10 +99,9 @@ func (m *Meter) AddBatch(commits []*sqlstore.Commit, entryBytes int) {
 	share := 1 / float64(rows)
 	overhead := float64(max(0, entryBytes-rowBytes)) * share // the deletion of a range is smaller than its rows
 	for _, c := range commits {
-		for i := range c.Rows {
-			r := &c.Rows[i]
+		_ = c.Each(func(r *sqlstore.Row) { // rows that are compacted already do not count
 			m.addKeyLocked(r.Key, load{writes: 1, batches: share, bytes: float64(len(r.Key)+len(r.Value)) + overhead})
-		}
+		})
 	}
 }
 

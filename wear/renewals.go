@@ -28,7 +28,7 @@ func (m *Meter) SetHoldLimit(limit time.Duration) time.Duration {
 func (m *Meter) addRenewalsLocked(commits []*sqlstore.Commit) {
 	renewals, hold := 0, kubelease.MaxHold
 	for _, c := range commits {
-		if len(c.Rows) != 1 || c.Rows[0].Version < 2 {
+		if c.Len() != 1 || c.IsLarge() || c.Rows[0].Version < 2 {
 			continue
 		}
 		if lease, ok := kubelease.Read(c.Rows[0].Value); ok {

@@ -1,0 +1,138 @@
+package sqlstore
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+)
+
+const (
+	// keptDeletionBytes bounds the rows that the deletions of ranges and leases keep in one batch. Further
+	// tombstones are only in the key index, and make their commit large.
+	keptDeletionBytes = 256 << 10
+	// partRows is how many rows of a commit are read together. Parts begin at multiples of it.
+	partRows = 256
+)
+
+// deletionRun stands for tombstones that follow each other in the order of their IDs and of their keys. They are in
+// the same part. The index finds them among the keys from firstKey to lastKey, by their IDs.
+type deletionRun struct {
+	first, last       ID
+	firstKey, lastKey string
+}
+
+// deletionRuns has the tombstones of a large commit that are not among its Rows.
+//
+// Invariant: the index has all of them while the commit is in the tail. A compaction changes the index only after a
+// flush, and a flush drops the commit from the tail.
+type deletionRuns struct {
+	s    *Store
+	runs []deletionRun // ascending
+	rows int
+}
+
+// add adds a tombstone. isNext says that it follows the one before, with a higher key.
+func (d *deletionRuns) add(id ID, key string, isNext bool) {
+	if !isNext || id%partRows == 0 {
+		d.runs = append(d.runs, deletionRun{first: id, firstKey: key})
+	}
+	run := &d.runs[len(d.runs)-1]
+	run.last, run.lastKey = id, key
+	d.rows++
+}
+
+// IsLarge reports whether Rows lacks some of the commit's deletions. Each returns all rows. Only Writer.Publish returns
+// such commits, after Writer.DeleteRange or Writer.DeleteLeaseKeys has deleted thousands of keys.
+func (c *Commit) IsLarge() bool { return c.deleted != nil }
+
+// Len returns the number of the commit's changes.
+func (c *Commit) Len() int {
+	if c.IsLarge() {
+		return len(c.Rows) + c.deleted.rows
+	}
+	return len(c.Rows)
+}
+
+// Each calls fn for all rows in their order, and never reads the disk. For a large commit below the compaction floor,
+// it may stop with ErrCompacted.
+func (c *Commit) Each(fn func(*Row)) error {
+	return c.eachBetween(0, endOfIDs, func(row *Row, _ int64) error {
+		fn(row)
+		return nil
+	})
+}
+
+// eachBetween is like Each for the rows with IDs in [from, to). fn also gets the commit's time.
+func (c *Commit) eachBetween(from, to ID, fn func(r *Row, unixMilli int64) error) error {
+	for from = max(from, MakeID(c.Rev, 0)); from.Rev() == c.Rev && from < to; {
+		rows, next, err := c.part(Span{}, from)
+		for i := 0; err == nil && i < len(rows) && rows[i].ID < to; i++ {
+			err = fn(&rows[i], c.Time)
+		}
+		if err != nil {
+			return err
+		}
+		from = next
+	}
+	return nil
+}
+
+// keptBelow returns how many of Rows have an ID below id.
+func (c *Commit) keptBelow(id ID) int {
+	if !c.IsLarge() {
+		return int(min(id-MakeID(c.Rev, 0), ID(len(c.Rows))))
+	}
+	return sort.Search(len(c.Rows), func(i int) bool { return c.Rows[i].ID >= id })
+}
+
+// part returns the rows from an ID to the end of its part, and the ID at which the next part or revision begins.
+// Rows outside span may be left out. The error is that of Each.
+func (c *Commit) part(span Span, from ID) (rows []Row, next ID, err error) {
+	next = from - from%partRows + partRows
+	if next >= MakeID(c.Rev, c.Len()) {
+		next = MakeID(c.Rev+1, 0)
+	}
+	kept := c.Rows[c.keptBelow(from):c.keptBelow(next)]
+	if !c.IsLarge() {
+		return kept, next, nil
+	}
+	s, runs := c.deleted.s, c.deleted.runs
+	runs = runs[sort.Search(len(runs), func(i int) bool { return runs[i].last >= from }):]
+	for ; len(runs) > 0 && runs[0].first < next; runs = runs[1:] {
+		run := runs[0]
+		run.first, run.firstKey = max(run.first, from), max(run.firstKey, span.Key)
+		rows = s.appendTombstones(rows, run, span)
+	}
+	rows = append(rows, kept...)
+	slices.SortFunc(rows, func(a, b Row) int { return cmp.Compare(a.ID, b.ID) })
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.tail.commit(c.Rev) != c {
+		err = s.checkFloor(c.Rev)
+	}
+	return rows, next, err
+}
+
+// appendTombstones appends the rows of a run that are in span. The run must not begin before span.
+func (s *Store) appendTombstones(rows []Row, run deletionRun, span Span) []Row {
+	for from, more := run.firstKey, true; more; {
+		more = false
+		n := 0
+		s.mu.RLock()
+		s.index.ascend(from, func(key string, e *entry) bool {
+			if key > run.lastKey || !span.Contains(key) {
+				return false
+			}
+			if n++; n > indexChunk {
+				from, more = key, true
+				return false
+			}
+			if id := e.before(run.last + 1).id(); id >= run.first {
+				rows = append(rows, Row{ID: id, Key: key})
+			}
+			return true
+		})
+		s.mu.RUnlock()
+	}
+	return rows
+}
