@@ -132,8 +132,9 @@ var allowedImports = []importRule{
 	{"sqlstore", []string{
 		"internal/memory",
 		"sqlstore/internal/pages", "safefile", "internal/fileutil", "internal/wait", "internal/invariants",
-		"sqlstore/internal/sqlite", "sqlstore/internal/walindex",
+		"sqlstore/internal/packed", "sqlstore/internal/sqlite", "sqlstore/internal/walindex",
 	}},
+	{"sqlstore/internal/packed", nil},
 	{"sqlstore/internal/pages", nil},
 	{"sqlstore/internal/sqlite", nil},
 	{"sqlstore/internal/walindex", nil},
