@@ -140,10 +140,9 @@ func (s *Store) openConns() (w writeConn, readers *readerPool, err error) {
 	return w, readers, nil
 }
 
-// reset drops all work on the old file. The new index has in compactible what still has to be
-// compacted in the new file.
+// reset drops all work on the old file. A compaction of the new file begins at its first key.
 func (d *diskWriter) reset(at position) {
-	d.compactionEntries = nil
+	d.compactionNext = ""
 	d.compactedFloor.Store(at.compacted)
 	d.signalProgress()
 }

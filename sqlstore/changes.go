@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"cmp"
 	"slices"
-	"sort"
 
 	"limpet/sqlstore/internal/sqlite"
 )
@@ -77,18 +76,18 @@ func (v View) findChanges(c ChangesOptions, floor int64) (found []changeIDs, dro
 		more = false
 		n := 0
 		v.s.mu.RLock()
-		v.s.index.ascend(from, func(key string, e *entry) bool {
-			if !c.Span.Contains(key) {
+		v.s.index.ascend(from, func(key []byte, e *entry) bool {
+			if !c.Span.Contains(stringOf(key)) {
 				return false
 			}
 			if n == indexChunk {
-				from, more = key, true
+				from, more = string(key), true
 				return false
 			}
 			n++
-			found = e.appendChanges(found, lo, v.rev, floor, c)
+			found = appendChanges(found, key, e.ids[len(e.ids.compacted(floor)):], lo, v.rev, c)
 			if len(found) > 2*c.Limit { // this bounds the memory, and how long mu is locked
-				from, more = key+"\x00", true
+				from, more = string(key)+"\x00", true
 				return false
 			}
 			return true
@@ -102,25 +101,29 @@ func (v View) findChanges(c ChangesOptions, floor int64) (found []changeIDs, dro
 	return found, dropped
 }
 
-// appendChanges appends the changes of one key, from ID lo to revision rev, that a compaction to
-// floor keeps. It appends at most one more than the limit, from which the caller sees that there
-// are more.
-func (e *entry) appendChanges(found []changeIDs, lo ID, rev, floor int64, c ChangesOptions) []changeIDs {
-	older, at := e.olderIDs(), e.idAt
-	kept := firstKept(len(older)+1, at, floor)
-	begin := max(kept, sort.Search(len(older)+1, func(i int) bool { return at(i).id() >= lo }))
-	end := sort.Search(len(older)+1, func(i int) bool { return at(i).id().Rev() > rev })
-	if n := end - begin; n > c.Limit+1 && c.Oldest {
-		end = begin + c.Limit + 1
-	} else if n > c.Limit+1 {
-		begin = end - c.Limit - 1
+// appendChanges appends those changes among the versions of a key that are from ID lo to revision rev. It appends
+// at most one more than the limit, from which the caller sees that there are more.
+func appendChanges(found []changeIDs, key []byte, ids idList, lo ID, rev int64, c ChangesOptions) []changeIDs {
+	ids = ids.below(MakeID(rev+1, 0))
+	begin := len(ids.below(lo))
+	if begin == len(ids) {
+		return found
 	}
-	for i := begin; i < end; i++ {
-		ids := changeIDs{key: e.key, id: at(i).id()}
-		if i > kept && !at(i-1).tombstone() {
-			ids.previous = at(i - 1).id()
+	if !c.Oldest {
+		older := ids
+		for n := 0; n <= c.Limit && len(older) > begin; n++ {
+			_, older = older.last()
 		}
-		found = append(found, ids)
+		begin = len(older)
+	}
+	previous, _ := ids[:begin].last()
+	name, n := string(key), 0
+	for id := range ids[begin:].all() {
+		found = append(found, changeIDs{key: name, id: id.id(), previous: ID(max(previous, 0))})
+		previous = id
+		if n++; n > c.Limit {
+			break
+		}
 	}
 	return found
 }

@@ -27,15 +27,18 @@ const (
 func (d *diskWriter) compactSlice() error {
 	s := d.s
 	began := time.Now()
-	if len(d.compactionEntries) == 0 {
+	if d.compactionNext == "" {
 		d.compactionFloor = s.removableFloor()
-		s.mu.Lock()
-		d.compactionEntries, s.index.compactible = s.index.compactible, nil
-		s.mu.Unlock()
 		d.compactionStart, d.compactionRows = began, 0
 	}
-	entries, rows := d.nextSlice()
-	isLast := len(entries) == len(d.compactionEntries)
+	step := compactionStep{next: d.compactionNext}
+	for !step.isComplete() {
+		s.mu.RLock()
+		s.index.findCompacted(&step, d.compactionFloor)
+		s.mu.RUnlock()
+	}
+	rows, isLast := step.rows, step.isLast
+	slices.Sort(rows)
 	compacted := d.at.compacted
 	if isLast {
 		compacted = d.compactionFloor
@@ -43,10 +46,12 @@ func (d *diskWriter) compactSlice() error {
 	if err := d.commit(rows, compacted); err != nil {
 		return err
 	}
-	for chunk := range slices.Chunk(entries, pruneChunkKeys) {
-		d.prune(chunk)
+	for chunk := range slices.Chunk(step.cuts, pruneChunkKeys) {
+		s.mu.Lock()
+		s.index.prune(chunk)
+		s.mu.Unlock()
 	}
-	d.compactionEntries = d.compactionEntries[len(entries):]
+	d.compactionNext = step.next
 	d.compactionRows += len(rows)
 	if len(rows) > 0 && s.cfg.Observe.Slice != nil {
 		s.cfg.Observe.Slice(time.Since(began))
@@ -57,36 +62,6 @@ func (d *diskWriter) compactSlice() error {
 	return d.checkpointIfDue()
 }
 
-// nextSlice returns the next entries of the current compaction, and their rows that it deletes, in ascending order.
-func (d *diskWriter) nextSlice() (entries []*entry, rows []ID) {
-	visited := 0
-	for chunk := range slices.Chunk(d.compactionEntries, pruneChunkKeys) {
-		d.s.mu.RLock()
-		for _, e := range chunk {
-			rows = e.appendCompacted(rows, d.compactionFloor)
-		}
-		d.s.mu.RUnlock()
-		visited += len(chunk)
-		if len(rows) >= sliceRows {
-			break
-		}
-	}
-	slices.Sort(rows)
-	return d.compactionEntries[:visited], rows
-}
-
-// prune removes the versions from entries whose rows the current compaction has deleted.
-func (d *diskWriter) prune(entries []*entry) {
-	s := d.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, e := range entries {
-		if s.index.prune(e, d.compactionFloor) {
-			s.index.compactible = append(s.index.compactible, e)
-		}
-	}
-}
-
 // finishCompaction announces that all rows below the floor are deleted, and gives pages back if many
 // are free.
 func (d *diskWriter) finishCompaction() error {
@@ -94,13 +69,12 @@ func (d *diskWriter) finishCompaction() error {
 		return err
 	}
 	d.s.mu.Lock()
-	d.s.index.times.dropBelow(d.compactionFloor)
-	d.s.index.ids.dropBelow(MakeID(d.compactionFloor, 0))
+	d.s.index.dropBelow(d.compactionFloor)
 	d.s.mu.Unlock()
 	took := time.Since(d.compactionStart)
 	d.s.log.Info("finished scheduled compaction", "compact-revision", d.compactionFloor, "rows", d.compactionRows, "took", took)
 	d.compactedFloor.Store(d.compactionFloor)
-	d.compactionEntries = nil
+	d.compactionNext = ""
 	if d.s.cfg.Observe.Compaction != nil {
 		d.s.cfg.Observe.Compaction(took, d.compactionRows)
 	}

@@ -25,8 +25,10 @@ func (v View) Each(key, end string, o RangeOptions, fn func(*Row) error) (count 
 			piece   Range
 			missing []rowRequest
 		)
-		for more && len(piece.Rows) < size {
-			from, more = v.rangeChunk(from, end, o, &piece, &missing)
+		for room := readAheadBytes; more && len(piece.Rows) < size && room > 0; {
+			var keyBytes int
+			from, more, keyBytes = v.rangeChunk(from, end, o, &piece, &missing)
+			room -= keyBytes
 		}
 		count += piece.Count
 		if size, err = v.deliver(piece.Rows, missing, size, fn); err != nil {

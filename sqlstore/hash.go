@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/crc32"
-	"slices"
 	"time"
 )
 
@@ -43,11 +42,11 @@ func (s *Store) HashKV(ctx context.Context, rev int64) (Hash, error) {
 	if err != nil {
 		return Hash{}, err
 	}
-	visible := v.visibleUpTo(floor)
-	h := hasher{sum: emptyHash, floor: floor, visible: visible}
-	if v.isEmpty() {
+	visible, isEmpty := v.countUpTo(floor)
+	h := hasher{sum: emptyHash, floor: floor, includes: v.contains}
+	if isEmpty {
 		// etcd then hashes all rows that are still in the database.
-		h.isRetained = s.hasVersion
+		h.includes = s.hasVersion
 	}
 	span := Span{}
 	for from := ID(0); from.Rev() <= rev; {
@@ -69,7 +68,7 @@ func (s *Store) HashKV(ctx context.Context, rev int64) (Hash, error) {
 		// A compaction has begun meanwhile, and may have deleted some of its rows.
 		return s.HashKV(ctx, asked)
 	}
-	if missing := len(visible) - h.foundVisible; missing > 0 {
+	if missing := visible - h.included; missing > 0 {
 		return Hash{}, s.noteDamage(damagef("%d rows up to the compaction floor are missing", missing))
 	}
 	if s.cfg.Observe.Hash != nil {
@@ -78,69 +77,36 @@ func (s *Store) HashKV(ctx context.Context, rev int64) (Hash, error) {
 	return Hash{Sum: h.sum, Floor: floor, Rev: rev}, nil
 }
 
-// visibleUpTo returns the IDs of the rows that the view shows and whose revision is at or below
-// floor.
-func (v View) visibleUpTo(floor int64) map[ID]bool {
-	visible := make(map[ID]bool)
-	if floor < 0 {
-		return visible
-	}
-	for from, more := "", true; more; {
-		from, more = v.visitChunk(from, func(id ID) {
-			if id.Rev() <= floor {
-				visible[id] = true
-			}
-		})
-	}
-	return visible
-}
-
-// isEmpty reports whether the view shows no key.
-func (v View) isEmpty() bool {
-	found := false
-	for from, more := "", true; more && !found; {
-		from, more = v.visitChunk(from, func(ID) { found = true })
-	}
-	return !found
-}
-
-// visitChunk calls fn for each key that the view shows among the next indexChunk keys of the index,
-// beginning at from. If more is true, the next call must begin at next.
-func (v View) visitChunk(from string, fn func(ID)) (next string, more bool) {
-	v.s.mu.RLock()
-	defer v.s.mu.RUnlock()
-	n := 0
-	v.s.index.ascend(from, func(key string, e *entry) bool {
-		if n == indexChunk {
-			next, more = key, true
-			return false
-		}
-		n++
-		if ver, ok := e.at(v.rev); ok {
-			fn(ver.id)
+// countUpTo returns how many of the rows that the view shows have a revision at or below floor, and whether it shows
+// none at all.
+func (v View) countUpTo(floor int64) (n int, isEmpty bool) {
+	isEmpty = true
+	v.s.eachEntry("", func(_ []byte, e *entry) bool {
+		ver, ok := e.at(v.rev)
+		isEmpty = isEmpty && !ok
+		if ok && ver.id.Rev() <= floor {
+			n++
 		}
 		return true
 	})
-	return next, more
+	return n, isEmpty
 }
 
 // hasher computes the hash of HashKV.
 type hasher struct {
-	sum        uint32
-	floor      int64
-	visible    map[ID]bool     // rows at or below floor to hash
-	isRetained func(*Row) bool // used instead of visible, if set
-	buf        []byte
-
-	foundVisible int // number of rows that are in visible
+	sum      uint32
+	floor    int64
+	includes func(*Row) bool // reports whether a row at or below floor is hashed
+	included int             // number of such rows
+	buf      []byte
 }
 
 func (h *hasher) add(r *Row) {
-	if h.visible[r.ID] {
-		h.foundVisible++
-	}
-	if r.ID.Rev() <= h.floor && !h.includes(r) {
-		return
+	if r.ID.Rev() <= h.floor {
+		if !h.includes(r) {
+			return
+		}
+		h.included++
 	}
 	if r.ID.Rev() == h.floor && r.Tombstone() {
 		return
@@ -156,24 +122,12 @@ func (h *hasher) add(r *Row) {
 	h.buf = b
 }
 
-// includes reports whether a row at or below the floor is hashed.
-func (h *hasher) includes(r *Row) bool {
-	if h.isRetained != nil {
-		return h.isRetained(r)
-	}
-	return h.visible[r.ID]
-}
-
 // hasVersion reports whether the row is in the key index, which means that no compaction has
 // removed it.
 func (s *Store) hasVersion(r *Row) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	e := s.index.get(r.Key)
-	if e == nil {
-		return false
-	}
-	return e.head.id == r.ID || slices.ContainsFunc(e.olderIDs(), func(m signedID) bool { return m.id() == r.ID })
+	return s.index.get(r.Key).ids.before(r.ID+1).id() == r.ID
 }
 
 // appendKeyValue appends the protobuf encoding of mvccpb.KeyValue: key 1, create_revision 2,

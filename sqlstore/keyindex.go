@@ -1,91 +1,14 @@
 package sqlstore
 
 import (
-	"maps"
-	"slices"
-	"sort"
-	"sync"
+	"encoding/binary"
+	"strings"
 
-	"github.com/tidwall/btree"
+	"limpet/sqlstore/internal/packed"
 )
 
-// signedID is the ID of a row, negative if the row is a tombstone. So counting the keys at an old
-// revision reads no row.
-type signedID int64
-
-func (m signedID) id() ID {
-	if m < 0 {
-		return ID(-m)
-	}
-	return ID(m)
-}
-
-func (m signedID) tombstone() bool { return m < 0 }
-
-// entry is what the index knows of one key. For the newest version it has everything except the
-// value. So counts, lists of keys, comparisons and questions about leases read no row, if they are
-// about the newest revision.
-//
-// Example: key "a" is put in revisions 2 and 5, deleted in 7, and put in 9:
-//
-//	head  = {ID 9, Create 9, Version 1}
-//	older = [2, 5, -7]
-//
-// A view at revision 8 finds -7, which is the newest ID at or below 8. It is a tombstone, so "a"
-// does not exist there. After a compaction to 6, older is [5, -7]: a view at 6 still needs 5.
-//
-// There is one entry for each key, so its size matters: 64 bytes and the key.
-type entry struct {
-	key  string
-	head version
-	// Invariant: older is not nil if and only if the entry is in keyIndex.compactible, or the
-	// current compaction has not visited it yet. It is nil for a key that was put once: there is no
-	// older version, and the newest is no tombstone.
-	older *olderVersions
-	only  [1]signedID // if older is inEntry: the only older version, or 0
-}
-
-// olderVersions has the IDs of all versions of a key but the newest.
-type olderVersions struct {
-	ids []signedID // ascending
-}
-
-// inEntry stands for at most one older version, which needs no object of its own. It never changes.
-var inEntry = new(olderVersions)
-
-func (e *entry) olderIDs() []signedID {
-	switch {
-	case e.older != nil && e.older != inEntry:
-		return e.older.ids
-	case e.only[0] != 0:
-		return e.only[:]
-	}
-	return nil
-}
-
-// pushHead adds the newest version to the older ones.
-func (e *entry) pushHead() {
-	switch id := e.head.signedID(); len(e.olderIDs()) {
-	case 0:
-		e.older, e.only[0] = inEntry, id
-	case 1:
-		e.older = &olderVersions{[]signedID{e.only[0], id}}
-	default:
-		e.older.ids = append(e.older.ids, id)
-	}
-}
-
-// setOlder replaces the older versions by a copy of ids, so that the memory of a long history is freed.
-func (e *entry) setOlder(ids []signedID) {
-	switch len(ids) {
-	case 0:
-		e.older, e.only[0] = inEntry, 0
-	case 1:
-		e.older, e.only[0] = inEntry, ids[0]
-	default:
-		e.older = &olderVersions{slices.Clone(ids)}
-	}
-}
+// DeletionBytes is about how much Stats.KeyBytes grows when a key is deleted. A compaction frees all of the key.
+const DeletionBytes = 8
 
 // version is a row without its key and value.
 type version struct {
@@ -95,11 +18,88 @@ type version struct {
 	lease   int64
 }
 
+func versionOf(r *Row) version {
+	if r.Tombstone() {
+		return version{id: r.ID}
+	}
+	return version{id: r.ID, create: r.Create, version: r.Version, lease: r.Lease}
+}
+
 func (v version) signedID() signedID {
 	if v.version == 0 {
 		return signedID(-v.id)
 	}
 	return signedID(v.id)
+}
+
+// entry is what the index knows of one key; zero if it knows nothing. It is valid until the index changes. For the
+// newest version it has everything except the value. So counts, lists of keys, comparisons and questions about leases
+// read no row, if they are about the newest revision.
+//
+// Example: key "a" is put in revisions 2 and 5, deleted in 7, and put in 9:
+//
+//	head = {ID 9, Create 9, Version 1}
+//	ids  = [2, 5, -7, 9]
+//
+// A view at revision 8 finds -7, which is the newest ID at or below 8. It is a tombstone, so "a"
+// does not exist there. After a compaction to 6, ids is [5, -7, 9]: a view at 6 still needs 5.
+//
+// An entry is stored as below, so that a new version changes only its end. Of the three numbers, those at the end that
+// are 0 are left out. A tombstone has none.
+//
+//	bytes    ids
+//	uvarint  head.version - 1
+//	uvarint  revision of the head - head.create
+//	uvarint  head.lease
+//	byte     length of these three numbers
+type entry struct {
+	head  version
+	ids   idList
+	size  int          // of the stored entry
+	place packed.Place // only get sets it
+}
+
+// appendHead appends the end of a stored entry, from the ID of the head on.
+func appendHead(b []byte, head version) []byte {
+	b = idList(b).append(head.signedID())
+	begin, end := len(b), len(b)
+	if head.version != 0 {
+		for _, n := range [...]int64{head.version - 1, head.id.Rev() - head.create, head.lease} {
+			b = binary.AppendUvarint(b, uint64(n))
+			if n != 0 {
+				end = len(b)
+			}
+		}
+	}
+	return append(b[:end], byte(end-begin))
+}
+
+func splitEntry(stored []byte) (ids idList, numbers []byte) {
+	end := len(stored) - 1
+	begin := end - int(stored[end])
+	return stored[:begin], stored[begin:end]
+}
+
+func (e *entry) decode(stored []byte) {
+	ids, numbers := splitEntry(stored)
+	id, _ := ids.last()
+	e.head, e.ids, e.size = version{id: id.id()}, ids, len(stored)
+	if id.tombstone() {
+		return
+	}
+	var n [3]int64
+	for i := 0; len(numbers) > 0; i++ {
+		x, size := binary.Uvarint(numbers)
+		n[i], numbers = int64(x), numbers[size:]
+	}
+	e.head.version, e.head.create, e.head.lease = n[0]+1, id.id().Rev()-n[1], n[2]
+}
+
+// isCompactible reports whether a stored entry has more than one version, or a tombstone.
+func isCompactible(stored []byte) bool {
+	ids, _ := splitEntry(stored)
+	oldest, _, end := ids.at(0)
+	return end < len(ids) || oldest.tombstone()
 }
 
 // at returns the version that a view at rev shows. ok is false if the key does not exist there. If
@@ -109,178 +109,184 @@ func (e *entry) at(rev int64) (v version, ok bool) {
 	if e.head.id.Rev() <= rev {
 		return e.head, e.head.version != 0
 	}
-	older := e.olderIDs()
-	for i := len(older) - 1; i >= 0; i-- {
-		if m := older[i]; m.id().Rev() <= rev {
-			return version{id: m.id()}, !m.tombstone()
-		}
-	}
-	return version{}, false
+	id := e.ids.before(MakeID(rev+1, 0))
+	return version{id: id.id()}, id > 0
 }
 
 // keyIndex has an entry for each key that has any version left, in the order of the keys. Store.mu
 // guards it.
 type keyIndex struct {
-	// tree has only pointers. As a map from keys to entries it would take three times the memory.
-	tree *btree.BTreeG[*entry]
-	// compactible has the entries that a compaction may have to change: those with more than one
-	// version, or with a tombstone as the newest. So a compaction does not visit all keys.
-	compactible []*entry
-	liveKeys    int // number of keys whose newest version is not a tombstone
-	// keysByLease has for each lease the keys whose newest version is attached to it.
-	keysByLease map[int64]map[string]struct{}
-	times       timeIndex
-	ids         idRuns
+	entries  *packed.Map // the compactible ones are marked, so that a compaction does not visit all keys
+	liveKeys int         // number of keys whose newest version is not a tombstone
+	// leased has the keys whose newest version is attached to a lease, as leasedKey returns them, without values.
+	leased *packed.Map
+	times  timeIndex
+	ids    idRuns
+	head   [64]byte // room for appendHead
 }
 
 func newKeyIndex() *keyIndex {
-	tree := btree.NewBTreeGOptions(func(a, b *entry) bool { return a.key < b.key }, btree.Options{NoLocks: true})
-	return &keyIndex{tree: tree, keysByLease: make(map[int64]map[string]struct{})}
+	return &keyIndex{entries: packed.New(isCompactible), leased: packed.New(func([]byte) bool { return false })}
 }
 
-// bytes estimates the memory of the index, for keys of 48 bytes.
-func (x *keyIndex) bytes() int64 { return 128*int64(x.tree.Len()) + 8*int64(len(x.compactible)) }
+// bytes returns the memory of the index.
+func (x *keyIndex) bytes() int64 {
+	const itemBytes = 24 // of an idRun, and of a timeBlock
+	return x.entries.Bytes() + x.leased.Bytes() + itemBytes*int64(cap(x.ids.runs)+cap(x.times.blocks))
+}
 
-// probes has entries that only carry a key into a search, so that it allocates nothing.
-var probes = sync.Pool{New: func() any { return new(entry) }}
-
-func (x *keyIndex) get(key string) *entry {
-	probe := probes.Get().(*entry)
-	defer probes.Put(probe)
-	probe.key = key
-	e, _ := x.tree.Get(probe)
+func (x *keyIndex) get(key string) (e entry) {
+	var stored []byte
+	if stored, e.place = x.entries.Find(key); stored != nil {
+		e.decode(stored)
+	}
 	return e
 }
 
-// ascend calls fn for the keys that are not below from, in their order, until it returns false.
-func (x *keyIndex) ascend(from string, fn func(key string, e *entry) bool) {
-	x.tree.Ascend(&entry{key: from}, func(e *entry) bool { return fn(e.key, e) })
+// ascend calls fn for the keys that are not below from, in their order, until it returns false. fn must not keep its
+// arguments.
+func (x *keyIndex) ascend(from string, fn func(key []byte, e *entry) bool) {
+	e := new(entry)
+	x.entries.Ascend(from, func(key, stored []byte) bool {
+		e.decode(stored)
+		return fn(key, e)
+	})
+}
+
+// eachEntry is keyIndex.ascend for a caller that does not hold mu. fn runs under mu, which is released after each
+// indexChunk keys.
+func (s *Store) eachEntry(from string, fn func(key []byte, e *entry) bool) {
+	for more := true; more; {
+		more = false
+		n := 0
+		s.mu.RLock()
+		s.index.ascend(from, func(key []byte, e *entry) bool {
+			if n++; n > indexChunk {
+				from, more = string(key), true
+				return false
+			}
+			return fn(key, e)
+		})
+		s.mu.RUnlock()
+	}
 }
 
 // add sets the newest version of key and returns the one before. e is the result of get.
-func (x *keyIndex) add(e *entry, key string, v version) (prev version) {
+func (x *keyIndex) add(e entry, key string, v version) (prev version) {
 	x.ids.add(v.id)
-	if e == nil {
-		e = &entry{key: key, head: v}
-		x.tree.Set(e)
-	} else {
-		prev = e.head
-		if e.older == nil {
-			x.compactible = append(x.compactible, e)
-		}
-		e.pushHead()
-		e.head = v
+	x.setHead(&e, key, v)
+	if e.head.lease != v.lease {
+		x.removeLease(e.head.lease, key)
+		x.addLease(v.lease, key)
 	}
-	if v.version != 0 && prev.version == 0 {
+	return e.head
+}
+
+// setHead is add without the changes of ids and leased.
+func (x *keyIndex) setHead(e *entry, key string, v version) {
+	if head := appendHead(x.head[:0], v); e.size == 0 {
+		x.entries.Insert(e.place, key, head)
+	} else {
+		x.entries.Splice(e.place, len(e.ids), e.size, head)
+	}
+	if v.version != 0 && e.head.version == 0 {
 		x.liveKeys++
-	} else if v.version == 0 && prev.version != 0 {
+	} else if v.version == 0 && e.head.version != 0 {
 		x.liveKeys--
 	}
-	if prev.lease != v.lease {
-		x.removeLease(prev.lease, e.key)
-		x.addLease(v.lease, e.key)
-	}
-	return prev
+}
+
+// leaseBytes is the length of the lease at the beginning of a leasedKey.
+const leaseBytes = 8
+
+func leasedKey(lease int64, key string) string {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, leaseBytes+len(key)), uint64(lease))
+	return stringOf(append(b, key...))
 }
 
 func (x *keyIndex) addLease(lease int64, key string) {
-	if lease == 0 {
-		return
+	if lease != 0 {
+		key = leasedKey(lease, key)
+		_, place := x.leased.Find(key)
+		x.leased.Insert(place, key, nil)
 	}
-	keys := x.keysByLease[lease]
-	if keys == nil {
-		keys = make(map[string]struct{})
-		x.keysByLease[lease] = keys
-	}
-	keys[key] = struct{}{}
 }
 
 func (x *keyIndex) removeLease(lease int64, key string) {
-	if lease == 0 {
-		return
-	}
-	delete(x.keysByLease[lease], key)
-	if len(x.keysByLease[lease]) == 0 {
-		delete(x.keysByLease, lease)
+	if lease != 0 {
+		key = leasedKey(lease, key)
+		_, place := x.leased.Find(key)
+		x.leased.Delete(place, key)
 	}
 }
 
-// firstKept returns which of a key's n IDs, in ascending order, is the first that a compaction to
-// floor keeps; n if it keeps none.
-//
-// The newest version at or below floor is kept, since a view at floor shows it. If it is a
-// tombstone, it is kept only if its revision is floor, since a watch may still begin there (as in
-// etcd's keyIndex.compact). If a transaction has changed the key twice in revision floor, both rows
-// are kept.
-func firstKept(n int, at func(int) signedID, floor int64) int {
-	i := sort.Search(n, func(i int) bool { return at(i).id().Rev() >= floor })
-	if i < n && at(i).id().Rev() == floor || i == 0 || at(i-1).tombstone() {
-		return i
-	}
-	return i - 1
+// ascendLease is like ascend for the keys that are attached to a lease.
+func (x *keyIndex) ascendLease(lease int64, from string, fn func(key []byte) bool) {
+	from = leasedKey(lease, from)
+	x.leased.Ascend(from, func(key, _ []byte) bool {
+		return strings.HasPrefix(stringOf(key), from[:leaseBytes]) && fn(key[leaseBytes:])
+	})
 }
 
-// idAt returns the ID of a version of e. The oldest is at 0, and the newest at len(e.olderIDs()).
-func (e *entry) idAt(i int) signedID {
-	if older := e.olderIDs(); i < len(older) {
-		return older[i]
-	}
-	return e.head.signedID()
+// compactionStep has some of the rows that a compaction removes.
+type compactionStep struct {
+	rows     []ID
+	cuts     []cut
+	keyBytes int    // of the keys in cuts
+	next     string // the key at which the compaction goes on
+	isLast   bool
 }
 
-// before returns the ID of the newest version below id; 0 if there is none.
-func (e *entry) before(id ID) signedID {
-	n := sort.Search(len(e.olderIDs())+1, func(i int) bool { return e.idAt(i).id() >= id })
-	if n == 0 {
-		return 0
-	}
-	return e.idAt(n - 1)
+// cut stands for the oldest versions of a key.
+type cut struct {
+	key  string
+	size int // of their IDs in its idList
 }
 
-// appendCompacted appends the IDs of the rows of e that a compaction to floor does not keep. Later changes of the key
-// do not affect which these are.
-func (e *entry) appendCompacted(ids []ID, floor int64) []ID {
-	for i := range firstKept(len(e.olderIDs())+1, e.idAt, floor) {
-		ids = append(ids, e.idAt(i).id())
-	}
-	return ids
+func (c *compactionStep) isComplete() bool {
+	return c.isLast || len(c.rows) >= sliceRows || c.keyBytes >= readAheadBytes
 }
 
-// prune removes the versions from e that a compaction to floor does not keep. more is true if a later
-// compaction may have to change e again, so that e must stay in compactible.
-func (x *keyIndex) prune(e *entry, floor int64) (more bool) {
-	older := e.olderIDs()
-	keep := firstKept(len(older)+1, e.idAt, floor)
-	if keep > len(older) {
-		x.tree.Delete(e)
-		e.older, e.only[0] = nil, 0
-		return false
-	}
-	if keep > 0 {
-		e.setOlder(older[keep:])
-	}
-	if len(e.olderIDs()) == 0 && e.head.version != 0 {
-		e.older = nil
-	}
-	return e.older != nil
-}
-
-// load fills an empty index with the entries of a file.
-func (x *keyIndex) load(entries map[string]*entry) {
-	keys := slices.AppendSeq(make([]string, 0, len(entries)), maps.Keys(entries))
-	slices.Sort(keys)
-	for _, k := range keys {
-		e := entries[k]
-		x.tree.Load(e)
-		if e.head.version != 0 {
-			x.liveKeys++
-			x.addLease(e.head.lease, k)
+// findCompacted adds to c what a compaction to floor removes from the next pruneChunkKeys compactible entries. Of a
+// key with many versions it may add only the oldest.
+func (x *keyIndex) findCompacted(c *compactionStep, floor int64) {
+	visited, isLast := 0, true
+	x.entries.AscendMarked(c.next, func(key, stored []byte) bool {
+		ids, _ := splitEntry(stored)
+		ids = ids.compacted(floor)
+		size := 0
+		for size < len(ids) && !c.isComplete() {
+			id, _, end := ids.at(size)
+			c.rows, size = append(c.rows, id.id()), end
 		}
-		if e.older == nil && e.head.version == 0 {
-			e.older = inEntry // this tombstone is at the compaction floor, or is not compacted yet
+		if size > 0 {
+			c.cuts = append(c.cuts, cut{string(key), size})
+			c.keyBytes += len(key)
 		}
-		if e.older != nil {
-			x.compactible = append(x.compactible, e)
+		visited++
+		if size < len(ids) {
+			c.next, isLast = string(key), false
+		} else if visited == pruneChunkKeys {
+			c.next, isLast = string(key)+"\x00", false
+		}
+		return isLast
+	})
+	c.isLast = isLast
+}
+
+// prune removes versions that findCompacted has found.
+func (x *keyIndex) prune(cuts []cut) {
+	for _, c := range cuts {
+		if e := x.get(c.key); c.size == len(e.ids) {
+			x.entries.Delete(e.place, c.key)
+		} else {
+			x.entries.Splice(e.place, 0, c.size, nil)
 		}
 	}
+}
+
+// dropBelow ends a compaction to floor.
+func (x *keyIndex) dropBelow(floor int64) {
+	x.times.dropBelow(floor)
+	x.ids.dropBelow(MakeID(floor, 0))
 }

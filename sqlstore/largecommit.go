@@ -115,24 +115,14 @@ func (c *Commit) part(span Span, from ID) (rows []Row, next ID, err error) {
 
 // appendTombstones appends the rows of a run that are in span. The run must not begin before span.
 func (s *Store) appendTombstones(rows []Row, run deletionRun, span Span) []Row {
-	for from, more := run.firstKey, true; more; {
-		more = false
-		n := 0
-		s.mu.RLock()
-		s.index.ascend(from, func(key string, e *entry) bool {
-			if key > run.lastKey || !span.Contains(key) {
-				return false
-			}
-			if n++; n > indexChunk {
-				from, more = key, true
-				return false
-			}
-			if id := e.before(run.last + 1).id(); id >= run.first {
-				rows = append(rows, Row{ID: id, Key: key})
-			}
-			return true
-		})
-		s.mu.RUnlock()
-	}
+	s.eachEntry(run.firstKey, func(key []byte, e *entry) bool {
+		if string(key) > run.lastKey || !span.Contains(stringOf(key)) {
+			return false
+		}
+		if id := e.ids.before(run.last + 1).id(); id >= run.first {
+			rows = append(rows, Row{ID: id, Key: string(key)})
+		}
+		return true
+	})
 	return rows
 }

@@ -215,30 +215,49 @@ func (a adoption) keepDamaged(isAnyLost, isNewLoss bool) error {
 	return removeIfExists(a.path + damagedSuffix)
 }
 
-// storedIDs returns the rows that a file at rev must have, in ascending order. Only the disk writer removes them from
-// the index, so they do not change meanwhile.
-func (d *diskWriter) storedIDs(rev int64) (rows []rowRequest) {
-	for from, more := "", true; more; {
-		more = false
-		n := 0
-		d.s.mu.RLock()
-		d.s.index.ascend(from, func(key string, e *entry) bool {
-			if n == indexChunk {
-				from, more = key, true
-				return false
-			}
-			n++
-			for _, id := range append(slices.Clip(e.olderIDs()), e.head.signedID()) {
-				if id.id().Rev() <= rev {
-					rows = append(rows, rowRequest{id: id.id(), key: key})
+// storedRows returns the rows that a file at rev must have, in ascending order. Only the disk writer removes them from
+// the index, so they do not change meanwhile. All of them with their keys would take several times the memory of the
+// index. So it walks the index again for each piece, whose size is a tenth of the index, or a few megabytes.
+func (d *diskWriter) storedRows(rev int64) iter.Seq[rowRequest] {
+	return func(yield func(rowRequest) bool) {
+		maxBytes := max(d.s.Stats().KeyBytes/10, 2*readAheadBytes)
+		for from, end := ID(0), MakeID(rev+1, 0); from < end; {
+			var rows []rowRequest
+			rows, from = d.s.lowestRows(from, end, maxBytes)
+			for _, row := range rows {
+				if !yield(row) {
+					return
 				}
 			}
-			return true
-		})
-		d.s.mu.RUnlock()
+		}
 	}
-	slices.SortFunc(rows, func(a, b rowRequest) int { return cmp.Compare(a.id, b.id) })
-	return rows
+}
+
+// lowestRows returns the rows of the index in [from, next), in ascending order. next is end if they fit into maxBytes.
+func (s *Store) lowestRows(from, end ID, maxBytes int64) (rows []rowRequest, next ID) {
+	const requestBytes = 32
+	byID := func(a, b rowRequest) int { return cmp.Compare(a.id, b.id) }
+	var bytes int64
+	s.eachEntry("", func(key []byte, e *entry) bool {
+		for id := range e.ids[len(e.ids.below(from)):].all() {
+			if id.id() >= end {
+				break
+			}
+			rows = append(rows, rowRequest{id: id.id(), key: string(key)})
+			if bytes += requestBytes + int64(len(key)); bytes > maxBytes && len(rows) > 1 {
+				slices.SortFunc(rows, byID)
+				keep := len(rows) * 3 / 4
+				end = rows[keep].id
+				for _, row := range rows[keep:] {
+					bytes -= requestBytes + int64(len(row.key))
+				}
+				rows = slices.Delete(rows, keep, len(rows))
+			}
+		}
+		return true
+	})
+	slices.SortFunc(rows, byID)
+	return rows, end
 }
 
 // copyGoodRows copies the rows that the tail or the file has, and returns the heads of the others. wereLost has those
@@ -251,7 +270,7 @@ func (d *diskWriter) copyGoodRows(
 		return nil, nil, err
 	}
 	wereLost = make(map[ID]bool)
-	for _, want := range d.storedIDs(rev) {
+	for want := range d.storedRows(rev) {
 		row := new(storedRow)
 		err := getRow.query(func(cols []column) error {
 			err := d.conn.decodeRow(cols, row)

@@ -152,10 +152,9 @@ func (s *Store) headInIndex(want rowRequest) *storedRow {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	switch e := s.index.get(want.key); {
-	case e == nil:
 	case e.head.id == want.id:
 		row.Create, row.Version, row.Lease = e.head.create, e.head.version, e.head.lease
-	case slices.Contains(e.olderIDs(), signedID(-want.id)):
+	case e.ids.before(want.id+1) == signedID(-want.id):
 		row.Create, row.Version = 0, 0
 	}
 	return row

@@ -9,21 +9,9 @@ import (
 // Replayer writes a new database from updates. It repeats their compactions, so that the file does not
 // become larger than that of the store was. It needs about the memory of the store's key index.
 type Replayer struct {
-	b        *Builder
-	floor    int64
-	live     map[string]liveRow
-	obsolete []obsoleteRow // in the order in which they became obsolete
-}
-
-type liveRow struct {
-	id    ID
-	lease int64
-}
-
-// obsoleteRow is a row that a compaction to floor removes.
-type obsoleteRow struct {
-	id    ID
+	b     *Builder
 	floor int64
+	index *keyIndex
 }
 
 // Replay starts a database that will be at path, where no file may exist. At the end, the caller must
@@ -33,15 +21,19 @@ func Replay(path string) (*Replayer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Replayer{b: b, floor: -1, live: make(map[string]liveRow)}, nil
+	return &Replayer{b: b, floor: -1, index: newKeyIndex()}, nil
 }
 
 // Apply writes an update. Rows must come in the order of their IDs.
 func (r *Replayer) Apply(u *Update) error {
 	switch u.Kind {
 	case UpdateRow:
-		r.noteRow(&u.Row)
-		return r.b.Add(&u.Row, u.Time)
+		if err := r.b.Add(&u.Row, u.Time); err != nil {
+			return err
+		}
+		e := r.index.get(u.Row.Key)
+		r.index.setHead(&e, u.Row.Key, versionOf(&u.Row))
+		return nil
 	case UpdateRecord:
 		return r.b.SetRecord(u.Record.Kind, u.Record.Name, u.Record.Data)
 	case UpdateDeleteRecord:
@@ -54,38 +46,35 @@ func (r *Replayer) Apply(u *Update) error {
 	return fmt.Errorf("an update of the unknown kind %d", u.Kind)
 }
 
-func (r *Replayer) noteRow(row *Row) {
-	if before, ok := r.live[row.Key]; ok {
-		r.obsolete = append(r.obsolete, obsoleteRow{before.id, row.ID.Rev()})
-	}
-	if row.Tombstone() {
-		delete(r.live, row.Key)
-		r.obsolete = append(r.obsolete, obsoleteRow{row.ID, row.ID.Rev() + 1})
-	} else {
-		r.live[row.Key] = liveRow{row.ID, row.Lease}
-	}
-}
-
-// compact may leave rows that became obsolete in the floor's own revision. The store removes them.
+// compact removes the rows that a compaction to floor does not keep.
 func (r *Replayer) compact(floor int64) error {
 	r.floor = max(r.floor, floor)
-	for ; len(r.obsolete) > 0 && r.obsolete[0].floor <= r.floor; r.obsolete = r.obsolete[1:] {
-		if err := r.b.removeRow(r.obsolete[0].id); err != nil {
-			return err
+	for step := (compactionStep{}); !step.isLast; {
+		step = compactionStep{next: step.next}
+		for !step.isComplete() {
+			r.index.findCompacted(&step, r.floor)
 		}
+		slices.Sort(step.rows)
+		for _, id := range step.rows {
+			if err := r.b.removeRow(id); err != nil {
+				return err
+			}
+		}
+		r.index.prune(step.cuts)
 	}
 	return nil
 }
 
 // Keys returns the number of keys.
-func (r *Replayer) Keys() int { return len(r.live) }
+func (r *Replayer) Keys() int { return r.index.liveKeys }
 
 // Leases returns the leases that keys have, sorted.
 func (r *Replayer) Leases() []int64 {
 	ids := make(map[int64]bool)
-	for _, row := range r.live {
-		ids[row.lease] = true
-	}
+	r.index.ascend("", func(_ []byte, e *entry) bool {
+		ids[e.head.lease] = true
+		return true
+	})
 	delete(ids, 0)
 	return slices.Sorted(maps.Keys(ids))
 }

@@ -151,21 +151,13 @@ func scanAllRecords(c *conn, at position, fn func(kind, name string, data []byte
 // scanIndex builds the key index by one sequential scan of the revisions. It also checks the records.
 func scanIndex(c *conn, at position, d depth) (*keyIndex, error) {
 	x := newKeyIndex()
-	entries := make(map[string]*entry)
 	err := scanAllRows(context.Background(), c, at, d, func(r *storedRow) error {
 		x.times.add(r.ID.Rev(), r.time)
 		if r.ID.Rev() >= at.floor {
 			x.ids.add(r.ID)
 		}
-		v := version{id: r.ID, create: r.Create, version: r.Version, lease: r.Lease}
-		e := entries[r.Key]
-		if e == nil {
-			key := strings.Clone(r.Key)
-			entries[key] = &entry{key: key, head: v}
-			return nil
-		}
-		e.pushHead()
-		e.head = v
+		e := x.get(r.Key)
+		x.setHead(&e, r.Key, versionOf(&r.Row))
 		return nil
 	})
 	if err == nil {
@@ -174,6 +166,9 @@ func scanIndex(c *conn, at position, d depth) (*keyIndex, error) {
 	if err != nil {
 		return nil, err
 	}
-	x.load(entries)
+	x.ascend("", func(key []byte, e *entry) bool {
+		x.addLease(e.head.lease, stringOf(key))
+		return true
+	})
 	return x, nil
 }

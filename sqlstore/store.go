@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -261,13 +259,16 @@ func (s *Store) Records(kind string, fn func(name string, data []byte) error) er
 	})
 }
 
-// LeaseKeys returns the keys that are attached to a lease in the newest applied state, in no
-// particular order.
+// LeaseKeys returns the keys that are attached to a lease in the newest applied state, in their order.
 func (s *Store) LeaseKeys(lease int64) []string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	keys := s.index.keysByLease[lease]
-	return slices.AppendSeq(make([]string, 0, len(keys)), maps.Keys(keys))
+	keys := []string{}
+	s.index.ascendLease(lease, "", func(key []byte) bool {
+		keys = append(keys, string(key))
+		return true
+	})
+	return keys
 }
 
 // Stats has the current sizes of a store, for metrics and status.

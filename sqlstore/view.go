@@ -90,10 +90,9 @@ func (v View) GetFromMemory(key string) (row *Row, ok bool) {
 func (v View) find(key string) (ID, *Row) {
 	v.s.mu.RLock()
 	defer v.s.mu.RUnlock()
-	if e := v.s.index.get(key); e != nil {
-		if ver, ok := e.at(v.rev); ok {
-			return ver.id, v.s.tail.row(ver.id)
-		}
+	e := v.s.index.get(key)
+	if ver, ok := e.at(v.rev); ok {
+		return ver.id, v.s.tail.row(ver.id)
 	}
 	return 0, nil
 }
@@ -124,7 +123,7 @@ func (v View) Range(key, end string, o RangeOptions) (Range, error) {
 		more = true
 	)
 	for more {
-		from, more = v.rangeChunk(from, end, o, &res, &want)
+		from, more, _ = v.rangeChunk(from, end, o, &res, &want)
 	}
 	if len(want) > 0 {
 		if _, err := v.fetch(want, res.Rows, noByteLimit); err != nil {
@@ -135,18 +134,21 @@ func (v View) Range(key, end string, o RangeOptions) (Range, error) {
 }
 
 // rangeChunk adds up to indexChunk keys of the index to res, beginning at key from, and to want the
-// rows that must be read from disk. If more is true, the next call must begin at next.
-func (v View) rangeChunk(from, end string, o RangeOptions, res *Range, want *[]rowRequest) (next string, more bool) {
+// rows that must be read from disk. If more is true, the next call must begin at next. keyBytes is the
+// size of the keys that it has added; it stops early if they are long.
+func (v View) rangeChunk(
+	from, end string, o RangeOptions, res *Range, want *[]rowRequest,
+) (next string, more bool, keyBytes int) {
 	s := v.s
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	n := 0
-	s.index.ascend(from, func(key string, e *entry) bool {
-		if end != "" && key >= end {
+	s.index.ascend(from, func(key []byte, e *entry) bool {
+		if end != "" && string(key) >= end {
 			return false
 		}
-		if n == indexChunk {
-			next, more = key, true
+		if n == indexChunk || keyBytes >= readAheadBytes {
+			next, more = string(key), true
 			return false
 		}
 		n++
@@ -165,14 +167,15 @@ func (v View) rangeChunk(from, end string, o RangeOptions, res *Range, want *[]r
 		row := s.tail.row(ver.id)
 		switch {
 		case o.KeysOnly && ver.version != 0:
-			row = &Row{ID: ver.id, Create: ver.create, Version: ver.version, Lease: ver.lease, Key: key}
+			row = &Row{ID: ver.id, Create: ver.create, Version: ver.version, Lease: ver.lease, Key: string(key)}
 		case row == nil:
-			*want = append(*want, rowRequest{ver.id, key, len(res.Rows)})
+			*want = append(*want, rowRequest{ver.id, string(key), len(res.Rows)})
 		}
 		res.Rows = append(res.Rows, row)
+		keyBytes += len(key)
 		return true
 	})
-	return next, more
+	return next, more, keyBytes
 }
 
 // lookup returns what the index knows of the version of key at the view's revision, without reading
@@ -182,9 +185,6 @@ func (v View) lookup(key string) (version, bool) {
 	v.s.mu.RLock()
 	defer v.s.mu.RUnlock()
 	e := v.s.index.get(key)
-	if e == nil {
-		return version{}, false
-	}
 	return e.at(v.rev)
 }
 

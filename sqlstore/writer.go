@@ -97,11 +97,8 @@ func (w *Writer) Put(key string, value []byte, lease int64) {
 	defer w.s.mu.Unlock()
 	v := version{create: w.rev + 1, version: 1, lease: lease}
 	e := w.s.index.get(key)
-	if e != nil {
-		key = e.key // so that all versions share one string
-		if e.head.version != 0 {
-			v.create, v.version = e.head.create, e.head.version+1
-		}
+	if e.head.version != 0 {
+		v.create, v.version = e.head.create, e.head.version+1
 	}
 	if value == nil {
 		value = []byte{} // SQLite would store nil as NULL, which means a tombstone
@@ -118,10 +115,10 @@ func (w *Writer) Delete(key string) bool {
 
 func (w *Writer) deleteLocked(key string) bool {
 	e := w.s.index.get(key)
-	if e == nil || e.head.version == 0 {
+	if e.head.version == 0 {
 		return false
 	}
-	w.addLocked(e, e.key, version{}, nil)
+	w.addLocked(e, key, version{}, nil)
 	return true
 }
 
@@ -182,8 +179,8 @@ func (w *Writer) nextIDLocked() ID {
 	return MakeID(w.openCommit.Rev, w.openCommit.Len())
 }
 
-// addLocked adds a version of key. e is its entry; nil if it has none.
-func (w *Writer) addLocked(e *entry, key string, v version, value []byte) {
+// addLocked adds a version of key. e is its entry.
+func (w *Writer) addLocked(e entry, key string, v version, value []byte) {
 	v.id = w.nextIDLocked()
 	prev := w.s.index.add(e, key, v)
 	var prevID ID
