@@ -58,7 +58,7 @@ var allowedImports = []importRule{
 	{"server/internal/diskspace", []string{"server/datadir", "internal/fileutil", "internal/wait"}},
 	{"server/internal/liveness", []string{"raftfsm"}},
 	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore"}},
-	{"server/clientport", []string{"wire", "safefile", "internal/wait"}},
+	{"server/clientport", []string{"wire", "safefile", "internal/wait", "internal/memory"}},
 	{"server/datadir", []string{"trust", "safefile", "textfile", "internal/fileutil", "internal/damage"}},
 	{"memtune", []string{"server/memtune"}},
 	{"server/memtune", []string{"internal/memory", "internal/wait"}},
@@ -74,10 +74,10 @@ var allowedImports = []importRule{
 	{"api/v2", []string{"api", "raftfsm", "txn", "login", "auth", "v2tree", "internal/wait"}},
 	{"api/ops", []string{
 		"internal/crosssite", "api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer",
-		"internal/damage",
+		"internal/damage", "internal/memory",
 	}},
 	{"api", []string{
-		"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire",
+		"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire", "internal/memory",
 		"internal/snapshotcall", "internal/wait", "internal/invariants",
 	}},
 	{"api/recipepb", nil},

@@ -19,12 +19,10 @@ import (
 	"limpet/txn"
 )
 
-// held returns how many bytes of the budget are in use.
-func (b *memoryBudget) held() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.used
-}
+const smallAnswer = 1 << 20
+
+// held returns how many bytes of the memory for answers are in use.
+func (s *Server) held() int64 { return s.cfg.Memory.Answers.Used() }
 
 func randomRow(r *rand.Rand, size int) *sqlstore.Row {
 	row := &sqlstore.Row{
@@ -44,7 +42,7 @@ func TestAnswerIsProtobuf(t *testing.T) {
 	s := New(Config{})
 	for size := 1; size < 4*pieceBytes; size *= 3 {
 		want := &pb.RangeResponse{}
-		a := &wireResponse{reservation: &reservation{budget: s.memory}}
+		a := &wireResponse{reservation: s.newReservation(t.Context())}
 		for range 1 + r.IntN(30) {
 			row := randomRow(r, size)
 			want.Kvs = append(want.Kvs, txn.KeyValue(row))
@@ -65,7 +63,7 @@ func TestAnswerIsProtobuf(t *testing.T) {
 			t.Errorf("the encoding of %d rows with values below %d bytes differs from protobuf's", len(want.Kvs), size)
 		}
 		sent.Free()
-		if n := s.memory.held(); n != 0 {
+		if n := s.held(); n != 0 {
 			t.Errorf("%d bytes are in use after the answer was sent, want 0", n)
 		}
 	}
@@ -100,7 +98,7 @@ func TestAnswersDoNotBlockEachOther(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if n := s.memory.held(); n != 0 {
+	if n := s.held(); n != 0 {
 		t.Errorf("%d bytes are in use after all answers were sent, want 0", n)
 	}
 }
@@ -109,20 +107,20 @@ func TestAnswersDoNotBlockEachOther(t *testing.T) {
 // while its answer is built. The transaction runs again, and would otherwise wait for its own memory.
 func TestUnfinishedAnswerFreesItsMemory(t *testing.T) {
 	s := New(Config{AnswerBytes: 8 * smallAnswer})
-	c := &reservation{budget: s.memory, ctx: t.Context()}
+	c := s.newReservation(t.Context())
 	inner, outer := &wireResponse{reservation: c}, &wireResponse{reservation: c}
 	if err := errors.Join(inner.write(make([]byte, 3*pieceBytes)), outer.write(make([]byte, pieceBytes))); err != nil {
 		t.Fatal(err)
 	}
-	others := s.memory.max - s.memory.held()
-	if s.memory.reserve(others, smallAnswer) != nil {
-		t.Fatal("reserving the rest of the budget failed")
+	others := int64(0)
+	for s.newReservation(t.Context()).reserve(pieceBytes) == nil {
+		others += pieceBytes
 	}
 	if err := outer.appendResponse(inner); !errors.Is(err, errMemoryUsed) {
 		t.Fatalf("got %v, want %v", err, errMemoryUsed)
 	}
 	outer.finish().Free()
-	if n := s.memory.held() - others; n != 0 {
+	if n := s.held() - others; n != 0 {
 		t.Errorf("%d bytes are in use by an unfinished answer, want 0", n)
 	}
 }
@@ -140,29 +138,28 @@ func TestUnsentAnswersAreFreed(t *testing.T) {
 		_ = a.finish()
 		return nil
 	})
-	if err != nil || s.memory.held() < 2*smallAnswer {
-		t.Fatalf("got error %v, and %d bytes in use; want at least %d", err, s.memory.held(), 2*smallAnswer)
+	if err != nil || s.held() < 2*smallAnswer {
+		t.Fatalf("got error %v, and %d bytes in use; want at least %d", err, s.held(), 2*smallAnswer)
 	}
-	testtime.Until(t, "the garbage collector to free the answer", func() bool { runtime.GC(); return s.memory.held() == 0 })
+	testtime.Until(t, "the garbage collector to free the answer", func() bool { runtime.GC(); return s.held() == 0 })
 }
 
 // TestWaitingForMemoryEndsWithTheCaller checks that an answer stops waiting for memory when its caller's
 // context ends. An answer that can never fit must be refused, and a small one must not wait for large ones.
 func TestWaitingForMemoryEndsWithTheCaller(t *testing.T) {
 	s := New(Config{AnswerBytes: 8 * smallAnswer})
-	if s.memory.reserve(6*smallAnswer, 6*smallAnswer) != nil {
+	if s.newReservation(t.Context()).reserve(6*smallAnswer) != nil {
 		t.Fatal("reserving memory of an unused budget failed")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	calls := 0
 	err := s.withMemory(ctx, func(c *reservation) error {
-		if calls++; calls == 2 {
-			cancel()
-		}
+		calls++
+		cancel()
 		return c.reserve(2 * smallAnswer)
 	})
-	if !errors.Is(err, context.Canceled) || calls != 2 {
-		t.Errorf("got %v after %d attempts, want context.Canceled after 2", err, calls)
+	if !errors.Is(err, context.Canceled) || calls != 1 {
+		t.Errorf("got %v after %d attempts, want context.Canceled after 1", err, calls)
 	}
 	if err := s.withMemory(t.Context(), func(c *reservation) error { return c.reserve(8 * smallAnswer) }); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("an answer larger than the budget: got %v, want ResourceExhausted", err)

@@ -48,7 +48,7 @@ func (g *placedGet) answer() {
 	view := s.cfg.Store.View()
 	row, inMemory := view.GetFromMemory(string(g.request.Key))
 	if err != nil || s.admit(admission{request: &g.request, caller: caller}) != nil || rules != s.rules() ||
-		!inMemory || row != nil && len(row.Value) > pieceBytes { // larger ones count for the memoryBudget
+		!inMemory || row != nil && len(row.Value) > pieceBytes { // larger ones need a reservation
 		g.answerOnGoroutine(true)
 		return
 	}

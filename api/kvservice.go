@@ -48,7 +48,7 @@ func handler[Req any](method string, call func(*kvServer, context.Context, *Req)
 
 // answerRange answers a Range. An ordinary read of one key never reaches it, see Put.
 func (k *kvServer) answerRange(ctx context.Context, r *pb.RangeRequest) (any, error) {
-	// The gateway needs the whole response in memory anyway, and the memoryBudget must know that.
+	// The gateway needs the whole response in memory anyway, and its reservation must know that.
 	if !k.streamsMessages || !txn.IsPlainList(r) || isFromGateway(ctx) {
 		return k.encodeRange(ctx, r, (*wireResponse).appendRange)
 	}
@@ -128,10 +128,10 @@ func executeWithMemory[Req txn.Command, Resp proto.Message](ctx context.Context,
 			return err
 		})
 		if err != nil {
-			s.memory.release(taken)
+			c.hold.Release(taken)
 			return err
 		}
-		p.charge(s.memory, taken)
+		p.charge(c.hold, taken)
 		return nil
 	})
 	if err != nil {

@@ -57,7 +57,7 @@ func (a *wireResponse) appendFirstRows(view sqlstore.View, r *pb.RangeRequest) (
 	if err := a.reservation.reserve(needed); err != nil {
 		return nil, err
 	}
-	later.memory = new(piece).charge(a.reservation.budget, needed)
+	later.memory = new(piece).charge(a.reservation.hold, needed)
 	later.view, later.release = view.Hold(holdTimeout)
 	rev := view.Rev()
 	if r.Revision > 0 {

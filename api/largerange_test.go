@@ -51,7 +51,7 @@ func TestLargeRange(t *testing.T) {
 		}
 		want, err := txn.Range(store.View(), r)
 		must(err)
-		answer := largeRange{&wireResponse{reservation: &reservation{budget: s.memory}}}
+		answer := largeRange{&wireResponse{reservation: s.newReservation(t.Context())}}
 		rest, err := answer.appendFirstRows(store.View(), r)
 		must(err)
 		must(answer.appendMessage(rest))
@@ -76,8 +76,8 @@ func TestLargeRange(t *testing.T) {
 				t.Errorf("%+v: got %d keys in %d bytes, want the same %d keys as before in %d bytes", c, len(got.Kvs), sent.Len(), len(want.Kvs), size)
 			}
 		}
-		if _, err := answer.later.view.Get("k00"); s.memory.held() != 0 || !sqlstore.IsCompacted(err) {
-			t.Errorf("%+v: afterwards %d bytes are in use, and the view returns %v; want 0 and ErrCompacted", c, s.memory.held(), err)
+		if _, err := answer.later.view.Get("k00"); s.held() != 0 || !sqlstore.IsCompacted(err) {
+			t.Errorf("%+v: afterwards %d bytes are in use, and the view returns %v; want 0 and ErrCompacted", c, s.held(), err)
 		}
 	}
 }

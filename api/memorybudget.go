@@ -15,14 +15,12 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"limpet/internal/invariants"
-	"limpet/internal/wait"
+	"limpet/internal/memory"
 )
 
 const (
-	// smallAnswer is the size up to which a response may use the whole budget. Larger ones leave an eighth,
-	// so that small ones need not wait for them.
-	smallAnswer = 1 << 20
+	// leastCredit is the least memory that a response waits for, so that most need to wait only once.
+	leastCredit = 4 * pieceBytes
 	// memoryTimeout limits how long a response waits until others are sent. Four lists of 100 MB take half of
 	// it on a line of 100 Mbit/s.
 	memoryTimeout = time.Minute
@@ -34,64 +32,12 @@ const (
 // errMemoryUsed means that other responses have the memory that this one needs.
 var errMemoryUsed = errors.New("api: the memory for answers is in use")
 
-// memoryBudget is the memory that responses share: those that are being built, and those that clients have
-// not read yet.
-type memoryBudget struct {
-	max int64
-	// turn holds one: the response that may wait for memory while it has some. Two of them could wait for
-	// each other.
-	turn chan struct{}
-
-	// mu guards the fields below.
-	mu    sync.Mutex
-	used  int64
-	freed chan struct{} // closed when memory is released; nil if no response waits for that
-}
-
-func newMemoryBudget(max int64) *memoryBudget {
-	return &memoryBudget{max: max, turn: make(chan struct{}, 1)}
-}
-
-// limitFor returns how much of the budget may be in use with a response of this size.
-func (b *memoryBudget) limitFor(size int64) int64 {
-	if size <= smallAnswer {
-		return b.max
-	}
-	return b.max - b.max/8
-}
-
-// reserve reserves n bytes for a response, which then has size bytes. If others use the memory, it returns a
-// channel that is closed when to try again.
-func (b *memoryBudget) reserve(n, size int64) (freed <-chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.used+n <= b.limitFor(size) {
-		b.used += n
-		return nil
-	}
-	if b.freed == nil {
-		b.freed = make(chan struct{})
-	}
-	return b.freed
-}
-
-func (b *memoryBudget) release(n int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	invariants.AtMost("released memory <= reserved memory", n, b.used)
-	b.used -= n
-	if b.freed != nil {
-		close(b.freed)
-		b.freed = nil
-	}
-}
-
 // reservation reserves memory for one response. Only one goroutine may use it.
 type reservation struct {
-	budget  *memoryBudget
-	ctx     context.Context
-	mayWait bool  // it has memoryBudget.turn
-	size    int64 // reserved so far
+	hold   *memory.Hold
+	ctx    context.Context
+	size   int64 // reserved so far
+	credit int64 // bytes of hold that the response has waited for, and not reserved yet
 
 	// For a request of the JSON gateway, several times as much is reserved until the gateway has written the
 	// response. httpRequest is the context of the HTTP request, or nil, and jsonBytes is the additional memory.
@@ -100,28 +46,22 @@ type reservation struct {
 	jsonBytes   int64
 }
 
-// reserve reserves n bytes. The caller must release them.
+// reserve reserves n bytes, and never waits. The caller must release them with c.hold.Release.
 func (c *reservation) reserve(n int64) error {
 	if c.size == 0 && c.requests != nil {
 		c.httpRequest = c.requests.contextOf(c.ctx)
 	}
 	cost := n * c.weight()
-	if c.size += cost; c.size > c.budget.limitFor(c.size) {
+	c.size += cost
+	if c.size > c.hold.Pool.Largest() {
 		return c.tooLarge()
 	}
-	for {
-		freed := c.budget.reserve(cost, c.size)
-		if freed == nil {
-			c.jsonBytes += cost - n
-			return nil
-		}
-		if !c.mayWait {
-			return errMemoryUsed
-		}
-		if !wait.For(c.ctx.Done(), freed) {
-			return context.Cause(c.ctx)
-		}
+	if cost > c.credit && !c.hold.TryGrow(cost-c.credit) {
+		return errMemoryUsed
 	}
+	c.credit = max(c.credit-cost, 0)
+	c.jsonBytes += cost - n
+	return nil
 }
 
 // weight returns how many bytes are reserved for each byte of the response.
@@ -132,23 +72,25 @@ func (c *reservation) weight() int64 {
 	return jsonWeight
 }
 
-// finish releases what was reserved for JSON: when the gateway has written the response, or at once if there
-// is an error.
+// finish releases the credit, and what was reserved for JSON: when the gateway has written the response, or at
+// once if there is an error.
 func (c *reservation) finish(err error) {
-	if c.jsonBytes == 0 {
-		return
-	}
+	unused := c.credit
 	if err != nil {
-		c.budget.release(c.jsonBytes)
-		return
+		unused += c.jsonBytes
+	} else if c.jsonBytes > 0 {
+		context.AfterFunc(c.httpRequest, func() { c.hold.Release(c.jsonBytes) })
 	}
-	context.AfterFunc(c.httpRequest, func() { c.budget.release(c.jsonBytes) })
+	if unused > 0 {
+		c.hold.Release(unused)
+	}
+	c.credit = 0
 }
 
 func (c *reservation) tooLarge() error {
 	return status.Error(codes.ResourceExhausted, fmt.Sprintf(
 		"limpet: the answer is larger than the %d MiB that this member has memory for; ask for pages (etcdctl get --limit, clientv3 WithLimit with WithRange), or use RangeStream",
-		c.budget.limitFor(c.size)/c.weight()>>20))
+		c.hold.Pool.Largest()/c.weight()>>20))
 }
 
 // errMemoryTimeout means that there was no memory for a response within memoryTimeout.
@@ -156,34 +98,41 @@ var errMemoryTimeout = status.Error(codes.ResourceExhausted,
 	"limpet: clients have yet to read other large answers, which hold this member's memory for them; try again, ask for pages (etcdctl get --limit, clientv3 WithLimit with WithRange), or use RangeStream")
 
 // withMemory runs build, which reserves memory for a response. If other responses use it up, build must
-// release what it has, and runs again when it is its turn to wait.
+// release what it has. It runs again when twice as much is free as it has got to, so no response waits while it
+// holds memory.
 func (s *Server) withMemory(ctx context.Context, build func(*reservation) error) error {
-	b := s.memory
-	run := func(ctx context.Context, waits bool) error {
-		c := &reservation{budget: b, ctx: ctx, mayWait: waits, requests: &s.requests}
-		err := build(c)
-		c.finish(err)
-		return err
-	}
-	err := run(ctx, false)
+	c := s.newReservation(ctx)
+	err := build(c)
+	c.finish(err)
 	if !errors.Is(err, errMemoryUsed) {
 		return err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, memoryTimeout, errMemoryTimeout)
 	defer cancel()
-	select {
-	case b.turn <- struct{}{}:
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	for errors.Is(err, errMemoryUsed) {
+		credit := min(max(2*c.size, leastCredit), s.cfg.Memory.Answers.Largest())
+		c = s.newReservation(ctx)
+		if err := c.hold.Await(ctx, credit); err != nil {
+			return err
+		}
+		c.credit = credit
+		err = build(c)
+		c.finish(err)
 	}
-	defer func() { <-b.turn }()
-	return run(ctx, true)
+	return err
+}
+
+func (s *Server) newReservation(ctx context.Context) *reservation {
+	return &reservation{hold: s.cfg.Memory.Answers.HoldFor(ctx), ctx: ctx, requests: &s.requests}
 }
 
 // Hold reserves n bytes for a response that is not sent by gRPC, until release is called.
 func (s *Server) Hold(ctx context.Context, n int64) (release func(), err error) {
-	err = s.withMemory(ctx, func(c *reservation) error { return c.reserve(n) })
-	return func() { s.memory.release(n) }, err
+	err = s.withMemory(ctx, func(c *reservation) error {
+		release = c.hold.Close
+		return c.reserve(n)
+	})
+	return release, err
 }
 
 // gatewayRequests has the HTTP requests that the gateway handles, by their numbers.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/api/recipepb"
+	"limpet/internal/memory"
 	"limpet/lease"
 	"limpet/login"
 	"limpet/raftfsm"
@@ -66,6 +68,8 @@ type Config struct {
 	// never.
 	SlowRead, SlowRequest time.Duration
 
+	Memory *memory.Budget // for clients; nil: only AnswerBytes limits them
+
 	Logger  *slog.Logger
 	Metrics *Metrics // may be nil
 }
@@ -83,7 +87,6 @@ const (
 type Server struct {
 	cfg      Config
 	log      *slog.Logger
-	memory   *memoryBudget
 	slow     *slowLog
 	requests gatewayRequests
 }
@@ -98,7 +101,12 @@ func New(cfg Config) *Server {
 	cfg.ProgressEvery = cmp.Or(cfg.ProgressEvery, 10*time.Minute)
 	cfg.ProgressEvery = max(cfg.ProgressEvery, 100*time.Millisecond)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	return &Server{cfg: cfg, log: cfg.Logger, memory: newMemoryBudget(cfg.AnswerBytes), slow: newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest)}
+	if cfg.Memory == nil {
+		plan := memory.PlanFor(math.MaxInt64)
+		plan.Answers = cfg.AnswerBytes
+		cfg.Memory = memory.NewBudget(plan)
+	}
+	return &Server{cfg: cfg, log: cfg.Logger, slow: newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest)}
 }
 
 // Register adds the services to g, whose codec must be Codec.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
+	"limpet/internal/memory"
 	"limpet/sqlstore"
 	"limpet/txn"
 	"limpet/wire"
@@ -29,11 +30,11 @@ type wireResponse struct {
 // pieceBytes is the size of a piece: two frames of HTTP/2.
 const pieceBytes = 32 << 10
 
-// piece is memory that counts for the memoryBudget until gRPC has sent it. If a connection breaks, grpc-go drops
+// piece is memory that counts as an answer until gRPC has sent it. If a connection breaks, grpc-go drops
 // its pieces without Put. Then the garbage collector runs cleanup.
 type piece struct {
 	data    []byte
-	budget  *memoryBudget
+	hold    *memory.Hold
 	cost    int64
 	cleanup runtime.Cleanup
 }
@@ -44,13 +45,13 @@ func newPiece(c *reservation) (*piece, error) {
 	if err := c.reserve(pieceBytes); err != nil {
 		return nil, err
 	}
-	return piecePool.Get().(*piece).charge(c.budget, pieceBytes), nil
+	return piecePool.Get().(*piece).charge(c.hold, pieceBytes), nil
 }
 
 // charge makes p release cost bytes when it is sent or dropped. They were reserved before.
-func (p *piece) charge(b *memoryBudget, cost int64) *piece {
-	p.budget, p.cost = b, cost
-	p.cleanup = runtime.AddCleanup(p, b.release, cost)
+func (p *piece) charge(hold *memory.Hold, cost int64) *piece {
+	p.hold, p.cost = hold, cost
+	p.cleanup = runtime.AddCleanup(p, hold.Release, cost)
 	return p
 }
 
@@ -60,7 +61,8 @@ func (p *piece) Get(n int) *[]byte { return mem.NopBufferPool{}.Get(n) }
 // Put implements mem.BufferPool. gRPC calls it when it has sent the piece.
 func (p *piece) Put(*[]byte) {
 	p.cleanup.Stop()
-	p.budget.release(p.cost)
+	p.hold.Release(p.cost)
+	p.hold = nil
 	if cap(p.data) == pieceBytes {
 		p.data = p.data[:0]
 		piecePool.Put(p)
@@ -149,7 +151,7 @@ func (a *wireResponse) appendRange(view sqlstore.View, r *pb.RangeRequest) (*pb.
 	kept := int64(0)
 	defer func() {
 		if kept > 0 {
-			a.reservation.budget.release(kept)
+			a.reservation.hold.Release(kept)
 		}
 	}()
 	return txn.Each(view, r, func(n int) error {

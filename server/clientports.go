@@ -53,7 +53,7 @@ func (p *clientPorts) open(flag string, urls []string) (*clientport.Port, error)
 	}
 	cfg := clientport.Config{
 		Received: &p.metrics.Traffic.Received, Sent: &p.metrics.Traffic.Sent,
-		OnRejected: p.onRejected, AckTimeout: p.cfg.KeepaliveTimeout,
+		OnRejected: p.onRejected, AckTimeout: p.cfg.KeepaliveTimeout, Memory: p.budget,
 	}
 	if p.cfg.clientCerts != nil {
 		cfg.TLS = p.cfg.clientCerts.Server()

@@ -12,6 +12,7 @@ import (
 	"limpet/api/ops"
 	"limpet/certs"
 	"limpet/internal/damage"
+	"limpet/internal/memory"
 	"limpet/internal/fileutil"
 	"limpet/login"
 	"limpet/server/clientport"
@@ -44,6 +45,7 @@ type environment struct {
 	metrics *ops.Metrics
 	wear    *wear.Meter
 	damage  *damage.History
+	budget  *memory.Budget
 
 	snapshotRevisions sync.Map // see ownCopies.revisions
 }
@@ -61,6 +63,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		cfg: &startConfig{Config: cfg}, log: &statusLog{Logger: log}, life: newLifecycle(),
 		metrics: ops.NewMetrics(), wear: wear.NewMeter(), damage: damage.OpenHistory(cfg.DataDir, log),
 	}}
+	s.budget = s.newBudget()
 	prepare := &dirPreparer{cfg, s.log}
 	for _, stage := range []struct {
 		name string // for people who wait

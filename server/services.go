@@ -105,7 +105,7 @@ func (r *replica) newAPI() *api.Server {
 		EtcdImage: r.newEtcdImage(), BackupPublicKey: r.backupPublicKey,
 		CertUsers: c.ClientTLS.ClientAuth, RelaxedReconfig: !c.StrictReconfig, MaxLearners: c.MaxLearners,
 		MaxTxnOps: c.MaxTxnOps, MaxRequestBytes: c.MaxRequestBytes, QuotaBytes: c.QuotaBytes,
-		AnswerBytes: c.plan().Answers, ElectionTimeout: c.Election,
+		AnswerBytes: c.plan().Answers, Memory: r.budget, ElectionTimeout: c.Election,
 		ProgressEvery: c.ProgressEvery, SlowRead: c.SlowRead, SlowRequest: c.SlowRequest,
 		Logger: r.log.Logger, Metrics: r.metrics.API,
 	})

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"limpet/internal/memory"
 	"limpet/wire"
 )
 
@@ -15,6 +16,18 @@ import (
 type prefixConn struct {
 	net.Conn
 	prefix []byte
+	client *memory.Client // nil unless Close is to release it
+}
+
+// MemoryClient returns the share of the connection.
+func (c *prefixConn) MemoryClient() *memory.Client { return c.client }
+
+// Close implements net.Conn.
+func (c *prefixConn) Close() error {
+	if c.client != nil {
+		c.client.Close()
+	}
+	return c.Conn.Close()
 }
 
 // Read implements net.Conn.
@@ -47,13 +60,13 @@ func (c *countedConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// newGRPCConn returns a connection that counts its bytes. head was read from c already.
-func newGRPCConn(c net.Conn, head []byte, received, sent *atomic.Int64) net.Conn {
-	if p, ok := c.(*prefixConn); ok && len(p.prefix) == 0 {
-		c = p.Conn
+// newGRPCConn returns a connection that counts its bytes.
+func newGRPCConn(c *prefixConn, received, sent *atomic.Int64) net.Conn {
+	counted := &countedConn{*c, received, sent}
+	if p, ok := c.Conn.(*prefixConn); ok && len(p.prefix) == 0 {
+		counted.Conn = p.Conn
 	}
-	counted := &countedConn{prefixConn{Conn: c, prefix: head}, received, sent}
-	socket := wire.NewSocket(c)
+	socket := wire.NewSocket(counted.Conn)
 	if socket == nil {
 		return counted
 	}
@@ -87,6 +100,9 @@ func (c *tlsConn) Close() error {
 	c.onClose()
 	return c.Conn.Close()
 }
+
+// MemoryClient returns the share of the connection.
+func (c *tlsConn) MemoryClient() *memory.Client { return memory.ClientOf(c.Conn) }
 
 // ConnectionState returns the state at the end of the handshake.
 func (c *tlsConn) ConnectionState() tls.ConnectionState { return c.state }

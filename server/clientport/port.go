@@ -5,11 +5,13 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"io"
+	"math"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"limpet/internal/memory"
 	"limpet/internal/wait"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +19,14 @@ import (
 
 // HelloTimeout is how long a new connection may take until its protocol is known, including TLS.
 const HelloTimeout = 30 * time.Second
+
+// What a connection costs, as measured on amd64.
+const (
+	connBytes      = 20 << 10 // the server's structures and stacks, and the kernel's socket
+	tlsBytes       = 24 << 10 // keys, certificates and the buffer for a record
+	handshakeBytes = 48 << 10 // in place of tlsBytes until the handshake has ended
+	maxUnsent      = 16 << 10 // see limitUnsent
+)
 
 // acceptPause is the pause after an error of Accept, for example if there are too many open files.
 const acceptPause = 50 * time.Millisecond
@@ -38,6 +48,8 @@ type Config struct {
 	// AckTimeout closes a gRPC connection if the client does not acknowledge data for so long, for
 	// example since its board has no power. Until then the connection holds the memory of its answers.
 	AckTimeout time.Duration
+	// Memory limits the connections. nil means no limit.
+	Memory *memory.Budget
 }
 
 // Port hands the connections of its listeners to gRPC or HTTP/1.
@@ -59,6 +71,9 @@ type Port struct {
 
 // Open starts to accept on the listeners. There must be at least one.
 func Open(listeners []*Listener, cfg Config) *Port {
+	if cfg.Memory == nil {
+		cfg.Memory = memory.NewBudget(memory.PlanFor(math.MaxInt64))
+	}
 	p := &Port{
 		cfg: cfg, listeners: listeners, closing: make(chan struct{}),
 		undecided: make(map[net.Conn]struct{}), clientCerts: make(map[net.Conn]*x509.Certificate),
@@ -88,24 +103,42 @@ func (p *Port) Close() {
 
 func (p *Port) accept(l *Listener) {
 	_ = wait.Accept(p.closing, l, acceptPause, nil, func(c net.Conn) { // it fails only if l is closed
+		cost := int64(connBytes)
+		if l.tls {
+			cost += handshakeBytes
+		}
+		client := p.cfg.Memory.Connect(cost, func() { _ = c.Close() })
+		if client == nil {
+			_ = c.Close()
+			return
+		}
 		// Owner: the port; ends when the protocol is known, after HelloTimeout, or with Close.
-		p.wg.Go(func() { p.route(c, l) })
+		p.wg.Go(func() { p.route(c, l, client) })
 	})
 }
 
 // route reads from c until its protocol is known, and hands it to the server of the protocol.
-func (p *Port) route(c net.Conn, l *Listener) {
-	if !p.addUndecided(c) {
+func (p *Port) route(c net.Conn, l *Listener, client *memory.Client) {
+	drop := func() {
+		client.Close()
 		_ = c.Close()
+	}
+	if !p.addUndecided(c) {
+		drop()
 		return
 	}
 	defer p.removeUndecided(c)
 	_ = c.SetDeadline(time.Now().Add(HelloTimeout))
 	decrypted, state, err := p.endTLS(c, l)
 	if err != nil {
-		_ = c.Close()
+		drop()
 		p.cfg.OnRejected(c.RemoteAddr(), err)
 		return
+	}
+	if state != nil {
+		client.Add(tlsBytes - handshakeBytes)
+	} else if l.tls {
+		client.Add(-handshakeBytes)
 	}
 	p.addClientCert(c, state)
 	head := make([]byte, 0, len(http2Preface))
@@ -114,19 +147,21 @@ func (p *Port) route(c net.Conn, l *Listener) {
 		head = head[:len(head)+n]
 		if err != nil {
 			p.removeClientCert(c)
-			_ = c.Close()
+			drop()
 			return
 		}
 	}
 	_ = c.SetDeadline(time.Time{})
-	queue, conn := p.HTTP, net.Conn(&prefixConn{Conn: decrypted, prefix: head})
+	queue, conn := p.HTTP, net.Conn(&prefixConn{Conn: decrypted, prefix: head, client: client})
 	if bytes.HasPrefix(head, http2Preface) {
-		queue, conn = p.GRPC, newGRPCConn(decrypted, head, p.cfg.Received, p.cfg.Sent)
+		queue, conn = p.GRPC, newGRPCConn(conn.(*prefixConn), p.cfg.Received, p.cfg.Sent)
 		setAckTimeout(c, p.cfg.AckTimeout)
 	}
+	limitUnsent(c)
 	if state != nil {
 		conn = &tlsConn{Conn: conn, state: *state, onClose: func() { p.removeClientCert(c) }}
 	}
+	client.SetBusy() // until its server knows better
 	select {
 	case queue.conns <- conn:
 	case <-p.closing:
@@ -164,6 +199,14 @@ func (p *Port) endTLS(c net.Conn, l *Listener) (net.Conn, *tls.ConnectionState, 
 // so long. gRPC would do that itself if it got the *net.TCPConn. It is not for HTTP/1: a client such as
 // curl stops to read while its output is in a pager.
 func setAckTimeout(c net.Conn, timeout time.Duration) {
+	setTCPOption(c, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))
+}
+
+// limitUnsent keeps the kernel from taking megabytes for a client that does not read. A control group is
+// charged for them. Bytes that are on their way are not limited, so fast lines stay fast.
+func limitUnsent(c net.Conn) { setTCPOption(c, unix.TCP_NOTSENT_LOWAT, maxUnsent) }
+
+func setTCPOption(c net.Conn, option, value int) {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
 		return
@@ -173,7 +216,7 @@ func setAckTimeout(c net.Conn, timeout time.Duration) {
 		return // it is closed
 	}
 	_ = raw.Control(func(fd uintptr) { // if an old kernel refuses, its own limit applies
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, value)
 	})
 }
 

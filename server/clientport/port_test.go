@@ -348,7 +348,7 @@ func FuzzPort(f *testing.F) {
 		before := received.Load()
 		routed := make(chan struct{})
 		// Owner: this test; ends when c is accepted below, or was closed.
-		go func() { defer close(routed); p.route(c, ls[0]) }()
+		go func() { defer close(routed); p.route(c, ls[0], p.cfg.Memory.NewClient()) }()
 		var to *Queue
 		var conn net.Conn
 		select {

@@ -1,0 +1,183 @@
+package memory
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Reasons for Budget.OnRefused.
+const (
+	RefusedConnection = "connection"      // a new connection was closed
+	RefusedCall       = "call"            // a new call has failed
+	ClosedIdle        = "idle_connection" // a connection was closed to make room for others
+	EndedStalled      = "stalled"         // a stalled call or connection was ended for others
+)
+
+// Budget is the memory for clients. Requests and answers wait for theirs. Connections and calls cannot wait,
+// since they are there already. They displace idle connections, or are refused.
+type Budget struct {
+	Requests, Answers *Pool
+	// OnRefused is called for each client that loses something for lack of memory. Set it before the first use.
+	// It must not block.
+	OnRefused func(reason string)
+
+	size       int64 // for connections
+	used       atomic.Int64
+	makingRoom atomic.Bool
+
+	// mu guards clients, and their close.
+	mu      sync.Mutex
+	clients map[*Client]struct{}
+}
+
+// NewBudget returns the budget of a plan.
+func NewBudget(p Plan) *Budget {
+	return &Budget{
+		Requests: NewPool(p.Requests), Answers: NewPool(p.Answers), OnRefused: func(string) {},
+		size: p.Connections, clients: make(map[*Client]struct{}),
+	}
+}
+
+// Used returns how many bytes of Plan.Connections are in use.
+func (b *Budget) Used() int64 { return b.used.Load() }
+
+// IsRoomy reports whether connections may use memory that only makes them faster.
+func (b *Budget) IsRoomy() bool { return b.used.Load() < b.size/4 }
+
+// HasRoomToStay reports whether a call may begin that lasts as long as its client likes, such as a watch. Such
+// calls leave an eighth, so that a command or a health check always gets in.
+func (b *Budget) HasRoomToStay() bool {
+	busy, limit := b.used.Load(), b.size-b.size/8
+	if busy > limit {
+		_, idleBytes := b.findIdle()
+		busy -= idleBytes
+	}
+	return busy <= limit
+}
+
+// findIdle returns the connection that has been idle for longest, or nil, and the bytes of all idle ones.
+func (b *Budget) findIdle() (longest *Client, bytes int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var oldest int64
+	for c := range b.clients {
+		since := c.idleSince.Load()
+		if since == 0 {
+			continue
+		}
+		bytes += c.held.Load()
+		if longest == nil || since < oldest {
+			longest, oldest = c, since
+		}
+	}
+	return longest, bytes
+}
+
+// makeRoom closes idle connections until n bytes and a sixteenth of the memory are free.
+func (b *Budget) makeRoom(n int64) {
+	for b.used.Load()+n > b.size-b.size/16 {
+		c, _ := b.findIdle()
+		if c == nil {
+			return
+		}
+		if closeConn := c.remove(); closeConn != nil {
+			b.OnRefused(ClosedIdle)
+			closeConn()
+		}
+	}
+}
+
+// Connect counts a new connection of n bytes, which is idle at first. It returns nil if there is no room.
+// closeConn is called if the connection is idle and its memory is needed. It must not block.
+func (b *Budget) Connect(n int64, closeConn func()) *Client {
+	b.makeRoom(n)
+	c := b.NewClient()
+	if !c.TryTake(n) {
+		b.OnRefused(RefusedConnection)
+		return nil
+	}
+	c.SetIdle(time.Now())
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	c.close = closeConn
+	b.clients[c] = struct{}{}
+	return c
+}
+
+// NewClient returns a client that is never closed for others, for a connection within the process.
+func (b *Budget) NewClient() *Client { return &Client{budget: b} }
+
+// ClientOf returns the share of a connection of the client port; nil if it has none.
+func ClientOf(conn any) *Client {
+	if c, ok := conn.(interface{ MemoryClient() *Client }); ok {
+		return c.MemoryClient()
+	}
+	return nil
+}
+
+// Client is the share of one connection. Its methods may be called concurrently.
+type Client struct {
+	budget    *Budget
+	held      atomic.Int64 // of Plan.Connections; negative after Close
+	idleSince atomic.Int64 // in Unix nanoseconds; 0: it is busy
+	close     func()
+}
+
+// TryTake takes n bytes of Plan.Connections, unless they are not free or the client holds more than is free.
+func (c *Client) TryTake(n int64) bool {
+	b := c.budget
+	if free := b.size - b.used.Load(); n > free || c.held.Load() > free {
+		return false
+	}
+	c.Add(n)
+	return true
+}
+
+// Add counts n bytes that cannot be refused. A negative n gives bytes back. After Close it does nothing.
+func (c *Client) Add(n int64) {
+	for {
+		held := c.held.Load()
+		if held < 0 {
+			return
+		}
+		if c.held.CompareAndSwap(held, held+n) {
+			break
+		}
+	}
+	b := c.budget
+	if b.used.Add(n) > b.size-b.size/16 && n > 0 && b.makingRoom.CompareAndSwap(false, true) {
+		// Owner: the budget; ends when there is room or no idle connection. The caller may hold any lock.
+		go func() {
+			b.makeRoom(0)
+			b.makingRoom.Store(false)
+		}()
+	}
+}
+
+// SetIdle says since when the connection has had nothing to do but wait for its client.
+func (c *Client) SetIdle(since time.Time) { c.idleSince.Store(since.UnixNano()) }
+
+// SetBusy keeps the connection from being closed for others.
+func (c *Client) SetBusy() { c.idleSince.Store(0) }
+
+// CloseWith replaces the function that was passed to Connect.
+func (c *Client) CloseWith(closeConn func()) {
+	c.budget.mu.Lock()
+	defer c.budget.mu.Unlock()
+	c.close = closeConn
+}
+
+// Close gives back all that the client has of Plan.Connections. It may be called twice.
+func (c *Client) Close() { c.remove() }
+
+// remove is Close. The first call returns the function that closes the connection.
+func (c *Client) remove() (closeConn func()) {
+	b := c.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.used.Add(-max(c.held.Swap(-1), 0))
+	delete(b.clients, c)
+	closeConn, c.close = c.close, nil
+	return closeConn
+}

@@ -1,0 +1,29 @@
+package server
+
+import (
+	"limpet/internal/memory"
+	"limpet/peer"
+)
+
+// refusalMessages has the log message for each reason of memory.Budget.OnRefused.
+var refusalMessages = map[string]string{
+	memory.RefusedConnection: "refusing connections of clients for lack of memory",
+	memory.RefusedCall:       "refusing calls of clients for lack of memory",
+	memory.ClosedIdle:        "closing idle connections of clients for lack of memory",
+	memory.EndedStalled:      "ending stalled calls of clients, since others wait for their memory",
+}
+
+// newBudget returns the memory for clients. It counts and logs what they lose for lack of it.
+func (e *environment) newBudget() *memory.Budget {
+	b := memory.NewBudget(e.cfg.plan())
+	count := e.metrics.WatchBudget(b)
+	logged := new(peer.Notices)
+	b.OnRefused = func(reason string) {
+		count(reason)
+		if logged.Add(reason, "") {
+			// Owner: the log; ends when it has taken the line. The caller must not wait for that.
+			go e.log.Warn(refusalMessages[reason], "remedy", "check the clients, or give the member more memory")
+		}
+	}
+	return b
+}
