@@ -39,11 +39,21 @@ func fill(b testing.TB, s *Store, n, size int) {
 	w.Publish(s.Applied() + 1)
 }
 
-// BenchmarkAppend measures a put of 256 bytes, including the flushes.
-func BenchmarkAppend(b *testing.B) {
-	s := newStore(b, Config{})
+// forValueSizes runs a benchmark with small values, with those of pods, and with larger ones.
+func forValueSizes(b *testing.B, run func(b *testing.B, size int)) {
+	for _, size := range []int{256, 4 << 10, 16 << 10} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) { run(b, size) })
+	}
+}
+
+// BenchmarkAppend measures a put, including the flushes.
+func BenchmarkAppend(b *testing.B) { forValueSizes(b, benchmarkAppend) }
+
+func benchmarkAppend(b *testing.B, size int) {
+	ignore := func(_, _ int64) {}
+	s := newStore(b, Config{Observe: Observer{WALWritten: ignore, Checkpointed: ignore}})
 	w := s.Writer()
-	value := make([]byte, 256)
+	value := make([]byte, size)
 	b.ResetTimer()
 	for i := 0; b.Loop(); i++ {
 		w.Begin(0)
