@@ -56,7 +56,7 @@ func behindAndAhead(t *testing.T) (c crashedMember, behind, ahead Hash) {
 	for _, s := range []*Store{leader, follower} {
 		fill(t, s, 40, 3000)
 		flush(t, s)
-		onDiskWriter(t, s, func() { _ = s.diskWriter.checkpoint("TRUNCATE") })
+		onDiskWriter(t, s, func() { _ = s.diskWriter.checkpointInMode("TRUNCATE", 0) })
 		put(s, "in the WAL", "1")
 		flush(t, s)
 	}

@@ -11,15 +11,15 @@ import (
 // buildingSuffix is added to the name of a database until it is complete.
 const buildingSuffix = ".building"
 
-// builderPragmas need neither a journal nor syncs. Until Publish, no program opens the file, and
-// after a crash it is written again from the beginning. Finish syncs it once. Pages that do not fit
+// builderPragmas need no journal. Until Publish, no program opens the file, and
+// after a crash it is written again from the beginning. Pages that do not fit
 // into the cache are written to the file at once, so the memory does not grow with the number of
 // rows.
 var builderPragmas = []string{
 	"auto_vacuum = INCREMENTAL", // must be set before the first table is created
 	"journal_mode = OFF",
-	"synchronous = OFF",
-	"cache_size = -4096",
+	"synchronous = NORMAL", // without a journal, only the commit syncs
+	"cache_size = -512",
 	"temp_store = MEMORY",
 }
 
@@ -65,6 +65,7 @@ func (b *Builder) open(checksums bool) error {
 	if err != nil {
 		return err
 	}
+	c.db.Buffer()
 	b.writeConn, err = createTables(c, checksums)
 	b.conn = c
 	return err
@@ -145,10 +146,7 @@ func (b *Builder) commitAt(at position) error {
 	if err := b.conn.exec("COMMIT"); err != nil {
 		return err
 	}
-	if err := b.close(); err != nil {
-		return err
-	}
-	return syncFile(b.tempPath())
+	return b.close()
 }
 
 // Rows calls fn for each row of the finished database, as ReadFile does.

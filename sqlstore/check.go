@@ -63,5 +63,6 @@ func (d *diskWriter) openSnapshot() (c *conn, at position, err error) {
 	if err != nil {
 		return nil, at, errors.Join(err, c.close())
 	}
+	c.db.Buffer()
 	return c, at, nil
 }

@@ -23,6 +23,8 @@ const (
 	// vacuumBytes is how much one step gives back to the file system.
 	vacuumBytes = 1 << 20
 	retryAfter  = time.Second
+	// checkpointWait is how long a checkpoint waits for readers that have begun before the last commit.
+	checkpointWait = 3 * time.Millisecond
 	// closeBusyTimeout is how long the last flush waits if another program has locked the file.
 	closeBusyTimeout = 500 * time.Millisecond
 	// pageSize is that of new files, and SQLite's default. A file from elsewhere may have any other (conn.pageSize).
@@ -66,7 +68,6 @@ type diskWriter struct {
 		bytes   int64
 		flushes int
 	}
-	checkpointed walPosition // how much of the WAL observeCheckpoint has reported
 
 	retryAt         time.Time // after a failure, nothing is written before this time
 	compactionNext  string    // the key at which the current compaction goes on; "" between compactions
@@ -138,6 +139,7 @@ func openForWriting(c *conn, path string) (writeConn, error) {
 	if err != nil {
 		return writeConn{}, fmt.Errorf("%s: %w", path, err)
 	}
+	c.db.Buffer()
 	return w, nil
 }
 
@@ -247,7 +249,7 @@ func (d *diskWriter) handleFailure(err error) {
 	// database. That must wait until the WAL is on disk, since it is needed if a power cut
 	// interrupts the checkpoint.
 	dropPageCache(d.s.cfg.Path)
-	if !d.walUnsynced && d.checkpoint("PASSIVE") != nil {
+	if !d.walUnsynced && d.checkpoint() != nil {
 		dropPageCache(d.s.cfg.Path)
 	}
 }
@@ -288,7 +290,7 @@ func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 		d.walUnsynced = false
 	}
 	if d.sinceCheckpoint.bytes >= checkpointBytes { // an earlier process has left so much; now SQLite begins the WAL anew
-		if err := d.checkpoint("PASSIVE"); err != nil {
+		if err := d.checkpoint(); err != nil {
 			return err
 		}
 	}
@@ -344,7 +346,7 @@ func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 // checkpointIfDue follows each commit. It runs a checkpoint if SQLite's WAL has grown enough, and reads the sizes.
 func (d *diskWriter) checkpointIfDue() error {
 	if d.sinceCheckpoint.bytes >= checkpointBytes || d.sinceCheckpoint.flushes >= checkpointFlushes {
-		if err := d.checkpoint("PASSIVE"); err != nil {
+		if err := d.checkpoint(); err != nil {
 			return err
 		}
 	}
@@ -401,7 +403,7 @@ func (d *diskWriter) freeBytes() int64 { return d.fileBytes.Load() - d.usedBytes
 func (d *diskWriter) vacuum(bytes int64) error {
 	vacuumPages := vacuumBytes / d.conn.pageSize
 	for n := bytes / d.conn.pageSize; n > 0; n -= vacuumPages {
-		if err := d.checkpoint("PASSIVE"); err != nil {
+		if err := d.checkpoint(); err != nil {
 			return err
 		}
 		// The pragma returns a row for each page, and frees the page when
@@ -412,28 +414,30 @@ func (d *diskWriter) vacuum(bytes int64) error {
 		}
 		d.observeCommit()
 	}
-	if err := d.checkpoint("PASSIVE"); err != nil {
+	if err := d.checkpoint(); err != nil {
 		return err
 	}
 	return d.updateSizes()
 }
 
-// checkpoint copies SQLite's WAL into the database file, in one of SQLite's checkpoint modes.
-func (d *diskWriter) checkpoint(mode string) error {
+// checkpoint copies SQLite's WAL into the database file, as far as no reader needs the older pages.
+func (d *diskWriter) checkpoint() error { return d.checkpointInMode("FULL", checkpointWait) }
+
+// checkpointInMode runs a checkpoint in one of SQLite's modes. After wait, it copies only what it can without waiting.
+func (d *diskWriter) checkpointInMode(mode string, wait time.Duration) error {
 	d.sinceCheckpoint.bytes, d.sinceCheckpoint.flushes = 0, 0
-	return d.conn.query("PRAGMA wal_checkpoint("+mode+")", func(row []column) error {
-		d.observeCheckpoint(row[2].Int)
-		return nil
-	})
+	_ = d.conn.exec(fmt.Sprintf("PRAGMA busy_timeout = %d", wait.Milliseconds()))
+	err := d.conn.exec("PRAGMA wal_checkpoint(" + mode + ")")
+	_ = d.conn.exec("PRAGMA busy_timeout = 1000")
+	d.observeCheckpoint()
+	return err
 }
 
 // shrinkWAL empties SQLite's WAL. It gives up after a short time if a reader still needs the WAL.
 func (d *diskWriter) shrinkWAL() {
-	_ = d.conn.exec("PRAGMA busy_timeout = 100")
-	if d.checkpoint("TRUNCATE") != nil {
+	if d.checkpointInMode("TRUNCATE", 100*time.Millisecond) != nil {
 		dropPageCache(d.s.cfg.Path)
 	}
-	_ = d.conn.exec("PRAGMA busy_timeout = 1000")
 }
 
 // updateSizes reads the sizes that Stats returns.

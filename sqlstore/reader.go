@@ -51,6 +51,7 @@ func (p *readerPool) add(path string) error {
 	if err := c.checkSchema(); err != nil {
 		return errors.Join(err, c.close())
 	}
+	c.db.Buffer()
 	r := &reader{pool: p, conn: c}
 	for to, sql := range map[*stmt]string{&r.getRow: sqlGetRow, &r.scanRows: sqlScanRows, &r.getSize: sqlGetSize} {
 		if *to, err = c.prepare(c.adapt(sql)); err != nil {

@@ -121,10 +121,9 @@ var writerPragmas = []string{
 	// that (I3). The cost is small: the disk writer commits only every few seconds or megabytes,
 	// and clients do not wait for it.
 	"synchronous = FULL",
-	// The disk writer runs the checkpoints itself, in mode PASSIVE, which does not wait for
-	// readers.
+	// The disk writer runs the checkpoints itself.
 	"wal_autocheckpoint = 0",
-	// A PASSIVE checkpoint never shrinks the WAL. With this limit, SQLite truncates the WAL when it
+	// An ordinary checkpoint never shrinks the WAL. With this limit, SQLite truncates the WAL when it
 	// starts again from the beginning.
 	"journal_size_limit = 4194304",
 	// Somebody with the sqlite3 shell may lock the file for a moment. The timeout is short because

@@ -62,7 +62,11 @@ func openReadOnly(path string, pragmas []string) (*conn, error) {
 
 // openImmutable opens a file that no program writes. It ignores a WAL and creates no files.
 func openImmutable(path string) (*conn, error) {
-	return openConn(uri(path, "mode=ro&immutable=1"), nil)
+	c, err := openConn(uri(path, "mode=ro&immutable=1"), nil)
+	if err == nil {
+		c.db.Buffer()
+	}
+	return c, err
 }
 
 // uri returns a SQLite URI (https://www.sqlite.org/uri.html). Slashes in the path are escaped, so

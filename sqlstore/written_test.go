@@ -32,8 +32,8 @@ func TestWrittenBytesAreThoseOfTheFiles(t *testing.T) {
 				t.Errorf("round %d: got %d bytes of frames, want %d", round, wal, want)
 			}
 			before := read("")
-			for _, mode := range []string{"PASSIVE", "PASSIVE", "TRUNCATE"} {
-				if err := s.diskWriter.checkpoint(mode); err != nil {
+			for _, mode := range []string{"FULL", "FULL", "TRUNCATE"} {
+				if err := s.diskWriter.checkpointInMode(mode, 0); err != nil {
 					t.Error(err)
 				}
 			}

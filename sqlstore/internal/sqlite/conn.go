@@ -31,8 +31,9 @@ func (e *Error) Code() int { return int(e.code) }
 
 // Conn is a connection. Only one goroutine at a time may use it and its statements.
 type Conn struct {
-	tls *libc.TLS
-	db  uintptr // 0 after Close
+	tls      *libc.TLS
+	db       uintptr       // 0 after Close
+	database *bufferedFile // nil without Buffer
 }
 
 // resultBytes is the room for two pointers or numbers that a function of SQLite returns through its arguments.
@@ -65,10 +66,16 @@ func (c *Conn) Close() error {
 	if c.db == 0 {
 		return nil
 	}
-	err := c.errorOf(sqlite3.Xsqlite3_close_v2(c.tls, c.db))
-	c.db = 0
+	if err := c.errorOf(sqlite3.Xsqlite3_close(c.tls, c.db)); err != nil {
+		return err
+	}
+	if c.database != nil {
+		libc.Xfree(c.tls, c.database.wal)
+		libc.Xfree(c.tls, uintptr(unsafe.Pointer(c.database)))
+	}
+	c.db, c.database = 0, nil
 	c.tls.Close()
-	return err
+	return nil
 }
 
 var errClosed = &Error{code: sqlite3.SQLITE_MISUSE, text: "the connection to SQLite is closed"}
