@@ -2,12 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -29,11 +27,10 @@ type backupSetup struct {
 	files      map[string]int64 // sizes of all files that were seen in place
 }
 
-// TestBackupCost measures the figures of docs/continuous-backup.md. It needs root, sqlite3, and the path of
+// TestBackupCost measures the figures of docs/continuous-backup.md. It needs root, and the path of
 // litestream in LITESTREAM_BIN.
 func TestBackupCost(t *testing.T) {
-	litestream := os.Getenv("LITESTREAM_BIN")
-	if litestream == "" {
+	if os.Getenv("LITESTREAM_BIN") == "" {
 		t.Skip("LITESTREAM_BIN is not set")
 	}
 	b := &bench{workDir: t.TempDir(), rec: newRecorder()}
@@ -54,23 +51,6 @@ func TestBackupCost(t *testing.T) {
 			s.measureLoad(t)
 		}
 	})
-	t.Run("restore", func(t *testing.T) {
-		s := b.startBackupSetup(t, limpet, true, false)
-		mustSucceed(t, s.pool.fillInBatches(t.Context(), newKeyspace("/registry/bench/", 1_000_000), valueSize))
-		for s.lag(t) > 0 {
-			time.Sleep(100 * time.Millisecond)
-		}
-		timeCommand(t, limpet.bin, "restore", "--from", s.place, "--data-dir", filepath.Join(t.TempDir(), "data"))
-
-		s = b.startBackupSetup(t, kine, false, false)
-		mustSucceed(t, s.cluster.stop())
-		// Through kine, a million keys would take many minutes. As for limpet, there are 64 different values.
-		timeCommand(t, "sqlite3", s.kineFile(), `CREATE TEMP TABLE v AS SELECT randomblob(256) b FROM generate_series(1, 64);
-			INSERT INTO kine(name, created, deleted, create_revision, prev_revision, lease, value)
-			SELECT printf('/registry/bench/%08d', value), 1, 0, 0, 0, 0, (SELECT b FROM v WHERE rowid = value % 64 + 1) FROM generate_series(1, 1000000)`)
-		timeCommand(t, litestream, "replicate", "-once", s.kineFile(), "file://"+s.place)
-		timeCommand(t, litestream, "restore", "-o", filepath.Join(t.TempDir(), "state.db"), "file://"+s.place)
-	})
 }
 
 func mustSucceed(t *testing.T, err error) {
@@ -78,14 +58,6 @@ func mustSucceed(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-func timeCommand(t *testing.T, bin string, args ...string) {
-	began := time.Now()
-	if out, err := exec.Command(bin, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v: %s", bin, err, out)
-	}
-	t.Logf("%s %s: %.1f s", filepath.Base(bin), filepath.Base(args[0]), time.Since(began).Seconds())
 }
 
 func (b *bench) startBackupSetup(t *testing.T, of *side, ships, onDisks bool) *backupSetup {
@@ -160,21 +132,11 @@ func (s *backupSetup) lag(t *testing.T) time.Duration {
 	if s.cluster.side.kubernetesOnly {
 		return 0
 	}
-	var report struct {
-		Members [1]struct {
-			Backup struct {
-				Lag time.Duration `json:"lag_ms"`
-			}
-		}
-	}
-	resp, err := http.Get("http://" + s.cluster.address() + "/limpet/v1/cluster")
-	if err == nil {
-		err = errors.Join(json.NewDecoder(resp.Body).Decode(&report), resp.Body.Close())
-	}
+	lag, err := backupLag(s.cluster.address())
 	if err != nil {
 		t.Error(err)
 	}
-	return report.Members[0].Backup.Lag * time.Millisecond
+	return lag
 }
 
 // measureIdleBackups replays an idle k3s to all setups at the same time. Each store gets the requests of a single

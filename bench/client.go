@@ -75,7 +75,7 @@ func openPool(ctx context.Context, s *side, addresses []string, conns int) (*poo
 	}
 	for range conns {
 		c, err := clientv3.New(clientv3.Config{
-			Endpoints: endpoints, TLS: s.tls, Context: ctx, Logger: zap.NewNop()})
+			Endpoints: endpoints, TLS: s.tls, Logger: zap.NewNop()})
 		if err != nil {
 			p.close()
 			return nil, err
@@ -154,14 +154,15 @@ func (p *pool) updateWithDeadline(ctx context.Context, worker int, ks *keyspace,
 type keyspace struct {
 	prefix string
 	revs   []int64
+	name   func(i int) string // what follows the prefix
 }
 
+// newKeyspace returns n keys whose names sort in the order of their numbers.
 func newKeyspace(prefix string, n int) *keyspace {
-	return &keyspace{prefix: prefix, revs: make([]int64, n)}
+	return &keyspace{prefix: prefix, revs: make([]int64, n), name: func(i int) string { return fmt.Sprintf("%08d", i) }}
 }
 
-// key returns the name of key i. The names sort in the order of the numbers.
-func (k *keyspace) key(i int) string { return fmt.Sprintf("%s%08d", k.prefix, i) }
+func (k *keyspace) key(i int) string { return k.prefix + k.name(i) }
 
 func (k *keyspace) len() int { return len(k.revs) }
 
@@ -180,20 +181,22 @@ func values(size int) []string {
 	return out
 }
 
+// batchWorkers is the number of transactions that fillInBatches sends at the same time.
+const batchWorkers = 4
+
 // fillInBatches writes every key of ks once, with many puts in each transaction if the side serves that.
 func (p *pool) fillInBatches(ctx context.Context, ks *keyspace, size int) error {
 	if p.side.kubernetesOnly {
 		return p.fill(ctx, ks, size, 1)
 	}
-	const workers = 4
 	batch := min(128, (1<<20)/size) // etcd accepts 128 operations and 1.5 MiB in a request
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	vals := values(size)
 	var wg sync.WaitGroup
-	for w := range workers {
+	for w := range batchWorkers {
 		wg.Go(func() { // ends when its part of the keys is written, or when a worker fails
-			for first := w * batch; first < ks.len(); first += workers * batch {
+			for first := w * batch; first < ks.len(); first += batchWorkers * batch {
 				ops := make([]clientv3.Op, min(batch, ks.len()-first))
 				for i := range ops {
 					ops[i] = clientv3.OpPut(ks.key(first+i), vals[(first+i)%len(vals)])

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -30,18 +31,21 @@ type cluster struct {
 	members []*server
 }
 
+// clustersStarted counts the clusters, for the names of their folders.
+var clustersStarted atomic.Int64
+
 // startEmptyCluster starts a cluster of a side with new, empty data folders.
 func (b *bench) startEmptyCluster(ctx context.Context, s *side, members int) (*cluster, error) {
-	b.clustersStarted++
+	number := clustersStarted.Add(1)
 	var dirs []string
 	for i := range members {
-		dirs = append(dirs, filepath.Join(b.workDir, fmt.Sprintf("%s-%03d-%d", s.name, b.clustersStarted, i+1)))
+		dirs = append(dirs, filepath.Join(b.workDir, fmt.Sprintf("%s-%03d-%d", s.name, number, i+1)))
 	}
 	configs, err := newServerConfigs(dirs...)
 	if err != nil {
 		return nil, err
 	}
-	return s.startCluster(ctx, configs, b.config.profileDir != "" && s.pprofArgs != nil)
+	return s.startCluster(ctx, configs, b.profiles(s))
 }
 
 // startCluster starts a server for each config. It returns when all of them answer and name the same leader.

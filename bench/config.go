@@ -4,26 +4,29 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
 
-// defaultRevisions is the number of revisions of the restart row without -revisions.
-const defaultRevisions = 1_000_000
+// million is the number of revisions without -revisions, and of keys without -keys.
+const million = 1_000_000
 
 // config holds the settings of the command line.
 type config struct {
-	rows          string
-	sides         string
-	rounds        int
+	rows          []*row
+	sides         []string
+	rounds        int           // 0 means that each row has its own number
 	duration      time.Duration // measured window of a rate
 	settle        time.Duration // pause before memory or idle CPU is measured
 	idleDuration  time.Duration // measured window of the idle row; 0 means the whole idle phase of the trace
 	idleSetups    []string
 	stallDuration time.Duration
-	kineForIdle   bool // -sides was not given, so the row idle adds kine
 	revisions     int
+	keys          int
+	caps          []int // in MiB, ascending; nil means that each row has its own list
 	quick         bool
 	write         bool
 	render        bool
@@ -31,60 +34,116 @@ type config struct {
 	profileDir    string
 	workDir       string
 	binDir        string
+	dataDir       string
 }
 
-// names reports whether -sides has a side.
-func (c config) names(side string) bool { return slices.Contains(strings.Split(c.sides, ","), side) }
+// wholeRunFlags are the flags that may be given with -write, since they leave nothing out.
+var wholeRunFlags = []string{"write", "out", "bin", "work", "rounds", "duration"}
 
 // parseFlags reads the command line. -quick changes only defaults: a flag that is given keeps its value.
 func parseFlags(args []string) (config, error) {
-	var c config
-	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	f.StringVar(&c.rows, "rows", "", "comma-separated `rows` to run, of "+rowNames()+" (default all)")
-	f.StringVar(&c.sides, "sides", "limpet,etcd", "comma-separated `sides`, of "+strings.Join(sideNames, ","))
-	f.IntVar(&c.rounds, "rounds", 3, "rounds of each row")
-	f.DurationVar(&c.duration, "duration", 2*time.Second, "measured window of a rate, after a warm-up; series use half of it")
-	f.DurationVar(&c.settle, "settle", 5*time.Second, "pause before memory or idle CPU is measured")
-	f.DurationVar(&c.idleDuration, "idle-duration", 0, "measured window of the idle row (default: all, 804s)")
-	allSetups := strings.Join(idleSetupNames(), ",")
-	setups := f.String("idle-setups", allSetups, "comma-separated `setups` of the idle row")
-	f.DurationVar(&c.stallDuration, "stall-duration", time.Minute, "how long the stall row freezes a file system")
-	f.IntVar(&c.revisions, "revisions", defaultRevisions, "revisions of the restart row")
-	f.BoolVar(&c.quick, "quick", false,
-		"a short trial: 1 round, windows of 1s, 20s idle, a stall of 15s, 50 000 revisions")
-	f.BoolVar(&c.write, "write", false, "replace the measured rows in "+samplesFile+", then write RESULTS.md and the charts")
-	f.BoolVar(&c.render, "render", false, "measure nothing; write RESULTS.md and the charts from "+samplesFile)
-	f.StringVar(&c.outDir, "out", ".", "`folder` for -write and -render")
-	f.StringVar(&c.profileDir, "profile", "", "save CPU profiles of limpet and etcd, first round of each row, into this `folder`")
-	f.StringVar(&c.workDir, "work", "", "`folder` on the disk to measure (default: a temporary one)")
-	f.StringVar(&c.binDir, "bin", "", "`folder` that keeps the built programs (default: a temporary one)")
+	c := config{idleSetups: idleSetupNames()}
+	f := c.flagSet()
+	rows := f.String("rows", "", "comma-separated `rows` to run, of "+rowNames()+" (default all)")
 	if err := f.Parse(args); err != nil {
 		return c, err
 	}
 	if f.NArg() > 0 {
 		return c, fmt.Errorf("unexpected argument %q", f.Arg(0))
 	}
+	var err error
+	if c.rows, err = selectRows(*rows); err != nil {
+		return c, err
+	}
 	given := map[string]bool{}
 	f.Visit(func(x *flag.Flag) { given[x.Name] = true })
 	if c.quick {
 		setQuickDefaults(&c, given)
 	}
-	if c.rounds < 1 || c.duration < time.Second || c.idleDuration < 0 || c.stallDuration < time.Second {
-		return c, errors.New("-rounds, -duration, -idle-duration or -stall-duration is too small")
-	}
-	if c.revisions < restartPasses || c.revisions%restartPasses != 0 {
-		return c, errors.New("-revisions is not a positive multiple of 10")
-	}
-	c.idleSetups, c.kineForIdle = strings.Split(*setups, ","), !given["sides"]
-	for _, name := range c.idleSetups {
-		if !slices.Contains(idleSetupNames(), name) {
-			return c, fmt.Errorf("unknown setup %q; there are %s", name, allSetups)
+	if !given["sides"] {
+		for _, r := range c.rows {
+			c.sides = append(c.sides, r.neededSides()...)
 		}
 	}
-	if c.write && c.names("limpet") != c.names("etcd") {
-		return c, errors.New("-write needs both limpet and etcd in -sides, or neither: a ratio must come from one run")
+	return c, c.check(given)
+}
+
+// flagSet returns the flags that set fields of c.
+func (c *config) flagSet() *flag.FlagSet {
+	f := flag.NewFlagSet("bench", flag.ContinueOnError)
+	f.Func("sides", "comma-separated `sides`, of "+strings.Join(sideNames, ",")+" (default: those that the rows need)",
+		choose(&c.sides, sideNames))
+	f.IntVar(&c.rounds, "rounds", 0, "rounds of each row (default: 1, 3 or 5, depending on the row)")
+	f.DurationVar(&c.duration, "duration", 2*time.Second,
+		"measured window of a rate, after a warm-up; series use half of it")
+	f.DurationVar(&c.settle, "settle", 5*time.Second, "pause before memory or idle CPU is measured")
+	f.DurationVar(&c.idleDuration, "idle-duration", 0, "measured window of the idle row (default: all, 804s)")
+	f.Func("idle-setups", "comma-separated `setups` of the idle row, of "+strings.Join(idleSetupNames(), ","),
+		choose(&c.idleSetups, idleSetupNames()))
+	f.DurationVar(&c.stallDuration, "stall-duration", time.Minute, "how long the stall row freezes a file system")
+	f.IntVar(&c.revisions, "revisions", million, "revisions of the restart row")
+	f.IntVar(&c.keys, "keys", million, "keys of the rows get1m, restore and cap1m")
+	f.Func("caps", "comma-separated `caps` in MiB that the rows cap1m and captrace try", c.setCaps)
+	f.BoolVar(&c.quick, "quick", false,
+		"a short trial: 1 round, windows of 1s, 20s idle, a stall of 15s, 50 000 revisions and keys")
+	f.BoolVar(&c.write, "write", false, "run all rows, then write "+samplesFile+", RESULTS.md and the charts")
+	f.BoolVar(&c.render, "render", false, "measure nothing; write RESULTS.md and the charts from "+samplesFile)
+	f.StringVar(&c.outDir, "out", ".", "`folder` for -write and -render")
+	f.StringVar(&c.profileDir, "profile", "",
+		"save profiles of limpet and etcd, first round of each row, into this `folder`")
+	f.StringVar(&c.workDir, "work", "", "`folder` on the disk to measure (default: a temporary one)")
+	f.StringVar(&c.binDir, "bin", "", "`folder` that keeps the built programs (default: a temporary one)")
+	f.StringVar(&c.dataDir, "data", "",
+		"`folder` that keeps the data of restart, get1m and restore for later runs (default: a temporary one)")
+	return f
+}
+
+// choose returns a function that sets names from a comma-separated list of the known names.
+func choose(names *[]string, known []string) func(string) error {
+	return func(list string) error {
+		*names = strings.Split(list, ",")
+		for _, name := range *names {
+			if !slices.Contains(known, name) {
+				return fmt.Errorf("%q is none of %s", name, strings.Join(known, ", "))
+			}
+		}
+		return nil
 	}
-	return c, nil
+}
+
+func (c *config) setCaps(list string) error {
+	for text := range strings.SplitSeq(list, ",") {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 1 {
+			return fmt.Errorf("%q is not a number of MiB", text)
+		}
+		c.caps = append(c.caps, n)
+	}
+	slices.Sort(c.caps)
+	return nil
+}
+
+// check returns an error if a setting is out of range, or if -write would write less than a whole run.
+func (c *config) check(given map[string]bool) error {
+	if given["rounds"] && c.rounds < 1 || c.keys < 1 {
+		return errors.New("-rounds or -keys is too small")
+	}
+	if c.duration < time.Second || c.idleDuration < 0 || c.stallDuration < time.Second {
+		return errors.New("-duration, -idle-duration or -stall-duration is too small")
+	}
+	if c.revisions < restartPasses || c.revisions%restartPasses != 0 {
+		return errors.New("-revisions is not a positive multiple of 10")
+	}
+	if !c.write {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		isTrial := name == "quick" && given["out"]
+		if !isTrial && !slices.Contains(wholeRunFlags, name) {
+			return fmt.Errorf("-write needs a whole run, so leave out -%s; for a trial, give -quick and -out", name)
+		}
+	}
+	return nil
 }
 
 // setQuickDefaults sets the values of -quick for the flags that were not given.
@@ -106,5 +165,8 @@ func setQuickDefaults(c *config, given map[string]bool) {
 	}
 	if !given["revisions"] {
 		c.revisions = 50_000
+	}
+	if !given["keys"] {
+		c.keys = 50_000
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -10,12 +11,27 @@ func TestQuickChangesDefaultsOnly(t *testing.T) {
 	if err != nil || c.rounds != 7 || c.duration != time.Second || c.revisions != 50_000 {
 		t.Errorf("-quick -rounds 7 = %+v, %v; want 7 rounds and short windows", c, err)
 	}
-	if c, err := parseFlags(nil); err != nil || c.rounds != 3 || c.revisions != defaultRevisions {
+	if c, err := parseFlags(nil); err != nil || c.rounds != 0 || c.revisions != million {
 		t.Errorf("no flags = %+v, %v", c, err)
 	}
-	for _, bad := range [][]string{{"-rounds", "0"}, {"extra"}, {"-write", "-sides", "limpet"}, {"-duration", "1ms"}} {
+	for _, bad := range [][]string{{"-rounds", "0"}, {"extra"}, {"-sides", "x"}, {"-duration", "1ms"}} {
 		if _, err := parseFlags(bad); err == nil {
 			t.Errorf("parseFlags(%q) gave no error", bad)
+		}
+	}
+}
+
+func TestWriteNeedsAWholeRun(t *testing.T) {
+	for _, partial := range [][]string{{"-rows", "put1"}, {"-sides", "limpet,etcd"}, {"-quick"}, {"-keys", "9"},
+		{"-idle-setups", "one"}, {"-caps", "64"}, {"-data", "kept"}, {"-out", "x", "-rows", "put1"}} {
+		if _, err := parseFlags(append(partial, "-write")); err == nil {
+			t.Errorf("-write with %q gave no error", partial)
+		}
+	}
+	for _, whole := range [][]string{nil, {"-bin", "x", "-rounds", "7"}, {"-quick", "-out", "x"}} {
+		c, err := parseFlags(append(whole, "-write"))
+		if err != nil || len(c.rows) != len(allRows()) || !slices.Contains(c.sides, "kine") {
+			t.Errorf("-write with %q = %+v, %v; want all rows, with kine", whole, c, err)
 		}
 	}
 }

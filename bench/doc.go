@@ -1,4 +1,4 @@
-// Command bench compares limpet with etcd and kine on this machine.
+// Command bench compares limpet with etcd, kine and litestream on this machine.
 //
 // It builds the programs and runs each kind of work on each program in turn. It prints the medians with
 // their range, and beside the rates what they cost in CPU and bytes. It also prints the ratio of limpet's
@@ -13,8 +13,7 @@
 //   - series: a row that repeats its work at several points, such as value sizes
 //   - round: one run of a row on every side
 //   - sample: the figures of one row, one round and one side
-//   - trace: the recorded requests of a Kubernetes API server, which the row idle replays
-//   - archive: the newest samples of every row, from which RESULTS.md and the charts are written
+//   - trace: the recorded requests of a Kubernetes API server, which the rows idle, rollout and captrace replay
 //
 // The three members of a cluster share the loopback interface, the cores and the disk. What members on
 // machines of their own would do is not measured.
@@ -25,5 +24,5 @@
 //     order, from the same generator.
 //  2. The members of a cluster are started with the same flags.
 //  3. If a side refuses a request, the report says so and has no figure from another kind of request.
-//  4. A ratio of limpet to etcd comes from one run.
+//  4. All figures of RESULTS.md come from one run.
 package main

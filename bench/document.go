@@ -10,7 +10,7 @@ import (
 const introduction = `# Results
 
 limpet and etcd on the same machine. ↓ marks costs: less is better. [Method](#method) explains the figures, and
-[Runs](#runs) has the machine, the commits and the commands. The [bench program](README.md) generates this file.
+[Run](#run) has the machine, the commit and the command. The [bench program](README.md) generates this file.
 `
 
 const idleNote = `
@@ -30,23 +30,38 @@ const idleMethod = `
 All stores run once, at the same time, without TLS. Each member has an ext4 image of its own. Bytes and flushes are those of
 the loop device, with ext4's journal. limpet fills its log with zeros 4 MiB at a time, too rarely to show in one replay, so the
 share that the replay used up is added. limpet's checkpoints of SQLite are also too rare to show, and are not added.
-Wake-ups are voluntary context switches. The figures of three members are sums, and the one API server talks to a follower.
+Wake-ups are voluntary context switches. RssAnon is the median of a reading each second.
+The figures of three members are sums, and the one API server talks to a follower.
 Ratios with lazytime are to etcd and kine without it.
 `
 
-const kineNote = `kine gets Kubernetes' transaction instead of a plain put. By default it answers a write before the write is synced to
-the disk (synchronous=NORMAL in WAL mode); limpet and etcd answer after the sync. Its figures may come from another run.
+const restoreNote = `limpet restores its continuous backup from a folder.
+litestream restores its backup of a database of kine with the same keys, whose 64 different values have 256 bytes.
 `
 
-const method = `Each row runs on every side in turn, round after round, each time with a new data folder. There are three exceptions:
-restart reuses its data, series that need existing keys write them once for all rounds, and idle runs once on all
-sides at the same time. Series use one member and windows of half the length. Values have 256 bytes, gets are
-linearizable, and clients share at most 100 connections to a member, unless a row says otherwise.
+const kineNote = `kine gets Kubernetes' transaction instead of a plain put. By default it answers a write before the write is synced to
+the disk (synchronous=NORMAL in WAL mode); limpet and etcd answer after the sync.
+`
+
+const method = `
+Each row runs on every side in turn, round after round, each time with a new data folder. Only the rows with a million keys
+or revisions, and series that need existing keys, write their data once for all rounds. The rows idle, stall, rest and those
+with a cap run last, and at the same time. A round that fails is repeated, except on limpet. Series use one member and windows
+of half the length. Values have 256 bytes, gets are linearizable, and clients share at most 100 connections to a member,
+unless a row says otherwise. Gets choose from 10 000 keys. A million keys have 48 bytes each, and are named as pods are.
 
 A Kubernetes update is a transaction with a deadline that compares a key's revision and then puts the key.
 
-A cell is the median of the rounds, with the lowest and the highest in brackets. limpet/etcd is the ratio of the medians
-of one run, with the lowest and the highest ratio of a single round. The floor is the least that limpet must reach, and
+In the rollout, each client plays the transactions, reads and grants of that [phase of the trace](kubetrace/README.md) without
+pauses, on keys of its own and at one member. Each comparison must have the recorded result. The API server's 56 watches get
+the events of all clients.
+
+A cap is a control group without swap, in which the pages of the binary count too. The figure is the smallest of a short list.
+The million keys are written and shipped to a backup, and read and overwritten after a restart; then the backup is restored
+and started. The trace is sent without pauses, with its connections and watches.
+
+A cell is the median of the rounds, with the lowest and the highest in brackets. limpet/etcd is the ratio of the medians,
+with the lowest and the highest ratio of a single round. The floor is the least that limpet must reach, and
 the aim is its target. MB is 10⁶ bytes, MiB 2²⁰.
 
 The load generator and the server are two processes that share the cores. CPU is the user and system time of the server.
@@ -72,6 +87,9 @@ The cluster has no other clients.
 // comparedSides are the sides of every ratio and every chart.
 var comparedSides = []string{"limpet", "etcd"}
 
+// threeStores are the sides of the row idle, and of the table with kine.
+var threeStores = []string{"limpet", "etcd", "kine"}
+
 // document builds RESULTS.md and its charts.
 type document struct {
 	rows  []*row
@@ -80,16 +98,13 @@ type document struct {
 	files map[string]string // content by relative path
 }
 
-// render writes RESULTS.md and the charts from the archive in dir.
+// render writes RESULTS.md and the charts from the run that is saved in dir.
 func render(dir string) error {
-	a, err := readArchive(dir)
+	run, err := readSamples(dir)
 	if err != nil {
 		return err
 	}
-	if len(a) == 0 {
-		return fmt.Errorf("no figures in %s; measure some with -write", filepath.Join(dir, samplesFile))
-	}
-	for path, text := range generatedFiles(a) {
+	for path, text := range generatedFiles(run) {
 		if err := replaceFile(filepath.Join(dir, path), text); err != nil {
 			return err
 		}
@@ -98,24 +113,20 @@ func render(dir string) error {
 }
 
 // generatedFiles returns the content of RESULTS.md and of the charts, by relative path.
-func generatedFiles(a archive) map[string]string {
-	d := &document{files: map[string]string{}}
-	d.rows, d.rec = a.figures()
+func generatedFiles(run savedRun) map[string]string {
+	d := &document{rows: allRows(), rec: run.recorder(), files: map[string]string{}}
 	d.text.WriteString(introduction)
 	d.addChart("overview", "Ratios of limpet to etcd", overviewChart(d.rows, d.rec))
-	if slices.ContainsFunc(d.rows, func(r *row) bool { return r.name == "idle" }) {
-		d.add("## An idle k3s", idleNote, idleTables(d.rec), limits["idle"]+idleMethod)
-	}
+	d.add("## An idle k3s", idleNote, idleTables(d.rec), limits["idle"]+idleMethod)
 	d.addGroup("One member", "single")
 	d.addGroup("Three members", "x3")
+	d.add("## Restore", restoreNote+limits["restore"], restoreRow().tables(d.rec))
 	for _, r := range d.group("series") {
 		d.addSeries(r)
 	}
-	if sides := a.sides(); slices.Contains(sides, "kine") || slices.Contains(sides, "kine-full") {
-		d.add("## kine", kineNote, plainTable(d.group("kine"), sides, d.rec, false))
-	}
+	d.add("## kine", kineNote, plainTable(d.group("kine"), threeStores, d.rec, false))
 	d.add("## Method", method)
-	d.addRuns(a)
+	d.add("## Run", run.markdown())
 	d.files["RESULTS.md"] = d.text.String()
 	return d.files
 }
@@ -140,16 +151,13 @@ func (d *document) addChart(name, title, svg string) {
 	d.add(fmt.Sprintf("![%s](%s)", title, path))
 }
 
-// group returns the rows of a group that have figures.
+// group returns the rows of a group.
 func (d *document) group(name string) []*row {
 	return slices.DeleteFunc(slices.Clone(d.rows), func(r *row) bool { return !rowGroups[name](r) })
 }
 
 func (d *document) addGroup(title, name string) {
 	rows := d.group(name)
-	if len(rows) == 0 {
-		return
-	}
 	table := "| row | first figure | what limits limpet |\n|---|---|---|\n"
 	for _, r := range rows {
 		table += fmt.Sprintf("| `%s` | %s | %s |\n", r.name, r.metrics[0].title, limits[r.name])
@@ -162,17 +170,4 @@ func (d *document) addSeries(r *row) {
 	d.add("## "+r.series.title, r.series.description+"\n"+limits[r.name])
 	d.addChart(r.name, r.series.title, seriesChart(r.series, d.rec))
 	d.addFolded("Figures of the chart", plainTable([]*row{r}, comparedSides, d.rec, false))
-}
-
-// addRuns lists the runs. It names the machine again only if it has changed.
-func (d *document) addRuns(a archive) {
-	var list, machine string
-	for _, run := range a {
-		if run.Machine != machine {
-			machine = run.Machine
-			list += "- machine: " + machine + "\n"
-		}
-		list += run.markdown()
-	}
-	d.add("## Runs", list)
 }

@@ -3,11 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // filling describes a cluster with data, and its clients.
@@ -22,9 +21,10 @@ type filling struct {
 // filledCluster is a running cluster with data and open connections.
 type filledCluster struct {
 	filling
-	cluster *cluster
-	pool    *pool
-	ks      *keyspace
+	cluster  *cluster
+	pool     *pool
+	ks       *keyspace
+	isStored bool // its data folder is shared, and outlives it
 }
 
 // startFilled starts a cluster, connects to it and writes the keys. discardFilled undoes it.
@@ -47,14 +47,43 @@ func (b *bench) startFilled(ctx context.Context, s *side, want filling) (*filled
 // discardFilled closes the connections and then does what discard does.
 func (b *bench) discardFilled(f *filledCluster, err error) error {
 	f.pool.close()
+	if f.isStored {
+		return f.cluster.killAndExplain(errors.Join(err, f.cluster.stop()))
+	}
 	return b.discard(f.cluster, err)
 }
 
+// runGetsOnKept runs the rounds of linearizable gets. It starts the cluster of a side in the first round, and again
+// only after a failure. name is the start of the metric ids.
+func (b *bench) runGetsOnKept(ctx context.Context, r *row, name string,
+	start func(context.Context, *side) (*filledCluster, error)) (err error) {
+	kept := map[*side]*filledCluster{}
+	defer func() {
+		for _, f := range kept {
+			err = b.discardFilled(f, err)
+		}
+	}()
+	return b.runRounds(ctx, r, func(ctx context.Context, s *side, round int) (got sample, err error) {
+		f := kept[s]
+		if f == nil {
+			if f, err = start(ctx, s); err != nil {
+				return nil, err
+			}
+			kept[s] = f
+		}
+		if got, err = b.measureRequests(ctx, f, name, round, f.randomGets()); err != nil {
+			delete(kept, s)
+			return nil, b.discardFilled(f, err)
+		}
+		return got, nil
+	})
+}
+
 // randomGets returns a request that reads a random key.
-func (f *filledCluster) randomGets(opts ...clientv3.OpOption) request {
+func (f *filledCluster) randomGets() request {
 	return func(ctx context.Context, worker, _ int) error {
 		key := f.ks.key(rand.IntN(f.keys))
-		resp, err := f.pool.conn(worker).Get(ctx, key, opts...)
+		resp, err := f.pool.conn(worker).Get(ctx, key)
 		if err == nil && len(resp.Kvs) != 1 {
 			err = fmt.Errorf("get %s: %d keys", key, len(resp.Kvs))
 		}

@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// answerTimeout limits the wait for an answer. clientv3 itself waits for ever if the server is gone.
+const answerTimeout = time.Minute
+
 // request sends the n-th request of a worker and waits for the answer.
 type request func(ctx context.Context, worker, n int) error
 
@@ -72,7 +75,9 @@ func (l load) run(ctx context.Context) (loadResult, error) {
 		cancel(err)
 	}
 	phase.Store(phaseEnd)
+	timeout := time.AfterFunc(answerTimeout, func() { cancel(errors.New("a request was not answered")) })
 	wg.Wait()
+	timeout.Stop()
 	for _, part := range parts {
 		result.ops += part.ops
 		result.answeredLate += part.answeredLate

@@ -37,23 +37,12 @@ func run(ctx context.Context, c config) (err error) {
 	if c.render {
 		return render(c.outDir)
 	}
-	if c.write { // report a damaged file before the measurement, not after it
-		if _, err := readArchive(c.outDir); err != nil {
-			return err
-		}
+	if c.write && !canMount() {
+		return errors.New("-write needs a whole run, and some rows need root")
 	}
 	debug.SetGCPercent(400) // the load generator shares the cores with the servers, so it saves CPU and uses more memory
 	p := report{config: c, rec: newRecorder(), date: time.Now(), otherCPU: -machineCPU(),
 		command: strings.Join(append([]string{"go run ."}, os.Args[1:]...), " ")}
-	if p.rows, err = selectRows(c.rows); err != nil {
-		return err
-	}
-	hasIdle := c.names("limpet") && slices.ContainsFunc(p.rows, func(r *row) bool { return r.name == "idle" })
-	c.kineForIdle = c.kineForIdle && hasIdle
-	wholeIdle := c.idleDuration == 0 && len(c.idleSetups) == len(idleSetups) && (c.kineForIdle || c.names("kine"))
-	if c.write && hasIdle && !wholeIdle {
-		return errors.New("-write needs all of the row idle: the whole trace, all setups, and kine")
-	}
 	b := &bench{config: c, rec: p.rec}
 	if b.workDir, err = os.MkdirTemp(c.workDir, "limpet-bench-"); err != nil {
 		return err
@@ -65,13 +54,8 @@ func run(ctx context.Context, c config) (err error) {
 	if err := b.prepare(ctx, p.machine); err != nil {
 		return err
 	}
-	p.rows = slices.DeleteFunc(p.rows, func(r *row) bool { return len(b.sidesOf(r)) == 0 })
-	for _, r := range p.rows {
-		if err = r.run(ctx, b, r); err != nil {
-			err = fmt.Errorf("row %s: %w", r.name, err)
-			break
-		}
-	}
+	p.rows = slices.DeleteFunc(c.rows, func(r *row) bool { return len(b.sidesOf(r)) == 0 })
+	err = b.runRows(ctx, p.rows)
 	p.duration, p.sides = time.Since(p.date), b.sides
 	p.otherCPU += machineCPU() - ownCPU() - childrenCPU()
 	return b.finish(p, err)
@@ -83,6 +67,9 @@ func (b *bench) prepare(ctx context.Context, m machine) error {
 	if m.inMemory() {
 		b.rec.remark("The data folders were in memory, where a sync costs nothing, so the rates say little. Choose a folder on a disk with -work.")
 	}
+	if c := b.config; c.keys != million || c.revisions != million {
+		b.rec.remark(fmt.Sprintf("In place of a million, there were %d keys and %d revisions.", c.keys, c.revisions))
+	}
 	if dir := b.config.profileDir; dir != "" {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
@@ -92,8 +79,8 @@ func (b *bench) prepare(ctx context.Context, m machine) error {
 	return b.build(ctx)
 }
 
-// finish prints the report, and saves the complete rows if -write was given. runErr is the error that
-// ended the run early, or nil; finish returns it. It also returns an error if figures are missing.
+// finish prints the report, and saves the figures if -write was given. runErr is the error that
+// interrupted the run, or nil; finish returns it. It also returns an error if figures are missing.
 func (b *bench) finish(p report, runErr error) error {
 	for _, s := range b.sides {
 		if n := s.conflicts.Load(); n > 0 {
@@ -102,7 +89,7 @@ func (b *bench) finish(p report, runErr error) error {
 		}
 	}
 	measured := p.savedRun()
-	fmt.Printf("\n- machine: %s\n%s\n%s", measured.Machine, measured.markdown(), p.tables())
+	fmt.Printf("\n%s\n%s", measured.markdown(), p.tables())
 	if runErr != nil {
 		return runErr
 	}
@@ -120,17 +107,8 @@ func (b *bench) finish(p report, runErr error) error {
 // build builds the sides that the command line names. A side that cannot be built is left out, with a remark
 // in the report. With -write it is an error.
 func (b *bench) build(ctx context.Context) error {
-	wanted := strings.Split(b.config.sides, ",")
-	if b.config.kineForIdle {
-		wanted = append(wanted, "kine")
-	}
-	for _, name := range wanted {
-		if !slices.Contains(sideNames, name) {
-			return fmt.Errorf("unknown side %q; there are %s", name, strings.Join(sideNames, ", "))
-		}
-	}
 	for _, name := range sideNames {
-		if !slices.Contains(wanted, name) {
+		if !slices.Contains(b.config.sides, name) {
 			continue
 		}
 		b.say("building %s", name)

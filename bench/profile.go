@@ -5,20 +5,34 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"time"
 )
+
+// profiles reports whether the servers of a side are profiled.
+func (b *bench) profiles(s *side) bool { return b.config.profileDir != "" && s.pprofArgs != nil }
 
 // fetchProfile starts a CPU profile of a server and saves it to path after the window. The channel then gets
 // the error, or nil.
 func fetchProfile(v *server, path string, window time.Duration) <-chan error {
 	done := make(chan error, 1)
-	go func() { done <- saveProfile(v, path, max(1, int(window.Seconds()))) }() // ends when the server answers, or at the client's timeout
+	query := fmt.Sprintf("profile?seconds=%d", max(1, int(window.Seconds())))
+	go func() { done <- saveProfile(v, query, path, window) }() // ends when the server answers, or at the timeout
 	return done
 }
 
-func saveProfile(v *server, path string, seconds int) (err error) {
-	client := http.Client{Timeout: time.Duration(seconds)*time.Second + 30*time.Second}
-	resp, err := client.Get(fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", v.address(), seconds))
+// saveHeapProfile saves a profile of the leader's heap, if -profile was given.
+func (b *bench) saveHeapProfile(c *cluster, name string) error {
+	if !b.profiles(c.side) {
+		return nil
+	}
+	path := filepath.Join(b.config.profileDir, fmt.Sprintf("%s-%s.heap.pprof", name, c.side.name))
+	return saveProfile(c.members[0], "heap?gc=1", path, 0)
+}
+
+func saveProfile(v *server, query, path string, window time.Duration) (err error) {
+	client := http.Client{Timeout: window + answerTimeout}
+	resp, err := client.Get(fmt.Sprintf("http://%s/debug/pprof/%s", v.address(), query))
 	if err != nil {
 		return fmt.Errorf("profile: %w", err)
 	}

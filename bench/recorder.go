@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 )
 
-// recorder holds the figures of a run. Only one goroutine may use it at a time.
+// recorder holds the figures of a run.
 type recorder struct {
+	mu      sync.Mutex // guards all fields while rows run
 	values  map[cell][]float64
 	reasons map[cell]string // why a side has no figures, or not from all rounds; cell.metric is the row's name
 	remarks []string
@@ -23,6 +25,8 @@ func newRecorder() *recorder {
 
 // add records the figures of one round.
 func (c *recorder) add(s *side, got sample) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for id, value := range got {
 		at := cell{id, s.name}
 		c.values[at] = append(c.values[at], value)
@@ -31,16 +35,24 @@ func (c *recorder) add(s *side, got sample) {
 
 // fail records why a side has no figures in a row, or none from this round on.
 func (c *recorder) fail(r *row, s *side, step string, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	text, _, _ := strings.Cut(err.Error(), "\n")
 	c.failed = true
 	c.reasons[cell{r.name, s.name}] = "round " + step + ": " + text
 }
 
 // failure returns why a side has failed in a row, or "" if it has not.
-func (c *recorder) failure(r *row, s *side) string { return c.reasons[cell{r.name, s.name}] }
+func (c *recorder) failure(r *row, s *side) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.reasons[cell{r.name, s.name}]
+}
 
 // remark adds a sentence to the end of the report, unless it is already there.
 func (c *recorder) remark(text string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if !slices.Contains(c.remarks, text) {
 		c.remarks = append(c.remarks, text)
 	}

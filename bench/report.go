@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 )
@@ -20,12 +19,14 @@ type report struct {
 	otherCPU time.Duration // CPU that other processes and the kernel's threads used during the run
 }
 
-// tables returns the tables and the reasons for missing figures.
+// tables returns the tables of all rows.
 func (p report) tables() string {
 	var b strings.Builder
 	names := make([]string, 0, len(p.sides))
 	for _, s := range p.sides {
-		names = append(names, s.name)
+		if s.replicates == nil { // litestream has a table of its own
+			names = append(names, s.name)
+		}
 	}
 	for _, r := range p.rows {
 		if r.tables != nil {
@@ -36,29 +37,20 @@ func (p report) tables() string {
 	if t := plainTable(p.rows, names, p.rec, true); t != "" {
 		b.WriteString("\n" + t)
 	}
-	if missing := p.rec.missing(); len(missing) > 0 {
-		b.WriteString("\nNot measured, or not in every round:\n\n")
-		for _, line := range missing {
-			b.WriteString("- " + line + "\n")
-		}
-	}
 	return b.String()
 }
 
-// savedRun returns the run as the archive keeps it. A row in which any side failed is left out.
+// savedRun returns the run as samples.json keeps it.
 func (p report) savedRun() savedRun {
 	run := savedRun{
 		Date: p.date.Format(time.DateOnly), Command: p.command, Machine: p.machine.summary(),
-		Conditions: p.conditions(), Revisions: p.config.revisions, Remarks: p.rec.remarks,
+		Conditions: p.conditions(), Remarks: p.rec.remarks, Failures: p.rec.missing(),
 		Versions: map[string]string{},
 	}
 	for _, s := range p.sides {
 		run.Versions[s.name] = s.version
 	}
 	for _, r := range p.rows {
-		if slices.ContainsFunc(p.sides, func(s *side) bool { return p.rec.failure(r, s) != "" }) {
-			continue
-		}
 		for _, m := range r.metrics {
 			for _, s := range p.sides {
 				if values := p.rec.values[cell{m.id, s.name}]; len(values) > 0 {
@@ -73,8 +65,8 @@ func (p report) savedRun() savedRun {
 // conditions returns the settings of the run, and what else the machine did.
 func (p report) conditions() string {
 	others := 100 * max(0, p.otherCPU.Seconds()/(p.duration.Seconds()*float64(p.machine.cores)))
-	return fmt.Sprintf("rounds: %d; window: %v; whole run: %v; fdatasync of 4 KiB: %.2f ms; "+
+	return fmt.Sprintf("window: %v; whole run: %v; fdatasync of 4 KiB: %.2f ms; "+
 		"load averages at the start: %s; CPU of other processes: %.0f %% of all cores",
-		p.config.rounds, p.config.duration, p.duration.Round(time.Second),
+		p.config.duration, p.duration.Round(time.Second),
 		millis(p.machine.sync), p.machine.load, others)
 }

@@ -39,11 +39,23 @@ type sample map[string]float64
 // row is a kind of work and its metrics.
 type row struct {
 	name    string
-	members int // of the cluster that is measured; 0 means 1
-	metrics []metric
-	series  *series // nil unless the row is a series
-	run     func(ctx context.Context, b *bench, r *row) error
-	tables  func(*recorder) string // nil unless the row has tables of its own instead of lines in the common ones
+	members int      // of the cluster that is measured; 0 means 1
+	sides   []string // that its verdicts need; nil means comparedSides
+	rounds  int      // without -rounds; 0 means usualRounds
+	// concurrent is set if the row needs no quiet machine. These rows run last, and at the same time.
+	concurrent bool
+	metrics    []metric
+	series     *series // nil unless the row is a series
+	run        func(ctx context.Context, b *bench, r *row) error
+	tables     func(*recorder) string // nil unless the row has tables of its own instead of lines in the common ones
+}
+
+// neededSides returns the sides that the verdicts of the row need.
+func (r *row) neededSides() []string {
+	if r.sides == nil {
+		return comparedSides
+	}
+	return r.sides
 }
 
 // goal holds the floor and the aim of a metric. Zero means that the metric has no verdict.
@@ -51,19 +63,24 @@ type goal struct{ floor, aim float64 }
 
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
-	return slices.Concat([]*row{idleRow()}, singleRows(), threeMemberRows(), seriesRows())
+	return slices.Concat([]*row{idleRow()}, singleRows(), threeMemberRows(), []*row{restoreRow()}, seriesRows())
 }
 
 // singleRows returns the rows with one member, without the series.
 func singleRows() []*row {
 	return []*row{
-		putRow(putLoad{name: "put1", clients: 1, members: 1, rate: goal{1.6, 1.8}, cpu: goal{0.7, 0.5}}),
-		putRow(putLoad{name: "put200", clients: 200, members: 1, rate: goal{2, 2.7}, cpu: goal{0.35, 0.25}}),
+		headline(putRow(putLoad{name: "put1", clients: 1, members: 1, rate: goal{1.6, 1.8}, cpu: goal{0.7, 0.5}})),
+		headline(putRow(putLoad{name: "put200", clients: 200, members: 1, rate: goal{2.06, 2.7},
+			cpu: goal{0.35, 0.25}})),
 		putRow(putLoad{name: "put1000", clients: 1000, members: 1, rate: goal{2, 2.7}, cpu: goal{0.35, 0.25}}),
+		headline(putRow(putLoad{name: "put4k", clients: 200, members: 1, valueBytes: 4 << 10, rate: goal{1.6, 2}})),
+		headline(putRow(putLoad{name: "put16k", clients: 200, members: 1, valueBytes: 16 << 10, rate: goal{1.1, 1.5}})),
 		putRow(putLoad{name: "txn200", clients: 200, members: 1, update: true}),
-		getRow(getLoad{name: "get200", clients: 200, members: 1, rate: goal{2, 2.3}, cpu: goal{0.3, 0.25}}),
-		getRow(getLoad{name: "sget200", clients: 200, members: 1, serializable: true}),
-		listRow(), watchRow(), rssRow(), restartRow(), sizeRow(),
+		headline(rolloutRow("rollout", 1)),
+		headline(getRow(getLoad{name: "get200", clients: 200, members: 1, rate: goal{2.55, 3}, cpu: goal{0.3, 0.25}})),
+		getRow(getLoad{name: "get16k", clients: 200, members: 1, valueBytes: 16 << 10, rate: goal{1.2, 1.7}}),
+		headline(millionGetRow()),
+		listRow(), watchRow(), rssRow(), restartRow(), millionCapRow(), traceCapRow(), sizeRow(),
 	}
 }
 
@@ -72,14 +89,20 @@ func threeMemberRows() []*row {
 	cpu := goal{0.7, 0.5}
 	return []*row{
 		putRow(putLoad{name: "put1x3", clients: 1, members: threeMembers, rate: goal{1.1, 1.3}, cpu: cpu}),
-		putRow(putLoad{name: "put200x3", clients: 200, members: threeMembers, rate: goal{1.7, 2.2}, cpu: cpu}),
-		putRow(putLoad{name: "put1000x3", clients: 1000, members: threeMembers, rate: goal{1.7, 2.2}, cpu: cpu}),
+		headline(putRow(putLoad{name: "put200x3", clients: 200, members: threeMembers, rate: goal{1.78, 2.2},
+			cpu: cpu})),
 		putRow(putLoad{name: "lead1x3", clients: 1, members: threeMembers, leaderOnly: true, rate: goal{1, 1.3}, cpu: cpu}),
-		putRow(putLoad{name: "lead200x3", clients: 200, members: threeMembers, leaderOnly: true, rate: goal{1.2, 1.5}, cpu: cpu}),
-		getRow(getLoad{name: "get200x3", clients: 200, members: threeMembers, rate: goal{1.6, 2}}), followRow(),
+		rolloutRow("rolloutx3", threeMembers),
+		getRow(getLoad{name: "get200x3", clients: 200, members: threeMembers, rate: goal{1.99, 2.5}}), followRow(),
 		outageRow(leaderKilled), outageRow(leaderTerminated), outageRow(leaderFrozen),
 		restRow(), stallRow(), deviceRow("device1x3", 1), deviceRow("device200x3", 200),
 	}
+}
+
+// headline gives a row more rounds.
+func headline(r *row) *row {
+	r.rounds = headlineRounds
+	return r
 }
 
 // kineRows are the rows in which kine is measured, besides idle.
@@ -129,58 +152,18 @@ func rowNames() string {
 
 // bench is one run of the program.
 type bench struct {
-	config          config
-	sides           []*side
-	workDir         string // folder for binaries and data
-	rec             *recorder
-	clustersStarted int // number of clusters started, for the names of their folders
+	config  config
+	sides   []*side
+	workDir string // folder for binaries and data
+	rec     *recorder
 }
 
 // sidesOf returns the sides that are measured in a row.
 func (b *bench) sidesOf(r *row) []*side {
 	return slices.DeleteFunc(slices.Clone(b.sides), func(s *side) bool {
-		if r.name == "idle" {
-			return !b.config.names("limpet") // its ratios must come from one run
-		}
-		return s.kubernetesOnly && !(b.config.names(s.name) && slices.Contains(kineRows, r.name))
+		hasKine := s.kubernetesOnly && slices.Contains(kineRows, r.name)
+		return !hasKine && !slices.Contains(r.neededSides(), s.name)
 	})
-}
-
-// runRounds calls measure for each side in turn, round after round, and records the samples. A side that
-// fails is left out of the further rounds of the row.
-func (b *bench) runRounds(ctx context.Context, r *row,
-	measure func(ctx context.Context, s *side, round int) (sample, error)) error {
-	sides := b.sidesOf(r)
-	for round := range b.config.rounds {
-		for _, s := range sides {
-			if b.rec.failure(r, s) != "" {
-				continue
-			}
-			got, err := measure(ctx, s, round)
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			b.record(r, s, got, err, fmt.Sprintf("%d/%d", round+1, b.config.rounds))
-		}
-	}
-	return nil
-}
-
-// record records a sample, or the error if there is none, and prints it as progress.
-func (b *bench) record(r *row, s *side, got sample, err error, step string) {
-	if err != nil {
-		b.rec.fail(r, s, step, err)
-		b.say("%s %s %s: %v", r.name, step, s.name, err)
-		return
-	}
-	b.rec.add(s, got)
-	var parts []string
-	for _, m := range r.metrics {
-		if v, ok := got[m.id]; ok && !m.secondary {
-			parts = append(parts, fmt.Sprintf("%s %s", formatNumber(v), m.unit))
-		}
-	}
-	b.say("%s %s %s: %s", r.name, step, s.name, strings.Join(parts, ", "))
 }
 
 // warmUpFor returns the length of the warm-up before a window.
@@ -198,7 +181,7 @@ type meter struct {
 // given. With several members, the profile named 1 is the leader's.
 func (b *bench) startMeter(c *cluster, name string, round int, window time.Duration) (*meter, error) {
 	m := &meter{cluster: c}
-	if b.config.profileDir != "" && c.side.pprofArgs != nil && round == 0 {
+	if b.profiles(c.side) && round == 0 {
 		for i, v := range c.members {
 			file := fmt.Sprintf("%s-%s.pprof", name, c.side.name)
 			if len(c.members) > 1 {

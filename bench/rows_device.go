@@ -13,7 +13,7 @@ import (
 // that the servers put off are counted.
 func deviceRow(name string, clients int) *row {
 	clientsText := putLoad{clients: clients, members: threeMembers}.describeClients()
-	r := &row{name: name, members: threeMembers, metrics: []metric{
+	r := &row{name: name, members: threeMembers, rounds: oneRound, metrics: []metric{
 		{id: name + ".bytes", title: "bytes reaching the devices per put, " + clientsText, unit: "B", isCost: true},
 		{id: name + ".flushes", title: "device flushes per put, " + clientsText, unit: "1", isCost: true},
 		{id: name + ".writes", title: "device write requests per put, " + clientsText, unit: "1", isCost: true, secondary: true},
@@ -108,7 +108,7 @@ func (b *bench) startClusterOnDisks(ctx context.Context, s *side, layout diskLay
 			configs[i].log = mount + ".log"
 		}
 	}
-	c, err := s.startCluster(ctx, configs, false)
+	c, err := s.startCluster(ctx, configs, b.profiles(s))
 	if err != nil {
 		return nil, nil, errors.Join(err, d.close())
 	}

@@ -49,6 +49,7 @@ var idleFigures = []metric{
 	{id: "cpu", title: "CPU", unit: "ms/s", isCost: true},
 	{id: "wakeups", title: "wake-ups", unit: "/s", isCost: true},
 	{id: "rss", title: "RSS", unit: "MiB", isCost: true},
+	{id: "anon", title: "RssAnon", unit: "MiB", isCost: true},
 	{id: "txns", title: "transactions", unit: "/s"},
 	{id: "p99", title: "their p99", unit: "ms", isCost: true},
 }
@@ -69,6 +70,7 @@ var idleGoals = []idleGoal{
 	{"one", "flushes", "one", "etcd", goal{0.17, 0.1}},
 	{"one", "cpu", "one", "etcd", goal{0.45, 0.3}},
 	{"one", "wakeups", "one", "etcd", goal{0.35, 0.15}},
+	{"one", "anon", "one", "etcd", goal{0.55, 0.4}},
 	{"three", "bytes", "three", "etcd", goal{0.16, 0.07}},
 	{"three", "flushes", "three", "etcd", goal{0.17, 0.1}},
 	{"three", "cpu", "three", "etcd", goal{0.45, 0.3}},
@@ -88,7 +90,7 @@ func idleSetupNames() []string {
 // idleRow measures what the recorded requests of an idle Kubernetes cost. All setups and sides run at the same time,
 // once, and each member has an ext4 image of its own. The figures of several members are sums.
 func idleRow() *row {
-	r := &row{name: "idle", run: measureIdle, tables: idleTables}
+	r := &row{name: "idle", sides: threeStores, concurrent: true, run: measureIdle, tables: idleTables}
 	for _, setup := range idleSetups {
 		for _, m := range idleFigures {
 			for _, g := range idleGoals {
@@ -130,7 +132,9 @@ func measureIdle(ctx context.Context, b *bench, r *row) error {
 	b.say("%s: replaying to %d stores", r.name, len(runs))
 	var wg sync.WaitGroup
 	for _, run := range runs {
-		wg.Go(func() { run.err = run.measure(ctx, b) }) // ends with the trace
+		wg.Go(func() { // ends with the trace
+			run.err = b.repeatReference(ctx, r, run.side, func() error { return run.measure(ctx, b) })
+		})
 	}
 	wg.Wait()
 	if ctx.Err() != nil {
@@ -175,6 +179,10 @@ func (run *idleRun) measure(ctx context.Context, b *bench) (err error) {
 	if err != nil {
 		return err
 	}
+	anon, err := medianAnon(ctx, c, p)
+	if err != nil {
+		return err
+	}
 	answered, err := p.finish(ctx)
 	if err != nil {
 		return err
@@ -184,6 +192,7 @@ func (run *idleRun) measure(ctx context.Context, b *bench) (err error) {
 		return err
 	}
 	run.evaluate(from, to, answered, len(d) > 0)
+	run.got[idleID(run.setup.name, "anon")] = anon
 	if to.wear != nil {
 		b.say("idle %s: limpet itself counts %s", run.setup.name, to.wear.describeSince(from.wear, to.at.Sub(from.at)))
 	}
@@ -193,7 +202,24 @@ func (run *idleRun) measure(ctx context.Context, b *bench) (err error) {
 	if c.members[0] != leader {
 		run.remarks = append(run.remarks, "changed its leader")
 	}
-	return nil
+	return b.saveHeapProfile(c, "idle-"+run.setup.name)
+}
+
+// medianAnon reads the RssAnon of a cluster each second of the idle phase, and returns the median in MiB. A single
+// reading depends on when the garbage was last collected.
+func medianAnon(ctx context.Context, c *cluster, p *replay) (float64, error) {
+	var readings []float64
+	for at := p.trace.idle; at < p.trace.end; at += time.Second {
+		if err := p.sleepUntil(ctx, at); err != nil {
+			return 0, err
+		}
+		mem, err := c.memory()
+		if err != nil {
+			return 0, err
+		}
+		readings = append(readings, mib(mem.anon))
+	}
+	return spreadOf(readings).median, nil
 }
 
 // idleCosts holds the counters of a cluster and its devices at one moment.

@@ -25,7 +25,7 @@ var memoryStates = []struct {
 // rssRow measures the memory of a server three times: idle after its start, idle after 100 000 keys of 256
 // bytes were written, and while 200 clients put. The last figure is the highest reading.
 func rssRow() *row {
-	r := &row{name: "rss"}
+	r := &row{name: "rss", rounds: oneRound}
 	for _, at := range memoryStates {
 		r.metrics = append(r.metrics,
 			metric{id: "rss." + at.name, title: "RSS " + at.title, unit: "MiB", isCost: true, floor: at.floor, aim: 0.5},

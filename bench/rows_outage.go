@@ -42,6 +42,9 @@ func outageRow(f leaderFailure) *row {
 		{id: f.name + ".worst", title: "longest of a round's times without writes after " + f.title, unit: "ms", isCost: true,
 			secondary: true},
 	}}
+	if f.signal == unix.SIGTERM { // no election timer runs, so the figure hardly varies
+		r.rounds = oneRound
+	}
 	if f.exits {
 		r.metrics = append(r.metrics, metric{id: f.name + ".back", isCost: true, secondary: true, unit: "ms",
 			title: "restart of a former leader, until it answers a linearizable get, after " + f.title})

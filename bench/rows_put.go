@@ -40,7 +40,15 @@ func (l putLoad) describeClients() string {
 	if l.leaderOnly {
 		text += " at the leader"
 	}
-	return text + membersSuffix(l.members)
+	return text + membersSuffix(l.members) + sizeSuffix(l.valueBytes)
+}
+
+// sizeSuffix returns the end of a title that names the size of the values. It is empty for 0, the usual size.
+func sizeSuffix(valueBytes int) string {
+	if valueBytes == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", %d KiB", valueBytes>>10)
 }
 
 // membersSuffix returns the end of a title that names the number of members. It is empty for one.

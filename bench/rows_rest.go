@@ -5,10 +5,13 @@ import (
 	"time"
 )
 
+// restWindows is how many times -duration the row rest measures.
+const restWindows = 10
+
 // restRow measures the memory, the CPU and the writes of three members without any requests, as sums over the
 // three.
 func restRow() *row {
-	r := &row{name: "rest", members: threeMembers, metrics: []metric{
+	r := &row{name: "rest", members: threeMembers, concurrent: true, metrics: []metric{
 		{id: "rest.rss", title: "RSS idle, 3 members together", unit: "MiB", isCost: true, floor: 0.7, aim: 0.5},
 		{id: "rest.cpu", title: "CPU idle, 3 members together", unit: "s/min", isCost: true},
 		{id: "rest.anon", title: "RssAnon idle, 3 members together", unit: "MiB", isCost: true, secondary: true},
@@ -31,16 +34,16 @@ func (b *bench) measureRest(ctx context.Context, s *side, r *row, round int) (go
 	if err := sleep(ctx, b.config.settle); err != nil {
 		return nil, err
 	}
-	began := time.Now()
+	began, window := time.Now(), restWindows*b.config.duration
 	from, err := c.cpuTime()
 	if err != nil {
 		return nil, err
 	}
-	m, err := b.startMeter(c, r.name, round, b.config.duration)
+	m, err := b.startMeter(c, r.name, round, window)
 	if err != nil {
 		return nil, err
 	}
-	if err := sleep(ctx, b.config.duration); err != nil {
+	if err := sleep(ctx, window); err != nil {
 		return nil, err
 	}
 	to, err := c.cpuTime()

@@ -16,36 +16,7 @@ var (
 
 // seriesRows returns the rows that are series.
 func seriesRows() []*row {
-	return []*row{valueSeries().row(), keySeries().row(), connSeries().row(), watcherSeries().row(), tlsSeries().row()}
-}
-
-func valueSeries() *series {
-	return &series{
-		name: "values", title: "Size of values",
-		description: "200 clients put to an empty store, or get random keys out of 10 000.",
-		points: []point{{n: 256, label: "256 B"}, {n: 1 << 10, label: "1 KiB"},
-			{n: 4 << 10, label: "4 KiB"}, {n: 16 << 10, label: "16 KiB"}},
-		figures: []metric{putRate, putCPU, getRate, getCPU},
-		measure: func(ctx context.Context, p *pointRun) error { return p.runPutsAndGets(ctx, p.n) },
-	}
-}
-
-func keySeries() *series {
-	return &series{
-		name: "keys", title: "Number of keys",
-		description: "200 clients get random keys, and then overwrite random keys. The store stays up for all rounds, " +
-			"so the CPU per put lacks work that a server does after the window.",
-		points: []point{{n: 10_000, label: "10 k keys"}, {n: 100_000, label: "100 k keys"},
-			{n: 1_000_000, label: "1 M keys"}},
-		figures: []metric{putRate, putCPU, getRate, getCPU, getMemory},
-		measure: func(ctx context.Context, p *pointRun) error {
-			want := filling{keys: p.n, valueBytes: valueSize, clients: seriesClients}
-			if err := p.runGets(ctx, want); err != nil { // first, since puts add revisions and so memory
-				return err
-			}
-			return p.runFilled(ctx, want, "put", (*filledCluster).randomPuts)
-		},
-	}
+	return []*row{connSeries().row(), watcherSeries().row(), tlsSeries().row()}
 }
 
 func connSeries() *series {
@@ -93,7 +64,7 @@ func tlsSeries() *series {
 					return err
 				}
 			}
-			return p.runPutsAndGets(ctx, valueSize)
+			return p.runPutsAndGets(ctx)
 		},
 	}
 }

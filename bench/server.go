@@ -109,7 +109,7 @@ func (s *side) launch(config serverConfig, pprof bool) (*server, error) {
 		return nil, err
 	}
 	defer logFile.Close()
-	cmd := exec.Command(s.bin, args...)
+	cmd := s.command(context.Background(), args...)
 	cmd.Dir = filepath.Dir(config.dir)
 	cmd.Stdout, cmd.Stderr = logFile, logFile
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // the server must not outlive this program
@@ -189,6 +189,19 @@ func (v *server) sleep(ctx context.Context, d time.Duration) error {
 	case <-time.After(d):
 		return nil
 	}
+}
+
+// whileRunning returns a context that ends when the process ends, so that no client waits for a dead server.
+func (v *server) whileRunning(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() { // ends with the process, or with cancel
+		select {
+		case <-v.done:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
 }
 
 // address returns host:port for clients.

@@ -10,15 +10,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
 
-// sideNames are the sides in the order of the tables. kine and kine-full run only if -sides names them, except
-// that the row idle includes kine by default.
-var sideNames = []string{"limpet", "etcd", "kine", "kine-full"}
+// sideNames are the sides in the order of the tables. kine-full runs only if -sides names it.
+var sideNames = []string{"limpet", "etcd", "kine", "kine-full", "litestream"}
 
 // side is a program under test.
 type side struct {
@@ -32,6 +32,8 @@ type side struct {
 	args           func(serverConfig) []string // command line of a server
 	pprofArgs      []string                    // arguments that serve /debug/pprof on the client port; nil if the side cannot
 	tls            *tls.Config                 // for clients; nil means no TLS
+	launcher       []string                    // command line that runs the binary under a memory cap, or nil
+	replicates     *side                       // the store whose database litestream backs up
 	// conflicts counts the updates of the run that found a key at another revision than in the last answer to
 	// its only writer.
 	conflicts atomic.Int64
@@ -57,6 +59,8 @@ func newSide(ctx context.Context, name, binDir string) (*side, error) {
 		return newEtcd(ctx, binDir)
 	case "kine", "kine-full":
 		return newKine(ctx, name, binDir)
+	case "litestream":
+		return newLitestream(ctx, binDir)
 	}
 	return nil, fmt.Errorf("unknown side %q; there are %s", name, strings.Join(sideNames, ", "))
 }
@@ -88,7 +92,14 @@ func newLimpet(ctx context.Context, binDir string) (*side, error) {
 
 // withArgs returns a side whose servers get further arguments.
 func (s *side) withArgs(args ...string) *side {
-	return &side{name: s.name, bin: s.bin, args: func(c serverConfig) []string { return append(s.args(c), args...) }}
+	return &side{name: s.name, bin: s.bin, pprofArgs: s.pprofArgs, launcher: s.launcher,
+		args: func(c serverConfig) []string { return append(s.args(c), args...) }}
+}
+
+// command returns a command that runs the side's binary.
+func (s *side) command(ctx context.Context, args ...string) *exec.Cmd {
+	line := slices.Concat(s.launcher, []string{s.bin}, args)
+	return exec.CommandContext(ctx, line[0], line[1:]...)
 }
 
 // withHeldRenewals returns limpet with the setting that it chooses on an SD card, which a loop device is not. It
@@ -151,6 +162,24 @@ func newKine(ctx context.Context, name, binDir string) (*side, error) {
 	} else {
 		s.version += ", synchronous=NORMAL (its default)"
 	}
+	return s, nil
+}
+
+// newLitestream builds litestream, and kine for the database that it backs up.
+func newLitestream(ctx context.Context, binDir string) (*side, error) {
+	if _, err := exec.LookPath("sqlite3"); err != nil {
+		return nil, err
+	}
+	kine, err := newKine(ctx, "kine", binDir)
+	if err != nil {
+		return nil, err
+	}
+	s := &side{name: "litestream", bin: filepath.Join(binDir, "litestream"), replicates: kine}
+	const pkg = "github.com/benbjohnson/litestream/cmd/litestream"
+	if err := goBuild(ctx, "litestream", s.bin, pkg, pureGoSettings...); err != nil {
+		return nil, err
+	}
+	s.version = moduleVersion(s.bin)
 	return s, nil
 }
 

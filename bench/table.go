@@ -13,20 +13,30 @@ const noValue = "–"
 // mainTable returns the table of the metrics that are not secondary: the figures of all sides, the ratio of
 // limpet's to etcd's, and the verdict.
 func mainTable(rows []*row, sides []string, rec *recorder) string {
-	head := append([]string{"row"}, sides...)
-	t := [][]string{append(head, "limpet/etcd", "floor", "aim", "verdict")}
+	var metrics []metric
 	for _, r := range rows {
-		for _, m := range r.metrics {
-			if m.secondary || r.tables != nil {
-				continue
-			}
-			line := []string{label(m)}
-			for _, s := range sides {
-				line = append(line, formatValues(rec.values[cell{m.id, s}]))
-			}
-			limpet, etcd := rec.values[cell{m.id, "limpet"}], rec.values[cell{m.id, "etcd"}]
-			t = append(t, append(line, formatRatio(limpet, etcd), formatLimit(m, m.floor), formatLimit(m, m.aim), verdict(m, limpet, etcd)))
+		if r.tables == nil {
+			metrics = append(metrics, r.metrics...)
 		}
+	}
+	return verdictTable(metrics, sides, "etcd", rec)
+}
+
+// verdictTable is like mainTable, but compares limpet with the side base.
+func verdictTable(metrics []metric, sides []string, base string, rec *recorder) string {
+	head := append([]string{"row"}, sides...)
+	t := [][]string{append(head, "limpet/"+base, "floor", "aim", "verdict")}
+	for _, m := range metrics {
+		if m.secondary {
+			continue
+		}
+		line := []string{label(m)}
+		for _, s := range sides {
+			line = append(line, formatValues(rec.values[cell{m.id, s}]))
+		}
+		limpet, other := rec.values[cell{m.id, "limpet"}], rec.values[cell{m.id, base}]
+		t = append(t, append(line, formatRatio(limpet, other), formatLimit(m, m.floor), formatLimit(m, m.aim),
+			verdict(m, limpet, other)))
 	}
 	if len(t) == 1 {
 		return ""

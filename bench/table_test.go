@@ -110,7 +110,7 @@ func TestMetricIDsAreUnique(t *testing.T) {
 				t.Errorf("metric %s is in rows %s and %s", m.id, other, r.name)
 			}
 			seen[m.id] = r.name
-			if rowOf(m.id) != r.name {
+			if !strings.HasPrefix(m.id, r.name+".") {
 				t.Errorf("metric %s does not start with the name of its row %s", m.id, r.name)
 			}
 			if m.title == "" || m.unit == "" {
@@ -139,7 +139,8 @@ func TestEveryRowButIdleIsInOneGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(single) == 0 || len(three) == 0 || 1+len(single)+len(three)+len(seriesRows()) != len(allRows()) {
+	const ownTables = 2 // idle and restore
+	if len(single) == 0 || len(three) == 0 || ownTables+len(single)+len(three)+len(seriesRows()) != len(allRows()) {
 		t.Errorf("%d single rows and %d of three members, of %d", len(single), len(three), len(allRows()))
 	}
 	if got, err := selectRows("x3,put1,kill"); err != nil || len(got) != len(three)+1 {
@@ -148,21 +149,15 @@ func TestEveryRowButIdleIsInOneGroup(t *testing.T) {
 }
 
 func TestRowsOfKine(t *testing.T) {
-	for named, want := range map[string]string{
-		"limpet,kine": "idle,put1,put200,get200,list",
-		"limpet,etcd": "idle",
-		"kine":        "put1,put200,get200,list",
-	} {
-		b := &bench{config: config{sides: named}, sides: []*side{{name: "kine", kubernetesOnly: true}}}
-		var rows []string
-		for _, r := range allRows() {
-			if len(b.sidesOf(r)) > 0 {
-				rows = append(rows, r.name)
-			}
+	b := &bench{sides: []*side{{name: "kine", kubernetesOnly: true}}}
+	var rows []string
+	for _, r := range allRows() {
+		if len(b.sidesOf(r)) > 0 {
+			rows = append(rows, r.name)
 		}
-		if got := strings.Join(rows, ","); got != want {
-			t.Errorf("rows of kine with -sides %s: got %s, want %s", named, got, want)
-		}
+	}
+	if got, want := strings.Join(rows, ","), "idle,put1,put200,get200,list"; got != want {
+		t.Errorf("rows of kine: got %s, want %s", got, want)
 	}
 }
 

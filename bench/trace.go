@@ -50,6 +50,9 @@ type traceRequest struct {
 // at returns when the request was sent, counted from the start of the trace.
 func (r traceRequest) at() time.Duration { return time.Duration(r.Seconds * float64(time.Second)) }
 
+// isWrite reports whether r is a transaction on an object of Kubernetes.
+func (r traceRequest) isWrite() bool { return r.Op == "create" || r.Op == "update" || r.Op == "delete" }
+
 // isRenewal reports whether r updates a Lease of Kubernetes.
 func (r traceRequest) isRenewal() bool {
 	return r.Op == "update" && strings.HasPrefix(r.Key, leasePrefix)
@@ -60,6 +63,7 @@ type trace struct {
 	requests []traceRequest // in the order of time
 	// Requests before realTime only build the state. The measured phase lasts from idle until end.
 	realTime, idle, end time.Duration
+	rollout, settle     time.Duration // when these phases begin
 }
 
 // recordedTrace returns the whole recording. Callers must not change its requests.
@@ -77,6 +81,10 @@ var recordedTrace = sync.OnceValues(func() (trace, error) {
 		switch {
 		case r.Op != "mark":
 			t.requests = append(t.requests, r)
+		case r.Key == "rollout":
+			t.rollout = r.at()
+		case r.Key == "settle":
+			t.settle = r.at()
 		case r.Key == "idle":
 			t.realTime, t.idle = r.at()-traceWarmUp, r.at()
 		case r.Key == "end":

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+)
+
+// The numbers of rounds that rows have without -rounds.
+const (
+	usualRounds    = 3
+	headlineRounds = 5 // for rates whose floors are close
+	oneRound       = 1 // for bytes and memory, which hardly vary
+)
+
+const (
+	// referenceTries is how often a round is tried on another side than limpet.
+	referenceTries = 3
+	// roundTimeout ends a round that hangs. The windows and stalls of the round are added.
+	roundTimeout = 10 * time.Minute
+)
+
+// runRows runs the rows that need a quiet machine one after the other, and then all others at the same time. It
+// returns an error only if ctx ends.
+func (b *bench) runRows(ctx context.Context, rows []*row) error {
+	for _, r := range rows {
+		if !r.concurrent {
+			b.runRow(ctx, r)
+		}
+	}
+	b.say("no further row needs a quiet machine")
+	var wg sync.WaitGroup
+	for _, r := range rows {
+		if r.concurrent {
+			wg.Go(func() { b.runRow(ctx, r) }) // ends with the row
+		}
+	}
+	wg.Wait()
+	return context.Cause(ctx)
+}
+
+// runRow runs a row, and records its error or panic as a failure, so that the other rows keep their samples.
+func (b *bench) runRow(ctx context.Context, r *row) {
+	if ctx.Err() != nil {
+		return
+	}
+	defer func() {
+		if value := recover(); value != nil {
+			b.record(r, wholeRow, nil, fmt.Errorf("panic: %v", value), "unknown")
+		}
+	}()
+	began := time.Now()
+	if err := r.run(ctx, b, r); err != nil {
+		b.record(r, wholeRow, nil, err, "unknown")
+	}
+	b.say("%s took %v", r.name, time.Since(began).Round(time.Second))
+}
+
+// wholeRow stands for the side in a failure that belongs to no side.
+var wholeRow = &side{name: "all sides"}
+
+// runRounds calls measure for each side in turn, round after round, and records the samples. A side that
+// fails is left out of the further rounds of the row.
+func (b *bench) runRounds(ctx context.Context, r *row,
+	measure func(ctx context.Context, s *side, round int) (sample, error)) error {
+	rounds := cmp.Or(b.config.rounds, r.rounds, usualRounds)
+	for round := range rounds {
+		for _, s := range b.sidesOf(r) {
+			if b.rec.failure(r, s) != "" {
+				continue
+			}
+			var got sample
+			err := b.repeatReference(ctx, r, s, func() (err error) {
+				ctx, cancel := context.WithTimeout(ctx, roundTimeout+10*b.config.duration+b.config.stallDuration)
+				defer cancel()
+				got, err = measure(ctx, s, round)
+				return err
+			})
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			b.record(r, s, got, err, fmt.Sprintf("%d/%d", round+1, rounds))
+		}
+	}
+	return nil
+}
+
+// repeatReference runs a round of a side. If it fails on another side than limpet, it is repeated with a remark.
+// A failure of limpet is a result, and is never repeated.
+func (b *bench) repeatReference(ctx context.Context, r *row, s *side, round func() error) error {
+	for try := 1; ; try++ {
+		err := round()
+		if err == nil || ctx.Err() != nil || s.name == "limpet" || try == referenceTries {
+			return err
+		}
+		b.say("%s %s: %v; trying again", r.name, s.name, err)
+		b.rec.remark(fmt.Sprintf("%s: a round of %s failed and was repeated.", r.name, s.name))
+	}
+}
+
+// record records a sample, or the error if there is none, and prints it as progress.
+func (b *bench) record(r *row, s *side, got sample, err error, step string) {
+	if err != nil {
+		b.rec.fail(r, s, step, err)
+		b.say("%s %s %s: %v", r.name, step, s.name, err)
+		return
+	}
+	b.rec.add(s, got)
+	var parts []string
+	for _, m := range r.metrics {
+		if v, ok := got[m.id]; ok && !m.secondary {
+			parts = append(parts, fmt.Sprintf("%s %s", formatNumber(v), m.unit))
+		}
+	}
+	b.say("%s %s %s: %s", r.name, step, s.name, strings.Join(parts, ", "))
+}

@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"encoding/xml"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// fakeRun returns a run in which every metric has the same value on limpet and etcd.
+func fakeRun(value float64) (run savedRun) {
+	for _, r := range allRows() {
+		for _, m := range r.metrics {
+			for _, side := range comparedSides {
+				run.Figures = append(run.Figures, savedFigure{metric: m.id, side: side, values: []float64{value}})
+			}
+		}
+	}
+	return run
+}
+
+func TestFailuresLeaveTheOtherFigures(t *testing.T) {
+	b := &bench{config: config{rounds: 1}, rec: newRecorder(), sides: []*side{{name: "limpet"}, {name: "etcd"}}}
+	rows, err := selectRows("put1,put200,put1000,put4k,rest")
+	mustSucceed(t, err)
+	failOnce := func(failing string) func(context.Context, *bench, *row) error {
+		return func(ctx context.Context, b *bench, r *row) error {
+			return b.runRounds(ctx, r, func(_ context.Context, s *side, _ int) (sample, error) {
+				if s.name == failing {
+					failing = ""
+					return nil, errors.New("no answer")
+				}
+				return sample{r.metrics[0].id: 111}, nil
+			})
+		}
+	}
+	rows[0].run = func(context.Context, *bench, *row) error { return errors.New("no folder") }
+	rows[1].run = func(context.Context, *bench, *row) error { panic("a bug") }
+	rows[2].run, rows[3].run, rows[4].run = failOnce("limpet"), failOnce("etcd"), failOnce("")
+	mustSucceed(t, b.runRows(t.Context(), rows))
+
+	dir := t.TempDir()
+	mustSucceed(t, save(dir, fakeRun(999)))
+	mustSucceed(t, save(dir, report{rows: rows, sides: b.sides, rec: b.rec}.savedRun()))
+	text, err := os.ReadFile(filepath.Join(dir, "RESULTS.md"))
+	mustSucceed(t, err)
+	for part, want := range map[string]int{
+		"**failed**: put1, all sides: round unknown: no folder":      1,
+		"**failed**: put200, all sides: round unknown: panic: a bug": 1,
+		"**failed**: put1000, limpet: round 1/1: no answer":          1,
+		"| puts/s, 1000 clients (1/s) | – | 111 |":                   1,
+		"put4k: a round of etcd failed and was repeated":             1,
+		"| puts/s, 200 clients, 4 KiB (1/s) | 111 | 111 |":           1,
+		"| ↓ RSS idle, 3 members together (MiB) | 111 | 111 |":       1,
+		"999": 0,
+	} {
+		if got := strings.Count(string(text), part); got != want {
+			t.Errorf("RESULTS.md has %q %d times, want %d", part, got, want)
+		}
+	}
+}
+
+func TestDamagedSamplesAreRefused(t *testing.T) {
+	for _, text := range []string{"{", `{"figures":["put1.rate"]}`, `{"figures":["put1.rate etcd x"]}`} {
+		dir := t.TempDir()
+		mustSucceed(t, replaceFile(filepath.Join(dir, samplesFile), text))
+		if err := render(dir); err == nil {
+			t.Errorf("render of %s gave no error", text)
+		}
+	}
+}
+
+func TestChartsAreValidAndShown(t *testing.T) {
+	for _, value := range []float64{0, 5} {
+		files := generatedFiles(fakeRun(value))
+		results := files["RESULTS.md"]
+		delete(files, "RESULTS.md")
+		if want := 1 + len(seriesRows()); len(files) != want {
+			t.Errorf("got %d charts, want %d", len(files), want)
+		}
+		for path, svg := range files {
+			if err := xml.Unmarshal([]byte(svg), new(struct{})); err != nil || strings.Contains(svg, "NaN") || strings.Contains(svg, "%!") {
+				t.Errorf("%s with values of %v is invalid: %v\n%s", path, value, err, svg)
+			}
+			if !strings.Contains(results, "]("+path+")") {
+				t.Errorf("RESULTS.md does not show %s", path)
+			}
+		}
+	}
+}
+
+func TestEveryRowHasItsLimit(t *testing.T) {
+	for _, r := range allRows() {
+		if text := limits[r.name]; !strings.HasSuffix(text, ".") || strings.Contains(text, ". ") {
+			t.Errorf("limit of %s: got %q, want one sentence", r.name, text)
+		}
+	}
+	if len(limits) != len(allRows()) {
+		t.Errorf("got %d limits for %d rows", len(limits), len(allRows()))
+	}
+}
+
+func TestGeneratedFilesAreCurrent(t *testing.T) {
+	run, err := readSamples(".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range generatedFiles(run) {
+		if got, err := os.ReadFile(path); err != nil || string(got) != want {
+			t.Errorf("%s does not match %s (read error: %v); run go run . -render", path, samplesFile, err)
+		}
+	}
+}
