@@ -33,6 +33,11 @@ const (
 	kvLease        = 6
 	txnResponses   = 3
 	opRange        = 1
+	opPut          = 2
+	opDelete       = 3
+	opTxn          = 4
+	putPrevKv      = 2
+	deletePrevKvs  = 3
 	watchID        = 2
 	watchFragment  = 7
 	watchEvents    = 11

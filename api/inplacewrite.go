@@ -1,6 +1,8 @@
 package api
 
 import (
+	"context"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
@@ -61,8 +63,25 @@ func (w *placedWrite) Answer(result any, err error) {
 		w.Fail(err)
 		return
 	}
+	if d, ok := result.(*txn.Deferred); ok {
+		w.answerOnGoroutine(d)
+		return
+	}
 	resp := result.(response)
 	w.s.fillHeader(resp.GetHeader())
 	w.countEnd(w.request, resp, nil)
 	w.Reply(resp)
+}
+
+// answerOnGoroutine answers a write whose rows may have to wait for memory and the disk.
+func (w *placedWrite) answerOnGoroutine(d *txn.Deferred) {
+	started := w.Go(func(ctx context.Context) (any, error) {
+		resp, err := w.s.answerResult(ctx, d, !isFromGateway(ctx))
+		w.countEnd(w.request, resp, err)
+		return resp, err
+	})
+	if !started {
+		d.Release()
+		w.countEnd(w.request, nil, context.Canceled)
+	}
 }

@@ -262,13 +262,28 @@ type response interface {
 	GetHeader() *pb.ResponseHeader
 }
 
-// execute calls write, and completes the header of the response.
-func execute[Resp response](ctx context.Context, s *Server, cmd txn.Command) (Resp, error) {
-	resp, err := write[Resp](ctx, s, cmd)
-	if err == nil {
-		s.fillHeader(resp.GetHeader())
+// execute calls write, and returns the complete response as a message.
+func execute[Resp response](ctx context.Context, s *Server, cmd txn.Command) (resp Resp, err error) {
+	result, err := write[any](ctx, s, cmd)
+	if err != nil {
+		return resp, err
 	}
+	answer, err := s.answerResult(ctx, result, false)
+	if d, ok := result.(*txn.Deferred); ok && err == nil {
+		answer, err = d.Response, answer.(*wireResponse).unmarshalTo(d.Response)
+	}
+	resp, _ = answer.(Resp)
 	return resp, err
+}
+
+// answerResult returns the response for the result of a write. See readDeferred.
+func (s *Server) answerResult(ctx context.Context, result any, mayStream bool) (any, error) {
+	if d, ok := result.(*txn.Deferred); ok {
+		s.fillHeader(d.Response.(response).GetHeader())
+		return s.readDeferred(ctx, d, mayStream)
+	}
+	s.fillHeader(result.(response).GetHeader())
+	return result, nil
 }
 
 // write proposes cmd for the caller, if the quota allows it.

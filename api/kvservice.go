@@ -7,14 +7,13 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"limpet/sqlstore"
 	"limpet/txn"
 )
 
-// kvService returns etcd's KV service. Methods with large responses return a wireResponse or a heldResponse,
-// see Codec.
+// kvService returns etcd's KV service. Methods with large responses return a wireResponse, see Codec, or a
+// wire.Streamed.
 func kvService() *grpc.ServiceDesc {
 	d := pb.KV_ServiceDesc
 	d.Methods = slices.Clone(d.Methods)
@@ -22,6 +21,8 @@ func kvService() *grpc.ServiceDesc {
 		switch m.MethodName {
 		case "Range":
 			d.Methods[i].Handler = handler(pb.KV_Range_FullMethodName, (*kvServer).answerRange)
+		case "Put":
+			d.Methods[i].Handler = handler(pb.KV_Put_FullMethodName, (*kvServer).answerPut)
 		case "Txn":
 			d.Methods[i].Handler = handler(pb.KV_Txn_FullMethodName, (*kvServer).answerTxn)
 		case "DeleteRange":
@@ -59,25 +60,34 @@ func (k *kvServer) answerRange(ctx context.Context, r *pb.RangeRequest) (any, er
 	return a, err
 }
 
-func (k *kvServer) answerTxn(ctx context.Context, r *pb.TxnRequest) (any, error) {
-	check := func() error { return checkTxn(r, k.s.cfg.MaxTxnOps) }
-	if !txn.ReadOnly(r) {
-		return executeWithMemory(ctx, k.s, r, check, readsIn(r), k.Txn)
-	}
-	if err := check(); err != nil {
+func (k *kvServer) answerPut(ctx context.Context, r *pb.PutRequest) (any, error) {
+	if err := checkPut(r); err != nil {
 		return nil, err
 	}
-	return k.readTxn(ctx, r)
+	return k.answerWrite(ctx, r, nil)
+}
+
+func (k *kvServer) answerTxn(ctx context.Context, r *pb.TxnRequest) (any, error) {
+	if err := checkTxn(r, k.s.cfg.MaxTxnOps); err != nil {
+		return nil, err
+	}
+	if txn.ReadOnly(r) {
+		return k.readTxn(ctx, r)
+	}
+	return k.answerWrite(ctx, r, readsIn(r))
 }
 
 func (k *kvServer) answerDelete(ctx context.Context, r *pb.DeleteRangeRequest) (any, error) {
-	return executeWithMemory(ctx, k.s, r, func() error { return checkDeleteRange(r) }, deletedRows(r), k.DeleteRange)
+	if err := checkDeleteRange(r); err != nil {
+		return nil, err
+	}
+	return k.answerWrite(ctx, r, deletedRows(r))
 }
 
-// fewReads is how many single keys a write may read without reserving memory. Kubernetes reads one.
+// fewReads is how many single keys a write may read without a check of their size. Kubernetes reads one.
 const fewReads = 4
 
-// areFew reports whether a write with these reads needs no reserved memory.
+// areFew reports whether a write with these reads needs no check of their size.
 func areFew(reads []*pb.RangeRequest) bool {
 	return len(reads) <= fewReads && !slices.ContainsFunc(reads, func(r *pb.RangeRequest) bool { return len(r.RangeEnd) > 0 })
 }
@@ -105,57 +115,47 @@ func deletedRows(r *pb.DeleteRangeRequest) []*pb.RangeRequest {
 	return []*pb.RangeRequest{{Key: r.Key, RangeEnd: r.RangeEnd}}
 }
 
-// executeWithMemory executes a write whose response has rows. The response cannot wait for memory once the
-// write is committed. So the memory is reserved before, for the rows as they are now and for their encoding.
-func executeWithMemory[Req txn.Command, Resp proto.Message](ctx context.Context, s *Server, r Req, check func() error, reads []*pb.RangeRequest, do func(context.Context, Req) (Resp, error)) (any, error) {
-	if areFew(reads) {
-		return do(ctx, r)
-	}
-	if err := check(); err != nil {
-		return nil, err
-	}
-	if _, err := s.mayPropose(ctx, r); err != nil && !errors.Is(err, errOverQuota) { // do raises the alarm
-		return nil, wireError(err)
-	}
-	p := &piece{}
-	err := s.withMemory(ctx, func(c *reservation) error {
-		taken := int64(0)
-		err := sizes(s.cfg.Store.View(), reads, func(n int) error {
-			err := c.reserve(2 * int64(n))
-			if err == nil {
-				taken += 2 * int64(n)
-			}
-			return err
+// answerWrite executes a valid write. Its response can have the rows of reads.
+func (k *kvServer) answerWrite(ctx context.Context, cmd txn.Command, reads []*pb.RangeRequest) (any, error) {
+	mayStream := k.streamsMessages && !isFromGateway(ctx)
+	if mayStream { // then only the ranges that are sorted need all their rows in memory
+		reads = slices.DeleteFunc(reads, func(r *pb.RangeRequest) bool {
+			return len(r.RangeEnd) == 0 || txn.IsPlainList(r)
 		})
-		if err != nil {
-			c.hold.Release(taken)
-			return err
-		}
-		p.charge(c.hold, taken)
-		return nil
-	})
-	if err != nil {
-		return nil, wireError(err)
 	}
-	resp, err := do(ctx, r)
+	if !areFew(reads) {
+		if _, err := k.s.mayPropose(ctx, cmd); err != nil && !errors.Is(err, errOverQuota) { // write raises the alarm
+			return nil, wireError(err)
+		}
+		if err := k.s.checkRowsFit(ctx, reads, mayStream); err != nil {
+			return nil, wireError(err)
+		}
+	}
+	result, err := write[any](ctx, k.s, cmd)
 	if err != nil {
-		p.Put(nil)
 		return nil, err
 	}
-	return &heldResponse{resp, p}, nil
+	return k.s.answerResult(ctx, result, mayStream)
 }
 
-// sizes calls fn with the size of each row in reads. It ignores other errors, which the write returns.
-func sizes(v sqlstore.View, reads []*pb.RangeRequest, fn func(int) error) error {
-	for _, r := range reads {
-		var full error
-		take := func(n int) error { full = fn(n); return full }
-		_, _ = txn.Each(v, r, take, func(row *sqlstore.Row) error {
-			return take(sqlstore.RowOverhead + len(row.Key) + len(row.Value))
-		})
-		if full != nil {
+// checkRowsFit returns an error unless there is memory for a response with the rows of reads, as they are now. So a
+// write whose response cannot be sent is refused before it takes effect. It ignores the errors that the write returns.
+func (s *Server) checkRowsFit(ctx context.Context, reads []*pb.RangeRequest, mayStream bool) error {
+	return s.withMemory(ctx, func(c *reservation) (full error) {
+		defer c.hold.Close()
+		take := func(n int) error {
+			full = c.reserve(int64(n))
 			return full
 		}
-	}
-	return nil
+		takeRow := func(row *sqlstore.Row) error {
+			if mayStream {
+				return nil
+			}
+			return take(fieldSize(rowSize(row)))
+		}
+		for i := 0; i < len(reads) && full == nil; i++ {
+			_, _ = txn.Each(s.cfg.Store.View(), reads[i], take, takeRow)
+		}
+		return full
+	})
 }

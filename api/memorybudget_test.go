@@ -81,7 +81,6 @@ func testListBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
 	const values = 90
 	m := startWithValues(t, network, values)
 	all := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: rangeAll()}}
-	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("new"), Value: []byte("v")}}}
 	descending := rangeAll()
 	descending.SortOrder = pb.RangeRequest_DESCEND
 	byValue := rangeAll()
@@ -100,14 +99,6 @@ func testListBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
 		}},
 		{"a transaction that reads", func() error {
 			_, err := m.KV.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{all}}, anySize)
-			return err
-		}},
-		{"a transaction that writes", func() error {
-			_, err := m.KV.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{put, all}}, anySize)
-			return err
-		}},
-		{"a deletion that returns what was there", func() error {
-			_, err := m.KV.DeleteRange(t.Context(), deleteAll(true), anySize)
 			return err
 		}},
 	} {

@@ -93,7 +93,7 @@ func answerSize(resp any) int {
 		if r != nil {
 			return r.len()
 		}
-	case largeRange:
+	case wire.Streamed:
 		return int(r.Size())
 	case *wire.Encoded:
 		return len(*r)

@@ -86,6 +86,9 @@ func (a *wireResponse) write(b []byte) error {
 	return nil
 }
 
+// Write implements io.Writer.
+func (a *wireResponse) Write(b []byte) (int, error) { return len(b), a.write(b) }
+
 // finishPiece moves current to pieces.
 func (a *wireResponse) finishPiece() {
 	if a.piece != nil {
@@ -167,7 +170,7 @@ func (a *wireResponse) appendRange(view sqlstore.View, r *pb.RangeRequest) (*pb.
 // incomplete.
 func (a *wireResponse) appendResponse(inner *wireResponse) error {
 	size := inner.len()
-	b := appendLength(appendLength(a.scratch[:0], txnResponses, fieldSize(size)), opRange, size)
+	b := appendOpHead(a.scratch[:0], opRange, int64(size))
 	a.scratch = b
 	if err := a.write(b); err != nil {
 		inner.finish().Free()
@@ -188,22 +191,6 @@ func (a *wireResponse) unmarshalTo(m proto.Message) error {
 	return proto.Unmarshal(all.Materialize(), m)
 }
 
-// heldResponse is a response to a write whose memory was reserved before the write.
-type heldResponse struct {
-	proto.Message
-	piece *piece
-}
-
-func (r *heldResponse) marshal() (mem.BufferSlice, error) {
-	data, err := proto.Marshal(r.Message)
-	if err != nil || mem.IsBelowBufferPoolingThreshold(cap(data)) { // gRPC does not call Put for small buffers
-		r.piece.Put(nil)
-		return mem.BufferSlice{mem.SliceBuffer(data)}, err
-	}
-	r.piece.data = data
-	return mem.BufferSlice{mem.NewBuffer(&r.piece.data, r.piece)}, nil
-}
-
 // Codec returns gRPC's codec for protobuf, which also sends responses that are encoded already. A gRPC server
 // needs it for Register.
 func Codec() encoding.CodecV2 { return codec{encoding.GetCodecV2(grpcproto.Name)} }
@@ -217,8 +204,6 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		return v.finish(), nil
 	case *wire.Encoded: // grpc-go sends it after SendMsg has returned
 		return mem.BufferSlice{mem.Copy(*v, mem.DefaultBufferPool())}, nil
-	case *heldResponse:
-		return v.marshal()
 	}
 	return c.CodecV2.Marshal(v)
 }

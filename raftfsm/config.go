@@ -42,6 +42,9 @@ type Config struct {
 	// the write fails. It is for tests with a disk that stalls or fails.
 	BeforeWrite func() error
 
+	// DeferRows makes a *txn.Deferred the result of each proposal whose response is large.
+	DeferRows bool
+
 	Logger *slog.Logger
 	// OnCommit is called with the commits of each batch, after they can be read and before their
 	// proposers are answered. It must not block.

@@ -152,9 +152,13 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 			cmds, _ := entry.DecodeCommands(rest)
 			invariants.Equal("each command of an entry has its proposal", len(cmds), len(ours))
 		}
+		apply := f.state.Apply
+		if f.cfg.DeferRows {
+			apply = f.state.ApplyOrDefer
+		}
 		// Use the commands as they were decoded from the client's request.
 		for _, p := range ours {
-			resp, err := f.state.Apply(p.cmd, at)
+			resp, err := apply(p.cmd, at)
 			answers = append(answers, proposalResult{p, result{resp, err}})
 		}
 	} else {

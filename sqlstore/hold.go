@@ -33,6 +33,19 @@ func (v View) Hold(limit time.Duration) (held View, release func()) {
 	return v, func() { timer.Stop(); end() }
 }
 
+// writerHold limits the views of HoldView. A response may wait a minute for memory, and must then be sent.
+const writerHold = 2 * time.Minute
+
+// HoldView returns the state with the changes so far, without those that the current command makes later. Other
+// goroutines may read it after Publish. It is held as by View.Hold.
+func (w *Writer) HoldView() (held View, release func()) {
+	v := w.View()
+	if w.openCommit != nil {
+		v.below = MakeID(v.rev, w.openCommit.Len())
+	}
+	return v.Hold(writerHold)
+}
+
 // removableFloor returns the floor below which rows may be removed. It only grows, since a new hold
 // has the current floor.
 func (s *Store) removableFloor() int64 {

@@ -9,6 +9,8 @@ type View struct {
 	s    *Store
 	rev  int64
 	hold *hold // may be nil
+	// below, unless it is 0, hides the changes of rev from this ID on.
+	below ID
 }
 
 // View returns the newest published state.
@@ -91,10 +93,19 @@ func (v View) find(key string) (ID, *Row) {
 	v.s.mu.RLock()
 	defer v.s.mu.RUnlock()
 	e := v.s.index.get(key)
-	if ver, ok := e.at(v.rev); ok {
+	if ver, ok := v.versionOf(&e); ok {
 		return ver.id, v.s.tail.row(ver.id)
 	}
 	return 0, nil
+}
+
+// versionOf is entry.at for the view.
+func (v View) versionOf(e *entry) (version, bool) {
+	if v.below == 0 || e.head.id < v.below {
+		return e.at(v.rev)
+	}
+	id := e.ids.before(v.below)
+	return version{id: id.id()}, id > 0
 }
 
 // checkFloor returns ErrCompacted if the compaction floor is above the view's revision. Call it
@@ -152,7 +163,7 @@ func (v View) rangeChunk(
 			return false
 		}
 		n++
-		ver, ok := e.at(v.rev)
+		ver, ok := v.versionOf(e)
 		if !ok {
 			return true
 		}
@@ -185,7 +196,7 @@ func (v View) lookup(key string) (version, bool) {
 	v.s.mu.RLock()
 	defer v.s.mu.RUnlock()
 	e := v.s.index.get(key)
-	return e.at(v.rev)
+	return v.versionOf(&e)
 }
 
 // Meta returns the version of key at the view's revision, or nil if the key does not exist there.

@@ -40,10 +40,11 @@ type State struct {
 	v2     *v2tree.Tree
 	membership
 	effects   Effects
-	replaying bool // see Replay
-	// responseErr is why the response of the current command is incomplete; nil if it is not.
-	responseErr error
-	err         error // see Err
+	replaying bool  // see Replay
+	err       error // see Err
+
+	response           responseState
+	batchResponseBytes int // read for responses since the last TakeEffects
 }
 
 // Moment is when a command is applied.
@@ -161,7 +162,7 @@ func Load(store *sqlstore.Store) (*State, error) {
 // TakeEffects returns the effects since the last call.
 func (st *State) TakeEffects() Effects {
 	e := st.effects
-	st.effects = Effects{}
+	st.effects, st.batchResponseBytes = Effects{}, 0
 	return e
 }
 
@@ -240,8 +241,8 @@ func (st *State) Apply(cmd Command, at Moment) (resp any, err error) {
 	if st.effects.Ops.total() > before+1 {
 		st.effects.Ops.Txns++
 	}
-	if st.responseErr != nil {
-		resp, err, st.responseErr = nil, st.responseErr, nil
+	if st.response.err != nil {
+		resp, err, st.response.err = nil, st.response.err, nil
 	}
 	return resp, err
 }

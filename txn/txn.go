@@ -134,8 +134,8 @@ func (st *State) runOps(r *pb.TxnRequest, p path) *pb.TxnResponse {
 		case *pb.RequestOp_RequestRange:
 			st.effects.Ops.Ranges++
 			if !st.replaying {
-				rows, err := Range(st.kv.View(), o.RequestRange)
-				st.noteResponseError(err)
+				rows := &pb.RangeResponse{Header: st.header()}
+				st.readInto(rows, o.RequestRange)
 				out.Response = &pb.ResponseOp_ResponseRange{ResponseRange: rows}
 			}
 		case *pb.RequestOp_RequestPut:

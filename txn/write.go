@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"limpet/auth"
 	"limpet/sqlstore"
@@ -47,19 +46,9 @@ var ErrResponseLost = errors.New("the request was carried out, but a part of its
 // noteResponseError is for reads that only the response needs. The other members do not make them, so the command
 // must have the same effect if they fail. Apply then returns ErrResponseLost.
 func (st *State) noteResponseError(err error) {
-	if err != nil && st.responseErr == nil {
-		st.responseErr = fmt.Errorf("%w: %w", ErrResponseLost, err)
+	if st.response.err == nil {
+		st.response.err = fmt.Errorf("%w: %w", ErrResponseLost, err)
 	}
-}
-
-// previous returns the current version of a key for a response; nil if there is none, or if it cannot be read.
-func (st *State) previous(key string) *mvccpb.KeyValue {
-	row, err := st.kv.View().Get(key)
-	st.noteResponseError(err)
-	if err != nil || row == nil {
-		return nil
-	}
-	return KeyValue(row)
 }
 
 func (st *State) put(r *pb.PutRequest) (*pb.PutResponse, error) {
@@ -85,15 +74,17 @@ func (st *State) checkPut(r *pb.PutRequest) error {
 // doPut returns nil during Replay.
 func (st *State) doPut(r *pb.PutRequest) *pb.PutResponse {
 	key, value, lease := string(r.Key), r.Value, r.Lease
-	withPrev := r.PrevKv && !st.replaying
-	var prevKV *mvccpb.KeyValue
+	var resp *pb.PutResponse
+	if !st.replaying {
+		resp = new(pb.PutResponse)
+	}
 	st.effects.Ops.Puts++
 	st.effects.Ops.PutBytes += int64(len(r.Key) + len(r.Value))
 	if r.IgnoreValue || r.IgnoreLease || r.PrevKv {
 		st.effects.Ops.Ranges++
 	}
-	if withPrev {
-		prevKV = st.previous(key)
+	if r.PrevKv && !st.replaying {
+		st.readInto(resp, &pb.RangeRequest{Key: r.Key})
 	}
 	if r.IgnoreValue {
 		if prev := mustRead(st.kv.View().Get(key)); prev != nil {
@@ -106,10 +97,10 @@ func (st *State) doPut(r *pb.PutRequest) *pb.PutResponse {
 		}
 	}
 	st.kv.Put(key, value, lease)
-	if st.replaying {
-		return nil
+	if !st.replaying {
+		resp.Header = st.header()
 	}
-	return &pb.PutResponse{Header: st.header(), PrevKv: prevKV}
+	return resp
 }
 
 func (st *State) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
@@ -139,27 +130,13 @@ func (st *State) doDelete(r *pb.DeleteRangeRequest) *pb.DeleteRangeResponse {
 	if r.PrevKv {
 		st.effects.Ops.Ranges++
 	}
-	withPrev := r.PrevKv && !st.replaying
-	end, single := sqlstore.End(r.Key, r.RangeEnd)
-	key := string(r.Key)
-	view := st.kv.View()
-	switch {
-	case single:
-		if withPrev {
-			if prev := st.previous(key); prev != nil {
-				resp.PrevKvs = []*mvccpb.KeyValue{prev}
-			}
-		}
-		if st.kv.Delete(key) {
-			resp.Deleted = 1
-		}
-	default:
-		if withPrev {
-			rows, err := Range(view, &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd})
-			st.noteResponseError(err)
-			resp.PrevKvs = rows.GetKvs()
-		}
-		resp.Deleted = int64(st.kv.DeleteRange(key, end))
+	if r.PrevKv && !st.replaying {
+		st.readInto(resp, &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd})
+	}
+	if end, single := sqlstore.End(r.Key, r.RangeEnd); !single {
+		resp.Deleted = int64(st.kv.DeleteRange(string(r.Key), end))
+	} else if st.kv.Delete(string(r.Key)) {
+		resp.Deleted = 1
 	}
 	resp.Header = st.header()
 	return resp
