@@ -1,7 +1,6 @@
 package memtune
 
 import (
-	"context"
 	"math"
 	"runtime"
 	"runtime/debug"
@@ -37,30 +36,37 @@ func gcPercent(headroom, live float64) int {
 
 // pacer sets GOGC by the rate of allocations.
 type pacer struct {
-	mu     sync.Mutex
-	at     time.Time // of the last measurement
-	allocs uint64    // bytes that were allocated until then
-	rate   float64
+	mu      sync.Mutex
+	at      time.Time // of the last measurement
+	allocs  uint64    // bytes that were allocated until then
+	rate    float64
+	stopped bool
 }
 
-// follow calls adjust after each collection until ctx ends. So a burst gets its headroom within milliseconds, and an
+// follow calls adjust after each collection until stop. So a burst gets its headroom within milliseconds, and an
 // idle process needs no fast timer.
-func (p *pacer) follow(ctx context.Context) {
+func (p *pacer) follow() {
 	type garbage struct{ _ *garbage } // with a pointer, it shares its block with no other object
 	runtime.AddCleanup(new(garbage), func(struct{}) {
-		if ctx.Err() == nil {
-			p.adjust(time.Now())
-			p.follow(ctx)
+		if p.adjust(time.Now()) {
+			p.follow()
 		}
 	}, struct{}{})
 }
 
-func (p *pacer) adjust(now time.Time) {
+func (p *pacer) stop() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopped = true
+}
+
+// adjust measures the rate and sets GOGC. It returns false after stop.
+func (p *pacer) adjust(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	period := now.Sub(p.at)
-	if period < minPeriod {
-		return
+	if p.stopped || period < minPeriod {
+		return !p.stopped
 	}
 	sample := []metrics.Sample{
 		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/heap/live:bytes"},
@@ -70,4 +76,5 @@ func (p *pacer) adjust(now time.Time) {
 	p.rate = max(float64(allocs-p.allocs)/period.Seconds(), p.rate*math.Exp2(-period.Seconds()/halfLife.Seconds()))
 	p.at, p.allocs = now, allocs
 	debug.SetGCPercent(gcPercent(headroom(float64(scanned), p.rate), float64(live)))
+	return true
 }

@@ -44,7 +44,8 @@ func Run(ctx context.Context) {
 	var p pacer
 	paced := os.Getenv("GOGC") == ""
 	if paced {
-		p.follow(ctx)
+		p.follow()
+		defer p.stop()
 	}
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}
 	lastAllocs, wasBusy := uint64(0), false

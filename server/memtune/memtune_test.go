@@ -61,9 +61,9 @@ func TestHeadroom(t *testing.T) {
 // TestPacerFollowsCollections checks that collections alone, without a timer, lead to new measurements.
 func TestPacerFollowsCollections(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
-	ctx, cancel := context.WithCancel(t.Context())
 	var p pacer
-	p.follow(ctx)
+	p.follow()
+	defer p.stop()
 	seen := map[time.Time]bool{}
 	for len(seen) < 4 {
 		runtime.GC()
@@ -71,10 +71,6 @@ func TestPacerFollowsCollections(t *testing.T) {
 		seen[p.at] = true
 		p.mu.Unlock()
 	}
-	cancel()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.at = time.Now().Add(time.Hour) // an adjustment that has begun must not disturb the next test
 }
 
 // gcPercentAfterRun returns GOGC after Run has checked the heap a few times. Before Run it is 7777.
