@@ -223,11 +223,15 @@ func checkLeaseKeys(ctx context.Context, s *Server, lease int64, may func(*auth.
 	if err != nil || rules.Admin(c) == nil {
 		return wireError(err)
 	}
-	err = may(rules, c, s.cfg.Store.LeaseKeys(lease))
-	if err == nil && rules.Revision() != s.rules().Revision() {
-		err = auth.ErrOldRevision
+	for keys := range s.cfg.Store.LeaseKeyPieces(lease) {
+		if err := may(rules, c, keys); err != nil {
+			return wireError(err)
+		}
 	}
-	return wireError(err)
+	if rules.Revision() != s.rules().Revision() {
+		return wireError(auth.ErrOldRevision)
+	}
+	return nil
 }
 
 // remoteHost returns the address of a request's client without the port. For requests of the gateway, that is

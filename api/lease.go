@@ -15,6 +15,7 @@ import (
 	"limpet/internal/wait"
 	"limpet/lease"
 	"limpet/raftfsm"
+	"limpet/sqlstore"
 	"limpet/txn"
 )
 
@@ -177,7 +178,7 @@ func (s *Server) awaitLeaseEnd(ctx context.Context, id int64) error {
 	return nil
 }
 
-func (s *Server) hasNoKeys(id int64) bool { return len(s.cfg.Store.LeaseKeys(id)) == 0 }
+func (s *Server) hasNoKeys(id int64) bool { return !s.cfg.Store.LeaseHasKeys(id) }
 
 // LeadTimeToLive returns the remaining time of a lease on the leader. For an unknown lease, it is -1.
 func (s *Server) LeadTimeToLive(
@@ -224,16 +225,35 @@ func (l *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	}
 	resp.Header = l.s.fillHeader(&pb.ResponseHeader{})
 	if r.Keys && resp.TTL >= 0 {
-		keys := l.s.cfg.Store.LeaseKeys(r.ID)
-		slices.Sort(keys)
-		for _, k := range keys {
-			resp.Keys = append(resp.Keys, []byte(k))
+		if resp.Keys, err = l.s.leaseKeys(ctx, r.ID); err != nil {
+			return nil, wireError(err)
 		}
 		if err := may(ctx); err != nil { // the lease may have got another key
 			return nil, err
 		}
 	}
 	return resp, nil
+}
+
+// leaseKeys returns the keys of a lease for a response. They count as memory for answers until ctx ends.
+func (s *Server) leaseKeys(ctx context.Context, lease int64) (all [][]byte, err error) {
+	err = s.withMemory(ctx, func(c *reservation) error {
+		for keys := range s.cfg.Store.LeaseKeyPieces(lease) {
+			size := 0
+			for _, key := range keys {
+				all = append(all, []byte(key))
+				size += sqlstore.RowOverhead/2 + 2*len(key) // it is also encoded
+			}
+			if err := c.reserve(int64(size)); err != nil {
+				all = nil
+				c.hold.Close()
+				return err
+			}
+		}
+		context.AfterFunc(ctx, c.hold.Close)
+		return nil
+	})
+	return all, err
 }
 
 // LeaseLeases implements pb.LeaseServer. As in etcd, it reads the local state and works without a leader.

@@ -92,7 +92,7 @@ func (n *Node) holdOfEntry(cmds []txn.Command) (hold time.Duration) {
 // lease without keys. A write that is not applied yet could still attach a key, though.
 func (n *Node) holdAsLeader(cmd txn.Command) time.Duration {
 	r, isRevoke := withoutCaller(cmd).(*pb.LeaseRevokeRequest)
-	if !isRevoke || n.proposer.hasUnapplied() || len(n.cfg.Store.LeaseKeys(r.ID)) > 0 {
+	if !isRevoke || n.proposer.hasUnapplied() || n.cfg.Store.LeaseHasKeys(r.ID) {
 		return 0
 	}
 	return maxLeaseEndHold

@@ -259,18 +259,6 @@ func (s *Store) Records(kind string, fn func(name string, data []byte) error) er
 	})
 }
 
-// LeaseKeys returns the keys that are attached to a lease in the newest applied state, in their order.
-func (s *Store) LeaseKeys(lease int64) []string {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	keys := []string{}
-	s.index.ascendLease(lease, "", func(key []byte) bool {
-		keys = append(keys, string(key))
-		return true
-	})
-	return keys
-}
-
 // Stats has the current sizes of a store, for metrics and status.
 type Stats struct {
 	Keys      int   // keys that exist at the newest revision

@@ -2,8 +2,6 @@ package sqlstore
 
 import (
 	"fmt"
-	"iter"
-	"slices"
 	"sync"
 	"time"
 
@@ -125,48 +123,44 @@ func (w *Writer) deleteLocked(key string) bool {
 // DeleteRange deletes the keys in [key, end), or all from key on if end is empty. It returns their number. Its memory
 // does not depend on that number.
 func (w *Writer) DeleteRange(key, end string) int {
-	return w.deleteInOrder(func(yield func(string) bool) {
-		// This cannot fail: the index has all that it reads, and the view is not below the floor.
-		_, _ = w.View().Each(key, end, RangeOptions{KeysOnly: true}, func(row *Row) error {
-			yield(row.Key)
-			return nil
-		})
+	isNext := false
+	// This cannot fail: the index has all that it reads, and the view is not below the floor.
+	n, _ := w.View().Each(key, end, RangeOptions{KeysOnly: true}, func(row *Row) error {
+		isNext = w.deleteInOrder(row.Key, isNext)
+		return nil
 	})
+	return n
 }
 
 // DeleteLeaseKeys is like DeleteRange for the keys of a lease, which it deletes in their order.
-func (w *Writer) DeleteLeaseKeys(lease int64) int {
-	keys := w.s.LeaseKeys(lease)
-	slices.Sort(keys)
-	return w.deleteInOrder(slices.Values(keys))
-}
-
-// deleteInOrder deletes keys, which must exist and be ascending, and returns their number.
-func (w *Writer) deleteInOrder(keys iter.Seq[string]) (n int) {
-	inRun := false
-	for key := range keys {
-		w.s.mu.Lock()
-		if w.deletionBytes < keptDeletionBytes {
-			w.deletionBytes += RowOverhead + int64(len(key))
-			w.deleteLocked(key)
-		} else {
-			w.addToRunLocked(key, inRun)
-			inRun = true
+func (w *Writer) DeleteLeaseKeys(lease int64) (n int) {
+	isNext := false
+	for keys := range w.s.LeaseKeyPieces(lease) {
+		for _, key := range keys {
+			isNext = w.deleteInOrder(key, isNext)
 		}
-		w.s.mu.Unlock()
-		n++
+		n += len(keys)
 	}
 	return n
 }
 
-// addToRunLocked deletes key without keeping a row. isNext is as for deletionRuns.add.
-func (w *Writer) addToRunLocked(key string, isNext bool) {
+// deleteInOrder deletes one of many keys, which must exist. It reports whether the tombstone is in a run. isNext is
+// that result for the key before, which must be lower.
+func (w *Writer) deleteInOrder(key string, isNext bool) (inRun bool) {
+	w.s.mu.Lock()
+	defer w.s.mu.Unlock()
+	if w.deletionBytes < keptDeletionBytes {
+		w.deletionBytes += RowOverhead + int64(len(key))
+		w.deleteLocked(key)
+		return false
+	}
 	id := w.nextIDLocked()
 	w.s.index.add(w.s.index.get(key), key, version{id: id})
 	if !w.openCommit.IsLarge() {
 		w.openCommit.deleted = &deletionRuns{s: w.s}
 	}
 	w.openCommit.deleted.add(id, key, isNext)
+	return true
 }
 
 // nextIDLocked returns the ID of the next change, and begins the commit if that is its first one.

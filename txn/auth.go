@@ -2,7 +2,6 @@ package txn
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -37,7 +36,7 @@ func Permit(rules *auth.Rules, c auth.Caller, cmd Command, store *sqlstore.Store
 	if !rules.Enabled() {
 		return nil
 	}
-	keys := func(lease int64) []string { return leaseKeys(store, lease) }
+	keys := func(lease int64) []string { return refusedLeaseKeys(rules, c, store, lease) }
 	switch q := cmd.(type) {
 	case *pb.PutRequest:
 		return rules.Put(c, q, keys)
@@ -59,10 +58,18 @@ func Permit(rules *auth.Rules, c auth.Caller, cmd Command, store *sqlstore.Store
 	return nil
 }
 
-func leaseKeys(store *sqlstore.Store, lease int64) []string {
-	keys := store.LeaseKeys(lease)
-	slices.Sort(keys)
-	return keys
+// refusedLeaseKeys returns some keys of a lease for which Rules.Lease gives the same result as for all: none if the
+// caller may write all of them.
+func refusedLeaseKeys(rules *auth.Rules, c auth.Caller, store *sqlstore.Store, lease int64) []string {
+	if rules.Admin(c) == nil {
+		return nil
+	}
+	for keys := range store.LeaseKeyPieces(lease) {
+		if rules.Lease(c, keys) != nil {
+			return keys
+		}
+	}
+	return nil
 }
 
 // issueToken gives a simple token to a user. The API has checked the password with the rules of the caller's

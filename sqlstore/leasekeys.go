@@ -1,0 +1,36 @@
+package sqlstore
+
+import (
+	"iter"
+	"math"
+)
+
+// LeaseKeys returns the keys that are attached to a lease in the newest applied state, in their order.
+func (s *Store) LeaseKeys(lease int64) []string { return s.firstLeaseKeys(lease, "", math.MaxInt) }
+
+// LeaseKeyPieces returns the same keys, a few at a time. No piece is empty. Commands may be applied between two pieces.
+func (s *Store) LeaseKeyPieces(lease int64) iter.Seq[[]string] {
+	return func(yield func([]string) bool) {
+		for from := ""; ; {
+			keys := s.firstLeaseKeys(lease, from, indexChunk)
+			if len(keys) == 0 || !yield(keys) {
+				return
+			}
+			from = keys[len(keys)-1] + "\x00"
+		}
+	}
+}
+
+// LeaseHasKeys reports whether any key is attached to a lease.
+func (s *Store) LeaseHasKeys(lease int64) bool { return len(s.firstLeaseKeys(lease, "", 1)) > 0 }
+
+// firstLeaseKeys returns up to n keys of a lease that are not below from.
+func (s *Store) firstLeaseKeys(lease int64, from string, n int) (keys []string) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	s.index.ascendLease(lease, from, func(key []byte) bool {
+		keys = append(keys, string(key))
+		return len(keys) < n
+	})
+	return keys
+}
