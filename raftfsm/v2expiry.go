@@ -12,6 +12,10 @@ import (
 // TTL.
 const expiryPause = 500 * time.Millisecond
 
+// maxExpiring is how many keys one entry removes. Each needs about a kilobyte while the entry is applied. If more have
+// expired, the next entry follows at once.
+const maxExpiring = 1000
+
 // v2Expirer removes v2 keys when they expire, while this member leads.
 type v2Expirer struct {
 	node        *Node
@@ -26,8 +30,9 @@ func (e *v2Expirer) run() {
 		var fired <-chan time.Time
 		if wait, ok := e.untilExpiry(); ok {
 			if wait <= 0 {
-				e.proposeExpiry()
-				e.lastRemoval = time.Now()
+				if hasMore := e.proposeExpiry(); !hasMore {
+					e.lastRemoval = time.Now()
+				}
 				continue
 			}
 			timer.Reset(wait)
@@ -55,12 +60,16 @@ func (e *v2Expirer) untilExpiry() (wait time.Duration, ok bool) {
 	return max(wait, time.Until(e.lastRemoval.Add(expiryPause))), true
 }
 
-// proposeExpiry removes the expired keys. It fails if this member ceases to lead; otherwise
-// run tries again.
-func (e *v2Expirer) proposeExpiry() {
+// proposeExpiry removes expired keys, and reports whether it has left some for the next entry. It fails if this
+// member ceases to lead; otherwise run tries again.
+func (e *v2Expirer) proposeExpiry() (hasMore bool) {
 	ctx, cancel := context.WithTimeout(e.node.ctx, e.node.cfg.ProposeTimeout)
 	defer cancel()
-	if _, err := e.node.ProposeAsLeader(ctx, &v2tree.Expire{Now: time.Now().UnixNano()}); err != nil {
+	now := time.Now().UnixNano()
+	upTo := e.node.V2().View().ExpiryUpTo(now, maxExpiring)
+	if _, err := e.node.ProposeAsLeader(ctx, &v2tree.Expire{Now: upTo}); err != nil {
 		e.node.log.Debug("expired v2 keys could not be removed; trying again", "error", err)
+		return false
 	}
+	return upTo < now
 }

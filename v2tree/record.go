@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strconv"
 	"unicode/utf8"
 )
@@ -40,16 +39,31 @@ type indexRecord struct {
 	Index uint64 `json:"index"`
 }
 
-// text is a string that JSON must not change. If it is not valid UTF-8, it is stored as a list with one
-// string in base64.
+// text is a string that JSON must not change. If it is not valid UTF-8, or if JSON's escapes would make it much
+// longer, it is stored as a list with one string in base64.
 type text string
 
 // MarshalJSON implements json.Marshaler.
 func (s text) MarshalJSON() ([]byte, error) {
-	if utf8.ValidString(string(s)) {
+	if utf8.ValidString(string(s)) && !s.hasManyEscapes() {
 		return json.Marshal(string(s))
 	}
 	return json.Marshal([][]byte{[]byte(s)})
+}
+
+// hasManyEscapes reports whether s is long, and could more than double in JSON, where a byte can take six.
+func (s text) hasManyEscapes() bool {
+	const long = 16 << 10
+	if len(s) < long {
+		return false
+	}
+	escapes := 0
+	for _, c := range []byte(s) {
+		if c < ' ' || c == '<' || c == '>' || c == '&' {
+			escapes++
+		}
+	}
+	return 5*escapes > len(s)
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -107,7 +121,7 @@ func HoldsKey(kind string, data []byte) (bool, error) {
 	return !r.Dir, nil
 }
 
-// EachRecord calls set for each record of the tree.
+// EachRecord calls set for each record of the tree, except for events that are not in memory.
 func (t *Tree) EachRecord(set func(kind, name string, data []byte)) {
 	t.view.nodes.Scan(func(path string, n *Node) bool {
 		set(RecordNode, path, encodeNode(n))
@@ -132,7 +146,8 @@ func (t *Tree) Load(kind, name string, data []byte) error {
 	case RecordIndex:
 		var r indexRecord
 		err = json.Unmarshal(data, &r)
-		t.view.start, t.view.index = r.Start, r.Index
+		t.history.start, t.view.index = r.Start, r.Index
+		t.trimEvents()
 	default:
 		err = errors.New("unknown kind")
 	}
@@ -150,11 +165,7 @@ func (t *Tree) loadNode(name string, data []byte) error {
 	if len(name) < 2 || name[0] != '/' || path.Clean(name) != name {
 		return errors.New("no path of a node")
 	}
-	n := r.node()
-	t.view.nodes.Set(name, n)
-	if n.Expires != 0 {
-		t.expiring.Set(dueKey(n.Expires, name), struct{}{})
-	}
+	t.keepNode(name, r.node())
 	return nil
 }
 
@@ -168,8 +179,6 @@ func (t *Tree) loadEvent(data []byte) error {
 		return errors.New("an event without a node")
 	}
 	e := &Event{Action: r.Action, Key: string(r.Key), Node: r.Node.node(), Prev: r.Prev.node(), Time: r.Time, Refresh: r.Refresh}
-	i, _ := slices.BinarySearchFunc(t.view.events, e.Index(), func(e *Event, index uint64) int { return cmp.Compare(e.Index(), index) })
-	t.view.events = slices.Insert(t.view.events, i, e)
-	t.bytes += e.size()
+	t.insertEvent(e)
 	return nil
 }

@@ -222,7 +222,7 @@ func dump(t *Tree) string {
 	for _, e := range v.events {
 		fmt.Fprintf(&out, "%+v %s %+v %+v\n", eventRecord{Action: e.Action, Time: e.Time, Refresh: e.Refresh}, e.Key, recordOf(e.Node), recordOf(e.Prev))
 	}
-	fmt.Fprint(&out, v.start, v.index, v.nextExpiry, t.bytes)
+	fmt.Fprint(&out, v.start, v.index, v.Due(), t.history.bytes)
 	return out.String()
 }
 

@@ -12,10 +12,6 @@ const (
 	// firstIndex is the index of an empty tree. A new cluster of etcd has counted three events of its own, in
 	// a part of the tree that clients do not see.
 	firstIndex = 3
-	// maxEvents and maxEventBytes limit the history. etcd has only the first limit; with values of a
-	// megabyte, that would be two gigabytes. Views can keep as many bytes again for a while.
-	maxEvents     = 1000
-	maxEventBytes = 16 << 20
 	// minExpires is 2000-01-01. As in etcd, earlier times mean that the node does not expire (minExpireTime):
 	// some clients have computed them wrongly.
 	minExpires = 946_684_800_000_000_000
@@ -29,36 +25,35 @@ type Records interface {
 
 // Tree has the keys of etcd's v2 API. Only one goroutine may use it. Others use a View.
 type Tree struct {
-	view     View                        // the present state; View returns a copy
-	expiring btree.Map[string, struct{}] // dueKey of all nodes that expire
-	bytes    int                         // size of view.events
-	records  Records
+	view    View // the present state; View returns a copy
+	history history
+	records Records
 }
 
 // New returns the tree of a new cluster.
 func New(records Records) *Tree {
-	return &Tree{view: View{nodes: new(btree.Map[string, *Node]), start: 1, index: firstIndex}, records: records}
+	t := &Tree{view: View{start: 1, index: firstIndex}, records: records}
+	t.view.nodes, t.view.expiring = new(btree.Map[string, *Node]), new(btree.Map[string, struct{}])
+	t.history = history{start: 1, maxMemory: maxEventBytes}
+	return t
 }
 
 // View returns the present state of the tree.
 func (t *Tree) View() *View {
 	v := t.view
-	v.nodes = t.view.nodes.Copy() // copy on write
-	v.nextExpiry = t.nextDue()
+	v.nodes, v.expiring = t.view.nodes.Copy(), t.view.expiring.Copy() // copy on write
 	return &v
 }
 
-func (t *Tree) nextDue() int64 {
-	key, _, ok := t.expiring.Min()
-	if !ok {
-		return 0
-	}
-	return dueTime(key)
-}
+// Bytes returns the memory of the nodes, with what their removal needs, and the memory of the events.
+func (t *Tree) Bytes() (nodes, events int64) { return t.view.nodeBytes, int64(t.history.inMemory) }
 
 // Apply executes a request. On error nothing has changed. The error is an *Error.
 func (t *Tree) Apply(r *Request) (*Event, error) {
-	e, err := t.apply(r)
+	// The strings can be parts of a much larger HTTP request, which the tree must not keep alive.
+	own := *r
+	own.Path, own.Value = strings.Clone(r.Path), strings.Clone(r.Value)
+	e, err := t.apply(&own)
 	t.view.counts.count(r.Op, err == nil)
 	if err != nil {
 		return nil, err
@@ -76,7 +71,7 @@ func (t *Tree) apply(r *Request) (*Event, *Error) {
 	case Create:
 		return t.put(ActionCreate, r.Path, r)
 	case CreateInOrder:
-		return t.put(ActionCreate, fmt.Sprintf("%s/%020d", strings.TrimSuffix(r.Path, "/"), t.view.index+1), r)
+		return t.put(ActionCreate, t.view.nextInOrder(r.Path), r)
 	case Update:
 		return t.update(r)
 	case Swap:
@@ -126,7 +121,7 @@ func (t *Tree) put(action, path string, r *Request) (*Event, *Error) {
 	index := t.view.index + 1
 	for i := len(missing); i < len(path); i++ {
 		if path[i] == '/' {
-			t.setNode(path[:i], &Node{Dir: true, Created: index, Modified: index})
+			t.setNode(strings.Clone(path[:i]), &Node{Dir: true, Created: index, Modified: index})
 		}
 	}
 	n := &Node{Dir: r.Dir, Created: index, Modified: index, Expires: r.Expires}
@@ -238,7 +233,7 @@ func (t *Tree) removeIf(r *Request) (*Event, *Error) {
 // Expire removes the nodes that expire up to now, in the order of their times.
 func (t *Tree) Expire(now int64) (events []*Event) {
 	for {
-		key, _, ok := t.expiring.Min()
+		key, _, ok := t.view.expiring.Min()
 		if !ok || dueTime(key) > now {
 			return events
 		}
@@ -256,16 +251,12 @@ func (t *Tree) Expire(now int64) (events []*Event) {
 func (t *Tree) removeNode(action, path string, n *Node) *Event {
 	if n.Dir {
 		first, end := rangeBelow(path)
-		var gone []string
-		t.view.nodes.Ascend(first, func(key string, _ *Node) bool {
+		t.view.nodes.Copy().Ascend(first, func(key string, _ *Node) bool {
 			if key < end {
-				gone = append(gone, key)
+				t.deleteNode(key)
 			}
 			return key < end
 		})
-		for _, key := range gone {
-			t.deleteNode(key)
-		}
 	}
 	t.deleteNode(path)
 	return &Event{Action: action, Key: path, Node: &Node{Dir: n.Dir, Created: n.Created, Modified: t.view.index + 1}, Prev: n}
@@ -273,20 +264,32 @@ func (t *Tree) removeNode(action, path string, n *Node) *Event {
 
 // setNode puts a node into the tree and its records.
 func (t *Tree) setNode(path string, n *Node) {
-	old, existed := t.view.nodes.Set(path, n)
-	if existed && old.Expires != 0 {
-		t.expiring.Delete(dueKey(old.Expires, path))
-	}
-	if n.Expires != 0 {
-		t.expiring.Set(dueKey(n.Expires, path), struct{}{})
-	}
+	t.keepNode(path, n)
 	t.records.SetRecord(RecordNode, path, encodeNode(n))
 }
 
-func (t *Tree) deleteNode(path string) {
-	if old, _ := t.view.nodes.Delete(path); old.Expires != 0 {
-		t.expiring.Delete(dueKey(old.Expires, path))
+// keepNode puts a node into the tree.
+func (t *Tree) keepNode(path string, n *Node) {
+	if old, existed := t.view.nodes.Set(path, n); existed {
+		t.forgetNode(path, old)
 	}
+	t.view.nodeBytes += nodeBytes(path, n)
+	if n.Expires != 0 {
+		t.view.expiring.Set(dueKey(n.Expires, path), struct{}{})
+	}
+}
+
+// forgetNode is called for a node that has left view.nodes.
+func (t *Tree) forgetNode(path string, old *Node) {
+	t.view.nodeBytes -= nodeBytes(path, old)
+	if old.Expires != 0 {
+		t.view.expiring.Delete(dueKey(old.Expires, path))
+	}
+}
+
+func (t *Tree) deleteNode(path string) {
+	old, _ := t.view.nodes.Delete(path)
+	t.forgetNode(path, old)
 	t.records.DeleteRecord(RecordNode, path)
 }
 
@@ -297,27 +300,3 @@ func dueKey(expires int64, path string) string {
 }
 
 func dueTime(key string) int64 { return int64(binary.BigEndian.Uint64([]byte(key)) ^ 1<<63) }
-
-// addEvent adds the newest event to the history, and removes old ones.
-func (t *Tree) addEvent(e *Event) {
-	t.view.index = e.Index()
-	t.view.events = append(t.view.events, e) // existing views do not see beyond their length
-	t.bytes += e.size()
-	t.records.SetRecord(RecordEvent, eventSlot(e.Index()), encodeEvent(e))
-	for t.view.index-t.view.start >= maxEvents || t.bytes > maxEventBytes && len(t.view.events) > 1 {
-		t.dropOldestEvent()
-	}
-	t.records.SetRecord(RecordIndex, "", encode(indexRecord{t.view.start, t.view.index}))
-}
-
-// dropOldestEvent removes the oldest event. The first indexes have none, see firstIndex.
-func (t *Tree) dropOldestEvent() {
-	if oldest := t.view.events[0]; oldest.Index() == t.view.start {
-		t.bytes -= oldest.size()
-		t.view.events = t.view.events[1:]
-		if eventSlot(oldest.Index()) != eventSlot(t.view.index) { // else the newest event has replaced the record
-			t.records.DeleteRecord(RecordEvent, eventSlot(oldest.Index()))
-		}
-	}
-	t.view.start++
-}

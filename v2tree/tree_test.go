@@ -117,8 +117,8 @@ func TestTreeIsConsistent(t *testing.T) {
 			}
 			return true
 		})
-		if expire != tree.expiring.Len() {
-			t.Fatalf("after request %d, %d nodes expire, but the list has %d", i, expire, tree.expiring.Len())
+		if expire != tree.view.expiring.Len() {
+			t.Fatalf("after request %d, %d nodes expire, but the list has %d", i, expire, tree.view.expiring.Len())
 		}
 	}
 }
@@ -167,8 +167,9 @@ func TestHistoryIsBoundedInBytes(t *testing.T) {
 		if _, err := tree.Apply(&Request{Op: Set, Path: "/big", Value: strings.Repeat("x", size)}); err != nil {
 			t.Fatal(err)
 		}
-		if tree.bytes > maxEventBytes {
-			t.Fatalf("after %d values of %d bytes the history has %d bytes, want at most %d", i+1, size, tree.bytes, maxEventBytes)
+		if tree.history.bytes > maxEventBytes {
+			t.Fatalf("after %d values of %d bytes the history has %d bytes, want at most %d",
+				i+1, size, tree.history.bytes, maxEventBytes)
 		}
 	}
 	v := tree.View()
@@ -291,5 +292,64 @@ func BenchmarkSet(b *testing.B) {
 			b.Fatal(err)
 		}
 		_ = tree.View()
+	}
+}
+
+// TestEventsInLittleMemory checks that the limit for events changes no record, and that a watcher never skips an event.
+func TestEventsInLittleMemory(t *testing.T) {
+	const limit = 20 << 10
+	r := rand.New(rand.NewPCG(3, 3))
+	smallKept, largeKept := testRecords{}, testRecords{}
+	small, large := New(smallKept), New(largeKept)
+	small.LimitEvents(limit)
+	for i := range int64(5000) {
+		q := randomRequest(r, i)
+		growth, _ := small.View().Growth(q)
+		before, _ := small.Bytes()
+		_, _ = small.Apply(q)
+		_, _ = large.Apply(q)
+		if nodes, events := small.Bytes(); events > limit || nodes > before+growth {
+			t.Fatalf("request %+v: got %d bytes of events and %d more of nodes, want at most %d and %d",
+				q, events, nodes-before, limit, growth)
+		}
+	}
+	if !slices.Equal(smallKept.sorted(), largeKept.sorted()) {
+		t.Error("the records differ")
+	}
+	mended := testRecords{}
+	small.EachRecord(mended.SetRecord)
+	want, _ := large.Bytes()
+	for _, tree := range []*Tree{small, mended.load(t)} {
+		v := tree.View()
+		_, _, err := v.Next(Interest{Path: "/"}, v.events[0].Index()-1)
+		if err == nil || err.Code != EventIndexCleared {
+			t.Errorf("got %v for an event that is not in memory", err)
+		}
+		if got, _ := tree.Bytes(); got != want {
+			t.Errorf("got %d bytes of nodes, want %d", got, want)
+		}
+	}
+}
+
+func TestRecordsOfEscapedValuesAreSmall(t *testing.T) {
+	kept, value := testRecords{}, strings.Repeat("<\x01", 50_000)
+	_, _ = New(kept).Apply(&Request{Op: Set, Path: "/a", Value: value})
+	if size := len(strings.Join(kept.sorted(), "")); size > 3*len(value) {
+		t.Errorf("the key and its event take %d bytes for a value of %d", size, len(value))
+	}
+	if n, err := kept.load(t).View().Get("/a"); err != nil || n.Value != value {
+		t.Errorf("the value has changed in its record (%v)", err)
+	}
+}
+
+func TestExpiryInParts(t *testing.T) {
+	tree := New(testRecords{})
+	for i := range int64(25) {
+		_, _ = tree.Apply(&Request{Op: CreateInOrder, Path: "/", Expires: minExpires + i})
+	}
+	for _, want := range []int{10, 10, 3, 0} {
+		if got := len(tree.Expire(tree.View().ExpiryUpTo(minExpires+22, 10))); got != want {
+			t.Errorf("%d keys have expired, want %d", got, want)
+		}
 	}
 }

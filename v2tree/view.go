@@ -14,14 +14,15 @@ import (
 type View struct {
 	// nodes has all nodes except the root, by path. The content of directory /d is the range from "/d/" up to
 	// "/d0": 0 is the character after the slash.
-	nodes *btree.Map[string, *Node]
+	nodes     *btree.Map[string, *Node]
+	expiring  *btree.Map[string, struct{}] // dueKey of all nodes that expire
+	nodeBytes int64                        // the sum of nodeBytes for all nodes
 	// Invariant: events has the events of the indexes from start to index, in order and without gaps. Only the first
 	// indexes have none, see firstIndex.
-	events     []*Event
-	start      uint64 // index of the oldest event that is still there
-	index      uint64
-	nextExpiry int64
-	counts     Counts
+	events []*Event
+	start  uint64 // index of the oldest event that is still in memory
+	index  uint64
+	counts Counts
 }
 
 // Index returns the number of changes.
@@ -31,7 +32,21 @@ func (v *View) Index() uint64 { return v.index }
 func (v *View) Unwritten() bool { return v.index == firstIndex }
 
 // Due returns when the next node expires; 0: none does.
-func (v *View) Due() int64 { return v.nextExpiry }
+func (v *View) Due() int64 {
+	key, _, ok := v.expiring.Min()
+	if !ok {
+		return 0
+	}
+	return dueTime(key)
+}
+
+// ExpiryUpTo returns the time for an Expire that is to remove about n nodes at most. It is now or earlier.
+func (v *View) ExpiryUpTo(now int64, n int) int64 {
+	if key, _, ok := v.expiring.GetAt(n - 1); ok {
+		return min(now, dueTime(key))
+	}
+	return now
+}
 
 // Counts returns the numbers of requests on this member.
 func (v *View) Counts() Counts { return v.counts }
@@ -68,6 +83,11 @@ func (v *View) firstMissing(path string) (missing string, err *Error) {
 		}
 	}
 	return path, nil
+}
+
+// nextInOrder returns the path that CreateInOrder gives to the next node in a directory.
+func (v *View) nextInOrder(dir string) string {
+	return fmt.Sprintf("%s/%020d", strings.TrimSuffix(dir, "/"), v.index+1)
 }
 
 // List returns the nodes in a directory that are not hidden, ordered by path.
@@ -108,14 +128,24 @@ func (v *View) empty(dir string) bool {
 // Next returns the first event from index on that in wants, and the index at which to continue. The event is
 // nil if there is none yet. It returns an error if events from there on were removed.
 func (v *View) Next(in Interest, from uint64) (*Event, uint64, *Error) {
-	if from < v.start {
-		return nil, from, NewError(EventIndexCleared, fmt.Sprintf("the requested history has been cleared [%d/%d]", v.start, from), v.index)
+	start := v.start
+	if len(v.events) > 0 && v.events[0].Index() > firstIndex+1 {
+		start = v.events[0].Index() // it is later than v.start if EachRecord has replaced damaged records
 	}
-	i, _ := slices.BinarySearchFunc(v.events, from, func(e *Event, index uint64) int { return cmp.Compare(e.Index(), index) })
-	for _, e := range v.events[i:] {
+	if from < start {
+		cause := fmt.Sprintf("the requested history has been cleared [%d/%d]", start, from)
+		return nil, from, NewError(EventIndexCleared, cause, v.index)
+	}
+	for _, e := range v.events[v.findEvent(from):] {
 		if in.Wants(e) {
 			return e, e.Index() + 1, nil
 		}
 	}
 	return nil, max(from, v.index+1), nil
+}
+
+// findEvent returns the position of the first event whose index is not below from.
+func (v *View) findEvent(from uint64) int {
+	i, _ := slices.BinarySearchFunc(v.events, from, func(e *Event, i uint64) int { return cmp.Compare(e.Index(), i) })
+	return i
 }
