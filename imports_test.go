@@ -44,7 +44,7 @@ var allowedImports = []importRule{
 	{"cli/cmdline", nil},
 	{"internal/membertest", []string{"internal/sim", "server", "server/servertest", "login", "testtime"}},
 	{"server", []string{
-		"server/internal/salvage", "witness", "safefile", "internal/kubeservers",
+		"internal/keymemory", "server/internal/salvage", "witness", "safefile", "internal/kubeservers",
 		"server/internal/startrev", "internal/crosssite", "server/clientport", "server/datadir", "server/memtune",
 		"api/console", "api/ops", "api/gateway", "api/keyhistory", "api/v2", "api", "archive", "internal/encryption",
 		"backup", "cluster", "scrub", "raftfsm", "witness/link", "watch", "txn", "login", "auth", "lease", "sqlstore",
@@ -71,14 +71,15 @@ var allowedImports = []importRule{
 	{"api/gateway", []string{"api/recipepb"}},
 	{"api/look", []string{"api/keyhistory"}},
 	{"api/keyhistory", []string{"auth", "sqlstore"}},
-	{"api/v2", []string{"api", "raftfsm", "txn", "login", "auth", "v2tree", "internal/wait"}},
+	{"api/v2", []string{"api", "raftfsm", "txn", "login", "auth", "v2tree", "internal/wait", "internal/keymemory"}},
 	{"api/ops", []string{
+		"internal/keymemory",
 		"internal/crosssite", "api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer",
 		"internal/damage", "internal/memory",
 	}},
 	{"api", []string{
 		"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire", "internal/memory",
-		"internal/snapshotcall", "internal/wait", "internal/invariants",
+		"internal/snapshotcall", "internal/wait", "internal/invariants", "internal/keymemory",
 	}},
 	{"api/recipepb", nil},
 	{"archive", []string{"backup", "internal/encryption", "txn", "sqlstore", "safefile", "internal/wait"}},
@@ -86,7 +87,11 @@ var allowedImports = []importRule{
 		"internal/encryption", "txn", "sqlstore", "safefile", "textfile", "internal/fileutil", "internal/damage",
 	}},
 	{"cluster", []string{
+		"internal/keymemory",
 		"cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer", "internal/damage", "internal/wait",
+	}},
+	{"internal/keymemory", []string{
+		"raftfsm", "txn", "auth", "v2tree", "sqlstore", "internal/fileutil", "internal/wait",
 	}},
 	{"scrub", []string{"internal/wait"}},
 	{"witness", []string{

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"limpet/auth"
+	"limpet/internal/keymemory"
 	"limpet/lease"
 	"limpet/login"
 	"limpet/raftfsm"
@@ -96,6 +97,9 @@ func wireError(err error) error {
 	}
 	if damage, ok := errors.AsType[*sqlstore.Damage](err); ok {
 		return dataLossError(damage, errors.Is(err, txn.ErrResponseLost))
+	}
+	if errors.Is(err, keymemory.ErrFull) {
+		return status.Error(codes.ResourceExhausted, err.Error()) // the code of the quota, which clients do not retry
 	}
 	for _, e := range wireErrors {
 		if errors.Is(err, e.inner) {

@@ -35,9 +35,13 @@ func placeWrite(c placedCall, cmd txn.Command, request []byte) bool {
 	if err != nil || tooLarge || s.admit(admission{request: cmd, caller: caller}) != nil {
 		return false
 	}
+	keyBytes, ok := s.cfg.KeyMemory.TryAdmit(cmd)
+	if !ok {
+		return false
+	}
 	c.countStart()
 	c.began = c.began.Add(s.cfg.Node.HoldTime(cmd)) // a held write is not a slow one
-	w := &placedWrite{c, cmd}
+	w := &placedWrite{c, cmd, keyBytes}
 	if caller == (auth.Caller{}) {
 		err = s.cfg.Node.Submit(cmd, request, w)
 	} else {
@@ -52,11 +56,13 @@ func placeWrite(c placedCall, cmd txn.Command, request []byte) bool {
 // placedWrite is a write that waits for its result.
 type placedWrite struct {
 	placedCall
-	request txn.Command
+	request  txn.Command
+	keyBytes int64 // reserved at Config.KeyMemory
 }
 
 // Answer implements raftfsm.Waiter.
 func (w *placedWrite) Answer(result any, err error) {
+	w.s.cfg.KeyMemory.Release(w.keyBytes)
 	if err != nil {
 		err = w.s.proposalError(err)
 		w.countEnd(w.request, nil, err)

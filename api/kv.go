@@ -286,16 +286,21 @@ func (s *Server) answerResult(ctx context.Context, result any, mayStream bool) (
 	return result, nil
 }
 
-// write proposes cmd for the caller, if the quota allows it.
+// write proposes cmd for the caller, if the quota and the memory for keys allow it.
 func write[Resp any](ctx context.Context, s *Server, cmd txn.Command) (Resp, error) {
 	c, err := s.mayPropose(ctx, cmd)
 	if errors.Is(err, errOverQuota) {
 		err = s.CheckQuota(ctx, cmd)
 	}
+	var none Resp
 	if err != nil {
-		var none Resp
 		return none, wireError(err)
 	}
+	release, err := s.ReserveKeyMemory(ctx, cmd)
+	if err != nil {
+		return none, wireError(err)
+	}
+	defer release()
 	if c != (auth.Caller{}) {
 		cmd = &txn.As{Caller: c, Command: cmd}
 	}

@@ -42,7 +42,7 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 			return nil, wireError(err)
 		}
 		resp := &pb.AlarmResponse{Header: m.s.fillHeader(&pb.ResponseHeader{})}
-		for _, a := range m.s.cfg.Node.Alarms() {
+		for _, a := range m.s.listedAlarms() {
 			if r.Alarm == pb.AlarmType_NONE || r.Alarm == a.Type {
 				resp.Alarms = append(resp.Alarms, wireAlarm(a))
 			}
@@ -77,8 +77,11 @@ func (m *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	if st.Leader == 0 {
 		resp.Errors = append(resp.Errors, rpctypes.ErrNoLeader.Error())
 	}
-	for _, a := range s.cfg.Node.Alarms() {
+	for _, a := range s.listedAlarms() {
 		resp.Errors = append(resp.Errors, wireAlarm(a).String())
+	}
+	if text := s.cfg.KeyMemory.Usage().Warning(); text != "" {
+		resp.Errors = append(resp.Errors, text)
 	}
 	return resp, nil
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/api/recipepb"
+	"limpet/internal/keymemory"
 	"limpet/internal/memory"
 	"limpet/lease"
 	"limpet/login"
@@ -40,6 +41,8 @@ type Config struct {
 	Hub   *watch.Hub
 	Lease *lease.Lessor
 	Login *login.Authenticator
+
+	KeyMemory *keymemory.Guard // nil: the keys have no limit of memory
 
 	// Lead calls a method of the leader's peer service, for example LeadMemberAdd. If there is no leader, or
 	// it stopped to lead before it did anything, the error is raftfsm.ErrNoLeader or ErrNotLeader. nil means

@@ -18,6 +18,9 @@ type Rules struct {
 	users    map[string]*User
 	roles    map[string]*Role
 	grants   sync.Map // *grants by user name or guestGrants, computed when first needed
+
+	bytesOnce sync.Once
+	bytes     int64 // see Bytes
 }
 
 // User is a user.
@@ -72,6 +75,28 @@ func (r *Rules) Roles() []string { return slices.Sorted(maps.Keys(r.roles)) }
 func (r *Rules) HasRole(user, role string) bool {
 	u := r.users[user]
 	return u != nil && slices.Contains(u.Roles, role)
+}
+
+// Bytes returns about how much memory the rules need. A change copies the maps, and each user that calls has
+// the ranges of its roles once more.
+func (r *Rules) Bytes() int64 {
+	const entryBytes, permBytes = 256, 96
+	r.bytesOnce.Do(func() {
+		roleBytes := make(map[string]int64, len(r.roles))
+		for name, role := range r.roles {
+			for _, p := range role.Perms {
+				roleBytes[name] += permBytes + int64(len(p.Key)+len(p.End))
+			}
+			r.bytes += entryBytes + int64(len(name)) + roleBytes[name]
+		}
+		for name, user := range r.users {
+			r.bytes += entryBytes + int64(len(name)+len(user.Hash))
+			for _, role := range user.Roles {
+				r.bytes += permBytes + int64(len(role)) + roleBytes[role]
+			}
+		}
+	})
+	return r.bytes
 }
 
 // copy returns a copy with the next revision.

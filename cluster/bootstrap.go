@@ -278,6 +278,7 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 		reply, err := b.requestJoin(ctx, d)
 		if err == nil {
 			b.self.setMembersFromPeers(d.Members)
+			b.self.cfg.Roster.addKeyMemory(reply.KeyMemory)
 			return b.saveJoin(reply, d.InitialToken)
 		}
 		lastErr = err
@@ -294,6 +295,7 @@ func (b *bootstrapper) requestJoin(ctx context.Context, d *Description) (*joinRe
 	err := b.peers.ask(ctx, d.Address, "Join", joinRequest{
 		ID: h.ID, Name: h.Name, PeerURLs: b.self.PeerURLs(), ClientURLs: b.self.clientURLs(), Format: b.self.cfg.Format, Follows: len(b.self.cfg.PeerURLs) == 0,
 		StockName: b.self.cfg.StockName, Board: b.self.cfg.Board, Replaces: b.self.Identity().Replaces,
+		KeyMemory: b.self.cfg.KeyMemory,
 	}, reply)
 	return reply, err
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/keymemory"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -33,12 +34,16 @@ type joinRequest struct {
 	Board     string `json:"board,omitempty"`
 	// Replaces is as in Identity. An older leader ignores it, and goes by the peer URLs and the name.
 	Replaces uint64 `json:"replaces,omitempty"`
+	// KeyMemory is as in Config.
+	KeyMemory int64 `json:"key_memory,omitempty"`
 }
 
 type joinReply struct {
 	Cluster uint64 `json:"cluster"`
 	ID      uint64 `json:"id"`   // the requested ID, or that of a member that an operator has added for it
 	Name    string `json:"name"` // the requested name, or another one if that is taken
+	// KeyMemory is that of the leader's roster, for members that are off.
+	KeyMemory map[uint64]int64 `json:"key_memory,omitempty"`
 }
 
 // joinServer adds new members while this member leads, and passes their requests on while it does
@@ -118,8 +123,14 @@ func (j *joinServer) addMember(ctx context.Context, n *raftfsm.Node, req *joinRe
 	}
 	maps.DeleteFunc(j.promisedNames, func(id uint64, _ string) bool { return ms.Member(id) == nil })
 	reply := &joinReply{Cluster: ms.Cluster, ID: req.ID, Name: cmp.Or(j.promisedNames[req.ID], req.Name)}
+	reply.KeyMemory = j.self.cfg.Roster.allKeyMemory()
 	if ms.Member(req.ID) != nil {
 		return reply, nil // it was added before, but the answer did not reach it
+	}
+	if guard := j.self.cfg.KeyGuard; guard != nil {
+		if err := guard().CheckJoin(keymemory.Member{ID: req.ID, Name: req.Name, Limit: req.KeyMemory}); err != nil {
+			return nil, err
+		}
 	}
 	if ms, err = j.removeUnfinishedReplacements(ctx, n, ms, req); err != nil {
 		return nil, err

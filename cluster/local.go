@@ -14,6 +14,7 @@ import (
 
 	"limpet/discovery"
 	"limpet/internal/damage"
+	"limpet/internal/keymemory"
 	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -96,6 +97,11 @@ type Config struct {
 
 	// Hold is how long this member asks the leader to hold renewals of Kubernetes Leases, or AnyHold.
 	Hold time.Duration
+
+	// KeyMemory is how many bytes of memory this member has for keys.
+	KeyMemory int64
+	// KeyGuard returns what compares the keys with that memory. It is called like DiskErr, and may be nil.
+	KeyGuard func() *keymemory.Guard
 
 	Tokens Tokens            // nil if the cluster has no token
 	Gossip *discovery.Gossip // nil if gossip is off

@@ -170,6 +170,7 @@ func (l *localMember) Hello() peer.Hello {
 	return peer.Hello{
 		Protocol: peer.Protocol, ID: id.Member, Instance: l.instance, Cluster: id.Cluster,
 		Name: name, Version: l.cfg.Version, Address: addressOf(l.PeerURLs()), Restored: id.Restored, Board: l.cfg.Board,
+		KeyMemory: l.cfg.KeyMemory,
 	}
 }
 

@@ -22,10 +22,12 @@ type Roster struct {
 
 	saving wait.Detached // a member that has restarted can connect while this one's disk stalls
 
-	mu    sync.Mutex // guards peers and gossip
+	mu    sync.Mutex // guards the fields below
 	peers map[uint64]knownPeer
 	// gossip addresses of the cluster's other members, sorted
 	gossip []string
+	// keyMemory has peer.Hello.KeyMemory by ID. It also counts while that member is off.
+	keyMemory map[uint64]int64
 }
 
 // knownPeer is the process that was last seen as a member.
@@ -40,12 +42,15 @@ type knownPeer struct {
 type rosterFile struct {
 	Members map[string]knownPeer `json:"members"` // by ID in hex
 	Gossip  []string             `json:"gossip"`
+
+	KeyMemory map[uint64]int64 `json:"key_memory,omitempty"`
 }
 
 // OpenRoster reads the roster from a file. If the file is missing or damaged, the roster begins
 // empty.
 func OpenRoster(file string) *Roster {
 	r := &Roster{file: file, instance: rand.Uint64(), peers: make(map[uint64]knownPeer)}
+	r.keyMemory = make(map[uint64]int64)
 	var f rosterFile
 	if damage.ReadSealed(file, &f) != nil {
 		return r
@@ -56,6 +61,7 @@ func OpenRoster(file string) *Roster {
 		}
 	}
 	r.gossip = f.Gossip
+	maps.Copy(r.keyMemory, f.KeyMemory)
 	return r
 }
 
@@ -74,12 +80,14 @@ func (r *Roster) otherProcess(h peer.Hello) (old knownPeer, differs bool) {
 	return old, known && old.Instance != h.Instance
 }
 
-// add notes where the process of h was seen, if h has an address.
+// add notes the memory of the member of h, and where its process was seen, if h has an address.
 func (r *Roster) add(h peer.Hello) {
 	s := knownPeer{h.Instance, h.Address, h.Name, h.Board}
 	r.update(func() bool {
+		isResized := r.keyMemory[h.ID] != h.KeyMemory
+		r.keyMemory[h.ID] = h.KeyMemory
 		if s.Address == "" || r.peers[h.ID] == s {
-			return false
+			return isResized
 		}
 		r.peers[h.ID] = s
 		return true
@@ -102,6 +110,7 @@ func (r *Roster) forget(id uint64) {
 	r.update(func() bool {
 		_, known := r.peers[id]
 		delete(r.peers, id)
+		delete(r.keyMemory, id)
 		return known
 	})
 }
@@ -120,7 +129,7 @@ func (r *Roster) update(mutate func() bool) {
 // found again after a restart.
 func (r *Roster) save() {
 	r.mu.Lock()
-	f := rosterFile{Members: make(map[string]knownPeer), Gossip: r.gossip}
+	f := rosterFile{Members: make(map[string]knownPeer), Gossip: r.gossip, KeyMemory: maps.Clone(r.keyMemory)}
 	for id, s := range r.peers {
 		f.Members[fmt.Sprintf("%x", id)] = s
 	}

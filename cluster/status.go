@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/keymemory"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -33,12 +34,15 @@ type Report struct {
 	Others   []string        `json:"others,omitempty"` // processes of no or another cluster that gossip sees
 	// Plain has the names of the members without TLS, if others have it.
 	Plain []string `json:"without_tls,omitempty"`
-	// Warnings are about the witness, about what the next loss would do, and about Kubernetes without elections.
+	// Warnings are about the witness, about what the next loss would do, about Kubernetes without elections, and
+	// about the memory for keys.
 	Warnings []string `json:"warnings,omitempty"`
 	// Backup has the settings that members without --backup use; nil if the cluster remembers none.
 	Backup *txn.Backup `json:"backup,omitempty"`
 	// Damage is that of the member that made the report. It is also set while Members is empty.
 	Damage *DamageReport `json:"damage,omitempty"`
+	// KeyMemory compares the keys with the memory of the smallest member; nil until the member has opened its log.
+	KeyMemory *keymemory.Usage `json:"key_memory,omitempty"`
 }
 
 // MemberReport is one member in a Report.
@@ -164,6 +168,9 @@ func (s *statusReporter) report(ctx context.Context) *Report {
 		r.Members = s.memberReports(ctx, n)
 	}
 	r.Waiting, r.Warnings = cmp.Or(r.Waiting, n.WaitingFor()), s.peers.witnesses.warnings(n, r)
+	if guard := s.self.cfg.KeyGuard; guard != nil {
+		r.addKeyMemory(guard().Usage())
+	}
 	return r
 }
 

@@ -58,6 +58,8 @@ type Hello struct {
 	Restored uint64 `json:"restored,omitempty"`
 	// Board identifies the hardware; empty if the hardware has no ID.
 	Board string `json:"board,omitempty"`
+	// KeyMemory is how many bytes of memory the member has for keys; 0 for a witness or an earlier release.
+	KeyMemory int64 `json:"key_memory,omitempty"`
 
 	// Only a caller sets these.
 	Purpose Purpose `json:"purpose,omitempty"`

@@ -33,6 +33,7 @@ type Config struct {
 	MaxRequestBytes  int           // 0: no limit
 	ProposeTimeout   time.Duration // after this time Propose returns ErrTimeout or ErrUnsent; default: 7 s
 	MaxLogBytes      int64         // bound of the log on disk; default: 64 MiB
+	V2EventBytes     int64         // bound of the v2 events in memory; 0: all that are stored
 	// Number of new entries after which raft may take a snapshot and trim the log; default: 10000.
 	SnapshotEntries uint64
 	Format          int // newest format in which entries are written; default: EntryFormat

@@ -37,6 +37,8 @@ type fsm struct {
 	term    uint64           // term of the newest entry applied
 	answers []proposalResult // empty; each batch uses its memory
 
+	recordBytes, v2EventBytes atomic.Int64 // see Node.RecordBytes
+
 	membersChanged chan struct{} // holds one: members was replaced, and maybe the database; nil like commitMark
 
 	// Rebuild runs or has succeeded; until the next start, nothing may be removed from the log.
@@ -179,6 +181,7 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 
 // publishEffects makes changes other than those of keys visible to API calls, and calls OnEffects.
 func (f *fsm) publishEffects(e txn.Effects) {
+	f.publishRecordBytes()
 	if e.Alarms {
 		f.publishAlarms()
 	}
@@ -194,6 +197,12 @@ func (f *fsm) publishEffects(e txn.Effects) {
 	if f.cfg.OnEffects != nil {
 		f.cfg.OnEffects(e)
 	}
+}
+
+func (f *fsm) publishRecordBytes() {
+	records, v2Events := f.state.RecordBytes()
+	f.recordBytes.Store(records)
+	f.v2EventBytes.Store(v2Events)
 }
 
 func (f *fsm) publishAlarms() {
@@ -232,7 +241,7 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 	if err := f.snaps.adopt(f.store); err != nil {
 		return fmt.Errorf("adopt the image from the leader: %w", err)
 	}
-	state, err := txn.Load(f.store)
+	state, err := txn.LoadWithin(f.store, f.cfg.V2EventBytes)
 	if err != nil {
 		f.halt(fmt.Errorf("read the adopted database: %w", err)) // the old state does not fit it
 		return f.haltErr

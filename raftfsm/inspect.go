@@ -45,7 +45,7 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 		in.Index, in.Term = man.Index, man.Term
 	}
 	in.Index = max(in.Index, cfg.Store.Applied()) // the database of an image may be newer than its manifest
-	state, err := txn.Load(cfg.Store)
+	state, err := txn.LoadWithin(cfg.Store, 1)    // nobody watches
 	if err != nil {
 		return nil, err
 	}

@@ -123,7 +123,7 @@ func (n *Node) openAll() error {
 	if last == 0 {
 		warnIfLogLost(n.cfg, n.logs)
 	}
-	state, err := txn.Load(n.cfg.Store)
+	state, err := txn.LoadWithin(n.cfg.Store, n.cfg.V2EventBytes)
 	if err != nil {
 		return err
 	}
@@ -155,6 +155,7 @@ func (n *Node) openAll() error {
 	n.fsm.v2, n.fsm.membersChanged = newV2(state.V2()), make(chan struct{}, 1)
 	n.fetcher = newFetcher(n)
 	n.logs.OnHang(n.hangTime(), n.onWriteHangs)
+	n.fsm.publishRecordBytes()
 	n.fsm.publishAlarms()
 	n.fsm.publishMembers()
 	n.fsm.rules.Store(state.Rules())
@@ -283,6 +284,11 @@ func (n *Node) onWriteHangs() {
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
 func (n *Node) setReady() { n.readyOnce.Do(func() { close(n.ready) }) }
+
+// RecordBytes returns the result of txn.State.RecordBytes after the newest batch.
+func (n *Node) RecordBytes() (records, v2Events int64) {
+	return n.fsm.recordBytes.Load(), n.fsm.v2EventBytes.Load()
+}
 
 // Alarms returns the active alarms.
 func (n *Node) Alarms() []txn.Alarm { return *n.fsm.alarms.Load() }

@@ -42,7 +42,7 @@ func Recover(r Recovery) (rev int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	state, err := txn.Load(r.Store)
+	state, err := txn.LoadWithin(r.Store, 1) // nobody watches
 	if err != nil {
 		return 0, err
 	}

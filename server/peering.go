@@ -16,6 +16,7 @@ import (
 	"limpet/api"
 	"limpet/cluster"
 	"limpet/discovery"
+	"limpet/internal/keymemory"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -136,7 +137,9 @@ func (p *peering) newLocal(
 		Hold:          c.holdFor(cmp.Or(p.dir.Identity().RaftDir, c.DataDir)),
 		Damage:        p.damage,
 		HasLostWrites: p.hasOtherHistory.Load,
+		KeyMemory:     c.plan().Keys,
 		// Package cluster calls these only after setReplica.
+		KeyGuard:       func() *keymemory.Guard { return p.replica.Load().keyMemory },
 		DiskErr:        func() error { return p.replica.Load().diskErr() },
 		NoData:         func() bool { return p.replica.Load().isUnwritten() },
 		OnOtherCluster: func(other *cluster.Description) { p.replica.Load().onOtherCluster(other) },

@@ -12,6 +12,7 @@ import (
 	"limpet/api"
 	"limpet/auth"
 	"limpet/cluster"
+	"limpet/internal/keymemory"
 	"limpet/internal/wait"
 	"limpet/lease"
 	"limpet/login"
@@ -173,6 +174,8 @@ type replica struct {
 	self uint64 // ID of this member
 	node *raftfsm.Node
 	port *peer.Port
+
+	keyMemory *keymemory.Guard
 }
 
 // openReplica opens the raft log, which brings the database up to date.
@@ -195,6 +198,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		BeforeLoss: func(refusal error, isEnough func(term, index uint64) bool) error {
 			return p.awaitBoardWithLog(ctx, refusal, isEnough)
 		},
+		V2EventBytes:   keymemory.V2EventBytes(c.plan().Keys),
 		Fetch:          a.local.FetchEntries,
 		SalvageCommand: salvageCommand(c.DataDir),
 		MayHaveVoted:   p.dir.Identity().HasLog && p.local.KnowsOtherBoards(),
@@ -209,6 +213,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		a.log.Debug("the identity could not be written; the next start tries again", "error", err)
 	}
 	r := &replica{appliedState: a, dir: p.dir, self: self, node: node, port: p.port}
+	r.keyMemory = keymemory.NewGuard(a.store, node, a.local.SmallestMember)
 	a.life.callAt(stepHandOver, r.handOver)
 	a.life.closeAt(stepDisconnect, r.closeNode)
 	return r, nil

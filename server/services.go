@@ -68,6 +68,7 @@ func newServices(r *replica, p *peering, grpcConns *clientport.Queue) (*services
 		Version: s.cfg.Version, Peer: p.port.MemberStats, Port: p.port.Stats,
 	})
 	s.metrics.WatchWitness(p.witnessMetrics)
+	s.metrics.WatchKeyMemory(s.keyMemory.Usage)
 	s.metrics.WatchWear(s.wear)
 	s.metrics.WatchDamage(s.damage)
 	health := &ops.Health{
@@ -99,7 +100,7 @@ func newServices(r *replica, p *peering, grpcConns *clientport.Queue) (*services
 func (r *replica) newAPI() *api.Server {
 	c := r.cfg
 	return api.New(api.Config{
-		ClusterID: r.clusterID, MemberID: r.self,
+		ClusterID: r.clusterID, MemberID: r.self, KeyMemory: r.keyMemory,
 		Store: r.store, Node: r.node, Hub: r.hub, Lease: r.lessor, Login: r.login, Lead: r.local.CallLeader,
 		Connected: func(member uint64) time.Time { return r.port.MemberStats(member).Since },
 		EtcdImage: r.newEtcdImage(), BackupPublicKey: r.backupPublicKey,
@@ -147,6 +148,7 @@ func (s *services) runBackground(p *peering) error {
 		run(memtune.Run)
 	}
 	run(func(ctx context.Context) { s.disks.Run(ctx, s.hasSpaceAlarm, raise) })
+	run(func(ctx context.Context) { s.keyMemory.Log(ctx, s.log.Logger) })
 	run(s.local.Run)
 	run(s.local.Probe)
 	run(func(ctx context.Context) { s.local.AgreeOnHold(ctx, s.setHoldLimit) })

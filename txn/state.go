@@ -122,7 +122,10 @@ func ParseLease(kind, name string, data []byte) (l Lease, ok bool, err error) {
 }
 
 // Load reads the state from the records of a store.
-func Load(store *sqlstore.Store) (*State, error) {
+func Load(store *sqlstore.Store) (*State, error) { return LoadWithin(store, 0) }
+
+// LoadWithin is Load for a state that keeps at most so many bytes of v2 events in memory; 0: all that are stored.
+func LoadWithin(store *sqlstore.Store, v2EventBytes int64) (*State, error) {
 	st := &State{
 		kv:         store.Writer(),
 		leases:     make(map[int64]int64),
@@ -130,6 +133,9 @@ func Load(store *sqlstore.Store) (*State, error) {
 		rules:      auth.NewRules(),
 		v2:         v2tree.New(store.Writer()),
 		membership: membership{members: make(map[uint64]*Member), removed: make(map[uint64]bool)},
+	}
+	if v2EventBytes > 0 {
+		st.v2.LimitEvents(v2EventBytes)
 	}
 	err := errors.Join(
 		store.Records(recordLease, func(name string, data []byte) error {

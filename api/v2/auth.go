@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/auth"
+	"limpet/internal/keymemory"
 	"limpet/login"
 	"limpet/txn"
 )
@@ -356,6 +357,10 @@ var refusals = []struct {
 // authError answers a change that failed. Some errors are about the caller, who may have stopped being root
 // during the request.
 func (h *Handler) authError(w http.ResponseWriter, r *http.Request, err error) {
+	if errors.Is(err, keymemory.ErrFull) {
+		writeMessage(w, http.StatusInsufficientStorage, err.Error())
+		return
+	}
 	var no *auth.Refusal
 	if !errors.As(err, &no) {
 		if errors.Is(err, auth.ErrDenied) || errors.Is(err, auth.ErrUserEmpty) || errors.Is(err, auth.ErrUserNotFound) {

@@ -1,6 +1,7 @@
 package v2
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -37,6 +38,16 @@ func (h *Handler) requireRoot(w http.ResponseWriter, r *http.Request) (auth.Call
 func (h *Handler) propose(r *http.Request, c auth.Caller, cmd txn.Command) (any, error) {
 	ctx, cancel := h.withTimeout(r)
 	defer cancel()
+	return h.proposeAs(ctx, c, cmd)
+}
+
+// proposeAs is propose with the timeout of ctx.
+func (h *Handler) proposeAs(ctx context.Context, c auth.Caller, cmd txn.Command) (any, error) {
+	release, err := h.cfg.API.ReserveKeyMemory(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	if c != (auth.Caller{}) {
 		cmd = &txn.As{Caller: c, Command: cmd}
 	}

@@ -13,7 +13,6 @@ import (
 	"limpet/auth"
 	"limpet/login"
 	"limpet/raftfsm"
-	"limpet/txn"
 	"limpet/v2tree"
 )
 
@@ -152,11 +151,7 @@ func (h *Handler) commitChange(r *http.Request, q *v2tree.Request, slash bool) (
 		if err != nil {
 			return nil, err
 		}
-		var cmd txn.Command = q
-		if c != (auth.Caller{}) {
-			cmd = &txn.As{Caller: c, Command: q}
-		}
-		resp, err := h.cfg.Node.Propose(ctx, cmd)
+		resp, err := h.proposeAs(ctx, c, q)
 		if err == nil {
 			return resp.(*v2tree.Event), nil
 		}

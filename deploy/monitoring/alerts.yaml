@@ -197,6 +197,27 @@ groups:
             At 100 % the cluster raises the alarm NOSPACE and refuses writes. Compact, or give more with
             --quota-backend-bytes. docs/schema.md has a query for what fills it.
 
+      - alert: LimpetKeysNearMemory
+        expr: |
+          max by (job, smallest) (limpet_key_memory_bytes{job=~"limpet.*"} / limpet_key_memory_limit_bytes{job=~"limpet.*"}) >= 0.8 < 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The keys take {{ $value | humanizePercentage }} of the memory that {{ $labels.smallest }} has for them'
+          description: >-
+            At 100 % new keys are refused. Delete keys and compact, or give that member more memory.
+            See "The alarm" in docs/memory.md.
+
+      - alert: LimpetKeyMemoryFull
+        expr: |
+          max by (job, smallest) (limpet_key_memory_bytes{job=~"limpet.*"} / limpet_key_memory_limit_bytes{job=~"limpet.*"}) >= 1
+        labels: {severity: critical}
+        annotations:
+          summary: 'New keys are refused in {{ $labels.job }}: {{ $labels.smallest }} has no memory for them'
+          description: >-
+            Delete keys and compact, or give that member more memory. The alarm ends by itself.
+            See "The alarm" in docs/memory.md.
+
       - alert: LimpetNoSpaceAlarm
         expr: limpet_alarms{alarm="NOSPACE",job=~"limpet.*"} > 0
         labels: {severity: critical}
