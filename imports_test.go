@@ -129,7 +129,7 @@ var allowedImports = []importRule{
 	{"discovery", []string{"internal/wait", "cluster/plan"}}, // plan only for deprecated names
 	{"cluster/plan", nil},
 	{"peer", []string{"internal/wait"}},
-	{"wire", []string{"internal/wait", "internal/invariants"}},
+	{"wire", []string{"internal/wait", "internal/invariants", "internal/memory"}},
 	{"trust", nil},
 	{"certs", []string{"textfile", "internal/wait"}},
 	{"certs/certtest", nil},

@@ -24,12 +24,16 @@ type Call struct {
 	id      uint32
 
 	// conn.mu guards the fields below.
-	sentHeaders bool
-	closed      bool  // nothing more is sent or received. Invariant: the call is in conn.calls until then.
-	sendWindow  int64 // negative if the client has shrunk it below what was sent
-	inbox       inbox
-	timer       *time.Timer // for the timeout
-	stream      *stream     // nil unless a goroutine handles the call
+	sentHeaders  bool
+	handled      bool  // a handler has it
+	closed       bool  // nothing more is sent or received. Invariant: the call is in conn.calls until then.
+	sendWindow   int64 // negative if the client has shrunk it below what was sent
+	inbox        inbox
+	timer        *time.Timer // for the timeout
+	stream       *stream     // nil unless a goroutine handles the call
+	request      *request    // nil unless a message of the client has reserved memory, or waits for that
+	charged      int32       // bytes in the account of the connection
+	inboxCharged int32       // those of them that are for the inbox
 }
 
 // openLocked handles the headers of a new call.
@@ -71,49 +75,65 @@ func (c *Call) receiveLocked(data []byte) {
 	default:
 		c.receiveUnaryLocked(data)
 	}
+	if !c.closed {
+		c.chargeInboxLocked()
+	}
 	c.grantLocked()
 }
 
 // receiveUnaryLocked starts a handler once the request is complete, or cannot become valid.
 func (c *Call) receiveUnaryLocked(data []byte) {
 	in, request := &c.inbox, data
-	if len(in.data) > 0 {
+	if len(in.data) == 0 {
+		c.reserveLocked(data) // first, so that add allocates only once
+	}
+	if len(in.data) > 0 || c.request != nil {
 		in.add(data)
 		request = in.data
 	}
+	if !c.reserveLocked(request) {
+		return
+	}
 	end, have := messageEnd(request), int64(len(request))
 	invalid := end < have || end-prefixBytes > int64(c.conn.server.cfg.MaxMessageBytes)
-	if h := c.head.method.inPlace; h != nil && in.ended && !invalid && end == have && request[0] == 0 && c.head.compressor == nil {
-		c.conn.mu.Unlock()
-		taken := h(c, request[prefixBytes:])
-		c.conn.mu.Lock()
-		if taken || c.closed {
-			in.data = nil
-			return
-		}
+	isPlain := in.ended && !invalid && end == have && request[0] == 0 && c.head.compressor == nil
+	if isPlain && c.head.method.inPlace != nil && c.offerLocked(request[prefixBytes:]) {
+		return
 	}
 	if len(in.data) == 0 {
 		in.add(data)
 	}
 	if in.ended || invalid {
-		c.startLocked((*stream).serveUnary)
+		c.startUnaryLocked()
 	}
+}
+
+// offerLocked calls the InPlace handler. It returns false if the registered handler is to get the call.
+func (c *Call) offerLocked(request []byte) bool {
+	if c.request == nil {
+		c.chargeLocked(requestCopies * len(request))
+	}
+	c.setRequestStateLocked(requestTaken)
+	c.setHandledLocked(true)
+	c.conn.mu.Unlock()
+	taken := c.head.method.inPlace(c, request)
+	c.conn.mu.Lock()
+	if taken {
+		c.inbox.data = nil
+		return true
+	}
+	c.setHandledLocked(false)
+	return c.closed
 }
 
 // grantLocked lets the client send more if the inbox has room. It reports whether it has appended a frame.
 func (c *Call) grantLocked() bool {
-	n := c.inbox.grant(c.conn.server.cfg.MaxMessageBytes)
+	n := c.inbox.grant(c.conn.account.streamWindow)
 	if n == 0 || c.closed {
 		return false
 	}
 	c.conn.out.numberLocked(http2.FrameWindowUpdate, c.id, uint32(n))
 	return true
-}
-
-// startLocked runs serve on a goroutine, and then ends the call with its error. The call must be open.
-func (c *Call) startLocked(serve func(*stream) error) {
-	c.stream = newStream(c, serve)
-	c.conn.server.startWorker(c.stream)
 }
 
 // addWindowLocked changes sendWindow. It returns false if that becomes too large.
@@ -142,16 +162,12 @@ func (c *Call) headersLocked(md metadata.MD) {
 	c.conn.headers.fieldsLocked(c.id, 0, appendMetadata(fields, md))
 }
 
-// dataLocked appends a short prefix and data, for which there must be room.
-func (c *Call) dataLocked(prefix, data []byte) {
-	size := len(prefix) + len(data)
+// dataLocked appends the parts as data, for which there must be room.
+func (c *Call) dataLocked(parts ...[]byte) {
+	size := sizeOf(parts)
 	c.sendWindow -= int64(size)
 	c.conn.flow.window -= int64(size)
-	for len(prefix)+len(data) > 0 {
-		n := min(len(data), frameBytes-len(prefix))
-		c.conn.out.frameLocked(http2.FrameData, 0, c.id, prefix, data[:n])
-		prefix, data = nil, data[n:]
-	}
+	c.conn.out.dataLocked(c.id, size, parts)
 	c.conn.pings.noteSentLocked(size)
 }
 
@@ -209,11 +225,17 @@ func (c *Call) closeLocked() {
 	delete(c.conn.calls, c.id)
 	expired := c.timer != nil && !c.timer.Stop()
 	if s := c.stream; s != nil {
-		c.conn.abandoned++
+		if !s.parked {
+			c.conn.abandoned++
+		}
 		if !expired { // else the context ends by itself, with the right error
 			s.cancel()
 		}
 		s.changed.Broadcast()
 	}
+	if c.request != nil && c.request.state != requestTaken {
+		c.releaseRequestLocked()
+	}
+	c.setHandledLocked(c.handled)
 	c.conn.endIfDrainedLocked()
 }

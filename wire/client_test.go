@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -143,15 +144,22 @@ func scenario(t *testing.T, cfg Config, body func(*testing.T, *testServer, *clie
 
 // connect returns a client that has sent nothing.
 func connect(t *testing.T, l *listener, try bool) *client {
+	return connectThrough(t, l, func(p *pipe) net.Conn {
+		if try {
+			return tryPipe{p}
+		}
+		return p
+	})
+}
+
+// connectThrough is like connect. The server gets what wrap returns.
+func connectThrough(t *testing.T, l *listener, wrap func(*pipe) net.Conn) *client {
 	c := &client{frames: newFrames(), t: t, sending: make(chan []byte, 100), bodies: make(map[uint32][]byte)}
 	c.parser = http2.NewFramer(nil, &c.received)
 	c.parser.ReadMetaHeaders = hpack.NewDecoder(headerTableBytes, nil)
 	c.parser.SetMaxReadFrameSize(frameBytes)
-	if c.line, c.remote = newPipe(); try {
-		l.conns <- tryPipe{c.remote}
-	} else {
-		l.conns <- c.remote
-	}
+	c.line, c.remote = newPipe()
+	l.conns <- wrap(c.remote)
 	go func() { // Owner: the test; ends with it.
 		for b := range c.sending {
 			_, _ = c.line.Write(b)

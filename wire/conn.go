@@ -12,11 +12,14 @@ import (
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/peer"
+
+	"limpet/internal/memory"
 )
 
 const (
 	// StreamWindow and ConnWindow are how many bytes a client may send ahead, in one call and on one
-	// connection. They are fixed: estimating the bandwidth would cost a ping for each request.
+	// connection. They are smaller if memory is scarce, and then fixed: estimating the bandwidth would cost a
+	// ping for each request.
 	StreamWindow = 512 << 10
 	ConnWindow   = 2 << 20
 
@@ -67,6 +70,8 @@ type conn struct {
 	drainTimer *time.Timer
 	out        output
 	flow       sendFlow
+	receiving  receiveFlow
+	account    account
 	headers    headerEncoder
 	pings      pinger
 }
@@ -77,6 +82,9 @@ func newConn(s *Server, socket net.Conn) *conn {
 	c.out.conn, c.pings.conn = c, c
 	c.flow = sendFlow{out: &c.out, window: initialWindow, streamWindow: initialWindow}
 	c.headers.init(&c.out)
+	c.account.init(memory.ClientOf(socket))
+	c.account.client.CloseWith(c.closeIdle)
+	c.account.client.SetIdle(time.Now())
 	return c
 }
 
@@ -147,13 +155,13 @@ func (c *conn) open(line net.Conn) bool {
 	set := func(id http2.SettingID, v uint32) {
 		settings = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(settings, uint16(id)), v)
 	}
-	set(http2.SettingInitialWindowSize, StreamWindow)
+	set(http2.SettingInitialWindowSize, uint32(c.account.streamWindow))
 	set(http2.SettingMaxHeaderListSize, maxHeaderListBytes)
 	if n := c.server.cfg.MaxStreams; n != math.MaxUint32 {
 		set(http2.SettingMaxConcurrentStreams, n)
 	}
 	c.out.frameLocked(http2.FrameSettings, 0, 0, settings)
-	c.out.numberLocked(http2.FrameWindowUpdate, 0, ConnWindow-initialWindow)
+	c.out.numberLocked(http2.FrameWindowUpdate, 0, uint32(c.account.connWindow-initialWindow))
 	c.pings.startLocked()
 	return true
 }

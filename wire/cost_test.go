@@ -121,8 +121,8 @@ func TestAllocationsOfInPlaceCall(t *testing.T) {
 	}
 }
 
-// memory returns the bytes of live objects and of stacks.
-func memory() (heap, stacks int64) {
+// liveMemory returns the bytes of live objects and of stacks.
+func liveMemory() (heap, stacks int64) {
 	runtime.GC()
 	runtime.GC() // empties the pools
 	var m runtime.MemStats
@@ -134,9 +134,9 @@ func memory() (heap, stacks int64) {
 // the size of a stack by those of other goroutines, so stacks are only logged.
 func keepsAtMost(t *testing.T, what string, n, bound int64, create func()) {
 	t.Helper()
-	heapBefore, stacksBefore := memory()
+	heapBefore, stacksBefore := liveMemory()
 	create()
-	heap, stacks := memory()
+	heap, stacks := liveMemory()
 	atMost(t, "heap of "+what, (heap-heapBefore)/n, bound)
 	t.Logf("stacks of %s: %d", what, (stacks-stacksBefore)/n)
 }

@@ -1,6 +1,9 @@
 package wire
 
-import "container/list"
+import (
+	"container/list"
+	"time"
+)
 
 // sendFlow decides which call may send how many bytes. There is no queue of messages: a handler waits with its
 // message until there is room, and handlers take turns. conn.mu guards it.
@@ -9,11 +12,12 @@ type sendFlow struct {
 	window       int64     // of the connection
 	streamWindow int64     // with which each call begins
 	waiting      list.List // of *stream: handlers that only lack room on the connection, in the order of their turns
+	movedAt      time.Time // when one of them last got room
 }
 
 // roomLocked returns how many bytes of messages the connection takes now.
 func (f *sendFlow) roomLocked() int64 {
-	return min(f.window, int64(maxDataOutput-f.out.lenLocked()))
+	return min(f.window, int64(f.out.limitLocked()-f.out.lenLocked()))
 }
 
 // fitsLocked reports whether a call may send n bytes now.
@@ -26,17 +30,22 @@ func (f *sendFlow) fitsLocked(call *Call, n int) bool {
 func (f *sendFlow) awaitRoomLocked(s *stream) int {
 	defer f.leaveLocked(s)
 	for !s.call.closed {
-		switch {
+		switch room := f.roomLocked(); {
 		case s.call.sendWindow <= 0:
 			f.leaveLocked(s)
-		case f.roomLocked() > 0 && f.waiting.Front() == s.turn: // both are nil if no handler waits
-			return int(min(f.roomLocked(), s.call.sendWindow))
+		case room > 0 && f.waiting.Front() == s.turn: // both are nil if no handler waits
+			f.movedAt = time.Now()
+			return int(min(room, s.call.sendWindow))
 		case s.turn == nil:
 			s.turn = f.waiting.PushBack(s)
 		}
 		if f.out.frames != nil && !f.out.writing {
 			f.out.flushLocked()
 			continue
+		}
+		if s.waitsSince.IsZero() {
+			s.setWaitingLocked(time.Now())
+			defer s.setWaitingLocked(time.Time{})
 		}
 		s.changed.Wait()
 	}

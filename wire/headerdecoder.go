@@ -38,6 +38,7 @@ type headerDecoder struct {
 	timeout               string
 	hasTimeout            bool
 	listBytes, blockBytes int
+	parsedBytes           int // memory of the result; 0 if it was known
 }
 
 type knownHead struct {
@@ -55,7 +56,16 @@ func newHeaderDecoder(ctx context.Context, s *Server) *headerDecoder {
 // begin starts a block.
 func (d *headerDecoder) begin() {
 	d.fields, d.timeout, d.hasTimeout, d.listBytes, d.blockBytes = d.fields[:0], "", false, 0, 0
+	d.parsedBytes = 0
 	d.hpack.SetEmitEnabled(true)
+}
+
+// keptBytes returns the memory that the current block takes in the decoder, whose buffers double.
+func (d *headerDecoder) keptBytes() int { return 2*d.blockBytes + d.listBytes }
+
+func (d *headerDecoder) parse(fields []hpack.HeaderField) *requestHead {
+	d.parsedBytes = 2 * d.listBytes
+	return parseHead(d.ctx, d.server, fields)
 }
 
 func (d *headerDecoder) add(f hpack.HeaderField) {
@@ -91,7 +101,7 @@ func (d *headerDecoder) decode(part []byte, last bool) (*requestHead, error) {
 	if !d.hpack.EmitEnabled() {
 		return &requestHead{tooLarge: true}, nil
 	}
-	return parseHead(d.ctx, d.server, fields), nil
+	return d.parse(fields), nil
 }
 
 func (d *headerDecoder) lookUp() *requestHead {
@@ -100,7 +110,7 @@ func (d *headerDecoder) lookUp() *requestHead {
 			return k.head
 		}
 	}
-	head := parseHead(d.ctx, d.server, d.fields)
+	head := d.parse(d.fields)
 	d.known[d.oldest] = knownHead{slices.Clone(d.fields), head}
 	d.oldest = (d.oldest + 1) % knownHeads
 	return head

@@ -8,7 +8,8 @@ import (
 )
 
 // InPlace handles a unary call on the goroutine that reads its connection, without interceptors. It must not
-// block, and must not keep request. If it returns false, the registered handler gets the call.
+// block, and must not keep a request below OwnRequestBytes.
+// If it returns false, the registered handler gets the call.
 //
 // If it returns true, it must call one of Reply, ReplyEncoded, Fail and Go, once: now, or later from any
 // goroutine. A later answer needs Flush. It must also limit how many calls wait for later answers, since a
@@ -24,40 +25,65 @@ func (c *Call) Memo() *any { return &c.head.memo }
 
 // Reply answers the call with m, which must not change afterwards.
 func (c *Call) Reply(m proto.Message) {
-	if proto.Size(m) < maxDataOutput {
+	size := proto.Size(m)
+	if size < maxDataOutput {
 		b := getBuffer()
 		defer putBuffer(b)
 		var err error
-		if *b, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(*b, m); err == nil && c.tryReply(*b) {
+		*b, err = proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(*b, m)
+		if err == nil && c.tryReply(*b, nil, nil) {
 			return
 		}
 	}
-	c.Go(func(context.Context) (any, error) { return m, nil })
+	c.replyLater(m, min(size, maxDataOutput))
 }
 
 // ReplyEncoded answers the call with an encoded message. It does not keep the bytes.
-func (c *Call) ReplyEncoded(message []byte) {
-	if !c.tryReply(message) {
-		own := Encoded(slices.Clone(message))
-		c.Go(func(context.Context) (any, error) { return &own, nil })
+func (c *Call) ReplyEncoded(message []byte) { c.ReplyAround(message, nil, nil) }
+
+// ReplyAround is ReplyEncoded for a message in three parts, which saves copying a large value into it.
+func (c *Call) ReplyAround(before, value, after []byte) {
+	if !c.tryReply(before, value, after) {
+		own := Encoded(slices.Concat(before, value, after))
+		c.replyLater(&own, len(own))
 	}
 }
 
-// tryReply appends a whole answer. It returns false if that would have to wait for the client.
-func (c *Call) tryReply(message []byte) bool {
-	c.conn.mu.Lock()
-	defer c.conn.mu.Unlock()
-	if c.closed {
+// MayReply reports whether an answer of n bytes can be sent now, or there is plenty of memory to keep it. If not, a
+// handler that can build its answer later should do that, with Go.
+func (c *Call) MayReply(n int) bool {
+	if c.conn.account.budget.IsPlenty() {
 		return true
 	}
-	if !c.conn.flow.fitsLocked(c, prefixBytes+len(message)) {
-		return false
+	c.conn.mu.Lock()
+	defer c.conn.mu.Unlock()
+	return c.conn.flow.fitsLocked(c, prefixBytes+n)
+}
+
+// tryReply appends a whole answer. It returns false if that would have to wait for the client.
+func (c *Call) tryReply(before, value, after []byte) bool {
+	c.conn.mu.Lock()
+	defer c.conn.mu.Unlock()
+	if !c.closed {
+		size := len(before) + len(value) + len(after)
+		if !c.conn.flow.fitsLocked(c, prefixBytes+size) {
+			return false
+		}
+		prefix := messagePrefix(size, false)
+		c.headersLocked(nil)
+		c.dataLocked(prefix[:], before, value, after)
+		c.endLocked(nil)
 	}
-	prefix := messagePrefix(len(message), false)
-	c.headersLocked(nil)
-	c.dataLocked(prefix[:], message)
-	c.endLocked(nil)
+	c.setHandledLocked(false)
 	return true
+}
+
+// replyLater sends m, which has size bytes, when the client has room.
+func (c *Call) replyLater(m any, size int) {
+	c.conn.mu.Lock()
+	c.chargeLocked(size)
+	c.conn.mu.Unlock()
+	c.Go(func(context.Context) (any, error) { return m, nil })
 }
 
 // Fail answers the call with an error.
@@ -65,6 +91,7 @@ func (c *Call) Fail(err error) {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
 	c.finishLocked(err, nil)
+	c.setHandledLocked(false)
 }
 
 // Go answers the call with the result of fn, which runs on a goroutine and may block. Its context ends with
@@ -73,6 +100,7 @@ func (c *Call) Go(fn func(context.Context) (any, error)) bool {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
 	if c.closed {
+		c.setHandledLocked(false)
 		return false
 	}
 	c.startLocked(func(s *stream) error { return s.sendResult(fn(s.ctx)) })

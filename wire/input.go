@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// The buffer for input doubles from minInput to maxInput whenever a read fills it.
+// The buffer for input doubles from minInput to maxInput whenever a read fills it. While memory is scarce, it
+// grows only to a frame, and shrinks after a short read.
 const (
 	minInput = 2 << 10
-	maxInput = 32 << 10
+	maxInput = 64 << 10
 )
 
 // input buffers what a client sends. Before it reads more, it flushes the output. So the answers to all
@@ -23,18 +24,38 @@ type input struct {
 
 // Read implements io.Reader.
 func (in *input) Read(p []byte) (int, error) {
+	b, err := in.next(len(p))
+	return copy(p, b), err
+}
+
+// next returns up to limit bytes, which are valid until the next call.
+func (in *input) next(limit int) ([]byte, error) {
 	if in.used == len(in.buf) {
 		in.out.flush()
-		if size := cap(in.buf); len(in.buf) == size && size < maxInput {
-			in.buf = make([]byte, max(2*size, minInput))
-		}
+		in.resize()
 		n, err := in.line.Read(in.buf[:cap(in.buf)])
 		in.buf, in.used, in.readAt = in.buf[:n], 0, time.Now()
 		if n == 0 {
-			return 0, err
+			return nil, err
 		}
 	}
-	n := copy(p, in.buf[in.used:])
-	in.used += n
-	return n, nil
+	b := in.buf[in.used:min(in.used+limit, len(in.buf))]
+	in.used += len(b)
+	return b, nil
+}
+
+func (in *input) resize() {
+	c, old := in.out.conn, cap(in.buf)
+	size := max(old, minInput)
+	wasFilled := len(in.buf) == size
+	switch {
+	case wasFilled && size < maxInput && (size < frameBytes || c.account.budget.IsRoomy()):
+		size *= 2
+	case len(in.buf) < minInput && !c.account.budget.IsRoomy():
+		size = minInput
+	}
+	if size != old {
+		in.buf = make([]byte, size)
+		c.account.client.Add(int64(size - max(old, minInput)))
+	}
 }

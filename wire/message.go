@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
@@ -52,30 +51,39 @@ func messageEnd(data []byte) int64 {
 
 // inbox has the bytes of a request that no handler has taken yet.
 type inbox struct {
-	data   []byte
-	window int   // how many more bytes the client may send
-	total  int64 // bytes so far
-	ended  bool  // no more will come
+	data     []byte
+	window   int   // how many more bytes the client may send
+	total    int64 // bytes so far
+	ended    bool  // no more will come
+	reserved int32 // size of the first message if it has memory, else 0
 }
 
-// add appends bytes. The memory grows with the bytes that have come, not with the length that a prefix claims.
+// add appends bytes. Unless the message has memory, the inbox grows with the bytes that have come, not with the
+// length that a prefix claims.
 func (in *inbox) add(b []byte) {
-	if have := len(in.data); have+len(b) > cap(in.data) {
-		in.data = slices.Grow(in.data, int(max(int64(len(b)), min(int64(have), messageEnd(in.data)-int64(have)))))
+	have, reserved := len(in.data), int(in.reserved)
+	switch {
+	case have == 0 && len(b) <= reserved:
+		whole := make([]byte, reserved)
+		copy(whole, b) // directly after make, only the rest is cleared
+		in.data = whole[:len(b)]
+		return
+	case cap(in.data) < reserved:
+		in.data = append(make([]byte, 0, reserved), in.data...)
 	}
 	in.data = append(in.data, b...)
 }
 
-// grant returns by how much the client's window is to grow now. The inbox takes StreamWindow bytes, or one
-// message of up to limit bytes and a frame.
-func (in *inbox) grant(limit int) int {
+// grant returns by how much the client's window is to grow now. The inbox takes window bytes, or a message that
+// has memory and a frame.
+func (in *inbox) grant(window int) int {
 	if in.ended {
 		return 0
 	}
-	needed := int(min(messageEnd(in.data), int64(prefixBytes+limit)))
+	needed := int(in.reserved)
 	promised := len(in.data) + in.window
-	more := max(StreamWindow, needed+frameBytes) - promised
-	if more < StreamWindow/4 && promised >= needed+frameBytes/2 {
+	more := max(window, needed+frameBytes) - promised
+	if more < window/4 && (needed == 0 || promised >= needed+frameBytes/8) {
 		return 0 // not worth a frame, and the message can be completed, also with padding
 	}
 	in.window += more

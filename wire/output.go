@@ -16,6 +16,10 @@ const (
 	maxDataOutput = 64 << 10
 	// maxOutput is how much output may wait before no more frames are read, since each may cause more.
 	maxOutput = 2 * maxDataOutput
+	// narrowOutput replaces maxDataOutput while memory is scarce. It is part of the cost of a connection.
+	narrowOutput = 8 << 10
+	// wideBytes is the cost of more output: one buffer is written while the next one fills.
+	wideBytes = 5 * maxDataOutput / 2
 )
 
 // buffers has memory for output and for encoding, so that an idle connection has none.
@@ -40,6 +44,7 @@ type output struct {
 
 	frames  *[]byte       // nil if there are none
 	writing bool          // a goroutine writes, and will also see to frames
+	wide    bool          // wideBytes are counted, until all is written
 	rest    *[]byte       // bytes that TryWrite has left to the writer; they come before frames
 	wake    chan struct{} // of capacity 1; nil until the writer's goroutine is needed
 }
@@ -51,31 +56,72 @@ func (o *output) lenLocked() int {
 	return len(*o.frames)
 }
 
+// limitLocked returns how much output may wait before no more messages are added.
+func (o *output) limitLocked() int {
+	if o.wide || o.conn.account.budget.IsRoomy() {
+		return maxDataOutput
+	}
+	return narrowOutput
+}
+
 func (o *output) isIdleLocked() bool { return o.frames == nil && !o.writing }
 
-// frameLocked appends a frame whose payload is the parts (RFC 9113, section 4.1):
+// frameLocked appends a frame whose payload is the parts.
+func (o *output) frameLocked(kind http2.FrameType, flags http2.Flags, stream uint32, parts ...[]byte) {
+	if !o.beginFrameLocked(kind, flags, stream, sizeOf(parts)) {
+		return
+	}
+	for _, p := range parts {
+		*o.frames = append(*o.frames, p...)
+	}
+}
+
+// dataLocked appends the parts, which have size bytes, in as few DATA frames as possible.
+func (o *output) dataLocked(stream uint32, size int, parts [][]byte) {
+	inFrame := 0 // bytes that the current frame lacks
+	for _, p := range parts {
+		for len(p) > 0 {
+			if inFrame == 0 {
+				inFrame = min(size, frameBytes)
+				size -= inFrame
+				if !o.beginFrameLocked(http2.FrameData, 0, stream, inFrame) {
+					return
+				}
+			}
+			n := min(len(p), inFrame)
+			*o.frames = append(*o.frames, p[:n]...)
+			p, inFrame = p[n:], inFrame-n
+		}
+	}
+}
+
+func sizeOf(parts [][]byte) (n int) {
+	for _, p := range parts {
+		n += len(p)
+	}
+	return n
+}
+
+// beginFrameLocked appends the header of a frame (RFC 9113, section 4.1), unless the connection has ended:
 //
 //	3 bytes  length of the payload
 //	1 byte   type
 //	1 byte   flags
 //	4 bytes  stream
-func (o *output) frameLocked(kind http2.FrameType, flags http2.Flags, stream uint32, parts ...[]byte) {
+func (o *output) beginFrameLocked(kind http2.FrameType, flags http2.Flags, stream uint32, n int) bool {
 	if o.conn.state == connEnded {
-		return
+		return false
 	}
 	if o.frames == nil {
 		o.frames = getBuffer()
 	}
-	n := 0
-	for _, p := range parts {
-		n += len(p)
+	if a := &o.conn.account; len(*o.frames)+n > narrowOutput && !o.wide && a.budget.IsRoomy() {
+		o.wide = true
+		a.addLocked(wideBytes)
 	}
 	b := append(*o.frames, byte(n>>16), byte(n>>8), byte(n), byte(kind), byte(flags))
-	b = binary.BigEndian.AppendUint32(b, stream)
-	for _, p := range parts {
-		b = append(b, p...)
-	}
-	*o.frames = b
+	*o.frames = binary.BigEndian.AppendUint32(b, stream)
+	return true
 }
 
 // numberLocked appends a frame whose payload is one number.
@@ -175,6 +221,10 @@ func (o *output) takeLocked() (b *[]byte) {
 
 func (o *output) noteIdleLocked() {
 	o.writing = false
+	if o.wide {
+		o.wide = false
+		o.conn.account.addLocked(-wideBytes)
+	}
 	o.conn.mayRead.Signal()
 	o.conn.endIfDrainedLocked()
 }

@@ -10,6 +10,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/time/rate"
+
+	"limpet/internal/memory"
 )
 
 const (
@@ -35,12 +37,12 @@ type reader struct {
 	framer  *http2.Framer
 	headers *headerDecoder
 
-	newest     uint32 // highest stream that the client has used
-	unreturned uint32 // bytes of the connection's window that were used and not given back
-	spare      int    // what is left of spareFrames
-	idleFrames *rate.Limiter
-	resets     *rate.Limiter
-	pause      time.Duration // before the next frame
+	newest      uint32 // highest stream that the client has used
+	parserBytes int    // the most that the framer and the decoder of headers have needed, which they keep
+	spare       int    // what is left of spareFrames
+	idleFrames  *rate.Limiter
+	resets      *rate.Limiter
+	pause       time.Duration // before the next frame
 
 	// These are from the HEADERS frame of the current header block.
 	endsStream, dependsOnItself bool
@@ -51,6 +53,7 @@ func newReader(ctx context.Context, c *conn, line net.Conn) *reader {
 	r := &reader{
 		conn: c, in: input{line: line, out: &c.out}, headers: newHeaderDecoder(ctx, c.server),
 		idleFrames: rate.NewLimiter(idleFrameRate, idleFrameBurst), resets: rate.NewLimiter(resetRate, resetBurst),
+		parserBytes: minInput,
 	}
 	r.framer = http2.NewFramer(nil, &r.in)
 	r.framer.SetMaxReadFrameSize(frameBytes)
@@ -109,6 +112,10 @@ func (r *reader) framerError(err error) error {
 
 // readFrame reads the payload of a frame and handles it.
 func (r *reader) readFrame(header http2.FrameHeader) error {
+	isPlainData := header.Type == http2.FrameData && !header.Flags.Has(http2.FlagDataPadded)
+	if isPlainData && header.StreamID != 0 && header.Length > 0 {
+		return r.readData(header)
+	}
 	frame, err := r.framer.ReadFrameForHeader(header)
 	// Only an invalid WINDOW_UPDATE can be skipped. Without a HEADERS frame, later ones could not be decoded.
 	invalid, skip := err.(http2.StreamError)
@@ -129,6 +136,13 @@ func (r *reader) readFrame(header http2.FrameHeader) error {
 		return net.ErrClosed
 	}
 	c.pings.noteReadLocked(r.in.readAt)
+	if more := int(header.Length) + r.headers.keptBytes() - r.parserBytes; more > 0 {
+		if !c.account.tryAddLocked(more) {
+			c.account.budget.OnRefused(memory.RefusedConnection)
+			return connError{http2.ErrCodeEnhanceYourCalm, "no memory for such large headers or frames"}
+		}
+		r.parserBytes += more
+	}
 	switch {
 	case skip:
 		return r.resetLocked(header.StreamID, invalid.Code)
@@ -136,6 +150,36 @@ func (r *reader) readFrame(header http2.FrameHeader) error {
 		return r.onHeadersLocked(header.StreamID, head)
 	}
 	return r.onFrameLocked(frame)
+}
+
+// readData handles a DATA frame in the parts in which it arrives. That saves the copy into the framer, and shows
+// the progress of a slow client.
+func (r *reader) readData(header http2.FrameHeader) error {
+	r.spare = spareFrames
+	for left := int(header.Length); left > 0; {
+		part, err := r.in.next(left)
+		if errors.Is(err, io.EOF) && left < int(header.Length) {
+			err = io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			return r.framerError(err)
+		}
+		left -= len(part)
+		if err := r.onData(header.StreamID, part, left == 0 && header.Flags.Has(http2.FlagDataEndStream)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *reader) onData(id uint32, data []byte, last bool) error {
+	r.conn.mu.Lock()
+	defer r.conn.mu.Unlock()
+	if !r.awaitRoomLocked() {
+		return net.ErrClosed
+	}
+	r.conn.pings.noteReadLocked(r.in.readAt)
+	return r.onDataLocked(id, data, len(data), last)
 }
 
 // allow counts a frame, and returns false if it is beyond idleFrameRate.
@@ -185,10 +229,10 @@ func (r *reader) decodeHeaders(frame http2.Frame) (*requestHead, error) {
 // has ended.
 func (r *reader) awaitRoomLocked() bool {
 	c := r.conn
-	if c.out.lenLocked() >= maxDataOutput/2 {
+	if c.out.lenLocked() >= c.out.limitLocked()/2 {
 		c.out.flushLocked()
 	}
-	for c.state != connEnded && (c.out.lenLocked() >= maxOutput || c.abandoned >= maxAbandoned) {
+	for c.state != connEnded && (c.out.lenLocked() >= 2*c.out.limitLocked() || c.abandoned >= maxAbandoned) {
 		c.out.wakeLocked()
 		c.mayRead.Wait()
 	}
@@ -198,7 +242,7 @@ func (r *reader) awaitRoomLocked() bool {
 func (r *reader) onFrameLocked(frame http2.Frame) error {
 	switch f := frame.(type) {
 	case *http2.DataFrame:
-		return r.onDataLocked(f)
+		return r.onDataLocked(f.StreamID, f.Data(), int(f.Length), f.StreamEnded())
 	case *http2.WindowUpdateFrame:
 		return r.onWindowUpdateLocked(f)
 	case *http2.SettingsFrame:
@@ -273,9 +317,13 @@ func (r *reader) onHeadersLocked(id uint32, head *requestHead) error {
 	case c.state == connDraining || uint32(len(c.calls)) >= c.server.cfg.MaxStreams:
 		return r.resetLocked(id, http2.ErrCodeRefusedStream)
 	}
-	call := &Call{conn: c, head: head, id: id, began: r.in.readAt, sendWindow: c.flow.streamWindow, inbox: inbox{window: StreamWindow}}
+	call := &Call{conn: c, head: head, id: id, began: r.in.readAt, sendWindow: c.flow.streamWindow}
 	c.calls[id], c.lastCall = call, id
-	call.inbox.ended = r.endsStream
+	call.inbox = inbox{window: c.account.streamWindow, ended: r.endsStream}
+	if !call.tryChargeLocked(callBytes + r.headers.parsedBytes) {
+		call.refuseLocked()
+		return nil
+	}
 	call.openLocked(r.headers.timeout, r.headers.hasTimeout)
 	if call.closed || !r.endsStream {
 		return nil
@@ -294,21 +342,26 @@ func (r *reader) onTrailersLocked(call *Call, head *requestHead) error {
 	return r.deliverLocked(call, nil, true)
 }
 
-func (r *reader) onDataLocked(f *http2.DataFrame) error {
-	// The connection's window is given back at once, so that one slow handler does not stop the others.
-	if r.unreturned += f.Length; r.unreturned >= ConnWindow/4 {
-		r.conn.out.numberLocked(http2.FrameWindowUpdate, 0, r.unreturned)
-		r.unreturned = 0
-	}
-	call := r.conn.calls[f.StreamID]
+// onDataLocked handles data that has used size bytes of the windows.
+func (r *reader) onDataLocked(id uint32, data []byte, size int, last bool) error {
+	c := r.conn
+	c.receiving.unreturned += uint32(size)
+	c.returnWindowLocked()
+	call := c.calls[id]
+	// A client that does not wait for the settings uses the default window.
+	early := max(initialWindow-c.account.streamWindow, 0)
 	switch {
 	case call == nil || call.inbox.ended:
-		return r.resetLocked(f.StreamID, http2.ErrCodeStreamClosed)
-	case int(f.Length) > call.inbox.window:
-		return r.resetLocked(f.StreamID, http2.ErrCodeFlowControl)
+		return r.resetLocked(id, http2.ErrCodeStreamClosed)
+	case size > call.inbox.window+early:
+		return r.resetLocked(id, http2.ErrCodeFlowControl)
 	}
-	call.inbox.window -= int(f.Length)
-	return r.deliverLocked(call, f.Data(), f.StreamEnded())
+	call.inbox.window -= size
+	if call.request != nil && call.inbox.total%progressBytes+int64(len(data)) >= progressBytes {
+		call.request.movedAt, c.receiving.movedAt = r.in.readAt, r.in.readAt
+		c.account.addBusyLocked(0, r.in.readAt)
+	}
+	return r.deliverLocked(call, data, last)
 }
 
 // deliverLocked gives a call the next bytes of its request.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,6 +61,7 @@ type Server struct {
 
 	work        chan *stream // idle workers receive from it
 	idleWorkers atomic.Int32
+	compressing chan struct{}  // has room for one handler for each CPU, since a compressor takes a megabyte
 	stopping    chan struct{}  // closed under mu
 	wg          sync.WaitGroup // goroutines of connections, and workers
 
@@ -83,6 +85,7 @@ func NewServer(cfg Config) *Server {
 	return &Server{
 		cfg: cfg, methods: make(map[string]*method), services: make(map[string]grpc.ServiceInfo),
 		work: make(chan *stream), stopping: make(chan struct{}), conns: make(map[*conn]struct{}),
+		compressing: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 }
 
@@ -186,7 +189,9 @@ func (s *Server) startWorker(st *stream) {
 		s.wg.Go(func() {
 			for next := st; next != nil; next = s.awaitWork() {
 				st = nil // the closure would keep the first call in memory
-				next.run()
+				for next != nil {
+					next = next.run()
+				}
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"sync"
+	"time"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
@@ -14,6 +15,8 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"limpet/internal/memory"
 )
 
 // The texts are those of grpc-go.
@@ -36,6 +39,8 @@ type stream struct {
 	// conn.mu guards the fields below.
 	changed         sync.Cond     // there is more to read or more room to send, or the call is closed
 	turn            *list.Element // in sendFlow.waiting, or nil
+	waitsSince      time.Time     // for room to send; zero if it does not
+	mayPark, parked bool          // see Call.startLocked
 	header, trailer metadata.MD
 }
 
@@ -43,6 +48,9 @@ func newStream(call *Call, serve func(*stream) error) *stream {
 	s := &stream{call: call, conn: call.conn, serve: serve}
 	s.changed.L = &s.conn.mu
 	ctx := grpc.NewContextWithServerTransportStream(call.head.ctx, transportStream{s})
+	if s.conn.account.shared {
+		ctx = memory.WithHolder(ctx, holder{call})
+	}
 	if call.timeout > 0 {
 		s.ctx, s.cancel = context.WithDeadline(ctx, call.began.Add(call.timeout))
 	} else {
@@ -51,13 +59,31 @@ func newStream(call *Call, serve func(*stream) error) *stream {
 	return s
 }
 
-// run runs the handler and ends the call.
-func (s *stream) run() {
+// run runs the handler and ends the call. It returns the call that is to run next on this goroutine, or nil.
+func (s *stream) run() *stream {
 	s.finish(s.serve(s))
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	s.conn.abandoned--
 	s.conn.mayRead.Signal()
+	s.call.setHandledLocked(false)
+	if !s.mayPark {
+		return nil
+	}
+	return s.conn.account.handOverLocked()
+}
+
+// setWaitingLocked sets waitsSince. A unary call that waits for its client does not keep the connection open.
+func (s *stream) setWaitingLocked(since time.Time) {
+	s.waitsSince = since
+	if m := s.call.head.method; m != nil && m.stream != nil {
+		return
+	}
+	if since.IsZero() {
+		s.conn.account.addBusyLocked(1, time.Now())
+	} else {
+		s.conn.account.addBusyLocked(-1, since)
+	}
 }
 
 // finish ends the call with the status of err, unless it has ended.
@@ -167,6 +193,9 @@ func (s *stream) receive(m any) error {
 	if err != nil {
 		return err
 	}
+	if s.call.head.compressor != nil {
+		s.call.shrinkRequest(len(message))
+	}
 	if err := cfg.Codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(message)}, m); err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}
@@ -188,8 +217,8 @@ func (s *stream) nextMessage() ([]byte, error) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	for ; !s.call.closed; s.changed.Wait() {
-		message, err := s.call.inbox.next(s.conn.server.cfg.MaxMessageBytes)
-		if message != nil && s.call.grantLocked() {
+		message, err := s.takeMessageLocked()
+		if s.call.grantLocked() || s.call.request != nil { // a request can also open the window of the connection
 			s.conn.out.wakeLocked()
 		}
 		if message != nil || err != nil {
@@ -197,6 +226,25 @@ func (s *stream) nextMessage() ([]byte, error) {
 		}
 	}
 	return nil, s.closedError()
+}
+
+// takeMessageLocked is inbox.next for a message that has its memory. The memory of a single request is kept until
+// the handler ends, and that of a message of a stream until it asks for the next one.
+func (s *stream) takeMessageLocked() ([]byte, error) {
+	c := s.call
+	hasMore := c.head.method.info.IsClientStream || len(c.inbox.data) > 0
+	if c.request != nil && c.request.state == requestTaken && hasMore {
+		c.releaseRequestLocked()
+	}
+	if !c.reserveLocked(c.inbox.data) {
+		return nil, nil
+	}
+	message, err := c.inbox.next(s.conn.server.cfg.MaxMessageBytes)
+	if message != nil {
+		c.setRequestStateLocked(requestTaken)
+		c.chargeInboxLocked()
+	}
+	return message, err
 }
 
 // closedError returns the error of sending and receiving on a closed call.
@@ -240,7 +288,9 @@ func (s *stream) send(m any) (err error) {
 	}
 	switch size := message.Len(); {
 	case compressor != nil && size > 0 && size <= math.MaxInt32:
+		s.conn.server.compressing <- struct{}{}
 		packed, err := compress(compressor, message)
+		<-s.conn.server.compressing
 		if err != nil {
 			return status.Errorf(codes.Internal, "grpc: error while compressing: %v", err)
 		}

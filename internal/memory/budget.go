@@ -43,7 +43,10 @@ func NewBudget(p Plan) *Budget {
 func (b *Budget) Used() int64 { return b.used.Load() }
 
 // IsRoomy reports whether connections may use memory that only makes them faster.
-func (b *Budget) IsRoomy() bool { return b.used.Load() < b.size/4 }
+func (b *Budget) IsRoomy() bool { return b.used.Load() < b.size/2 }
+
+// IsPlenty is like IsRoomy, for memory that one connection could take in any amount.
+func (b *Budget) IsPlenty() bool { return b.used.Load() < b.size/4 }
 
 // HasRoomToStay reports whether a call may begin that lasts as long as its client likes, such as a watch. Such
 // calls leave an eighth, so that a command or a health check always gets in.
@@ -123,6 +126,9 @@ type Client struct {
 	idleSince atomic.Int64 // in Unix nanoseconds; 0: it is busy
 	close     func()
 }
+
+// Budget returns the budget of which c has a share.
+func (c *Client) Budget() *Budget { return c.budget }
 
 // TryTake takes n bytes of Plan.Connections, unless they are not free or the client holds more than is free.
 func (c *Client) TryTake(n int64) bool {
