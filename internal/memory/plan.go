@@ -8,6 +8,8 @@ const (
 	outsideHeap = 10 << 20
 	// leastShared is what the parts share if the limit is too low for them.
 	leastShared = 12 << 20
+	// leastConnections is enough for one API server of Kubernetes, with 90 connections and 60 watches.
+	leastConnections = 6 << 20
 )
 
 // Plan divides the memory of a member, in bytes. The parts do not lend to each other, so that no load of clients
@@ -29,7 +31,7 @@ func PlanFor(limit int64) Plan {
 		Keys:        45 * percent,
 		Requests:    8 * percent,
 		Answers:     16 * percent,
-		Connections: 8 * percent,
+		Connections: max(8 * percent, leastConnections),
 		Store:       11 * percent,
 	}
 }
