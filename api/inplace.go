@@ -18,13 +18,15 @@ import (
 // one key. It only takes valid requests that Server.admit accepts. The others go to the services, which
 // return the errors.
 type InPlace struct {
-	s     *Server
-	reads readQueue
+	s      *Server
+	reads  readQueue // wait for the leader
+	misses readQueue // wait for the disk
 }
 
 // NewInPlace adds handlers to g, with which s and calls must be registered. s must have Metrics. Run must run.
 func NewInPlace(s *Server, g *wire.Server, calls *CallMetrics) *InPlace {
 	p := &InPlace{s: s, reads: readQueue{wake: make(chan struct{}, 1)}}
+	p.misses.wake = make(chan struct{}, 1)
 	for name, handle := range map[string]func(placedCall, []byte) bool{
 		pb.KV_Range_FullMethodName:       p.get,
 		pb.KV_Put_FullMethodName:         placePut,

@@ -9,11 +9,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/internal/wait"
+	"limpet/sqlstore"
 	"limpet/txn"
 )
 
-// maxQueuedReads and maxPlacedGetBytes bound the memory of the reads that wait for the leader. Further reads,
-// and those with larger requests, go to the service.
+// maxQueuedReads and maxPlacedGetBytes bound the memory of the reads that wait for the leader or the disk.
+// Further reads, and those with larger requests, go to the service.
 const (
 	maxQueuedReads    = 4096
 	maxPlacedGetBytes = 1 << 10
@@ -23,6 +24,11 @@ const (
 type placedGet struct {
 	placedCall
 	request pb.RangeRequest
+
+	// answer sets these.
+	reading time.Time       // when this member was up to date
+	rev     int64           // that is read
+	onDisk  sqlstore.RowRef // the row, if it is not in memory
 }
 
 func (p *InPlace) get(c placedCall, request []byte) bool {
@@ -33,29 +39,38 @@ func (p *InPlace) get(c placedCall, request []byte) bool {
 		return false
 	}
 	if !r.Serializable && !p.s.cfg.Node.ReadsLocally() {
-		return p.reads.add(g)
+		return p.reads.add(g, g.countStart)
 	}
 	g.countStart()
-	g.answer()
+	p.answer(g)
 	return true
 }
 
 // answer answers a read for which this member is up to date.
-func (g *placedGet) answer() {
-	s, reading := g.s, time.Now()
-	rules := s.rules()
+func (p *InPlace) answer(g *placedGet) {
+	s, rules := g.s, g.s.rules()
 	caller, err := g.caller()
 	view := s.cfg.Store.View()
-	row, inMemory := view.GetFromMemory(string(g.request.Key))
-	if err != nil || s.admit(admission{request: &g.request, caller: caller}) != nil || rules != s.rules() ||
-		!inMemory || row != nil && len(row.Value) > pieceBytes { // larger ones need a reservation
+	g.reading, g.rev = time.Now(), view.Rev()
+	row, onDisk, inMemory := view.Locate(string(g.request.Key))
+	switch {
+	case err != nil, s.admit(admission{request: &g.request, caller: caller}) != nil, rules != s.rules():
 		g.answerOnGoroutine(true)
-		return
+	case row != nil && len(row.Value) > pieceBytes: // larger ones need a reservation
+		g.answerOnGoroutine(true)
+	case inMemory:
+		g.reply(row)
+	case !p.misses.add(g, func() { g.onDisk = onDisk }):
+		g.answerOnGoroutine(true)
 	}
+}
+
+// reply sends a row, which it does not keep; nil means that the key does not exist.
+func (g *placedGet) reply(row *sqlstore.Row) {
 	resp := newMessage()
 	defer freeMessage(resp)
-	*resp = appendGetResponse(*resp, s.header(view.Rev()), row)
-	s.cfg.Metrics.countRange(g.began, reading)
+	*resp = appendGetResponse(*resp, g.s.header(g.rev), row)
+	g.s.cfg.Metrics.countRange(g.began, g.reading)
 	g.countEnd(&g.request, resp, nil)
 	g.ReplyEncoded(*resp)
 }
@@ -77,22 +92,23 @@ func (g *placedGet) answerOnGoroutine(upToDate bool) {
 	}
 }
 
-// readQueue has the linearizable reads that wait for Run.
+// readQueue has reads that wait for the leader, or for the disk.
 type readQueue struct {
 	wake chan struct{} // of capacity 1
 
-	mu    sync.Mutex // guards reads
-	reads []*placedGet
+	mu       sync.Mutex // guards the fields below
+	reads    []*placedGet
+	isClosed bool
 }
 
-// add returns false if the queue is full.
-func (q *readQueue) add(g *placedGet) bool {
+// add returns false if the queue is full or closed. Else it calls accept, before another goroutine gets the read.
+func (q *readQueue) add(g *placedGet, accept func()) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.reads) >= maxQueuedReads {
+	if len(q.reads) >= maxQueuedReads || q.isClosed {
 		return false
 	}
-	g.countStart()
+	accept()
 	q.reads = append(q.reads, g)
 	wait.Signal(q.wake)
 	return true
@@ -106,15 +122,58 @@ func (q *readQueue) swap(empty []*placedGet) (reads []*placedGet) {
 	return reads
 }
 
-// Run answers the linearizable reads of a member that must ask others, until ctx ends.
-func (p *InPlace) Run(ctx context.Context) {
+// serve calls answer with all reads that wait, again and again. When ctx ends, it closes the queue.
+func (q *readQueue) serve(ctx context.Context, answer func([]*placedGet)) {
 	var reads []*placedGet
-	for wait.For(ctx.Done(), p.reads.wake) {
-		if reads = p.reads.swap(reads[:0]); len(reads) > 0 {
-			p.answerReads(ctx, reads)
+	for wait.For(ctx.Done(), q.wake) {
+		if reads = q.swap(reads[:0]); len(reads) > 0 {
+			answer(reads)
 			clear(reads)
 		}
 	}
+	q.mu.Lock()
+	q.isClosed = true
+	q.mu.Unlock()
+	if reads = q.swap(nil); len(reads) > 0 {
+		answer(reads)
+	}
+}
+
+// diskReaders is the number of goroutines that read from the disk. The store has as many connections.
+const diskReaders = 2
+
+// Run answers the reads that wait for the leader or the disk, until ctx ends.
+func (p *InPlace) Run(ctx context.Context) {
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	for range diskReaders {
+		readers.Go(func() {
+			var refs []sqlstore.RowRef
+			p.misses.serve(ctx, func(reads []*placedGet) { refs = p.answerMisses(reads, refs[:0]) })
+		})
+	}
+	p.reads.serve(ctx, func(reads []*placedGet) { p.answerReads(ctx, reads) })
+}
+
+// answerMisses answers reads whose rows are on disk. It uses the memory of refs, and returns it.
+func (p *InPlace) answerMisses(reads []*placedGet, refs []sqlstore.RowRef) []sqlstore.RowRef {
+	for _, g := range reads {
+		refs = append(refs, g.onDisk)
+	}
+	for len(reads) > 0 {
+		n := p.s.cfg.Store.ReadEach(refs[len(refs)-len(reads):], pieceBytes, func(i int, row *sqlstore.Row) {
+			if row == nil {
+				reads[i].answerOnGoroutine(true)
+			} else {
+				reads[i].reply(row)
+			}
+		})
+		for _, g := range reads[:n] {
+			g.Flush()
+		}
+		reads = reads[n:]
+	}
+	return refs
 }
 
 // answerReads gets up to date once for all reads. If that takes long, each read goes on by itself, with its
@@ -127,7 +186,7 @@ func (p *InPlace) answerReads(ctx context.Context, reads []*placedGet) {
 	err := p.s.cfg.Node.ReadIndex(ctx)
 	for _, g := range reads {
 		if err == nil {
-			g.answer()
+			p.answer(g)
 		} else {
 			g.answerOnGoroutine(false)
 		}

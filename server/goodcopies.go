@@ -53,6 +53,12 @@ func (p *peering) otherBoards(ctx context.Context) iter.Seq[sqlstore.Source] {
 	}
 }
 
+// isSoleMember reports whether this is the only member of its cluster.
+func (p *peering) isSoleMember() bool {
+	r := p.replica.Load()
+	return r != nil && r.node.ReadsLocally() && len(r.node.Membership().Members) == 1
+}
+
 // answeringBoards returns the other boards that are likely to answer.
 func (p *peering) answeringBoards(ctx context.Context) (members []uint64) {
 	if r := p.replica.Load(); r != nil {

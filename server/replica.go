@@ -75,7 +75,7 @@ func openState(
 		Path:        p.dir.Database(), Owner: self, JournalBytes: a.cfg.Backup.journalBytes(),
 		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.beforeWrite(), Sources: p.goodCopies,
 		Heartbeats:   kubernetesHeartbeats(),
-		OtherMembers: p.otherBoards,
+		OtherMembers: p.otherBoards, IsAlone: p.isSoleMember,
 	})
 	if err != nil {
 		return nil, err

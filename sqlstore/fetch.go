@@ -1,6 +1,7 @@
 package sqlstore
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"math"
@@ -19,8 +20,7 @@ type rowRequest struct {
 // row, one scan is faster than a search for each row.
 const denseRatio = 2
 
-// fetchChunkRows is how many rows are read together at most. It bounds how long one statement runs,
-// and so its transaction.
+// fetchChunkRows is how many rows are read together at most. It bounds how long their transaction takes.
 const fetchChunkRows = 512
 
 // noByteLimit makes fetch read all rows.
@@ -80,18 +80,18 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 // that it has not read, also with an error.
 func (v View) readRows(want []rowRequest, room int64) ([]*Row, error) {
 	out := make([]*Row, len(want))
-	return out, v.s.read(func(r *reader) error { return v.readRowsInto(out, r, want, room) })
+	return out, v.s.read(func(r *reader) error {
+		return r.inTransaction(func() error { return v.readRowsInto(out, r, want, room) })
+	})
 }
 
 func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64) error {
 	addRow := func(i int, cols []column) error { // numberColumns and the value
 		row := new(storedRow)
-		if err := r.conn.decodeNumbers(want[i].id, want[i].key, cols, row); err != nil {
+		if err := r.conn.decodeKnown(want[i].id, want[i].key, cols, row); err != nil {
 			return err
 		}
-		if err := r.conn.decodeValue(cols[numberCols], row); err != nil {
-			return err
-		}
+		row.Value = bytes.Clone(row.Value)
 		v.s.cache.add(&row.Row)
 		out[i] = &row.Row
 		room -= row.size()
@@ -101,7 +101,7 @@ func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64)
 	if len(want) > 8 && last.Rev()-first.Rev() < denseRatio*int64(len(want)) {
 		i := 0
 		// After an error the rest is read row by row. The damage may be in a row that was not requested.
-		_ = r.scanRows.query(func(cols []column) error {
+		_ = r.scanRows.scan(func(cols []column) error {
 			id := cols[0].Int
 			for i < len(want) && want[i].id < ID(id) {
 				i++
@@ -119,9 +119,9 @@ func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64)
 		if room <= 0 || out[i] != nil {
 			continue
 		}
-		err := r.getKnown.query(func(cols []column) error {
+		err := r.getKnown.scan(func(cols []column) error {
 			return cmp.Or(addRow(i, cols), errStop) // there is only one row
-		}, int64(m.id))
+		}, int64(noByteLimit), int64(m.id))
 		if err == nil && out[i] == nil {
 			err = v.missingRowError()
 		}

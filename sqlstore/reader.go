@@ -9,14 +9,25 @@ import (
 )
 
 // reader is a connection for reading, with its prepared statements. Invariant: a transaction on it
-// lasts only as long as one statement, so a checkpoint never waits long.
+// lasts only as long as one call of Store.read, so a checkpoint never waits long.
 type reader struct {
-	pool     *readerPool
-	conn     *conn
-	getRow   stmt
-	scanRows stmt
-	getSize  stmt
-	getKnown stmt // getRow without ID and key
+	pool       *readerPool
+	conn       *conn
+	getRow     stmt
+	scanRows   stmt
+	getSize    stmt
+	getKnown   stmt // getRow without ID and key, and without a value above some size
+	begin, end stmt
+}
+
+// inTransaction calls fn, whose statements then take SQLite's locks only once.
+func (r *reader) inTransaction(fn func() error) error {
+	if err := r.begin.exec(); err != nil {
+		return err
+	}
+	err := fn()
+	_ = r.end.exec() // after some errors, SQLite has ended the transaction itself
+	return err
 }
 
 // readerPool has the connections for reading one file. When the store changes to another file, the
@@ -53,13 +64,13 @@ func (p *readerPool) add(path string) error {
 	}
 	c.db.Buffer()
 	r := &reader{pool: p, conn: c}
-	for to, sql := range map[*stmt]string{&r.getRow: sqlGetRow, &r.scanRows: sqlScanRows, &r.getSize: sqlGetSize} {
+	for to, sql := range map[*stmt]string{
+		&r.getRow: sqlGetRow, &r.scanRows: sqlScanRows, &r.getSize: sqlGetSize, &r.getKnown: sqlGetKnown,
+		&r.begin: "BEGIN", &r.end: "ROLLBACK",
+	} {
 		if *to, err = c.prepare(c.adapt(sql)); err != nil {
 			return errors.Join(err, c.close())
 		}
-	}
-	if r.getKnown, err = c.prepare(c.adapt(sqlGetKnown)); err != nil {
-		return errors.Join(err, c.close())
 	}
 	p.openReaders.Add(1)
 	p.idle <- r

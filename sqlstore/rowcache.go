@@ -1,6 +1,9 @@
 package sqlstore
 
-import "sync"
+import (
+	"bytes"
+	"sync"
+)
 
 // rowCache keeps rows that were read from SQLite, up to a number of bytes. Rows never change, so no
 // entry ever becomes wrong, and rows of compacted versions are evicted like others. The oldest row
@@ -12,7 +15,13 @@ type rowCache struct {
 	queue    []ID // in the order in which rows are considered for eviction
 	bytes    int64
 	maxBytes int64
+	declined [1 << declinedBits]uint32 // hashes of the IDs that offer has declined lately
 }
+
+const declinedBits = 12
+
+// cachedSize returns the memory of a row in the cache: with its two structs, and its place in map and queue.
+func cachedSize(r *Row) int64 { return int64(len(r.Key)+cap(r.Value)) + 176 }
 
 type cachedRow struct {
 	row  *Row
@@ -34,9 +43,27 @@ func (c *rowCache) get(id ID) *Row {
 	return e.row
 }
 
+// offer adds r with a copy of its value if the cache has room, or if the row was offered a short while ago. So rows
+// that are read only once evict no others, and then cost no allocation.
+func (c *rowCache) offer(r *Row) {
+	size, hash := r.size(), mix(uint64(r.ID))
+	// With more places than the cache has rows of this size, it would take rows that are evicted before their next use.
+	places := min(max(c.maxBytes/size, 1), 1<<declinedBits)
+	c.mu.Lock()
+	place := &c.declined[hash%uint64(places)]
+	isWanted := c.bytes+2*size <= c.maxBytes || *place == uint32(hash>>32)
+	*place = uint32(hash >> 32)
+	c.mu.Unlock()
+	if isWanted {
+		copied := *r
+		copied.Value = bytes.Clone(r.Value)
+		c.add(&copied)
+	}
+}
+
 func (c *rowCache) add(r *Row) {
 	// A larger row would evict much of the cache for a single reader.
-	if r.size() > c.maxBytes/8 {
+	if cachedSize(r) > c.maxBytes/8 {
 		return
 	}
 	c.mu.Lock()
@@ -46,7 +73,7 @@ func (c *rowCache) add(r *Row) {
 	}
 	c.rows[r.ID] = &cachedRow{row: r}
 	c.queue = append(c.queue, r.ID)
-	c.bytes += r.size()
+	c.bytes += cachedSize(r)
 	for c.bytes > c.maxBytes {
 		id := c.queue[0]
 		c.queue = c.queue[1:]
@@ -57,6 +84,6 @@ func (c *rowCache) add(r *Row) {
 			continue
 		}
 		delete(c.rows, id)
-		c.bytes -= e.row.size()
+		c.bytes -= cachedSize(e.row)
 	}
 }

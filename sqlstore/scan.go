@@ -70,6 +70,14 @@ func (c *conn) decodeRow(cols []column, r *storedRow) error {
 	return c.decodeValue(cols[headCols], r)
 }
 
+// decodeKnown sets r from numberColumns and the value.
+func (c *conn) decodeKnown(id ID, key string, cols []column, r *storedRow) error {
+	if err := c.decodeNumbers(id, key, cols, r); err != nil {
+		return err
+	}
+	return c.decodeValue(cols[numberCols], r)
+}
+
 // decodeRecord converts recordColumns, and checks them.
 func (c *conn) decodeRecord(cols []column) (r Record, checksum int64, err error) {
 	kind, name, data := stringOf(cols[0].Bytes), stringOf(cols[1].Bytes), cols[2].Bytes

@@ -64,7 +64,7 @@ const (
 	recordCols    = 4
 
 	sqlGetRow     = `SELECT ` + headColumns + `, value FROM revisions WHERE id = ?`
-	sqlGetKnown   = `SELECT ` + numberColumns + `, value FROM revisions WHERE id = ?`
+	sqlGetKnown   = `SELECT ` + numberColumns + `, iif(length(value) <= ?, value, NULL) FROM revisions WHERE id = ?`
 	sqlGetSize    = `SELECT ` + headColumns + `, length(value) FROM revisions WHERE id = ?`
 	sqlScanRows   = `SELECT ` + headColumns + `, value FROM revisions WHERE id >= ? AND id < ? ORDER BY id`
 	sqlScanHeads  = `SELECT ` + headColumns + ` FROM revisions WHERE id >= ? AND id < ? ORDER BY id`

@@ -43,7 +43,8 @@ func (w *readWorkers) start(ctx context.Context, n int) {
 func readOrAsk[T any](
 	s *Store, fromDisk func() (T, error), fromOther func(context.Context, Source) (T, error),
 ) (T, error) {
-	if s.cfg.OtherMembers == nil {
+	isAlone := s.cfg.IsAlone != nil && s.cfg.IsAlone()
+	if s.cfg.OtherMembers == nil || isAlone {
 		return fromDisk()
 	}
 	var result T

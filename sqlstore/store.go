@@ -42,6 +42,8 @@ type Config struct {
 	Sources Sources
 	// OtherMembers are asked for rows while the disk does not answer a read; nil: reads wait for it.
 	OtherMembers Sources
+	// IsAlone, if set, reports whether OtherMembers certainly has none now. That makes reads faster.
+	IsAlone func() bool
 
 	Logger *slog.Logger
 	// Observe has functions that are called after each step on disk. They must not block.

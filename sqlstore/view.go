@@ -78,13 +78,8 @@ func (v View) Get(key string) (*Row, error) {
 // GetFromMemory is like Get, but never waits for the disk. ok is false if Get would read the disk,
 // or return an error.
 func (v View) GetFromMemory(key string) (row *Row, ok bool) {
-	id, row := v.find(key)
-	if id != 0 && row == nil {
-		if row = v.s.cache.get(id); row == nil {
-			return nil, false
-		}
-	}
-	return row, v.checkFloor() == nil
+	row, _, ok = v.Locate(key)
+	return row, ok
 }
 
 // find returns the ID of the version of key, and its row if that is in the tail. The ID is 0 if the
