@@ -63,7 +63,7 @@ var allowedImports = []importRule{
 	{"memtune", []string{"server/memtune"}},
 	{"server/memtune", []string{"internal/memory", "internal/wait"}},
 	{"server/servertest", nil},
-	{"migrate", []string{"txn", "auth", "v2tree", "sqlstore", "internal/fileutil"}},
+	{"migrate", []string{"txn", "auth", "v2tree", "sqlstore", "internal/fileutil", "internal/packed"}},
 	{"api/console", []string{
 		"internal/crosssite", "api/ops", "api", "backup", "cluster", "raftfsm", "watch", "txn", "login", "auth", "wear",
 		"sqlstore", "kubeobject", "linediff", "internal/wait", "internal/fileutil",
@@ -137,9 +137,9 @@ var allowedImports = []importRule{
 	{"sqlstore", []string{
 		"internal/memory",
 		"sqlstore/internal/pages", "safefile", "internal/fileutil", "internal/wait", "internal/invariants",
-		"sqlstore/internal/packed", "sqlstore/internal/sqlite", "sqlstore/internal/walindex",
+		"internal/packed", "sqlstore/internal/sqlite", "sqlstore/internal/walindex",
 	}},
-	{"sqlstore/internal/packed", nil},
+	{"internal/packed", nil},
 	{"sqlstore/internal/pages", nil},
 	{"sqlstore/internal/sqlite", nil},
 	{"sqlstore/internal/walindex", nil},

@@ -8,13 +8,15 @@ import (
 	"hash"
 	"hash/maphash"
 
+	"limpet/internal/packed"
 	"limpet/sqlstore"
 )
 
 // historyHash counts and hashes rows in order. Two histories are equal if their hashes and counts are equal.
 type historyHash struct {
 	seed        maphash.Seed
-	keyHashes   map[uint64]struct{} // hashes of the keys that exist, to save memory
+	keyHashes   *packed.Map // hashes of the keys that exist, to save memory; nil after the last row
+	keys        int64
 	rows        int64
 	sum         hash.Hash
 	buf         []byte
@@ -26,7 +28,7 @@ const defaultMaxRequestBytes = 1536 * 1024
 
 // newHistoryHash returns an empty hash. Hashes can only be compared if they have the same seed.
 func newHistoryHash(seed maphash.Seed) *historyHash {
-	return &historyHash{seed: seed, keyHashes: make(map[uint64]struct{}), sum: sha256.New()}
+	return &historyHash{seed: seed, keyHashes: packed.New(nil), sum: sha256.New()}
 }
 
 // add adds a row to the hash:
@@ -35,11 +37,12 @@ func newHistoryHash(seed maphash.Seed) *historyHash {
 //	the key, the value
 func (t *historyHash) add(r *sqlstore.Row) {
 	t.rows++
-	id := maphash.String(t.seed, r.Key)
-	if r.Tombstone() {
-		delete(t.keyHashes, id)
-	} else {
-		t.keyHashes[id] = struct{}{}
+	id := string(binary.BigEndian.AppendUint64(t.buf[:0], maphash.String(t.seed, r.Key)))
+	switch {
+	case r.Tombstone() && t.keyHashes.Remove(id):
+		t.keys--
+	case !r.Tombstone() && t.keyHashes.Set(id, nil):
+		t.keys++
 	}
 	if len(r.Value) > defaultMaxRequestBytes {
 		t.largeValues++
@@ -63,6 +66,6 @@ func (t *historyHash) compare(what string, other *historyHash) error {
 		what, other.rows, other.keyCount(), other.hash(), t.rows, t.keyCount(), t.hash())
 }
 
-func (t *historyHash) keyCount() int64 { return int64(len(t.keyHashes)) }
+func (t *historyHash) keyCount() int64 { return t.keys }
 
 func (t *historyHash) hash() string { return hex.EncodeToString(t.sum.Sum(nil)) }

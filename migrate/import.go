@@ -130,6 +130,7 @@ func hashRows(ctx context.Context, step string, rows func(context.Context, func(
 		}
 		return fn(r)
 	})
+	t.keyHashes = nil // an import keeps the hashes of three passes
 	return t, err
 }
 

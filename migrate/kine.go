@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"database/sql"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/url"
@@ -13,6 +14,7 @@ import (
 	_ "modernc.org/sqlite" // the driver, whose name is sqlite
 
 	"limpet/auth"
+	"limpet/internal/packed"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -316,15 +318,34 @@ type kineRow struct {
 type kineHistory struct {
 	last      int64
 	gaps      int64
-	keys      map[string]*kineKey
+	keys      *packed.Map     // the keys that exist, with their kineKey
 	leaseRows map[int64]int64 // number of rows by TTL
 }
 
 // kineKey is a key that exists.
 type kineKey struct{ create, version, lease int64 }
 
+func (k *kineKey) encode() []byte {
+	b := binary.AppendVarint(nil, k.create)
+	b = binary.AppendVarint(b, k.version)
+	return binary.AppendVarint(b, k.lease)
+}
+
+// decodeKineKey returns nil if b is nil.
+func decodeKineKey(b []byte) *kineKey {
+	if b == nil {
+		return nil
+	}
+	k := new(kineKey)
+	for _, field := range []*int64{&k.create, &k.version, &k.lease} {
+		n, size := binary.Varint(b)
+		*field, b = n, b[size:]
+	}
+	return k
+}
+
 func newKineHistory() *kineHistory {
-	return &kineHistory{keys: make(map[string]*kineKey), leaseRows: make(map[int64]int64)}
+	return &kineHistory{keys: packed.New(nil), leaseRows: make(map[int64]int64)}
 }
 
 // convert returns the limpet row for a row of kine. It returns nil for rows that kine has made for itself.
@@ -342,7 +363,7 @@ func (p *kineHistory) convert(r *kineRow) (*sqlstore.Row, error) {
 	case len(r.name) == 0:
 		return nil, fmt.Errorf("row %d has no name", r.id)
 	case r.deleted.Bool:
-		delete(p.keys, string(r.name))
+		p.keys.Remove(string(r.name))
 		return &sqlstore.Row{ID: sqlstore.MakeID(r.id, 0), Key: string(r.name)}, nil
 	case r.create.Int64 > r.id || r.create.Int64 < 0 || r.lease.Int64 < 0 || r.lease.Int64 > txn.MaxLeaseTTL:
 		return nil, fmt.Errorf("row %d has create_revision %d and lease %d", r.id, r.create.Int64, r.lease.Int64)
@@ -358,11 +379,11 @@ func (p *kineHistory) convert(r *kineRow) (*sqlstore.Row, error) {
 // a row has no create_revision, because earlier rows are missing, the oldest known revision of the key is
 // used.
 func (p *kineHistory) updateKey(r *kineRow) *kineKey {
-	key := p.keys[string(r.name)]
+	stored, _ := p.keys.Find(string(r.name))
+	key := decodeKineKey(stored)
 	switch {
 	case key == nil || r.created.Bool:
 		key = &kineKey{create: r.id, version: 1}
-		p.keys[string(r.name)] = key
 		if !r.created.Bool {
 			key.version = 2
 			switch {
@@ -378,6 +399,7 @@ func (p *kineHistory) updateKey(r *kineRow) *kineKey {
 		key.version++
 	}
 	key.lease = p.leaseID(r.lease.Int64)
+	p.keys.Set(string(r.name), key.encode())
 	return key
 }
 
@@ -405,10 +427,11 @@ func (p *kineHistory) leases() map[int64]int64 {
 	if p == nil {
 		return leases
 	}
-	for _, key := range p.keys {
-		if key.lease != 0 {
+	p.keys.Ascend("", func(_, stored []byte) bool {
+		if key := decodeKineKey(stored); key.lease != 0 {
 			leases[key.lease] = key.lease & (1<<34 - 1)
 		}
-	}
+		return true
+	})
 	return leases
 }

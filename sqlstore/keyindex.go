@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"limpet/sqlstore/internal/packed"
+	"limpet/internal/packed"
 )
 
 // DeletionBytes is about how much Stats.KeyBytes grows when a key is deleted. A compaction frees all of the key.
@@ -126,7 +126,7 @@ type keyIndex struct {
 }
 
 func newKeyIndex() *keyIndex {
-	return &keyIndex{entries: packed.New(isCompactible), leased: packed.New(func([]byte) bool { return false })}
+	return &keyIndex{entries: packed.New(isCompactible), leased: packed.New(nil)}
 }
 
 // bytes returns the memory of the index.
@@ -206,17 +206,13 @@ func leasedKey(lease int64, key string) string {
 
 func (x *keyIndex) addLease(lease int64, key string) {
 	if lease != 0 {
-		key = leasedKey(lease, key)
-		_, place := x.leased.Find(key)
-		x.leased.Insert(place, key, nil)
+		x.leased.Set(leasedKey(lease, key), nil)
 	}
 }
 
 func (x *keyIndex) removeLease(lease int64, key string) {
 	if lease != 0 {
-		key = leasedKey(lease, key)
-		_, place := x.leased.Find(key)
-		x.leased.Delete(place, key)
+		x.leased.Remove(leasedKey(lease, key))
 	}
 }
 
@@ -278,7 +274,7 @@ func (x *keyIndex) findCompacted(c *compactionStep, floor int64) {
 func (x *keyIndex) prune(cuts []cut) {
 	for _, c := range cuts {
 		if e := x.get(c.key); c.size == len(e.ids) {
-			x.entries.Delete(e.place, c.key)
+			x.entries.Remove(c.key)
 		} else {
 			x.entries.Splice(e.place, 0, c.size, nil)
 		}

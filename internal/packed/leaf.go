@@ -203,7 +203,13 @@ func (l *leaf) cost() int64 {
 func splice[T any](s []T, from, to int, with []T) []T {
 	n := len(s) - (to - from) + len(with)
 	if n <= cap(s) && cap(s) <= n+n/3+16 {
-		return slices.Replace(s, from, to, with...)
+		whole := s[:max(n, len(s))]
+		if len(with) != to-from {
+			copy(whole[from+len(with):], s[to:])
+			clear(whole[n:])
+		}
+		copy(whole[from:], with)
+		return whole[:n]
 	}
 	fitted := slices.Grow([]T(nil), n+n/64) // so that a long slice is not copied for each append
 	fitted = append(fitted, s[:from]...)

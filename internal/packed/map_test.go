@@ -45,10 +45,10 @@ func (c checked) write(key string, with []byte, cut func(n int) int) {
 }
 
 func (c checked) remove(key string) {
-	if value, at := c.find(key); value != nil {
-		c.Delete(at, key)
-		delete(c.want, key)
+	if value, _ := c.find(key); c.Remove(key) != (value != nil) {
+		c.t.Fatalf("key %.60q: Remove and Find disagree", key)
 	}
+	delete(c.want, key)
 }
 
 // check compares the items from a key on, and checks the leaves.

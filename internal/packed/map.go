@@ -26,7 +26,7 @@ type Map struct {
 	bytes    int64 // sum of the costs of all leaves
 }
 
-// New returns an empty map. isMarked selects the items that AscendMarked visits.
+// New returns an empty map. isMarked selects the items that AscendMarked visits; nil: none.
 func New(isMarked func(value []byte) bool) *Map {
 	m := &Map{groups: [][]leaf{{{}}}, isMarked: isMarked}
 	m.bytes = m.groups[0][0].cost()
@@ -70,12 +70,28 @@ func (m *Map) Splice(at Place, from, to int, with []byte) {
 	m.endEdit(at)
 }
 
-// Delete removes a key that Find has found.
-func (m *Map) Delete(at Place, key string) {
+// Set adds a key or replaces its value. It reports whether the key is new.
+func (m *Map) Set(key string, value []byte) (isNew bool) {
+	old, at := m.Find(key)
+	if old == nil {
+		m.Insert(at, key, value)
+	} else {
+		m.Splice(at, 0, len(old), value)
+	}
+	return old == nil
+}
+
+// Remove removes a key, and reports whether the map had it.
+func (m *Map) Remove(key string) bool {
+	value, at := m.Find(key)
+	if value == nil {
+		return false
+	}
 	l := m.edit(at)
-	l.marked -= m.countMark(l.valueAt(at.offset))
+	l.marked -= m.countMark(value)
 	l.remove(at.spot, key)
 	m.endEdit(at)
+	return true
 }
 
 // Ascend calls fn for the keys that are not below from, in their order, until it returns false. fn must not keep its
@@ -84,7 +100,7 @@ func (m *Map) Ascend(from string, fn func(key, value []byte) bool) { m.ascend(fr
 
 // AscendMarked is Ascend for the marked items. It does not read the leaves that have none.
 func (m *Map) AscendMarked(from string, fn func(key, value []byte) bool) {
-	m.ascend(from, true, func(key, value []byte) bool { return !m.isMarked(value) || fn(key, value) })
+	m.ascend(from, true, func(key, value []byte) bool { return m.countMark(value) == 0 || fn(key, value) })
 }
 
 func (m *Map) ascend(from string, skipUnmarked bool, fn func(key, value []byte) bool) {
@@ -114,7 +130,7 @@ func (m *Map) ascend(from string, skipUnmarked bool, fn func(key, value []byte) 
 }
 
 func (m *Map) countMark(value []byte) int32 {
-	if m.isMarked(value) {
+	if m.isMarked != nil && m.isMarked(value) {
 		return 1
 	}
 	return 0
