@@ -95,15 +95,15 @@ func (b *Builder) stageRepaired(ctx context.Context, at position, lost []*stored
 // copyRows copies the rows of a damaged file, and fills its gaps. It returns the heads of the rows without a value.
 func (b *Builder) copyRows(ctx context.Context, c *conn, at position, sources Sources) ([]*storedRow, error) {
 	var (
-		ids     []ID // of the rows with good heads, ascending
+		ids     idRuns // of the rows with good heads
 		missing []*storedRow
 	)
 	rest := at.rowsSum
 	gaps, err := walkRows(ctx, c, idRange{0, MakeID(at.rev+1, 0)}, func(r *storedRow, valueErr error) error {
-		if len(ids) > 0 && r.ID <= ids[len(ids)-1] {
+		if r.ID <= ids.last {
 			return nil // if it is needed, the sum will not match
 		}
-		ids = append(ids, r.ID)
+		ids.add(r.ID)
 		rest -= sumOfID(r.ID)
 		if valueErr != nil {
 			missing = append(missing, r.head())
@@ -121,7 +121,7 @@ func (b *Builder) copyRows(ctx context.Context, c *conn, at position, sources So
 				return
 			}
 			_ = source.Rows(ctx, gap.from, gap.to, func(r *Row, unixMilli int64) error {
-				_, isKnown := slices.BinarySearch(ids, r.ID)
+				isKnown := ids.between(r.ID, r.ID+1) > 0
 				if !isKnown && r.Check() == nil && found[sumOfID(r.ID)] == nil {
 					found[sumOfID(r.ID)] = &storedRow{Row: *r, time: unixMilli}
 					bytes += r.size()
