@@ -145,6 +145,8 @@ func (r *memberRunner) run() error {
 				r.log.Info(err.Error())
 			case errors.Is(err, server.ErrRebuilt):
 				r.log.Info("starting again with the data of another member")
+			case errors.Is(err, server.ErrAdoptAtStart):
+				r.log.Info("starting again with the leader's database: its keys do not fit beside the old ones")
 			default:
 				r.log.Error("stopping: the member cannot go on", "error", err)
 			}

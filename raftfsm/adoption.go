@@ -1,19 +1,22 @@
 package raftfsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 
 	"limpet/sqlstore"
 )
 
-// adopt replaces the database of the running store by the received image.
-func (m *manifestStore) adopt(store *sqlstore.Store) error {
+// adopt replaces the database of the running store by the received image. If its keys need more than room bytes of
+// memory, the member must start again, and adopts it then.
+func (m *manifestStore) adopt(store *sqlstore.Store, room int64) error {
 	m.adopting.Store(true)
 	defer m.adopting.Store(false)
-	err := store.Adopt(filepath.Join(m.dir, imageName))
+	err := store.AdoptWithin(filepath.Join(m.dir, imageName), room)
 	if errors.Is(err, sqlstore.ErrImageRefused) {
 		// The image is damaged, or older than the database: the leader will send another.
 		return errors.Join(err, removeIncoming(m.dir))
@@ -26,6 +29,11 @@ func (m *manifestStore) adopt(store *sqlstore.Store) error {
 		m.onBroken(fmt.Errorf("the database from the leader could not replace this member's: %w", err))
 	}
 	return err
+}
+
+// roomForImage returns how much of the memory for keys is free.
+func (f *fsm) roomForImage() int64 {
+	return cmp.Or(f.cfg.KeyBytes, math.MaxInt64) - f.store.Stats().KeyBytes
 }
 
 // removeIncoming removes an image that cannot be used. The manifest is removed first: without it,

@@ -43,6 +43,10 @@ type Config struct {
 	// the write fails. It is for tests with a disk that stalls or fails.
 	BeforeWrite func() error
 
+	// KeyBytes is the memory for keys and records; 0: no limit. If those of the leader's database do not fit beside
+	// this member's, OnBroken gets sqlstore.ErrAdoptAtStart.
+	KeyBytes int64
+
 	// DeferRows makes a *txn.Deferred the result of each proposal whose response is large.
 	DeferRows bool
 

@@ -238,7 +238,7 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 		return f.haltErr // the next start adopts the image
 	}
 	began := time.Now()
-	if err := f.snaps.adopt(f.store); err != nil {
+	if err := f.snaps.adopt(f.store, f.roomForImage()); err != nil {
 		return fmt.Errorf("adopt the image from the leader: %w", err)
 	}
 	state, err := txn.LoadWithin(f.store, f.cfg.V2EventBytes)

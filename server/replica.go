@@ -192,8 +192,8 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		ElectionTimeout: c.Election, HeartbeatTimeout: c.Election, ProposeTimeout: api.RequestTimeout(c.Election),
 		MaxRequestBytes: c.MaxRequestBytes, SnapshotEntries: c.SnapshotCount, MaxLogBytes: c.MaxLogBytes,
 		NoSync: c.NoFsync, BeforeWrite: c.beforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
-		DeferRows: true,
-		OnCommit:  a.onCommit, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
+		DeferRows: true, KeyBytes: c.plan().Keys,
+		OnCommit: a.onCommit, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
 		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.onBroken, Damage: a.damage,
 		BeforeLoss: func(refusal error, isEnough func(term, index uint64) bool) error {
 			return p.awaitBoardWithLog(ctx, refusal, isEnough)

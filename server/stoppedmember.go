@@ -7,8 +7,13 @@ import (
 	"limpet/cluster"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/sqlstore"
 	"limpet/trust"
 )
+
+// ErrAdoptAtStart means that a member stopped after it had received the leader's database, since it has no memory for
+// both the old keys and the new ones. When it starts again, it uses the new database. Rejoins returns true for it.
+var ErrAdoptAtStart = sqlstore.ErrAdoptAtStart
 
 // EraseDataDir removes the data directory of a member that does not run, and its raft log. It keeps files that limpet has not
 // made, and returns their names. It returns an error, and removes nothing, if the directory belongs to another program or is in
@@ -37,7 +42,7 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 	if errors.Is(err, ErrRebuilt) || errors.Is(err, errStartAgain) || errors.Is(err, errDataWritten) {
 		return true
 	}
-	if errors.Is(err, raftfsm.ErrRepairAtStart) {
+	if errors.Is(err, raftfsm.ErrRepairAtStart) || errors.Is(err, ErrAdoptAtStart) {
 		return true
 	}
 	if asEmpty, ok := errors.AsType[*joinAsEmptyError](err); ok {

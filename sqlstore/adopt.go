@@ -24,16 +24,20 @@ import (
 // says so.
 //
 // Most of the time is spent reading the image: 0.5 s for 100 MB with 100 000 rows (BenchmarkAdopt).
-// Meanwhile there are two key indexes in memory, which takes 160 bytes more for each key. Replacing
-// the files takes milliseconds, between two steps of the disk writer.
-func (s *Store) Adopt(image string) error {
+// Meanwhile there are two key indexes in memory. Replacing the files takes milliseconds, between two steps of the disk
+// writer.
+func (s *Store) Adopt(image string) error { return s.AdoptWithin(image, anyRoom) }
+
+// AdoptWithin is Adopt with room bytes of memory for the keys and records of the image. If they need more, it returns
+// ErrAdoptAtStart, and the store is unchanged.
+func (s *Store) AdoptWithin(image string, room int64) error {
 	s.adopting.Store(true)
 	defer s.adopting.Store(false)
 	s.diskWriter.signalProgress() // a flush may be waiting for the log
 	s.repairs.replacing <- struct{}{}
 	defer func() { <-s.repairs.replacing }()
 	began := time.Now()
-	a := adoption{path: s.cfg.Path, image: image, owner: s.cfg.Owner}
+	a := adoption{path: s.cfg.Path, image: image, owner: s.cfg.Owner, room: max(room, noIndex+1)}
 	ours := position{rev: s.Rev(), applied: s.Applied(), floor: s.Floor()}
 	index, at, err := a.prepare(ours)
 	if err != nil {
@@ -50,8 +54,8 @@ func (s *Store) Adopt(image string) error {
 	return nil
 }
 
-// AdoptFile does what Adopt does, for a store that is not open. It also completes an Adopt with the
-// same arguments that a crash has interrupted. If that was complete already, the image no longer
+// AdoptFile does what Adopt does, for a store that is not open. It builds no key index. It also completes an Adopt
+// with the same arguments that a crash has interrupted. If that was complete already, the image no longer
 // exists and AdoptFile does nothing. If the database at path cannot be read, any image is accepted.
 func AdoptFile(path, image string, owner uint64) error {
 	a := adoption{path: path, image: image, owner: owner}

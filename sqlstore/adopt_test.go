@@ -268,7 +268,7 @@ func TestAdoptWhileCompacting(t *testing.T) {
 	// Owner: this test; ends with the compaction of what was adopted.
 	go func() { waited <- follower.WaitCompacted(t.Context(), leader.Floor()) }()
 	editDatabase(t, image, "SELECT 1") // makes one file of it and its WAL
-	a := adoption{path: follower.cfg.Path, image: image, owner: 2}
+	a := adoption{path: follower.cfg.Path, image: image, owner: 2, room: anyRoom}
 	index, at, err := a.prepare(position{applied: follower.Applied(), rev: follower.Rev(), floor: follower.Floor()})
 	if err != nil {
 		t.Fatal(err)
@@ -396,4 +396,30 @@ func TestAdoptFailsAfterTheMove(t *testing.T) {
 		t.Error("Close said nothing of what it could not write")
 	}
 	adoptFileTwice(t, c, ahead)
+}
+
+func TestAdoptWithinTooLittleRoom(t *testing.T) {
+	for name, write := range map[string]func(w *Writer, name string){
+		"keys":           func(w *Writer, name string) { w.Put(name+name, nil, 0) },
+		"keys of leases": func(w *Writer, name string) { w.Put(name, nil, 1) },
+		"records":        func(w *Writer, name string) { w.SetRecord("v2", name, []byte(name)) },
+	} {
+		leader, follower := newStore(t, Config{Owner: 1}), newStore(t, Config{Owner: 2})
+		w := leader.Writer()
+		w.Begin(0)
+		for i := range 100 {
+			write(w, fmt.Sprintf("%d%01000d", i, 0))
+		}
+		w.End()
+		w.Publish(1)
+		image := filepath.Join(t.TempDir(), "image")
+		writeImage(t, leader, image)
+		err := follower.AdoptWithin(image, 180_000)
+		if !errors.Is(err, ErrAdoptAtStart) || errors.Is(err, ErrImageRefused) || follower.Applied() != 0 {
+			t.Errorf("%s: got %v at index %d, want ErrAdoptAtStart and no change", name, err, follower.Applied())
+		}
+		if err := follower.AdoptWithin(image, 300_000); err != nil || follower.Applied() != 1 {
+			t.Errorf("%s, with more room: got %v at index %d", name, err, follower.Applied())
+		}
+	}
 }

@@ -43,7 +43,8 @@ var sidecars = []string{"-wal", "-shm", "-journal"}
 type adoption struct {
 	path, image string
 	owner       uint64
-	keepOld     bool // accept an older image, and keep the old database with ReplacedSuffix
+	keepOld     bool  // accept an older image, and keep the old database with ReplacedSuffix
+	room        int64 // memory for the key index of the image, as for checkImage
 }
 
 func (a adoption) nextPath() string { return a.path + nextSuffix }
@@ -255,7 +256,7 @@ func (a adoption) prepare(ours position) (*keyIndex, position, error) {
 	case err != nil:
 		return nil, position{}, err
 	case received:
-		index, at, err := checkImage(a.image, ours)
+		index, at, err := checkImage(a.image, ours, a.room)
 		if err != nil {
 			return nil, at, err
 		}
@@ -267,7 +268,7 @@ func (a adoption) prepare(ours position) (*keyIndex, position, error) {
 		if err := a.setOwner(); err != nil {
 			return nil, position{}, err
 		}
-		return checkImage(a.nextPath(), ours)
+		return checkImage(a.nextPath(), ours, a.room)
 	}
 	return nil, position{}, fs.ErrNotExist
 }

@@ -393,7 +393,7 @@ func TestFlippedBits(t *testing.T) {
 			t.Fatal(err)
 		}
 		data[pos] ^= 1 << (tried % 8)
-		index, at, err := checkImage(file, position{rev: Initial, floor: -1})
+		index, at, err := checkImage(file, position{rev: Initial, floor: -1}, anyRoom)
 		if err != nil {
 			if !errors.Is(err, ErrImageRefused) {
 				t.Fatalf("bit %d of byte %d: %v, want it refused", tried%8, pos, err)

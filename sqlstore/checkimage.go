@@ -15,11 +15,11 @@ import (
 // may write the file meanwhile. If the database is damaged, or older than ours, it returns
 // ErrImageRefused with the reason. An error of the disk is returned without ErrImageRefused only if
 // it happens while the header is read. It changes nothing. The index is the only large thing in
-// memory, and is built last.
+// memory. room is as for scanIndex; with noIndex, none is built.
 //
 // In a file without checksums, a changed bit inside a key or a value is not detected. Whoever has
 // received the file must have compared its hash.
-func checkImage(file string, ours position) (*keyIndex, position, error) {
+func checkImage(file string, ours position, room int64) (*keyIndex, position, error) {
 	if err := checkHeader(file, 0); err != nil {
 		return nil, position{}, err
 	}
@@ -27,17 +27,23 @@ func checkImage(file string, ours position) (*keyIndex, position, error) {
 	if err != nil {
 		return nil, position{}, refusedError(file, err)
 	}
-	index, at, err := checkContent(c, ours)
-	if err = errors.Join(err, c.close()); err != nil {
+	index, at, err := checkContent(c, ours, room)
+	switch err = errors.Join(err, c.close()); {
+	case errors.Is(err, ErrAdoptAtStart):
+		return nil, position{}, err
+	case err != nil:
 		return nil, position{}, refusedError(file, err)
 	}
 	return index, at, nil
 }
 
+// noIndex is the room of a check that builds no key index.
+const noIndex = 0
+
 // CheckImage checks a file as Adopt does, and returns its raft index. Unlike Inspect, it accepts rows whose values
 // their member has lost for good.
 func CheckImage(file string) (applied uint64, err error) {
-	_, at, err := checkImage(file, emptyPosition)
+	_, at, err := checkImage(file, emptyPosition, noIndex)
 	return at.applied, err
 }
 
@@ -95,7 +101,7 @@ func checkHeader(file string, tail int64) (err error) {
 	return nil
 }
 
-func checkContent(c *conn, ours position) (*keyIndex, position, error) {
+func checkContent(c *conn, ours position, room int64) (*keyIndex, position, error) {
 	at, err := checkPosition(c)
 	if err != nil {
 		return nil, at, err
@@ -103,10 +109,13 @@ func checkContent(c *conn, ours position) (*keyIndex, position, error) {
 	if at.applied < ours.applied || at.rev < ours.rev || at.floor < ours.floor {
 		return nil, at, fmt.Errorf("it is older (%v) than what it would replace (%v)", at, ours)
 	}
+	if room == noIndex {
+		return nil, at, checkEverything(context.Background(), c, at, withKeptValues)
+	}
 	if err := quickCheck(context.Background(), c); err != nil {
 		return nil, at, err
 	}
-	index, err := scanIndex(c, at, withKeptValues)
+	index, err := scanIndex(c, at, withKeptValues, room)
 	return index, at, err
 }
 

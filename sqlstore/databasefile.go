@@ -112,7 +112,7 @@ func ReadRecords(file string, record func(kind, name string, data []byte) error)
 // write the file meanwhile. It needs memory for each key, as an open store does.
 func CountKeys(file string) (keys int, err error) {
 	err = readFile(file, func(c *conn, at position) error {
-		index, err := scanIndex(c, at, headsOnly)
+		index, err := scanIndex(c, at, headsOnly, anyRoom)
 		if err == nil {
 			keys = index.liveKeys
 		}

@@ -12,6 +12,9 @@ var (
 	// ErrImageRefused means that a database file is damaged, is not one of limpet, or is older than
 	// the database that it would replace.
 	ErrImageRefused = errors.New("sqlstore: image refused")
+	// ErrAdoptAtStart means that the keys of an image do not fit into the memory beside those of the open store.
+	// Close the store, and call AdoptFile.
+	ErrAdoptAtStart = errors.New("sqlstore: the keys of the image do not fit into the memory beside the old ones")
 	// ErrClosed means that the store is closed, or that Interrupt has ended a wait.
 	ErrClosed = errors.New("sqlstore: store is closed")
 )

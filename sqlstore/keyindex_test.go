@@ -219,3 +219,35 @@ func BenchmarkIndex(b *testing.B) {
 		}
 	}
 }
+
+// Long keys take little room in the index if they have the same prefix, but all of it in rows.
+func TestLongKeysAreReadInPieces(t *testing.T) {
+	s := newStore(t, Config{})
+	prefix := strings.Repeat("k", 20_000)
+	for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(600) {
+		put(s, fmt.Sprint(prefix, i%300), "v")
+	}
+	var piece Range
+	_, more, keyBytes := s.View().rangeChunk("", "", RangeOptions{KeysOnly: true}, &piece, nil)
+	if !more || keyBytes > readAheadBytes+2*len(prefix) {
+		t.Errorf("a piece has %d bytes of keys, want about %d", keyBytes, readAheadBytes)
+	}
+	n := 0
+	_, err := s.View().Each("", "", RangeOptions{}, func(*Row) error {
+		n++
+		return nil
+	})
+	if err != nil || n != 300 {
+		t.Errorf("got %d rows, %v, want 300", n, err)
+	}
+	rev := int64(Initial)
+	for want := range s.diskWriter.storedRows(s.Rev() - 1) {
+		rev++
+		if ver, _ := (View{s: s, rev: rev}).lookup(want.key); want.id != MakeID(rev, 0) || ver.id != want.id {
+			t.Fatalf("the row of revision %d: got ID %d, and a key with ID %d", rev, want.id, ver.id)
+		}
+	}
+	if rev != s.Rev()-1 {
+		t.Errorf("the stored rows end at revision %d, want %d", rev, s.Rev()-1)
+	}
+}

@@ -155,28 +155,3 @@ func scanAllRecords(c *conn, at position, fn func(kind, name string, data []byte
 	}
 	return err
 }
-
-// scanIndex builds the key index by one sequential scan of the revisions. It also checks the records.
-func scanIndex(c *conn, at position, d depth) (*keyIndex, error) {
-	x := newKeyIndex()
-	err := scanAllRows(context.Background(), c, at, d, func(r *storedRow) error {
-		x.times.add(r.ID.Rev(), r.time)
-		if r.ID.Rev() >= at.floor {
-			x.ids.add(r.ID)
-		}
-		e := x.get(r.Key)
-		x.setHead(&e, r.Key, versionOf(&r.Row))
-		return nil
-	})
-	if err == nil {
-		err = scanAllRecords(c, at, nil)
-	}
-	if err != nil {
-		return nil, err
-	}
-	x.ascend("", func(key []byte, e *entry) bool {
-		x.addLease(e.head.lease, stringOf(key))
-		return true
-	})
-	return x, nil
-}

@@ -214,7 +214,7 @@ func (s *Store) load(c *conn, at position) error {
 			"a database goes with its member's raft log; restore the whole data directory"
 		return fmt.Errorf(text, s.cfg.Path, at.owner, s.cfg.Owner)
 	}
-	index, err := scanIndex(c, at, headsOnly)
+	index, err := scanIndex(c, at, headsOnly, anyRoom)
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.cfg.Path, err)
 	}
