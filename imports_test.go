@@ -169,7 +169,7 @@ var restrictedImports = []struct {
 		"raftfsm", "raftfsm/internal/raftlog", "raftfsm/internal/transport", "server",
 	}},
 	{"github.com/hashicorp/memberlist", []string{"discovery", "internal/sim"}},
-	{"github.com/hashicorp/raft-wal", []string{"raftfsm/internal/raftlog"}},
+	{"github.com/hashicorp/raft-wal", nil},
 	{"modernc.org/sqlite", []string{"sqlstore", "sqlstore/internal/sqlite", "sqlstore/internal/walindex", "migrate"}},
 	{"modernc.org/libc", []string{"sqlstore/internal/sqlite", "sqlstore/internal/walindex"}},
 	{"go.etcd.io/bbolt", []string{"migrate"}},

@@ -3,7 +3,7 @@
 //
 // The parts:
 //
-//   - A Node runs raft on one member. hashicorp/raft is the algorithm, raft-wal the log.
+//   - A Node runs raft on one member. hashicorp/raft is the algorithm, internal/raftlog the log.
 //   - The proposer puts commands into entries. Commands that arrive while the log is being written
 //     share the next entry. Each proposer gets the result of its own command when the entry is applied.
 //   - The fsm applies committed entries to the state and the store.

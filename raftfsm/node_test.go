@@ -31,7 +31,7 @@ func TestLogCannotBeWritten(t *testing.T) {
 			c.ElectionTimeout, c.HeartbeatTimeout = time.Hour, time.Hour
 		})
 		m.put("a", "1")
-		if err := m.logs.WAL.Close(); err != nil {
+		if err := m.logs.Close(); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {

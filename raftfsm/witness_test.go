@@ -325,7 +325,7 @@ func TestWritesGoOnAfterTheLeaderHasTrimmed(t *testing.T) {
 		b.wantValue("k", "with the witness")
 		lastOfB, term := b.Status().LastIndex, a.Term()
 		b.halt()
-		for range 60 { // more than a segment: raft-wal still reads trimmed entries from its last one
+		for range 60 { // more than a segment
 			a.put("big", strings.Repeat("x", 100<<10))
 		}
 		synctest.Wait()

@@ -23,7 +23,7 @@ import (
 const (
 	// minLogBytes is the smallest limit for the raft log. Only tests want one as small.
 	minLogBytes = 1 << 20
-	// maxRequestBytes is half of what raft-wal stores as one entry.
+	// maxRequestBytes is half of what earlier releases store as one entry of the log.
 	maxRequestBytes = 32 << 20
 	// maxExpect is how many members can found a cluster together.
 	maxExpect = 9

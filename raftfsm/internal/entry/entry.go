@@ -24,7 +24,7 @@ import (
 //	then, from format 2 on:
 //	4 bytes      CRC-32C of all bytes before, big endian
 //
-// Format 2 has added the checksum, because raft-wal does not check what it reads and SD cards lose
+// Format 2 has added the checksum, because the log did not check what it read, and SD cards lose
 // data. Formats 4 to 14 have the same layout, but more kinds of commands:
 //
 //   - 6 has those of etcd's v2 API.

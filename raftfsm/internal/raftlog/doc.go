@@ -1,6 +1,6 @@
 // Package raftlog answers: what has raft stored on this member's disk, and will it still be there after a power cut?
 //
-// A Log is raft-wal with the repairs and bounds that limpet needs. raft uses it through View and Stable. A CommitMark
+// A Log has the files of hashicorp/raft-wal, which earlier releases use. raft sees it as View and Stable. A CommitMark
 // remembers how much of it was committed. DESIGN.md in raftfsm has the reasons.
 //
 // Examine reads the files without changing them, and tells damage from an interrupted write. Its Survey can repair the

@@ -1,7 +1,7 @@
 package raftlog
 
 import (
-	"bytes"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -9,7 +9,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	"github.com/hashicorp/raft-wal/types"
+
+	"limpet/internal/sim"
 )
 
 const page = 4096
@@ -17,61 +18,48 @@ const page = 4096
 // failingDisk also keeps the content that each segment would have after a power cut. It behaves
 // like Linux: after a failed sync, the new pages can be read, but no later sync writes them.
 type failingDisk struct {
-	*walFS
+	dir   string
 	fails bool
 	files map[string][]byte // content on disk
 	dirty map[string]map[int]bool
 }
 
-func newFailingDisk(dir string, files map[string][]byte) *failingDisk {
-	return &failingDisk{newWALFS(dir, testSegment), false, files, make(map[string]map[int]bool)}
-}
-
-func (d *failingDisk) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	f, err := d.walFS.Create(dir, name, size)
-	d.files[name], d.dirty[name] = make([]byte, size), make(map[int]bool)
-	return &failingFile{f, d, name}, err
-}
-
-func (d *failingDisk) OpenWriter(dir, name string) (types.WritableFile, error) {
-	f, err := d.walFS.OpenWriter(dir, name)
-	if d.dirty[name] == nil {
-		d.dirty[name] = make(map[int]bool)
+// newFailingDisk makes all logs use the disk, until the test ends.
+func newFailingDisk(t *testing.T) *failingDisk {
+	d := &failingDisk{dir: sim.TempDir(t), files: make(map[string][]byte), dirty: make(map[string]map[int]bool)}
+	realWrite, realSync := writePieces, Fdatasync
+	t.Cleanup(func() { writePieces, Fdatasync = realWrite, realSync })
+	Fdatasync = d.sync
+	writePieces = func(f *os.File, pieces [][]byte, offset int64) (int64, error) {
+		n, err := realWrite(f, pieces, offset)
+		name := filepath.Base(f.Name())
+		if d.dirty[name] == nil {
+			d.dirty[name] = make(map[int]bool)
+		}
+		for i := offset / page; n > 0 && i*page < offset+n; i++ {
+			d.dirty[name][int(i)] = true
+		}
+		return n, err
 	}
-	return &failingFile{f, d, name}, err
+	return d
 }
 
-type failingFile struct {
-	types.WritableFile
-	d    *failingDisk
-	name string
-}
-
-func (f *failingFile) WriteAt(p []byte, offset int64) (int, error) {
-	for i := int(offset) / page; i*page < int(offset)+len(p); i++ {
-		f.d.dirty[f.name][i] = true
-	}
-	return f.WritableFile.WriteAt(p, offset)
-}
-
-func (f *failingFile) Sync() error {
-	dirty := f.d.dirty[f.name]
-	f.d.dirty[f.name] = make(map[int]bool)
-	if f.d.fails {
-		f.WritableFile.(*walFile).failed = true
+func (d *failingDisk) sync(f *os.File) error {
+	name := filepath.Base(f.Name())
+	dirty := d.dirty[name]
+	delete(d.dirty, name)
+	if d.fails {
 		return syscall.EIO
 	}
-	data, err := os.ReadFile(filepath.Join(f.d.dir, f.name))
-	if err != nil {
-		return err
-	}
-	disk := append(f.d.files[f.name], make([]byte, max(0, len(data)-len(f.d.files[f.name])))...)
+	data := must(os.ReadFile(f.Name()))
+	disk := make([]byte, len(data))
+	copy(disk, d.files[name])
 	for i := range dirty {
 		if i*page < len(data) {
 			copy(disk[i*page:], data[i*page:min((i+1)*page, len(data))])
 		}
 	}
-	f.d.files[f.name] = disk
+	d.files[name] = disk
 	return nil
 }
 
@@ -79,88 +67,90 @@ func (f *failingFile) Sync() error {
 // whichever writes fail and whenever the power is cut.
 func TestNothingIsLostAfterAFailedSync(t *testing.T) {
 	for seed := range uint64(20) {
-		r := rand.New(rand.NewPCG(seed, 13))
-		dir := scratch(t)
-		disk := newFailingDisk(dir, make(map[string][]byte))
-		var w *Log
-		open := func() {
-			t.Helper()
-			var err error
-			if w, err = examine(t, disk.dir).open(0, disk.walFS, disk); err != nil {
-				t.Fatalf("seed %d: %v", seed, err)
-			}
-		}
-		open()
-		sizes := map[uint64]int{} // of the entries that were acknowledged
-		for range 15 {
-			last, err := w.LastIndex()
-			if err != nil {
-				t.Fatal(err)
-			}
-			for index, size := range sizes {
-				if e := new(raft.Log); w.GetLog(index, e) != nil || len(e.Data) != size {
-					t.Fatalf("seed %d: entry %d of %d was acknowledged with %d bytes, and has %d", seed, index, last, size, len(e.Data))
-				}
-			}
-			if last > 1 && r.IntN(3) == 0 { // a new leader has another entry there
-				disk.fails = r.IntN(2) == 0
-				err := w.DeleteRange(last, last)
-				if disk.fails = false; err != nil {
-					if w.DeleteRange(last, last) == nil {
-						t.Fatalf("seed %d: a segment was sealed although its end could not be written", seed)
-					}
-					if err := w.Close(); err != nil { // stopped, and started again
-						t.Fatal(err)
-					}
-					open()
-					err = w.DeleteRange(last, last)
-				}
-				if err != nil {
-					t.Fatalf("seed %d: entry %d stays: %v", seed, last, err)
-				}
-				delete(sizes, last)
-				last--
-			}
-			e := &raft.Log{Index: last + 1, Term: 1, Type: raft.LogBarrier, Data: bytes.Repeat([]byte{byte(last) | 1}, 1+r.IntN(5*page/2))}
-			switch disk.fails = r.IntN(2) == 0; {
-			case w.StoreLog(e) == nil:
-				sizes[e.Index] = len(e.Data)
-			case !disk.fails:
-				t.Fatalf("seed %d: entry %d was refused by a disk that works", seed, e.Index)
-			}
-			disk.fails = false
-			if r.IntN(2) == 0 {
-				continue
-			}
-			kill(t, w)
-			if r.IntN(2) == 0 {
-				disk = powerCut(t, disk)
-			}
-			open()
-			if last, err = w.LastIndex(); err != nil {
-				t.Fatal(err)
-			}
-			if e := new(raft.Log); last > 0 && w.GetLog(last, e) == nil {
-				sizes[last] = len(e.Data) // raft relies on the entries that it finds
-			}
-		}
-		if err := w.Close(); err != nil {
-			t.Fatal(err)
-		}
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { writeToFailingDisk(t, seed) })
 	}
 }
 
-// powerCut returns the disk as it is after a power cut.
-func powerCut(t *testing.T, d *failingDisk) *failingDisk {
-	t.Helper()
-	dir := scratch(t)
-	for name, data := range d.files {
-		if filepath.Ext(name) == ".wal" {
-			if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
-				t.Fatal(err)
-			}
+func writeToFailingDisk(t *testing.T, seed uint64) {
+	r := rand.New(rand.NewPCG(seed, 13))
+	disk := newFailingDisk(t)
+	segmentBytes, maxEntry := int64(testSegment), 5*page/2
+	if seed%2 == 1 { // segments that grow
+		segmentBytes, maxEntry = 4*largeRecordBytes, 3*largeRecordBytes
+	}
+	var w *Log
+	open := func() {
+		t.Helper()
+		var err error
+		if w, err = examine(t, disk.dir).open(0, segmentBytes); err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
-	copyFile(t, filepath.Join(d.dir, "wal-meta.db"), filepath.Join(dir, "wal-meta.db"))
-	return newFailingDisk(dir, d.files)
+	open()
+	sizes := map[uint64]int{} // of the entries that were acknowledged
+	for range 15 {
+		last, err := w.LastIndex()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for index, size := range sizes {
+			if e := new(raft.Log); w.GetLog(index, e) != nil || len(e.Data) != size {
+				t.Fatalf("seed %d: entry %d of %d was acknowledged with %d bytes, and has %d", seed, index, last, size, len(e.Data))
+			}
+		}
+		if last > 1 && r.IntN(3) == 0 { // a new leader has another entry there
+			disk.fails = r.IntN(2) == 0
+			err := w.DeleteRange(last, last)
+			if disk.fails = false; err != nil {
+				if r.IntN(2) == 0 { // stopped, and started again
+					check(t, w.Close())
+					open()
+				}
+				err = w.DeleteRange(last, last)
+			}
+			if err != nil {
+				t.Fatalf("seed %d: entry %d stays: %v", seed, last, err)
+			}
+			delete(sizes, last)
+			last--
+		}
+		e := textEntry(last+1, 1+r.IntN(maxEntry))
+		switch disk.fails = r.IntN(2) == 0; {
+		case w.StoreLog(e) == nil:
+			sizes[e.Index] = len(e.Data)
+		case !disk.fails:
+			t.Fatalf("seed %d: entry %d was refused by a disk that works", seed, e.Index)
+		}
+		disk.fails = false
+		if r.IntN(2) == 0 {
+			continue
+		}
+		kill(t, w)
+		if r.IntN(2) == 0 {
+			disk.cutPower(t)
+		}
+		open()
+		if last, err = w.LastIndex(); err != nil {
+			t.Fatal(err)
+		}
+		if e := new(raft.Log); last > 0 && w.GetLog(last, e) == nil {
+			sizes[last] = len(e.Data) // raft relies on the entries that it finds
+		}
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// cutPower leaves in each segment only what is on the disk.
+func (d *failingDisk) cutPower(t *testing.T) {
+	t.Helper()
+	clear(d.dirty)
+	for _, info := range must(readMetaFiles(d.dir)).content.state.Segments {
+		data := d.files[info.fileName()]
+		if data == nil {
+			data = make([]byte, info.SizeLimit)
+		}
+		check(t, os.WriteFile(filepath.Join(d.dir, info.fileName()), data, 0o600))
+	}
 }

@@ -1,20 +1,17 @@
 package raftlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
-	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/types"
 
 	"limpet/raftfsm/internal/entry"
 )
@@ -38,19 +35,17 @@ const writeTimesKept = 128
 // keepBytes. If the log grows beyond that, the member needs another database.
 const maxKeepFactor = 16
 
-// Log is raft-wal with three additions: it knows the size of the log in bytes, which the bound
-// needs; it calls functions before and after each write; and it measures the writes.
+// Log stores raft's entries, its term and its vote. It knows the size of the log in bytes, which the bound needs; it
+// calls functions before and after each write; and it measures the writes.
 type Log struct {
-	*wal.WAL
+	segments
 	Hooks Hooks // set before entries are written
 	// OnDamage, if set, is called on each goroutine that meets damage. It is set before entries are read.
 	OnDamage func(*Damage)
 
-	vfs    *walFS
-	filer  *segmentFiler
-	meta   *metaStore
-	dir    string
-	recent recentEntries // for view
+	vfs      *walFS
+	appender appender
+	recent   recentEntries // for view
 	// A power cut could still remove the end of the log that was read at the start.
 	unsynced  atomic.Bool
 	diskError diskError
@@ -100,41 +95,61 @@ func Open(dir string, keep int64) (*Log, error) {
 // Open opens the log, of which keep bytes stay after a trim. It returns a Damage if the log needs a repair. While
 // Unsynced returns true, the member must not confirm any entry of the log to other members.
 func (s *Survey) Open(keep int64) (*Log, error) {
-	vfs := newWALFS(s.dir, uint64(SegmentBytes))
-	return s.open(keep, vfs, vfs)
+	return s.open(keep, SegmentBytes)
 }
 
-// open is Open for segments that are written through disk, which is vfs or wraps it.
-func (s *Survey) open(keep int64, vfs *walFS, disk types.VFS) (*Log, error) {
+// open is Open for segments of a given size.
+func (s *Survey) open(keep, segmentBytes int64) (*Log, error) {
 	if s.VoteLost || s.NeedsRepair() {
 		return nil, s.Findings[len(s.Findings)-1]
 	}
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return nil, err
 	}
-	meta := &metaStore{vfs: disk, end: s.end, last: s.Last, files: s.files}
-	filer := newSegmentFiler(s.dir, disk, s.segments)
-	w, err := wal.Open(s.dir, wal.WithSegmentSize(int(vfs.size)), wal.WithSegmentFiler(filer), wal.WithMetaStore(meta))
-	if err != nil {
-		vfs.close()
-		return nil, errors.Join(fmt.Errorf("open the log in %s: %w", s.dir, err), meta.Close())
+	vfs := &walFS{dir: s.dir, size: segmentBytes}
+	meta := &metaStore{vfs: vfs, end: s.end, last: s.Last, files: s.files}
+	l := &Log{segments: segments{dir: s.dir, meta: meta, byID: make(map[uint64]*segment)}, vfs: vfs, keepBytes: keep}
+	l.appender = appender{segments: &l.segments, vfs: vfs}
+	if err := l.openFiles(s); err != nil {
+		return nil, errors.Join(fmt.Errorf("open the log in %s: %w", s.dir, err), l.closeFiles())
 	}
-	filer.scanned = nil
-	l := &Log{WAL: w, vfs: vfs, filer: filer, meta: meta, dir: s.dir, keepBytes: keep}
-	l.unsynced.Store(meta.unsynced != nil)
 	if s.First > 0 {
-		l.sampleSegments(s.dir, s.First)
+		l.sampleSegments()
 	}
 	return l, nil
+}
+
+// openFiles opens the listed segments, and deletes those that a crash has left besides.
+func (l *Log) openFiles(s *Survey) error {
+	list := l.meta.read().state
+	if len(list.Segments) > 0 {
+		l.meta.unsynced = l.SyncEnd()
+	}
+	if l.Unsynced() && !errors.Is(l.meta.unsynced, errUnsynced) {
+		return l.meta.unsynced
+	}
+	present, err := segmentFiles(l.dir)
+	if err != nil {
+		return err
+	}
+	l.deleteUnlisted(present, list)
+	var scan *segmentScan
+	for _, info := range list.Segments {
+		scan = cmp.Or(s.segments[info.ID], new(segmentScan))
+		if !info.SealTime.IsZero() {
+			l.segments.open(info, scan.places)
+		}
+	}
+	return l.appender.openTail(scan)
 }
 
 // GetLog implements raft.LogStore. An entry that has changed since it was written is never returned: the error is a
 // Damage then, or raft.ErrLogNotFound if OnDamage has removed the entry.
 func (l *Log) GetLog(index uint64, e *raft.Log) error {
-	err := l.WAL.GetLog(index, e)
+	err := l.read(index, e)
 	if _, isDamaged := errors.AsType[*Damage](err); isDamaged {
-		// raft-wal may close and delete a trimmed segment while it is read. A new read no longer finds that segment.
-		err = l.WAL.GetLog(index, e)
+		// A trimmed segment may be deleted while it is read. A new read no longer finds that segment.
+		err = l.read(index, e)
 	}
 	d, isDamaged := errors.AsType[*Damage](err)
 	if !isDamaged || l.OnDamage == nil {
@@ -165,18 +180,14 @@ func (l *Log) DiskErr() error {
 	return l.diskError.err()
 }
 
-// sampleSegments creates the samples after a start. A segment's file name has the index of its
-// first entry, and its size bounds the bytes.
-func (l *Log) sampleSegments(dir string, first uint64) {
-	files, _ := filepath.Glob(filepath.Join(dir, "*.wal")) // Glob fails only if the pattern is wrong
-	slices.Sort(files)
-	for i, f := range files {
-		var base, id uint64
-		if n, _ := fmt.Sscanf(filepath.Base(f), "%020d-%016x.wal", &base, &id); n == 2 {
-			l.samples = append(l.samples, sample{max(base, first), int64(i) * SegmentBytes})
-		}
+// sampleSegments creates the samples after a start, one for each segment.
+func (l *Log) sampleSegments() {
+	total := int64(0)
+	for _, info := range l.meta.read().state.Segments {
+		l.samples = append(l.samples, sample{info.MinIndex, total})
+		total += int64(info.IndexStart)
 	}
-	l.bytesWritten.Store(int64(len(files)) * SegmentBytes)
+	l.bytesWritten.Store(total + l.appender.tail.end)
 }
 
 // CheckReadable returns an error if this program does not know the format of an entry above
@@ -209,11 +220,19 @@ func (l *Log) CheckReadable(applied uint64) error {
 
 // Close closes the log. It must not be used any more.
 func (l *Log) Close() error {
+	l.appender.rotating.Wait()
 	l.noteClosed()
-	err := l.WAL.Close()
-	l.vfs.close()
-	return err
+	return l.closeFiles()
 }
+
+func (l *Log) closeFiles() error {
+	l.appender.close()
+	l.segments.close()
+	return l.meta.close()
+}
+
+// IsMonotonic implements raft.MonotonicLogStore: the log cannot have gaps.
+func (l *Log) IsMonotonic() bool { return true }
 
 // StoreLogs implements raft.LogStore.
 func (l *Log) StoreLogs(logs []*raft.Log) error {
@@ -241,7 +260,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 		if isDamaged && l.OnDamage != nil {
 			l.OnDamage(d)
 		}
-		return l.reportBroken(err)
+		return err
 	}
 	l.recent.add(logs)
 	took := time.Since(began)
@@ -267,36 +286,7 @@ func (l *Log) write(logs []*raft.Log) error {
 	if err := l.noteConfigurationIn(logs); err != nil {
 		return err
 	}
-	err := l.WAL.StoreLogs(logs)
-	if errors.Is(err, wal.ErrSealed) && l.finishRotation() == nil {
-		err = l.WAL.StoreLogs(logs) // waits until the next segment exists
-	}
-	return err
-}
-
-// reportBroken returns err. If nothing can be written before the next start, it also calls
-// onBroken. This happens if a segment could not be sealed, or the next one not created, for example
-// on a full disk. The next start completes that.
-func (l *Log) reportBroken(err error) error {
-	if l.Hooks.OnBroken != nil && (errors.Is(err, wal.ErrSealed) || errors.Is(err, errNotSealed)) {
-		const text = "the raft log cannot be written until the member is restarted with free disk space: %w"
-		l.Hooks.OnBroken(fmt.Errorf(text, err))
-	}
-	return err
-}
-
-// finishRotation makes raft-wal begin the next segment after a sealed one. That is missing if it
-// could not be created, or if a crash came after the file was sealed. raft-wal 0.4 creates it only
-// after an append, and refuses appends to a sealed segment. So it gets an append that writes
-// nothing.
-func (l *Log) finishRotation() error {
-	last, err := l.LastIndex()
-	if err != nil {
-		return err
-	}
-	l.filer.skipAppends = true
-	defer func() { l.filer.skipAppends = false }()
-	return l.WAL.StoreLog(&raft.Log{Index: last + 1})
+	return l.appender.append(logs)
 }
 
 // StoreLog implements raft.LogStore.
@@ -342,16 +332,16 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		l.mu.Lock()
 		l.samples = nil
 		l.mu.Unlock()
-		err := l.WAL.DeleteRange(from, to)
+		err := l.appender.cut(from)
 		if err != nil {
 			l.writeFailed.Store(true)
 		}
-		return l.reportBroken(err)
+		return err
 	}
 	if to = l.trimPoint(to); to < from {
 		return nil
 	}
-	return l.WAL.DeleteRange(from, to)
+	return l.trim(to)
 }
 
 // trimPoint returns the highest index, up to upTo, that can be removed while keepBytes stay; 0 if
@@ -379,14 +369,6 @@ func (l *Log) trimPoint(upTo uint64) uint64 {
 		l.bytesAtTrim.Store(l.samples[0].bytes)
 	}
 	return to
-}
-
-// Span returns the first and the last index of the log; 0 if it is empty.
-func (l *Log) Span() (first, last uint64, err error) {
-	if first, err = l.FirstIndex(); err == nil {
-		last, err = l.LastIndex()
-	}
-	return first, last, err
 }
 
 // Clear removes all entries.

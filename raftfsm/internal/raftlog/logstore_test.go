@@ -158,12 +158,12 @@ func TestLogFolderStaysBounded(t *testing.T) {
 		l.deleteRange(first, from-2)
 	}
 	// The log is trimmed at a sample, and the first and the last segment are only partly used.
-	if n, most := int64(segments(t, dir)), (keep+SampleBytes)/SegmentBytes+2; n > most {
+	if n, most := int64(countSegments(t, dir)), (keep+SampleBytes)/SegmentBytes+2; n > most {
 		t.Errorf("segments after 32 MiB with %d bytes kept: got %d, want at most %d", keep, n, most)
 	}
 }
 
-func segments(t *testing.T, dir string) int {
+func countSegments(t *testing.T, dir string) int {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil {
@@ -193,7 +193,7 @@ func TestLogReopened(t *testing.T) {
 	if got, err := again.Get([]byte("vote")); err != nil || string(got) != "me" {
 		t.Errorf("the vote: got %q, %v, want me", got, err)
 	}
-	if size, files := again.BytesSinceTrim(), int64(segments(t, dir))*SegmentBytes; size > files {
+	if size, files := again.BytesSinceTrim(), int64(countSegments(t, dir))*SegmentBytes; size > files {
 		t.Errorf("size after reopening: got %d, want at most the files' %d", size, files)
 	}
 	again.append(101, 700)
@@ -331,7 +331,7 @@ func TestReadDuringTrimIsNoDamage(t *testing.T) {
 	const perRound = 2 * entriesPerSample
 	for from := uint64(1); from < 6*perRound; from += perRound {
 		l.append(from, from+perRound-1)
-		if err := l.WAL.DeleteRange(1, from+perRound-2); err != nil {
+		if err := l.trim(from + perRound - 2); err != nil {
 			t.Fatal(err)
 		}
 	}

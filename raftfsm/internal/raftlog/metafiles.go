@@ -12,14 +12,19 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/hashicorp/raft-wal/metadb"
-	"github.com/hashicorp/raft-wal/types"
-
 	"limpet/internal/damage"
 	"limpet/safefile"
 )
 
-// copyName is the second file with the content of raft-wal's wal-meta.db. Older programs ignore it.
+// The file of raft-wal with the metadata, its buckets, and its key for the list of segments.
+const (
+	metaName     = "wal-meta.db"
+	stableBucket = "stable"
+	listBucket   = "wal-meta"
+	keyList      = "m"
+)
+
+// copyName is the second file with the content of that one. Older programs ignore it.
 const copyName = "wal-meta.copy"
 
 // limpet's own bucket in these files, and its keys. Older programs keep it, but do not update it.
@@ -31,8 +36,8 @@ const (
 
 // metadata is all that a log stores besides its entries.
 type metadata struct {
-	state  types.PersistentState // the list of segments
-	stable map[string][]byte     // raft's term and vote
+	state  segmentList       // the list of segments
+	stable map[string][]byte // raft's term and vote
 	notes  notes
 }
 
@@ -52,15 +57,15 @@ func (m metadata) encode(transaction uint64) (buckets, error) {
 	state, stateErr := json.Marshal(m.state)
 	notes, notesErr := json.Marshal(m.notes)
 	content := buckets{
-		metadb.MetaBucket: {metadb.MetaKey: state}, metadb.StableBucket: m.stable, ownBucket: {keyNotes: notes},
+		listBucket: {keyList: state}, stableBucket: m.stable, ownBucket: {keyNotes: notes},
 	}
 	content[ownBucket][keySum] = contentSum(transaction, content)
 	return content, errors.Join(stateErr, notesErr)
 }
 
 func contentSum(transaction uint64, content buckets) []byte {
-	sum := crc32.Checksum(content[metadb.MetaBucket][metadb.MetaKey], castagnoli)
-	sum = crc32.Update(sum, castagnoli, encodeLeaf(content[metadb.StableBucket], 0))
+	sum := crc32.Checksum(content[listBucket][keyList], castagnoli)
+	sum = crc32.Update(sum, castagnoli, encodeLeaf(content[stableBucket], 0))
 	sum = crc32.Update(sum, castagnoli, content[ownBucket][keyNotes])
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, transaction), sum)
 }
@@ -98,8 +103,8 @@ func (f *metaFile) decode(data []byte) error {
 	if err != nil {
 		return err
 	}
-	f.layout, f.content.stable = layout, content[metadb.StableBucket]
-	if f.content.stable == nil || content[metadb.MetaBucket] == nil {
+	f.layout, f.content.stable = layout, content[stableBucket]
+	if f.content.stable == nil || content[listBucket] == nil {
 		return errors.New("a bucket is missing")
 	}
 	sum, want := content[ownBucket][keySum], contentSum(layout.transaction, content)
@@ -113,7 +118,7 @@ func (f *metaFile) decode(data []byte) error {
 		}
 	}
 	err = errors.Join(
-		decodeIfSet(content[metadb.MetaBucket][metadb.MetaKey], &f.content.state),
+		decodeIfSet(content[listBucket][keyList], &f.content.state),
 		decodeIfSet(content[ownBucket][keyNotes], &f.content.notes))
 	if err != nil {
 		return err
@@ -131,8 +136,8 @@ func decodeIfSet(data []byte, value any) error {
 	return json.Unmarshal(data, value)
 }
 
-// checkSegmentList returns an error if raft-wal cannot have written the list.
-func checkSegmentList(state types.PersistentState) error {
+// checkSegmentList returns an error if no program can have written the list.
+func checkSegmentList(state segmentList) error {
 	for i, s := range state.Segments {
 		isLast := i == len(state.Segments)-1
 		valid := s.BaseIndex > 0 && s.MinIndex >= s.BaseIndex && s.ID < state.NextSegmentID
@@ -164,7 +169,7 @@ type metaFiles struct {
 func readMetaFiles(dir string) (*metaFiles, error) {
 	// In this order, a change that a running member makes meanwhile does not look like damage.
 	spare, spareErr := readMetaFile(filepath.Join(dir, copyName))
-	main, mainErr := readMetaFile(filepath.Join(dir, metadb.FileName))
+	main, mainErr := readMetaFile(filepath.Join(dir, metaName))
 	if err := errors.Join(spareErr, mainErr); err != nil {
 		return nil, err
 	}

@@ -2,18 +2,21 @@ package raftlog
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 
+	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/metadb"
+
+	"limpet/internal/sim"
 )
 
 // TestEitherFileMendsTheOther damages each part of either file. The term and the vote must stay the newest ones.
 func TestEitherFileMendsTheOther(t *testing.T) {
-	for _, name := range []string{metadb.FileName, copyName} {
+	for _, name := range []string{metaName, copyName} {
 		l, _ := writeLog(t, 100)
 		path := filepath.Join(l.dir, name)
 		var versions [][]byte
@@ -75,10 +78,14 @@ func TestCrashWhileTheTermIsWritten(t *testing.T) {
 
 // TestOlderProgramSharesTheLog lets raft-wal with bbolt and this package take turns. The list outgrows a page.
 func TestOlderProgramSharesTheLog(t *testing.T) {
-	dir := scratch(t)
+	dir := sim.TempDir(t)
 	last := uint64(0)
 	for term := uint64(1); term <= 8; term++ {
-		var w *wal.WAL
+		var w interface {
+			raft.LogStore
+			raft.StableStore
+			io.Closer
+		}
 		if term%2 == 1 {
 			w = must(wal.Open(dir, wal.WithSegmentSize(smallSegment)))
 		} else {
@@ -87,7 +94,7 @@ func TestOlderProgramSharesTheLog(t *testing.T) {
 			}
 			l := openSmall(t, dir)
 			mustHold(t, l, 1, last)
-			w = l.WAL
+			w = l
 		}
 		if got := must(w.GetUint64([]byte(KeyTerm))); got != term-1 || must(w.LastIndex()) != last {
 			t.Fatalf("got term %d and index %d, want %d and %d", got, must(w.LastIndex()), term-1, last)
@@ -105,7 +112,7 @@ func TestOlderListIsRefused(t *testing.T) {
 	l, _ := writeLog(t, 100)
 	older := must(os.ReadFile(filepath.Join(l.dir, copyName)))
 	check(t, l.StoreLog(textEntry(2, int(SegmentBytes))), l.StoreLog(textEntry(3, 100)), l.Close())
-	for _, name := range []string{metadb.FileName, copyName} {
+	for _, name := range []string{metaName, copyName} {
 		check(t, os.WriteFile(filepath.Join(l.dir, name), older, 0o600))
 	}
 	if s := examine(t, l.dir); !s.VoteLost {

@@ -7,49 +7,33 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/hashicorp/raft-wal/types"
-
 	"limpet/safefile"
 )
 
-// metaStore gives raft-wal the metadata that Examine has read, and stores its changes. Before raft-wal opens the log,
-// it repairs the end. If a crash has interrupted the sealing of a segment, raft-wal 0.4 regards the segment as sealed,
-// and every append would fail with "segment is sealed".
-//
-// It also makes sure that what is read is on disk (rewriteEnd).
+// metaStore has the metadata that Examine has read, and stores its changes. It also makes sure that what was read is on
+// disk (rewriteEnd).
 type metaStore struct {
-	vfs  types.VFS
-	end  tailEnd
+	vfs  *walFS
+	end  *tailEnd
 	last uint64 // the last index when the log was opened
-	// Set by Load if the end of the log may be only in the page cache: the error of the disk.
+	// Set by Open if the end of the log may be only in the page cache: the error of the disk.
 	unsynced error
 
-	mu    sync.Mutex // held while the files are written; guards files
-	files *metaFiles
+	mu     sync.Mutex // held while the files are written; guards the fields below
+	files  *metaFiles
+	closed bool
 }
 
-// tailEnd is the last complete record of the log, followed by zeros that replace an interrupted write.
+// tailEnd is the last complete record of the log.
 type tailEnd struct {
-	name   string // of the segment; empty if that does not exist yet
-	offset int64
-	data   []byte
+	info        segmentInfo
+	offset      int64
+	data        []byte
+	interrupted int64 // the bytes of an interrupted write that follow it
 }
 
 // errUnsynced means that a power cut could still remove what was read from the log.
 var errUnsynced = errors.New("the end of the raft log could not be written to the disk again")
-
-// Load implements types.MetaStore.
-func (m *metaStore) Load(dir string) (types.PersistentState, error) {
-	state := m.read().state
-	if len(state.Segments) == 0 {
-		return state, nil
-	}
-	err := m.rewriteEnd(dir)
-	if errors.Is(err, errUnsynced) {
-		m.unsynced, err = err, nil
-	}
-	return state, err
-}
 
 // rewriteEnd writes the newest record of the log and the log's metadata again, and syncs them. After a failed sync,
 // Linux keeps the pages and regards them as written. So after a restart, a process can read a record that is not on
@@ -58,8 +42,8 @@ func (m *metaStore) Load(dir string) (types.PersistentState, error) {
 // Older records are on disk: each one is synced before the next is written, and if that sync fails,
 // the next record overwrites it.
 func (m *metaStore) rewriteEnd(dir string) error {
-	if m.end.name != "" {
-		if err := m.rewriteTail(dir); err != nil {
+	if m.end != nil {
+		if err := m.rewriteTail(); err != nil {
 			return err
 		}
 	}
@@ -70,21 +54,21 @@ func (m *metaStore) rewriteEnd(dir string) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnsynced, err)
 	}
-	m.end = tailEnd{}
+	m.end = nil
 	return nil
 }
 
-func (m *metaStore) rewriteTail(dir string) error {
-	f, err := m.vfs.OpenWriter(dir, m.end.name)
+func (m *metaStore) rewriteTail() error {
+	f, err := m.vfs.open(m.end.info)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(m.end.data, m.end.offset)
-	if err == nil {
-		err = f.Sync()
+	end := m.end.offset + int64(len(m.end.data))
+	if err = f.erase(end, end+m.end.interrupted); err == nil {
+		err = f.write([][]byte{m.end.data}, m.end.offset)
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("%w: %s: %w", errUnsynced, m.end.name, err)
+		return fmt.Errorf("%w: %s: %w", errUnsynced, f.Name(), err)
 	}
 	return nil
 }
@@ -99,15 +83,13 @@ func (m *metaStore) read() metadata {
 func (m *metaStore) write(change func(*metadata)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.closed {
+		return errClosed
+	}
 	return m.files.write(change)
 }
 
-// CommitState implements types.MetaStore.
-func (m *metaStore) CommitState(state types.PersistentState) error {
-	return m.write(func(c *metadata) { c.setState(state) })
-}
-
-func (m *metadata) setState(state types.PersistentState) {
+func (m *metadata) setState(state segmentList) {
 	if state.NextSegmentID != m.state.NextSegmentID { // the end of the log may have been removed
 		m.notes.Synced, m.notes.Closed = 0, false
 	}
@@ -116,31 +98,44 @@ func (m *metadata) setState(state types.PersistentState) {
 
 func (m *metaStore) writeVote(term uint64, candidate []byte) error {
 	return m.write(func(c *metadata) {
-		c.stable[keyVoteTerm] = binary.LittleEndian.AppendUint64(nil, term) // as raft-wal encodes numbers
+		c.stable[keyVoteTerm] = binary.LittleEndian.AppendUint64(nil, term)
 		c.stable[keyVote] = bytes.Clone(candidate)
 	})
 }
 
-// GetStable implements types.MetaStore. It never returns a value whose write has failed: when a candidate repeats its
+// Get implements raft.StableStore. It never returns a value whose write has failed: when a candidate repeats its
 // request, raft grants the vote that it finds.
-func (m *metaStore) GetStable(key []byte) ([]byte, error) {
-	return bytes.Clone(m.read().stable[string(key)]), nil
+func (l *Log) Get(key []byte) ([]byte, error) {
+	return bytes.Clone(l.meta.read().stable[string(key)]), nil
 }
 
-// SetStable implements types.MetaStore. It does not write a value that is on disk already.
-func (m *metaStore) SetStable(key, value []byte) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	old, isSet := m.files.content.stable[string(key)]
+// Set implements raft.StableStore. It does not write a value that is on disk already.
+func (l *Log) Set(key, value []byte) error {
+	old, isSet := l.meta.read().stable[string(key)]
 	if isSet && bytes.Equal(old, value) {
 		return nil
 	}
-	return m.files.write(func(c *metadata) { c.stable[string(key)] = bytes.Clone(value) })
+	return l.meta.write(func(c *metadata) { c.stable[string(key)] = bytes.Clone(value) })
 }
 
-// Close implements types.MetaStore.
-func (m *metaStore) Close() error {
+// GetUint64 implements raft.StableStore. A key without a value has 0.
+func (l *Log) GetUint64(key []byte) (uint64, error) { return l.meta.read().number(string(key)), nil }
+
+// SetUint64 implements raft.StableStore.
+func (l *Log) SetUint64(key []byte, value uint64) error {
+	return l.Set(key, binary.LittleEndian.AppendUint64(nil, value))
+}
+
+func (m metadata) number(key string) uint64 {
+	if value := m.stable[key]; len(value) == 8 {
+		return binary.LittleEndian.Uint64(value)
+	}
+	return 0
+}
+
+func (m *metaStore) close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.closed = true
 	return m.files.close()
 }

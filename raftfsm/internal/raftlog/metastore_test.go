@@ -11,11 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/segment"
-	"github.com/hashicorp/raft-wal/types"
 
 	"limpet/internal/sim"
-	"limpet/testtime"
 )
 
 // smallSegment is so small that a few entries fill a segment.
@@ -24,8 +21,7 @@ const smallSegment = 4096
 // openSmall opens a log with small segments. It repairs the log as Open does.
 func openSmall(t *testing.T, dir string) *Log {
 	t.Helper()
-	vfs := newWALFS(dir, smallSegment)
-	l, err := examine(t, dir).open(0, vfs, vfs)
+	l, err := examine(t, dir).open(0, smallSegment)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,10 +41,7 @@ func examine(t *testing.T, dir string) *Survey {
 // kill closes a log without noting where it ends.
 func kill(t *testing.T, l *Log) {
 	t.Helper()
-	if err := l.WAL.Close(); err != nil {
-		t.Fatal(err)
-	}
-	l.vfs.close()
+	check(t, l.closeFiles())
 }
 
 // isSealed reports whether the segment at path has an index.
@@ -117,13 +110,13 @@ func copyFile(t *testing.T, from, to string) {
 // the next one, and the last index in it.
 func sealedByCrash(t *testing.T) (dir string, last uint64) {
 	t.Helper()
-	from := scratch(t)
+	from := sim.TempDir(t)
 	w := openSmall(t, from)
-	before := filepath.Join(scratch(t), "meta")
+	before := filepath.Join(sim.TempDir(t), "meta")
 	for last = 1; ; last++ {
 		copyFile(t, filepath.Join(from, "wal-meta.db"), before)
 		mustStore(t, w, last, last)
-		if isSealed(t, filepath.Join(from, segment.FileName(types.SegmentInfo{BaseIndex: 1}))) {
+		if isSealed(t, filepath.Join(from, segmentInfo{BaseIndex: 1}.fileName())) {
 			break
 		}
 		if last > 100 {
@@ -134,10 +127,10 @@ func sealedByCrash(t *testing.T) (dir string, last uint64) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	dir = scratch(t)
+	dir = sim.TempDir(t)
 	copyFile(t, before, filepath.Join(dir, "wal-meta.db"))
-	first := types.SegmentInfo{ID: 0, BaseIndex: 1}
-	copyFile(t, filepath.Join(from, segment.FileName(first)), filepath.Join(dir, segment.FileName(first)))
+	first := segmentInfo{ID: 0, BaseIndex: 1}
+	copyFile(t, filepath.Join(from, first.fileName()), filepath.Join(dir, first.fileName()))
 	return dir, last
 }
 
@@ -145,8 +138,8 @@ func sealedByCrash(t *testing.T) (dir string, last uint64) {
 // sealing of a segment and the creation of the next one. raft-wal alone refuses every append to it.
 func TestCrashBetweenSealAndRotation(t *testing.T) {
 	dir, last := sealedByCrash(t)
-	plain := scratch(t)
-	for _, name := range []string{"wal-meta.db", segment.FileName(types.SegmentInfo{BaseIndex: 1})} {
+	plain := sim.TempDir(t)
+	for _, name := range []string{"wal-meta.db", segmentInfo{BaseIndex: 1}.fileName()} {
 		copyFile(t, filepath.Join(dir, name), filepath.Join(plain, name))
 	}
 	unrepaired, err := wal.Open(plain, wal.WithSegmentSize(smallSegment))
@@ -177,10 +170,10 @@ func TestTornTail(t *testing.T) {
 		"the commit is missing": func(d []byte, _, to int) { clear(d[to-frameHeader : to]) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := scratch(t)
+			dir := sim.TempDir(t)
 			w := openSmall(t, dir)
 			mustStore(t, w, 1, 3)
-			path := filepath.Join(dir, segment.FileName(types.SegmentInfo{BaseIndex: 1}))
+			path := filepath.Join(dir, segmentInfo{BaseIndex: 1}.fileName())
 			before := scanFile(t, path)
 			mustStore(t, w, 4, 4)
 			after := scanFile(t, path)
@@ -205,7 +198,7 @@ func TestTornTail(t *testing.T) {
 // not count as sealed, and must be sealed when the record is written again.
 func TestTornSeal(t *testing.T) {
 	dir, last := sealedByCrash(t)
-	path := filepath.Join(dir, segment.FileName(types.SegmentInfo{BaseIndex: 1}))
+	path := filepath.Join(dir, segmentInfo{BaseIndex: 1}.fileName())
 	data, _ := os.ReadFile(path)
 	sealed := scanFile(t, path)
 	clear(data[sealed.end-frameHeader : sealed.end]) // the commit never arrived
@@ -221,8 +214,7 @@ func TestTornSeal(t *testing.T) {
 	mustHold(t, openSmall(t, dir), 1, last+20)
 }
 
-// TestUnknownFormat checks that a log of a newer raft-wal is refused and not changed. raft-wal 0.4
-// would regard it as incomplete and overwrite the segment.
+// TestUnknownFormat checks that a log of a newer raft-wal is refused and not changed.
 func TestUnknownFormat(t *testing.T) {
 	const firstType = segmentHeader // offset of the first frame's type
 	for name, change := range map[string]func(data []byte){
@@ -232,13 +224,13 @@ func TestUnknownFormat(t *testing.T) {
 		"both, and a newer version": func(d []byte) { d[7], d[firstType] = 1, 4 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := scratch(t)
+			dir := sim.TempDir(t)
 			w := openSmall(t, dir)
 			mustStore(t, w, 1, 1)
 			if err := w.Close(); err != nil {
 				t.Fatal(err)
 			}
-			path := filepath.Join(dir, segment.FileName(types.SegmentInfo{BaseIndex: 1}))
+			path := filepath.Join(dir, segmentInfo{BaseIndex: 1}.fileName())
 			data, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
@@ -267,22 +259,21 @@ func TestUnknownFormat(t *testing.T) {
 // scanFile scans the first segment of a log.
 func scanFile(t *testing.T, path string) *segmentScan {
 	t.Helper()
-	scan, _, err := readSegment(path, types.SegmentInfo{BaseIndex: 1, Codec: wal.CodecBinaryV1})
+	scan, _, err := readSegment(path, segmentInfo{BaseIndex: 1, Codec: entryCodec})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return scan
 }
 
-// TestMetaRemoved checks that a log without its list of segments is refused. raft-wal would delete
-// the segments.
+// TestMetaRemoved checks that a log without its list of segments is refused.
 func TestMetaRemoved(t *testing.T) {
 	for name, lose := range map[string]func(path string) error{
 		"removed": os.Remove,
 		"emptied": func(path string) error { return os.Truncate(path, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := scratch(t)
+			dir := sim.TempDir(t)
 			l, err := Open(dir, 1<<20)
 			if err != nil {
 				t.Fatal(err)
@@ -305,15 +296,6 @@ func TestMetaRemoved(t *testing.T) {
 			}
 		})
 	}
-}
-
-// scratch returns a temporary folder for a log. raft-wal may still create a segment in it when the
-// test ends, since its Close does not wait for that.
-func scratch(t *testing.T) string {
-	t.Helper()
-	dir := sim.TempDir(t)
-	t.Cleanup(func() { testtime.Until(t, dir+" to be removed", func() bool { return os.RemoveAll(dir) == nil }) })
-	return dir
 }
 
 // TestLogFilesArePrivate checks that only their owner can read the files of the log, even in a copy of the

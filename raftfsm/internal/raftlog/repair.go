@@ -2,14 +2,9 @@ package raftlog
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"os"
 	"time"
-
-	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/types"
 
 	"limpet/safefile"
 )
@@ -23,7 +18,7 @@ import (
 func (s *Survey) Repair(first, last uint64, lost Position) (err error) {
 	defer func() { err = errors.Join(err, s.files.close()) }()
 	old := s.files.content.state
-	next := types.PersistentState{NextSegmentID: old.NextSegmentID}
+	next := segmentList{NextSegmentID: old.NextSegmentID}
 	// The IDs of new files are reserved first. A file with a higher one would mean that the list is an old one.
 	if err := s.files.write(func(c *metadata) { c.state.NextSegmentID += uint64(len(old.Segments)) }); err != nil {
 		return err
@@ -50,7 +45,12 @@ func (s *Survey) Repair(first, last uint64, lost Position) (err error) {
 		}
 		next.Segments = append(next.Segments, info)
 	}
-	addTail(&next, s.files.content.state.NextSegmentID)
+	base := uint64(1)
+	if len(next.Segments) > 0 {
+		base = next.tail().MaxIndex + 1
+	}
+	next.NextSegmentID = s.files.content.state.NextSegmentID
+	next.addTail(base, SegmentBytes) // Open creates its file
 	err = s.files.write(func(c *metadata) {
 		c.setState(next)
 		c.notes.Lost = lost
@@ -61,22 +61,9 @@ func (s *Survey) Repair(first, last uint64, lost Position) (err error) {
 	return err
 }
 
-// addTail appends an empty segment to the list. raft-wal creates its file.
-func addTail(state *types.PersistentState, id uint64) {
-	base := uint64(1)
-	if n := len(state.Segments); n > 0 {
-		base = state.Segments[n-1].MaxIndex + 1
-	}
-	state.Segments = append(state.Segments, types.SegmentInfo{
-		ID: id, BaseIndex: base, MinIndex: base, Codec: wal.CodecBinaryV1,
-		CreateTime: time.Now(), SizeLimit: uint32(SegmentBytes),
-	})
-	state.NextSegmentID = id + 1
-}
-
 // copySegment writes the entries from info.MinIndex to info.MaxIndex to a sealed segment with info.ID, and returns its
 // description.
-func (s *Survey) copySegment(from *segmentScan, info types.SegmentInfo) (types.SegmentInfo, error) {
+func (s *Survey) copySegment(from *segmentScan, info segmentInfo) (segmentInfo, error) {
 	source := from.data
 	if source == nil {
 		var err error
@@ -85,32 +72,20 @@ func (s *Survey) copySegment(from *segmentScan, info types.SegmentInfo) (types.S
 		}
 	}
 	info.BaseIndex, info.SealTime = info.MinIndex, time.Now()
-	data, recordStart := encodeSegmentHeader(info), 0
-	var offsets []byte
+	records := newRecord(info, 0)
+	var places []place
 	for index := info.MinIndex; index <= info.MaxIndex; index++ {
 		payload, err := readEntry(bytes.NewReader(source), from.places[index-from.info.BaseIndex])
 		if err != nil {
 			return info, &Damage{File: s.pathOf(from.info), Err: err}
 		}
-		offsets = binary.LittleEndian.AppendUint32(offsets, uint32(len(data)))
-		data = appendRecord(data, recordStart, frameEntry, payload)
-		recordStart = len(data)
+		places = append(places, records.addFrame(frameEntry, payload))
+		records.commit()
 	}
-	info.IndexStart = uint64(len(data) + frameHeader)
-	data = appendRecord(data, recordStart, frameIndex, offsets)
+	info.IndexStart = records.addIndex(places)
+	data := bytes.Join(records.commit(), nil)
 	info.SizeLimit = uint32(len(data))
 	return info, safefile.Write(s.pathOf(info), data)
-}
-
-// appendRecord appends a frame, and the commit of the record that begins at start.
-func appendRecord(data []byte, start int, kind uint32, payload []byte) []byte {
-	data = binary.LittleEndian.AppendUint32(data, kind)
-	data = binary.LittleEndian.AppendUint32(data, uint32(len(payload)))
-	data = append(data, payload...)
-	data = append(data, make([]byte, padded(len(payload))-len(payload))...)
-	sum := crc32.Checksum(data[start:], castagnoli)
-	data = binary.LittleEndian.AppendUint32(data, frameCommit)
-	return binary.LittleEndian.AppendUint32(data, sum)
 }
 
 // DropDamaged removes the entries up to the end of a damaged segment from an open log. A snapshot must cover them.
@@ -121,7 +96,7 @@ func (l *Log) DropDamaged(d *Damage) error {
 	}
 	setAside(l.dir, []string{d.File}, os.Link)
 	l.recent.clear()
-	return l.WAL.DeleteRange(first, d.Last)
+	return l.trim(d.Last)
 }
 
 // HasMetadataIn reports whether path is one of the two files with the term, the vote and the list of segments.
@@ -137,6 +112,6 @@ func (l *Log) RewriteMetadata() error {
 	if err := errors.Join(files.finish(), files.close()); err != nil {
 		return err
 	}
-	files.main.problem, files.spare.problem = types.ErrCorrupt, types.ErrCorrupt
+	files.main.problem, files.spare.problem = os.ErrInvalid, os.ErrInvalid
 	return files.write(func(*metadata) {})
 }

@@ -6,8 +6,6 @@ import (
 	"math"
 
 	"github.com/hashicorp/raft"
-	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/types"
 )
 
 // ReadEntries calls visit with each good entry of the log, in order. It changes nothing. If the list of segments is
@@ -32,7 +30,7 @@ func (s *Survey) ReadEntries(visit func(*raft.Log) error) error {
 	return nil
 }
 
-func (s *Survey) readEntriesOf(info types.SegmentInfo, visit func(*raft.Log) error) error {
+func (s *Survey) readEntriesOf(info segmentInfo, visit func(*raft.Log) error) error {
 	scan, _, err := readSegment(s.pathOf(info), info)
 	if err != nil {
 		return err
@@ -53,5 +51,5 @@ func (s *Survey) readEntriesOf(info types.SegmentInfo, visit func(*raft.Log) err
 func (s *segmentScan) entryAt(file io.ReaderAt, index uint64) (e *raft.Log, ok bool) {
 	payload, err := readEntry(file, s.places[index-s.info.BaseIndex])
 	e = new(raft.Log)
-	return e, err == nil && new(wal.BinaryCodec).Decode(payload, e) == nil
+	return e, err == nil && decodeEntry(payload, e) == nil
 }

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math/bits"
-
-	"github.com/hashicorp/raft-wal/types"
 )
 
 // The layout of a segment file (raft-wal, segment/format.go):
@@ -16,7 +14,7 @@ import (
 //   - a header of 32 bytes: the magic number, the first index, the segment's ID, and the codec
 //   - frames: a byte with the type, three zero bytes, four bytes with the length, little endian,
 //     and the payload, padded to 8 bytes
-//   - zeros up to the end of the file
+//   - zeros up to the end of the file, unless that grows with each record
 //
 // A commit frame has no payload. Instead of a length it has a CRC-32C of everything after the
 // commit before it. That of the first commit includes the header of the file.
@@ -43,28 +41,32 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // errSegmentFormat: the file may have records that were acknowledged, in a format that this program
-// cannot read. raft-wal alone would regard them as incomplete and overwrite them.
+// cannot read.
 var errSegmentFormat = errors.New("the raft log is in a format that this program does not know; nothing was changed: " +
 	"use the newer limpet that has written it, or, if it is damaged, restore the data directory from another copy")
 
-// place says where a good entry is in its segment, and has the CRC-32C of its payload. It is zero for a lost entry.
-type place struct{ offset, sum uint32 }
+// place says where a good entry is in its segment. It is zero for a lost entry.
+type place struct {
+	offset, size uint32 // of its frame, and of the payload
+	// The CRC-32C of its record up to the frame, and up to the end of the payload. So one pass gives all checksums.
+	sumBefore, sumAfter uint32
+}
 
 // segmentScan is what the bytes of a segment hold.
 type segmentScan struct {
-	info   types.SegmentInfo
+	info   segmentInfo
 	data   []byte  // the file, with flipped bits mended
 	places []place // of the entries from info.BaseIndex up to the last good one
 
-	lastRecord, end int   // offsets of the last good record, and after it
-	hasIndex        bool  // that record seals the segment
-	damage          error // the first damage; nil if there is none
+	lastRecord, end int    // offsets of the last good record, and after it
+	indexStart      uint64 // see segmentInfo; 0 unless that record seals the segment
+	damage          error  // the first damage; nil if there is none
 }
 
 // scanSegment finds the good records of a segment. What follows the last one is left to the caller.
-func scanSegment(data []byte, info types.SegmentInfo) (*segmentScan, error) {
+func scanSegment(data []byte, info segmentInfo) (*segmentScan, error) {
 	s := &segmentScan{info: info, data: data}
-	for !s.hasIndex {
+	for s.indexStart == 0 {
 		if s.addRecord(s.end) {
 			continue
 		}
@@ -98,12 +100,13 @@ func (s *segmentScan) addRecord(start int) bool {
 	if !ok || b.unknown || start == 0 && !bytes.HasPrefix(s.data, encodeSegmentHeader(s.info)) {
 		return false
 	}
-	places, hasIndex := s.places, false
+	places, indexStart := s.places, uint64(0)
+	sum, summed := uint32(0), start                      // the CRC of the record up to an offset
 	mayBeLost := uint64(start-s.end) / (2 * frameHeader) // so many entries fit into the gap
 	for pos := max(start, segmentHeader); pos < b.end-frameHeader; {
 		payload := payloadAt(s.data, pos)
 		if s.data[pos] == frameIndex {
-			hasIndex = true
+			indexStart = uint64(pos + frameHeader)
 		} else {
 			index, _ := binary.Uvarint(payload)
 			next := s.info.BaseIndex + uint64(len(places))
@@ -111,12 +114,15 @@ func (s *segmentScan) addRecord(start int) bool {
 				return false
 			}
 			places = append(places, make([]place, index-next)...)
-			places = append(places, place{uint32(pos), crc32.Checksum(payload, castagnoli)})
+			before := crc32.Update(sum, castagnoli, s.data[summed:pos])
+			summed = pos + frameHeader + len(payload)
+			sum = crc32.Update(before, castagnoli, s.data[pos:summed])
+			places = append(places, place{uint32(pos), uint32(len(payload)), before, sum})
 			mayBeLost = 0
 		}
 		pos += frameHeader + padded(len(payload))
 	}
-	s.places, s.hasIndex, s.lastRecord, s.end = places, hasIndex, start, b.end
+	s.places, s.indexStart, s.lastRecord, s.end = places, indexStart, start, b.end
 	return true
 }
 
@@ -178,8 +184,8 @@ func flippedBit(difference uint32, size int) int {
 	return -1
 }
 
-// hasBlankSector reports whether any sector has only zeros within data[from:to]. Segments are filled with zeros before
-// they are used, so an interrupted write leaves such a sector.
+// hasBlankSector reports whether any sector has only zeros within data[from:to]. An interrupted write leaves such a
+// sector, or a file that ends within the record.
 func hasBlankSector(data []byte, from, to int) bool {
 	for from < to {
 		next := min(to, (from/sectorBytes+1)*sectorBytes)
@@ -259,7 +265,7 @@ func payloadAt(data []byte, pos int) []byte {
 
 func padded(size int) int { return (size + frameHeader - 1) &^ (frameHeader - 1) }
 
-func encodeSegmentHeader(info types.SegmentInfo) (b []byte) {
+func encodeSegmentHeader(info segmentInfo) (b []byte) {
 	for _, field := range []uint64{segmentMagic, info.BaseIndex, info.ID, info.Codec} {
 		b = binary.LittleEndian.AppendUint64(b, field)
 	}

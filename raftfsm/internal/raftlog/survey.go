@@ -3,17 +3,12 @@ package raftlog
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
-
-	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/segment"
-	"github.com/hashicorp/raft-wal/types"
 
 	"limpet/safefile"
 )
@@ -43,7 +38,7 @@ type Survey struct {
 	files    *metaFiles
 	lost     []indexRange            // sorted
 	segments map[uint64]*segmentScan // by ID; only damaged ones have their data
-	end      tailEnd
+	end      *tailEnd                // nil if the last segment does not exist
 }
 
 // indexRange is the entries from first to last.
@@ -89,15 +84,15 @@ func Examine(ctx context.Context, dir string, scope Scope) (*Survey, error) {
 }
 
 // segmentFiles returns what the names of the segments in dir tell, sorted by their first indexes.
-func segmentFiles(dir string) (list []types.SegmentInfo, err error) {
+func segmentFiles(dir string) (list []segmentInfo, err error) {
 	names, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
 	for _, name := range names {
-		info := types.SegmentInfo{Codec: wal.CodecBinaryV1}
-		_, _ = fmt.Sscanf(name.Name(), "%020d-%016x.wal", &info.BaseIndex, &info.ID) // the result is compared
-		if name.Name() == segment.FileName(info) {
+		info := segmentInfo{Codec: entryCodec}
+		_, _ = fmt.Sscanf(name.Name(), segmentNameFormat, &info.BaseIndex, &info.ID) // the result is compared
+		if name.Name() == info.fileName() {
 			info.MinIndex = info.BaseIndex
 			list = append(list, info)
 		}
@@ -105,8 +100,8 @@ func segmentFiles(dir string) (list []types.SegmentInfo, err error) {
 	return list, err
 }
 
-// isUnlisted reports whether a segment has records, and is newer than the list. raft-wal would delete it.
-func (s *Survey) isUnlisted(info types.SegmentInfo) bool {
+// isUnlisted reports whether a segment has records, and is newer than the list. Open would delete it.
+func (s *Survey) isUnlisted(info segmentInfo) bool {
 	if info.ID < s.files.content.state.NextSegmentID {
 		return false
 	}
@@ -118,12 +113,12 @@ func (s *Survey) addFinding(path string, err error, last uint64) {
 	s.Findings = append(s.Findings, &Damage{File: path, Err: err, Last: last})
 }
 
-func (s *Survey) pathOf(info types.SegmentInfo) string {
-	return filepath.Join(s.dir, segment.FileName(info))
+func (s *Survey) pathOf(info segmentInfo) string {
+	return filepath.Join(s.dir, info.fileName())
 }
 
 // examineSegment must be called for the newest segment first.
-func (s *Survey) examineSegment(info types.SegmentInfo, isTail, fromDevice bool) (err error) {
+func (s *Survey) examineSegment(info segmentInfo, isTail, fromDevice bool) (err error) {
 	path := s.pathOf(info)
 	if fromDevice || isTail {
 		safefile.DropPageCache(path)
@@ -148,8 +143,8 @@ func (s *Survey) examineSegment(info types.SegmentInfo, isTail, fromDevice bool)
 }
 
 // readSegment scans a file. A missing one counts as empty. unreadable is set if a part is cut off or cannot be read.
-func readSegment(path string, info types.SegmentInfo) (scan *segmentScan, unreadable, err error) {
-	if info.Codec != wal.CodecBinaryV1 {
+func readSegment(path string, info segmentInfo) (scan *segmentScan, unreadable, err error) {
+	if info.Codec != entryCodec {
 		return nil, nil, fmt.Errorf("%s: codec %d: %w", path, info.Codec, errSegmentFormat)
 	}
 	data, unreadable, err := readDespiteErrors(path)
@@ -168,12 +163,12 @@ func readSegment(path string, info types.SegmentInfo) (scan *segmentScan, unread
 }
 
 // readSealed scans a segment that is not written any more.
-func readSealed(path string, info types.SegmentInfo) (*segmentScan, error) {
+func readSealed(path string, info segmentInfo) (*segmentScan, error) {
 	scan, unreadable, err := readSegment(path, info)
 	if err != nil {
 		return nil, err
 	}
-	isComplete := scan.hasIndex && scan.nextIndex() > info.MaxIndex
+	isComplete := scan.indexStart > 0 && scan.nextIndex() > info.MaxIndex
 	switch {
 	case isComplete && scan.damage == nil: // the rest of the file is never read
 	case unreadable != nil:
@@ -185,7 +180,7 @@ func readSealed(path string, info types.SegmentInfo) (*segmentScan, error) {
 }
 
 // readTail scans the segment to which entries are appended, and decides what the bytes after its last good record are.
-func (s *Survey) readTail(path string, info types.SegmentInfo) (*segmentScan, error) {
+func (s *Survey) readTail(path string, info segmentInfo) (*segmentScan, error) {
 	scan, unreadable, err := readSegment(path, info)
 	if err != nil {
 		return nil, err
@@ -199,10 +194,10 @@ func (s *Survey) readTail(path string, info types.SegmentInfo) (*segmentScan, er
 	isMissing := errors.Is(unreadable, os.ErrNotExist)
 	switch {
 	case isMissing && lastGood == s.Last:
-		return scan, nil // raft-wal lists a segment before it creates it
+		return scan, nil // a segment is listed before it is created
 	case unreadable != nil:
 		scan.damage = unreadable
-		endsHere := scan.hasIndex || len(rest) >= frameHeader && isZero(rest[:frameHeader])
+		endsHere := scan.indexStart > 0 || len(rest) >= frameHeader && isZero(rest[:frameHeader])
 		s.OpenEnd = !endsHere || lastGood < s.Last
 	case lastGood < s.Last:
 		scan.noteDamage("the entries from index %d on are damaged or missing, although they were synced", lastGood+1)
@@ -219,8 +214,7 @@ func (s *Survey) readTail(path string, info types.SegmentInfo) (*segmentScan, er
 		s.Interrupted = written
 	}
 	s.OpenEnd = s.OpenEnd && !s.Closed
-	end := slices.Concat(scan.data[scan.lastRecord:scan.end], make([]byte, written))
-	s.end = tailEnd{segment.FileName(info), int64(scan.lastRecord), end}
+	s.end = &tailEnd{info, int64(scan.lastRecord), bytes.Clone(scan.data[scan.lastRecord:scan.end]), int64(written)}
 	return scan, nil
 }
 
@@ -300,12 +294,7 @@ func (s *Survey) GoodUntil(index uint64) uint64 {
 }
 
 // Term returns raft's current term.
-func (s *Survey) Term() uint64 {
-	if value := s.files.content.stable[KeyTerm]; len(value) == 8 {
-		return binary.LittleEndian.Uint64(value)
-	}
-	return 0
-}
+func (s *Survey) Term() uint64 { return s.files.content.number(KeyTerm) }
 
 // TermAt returns the term of an entry; 0 if the log does not have it.
 func (s *Survey) TermAt(index uint64) uint64 {

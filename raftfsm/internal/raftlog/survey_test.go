@@ -11,11 +11,11 @@ import (
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/segment"
-	"github.com/hashicorp/raft-wal/types"
+
+	"limpet/internal/sim"
 )
 
-var firstSegment = types.SegmentInfo{BaseIndex: 1, MinIndex: 1, Codec: wal.CodecBinaryV1}
+var firstSegment = segmentInfo{BaseIndex: 1, MinIndex: 1, Codec: entryCodec}
 
 func must[T any](v T, err error) T {
 	if err != nil {
@@ -39,13 +39,13 @@ func textEntry(index uint64, size int) *raft.Log {
 // writeLog writes a record for each size, and returns the open log and the path of its first segment.
 func writeLog(t *testing.T, sizes ...int) (*Log, string) {
 	t.Helper()
-	dir := scratch(t)
+	dir := sim.TempDir(t)
 	l := must(Open(dir, 0))
 	t.Cleanup(func() { _ = l.Close() })
 	for i, size := range sizes {
 		check(t, l.StoreLog(textEntry(uint64(i+1), size)))
 	}
-	return l, filepath.Join(dir, segment.FileName(firstSegment))
+	return l, filepath.Join(dir, firstSegment.fileName())
 }
 
 func TestEveryFlippedBitIsMended(t *testing.T) {
@@ -216,9 +216,11 @@ func TestChangedEntryIsNotReturned(t *testing.T) {
 }
 
 func FuzzScanSegment(f *testing.F) {
-	valid := appendRecord(encodeSegmentHeader(firstSegment), 0, frameEntry, []byte{1, 1, 0, 0, 0})
-	f.Add(valid)
-	f.Add(appendRecord(slices.Clone(valid), len(valid), frameIndex, []byte{segmentHeader, 0, 0, 0}))
+	r := newRecord(firstSegment, 0)
+	at := must(r.addEntry(textEntry(1, 3)))
+	f.Add(bytes.Join(r.commit(), nil))
+	r.addIndex([]place{at})
+	f.Add(bytes.Join(r.commit(), nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s, err := scanSegment(slices.Clone(data), firstSegment)
 		if err != nil {

@@ -44,7 +44,7 @@ func (v *view) GetLog(index uint64, e *raft.Log) error {
 	return nil
 }
 
-// StoreLogs implements raft.LogStore. It returns an error if there would be a gap, which raft-wal
+// StoreLogs implements raft.LogStore. It returns an error if there would be a gap, which Log
 // allows in an empty log. raft learns the real end of its log only at a new start, so the member
 // must stop.
 func (v *view) StoreLogs(logs []*raft.Log) error {

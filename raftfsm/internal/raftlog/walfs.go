@@ -7,15 +7,13 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/hashicorp/raft-wal/fs"
-	"github.com/hashicorp/raft-wal/types"
 	"golang.org/x/sys/unix"
 
 	"limpet/safefile"
 )
 
 // spareName is the next segment while it is prepared: filled with zeros and synced. It is not part
-// of the log until it is renamed; raft-wal ignores this name.
+// of the log until it is renamed.
 const spareName = "spare.tmp"
 
 const (
@@ -28,7 +26,7 @@ const (
 	zeroSyncBytes = 256 << 10
 )
 
-// walFS is raft-wal's file system, except that segments are filled with zeros before they are used.
+// walFS creates segments. Unless their records are large, they are filled with zeros before they are used.
 // Writing to such blocks changes no metadata, so fdatasync needs one flush of the device. If the
 // blocks were only reserved, as by fallocate, each sync would also commit the file system's
 // journal, with a second flush and several more blocks.
@@ -40,10 +38,9 @@ const (
 // The zeros are written in the background, to a spare file. This becomes the next segment when it
 // is renamed.
 type walFS struct {
-	*fs.FS
 	dir    string
-	size   uint64
-	noSync bool // segments are not synced; set before the first write
+	size   int64 // a segment is sealed at this size
+	noSync bool  // segments are not synced; set before the first write
 
 	observe Observer // set before the first write
 
@@ -52,34 +49,31 @@ type walFS struct {
 	spareDone chan struct{} // closed when the spare segment is complete; nil if none is being prepared
 }
 
-func newWALFS(dir string, size uint64) *walFS {
-	return &walFS{FS: fs.New(), dir: dir, size: size}
+// create creates the file of a segment, with info.SizeLimit zeros.
+func (w *walFS) create(info segmentInfo) (*walFile, error) {
+	path, size := filepath.Join(w.dir, info.fileName()), int64(info.SizeLimit)
+	if size == 0 {
+		if err := writeZeros(path, 0); err != nil {
+			return nil, err
+		}
+	} else if err := w.renameSpare(path, size); err != nil {
+		return nil, err
+	}
+	if err := safefile.SyncDir(w.dir); err != nil {
+		return nil, err
+	}
+	return w.open(info)
 }
 
-// Create implements types.VFS.
-func (w *walFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	path := filepath.Join(dir, name)
-	if _, err := os.Lstat(path); err == nil {
-		return nil, fmt.Errorf("create %s: %w", path, os.ErrExist)
-	}
+// renameSpare moves a spare segment of the given size to path. If none is prepared, it writes one first.
+func (w *walFS) renameSpare(path string, size int64) error {
 	spare := filepath.Join(w.dir, spareName)
 	if ready := w.takeSpare(spare); !ready || size != w.size {
 		if err := writeZeros(spare, size); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	if err := os.Rename(spare, path); err != nil {
-		return nil, err
-	}
-	if err := safefile.SyncDir(dir); err != nil {
-		return nil, err
-	}
-	f, err := w.OpenWriter(dir, name)
-	if err != nil {
-		return nil, err
-	}
-	w.prepareSpare(spare)
-	return f, nil
+	return os.Rename(spare, path)
 }
 
 // takeSpare waits for the spare segment that is being prepared. It reports whether a complete one
@@ -94,20 +88,23 @@ func (w *walFS) takeSpare(path string) bool {
 	}
 	<-spareDone
 	info, err := os.Stat(path)
-	return err == nil && uint64(info.Size()) == w.size
+	return err == nil && info.Size() == w.size
 }
 
-// prepareSpare writes the next spare segment in the background.
-func (w *walFS) prepareSpare(path string) {
+// prepareSpare writes the next spare segment in the background, unless that was done.
+func (w *walFS) prepareSpare() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	done := make(chan struct{})
+	if w.spareDone != nil {
+		return
+	}
+	path, done := filepath.Join(w.dir, spareName), make(chan struct{})
 	w.spareDone = done
 	// Owner: walFS; ends when the spare is written. close waits for it.
 	go func() {
 		defer close(done)
 		if err := writeZeros(path, w.size); err != nil {
-			_ = os.Remove(path) // Create will try again, and return the error
+			_ = os.Remove(path) // create will try again, and return the error
 		}
 	}()
 }
@@ -119,48 +116,95 @@ func (w *walFS) close() {
 	_ = os.Remove(spare)
 }
 
-// OpenWriter implements types.VFS.
-func (w *walFS) OpenWriter(dir, name string) (types.WritableFile, error) {
-	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR, 0)
+// open opens a segment for writing.
+func (w *walFS) open(info segmentInfo) (*walFile, error) {
+	f, err := os.OpenFile(filepath.Join(w.dir, info.fileName()), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
-	return &walFile{File: f, fs: w}, nil
+	return &walFile{File: f, fs: w, zeros: int64(info.SizeLimit)}, nil
 }
 
 // walFile is a segment that is open for writing.
 type walFile struct {
 	*os.File
-	fs *walFS
+	fs    *walFS
+	zeros int64 // it was created with so many; after them it grows
 
 	from, to int64 // the bytes of the newest write
 	failed   bool  // that write or its sync has failed
 }
 
-// clearFailedWrite puts zeros back where a write has failed. If its bytes stayed, a later write that is interrupted
-// would leave no blank sector, and would look like damage.
-func (f *walFile) clearFailedWrite() error {
-	if !f.failed {
-		return nil
+// write writes a record at offset, and syncs it.
+func (f *walFile) write(pieces [][]byte, offset int64) error {
+	// If the bytes of a failed write stayed, an interrupted one would leave no blank sector, and would look like damage.
+	if f.failed {
+		if err := errors.Join(f.erase(f.from, f.to), f.sync()); err != nil {
+			return err
+		}
 	}
-	if _, err := f.File.WriteAt(make([]byte, f.to-f.from), f.from); err != nil {
-		return err
+	n, err := writePieces(f.File, pieces, offset)
+	f.from, f.to = offset, offset+n
+	if n > 0 {
+		f.observeWrite()
 	}
-	return f.Sync()
+	if errors.Is(err, unix.EIO) { // the kernel must read a block before it changes a part of it
+		if _, readErr := f.ReadAt(make([]byte, 1), f.to); errors.Is(readErr, unix.EIO) {
+			err = &Damage{File: f.Name(), Err: fmt.Errorf("offset %d cannot be read: %w", f.to, unix.EIO)}
+		}
+	}
+	if err == nil {
+		err = f.sync()
+	}
+	f.failed = err != nil
+	return err
 }
 
-// Sync makes the data durable. fdatasync is enough, since the size and the blocks of the file do
-// not change after its creation.
-func (f *walFile) Sync() error {
+// erase removes the bytes [from, to), which are the last ones written. Where the file has grown, it gives the blocks
+// back: after an error they are as unsafe as reserved ones.
+func (f *walFile) erase(from, to int64) error {
+	if err := f.Truncate(max(from, f.zeros)); err != nil {
+		return err
+	}
+	_, err := writePieces(f.File, [][]byte{make([]byte, max(0, min(to, f.zeros)-from))}, from)
+	return err
+}
+
+// sync makes the data durable, and the size of the file.
+func (f *walFile) sync() error {
 	if f.fs.noSync {
 		return nil
 	}
 	err := Fdatasync(f.File)
-	f.failed = err != nil
 	if err != nil {
 		safefile.DropPageCache(f.Name()) // an older limpet may have reserved its blocks only
 	}
 	return err
+}
+
+// maxPieces is the most that pwritev takes.
+const maxPieces = 1024
+
+// writePieces writes the pieces one after the other at offset, and may change the slice. Tests replace it.
+var writePieces = func(f *os.File, pieces [][]byte, offset int64) (written int64, _ error) {
+	for len(pieces) > 0 {
+		n, err := unix.Pwritev(int(f.Fd()), pieces[:min(len(pieces), maxPieces)], offset+written)
+		if errors.Is(err, unix.EINTR) {
+			continue
+		}
+		if err != nil {
+			return written, &os.PathError{Op: "write", Path: f.Name(), Err: err}
+		}
+		written += int64(n)
+		for len(pieces) > 0 && n >= len(pieces[0]) {
+			n -= len(pieces[0])
+			pieces = pieces[1:]
+		}
+		if n > 0 {
+			pieces[0] = pieces[0][n:]
+		}
+	}
+	return written, nil
 }
 
 // Fdatasync makes the data of a file durable. Tests replace it by a function that fails.
@@ -173,15 +217,15 @@ var Fdatasync = func(f *os.File) error {
 }
 
 // writeZeros creates a file with size zeros and syncs it.
-func writeZeros(path string, size uint64) (err error) {
+func writeZeros(path string, size int64) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	zeros := make([]byte, zeroWriteBytes)
-	for done := uint64(0); done < size; {
-		n := min(uint64(len(zeros)), size-done)
+	for done := int64(0); done < size; {
+		n := min(int64(len(zeros)), size-done)
 		if _, err := f.Write(zeros[:n]); err != nil {
 			return err
 		}

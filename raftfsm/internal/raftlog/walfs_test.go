@@ -14,25 +14,23 @@ const testSegment = 64 << 10
 
 func newTestWALFS(t *testing.T) *walFS {
 	t.Helper()
-	w := newWALFS(sim.TempDir(t), testSegment)
+	w := &walFS{dir: sim.TempDir(t), size: testSegment}
 	t.Cleanup(w.close)
 	return w
 }
 
-// create creates a segment and closes it.
-func (w *walFS) create(t *testing.T, name string) {
+// mustCreate creates a segment of zeros, and returns its path.
+func (w *walFS) mustCreate(t *testing.T, id uint64, size uint32) string {
 	t.Helper()
-	f, err := w.Create(w.dir, name, w.size)
-	if err != nil {
-		t.Fatalf("Create(%s): %v", name, err)
-	}
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		t.Fatal(err)
-	}
+	f := must(w.create(segmentInfo{ID: id, SizeLimit: size}))
+	check(t, f.Close())
+	wantZeros(t, f.Name(), int(size))
+	return f.Name()
 }
 
-// awaitSpare waits until the spare segment is complete.
+// awaitSpare prepares the spare segment, and waits until it is complete.
 func (w *walFS) awaitSpare() {
+	w.prepareSpare()
 	w.mu.Lock()
 	under := w.spareDone
 	w.mu.Unlock()
@@ -74,33 +72,29 @@ func TestNoSync(t *testing.T) {
 	for _, lazy := range []bool{false, true} {
 		w := newTestWALFS(t)
 		w.noSync = lazy
-		w.create(t, "1.wal")
-		f, err := w.OpenWriter(w.dir, "1.wal")
+		f, err := w.create(segmentInfo{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := f.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if err := f.Sync(); (err == nil) != lazy {
+		if err := f.sync(); (err == nil) != lazy {
 			t.Errorf("lazy %v: sync of a closed segment: got %v", lazy, err)
 		}
 	}
 }
 
-// TestCreateTakesTheSpare checks that each segment after the first is the spare that was prepared.
+// TestCreateTakesTheSpare checks that a segment is the spare that was prepared. One without zeros leaves the spare.
 func TestCreateTakesTheSpare(t *testing.T) {
 	w := newTestWALFS(t)
-	w.create(t, "1.wal")
-	wantZeros(t, filepath.Join(w.dir, "1.wal"), testSegment)
-	for _, name := range []string{"2.wal", "3.wal"} {
+	for id := range uint64(2) {
 		w.awaitSpare()
 		spare := stat(t, filepath.Join(w.dir, spareName))
-		w.create(t, name)
-		if made := stat(t, filepath.Join(w.dir, name)); !os.SameFile(spare, made) {
-			t.Errorf("%s is not the spare that was prepared", name)
+		w.mustCreate(t, 10+id, 0)
+		if !os.SameFile(spare, stat(t, w.mustCreate(t, id, testSegment))) {
+			t.Errorf("segment %d is not the spare that was prepared", id)
 		}
-		wantZeros(t, filepath.Join(w.dir, name), testSegment)
 	}
 }
 
@@ -111,8 +105,7 @@ func TestCreateIgnoresALeftSpare(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newTestWALFS(t)
 			fill(t, filepath.Join(w.dir, spareName), size)
-			w.create(t, "1.wal")
-			wantZeros(t, filepath.Join(w.dir, "1.wal"), testSegment)
+			w.mustCreate(t, 1, testSegment)
 		})
 	}
 }
@@ -126,33 +119,19 @@ func TestCreateIgnoresABrokenSpare(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newTestWALFS(t)
-			w.create(t, "1.wal")
 			w.awaitSpare()
 			if err := breaks(filepath.Join(w.dir, spareName)); err != nil {
 				t.Fatal(err)
 			}
-			w.create(t, "2.wal")
-			wantZeros(t, filepath.Join(w.dir, "2.wal"), testSegment)
+			w.mustCreate(t, 2, testSegment)
 		})
 	}
 }
 
-func TestCreateRefusesANameInUse(t *testing.T) {
-	w := newTestWALFS(t)
-	file := filepath.Join(w.dir, "1.wal")
-	fill(t, file, 10)
-	if _, err := w.Create(w.dir, "1.wal", testSegment); !errors.Is(err, os.ErrExist) {
-		t.Errorf("Create over a file: got %v, want os.ErrExist", err)
-	}
-	if got, err := os.ReadFile(file); err != nil || string(got) != "xxxxxxxxxx" {
-		t.Errorf("the file that was there: got %q, %v, want it untouched", got, err)
-	}
-}
-
 func TestCreateInAMissingFolder(t *testing.T) {
-	w := newWALFS(filepath.Join(sim.TempDir(t), "gone"), testSegment)
+	w := &walFS{dir: filepath.Join(sim.TempDir(t), "gone"), size: testSegment}
 	defer w.close()
-	if _, err := w.Create(w.dir, "1.wal", testSegment); !errors.Is(err, os.ErrNotExist) {
+	if _, err := w.create(segmentInfo{SizeLimit: testSegment}); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Create: got %v, want os.ErrNotExist", err)
 	}
 }
@@ -160,25 +139,9 @@ func TestCreateInAMissingFolder(t *testing.T) {
 // TestCreateOfAnotherSize checks that a file of another size does not use the spare, even while one
 // is being prepared.
 func TestCreateOfAnotherSize(t *testing.T) {
-	w := newWALFS(sim.TempDir(t), 4<<20)
-	defer w.close()
-	w.create(t, "1.wal")
-	for _, c := range []struct {
-		name string
-		size int
-	}{{"2.wal", 4 << 10}, {"3.wal", 8 << 10}, {"4.wal", 16 << 10}} {
-		f, err := w.Create(w.dir, c.name, uint64(c.size))
-		if err != nil {
-			t.Fatalf("Create(%s): %v", c.name, err)
-		}
-		if err := f.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	w.awaitSpare()
-	wantZeros(t, filepath.Join(w.dir, "2.wal"), 4<<10)
-	wantZeros(t, filepath.Join(w.dir, "3.wal"), 8<<10)
-	wantZeros(t, filepath.Join(w.dir, "4.wal"), 16<<10)
+	w := newTestWALFS(t)
+	w.prepareSpare()
+	w.mustCreate(t, 1, 4<<10)
 }
 
 // TestZerosOnly checks that writeZeros leaves nothing of the old content.
@@ -186,7 +149,7 @@ func TestZerosOnly(t *testing.T) {
 	for _, size := range []int{0, 1, zeroWriteBytes - 1, zeroWriteBytes, zeroSyncBytes, zeroSyncBytes + zeroWriteBytes + 1} {
 		file := filepath.Join(sim.TempDir(t), "spare")
 		for range 2 { // first, the file does not exist; then it has other content
-			if err := writeZeros(file, uint64(size)); err != nil {
+			if err := writeZeros(file, int64(size)); err != nil {
 				t.Fatalf("%d bytes: %v", size, err)
 			}
 			wantZeros(t, file, size)
@@ -198,44 +161,14 @@ func TestZerosOnly(t *testing.T) {
 	}
 }
 
-func TestSegmentsAreWrittenAndReadBack(t *testing.T) {
-	w := newTestWALFS(t)
-	f, err := w.Create(w.dir, "1.wal", testSegment)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.WriteAt([]byte("entry"), testSegment-5); err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		t.Fatal(err)
-	}
-	again, err := w.OpenWriter(w.dir, "1.wal")
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := make([]byte, 7)
-	if _, err := again.ReadAt(got, testSegment-7); err != nil || string(got) != "\x00\x00entry" {
-		t.Errorf("read back: got %q, %v, want two zeros and the entry", got, err)
-	}
-	if err := again.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if size := stat(t, filepath.Join(w.dir, "1.wal")).Size(); size != testSegment {
-		t.Errorf("size after writing: got %d, want %d", size, testSegment)
-	}
-	if _, err := w.OpenWriter(w.dir, "2.wal"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("OpenWriter of no file: got %v, want os.ErrNotExist", err)
-	}
-}
-
 func TestCloseRemovesTheSpare(t *testing.T) {
 	w := newTestWALFS(t)
-	w.create(t, "1.wal")
+	path := w.mustCreate(t, 1, testSegment)
+	w.prepareSpare()
 	w.close()
 	w.close() // a second close has no effect
 	if _, err := os.Lstat(filepath.Join(w.dir, spareName)); !os.IsNotExist(err) {
 		t.Errorf("the spare after close: got %v, want none", err)
 	}
-	wantZeros(t, filepath.Join(w.dir, "1.wal"), testSegment)
+	wantZeros(t, path, testSegment)
 }

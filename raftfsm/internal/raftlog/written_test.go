@@ -18,7 +18,9 @@ func TestLogWritesCountWholeBlocks(t *testing.T) {
 			LogWritten: func(bytes, syncs int64) { log = [2]int64{bytes, syncs} },
 			ZerosUsed:  func(bytes, syncs int64) { zeros = [2]int64{bytes, syncs} },
 		}}
-		if w.observeWrite(c.from, c.to); log != c.log || zeros != c.zeros {
+		f := &walFile{fs: w, zeros: SegmentBytes, from: c.from, to: c.to}
+		f.observeWrite()
+		if log != c.log || zeros != c.zeros {
 			t.Errorf("got %v and %v, want %+v", log, zeros, c)
 		}
 	}

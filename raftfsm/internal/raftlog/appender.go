@@ -1,0 +1,200 @@
+package raftlog
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// largeRecordBytes is the mean size of records from which a segment needs no zeros. A sync of a file that has grown
+// also writes the file system's journal. For such records, that costs less than writing every byte twice.
+const largeRecordBytes = 64 << 10
+
+// appender writes the last segment of a log, its tail, and begins the next one.
+type appender struct {
+	segments *segments
+	vfs      *walFS
+	rotating sync.WaitGroup
+
+	mu   sync.Mutex // guards tail, and is held while that is written or replaced
+	tail tail
+}
+
+// tail is the state of the last segment.
+type tail struct {
+	info    segmentInfo // IndexStart is set when the file is sealed
+	segment *segment
+	file    *walFile // nil if it could not be created
+	end     int64    // offset after the last record
+	records int64
+	// No entry may be appended to it any more: it is sealed, has no file, or the list on the disk may not end with it.
+	retired bool
+}
+
+// openTail opens the last segment of the list. scan is what Examine has read of it.
+func (a *appender) openTail(scan *segmentScan) error {
+	list := a.segments.meta.read().state
+	if len(list.Segments) == 0 {
+		return a.beginSegment(1, false)
+	}
+	info := list.tail()
+	file, err := a.vfs.open(info)
+	if errors.Is(err, os.ErrNotExist) { // a segment is listed before it is created
+		return a.createTail(info)
+	}
+	if err != nil {
+		return err
+	}
+	info.IndexStart = scan.indexStart
+	a.tail = tail{
+		info: info, segment: a.segments.open(info, scan.places), file: file,
+		end: int64(scan.end), records: int64(len(scan.places)), retired: info.IndexStart > 0,
+	}
+	return nil
+}
+
+func (a *appender) createTail(info segmentInfo) error {
+	file, err := a.vfs.create(info)
+	a.tail = tail{info: info, file: file, retired: err != nil}
+	if err == nil {
+		a.tail.segment = a.segments.open(info, nil)
+	}
+	return err
+}
+
+// append writes entries as one record, and syncs it. An empty log may begin at any index.
+func (a *appender) append(logs []*raft.Log) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	last, err := a.segments.LastIndex()
+	if err != nil {
+		return err
+	}
+	first := logs[0].Index
+	for i, e := range logs {
+		if e.Index != first+uint64(i) || first == 0 || last > 0 && first != last+1 {
+			return fmt.Errorf("index %d does not continue the raft log, which ends at index %d", e.Index, last)
+		}
+	}
+	if a.tail.retired || last == 0 && first != a.tail.info.BaseIndex {
+		if err := a.beginSegment(first, last > 0); err != nil {
+			return err
+		}
+	}
+	if err := a.writeRecord(logs); err != nil {
+		return err
+	}
+	if a.tail.end > a.vfs.size/8 { // not before: a member that only starts and stops writes no zeros
+		a.vfs.prepareSpare()
+	}
+	if a.tail.retired {
+		a.rotating.Go(a.rotate) // Owner: appender; close waits for it.
+	}
+	return nil
+}
+
+// writeRecord writes and syncs entries. It seals the tail if there are none, or if it is full then.
+func (a *appender) writeRecord(logs []*raft.Log) error {
+	t := &a.tail
+	r := newRecord(t.info, t.end)
+	places := make([]place, len(logs))
+	for i, e := range logs {
+		var err error
+		if places[i], err = r.addEntry(e); err != nil {
+			return err
+		}
+	}
+	all := t.segment.known()
+	isFull := r.end+int64(frameHeader+padded(4*(len(all)+len(logs)))) > a.vfs.size // with its index
+	needsZeros := t.info.SizeLimit == 0 && !a.areLarge(t.records+1)
+	indexStart := uint64(0)
+	if isFull || needsZeros || len(logs) == 0 {
+		indexStart = r.addIndex(slices.Concat(all, places))
+	}
+	if err := t.file.write(r.commit(), t.end); err != nil {
+		return err
+	}
+	t.segment.add(places)
+	t.end, t.info.IndexStart, t.retired = r.end, indexStart, indexStart > 0
+	t.records++
+	return nil
+}
+
+// areLarge reports whether so many records are large on average if they fill a segment.
+func (a *appender) areLarge(records int64) bool { return records*largeRecordBytes < a.vfs.size }
+
+// rotate begins the next segment, so that the next append need not wait for that. After an error, it tries again.
+func (a *appender) rotate() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if last, err := a.segments.LastIndex(); err == nil && last > 0 && a.tail.retired {
+		_ = a.beginSegment(last+1, true)
+	}
+}
+
+// cut removes the entries from index from on.
+func (a *appender) cut(from uint64) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	first, last, err := a.segments.Span()
+	switch {
+	case err != nil || last == 0 || from > last:
+		return err
+	case from <= first:
+		return a.beginSegment(last+1, false)
+	}
+	return a.beginSegment(from, true)
+}
+
+// beginSegment makes the log end with an empty segment that begins at index base. With keepOlder, the entries before
+// base stay; all others are removed. One change of the list does all that, so a crash leaves the old log or the new.
+func (a *appender) beginSegment(base uint64, keepOlder bool) error {
+	t := &a.tail
+	if keepOlder && t.info.BaseIndex < base && t.info.IndexStart == 0 {
+		if err := a.writeRecord(nil); err != nil {
+			return err
+		}
+	}
+	zeros := a.vfs.size
+	if t.end > a.vfs.size/2 && a.areLarge(t.records) {
+		zeros = 0
+	}
+	t.retired = true
+	err := a.segments.changeList(func(list *segmentList) {
+		list.Segments = slices.DeleteFunc(list.Segments, func(info segmentInfo) bool {
+			return !keepOlder || info.MinIndex >= base
+		})
+		if n := len(list.Segments); n > 0 {
+			last := &list.Segments[n-1]
+			last.MaxIndex = base - 1
+			if last.ID == t.info.ID {
+				last.IndexStart, last.SealTime = t.info.IndexStart, time.Now()
+			}
+		}
+		list.addTail(base, zeros)
+	})
+	if err != nil {
+		return err
+	}
+	a.closeFile()
+	return a.createTail(a.segments.meta.read().state.tail())
+}
+
+func (a *appender) closeFile() {
+	if a.tail.file != nil {
+		_ = a.tail.file.Close() // each write has reported its own error
+	}
+}
+
+func (a *appender) close() {
+	a.rotating.Wait()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.closeFile()
+	a.vfs.close()
+}
