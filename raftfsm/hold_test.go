@@ -365,8 +365,8 @@ func TestRetryLeavesOutTheEndOfALease(t *testing.T) {
 		p.apply = func([]byte) raft.ApplyFuture { deposed.Store(true); return refusedFuture{} }
 		end, revoke := make(resultChan, 1), &pb.LeaseRevokeRequest{ID: 1}
 		if err := errors.Join(
-			p.submit(&proposal{cmd: revoke, leaderOnly: true, hold: time.Hour, waiter: end}, nil),
-			p.submit(&proposal{cmd: &pb.PutRequest{Key: []byte("k")}, waiter: make(resultChan, 1)}, nil),
+			p.submit(&proposal{cmd: revoke, leaderOnly: true, hold: time.Hour, waiter: end}),
+			p.submit(&proposal{cmd: &pb.PutRequest{Key: []byte("k")}, waiter: make(resultChan, 1)}),
 		); err != nil {
 			t.Fatal(err)
 		}

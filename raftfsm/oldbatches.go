@@ -84,7 +84,7 @@ func (p *proposer) checkLocked() (late, unsent []*proposal) {
 	p.queue = slices.DeleteFunc(p.queue, func(pr *proposal) bool {
 		old := now.Sub(pr.created) >= pr.hold+p.timeout
 		if old {
-			p.bytes -= len(pr.data)
+			p.bytes -= pr.size
 			unsent = append(unsent, pr)
 		}
 		return old

@@ -105,7 +105,7 @@ func TestLeaveOwnLog(t *testing.T) {
 		p.apply = func([]byte) raft.ApplyFuture { inRaft.Add(1); return new(hangingFuture) }
 		put := func() resultChan {
 			done := make(resultChan, 1)
-			if err := p.submit(&proposal{cmd: &pb.PutRequest{Key: []byte("k")}, waiter: done}, nil); err != nil {
+			if err := p.submit(&proposal{cmd: &pb.PutRequest{Key: []byte("k")}, waiter: done}); err != nil {
 				t.Fatal(err)
 			}
 			return done

@@ -18,14 +18,13 @@ func (n *Node) Propose(ctx context.Context, cmd txn.Command) (any, error) {
 	return n.proposer.propose(ctx, &proposal{cmd: cmd, hold: n.HoldTime(cmd)})
 }
 
-// Submit is like Propose, but does not wait: unless it returns an error, w gets the result. encoded
-// may be nil, or the protobuf message from which cmd was decoded. A copy of it then goes into
-// the log.
-func (n *Node) Submit(cmd txn.Command, encoded []byte, w Waiter) error {
+// Submit is like Propose, but does not wait: unless it returns an error, w gets the result. cmd must
+// not change until then. The second argument is ignored.
+func (n *Node) Submit(cmd txn.Command, _ []byte, w Waiter) error {
 	if err := n.checkCommand(cmd); err != nil {
 		return err
 	}
-	return n.proposer.submit(&proposal{cmd: cmd, hold: n.HoldTime(cmd), waiter: w}, encoded)
+	return n.proposer.submit(&proposal{cmd: cmd, hold: n.HoldTime(cmd), waiter: w})
 }
 
 // ProposeAsLeader is like Propose, for commands that only a leader may propose, such as those that

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"limpet/raftfsm/internal/entry"
 	"limpet/txn"
@@ -53,24 +55,24 @@ type proposal struct {
 	leaderOnly bool          // refuse it unless this member leads
 	hold       time.Duration // how long it may wait for other writes (hold.go)
 	kind       byte
-	data       []byte
-	buffer     *[]byte // from commandBuffers, for data
+	size       int    // of the encoded command
+	data       []byte // the encoded command; nil if it is encoded straight into the entry
 	created    time.Time
 	waiter     Waiter
 }
 
-// commandBuffers has memory for encoded commands, which are needed only until they are in an entry.
-var commandBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// maxPooledCommand keeps a queue of small commands from holding large buffers.
-const maxPooledCommand = 4 << 10
-
-func (pr *proposal) freeData() {
-	if pr.buffer != nil && cap(pr.data) <= maxPooledCommand {
-		*pr.buffer = pr.data[:0]
-		commandBuffers.Put(pr.buffer)
+// prepare finds the kind and the size of the command. Puts and transactions can be large, and their encoding cannot
+// fail, so they are not encoded yet.
+func (pr *proposal) prepare() (err error) {
+	switch pr.cmd.(type) {
+	case *pb.PutRequest, *pb.TxnRequest:
+		pr.size = proto.Size(pr.cmd.(proto.Message))
+		pr.kind, err = txn.Kind(pr.cmd)
+	default:
+		pr.kind, pr.data, err = txn.Append([]byte{}, pr.cmd)
+		pr.size = len(pr.data)
 	}
-	pr.data, pr.buffer = nil, nil
+	return err
 }
 
 // route is where entries are sent: to this member's own log if it leads, else to the leader.
@@ -155,7 +157,7 @@ func firstBatchNumber() uint64 {
 func (p *proposer) propose(ctx context.Context, pr *proposal) (any, error) {
 	done := make(resultChan, 1)
 	pr.waiter = done
-	if err := p.submit(pr, nil); err != nil {
+	if err := p.submit(pr); err != nil {
 		return nil, err
 	}
 	select {
@@ -166,19 +168,12 @@ func (p *proposer) propose(ctx context.Context, pr *proposal) (any, error) {
 	}
 }
 
-// submit encodes the command of pr unless encoded has it, and adds pr to the queue.
-func (p *proposer) submit(pr *proposal, encoded []byte) (err error) {
-	pr.buffer = commandBuffers.Get().(*[]byte)
-	if encoded == nil {
-		pr.kind, pr.data, err = txn.Append(*pr.buffer, pr.cmd)
-	} else {
-		pr.data = append(*pr.buffer, encoded...)
-		pr.kind, err = txn.Kind(pr.cmd)
-	}
-	if err != nil {
+// submit adds pr to the queue.
+func (p *proposer) submit(pr *proposal) error {
+	if err := pr.prepare(); err != nil {
 		return err
 	}
-	if p.maxSize > 0 && len(pr.data)+WireOverhead > p.maxSize {
+	if p.maxSize > 0 && pr.size+WireOverhead > p.maxSize {
 		return ErrTooLarge
 	}
 	pr.created = time.Now()
@@ -197,7 +192,7 @@ func (p *proposer) enqueue(pr *proposal) error {
 		return ErrTooManyRequests
 	}
 	p.queue = append(p.queue, pr)
-	p.bytes += len(pr.data)
+	p.bytes += pr.size
 	p.sendUnlessPlannedAndUnlock()
 	return nil
 }
@@ -366,7 +361,7 @@ func (p *proposer) refuseLeaderOnlyLocked() {
 	p.queue = refuseLeaderOnly(p.queue)
 	p.bytes = 0
 	for _, pr := range p.queue {
-		p.bytes += len(pr.data)
+		p.bytes += pr.size
 	}
 }
 
@@ -379,12 +374,12 @@ func (p *proposer) nextBatchLocked() *batch {
 	}
 	n, size := 0, 0
 	for _, pr := range p.queue {
-		isFull := n == entry.MaxCommands || size+len(pr.data) > maxBatchBytes
+		isFull := n == entry.MaxCommands || size+pr.size > maxBatchBytes
 		if n > 0 && isFull {
 			break
 		}
 		n++
-		size += len(pr.data)
+		size += pr.size
 	}
 	b := &batch{number: p.nextNumber, proposals: append([]*proposal(nil), p.queue[:n]...), created: time.Now()}
 	remaining := copy(p.queue, p.queue[n:])
@@ -396,23 +391,22 @@ func (p *proposer) nextBatchLocked() *batch {
 	return b
 }
 
-// encode makes the entry of a batch. If a proposal has leaderOnly, the encoded commands are kept: a retry needs an
-// entry without that one.
+// encode makes the entry of a batch.
 func (p *proposer) encode(b *batch) {
 	head := entry.Head{Format: p.format(), Member: p.member, Batch: b.number, Time: b.created.UnixMilli()}
-	size, keepData := 0, false
+	size := 0
 	for _, pr := range b.proposals {
-		size += len(pr.data)
-		keepData = keepData || pr.leaderOnly
+		size += pr.size
 		if isBackup(pr.cmd) {
 			head.Format = entry.BackupFormat
 		}
 	}
 	b.entry = entry.Begin(head, len(b.proposals), size)
 	for _, pr := range b.proposals {
-		b.entry = entry.AppendCommand(b.entry, pr.kind, pr.data)
-		if !keepData {
-			pr.freeData()
+		if pr.data == nil {
+			b.entry = entry.AppendMessage(b.entry, pr.kind, pr.cmd.(proto.Message))
+		} else {
+			b.entry = entry.AppendCommand(b.entry, pr.kind, pr.data)
 		}
 	}
 	b.entry = entry.AppendSum(b.entry)

@@ -8,6 +8,8 @@ import (
 	"hash/crc32"
 	"strconv"
 
+	"google.golang.org/protobuf/proto"
+
 	"limpet/txn"
 )
 
@@ -157,6 +159,14 @@ func AppendCommand(b []byte, kind byte, data []byte) []byte {
 	b = append(b, kind)
 	b = binary.AppendUvarint(b, uint64(len(data)))
 	return append(b, data...)
+}
+
+// AppendMessage encodes a command and adds it. m must have no strings, so that its encoding cannot fail.
+func AppendMessage(b []byte, kind byte, m proto.Message) []byte {
+	b = append(b, kind)
+	b = binary.AppendUvarint(b, uint64(proto.Size(m)))
+	b, _ = proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
+	return b
 }
 
 // DecodeCommands decodes the rest that DecodeHead has returned.
