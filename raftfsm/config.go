@@ -34,6 +34,8 @@ type Config struct {
 	ProposeTimeout   time.Duration // after this time Propose returns ErrTimeout or ErrUnsent; default: 7 s
 	MaxLogBytes      int64         // bound of the log on disk; default: 64 MiB
 	V2EventBytes     int64         // bound of the v2 events in memory; 0: all that are stored
+	// MemoryBytes is for entries in memory; default and most: 16 MiB. Each queue may also have one entry of any size.
+	MemoryBytes int64
 	// Number of new entries after which raft may take a snapshot and trim the log; default: 10000.
 	SnapshotEntries uint64
 	Format          int // newest format in which entries are written; default: EntryFormat
@@ -85,11 +87,15 @@ func (c Config) withDefaults() Config {
 	c.HeartbeatTimeout = cmp.Or(c.HeartbeatTimeout, time.Second)
 	c.ProposeTimeout = cmp.Or(c.ProposeTimeout, 7*time.Second)
 	c.MaxLogBytes = cmp.Or(c.MaxLogBytes, 64<<20)
+	c.MemoryBytes = min(cmp.Or(c.MemoryBytes, 16<<20), 16<<20)
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 10000)
 	c.Format = cmp.Or(c.Format, EntryFormat)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
+
+// queueBytes bounds each of the two queues of entries: those that are not applied, and those that members still need.
+func (c *Config) queueBytes() int { return int(c.MemoryBytes / 2) }
 
 // Observer has functions that are called with durations and sizes. Any of them may be nil. They
 // must not block.

@@ -61,6 +61,7 @@ func newFetcher(n *Node) *fetcher {
 	f := &fetcher{node: n, writeHangs: make(chan struct{}, 1)}
 	// The other members keep a quarter of their logs for members that are behind, so they have no more to give.
 	f.fsm = &sharedFSM{fsm: n.fsm, maxAhead: int(n.cfg.MaxLogBytes / 4), turn: make(chan struct{}, 1)}
+	f.fsm.load, f.fsm.afterApplying = n.logs.Load, n.afterApplying
 	f.told.Store(new(knownLeader))
 	return f
 }

@@ -278,7 +278,7 @@ func leaseChanges(before, after []txn.Lease) []txn.LeaseChange {
 	return out
 }
 
-// replayBatch is how many entries are applied at a time.
+// replayBatch is how many entries are applied at a time at most.
 const replayBatch = 64
 
 // replayCommitted applies the entries that are known to be committed and that the database does not
@@ -290,7 +290,7 @@ func (f *fsm) replayCommitted(logs *raftlog.Log) error {
 	defer func() { f.replaying = false }()
 	for index := f.store.Applied() + 1; index <= committed && f.haltErr == nil; {
 		var batch []*raft.Log
-		for ; index <= committed && len(batch) < replayBatch; index++ {
+		for size := 0; index <= committed && len(batch) < replayBatch && size < maxBatchBytes; index++ {
 			e := new(raft.Log)
 			if err := logs.GetLog(index, e); err != nil {
 				return fmt.Errorf("read index %d of the log: %w", index, err)
@@ -301,6 +301,7 @@ func (f *fsm) replayCommitted(logs *raftlog.Log) error {
 				}
 			}
 			batch = append(batch, e)
+			size += len(e.Data)
 		}
 		f.ApplyBatch(batch)
 	}

@@ -140,6 +140,7 @@ func (n *Node) openAll() error {
 	n.transport = transport.New(n.cfg.Transport, transport.Config{
 		Self: serverID(n.cfg.MemberID), Logger: n.log, DiskStalled: n.diskStalled, IsFollower: n.isFollower,
 		Followers: n.followers, SnapshotIndex: snaps.index.Load, CheckReadable: n.logs.CheckReadable,
+		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(),
 		Screen: func(rpc *raft.RPC, isOwn bool) bool { return n.history.screen(rpc, isOwn) || n.lost.screen(rpc) },
 	})
 	n.witness = newWitnessTransport(n, snaps)
@@ -148,6 +149,7 @@ func (n *Node) openAll() error {
 	n.proposer.route = n.route
 	n.proposer.term = func() uint64 { return n.raft.CurrentTerm() }
 	n.proposer.mayHold = n.mayHold
+	n.proposer.isBacklogged = n.isBacklogged
 	n.proposer.format = n.entryFormat
 	n.proposer.apply = func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, 0) }
 	n.proposer.forward = n.forward
@@ -203,7 +205,8 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	conf.Logger = NewRaftLogger(n.log)
 	conf.NoLegacyTelemetry = true
 
-	logs, stable := n.logs.View(snaps.index.Load, n.endRaftGoroutine), n.logs.Stable(n.ctx, n.log)
+	logs := n.logs.View(snaps.index.Load, n.endRaftGoroutine, n.cfg.queueBytes())
+	stable := n.logs.Stable(n.ctx, n.log)
 	if len(n.cfg.Bootstrap) > 0 && last == 0 {
 		err := raft.BootstrapCluster(conf, n.logs, n.logs, snaps, n.transport, configuration(n.cfg.Bootstrap))
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
@@ -271,6 +274,18 @@ func (n *Node) afterStoring(took time.Duration, bytes int) {
 	n.elector.noteWrite(took)
 	n.trimmer.noteWrite()
 	n.logDiskSpeed()
+}
+
+// isBacklogged reports whether a leader must apply entries before it writes more. raft keeps them all in memory.
+func (n *Node) isBacklogged() bool { return n.logs.UnappliedBytes() > n.cfg.queueBytes() }
+
+// afterApplying runs on the FSM's goroutine when the entries up to index are applied.
+func (n *Node) afterApplying(index uint64) {
+	wasBacklogged := n.isBacklogged()
+	n.logs.NoteApplied(index)
+	if wasBacklogged {
+		n.proposer.send()
+	}
 }
 
 // onWriteHangs is called when raft's main goroutine has waited for the disk for hangTime.

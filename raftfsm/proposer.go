@@ -35,19 +35,23 @@ const (
 	// refusalPause is how long no entry is sent to a leader after a refusal, since that member does
 	// not lead.
 	refusalPause = 20 * time.Millisecond
+	// probeInterval is how often a leader with a backlog writes an empty entry. If the backlog stays because the disk
+	// hangs, only a write of the log makes the leader resign.
+	probeInterval = 500 * time.Millisecond
 )
 
 // batch is the proposals that share one entry.
 type batch struct {
-	number    uint64
-	proposals []*proposal
-	entry     []byte
-	created   time.Time
-	hold      time.Duration    // how long the leader to which it was sent may hold it
-	term      uint64           // term in which it was sent to the leader; 0 if it went to this member's own log
-	future    raft.ApplyFuture // set if it went to this member's own log
-	group     uint64           // number of the group in which it went there
-	awaited   bool             // a goroutine waits for the future
+	number     uint64
+	proposals  []*proposal
+	entry      []byte
+	created    time.Time
+	hold       time.Duration    // how long the leader to which it was sent may hold it
+	term       uint64           // term in which it was sent to the leader; 0 if it went to this member's own log
+	future     raft.ApplyFuture // set if it went to this member's own log
+	group      uint64           // number of the group in which it went there
+	awaited    bool             // a goroutine waits for the future
+	isOnItsWay bool             // the call to the leader has not returned
 }
 
 type proposal struct {
@@ -101,8 +105,10 @@ type proposer struct {
 	apply   func(entry []byte) raft.ApplyFuture // gives an entry to raft; must not block for long
 	// Returns when the entry is committed or has failed.
 	forward func(leader, term uint64, entry []byte) error
-	maxSize int
-	timeout time.Duration // after this time a proposal is answered with an error
+	// Reports whether too many entries of this member's log are not applied; called with mu held.
+	isBacklogged func() bool
+	maxSize      int
+	timeout      time.Duration // after this time a proposal is answered with an error
 
 	// mu guards the fields below.
 	mu          sync.Mutex
@@ -111,7 +117,7 @@ type proposer struct {
 	retries     []*batch  // batches that are in no log and are sent again, before the queue
 	pausedUntil time.Time // nothing is sent to a leader before
 	// Invariant: if sendPlanned is true, send will be called again without a new proposal: when the
-	// log is written, or when the leader has answered.
+	// log is written, when its backlog is applied, or when the leader has answered.
 	sendPlanned bool
 	forwarded   int               // number of entries on their way to the leader, without those in heldThere
 	heldThere   int               // number of entries that the leader may be holding
@@ -124,6 +130,7 @@ type proposer struct {
 	accepted []*acceptedEntry // entries of other members that raft does not have yet
 	given    []*acceptedEntry // those that raft is working on; at most maxAcceptedEntries
 	group    uint64           // number of the newest group that raft has got
+	groupAt  time.Time        // when raft got it
 	writing  bool             // since then, the log was not written and that group has not failed
 
 	ctx    context.Context // ends when the proposer is closed
@@ -134,8 +141,9 @@ type proposer struct {
 func newProposer(member uint64, maxSize int, timeout time.Duration) *proposer {
 	p := &proposer{
 		member: member, maxSize: maxSize, timeout: timeout,
-		nextNumber: firstBatchNumber(),
-		pending:    make(map[uint64]*batch),
+		nextNumber:   firstBatchNumber(),
+		pending:      make(map[uint64]*batch),
+		isBacklogged: func() bool { return false },
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.checkTimer = time.AfterFunc(time.Hour, p.check)
@@ -243,9 +251,16 @@ func (p *proposer) sendAndUnlock() {
 // waitingLocked returns the number of proposals, batches and entries that are still to be sent.
 func (p *proposer) waitingLocked() int { return len(p.queue) + len(p.retries) + len(p.accepted) }
 
-// takeGroupLocked returns what raft is to write next; nothing while the log is being written, or while all is held.
+// takeGroupLocked returns what raft is to write next; nothing while the log is busy, or while all is held.
 func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
-	if !p.writing {
+	isBacklogged := !p.writing && p.isBacklogged()
+	switch {
+	case p.writing:
+	case isBacklogged:
+		if time.Since(p.groupAt) >= probeInterval {
+			own = p.newBatchLocked(0)
+		}
+	default:
 		if left := p.holdLeftLocked(); left > 0 {
 			p.checkInLocked(left)
 			return nil, nil
@@ -253,15 +268,17 @@ func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
 		others = p.takeAcceptedLocked()
 		if len(p.retries)+len(p.queue) > 0 {
 			own = p.nextBatchLocked()
-			own.group = p.group + 1
-			p.pending[own.number] = own
-		}
-		if own != nil || len(others) > 0 {
-			p.group++
-			p.writing = true
 		}
 	}
-	p.sendPlanned = p.writing
+	if own != nil || len(others) > 0 {
+		p.group++
+		p.groupAt, p.writing = time.Now(), true
+	}
+	if own != nil {
+		own.group = p.group
+		p.pending[own.number] = own
+	}
+	p.sendPlanned = p.writing || isBacklogged
 	p.checkInLocked(checkInterval)
 	return own, others
 }
@@ -294,7 +311,7 @@ func (p *proposer) giveToRaft(group uint64, own *batch, others []*acceptedEntry)
 func (p *proposer) forwardLocked(to route) {
 	p.refuseLeaderOnlyLocked()
 	hasLeader := to.leader != 0 && !time.Now().Before(p.pausedUntil)
-	for hasLeader && len(p.retries)+len(p.queue) > 0 && p.forwarded < maxForwarded {
+	for hasLeader && len(p.retries)+len(p.queue) > 0 && p.mayForwardLocked(to) {
 		b, count := p.nextBatchLocked(), &p.forwarded
 		b.term = to.term
 		b.hold = slices.MinFunc(b.proposals, func(a, b *proposal) int { return cmp.Compare(a.hold, b.hold) }).hold
@@ -302,6 +319,7 @@ func (p *proposer) forwardLocked(to route) {
 			count = &p.heldThere
 		}
 		*count++
+		b.isOnItsWay = true
 		p.pending[b.number] = b
 		p.planCheckLocked(b)
 		// Owner: the proposer; ends with the leader's answer or the call's deadline.
@@ -313,11 +331,24 @@ func (p *proposer) forwardLocked(to route) {
 	}
 }
 
+// mayForwardLocked reports whether another entry may be sent. The bound of the bytes is the same on every member, since
+// it is the leader that keeps these entries, and it may have little memory.
+func (p *proposer) mayForwardLocked(to route) bool {
+	size := 0
+	for _, b := range p.pending {
+		if b.isOnItsWay && b.term == to.term {
+			size += len(b.entry)
+		}
+	}
+	return p.forwarded < maxForwarded && size < maxBatchBytes
+}
+
 // forwardBatch sends b to the leader, and then decrements count. If the leader refuses b, it is sent again later.
 func (p *proposer) forwardBatch(to route, b *batch, count *int) {
 	err := p.forward(to.leader, to.term, b.entry)
 	p.mu.Lock()
 	*count--
+	b.isOnItsWay = false
 	if errors.Is(err, ErrNotLeader) {
 		p.pausedUntil = time.Now().Add(refusalPause)
 		p.retryLocked(b)
@@ -381,11 +412,16 @@ func (p *proposer) nextBatchLocked() *batch {
 		n++
 		size += pr.size
 	}
+	p.bytes -= size
+	return p.newBatchLocked(n)
+}
+
+// newBatchLocked removes n proposals from the queue, and returns their batch.
+func (p *proposer) newBatchLocked(n int) *batch {
 	b := &batch{number: p.nextNumber, proposals: append([]*proposal(nil), p.queue[:n]...), created: time.Now()}
 	remaining := copy(p.queue, p.queue[n:])
 	clear(p.queue[remaining:])
 	p.queue = p.queue[:remaining]
-	p.bytes -= size
 	p.nextNumber++
 	p.encode(b)
 	return b

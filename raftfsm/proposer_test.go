@@ -178,25 +178,14 @@ func TestProposeTimeout(t *testing.T) {
 // TestQueueIsBounded checks that proposals are refused when the queue is full.
 func TestQueueIsBounded(t *testing.T) {
 	never := func([]byte) raft.ApplyFuture { return nil }
-	for name, fill := range map[string]func(*proposer) error{
-		"count": func(p *proposer) error {
-			for range maxQueueCount + 1 {
-				if err := p.enqueue(&proposal{created: time.Now(), waiter: make(resultChan, 1)}); err != nil {
-					return err
-				}
+	for name, size := range map[string]int{"count": 0, "bytes": 1 << 20} {
+		data := make([]byte, size)
+		fill := func(p *proposer) (err error) {
+			for i := 0; i < min(maxQueueCount, maxQueueBytes/max(size, 1))+2 && err == nil; i++ {
+				err = p.enqueue(&proposal{created: time.Now(), size: size, data: data, waiter: make(resultChan, 1)})
 			}
-			return p.enqueue(&proposal{created: time.Now(), waiter: make(resultChan, 1)})
-		},
-		"bytes": func(p *proposer) error {
-			data := make([]byte, 1<<20)
-			for range maxQueueBytes>>20 + 1 {
-				if err := p.enqueue(&proposal{created: time.Now(), data: data, waiter: make(resultChan, 1)}); err != nil {
-					return err
-				}
-			}
-			return p.enqueue(&proposal{created: time.Now(), data: data, waiter: make(resultChan, 1)})
-		},
-	} {
+			return err
+		}
 		p := newProposer(1, 0, time.Hour)
 		p.route, p.apply, p.format = func() route { return route{toOwnLog: true} }, never, func() byte { return 1 }
 		if err := fill(p); !errors.Is(err, ErrTooManyRequests) {

@@ -24,6 +24,9 @@ type sharedFSM struct {
 	maxAhead int                      // bound of aheadBytes
 	newest   atomic.Pointer[raft.Log] // the last entry that was applied; nil or an older one if it is unknown
 
+	load          func([]*raft.Log) ([]*raft.Log, error) // see raftlog.Log.Load
+	afterApplying func(index uint64)
+
 	// turn is full while a side uses the fsm; it guards the fields below. It is not a mutex, since a simulated clock
 	// stands still while a goroutine waits for one.
 	turn       chan struct{}
@@ -38,18 +41,38 @@ type fetchedBatch struct {
 	bytes int
 }
 
-// ApplyBatch implements raft.BatchingFSM.
+// ApplyBatch implements raft.BatchingFSM. It applies the entries in parts, so that few of them are in memory.
 func (s *sharedFSM) ApplyBatch(logs []*raft.Log) []any {
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
-	for _, l := range logs {
-		if len(s.ahead) > 0 && s.ahead[0].last <= l.Index {
-			s.confirmFetched(l)
+	for rest := logs; len(rest) > 0; {
+		part := s.nextPart(rest)
+		for _, l := range part {
+			if len(s.ahead) > 0 && s.ahead[0].last <= l.Index {
+				s.confirmFetched(l)
+			}
 		}
+		last := part[len(part)-1]
+		s.fsm.ApplyBatch(part)
+		s.noteApplied(last)
+		s.afterApplying(last.Index)
+		rest = rest[len(part):]
 	}
-	results := s.fsm.ApplyBatch(logs)
-	s.noteApplied(logs[len(logs)-1])
-	return results
+	return make([]any, len(logs))
+}
+
+// nextPart returns the first of the entries with their data, or all of them if their data is not needed.
+func (s *sharedFSM) nextPart(logs []*raft.Log) []*raft.Log {
+	areApplied := len(s.ahead) == 0 && logs[len(logs)-1].Index < s.fsm.store.Applied()
+	if areApplied || s.fsm.haltErr != nil {
+		return logs
+	}
+	part, err := s.load(logs)
+	if err != nil {
+		s.fsm.halt(err)
+		return logs
+	}
+	return part
 }
 
 // confirmFetched lets the store flush the oldest fetched batch, whose last entry raft has delivered as l.
@@ -77,7 +100,7 @@ func (s *sharedFSM) rejoinLog() {
 }
 
 func (s *sharedFSM) noteApplied(last *raft.Log) {
-	if last.Index == s.fsm.store.Applied() {
+	if last.Index == s.fsm.store.Applied() && s.fsm.haltErr == nil {
 		s.newest.Store(last)
 	}
 }

@@ -199,6 +199,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 			return p.awaitBoardWithLog(ctx, refusal, isEnough)
 		},
 		V2EventBytes:   keymemory.V2EventBytes(c.plan().Keys),
+		MemoryBytes:    c.plan().Store / 4,
 		Fetch:          a.local.FetchEntries,
 		SalvageCommand: salvageCommand(c.DataDir),
 		MayHaveVoted:   p.dir.Identity().HasLog && p.local.KnowsOtherBoards(),

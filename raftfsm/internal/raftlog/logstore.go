@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -256,7 +257,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	d, isDamaged := errors.AsType[*Damage](err)
 	l.writeFailed.Store(err != nil && !isDamaged) // the next start replaces a damaged segment, and needs its end
 	if err != nil {
-		l.recent.clear()
+		l.recent.dropUpTo(math.MaxUint64)
 		if isDamaged && l.OnDamage != nil {
 			l.OnDamage(d)
 		}
@@ -327,8 +328,8 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	if err != nil {
 		return err
 	}
-	l.recent.clear()
 	if to >= last {
+		l.recent.dropUpTo(last)
 		l.mu.Lock()
 		l.samples = nil
 		l.mu.Unlock()
@@ -341,6 +342,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	if to = l.trimPoint(to); to < from {
 		return nil
 	}
+	l.recent.dropUpTo(to)
 	return l.trim(to)
 }
 

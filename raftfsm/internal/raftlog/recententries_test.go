@@ -2,46 +2,69 @@ package raftlog
 
 import (
 	"bytes"
+	"errors"
 	"math/rand/v2"
 	"testing"
 
 	"github.com/hashicorp/raft"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/sim"
+	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/entry/entrytest"
 )
 
-// TestRecentEntriesFollowTheLog checks that the entries in memory are those on disk, while entries
-// are appended and the end of the log is replaced.
-func TestRecentEntriesFollowTheLog(t *testing.T) {
-	logs, err := Open(sim.TempDir(t), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = logs.Close() }()
+// TestRaftGetsNoData checks that raft gets commands without data, that Load adds what the disk has, and that little
+// data stays in memory, while entries are appended, applied, trimmed and replaced.
+func TestRaftGetsNoData(t *testing.T) {
+	const cacheBytes = 64 << 10
+	l := openTestLog(t, sim.TempDir(t), 0)
+	v := l.View(func() uint64 { return 0 }, nil, cacheBytes)
 	r := rand.New(rand.NewPCG(16, 1))
-	last, hits := uint64(0), 0
-	for step := range uint64(120) {
-		if step%50 == 49 {
-			err, last = logs.DeleteRange(last-2, last), last-3
-		} else {
+	last := uint64(0)
+	for term := range uint64(120) {
+		switch {
+		case term%50 == 49:
+			var replaced raft.Log
+			check(t, v.GetLog(last, &replaced), l.DeleteRange(last, last), l.StoreLog(command(t, last, term, 1)))
+			if _, err := l.Load([]*raft.Log{&replaced}); !errors.Is(err, raft.ErrLogNotFound) {
+				t.Fatalf("term %d: loading a replaced entry: %v", term, err)
+			}
+		case term%20 == 19:
+			l.NoteApplied(last - 3)
+			l.deleteRange(1, last-3)
+		default:
 			last++
-			err = logs.StoreLog(&raft.Log{Index: last, Term: step, Type: raft.LogNoop, Data: make([]byte, r.IntN(1<<r.IntN(20)))})
+			check(t, l.StoreLog(command(t, last, term, r.IntN(1<<r.IntN(18)))))
 		}
-		if err != nil || logs.recent.bytes > maxRecentBytes || len(logs.recent.entries) > maxRecentEntries {
-			t.Fatalf("step %d: %v, with %d entries and %d bytes in memory", step, err, len(logs.recent.entries), logs.recent.bytes)
+		if held := heldBytes(l.recent.entries[:len(l.recent.entries)-1]); held > cacheBytes {
+			t.Fatalf("term %d: %d bytes are in memory besides the newest entry", term, held)
 		}
-		for index := range last + 5 {
+		for index := uint64(1); index <= last; index++ {
 			var got, want raft.Log
-			if !logs.recent.get(index, &got) {
-				continue
+			err, wantErr := v.GetLog(index, &got), l.GetLog(index, &want)
+			if !errors.Is(err, wantErr) || got.Term != want.Term || got.Data != nil {
+				t.Fatalf("index %d: got term %d, %d bytes, %v", index, got.Term, len(got.Data), err)
 			}
-			hits++
-			if err := logs.GetLog(index, &want); err != nil || got.Index != index || got.Term != want.Term || !bytes.Equal(got.Data, want.Data) {
-				t.Fatalf("step %d, index %d: got index %d of term %d, the disk has term %d, %v", step, index, got.Index, got.Term, want.Term, err)
+			if err == nil && !bytes.Equal(must(l.Load([]*raft.Log{&got}))[0].Data, want.Data) {
+				t.Fatalf("index %d: Load has other data than the disk", index)
 			}
 		}
 	}
-	if hits == 0 {
-		t.Error("no entry was in memory")
+	l.NoteApplied(last)
+	if held := heldBytes(l.recent.entries); held > 0 || l.UnappliedBytes() > 0 {
+		t.Errorf("all is applied, but %d bytes are in memory, and %d count as unapplied", held, l.UnappliedBytes())
 	}
+}
+
+func command(t *testing.T, index, term uint64, size int) *raft.Log {
+	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, size)}
+	return &raft.Log{Index: index, Term: term, Data: entrytest.Encode(t, entry.Head{Batch: term}, put)}
+}
+
+func heldBytes(entries []recentEntry) (n int) {
+	for _, e := range entries {
+		n += len(e.Data)
+	}
+	return n
 }

@@ -95,7 +95,7 @@ func (l *Log) DropDamaged(d *Damage) error {
 		return err
 	}
 	setAside(l.dir, []string{d.File}, os.Link)
-	l.recent.clear()
+	l.recent.dropUpTo(d.Last)
 	return l.trim(d.Last)
 }
 

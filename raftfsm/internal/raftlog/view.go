@@ -11,6 +11,9 @@ import (
 // when it stores entries. The remembered end is wrong after an image has replaced the log, and
 // after raft has removed entries but could not write the new ones because the disk failed. Then
 // raft asks for entries that do not exist.
+//
+// raft also keeps what it reads, whatever the size: 16 entries for each member, and 2048 that wait for the state
+// machine. So it gets commands without their data. The state machine and the transport call Load for a few at a time.
 type view struct {
 	*Log
 	snapshotIndex func() uint64
@@ -18,8 +21,9 @@ type view struct {
 }
 
 // View returns the log as raft must see it. snapshotIndex returns the index of the newest snapshot. onDamage is called
-// before raft would get a Damage, on raft's goroutine.
-func (l *Log) View(snapshotIndex func() uint64, onDamage func()) raft.LogStore {
+// before raft would get a Damage, on raft's goroutine. Up to cacheBytes of entries stay in memory until NoteApplied.
+func (l *Log) View(snapshotIndex func() uint64, onDamage func(), cacheBytes int) raft.LogStore {
+	l.recent.maxBytes = cacheBytes
 	return &view{l, snapshotIndex, onDamage}
 }
 
@@ -27,10 +31,13 @@ func (l *Log) View(snapshotIndex func() uint64, onDamage func()) raft.LogStore {
 // differs from every entry of a leader, so raft replaces it. If it returned an error, raft would
 // refuse the leader's entries for ever.
 func (v *view) GetLog(index uint64, e *raft.Log) error {
-	if v.recent.get(index, e) {
-		return nil
+	var err error
+	if !v.recent.get(index, e) {
+		err = v.Log.GetLog(index, e)
 	}
-	err := v.Log.GetLog(index, e)
+	if e.Type == raft.LogCommand {
+		e.Data = nil
+	}
 	if _, isDamaged := errors.AsType[*Damage](err); isDamaged {
 		v.onDamage()
 	}
@@ -42,6 +49,40 @@ func (v *view) GetLog(index uint64, e *raft.Log) error {
 	}
 	*e = raft.Log{Index: index}
 	return nil
+}
+
+// loadBytes is the size after which Load adds no entry.
+const loadBytes = 512 << 10
+
+// Load returns the first of the entries that raft has got from View, at least one, with their data.
+func (l *Log) Load(entries []*raft.Log) ([]*raft.Log, error) {
+	var loaded []*raft.Log
+	for size := 0; len(loaded) < len(entries) && size < loadBytes; {
+		e, err := l.withData(entries[len(loaded)])
+		if err != nil {
+			return nil, err
+		}
+		loaded = append(loaded, e)
+		size += len(e.Data)
+	}
+	return loaded, nil
+}
+
+func (l *Log) withData(e *raft.Log) (whole *raft.Log, err error) {
+	if e.Type != raft.LogCommand || e.Data != nil {
+		return e, nil
+	}
+	whole = new(raft.Log)
+	if !l.recent.get(e.Index, whole) || whole.Data == nil {
+		err = l.GetLog(e.Index, whole)
+	}
+	if err == nil && whole.Term != e.Term { // another leader has replaced it
+		err = raft.ErrLogNotFound
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read index %d of the log: %w", e.Index, err)
+	}
+	return whole, nil
 }
 
 // StoreLogs implements raft.LogStore. It returns an error if there would be a gap, which Log

@@ -137,7 +137,7 @@ type walFile struct {
 
 // write writes a record at offset, and syncs it.
 func (f *walFile) write(pieces [][]byte, offset int64) error {
-	// If the bytes of a failed write stayed, an interrupted one would leave no blank sector, and would look like damage.
+	// If the bytes of a failed write stayed, an interrupted one would leave no blank sector, and look like damage.
 	if f.failed {
 		if err := errors.Join(f.erase(f.from, f.to), f.sync()); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,9 +15,6 @@ const (
 	// They also bound the memory that a member needs to catch up.
 	maxCallEntries = 256
 	maxCallBytes   = 1 << 20
-	// maxEarlyBytes bounds the entries that wait for a member that is slower than this leader's
-	// disk. If there are more, raft sends them later.
-	maxEarlyBytes = 8 << 20
 	// maxAnswerAge is how old an answer may be when it is given to raft, which regards it as a sign
 	// that the member is reachable now.
 	maxAnswerAge = 100 * time.Millisecond
@@ -64,7 +62,7 @@ func (t *Transport) sendCommitHint(ids []raft.ServerID, h commitHint) {
 func (t *Transport) sendEarly(ids []raft.ServerID, header raft.RPCHeader, entries []*raft.Log) {
 	for _, id := range ids {
 		p := t.Peer(id)
-		p.queueEarly(header, entries)
+		p.queueEarly(header, entries, t.cfg.MaxEarlyBytes)
 		t.wakeSender(id, p)
 	}
 }
@@ -109,7 +107,7 @@ func (t *Transport) sendNext(id raft.ServerID, p *Peer) bool {
 
 // queueEarly adds entries to those that are sent early. If there are too many, or the member does
 // not answer, they are all left to raft.
-func (p *Peer) queueEarly(header raft.RPCHeader, entries []*raft.Log) {
+func (p *Peer) queueEarly(header raft.RPCHeader, entries []*raft.Log, maxBytes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.silentSince.IsZero() {
@@ -122,12 +120,12 @@ func (p *Peer) queueEarly(header raft.RPCHeader, entries []*raft.Log) {
 		a = &earlyEntries{term: entries[0].Term}
 		p.early = a
 	}
-	for _, e := range entries {
-		a.bytes += len(e.Data)
-	}
-	if a.bytes > maxEarlyBytes {
+	if a.bytes > maxBytes {
 		p.stopEarlyLocked()
 		return
+	}
+	for _, e := range entries {
+		a.bytes += len(e.Data)
 	}
 	p.header = header
 	a.queue = append(a.queue, entries...)
@@ -161,7 +159,7 @@ func (p *Peer) nextRequest() *raft.AppendEntriesRequest {
 // nextEntriesLocked returns a call with the next early entries, and removes them from the queue.
 func (p *Peer) nextEntriesLocked(a *earlyEntries) *raft.AppendEntriesRequest {
 	n := CountForCall(a.queue)
-	entries := a.queue[:n:n]
+	entries := slices.Clone(a.queue[:n])
 	req := &raft.AppendEntriesRequest{
 		RPCHeader: p.header, Term: a.term, Entries: entries,
 		PrevLogEntry: entries[0].Index - 1, PrevLogTerm: a.term,
@@ -189,9 +187,8 @@ func CountForCall(entries []*raft.Log) (n int) {
 	return n
 }
 
-// nextPart returns the next part of a request of raft: without the entries that the member has
-// stored, and with no more than fit into one call. If the member has stored everything, the part
-// has no entries. Then the member only compares the last one.
+// nextPart returns a request of raft without the entries that the member has stored. If it has
+// stored everything, no entry is left. Then the member only compares the last one.
 func (p *Peer) nextPart(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -201,8 +198,6 @@ func (p *Peer) nextPart(req *raft.AppendEntriesRequest) *raft.AppendEntriesReque
 		last := req.Entries[stored-1]
 		part.PrevLogEntry, part.PrevLogTerm, part.Entries = last.Index, last.Term, req.Entries[stored:]
 	}
-	part.Entries = part.Entries[:CountForCall(part.Entries)]
-	part.LeaderCommitIndex = min(req.LeaderCommitIndex, LastIndexOf(&part))
 	return &part
 }
 
@@ -216,6 +211,7 @@ func LastIndexOf(req *raft.AppendEntriesRequest) uint64 {
 func (a *earlyEntries) dropUpTo(index uint64) {
 	for len(a.queue) > 0 && a.queue[0].Index <= index {
 		a.bytes -= len(a.queue[0].Data)
+		a.queue[0] = nil // or the array would keep the data
 		a.queue = a.queue[1:]
 	}
 }

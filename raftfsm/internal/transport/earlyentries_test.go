@@ -12,6 +12,8 @@ import (
 	"limpet/testtime"
 )
 
+const maxEarlyBytes = 8 << 20
+
 // manualTransport is a transport to one member. The test answers each call.
 type manualTransport struct {
 	*incomingTransport
@@ -224,8 +226,8 @@ func TestEarlyEntriesAreBounded(t *testing.T) {
 			}
 			p := k.Peer("b")
 			p.mu.Lock()
-			if p.early != nil && p.early.bytes > maxEarlyBytes {
-				t.Fatalf("%d bytes wait, want at most %d", p.early.bytes, maxEarlyBytes)
+			if p.early != nil && p.early.bytes > maxEarlyBytes+maxCallBytes {
+				t.Fatalf("%d bytes wait, want at most %d and an entry", p.early.bytes, maxEarlyBytes)
 			}
 			p.mu.Unlock()
 		}
@@ -258,11 +260,11 @@ func TestRefusalWithEarlyEntries(t *testing.T) {
 	p := newPeerState()
 	entries := []*raft.Log{{Index: 5, Term: 2}, {Index: 6, Term: 2}}
 	p.noteAppend(&raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 4}, &raft.AppendEntriesResponse{Success: true})
-	p.queueEarly(raft.RPCHeader{}, entries[:1])
+	p.queueEarly(raft.RPCHeader{}, entries[:1], maxEarlyBytes)
 	if req := p.nextRequest(); req == nil || len(req.Entries) != 1 {
 		t.Fatalf("sent early: %+v, want entry 5", req)
 	}
-	p.queueEarly(raft.RPCHeader{}, entries[1:])
+	p.queueEarly(raft.RPCHeader{}, entries[1:], maxEarlyBytes)
 	p.noteAppend(&raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 4}, new(raft.AppendEntriesResponse))
 	waits := make(chan bool, 1)
 	go func() {

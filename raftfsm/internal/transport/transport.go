@@ -33,6 +33,11 @@ type Config struct {
 	// Returns the index of this member's newest snapshot, 0 if it has none.
 	SnapshotIndex func() uint64
 	CheckReadable func(index uint64) error // returns an error if an entry above index cannot be read
+	// Load, if set, returns the first of raft's entries with their data, which raft does not have.
+	Load func([]*raft.Log) ([]*raft.Log, error)
+	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the
+	// newest ones. If there are more, raft sends them later.
+	MaxEarlyBytes int
 	// Screen, if set, gets each call before raft, except heartbeats. It may change the call, and returns true if it has
 	// answered it. isOwn is set for calls that this member makes to itself.
 	Screen func(rpc *raft.RPC, isOwn bool) bool
@@ -160,6 +165,13 @@ func (t *Transport) sendPart(
 	p.calling <- struct{}{}
 	defer func() { <-p.calling }()
 	part := p.nextPart(req)
+	if t.cfg.Load != nil {
+		if part.Entries, err = t.cfg.Load(part.Entries); err != nil {
+			return false, err
+		}
+	}
+	part.Entries = part.Entries[:CountForCall(part.Entries)]
+	part.LeaderCommitIndex = min(req.LeaderCommitIndex, LastIndexOf(part))
 	err = t.sendAppend(id, at, p, part, resp)
 	return !resp.Success || LastIndexOf(part) == LastIndexOf(req), err
 }

@@ -21,7 +21,8 @@ type incomingTransport struct {
 // newTestTransport returns the transport of a member called "here", whose disk works.
 func newTestTransport(under raft.Transport) *Transport {
 	return New(under, Config{
-		Self: "here", Logger: slog.New(slog.DiscardHandler), DiskStalled: func() bool { return false },
+		MaxEarlyBytes: maxEarlyBytes,
+		Self:          "here", Logger: slog.New(slog.DiscardHandler), DiskStalled: func() bool { return false },
 		IsFollower: func(uint64) bool { return true }, SnapshotIndex: func() uint64 { return 0 },
 	})
 }
