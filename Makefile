@@ -30,7 +30,7 @@ FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-install e2e-long sim sim-broken damage damage-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
+.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken damage damage-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -73,7 +73,7 @@ check: ## format, vet, staticcheck, shellcheck, tsc, oxlint, mypy, pyflakes, new
 e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-k3sconfig e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
 e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
-	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|node$$|chaos)')
+	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|node$$|memory$$|chaos)')
 
 e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python; the types of Kubernetes
 	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...
@@ -138,6 +138,10 @@ e2e-monitoring: ## alert rules and dashboard, by Prometheus' own parser and engi
 
 e2e-s3: ## snapshots in a bucket of versitygw, which takes some minutes to build the first time
 	cd e2e/s3 && $(GO) test -count=1 -timeout 30m ./...
+
+e2e-memory: ## much data and greedy clients under memory caps, as root: RUN=ManyKeys/64MiB for some; E2E_LONG= for each test once
+	cd e2e && E2E_LONG=$(E2E_LONG) $(GO) test -count=1 -timeout 3h -v -run '$(RUN)' ./memory
+e2e-memory: E2E_LONG ?= 1
 
 etcd-suites: ## etcd's own end-to-end tests, with limpet as etcd: RUN=common/TestKV for some, else all of common and e2e
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 24h -v -run 'TestEtcds/$(RUN)' ./suites
