@@ -73,12 +73,20 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	return make([]any, len(logs))
 }
 
-// apply applies committed entries. Its last steps are in the order of I9.
+// apply applies committed entries.
 func (f *fsm) apply(logs []*raft.Log) {
+	for len(logs) > 0 {
+		logs = logs[f.applyUntilFull(logs):]
+	}
+}
+
+// applyUntilFull applies and publishes the first entries, and returns their number. Its last steps are in the order
+// of I9.
+func (f *fsm) applyUntilFull(logs []*raft.Log) int {
 	began := time.Now()
 	answers := f.answers
 	last, entryBytes := uint64(0), 0
-	for _, l := range logs {
+	for i, l := range logs {
 		if l.Index <= f.store.Applied() || f.haltErr != nil { // I6
 			continue
 		}
@@ -86,6 +94,10 @@ func (f *fsm) apply(logs []*raft.Log) {
 		entryBytes += len(l.Data)
 		if l.Type == raft.LogCommand {
 			answers = f.applyEntry(l, answers)
+		}
+		if f.store.Writer().IsFull() {
+			logs = logs[:i+1]
+			break
 		}
 	}
 	if f.haltErr != nil {
@@ -121,6 +133,7 @@ func (f *fsm) apply(logs []*raft.Log) {
 	if f.cfg.Observe.Apply != nil && last != 0 {
 		f.cfg.Observe.Apply(time.Since(began), len(logs))
 	}
+	return len(logs)
 }
 
 // markCommitted writes the commit mark before a batch is applied. If the FSM halts, the next start therefore meets the

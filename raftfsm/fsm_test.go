@@ -67,6 +67,22 @@ func TestAppliedIsSkipped(t *testing.T) {
 	}
 }
 
+// TestSmallEntriesWithLargeCommits checks that a batch does not collect the values of puts with ignore_value.
+func TestSmallEntriesWithLargeCommits(t *testing.T) {
+	f := newFSM(t)
+	most := 0
+	f.cfg.OnCommit = func(commits []*sqlstore.Commit) { most = max(most, len(commits)) }
+	logs := []*raft.Log{entryAt(t, 1, &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 1<<20)})}
+	for index := uint64(2); index <= 10; index++ {
+		logs = append(logs, entryAt(t, index, &pb.PutRequest{Key: []byte("a"), IgnoreValue: true}))
+	}
+	f.ApplyBatch(logs)
+	if f.store.Applied() != 10 || f.store.Rev() != 11 || most > 2 {
+		t.Errorf("applied %d, revision %d, up to %d commits together; want 10, 11, 2",
+			f.store.Applied(), f.store.Rev(), most)
+	}
+}
+
 // TestMalformedEntryStops checks that an entry that cannot be decoded stops the member before any
 // part of it is applied.
 func TestMalformedEntryStops(t *testing.T) {

@@ -29,11 +29,12 @@ func (t *tail) append(c *Commit) {
 }
 
 // addSize adds the size of a commit that is complete. append cannot do that, since rows are still
-// added then.
-func (t *tail) addSize(c *Commit) {
+// added then. It returns the size.
+func (t *tail) addSize(c *Commit) int64 {
 	n := c.size()
 	t.bytes += n
 	t.pending += n
+	return n
 }
 
 // commit returns the commit of a revision, or nil if the tail does not have it.

@@ -28,6 +28,7 @@ type Writer struct {
 	records     []recordChange
 	// deletionBytes is the size of the rows that deleteInOrder has kept since the last Publish.
 	deletionBytes int64
+	batchBytes    int64 // size of unpublished and records
 
 	index   uint64          // of the current command's raft entry
 	entries []*journalEntry // for the journal, since the last Publish
@@ -203,7 +204,7 @@ func (w *Writer) End() int64 {
 		return w.rev
 	}
 	w.s.mu.Lock()
-	w.s.tail.addSize(w.openCommit)
+	w.batchBytes += w.s.tail.addSize(w.openCommit)
 	w.s.mu.Unlock()
 	w.rev = w.openCommit.Rev
 	w.unpublished = append(w.unpublished, w.openCommit)
@@ -211,9 +212,16 @@ func (w *Writer) End() int64 {
 	return w.rev
 }
 
+// IsFull reports whether Publish should come before the next raft entry. Small entries can make large commits, and
+// only published ones are flushed.
+func (w *Writer) IsFull() bool {
+	return w.batchBytes >= w.s.cfg.FlushBytes || w.deletionBytes >= keptDeletionBytes
+}
+
 // SetRecord stores a record. It reaches the disk in the same flush as the keys.
 func (w *Writer) SetRecord(kind, name string, data []byte) {
 	w.records = append(w.records, recordChange{recordKey{kind, name}, data})
+	w.batchBytes += int64(len(name) + len(data))
 	w.note(Update{Kind: UpdateRecord, Record: Record{kind, name, data}})
 }
 
@@ -266,7 +274,8 @@ func (w *Writer) Publish(index uint64) []*Commit {
 	}
 	pending := s.pendingLocked()
 	s.mu.Unlock()
-	w.unpublished, w.records, w.deletionBytes = nil, w.records[:0], 0
+	w.unpublished, w.records = nil, w.records[:0]
+	w.deletionBytes, w.batchBytes = 0, 0
 	if w.inBatch {
 		w.inBatch = false
 		w.batchMu.Unlock()

@@ -13,6 +13,13 @@ import (
 // Such a command must not get into the log: there it cannot fail any more, since it may succeed on another member,
 // or after a restart. Only compares of values and puts with ignore_value need a value.
 func CheckValues(rules *auth.Rules, cmd Command, store *sqlstore.Store) error {
+	_, err := KeptValueBytes(rules, cmd, store)
+	return err
+}
+
+// KeptValueBytes is CheckValues, and also returns the size of the values that puts with ignore_value would store
+// again, in all branches. They are in memory until they are flushed, like the values of other puts.
+func KeptValueBytes(rules *auth.Rules, cmd Command, store *sqlstore.Store) (bytes int64, err error) {
 	caller := auth.Caller{}
 	if as, ok := cmd.(*As); ok {
 		caller, cmd = as.Caller, as.Command
@@ -25,26 +32,32 @@ func CheckValues(rules *auth.Rules, cmd Command, store *sqlstore.Store) error {
 		spans = appendNeededValues(nil, r)
 	}
 	if len(spans) == 0 {
-		return nil
+		return 0, nil
 	}
 	if Permit(rules, caller, cmd, store) != nil {
-		return nil // Apply refuses it; the caller must not learn of the key here
+		return 0, nil // Apply refuses it; the caller must not learn of the key here
 	}
 	for _, c := range spans {
 		end, single := sqlstore.End(c.Key, c.RangeEnd)
 		if single {
 			end = string(c.Key) + "\x00"
 		}
-		ignore := func(*sqlstore.Row) error { return nil }
-		_, err := store.View().Each(string(c.Key), end, sqlstore.RangeOptions{}, ignore)
+		count := func(row *sqlstore.Row) error {
+			if c.Target != pb.Compare_VALUE {
+				bytes += int64(len(row.Value))
+			}
+			return nil
+		}
+		_, err := store.View().Each(string(c.Key), end, sqlstore.RangeOptions{}, count)
 		if errors.Is(err, sqlstore.ErrUnreadable) {
-			return err
+			return 0, err
 		}
 	}
-	return nil
+	return bytes, nil
 }
 
-// appendNeededValues appends the keys whose values any path of a transaction needs, each range as a compare.
+// appendNeededValues appends the keys whose values any path of a transaction needs, each range as a compare. Only
+// those of real compares have the target VALUE.
 func appendNeededValues(spans []*pb.Compare, r *pb.TxnRequest) []*pb.Compare {
 	for _, c := range r.GetCompare() {
 		if c.Target == pb.Compare_VALUE {
