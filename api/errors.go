@@ -30,6 +30,8 @@ var wireErrors = []struct{ inner, wire error }{
 	{txn.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
 	{txn.ErrCorrupt, rpctypes.ErrGRPCCorrupt},
 	{txn.ErrTooManyChanges, rpctypes.ErrGRPCRequestTooLarge},
+	{raftfsm.ErrKeepsTooMuch, status.Error(codes.InvalidArgument,
+		"limpet: the puts with ignore_value would store too many values again; divide the transaction")},
 	{txn.ErrMemberExists, rpctypes.ErrGRPCMemberExist},
 	{txn.ErrMemberNotFound, rpctypes.ErrGRPCMemberNotFound},
 	{txn.ErrMemberRemoved, rpctypes.ErrGRPCMemberNotFound},

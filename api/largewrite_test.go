@@ -88,3 +88,40 @@ func testDeletionReturnsMoreThanTheMemory(t *testing.T, network *sim.Network) {
 		}
 	}
 }
+
+// TestPutsThatKeepLargeValues checks that the values of puts with ignore_value count for the size of a transaction,
+// and for that of a raft entry.
+func TestPutsThatKeepLargeValues(t *testing.T) { sim.Run(t, testPutsThatKeepLargeValues) }
+
+func testPutsThatKeepLargeValues(t *testing.T, network *sim.Network) {
+	const values = 60
+	m := startWithValues(t, network, values)
+	keep := func(from, end int) error {
+		r := new(pb.TxnRequest)
+		for i := from; i < end; i++ {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%03d", i), IgnoreValue: true}
+			r.Success = append(r.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		return membertest.ErrorOf(m.KV.Txn(t.Context(), r))
+	}
+	if err := keep(0, values); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "divide") {
+		t.Errorf("6 MiB in one transaction: got %v, want an error that says to divide it", err)
+	}
+	membertest.Must(t, keep(0, values/2))
+
+	const calls = 10
+	before := m.Status().RaftIndex
+	var wg sync.WaitGroup
+	for i := range calls {
+		// Owner: this test; ends with the answer.
+		wg.Go(func() {
+			if err := keep(6*i, 6*i+6); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	if entries := m.Status().RaftIndex - before; entries < calls {
+		t.Errorf("%d transactions of 600 KiB each took %d entries, want one each", calls, entries)
+	}
+}

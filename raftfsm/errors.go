@@ -17,6 +17,8 @@ var (
 	// applied.
 	ErrUnsent   = errors.New("raftfsm: no leader to propose to")
 	ErrTooLarge = errors.New("raftfsm: request is too large")
+	// ErrKeepsTooMuch: applying the command would need too much memory. It was not proposed.
+	ErrKeepsTooMuch = errors.New("raftfsm: the puts with ignore_value would store too many values again")
 	// ErrOldMember: a member could not read the command in its log. The command was not proposed.
 	ErrOldMember = errors.New("raftfsm: a member of the cluster runs a limpet that does not know the v2 API: upgrade limpet on every member")
 

@@ -12,19 +12,21 @@ import (
 // Propose commits cmd at the leader, whichever member that is, and returns its result. If ctx ends
 // or Propose returns ErrTimeout, the command may still be applied.
 func (n *Node) Propose(ctx context.Context, cmd txn.Command) (any, error) {
-	if err := n.checkCommand(cmd); err != nil {
+	kept, err := n.checkCommand(cmd)
+	if err != nil {
 		return nil, err
 	}
-	return n.proposer.propose(ctx, &proposal{cmd: cmd, hold: n.HoldTime(cmd)})
+	return n.proposer.propose(ctx, &proposal{cmd: cmd, keptBytes: kept, hold: n.HoldTime(cmd)})
 }
 
 // Submit is like Propose, but does not wait: unless it returns an error, w gets the result. cmd must
 // not change until then. The second argument is ignored.
 func (n *Node) Submit(cmd txn.Command, _ []byte, w Waiter) error {
-	if err := n.checkCommand(cmd); err != nil {
+	kept, err := n.checkCommand(cmd)
+	if err != nil {
 		return err
 	}
-	return n.proposer.submit(&proposal{cmd: cmd, hold: n.HoldTime(cmd), waiter: w})
+	return n.proposer.submit(&proposal{cmd: cmd, keptBytes: kept, hold: n.HoldTime(cmd), waiter: w})
 }
 
 // ProposeAsLeader is like Propose, for commands that only a leader may propose, such as those that
@@ -32,29 +34,38 @@ func (n *Node) Submit(cmd txn.Command, _ []byte, w Waiter) error {
 // ProposeAsLeader returns ErrNotLeader or ErrLeaderChanged and sends the command to no other
 // leader.
 func (n *Node) ProposeAsLeader(ctx context.Context, cmd txn.Command) (any, error) {
-	if err := n.checkCommand(cmd); err != nil {
+	kept, err := n.checkCommand(cmd)
+	if err != nil {
 		return nil, err
 	}
 	if _, err := n.ConfirmedIndex(ctx); err != nil {
 		return nil, err
 	}
-	return n.proposer.propose(ctx, &proposal{cmd: cmd, leaderOnly: true, hold: n.holdAsLeader(cmd)})
+	return n.proposer.propose(ctx, &proposal{cmd: cmd, keptBytes: kept, leaderOnly: true, hold: n.holdAsLeader(cmd)})
 }
 
+// maxKeptBytes bounds the values that one command stores again with ignore_value, unless a request may be larger.
+// It does not depend on this member's memory, since all members apply the command.
+const maxKeptBytes = 4 << 20
+
 // checkCommand returns an error if the disk of this member fails, if another member cannot read
-// cmd, or if cmd needs a value that is lost.
-func (n *Node) checkCommand(cmd txn.Command) error {
+// cmd, or if cmd needs a value that is lost. keptBytes is the result of txn.KeptValueBytes.
+func (n *Node) checkCommand(cmd txn.Command) (keptBytes int, err error) {
 	if err := n.DiskErr(); err != nil {
-		return err
+		return 0, err
 	}
 	if txn.ForV2(cmd) && n.entryFormat() < entry.V2Format {
-		return ErrOldMember
+		return 0, ErrOldMember
 	}
 	// If the cluster has the settings of a backup, all members have read such a command before.
 	if ms := n.Membership(); isBackup(cmd) && ms.Backup == nil && !ms.allRead(entry.BackupFormat) {
-		return errBackupUnknown
+		return 0, errBackupUnknown
 	}
-	return txn.CheckValues(n.Rules(), cmd, n.cfg.Store)
+	kept, err := txn.KeptValueBytes(n.Rules(), cmd, n.cfg.Store)
+	if limit := n.proposer.maxSize; limit > 0 && kept > int64(max(limit, maxKeptBytes)) {
+		return 0, ErrKeepsTooMuch
+	}
+	return int(min(kept, maxKeptBytes)), err
 }
 
 func isBackup(cmd txn.Command) bool {

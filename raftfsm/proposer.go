@@ -56,6 +56,7 @@ type batch struct {
 
 type proposal struct {
 	cmd        txn.Command
+	keptBytes  int           // of the values that its puts with ignore_value store again
 	leaderOnly bool          // refuse it unless this member leads
 	hold       time.Duration // how long it may wait for other writes (hold.go)
 	kind       byte
@@ -403,9 +404,10 @@ func (p *proposer) nextBatchLocked() *batch {
 		p.retries = p.retries[1:]
 		return b
 	}
-	n, size := 0, 0
+	n, size, kept := 0, 0, 0
 	for _, pr := range p.queue {
-		isFull := n == entry.MaxCommands || size+pr.size > maxBatchBytes
+		kept += pr.keptBytes
+		isFull := n == entry.MaxCommands || size+pr.size+kept > maxBatchBytes
 		if n > 0 && isFull {
 			break
 		}
