@@ -91,8 +91,12 @@ func (j *Journal) Resize(bytes int64) {
 	j.maxBytes = bytes
 }
 
-// addLocked takes what a Writer publishes.
-func (j *Journal) addLocked(entries []*journalEntry, commits []*Commit) {
+// addLocked takes what a Writer publishes. Unless lostIndex is 0, entries lacks updates up to that raft index.
+func (j *Journal) addLocked(entries []*journalEntry, commits []*Commit, lostIndex uint64) {
+	if lostIndex != 0 {
+		j.entries, j.bytes, j.after = nil, 0, lostIndex
+		j.newBytes += j.maxBytes
+	}
 	for _, c := range commits {
 		j.newBytes += c.size()
 	}

@@ -33,6 +33,9 @@ type Writer struct {
 	index   uint64          // of the current command's raft entry
 	entries []*journalEntry // for the journal, since the last Publish
 	ended   int             // number of entries whose commands have ended
+	// entries has only what the journal could keep. lostIndex is the raft index of the newest one that was dropped.
+	entryBytes, maxEntryBytes int64
+	lostIndex                 uint64
 
 	// batchMu is held from the first Begin of a batch until Publish. It guards eachRecord, and what that reads.
 	batchMu    sync.Mutex
@@ -69,9 +72,22 @@ func (w *Writer) SetIndex(index uint64) { w.index = index }
 
 // note adds an update of the current command for the journal.
 func (w *Writer) note(u Update) {
-	if w.s.journal != nil {
-		u.Time = w.proposedAt
-		w.entries = append(w.entries, &journalEntry{u, w.index})
+	if w.s.journal == nil {
+		return
+	}
+	if w.entryBytes == 0 {
+		w.s.mu.RLock()
+		w.maxEntryBytes = w.s.journal.maxBytes
+		w.s.mu.RUnlock()
+	}
+	u.Time = w.proposedAt
+	e := &journalEntry{u, w.index}
+	w.entries = append(w.entries, e)
+	w.entryBytes += e.size()
+	for w.entryBytes > w.maxEntryBytes && len(w.entries) > 1 {
+		w.entryBytes -= w.entries[0].size()
+		w.lostIndex, w.entries[0] = w.entries[0].index, nil
+		w.entries, w.ended = w.entries[1:], max(w.ended-1, 0)
 	}
 }
 
@@ -257,8 +273,8 @@ func (w *Writer) Publish(index uint64) []*Commit {
 		s.flushBuffer.recordBytes += r.key.size() + int64(len(r.data))
 	}
 	if s.journal != nil {
-		s.journal.addLocked(w.entries, commits)
-		w.entries, w.ended = nil, 0
+		s.journal.addLocked(w.entries, commits, w.lostIndex)
+		w.entries, w.ended, w.entryBytes, w.lostIndex = nil, 0, 0, 0
 	}
 	first := s.flushBuffer.oldestChange.IsZero() && index > s.applied.Load()
 	if first {
