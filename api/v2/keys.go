@@ -3,6 +3,7 @@ package v2
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"slices"
 	"strconv"
@@ -18,6 +19,16 @@ import (
 
 // bodyTimeout is how long a body may take to arrive.
 const bodyTimeout = time.Minute
+
+const (
+	// jsonWeight is the memory for one byte of a value that is being encoded, as the buffer doubles and is copied.
+	jsonWeight = 3
+	// smallAnswer is up to how many bytes an answer reserves no memory.
+	smallAnswer = 4 << 10
+
+	noMemoryForAnswer = "this member has no memory for an answer of this size now: " +
+		"ask for one directory at a time, without recursive"
+)
 
 // keys serves /v2/keys.
 func (h *Handler) keys(w http.ResponseWriter, r *http.Request) {
@@ -70,20 +81,28 @@ func (h *Handler) get(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 		writeError(w, missing)
 		return
 	}
-	now := time.Now().UnixNano()
-	out := &wireEvent{Action: "get", Node: newWireNode(a.path, n, now)}
+	var total, longest int64 = 0, int64(len(n.Value))
 	if n.Dir {
-		out.Node.addChildren(view, a.path, a.recursive, now)
-		give, err := h.cfg.API.Hold(r.Context(), jsonWeight*out.Node.size())
+		total, longest = listingBytes(view, a.path, a.recursive)
+	}
+	if need := total + jsonWeight*longest; need > smallAnswer {
+		release, err := h.cfg.API.Hold(r.Context(), need)
 		if err != nil {
-			writeError(w, v2tree.NewError(v2tree.RaftInternal,
-				"this member has no memory for an answer of this size now: ask for one directory at a time, without recursive", view.Index()))
+			writeError(w, v2tree.NewError(v2tree.RaftInternal, noMemoryForAnswer, view.Index()))
 			return
 		}
-		defer give()
+		defer release()
+	}
+	l := listing{key: a.path, node: n}
+	if n.Dir {
+		l.addChildren(view, a.recursive)
 	}
 	h.setIndexHeaders(w, view.Index())
-	writeJSON(w, http.StatusOK, out)
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = io.WriteString(w, `{"action":"get","node":`) // a client that has gone learns nothing
+	if l.write(w, time.Now().UnixNano()) == nil {
+		_, _ = io.WriteString(w, "}\n")
+	}
 }
 
 // withTimeout returns the context for r. It does not end when the client has closed its side of the

@@ -494,7 +494,7 @@ func testV2ListBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
 	cfg := membertest.Config(t, network)
 	cfg.AnswerBytes = 4 << 20
 	v := newClient(t, membertest.Start(t, cfg))
-	for i := range 30 {
+	for i := range 100 {
 		got := v.do(fmt.Sprintf("PUT keys/dir%d/key value=%s", i, strings.Repeat("v", 50<<10)))
 		if got.status != http.StatusCreated {
 			t.Fatalf("put %d: %.200s", i, got)

@@ -49,32 +49,6 @@ func secondsLeft(left time.Duration) int64 {
 	return n
 }
 
-// addChildren adds the content of a directory, and of all directories below if recursive is true.
-func (out *wireNode) addChildren(view *v2tree.View, dir string, recursive bool, at int64) {
-	for key, n := range view.List(dir) {
-		child := newWireNode(key, n, at)
-		if recursive && n.Dir {
-			child.addChildren(view, key, recursive, at)
-		}
-		out.Nodes = append(out.Nodes, child)
-	}
-}
-
-// jsonWeight is the memory for one byte of JSON, as the buffer doubles when it grows.
-const jsonWeight = 4
-
-// size returns about how many bytes of JSON the node has.
-func (out *wireNode) size() int64 {
-	n := int64(len(out.Key)) + 100
-	if out.Value != nil {
-		n += int64(len(*out.Value))
-	}
-	for _, child := range out.Nodes {
-		n += child.size()
-	}
-	return n
-}
-
 func newWireEvent(e *v2tree.Event) *wireEvent {
 	out := &wireEvent{Action: e.Action, Node: newWireNode(e.Key, e.Node, e.Time)}
 	if e.Removes() {
