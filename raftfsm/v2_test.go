@@ -144,6 +144,9 @@ func TestV2Adoption(t *testing.T) {
 		c := newCluster(t, network, 3, func(cfg *Config) { cfg.MaxLogBytes, cfg.SnapshotEntries = 1<<20, 10 })
 		c.reportNewestFormat()
 		lag := c.follower()
+		for i := range 20 { // so much that the member frees its keys before it loads the new ones
+			lag.setV2(fmt.Sprint("/large", i), strings.Repeat("x", maxKeptRecordBytes/16), 0)
+		}
 		at := lag.setV2("/a", "before", 0).Index()
 		near := lag.watchV2("/near", false, at+1)
 		defer near.Close()
@@ -169,6 +172,9 @@ func TestV2Adoption(t *testing.T) {
 		c.isolate()
 		testtime.Until(t, "the database to be adopted", func() bool { return lag.jumps.Load() == 1 })
 		wantNext(t, near, "set /near=1")
+		if _, n, err := lag.V2().Get("/a"); err != nil || n.Value != "before" {
+			t.Errorf("got %v and %v for a key from before the adoption", n, err)
+		}
 
 		gone := lag.watchV2("/gone", false, 0)
 		defer gone.Close()

@@ -12,9 +12,8 @@ import (
 // TTL.
 const expiryPause = 500 * time.Millisecond
 
-// maxExpiring is how many keys one entry removes. Each needs about a kilobyte while the entry is applied. If more have
-// expired, the next entry follows at once.
-const maxExpiring = 1000
+// maxExpiringBytes bounds the memory for applying one removal. If more keys have expired, the next one follows at once.
+const maxExpiringBytes = 512 << 10
 
 // v2Expirer removes v2 keys when they expire, while this member leads.
 type v2Expirer struct {
@@ -66,7 +65,7 @@ func (e *v2Expirer) proposeExpiry() (hasMore bool) {
 	ctx, cancel := context.WithTimeout(e.node.ctx, e.node.cfg.ProposeTimeout)
 	defer cancel()
 	now := time.Now().UnixNano()
-	upTo := e.node.V2().View().ExpiryUpTo(now, maxExpiring)
+	upTo := e.node.V2().View().ExpiryUpTo(now, maxExpiringBytes)
 	if _, err := e.node.ProposeAsLeader(ctx, &v2tree.Expire{Now: upTo}); err != nil {
 		e.node.log.Debug("expired v2 keys could not be removed; trying again", "error", err)
 		return false

@@ -1,6 +1,10 @@
 package v2tree
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/tidwall/btree"
+)
 
 // nodeOverhead is the memory of a node without its strings, on 64 bits: 112 bytes in the tree, and 144 for the changes
 // of records while its directory is removed.
@@ -40,4 +44,25 @@ func (v *View) Growth(r *Request) (bytes int64, addsNode bool) {
 	missing, _ := v.firstMissing(path)
 	directories := int64(strings.Count(path[len(missing):], "/"))
 	return bytes + directories*nodeBytes(path, root), true
+}
+
+// RecordBytes returns about how many bytes of values r would write into records. Its event has the previous value, so
+// a small request can write much.
+func (v *View) RecordBytes(r *Request) int64 {
+	value, prev := len(r.Value), 0
+	if old, ok := v.nodes.Get(r.Path); ok {
+		prev = len(old.Value)
+	}
+	if r.Refresh {
+		value = prev
+	}
+	return int64(2*value + prev)
+}
+
+// WithoutNodes returns a view with the events of v, whose Get fails.
+func (v *View) WithoutNodes() *View {
+	without := *v
+	without.nodes, without.expiring = new(btree.Map[string, *Node]), new(btree.Map[string, struct{}])
+	without.lacksNodes = true
+	return &without
 }

@@ -348,7 +348,7 @@ func TestExpiryInParts(t *testing.T) {
 		_, _ = tree.Apply(&Request{Op: CreateInOrder, Path: "/", Expires: minExpires + i})
 	}
 	for _, want := range []int{10, 10, 3, 0} {
-		if got := len(tree.Expire(tree.View().ExpiryUpTo(minExpires+22, 10))); got != want {
+		if got := len(tree.Expire(tree.View().ExpiryUpTo(minExpires+22, 10<<10))); got != want {
 			t.Errorf("%d keys have expired, want %d", got, want)
 		}
 	}

@@ -19,10 +19,11 @@ type View struct {
 	nodeBytes int64                        // the sum of nodeBytes for all nodes
 	// Invariant: events has the events of the indexes from start to index, in order and without gaps. Only the first
 	// indexes have none, see firstIndex.
-	events []*Event
-	start  uint64 // index of the oldest event that is still in memory
-	index  uint64
-	counts Counts
+	events     []*Event
+	start      uint64 // index of the oldest event that is still in memory
+	index      uint64
+	lacksNodes bool // see WithoutNodes
+	counts     Counts
 }
 
 // Index returns the number of changes.
@@ -40,11 +41,18 @@ func (v *View) Due() int64 {
 	return dueTime(key)
 }
 
-// ExpiryUpTo returns the time for an Expire that is to remove about n nodes at most. It is now or earlier.
-func (v *View) ExpiryUpTo(now int64, n int) int64 {
-	if key, _, ok := v.expiring.GetAt(n - 1); ok {
-		return min(now, dueTime(key))
-	}
+// ExpiryUpTo returns the time for an Expire whose events and records are to take about so many bytes at most. It is now
+// or earlier.
+func (v *View) ExpiryUpTo(now int64, bytes int) int64 {
+	const overhead = 1 << 10
+	v.expiring.Scan(func(key string, _ struct{}) bool {
+		n, _ := v.nodes.Get(key[8:])
+		bytes -= overhead + 2*len(key) + len(n.Value)
+		if bytes <= 0 {
+			now = min(now, dueTime(key))
+		}
+		return dueTime(key) < now
+	})
 	return now
 }
 
@@ -55,6 +63,9 @@ var root = &Node{Dir: true}
 
 // Get returns the node at a path that CheckPath accepts.
 func (v *View) Get(path string) (*Node, *Error) {
+	if v.lacksNodes {
+		return nil, NewError(RaftInternal, "this member is loading the keys of the leader: ask again", v.index)
+	}
 	if path == "/" {
 		return root, nil
 	}

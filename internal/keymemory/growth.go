@@ -61,7 +61,7 @@ func (g *Guard) growthOfOps(ops []*pb.RequestOp) (n int64) {
 	return n
 }
 
-// creates reports whether cmd, which has a growth, may add something that no compaction removes.
+// creates reports whether cmd may add something that no compaction removes.
 func (g *Guard) creates(cmd txn.Command) bool {
 	switch c := cmd.(type) {
 	case *pb.PutRequest:

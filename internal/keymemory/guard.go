@@ -12,6 +12,7 @@ import (
 	"limpet/raftfsm"
 	"limpet/sqlstore"
 	"limpet/txn"
+	"limpet/v2tree"
 )
 
 const (
@@ -31,7 +32,7 @@ type Guard struct {
 	node     *raftfsm.Node
 	smallest func() Member
 
-	pending  atomic.Int64  // growth of the writes that were admitted and not released
+	pending  atomic.Int64  // bytes of the writes that were admitted and not released
 	released chan struct{} // holds one: pending may have room
 }
 
@@ -84,7 +85,11 @@ func (g *Guard) reserve(cmd txn.Command) (reserved int64, isDecided bool, err er
 		return 0, true, nil
 	}
 	growth := g.growth(cmd)
-	if growth == 0 {
+	reserved = growth
+	if r, ok := cmd.(*v2tree.Request); ok {
+		reserved += g.node.V2().View().RecordBytes(r) // they stay in memory until the whole entry is applied
+	}
+	if reserved == 0 {
 		return 0, true, nil
 	}
 	smallest := g.smallest()
@@ -94,13 +99,14 @@ func (g *Guard) reserve(cmd txn.Command) (reserved int64, isDecided bool, err er
 		u := g.usageOf(smallest)
 		// A large new key may pass the limit, but must leave room for updates.
 		isTight := u.HasAlarm() || u.Bytes+growth > (u.Limit+u.ceiling())/2
+		isRefused := u.State == OnlyDeletions || isTight && g.creates(cmd)
 		switch {
-		case u.State == OnlyDeletions, isTight && g.creates(cmd):
+		case growth > 0 && isRefused:
 			return 0, true, u.refusal()
 		case pending > maxPending:
 			return 0, false, nil
-		case g.pending.CompareAndSwap(pending, pending+growth):
-			return growth, true, nil
+		case g.pending.CompareAndSwap(pending, pending+reserved):
+			return reserved, true, nil
 		}
 	}
 }

@@ -297,6 +297,28 @@ func testV2Events(t *testing.T, network *sim.Network) {
 	}
 }
 
+func TestV2RefreshesOfALargeValueWait(t *testing.T) { sim.Run(t, testV2Refreshes) }
+
+// Each refresh writes the value three times, so they must not all share one entry.
+func testV2Refreshes(t *testing.T, network *sim.Network) {
+	m := StartAll(t, foundersWithSmall(t, network)...)[2]
+	callV2(t, m, http.MethodPut, "keys/large", "value="+strings.Repeat("v", 100_000))
+	const clients = 20
+	before := m.Status().RaftIndex
+	var wg sync.WaitGroup
+	for range clients {
+		wg.Go(func() {
+			if code, _ := callV2(t, m, http.MethodPut, "keys/large", "refresh=true&ttl=100"); code != http.StatusOK {
+				t.Errorf("refresh: got status %d", code)
+			}
+		})
+	}
+	wg.Wait()
+	if got := m.Status().RaftIndex - before; got < clients {
+		t.Errorf("%d refreshes have shared %d entries", clients, got)
+	}
+}
+
 func TestJoin(t *testing.T) { sim.Run(t, testJoin) }
 
 // A member that is too small waits. One that joins learns the limit of a member that is off.
