@@ -82,6 +82,7 @@ type diskWriter struct {
 	// Invariant: until it is on disk, nothing is written, and nothing in the file counts as
 	// durable.
 	walUnsynced bool
+	flushedAt   time.Time // when the last flush began
 
 	// mu guards progress. This channel is closed and replaced by signalProgress, to wake waitUntil.
 	mu       sync.Mutex
@@ -326,8 +327,16 @@ func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 		s.mu.Unlock()
 		return err
 	}
+	isQuiet := !d.flushedAt.IsZero() && began.Sub(d.flushedAt) >= s.cfg.FlushAge && bytes < s.cfg.FlushBytes
+	d.flushedAt = began
+	if isQuiet {
+		_ = d.conn.exec("PRAGMA shrink_memory") // the next flush is far away, and needs few of these pages
+	}
 	s.mu.Lock()
 	s.tail.markFlushed(rev)
+	if isQuiet {
+		s.tail.trim(0, s.tail.maxBytes/quietTailShare)
+	}
 	s.flushBuffer.recordBytes -= recordBytes
 	s.flushBuffer.deferred = deferral{}
 	s.mu.Unlock()

@@ -2,6 +2,10 @@ package sqlstore
 
 import "limpet/internal/invariants"
 
+// quietTailShare says that a store with few writes keeps one part in so many of its tail. That is still minutes of
+// an idle Kubernetes.
+const quietTailShare = 4
+
 // tail has the newest commits, one for each revision without gaps. It has three uses: it returns
 // values that are not in SQLite yet, it is the recent history for watchers, and the next flush
 // writes from it. Store.mu guards it.
@@ -85,14 +89,14 @@ func (t *tail) markFlushed(rev int64) {
 		}
 	}
 	t.flushed = rev
-	t.trim(lastLarge)
+	t.trim(lastLarge, t.maxBytes)
 }
 
-// trim drops the commits up to rev, and further flushed ones while the tail is too large.
-func (t *tail) trim(rev int64) {
+// trim drops the commits up to rev, and further flushed ones while the tail has more than maxBytes.
+func (t *tail) trim(rev, maxBytes int64) {
 	n := 0
 	for n < len(t.commits) && t.commits[n].Rev <= t.flushed {
-		if t.commits[n].Rev > rev && t.bytes <= t.maxBytes {
+		if t.commits[n].Rev > rev && t.bytes <= maxBytes {
 			break
 		}
 		t.bytes -= t.commits[n].size()
