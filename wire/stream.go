@@ -256,8 +256,8 @@ func (s *stream) closedError() error {
 	return status.FromContextError(err).Err()
 }
 
-// SendMsg implements grpc.ServerStream. m can also be an *Encoded or a Streamed. It returns when the client has
-// room for the whole message. An error ends the call.
+// SendMsg implements grpc.ServerStream. m can also be an *Encoded, a Streamed or a *Resumable. It returns when the
+// client has room for the whole message. An error ends the call.
 func (s *stream) SendMsg(m any) error {
 	if err := s.send(m); err != nil {
 		s.finish(err)
@@ -273,6 +273,8 @@ func (s *stream) send(m any) (err error) {
 	var message mem.BufferSlice
 	compressor := s.call.head.compressor
 	switch m := m.(type) {
+	case *Resumable:
+		return s.sendResumable(m)
 	case Streamed:
 		return s.sendParts(m.Size(), m.Encode)
 	case *Encoded:
