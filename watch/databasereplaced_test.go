@@ -59,7 +59,7 @@ func TestDatabaseReplacedWhilePulling(t *testing.T) {
 			src.firstRecent = c.firstRecent
 			h.DatabaseReplaced()
 			s.RequestProgress()
-			if r, ok := s.pull(w, taken); ok {
+			if r, ok, _ := s.pullWithPermit(t.Context(), w, taken); ok {
 				responses = append(responses, r)
 			}
 			checkEachOnce(t, append(responses, drain(t, s)...), src.Rev())

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -14,6 +15,9 @@ var (
 	ErrDuplicateID = errors.New("watch: duplicate watch id on the stream")
 	// ErrEmptySpan means that the range of a watcher has no keys.
 	ErrEmptySpan = errors.New("watch: watcher range is empty")
+	// ErrTooMany means that there is no memory for another watcher on this stream.
+	ErrTooMany = errors.New("limpet: this member has no memory for more watchers; " +
+		"cancel some, watch a prefix in place of many keys, or give the member more memory")
 	// ErrClosed means that the stream was closed.
 	ErrClosed = errors.New("watch: stream is closed")
 )
@@ -38,6 +42,11 @@ type Source interface {
 type Hub struct {
 	source Source
 
+	maxNoted int64 // limits pending
+	// permits has an element for each stream that may read from the disk, or hold more than freeBytes of events.
+	// Invariant: a stream does not wait for its client while it has a permit.
+	permits chan struct{}
+
 	// mu guards index. Notify holds it for reading. Attaching and detaching watchers needs it for writing.
 	mu    sync.RWMutex
 	index *index
@@ -53,9 +62,9 @@ type Hub struct {
 	pending  atomic.Int64 // revisions that watchers have noted and not read yet
 }
 
-// NewHub returns a hub for source.
+// NewHub returns a hub for source. See also SetLimits.
 func NewHub(source Source) *Hub {
-	h := &Hub{source: source, index: newIndex()}
+	h := &Hub{source: source, index: newIndex(), maxNoted: math.MaxInt64, permits: make(chan struct{}, minPermits)}
 	h.notified.Store(source.Rev())
 	return h
 }

@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"limpet/internal/invariants"
 	"limpet/internal/wait"
 	"limpet/sqlstore"
 )
@@ -18,7 +18,9 @@ const (
 	// maxControl limits the control responses that wait to be sent. A client that sends requests faster than
 	// it reads has to wait.
 	maxControl = 64
-	// pullRevs and pullBytes limit a response. A revision is never divided.
+	// freeControl of them count as memory of the stream. Beyond that, there is room for one for each watcher.
+	freeControl = 8
+	// pullRevs and pullBytes limit the revisions of a response, and pullBytes also a piece of its events.
 	pullRevs  = 1000
 	pullBytes = 256 << 10
 )
@@ -33,22 +35,32 @@ type Response struct {
 	Canceled bool
 	Err      error // why the watcher could not be created, or has ended
 	Fragment bool  // the watcher accepts fragments
-	Large    bool  // Events have more than pullBytes, since the last revision is large
-	Events   []Event
+	Large    bool  // the events have more than pullBytes, since the last revision is large
+	// Events has all events or, with Request.Pieces, one piece of them.
+	Events []Event
+	// More is where Stream.Read finds the piece after Events; 0 if there is none.
+	More sqlstore.ID
+
+	watcher *watcher
+	last    int64 // the response has all events up to this revision
+	bytes   int   // of Events
 }
 
-// Event is one change and, if the watcher wants it, the version before. In a Large response the version
-// before may have to be read with Stream.Before, so that not all of them are in memory at the same time.
+// Request returns the request of the watcher that the events are for.
+func (r *Response) Request() *Request { return &r.watcher.req }
+
+// Event is one change and, if the watcher wants it, the version before.
 type Event struct {
-	Row        *sqlstore.Row
-	Prev       *sqlstore.Row
-	prevUnread bool // Prev was not read yet
+	Row  *sqlstore.Row
+	Prev *sqlstore.Row
 }
 
-// Stream has the watchers of one client stream. Only one goroutine, the sender, may call Next. All other
-// methods may be called concurrently.
+// Stream has the watchers of one client stream. Only one goroutine, the sender, may call Next, Read and
+// Release. All other methods may be called concurrently.
 type Stream struct {
-	hub *Hub
+	hub       *Hub
+	memory    Memory      // nil: no limit
+	hasPermit atomic.Bool // see Hub.permits
 
 	// mu guards all fields below, and those of the stream's watchers.
 	mu       sync.Mutex
@@ -61,6 +73,8 @@ type Stream struct {
 	ready            []*watcher // those with pending revisions, and those that are behind, in the order of their turns
 	progressRequests int        // not answered yet
 	closed           bool
+	slots            int   // the most IDs that were in use at the same time
+	reserved         int64 // of memory
 
 	wake chan struct{} // holds one: Next has something to return
 	room chan struct{} // holds one: there is room in control
@@ -82,12 +96,16 @@ func (s *Stream) Close() {
 		s.mu.Unlock()
 		return
 	}
-	s.closed = true
+	s.closed, s.ready = true, nil
 	all := slices.Collect(maps.Values(s.watchers))
 	s.mu.Unlock()
 	for _, w := range all {
 		s.remove(w)
 	}
+	s.Release()
+	s.mu.Lock()
+	s.releaseLocked(s.reserved)
+	s.mu.Unlock()
 	s.hub.streams.Add(-1)
 	wait.Signal(s.wake)
 	wait.Signal(s.room)
@@ -132,6 +150,9 @@ func (s *Stream) add(req Request, rev int64) (*watcher, error) {
 		return nil, ErrDuplicateID
 	}
 	w := &watcher{req: req, id: id, stream: s, next: req.Start}
+	if !s.reserveLocked(w) {
+		return nil, ErrTooMany
+	}
 	s.watchers[id] = w
 	s.hub.watchers.Add(1)
 	s.hub.behind.Add(1)
@@ -210,14 +231,15 @@ func (s *Stream) queueProgress() {
 // Next waits for what to send next, and returns it. At each tick it queues the periodic progress responses.
 // tick may be nil.
 func (s *Stream) Next(ctx context.Context, tick <-chan time.Time) (Response, error) {
+	s.Release()
 	for {
 		r, w, revs, err := s.nextWork()
 		if err != nil || r != nil {
 			return deref(r), err
 		}
 		if w != nil {
-			if resp, ok := s.pull(w, revs); ok {
-				return resp, nil
+			if resp, ok, err := s.pullWithPermit(ctx, w, revs); ok || err != nil {
+				return resp, err
 			}
 			continue
 		}
@@ -252,16 +274,16 @@ func (s *Stream) nextWork() (*Response, *watcher, []int64, error) {
 		wait.Signal(s.room)
 		return &r, nil, nil, nil
 	}
-	for len(s.ready) > 0 {
+	if len(s.ready) > 0 {
 		w := s.ready[0]
-		s.ready = s.ready[1:]
+		s.ready[0], s.ready = nil, s.ready[1:]
 		w.queued = false
-		if w.canceled {
-			continue
-		}
 		n := min(len(w.pending), pullRevs)
 		revs := w.pending[:n:n]
 		w.pending = w.pending[n:]
+		if len(w.pending) == 0 {
+			w.pending = nil // frees the array
+		}
 		s.hub.pending.Add(-int64(n))
 		if len(w.pending) > 0 || w.overflow != 0 && n > 0 {
 			s.enqueueLocked(w)
@@ -299,44 +321,6 @@ func (s *Stream) progressResponseLocked() *Response {
 	return &Response{ID: -1, Rev: rev}
 }
 
-// pull builds the response for w, from its pending revisions or from history. It uses revisions that nextWork
-// has returned, also if the hub has detached the watcher since then: it will read history after them.
-func (s *Stream) pull(w *watcher, revs []int64) (Response, bool) {
-	s.mu.Lock()
-	attached, overflow := w.attached, w.overflow
-	s.mu.Unlock()
-	if len(revs) == 0 {
-		if !attached {
-			return s.catchUp(w)
-		}
-		if overflow != 0 {
-			s.hub.detach(w, overflow)
-		}
-		return Response{}, false
-	}
-	commits := s.hub.source.Recent(revs)
-	resp := Response{ID: w.id, Fragment: w.req.Fragment}
-	bytes := 0
-	for i, c := range commits {
-		if c == nil || bytes > pullBytes {
-			// The commit is no longer in memory, or the response is full. The rest is read from history, or in
-			// the next turn.
-			if c == nil {
-				s.hub.detach(w, revs[i])
-			} else {
-				s.putBack(w, revs[i:])
-			}
-			break
-		}
-		var err error
-		if resp.Events, bytes, err = s.appendEvents(w, c, resp.Events, bytes); err != nil {
-			return s.fail(w, err)
-		}
-		resp.Rev = c.Rev
-	}
-	return s.finish(w, resp, bytes)
-}
-
 // putBack returns revisions that nextWork has returned and pull has not used. A watcher that was detached
 // since then reads them from history.
 func (s *Stream) putBack(w *watcher, revs []int64) {
@@ -345,66 +329,26 @@ func (s *Stream) putBack(w *watcher, revs []int64) {
 	if w.canceled {
 		return
 	}
-	if !w.attached {
-		w.next = revs[0]
-		s.enqueueLocked(w)
-		return
-	}
-	s.hub.pending.Add(int64(len(revs)))
-	w.pending = append(slices.Clip(revs), w.pending...)
 	s.enqueueLocked(w)
+	if w.attached {
+		s.hub.pending.Add(int64(len(revs)))
+		w.pending = append(slices.Clip(revs), w.pending...)
+	} else if len(revs) > 0 {
+		w.next = revs[0]
+	}
 }
 
-// catchUp reads the next part of history for a watcher that is behind.
-func (s *Stream) catchUp(w *watcher) (Response, bool) {
-	s.mu.Lock()
-	from := w.next
-	s.mu.Unlock()
-	to := s.hub.notified.Load()
-	if from > to {
-		if !s.hub.attach(w) {
-			s.enqueue(w)
-		}
-		return Response{}, false
-	}
-	commits, through, err := s.hub.source.History(w.req.Span, from, to)
-	if errors.Is(err, sqlstore.ErrCompacted) {
-		s.remove(w)
-		s.mu.Lock()
-		s.endedIDs[w.id] = struct{}{}
-		s.mu.Unlock()
-		return Response{ID: w.id, Canceled: true, Floor: s.hub.source.Floor()}, true
-	}
-	if err != nil {
-		return s.fail(w, err)
-	}
-	resp := Response{ID: w.id, Rev: through, Fragment: w.req.Fragment}
-	bytes := 0
-	for _, c := range commits {
-		if bytes > pullBytes { // this includes the versions before
-			through = c.Rev - 1
-			resp.Rev = through
-			break
-		}
-		if resp.Events, bytes, err = s.appendEvents(w, c, resp.Events, bytes); err != nil {
-			return s.fail(w, err)
-		}
-	}
-	invariants.AtMost("I8: a watcher never goes back", from, through+1)
-	s.mu.Lock()
-	w.next = through + 1
-	s.mu.Unlock()
-	if !s.hub.attach(w) {
-		s.enqueue(w)
-	}
-	return s.finish(w, resp, bytes)
-}
-
-// fail ends a watcher because the disk cannot be read. That is better than to leave out an event, or its
-// version before.
-func (s *Stream) fail(w *watcher, err error) (Response, bool) {
+// fail ends a watcher because its events are compacted, or the disk cannot be read. That is better than to leave
+// out an event, or its version before.
+func (s *Stream) fail(w *watcher, err error) Response {
 	s.remove(w)
-	return Response{ID: w.id, Canceled: true, Err: err}, true
+	if !errors.Is(err, sqlstore.ErrCompacted) {
+		return Response{ID: w.id, Canceled: true, Err: err}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.endedIDs[w.id] = struct{}{}
+	return Response{ID: w.id, Canceled: true, Floor: s.hub.source.Floor()}
 }
 
 // Fail ends the watcher to which a response could not be sent, and queues a response with the reason. Only
@@ -414,60 +358,8 @@ func (s *Stream) Fail(id int64, why error) {
 	w := s.watchers[id]
 	s.mu.Unlock()
 	if w != nil {
-		r, _ := s.fail(w, why)
-		s.push(r)
+		s.push(s.fail(w, why))
 	}
-}
-
-// Before returns the version before e; nil if there was none, or the watcher does not want it.
-func (s *Stream) Before(e *Event) (*sqlstore.Row, error) {
-	if !e.prevUnread {
-		return e.Prev, nil
-	}
-	return s.hub.source.Previous(e.Row.Key, e.Row.ID.Rev())
-}
-
-// appendEvents appends the events of a commit for w. bytes is their size so far.
-func (s *Stream) appendEvents(w *watcher, c *sqlstore.Commit, events []Event, bytes int) ([]Event, int, error) {
-	for i := range c.Rows {
-		row := &c.Rows[i]
-		if !w.wants(row) {
-			continue
-		}
-		ev := Event{Row: row, prevUnread: w.req.PrevKV && row.Create != c.Rev}
-		if ev.prevUnread && bytes <= pullBytes {
-			// As in etcd, there is none if it is compacted already.
-			var err error
-			ev.prevUnread = false
-			if ev.Prev, err = s.hub.source.Previous(row.Key, c.Rev); err != nil {
-				return nil, 0, err
-			}
-			if ev.Prev != nil {
-				bytes += len(ev.Prev.Value)
-			}
-		}
-		events = append(events, ev)
-		bytes += len(row.Key) + len(row.Value)
-	}
-	return events, bytes, nil
-}
-
-// finish completes a response and notes what w has received. It returns false if there is nothing to send.
-func (s *Stream) finish(w *watcher, resp Response, bytes int) (Response, bool) {
-	if len(resp.Events) == 0 {
-		return resp, false
-	}
-	s.hub.events.Add(int64(len(resp.Events)))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if w.canceled {
-		return resp, false
-	}
-	w.sentEvents = true
-	resp.Large = bytes > pullBytes
-	w.next = max(w.next, resp.Rev+1)
-	resp.Rev = max(resp.Rev, s.hub.notified.Load())
-	return resp, true
 }
 
 // notify notes a commit at w and wakes the sender. The caller holds Hub.mu for reading.
@@ -478,7 +370,7 @@ func (s *Stream) notify(w *watcher, rev int64) {
 		return
 	}
 	n := len(w.pending)
-	w.note(rev)
+	w.note(rev, s.hub.pending.Load() < s.hub.maxNoted)
 	if added := len(w.pending) - n; added > 0 {
 		s.hub.pending.Add(int64(added))
 		s.enqueueLocked(w)
@@ -520,6 +412,10 @@ func (s *Stream) remove(w *watcher) {
 	h.pending.Add(-int64(len(w.pending)))
 	w.pending = nil
 	delete(s.watchers, w.id)
+	if w.queued {
+		s.ready = slices.DeleteFunc(s.ready, func(other *watcher) bool { return other == w })
+	}
+	s.releaseLocked(w.size())
 }
 
 func (s *Stream) push(r Response) {
@@ -532,7 +428,7 @@ func (s *Stream) push(r Response) {
 func (s *Stream) waitForRoom(ctx context.Context) error {
 	for {
 		s.mu.Lock()
-		closed, full := s.closed, len(s.control) >= maxControl
+		closed, full := s.closed, len(s.control) >= min(maxControl, freeControl+s.slots)
 		s.mu.Unlock()
 		switch {
 		case closed:

@@ -4,9 +4,13 @@ import (
 	"limpet/sqlstore"
 )
 
-// maxPending limits the pending revisions of a watcher, with 8 bytes each. A watcher with more reads history
-// instead.
-const maxPending = 4096
+const (
+	// maxPending limits the pending revisions of a watcher, with 8 bytes each. A watcher with more reads history
+	// instead.
+	maxPending = 4096
+	// ownPending of them count as memory of the watcher. Further ones count for Hub.maxNoted.
+	ownPending = 8
+)
 
 // Request says what to watch.
 type Request struct {
@@ -18,6 +22,9 @@ type Request struct {
 	NoDelete bool
 	Progress bool // send periodic progress responses
 	Fragment bool // for the sender, which gets it back in each Response
+	// Pieces makes Next return only the first piece of a response's events. The sender gets the others with Read. It
+	// must call Release before it waits for anything.
+	Pieces bool
 }
 
 // watcher is a position in the history. The mu of its stream guards all fields that change.
@@ -46,15 +53,16 @@ type watcher struct {
 	sentEvents bool // since the last periodic progress response
 }
 
-// note notes that rev changes keys of the watcher.
-func (w *watcher) note(rev int64) {
+// note notes that rev changes keys of the watcher. hubHasRoom is false if all watchers together have too many
+// pending revisions.
+func (w *watcher) note(rev int64, hubHasRoom bool) {
 	if rev < w.next || rev <= w.lastNoted {
 		return
 	}
 	w.lastNoted = rev
 	switch {
 	case w.overflow != 0:
-	case len(w.pending) == maxPending:
+	case len(w.pending) >= maxPending, len(w.pending) >= ownPending && !hubHasRoom:
 		w.overflow = rev
 	default:
 		w.pending = append(w.pending, rev)
