@@ -14,11 +14,13 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"limpet/api"
 	"limpet/api/keyhistory"
 	"limpet/api/ops"
 	v2 "limpet/api/v2"
 	"limpet/cluster"
 	"limpet/internal/crosssite"
+	"limpet/internal/httpmemory"
 	"limpet/internal/kubeservers"
 	"limpet/raftfsm"
 	"limpet/server/clientport"
@@ -137,8 +139,11 @@ func (e *environment) serveHTTP(l net.Listener, h http.Handler) {
 		Handler:           h,
 		ReadHeaderTimeout: clientport.HelloTimeout,
 		IdleTimeout:       2 * time.Minute,
-		MaxHeaderBytes:    1 << 20,
 		ErrorLog:          log.New(httpLog{e.log.Logger}, "", 0),
+	}
+	if _, forClients := l.(*clientport.Queue); forClients { // the socket of the operator is not limited
+		body := 3 * int64(e.cfg.MaxRequestBytes+api.MessageOverhead/4) // a form encodes a byte with up to three
+		l = (&httpmemory.Limits{Budget: e.budget, LeastBody: body}).Apply(srv, l)
 	}
 	e.life.callAt(stepDrain, func() { _ = srv.Close() })
 	// Owner: lifecycle; ends when Stop closes srv.

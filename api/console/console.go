@@ -15,6 +15,7 @@ import (
 	"limpet/backup"
 	"limpet/cluster"
 	"limpet/internal/crosssite"
+	"limpet/internal/httpmemory"
 	"limpet/raftfsm"
 	"limpet/sqlstore"
 	"limpet/watch"
@@ -24,6 +25,8 @@ import (
 const (
 	// maxBusy is how many pages with keys are made at a time. Each may need some megabytes.
 	maxBusy = 2
+	// pageBytes is reserved for such a page until the browser has it.
+	pageBytes = 4 << 20
 	// leaderTimeout is how long a page waits for the leader. After that, it shows what this member has.
 	leaderTimeout = time.Second
 	// transferTimeout bounds the time for a form to arrive, and for a page to be read.
@@ -114,6 +117,9 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request, name string) {
 	if strings.HasPrefix(name, "static/") && serveStatic(w, r, name) {
 		return
 	}
+	if name == "events" && !httpmemory.MayStay(w, r) {
+		return
+	}
 	q := &request{Console: c, http: r, out: w}
 	p, err := q.answer(name)
 	if err != nil {
@@ -152,6 +158,9 @@ func (q *request) answer(name string) (*page, error) {
 		return p, nil
 	}
 	if route.readsKeys {
+		if !httpmemory.ReserveAnswer(q.http, pageBytes) {
+			return nil, httpmemory.ErrNoMemory
+		}
 		select {
 		case q.busy <- struct{}{}:
 			defer func() { <-q.busy }()

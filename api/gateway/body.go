@@ -16,6 +16,10 @@ import (
 // letters may each be escaped with six more.
 const jsonPerByte = 8
 
+// maxStreamJSON limits each message in the request of a stream, since its buffer stays as long as the stream. It is
+// enough to watch keys of 12 KB.
+const maxStreamJSON = 32 << 10
+
 // jsonMarshaler reads and writes messages as etcd does, and limits what it reads: gRPC's own limit is only
 // checked when a message is complete.
 type jsonMarshaler struct {
@@ -51,11 +55,16 @@ func (m *jsonMarshaler) Marshal(v any) ([]byte, error) {
 // NewDecoder implements runtime.Marshaler.
 func (m *jsonMarshaler) NewDecoder(r io.Reader) runtime.Decoder {
 	in := &limitedReader{r: r, max: m.maxBytes}
+	b, _ := r.(*requestBody)
+	isStream := b != nil && b.isStream
+	if isStream {
+		in.max = min(in.max, maxStreamJSON)
+	}
 	d := m.HTTPBodyMarshaler.NewDecoder(in)
 	return runtime.DecoderFunc(func(v any) error {
 		in.used = 0
 		err := d.Decode(v)
-		if b, ok := r.(*requestBody); ok && b.isStream && err != nil && !errors.Is(err, io.EOF) {
+		if isStream && err != nil && !errors.Is(err, io.EOF) {
 			// Earlier requests of the stream go on, as in etcd. Only reading notices that the client leaves.
 			_, _ = io.Copy(io.Discard, r)
 		}

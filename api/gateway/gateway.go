@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"limpet/api/recipepb"
+	"limpet/internal/httpmemory"
 )
 
 // All URLs of the gateway begin with path. Clients of older etcds use betaPath for the same API.
@@ -49,6 +50,8 @@ type Config struct {
 	CertUser func(*http.Request) bool
 	// Metadata returns the gRPC metadata for a request. Clients cannot override it.
 	Metadata func(*http.Request) metadata.MD
+	// Written is called with the context of a call after each message of a stream was written. It may be nil.
+	Written func(context.Context)
 	// MayConnect reports whether a request may open a websocket, given the page that sends it.
 	MayConnect func(*http.Request) bool
 }
@@ -68,6 +71,7 @@ func Open(cfg Config) (*Gateway, error) {
 	conn, err := grpc.NewClient("passthrough:///gateway",
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return cfg.Dial(ctx) }),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // it stays in the process
+		grpc.WithStreamInterceptor(cfg.openStream),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)))
 	if err != nil {
 		return nil, fmt.Errorf("open the gateway: %w", err)
@@ -88,6 +92,33 @@ func Open(cfg Config) (*Gateway, error) {
 		}
 	}
 	return g, nil
+}
+
+func (cfg Config) openStream(
+	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+	open grpc.Streamer, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	inner, err := open(ctx, desc, conn, method, options...)
+	if err != nil || cfg.Written == nil {
+		return inner, err
+	}
+	return &stream{ClientStream: inner, written: func() { cfg.Written(ctx) }}, nil
+}
+
+// stream notices that a message was written when grpc-gateway asks for the next one.
+type stream struct {
+	grpc.ClientStream
+	written  func()
+	received bool
+}
+
+// RecvMsg implements grpc.ClientStream.
+func (s *stream) RecvMsg(m any) error {
+	if s.received {
+		s.written()
+	}
+	s.received = true
+	return s.ClientStream.RecvMsg(m)
 }
 
 // Close ends the connection to the gRPC server, all websockets, and requests that are not finished.
@@ -114,6 +145,7 @@ func (g *Gateway) serve(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case g.cfg.CertUser(r):
 		http.Error(w, "CommonName of client sending a request against gateway will be ignored and not used as expected", http.StatusBadRequest)
+	case streamPaths[r.URL.Path] && !httpmemory.MayStay(w, r):
 	case websocket.IsWebSocketUpgrade(r):
 		g.serveWebsocket(w, r)
 	default:
@@ -145,7 +177,7 @@ func (g *Gateway) maxBody() int { return g.cfg.MaxBytes*jsonPerByte + 1<<10 }
 // keepBody makes the rest of a request's body readable after the first answer was sent, where net/http would
 // discard it. It returns false if the client has hung up.
 func (g *Gateway) keepBody(w http.ResponseWriter, r *http.Request) bool {
-	if r.ContentLength >= 0 && r.ContentLength <= int64(g.cfg.MaxBytes) {
+	if r.ContentLength >= 0 && r.ContentLength <= maxStreamJSON {
 		all, err := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(all))
 		return err == nil

@@ -10,6 +10,8 @@ import (
 	"sync"
 
 	"github.com/gorilla/websocket"
+
+	"limpet/internal/httpmemory"
 )
 
 // Browsers cannot send the header Authorization with a websocket. The token is a subprotocol, "Bearer, TOKEN", or a
@@ -50,7 +52,10 @@ func (g *Gateway) serveWebsocket(w http.ResponseWriter, r *http.Request) {
 		receiveMessages(conn, said, stream)
 	})
 	out := &messageWriter{conn: conn}
-	g.mux.ServeHTTP(out, newPostRequest(ctx, r, &requestBody{ReadCloser: in, cancel: cancel, isStream: stream, remaining: g.maxBody()}))
+	body := &requestBody{
+		ReadCloser: httpmemory.LimitBody(r, in, -1), cancel: cancel, isStream: stream, remaining: g.maxBody(),
+	}
+	g.mux.ServeHTTP(out, newPostRequest(ctx, r, body))
 	out.finish()
 	end()
 	hearing.Wait()
@@ -85,15 +90,20 @@ func isSameHost(r *http.Request) bool {
 // the client has left.
 func receiveMessages(conn *websocket.Conn, said *io.PipeWriter, all bool) {
 	defer func() { _ = said.Close() }()
+	buffer := make([]byte, 1<<10)
 	for first := true; ; first = false {
-		_, message, err := conn.ReadMessage()
+		_, message, err := conn.NextReader()
 		if err != nil {
 			return
 		}
 		if !first && !all {
 			continue
 		}
-		if _, err := said.Write(append(message, '\n')); err == nil && !all {
+		_, err = io.CopyBuffer(said, message, buffer)
+		if err == nil {
+			_, err = io.WriteString(said, "\n")
+		}
+		if err == nil && !all {
 			_ = said.Close()
 		}
 	}
@@ -129,7 +139,7 @@ func (m *messageWriter) Write(p []byte) (int, error) {
 		if err := m.send(line); err != nil {
 			return 0, err
 		}
-		m.incomplete = rest
+		m.incomplete = bytes.Clone(rest) // frees the line
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"limpet/auth"
+	"limpet/internal/httpmemory"
 	"limpet/sqlstore"
 )
 
@@ -92,7 +93,19 @@ func (h *Handler) history(w http.ResponseWriter, r *http.Request) {
 		refuse(w, err)
 		return
 	}
+	if !httpmemory.ReserveAnswer(r, changesMemory(ask)) {
+		http.Error(w, httpmemory.ErrNoMemory.Error(), http.StatusServiceUnavailable)
+		return
+	}
 	h.sendChanges(w, ask, still)
+}
+
+// changesMemory returns how many bytes sendChanges may need: for the rows that are read ahead, and one as JSON.
+func changesMemory(ask sqlstore.ChangesOptions) int64 {
+	if ask.Values {
+		return 6 << 20
+	}
+	return 256 << 10
 }
 
 // history returns the parameters of HistoryPath.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"limpet/api"
+	"limpet/internal/httpmemory"
 )
 
 // ReportPath is the path on the client port that describes the cluster as JSON.
@@ -86,12 +87,15 @@ func Early(waits func() string, report func(context.Context) any) http.Handler {
 // MetricsHandler serves the metrics listener: metrics and health, but no stored data.
 func MetricsHandler(h *Health) http.Handler { return probes(h) }
 
+// metricsBytes is the memory for the metrics while they are sent. Most of it is that of gzip.
+const metricsBytes = 900 << 10
+
 func probes(h *Health) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/health", h.serveHealth)
 	h.addChecks(mux, "livez", h.live())
 	h.addChecks(mux, "readyz", h.ready())
-	mux.Handle("/metrics", h.Metrics.Handler())
+	mux.Handle("/metrics", httpmemory.WithAnswer(metricsBytes, h.Metrics.Handler()))
 	return mux
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"limpet/api"
 	"limpet/auth"
+	"limpet/internal/httpmemory"
 	"limpet/login"
 	"limpet/raftfsm"
 	"limpet/v2tree"
@@ -152,6 +153,9 @@ func (h *Handler) change(w http.ResponseWriter, r *http.Request, a *keyRequest) 
 	out := newWireEvent(e)
 	if a.noValue && !e.Removes() {
 		out = &wireEvent{Action: e.Action}
+	}
+	if !httpmemory.ReserveAnswer(r, eventMemory(e)) {
+		panic(http.ErrAbortHandler) // an error would say that the change was not made
 	}
 	h.setIndexHeaders(w, e.Index())
 	writeJSON(w, status, out)

@@ -8,6 +8,7 @@ import (
 	"time"
 	"weak"
 
+	"limpet/internal/httpmemory"
 	"limpet/v2tree"
 )
 
@@ -22,6 +23,9 @@ func (h *Handler) watch(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 	n, _ := h.cfg.Node.V2().View().Get(a.path) // a watch may wait for a key that does not exist
 	if err := h.mayRead(r, a, n); err != nil {
 		h.refuse(w, err)
+		return
+	}
+	if !httpmemory.MayStay(w, r) {
 		return
 	}
 	watcher, refused := h.cfg.Node.V2().Watch(a.path, a.recursive, a.waitIndex)
@@ -49,10 +53,22 @@ func (h *Handler) watch(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 		switch {
 		case a.slash && e.Key == a.path && h.mayRead(r, a, fileInEvent(e)) != nil:
 			continue // a file at the path of a directory that the caller may list
+		case !httpmemory.ReserveAnswer(r, eventMemory(e)):
+			return
 		case send(w, h.events.encode(e), writeTimeout) != nil || !a.stream:
 			return
 		}
+		httpmemory.ReserveAnswer(r, 0)
 	}
+}
+
+// eventMemory returns how many bytes the JSON of e needs, in a buffer that doubles when it grows.
+func eventMemory(e *v2tree.Event) int64 {
+	n := len(e.Key) + len(e.Node.Value)
+	if e.Prev != nil {
+		n += len(e.Key) + len(e.Prev.Value)
+	}
+	return 2 * int64(n)
 }
 
 // fileInEvent returns the event's node or the previous one, whichever is a file.

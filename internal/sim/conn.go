@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net"
 	"os"
@@ -25,6 +26,7 @@ type pipe struct {
 
 	segments []segment // in the order in which they were written
 	bytes    int       // in segments
+	limit    int       // of bytes; 0: bufferBytes
 	ended    bool      // the writer has closed; the last segment is empty, and says so
 }
 
@@ -33,6 +35,8 @@ type segment struct {
 	data    []byte    // empty: the writer has closed
 	arrives time.Time // zero: the line was cut, and it must be sent again
 }
+
+func (p *pipe) isFull() bool { return p.bytes >= cmp.Or(p.limit, bufferBytes) }
 
 func (p *pipe) sendLocked(data []byte) {
 	s := segment{data: bytes.Clone(data)}
@@ -111,6 +115,14 @@ func newConnsLocked(from *Host, local net.Addr, to *Host, remote net.Addr) (clie
 	return client, server
 }
 
+// SetBuffers sets how many bytes may be written and not be read yet, in each direction of a simulated connection.
+func SetBuffers(simulated net.Conn, bytes int) {
+	c := simulated.(*conn)
+	c.host.network.mu.Lock()
+	defer c.host.network.mu.Unlock()
+	c.in.limit, c.out.limit = bytes, bytes
+}
+
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
 	c.host.network.mu.Lock()
@@ -124,7 +136,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		case len(b) == 0:
 			return 0, nil
 		}
-		wasFull := c.in.bytes >= bufferBytes
+		wasFull := c.in.isFull()
 		if n := c.in.takeLocked(b); n > 0 {
 			if wasFull {
 				c.in.changed.Broadcast()
@@ -152,7 +164,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			return n, c.opError("write", os.ErrDeadlineExceeded)
 		case n == len(b):
 			return n, nil
-		case c.out.bytes >= bufferBytes:
+		case c.out.isFull():
 			waitLocked(c.out.changed, resetAt, c.writeDeadline)
 		default:
 			part := b[n:min(len(b), n+segmentBytes)]
