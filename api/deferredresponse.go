@@ -59,7 +59,7 @@ func responseLostError(err error) error {
 
 // measure sets rowBytes and keptBytes, and the counts of the ranges.
 func (r *deferredResponse) measure(c *reservation) error {
-	c.requests = nil // this memory does not become JSON
+	c.httpRequest = nil // this memory does not become JSON
 	defer c.hold.Close()
 	if err := c.reserve(readAheadBytes); err != nil {
 		return err

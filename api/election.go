@@ -3,14 +3,18 @@ package api
 import (
 	"bytes"
 	"context"
+	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"limpet/api/recipepb"
+	"limpet/internal/memory"
 	"limpet/sqlstore"
+	"limpet/txn"
 )
 
 // etcd sends these as plain errors, so they travel as Unknown.
@@ -92,40 +96,81 @@ func (e *electionServer) Leader(ctx context.Context, r *recipepb.LeaderRequest) 
 // client closes the stream. It can miss values that were replaced soon. As in etcd, the stream ends without
 // an error if the value cannot be read.
 func (e *electionServer) Observe(r *recipepb.LeaderRequest, out recipepb.Election_ObserveServer) error {
-	ctx := out.Context()
-	tell := func(rev int64, ev *mvccpb.Event) (gone bool, err error) {
-		if ev.Type == mvccpb.Event_DELETE {
-			return true, nil
-		}
-		header := e.queue.s.fillIDs(&pb.ResponseHeader{Revision: rev})
-		return false, out.Send(&recipepb.LeaderResponse{Header: header, Kv: ev.Kv})
-	}
+	ctx, o := out.Context(), &observer{s: e.queue.s, out: out}
+	o.hold, _ = o.s.messageMemory(ctx, 0)
+	defer o.release()
 	for {
-		leader, err := e.findLeader(ctx, r.Name)
+		err := e.followLeader(ctx, r.Name, o)
+		if errors.Is(err, errMemoryUsed) { // wait without the value, and then read the newest one
+			err = o.hold.Await(ctx, o.needed)
+			o.credit = o.needed
+		}
 		if err != nil {
-			return clientError(context.Cause(ctx))
-		}
-		if leader == nil {
-			continue
-		}
-		if err := out.Send(leader); err != nil {
-			return err
-		}
-		if err := e.queue.watch(ctx, singleKey(leader.Kv.Key), leader.Header.Revision+1, tell); err != nil {
 			return clientError(context.Cause(ctx))
 		}
 	}
 }
 
+// followLeader sends the values of one leader.
+func (e *electionServer) followLeader(ctx context.Context, name []byte, o *observer) error {
+	leader, err := e.findLeader(ctx, name, o)
+	if err != nil || leader == nil {
+		return err
+	}
+	key, start := singleKey(leader.Kv.Key), leader.Header.Revision+1
+	if err := o.send(leader); err != nil {
+		return err
+	}
+	return e.queue.watch(ctx, key, start, func(rev int64, ev *mvccpb.Event) (gone bool, err error) {
+		if ev.Type == mvccpb.Event_DELETE {
+			return true, nil
+		}
+		header := o.s.fillIDs(&pb.ResponseHeader{Revision: rev})
+		return false, o.send(&recipepb.LeaderResponse{Header: header, Kv: ev.Kv})
+	})
+}
+
+// observer sends the responses of Observe within the memory for answers.
+type observer struct {
+	s      *Server
+	out    recipepb.Election_ObserveServer
+	hold   *memory.Hold
+	needed int64 // bytes for the last response
+	credit int64 // bytes of hold
+}
+
+func (o *observer) release() {
+	o.hold.Close()
+	o.credit = 0
+}
+
+// send returns errMemoryUsed if there is no memory for r now.
+func (o *observer) send(r *recipepb.LeaderResponse) error {
+	defer o.release()
+	_, cost := o.s.messageMemory(o.out.Context(), 2*int64(proto.Size(r))) // as read, and encoded
+	o.needed = min(cost, o.hold.Pool.Largest())
+	if o.needed > o.credit && !o.hold.TryGrow(o.needed-o.credit) {
+		return errMemoryUsed
+	}
+	return o.out.Send(r)
+}
+
 // findLeader waits until a value is elected, and returns it; nil means that the caller must try again.
-func (e *electionServer) findLeader(ctx context.Context, name []byte) (*recipepb.LeaderResponse, error) {
-	resp, err := e.queue.kv().Range(ctx, firstWaiter(name))
+func (e *electionServer) findLeader(ctx context.Context, name []byte, o *observer) (*recipepb.LeaderResponse, error) {
+	request := firstWaiter(name)
+	request.KeysOnly = true // a response with the value could wait for the memory that o holds
+	resp, err := e.queue.kv().Range(ctx, request)
 	if err != nil {
 		return nil, err
 	}
 	if len(resp.Kvs) > 0 {
-		return &recipepb.LeaderResponse{Header: resp.Header, Kv: resp.Kvs[0]}, nil
+		row, err := o.s.cfg.Store.Previous(string(resp.Kvs[0].Key), resp.Header.Revision+1)
+		if row == nil {
+			return nil, err
+		}
+		return &recipepb.LeaderResponse{Header: resp.Header, Kv: txn.KeyValue(row)}, err
 	}
+	o.release()
 	var leader *recipepb.LeaderResponse
 	first, end := waiterRange(name)
 	span := sqlstore.Span{Key: string(first), End: string(end)}

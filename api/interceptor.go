@@ -99,7 +99,11 @@ func (t *Streams) Interceptor(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 		return err
 	}
 	defer done()
-	return handler(srv, &streamWithContext{ss, ctx})
+	ss = &streamWithContext{ss, ctx}
+	if request := t.s.requests.of(ctx); request != nil {
+		ss = &gatewayStream{ss, request.written}
+	}
+	return handler(srv, ss)
 }
 
 // UnaryInterceptor adds calls that can last as long as streams: those that wait for a lock or an election.

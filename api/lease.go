@@ -262,6 +262,12 @@ func (l *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		return nil, err
 	}
 	l.s.dropExpiredLeases(ctx)
+	const leaseBytes = 96 // as an ID, as a message, and encoded
+	release, err := l.s.Hold(ctx, leaseBytes*int64(len(l.s.cfg.Lease.Leases())))
+	if err != nil {
+		return nil, wireError(err)
+	}
+	context.AfterFunc(ctx, release)
 	resp := &pb.LeaseLeasesResponse{Header: l.s.fillHeader(&pb.ResponseHeader{})}
 	for _, id := range l.s.cfg.Lease.Leases() {
 		if err := checkLeaseKeys(ctx, l.s, id, (*auth.Rules).ReadLease); err != nil {

@@ -4,15 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"limpet/internal/memory"
@@ -41,16 +35,12 @@ type reservation struct {
 
 	// For a request of the JSON gateway, several times as much is reserved until the gateway has written the
 	// response. httpRequest is the context of the HTTP request, or nil, and jsonBytes is the additional memory.
-	requests    *gatewayRequests
 	httpRequest context.Context
 	jsonBytes   int64
 }
 
 // reserve reserves n bytes, and never waits. The caller must release them with c.hold.Release.
 func (c *reservation) reserve(n int64) error {
-	if c.size == 0 && c.requests != nil {
-		c.httpRequest = c.requests.contextOf(c.ctx)
-	}
 	cost := n * c.weight()
 	c.size += cost
 	if c.size > c.hold.Pool.Largest() {
@@ -123,7 +113,12 @@ func (s *Server) withMemory(ctx context.Context, build func(*reservation) error)
 }
 
 func (s *Server) newReservation(ctx context.Context) *reservation {
-	return &reservation{hold: s.cfg.Memory.Answers.HoldFor(ctx), ctx: ctx, requests: &s.requests}
+	holder, isJSON := s.holderOf(ctx)
+	c := &reservation{hold: s.cfg.Memory.Answers.HoldFor(holder), ctx: ctx}
+	if isJSON {
+		c.httpRequest = holder
+	}
+	return c
 }
 
 // Hold reserves n bytes for a response that is not sent by gRPC, until release is called.
@@ -133,49 +128,4 @@ func (s *Server) Hold(ctx context.Context, n int64) (release func(), err error) 
 		return c.reserve(n)
 	})
 	return release, err
-}
-
-// gatewayRequests has the HTTP requests that the gateway handles, by their numbers.
-type gatewayRequests struct {
-	last atomic.Uint64
-	open sync.Map // string to context.Context
-}
-
-// requestKey is the metadata with the number of the gateway's request.
-const requestKey = "limpet-request"
-
-// add adds a request until ctx ends, and returns its number.
-func (r *gatewayRequests) add(ctx context.Context) string {
-	id := strconv.FormatUint(r.last.Add(1), 10)
-	r.open.Store(id, ctx)
-	context.AfterFunc(ctx, func() { r.open.Delete(id) })
-	return id
-}
-
-func isFromGateway(call context.Context) bool {
-	p, ok := peer.FromContext(call)
-	return ok && p.Addr.Network() == gatewayNetwork
-}
-
-// contextOf returns the context of the HTTP request for which the gateway makes a call; nil if the call does
-// not come from the gateway.
-func (r *gatewayRequests) contextOf(call context.Context) context.Context {
-	if !isFromGateway(call) {
-		return nil
-	}
-	ids := metadata.ValueFromIncomingContext(call, requestKey)
-	if len(ids) == 0 {
-		return nil
-	}
-	ctx, ok := r.open.Load(ids[len(ids)-1]) // the gateway adds the last one
-	if !ok {
-		return nil
-	}
-	return ctx.(context.Context)
-}
-
-// GatewayMetadata returns the metadata that the gateway adds to its calls for r: the client's address, and
-// the number of the request.
-func (s *Server) GatewayMetadata(r *http.Request) metadata.MD {
-	return metadata.Pairs(RemoteKey, r.RemoteAddr, requestKey, s.requests.add(r.Context()))
 }

@@ -23,14 +23,18 @@ import (
 
 	"limpet/internal/membertest"
 	"limpet/internal/sim"
+	"limpet/server"
 	"limpet/testtime"
 )
 
 // startWithValues starts a member that may use 8 MiB for answers, and stores n values of 100 KiB.
-func startWithValues(t *testing.T, network *sim.Network, n int) *membertest.Member {
+func startWithValues(t *testing.T, network *sim.Network, n int, changes ...func(*server.Config)) *membertest.Member {
 	t.Helper()
 	cfg := membertest.Config(t, network)
 	cfg.AnswerBytes = 8 << 20
+	for _, change := range changes {
+		change(&cfg)
+	}
 	m := membertest.Start(t, cfg)
 	value := strings.Repeat("v", 100<<10)
 	for i := range n {
@@ -134,13 +138,18 @@ func testListBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
 }
 
 // TestWatchBeyondTheMemoryForAnswers checks that a watcher with PrevKv gets a large deletion in one message,
-// as with etcd, if it fits into the memory for answers. Otherwise its watch is canceled with a reason. A
-// watcher that accepts fragments gets all events in both cases.
+// as with etcd. With grpc-go's server it must fit into the memory for answers. Otherwise the watch is canceled with a
+// reason. A watcher that accepts fragments gets all events in any case.
 func TestWatchBeyondTheMemoryForAnswers(t *testing.T) { sim.Run(t, testWatchBeyondTheMemoryForAnswers) }
 
 func testWatchBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
-	for values, whole := range map[int]bool{40: true, 90: false} {
-		m := startWithValues(t, network, values)
+	for _, c := range []struct {
+		server string
+		values int
+		whole  bool
+	}{{"wire", 90, true}, {"classic", 40, true}, {"classic", 90, false}} {
+		values, whole := c.values, c.whole
+		m := startWithValues(t, network, values, func(cfg *server.Config) { cfg.GRPCServer = c.server })
 		want := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true}
 		inOne := m.Watch(want, anySize)
 		want.Fragment = true

@@ -90,6 +90,7 @@ const (
 type Server struct {
 	cfg      Config
 	log      *slog.Logger
+	pieces   *pieceCache
 	slow     *slowLog
 	requests gatewayRequests
 }
@@ -109,14 +110,17 @@ func New(cfg Config) *Server {
 		plan.Answers = cfg.AnswerBytes
 		cfg.Memory = memory.NewBudget(plan)
 	}
-	return &Server{cfg: cfg, log: cfg.Logger, slow: newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest)}
+	return &Server{
+		cfg: cfg, log: cfg.Logger, pieces: newPieceCache(cfg.AnswerBytes / pieceShare),
+		slow: newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest),
+	}
 }
 
 // Register adds the services to g, whose codec must be Codec.
 func (s *Server) Register(g grpc.ServiceRegistrar) {
 	_, isWire := g.(*wire.Server)
 	g.RegisterService(kvService(), &kvServer{s: s, streamsMessages: isWire})
-	pb.RegisterWatchServer(g, &watchServer{s: s})
+	pb.RegisterWatchServer(g, &watchServer{s: s, streamsMessages: isWire})
 	pb.RegisterLeaseServer(g, &leaseServer{s: s})
 	pb.RegisterClusterServer(g, &clusterServer{s: s})
 	pb.RegisterMaintenanceServer(g, &maintenanceServer{s: s})

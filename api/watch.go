@@ -10,8 +10,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"limpet/sqlstore"
 	"limpet/watch"
@@ -19,7 +17,8 @@ import (
 
 type watchServer struct {
 	pb.UnsafeWatchServer
-	s *Server
+	s               *Server
+	streamsMessages bool // the gRPC server is package wire
 }
 
 // errNegativeStart is etcd's error for a watch from a negative revision.
@@ -29,6 +28,7 @@ var errNegativeStart = errors.New("etcdserver: mvcc: required revision has been 
 // the client has closed its side.
 func (ws *watchServer) Watch(g pb.Watch_WatchServer) error {
 	stream := ws.s.cfg.Hub.NewStream()
+	stream.SetMemory(ws.s.watcherMemory(g.Context()))
 	defer stream.Close()
 	ctx, cancel := context.WithCancelCause(g.Context())
 	defer cancel(nil)
@@ -87,7 +87,7 @@ func (ws *watchServer) create(ctx context.Context, r *pb.WatchCreateRequest, str
 	req := watch.Request{
 		ID:    r.WatchId,
 		Span:  sqlstore.Span{Key: string(key), End: end, Single: single},
-		Start: r.StartRevision, PrevKV: r.PrevKv, Progress: r.ProgressNotify, Fragment: r.Fragment,
+		Start: r.StartRevision, PrevKV: r.PrevKv, Progress: r.ProgressNotify, Fragment: r.Fragment, Pieces: true,
 	}
 	for _, f := range r.Filters {
 		req.NoPut = req.NoPut || f == pb.WatchCreateRequest_NOPUT
@@ -111,24 +111,27 @@ func (ws *watchServer) send(ctx context.Context, g pb.Watch_WatchServer, stream 
 	every := ws.s.cfg.ProgressEvery
 	ticker := time.NewTicker(every + rand.N(every/10+1))
 	defer ticker.Stop()
+	events := newEventSender(ctx, ws.s, g, stream)
+	events.resumes = ws.streamsMessages && !isFromGateway(ctx)
+	r := &events.response // the only reference to the events, so that they can be dropped
 	for {
-		r, err := stream.Next(ctx, ticker.C)
-		if err != nil {
-			return err
+		var err error
+		*r, err = stream.Next(ctx, ticker.C)
+		switch {
+		case err != nil:
+		case len(r.Events) > 0:
+			err = events.send()
+		default:
+			err = ws.sendControl(g, r)
 		}
-		if err := ws.sendOne(g, stream, &r); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 }
 
-func (ws *watchServer) sendOne(g pb.Watch_WatchServer, stream *watch.Stream, r *watch.Response) error {
-	switch {
-	case r.Large && !r.Fragment:
-		return ws.sendLarge(g, stream, r)
-	case len(r.Events) > 0:
-		return ws.sendEvents(g, stream, r)
-	}
+// sendControl sends a response without events.
+func (ws *watchServer) sendControl(g pb.Watch_WatchServer, r *watch.Response) error {
 	out := &pb.WatchResponse{
 		Header:  ws.s.fillIDs(&pb.ResponseHeader{Revision: r.Rev}),
 		WatchId: r.ID, Created: r.Created, Canceled: r.Canceled, CompactRevision: max(r.Floor, 0),
@@ -142,82 +145,4 @@ func (ws *watchServer) sendOne(g pb.Watch_WatchServer, stream *watch.Stream, r *
 		out.CancelReason = r.Err.Error()
 	}
 	return g.Send(out)
-}
-
-// appendHead appends the fields of a response that come before its events.
-func (ws *watchServer) appendHead(b []byte, r *watch.Response) []byte {
-	return appendNumber(appendHeader(b, ws.s.header(r.Rev)), watchID, r.ID)
-}
-
-// sendEvents sends the events of r. If the watcher accepts fragments and the message would be larger than a
-// request may be, it divides the message between events. All parts but the last say that more will follow.
-func (ws *watchServer) sendEvents(g pb.Watch_WatchServer, stream *watch.Stream, r *watch.Response) error {
-	limit := ws.s.cfg.MaxRequestBytes + MessageOverhead
-	out := newMessage()
-	defer freeMessage(out)
-	*out = ws.appendHead(*out, r)
-	head := len(*out)
-	for _, e := range r.Events {
-		prev, err := stream.Before(&e)
-		if err != nil {
-			stream.Fail(r.ID, err)
-			return nil
-		}
-		if r.Fragment && len(*out) > head && len(*out)+fieldSize(eventSize(e.Row, prev)) >= limit {
-			*out = appendNumber(*out, watchFragment, int64(1))
-			if err := g.SendMsg(out); err != nil {
-				return err
-			}
-			*out = (*out)[:head]
-		}
-		*out = appendEvent(*out, e.Row, prev)
-	}
-	return g.SendMsg(out)
-}
-
-// errLargeRevision ends a watcher if there is no memory for the events of one revision.
-var errLargeRevision = errors.New("limpet: one revision has more events than this member has memory for; watch with fragments (clientv3 WithFragment), or without the versions before")
-
-// sendLarge sends the events of r in one message. Without fragments, clients expect all events of a revision
-// in one message, as etcd promises, so it cannot be divided. It uses the memory for responses. If that is too
-// small, the watcher ends.
-func (ws *watchServer) sendLarge(g pb.Watch_WatchServer, stream *watch.Stream, r *watch.Response) error {
-	var a *wireResponse
-	err := ws.s.withMemory(g.Context(), func(c *reservation) error {
-		c.requests = nil // the gateway's request lasts as long as the stream, and would keep the memory
-		a = &wireResponse{reservation: c}
-		err := a.appendEvents(stream, r, ws.appendHead(nil, r))
-		if err != nil {
-			a.finish().Free()
-		}
-		return err
-	})
-	switch {
-	case err == nil:
-		return g.SendMsg(a)
-	case g.Context().Err() != nil:
-		return err
-	case status.Code(err) == codes.ResourceExhausted:
-		err = errLargeRevision
-	}
-	stream.Fail(r.ID, err)
-	return nil
-}
-
-// appendEvents appends head and the events of r.
-func (a *wireResponse) appendEvents(stream *watch.Stream, r *watch.Response, head []byte) error {
-	if err := a.write(head); err != nil {
-		return err
-	}
-	for _, e := range r.Events {
-		prev, err := stream.Before(&e)
-		if err != nil {
-			return err
-		}
-		a.scratch = appendEvent(a.scratch[:0], e.Row, prev)
-		if err := a.write(a.scratch); err != nil {
-			return err
-		}
-	}
-	return nil
 }

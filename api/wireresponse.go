@@ -204,6 +204,8 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		return v.finish(), nil
 	case *wire.Encoded: // grpc-go sends it after SendMsg has returned
 		return mem.BufferSlice{mem.Copy(*v, mem.DefaultBufferPool())}, nil
+	case *heldMessage:
+		return v.buffers(), nil
 	}
 	return c.CodecV2.Marshal(v)
 }

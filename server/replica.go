@@ -87,9 +87,19 @@ func openState(
 	st := a.store.Stats()
 	a.log.Debug("opened the database",
 		"revision", a.store.Rev(), "keys", st.Keys, "bytes", st.FileBytes, "took", time.Since(began))
-	a.hub = watch.NewHub(a.store)
+	a.hub = a.newHub()
 	a.lessor = lease.New(lease.Config{Revoke: a.revokeExpired, Extend: a.cfg.Election, Logger: a.log.Logger})
 	return a, nil
+}
+
+// newHub returns a hub within the plan of memory.
+func (a *appliedState) newHub() *watch.Hub {
+	const bytesOfReader = 16 << 20 // twice the largest piece of events, read and encoded
+	plan, hub := a.cfg.plan(), watch.NewHub(a.store)
+	noted := plan.Connections / 32
+	a.budget.NewClient().Add(noted)
+	hub.SetLimits(noted, int(min(plan.Answers/bytesOfReader, 64)))
+	return hub
 }
 
 // revokeExpired returns an error until the services are built. The lessor then tries again.

@@ -88,6 +88,7 @@ func newServices(r *replica, p *peering, grpcConns *clientport.Queue) (*services
 	g, err := gateway.Open(gateway.Config{
 		Dial: grpcConns.Dial, MaxBytes: s.cfg.MaxRequestBytes + api.MessageOverhead,
 		CertUser: s.api.CertUserHTTP, Metadata: s.api.GatewayMetadata, MayConnect: s.cfg.httpAccess().MayConnect,
+		Written: s.api.GatewayWritten,
 	})
 	if err != nil {
 		return nil, err

@@ -86,7 +86,8 @@ func (q *request) gather(v *watchView, wait bool) error {
 	stream := q.cfg.Hub.NewStream()
 	defer stream.Close()
 	// It starts one revision early, since a watcher of the future gets no progress.
-	if err := stream.Watch(q.http.Context(), watch.Request{Span: v.span, Start: max(v.Revision, 1)}); err != nil {
+	request := watch.Request{Span: v.span, Start: max(v.Revision, 1), Pieces: true}
+	if err := stream.Watch(q.http.Context(), request); err != nil {
 		return err
 	}
 	waiting, cancel := context.WithTimeout(q.http.Context(), eventsTimeout)
@@ -112,7 +113,16 @@ func (q *request) addEvents(ctx context.Context, stream *watch.Stream, v *watchV
 		return false
 	}
 	known := v.Revision
-	for _, e := range resp.Events {
+	q.addRows(v, resp.Events, known)
+	for resp.More != 0 && stream.Read(q.http.Context(), &resp, resp.More) == nil {
+		q.addRows(v, resp.Events, known)
+	}
+	return ctx.Err() == nil
+}
+
+// addRows adds the events after revision known to v.
+func (q *request) addRows(v *watchView, events []watch.Event, known int64) {
+	for _, e := range events {
 		if v.Revision = max(v.Revision, e.Row.ID.Rev()); e.Row.ID.Rev() <= known || !q.mayRead(e.Row.Key) {
 			continue
 		}
@@ -120,5 +130,4 @@ func (q *request) addEvents(ctx context.Context, stream *watch.Stream, v *watchV
 			v.Rows, v.Omitted = v.Rows[1:], v.Omitted+1
 		}
 	}
-	return ctx.Err() == nil
 }

@@ -131,9 +131,12 @@ type Client struct {
 func (c *Client) Budget() *Budget { return c.budget }
 
 // TryTake takes n bytes of Plan.Connections, unless they are not free or the client holds more than is free.
-func (c *Client) TryTake(n int64) bool {
+func (c *Client) TryTake(n int64) bool { return c.TryTakeLeaving(n, 0) }
+
+// TryTakeLeaving is like TryTake, but also fails unless spare bytes more are free than the client holds.
+func (c *Client) TryTakeLeaving(n, spare int64) bool {
 	b := c.budget
-	if free := b.size - b.used.Load(); n > free || c.held.Load() > free {
+	if free := b.size - b.used.Load(); n > free || c.held.Load()+spare > free {
 		return false
 	}
 	c.Add(n)
