@@ -33,7 +33,8 @@ func (m *manifestStore) adopt(store *sqlstore.Store, room int64) error {
 
 // roomForImage returns how much of the memory for keys is free.
 func (f *fsm) roomForImage() int64 {
-	return cmp.Or(f.cfg.KeyBytes, math.MaxInt64) - f.store.Stats().KeyBytes
+	records, v2Events := f.state.RecordBytes()
+	return cmp.Or(f.cfg.KeyBytes, math.MaxInt64) - f.store.Stats().KeyBytes - records - v2Events
 }
 
 // removeIncoming removes an image that cannot be used. The manifest is removed first: without it,
