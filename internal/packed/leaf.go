@@ -1,9 +1,6 @@
 package packed
 
-import (
-	"encoding/binary"
-	"slices"
-)
+import "encoding/binary"
 
 const (
 	// A search reads a leaf from its start, so these bound its time. Only a leaf with one item may have more bytes.
@@ -105,27 +102,27 @@ func commonPrefix(a, b string) int {
 	return n
 }
 
-func (l *leaf) insert(at spot, key string, value []byte) {
+func (l *leaf) insert(free *freeList, at spot, key string, value []byte) {
 	b := appendHeader(make([]byte, 0, 256), at.sharedBefore, len(key)-at.sharedBefore, len(value))
 	b = append(b, key[at.sharedBefore:]...)
 	b = append(b, value...)
 	b, to := l.appendRecoded(b, at.offset, at.sharedAfter, key)
-	l.data = splice(l.data, at.offset, to, b)
+	l.data = free.splice(l.data, at.offset, to, b)
 	l.count++
 }
 
-func (l *leaf) remove(at spot, key string) {
+func (l *leaf) remove(free *freeList, at spot, key string) {
 	_, _, _, next := l.item(at.offset)
 	b, to := l.appendRecoded(make([]byte, 0, 256), next, l.sharedAtMost(next, at.sharedBefore), key)
-	l.data = splice(l.data, at.offset, to, b)
+	l.data = free.splice(l.data, at.offset, to, b)
 	l.count--
 }
 
-func (l *leaf) spliceValue(offset, from, to int, with []byte) {
+func (l *leaf) spliceValue(free *freeList, offset, from, to int, with []byte) {
 	shared, suffix, value, end := l.item(offset)
-	l.data = splice(l.data, value+from, value+to, with)
+	l.data = free.splice(l.data, value+from, value+to, with)
 	header := appendHeader(make([]byte, 0, 32), shared, value-suffix, end-value-(to-from)+len(with))
-	l.data = splice(l.data, offset, suffix, header)
+	l.data = free.splice(l.data, offset, suffix, header)
 }
 
 // sharedAtMost returns the shared length of the item at offset, but at most limit.
@@ -161,7 +158,7 @@ func (l *leaf) hasRoomFor(upper *leaf) bool {
 
 // split keeps the first items, up to half of what a leaf may have, and returns a leaf with the others. Two such
 // halves fit into one leaf, so keys that come in ascending order leave full leaves.
-func (l *leaf) split(countMark func(value []byte) int32) leaf {
+func (l *leaf) split(free *freeList, countMark func(value []byte) int32) leaf {
 	key := append(make([]byte, 0, 256), l.low...)
 	var count, marked int32
 	for offset := 0; ; {
@@ -171,8 +168,9 @@ func (l *leaf) split(countMark func(value []byte) int32) leaf {
 		if count > 0 && isFull {
 			upper := leaf{low: string(key[:shared+1]), count: l.count - count, marked: l.marked - marked}
 			b, rest := l.appendRecoded(make([]byte, 0, 32), offset, shared+1, "")
-			upper.data = slices.Concat(b, l.data[rest:])
-			l.data, l.count, l.marked = splice(l.data, offset, len(l.data), nil), count, marked
+			upper.data = free.concat(b, l.data[rest:])
+			l.data = free.splice(l.data, offset, len(l.data), nil)
+			l.count, l.marked = count, marked
 			return upper
 		}
 		count++
@@ -182,10 +180,13 @@ func (l *leaf) split(countMark func(value []byte) int32) leaf {
 }
 
 // merge appends the items of the next leaf.
-func (l *leaf) merge(upper *leaf) {
+func (l *leaf) merge(free *freeList, upper *leaf) {
 	_, at := l.seek(upper.low)
 	b, rest := upper.appendRecoded(make([]byte, 0, 256), 0, upper.sharedAtMost(0, at.sharedBefore), upper.low)
-	l.data = slices.Concat(l.data, b, upper.data[rest:])
+	merged := free.concat(l.data, b, upper.data[rest:])
+	free.add(l.data)
+	free.add(upper.data)
+	l.data = merged
 	l.count += upper.count
 	l.marked += upper.marked
 }
@@ -197,22 +198,4 @@ func (l *leaf) cost() int64 {
 	fill := min(max(len(l.data), int(l.count)*whole/maxLeafItems, whole/2), whole)
 	overhead := int64(leafOverhead + (len(l.low)+15)&^15)
 	return int64(max(cap(l.data), len(l.data)+len(l.data)/8)) + overhead*int64(fill)/(whole/2)
-}
-
-// splice replaces s[from:to]. Unlike slices.Replace, it keeps the capacity close to the length.
-func splice[T any](s []T, from, to int, with []T) []T {
-	n := len(s) - (to - from) + len(with)
-	if n <= cap(s) && cap(s) <= n+n/3+16 {
-		whole := s[:max(n, len(s))]
-		if len(with) != to-from {
-			copy(whole[from+len(with):], s[to:])
-			clear(whole[n:])
-		}
-		copy(whole[from:], with)
-		return whole[:n]
-	}
-	fitted := slices.Grow([]T(nil), n+n/64) // so that a long slice is not copied for each append
-	fitted = append(fitted, s[:from]...)
-	fitted = append(fitted, with...)
-	return append(fitted, s[to:]...)
 }

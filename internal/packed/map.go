@@ -16,13 +16,18 @@ import (
 	"sort"
 )
 
-// maxGroupLeaves bounds how many leaves move when one is split.
-const maxGroupLeaves = 128
+const (
+	// maxGroupLeaves bounds how many leaves move when one is split.
+	maxGroupLeaves = 128
+	// spareLeaves is by how many leaves a group grows.
+	spareLeaves = 8
+)
 
 // Map is the sorted map. Several goroutines may read it while none changes it.
 type Map struct {
 	groups   [][]leaf // ascending; none is empty
 	isMarked func(value []byte) bool
+	free     freeList
 	bytes    int64 // sum of the costs of all leaves
 }
 
@@ -55,7 +60,7 @@ func (m *Map) Find(key string) (value []byte, at Place) {
 // Insert adds a key that Find has not found.
 func (m *Map) Insert(at Place, key string, value []byte) {
 	l := m.edit(at)
-	l.insert(at.spot, key, value)
+	l.insert(&m.free, at.spot, key, value)
 	l.marked += m.countMark(value)
 	m.endEdit(at)
 }
@@ -65,7 +70,7 @@ func (m *Map) Insert(at Place, key string, value []byte) {
 func (m *Map) Splice(at Place, from, to int, with []byte) {
 	l := m.edit(at)
 	l.marked -= m.countMark(l.valueAt(at.offset))
-	l.spliceValue(at.offset, from, to, with)
+	l.spliceValue(&m.free, at.offset, from, to, with)
 	l.marked += m.countMark(l.valueAt(at.offset))
 	m.endEdit(at)
 }
@@ -89,7 +94,7 @@ func (m *Map) Remove(key string) bool {
 	}
 	l := m.edit(at)
 	l.marked -= m.countMark(value)
-	l.remove(at.spot, key)
+	l.remove(&m.free, at.spot, key)
 	m.endEdit(at)
 	return true
 }
@@ -149,7 +154,7 @@ func (m *Map) endEdit(at Place) {
 	end := first + 1
 	l := &m.groups[g][first]
 	if l.count == 0 && (g > 0 || first > 0) {
-		m.groups[g] = splice(m.groups[g], first, end, nil)
+		m.removeLeaf(g, first)
 		end = first
 	} else {
 		m.bytes += l.cost()
@@ -178,16 +183,28 @@ func (m *Map) endEdit(at Place) {
 func (m *Map) split(g, i int) {
 	l := &m.groups[g][i]
 	m.bytes -= l.cost()
-	upper := l.split(m.countMark)
+	upper := l.split(&m.free, m.countMark)
 	m.bytes += l.cost() + upper.cost()
-	m.groups[g] = splice(m.groups[g], i+1, i+1, []leaf{upper})
+	group := m.groups[g]
+	if len(group) == cap(group) { // Insert would double it
+		group = append(make([]leaf, 0, len(group)+spareLeaves), group...)
+	}
+	m.groups[g] = slices.Insert(group, i+1, upper)
 }
 
 // merge moves the items of leaf i of a group into the leaf before it.
 func (m *Map) merge(g, i int) {
 	l, upper := &m.groups[g][i-1], &m.groups[g][i]
 	m.bytes -= l.cost() + upper.cost()
-	l.merge(upper)
+	l.merge(&m.free, upper)
 	m.bytes += l.cost()
-	m.groups[g] = splice(m.groups[g], i, i+1, nil)
+	m.removeLeaf(g, i)
+}
+
+func (m *Map) removeLeaf(g, i int) {
+	group := slices.Delete(m.groups[g], i, i+1)
+	if cap(group) > len(group)+3*spareLeaves {
+		group = slices.Clone(group)
+	}
+	m.groups[g] = group
 }
