@@ -184,7 +184,8 @@ func (x *keyIndex) add(e entry, key string, v version) (prev version) {
 
 // setHead is add without the changes of ids and leased.
 func (x *keyIndex) setHead(e *entry, key string, v version) {
-	if head := appendHead(x.head[:0], v); e.size == 0 {
+	head := appendHead(x.head[:0], v)
+	if e.size == 0 {
 		x.entries.Insert(e.place, key, head)
 	} else {
 		x.entries.Splice(e.place, len(e.ids), e.size, head)

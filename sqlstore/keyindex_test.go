@@ -93,7 +93,8 @@ func TestIndexAgreesWithModel(t *testing.T) {
 		r, x, m := rand.New(rand.NewPCG(uint64(first), 1)), newKeyIndex(), indexModel{}
 		id, floor := MakeID(first, 0), first
 		for step := 1; step <= 40_000; step++ {
-			if id++; r.IntN(3) > 0 {
+			id++
+			if r.IntN(3) > 0 {
 				id = MakeID(id.Rev()+1, r.IntN(2)*r.IntN(1<<r.IntN(subBits)))
 			}
 			key := []string{"hot", fmt.Sprint("k", r.IntN(3000)), strings.Repeat("l", 700*r.IntN(9))}[r.IntN(3)]

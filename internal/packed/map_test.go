@@ -105,7 +105,8 @@ func TestMapAgreesWithModel(t *testing.T) {
 			r, c := rand.New(rand.NewPCG(1, uint64(len(name)))), newChecked(t)
 			for step := range 60_000 {
 				isGrowing := step/15_000%2 == 0
-				if key := newKey(r); isGrowing == (r.IntN(8) > 0) {
+				key := newKey(r)
+				if isGrowing == (r.IntN(8) > 0) {
 					value := bytes.Repeat([]byte{byte(step)}, r.IntN(12)+r.IntN(100)/99*r.IntN(3000))
 					c.write(key, value, r.IntN)
 				} else {
