@@ -290,7 +290,7 @@ func (w *Writer) Publish(index uint64) []*Commit {
 	}
 	pending := s.pendingLocked()
 	s.mu.Unlock()
-	w.unpublished, w.records = nil, w.records[:0]
+	w.unpublished, w.records = nil, nil
 	w.deletionBytes, w.batchBytes = 0, 0
 	if w.inBatch {
 		w.inBatch = false
