@@ -9,6 +9,7 @@ const (
 	// leastShared is what the parts share if the limit is too low for them.
 	leastShared = 12 << 20
 	// leastConnections is enough for one API server of Kubernetes, with 90 connections and 60 watches.
+	// Under a low limit, it is taken from the keys.
 	leastConnections = 6 << 20
 )
 
@@ -26,12 +27,13 @@ type Plan struct {
 // PlanFor returns the plan of a process that may use limit bytes.
 func PlanFor(limit int64) Plan {
 	percent := max(limit-fixedBytes, leastShared) / 100
+	connections := max(8*percent, min(leastConnections, 38*percent))
 	return Plan{
 		Limit:       limit,
-		Keys:        45 * percent,
+		Keys:        53*percent - connections,
 		Requests:    8 * percent,
 		Answers:     16 * percent,
-		Connections: max(8 * percent, leastConnections),
+		Connections: connections,
 		Store:       11 * percent,
 	}
 }
