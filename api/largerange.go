@@ -32,14 +32,15 @@ type laterRows struct {
 }
 
 // appendFirstRows is like appendRange for a range in the order of its keys. It leaves the rows after
-// firstRowsBytes to a.later.
+// firstRowsBytes to a.later, or more if memory is scarce.
 func (a *wireResponse) appendFirstRows(view sqlstore.View, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	var later *laterRows
-	encoded := 0
+	encoded := int64(0)
+	firstBytes := min(firstRowsBytes, a.reservation.hold.Pool.Largest()/4)
 	resp, err := txn.Each(view, r, nil, func(row *sqlstore.Row) error {
 		size := fieldSize(rowSize(row))
-		if encoded < firstRowsBytes {
-			encoded += size
+		if encoded < firstBytes {
+			encoded += int64(size)
 			return a.appendRow(row)
 		}
 		if later == nil {
@@ -53,7 +54,7 @@ func (a *wireResponse) appendFirstRows(view sqlstore.View, r *pb.RangeRequest) (
 	if err != nil || later == nil {
 		return resp, err
 	}
-	needed := min(later.size, laterRowsBytes)
+	needed := min(later.size, 2*firstBytes, laterRowsBytes)
 	if err := a.reservation.reserve(needed); err != nil {
 		return nil, err
 	}

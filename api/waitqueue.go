@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"limpet/auth"
+	"limpet/internal/memory"
 	"limpet/sqlstore"
 	"limpet/txn"
 	"limpet/watch"
@@ -55,6 +56,10 @@ func (l waitQueue) lease(ctx context.Context, id int64) (int64, error) {
 // join adds a waiter whose key has value. If the lease has a waiter already, join returns that, with its
 // value.
 func (l waitQueue) join(ctx context.Context, name []byte, leaseID int64, value []byte) (*waiter, error) {
+	if budget := l.s.cfg.Memory; !budget.HasRoomToStay() {
+		budget.OnRefused(memory.RefusedCall)
+		return nil, rpctypes.ErrGRPCRequestTooManyRequests
+	}
 	leaseID, err := l.lease(ctx, leaseID)
 	if err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ const (
 	callBytes    = 768      // a Call, its timer, and what an InPlace handler keeps
 	streamBytes  = 1280     // a stream and its contexts
 	stackBytes   = 10 << 10 // the goroutine of a handler
+	answerBytes  = 32 << 10 // of an answer that waits for the client; handlers reserve what is beyond
 	prepaidBytes = 4 << 10  // are part of the cost of a connection, so that its first calls always get in
 )
 
@@ -36,8 +37,8 @@ type account struct {
 	streamWindow, connWindow int // how many bytes the client may send unasked
 
 	used    int64     // of memory.Plan.Connections
-	busy    int       // calls that wait for the server
-	running int       // goroutines of calls that can be parked
+	busy    [2]int    // calls that wait for the server, by Call.kind
+	running int       // goroutines of brief calls
 	parked  list.List // of *stream: calls that wait for one of these goroutines
 }
 
@@ -79,13 +80,28 @@ func (a *account) addLocked(n int) {
 	a.used += int64(n)
 }
 
-// addBusyLocked changes busy. A connection that only waits for its client may be closed for others.
-func (a *account) addBusyLocked(n int, now time.Time) {
-	a.busy += n
-	if a.busy == 0 {
-		a.client.SetIdle(now)
-	} else if a.busy == n {
+// Calls are of two kinds.
+const (
+	briefCall   = iota // its method has an InPlace handler, so it ends soon unless clients stall
+	lastingCall        // it may wait for anything, such as a lock or an event
+)
+
+func (c *Call) kind() int {
+	if m := c.head.method; m != nil && m.inPlace != nil {
+		return briefCall
+	}
+	return lastingCall
+}
+
+// noteActiveLocked tells the budget from when on the connection may be closed for others.
+func (a *account) noteActiveLocked(now time.Time) {
+	switch {
+	case a.busy[lastingCall] > 0:
 		a.client.SetBusy()
+	case a.busy[briefCall] > 0:
+		a.client.SetIdle(now.Add(memory.StallTime))
+	default:
+		a.client.SetIdle(now)
 	}
 }
 
@@ -131,13 +147,14 @@ func (c *Call) refuseLocked() {
 // setHandledLocked says whether a handler has the call. Its memory is released when it is closed and no
 // handler has it, since a canceled write still waits for the log.
 func (c *Call) setHandledLocked(handled bool) {
-	if handled != c.handled {
-		n := -1
+	if a := &c.conn.account; handled != c.handled {
 		if handled {
-			n = 1
+			a.busy[c.kind()]++
+		} else {
+			a.busy[c.kind()]--
 		}
-		c.conn.account.addBusyLocked(n, c.conn.pings.lastRead)
 		c.handled = handled
+		a.noteActiveLocked(c.conn.pings.lastRead)
 	}
 	if c.closed && !handled {
 		c.chargeLocked(-int(c.charged))
@@ -147,17 +164,17 @@ func (c *Call) setHandledLocked(handled bool) {
 
 // startLocked runs serve on a goroutine, and then ends the call with its error. The call must be open.
 //
-// Without memory for the goroutine, a call of a method with an InPlace handler is parked: it waits for the
-// goroutine of another such call, as these all end soon. Other calls are refused.
+// Without memory for the goroutine, a brief call is parked: it waits for the goroutine of another brief call.
+// Other calls are refused.
 func (c *Call) startLocked(serve func(*stream) error) {
 	a, m := &c.conn.account, c.head.method
-	mayPark := m != nil && m.inPlace != nil
+	mayPark := c.kind() == briefCall
 	parks := false
 	switch {
 	case mayPark && a.running == 0:
 		c.chargeLocked(stackBytes)
 	case mayPark:
-		hasMany := int64(a.running)*stackBytes > a.budget.Requests.Largest()/8
+		hasMany := int64(a.running)*(stackBytes+answerBytes) > a.budget.Requests.Largest()/4
 		parks = hasMany || !c.tryChargeLocked(stackBytes)
 	case m != nil && m.stream != nil && !a.budget.HasRoomToStay(), !c.tryChargeLocked(stackBytes):
 		c.refuseLocked()
@@ -166,7 +183,7 @@ func (c *Call) startLocked(serve func(*stream) error) {
 	c.chargeLocked(streamBytes)
 	c.setHandledLocked(true)
 	c.stream = newStream(c, serve)
-	c.stream.mayPark, c.stream.parked = mayPark, parks
+	c.stream.parked = parks
 	if parks {
 		a.parked.PushBack(c.stream)
 		return

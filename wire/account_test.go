@@ -276,6 +276,22 @@ func TestStalledAnswerIsEndedAndSlowOneIsNot(t *testing.T) {
 	})
 }
 
+// TestNewClientGetsInAmongStalledAnswers fills the memory with connections that have more calls than goroutines.
+func TestNewClientGetsInAmongStalledAnswers(t *testing.T) {
+	withScarceMemory(t, func(t *testing.T, s *scarce) {
+		for range 8 {
+			c := s.connect()
+			c.setWindow(0)
+			for _, id := range streamIDs(400) {
+				c.call(id, "InPlace", "x")
+			}
+			c.exchange()
+			time.Sleep(memory.StallTime / 2)
+		}
+		s.connect().expectUsable(1)
+	})
+}
+
 func TestLargeHeadersNeedMemory(t *testing.T) {
 	withScarceMemory(t, func(t *testing.T, s *scarce) {
 		c := s.connect()

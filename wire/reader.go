@@ -359,7 +359,7 @@ func (r *reader) onDataLocked(id uint32, data []byte, size int, last bool) error
 	call.inbox.window -= size
 	if call.request != nil && call.inbox.total%progressBytes+int64(len(data)) >= progressBytes {
 		call.request.movedAt, c.receiving.movedAt = r.in.readAt, r.in.readAt
-		c.account.addBusyLocked(0, r.in.readAt)
+		c.account.noteActiveLocked(r.in.readAt)
 	}
 	return r.deliverLocked(call, data, last)
 }

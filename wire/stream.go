@@ -40,7 +40,7 @@ type stream struct {
 	changed         sync.Cond     // there is more to read or more room to send, or the call is closed
 	turn            *list.Element // in sendFlow.waiting, or nil
 	waitsSince      time.Time     // for room to send; zero if it does not
-	mayPark, parked bool          // see Call.startLocked
+	parked          bool          // see Call.startLocked
 	header, trailer metadata.MD
 }
 
@@ -67,7 +67,7 @@ func (s *stream) run() *stream {
 	s.conn.abandoned--
 	s.conn.mayRead.Signal()
 	s.call.setHandledLocked(false)
-	if !s.mayPark {
+	if s.call.kind() != briefCall {
 		return nil
 	}
 	return s.conn.account.handOverLocked()
@@ -79,11 +79,15 @@ func (s *stream) setWaitingLocked(since time.Time) {
 	if m := s.call.head.method; m != nil && m.stream != nil {
 		return
 	}
+	a := &s.conn.account
 	if since.IsZero() {
-		s.conn.account.addBusyLocked(1, time.Now())
+		a.busy[s.call.kind()]++
+		a.addLocked(-answerBytes)
 	} else {
-		s.conn.account.addBusyLocked(-1, since)
+		a.busy[s.call.kind()]--
+		a.addLocked(answerBytes)
 	}
+	a.noteActiveLocked(time.Now())
 }
 
 // finish ends the call with the status of err, unless it has ended.

@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,37 +52,38 @@ func (b *Budget) IsPlenty() bool { return b.used.Load() < b.size/4 }
 // HasRoomToStay reports whether a call may begin that lasts as long as its client likes, such as a watch. Such
 // calls leave an eighth, so that a command or a health check always gets in.
 func (b *Budget) HasRoomToStay() bool {
-	busy, limit := b.used.Load(), b.size-b.size/8
-	if busy > limit {
-		_, idleBytes := b.findIdle()
-		busy -= idleBytes
+	if b.size-b.used.Load() >= b.size/8 {
+		return true
 	}
-	return busy <= limit
+	_, free := b.findIdle(nil)
+	return free >= b.size/8
 }
 
-// findIdle returns the connection that has been idle for longest, or nil, and the bytes of all idle ones.
-func (b *Budget) findIdle() (longest *Client, bytes int64) {
+// findIdle returns the connection that has been idle for longest, or nil, and how many bytes would be free without
+// idle connections. It leaves out except.
+func (b *Budget) findIdle(except *Client) (longest *Client, free int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var oldest int64
+	now := time.Now().UnixNano()
+	oldest, free := now, b.size-b.used.Load()
 	for c := range b.clients {
 		since := c.idleSince.Load()
-		if since == 0 {
+		if since > now || c == except {
 			continue
 		}
-		bytes += c.held.Load()
-		if longest == nil || since < oldest {
+		free += c.held.Load()
+		if since <= oldest {
 			longest, oldest = c, since
 		}
 	}
-	return longest, bytes
+	return longest, free
 }
 
-// makeRoom closes idle connections until n bytes and a sixteenth of the memory are free.
-func (b *Budget) makeRoom(n int64) {
+// makeRoom closes connections that were idle for a while, until n bytes and a sixteenth of the memory are free.
+func (b *Budget) makeRoom(n int64, while time.Duration) {
 	for b.used.Load()+n > b.size-b.size/16 {
-		c, _ := b.findIdle()
-		if c == nil {
+		c, _ := b.findIdle(nil)
+		if c == nil || c.idleSince.Load() > time.Now().Add(-while).UnixNano() {
 			return
 		}
 		if closeConn := c.remove(); closeConn != nil {
@@ -94,7 +96,7 @@ func (b *Budget) makeRoom(n int64) {
 // Connect counts a new connection of n bytes, which is idle at first. It returns nil if there is no room.
 // closeConn is called if the connection is idle and its memory is needed. It must not block.
 func (b *Budget) Connect(n int64, closeConn func()) *Client {
-	b.makeRoom(n)
+	b.makeRoom(n, 0)
 	c := b.NewClient()
 	if !c.TryTake(n) {
 		b.OnRefused(RefusedConnection)
@@ -123,24 +125,37 @@ func ClientOf(conn any) *Client {
 type Client struct {
 	budget    *Budget
 	held      atomic.Int64 // of Plan.Connections; negative after Close
-	idleSince atomic.Int64 // in Unix nanoseconds; 0: it is busy
+	idleSince atomic.Int64 // in Unix nanoseconds; in the future while it is busy
 	close     func()
 }
 
 // Budget returns the budget of which c has a share.
 func (c *Client) Budget() *Budget { return c.budget }
 
-// TryTake takes n bytes of Plan.Connections, unless they are not free or the client holds more than is free.
+// TryTake takes n bytes of Plan.Connections if they are free, and within the share of the client.
 func (c *Client) TryTake(n int64) bool { return c.TryTakeLeaving(n, 0) }
 
 // TryTakeLeaving is like TryTake, but also fails unless spare bytes more are free than the client holds.
 func (c *Client) TryTakeLeaving(n, spare int64) bool {
-	b := c.budget
-	if free := b.size - b.used.Load(); n > free || c.held.Load()+spare > free {
+	free := c.budget.size - c.budget.used.Load()
+	if n > free {
 		return false
+	}
+	if !c.isWithinShare(n, spare, free) {
+		_, free = c.budget.findIdle(c)
+		if !c.isWithinShare(n, spare, free) {
+			return false
+		}
 	}
 	c.Add(n)
 	return true
+}
+
+// isWithinShare reports whether the client holds less than is free. Unless it holds little, it must also leave
+// an eighth to others.
+func (c *Client) isWithinShare(n, spare, free int64) bool {
+	held, size := c.held.Load(), c.budget.size
+	return held+spare <= free && (held <= size/64 || free-n >= size/8)
 }
 
 // Add counts n bytes that cannot be refused. A negative n gives bytes back. After Close it does nothing.
@@ -158,17 +173,18 @@ func (c *Client) Add(n int64) {
 	if b.used.Add(n) > b.size-b.size/16 && n > 0 && b.makingRoom.CompareAndSwap(false, true) {
 		// Owner: the budget; ends when there is room or no idle connection. The caller may hold any lock.
 		go func() {
-			b.makeRoom(0)
+			b.makeRoom(0, StallTime/2) // a new connection gets time for its first call
 			b.makingRoom.Store(false)
 		}()
 	}
 }
 
-// SetIdle says since when the connection has had nothing to do but wait for its client.
+// SetIdle says since when the connection has had nothing to do but wait for its client. A time in the
+// future protects it until then.
 func (c *Client) SetIdle(since time.Time) { c.idleSince.Store(since.UnixNano()) }
 
 // SetBusy keeps the connection from being closed for others.
-func (c *Client) SetBusy() { c.idleSince.Store(0) }
+func (c *Client) SetBusy() { c.idleSince.Store(math.MaxInt64) }
 
 // CloseWith replaces the function that was passed to Connect.
 func (c *Client) CloseWith(closeConn func()) {
