@@ -132,12 +132,15 @@ func appendBeforeValue(b []byte, field byte, row *sqlstore.Row) []byte {
 
 func appendAfterValue(b []byte, row *sqlstore.Row) []byte { return appendNumber(b, kvLease, row.Lease) }
 
-// appendGetResponse appends the RangeResponse for a single key. row is nil if the key does not exist.
-func appendGetResponse(b []byte, h header, row *sqlstore.Row) []byte {
-	if b = appendHeader(b, h); row != nil {
-		b = appendNumber(appendRow(b, rangeKvs, row), rangeCount, int64(1))
+// appendGetResponse appends the RangeResponse for a single key, without the bytes of the value. It also returns
+// where these belong. row is nil if the key does not exist.
+func appendGetResponse(b []byte, h header, row *sqlstore.Row) (_ []byte, valueAt int) {
+	b = appendHeader(b, h)
+	if row == nil {
+		return b, len(b)
 	}
-	return b
+	b = appendBeforeValue(b, rangeKvs, row)
+	return appendNumber(appendAfterValue(b, row), rangeCount, int64(1)), len(b)
 }
 
 // appendRangePart appends a RangeStreamResponse with rows and the fields of rest, which may be nil.

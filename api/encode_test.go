@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -28,8 +29,11 @@ func FuzzEncoders(f *testing.F) {
 		kv := txn.KeyValue(row)
 		h := header{cluster: n, member: n / 2, term: n / 3, rev: id}
 		wantHeader := &pb.ResponseHeader{ClusterId: h.cluster, MemberId: h.member, RaftTerm: h.term, Revision: h.rev}
-		same(appendGetResponse(nil, h, nil), &pb.RangeResponse{Header: wantHeader})
-		same(appendGetResponse(nil, h, row), &pb.RangeResponse{Header: wantHeader, Kvs: []*mvccpb.KeyValue{kv}, Count: 1})
+		missing, _ := appendGetResponse(nil, h, nil)
+		same(missing, &pb.RangeResponse{Header: wantHeader})
+		found, at := appendGetResponse(nil, h, row)
+		found = slices.Insert(found, at, row.Value...)
+		same(found, &pb.RangeResponse{Header: wantHeader, Kvs: []*mvccpb.KeyValue{kv}, Count: 1})
 
 		for _, rest := range []*pb.RangeResponse{nil, {More: true, Count: version}} {
 			part, err := appendRangePart(nil, []*sqlstore.Row{row, row}, rest)

@@ -23,7 +23,8 @@ const (
 // placedGet is a read of the newest version of one key.
 type placedGet struct {
 	placedCall
-	request pb.RangeRequest
+	request       pb.RangeRequest
+	responseBytes int // for the log of slow calls
 
 	// answer sets these.
 	reading time.Time       // when this member was up to date
@@ -67,12 +68,22 @@ func (p *InPlace) answer(g *placedGet) {
 
 // reply sends a row, which it does not keep; nil means that the key does not exist.
 func (g *placedGet) reply(row *sqlstore.Row) {
-	resp := newMessage()
-	defer freeMessage(resp)
-	*resp = appendGetResponse(*resp, g.s.header(g.rev), row)
+	var value []byte
+	if row != nil {
+		value = row.Value
+	}
+	if !g.MayReply(len(value)) {
+		g.answerOnGoroutine(true)
+		return
+	}
+	rest := newMessage()
+	defer freeMessage(rest)
+	var at int
+	*rest, at = appendGetResponse(*rest, g.s.header(g.rev), row)
 	g.s.cfg.Metrics.countRange(g.began, g.reading)
-	g.countEnd(&g.request, resp, nil)
-	g.ReplyEncoded(*resp)
+	g.responseBytes = len(*rest) + len(value)
+	g.countEnd(&g.request, &g.responseBytes, nil)
+	g.ReplyAround((*rest)[:at], value, (*rest)[at:])
 }
 
 // answerOnGoroutine answers a read that may have to wait for the leader, the disk or memory.

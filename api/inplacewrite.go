@@ -13,7 +13,7 @@ import (
 
 func placePut(c placedCall, request []byte) bool {
 	r := new(pb.PutRequest)
-	return proto.Unmarshal(request, r) == nil && checkPut(r) == nil && placeWrite(c, r, request)
+	return decodePut(request, r) && checkPut(r) == nil && placeWrite(c, r, request)
 }
 
 func placeDelete(c placedCall, request []byte) bool {
@@ -23,7 +23,7 @@ func placeDelete(c placedCall, request []byte) bool {
 
 func placeTxn(c placedCall, request []byte) bool {
 	r := new(pb.TxnRequest)
-	return proto.Unmarshal(request, r) == nil && checkTxn(r, c.s.cfg.MaxTxnOps) == nil &&
+	return decodeTxn(request, r) && checkTxn(r, c.s.cfg.MaxTxnOps) == nil &&
 		!txn.ReadOnly(r) && areFew(readsIn(r)) && placeWrite(c, r, request)
 }
 

@@ -95,8 +95,8 @@ func answerSize(resp any) int {
 		}
 	case wire.Streamed:
 		return int(r.Size())
-	case *wire.Encoded:
-		return len(*r)
+	case *int: // of a get in place
+		return *r
 	case proto.Message:
 		return proto.Size(r)
 	}
