@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -25,6 +26,9 @@ import (
 
 // zstdWindow bounds the memory of the compressor.
 const zstdWindow = 256 << 10
+
+// sampleUpdates is how many updates decode reads before it estimates their number.
+const sampleUpdates = 256
 
 var errMalformed = errors.New("its updates are malformed")
 
@@ -92,6 +96,10 @@ func decode(data []byte) (all []sqlstore.Update, _ error) {
 	for u := (sqlstore.Update{}); len(d.data) > 0; all = append(all, u) {
 		if len(all) == objectUpdates {
 			return nil, errMalformed
+		}
+		if len(all) == sampleUpdates { // growing step by step costs more than decoding
+			average := (len(data) - len(d.data)) / sampleUpdates
+			all = slices.Grow(all, min(len(d.data)/average, objectUpdates-sampleUpdates))
 		}
 		u = sqlstore.Update{Kind: sqlstore.UpdateKind(d.number()), Rev: u.Rev + d.number(), Time: u.Time + d.number()}
 		switch u.Kind {

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -171,18 +172,24 @@ func (l *Line) updates(o *object, content []byte) ([]sqlstore.Update, error) {
 	return all, err
 }
 
-// read calls fn with the updates of each object.
+// read calls fn with the updates of each object. Meanwhile the next object is unpacked.
 func (l *Line) read(ctx context.Context, objects []*object, fn func(i int, updates []sqlstore.Update) error) error {
-	return l.downloadAll(ctx, objects, func(i int, content []byte, err error) error {
-		if err != nil {
+	previous := make(chan error, 1) // has the result of the last call of fn, once that has returned
+	previous <- nil
+	err := l.downloadAll(ctx, objects, func(i int, content []byte, err error) error {
+		var updates []sqlstore.Update
+		if err == nil {
+			updates, err = l.updates(objects[i], content)
+		}
+		if err = cmp.Or(<-previous, err); err != nil {
+			previous <- err
 			return err
 		}
-		updates, err := l.updates(objects[i], content)
-		if err != nil {
-			return err
-		}
-		return fn(i, updates)
+		// Owner: read, which waits for its result.
+		go func() { previous <- fn(i, updates) }()
+		return nil
 	})
+	return cmp.Or(<-previous, err)
 }
 
 // Verify reads all objects. If it lacks the key of one, it only compares the hash. Afterwards,

@@ -78,19 +78,17 @@ func (l *Line) replay(ctx context.Context, p *plan, path string) (m Moment, err 
 		if i == whole {
 			updates = updates[:min(p.more, len(updates))]
 		}
-		for n := range updates {
-			u := &updates[n]
+		wanted := updates[:0]
+		for _, u := range updates {
 			if u.Rev > p.rev && (i == whole || u.Kind == sqlstore.UpdateRow || u.Kind == sqlstore.UpdateFloor) {
 				continue
 			}
 			if u.Rev <= p.rev && u.Time > 0 && u.Kind != sqlstore.UpdateFloor {
 				m.Time = time.UnixMilli(u.Time)
 			}
-			if err := r.Apply(u); err != nil {
-				return err
-			}
+			wanted = append(wanted, u)
 		}
-		return nil
+		return r.ApplyAll(wanted)
 	})
 	if err != nil {
 		return m, err

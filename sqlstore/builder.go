@@ -75,21 +75,30 @@ func (b *Builder) open(checksums bool) error {
 // must be added in the order of their IDs. Add returns an error for a row that no store can have
 // written. It does not keep r.
 func (b *Builder) Add(r *Row, unixMilli int64) error {
-	if err := b.check(r); err != nil {
+	if err := b.accept(r); err != nil {
 		return err
 	}
-	if err := b.insertOne(r, unixMilli); err != nil {
-		return fmt.Errorf("write to %s: %w", b.tempPath(), err)
+	return b.writeError(b.insertOne(r, unixMilli))
+}
+
+// accept returns an error unless r can be the next row.
+func (b *Builder) accept(r *Row) error {
+	if r.ID <= b.lastID {
+		return fmt.Errorf("the row of revision %d.%d comes after the one of %d.%d", r.ID.Rev(), r.ID.Sub(), b.lastID.Rev(), b.lastID.Sub())
+	}
+	if err := r.Check(); err != nil {
+		return err
 	}
 	b.lastID = r.ID
 	return nil
 }
 
-func (b *Builder) check(r *Row) error {
-	if r.ID <= b.lastID {
-		return fmt.Errorf("the row of revision %d.%d comes after the one of %d.%d", r.ID.Rev(), r.ID.Sub(), b.lastID.Rev(), b.lastID.Sub())
+// writeError adds the name of the file to err, unless that is nil.
+func (b *Builder) writeError(err error) error {
+	if err != nil {
+		return fmt.Errorf("write to %s: %w", b.tempPath(), err)
 	}
-	return r.Check()
+	return nil
 }
 
 // SetRecord writes a record, and replaces one with the same kind and name.
@@ -97,10 +106,7 @@ func (b *Builder) SetRecord(kind, name string, data []byte) error {
 	if data == nil {
 		data = []byte{} // setRecord would delete it
 	}
-	if err := b.setRecord(kind, name, data); err != nil {
-		return fmt.Errorf("write to %s: %w", b.tempPath(), err)
-	}
-	return nil
+	return b.writeError(b.setRecord(kind, name, data))
 }
 
 // Finish completes the database. rev is its newest revision. floor is its compaction floor: from

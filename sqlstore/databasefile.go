@@ -2,6 +2,7 @@ package sqlstore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,7 +42,7 @@ func Inspect(ctx context.Context, file string, tail int64, record func(kind, nam
 		return nil, refusedError(file, err)
 	}
 	p := &FileSummary{Bytes: info.Size() - tail}
-	if err = errors.Join(p.read(ctx, c, record), c.close()); err != nil {
+	if err = errors.Join(p.read(ctx, file, c, record), c.close()); err != nil {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -51,20 +52,26 @@ func Inspect(ctx context.Context, file string, tail int64, record func(kind, nam
 }
 
 // read does the checks that need a connection, and sets all fields but Bytes.
-func (p *FileSummary) read(ctx context.Context, c *conn, record func(kind, name string, data []byte) error) error {
+func (p *FileSummary) read(
+	ctx context.Context, file string, c *conn, record func(kind, name string, data []byte) error,
+) error {
 	at, err := checkPosition(c)
 	if err != nil {
 		return err
 	}
 	p.Rev, p.Floor, p.Applied, p.Owner = at.rev, at.floor, at.applied, at.owner
-	if err := quickCheck(ctx, c); err != nil {
+	second, err := openImmutable(file)
+	if err != nil {
 		return err
 	}
+	pagesChecked := make(chan error)
+	// Owner: this call, which waits for it. Both checks read the whole file, so they share the page cache.
+	go func() { pagesChecked <- errors.Join(quickCheck(ctx, second), second.close()) }()
 	err = scanAllRows(ctx, c, at, withValues, func(*storedRow) error {
 		p.Versions++
 		return nil
 	})
-	if err != nil {
+	if err := cmp.Or(<-pagesChecked, err); err != nil {
 		return err
 	}
 	return scanAllRecords(c, at, record)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 )
 
 // Replayer writes a new database from updates. It repeats their compactions, so that the file does not
@@ -28,12 +29,7 @@ func Replay(path string) (*Replayer, error) {
 func (r *Replayer) Apply(u *Update) error {
 	switch u.Kind {
 	case UpdateRow:
-		if err := r.b.Add(&u.Row, u.Time); err != nil {
-			return err
-		}
-		e := r.index.get(u.Row.Key)
-		r.index.setHead(&e, u.Row.Key, versionOf(&u.Row))
-		return nil
+		return r.addRows([]Update{*u})
 	case UpdateRecord:
 		return r.b.SetRecord(u.Record.Kind, u.Record.Name, u.Record.Data)
 	case UpdateDeleteRecord:
@@ -44,6 +40,52 @@ func (r *Replayer) Apply(u *Update) error {
 		return r.compact(u.Floor)
 	}
 	return fmt.Errorf("an update of the unknown kind %d", u.Kind)
+}
+
+// ApplyAll does what Apply does for each update, but faster.
+func (r *Replayer) ApplyAll(updates []Update) (err error) {
+	for len(updates) > 0 && err == nil {
+		rows := slices.IndexFunc(updates, func(u Update) bool { return u.Kind != UpdateRow })
+		switch {
+		case rows < 0:
+			return r.addRows(updates)
+		case rows == 0:
+			err, updates = r.Apply(&updates[0]), updates[1:]
+		default:
+			err, updates = r.addRows(updates[:rows]), updates[rows:]
+		}
+	}
+	return err
+}
+
+// addRows writes updates of rows. If there are many, a second core puts them into the index meanwhile.
+func (r *Replayer) addRows(updates []Update) error {
+	for i := range updates {
+		if err := r.b.accept(&updates[i].Row); err != nil {
+			return err
+		}
+	}
+	addToIndex := func() {
+		for i := range updates {
+			row := &updates[i].Row
+			e := r.index.get(row.Key)
+			r.index.setHead(&e, row.Key, versionOf(row))
+		}
+	}
+	if len(updates) < rowsPerInsert {
+		addToIndex()
+	} else {
+		var indexing sync.WaitGroup
+		indexing.Go(addToIndex)
+		defer indexing.Wait()
+	}
+	group := rowGroup{w: &r.b.writeConn}
+	for i := range updates {
+		if err := group.add(&updates[i].Row, updates[i].Time); err != nil {
+			return r.b.writeError(err)
+		}
+	}
+	return r.b.writeError(group.insert())
 }
 
 // compact removes the rows that a compaction to floor does not keep.

@@ -100,48 +100,58 @@ func (w *writeConn) insertLost(head *storedRow) error {
 
 // insert inserts the rows of commits, except for some of them, which omitted has in ascending order.
 func (w *writeConn) insert(commits []*Commit, omitted []ID) error {
-	group, size := make([]timedRow, 0, rowsPerInsert), int64(0)
+	group := rowGroup{w: w}
 	add := func(row *Row, unixMilli int64) error {
 		if len(omitted) > 0 && omitted[0] == row.ID {
 			omitted = omitted[1:]
 			return nil
 		}
-		group = append(group, timedRow{row, unixMilli})
-		size += row.size()
-		if len(group) < rowsPerInsert && size < maxInsertBytes {
-			return nil
-		}
-		full := group
-		group, size = group[:0], 0
-		return w.insertGroup(full)
+		return group.add(row, unixMilli)
 	}
 	for _, c := range commits {
 		if err := c.eachBetween(0, endOfIDs, add); err != nil {
 			return err
 		}
 	}
-	return w.insertGroup(group)
+	return group.insert()
 }
 
-type timedRow struct {
-	row       *Row
-	unixMilli int64
+// rowGroup collects rows that can share a statement. The caller must call insert at the end.
+type rowGroup struct {
+	w     *writeConn
+	rows  [rowsPerInsert]*Row
+	times [rowsPerInsert]int64
+	count int
+	bytes int64
 }
 
-// insertGroup inserts up to rowsPerInsert rows.
-func (w *writeConn) insertGroup(group []timedRow) (err error) {
-	if len(group) < rowsPerInsert {
-		for i := 0; i < len(group) && err == nil; i++ {
-			err = w.insertOne(group[i].row, group[i].unixMilli)
+// add keeps the row, and inserts the group if that is full.
+func (g *rowGroup) add(row *Row, unixMilli int64) error {
+	g.rows[g.count], g.times[g.count] = row, unixMilli
+	g.count++
+	g.bytes += row.size()
+	if g.count < rowsPerInsert && g.bytes < maxInsertBytes {
+		return nil
+	}
+	return g.insert()
+}
+
+// insert inserts the rows and empties the group.
+func (g *rowGroup) insert() (err error) {
+	rows := g.rows[:g.count]
+	g.count, g.bytes = 0, 0
+	if len(rows) < rowsPerInsert {
+		for i := 0; i < len(rows) && err == nil; i++ {
+			err = g.w.insertOne(rows[i], g.times[i])
 		}
 		return err
 	}
-	for _, r := range group {
-		if err := w.bindRow(w.insertRows, r.row, r.unixMilli); err != nil {
+	for i, row := range rows {
+		if err := g.w.bindRow(g.w.insertRows, row, g.times[i]); err != nil {
 			return err
 		}
 	}
-	return w.insertRows.exec()
+	return g.w.insertRows.exec()
 }
 
 // removeRow deletes a row that the file has.
