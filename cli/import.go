@@ -190,6 +190,7 @@ func createMember(c *cli.Context, version, database string) (server.Restored, er
 	}
 	defer log.close()
 	restoring := restoringOf(c, database)
+	restoring.IsBuilt = true
 	progress := printer.NewProgressLine("copying")
 	restoring.Progress = progress.Update
 	made, err := server.Restore(c.Context, newMemberConfig(c, version), restoring, log.Logger)

@@ -217,6 +217,7 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 		}
 	}
 	restoring := restoringOf(c, folder.database())
+	restoring.IsBuilt = true
 	progress = printer.NewProgressLine("copying")
 	defer progress.Clear()
 	restoring.Progress = progress.Update

@@ -67,7 +67,7 @@ func testStoppedMemberFreesItsStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Millisecond) // until then, the runtime keeps the functions of stopped timers
-	for range 3 { // pools and cleanups take a collection each
+	for range 3 {                // pools and cleanups take a collection each
 		runtime.GC()
 	}
 	if store.Value() != nil {

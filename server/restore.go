@@ -30,8 +30,11 @@ const RestoreBump = startrev.Margin
 // Restoring says what Restore makes a member of.
 type Restoring struct {
 	Database string // a complete limpet database that no process uses; it is copied
-	Tail     int64  // bytes in the file after the database
-	Bump     int64  // by how much revisions are raised; 0: not at all
+	// IsBuilt says that this process has just built the database, which has checked it, and does not need it any more.
+	// It is then moved if possible, and not checked again.
+	IsBuilt bool
+	Tail    int64 // bytes in the file after the database
+	Bump    int64 // by how much revisions are raised; 0: not at all
 	// MarkCompacted marks all revisions before the first new one as compacted. A client that watches from one of them then has
 	// to list the keys again.
 	MarkCompacted bool
@@ -109,10 +112,11 @@ type restoreRun struct {
 	dir *datadir.Dir // marked for the restore; nil until the revision is chosen
 
 	oldBackup *txn.Backup // that the database remembered; nil: none
+	isMoved   bool        // the database was renamed, not copied
 }
 
 func (r *restoreRun) run(ctx context.Context) (Restored, error) {
-	hash, err := r.copyDatabase(ctx)
+	hash, err := r.bringDatabase(ctx)
 	if err != nil {
 		return Restored{}, r.retryError(fmt.Errorf("the snapshot could not be copied to %s: %w", r.dir.Path(), err))
 	}
@@ -171,6 +175,18 @@ func (r *restoreRun) retryError(err error) error {
 		return fmt.Errorf("%w: the disk of %s is full; make room, and run the same again", err, r.dir.Path())
 	}
 	return fmt.Errorf("%w; run the same again", err)
+}
+
+// bringDatabase moves or copies the database into the data directory. It returns its hash if newCluster needs that.
+func (r *restoreRun) bringDatabase(ctx context.Context) (hash []byte, err error) {
+	needsHash := len(r.cfg.initialMembers) > 1
+	if r.IsBuilt && !needsHash {
+		r.isMoved = os.Rename(r.Database, r.dir.RestoredDatabase()) == nil // it may be on another file system
+	}
+	if r.isMoved {
+		return nil, nil
+	}
+	return r.copyDatabase(ctx)
 }
 
 // copyDatabase copies the database into the data directory, and returns its hash.
@@ -239,10 +255,16 @@ func deriveID(seed []byte, name string) uint64 {
 
 // buildState makes the copied database that of the member, and a raft log that continues it.
 func (r *restoreRun) buildState(found *txn.Found, self uint64) (rev int64, err error) {
-	if err := sqlstore.AdoptFile(r.dir.Database(), r.dir.RestoredDatabase(), self); err != nil {
+	adopt := sqlstore.AdoptFile
+	if r.isMoved {
+		adopt = sqlstore.AdoptCheckedFile
+	}
+	if err := adopt(r.dir.Database(), r.dir.RestoredDatabase(), self); err != nil {
 		return 0, err
 	}
-	store, err := sqlstore.Open(sqlstore.Config{Path: r.dir.Database(), Owner: self, TailBytes: -1, Logger: r.log})
+	store, err := sqlstore.Open(sqlstore.Config{
+		Path: r.dir.Database(), Owner: self, TailBytes: -1, RecordsOnly: true, Logger: r.log,
+	})
 	if err != nil {
 		return 0, err
 	}

@@ -94,7 +94,7 @@ func checkSource(ctx context.Context, r Restoring, dir string) (rev int64, _ err
 	if info, err := os.Stat(r.Database + "-wal"); err == nil && info.Size() > 0 {
 		return 0, fmt.Errorf("%s is not whole: what was written last is in %s-wal; start and stop the member that it belongs to, or take a snapshot of it with limpet snapshot save", r.Database, r.Database)
 	}
-	p, err := sqlstore.Inspect(ctx, r.Database, r.Tail, nil)
+	p, err := r.inspect(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("the snapshot cannot be restored: %w", err)
 	}
@@ -111,6 +111,19 @@ func checkSource(ctx context.Context, r Restoring, dir string) (rev int64, _ err
 			"make room, or give another --data-dir", dir, free, need)
 	}
 	return p.Rev, nil
+}
+
+// inspect returns the revision and the size of the database. It checks the database, unless that has just been done.
+func (r Restoring) inspect(ctx context.Context) (*sqlstore.FileSummary, error) {
+	if !r.IsBuilt {
+		return sqlstore.Inspect(ctx, r.Database, r.Tail, nil)
+	}
+	info, err := os.Stat(r.Database)
+	if err != nil {
+		return nil, err
+	}
+	extent, err := sqlstore.ReadRecords(r.Database, nil)
+	return &sqlstore.FileSummary{Rev: extent.Rev, Bytes: info.Size()}, err
 }
 
 // freeBytes returns the free space on the disk of a folder, which may not exist yet.

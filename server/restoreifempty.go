@@ -15,7 +15,9 @@ import (
 	"limpet/internal/encryption"
 	"limpet/internal/fileutil"
 	"limpet/server/datadir"
+	"limpet/sqlstore"
 	"limpet/textfile"
+	"limpet/txn"
 )
 
 // Invariant: with --restore-if-empty, a member founds an empty cluster only after it has listed the place of its backup
@@ -215,11 +217,11 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 	if err != nil {
 		return err
 	}
-	if err := checkRestoredAlone(ctx, moment, database); err != nil {
+	if err := checkRestoredAlone(moment, database); err != nil {
 		return err
 	}
 	cfg := p.cfg
-	restoring := Restoring{Database: database, MarkCompacted: true, Earlier: &Earlier{
+	restoring := Restoring{Database: database, IsBuilt: true, MarkCompacted: true, Earlier: &Earlier{
 		Auto: true, Members: []Config{cfg}, ReadSnapshot: snapshotReader(ctx, folder),
 	}}
 	if err := p.takeSecrets(ctx, line, &cfg, &restoring); err != nil {
@@ -239,20 +241,24 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 }
 
 // checkRestoredAlone returns an error if only an operator can decide to use a restored database.
-func checkRestoredAlone(ctx context.Context, moment archive.Moment, database string) error {
+func checkRestoredAlone(moment archive.Moment, database string) error {
 	if moment.Newest > moment.Revision && len(moment.Problems) > 0 {
 		return fmt.Errorf("the backup is whole only up to revision %d of %d (%s); to accept that, %s",
 			moment.Revision, moment.Newest, moment.Problems[0], restoreByHand)
 	}
-	contents, d, err := backup.Open(ctx, database, filepath.Dir(database), nil)
-	if err != nil {
+	var found txn.Found
+	_, err := sqlstore.ReadRecords(database, func(kind, _ string, data []byte) error {
+		return found.AddRecord(kind, data)
+	})
+	if err != nil || len(found.Members) <= 1 {
 		return err
 	}
-	if len(contents.Members) > 1 {
-		err = fmt.Errorf("the cluster of the backup has the members %s, which may still run: join them with --join "+
-			"instead; if they are gone, %s", strings.Join(contents.Members, ", "), restoreByHand)
+	var names []string
+	for _, m := range found.Members {
+		names = append(names, m.Name)
 	}
-	return errors.Join(err, d.Close())
+	return fmt.Errorf("the cluster of the backup has the members %s, which may still run: join them with --join "+
+		"instead; if they are gone, %s", strings.Join(names, ", "), restoreByHand)
 }
 
 // takeSecrets takes the secret behind the clients' certificates from an encrypted backup, unless a token is given.

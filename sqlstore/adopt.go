@@ -65,6 +65,23 @@ func AdoptFile(path, image string, owner uint64) error {
 	return nil
 }
 
+// AdoptCheckedFile does what AdoptFile does, for an image that this process has just checked and a path without a
+// database. After a crash, the caller must remove all files and begin again.
+func AdoptCheckedFile(path, image string, owner uint64) error {
+	a := adoption{path: path, image: image, owner: owner}
+	err := a.stage()
+	if err == nil {
+		err = a.setOwner()
+	}
+	if err == nil {
+		_, err = a.install()
+	}
+	if err != nil {
+		return fmt.Errorf("adopt %s: %w", image, err)
+	}
+	return nil
+}
+
 // ReplaceFile does what AdoptFile does, but also accepts an image that is older than the database
 // at path. It is for a database whose content is wrong, while the image was compared with other
 // members. The old database is kept beside the new one, with ReplacedSuffix, until the next call.

@@ -157,3 +157,28 @@ func TestReadFileOfSomethingElse(t *testing.T) {
 		t.Error("ReadFile of a file that is no database: got no error")
 	}
 }
+
+// TestRecordsOnlyLeavesTheCompactionToTheNextStart opens a store as a restore does. It knows no rows then, and must not
+// note in the file that they are removed.
+func TestRecordsOnlyLeavesTheCompactionToTheNextStart(t *testing.T) {
+	s := newStore(t, Config{})
+	put(s, "key", "old")
+	put(s, "key", "new")
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(s.Close())
+	s, err := Open(Config{Path: s.cfg.Path, Owner: s.cfg.Owner, RecordsOnly: true})
+	must(err)
+	s.Writer().MarkCompacted()
+	s.Writer().Publish(s.Applied() + 1)
+	flush(t, s)
+	onDiskWriter(t, s, func() { s.diskWriter.step() })
+	must(s.Close())
+	if extent, err := ReadRecords(s.cfg.Path, nil); err != nil || extent.Floor != 3 || extent.Compacted != -1 {
+		t.Errorf("got %+v, %v; want the floor 3, and nothing compacted", extent, err)
+	}
+}

@@ -219,7 +219,7 @@ func (d *diskWriter) step() time.Duration {
 		}
 		due = d.flushDueIn()
 	}
-	if d.compactedFloor.Load() < d.s.removableFloor() {
+	if d.compactedFloor.Load() < d.s.removableFloor() && !d.s.cfg.RecordsOnly {
 		if err := d.compactSlice(); err != nil {
 			d.handleFailure(fmt.Errorf("compact %s: %w", d.s.cfg.Path, err))
 			return retryAfter

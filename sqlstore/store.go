@@ -21,6 +21,8 @@ type Config struct {
 	// the raft log of the same member. So the owner is written into the file, and Open refuses a
 	// file of another owner.
 	Owner uint64
+	// RecordsOnly opens the store without reading or checking a row. The caller must not read or change keys.
+	RecordsOnly bool
 
 	// MemoryBytes is the memory for rows, of which a quarter is left to the raft log. If it is little, the defaults
 	// of the sizes below are lower. 0 stands for the part of the process's memory that is planned for this.
@@ -208,15 +210,17 @@ func (s *Store) Newest() (index uint64, rev int64) {
 func (s *Store) Durable() uint64 { return s.durable.Load() }
 
 // load sets the store's state from the file, which is at a position, and opens the connections for reading.
-func (s *Store) load(c *conn, at position) error {
+func (s *Store) load(c *conn, at position) (err error) {
 	if at.hasOwner && at.owner != s.cfg.Owner {
 		const text = "%s belongs to member %x, not to %x: " +
 			"a database goes with its member's raft log; restore the whole data directory"
 		return fmt.Errorf(text, s.cfg.Path, at.owner, s.cfg.Owner)
 	}
-	index, err := scanIndex(c, at, headsOnly, anyRoom)
-	if err != nil {
-		return fmt.Errorf("%s: %w", s.cfg.Path, err)
+	index := newKeyIndex()
+	if !s.cfg.RecordsOnly {
+		if index, err = scanIndex(c, at, headsOnly, anyRoom); err != nil {
+			return fmt.Errorf("%s: %w", s.cfg.Path, err)
+		}
 	}
 	readers, err := s.openPool()
 	if err != nil {
