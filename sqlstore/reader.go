@@ -3,6 +3,7 @@ package sqlstore
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"limpet/internal/wait"
@@ -46,7 +47,7 @@ func (s *Store) openPool() (*readerPool, error) {
 		openReaders: &s.openReaders,
 	}
 	for range s.cfg.ReaderConns {
-		if err := p.add(s.cfg.Path); err != nil {
+		if err := p.add(s.cfg.Path, s.cfg.CacheBytes); err != nil {
 			p.retire()
 			return nil, fmt.Errorf("open %s for reading: %w", s.cfg.Path, err)
 		}
@@ -54,8 +55,10 @@ func (s *Store) openPool() (*readerPool, error) {
 	return p, nil
 }
 
-func (p *readerPool) add(path string) error {
-	c, err := openReadOnly(path, readerPragmas)
+func (p *readerPool) add(path string, rowCacheBytes int64) error {
+	// The kernel caches the file, too. A megabyte has the inner pages for a million rows, which saves one read of two.
+	cacheSize := fmt.Sprintf("cache_size = -%d", min(max(rowCacheBytes/16>>10, 128), 1024))
+	c, err := openReadOnly(path, append(slices.Clip(readerPragmas), cacheSize))
 	if err != nil {
 		return err
 	}

@@ -130,15 +130,16 @@ var writerPragmas = []string{
 	// the disk writer tries again anyway, and because stopping may take this long.
 	"busy_timeout = 1000",
 	"temp_store = MEMORY",
-	// Rows are only appended, so few pages are in use and a small cache is enough.
-	"cache_size = -1024",
+	// Rows are only appended, so few pages are in use and a small cache is enough. A cache takes twice its
+	// size, since the allocator rounds each page and its head up to 8 KiB.
+	"cache_size = -512",
 }
 
-// readerPragmas configure the connections for reading.
+// readerPragmas configure the connections for reading. Those of the pool may get a larger cache.
 var readerPragmas = []string{
 	"busy_timeout = 5000",
 	"query_only = 1",
-	"cache_size = -1024",
+	"cache_size = -128",
 }
 
 // initSchema sets the pragmas and, if the file is empty, creates the tables. Before it writes

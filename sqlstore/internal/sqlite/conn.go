@@ -1,4 +1,4 @@
-// Package sqlite answers: how does the store call SQLite without an allocation for each column?
+// Package sqlite answers: how does the store call SQLite with few allocations and system calls?
 //
 // It calls SQLite's C interface (https://www.sqlite.org/c3ref/funclist.html) as modernc.org/sqlite/lib has translated
 // it. The driver of that module puts each argument and each column on the heap, and copies each value that it reads.

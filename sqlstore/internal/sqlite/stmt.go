@@ -105,12 +105,12 @@ func (s *Stmt) Bind(args ...any) error {
 
 // bindCopy passes a copy of b to one of SQLite's functions. SQLite frees it, also after an error.
 func (s *Stmt) bindCopy(bind func(*libc.TLS, uintptr, int32, uintptr, int32, uintptr) int32, b []byte) int32 {
-	copied := libc.Xmalloc(s.conn.tls, libc.Tsize_t(len(b)+1)) // not 0 bytes, since no address means NULL
+	copied := sqlite3.Xsqlite3_malloc(s.conn.tls, int32(len(b)+1)) // 0 bytes would have no address
 	if copied == 0 {
 		return sqlite3.SQLITE_NOMEM
 	}
 	copy(bytesAt(copied, len(b)), b)
-	return bind(s.conn.tls, s.stmt, s.bound, copied, int32(len(b)), addressOf(libc.Xfree))
+	return bind(s.conn.tls, s.stmt, s.bound, copied, int32(len(b)), addressOf(sqlite3.Xsqlite3_free))
 }
 
 // Step returns the next row, or nil if there is none. The row and its bytes belong to SQLite, and are valid only until

@@ -1,0 +1,41 @@
+package sqlite
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+	"modernc.org/libc"
+	sqlite3 "modernc.org/sqlite/lib"
+)
+
+// largeBytes is the size from which free gives memory back to the kernel.
+const largeBytes = 128 << 10
+
+// allocator has the functions that SQLite had before init.
+var allocator sqlite3.Tsqlite3_mem_methods
+
+// The allocator of modernc.org/libc keeps up to 4 MiB of free blocks of each size for good, and Go's limit does not
+// know of them. So init replaces the function that frees, which SQLite allows only before its first use.
+func init() {
+	const room = 128 // for the functions, and for the list of arguments
+	tls := libc.NewTLS()
+	defer tls.Close()
+	functions, args := tls.Alloc(room), tls.Alloc(room)
+	defer tls.Free(room)
+	defer tls.Free(room)
+	if sqlite3.Xsqlite3_config(tls, sqlite3.SQLITE_CONFIG_GETMALLOC, libc.VaList(args, functions)) != sqlite3.SQLITE_OK {
+		return // another part of the program uses SQLite already
+	}
+	allocator = *cast[*sqlite3.Tsqlite3_mem_methods](functions)
+	cast[*sqlite3.Tsqlite3_mem_methods](functions).FxFree = addressOf(free)
+	sqlite3.Xsqlite3_config(tls, sqlite3.SQLITE_CONFIG_MALLOC, libc.VaList(args, functions))
+}
+
+func free(tls *libc.TLS, block uintptr) {
+	if size := cast[func(*libc.TLS, uintptr) int32](allocator.FxSize)(tls, block); size >= largeBytes {
+		inPage := uintptr(os.Getpagesize() - 1)
+		start, end := (block+inPage)&^inPage, (block+uintptr(size))&^inPage
+		_ = unix.Madvise(bytesAt(start, int(end-start)), unix.MADV_DONTNEED) // else the memory only stays
+	}
+	cast[func(*libc.TLS, uintptr)](allocator.FxFree)(tls, block)
+}
