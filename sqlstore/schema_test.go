@@ -150,7 +150,8 @@ func TestReadableBySqlite3(t *testing.T) {
 	flush(t, s)
 	var got []string
 	onDiskWriter(t, s, func() {
-		err := s.diskWriter.conn.query("SELECT revision, CAST(key AS TEXT), create_revision, version, lease, time, coalesce(CAST(value AS TEXT), 'NULL') FROM revisions ORDER BY id",
+		err := s.diskWriter.conn.query(
+			"SELECT revision, key, create_revision, version, lease, time, value FROM revisions ORDER BY id",
 			func(row []column) error {
 				got = append(got, fmt.Sprint(row))
 				return nil

@@ -98,7 +98,8 @@ func (sc *script) inspect() string {
 	var out strings.Builder
 	switch sc.d.Cmd {
 	case "rows":
-		sc.query("SELECT id >> 22, id & 4194303, CAST(key AS TEXT), version, value IS NULL FROM revisions ORDER BY id", func(row []column) {
+		const sql = "SELECT id >> 22, id & 4194303, key, version, value IS NULL FROM revisions ORDER BY id"
+		sc.query(sql, func(row []column) {
 			what := fmt.Sprintf("version %d", row[3].Int)
 			if row[4].Int == 1 {
 				what = "deleted"

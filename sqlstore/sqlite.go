@@ -150,9 +150,7 @@ var errStop = errors.New("stop")
 // scan calls fn for each row, until fn returns an error. The bytes are valid only until fn returns.
 func (s stmt) scan(fn func(row []column) error, args ...any) (err error) {
 	defer func() {
-		if resetErr := s.Reset(); err == nil {
-			err = asDamage(resetErr)
-		}
+		err = cmp.Or(err, asDamage(s.Reset()))
 	}()
 	if err := s.Bind(args...); err != nil {
 		return err

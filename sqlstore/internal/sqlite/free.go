@@ -23,7 +23,8 @@ func init() {
 	functions, args := tls.Alloc(room), tls.Alloc(room)
 	defer tls.Free(room)
 	defer tls.Free(room)
-	if sqlite3.Xsqlite3_config(tls, sqlite3.SQLITE_CONFIG_GETMALLOC, libc.VaList(args, functions)) != sqlite3.SQLITE_OK {
+	code := sqlite3.Xsqlite3_config(tls, sqlite3.SQLITE_CONFIG_GETMALLOC, libc.VaList(args, functions))
+	if code != sqlite3.SQLITE_OK {
 		return // another part of the program uses SQLite already
 	}
 	allocator = *cast[*sqlite3.Tsqlite3_mem_methods](functions)
