@@ -3,6 +3,7 @@ package memory
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
@@ -45,10 +46,12 @@ type dataset interface {
 	deleteAll(m *member) (rev int64, err error)
 }
 
+// writers is the number of requests that fill sends at the same time.
+const writers = 4
+
 // fill writes n keys, or fewer if the member refuses more. It returns the acknowledged ones.
 func fill(m *member, data dataset, n int) (accepted contents, wasRefused bool) {
 	m.t.Helper()
-	const writers = 4
 	var (
 		mu      sync.Mutex // guards accepted
 		next    atomic.Int64
@@ -185,19 +188,27 @@ func (k v2Keys) write(m *member, first, _ int) (bool, error) {
 	return false, err
 }
 
+// read gets the keys one by one, since the member may refuse the directory as too large. The last writers of fill
+// can leave gaps.
 func (k v2Keys) read(m *member) (got contents, err error) {
-	body, err := m.callV2(http.MethodGet, "/data?quorum=true", "")
-	if err != nil {
+	_, err = m.callV2(http.MethodGet, "/data?quorum=true", "")
+	if err != nil && !strings.Contains(err.Error(), "memory") {
 		return got, err
 	}
-	var answer struct {
-		Node struct{ Nodes []struct{ Key, Value string } }
+	for i, missing := 0, 0; missing < 100; i++ {
+		key, _ := k.entry(i)
+		body, err := m.callV2(http.MethodGet, string(key), "")
+		if err != nil && strings.Contains(err.Error(), "Key not found") {
+			missing++
+			continue
+		}
+		var answer struct{ Node struct{ Value string } }
+		if err := errors.Join(err, json.Unmarshal(body, &answer)); err != nil {
+			return got, err
+		}
+		got.add(key, []byte(answer.Node.Value))
 	}
-	err = json.Unmarshal(body, &answer)
-	for _, node := range answer.Node.Nodes {
-		got.add([]byte(node.Key), []byte(node.Value))
-	}
-	return got, err
+	return got, nil
 }
 
 func (k v2Keys) deleteAll(m *member) (int64, error) {
