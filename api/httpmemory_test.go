@@ -174,3 +174,21 @@ func testHealthCheckAmongLongPolls(t *testing.T, network *sim.Network) {
 	}
 	wantServed(t, m)
 }
+
+// TestHealthCheckAmongWaitingRequests checks that requests which wait for the memory of stalled ones leave room for a
+// health check, and soon give way to other clients.
+func TestHealthCheckAmongWaitingRequests(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		m := startSmallHTTP(t, network)
+		m.HTTP.CloseIdleConnections()
+		for range 200 {
+			sendRaw(t, m, []byte(rawPost("/v3/kv/range", `{"key":"aw=="}`, 0)))
+			time.Sleep(time.Millisecond)
+		}
+		if code, text := m.Get("/readyz"); code != http.StatusOK {
+			t.Errorf("/readyz: got %d %s", code, text)
+		}
+		time.Sleep(3 * time.Second)
+		wantServed(t, m)
+	})
+}

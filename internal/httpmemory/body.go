@@ -48,9 +48,9 @@ func (b *body) Read(p []byte) (int, error) {
 	if b.stepBegan.IsZero() {
 		b.stepBegan = time.Now()
 	}
-	c.waitSince(&c.readSince, b.stepBegan)
+	c.readSince.Store(b.stepBegan.UnixNano())
 	n, err := b.ReadCloser.Read(p[:min(len(p), stepBytes)])
-	c.waitSince(&c.readSince, time.Time{})
+	c.readSince.Store(0)
 	if (b.read+int64(n))/stepBytes > b.read/stepBytes {
 		b.stepBegan = time.Time{}
 	}

@@ -59,7 +59,8 @@ type conn struct {
 	request *memory.Hold // for a large header or body
 	answer  *memory.Hold // see ReserveAnswer
 
-	extraBytes  int64 // what the handler has added to client
+	overdue     *time.Timer // lets the connection be closed for new ones if a request takes long
+	extraBytes  int64       // what the handler has added to client
 	state       atomic.Int32
 	stays       atomic.Bool // see MayStay
 	headerBytes atomic.Int64
@@ -104,27 +105,14 @@ func (c *conn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (written int, err error) {
-	defer c.waitSince(&c.writeSince, time.Time{})
+	defer c.writeSince.Store(0)
 	for written < len(p) && err == nil {
-		c.waitSince(&c.writeSince, time.Now())
+		c.writeSince.Store(time.Now().UnixNano())
 		var n int
 		n, err = c.Conn.Write(p[written:min(written+stepBytes, len(p))])
 		written += n
 	}
 	return written, err
-}
-
-// waitSince sets readSince or writeSince. A connection that waits for its client may be closed for new ones.
-func (c *conn) waitSince(field *atomic.Int64, since time.Time) {
-	if since.IsZero() {
-		field.Store(0)
-		if c.state.Load() == handling {
-			c.client.SetBusy()
-		}
-		return
-	}
-	field.Store(since.UnixNano())
-	c.client.SetIdle(since)
 }
 
 // Close implements net.Conn.

@@ -2,7 +2,8 @@
 //
 // Each connection is a memory.Holder: if its client stalls while others wait for memory, it is closed. Large headers
 // and bodies are read only when there is memory for them. A handler calls ReserveAnswer before it builds a large
-// answer, and MayStay before it waits for long. Other requests, such as health checks, never wait for memory.
+// answer, and MayStay before it waits for long. Other requests that take long can lose their connection to new
+// clients. Health checks never wait for memory, and get in when others are refused.
 package httpmemory
 
 import (
@@ -10,6 +11,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"limpet/internal/memory"
@@ -68,7 +70,13 @@ func connOf(r *http.Request) *conn {
 
 func (c *conn) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
 	c.state.Store(handling)
-	c.waitSince(&c.readSince, time.Time{})
+	c.readSince.Store(0)
+	if !isHealthCheck(r) && !c.limits.Budget.HasRoomToWait() {
+		next = http.HandlerFunc(c.refuse)
+	}
+	c.client.SetBusy()
+	began := time.Now()
+	c.overdue = time.AfterFunc(memory.StallTime, func() { c.client.SetIdle(began) })
 	c.request.Close() // the header may stay for long, so it now counts for the connection
 	header := c.headerBytes.Load()
 	c.extraBytes = headerWeight*header + bodyWeight*min(max(r.ContentLength, 0), freeBytes)
@@ -76,8 +84,7 @@ func (c *conn) serve(next http.Handler, w http.ResponseWriter, r *http.Request) 
 		c.client.Add(c.extraBytes)
 	} else if !c.client.TryTake(c.extraBytes) {
 		c.extraBytes = 0
-		c.limits.Budget.OnRefused(memory.RefusedCall)
-		next = http.HandlerFunc(refuse)
+		next = http.HandlerFunc(c.refuse)
 	}
 	defer c.endRequest()
 	r = r.WithContext(r.Context()) // net/http looks at the type of the body in its own request
@@ -85,12 +92,19 @@ func (c *conn) serve(next http.Handler, w http.ResponseWriter, r *http.Request) 
 	next.ServeHTTP(w, r)
 }
 
-func refuse(w http.ResponseWriter, _ *http.Request) {
+func isHealthCheck(r *http.Request) bool {
+	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	return first == "health" || first == "livez" || first == "readyz"
+}
+
+func (c *conn) refuse(w http.ResponseWriter, _ *http.Request) {
+	c.limits.Budget.OnRefused(memory.RefusedCall)
 	w.Header().Set("Connection", "close")
 	http.Error(w, ErrNoMemory.Error(), http.StatusServiceUnavailable)
 }
 
 func (c *conn) endRequest() {
+	c.overdue.Stop()
 	c.request.Close()
 	c.answer.Close()
 	c.client.Add(-c.extraBytes)
@@ -107,10 +121,11 @@ func MayStay(w http.ResponseWriter, r *http.Request) bool {
 		return true
 	}
 	if !c.limits.Budget.HasRoomToStay() {
-		c.limits.Budget.OnRefused(memory.RefusedCall)
-		refuse(w, r)
+		c.refuse(w, r)
 		return false
 	}
+	c.overdue.Stop()
+	c.client.SetBusy()
 	c.stays.Store(true)
 	c.extraBytes += stayBytes
 	c.client.Add(stayBytes)
@@ -132,7 +147,7 @@ func ReserveAnswer(r *http.Request, n int64) bool {
 func WithAnswer(n int64, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !ReserveAnswer(r, n) {
-			refuse(w, r)
+			connOf(r).refuse(w, r)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -51,12 +51,18 @@ func (b *Budget) IsPlenty() bool { return b.used.Load() < b.size/4 }
 
 // HasRoomToStay reports whether a call may begin that lasts as long as its client likes, such as a watch. Such
 // calls leave an eighth, so that a command or a health check always gets in.
-func (b *Budget) HasRoomToStay() bool {
-	if b.size-b.used.Load() >= b.size/8 {
+func (b *Budget) HasRoomToStay() bool { return b.couldFree(b.size / 8) }
+
+// HasRoomToWait reports whether a request may begin that could wait for memory. It leaves room for health checks.
+func (b *Budget) HasRoomToWait() bool { return b.couldFree(b.size / 10) }
+
+// couldFree reports whether n bytes are free, or would be without the idle connections.
+func (b *Budget) couldFree(n int64) bool {
+	if b.size-b.used.Load() >= n {
 		return true
 	}
 	_, free := b.findIdle(nil)
-	return free >= b.size/8
+	return free >= n
 }
 
 // findIdle returns the connection that has been idle for longest, or nil, and how many bytes would be free without
