@@ -117,7 +117,13 @@ func (k *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 			return wireError(err)
 		}
 	}
-	_, err := readGuarded(out.Context(), k.s, r, func() (struct{}, error) {
+	oneMessage := readAheadBytes + 2*int64(k.s.cfg.MaxRequestBytes) // as rows, and encoded
+	release, err := k.s.Hold(out.Context(), min(oneMessage, k.s.cfg.Memory.Answers.Largest()))
+	if err != nil {
+		return wireError(err)
+	}
+	defer release()
+	_, err = readGuarded(out.Context(), k.s, r, func() (struct{}, error) {
 		return newest(k.s, func(v sqlstore.View) (struct{}, error) { return struct{}{}, k.stream(v, r, out) })
 	})
 	return wireError(err)

@@ -217,3 +217,23 @@ func testLeasesBeyondTheMemory(t *testing.T, network *sim.Network) {
 		}
 	}
 }
+
+// TestStalledRangeStreams checks that few of them hold rows at a time, and that another one is served.
+func TestStalledRangeStreams(t *testing.T) { sim.Run(t, testStalledRangeStreams) }
+
+func testStalledRangeStreams(t *testing.T, network *sim.Network) {
+	const values = 20
+	m := startWithValues(t, network, values)
+	before := liveBytes()
+	for range 40 {
+		_, err := pb.NewKVClient(connectWithSmallWindow(m)).RangeStream(t.Context(), rangeAll())
+		membertest.Must(t, err)
+	}
+	time.Sleep(time.Second)
+	if grown := liveBytes() - before; grown > 20<<20 {
+		t.Errorf("the streams need %d MiB", grown>>20)
+	}
+	if n := countStreamed(t, m, rangeAll()); n != values {
+		t.Errorf("another stream: got %d keys, want %d", n, values)
+	}
+}
