@@ -25,6 +25,10 @@ import (
 // greetingTimeout limits the time for the TLS handshake and the greeting, on both sides.
 const greetingTimeout = 5 * time.Second
 
+// maxUngreeted limits the memory for connections that have not sent their greeting. Beyond it, the oldest one is
+// closed: a member sends its greeting at once.
+const maxUngreeted = 64
+
 // Config has the settings of a Port. Listeners, Self, Admit, Addresses and Services are required.
 type Config struct {
 	Listeners []net.Listener // Close closes them
@@ -101,6 +105,7 @@ type Port struct {
 	plainAddrs map[string]bool            // whether an address was last reached without TLS
 	unusedLent map[uint64]int             // number of unused connections that Lend has made or is making, by member
 	lenders    map[uint64]*lender         // by member
+	ungreeted  []net.Conn                 // accepted connections before their greeting, the oldest first
 	closed     bool
 }
 
@@ -167,9 +172,24 @@ func (p *Port) Stats() Stats {
 // accept serves the connections of a listener until it is closed.
 func (p *Port) accept(l net.Listener) {
 	_ = wait.Accept(p.ctx.Done(), l, 50*time.Millisecond, nil, func(c net.Conn) {
+		if oldest := p.addUngreeted(c); oldest != nil {
+			_ = oldest.Close()
+		}
 		// Owner: Port; ends with the greeting, its deadline, or cancel.
 		p.wg.Go(func() { p.serveConn(c) })
 	})
+}
+
+// addUngreeted returns the connection that has to make room for c, or nil.
+func (p *Port) addUngreeted(c net.Conn) (oldest net.Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.ungreeted) == maxUngreeted {
+		oldest = p.ungreeted[0]
+		p.ungreeted = slices.Delete(p.ungreeted, 0, 1)
+	}
+	p.ungreeted = append(p.ungreeted, c)
+	return oldest
 }
 
 // serveConn serves a connection that a listener has accepted.
@@ -182,7 +202,12 @@ func (p *Port) serveConn(raw net.Conn) {
 // greetAndDispatch exchanges greetings with a caller, and passes the connection to the part that serves its
 // purpose.
 func (p *Port) greetAndDispatch(c *conn) {
-	if err := p.answerGreeting(c); err != nil {
+	raw := c.Conn
+	err := p.answerGreeting(c)
+	p.mu.Lock()
+	p.ungreeted = slices.DeleteFunc(p.ungreeted, func(other net.Conn) bool { return other == raw })
+	p.mu.Unlock()
+	if err != nil {
 		if errors.Is(err, errWitness) {
 			p.cfg.ServeWitness(WitnessConn{c})
 		}

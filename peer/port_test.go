@@ -209,7 +209,7 @@ func testSilence(t *testing.T, w *network) {
 		t.Fatal(err)
 	}
 	idle := []net.Conn{untaken}
-	for range 100 {
+	for range 50 {
 		idle = append(idle, w.dialRaw(plain.addr()), w.dialRaw(secret.addr()))
 	}
 	for _, c := range idle {
@@ -218,10 +218,30 @@ func testSilence(t *testing.T, w *network) {
 		}
 	}
 	for _, h := range []*testMember{plain, secret} {
-		testtime.Until(t, "all to be counted", func() bool { return h.Stats().foreign() >= 100 })
-		if n := h.Stats().Foreign[noGreeting]; n != 100 {
-			t.Errorf("got %d connections without a greeting, want 100, without the one that has sent one", n)
+		testtime.Until(t, "all to be counted", func() bool { return h.Stats().foreign() >= 50 })
+		if n := h.Stats().Foreign[noGreeting]; n != 50 {
+			t.Errorf("got %d connections without a greeting, want 50, without the one that has sent one", n)
 		}
+	}
+}
+
+// TestManySilentConnections checks that connections without a greeting are limited, and keep no member out.
+func TestManySilentConnections(t *testing.T) { simulate(t, testManySilentConnections) }
+
+func testManySilentConnections(t *testing.T, w *network) {
+	h := w.open(0xa)
+	for range 5 * maxUngreeted {
+		w.dialRaw(h.addr())
+	}
+	time.Sleep(greetingTimeout / 5)
+	h.mu.Lock()
+	open := len(h.conns)
+	h.mu.Unlock()
+	if open != maxUngreeted {
+		t.Errorf("got %d open connections, want %d", open, maxUngreeted)
+	}
+	if _, _, err := w.open(0xc).dial(t.Context(), Identify, 0xa, []string{h.addr()}); err != nil {
+		t.Error(err)
 	}
 }
 
