@@ -15,8 +15,7 @@ import (
 // What calls cost, as measured on amd64.
 const (
 	callBytes    = 768      // a Call, its timer, and what an InPlace handler keeps
-	streamBytes  = 1280     // a stream and its contexts
-	stackBytes   = 10 << 10 // the goroutine of a handler
+	handlerBytes = 11 << 10 // a stream, its contexts and its goroutine
 	answerBytes  = 32 << 10 // of an answer that waits for the client; handlers reserve what is beyond
 	prepaidBytes = 4 << 10  // are part of the cost of a connection, so that its first calls always get in
 )
@@ -39,7 +38,7 @@ type account struct {
 	used    int64     // of memory.Plan.Connections
 	busy    [2]int    // calls that wait for the server, by Call.kind
 	running int       // goroutines of brief calls
-	parked  list.List // of *stream: calls that wait for one of these goroutines
+	parked  list.List // of parkedCall: calls that wait for one of these goroutines
 }
 
 func (a *account) init(client *memory.Client) {
@@ -167,44 +166,60 @@ func (c *Call) setHandledLocked(handled bool) {
 // Without memory for the goroutine, a brief call is parked: it waits for the goroutine of another brief call.
 // Other calls are refused.
 func (c *Call) startLocked(serve func(*stream) error) {
-	a, m := &c.conn.account, c.head.method
-	mayPark := c.kind() == briefCall
-	parks := false
-	switch {
-	case mayPark && a.running == 0:
-		c.chargeLocked(stackBytes)
-	case mayPark:
-		hasMany := int64(a.running)*(stackBytes+answerBytes) > a.budget.Requests.Largest()/4
-		parks = hasMany || !c.tryChargeLocked(stackBytes)
-	case m != nil && m.stream != nil && !a.budget.HasRoomToStay(), !c.tryChargeLocked(stackBytes):
+	a := &c.conn.account
+	isStream := c.head.method != nil && c.head.method.stream != nil
+	if isStream && !a.budget.HasRoomToStay() {
 		c.refuseLocked()
 		return
 	}
-	c.chargeLocked(streamBytes)
-	c.setHandledLocked(true)
-	c.stream = newStream(c, serve)
-	c.stream.parked = parks
-	if parks {
-		a.parked.PushBack(c.stream)
+	if c.kind() == lastingCall && !c.tryChargeLocked(handlerBytes) {
+		c.refuseLocked()
 		return
 	}
-	if mayPark {
-		a.running++
+	c.setHandledLocked(true)
+	if c.kind() == briefCall && !a.tryRunLocked() {
+		a.parked.PushBack(parkedCall{c, serve})
+		return
 	}
+	c.stream = newStream(c, serve)
 	c.conn.server.startWorker(c.stream)
+}
+
+type parkedCall struct {
+	call  *Call
+	serve func(*stream) error
+}
+
+// tryRunLocked counts another goroutine for brief calls if there is memory for it. The first one always starts,
+// and its answer is not counted.
+func (a *account) tryRunLocked() bool {
+	const cost = handlerBytes + answerBytes
+	hasMany := int64(a.running)*cost > a.budget.Requests.Largest()/4
+	if a.running == 0 {
+		a.addLocked(handlerBytes)
+	} else if hasMany || !a.budget.IsRoomy() || !a.tryAddLocked(cost) {
+		return false
+	}
+	a.running++
+	return true
 }
 
 // handOverLocked returns the parked call that gets the goroutine of one that has ended; nil if there is none.
 func (a *account) handOverLocked() *stream {
 	if a.parked.Len() == 0 {
 		a.running--
+		a.addLocked(-handlerBytes)
+		if a.running > 0 {
+			a.addLocked(-answerBytes)
+		}
 		return nil
 	}
-	s := a.parked.Remove(a.parked.Front()).(*stream)
-	s.parked = false
-	s.call.chargeLocked(stackBytes)
-	if s.call.closed {
+	next := a.parked.Remove(a.parked.Front()).(parkedCall)
+	s := newStream(next.call, next.serve)
+	next.call.stream = s
+	if next.call.closed { // the handler still runs, to release what it has
 		s.conn.abandoned++
+		s.cancel()
 	}
 	return s
 }

@@ -4,14 +4,12 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"fmt"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/net/http2"
-	"google.golang.org/grpc"
 
 	"limpet/internal/memory"
 	"limpet/testtime"
@@ -138,35 +136,54 @@ func TestStalledRequestStaysWhileNoneWaits(t *testing.T) {
 	})
 }
 
-// TestManyRequestsHoldBackTheWindow sends requests as the window of the connection allows. Together they are
-// several times the memory, and none may be refused.
-func TestManyRequestsHoldBackTheWindow(t *testing.T) {
+func TestWaitingRequestsNarrowTheWindow(t *testing.T) {
 	withScarceMemory(t, func(t *testing.T, s *scarce) {
-		const size, calls = 10_000, 600
-		proceed := make(chan struct{})
-		s.methods["/t/Later"].inPlace = func(*Call, []byte) bool { return false }
-		s.cfg.UnaryInterceptor = holdUntil(proceed)
 		c := s.connect()
-		c.openWindows()
-		window, sent, answered := 2*initialWindow, 0, 0
-		for answered < calls {
-			for ; sent < calls && window >= prefixBytes+size; sent++ {
-				c.call(uint32(2*sent+1), "Later", text(size))
-				window -= prefixBytes + size
-			}
-			lines := c.exchange()
-			if len(lines) == 0 {
-				proceed <- struct{}{}
-			}
-			for _, line := range lines {
-				more := 0
-				_, _ = fmt.Sscanf(line, "0 WINDOW %d", &more)
-				window += more
-				answered += strings.Count(line, statusOK)
-				equal(t, line, strings.Contains(line, statusRefused), false)
-			}
+		rest := beginLarge(c, 1, "Later")
+		for _, id := range streamIDs(maxWaitingRequests + 1)[1:] {
+			beginLarge(c, id, "Later")
 		}
+		equal(t, "settings", c.count("SETTINGS"), 0)
+		beginLarge(c, 101, "Later") // with the window that the client still knows
+		lines := strings.Join(c.exchange(), "\n")
+		equal(t, lines, strings.Contains(lines, "SETTINGS\n1 WINDOW"), true)
+		equal(t, lines, strings.Contains(lines, "101 "), false)
+		c.data(1, true, rest)
+		equal(t, "resets", c.count("RST"), 0)
+		(<-s.later).Fail(context.Canceled)
 	})
+}
+
+// countingListener gives each connection a share.
+type countingListener struct {
+	net.Listener
+	budget *memory.Budget
+}
+
+func (l countingListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return countedPipe{c, l.budget.NewClient()}, nil
+}
+
+// TestManyRequestsOnOneConnection has grpc-go's client send many times the memory at once.
+func TestManyRequestsOnOneConnection(t *testing.T) {
+	s := newTestServer(t, Config{})
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	budget := memory.NewBudget(memory.Plan{Requests: 1 << 20, Answers: 1 << 20, Connections: 6 << 20})
+	async(func() error { return s.Serve(countingListener{l, budget}) })
+	ctx, conn := dialGRPC(t, l.Addr().String())
+	request := text(40_000)
+	var results []chan error
+	for range 300 {
+		results = append(results, async(func() error { return conn.Invoke(ctx, "/t/Echo", request, new(string)) }))
+	}
+	for _, result := range results {
+		must(t, <-result)
+	}
 }
 
 func TestCompressedRequestReservesWhatItMayBecome(t *testing.T) {
@@ -227,7 +244,8 @@ func TestLongestIdleConnectionMakesRoom(t *testing.T) {
 			s.connect()
 		}
 		idle.expect("GOAWAY 0 NO_ERROR idle connection closed for lack of memory", "EOF")
-		busy.expectUsable(3)
+		busy.call(3, "InPlace", "x")
+		equal(t, "answers", busy.count(statusOK), 1)
 		c := s.connect()
 		c.open(1, "Chat")
 		c.data(1, false, message("x"))
@@ -298,12 +316,4 @@ func TestLargeHeadersNeedMemory(t *testing.T) {
 		c.call(1, "InPlace", "x", "large="+text(900<<10))
 		c.expect("GOAWAY 0 ENHANCE_YOUR_CALM no memory for such large headers or frames")
 	})
-}
-
-// holdUntil returns an interceptor that lets one call pass for each value of proceed.
-func holdUntil(proceed chan struct{}) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-		<-proceed
-		return handle(ctx, request)
-	}
 }

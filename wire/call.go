@@ -72,6 +72,8 @@ func (c *Call) receiveLocked(data []byte) {
 	case c.stream != nil:
 		c.inbox.add(data)
 		c.stream.changed.Broadcast()
+	case c.handled: // it is parked
+		c.inbox.add(data)
 	default:
 		c.receiveUnaryLocked(data)
 	}
@@ -128,7 +130,7 @@ func (c *Call) offerLocked(request []byte) bool {
 
 // grantLocked lets the client send more if the inbox has room. It reports whether it has appended a frame.
 func (c *Call) grantLocked() bool {
-	n := c.inbox.grant(c.conn.account.streamWindow)
+	n := c.inbox.grant(c.conn.receiving.window)
 	if n == 0 || c.closed {
 		return false
 	}
@@ -225,9 +227,7 @@ func (c *Call) closeLocked() {
 	delete(c.conn.calls, c.id)
 	expired := c.timer != nil && !c.timer.Stop()
 	if s := c.stream; s != nil {
-		if !s.parked {
-			c.conn.abandoned++
-		}
+		c.conn.abandoned++
 		if !expired { // else the context ends by itself, with the right error
 			s.cancel()
 		}

@@ -155,7 +155,8 @@ func (c *conn) open(line net.Conn) bool {
 	set := func(id http2.SettingID, v uint32) {
 		settings = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(settings, uint16(id)), v)
 	}
-	set(http2.SettingInitialWindowSize, uint32(c.account.streamWindow))
+	c.receiving.window = c.nextWindowLocked(time.Now())
+	set(http2.SettingInitialWindowSize, uint32(c.receiving.window))
 	set(http2.SettingMaxHeaderListSize, maxHeaderListBytes)
 	if n := c.server.cfg.MaxStreams; n != math.MaxUint32 {
 		set(http2.SettingMaxConcurrentStreams, n)

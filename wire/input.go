@@ -6,7 +6,7 @@ import (
 )
 
 // The buffer for input doubles from minInput to maxInput whenever a read fills it. While memory is scarce, it
-// grows only to a frame, and shrinks after a short read.
+// is minInput, or a frame while a request that has memory is read.
 const (
 	minInput = 2 << 10
 	maxInput = 64 << 10
@@ -47,12 +47,15 @@ func (in *input) next(limit int) ([]byte, error) {
 func (in *input) resize() {
 	c, old := in.out.conn, cap(in.buf)
 	size := max(old, minInput)
-	wasFilled := len(in.buf) == size
-	switch {
-	case wasFilled && size < maxInput && (size < frameBytes || c.account.budget.IsRoomy()):
-		size *= 2
-	case len(in.buf) < minInput && !c.account.budget.IsRoomy():
+	if !c.account.budget.IsRoomy() {
 		size = minInput
+		c.mu.Lock()
+		if c.receiving.requests[requestComes] > 0 {
+			size = frameBytes
+		}
+		c.mu.Unlock()
+	} else if len(in.buf) == size {
+		size = min(2*size, maxInput)
 	}
 	if size != old {
 		in.buf = make([]byte, size)

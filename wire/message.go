@@ -80,11 +80,12 @@ func (in *inbox) grant(window int) int {
 	if in.ended {
 		return 0
 	}
-	needed := int(in.reserved)
-	promised := len(in.data) + in.window
-	more := max(window, needed+frameBytes) - promised
-	if more < window/4 && (needed == 0 || promised >= needed+frameBytes/8) {
-		return 0 // not worth a frame, and the message can be completed, also with padding
+	needed, promised := int(in.reserved), len(in.data)+in.window
+	more := window - promised
+	if needed > 0 && promised < needed+frameBytes/8 { // the rest is for padding
+		more = max(window, needed+frameBytes) - promised
+	} else if more < window/4 {
+		return 0 // not worth a frame
 	}
 	in.window += more
 	return more

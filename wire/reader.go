@@ -319,7 +319,7 @@ func (r *reader) onHeadersLocked(id uint32, head *requestHead) error {
 	}
 	call := &Call{conn: c, head: head, id: id, began: r.in.readAt, sendWindow: c.flow.streamWindow}
 	c.calls[id], c.lastCall = call, id
-	call.inbox = inbox{window: c.account.streamWindow, ended: r.endsStream}
+	call.inbox = inbox{window: c.receiving.window, ended: r.endsStream}
 	if !call.tryChargeLocked(callBytes + r.headers.parsedBytes) {
 		call.refuseLocked()
 		return nil
@@ -346,10 +346,14 @@ func (r *reader) onTrailersLocked(call *Call, head *requestHead) error {
 func (r *reader) onDataLocked(id uint32, data []byte, size int, last bool) error {
 	c := r.conn
 	c.receiving.unreturned += uint32(size)
-	c.returnWindowLocked()
+	if int(c.receiving.unreturned) >= c.account.connWindow/4 {
+		c.out.numberLocked(http2.FrameWindowUpdate, 0, c.receiving.unreturned)
+		c.receiving.unreturned = 0
+	}
+	c.adjustWindowLocked(r.in.readAt)
 	call := c.calls[id]
-	// A client that does not wait for the settings uses the default window.
-	early := max(initialWindow-c.account.streamWindow, 0)
+	// A client that has not got the newest settings yet may use a larger window.
+	early := max(initialWindow, c.account.streamWindow) - c.receiving.window
 	switch {
 	case call == nil || call.inbox.ended:
 		return r.resetLocked(id, http2.ErrCodeStreamClosed)

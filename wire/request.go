@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"encoding/binary"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -19,8 +20,11 @@ const (
 	maxInflation = 1032
 	// progressBytes of a request must come to count as progress.
 	progressBytes = 4 << 10
-	// maxWaitingRequests may wait for memory before the window of their connection is held back.
-	maxWaitingRequests = 16
+	// narrowWindow replaces the window of all calls of a connection while memory is scarce, or more than
+	// maxWaitingRequests wait. It has room for a request that needs no reservation. It stays for narrowTime.
+	narrowWindow       = 2 * OwnRequestBytes
+	maxWaitingRequests = 4
+	narrowTime         = time.Second
 	// maxHandling is how long a handler may keep a request beyond a window while others wait. Only calls
 	// that wait for a lock or an election take longer.
 	maxHandling = 30 * time.Second
@@ -45,21 +49,43 @@ type request struct {
 	movedAt time.Time
 }
 
-// receiveFlow decides when the client gets back the window of the connection. conn.mu guards it.
+// receiveFlow decides how much the client may send unasked. conn.mu guards it.
+//
+// Only the windows of calls make requests wait. That of the connection is given back at once: a client takes turns
+// among its calls, so the requests that have memory could not be completed without it.
 type receiveFlow struct {
-	unreturned uint32 // bytes of the window that were used and not given back
+	window     int       // with which each call begins
+	narrowAt   time.Time // when there was last a reason for narrowWindow
+	unreturned uint32    // bytes of the connection's window that were used and not given back
 	requests   [requestStates]int
 	movedAt    time.Time // the newest request.movedAt
 }
 
-// returnWindowLocked gives back the window of the connection, so that one slow handler does not stop the others.
-// It holds it back while many requests wait, unless one that has memory needs it.
-func (c *conn) returnWindowLocked() {
+// nextWindowLocked returns what receiveFlow.window is to be.
+func (c *conn) nextWindowLocked(now time.Time) int {
 	f := &c.receiving
-	isHeldBack := f.requests[requestWaits] >= maxWaitingRequests && f.requests[requestComes] == 0
-	if int(f.unreturned) >= c.account.connWindow/4 && !isHeldBack {
-		c.out.numberLocked(http2.FrameWindowUpdate, 0, f.unreturned)
-		f.unreturned = 0
+	if f.requests[requestWaits] > maxWaitingRequests || !c.account.budget.IsRoomy() {
+		f.narrowAt = now
+		return narrowWindow
+	}
+	if f.window == narrowWindow && now.Sub(f.narrowAt) < narrowTime {
+		return narrowWindow
+	}
+	return c.account.streamWindow
+}
+
+// adjustWindowLocked changes the window of all calls if that is due (RFC 9113, section 6.9.2).
+func (c *conn) adjustWindowLocked(now time.Time) {
+	change := c.nextWindowLocked(now) - c.receiving.window
+	if change == 0 {
+		return
+	}
+	c.receiving.window += change
+	setting := binary.BigEndian.AppendUint16(nil, uint16(http2.SettingInitialWindowSize))
+	c.out.frameLocked(http2.FrameSettings, 0, 0, binary.BigEndian.AppendUint32(setting, uint32(c.receiving.window)))
+	for _, call := range c.calls {
+		call.inbox.window += change
+		call.grantLocked()
 	}
 }
 
@@ -138,7 +164,6 @@ func (c *Call) setRequestStateLocked(state requestState) {
 	if state != requestTaken {
 		c.inbox.reserved = int32(r.size)
 	}
-	c.conn.returnWindowLocked()
 }
 
 func (c *Call) releaseRequestLocked() {

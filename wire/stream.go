@@ -40,7 +40,6 @@ type stream struct {
 	changed         sync.Cond     // there is more to read or more room to send, or the call is closed
 	turn            *list.Element // in sendFlow.waiting, or nil
 	waitsSince      time.Time     // for room to send; zero if it does not
-	parked          bool          // see Call.startLocked
 	header, trailer metadata.MD
 }
 
@@ -82,10 +81,8 @@ func (s *stream) setWaitingLocked(since time.Time) {
 	a := &s.conn.account
 	if since.IsZero() {
 		a.busy[s.call.kind()]++
-		a.addLocked(-answerBytes)
 	} else {
 		a.busy[s.call.kind()]--
-		a.addLocked(answerBytes)
 	}
 	a.noteActiveLocked(time.Now())
 }
@@ -222,7 +219,7 @@ func (s *stream) nextMessage() ([]byte, error) {
 	defer s.conn.mu.Unlock()
 	for ; !s.call.closed; s.changed.Wait() {
 		message, err := s.takeMessageLocked()
-		if s.call.grantLocked() || s.call.request != nil { // a request can also open the window of the connection
+		if s.call.grantLocked() {
 			s.conn.out.wakeLocked()
 		}
 		if message != nil || err != nil {
