@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -165,6 +166,9 @@ func printStatusText(w io.Writer, report *cluster.Report, rows []memberStatus) e
 			}
 		}
 		for _, t := range r.Trouble {
+			if report != nil && slices.Contains(report.Warnings, t) {
+				continue // it is printed above
+			}
 			if _, err := fmt.Fprintf(w, "%s: %s\n", r.Endpoint, t); err != nil {
 				return err
 			}
