@@ -20,9 +20,10 @@ const (
 
 	// compactKey is the key that kube-apiserver must write before it compacts.
 	compactKey = "compact_rev_key"
-	// Each kube-apiserver renews a key below masterLeases with a new lease of masterLeaseTTL seconds. Without that key,
-	// the service "kubernetes" does not lead to it.
+	// Each kube-apiserver renews a key below masterLeases, and one below peerLeases, with new leases of masterLeaseTTL
+	// seconds. Without them, neither the service "kubernetes" nor the other API servers lead to it.
 	masterLeases   = "/masterleases/"
+	peerLeases     = "/peerserverleases/"
 	masterLeaseTTL = 15
 )
 
@@ -65,8 +66,9 @@ func (g *Guard) growthOfOps(ops []*pb.RequestOp) (n int64) {
 func (g *Guard) creates(cmd txn.Command) bool {
 	switch c := cmd.(type) {
 	case *pb.PutRequest:
-		if c.IgnoreValue || c.IgnoreLease || bytes.Contains(c.Key, []byte(masterLeases)) {
-			return false // the first two fail without the key
+		needsKey := c.IgnoreValue || c.IgnoreLease
+		if needsKey || bytes.Contains(c.Key, []byte(masterLeases)) || bytes.Contains(c.Key, []byte(peerLeases)) {
+			return false
 		}
 		row, isKnown := g.store.View().GetFromMemory(string(c.Key)) // if it needs the disk, the key exists
 		return isKnown && row == nil

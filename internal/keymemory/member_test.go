@@ -204,6 +204,7 @@ func testWhatTheAlarmRefuses(t *testing.T, network *sim.Network) {
 
 	Must(t, txn(kubernetesPut("old", rev)), txn(kubernetesPut("deleted meanwhile", rev)), put(m, []byte("old")))
 	Must(t, grant(15), txn(kubernetesPut("/registry/masterleases/10.0.0.1", 0)))
+	Must(t, txn(kubernetesPut("/registry/peerserverleases/apiserver-1", 0)))
 	if code, answer := callV2(t, m, http.MethodPut, "keys/old", "value=2"); code != http.StatusOK {
 		t.Errorf("v2 update: got %d %s", code, answer)
 	}
