@@ -264,13 +264,14 @@ func TestServeJoin(t *testing.T) {
 				return
 			}
 			c.want.Cluster = b.identity().Cluster
-			if *reply != c.want {
+			if !sameReply(reply, c.want) {
 				t.Errorf("got %+v, want %+v", *reply, c.want)
 			}
 			if m := b.running().Membership().Member(9); c.last != nil && (m == nil || !c.last(m)) {
 				t.Errorf("the new member's record is wrong: %+v", m)
 			}
-			if err := asker.local.peers.ask(t.Context(), b.addr, "Join", c.req, reply); err != nil || *reply != c.want {
+			err = asker.local.peers.ask(t.Context(), b.addr, "Join", c.req, reply)
+			if err != nil || !sameReply(reply, c.want) {
 				t.Errorf("second request: got %+v, %v; want the same answer", *reply, err)
 			}
 		}))
@@ -323,4 +324,8 @@ func testTwoClustersFound(t *simT) {
 	b.start()
 	b.awaitWaiting("for there to be one cluster: one belongs to cluster")
 	b.awaitWaiting("name only members of one of them")
+}
+
+func sameReply(got *joinReply, want joinReply) bool {
+	return got.Cluster == want.Cluster && got.ID == want.ID && got.Name == want.Name
 }
