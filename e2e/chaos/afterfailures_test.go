@@ -15,9 +15,8 @@ import (
 )
 
 const (
-	failureCuts  = 4
-	failureKeys  = 40
-	failureBytes = 64 << 10
+	failureCuts = 4
+	failureKeys = 40
 	// writesToNewFiles is the number of writes after which the log uses blocks that were never written.
 	writesToNewFiles = 150
 )
@@ -26,6 +25,11 @@ const (
 // succeed again. ext4 then loses data whose sync has reported success, if the blocks had only been reserved
 // before they failed.
 func TestPowerCutsAfterFailures(t *testing.T) {
+	t.Run("segments with zeros", func(t *testing.T) { cutPowerAfterFailures(t, 60<<10) })
+	t.Run("segments that grow", func(t *testing.T) { cutPowerAfterFailures(t, 80<<10) })
+}
+
+func cutPowerAfterFailures(t *testing.T, valueBytes int) {
 	c := scenario.StartCluster(t, limpet, scenario.Layout{Founders: 1, Disks: true, FailingDisks: true})
 	m := c.Members()[0]
 	acknowledged, next := map[string]uint64{}, uint64(1)
@@ -34,8 +38,8 @@ func TestPowerCutsAfterFailures(t *testing.T) {
 		defer cancel()
 		key, n := fmt.Sprint("k", next%failureKeys), next
 		next++
-		value := binary.BigEndian.AppendUint64(make([]byte, 0, failureBytes), n)
-		_, err := pb.NewKVClient(m.Conn).Put(ctx, &pb.PutRequest{Key: []byte(key), Value: value[:failureBytes]})
+		value := binary.BigEndian.AppendUint64(make([]byte, 0, valueBytes), n)
+		_, err := pb.NewKVClient(m.Conn).Put(ctx, &pb.PutRequest{Key: []byte(key), Value: value[:valueBytes]})
 		if err == nil {
 			acknowledged[key] = n
 		}
