@@ -46,7 +46,7 @@ type Log struct {
 
 	vfs      *walFS
 	appender appender
-	recent   recentEntries // for view
+	recent   recentEntries // for Load
 	// A power cut could still remove the end of the log that was read at the start.
 	unsynced  atomic.Bool
 	diskError diskError

@@ -9,11 +9,8 @@ import (
 	"limpet/internal/invariants"
 )
 
-// appliedKept is how many applied entries recentEntries has.
-const appliedKept = 32
-
-// recentEntries has the last entries of the log, which raft reads again soon after it has written them. Of commands it
-// has the data only until they are applied, and only of the newest ones. It is safe for concurrent use.
+// recentEntries has the entries that were written and are not applied yet. Of all but the newest ones it has only the
+// size. It is safe for concurrent use.
 type recentEntries struct {
 	maxBytes int // bound of the data, besides that of the newest entry
 
@@ -24,7 +21,7 @@ type recentEntries struct {
 
 type recentEntry struct {
 	raft.Log
-	unapplied int // the size of a command's data until it is applied; else 0
+	size int // the size of a command's data; else 0
 }
 
 // add appends entries that were written.
@@ -34,7 +31,7 @@ func (r *recentEntries) add(logs []*raft.Log) {
 	for _, e := range logs {
 		added := recentEntry{Log: *e}
 		if e.Type == raft.LogCommand {
-			added.unapplied = len(e.Data)
+			added.size = len(e.Data)
 		}
 		r.entries = append(r.entries, added)
 		invariants.Equal("recent entries have no gaps", r.entries[0].Index+uint64(len(r.entries)-1), e.Index)
@@ -42,8 +39,8 @@ func (r *recentEntries) add(logs []*raft.Log) {
 	bytes := 0
 	for i := len(r.entries) - 2; i >= 0; i-- {
 		e := &r.entries[i]
-		bytes += e.unapplied
-		if e.unapplied > 0 && bytes > r.maxBytes {
+		bytes += e.size
+		if e.size > 0 && bytes > r.maxBytes {
 			e.Data = nil
 		}
 	}
@@ -68,24 +65,14 @@ func (r *recentEntries) dropUpTo(index uint64) {
 }
 
 // NoteApplied releases the memory of the entries up to index.
-func (l *Log) NoteApplied(index uint64) {
-	r := &l.recent
-	r.dropUpTo(max(index, appliedKept) - appliedKept)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for i, e := range r.entries {
-		if e.Index <= index && e.unapplied > 0 {
-			r.entries[i].Data, r.entries[i].unapplied = nil, 0
-		}
-	}
-}
+func (l *Log) NoteApplied(index uint64) { l.recent.dropUpTo(index) }
 
 // UnappliedBytes returns the size of the commands that were written since the start, and are not applied yet.
 func (l *Log) UnappliedBytes() (bytes int) {
 	l.recent.mu.Lock()
 	defer l.recent.mu.Unlock()
 	for _, e := range l.recent.entries {
-		bytes += e.unapplied
+		bytes += e.size
 	}
 	return bytes
 }

@@ -22,7 +22,7 @@ func TestRaftGetsNoData(t *testing.T) {
 	v := l.View(func() uint64 { return 0 }, nil, cacheBytes)
 	r := rand.New(rand.NewPCG(16, 1))
 	last := uint64(0)
-	for term := range uint64(120) {
+	for term := uint64(1); term <= 120; term++ {
 		switch {
 		case term%50 == 49:
 			var replaced raft.Log

@@ -67,7 +67,9 @@ func (r *record) addEntry(e *raft.Log) (place, error) {
 	}
 	rest := binary.AppendUvarint(nil, uint64(len(e.Extensions)))
 	rest, err := e.AppendedAt.AppendBinary(append(rest, e.Extensions...))
-	return r.addFrame(frameEntry, head, e.Data, rest), err
+	at := r.addFrame(frameEntry, head, e.Data, rest)
+	at.commandTerm = commandTermOf(head)
+	return at, err
 }
 
 // addIndex adds the frame that seals a segment with these entries. It returns the offset of the frame's payload.

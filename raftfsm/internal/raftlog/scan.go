@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"math/bits"
+
+	"github.com/hashicorp/raft"
 )
 
 // The layout of a segment file (raft-wal, segment/format.go):
@@ -50,6 +53,20 @@ type place struct {
 	offset, size uint32 // of its frame, and of the payload
 	// The CRC-32C of its record up to the frame, and up to the end of the payload. So one pass gives all checksums.
 	sumBefore, sumAfter uint32
+	commandTerm         uint32 // its term if it is a command, and the term is that small; else 0
+}
+
+// commandTermOf returns place.commandTerm for a payload, or for its beginning.
+func commandTermOf(payload []byte) uint32 {
+	var fields [3]uint64 // index, term, type
+	for i := range fields {
+		value, size := binary.Uvarint(payload)
+		fields[i], payload = value, payload[max(size, 0):]
+	}
+	if fields[1] > math.MaxUint32 || fields[2] != uint64(raft.LogCommand) {
+		return 0
+	}
+	return uint32(fields[1])
 }
 
 // segmentScan is what the bytes of a segment hold.
@@ -117,7 +134,7 @@ func (s *segmentScan) addRecord(start int) bool {
 			before := crc32.Update(sum, castagnoli, s.data[summed:pos])
 			summed = pos + frameHeader + len(payload)
 			sum = crc32.Update(before, castagnoli, s.data[pos:summed])
-			places = append(places, place{uint32(pos), uint32(len(payload)), before, sum})
+			places = append(places, place{uint32(pos), uint32(len(payload)), before, sum, commandTermOf(payload)})
 			mayBeLost = 0
 		}
 		pos += frameHeader + padded(len(payload))

@@ -101,6 +101,16 @@ func (s *segments) read(index uint64, e *raft.Log) error {
 	return decodeEntry(payload, e)
 }
 
+// commandTerm returns the term of a command, without reading it. If it returns 0, the entry must be read.
+func (s *segments) commandTerm(index uint64) uint64 {
+	seg, info, err := s.segmentOf(index)
+	if err != nil {
+		return 0
+	}
+	at, _ := seg.find(info, index) // the read reports the error
+	return uint64(at.commandTerm)
+}
+
 // trim removes the entries up to index, which must be before the last one. Appends do not wait for it.
 func (s *segments) trim(index uint64) error {
 	return s.changeList(func(list *segmentList) {

@@ -31,13 +31,11 @@ func (l *Log) View(snapshotIndex func() uint64, onDamage func(), cacheBytes int)
 // differs from every entry of a leader, so raft replaces it. If it returned an error, raft would
 // refuse the leader's entries for ever.
 func (v *view) GetLog(index uint64, e *raft.Log) error {
-	var err error
-	if !v.recent.get(index, e) {
-		err = v.Log.GetLog(index, e)
+	if term := v.commandTerm(index); term != 0 {
+		*e = raft.Log{Index: index, Term: term, Type: raft.LogCommand}
+		return nil
 	}
-	if e.Type == raft.LogCommand {
-		e.Data = nil
-	}
+	err := v.Log.GetLog(index, e)
 	if _, isDamaged := errors.AsType[*Damage](err); isDamaged {
 		v.onDamage()
 	}
