@@ -128,3 +128,19 @@ func TestNoHandOverToAMemberThatRefusesEntries(t *testing.T) {
 		}
 	})
 }
+
+// TestLeaderStaysWithALongTimeout checks an idle cluster whose heartbeats are more than half a second apart.
+func TestLeaderStaysWithALongTimeout(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, func(cfg *Config) {
+			cfg.ElectionTimeout, cfg.HeartbeatTimeout = 5*time.Second, 5*time.Second
+		})
+		leader := c.leader()
+		term := leader.Term()
+		time.Sleep(time.Minute)
+		if !leader.Leading() || leader.Term() != term {
+			t.Errorf("the leader of term %d is in term %d, leading: %v", term, leader.Term(), leader.Leading())
+		}
+	})
+}

@@ -193,7 +193,8 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	conf.LocalID = serverID(n.cfg.MemberID)
 	conf.ElectionTimeout = n.cfg.ElectionTimeout
 	conf.HeartbeatTimeout = n.cfg.HeartbeatTimeout
-	conf.LeaderLeaseTimeout = min(conf.LeaderLeaseTimeout, conf.HeartbeatTimeout)
+	// A leader without answers steps down after this time. Heartbeats are up to a fifth of their timeout apart.
+	conf.LeaderLeaseTimeout = max(min(conf.LeaderLeaseTimeout, conf.HeartbeatTimeout), conf.HeartbeatTimeout/2)
 	conf.CommitTimeout = commitInterval
 	conf.MaxAppendEntries = maxAppendEntries
 	conf.NoSnapshotRestoreOnStart = true // SQLite has the state
