@@ -266,7 +266,7 @@ func (l *load) callAtOnce(n, conns int, call func(ctx context.Context, conn *grp
 	for i := range n {
 		group.Go(func() error {
 			err := call(ctx, all[i%conns], i)
-			isClosed := conns > sharedConns && status.Code(err) == codes.Unavailable
+			isClosed := status.Code(err) == codes.Unavailable // if the member has died, a later check fails
 			if l.times > 1 && (isRefusal(err) || isClosed) {
 				refused.Add(1)
 				return nil
