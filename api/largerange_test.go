@@ -77,7 +77,8 @@ func TestLargeRange(t *testing.T) {
 			}
 		}
 		if _, err := answer.later.view.Get("k00"); s.held() != 0 || !sqlstore.IsCompacted(err) {
-			t.Errorf("%+v: afterwards %d bytes are in use, and the view returns %v; want 0 and ErrCompacted", c, s.held(), err)
+			t.Errorf("%+v: afterwards %d bytes are in use, and the view returns %v; want 0 and ErrCompacted",
+				c, s.held(), err)
 		}
 	}
 }

@@ -146,7 +146,8 @@ func (c *Call) refuseLocked() {
 // setHandledLocked says whether a handler has the call. Its memory is released when it is closed and no
 // handler has it, since a canceled write still waits for the log.
 func (c *Call) setHandledLocked(handled bool) {
-	if a := &c.conn.account; handled != c.handled {
+	if handled != c.handled {
+		a := &c.conn.account
 		if handled {
 			a.busy[c.kind()]++
 		} else {

@@ -9,6 +9,7 @@
 //  1. No method of Call waits for a client.
 //  2. conn.mu is never held during a system call or while a handler runs.
 //  3. Frames leave in the order in which they were appended to the output, and one goroutine at a time writes.
+//  4. The reading goroutine never waits for memory. What a client may send is counted, or refused.
 //
 // It leaves parsing frames and compressing headers to golang.org/x/net/http2, and TLS to the listener or to
 // Config.Credentials. DESIGN.md has the limits and the reasons.
