@@ -241,10 +241,6 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return &virtualSnapshot{store: f.store, index: f.store.Applied()}, nil
 }
 
-// maxKeptRecordBytes is up to which size the old v2 keys can be read while those of an adopted database are loaded.
-// More would not fit into memory twice.
-const maxKeptRecordBytes = 1 << 20
-
 // Restore implements raft.FSM. It replaces the database by the image that a leader has sent. raft
 // calls it between batches.
 func (f *fsm) Restore(source io.ReadCloser) error {
@@ -257,10 +253,6 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 	began := time.Now()
 	if err := f.snaps.adopt(f.store, f.roomForImage()); err != nil {
 		return fmt.Errorf("adopt the image from the leader: %w", err)
-	}
-	if f.recordBytes.Load() > maxKeptRecordBytes {
-		f.v2.publish(f.v2.View().WithoutNodes(), nil)
-		f.state.DropV2()
 	}
 	state, err := txn.LoadWithin(f.store, f.cfg.V2EventBytes)
 	if err != nil {

@@ -144,9 +144,6 @@ func TestV2Adoption(t *testing.T) {
 		c := newCluster(t, network, 3, func(cfg *Config) { cfg.MaxLogBytes, cfg.SnapshotEntries = 1<<20, 10 })
 		c.reportNewestFormat()
 		lag := c.follower()
-		for i := range 20 { // so much that the member frees its keys before it loads the new ones
-			lag.setV2(fmt.Sprint("/large", i), strings.Repeat("x", maxKeptRecordBytes/16), 0)
-		}
 		at := lag.setV2("/a", "before", 0).Index()
 		near := lag.watchV2("/near", false, at+1)
 		defer near.Close()

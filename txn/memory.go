@@ -1,7 +1,5 @@
 package txn
 
-import "limpet/v2tree"
-
 // leaseBytes is the memory of a lease in the State and in the lessor, and of its change after a start.
 const leaseBytes = 200
 
@@ -10,6 +8,3 @@ func (st *State) RecordBytes() (records, v2Events int64) {
 	nodes, v2Events := st.v2.Bytes()
 	return leaseBytes*int64(len(st.leases)) + st.rules.Bytes() + nodes, v2Events
 }
-
-// DropV2 frees the v2 keys of a State that is about to be replaced. It must not apply commands afterwards.
-func (st *State) DropV2() { st.v2 = v2tree.New(st.kv) }

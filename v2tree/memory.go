@@ -1,10 +1,6 @@
 package v2tree
 
-import (
-	"strings"
-
-	"github.com/tidwall/btree"
-)
+import "strings"
 
 // nodeOverhead is the memory of a node without its strings, on 64 bits: 112 bytes in the tree, and 144 for the changes
 // of records while its directory is removed.
@@ -57,12 +53,4 @@ func (v *View) RecordBytes(r *Request) int64 {
 		value = prev
 	}
 	return int64(2*value + prev)
-}
-
-// WithoutNodes returns a view with the events of v, whose Get fails.
-func (v *View) WithoutNodes() *View {
-	without := *v
-	without.nodes, without.expiring = new(btree.Map[string, *Node]), new(btree.Map[string, struct{}])
-	without.lacksNodes = true
-	return &without
 }

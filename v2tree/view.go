@@ -19,11 +19,10 @@ type View struct {
 	nodeBytes int64                        // the sum of nodeBytes for all nodes
 	// Invariant: events has the events of the indexes from start to index, in order and without gaps. Only the first
 	// indexes have none, see firstIndex.
-	events     []*Event
-	start      uint64 // index of the oldest event that is still in memory
-	index      uint64
-	lacksNodes bool // see WithoutNodes
-	counts     Counts
+	events []*Event
+	start  uint64 // index of the oldest event that is still in memory
+	index  uint64
+	counts Counts
 }
 
 // Index returns the number of changes.
@@ -63,9 +62,6 @@ var root = &Node{Dir: true}
 
 // Get returns the node at a path that CheckPath accepts.
 func (v *View) Get(path string) (*Node, *Error) {
-	if v.lacksNodes {
-		return nil, NewError(RaftInternal, "this member is loading the keys of the leader: ask again", v.index)
-	}
 	if path == "/" {
 		return root, nil
 	}
