@@ -1,6 +1,7 @@
 package sqlstore
 
 import (
+	"cmp"
 	"context"
 	"math"
 )
@@ -28,13 +29,18 @@ func scanIndex(c *conn, at position, d depth, room int64) (*keyIndex, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = scanAllRows(context.Background(), c, at, d, func(r *storedRow) error {
-		x.times.add(r.ID.Rev(), r.time)
-		if r.ID.Rev() >= at.floor {
-			x.ids.add(r.ID)
+	err = scanInBatches(c, at, d, func(b *headBatch) error {
+		keys := stringOf(b.keys)
+		for _, h := range b.heads {
+			x.times.add(h.id.Rev(), h.time)
+			if h.id.Rev() >= at.floor {
+				x.ids.add(h.id)
+			}
+			key := keys[:h.keyLen]
+			keys = keys[h.keyLen:]
+			e := x.get(key)
+			x.setHead(&e, key, h.version)
 		}
-		e := x.get(r.Key)
-		x.setHead(&e, r.Key, versionOf(&r.Row))
 		return checkRoom()
 	})
 	if err != nil {
@@ -47,4 +53,52 @@ func scanIndex(c *conn, at position, d depth, room int64) (*keyIndex, error) {
 		return err == nil
 	})
 	return x, err
+}
+
+// headBatch has rows without their values.
+type headBatch struct {
+	heads []batchedHead
+	keys  []byte // one after the other
+	err   error  // of the function that has received the batch last
+}
+
+type batchedHead struct {
+	version
+	time   int64
+	keyLen int
+}
+
+// scanInBatches is like scanAllRows, but calls fn on another goroutine while it reads the next rows. Building the
+// index takes as long as reading them, so a second core halves the time. fn must not keep the batch.
+func scanInBatches(c *conn, at position, d depth, fn func(*headBatch) error) (err error) {
+	const batches, maxRows, maxKeyBytes = 4, 1024, 64 << 10
+	filled, used := make(chan *headBatch, batches), make(chan *headBatch, batches)
+	for range batches - 1 {
+		used <- new(headBatch)
+	}
+	// Owner: this call; ends when filled is closed.
+	go func() {
+		defer close(used)
+		for b := range filled {
+			b.err = fn(b)
+			b.heads, b.keys = b.heads[:0], b.keys[:0]
+			used <- b
+		}
+	}()
+	b := new(headBatch)
+	err = scanAllRows(context.Background(), c, at, d, func(r *storedRow) error {
+		b.heads = append(b.heads, batchedHead{versionOf(&r.Row), r.time, len(r.Key)})
+		b.keys = append(b.keys, r.Key...)
+		if len(b.heads) == maxRows || len(b.keys) >= maxKeyBytes {
+			filled <- b
+			b = <-used
+		}
+		return b.err
+	})
+	filled <- b
+	close(filled)
+	for b := range used {
+		err = cmp.Or(err, b.err)
+	}
+	return err
 }
