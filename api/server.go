@@ -88,11 +88,14 @@ const (
 
 // Server implements etcd's v3 services. All methods may be called concurrently.
 type Server struct {
-	cfg      Config
-	log      *slog.Logger
-	pieces   *pieceCache
-	slow     *slowLog
-	requests gatewayRequests
+	cfg Config
+	log *slog.Logger
+	// classicEvents takes the place of pieces with grpc-go's server. Its stalled clients cannot be ended, so they
+	// must not have the memory for answers.
+	classicEvents *memory.Pool
+	pieces        *pieceCache
+	slow          *slowLog
+	requests      gatewayRequests
 }
 
 // New returns a Server. It fills in defaults.
@@ -112,7 +115,8 @@ func New(cfg Config) *Server {
 	}
 	return &Server{
 		cfg: cfg, log: cfg.Logger, pieces: newPieceCache(cfg.AnswerBytes / pieceShare),
-		slow: newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest),
+		classicEvents: memory.NewPool(cfg.AnswerBytes / pieceShare),
+		slow:          newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest),
 	}
 }
 

@@ -91,6 +91,9 @@ func (e *eventSender) nextMessage() (any, error) {
 	if largestPiece := 3 * int64(e.s.cfg.MaxRequestBytes); cost > hold.Pool.Largest() && size > largestPiece {
 		return nil, errLargeRevision
 	}
+	if hold.Holder == nil && !e.response.Large {
+		hold.Pool = e.s.classicEvents
+	}
 	cost = min(cost, hold.Pool.Largest())
 	if cost > 0 && !hold.TryGrow(cost) {
 		e.drop()

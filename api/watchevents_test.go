@@ -96,8 +96,8 @@ func testStalledWatchersCostTheirPosition(t *testing.T, network *sim.Network) {
 		if grown := liveBytes() - before; grown > watchers<<20/2 {
 			t.Errorf("%s: %d stalled watchers need %d MiB", grpcServer, watchers, grown>>20)
 		}
+		m.WantValue("k", largeValue(last))
 		if grpcServer == "wire" {
-			m.WantValue("k", largeValue(last))
 			create := &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: last - 2, PrevKv: true}
 			wantLargeValues(t, m.Watch(create, anySize), last-2, last)
 		}
