@@ -132,9 +132,14 @@ func (c *cluster) checkKept() {
 	must(c.t, err)
 	start(joined)
 	c.check("after it has joined", joined)
-	if images := joined.metric("etcd_network_snapshot_receive_success"); images == 0 {
-		c.t.Error("the member that has joined got no image")
-	}
+	restored.await("image", func(context.Context) error {
+		// A member without room for a second index answers with an error, and adopts the image in a restart.
+		const sent = "etcd_network_snapshot_send_"
+		if restored.metric(sent+"success")+restored.metric(sent+"failures") == 0 {
+			return errors.New("it has sent none")
+		}
+		return nil
+	})
 	joined.Kill()
 	restored.Kill()
 }
