@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"runtime/debug"
+	"runtime/metrics"
 	"strconv"
 	"strings"
 	"sync"
@@ -32,11 +33,35 @@ var kernelLimit = sync.OnceValue(func() int64 {
 // groups, and the memory of the machine. If none is known, it returns math.MaxInt64.
 func Limit() int64 { return min(goLimitAtStart, kernelLimit()) }
 
-// LimitHeap makes the garbage collector work harder near the limit of the kernel. Every command calls it first.
+// LimitHeap makes the garbage collector work harder near the limit of the kernel. Every command calls it first. A member
+// calls it again and again, since SQLite's allocator keeps memory of which Go does not know.
 func LimitHeap() {
-	if limit := kernelLimit(); limit < math.MaxInt64 {
-		debug.SetMemoryLimit(min(goLimitAtStart, heapLimit(limit)))
+	limit := kernelLimit()
+	if limit == math.MaxInt64 {
+		return
 	}
+	sample := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(sample)
+	counted, outside := int64(sample[0].Value.Uint64()-sample[1].Value.Uint64()), int64(usualOutside)
+	if counted > limit/4 { // else it cannot matter
+		statm, _ := os.ReadFile("/proc/self/statm")
+		_, own := Resident(statm)
+		outside = max(outside, own-counted)
+	}
+	debug.SetMemoryLimit(min(goLimitAtStart, heapLimit(limit, outside)))
+}
+
+// Resident returns the resident memory of a process in bytes, with and without pages of files, from the text of
+// its file statm in /proc.
+func Resident(statm []byte) (all, own int64) {
+	fields := strings.Fields(string(statm))
+	if len(fields) < 3 {
+		return 0, 0
+	}
+	pages, _ := strconv.ParseInt(fields[1], 10, 64)
+	shared, _ := strconv.ParseInt(fields[2], 10, 64)
+	size := int64(os.Getpagesize())
+	return pages * size, (pages - shared) * size
 }
 
 // systemLimit reads the limits of the kernel from the files in root.

@@ -51,3 +51,12 @@ func TestLimitUsesGOMEMLIMIT(t *testing.T) {
 		t.Errorf("Limit with GOMEMLIMIT=64MiB: got %d, want at most that", got)
 	}
 }
+
+// TestHeapLimitYieldsToSQLite checks that memory outside of Go lowers Go's limit, but not without end.
+func TestHeapLimitYieldsToSQLite(t *testing.T) {
+	for outside, want := range map[int64]int64{4: 102, 14: 92, 100: 72} {
+		if got := heapLimit(128<<20, outside<<20) >> 20; got != want {
+			t.Errorf("%d MiB outside: got %d MiB, want %d", outside, got, want)
+		}
+	}
+}

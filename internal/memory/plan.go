@@ -1,11 +1,13 @@
 package memory
 
 const (
-	// fixedBytes is what a member needs without keys and clients: Go's runtime, SQLite, the pages of the program
-	// that are in use, and what the kernel keeps for the process.
-	fixedBytes = 16 << 20
-	// outsideHeap is the part of fixedBytes that Go does not count.
-	outsideHeap = 10 << 20
+	// fileBytes is left to the page cache: 12 MiB for the pages of the program that a busy member uses, and the rest
+	// for its files. With less, the kernel kills nothing, but the member waits for the disk at every step.
+	fileBytes = 18 << 20
+	// usualOutside is the memory of SQLite, which Go does not count.
+	usualOutside = 4 << 20
+	// runtimeBytes is what Go counts of a member without keys and clients, with room for some garbage.
+	runtimeBytes = 10 << 20
 	// leastShared is what the parts share if the limit is too low for them.
 	leastShared = 12 << 20
 	// leastConnections is enough for one API server of Kubernetes, with 90 connections and 60 watches.
@@ -14,7 +16,7 @@ const (
 )
 
 // Plan divides the memory of a member, in bytes. The parts do not lend to each other, so that no load of clients
-// takes what the keys need at the next start. What they leave is for garbage.
+// takes what the keys need at the next start. They are never all in use, and what they leave is for garbage.
 type Plan struct {
 	Limit       int64 // all that the process may use
 	Keys        int64 // the index of the keys, leases, users and v2 keys
@@ -26,18 +28,18 @@ type Plan struct {
 
 // PlanFor returns the plan of a process that may use limit bytes.
 func PlanFor(limit int64) Plan {
-	percent := max(limit-fixedBytes, leastShared) / 100
-	connections := max(8*percent, min(leastConnections, 38*percent))
+	percent := max(heapLimit(limit, usualOutside)-runtimeBytes, leastShared) / 100
+	connections := max(14*percent, min(leastConnections, 40*percent))
 	return Plan{
 		Limit:       limit,
-		Keys:        53*percent - connections,
+		Keys:        62*percent - connections,
 		Requests:    8 * percent,
-		Answers:     16 * percent,
+		Answers:     15 * percent,
 		Connections: connections,
-		Store:       11 * percent,
+		Store:       10 * percent,
 	}
 }
 
-// heapLimit returns Go's memory limit under a limit of the kernel. The rest is for what Go does not count, which
-// grows with the load: buffers of sockets, and pages of files that are not written yet.
-func heapLimit(limit int64) int64 { return max(limit-outsideHeap-limit/16, limit/2) }
+// heapLimit returns Go's memory limit under a limit of the kernel, if the process has some bytes outside of Go's
+// memory. What the kernel needs for sockets and unwritten pages grows with the load, and so with the limit.
+func heapLimit(limit, outside int64) int64 { return max(limit-fileBytes-limit/32-outside, limit/16*9) }

@@ -10,8 +10,8 @@ func TestPlanFitsTheHeap(t *testing.T) {
 	for _, limit := range []int64{32 << 20, 48 << 20, 128 << 20, 1 << 30, 64 << 30, math.MaxInt64} {
 		p := PlanFor(limit)
 		sum := p.Keys + p.Requests + p.Answers + p.Connections + p.Store
-		if sum <= 0 || sum+(fixedBytes-outsideHeap) > heapLimit(limit)+1<<20 || heapLimit(limit) >= limit {
-			t.Errorf("limit %d: the parts take %d, and the heap may have %d", limit, sum, heapLimit(limit))
+		if heap := heapLimit(limit, usualOutside); sum <= 0 || sum+runtimeBytes/2 > heap || heap >= limit {
+			t.Errorf("limit %d: the parts take %d, and the heap may have %d", limit, sum, heap)
 		}
 	}
 }

@@ -38,7 +38,6 @@ const (
 // idle, Run returns free memory to the system. It also sets a memory limit below that of the system, near which the
 // collector works harder.
 func Run(ctx context.Context) {
-	memory.LimitHeap() // for programs that run a member without package cli
 	// etcdctl's tables reserve 600 kB for a cache when the program starts.
 	twwidth.SetCacheCapacity(0)
 	var p pacer
@@ -50,6 +49,7 @@ func Run(ctx context.Context) {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}
 	lastAllocs, wasBusy := uint64(0), false
 	for {
+		memory.LimitHeap()
 		if paced {
 			p.adjust(time.Now())
 		}

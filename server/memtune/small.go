@@ -5,9 +5,9 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
-	"strconv"
-	"strings"
 	"time"
+
+	"limpet/internal/memory"
 )
 
 const (
@@ -67,12 +67,5 @@ func (s *Small) Run(ctx context.Context) {
 func resident(statm *os.File) (all, own int64) {
 	var text [128]byte
 	n, _ := statm.ReadAt(text[:], 0)
-	fields := strings.Fields(string(text[:n]))
-	if len(fields) < 3 {
-		return 0, 0
-	}
-	pages, _ := strconv.ParseInt(fields[1], 10, 64)
-	shared, _ := strconv.ParseInt(fields[2], 10, 64)
-	size := int64(os.Getpagesize())
-	return pages * size, (pages - shared) * size
+	return memory.Resident(text[:n])
 }
