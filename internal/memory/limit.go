@@ -33,8 +33,8 @@ var kernelLimit = sync.OnceValue(func() int64 {
 // groups, and the memory of the machine. If none is known, it returns math.MaxInt64.
 func Limit() int64 { return min(goLimitAtStart, kernelLimit()) }
 
-// LimitHeap makes the garbage collector work harder near the limit of the kernel. Every command calls it first. A member
-// calls it again and again, since SQLite's allocator keeps memory of which Go does not know.
+// LimitHeap makes the garbage collector work harder near the limit of the kernel. Every command calls it first.
+// A member calls it again and again, since SQLite's allocator keeps memory of which Go does not know.
 func LimitHeap() {
 	limit := kernelLimit()
 	if limit == math.MaxInt64 {
