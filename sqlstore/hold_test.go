@@ -85,3 +85,29 @@ func TestGetFromMemory(t *testing.T) {
 	get(t, s, "a", rev)
 	want("in the cache", true, true)
 }
+
+// TestViewWithinRevisionAfterHold checks that a view of the middle of a transaction does not lack keys after a
+// compaction to the revision of that transaction. It needs the versions that the rest of the transaction has replaced.
+func TestViewWithinRevisionAfterHold(t *testing.T) {
+	s := newStore(t, Config{})
+	put(s, "b", "old")
+	w := s.Writer()
+	w.Begin(0)
+	w.Put("a", nil, 0)
+	held, release := w.HoldView()
+	defer release()
+	w.Delete("b")
+	rev := w.End()
+	w.Publish(s.Applied() + 1)
+	compact(t, s, rev)
+	if row, err := held.Get("b"); row == nil || err != nil {
+		t.Errorf("with the hold: got %v, %v, want the old value", row, err)
+	}
+	if err := s.Defragment(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	waitCompacted(t, s)
+	if row, err := held.Get("b"); !IsCompacted(err) {
+		t.Errorf("after the hold: got %v, %v, want ErrCompacted", row, err)
+	}
+}

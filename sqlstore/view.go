@@ -110,7 +110,11 @@ func (v View) checkFloor() error {
 	if v.hold != nil && !v.hold.released.Load() {
 		floor = v.hold.floor
 	}
-	if v.rev < floor {
+	needed := v.rev
+	if v.below != 0 { // it shows versions that the rest of its revision has replaced
+		needed--
+	}
+	if needed < floor {
 		return ErrCompacted
 	}
 	return nil
