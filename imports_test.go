@@ -158,7 +158,7 @@ var allowedImports = []importRule{
 	{"systemd", []string{"internal/wait"}},
 	{"internal/invariants", nil},
 	{"internal/fileutil", nil},
-	{"internal/memory", nil},
+	{"internal/memory", []string{"internal/wait"}},
 	{"internal/wait", nil},
 	{"testtime", nil},
 	{"testlog", nil},

@@ -150,6 +150,7 @@ func (s *services) runBackground(p *peering) error {
 	}
 	run(func(ctx context.Context) { s.disks.Run(ctx, s.hasSpaceAlarm, raise) })
 	run(func(ctx context.Context) { s.keyMemory.Log(ctx, s.log.Logger) })
+	run(func(ctx context.Context) { s.budget.Borrow(ctx, s.spareKeyBytes) })
 	run(s.local.Run)
 	run(s.local.Probe)
 	run(func(ctx context.Context) { s.local.AgreeOnHold(ctx, s.setHoldLimit) })

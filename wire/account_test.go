@@ -56,7 +56,7 @@ func withScarceMemory(t *testing.T, body func(*testing.T, *scarce)) {
 }
 
 func (s *scarce) connect() *client {
-	share := s.budget.Connect(20<<10, func() {})
+	share := s.budget.Connect("", 20<<10, func() {})
 	equal(s.t, "the connection is accepted", share != nil, true)
 	return connectThrough(s.t, s.listener, func(p *pipe) net.Conn { return countedPipe{p, share} }).greet()
 }

@@ -47,7 +47,7 @@ type rawConn struct {
 // dialRaw opens connection number n, which is closed when ctx ends or the member closes it.
 func dialRaw(ctx context.Context, address string, n int, how manner) (*rawConn, error) {
 	const portsPerAddress = 5000 // the kernel gets slow at finding a free port if many are in use
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(1+n/portsPerAddress))}}
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+n/portsPerAddress))}}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err

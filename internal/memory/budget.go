@@ -5,11 +5,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 // Reasons for Budget.OnRefused.
 const (
-	RefusedConnection = "connection"      // a new connection was closed
+	RefusedConnection = "connection"      // a new connection was closed, or one that had borrowed from the keys
 	RefusedCall       = "call"            // a new call has failed
 	ClosedIdle        = "idle_connection" // a connection was closed to make room for others
 	EndedStalled      = "stalled"         // a stalled call or connection was ended for others
@@ -23,42 +25,51 @@ type Budget struct {
 	// It must not block.
 	OnRefused func(reason string)
 
-	size       int64 // for connections
+	// HasFixedAnswers keeps Borrow from changing the size of Answers. Set it before the first use.
+	HasFixedAnswers bool
+
+	plan       Plan
+	size       atomic.Int64  // for connections: the planned bytes and the loan
+	borrowing  chan struct{} // holds one: connections have begun to use the loan
+	delayed    atomic.Int64  // number of connections that Pace holds back
 	used       atomic.Int64
 	makingRoom atomic.Bool
 
-	// mu guards clients, and their close.
-	mu      sync.Mutex
-	clients map[*Client]struct{}
+	// mu guards the fields below, and the close of each client.
+	mu        sync.Mutex
+	clients   map[*Client]struct{}
+	evictions []eviction
 }
 
 // NewBudget returns the budget of a plan.
 func NewBudget(p Plan) *Budget {
-	return &Budget{
+	b := &Budget{
 		Requests: NewPool(p.Requests), Answers: NewPool(p.Answers), OnRefused: func(string) {},
-		size: p.Connections, clients: make(map[*Client]struct{}),
+		plan: p, borrowing: make(chan struct{}, 1), clients: make(map[*Client]struct{}),
 	}
+	b.size.Store(p.Connections)
+	return b
 }
 
 // Used returns how many bytes of Plan.Connections are in use.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
 // IsRoomy reports whether connections may use memory that only makes them faster.
-func (b *Budget) IsRoomy() bool { return b.used.Load() < b.size/2 }
+func (b *Budget) IsRoomy() bool { return b.used.Load() < b.size.Load()/2 }
 
 // IsPlenty is like IsRoomy, for memory that one connection could take in any amount.
-func (b *Budget) IsPlenty() bool { return b.used.Load() < b.size/4 }
+func (b *Budget) IsPlenty() bool { return b.used.Load() < b.size.Load()/4 }
 
 // HasRoomToStay reports whether a call may begin that lasts as long as its client likes, such as a watch. Such
 // calls leave an eighth, so that a command or a health check always gets in.
-func (b *Budget) HasRoomToStay() bool { return b.couldFree(b.size / 8) }
+func (b *Budget) HasRoomToStay() bool { return b.couldFree(b.size.Load() / 8) }
 
 // HasRoomToWait reports whether a request may begin that could wait for memory. It leaves room for health checks.
-func (b *Budget) HasRoomToWait() bool { return b.couldFree(b.size / 10) }
+func (b *Budget) HasRoomToWait() bool { return b.couldFree(b.size.Load() / 10) }
 
 // couldFree reports whether n bytes are free, or would be without the idle connections.
 func (b *Budget) couldFree(n int64) bool {
-	if b.size-b.used.Load() >= n {
+	if b.size.Load()-b.used.Load() >= n {
 		return true
 	}
 	_, free := b.findIdle(nil)
@@ -71,7 +82,7 @@ func (b *Budget) findIdle(except *Client) (longest *Client, free int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now().UnixNano()
-	oldest, free := now, b.size-b.used.Load()
+	oldest, free := now, b.size.Load()-b.used.Load()
 	for c := range b.clients {
 		since := c.idleSince.Load()
 		if since > now || c == except {
@@ -85,25 +96,34 @@ func (b *Budget) findIdle(except *Client) (longest *Client, free int64) {
 	return longest, free
 }
 
+// nearlyFull returns how many bytes may be in use before idle connections are closed.
+func (b *Budget) nearlyFull() int64 { return b.size.Load() / 16 * 15 }
+
 // makeRoom closes connections that were idle for a while, until n bytes and a sixteenth of the memory are free.
 func (b *Budget) makeRoom(n int64, while time.Duration) {
-	for b.used.Load()+n > b.size-b.size/16 {
+	for b.used.Load()+n > b.nearlyFull() {
 		c, _ := b.findIdle(nil)
 		if c == nil || c.idleSince.Load() > time.Now().Add(-while).UnixNano() {
 			return
 		}
-		if closeConn := c.remove(); closeConn != nil {
-			b.OnRefused(ClosedIdle)
-			closeConn()
-		}
+		b.evict(c, ClosedIdle)
 	}
 }
 
-// Connect counts a new connection of n bytes, which is idle at first. It returns nil if there is no room.
-// closeConn is called if the connection is idle and its memory is needed. It must not block.
-func (b *Budget) Connect(n int64, closeConn func()) *Client {
+// evict closes a connection, unless it has ended already.
+func (b *Budget) evict(c *Client, reason string) {
+	if closeConn := c.remove(); closeConn != nil {
+		b.noteEviction(c.host)
+		b.OnRefused(reason)
+		closeConn()
+	}
+}
+
+// Connect counts a new connection of n bytes from a host, which is idle at first. It returns nil if there is no
+// room. closeConn is called if the connection is idle and its memory is needed. It must not block.
+func (b *Budget) Connect(host string, n int64, closeConn func()) *Client {
 	b.makeRoom(n, 0)
-	c := b.NewClient()
+	c := &Client{budget: b, host: host}
 	if !c.TryTake(n) {
 		b.OnRefused(RefusedConnection)
 		return nil
@@ -130,6 +150,7 @@ func ClientOf(conn any) *Client {
 // Client is the share of one connection. Its methods may be called concurrently.
 type Client struct {
 	budget    *Budget
+	host      string
 	held      atomic.Int64 // of Plan.Connections; negative after Close
 	idleSince atomic.Int64 // in Unix nanoseconds; in the future while it is busy
 	close     func()
@@ -143,7 +164,7 @@ func (c *Client) TryTake(n int64) bool { return c.TryTakeLeaving(n, 0) }
 
 // TryTakeLeaving is like TryTake, but also fails unless spare bytes more are free than the client holds.
 func (c *Client) TryTakeLeaving(n, spare int64) bool {
-	free := c.budget.size - c.budget.used.Load()
+	free := c.budget.size.Load() - c.budget.used.Load()
 	if n > free {
 		return false
 	}
@@ -160,7 +181,7 @@ func (c *Client) TryTakeLeaving(n, spare int64) bool {
 // isWithinShare reports whether the client holds less than is free. Unless it holds little, it must also leave
 // an eighth to others.
 func (c *Client) isWithinShare(n, spare, free int64) bool {
-	held, size := c.held.Load(), c.budget.size
+	held, size := c.held.Load(), c.budget.size.Load()
 	return held+spare <= free && (held <= size/64 || free-n >= size/8)
 }
 
@@ -176,7 +197,11 @@ func (c *Client) Add(n int64) {
 		}
 	}
 	b := c.budget
-	if b.used.Add(n) > b.size-b.size/16 && n > 0 && b.makingRoom.CompareAndSwap(false, true) {
+	used := b.used.Add(n)
+	if used > b.plan.Connections && used-n <= b.plan.Connections {
+		wait.Signal(b.borrowing)
+	}
+	if used > b.nearlyFull() && n > 0 && b.makingRoom.CompareAndSwap(false, true) {
 		// Owner: the budget; ends when there is room or no idle connection. The caller may hold any lock.
 		go func() {
 			b.makeRoom(0, StallTime/2) // a new connection gets time for its first call

@@ -15,8 +15,8 @@ const (
 	leastConnections = 6 << 20
 )
 
-// Plan divides the memory of a member, in bytes. The parts do not lend to each other, so that no load of clients
-// takes what the keys need at the next start. They are never all in use, and what they leave is for garbage.
+// Plan divides the memory of a member, in bytes. Clients may borrow what the keys do not use (Budget.Borrow), but
+// the keys get it back. The parts are never all in use, and what they leave is for garbage.
 type Plan struct {
 	Limit       int64 // all that the process may use
 	Keys        int64 // the index of the keys, leases, users and v2 keys

@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -25,7 +26,7 @@ const (
 //  3. While holds wait, the holders that have stalled are ended. Holds that have waited beside them have probably
 //     stalled too, so the newest then come first.
 type Pool struct {
-	size int64
+	size atomic.Int64 // changes only under mu
 
 	// mu guards the fields below, and those of holds and shares. It is locked last.
 	mu        sync.Mutex
@@ -46,11 +47,37 @@ type share struct {
 
 // NewPool returns a pool of size bytes.
 func NewPool(size int64) *Pool {
-	return &Pool{size: size, shares: make(map[share]int64), holders: make(map[*Hold]struct{})}
+	p := &Pool{shares: make(map[share]int64), holders: make(map[*Hold]struct{})}
+	p.size.Store(size)
+	return p
+}
+
+// resize changes the size. While more than that is held, the holders that have stalled are ended.
+func (p *Pool) resize(size int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.size.Store(size)
+	p.grantLocked()
+	p.checkSoonLocked()
+}
+
+// isShortLocked reports whether memory is lacking.
+func (p *Pool) isShortLocked() bool {
+	return p.waiting[small].Len()+p.waiting[large].Len() > 0 || p.used[small]+p.used[large] > p.size.Load()
+}
+
+func (p *Pool) checkSoonLocked() {
+	if !p.checking && p.isShortLocked() {
+		p.checking = true
+		time.AfterFunc(0, p.checkStalls)
+	}
 }
 
 // Largest returns the most that one hold can have.
-func (p *Pool) Largest() int64 { return p.size - p.size/8 }
+func (p *Pool) Largest() int64 {
+	size := p.size.Load()
+	return size - size/8
+}
 
 // Used returns how many bytes are held.
 func (p *Pool) Used() int64 {
@@ -124,10 +151,7 @@ func (h *Hold) Ask(n int64, granted func()) {
 	h.wanted, h.granted, h.class = n, granted, p.classOf(n)
 	h.turn = p.waiting[h.class].PushBack(h)
 	p.grantLocked()
-	if !p.checking {
-		p.checking = true
-		time.AfterFunc(0, p.checkStalls)
-	}
+	p.checkSoonLocked()
 }
 
 // Await is like Ask, but blocks. If ctx ends first, it returns the cause, and the hold is empty.
@@ -188,7 +212,7 @@ func (p *Pool) countLocked(s share, n int64) {
 }
 
 func (p *Pool) classOf(bytes int64) int {
-	if bytes <= min(p.size/8, 1<<20) {
+	if bytes <= min(p.size.Load()/8, 1<<20) {
 		return small
 	}
 	return large
@@ -196,12 +220,12 @@ func (p *Pool) classOf(bytes int64) int {
 
 // roomFor returns how many more bytes holds of a class may have.
 func (p *Pool) roomFor(class int) int64 {
-	free := p.size - p.used[small] - p.used[large]
+	free := p.size.Load() - p.used[small] - p.used[large]
 	switch {
 	case class == large:
 		return min(free, p.Largest()-p.used[large])
 	case p.squeezed:
-		return min(free, p.size/8-p.used[small])
+		return min(free, p.size.Load()/8-p.used[small])
 	}
 	return free
 }
@@ -233,12 +257,13 @@ func (p *Pool) grantLocked() {
 }
 
 func (p *Pool) offerLocked(h *Hold) {
+	needed := min(h.wanted, p.Largest()) // the pool may have shrunk since the hold has asked
 	switch {
 	case p.isOverShare(h, h.class):
-	case h.wanted > p.roomFor(h.class):
+	case needed > p.roomFor(h.class):
 		p.blocked[h.class] = true
 		if h.class == large {
-			p.squeezed = p.used[large]+h.wanted <= p.Largest()
+			p.squeezed = p.used[large]+needed <= p.Largest()
 		}
 	default:
 		p.waiting[h.class].Remove(h.turn)
@@ -249,11 +274,11 @@ func (p *Pool) offerLocked(h *Hold) {
 	}
 }
 
-// checkStalls ends the holders that have stalled. It runs again and again while holds wait.
+// checkStalls ends the holders that have stalled. It runs again and again while memory is lacking.
 func (p *Pool) checkStalls() {
 	var holders []Holder
 	p.mu.Lock()
-	p.checking = p.waiting[small].Len()+p.waiting[large].Len() > 0
+	p.checking = p.isShortLocked()
 	if p.checking {
 		for h := range p.holders {
 			holders = append(holders, h.Holder)

@@ -103,18 +103,34 @@ func (p *Port) Close() {
 
 func (p *Port) accept(l *Listener) {
 	_ = wait.Accept(p.closing, l, acceptPause, nil, func(c net.Conn) { // it fails only if l is closed
-		cost := int64(connBytes)
-		if l.tls {
-			cost += handshakeBytes
-		}
-		client := p.cfg.Memory.Connect(cost, func() { _ = c.Close() })
-		if client == nil {
+		host, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // empty for a socket file
+		if !p.addUndecided(c) || !p.cfg.Memory.Pace(host, func() { p.admit(c, l, host) }) {
+			p.removeUndecided(c)
 			_ = c.Close()
-			return
 		}
-		// Owner: the port; ends when the protocol is known, after HelloTimeout, or with Close.
-		p.wg.Go(func() { p.route(c, l, client) })
 	})
+}
+
+// admit counts the memory of an undecided connection and starts to route it, or closes it.
+func (p *Port) admit(c net.Conn, l *Listener, host string) {
+	cost := int64(connBytes)
+	if l.tls {
+		cost += handshakeBytes
+	}
+	client := p.cfg.Memory.Connect(host, cost, func() { _ = c.Close() })
+	if client == nil {
+		p.removeUndecided(c)
+		_ = c.Close()
+		return
+	}
+	p.mu.Lock() // so that Close does not begin to wait in between
+	defer p.mu.Unlock()
+	if wait.IsClosed(p.closing) { // Close closes c
+		client.Close()
+		return
+	}
+	// Owner: the port; ends when the protocol is known, after HelloTimeout, or with Close.
+	p.wg.Go(func() { p.route(c, l, client) })
 }
 
 // route reads from c until its protocol is known, and hands it to the server of the protocol.
@@ -122,10 +138,6 @@ func (p *Port) route(c net.Conn, l *Listener, client *memory.Client) {
 	drop := func() {
 		client.Close()
 		_ = c.Close()
-	}
-	if !p.addUndecided(c) {
-		drop()
-		return
 	}
 	defer p.removeUndecided(c)
 	_ = c.SetDeadline(time.Now().Add(HelloTimeout))
