@@ -157,6 +157,10 @@ func (f *walFile) write(pieces [][]byte, offset int64) error {
 		err = f.sync()
 	}
 	f.failed = err != nil
+	if f.failed && f.to > f.zeros {
+		// A start would keep the record if it is complete, in blocks that are unsafe. The next write tries again.
+		_ = f.Truncate(max(f.from, f.zeros))
+	}
 	return err
 }
 

@@ -172,3 +172,23 @@ func TestCloseRemovesTheSpare(t *testing.T) {
 	}
 	wantZeros(t, path, testSegment)
 }
+
+// TestFailedRecordLeavesNoNewBlocks checks the file right after the failure, since the member may stop then.
+func TestFailedRecordLeavesNoNewBlocks(t *testing.T) {
+	f, err := newTestWALFS(t).create(segmentInfo{BaseIndex: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := f.write([][]byte{[]byte("good")}, 0); err != nil {
+		t.Fatal(err)
+	}
+	defer func(real func(*os.File) error) { Fdatasync = real }(Fdatasync)
+	Fdatasync = func(*os.File) error { return os.ErrDeadlineExceeded }
+	if err := f.write([][]byte{make([]byte, testSegment)}, 4); err == nil {
+		t.Fatal("the write has succeeded without a sync")
+	}
+	if got, err := os.ReadFile(f.Name()); err != nil || string(got) != "good" {
+		t.Errorf("the file has %d bytes (%v), want only the first record", len(got), err)
+	}
+}
