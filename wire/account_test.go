@@ -217,6 +217,19 @@ func TestStreamsBeyondTheShareAreRefused(t *testing.T) {
 	})
 }
 
+// TestStreamGoesOnBesideRefusedCalls checks that a burst of calls does not end the watches of the same client.
+func TestStreamGoesOnBesideRefusedCalls(t *testing.T) {
+	withScarceMemory(t, func(t *testing.T, s *scarce) {
+		c := s.connect()
+		for _, id := range streamIDs(500) {
+			c.open(id, "Chat")
+		}
+		equal(t, "calls are refused", c.count(statusRefused) > 0, true)
+		c.data(1, false, message("x"))
+		c.expect("SETTINGS", "1 HEADERS ok", "1 DATA 6")
+	})
+}
+
 func TestCommandGetsInAmongStreams(t *testing.T) {
 	withScarceMemory(t, func(t *testing.T, s *scarce) {
 		var last *client

@@ -25,6 +25,9 @@ const (
 	narrowWindow       = 2 * OwnRequestBytes
 	maxWaitingRequests = 4
 	narrowTime         = time.Second
+	// sureInboxBytes are never refused to a stream that runs: clientv3 ends all its watchers with the stream. They
+	// hold a narrowWindow, in a buffer that doubles when it grows.
+	sureInboxBytes = 2 * narrowWindow
 	// maxHandling is how long a handler may keep a request beyond a window while others wait. Only calls
 	// that wait for a lock or an election take longer.
 	maxHandling = 30 * time.Second
@@ -187,9 +190,15 @@ func (c *Call) shrinkRequest(size int) {
 // chargeInboxLocked counts the bytes of the inbox that are not reserved. It refuses the call if they do not fit.
 func (c *Call) chargeInboxLocked() {
 	unreserved := max(cap(c.inbox.data)-int(c.inbox.reserved), 0)
-	if c.tryChargeLocked(unreserved - int(c.inboxCharged)) {
+	more := unreserved - int(c.inboxCharged)
+	isRunningStream := c.stream != nil && c.head.method != nil && c.head.method.info.IsClientStream
+	switch {
+	case isRunningStream && unreserved <= sureInboxBytes:
+		c.chargeLocked(more)
 		c.inboxCharged = int32(unreserved)
-	} else if !c.closed {
+	case c.tryChargeLocked(more):
+		c.inboxCharged = int32(unreserved)
+	case !c.closed:
 		c.refuseLocked()
 	}
 }
