@@ -192,3 +192,27 @@ func TestHealthCheckAmongWaitingRequests(t *testing.T) {
 		wantServed(t, m)
 	})
 }
+
+// TestLargestValueCanBeReadOverHTTP reads values whose JSON needs more than all memory for answers.
+func TestLargestValueCanBeReadOverHTTP(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		m, value := startSmallHTTP(t, network), strings.Repeat("x", 1500<<10)
+		m.Put("k", value)
+		if code := putV2(t, m, value); code != http.StatusOK {
+			t.Fatalf("a put of v2: status %d", code)
+		}
+		for _, request := range []string{
+			rawGet("/v2/keys/k"),
+			rawPost("/v3/kv/range", `{"key":"aw=="}`, 0),
+			rawPost("/v3/kv/put", `{"key":"aw==","prev_kv":true}`, 0),
+		} {
+			resp, err := http.ReadResponse(bufio.NewReader(sendRaw(t, m, []byte(request))), nil)
+			membertest.Must(t, err)
+			body, err := io.ReadAll(resp.Body)
+			membertest.Must(t, err)
+			if resp.StatusCode != http.StatusOK || len(body) < len(value) {
+				t.Errorf("%.20q: status %d: %.200s", request, resp.StatusCode, body)
+			}
+		}
+	})
+}

@@ -31,27 +31,37 @@ type reservation struct {
 	hold   *memory.Hold
 	ctx    context.Context
 	size   int64 // reserved so far
+	plain  int64 // size without the weight
 	credit int64 // bytes of hold that the response has waited for, and not reserved yet
 
 	// For a request of the JSON gateway, several times as much is reserved until the gateway has written the
 	// response. httpRequest is the context of the HTTP request, or nil, and jsonBytes is the additional memory.
 	httpRequest context.Context
 	jsonBytes   int64
+	oneValue    int64 // bytes of a response with the largest value
 }
 
 // reserve reserves n bytes, and never waits. The caller must release them with c.hold.Release.
 func (c *reservation) reserve(n int64) error {
-	cost := n * c.weight()
-	c.size += cost
-	if c.size > c.hold.Pool.Largest() {
+	c.plain += n
+	if c.plain > c.largest() {
 		return c.tooLarge()
 	}
+	cost := min(n*c.weight(), c.hold.Pool.Largest()-c.size)
+	c.size += cost
 	if cost > c.credit && !c.hold.TryGrow(cost-c.credit) {
 		return errMemoryUsed
 	}
 	c.credit = max(c.credit-cost, 0)
 	c.jsonBytes += cost - n
 	return nil
+}
+
+// largest returns how many bytes the response may have. Every value can be read as JSON, even if that needs more than
+// one response can reserve. Such a response reserves all of that.
+func (c *reservation) largest() int64 {
+	all := c.hold.Pool.Largest()
+	return max(all/c.weight(), min(c.oneValue, all))
 }
 
 // weight returns how many bytes are reserved for each byte of the response.
@@ -80,7 +90,7 @@ func (c *reservation) finish(err error) {
 func (c *reservation) tooLarge() error {
 	return status.Error(codes.ResourceExhausted, fmt.Sprintf(
 		"limpet: the answer is larger than the %d MiB that this member has memory for; ask for pages (etcdctl get --limit, clientv3 WithLimit with WithRange), or use RangeStream",
-		c.hold.Pool.Largest()/c.weight()>>20))
+		c.largest()>>20))
 }
 
 // errMemoryTimeout means that there was no memory for a response within memoryTimeout.
@@ -116,7 +126,7 @@ func (s *Server) newReservation(ctx context.Context) *reservation {
 	holder, isJSON := s.holderOf(ctx)
 	c := &reservation{hold: s.cfg.Memory.Answers.HoldFor(holder), ctx: ctx}
 	if isJSON {
-		c.httpRequest = holder
+		c.httpRequest, c.oneValue = holder, int64(s.cfg.MaxRequestBytes)+pieceBytes
 	}
 	return c
 }

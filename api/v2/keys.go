@@ -82,18 +82,12 @@ func (h *Handler) get(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 		writeError(w, missing)
 		return
 	}
-	var total, longest int64 = 0, int64(len(n.Value))
-	if n.Dir {
-		total, longest = listingBytes(view, a.path, a.recursive)
+	release, ok := h.reserveGet(r, view, a, n)
+	if !ok {
+		writeError(w, v2tree.NewError(v2tree.RaftInternal, noMemoryForAnswer, view.Index()))
+		return
 	}
-	if need := total + jsonWeight*longest; need > smallAnswer {
-		release, err := h.cfg.API.Hold(r.Context(), need)
-		if err != nil {
-			writeError(w, v2tree.NewError(v2tree.RaftInternal, noMemoryForAnswer, view.Index()))
-			return
-		}
-		defer release()
-	}
+	defer release()
 	l := listing{key: a.path, node: n}
 	if n.Dir {
 		l.addChildren(view, a.recursive)
@@ -104,6 +98,20 @@ func (h *Handler) get(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 	if l.write(w, time.Now().UnixNano()) == nil {
 		_, _ = io.WriteString(w, "}\n")
 	}
+}
+
+// reserveGet reserves the memory for the answer to a GET of n. A directory can be too large, but a value cannot.
+func (h *Handler) reserveGet(r *http.Request, view *v2tree.View, a *keyRequest, n *v2tree.Node) (func(), bool) {
+	if !n.Dir {
+		return func() {}, httpmemory.ReserveAnswer(r, jsonWeight*int64(len(n.Value)))
+	}
+	total, longest := listingBytes(view, a.path, a.recursive)
+	need := total + jsonWeight*longest
+	if need <= smallAnswer {
+		return func() {}, true
+	}
+	release, err := h.cfg.API.Hold(r.Context(), need)
+	return release, err == nil
 }
 
 // withTimeout returns the context for r. It does not end when the client has closed its side of the
