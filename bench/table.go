@@ -171,17 +171,6 @@ func formatNumber(v float64) string {
 	return strconv.FormatFloat(v, 'f', 3, 64)
 }
 
-// formatCount returns a number with k for whole thousands and M for whole millions.
-func formatCount(n int) string {
-	switch {
-	case n > 0 && n%1e6 == 0:
-		return fmt.Sprintf("%d M", n/1e6)
-	case n > 0 && n%1e3 == 0:
-		return fmt.Sprintf("%d k", n/1e3)
-	}
-	return groupThousands(int64(n))
-}
-
 // groupThousands puts a narrow space (U+202F) between groups of three digits.
 func groupThousands(n int64) string {
 	digits := strconv.FormatInt(n, 10)
