@@ -129,6 +129,10 @@ func TestStoreSeesWhatTheShellWrites(t *testing.T) {
 	sh := openShell(t, s)
 	for i := range 3 {
 		flushRows(t, s, 10)
+		// The disk writer reads the sizes after a flush. A reader that overlaps with that shares its snapshot.
+		if err := s.diskWriter.do(t.Context(), func() error { return nil }); err != nil {
+			t.Fatal(err)
+		}
 		sh.want(fmt.Sprintf("CREATE TABLE IF NOT EXISTS mine (n); INSERT INTO mine VALUES (%d); SELECT 1;", i), 1)
 		if i == 1 {
 			sh.want("PRAGMA wal_checkpoint(TRUNCATE);", "0|0|0")

@@ -15,5 +15,8 @@
 //  3. The hash tables matter only up to the frame that the header names, and each commit changes the header. So they
 //     are copied only with a changed header, and before it.
 //
+// A reader that shares its lock with another reader of this process makes no system call. It may therefore miss what
+// another process has written since that lock was taken. Its snapshot is whole all the same, and writers miss nothing.
+//
 // If the file cannot be read or written, this process goes on with its memory, and copies at the next change.
 package walindex
