@@ -149,7 +149,7 @@ func (n *Node) openAll() error {
 	n.proposer.route = n.route
 	n.proposer.term = func() uint64 { return n.raft.CurrentTerm() }
 	n.proposer.mayHold = n.mayHold
-	n.proposer.isBacklogged = n.isBacklogged
+	n.proposer.unapplied, n.proposer.maxUnapplied = n.logs.UnappliedBytes, n.cfg.queueBytes()
 	n.proposer.format = n.entryFormat
 	n.proposer.apply = func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, 0) }
 	n.proposer.forward = n.forward
@@ -277,16 +277,10 @@ func (n *Node) afterStoring(took time.Duration, bytes int) {
 	n.logDiskSpeed()
 }
 
-// isBacklogged reports whether a leader must apply entries before it writes more. raft keeps them all in memory.
-func (n *Node) isBacklogged() bool { return n.logs.UnappliedBytes() > n.cfg.queueBytes() }
-
 // afterApplying runs on the FSM's goroutine when the entries up to index are applied.
 func (n *Node) afterApplying(index uint64) {
-	wasBacklogged := n.isBacklogged()
 	n.logs.NoteApplied(index)
-	if wasBacklogged {
-		n.proposer.send()
-	}
+	n.proposer.send()
 }
 
 // onWriteHangs is called when raft's main goroutine has waited for the disk for hangTime.

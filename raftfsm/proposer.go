@@ -106,8 +106,9 @@ type proposer struct {
 	apply   func(entry []byte) raft.ApplyFuture // gives an entry to raft; must not block for long
 	// Returns when the entry is committed or has failed.
 	forward func(leader, term uint64, entry []byte) error
-	// Reports whether too many entries of this member's log are not applied; called with mu held.
-	isBacklogged func() bool
+	// Returns the size of the entries in this member's log that are not applied; called with mu held.
+	unapplied    func() int
+	maxUnapplied int // beyond it, the log has a backlog: raft keeps these entries in memory
 	maxSize      int
 	timeout      time.Duration // after this time a proposal is answered with an error
 
@@ -118,7 +119,7 @@ type proposer struct {
 	retries     []*batch  // batches that are in no log and are sent again, before the queue
 	pausedUntil time.Time // nothing is sent to a leader before
 	// Invariant: if sendPlanned is true, send will be called again without a new proposal: when the
-	// log is written, when its backlog is applied, or when the leader has answered.
+	// log is written, when its entries are applied, or when the leader has answered.
 	sendPlanned bool
 	forwarded   int               // number of entries on their way to the leader, without those in heldThere
 	heldThere   int               // number of entries that the leader may be holding
@@ -142,9 +143,9 @@ type proposer struct {
 func newProposer(member uint64, maxSize int, timeout time.Duration) *proposer {
 	p := &proposer{
 		member: member, maxSize: maxSize, timeout: timeout,
-		nextNumber:   firstBatchNumber(),
-		pending:      make(map[uint64]*batch),
-		isBacklogged: func() bool { return false },
+		nextNumber: firstBatchNumber(),
+		pending:    make(map[uint64]*batch),
+		unapplied:  func() int { return 0 },
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.checkTimer = time.AfterFunc(time.Hour, p.check)
@@ -252,15 +253,25 @@ func (p *proposer) sendAndUnlock() {
 // waitingLocked returns the number of proposals, batches and entries that are still to be sent.
 func (p *proposer) waitingLocked() int { return len(p.queue) + len(p.retries) + len(p.accepted) }
 
+// waitingBytesLocked returns the size of the proposals and entries that are still to be sent.
+func (p *proposer) waitingBytesLocked() int {
+	size := p.bytes
+	for _, a := range p.accepted {
+		size += len(a.data)
+	}
+	return size
+}
+
 // takeGroupLocked returns what raft is to write next; nothing while the log is busy, or while all is held.
 func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
-	isBacklogged := !p.writing && p.isBacklogged()
+	unapplied, age := p.unapplied(), time.Since(p.groupAt)
 	switch {
 	case p.writing:
-	case isBacklogged:
-		if time.Since(p.groupAt) >= probeInterval {
+	case unapplied > p.maxUnapplied:
+		if age >= probeInterval {
 			own = p.newBatchLocked(0)
 		}
+	case unapplied > p.waitingBytesLocked() && age < checkInterval: // too small to be worth a sync of its own yet
 	default:
 		if left := p.holdLeftLocked(); left > 0 {
 			p.checkInLocked(left)
@@ -279,7 +290,7 @@ func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
 		own.group = p.group
 		p.pending[own.number] = own
 	}
-	p.sendPlanned = p.writing || isBacklogged
+	p.sendPlanned = p.writing || unapplied > 0
 	p.checkInLocked(checkInterval)
 	return own, others
 }
@@ -334,14 +345,22 @@ func (p *proposer) forwardLocked(to route) {
 
 // mayForwardLocked reports whether another entry may be sent. The bound of the bytes is the same on every member, since
 // it is the leader that keeps these entries, and it may have little memory.
+//
+// A call costs as much CPU time as many commands. So while a call is under way that the leader answers without
+// holding it, a further one must be at least as large. Otherwise most entries of a busy member have a single command.
 func (p *proposer) mayForwardLocked(to route) bool {
-	size := 0
+	size, largest := 0, 0
 	for _, b := range p.pending {
-		if b.isOnItsWay && b.term == to.term {
-			size += len(b.entry)
+		if !b.isOnItsWay || b.term != to.term {
+			continue
+		}
+		size += len(b.entry)
+		if b.hold == 0 {
+			largest = max(largest, len(b.proposals))
 		}
 	}
-	return p.forwarded < maxForwarded && size < maxBatchBytes
+	isWorthACall := len(p.retries) > 0 || len(p.queue) >= largest
+	return p.forwarded < maxForwarded && size < maxBatchBytes && isWorthACall
 }
 
 // forwardBatch sends b to the leader, and then decrements count. If the leader refuses b, it is sent again later.

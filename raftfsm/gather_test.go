@@ -1,0 +1,128 @@
+package raftfsm
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/raftfsm/internal/entry"
+	"limpet/testtime"
+)
+
+// recordingProposer is a proposer without raft. Its calls to the leader return when answers gets a value.
+type recordingProposer struct {
+	*proposer
+	t       *testing.T
+	answers chan struct{}
+
+	sentMu sync.Mutex
+	sent   []int // the number of commands in each entry
+}
+
+func newRecordingProposer(t *testing.T, to route) *recordingProposer {
+	p := &recordingProposer{proposer: newProposer(1, 0, time.Hour), t: t, answers: make(chan struct{})}
+	p.maxUnapplied = maxBatchBytes
+	p.route = func() route { return to }
+	p.format = func() byte { return entry.BackupFormat }
+	p.apply = func(data []byte) raft.ApplyFuture {
+		p.record(data)
+		return nil
+	}
+	p.forward = func(_, _ uint64, data []byte) error {
+		p.record(data)
+		<-p.answers
+		return nil
+	}
+	t.Cleanup(func() {
+		close(p.answers)
+		p.close()
+	})
+	return p
+}
+
+func (p *recordingProposer) record(data []byte) {
+	commands, err := entry.Decode(data)
+	if err != nil {
+		p.t.Error(err)
+	}
+	p.sentMu.Lock()
+	defer p.sentMu.Unlock()
+	p.sent = append(p.sent, len(commands))
+}
+
+// put proposes n puts of about 100 bytes, one after the other.
+func (p *recordingProposer) put(n int) {
+	for range n {
+		put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 100)}
+		if err := p.submit(&proposal{cmd: put, waiter: make(resultChan, 1)}); err != nil {
+			p.t.Fatal(err)
+		}
+		synctest.Wait()
+	}
+}
+
+func (p *recordingProposer) wantSent(want ...int) {
+	p.t.Helper()
+	synctest.Wait()
+	p.sentMu.Lock()
+	defer p.sentMu.Unlock()
+	if !slices.Equal(p.sent, want) {
+		p.t.Fatalf("the entries have %v commands, want %v", p.sent, want)
+	}
+}
+
+func TestSmallEntryWaitsForUnappliedOnes(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		p := newRecordingProposer(t, route{toOwnLog: true})
+		var unapplied atomic.Int64
+		p.unapplied = func() int { return int(unapplied.Load()) }
+		p.put(4)
+		p.wantSent(1)
+
+		unapplied.Store(200)
+		p.logWritten()
+		p.wantSent(1, 3) // these are larger
+
+		unapplied.Store(500)
+		p.logWritten()
+		p.put(2)
+		p.wantSent(1, 3)
+		unapplied.Store(0)
+		p.send()
+		p.wantSent(1, 3, 2)
+
+		unapplied.Store(500) // and no quorum answers
+		p.logWritten()
+		p.put(1)
+		p.wantSent(1, 3, 2)
+		time.Sleep(2 * checkInterval)
+		p.wantSent(1, 3, 2, 1)
+	})
+}
+
+func TestSmallEntryWaitsForTheCallOfALargerOne(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		p := newRecordingProposer(t, route{leader: 2, term: 1})
+		p.put(maxForwarded + 3)
+		p.wantSent(1, 1, 1, 1)
+		for range maxForwarded {
+			p.answers <- struct{}{}
+		}
+		p.wantSent(1, 1, 1, 1, 3)
+
+		p.put(2)
+		p.wantSent(1, 1, 1, 1, 3)
+		p.put(2)
+		p.wantSent(1, 1, 1, 1, 3, 3)
+		for range 2 {
+			p.answers <- struct{}{}
+		}
+		p.wantSent(1, 1, 1, 1, 3, 3, 1)
+	})
+}
