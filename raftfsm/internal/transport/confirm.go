@@ -11,8 +11,13 @@ import (
 	"limpet/internal/wait"
 )
 
-// heartbeatRetryPause is the pause after a heartbeat that failed.
-const heartbeatRetryPause = 100 * time.Millisecond
+const (
+	// heartbeatRetryPause is the pause after a heartbeat that failed.
+	heartbeatRetryPause = 100 * time.Millisecond
+	// sparePause is the pause after an answer that no check needed, since faster voters had made the quorum. So a busy
+	// leader mostly asks only these. If one of them fails, reads wait this long once.
+	sparePause = 10 * time.Millisecond
+)
 
 // ErrDeposed: this member has ceased to lead.
 var ErrDeposed = errors.New("raftfsm: this member does not lead any more")
@@ -31,6 +36,7 @@ type leaderConfirmer struct {
 	mu             sync.Mutex // guards the fields below, and those of each voterAnswers except checkDue
 	answersChanged *sync.Cond
 	newestCheck    uint64 // number of the newest check; they are counted from 1
+	newestPassed   uint64 // number of the newest check that a quorum has confirmed
 	waitingChecks  int    // checks that have no result yet
 	header         raft.RPCHeader
 	term           uint64 // term of the newest check
@@ -85,6 +91,7 @@ func (t *Transport) Confirm(ctx context.Context, check LeaderCheck) error {
 	for {
 		switch {
 		case c.confirmationsLocked(check, number) >= check.Needed:
+			c.newestPassed = max(c.newestPassed, number)
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -150,8 +157,9 @@ func (c *leaderConfirmer) sendHeartbeat(id raft.ServerID, v *voterAnswers) bool 
 		return wait.Sleep(c.quit, heartbeatRetryPause)
 	}
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	v.newestAnswer, v.term = number, req.Term
+	isSpare := c.newestPassed >= number
 	c.answersChanged.Broadcast()
-	return true
+	c.mu.Unlock()
+	return !isSpare || wait.Sleep(c.quit, sparePause)
 }
