@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -124,5 +126,23 @@ func TestSmallEntryWaitsForTheCallOfALargerOne(t *testing.T) {
 			p.answers <- struct{}{}
 		}
 		p.wantSent(1, 1, 1, 1, 3, 3, 1)
+	})
+}
+
+// The caller's memory for the request is given back when it returns, so the request must not stay either.
+func TestUnsentProposalEndsWithItsCaller(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		p := newRecordingProposer(t, route{toOwnLog: true})
+		p.put(2)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := p.propose(ctx, &proposal{cmd: &pb.PutRequest{Key: []byte("k")}}); !errors.Is(err, ctx.Err()) {
+			t.Fatalf("got %v, want the error of the context", err)
+		}
+		p.logWritten()
+		p.wantSent(1, 1)
+		if p.bytes != 0 {
+			t.Errorf("the empty queue counts %d bytes", p.bytes)
+		}
 	})
 }

@@ -174,8 +174,26 @@ func (p *proposer) propose(ctx context.Context, pr *proposal) (any, error) {
 	case r := <-done:
 		return r.resp, r.err
 	case <-ctx.Done():
+		p.abandon(pr, done)
 		return nil, ctx.Err()
 	}
+}
+
+// abandon frees what pr holds, whose caller has given up: its place in the queue, or else the rows of its response.
+func (p *proposer) abandon(pr *proposal, done resultChan) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if i := slices.Index(p.queue, pr); i >= 0 {
+		p.queue = slices.Delete(p.queue, i, i+1)
+		p.bytes -= pr.size
+		return
+	}
+	// Owner: the proposer, which answers each proposal; at the latest when it is closed.
+	go func() {
+		if d, ok := (<-done).resp.(*txn.Deferred); ok {
+			d.Release()
+		}
+	}()
 }
 
 // submit adds pr to the queue.

@@ -288,3 +288,32 @@ func TestNumbersDoNotFollowTheClock(t *testing.T) {
 		t.Errorf("two processes begin with the numbers %d and %d, want them far apart", a, b)
 	}
 }
+
+// A large response holds rows until its receiver has read them. Without a receiver, it must not delay compactions.
+func TestResponseWithoutCallerHoldsNoRows(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		g := newGate()
+		m := start(t, sim.TempDir(t), func(c *Config) {
+			c.DeferRows, c.Observe.Sync = true, func(time.Duration, int) { g.pass() }
+		})
+		m.put("k", strings.Repeat("x", 100<<10))
+		g.closed.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if _, err := m.Propose(ctx, &pb.PutRequest{Key: []byte("k"), PrevKv: true}); !errors.Is(err, ctx.Err()) {
+			t.Fatalf("got %v, want the error of the context", err)
+		}
+		close(g.open)
+		m.put("k", "newer")
+		rev := m.store.Rev()
+		if _, err := m.Propose(t.Context(), &pb.CompactionRequest{Revision: rev}); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := m.store.WaitCompacted(ctx, rev); err != nil {
+			t.Errorf("the compaction has not ended: %v", err)
+		}
+	})
+}
