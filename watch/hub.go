@@ -54,6 +54,8 @@ type Hub struct {
 	// reading, and DatabaseReplaced for writing. So it does not change while somebody else holds mu for
 	// writing.
 	notified atomic.Int64
+	// lastPrevious spares the other watchers of an event the search for its previous version.
+	lastPrevious atomic.Pointer[previousRow]
 
 	streams  atomic.Int64
 	watchers atomic.Int64
@@ -105,6 +107,7 @@ func (h *Hub) noteLocked(c *sqlstore.Commit) {
 func (h *Hub) DatabaseReplaced() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.lastPrevious.Store(nil)
 	rev := h.source.Rev()
 	// Progress responses read notified, and then the watchers under the stream's mu. If notified grows
 	// last, none of them can overtake an event: with the old value no event is missing, and with the new

@@ -191,11 +191,21 @@ func rowBytes(row *sqlstore.Row) int {
 	return sqlstore.RowOverhead + len(row.Key) + len(row.Value)
 }
 
+// previousRow is the version before a change.
+type previousRow struct {
+	of  sqlstore.ID
+	row *sqlstore.Row
+}
+
 // previous returns the version before row. As in etcd, there is none if it is compacted already.
 func (s *Stream) previous(row *sqlstore.Row) (*sqlstore.Row, error) {
 	if store, ok := s.hub.source.(*sqlstore.Store); ok {
 		if view, err := store.At(row.ID.Rev() - 1); err == nil {
+			if last := s.hub.lastPrevious.Load(); last != nil && last.of == row.ID {
+				return last.row, nil
+			}
 			if prev, ok := view.GetFromMemory(row.Key); ok {
+				s.hub.lastPrevious.Store(&previousRow{row.ID, prev})
 				return prev, nil
 			}
 		}
