@@ -218,14 +218,15 @@ func (l *load) checkServed(when string) {
 	}
 }
 
-// serveOther returns an error unless a new client can put and get a value of 100 kB.
+// serveOther returns an error unless a new client can put and get a value of 100 kB. As clientv3 does, it connects
+// again if it is refused: while calls of other clients wait for the log, their connections are not closed for it.
 func (m *member) serveOther() error {
 	ctx, cancel := context.WithTimeout(m.t.Context(), answerDeadline)
 	defer cancel()
 	conn := m.dial()
 	defer conn.Close()
 	kv, put := pb.NewKVClient(conn), &pb.PutRequest{Key: []byte("/other"), Value: valueOf(0, 100_000)}
-	if _, err := kv.Put(ctx, put); err != nil {
+	if _, err := kv.Put(ctx, put, grpc.WaitForReady(true)); err != nil {
 		return fmt.Errorf("put: %w", err)
 	}
 	resp, err := kv.Range(ctx, &pb.RangeRequest{Key: put.Key})
