@@ -42,11 +42,10 @@ type output struct {
 	line net.Conn
 	try  tryWriter // line, or nil
 
-	frames  *[]byte       // nil if there are none
-	writing bool          // a goroutine writes, and will also see to frames
-	wide    bool          // wideBytes are counted, until all is written
-	rest    *[]byte       // bytes that TryWrite has left to the writer; they come before frames
-	wake    chan struct{} // of capacity 1; nil until the writer's goroutine is needed
+	frames  *[]byte // nil if there are none
+	writing bool    // a goroutine writes, and will also see to frames
+	wide    bool    // wideBytes are counted, until all is written
+	rest    *[]byte // bytes that TryWrite has left to the writer; they come before frames
 }
 
 func (o *output) lenLocked() int {
@@ -171,17 +170,9 @@ func (o *output) wakeLocked() {
 }
 
 func (o *output) startWriterLocked() {
-	if o.wake == nil {
-		o.wake = make(chan struct{}, 1)
-		// Owner: Server; ends when finish closes wake.
-		o.conn.server.wg.Go(func() {
-			for range o.wake {
-				o.writeAll()
-			}
-		})
-	}
-	invariants.Equal("writing is set when the writer is woken", o.writing, true)
-	o.wake <- struct{}{} // it is empty: only the goroutine that has set writing gets here
+	invariants.Equal("writing is set when the writer is started", o.writing, true)
+	// Owner: the connection, whose finish waits for it; ends when all is written. So an idle connection has no writer.
+	go o.writeAll()
 }
 
 // writeAll writes until there is no more output.
@@ -229,14 +220,11 @@ func (o *output) noteIdleLocked() {
 	o.conn.endIfDrainedLocked()
 }
 
-// finish writes the remaining output of a connection that has ended, and ends the writer's goroutine.
+// finish writes the remaining output of a connection that has ended.
 func (o *output) finish() {
 	o.conn.mu.Lock()
 	defer o.conn.mu.Unlock()
 	for o.flushLocked(); o.writing; {
 		o.conn.mayRead.Wait()
-	}
-	if o.wake != nil {
-		close(o.wake)
 	}
 }
