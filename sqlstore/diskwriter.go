@@ -82,7 +82,7 @@ type diskWriter struct {
 	// Invariant: until it is on disk, nothing is written, and nothing in the file counts as
 	// durable.
 	walUnsynced bool
-	flushedAt   time.Time // when the last flush began
+	restAt      time.Time // see restIfDue; zero if there was no flush since the last rest
 
 	// mu guards progress. This channel is closed and replaced by signalProgress, to wake waitUntil.
 	mu       sync.Mutex
@@ -227,7 +227,7 @@ func (d *diskWriter) step() time.Duration {
 		return 0
 	}
 	d.err.Store(nil)
-	return due
+	return min(due, d.restIfDue())
 }
 
 // handleFailure sets the error that Err returns, logs it if it is a new one, and schedules the next
@@ -327,16 +327,9 @@ func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 		s.mu.Unlock()
 		return err
 	}
-	isQuiet := !d.flushedAt.IsZero() && began.Sub(d.flushedAt) >= s.cfg.FlushAge && bytes < s.cfg.FlushBytes
-	d.flushedAt = began
-	if isQuiet {
-		_ = d.conn.exec("PRAGMA shrink_memory") // the next flush is far away, and needs few of these pages
-	}
+	d.restAt = time.Now().Add(s.cfg.FlushAge)
 	s.mu.Lock()
 	s.tail.markFlushed(rev)
-	if isQuiet {
-		s.tail.trim(0, s.tail.maxBytes/quietTailShare)
-	}
 	s.flushBuffer.recordBytes -= recordBytes
 	s.flushBuffer.deferred = deferral{}
 	s.mu.Unlock()

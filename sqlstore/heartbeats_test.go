@@ -159,7 +159,7 @@ func TestCloseFlushesHeartbeats(t *testing.T) {
 func TestQuietStoreKeepsLessOfItsTail(t *testing.T) {
 	const tailBytes = 40_000
 	withBeatingStore(t, Config{TailBytes: tailBytes}, func(t *testing.T, s *beatingStore) {
-		s.beat(30 * time.Minute)
+		s.beat(31 * time.Minute)
 		s.mu.RLock()
 		kept := s.tail.bytes - s.tail.pending
 		s.mu.RUnlock()

@@ -2,10 +2,6 @@ package sqlstore
 
 import "limpet/internal/invariants"
 
-// quietTailShare says that a store with few writes keeps one part in so many of its tail. That is still minutes of
-// an idle Kubernetes.
-const quietTailShare = 4
-
 // tail has the newest commits, one for each revision without gaps. It has three uses: it returns
 // values that are not in SQLite yet, it is the recent history for watchers, and the next flush
 // writes from it. Store.mu guards it.

@@ -59,6 +59,15 @@ func (c *Conn) DatabaseBytesWritten() (bytes int64) {
 	return bytes
 }
 
+// ReleaseBuffers gives the memory of the buffers back to the kernel until their next use. No transaction may be open.
+func (c *Conn) ReleaseBuffers() {
+	for f := c.database; f != nil; f = cast[*bufferedFile](f.wal) {
+		if f.size == 0 {
+			giveBack(uintptr(unsafe.Pointer(&f.data)), bufferBytes)
+		}
+	}
+}
+
 // bufferFile replaces the methods of the file that a file control returns. It returns nil if that is not open.
 func (c *Conn) bufferFile(control int32) *bufferedFile {
 	out := c.tls.Alloc(resultBytes)

@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"math"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -34,9 +35,30 @@ func init() {
 
 func free(tls *libc.TLS, block uintptr) {
 	if size := cast[func(*libc.TLS, uintptr) int32](allocator.FxSize)(tls, block); size >= largeBytes {
-		inPage := uintptr(os.Getpagesize() - 1)
-		start, end := (block+inPage)&^inPage, (block+uintptr(size))&^inPage
-		_ = unix.Madvise(bytesAt(start, int(end-start)), unix.MADV_DONTNEED) // else the memory only stays
+		giveBack(block, uintptr(size))
 	}
 	cast[func(*libc.TLS, uintptr)](allocator.FxFree)(tls, block)
+}
+
+// giveBack gives the whole pages within a block back to the kernel. Their content is lost.
+func giveBack(block, size uintptr) {
+	inPage := uintptr(os.Getpagesize() - 1)
+	if start, end := (block+inPage)&^inPage, (block+size)&^inPage; start < end {
+		_ = unix.Madvise(bytesAt(start, int(end-start)), unix.MADV_DONTNEED) // else the memory only stays
+	}
+}
+
+// ReleaseMemory empties the page caches of all connections, and gives their memory back to the kernel. The allocator
+// has no call for the latter, so this takes its free regions as blocks for a moment.
+func ReleaseMemory() {
+	const regions, regionBytes, headBytes = 48, 64 << 10, 64
+	tls := libc.NewTLS()
+	defer tls.Close()
+	sqlite3.Xsqlite3_release_memory(tls, math.MaxInt32)
+	for range regions {
+		if block := libc.Xmalloc(tls, regionBytes-headBytes); block != 0 {
+			giveBack(block, regionBytes-headBytes)
+			defer libc.Xfree(tls, block)
+		}
+	}
 }
