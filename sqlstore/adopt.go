@@ -23,7 +23,7 @@ import (
 // before the next Open, to continue. If the store must be closed and opened again before that, Err
 // says so.
 //
-// Most of the time is spent reading the image: 0.5 s for 100 MB with 100 000 rows (BenchmarkAdopt).
+// Most of the time is spent reading the image (BenchmarkAdopt).
 // Meanwhile there are two key indexes in memory. Replacing the files takes milliseconds, between two steps of the disk
 // writer.
 func (s *Store) Adopt(image string) error { return s.AdoptWithin(image, anyRoom) }

@@ -10,19 +10,6 @@ import (
 	"testing"
 )
 
-// Measured on 2026-11-22, 2 cores shared with other work, go1.26, linux/amd64:
-//
-//	Append     5.0 µs a put
-//	Get       20   µs a row from disk
-//	List       4.1 ms for 500 rows of 1 KiB from disk
-//	Open     450   ms for 100 000 revisions
-//	Hash      78   ms for 20 000 revisions
-//	Publish   30   ns an empty batch, with none or a thousand goroutines that wait for later
-//	          indexes; 0.2 µs more for each goroutine it wakes
-//	Adopt    500   ms for 100 MB of 100 000 keys, 1.6 s of 500 000; memory grows by
-//	          21 and 78 MB meanwhile, on 35 and 131 MB. quick_check is 130 ms of it,
-//	          the scan of the keys most of the rest
-
 // fill puts n keys with values of size bytes, 1000 in a batch.
 func fill(b testing.TB, s *Store, n, size int) {
 	b.Helper()
