@@ -47,7 +47,7 @@ func (m *heldMessage) buffers() mem.BufferSlice {
 	return mem.BufferSlice{mem.NewBuffer(&p.data, p)}
 }
 
-// requestRoom is what watchers leave of the share of their connection.
+// Watchers leave requestRoom bytes of the share of their connection free.
 const requestRoom = 256 << 10
 
 // watcherMemory gives watchers memory from the share of their connection. It implements watch.Memory.

@@ -32,7 +32,7 @@ func (v version) signedID() signedID {
 	return signedID(v.id)
 }
 
-// entry is what the index knows of one key; zero if it knows nothing. It is valid until the index changes. For the
+// entry has the versions of one key; zero if the index has none. It is valid until the index changes. For the
 // newest version it has everything except the value. So counts, lists of keys, comparisons and questions about leases
 // read no row, if they are about the newest revision.
 //

@@ -41,7 +41,7 @@ func (d *Deferred) Release() {
 	}
 }
 
-// responseState is what is known of the response to the current command.
+// responseState describes the response to the current command.
 type responseState struct {
 	mayDefer bool
 	bytes    int       // of its rows

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// connBytes is what net/http needs for a connection: its buffers, and the stacks of two goroutines.
+	// connBytes is the memory of a connection in net/http: its buffers, and the stacks of two goroutines.
 	connBytes = 24 << 10
 	// stepBytes is how much a client must read or send within memory.StallTime to make progress.
 	stepBytes = 32 << 10

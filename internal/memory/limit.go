@@ -14,7 +14,7 @@ import (
 	"sync"
 )
 
-// addressSpace is what a process of 32 bits can count on. Linux leaves it 2 or 3 GiB, with gaps.
+// addressSpace bounds the memory of a process of 32 bits. Linux leaves it 2 or 3 GiB, with gaps.
 const addressSpace = 3 << 29
 
 // goLimitAtStart is GOMEMLIMIT, or math.MaxInt64.

@@ -6,9 +6,9 @@ const (
 	fileBytes = 18 << 20
 	// usualOutside is the memory of SQLite, which Go does not count.
 	usualOutside = 4 << 20
-	// runtimeBytes is what Go counts of a member without keys and clients, with room for some garbage.
+	// runtimeBytes is Go's memory in a member without keys and clients, with room for some garbage.
 	runtimeBytes = 10 << 20
-	// leastShared is what the parts share if the limit is too low for them.
+	// leastShared is divided among the parts if the limit is too low for them.
 	leastShared = 12 << 20
 	// leastConnections is enough for one API server of Kubernetes, with 90 connections and 60 watches.
 	// Under a low limit, it is taken from the keys.

@@ -36,7 +36,7 @@ type tail struct {
 	retired bool
 }
 
-// openTail opens the last segment of the list. scan is what Examine has read of it.
+// openTail opens the last segment of the list. scan is Examine's result for it.
 func (a *appender) openTail(scan *segmentScan) error {
 	list := a.segments.meta.read().state
 	if len(list.Segments) == 0 {
