@@ -11,7 +11,7 @@ import (
 
 const (
 	// The headroom is the garbage that may gather between two collections. It lies between these.
-	minHeadroom = 1 << 20
+	minHeadroom = 512 << 10
 	maxHeadroom = 32 << 20
 	// balance weighs memory against the collector's CPU time, in seconds: see headroom.
 	balance = 0.5

@@ -44,9 +44,9 @@ func TestHeadroom(t *testing.T) {
 		scanned, live, rate float64
 		mib, percent        int
 	}{
-		{"just started", 0, 0, 0, 1, 25},
-		{"an idle Kubernetes", 4 * mib, 8 * mib, 30 << 10, 1, 13},
-		{"idle with a large index", 4 * mib, 200 * mib, 30 << 10, 1, 1},
+		{"just started", 0, 0, 0, 0, 13},
+		{"an idle Kubernetes", 4 * mib, 8 * mib, 30 << 10, 0, 7},
+		{"idle with a large index", 4 * mib, 200 * mib, 30 << 10, 0, 1},
 		{"small puts", 8 * mib, 16 * mib, 36 * mib, 12, 75},
 		{"large puts", 8 * mib, 32 * mib, 900 * mib, 32, 100},
 		{"large puts beside many v2 keys", 400 * mib, 800 * mib, 900 * mib, 200, 25},
