@@ -22,7 +22,7 @@ import (
 
 // maxIdleWorkers is how many goroutines wait for another call after their handler has returned. Their stacks
 // have grown already, which takes a new goroutine longer than a small call.
-const maxIdleWorkers = 64
+const maxIdleWorkers = 16
 
 // acceptPause keeps Serve from spinning while Accept fails.
 const acceptPause = 50 * time.Millisecond
