@@ -62,6 +62,7 @@ type diskWriter struct {
 	usedBytes      atomic.Int64 // bytes of the pages that are not free
 	rowsWritten    atomic.Int64
 	hasChecksums   atomic.Bool
+	hasRead        atomic.Bool           // since the last rest
 	err            atomic.Pointer[error] // of the last attempt to write; nil after a success
 
 	sinceCheckpoint struct {
@@ -82,7 +83,7 @@ type diskWriter struct {
 	// Invariant: until it is on disk, nothing is written, and nothing in the file counts as
 	// durable.
 	walUnsynced bool
-	restAt      time.Time // see restIfDue; zero if there was no flush since the last rest
+	restAt      time.Time // see restIfDue; zero if none is planned
 
 	// mu guards progress. This channel is closed and replaced by signalProgress, to wake waitUntil.
 	mu       sync.Mutex

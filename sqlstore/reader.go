@@ -107,6 +107,7 @@ func (s *Store) read(fn func(*reader) error) error {
 		return err
 	}
 	defer s.releaseReader(r)
+	s.diskWriter.noteRead()
 	err = fn(r)
 	if errors.Is(err, ErrUnreadable) {
 		_ = r.conn.exec("PRAGMA shrink_memory") // the disk may return the page rightly next time
