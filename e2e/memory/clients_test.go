@@ -245,9 +245,15 @@ func (l *load) putHot(i, valueBytes int) []byte {
 	ctx, cancel := context.WithTimeout(l.t.Context(), answerDeadline)
 	defer cancel()
 	value := valueOf(i, valueBytes)
-	_, err := l.kv.Put(ctx, &pb.PutRequest{Key: hotKey, Value: value}, grpc.WaitForReady(true))
-	must(l.t, err)
-	return value
+	for {
+		_, err := l.kv.Put(ctx, &pb.PutRequest{Key: hotKey, Value: value}, grpc.WaitForReady(true))
+		// The member has closed the idle connection for others, and has not begun the put.
+		isUnsent := status.Convert(err).Message() == "the connection is draining"
+		if !isUnsent || l.times == 1 {
+			must(l.t, err)
+			return value
+		}
+	}
 }
 
 // callAtOnce makes n calls at the same time, on a number of connections. Under the plain load all must succeed.
