@@ -61,7 +61,7 @@ func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, 
 	below := MakeID(rev+1, 0)
 	for c, _ := j.tailCommit(rev); c != nil; c, _ = j.tailCommit((below - 1).Rev()) {
 		last := min(below, MakeID(c.Rev, c.Len())) - 1
-		rows, _, err := c.part(Span{}, last-last%partRows)
+		rows, _, err := c.part(Span{}, last-last%c.partRows())
 		if err != nil {
 			break // the commit is flushed, and the file has what is left of it
 		}

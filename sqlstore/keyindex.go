@@ -123,16 +123,22 @@ type keyIndex struct {
 	times  timeIndex
 	ids    idRuns
 	head   [64]byte // room for appendHead
+
+	copyBytes int64 // sum of copyBytes for all entries
 }
 
 func newKeyIndex() *keyIndex {
 	return &keyIndex{entries: packed.New(isCompactible), leased: packed.New(nil)}
 }
 
+// copyBytes returns the memory that is set aside for a copy of a long key. The index may have only its last bytes,
+// but a large commit and the history keep whole keys.
+func copyBytes(key string) int64 { return max(int64(len(key))-1<<10, 0) }
+
 // bytes returns the memory of the index.
 func (x *keyIndex) bytes() int64 {
 	const itemBytes = 24 // of an idRun, and of a timeBlock
-	return x.entries.Bytes() + x.leased.Bytes() + itemBytes*int64(cap(x.ids.runs)+cap(x.times.blocks))
+	return x.entries.Bytes() + x.leased.Bytes() + x.copyBytes + itemBytes*int64(cap(x.ids.runs)+cap(x.times.blocks))
 }
 
 func (x *keyIndex) get(key string) (e entry) {
@@ -187,6 +193,7 @@ func (x *keyIndex) setHead(e *entry, key string, v version) {
 	head := appendHead(x.head[:0], v)
 	if e.size == 0 {
 		x.entries.Insert(e.place, key, head)
+		x.copyBytes += copyBytes(key)
 	} else {
 		x.entries.Splice(e.place, len(e.ids), e.size, head)
 	}
@@ -276,6 +283,7 @@ func (x *keyIndex) prune(cuts []cut) {
 	for _, c := range cuts {
 		if e := x.get(c.key); c.size == len(e.ids) {
 			x.entries.Remove(c.key)
+			x.copyBytes -= copyBytes(c.key)
 		} else {
 			x.entries.Splice(e.place, 0, c.size, nil)
 		}

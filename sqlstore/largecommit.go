@@ -10,12 +10,12 @@ const (
 	// keptDeletionBytes bounds the rows that the deletions of ranges and leases keep in one batch. Further
 	// tombstones are only in the key index, and make their commit large.
 	keptDeletionBytes = 256 << 10
-	// partRows is how many rows of a commit are read together. Parts begin at multiples of it.
-	partRows = 256
+	// maxPartRows is how many rows of a commit are read together, unless their keys are long.
+	maxPartRows = 256
 )
 
-// deletionRun stands for tombstones that follow each other in the order of their IDs and of their keys. They are in
-// the same part. The index finds them among the keys from firstKey to lastKey, by their IDs.
+// deletionRun stands for tombstones that follow each other in the order of their IDs and of their keys, at most
+// maxPartRows. The index finds them among the keys from firstKey to lastKey, by their IDs.
 type deletionRun struct {
 	first, last       ID
 	firstKey, lastKey string
@@ -26,19 +26,21 @@ type deletionRun struct {
 // Invariant: the index has all of them while the commit is in the tail. A compaction changes the index only after a
 // flush, and a flush drops the commit from the tail.
 type deletionRuns struct {
-	s    *Store
-	runs []deletionRun // ascending
-	rows int
+	s          *Store
+	runs       []deletionRun // ascending
+	rows       int
+	longestKey int
 }
 
 // add adds a tombstone. isNext says that it follows the one before, with a higher key.
 func (d *deletionRuns) add(id ID, key string, isNext bool) {
-	if !isNext || id%partRows == 0 {
+	if !isNext || id%maxPartRows == 0 {
 		d.runs = append(d.runs, deletionRun{first: id, firstKey: key})
 	}
 	run := &d.runs[len(d.runs)-1]
 	run.last, run.lastKey = id, key
 	d.rows++
+	d.longestKey = max(d.longestKey, len(key))
 }
 
 // IsLarge reports whether Rows lacks some of the commit's deletions. Each returns all rows. Only Writer.Publish returns
@@ -85,10 +87,19 @@ func (c *Commit) keptBelow(id ID) int {
 	return sort.Search(len(c.Rows), func(i int) bool { return c.Rows[i].ID >= id })
 }
 
+// partRows returns how many rows are read together. Parts begin at multiples of that.
+func (c *Commit) partRows() ID {
+	n := maxPartRows
+	for c.IsLarge() && n > 1 && c.deleted.longestKey > readAheadBytes/n {
+		n /= 2
+	}
+	return ID(n)
+}
+
 // part returns the rows from an ID to the end of its part, and the ID at which the next part or revision begins.
 // Rows outside span may be left out. The error is that of Each.
 func (c *Commit) part(span Span, from ID) (rows []Row, next ID, err error) {
-	next = from - from%partRows + partRows
+	next = from - from%c.partRows() + c.partRows()
 	if next >= MakeID(c.Rev, c.Len()) {
 		next = MakeID(c.Rev+1, 0)
 	}
@@ -100,7 +111,7 @@ func (c *Commit) part(span Span, from ID) (rows []Row, next ID, err error) {
 	runs = runs[sort.Search(len(runs), func(i int) bool { return runs[i].last >= from }):]
 	for ; len(runs) > 0 && runs[0].first < next; runs = runs[1:] {
 		run := runs[0]
-		run.first, run.firstKey = max(run.first, from), max(run.firstKey, span.Key)
+		run.first, run.last, run.firstKey = max(run.first, from), min(run.last, next-1), max(run.firstKey, span.Key)
 		rows = s.appendTombstones(rows, run, span)
 	}
 	rows = append(rows, kept...)

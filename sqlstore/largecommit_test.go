@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -213,5 +214,60 @@ func TestRowsBackwardWhileALargeCommitIsCompacted(t *testing.T) {
 	})
 	if err != nil || live != s.Stats().Keys {
 		t.Errorf("got %d keys, %v; want %d", live, err, s.Stats().Keys)
+	}
+}
+
+// TestDeletionOfLongKeys has keys that share nearly all their bytes, so the index is far smaller than they are.
+func TestDeletionOfLongKeys(t *testing.T) {
+	const keys, keyBytes = 150, 50_000
+	deleteAll := func(atOnce bool) (*Store, *Commit) {
+		s := newStore(t, Config{FlushAge: time.Hour, FlushBytes: 1 << 30, JournalBytes: 1 << 20})
+		w := s.Writer()
+		longKey := func(i int) string { return strings.Repeat("k", keyBytes) + manyKey(i) }
+		w.Begin(0)
+		for i := range keys {
+			w.Put(longKey(i), nil, 1)
+		}
+		w.End()
+		w.Publish(1)
+		flush(t, s)
+		for piece := range s.LeaseKeyPieces(1) {
+			if len(piece)*keyBytes > readAheadBytes {
+				t.Errorf("a piece of the keys of a lease has %d long ones", len(piece))
+			}
+		}
+		w.Begin(0)
+		if atOnce {
+			w.DeleteLeaseKeys(1)
+		}
+		for i := range keys {
+			w.Delete(longKey(i))
+		}
+		w.End()
+		return s, w.Publish(2)[0]
+	}
+	s, commit := deleteAll(true)
+	if rows, _, err := commit.part(Span{}, MakeID(commit.Rev, 0)); err != nil || len(rows)*keyBytes > readAheadBytes {
+		t.Errorf("a part of the commit has %d long keys, %v", len(rows), err)
+	}
+	want, _ := deleteAll(false)
+	for _, name := range []string{"HistoryFrom", "Journal.Rows", "Journal.RowsBackward"} {
+		var found [2][]ID
+		for i, s := range []*Store{s, want} {
+			err := rowReaders[name](s, func(a ...any) {
+				if row, ok := a[0].(Row); ok {
+					found[i] = append(found[i], row.ID)
+				}
+			})
+			if err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		if !slices.Equal(found[0], found[1]) || len(found[0]) < keys {
+			t.Errorf("%s: the %d rows differ from the %d wanted", name, len(found[0]), len(found[1]))
+		}
+	}
+	if got := s.Stats().KeyBytes; got < keys*keyBytes*9/10 {
+		t.Errorf("KeyBytes is %d, want room for a copy of the keys", got)
 	}
 }

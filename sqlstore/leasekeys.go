@@ -5,6 +5,9 @@ import (
 	"math"
 )
 
+// leasePieceBytes bounds a piece of the keys of a lease, and so the time for which mu is locked.
+const leasePieceBytes = indexChunk * RowOverhead
+
 // LeaseKeys returns the keys that are attached to a lease in the newest applied state, in their order.
 func (s *Store) LeaseKeys(lease int64) []string { return s.firstLeaseKeys(lease, "", math.MaxInt) }
 
@@ -12,7 +15,7 @@ func (s *Store) LeaseKeys(lease int64) []string { return s.firstLeaseKeys(lease,
 func (s *Store) LeaseKeyPieces(lease int64) iter.Seq[[]string] {
 	return func(yield func([]string) bool) {
 		for from := ""; ; {
-			keys := s.firstLeaseKeys(lease, from, indexChunk)
+			keys := s.firstLeaseKeys(lease, from, leasePieceBytes)
 			if len(keys) == 0 || !yield(keys) {
 				return
 			}
@@ -24,13 +27,14 @@ func (s *Store) LeaseKeyPieces(lease int64) iter.Seq[[]string] {
 // LeaseHasKeys reports whether any key is attached to a lease.
 func (s *Store) LeaseHasKeys(lease int64) bool { return len(s.firstLeaseKeys(lease, "", 1)) > 0 }
 
-// firstLeaseKeys returns up to n keys of a lease that are not below from.
-func (s *Store) firstLeaseKeys(lease int64, from string, n int) (keys []string) {
+// firstLeaseKeys returns the keys of a lease that are not below from, until they have taken room bytes.
+func (s *Store) firstLeaseKeys(lease int64, from string, room int) (keys []string) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	s.index.ascendLease(lease, from, func(key []byte) bool {
 		keys = append(keys, string(key))
-		return len(keys) < n
+		room -= RowOverhead + len(key)
+		return room > 0
 	})
 	return keys
 }
