@@ -2,6 +2,7 @@ package sqlstore
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -234,9 +235,16 @@ func (w *Writer) IsFull() bool {
 	return w.batchBytes >= w.s.cfg.FlushBytes || w.deletionBytes >= keptDeletionBytes
 }
 
+// largeRecordBytes is the size from which a record replaces its older versions before Publish.
+const largeRecordBytes = 2 << 10
+
 // SetRecord stores a record. It reaches the disk in the same flush as the keys.
 func (w *Writer) SetRecord(kind, name string, data []byte) {
-	w.records = append(w.records, recordChange{recordKey{kind, name}, data})
+	key := recordKey{kind, name}
+	if len(data) >= largeRecordBytes { // each small command of an entry may write it again
+		w.records = slices.DeleteFunc(w.records, func(older recordChange) bool { return older.key == key })
+	}
+	w.records = append(w.records, recordChange{key, data})
 	w.batchBytes += int64(len(name) + len(data))
 	w.note(Update{Kind: UpdateRecord, Record: Record{kind, name, data}})
 }

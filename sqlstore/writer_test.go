@@ -39,3 +39,18 @@ func TestBumpMarkCompacted(t *testing.T) {
 		t.Errorf("after a restart at revision %d, floor %d; want %d for both", s.Rev(), s.Floor(), rev+101)
 	}
 }
+
+// TestLargeRecordChangesOften has a role that gets a thousand permissions in one raft entry.
+func TestLargeRecordChangesOften(t *testing.T) {
+	s := newStore(t, Config{})
+	w := s.Writer()
+	for i := range 1000 {
+		w.Begin(0)
+		w.SetRecord("role", "a", make([]byte, 10_000+i))
+		w.End()
+	}
+	if len(w.records) != 1 || len(w.records[0].data) != 10_999 {
+		t.Errorf("the writer keeps %d versions of the record, want the newest one", len(w.records))
+	}
+	w.Publish(1)
+}
