@@ -19,17 +19,26 @@ const (
 
 var merge = proto.UnmarshalOptions{Merge: true}
 
+// firstField returns the first field of a message, and its size; negative if there is none. field is nil unless it
+// consists of bytes.
+func firstField(message []byte) (number protowire.Number, field []byte, size int) {
+	number, kind, size := protowire.ConsumeField(message)
+	if size > 0 && kind == protowire.BytesType {
+		_, _, tag := protowire.ConsumeTag(message)
+		field, _ = protowire.ConsumeBytes(message[tag:])
+	}
+	return number, field, size
+}
+
 // cutLargeField returns the bytes of a field that takes most of a message, and the fields around it. field is nil
 // if there is none, or if the message is too small to have memory of its own.
 func cutLargeField(message []byte, number protowire.Number) (before, field, after []byte) {
 	for rest := message; len(rest) >= wire.OwnRequestBytes; {
-		got, kind, n := protowire.ConsumeField(rest)
+		got, field, n := firstField(rest)
 		if n < 0 {
 			break
 		}
-		if got == number && kind == protowire.BytesType && n >= len(message)-len(message)/8 {
-			_, _, tag := protowire.ConsumeTag(rest)
-			field, _ = protowire.ConsumeBytes(rest[tag:])
+		if got == number && field != nil && n >= len(message)-len(message)/8 {
 			return message[:len(message)-len(rest)], field[:len(field):len(field)], rest[n:]
 		}
 		rest = rest[n:]
@@ -61,4 +70,25 @@ func decodeTxn(request []byte, r *pb.TxnRequest) bool {
 	}
 	r.Success = append(r.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 	return merge.Unmarshal(after, r) == nil
+}
+
+// countOps returns the number of operations and comparisons in an encoded transaction. It stops beyond limit.
+func countOps(request []byte, limit int) (n int) {
+	for _, op, size := firstField(request); size > 0 && n <= limit; _, op, size = firstField(request) {
+		request = request[size:]
+		n++
+		for number, nested, size := firstField(op); size > 0; number, nested, size = firstField(op) {
+			op = op[size:]
+			if number == opTxn {
+				n += countOps(nested, limit-n)
+			}
+		}
+	}
+	return n
+}
+
+// hasFewOps reports whether the memory of an encoded transaction also covers its operations.
+func hasFewOps(request []byte) bool {
+	few := 8 + len(request)/64
+	return countOps(request, few) <= few
 }

@@ -23,7 +23,7 @@ func placeDelete(c placedCall, request []byte) bool {
 
 func placeTxn(c placedCall, request []byte) bool {
 	r := new(pb.TxnRequest)
-	return decodeTxn(request, r) && checkTxn(r, c.s.cfg.MaxTxnOps) == nil &&
+	return hasFewOps(request) && decodeTxn(request, r) && checkTxn(r, c.s.cfg.MaxTxnOps) == nil &&
 		!txn.ReadOnly(r) && areFew(readsIn(r)) && placeWrite(c, r, request)
 }
 

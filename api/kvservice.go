@@ -7,6 +7,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"limpet/sqlstore"
 	"limpet/txn"
@@ -24,7 +27,7 @@ func kvService() *grpc.ServiceDesc {
 		case "Put":
 			d.Methods[i].Handler = handler(pb.KV_Put_FullMethodName, (*kvServer).answerPut)
 		case "Txn":
-			d.Methods[i].Handler = handler(pb.KV_Txn_FullMethodName, (*kvServer).answerTxn)
+			d.Methods[i].Handler = handleTxn
 		case "DeleteRange":
 			d.Methods[i].Handler = handler(pb.KV_DeleteRange_FullMethodName, (*kvServer).answerDelete)
 		}
@@ -45,6 +48,23 @@ func handler[Req any](method string, call func(*kvServer, context.Context, *Req)
 		}
 		return intercept(ctx, req, &grpc.UnaryServerInfo{Server: srv, FullMethod: method}, run)
 	}
+}
+
+// handleTxn is the handler of Txn. It decodes a request only when there is memory for its operations.
+func handleTxn(srv any, ctx context.Context, receive func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
+	decode := func(r any) error {
+		raw := new(emptypb.Empty) // it keeps all fields as unknown ones
+		err := receive(raw)
+		request := raw.ProtoReflect().GetUnknown()
+		if err == nil && !hasFewOps(request) {
+			err = srv.(*kvServer).s.reserveOps(ctx, request)
+		}
+		if err == nil && !decodeTxn(request, r.(*pb.TxnRequest)) {
+			return status.Error(codes.Internal, "grpc: failed to unmarshal the received message")
+		}
+		return err
+	}
+	return handler(pb.KV_Txn_FullMethodName, (*kvServer).answerTxn)(srv, ctx, decode, i)
 }
 
 // answerRange answers a Range. An ordinary read of one key never reaches it, see Put.

@@ -1,11 +1,13 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -138,4 +140,19 @@ func (s *Server) Hold(ctx context.Context, n int64) (release func(), err error) 
 		return c.reserve(n)
 	})
 	return release, err
+}
+
+// reserveOps waits for the memory of the operations of an encoded transaction, and keeps it until ctx ends. Every
+// member must decode them, so the smallest one limits their number. A transaction that is not nested always fits.
+func (s *Server) reserveOps(ctx context.Context, request []byte) error {
+	const opBytes = 1 << 10 // decoded, and with its response; in the request it may have two bytes
+	room := cmp.Or(s.cfg.KeyMemory.Usage().Limit, s.cfg.AnswerBytes) / 2
+	limit := max(int(min(room/opBytes, 1<<30)), 3*min(s.cfg.MaxTxnOps, len(request)))
+	n := countOps(request, limit)
+	if n > limit {
+		return rpctypes.ErrGRPCTooManyOps
+	}
+	hold := s.txnOps.HoldFor(ctx)
+	defer context.AfterFunc(ctx, hold.Close)
+	return wireError(hold.Await(ctx, min(int64(n)*opBytes, s.txnOps.Largest())))
 }

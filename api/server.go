@@ -93,6 +93,7 @@ type Server struct {
 	// classicEvents takes the place of pieces with grpc-go's server. Its stalled clients cannot be ended, so they
 	// must not have the memory for answers.
 	classicEvents *memory.Pool
+	txnOps        *memory.Pool // see reserveOps. Its holders may wait for Memory.Answers, so it is a pool of its own.
 	pieces        *pieceCache
 	slow          *slowLog
 	requests      gatewayRequests
@@ -116,6 +117,7 @@ func New(cfg Config) *Server {
 	return &Server{
 		cfg: cfg, log: cfg.Logger, pieces: newPieceCache(cfg.AnswerBytes / pieceShare),
 		classicEvents: memory.NewPool(cfg.AnswerBytes / pieceShare),
+		txnOps:        memory.NewPool(cfg.AnswerBytes / 2),
 		slow:          newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest),
 	}
 }
