@@ -2,13 +2,16 @@ package sqlstore
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 	"sort"
+
+	"limpet/internal/packed"
 )
 
 const (
 	// keptDeletionBytes bounds the rows that the deletions of ranges and leases keep in one batch. Further
-	// tombstones are only in the key index, and make their commit large.
+	// tombstones are only in runs, and make their commit large.
 	keptDeletionBytes = 256 << 10
 	// maxPartRows is how many rows of a commit are read together, unless their keys are long.
 	maxPartRows = 256
@@ -19,6 +22,9 @@ const (
 type deletionRun struct {
 	first, last       ID
 	firstKey, lastKey string
+	// The keys of a lease can be far apart, so their run lists them. keyIndex.leased has just freed as much memory.
+	// Each has the uvarints shared and n, and the n bytes after those that it shares with the key before, or firstKey.
+	listed []byte
 }
 
 // deletionRuns has the tombstones of a large commit that are not among its Rows.
@@ -33,11 +39,16 @@ type deletionRuns struct {
 }
 
 // add adds a tombstone. isNext says that it follows the one before, with a higher key.
-func (d *deletionRuns) add(id ID, key string, isNext bool) {
+func (d *deletionRuns) add(id ID, key string, isNext, ofLease bool) {
 	if !isNext || id%maxPartRows == 0 {
-		d.runs = append(d.runs, deletionRun{first: id, firstKey: key})
+		d.runs = append(d.runs, deletionRun{first: id, firstKey: key, lastKey: key})
 	}
 	run := &d.runs[len(d.runs)-1]
+	if ofLease {
+		shared := packed.CommonPrefix(run.lastKey, key)
+		run.listed = binary.AppendUvarint(run.listed, uint64(shared))
+		run.listed = append(binary.AppendUvarint(run.listed, uint64(len(key)-shared)), key[shared:]...)
+	}
 	run.last, run.lastKey = id, key
 	d.rows++
 	d.longestKey = max(d.longestKey, len(key))
@@ -110,9 +121,7 @@ func (c *Commit) part(span Span, from ID) (rows []Row, next ID, err error) {
 	s, runs := c.deleted.s, c.deleted.runs
 	runs = runs[sort.Search(len(runs), func(i int) bool { return runs[i].last >= from }):]
 	for ; len(runs) > 0 && runs[0].first < next; runs = runs[1:] {
-		run := runs[0]
-		run.first, run.last, run.firstKey = max(run.first, from), min(run.last, next-1), max(run.firstKey, span.Key)
-		rows = s.appendTombstones(rows, run, span)
+		rows = s.appendTombstones(rows, runs[0], span, max(runs[0].first, from), min(runs[0].last, next-1))
 	}
 	rows = append(rows, kept...)
 	slices.SortFunc(rows, func(a, b Row) int { return cmp.Compare(a.ID, b.ID) })
@@ -124,13 +133,24 @@ func (c *Commit) part(span Span, from ID) (rows []Row, next ID, err error) {
 	return rows, next, err
 }
 
-// appendTombstones appends the rows of a run that are in span. The run must not begin before span.
-func (s *Store) appendTombstones(rows []Row, run deletionRun, span Span) []Row {
-	s.eachEntry(run.firstKey, func(key []byte, e *entry) bool {
+// appendTombstones appends the rows of a run from one ID to another. It may leave out those outside span.
+func (s *Store) appendTombstones(rows []Row, run deletionRun, span Span, first, last ID) []Row {
+	if b := run.listed; b != nil {
+		for id, key := run.first, []byte(run.firstKey); id <= last; id++ {
+			shared, i := binary.Uvarint(b)
+			n, j := binary.Uvarint(b[i:])
+			key, b = append(key[:shared], b[i+j:][:n]...), b[i+j:][n:]
+			if id >= first {
+				rows = append(rows, Row{ID: id, Key: string(key)})
+			}
+		}
+		return rows
+	}
+	s.eachEntry(max(run.firstKey, span.Key), func(key []byte, e *entry) bool {
 		if string(key) > run.lastKey || !span.Contains(stringOf(key)) {
 			return false
 		}
-		if id := e.ids.before(run.last + 1).id(); id >= run.first {
+		if id := e.ids.before(last + 1).id(); id >= first {
 			rows = append(rows, Row{ID: id, Key: string(key)})
 		}
 		return true

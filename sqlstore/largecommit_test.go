@@ -271,3 +271,19 @@ func TestDeletionOfLongKeys(t *testing.T) {
 		t.Errorf("KeyBytes is %d, want room for a copy of the keys", got)
 	}
 }
+
+// The keys of a lease can lie anywhere in the index. If many leases end at once, a walk for each would take seconds.
+func TestDeletedKeysOfALeaseNeedNoIndex(t *testing.T) {
+	_, commits := deleteMany(t, true)
+	revoked := commits[1]
+	revoked.deleted.s = newStore(t, Config{})
+	next := 1
+	err := revoked.Each(func(r *Row) {
+		if r.Key == manyKey(next) {
+			next += 3
+		}
+	})
+	if err != nil || next != manyKeys+1 {
+		t.Errorf("got the keys below number %d, %v; want all", next, err)
+	}
+}

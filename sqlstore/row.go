@@ -94,7 +94,7 @@ func (c *Commit) size() int64 {
 	}
 	if c.IsLarge() {
 		for _, run := range c.deleted.runs {
-			n += RowOverhead + int64(len(run.firstKey)+len(run.lastKey))
+			n += RowOverhead + int64(len(run.firstKey)+len(run.lastKey)+cap(run.listed))
 		}
 	}
 	return n

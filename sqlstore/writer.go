@@ -144,7 +144,7 @@ func (w *Writer) DeleteRange(key, end string) int {
 	isNext := false
 	// This cannot fail: the index has all that it reads, and the view is not below the floor.
 	n, _ := w.View().Each(key, end, RangeOptions{KeysOnly: true}, func(row *Row) error {
-		isNext = w.deleteInOrder(row.Key, isNext)
+		isNext = w.deleteInOrder(row.Key, isNext, false)
 		return nil
 	})
 	return n
@@ -155,7 +155,7 @@ func (w *Writer) DeleteLeaseKeys(lease int64) (n int) {
 	isNext := false
 	for keys := range w.s.LeaseKeyPieces(lease) {
 		for _, key := range keys {
-			isNext = w.deleteInOrder(key, isNext)
+			isNext = w.deleteInOrder(key, isNext, true)
 		}
 		n += len(keys)
 	}
@@ -164,7 +164,7 @@ func (w *Writer) DeleteLeaseKeys(lease int64) (n int) {
 
 // deleteInOrder deletes one of many keys, which must exist. It reports whether the tombstone is in a run. isNext is
 // that result for the key before, which must be lower.
-func (w *Writer) deleteInOrder(key string, isNext bool) (inRun bool) {
+func (w *Writer) deleteInOrder(key string, isNext, ofLease bool) (inRun bool) {
 	w.s.mu.Lock()
 	defer w.s.mu.Unlock()
 	if w.deletionBytes < keptDeletionBytes {
@@ -177,7 +177,7 @@ func (w *Writer) deleteInOrder(key string, isNext bool) (inRun bool) {
 	if !w.openCommit.IsLarge() {
 		w.openCommit.deleted = &deletionRuns{s: w.s}
 	}
-	w.openCommit.deleted.add(id, key, isNext)
+	w.openCommit.deleted.add(id, key, isNext, ofLease)
 	return true
 }
 

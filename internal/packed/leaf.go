@@ -61,7 +61,7 @@ func appendHeader(b []byte, shared, suffixLen, valueLen int) []byte {
 // predecessor than key does is below key, and one that shares less is above it.
 func (l *leaf) seek(key string) ([]byte, spot) {
 	data, offset := l.data, 0
-	matched := commonPrefix(l.low, key)
+	matched := CommonPrefix(l.low, key)
 	for offset < len(data) {
 		h := data[offset : offset+3]
 		shared, suffix := int(h[0]), offset+3
@@ -91,7 +91,8 @@ func (l *leaf) seek(key string) ([]byte, spot) {
 	return nil, spot{offset, matched, 0}
 }
 
-func commonPrefix(a, b string) int {
+// CommonPrefix returns the length of the longest prefix that a and b share.
+func CommonPrefix(a, b string) int {
 	n := 0
 	for limit := min(len(a), len(b)); n+8 <= limit && a[n:n+8] == b[n:n+8]; {
 		n += 8
