@@ -31,7 +31,6 @@ var errMemoryUsed = errors.New("api: the memory for answers is in use")
 // reservation reserves memory for one response. Only one goroutine may use it.
 type reservation struct {
 	hold   *memory.Hold
-	ctx    context.Context
 	size   int64 // reserved so far
 	plain  int64 // size without the weight
 	credit int64 // bytes of hold that the response has waited for, and not reserved yet
@@ -126,7 +125,7 @@ func (s *Server) withMemory(ctx context.Context, build func(*reservation) error)
 
 func (s *Server) newReservation(ctx context.Context) *reservation {
 	holder, isJSON := s.holderOf(ctx)
-	c := &reservation{hold: s.cfg.Memory.Answers.HoldFor(holder), ctx: ctx}
+	c := &reservation{hold: s.cfg.Memory.Answers.HoldFor(holder)}
 	if isJSON {
 		c.httpRequest, c.oneValue = holder, int64(s.cfg.MaxRequestBytes)+pieceBytes
 	}
