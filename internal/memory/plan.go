@@ -18,7 +18,6 @@ const (
 // Plan divides the memory of a member, in bytes. Clients may borrow what the keys do not use (Budget.Borrow), but
 // the keys get it back. The parts are never all in use, and what they leave is for garbage.
 type Plan struct {
-	Limit       int64 // all that the process may use
 	Keys        int64 // the index of the keys, leases, users and v2 keys
 	Requests    int64 // requests that are being read, or wait for the log
 	Answers     int64 // answers and events that clients have not read yet
@@ -31,7 +30,6 @@ func PlanFor(limit int64) Plan {
 	percent := max(heapLimit(limit, usualOutside)-runtimeBytes, leastShared) / 100
 	connections := max(14*percent, min(leastConnections, 40*percent))
 	return Plan{
-		Limit:       limit,
 		Keys:        62*percent - connections,
 		Requests:    8 * percent,
 		Answers:     15 * percent,
