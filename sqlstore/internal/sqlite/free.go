@@ -51,7 +51,7 @@ func giveBack(block, size uintptr) {
 // ReleaseMemory empties the page caches of all connections, and gives their memory back to the kernel. The allocator
 // has no call for the latter, so this takes its free regions as blocks for a moment.
 func ReleaseMemory() {
-	const regions, regionBytes, headBytes = 48, 64 << 10, 64
+	const regions, regionBytes, headBytes = 64, 64 << 10, 64 // it keeps so many regions resident
 	tls := libc.NewTLS()
 	defer tls.Close()
 	sqlite3.Xsqlite3_release_memory(tls, math.MaxInt32)
