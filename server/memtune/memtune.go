@@ -31,7 +31,7 @@ const (
 	// is returned to the system when the process becomes idle, and later if more than minReleased bytes of the
 	// heap are free. Fewer are not worth a collection.
 	maxIdleAllocs = 1 << 20
-	minReleased   = 4 << 20
+	minReleased   = 3 << 19
 )
 
 // Run sets GOGC by the rate of allocations until ctx ends, unless an operator has set it. When the process becomes
