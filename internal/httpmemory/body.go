@@ -1,9 +1,11 @@
 package httpmemory
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -18,15 +20,17 @@ func LimitBody(r *http.Request, inner io.ReadCloser, length int64) io.ReadCloser
 	if length < 0 {
 		length = limit
 	}
-	return &body{ReadCloser: inner, conn: c, length: length, limit: limit}
+	return &body{ReadCloser: inner, conn: c, length: length, limit: limit, isJSON: strings.HasPrefix(r.URL.Path, "/v3")}
 }
 
 type body struct {
 	io.ReadCloser
 	conn          *conn
 	length, limit int64
+	isJSON        bool
 	read          int64
-	reserved      bool
+	objects       int64     // of JSON that were read
+	reserved      int64     // for so many bytes
 	stepBegan     time.Time // when the client began with the present stepBytes
 }
 
@@ -35,15 +39,6 @@ func (b *body) Read(p []byte) (int, error) {
 	c := b.conn
 	if c.stays.Load() || c.state.Load() != handling {
 		return b.ReadCloser.Read(p)
-	}
-	if b.read > b.limit {
-		return 0, fmt.Errorf("the request is larger than the %d bytes that this member has memory for", b.limit)
-	}
-	if b.read > freeBytes && !b.reserved {
-		if err := await(c.ctx, c.request, bodyWeight*b.length); err != nil {
-			return 0, err
-		}
-		b.reserved, b.stepBegan = true, time.Time{}
 	}
 	if b.stepBegan.IsZero() {
 		b.stepBegan = time.Now()
@@ -55,5 +50,29 @@ func (b *body) Read(p []byte) (int, error) {
 		b.stepBegan = time.Time{}
 	}
 	b.read += int64(n)
+	if b.isJSON {
+		b.objects += int64(bytes.Count(p[:n], []byte("{")))
+	}
+	if err := b.reserve(); err != nil {
+		return 0, err
+	}
 	return n, err
+}
+
+// reserve waits for the memory of the whole body, once the part that was read is not small.
+func (b *body) reserve() error {
+	const objectBytes, freeObjects = 128, 32 // an object may have two bytes, but becomes a struct
+	size := b.read + objectBytes*max(b.objects-freeObjects, 0)
+	if size > b.limit {
+		return fmt.Errorf("the request is larger than the %d bytes that this member has memory for", b.limit)
+	}
+	if size <= max(b.reserved, freeBytes) {
+		return nil
+	}
+	b.reserved, b.stepBegan = b.length, time.Time{}
+	if size > b.length {
+		b.reserved = min(4*size, b.limit)
+	}
+	b.conn.request.Close()
+	return await(b.conn.ctx, b.conn.request, bodyWeight*b.reserved)
 }
