@@ -29,9 +29,10 @@ const (
 	tuneInterval = 2 * time.Second
 	// The process counts as idle if it has allocated less than maxIdleAllocs since the last check. Free memory
 	// is returned to the system when the process becomes idle, and later if more than minReleased bytes of the
-	// heap are free. Fewer are not worth a collection.
+	// heap are free, at most once in releasePause. Fewer are not worth a collection.
 	maxIdleAllocs = 1 << 20
 	minReleased   = 3 << 19
+	releasePause  = time.Minute
 )
 
 // Run sets GOGC by the rate of allocations until ctx ends, unless an operator has set it. When the process becomes
@@ -47,7 +48,7 @@ func Run(ctx context.Context) {
 		defer p.stop()
 	}
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}
-	lastAllocs, wasBusy := uint64(0), false
+	lastAllocs, wasBusy, releasedAt := uint64(0), false, time.Time{}
 	for {
 		memory.LimitHeap()
 		if paced {
@@ -56,8 +57,10 @@ func Run(ctx context.Context) {
 		metrics.Read(sample)
 		allocs, free := sample[0].Value.Uint64(), sample[1].Value.Uint64()
 		idle := allocs-lastAllocs < maxIdleAllocs
-		if idle && (wasBusy || free > minReleased) {
+		isWorthIt := free > minReleased && time.Since(releasedAt) >= releasePause
+		if idle && (wasBusy || isWorthIt) {
 			_ = ReleaseMemory() // an operator could not do anything about the error
+			releasedAt = time.Now()
 		}
 		wasBusy, lastAllocs = !idle, allocs
 		if !wait.Tick(ctx.Done(), tuneInterval) {
