@@ -187,14 +187,14 @@ func TestFiguresAreMeasured(t *testing.T) {
 	}
 	const stall = "↓ longest time without a renewal (one every 2 s), card stalled at the leader (s)"
 	for _, c := range []struct{ doc, row, first, second string }{
-		{"README.md", "no elections | kine", "15.1", "0.255"},
-		{"README.md", "single server | limpet", "4.83", "0.654"},
-		{"README.md", "elections, 1 member | limpet", "9.14", "0.953"},
-		{"README.md", "elections, 1 member | etcd", "66.1", "7.33"},
-		{"README.md", stall, "2.61", "65.0"},
-		{"README.md", "↓ time without writes after kill -9 of the leader, 3 members (ms)", "5.52", "1 275"},
-		{"README.md", "↓ time without writes after SIGSTOP of the leader, 3 members (ms)", "1 006", "1 185"},
-		{"README.md", "puts/s, 200 clients (1/s)", "24 410", "11 447"},
+		{"README.md", "no elections | kine", "15.2", "0.252"},
+		{"README.md", "single server | limpet", "5.03", "0.689"},
+		{"README.md", "elections, 1 member | limpet", "9.42", "1.00"},
+		{"README.md", "elections, 1 member | etcd", "66.0", "7.30"},
+		{"README.md", stall, "2.64", "65.0"},
+		{"README.md", "↓ time without writes after kill -9 of the leader, 3 members (ms)", "10.5", "1 168"},
+		{"README.md", "↓ time without writes after SIGSTOP of the leader, 3 members (ms)", "1 010", "1 050"},
+		{"README.md", "puts/s, 200 clients (1/s)", "25 240", "11 619"},
 	} {
 		text, err := os.ReadFile(c.doc)
 		if err != nil {

@@ -4,7 +4,7 @@ package main
 var limits = map[string]string{
 	"put1":    "Each put waits for one sync of the log and one round trip.",
 	"put200":  "Puts share their syncs, so the limit is the CPU, which the server shares with the load generator.",
-	"put1000": "The load generator takes most of the CPU; of the server's, SQLite and the garbage collector take a fifth each.",
+	"put1000": "The load generator takes twice as much of the shared cores as the server.",
 	"txn200":  "An update costs a put, a comparison of the revision, and a deadline.",
 	"get200":  "The load generator takes more of the shared cores than the server.",
 	"list":    "The rows come from the cache, and decoding them costs the client more than sending them costs the server.",
