@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"limpet/sqlstore"
@@ -60,7 +61,8 @@ func handleTxn(srv any, ctx context.Context, receive func(any) error, i grpc.Una
 			err = srv.(*kvServer).s.reserveOps(ctx, request)
 		}
 		if err == nil && !decodeTxn(request, r.(*pb.TxnRequest)) {
-			return status.Error(codes.Internal, "grpc: failed to unmarshal the received message")
+			cause := proto.Unmarshal(request, new(pb.TxnRequest))
+			return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", cause)
 		}
 		return err
 	}
