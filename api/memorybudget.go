@@ -152,6 +152,7 @@ func (s *Server) reserveOps(ctx context.Context, request []byte) error {
 		return rpctypes.ErrGRPCTooManyOps
 	}
 	hold := s.txnOps.HoldFor(ctx)
-	defer context.AfterFunc(ctx, hold.Close)
-	return wireError(hold.Await(ctx, min(int64(n)*opBytes, s.txnOps.Largest())))
+	err := hold.Await(ctx, min(int64(n)*opBytes, s.txnOps.Largest()))
+	context.AfterFunc(ctx, hold.Close)
+	return wireError(err)
 }
