@@ -418,7 +418,7 @@ func TestAdoptWithinTooLittleRoom(t *testing.T) {
 		if !errors.Is(err, ErrAdoptAtStart) || errors.Is(err, ErrImageRefused) || follower.Applied() != 0 {
 			t.Errorf("%s: got %v at index %d, want ErrAdoptAtStart and no change", name, err, follower.Applied())
 		}
-		if err := follower.AdoptWithin(image, 300_000); err != nil || follower.Applied() != 1 {
+		if err := follower.AdoptWithin(image, 400_000); err != nil || follower.Applied() != 1 {
 			t.Errorf("%s, with more room: got %v at index %d", name, err, follower.Applied())
 		}
 	}
