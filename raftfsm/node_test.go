@@ -79,7 +79,16 @@ func TestRestarts(t *testing.T) {
 func TestPowerCuts(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, _ *sim.Network) {
-		m := start(t, sim.TempDir(t), nil)
+		// The copy is made between two writes of the log. Else it could have a record without the one before.
+		dir, copies := sim.TempDir(t), make(chan string)
+		var isCopyDue atomic.Bool
+		m := start(t, dir, func(c *Config) {
+			c.Observe.Sync = func(time.Duration, int) {
+				if isCopyDue.Swap(false) {
+					copies <- copyDir(t, dir)
+				}
+			}
+		})
 		busy := make(chan struct{})      // wakes the test while the writers run
 		acked := make([]atomic.Int64, 4) // by writer: puts acknowledged
 		ctx, cancel := context.WithCancel(t.Context())
@@ -108,7 +117,8 @@ func TestPowerCuts(t *testing.T) {
 			for w := range acked {
 				want[w] = acked[w].Load()
 			}
-			after := start(t, copyDir(t, m.dir), nil)
+			isCopyDue.Store(true)
+			after := start(t, <-copies, nil)
 			for w := range want {
 				var got int64
 				_, _ = fmt.Sscan(after.value(fmt.Sprint("w", w)), &got)
