@@ -90,7 +90,7 @@ func (a *appender) append(logs []*raft.Log) error {
 		return err
 	}
 	if a.tail.end > a.vfs.size/8 { // not before: a member that only starts and stops writes no zeros
-		a.vfs.prepareSpare()
+		a.vfs.prepareSpare(a.tail.end / a.tail.records)
 	}
 	if a.tail.retired {
 		a.rotating.Go(a.rotate) // Owner: appender; close waits for it.

@@ -21,6 +21,10 @@ const (
 	// one write together and later handles them together. With larger writes, each sync of a few
 	// bytes would need twice the CPU time.
 	zeroWriteBytes = 4 << 10
+	// busyZeroWriteBytes replaces it while records have busyRecordBytes on average. Many small writes
+	// would cost more then.
+	busyZeroWriteBytes = 64 << 10
+	busyRecordBytes    = 8 << 10
 	// zeroSyncBytes is how much of it is synced at a time, so that a slow card is never busy for
 	// long.
 	zeroSyncBytes = 256 << 10
@@ -53,7 +57,7 @@ type walFS struct {
 func (w *walFS) create(info segmentInfo) (*walFile, error) {
 	path, size := filepath.Join(w.dir, info.fileName()), int64(info.SizeLimit)
 	if size == 0 {
-		if err := writeZeros(path, 0); err != nil {
+		if err := writeZeros(path, 0, zeroWriteBytes); err != nil {
 			return nil, err
 		}
 	} else if err := w.renameSpare(path, size); err != nil {
@@ -69,7 +73,7 @@ func (w *walFS) create(info segmentInfo) (*walFile, error) {
 func (w *walFS) renameSpare(path string, size int64) error {
 	spare := filepath.Join(w.dir, spareName)
 	if ready := w.takeSpare(spare); !ready || size != w.size {
-		if err := writeZeros(spare, size); err != nil {
+		if err := writeZeros(spare, size, zeroWriteBytes); err != nil {
 			return err
 		}
 	}
@@ -91,8 +95,9 @@ func (w *walFS) takeSpare(path string) bool {
 	return err == nil && info.Size() == w.size
 }
 
-// prepareSpare writes the next spare segment in the background, unless that was done.
-func (w *walFS) prepareSpare() {
+// prepareSpare writes the next spare segment in the background, unless that was done. recordBytes is the mean
+// size of the newest records.
+func (w *walFS) prepareSpare(recordBytes int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.spareDone != nil {
@@ -100,10 +105,14 @@ func (w *walFS) prepareSpare() {
 	}
 	path, done := filepath.Join(w.dir, spareName), make(chan struct{})
 	w.spareDone = done
+	piece := zeroWriteBytes
+	if recordBytes >= busyRecordBytes {
+		piece = busyZeroWriteBytes
+	}
 	// Owner: walFS; ends when the spare is written. close waits for it.
 	go func() {
 		defer close(done)
-		if err := writeZeros(path, w.size); err != nil {
+		if err := writeZeros(path, w.size, piece); err != nil {
 			_ = os.Remove(path) // create will try again, and return the error
 		}
 	}()
@@ -220,14 +229,14 @@ var Fdatasync = func(f *os.File) error {
 	}
 }
 
-// writeZeros creates a file with size zeros and syncs it.
-func writeZeros(path string, size int64) (err error) {
+// writeZeros creates a file with size zeros, piece bytes at a time, and syncs it.
+func writeZeros(path string, size int64, piece int) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	zeros := make([]byte, zeroWriteBytes)
+	zeros := make([]byte, piece)
 	for done := int64(0); done < size; {
 		n := min(int64(len(zeros)), size-done)
 		if _, err := f.Write(zeros[:n]); err != nil {

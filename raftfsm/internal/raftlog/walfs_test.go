@@ -30,7 +30,7 @@ func (w *walFS) mustCreate(t *testing.T, id uint64, size uint32) string {
 
 // awaitSpare prepares the spare segment, and waits until it is complete.
 func (w *walFS) awaitSpare() {
-	w.prepareSpare()
+	w.prepareSpare(0)
 	w.mu.Lock()
 	under := w.spareDone
 	w.mu.Unlock()
@@ -140,7 +140,7 @@ func TestCreateInAMissingFolder(t *testing.T) {
 // is being prepared.
 func TestCreateOfAnotherSize(t *testing.T) {
 	w := newTestWALFS(t)
-	w.prepareSpare()
+	w.prepareSpare(0)
 	w.mustCreate(t, 1, 4<<10)
 }
 
@@ -148,8 +148,9 @@ func TestCreateOfAnotherSize(t *testing.T) {
 func TestZerosOnly(t *testing.T) {
 	for _, size := range []int{0, 1, zeroWriteBytes - 1, zeroWriteBytes, zeroSyncBytes, zeroSyncBytes + zeroWriteBytes + 1} {
 		file := filepath.Join(sim.TempDir(t), "spare")
-		for range 2 { // first, the file does not exist; then it has other content
-			if err := writeZeros(file, int64(size)); err != nil {
+		// First, the file does not exist; then it has other content.
+		for _, piece := range []int{zeroWriteBytes, busyZeroWriteBytes} {
+			if err := writeZeros(file, int64(size), piece); err != nil {
 				t.Fatalf("%d bytes: %v", size, err)
 			}
 			wantZeros(t, file, size)
@@ -164,7 +165,7 @@ func TestZerosOnly(t *testing.T) {
 func TestCloseRemovesTheSpare(t *testing.T) {
 	w := newTestWALFS(t)
 	path := w.mustCreate(t, 1, testSegment)
-	w.prepareSpare()
+	w.prepareSpare(0)
 	w.close()
 	w.close() // a second close has no effect
 	if _, err := os.Lstat(filepath.Join(w.dir, spareName)); !os.IsNotExist(err) {
