@@ -267,17 +267,20 @@ func (n *Node) noteConfiguration() {
 
 // afterStoring runs on raft's main goroutine after each write of the log. It proposes the next
 // entry, counts slow writes, and requests a trim if the log has grown.
-func (n *Node) afterStoring(took time.Duration, bytes int) {
+func (n *Node) afterStoring(logs []*raft.Log, took time.Duration, bytes int) {
 	if n.cfg.Observe.Sync != nil {
 		n.cfg.Observe.Sync(took, bytes)
 	}
-	n.proposer.logWritten()
+	isIdle := n.proposer.logWritten()
+	if isIdle && len(logs) == 1 && bytes <= maxDirectBytes && n.leadsIn(logs[0].Term) && n.soleVoter() {
+		n.fetcher.fsm.applyDirectly(logs[0])
+	}
 	n.elector.noteWrite(took)
 	n.trimmer.noteWrite()
 	n.logDiskSpeed()
 }
 
-// afterApplying runs on the FSM's goroutine when the entries up to index are applied.
+// afterApplying is called when the entries up to index are applied.
 func (n *Node) afterApplying(index uint64) {
 	n.logs.NoteApplied(index)
 	n.proposer.send()

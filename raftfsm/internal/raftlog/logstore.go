@@ -67,11 +67,12 @@ type Log struct {
 
 // Hooks has the functions that a Log calls, on the goroutine that writes or trims. Any of them may be nil.
 type Hooks struct {
-	BeforeStoring func([]*raft.Log)                   // gets entries before they are written
-	BeforeWrite   func() error                        // counts as part of the write, which fails with its error
-	AfterStoring  func(took time.Duration, bytes int) // entries were written and synced
-	OnBroken      func(error)                         // the member cannot go on
-	NeededAbove   func() (index uint64, ok bool)      // returns the index above which a member needs the log
+	BeforeStoring func([]*raft.Log)              // gets entries before they are written
+	BeforeWrite   func() error                   // counts as part of the write, which fails with its error
+	OnBroken      func(error)                    // the member cannot go on
+	NeededAbove   func() (index uint64, ok bool) // returns the index above which a member needs the log
+
+	AfterStoring func(_ []*raft.Log, took time.Duration, bytes int) // entries were written and synced
 }
 
 // sample says that bytesWritten was bytes after entry index was written.
@@ -277,7 +278,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	}
 	l.mu.Unlock()
 	if l.Hooks.AfterStoring != nil {
-		l.Hooks.AfterStoring(took, bytes)
+		l.Hooks.AfterStoring(logs, took, bytes)
 	}
 	return nil
 }

@@ -215,7 +215,7 @@ func TestLogReopened(t *testing.T) {
 func TestAfterStoring(t *testing.T) {
 	l := openTestLog(t, sim.TempDir(t), 1<<20)
 	var heard []string
-	l.Hooks.AfterStoring = func(time.Duration, int) {
+	l.Hooks.AfterStoring = func([]*raft.Log, time.Duration, int) {
 		last, err := l.LastIndex()
 		heard = append(heard, fmt.Sprintf("stored %d %v", last, err))
 	}
