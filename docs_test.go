@@ -188,13 +188,13 @@ func TestFiguresAreMeasured(t *testing.T) {
 	const stall = "↓ longest time without a renewal (one every 2 s), card stalled at the leader (s)"
 	for _, c := range []struct{ doc, row, first, second string }{
 		{"README.md", "no elections | kine", "15.2", "0.252"},
-		{"README.md", "single server | limpet", "5.03", "0.689"},
-		{"README.md", "elections, 1 member | limpet", "9.42", "1.00"},
-		{"README.md", "elections, 1 member | etcd", "66.0", "7.30"},
-		{"README.md", stall, "2.64", "65.0"},
-		{"README.md", "↓ time without writes after kill -9 of the leader, 3 members (ms)", "10.5", "1 168"},
-		{"README.md", "↓ time without writes after SIGSTOP of the leader, 3 members (ms)", "1 010", "1 050"},
-		{"README.md", "puts/s, 200 clients (1/s)", "25 240", "11 619"},
+		{"README.md", "single server | limpet", "5.06", "0.679"},
+		{"README.md", "elections, 1 member | limpet", "9.08", "0.893"},
+		{"README.md", "elections, 1 member | etcd", "66.5", "7.37"},
+		{"README.md", stall, "2.62", "65.0"},
+		{"README.md", "↓ time without writes after kill -9 of the leader, 3 members (ms)", "21.0", "1 388"},
+		{"README.md", "↓ time without writes after SIGSTOP of the leader, 3 members (ms)", "1 014", "1 208"},
+		{"README.md", "puts/s, 200 clients (1/s)", "20 758", "9 306"},
 	} {
 		text, err := os.ReadFile(c.doc)
 		if err != nil {
