@@ -51,7 +51,7 @@ var allowedImports = []importRule{
 		"wear", "discovery", "peer", "wire", "trust", "certs", "textfile", "migrate", "server/internal/autocompact",
 		"server/internal/diskspace", "server/internal/liveness", "internal/fileutil", "internal/invariants",
 		"internal/wait", "internal/damage", "internal/kubelease", "server/internal/card", "internal/memory",
-		"internal/httpmemory",
+		"internal/httpmemory", "internal/localnet",
 	}},
 	{"server/internal/card", nil},
 	{"server/internal/salvage", []string{"raftfsm", "txn", "login", "auth", "v2tree", "sqlstore"}},
@@ -92,7 +92,7 @@ var allowedImports = []importRule{
 		"internal/encryption", "txn", "sqlstore", "safefile", "textfile", "internal/fileutil", "internal/damage",
 	}},
 	{"cluster", []string{
-		"internal/keymemory",
+		"internal/keymemory", "internal/localnet",
 		"cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer", "internal/damage", "internal/wait",
 	}},
 	{"internal/keymemory", []string{
@@ -118,7 +118,7 @@ var allowedImports = []importRule{
 	{"internal/damagematrix", nil},
 	{"internal/brokenbuild", nil},
 	{"internal/damage/damagetest", nil},
-	{"internal/sim", []string{"witness/link", "testtime"}},
+	{"internal/sim", []string{"witness/link", "internal/localnet", "testtime"}},
 	{"witness/link", []string{"internal/wait"}},
 	{"watch", []string{"sqlstore", "internal/wait", "internal/invariants"}},
 	{"internal/kubeservers", []string{"sqlstore"}},
@@ -131,9 +131,9 @@ var allowedImports = []importRule{
 	{"kubeobject", nil},
 	{"linediff", nil},
 	{"internal/crosssite", nil},
-	{"discovery", []string{"internal/wait", "cluster/plan"}}, // plan only for deprecated names
+	{"discovery", []string{"internal/localnet", "internal/wait", "cluster/plan"}}, // plan only for deprecated names
 	{"cluster/plan", nil},
-	{"peer", []string{"internal/wait"}},
+	{"peer", []string{"internal/localnet", "internal/wait"}},
 	{"wire", []string{"internal/wait", "internal/invariants", "internal/memory"}},
 	{"trust", nil},
 	{"certs", []string{"textfile", "internal/wait"}},
@@ -145,6 +145,7 @@ var allowedImports = []importRule{
 		"internal/packed", "sqlstore/internal/sqlite", "sqlstore/internal/walindex",
 	}},
 	{"internal/packed", nil},
+	{"internal/localnet", nil},
 	{"sqlstore/internal/pages", nil},
 	{"sqlstore/internal/sqlite", nil},
 	{"sqlstore/internal/walindex", nil},
