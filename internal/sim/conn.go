@@ -51,7 +51,7 @@ func (p *pipe) sendLocked(data []byte) {
 // resendLocked sends the segments that a cut has dropped.
 func (p *pipe) resendLocked() {
 	for i, s := range p.segments {
-		if s.arrives.IsZero() {
+		if s.arrives.IsZero() && !p.line.cut {
 			p.segments[i].arrives = p.line.send(len(s.data))
 		}
 	}
@@ -97,6 +97,7 @@ type conn struct {
 	local, remote net.Addr
 	in, out       *pipe
 	other         *conn
+	isAccepted    bool
 
 	closed                      bool
 	readDeadline, writeDeadline time.Time
@@ -109,7 +110,7 @@ func newConnsLocked(from *Host, local net.Addr, to *Host, remote net.Addr) (clie
 	back := &pipe{line: n.lineLocked(route{to.ip, from.ip}), changed: changed}
 	n.pipes[out], n.pipes[back] = struct{}{}, struct{}{}
 	client = &conn{host: from, local: local, remote: remote, in: back, out: out}
-	server = &conn{host: to, local: remote, remote: local, in: out, out: back}
+	server = &conn{host: to, local: remote, remote: local, in: out, out: back, isAccepted: true}
 	client.other, server.other = server, client
 	from.conns[client], to.conns[server] = struct{}{}, struct{}{}
 	return client, server

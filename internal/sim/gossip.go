@@ -99,7 +99,7 @@ func (h *Host) receive(packet *memberlist.Packet, to netip.AddrPort) {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
 	s := h.gossip[to.Port()]
-	if s == nil || h.killed || !isBoundFor(s.bind.Addr(), to.Addr()) {
+	if s == nil || h.killed || h.dropsLocked(to.Addr()) || !isBoundFor(s.bind.Addr(), to.Addr()) {
 		return
 	}
 	select {

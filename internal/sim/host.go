@@ -23,12 +23,13 @@ const (
 
 var loopback = netip.MustParseAddr("127.0.0.1")
 
-// Host is a machine with one IP address, a loopback of its own, and a disk.
+// Host is a machine with an IP address, a loopback of its own, and a disk. SetInterfaces gives it more addresses.
 type Host struct {
 	network *Network
 	ip      netip.Addr
 
 	// network.mu guards the fields below.
+	machine   *machine
 	killed    bool
 	lastPort  uint16
 	listeners map[string]*listener // by socketName
@@ -39,7 +40,7 @@ type Host struct {
 
 func newHost(n *Network, ip netip.Addr) *Host {
 	return &Host{
-		network: n, ip: ip, lastPort: firstFreePort - 1,
+		network: n, ip: ip, machine: new(machine), lastPort: firstFreePort - 1,
 		listeners: make(map[string]*listener),
 		gossip:    make(map[uint16]*gossipSockets),
 		conns:     make(map[*conn]struct{}),
@@ -91,7 +92,7 @@ func (h *Host) Listen(network, address string) (net.Listener, error) {
 	}
 	ip := ipOf(addr)
 	switch {
-	case ip != h.ip && !ip.IsLoopback() && !ip.IsUnspecified():
+	case !h.hasLocked(ip) && !ip.IsUnspecified():
 		return nil, &net.OpError{Op: "listen", Net: network, Addr: addr, Err: syscall.EADDRNOTAVAIL}
 	case h.listeners[socketName(addr)] != nil:
 		return nil, &net.OpError{Op: "listen", Net: network, Addr: addr, Err: syscall.EADDRINUSE}
@@ -144,7 +145,7 @@ func (h *Host) roundTrip(ip netip.Addr) (took time.Duration, isOpen bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	other := h.resolveLocked(ip)
-	if other == nil {
+	if other == nil || other != h && other.dropsLocked(ip) {
 		return 0, false
 	}
 	out, back := n.lineLocked(route{h.ip, other.ip}), n.lineLocked(route{other.ip, h.ip})
@@ -155,6 +156,9 @@ func (h *Host) roundTrip(ip netip.Addr) (took time.Duration, isOpen bool) {
 func (h *Host) resolveLocked(ip netip.Addr) *Host {
 	if ip.IsLoopback() || ip.IsUnspecified() {
 		return h
+	}
+	if i, ok := h.interfaceFor(ip); ok {
+		return h.network.hostOnLinkLocked(i.Link, ip)
 	}
 	return h.network.hosts[ip]
 }
@@ -168,6 +172,9 @@ func (h *Host) establish(addr net.Addr) (*conn, error) {
 	}
 	ip := ipOf(addr)
 	other := h.resolveLocked(ip)
+	if other == nil {
+		return nil, syscall.EHOSTUNREACH
+	}
 	l := other.listeners[socketName(addr)]
 	if l == nil || other.killed || !isBoundFor(ipOf(l.addr), ip) {
 		return nil, syscall.ECONNREFUSED
@@ -187,12 +194,15 @@ func (h *Host) sourceFor(ip netip.Addr) netip.Addr {
 	if ip.IsLoopback() || ip.IsUnspecified() {
 		return loopback
 	}
+	if i, ok := h.interfaceFor(ip); ok {
+		return i.Subnet.Addr()
+	}
 	return h.ip
 }
 
 // isBoundFor reports whether a socket that is bound to one address of its host gets packets for another.
 func isBoundFor(bound, destination netip.Addr) bool {
-	return bound.IsUnspecified() || bound.IsLoopback() == destination.IsLoopback()
+	return bound.IsUnspecified() || bound == destination || bound.IsLoopback() && destination.IsLoopback()
 }
 
 // parseAddr returns a *net.TCPAddr or a *net.UnixAddr. The only name of a host is localhost.

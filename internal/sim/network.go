@@ -50,6 +50,9 @@ func (n *Network) Host(address string) *Host {
 	defer n.mu.Unlock()
 	if h := n.hosts[ip]; h == nil || h.killed {
 		n.hosts[ip] = newHost(n, ip)
+		if h != nil {
+			n.hosts[ip].machine = h.machine
+		}
 	}
 	return n.hosts[ip]
 }
