@@ -56,7 +56,7 @@ func TestWhoMayReceive(t *testing.T) { simulate(t, testWhoMayReceive) }
 
 func testWhoMayReceive(t *testing.T, w *network) {
 	a, b := w.open(0xa), w.open(0xb)
-	c, _, err := a.dial(t.Context(), Ask, 0, []string{b.addr()})
+	c, _, err := a.dialFirst(t.Context(), Ask, 0, []string{b.addr()})
 	if err != nil {
 		t.Fatal(err)
 	}

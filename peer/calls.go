@@ -131,8 +131,7 @@ func (p *Port) acquireConn(id uint64) (*memberConn, error) {
 	k := p.callConns[id]
 	if k == nil {
 		conn, err := newClient(func(ctx context.Context, _ string) (net.Conn, error) {
-			c, _, err := p.dial(ctx, Call, id, p.cfg.Addresses(id))
-			return c, err
+			return p.dial(ctx, Call, id)
 		})
 		if err != nil {
 			return nil, err
@@ -155,13 +154,24 @@ func (p *Port) releaseConn(k *memberConn) {
 	}
 }
 
-// Forget drops the client and the counters of a member that was removed. Calls that have begun still get
+// Forget drops all that is kept about a member that was removed. Calls that have begun still get
 // their answers, since the removal itself may be one of them.
 func (p *Port) Forget(id uint64) {
 	p.mu.Lock()
+	delete(p.counters, id)
+	delete(p.routes, id)
+	if s := p.spares[id]; s != nil {
+		s.cancel()
+	}
+	p.mu.Unlock()
+	p.retireClient(id)
+}
+
+// retireClient makes new calls to a member use a new connection. Calls that have begun end on the old one.
+func (p *Port) retireClient(id uint64) {
+	p.mu.Lock()
 	k := p.callConns[id]
 	delete(p.callConns, id)
-	delete(p.counters, id)
 	idle := false
 	if k != nil {
 		k.noNewCalls, idle = true, k.calls == 0
@@ -174,7 +184,14 @@ func (p *Port) Forget(id uint64) {
 
 // AskAt calls a method with AskPrefix of the process at addr, and returns its answer to the greeting, too.
 func (p *Port) AskAt(ctx context.Context, addr, method string, req, resp proto.Message) (*Answer, error) {
-	c, answer, err := p.dial(ctx, Ask, 0, []string{addr})
+	return p.AskMember(ctx, 0, []string{addr}, method, req, resp)
+}
+
+// AskMember is AskAt for the process with an ID. It uses the first of addrs that works, or a lent connection.
+func (p *Port) AskMember(
+	ctx context.Context, id uint64, addrs []string, method string, req, resp proto.Message,
+) (*Answer, error) {
+	c, answer, err := p.dialFirst(ctx, Ask, id, p.withLent(id, addrs))
 	if err != nil {
 		return nil, err
 	}

@@ -61,7 +61,7 @@ func testFromContext(t *testing.T, w *network) {
 		t.Fatal(err)
 	}
 	want := a.hello
-	want.Purpose, want.To = Call, 0xb
+	want.Purpose, want.To, want.Source = Call, 0xb, "127.0.0.1"
 	if h := <-came; h != want {
 		t.Errorf("Admit got %+v, want %+v", h, want)
 	}

@@ -13,21 +13,30 @@ import (
 	"time"
 )
 
-// attemptDelay is the time without an answer after which dial also tries the next address.
-const attemptDelay = 300 * time.Millisecond
+const (
+	// attemptDelay is the time without an answer after which dial also tries the next address.
+	attemptDelay = 300 * time.Millisecond
+	// lastAttemptDelay is when it tries the last one at the latest.
+	lastAttemptDelay = 3 * time.Second
+)
 
 // Greet returns the answer of the process at addr to a greeting, or a *Refusal if it refuses this member.
 func (p *Port) Greet(ctx context.Context, addr string) (*Answer, error) {
-	return p.greetAndClose(ctx, Ask, addr)
+	return p.greetAndClose(ctx, Ask, 0, []string{addr})
 }
 
 // Identify returns which process is at addr. That process does not check whether it would refuse this member.
 func (p *Port) Identify(ctx context.Context, addr string) (*Answer, error) {
-	return p.greetAndClose(ctx, Identify, addr)
+	return p.IdentifyMember(ctx, 0, addr)
 }
 
-func (p *Port) greetAndClose(ctx context.Context, purpose Purpose, addr string) (*Answer, error) {
-	c, answer, err := p.dial(ctx, purpose, 0, []string{addr})
+// IdentifyMember is Identify for member id. It also tries a connection that the member has lent.
+func (p *Port) IdentifyMember(ctx context.Context, id uint64, addr string) (*Answer, error) {
+	return p.greetAndClose(ctx, Identify, id, p.withLent(id, []string{addr}))
+}
+
+func (p *Port) greetAndClose(ctx context.Context, purpose Purpose, to uint64, addrs []string) (*Answer, error) {
+	c, answer, err := p.dialFirst(ctx, purpose, to, addrs)
 	if err != nil {
 		return nil, err
 	}
@@ -35,62 +44,75 @@ func (p *Port) greetAndClose(ctx context.Context, purpose Purpose, addr string) 
 	return answer, nil
 }
 
-// dial connects to member to, or to any member if to is 0. It tries addrs in their order, partly in parallel
-// (attemptDelay), and returns the first connection whose greeting was successful.
-func (p *Port) dial(ctx context.Context, purpose Purpose, to uint64, addrs []string) (net.Conn, *Answer, error) {
-	if to != 0 && purpose != Lend && p.lender(to) != nil {
-		addrs = append([]string{lentAddr}, addrs...)
+// dial connects to member to for raft or for calls, at one of its addresses or over a connection that it has lent.
+func (p *Port) dial(ctx context.Context, purpose Purpose, to uint64) (net.Conn, error) {
+	c, answer, err := p.dialFirst(ctx, purpose, to, p.withLent(to, p.cfg.Addresses(to)))
+	if err != nil {
+		p.countDialFailure(to, err)
+		return nil, err
 	}
+	p.noteRoute(answer)
+	// Calls need a new connection only if the old one has ended. The spare one has probably ended in the same way.
+	p.lendSpare(answer, purpose == Call)
+	return c, nil
+}
+
+// dialFirst connects to member to, or to any member if to is 0. It tries addrs in their order, partly in parallel
+// (attemptDelay), and returns the first connection whose greeting was successful.
+func (p *Port) dialFirst(ctx context.Context, purpose Purpose, to uint64, addrs []string) (*conn, *Answer, error) {
 	if len(addrs) == 0 {
 		return nil, nil, fmt.Errorf("no address of member %x is known", to)
 	}
 	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
-	results := make(chan greetResult, len(addrs))
-	var errs []error
+	results, done := make([]greetResult, len(addrs)), make(chan int, len(addrs))
 	started, ended := 0, 0
+	spareAt := time.Now().Add(p.spareDelay(to))
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for ended < len(addrs) {
 		select {
 		case <-timer.C:
-			if started < len(addrs) {
-				addr := addrs[started]
+			switch i := started; {
+			case i == len(addrs):
+			case addrs[i] == lentAddr && ended < started && time.Now().Before(spareAt):
+				timer.Reset(time.Until(spareAt))
+			default:
 				// Owner: this call; ends with ctx, which the call cancels.
-				go func() { results <- p.connect(ctx, purpose, to, addr) }()
+				go func() {
+					results[i] = p.connect(ctx, purpose, to, addrs[i])
+					done <- i
+				}()
 				started++
-				timer.Reset(attemptDelay)
+				timer.Reset(min(attemptDelay, lastAttemptDelay/time.Duration(len(addrs))))
 			}
-		case r := <-results:
+		case i := <-done:
 			ended++
-			if r.err != nil {
-				errs = append(errs, r.err)
+			if results[i].err != nil {
 				timer.Reset(0)
 				continue
 			}
 			cancel()
 			for range started - ended {
-				if late := <-results; late.conn != nil {
+				if late := results[<-done]; late.conn != nil {
 					_ = late.conn.Close()
 				}
 			}
-			return r.conn, r.answer, nil
+			return results[i].conn, results[i].answer, nil
 		}
 	}
-	err := pickError(errs)
-	p.countDialFailure(to, err)
-	return nil, nil, err
+	return nil, nil, pickError(results)
 }
 
-// pickError returns the first refusal by the right member, or else the first error.
-func pickError(errs []error) error {
-	for _, err := range errs {
-		if r, ok := errors.AsType[*Refusal](err); ok && r.Code != OtherMember {
-			return err
+// pickError returns the first refusal by the right member, or else the error of the most likely address.
+func pickError(results []greetResult) error {
+	for _, result := range results {
+		if r, ok := errors.AsType[*Refusal](result.err); ok && r.Code != OtherMember {
+			return result.err
 		}
 	}
-	return errs[0]
+	return results[0].err
 }
 
 // greetResult has a connection and the answer to the greeting, or an error.
@@ -104,16 +126,12 @@ type greetResult struct {
 // again the other way, as far as Config.IsPlain allows. It returns when ctx ends.
 func (p *Port) connect(ctx context.Context, purpose Purpose, to uint64, addr string) greetResult {
 	if addr == lentAddr {
-		c, err := p.borrow(ctx, to, purpose)
-		if err != nil {
-			return greetResult{err: err}
-		}
-		return p.greetOver(ctx, c, purpose, to, addr)
+		return p.greetOverLent(ctx, purpose, to)
 	}
 	plain := p.mayCallPlain(to, addr, true)
 	out := p.connectOnce(ctx, purpose, to, addr, plain)
 	if out.err == nil {
-		p.removeLender(to)
+		p.noteCallable(to)
 		p.cfg.Notices.Resolve("token" + addr)
 		return out
 	}
@@ -155,12 +173,12 @@ func isTLSMismatch(err error) bool {
 
 // connectOnce connects to addr and exchanges greetings. It leaves out TLS if plain is true.
 func (p *Port) connectOnce(ctx context.Context, purpose Purpose, to uint64, addr string, plain bool) greetResult {
-	var d net.Dialer
+	d := p.cfg.Network.Dialer()
 	network, address := SplitAddress(addr)
 	if network == "tcp" && p.cfg.LocalAddr.IsValid() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(p.cfg.LocalAddr, 0))
 	}
-	raw, err := cmp.Or[dialer](p.cfg.Machine, &d).DialContext(ctx, network, address)
+	raw, err := cmp.Or[dialer](p.cfg.Machine, d).DialContext(ctx, network, address)
 	if err != nil {
 		return greetResult{err: err}
 	}
@@ -186,9 +204,10 @@ func (p *Port) greetOver(ctx context.Context, c *conn, purpose Purpose, to uint6
 		_ = c.Close()
 		return greetResult{err: fmt.Errorf("%s: %w", addr, err)}
 	}
-	if to != 0 && purpose != Lend { // a lent connection is counted when the borrower calls
+	if purpose == Raft || purpose == Call { // a lent connection is counted when the borrower calls
 		p.setMember(c, to)
 	}
+	answer.Route = newRoute(c, addr, answer)
 	return greetResult{c, answer, nil}
 }
 
@@ -237,7 +256,7 @@ func (p *Port) exchangeHellos(ctx context.Context, c *conn, host string, purpose
 	if p.cfg.CallTLS != nil {
 		cfg = p.cfg.CallTLS(host)
 	}
-	if c.plain {
+	if c.plain || c.lent {
 		cfg = nil
 	}
 	if cfg != nil {
@@ -303,14 +322,17 @@ func asSilenceError(err error) error {
 	return err
 }
 
-// Refuses reports whether all addresses of a member refuse connections: the machine is up, and no process listens.
-// It waits up to patience for each address.
+// Refuses reports whether the address at which a member was reached refuses connections: the machine is up, and no
+// process listens. If it was never reached, all its addresses must refuse. It waits up to patience for each one.
 func (p *Port) Refuses(id uint64, patience time.Duration) bool {
 	addrs := p.cfg.Addresses(id)
+	if route := p.Route(id); route.Address != "" {
+		addrs = []string{route.Address}
+	}
 	for _, a := range addrs {
 		network, address := SplitAddress(a)
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
-		c, err := cmp.Or[dialer](p.cfg.Machine, new(net.Dialer)).DialContext(ctx, network, address)
+		c, err := cmp.Or[dialer](p.cfg.Machine, p.cfg.Network.Dialer()).DialContext(ctx, network, address)
 		cancel()
 		if err == nil {
 			_ = c.Close()

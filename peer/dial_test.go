@@ -40,7 +40,7 @@ func testDialSeveralAddresses(t *testing.T, w *network) {
 		"twice":           {b.addr(), b.addr()},
 	} {
 		began := time.Now()
-		conn, answer, err := a.dial(t.Context(), Call, 0xb, addrs)
+		conn, answer, err := a.dialFirst(t.Context(), Call, 0xb, addrs)
 		if took := time.Since(began); took >= greetingTimeout/2 {
 			t.Errorf("%s: took %v, want much less than the timeout of %v", name, took, greetingTimeout)
 		}
@@ -67,12 +67,12 @@ func TestDialTellsTheReason(t *testing.T) { simulate(t, testDialTellsTheReason) 
 func testDialTellsTheReason(t *testing.T, w *network) {
 	a, c := w.open(0xa), w.open(0xc)
 	b := w.open(0xb, func(c *Config) { c.Admit = func(Hello) *Refusal { return &Refusal{Removed, "removed"} } })
-	_, _, err := a.dial(t.Context(), Call, 0xb, []string{w.closedAddr(), c.addr(), b.addr()})
+	_, _, err := a.dialFirst(t.Context(), Call, 0xb, []string{w.closedAddr(), c.addr(), b.addr()})
 	var r *Refusal
 	if !errors.As(err, &r) || r.Code != Removed {
 		t.Errorf("got %v, want a refusal with %s", err, Removed)
 	}
-	_, _, err = a.dial(t.Context(), Call, 0xb, []string{w.closedAddr(), w.closedAddr()})
+	_, _, err = a.dialFirst(t.Context(), Call, 0xb, []string{w.closedAddr(), w.closedAddr()})
 	if err == nil || errors.As(err, &r) {
 		t.Errorf("got %v, want a network error", err)
 	}
@@ -181,7 +181,7 @@ func TestDialFrom(t *testing.T) {
 	w := kernelNetwork(t)
 	from := netip.MustParseAddr("127.0.0.9")
 	a, b := w.open(0xa, func(c *Config) { c.LocalAddr = from }), w.open(0xb)
-	conn, _, err := a.dial(t.Context(), Call, 0xb, []string{b.addr()})
+	conn, _, err := a.dialFirst(t.Context(), Call, 0xb, []string{b.addr()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -123,6 +123,7 @@ func FuzzWelcome(f *testing.F) {
 		if !whole && !token && c.written.Len() > 0 && c.written.Bytes()[0] != tlsAlert {
 			t.Fatalf("a connection without a valid greeting got the answer %q, want none", c.written.Bytes())
 		}
+		want.Source = "10.0.0.2"
 		if whole && len(l.admitted) > 0 && l.admitted[0] != want {
 			t.Fatalf("Admit got %+v, want %+v", l.admitted[0], want)
 		}

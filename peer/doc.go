@@ -15,4 +15,5 @@
 //
 // Members are called by ID. Config.Addresses returns where a member may be found. As another member may
 // have got that address, the port checks that the ID in the answer is the one that was called.
+// If no address answers, it uses a connection that the member has made itself: see lend.go.
 package peer

@@ -40,10 +40,14 @@ const (
 	Ask  Purpose = "ask"  // gRPC methods with AskPrefix
 	// Lend is for a connection that the member that was called will use for its own calls: see lend.go.
 	Lend Purpose = "lend"
+	// Spare is like Lend, but the connection is used only if the lender cannot be called.
+	Spare Purpose = "spare"
 	// Identify only asks which member answers. To answer, a member must not call others: these may be waiting
 	// for an answer from it.
 	Identify Purpose = "look"
 )
+
+func (p Purpose) lends() bool { return p == Lend || p == Spare }
 
 // Hello is a greeting: what each side of a connection says about itself.
 type Hello struct {
@@ -60,6 +64,10 @@ type Hello struct {
 	Board string `json:"board,omitempty"`
 	// KeyMemory is how many bytes of memory the member has for keys; 0 for a witness or an earlier release.
 	KeyMemory int64 `json:"key_memory,omitempty"`
+	// Addresses has all addresses of its peer port, with commas between them, and Overlays those on networks of
+	// containers. Both are empty if an operator has chosen Address, and for an earlier release.
+	Addresses string `json:"addresses,omitempty"`
+	Overlays  string `json:"overlays,omitempty"`
 
 	// Only a caller sets these.
 	Purpose Purpose `json:"purpose,omitempty"`
@@ -68,12 +76,21 @@ type Hello struct {
 	// Plain is set by the port if the caller does not use TLS though this member does. Then others on the
 	// network can read and forge what it sends.
 	Plain bool `json:"-"`
+	// Source is set by the port for Config.Admit: the host from which the caller's connection comes.
+	Source string `json:"-"`
 }
 
 // Answer is the answer of the port to a Hello.
 type Answer struct {
 	Hello
 	Refusal *Refusal `json:"refused,omitempty"`
+	// Borrows is true if the member takes connections with the purpose Spare.
+	Borrows bool `json:"borrows,omitempty"`
+	// CallerHost is the host from which the connection comes, as the member sees it; empty for an earlier release.
+	CallerHost string `json:"caller_host,omitempty"`
+
+	// Route is set by the caller's port.
+	Route Route `json:"-"`
 }
 
 // Refusal is the reason why a member refuses a connection.

@@ -30,7 +30,7 @@ func TestGreetingBytes(t *testing.T) {
 	}
 
 	b.Reset()
-	answer := Answer{Hello{ID: 0xb1}, &Refusal{Removed, "member a1 was removed"}}
+	answer := Answer{Hello: Hello{ID: 0xb1}, Refusal: &Refusal{Removed, "member a1 was removed"}}
 	if err := writeJSON(&b, "", answer); err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func FuzzReadHello(f *testing.F) {
 // FuzzReadAnswer checks the same for answers.
 func FuzzReadAnswer(f *testing.F) {
 	var b bytes.Buffer
-	_ = writeJSON(&b, "", Answer{exampleHello, &Refusal{Copy, "it runs"}})
+	_ = writeJSON(&b, "", Answer{Hello: exampleHello, Refusal: &Refusal{Copy, "it runs"}})
 	f.Add(b.Bytes())
 	f.Add([]byte("\x00\x00\x00\x12" + `{"refused":{"x":1}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {

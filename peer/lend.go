@@ -4,25 +4,38 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
+	"time"
 )
 
-// While the members of a cluster change to TLS, one without TLS cannot call one with TLS: the handshake would
-// fail. The other direction works, since a member with TLS leaves it out if Config.IsPlain is true. So the
-// member with TLS makes connections in advance, and the other one uses them for its calls. The first is the
-// lender, the second the borrower:
+// A member that cannot be called, but can call, makes connections in advance. The other member uses them for its own
+// calls. The first is the lender, the second the borrower:
 //
-//	lender    sends a greeting with the purpose Lend, and gets the answer
+//	lender    sends a greeting with the purpose Lend or Spare, and gets the answer
 //	borrower  sends 1 byte when it needs the connection
-//	borrower  sends its own greeting, and gets the answer
+//	borrower  sends its own greeting within the same TLS session, and gets the answer
+//
+// There are two uses:
+//
+//   - A member behind NAT or a firewall cannot know that. So each member keeps one Spare connection at each other one,
+//     and replaces it when it is used. The borrower takes it only if the lender's addresses do not answer.
+//   - While the members of a cluster change to TLS, one without TLS cannot call one with TLS. The other direction
+//     works, since a member with TLS leaves it out if Config.IsPlain is true. The borrower takes these first.
 const (
-	// maxUnusedLent is the number of unused connections that are kept ready for a borrower. raft needs several
+	// maxUnusedLent is the number of unused connections that Lend keeps ready for a borrower. raft needs several
 	// at once.
 	maxUnusedLent = 4
 	// lentAddr stands for a lent connection in a list of addresses. Errors show it.
 	lentAddr = "a connection that it has lent"
 	// maxLenders limits the number of members whose connections are kept.
 	maxLenders = 64
+	// addressesBeforeSpare is how many addresses of a member are tried before its spare connection.
+	addressesBeforeSpare = 4
+	// replacementTime is how long a borrower waits for the next spare connection after it has taken one.
+	replacementTime = 3 * time.Second
 )
+
+var errNothingLent = errors.New("it has lent no connection")
 
 // Lend makes connections to member id, which does not use TLS, so that it can call this member over them. It
 // returns at once. As attempts may fail, call it repeatedly as long as that member has no TLS.
@@ -37,7 +50,7 @@ func (p *Port) Lend(id uint64) {
 
 // lend makes a connection, waits until the borrower calls over it, and serves the call.
 func (p *Port) lend(id uint64) {
-	c := p.newLentConn(id)
+	c := p.newLentConn(p.ctx, Lend, id)
 	p.mu.Lock()
 	p.unusedLent[id]--
 	p.mu.Unlock()
@@ -47,52 +60,99 @@ func (p *Port) lend(id uint64) {
 	}
 }
 
+// spare is a connection with the purpose Spare that is being made, or waits for its use.
+type spare struct{ cancel context.CancelFunc }
+
+// LendSpare makes a spare connection to the process that has sent answer, unless it has one. It returns at once. The
+// port does this itself for members that it calls by their ID.
+func (p *Port) LendSpare(answer *Answer) { p.lendSpare(answer, false) }
+
+func (p *Port) lendSpare(answer *Answer, replace bool) {
+	id := answer.ID
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	old := p.spares[id]
+	if p.closed || !answer.Route.takesSpare || old != nil && !replace {
+		return
+	}
+	if old != nil {
+		old.cancel()
+	}
+	ctx, cancel := context.WithCancel(p.ctx)
+	s := &spare{cancel}
+	p.spares[id] = s
+	// Owner: Port; ends with the connection.
+	p.wg.Go(func() {
+		defer cancel()
+		c := p.newLentConn(ctx, Spare, id)
+		p.mu.Lock()
+		if p.spares[id] == s {
+			delete(p.spares, id)
+		}
+		p.mu.Unlock()
+		if c != nil {
+			p.lendSpare(answer, false)
+			p.greetAndDispatch(c)
+		}
+	})
+}
+
 // newLentConn makes a connection to member id and waits until that member needs it. It returns nil if this
-// fails.
-func (p *Port) newLentConn(id uint64) *conn {
-	got, _, err := p.dial(p.ctx, Lend, id, p.cfg.Addresses(id))
+// fails, or ctx ends first.
+func (p *Port) newLentConn(ctx context.Context, purpose Purpose, id uint64) *conn {
+	c, _, err := p.dialFirst(ctx, purpose, id, p.cfg.Addresses(id))
 	if err != nil {
 		return nil
 	}
-	c := got.(*conn)
-	if !c.plain { // the member uses TLS now, so it can call
+	if purpose == Lend && !c.plain { // the member uses TLS now, so it can call
 		_ = c.Close()
 		return nil
 	}
-	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
+	c.lent = true
+	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+	_, err = io.ReadFull(c, make([]byte, 1))
+	if !stop() || err != nil {
 		_ = c.Close()
 		return nil
 	}
 	return c
 }
 
-// lender is a member that has lent connections to this one.
+// lender is a member that has lent connections to this one. Port.mu guards all but conns.
 type lender struct {
-	conns    chan *conn // the unused ones
-	instance uint64     // Hello.Instance of the process that lent the newest one; guarded by Port.mu
+	conns     chan *conn // the unused ones
+	instance  uint64     // Hello.Instance of the process that lent the newest one
+	needsTLS  bool       // it has lent by Lend, and could not be called since then
+	nextUntil time.Time  // until then, a spare connection is probably on its way
 }
 
 // storeLent stores a lent connection until borrow takes it. If there are too many, it closes the oldest.
 func (p *Port) storeLent(c *conn) {
 	p.mu.Lock()
-	from := p.lenders[c.caller.ID]
+	from, keep := p.lenders[c.caller.ID], 2*maxUnusedLent
 	if from == nil && len(p.lenders) < maxLenders {
-		from = &lender{conns: make(chan *conn, 2*maxUnusedLent)}
+		from = &lender{conns: make(chan *conn, keep)}
 		p.lenders[c.caller.ID] = from
 	}
 	if from != nil {
-		from.instance = c.caller.Instance
+		from.instance, from.needsTLS = c.caller.Instance, c.caller.Purpose == Lend
 	}
+	if c.caller.Purpose == Spare {
+		keep = 1
+	}
+	c.lent = true
 	p.mu.Unlock()
 	if from == nil {
 		_ = c.Close()
 		return
 	}
 	for {
-		select {
-		case from.conns <- c:
-			return
-		default:
+		if len(from.conns) < keep {
+			select {
+			case from.conns <- c:
+				return
+			default:
+			}
 		}
 		select {
 		case old := <-from.conns:
@@ -102,41 +162,102 @@ func (p *Port) storeLent(c *conn) {
 	}
 }
 
-// lender returns nil if member id has lent no connection, or could be called without one since then.
-func (p *Port) lender(id uint64) *lender {
+// withLent returns addrs with lentAddr in its place, if member id has lent connections.
+func (p *Port) withLent(id uint64, addrs []string) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.lenders[id]
-}
-
-// removeLender makes dial stop using lent connections for member id, which can be called directly.
-func (p *Port) removeLender(id uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.lenders, id)
-}
-
-// borrow returns a connection that member id has lent. It waits for one until ctx ends.
-func (p *Port) borrow(ctx context.Context, id uint64, purpose Purpose) (*conn, error) {
-	from := p.lender(id)
-	if from == nil {
-		return nil, errors.New("it has lent nothing")
+	from, before := p.lenders[id], addressesBeforeSpare
+	switch {
+	case from == nil || id == 0:
+		return addrs
+	case from.needsTLS:
+		before = 0
+	case p.routes[id].Borrowed:
+		before = 1
 	}
+	return slices.Insert(slices.Clone(addrs), min(before, len(addrs)), lentAddr)
+}
+
+// spareDelay returns how long the addresses of a member have before its spare connection is used. That needs fewer
+// round trips, and would otherwise win on a slow line.
+func (p *Port) spareDelay(id uint64) time.Duration {
+	if p.Route(id).Borrowed {
+		return 0
+	}
+	return time.Second
+}
+
+// noteCallable makes dial try the addresses of member id first again.
+func (p *Port) noteCallable(id uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if from := p.lenders[id]; from != nil {
+		from.needsTLS = false
+	}
+}
+
+// greetOverLent exchanges greetings over a connection that member id has lent.
+func (p *Port) greetOverLent(ctx context.Context, purpose Purpose, id uint64) greetResult {
+	p.mu.Lock()
+	from := p.lenders[id] // withLent has found it, and lenders stay
+	p.mu.Unlock()
+	c, err := p.borrow(ctx, from, purpose)
+	if err != nil {
+		return greetResult{err: err}
+	}
+	out := p.greetOver(ctx, c, purpose, id, lentAddr)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case out.err == nil && purpose == Ask:
+		p.routes[id] = out.answer.Route // for spareDelay
+	case out.err != nil && ctx.Err() == nil:
+		from.nextUntil = time.Time{} // the process has probably ended, and callers should learn that at once
+	}
+	return out
+}
+
+// borrow returns a lent connection. It waits for one only if the lender is expected to make it.
+func (p *Port) borrow(ctx context.Context, from *lender, purpose Purpose) (*conn, error) {
 	for {
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case c := <-from.conns:
-			p.mu.Lock()
-			stale := c.caller.Instance != from.instance // the process that lent it has ended
-			c.caller, c.callee, c.ownCalls = Hello{}, id, purpose == Call
-			p.mu.Unlock()
-			if !stale {
-				if _, err := c.Write([]byte{0}); err == nil {
-					return c, nil
-				}
-			}
-			_ = c.Close()
+		c := p.nextLent(ctx, from)
+		if c == nil {
+			return nil, errNothingLent
 		}
+		p.mu.Lock()
+		stale := c.caller.Instance != from.instance // the process that lent it has ended
+		c.caller, c.callee, c.ownCalls, c.ownRaft = Hello{}, c.caller.ID, purpose == Call, purpose == Raft
+		p.mu.Unlock()
+		if !stale {
+			if _, err := c.Write([]byte{0}); err == nil {
+				p.mu.Lock()
+				from.nextUntil = time.Now().Add(replacementTime)
+				p.mu.Unlock()
+				return c, nil
+			}
+		}
+		_ = c.Close()
+	}
+}
+
+func (p *Port) nextLent(ctx context.Context, from *lender) *conn {
+	select {
+	case c := <-from.conns:
+		return c
+	default:
+	}
+	p.mu.Lock()
+	patience := time.Until(from.nextUntil)
+	if from.needsTLS {
+		patience = greetingTimeout
+	}
+	p.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	select {
+	case c := <-from.conns:
+		return c
+	case <-ctx.Done():
+		return nil
 	}
 }

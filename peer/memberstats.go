@@ -132,7 +132,7 @@ func (p *Port) MemberStats(id uint64) *MemberStats {
 }
 
 // Probe calls a method of member id that does nothing, and counts the round trip. It does not count it if
-// there was no connection before.
+// there was no connection before. If the member answers, Probe also checks the route to it.
 func (p *Port) Probe(ctx context.Context, id uint64, method string, req, resp proto.Message) error {
 	k, err := p.acquireConn(id)
 	if err != nil {
@@ -141,13 +141,16 @@ func (p *Port) Probe(ctx context.Context, id uint64, method string, req, resp pr
 	defer p.releaseConn(k)
 	ready := k.conn.GetState() == connectivity.Ready
 	began := time.Now()
-	if err := k.conn.Invoke(ctx, method, req, resp); err != nil || !ready {
+	if err := k.conn.Invoke(ctx, method, req, resp); err != nil {
 		return err
 	}
-	p.mu.Lock()
-	l := p.countersLocked(id)
-	p.mu.Unlock()
-	l.addRoundTrip(time.Since(began))
+	if ready {
+		p.mu.Lock()
+		l := p.countersLocked(id)
+		p.mu.Unlock()
+		l.addRoundTrip(time.Since(began))
+	}
+	p.checkRoute(ctx, id)
 	return nil
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"limpet/internal/localnet"
 	"limpet/internal/wait"
 )
 
@@ -54,6 +55,10 @@ type Config struct {
 	// Addresses returns the addresses at which a member may be found, the most likely one first. For their form
 	// see UnixPrefix.
 	Addresses func(id uint64) []string
+	// OnReached, if set, is called with the answer of a member when a connection to it was made for raft or for calls.
+	OnReached func(*Answer)
+	// Network, if set, limits the machines that are called, and those whose connections are accepted.
+	Network *localnet.Network
 	// Services registers the gRPC services. For those that a process may call before it is a member see
 	// AskPrefix.
 	Services func(grpc.ServiceRegistrar)
@@ -105,6 +110,8 @@ type Port struct {
 	plainAddrs map[string]bool            // whether an address was last reached without TLS
 	unusedLent map[uint64]int             // number of unused connections that Lend has made or is making, by member
 	lenders    map[uint64]*lender         // by member
+	spares     map[uint64]*spare          // the unused connection that a member has or is getting from this one
+	routes     map[uint64]Route           // of the newest connection to each member
 	ungreeted  []net.Conn                 // accepted connections before their greeting, the oldest first
 	closed     bool
 }
@@ -119,6 +126,7 @@ func Open(cfg Config) *Port {
 		conns:     make(map[*conn]struct{}),
 		callConns: make(map[uint64]*memberConn), counters: make(map[uint64]*memberCounters),
 		plainAddrs: make(map[string]bool), unusedLent: make(map[uint64]int), lenders: make(map[uint64]*lender),
+		spares: make(map[uint64]*spare), routes: make(map[uint64]Route),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.grpc = newServer(cfg.Services)
@@ -172,6 +180,13 @@ func (p *Port) Stats() Stats {
 // accept serves the connections of a listener until it is closed.
 func (p *Port) accept(l net.Listener) {
 	_ = wait.Accept(p.ctx.Done(), l, 50*time.Millisecond, nil, func(c net.Conn) {
+		if !p.cfg.Network.AllowsAddress(c.RemoteAddr().String()) {
+			// One key for all: on a public network, any number of strangers call.
+			p.warn("outside", "rejected connection on peer endpoint",
+				"remote", c.RemoteAddr().String(), "error", localnet.ErrOutsideLimit)
+			_ = c.Close()
+			return
+		}
 		if oldest := p.addUngreeted(c); oldest != nil {
 			_ = oldest.Close()
 		}
@@ -220,7 +235,7 @@ func (p *Port) greetAndDispatch(c *conn) {
 		conns = p.incomingRaft
 	case Call, Ask:
 		conns = p.incomingCalls
-	case Lend:
+	case Lend, Spare:
 		p.storeLent(c)
 		return
 	default: // Identify: the caller has its answer; or an unknown purpose
@@ -258,8 +273,10 @@ func (p *Port) answerGreeting(c *conn) error {
 		p.warn(hostOf(remote), "rejected connection on peer endpoint", "remote", remote, "error", err)
 		return err
 	}
-	answer := Answer{Hello: p.cfg.Self()}
-	answer.Refusal = p.checkHello(answer.Hello, hello)
+	answer := Answer{Hello: p.cfg.Self(), Borrows: true, CallerHost: hostOf(remote)}
+	caller := hello
+	caller.Source = answer.CallerHost
+	answer.Refusal = p.checkHello(answer.Hello, caller)
 	if err := writeJSON(c, "", answer); err != nil {
 		return err
 	}
@@ -343,7 +360,7 @@ func (p *Port) checkHello(self, caller Hello) *Refusal {
 // serveTLS does the TLS handshake, unless the connection is without TLS. It returns errPlain if the caller
 // sends a greeting instead, and errWitness after the handshake with a witness.
 func (p *Port) serveTLS(c *conn) error {
-	if p.cfg.TLS == nil || c.plain {
+	if p.cfg.TLS == nil || c.plain || c.lent {
 		return nil
 	}
 	isWitness := false
@@ -374,7 +391,7 @@ func (p *Port) Notices() []Notice { return p.cfg.Notices.Recent() }
 // newConn adds raw to the open connections. to and purpose are those of a call by this member; to is 0 if
 // another one calls. If the port is closed, newConn closes raw and returns nil.
 func (p *Port) newConn(raw net.Conn, to uint64, purpose Purpose) *conn {
-	c := &conn{Conn: raw, port: p, callee: to, ownCalls: purpose == Call}
+	c := &conn{Conn: raw, port: p, callee: to, ownCalls: purpose == Call, ownRaft: purpose == Raft}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -389,21 +406,13 @@ func (p *Port) newConn(raw net.Conn, to uint64, purpose Purpose) *conn {
 // got another address: connections to the old one would only end after a timeout.
 func (p *Port) CloseConnections(id uint64) {
 	p.mu.Lock()
-	var old []*conn
-	for c := range p.conns {
-		if c.callee == id || c.caller.ID == id {
-			old = append(old, c)
-		}
-	}
 	k := p.callConns[id]
 	delete(p.callConns, id) // gRPC may wait before it tries again
 	p.mu.Unlock()
 	if k != nil {
 		_ = k.conn.Close()
 	}
-	for _, c := range old {
-		_ = c.Close()
-	}
+	p.closeMatching(func(c *conn) bool { return c.callee == id || c.caller.ID == id })
 }
 
 // Renew makes new calls use new connections, which present the current certificate. Calls that have begun end

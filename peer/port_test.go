@@ -204,7 +204,7 @@ func TestSilence(t *testing.T) { simulate(t, testSilence) }
 
 func testSilence(t *testing.T, w *network) {
 	plain, secret := w.open(0xa), w.open(0xb, withToken(t, oneToken))
-	untaken, _, err := w.open(0xc).dial(t.Context(), Raft, 0xa, []string{plain.addr()})
+	untaken, _, err := w.open(0xc).dialFirst(t.Context(), Raft, 0xa, []string{plain.addr()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,7 +240,7 @@ func testManySilentConnections(t *testing.T, w *network) {
 	if open != maxUngreeted {
 		t.Errorf("got %d open connections, want %d", open, maxUngreeted)
 	}
-	if _, _, err := w.open(0xc).dial(t.Context(), Identify, 0xa, []string{h.addr()}); err != nil {
+	if _, _, err := w.open(0xc).dialFirst(t.Context(), Identify, 0xa, []string{h.addr()}); err != nil {
 		t.Error(err)
 	}
 }

@@ -44,7 +44,7 @@ func (s *StreamLayer) Dial(address string, timeout time.Duration) (net.Conn, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	c, _, err := s.port.dial(ctx, Raft, id, s.port.cfg.Addresses(id))
+	c, err := s.port.dial(ctx, Raft, id)
 	if err != nil {
 		return nil, err
 	}

@@ -44,7 +44,7 @@ func (p *Port) acceptTLS(isWitness *bool) *tls.Config {
 func (p *Port) DialWitness(ctx context.Context, addr string) (WitnessConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
 	defer cancel()
-	raw, err := cmp.Or[dialer](p.cfg.Machine, new(net.Dialer)).DialContext(ctx, "tcp", addr)
+	raw, err := cmp.Or[dialer](p.cfg.Machine, p.cfg.Network.Dialer()).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return WitnessConn{}, err
 	}

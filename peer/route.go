@@ -1,0 +1,82 @@
+package peer
+
+import (
+	"context"
+	"slices"
+)
+
+// Route says how a connection to a member was made. The zero value means that none was.
+type Route struct {
+	Address  string // one of Config.Addresses; empty if the connection was borrowed
+	Remote   string // the same, with an IP address in place of a name
+	Borrowed bool   // the member has made the connection, and lent it
+	// Translated is true if the member has seen another sender than this machine: there is NAT on the way.
+	Translated bool
+
+	takesSpare bool // the member should get a spare connection
+}
+
+func newRoute(c *conn, addr string, answer *Answer) Route {
+	if c.lent {
+		return Route{Borrowed: true}
+	}
+	return Route{
+		Address: addr, Remote: c.RemoteAddr().String(),
+		Translated: answer.CallerHost != "" && answer.CallerHost != hostOf(c.LocalAddr().String()),
+		takesSpare: answer.Borrows && !c.plain, // without TLS, it gets connections by Lend
+	}
+}
+
+// Route returns how member id was last reached.
+func (p *Port) Route(id uint64) Route {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.routes[id]
+}
+
+func (p *Port) noteRoute(answer *Answer) {
+	p.mu.Lock()
+	p.routes[answer.ID] = answer.Route
+	p.mu.Unlock()
+	if p.cfg.OnReached != nil {
+		p.cfg.OnReached(answer)
+	}
+}
+
+// checkRoute lends member id a spare connection if it has none. If one of its addresses is better than that in use and
+// works, it moves the connections there. So traffic returns to its network after an outage.
+func (p *Port) checkRoute(ctx context.Context, id uint64) {
+	route := p.Route(id)
+	p.lendSpare(&Answer{Hello: Hello{ID: id}, Route: route}, false)
+	addrs := p.cfg.Addresses(id)
+	better := addrs
+	if !route.Borrowed {
+		better = addrs[:max(slices.Index(addrs, route.Address), 0)]
+	}
+	if len(better) == 0 {
+		return
+	}
+	// The address in use takes part, since new connections would return to it if it is much faster.
+	answer, err := p.greetAndClose(ctx, Identify, id, addrs)
+	if err != nil || answer.Cluster != p.cfg.Self().Cluster || !slices.Contains(better, answer.Route.Address) {
+		return
+	}
+	p.noteRoute(answer)
+	p.retireClient(id)
+	p.closeMatching(func(c *conn) bool { return c.callee == id && c.ownRaft })
+}
+
+// closeMatching closes the connections for which match returns true. It calls match with mu held.
+func (p *Port) closeMatching(match func(*conn) bool) {
+	p.mu.Lock()
+	var old []*conn
+	for c := range p.conns {
+		if match(c) {
+			old = append(old, c)
+		}
+	}
+	p.mu.Unlock()
+	for _, c := range old {
+		_ = c.Close()
+	}
+}
