@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"limpet/internal/localnet"
 	"limpet/internal/wait"
 )
 
@@ -52,6 +53,8 @@ type BeaconConfig struct {
 	// nil or returns nothing, the beacon does not answer.
 	Self   func() []string
 	Logger *slog.Logger
+	// Network, if set, limits the links on which the beacon asks and answers.
+	Network *localnet.Network
 
 	bind    netip.Addr              // for tests: the address to listen on, with any port if Port is 0
 	targets func() []netip.AddrPort // for tests: the addresses to ask
@@ -260,8 +263,8 @@ func (b *Beacon) ask(p packet) (sent bool, err error) {
 	errs := []error{}
 	for _, to := range targets {
 		i := slices.IndexFunc(b.conns, func(c *net.UDPConn) bool { return isIPv6(c) == to.Addr().Is6() })
-		if i < 0 {
-			continue // the machine does not have this IP version
+		if i < 0 || !b.cfg.Network.Allows(to.Addr()) {
+			continue // the machine does not have this IP version, or must not use the link
 		}
 		for _, s := range *b.sealers.Load() {
 			if _, err := b.conns[i].WriteToUDPAddrPort(s.seal(p), to); err != nil {
@@ -385,6 +388,9 @@ func (b *Beacon) receive(c *net.UDPConn) {
 			continue
 		}
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+		if !b.cfg.Network.Allows(from.Addr()) {
+			continue
+		}
 		p, seal, err := b.open(buf[:n])
 		if err != nil {
 			if isPacket(buf[:n]) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"limpet/internal/localnet"
 	"limpet/internal/wait"
 )
 
@@ -29,8 +30,8 @@ type Config struct {
 	// Bind is the host:port to listen on, for TCP and UDP. The host can be 0.0.0.0 or ::, or empty
 	// for both. With port 0, a free one is used.
 	Bind string
-	// Advertise is the host:port for other members. If it is empty, an address is chosen, and
-	// another one when the machine loses it; see Addr.
+	// Advertise is the host:port for other members. If it is empty, the address from which they
+	// are reached is chosen, and checked again every few seconds; see Addr.
 	Advertise string
 	// Key encrypts all gossip. It has KeySize bytes. Without a key, Bind must be on loopback.
 	Key []byte
@@ -54,9 +55,22 @@ type Config struct {
 	OnWarning func(remote, advice string)
 	// Machine, if set, has the sockets instead of the kernel. It is for tests in simulated time.
 	Machine Machine
+	// Network has the addresses that gossip may use; nil: all of this machine.
+	Network *localnet.Network
+	// Routes, if set, directs gossip to the addresses at which members were reached in another way.
+	Routes Routes
 
 	intervals *intervals // nil: defaultIntervals
-	network   *network   // nil: this machine
+}
+
+// Routes has the addresses that work for other members. Its methods must not block, or call the Gossip.
+type Routes interface {
+	// HostsInUse returns the addresses at which the other members were last reached.
+	HostsInUse() []netip.Addr
+	// HostOf returns where a process that advertises an address was last reached; that address if it is unknown.
+	HostOf(id, instance uint64, advertised netip.Addr) netip.Addr
+	// IsDirect reports whether a member was reached, and has seen this one's own address as the sender.
+	IsDirect(id uint64) bool
 }
 
 // intervals says how often things are done.
@@ -88,7 +102,7 @@ const (
 type Gossip struct {
 	cfg       Config
 	intervals intervals
-	network   network
+	network   *localnet.Network
 	log       *slog.Logger
 	listLog   *log.Logger // of memberlist; writes to memberLog
 	memberLog *memberLog
@@ -125,6 +139,9 @@ type Gossip struct {
 	epoch       uint32         // of list; part of this process's name
 	addr        netip.AddrPort // advertised
 	isDown      bool           // list is closed, and no other could be opened yet
+
+	chosen localnet.Address   // the newest result of Network.Choose
+	local  []localnet.Address // the addresses from which it was chosen
 }
 
 // Open opens the port and starts to gossip. There are no peers until Join, or until another member
@@ -132,7 +149,7 @@ type Gossip struct {
 func Open(cfg Config) (*Gossip, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	g := &Gossip{
-		cfg: cfg, intervals: defaultIntervals, network: thisMachine, log: cfg.Logger, self: cfg.Self, id: cfg.Self.ID,
+		cfg: cfg, intervals: defaultIntervals, log: cfg.Logger, self: cfg.Self, id: cfg.Self.ID,
 		table:   newNodeTable(cfg.Self.ID, cfg.Self.Instance, time.Now),
 		changes: make(chan struct{}, 1), checkNow: make(chan struct{}, 1), idChanged: make(chan struct{}, 1),
 		replacing: make(chan struct{}, 1), updating: make(chan struct{}, 1),
@@ -140,13 +157,12 @@ func Open(cfg Config) (*Gossip, error) {
 	if cfg.intervals != nil {
 		g.intervals = *cfg.intervals
 	}
-	if cfg.network != nil {
-		g.network = *cfg.network
-	}
+	g.network = cmp.Or(cfg.Network, localnet.New(nil, localnet.Limit{}))
 	g.memberLog = &memberLog{
 		log: g.log, now: time.Now, address: g.table.address,
 		onSuspect: func(name string) { g.noteIf(g.table.markSuspect(name)) }, onWarning: cfg.OnWarning,
 	}
+	g.memberLog.isBehindNAT = g.mayBeBehindNAT
 	g.listLog = log.New(g.memberLog, "", 0)
 
 	addr, err := g.parseAddresses()
@@ -195,6 +211,14 @@ func (g *Gossip) SetKeys(key []byte, more ...[]byte) error {
 
 // Addr returns the host:port that other members get.
 func (g *Gossip) Addr() string { return g.advertised().String() }
+
+// Addresses returns the addresses of this machine at which others may reach it, the best one first. It returns nil if
+// the settings name the address. The caller must not change the result.
+func (g *Gossip) Addresses() []localnet.Address {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.local
+}
 
 func (g *Gossip) advertised() netip.AddrPort {
 	g.mu.Lock()
@@ -279,7 +303,7 @@ func (g *Gossip) broadcast() {
 // know it or cannot be reached, or ctx ends. Close must still be called.
 func (g *Gossip) Leave(ctx context.Context) error {
 	g.update(func() { g.leaving = true })
-	_, err := g.joinAll(ctx, g.table.addresses(Alive, Suspect))
+	_, err := g.joinAll(ctx, g.peerAddresses(Alive, Suspect))
 	if ctx.Err() != nil {
 		return fmt.Errorf("leave: %w", err)
 	}

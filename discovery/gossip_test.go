@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/localnet"
 	"limpet/internal/sim"
 	"limpet/internal/wait"
 	"limpet/testtime"
@@ -388,14 +389,15 @@ type testHost struct {
 
 func (m *testHost) set(addr string) { m.mu.Lock(); m.addr = addr; m.mu.Unlock() }
 
-func (m *testHost) host() *network {
-	addrs := func() ([]netip.Addr, error) {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		return []netip.Addr{netip.MustParseAddr(m.addr)}, nil
-	}
-	return &network{addrs: addrs, route: func(netip.Addr) (netip.Addr, bool) { return netip.Addr{}, false }}
+func (m *testHost) network() *localnet.Network { return localnet.New(m, localnet.Limit{}) }
+
+func (m *testHost) Addresses() ([]localnet.Address, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return []localnet.Address{{IP: netip.MustParseAddr(m.addr), Interface: "eth0"}}, nil
 }
+
+func (*testHost) Route(netip.Addr) (netip.Addr, bool) { return netip.Addr{}, false }
 
 // TestNewAddressIsSentAtOnce checks that the others know at once if the address of a member has changed.
 func TestNewAddressIsSentAtOnce(t *testing.T) { sim.Run(t, testNewAddressIsSentAtOnce) }
@@ -409,7 +411,8 @@ func testNewAddressIsSentAtOnce(t *testing.T, world *sim.Network) {
 	for i := range 3 {
 		m := &testHost{addr: fmt.Sprintf("127.0.0.%d", i+2)}
 		ms = append(ms, m)
-		gs = append(gs, s.start(uint64(i+1), "0.0.0.0:0", func(c *Config) { c.network, c.intervals = m.host(), &slow }))
+		set := func(c *Config) { c.Network, c.intervals = m.network(), &slow }
+		gs = append(gs, s.start(uint64(i+1), "0.0.0.0:0", set))
 	}
 	s.join(gs[1], gs[0])
 	s.join(gs[2], gs[0])
@@ -441,17 +444,13 @@ func TestAddressOfRouteToPeersIsAdvertised(t *testing.T) {
 }
 
 func testAddressOfRouteToPeersIsAdvertised(t *testing.T, world *sim.Network) {
-	local := []netip.Addr{netip.MustParseAddr("10.1.1.1"), netip.MustParseAddr("10.2.2.2")}
-	h := network{
-		addrs: func() ([]netip.Addr, error) { return slices.Clone(local), nil },
-		route: func(dst netip.Addr) (netip.Addr, bool) {
-			if strings.HasPrefix(dst.String(), "10.2.") {
-				return local[1], true
-			}
-			return local[0], true
-		},
-	}
-	g := newTestGossip(t, world).start(1, "0.0.0.0:0", func(c *Config) { c.network = &h })
+	h := world.Host("10.0.9.9")
+	h.SetInterfaces(
+		sim.Interface{Name: "eth0", Subnet: netip.MustParsePrefix("10.1.1.1/16"), HasDefaultRoute: true},
+		sim.Interface{Name: "eth1", Subnet: netip.MustParsePrefix("10.2.2.2/16")},
+	)
+	network := localnet.New(h, localnet.Limit{})
+	g := newTestGossip(t, world).start(1, "0.0.0.0:0", func(c *Config) { c.Network = network })
 	at := func(ip string) string { return netip.AddrPortFrom(netip.MustParseAddr(ip), g.bind.Port()).String() }
 	if got := g.Addr(); got != at("10.1.1.1") {
 		t.Errorf("before Join: got %s, want the address of the default route", got)
@@ -477,7 +476,7 @@ func testAllAddressesChange(t *testing.T, world *sim.Network) {
 	for i := range 3 {
 		m := &testHost{addr: fmt.Sprintf("127.0.0.%d", i+2)}
 		ms = append(ms, m)
-		gs = append(gs, s.start(uint64(i+1), "0.0.0.0:0", func(c *Config) { c.network = m.host() }))
+		gs = append(gs, s.start(uint64(i+1), "0.0.0.0:0", func(c *Config) { c.Network = m.network() }))
 	}
 	s.join(gs[1], gs[0])
 	s.join(gs[2], gs[0])

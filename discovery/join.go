@@ -32,7 +32,7 @@ func (g *Gossip) Join(ctx context.Context, addrs []string) (reached int, err err
 	}
 	targets = g.withoutSelf(targets)
 	g.chooseAddrFor(targets)
-	known := append(g.table.addresses(Alive, Suspect), targets...)
+	known := append(g.peerAddresses(Alive, Suspect), targets...)
 	reached, err = g.joinAll(ctx, targets)
 	if reached == 0 {
 		return 0, errors.Join(append(errs, err)...)
@@ -44,7 +44,8 @@ func (g *Gossip) Join(ctx context.Context, addrs []string) (reached int, err err
 // exchangeWithNew exchanges states with the peers that are not in known. Then all of them know this
 // process at once. Gossip alone takes longer, since it loses packets.
 func (g *Gossip) exchangeWithNew(known []netip.AddrPort) {
-	unmet := slices.DeleteFunc(g.table.addresses(Alive, Suspect), func(a netip.AddrPort) bool { return slices.Contains(known, a) })
+	isKnown := func(a netip.AddrPort) bool { return slices.Contains(known, a) }
+	unmet := slices.DeleteFunc(g.peerAddresses(Alive, Suspect), isKnown)
 	unmet = unmet[:min(len(unmet), maxTargets)]
 	g.goUntilClose(func() {
 		if _, err := g.joinAll(g.ctx, unmet); err != nil {
@@ -57,12 +58,12 @@ func (g *Gossip) exchangeWithNew(known []netip.AddrPort) {
 func (g *Gossip) withoutSelf(targets []netip.AddrPort) []netip.AddrPort {
 	self := []netip.AddrPort{g.advertised(), g.bind}
 	if g.bind.Addr().IsUnspecified() {
-		local, err := g.network.addrs()
+		local, err := g.network.Addresses()
 		if err != nil {
 			g.log.Debug("gossip: addresses of this machine", "error", err)
 		}
 		for _, a := range local {
-			self = append(self, netip.AddrPortFrom(a, g.bind.Port()))
+			self = append(self, netip.AddrPortFrom(a.IP, g.bind.Port()))
 		}
 	}
 	var rest []netip.AddrPort
@@ -145,7 +146,8 @@ func (g *Gossip) tryDead(last uint64) uint64 {
 		i++
 	}
 	next := dead[i%len(dead)]
-	if _, err := g.joinAll(g.ctx, []netip.AddrPort{netip.MustParseAddrPort(next.Gossip)}); err != nil {
+	at := netip.MustParseAddrPort(g.AddressOf(next))
+	if _, err := g.joinAll(g.ctx, []netip.AddrPort{at}); err != nil {
 		g.log.Debug("gossip: a dead peer stays so", "member", fmt.Sprintf("%x", next.ID), "error", err)
 	}
 	return next.ID

@@ -42,13 +42,14 @@ func (g *Gossip) parseAddresses() (netip.AddrPort, error) {
 		g.fixedAddr = true
 		return g.bind, nil
 	}
-	chosen, err := g.network.chooseAddr(nil)
+	chosen, err := g.chooseAddr(nil)
 	return netip.AddrPortFrom(chosen, 0), err
 }
 
 // openList starts the memberlist with this epoch, which advertises addr.
 func (g *Gossip) openList(epoch uint32, addr netip.AddrPort) error {
-	tr, err := listen(cmp.Or[Machine](g.cfg.Machine, &kernel{log: g.listLog}), g.bind)
+	machine := cmp.Or[Machine](g.cfg.Machine, &kernel{log: g.listLog})
+	tr, err := listen(machine, g.bind, g.network, g.redirectNode)
 	if err != nil {
 		return err
 	}

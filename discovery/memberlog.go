@@ -32,6 +32,8 @@ type memberLog struct {
 	now     func() time.Time
 	// onWarning, if set, is called for each warning.
 	onWarning func(remote, advice string)
+	// isBehindNAT, if set, reports whether probes of a node by UDP may fail without a firewall.
+	isBehindNAT func(node string) bool
 
 	mu         sync.Mutex // guards warned
 	lastWarned map[string]time.Time
@@ -55,8 +57,10 @@ func (l *memberLog) Write(line []byte) (int, error) {
 	if node, ok := between(text, "memberlist: Suspect ", " has failed, no acks received"); ok {
 		l.onSuspect(node)
 	}
+	probed, isAboutUDP := between(text, "able to connect to ", " over TCP")
+	isExpected := isAboutUDP && l.isBehindNAT != nil && l.isBehindNAT(probed)
 	for _, c := range knownWarnings {
-		if strings.Contains(text, c.text) {
+		if !isExpected && strings.Contains(text, c.text) {
 			l.warn(l.findRemote(text), c.advice)
 			break
 		}

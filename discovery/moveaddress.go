@@ -10,7 +10,7 @@ import (
 // chooseAddrFor advertises the address of the route to targets, if no peer was found with the
 // present one.
 func (g *Gossip) chooseAddrFor(targets []netip.AddrPort) {
-	if g.fixedAddr || len(targets) == 0 || len(g.table.addresses(Alive, Suspect)) > 0 {
+	if g.fixedAddr || len(targets) == 0 || len(g.peerAddresses(Alive, Suspect)) > 0 {
 		return
 	}
 	if slices.ContainsFunc(targets, func(t netip.AddrPort) bool { return t.Addr().IsLoopback() }) {
@@ -19,32 +19,48 @@ func (g *Gossip) chooseAddrFor(targets []netip.AddrPort) {
 	g.changeAddr(targets)
 }
 
-// checkAddress chooses another address if the machine has lost the advertised one, or had none
-// before.
+// checkAddress reads the addresses of the machine again, and advertises another one if that is better.
 func (g *Gossip) checkAddress() {
-	if g.fixedAddr {
-		return
-	}
-	local, err := g.network.addrs()
-	if err != nil {
-		g.log.Debug("gossip: addresses of this machine", "error", err)
-		return
-	}
-	g.mu.Lock()
-	addr, down := g.addr.Addr(), g.isDown
-	g.mu.Unlock()
-	if down || addr.IsLoopback() || !slices.Contains(local, addr) {
-		g.changeAddr(g.table.addresses(Alive, Suspect))
+	if !g.fixedAddr {
+		g.changeAddr(nil)
 	}
 }
 
-// changeAddr chooses the address for targets, and advertises it if it is another one.
-func (g *Gossip) changeAddr(targets []netip.AddrPort) {
-	ips := make([]netip.Addr, 0, len(targets))
-	for _, t := range targets {
-		ips = append(ips, t.Addr())
+// chooseAddr returns the address to advertise. It follows the routes to the members that were reached. Without any,
+// it follows those to joining, or to the peers if the machine has lost the present address.
+func (g *Gossip) chooseAddr(joining []netip.AddrPort) (netip.Addr, error) {
+	local, err := g.network.Addresses()
+	if err != nil {
+		return netip.Addr{}, err
 	}
-	next, err := g.network.chooseAddr(ips)
+	g.mu.Lock()
+	present := g.chosen
+	g.mu.Unlock()
+	var targets []netip.Addr
+	if g.cfg.Routes != nil {
+		targets = g.cfg.Routes.HostsInUse()
+	}
+	if len(targets) == 0 {
+		if !present.IsOrdinary() || !slices.Contains(local, present) {
+			joining = slices.Concat(joining, g.peerAddresses(Alive, Suspect))
+		}
+		for _, t := range joining {
+			targets = append(targets, t.Addr())
+		}
+	}
+	next, err := g.network.Choose(local, present, targets)
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.chosen, g.local = next, local
+	return next.IP, nil
+}
+
+// changeAddr advertises the result of chooseAddr, if that is another address.
+func (g *Gossip) changeAddr(joining []netip.AddrPort) {
+	next, err := g.chooseAddr(joining)
 	if err != nil {
 		g.log.Debug("gossip: the address told stays", "error", err)
 		return
@@ -108,13 +124,16 @@ func (g *Gossip) replaceList(to netip.AddrPort) (bool, error) {
 	g.mu.Lock()
 	g.self.ID = g.id
 	g.table.setSelf(g.id)
+	if at, err := netip.ParseAddrPort(g.self.Peer); err == nil && at.Addr() == g.addr.Addr() {
+		g.self.Peer = netip.AddrPortFrom(to.Addr(), at.Port()).String() // or peers would first use the old network
+	}
 	g.mu.Unlock()
 	return true, g.openList(epoch, to)
 }
 
 // rejoin exchanges states with all known peers after the name of this process has changed.
 func (g *Gossip) rejoin() {
-	if _, err := g.joinAll(g.ctx, g.table.addresses(Alive, Suspect, Dead)); err != nil {
+	if _, err := g.joinAll(g.ctx, g.peerAddresses(Alive, Suspect, Dead)); err != nil {
 		g.log.Debug("gossip: not all peers have heard of the new address", "error", err)
 	}
 	g.noteIf(g.table.markUnseenDead())

@@ -3,7 +3,6 @@ package discovery
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -231,17 +230,6 @@ func (t *nodeTable) address(name string) string {
 		return e.addr.String()
 	}
 	return ""
-}
-
-// addresses returns the gossip addresses of the peers with one of these statuses, ordered by ID.
-func (t *nodeTable) addresses(of ...Status) []netip.AddrPort {
-	var all []netip.AddrPort
-	for _, p := range t.peers() {
-		if slices.Contains(of, p.Status) {
-			all = append(all, netip.MustParseAddrPort(p.Gossip))
-		}
-	}
-	return all
 }
 
 // Status says whether a peer lives.

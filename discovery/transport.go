@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"limpet/internal/localnet"
 )
 
 const (
@@ -53,6 +55,8 @@ func (k *kernel) ListenGossip(bind netip.AddrPort) (sockets, error) {
 type transport struct {
 	sockets
 	machine         Machine
+	network         *localnet.Network
+	redirect        func(node, address string) string
 	streams         chan net.Conn
 	dialing         context.Context
 	cancel          context.CancelFunc
@@ -67,8 +71,11 @@ type transport struct {
 	inbound int
 }
 
-// listen opens TCP and UDP on an address. With port 0, it uses one that is free for both.
-func listen(machine Machine, bind netip.AddrPort) (*transport, error) {
+// listen opens TCP and UDP on an address. With port 0, it uses one that is free for both. redirect returns
+// the address to use for a node.
+func listen(
+	machine Machine, bind netip.AddrPort, network *localnet.Network, redirect func(node, address string) string,
+) (*transport, error) {
 	tries := 1
 	if bind.Port() == 0 {
 		tries = 10 // a port that is free for TCP may be in use for UDP
@@ -88,7 +95,7 @@ func listen(machine Machine, bind netip.AddrPort) (*transport, error) {
 		return nil, fmt.Errorf("gossip address %s (--gossip-address): %w", bind, err)
 	}
 	t := &transport{
-		sockets: inner, machine: machine,
+		sockets: inner, machine: machine, network: network, redirect: redirect,
 		streams: make(chan net.Conn),
 		closing: make(chan struct{}), listenersClosed: make(chan struct{}),
 		open: make(map[*stream]struct{}),
@@ -105,7 +112,10 @@ func (t *transport) forward() {
 	for {
 		select {
 		case conn := <-t.sockets.StreamCh():
-			s := t.track(conn, true)
+			var s *stream
+			if t.network.AllowsAddress(conn.RemoteAddr().String()) {
+				s = t.track(conn, true)
+			}
 			if s == nil {
 				_ = conn.Close() // nothing was written
 				continue
@@ -140,6 +150,15 @@ func (t *transport) track(conn net.Conn, inbound bool) *stream {
 // StreamCh implements memberlist.Transport.
 func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
+// WriteToAddress implements memberlist.NodeAwareTransport.
+func (t *transport) WriteToAddress(packet []byte, a memberlist.Address) (time.Time, error) {
+	a.Addr = t.redirect(a.Name, a.Addr)
+	if !t.network.AllowsAddress(a.Addr) {
+		return time.Now(), nil // lost, so memberlist asks others to probe the node
+	}
+	return t.sockets.WriteToAddress(packet, a)
+}
+
 // DialTimeout implements memberlist.Transport.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
@@ -149,7 +168,11 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.dialing, timeout)
 	defer cancel()
-	conn, err := t.machine.DialContext(ctx, "tcp", a.Addr)
+	address := t.redirect(a.Name, a.Addr)
+	if !t.network.AllowsAddress(address) {
+		return nil, localnet.ErrOutsideLimit
+	}
+	conn, err := t.machine.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
