@@ -77,14 +77,33 @@ func outdatedMembers(members []cluster.MemberReport) string {
 	}
 	var out []string
 	for _, m := range members {
-		if m.Role != "not started" && !m.IsWitness() && m.Format < newest {
+		hasReported := m.Version != "" || m.Format != 0
+		if hasReported && !m.IsWitness() && m.Format < newest {
 			out = append(out, fmt.Sprintf("%s (%s)", m.Name, m.Version))
 		}
 	}
 	return strings.Join(out, ", ")
 }
 
-// printMembers prints a table of the members, sorted by name. Their addresses are in limpet member list.
+// printAddresses prints where the reporting member reaches the others.
+func printAddresses(w io.Writer, members []cluster.MemberReport) error {
+	var all []string
+	for _, m := range members {
+		name := cmp.Or(m.Name, m.ID)
+		switch {
+		case m.CallsIn:
+			all = append(all, name+" (its own connections)")
+		case m.Address != "":
+			all = append(all, name+" "+m.Address)
+		}
+	}
+	if len(all) < 2 {
+		return nil
+	}
+	return printer.Wrapped(w, "addresses in use: "+strings.Join(all, ", ")+"\n")
+}
+
+// printMembers prints a table of the members, sorted by name.
 func printMembers(w io.Writer, r *cluster.Report) error {
 	t := printer.Table{{"MEMBER", "ID", "ROLE", "STATE", "LAG", "LAST CONTACT", "DISK p99", "VERSION"}}
 	// If no member answers, not even the one that reports, the states are not known.
@@ -116,6 +135,9 @@ func printMembers(w io.Writer, r *cluster.Report) error {
 		t.Add(cmp.Or(m.Name, "-"), m.ID, m.Role, state, lag, contact, disk, m.Version)
 	}
 	if err := t.Print(w, 0, 7); err != nil {
+		return err
+	}
+	if err := printAddresses(w, byName); err != nil {
 		return err
 	}
 	for _, m := range byName {

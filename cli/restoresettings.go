@@ -107,7 +107,7 @@ func (m thisMachine) adaptFlags(s archive.Settings, replaces bool, isGiven func(
 	f.leaveOut("they belong to the old cluster", formsCluster)
 	if !replaces {
 		f.leaveOut("they belong to another board", func(flag string) bool {
-			return flag == "name" || strings.Contains(flag, "advertise-")
+			return flag == "name" || flag == "peer-interface" || strings.Contains(flag, "advertise-")
 		})
 	}
 	for _, flag := range slices.Sorted(maps.Keys(f.values)) {

@@ -32,7 +32,9 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 	if h.Purpose == peer.Ask && a.recoveredFrom(h.Cluster) {
 		return &peer.Refusal{Code: peer.Recovered, Text: fmt.Sprintf("cluster %x lost its quorum and was recovered as cluster %x", h.Cluster, id.Cluster)}
 	}
-	if h.Purpose != peer.Ask {
+	// A founder lends a connection before it has a cluster. The greeting that is sent over it later is checked.
+	isForMembers := h.Purpose != peer.Ask && h.Purpose != peer.Spare
+	if isForMembers {
 		switch {
 		case id.Cluster == 0:
 			return &peer.Refusal{Code: peer.NoMember, Text: "this member is in no cluster yet"}
@@ -42,14 +44,18 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 			return &peer.Refusal{Code: peer.OtherCluster, Text: fmt.Sprintf("the caller belongs to cluster %x, this member to cluster %x: two clusters never become one; to move a member, start it with an empty data directory", h.Cluster, id.Cluster)}
 		}
 	}
-	if r := a.checkRestore(h); r != nil && h.Purpose != peer.Ask {
+	if r := a.checkRestore(h); r != nil && isForMembers {
 		return r
 	}
 	if old, differs := a.self.cfg.Roster.otherProcess(h); differs && a.stillRuns(old, h.ID) {
 		return &peer.Refusal{Code: peer.Copy, Text: fmt.Sprintf("member %x runs at %s, as another process: one of the two data directories is a copy", h.ID, old.Address)}
 	}
-	if id.Cluster != 0 && h.Cluster == id.Cluster { // processes of no or another cluster would fill the roster's file
-		a.self.cfg.Roster.add(h)
+	switch roster := a.self.cfg.Roster; {
+	case h.ID == id.Member:
+	case id.Cluster != 0 && h.Cluster == id.Cluster: // processes of no or another cluster would fill the roster's file
+		roster.add(h)
+	case roster.lookup(h.ID).Address == "":
+		roster.noteHello(h)
 	}
 	return nil
 }
@@ -85,7 +91,7 @@ func (a *admission) stillRuns(old knownPeer, id uint64) bool {
 	<-a.peers.portReady
 	ctx, cancel := context.WithTimeout(context.Background(), aliveTimeout)
 	defer cancel()
-	hello, err := a.peers.port.Identify(ctx, old.Address)
+	hello, err := a.peers.port.IdentifyMember(ctx, id, a.self.cfg.Roster.address(id))
 	return err == nil && hello.ID == id && hello.Instance == old.Instance
 }
 

@@ -210,7 +210,7 @@ func (b *bootstrapper) staticFounders(seen descriptions) (others []*Description,
 // bootstrapExpected forms a cluster of the members that gossip finds and that expect the same
 // number of members.
 func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
-	seen := b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx))
+	seen := b.findFounders(ctx)
 	if start := b.formation.startIfBegun(seen); start != nil {
 		return start, nil
 	}
@@ -229,7 +229,9 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 			names = append(names, d.Name)
 		}
 		slices.Sort(names)
-		b.self.setWaitingForFounders(fmt.Sprintf("for the other founders: %d of %d members found (%s)", len(names), b.self.cfg.Expect, strings.Join(names, ", "))+b.loopbackText()+seen.failureText()+b.gossip.failureText(), len(names), b.self.cfg.Expect)
+		const found = "for the other founders: %d of %d members found (%s)"
+		text := fmt.Sprintf(found, len(names), b.self.cfg.Expect, strings.Join(names, ", "))
+		b.self.setWaitingForFounders(text+b.loopbackText()+b.gossip.failureText(seen), len(names), b.self.cfg.Expect)
 		return nil, nil
 	}
 	// If there are more members than expected, those with the lowest IDs form the cluster, and the
@@ -240,6 +242,20 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 		return nil, nil
 	}
 	return b.formation.formWith(ctx, founders[:b.self.cfg.Expect-1])
+}
+
+// findFounders asks the processes that gossip finds. Then it asks those that were heard of and have not answered, at
+// their other addresses.
+func (b *bootstrapper) findFounders(ctx context.Context) descriptions {
+	seen := b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx))
+	if len(seen.settled) > 0 {
+		return seen
+	}
+	b.peers.remember(seen.empty)
+	more := b.peers.describeProcesses(ctx, slices.DeleteFunc(b.self.cfg.Roster.heardOf(), seen.has))
+	b.peers.remember(more.empty)
+	seen.settled, seen.empty = more.settled, append(seen.empty, more.empty...)
+	return seen
 }
 
 // loopbackText returns a hint for members that wait for others without a token: they find only
@@ -255,7 +271,7 @@ func (b *bootstrapper) loopbackText() string {
 func (b *bootstrapper) discoverAndJoin(ctx context.Context, where string) (*Start, error) {
 	seen := b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx))
 	if len(seen.settled) == 0 {
-		b.self.setWaiting("for " + where + " to answer" + seen.failureText() + b.gossip.failureText())
+		b.self.setWaiting("for " + where + " to answer" + b.gossip.failureText(seen))
 		return nil, nil
 	}
 	return b.joinCluster(ctx, seen.settled)
@@ -273,6 +289,7 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 			return nil, nil
 		}
 	}
+	b.peers.remember(settled)
 	var lastErr error
 	for _, d := range settled {
 		reply, err := b.requestJoin(ctx, d)
@@ -292,7 +309,7 @@ func (b *bootstrapper) requestJoin(ctx context.Context, d *Description) (*joinRe
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	h, reply := b.self.Hello(), new(joinReply)
-	err := b.peers.ask(ctx, d.Address, "Join", joinRequest{
+	err := b.peers.ask(ctx, d, "Join", joinRequest{
 		ID: h.ID, Name: h.Name, PeerURLs: b.self.PeerURLs(), ClientURLs: b.self.clientURLs(), Format: b.self.cfg.Format, Follows: len(b.self.cfg.PeerURLs) == 0,
 		StockName: b.self.cfg.StockName, Board: b.self.cfg.Board, Replaces: b.self.Identity().Replaces,
 		KeyMemory: b.self.cfg.KeyMemory,

@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/localnet"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -50,7 +51,11 @@ type Description struct {
 	Damage        *DamageReport `json:"damage,omitempty"`
 	HasLostWrites bool          `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
 
+	// Hints has addresses of the processes that it knows, by their IDs.
+	Hints map[uint64][]string `json:"hints,omitempty"`
+
 	witness *WitnessReport // set if the member is a witness
+	route   peer.Route     // how it was reached; not set by describeMember
 }
 
 // Settled reports whether the member is in a cluster that may have committed something. The first
@@ -102,55 +107,92 @@ type descriptions struct {
 // addressFailure is an address at which no member answered, and the reason in words.
 type addressFailure struct{ addr, reason string }
 
+// all returns the descriptions of the processes that have answered.
+func (d *descriptions) all() []*Description { return slices.Concat(d.settled, d.empty) }
+
+func (d *descriptions) has(id uint64) bool {
+	return slices.ContainsFunc(d.all(), func(other *Description) bool { return other.ID == id })
+}
+
 // describeAddresses asks all addresses at the same time for the descriptions of the members there.
 // This member itself is left out, and each other one is in the result once.
 func (c *peerClient) describeAddresses(ctx context.Context, addrs []string) descriptions {
-	selfID := c.self.Identity().Member
-	type result struct {
-		d   *Description
-		err error
+	var targets []target
+	for _, addr := range addrs {
+		targets = append(targets, target{addrs: []string{addr}})
 	}
-	results := make([]result, len(addrs))
+	return c.describeTargets(ctx, targets)
+}
+
+// describeProcesses is describeAddresses for IDs. It reports no failures.
+func (c *peerClient) describeProcesses(ctx context.Context, ids []uint64) descriptions {
+	var targets []target
+	for _, id := range ids {
+		targets = append(targets, target{id, c.addresses(id)})
+	}
+	return c.describeTargets(ctx, targets)
+}
+
+func (c *peerClient) describeTargets(ctx context.Context, targets []target) descriptions {
+	found, errs := make([]*Description, len(targets)), make([]error, len(targets))
 	var wg sync.WaitGroup
-	for i, addr := range addrs {
+	for i, to := range targets {
 		// Owner: this call; ends with the answer or its deadline.
-		wg.Go(func() {
-			qctx, cancel := context.WithTimeout(ctx, askTimeout)
-			defer cancel()
-			d, err := c.describeAddress(qctx, addr)
-			if err != nil {
-				c.self.log.Debug("a member could not be asked", "address", addr, "error", err)
-			}
-			results[i] = result{d, err}
-		})
+		wg.Go(func() { found[i], errs[i] = c.describe(ctx, to) })
 	}
 	wg.Wait()
 	var seen descriptions
-	known := map[uint64]bool{selfID: true}
-	for i, r := range results {
-		switch {
-		case r.err != nil:
-			seen.failures = append(seen.failures, addressFailure{addrs[i], failureReason(r.err)})
-		case known[r.d.ID]:
-		case r.d.Settled():
-			seen.settled = append(seen.settled, r.d)
-		default:
-			seen.empty = append(seen.empty, r.d)
+	for i, err := range errs {
+		if err != nil && targets[i].id == 0 {
+			seen.failures = append(seen.failures, addressFailure{targets[i].addrs[0], failureReason(err)})
 		}
-		if r.d != nil {
-			known[r.d.ID] = true
+	}
+	selfID := c.self.Identity().Member
+	found = slices.DeleteFunc(found, func(d *Description) bool { return d == nil || d.ID == selfID })
+	// Of several addresses of one process, the first one counts, unless an operator has chosen another.
+	chosen := slices.DeleteFunc(slices.Clone(found), func(d *Description) bool {
+		return d.Addresses != "" || d.route.Address != d.Address
+	})
+	for _, d := range append(chosen, found...) {
+		switch {
+		case seen.has(d.ID):
+		case d.Settled():
+			seen.settled = append(seen.settled, d)
+		default:
+			seen.empty = append(seen.empty, d)
 		}
 	}
 	return seen
 }
 
-// describeAddress asks the member at addr for its description.
-func (c *peerClient) describeAddress(ctx context.Context, addr string) (*Description, error) {
-	out, err := c.askRaw(ctx, addr, "Describe", struct{}{})
+// describe asks a process for its description.
+func (c *peerClient) describe(ctx context.Context, to target) (*Description, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	out, answer, err := c.askRaw(ctx, to, "Describe", struct{}{})
 	if err != nil {
+		c.self.log.Debug("a member could not be asked", "addresses", to.addrs, "error", err)
 		return nil, err
 	}
-	return readDescription(out)
+	d, err := readDescription(out)
+	if err == nil {
+		d.route = answer.Route
+	}
+	return d, err
+}
+
+// remember keeps the addresses of processes with which this one may share a cluster, and of those that they know. It
+// also lends each of them a connection, since this process may be behind NAT.
+func (c *peerClient) remember(found []*Description) {
+	for _, d := range found {
+		answer := &peer.Answer{Hello: d.Hello, Route: d.route}
+		if d.Addresses != "" {
+			answer.Route.Address = d.route.Remote // a name of --join need not last
+		}
+		c.self.cfg.Roster.NoteReached(answer)
+		c.self.cfg.Roster.addHints(d.Hints, c.self.Identity().Member)
+		c.port.LendSpare(answer)
+	}
 }
 
 // describeMember asks the member with this ID for its description.
@@ -225,6 +267,8 @@ func failureReason(err error) string {
 		return "there is no such host"
 	case errors.As(err, &dns):
 		return "the name could not be looked up"
+	case errors.Is(err, localnet.ErrOutsideLimit):
+		return localnet.ErrOutsideLimit.Error()
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "nothing listens there"
 	}

@@ -196,7 +196,7 @@ func (f *formation) askAll(ctx context.Context, others []*Description, req formR
 	var wg sync.WaitGroup
 	for i, d := range others {
 		// Owner: this call; ends with the answer or its deadline.
-		wg.Go(func() { errs[i] = f.peers.ask(ctx, d.Address, "Form", req, new(struct{})) })
+		wg.Go(func() { errs[i] = f.peers.ask(ctx, d, "Form", req, new(struct{})) })
 	}
 	wg.Wait()
 	for i, err := range errs {
@@ -265,7 +265,7 @@ func (f *formation) checkForm(ctx context.Context, req *formRequest, coordinator
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	seen := f.peers.describeAddresses(ctx, f.self.cfg.Roster.addresses(d.ID))
+	seen := f.peers.describeProcesses(ctx, f.self.cfg.Roster.members(d.ID))
 	for _, o := range slices.Concat(seen.empty, seen.settled) {
 		if o.ID != coordinator && o.staysIn(d.Cluster, coordinator) {
 			return fmt.Errorf("limpet: %s takes part in founding cluster %x with %s", d.Name, d.Cluster, o.Name)

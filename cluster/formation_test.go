@@ -141,7 +141,8 @@ func TestAgreeToOneCoordinator(t *testing.T) {
 			}
 			hellos := []peer.Hello{first.local.Hello(), second.local.Hello(), common.local.Hello()}
 			form := func(from *board, cluster uint64) error {
-				return from.local.peers.ask(t.Context(), common.addr, "Form", formRequest{Cluster: cluster, Members: hellos}, new(struct{}))
+				req := formRequest{Cluster: cluster, Members: hellos}
+				return from.local.peers.ask(t.Context(), common.whoever(), "Form", req, new(struct{}))
 			}
 			if _, err := first.local.formation.createCluster(nil); err != nil {
 				t.Fatal(err)
@@ -217,7 +218,7 @@ func TestFormRefused(t *testing.T) {
 			b.disk = c.id
 			founder.open()
 			b.open()
-			err := founder.local.peers.ask(t.Context(), b.addr, "Form", c.req, new(struct{}))
+			err := founder.local.peers.ask(t.Context(), b.whoever(), "Form", c.req, new(struct{}))
 			if (err == nil) != (c.want == "") || err != nil && !contains(err.Error(), c.want) {
 				t.Errorf("got error %v, want %q", err, c.want)
 			}
@@ -286,7 +287,8 @@ func testMemberWithFoundersInLog(t *simT) {
 		t.Errorf("the coordinator waits %q, want it to wait for m3", waiting)
 	}
 	hellos := []peer.Hello{{ID: 1}, {ID: 2}, {ID: 3}}
-	err := bs[0].local.peers.ask(t.Context(), bs[2].addr, "Form", formRequest{Cluster: 8, Members: hellos}, new(struct{}))
+	req := formRequest{Cluster: 8, Members: hellos}
+	err := bs[0].local.peers.ask(t.Context(), bs[2].whoever(), "Form", req, new(struct{}))
 	if err == nil || bs[2].identity().Cluster != 7 {
 		t.Errorf("request to form another cluster: got error %v, identity %+v; want an error, and cluster 7", err, bs[2].identity())
 	}

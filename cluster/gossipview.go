@@ -3,8 +3,10 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"limpet/discovery"
 	"limpet/peer"
@@ -17,33 +19,52 @@ import (
 type gossipView struct {
 	self           *localMember
 	loggedClusters map[uint64]bool // other clusters that were logged; only for the goroutine of Run
+	joinWorks      atomic.Bool     // gossip has once answered at an address of --join
 }
 
-// peerAddresses searches for members by gossip, and returns the peer addresses of those that it
-// finds. For a gossip address that does not answer, it returns the same host with this member's
-// peer port. The peer port says why the member cannot be joined. And while the token is being
-// replaced, it lets this member in although gossip there has the other token.
+// advertiseRemedy ends messages about a member that cannot be called at the address that it advertises.
+const advertiseRemedy = "if NAT changes the address or the port, give it --initial-advertise-peer-urls"
+
+// peerAddresses searches for members by gossip, and returns peer addresses at which they may be, those at the hosts
+// of --join first. For a gossip address that no process advertises, it returns the same host with this member's peer
+// port, and with those of the others. The process there may have several addresses. Or its peer port says why it
+// cannot be joined. And while the token is being replaced, that lets this member in although gossip has the other
+// token.
 func (g *gossipView) peerAddresses(ctx context.Context) []string {
 	targets := g.search(ctx)
-	var out []string
+	var advertised []string
+	ports := []string{g.self.cfg.PeerPort}
 	answers := make(map[string]bool)
 	for _, p := range g.self.cfg.Gossip.Peers() {
 		if p.Status == discovery.Alive {
-			out = append(out, p.Peer)
+			_, port, _ := net.SplitHostPort(p.Peer)
+			advertised, ports = append(advertised, p.Peer), union(ports, []string{port})
 			answers[p.Gossip] = true
 		}
 	}
+	var joined, others []string
 	for _, at := range targets {
-		if addr := replacePort(at, g.self.cfg.PeerPort); !answers[at] && !slices.Contains(out, addr) {
-			out = append(out, addr)
+		switch {
+		case answers[at]:
+		case slices.Contains(g.self.cfg.Join, at):
+			for _, port := range ports {
+				joined = append(joined, replacePort(at, port))
+			}
+		default:
+			others = append(others, replacePort(at, g.self.cfg.PeerPort))
 		}
 	}
-	return out
+	return union(joined, advertised, others)
 }
 
 // search lets gossip contact other processes: at the addresses of --join, where they were seen
 // last, and on the local network. It returns the gossip addresses that it has tried, host:port.
 func (g *gossipView) search(ctx context.Context) []string {
+	// The first attempt chooses the address to advertise. The local network may offer others than that of --join.
+	isFirst := len(g.self.cfg.Gossip.Peers()) == 0
+	if isFirst && g.join(ctx, g.self.cfg.Join) {
+		g.joinWorks.Store(true)
+	}
 	targets := slices.Concat(g.self.cfg.Join, g.self.cfg.Roster.gossipAddresses())
 	if g.self.cfg.Beacon != nil {
 		bctx, cancel := context.WithTimeout(ctx, beaconTimeout)
@@ -54,15 +75,22 @@ func (g *gossipView) search(ctx context.Context) []string {
 		}
 		targets = append(targets, fromBeacon...)
 	}
-	if len(targets) == 0 {
-		return nil
+	g.join(ctx, targets)
+	return targets
+}
+
+// join reports whether gossip has reached a process at one of the addresses.
+func (g *gossipView) join(ctx context.Context, addrs []string) bool {
+	if len(addrs) == 0 {
+		return false
 	}
-	jctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	if _, err := g.self.cfg.Gossip.Join(jctx, targets); err != nil {
+	reached, err := g.self.cfg.Gossip.Join(ctx, addrs)
+	if err != nil {
 		g.self.log.Debug("some addresses do not gossip", "error", err)
 	}
-	return targets
+	return reached > 0
 }
 
 // publish lets gossip tell others about this member. It also notes the gossip addresses of the
@@ -83,7 +111,7 @@ func (g *gossipView) publish() {
 			g.self.setRecoveredAs(fmt.Sprintf("as cluster %x, by %s", p.Cluster, p.Name))
 		}
 		if p.Cluster == d.Cluster && p.Status != discovery.Left {
-			gossipAddrs = append(gossipAddrs, p.Gossip)
+			gossipAddrs = append(gossipAddrs, g.self.cfg.Gossip.AddressOf(p))
 		}
 	}
 	g.self.cfg.Roster.setGossip(gossipAddrs)
@@ -100,13 +128,25 @@ func (g *gossipView) missesMember(n *raftfsm.Node) bool {
 	return slices.ContainsFunc(n.Membership().Boards(), func(m *txn.Member) bool { return !alive[m.ID] })
 }
 
-// failureText returns with which hosts gossip has failed, and why, and which hosts on the local
-// network have another token. It is added to messages about missing members.
-func (g *gossipView) failureText() string {
-	if g.self.cfg.Gossip == nil {
-		return ""
-	}
+// failureText returns at which addresses no process has answered, with which hosts gossip has failed, and why. It also
+// names the hosts on the local network that have another token. It is added to messages about missing members.
+func (g *gossipView) failureText(seen descriptions) string {
 	text := ""
+	if problem := g.self.cfg.Network.Problem(); problem != "" {
+		text = "; " + problem
+	}
+	if g.self.cfg.Gossip == nil {
+		return text + seen.failureText()
+	}
+	for _, p := range g.self.cfg.Gossip.Peers() {
+		if seen.has(p.ID) {
+			seen.failures = slices.DeleteFunc(seen.failures, func(f addressFailure) bool { return f.addr == p.Peer })
+		} else if host := g.otherHostOf(p, seen); host != "" {
+			const natText = "; %s advertises %s, but was reached at %s: publish its peer port, and %s"
+			text += fmt.Sprintf(natText, p.Name, p.Peer, host, advertiseRemedy)
+		}
+	}
+	text += seen.failureText()
 	for _, c := range g.self.cfg.Gossip.Warnings() {
 		text += "; " + c
 	}
@@ -117,6 +157,21 @@ func (g *gossipView) failureText() string {
 		}
 	}
 	return text
+}
+
+// otherHostOf returns the host at which a process was found, if that is none of its own; else it is empty.
+func (g *gossipView) otherHostOf(p discovery.Peer, seen descriptions) string {
+	routes := g.self.cfg.Roster.routesTo(p.ID)
+	at := routes.source
+	if at == "" && g.joinWorks.Load() && len(seen.all()) == 0 {
+		at = g.self.cfg.Join[0]
+	}
+	host, _, _ := net.SplitHostPort(at)
+	isThere := func(other discovery.Peer) bool { return replacePort(other.Gossip, "") == replacePort(at, "") }
+	if p.Peer == "" || slices.Contains(routes.Told, at) || slices.ContainsFunc(g.self.cfg.Gossip.Peers(), isThere) {
+		return ""
+	}
+	return host
 }
 
 // foreignProcesses lists the processes that gossip sees and that belong to another cluster or to

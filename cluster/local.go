@@ -15,6 +15,7 @@ import (
 	"limpet/discovery"
 	"limpet/internal/damage"
 	"limpet/internal/keymemory"
+	"limpet/internal/localnet"
 	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -53,6 +54,9 @@ type Config struct {
 	// ClientScheme is the scheme of client URLs, Scheme that of peer URLs: http or https.
 	ClientScheme, Scheme string
 	PeerPort             string
+	// PeerListeners has the addresses of the peer port, unless it listens on all. Without PeerURLs they are advertised.
+	PeerListeners []string
+	Network       *localnet.Network // may be nil
 
 	// The ways into a cluster. The first one that is set is used: Static (with more than one
 	// member, or with Existing), Expect, Join, Discover. Without any of them the member forms a

@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -167,17 +168,42 @@ func (l *localMember) Hello() peer.Hello {
 	l.mu.Lock()
 	id, name := l.id, l.name
 	l.mu.Unlock()
+	ordinary, overlays := l.peerAddresses()
 	return peer.Hello{
 		Protocol: peer.Protocol, ID: id.Member, Instance: l.instance, Cluster: id.Cluster,
 		Name: name, Version: l.cfg.Version, Address: addressOf(l.PeerURLs()), Restored: id.Restored, Board: l.cfg.Board,
-		KeyMemory: l.cfg.KeyMemory,
+		KeyMemory: l.cfg.KeyMemory, Addresses: strings.Join(ordinary, ","), Overlays: strings.Join(overlays, ","),
 	}
+}
+
+// peerAddresses returns all addresses of this member's peer port; none if an operator has chosen its URLs.
+func (l *localMember) peerAddresses() (ordinary, overlays []string) {
+	if len(l.cfg.PeerURLs) > 0 || l.cfg.Gossip == nil {
+		return nil, nil
+	}
+	if len(l.cfg.PeerListeners) > 0 {
+		return l.cfg.PeerListeners, nil
+	}
+	ordinary = []string{addressOf(l.PeerURLs())}
+	for _, a := range l.cfg.Gossip.Addresses() {
+		addr := net.JoinHostPort(a.IP.String(), l.cfg.PeerPort)
+		switch {
+		case a.IsOrdinary() && len(ordinary) < maxTold:
+			ordinary = union(ordinary, []string{addr})
+		case a.IsOfContainers() && len(overlays) < maxOverlays:
+			overlays = append(overlays, addr)
+		}
+	}
+	return ordinary, overlays
 }
 
 // PeerURLs returns the URLs at which other members reach this one.
 func (l *localMember) PeerURLs() []string {
 	if len(l.cfg.PeerURLs) > 0 || l.cfg.Gossip == nil {
 		return l.cfg.PeerURLs
+	}
+	if len(l.cfg.PeerListeners) > 0 {
+		return []string{urlAt(l.cfg.Scheme, l.cfg.PeerListeners[0])}
 	}
 	return []string{urlAt(l.cfg.Scheme, replacePort(l.cfg.Gossip.Addr(), l.cfg.PeerPort))}
 }

@@ -138,7 +138,7 @@ func (b *board) open() context.Context {
 	b.port = peer.Open(peer.Config{
 		Listeners: []net.Listener{l}, Logger: cfg.Logger, Machine: b.host,
 		Self: b.local.Hello, Admit: b.local.Admit, CheckAnswer: b.local.CheckRestore, Addresses: b.local.Addresses, OnRefusal: b.local.HandleRefusal,
-		Services: b.local.Services(nil),
+		Services: b.local.Services(nil), OnReached: cfg.Roster.NoteReached,
 	})
 	b.local.SetPort(b.port)
 	return ctx
@@ -397,3 +397,6 @@ func wantOneCluster(t *simT, bs ...*board) {
 		}
 	}
 }
+
+// whoever describes any process at the board's address.
+func (b *board) whoever() *Description { return &Description{route: peer.Route{Address: b.addr}} }

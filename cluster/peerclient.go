@@ -49,36 +49,34 @@ func (c *peerClient) setPort(p *peer.Port) {
 
 // addresses returns the addresses at which a member may be found, the most likely one first.
 func (c *peerClient) addresses(id uint64) []string {
-	var out []string
-	add := func(addr string) {
-		if addr != "" && !slices.Contains(out, addr) {
-			out = append(out, addr)
-		}
-	}
+	var gossiped []string
 	if c.self.cfg.Gossip != nil {
 		for _, p := range c.self.cfg.Gossip.Peers() {
 			if p.ID == id && (p.Status == discovery.Alive || p.Status == discovery.Suspect) {
-				add(p.Peer)
+				gossiped = append(gossiped, p.Peer)
 			}
 		}
 	}
-	add(c.self.cfg.Roster.lookup(id).Address)
+	configured := []string{c.self.cfg.Roster.lookup(id).Address}
 	for _, m := range c.self.members() {
 		if m.ID != id {
 			continue
 		}
 		for _, u := range m.PeerURLs {
-			add(addressOf([]string{u}))
+			configured = append(configured, addressOf([]string{u}))
 		}
 		// All members may have got new addresses, and an --initial-cluster that names them. A wrong
 		// address does no harm: whoever answers there says who it is.
 		for _, f := range c.self.cfg.Static {
 			if f.Name == m.Name {
-				add(addressOf(f.URLs))
+				configured = append(configured, addressOf(f.URLs))
 			}
 		}
 	}
-	return out
+	routes := c.self.cfg.Roster.routesTo(id)
+	own := slices.Concat(c.self.peerAddresses()) // bridges and LANs of different boards have the same ones
+	isOwn := func(addr string) bool { return slices.Contains(own, addr) }
+	return slices.DeleteFunc(routes.ordered(gossiped, configured), isOwn)
 }
 
 // callLeader calls a method of the leader.
@@ -165,23 +163,58 @@ func (c *peerClient) callKnownMembers(ctx context.Context) {
 	wg.Wait()
 }
 
-// ask calls a method of the member at addr. Request and response are JSON.
-func (c *peerClient) ask(ctx context.Context, addr, method string, req, resp any) error {
-	out, err := c.askRaw(ctx, addr, method, req)
+// target is a process to ask: the one with an ID, or whichever is at an address.
+type target struct {
+	id    uint64 // 0: any
+	addrs []string
+}
+
+// ask calls a method of the process that d describes. Request and response are JSON.
+func (c *peerClient) ask(ctx context.Context, d *Description, method string, req, resp any) error {
+	addrs := union([]string{d.route.Address}, c.addresses(d.ID), []string{d.Address})
+	out, _, err := c.askRaw(ctx, target{d.ID, addrs}, method, req)
 	if err != nil {
 		return err
 	}
 	return json.Unmarshal(out, resp)
 }
 
-func (c *peerClient) askRaw(ctx context.Context, addr, method string, req any) ([]byte, error) {
+func (c *peerClient) askRaw(ctx context.Context, to target, method string, req any) ([]byte, *peer.Answer, error) {
 	data, err := json.Marshal(req)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	out := new(wrapperspb.BytesValue)
-	_, err = c.port.AskAt(ctx, addr, askPath+method, wrapperspb.Bytes(data), out)
-	return out.Value, err
+	answer, err := c.port.AskMember(ctx, to.id, to.addrs, askPath+method, wrapperspb.Bytes(data), out)
+	return out.Value, answer, err
+}
+
+// fetchAddresses asks the other boards for their hints if there is no connection with one of them. Members on two
+// sites may have no working address of each other, while a third one has met both.
+func (c *peerClient) fetchAddresses(ctx context.Context) {
+	var connected []*txn.Member
+	misses := false
+	for _, m := range c.otherBoards() {
+		if c.port.MemberStats(m.ID).Active {
+			connected = append(connected, m)
+		} else {
+			misses = true
+		}
+	}
+	if !misses {
+		return
+	}
+	for _, d := range c.describeMembers(ctx, &raftfsm.Membership{Members: connected}) {
+		c.self.cfg.Roster.addHints(d.Hints, c.self.Identity().Member)
+	}
+}
+
+// otherBoards returns the other members that have started, without the witness.
+func (c *peerClient) otherBoards() []*txn.Member {
+	selfID := c.self.Identity().Member
+	return slices.DeleteFunc(slices.Clone(c.self.members()), func(m *txn.Member) bool {
+		return m.Witness || m.ID == selfID || !m.Started()
+	})
 }
 
 // fetchMembers asks others who the members of this cluster are, if this member does not know any.

@@ -19,7 +19,9 @@ import (
 type peerServer struct{ self *localMember }
 
 func (s *peerServer) serveDescribe(context.Context, *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
-	return jsonReply(s.self.Description())
+	d := s.self.Description()
+	d.Hints = s.self.cfg.Roster.hints()
+	return jsonReply(d)
 }
 
 func (s *peerServer) servePing(context.Context, *emptypb.Empty) (*emptypb.Empty, error) {

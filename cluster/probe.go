@@ -25,10 +25,7 @@ func (c *peerClient) probe(ctx context.Context, firstPause, maxPause time.Durati
 	var wg sync.WaitGroup
 	defer wg.Wait() // not after each round: a member that is off would delay the next one
 	for pause := firstPause; ; {
-		for _, m := range c.self.node.Load().Membership().Boards() {
-			if m.ID == c.self.Identity().Member || !m.Started() {
-				continue
-			}
+		for _, m := range c.otherBoards() {
 			// Owner: this call; ends with the answer or its deadline.
 			wg.Go(func() {
 				pctx, cancel := context.WithTimeout(ctx, askTimeout)

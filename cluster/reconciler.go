@@ -79,6 +79,7 @@ func (r *reconciler) run(ctx context.Context) {
 					lastSearch = time.Now()
 				}
 				r.gossip.logOtherClusters()
+				r.peers.fetchAddresses(ctx)
 			}
 			r.otherCluster.run(ctx)
 			if time.Since(r.leaderLastSeen) > discoveryInterval {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -28,12 +29,14 @@ type Roster struct {
 	gossip []string
 	// keyMemory has peer.Hello.KeyMemory by ID. It also counts while that member is off.
 	keyMemory map[uint64]int64
+	// routes has the addresses of the members, and of other processes that were heard of.
+	routes map[uint64]*routes
 }
 
 // knownPeer is the process that was last seen as a member.
 type knownPeer struct {
 	Instance uint64 `json:"instance"`
-	Address  string `json:"address"` // of its peer port
+	Address  string `json:"address"` // the one that it advertises for its peer port
 	Name     string `json:"name,omitempty"`
 	Board    string `json:"board,omitempty"`
 }
@@ -44,13 +47,15 @@ type rosterFile struct {
 	Gossip  []string             `json:"gossip"`
 
 	KeyMemory map[uint64]int64 `json:"key_memory,omitempty"`
+
+	Routes map[uint64]savedRoutes `json:"routes,omitempty"`
 }
 
 // OpenRoster reads the roster from a file. If the file is missing or damaged, the roster begins
 // empty.
 func OpenRoster(file string) *Roster {
 	r := &Roster{file: file, instance: rand.Uint64(), peers: make(map[uint64]knownPeer)}
-	r.keyMemory = make(map[uint64]int64)
+	r.keyMemory, r.routes = make(map[uint64]int64), make(map[uint64]*routes)
 	var f rosterFile
 	if damage.ReadSealed(file, &f) != nil {
 		return r
@@ -59,6 +64,9 @@ func OpenRoster(file string) *Roster {
 		if id, err := strconv.ParseUint(name, 16, 64); err == nil {
 			r.peers[id] = s
 		}
+	}
+	for id, saved := range f.Routes {
+		r.routes[id] = &routes{savedRoutes: saved}
 	}
 	r.gossip = f.Gossip
 	maps.Copy(r.keyMemory, f.KeyMemory)
@@ -82,6 +90,7 @@ func (r *Roster) otherProcess(h peer.Hello) (old knownPeer, differs bool) {
 
 // add notes the memory of the member of h, and where its process was seen, if h has an address.
 func (r *Roster) add(h peer.Hello) {
+	r.noteHello(h)
 	s := knownPeer{h.Instance, h.Address, h.Name, h.Board}
 	r.update(func() bool {
 		isResized := r.keyMemory[h.ID] != h.KeyMemory
@@ -111,6 +120,7 @@ func (r *Roster) forget(id uint64) {
 		_, known := r.peers[id]
 		delete(r.peers, id)
 		delete(r.keyMemory, id)
+		delete(r.routes, id)
 		return known
 	})
 }
@@ -130,8 +140,12 @@ func (r *Roster) update(mutate func() bool) {
 func (r *Roster) save() {
 	r.mu.Lock()
 	f := rosterFile{Members: make(map[string]knownPeer), Gossip: r.gossip, KeyMemory: maps.Clone(r.keyMemory)}
+	f.Routes = make(map[uint64]savedRoutes)
 	for id, s := range r.peers {
 		f.Members[fmt.Sprintf("%x", id)] = s
+		if to := r.routes[id]; to != nil {
+			f.Routes[id] = to.savedRoutes
+		}
 	}
 	r.mu.Unlock()
 	_ = damage.WriteSealed(r.file, f)
@@ -150,15 +164,23 @@ func (r *Roster) gossipAddresses() []string {
 	return slices.Clone(r.gossip)
 }
 
-// addresses returns the peer addresses of all members but except.
-func (r *Roster) addresses(except uint64) []string {
+// members returns the IDs of all members but except.
+func (r *Roster) members(except uint64) []uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var out []string
-	for _, id := range slices.Sorted(maps.Keys(r.peers)) {
-		if id != except {
-			out = append(out, r.peers[id].Address)
-		}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.peers)), func(id uint64) bool { return id == except })
+}
+
+// address returns the most likely peer address of a member; empty if it was never seen.
+func (r *Roster) address(id uint64) string {
+	to := r.routesTo(id)
+	return cmp.Or(to.InUse, to.source, r.lookup(id).Address)
+}
+
+// addresses returns address for all members but except.
+func (r *Roster) addresses(except uint64) (out []string) {
+	for _, id := range r.members(except) {
+		out = append(out, r.address(id))
 	}
 	return out
 }

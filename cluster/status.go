@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -34,8 +35,8 @@ type Report struct {
 	Others   []string        `json:"others,omitempty"` // processes of no or another cluster that gossip sees
 	// Plain has the names of the members without TLS, if others have it.
 	Plain []string `json:"without_tls,omitempty"`
-	// Warnings are about the witness, about what the next loss would do, about Kubernetes without elections, and
-	// about the memory for keys.
+	// Warnings are about the witness, about what the next loss would do, about Kubernetes without elections,
+	// about addresses, and about the memory for keys.
 	Warnings []string `json:"warnings,omitempty"`
 	// Backup has the settings that members without --backup use; nil if the cluster remembers none.
 	Backup *txn.Backup `json:"backup,omitempty"`
@@ -54,6 +55,10 @@ type MemberReport struct {
 	Format     int      `json:"log_format,omitempty"` // newest format of log entries that it reads
 	PeerURLs   []string `json:"peer_urls"`
 	ClientURLs []string `json:"client_urls"`
+	// Address is where the reporting member has last reached it. CallsIn is set instead if it cannot be called, and
+	// connections that it has made are used.
+	Address string `json:"address,omitempty"`
+	CallsIn bool   `json:"calls_in,omitempty"`
 	// The fields below come from the member and the leader. Without a leader, the reporting member
 	// asks.
 	Answers   bool   `json:"answers"`
@@ -168,6 +173,7 @@ func (s *statusReporter) report(ctx context.Context) *Report {
 		r.Members = s.memberReports(ctx, n)
 	}
 	r.Waiting, r.Warnings = cmp.Or(r.Waiting, n.WaitingFor()), s.peers.witnesses.warnings(n, r)
+	s.addRoutes(r)
 	if guard := s.self.cfg.KeyGuard; guard != nil {
 		r.addKeyMemory(guard().Usage())
 	}
@@ -259,20 +265,33 @@ func memberReport(m *txn.Member, leader uint64) MemberReport {
 // findMember asks for m at each address where it may be, and returns its description, or nil if it
 // does not answer. It works before Enter and SetNode, too.
 func (s *statusReporter) findMember(ctx context.Context, m *txn.Member) *Description {
-	addrs := []string{s.self.cfg.Roster.lookup(m.ID).Address}
+	addrs := s.peers.addresses(m.ID)
 	for _, u := range m.PeerURLs {
-		addrs = append(addrs, addressOf([]string{u}))
+		addrs = union(addrs, []string{addressOf([]string{u})})
 	}
-	for _, addr := range addrs {
-		if addr == "" {
-			continue
-		}
-		qctx, cancel := context.WithTimeout(ctx, askTimeout)
-		d, err := s.peers.describeAddress(qctx, addr)
-		cancel()
-		if err == nil && d.ID == m.ID {
-			return d
+	d, _ := s.peers.describe(ctx, target{m.ID, addrs})
+	return d
+}
+
+// addRoutes adds how this member reaches the other boards, and warns of those that it cannot call.
+func (s *statusReporter) addRoutes(r *Report) {
+	const remedy = "Open or publish its peer port; " + advertiseRemedy
+	for i := range r.Members {
+		m := &r.Members[i]
+		id, _ := strconv.ParseUint(m.ID, 16, 64)
+		route, advertised := s.peers.port.Route(id), addressOf(m.PeerURLs)
+		m.Address, m.CallsIn = route.Address, route.Borrowed
+		switch {
+		case m.ID == r.Member:
+			m.Address = advertised
+		case !m.Answers || m.IsWitness() || len(r.Plain) > 0:
+		case m.CallsIn && len(r.Members) > 2:
+			const text = "%s advertises %s, but cannot be called there, so its own connections are used. " +
+				"It cannot talk to a member with the same problem. %s"
+			r.Warnings = append(r.Warnings, fmt.Sprintf(text, m.Name, advertised, remedy))
 		}
 	}
-	return nil
+	if problem := s.self.cfg.Network.Problem(); problem != "" {
+		r.Warnings = append(r.Warnings, problem)
+	}
 }

@@ -20,13 +20,14 @@ func (w *witnessLinks) waitingFor(n *raftfsm.Node, l *witnessLink) (text string,
 	var old []string
 	voters, starting := 0, false
 	for _, m := range ms.Boards() {
-		if m.Started() && m.Format < raftfsm.WitnessFormat {
+		hasReported := m.Version != "" || m.Format != 0 // a founder has a name before that
+		if hasReported && m.Format < raftfsm.WitnessFormat {
 			old = append(old, fmt.Sprintf("%s (%s)", m.Name, m.Version))
 		}
 		if !m.Learner {
 			voters++
 		}
-		starting = starting || !m.Started() && (m.Auto || inRaft(n, m.ID)) // its version is not known yet
+		starting = starting || !hasReported && (m.Auto || inRaft(n, m.ID)) // its version is not known yet
 	}
 	switch current := ms.Witness(); {
 	case h.Cluster != 0 && h.Cluster != w.self.Identity().Cluster:

@@ -73,6 +73,23 @@ func (c *startConfig) peerURLs() (listen, advertise []string) {
 	return withTLS(listen), withTLS(advertise)
 }
 
+// specificAddresses returns the IP addresses and ports of listeners, loopback last; none if one listens on all.
+func specificAddresses(listeners []net.Listener) []string {
+	var others, loopback []string
+	for _, l := range listeners {
+		switch at, ok := l.Addr().(*net.TCPAddr); {
+		case !ok:
+		case at.IP.IsUnspecified():
+			return nil
+		case at.IP.IsLoopback():
+			loopback = append(loopback, at.String())
+		default:
+			others = append(others, at.String())
+		}
+	}
+	return append(others, loopback...)
+}
+
 func withTLS(urls []string) []string {
 	var out []string
 	for _, u := range urls {

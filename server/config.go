@@ -43,6 +43,7 @@ type Config struct {
 	ExpectWitness   bool     // the cluster should have a witness
 	WitnessAddress  string   // where to call the witness, host or host:port; empty: it calls the members
 	GossipAddress   string   // host:port for gossip; empty: the default, if the member gossips
+	PeerInterfaces  []string // names and subnets of the interfaces that members may use; empty: all
 	StrictReconfig  bool     // protect the quorum when members change
 	MaxLearners     int
 

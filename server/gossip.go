@@ -35,6 +35,8 @@ func (p *peering) openGossip(roster *cluster.Roster) (err error) {
 	advertise := ""
 	if _, urls := p.cfg.peerURLs(); len(urls) > 0 {
 		advertise = gossipAddress(urls[0], bind)
+	} else if len(p.listenAddresses) > 0 && listensOnAll(bind) && !p.cfg.peersAreLocal() {
+		advertise = gossipAddress("//"+p.listenAddresses[0], bind)
 	}
 	p.gossip, err = discovery.Open(discovery.Config{
 		Bind: bind, Advertise: advertise, Key: key, MoreKeys: more, Label: "limpet",
@@ -42,7 +44,7 @@ func (p *peering) openGossip(roster *cluster.Roster) (err error) {
 			ID: p.dir.Identity().Member(), Instance: roster.Instance(), Name: p.cfg.memberName(),
 			Version: p.cfg.Version,
 		},
-		Logger: p.log.Logger, Machine: p.cfg.Machine,
+		Logger: p.log.Logger, Machine: p.cfg.Machine, Network: p.network, Routes: roster,
 		OnChange:      func() { wait.Signal(p.gossipChanged) },
 		OnDuplicateID: p.onDuplicateID, OnWarning: p.onGossipWarning,
 	})
@@ -54,6 +56,12 @@ func (p *peering) openGossip(roster *cluster.Roster) (err error) {
 		p.openBeacon()
 	}
 	return nil
+}
+
+// listensOnAll reports whether host:port means all interfaces.
+func listensOnAll(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	return host == "" || net.ParseIP(host).IsUnspecified()
 }
 
 // gossipAddress returns the address of gossip for other members: that in the peer URL, with the port of gossip. It
@@ -76,8 +84,8 @@ func (p *peering) openBeacon() {
 	key, more := p.tokens.BeaconKeys()
 	beacon, err := discovery.OpenBeacon(discovery.BeaconConfig{
 		Key: key, MoreKeys: more,
-		Self:   func() []string { return []string{p.gossip.Addr()} },
-		Logger: p.log.Logger,
+		Self:   p.announcedAddresses,
+		Logger: p.log.Logger, Network: p.network,
 	})
 	if err != nil {
 		const text = "members on the local network cannot be found without help"
@@ -89,7 +97,17 @@ func (p *peering) openBeacon() {
 	p.life.callAt(stepCloseHelpers, func() { _ = beacon.Close() })
 }
 
-// closeMovedConnections closes the connections to a member when gossip finds it at another address.
+// announcedAddresses returns the gossip addresses for the beacon. Unless the settings name one, that is also the
+// address on the link where the beacon is asked.
+func (p *peering) announcedAddresses() []string {
+	address := p.gossip.Addr()
+	if _, port, err := net.SplitHostPort(address); err == nil && p.gossip.Addresses() != nil {
+		return []string{address, ":" + port}
+	}
+	return []string{address}
+}
+
+// closeMovedConnections closes the connections to a member when it ceases to advertise the address in use.
 func (p *peering) closeMovedConnections(ctx context.Context) {
 	addresses := make(map[uint64]string)
 	for wait.For(ctx.Done(), p.gossipChanged) {
@@ -100,7 +118,9 @@ func (p *peering) closeMovedConnections(ctx context.Context) {
 			if before, known := addresses[other.ID]; known && before != other.Peer {
 				p.log.Info("a member has moved", "member", fmt.Sprintf("%x", other.ID), "name", other.Name,
 					"from", before, "to", other.Peer)
-				p.port.CloseConnections(other.ID)
+				if inUse := p.port.Route(other.ID).Address; inUse == "" || inUse == before {
+					p.port.CloseConnections(other.ID)
+				}
 			}
 			addresses[other.ID] = other.Peer
 		}

@@ -4,6 +4,7 @@ import (
 	"net"
 
 	"limpet/discovery"
+	"limpet/internal/localnet"
 	"limpet/server/clientport"
 )
 
@@ -22,6 +23,13 @@ func (c *Config) listenAll(flag string, urls []string) ([]*clientport.Listener, 
 		return clientport.ListenAllWith(flag, urls, c.Machine.Listen)
 	}
 	return clientport.ListenAll(flag, urls, c.ReusePort)
+}
+
+// peerNetwork returns the part of the machine's network that members may use.
+func (c *Config) peerNetwork() *localnet.Network {
+	limit, _ := localnet.ParseLimit(c.PeerInterfaces) // Validate returns the error
+	machine, _ := c.Machine.(localnet.Machine)
+	return localnet.New(machine, limit)
 }
 
 // beforeWrite returns the hook for writes to the disk; nil if there is none.

@@ -17,6 +17,7 @@ import (
 	"limpet/cluster"
 	"limpet/discovery"
 	"limpet/internal/keymemory"
+	"limpet/internal/localnet"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -54,6 +55,8 @@ type peering struct {
 	gossip          *discovery.Gossip   // nil: the member does not gossip
 	gossipChanged   chan struct{}       // holds one
 	beacon          *discovery.Beacon   // nil: there is none
+	network         *localnet.Network
+	listenAddresses []string // see cluster.Config.PeerListeners
 	local           *cluster.Local
 	port            *peer.Port
 	replica         atomic.Pointer[replica] // nil until setReplica
@@ -67,6 +70,7 @@ func openPeering(
 	env *environment, dir *datadir.Dir, listeners []net.Listener, clients *clientPorts, built *builtServices,
 ) (*peering, error) {
 	p := &peering{environment: env, dir: dir, gossipChanged: make(chan struct{}, 1)}
+	p.network, p.listenAddresses = p.cfg.peerNetwork(), specificAddresses(listeners)
 	self := dir.Identity().Member()
 	secure, err := p.cfg.choosePeerTLS(self)
 	if err != nil {
@@ -97,8 +101,8 @@ func openPeering(
 		LocalAddr: p.cfg.chooseLocalAddr(p.log), Machine: p.cfg.Machine,
 		WitnessTLS: witnessTLS, ServeWitness: p.local.ServeWitness,
 		Self: p.local.Hello, Admit: p.local.Admit, CheckAnswer: p.local.CheckRestore, Addresses: p.local.Addresses,
-		OnRefusal: p.local.HandleRefusal,
-		Services:  p.local.Services(peerMethods(built), imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
+		OnRefusal: p.local.HandleRefusal, OnReached: roster.NoteReached, Network: p.network,
+		Services: p.local.Services(peerMethods(built), imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
 		OnStreamBroken: func(member uint64) {
 			if s := built.Load(); s != nil {
 				s.life.goUntilStop(func() { s.node.CampaignIfEnded(s.life.stopping, member, s.port.Refuses) })
@@ -134,6 +138,7 @@ func (p *peering) newLocal(
 		Expect: c.BootstrapExpect, Join: c.joinAddresses(), Discover: c.Discover, AutoAdd: c.usesGossip(),
 		WitnessAddress: witnessAddress, ExpectWitness: c.ExpectWitness || witnessAddress != "", Election: c.Election,
 		Gossip: p.gossip, Beacon: p.beacon, Roster: roster, Logger: p.log.Logger, OnBroken: p.life.fail,
+		PeerListeners: p.listenAddresses, Network: p.network,
 		Hold:          c.holdFor(cmp.Or(p.dir.Identity().RaftDir, c.DataDir)),
 		Damage:        p.damage,
 		HasLostWrites: p.hasOtherHistory.Load,

@@ -207,7 +207,7 @@ func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err e
 	port := peer.Open(peer.Config{
 		Listeners: []net.Listener{l}, TLS: accept, CallTLS: call, Self: local.Hello, Admit: local.Admit, Addresses: local.Addresses,
 		Services: local.Services(nil), WitnessTLS: witnessTLS, ServeWitness: local.ServeWitness, Logger: r.log,
-		Machine: r.cfg.Machine,
+		Machine: r.cfg.Machine, Network: r.cfg.peerNetwork(),
 	})
 	local.SetPort(port)
 	return local, func() { _ = port.Close() }, nil

@@ -16,6 +16,7 @@ import (
 	"limpet/backup"
 	"limpet/certs"
 	"limpet/cluster"
+	"limpet/internal/localnet"
 	"limpet/server/clientport"
 	"limpet/server/internal/autocompact"
 )
@@ -203,6 +204,9 @@ func (c *Config) checkJoining() error {
 		return errors.New("--token and --token-file are both given; give one")
 	}
 	if _, err := c.witnessAddress(); err != nil {
+		return err
+	}
+	if _, err := localnet.ParseLimit(c.PeerInterfaces); err != nil {
 		return err
 	}
 	return checkGossipHosts("gossip-address", []string{c.GossipAddress})

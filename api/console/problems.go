@@ -113,7 +113,12 @@ func (v *clusterView) findMemberProblems() {
 
 func (v *clusterView) findNotes() {
 	r := v.Report
-	if slices.ContainsFunc(v.Members, func(m memberView) bool { return m.Version != v.Members[0].Version }) {
+	versions := make(map[string]bool)
+	for _, m := range v.Members {
+		versions[m.Version] = true
+	}
+	delete(versions, "") // such a member has not reported itself yet
+	if len(versions) > 1 {
 		v.add(levelNote, "The members run different versions.", "Upgrade the older ones, one at a time.", "")
 	}
 	if waits := r.RotationWaitsFor(); len(waits) > 0 {

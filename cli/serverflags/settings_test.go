@@ -75,6 +75,7 @@ var forms = []struct {
 	{"expect-witness", "true", func(c server.Config) any { return c.ExpectWitness }, true},
 	{"witness-address", "nas:2390", func(c server.Config) any { return c.WitnessAddress }, "nas:2390"},
 	{"bootstrap-expect", "3", func(c server.Config) any { return c.BootstrapExpect }, 3},
+	{"peer-interface", "eth1,wg0", func(c server.Config) any { return c.PeerInterfaces }, []string{"eth1", "wg0"}},
 	{"gossip-address", "0.0.0.0:1", func(c server.Config) any { return c.GossipAddress }, "0.0.0.0:1"},
 	{"strict-reconfig-check", "false", func(c server.Config) any { return c.StrictReconfig }, false},
 	{"max-learners", "3", func(c server.Config) any { return c.MaxLearners }, 3},
