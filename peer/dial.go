@@ -11,13 +11,18 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 const (
 	// attemptDelay is the time without an answer after which dial also tries the next address.
 	attemptDelay = 300 * time.Millisecond
+	// handshakeDelay replaces it once a machine has accepted the connection. A small or busy board needs long for TLS,
+	// and further handshakes would only slow it down.
+	handshakeDelay = 1500 * time.Millisecond
 	// lastAttemptDelay is when it tries the last one at the latest.
-	lastAttemptDelay = 3 * time.Second
+	lastAttemptDelay = 2 * time.Second
 )
 
 // Greet returns the answer of the process at addr to a greeting, or a *Refusal if it refuses this member.
@@ -68,7 +73,8 @@ func (p *Port) dialFirst(ctx context.Context, purpose Purpose, to uint64, addrs 
 	defer context.AfterFunc(p.ctx, cancel)()
 	results, done := make([]greetResult, len(addrs)), make(chan int, len(addrs))
 	started, ended := 0, 0
-	spareAt := time.Now().Add(p.spareDelay(to))
+	spareAt, lastAt := time.Now().Add(p.spareDelay(to)), time.Now().Add(lastAttemptDelay)
+	accepted := make(chan struct{}, 1)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for ended < len(addrs) {
@@ -81,15 +87,21 @@ func (p *Port) dialFirst(ctx context.Context, purpose Purpose, to uint64, addrs 
 			default:
 				// Owner: this call; ends with ctx, which the call cancels.
 				go func() {
-					results[i] = p.connect(ctx, purpose, to, addrs[i])
+					results[i] = p.connect(ctx, attempt{purpose, to, addrs[i], accepted})
 					done <- i
 				}()
 				started++
-				timer.Reset(min(attemptDelay, lastAttemptDelay/time.Duration(len(addrs))))
+				timer.Reset(min(attemptDelay, time.Until(lastAt)))
 			}
+		case <-accepted:
+			timer.Reset(min(handshakeDelay, time.Until(lastAt)))
 		case i := <-done:
 			ended++
 			if results[i].err != nil {
+				select {
+				case <-accepted: // it may be from this attempt, and must not delay the next one
+				default:
+				}
 				timer.Reset(0)
 				continue
 			}
@@ -115,6 +127,14 @@ func pickError(results []greetResult) error {
 	return results[0].err
 }
 
+// attempt is a call to one address.
+type attempt struct {
+	purpose  Purpose
+	to       uint64
+	addr     string
+	accepted chan struct{} // gets a signal when the connection is made, before the handshake
+}
+
 // greetResult has a connection and the answer to the greeting, or an error.
 type greetResult struct {
 	conn   *conn
@@ -122,21 +142,22 @@ type greetResult struct {
 	err    error
 }
 
-// connect connects to addr and exchanges greetings. If that fails because only one side uses TLS, it tries
+// connect connects to an address and exchanges greetings. If that fails because only one side uses TLS, it tries
 // again the other way, as far as Config.IsPlain allows. It returns when ctx ends.
-func (p *Port) connect(ctx context.Context, purpose Purpose, to uint64, addr string) greetResult {
+func (p *Port) connect(ctx context.Context, a attempt) greetResult {
+	to, addr := a.to, a.addr
 	if addr == lentAddr {
-		return p.greetOverLent(ctx, purpose, to)
+		return p.greetOverLent(ctx, a.purpose, to)
 	}
 	plain := p.mayCallPlain(to, addr, true)
-	out := p.connectOnce(ctx, purpose, to, addr, plain)
+	out := p.connectOnce(ctx, a, plain)
 	if out.err == nil {
 		p.noteCallable(to)
 		p.cfg.Notices.Resolve("token" + addr)
 		return out
 	}
 	if isTLSMismatch(out.err) && (plain || p.mayCallPlain(to, addr, false)) {
-		second := p.connectOnce(ctx, purpose, to, addr, !plain)
+		second := p.connectOnce(ctx, a, !plain)
 		if second.err == nil {
 			p.mu.Lock()
 			p.plainAddrs[addr] = !plain
@@ -171,10 +192,10 @@ func isTLSMismatch(err error) bool {
 	return errors.Is(err, ErrOtherToken) || errors.Is(err, ErrCertificate) || errors.Is(err, errPlain) || errors.Is(err, ErrSilent)
 }
 
-// connectOnce connects to addr and exchanges greetings. It leaves out TLS if plain is true.
-func (p *Port) connectOnce(ctx context.Context, purpose Purpose, to uint64, addr string, plain bool) greetResult {
+// connectOnce connects to an address and exchanges greetings. It leaves out TLS if plain is true.
+func (p *Port) connectOnce(ctx context.Context, a attempt, plain bool) greetResult {
 	d := p.cfg.Network.Dialer()
-	network, address := SplitAddress(addr)
+	network, address := SplitAddress(a.addr)
 	if network == "tcp" && p.cfg.LocalAddr.IsValid() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(p.cfg.LocalAddr, 0))
 	}
@@ -182,12 +203,13 @@ func (p *Port) connectOnce(ctx context.Context, purpose Purpose, to uint64, addr
 	if err != nil {
 		return greetResult{err: err}
 	}
-	c := p.newConn(raw, to, purpose)
+	wait.Signal(a.accepted)
+	c := p.newConn(raw, a.to, a.purpose)
 	if c == nil {
 		return greetResult{err: net.ErrClosed}
 	}
 	c.plain = plain
-	return p.greetOver(ctx, c, purpose, to, addr)
+	return p.greetOver(ctx, c, a.purpose, a.to, a.addr)
 }
 
 // greetOver exchanges greetings over a new or lent connection. It closes c if that fails.

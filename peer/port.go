@@ -15,6 +15,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -266,8 +267,8 @@ func (p *Port) answerGreeting(c *conn) error {
 	if err == nil && c.callee != 0 && hello.ID != c.callee {
 		err = fmt.Errorf("peer: member %x calls over what was lent to member %x", hello.ID, c.callee)
 	}
-	if errors.Is(err, io.EOF) {
-		return err // somebody has only checked whether the port is open, as members do
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return err // a member has only checked whether the port is open, or has got an answer at another address
 	}
 	if err != nil {
 		p.warn(hostOf(remote), "rejected connection on peer endpoint", "remote", remote, "error", err)
