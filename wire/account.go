@@ -177,6 +177,9 @@ func (c *Call) startLocked(serve func(*stream) error) {
 		c.refuseLocked()
 		return
 	}
+	if c.head.isRelayed() {
+		c.chargeLocked(relayBytes)
+	}
 	c.setHandledLocked(true)
 	if c.kind() == briefCall && !a.tryRunLocked() {
 		a.parked.PushBack(parkedCall{c, serve})

@@ -41,6 +41,10 @@ func (c *Call) openLocked(timeout string, hasTimeout bool) {
 	if c.head.isPlainHTTP() {
 		return // it is answered at the end of its request
 	}
+	if c.head.isRelayed() {
+		c.startLocked(func(s *stream) error { return s.relay(timeout) })
+		return
+	}
 	refused := c.head.refusal
 	if hasTimeout {
 		var err error
@@ -178,6 +182,10 @@ func (c *Call) finishLocked(err error, trailer metadata.MD) {
 	if c.closed {
 		return
 	}
+	if c.head.isRelayed() {
+		c.finishRelayedLocked(err)
+		return
+	}
 	if err == nil && c.sentHeaders && len(trailer) == 0 {
 		c.endLocked(nil)
 		return
@@ -200,6 +208,11 @@ func (c *Call) endLocked(fields []hpack.HeaderField) {
 	} else {
 		c.conn.headers.fieldsLocked(c.id, http2.FlagHeadersEndStream, fields)
 	}
+	c.closeAnsweredLocked()
+}
+
+// closeAnsweredLocked closes a call whose last frame was appended.
+func (c *Call) closeAnsweredLocked() {
 	if !c.inbox.ended { // the client can stop sending (RFC 9113, section 8.1)
 		c.conn.sendResetLocked(c.id, http2.ErrCodeNo)
 	}

@@ -2,7 +2,8 @@
 //
 // It is a gRPC server over HTTP/2 for many small calls. Services register as with grpc-go, and each of their
 // calls runs on a goroutine. A unary method can also have an InPlace handler, which runs on the goroutine that
-// reads the connection and can answer later from any goroutine.
+// reads the connection and can answer later from any goroutine. Requests that are not gRPC are relayed to an HTTP/1
+// server.
 //
 // Invariants:
 //

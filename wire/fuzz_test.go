@@ -1,7 +1,9 @@
 package wire
 
 import (
+	"io"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +18,11 @@ import (
 // closed the connection, and leave no call or goroutine behind. send returns false if it may end within a frame.
 func fuzzConn(t *testing.T, try bool, send func(*client) (complete bool)) {
 	testtime.Simulate(t, func(t *testing.T) {
-		s := newTestServer(t, Config{MaxStreams: 8, MaxMessageBytes: 100_000})
+		dial := serveHTTP1(t, func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			_, _ = w.Write(body)
+		})
+		s := newTestServer(t, Config{MaxStreams: 8, MaxMessageBytes: 100_000, DialHTTP: dial})
 		delete(s.methods, "/t/Later") // these two need a test that answers
 		delete(s.methods, "/t/Manual")
 		c := connect(t, listen(s), try).greet()
@@ -49,6 +55,8 @@ func FuzzFrames(f *testing.F) {
 		c.WriteDataPadded(3, false, []byte(gzipped("request")), make([]byte, 3))
 		c.headers(3, true, "a=b")
 		c.WriteWindowUpdate(3, 5)
+		c.headers(5, false, plainFields("POST", "/page")...)
+		c.data(5, i%2 == 0, "body")
 		c.ping()
 		c.WriteRSTStream(1, http2.ErrCodeCancel)
 		c.WriteGoAway(0, http2.ErrCodeNo, nil)
@@ -115,6 +123,11 @@ func (m *flowModel) step(op byte, n uint32) {
 	case m.calls == 0 || op < 2 && len(m.want) < 8:
 		id, m.calls = 2*m.calls+1, m.calls+1
 		m.want[id] = message(text(int(size)))
+		if n%4 == 3 {
+			m.headers(id, false, plainFields("POST", "/page")...)
+			m.data(id, true, m.want[id])
+			break
+		}
 		m.call(id, []string{"Echo", "InPlace", "Chat"}[n%3], text(int(size)))
 	case op == 2:
 		m.WriteRSTStream(id, http2.ErrCodeCancel)

@@ -193,7 +193,7 @@ func (c *Call) chargeInboxLocked() {
 	more := unreserved - int(c.inboxCharged)
 	isRunningStream := c.stream != nil && c.head.method != nil && c.head.method.info.IsClientStream
 	switch {
-	case isRunningStream && unreserved <= sureInboxBytes:
+	case (isRunningStream || c.head.isRelayed()) && unreserved <= sureInboxBytes:
 		c.chargeLocked(more)
 		c.inboxCharged = int32(unreserved)
 	case c.tryChargeLocked(more):

@@ -30,7 +30,8 @@ type requestHead struct {
 	ctx         context.Context     // with the client and the metadata
 	contentType string              // of the answer
 	compressor  encoding.Compressor // may be nil
-	method      *method             // nil if there is a refusal
+	method      *method             // nil if there is a refusal, or http1Header
+	http1Header []byte              // nil unless the request is relayed
 	refusal     *refusal
 	memo        any // see Call.Memo
 }
@@ -50,6 +51,15 @@ func (h *requestHead) isPlainHTTP() bool {
 	return h.refusal != nil && h.refusal.httpStatus == http.StatusUnsupportedMediaType && !h.isHEAD
 }
 
+// isRelayed reports whether the request is for the server of Config.DialHTTP.
+func (h *requestHead) isRelayed() bool { return h.http1Header != nil }
+
+// isFromBrowser reports whether a browser has sent the fields, and no proxy for gRPC-Web. A page must not call gRPC:
+// only the handlers of HTTP check which site it comes from.
+func isFromBrowser(fields []hpack.HeaderField) bool {
+	return strings.HasPrefix(lastValue(fields, "user-agent"), "Mozilla/") && lastValue(fields, "x-grpc-web") == ""
+}
+
 func parseHead(ctx context.Context, s *Server, fields []hpack.HeaderField) *requestHead {
 	h := &requestHead{contentLength: -1, contentType: grpcContentType}
 	pseudo, ok := h.checkFields(fields)
@@ -59,13 +69,18 @@ func parseHead(ctx context.Context, s *Server, fields []hpack.HeaderField) *requ
 		return h
 	}
 	h.isHEAD = pseudo[":method"] == http.MethodHead
-	md, invalid := metadataOf(fields)
-	h.ctx = metadata.NewIncomingContext(ctx, md)
 	contentType := lastValue(fields, "content-type")
 	subtype, isGRPC := strings.CutPrefix(contentType, grpcContentType)
 	if isGRPC = isGRPC && (subtype == "" || subtype[0] == '+' || subtype[0] == ';'); isGRPC && len(subtype) > 1 {
 		h.contentType += "+" + subtype[1:]
 	}
+	isGRPC = isGRPC && !isFromBrowser(fields)
+	if !isGRPC && s.cfg.DialHTTP != nil && s.methods[pseudo[":path"]] == nil {
+		h.ctx, h.http1Header = ctx, http1Header(pseudo, fields)
+		return h
+	}
+	md, invalid := metadataOf(fields)
+	h.ctx = metadata.NewIncomingContext(ctx, md)
 	switch {
 	case !isGRPC:
 		h.refusal = refuse(http.StatusUnsupportedMediaType, codes.InvalidArgument, "invalid gRPC request content-type %.256q", contentType)
@@ -107,6 +122,9 @@ func (h *requestHead) checkFields(fields []hpack.HeaderField) (pseudo map[string
 
 // findMethod sets method and compressor, or returns why it cannot.
 func (h *requestHead) findMethod(s *Server, path, compression string) *refusal {
+	if len(s.services) == 0 {
+		return refuse(http.StatusOK, codes.Unavailable, "limpet: this member does not serve gRPC yet; see /health")
+	}
 	m := s.methods[path]
 	if m == nil {
 		i := strings.LastIndexByte(path, '/')

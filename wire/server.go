@@ -2,6 +2,7 @@ package wire
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -31,6 +32,10 @@ const acceptPause = 50 * time.Millisecond
 type Config struct {
 	Codec       encoding.CodecV2                 // for all calls; protobuf
 	Credentials credentials.TransportCredentials // none
+
+	// DialHTTP connects to an HTTP/1 server, for one request that is not gRPC and has come on the accepted
+	// connection from. The client gets the text of an error, with status 503. nil: such requests get status 415.
+	DialHTTP func(ctx context.Context, from net.Conn) (net.Conn, error)
 
 	UnaryInterceptor  grpc.UnaryServerInterceptor
 	StreamInterceptor grpc.StreamServerInterceptor

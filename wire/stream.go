@@ -132,7 +132,7 @@ func (s *stream) servePlainHTTP() error {
 	}
 	s.call.sentHeaders = true
 	c.headers.fieldsLocked(s.call.id, 0, appendStatus(firstFields(refused.httpStatus, grpcContentType), refused.status))
-	if s.writeLocked([]byte("This port serves only gRPC over HTTP/2. Use HTTP/1.1 for other requests.\n")) {
+	if s.writeLocked([]byte("This port or path serves only gRPC.\n")) {
 		c.out.frameLocked(http2.FrameData, http2.FlagDataEndStream, s.call.id)
 		s.call.closeLocked()
 	}
