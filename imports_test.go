@@ -59,7 +59,7 @@ var allowedImports = []importRule{
 	{"server/internal/diskspace", []string{"server/datadir", "internal/fileutil", "internal/wait"}},
 	{"server/internal/liveness", []string{"raftfsm"}},
 	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore"}},
-	{"server/clientport", []string{"wire", "safefile", "internal/wait", "internal/memory"}},
+	{"server/clientport", []string{"wire", "safefile", "internal/wait", "internal/memory", "internal/httpmemory"}},
 	{"server/datadir", []string{"trust", "safefile", "textfile", "internal/fileutil", "internal/damage"}},
 	{"memtune", []string{"server/memtune"}},
 	{"server/memtune", []string{"internal/memory", "internal/wait"}},

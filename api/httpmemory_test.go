@@ -216,3 +216,74 @@ func TestLargestValueCanBeReadOverHTTP(t *testing.T) {
 		}
 	})
 }
+
+// http2Client returns a client that sends all requests on one connection of HTTP/2, and takes few bytes unread.
+func http2Client(t *testing.T, m *membertest.Member) *http.Client {
+	transport := &http.Transport{
+		DialContext: m.Dial, MaxConnsPerHost: 1, Protocols: new(http.Protocols),
+		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 32 << 10},
+	}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport}
+}
+
+// TestStalledRequestsOverHTTP2 is TestStalledHTTPClients for requests that share a connection. That connection is
+// served, too.
+func TestStalledRequestsOverHTTP2(t *testing.T) {
+	const requests = 30
+	put := jsonPut(largeValue(1) + largeValue(1))
+	for name, c := range map[string]struct{ method, path, body string }{
+		"JSON body":  {"POST", "/v3/kv/put", put[:len(put)-1]},
+		"JSON watch": {"POST", "/v3/watch", `{"create_request":{"key":"aw==","start_revision":2}}`},
+		"v2 get":     {"GET", "/v2/keys/k", ""},
+		"v2 watch":   {"GET", "/v2/keys/k?wait=true&waitIndex=1", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				m := startSmallHTTP(t, network)
+				client, before := http2Client(t, m), liveBytes()
+				for range requests {
+					r, err := http.NewRequestWithContext(t.Context(), c.method, m.URL(c.path), nil)
+					membertest.Must(t, err)
+					if c.body != "" {
+						rest, _ := io.Pipe()
+						t.Cleanup(func() { _ = rest.Close() })
+						r.Body = struct {
+							io.Reader
+							io.Closer
+						}{io.MultiReader(strings.NewReader(c.body), rest), rest}
+					}
+					// Owner: this test; ends with its context.
+					go func() { _, _ = client.Do(r) }()
+				}
+				time.Sleep(time.Second)
+				grown := liveBytes() - before
+				t.Logf("%d KiB", grown>>10)
+				if grown > 16<<20 {
+					t.Errorf("%d requests need %d MiB", requests, grown>>20)
+				}
+				m.HTTP = client
+				wantServed(t, m)
+			})
+		})
+	}
+}
+
+// TestLongPollsOverHTTP2 checks that one connection cannot take all memory with requests that wait.
+func TestLongPollsOverHTTP2(t *testing.T) { sim.Run(t, testLongPollsOverHTTP2) }
+
+func testLongPollsOverHTTP2(t *testing.T, network *sim.Network) {
+	m := startSmallHTTP(t, network)
+	client := http2Client(t, m)
+	for n, code := 0, 0; code != http.StatusServiceUnavailable; n++ {
+		resp, err := client.Get(m.URL("/v2/keys/a?wait=true"))
+		if err != nil || n > 1000 {
+			t.Fatalf("watcher %d: got %v, want status 503 at some time", n, err)
+		}
+		t.Cleanup(func() { _ = resp.Body.Close() })
+		code = resp.StatusCode
+	}
+	m.HTTP = http2Client(t, m)
+	wantServed(t, m)
+}

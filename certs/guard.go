@@ -112,6 +112,13 @@ func (g *Guard) Server() *tls.Config {
 	return &tls.Config{MinVersion: g.cfg.Limits.Min, GetConfigForClient: g.serverConfig}
 }
 
+// ServerWith is like Server, with other protocols than those of the Config.
+func (g *Guard) ServerWith(protocols ...string) *tls.Config {
+	other := *g
+	other.cfg.Protocols = protocols
+	return other.Server()
+}
+
 // serverConfig returns the configuration for one handshake of a listener.
 func (g *Guard) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	browser := !slices.Contains(hello.SignatureSchemes, tls.Ed25519)

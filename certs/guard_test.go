@@ -158,8 +158,7 @@ func TestClients(t *testing.T) {
 	}
 }
 
-// TestProtocols checks that clients that only offer HTTP/2 get it, as gRPC needs it. Clients that also offer
-// HTTP/1 get that, since only gRPC is served over HTTP/2.
+// TestProtocols checks that a client gets the first protocol of the listener that it offers.
 func TestProtocols(t *testing.T) {
 	ca := certtest.NewCA(t, "ours")
 	g, _ := open(t, Config{Files: files(ca.Issue(certtest.Leaf{Names: []string{"127.0.0.1"}})), Protocols: []string{"http/1.1", "h2"}})

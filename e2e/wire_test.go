@@ -52,7 +52,6 @@ func TestWire(t *testing.T) {
 		{Name: "no service", Fields: side.GRPCHeaders("/Range"), Data: whole},
 		{Name: "no slash", Fields: side.GRPCHeaders("Range"), Data: whole},
 		{Name: "root", Fields: side.GRPCHeaders("/"), Data: whole},
-		{Name: "a plain page", Fields: side.GRPCHeaders("/version", [2]string{":method", "GET"}, [2]string{"content-type", ""}, [2]string{"te", ""}), Data: []byte{}},
 		{Name: "upper-case header name", Fields: append(side.GRPCHeaders(path), [2]string{"X-Upper", "x"}), Data: whole},
 		{Name: "connection header", Fields: append(side.GRPCHeaders(path), [2]string{"connection", "close"}), Data: whole},
 		{Name: "version not UTF-8", Fields: side.GRPCHeaders("/etcdserverpb.Maintenance/Downgrade"), Data: side.GRPCFrame(0, []byte{0x12, 2, '3', 0xff})},

@@ -31,9 +31,7 @@ func (c *startConfig) openClientCerts(log *slog.Logger) (*certs.Guard, error) {
 	cfg := certs.Config{
 		Files: c.ClientTLS.Files, Limits: limits, ClientAuth: c.ClientTLS.ClientAuth,
 		AllowedCNs: c.ClientTLS.AllowedCNs, AllowedHostnames: c.ClientTLS.AllowedHostnames,
-		// Only gRPC is served over HTTP/2. gRPC clients offer nothing but h2. A client that also offers HTTP/1,
-		// such as curl or Prometheus, wants what is served over HTTP/1.
-		Protocols: []string{"http/1.1", "h2"}, Logger: log,
+		Logger: log,
 	}
 	if c.ClientTLS.Cert == "" {
 		cfg.Issued, cfg.Authority = c.issuedCert(), c.clientCAs

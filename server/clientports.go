@@ -15,6 +15,13 @@ import (
 	"limpet/cluster"
 	"limpet/peer"
 	"limpet/server/clientport"
+	"limpet/wire"
+)
+
+// The protocols of a port with TLS, the preferred one first. A proxy offers both, and needs HTTP/2 for gRPC.
+var (
+	http2First = []string{"h2", "http/1.1"}
+	http1First = []string{"http/1.1", "h2"}
 )
 
 // clientPorts has the ports for clients and for metrics. They accept connections from the first stage of a start
@@ -31,22 +38,26 @@ type clientPorts struct {
 
 func openClientPorts(env *environment) (_ *clientPorts, err error) {
 	p := &clientPorts{environment: env}
-	if p.grpcPort, err = p.open("listen-client-urls", p.cfg.ListenClientURLs); err != nil {
+	protocols := http2First
+	if p.cfg.GRPCServer == grpcClassic && len(p.cfg.ListenClientHTTPURLs) == 0 {
+		protocols = http1First // grpc-go cannot pass on requests that are not gRPC
+	}
+	if p.grpcPort, err = p.open("listen-client-urls", p.cfg.ListenClientURLs, protocols); err != nil {
 		return nil, err
 	}
 	p.httpPort = p.grpcPort
 	if len(p.cfg.ListenClientHTTPURLs) > 0 {
-		if p.httpPort, err = p.open("listen-client-http-urls", p.cfg.ListenClientHTTPURLs); err != nil {
+		if p.httpPort, err = p.open("listen-client-http-urls", p.cfg.ListenClientHTTPURLs, http1First); err != nil {
 			return nil, err
 		}
 	}
 	if len(p.cfg.ListenMetricsURLs) > 0 {
-		p.metricsPort, err = p.open("listen-metrics-urls", p.cfg.ListenMetricsURLs)
+		p.metricsPort, err = p.open("listen-metrics-urls", p.cfg.ListenMetricsURLs, http1First)
 	}
 	return p, err
 }
 
-func (p *clientPorts) open(flag string, urls []string) (*clientport.Port, error) {
+func (p *clientPorts) open(flag string, urls, protocols []string) (*clientport.Port, error) {
 	listeners, err := p.cfg.listenAll(flag, urls)
 	if err != nil {
 		return nil, err
@@ -56,7 +67,7 @@ func (p *clientPorts) open(flag string, urls []string) (*clientport.Port, error)
 		OnRejected: p.onRejected, AckTimeout: p.cfg.KeepaliveTimeout, Memory: p.budget,
 	}
 	if p.cfg.clientCerts != nil {
-		cfg.TLS = p.cfg.clientCerts.Server()
+		cfg.TLS = p.cfg.clientCerts.ServerWith(protocols...)
 	}
 	port := clientport.Open(listeners, cfg)
 	p.life.callAt(stepClosePorts, port.Close)
@@ -110,7 +121,25 @@ func (p *clientPorts) serve(local *cluster.Local, built *builtServices) {
 	if p.httpPort != p.grpcPort {
 		_ = p.httpPort.GRPC.Close() // each port refuses the protocol of the other
 		_ = p.grpcPort.HTTP.Close()
+	} else if p.cfg.clientCerts != nil {
+		p.serveEarlyHTTP2()
 	}
+}
+
+// serveEarlyHTTP2 answers health checks and other requests over HTTP/2 until the member serves gRPC. Then it asks its
+// clients to connect again.
+func (p *clientPorts) serveEarlyHTTP2() {
+	early := wire.NewServer(wire.Config{DialHTTP: p.grpcPort.DialHTTP, KeepaliveMinTime: p.cfg.KeepaliveMinTime})
+	p.life.callAt(stepDrain, early.Stop)
+	// Owner: lifecycle; both end when early has stopped. Serve fails only if the port is closed.
+	p.life.wg.Go(func() { _ = early.Serve(p.grpcPort.Early) })
+	p.life.wg.Go(func() {
+		select {
+		case <-p.life.servingLocal:
+			early.GracefulStop()
+		case <-p.life.stopping:
+		}
+	})
 }
 
 // untilBuilt returns a handler that calls early until the services are built, and then the one that choose returns.

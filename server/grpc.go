@@ -52,6 +52,9 @@ func (s *services) buildGRPC() {
 		MaxMessageBytes:   s.cfg.MaxRequestBytes + api.MessageOverhead, MaxStreams: s.cfg.MaxStreams,
 		KeepaliveMinTime: s.cfg.KeepaliveMinTime, KeepaliveInterval: s.cfg.KeepaliveInterval, KeepaliveTimeout: s.cfg.KeepaliveTimeout,
 	}
+	if len(s.cfg.ListenClientHTTPURLs) == 0 {
+		cfg.DialHTTP = s.grpcPort.DialHTTP
+	}
 	if s.cfg.GRPCServer == grpcClassic {
 		s.grpc = newClassicServer(cfg)
 	} else {
@@ -127,7 +130,7 @@ func (s *services) serveGRPC() bool {
 	}
 	// Owner: lifecycle; ends with stopGRPC.
 	s.life.wg.Go(func() {
-		err := s.grpc.Serve(s.grpcConns)
+		err := s.grpc.Serve(s.grpcPort.GRPC)
 		if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
 			s.life.fail(fmt.Errorf("serve gRPC: %w", err))
 		}

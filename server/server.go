@@ -228,7 +228,7 @@ func (s *Server) enterCluster(ctx context.Context) error {
 		return err
 	}
 	s.peering.setReplica(r)
-	all, err := newServices(r, s.peering, s.ports.grpcPort.GRPC)
+	all, err := newServices(r, s.peering, s.ports.grpcPort)
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -30,7 +29,7 @@ type services struct {
 	streams    *api.Streams
 	grpc       grpcServer
 	inPlace    *api.InPlace // nil with grpc-go's server
-	grpcConns  net.Listener
+	grpcPort   *clientport.Port
 	console    *console.Console // nil: it is off
 	pages      http.Handler     // of the client port
 	probes     http.Handler     // of the port for metrics
@@ -51,10 +50,10 @@ func (b *builtServices) caughtUp() *services {
 	return nil
 }
 
-// newServices builds the services for the clients of grpcConns and of HTTP, and what observes them.
-func newServices(r *replica, p *peering, grpcConns *clientport.Queue) (*services, error) {
+// newServices builds the services for the clients of grpcPort and of HTTP, and what observes them.
+func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, error) {
 	s := &services{
-		replica: r, grpcConns: grpcConns, api: r.newAPI(), backup: &continuousBackup{replica: r},
+		replica: r, grpcPort: grpcPort, api: r.newAPI(), backup: &continuousBackup{replica: r},
 		comparison: &comparison{replica: r, rebuildFrom: make(chan uint64, 1)},
 	}
 	s.liveness = &liveness.Checker{
@@ -86,7 +85,7 @@ func newServices(r *replica, p *peering, grpcConns *clientport.Queue) (*services
 		return s, nil
 	}
 	g, err := gateway.Open(gateway.Config{
-		Dial: grpcConns.Dial, MaxBytes: s.cfg.MaxRequestBytes + api.MessageOverhead,
+		Dial: grpcPort.GRPC.Dial, MaxBytes: s.cfg.MaxRequestBytes + api.MessageOverhead,
 		CertUser: s.api.CertUserHTTP, Metadata: s.api.GatewayMetadata, MayConnect: s.cfg.httpAccess().MayConnect,
 		Written: s.api.GatewayWritten,
 	})

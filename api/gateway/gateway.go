@@ -1,4 +1,4 @@
-// Package gateway serves etcd's v3 API to clients without gRPC: as JSON at /v3/…, over HTTP/1.1 and over
+// Package gateway serves etcd's v3 API to clients without gRPC: as JSON at /v3/…, over HTTP and over
 // websockets.
 //
 // It uses the grpc-gateway handlers that etcd generates, and calls this member's own gRPC server over a

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,10 +53,13 @@ type Config struct {
 	Memory *memory.Budget
 }
 
-// Port hands the connections of its listeners to gRPC or HTTP/1.
+// Port hands the connections of its listeners to the servers of HTTP/2 and HTTP/1.
 type Port struct {
-	// GRPC and HTTP have the connections of each protocol.
+	// GRPC has the connections of HTTP/2, and HTTP has those of HTTP/1.
 	GRPC, HTTP *Queue
+	// Early also offers those connections of GRPC whose clients have offered HTTP/1 in TLS, such as curl and proxies.
+	// A server can answer them before gRPC is served. gRPC's own clients wait, and so prefer another member.
+	Early *Queue
 
 	cfg       Config
 	listeners []*Listener
@@ -78,7 +82,8 @@ func Open(listeners []*Listener, cfg Config) *Port {
 		cfg: cfg, listeners: listeners, closing: make(chan struct{}),
 		undecided: make(map[net.Conn]struct{}), clientCerts: make(map[net.Conn]*x509.Certificate),
 	}
-	p.GRPC, p.HTTP = newQueue(p, listeners[0].Addr()), newQueue(p, listeners[0].Addr())
+	addr := listeners[0].Addr()
+	p.GRPC, p.HTTP, p.Early = newQueue(p, addr), newQueue(p, addr), newQueue(p, addr)
 	for _, l := range listeners {
 		// Owner: the port; ends when Close closes l.
 		p.wg.Go(func() { p.accept(l) })
@@ -141,7 +146,8 @@ func (p *Port) route(c net.Conn, l *Listener, client *memory.Client) {
 	}
 	defer p.removeUndecided(c)
 	_ = c.SetDeadline(time.Now().Add(HelloTimeout))
-	decrypted, state, err := p.endTLS(c, l)
+	offersHTTP1 := false
+	decrypted, state, err := endTLS(c, l, p.notingOffer(&offersHTTP1))
 	if err != nil {
 		drop()
 		p.cfg.OnRejected(c.RemoteAddr(), err)
@@ -165,9 +171,14 @@ func (p *Port) route(c net.Conn, l *Listener, client *memory.Client) {
 	}
 	_ = c.SetDeadline(time.Time{})
 	queue, conn := p.HTTP, net.Conn(&prefixConn{Conn: decrypted, prefix: head, client: client})
+	var early chan net.Conn
 	if bytes.HasPrefix(head, http2Preface) {
 		queue, conn = p.GRPC, newGRPCConn(conn.(*prefixConn), p.cfg.Received, p.cfg.Sent)
-		setAckTimeout(c, p.cfg.AckTimeout)
+		if offersHTTP1 {
+			early = p.Early.conns
+		} else {
+			setAckTimeout(c, p.cfg.AckTimeout)
+		}
 	}
 	limitUnsent(c)
 	if state != nil {
@@ -176,6 +187,7 @@ func (p *Port) route(c net.Conn, l *Listener, client *memory.Client) {
 	client.SetBusy() // until its server knows better
 	select {
 	case queue.conns <- conn:
+	case early <- conn:
 	case <-p.closing:
 		_ = conn.Close()
 	case <-queue.closing:
@@ -183,9 +195,20 @@ func (p *Port) route(c net.Conn, l *Listener, client *memory.Client) {
 	}
 }
 
+// notingOffer returns the configuration for one handshake, which sets offersHTTP1.
+func (p *Port) notingOffer(offersHTTP1 *bool) *tls.Config {
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		*offersHTTP1 = slices.Contains(hello.SupportedProtos, "http/1.1")
+		if p.cfg.TLS.GetConfigForClient == nil {
+			return p.cfg.TLS, nil
+		}
+		return p.cfg.TLS.GetConfigForClient(hello)
+	}}
+}
+
 // endTLS does the handshake if c speaks TLS, and returns the decrypted connection. If c does not speak
 // TLS, the state is nil. The deadline of c limits the handshake.
-func (p *Port) endTLS(c net.Conn, l *Listener) (net.Conn, *tls.ConnectionState, error) {
+func endTLS(c net.Conn, l *Listener, cfg *tls.Config) (net.Conn, *tls.ConnectionState, error) {
 	if !l.tls {
 		return c, nil, nil
 	}
@@ -199,7 +222,7 @@ func (p *Port) endTLS(c net.Conn, l *Listener) (net.Conn, *tls.ConnectionState, 
 			return c, nil, nil
 		}
 	}
-	t := tls.Server(c, p.cfg.TLS)
+	t := tls.Server(c, cfg)
 	if err := t.Handshake(); err != nil {
 		return nil, nil, err
 	}
@@ -208,7 +231,7 @@ func (p *Port) endTLS(c net.Conn, l *Listener) (net.Conn, *tls.ConnectionState, 
 }
 
 // setAckTimeout makes the kernel close a TCP connection if the other side does not acknowledge data for
-// so long. gRPC would do that itself if it got the *net.TCPConn. It is not for HTTP/1: a client such as
+// so long. gRPC would do that itself if it got the *net.TCPConn. It is only for gRPC's own clients:
 // curl stops to read while its output is in a pager.
 func setAckTimeout(c net.Conn, timeout time.Duration) {
 	setTCPOption(c, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))

@@ -34,15 +34,23 @@ func (q *Queue) Accept() (net.Conn, error) {
 // Dial returns a connection within the process to the server that accepts from the queue.
 func (q *Queue) Dial(ctx context.Context) (net.Conn, error) {
 	client, server := net.Pipe()
+	if err := q.hand(ctx, server); err != nil {
+		return nil, err
+	}
+	return client, nil
+}
+
+// hand waits until the server of the queue has accepted c.
+func (q *Queue) hand(ctx context.Context, c net.Conn) error {
 	select {
-	case q.conns <- server:
-		return client, nil
+	case q.conns <- c:
+		return nil
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return ctx.Err()
 	case <-q.closing:
-		return nil, net.ErrClosed
+		return net.ErrClosed
 	case <-q.port.closing:
-		return nil, net.ErrClosed
+		return net.ErrClosed
 	}
 }
 
