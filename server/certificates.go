@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 
 	"limpet/certs"
@@ -68,7 +69,8 @@ func (c *startConfig) clientCAs(browser bool) *x509.CertPool {
 func (c *Config) serverNames() []string {
 	names := []string{"localhost", "127.0.0.1", "::1"}
 	if host, err := os.Hostname(); err == nil {
-		names = append(names, host)
+		short, _, _ := strings.Cut(host, ".") // mDNS announces only this part
+		names = append(names, host, short+".local")
 	}
 	for _, s := range slices.Concat(c.clientURLs(), c.AdvertiseClientURLs) {
 		u, err := url.Parse(s)

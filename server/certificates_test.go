@@ -404,14 +404,18 @@ func testNoticeForPlainClients(t *testing.T) {
 	}
 }
 
-// TestServerNames checks that the certificate of --auto-tls names the hosts in the client URLs, and no
+// TestServerNames checks that the certificate of --auto-tls names this machine and the hosts in the client URLs, and no
 // wildcard addresses.
 func TestServerNames(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.ListenClientURLs = []string{"https://0.0.0.0:1", "https://[::]:1", "https://10.0.0.1:2", "unixs:///run/x.sock"}
 	cfg.AdvertiseClientURLs = []string{"https://board.local:1"}
 	got := cfg.serverNames()
-	for _, want := range []string{"localhost", "127.0.0.1", "::1", "10.0.0.1", "board.local", "x.sock"} {
+	host, _ := os.Hostname()
+	short, _, _ := strings.Cut(host, ".")
+	for _, want := range []string{
+		"localhost", "127.0.0.1", "::1", "10.0.0.1", "board.local", "x.sock", host, short + ".local",
+	} {
 		if !slices.Contains(got, want) {
 			t.Errorf("%s is missing in %v", want, got)
 		}
