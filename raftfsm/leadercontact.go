@@ -13,10 +13,11 @@ type LeaderContact struct {
 	LastIndex uint64 // index of the last entry in its log
 }
 
-// LeaderContact returns whether this member has lost contact with leader, which leads in term.
+// LeaderContact returns whether this member has lost contact with leader, which leads in term. A member in an
+// earlier term has been away, and has never had that contact.
 func (n *Node) LeaderContact(leader, term uint64) LeaderContact {
 	h := LeaderContact{LastTerm: n.LastTerm(), LastIndex: n.raft.LastIndex()}
-	if n.raft.State() == raft.Leader || n.raft.CurrentTerm() != term {
+	if n.raft.State() == raft.Leader || n.raft.CurrentTerm() > term {
 		return h
 	}
 	following := n.Leader()

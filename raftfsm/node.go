@@ -141,7 +141,10 @@ func (n *Node) openAll() error {
 		Self: serverID(n.cfg.MemberID), Logger: n.log, DiskStalled: n.diskStalled, IsFollower: n.isFollower,
 		Followers: n.followers, SnapshotIndex: snaps.index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(),
-		Screen: func(rpc *raft.RPC, isOwn bool) bool { return n.history.screen(rpc, isOwn) || n.lost.screen(rpc) },
+		Screen: func(rpc *raft.RPC, isOwn bool) bool {
+			n.admitCandidate(rpc)
+			return n.history.screen(rpc, isOwn) || n.lost.screen(rpc)
+		},
 	})
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, snaps: snaps, due: make(chan struct{}, 1)}
