@@ -34,6 +34,7 @@ type Call struct {
 	request      *request    // nil unless a message of the client has reserved memory, or waits for that
 	charged      int32       // bytes in the account of the connection
 	inboxCharged int32       // those of them that are for the inbox
+	onAbandon    func()      // see OnAbandon; nil once the call is answered
 }
 
 // openLocked handles the headers of a new call.
@@ -238,6 +239,9 @@ func (c *Call) closeLocked() {
 	}
 	c.closed, c.inbox.data = true, nil
 	delete(c.conn.calls, c.id)
+	if c.onAbandon != nil {
+		c.onAbandon()
+	}
 	expired := c.timer != nil && !c.timer.Stop()
 	if s := c.stream; s != nil {
 		c.conn.abandoned++

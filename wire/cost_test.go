@@ -105,8 +105,8 @@ func TestAllocationsOfInPlaceCall(t *testing.T) {
 		more           []string
 		objects, bytes int64
 	}{
-		"without a timeout": {nil, 2, 200},
-		"with a timeout":    {[]string{"grpc-timeout=1H"}, 4, 340},
+		"without a timeout": {nil, 2, 216},
+		"with a timeout":    {[]string{"grpc-timeout=1H"}, 4, 356},
 	} {
 		const rounds, batch = 400, 50
 		c := newLoadClient(t, serveTCP(t, newTestServer(t, Config{})), requestFields("InPlace", row.more...))

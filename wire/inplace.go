@@ -23,6 +23,20 @@ func (c *Call) Context() context.Context { return c.head.ctx }
 // connection may get the same place. Use it only while the InPlace handler runs.
 func (c *Call) Memo() *any { return &c.head.memo }
 
+// OnAbandon has fn called once if the call ends without its answer. The handler must still answer. fn runs with the
+// lock of the connection, so it must not block, and must call no method of a Call.
+func (c *Call) OnAbandon(fn func()) {
+	c.conn.mu.Lock()
+	defer c.conn.mu.Unlock()
+	switch {
+	case !c.handled || c.stream != nil: // it was answered meanwhile
+	case c.closed:
+		fn()
+	default:
+		c.onAbandon = fn
+	}
+}
+
 // Reply answers the call with m, which must not change afterwards.
 func (c *Call) Reply(m proto.Message) {
 	size := proto.Size(m)
@@ -64,6 +78,7 @@ func (c *Call) MayReply(n int) bool {
 func (c *Call) tryReply(before, value, after []byte) bool {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
+	c.onAbandon = nil
 	if !c.closed {
 		size := len(before) + len(value) + len(after)
 		if !c.conn.flow.fitsLocked(c, prefixBytes+size) {
@@ -90,6 +105,7 @@ func (c *Call) replyLater(m any, size int) {
 func (c *Call) Fail(err error) {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
+	c.onAbandon = nil
 	c.finishLocked(err, nil)
 	c.setHandledLocked(false)
 }
@@ -99,6 +115,7 @@ func (c *Call) Fail(err error) {
 func (c *Call) Go(fn func(context.Context) (any, error)) bool {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
+	c.onAbandon = nil
 	if c.closed {
 		c.setHandledLocked(false)
 		return false

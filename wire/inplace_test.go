@@ -66,6 +66,40 @@ func TestAnswersToEndedCallsAreDropped(t *testing.T) {
 	}
 }
 
+func TestOnAbandon(t *testing.T) {
+	for name, row := range map[string]struct {
+		end  func(*client, *Call)
+		want int
+	}{
+		"canceled":     {func(c *client, _ *Call) { c.WriteRSTStream(1, http2.ErrCodeCancel) }, 1},
+		"expired":      {func(c *client, _ *Call) { c.expectAfter(time.Second, "1 RST CANCEL") }, 1},
+		"disconnected": {func(c *client, _ *Call) { _ = c.line.Close() }, 1},
+		"answered":     {func(_ *client, call *Call) { call.ReplyEncoded(nil) }, 0},
+		"failed":       {func(_ *client, call *Call) { call.Fail(io.EOF) }, 0},
+	} {
+		for _, order := range []string{"before", "after"} {
+			t.Run(name+", set "+order, func(t *testing.T) {
+				scenario(t, Config{}, func(t *testing.T, s *testServer, c *client) {
+					call, calls := c.later(s, 1, "grpc-timeout=1S"), make(chan struct{}, 2)
+					note := func() { calls <- struct{}{} }
+					if order == "before" {
+						call.OnAbandon(note)
+					}
+					row.end(c, call)
+					c.exchange()
+					if order == "after" {
+						call.OnAbandon(note)
+					}
+					if row.want > 0 {
+						call.Fail(context.Canceled)
+					}
+					equal(t, "calls of the function", len(calls), row.want)
+				})
+			})
+		}
+	}
+}
+
 func TestAnswersNeverWaitForClient(t *testing.T) {
 	scenario(t, Config{}, func(t *testing.T, s *testServer, c *client) {
 		var calls []*Call
