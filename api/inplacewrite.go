@@ -42,14 +42,15 @@ func placeWrite(c placedCall, cmd txn.Command, request []byte) bool {
 	c.countStart()
 	c.began = c.began.Add(s.cfg.Node.HoldTime(cmd)) // a held write is not a slow one
 	w := &placedWrite{c, cmd, keyBytes}
-	if caller == (auth.Caller{}) {
-		err = s.cfg.Node.Submit(cmd, request, w)
-	} else {
-		err = s.cfg.Node.Submit(&txn.As{Caller: caller, Command: cmd}, nil, w)
+	if caller != (auth.Caller{}) {
+		cmd = &txn.As{Caller: caller, Command: cmd}
 	}
+	abandon, err := s.cfg.Node.StartProposal(cmd, w)
 	if err != nil {
 		w.Answer(nil, err)
+		return true
 	}
+	c.OnAbandon(abandon)
 	return true
 }
 

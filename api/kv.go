@@ -359,7 +359,9 @@ func propose[Resp any](ctx context.Context, s *Server, cmd txn.Command) (Resp, e
 // proposalError translates the error of a proposal, and counts proposals without a result.
 func (s *Server) proposalError(err error) error {
 	err = wireError(err)
-	if code := status.Code(err); s.cfg.Metrics != nil && (code == codes.Unavailable || code == codes.DeadlineExceeded) {
+	code := status.Code(err)
+	hasNoResult := code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Canceled
+	if hasNoResult && s.cfg.Metrics != nil {
 		s.cfg.Metrics.Failed.Inc()
 	}
 	return err

@@ -1,6 +1,10 @@
 package raftfsm
 
-import "context"
+import (
+	"context"
+
+	"limpet/txn"
+)
 
 // Figures is the former name of SelfStats.
 //
@@ -41,3 +45,11 @@ func (n *Node) Vitals() LocalProgress { return n.LocalProgress() }
 //
 // Deprecated: Use CheckRaftLoop.
 func (n *Node) Turns(ctx context.Context) error { return n.CheckRaftLoop(ctx) }
+
+// Submit is StartProposal for a caller that never gives up. The second argument is ignored.
+//
+// Deprecated: Use StartProposal.
+func (n *Node) Submit(cmd txn.Command, _ []byte, w Waiter) error {
+	_, err := n.StartProposal(cmd, w)
+	return err
+}

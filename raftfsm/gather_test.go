@@ -36,7 +36,7 @@ func newRecordingProposer(t *testing.T, to route) *recordingProposer {
 		p.record(data)
 		return nil
 	}
-	p.forward = func(_, _ uint64, data []byte) error {
+	p.forward = func(_ context.Context, _, _ uint64, data []byte) error {
 		p.record(data)
 		<-p.answers
 		return nil

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -361,7 +362,7 @@ func TestRetryLeavesOutTheEndOfALease(t *testing.T) {
 		defer p.close()
 		p.mayHold, p.format = func() bool { return true }, func() byte { return 2 }
 		p.route = func() route { return route{toOwnLog: !deposed.Load(), leader: 2, term: 6} }
-		p.forward = func(_, _ uint64, data []byte) error { forwarded <- data; return nil }
+		p.forward = func(_ context.Context, _, _ uint64, data []byte) error { forwarded <- data; return nil }
 		p.apply = func([]byte) raft.ApplyFuture { deposed.Store(true); return refusedFuture{} }
 		end, revoke := make(resultChan, 1), &pb.LeaseRevokeRequest{ID: 1}
 		if err := errors.Join(

@@ -104,7 +104,7 @@ func (l *lostEntries) commitBarrier() (uint64, error) {
 		return 0, ErrNoLeader
 	}
 	head := entry.Head{Format: n.entryFormat(), Member: n.cfg.MemberID, Time: time.Now().UnixMilli()}
-	if err := n.forward(leader, term, entry.AppendSum(entry.Begin(head, 0, 0))); err != nil {
+	if err := n.forward(n.ctx, leader, term, entry.AppendSum(entry.Begin(head, 0, 0))); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, confirmTimeout)

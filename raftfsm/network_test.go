@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"syscall"
@@ -121,18 +122,25 @@ func servePeers(l net.Listener, n *Node) {
 		go func() {
 			defer func() { _ = conn.Close() }()
 			var req peersRequest
-			if json.NewDecoder(conn).Decode(&req) == nil {
-				_ = json.NewEncoder(conn).Encode(answerPeer(n, req))
+			if json.NewDecoder(conn).Decode(&req) != nil {
+				return
 			}
+			ctx, cancel := context.WithCancel(n.ctx)
+			// Owner: the test; ends with the connection, which the caller closes when it gives up.
+			go func() {
+				_, _ = io.Copy(io.Discard, conn)
+				cancel()
+			}()
+			_ = json.NewEncoder(conn).Encode(answerPeer(ctx, n, req))
 		}()
 	}
 }
 
-func answerPeer(n *Node, req peersRequest) (resp peersResponse) {
+func answerPeer(ctx context.Context, n *Node, req peersRequest) (resp peersResponse) {
 	var err error
 	switch req.Method {
 	case "Propose":
-		err = n.Accept(n.ctx, req.Term, req.Entry)
+		err = n.Accept(ctx, req.Term, req.Entry)
 	case "ReadIndex":
 		resp.Index, err = n.ConfirmedIndex(n.ctx)
 	case "Fetch":

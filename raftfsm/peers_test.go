@@ -101,7 +101,7 @@ func TestLeaveOwnLog(t *testing.T) {
 		defer p.close()
 		p.term, p.format = func() uint64 { return 5 }, func() byte { return 2 }
 		p.route = func() route { return route{toOwnLog: !left.Load(), leader: 2, term: 6} }
-		p.forward = func(uint64, uint64, []byte) error { forwarded.Add(1); return nil }
+		p.forward = func(context.Context, uint64, uint64, []byte) error { forwarded.Add(1); return nil }
 		p.apply = func([]byte) raft.ApplyFuture { inRaft.Add(1); return new(hangingFuture) }
 		put := func() resultChan {
 			done := make(resultChan, 1)

@@ -9,8 +9,8 @@ import (
 	"limpet/txn"
 )
 
-// Propose commits cmd at the leader, whichever member that is, and returns its result. If ctx ends
-// or Propose returns ErrTimeout, the command may still be applied.
+// Propose commits cmd at the leader, whichever member that is, and returns its result. If ctx ends, the command
+// is dropped unless it may be in a log. So after the error of ctx, as after ErrTimeout, it may still be applied.
 func (n *Node) Propose(ctx context.Context, cmd txn.Command) (any, error) {
 	kept, err := n.checkCommand(cmd)
 	if err != nil {
@@ -19,14 +19,15 @@ func (n *Node) Propose(ctx context.Context, cmd txn.Command) (any, error) {
 	return n.proposer.propose(ctx, &proposal{cmd: cmd, keptBytes: kept, hold: n.HoldTime(cmd)})
 }
 
-// Submit is like Propose, but does not wait: unless it returns an error, w gets the result. cmd must
-// not change until then. The second argument is ignored.
-func (n *Node) Submit(cmd txn.Command, _ []byte, w Waiter) error {
+// StartProposal is like Propose, but does not wait: unless it returns an error, w gets the result. cmd must not change
+// until then. abandon has the effect of a ctx that ends: w may get context.Canceled, but never from within abandon.
+func (n *Node) StartProposal(cmd txn.Command, w Waiter) (abandon func(), err error) {
 	kept, err := n.checkCommand(cmd)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return n.proposer.submit(&proposal{cmd: cmd, keptBytes: kept, hold: n.HoldTime(cmd), waiter: w})
+	pr := &proposal{cmd: cmd, keptBytes: kept, hold: n.HoldTime(cmd), waiter: w}
+	return func() { n.proposer.abandon(pr) }, n.proposer.submit(pr)
 }
 
 // ProposeAsLeader is like Propose, for commands that only a leader may propose, such as those that

@@ -52,13 +52,15 @@ type batch struct {
 	group      uint64           // number of the group in which it went there
 	awaited    bool             // a goroutine waits for the future
 	isOnItsWay bool             // the call to the leader has not returned
+	cancelCall func()           // ends that call; nil unless it was sent to the leader
 }
 
 type proposal struct {
 	cmd        txn.Command
 	keptBytes  int           // of the values that its puts with ignore_value store again
-	leaderOnly bool          // refuse it unless this member leads
 	hold       time.Duration // how long it may wait for other writes (hold.go)
+	leaderOnly bool          // refuse it unless this member leads
+	abandoned  bool          // its call has ended; proposer.mu guards it
 	kind       byte
 	size       int    // of the encoded command
 	data       []byte // the encoded command; nil if it is encoded straight into the entry
@@ -104,8 +106,8 @@ type proposer struct {
 	mayHold func() bool                         // reports whether commands may be held now; called with mu held
 	format  func() byte                         // returns the format of new entries
 	apply   func(entry []byte) raft.ApplyFuture // gives an entry to raft; must not block for long
-	// Returns when the entry is committed or has failed.
-	forward func(leader, term uint64, entry []byte) error
+	// Returns when the entry is committed or has failed, or when ctx ends.
+	forward func(ctx context.Context, leader, term uint64, entry []byte) error
 	// Returns the size of the entries in this member's log that are not applied; called with mu held.
 	unapplied    func() int
 	maxUnapplied int // beyond it, the log has a backlog: raft keeps these entries in memory
@@ -128,6 +130,7 @@ type proposer struct {
 	checkTimer  *time.Timer       // calls check
 	checkAt     time.Time         // when checkTimer fires; zero if it is not set
 	closed      bool
+	mustSearch  bool // takeAbandonedLocked may find something
 
 	accepted []*acceptedEntry // entries of other members that raft does not have yet
 	given    []*acceptedEntry // those that raft is working on; at most maxAcceptedEntries
@@ -162,9 +165,12 @@ func firstBatchNumber() uint64 {
 	return max(binary.BigEndian.Uint64(b[:]), 1)
 }
 
-// propose commits the command of pr and returns its result. If ctx ends first, the command may still be applied.
+// propose commits the command of pr and returns its result. If ctx ends first, pr is abandoned.
 // With leaderOnly it returns ErrNotLeader if the entry was not given to this member's own log.
 func (p *proposer) propose(ctx context.Context, pr *proposal) (any, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	done := make(resultChan, 1)
 	pr.waiter = done
 	if err := p.submit(pr); err != nil {
@@ -174,26 +180,15 @@ func (p *proposer) propose(ctx context.Context, pr *proposal) (any, error) {
 	case r := <-done:
 		return r.resp, r.err
 	case <-ctx.Done():
-		p.abandon(pr, done)
-		return nil, ctx.Err()
 	}
-}
-
-// abandon frees what pr holds, whose caller has given up: its place in the queue, or else the rows of its response.
-func (p *proposer) abandon(pr *proposal, done resultChan) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if i := slices.Index(p.queue, pr); i >= 0 {
-		p.queue = slices.Delete(p.queue, i, i+1)
-		p.bytes -= pr.size
-		return
-	}
+	p.abandon(pr)
 	// Owner: the proposer, which answers each proposal; at the latest when it is closed.
 	go func() {
 		if d, ok := (<-done).resp.(*txn.Deferred); ok {
 			d.Release()
 		}
 	}()
+	return nil, ctx.Err()
 }
 
 // submit adds pr to the queue.
@@ -255,6 +250,7 @@ func (p *proposer) logWritten() (isIdle bool) {
 func (p *proposer) sendAndUnlock() {
 	var own *batch
 	var others []*acceptedEntry
+	abandoned := p.takeAbandonedLocked()
 	p.sendPlanned = false
 	if !p.closed && p.waitingLocked() > 0 {
 		to := p.route()
@@ -268,6 +264,9 @@ func (p *proposer) sendAndUnlock() {
 	group := p.group
 	p.mu.Unlock()
 	p.giveToRaft(group, own, others)
+	for _, pr := range abandoned {
+		pr.fail(context.Canceled)
+	}
 }
 
 // waitingLocked returns the number of proposals, batches and entries that are still to be sent.
@@ -351,11 +350,12 @@ func (p *proposer) forwardLocked(to route) {
 			count = &p.heldThere
 		}
 		*count++
-		b.isOnItsWay = true
+		ctx, cancel := context.WithCancel(p.ctx)
+		b.isOnItsWay, b.cancelCall = true, cancel
 		p.pending[b.number] = b
 		p.planCheckLocked(b)
 		// Owner: the proposer; ends with the leader's answer or the call's deadline.
-		p.wg.Go(func() { p.forwardBatch(to, b, count) })
+		p.wg.Go(func() { p.forwardBatch(ctx, to, b, count) })
 	}
 	p.sendPlanned = p.forwarded >= maxForwarded
 	if p.waitingLocked() > 0 {
@@ -384,9 +384,10 @@ func (p *proposer) mayForwardLocked(to route) bool {
 }
 
 // forwardBatch sends b to the leader, and then decrements count. If the leader refuses b, it is sent again later.
-func (p *proposer) forwardBatch(to route, b *batch, count *int) {
-	err := p.forward(to.leader, to.term, b.entry)
+func (p *proposer) forwardBatch(ctx context.Context, to route, b *batch, count *int) {
+	err := p.forward(ctx, to.leader, to.term, b.entry)
 	p.mu.Lock()
+	b.cancelCall()
 	*count--
 	b.isOnItsWay = false
 	if errors.Is(err, ErrNotLeader) {
@@ -413,8 +414,9 @@ func (p *proposer) retryLocked(b *batch) {
 	if len(b.proposals) < before {
 		p.encode(b)
 	}
-	b.term, b.future, b.awaited, b.hold = 0, nil, false, 0
+	b.term, b.future, b.awaited, b.hold, b.cancelCall = 0, nil, false, 0, nil
 	p.retries = append(p.retries, b)
+	p.mustSearch = true // calls may have ended while b was away
 }
 
 // refuseLeaderOnly answers the proposals with leaderOnly with ErrNotLeader, and returns the others.

@@ -114,10 +114,20 @@ func (h *Handler) reserveGet(r *http.Request, view *v2tree.View, a *keyRequest, 
 	return release, err == nil
 }
 
-// withTimeout returns the context for r. It does not end when the client has closed its side of the
-// connection, as the client may still read the answer.
+// halfCloseTime tells two kinds of clients apart that close their side of the connection. One that does so right after
+// its request, such as netcat, still reads the answer. One that does so later has given up.
+const halfCloseTime = 250 * time.Millisecond
+
+// withTimeout returns the context for r. It also ends when the client has given up.
 func (h *Handler) withTimeout(r *http.Request) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.WithoutCancel(r.Context()), h.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), h.cfg.Timeout)
+	began := time.Now()
+	context.AfterFunc(r.Context(), func() {
+		if r.ProtoMajor > 1 || time.Since(began) > halfCloseTime {
+			cancel()
+		}
+	})
+	return ctx, cancel
 }
 
 // mayRead returns an error unless the sender of r may read the node n, which is nil if there is none. A path

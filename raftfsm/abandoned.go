@@ -1,0 +1,50 @@
+package raftfsm
+
+import "slices"
+
+// abandon notes that the call of pr has ended. From now on, pr gets into no entry. abandon does not block for
+// long, and calls no Waiter: the caller may hold a lock that Waiters need.
+func (p *proposer) abandon(pr *proposal) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	pr.abandoned, p.mustSearch = true, true
+	p.checkInLocked(0) // one check serves all calls of a closed connection
+}
+
+// takeAbandonedLocked removes the abandoned proposals that wait, and returns them. The caller must answer them.
+//
+// An entry that was sent to the leader cannot be changed, since it may be in a log. If all of its proposals are
+// abandoned, the call to the leader is canceled. Then the leader drops the entry if it still waits there (Node.Accept).
+func (p *proposer) takeAbandonedLocked() (taken []*proposal) {
+	if !p.mustSearch {
+		return nil
+	}
+	p.mustSearch = false
+	take := func(pr *proposal) bool {
+		if pr.abandoned {
+			taken = append(taken, pr)
+		}
+		return pr.abandoned
+	}
+	p.queue = slices.DeleteFunc(p.queue, take)
+	for _, pr := range taken {
+		p.bytes -= pr.size
+	}
+	p.retries = slices.DeleteFunc(p.retries, func(b *batch) bool {
+		before := len(b.proposals)
+		b.proposals = slices.DeleteFunc(b.proposals, take)
+		if len(b.proposals) < before {
+			p.encode(b)
+		}
+		return len(b.proposals) == 0
+	})
+	for number, b := range p.pending {
+		isWanted := slices.ContainsFunc(b.proposals, func(pr *proposal) bool { return !pr.abandoned })
+		if b.cancelCall != nil && !isWanted {
+			b.cancelCall()
+			delete(p.pending, number)
+			taken = append(taken, b.proposals...)
+		}
+	}
+	return taken
+}
