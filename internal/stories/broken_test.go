@@ -48,6 +48,14 @@ var brokenBuilds = []brokenbuild.Build{
 		Name: "fetched entries get into the commit mark", File: "raftfsm/sharedfsm.go",
 		Old: "	s.fsm.apply(logs)\n", New: "	s.fsm.ApplyBatch(logs)\n",
 	},
+	{
+		Name: "a member votes only for voters that it knows", File: "raftfsm/node.go",
+		Old: "n.admitCandidate(rpc)", New: "",
+	},
+	{
+		Name: "a write outlives its call", File: "api/inplacewrite.go",
+		Old: "	c.OnAbandon(abandon)\n", New: "	_ = abandon\n",
+	},
 }
 
 // TestBrokenBuilds checks that the stories find the fault of each broken build. Without -broken it only checks that

@@ -29,6 +29,8 @@ type call struct {
 	expect     int64 // of a swap: the revision of the key; 0: the key does not exist
 	after      int64 // the highest revision in any answer that a client had when this call began
 
+	mustBeDropped bool // its member had no leader until the call had ended
+
 	answered bool // if not, a write may or may not have been made
 	rev      int64
 	refused  bool               // the swap has found another revision
@@ -48,6 +50,7 @@ var (
 	errLost  = errors.New("an acknowledged write is lost")
 	errStale = errors.New("a call has missed a write that was acknowledged before it began")
 	errWrong = errors.New("a call has a result that the history does not explain")
+	errLate  = errors.New("a write that was in no log when its call ended was made later")
 )
 
 // checkHistory returns nil if calls are linearizable in the order of their revisions. changes has all versions that
@@ -69,6 +72,8 @@ func checkHistory(calls []call, changes []version) error {
 		delete(written, c.value)
 		var err error
 		switch {
+		case isWritten && c.mustBeDropped:
+			err = fmt.Errorf("%w: it has revision %d", errLate, v.rev)
 		case isWritten:
 			err = checkWrite(c, v, changes)
 		case c.answered && c.kind != get && !c.refused:
@@ -146,6 +151,7 @@ func TestCheckHistory(t *testing.T) {
 		{"no answer, and made", []call{{kind: put, key: "k", value: "2"}}, []version{one, two}, nil},
 		{"no answer, and not made", []call{{kind: put, key: "k", value: "2"}}, []version{one}, nil},
 		{"a swap of another revision is refused", []call{refused("2", 1)}, []version{one}, nil},
+		{"made too late", []call{{kind: put, key: "k", value: "2", mustBeDropped: true}}, []version{one, two}, errLate},
 		{"a lost write", []call{second}, []version{one}, errLost},
 		{"a stale read", []call{second, read(3, 2, one)}, []version{one, two}, errStale},
 		{"a read of the future", []call{{kind: put, key: "k", value: "2", after: 3}}, []version{one, two}, errStale},

@@ -98,6 +98,9 @@ func (s *story) addition() func() bool {
 		cluster = append(cluster, b.name+"="+b.member.AdvertisePeerURLs[0])
 	}
 	contact := s.anyBoard()
+	for contact.process == nil {
+		contact = s.anyBoard()
+	}
 	b := s.addMember()
 	s.step("add %s", b.name)
 	if s.secure {

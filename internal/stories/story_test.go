@@ -64,6 +64,7 @@ type story struct {
 	boards []*board           // the voters, and a member while it is added
 	gone   []*board           // members that were removed
 	broken map[[2]*board]bool // by sender and receiver: lines that are cut, or too slow for raft
+	grows  bool               // members may be added while one is off
 
 	recorder
 	clientHost  *sim.Host // its lines never fail, so it also reaches members in a minority
@@ -80,8 +81,15 @@ func tell(t *testing.T, network *sim.Network, seed uint64) {
 	}
 	s.clientsCtx, s.stopClients = context.WithCancel(context.Background())
 	defer s.end()
+	opening := s.random.IntN(6)
+	s.grows = opening == 0 && s.members == 3
 	s.found()
-	if s.random.IntN(3) == 0 {
+	switch {
+	case s.grows:
+		s.growWithout()
+	case opening == 1:
+		s.giveUpWithoutLeader()
+	case opening >= 4:
 		s.stallAlone()
 	}
 	for range rounds {
@@ -159,6 +167,9 @@ func (s *story) addMember() *board {
 	cfg.AdvertiseClientURLs, cfg.AdvertisePeerURLs = cfg.ListenClientURLs, cfg.ListenPeerURLs
 	cfg.MaxLogBytes, cfg.HoldRenewals = smallLogBytes, "900ms"
 	cfg.UI, cfg.Gateway = false, false // they only make the start slower
+	if s.grows {
+		cfg.StrictReconfig, cfg.MaxLearners = false, 0
+	}
 	b.member = &cfg
 
 	var err error
