@@ -176,7 +176,7 @@ func (l *localMember) Hello() peer.Hello {
 	}
 }
 
-// peerAddresses returns all addresses of this member's peer port; none if an operator has chosen its URLs.
+// peerAddresses returns all addresses of this member's peer port; none if an operator has chosen the one to advertise.
 func (l *localMember) peerAddresses() (ordinary, overlays []string) {
 	if len(l.cfg.PeerURLs) > 0 || l.cfg.Gossip == nil {
 		return nil, nil
@@ -184,8 +184,12 @@ func (l *localMember) peerAddresses() (ordinary, overlays []string) {
 	if len(l.cfg.PeerListeners) > 0 {
 		return l.cfg.PeerListeners, nil
 	}
+	local := l.cfg.Gossip.Addresses()
+	if local == nil {
+		return nil, nil
+	}
 	ordinary = []string{addressOf(l.PeerURLs())}
-	for _, a := range l.cfg.Gossip.Addresses() {
+	for _, a := range local {
 		addr := net.JoinHostPort(a.IP.String(), l.cfg.PeerPort)
 		switch {
 		case a.IsOrdinary() && len(ordinary) < maxTold:

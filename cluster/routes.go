@@ -31,6 +31,7 @@ type routes struct {
 
 	instance   uint64
 	advertised string    // peer.Hello.Address
+	isChosen   bool      // an operator has chosen advertised
 	source     string    // the host from which it has last called, with its port
 	hints      []string  // what others know of it
 	isDirect   bool      // it was last reached, and without NAT on this side
@@ -83,6 +84,9 @@ func (r *routes) isCurrent(addr string) bool {
 // ordered returns the addresses to try. gossiped is newer than a greeting, and configured is older.
 func (r *routes) ordered(gossiped, configured []string) []string {
 	proven := slices.DeleteFunc(slices.Clone(r.Worked), func(a string) bool { return !r.isCurrent(a) })
+	if r.isChosen {
+		proven = union([]string{r.advertised}, proven)
+	}
 	all := union(proven, []string{r.source}, gossiped, r.Told, configured, r.hints, r.Worked)
 	all = slices.DeleteFunc(all, func(a string) bool { return slices.Contains(r.Overlays, a) })
 	return append(all, r.Overlays...)
@@ -157,6 +161,7 @@ func (r *Roster) noteHello(h peer.Hello) {
 func (r *Roster) NoteReached(a *peer.Answer) {
 	r.changeRoutes(a.ID, func(to *routes) {
 		to.noteHello(a.Hello)
+		to.isChosen = a.Borrows && a.Addresses == "" // an earlier release also tells one address, which may be a guess
 		to.isDirect = !a.Route.Borrowed && !a.Route.Translated
 		if !a.Route.Borrowed {
 			to.noteReached(a.Route.Address)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,8 +13,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/damage"
 	"limpet/internal/sim"
 	"limpet/server"
+	"limpet/server/datadir"
 )
 
 // layout is a way to connect boards. Its functions get the number of a board, from 1, and the last byte of its
@@ -229,4 +232,46 @@ func (s *addressStory) shieldLeader() {
 	leader.host.RefuseCalls(true)
 	s.awaitAll()
 	leader.host.RefuseCalls(false)
+}
+
+// awaitAddressInUse waits until each other member has noted that it reaches b at addr.
+func (s *addressStory) awaitAddressInUse(b *board, addr string) {
+	for _, other := range s.boards {
+		s.await(returnLimit, other.name+" to use "+addr, func() bool {
+			var roster struct {
+				Routes map[uint64]struct {
+					InUse string `json:"in_use"`
+				}
+			}
+			_ = damage.ReadSealed(filepath.Join(other.member.DataDir, datadir.PeersFile), &roster)
+			return other == b || roster.Routes[b.id].InUse == addr
+		})
+	}
+}
+
+// TestChosenAddressCountsFirst has an operator move a member to a private network. Its old address still answers.
+func TestChosenAddressCountsFirst(t *testing.T) {
+	t.Parallel()
+	for flag, choose := range map[string]func(*server.Config){
+		"initial-advertise-peer-urls": func(c *server.Config) { c.AdvertisePeerURLs = []string{"https://10.9.0.3:2380"} },
+		"gossip-address":              func(c *server.Config) { c.GossipAddress = "10.9.0.3" },
+	} {
+		t.Run(flag, func(t *testing.T) {
+			t.Parallel()
+			l := layouts[2]
+			l.join, l.advertised = always("192.168.1.1"), always("")
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				s := newAddressStory(t, network, l, 1)
+				defer s.end()
+				s.begin(false)
+				b := s.boards[2]
+				s.awaitAddressInUse(b, "192.168.1.3:2380")
+				b.stop()
+				choose(b.member)
+				s.start(b)
+				s.awaitAddressInUse(b, "10.9.0.3:2380")
+				s.judge()
+			})
+		})
+	}
 }
