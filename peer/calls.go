@@ -163,7 +163,9 @@ func (p *Port) Forget(id uint64) {
 	if s := p.spares[id]; s != nil {
 		s.cancel()
 	}
+	lent := p.removeLenderLocked(id)
 	p.mu.Unlock()
+	closeAll(lent)
 	p.retireClient(id)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"slices"
 	"time"
 )
@@ -27,7 +28,7 @@ const (
 	maxUnusedLent = 4
 	// lentAddr stands for a lent connection in a list of addresses. Errors show it.
 	lentAddr = "a connection that it has lent"
-	// maxLenders limits the number of members whose connections are kept.
+	// maxLenders limits the number of processes whose connections are kept. The one that lent longest ago makes room.
 	maxLenders = 64
 	// addressesBeforeSpare is how many addresses of a member are tried before its spare connection.
 	addressesBeforeSpare = 4
@@ -124,42 +125,53 @@ type lender struct {
 	instance  uint64     // Hello.Instance of the process that lent the newest one
 	needsTLS  bool       // it has lent by Lend, and could not be called since then
 	nextUntil time.Time  // until then, a spare connection is probably on its way
+	lastLent  time.Time
 }
 
 // storeLent stores a lent connection until borrow takes it. If there are too many, it closes the oldest.
 func (p *Port) storeLent(c *conn) {
+	var surplus []*conn
 	p.mu.Lock()
 	from, keep := p.lenders[c.caller.ID], 2*maxUnusedLent
-	if from == nil && len(p.lenders) < maxLenders {
+	if from == nil {
+		if len(p.lenders) == maxLenders {
+			byAge := func(a, b uint64) int { return p.lenders[a].lastLent.Compare(p.lenders[b].lastLent) }
+			surplus = p.removeLenderLocked(slices.MinFunc(slices.Collect(maps.Keys(p.lenders)), byAge))
+		}
 		from = &lender{conns: make(chan *conn, keep)}
 		p.lenders[c.caller.ID] = from
 	}
-	if from != nil {
-		from.instance, from.needsTLS = c.caller.Instance, c.caller.Purpose == Lend
-	}
+	from.instance, from.needsTLS, from.lastLent = c.caller.Instance, c.caller.Purpose == Lend, time.Now()
 	if c.caller.Purpose == Spare {
 		keep = 1
 	}
 	c.lent = true
+	surplus = append(surplus, from.takeAllBut(keep-1)...)
+	from.conns <- c // it has room, since all senders hold mu
 	p.mu.Unlock()
-	if from == nil {
-		_ = c.Close()
-		return
-	}
-	for {
-		if len(from.conns) < keep {
-			select {
-			case from.conns <- c:
-				return
-			default:
-			}
-		}
+	closeAll(surplus)
+}
+
+// takeAllBut removes the oldest connections until at most keep are left, and returns them.
+func (l *lender) takeAllBut(keep int) (taken []*conn) {
+	for len(l.conns) > keep {
 		select {
-		case old := <-from.conns:
-			_ = old.Close()
-		default:
+		case c := <-l.conns:
+			taken = append(taken, c)
+		default: // borrow has taken it
 		}
 	}
+	return taken
+}
+
+// removeLenderLocked forgets a lender. The caller must close the returned connections after it has released mu.
+func (p *Port) removeLenderLocked(id uint64) []*conn {
+	from := p.lenders[id]
+	if from == nil {
+		return nil
+	}
+	delete(p.lenders, id)
+	return from.takeAllBut(0)
 }
 
 // withLent returns addrs with lentAddr in its place, if member id has lent connections.
@@ -199,8 +211,11 @@ func (p *Port) noteCallable(id uint64) {
 // greetOverLent exchanges greetings over a connection that member id has lent.
 func (p *Port) greetOverLent(ctx context.Context, purpose Purpose, id uint64) greetResult {
 	p.mu.Lock()
-	from := p.lenders[id] // withLent has found it, and lenders stay
+	from := p.lenders[id]
 	p.mu.Unlock()
+	if from == nil {
+		return greetResult{err: errNothingLent}
+	}
 	c, err := p.borrow(ctx, from, purpose)
 	if err != nil {
 		return greetResult{err: err}

@@ -76,7 +76,11 @@ func (p *Port) closeMatching(match func(*conn) bool) {
 		}
 	}
 	p.mu.Unlock()
-	for _, c := range old {
+	closeAll(old)
+}
+
+func closeAll(conns []*conn) {
+	for _, c := range conns {
 		_ = c.Close()
 	}
 }

@@ -76,3 +76,26 @@ func TestRefusesAsksTheAddressInUse(t *testing.T) {
 		}
 	})
 }
+
+// TestLendersComeAndGo checks that processes that have ended keep neither a connection nor the room of a new lender.
+func TestLendersComeAndGo(t *testing.T) {
+	simulate(t, func(t *testing.T, w *network) {
+		a := w.open(0xa)
+		for id := uint64(100); id <= 100+maxLenders; id++ {
+			b := w.open(id)
+			b.mustProbe(t, 0xa)
+			time.Sleep(time.Second)
+			if len(a.withLent(id, nil)) != 1 {
+				t.Errorf("lender %d was not accepted", id-99)
+			}
+			_ = b.Close()
+		}
+		for id := uint64(100); id <= 100+maxLenders; id++ {
+			a.Forget(id)
+		}
+		time.Sleep(time.Second)
+		if open := len(connections(a)); open != 0 {
+			t.Errorf("%d connections of removed members are open", open)
+		}
+	})
+}
