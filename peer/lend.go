@@ -199,6 +199,14 @@ func (p *Port) spareDelay(id uint64) time.Duration {
 	return time.Second
 }
 
+// needsTLS reports whether member id cannot be called because it has TLS, and this one has none.
+func (p *Port) needsTLS(id uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	from := p.lenders[id]
+	return from != nil && from.needsTLS
+}
+
 // noteCallable makes dial try the addresses of member id first again.
 func (p *Port) noteCallable(id uint64) {
 	p.mu.Lock()

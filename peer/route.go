@@ -53,7 +53,7 @@ func (p *Port) checkRoute(ctx context.Context, id uint64) {
 	if !route.Borrowed {
 		better = addrs[:max(slices.Index(addrs, route.Address), 0)]
 	}
-	if len(better) == 0 {
+	if len(better) == 0 || p.needsTLS(id) {
 		return
 	}
 	// The address in use takes part, since new connections would return to it if it is much faster.

@@ -99,3 +99,18 @@ func TestLendersComeAndGo(t *testing.T) {
 		}
 	})
 }
+
+// TestProbeWhileMembersChangeToTLS checks that a member without TLS makes no calls that must fail. Each would be a
+// warning in limpet status.
+func TestProbeWhileMembersChangeToTLS(t *testing.T) {
+	simulate(t, func(t *testing.T, w *network) {
+		a, b := w.open(0xa, withToken(t, oneToken), withPlainMembers(0xb)), w.open(0xb)
+		a.Lend(0xb)
+		time.Sleep(time.Second)
+		before := a.Stats().foreign()
+		b.mustProbe(t, 0xa)
+		if rejected := a.Stats().foreign() - before; rejected != 0 {
+			t.Errorf("%d connections were rejected: %v", rejected, b.Notices())
+		}
+	})
+}
