@@ -291,7 +291,7 @@ func (p *Port) exchangeHellos(ctx context.Context, c *conn, host string, purpose
 	if err := writeJSON(c, magic, hello); err != nil {
 		return nil, err
 	}
-	answer := new(Answer)
+	answer := &Answer{Route: Route{told: hello.Addresses}}
 	return answer, readJSON(c, answer)
 }
 

@@ -13,15 +13,16 @@ type Route struct {
 	// Translated is true if the member has seen another sender than this machine: there is NAT on the way.
 	Translated bool
 
-	takesSpare bool // the member should get a spare connection
+	takesSpare bool   // the member should get a spare connection
+	told       string // Hello.Addresses of this member, as the other one has last got them
 }
 
 func newRoute(c *conn, addr string, answer *Answer) Route {
 	if c.lent {
-		return Route{Borrowed: true}
+		return Route{Borrowed: true, told: answer.Route.told}
 	}
 	return Route{
-		Address: addr, Remote: c.RemoteAddr().String(),
+		Address: addr, Remote: c.RemoteAddr().String(), told: answer.Route.told,
 		Translated: answer.CallerHost != "" && answer.CallerHost != hostOf(c.LocalAddr().String()),
 		takesSpare: answer.Borrows && !c.plain, // without TLS, it gets connections by Lend
 	}
@@ -49,6 +50,9 @@ func (p *Port) checkRoute(ctx context.Context, id uint64) {
 	route := p.Route(id)
 	p.lendSpare(&Answer{Hello: Hello{ID: id}, Route: route}, false)
 	addrs := p.cfg.Addresses(id)
+	if route.told != p.cfg.Self().Addresses {
+		p.tellAddresses(ctx, id, addrs)
+	}
 	better := addrs
 	if !route.Borrowed {
 		better = addrs[:max(slices.Index(addrs, route.Address), 0)]
@@ -64,6 +68,20 @@ func (p *Port) checkRoute(ctx context.Context, id uint64) {
 	p.noteRoute(answer)
 	p.retireClient(id)
 	p.closeMatching(func(c *conn) bool { return c.callee == id && c.ownRaft })
+}
+
+// tellAddresses sends member id a greeting. Connections may last for months, and it would not learn of new addresses.
+func (p *Port) tellAddresses(ctx context.Context, id uint64, addrs []string) {
+	answer, err := p.greetAndClose(ctx, Ask, id, p.withLent(id, addrs))
+	if err != nil {
+		return // the next probe tries again
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if route, ok := p.routes[id]; ok {
+		route.told = answer.Route.told
+		p.routes[id] = route
+	}
 }
 
 // closeMatching closes the connections for which match returns true. It calls match with mu held.

@@ -252,8 +252,9 @@ func (s *addressStory) awaitAddressInUse(b *board, addr string) {
 // TestChosenAddressCountsFirst has an operator move a member to a private network. Its old address still answers.
 func TestChosenAddressCountsFirst(t *testing.T) {
 	t.Parallel()
+	urls := []string{"https://10.9.0.3:2380"}
 	for flag, choose := range map[string]func(*server.Config){
-		"initial-advertise-peer-urls": func(c *server.Config) { c.AdvertisePeerURLs = []string{"https://10.9.0.3:2380"} },
+		"initial-advertise-peer-urls": func(c *server.Config) { c.AdvertisePeerURLs = urls },
 		"gossip-address":              func(c *server.Config) { c.GossipAddress = "10.9.0.3" },
 	} {
 		t.Run(flag, func(t *testing.T) {
@@ -274,4 +275,47 @@ func TestChosenAddressCountsFirst(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestTrafficReturnsToItsNetwork restarts the switch of a private network. Meanwhile no board has an address there.
+func TestTrafficReturnsToItsNetwork(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		s := newAddressStory(t, network, layouts[2], 1)
+		defer s.end()
+		s.begin(false)
+		for _, b := range s.boards {
+			b.host.SetInterfaces(s.interfaces(b)[1:]...)
+		}
+		for _, b := range s.boards {
+			s.awaitAddressInUse(b, fmt.Sprintf("192.168.1.%d:2380", s.hosts[b]))
+		}
+		time.Sleep(time.Minute)
+		for _, b := range s.boards {
+			b.host.SetInterfaces(s.interfaces(b)...)
+		}
+		for _, b := range s.boards {
+			s.awaitAddressInUse(b, fmt.Sprintf("10.9.0.%d:2380", s.hosts[b]))
+		}
+		s.judge()
+	})
+}
+
+// TestLateNetworkIsTold has a VPN that comes up after the members have connected, and a LAN that fails later.
+func TestLateNetworkIsTold(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		s := newAddressStory(t, network, layouts[0], 1)
+		defer s.end()
+		s.begin(false)
+		time.Sleep(time.Minute)
+		for _, b := range s.boards {
+			b.host.SetInterfaces(append(s.interfaces(b), link("wg0", "vpn", "100.64.0.%d/10", s.hosts[b]))...)
+		}
+		time.Sleep(time.Minute)
+		for _, b := range s.boards {
+			b.host.SetInterfaces(link("wg0", "vpn", "100.64.0.%d/10", s.hosts[b]))
+		}
+		s.judge()
+	})
 }
