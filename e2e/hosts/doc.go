@@ -3,7 +3,8 @@
 //
 // A Net is a bridge with its Hosts. Each Host is a network namespace with one address. The bridge's own
 // namespace is called the hub; the clients of a test run there. A Disk is a file system for one Host. It can
-// be slow, hang, fail, or lose its power. Programs run on a Host as a Process.
+// be slow, hang, fail, or lose its power. Programs run on a Host as a Process. A test that needs another
+// network builds it from hosts of NewUnconnected.
 //
 // Invariants:
 //
