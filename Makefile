@@ -83,6 +83,7 @@ e2e-install: ## install.sh and the packages on Debians that are booted in contai
 
 e2e-long: ## all scenarios of e2e/hosts, on limpet and on etcd, and more requests to both; over an hour, as root
 	cd e2e && E2E_LONG=1 E2E_REFERENCE=1 $(GO) test -count=1 -timeout 120m -v ./hosts/scenario
+	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m ./hosts/addresses
 	cd e2e && E2E_SEEDS=40 $(GO) test -count=1 -timeout 60m -v -run SideBySide .
 
 sim: ## seeded stories on whole members in simulated time: SEEDS=N of them, or SEED=N for one, RUNS=N times
