@@ -16,6 +16,7 @@ type conn struct {
 	callee   uint64          // if this member has made the connection: the ID that it called, or 0
 	ownCalls bool            // used for gRPC calls by this member
 	plain    bool            // without TLS, though this member has it
+	addr     string          // where this member has called, after the greeting; lentAddr if it has borrowed
 	ownRaft  bool            // used for raft's calls by this member
 	lent     bool            // it was lent, so its TLS is done
 	counters *memberCounters // nil before the greeting, and for other purposes than Raft and Call

@@ -230,6 +230,9 @@ func (p *Port) greetOver(ctx context.Context, c *conn, purpose Purpose, to uint6
 		p.setMember(c, to)
 	}
 	answer.Route = newRoute(c, addr, answer)
+	p.mu.Lock()
+	c.addr = addr
+	p.mu.Unlock()
 	return greetResult{c, answer, nil}
 }
 

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"slices"
 )
@@ -44,30 +45,34 @@ func (p *Port) noteRoute(answer *Answer) {
 	}
 }
 
-// checkRoute lends member id a spare connection if it has none. If one of its addresses is better than that in use and
-// works, it moves the connections there. So traffic returns to its network after an outage.
+// checkRoute lends member id a spare connection if it has none. If a connection to it does not use the first of its
+// addresses that works, it moves the traffic there. So that returns to its network after an outage.
 func (p *Port) checkRoute(ctx context.Context, id uint64) {
-	route := p.Route(id)
-	p.lendSpare(&Answer{Hello: Hello{ID: id}, Route: route}, false)
+	defer func() { p.lendSpare(&Answer{Hello: Hello{ID: id}, Route: p.Route(id)}, false) }()
 	addrs := p.cfg.Addresses(id)
-	if route.told != p.cfg.Self().Addresses {
+	if p.Route(id).told != p.cfg.Self().Addresses {
 		p.tellAddresses(ctx, id, addrs)
 	}
-	better := addrs
-	if !route.Borrowed {
-		better = addrs[:max(slices.Index(addrs, route.Address), 0)]
+	rank := func(addr string) int { return slices.Index(append(slices.Clip(addrs), lentAddr), addr) }
+	p.mu.Lock()
+	worst := rank(cmp.Or(p.routes[id].Address, lentAddr))
+	for c := range p.conns {
+		if c.callee == id && (c.ownRaft || c.ownCalls) {
+			worst = max(worst, rank(c.addr))
+		}
 	}
-	if len(better) == 0 || p.needsTLS(id) {
+	p.mu.Unlock()
+	if worst <= 0 || p.needsTLS(id) {
 		return
 	}
-	// The address in use takes part, since new connections would return to it if it is much faster.
+	// The addresses in use take part, since new connections would return to one that is much faster.
 	answer, err := p.greetAndClose(ctx, Identify, id, addrs)
-	if err != nil || answer.Cluster != p.cfg.Self().Cluster || !slices.Contains(better, answer.Route.Address) {
+	if err != nil || answer.Cluster != p.cfg.Self().Cluster || rank(answer.Route.Address) >= worst {
 		return
 	}
 	p.noteRoute(answer)
 	p.retireClient(id)
-	p.closeMatching(func(c *conn) bool { return c.callee == id && c.ownRaft })
+	p.closeMatching(func(c *conn) bool { return c.callee == id && c.ownRaft && c.addr != answer.Route.Address })
 }
 
 // tellAddresses sends member id a greeting. Connections may last for months, and it would not learn of new addresses.
