@@ -280,6 +280,7 @@ func (b *bootstrapper) discoverAndJoin(ctx context.Context, where string) (*Star
 // joinCluster asks the members in settled, one after the other, to let this one join. It asks none
 // if they belong to more than one cluster: it cannot know which one is meant.
 func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) (*Start, error) {
+	asFound := slices.Clone(settled) // that of --join first
 	slices.SortFunc(settled, compareIDs)
 	for _, d := range settled {
 		if d.Cluster != settled[0].Cluster {
@@ -289,7 +290,7 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 			return nil, nil
 		}
 	}
-	b.peers.remember(settled)
+	b.peers.remember(asFound)
 	var lastErr error
 	for _, d := range settled {
 		reply, err := b.requestJoin(ctx, d)

@@ -190,6 +190,7 @@ func (c *peerClient) remember(found []*Description) {
 			answer.Route.Address = d.route.Remote // a name of --join need not last
 		}
 		c.self.cfg.Roster.NoteReached(answer)
+		c.self.cfg.Roster.noteNetwork(answer.Route.Address)
 		c.self.cfg.Roster.addHints(d.Hints, c.self.Identity().Member)
 		c.port.LendSpare(answer)
 	}

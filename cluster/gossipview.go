@@ -34,23 +34,26 @@ func (g *gossipView) peerAddresses(ctx context.Context) []string {
 	targets := g.search(ctx)
 	var advertised []string
 	ports := []string{g.self.cfg.PeerPort}
-	answers := make(map[string]bool)
+	peerAt := make(map[string]string) // by the address of gossip
 	for _, p := range g.self.cfg.Gossip.Peers() {
 		if p.Status == discovery.Alive {
 			_, port, _ := net.SplitHostPort(p.Peer)
 			advertised, ports = append(advertised, p.Peer), union(ports, []string{port})
-			answers[p.Gossip] = true
+			peerAt[p.Gossip] = p.Peer
 		}
 	}
 	var joined, others []string
 	for _, at := range targets {
+		peerAddr, answers := peerAt[at]
+		isJoined := slices.Contains(g.self.cfg.Join, at)
 		switch {
-		case answers[at]:
-		case slices.Contains(g.self.cfg.Join, at):
+		case answers && isJoined:
+			joined = append(joined, peerAddr)
+		case isJoined:
 			for _, port := range ports {
 				joined = append(joined, replacePort(at, port))
 			}
-		default:
+		case !answers:
 			others = append(others, replacePort(at, g.self.cfg.PeerPort))
 		}
 	}
@@ -60,6 +63,7 @@ func (g *gossipView) peerAddresses(ctx context.Context) []string {
 // search lets gossip contact other processes: at the addresses of --join, where they were seen
 // last, and on the local network. It returns the gossip addresses that it has tried, host:port.
 func (g *gossipView) search(ctx context.Context) []string {
+	g.self.cfg.Roster.preferNetworkOf(g.self.cfg.Join...)
 	// The first attempt chooses the address to advertise. The local network may offer others than that of --join.
 	isFirst := len(g.self.cfg.Gossip.Peers()) == 0
 	if isFirst && g.join(ctx, g.self.cfg.Join) {

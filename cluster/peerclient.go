@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -37,7 +38,8 @@ type peerClient struct {
 	port      *peer.Port    // set before portReady is closed, and never changed after that
 	portReady chan struct{} // closed by setPort
 
-	membersChanged chan struct{} // holds one element if probe is to run now
+	membersChanged chan struct{}            // holds one element if probe is to run now
+	searched       atomic.Pointer[[]string] // the peer addresses of the newest search by gossip
 }
 
 // setPort sets the port that is used to call other members. Call it once, before Enter. Other
@@ -76,7 +78,10 @@ func (c *peerClient) addresses(id uint64) []string {
 	routes := c.self.cfg.Roster.routesTo(id)
 	own := slices.Concat(c.self.peerAddresses()) // bridges and LANs of different boards have the same ones
 	isOwn := func(addr string) bool { return slices.Contains(own, addr) }
-	return slices.DeleteFunc(routes.ordered(gossiped, configured), isOwn)
+	all := routes.ordered(gossiped, configured)
+	near := c.self.cfg.Roster.onNetwork(routes.Told)
+	isNear := func(addr string) bool { return slices.Contains(near, addr) }
+	return slices.DeleteFunc(union(filter(all, isNear), all), isOwn)
 }
 
 // callLeader calls a method of the leader.
@@ -189,24 +194,28 @@ func (c *peerClient) askRaw(ctx context.Context, to target, method string, req a
 	return out.Value, answer, err
 }
 
-// fetchAddresses asks the other boards for their hints if there is no connection with one of them. Members on two
-// sites may have no working address of each other, while a third one has met both.
-func (c *peerClient) fetchAddresses(ctx context.Context) {
-	var connected []*txn.Member
-	misses := false
-	for _, m := range c.otherBoards() {
-		if c.port.MemberStats(m.ID).Active {
-			connected = append(connected, m)
-		} else {
-			misses = true
-		}
-	}
-	if !misses {
+// findAddresses is called when a board does not answer. It asks the others for their hints: members on two sites may
+// have no working address of each other, while a third one has met both. It also asks at the hosts of --join and at
+// those that gossip has tried, which may be behind NAT.
+func (c *peerClient) findAddresses(ctx context.Context) {
+	if c.self.cfg.Gossip == nil {
 		return
 	}
-	for _, d := range c.describeMembers(ctx, &raftfsm.Membership{Members: connected}) {
-		c.self.cfg.Roster.addHints(d.Hints, c.self.Identity().Member)
+	var candidates []string
+	for _, at := range c.self.cfg.Join {
+		candidates = append(candidates, replacePort(at, c.self.cfg.PeerPort))
 	}
+	if searched := c.searched.Load(); searched != nil {
+		candidates = union(candidates, *searched)
+	}
+	own := c.self.Identity()
+	for _, d := range c.describeMembers(ctx, &raftfsm.Membership{Members: c.otherBoards()}) {
+		c.self.cfg.Roster.addHints(d.Hints, own.Member)
+		known := c.addresses(d.ID)
+		candidates = slices.DeleteFunc(candidates, func(addr string) bool { return slices.Contains(known, addr) })
+	}
+	found := c.describeAddresses(ctx, candidates).settled
+	c.remember(slices.DeleteFunc(found, func(d *Description) bool { return d.Cluster != own.Cluster }))
 }
 
 // otherBoards returns the other members that have started, without the witness.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -25,13 +26,19 @@ func (c *peerClient) probe(ctx context.Context, firstPause, maxPause time.Durati
 	var wg sync.WaitGroup
 	defer wg.Wait() // not after each round: a member that is off would delay the next one
 	for pause := firstPause; ; {
+		var finds atomic.Bool // once in each round
 		for _, m := range c.otherBoards() {
 			// Owner: this call; ends with the answer or its deadline.
 			wg.Go(func() {
 				pctx, cancel := context.WithTimeout(ctx, askTimeout)
 				defer cancel()
-				if err := c.port.Probe(pctx, m.ID, memberPath+"Ping", new(emptypb.Empty), new(emptypb.Empty)); err != nil {
-					c.self.log.Debug("a member does not answer", "member", hex(m.ID), "error", err)
+				err := c.port.Probe(pctx, m.ID, memberPath+"Ping", new(emptypb.Empty), new(emptypb.Empty))
+				if err == nil {
+					return
+				}
+				c.self.log.Debug("a member does not answer", "member", hex(m.ID), "error", err)
+				if !finds.Swap(true) {
+					c.findAddresses(ctx)
 				}
 			})
 		}

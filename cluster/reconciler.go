@@ -56,6 +56,7 @@ func (r *reconciler) run(ctx context.Context) {
 	n := r.self.node.Load()
 	lastDiscovery, lastSearch := time.Now(), time.Now()
 	r.leaderLastSeen = time.Now()
+	r.self.cfg.Roster.preferNetworkOf(r.self.cfg.Join...)
 	for {
 		if time.Since(r.leaderLastSeen) > fetchMembersAfter {
 			r.peers.fetchMembers(ctx)
@@ -75,11 +76,10 @@ func (r *reconciler) run(ctx context.Context) {
 		if time.Since(lastDiscovery) > discoveryInterval {
 			if r.self.cfg.Gossip != nil {
 				if r.gossip.missesMember(n) || r.self.isAlone() || time.Since(lastSearch) > idleDiscoveryInterval {
-					r.gossip.search(ctx)
+					r.peers.searched.Store(new(r.gossip.peerAddresses(ctx)))
 					lastSearch = time.Now()
 				}
 				r.gossip.logOtherClusters()
-				r.peers.fetchAddresses(ctx)
 			}
 			r.otherCluster.run(ctx)
 			if time.Since(r.leaderLastSeen) > discoveryInterval {

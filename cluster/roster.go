@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"limpet/internal/damage"
+	"limpet/internal/localnet"
 	"limpet/internal/wait"
 	"limpet/peer"
 )
@@ -19,7 +20,8 @@ import (
 // answers there says who it is.
 type Roster struct {
 	file     string
-	instance uint64 // random; identifies this process
+	instance uint64            // random; identifies this process
+	network  *localnet.Network // may be nil
 
 	saving wait.Detached // a member that has restarted can connect while this one's disk stalls
 
@@ -31,6 +33,8 @@ type Roster struct {
 	keyMemory map[uint64]int64
 	// routes has the addresses of the members, and of other processes that were heard of.
 	routes map[uint64]*routes
+	// preferred is the interface on which this member has met its cluster; empty if there is none.
+	preferred string
 }
 
 // knownPeer is the process that was last seen as a member.
@@ -48,7 +52,8 @@ type rosterFile struct {
 
 	KeyMemory map[uint64]int64 `json:"key_memory,omitempty"`
 
-	Routes map[uint64]savedRoutes `json:"routes,omitempty"`
+	Routes    map[uint64]savedRoutes `json:"routes,omitempty"`
+	Interface string                 `json:"interface,omitempty"`
 }
 
 // OpenRoster reads the roster from a file. If the file is missing or damaged, the roster begins
@@ -68,7 +73,7 @@ func OpenRoster(file string) *Roster {
 	for id, saved := range f.Routes {
 		r.routes[id] = &routes{savedRoutes: saved}
 	}
-	r.gossip = f.Gossip
+	r.gossip, r.preferred = f.Gossip, f.Interface
 	maps.Copy(r.keyMemory, f.KeyMemory)
 	return r
 }
@@ -91,6 +96,7 @@ func (r *Roster) otherProcess(h peer.Hello) (old knownPeer, differs bool) {
 // add notes the memory of the member of h, and where its process was seen, if h has an address.
 func (r *Roster) add(h peer.Hello) {
 	r.noteHello(h)
+	r.noteNetwork(h.Address)
 	s := knownPeer{h.Instance, h.Address, h.Name, h.Board}
 	r.update(func() bool {
 		isResized := r.keyMemory[h.ID] != h.KeyMemory
@@ -140,7 +146,7 @@ func (r *Roster) update(mutate func() bool) {
 func (r *Roster) save() {
 	r.mu.Lock()
 	f := rosterFile{Members: make(map[string]knownPeer), Gossip: r.gossip, KeyMemory: maps.Clone(r.keyMemory)}
-	f.Routes = make(map[uint64]savedRoutes)
+	f.Routes, f.Interface = make(map[uint64]savedRoutes), r.preferred
 	for id, s := range r.peers {
 		f.Members[fmt.Sprintf("%x", id)] = s
 		if to := r.routes[id]; to != nil {

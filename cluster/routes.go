@@ -16,7 +16,9 @@ import (
 const (
 	// maxTold and maxOverlays bound the addresses that a member tells; maxWorked those that are kept since they have
 	// worked.
-	maxTold, maxOverlays, maxWorked = 8, 2, 4
+	maxTold, maxOverlays, maxWorked = 8, 24, 4
+	// triedOverlays is how many addresses of containers are tried. The others are told so that they are recognised.
+	triedOverlays = 3
 	// maxProcesses bounds the processes whose addresses are kept. Members always have room.
 	maxProcesses = 64
 	// recentTime is how long a process that is not a member counts after it was heard of.
@@ -88,8 +90,14 @@ func (r *routes) ordered(gossiped, configured []string) []string {
 		proven = union([]string{r.advertised}, proven)
 	}
 	all := union(proven, []string{r.source}, gossiped, r.Told, configured, r.hints, r.Worked)
-	all = slices.DeleteFunc(all, func(a string) bool { return slices.Contains(r.Overlays, a) })
-	return append(all, r.Overlays...)
+	isOverlay := func(a string) bool { return slices.Contains(r.Overlays, a) }
+	overlays := union(filter(all, isOverlay), r.Overlays)
+	return append(slices.DeleteFunc(all, isOverlay), overlays[:min(len(overlays), triedOverlays)]...)
+}
+
+// filter returns a new slice with the addresses for which keep returns true.
+func filter(addrs []string, keep func(string) bool) []string {
+	return slices.DeleteFunc(slices.Clone(addrs), func(a string) bool { return !keep(a) })
 }
 
 // union returns a new slice with the addresses in their order, each once, and without empty ones.
@@ -205,26 +213,30 @@ func (r *Roster) heardOf() []uint64 {
 	})
 }
 
-// HostsInUse implements discovery.Routes. Other processes count only if no member was reached.
+// HostsInUse implements discovery.Routes. An address on the cluster's network counts although it does not work at the
+// moment. Other processes count only if no member was reached.
 func (r *Roster) HostsInUse() []netip.Addr {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var members, others []netip.Addr
-	for _, id := range slices.Sorted(maps.Keys(r.routes)) {
-		to := r.routes[id]
-		at, err := netip.ParseAddrPort(cmp.Or(to.InUse, to.source))
-		switch {
-		case err != nil:
-		case r.countsLocked(id):
-			members = append(members, at.Addr())
-		case r.countsLocked(id, to.met):
-			others = append(others, at.Addr())
+	var near, members, others []string
+	for _, id := range r.heardOf() {
+		to := r.routesTo(id)
+		if r.lookup(id).Address == "" {
+			others = append(others, cmp.Or(to.InUse, to.source))
+			continue
+		}
+		near, members = append(near, r.onNetwork(to.Told)...), append(members, cmp.Or(to.InUse, to.source))
+	}
+	for _, addrs := range [][]string{near, members, others} {
+		var hosts []netip.Addr
+		for _, addr := range addrs {
+			if at, err := netip.ParseAddrPort(addr); err == nil {
+				hosts = append(hosts, at.Addr())
+			}
+		}
+		if len(hosts) > 0 {
+			return hosts
 		}
 	}
-	if len(members) == 0 {
-		return others
-	}
-	return members
+	return nil
 }
 
 // HostOf implements discovery.Routes.

@@ -90,6 +90,7 @@ func openPeering(
 		})
 	}
 	roster := cluster.OpenRoster(dir.File(datadir.PeersFile))
+	roster.SetNetwork(p.network)
 	if err := p.openGossip(roster); err != nil {
 		return nil, err
 	}

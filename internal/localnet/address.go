@@ -10,6 +10,7 @@ import (
 type Address struct {
 	IP        netip.Addr
 	Interface string
+	Bits      int // of the prefix of its subnet
 }
 
 // containerPrefixes has the beginnings of the names that programs give their bridges and overlays.

@@ -34,8 +34,8 @@ func (kernel) Addresses() ([]Address, error) {
 		if m.Header.Type != syscall.RTM_NEWADDR || len(m.Data) < syscall.SizeofIfAddrmsg {
 			continue
 		}
-		flags, index := m.Data[2], binary.NativeEndian.Uint32(m.Data[4:]) // struct ifaddrmsg, see rtnetlink(7)
-		a := Address{ipOf(&m), upNames[index]}
+		bits, flags, index := m.Data[1], m.Data[2], binary.NativeEndian.Uint32(m.Data[4:]) // ifaddrmsg, rtnetlink(7)
+		a := Address{ipOf(&m), upNames[index], int(bits)}
 		switch {
 		case a.Interface == "" || !a.IP.IsValid():
 		case a.IP.Is6() && flags&syscall.IFA_F_TEMPORARY != 0:

@@ -89,6 +89,22 @@ func (n *Network) Choose(local []Address, present Address, targets []netip.Addr)
 	return present, nil
 }
 
+// InterfaceTo returns the ordinary interface whose own network has another address. That is its subnet, or what a route
+// other than the default one leads to, as in a VPN. It is empty if there is none, or n is nil.
+func (n *Network) InterfaceTo(other netip.Addr) string {
+	if n == nil {
+		return ""
+	}
+	local := n.recentAddresses()
+	for _, a := range n.sources(local, []netip.Addr{other}) {
+		inSubnet := netip.PrefixFrom(a.IP, a.Bits).Contains(other)
+		if inSubnet || !slices.Contains(n.sources(local, defaultRouteTargets), a) {
+			return a.Interface
+		}
+	}
+	return ""
+}
+
 // sources returns the ordinary addresses in local from which routes lead to the targets.
 func (n *Network) sources(local []Address, targets []netip.Addr) (out []Address) {
 	for _, to := range targets {

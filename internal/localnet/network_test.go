@@ -17,7 +17,7 @@ func (b board) each(f func(a Address, subnet netip.Prefix, isDefault bool)) {
 		word, isDefault := strings.CutSuffix(word, "*")
 		name, text, _ := strings.Cut(word, "=")
 		subnet := netip.MustParsePrefix(text)
-		f(Address{subnet.Addr(), name}, subnet, isDefault)
+		f(Address{subnet.Addr(), name, subnet.Bits()}, subnet, isDefault)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestChoose(t *testing.T) {
 		n := newNetwork(t, c.board, c.limit)
 		var present Address
 		if name, ip, ok := strings.Cut(c.present, "="); ok {
-			present = Address{netip.MustParseAddr(ip), name}
+			present = Address{netip.MustParseAddr(ip), name, 24}
 		}
 		var targets []netip.Addr
 		for ip := range strings.FieldsSeq(c.targets) {
@@ -87,6 +87,16 @@ func TestChoose(t *testing.T) {
 		got, err := n.Choose(local, present, targets)
 		if got.IP.String() != c.want || (err == nil) != got.IP.IsValid() {
 			t.Errorf("%s: got %v, %v; want %s", c.name, got, err, c.want)
+		}
+	}
+}
+
+func TestInterfaceTo(t *testing.T) {
+	for other, want := range map[string]string{
+		"192.168.1.1": "wlan0", "10.8.0.1": "wg0", "8.8.8.8": "", "10.42.1.0": "", "127.0.0.1": "",
+	} {
+		if got := newNetwork(t, home, "").InterfaceTo(netip.MustParseAddr(other)); got != want {
+			t.Errorf("%s: got %q, want %q", other, got, want)
 		}
 	}
 }
@@ -120,7 +130,7 @@ func TestLimit(t *testing.T) {
 // TestKernel compares the addresses with those of package net.
 func TestKernel(t *testing.T) {
 	got, err := kernel{}.Addresses()
-	if err != nil || !slices.Contains(got, Address{netip.MustParseAddr("127.0.0.1"), "lo"}) {
+	if err != nil || !slices.Contains(got, Address{netip.MustParseAddr("127.0.0.1"), "lo", 8}) {
 		t.Fatalf("got %v, %v; want loopback among them", got, err)
 	}
 	for _, a := range got {

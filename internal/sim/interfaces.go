@@ -85,10 +85,10 @@ func (h *Host) Addresses() ([]localnet.Address, error) {
 	defer h.network.mu.Unlock()
 	all := []localnet.Address{{IP: loopback, Interface: "lo"}}
 	if h.machine.interfaces == nil {
-		all = append(all, localnet.Address{IP: h.ip, Interface: "eth0"})
+		all = append(all, localnet.Address{IP: h.ip, Interface: "eth0", Bits: h.ip.BitLen()})
 	}
 	for _, i := range h.machine.interfaces {
-		all = append(all, localnet.Address{IP: i.Subnet.Addr(), Interface: i.Name})
+		all = append(all, localnet.Address{IP: i.Subnet.Addr(), Interface: i.Name, Bits: i.Subnet.Bits()})
 	}
 	return all, nil
 }

@@ -58,7 +58,8 @@ var layouts = []layout{
 	{name: "bridges", boards: 3, interfaces: wifiAndBridges, join: always("192.168.1.1"), advertised: always("192.")},
 	{name: "VPN", boards: 3, interfaces: vpnAndOwnLAN, join: always("100.64.0.1"), advertised: always("100.64.0.")},
 	{
-		name: "private network", boards: 3, join: always("10.9.0.1"), advertised: always("10.9.0."),
+		name: "private network", boards: 3, advertised: always("10.9.0."),
+		join: func(number int) string { return fmt.Sprint("10.9.0.", number-1) },
 		interfaces: func(_, host int) []sim.Interface {
 			return []sim.Interface{link("eth1", "private", "10.9.0.%d/24", host), uplink("eth0", "public", host)}
 		},
