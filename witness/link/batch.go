@@ -50,18 +50,30 @@ type Entry struct {
 	Data []byte
 }
 
-// The options are constants, so there are no errors.
-var (
-	compressor = sync.OnceValue(func() *zstd.Encoder {
-		z, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false),
-			zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(zstdWindow), zstd.WithAllLitEntropyCompression(true))
-		return z
+// coders are made at their first use. With sync.OnceValue, the linker would keep zstd in the small build of the
+// witness, which never calls it.
+var coders struct {
+	encoderOnce, decoderOnce sync.Once
+	encoder                  *zstd.Encoder
+	decoder                  *zstd.Decoder
+}
+
+func compressor() *zstd.Encoder {
+	coders.encoderOnce.Do(func() { // the options are constants, so there is no error
+		coders.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest),
+			zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true),
+			zstd.WithWindowSize(zstdWindow), zstd.WithAllLitEntropyCompression(true))
 	})
-	decompressor = sync.OnceValue(func() *zstd.Decoder {
-		z, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(MaxBatchBytes))
-		return z
+	return coders.encoder
+}
+
+func decompressor() *zstd.Decoder {
+	coders.decoderOnce.Do(func() { // the options are constants, so there is no error
+		coders.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+			zstd.WithDecoderMaxMemory(MaxBatchBytes))
 	})
-)
+	return coders.decoder
+}
 
 // Seal returns a batch. key has 32 bytes.
 func Seal(key []byte, h Head, entries []Entry) ([]byte, error) {
