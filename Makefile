@@ -20,22 +20,30 @@ ALIGN    = $(if $(filter amd64,$(shell $(GO) env GOARCH)),-funcalign=8)
 # A member serves its clients without these packages. Without inlining they are 0.6 MB smaller.
 COLD    := limpet/cli/... go.etcd.io/etcd/etcdctl/... github.com/spf13/... github.com/urfave/... \
 	github.com/olekukonko/... go.yaml.in/... github.com/minio/minio-go/... github.com/miekg/dns
-LDFLAGS  = -s -w $(ALIGN) -X main.version=$(VERSION) -X limpet/cli.linkedCommit=$(COMMIT)
+# The small build has inlining only in these, which compute. That saves a megabyte on MIPS.
+HOT     := runtime internal/... sync/... math/bits encoding/binary hash/... crypto/internal/... vendor/golang.org/x/crypto/...
+INLINE   = $(foreach p,$(COLD),-gcflags=$(p)=-l)
+LDFLAGS  = -s -w $(ALIGN) -X main.version=$(VERSION) -X limpet/cli/internal/program.linkedCommit=$(COMMIT)
 # For tests that need a limpet with one difference: a file for go build -overlay, and a -X of the linker.
 OVERLAY :=
 DEFINE  :=
+MAIN    := .
 CACHE   := $(CURDIR)/.cache
 
 FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken damage damage-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
+.PHONY: run build build-witness release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken damage damage-broken chaos power-cuts soak etcd-suites demo-cluster bench fuzz clean
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
-		$(foreach p,$(COLD),-gcflags=$(p)=-l) \
-		-ldflags "$(LDFLAGS)$(if $(DEFINE), -X $(DEFINE))" -o "$(BINARY)" .
+		$(INLINE) \
+		-ldflags "$(LDFLAGS)$(if $(DEFINE), -X $(DEFINE))" -o "$(BINARY)" $(MAIN)
+
+build-witness: ## the small build, which can only be a witness: ./limpet-witness
+	$(MAKE) build MAIN=./cli/limpet-witness BINARY="$(if $(filter limpet,$(BINARY)),limpet-witness,$(BINARY))" \
+		INLINE="-gcflags=all=-l $(foreach p,$(HOT),-gcflags=$(p)=)"
 
 release: ## binaries and packages of all architectures, hashes, SBOMs, image: DIST/VERSION; ARCH=amd64,arm64 for some; MIRROR=URL for install.sh; APT_KEY=FILE signs for apt
 	cd tools && $(GO) run ./release -repo "$(CURDIR)" -out "$(abspath $(DIST))" -arch "$(ARCH)" \
@@ -163,4 +171,4 @@ fuzz: ## every fuzz target for FUZZTIME, one after the other
 	done
 
 clean:
-	rm -rf limpet dist $(CACHE)
+	rm -rf limpet limpet-witness dist $(CACHE)

@@ -25,12 +25,23 @@ type importRule struct {
 // that is no longer used.
 var allowedImports = []importRule{
 	{"main", []string{"cli"}},
+	{"cli/limpet-witness", []string{
+		"cli/internal/witnesscli", "cli/internal/program", "witness", "systemd", "internal/memory",
+	}},
 	{"cli", []string{
+		"cli/internal/witnesscli", "cli/internal/program", "cli/internal/canstop", "cli/internal/logging",
 		"cli/internal/k3s", "cli/internal/recoverykey", "internal/encryption", "internal/snapshotcall", "cli/history",
-		"cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "server/memtune",
-		"migrate", "api/ops", "api", "wear", "archive", "backup", "cluster", "witness", "witness/link", "trust",
+		"cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server",
+		"migrate", "api/ops", "api", "wear", "archive", "backup", "cluster", "witness", "trust",
 		"safefile", "textfile", "systemd", "internal/fileutil", "internal/memory",
 	}},
+	{"cli/internal/witnesscli", []string{
+		"cli/internal/program", "cli/internal/canstop", "cli/internal/logging", "cli/printer", "cli/cmdline",
+		"server/memtune", "witness", "witness/link", "safefile", "systemd",
+	}},
+	{"cli/internal/program", []string{"cli/printer", "cli/cmdline", "systemd"}},
+	{"cli/internal/canstop", []string{"cli/printer"}},
+	{"cli/internal/logging", []string{"cli/printer", "cli/cmdline"}},
 	{"cli/history", []string{"cli/internal/recoverykey", "kubeobject", "linediff", "cli/connect", "cli/printer", "cli/cmdline", "server", "api/keyhistory", "backup"}},
 	{"cli/internal/recoverykey", []string{"cli/printer", "internal/encryption", "textfile"}},
 	{"cli/tcpproxy", []string{"internal/wait"}},
@@ -179,7 +190,10 @@ var restrictedImports = []struct {
 	{"modernc.org/sqlite", []string{"sqlstore", "sqlstore/internal/sqlite", "sqlstore/internal/walindex", "migrate"}},
 	{"modernc.org/libc", []string{"sqlstore/internal/sqlite", "sqlstore/internal/walindex"}},
 	{"go.etcd.io/bbolt", []string{"migrate"}},
-	{"github.com/urfave/cli", []string{"cli", "cli/internal/recoverykey", "cli/history", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline"}},
+	{"github.com/urfave/cli", []string{
+		"cli", "cli/internal/recoverykey", "cli/history", "cli/connect", "cli/serverflags", "cli/printer",
+		"cli/cmdline", "cli/limpet-witness", "cli/internal/witnesscli", "cli/internal/program", "cli/internal/canstop",
+	}},
 	{"github.com/coreos/go-systemd", []string{"systemd"}},
 	{"go.etcd.io/etcd/etcdctl", []string{"cli"}},
 	{"github.com/golang-jwt/jwt", []string{"login"}},

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"limpet/cluster"
-	"limpet/witness"
 )
 
 func TestCanStop(t *testing.T) {
@@ -47,14 +46,8 @@ func TestCanStop(t *testing.T) {
 			}
 			r.Members = append(r.Members, member)
 		}
-		if got := memberVotes(r).verdict(); got.CanStop != want {
+		if got := memberVotes(r).Verdict(); got.CanStop != want {
 			t.Errorf("%s: got %+v, want %v", members, got, want)
-		}
-	}
-	for connected, want := range []bool{true, false, true} {
-		s := &witness.Status{Voter: true, Boards: []witness.BoardStatus{{Connected: connected > 0}, {Connected: connected > 1}}}
-		if got := witnessVotes(s).verdict(); got.CanStop != want {
-			t.Errorf("a witness with %d of 2 boards: got %+v, want %v", connected, got, want)
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/logging"
 	"limpet/cli/tcpproxy"
 	"limpet/systemd"
 )
@@ -80,11 +81,11 @@ func startGateway(c *cli.Context) error {
 	if c.Duration("retry-delay") <= 0 {
 		return cmdline.InvalidValue("retry-delay", c.Duration("retry-delay").String(), "a time such as 1m")
 	}
-	log, err := openLog("info", "json", "stderr")
+	log, err := logging.Open("info", "json", "stderr")
 	if err != nil {
 		return err
 	}
-	defer log.close()
+	defer log.Close()
 	ctx, stop := signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	endpoints, err := gatewayEndpoints(ctx, c, log)
@@ -110,7 +111,7 @@ func startGateway(c *cli.Context) error {
 // gatewayEndpoints returns the members that the DNS names if --discovery-srv is set, else those in --endpoints.
 // If the DNS names none, --endpoints count, but only if they are set: etcd would use its default endpoint then,
 // where there may be no member.
-func gatewayEndpoints(ctx context.Context, c *cli.Context, log *logger) ([]tcpproxy.Endpoint, error) {
+func gatewayEndpoints(ctx context.Context, c *cli.Context, log *logging.Logger) ([]tcpproxy.Endpoint, error) {
 	given := cmdline.SplitList(strings.Join(c.StringSlice("endpoints"), ","))
 	if c.String("discovery-srv") != "" {
 		found, err := discoverEndpoints(ctx, c, log)
@@ -136,7 +137,7 @@ func gatewayEndpoints(ctx context.Context, c *cli.Context, log *logger) ([]tcppr
 	return out, nil
 }
 
-func discoverEndpoints(ctx context.Context, c *cli.Context, log *logger) ([]tcpproxy.Endpoint, error) {
+func discoverEndpoints(ctx context.Context, c *cli.Context, log *logging.Logger) ([]tcpproxy.Endpoint, error) {
 	d := tcpproxy.Discovery{Domain: c.String("discovery-srv"), Name: c.String("discovery-srv-name"), Insecure: c.Bool("insecure-discovery")}
 	if file := c.String("trusted-ca-file"); file != "" {
 		text, err := os.ReadFile(file)

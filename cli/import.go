@@ -16,6 +16,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/logging"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/migrate"
@@ -184,11 +185,11 @@ func newMemberConfig(c *cli.Context, version string) server.Config {
 }
 
 func createMember(c *cli.Context, version, database string) (server.Restored, error) {
-	log, err := openLog("error", "text", "stderr")
+	log, err := logging.Open("error", "text", "stderr")
 	if err != nil {
 		return server.Restored{}, err
 	}
-	defer log.close()
+	defer log.Close()
 	restoring := restoringOf(c, database)
 	restoring.IsBuilt = true
 	progress := printer.NewProgressLine("copying")

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"limpet/cli/internal/program"
 )
 
 // socketFileReleases has, for each minor version of k3s, the first release that is known to take a socket file
@@ -51,10 +53,10 @@ func k3sVersion(ctx context.Context) string {
 func supportsSocketFiles(version string) bool {
 	for _, first := range socketFileReleases {
 		if minorVersion(first) == minorVersion(version) {
-			return !newerVersion(first, version)
+			return !program.NewerVersion(first, version)
 		}
 	}
-	return newerVersion(version, socketFileReleases[len(socketFileReleases)-1])
+	return program.NewerVersion(version, socketFileReleases[len(socketFileReleases)-1])
 }
 
 // minorVersion returns the first two numbers of a version.

@@ -153,9 +153,12 @@ func checkLocalPath(what, path string) error {
 	return nil
 }
 
-// refuseRemotePaths makes a command refuse a remote address in the flags with which it would create a local folder
-// of that name. limpet server takes every name that etcd takes.
+// refuseRemotePaths makes a command and its subcommands refuse a remote address in the flags with which they would
+// create a local folder of that name. limpet server takes every name that etcd takes.
 func refuseRemotePaths(command *cli.Command) {
+	for _, below := range command.Subcommands {
+		refuseRemotePaths(below)
+	}
 	do := command.Action
 	if do == nil || command.SkipFlagParsing || command.Name == "server" {
 		return

@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/internal/logging"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/server"
@@ -46,11 +47,11 @@ func recoverCommand(version string) *cli.Command {
 			cfg.DataDir, cfg.Token, cfg.TokenFile, cfg.Version = c.String("data-dir"), c.String("token"), c.String("token-file"), version
 			cfg.PeerTLS.Cert, cfg.PeerTLS.Key, cfg.PeerTLS.TrustedCA = c.String("peer-cert-file"), c.String("peer-key-file"), c.String("peer-trusted-ca-file")
 			cfg.PeerAutoTLS = c.Bool("peer-auto-tls")
-			log, err := openLog("error", "text", "stderr")
+			log, err := logging.Open("error", "text", "stderr")
 			if err != nil {
 				return err
 			}
-			defer log.close()
+			defer log.Close()
 			r, err := server.OpenRecovery(cfg, log.Logger)
 			if err != nil {
 				return err

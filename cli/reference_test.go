@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/program"
 	"limpet/cli/serverflags"
 	"limpet/docs/doctest"
 )
@@ -72,7 +73,7 @@ func writeFlag(b *strings.Builder, f cli.Flag, server bool) {
 	for _, n := range f.Names() {
 		names = append(names, strings.Repeat("-", min(2, len(n)))+n)
 	}
-	usage, required := strings.CutSuffix(doc.GetUsage(), requiredMark)
+	usage, required := strings.CutSuffix(doc.GetUsage(), program.RequiredMark)
 	def := ""
 	if required {
 		def = "must be given"

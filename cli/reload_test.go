@@ -3,6 +3,7 @@ package cli
 import (
 	"testing"
 
+	"limpet/cli/internal/logging"
 	"limpet/cli/serverflags"
 )
 
@@ -27,40 +28,40 @@ func TestLevelInFile(t *testing.T) {
 
 // TestLogLevelChanges checks that a change of the level also affects loggers that were created before.
 func TestLogLevelChanges(t *testing.T) {
-	log, err := openLog("warn", "json", "default")
+	log, err := logging.Open("warn", "json", "default")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer log.close()
+	defer log.Close()
 	child := log.With("member", "1")
 	if child.Enabled(t.Context(), -4) {
 		t.Error("debug is enabled at level warn")
 	}
-	if err := log.setLevel("debug"); err != nil {
+	if err := log.SetLevel("debug"); err != nil {
 		t.Fatal(err)
 	}
 	if !child.Enabled(t.Context(), -4) {
 		t.Error("debug is not enabled at level debug")
 	}
-	wantError(t, log.setLevel("loud"), `--log-level is "loud", want debug, info, warn or error`)
-	if got := log.levelName(); got != "debug" {
+	wantError(t, log.SetLevel("loud"), `--log-level is "loud", want debug, info, warn or error`)
+	if got := log.LevelName(); got != "debug" {
 		t.Errorf("after a bad level: got %s, want the one before, debug", got)
 	}
 }
 
 // TestLogLevelNames checks the names that etcd takes, in all its spellings.
 func TestLogLevelNames(t *testing.T) {
-	log, err := openLog("", "json", "default")
+	log, err := logging.Open("", "json", "default")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer log.close()
+	defer log.Close()
 	for name, want := range map[string]string{
 		"": "info", "INFO": "info", "Info": "info", "Debug": "debug", "WARN": "warn", "Warn": "warn",
 		"warning": "warn", "WARNING": "warn", "ERROR": "error", "DPanic": "error", "FATAL": "error",
 	} {
-		if err := log.setLevel(name); err != nil || log.levelName() != want {
-			t.Errorf("%q: got %s, %v, want %s", name, log.levelName(), err, want)
+		if err := log.SetLevel(name); err != nil || log.LevelName() != want {
+			t.Errorf("%q: got %s, %v, want %s", name, log.LevelName(), err, want)
 		}
 	}
 }

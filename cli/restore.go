@@ -13,6 +13,7 @@ import (
 
 	"limpet/archive"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/logging"
 	"limpet/cli/printer"
 	"limpet/server"
 )
@@ -188,11 +189,11 @@ func (r *backupRestore) checkTime(line *archive.Line) error {
 // restoreMember makes the member last, so that the command can be repeated after any failure.
 func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	c := r.c
-	log, err := openLog("warn", "text", "stderr")
+	log, err := logging.Open("warn", "text", "stderr")
 	if err != nil {
 		return err
 	}
-	defer log.close()
+	defer log.Close()
 	folder, err := openImportFolder(r.cfg.DataDir, c.String("temp-dir"), "")
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -13,9 +14,14 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/olekukonko/tablewriter/pkg/twwidth"
 	"github.com/urfave/cli/v2"
+	"google.golang.org/grpc/grpclog"
 
+	"limpet/api"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/logging"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/cluster"
@@ -59,15 +65,16 @@ func runServer(c *cli.Context, all []serverflags.Setting, version string) error 
 	cfg.RecoveryKey = os.Getenv(serverflags.RecoveryKeyVariable)
 	cfg.Given = settings.Given(c, all)
 	format := c.String("log-format")
-	if !settings.IsSet["log-format"] && logsToTerminal(c.String("log-outputs")) {
+	if !settings.IsSet["log-format"] && logging.ToTerminal(c.String("log-outputs")) {
 		format = "text"
 	}
-	log, err := openLog(c.String("log-level"), format, c.String("log-outputs"))
+	log, err := logging.Open(c.String("log-level"), format, c.String("log-outputs"))
 	if err != nil {
 		return err
 	}
-	defer log.close()
+	defer log.Close()
 	redirectGRPCLog(log.Logger)
+	twwidth.SetCacheCapacity(0) // etcdctl's tables reserve 600 kB for a cache when the program starts
 	for _, n := range settings.Messages {
 		log.Log(c.Context, n.Level, n.Text, n.Attrs...)
 	}
@@ -103,13 +110,13 @@ func installedService(file string) server.Service {
 type memberRunner struct {
 	cfg     server.Config
 	file    string // the configuration file; "": none
-	log     *logger
+	log     *logging.Logger
 	manager *systemd.Manager
 }
 
 // run runs a member until it gets a signal or fails.
 func (r *memberRunner) run() error {
-	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
+	ctx, stop := signal.NotifyContext(context.Background(), program.StopSignals()...)
 	defer stop()
 	reload := make(chan os.Signal, 1)
 	if !printer.IsTerminal(os.Stdin) {
@@ -161,16 +168,6 @@ func (r *memberRunner) run() error {
 	return err
 }
 
-// stopSignals returns the signals that stop a member. SIGHUP is one of them on a terminal, which sends it when
-// it closes. Otherwise it reloads the configuration.
-func stopSignals() []os.Signal {
-	ends := []os.Signal{syscall.SIGTERM, syscall.SIGINT}
-	if printer.IsTerminal(os.Stdin) {
-		ends = append(ends, syscall.SIGHUP)
-	}
-	return ends
-}
-
 // start starts the member. Meanwhile it reports the progress to the service manager.
 func (r *memberRunner) start(ctx context.Context) (*server.Server, error) {
 	cfg := r.cfg
@@ -192,7 +189,7 @@ func (r *memberRunner) reload(s *server.Server) {
 	if r.file != "" {
 		level, fileErr := serverflags.LogLevelInFile(r.file)
 		if fileErr == nil {
-			fileErr = r.log.setLevel(level)
+			fileErr = r.log.SetLevel(level)
 		}
 		err = errors.Join(err, fileErr)
 	}
@@ -200,5 +197,20 @@ func (r *memberRunner) reload(s *server.Server) {
 		r.log.Error("reload failed in part; the old settings stay in use there", "error", err)
 		return
 	}
-	r.log.Info("reloaded the files of TLS, and the log level from the configuration file; other settings need a restart", "log-level", r.log.levelName())
+	r.log.Info("reloaded the files of TLS, and the log level from the configuration file; other settings need a restart",
+		"log-level", r.log.LevelName())
+}
+
+// redirectGRPCLog makes gRPC write its messages to log at level debug, and not to stderr. Most are about wrong
+// requests, so clients decide how many there are.
+func redirectGRPCLog(log *slog.Logger) {
+	w := slog.NewLogLogger(log.Handler(), slog.LevelDebug).Writer()
+	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, w, w))
+}
+
+// printVersion prints what etcd --version prints, and limpet's version. Scripts read the first line.
+func printVersion(w io.Writer, version string) error {
+	_, err := fmt.Fprintf(w, "etcd Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\nlimpet Version: %s\n",
+		api.Version, program.Commit(), runtime.Version(), runtime.GOOS, runtime.GOARCH, version)
+	return err
 }

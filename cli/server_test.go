@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/cli/internal/logging"
 	"limpet/internal/sim"
 )
 
@@ -18,12 +19,12 @@ import (
 func logLines(t *testing.T, level, format string, say func(log *slog.Logger)) []string {
 	t.Helper()
 	file := filepath.Join(sim.TempDir(t), "log")
-	log, err := openLog(level, format, file)
+	log, err := logging.Open(level, format, file)
 	if err != nil {
-		t.Fatalf("openLog(%s, %s): %v", level, format, err)
+		t.Fatalf("logging.Open(%s, %s): %v", level, format, err)
 	}
 	say(log.Logger)
-	log.close()
+	log.Close()
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -107,12 +108,12 @@ func TestLoggerLevels(t *testing.T) {
 }
 
 func TestLoggerRefuses(t *testing.T) {
-	_, err := openLog("loud", "json", "default")
+	_, err := logging.Open("loud", "json", "default")
 	wantError(t, err, `--log-level is "loud", want debug, info, warn or error`)
-	_, err = openLog("info", "xml", "default")
+	_, err = logging.Open("info", "xml", "default")
 	wantError(t, err, `--log-format is "xml", want json or text`)
 	gone := filepath.Join(sim.TempDir(t), "gone", "log")
-	_, err = openLog("info", "json", gone)
+	_, err = logging.Open("info", "json", gone)
 	wantError(t, err, "--log-outputs: open "+gone+": no such file or directory")
 }
 
@@ -132,7 +133,7 @@ func TestLogOnATerminal(t *testing.T) {
 		want    bool
 	}{{terminal, "default", true}, {terminal, "stderr", true}, {terminal, "stderr,/tmp/log", false}, {terminal, "systemd/journal", false}, {pipe, "default", false}} {
 		os.Stderr = c.stderr
-		if got := logsToTerminal(c.outputs); got != c.want {
+		if got := logging.ToTerminal(c.outputs); got != c.want {
 			t.Errorf("%s to %s: got %v, want %v", c.outputs, c.stderr.Name(), got, c.want)
 		}
 	}
@@ -144,12 +145,12 @@ func TestLoggerOutputs(t *testing.T) {
 	dir := sim.TempDir(t)
 	a, b := filepath.Join(dir, "a"), filepath.Join(dir, "b")
 	for range 2 {
-		log, err := openLog("info", "json", a+" , "+b)
+		log, err := logging.Open("info", "json", a+" , "+b)
 		if err != nil {
 			t.Fatal(err)
 		}
 		log.Info("x")
-		log.close()
+		log.Close()
 	}
 	x, err := os.ReadFile(a)
 	if err != nil {

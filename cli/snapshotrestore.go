@@ -13,6 +13,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/logging"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/server"
@@ -58,11 +59,11 @@ func restoreCommand(version string) *cli.Command {
 			if err != nil {
 				return err
 			}
-			log, err := openLog("warn", "text", "stderr")
+			log, err := logging.Open("warn", "text", "stderr")
 			if err != nil {
 				return err
 			}
-			defer log.close()
+			defer log.Close()
 			cfg := restoreConfig(c, version)
 			if cfg.DataDir == "" {
 				return errors.New("limpet snapshot restore needs --data-dir, the folder of the new member")

@@ -18,8 +18,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/olekukonko/tablewriter/pkg/twwidth"
-
 	"limpet/internal/memory"
 	"limpet/internal/wait"
 )
@@ -39,8 +37,6 @@ const (
 // idle, Run returns free memory to the system. It also sets a memory limit below that of the system, near which the
 // collector works harder.
 func Run(ctx context.Context) {
-	// etcdctl's tables reserve 600 kB for a cache when the program starts.
-	twwidth.SetCacheCapacity(0)
 	var p pacer
 	paced := os.Getenv("GOGC") == ""
 	if paced {

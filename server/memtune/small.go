@@ -16,6 +16,8 @@ const (
 	// smallResident is the resident memory above which such a process unmaps the pages of the program file. The
 	// kernel maps 64 KiB around each page that is touched, so one TLS handshake adds several megabytes.
 	smallResident = 11 << 20
+	// smallMapped lowers that bound in a program that starts with little memory of its own: to that plus this much.
+	smallMapped = 6 << 20
 	// smallGrowth is by how much its own memory may grow before it returns the free part.
 	smallGrowth = 1 << 20
 	// smallInterval is the time between two checks.
@@ -57,7 +59,7 @@ func (s *Small) Run(ctx context.Context) {
 			debug.FreeOSMemory()
 			freed = time.Now()
 		}
-		if all, _ := resident(statm); all > smallResident {
+		if all, _ := resident(statm); all > min(smallResident, ownAtStart+smallMapped) {
 			s.Unmap()
 		}
 	}

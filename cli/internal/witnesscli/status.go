@@ -1,4 +1,4 @@
-package cli
+package witnesscli
 
 import (
 	"cmp"

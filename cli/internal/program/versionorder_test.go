@@ -1,4 +1,4 @@
-package cli
+package program
 
 import "testing"
 
@@ -9,13 +9,14 @@ func TestNewerVersion(t *testing.T) {
 	}
 	for i, older := range ascending {
 		for _, newer := range ascending[i+1:] {
-			if !newerVersion(newer, older) || newerVersion(older, newer) {
-				t.Errorf("%s is newer than %s: got %v, and %v for the reverse; want true and false", newer, older, newerVersion(newer, older), newerVersion(older, newer))
+			if !NewerVersion(newer, older) || NewerVersion(older, newer) {
+				t.Errorf("%s is newer than %s: got %v, and %v for the reverse; want true and false",
+					newer, older, NewerVersion(newer, older), NewerVersion(older, newer))
 			}
 		}
 	}
 	for _, same := range [][2]string{{"1.2.3", "v1.2.3"}, {"1.2", "1.2.0"}, {"1.2.3", "1.2.3-dirty"}, {"1.2.3-4-gabcdef1", "1.2.3-4-gabcdef1-dirty"}, {"1.2.3+a", "1.2.3+b"}, {"dev", "1.2.3"}, {"dev", "1"}} {
-		if newerVersion(same[0], same[1]) || newerVersion(same[1], same[0]) {
+		if NewerVersion(same[0], same[1]) || NewerVersion(same[1], same[0]) {
 			t.Errorf("one of %q counts as newer than the other, want them equal", same)
 		}
 	}

@@ -1,4 +1,6 @@
-package cli
+// Package witnesscli answers: how is a witness started, set up and asked from the command line? Both limpet and its
+// small build for routers have these commands, so the package must import nothing that only a member needs.
+package witnesscli
 
 import (
 	"context"
@@ -17,6 +19,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/logging"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/server/memtune"
 	"limpet/systemd"
@@ -31,10 +35,8 @@ func witnessVariable(flag string) []string {
 	return []string{"LIMPET_WITNESS_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))}
 }
 
-func witnessCommand(version string) *cli.Command {
-	text := func(name, value, usage string) cli.Flag {
-		return &cli.StringFlag{Name: name, Value: value, Usage: usage, EnvVars: witnessVariable(name)}
-	}
+// Command returns limpet witness, with the subcommand invite, which differs between the programs.
+func Command(version string, invite *cli.Command) *cli.Command {
 	return &cli.Command{
 		Name:  "witness",
 		Usage: "run the third vote of a cluster of two boards, without the data",
@@ -44,21 +46,28 @@ func witnessCommand(version string) *cli.Command {
 			"Copy the file to the third machine, and run there:\n\n" +
 			"    limpet witness --invite witness.invite --data-dir witness.limpet\n\n" +
 			"install.sh --witness FILE installs it as a service.",
-		Flags: []cli.Flag{
-			text("invite", "", "file from limpet witness invite; needed at the first start"),
-			text("data-dir", "", "folder for its votes and its log, which must outlive a restart"+requiredMark),
-			text("name", "", "its name in the cluster (default: the hostname)"),
-			text("listen-peer-address", ":"+link.WitnessPort, "host:port at which boards can call it, or off; it also calls them"),
-			text("listen-status-address", "127.0.0.1:"+witnessStatusPort, "host:port for /status, /health, /livez and /metrics, or off"),
-			&cli.GenericFlag{
-				Name: "max-log-bytes", Usage: "bound of the log that it keeps while a board is away", EnvVars: witnessVariable("max-log-bytes"),
-				Value: &cmdline.Amount{Count: witness.DefaultMaxLogBytes}, DefaultText: "64MiB",
-			},
-			text("log-level", "info", "debug, info, warn or error"),
-			text("log-format", "", "json or text (default: text on a terminal, else json)"),
-		},
-		Subcommands: []*cli.Command{witnessInviteCommand(), witnessStatusCommand(), witnessCanStopCommand()},
+		Flags:       witnessFlags(),
+		Subcommands: []*cli.Command{invite, witnessStatusCommand(), witnessCanStopCommand(), configCommand()},
 		Action:      func(c *cli.Context) error { return runWitness(c, version) },
+	}
+}
+
+func witnessFlags() []cli.Flag {
+	text := func(name, value, usage string) cli.Flag {
+		return &cli.StringFlag{Name: name, Value: value, Usage: usage, EnvVars: witnessVariable(name)}
+	}
+	return []cli.Flag{
+		text("invite", "", "file from limpet witness invite; needed at the first start"),
+		text("data-dir", "", "folder for its votes and its log, which must outlive a restart"+program.RequiredMark),
+		text("name", "", "its name in the cluster (default: the hostname)"),
+		text("listen-peer-address", ":"+link.WitnessPort, "host:port at which boards can call it, or off; it also calls them"),
+		text("listen-status-address", "127.0.0.1:"+witnessStatusPort, "host:port for /status, /health, /livez and /metrics, or off"),
+		&cli.GenericFlag{
+			Name: "max-log-bytes", Usage: "bound of the log that it keeps while a board is away", EnvVars: witnessVariable("max-log-bytes"),
+			Value: &cmdline.Amount{Count: witness.DefaultMaxLogBytes}, DefaultText: "64MiB",
+		},
+		text("log-level", "info", "debug, info, warn or error"),
+		text("log-format", "", "json or text (default: text on a terminal, else json)"),
 	}
 }
 
@@ -121,11 +130,11 @@ func runWitness(c *cli.Context, version string) error {
 			format = "text"
 		}
 	}
-	log, err := openLog(c.String("log-level"), format, "stderr")
+	log, err := logging.Open(c.String("log-level"), format, "stderr")
 	if err != nil {
 		return err
 	}
-	defer log.close()
+	defer log.Close()
 	if ignoresInvite {
 		log.Warn("the invite is ignored; the witness uses the certificate in its data directory", "error", inviteErr)
 	}
@@ -146,7 +155,7 @@ func runWitness(c *cli.Context, version string) error {
 // serveWitness runs a witness until it gets a signal or is removed. status may be nil.
 func serveWitness(ctx context.Context, cfg witness.Config, status net.Listener) error {
 	signal.Ignore(syscall.SIGHUP) // there is nothing to reload
-	ctx, stop := signal.NotifyContext(ctx, stopSignals()...)
+	ctx, stop := signal.NotifyContext(ctx, program.StopSignals()...)
 	defer stop()
 	runtime.MemProfileRate = 0
 	memory := memtune.NewSmall()

@@ -1,4 +1,5 @@
-package cli
+// Package logging answers: where do the lines of the log go, and in which form?
+package logging
 
 import (
 	"fmt"
@@ -9,30 +10,21 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/grpclog"
-
 	"limpet/cli/cmdline"
 	"limpet/cli/printer"
 )
 
-// redirectGRPCLog makes gRPC write its messages to log at level debug, and not to stderr. Most are about wrong
-// requests, so clients decide how many there are.
-func redirectGRPCLog(log *slog.Logger) {
-	w := slog.NewLogLogger(log.Handler(), slog.LevelDebug).Writer()
-	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, w, w))
-}
-
-// logger is the log of a member. Its level can be changed at any time.
-type logger struct {
+// Logger is the log of a member or a witness. Its level can be changed at any time.
+type Logger struct {
 	*slog.Logger
 	level *slog.LevelVar
 	close func()
 }
 
-// openLog opens the log. Keys and layout are those of etcd's JSON lines: level, ts, msg.
-func openLog(level, format, outputs string) (*logger, error) {
-	log := &logger{level: new(slog.LevelVar)}
-	if err := log.setLevel(level); err != nil {
+// Open opens the log. Keys and layout are those of etcd's JSON lines: level, ts, msg.
+func Open(level, format, outputs string) (*Logger, error) {
+	log := &Logger{level: new(slog.LevelVar)}
+	if err := log.SetLevel(level); err != nil {
 		return nil, err
 	}
 	out, closeAll, err := logOutput(outputs)
@@ -59,8 +51,11 @@ func openLog(level, format, outputs string) (*logger, error) {
 	return log, nil
 }
 
-// setLevel sets the level by the names that etcd takes (zapcore.Level.UnmarshalText), in upper or lower case.
-func (l *logger) setLevel(name string) error {
+// Close waits until all lines are written, and closes the files.
+func (l *Logger) Close() { l.close() }
+
+// SetLevel sets the level by the names that etcd takes (zapcore.Level.UnmarshalText), in upper or lower case.
+func (l *Logger) SetLevel(name string) error {
 	switch strings.ToLower(name) {
 	case "debug":
 		l.level.Set(slog.LevelDebug)
@@ -76,10 +71,11 @@ func (l *logger) setLevel(name string) error {
 	return nil
 }
 
-func (l *logger) levelName() string { return strings.ToLower(l.level.Level().String()) }
+// LevelName returns the level in lower case.
+func (l *Logger) LevelName() string { return strings.ToLower(l.level.Level().String()) }
 
-// logsToTerminal reports whether all outputs of the log are terminals.
-func logsToTerminal(outputs string) bool {
+// ToTerminal reports whether all outputs of the log are terminals.
+func ToTerminal(outputs string) bool {
 	for _, o := range cmdline.SplitList(outputs) {
 		switch {
 		case o == "stdout" && printer.IsTerminal(os.Stdout):

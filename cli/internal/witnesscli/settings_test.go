@@ -1,4 +1,4 @@
-package cli
+package witnesscli
 
 import (
 	"os"
@@ -25,7 +25,7 @@ func TestWitnessServiceSettings(t *testing.T) {
 		if err := os.WriteFile(s.Config, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		err := readWitnessServicePaths(&s, "")
+		err := ReadServicePaths(&s, "")
 		if c.err != "" {
 			if err == nil || !strings.Contains(err.Error(), c.err) {
 				t.Errorf("%q: got %v, want an error with %q", c.text, err, c.err)

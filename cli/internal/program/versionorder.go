@@ -1,4 +1,4 @@
-package cli
+package program
 
 import (
 	"cmp"
@@ -10,10 +10,10 @@ import (
 // then, and whether the tree had changes.
 var versionPattern = regexp.MustCompile(`^v?(\d+)\.(\d+)(?:\.(\d+))?(?:-(.+?))??(?:-(\d+)-g[0-9a-f]{7,})?(?:-dirty)?(?:\+.*)?$`)
 
-// newerVersion reports whether version a is newer than b. Numbers count first. With the same numbers, a
+// NewerVersion reports whether version a is newer than b. Numbers count first. With the same numbers, a
 // pre-release (1.2.3-rc1, 0.0.0-TIME-HASH) is older than the release, and a later commit (1.2.3-4-gHASH) is
 // newer. A text that is not a version is neither newer nor older than any other.
-func newerVersion(a, b string) bool {
+func NewerVersion(a, b string) bool {
 	x, y := versionPattern.FindStringSubmatch(a), versionPattern.FindStringSubmatch(b)
 	if x == nil || y == nil {
 		return false

@@ -1,4 +1,4 @@
-package cli
+package program
 
 import (
 	"cmp"
@@ -9,12 +9,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/api"
 	"limpet/cli/cmdline"
 	"limpet/cli/printer"
 )
 
-func versionCommand(version string) *cli.Command {
+func versionCommand(version, etcdVersion string) *cli.Command {
 	return &cli.Command{
 		Name:  "version",
 		Usage: "print the versions of limpet and of the etcd whose API it has",
@@ -22,7 +21,7 @@ func versionCommand(version string) *cli.Command {
 		Action: func(c *cli.Context) error {
 			if other := c.String("newer-than"); other != "" {
 				answer := "not newer"
-				if newerVersion(version, other) {
+				if NewerVersion(version, other) {
 					answer = "newer"
 				}
 				_, err := fmt.Fprintln(c.App.Writer, answer)
@@ -30,9 +29,10 @@ func versionCommand(version string) *cli.Command {
 			}
 			switch o := c.String("output"); o {
 			case "text":
-				return printVersions(c.App.Writer, version)
+				return printVersions(c.App.Writer, version, etcdVersion)
 			case "json":
-				return printer.JSON(c.App.Writer, versionJSON{version, commitText(), api.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH})
+				all := versionJSON{version, Commit(), etcdVersion, runtime.Version(), runtime.GOOS, runtime.GOARCH}
+				return printer.JSON(c.App.Writer, all)
 			default:
 				return cmdline.InvalidValue("output", o, "text or json")
 			}
@@ -44,30 +44,23 @@ func versionCommand(version string) *cli.Command {
 type versionJSON struct {
 	Limpet string `json:"limpet_version"`
 	Commit string `json:"git_sha"`
-	Etcd   string `json:"etcd_version"`
+	Etcd   string `json:"etcd_version,omitempty"`
 	Go     string `json:"go_version"`
 	OS     string `json:"os"`
 	Arch   string `json:"arch"`
 }
 
-func printVersions(w io.Writer, version string) error {
+func printVersions(w io.Writer, version, etcdVersion string) error {
 	_, err := fmt.Fprintf(w, "limpet Version: %s\nGit SHA: %s\netcd Version: %s\nGo Version: %s\nGo OS/Arch: %s/%s\n",
-		version, commitText(), api.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
-	return err
-}
-
-// printVersion prints what etcd --version prints, and limpet's version. Scripts read the first line.
-func printVersion(w io.Writer, version string) error {
-	_, err := fmt.Fprintf(w, "etcd Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\nlimpet Version: %s\n",
-		api.Version, commitText(), runtime.Version(), runtime.GOOS, runtime.GOARCH, version)
+		version, Commit(), cmp.Or(etcdVersion, "none"), runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	return err
 }
 
 // linkedCommit is set by the linker when make builds the program.
 var linkedCommit string
 
-// commitText returns the commit, with -dirty if the tree had changes.
-func commitText() string {
+// Commit returns the commit, with -dirty if the tree had changes.
+func Commit() string {
 	info, _ := debug.ReadBuildInfo()
 	return commit(linkedCommit, info)
 }

@@ -1,0 +1,57 @@
+// Command limpet-witness is limpet with only the commands that the machine of a witness needs. It is small enough
+// for a router, and also compiles for MIPS. install.sh installs it under the name limpet, so that commands, service
+// files and messages are the same on all machines.
+package main
+
+import (
+	"errors"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/internal/program"
+	"limpet/cli/internal/witnesscli"
+	"limpet/internal/memory"
+	"limpet/systemd"
+	"limpet/witness"
+)
+
+// version is set by the linker in released binaries.
+var version = "dev"
+
+func main() {
+	memory.LimitHeap()
+	app := &cli.App{
+		Usage:   "the witness of a cluster of limpet",
+		Version: version,
+		Writer:  os.Stdout,
+		Description: "This is the small build of limpet, which can only be a witness. Start it with\n\n" +
+			"    limpet witness --invite FILE --data-dir FOLDER\n\n" +
+			"Run all other commands of limpet on a board.",
+		Commands: []*cli.Command{
+			witnesscli.Command(version, inviteCommand()),
+			program.ServiceCommand(refuseMember, witnesscli.ReadServicePaths),
+		},
+	}
+	program.Complete(app, "")
+	os.Exit(program.Run(app, os.Args, witness.ErrRemoved))
+}
+
+func refuseMember(*systemd.Service, string) error {
+	return errors.New("this build of limpet can only be a witness: add --witness")
+}
+
+func inviteCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "invite",
+		Usage: "check an invite; only a board can make one",
+		Flags: []cli.Flag{&cli.StringFlag{Name: "check", Usage: "file of the invite"}},
+		Action: func(c *cli.Context) error {
+			if !c.IsSet("check") {
+				return errors.New("an invite is made from the cluster's token: run this command on a board")
+			}
+			_, err := witness.ReadInvite(c.String("check"))
+			return err
+		},
+	}
+}
