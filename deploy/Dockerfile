@@ -2,7 +2,7 @@
 # release is what it is built from, for any of its architectures:
 #
 #   make release VERSION=v0.2.0
-#   docker buildx build --platform linux/amd64,linux/arm64,linux/arm/v7,linux/riscv64 \
+#   docker buildx build --platform linux/amd64,linux/arm64,linux/arm/v6,linux/arm/v7,linux/riscv64 \
 #     -t limpet:v0.2.0 dist/v0.2.0
 #
 # podman and buildah on an arm64 board name its variant, v8: add --build-arg TARGETVARIANT=
@@ -14,6 +14,8 @@
 #
 # With LIMPET_BACKUP and LIMPET_RESTORE_IF_EMPTY=true, a sole member whose volume is
 # empty restores from its backup. That needs no other folder than the volume.
+#
+# It can also be a witness: witness --invite FILE --data-dir /var/lib/limpet
 FROM scratch
 
 ARG TARGETARCH
@@ -27,8 +29,8 @@ ENV PATH=/usr/local/bin
 USER 65532:65532
 WORKDIR /var/lib/limpet
 VOLUME /var/lib/limpet
-# clients, members, gossip, members found on the LAN
-EXPOSE 2379/tcp 2380/tcp 2382/tcp 2382/udp 2383/udp
+# clients, members, gossip, members found on the LAN, a witness
+EXPOSE 2379/tcp 2380/tcp 2382/tcp 2382/udp 2383/udp 2390/tcp
 
 ENTRYPOINT ["limpet"]
 CMD ["server"]

@@ -12,6 +12,9 @@
 # Prints what it has found, in one line: "taken-over" if there was such an installation, "enabled" if its
 # service was, and "running".
 #
+# A machine with /etc/limpet-witness/invite, and without a member, is a witness. All of this then applies to the
+# service limpet-witness and its files. With the argument "service", the script only prints the name of the service.
+#
 # With the arguments "may-restart COMMAND", it changes nothing. It fails with a warning if a restart would stop the
 # cluster, because another member is down. COMMAND is how the operator restarts the service later.
 set -eu
@@ -20,15 +23,26 @@ PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 
 program=/usr/bin/limpet
 
+# has_member reports whether this machine has data of a member, or settings for one.
+has_member() {
+	[ ! -e /var/lib/limpet/limpet.json ] || return 0
+	grep -s -v -e '^#' -e '^$' -e '^data-dir: /var/lib/limpet$' /etc/limpet/config.yaml >/dev/null
+}
+
+service=limpet witness=''
+if [ -e /etc/limpet-witness/invite ] && ! has_member; then
+	service=limpet-witness witness=true
+fi
+
 say() { echo "limpet: $*" >&2; }
 
 # find_program prints the program of a service that install.sh has made: the service file names it, and the
 # script that uninstalls it lies beside it.
 find_program() {
-	for file in /etc/systemd/system/limpet.service /usr/local/lib/systemd/system/limpet.service /etc/init.d/limpet; do
+	for file in "/etc/systemd/system/$service.service" "/usr/local/lib/systemd/system/$service.service" "/etc/init.d/$service"; do
 		[ -f "$file" ] || continue
 		bin=$(sed -n -e 's/^ExecStart=\([^ ]*\) .*/\1/p' -e 's/^command="\(.*\)"$/\1/p' "$file" | head -n 1)
-		if [ -f "${bin%/*}/limpet-uninstall.sh" ]; then
+		if [ -f "${bin%/*}/$service-uninstall.sh" ]; then
 			echo "$bin"
 			return
 		elif [ "$bin" != "$program" ]; then
@@ -39,21 +53,21 @@ find_program() {
 
 is_enabled() {
 	if command -v systemctl >/dev/null 2>&1; then
-		systemctl is-enabled --quiet limpet 2>/dev/null
+		systemctl is-enabled --quiet "$service" 2>/dev/null
 	else
-		[ -e /etc/runlevels/default/limpet ]
+		[ -e "/etc/runlevels/default/$service" ]
 	fi
 }
 
 # A member that waits for others runs, too.
 is_running() {
 	if [ -d /run/systemd/system ]; then
-		case "$(systemctl show -p ActiveState --value limpet)" in
+		case "$(systemctl show -p ActiveState --value "$service")" in
 		active | activating | reloading) return 0 ;;
 		esac
 		return 1
 	elif command -v rc-service >/dev/null 2>&1; then
-		rc-service limpet status >/dev/null 2>&1
+		rc-service "$service" status >/dev/null 2>&1
 	else
 		return 1
 	fi
@@ -89,13 +103,13 @@ take_over() {
 	! is_running || found="$found running"
 	say "taking over the installation in $dir; settings and data stay"
 	if command -v systemctl >/dev/null 2>&1; then
-		systemctl --quiet disable limpet >/dev/null 2>&1 || true # a link to the old unit
+		systemctl --quiet disable "$service" >/dev/null 2>&1 || true # a link to the old unit
 	fi
-	rm -f /etc/systemd/system/limpet.service /usr/local/lib/systemd/system/limpet.service
+	rm -f "/etc/systemd/system/$service.service" "/usr/local/lib/systemd/system/$service.service"
 	for unit in limpet-backup-files.service limpet-backup-files.timer; do
 		rm -f "/etc/systemd/system/$unit" "/usr/local/lib/systemd/system/$unit"
 	done
-	rm -f "$dir/limpet-uninstall.sh" /run/limpet.changed
+	rm -f "$dir/$service-uninstall.sh" "/run/$service.changed"
 	[ "$dir" != /usr/local/bin ] || remove_help # they would hide those of the package
 	if [ "$(readlink "$dir/etcdctl" 2>/dev/null)" = "$old" ]; then
 		put_link "$dir/etcdctl"
@@ -112,9 +126,9 @@ take_over() {
 # give_access writes what the settings add to the sandbox of the unit, or removes it.
 give_access() {
 	[ -d /usr/lib/systemd/system ] || return 0
-	dir=/etc/systemd/system/limpet.service.d
-	if ! text=$("$program" service --bin "$program" access); then
-		say "the settings in /etc/limpet/config.yaml cannot be read"
+	dir=/etc/systemd/system/$service.service.d
+	if ! text=$("$program" service ${witness:+--witness} --bin "$program" access); then
+		say "the settings in /etc/$service cannot be read"
 	elif [ -n "$text" ]; then
 		mkdir -p "$dir"
 		printf '%s\n' "$text" >"$dir/access.conf"
@@ -124,8 +138,31 @@ give_access() {
 	fi
 }
 
-if [ "${1:-}" = may-restart ]; then
-	if is_running && ! said=$("$program" member can-stop 2>&1); then
+witness_setting() { "$program" witness config get "$1" 2>/dev/null; }
+
+can_stop() {
+	if [ -z "$witness" ]; then
+		"$program" member can-stop
+	else
+		"$program" witness can-stop --address "$(witness_setting listen-status-address || echo 127.0.0.1)"
+	fi
+}
+
+# prepare_witness completes the settings, and makes the invite readable for the service alone.
+prepare_witness() {
+	chown limpet:limpet /etc/limpet-witness/invite
+	chmod 600 /etc/limpet-witness/invite
+	chmod 755 /etc/limpet-witness
+	"$program" witness invite --check /etc/limpet-witness/invite || true # the service reports it, too
+	"$program" witness config set --invite "$(witness_setting invite || echo /etc/limpet-witness/invite)" \
+		--data-dir "$(witness_setting data-dir || echo /var/lib/limpet-witness)" || true
+}
+
+if [ "${1:-}" = service ]; then
+	echo "$service"
+	exit 0
+elif [ "${1:-}" = may-restart ]; then
+	if is_running && ! said=$(can_stop 2>&1); then
 		say "WARNING: the service was not restarted, since ${said#limpet: }"
 		say "it goes on as it was started. When all members are back, run: $2"
 		exit 1
@@ -143,4 +180,5 @@ if [ -f /etc/limpet/token ]; then
 	chown limpet:limpet /etc/limpet/token
 	chmod 600 /etc/limpet/token
 fi
+[ -z "$witness" ] || prepare_witness
 give_access

@@ -3,7 +3,9 @@
 package release
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -183,6 +185,25 @@ func TestImageRuns(t *testing.T) {
 	if got := ctl("get", "--print-value-only", "greeting"); got != "hello" {
 		t.Errorf("get after kill -9: got %q, want hello", got)
 	}
+
+	// A witness, for a board that does not run.
+	token := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(token, []byte(strings.Repeat("0123456789abcdef", 4)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	invite := program{path: r.path(version, selectedArchs()[i].file())}.output(t, "witness", "invite",
+		"--token-file="+token, "--boards="+proc.FreeAddr(t))
+	inviteFile := filepath.Join(data, "invite")
+	err = errors.Join(os.WriteFile(inviteFile, []byte(invite), 0o600), os.Chown(inviteFile, 65532, 65532))
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := proc.NewProcess(t, "a witness in an image", "unshare")
+	w.Launch(m.command(data, nil, "limpet", "witness", "--invite=invite", "--data-dir=/var/lib/limpet/witness",
+		"--listen-peer-address="+proc.FreeAddr(t), "--listen-status-address="+proc.FreeAddr(t))[1:]...)
+	eventually(t, func(ctx context.Context) error { return w.Log.Wait(ctx, "the witness runs") })
+	w.Kill()
+
 	err = filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err

@@ -21,6 +21,19 @@ type program struct {
 	path     string   // of limpet or a link to it
 }
 
+// program returns the program at path, which is built for this architecture.
+func (a arch) program(t *testing.T, path string) program {
+	t.Helper()
+	if a.native() {
+		return program{path: path}
+	}
+	emulator := strings.Fields(a.emulator)
+	if _, err := exec.LookPath(emulator[0]); err != nil {
+		t.Skipf("the emulator %s is missing: install the Debian package qemu-user", emulator[0])
+	}
+	return program{emulator, path}
+}
+
 // command returns the command line that runs limpet with these arguments.
 func (p program) command(args ...string) []string {
 	return append(append([]string{}, p.emulator...), append([]string{p.path}, args...)...)
@@ -56,14 +69,7 @@ func TestMember(t *testing.T) {
 	r := buildRelease(t)
 	for _, a := range selectedArchs() {
 		t.Run(a.name, func(t *testing.T) {
-			p := program{path: r.path(version, a.file())}
-			if !a.native() {
-				emulator, err := exec.LookPath(a.emulator)
-				if err != nil {
-					t.Skipf("the emulator %s is missing: install the Debian package qemu-user", a.emulator)
-				}
-				p.emulator = []string{emulator}
-			}
+			p := a.program(t, r.path(version, a.file()))
 			if got, want := p.output(t, "version"), "limpet Version: "+version+"\nGit SHA: "+commit(t)+"\n"; !strings.HasPrefix(got, want) {
 				t.Errorf("limpet version: got\n%s\nwant it to start with\n%s", got, want)
 			}

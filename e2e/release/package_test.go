@@ -71,13 +71,16 @@ func TestPackages(t *testing.T) {
 		})
 		t.Run(a.name+".rpm", func(t *testing.T) {
 			requireTool(t, "rpm")
-			arch := map[string]string{"amd64": "x86_64", "arm64": "aarch64", "armv7": "armv7hl", "riscv64": "riscv64"}[a.name]
+			arch := map[string]string{
+				"amd64": "x86_64", "arm64": "aarch64", "armv6": "armv6hl", "armv7": "armv7hl", "riscv64": "riscv64",
+			}[a.name]
 			commandOutput(t, "", "rpm", "--checksig", "--nosignature", file+".rpm")
 			if got, want := commandOutput(t, "", "rpm", "--query", "--nosignature", "--package", "--queryformat=%{NAME} %{VERSION} %{ARCH} %{LICENSE}", file+".rpm"), "limpet "+packageVersion+" "+arch+" Apache-2.0"; got != want {
 				t.Errorf("got %s, want %s", got, want)
 			}
 			names := strings.Split(commandOutput(t, "", "rpm", "--query", "--nosignature", "--package", "--list", file+".rpm"), "\n")
-			checkFiles(t, a.file()+".rpm", names, "/usr/lib/systemd/system/limpet.service")
+			checkFiles(t, a.file()+".rpm", names, "/usr/lib/systemd/system/limpet.service",
+				"/usr/lib/systemd/system/limpet-witness.service")
 			if got := commandOutput(t, "", "rpm", "--query", "--nosignature", "--package", "--configfiles", file+".rpm"); got != "/etc/limpet/config.yaml" {
 				t.Errorf("configuration files: got %q", got)
 			}
@@ -94,6 +97,9 @@ func TestPackages(t *testing.T) {
 				names = append(names, "/"+strings.TrimSuffix(name, "/"))
 			}
 			checkFiles(t, a.file()+".apk", names, "/etc/init.d/limpet", "/etc/logrotate.d/limpet", "/.pre-install", "/.post-install", "/.post-upgrade", "/.pre-deinstall")
+			if got := files["etc/init.d/limpet-witness"]; !strings.Contains(got, `command_args="witness"`) {
+				t.Errorf("the witness's service of OpenRC is\n%s", got)
+			}
 			if !strings.Contains(files["etc/init.d/limpet"], `command="/usr/bin/limpet"`) {
 				t.Errorf("the service of OpenRC is\n%s", files["etc/init.d/limpet"])
 			}

@@ -39,36 +39,57 @@ type arch struct {
 	name     string // in file names
 	platform string // of an image
 	goarch   string
-	emulator string
+	emulator string // with the oldest processor that the build is for
 	machine  elf.Machine
 }
 
 var archs = []arch{
 	{"amd64", "linux/amd64", "amd64", "qemu-x86_64", elf.EM_X86_64},
 	{"arm64", "linux/arm64", "arm64", "qemu-aarch64", elf.EM_AARCH64},
-	{"armv7", "linux/arm/v7", "arm", "qemu-arm", elf.EM_ARM},
+	{"armv6", "linux/arm/v6", "arm", "qemu-arm -cpu arm1176", elf.EM_ARM},
+	{"armv7", "linux/arm/v7", "arm", "qemu-arm -cpu cortex-a8", elf.EM_ARM},
 	{"riscv64", "linux/riscv64", "riscv64", "qemu-riscv64", elf.EM_RISCV},
+}
+
+// witnessArchs have only the small build. These processors have no floating point.
+var witnessArchs = []arch{
+	{"armv5", "", "arm", "qemu-arm -cpu arm926,vfp=off", elf.EM_ARM},
+	{"mips", "", "mips", "qemu-mips -cpu 24Kc", elf.EM_MIPS},
+	{"mipsle", "", "mipsle", "qemu-mipsel -cpu 24Kc", elf.EM_MIPS},
 }
 
 func (a arch) native() bool { return a.goarch == runtime.GOARCH }
 
 func (a arch) file() string { return "limpet-linux-" + a.name }
 
+func (a arch) witnessFile() string { return "limpet-witness-linux-" + a.name }
+
 // debian returns Debian's name of the architecture.
-func (a arch) debian() string { return strings.Replace(a.name, "armv7", "armhf", 1) }
+func (a arch) debian() string {
+	if a.goarch == "arm" {
+		return "armhf"
+	}
+	return a.name
+}
 
 // selectedArchs returns the architectures to test: those in E2E_ARCH, or all with E2E_LONG=1, or the
 // machine's own.
-func selectedArchs() []arch {
+func selectedArchs() []arch { return selectFrom(archs) }
+
+// selectedWitnessArchs is the same for the small build. By default it also has mips, whose program is the largest,
+// and which alone is big-endian.
+func selectedWitnessArchs() []arch { return selectFrom(slices.Concat(archs, witnessArchs)) }
+
+func selectFrom(all []arch) []arch {
 	named := os.Getenv("E2E_ARCH")
-	return slices.DeleteFunc(slices.Clone(archs), func(a arch) bool {
+	return slices.DeleteFunc(slices.Clone(all), func(a arch) bool {
 		switch {
 		case named != "":
 			return !slices.Contains(strings.Split(named, ","), a.name)
 		case longTests():
 			return false
 		default:
-			return !a.native()
+			return !a.native() && a.name != "mips"
 		}
 	})
 }
@@ -99,7 +120,7 @@ func buildRelease(t *testing.T) releaseFolder {
 	}
 	built.once.Do(func() {
 		if built.dist, built.err = os.MkdirTemp("", "limpet-release-"); built.err == nil {
-			built.err = makeRelease(repository(t), built.dist, selectedArchs())
+			built.err = makeRelease(repository(t), built.dist, selectedWitnessArchs())
 		}
 	})
 	if built.err != nil {
@@ -159,11 +180,16 @@ func TestFolder(t *testing.T) {
 			all = append(all, "dists/stable/main/binary-"+a.debian()+"/"+name)
 		}
 	}
+	for _, a := range selectedWitnessArchs() {
+		summed = append(summed, a.witnessFile(), a.witnessFile()+".cdx.json")
+		all = append(all, version+"/"+a.witnessFile()+".sha256")
+	}
 	for _, name := range summed {
 		all = append(all, version+"/"+name)
 	}
 	all = append(all, version+"/sha256sums.txt")
 	slices.Sort(all)
+	all = slices.Compact(all) // two architectures are armhf
 	slices.Sort(summed)
 
 	var got []string
@@ -220,30 +246,37 @@ func checksumNames(t *testing.T, path string) (names []string) {
 func TestBinary(t *testing.T) {
 	r := buildRelease(t)
 	for _, a := range selectedArchs() {
-		path := r.path(version, a.file())
-		info, err := os.Stat(path)
-		if err != nil {
-			t.Fatal(err)
+		checkBinary(t, r, a, a.file(), maxSize)
+	}
+	for _, a := range selectedWitnessArchs() {
+		checkBinary(t, r, a, a.witnessFile(), maxWitnessSize)
+	}
+}
+
+func checkBinary(t *testing.T, r releaseFolder, a arch, name string, limit int64) {
+	path := r.path(version, name)
+	info, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if info.Size() > limit || info.Mode().Perm() != 0o755 {
+		t.Errorf("%s: got %d bytes of mode %v, want at most %d of 0755", name, info.Size(), info.Mode(), limit)
+	}
+	f, err := elf.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if f.Machine != a.machine {
+		t.Errorf("%s is for %v, want %v", name, f.Machine, a.machine)
+	}
+	for _, p := range f.Progs {
+		if p.Type == elf.PT_INTERP || p.Type == elf.PT_DYNAMIC {
+			t.Errorf("%s has a segment %v: it is not static", name, p.Type)
 		}
-		if info.Size() > maxSize || info.Mode().Perm() != 0o755 {
-			t.Errorf("%s: got %d bytes of mode %v, want at most %d of 0755", a.file(), info.Size(), info.Mode(), maxSize)
-		}
-		f, err := elf.Open(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer f.Close()
-		if f.Machine != a.machine {
-			t.Errorf("%s is for %v, want %v", a.file(), f.Machine, a.machine)
-		}
-		for _, p := range f.Progs {
-			if p.Type == elf.PT_INTERP || p.Type == elf.PT_DYNAMIC {
-				t.Errorf("%s has a segment %v: it is not static", a.file(), p.Type)
-			}
-		}
-		if f.Section(".symtab") != nil || f.Section(".debug_info") != nil {
-			t.Errorf("%s is not stripped", a.file())
-		}
+	}
+	if f.Section(".symtab") != nil || f.Section(".debug_info") != nil {
+		t.Errorf("%s is not stripped", name)
 	}
 }
 
@@ -317,7 +350,7 @@ func releaseOfClone(t *testing.T, name string) (dist string) {
 		env = []string{"GOCACHE=" + cache}
 		defer func() { _ = os.RemoveAll(cache) }()
 	}
-	if err := makeRelease(clone, dist, selectedArchs(), env...); err != nil {
+	if err := makeRelease(clone, dist, selectedWitnessArchs(), env...); err != nil {
 		t.Fatalf("make release in %s: %v", clone, err)
 	}
 	return dist

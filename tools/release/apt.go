@@ -52,6 +52,7 @@ func (r release) writeRepository() error {
 	for _, t := range r.targets {
 		debs = append(debs, path.Join(r.version, t.fileName()+".deb"))
 	}
+	debs = withOneArmhf(debs)
 	slices.Sort(debs)
 	lists := map[string]*bytes.Buffer{} // by architecture
 	for _, deb := range slices.Compact(debs) {
@@ -93,6 +94,15 @@ func (r release) writeRepository() error {
 		return fmt.Errorf("sign the apt repository: %w", err)
 	}
 	return f.publish(to)
+}
+
+// withOneArmhf leaves out the package for ARMv7 of each version that has one for ARMv6. apt calls both armhf, and
+// only that for ARMv6 also runs on a Raspberry Pi Zero or 1.
+func withOneArmhf(debs []string) []string {
+	return slices.DeleteFunc(slices.Clone(debs), func(deb string) bool {
+		name, isV7 := strings.CutSuffix(deb, "-armv7.deb")
+		return isV7 && slices.Contains(debs, name+"-armv6.deb")
+	})
 }
 
 // write writes a file into the folder and syncs it to the disk.

@@ -61,7 +61,10 @@ func TestImageArchive(t *testing.T) {
 			t.Errorf("the manifest for %v is not what the index says", *m.Platform)
 		}
 	}
-	want := []platform{{"amd64", "linux", ""}, {"arm64", "linux", ""}, {"arm", "linux", "v7"}, {"riscv64", "linux", ""}}
+	want := []platform{
+		{"amd64", "linux", ""}, {"arm64", "linux", ""}, {"arm", "linux", "v6"}, {"arm", "linux", "v7"},
+		{"riscv64", "linux", ""},
+	}
 	if !slices.Equal(platforms, want) {
 		t.Errorf("platforms: got %v, want %v", platforms, want)
 	}
@@ -70,7 +73,11 @@ func TestImageArchive(t *testing.T) {
 		RepoTags, Layers []string
 	}
 	get("manifest.json", &dockerImages)
-	if len(dockerImages) != 4 || dockerImages[2].RepoTags[0] != "limpet:v1.2.3-armv7" || files[dockerImages[2].Config] == nil || files[dockerImages[2].Layers[0]] == nil {
+	if len(dockerImages) != len(want) {
+		t.Fatalf("manifest.json: got %+v", dockerImages)
+	}
+	v7 := dockerImages[3]
+	if v7.RepoTags[0] != "limpet:v1.2.3-armv7" || files[v7.Config] == nil || files[v7.Layers[0]] == nil {
 		t.Errorf("manifest.json: got %+v", dockerImages)
 	}
 }

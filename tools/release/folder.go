@@ -41,7 +41,7 @@ func (f stagingFolder) finish(modTime time.Time) error {
 		}
 		line := fmt.Sprintf("%x  %s\n", sha256.Sum256(data), e.Name())
 		sums.WriteString(line)
-		if strings.HasPrefix(e.Name(), "limpet-linux-") && filepath.Ext(e.Name()) == "" {
+		if strings.Contains(e.Name(), "-linux-") && filepath.Ext(e.Name()) == "" {
 			if err := os.WriteFile(f.path(e.Name()+".sha256"), []byte(line), 0o644); err != nil {
 				return err
 			}

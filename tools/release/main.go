@@ -5,6 +5,7 @@
 //	OUT/VERSION/limpet-linux-ARCH.sha256    its hash, as sha256sum writes it
 //	OUT/VERSION/limpet-linux-ARCH.cdx.json  its SBOM (CycloneDX)
 //	OUT/VERSION/limpet-linux-ARCH.deb       the package for Debian; also .rpm and .apk
+//	OUT/VERSION/limpet-witness-linux-ARCH   the small build, which can only be a witness; also .sha256 and .cdx.json
 //	OUT/VERSION/limpet-oci.tar              the container image for all architectures
 //	OUT/VERSION/limpet-chart.tgz            the chart for Helm
 //	OUT/VERSION/limpet-image.tar            the links and folders of a container image, for the Dockerfile
@@ -26,6 +27,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -49,6 +51,8 @@ type release struct {
 	mirror     string // address of the folder with all releases; if it is empty, install.sh needs INSTALL_LIMPET_MIRROR
 	aptKeyFile string // file with the secret key that signs the apt repository; if it is empty, the repository is not signed
 	targets    []target
+	// witnessOnly has the further architectures for which only the small build is made.
+	witnessOnly []target
 }
 
 func main() {
@@ -92,7 +96,7 @@ func parseFlags(args []string) (release, error) {
 	case !channelPattern.MatchString(r.channel):
 		return r, fmt.Errorf("the channel is %q: it must be a file name of a-z, 0-9 and -", r.channel)
 	}
-	r.targets, err = selectTargets(archs)
+	r.targets, r.witnessOnly, err = selectTargets(archs)
 	return r, err
 }
 
@@ -144,15 +148,26 @@ func setMirror(installer []byte, mirror string) ([]byte, error) {
 	return bytes.Replace(installer, line, []byte("MIRROR=${INSTALL_LIMPET_MIRROR:-"+mirror+"}\n"), 1), nil
 }
 
-// writeFiles writes all files of the release except the hashes. installer may be nil.
-func (r release) writeFiles(f stagingFolder, installer []byte) error {
-	for _, t := range r.targets {
-		if err := r.build(t, f.path(t.fileName())); err != nil {
+// writePrograms writes a program and its SBOM for each architecture.
+func (r release) writePrograms(f stagingFolder, p program, archs []target) error {
+	for _, t := range archs {
+		if err := r.build(p, t, f.path(p.fileName(t))); err != nil {
 			return err
 		}
-		if err := r.writeSBOM(f.path(t.fileName())); err != nil {
-			return fmt.Errorf("SBOM of %s: %w", t.fileName(), err)
+		if err := r.writeSBOM(f.path(p.fileName(t))); err != nil {
+			return fmt.Errorf("SBOM of %s: %w", p.fileName(t), err)
 		}
+	}
+	return nil
+}
+
+// writeFiles writes all files of the release except the hashes. installer may be nil.
+func (r release) writeFiles(f stagingFolder, installer []byte) error {
+	if err := r.writePrograms(f, wholeProgram, r.targets); err != nil {
+		return err
+	}
+	if err := r.writePrograms(f, witnessProgram, slices.Concat(r.targets, r.witnessOnly)); err != nil {
+		return err
 	}
 	if err := r.writePackages(f); err != nil {
 		return err

@@ -95,6 +95,7 @@ func (r release) preparePackageFiles(p packageFiles, f stagingFolder) error {
 		return err
 	}
 	service := []string{"service", "--root-dir", string(p), "--bin", packagedProgram}
+	witness := []string{"service", "--root-dir", string(p), "--bin", packagedProgram, "--witness"}
 	for to, args := range map[string][]string{
 		"usr/share/bash-completion/completions/limpet":    {"completion", "bash"},
 		"usr/share/fish/vendor_completions.d/limpet.fish": {"completion", "fish"},
@@ -105,6 +106,11 @@ func (r release) preparePackageFiles(p packageFiles, f stagingFolder) error {
 		"rpm/usr/lib/systemd/system/limpet.service":       append(service, "systemd"),
 		"apk/etc/init.d/limpet":                           append(service, "openrc"),
 		"apk/etc/logrotate.d/limpet":                      append(service, "logrotate"),
+
+		"deb/usr/lib/systemd/system/limpet-witness.service": append(witness, "systemd"),
+		"rpm/usr/lib/systemd/system/limpet-witness.service": append(witness, "systemd"),
+		"apk/etc/init.d/limpet-witness":                     append(witness, "openrc"),
+		"apk/etc/logrotate.d/limpet-witness":                append(witness, "logrotate"),
 
 		"deb/usr/lib/systemd/system/limpet-backup-files.service": append(service, "files-unit"),
 		"deb/usr/lib/systemd/system/limpet-backup-files.timer":   append(service, "files-timer"),
@@ -144,7 +150,7 @@ func (r release) nativeProgram(p packageFiles, f stagingFolder) (string, error) 
 		if _, err := os.Stat(f.path(t.fileName())); err == nil {
 			return f.path(t.fileName()), nil
 		}
-		return p.path("limpet"), r.build(t, p.path("limpet"))
+		return p.path("limpet"), r.build(wholeProgram, t, p.path("limpet"))
 	}
 	return "", fmt.Errorf("making packages needs a limpet that runs on this machine, but none is built for %s", runtime.GOARCH)
 }
@@ -288,10 +294,7 @@ func (p packageFiles) contents(format string) (files.Contents, error) {
 
 // packageArch returns the architecture in the spelling of nfpm, which converts it to that of each format.
 func (t target) packageArch() string {
-	if t.name == "armv7" {
-		return "arm7"
-	}
-	return t.name
+	return strings.Replace(t.name, "armv", "arm", 1)
 }
 
 var (

@@ -29,7 +29,9 @@ func TestParseFlags(t *testing.T) {
 		{"-version v1.2.3/../x", `the version is "v1.2.3/../x"`},
 		{"-version v0.2.0+dirty", `the version is "v0.2.0+dirty"`}, // + has another meaning in URLs, and tags of images cannot have it
 		{"-version v0.2.0 -channel ../stable", `the channel is "../stable"`},
-		{"-version v0.2.0 -arch armv6", `there is no architecture "armv6"; there are amd64, arm64, armv7, riscv64`},
+		{"-version v0.2.0 -arch armv6,mips", ""},
+		{"-version v0.2.0 -arch mips", "only the witness is built for mips"},
+		{"-version v0.2.0 -arch armv4", `there is no architecture "armv4"; there are amd64, arm64, armv6, armv7`},
 		{"-version v0.2.0 -commit 7689af3", `the commit is "7689af3"`},
 		{"-version v0.2.0 -commit= -time=", "build in a git checkout"},
 		{"-version v0.2.0 -time yesterday", `of the time "yesterday"`},
@@ -44,8 +46,8 @@ func TestParseFlags(t *testing.T) {
 		}
 	}
 	r, err := parseFlags([]string{"-version", "v0.2.0", "-commit", sha + "-dirty", "-time", "1777863721"})
-	if err != nil || len(r.targets) != 4 || !r.time.Equal(commitTime) {
-		t.Errorf("got %d architectures, time %v, %v, want 4, %v", len(r.targets), r.time, err, commitTime)
+	if err != nil || len(r.targets) != 5 || !r.time.Equal(commitTime) {
+		t.Errorf("got %d architectures, time %v, %v, want 5, %v", len(r.targets), r.time, err, commitTime)
 	}
 }
 
@@ -89,6 +91,13 @@ func TestFolder(t *testing.T) {
 	}
 	if info, err := os.Stat(filepath.Join(out, "v1", "sha256sums.txt")); err != nil || !info.ModTime().Equal(commitTime) {
 		t.Errorf("time of a file: got %v, %v, want the commit's", info.ModTime(), err)
+	}
+}
+
+func TestAptGetsTheOldestArmhf(t *testing.T) {
+	got := withOneArmhf([]string{"v1/l-armv7.deb", "v2/l-armv7.deb", "v2/l-armv6.deb", "v2/l-arm64.deb"})
+	if want := []string{"v1/l-armv7.deb", "v2/l-armv6.deb", "v2/l-arm64.deb"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
