@@ -22,6 +22,7 @@ Installs limpet as a service, or upgrades it. Run it as root, or as somebody who
   sh install.sh --backup /mnt/nas/limpet            with a continuous backup
   sh install.sh --bootstrap-expect 2 --expect-witness      the first of two boards with a witness
   sh install.sh --witness FILE            their witness, on a third machine
+  sh install.sh --witness FILE --data-dir /mnt/usb/limpet      the same on a router with OpenWrt
 
 The first board creates the cluster's token, and prints the command for the next one. You can also
 create the token first, with openssl rand -hex 32, and give it to each board as LIMPET_TOKEN.
@@ -50,13 +51,15 @@ A witness needs no token, only the FILE that limpet witness invite writes on a b
 limpet-witness. It takes the flags of limpet witness and their LIMPET_WITNESS_* variables, which are
 written into /etc/limpet-witness/witness.env: --name, --data-dir, --max-log-bytes, --log-level,
 --log-format, --listen-peer-address, --listen-status-address. Later runs need no --witness.
+OpenWrt, MIPS and ARM without floating point get the small build, which can only be a witness.
 
 Variables of the script:
 
   INSTALL_LIMPET_VERSION        version to install (default: the newest of the channel)
   INSTALL_LIMPET_CHANNEL        stable, or another one that the releases have
   INSTALL_LIMPET_MIRROR         address of another folder of releases, made by make release
-  INSTALL_LIMPET_BIN_DIR        /usr/local/bin, or /opt/bin where that is read-only
+  INSTALL_LIMPET_ARCH           the processor, such as armv6 or mipsle (default: that of this machine)
+  INSTALL_LIMPET_BIN_DIR        /usr/local/bin, or /opt/bin where that is read-only; OpenWrt: /usr/bin
   INSTALL_LIMPET_SYSTEMD_DIR    /etc/systemd/system
   INSTALL_LIMPET_EXEC           flags of limpet server, before those of the command line
   INSTALL_LIMPET_NAME           a second member or witness on this machine: service limpet-NAME
@@ -98,26 +101,54 @@ as_root() {
 # --- what there is --------------------------------------------------------------
 
 find_init() {
+	RUN=/run
 	if command -v systemctl >/dev/null 2>&1 && [ -d /run/systemd/system ]; then
 		INIT=systemd
+	elif [ -x /sbin/procd ]; then
+		INIT=procd RUN=/var/run # OpenWrt
 	elif [ -x /sbin/openrc-run ]; then
 		INIT=openrc
 	elif command -v systemctl >/dev/null 2>&1; then
 		INIT=systemd # an image that is made for later
 	else
-		fatal "neither systemd nor OpenRC is here: run limpet server by what starts programs on this machine"
+		fatal "none of systemd, OpenRC and procd is here: run limpet server by what starts programs on this machine"
 	fi
 }
 
+# lacks_fpu reports whether this is a 32-bit ARM processor without floating point, as in many routers.
+lacks_fpu() { grep -s '^Features.* half ' /proc/cpuinfo | grep -q -v ' vfp '; }
+
 find_arch() {
 	machine=${INSTALL_LIMPET_ARCH:-$(uname -m)}
+	case "${INSTALL_LIMPET_ARCH:-}/$machine" in
+	/armv[67]*) ! lacks_fpu || machine=armv5 ;;
+	# uname does not tell the byte order. The sixth byte of any program does.
+	/mips*) [ "$(head -c 6 /bin/sh | tail -c 1)" != "$(printf '\001')" ] || machine=mipsle ;;
+	esac
 	case "$machine" in
 	amd64 | x86_64) ARCH=amd64 ;;
 	arm64 | aarch64) ARCH=arm64 ;;
 	armv7 | armv7l | armv8l) ARCH=armv7 ;;
+	armv6 | armv6l) ARCH=armv6 ;;
+	armv5 | armv5*l) ARCH=armv5 ;;
+	mips | mips64) ARCH=mips ;;
+	mipsle | mipsel) ARCH=mipsle ;;
 	riscv64) ARCH=riscv64 ;;
-	*) fatal "there is no limpet for $machine; it can be built from source with Go" ;;
+	*) fatal "there is no limpet for $machine; docs/install.md lists the processors for which there is one" ;;
 	esac
+}
+
+# find_build sets BUILD to the file name of the program in a release, and TARGET to its target of make. Routers and
+# some processors get the small build, which can only be a witness.
+find_build() {
+	BUILD=limpet-linux-$ARCH TARGET=build
+	case "$INIT/$ARCH" in
+	procd/*) only='on OpenWrt' ;;
+	*/armv5 | */mips*) only="on this processor ($ARCH)" ;;
+	*) return 0 ;;
+	esac
+	[ -n "$WITNESS" ] || fatal "$only, limpet can only be a witness: give --witness FILE, see install.sh --help"
+	BUILD=limpet-witness-linux-$ARCH TARGET=build-witness
 }
 
 # find_source names the checkout that this script lies in, or the folder with a
@@ -133,8 +164,8 @@ find_source() {
 	! grep -q -s '^module limpet$' "$here/go.mod" || CHECKOUT=$here
 	if [ -f "$here/limpet" ]; then
 		BESIDE=$here/limpet
-	elif [ -f "$here/limpet-linux-$ARCH" ]; then
-		BESIDE=$here/limpet-linux-$ARCH
+	elif [ -f "$here/$BUILD" ]; then
+		BESIDE=$here/$BUILD
 	fi
 }
 
@@ -143,7 +174,7 @@ find_source() {
 find_role() {
 	WITNESS=''
 	if [ -n "$INVITE" ] && [ "$NAME" = limpet ] && [ -e /usr/lib/limpet/prepare ]; then
-		fatal "limpet is installed here as a package, which runs a member. A witness needs a machine without a member of its cluster: use another one, or purge the package first. Nothing was changed"
+		fatal "limpet is installed here as a package. docs/witness.md says how that runs a witness, on a machine without a member of its cluster. Nothing was changed"
 	fi
 	if [ "$NAME" = limpet ] && [ ! -e /etc/limpet/config.yaml ] && { [ -n "$INVITE" ] || [ -e /etc/limpet-witness/witness.env ]; }; then
 		NAME='limpet-witness'
@@ -174,7 +205,6 @@ set_up() {
 	as_root true || fatal "this must run as root, or as somebody who may use sudo"
 	find_init
 	find_arch
-	find_source
 	NAME=limpet
 	if [ -n "${INSTALL_LIMPET_NAME:-}" ]; then
 		case "$INSTALL_LIMPET_NAME" in
@@ -183,6 +213,8 @@ set_up() {
 		NAME=limpet-$INSTALL_LIMPET_NAME
 	fi
 	find_role
+	find_build
+	find_source
 	if [ "$NAME" = limpet ] && [ -e /usr/lib/limpet/prepare ]; then # a file of the packages
 		fatal "limpet is installed here as a package: upgrade it with apt, dnf or apk, and change settings with limpet config set --file /etc/limpet/config.yaml"
 	fi
@@ -192,7 +224,11 @@ set_up() {
 	DATA=/var/lib/$NAME
 	UNIT_DIR=${INSTALL_LIMPET_SYSTEMD_DIR:-/etc/systemd/system}
 	BIN_DIR=${INSTALL_LIMPET_BIN_DIR:-}
-	if [ -z "$BIN_DIR" ]; then
+	if [ -z "$BIN_DIR" ] && [ "$INIT" = procd ]; then
+		# The program stays where it is, which may be a USB disk.
+		BIN_DIR=$(sed -n 's|.*procd_set_param command \(.*\)/limpet witness$|\1|p' "/etc/init.d/$NAME" 2>/dev/null || true)
+		BIN_DIR=${BIN_DIR:-/usr/bin}
+	elif [ -z "$BIN_DIR" ]; then
 		BIN_DIR=/usr/local/bin
 		if ! as_root sh -c "mkdir -p $BIN_DIR && touch $BIN_DIR/.limpet && rm -f $BIN_DIR/.limpet" 2>/dev/null; then
 			BIN_DIR=/opt/bin # read-only roots have that
@@ -210,7 +246,7 @@ set_up() {
 	LOCK=''
 	# Files are changed, and the service was not started from them yet: a run that is
 	# cut short tells the next one.
-	CHANGED=/run/$NAME.changed BEFORE='' PENDING=''
+	CHANGED=$RUN/$NAME.changed BEFORE='' PENDING=''
 	trap 'rm -rf "$TMP"; [ -z "$LOCK" ] || [ ! -e "$BIN.new" ] || as_root rm -f "$BIN.new"; forget; unlock' EXIT
 	trap 'exit 129' HUP
 	trap 'exit 130' INT
@@ -222,7 +258,7 @@ set_up() {
 # lock: two runs at once would take each other's files. A run that was killed leaves
 # the folder; its process is gone.
 lock() {
-	other=/run/limpet-install
+	other=$RUN/limpet-install
 	n=0
 	until as_root mkdir "$other" 2>/dev/null; do
 		pid=$(cat "$other/pid" 2>/dev/null || true)
@@ -231,7 +267,7 @@ lock() {
 		fi
 		n=$((n + 1))
 		[ $n -lt 5 ] || as_root rm -rf "$other" # and not before it has had time to say who it is
-		[ $n -lt 10 ] || fatal "$other cannot be made: is /run there, and writable?"
+		[ $n -lt 10 ] || fatal "$other cannot be made: is $RUN there, and writable?"
 		sleep 1
 	done
 	LOCK=$other
@@ -247,11 +283,12 @@ fetch() {
 	if command -v curl >/dev/null 2>&1; then
 		curl -sfL --retry 2 --connect-timeout 15 --speed-limit 1 --speed-time 60 -o "$2" "$1"
 	elif command -v wget >/dev/null 2>&1; then
-		# Some busyboxes are built without -T, and crash when they see it.
-		limit=''
-		! wget --help 2>&1 | grep -q -e '-T' || limit='-T 60'
-		# shellcheck disable=SC2086 # two words, or none
-		wget -q -t 3 $limit -O "$2" "$1"
+		# Some busyboxes are built without -T, and crash when they see it. OpenWrt's wget refuses -t.
+		limits=''
+		! wget --help 2>&1 | grep -q -e '-T' || limits='-T 60'
+		! wget --help 2>&1 | grep -q -e '--tries' || limits="$limits -t 3"
+		# shellcheck disable=SC2086 # several words, or none
+		wget -q $limits -O "$2" "$1"
 	else
 		fatal "neither curl nor wget is here"
 	fi || fatal "$1 cannot be fetched"
@@ -270,16 +307,16 @@ download() {
 		[ -n "$version" ] || fatal "$MIRROR/channels/${INSTALL_LIMPET_CHANNEL:-stable} names no version"
 	fi
 	case "$version" in *[!A-Za-z0-9._+-]*) fatal "\"$version\" is no version" ;; esac
-	fetch "$MIRROR/$version/limpet-linux-$ARCH.sha256" "$TMP/sum"
+	fetch "$MIRROR/$version/$BUILD.sha256" "$TMP/sum"
 	want=$(cut -d ' ' -f 1 "$TMP/sum")
 	if [ -f "$BIN" ] && [ "$(hash_of "$BIN")" = "$want" ]; then
 		info "limpet $version is in $BIN_DIR already"
 		return 0
 	fi
 	info "downloading limpet $version for $ARCH"
-	fetch "$MIRROR/$version/limpet-linux-$ARCH" "$TMP/limpet"
+	fetch "$MIRROR/$version/$BUILD" "$TMP/limpet"
 	got=$(hash_of "$TMP/limpet")
-	[ "$got" = "$want" ] || fatal "what came from $MIRROR/$version/limpet-linux-$ARCH is not what it should be: its SHA-256 is $got, not $want"
+	[ "$got" = "$want" ] || fatal "what came from $MIRROR/$version/$BUILD is not what it should be: its SHA-256 is $got, not $want"
 }
 
 get_program() {
@@ -293,7 +330,7 @@ get_program() {
 	elif [ -n "$CHECKOUT" ] && command -v go >/dev/null 2>&1; then
 		info "building limpet in $CHECKOUT"
 		command -v make >/dev/null 2>&1 || fatal "a checkout is built with make, which is not here"
-		make -s -C "$CHECKOUT" build BINARY="$TMP/limpet" || fatal "limpet could not be built in $CHECKOUT"
+		make -s -C "$CHECKOUT" "$TARGET" BINARY="$TMP/limpet" || fatal "limpet could not be built in $CHECKOUT"
 	elif [ -n "$BESIDE" ]; then
 		info "taking $BESIDE"
 		[ -z "$CHECKOUT" ] || warn "go is not on the PATH of $(id -un), so that program was not built anew"
@@ -309,7 +346,7 @@ get_program() {
 	# Tried where it will be, since a folder for temporary files may run nothing.
 	NEW=$BIN.new
 	as_root mkdir -p "$BIN_DIR"
-	as_root cp "$TMP/limpet" "$NEW"
+	as_root cp "$TMP/limpet" "$NEW" || fatal "the program cannot be written to $BIN_DIR: make room there, or set INSTALL_LIMPET_BIN_DIR to a folder on another disk"
 	as_root chown root:root "$NEW"
 	as_root chmod 755 "$NEW"
 	"$NEW" version >"$TMP/version" 2>&1 || fatal "the new program does not run on this machine: $(head -n 1 "$TMP/version")"
@@ -367,6 +404,12 @@ backup_owner() {
 # make_user makes what is missing of the user and its group. By the comment the
 # uninstallation knows that it may remove it. $1 is the place of a backup, or empty.
 make_user() {
+	if [ "$INIT" = procd ]; then # OpenWrt has no command for this, but functions
+		# shellcheck disable=SC2016 # for the other shell
+		as_root sh -c '. /lib/functions.sh; gid=$(group_add_next "$1"); user_exists "$1" || user_add "$1" "" "$gid" "limpet service"; user_exists "$1"' sh "$SERVICE_USER" ||
+			fatal "the user $SERVICE_USER cannot be made"
+		return 0
+	fi
 	group=--user-group
 	! grep -q "^$SERVICE_USER:" /etc/group || group="-g $SERVICE_USER"
 	if id "$SERVICE_USER" >/dev/null 2>&1; then
@@ -460,7 +503,18 @@ make_token() {
 	export LIMPET_TOKEN
 }
 
-device_of() { as_root stat -L -c %d "$1" 2>/dev/null || true; }
+# mount_of prints the mount point and the type of the file system on which the folder $1 is, or would be.
+mount_of() (
+	at=$1
+	while [ ! -d "$at" ] && [ "$at" != / ]; do at=$(dirname "$at"); done
+	awk -v at="$(readlink -f "$at")/" '
+		($2 == "/" || index(at, $2 "/") == 1) && length($2) >= length(point) { point = $2; type = $3 }
+		END { print point, type }' /proc/mounts
+)
+
+device_of() {
+	if command -v stat >/dev/null 2>&1; then as_root stat -L -c %d "$1" 2>/dev/null || true; else mount_of "$1"; fi
+}
 
 # unmounted prints the mount point at or above the folder $1 whose disk is missing: one that
 # /etc/fstab names, or the folder above, if it is empty and on the system's disk. What is written
@@ -497,7 +551,7 @@ make_folders() {
 			continue
 		fi
 		as_root chmod 700 "$dir"
-		as_root chown "$SERVICE_USER:$SERVICE_USER" "$dir"
+		as_root chown "$SERVICE_USER:$SERVICE_USER" "$dir" || fatal "$dir cannot be given to the user $SERVICE_USER: use a file system with owners, such as ext4"
 		# An uninstallation leaves the snapshots of an earlier member.
 		! as_root test -d "$dir/snapshots" || as_root chown -R "$SERVICE_USER:$SERVICE_USER" "$dir/snapshots"
 	done
@@ -733,6 +787,10 @@ put_files() {
 			as_root systemctl disable "$NAME-backup-files.service" "$NAME-backup-files.timer" >/dev/null 2>&1 || true
 			as_root rm -f "$UNIT_DIR/$NAME-backup-files.service" "$UNIT_DIR/$NAME-backup-files.timer"
 		fi
+	elif [ "$INIT" = procd ]; then
+		put_file procd "/etc/init.d/$NAME" 755
+		printf '%s\n' "/etc/$NAME/" "/etc/init.d/$NAME" >"$TMP/keep"
+		copy_file "$TMP/keep" "/lib/upgrade/keep.d/$NAME" 644 # what sysupgrade keeps
 	else
 		put_file openrc "/etc/init.d/$NAME" 755
 		[ ! -d /etc/logrotate.d ] || put_file logrotate "/etc/logrotate.d/$NAME" 644
@@ -773,6 +831,12 @@ forget() {
 	fi
 }
 
+# procd_pid prints the process of the service if it runs. procd keeps the file while it waits to start the next one.
+procd_pid() {
+	pid=$(cat "$RUN/$NAME.pid" 2>/dev/null || true)
+	[ ! -d "/proc/${pid:-none}" ] || echo "$pid"
+}
+
 is_running() {
 	if [ "$INIT" = systemd ]; then
 		# One that waits for other boards runs; one that systemd starts again and again does not.
@@ -780,6 +844,8 @@ is_running() {
 		active/* | activating/start) return 0 ;;
 		esac
 		return 1
+	elif [ "$INIT" = procd ]; then
+		[ -n "$(procd_pid)" ]
 	else
 		as_root rc-service "$NAME" status >/dev/null 2>&1
 	fi
@@ -796,7 +862,7 @@ would_restart() {
 		set_config --dry-run "$@" 2>/dev/null | grep -q ': no change$' || return 0
 	fi
 	file=/etc/init.d/$NAME
-	[ "$INIT" = openrc ] || file=$UNIT_DIR/$NAME.service
+	[ "$INIT" != systemd ] || file=$UNIT_DIR/$NAME.service
 	! service_file "$INIT" | cmp -s - "$file"
 }
 
@@ -821,6 +887,8 @@ enable_service() {
 	if [ "$INIT" = systemd ]; then
 		as_root systemctl enable "$UNIT_DIR/$NAME.service" >/dev/null 2>&1 || fatal "systemd cannot enable $NAME"
 		[ ! -d /run/systemd/system ] || as_root systemctl daemon-reload
+	elif [ "$INIT" = procd ]; then
+		as_root "/etc/init.d/$NAME" enable || fatal "$NAME cannot be enabled"
 	else
 		as_root rc-update add "$NAME" default >/dev/null
 	fi
@@ -831,6 +899,8 @@ start_service() {
 	if is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START; then
 		if [ -e "/etc/runlevels/default/$NAME" ]; then
 			info "$NAME will start at the next boot. To prevent that, run as root: rc-update delete $NAME default"
+		elif [ "$INIT" = procd ] && "/etc/init.d/$NAME" enabled; then
+			info "$NAME will start at the next boot. To prevent that, run: /etc/init.d/$NAME disable"
 		elif systemctl is-enabled --quiet "$NAME" 2>/dev/null; then
 			info "$NAME will start at the next boot. To prevent that, run as root: systemctl disable $NAME"
 		fi
@@ -847,6 +917,9 @@ start_service() {
 		# A member may wait for others, as long as they are away; this script does not.
 		as_root systemctl restart --no-block "$NAME"
 		await_service
+	elif [ "$INIT" = procd ]; then
+		info "starting $NAME"
+		restart_with_procd
 	else
 		info "starting $NAME"
 		as_root rc-service "$NAME" restart
@@ -919,6 +992,25 @@ await_supervised() {
 	[ -z "$WITNESS" ] || return 0
 	status=$(member_command status --timeout 1s | sed -n 's/^waiting //p')
 	if [ -n "$status" ]; then report_waiting "$status"; else info "$NAME runs"; fi
+}
+
+# restart_with_procd restarts the service, and checks that the new process lasts. procd waits neither for the old
+# process nor for the new one.
+restart_with_procd() {
+	as_root "/etc/init.d/$NAME" stop 2>/dev/null || true # it complains of a service that it does not know
+	n=0
+	while is_running && [ $n -lt 35 ]; do
+		sleep 1
+		n=$((n + 1))
+	done
+	as_root "/etc/init.d/$NAME" start
+	sleep 1
+	started=$(procd_pid)
+	sleep 3
+	if [ -z "$started" ] || [ "$started" != "$(procd_pid)" ]; then
+		logread -e limpet 2>/dev/null | tail -n 5 >&2
+		fatal "$NAME does not start: see logread -e limpet"
+	fi
 }
 
 # children are the processes that one has started.
@@ -1062,24 +1154,19 @@ EOT
 
 # --- a witness ------------------------------------------------------------------
 
-WITNESS_FLAGS='name data-dir max-log-bytes log-level log-format listen-peer-address listen-status-address'
-
-# witness_variable prints the variable for a flag of limpet witness.
-witness_variable() { echo "LIMPET_WITNESS_$1" | tr 'a-z-' 'A-Z_'; }
-
 # witness_setting prints the value of the flag $2 in the file $1.
-witness_setting() { sed -n "s/^$(witness_variable "$2")=//p" "$1" 2>/dev/null | tail -n 1 | tr -d "\"'"; }
+witness_setting() { "${NEW:-$BIN}" witness config get --file "$1" "$2" 2>/dev/null || true; }
 
-# set_witness_setting sets the flag $1 to $2 in the new settings. An empty value means the default.
-# Both systemd and sh read the file, so values must need no quotes.
-set_witness_setting() {
-	case "$2" in *[!]A-Za-z0-9/._@:%+[-]*) fatal "--$1 is \"$2\": use letters, digits and /._@:%+-[]. Nothing was changed" ;; esac
-	[ "$2" != "$(witness_setting "$TMP/witness.env" "$1")" ] || return 0
-	{
-		grep -v "^$(witness_variable "$1")=" "$TMP/witness.env" || true
-		[ -z "$2" ] || echo "$(witness_variable "$1")=$2"
-	} >"$TMP/witness.next"
-	mv "$TMP/witness.next" "$TMP/witness.env"
+# set_witness_config has limpet write its variables, and the flags in the arguments, into the new settings.
+set_witness_config() {
+	said=$("${NEW:-$BIN}" witness config set --file "$TMP/witness.env" "$@" 2>&1) && return 0
+	case "$said" in *'there is no flag '*)
+		said=${said#*there is no flag }
+		refuse_for_witness "${said%%;*}"
+		;;
+	esac
+	echo "${said%; see limpet *}" >&2
+	fatal "invalid settings; nothing was changed"
 }
 
 # refuse_for_witness ends the run because of the flag or variable $1.
@@ -1096,35 +1183,26 @@ read_witness_flags() {
 	for var in LIMPET_TOKEN LIMPET_TOKEN_FILE LIMPET_JOIN LIMPET_DISCOVER LIMPET_BOOTSTRAP_EXPECT; do
 		eval "[ -z \"\${$var:-}\" ]" || refuse_for_witness "the variable $var"
 	done
-	if [ -n "$FIRST" ]; then
-		echo "# Settings of $NAME; limpet witness --help explains them."
-	else
-		cat "$CONFIG"
-	fi >"$TMP/witness.env"
-	for flag in $WITNESS_FLAGS; do
-		eval "value=\${$(witness_variable "$flag"):-}"
-		[ -z "$value" ] || set_witness_setting "$flag" "$value"
-	done
-	while [ $# -gt 0 ]; do
-		flag=${1%%=*}
-		known=''
-		for word in $WITNESS_FLAGS; do
-			case "$flag" in "--$word" | "-$word") known=$word ;; esac
-		done
-		[ -n "$known" ] || refuse_for_witness "$flag"
-		if [ "$flag" = "$1" ]; then
-			case "${2---}" in --*) fatal "$flag needs a value; see install.sh --help" ;; esac
-			shift
-			set_witness_setting "$known" "$1"
-		else
-			set_witness_setting "$known" "${1#*=}"
-		fi
-		shift
-	done
-	set_witness_setting invite "/etc/$NAME/invite"
+	case " $*" in *' --file'* | *' -file'*) refuse_for_witness --file ;; esac
+	"${NEW:-$BIN}" witness --help 2>/dev/null | grep -q '^ *config ' ||
+		fatal "limpet $(version_of "${NEW:-$BIN}") is too old for a witness with this script: use a newer version, or the install.sh of that one. Nothing was changed"
+	[ -n "$FIRST" ] || cp "$CONFIG" "$TMP/witness.env"
+	set_witness_config "$@"
 	dir=$(witness_setting "$TMP/witness.env" data-dir)
+	if [ -z "$dir" ] && [ "$INIT" = procd ]; then
+		fatal "a witness on OpenWrt needs --data-dir with a folder on a USB disk, such as /mnt/usb/limpet: $DATA is lost at each restart. Nothing was changed"
+	fi
 	DATA=${dir:-$DATA}
-	set_witness_setting data-dir "$DATA"
+	set_witness_config "$@" --invite "/etc/$NAME/invite" --data-dir "$DATA"
+}
+
+# check_router_disk refuses a data directory that a restart of the router would empty, or whose disk is missing.
+check_router_disk() {
+	case "$(mount_of "$DATA") $DATA" in
+	*' tmpfs '* | *' ramfs '*) fatal "$DATA is in memory, and would be lost at each restart: give --data-dir a folder on a USB disk. Nothing was changed" ;;
+	'/ '*' /mnt/'* | '/ '*' /media/'*) fatal "no disk is mounted for $DATA: mount it, and run this command again. Nothing was changed" ;;
+	'/ '*) warn "$DATA is on the router's own storage. While a board is away, the witness writes to it all the time, which wears out flash: use a USB disk" ;;
+	esac
 }
 
 # read_invite copies the invite to $TMP/invite. It reads it once, since it may be a pipe.
@@ -1143,7 +1221,6 @@ read_invite() {
 # check_witness checks the invite and the new settings with the program that will run.
 check_witness() {
 	program=${NEW:-$BIN}
-	"$program" service --help | grep -q -e --witness || fatal "limpet $(version_of "$program") is too old to be a witness. Nothing was changed"
 	if [ -n "$INVITE" ] && ! said=$("$program" witness invite --check "$TMP/invite" 2>&1); then
 		case "$said" in *"$TMP/invite"*) said=${said%%"$TMP/invite"*}$INVITE${said#*"$TMP/invite"} ;; esac
 		echo "$said" >&2
@@ -1151,6 +1228,7 @@ check_witness() {
 	fi
 	"$program" service --witness --name "$NAME" --root-dir "$TMP" --config-file /witness.env systemd >/dev/null ||
 		fatal "invalid settings; nothing was changed"
+	[ "$INIT" != procd ] || check_router_disk
 	[ "$DATA" != "$(setting data-dir)" ] || return 0
 	if ! as_root test -e "$DATA/witness.json" && as_root ls -A "$DATA" 2>/dev/null | grep -q -v -x 'lost+found'; then
 		fatal "$DATA has other files: give --data-dir a new or empty folder. Nothing was changed"
@@ -1204,9 +1282,9 @@ report_witness() {
 
 # install_witness installs or upgrades a witness. Its arguments are the flags of limpet witness.
 install_witness() {
-	read_witness_flags "$@"
 	read_invite
 	get_program
+	read_witness_flags "$@"
 	check_witness
 	refuse_to_stop_cluster
 	begin_changes

@@ -197,8 +197,8 @@ func (r *memberRunner) reload(s *server.Server) {
 		r.log.Error("reload failed in part; the old settings stay in use there", "error", err)
 		return
 	}
-	r.log.Info("reloaded the files of TLS, and the log level from the configuration file; other settings need a restart",
-		"log-level", r.log.LevelName())
+	r.log.Info("reloaded the files of TLS, and the log level from the configuration file; "+
+		"other settings need a restart", "log-level", r.log.LevelName())
 }
 
 // redirectGRPCLog makes gRPC write its messages to log at level debug, and not to stderr. Most are about wrong

@@ -2,6 +2,7 @@ package systemd
 
 import (
 	"embed"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -10,7 +11,7 @@ import (
 )
 
 //go:embed limpet.service limpet-access.conf limpet.openrc limpet.logrotate limpet-uninstall.sh limpet-killall.sh
-//go:embed limpet-backup-files.service limpet-backup-files.timer
+//go:embed limpet-backup-files.service limpet-backup-files.timer limpet.procd
 var templates embed.FS
 
 // Kinds of files that Service.File makes.
@@ -18,6 +19,7 @@ const (
 	Unit      = "systemd"
 	Access    = "access" // a unit's additional permissions that the configuration file needs
 	OpenRC    = "openrc"
+	Procd     = "procd"     // for a witness on OpenWrt
 	Logrotate = "logrotate" // for the log file with OpenRC
 	Uninstall = "uninstall"
 	Killall   = "killall"
@@ -28,13 +30,13 @@ const (
 
 // Kinds returns all kinds of files.
 func Kinds() []string {
-	return []string{Unit, Access, FilesUnit, FilesTimer, OpenRC, Logrotate, Uninstall, Killall}
+	return []string{Unit, Access, FilesUnit, FilesTimer, OpenRC, Procd, Logrotate, Uninstall, Killall}
 }
 
 // files has the names of the templates by kind.
 var files = map[string]string{
 	Unit: "limpet.service", Access: "limpet-access.conf", OpenRC: "limpet.openrc", Logrotate: "limpet.logrotate", Uninstall: "limpet-uninstall.sh", Killall: "limpet-killall.sh",
-	FilesUnit: "limpet-backup-files.service", FilesTimer: "limpet-backup-files.timer",
+	FilesUnit: "limpet-backup-files.service", FilesTimer: "limpet-backup-files.timer", Procd: "limpet.procd",
 }
 
 // ExitRemoved is the exit code of a member that was removed from its cluster. The service manager must not
@@ -65,6 +67,9 @@ func (s Service) File(kind string) (string, error) {
 	name, ok := files[kind]
 	if !ok {
 		return "", fmt.Errorf("unknown file %q for a service: want one of %s", kind, strings.Join(Kinds(), ", "))
+	}
+	if kind == Procd && !s.Witness {
+		return "", errors.New("procd can only run a witness: add --witness")
 	}
 	for _, word := range append([]string{s.Name, s.Bin, s.Config, s.Data, s.User, s.UnitDir}, s.Writes...) {
 		if !safeWord.MatchString(word) {

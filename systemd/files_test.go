@@ -48,11 +48,16 @@ func TestWitnessFiles(t *testing.T) {
 	for kind, want := range map[string]string{
 		Unit:      "Group=limpet\nEnvironmentFile=/etc/limpet-b/witness.env\nExecStart=/opt/bin/limpet witness\n#",
 		OpenRC:    `command_args="witness"`,
+		Procd:     "procd_set_param command /opt/bin/limpet witness\n",
 		Uninstall: "witness=true\n",
 	} {
 		if text, err := s.File(kind); err != nil || !strings.Contains(text, want) || strings.Contains(text, "server --config-file") {
 			t.Errorf("%s: got %v, want %q and no server in\n%s", kind, err, want, text)
 		}
+	}
+	// In an empty mount point, the witness would begin anew.
+	if text, _ := s.File(OpenRC); strings.Contains(text, s.Data) {
+		t.Errorf("OpenRC creates the data directory on another disk:\n%s", text)
 	}
 }
 
@@ -101,6 +106,7 @@ func TestFilesRefuse(t *testing.T) {
 		want string
 	}{
 		{"upstart", func(*Service) {}, `unknown file "upstart" for a service`},
+		{Procd, func(*Service) {}, "only run a witness"},
 		{Unit, func(s *Service) { s.Data = "/a b" }, `"/a b" cannot be used in a file for a service`},
 		{Uninstall, func(s *Service) { s.Data = "/a;rm -rf /" }, "cannot be used"},
 		{Killall, func(s *Service) { s.Bin = "/$(reboot)" }, "cannot be used"},

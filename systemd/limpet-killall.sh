@@ -21,11 +21,11 @@ if [ -d /run/systemd/system ]; then
 		echo "stopping $unit"
 		systemctl stop "$unit"
 	done
-elif command -v rc-service >/dev/null 2>&1; then
+elif command -v rc-service >/dev/null 2>&1 || [ -x /sbin/procd ]; then
 	for script in /etc/init.d/limpet /etc/init.d/limpet-*; do
 		if [ -x "$script" ]; then
 			echo "stopping ${script##*/}"
-			rc-service "${script##*/}" stop
+			if [ -x /sbin/procd ]; then "$script" stop; else rc-service "${script##*/}" stop; fi
 		fi
 	done
 fi

@@ -55,6 +55,7 @@ fi
 
 systemd() { [ -d /run/systemd/system ]; }
 openrc() { command -v rc-service >/dev/null 2>&1; }
+procd() { [ -x /sbin/procd ]; }
 
 # A member that waits for others counts as running. So does one that is restarted
 # repeatedly, since it may have started.
@@ -64,6 +65,8 @@ running() {
 		active | activating | reloading) return 0 ;;
 		esac
 		return 1
+	elif procd; then
+		pid=$(cat "/var/run/$name.pid" 2>/dev/null) && [ -d "/proc/${pid:-none}" ]
 	elif openrc; then
 		rc-service "$name" status >/dev/null 2>&1
 	else
@@ -123,7 +126,7 @@ cannot() {
 # check_witness sets member to the ID of a witness that runs. It refuses to go on while a board is
 # away: the others then need the witness's vote, and cannot remove or replace it without.
 check_witness() {
-	at=$(sed -n 's/^LIMPET_WITNESS_LISTEN_STATUS_ADDRESS=//p' "$config" | tail -n 1 | tr -d "\"'")
+	at=$("$bin" witness config get --file "$config" listen-status-address 2>/dev/null)
 	[ "$at" != off ] && running || return 0
 	status=$("$bin" witness status ${at:+--address "$at"} -o json 2>/dev/null) || return 0
 	member=$(echo "$status" | grep -o '"id": *"[0-9a-f]*"' | head -n 1 | cut -d '"' -f 4)
@@ -143,6 +146,16 @@ if systemd; then
 	systemctl stop "$name-backup-files.timer" "$name-backup-files.service" >/dev/null 2>&1
 	systemctl disable "$name-backup-files.timer" "$name-backup-files.service" >/dev/null 2>&1
 	systemctl reset-failed "$name" "$name-backup-files.service" >/dev/null 2>&1
+elif procd; then
+	"/etc/init.d/$name" disable
+	"/etc/init.d/$name" stop 2>/dev/null
+	n=0
+	while running && [ $n -lt 35 ]; do # procd does not wait, and the witness writes when it stops
+		sleep 1
+		n=$((n + 1))
+	done
+	rm -f "/var/run/$name.pid" "/var/run/$name.changed"
+	[ -n "$keep" ] || rm -f "/lib/upgrade/keep.d/$name"
 elif openrc; then
 	rc-service "$name" stop >/dev/null 2>&1
 	rc-update delete "$name" default >/dev/null 2>&1
@@ -215,8 +228,12 @@ else
 	# The user is removed if install.sh has created it, and no other settings need it.
 	if [ -z "$keep" ] && [ "$user" = limpet ] && grep -q '^limpet:[^:]*:[^:]*:[^:]*:limpet service' /etc/passwd &&
 		[ -z "$(find /etc -maxdepth 2 -path '/etc/limpet*/config.yaml' -o -path '/etc/limpet*/witness.env')" ]; then
-		if command -v userdel >/dev/null 2>&1; then userdel limpet; else deluser limpet; fi >/dev/null 2>&1
-		if command -v groupdel >/dev/null 2>&1; then groupdel limpet; else delgroup limpet; fi >/dev/null 2>&1
+		if procd; then # OpenWrt has no command for this
+			sed -i '/^limpet:/d' /etc/passwd /etc/shadow /etc/group
+		else
+			if command -v userdel >/dev/null 2>&1; then userdel limpet; else deluser limpet; fi >/dev/null 2>&1
+			if command -v groupdel >/dev/null 2>&1; then groupdel limpet; else delgroup limpet; fi >/dev/null 2>&1
+		fi
 	fi
 fi
 say "$name was removed"

@@ -103,7 +103,8 @@ func lockDir(dir string, mayCreate bool) (*os.File, error) {
 			return nil, errNoInvite
 		}
 		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("the data directory %s does not exist, and cannot be created (%w): "+
+				"mount its disk, or create it for this user", dir, safefile.WithoutPath(err))
 		}
 		if err := safefile.SyncDir(filepath.Dir(filepath.Clean(dir))); err != nil {
 			return nil, err

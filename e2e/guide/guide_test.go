@@ -40,10 +40,18 @@ var notRun = map[string]string{
 	"getting-started.md go build -o /usr/local/bin/limpet .":                                                             "the program is on the PATH already",
 
 	`k3s.md kubectl patch $(kubectl get nodes -o name) -p '{"metadata":{"$deleteFromPrimitiveList/finalizers":["wrangler.cattle.io/managed-etcd-controller"]}}'`: "TestNodesAfterMove in e2e/kube runs it",
+
+	"witness.md chown 65532 invite": "there is no Docker; TestImageRuns in e2e/release starts a witness in the image",
 }
 
 // testedElsewhere has the documents whose commands a test in another package runs.
-var testedElsewhere = map[string]string{"kubernetes.md": "TestGuide in e2e/kube", "operations.md": "TestOperations in e2e/install", "backup.md": "TestBackup in e2e/install", "install.md": "TestGuides and TestPackage in e2e/install"}
+var testedElsewhere = map[string]string{
+	"kubernetes.md": "TestGuide in e2e/kube",
+	"operations.md": "TestOperations in e2e/install",
+	"backup.md":     "TestBackup in e2e/install",
+	"install.md":    "TestGuides and TestPackage in e2e/install",
+	"witness.md":    "TestWitnessOnOpenWrt and TestWitnessPackage in e2e/install",
+}
 
 // blocksNameBoard are the guides in which each block must name its board.
 var blocksNameBoard = []string{"operations.md", "backup.md"}

@@ -182,3 +182,44 @@ func TestWitnessWithOpenRC(t *testing.T) {
 		t.Errorf("left after uninstalling: %s", got.Stdout)
 	}
 }
+
+// TestWitnessPackage makes a witness of the package with the commands of the guide, and purges it. Then the package
+// takes over a witness of install.sh.
+func TestWitnessPackage(t *testing.T) {
+	t.Parallel()
+	install, _, purge, _ := packageBlocks(t)
+	source, _, _ := strings.Cut(install, "apt-get install")
+	m, from := newMachineAndMirror(t)
+	m.useOnlyMirror()
+	m.writeUnreachableInvite()
+	m.runGuideText(from, source)
+	checkServices := func(when string) {
+		t.Helper()
+		const want = "active enabled inactive disabled"
+		var states []string
+		for _, unit := range []string{witnessService, "limpet"} {
+			states = append(states, m.Unit(unit, "ActiveState"), m.Unit(unit, "UnitFileState"))
+		}
+		if got := strings.Join(states, " "); got != want {
+			t.Errorf("%s: the witness and the member are %s, want %s", when, got, want)
+		}
+	}
+
+	m.runGuideText(from, blockTexts(t, "witness.md")[1], "DEBIAN_FRONTEND=noninteractive")
+	checkServices("installed")
+	m.Must("install -d -o limpet /srv/votes; limpet witness config set --name nas --data-dir /srv/votes")
+	m.Must("dpkg-reconfigure limpet; test -e /srv/votes/witness.json")
+	checkSays(t, m.Must("limpet witness status"), "witness nas")
+	m.runGuideText(from, purge, "DEBIAN_FRONTEND=noninteractive")
+	const left = "pgrep -x limpet; find /etc /var/lib -name 'limpet-witness*'"
+	if got := m.Run(left).Stdout; got != "" {
+		t.Errorf("left after the purge: %s", got)
+	}
+
+	m.Install(from, "--witness /root/here/invite", "INSTALL_LIMPET_SKIP_START=true").MustSucceed()
+	m.Must("systemctl start " + witnessService)
+	id := regexp.MustCompile(`"id": *"\w+"`).FindString(m.Must("limpet witness status -o json"))
+	m.apt("install -y limpet")
+	checkServices("taken over")
+	checkSays(t, m.Must("limpet witness status -o json"), id, newer)
+}
