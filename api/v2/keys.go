@@ -123,7 +123,7 @@ func (h *Handler) withTimeout(r *http.Request) (context.Context, context.CancelF
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), h.cfg.Timeout)
 	began := time.Now()
 	context.AfterFunc(r.Context(), func() {
-		if r.ProtoMajor > 1 || time.Since(began) > halfCloseTime {
+		if time.Since(began) > halfCloseTime {
 			cancel()
 		}
 	})
