@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cluster"
 	"limpet/textfile"
 	"limpet/trust"
 	"limpet/witness"
@@ -28,7 +30,8 @@ func witnessInviteCommand() *cli.Command {
 			"If the witness cannot reach the boards, start these with --witness-address.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
-			&cli.StringFlag{Name: "boards", Usage: "where the witness reaches the boards' peer ports, as HOST or HOST:PORT; comma-separated (default: their peer URLs)"},
+			&cli.StringFlag{Name: "boards", Usage: "where the witness reaches the boards' peer ports, " +
+				"as HOST or HOST:PORT; comma-separated (default: their addresses)"},
 			&cli.StringFlag{Name: "token-file", Usage: "file with the cluster's token; with this and --boards, no member need run"},
 			&cli.StringFlag{Name: "check", Usage: "only check that this file is an invite"},
 		},
@@ -87,15 +90,30 @@ func boardAddresses(c *cli.Context) (addresses []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range report.Members {
-		for _, text := range m.PeerURLs {
-			if u, err := url.Parse(text); err == nil && u.Scheme == "https" && !m.IsWitness() {
-				addresses = append(addresses, u.Host)
-			}
-		}
-	}
+	addresses = invitedAddresses(report.Members)
 	if len(addresses) == 0 {
 		return nil, errors.New("this member knows no boards yet: wait until limpet status lists them")
 	}
 	return addresses, nil
+}
+
+// invitedAddresses returns the peer URLs of the boards, and some of their other addresses. The boards may talk on a
+// network that the witness cannot reach.
+func invitedAddresses(members []cluster.MemberReport) (all []string) {
+	const maxPerBoard = 3 // the witness tries all of them while a board is away
+	for _, m := range members {
+		var own []string
+		for _, text := range m.PeerURLs {
+			if u, err := url.Parse(text); err == nil && u.Scheme == "https" && !m.IsWitness() {
+				own = append(own, u.Host)
+			}
+		}
+		for _, address := range m.Addresses {
+			if len(own) < maxPerBoard && !slices.Contains(own, address) {
+				own = append(own, address)
+			}
+		}
+		all = append(all, own...)
+	}
+	return all
 }

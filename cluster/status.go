@@ -59,6 +59,9 @@ type MemberReport struct {
 	// connections that it has made are used.
 	Address string `json:"address,omitempty"`
 	CallsIn bool   `json:"calls_in,omitempty"`
+	// Addresses has all that it has found for its peer port, without those of containers. It is empty if an operator
+	// has chosen one, or if the member does not answer.
+	Addresses []string `json:"addresses,omitempty"`
 	// The fields below come from the member and the leader. Without a leader, the reporting member
 	// asks.
 	Answers   bool   `json:"answers"`
@@ -229,6 +232,7 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 			r.Answers, r.Index, r.SyncMicro, r.Tokens = true, d.Index, d.SyncMicro, d.Tokens
 			r.DiskError, r.Backup, r.Witness, r.Damage = d.DiskError, d.Backup, d.witness, d.Damage
 			r.HasLostWrites, r.StalledMs = d.HasLostWrites, d.StalledMs
+			r.Addresses = parseAddresses(d.Addresses, maxTold)
 			r.Lag = last - min(last, d.Index)
 		}
 		if i := slices.IndexFunc(progress, func(p raftfsm.Progress) bool { return p.ID == m.ID }); i >= 0 {
