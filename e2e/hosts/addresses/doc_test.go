@@ -40,16 +40,7 @@ func (c cell) name() string { return c.layout.name + "/" + c.event.name }
 
 // running has one element for each cell that runs. Cells mostly wait, so go test's -parallel would allow too few.
 // With many more at once, members on a busy machine with two cores lose their leaders.
-var running = make(chan struct{}, 6)
-
-// knownFaults has the cells and layouts that limpet does not pass yet, with the reasons.
-var knownFaults = map[string]string{
-	"JoinPrivate":                    "members keep a public address that has worked once",
-	"Bridges/AllAddressesNew":        "members may stay on the overlay",
-	"Bridges/LateNetworkForAll":      "members may stay on the overlay",
-	"BesideRelease/AllAddressesNew":  "members may stay on the overlay",
-	"PublishedPorts/AllAddressesNew": "a member with data does not call the peer port at the host of --join",
-}
+var running = make(chan struct{}, 4)
 
 // runCells runs each cell on boards of its own: all of them if E2E_LONG is set, otherwise those in selected.
 func runCells(t *testing.T, cells []cell, selected ...string) {
@@ -68,9 +59,6 @@ func runCells(t *testing.T, cells []cell, selected ...string) {
 		all.Go(func() {
 			defer func() { <-running }()
 			t.Run(c.name(), func(t *testing.T) {
-				if why := knownFaults[c.name()] + knownFaults[c.layout.name]; why != "" {
-					t.Skip("known fault: " + why)
-				}
 				s := newSite(t, c.layout)
 				c.event.run(s)
 				s.checkAtEnd()
@@ -89,9 +77,8 @@ func TestMatrix(t *testing.T) {
 		}
 	}
 	runCells(t, cells,
-		"Bridges/LateNetwork", "Bridges/LinkDrops", "BesideRelease/RollingRestart",
-		"Tailscale/Joining", "WireGuard/AllAddressesNew",
-		"JoinPrivate/Joining", "InterfaceName/Founding", "InterfaceCIDR/LateNetwork", "ListenURL/Founding",
+		"Bridges/LinkDrops", "BesideRelease/RollingRestart", "Tailscale/Joining", "WireGuard/AllAddressesNew",
+		"JoinPrivate/Joining", "InterfaceCIDR/LateNetwork", "ListenURL/Founding",
 		"PublishedPorts/Joining", "OtherPorts/Founding", "OneBehindNAT/RollingRestart")
 }
 

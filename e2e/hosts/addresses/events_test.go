@@ -29,10 +29,8 @@ const outage = 8 * time.Second
 
 const expectThree = "--bootstrap-expect=3"
 
-// founding starts all members with the same flags, so that a --join also names the first board itself.
 func founding(s *site) {
-	s.setFounders()
-	s.boards[0].entry = s.boards[1].entry
+	s.setEqualFounders()
 	s.startAll()
 	s.waitHealthy()
 }
@@ -66,8 +64,11 @@ func lateNetwork(s *site) {
 }
 
 // lateNetworkForAll starts all boards before their network: on the first day, and again after a power cut.
+//
+// The first board also gets --join. Otherwise, if it meets the others on a public network first, it cannot know that
+// another network is meant.
 func lateNetworkForAll(s *site) {
-	s.setFounders()
+	s.setEqualFounders()
 	s.startBeforeNetwork(s.boards...)
 	s.waitHealthy()
 	s.killAll()
@@ -114,6 +115,12 @@ func (s *site) setFounders() {
 			b.entry = append(b.entry, s.boards[0].joinFlag())
 		}
 	}
+}
+
+// setEqualFounders gives all boards the same flags for a new cluster, so a --join of the first board names itself.
+func (s *site) setEqualFounders() {
+	s.setFounders()
+	s.boards[0].entry = s.boards[1].entry
 }
 
 // found starts a new cluster, and waits until it works.
