@@ -9,7 +9,7 @@ import (
 
 // A member prefers the network on which it has met its cluster, also when all addresses there are new, and after an
 // outage. The roster keeps the name of that interface. It is the one that leads to the address of --join. A member
-// without that flag takes the address that the first other member advertises, which has followed its own --join.
+// without that flag takes the address that another member advertises and calls from, which follows its own --join.
 
 // SetNetwork gives the roster the machine's network. Call it before any other method.
 func (r *Roster) SetNetwork(n *localnet.Network) { r.network = n }

@@ -96,7 +96,9 @@ func (r *Roster) otherProcess(h peer.Hello) (old knownPeer, differs bool) {
 // add notes the memory of the member of h, and where its process was seen, if h has an address.
 func (r *Roster) add(h peer.Hello) {
 	r.noteHello(h)
-	r.noteNetwork(h.Address)
+	if r.routesTo(h.ID).source == h.Address || h.Addresses == "" { // else it may not lead there
+		r.noteNetwork(h.Address)
+	}
 	s := knownPeer{h.Instance, h.Address, h.Name, h.Board}
 	r.update(func() bool {
 		isResized := r.keyMemory[h.ID] != h.KeyMemory

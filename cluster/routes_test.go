@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/localnet"
 	"limpet/internal/sim"
 	"limpet/peer"
 	"limpet/testtime"
@@ -49,6 +50,27 @@ func TestOrderOfAddresses(t *testing.T) {
 	want("an answer through NAT", atNAT, atNewLAN, atVPN, atLAN, atBridge)
 	r.noteReached(atNewLAN)
 	want("more than maxWorked", atNewLAN, atLAN, atNAT, atBridge)
+}
+
+// TestOnlyAProvenNetworkIsPreferred has a member that calls over a VPN, and still advertises its address in a LAN of
+// its own. That LAN has the same subnet as the one here.
+func TestOnlyAProvenNetworkIsPreferred(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		host := network.Host("10.0.0.1")
+		host.SetInterfaces(
+			sim.Interface{Name: "eth0", Subnet: netip.MustParsePrefix("192.168.1.1/24"), HasDefaultRoute: true},
+			sim.Interface{Name: "wg0", Subnet: netip.MustParsePrefix("100.64.0.1/10")},
+		)
+		r := OpenRoster(filepath.Join(sim.TempDir(t), "peers.json"))
+		r.SetNetwork(localnet.New(host, localnet.Limit{}))
+		for _, call := range []peer.Hello{helloWith(atLAN, atVPN), helloWith(atVPN, atLAN)} {
+			call.Source = "100.64.0.2"
+			r.add(call)
+		}
+		if got := r.preferredInterface(); got != "wg0" {
+			t.Errorf("got %q, want wg0", got)
+		}
+	})
 }
 
 func TestRoutesOfMembersAreSaved(t *testing.T) {
