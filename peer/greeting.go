@@ -47,8 +47,6 @@ const (
 	Identify Purpose = "look"
 )
 
-func (p Purpose) lends() bool { return p == Lend || p == Spare }
-
 // Hello is a greeting: what each side of a connection says about itself.
 type Hello struct {
 	Protocol [2]int `json:"protocol"` // the oldest and the newest version that it speaks
