@@ -64,9 +64,9 @@ func (g *gossipView) peerAddresses(ctx context.Context) []string {
 // last, and on the local network. It returns the gossip addresses that it has tried, host:port.
 func (g *gossipView) search(ctx context.Context) []string {
 	g.self.cfg.Roster.preferNetworkOf(g.self.cfg.Join...)
-	// The first attempt chooses the address to advertise. The local network may offer others than that of --join.
-	isFirst := len(g.self.cfg.Gossip.Peers()) == 0
-	if isFirst && g.join(ctx, g.self.cfg.Join) {
+	// A new member first tries --join alone. That chooses the address to advertise, and is needed for otherHostOf.
+	isNew := g.self.node.Load() == nil && !g.joinWorks.Load()
+	if isNew && g.join(ctx, g.self.cfg.Join) {
 		g.joinWorks.Store(true)
 	}
 	targets := slices.Concat(g.self.cfg.Join, g.self.cfg.Roster.gossipAddresses())
@@ -171,6 +171,9 @@ func (g *gossipView) otherHostOf(p discovery.Peer, seen descriptions) string {
 		at = g.self.cfg.Join[0]
 	}
 	host, _, _ := net.SplitHostPort(at)
+	if host != "" && routes.source == "" && len(g.self.cfg.Gossip.Peers()) > 1 {
+		host += " or through the member there"
+	}
 	isThere := func(other discovery.Peer) bool { return replacePort(other.Gossip, "") == replacePort(at, "") }
 	if p.Peer == "" || slices.Contains(routes.Told, at) || slices.ContainsFunc(g.self.cfg.Gossip.Peers(), isThere) {
 		return ""
