@@ -67,7 +67,9 @@ func TestK3sFollowsSecurityGuide(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks = slices.DeleteFunc(blocks, func(b guide.Block) bool { return b.Hidden || strings.Contains(b.Text, "--browser") })
+	blocks = slices.DeleteFunc(blocks, func(b guide.Block) bool {
+		return b.Language != "sh" || b.Hidden || strings.Contains(b.Text, "--browser")
+	})
 	_, all := newMachines(t, 1)
 	m := all[0]
 	m.copyInstaller()
