@@ -149,8 +149,9 @@ func (p *Port) route(c net.Conn, l *Listener, client *memory.Client) {
 	offersHTTP1 := false
 	decrypted, state, err := endTLS(c, l, p.notingOffer(&offersHTTP1))
 	if err != nil {
-		drop()
 		p.cfg.OnRejected(c.RemoteAddr(), err)
+		awaitAlertRead(c)
+		drop()
 		return
 	}
 	if state != nil {
@@ -192,6 +193,15 @@ func (p *Port) route(c net.Conn, l *Listener, client *memory.Client) {
 		_ = conn.Close()
 	case <-queue.closing:
 		_ = conn.Close()
+	}
+}
+
+// awaitAlertRead reads for a moment from a connection whose handshake has failed. With TLS 1.3, the client may be
+// sending its request already. A close would reset the connection, and curl would show that instead of the alert.
+func awaitAlertRead(c net.Conn) {
+	if half, ok := c.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+		_ = c.SetDeadline(time.Now().Add(time.Second))
+		_, _ = io.CopyN(io.Discard, c, 64<<10)
 	}
 }
 
