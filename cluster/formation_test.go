@@ -142,7 +142,7 @@ func TestAgreeToOneCoordinator(t *testing.T) {
 			hellos := []peer.Hello{first.local.Hello(), second.local.Hello(), common.local.Hello()}
 			form := func(from *board, cluster uint64) error {
 				req := formRequest{Cluster: cluster, Members: hellos}
-				return from.local.peers.ask(t.Context(), common.whoever(), "Form", req, new(struct{}))
+				return from.local.peers.ask(t.Context(), common.byAddress(), "Form", req, new(struct{}))
 			}
 			if _, err := first.local.formation.createCluster(nil); err != nil {
 				t.Fatal(err)
@@ -218,7 +218,7 @@ func TestFormRefused(t *testing.T) {
 			b.disk = c.id
 			founder.open()
 			b.open()
-			err := founder.local.peers.ask(t.Context(), b.whoever(), "Form", c.req, new(struct{}))
+			err := founder.local.peers.ask(t.Context(), b.byAddress(), "Form", c.req, new(struct{}))
 			if (err == nil) != (c.want == "") || err != nil && !contains(err.Error(), c.want) {
 				t.Errorf("got error %v, want %q", err, c.want)
 			}
@@ -288,7 +288,7 @@ func testMemberWithFoundersInLog(t *simT) {
 	}
 	hellos := []peer.Hello{{ID: 1}, {ID: 2}, {ID: 3}}
 	req := formRequest{Cluster: 8, Members: hellos}
-	err := bs[0].local.peers.ask(t.Context(), bs[2].whoever(), "Form", req, new(struct{}))
+	err := bs[0].local.peers.ask(t.Context(), bs[2].byAddress(), "Form", req, new(struct{}))
 	if err == nil || bs[2].identity().Cluster != 7 {
 		t.Errorf("request to form another cluster: got error %v, identity %+v; want an error, and cluster 7", err, bs[2].identity())
 	}

@@ -256,7 +256,7 @@ func TestServeJoin(t *testing.T) {
 			asker.open()
 			reply := new(joinReply)
 			c.req.Format = b.running().Membership().JoinFormat()
-			err := asker.local.peers.ask(t.Context(), b.whoever(), "Join", c.req, reply)
+			err := asker.local.peers.ask(t.Context(), b.byAddress(), "Join", c.req, reply)
 			if (err == nil) != (c.fail == "") || err != nil && !contains(err.Error(), c.fail) {
 				t.Fatalf("got error %v, want %q", err, c.fail)
 			}
@@ -270,7 +270,7 @@ func TestServeJoin(t *testing.T) {
 			if m := b.running().Membership().Member(9); c.last != nil && (m == nil || !c.last(m)) {
 				t.Errorf("the new member's record is wrong: %+v", m)
 			}
-			err = asker.local.peers.ask(t.Context(), b.whoever(), "Join", c.req, reply)
+			err = asker.local.peers.ask(t.Context(), b.byAddress(), "Join", c.req, reply)
 			if err != nil || !sameReply(reply, c.want) {
 				t.Errorf("second request: got %+v, %v; want the same answer", *reply, err)
 			}
@@ -306,7 +306,7 @@ func testJoinWithoutACluster(t *simT) {
 	b, asker := newBoard(t, "m1", 0xa1, nil), newBoard(t, "x", 9, nil)
 	b.open()
 	asker.open()
-	err := asker.local.peers.ask(t.Context(), b.whoever(), "Join", joinRequest{ID: 9}, new(joinReply))
+	err := asker.local.peers.ask(t.Context(), b.byAddress(), "Join", joinRequest{ID: 9}, new(joinReply))
 	if err == nil || !contains(err.Error(), "in no cluster yet") {
 		t.Errorf("got error %v, want one that says that the member is in no cluster", err)
 	}

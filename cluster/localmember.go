@@ -168,7 +168,7 @@ func (l *localMember) Hello() peer.Hello {
 	l.mu.Lock()
 	id, name := l.id, l.name
 	l.mu.Unlock()
-	ordinary, overlays := l.peerAddresses()
+	ordinary, overlays := l.ownAddresses()
 	return peer.Hello{
 		Protocol: peer.Protocol, ID: id.Member, Instance: l.instance, Cluster: id.Cluster,
 		Name: name, Version: l.cfg.Version, Address: addressOf(l.PeerURLs()), Restored: id.Restored, Board: l.cfg.Board,
@@ -176,8 +176,8 @@ func (l *localMember) Hello() peer.Hello {
 	}
 }
 
-// peerAddresses returns all addresses of this member's peer port; none if an operator has chosen the one to advertise.
-func (l *localMember) peerAddresses() (ordinary, overlays []string) {
+// ownAddresses returns all addresses of this member's peer port; none if an operator has chosen the one to advertise.
+func (l *localMember) ownAddresses() (ordinary, overlays []string) {
 	if len(l.cfg.PeerURLs) > 0 || l.cfg.Gossip == nil {
 		return nil, nil
 	}

@@ -398,5 +398,5 @@ func wantOneCluster(t *simT, bs ...*board) {
 	}
 }
 
-// whoever describes any process at the board's address.
-func (b *board) whoever() *Description { return &Description{route: peer.Route{Address: b.addr}} }
+// byAddress returns a description without an ID, so that any process at the address of the board is asked.
+func (b *board) byAddress() *Description { return &Description{route: peer.Route{Address: b.addr}} }

@@ -76,7 +76,7 @@ func (c *peerClient) addresses(id uint64) []string {
 		}
 	}
 	routes := c.self.cfg.Roster.routesTo(id)
-	own := slices.Concat(c.self.peerAddresses()) // bridges and LANs of different boards have the same ones
+	own := slices.Concat(c.self.ownAddresses()) // bridges and LANs of different boards have the same ones
 	isOwn := func(addr string) bool { return slices.Contains(own, addr) }
 	all := routes.ordered(gossiped, configured)
 	near := c.self.cfg.Roster.onNetwork(routes.Told)
