@@ -15,7 +15,8 @@ CHANNEL ?= stable
 MIRROR  ?= $(shell sed -n 's/^MIRROR=.*MIRROR:-\(.*\)}$$/\1/p' "$(DIST)/install.sh" 2>/dev/null)
 # What nobody asks for here, and a megabyte: traces of gRPC's own on a debug page,
 # manual pages of urfave/cli, HTTP/2 of net/http (package wire has its own, and all clients use HTTP/1.1).
-TAGS    := grpcnotrace,urfave_cli_no_docs,nethttpomithttp2
+# nopoints leaves out the points at which tests inject faults.
+TAGS    := grpcnotrace,urfave_cli_no_docs,nethttpomithttp2,nopoints
 # On amd64 the linker pads each function to 32 bytes. 8 bytes save half a megabyte, and keep the binary below its limit.
 ALIGN    = $(if $(filter amd64,$(shell $(GO) env GOARCH)),-funcalign=8)
 # Reads, writes and watches do not run through these packages. Without inlining they are 1.2 MB smaller.

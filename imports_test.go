@@ -20,6 +20,9 @@ type importRule struct {
 	allows []string
 }
 
+// pointPackage stands in for parts of os and sync, so every package may import it.
+const pointPackage = "internal/point"
+
 // allowedImports has the packages of the project that each package may import. A package may only import
 // packages that are further down in this table, so there are no cycles. Add a new import here, and remove one
 // that is no longer used.
@@ -204,6 +207,7 @@ var allowedImports = []importRule{
 	{"textfile", nil},
 	{"systemd", []string{"internal/wait"}},
 	{"internal/invariants", nil},
+	{pointPackage, nil},
 	{"internal/fileutil", nil},
 	{"internal/manual", nil},
 	{"internal/plural", nil},
@@ -271,7 +275,7 @@ func TestImportsFollowTheTable(t *testing.T) {
 		}
 		used := inProject(code[pkg])
 		for name, file := range used {
-			if !slices.Contains(allows, name) {
+			if !slices.Contains(allows, name) && name != pointPackage {
 				t.Errorf("%s: package %s imports limpet/%s, which the table does not allow", file, pkg, name)
 			}
 		}

@@ -12,11 +12,11 @@ import (
 	"path/filepath"
 	"slices"
 	"sort"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"limpet/backup"
+	"limpet/internal/point"
 )
 
 const (
@@ -62,7 +62,7 @@ func listBundles(ctx context.Context, place backup.Objects, line lineName) (all 
 type storedFiles struct {
 	forgotten atomic.Bool // the place may have lost the bundle
 
-	mu        sync.Mutex // held during StoreFiles, before Shipper.mu
+	mu        point.Mutex // held during StoreFiles, before Shipper.mu
 	version   uint64
 	rev       int64
 	at        time.Time

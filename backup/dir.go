@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -165,7 +166,7 @@ func (d Dir) Delete(_ context.Context, name string) error {
 		return noSuchName(name)
 	}
 	return WriteIn(d.Path, func() error {
-		err := os.Remove(d.File(name))
+		err := point.Remove(d.File(name))
 		if errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w as %s in %s; see limpet snapshot list", ErrNoSnapshot, name, d.Path)
 		}

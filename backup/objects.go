@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -178,7 +179,7 @@ func (f *folderObjects) Entries(ctx context.Context, folder string) ([]Entry, er
 // Remove implements Objects.
 func (f *folderObjects) Remove(ctx context.Context, name string) error {
 	return f.change(ctx, name, func(path string) error {
-		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTEMPTY) {
+		if err := point.Remove(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTEMPTY) {
 			return err
 		}
 		return nil

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -25,6 +26,9 @@ const partPattern = ".limpet-*" + partSuffix
 // newPart creates a part. It first removes the parts in the folder that no process writes any more, because
 // it was killed or the power failed.
 func newPart(dir string) (*part, error) {
+	if err := point.At(filepath.Join(dir, partPattern), "open"); err != nil {
+		return nil, err
+	}
 	_ = removeStaleParts(dir, partPattern) // if this fails, the space is missing, which checkSpace reports
 	for {
 		f, err := os.CreateTemp(dir, partPattern)
@@ -36,7 +40,7 @@ func newPart(dir string) (*part, error) {
 			return &part{f}, nil
 		}
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), err), f.Close(), os.Remove(f.Name()))
+			return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), err), f.Close(), point.Remove(f.Name()))
 		}
 		if err := f.Close(); err != nil {
 			return nil, err
@@ -66,13 +70,13 @@ func lockPart(f *os.File) (locked bool, err error) {
 }
 
 // remove removes the file.
-func (p *part) remove() error { return errors.Join(os.Remove(p.Name()), p.Close()) }
+func (p *part) remove() error { return errors.Join(point.Remove(p.Name()), p.Close()) }
 
 // moveTo syncs the file and moves it to path. If there already is a file, it is replaced, or moveTo returns
 // an error without replace. Files that root creates get the owner of the folder, who has to be able to read
 // them.
 func (p *part) moveTo(path string, replace bool) error {
-	if err := errors.Join(giveToOwnerOf(filepath.Dir(path), p.File), p.Sync()); err != nil {
+	if err := errors.Join(giveToOwnerOf(filepath.Dir(path), p.File), point.Sync(p.File)); err != nil {
 		return errors.Join(err, p.remove())
 	}
 	if err := CheckFile(path); err != nil {
@@ -80,7 +84,7 @@ func (p *part) moveTo(path string, replace bool) error {
 	}
 	rename := renameNew
 	if replace {
-		rename = os.Rename
+		rename = point.Rename
 	}
 	if err := rename(p.Name(), path); errors.Is(err, fs.ErrExist) {
 		return errors.Join(fmt.Errorf("%s already exists; give another name, or remove it", path), p.remove())
@@ -97,7 +101,7 @@ func (p *part) moveTo(path string, replace bool) error {
 // Before that, the old name must be gone: removing it as a stale part would free the blocks of the file.
 func (p *part) syncMove(dir string) error {
 	if isFAT(dir) {
-		if err := errors.Join(safefile.SyncDir(filepath.Dir(p.Name())), p.Sync()); err != nil {
+		if err := errors.Join(safefile.SyncDir(filepath.Dir(p.Name())), point.Sync(p.File)); err != nil {
 			return err
 		}
 	}
@@ -107,6 +111,9 @@ func (p *part) syncMove(dir string) error {
 // renameNew renames a file, and returns fs.ErrExist if there already is a file of the new name. NFS and some
 // others cannot do both in one step; there, a file that is created in the same moment is replaced.
 func renameNew(from, to string) error {
+	if err := point.At(from, "rename"); err != nil {
+		return err
+	}
 	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
 	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOSYS) {
 		return err
@@ -116,7 +123,7 @@ func renameNew(from, to string) error {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return os.Rename(from, to)
+	return point.Rename(from, to)
 }
 
 // CheckFile returns an error if path exists and is not a regular file. So a new file never replaces a folder,
@@ -146,12 +153,12 @@ func removeStaleParts(dir, pattern string) error {
 			continue
 		}
 		name := filepath.Join(dir, e.Name())
-		f, oerr := os.OpenFile(name, os.O_RDWR|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+		f, oerr := point.OpenFile(name, os.O_RDWR|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 		if oerr != nil {
 			continue // it was removed meanwhile, or belongs to another user
 		}
 		if fileutil.TryLock(f) == nil {
-			err = errors.Join(err, os.Remove(name))
+			err = errors.Join(err, point.Remove(name))
 		}
 		err = errors.Join(err, f.Close())
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -48,7 +49,7 @@ type localMember struct {
 	node     atomic.Pointer[raftfsm.Node] // nil until SetNode
 	wake     chan struct{}                // holds one element if bootstrapper or reconciler is to run now
 
-	identityMu sync.Mutex // held while the identity is changed and written; locked before mu
+	identityMu point.Mutex // held while the identity is changed and written; locked before mu
 
 	mu               sync.Mutex // guards the fields below
 	id               Identity

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"limpet/internal/point"
 	"limpet/sqlstore"
 )
 
@@ -40,8 +41,8 @@ func (f *fsm) roomForImage() int64 {
 // removeIncoming removes an image that cannot be used. The manifest is removed first: without it,
 // the next start ignores the image.
 func removeIncoming(dir string) error {
-	err := os.Remove(filepath.Join(dir, incomingName))
-	if e := os.Remove(filepath.Join(dir, imageName)); err == nil && !errors.Is(e, os.ErrNotExist) {
+	err := point.Remove(filepath.Join(dir, incomingName))
+	if e := point.Remove(filepath.Join(dir, imageName)); err == nil && !errors.Is(e, os.ErrNotExist) {
 		err = e
 	}
 	return err
@@ -58,7 +59,7 @@ func AdoptFile(dir, path string, owner uint64) error {
 	if errors.Is(err, os.ErrNotExist) {
 		// Without incoming.json, the image was not received completely.
 		for _, name := range []string{partialImageName, imageName} {
-			if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			if err := point.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 				return err
 			}
 		}
@@ -103,5 +104,5 @@ func (m *manifestStore) finishAdoption() error {
 	if err := m.setManifest(man); err != nil {
 		return err
 	}
-	return os.Remove(incoming)
+	return point.Remove(incoming)
 }

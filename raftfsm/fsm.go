@@ -10,6 +10,7 @@ import (
 
 	"limpet/auth"
 	"limpet/internal/invariants"
+	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/raftlog"
@@ -84,6 +85,7 @@ func (f *fsm) apply(logs []*raft.Log) {
 // of I9.
 func (f *fsm) applyUntilFull(logs []*raft.Log) int {
 	began := time.Now()
+	point.Step(f.cfg.Dir, "apply")
 	answers := f.answers
 	last, entryBytes := uint64(0), 0
 	for i, l := range logs {
@@ -110,8 +112,10 @@ func (f *fsm) applyUntilFull(logs []*raft.Log) int {
 		// Before Publish: clients of other members wait for the applied index, and may then use new
 		// permissions and tokens here.
 		f.publishEffects(f.state.TakeEffects())
+		point.Step(f.cfg.Dir, "publish keys")
 		commits := f.store.Writer().Publish(last)
 		invariants.Equal("I9: the view has the batch before anybody is told", f.store.Applied(), last)
+		point.Step(f.cfg.Dir, "tell watchers and clients")
 		if len(commits) > 0 && f.cfg.OnCommit != nil {
 			f.cfg.OnCommit(commits)
 		}
@@ -195,6 +199,7 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 
 // publishEffects makes changes other than those of keys visible to API calls, and calls OnEffects.
 func (f *fsm) publishEffects(e txn.Effects) {
+	point.Step(f.cfg.Dir, "publish records")
 	f.publishRecordBytes()
 	if e.Alarms {
 		f.publishAlarms()
@@ -225,6 +230,7 @@ func (f *fsm) publishAlarms() {
 }
 
 func (f *fsm) publishMembers() {
+	point.Step(f.cfg.Dir, "publish members")
 	m := &Membership{Members: f.state.Members(), Removed: f.state.Removed(), Rotation: f.state.Rotation()}
 	m.Cluster, m.Recovered = f.state.Cluster()
 	m.Backup = f.state.Backup()

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 
+	"limpet/internal/point"
 	"limpet/raftfsm/internal/transport"
 	"limpet/sqlstore"
 )
@@ -36,7 +37,7 @@ type imageFile struct {
 }
 
 func createImage(path string) (*imageFile, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := point.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +49,7 @@ func (i *imageFile) Write(p []byte) (int, error) {
 	i.newestBytes = append(i.newestBytes, p...)
 	if ripe := len(i.newestBytes) - sha256.Size; ripe > 0 {
 		i.sum.Write(i.newestBytes[:ripe])
-		if _, err := i.file.Write(i.newestBytes[:ripe]); err != nil {
+		if _, err := point.Write(i.file, i.newestBytes[:ripe]); err != nil {
 			return 0, err
 		}
 		i.newestBytes = append(i.newestBytes[:0], i.newestBytes[ripe:]...)
@@ -62,11 +63,11 @@ func (i *imageFile) finish(path string) error {
 	if !bytes.Equal(i.newestBytes, i.sum.Sum(nil)) {
 		return errors.Join(transport.ErrImageDamaged, i.remove())
 	}
-	if err := errors.Join(i.file.Sync(), i.file.Close()); err != nil {
-		return errors.Join(err, os.Remove(i.file.Name()))
+	if err := errors.Join(point.Sync(i.file), i.file.Close()); err != nil {
+		return errors.Join(err, point.Remove(i.file.Name()))
 	}
-	return os.Rename(i.file.Name(), path)
+	return point.Rename(i.file.Name(), path)
 }
 
 // remove closes and removes the file.
-func (i *imageFile) remove() error { return errors.Join(i.file.Close(), os.Remove(i.file.Name())) }
+func (i *imageFile) remove() error { return errors.Join(i.file.Close(), point.Remove(i.file.Name())) }

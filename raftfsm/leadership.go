@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/transport"
@@ -30,6 +31,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 		case <-n.ctx.Done():
 			return
 		case leads := <-notices:
+			point.Step(n.cfg.Dir, "note own leadership")
 			n.transport.ResetPeers()
 			if !leads {
 				n.leading.Store(false)
@@ -133,6 +135,7 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	if to == 0 || n.isWitness(id) || !n.transport.Peer(id).CanTakeCall(ctx, n.cfg.HeartbeatTimeout) {
 		return transport.ErrNoAnswer
 	}
+	point.Step(n.cfg.Dir, "hand over")
 	quit, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()

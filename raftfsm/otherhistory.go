@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/raftlog"
@@ -209,7 +210,7 @@ func setOtherHistoryAside(dir, path string, member uint64) error {
 		return err
 	}
 	for _, name := range []string{incomingName, manifestName, replacedName} {
-		if err := ignoreMissing(os.Remove(filepath.Join(dir, name))); err != nil {
+		if err := ignoreMissing(point.Remove(filepath.Join(dir, name))); err != nil {
 			return err
 		}
 		if err := safefile.SyncDir(dir); err != nil {
@@ -222,12 +223,12 @@ func setOtherHistoryAside(dir, path string, member uint64) error {
 // moveDatabase renames a database and SQLite's files beside it. It may be repeated after a crash.
 func moveDatabase(from, to string) error {
 	if _, err := os.Stat(from); err == nil {
-		if err := ignoreMissing(os.Remove(to + "-wal")); err != nil {
+		if err := ignoreMissing(point.Remove(to + "-wal")); err != nil {
 			return err
 		}
 	}
 	for _, suffix := range []string{"", "-wal", "-shm"} {
-		if err := ignoreMissing(os.Rename(from+suffix, to+suffix)); err != nil {
+		if err := ignoreMissing(point.Rename(from+suffix, to+suffix)); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/point"
 	"limpet/txn"
 )
 
@@ -77,6 +78,7 @@ func (n *Node) Servers() []Server {
 // AddServer adds a member to raft's configuration. If the member is in it already, voter makes it a
 // voter.
 func (n *Node) AddServer(id uint64, voter bool) error {
+	point.Step(n.cfg.Dir, "add to raft")
 	n.transport.Peer(serverID(id)).SetRemoved(false)
 	add := n.raft.AddNonvoter
 	if voter {
@@ -94,6 +96,7 @@ func (n *Node) AddServer(id uint64, voter bool) error {
 
 // RemoveServer removes a member from raft's configuration.
 func (n *Node) RemoveServer(id uint64) error {
+	point.Step(n.cfg.Dir, "remove from raft")
 	err := fromRaftError(awaitFuture(n.ctx, n.raft.RemoveServer(serverID(id), 0, changeTimeout)))
 	if err == nil {
 		n.transport.Peer(serverID(id)).SetRemoved(true)

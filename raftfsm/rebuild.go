@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 	"limpet/safefile"
 	"limpet/sqlstore"
 )
@@ -159,7 +160,7 @@ func finishRebuild(dir, path string, owner uint64) error {
 // start ignores the image.
 func removeRebuild(dir string) error {
 	for _, name := range []string{rebuildMarkerName, rebuildImageName, rebuildPartialName} {
-		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := point.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/txn"
 )
@@ -245,7 +246,7 @@ func lostPosition(s *raftlog.Survey, conf raftlog.Configuration, member, end uin
 func (r *logRepair) replaceManifest(man *manifest) error {
 	path := filepath.Join(r.cfg.Dir, manifestName)
 	if r.manifestLost {
-		_ = os.Remove(path + damage.AsideSuffix)
+		_ = point.Remove(path + damage.AsideSuffix)
 		_ = os.Link(path, path+damage.AsideSuffix)
 	}
 	if err := writeManifest(path, man); err != nil {

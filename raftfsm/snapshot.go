@@ -8,12 +8,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/sqlstore"
 )
@@ -75,7 +75,7 @@ type manifestStore struct {
 	dir      string
 	store    *sqlstore.Store
 	logs     *raftlog.Log
-	mu       sync.Mutex  // held while the manifest is written
+	mu       point.Mutex // held while the manifest is written
 	onBroken func(error) // called when the member must stop; may be nil
 
 	current atomic.Pointer[manifest] // nil if there is none

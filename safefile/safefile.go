@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/point"
 )
 
 // Owner is the user and group to which a file belongs.
@@ -40,17 +42,17 @@ func Write(path string, data []byte) error { return WriteFor(path, data, 0o600, 
 // of this process. It has its mode and owner before it gets its name.
 func WriteFor(path string, data []byte, mode os.FileMode, owner *Owner) error {
 	tmp := path + ".tmp"
-	if err := os.Remove(tmp); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := point.Remove(tmp); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	if keepExisting(path, data, mode, owner) {
 		return SyncDir(filepath.Dir(path)) // there may have been a crash after the rename
 	}
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := point.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
+	_, err = point.Write(f, data)
 	if owner != nil && err == nil {
 		err = f.Chown(owner.UID, owner.GID)
 	}
@@ -60,10 +62,10 @@ func WriteFor(path string, data []byte, mode os.FileMode, owner *Owner) error {
 			err = nil // the file was created with this mode, unless the file system has no modes, as FAT
 		}
 	}
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(err, point.Sync(f), f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(tmp, path); err != nil {
+	if err := point.Rename(tmp, path); err != nil {
 		return err
 	}
 	return SyncDir(filepath.Dir(path))
@@ -94,7 +96,7 @@ func SyncDir(path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return errors.Join(point.Sync(dir), dir.Close())
 }
 
 // WithoutPath returns the reason of a file error without the operation and the path, for sentences that

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+
+	"limpet/internal/point"
 )
 
 const (
@@ -71,7 +73,7 @@ func (a adoption) stage() error {
 	if err := os.Chmod(a.image, 0o600); err != nil {
 		return err
 	}
-	err := os.Rename(a.image, a.nextPath())
+	err := point.Rename(a.image, a.nextPath())
 	if errors.Is(err, syscall.EXDEV) {
 		err = a.copyImage()
 	}
@@ -90,7 +92,7 @@ func (a adoption) copyImage() error {
 	if err := syncFolder(a.path); err != nil { // otherwise a power cut could lose both files
 		return err
 	}
-	if err := os.Remove(a.image); err != nil {
+	if err := point.Remove(a.image); err != nil {
 		return err
 	}
 	return syncFolder(a.image)
@@ -161,7 +163,7 @@ func (a adoption) linkOld(suffix string) error {
 // install renames the image to path. If installed is true, the new database is in place, even if
 // err says that the folder could not be synced.
 func (a adoption) install() (installed bool, err error) {
-	if err := os.Rename(a.nextPath(), a.path); err != nil {
+	if err := point.Rename(a.nextPath(), a.path); err != nil {
 		return false, err
 	}
 	return true, syncFolder(a.path)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+
+	"limpet/internal/point"
 )
 
 // buildingSuffix is added to the name of a database until it is complete.
@@ -54,7 +56,7 @@ func (b *Builder) open(checksums bool) error {
 	if err := removeIfExists(b.tempPath()); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(b.tempPath(), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := point.OpenFile(b.tempPath(), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
@@ -164,7 +166,7 @@ func (b *Builder) Publish() error {
 		return fmt.Errorf("build %s: it was not finished", b.path)
 	}
 	b.finished = false
-	if err := os.Rename(b.tempPath(), b.path); err != nil {
+	if err := point.Rename(b.tempPath(), b.path); err != nil {
 		return err
 	}
 	return syncFolder(b.path)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"limpet/internal/invariants"
+	"limpet/internal/point"
 	"limpet/internal/wait"
 )
 
@@ -393,6 +394,9 @@ func (d *diskWriter) transaction(fn func() error) error {
 			return err
 		}
 	}
+	if err := point.At(d.s.cfg.Path, "commit"); err != nil {
+		return err
+	}
 	err := d.writeConn.transaction(fn)
 	d.observeCommit()
 	return err
@@ -428,6 +432,9 @@ func (d *diskWriter) checkpoint() error { return d.checkpointInMode("FULL", chec
 
 // checkpointInMode runs a checkpoint in one of SQLite's modes. After wait, it copies only what it can without waiting.
 func (d *diskWriter) checkpointInMode(mode string, wait time.Duration) error {
+	if err := point.At(d.s.cfg.Path, "checkpoint"); err != nil {
+		return err
+	}
 	d.sinceCheckpoint.bytes, d.sinceCheckpoint.flushes = 0, 0
 	_ = d.conn.exec(fmt.Sprintf("PRAGMA busy_timeout = %d", wait.Milliseconds()))
 	err := d.conn.exec("PRAGMA wal_checkpoint(" + mode + ")")

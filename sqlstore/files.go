@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"limpet/internal/point"
 )
 
 // copyFile copies a file and syncs the copy. The copy is named temp until it is complete.
@@ -15,16 +17,16 @@ func copyFile(from, to, temp string) error {
 		return err
 	}
 	defer func() { _ = in.Close() }()
-	out, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	out, err := point.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = io.Copy(out, in)
 	if err == nil {
-		err = out.Sync()
+		err = point.Sync(out)
 	}
 	if err = errors.Join(err, out.Close()); err == nil {
-		err = os.Rename(temp, to)
+		err = point.Rename(temp, to)
 	}
 	if err != nil {
 		return errors.Join(err, removeIfExists(temp))
@@ -41,14 +43,14 @@ func exists(file string) (bool, error) {
 }
 
 func renameIfExists(from, to string) error {
-	if err := os.Rename(from, to); !errors.Is(err, fs.ErrNotExist) {
+	if err := point.Rename(from, to); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
 func removeIfExists(file string) error {
-	if err := os.Remove(file); !errors.Is(err, fs.ErrNotExist) {
+	if err := point.Remove(file); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -59,7 +61,7 @@ func syncFile(file string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return errors.Join(point.Sync(f), f.Close())
 }
 
 func syncFolder(file string) error { return syncFile(filepath.Dir(file)) }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"limpet/internal/point"
 	"limpet/internal/wait"
 )
 
@@ -107,6 +108,9 @@ func (s *Store) read(fn func(*reader) error) error {
 		return err
 	}
 	defer s.releaseReader(r)
+	if err := point.At(s.cfg.Path, "read"); err != nil {
+		return err
+	}
 	s.diskWriter.noteRead()
 	err = fn(r)
 	if errors.Is(err, ErrUnreadable) {

@@ -11,6 +11,7 @@ import (
 	"unsafe"
 
 	"limpet/internal/memory"
+	"limpet/internal/point"
 )
 
 // Config has the settings of a store. Numbers and durations that are 0 get the default in their
@@ -163,7 +164,7 @@ func Open(cfg Config) (*Store, error) {
 		return nil, err
 	}
 	// SQLite gives its other files the mode of this one.
-	if f, err := os.OpenFile(cfg.Path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	if f, err := point.OpenFile(cfg.Path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, fmt.Errorf("unable to open %s: %w", cfg.Path, err)
 	} else if err := f.Close(); err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"os"
 	"syscall"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -33,7 +34,7 @@ var dropPageCache = func(path string) {
 // Nothing else may write to the database meanwhile. If the WAL cannot be read, the error is a Damage.
 func rewriteWAL(path string) error {
 	dropPageCache(path)
-	f, err := os.OpenFile(path+"-wal", os.O_RDWR, 0)
+	f, err := point.OpenFile(path+"-wal", os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return syncFolder(path)
 	}
@@ -56,7 +57,7 @@ func removeUnreadableWALIndex(path string) error {
 	if _, err := os.ReadFile(path + "-shm"); !errors.Is(err, syscall.EIO) {
 		return nil
 	}
-	return os.Remove(path + "-shm")
+	return point.Remove(path + "-shm")
 }
 
 // explainUnreadable adds cause and remedy to err if a file of the database cannot be read. SQLite

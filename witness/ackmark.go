@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 )
 
 // The mark says how far the last segment was acknowledged. Without it, records that the disk has zeroed or lost would
@@ -51,7 +52,7 @@ func readMark(path string, witness uint64, seg segment) (int64, error) {
 // writeMark notes that all records of seg are synced. It ignores errors, since the mark may be behind.
 func (s *store) writeMark(seg segment) {
 	if s.mark == nil {
-		s.mark, _ = os.OpenFile(s.path(markName), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+		s.mark, _ = point.OpenFile(s.path(markName), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	}
-	_, _ = s.mark.WriteAt(encodeMark(s.ID, seg), 0)
+	_, _ = point.WriteAt(s.mark, encodeMark(s.ID, seg), 0)
 }

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 	"limpet/trust"
 	"limpet/witness/link"
 )
@@ -36,7 +36,7 @@ type contacts struct {
 type contactFile struct {
 	file    damage.CopiedFile
 	current atomic.Pointer[contacts]
-	mu      sync.Mutex // held during a change
+	mu      point.Mutex // held during a change
 }
 
 // HasContacts reports whether a witness has started in dir before, so that it needs no invite.

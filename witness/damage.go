@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 	"limpet/safefile"
 	"limpet/witness/link"
 )
@@ -200,8 +201,8 @@ func (s *store) dropDamaged(commit uint64) error {
 // removeSegmentFile removes a file that is no longer in use, or sets it aside if it is damaged.
 func (s *store) removeSegmentFile(path string) {
 	if !s.hasFinding(path) {
-		_ = os.Remove(path)
-	} else if os.Rename(path, s.path(asideName)) == nil {
+		_ = point.Remove(path)
+	} else if point.Rename(path, s.path(asideName)) == nil {
 		s.damage.Repaired(path, "the boards have its entries; the file is set aside")
 	}
 }
@@ -212,7 +213,7 @@ func (s *store) mendMark() {
 	if _, err := readMark(path, 0, segment{}); err != nil {
 		s.damage.Found(path, safefile.WithoutPath(err))
 		s.closeTail()
-		if os.Remove(path) == nil {
+		if point.Remove(path) == nil {
 			s.damage.Repaired(path, "the file is removed; the next write makes it again")
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/internal/invariants"
+	"limpet/internal/point"
 	"limpet/safefile"
 	"limpet/witness/link"
 )
@@ -142,7 +143,12 @@ func newStore(dir string, maxBytes int64) *store {
 	return &store{dir: dir, maxBytes: maxBytes, sync: syncData, freeBytes: freeBytes}
 }
 
-func syncData(f *os.File) error { return os.NewSyscallError("fdatasync", unix.Fdatasync(int(f.Fd()))) }
+func syncData(f *os.File) error {
+	if err := point.At(f.Name(), "sync"); err != nil {
+		return err
+	}
+	return os.NewSyscallError("fdatasync", unix.Fdatasync(int(f.Fd())))
+}
 
 // freeBytes returns the free space on the disk of dir, or very much if that is unknown.
 func freeBytes(dir string) int64 {
@@ -284,7 +290,7 @@ func (s *store) beginSegment(sender uint64, h link.Head, batch []byte, commit ui
 			return err
 		}
 	}
-	if s.tail, err = os.OpenFile(s.path(seg.fileName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
+	if s.tail, err = point.OpenFile(s.path(seg.fileName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 		return err
 	}
 	if err := s.writeRecord(&seg, h, batch); err != nil {
@@ -311,6 +317,9 @@ func (s *store) writeRecord(seg *segment, h link.Head, batch []byte) error {
 		zeros = max(0, min(s.segmentBytes()/16, s.segmentBytes()-seg.Bytes-size))
 		parts = append(parts, make([]byte, zeros))
 	}
+	if err := point.At(s.tail.Name(), "write"); err != nil {
+		return err
+	}
 	out := io.NewOffsetWriter(s.tail, seg.Bytes)
 	for _, part := range parts {
 		if _, err := out.Write(part); err != nil {
@@ -329,6 +338,9 @@ func (s *store) read(index uint64) (fields []byte, last link.Position, err error
 	seg, ok := s.segmentOf(index)
 	if !ok {
 		return nil, last, fmt.Errorf("its log has no entry %d", index)
+	}
+	if err := point.At(s.path(seg.fileName()), "read"); err != nil {
+		return nil, last, err
 	}
 	last.Term = seg.Term
 	fields, last.Index, err = s.readBatches(seg, index, readBytes)

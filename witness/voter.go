@@ -7,10 +7,10 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"limpet/internal/point"
 	"limpet/witness/link"
 )
 
@@ -30,7 +30,7 @@ type voter struct {
 	log     *slog.Logger
 	summary atomic.Pointer[summary] // can be read while the disk hangs
 
-	mu        sync.Mutex // guards the fields below; held during writes, as raft handles one request at a time
+	mu        point.Mutex // guards the fields below; held during writes, as raft handles one request at a time
 	store     *store
 	diskErr   error // why the store must be loaded again
 	failedAt  time.Time

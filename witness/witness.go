@@ -16,6 +16,7 @@ import (
 
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
+	"limpet/internal/point"
 	"limpet/safefile"
 	"limpet/witness/link"
 )
@@ -110,7 +111,7 @@ func lockDir(dir string, mayCreate bool) (*os.File, error) {
 			return nil, err
 		}
 	}
-	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := point.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("the data directory %s cannot be used: %w", dir, safefile.WithoutPath(err))
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"syscall"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -174,7 +175,7 @@ func (f CopiedFile) lacksOnlySeal(content []byte) bool {
 
 // RemoveCopy removes the copy durably. The versions so far then do not count as earlier ones after the next Write.
 func (f CopiedFile) RemoveCopy() error {
-	if err := os.Remove(f.Path + CopySuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := point.Remove(f.Path + CopySuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return safefile.SyncDir(filepath.Dir(f.Path))

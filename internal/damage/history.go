@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -48,7 +49,7 @@ type History struct {
 	path string
 	log  *slog.Logger
 
-	fileMu sync.Mutex // held while the file is written; locked before mu
+	fileMu point.Mutex // held while the file is written; locked before mu
 
 	mu      sync.Mutex // guards the fields below
 	summary Summary

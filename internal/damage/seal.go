@@ -9,6 +9,7 @@ import (
 	"os"
 	"syscall"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -119,7 +120,7 @@ func ExamineSealed(path string) []Finding {
 // DropIfDamaged sets a sealed file aside if it is damaged. It is for files that the program can do without.
 func (h *History) DropIfDamaged(path string) error {
 	for _, f := range ExamineSealed(path) {
-		err := os.Rename(path, path+AsideSuffix) // first, since path may be the file that Found writes
+		err := point.Rename(path, path+AsideSuffix) // first, since path may be the file that Found writes
 		h.Found(path, errors.New(f.What))
 		if err != nil {
 			return err

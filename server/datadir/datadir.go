@@ -12,6 +12,7 @@ import (
 
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -46,7 +47,7 @@ type Dir struct {
 	lock *os.File
 	lost error // see LostIdentity
 
-	saveMu sync.Mutex // held while the identity is written; locked before mu
+	saveMu point.Mutex // held while the identity is written; locked before mu
 
 	mu sync.Mutex // guards id
 	id Identity

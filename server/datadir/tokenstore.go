@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
+	"limpet/internal/point"
 	"limpet/trust"
 )
 
@@ -17,7 +17,7 @@ type TokenStore struct {
 	onChanged func()
 
 	// mu is held while the tokens change and are written. It guards tokens.
-	mu     sync.Mutex
+	mu     point.Mutex
 	tokens *Tokens
 }
 

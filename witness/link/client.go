@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"limpet/internal/point"
 	"limpet/internal/wait"
 )
 
@@ -26,8 +27,8 @@ type Client struct {
 	stream  stream
 	closed  chan struct{} // closed when Run has read its last response
 
-	batchMu sync.Mutex // held while a batch is sent; locked before sendMu
-	sendMu  sync.Mutex // held while a request is sent; locked before mu
+	batchMu point.Mutex // held while a batch is sent; locked before sendMu
+	sendMu  point.Mutex // held while a request is sent; locked before mu
 
 	mu       sync.Mutex // guards the fields below
 	pending  []call     // without a response, the oldest first

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/point"
 )
 
 // largeRecordBytes is the mean size of records from which a segment needs no zeros. A sync of a file that has grown
@@ -21,7 +23,7 @@ type appender struct {
 	vfs      *walFS
 	rotating sync.WaitGroup
 
-	mu   sync.Mutex // guards tail, and is held while that is written or replaced
+	mu   point.Mutex // guards tail, and is held while that is written or replaced
 	tail tail
 }
 

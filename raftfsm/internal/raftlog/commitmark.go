@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/safefile"
 )
@@ -44,6 +45,7 @@ type markFile interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
+	Name() string
 }
 
 const (
@@ -56,7 +58,7 @@ const (
 
 // OpenCommitMark opens the mark next to the log in dir.
 func OpenCommitMark(dir string) (*CommitMark, error) {
-	f, err := os.OpenFile(filepath.Join(dir, commitMarkName), os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := point.OpenFile(filepath.Join(dir, commitMarkName), os.O_RDWR|os.O_CREATE, 0o600)
 	return &CommitMark{file: f}, err
 }
 
@@ -100,7 +102,9 @@ func (m *CommitMark) write() {
 		binary.BigEndian.PutUint64(m.buf[0:], p.Index)
 		binary.BigEndian.PutUint64(m.buf[8:], p.Term)
 		binary.BigEndian.PutUint32(m.buf[16:], crc32.ChecksumIEEE(m.buf[:16]))
-		_, _ = m.file.WriteAt(m.buf[:], 0)
+		if point.At(m.file.Name(), "write") == nil {
+			_, _ = m.file.WriteAt(m.buf[:], 0)
+		}
 		m.mu.Lock()
 	}
 	close(m.written)
@@ -172,7 +176,7 @@ func ReadCommitMark(dir string) (Position, *Damage) {
 
 // RemoveCommitMark removes the mark in dir, if there is one.
 func RemoveCommitMark(dir string) error {
-	if err := os.Remove(filepath.Join(dir, commitMarkName)); !errors.Is(err, os.ErrNotExist) {
+	if err := point.Remove(filepath.Join(dir, commitMarkName)); !errors.Is(err, os.ErrNotExist) {
 		return errors.Join(err, safefile.SyncDir(dir))
 	}
 	return nil

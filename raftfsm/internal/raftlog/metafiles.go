@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -262,17 +263,17 @@ func (f *metaFile) steps(transaction uint64, content buckets) []func() error {
 // writeAt writes data and syncs it.
 func (f *metaFile) writeAt(data []byte, offset int64) error {
 	if f.file == nil {
-		file, err := os.OpenFile(f.path, os.O_RDWR, 0)
+		file, err := point.OpenFile(f.path, os.O_RDWR, 0)
 		if err != nil {
 			return err
 		}
 		_ = file.Chmod(0o600) // bbolt made it readable for all users; some file systems have no modes
 		f.file = file
 	}
-	if _, err := f.file.WriteAt(data, offset); err != nil {
+	if _, err := point.WriteAt(f.file, data, offset); err != nil {
 		return err
 	}
-	return f.file.Sync()
+	return point.Sync(f.file)
 }
 
 func (m *metaFiles) close() (err error) {

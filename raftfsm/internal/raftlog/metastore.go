@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -19,7 +19,7 @@ type metaStore struct {
 	// Set by Open if the end of the log may be only in the page cache: the error of the disk.
 	unsynced error
 
-	mu     sync.Mutex // held while the files are written; guards the fields below
+	mu     point.Mutex // held while the files are written; guards the fields below
 	files  *metaFiles
 	closed bool
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -56,7 +57,7 @@ func (s *Survey) Repair(first, last uint64, lost Position) (err error) {
 		c.notes.Lost = lost
 	})
 	if err == nil {
-		setAside(s.dir, unused, os.Rename)
+		setAside(s.dir, unused, point.Rename)
 	}
 	return err
 }

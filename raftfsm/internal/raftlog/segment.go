@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -98,6 +99,9 @@ func (s *segment) read(at place, last uint64) ([]byte, error) {
 	f, err := s.open()
 	if err != nil && !errors.Is(err, os.ErrNotExist) && !damage.IsReadError(err) {
 		return nil, err
+	}
+	if err == nil {
+		err = point.At(s.path, "read")
 	}
 	var payload []byte
 	if err == nil {

@@ -3,13 +3,13 @@ package raftlog
 import (
 	"cmp"
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -150,7 +150,7 @@ func (s *segments) deleteUnlisted(all []segmentInfo, list segmentList) {
 		if seg != nil {
 			seg.close()
 		}
-		_ = os.Remove(filepath.Join(s.dir, info.fileName()))
+		_ = point.Remove(filepath.Join(s.dir, info.fileName()))
 		hasDeleted = true
 	}
 	if hasDeleted {

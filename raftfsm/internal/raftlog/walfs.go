@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -77,7 +78,7 @@ func (w *walFS) renameSpare(path string, size int64) error {
 			return err
 		}
 	}
-	return os.Rename(spare, path)
+	return point.Rename(spare, path)
 }
 
 // takeSpare waits for the spare segment that is being prepared. It reports whether a complete one
@@ -113,7 +114,7 @@ func (w *walFS) prepareSpare(recordBytes int64) {
 	go func() {
 		defer close(done)
 		if err := writeZeros(path, w.size, piece); err != nil {
-			_ = os.Remove(path) // create will try again, and return the error
+			_ = point.Remove(path) // create will try again, and return the error
 		}
 	}()
 }
@@ -122,12 +123,12 @@ func (w *walFS) prepareSpare(recordBytes int64) {
 func (w *walFS) close() {
 	spare := filepath.Join(w.dir, spareName)
 	w.takeSpare(spare)
-	_ = os.Remove(spare)
+	_ = point.Remove(spare)
 }
 
 // open opens a segment for writing.
 func (w *walFS) open(info segmentInfo) (*walFile, error) {
-	f, err := os.OpenFile(filepath.Join(w.dir, info.fileName()), os.O_RDWR, 0)
+	f, err := point.OpenFile(filepath.Join(w.dir, info.fileName()), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -200,6 +201,9 @@ const maxPieces = 1024
 
 // writePieces writes the pieces one after the other at offset, and may change the slice. Tests replace it.
 var writePieces = func(f *os.File, pieces [][]byte, offset int64) (written int64, _ error) {
+	if err := point.At(f.Name(), "write"); err != nil {
+		return 0, err
+	}
 	for len(pieces) > 0 {
 		n, err := unix.Pwritev(int(f.Fd()), pieces[:min(len(pieces), maxPieces)], offset+written)
 		if errors.Is(err, unix.EINTR) {
@@ -222,6 +226,9 @@ var writePieces = func(f *os.File, pieces [][]byte, offset int64) (written int64
 
 // Fdatasync makes the data of a file durable. Tests replace it by a function that fails.
 var Fdatasync = func(f *os.File) error {
+	if err := point.At(f.Name(), "sync"); err != nil {
+		return err
+	}
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {
 			return err
@@ -231,7 +238,7 @@ var Fdatasync = func(f *os.File) error {
 
 // writeZeros creates a file with size zeros, piece bytes at a time, and syncs it.
 func writeZeros(path string, size int64, piece int) (err error) {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := point.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -239,7 +246,7 @@ func writeZeros(path string, size int64, piece int) (err error) {
 	zeros := make([]byte, piece)
 	for done := int64(0); done < size; {
 		n := min(int64(len(zeros)), size-done)
-		if _, err := f.Write(zeros[:n]); err != nil {
+		if _, err := point.Write(f, zeros[:n]); err != nil {
 			return err
 		}
 		if done += n; done%zeroSyncBytes == 0 {
@@ -248,5 +255,5 @@ func writeZeros(path string, size int64, piece int) (err error) {
 			}
 		}
 	}
-	return f.Sync()
+	return point.Sync(f)
 }

@@ -1,0 +1,57 @@
+//go:build !nopoints
+
+package point
+
+import "sync"
+
+// Hook, if set, is called at each point, and returns the result of At. Only an init function may set it.
+var Hook func(path, name string, isStep bool) error
+
+// At is called before an operation on the file at path. If it returns an error, the operation fails with it.
+func At(path, operation string) error {
+	if Hook == nil {
+		return nil
+	}
+	return Hook(path, operation, false)
+}
+
+// Step is called before a step that needs no disk and cannot fail. path is any file or folder of the member.
+func Step(path, name string) {
+	if Hook != nil {
+		_ = Hook(path, name, true)
+	}
+}
+
+// Mutex is for locks that are held at a point. A simulated clock advances while a goroutine waits for it, and stands
+// still while one waits for a sync.Mutex.
+type Mutex struct {
+	mu       sync.Mutex // guards the fields below
+	unlocked sync.Cond
+	next     uint64 // the ticket of the next call of Lock
+	owner    uint64 // the ticket that has the lock, or gets it next
+}
+
+// Lock is like that of sync.Mutex.
+func (m *Mutex) Lock() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.unlocked.L == nil {
+		m.unlocked.L = &m.mu
+	}
+	ticket := m.next
+	m.next++
+	for m.owner != ticket {
+		m.unlocked.Wait()
+	}
+}
+
+// Unlock is like that of sync.Mutex.
+func (m *Mutex) Unlock() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.owner == m.next {
+		panic("point: unlock of unlocked mutex")
+	}
+	m.owner++
+	m.unlocked.Broadcast()
+}
