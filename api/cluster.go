@@ -14,6 +14,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"limpet/internal/wait"
@@ -215,13 +217,25 @@ func callLeader[Req proto.Message, Resp any, PResp interface {
 		switch {
 		case err == nil:
 			return resp, nil
-		case !errors.Is(err, raftfsm.ErrNoLeader) && !errors.Is(err, raftfsm.ErrNotLeader):
+		case !mayRepeat(req, err):
 			return nil, s.ownTimeout(ctx, err)
 		}
 		if !wait.Sleep(tctx.Done(), retryInterval) {
 			return nil, cmp.Or(ctx.Err(), raftfsm.ErrNoLeader)
 		}
 	}
+}
+
+// mayRepeat reports whether a call of the leader is made again after err. Only a request that does no harm twice is
+// repeated if a leader may have got it.
+func mayRepeat(req proto.Message, err error) bool {
+	switch req.(type) {
+	case *pb.LeaseKeepAliveRequest, *pb.LeaseTimeToLiveRequest:
+		if errors.Is(err, raftfsm.ErrLeaderChanged) || status.Code(err) == codes.Unavailable {
+			return true
+		}
+	}
+	return errors.Is(err, raftfsm.ErrNoLeader) || errors.Is(err, raftfsm.ErrNotLeader)
 }
 
 func callLeaderOnce[Req proto.Message, Resp any, PResp interface {

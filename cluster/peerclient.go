@@ -85,7 +85,11 @@ func (c *peerClient) addresses(id uint64) []string {
 	return slices.DeleteFunc(union(filter(all, isNear), all), isOwn)
 }
 
-// callLeader calls a method of the leader.
+// leaderCheckPause is the time between two checks whether the member that was called still leads.
+const leaderCheckPause = 50 * time.Millisecond
+
+// callLeader calls a method of the leader. A leader without power closes no connection. So the call ends with
+// raftfsm.ErrLeaderChanged when another member leads. It may have had its effect then.
 func (c *peerClient) callLeader(ctx context.Context, method string, req, resp proto.Message) error {
 	n := c.self.node.Load()
 	if n == nil {
@@ -95,7 +99,21 @@ func (c *peerClient) callLeader(ctx context.Context, method string, req, resp pr
 	if leader == 0 || n.Membership().WasRemoved(leader) { // the members that are left will elect another one
 		return raftfsm.ErrNoLeader
 	}
-	return fromWire(c.port.Invoke(ctx, leader, memberPath+method, req, resp))
+	call, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// Owner: this call; ends with it.
+	go func() {
+		for wait.Sleep(call.Done(), leaderCheckPause) {
+			if now := n.Leader(); now != 0 && now != leader {
+				cancel()
+			}
+		}
+	}()
+	err := c.port.Invoke(call, leader, memberPath+method, req, resp)
+	if err != nil && call.Err() != nil && ctx.Err() == nil {
+		return raftfsm.ErrLeaderChanged
+	}
+	return fromWire(err)
 }
 
 // propose implements raftfsm.Peers. The message is the term in 8 bytes, big-endian, and the entry.

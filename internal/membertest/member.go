@@ -163,6 +163,13 @@ func (m *Member) Stop() {
 	}
 }
 
+// Kill ends a simulated member as SIGKILL does. Do not call Stop afterwards.
+func (m *Member) Kill() {
+	m.Host.Kill()
+	_ = m.server.Stop() // it can write nothing any more
+	m.server = nil
+}
+
 // Failed returns a channel with the error that makes the member unable to go on.
 func (m *Member) Failed() <-chan error { return m.server.Failed() }
 
