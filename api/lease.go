@@ -145,27 +145,19 @@ func (s *Server) LeadKeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest)
 	return &pb.LeaseKeepAliveResponse{ID: r.ID, TTL: ttl}, nil
 }
 
-// confirmUnknown waits until this leader may tell a client that it has no such lease. The grant may be committed and
-// not applied here yet, while a follower has already answered it.
-func (s *Server) confirmUnknown(ctx context.Context, id int64) error {
-	if err := s.cfg.Store.WaitApplied(ctx, s.cfg.Node.Committed()); err != nil {
-		return err
-	}
-	return s.awaitLeaseEnd(ctx, id)
-}
-
-// awaitLeaseEnd returns when a lease without keys that has expired is revoked, or this member has ceased to lead.
-// With the ID allLeases, it does that for each lease.
+// confirmUnknown waits until this leader may tell a client that it has no such lease. With the ID allLeases, it does
+// that for each lease. It returns raftfsm.ErrNotLeader if this member ceases to lead first.
 //
-// The revocation of such a lease waits for the next write. Until it is committed, a new leader would give the lease
-// its full time again. So no client must be told earlier that the lease is gone.
-func (s *Server) awaitLeaseEnd(ctx context.Context, id int64) error {
+//   - The grant may be committed and not applied here yet, while a follower has already answered it.
+//   - An expired lease must be revoked first. Until then, a new leader would give it its full time again.
+func (s *Server) confirmUnknown(ctx context.Context, id int64) error {
+	committed := s.cfg.Node.Committed()
 	ids := []int64{id}
 	if id == allLeases {
 		ids = s.cfg.Lease.Leases()
 	}
 	for _, id := range ids {
-		for s.cfg.Lease.HasExpired(id) && s.hasNoKeys(id) {
+		for s.cfg.Store.Applied() < committed || s.cfg.Lease.HasExpired(id) {
 			if !s.cfg.Node.Leading() {
 				return raftfsm.ErrNotLeader
 			}

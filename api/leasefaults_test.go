@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -71,5 +72,24 @@ func TestChangeOfMembersEndsWithItsLeader(t *testing.T) {
 		if !errors.Is(err, rpctypes.ErrGRPCLeaderChanged) {
 			t.Errorf("got %v, want %v", err, rpctypes.ErrGRPCLeaderChanged)
 		}
+	})
+}
+
+// TestLeaseWithKeysIsGoneOnlyWhenRevoked cuts a leader off just before a lease expires, so that it cannot revoke it.
+func TestLeaseWithKeysIsGoneOnlyWhenRevoked(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		members := startWithLease(t, network, 3)
+		time.Sleep(testTTL*time.Second - 10*time.Millisecond)
+		network.Isolate(members[0].Host)
+		time.Sleep(20 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		stream, err := pb.NewLeaseClient(members[0].Conn).LeaseKeepAlive(ctx)
+		membertest.Must(t, err)
+		membertest.Must(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: testLease}))
+		if resp, err := stream.Recv(); err == nil {
+			t.Errorf("got the TTL %d from the old leader, want no answer", resp.TTL)
+		}
+		renewFor(t, members[1], time.Second)
 	})
 }
