@@ -167,6 +167,7 @@ func (a *appender) beginSegment(base uint64, keepOlder bool) error {
 		zeros = 0
 	}
 	t.retired = true
+	used := (t.end + blockBytes - 1) / blockBytes * blockBytes // whole blocks, so that no record is written again
 	err := a.segments.changeList(func(list *segmentList) {
 		list.Segments = slices.DeleteFunc(list.Segments, func(info segmentInfo) bool {
 			return !keepOlder || info.MinIndex >= base
@@ -176,12 +177,17 @@ func (a *appender) beginSegment(base uint64, keepOlder bool) error {
 			last.MaxIndex = base - 1
 			if last.ID == t.info.ID {
 				last.IndexStart, last.SealTime = t.info.IndexStart, time.Now()
+				last.SizeLimit = min(last.SizeLimit, uint32(used))
 			}
 		}
 		list.addTail(base, zeros)
 	})
 	if err != nil {
 		return err
+	}
+	if t.file != nil && used < t.file.zeros {
+		// Not before the list has changed: a short tail is damage. If the zeros stay, the next start counts them.
+		_ = t.file.Truncate(used)
 	}
 	a.closeFile()
 	return a.createTail(a.segments.meta.read().state.tail())

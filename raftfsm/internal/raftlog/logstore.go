@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,6 +30,10 @@ var SegmentBytes = func() int64 {
 
 // SampleBytes is how many bytes of the log lie between two samples.
 const SampleBytes = 256 << 10
+
+// shortSegmentDivisor says which part of SegmentBytes a segment counts at least. So the bound of the log also bounds
+// the number of its files, which are all open.
+const shortSegmentDivisor = 4
 
 // writeTimesKept is the number of writes whose durations are remembered.
 const writeTimesKept = 128
@@ -187,7 +193,9 @@ func (l *Log) sampleSegments() {
 	total := int64(0)
 	for _, info := range l.meta.read().state.Segments {
 		l.samples = append(l.samples, sample{info.MinIndex, total})
-		total += int64(info.IndexStart)
+		if file, err := os.Stat(filepath.Join(l.dir, info.fileName())); err == nil && !info.SealTime.IsZero() {
+			total += max(file.Size(), l.vfs.size/shortSegmentDivisor)
+		}
 	}
 	l.bytesWritten.Store(total + l.appender.tail.end)
 }
@@ -331,13 +339,11 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	}
 	if to >= last {
 		l.recent.dropUpTo(last)
-		l.mu.Lock()
-		l.samples = nil
-		l.mu.Unlock()
 		err := l.appender.cut(from)
 		if err != nil {
 			l.writeFailed.Store(true)
 		}
+		l.noteCut()
 		return err
 	}
 	if to = l.trimPoint(to); to < from {
@@ -345,6 +351,21 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	}
 	l.recent.dropUpTo(to)
 	return l.trim(to)
+}
+
+// noteCut corrects the samples after the newest entries were removed. Their bytes still count, since they
+// stay in the segment that the cut has sealed.
+func (l *Log) noteCut() {
+	total := l.bytesWritten.Add(l.vfs.size / shortSegmentDivisor)
+	last, _ := l.LastIndex() // it fails only if the log is closed
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.samples = slices.DeleteFunc(l.samples, func(s sample) bool { return s.index >= last })
+	l.samples = append(l.samples, sample{last, total})
+	if last == 0 {
+		l.samples = nil
+		l.bytesAtTrim.Store(total)
+	}
 }
 
 // trimPoint returns the highest index, up to upTo, that can be removed while keepBytes stay; 0 if

@@ -336,3 +336,51 @@ func TestReadDuringTrimIsNoDamage(t *testing.T) {
 		}
 	}
 }
+
+// A leader that is cut off now and then loses the end of its log each time. The test trims as a member does.
+func TestLogStaysBoundedIfItsEndIsCutOften(t *testing.T) {
+	for name, c := range map[string]struct {
+		kept, cut uint64 // entries in each round
+		restarts  bool
+	}{
+		"quiet": {1, 1, false}, "busy": {20, 1, false}, "long ends": {1, 25, false}, "restarts": {1, 1, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const bound, maxSegments = 2 << 20, 20
+			dir := sim.TempDir(t)
+			l, last := openTestLog(t, dir, bound/4), uint64(0)
+			for round := range 50 {
+				l.append(last+1, last+c.kept+c.cut)
+				last += c.kept
+				l.deleteRange(last+1, last+c.cut)
+				if c.restarts {
+					_ = l.Close()
+					l = openTestLog(t, dir, bound/4)
+				}
+				if first, _ := l.span(); l.BytesSinceTrim() > bound/2 {
+					l.deleteRange(first, last-1)
+				}
+				if size, n := segmentsSize(t, dir), countSegments(t, dir); size > bound || n > maxSegments {
+					t.Fatalf("round %d: %d bytes in %d files, limit %d in %d", round, size, n, bound, maxSegments)
+				}
+			}
+			s, err := Examine(t.Context(), dir, Scope{})
+			if err != nil || len(s.Findings) > 0 || s.Last != last || s.First == last {
+				t.Errorf("got %+v, %v; want several good entries up to %d", s, err, last)
+			}
+		})
+	}
+}
+
+func segmentsSize(t *testing.T, dir string) (size int64) {
+	t.Helper()
+	files, _ := filepath.Glob(filepath.Join(dir, "*.wal"))
+	for _, file := range files {
+		info, err := os.Stat(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		size += info.Size()
+	}
+	return size
+}

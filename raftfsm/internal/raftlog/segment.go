@@ -27,7 +27,7 @@ type segmentInfo struct {
 	Codec                uint64
 	IndexStart           uint64 // offset of the payload of the index frame; set with SealTime
 	CreateTime, SealTime time.Time
-	SizeLimit            uint32 // the file has at least this size: it was created with so many zeros
+	SizeLimit            uint32 // the file has at least this size: the tail was created with so many zeros
 }
 
 const segmentNameFormat = "%020d-%016x.wal"
