@@ -89,7 +89,7 @@ func filePosition(path string) position {
 	if present, err := exists(path); err != nil || !present {
 		return emptyPosition
 	}
-	dropPageCache(path) // as in Open
+	distrustCaches(path)
 	c, err := openConn(path, []string{"busy_timeout = 1000"})
 	if err != nil {
 		return emptyPosition

@@ -152,8 +152,7 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.JournalBytes > 0 {
 		s.journal = &Journal{s: s, grown: make(chan struct{}, 1), maxBytes: cfg.JournalBytes}
 	}
-	// Before SQLite reads its WAL: it must not find a transaction that only the page cache has.
-	dropPageCache(cfg.Path)
+	distrustCaches(cfg.Path)
 	if err := cleanUpAdoption(cfg.Path); err != nil {
 		return nil, fmt.Errorf("finish what a crash left of an adoption: %w", err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"limpet/internal/point"
 	"limpet/safefile"
+	"limpet/sqlstore/internal/walindex"
 )
 
 // syncWAL syncs SQLite's WAL. Tests replace it to make it fail.
@@ -21,6 +22,13 @@ var syncWAL = (*os.File).Sync
 var dropPageCache = func(path string) {
 	safefile.DropPageCache(path + "-wal")
 	safefile.DropPageCache(path)
+}
+
+// distrustCaches must be called before the database at path is opened for writing. SQLite must not find a transaction
+// that only the page cache has, nor rely on a -shm file that another process has kept.
+func distrustCaches(path string) {
+	dropPageCache(path)
+	walindex.BecomeOwner()
 }
 
 // rewriteWAL writes the WAL of the database at path again, in place, and syncs it.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -150,4 +151,118 @@ func TestStoreSeesWhatTheShellWrites(t *testing.T) {
 	sh.want(sqlCountRows, 40)
 	sh.want("SELECT count(*) FROM mine;", 3)
 	sh.want("PRAGMA integrity_check;", "ok")
+}
+
+// indexFile is the -shm file of a store. It stays open, since closing it would drop SQLite's locks on it.
+type indexFile struct {
+	t    *testing.T
+	file *os.File
+}
+
+func openIndexFile(t *testing.T, s *Store) indexFile {
+	file, err := os.OpenFile(s.cfg.Path+"-shm", os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = file.Close() })
+	return indexFile{t, file}
+}
+
+func (f indexFile) read(at, size int) []byte {
+	data := make([]byte, size)
+	if _, err := f.file.ReadAt(data, int64(at)); err != nil {
+		f.t.Fatal(err)
+	}
+	return data
+}
+
+func (f indexFile) write(at int, data []byte) {
+	if _, err := f.file.WriteAt(data, int64(at)); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func checkpointNow(t *testing.T, s *Store) {
+	t.Helper()
+	if err := s.diskWriter.do(t.Context(), s.diskWriter.checkpoint); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDamagedWALIndexSpoilsNothing(t *testing.T) {
+	const block, region = 4096, 32768
+	damages := map[string]func(f indexFile, older []byte){
+		"older block":  func(f indexFile, older []byte) { f.write(0, older[:block]) },
+		"older tables": func(f indexFile, older []byte) { f.write(block, older[block:]) },
+		"older file":   func(f indexFile, older []byte) { f.write(0, older) },
+		"zeros":        func(f indexFile, _ []byte) { f.write(0, make([]byte, block)) },
+	}
+	for at := 0; at < 152; at += 4 {
+		damages[fmt.Sprint("bit at ", at)] = func(f indexFile, _ []byte) { f.write(at, []byte{f.read(at, 1)[0] ^ 16}) }
+	}
+	for name, damage := range damages {
+		t.Run(name, func(t *testing.T) {
+			s := newStore(t, Config{TailBytes: -1, CacheBytes: -1})
+			sh, f := openShell(t, s), openIndexFile(t, s)
+			for _, next := range []string{"write", "read", "checkpoint", "restart"} {
+				flushRows(t, s, 10)
+				older := f.read(0, region)
+				flushRows(t, s, 10)
+				sh.want(sqlCountRows, s.Rev()-1) // while the shell has the file open, a restart keeps it
+				if next == "restart" {
+					_ = s.Close()
+				}
+				damage(f, older)
+				switch next {
+				case "read":
+					get(t, s, "key", s.Rev())
+				case "checkpoint":
+					checkpointNow(t, s)
+				case "restart":
+					s = newStore(t, s.cfg)
+				}
+				flushRows(t, s, 1)
+				sh.want(sqlCountRows, s.Rev()-1)
+				checkpointNow(t, s)
+				if err := s.Check(t.Context()); err != nil {
+					t.Fatalf("damage before a %s: %v", next, err)
+				}
+			}
+			sh.want(sqlCountRows, 4*21)
+			sh.want("PRAGMA integrity_check;", "ok")
+		})
+	}
+}
+
+// The mark of a reader keeps checkpoints from overwriting the pages that it needs.
+func TestDamagedMarkKeepsTheSnapshot(t *testing.T) {
+	s := newStore(t, Config{TailBytes: -1})
+	flushRows(t, s, 50)
+	checkpointNow(t, s)
+	flushRows(t, s, 1)
+	err := s.inSnapshot(t.Context(), func(c *conn, at position) error {
+		openIndexFile(t, s).write(104, slices.Repeat([]byte{0xff}, 16))
+		compact(t, s, s.Rev())
+		waitCompacted(t, s)
+		flushRows(t, s, 50)
+		checkpointNow(t, s)
+		return checkStructure(t.Context(), c, at)
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// An index that is built from an empty WAL has the salt 0, and so have the next frames.
+func TestDamagedIndexOfAnEmptyWAL(t *testing.T) {
+	s := newStore(t, Config{TailBytes: -1})
+	flushRows(t, s, 1)
+	if err := s.diskWriter.do(t.Context(), func() error { return emptyWAL(s.diskWriter.conn) }); err != nil {
+		t.Fatal(err)
+	}
+	openIndexFile(t, s).write(96, []byte{1})
+	flushRows(t, s, 1)
+	if err := s.diskWriter.do(t.Context(), s.diskWriter.checkWAL); err != nil {
+		t.Error(err)
+	}
 }

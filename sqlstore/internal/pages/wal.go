@@ -51,7 +51,7 @@ func ReadWAL(file io.ReaderAt, size int64, pageSize int) *WAL {
 		order = binary.BigEndian
 	}
 	salt, previous := binary.BigEndian.Uint64(header[16:]), binary.BigEndian.Uint64(header[24:])
-	hasHeader := salt != 0 && checksum(order, 0, header[:24]) == previous
+	hasHeader := header[0] != 0 && checksum(order, 0, header[:24]) == previous
 	hasSalt := hasHeader
 
 	var all []frame

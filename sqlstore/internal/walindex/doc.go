@@ -18,5 +18,11 @@
 // A reader that shares its lock with another reader of this process makes no system call. It may therefore miss what
 // another process has written since that lock was taken. Its snapshot is whole all the same, and writers miss nothing.
 //
+// The file is never synced, and most of it has no checksum. A wrong index makes SQLite overwrite frames, or skip them
+// in a checkpoint. So the owner, which is the process that writes the database, does not trust the file. If the header
+// or the progress of checkpoints is not what the owner has written, the cause may be another process or the disk. In
+// both cases SQLite builds the index again from the WAL, which has checksums. The owner takes only the marks of
+// readers from the file, and none that it has locked. A wrong one can only disturb a reader in another process.
+//
 // If the file cannot be read or written, this process goes on with its memory, and copies at the next change.
 package walindex

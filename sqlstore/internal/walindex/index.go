@@ -12,29 +12,39 @@ import (
 
 // The layout of the file:
 //
-//	0    header
+//	0    header; its word at 12 is not 0 once the index is built
 //	48   header again; a writer changes this copy first
-//	96   words of 4 bytes: the progress of checkpoints, and the marks of readers
-//	120  the byte that a writer locks; other locks follow
+//	96   the number of frames that checkpoints have copied
+//	100  five marks of readers, of 4 bytes each
+//	120  the byte that a writer locks; those from 123 on belong to the marks
 //	136  hash tables
 const (
+	builtWord   = 12
 	headerBytes = 48
 	wordsStart  = 2 * headerBytes
+	marksStart  = 100
 	writeLock   = 120
+	markLocks   = 123
 	tablesStart = 136
 	// blockBytes is the unit in which the tables are compared, so that unchanged blocks do not wear the disk.
 	blockBytes = 4096
 )
+
+var isOwner atomic.Bool
+
+// BecomeOwner makes this process take only the marks of readers from any -shm file. Call it before a database that
+// another process may have open is opened for writing.
+func BecomeOwner() { isOwner.Store(true) }
 
 // index is one -shm file, and the memory that all connections of this process use in its place.
 type index struct {
 	fd      int
 	address uintptr // of the first region
 
-	mu        sync.Mutex        // guards the fields below, but not the content of regions
-	regions   [][]byte          // in the order of the file, and of equal size
-	inFile    [tablesStart]byte // the beginning of the file, as this process last read or wrote it
-	isWriting bool              // this process has the write lock
+	mu       sync.Mutex        // guards the fields below, but not the content of regions
+	regions  [][]byte          // in the order of the file, and of equal size
+	inFile   [tablesStart]byte // the beginning of the file, as this process last read or wrote it
+	isLocked [tablesStart]bool // the bytes on which this process has a lock
 }
 
 // addRegion fills the memory for the next part of the file.
@@ -44,39 +54,60 @@ func (x *index) addRegion(region []byte) error {
 	if _, err := unix.Pread(x.fd, region, int64(len(x.regions)*len(region))); err != nil {
 		return err
 	}
-	if len(x.regions) == 0 {
-		copy(x.inFile[:], region)
-	}
 	x.regions = append(x.regions, region)
+	if len(x.regions) == 1 {
+		copy(x.inFile[:], region)
+		if isOwner.Load() {
+			x.requestRebuild()
+		}
+	}
 	return nil
 }
 
-// afterLock copies into memory what other processes have changed. start is the first byte of the lock.
-func (x *index) afterLock(start int64) {
+// requestRebuild makes SQLite build the index from the WAL before its next transaction (walIndexReadHdr in wal.c).
+func (x *index) requestRebuild() { x.word(builtWord).Store(0) }
+
+// afterLock brings into memory what other processes have changed. The lock has size bytes from start on.
+func (x *index) afterLock(start, size int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	wasWriting := x.isWriting
-	x.isWriting = wasWriting || start == writeLock
+	wasLocked := x.isLocked
+	for at := start; at < start+size; at++ {
+		x.isLocked[at] = true
+	}
 	now := x.inFile
 	if _, err := unix.Pread(x.fd, now[:], 0); err != nil || now == x.inFile {
 		return
 	}
-	from := wordsStart
-	if !wasWriting && !bytes.Equal(now[:wordsStart], x.inFile[:wordsStart]) && x.readTables() {
+	from := marksStart
+	switch {
+	case wasLocked[writeLock] || bytes.Equal(now[:marksStart], x.inFile[:marksStart]):
+	case isOwner.Load():
+		x.requestRebuild()
+	case !bytes.Equal(now[:wordsStart], x.inFile[:wordsStart]) && x.readTables():
 		from = 0
+	default:
+		from = wordsStart
 	}
 	for at := tablesStart - 4; at >= from; at -= 4 { // backwards, so that the first header comes last
-		if word := now[at : at+4]; at < wordsStart || !bytes.Equal(word, x.inFile[at:at+4]) {
+		word := now[at : at+4]
+		isNew := at < wordsStart || !bytes.Equal(word, x.inFile[at:at+4])
+		isOwnMark := at >= marksStart && at < writeLock && wasLocked[markLocks+(at-marksStart)/4]
+		if isNew && !isOwnMark {
 			x.word(at).Store(binary.NativeEndian.Uint32(word))
-			copy(x.inFile[at:], word)
 		}
+		copy(x.inFile[at:], word)
 	}
 }
 
-// beforeUnlock copies into the file what this process has changed. start is the first byte of the lock.
-func (x *index) beforeUnlock(start int64) {
+// beforeUnlock copies into the file what this process has changed. The lock has size bytes from start on.
+func (x *index) beforeUnlock(start, size int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	mayWriteHeader := x.isLocked[writeLock] && x.word(builtWord).Load() != 0
+	if mayWriteHeader {
+		_, _ = unix.Pread(x.fd, x.inFile[:marksStart], 0) // so that damage is overwritten
+	}
 	var now [tablesStart]byte
 	for at := 0; at < tablesStart; at += 4 {
 		binary.NativeEndian.PutUint32(now[at:], x.word(at).Load())
@@ -87,14 +118,14 @@ func (x *index) beforeUnlock(start int64) {
 			copy(x.inFile[at:], part[:max(n, 0)])
 		}
 	}
-	if x.isWriting && !bytes.Equal(now[:wordsStart], x.inFile[:wordsStart]) && x.writeTables() {
+	if mayWriteHeader && !bytes.Equal(now[:wordsStart], x.inFile[:wordsStart]) && x.writeTables() {
 		write(headerBytes, headerBytes)
 		write(0, headerBytes)
 	}
 	for at := wordsStart; at < tablesStart; at += 4 { // one by one, since the others may belong to another process
 		write(at, 4)
 	}
-	x.isWriting = x.isWriting && start != writeLock
+	clear(x.isLocked[start : start+size])
 }
 
 // word returns four bytes of the first region, which SQLite may use at the same time.

@@ -82,11 +82,11 @@ func fcntl(tls *libc.TLS, fd, command int32, args uintptr) int32 {
 	}
 	lock := **cast[**sqlite3.Tflock](args)
 	if lock.Fl_type == unix.F_UNLCK {
-		x.beforeUnlock(lock.Fl_start)
+		x.beforeUnlock(lock.Fl_start, lock.Fl_len)
 	}
 	result := realFcntl(tls, fd, command, args)
 	if result == 0 && lock.Fl_type != unix.F_UNLCK {
-		x.afterLock(lock.Fl_start)
+		x.afterLock(lock.Fl_start, lock.Fl_len)
 	}
 	return result
 }
