@@ -226,13 +226,13 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 	r := &replica{appliedState: a, dir: p.dir, self: self, node: node, port: p.port}
 	r.keyMemory = keymemory.NewGuard(a.store, node, a.local.SmallestMember)
 	a.life.callAt(stepHandOver, r.handOver)
+	a.life.callAt(stepHandOver, node.StopHolding) // runs before handOver
 	a.life.closeAt(stepDisconnect, r.closeNode)
 	return r, nil
 }
 
 // handOver transfers leadership to another member. That is faster than an election after this member has gone.
 func (r *replica) handOver() {
-	r.node.StopHolding()
 	if !r.node.Leading() || r.node.ReadsLocally() {
 		return
 	}
