@@ -5,8 +5,10 @@ import (
 	"cmp"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -22,6 +24,7 @@ const (
 // pipe is one direction of a connection. Network.mu guards it.
 type pipe struct {
 	line    *line
+	sender  netip.Addr
 	changed *sync.Cond
 
 	segments []segment // in the order in which they were written
@@ -38,10 +41,10 @@ type segment struct {
 
 func (p *pipe) isFull() bool { return p.bytes >= cmp.Or(p.limit, bufferBytes) }
 
-func (p *pipe) sendLocked(data []byte) {
+func (p *pipe) sendLocked(data []byte, delay time.Duration) {
 	s := segment{data: bytes.Clone(data)}
 	if !p.line.cut {
-		s.arrives = p.line.send(len(data))
+		s.arrives = p.line.send(len(data)).Add(delay)
 	}
 	p.segments = append(p.segments, s)
 	p.bytes += len(data)
@@ -58,10 +61,20 @@ func (p *pipe) resendLocked() {
 	p.changed.Broadcast()
 }
 
+// releaseLocked sends the segments again that a fault has delayed for ever.
+func (p *pipe) releaseLocked() {
+	for i, s := range p.segments {
+		if time.Until(s.arrives) > Forever/2 {
+			p.segments[i].arrives = time.Time{}
+		}
+	}
+	p.resendLocked()
+}
+
 func (p *pipe) endLocked() {
 	if !p.ended {
 		p.ended = true
-		p.sendLocked(nil)
+		p.sendLocked(nil, 0)
 	}
 }
 
@@ -98,6 +111,7 @@ type conn struct {
 	in, out       *pipe
 	other         *conn
 	isAccepted    bool
+	largeBytes    atomic.Int64 // of all writes above packetBytes
 
 	closed                      bool
 	readDeadline, writeDeadline time.Time
@@ -106,8 +120,8 @@ type conn struct {
 func newConnsLocked(from *Host, local net.Addr, to *Host, remote net.Addr) (client, server *conn) {
 	n := from.network
 	changed := sync.NewCond(&n.mu)
-	out := &pipe{line: n.lineLocked(route{from.ip, to.ip}), changed: changed}
-	back := &pipe{line: n.lineLocked(route{to.ip, from.ip}), changed: changed}
+	out := &pipe{line: n.lineLocked(route{from.ip, to.ip}), sender: from.ip, changed: changed, limit: n.bufferBytes}
+	back := &pipe{line: n.lineLocked(route{to.ip, from.ip}), sender: to.ip, changed: changed, limit: n.bufferBytes}
 	n.pipes[out], n.pipes[back] = struct{}{}, struct{}{}
 	client = &conn{host: from, local: local, remote: remote, in: back, out: out}
 	server = &conn{host: to, local: remote, remote: local, in: out, out: back, isAccepted: true}
@@ -153,8 +167,13 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *conn) Write(b []byte) (n int, err error) {
+	fault := c.reachSend(len(b))
 	c.host.network.mu.Lock()
 	defer c.host.network.mu.Unlock()
+	if fault.Err != nil && !c.closed {
+		c.closeLocked()
+		return 0, c.opError("write", fault.Err)
+	}
 	for {
 		switch resetAt := c.resetAtLocked(); {
 		case c.closed:
@@ -169,7 +188,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			waitLocked(c.out.changed, resetAt, c.writeDeadline)
 		default:
 			part := b[n:min(len(b), n+segmentBytes)]
-			c.out.sendLocked(part)
+			c.out.sendLocked(part, fault.Delay)
 			n += len(part)
 		}
 	}

@@ -13,8 +13,11 @@
 //		b.StallDisk(5 * time.Second)
 //	})
 //
+// A host that has mounted its folder has points: each file operation and each step of package point, and each write
+// to a connection. Network.OnPoint shows them to a test, and Host.Inject makes them slow, hang or fail.
+//
 // The clock stands still while a goroutine waits for a real socket or for a sync.Mutex. So code that runs here must
-// not hold a mutex while it waits for the network, the disk hook or a timer; a channel of one can take its place.
+// not hold a mutex while it waits for the network, a point or a timer; a point.Mutex can take its place.
 // If that happens, Run ends the program with the stacks of those goroutines.
 //
 // What is not simulated:
@@ -22,6 +25,7 @@
 //   - Scheduling, select and raft's random timeouts are not seeded. A seed repeats the faults, not the whole run.
 //   - All hosts have the same clock.
 //   - Files are real, and take no simulated time. There are no power cuts: e2e/chaos has those, on real disks.
+//   - SQLite has a point for each read, commit and checkpoint, but not for the system calls within them.
 //   - There are no broadcasts, no DNS and no TCP keepalive. A connection that is cut stays open until one side
 //     closes it.
 //

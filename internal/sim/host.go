@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -25,8 +26,9 @@ var loopback = netip.MustParseAddr("127.0.0.1")
 
 // Host is a machine with an IP address, a loopback of its own, and a disk. SetInterfaces gives it more addresses.
 type Host struct {
-	network *Network
-	ip      netip.Addr
+	network   *Network
+	ip        netip.Addr
+	hasPoints atomic.Bool // it has mounted a folder
 
 	// network.mu guards the fields below.
 	machine   *machine
@@ -36,6 +38,8 @@ type Host struct {
 	gossip    map[uint16]*gossipSockets
 	conns     map[*conn]struct{}
 	disk      disk
+	faults    []Fault
+	mends     int // number of calls of Mend
 }
 
 func newHost(n *Network, ip netip.Addr) *Host {
@@ -65,6 +69,13 @@ func (h *Host) Kill() {
 		l.resetWaitingLocked()
 	}
 	h.disk.changed.Broadcast()
+}
+
+// IsKilled reports whether Kill was called.
+func (h *Host) IsKilled() bool {
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	return h.killed
 }
 
 // FreeAddr returns 127.0.0.1 with a port that the host has not used yet.

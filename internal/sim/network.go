@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,11 +20,15 @@ type Line struct {
 
 // Network connects hosts. All methods of this package may be called concurrently.
 type Network struct {
+	onPoint atomic.Pointer[func(Point)]
+
 	// mu guards everything in the network: its hosts, their sockets and the bytes between them.
 	mu    sync.Mutex
 	hosts map[netip.Addr]*Host // the newest one at each address
 	lines map[route]*line
 	pipes map[*pipe]struct{} // those that may still be read
+
+	bufferBytes int // of new connections; 0: the default
 }
 
 // route is one direction between two addresses.
@@ -106,6 +111,13 @@ func (n *Network) SetLine(from, to *Host, properties Line) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lineLocked(route{from.ip, to.ip}).Line = properties
+}
+
+// SetBuffers does what the function SetBuffers does, for all connections that are made from now on.
+func (n *Network) SetBuffers(bytes int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.bufferBytes = bytes
 }
 
 func (n *Network) lineLocked(r route) *line {

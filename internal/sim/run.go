@@ -57,7 +57,9 @@ func Run(t *testing.T, test func(t *testing.T, network *Network)) {
 			}
 			leftChecked = true
 		})
-		test(t, newNetwork())
+		network := newNetwork()
+		t.Cleanup(network.unmountAll)
+		test(t, network)
 	})
 }
 
