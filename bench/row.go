@@ -69,7 +69,7 @@ func allRows() []*row {
 // singleRows returns the rows with one member, without the series.
 func singleRows() []*row {
 	return []*row{
-		headline(putRow(putLoad{name: "put1", clients: 1, members: 1, rate: goal{1.6, 1.8}, cpu: goal{0.7, 0.5}})),
+		headline(putRow(putLoad{name: "put1", clients: 1, members: 1, rate: goal{1.35, 1.8}, cpu: goal{0.7, 0.5}})),
 		headline(putRow(putLoad{name: "put200", clients: 200, members: 1, rate: goal{2.06, 2.7},
 			cpu: goal{0.35, 0.25}})),
 		putRow(putLoad{name: "put1000", clients: 1000, members: 1, rate: goal{2, 2.7}, cpu: goal{0.35, 0.25}}),

@@ -270,14 +270,11 @@ func (n *Node) noteConfiguration() {
 
 // afterStoring runs on raft's main goroutine after each write of the log. It proposes the next
 // entry, counts slow writes, and requests a trim if the log has grown.
-func (n *Node) afterStoring(logs []*raft.Log, took time.Duration, bytes int) {
+func (n *Node) afterStoring(_ []*raft.Log, took time.Duration, bytes int) {
 	if n.cfg.Observe.Sync != nil {
 		n.cfg.Observe.Sync(took, bytes)
 	}
-	isIdle := n.proposer.logWritten()
-	if isIdle && len(logs) == 1 && bytes <= maxDirectBytes && n.leadsIn(logs[0].Term) && n.soleVoter() {
-		n.fetcher.fsm.applyDirectly(logs[0])
-	}
+	n.proposer.logWritten()
 	n.elector.noteWrite(took)
 	n.trimmer.noteWrite()
 	n.logDiskSpeed()

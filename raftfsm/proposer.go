@@ -237,13 +237,11 @@ func (p *proposer) send() {
 	p.sendAndUnlock()
 }
 
-// logWritten is called after each write of the log. It reports whether nothing was waiting for that.
-func (p *proposer) logWritten() (isIdle bool) {
+// logWritten is called after each write of the log.
+func (p *proposer) logWritten() {
 	p.mu.Lock()
 	p.writing = false
-	isIdle = p.waitingLocked() == 0
 	p.sendAndUnlock()
-	return isIdle
 }
 
 // sendAndUnlock is send for a caller that holds mu. It calls raft without the lock.

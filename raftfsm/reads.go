@@ -171,7 +171,7 @@ func (n *Node) ConfirmedIndex(ctx context.Context) (uint64, error) {
 	}
 	// An entry of this term is applied, so the commit index is that of the cluster (Raft thesis,
 	// 6.4). Entries that no FSM applies, such as the empty one of a new term, are below it.
-	index := n.commitIndex()
+	index := n.raft.CommitIndex()
 	if n.transport.Confirm(ctx, n.reader.newCheck(term)) != nil || n.raft.CurrentTerm() != term {
 		return 0, ErrLeaderChanged
 	}

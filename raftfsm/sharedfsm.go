@@ -11,9 +11,6 @@ import (
 	"limpet/sqlstore"
 )
 
-// maxDirectBytes bounds the entries for applyDirectly. The log cannot be written while one is applied.
-const maxDirectBytes = 16 << 10
-
 // errNoRoom means that as many entries are applied ahead of the log as memory may hold.
 var errNoRoom = errors.New("raftfsm: too many changes wait for the disk")
 
@@ -26,8 +23,6 @@ type sharedFSM struct {
 	fsm      *fsm
 	maxAhead int                      // bound of aheadBytes
 	newest   atomic.Pointer[raft.Log] // the last entry that was applied; nil or an older one if it is unknown
-	// direct is the index of the newest entry that applyDirectly has begun to apply. raft's commit index may be lower.
-	direct atomic.Uint64
 
 	load          func([]*raft.Log) ([]*raft.Log, error) // see raftlog.Log.Load
 	afterApplying func(index uint64)
@@ -46,34 +41,10 @@ type fetchedBatch struct {
 	bytes int
 }
 
-// ApplyBatch implements raft.BatchingFSM.
+// ApplyBatch implements raft.BatchingFSM. It takes the entries in parts, so that few of them are in memory.
 func (s *sharedFSM) ApplyBatch(logs []*raft.Log) []any {
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
-	if logs[len(logs)-1].Index != s.direct.Load() {
-		s.applyLogged(logs)
-	}
-	return make([]any, len(logs))
-}
-
-// applyDirectly applies the entry that a sole voter has just synced as the leader, which has committed it. So its
-// client does not wait until raft has woken the FSM's goroutine. If earlier entries are not applied, it does nothing.
-func (s *sharedFSM) applyDirectly(l *raft.Log) {
-	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
-	default:
-		return
-	}
-	isNext := len(s.ahead) == 0 && l.Index == s.fsm.store.Applied()+1
-	if isNext && l.Type == raft.LogCommand {
-		s.direct.Store(l.Index)
-		s.applyLogged([]*raft.Log{l})
-	}
-}
-
-// applyLogged applies committed entries that the log has. It takes them in parts, so that few of them are in memory.
-func (s *sharedFSM) applyLogged(logs []*raft.Log) {
 	for rest := logs; len(rest) > 0; {
 		part := s.nextPart(rest)
 		for _, l := range part {
@@ -87,6 +58,7 @@ func (s *sharedFSM) applyLogged(logs []*raft.Log) {
 		s.afterApplying(last.Index)
 		rest = rest[len(part):]
 	}
+	return make([]any, len(logs))
 }
 
 // nextPart returns the first of the entries with their data, or all of them if their data is not needed.

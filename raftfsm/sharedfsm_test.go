@@ -2,28 +2,11 @@ package raftfsm
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
 	"limpet/internal/sim"
 )
-
-func TestSoleVoterAppliesSmallEntriesDirectly(t *testing.T) {
-	t.Parallel()
-	sim.Run(t, func(t *testing.T, network *sim.Network) {
-		m := newCluster(t, network, 1, nil).leader()
-		first := m.put("k", "v")
-		for i, size := range []int{1, maxDirectBytes, 1, 1} {
-			time.Sleep(time.Second)
-			rev := m.put("k", strings.Repeat("v", size))
-			isDirect := m.fetcher.fsm.direct.Load() == m.store.Applied()
-			if rev != first+int64(i)+1 || isDirect != (size < maxDirectBytes) {
-				t.Errorf("put %d of %d bytes: revision %d after %d, direct: %t", i, size, rev, first, isDirect)
-			}
-		}
-	})
-}
 
 func TestLeaderOfTwoAppliesNothingAlone(t *testing.T) {
 	t.Parallel()

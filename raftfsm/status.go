@@ -51,10 +51,7 @@ func (n *Node) LastTerm() uint64 {
 }
 
 // Committed returns the highest index that this member knows to be committed.
-func (n *Node) Committed() uint64 { return max(n.commitIndex(), n.cfg.Store.Applied()) }
-
-// commitIndex returns the highest index of this member's log that is committed.
-func (n *Node) commitIndex() uint64 { return max(n.raft.CommitIndex(), n.fetcher.fsm.direct.Load()) }
+func (n *Node) Committed() uint64 { return max(n.raft.CommitIndex(), n.cfg.Store.Applied()) }
 
 // Term returns the current raft term.
 func (n *Node) Term() uint64 { return max(n.raft.CurrentTerm(), n.fetcher.told.Load().Term) }
