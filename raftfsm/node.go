@@ -251,7 +251,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	if n.lost.areMissing() {
 		n.wg.Go(func() { n.lost.awaitRestored(conf) })
 	}
-	if n.soleVoter() && !n.logs.Unsynced() {
+	if isAmongVoters(n.configuration().Servers, n.cfg.MemberID, 1) && !n.logs.Unsynced() {
 		n.transport.StartElection()
 	}
 	return nil

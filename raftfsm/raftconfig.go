@@ -32,9 +32,18 @@ func isWitnessAddress(at raft.ServerAddress) bool {
 	return strings.HasPrefix(string(at), witnessPrefix)
 }
 
+// configuration returns raft's newest configuration, which may not be committed. It must not be changed.
+func (n *Node) configuration() raft.Configuration { return n.raft.GetConfiguration().Configuration() }
+
+// hasAppliedConfiguration reports whether all that configuration has returned so far is committed and applied.
+func (n *Node) hasAppliedConfiguration() bool {
+	return n.cfg.Store.Applied() >= n.logs.Configuration().Index
+}
+
 // isWitness reports whether raft's configuration has a witness with this ID.
 func (n *Node) isWitness(id raft.ServerID) bool {
-	return slices.ContainsFunc(n.raft.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id && isWitnessAddress(s.Address) })
+	isIt := func(s raft.Server) bool { return s.ID == id && isWitnessAddress(s.Address) }
+	return slices.ContainsFunc(n.configuration().Servers, isIt)
 }
 
 // quorumOf returns how many voters of c are a majority.
@@ -68,7 +77,7 @@ type Server struct {
 // Membership, with some delay.
 func (n *Node) Servers() []Server {
 	var out []Server
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration().Servers {
 		out = append(out, Server{memberID(s.ID), s.Suffrage == raft.Voter, isWitnessAddress(s.Address)})
 	}
 	slices.SortFunc(out, func(a, b Server) int { return cmp.Compare(a.ID, b.ID) })
@@ -106,30 +115,13 @@ func (n *Node) RemoveServer(id uint64) error {
 
 // isVoter reports whether this member has a vote.
 func (n *Node) isVoter() bool {
-	for _, s := range n.Servers() {
-		if s.ID == n.cfg.MemberID {
-			return s.Voter
-		}
-	}
-	return false
-}
-
-// soleVoter reports whether this member is the only one with a vote.
-func (n *Node) soleVoter() bool {
-	voters, self := 0, false
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-			self = self || memberID(s.ID) == n.cfg.MemberID
-		}
-	}
-	return self && voters == 1
+	return slices.Contains(n.Servers(), Server{ID: n.cfg.MemberID, Voter: true})
 }
 
 // otherVoters returns the voters except this member and the witness.
 func (n *Node) otherVoters() []raft.ServerID {
 	var out []raft.ServerID
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration().Servers {
 		if s.Suffrage == raft.Voter && s.ID != serverID(n.cfg.MemberID) && !isWitnessAddress(s.Address) {
 			out = append(out, s.ID)
 		}
@@ -150,7 +142,7 @@ func (n *Node) followers(term uint64) []raft.ServerID {
 	}
 	var others []raft.ServerID
 	self := serverID(n.cfg.MemberID)
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration().Servers {
 		if s.ID != self && !isWitnessAddress(s.Address) {
 			others = append(others, s.ID)
 		}

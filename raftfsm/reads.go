@@ -60,10 +60,11 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 	}
 }
 
-// ReadsLocally reports whether the published view is always up to date. This holds if this member
-// leads and is the only voter: no other member can acknowledge a write, and this one acknowledges a
-// write only after publishing it.
-func (n *Node) ReadsLocally() bool { return n.leading.Load() && n.soleVoter() }
+// ReadsLocally reports whether the published view is always up to date. This holds if this member leads, and has
+// applied a configuration in which it is alone. Any other member may acknowledge a write first, even without a vote.
+func (n *Node) ReadsLocally() bool {
+	return n.leading.Load() && len(n.configuration().Servers) == 1 && n.hasAppliedConfiguration()
+}
 
 // run confirms one index for all waiting reads. Reads that arrive meanwhile wait for the
 // next index, since writes may have been acknowledged after the leader confirmed the current one.
@@ -203,7 +204,7 @@ func (r *reader) newCheck(term uint64) transport.LeaderCheck {
 		return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.diskStalled()
 	}}
 	voters := 0
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration().Servers {
 		if s.Suffrage != raft.Voter {
 			continue
 		}

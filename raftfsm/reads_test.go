@@ -6,12 +6,14 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/sim"
 	"limpet/testtime"
+	"limpet/txn"
 )
 
 // delayedAnswers is a transport that can hold back answers which the other member has already sent.
@@ -128,5 +130,28 @@ func TestProposeAsLeader(t *testing.T) {
 		if _, err := leader.Propose(t.Context(), revoke); err != nil {
 			t.Errorf("lease 1 is gone: %v", err)
 		}
+	})
+}
+
+// TestSoleVoterReadsWhatAnotherMemberHasAcknowledged has a leader that applies later than a member without a vote.
+func TestSoleVoterReadsWhatAnotherMemberHasAcknowledged(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 1, func(cfg *Config) {
+			cfg.OnEffects = func(txn.Effects) { time.Sleep(100 * time.Millisecond) }
+		})
+		leader, learner := c.leader(), c.add(2, nil, nil)
+		if err := leader.AddServer(2, false); err != nil {
+			t.Fatal(err)
+		}
+		learner.awaitReady()
+		learner.put("k", "while it is a member")
+		leader.wantValue("k", "while it is a member")
+
+		learner.put("k", "just before its removal")
+		leader.raft.RemoveServer(serverID(2), 0, 0)
+		synctest.Wait()
+		leader.wantValue("k", "just before its removal")
+		testtime.Until(t, "local reads", leader.ReadsLocally)
 	})
 }

@@ -114,7 +114,7 @@ func (n *Node) Progress() []Progress {
 	}
 	var out []Progress
 	self := serverID(n.cfg.MemberID)
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.configuration().Servers {
 		if s.ID != self {
 			out = append(out, n.transport.Peer(s.ID).Progress(memberID(s.ID)))
 		}

@@ -233,7 +233,8 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 
 // handOver transfers leadership to another member. That is faster than an election after this member has gone.
 func (r *replica) handOver() {
-	if !r.node.Leading() || r.node.ReadsLocally() {
+	isOtherVoter := func(s raftfsm.Server) bool { return s.Voter && s.ID != r.self }
+	if !r.node.Leading() || !slices.ContainsFunc(r.node.Servers(), isOtherVoter) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
