@@ -33,7 +33,8 @@ func (t *trimmer) trimAtStart() error {
 		return err
 	}
 	from, durable := max(first, man.Index+1), t.cfg.Store.Durable() // I3
-	if durable < from || durable > last {
+	// Up to an image, the log may have other entries than those that were committed.
+	if durable < from || durable > last || durable <= man.Image {
 		return nil
 	}
 	meta, size, err := snapshotAt(t.logs, man.SnapshotMeta, from, durable)

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/sim"
 	"limpet/raftfsm/internal/raftlog"
@@ -184,4 +186,21 @@ func TestRestartDoesNotTrimAtEachWrite(t *testing.T) {
 			t.Errorf("%d snapshots during 50 small writes after a restart, want a few at most", n)
 		}
 	})
+}
+
+// TestStartTakesNoTermFromBelowAnImage has a database of another member, and a log whose entry at the index of that
+// database was never committed.
+func TestStartTakesNoTermFromBelowAnImage(t *testing.T) {
+	f, dir := newFSM(t), sim.TempDir(t)
+	large := entryAt(t, 1, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, raftlog.SampleBytes)})
+	f.store.Writer().Publish(1)
+	logs, snaps := must(raftlog.Open(dir, 0)), &manifestStore{dir: dir}
+	tr := &trimmer{cfg: f.cfg, logs: logs, snaps: snaps}
+	err := errors.Join(
+		f.store.WaitDurable(t.Context(), 1), logs.StoreLog(large), snaps.setManifest(&manifest{Image: 1}),
+		tr.trimAtStart(), logs.Close(),
+	)
+	if got := snaps.newest(); err != nil || got.Index != 0 || got.Image != 1 {
+		t.Errorf("got %+v, %v; want the manifest as it was", got, err)
+	}
 }
