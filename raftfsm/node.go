@@ -169,7 +169,7 @@ func (n *Node) openAll() error {
 	}
 	n.logs.Hooks = raftlog.Hooks{
 		BeforeStoring: n.transport.SendWhileStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
-		OnBroken: n.cfg.OnBroken, NeededAbove: n.transport.NeededAbove,
+		OnBroken: n.cfg.OnBroken, NeededAbove: n.transport.NeededAbove, StoreAgain: n.mustStoreAgain,
 	}
 	if !n.logs.Unsynced() { // entries that a power cut could still remove must not get into the database
 		if err := n.trimmer.trimAtStart(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/point"
+	"limpet/internal/wait"
 	"limpet/txn"
 )
 
@@ -111,6 +112,16 @@ func (n *Node) RemoveServer(id uint64) error {
 		n.transport.Peer(serverID(id)).SetRemoved(true)
 	}
 	return err
+}
+
+// mustStoreAgain runs on raft's main goroutine after a failed write. It returns true, after a pause, for a leader's
+// new configuration: raft would use that although the log lacks it, and the next start would have the old one again.
+func (n *Node) mustStoreAgain(logs []*raft.Log) bool {
+	must := logs[0].Type == raft.LogConfiguration && n.leadsIn(logs[0].Term)
+	if must && !wait.Sleep(n.ctx.Done(), n.hangTime()) {
+		n.endRaftGoroutine()
+	}
+	return must
 }
 
 // isVoter reports whether this member has a vote.

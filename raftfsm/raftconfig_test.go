@@ -2,7 +2,9 @@ package raftfsm
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
+	"time"
 
 	"limpet/internal/sim"
 	"limpet/testtime"
@@ -49,5 +51,25 @@ func TestServers(t *testing.T) {
 			t.Errorf("servers %s", got)
 		}
 		one.put("k", "x")
+	})
+}
+
+// TestFailedWriteOfAConfiguration checks that a leader uses no configuration which its log lacks.
+func TestFailedWriteOfAConfiguration(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 2, nil)
+		leader, follower := c.leaderAndFollower()
+		leader.host.FailDisk(syscall.EIO)
+		host := leader.host
+		time.AfterFunc(time.Millisecond, func() { host.FailDisk(nil) })
+		if err := leader.RemoveServer(follower.id); err != nil {
+			t.Error(err)
+		}
+		follower.halt()
+		leader.put("k", "alone")
+		leader.halt()
+		leader.start()
+		c.leader().wantValue("k", "alone")
 	})
 }

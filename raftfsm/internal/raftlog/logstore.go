@@ -75,6 +75,7 @@ type Log struct {
 type Hooks struct {
 	BeforeStoring func([]*raft.Log)              // gets entries before they are written
 	BeforeWrite   func() error                   // counts as part of the write, which fails with its error
+	StoreAgain    func([]*raft.Log) bool         // reports whether a failed write of raft is to be repeated
 	OnBroken      func(error)                    // the member cannot go on
 	NeededAbove   func() (index uint64, ok bool) // returns the index above which a member needs the log
 

@@ -98,9 +98,13 @@ func (v *view) StoreLogs(logs []*raft.Log) error {
 		}
 		return err
 	}
-	err = v.Log.StoreLogs(logs)
-	v.diskError.note(err)
-	return err
+	for {
+		err = v.Log.StoreLogs(logs)
+		v.diskError.note(err)
+		if err == nil || v.Hooks.StoreAgain == nil || !v.Hooks.StoreAgain(logs) {
+			return err
+		}
+	}
 }
 
 // DeleteRange implements raft.LogStore. raft's main goroutine removes the end of the log; another one trims it.
