@@ -14,22 +14,13 @@ import (
 
 // adopt replaces the database of the running store by the received image. If its keys need more than room bytes of
 // memory, the member must start again, and adopts it then.
-func (m *manifestStore) adopt(store *sqlstore.Store, room int64) error {
+func (m *manifestStore) adopt(room int64, load func(sqlstore.RecordReader) error) error {
 	m.adopting.Store(true)
 	defer m.adopting.Store(false)
-	err := store.AdoptWithin(filepath.Join(m.dir, imageName), room)
-	if errors.Is(err, sqlstore.ErrImageRefused) {
-		// The image is damaged, or older than the database: the leader will send another.
-		return errors.Join(err, removeIncoming(m.dir))
+	if err := m.store.AdoptWithRecords(filepath.Join(m.dir, imageName), room, load); err != nil {
+		return err
 	}
-	if err == nil {
-		err = m.finishAdoption()
-	}
-	if err != nil && m.onBroken != nil {
-		// It may be incomplete; the next start completes it.
-		m.onBroken(fmt.Errorf("the database from the leader could not replace this member's: %w", err))
-	}
-	return err
+	return m.finishAdoption()
 }
 
 // roomForImage returns how much of the memory for keys is free.

@@ -59,8 +59,8 @@ type Config struct {
 	// OnJump is called when a newer database has replaced this member's. OnCommit was not called
 	// for the revisions in between.
 	OnJump func()
-	// OnEffects is called with the other changes of each batch, such as those of leases, and once
-	// at the start with all leases. It must not block.
+	// OnEffects gets the other changes of each batch: Leases, Tokens and Ops before the batch can be read, and the
+	// rest, if there is any, after that. It also gets all leases at the start. It must not block.
 	OnEffects func(txn.Effects)
 	// OnLeader is called with true when this member has become leader and has applied an entry of
 	// its own term, and with false when it does not lead any more.
@@ -91,6 +91,12 @@ func (c Config) withDefaults() Config {
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 10000)
 	c.Format = cmp.Or(c.Format, EntryFormat)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	if c.OnEffects == nil {
+		c.OnEffects = func(txn.Effects) {}
+	}
+	if c.OnBroken == nil {
+		c.OnBroken = func(error) {}
+	}
 	return c
 }
 

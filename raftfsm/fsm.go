@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/sqlstore"
 	"limpet/txn"
+	"limpet/v2tree"
 )
 
 // fsm applies committed entries to the state. One goroutine at a time may use it; sharedFSM ensures that.
@@ -29,18 +31,14 @@ type fsm struct {
 	// Called with the last entry before each batch is applied; nil like commitMark.
 	announceCommit func(newest *raft.Log)
 
-	// The parts of the state that API calls read. Each is replaced as a whole after a batch that
-	// changed it.
-	alarms  atomic.Pointer[[]txn.Alarm]
-	members atomic.Pointer[Membership]
-	rules   atomic.Pointer[auth.Rules]
-	v2      *V2
-	term    uint64           // term of the newest entry applied
-	answers []proposalResult // empty; each batch uses its memory
+	published atomic.Pointer[published] // see current
+	v2        *V2
+	term      uint64           // term of the newest entry applied
+	answers   []proposalResult // empty; each batch uses its memory
 
 	recordBytes, v2EventBytes atomic.Int64 // see Node.RecordBytes
 
-	membersChanged chan struct{} // holds one: members was replaced, and maybe the database; nil like commitMark
+	membersChanged chan struct{} // holds one: members was replaced, and maybe the database
 
 	// Rebuild runs or has succeeded; until the next start, nothing may be removed from the log.
 	rebuilding atomic.Bool
@@ -49,11 +47,25 @@ type fsm struct {
 	replaying bool  // replayCommitted runs; it returns haltErr itself
 }
 
+// openFSM reads the state from cfg.Store.
+func openFSM(cfg *Config) (*fsm, error) {
+	state, err := txn.LoadWithin(cfg.Store, cfg.V2EventBytes)
+	if err != nil {
+		return nil, err
+	}
+	f := &fsm{state: state, store: cfg.Store, cfg: cfg, v2: newV2(state.V2()), membersChanged: make(chan struct{}, 1)}
+	f.proposer = newProposer(cfg.MemberID, cfg.MaxRequestBytes, cfg.ProposeTimeout)
+	f.v2.current = func() *v2tree.View { return f.current().v2 }
+	f.published.Store(f.readState(published{}, allChanged))
+	wait.Signal(f.membersChanged)
+	return f, nil
+}
+
 // halt ends the applying for good, since an entry cannot be applied. If this member skipped the entry, its data
 // would differ from that of the others. Nothing of the current batch is published or answered.
 func (f *fsm) halt(err error) {
 	f.haltErr = err
-	if !f.replaying && f.cfg.OnBroken != nil {
+	if !f.replaying {
 		f.cfg.OnBroken(err)
 	}
 }
@@ -109,11 +121,10 @@ func (f *fsm) applyUntilFull(logs []*raft.Log) int {
 		last = 0
 	}
 	if last != 0 {
-		// Before Publish: clients of other members wait for the applied index, and may then use new
-		// permissions and tokens here.
-		f.publishEffects(f.state.TakeEffects())
-		point.Step(f.cfg.Dir, "publish keys")
+		effects := f.state.TakeEffects()
+		f.stage(effects)
 		commits := f.store.Writer().Publish(last)
+		f.announce(effects)
 		invariants.Equal("I9: the view has the batch before anybody is told", f.store.Applied(), last)
 		point.Step(f.cfg.Dir, "tell watchers and clients")
 		if len(commits) > 0 && f.cfg.OnCommit != nil {
@@ -146,7 +157,7 @@ func (f *fsm) applyUntilFull(logs []*raft.Log) int {
 func (f *fsm) markCommitted(newest *raft.Log) {
 	switch {
 	case f.commitMark == nil:
-	case len(f.members.Load().Members) > 1:
+	case len(f.current().members.Members) > 1:
 		f.commitMark.NoteInBackground(newest.Index, newest.Term)
 	default: // a sole member cannot go on without its disk anyway, and saves the change of goroutines
 		f.commitMark.Note(newest.Index, newest.Term)
@@ -197,48 +208,6 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 	return answers
 }
 
-// publishEffects makes changes other than those of keys visible to API calls, and calls OnEffects.
-func (f *fsm) publishEffects(e txn.Effects) {
-	point.Step(f.cfg.Dir, "publish records")
-	f.publishRecordBytes()
-	if e.Alarms {
-		f.publishAlarms()
-	}
-	if e.Members {
-		f.publishMembers()
-	}
-	if e.Rules {
-		f.rules.Store(f.state.Rules())
-	}
-	if e.V2 {
-		f.v2.publish(f.state.V2(), e.V2Events)
-	}
-	if f.cfg.OnEffects != nil {
-		f.cfg.OnEffects(e)
-	}
-}
-
-func (f *fsm) publishRecordBytes() {
-	records, v2Events := f.state.RecordBytes()
-	f.recordBytes.Store(records)
-	f.v2EventBytes.Store(v2Events)
-}
-
-func (f *fsm) publishAlarms() {
-	alarms := f.state.Alarms()
-	f.alarms.Store(&alarms)
-}
-
-func (f *fsm) publishMembers() {
-	point.Step(f.cfg.Dir, "publish members")
-	m := &Membership{Members: f.state.Members(), Removed: f.state.Removed(), Rotation: f.state.Rotation()}
-	m.Cluster, m.Recovered = f.state.Cluster()
-	m.Backup = f.state.Backup()
-	m.Self = m.Member(f.cfg.MemberID)
-	f.members.Store(m)
-	wait.Signal(f.membersChanged)
-}
-
 // Snapshot implements raft.FSM. It copies nothing, since the database is on disk. Persist waits
 // until the database has the current index.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
@@ -257,23 +226,28 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 	if f.haltErr != nil {
 		return f.haltErr // the next start adopts the image
 	}
-	began := time.Now()
-	if err := f.snaps.adopt(f.store, f.roomForImage()); err != nil {
-		return fmt.Errorf("adopt the image from the leader: %w", err)
+	began, effects := time.Now(), allChanged
+	effects.Tokens = []auth.TokenChange{{}} // it is unknown who has logged in or changed a password in between
+	err := f.snaps.adopt(f.roomForImage(), func(records sqlstore.RecordReader) error {
+		state, err := txn.LoadRecords(f.store, records, f.cfg.V2EventBytes)
+		if err == nil {
+			effects.Leases = leaseChanges(f.state.Leases(), state.Leases())
+			f.state = state
+			f.stage(effects)
+		}
+		return err
+	})
+	if errors.Is(err, sqlstore.ErrImageRefused) { // it is damaged, or too old: the leader will send another
+		return errors.Join(err, removeIncoming(f.cfg.Dir))
 	}
-	state, err := txn.LoadWithin(f.store, f.cfg.V2EventBytes)
-	if err != nil {
-		f.halt(fmt.Errorf("read the adopted database: %w", err)) // the old state does not fit it
+	if err != nil { // the next start completes it
+		f.halt(fmt.Errorf("the database from the leader could not replace this member's: %w", err))
 		return f.haltErr
 	}
-	// It is unknown which users have logged in or changed their passwords in between.
-	effects := txn.Effects{Alarms: true, Members: true, Rules: true, V2: true, Tokens: []auth.TokenChange{{}}}
-	effects.Leases = leaseChanges(f.state.Leases(), state.Leases())
-	f.state = state
 	if f.cfg.OnJump != nil {
 		f.cfg.OnJump()
 	}
-	f.publishEffects(effects)
+	f.announce(effects)
 	f.cfg.Logger.Info("adopted the database of the leader: its log no longer had all entries that this member needs",
 		"revision", f.store.Rev(), "index", f.store.Applied(), "took", time.Since(began))
 	return nil

@@ -32,12 +32,7 @@ func fsmAt(t *testing.T, path string) *fsm {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = store.Close() })
-	state, err := txn.Load(store)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg := &Config{MemberID: 1, Store: store}
-	return &fsm{state: state, v2: newV2(state.V2()), store: store, cfg: cfg, proposer: newProposer(1, 0, time.Hour)}
+	return must(openFSM(new(Config{MemberID: 1, Store: store, ProposeTimeout: time.Hour}.withDefaults())))
 }
 
 func entryAt(t *testing.T, index uint64, cmds ...txn.Command) *raft.Log {

@@ -45,13 +45,12 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 		in.Index, in.Term = man.Index, man.Term
 	}
 	in.Index = max(in.Index, cfg.Store.Applied()) // the database of an image may be newer than its manifest
-	state, err := txn.LoadWithin(cfg.Store, 1)    // nobody watches
+	cfg.V2EventBytes = 1                          // there are no watchers
+	f, err := openFSM(&cfg)
 	if err != nil {
 		return nil, err
 	}
-	f := &fsm{state: state, store: cfg.Store, cfg: &cfg}
-	f.publishMembers()
-	if in.Membership, err = addLogMembers(f.members.Load(), logs, cfg.Store.Applied(), cfg.MemberID); err != nil {
+	if in.Membership, err = addLogMembers(f.current().members, logs, cfg.Store.Applied(), cfg.MemberID); err != nil {
 		return nil, err
 	}
 	in.Voters, err = newestVoters(cfg.Dir, logs)

@@ -44,7 +44,7 @@ func (n *Node) onLogDamage(d *LogDamage) {
 		n.cfg.Damage.Repaired(d.File, "the file is replaced, or no longer needed; nothing is lost")
 		return
 	}
-	n.stopWith(fmt.Errorf("%w: %w", d, ErrRepairAtStart))
+	n.cfg.OnBroken(fmt.Errorf("%w: %w", d, ErrRepairAtStart))
 }
 
 // repairWhileOpen reports whether it has repaired the damage.
@@ -59,12 +59,6 @@ func (n *Node) repairWhileOpen(d *LogDamage) bool {
 	}
 	n.log.Warn(trimmedText, "last", d.Last)
 	return n.logs.DropDamaged(d) == nil
-}
-
-func (n *Node) stopWith(err error) {
-	if n.cfg.OnBroken != nil {
-		n.cfg.OnBroken(err)
-	}
 }
 
 // endRaftGoroutine is called on a goroutine of raft that has met a damaged entry. raft would panic, or go on without

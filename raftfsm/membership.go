@@ -77,4 +77,4 @@ func (m *Membership) WasRemoved(id uint64) bool {
 }
 
 // Membership returns the members of the cluster, as of the newest entry applied.
-func (n *Node) Membership() *Membership { return n.fsm.members.Load() }
+func (n *Node) Membership() *Membership { return n.fsm.current().members }

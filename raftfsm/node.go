@@ -108,7 +108,7 @@ func Open(cfg Config) (*Node, error) {
 // openAll opens the database's state and the files next to the log, applies what is committed, and
 // starts raft.
 func (n *Node) openAll() error {
-	snaps := &manifestStore{dir: n.cfg.Dir, store: n.cfg.Store, logs: n.logs, onBroken: n.cfg.OnBroken}
+	snaps := &manifestStore{dir: n.cfg.Dir, store: n.cfg.Store, logs: n.logs}
 	n.snaps = snaps
 	if err := snaps.finishAdoption(); err != nil {
 		return err
@@ -123,8 +123,7 @@ func (n *Node) openAll() error {
 	if last == 0 {
 		warnIfLogLost(n.cfg, n.logs)
 	}
-	state, err := txn.LoadWithin(n.cfg.Store, n.cfg.V2EventBytes)
-	if err != nil {
+	if n.fsm, err = openFSM(&n.cfg); err != nil {
 		return err
 	}
 	if n.commitMark, err = raftlog.OpenCommitMark(n.cfg.Dir); err != nil {
@@ -148,7 +147,7 @@ func (n *Node) openAll() error {
 	})
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, snaps: snaps, due: make(chan struct{}, 1)}
-	n.proposer = newProposer(n.cfg.MemberID, n.cfg.MaxRequestBytes, n.cfg.ProposeTimeout)
+	n.proposer = n.fsm.proposer
 	n.proposer.route = n.route
 	n.proposer.term = func() uint64 { return n.raft.CurrentTerm() }
 	n.proposer.mayHold = n.mayHold
@@ -156,17 +155,10 @@ func (n *Node) openAll() error {
 	n.proposer.format = n.entryFormat
 	n.proposer.apply = func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, 0) }
 	n.proposer.forward = n.forward
-	n.fsm = &fsm{state: state, store: n.cfg.Store, proposer: n.proposer, cfg: &n.cfg, snaps: snaps, commitMark: n.commitMark, announceCommit: n.announceCommit}
-	n.fsm.v2, n.fsm.membersChanged = newV2(state.V2()), make(chan struct{}, 1)
+	n.fsm.snaps, n.fsm.commitMark, n.fsm.announceCommit = snaps, n.commitMark, n.announceCommit
 	n.fetcher = newFetcher(n)
 	n.logs.OnHang(n.hangTime(), n.onWriteHangs)
-	n.fsm.publishRecordBytes()
-	n.fsm.publishAlarms()
-	n.fsm.publishMembers()
-	n.fsm.rules.Store(state.Rules())
-	if n.cfg.OnEffects != nil {
-		n.cfg.OnEffects(txn.Effects{Leases: leaseChanges(nil, state.Leases())})
-	}
+	n.cfg.OnEffects(txn.Effects{Leases: leaseChanges(nil, n.fsm.state.Leases())})
 	n.logs.Hooks = raftlog.Hooks{
 		BeforeStoring: n.transport.SendWhileStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
 		OnBroken: n.cfg.OnBroken, NeededAbove: n.transport.NeededAbove, StoreAgain: n.mustStoreAgain,
@@ -304,10 +296,10 @@ func (n *Node) RecordBytes() (records, v2Events int64) {
 }
 
 // Alarms returns the active alarms.
-func (n *Node) Alarms() []txn.Alarm { return *n.fsm.alarms.Load() }
+func (n *Node) Alarms() []txn.Alarm { return n.fsm.current().alarms }
 
 // Rules returns the users, roles and permissions, as of the newest entry applied.
-func (n *Node) Rules() *auth.Rules { return n.fsm.rules.Load() }
+func (n *Node) Rules() *auth.Rules { return n.fsm.current().rules }
 
 // Close stops raft and closes the log. The store stays open. Close may be called twice.
 func (n *Node) Close() error {

@@ -184,10 +184,10 @@ func (h *historyCheck) noteReplaced() {
 	n.log.Error("this member's data differs from the cluster's; it is set aside, and the member gets the leader's",
 		"reason", errReplaced, "applied", n.cfg.Store.Applied())
 	if err := safefile.Write(filepath.Join(n.cfg.Dir, replacedName), nil); err != nil {
-		n.stopWith(errors.Join(errReplaced, err))
+		n.cfg.OnBroken(errors.Join(errReplaced, err))
 		return
 	}
-	n.stopWith(fmt.Errorf("%w: %w", errReplaced, ErrRepairAtStart))
+	n.cfg.OnBroken(fmt.Errorf("%w: %w", errReplaced, ErrRepairAtStart))
 }
 
 // setOtherHistoryAside empties a member whose history was replaced, except for its term and its vote. Without the

@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/raftfsm/internal/raftlog"
-	"limpet/txn"
 )
 
 // Recovery is the input of Recover. The store must have been opened without a tail
@@ -42,12 +41,13 @@ func Recover(r Recovery) (rev int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	state, err := txn.LoadWithin(r.Store, 1) // nobody watches
+	r.V2EventBytes = 1 // there are no watchers
+	f, err := openFSM(&r.Config)
 	if err != nil {
 		return 0, err
 	}
-	if id, _ := state.Cluster(); id != r.Cluster {
-		if err := r.startCluster(state, logs, last); err != nil {
+	if id, _ := f.state.Cluster(); id != r.Cluster {
+		if err := r.startCluster(f, logs, last); err != nil {
 			return 0, err
 		}
 	}
@@ -56,8 +56,7 @@ func Recover(r Recovery) (rev int64, err error) {
 
 // startCluster applies the entries that the store does not have. Then it changes the state to that
 // of the new cluster, at the next index.
-func (r *Recovery) startCluster(state *txn.State, logs *raftlog.Log, last uint64) error {
-	f := &fsm{state: state, store: r.Store, proposer: newProposer(r.MemberID, 0, time.Second), cfg: &r.Config, v2: newV2(state.V2())}
+func (r *Recovery) startCluster(f *fsm, logs *raftlog.Log, last uint64) error {
 	for index := r.Store.Applied() + 1; index <= last; index++ {
 		l := new(raft.Log)
 		if err := logs.GetLog(index, l); err != nil {
@@ -80,7 +79,7 @@ func (r *Recovery) startCluster(state *txn.State, logs *raftlog.Log, last uint64
 		return err
 	}
 	w.Begin(time.Now().UnixMilli())
-	if err := state.Recover(r.Cluster, r.MemberID); err != nil {
+	if err := f.state.Recover(r.Cluster, r.MemberID); err != nil {
 		return err
 	}
 	w.End()

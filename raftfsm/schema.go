@@ -24,7 +24,7 @@ func keepSchemaReadable(ctx context.Context, f *fsm) {
 		case <-retry:
 		}
 		retry = nil
-		on, isKnown := wantsChecksums(f.members.Load(), f.cfg.Format)
+		on, isKnown := wantsChecksums(f.current().members, f.cfg.Format)
 		if !isKnown || on == f.store.HasChecksums() {
 			continue
 		}

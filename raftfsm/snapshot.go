@@ -72,11 +72,10 @@ func (m *manifest) configuration() raftlog.Configuration {
 //	manifest.json     that of the image
 //	(incoming.json removed)
 type manifestStore struct {
-	dir      string
-	store    *sqlstore.Store
-	logs     *raftlog.Log
-	mu       point.Mutex // held while the manifest is written
-	onBroken func(error) // called when the member must stop; may be nil
+	dir   string
+	store *sqlstore.Store
+	logs  *raftlog.Log
+	mu    point.Mutex // held while the manifest is written
 
 	current atomic.Pointer[manifest] // nil if there is none
 

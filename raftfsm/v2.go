@@ -14,8 +14,9 @@ import (
 // V2 is the keyspace of etcd's v2 API on this member, for reads and watches. It stays the same
 // object when the database is replaced. All methods may be called concurrently.
 type V2 struct {
-	view                  atomic.Pointer[v2tree.View]
-	getsFound, getsMissed atomic.Uint64 // results of Get
+	current               func() *v2tree.View         // for reads
+	view                  atomic.Pointer[v2tree.View] // for watchers; it follows a moment later
+	getsFound, getsMissed atomic.Uint64               // results of Get
 	// Of capacity 1; a value means that the next key to expire has changed, or that this member
 	// leads now.
 	expiryChanged chan struct{}
@@ -37,6 +38,7 @@ type V2Stats struct {
 func newV2(view *v2tree.View) *V2 {
 	v := &V2{expiryChanged: make(chan struct{}, 1), watchers: make(map[string]map[*V2Watcher]struct{})}
 	v.view.Store(view)
+	v.current = v.view.Load
 	return v
 }
 
@@ -44,7 +46,7 @@ func newV2(view *v2tree.View) *V2 {
 func (n *Node) V2() *V2 { return n.fsm.v2 }
 
 // View returns the keyspace as of the newest entry applied.
-func (v *V2) View() *v2tree.View { return v.view.Load() }
+func (v *V2) View() *v2tree.View { return v.current() }
 
 // Get returns the node at a path, and the view that it is in. The view can be used to list a
 // directory.
@@ -155,7 +157,7 @@ func (v *V2) Watch(path string, recursive bool, since uint64) (*V2Watcher, *v2tr
 	w := &V2Watcher{v2: v, interest: v2tree.Interest{Path: path, Recursive: recursive}, from: since, behind: true, wake: make(chan struct{}, 1)}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	view := v.View()
+	view := v.view.Load()
 	w.interest.Live = view.Index()
 	if since == 0 {
 		w.from = w.interest.Live + 1
@@ -197,7 +199,7 @@ func (w *V2Watcher) tryNext() (*v2tree.Event, error) {
 	if !w.behind {
 		return nil, nil
 	}
-	e, from, err := w.v2.View().Next(w.interest, w.from)
+	e, from, err := w.v2.view.Load().Next(w.interest, w.from)
 	if err != nil {
 		return nil, err
 	}

@@ -31,6 +31,12 @@ func (s *Store) Adopt(image string) error { return s.AdoptWithin(image, anyRoom)
 // AdoptWithin is Adopt with room bytes of memory for the keys and records of the image. If they need more, it returns
 // ErrAdoptAtStart, and the store is unchanged.
 func (s *Store) AdoptWithin(image string, room int64) error {
+	return s.AdoptWithRecords(image, room, func(RecordReader) error { return nil })
+}
+
+// AdoptWithRecords is AdoptWithin, and calls load with the records of the image before its keys can be read. So the
+// caller can publish both together. Once load was called, the error is not ErrImageRefused.
+func (s *Store) AdoptWithRecords(image string, room int64, load func(RecordReader) error) error {
 	s.adopting.Store(true)
 	defer s.adopting.Store(false)
 	s.diskWriter.signalProgress() // a flush may be waiting for the log
@@ -44,7 +50,12 @@ func (s *Store) AdoptWithin(image string, room int64) error {
 		return fmt.Errorf("adopt %s: %w", image, err)
 	}
 	s.writer.OfferRecords(nil)
-	if err := s.diskWriter.do(context.Background(), func() error { return s.diskWriter.adopt(a, index, at) }); err != nil {
+	err = a.loadRecords(load)
+	if err == nil {
+		err = s.diskWriter.do(context.Background(), func() error { return s.diskWriter.adopt(a, index, at) })
+	}
+	if err != nil {
+		s.writer.OfferRecords(nil) // load may have offered those of the image
 		return fmt.Errorf("adopt %s: %w", image, err)
 	}
 	s.writer.rev, s.writer.floor = at.rev, at.floor
@@ -52,6 +63,19 @@ func (s *Store) AdoptWithin(image string, room int64) error {
 	s.log.Info("adopted another member's database", "applied", at.applied, "rev", at.rev, "floor", at.floor,
 		"behind", at.applied-ours.applied, "took", time.Since(began))
 	return nil
+}
+
+// loadRecords calls load with the records of the staged image.
+func (a adoption) loadRecords(load func(RecordReader) error) error {
+	c, err := openImmutable(a.nextPath())
+	if err != nil {
+		return err
+	}
+	err = c.checkSchema()
+	if err == nil {
+		err = load(c.recordsOfKind)
+	}
+	return errors.Join(err, c.close())
 }
 
 // AdoptFile does what Adopt does, for a store that is not open. It builds no key index. It also completes an Adopt

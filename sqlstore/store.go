@@ -254,15 +254,20 @@ func (s *Store) replaceState(index *keyIndex, at position, readers *readerPool) 
 // Records calls fn for each stored record of a kind, ordered by name. It reads only the file, not
 // what waits to be written: call it before the first write.
 func (s *Store) Records(kind string, fn func(name string, data []byte) error) error {
-	return s.read(func(r *reader) error {
-		return r.conn.query(r.conn.adapt(sqlRecords), func(cols []column) error {
-			record, _, err := r.conn.decodeRecord(cols)
-			if err != nil {
-				return err
-			}
-			return fn(record.Name, record.Data)
-		}, kind)
-	})
+	return s.read(func(r *reader) error { return r.conn.recordsOfKind(kind, fn) })
+}
+
+// RecordReader is a function like Store.Records.
+type RecordReader func(kind string, fn func(name string, data []byte) error) error
+
+func (c *conn) recordsOfKind(kind string, fn func(name string, data []byte) error) error {
+	return c.query(c.adapt(sqlRecords), func(cols []column) error {
+		record, _, err := c.decodeRecord(cols)
+		if err != nil {
+			return err
+		}
+		return fn(record.Name, record.Data)
+	}, kind)
 }
 
 // Stats has the current sizes of a store, for metrics and status.

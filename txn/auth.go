@@ -14,9 +14,9 @@ import (
 // Rules returns the present users, roles and permissions.
 func (st *State) Rules() *auth.Rules { return st.rules }
 
-func (st *State) loadRules(store *sqlstore.Store) error {
+func (st *State) loadRules(records sqlstore.RecordReader) error {
 	for _, kind := range []string{auth.RecordUser, auth.RecordRole, auth.RecordAuth} {
-		err := store.Records(kind, func(name string, data []byte) error { return st.rules.Load(kind, name, data) })
+		err := records(kind, func(name string, data []byte) error { return st.rules.Load(kind, name, data) })
 		if err != nil {
 			return err
 		}

@@ -127,6 +127,11 @@ func Load(store *sqlstore.Store) (*State, error) { return LoadWithin(store, 0) }
 
 // LoadWithin is Load for a state that keeps at most so many bytes of v2 events in memory; 0: all that are stored.
 func LoadWithin(store *sqlstore.Store, v2EventBytes int64) (*State, error) {
+	return LoadRecords(store, store.Records, v2EventBytes)
+}
+
+// LoadRecords is LoadWithin for the records of an image that store is about to adopt.
+func LoadRecords(store *sqlstore.Store, records sqlstore.RecordReader, v2EventBytes int64) (*State, error) {
 	st := &State{
 		kv:         store.Writer(),
 		leases:     make(map[int64]int64),
@@ -139,26 +144,26 @@ func LoadWithin(store *sqlstore.Store, v2EventBytes int64) (*State, error) {
 		st.v2.LimitEvents(v2EventBytes)
 	}
 	err := errors.Join(
-		store.Records(recordLease, func(name string, data []byte) error {
+		records(recordLease, func(name string, data []byte) error {
 			l, _, err := ParseLease(recordLease, name, data)
 			if err == nil {
 				st.leases[l.ID] = l.TTL
 			}
 			return err
 		}),
-		store.Records(recordAlarm, func(name string, data []byte) error {
+		records(recordAlarm, func(name string, data []byte) error {
 			var a Alarm
 			err := json.Unmarshal(data, &a)
 			st.alarms[a] = true
 			return err
 		}),
-		store.Records(recordMember, st.loadMember),
-		store.Records(recordRemoved, st.loadRemoved),
-		store.Records(recordCluster, st.loadCluster),
-		store.Records(recordRotation, st.loadRotation),
-		store.Records(recordBackup, st.loadBackup),
-		st.loadRules(store),
-		st.loadV2(store))
+		records(recordMember, st.loadMember),
+		records(recordRemoved, st.loadRemoved),
+		records(recordCluster, st.loadCluster),
+		records(recordRotation, st.loadRotation),
+		records(recordBackup, st.loadBackup),
+		st.loadRules(records),
+		st.loadV2(records))
 	if err != nil {
 		return nil, fmt.Errorf("read the records: %w", err)
 	}

@@ -8,9 +8,9 @@ import (
 // V2 returns the present keys of etcd's v2 API.
 func (st *State) V2() *v2tree.View { return st.v2.View() }
 
-func (st *State) loadV2(store *sqlstore.Store) error {
+func (st *State) loadV2(records sqlstore.RecordReader) error {
 	for _, kind := range []string{v2tree.RecordNode, v2tree.RecordEvent, v2tree.RecordIndex} {
-		err := store.Records(kind, func(name string, data []byte) error { return st.v2.Load(kind, name, data) })
+		err := records(kind, func(name string, data []byte) error { return st.v2.Load(kind, name, data) })
 		if err != nil {
 			return err
 		}
