@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"limpet/auth"
+	"limpet/sqlstore"
 )
 
 // gatewayMark is metadata that a JSON gateway adds to its calls.
@@ -155,7 +156,7 @@ func (s *Server) MayReadHTTP(r *http.Request, key, end []byte) (still func() err
 		if c.Revision != 0 && c.Revision != s.rules().Revision() {
 			return auth.ErrOldRevision
 		}
-		return nil
+		return s.rules().Read(c, key, end) // authentication may have been enabled
 	}
 	return still, s.rules().Read(c, key, end)
 }
@@ -188,19 +189,24 @@ func (s *Server) checkAdmin(ctx context.Context) error {
 	return wireError(err)
 }
 
-// readGuarded calls read if admit accepts the request. If the permissions change meanwhile, it returns an error,
-// since the caller may have lost the permission.
-func readGuarded[Resp any](ctx context.Context, s *Server, request any, read func() (Resp, error)) (Resp, error) {
+// readGuarded calls read with the newest view, if admit accepts the request with the permissions of that view. If
+// they change meanwhile, it returns an error, since the caller may have lost the permission.
+func readGuarded[Resp any](
+	ctx context.Context, s *Server, request any, read func(sqlstore.View) (Resp, error),
+) (Resp, error) {
 	var none Resp
 	c, err := s.caller(ctx)
-	if err == nil {
-		err = s.admit(admission{request: request, caller: c})
-	}
 	if err != nil {
 		return none, err
 	}
-	resp, err := read()
-	if c.Revision != 0 && c.Revision != s.rules().Revision() {
+	var refusal error
+	resp, err := newest(s, func(v sqlstore.View) (Resp, error) {
+		if refusal = s.admit(admission{request: request, caller: c}); refusal != nil {
+			return none, refusal
+		}
+		return read(v)
+	})
+	if refusal == nil && c.Revision != 0 && c.Revision != s.rules().Revision() {
 		if a, ok := any(resp).(*wireResponse); ok && err == nil {
 			a.discard()
 		}

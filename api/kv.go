@@ -76,18 +76,16 @@ func (k *kvServer) readRange(ctx context.Context, r *pb.RangeRequest, began time
 func (k *kvServer) read(
 	ctx context.Context, request any, fill func(*wireResponse, sqlstore.View) error,
 ) (*wireResponse, error) {
-	a, err := readGuarded(ctx, k.s, request, func() (a *wireResponse, err error) {
-		return newest(k.s, func(v sqlstore.View) (*wireResponse, error) {
-			err := k.s.withMemory(ctx, func(c *reservation) error {
-				a = &wireResponse{reservation: c}
-				err := fill(a, v)
-				if err != nil {
-					a.discard()
-				}
-				return err
-			})
-			return a, err
+	a, err := readGuarded(ctx, k.s, request, func(v sqlstore.View) (a *wireResponse, err error) {
+		err = k.s.withMemory(ctx, func(c *reservation) error {
+			a = &wireResponse{reservation: c}
+			err := fill(a, v)
+			if err != nil {
+				a.discard()
+			}
+			return err
 		})
+		return a, err
 	})
 	return a, wireError(err)
 }
@@ -123,8 +121,8 @@ func (k *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		return wireError(err)
 	}
 	defer release()
-	_, err = readGuarded(out.Context(), k.s, r, func() (struct{}, error) {
-		return newest(k.s, func(v sqlstore.View) (struct{}, error) { return struct{}{}, k.stream(v, r, out) })
+	_, err = readGuarded(out.Context(), k.s, r, func(v sqlstore.View) (struct{}, error) {
+		return struct{}{}, k.stream(v, r, out)
 	})
 	return wireError(err)
 }

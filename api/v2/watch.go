@@ -19,7 +19,7 @@ const writeTimeout = time.Minute
 // if a stream falls so far behind that events are lost; the client's next request then says so. Unlike in
 // etcd, it also ends when the client loses the permission to read.
 func (h *Handler) watch(w http.ResponseWriter, r *http.Request, a *keyRequest) {
-	rules := h.cfg.Node.Rules().Revision()
+	rules := h.cfg.Node.Rules()
 	n, _ := h.cfg.Node.V2().View().Get(a.path) // a watch may wait for a key that does not exist
 	if err := h.mayRead(r, a, n); err != nil {
 		h.refuse(w, err)
@@ -44,7 +44,7 @@ func (h *Handler) watch(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 		if err != nil {
 			return
 		}
-		if now := h.cfg.Node.Rules().Revision(); now != rules {
+		if now := h.cfg.Node.Rules(); now != rules {
 			rules = now
 			if h.mayRead(r, a, n) != nil {
 				return
