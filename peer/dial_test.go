@@ -218,7 +218,12 @@ func testAskAt(t *testing.T, w *network) {
 // deadlineConn is a connection that stores its deadline.
 type deadlineConn struct {
 	net.Conn
-	deadline time.Time
+	deadline, ofWrite time.Time
+}
+
+func (n *deadlineConn) SetWriteDeadline(t time.Time) error {
+	n.ofWrite = t
+	return nil
 }
 
 func (n *deadlineConn) SetDeadline(t time.Time) error { n.deadline = t; return nil }
@@ -240,6 +245,9 @@ func TestDeadlineFitsTheSize(t *testing.T) {
 		_, err := c.Write(make([]byte, 2*minBytesPerSecond))
 		if want := end.Add(time.Duration(i+1) * 2 * time.Second); err != nil || !under.deadline.Equal(want) {
 			t.Errorf("after write %d: got %v, %v; want %v", i+1, under.deadline, err, want)
+		}
+		if limit := time.Now().Add(maxSilence + 2*time.Second); under.ofWrite.IsZero() || under.ofWrite.After(limit) {
+			t.Errorf("write %d may take until %v, want %v at the latest", i+1, under.ofWrite, limit)
 		}
 	}
 }

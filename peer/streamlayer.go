@@ -54,6 +54,9 @@ func (s *StreamLayer) Dial(address string, timeout time.Duration) (net.Conn, err
 // minBytesPerSecond is the slowest network on which messages of raft arrive before their deadline.
 const minBytesPerSecond = 64 << 10
 
+// maxSilence is how long a member may take no bytes of a call.
+const maxSilence = 30 * time.Second
+
 // raftConn is a connection that raft uses for one call at a time. raft sets the same timeout for every call,
 // whatever its size. So each Write extends the deadline by the time that its bytes take on a slow network.
 type raftConn struct {
@@ -71,6 +74,11 @@ func (c *raftConn) SetDeadline(t time.Time) error {
 func (c *raftConn) Write(b []byte) (int, error) {
 	if !c.deadline.IsZero() {
 		if err := c.SetDeadline(c.deadline.Add(time.Duration(len(b)) * time.Second / minBytesPerSecond)); err != nil {
+			return 0, err
+		}
+		// The deadline of a database can be hours away, and its receiver may have lost power.
+		limit := min(time.Until(c.deadline), maxSilence+time.Duration(len(b))*time.Second/minBytesPerSecond)
+		if err := c.SetWriteDeadline(time.Now().Add(limit)); err != nil {
 			return 0, err
 		}
 	}

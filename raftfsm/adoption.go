@@ -4,13 +4,37 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"limpet/internal/point"
 	"limpet/sqlstore"
 )
+
+// pieceCounter counts the calls of Write.
+type pieceCounter struct{ atomic.Uint64 }
+
+// Write implements io.Writer.
+func (c *pieceCounter) Write(p []byte) (int, error) {
+	c.Add(1)
+	return len(p), nil
+}
+
+// receive implements transport.Config.ReceiveImage. If raft takes the image, manifestSink.Close renames it.
+func (m *manifestStore) receive(data io.Reader, install func()) error {
+	err := receiveImage(filepath.Join(m.dir, partialImageName), func(w io.Writer) error {
+		_, err := io.Copy(io.MultiWriter(&m.received, w), data)
+		return err
+	})
+	if err == nil {
+		install()
+		_ = removeFiles(m.dir, partialImageName) // else the next image or start does it
+	}
+	return err
+}
 
 // adopt replaces the database of the running store by the received image. If its keys need more than room bytes of
 // memory, the member must start again, and adopts it then.
@@ -29,14 +53,9 @@ func (f *fsm) roomForImage() int64 {
 	return cmp.Or(f.cfg.KeyBytes, math.MaxInt64) - f.store.Stats().KeyBytes - records - v2Events
 }
 
-// removeIncoming removes an image that cannot be used. The manifest is removed first: without it,
-// the next start ignores the image.
+// removeIncoming removes an image that cannot be used.
 func removeIncoming(dir string) error {
-	err := point.Remove(filepath.Join(dir, incomingName))
-	if e := point.Remove(filepath.Join(dir, imageName)); err == nil && !errors.Is(e, os.ErrNotExist) {
-		err = e
-	}
-	return err
+	return removeFiles(dir, incomingName, imageName, partialImageName)
 }
 
 // AdoptFile completes the replacement of the database at path if a crash has interrupted it, or if
@@ -49,10 +68,8 @@ func AdoptFile(dir, path string, owner uint64) error {
 	_, err := os.Stat(filepath.Join(dir, incomingName))
 	if errors.Is(err, os.ErrNotExist) {
 		// Without incoming.json, the image was not received completely.
-		for _, name := range []string{partialImageName, imageName} {
-			if err := point.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-				return err
-			}
+		if err := removeIncoming(dir); err != nil {
+			return err
 		}
 		return finishRebuild(dir, path, owner)
 	}

@@ -1,8 +1,11 @@
 package raftfsm
 
 import (
+	"context"
 	"fmt"
+	"path/filepath"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -60,4 +63,53 @@ func TestFarBehind(t *testing.T) {
 			testtime.Until(t, "everybody to have the same", func() bool { return p.store.Rev() == lag.store.Rev() && p.hash() == lag.hash() })
 		}
 	})
+}
+
+// startImage returns when lag has received a part of the leader's database, which is larger than a connection's buffer.
+func startImage(t *testing.T, network *sim.Network) (leader, lag *peerMember) {
+	c := newCluster(t, network, 3, func(cfg *Config) { cfg.MaxLogBytes = 1 << 20 })
+	leader, lag = c.leaderAndFollower()
+	lag.halt()
+	leader.fillLog(60)
+	network.SetLine(leader.host, lag.host, sim.Line{BytesPerSecond: 512 << 10})
+	lag.start()
+	testtime.Until(t, "the image", func() bool { return lag.LocalProgress().Received > 2 })
+	return leader, lag
+}
+
+func TestLeaderDiesWhileItSendsAnImage(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		leader, lag := startImage(t, network)
+		leader.c.isolate(leader.id)
+		leader.c.others(lag)[0].wantWriteSoon("new")
+		lag.wantValue("k", "new")
+	})
+}
+
+func TestSilentImageIsGivenUp(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		leader, lag := startImage(t, network)
+		leader.c.isolate(lag.id)
+		time.Sleep(2 * time.Minute)
+		if left, _ := filepath.Glob(lag.file("raft/image*")); len(left) > 0 {
+			t.Errorf("left: %v", left)
+		}
+	})
+}
+
+// wantWriteSoon puts k, as a client does that tries again each second. It must succeed within five simulated seconds.
+func (p *peerMember) wantWriteSoon(value string) {
+	p.t.Helper()
+	var err error
+	for began := time.Now(); time.Since(began) < 5*time.Second; time.Sleep(time.Millisecond) {
+		ctx, cancel := context.WithTimeout(p.t.Context(), time.Second)
+		_, err = p.tryPut(ctx, "k", value)
+		cancel()
+		if err == nil {
+			return
+		}
+	}
+	p.t.Fatalf("member %d cannot write: %v; %+v", p.id, err, p.Status())
 }

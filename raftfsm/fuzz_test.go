@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -134,30 +135,29 @@ func FuzzImage(f *testing.F) {
 		if len(stream) == 0 {
 			return // the transport refuses an image of this size before anything is written
 		}
-		m := &manifestStore{dir: sim.TempDir(t)}
-		sink, err := m.Create(1, 5, 2, raft.Configuration{}, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for part := range slices.Chunk(stream, int(piece)+1) {
-			if n, err := sink.Write(part); n != len(part) || err != nil {
-				t.Fatalf("Write of %d bytes: %d, %v", len(part), n, err)
+		dir := sim.TempDir(t)
+		err := receiveImage(filepath.Join(dir, imageName), func(w io.Writer) error {
+			for part := range slices.Chunk(stream, int(piece)+1) {
+				if n, err := w.Write(part); n != len(part) || err != nil {
+					t.Fatalf("Write of %d bytes: %d, %v", len(part), n, err)
+				}
+				if held := len(w.(*imageFile).newestBytes); held > sha256.Size {
+					t.Fatalf("%d bytes are held back, want at most %d", held, sha256.Size)
+				}
 			}
-			if held := len(sink.(*manifestSink).image.newestBytes); held > sha256.Size {
-				t.Fatalf("%d bytes are held back, want at most %d", held, sha256.Size)
-			}
-		}
+			return nil
+		})
 		end := max(len(stream)-sha256.Size, 0)
 		sum := sha256.Sum256(stream[:end])
 		good := bytes.Equal(sum[:], stream[end:])
-		if err := sink.Close(); (err == nil) != good {
-			t.Fatalf("Close: %v, and the sum is right: %v", err, good)
+		if (err == nil) != good {
+			t.Fatalf("got %v, and the sum is right: %v", err, good)
 		}
-		got, err := os.ReadFile(filepath.Join(m.dir, imageName))
+		got, err := os.ReadFile(filepath.Join(dir, imageName))
 		if good && (err != nil || !bytes.Equal(got, stream[:end])) {
 			t.Errorf("the image has %d bytes, %v; want the %d sent", len(got), err, end)
 		}
-		if files, _ := os.ReadDir(m.dir); !good && len(files) > 0 {
+		if files, _ := os.ReadDir(dir); !good && len(files) > 0 {
 			t.Errorf("a damaged image has left the files %v", files)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"hash"
 	"io"
 	"os"
+	"path/filepath"
 
 	"limpet/internal/point"
 	"limpet/raftfsm/internal/transport"
@@ -36,12 +37,24 @@ type imageFile struct {
 	newestBytes []byte // the last bytes received, not written yet; at the end, they are the checksum
 }
 
-func createImage(path string) (*imageFile, error) {
+// receiveImage makes a synced file of the output of sendImage, which fill must write. It leaves no file after an error.
+func receiveImage(path string, fill func(io.Writer) error) error {
 	f, err := point.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return &imageFile{file: f, sum: sha256.New()}, nil
+	image := &imageFile{file: f, sum: sha256.New()}
+	err = fill(image)
+	if err == nil && !bytes.Equal(image.newestBytes, image.sum.Sum(nil)) {
+		err = transport.ErrImageDamaged
+	}
+	if err == nil {
+		err = point.Sync(f)
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		return errors.Join(err, point.Remove(path))
+	}
+	return nil
 }
 
 // Write implements io.Writer.
@@ -57,17 +70,13 @@ func (i *imageFile) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// finish checks the checksum, syncs the file and renames it to path. It does not sync the folder.
-// If the image is damaged, finish removes it.
-func (i *imageFile) finish(path string) error {
-	if !bytes.Equal(i.newestBytes, i.sum.Sum(nil)) {
-		return errors.Join(transport.ErrImageDamaged, i.remove())
+// removeFiles removes those of the files that exist, in their order. A marker must come before its image: without it,
+// the next start ignores the image.
+func removeFiles(dir string, names ...string) error {
+	for _, name := range names {
+		if err := ignoreMissing(point.Remove(filepath.Join(dir, name))); err != nil {
+			return err
+		}
 	}
-	if err := errors.Join(point.Sync(i.file), i.file.Close()); err != nil {
-		return errors.Join(err, point.Remove(i.file.Name()))
-	}
-	return point.Rename(i.file.Name(), path)
+	return nil
 }
-
-// remove closes and removes the file.
-func (i *imageFile) remove() error { return errors.Join(i.file.Close(), point.Remove(i.file.Name())) }

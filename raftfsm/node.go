@@ -139,7 +139,7 @@ func (n *Node) openAll() error {
 	n.transport = transport.New(n.cfg.Transport, transport.Config{
 		Self: serverID(n.cfg.MemberID), Logger: n.log, DiskStalled: n.diskStalled, IsFollower: n.isFollower,
 		Followers: n.followers, SnapshotIndex: snaps.index.Load, CheckReadable: n.logs.CheckReadable,
-		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(),
+		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), ReceiveImage: snaps.receive,
 		Screen: func(rpc *raft.RPC, isOwn bool) bool {
 			n.admitCandidate(rpc)
 			return n.history.screen(rpc, isOwn) || n.lost.screen(rpc)

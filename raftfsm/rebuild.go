@@ -91,15 +91,11 @@ func receiveRebuild(
 	ctx context.Context, dir string, index uint64, receive func(context.Context, uint64, io.Writer) error,
 	check func(image string) (applied uint64, err error),
 ) error {
-	image, err := createImage(filepath.Join(dir, rebuildPartialName))
-	if err != nil {
+	partial, path := filepath.Join(dir, rebuildPartialName), filepath.Join(dir, rebuildImageName)
+	if err := receiveImage(partial, func(w io.Writer) error { return receive(ctx, index, w) }); err != nil {
 		return err
 	}
-	if err := receive(ctx, index, image); err != nil {
-		return errors.Join(err, image.remove())
-	}
-	path := filepath.Join(dir, rebuildImageName)
-	if err := image.finish(path); err != nil {
+	if err := point.Rename(partial, path); err != nil {
 		return err
 	}
 	applied, err := check(path)
@@ -156,13 +152,7 @@ func finishRebuild(dir, path string, owner uint64) error {
 	return removeRebuild(dir)
 }
 
-// removeRebuild removes the files of Rebuild. The marker is removed first: without it, the next
-// start ignores the image.
+// removeRebuild removes the files of Rebuild.
 func removeRebuild(dir string) error {
-	for _, name := range []string{rebuildMarkerName, rebuildImageName, rebuildPartialName} {
-		if err := point.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
+	return removeFiles(dir, rebuildMarkerName, rebuildImageName, rebuildPartialName)
 }

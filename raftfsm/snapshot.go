@@ -80,8 +80,8 @@ type manifestStore struct {
 	current atomic.Pointer[manifest] // nil if there is none
 
 	index    atomic.Uint64 // index of the manifest; 0 if there is none
-	received atomic.Uint64 // number of pieces of images that have arrived since the start
-	adopting atomic.Bool   // a received image is being synced, or is replacing the database
+	received pieceCounter  // number of pieces of images that have arrived since the start
+	adopting atomic.Bool   // a received image is replacing the database
 }
 
 // Create implements raft.SnapshotStore.
@@ -182,41 +182,25 @@ func (m *manifestStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return metas[0], pr, nil
 }
 
-// manifestSink receives the image of another member. For a snapshot of this member, nothing is
-// written to it.
+// manifestSink writes a manifest. For the image of another member, raft writes one byte to it: the transport has
+// received the file before. For a snapshot of this member, raft writes nothing.
 type manifestSink struct {
-	m     *manifestStore
-	meta  raft.SnapshotMeta
-	image *imageFile // nil until something is written
+	pieceCounter
+	m    *manifestStore
+	meta raft.SnapshotMeta
 }
 
 // ID implements raft.SnapshotSink.
 func (s *manifestSink) ID() string { return s.meta.ID }
 
-// Write implements raft.SnapshotSink.
-func (s *manifestSink) Write(p []byte) (n int, err error) {
-	s.m.received.Add(1)
-	if s.image == nil {
-		if s.image, err = createImage(filepath.Join(s.m.dir, partialImageName)); err != nil {
-			return 0, err
-		}
-	}
-	return s.image.Write(p)
-}
-
 // Cancel implements raft.SnapshotSink.
-func (s *manifestSink) Cancel() error {
-	if s.image == nil {
-		return nil
-	}
-	return s.image.remove()
-}
+func (s *manifestSink) Cancel() error { return nil }
 
 // Close implements raft.SnapshotSink.
 func (s *manifestSink) Close() error {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
-	if s.image == nil {
+	if s.Load() == 0 {
 		// Persist may have waited for a stalled disk. With the older index, raft would accept entries from before the
 		// image into the emptied log, and could never append to that again.
 		if s.m.adopting.Load() || s.meta.Index < s.m.index.Load() {
@@ -228,9 +212,7 @@ func (s *manifestSink) Close() error {
 		}
 		return s.m.setManifest(man)
 	}
-	s.m.adopting.Store(true)
-	defer s.m.adopting.Store(false)
-	if err := s.image.finish(filepath.Join(s.m.dir, imageName)); err != nil {
+	if err := point.Rename(filepath.Join(s.m.dir, partialImageName), filepath.Join(s.m.dir, imageName)); err != nil {
 		return err
 	}
 	// This also syncs the folder, and so the renamed image.

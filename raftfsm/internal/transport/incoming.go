@@ -2,9 +2,7 @@ package transport
 
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -14,58 +12,41 @@ import (
 	"limpet/raftfsm/internal/entry"
 )
 
-// passRPCs passes the calls of other members to raft, after checking them.
+// passRPCs passes the calls of other members to raft.
 func (t *Transport) passRPCs() {
 	for {
 		select {
 		case rpc := <-t.Transport.Consumer():
-			if err := checkRPC(rpc.Command); err != nil {
-				rpc.Respond(nil, err)
-				continue
-			}
-			if t.screen(&rpc, false) {
-				continue
-			}
-			switch req := rpc.Command.(type) {
-			case *raft.AppendEntriesRequest:
-				if IsHeartbeat(req) {
-					break
-				}
-				if t.openImages.Load() > 0 {
-					rpc.Respond(nil, errReceivingImage)
-					continue
-				}
-				t.appendsReceived.Add(1)
-				rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), req)
-			case *raft.InstallSnapshotRequest:
-				if t.refuseImage(rpc, req) {
-					continue
-				}
-				t.countUntilAnswered(&rpc)
-			}
-			t.offer(rpc)
+			t.pass(rpc)
+		case image := <-t.images.complete:
+			image.RespChan <- t.installImage(*image.Command.(*raft.InstallSnapshotRequest))
 		case <-t.quit:
+			t.images.endNewest(raft.ErrTransportShutdown)
 			return
 		}
 	}
 }
 
-// countUntilAnswered counts an image in openImages. An append that waited behind it could have entries which the image
-// contains. raft would write them into the emptied log, and could never append to that again.
-func (t *Transport) countUntilAnswered(rpc *raft.RPC) {
-	caller, answered := *rpc, make(chan raft.RPCResponse, 1)
-	rpc.RespChan = answered
-	t.openImages.Add(1)
-	// Owner: transport; ends with the answer, or when Stop closes quit.
-	t.wg.Go(func() {
-		answer := raft.RPCResponse{Error: raft.ErrTransportShutdown}
-		select {
-		case answer = <-answered:
-		case <-t.quit:
+// pass checks a call, and passes it on.
+func (t *Transport) pass(rpc raft.RPC) {
+	if err := checkRPC(rpc.Command); err != nil {
+		rpc.Respond(nil, err)
+		return
+	}
+	if t.screen(&rpc, false) {
+		return
+	}
+	switch req := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		if !IsHeartbeat(req) {
+			t.appendsReceived.Add(1)
+			rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), req)
 		}
-		t.openImages.Add(-1)
-		caller.Respond(answer.Response, answer.Error)
-	})
+	case *raft.InstallSnapshotRequest:
+		t.beginImage(rpc, req)
+		return
+	}
+	t.offer(rpc)
 }
 
 // maxOfferTime is how long a call of another member may wait for raft's main goroutine. A caller gives up after ten
@@ -116,37 +97,6 @@ func withoutSnapshot(snapshot uint64, req *raft.AppendEntriesRequest) *raft.Appe
 	return &out
 }
 
-// refuseImage answers a leader that sends its database although the log of this member has the last
-// entry that the database contains. It reports whether it did so.
-//
-// A leader sends its database if this member's disk has refused entries for a while. raft would
-// then remove the whole log, also the entries after the image, which may have been acknowledged.
-// They must stay (Raft paper, figure 13, step 6). Only a log that cannot be read is replaced.
-func (t *Transport) refuseImage(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool {
-	resp := t.compareLastEntry(req)
-	if resp == nil || !resp.Success {
-		return false
-	}
-	// ErrLogNotFound means that the log was trimmed meanwhile.
-	if err := t.cfg.CheckReadable(req.LastLogIndex); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
-		return false
-	}
-	// Owner: the connection that is read; ends with it.
-	go func() {
-		_, err := io.Copy(io.Discard, rpc.Reader) // the leader reads an answer only after it has sent everything
-		rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: resp.RPCHeader, Term: resp.Term, Success: true}, err)
-	}()
-	return true
-}
-
-// compareLastEntry has raft compare the last entry in an image with the log. It returns nil if raft
-// does not answer.
-func (t *Transport) compareLastEntry(req *raft.InstallSnapshotRequest) *raft.AppendEntriesResponse {
-	return t.AppendToSelf(&raft.AppendEntriesRequest{
-		RPCHeader: req.RPCHeader, Term: req.Term, PrevLogEntry: req.LastLogIndex, PrevLogTerm: req.LastLogTerm,
-	})
-}
-
 // AppendToSelf is CallSelf for an append.
 func (t *Transport) AppendToSelf(req *raft.AppendEntriesRequest) *raft.AppendEntriesResponse {
 	resp, _ := t.CallSelf(req).(*raft.AppendEntriesResponse)
@@ -178,7 +128,6 @@ func (t *Transport) CallSelf(req any) any {
 }
 
 // checkRPC returns an error for calls that raft does not check. A nil entry would end the process.
-// An empty image would count as a snapshot of this member.
 func checkRPC(call any) error {
 	switch req := call.(type) {
 	case *raft.AppendEntriesRequest:

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -82,7 +83,7 @@ func TestCloseWaitsForHeartbeats(t *testing.T) {
 // call sends a request as another member would, and returns the channel of its answer.
 func (s *incomingTransport) call(req any) <-chan raft.RPCResponse {
 	answered := make(chan raft.RPCResponse, 1)
-	s.rpcs <- raft.RPC{Command: req, RespChan: answered}
+	s.rpcs <- raft.RPC{Command: req, Reader: strings.NewReader("an image"), RespChan: answered}
 	return answered
 }
 
@@ -94,8 +95,10 @@ func TestNoAppendWaitsBehindAnImage(t *testing.T) {
 		defer k.Stop()
 		entries := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Index: 1, Term: 1}}}
 		installed := under.call(&raft.InstallSnapshotRequest{LastLogIndex: 9, Size: 100})
-		comparison := nextRPC(t, k.Consumer())
-		comparison.Respond(new(raft.AppendEntriesResponse), nil)
+		for range 2 { // before and after the image is received
+			comparison := nextRPC(t, k.Consumer())
+			comparison.Respond(new(raft.AppendEntriesResponse), nil)
+		}
 		image := nextRPC(t, k.Consumer())
 		if err := (<-under.call(entries)).Error; !errors.Is(err, errReceivingImage) {
 			t.Errorf("an append during the image: got %v, want errReceivingImage", err)

@@ -33,6 +33,8 @@ type Config struct {
 	// Returns the index of this member's newest snapshot, 0 if it has none.
 	SnapshotIndex func() uint64
 	CheckReadable func(index uint64) error // returns an error if an entry above index cannot be read
+	// ReceiveImage writes a leader's database to the disk. If that succeeds, it calls install while the file exists.
+	ReceiveImage func(data io.Reader, install func()) error
 	// Load, if set, returns the first of raft's entries with their data, which raft does not have.
 	Load func([]*raft.Log) ([]*raft.Log, error)
 	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the
@@ -55,6 +57,7 @@ type Config struct {
 //   - Members that were unreachable get their entries as soon as they answer.
 //   - A leader whose disk has stalled sends nothing, so that the others elect another one. raft's
 //     heartbeats do not wait for the disk (raft#503).
+//   - A leader's database is received beside raft.
 //   - This member can start an election at once.
 type Transport struct {
 	raft.Transport
@@ -63,11 +66,11 @@ type Transport struct {
 	rpcs        chan raft.RPC // calls for raft, from other members and from this one
 	quit        chan struct{}
 	wg          sync.WaitGroup
+	images      imageReceiver
 	confirmer   *leaderConfirmer
 	heartbeats  sync.RWMutex // read-locked while a heartbeat is handled
 
 	appendsSent, appendsReceived atomic.Uint64 // calls with entries or commits, without heartbeats
-	openImages                   atomic.Int32  // images that were passed to raft, and are not answered yet
 
 	mu          sync.Mutex // guards the fields below
 	peers       map[raft.ServerID]*Peer
@@ -78,7 +81,8 @@ type Transport struct {
 func New(t raft.Transport, cfg Config) *Transport {
 	wrapped := &Transport{
 		Transport: t, cfg: cfg, rpcs: make(chan raft.RPC, 1), quit: make(chan struct{}),
-		peers: make(map[raft.ServerID]*Peer),
+		peers:  make(map[raft.ServerID]*Peer),
+		images: imageReceiver{complete: make(chan raft.RPC), turn: make(chan struct{}, 1)},
 	}
 	wrapped.confirmer = newLeaderConfirmer(wrapped)
 	// Owner: Node; ends when Stop closes quit.

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"io"
 	"log/slog"
 	"testing"
 	"time"
@@ -24,6 +25,11 @@ func newTestTransport(under raft.Transport) *Transport {
 		MaxEarlyBytes: maxEarlyBytes,
 		Self:          "here", Logger: slog.New(slog.DiscardHandler), DiskStalled: func() bool { return false },
 		IsFollower: func(uint64) bool { return true }, SnapshotIndex: func() uint64 { return 0 },
+		ReceiveImage: func(data io.Reader, install func()) error {
+			_, err := io.Copy(io.Discard, data)
+			install()
+			return err
+		},
 	})
 }
 

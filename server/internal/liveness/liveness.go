@@ -61,7 +61,7 @@ func (c *Checker) checkProgress(ctx context.Context) error {
 	flushing := c.flushing.idleFor(max(v.Durable, v.Deferred), v.Applied, now)
 	receiving := v.Adopting || v.Received != c.received
 	c.received = v.Received
-	// While raft's loop receives the leader's database, or waits for the disk, it does nothing else.
+	// Nothing is applied while the leader's database arrives, or while raft's loop waits for the disk.
 	if receiving || c.DiskErr() != nil {
 		c.applying.reset(now)
 		c.flushing.reset(now)
