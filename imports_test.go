@@ -150,11 +150,15 @@ var allowedImports = []importRule{
 		"internal/invariants", "internal/damage",
 	}},
 	{"raftfsm", []string{
+		"raftfsm/internal/pace",
 		"raftfsm/internal/transport", "raftfsm/internal/raftlog", "raftfsm/internal/entry", "internal/invariants",
 		"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile", "internal/wait", "internal/damage",
 		"internal/kubelease", "internal/plural",
 	}},
-	{"raftfsm/internal/transport", []string{"raftfsm/internal/entry", "internal/invariants", "internal/wait"}},
+	{"raftfsm/internal/transport", []string{
+		"raftfsm/internal/pace", "raftfsm/internal/entry", "internal/invariants", "internal/wait",
+	}},
+	{"raftfsm/internal/pace", nil},
 	{"raftfsm/internal/raftlog", []string{
 		"raftfsm/internal/entry", "safefile", "internal/invariants", "internal/wait", "internal/damage",
 	}},

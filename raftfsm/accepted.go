@@ -77,7 +77,7 @@ func (p *proposer) awaitAccepted(group uint64, a *acceptedEntry) {
 	p.sendAndUnlock()
 }
 
-// leaveOwnLog is for a leader that gives up while a write of its log hangs. route must not return toOwnLog any more.
+// leaveOwnLog is for a leader that has resigned. route must not return toOwnLog any more.
 //
 // What waits is in no log: entries of other members are refused, and proposals take the new route. What raft has may
 // still be committed by the next leader. Other members are told so at once, and proposals are answered like those

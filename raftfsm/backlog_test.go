@@ -83,7 +83,7 @@ func TestLeaderKeepsFewEntries(t *testing.T) {
 		rev := leader.put("k", "v")
 		s.paused.Store(leader.id)
 		awaitOwn, awaitForwarded := putAll(t, leader), putAll(t, follower)
-		time.Sleep(2 * probeInterval)
+		time.Sleep(shortTimeout / 3) // it would hand over later
 		leader.proposer.mu.Lock()
 		held := leader.logs.UnappliedBytes() + len(leader.proposer.accepted)*backlogValueBytes
 		leader.proposer.mu.Unlock()
@@ -105,7 +105,7 @@ func TestBackloggedLeaderNoticesItsDisk(t *testing.T) {
 		leader := s.leader()
 		s.paused.Store(leader.id)
 		defer putAll(t, leader)()
-		time.Sleep(probeInterval / 2)
+		time.Sleep(shortTimeout / 2)
 		leader.host.SetDiskTime(time.Minute)
 		time.Sleep(5 * time.Second)
 		if others := s.others(leader); !others[0].Leading() && !others[1].Leading() {

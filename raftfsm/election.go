@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
 	"limpet/witness/link"
 )
 
@@ -19,19 +20,15 @@ const CandidateDelay = 150 * time.Millisecond
 // portChecks is how often the leader's port is checked within CandidateDelay.
 const portChecks = 5
 
-// slowWriteLimit is how many writes in a row must take half an election timeout or longer before the disk counts as
-// slow.
-const slowWriteLimit = 3
-
 // elector replaces a leader sooner than raft would: one whose process has ended, one that does not answer, and this
-// member if its disk is slow or hangs.
+// member if its disk is slow or it makes no progress.
 type elector struct {
 	node       *Node
-	slowWrites int           // slow writes of the log in a row; only raft's main goroutine uses it
-	diskIsSlow chan struct{} // of capacity 1; a value means that the disk has become slow
-	writeHangs chan struct{} // of capacity 1; a value means that a write has run for hangTime
+	commits    pace.Standstill // of the commit index, while this member leads
+	diskIsSlow chan struct{}   // of capacity 1; a value means that the disk has become slow
+	writeHangs chan struct{}   // of capacity 1; a value means that a write has run for hangTime
 
-	resignedTerm atomic.Uint64 // the newest term that this member has given up because a write hung
+	resignedTerm atomic.Uint64 // the newest term that this member has given up
 }
 
 // Campaign starts an election if this member is a voter and still follows leader. The caller must
@@ -136,10 +133,7 @@ func (e *elector) askVoters(leader, term uint64) (voters, lost, first int) {
 	ours := LeaderContact{LastTerm: n.LastTerm(), LastIndex: n.raft.LastIndex()}
 	var mu sync.Mutex // guards lost and first
 	var wg sync.WaitGroup
-	for _, s := range n.Servers() {
-		if !s.Voter {
-			continue
-		}
+	for _, s := range n.voters() {
 		voters++
 		if s.ID == leader || s.ID == n.cfg.MemberID {
 			continue
@@ -169,18 +163,6 @@ func (e *elector) askContact(ctx context.Context, s Server, leader, term uint64)
 	}
 	resp, err := e.node.witness.call(ctx, serverID(s.ID), link.Request{Op: link.Ping})
 	return LeaderContact{Lost: resp.Term == term && resp.Is(link.OK)}, err
-}
-
-// noteWrite counts slow writes of the log.
-func (e *elector) noteWrite(took time.Duration) {
-	e.slowWrites++
-	switch {
-	case took < e.node.cfg.ElectionTimeout/2:
-		e.slowWrites = 0
-	case e.slowWrites >= slowWriteLimit:
-		e.slowWrites = 0
-		wait.Signal(e.diskIsSlow)
-	}
 }
 
 // leadWithFastDisk hands leadership to a member with a faster disk when writes of this member's log

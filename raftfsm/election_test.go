@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/sim"
+	"limpet/raftfsm/internal/pace"
 	"limpet/testlog"
 	"limpet/testtime"
 )
@@ -73,7 +74,7 @@ func TestLeaderWhoseProcessHasEndedIsReplaced(t *testing.T) {
 	})
 }
 
-// TestLeaderWithASlowDiskHandsOver checks that the member with the fastest disk takes over after slowWriteLimit slow
+// TestLeaderWithASlowDiskHandsOver checks that the member with the fastest disk takes over after three slow
 // writes in a row, and not before.
 func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 	t.Parallel()
@@ -82,7 +83,7 @@ func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 		old := c.leader()
 		others, term := c.others(old), old.Term()
 		others[0].host.SetDiskTime(shortTimeout / 10)
-		for _, slowWrites := range []int{slowWriteLimit - 1, slowWriteLimit - 1, slowWriteLimit} {
+		for _, slowWrites := range []int{pace.SlowWriteLimit - 1, pace.SlowWriteLimit - 1, pace.SlowWriteLimit} {
 			old.wantToLead(term)
 			old.host.SetDiskTime(0)
 			old.put("k", "fast")
@@ -97,7 +98,7 @@ func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 }
 
 // TestLeaderWhoseDiskHangsIsReplaced checks that such a leader stops its heartbeats, which do not need the disk. It
-// hangs in a change of the configuration, which no other member gets early. So it finds no successor itself.
+// hangs in a change of the configuration, which no other member gets early.
 func TestLeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {

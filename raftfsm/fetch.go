@@ -14,7 +14,7 @@ import (
 
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
-	"limpet/raftfsm/internal/transport"
+	"limpet/raftfsm/internal/pace"
 )
 
 // maxFetchBytes ends an answer: no entry is added once it has so many bytes.
@@ -61,14 +61,14 @@ func newFetcher(n *Node) *fetcher {
 	f := &fetcher{node: n, writeHangs: make(chan struct{}, 1)}
 	// The other members keep a quarter of their logs for members that are behind, so they have no more to give.
 	f.fsm = &sharedFSM{fsm: n.fsm, maxAhead: int(n.cfg.MaxLogBytes / 4), turn: make(chan struct{}, 1)}
-	f.fsm.load, f.fsm.afterApplying = n.logs.Load, n.afterApplying
+	f.fsm.load, f.fsm.afterApplying, f.fsm.pace = n.logs.Load, n.afterApplying, n.pace
 	f.told.Store(new(knownLeader))
 	return f
 }
 
 // hangTime returns after how long a write of the log counts as hanging. It has an upper limit, so that clients do
 // not wait longer with a long election timeout.
-func (n *Node) hangTime() time.Duration { return min(n.cfg.ElectionTimeout/4, transport.PauseTime) }
+func (n *Node) hangTime() time.Duration { return min(n.cfg.ElectionTimeout/4, pace.PauseTime) }
 
 // writeHangs reports whether raft's main goroutine has been waiting for the disk for hangTime.
 func (n *Node) writeHangs() bool { return n.logs.CurrentWriteTime() >= n.hangTime() }

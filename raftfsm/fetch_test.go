@@ -15,6 +15,7 @@ import (
 
 	"limpet/internal/sim"
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/testtime"
 )
@@ -177,7 +178,7 @@ func TestLeaderKeepsLeadingIfNoDiskIsBetter(t *testing.T) {
 		for _, p := range c.others(leader) {
 			p.host.SetDiskTime(shortTimeout / 3)
 		}
-		leader.host.StallDisk(maxResignTime + shortTimeout/2)
+		leader.host.StallDisk(pace.UnsteadyPatience + shortTimeout/2)
 		leader.put("k", "late")
 		leader.wantToLead(term)
 	})

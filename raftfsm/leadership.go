@@ -1,9 +1,10 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"slices"
+	"sort"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,13 +15,8 @@ import (
 	"limpet/raftfsm/internal/transport"
 )
 
-const (
-	// changeTimeout bounds a change of raft's configuration, and a hand-over of leadership.
-	changeTimeout = 10 * time.Second
-	// stallTimeouts is how many election timeouts one write of the log may take. After that, a leader
-	// that has found no successor stops its heartbeats, so that the others can elect another one.
-	stallTimeouts = 4
-)
+// changeTimeout bounds a change of raft's configuration, and a hand-over of leadership.
+const changeTimeout = 10 * time.Second
 
 // followOwnLeadership handles raft's notices that this member has become leader or has ceased to
 // lead. A new leader first commits an empty entry of its own term. Once that is applied, everything
@@ -102,19 +98,13 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 	}
 }
 
-// Leading reports whether this member leads and serves requests. It is false while the disk has
-// stalled, although raft does not notice that.
-func (n *Node) Leading() bool { return n.leading.Load() && !n.diskStalled() }
+// Leading reports whether this member leads and serves requests. It is false once it has
+// resigned, although raft does not notice that.
+func (n *Node) Leading() bool { return n.leading.Load() && !n.hasResigned() }
 
 // isFollower reports whether this member is a follower in term.
 func (n *Node) isFollower(term uint64) bool {
 	return n.raftStarted.Load() && n.raft.State() == raft.Follower && n.raft.CurrentTerm() == term
-}
-
-// diskStalled reports whether the current write of the log has taken so long that another member
-// should lead.
-func (n *Node) diskStalled() bool {
-	return n.hasResigned() || n.logs.CurrentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout
 }
 
 // HandOver hands leadership to the member with the ID to, or to the successor if to is 0. It returns
@@ -129,7 +119,7 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	}
 	n.SendHeld() // else the next leader would give an expired lease its full time again
 	if to == 0 {
-		to = n.successor()
+		to = memberID(cmp.Or(n.successors(n.raft.CurrentTerm())...))
 	}
 	id := serverID(to)
 	if to == 0 || n.isWitness(id) || !n.transport.Peer(id).CanTakeCall(ctx, n.cfg.HeartbeatTimeout) {
@@ -146,13 +136,14 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	return err
 }
 
-// successor returns the voter with the most entries among those that answer; 0 if none answers.
-func (n *Node) successor() (id uint64) {
-	voters, most := n.otherVoters(), uint64(0)
-	for _, p := range n.Progress() {
-		if slices.Contains(voters, serverID(p.ID)) && !p.AnsweringSince.IsZero() && (id == 0 || p.Match > most) {
-			id, most = p.ID, p.Match
+// successors returns the voters with data that follow this leader of term, the one with the most entries first.
+func (n *Node) successors(term uint64) (ids []raft.ServerID) {
+	matches := make(map[raft.ServerID]uint64)
+	for _, id := range n.otherVoters() {
+		if match, follows := n.transport.Peer(id).Following(term, time.Now().Add(-n.cfg.HeartbeatTimeout)); follows {
+			ids, matches[id] = append(ids, id), match
 		}
 	}
-	return id
+	sort.Slice(ids, func(i, j int) bool { return matches[ids[i]] > matches[ids[j]] })
+	return ids
 }

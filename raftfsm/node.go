@@ -13,6 +13,7 @@ import (
 
 	"limpet/auth"
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/raftfsm/internal/transport"
 	"limpet/txn"
@@ -53,6 +54,7 @@ type Node struct {
 	snaps      *manifestStore
 	lost       *lostEntries
 	history    *historyCheck
+	pace       *pace.Meter
 
 	raftStarted atomic.Bool // field raft is set
 	// Newest term in which this member led and applied an entry of its own.
@@ -89,6 +91,7 @@ func Open(cfg Config) (*Node, error) {
 	costs := raftlog.Observer{LogWritten: cfg.Observe.LogWritten, ZerosUsed: cfg.Observe.ZerosUsed}
 	logs.ConfigureWrites(cfg.NoSync, costs)
 	n := &Node{cfg: cfg, log: cfg.Logger, logs: logs, ready: make(chan struct{})}
+	n.pace = &pace.Meter{Election: cfg.ElectionTimeout}
 	n.reader = &reader{node: n, requests: make(chan *readRequest), leaderSeen: make(chan struct{}, 1)}
 	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1), writeHangs: make(chan struct{}, 1)}
 	n.lost, n.history = &lostEntries{node: n}, &historyCheck{node: n}
@@ -137,7 +140,8 @@ func (n *Node) openAll() error {
 	}
 	n.logs.OnDamage = n.onLogDamage // before the transport's goroutine reads the log
 	n.transport = transport.New(n.cfg.Transport, transport.Config{
-		Self: serverID(n.cfg.MemberID), Logger: n.log, DiskStalled: n.diskStalled, IsFollower: n.isFollower,
+		Self: serverID(n.cfg.MemberID), Logger: n.log, HasResigned: n.hasResigned, IsFollower: n.isFollower,
+		Applied: n.cfg.Store.Applied, Answer: n.elector.answer,
 		Followers: n.followers, SnapshotIndex: snaps.index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), ReceiveImage: snaps.receive,
 		Screen: func(rpc *raft.RPC, isOwn bool) bool {
@@ -234,7 +238,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go(func() { n.trimmer.run(n.ctx, n.raft) })
 	n.wg.Go(n.waitUntilCaughtUp)
 	n.wg.Go(n.elector.leadWithFastDisk)
-	n.wg.Go(n.elector.resignWhenWriteHangs)
+	n.wg.Go(n.elector.watchProgress)
 	n.wg.Go(n.fetcher.run)
 	n.wg.Go(n.elector.watchLeaderContact)
 	n.wg.Go((&v2Expirer{node: n}).run)
@@ -267,7 +271,9 @@ func (n *Node) afterStoring(_ []*raft.Log, took time.Duration, bytes int) {
 		n.cfg.Observe.Sync(took, bytes)
 	}
 	n.proposer.logWritten()
-	n.elector.noteWrite(took)
+	if n.pace.NoteWrite(took) {
+		wait.Signal(n.elector.diskIsSlow)
+	}
 	n.trimmer.noteWrite()
 	n.logDiskSpeed()
 }

@@ -35,9 +35,6 @@ const (
 	// refusalPause is how long no entry is sent to a leader after a refusal, since that member does
 	// not lead.
 	refusalPause = 20 * time.Millisecond
-	// probeInterval is how often a leader with a backlog writes an empty entry. If the backlog stays because the disk
-	// hangs, only a write of the log makes the leader resign.
-	probeInterval = 500 * time.Millisecond
 )
 
 // batch is the proposals that share one entry.
@@ -283,11 +280,7 @@ func (p *proposer) waitingBytesLocked() int {
 func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
 	unapplied, age := p.unapplied(), time.Since(p.groupAt)
 	switch {
-	case p.writing:
-	case unapplied > p.maxUnapplied:
-		if age >= probeInterval {
-			own = p.newBatchLocked(0)
-		}
+	case p.writing, unapplied > p.maxUnapplied:
 	case unapplied > p.waitingBytesLocked() && age < checkInterval: // too small to be worth a sync of its own yet
 	default:
 		if left := p.holdLeftLocked(); left > 0 {
@@ -454,11 +447,6 @@ func (p *proposer) nextBatchLocked() *batch {
 		size += pr.size
 	}
 	p.bytes -= size
-	return p.newBatchLocked(n)
-}
-
-// newBatchLocked removes n proposals from the queue, and returns their batch.
-func (p *proposer) newBatchLocked(n int) *batch {
 	b := &batch{number: p.nextNumber, proposals: append([]*proposal(nil), p.queue[:n]...), created: time.Now()}
 	remaining := copy(p.queue, p.queue[n:])
 	clear(p.queue[remaining:])

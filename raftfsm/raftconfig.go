@@ -124,6 +124,11 @@ func (n *Node) mustStoreAgain(logs []*raft.Log) bool {
 	return must
 }
 
+// voters returns the Servers that have a vote.
+func (n *Node) voters() []Server {
+	return slices.DeleteFunc(n.Servers(), func(s Server) bool { return !s.Voter })
+}
+
 // isVoter reports whether this member has a vote.
 func (n *Node) isVoter() bool {
 	return slices.Contains(n.Servers(), Server{ID: n.cfg.MemberID, Voter: true})

@@ -201,7 +201,7 @@ func (n *Node) StillLeads(ctx context.Context) error {
 func (r *reader) newCheck(term uint64) transport.LeaderCheck {
 	n, self := r.node, serverID(r.node.cfg.MemberID)
 	check := transport.LeaderCheck{Term: term, StillLeads: func() bool {
-		return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.diskStalled()
+		return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.hasResigned()
 	}}
 	voters := 0
 	for _, s := range n.configuration().Servers {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/pace"
 	"limpet/sqlstore"
 )
 
@@ -26,6 +27,7 @@ type sharedFSM struct {
 
 	load          func([]*raft.Log) ([]*raft.Log, error) // see raftlog.Log.Load
 	afterApplying func(index uint64)
+	pace          *pace.Meter
 
 	// turn is full while a side uses the fsm; it guards the fields below. It is not a mutex, since a simulated clock
 	// stands still while a goroutine waits for one.
@@ -46,6 +48,7 @@ func (s *sharedFSM) ApplyBatch(logs []*raft.Log) []any {
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
 	for rest := logs; len(rest) > 0; {
+		s.pace.BeginApply()
 		part := s.nextPart(rest)
 		for _, l := range part {
 			if len(s.ahead) > 0 && s.ahead[0].last <= l.Index {
@@ -54,6 +57,7 @@ func (s *sharedFSM) ApplyBatch(logs []*raft.Log) []any {
 		}
 		last := part[len(part)-1]
 		s.fsm.ApplyBatch(part)
+		s.pace.EndApply()
 		s.noteApplied(last)
 		s.afterApplying(last.Index)
 		rest = rest[len(part):]

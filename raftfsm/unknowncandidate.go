@@ -35,7 +35,7 @@ func (n *Node) candidateID(id []byte, last link.Position) []byte {
 	if len(id) == 0 || !n.raftStarted.Load() {
 		return id
 	}
-	voters := slices.DeleteFunc(n.Servers(), func(s Server) bool { return !s.Voter })
+	voters := n.voters()
 	isVoter := slices.ContainsFunc(voters, func(s Server) bool { return s.ID == memberID(raft.ServerID(id)) })
 	if isVoter || len(voters) == 0 {
 		return id

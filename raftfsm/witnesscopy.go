@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -228,28 +227,9 @@ func (t *witnessTerm) configuration() (raft.Configuration, error) {
 
 // wins asks all voters of conf at once, and reports whether a quorum is for the witness.
 func (t *witnessTerm) wins(conf raft.Configuration, ask func(raft.ServerID) bool) bool {
-	answers, asked := make(chan bool, len(conf.Servers)), 0
-	for _, s := range conf.Servers {
-		if s.Suffrage == raft.Voter {
-			asked++
-			// Owner: the transport; ends with the answer, or with its timeout.
-			go func() { answers <- s.ID == t.id || !isWitnessAddress(s.Address) && ask(s.ID) }()
-		}
-	}
-	needed := quorumOf(conf)
-	for timeout := time.After(t.node.cfg.ElectionTimeout); needed > 0 && asked >= needed; asked-- {
-		select {
-		case granted := <-answers:
-			if granted {
-				needed--
-			}
-		case <-timeout:
-			return false
-		case <-t.node.ctx.Done():
-			return false
-		}
-	}
-	return needed == 0
+	return enoughAgree(t.node.ctx, t.node.cfg.ElectionTimeout, quorumOf(conf), conf.Servers, func(s raft.Server) bool {
+		return s.Suffrage == raft.Voter && (s.ID == t.id || !isWitnessAddress(s.Address) && ask(s.ID))
+	})
 }
 
 // preVote reports whether a board would vote for the witness. It works on a copy of t, since it may

@@ -81,7 +81,7 @@ func (f *witnessFeed) wait(c chan struct{}) {
 // quorum. It would do so after half a second, which a slow line with a batch on it does not allow.
 func (f *witnessFeed) answers() bool {
 	c, err := f.node.witness.link(f.id)
-	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) && !f.otherHistory.Load() && !f.node.diskStalled()
+	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) && !f.otherHistory.Load() && !f.node.hasResigned()
 }
 
 // await returns nil when raft's call can be answered: when the witness has stored its entries, when they are
@@ -266,7 +266,7 @@ func (f *witnessFeed) call(req link.Request) error {
 // exchange calls send, and records the outcome. First it checks that this member still leads: only then is all that
 // the caller has read from the log that of the leader of term.
 func (f *witnessFeed) exchange(send func() (link.Response, error)) error {
-	if !f.node.leadsIn(f.term) || f.node.diskStalled() {
+	if !f.node.leadsIn(f.term) || f.node.hasResigned() {
 		return transport.ErrDeposed
 	}
 	began := time.Now()

@@ -16,8 +16,8 @@ import (
 )
 
 // raftPool is how many idle raft streams to a member are kept: for raft's replication, its heartbeats, entries that
-// are sent ahead, and questions before reads.
-const raftPool = 4
+// are sent ahead, questions before reads, and questions about progress.
+const raftPool = 5
 
 // raftStreams implements raft.StreamLayer.
 type raftStreams struct{ *peer.StreamLayer }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 )
@@ -17,7 +18,7 @@ func TestSkipClosedStreams(t *testing.T) {
 	}{
 		{[]error{nil}, nil},
 		{[]error{closed, io.EOF, syscall.EPIPE, syscall.ECONNRESET, nil}, nil},
-		{[]error{io.EOF, io.EOF, io.EOF, io.EOF, io.EOF}, io.EOF},
+		{slices.Repeat([]error{io.EOF}, raftPool+1), io.EOF},
 		{[]error{closed, syscall.ECONNREFUSED}, syscall.ECONNREFUSED},
 		{[]error{os.ErrDeadlineExceeded}, os.ErrDeadlineExceeded},
 	} {

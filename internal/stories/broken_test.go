@@ -37,8 +37,8 @@ var brokenBuilds = []brokenbuild.Build{
 		Old: "upToDate := v.store.isCoveredBy(from.ID, req.At)", New: "upToDate := true",
 	},
 	{
-		Name: "a leader whose disk hangs leads for ever", File: "raftfsm/leadership.go",
-		Old: "n.hasResigned() || n.logs.CurrentWriteTime() > stallTimeouts*n.cfg.ElectionTimeout", New: "false",
+		Name: "a leader whose disk hangs leads for ever", File: "raftfsm/progress.go",
+		Old: "len(n.voters()) > 2", New: "false",
 	},
 	{
 		Name: "a member whose disk hangs fetches nothing", File: "raftfsm/node.go",

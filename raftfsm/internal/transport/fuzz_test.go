@@ -172,3 +172,14 @@ func (t *recordingConn) Close() error                     { return nil }
 func (t *recordingConn) SetDeadline(time.Time) error      { return nil }
 func (t *recordingConn) SetReadDeadline(time.Time) error  { return nil }
 func (t *recordingConn) SetWriteDeadline(time.Time) error { return nil }
+
+func FuzzDecodeQuestion(f *testing.F) {
+	f.Add(encodeQuestion(Question{CanLead, time.Second}, 7))
+	f.Add([]byte("witness:123456789abcdef0"))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		q, applied, ok := decodeQuestion(data)
+		if ok != bytes.HasPrefix(data, encodeQuestion(q, applied)[:questionBytes]) {
+			t.Errorf("%x gives %+v, %d, %t", data, q, applied, ok)
+		}
+	})
+}

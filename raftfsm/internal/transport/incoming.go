@@ -159,11 +159,13 @@ func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 		return
 	}
 	t.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && t.cfg.IsFollower(req.Term) {
+		switch req, ok := rpc.Command.(*raft.AppendEntriesRequest); {
+		case ok && t.answerQuestion(rpc, req):
+		case ok && t.cfg.IsFollower(req.Term):
 			t.handleHeartbeat(rpc, handle)
-			return
+		default:
+			t.offer(rpc)
 		}
-		t.offer(rpc)
 	})
 }
 

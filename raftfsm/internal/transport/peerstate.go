@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,6 +21,7 @@ type Peer struct {
 	// a mutex, since a simulated clock stands still while a goroutine waits for one.
 	calling    chan struct{}
 	senderOnce sync.Once
+	probing    atomic.Bool   // a question of the kind CanFollow is on its way
 	sendSignal chan struct{} // of capacity 1; a value makes sendDue look for something to send
 
 	mu      sync.Mutex // guards the fields below
@@ -37,7 +39,6 @@ type Peer struct {
 	confirmedAt  time.Time     // when the newest call was sent that it answered as a follower of this leader
 	answersSince time.Time     // start of the time without failed calls; zero if the last call failed
 	writeTime    time.Duration // duration of the last call with entries, including the round trip
-	pausedAt     time.Time     // end of the newest such call that took PauseTime or longer
 	// Time of the first failed call since its last answer; zero if the last call was answered.
 	silentSince time.Time
 	logHold     *logHold
@@ -237,26 +238,6 @@ func (p *Peer) noteWriteTime(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.writeTime = took
-	if took >= PauseTime {
-		p.pausedAt = time.Now()
-	}
-}
-
-// NewestWriteTime returns the duration of the last call with entries.
-func (p *Peer) NewestWriteTime() time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.writeTime
-}
-
-// PauseTime is how long a member's write must take to count as a pause of its disk.
-const PauseTime = 250 * time.Millisecond
-
-// HasPausedSince reports whether the member's disk has had a pause that ended after t.
-func (p *Peer) HasPausedSince(t time.Time) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.pausedAt.After(t)
 }
 
 // holdLog keeps the log above index until the member has it, for maxHoldTime at most.

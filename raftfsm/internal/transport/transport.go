@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"limpet/raftfsm/internal/pace"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -27,7 +29,8 @@ var (
 type Config struct {
 	Self        raft.ServerID
 	Logger      *slog.Logger
-	DiskStalled func() bool
+	HasResigned func() bool
+	Applied     func() uint64                     // returns the index that this member has applied
 	IsFollower  func(term uint64) bool            // reports whether this member is a follower in term
 	Followers   func(term uint64) []raft.ServerID // returns the other members with data, if this one leads in term
 	// Returns the index of this member's newest snapshot, 0 if it has none.
@@ -35,6 +38,8 @@ type Config struct {
 	CheckReadable func(index uint64) error // returns an error if an entry above index cannot be read
 	// ReceiveImage writes a leader's database to the disk. If that succeeds, it calls install while the file exists.
 	ReceiveImage func(data io.Reader, install func()) error
+	// Answer returns this member's answer to the Ask of another one.
+	Answer func(from raft.ServerID, q Question) bool
 	// Load, if set, returns the first of raft's entries with their data, which raft does not have.
 	Load func([]*raft.Log) ([]*raft.Log, error)
 	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the
@@ -55,7 +60,7 @@ type Config struct {
 //   - It confirms for reads that a quorum still follows this leader.
 //   - A heartbeat cannot change the term of a leader while that adds entries (raft#695).
 //   - Members that were unreachable get their entries as soon as they answer.
-//   - A leader whose disk has stalled sends nothing, so that the others elect another one. raft's
+//   - A leader that has resigned sends nothing, so that the others elect another one. raft's
 //     heartbeats do not wait for the disk (raft#503).
 //   - A leader's database is received beside raft.
 //   - This member can start an election at once.
@@ -67,6 +72,7 @@ type Transport struct {
 	quit        chan struct{}
 	wg          sync.WaitGroup
 	images      imageReceiver
+	behind      pace.Standstill
 	confirmer   *leaderConfirmer
 	heartbeats  sync.RWMutex // read-locked while a heartbeat is handled
 
@@ -133,11 +139,12 @@ func (t *Transport) AppendEntries(
 ) error {
 	p := t.Peer(id)
 	if IsHeartbeat(req) {
-		if t.cfg.DiskStalled() {
-			return errDiskStalled
+		if t.cfg.HasResigned() {
+			return ErrDeposed
 		}
-		began := time.Now()
-		err := t.Transport.AppendEntries(id, at, req, resp)
+		began, beat := time.Now(), *req
+		*questionField(&beat) = encodeQuestion(Question{}, t.cfg.Applied())
+		err := t.Transport.AppendEntries(id, at, &beat, resp)
 		t.NoteCall(id, began, err == nil && resp.Success, err)
 		return err
 	}
@@ -185,8 +192,8 @@ func (t *Transport) sendAppend(
 	id raft.ServerID, at raft.ServerAddress, p *Peer, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	switch {
-	case t.cfg.DiskStalled():
-		return errDiskStalled
+	case t.cfg.HasResigned():
+		return ErrDeposed
 	case p.isInterrupted():
 		return ErrNoAnswer
 	}

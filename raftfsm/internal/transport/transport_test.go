@@ -23,7 +23,8 @@ type incomingTransport struct {
 func newTestTransport(under raft.Transport) *Transport {
 	return New(under, Config{
 		MaxEarlyBytes: maxEarlyBytes,
-		Self:          "here", Logger: slog.New(slog.DiscardHandler), DiskStalled: func() bool { return false },
+		Self:          "here", Logger: slog.New(slog.DiscardHandler), HasResigned: func() bool { return false },
+		Applied: func() uint64 { return 0 }, Answer: func(raft.ServerID, Question) bool { return true },
 		IsFollower: func(uint64) bool { return true }, SnapshotIndex: func() uint64 { return 0 },
 		ReceiveImage: func(data io.Reader, install func()) error {
 			_, err := io.Copy(io.Discard, data)

@@ -1,0 +1,109 @@
+package transport
+
+import (
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Question is what one member asks another about its progress. It travels in a heartbeat, since that has a connection
+// of its own, and does not wait for raft's main goroutine. It takes the field Leader, which raft no longer reads:
+//
+//	offset  size  is
+//	 0      1     version: 1; an address begins with a digit or a letter
+//	 1      1     Kind
+//	 2      8     Stalled in nanoseconds, big-endian
+//	10      8     the applied index of the sender, big-endian
+//	18            padding
+//
+// An error means no. A member of an earlier release takes a question for a heartbeat of term 1, and refuses that
+// without an error. So it says yes whenever its raft runs.
+type Question struct {
+	Kind    QuestionKind
+	Stalled time.Duration // for how long the leader has made no progress; 0 if the leader is to stay
+}
+
+// QuestionKind says what is asked.
+type QuestionKind byte
+
+const (
+	noQuestion QuestionKind = iota // an ordinary heartbeat
+	// CanFollow asks whether the member stores and applies entries. The question and a yes have ProbeBytes each.
+	CanFollow
+	// CanLead asks whether the member could lead a quorum without the caller.
+	CanLead
+)
+
+const (
+	// ProbeBytes is more than a packet of Ethernet carries. A line with a wrong MTU drops only packets that are full.
+	ProbeBytes = 1600
+
+	questionVersion = 1
+	questionBytes   = 18
+)
+
+var errCannot = errors.New("raftfsm: this member would make no progress")
+
+func questionField(heartbeat *raft.AppendEntriesRequest) *[]byte {
+	//lint:ignore SA1019 The field is free because raft reads RPCHeader.Addr in its place.
+	return &heartbeat.Leader
+}
+
+func encodeQuestion(q Question, applied uint64) []byte {
+	b := append(make([]byte, 0, questionBytes), questionVersion, byte(q.Kind))
+	b = binary.BigEndian.AppendUint64(b, uint64(q.Stalled))
+	return append(binary.BigEndian.AppendUint64(b, applied), q.padding()...)
+}
+
+func decodeQuestion(b []byte) (q Question, applied uint64, ok bool) {
+	if len(b) < questionBytes || b[0] != questionVersion {
+		return q, 0, false
+	}
+	q = Question{QuestionKind(b[1]), time.Duration(binary.BigEndian.Uint64(b[2:]))}
+	return q, binary.BigEndian.Uint64(b[10:]), true
+}
+
+func (q Question) padding() []byte {
+	if q.Kind == CanFollow {
+		return make([]byte, ProbeBytes)
+	}
+	return nil
+}
+
+// Ask reports whether a member says yes. While it has not answered one CanFollow, the next ones fail at once: each
+// would use up a connection.
+func (t *Transport) Ask(id raft.ServerID, q Question) bool {
+	if q.Kind == CanFollow {
+		probing := &t.Peer(id).probing
+		if probing.Swap(true) {
+			return false
+		}
+		defer probing.Store(false)
+	}
+	req := &raft.AppendEntriesRequest{RPCHeader: t.header(), Term: 1}
+	*questionField(req) = encodeQuestion(q, t.cfg.Applied())
+	return t.Transport.AppendEntries(id, raft.ServerAddress(id), req, new(raft.AppendEntriesResponse)) == nil
+}
+
+// answerQuestion notes how far the sender of a heartbeat has come. It reports whether that was a question, which it
+// has answered then.
+func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest) bool {
+	q, applied, ok := decodeQuestion(*questionField(req))
+	if ok {
+		t.behind.Note(t.cfg.Applied(), applied)
+	}
+	switch {
+	case q.Kind == noQuestion:
+		return false
+	case q.Kind <= CanLead && t.cfg.Answer(raft.ServerID(req.ID), q):
+		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: q.padding()}}, nil)
+	default:
+		rpc.Respond(nil, errCannot)
+	}
+	return true
+}
+
+// LeftBehind returns for how long this member has applied nothing, although its leader has applied more.
+func (t *Transport) LeftBehind() time.Duration { return t.behind.At(t.cfg.Applied()) }

@@ -1,0 +1,167 @@
+package raftfsm
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
+	"limpet/raftfsm/internal/transport"
+	"limpet/witness/link"
+)
+
+const (
+	// slowestLine is the rate, in bytes a second, at which a leader expects its entries to reach the others at least.
+	slowestLine = 64 << 10
+	// leftBehindAfter is how long a member may apply nothing of what its leader has applied.
+	leftBehindAfter = 3 * time.Second
+)
+
+// IsLeftBehind reports whether the cluster goes on while this member applies nothing, whatever the cause. Clients that
+// wait for events should go to another member then.
+func (n *Node) IsLeftBehind() bool { return n.transport.LeftBehind() >= leftBehindAfter }
+
+// hasResigned reports whether this member must not act as the leader of raft's current term, whatever raft says: it
+// has given that term up, or other members have told it of a newer one. It stays true until raft's term changes.
+func (n *Node) hasResigned() bool {
+	if !n.raftStarted.Load() {
+		return false
+	}
+	term := n.raft.CurrentTerm()
+	return term != 0 && term == n.elector.resignedTerm.Load() || term < n.fetcher.told.Load().Term
+}
+
+// watchProgress hands leadership over if this member makes no progress and another one would. raft notices only
+// missing heartbeats, and its own hand-over needs the disk and the line that may be the cause.
+func (e *elector) watchProgress() {
+	n := e.node
+	for {
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-e.writeHangs:
+		case <-time.After(wait.UntilTick(n.cfg.ElectionTimeout)):
+		}
+		term, began := n.raft.CurrentTerm(), time.Now()
+		mayResign := func() bool { return n.leadsIn(term) && !n.hasResigned() && len(n.voters()) > 2 }
+		for mayResign() && n.ctx.Err() == nil {
+			stalled, _ := e.stalledFor(began, false) // the line to a witness may be metered
+			if stalled == 0 {
+				break
+			}
+			if to := e.findSuccessor(term, stalled); to != "" {
+				if still, why := e.stalledFor(began, true); still >= stalled && mayResign() {
+					e.resign(term, to, why)
+				}
+				break
+			}
+			wait.Sleep(n.ctx.Done(), min(max(stalled/16, n.hangTime()/5), n.cfg.ElectionTimeout/2))
+		}
+	}
+}
+
+// stalledFor returns for how long this leader has made no progress, and why; 0 if all is well. A cause whose start is
+// unknown counts from began.
+func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration, why string) {
+	n := e.node
+	committed := n.raft.CommitIndex()
+	e.commits.Note(committed, n.raft.LastIndex())
+	timeToCommit := 2*n.cfg.ElectionTimeout + time.Duration(n.logs.UnappliedBytes())*time.Second/slowestLine
+	isAsked := func(s Server) bool { return askWitness || !s.Witness }
+	switch {
+	case n.writeHangs():
+		return n.logs.CurrentWriteTime(), "a write to the disk of this member hangs"
+	case n.pace.Applying() >= n.hangTime():
+		return n.pace.Applying(), "this member applies no entries"
+	case n.DiskErr() != nil:
+		return max(time.Since(began), 1), "the disk of this member fails"
+	case n.leading.Load() && e.commits.At(committed) >= timeToCommit: // a new leader may have much to send first
+		return e.commits.At(committed), "this member commits no entries"
+	case !e.quorumCanFollow(0, isAsked):
+		return max(time.Since(began), 1), "too few members can take entries from this one"
+	}
+	return 0, ""
+}
+
+// findSuccessor returns the board with the newest log among those that could lead without this member; "" if none.
+func (e *elector) findSuccessor(term uint64, stalled time.Duration) raft.ServerID {
+	n := e.node
+	if stalled <= n.pace.LeastPatience() { // a member of an earlier release has none
+		return ""
+	}
+	q := transport.Question{Kind: transport.CanLead, Stalled: stalled}
+	ask := func(id raft.ServerID) bool { return n.transport.Ask(id, q) }
+	for _, id := range n.successors(term) {
+		if enoughAgree(n.ctx, 2*n.cfg.ElectionTimeout, 1, []raft.ServerID{id}, ask) {
+			return id
+		}
+	}
+	return ""
+}
+
+// answer implements transport.Config.Answer.
+func (e *elector) answer(from raft.ServerID, q transport.Question) bool {
+	n := e.node
+	works := n.raftStarted.Load() && n.DiskErr() == nil && !n.writeHangs() && n.pace.Applying() < n.hangTime()
+	isTooEarly := q.Stalled > 0 && q.Stalled <= n.pace.Patience()
+	switch {
+	case !works, isTooEarly:
+		return false
+	case q.Kind == transport.CanFollow:
+		return true
+	}
+	isAsked := func(s Server) bool { return s.ID != memberID(from) }
+	return n.isVoter() && !n.lost.areMissing() && e.quorumCanFollow(q.Stalled, isAsked)
+}
+
+// quorumCanFollow reports whether the voters that can take entries from this member are a quorum with it.
+func (e *elector) quorumCanFollow(stalled time.Duration, isAsked func(Server) bool) bool {
+	n := e.node
+	voters := n.voters()
+	needed := len(voters) / 2
+	voters = slices.DeleteFunc(voters, func(s Server) bool { return s.ID == n.cfg.MemberID || !isAsked(s) })
+	return enoughAgree(n.ctx, n.cfg.ElectionTimeout, needed, voters, func(s Server) bool {
+		if !s.Witness {
+			return n.transport.Ask(serverID(s.ID), transport.Question{Kind: transport.CanFollow, Stalled: stalled})
+		}
+		probe := link.Request{Op: link.Ping, Data: make([]byte, transport.ProbeBytes)}
+		_, err := n.witness.call(n.ctx, serverID(s.ID), probe)
+		return err == nil
+	})
+}
+
+// enoughAgree asks all at once, and reports whether as many as needed say yes in time.
+func enoughAgree[T any](ctx context.Context, within time.Duration, needed int, all []T, ask func(T) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	answers := make(chan bool, len(all))
+	for _, one := range all {
+		// Owner: the transport; ends with the answer, or with its timeout.
+		go func() { answers <- ask(one) }()
+	}
+	for open := len(all); needed > 0 && open >= needed; open-- {
+		select {
+		case yes := <-answers:
+			if yes {
+				needed--
+			}
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return needed == 0
+}
+
+// resign ends this member's leadership in term, and asks another member to start an election.
+func (e *elector) resign(term uint64, to raft.ServerID, why string) {
+	n := e.node
+	e.resignedTerm.Store(term) // first: from now on, nothing is sent or confirmed in this term
+	n.transport.ResetPeers()
+	n.proposer.leaveOwnLog()
+	n.log.Warn(why+"; handing leadership over", "to", string(to))
+	if err := n.transport.AskToCampaign(to); err != nil {
+		n.log.Warn("leadership could not be handed over; the others will notice", "error", err)
+	}
+}

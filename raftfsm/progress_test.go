@@ -1,0 +1,112 @@
+package raftfsm
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"limpet/internal/sim"
+)
+
+// mountAll gives all members their points.
+func (c *cluster) mountAll() {
+	for _, p := range c.members {
+		p.host.Mount(p.cfg.Dir)
+	}
+}
+
+func isLargePacket(p sim.Point) bool { return p.Kind == sim.SendLarge }
+func isApply(p sim.Point) bool       { return p.Operation == "apply" }
+
+// largeValue needs more than one packet.
+var largeValue = strings.Repeat("x", 4<<10)
+
+func TestLeaderWithoutProgressHandsOver(t *testing.T) {
+	for name, spoil := range map[string]func(c *cluster, leader *peerMember){
+		"its link drops large packets": func(_ *cluster, leader *peerMember) {
+			leader.host.Inject(sim.Fault{At: isLargePacket, Delay: sim.Forever})
+		},
+		"it applies nothing": func(_ *cluster, leader *peerMember) {
+			leader.host.Inject(sim.Fault{At: isApply, Delay: sim.Forever})
+		},
+		"it cannot write a configuration": func(_ *cluster, leader *peerMember) {
+			leader.host.FailDisk(syscall.EROFS)
+			leader.raft.AddNonvoter("9", "9", 0, 0)
+		},
+		"it reaches only a healthy member and a hung one": func(c *cluster, leader *peerMember) {
+			others := c.others(leader)
+			others[1].host.StallDisk(time.Hour)
+			c.network.Partition([]*sim.Host{leader.host}, []*sim.Host{others[2].host, others[3].host})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				c := newCluster(t, network, 5, nil)
+				c.mountAll()
+				old, _ := c.leaderAndFollower()
+				spoil(c, old)
+				healthy := c.others(old)[0]
+				for range 2 * maxForwarded {
+					healthy.wantWriteSoon(largeValue)
+				}
+				next := c.members[healthy.Leader()]
+				if next == old {
+					t.Fatal("the member still leads")
+				}
+				term := next.Term()
+				time.Sleep(30 * time.Second)
+				next.wantToLead(term)
+			})
+		})
+	}
+}
+
+// TestIdleLeaderFindsThatLargePacketsAreLost matters since the entries of other members would not even reach it.
+func TestIdleLeaderFindsThatLargePacketsAreLost(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		c.mountAll()
+		leader, follower := c.leaderAndFollower()
+		term := leader.Term()
+		follower.host.Inject(sim.Fault{At: isLargePacket, Delay: sim.Forever})
+		time.Sleep(time.Minute)
+		leader.wantToLead(term)
+
+		follower.host.Mend()
+		leader.host.Inject(sim.Fault{At: isLargePacket, Delay: sim.Forever})
+		time.Sleep(5 * time.Second)
+		if c.leader() == leader {
+			t.Error("the member still leads")
+		}
+	})
+}
+
+func TestNoElectionsIfAllAreSlow(t *testing.T) {
+	for name, slowDown := range map[string]func(p *peerMember, by time.Duration){
+		"log":   func(p *peerMember, by time.Duration) { p.host.SetDiskTime(by) },
+		"apply": func(p *peerMember, by time.Duration) { p.host.Inject(sim.Fault{At: isApply, Delay: by}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				c := newCluster(t, network, 3, nil)
+				c.mountAll()
+				leader, _ := c.leaderAndFollower()
+				term := leader.Term()
+				for _, by := range []time.Duration{shortTimeout, 3 * shortTimeout, 8 * shortTimeout} {
+					slowDown(leader, by)
+					for _, p := range c.others(leader) {
+						slowDown(p, by*3/4)
+					}
+					for range 10 {
+						leader.put("k", "v")
+					}
+					leader.wantToLead(term)
+				}
+			})
+		})
+	}
+}
