@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"limpet/internal/sim"
 )
 
@@ -109,4 +111,20 @@ func TestNoElectionsIfAllAreSlow(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestCallsToADeadLeaderDelayNoWrite has as many entries on their way as a follower may send.
+func TestCallsToADeadLeaderDelayNoWrite(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		leader, _ := c.leaderAndFollower()
+		c.isolate(leader.id)
+		for _, p := range c.others(leader) {
+			for range maxForwarded {
+				must(p.StartProposal(&pb.PutRequest{Key: []byte("lost")}, make(resultChan, 1)))
+			}
+		}
+		c.follower().wantWriteSoon("new")
+	})
 }

@@ -86,6 +86,13 @@ type route struct {
 	term     uint64 // term in which the leader leads, as far as this member knows
 }
 
+// leaderCalls counts the entries that are on their way to the leader of a term.
+type leaderCalls struct {
+	term      uint64
+	forwarded int // without those in heldThere
+	heldThere int // the leader may be holding these
+}
+
 // proposer puts proposals into entries. While one entry is written to the log, new proposals wait
 // in the queue; then the next entry carries all of them. If nothing is being written, a proposal is
 // sent at once, on its own goroutine, unless it is one of the few that are held (hold.go).
@@ -120,8 +127,7 @@ type proposer struct {
 	// Invariant: if sendPlanned is true, send will be called again without a new proposal: when the
 	// log is written, when its entries are applied, or when the leader has answered.
 	sendPlanned bool
-	forwarded   int               // number of entries on their way to the leader, without those in heldThere
-	heldThere   int               // number of entries that the leader may be holding
+	calls       *leaderCalls      // to the newest leader; those to a dead one must not hold up the next
 	nextNumber  uint64            // number of the next batch
 	pending     map[uint64]*batch // batches that were sent and not answered, by number
 	checkTimer  *time.Timer       // calls check
@@ -332,13 +338,16 @@ func (p *proposer) giveToRaft(group uint64, own *batch, others []*acceptedEntry)
 // leader ends the holding when it has maxAcceptedEntries, so further ones can count again.
 func (p *proposer) forwardLocked(to route) {
 	p.refuseLeaderOnlyLocked()
+	if p.calls == nil || p.calls.term != to.term {
+		p.calls = &leaderCalls{term: to.term}
+	}
 	hasLeader := to.leader != 0 && !time.Now().Before(p.pausedUntil)
 	for hasLeader && len(p.retries)+len(p.queue) > 0 && p.mayForwardLocked(to) {
-		b, count := p.nextBatchLocked(), &p.forwarded
+		b, count := p.nextBatchLocked(), &p.calls.forwarded
 		b.term = to.term
 		b.hold = slices.MinFunc(b.proposals, func(a, b *proposal) int { return cmp.Compare(a.hold, b.hold) }).hold
-		if b.hold > 0 && p.heldThere < maxAcceptedEntries {
-			count = &p.heldThere
+		if b.hold > 0 && p.calls.heldThere < maxAcceptedEntries {
+			count = &p.calls.heldThere
 		}
 		*count++
 		ctx, cancel := context.WithCancel(p.ctx)
@@ -348,7 +357,7 @@ func (p *proposer) forwardLocked(to route) {
 		// Owner: the proposer; ends with the leader's answer or the call's deadline.
 		p.wg.Go(func() { p.forwardBatch(ctx, to, b, count) })
 	}
-	p.sendPlanned = p.forwarded >= maxForwarded
+	p.sendPlanned = p.calls.forwarded >= maxForwarded
 	if p.waitingLocked() > 0 {
 		p.checkInLocked(checkInterval)
 	}
@@ -371,7 +380,7 @@ func (p *proposer) mayForwardLocked(to route) bool {
 		}
 	}
 	isWorthACall := len(p.retries) > 0 || len(p.queue) >= largest
-	return p.forwarded < maxForwarded && size < maxBatchBytes && isWorthACall
+	return p.calls.forwarded < maxForwarded && size < maxBatchBytes && isWorthACall
 }
 
 // forwardBatch sends b to the leader, and then decrements count. If the leader refuses b, it is sent again later.
