@@ -9,6 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"limpet/api/recipepb"
 	"limpet/internal/wait"
@@ -68,7 +70,8 @@ func (s *Server) admitArrival(ctx context.Context, kind string, needsVoter bool)
 }
 
 // Streams has the open streams, and unary calls that last as long. It ends them when the server stops. It
-// also ends those that require a leader when there has been none for a while.
+// also ends those that require a leader when there has been none for a while, and those that wait for events
+// when this member is left behind. Keepalives and snapshots need no new entries, so they go on then.
 type Streams struct {
 	s *Server
 
@@ -81,7 +84,12 @@ type Streams struct {
 type openStream struct {
 	cancel        context.CancelCauseFunc
 	requireLeader bool
+	needsEvents   bool
 }
+
+// errLeftBehind makes etcd's clients try another member.
+var errLeftBehind = status.Error(codes.Unavailable,
+	"limpet: this member has fallen behind the cluster; use another member, and see limpet doctor")
 
 // NewStreams returns Streams for a server. Run must run.
 func NewStreams(s *Server) *Streams {
@@ -94,7 +102,9 @@ func (t *Streams) Interceptor(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 	if err != nil {
 		return err
 	}
-	ctx, done, err := t.add(ss.Context(), require)
+	needsEvents := info.FullMethod == pb.Watch_Watch_FullMethodName ||
+		info.FullMethod == recipepb.Election_Observe_FullMethodName
+	ctx, done, err := t.add(ss.Context(), &openStream{requireLeader: require, needsEvents: needsEvents})
 	if err != nil {
 		return err
 	}
@@ -113,7 +123,7 @@ func (t *Streams) UnaryInterceptor(ctx context.Context, req any, _ *grpc.UnarySe
 	default:
 		return handler(ctx, req)
 	}
-	ctx, done, err := t.add(ctx, false)
+	ctx, done, err := t.AddWatch(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -121,21 +131,28 @@ func (t *Streams) UnaryInterceptor(ctx context.Context, req any, _ *grpc.UnarySe
 	return handler(ctx, req)
 }
 
-// add adds a stream, and returns its context. The caller must call done when the stream ends.
-func (t *Streams) add(ctx context.Context, requireLeader bool) (_ context.Context, done func(), err error) {
+// AddWatch adds a call that waits for events, and returns its context. The caller must call done when the call ends.
+func (t *Streams) AddWatch(ctx context.Context) (_ context.Context, done func(), err error) {
+	return t.add(ctx, &openStream{needsEvents: true})
+}
+
+// add is AddWatch for any stream.
+func (t *Streams) add(ctx context.Context, o *openStream) (_ context.Context, done func(), err error) {
+	if o.needsEvents && t.s.cfg.Node.IsLeftBehind() {
+		return nil, nil, errLeftBehind
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.stopped {
 		return nil, nil, rpctypes.ErrGRPCStopped
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	o := &openStream{cancel, requireLeader}
+	ctx, o.cancel = context.WithCancelCause(ctx)
 	t.open[o] = struct{}{}
 	return ctx, func() {
 		t.mu.Lock()
 		delete(t.open, o)
 		t.mu.Unlock()
-		cancel(nil)
+		o.cancel(nil)
 	}, nil
 }
 
@@ -147,10 +164,13 @@ type streamWithContext struct {
 // Context implements grpc.ServerStream.
 func (s *streamWithContext) Context() context.Context { return s.ctx }
 
-// Run checks once per election timeout whether there is a leader, until ctx ends.
+// Run checks once per election timeout whether streams must end, until ctx ends.
 func (t *Streams) Run(ctx context.Context) {
 	missing := 0
 	for wait.Tick(ctx.Done(), t.s.cfg.ElectionTimeout) {
+		if t.s.cfg.Node.IsLeftBehind() {
+			t.end(errLeftBehind, func(o *openStream) bool { return o.needsEvents })
+		}
 		if t.s.cfg.Node.Leader() != 0 {
 			missing = 0
 			continue

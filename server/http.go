@@ -39,7 +39,7 @@ func (s *services) newPages(health *ops.Health) http.Handler {
 		h = v2.New(v2.Config{
 			ClusterID: s.clusterID, Node: s.node, Caller: s.api.BasicCaller, Timeout: s.api.RequestTimeout(),
 			Serving: s.life.servingLocal, API: s.api, Hash: s.login.Passwords.Hash, Started: time.Now(),
-			Logger: s.log.Logger,
+			Logger: s.log.Logger, Streams: s.streams,
 		}).WithFallback(h)
 	}
 	return h

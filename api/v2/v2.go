@@ -33,7 +33,8 @@ type Config struct {
 	// restart.
 	Serving <-chan struct{}
 
-	API *api.Server // changes the members and has the quota
+	API     *api.Server  // changes the members and has the quota
+	Streams *api.Streams // ends watches if this member stops or is left behind; may be nil
 	// Hash hashes a password from a client at host, as requests of the v3 API carry it.
 	Hash    func(ctx context.Context, host, password string) (string, error)
 	Started time.Time // when this process began

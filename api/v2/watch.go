@@ -28,6 +28,15 @@ func (h *Handler) watch(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 	if !httpmemory.MayStay(w, r) {
 		return
 	}
+	if h.cfg.Streams != nil {
+		ctx, done, err := h.cfg.Streams.AddWatch(r.Context())
+		if err != nil {
+			h.refuse(w, err)
+			return
+		}
+		defer done()
+		r = r.WithContext(ctx)
+	}
 	watcher, refused := h.cfg.Node.V2().Watch(a.path, a.recursive, a.waitIndex)
 	if refused != nil {
 		writeError(w, refused)
