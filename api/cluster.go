@@ -97,9 +97,31 @@ func (s *Server) RemoveMember(ctx context.Context, r *pb.MemberRemoveRequest) (*
 	resp, err := changeMembers(ctx, s, "MemberRemove", r, s.LeadMemberRemove)
 	if now := s.cfg.Node.Membership(); err != nil && !gone && now.WasRemoved(r.ID) {
 		// A leader that removes itself may stop before it has answered.
-		return &pb.MemberRemoveResponse{Header: s.fillIDs(&pb.ResponseHeader{}), Members: wireMembers(now.Members)}, nil
+		resp = &pb.MemberRemoveResponse{Header: s.fillIDs(&pb.ResponseHeader{}), Members: wireMembers(now.Members)}
+	} else if err != nil {
+		return nil, err
 	}
-	return resp, err
+	return resp, s.awaitVote(ctx, r.ID, false)
+}
+
+// awaitVote returns when raft has given a member its vote, or has taken it away. raft follows the membership a moment
+// later. Until then, switching a board off may end the quorum for good.
+func (s *Server) awaitVote(ctx context.Context, id uint64, want bool) error {
+	tctx, cancel := context.WithTimeout(ctx, s.RequestTimeout())
+	defer cancel()
+	for {
+		has, isCommitted := s.cfg.Node.HasVote(id)
+		isDone := has == want && isCommitted
+		if id == s.cfg.MemberID && !want { // a removed member learns of no commit, and may even miss the entry
+			isDone = !has || s.cfg.IsRemoved != nil && s.cfg.IsRemoved()
+		}
+		if isDone {
+			return nil
+		}
+		if !wait.Sleep(tctx.Done(), retryInterval/5) {
+			return wireError(s.ownTimeout(ctx, tctx.Err()))
+		}
+	}
 }
 
 // MemberUpdate implements pb.ClusterServer.
@@ -120,7 +142,11 @@ func (c *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRe
 	if err := c.s.checkAdmin(ctx); err != nil {
 		return nil, err
 	}
-	return changeMembers(ctx, c.s, "MemberPromote", r, c.s.LeadMemberPromote)
+	resp, err := changeMembers(ctx, c.s, "MemberPromote", r, c.s.LeadMemberPromote)
+	if err != nil {
+		return nil, err
+	}
+	return resp, c.s.awaitVote(ctx, r.ID, true)
 }
 
 // changeMembers makes the leader change the members, and returns when this member has applied the change.

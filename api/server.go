@@ -51,6 +51,8 @@ type Config struct {
 
 	// Connected returns since when there has always been a connection to a member; zero: there is none.
 	Connected func(member uint64) time.Time
+	// IsRemoved reports whether the cluster is known to go on without this member; may be nil.
+	IsRemoved func() bool
 
 	// EtcdImage does the same as Store.Image, in etcd's format; nil: clients get snapshots in limpet's format.
 	EtcdImage func(ctx context.Context, size func(bytes int64) error, w io.Writer) error

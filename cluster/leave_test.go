@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/sim"
 	"limpet/peer"
 	"limpet/testtime"
 	"limpet/txn"
@@ -35,15 +36,17 @@ func TestRemovedMemberIsNeeded(t *testing.T) { simulate(t, testRemovedMemberIsNe
 
 func testRemovedMemberIsNeeded(t *simT) {
 	bs := runningCluster(t, 2)
-	b := follower(t, bs...)
-	r := &reconciler{self: b.local.self, removalPendingSince: time.Now().Add(-time.Hour)}
-	if !r.mayStop(b.running()) {
-		t.Error("mayStop is false, want true: there is a leader, and the removal has been pending for an hour")
+	b, l := follower(t, bs...), leader(t, bs...)
+	host := t.network.Host("10.0.9.9")
+	host.Mount(l.dir)
+	host.Inject(sim.Fault{At: func(p sim.Point) bool { return p.Operation == "remove from raft" }, Delay: sim.Forever})
+	defer host.Mend()
+	if _, err := l.running().Propose(t.Context(), &txn.MemberRemove{ID: b.identity().Member}); err != nil {
+		t.Fatal(err)
 	}
-	leader(t, bs...).stop()
-	testtime.Until(t, "no leader", func() bool { return b.running().Leader() == 0 })
-	if r.mayStop(b.running()) {
-		t.Error("mayStop is true without a leader, want false")
+	time.Sleep(10 * leaveTimeout)
+	if err := b.failure(); err != nil {
+		t.Errorf("the member has stopped: %v", err)
 	}
 	if !inRaft(b.running(), 0xa1) || !inRaft(b.running(), 0xa2) {
 		t.Errorf("raft has the servers %v, want both members", b.running().Servers())

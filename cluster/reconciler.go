@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,7 +19,7 @@ const (
 	// whether there is another cluster.
 	discoveryInterval = 10 * time.Second
 	// leaveTimeout is how long a removed member waits for the leader to remove it from raft's
-	// configuration, before it stops anyway.
+	// configuration, before it asks the others whether it has missed that.
 	leaveTimeout = 5 * time.Second
 	// recoveredTimeout is how long a member must have been without a leader before it stops because
 	// its cluster was recovered as another one.
@@ -44,7 +45,7 @@ type reconciler struct {
 	otherCluster *otherClusterCheck
 
 	// The fields below are only for the goroutine of Run.
-	removalPendingSince time.Time // since when this member is removed and another one leads; zero if it is not removed
+	removalPendingSince time.Time // since when this member is removed; zero if it is not removed
 	removedCount        int       // how many of Membership.Removed were forgotten here
 	leaderLastSeen      time.Time // when this member last had a leader
 	recoveryLogged      bool      // whether the warning about a recovery by mistake was logged
@@ -115,14 +116,16 @@ func (r *reconciler) stopIfRecovered(n *raftfsm.Node) {
 
 // applyMembership acts on the replicated membership: it stops this member if it was removed,
 // forgets other removed members, and ends the forming of the cluster once the log has the cluster's
-// ID. A removed member without a leader calls the others, as they may refuse it because raft goes
-// on without it.
+// ID. A removed member runs until raft goes on without it: of two members, the other one might never
+// have a quorum again. It may miss that entry, so it calls the others, which then refuse it.
 func (r *reconciler) applyMembership(ctx context.Context, n *raftfsm.Node) {
 	ms := n.Membership()
 	if ms.WasRemoved(r.self.Identity().Member) {
-		if r.mayStop(n) {
+		r.removalPendingSince = cmp.Or(r.removalPendingSince, time.Now())
+		switch {
+		case !inRaft(n, r.self.Identity().Member):
 			r.self.stopRemoved()
-		} else if n.Leader() == 0 {
+		case n.Leader() == 0, !n.Leading() && time.Since(r.removalPendingSince) > leaveTimeout:
 			r.peers.callKnownMembers(ctx)
 		}
 		return
@@ -150,18 +153,6 @@ func (r *reconciler) finishForming(id uint64) {
 		r.self.log.Error("the identity of this member cannot be written; trying again", "error", reason)
 	}
 	r.identityError = reason
-}
-
-// mayStop reports whether this member, which was removed from the membership, may stop: if raft's
-// configuration does not have it any more, or if another member has led for leaveTimeout and not
-// removed it. If it stopped earlier, a quorum that still counts on it would miss it. Of two
-// members, the other one might never have a quorum again. mayStop also keeps removalPendingSince up
-// to date.
-func (r *reconciler) mayStop(n *raftfsm.Node) bool {
-	if r.removalPendingSince.IsZero() || n.Leader() == 0 || n.Leading() {
-		r.removalPendingSince = time.Now()
-	}
-	return !inRaft(n, r.self.Identity().Member) || time.Since(r.removalPendingSince) > leaveTimeout
 }
 
 // inRaft reports whether a member is in raft's configuration.

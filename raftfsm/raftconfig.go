@@ -129,6 +129,12 @@ func (n *Node) voters() []Server {
 	return slices.DeleteFunc(n.Servers(), func(s Server) bool { return !s.Voter })
 }
 
+// HasVote reports whether a member has a vote in raft's configuration, and whether that is known to be committed.
+func (n *Node) HasVote(id uint64) (has, isCommitted bool) {
+	has = slices.ContainsFunc(n.voters(), func(s Server) bool { return s.ID == id })
+	return has, n.hasAppliedConfiguration()
+}
+
 // isVoter reports whether this member has a vote.
 func (n *Node) isVoter() bool {
 	return slices.Contains(n.Servers(), Server{ID: n.cfg.MemberID, Voter: true})

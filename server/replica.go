@@ -227,6 +227,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 	r.keyMemory = keymemory.NewGuard(a.store, node, a.local.SmallestMember)
 	a.life.callAt(stepHandOver, r.handOver)
 	a.life.callAt(stepHandOver, node.StopHolding) // runs before handOver
+	a.life.callAt(stepHandOver, r.lingerIfRemoved)
 	a.life.closeAt(stepDisconnect, r.closeNode)
 	return r, nil
 }
@@ -241,6 +242,15 @@ func (r *replica) handOver() {
 	defer cancel()
 	if err := r.node.HandOver(ctx, 0); err != nil {
 		r.log.Warn("leadership could not be handed over; the others will notice", "error", err)
+	}
+}
+
+func (r *replica) isRemoved() bool { return r.dir.Identity().Removed }
+
+// lingerIfRemoved lets a call that has removed this member get its answer. etcd waits a second for that.
+func (r *replica) lingerIfRemoved() {
+	if r.isRemoved() {
+		time.Sleep(250 * time.Millisecond)
 	}
 }
 
