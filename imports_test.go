@@ -77,6 +77,7 @@ var allowedImports = []importRule{
 	{"internal/membertest", []string{"internal/sim", "server", "server/servertest", "login", "testtime"}},
 	{"server", []string{
 		"internal/bugreport", "internal/events", "server/internal/notify",
+		"internal/diskalarm",
 		"internal/keymemory", "server/internal/salvage", "witness", "safefile", "internal/kubeservers",
 		"server/internal/startrev", "internal/crosssite", "server/clientport", "server/datadir", "server/memtune",
 		"api/console", "api/ops", "api/gateway", "api/keyhistory", "api/v2", "api", "archive", "internal/encryption",
@@ -122,7 +123,7 @@ var allowedImports = []importRule{
 	}},
 	{"api", []string{
 		"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire", "internal/memory",
-		"internal/snapshotcall", "internal/wait", "internal/invariants", "internal/keymemory",
+		"internal/snapshotcall", "internal/wait", "internal/invariants", "internal/keymemory", "internal/diskalarm",
 	}},
 	{"api/recipepb", nil},
 	{"internal/httpmemory", []string{"internal/memory"}},
@@ -137,10 +138,11 @@ var allowedImports = []importRule{
 	{"cluster", []string{
 		"internal/finding", "internal/fileutil",
 		"internal/events",
-		"internal/keymemory", "internal/localnet",
+		"internal/keymemory", "internal/localnet", "internal/diskalarm",
 		"cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer", "internal/damage", "internal/wait",
 		"internal/plural",
 	}},
+	{"internal/diskalarm", []string{"raftfsm", "txn"}},
 	{"internal/keymemory", []string{
 		"raftfsm", "txn", "auth", "v2tree", "sqlstore", "internal/fileutil", "internal/wait",
 	}},

@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/diskalarm"
 	"limpet/internal/keymemory"
 	"limpet/txn"
 )
@@ -38,9 +39,9 @@ func (s *Server) awaitKeyMemory(client context.Context, cmd txn.Command) (reserv
 // listedAlarms returns the alarms of the log, and NOSPACE for a member whose memory is full. etcd's API has no other
 // type for that.
 func (s *Server) listedAlarms() []txn.Alarm {
-	alarms, u := s.cfg.Node.Alarms(), s.cfg.KeyMemory.Usage()
+	alarms, u := diskalarm.Listed(s.cfg.Node), s.cfg.KeyMemory.Usage()
 	if full := (txn.Alarm{Member: u.ID, Type: pb.AlarmType_NOSPACE}); u.HasAlarm() && !slices.Contains(alarms, full) {
-		return append(slices.Clone(alarms), full)
+		return append(alarms, full)
 	}
 	return alarms
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"slices"
 	"time"
 
 	"github.com/coreos/go-semver/semver"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"limpet/internal/diskalarm"
 	"limpet/internal/snapshotcall"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -49,7 +51,13 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 		}
 		return resp, nil
 	}
-	return execute[*pb.AlarmResponse](ctx, m.s, r)
+	resp, err := execute[*pb.AlarmResponse](ctx, m.s, r)
+	endsNoSpace := r.Action == pb.AlarmRequest_DEACTIVATE && r.Alarm == pb.AlarmType_NOSPACE
+	if err == nil && endsNoSpace && slices.Contains(diskalarm.Members(m.s.cfg.Node), r.MemberID) {
+		resp.Alarms = []*pb.AlarmMember{{MemberID: r.MemberID, Alarm: r.Alarm}}
+		_, err = execute[*pb.AlarmResponse](ctx, m.s, diskalarm.Request(r.Action, r.MemberID))
+	}
+	return resp, err
 }
 
 func wireAlarm(a txn.Alarm) *pb.AlarmMember {

@@ -142,7 +142,7 @@ func (d DiskHealth) findings(databaseBytes int64) (out finding.List) {
 	}
 	// A snapshot and a defragmentation each need room for a copy of the database.
 	if d.TotalBytes > 0 && d.FreeBytes < 3*d.SpareBytes+databaseBytes {
-		text := fmt.Sprintf("has only %s free. Writes stop at %s.",
+		text := fmt.Sprintf("has only %s free. Writes stop at %s if the cluster needs this disk.",
 			fileutil.SizeText(d.FreeBytes), fileutil.SizeText(d.SpareBytes))
 		add("low-space", text, "Free some space. Old logs and container images are the usual causes:",
 			"sudo du -xh --max-depth=3 /var | sort -h | tail")

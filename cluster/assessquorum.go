@@ -222,9 +222,9 @@ func (r *Report) assessAlarms() {
 		f.ID, f.Text = "alarm-nospace", "Alarm NOSPACE: only deletions are accepted, since "
 		f.Command = "limpet etcdctl alarm disarm"
 		switch {
-		case health != nil && slices.ContainsFunc(health.Disks, DiskHealth.isFull):
+		case health.hasFullDisk():
 			f.Text += "the disk of " + name + " is nearly full."
-			f.Remedy = "Free some space there. Then end the alarm:"
+			f.Remedy, f.Command = "Free some space there. The alarm then ends by itself.", ""
 		case health != nil && health.isNearQuota():
 			f.Text += "the database of " + name + " has reached its quota."
 			f.Remedy = "Raise --quota-backend-bytes, or delete keys. " +

@@ -52,7 +52,7 @@ type DiskHealth struct {
 	Folder     string `json:"folder"`
 	FreeBytes  int64  `json:"free_bytes"`
 	TotalBytes int64  `json:"total_bytes"`
-	SpareBytes int64  `json:"spare_bytes"` // with less free space, the alarm NOSPACE is raised
+	SpareBytes int64  `json:"spare_bytes"` // with less free space, the disk is nearly full
 	FileSystem string `json:"file_system,omitempty"`
 	NoFlush    string `json:"no_flush,omitempty"` // the option of the mount that keeps syncs from reaching the disk
 	IsCard     bool   `json:"is_card,omitempty"`

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/diskalarm"
 	"limpet/internal/events"
 	"limpet/internal/finding"
 	"limpet/internal/keymemory"
@@ -199,7 +200,7 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 		r.Members = s.memberReports(ctx, n)
 	}
 	r.Waiting = cmp.Or(r.Waiting, n.WaitingFor())
-	for _, a := range n.Alarms() {
+	for _, a := range diskalarm.Listed(n) {
 		r.Alarms = append(r.Alarms, AlarmReport{hex(a.Member), a.Type.String()})
 	}
 	s.peers.witnesses.addWarnings(n, r)

@@ -120,7 +120,7 @@ func testTwoMembersDiffer(t *testing.T) {
 }
 
 // TestNoSpaceForARebuild checks that a member does not copy the others' data if that would fill its disk. A
-// full disk would raise the alarm NOSPACE for the whole cluster.
+// full disk could raise the alarm NOSPACE for the whole cluster.
 func TestNoSpaceForARebuild(t *testing.T) { simulate(t, testNoSpaceForARebuild) }
 
 func testNoSpaceForARebuild(t *testing.T) {

@@ -74,7 +74,7 @@ func (h *healthReader) readBoard() *cluster.Health {
 	if days := written.LifeDays(wear.DefaultEndurance); !math.IsInf(days, 0) {
 		out.CardDays, out.CardLife = days, written.LifeText(wear.DefaultEndurance)
 	}
-	if h.cfg.Machine != nil {
+	if h.cfg.Machine != nil && h.cfg.spaceOf == nil {
 		return out // a simulated board has nothing in common with this one
 	}
 	out.WastesJournal = written.WastesJournal() && written.Seconds >= time.Minute.Seconds()

@@ -12,6 +12,7 @@ import (
 	"limpet/api"
 	"limpet/auth"
 	"limpet/cluster"
+	"limpet/internal/diskalarm"
 	"limpet/internal/keymemory"
 	"limpet/internal/wait"
 	"limpet/lease"
@@ -277,15 +278,10 @@ func (r *replica) clusterID() uint64 {
 
 func (r *replica) alarms() []*pb.AlarmMember {
 	var out []*pb.AlarmMember
-	for _, a := range r.node.Alarms() {
+	for _, a := range diskalarm.Listed(r.node) {
 		out = append(out, &pb.AlarmMember{MemberID: a.Member, Alarm: a.Type})
 	}
 	return out
-}
-
-// hasSpaceAlarm reports whether this member has raised the alarm NOSPACE.
-func (r *replica) hasSpaceAlarm() bool {
-	return slices.Contains(r.node.Alarms(), txn.Alarm{Member: r.self, Type: pb.AlarmType_NOSPACE})
 }
 
 // raiseAlarm raises an alarm in the name of a member.

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"limpet/api"
 	"limpet/api/console"
 	"limpet/api/gateway"
@@ -141,14 +139,13 @@ func (s *services) runBackground(p *peering) error {
 		Retention: retention, Revision: s.store.Rev, IsLeading: s.node.Leading, Compact: s.compact,
 		Logger: s.log.Logger,
 	}
-	raise := func(ctx context.Context) error { return s.raiseAlarm(ctx, s.self, pb.AlarmType_NOSPACE) }
 	run(s.lessor.Run)
 	run(s.streams.Run)
 	run(compactor.Run)
 	if !testing.Testing() { // the process of a test has many members
 		run(memtune.Run)
 	}
-	run(func(ctx context.Context) { s.disks.Run(ctx, s.hasSpaceAlarm, raise) })
+	run(func(ctx context.Context) { s.disks.Run(ctx, s.local.UpdateDiskAlarms) })
 	run(func(ctx context.Context) { s.keyMemory.Log(ctx, s.log.Logger) })
 	run(func(ctx context.Context) { s.budget.Borrow(ctx, s.spareKeyBytes) })
 	run(s.local.Run)

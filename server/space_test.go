@@ -32,7 +32,7 @@ func testDiskNearlyFull(t *testing.T) {
 	m := start(t, cfg)
 	ops := pb.NewMaintenanceClient(m.conn)
 	m.put("k", "v")
-	if m.hasSpaceAlarm() {
+	if len(m.alarms()) > 0 {
 		t.Fatal("there is an alarm although the disk has space")
 	}
 	put := func() error {

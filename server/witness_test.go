@@ -25,13 +25,17 @@ type pair struct {
 }
 
 func startPair(t *testing.T, witnessAddress string) *pair {
+	members := startAll(t, pairConfigs(t, witnessAddress)...)
+	return &pair{t, members[0], members[1]}
+}
+
+func pairConfigs(t *testing.T, witnessAddress string) []Config {
 	a, b := secureConfig(t), secureConfig(t)
 	a.Name, b.Name = "a", "b"
 	for _, cfg := range []*Config{&a, &b} {
 		cfg.Token, cfg.WitnessAddress, cfg.InitialCluster = tokenA, witnessAddress, "a="+a.AdvertisePeerURLs[0]+",b="+b.AdvertisePeerURLs[0]
 	}
-	members := startAll(t, a, b)
-	return &pair{t, members[0], members[1]}
+	return []Config{a, b}
 }
 
 // witnessConfig returns the settings of a new witness whose invite names only board a.

@@ -223,7 +223,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The alarm NOSPACE is raised in {{ $labels.job }}: writes are refused'
-          description: Compact and defragment, then etcdctl alarm disarm. See limpet help disk-full.
+          description: Free space on the disk. At the quota, compact and defragment, then etcdctl alarm disarm. See limpet help disk-full.
 
       - alert: LimpetCorruptAlarm
         expr: limpet_alarms{alarm="CORRUPT",job=~"limpet.*"} > 0

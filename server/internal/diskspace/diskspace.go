@@ -10,8 +10,12 @@ import (
 	"limpet/internal/wait"
 )
 
-// checkPause is the shortest pause between two checks of the disks.
-const checkPause = 250 * time.Millisecond
+const (
+	// checkPause is the shortest pause between two checks of the disks.
+	checkPause = 250 * time.Millisecond
+	// repeatPause is the time between two updates of the alarms while nothing changes here. Each asks all members.
+	repeatPause = time.Second
+)
 
 // Monitor checks the free space on the disks of a member after it has written. Without changes it does not wake up.
 type Monitor struct {
@@ -73,20 +77,25 @@ func Needed(dir string, space fileutil.Space) int64 {
 	return space.Spare()
 }
 
-// Run calls raise while a disk is nearly full and isRaised returns false, until ctx ends. The alarm must come before
-// the disk is full: then neither the log nor the database could be written, and so nothing could be deleted.
-func (m *Monitor) Run(ctx context.Context, isRaised func() bool, raise func(context.Context) error) {
+// Run tells updateAlarms whether a disk is nearly full, until ctx ends: after a write, and for as long as that returns
+// true. An alarm must come before the disks are full: then nothing could be written, and so nothing could be deleted.
+func (m *Monitor) Run(ctx context.Context, updateAlarms func(ctx context.Context, isFull bool) (again bool)) {
 	pause := time.NewTicker(checkPause)
 	defer pause.Stop()
-	for wait.For(ctx.Done(), m.changed) {
+	var (
+		again, wasFull bool
+		updated        time.Time
+	)
+	for again || wait.For(ctx.Done(), m.changed) {
 		m.AdjustReserves(true)
-		if dir, free, spare := m.NearlyFull(0); dir != "" && !isRaised() {
-			m.log.Error("the disk is nearly full: what adds is refused in the whole cluster (alarm NOSPACE). "+
-				"Free space, or delete and compact, then: etcdctl alarm disarm",
-				"folder", dir, "free", free, "kept", spare)
-			if err := raise(ctx); err != nil && ctx.Err() == nil {
-				m.log.Warn("the alarm NOSPACE could not be raised; trying again after the next change", "error", err)
-			}
+		dir, free, spare := m.NearlyFull(0)
+		isFull := dir != ""
+		if isFull && !wasFull {
+			m.log.Warn("the disk is nearly full: free some space", "folder", dir, "free", free, "kept", spare)
+		}
+		if !again || isFull != wasFull || time.Since(updated) >= repeatPause {
+			again = updateAlarms(ctx, isFull)
+			wasFull, updated = isFull, time.Now()
 		}
 		if !wait.For(ctx.Done(), pause.C) {
 			return

@@ -1,0 +1,68 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/internal/diskalarm"
+)
+
+// UpdateDiskAlarms raises the alarm NOSPACE if this member's disk is nearly full and no quorum has room. It ends the
+// alarms for disks that are no longer needed; the leader does so also for a member that is off. It reports whether it
+// must be called again soon, since a disk is full or has an alarm. Call it only after SetNode.
+//
+// It goes by the members that the leader reaches. Otherwise a full member with a bad line would stop the cluster.
+func (l *Local) UpdateDiskAlarms(ctx context.Context, isFull bool) (again bool) {
+	n, self := l.self.node.Load(), l.self.Identity().Member
+	alarmed := diskalarm.Members(n)
+	if !isFull && len(alarmed) == 0 {
+		return false
+	}
+	var reports []MemberReport
+	if n.Leading() {
+		reports = l.status.memberReports(ctx, n)
+	} else if isFull || slices.Contains(alarmed, self) {
+		reports, _ = l.status.askLeader(ctx)
+	}
+	if reports == nil {
+		return true
+	}
+	needed := neededWithoutRoom(reports, hex(self), isFull)
+	if isFull && slices.Contains(needed, hex(self)) && !slices.Contains(alarmed, self) {
+		if _, err := n.Propose(ctx, diskalarm.Request(pb.AlarmRequest_ACTIVATE, self)); err == nil {
+			l.self.cfg.Logger.Error("the disk is nearly full and no quorum has room: only deletions are accepted " +
+				"(alarm NOSPACE). Free space; the alarm then ends by itself")
+		}
+	}
+	for _, id := range alarmed {
+		if !slices.Contains(needed, hex(id)) {
+			_, _ = n.Propose(ctx, diskalarm.Request(pb.AlarmRequest_DEACTIVATE, id)) // the next call tries again
+		}
+	}
+	return true
+}
+
+// neededWithoutRoom returns the IDs of the voters that are nearly full, cannot write or do not answer. It returns nil
+// if the others are a quorum. isFull is about the member self, since an earlier release reports no disks.
+func neededWithoutRoom(reports []MemberReport, self string, isFull bool) (ids []string) {
+	withRoom := 0
+	for _, m := range reports {
+		switch {
+		case !m.votes():
+		case m.ID == self && isFull, m.Health.hasFullDisk(), m.cannotWrite(), !m.Answers:
+			ids = append(ids, m.ID)
+		default:
+			withRoom++
+		}
+	}
+	if withRoom > len(ids) {
+		return nil
+	}
+	return ids
+}
+
+func (h *Health) hasFullDisk() bool {
+	return h != nil && slices.ContainsFunc(h.Disks, DiskHealth.isFull)
+}
