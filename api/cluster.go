@@ -246,6 +246,10 @@ func callLeader[Req proto.Message, Resp any, PResp interface {
 		case !mayRepeat(req, err):
 			return nil, s.ownTimeout(ctx, err)
 		}
+		// A member that cannot store a new term learns of no new leader. Its client needs the time for another one.
+		if err := s.cfg.Node.DiskErr(); err != nil && len(s.cfg.Node.Membership().Members) > 1 {
+			return nil, err
+		}
 		if !wait.Sleep(tctx.Done(), retryInterval) {
 			return nil, cmp.Or(ctx.Err(), raftfsm.ErrNoLeader)
 		}

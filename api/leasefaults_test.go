@@ -3,12 +3,16 @@ package api_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"limpet/internal/membertest"
 	"limpet/internal/sim"
@@ -89,6 +93,47 @@ func TestLeaseWithKeysIsGoneOnlyWhenRevoked(t *testing.T) {
 		membertest.Must(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: testLease}))
 		if resp, err := stream.Recv(); err == nil {
 			t.Errorf("got the TTL %d from the old leader, want no answer", resp.TTL)
+		}
+		renewFor(t, members[1], time.Second)
+	})
+}
+
+// TestRenewalsNeedNoDisk stalls a write of the leader (0) or of a follower (1), and renews a lease through either.
+func TestRenewalsNeedNoDisk(t *testing.T) {
+	const stall = 20 * time.Second
+	for _, c := range []struct{ size, stalled, asked int }{
+		{1, 0, 0},
+		{2, 0, 0}, {2, 0, 1}, {2, 1, 0}, {2, 1, 1},
+		{3, 0, 0}, {3, 0, 1}, {3, 1, 1},
+	} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				members := startWithLease(t, network, c.size)
+				members[c.stalled].Host.StallDisk(stall)
+				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+				defer cancel()
+				_, _ = members[0].KV.Put(ctx, &pb.PutRequest{Key: []byte("other")})
+				renewFor(t, members[c.asked], stall+5*time.Second)
+				members[c.asked].WantValue("k", "v")
+			})
+		})
+	}
+}
+
+// TestRenewalsAtAFailedDisk has a member that cannot store the new term, and so learns of no new leader. The client
+// must get an answer or an error in time to try another member.
+func TestRenewalsAtAFailedDisk(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		members := startWithLease(t, network, 3)
+		members[0].Host.FailDisk(syscall.EROFS)
+		defer members[0].Host.FailDisk(nil)
+		_, _ = members[1].KV.Put(t.Context(), &pb.PutRequest{Key: []byte("other")})
+		renewFor(t, members[1], 5*time.Second)
+		stream, err := pb.NewLeaseClient(members[0].Conn).LeaseKeepAlive(t.Context())
+		membertest.Must(t, err)
+		membertest.Must(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: testLease}))
+		if _, err := stream.Recv(); err != nil && status.Code(err) != codes.Unavailable {
+			t.Errorf("got %v, want an answer or Unavailable", err)
 		}
 		renewFor(t, members[1], time.Second)
 	})
