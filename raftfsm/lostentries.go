@@ -71,11 +71,11 @@ func (l *lostEntries) screen(rpc *raft.RPC) bool {
 // hasNoLeader reports whether raft runs, and no leader has called for a heartbeat timeout.
 func (l *lostEntries) hasNoLeader() bool {
 	n := l.node
-	return n.raftStarted.Load() && !n.logs.Unsynced() && time.Since(n.raft.LastContact()) >= n.cfg.HeartbeatTimeout
+	return n.raftStarted.Load() && time.Since(n.raft.LastContact()) >= n.cfg.HeartbeatTimeout
 }
 
-// awaitRestored ends the restriction as soon as that is safe, and gives raft the timeouts of conf then.
-func (l *lostEntries) awaitRestored(conf *raft.Config) {
+// awaitRestored ends the restriction as soon as that is safe. It also returns when the node is closed.
+func (l *lostEntries) awaitRestored() {
 	n := l.node
 	n.log.Warn("this member may have lost entries that it had acknowledged: until it has them again, " +
 		"it starts no election, and votes only for a member that has them")
@@ -92,7 +92,6 @@ func (l *lostEntries) awaitRestored(conf *raft.Config) {
 		}
 	}
 	n.noteLogRepaired("the leader has sent what was lost")
-	n.takePart(conf, "the raft log is complete")
 }
 
 // commitBarrier has the leader commit an empty entry, and returns an index that is not below it. The leader's commit

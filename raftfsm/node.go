@@ -144,10 +144,7 @@ func (n *Node) openAll() error {
 		Applied: n.cfg.Store.Applied, Answer: n.elector.answer,
 		Followers: n.followers, SnapshotIndex: snaps.index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), ReceiveImage: snaps.receive,
-		Screen: func(rpc *raft.RPC, isOwn bool) bool {
-			n.admitCandidate(rpc)
-			return n.history.screen(rpc, isOwn) || n.lost.screen(rpc)
-		},
+		Screen: n.screen,
 	})
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, snaps: snaps, due: make(chan struct{}, 1)}
@@ -213,16 +210,11 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 			return fmt.Errorf("start a new cluster: %w", err)
 		}
 	}
-	var err error
-	switch {
-	case n.logs.Unsynced():
-		err = n.startUnsynced(conf, logs, stable)
-	case n.lost.areMissing():
-		err = n.newRaft(withoutElections(conf), logs, stable, n.witness)
-	default:
-		err = n.newRaft(conf, logs, stable, n.witness)
+	isLogWhole := !n.logs.Unsynced() && !n.lost.areMissing()
+	if !isLogWhole {
+		conf.HeartbeatTimeout, conf.ElectionTimeout = noElectionTimeout, noElectionTimeout
 	}
-	if err != nil {
+	if err := n.newRaft(conf, logs, stable, n.witness); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	n.raftStarted.Store(true)
@@ -244,13 +236,22 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go((&v2Expirer{node: n}).run)
 	n.wg.Go(n.witness.copier.run)
 	n.wg.Go(func() { keepSchemaReadable(n.ctx, n.fsm) })
-	if n.lost.areMissing() {
-		n.wg.Go(func() { n.lost.awaitRestored(conf) })
-	}
-	if isAmongVoters(n.configuration().Servers, n.cfg.MemberID, 1) && !n.logs.Unsynced() {
+	if !isLogWhole {
+		n.wg.Go(n.awaitWholeLog)
+	} else if isAmongVoters(n.configuration().Servers, n.cfg.MemberID, 1) {
 		n.transport.StartElection()
 	}
 	return nil
+}
+
+// screen implements transport.Config.Screen.
+func (n *Node) screen(rpc *raft.RPC, isOwn bool) bool {
+	if n.logs.Unsynced() { // raft would confirm entries, and vote, by a log that a power cut can still shorten
+		rpc.Respond(nil, ErrLogFailed)
+		return true
+	}
+	n.admitCandidate(rpc)
+	return n.history.screen(rpc, isOwn) || n.lost.screen(rpc)
 }
 
 // noteConfiguration stores the newest configuration with the term, unless that has it. If this fails, only a later

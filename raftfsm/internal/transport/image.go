@@ -37,6 +37,10 @@ func (t *Transport) beginImage(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 		_, _ = io.Copy(io.Discard, rpc.Reader) // the leader reads an answer only after it has sent everything
 		rpc.RespChan <- <-answer
 	}()
+	if t.screen(&raft.RPC{Command: req, RespChan: answer}, false) {
+		_ = from.Close()
+		return
+	}
 	if refusal := t.refuseImage(req); refusal != nil {
 		_ = from.Close()
 		answer <- raft.RPCResponse{Response: refusal}

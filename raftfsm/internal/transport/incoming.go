@@ -33,18 +33,16 @@ func (t *Transport) pass(rpc raft.RPC) {
 		rpc.Respond(nil, err)
 		return
 	}
+	if req, isImage := rpc.Command.(*raft.InstallSnapshotRequest); isImage {
+		t.beginImage(rpc, req)
+		return
+	}
 	if t.screen(&rpc, false) {
 		return
 	}
-	switch req := rpc.Command.(type) {
-	case *raft.AppendEntriesRequest:
-		if !IsHeartbeat(req) {
-			t.appendsReceived.Add(1)
-			rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), req)
-		}
-	case *raft.InstallSnapshotRequest:
-		t.beginImage(rpc, req)
-		return
+	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && !IsHeartbeat(req) {
+		t.appendsReceived.Add(1)
+		rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), req)
 	}
 	t.offer(rpc)
 }
