@@ -33,19 +33,13 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	last, err := logs.LastIndex()
+	end, err := endOfStopped(cfg.Dir, logs)
 	if err != nil {
 		return nil, err
 	}
-	in = &Inspection{Index: last}
-	if in.Term, err = logs.TermAt(last); err != nil {
-		return nil, err
-	}
-	if man, err := readManifest(filepath.Join(cfg.Dir, manifestName)); err == nil && man.Index > last {
-		in.Index, in.Term = man.Index, man.Term
-	}
-	in.Index = max(in.Index, cfg.Store.Applied()) // the database of an image may be newer than its manifest
-	cfg.V2EventBytes = 1                          // there are no watchers
+	// The database of an image may be newer than its manifest.
+	in = &Inspection{Index: max(end.Index, cfg.Store.Applied()), Term: end.Term}
+	cfg.V2EventBytes = 1 // there are no watchers
 	f, err := openFSM(&cfg)
 	if err != nil {
 		return nil, err
@@ -55,6 +49,17 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 	}
 	in.Voters, err = newestVoters(cfg.Dir, logs)
 	return in, err
+}
+
+// endOfStopped returns the position of the last entry of a log that raft does not use, or of its manifest.
+func endOfStopped(dir string, logs *raftlog.Log) (end raftlog.Position, err error) {
+	if end.Index, err = logs.LastIndex(); err == nil {
+		end.Term, err = logs.TermAt(end.Index)
+	}
+	if man, err := readManifest(filepath.Join(dir, manifestName)); err == nil {
+		end = raftlog.Position{Index: max(end.Index, man.Index), Term: max(end.Term, man.Term)}
+	}
+	return end, err
 }
 
 // newestConfiguration returns the last configuration in the log or, if it has none after the snapshot, that of man.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -51,7 +50,7 @@ func Recover(r Recovery) (rev int64, err error) {
 			return 0, err
 		}
 	}
-	return r.Store.Rev(), r.replaceLog(snaps, logs)
+	return r.Store.Rev(), r.replaceLog(logs)
 }
 
 // startCluster applies the entries that the store does not have. Then it changes the state to that
@@ -93,27 +92,12 @@ func (r *Recovery) startCluster(f *fsm, logs *raftlog.Log, last uint64) error {
 
 // replaceLog makes the log begin after the index of the store. In its configuration, this member is
 // alone.
-func (r *Recovery) replaceLog(snaps *manifestStore, logs *raftlog.Log) error {
-	last, err := logs.LastIndex()
+func (r *Recovery) replaceLog(logs *raftlog.Log) error {
+	end, err := endOfStopped(r.Dir, logs)
 	if err != nil {
 		return err
 	}
-	term, err := logs.TermAt(last)
-	if err != nil {
-		return err
-	}
-	if man, err := readManifest(filepath.Join(r.Dir, manifestName)); err == nil {
-		term = max(term, man.Term)
-	}
-	index := r.Store.Applied()
-	err = writeManifest(filepath.Join(r.Dir, manifestName), &manifest{
-		SnapshotMeta: raft.SnapshotMeta{
-			Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d", term, index), Index: index, Term: term,
-			Configuration: configuration([]uint64{r.MemberID}), ConfigurationIndex: index,
-		},
-		Image: index,
-	})
-	if err != nil {
+	if err := beginLogAfter(r.Dir, r.Store.Applied(), end.Term, r.MemberID); err != nil {
 		return err
 	}
 	// The next start notes the configuration. What the old cluster has committed does not bind the new one.

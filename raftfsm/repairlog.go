@@ -162,10 +162,7 @@ func (r *logRepair) coveringManifest() *manifest {
 	if term == 0 || !hasConf {
 		return nil
 	}
-	return &manifest{SnapshotMeta: raft.SnapshotMeta{
-		Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d", term, r.applied), Index: r.applied, Term: term,
-		Configuration: raft.Configuration{Servers: r.conf.Servers}, ConfigurationIndex: r.applied,
-	}}
+	return newManifest(r.applied, term, raft.Configuration{Servers: r.conf.Servers})
 }
 
 // appliedTerm returns the term of the last entry that the database has; 0 if it is unknown.

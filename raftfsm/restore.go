@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/txn"
 )
@@ -70,11 +68,5 @@ func Restore(r Restoration) (rev int64, err error) {
 	for _, m := range r.Found.Members {
 		members = append(members, m.ID)
 	}
-	return r.Store.Rev(), writeManifest(filepath.Join(r.Dir, manifestName), &manifest{
-		SnapshotMeta: raft.SnapshotMeta{
-			Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d", restoredTerm, index), Index: index, Term: restoredTerm,
-			Configuration: configuration(members), ConfigurationIndex: index,
-		},
-		Image: index,
-	})
+	return r.Store.Rev(), beginLogAfter(r.Dir, index, restoredTerm, members...)
 }

@@ -51,6 +51,21 @@ type manifest struct {
 	Image uint64 `json:",omitempty"`
 }
 
+// newManifest returns the manifest of a snapshot at an entry, with the configuration that holds there.
+func newManifest(index, term uint64, conf raft.Configuration) *manifest {
+	return &manifest{SnapshotMeta: raft.SnapshotMeta{
+		Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d", term, index), Index: index, Term: term,
+		Configuration: conf, ConfigurationIndex: index,
+	}}
+}
+
+// beginLogAfter writes the first manifest of a new cluster, whose database has index.
+func beginLogAfter(dir string, index, term uint64, members ...uint64) error {
+	man := newManifest(index, term, configuration(members))
+	man.Image = index
+	return writeManifest(filepath.Join(dir, manifestName), man)
+}
+
 // configuration returns raft's configuration as of the snapshot.
 func (m *manifest) configuration() raftlog.Configuration {
 	at := raftlog.Position{Index: m.Index, Term: m.Term}
