@@ -19,20 +19,11 @@ type witnessLog struct {
 	snaps *manifestStore
 }
 
-// newestSnapshot returns the zero value if there is none.
-func (l witnessLog) newestSnapshot() (raft.SnapshotMeta, error) {
-	list, err := l.snaps.List()
-	if len(list) == 0 {
-		return raft.SnapshotMeta{}, err
-	}
-	return *list[0], nil
-}
-
 // positionAt returns the position of an entry in the log, or of the snapshot.
 func (l witnessLog) positionAt(index uint64) (link.Position, error) {
 	term, err := l.logs.TermAt(index)
 	if errors.Is(err, raft.ErrLogNotFound) {
-		if snapshot, _ := l.newestSnapshot(); snapshot.Index == index {
+		if snapshot := l.snaps.newest(); snapshot.Index == index {
 			term, err = snapshot.Term, nil
 		}
 	}
@@ -127,9 +118,7 @@ func (l witnessLog) configurationAt(index uint64, latest raft.Configuration) (ra
 	if err != nil || later.ConfigurationIndex == 0 {
 		return latest, err
 	}
-	snapshot, err := l.newestSnapshot()
-	if err == nil {
-		snapshot, _, err = snapshotAt(l.logs, snapshot, snapshot.Index+1, index)
-	}
+	snapshot := l.snaps.newest().SnapshotMeta
+	snapshot, _, err = snapshotAt(l.logs, snapshot, snapshot.Index+1, index)
 	return snapshot.Configuration, err
 }
