@@ -114,6 +114,8 @@ func (w *witnessLinks) addWarnings(n *raftfsm.Node, r *Report) {
 			text, _ := w.waitingFor(n, l)
 			r.warn("witness-waits", finding.Quorum, fmt.Sprintf("witness %s waits %s", l.Witness.Name, text))
 			isJoining = true
+		} else if l.Newest().Is(link.DelaysVote) && r.Leader == "" && r.Waiting == "" {
+			r.Waiting = "for another board, which may have newer data. Without it, the witness votes in half a minute"
 		}
 	}
 	switch m := n.Membership().Witness(); {

@@ -356,6 +356,7 @@ func TestBoardThatMissedThePromotionOfTheWitness(t *testing.T) {
 		}
 		b.halt()
 		a.put("k", "new")
+		time.Sleep(shortTimeout) // the witness learns that the board is away, and so does not delay its vote
 		a.halt()
 		b.start()
 		b.wantValue("k", "new")

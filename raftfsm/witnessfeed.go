@@ -19,7 +19,7 @@ const (
 	// witnessTrimPause and witnessIdlePause are the least times between two new bases of a witness: if it has
 	// entries that it can drop, and if it has none. Each base is a write to its disk.
 	witnessTrimPause = 5 * time.Second
-	witnessIdlePause = time.Hour
+	witnessIdlePause = 5 * time.Minute
 	// witnessBatchBytes bounds the entries of a batch before compression. A larger entry is sent alone.
 	witnessBatchBytes = 256 << 10
 )
@@ -47,6 +47,7 @@ type witnessFeed struct {
 	match        atomic.Uint64 // the witness has this leader's log up to here, as entries or as its base
 	newerTerm    atomic.Uint64 // the witness's term if that is above term, else 0
 	otherHistory atomic.Bool   // see errOtherHistory
+	boardsAway   atomic.Bool   // too few boards answer to commit without the witness
 	lastSent     atomic.Pointer[time.Time]
 
 	// The fields below are only for the goroutine of run.
@@ -149,7 +150,8 @@ func (f *witnessFeed) sendHeartbeats() {
 			pause = 2 * f.tick
 		}
 		if last := f.lastSent.Load(); last == nil || time.Since(*last) >= pause {
-			_ = f.call(link.Request{Op: link.Heartbeat}) // exchange has recorded the outcome
+			commit := link.Position(f.node.history.committed())
+			_ = f.call(link.Request{Op: link.Heartbeat, At: commit}) // exchange has recorded the outcome
 		}
 	}
 }
@@ -173,9 +175,12 @@ func (f *witnessFeed) step() (sent bool, err error) {
 	if commit > match || !boards.enough {
 		base = commit // it was committed without the witness, or no other board could need it
 	}
+	wereAway := f.boardsAway.Swap(!boards.answer)
 	switch {
 	case needed && commit > match:
 		return true, f.setBase(base)
+	case wereAway != f.boardsAway.Load():
+		return true, f.call(link.Request{Op: link.Heartbeat})
 	case base > f.base && base >= f.log.snaps.index.Load() && time.Since(f.baseSet) > basePause(c):
 		return true, f.setBase(base) // the term of an entry before the snapshot may not be known any more
 	case needed && last > match:
@@ -259,6 +264,7 @@ func (f *witnessFeed) sendBatch(c *link.Client, commit, last uint64) error {
 
 // call sends a request as the leader of term. It may be called concurrently.
 func (f *witnessFeed) call(req link.Request) error {
+	req = req.With(link.Bypassed, !f.boardsAway.Load())
 	req.Term = f.term
 	return f.exchange(func() (link.Response, error) { return f.node.witness.call(f.node.ctx, f.id, req) })
 }

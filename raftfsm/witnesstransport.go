@@ -171,7 +171,8 @@ func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddres
 
 // requestVote asks a witness. If that has a newer log than this member, the copier fetches it.
 func (t *witnessTransport) requestVote(id raft.ServerID, op link.Op, term uint64, last link.Position) (witnessTerm uint64, granted bool, err error) {
-	resp, err := t.call(t.node.ctx, id, link.Request{Op: op, Term: term, At: last})
+	req := link.Request{Op: op, Term: term, At: last}.With(link.Restarted, t.node.newestLeader.Load() == nil)
+	resp, err := t.call(t.node.ctx, id, req)
 	if err == nil && resp.Last.After(last) {
 		t.copier.request(id)
 	}

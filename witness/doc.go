@@ -7,7 +7,7 @@
 // Invariants:
 //
 //  1. Whatever a response promises is on disk.
-//  2. The base is committed, and never moves back.
+//  2. The base is committed. The base on disk never moves back; the one in memory may be ahead of it.
 //  3. An ID belongs to one history of votes. A witness that has lost its state gets a new ID.
 //  4. Damage never makes it vote for a board that may lack an entry which the witness has acknowledged.
 //

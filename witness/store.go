@@ -48,6 +48,8 @@ type state struct {
 	Base link.Position `json:"base"`
 	// Overflowed: the witness has moved the base itself, to stay within its bound.
 	Overflowed bool `json:"overflowed,omitempty"`
+	// Bypassed: the boards may have committed entries after the end of this log.
+	Bypassed bool `json:"bypassed,omitempty"`
 	// Segments have the entries after the base, without gaps. The first one may begin before it. The last one may
 	// have grown since the state was written.
 	Segments    []segment `json:"segments"`
@@ -195,11 +197,14 @@ func (s *store) load() error {
 	return nil
 }
 
-// close notes where the log ends, so that damage there cannot be taken for an interrupted write.
+// close notes where the log ends, so that damage there cannot be taken for an interrupted write. It also
+// stores a base that only the memory has.
 func (s *store) close() {
 	s.closeTail()
 	if n := len(s.Segments); n > 0 && !s.Segments[n-1].Closed {
 		_ = s.change(func(st *state) { st.Segments[n-1].Closed = true }) // the next start can do without
+	} else if s.Bypassed {
+		_ = s.change(func(*state) {}) // likewise
 	}
 }
 

@@ -40,6 +40,8 @@ type voter struct {
 	copier    contact // the newest request of a board that copies the log
 	batch     []byte  // the pieces of a batch that have arrived
 	batchOf   *caller // their sender
+
+	candidates map[uint64]candidate // by ID
 }
 
 // contact says when a board has sent a request.
@@ -69,6 +71,7 @@ func openVoter(s *store, log *slog.Logger) (*voter, error) {
 		return nil, err
 	}
 	v := &voter{log: log, store: s, bound: s.bound(), leader: contact{at: time.Now()}}
+	v.candidates = make(map[uint64]candidate)
 	v.publishLocked()
 	return v, nil
 }
@@ -102,6 +105,9 @@ func (v *voter) handle(from *caller, req link.Request) link.Response {
 	}
 	if s.Overflowed {
 		resp.Flags |= link.Overflowed
+	}
+	if v.candidates[from.ID].isDelayed {
+		resp.Flags |= link.DelaysVote
 	}
 	return resp
 }
@@ -238,6 +244,9 @@ func (v *voter) voteLocked(from *caller, req link.Request) (granted bool, err er
 		return false, nil
 	}
 	upToDate := v.store.isCoveredBy(from.ID, req.At)
+	if v.delaysVoteLocked(from, req) {
+		return false, nil
+	}
 	if req.Op == link.PreVote {
 		return upToDate, nil
 	}
@@ -274,15 +283,35 @@ func (v *voter) followLocked(from *caller, req link.Request) (bool, error) {
 		}
 	}
 	v.leader, v.copier = contact{from.ID, time.Now()}, contact{}
-	switch {
-	case req.Op == link.Piece:
+	clear(v.candidates)
+	if req.Op == link.Piece {
 		return v.addPieceLocked(from, req)
-	case req.Op == link.SetBase && req.At.Index >= v.store.Base.Index:
-		return true, v.noteLocked(v.store.change(func(s *state) { s.setBase(req.At); s.Overflowed = false }))
-	case v.batchOf == nil:
+	}
+	if v.batchOf == nil {
 		v.batch = nil // the leader is idle, so the memory is not needed
 	}
-	return true, nil
+	return true, v.moveBaseLocked(req)
+}
+
+// moveBaseLocked handles SetBase and Heartbeat. A commit after the end of the log was made by the boards alone, so it
+// can be the base. The answer to a heartbeat promises nothing, so an idle witness keeps that base in memory until its
+// next write.
+func (v *voter) moveBaseLocked(req link.Request) error {
+	isAfterLog := req.At.After(v.store.last())
+	moves := req.At.Index >= v.store.Base.Index && (req.Op == link.SetBase || isAfterLog)
+	edit := func(s *state) {
+		s.Bypassed = req.Has(link.Bypassed)
+		if moves {
+			s.setBase(req.At)
+			s.Overflowed = false
+		}
+	}
+	dropsEntries := moves && len(v.store.Segments) > 0
+	if req.Op == link.SetBase || dropsEntries || v.store.Bypassed != req.Has(link.Bypassed) {
+		return v.noteLocked(v.store.change(edit))
+	}
+	edit(&v.store.state)
+	return nil
 }
 
 // addPieceLocked collects the pieces of a batch. With the last one, it is raft's AppendEntries.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,7 +34,10 @@ func TestWitnessOrders(t *testing.T) {
 			o.run(deaths[:2], deaths[:2])
 			o.run(deaths[:2], deaths[1:2]+deaths[:1])
 			for _, returns := range allOrders {
-				o.run(deaths, returns)
+				// A witness that died first delays its vote for a single board by half a minute. Once is enough.
+				if deaths[0] != 'W' || returns[2] == 'W' || returns == deaths || os.Getenv("E2E_LONG") != "" {
+					o.run(deaths, returns)
+				}
 			}
 			o.stopWriters()
 			o.checkServing()

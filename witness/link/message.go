@@ -31,7 +31,7 @@ const (
 	PreVote                  // raft's pre-vote: Term, and At, the end of the candidate's log
 	Vote                     // raft's vote, with the same fields
 	ForcedVote               // the same, but granted even if the witness has contact with a leader
-	Heartbeat                // Term
+	Heartbeat                // Term, and At, the newest committed entry, or zero
 	SetBase                  // raft's InstallSnapshot without data: Term, At
 	Piece                    // Data is the part of a batch that begins at Offset, and has Total bytes in all; Term
 	Campaign                 // the witness becomes a candidate in a term above Term; the response has an Outline
@@ -53,6 +53,26 @@ func (r *Request) numbers() []*uint64 {
 	return []*uint64{(*uint64)(&r.Op), &r.Term, &r.At.Index, &r.At.Term, &r.Commit, &r.Offset, &r.Total}
 }
 
+// Hint is the Data of a request that has no other. Earlier releases send none, and ignore it.
+type Hint byte
+
+// The hints.
+const (
+	Bypassed  Hint = 1 << iota // with Heartbeat and SetBase: the boards may commit without the witness
+	Restarted                  // with votes: the candidate has seen no leader since its start
+)
+
+// With returns the request with h as its only hint, if that applies.
+func (r Request) With(h Hint, applies bool) Request {
+	if applies {
+		r.Data = []byte{byte(h)}
+	}
+	return r
+}
+
+// Has reports whether the request has a hint.
+func (r Request) Has(h Hint) bool { return len(r.Data) > 0 && Hint(r.Data[0])&h != 0 }
+
 // Flags are the yes-or-no parts of a response.
 type Flags uint64
 
@@ -62,6 +82,7 @@ const (
 	Failed                       // the witness could not handle the request; Data is the reason
 	Overflowed                   // the witness has dropped entries that a board may still need
 	Damaged                      // its disk has changed or lost data; an older witness never says so
+	DelaysVote                   // it waits for another board before it votes for this one
 )
 
 // Response is the answer of the witness. It is encoded like a Request.
