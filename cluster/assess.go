@@ -49,6 +49,7 @@ func (r *Report) assess() {
 		m := &r.Members[i]
 		r.assessMember(m)
 		r.assessDamage(m.label(), m.Damage)
+		r.assessDroppedWrites(m)
 		r.assessHealth(m.label(), m.Health)
 	}
 	if len(r.Members) == 0 {

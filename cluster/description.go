@@ -52,6 +52,11 @@ type Description struct {
 	HasLostWrites bool          `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
 	Health        *Health       `json:"health,omitempty"`          // only if it was asked for
 
+	// StartIndex is the last index of its log when its process began; 0 if it had no log, or does not say.
+	StartIndex uint64 `json:"start_index,omitempty"`
+	// DroppedWrites has the DroppedWritesAt of MemberReport for other members, by ID, as this member has found it.
+	DroppedWrites map[uint64]time.Time `json:"dropped_writes,omitempty"`
+
 	// Hints has addresses of the processes that it knows, by their IDs.
 	Hints map[uint64][]string `json:"hints,omitempty"`
 
@@ -82,6 +87,7 @@ func (l *localMember) Description() *Description {
 		d.Index, d.Term, d.Leader = st.LastIndex, st.Term, st.Leader
 		d.Recovered, d.Members = ms.Recovered, ms.Members
 		d.LastTerm = n.LastTerm()
+		d.StartIndex, d.DroppedWrites = max(l.atStart.Load().LastIndex, l.cfg.LastLogIndex), l.cfg.Roster.losses()
 		d.Applied, d.SyncMicro, d.Leaves = st.Applied, st.Sync.Microseconds(), l.leavesCluster()
 		if st.Syncing >= raftfsm.StalledSync {
 			d.StalledMs = st.Syncing.Milliseconds()

@@ -203,7 +203,10 @@ func (l *Local) FormEarly() error { return l.formation.formEarly() }
 func (l *Local) WaitForAll() { l.formation.withoutMissing.Store(false) }
 
 // SetNode sets this member's raft node, once the member takes part in raft.
-func (l *Local) SetNode(n *raftfsm.Node) { l.self.node.Store(n) }
+func (l *Local) SetNode(n *raftfsm.Node) {
+	l.self.atStart.Store(new(n.Status()))
+	l.self.node.Store(n)
+}
 
 // Run keeps this member's record up to date and, while this member leads, the membership. It
 // returns when ctx ends. Call it once, after SetNode.

@@ -49,6 +49,8 @@ type localMember struct {
 	node     atomic.Pointer[raftfsm.Node] // nil until SetNode
 	wake     chan struct{}                // holds one element if bootstrapper or reconciler is to run now
 
+	atStart atomic.Pointer[raftfsm.Status] // of node; set before it
+
 	identityMu point.Mutex // held while the identity is changed and written; locked before mu
 
 	mu               sync.Mutex // guards the fields below

@@ -50,6 +50,8 @@ type reconciler struct {
 	leaderLastSeen      time.Time // when this member last had a leader
 	recoveryLogged      bool      // whether the warning about a recovery by mistake was logged
 	identityError       string    // why the identity could not be written, as last logged; empty if it was written
+	savedAt             time.Time // when checkConfirmed last saved the roster
+	savedCommit         uint64    // the commit index at savedAt
 }
 
 // run reconciles every stepInterval, and whenever the member is woken, until ctx ends.
@@ -74,6 +76,7 @@ func (r *reconciler) run(ctx context.Context) {
 			r.autopilot.reset()
 		}
 		r.reportSelf(ctx, n)
+		r.checkConfirmed(ctx, n)
 		if time.Since(lastDiscovery) > discoveryInterval {
 			if r.self.cfg.Gossip != nil {
 				if r.gossip.missesMember(n) || r.self.isAlone() || time.Since(lastSearch) > idleDiscoveryInterval {

@@ -35,6 +35,8 @@ type Roster struct {
 	routes map[uint64]*routes
 	// preferred is the interface on which this member has met its cluster; empty if there is none.
 	preferred string
+	// confirmed is by ID. confirmedAtStart is what the file had.
+	confirmed, confirmedAtStart map[uint64]confirmed
 }
 
 // knownPeer is the process that was last seen as a member.
@@ -50,7 +52,8 @@ type rosterFile struct {
 	Members map[string]knownPeer `json:"members"` // by ID in hex
 	Gossip  []string             `json:"gossip"`
 
-	KeyMemory map[uint64]int64 `json:"key_memory,omitempty"`
+	KeyMemory map[uint64]int64     `json:"key_memory,omitempty"`
+	Confirmed map[uint64]confirmed `json:"confirmed,omitempty"`
 
 	Routes    map[uint64]savedRoutes `json:"routes,omitempty"`
 	Interface string                 `json:"interface,omitempty"`
@@ -61,6 +64,7 @@ type rosterFile struct {
 func OpenRoster(file string) *Roster {
 	r := &Roster{file: file, instance: rand.Uint64(), peers: make(map[uint64]knownPeer)}
 	r.keyMemory, r.routes = make(map[uint64]int64), make(map[uint64]*routes)
+	r.confirmed = make(map[uint64]confirmed)
 	var f rosterFile
 	if damage.ReadSealed(file, &f) != nil {
 		return r
@@ -75,6 +79,8 @@ func OpenRoster(file string) *Roster {
 	}
 	r.gossip, r.preferred = f.Gossip, f.Interface
 	maps.Copy(r.keyMemory, f.KeyMemory)
+	maps.Copy(r.confirmed, f.Confirmed)
+	r.confirmedAtStart = f.Confirmed
 	return r
 }
 
@@ -95,6 +101,7 @@ func (r *Roster) otherProcess(h peer.Hello) (old knownPeer, differs bool) {
 
 // add notes the memory of the member of h, and where its process was seen, if h has an address.
 func (r *Roster) add(h peer.Hello) {
+	r.noteProcess(h)
 	r.noteHello(h)
 	if r.routesTo(h.ID).source == h.Address || h.Addresses == "" { // else it may not lead there
 		r.noteNetwork(h.Address)
@@ -129,6 +136,7 @@ func (r *Roster) forget(id uint64) {
 		delete(r.peers, id)
 		delete(r.keyMemory, id)
 		delete(r.routes, id)
+		delete(r.confirmed, id)
 		return known
 	})
 }
@@ -149,6 +157,7 @@ func (r *Roster) save() {
 	r.mu.Lock()
 	f := rosterFile{Members: make(map[string]knownPeer), Gossip: r.gossip, KeyMemory: maps.Clone(r.keyMemory)}
 	f.Routes, f.Interface = make(map[uint64]savedRoutes), r.preferred
+	f.Confirmed = maps.Clone(r.confirmed)
 	for id, s := range r.peers {
 		f.Members[fmt.Sprintf("%x", id)] = s
 		if to := r.routes[id]; to != nil {

@@ -167,6 +167,7 @@ func (r *Roster) noteHello(h peer.Hello) {
 
 // NoteReached records how the process that has sent an answer was reached.
 func (r *Roster) NoteReached(a *peer.Answer) {
+	r.noteProcess(a.Hello)
 	r.changeRoutes(a.ID, func(to *routes) {
 		to.noteHello(a.Hello)
 		to.isChosen = a.Borrows && a.Addresses == "" // an earlier release also tells one address, which may be a guess

@@ -93,6 +93,8 @@ type MemberReport struct {
 	Health  *Health        `json:"health,omitempty"`  // nil for a witness, an earlier release, or without an answer
 
 	HasLostWrites bool `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
+	// DroppedWritesAt is when another member found that this one had started without entries that it had confirmed.
+	DroppedWritesAt time.Time `json:"dropped_writes_at,omitzero"`
 }
 
 // BackupReport has the state of the continuous backup on one member. archive.State explains the fields.
@@ -277,6 +279,11 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 				p.SinceAnswer = s.peers.lastAnswers.silence(m.ID, p.SinceAnswer)
 			}
 			r.ContactMs, r.StuckMs = max(p.SinceAnswer.Milliseconds(), -1), p.Stuck.Milliseconds()
+		}
+		for _, d := range answers {
+			if at := d.DroppedWrites[m.ID]; at.After(r.DroppedWritesAt) {
+				r.DroppedWritesAt = at
+			}
 		}
 		if m.Witness {
 			r.Lag = 0 // it gets no entries that the boards commit alone

@@ -186,6 +186,9 @@ func (w *witnessLinks) keepInformed(ctx context.Context, n *raftfsm.Node, l *wit
 		}
 		if !reflect.DeepEqual(&message, told) {
 			if message.Applied = applied; l.Inform(ctx, message) == nil {
+				if told == nil && info.Voter {
+					w.self.noteIdleWitness(n, l.Newest())
+				}
 				w.mu.Lock()
 				told, l.token = &info, token
 				w.mu.Unlock()
