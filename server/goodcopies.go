@@ -38,7 +38,14 @@ func (p *peering) goodCopies(ctx context.Context) iter.Seq[sqlstore.Source] {
 				return
 			}
 		}
-		p.ownSources(p.dir)(ctx)(yield)
+		for source := range p.ownSources(p.dir)(ctx) {
+			if !yield(source) {
+				return
+			}
+		}
+		if r := p.replica.Load(); r != nil && !p.local.KnowsOtherBoards() {
+			p.yieldReplayed(ctx, r.store, yield)
+		}
 	}
 }
 

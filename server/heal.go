@@ -154,13 +154,19 @@ func (p *peering) offerRemains(ctx context.Context) {
 	}
 }
 
-// replaceDatabase tries once to get the rows that the database lacks, or else the database of another board. The log,
-// the term and the vote stay, so the member has lost nothing that it has acknowledged.
+// replaceDatabase tries once to get the rows that the database lacks, or else a whole one, from the log or from
+// another board. The log, the term and the vote stay, so the member has lost nothing that it has acknowledged.
 func (p *peering) replaceDatabase(ctx context.Context, isOpen bool, disks *diskspace.Monitor) error {
 	err := errors.New("no other board has its database open")
 	if !isOpen {
 		if err = sqlstore.MendFile(ctx, p.dir.Database(), p.goodCopies); err == nil {
 			return nil
+		}
+		if last, _ := raftfsm.LogIndex(p.dir.RaftLog()); last > 0 && !p.local.KnowsOtherBoards() {
+			if err = raftfsm.RebuildStopped(ctx, p.dir.RaftLog(), p.writeReplayed); err == nil {
+				return nil
+			}
+			p.log.Warn(noReplayText, "error", err)
 		}
 	}
 	for _, board := range p.local.FindOtherBoards(ctx) {

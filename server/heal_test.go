@@ -240,7 +240,7 @@ func testValueThatNoMemberHasAnyMore(t *testing.T) {
 func TestSoleMemberWithADamagedKey(t *testing.T) { simulate(t, testSoleMemberWithADamagedKey) }
 
 func testSoleMemberWithADamagedKey(t *testing.T) {
-	cfg, log := stoppedWithData(t, 1)[0], slog.New(slog.DiscardHandler)
+	cfg, log := withoutLog(t, stoppedWithData(t, 1)[0]), slog.New(slog.DiscardHandler)
 	changeText(t, cfg, "key-1")
 	_, err := Start(t.Context(), cfg, log)
 	for _, want := range []string{datadir.DatabaseFile, "limpet check --salvage"} {

@@ -42,10 +42,12 @@ type ownCopies struct {
 	// hasUnread: a skipped copy may be good. For example, its key is missing, or its disk is not mounted.
 	hasUnread bool
 
-	// revisions has the revision of each snapshot that was read, by its location. A snapshot below
-	// oldestWanted is not read again. Otherwise each attempt to repair a lost value would unpack it onto the card.
-	revisions    *sync.Map
+	// contents has the *backup.Contents of each snapshot that was read, by its location. A snapshot below the revision
+	// oldestWanted or the raft index lowestIndex is not read again. Otherwise each attempt to repair a lost value would
+	// unpack it onto the card.
+	contents     *sync.Map
 	oldestWanted int64
+	lowestIndex  uint64
 }
 
 // ownSources returns where a member finds a good copy of a row without other members: in its log, its backup and its
@@ -75,7 +77,7 @@ func (e *environment) copiesOf(dir *datadir.Dir) *ownCopies {
 	}
 	return &ownCopies{
 		cfg: &e.cfg.Config, cluster: dir.Identity().Cluster(), backup: e.cfg.Backup.Place,
-		keys: encryption.RecoveryKeys(keys), spool: dir.Path(), skipped: skipped, revisions: &e.snapshotRevisions,
+		keys: encryption.RecoveryKeys(keys), spool: dir.Path(), skipped: skipped, contents: &e.snapshotContents,
 	}
 }
 
@@ -258,14 +260,15 @@ func (o *ownCopies) yieldSnapshots(
 		if isOfOther || good[s.Created.Unix()] {
 			continue
 		}
-		if rev, isKnown := o.revisions.Load(s.Location); isKnown && rev.(int64) < o.oldestWanted {
+		known, _ := o.contents.Load(s.Location)
+		if c, ok := known.(*backup.Contents); ok && (c.Revision < o.oldestWanted || c.Index < o.lowestIndex) {
 			return false
 		}
 		err := useSnapshot(ctx, place, s, backup.Opening{Title: s.Location, Spool: o.spool, Keys: o.keys},
 			func(contents *backup.Contents, database *backup.Database) error {
 				if datadir.ParseID(contents.Cluster) == o.cluster {
 					good[s.Created.Unix()] = true
-					o.revisions.Store(s.Location, contents.Revision)
+					o.contents.Store(s.Location, contents)
 					goesOn = yield(openSnapshot{s.Location, database.Path, contents})
 				}
 				return nil

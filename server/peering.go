@@ -64,6 +64,7 @@ type peering struct {
 	port            *peer.Port
 	replica         atomic.Pointer[replica] // nil until setReplica
 	hasOtherHistory atomic.Bool             // see warnOfOtherHistory
+	replaying       chan struct{}           // of capacity 1; full while a logReplay runs
 	// ownRows has what this member gives others of its database: the open store, or the remains of a damaged file.
 	ownRows atomic.Pointer[sqlstore.Source]
 }
@@ -72,7 +73,7 @@ type peering struct {
 func openPeering(
 	env *environment, dir *datadir.Dir, listeners []net.Listener, clients *clientPorts, built *builtServices,
 ) (*peering, error) {
-	p := &peering{environment: env, dir: dir, gossipChanged: make(chan struct{}, 1)}
+	p := &peering{environment: env, dir: dir, gossipChanged: make(chan struct{}, 1), replaying: make(chan struct{}, 1)}
 	p.openEvents()
 	p.monitor = newMonitor(env, p.events)
 	p.network, p.listenAddresses = p.cfg.peerNetwork(), specificAddresses(listeners)

@@ -234,7 +234,7 @@ func (s *salvageRun) ownCopies(db *sqlstore.Remains, spool string) (_ *ownCopies
 	}
 	return &ownCopies{
 		cfg: s.cfg, cluster: s.checked.identity.Cluster(), backup: place,
-		keys: encryption.RecoveryKeys(s.Keys), spool: spool, revisions: new(sync.Map),
+		keys: encryption.RecoveryKeys(s.Keys), spool: spool, contents: new(sync.Map),
 		skipped: func(where string, why error) {
 			s.out.Warnings = append(s.out.Warnings, fmt.Sprintf("%s was not used: %v", where, why))
 		},

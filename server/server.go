@@ -50,7 +50,7 @@ type environment struct {
 
 	recentLog *bugreport.RecentLog
 
-	snapshotRevisions sync.Map // see ownCopies.revisions
+	snapshotContents sync.Map // see ownCopies.contents
 }
 
 // dirPreparer has the stages of a start that change the data directory before it is opened.

@@ -10,6 +10,16 @@ import (
 	"limpet/internal/point"
 )
 
+// CopyUnowned copies a checked database file to path, where it belongs to no member. After a crash, the caller must
+// remove the folder of path.
+func CopyUnowned(file, path string) error {
+	image := path + ".copy"
+	if err := copyFile(file, image, path+buildingSuffix); err != nil {
+		return err
+	}
+	return AdoptCheckedFile(path, image, 0)
+}
+
 // copyFile copies a file and syncs the copy. The copy is named temp until it is complete.
 func copyFile(from, to, temp string) error {
 	in, err := os.Open(from)

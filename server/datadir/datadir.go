@@ -26,6 +26,8 @@ const (
 	EventsFile = "events.json"
 	// SnapshotsFolder has the snapshots, unless --snapshot-dir says otherwise.
 	SnapshotsFolder = "snapshots"
+	// ReplayFolder has a temporary database during a repair. Open removes it.
+	ReplayFolder = "replay.tmp"
 	// AdminSocket is the socket on which the running member answers to the owner of the directory.
 	AdminSocket = "admin.sock"
 )
@@ -122,6 +124,7 @@ func Open(path string) (*Dir, error) {
 	}
 	d := &Dir{path: path, lock: lock}
 	_ = os.RemoveAll(d.File(salvageNew)) // of an interrupted salvage; it only takes space
+	_ = os.RemoveAll(d.File(ReplayFolder))
 	d.id, err = ReadIdentity(path)
 	if errors.Is(err, os.ErrNotExist) {
 		err = d.Save(newIdentity())

@@ -1,0 +1,175 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"limpet/internal/fileutil"
+	"limpet/raftfsm"
+	"limpet/server/datadir"
+	"limpet/sqlstore"
+	"limpet/txn"
+)
+
+const noReplayText = "the raft log cannot be used for the repair"
+
+var errNoBase = errors.New("the raft log continues neither an empty database nor a snapshot")
+
+// logReplay builds the database of a sole member a second time, from a snapshot or from nothing. Only that finds the
+// rows of a lost page in the log: a command does not say whether it has succeeded, nor with which revision.
+type logReplay struct {
+	*peering
+	index uint64          // the raft index of the damaged database; 0 if that is lost
+	rev   int64           // its revision; without index, the lowest possible one
+	own   sqlstore.Source // its good rows
+	use   func(*sqlstore.Store) error
+}
+
+// yieldReplayed yields the rows that the log gives for the open database.
+func (p *peering) yieldReplayed(ctx context.Context, store *sqlstore.Store, yield func(sqlstore.Source) bool) {
+	r := logReplay{peering: p, own: store.Source()}
+	r.index, r.rev = store.Newest()
+	r.use = func(replayed *sqlstore.Store) error {
+		yield(unlessContradicted(replayed.Source(), r.own))
+		return nil
+	}
+	if err := r.run(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errNoBase) {
+		p.log.Warn(noReplayText, "error", err)
+	}
+}
+
+// writeReplayed writes an image with at least minIndex and then its hash, for a database that does not open.
+func (p *peering) writeReplayed(ctx context.Context, minIndex uint64, w io.Writer) error {
+	remains, err := sqlstore.ReadRemains(ctx, p.dir.Database(), nil)
+	if err != nil {
+		return err
+	}
+	at, _, _ := remains.Position()
+	r := logReplay{peering: p, rev: at.Rev, own: remains.Source()}
+	if at.Applied >= minIndex {
+		r.index = at.Applied
+	}
+	r.use = func(replayed *sqlstore.Store) error {
+		sum := sha256.New()
+		err := replayed.Image(ctx, func(int64) error { return nil }, io.MultiWriter(w, sum))
+		if err == nil {
+			_, err = w.Write(sum.Sum(nil))
+		}
+		return err
+	}
+	return errors.Join(r.run(ctx), remains.Close())
+}
+
+// run calls use at most once.
+func (r logReplay) run(ctx context.Context) error {
+	select {
+	case r.replaying <- struct{}{}:
+		defer func() { <-r.replaying }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	var before, last uint64 // the log has all entries in (before, last]
+	end, err := raftfsm.ReadLog(r.dir.RaftLog(), func(e raftfsm.LogEntry) error {
+		if e.Index != last+1 {
+			before = e.Index - 1
+		}
+		last = e.Index
+		return ctx.Err()
+	})
+	goal := cmp.Or(r.index, end.Committed)
+	if err != nil || goal == 0 || last < goal {
+		return cmp.Or(err, errNoBase)
+	}
+	if before == 0 {
+		return r.from(ctx, "", goal)
+	}
+	copies := r.copiesOf(r.dir)
+	copies.lowestIndex = before
+	for s := range copies.snapshots(ctx) {
+		if s.contents.Index < before {
+			break
+		}
+		if s.contents.Index <= goal {
+			return r.from(ctx, s.path, goal)
+		}
+	}
+	return errNoBase
+}
+
+// from applies the log to a copy of the database file base, or to an empty database if base is "".
+func (r logReplay) from(ctx context.Context, base string, goal uint64) (err error) {
+	folder := r.dir.File(datadir.ReplayFolder)
+	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
+	cfg := sqlstore.Config{Path: filepath.Join(folder, datadir.DatabaseFile), MemoryBytes: r.cfg.plan().Store / 4}
+	if err := r.copyBase(base, cfg.Path); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	cfg.Observe.Failed, cfg.Logger = cancel, r.log.Logger // else the store would wait for the disk without end
+	store, err := sqlstore.Open(cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	defer context.AfterFunc(ctx, store.Interrupt)()
+	baseRev := store.Rev()
+	if err := r.apply(ctx, store, goal); err != nil {
+		return err
+	}
+	for _, rev := range []int64{baseRev, r.rev} {
+		id := sqlstore.MakeID(rev, 0)
+		if err := unlessContradicted(store.Source(), r.own).Rows(ctx, id, id, nil); err != nil {
+			return err
+		}
+	}
+	return r.use(store)
+}
+
+// copyBase prepares the file at path, if the disk has room for it and for the repaired database.
+func (r logReplay) copyBase(base, path string) error {
+	space, spaceErr := fileutil.SpaceOf(r.dir.Path())
+	info, err := os.Stat(r.dir.Database())
+	if err == nil && spaceErr == nil && space.Free < space.Spare()+2*info.Size() {
+		return fmt.Errorf("the disk of %s is too full for two copies of the database: make room", r.dir.Path())
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil || base == "" {
+		return err
+	}
+	return sqlstore.CopyUnowned(base, path)
+}
+
+// apply applies the entries that are committed: those up to goal, and those whose rows the damaged database has.
+func (r logReplay) apply(ctx context.Context, store *sqlstore.Store, goal uint64) error {
+	state, err := txn.LoadWithin(store, 1) // nobody watches
+	if err != nil {
+		return err
+	}
+	isBehind := func() bool { return store.Applied() < goal || store.Rev() < r.rev }
+	_, err = raftfsm.ReadLog(r.dir.RaftLog(), func(e raftfsm.LogEntry) error {
+		if e.Index != store.Applied()+1 || !isBehind() {
+			return nil
+		}
+		for _, cmd := range e.Commands {
+			state.Replay(cmd, txn.Moment{Index: e.Index, UnixMilli: e.UnixMilli})
+		}
+		if err := cmp.Or(state.Err(), ctx.Err()); err != nil {
+			return err
+		}
+		state.TakeEffects() // so that they do not fill the memory
+		store.Writer().Publish(e.Index)
+		return nil
+	})
+	index, rev := store.Newest()
+	isOther := r.index != 0 && (index != r.index || rev != r.rev)
+	if err == nil && (isBehind() || isOther) {
+		return fmt.Errorf("the raft log leads to revision %d at index %d, want %d at %d", rev, index, r.rev, goal)
+	}
+	return err
+}
