@@ -43,6 +43,11 @@ var rows = []row{
 	{"value-is-in-a-snapshot", one, "member", stopped, healed, flipAndStart(inSnapshot)},
 	{"value-is-in-the-log", one, "member", stopped, healed, flipAndStart(inLog)},
 	{"key", one, "member", stopped, partial, flipAndStart("/2/small-03")},
+	{"page-is-in-the-log", one, "member", stopped, healed, zeroAfterSnapshot(afterSnapshot, stopped)},
+	{"page-is-in-the-log-while-running", one, "member", stopped, healed, zeroAfterSnapshot(afterSnapshot, running)},
+	{"first-page", one, "member", stopped, healed, zeroAfterSnapshot("SQLite format", stopped)},
+	{"bit-in-shm", one, "member", stopped, harmless, damageWALIndex(flipProgress)},
+	{"older-shm", one, "member", stopped, harmless, damageWALIndex(olderFirstBlock)},
 	{"large-value-is-compared", one, "member", stopped, reported, (*trial).compareLargeValue},
 	{"bit-in-newest-entry", one, "member", killed, healed, damageNewestEntry(flipThird)},
 	{"zeros-in-newest-entry", one, "member", killed, partial, damageNewestEntry(zeroRest)},
@@ -66,6 +71,8 @@ var rows = []row{
 	{"zeroed-page", three, "follower", stopped, healed, zeroAndStart(datadir.DatabaseFile, onlyInFile)},
 	{"zeroed-log", three, "follower", killed, healed, zeroAndStart(".wal", inHistory)},
 	{"zeroed-identity", three, "follower", stopped, healed, zeroAndStart("limpet.json", "{")},
+	{"bit-in-shm", three, "leader", stopped, harmless, damageWALIndex(flipProgress)},
+	{"older-shm", three, "follower", stopped, harmless, damageWALIndex(olderFirstBlock)},
 	{"older-card", three, "leader", stopped, unseen, (*trial).returnOlderCard},
 	{"different-rows", three, "leader", stopped, healed, (*trial).damageDifferentRows},
 }
@@ -146,6 +153,49 @@ func zeroAndStart(ending, text string) func(*trial) {
 	return func(r *trial) {
 		r.damageAt(r.victim, ending, text, zeroBlock)
 		r.start(r.machines...)
+	}
+}
+
+const afterSnapshot = "</5/small-03@"
+
+// zeroAfterSnapshot lets the member take a snapshot and write another era. Then it zeroes the pages with text.
+func zeroAfterSnapshot(text, state string) func(*trial) {
+	return func(r *trial) {
+		r.victim.member.Snapshots.Schedule = "* * * * *"
+		r.startAll()
+		time.Sleep(time.Minute + flushTime)
+		r.stop(r.victim)
+		r.victim.member.Snapshots.Schedule = "off"
+		r.startAll()
+		r.writeEra(5)
+		r.model = r.modelWithRecords()
+		r.stop(r.victim)
+		if state == running {
+			r.startAll()
+		}
+		r.damageAt(r.victim, datadir.DatabaseFile, text, zeroBlock)
+		r.start(r.victim)
+	}
+}
+
+// flipProgress changes how many frames of the WAL count as copied into the database.
+func flipProgress(_, now []byte) (int, []byte) { return 96, []byte{now[96] ^ 8} }
+
+func olderFirstBlock(older, _ []byte) (int, []byte) { return 0, older[:damagetest.BlockBytes] }
+
+// damageWALIndex changes the -shm file after two flushes. how also gets the file as it was between them.
+func damageWALIndex(how func(older, now []byte) (int, []byte)) func(*trial) {
+	return func(r *trial) {
+		d := damagetest.Damage{Kind: "a change", File: datadir.DatabaseFile + "-shm"}
+		flush := func(key string) []byte {
+			r.must(r.put(r.victim, change{key: key, value: valueOf(key, largeBytes)}, false))
+			time.Sleep(flushTime)
+			return r.files(r.victim)[d.File]
+		}
+		r.startAll()
+		d.Offset, d.Bytes = how(flush("/5/large"), flush("/6/large"))
+		r.apply(r.victim, d)
+		flush("/7/large")
 	}
 }
 
