@@ -266,3 +266,22 @@ func TestDamagedIndexOfAnEmptyWAL(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Tools that ship the WAL write a table of their own and run checkpoints. Each makes the store build its index again.
+func TestShellWritesWhileTheStoreWrites(t *testing.T) {
+	const rounds = 60
+	s := newStore(t, Config{TailBytes: -1, CacheBytes: -1})
+	sh := openShell(t, s)
+	sh.want("CREATE TABLE mine (n); SELECT 1;", 1)
+	for i := range rounds {
+		mode := []string{"PASSIVE", "RESTART", "TRUNCATE"}[i%3]
+		_, _ = fmt.Fprintf(sh.in, "INSERT INTO mine VALUES (1); PRAGMA wal_checkpoint(%s);\n", mode)
+		flushRows(t, s, 5)
+		get(t, s, "key", s.Rev())
+		sh.ask("") // the result of the checkpoint
+		get(t, s, "key", s.Rev())
+	}
+	sh.want(sqlCountRows, 5*rounds)
+	sh.want("SELECT count(*) FROM mine;", rounds)
+	sh.want("PRAGMA integrity_check;", "ok")
+}
