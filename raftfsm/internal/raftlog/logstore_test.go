@@ -357,7 +357,8 @@ func TestLogStaysBoundedIfItsEndIsCutOften(t *testing.T) {
 					_ = l.Close()
 					l = openTestLog(t, dir, bound/4)
 				}
-				if first, _ := l.span(); l.BytesSinceTrim() > bound/2 {
+				if l.BytesSinceTrim() > bound/2 {
+					first, _ := l.span()
 					l.deleteRange(first, last-1)
 				}
 				if size, n := segmentsSize(t, dir), countSegments(t, dir); size > bound || n > maxSegments {
