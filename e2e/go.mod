@@ -5,6 +5,7 @@ go 1.26.0
 tool (
 	go.etcd.io/etcd/etcdutl/v3
 	go.etcd.io/etcd/server/v3
+	limpet/e2e/hosts/badcard
 )
 
 require (
@@ -12,6 +13,7 @@ require (
 	github.com/anishathalye/porcupine v1.1.0
 	github.com/golang-jwt/jwt/v5 v5.3.1
 	github.com/gorilla/websocket v1.5.3
+	github.com/hanwen/go-fuse/v2 v2.12.1
 	github.com/prometheus/client_model v0.6.2
 	github.com/prometheus/common v0.67.5
 	go.etcd.io/etcd/api/v3 v3.7.3

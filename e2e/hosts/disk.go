@@ -41,17 +41,18 @@ type Disk struct {
 	folder string // the run folder
 	device string // MAJOR:MINOR of the loop device
 	group  *controlGroup
-	iops   int // 0: no limit
+	iops   int   // 0: no limit
+	card   *card // nil unless it is from NewCard
 }
 
 // NewDisk gives the host a Disk with a size in MiB. Its write limit applies to programs that are launched on
 // the host from now on. When the test ends, these programs are killed and the Disk is removed.
-func (h *Host) NewDisk(mib int64) *Disk { return h.newDisk(mib, false) }
+func (h *Host) NewDisk(mib int64) *Disk { return h.newDisk(mib, false, (*Disk).mount) }
 
 // NewFailingDisk is like NewDisk, with an image in memory, which Fail needs.
-func (h *Host) NewFailingDisk(mib int64) *Disk { return h.newDisk(mib, true) }
+func (h *Host) NewFailingDisk(mib int64) *Disk { return h.newDisk(mib, true, (*Disk).mount) }
 
-func (h *Host) newDisk(mib int64, memory bool) *Disk {
+func (h *Host) newDisk(mib int64, memory bool, mount func(*Disk) error) *Disk {
 	t := h.net.t
 	t.Helper()
 	requirePrograms(t, "mkfs.ext4", "mount")
@@ -83,7 +84,7 @@ func (h *Host) newDisk(mib int64, memory bool) *Disk {
 		err = allocate(d.image(), mib<<20)
 	}
 	if err == nil {
-		err = d.mount()
+		err = mount(d)
 	}
 	if err == nil && memory {
 		err = command("fstrim", d.Dir()) // unused blocks give their memory back
@@ -127,8 +128,10 @@ func allocate(path string, size int64) error {
 	return errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, size), f.Close())
 }
 
-func (d *Disk) mount() error {
-	if err := command("mount", "-o", "loop", d.image(), d.Dir()); err != nil {
+func (d *Disk) mount() error { return d.mountFile(d.image()) }
+
+func (d *Disk) mountFile(path string) error {
+	if err := command("mount", "-o", "loop", path, d.Dir()); err != nil {
 		return err
 	}
 	var stat unix.Stat_t
@@ -255,7 +258,13 @@ func (d *Disk) NeedsRemount() bool {
 // programs run on until they are killed.
 func (d *Disk) Shutdown() {
 	d.host.net.t.Helper()
-	if err := ioctl(d.Dir(), fsShutdown, noLogFlush); err != nil {
+	var err error
+	if d.card != nil {
+		err = d.card.cutPower()
+	} else {
+		err = ioctl(d.Dir(), fsShutdown, noLogFlush)
+	}
+	if err != nil {
 		d.host.net.t.Fatalf("cut the power of the disk of %s: %v", d.host.name, err)
 	}
 }
@@ -270,6 +279,9 @@ func (d *Disk) Remount() {
 	// the disk moves to a copy of its image.
 	began, moved := time.Now(), false
 	err := proc.Eventually(ctx, 20*time.Millisecond, func() error {
+		if d.card != nil {
+			return d.mountOnNewCard()
+		}
 		if !moved && time.Since(began) > copyImageAfter {
 			moved = true
 			if err := errors.Join(unmount(d.Dir()), d.copyImage()); err != nil {

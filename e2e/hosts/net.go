@@ -58,6 +58,7 @@ func requirePrograms(t testing.TB, programs ...string) {
 		t.Skip("network namespaces and mounts need root")
 	}
 	packages := map[string]string{"ip": "iproute2", "tc": "iproute2", "nft": "nftables", "mkfs.ext4": "e2fsprogs", "mount": "mount"}
+	packages["e2fsck"] = "e2fsprogs"
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
 			t.Skipf("%s is not installed: install the Debian package %s", p, packages[p])

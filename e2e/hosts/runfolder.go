@@ -18,6 +18,7 @@ const (
 	lockFile    = "lock"
 	mountPoint  = "disk"
 	imageFolder = "image" // NewFailingDisk mounts a tmpfs here
+	cardFolder  = "card"  // NewCard mounts FUSE here for a moment
 )
 
 // runFolders returns the folder in which all test processes of this machine make their run folders.
@@ -112,6 +113,7 @@ func removeRunFolder(folder string) error {
 	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, fs.ErrNotExist) { // EINVAL: not mounted
 		return fmt.Errorf("unmount the image of %s: %w", mount, err)
 	}
+	unix.Unmount(filepath.Join(folder, cardFolder), unix.MNT_DETACH) // fails unless badcard was killed at its start
 	return os.RemoveAll(folder)
 }
 

@@ -61,6 +61,7 @@ type Layout struct {
 	Witness      bool // a limpet witness joins the founders, which need a token
 	Disks        bool // the data of each member is on a hosts.Disk
 	FailingDisks bool // the disks have a Fail that works
+	Cards        bool // the disks have a SetCard that works
 	// ShortLog means that members keep no more than a few hundred entries of their log.
 	ShortLog bool
 	// NeedsFindsMembers means that only a Program that FindsMembers can pass the scenario.
@@ -121,6 +122,9 @@ func (c *Cluster) newMember(h *hosts.Host, layout Layout) *Member {
 		make := h.NewDisk
 		if layout.FailingDisks {
 			make = h.NewFailingDisk
+		}
+		if layout.Cards {
+			make = h.NewCard
 		}
 		m.Disk = make(diskMiB)
 		dir = m.Disk.Dir()
