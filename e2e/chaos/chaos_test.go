@@ -8,6 +8,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,7 +21,8 @@ const shortRunSeeds = 3
 
 // TestChaos runs one seed after the other, from E2E_SEED on, until E2E_MINUTES have passed. With E2E_SEED
 // alone it runs only that one. E2E_FAULTS limits the faults to those named, separated by commas.
-// Each seed runs twice: on the cluster that it decides, and on two members and a witness.
+// Each seed runs twice: on the cluster that it decides, and on two members and a witness. The first seed, and
+// each third one after it, also runs with a bad card.
 func TestChaos(t *testing.T) {
 	first, count := uint64(1), shortRunSeeds
 	if text := os.Getenv("E2E_SEED"); text != "" {
@@ -41,12 +44,12 @@ func TestChaos(t *testing.T) {
 	if text := os.Getenv("E2E_FAULTS"); text != "" {
 		only = strings.Split(text, ",")
 	}
-	runs, undecided := 0, 0
+	var runs, undecided atomic.Int32
 	check := func(t *testing.T, p plan) {
-		runs++
+		runs.Add(1)
 		err := run(t, p)
 		if errors.Is(err, verdict.ErrUndecided) && !errors.Is(err, verdict.ErrViolation) {
-			undecided++
+			undecided.Add(1)
 			t.Skip(err)
 		}
 		if err != nil {
@@ -56,9 +59,17 @@ func TestChaos(t *testing.T) {
 	for seed := first; seed < first+uint64(count) || time.Now().Before(until); seed++ {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { check(t, newPlan(seed, only...)) })
 		t.Run(fmt.Sprintf("witness seed %d", seed), func(t *testing.T) { check(t, newWitnessPlan(seed, only...)) })
+		var cards sync.WaitGroup // these runs mostly wait
+		for i, name := range []string{"card", "card and witness"} {
+			if p := newCardPlan(seed, i == 1, only...); len(p.steps) > 0 && (seed-first)%shortRunSeeds == 0 {
+				cards.Go(func() { t.Run(fmt.Sprintf("%s seed %d", name, seed), func(t *testing.T) { check(t, p) }) })
+			}
+		}
+		cards.Wait()
 	}
-	if limit := maxUndecided(runs); undecided > limit {
-		t.Errorf("%d of %d histories are undecided, want at most %d: the runs prove too little", undecided, runs, limit)
+	if limit := maxUndecided(int(runs.Load())); int(undecided.Load()) > limit {
+		t.Errorf("%d of %d histories are undecided, want at most %d: the runs prove too little",
+			undecided.Load(), runs.Load(), limit)
 	}
 }
 

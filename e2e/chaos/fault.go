@@ -53,6 +53,7 @@ type cluster struct {
 	t            *testing.T
 	load         *load
 	damaged      *scenario.Member // the machine whose files were damaged; nil if none
+	badLeads     bool             // the board with the bad card is to lead during its present fault
 	afterRepairs []func()         // waits that begin when all faults of a step are repaired
 }
 

@@ -20,6 +20,7 @@ type plan struct {
 	witness      bool // the cluster also has a witness
 	disks        bool // each member has its own disk
 	failingDisks bool // the disks can fail
+	cards        bool // the disks are on cards that can be bad
 	shortLogs    bool // members keep short logs
 	traffic      namedTraffic
 	steps        []step

@@ -35,6 +35,7 @@ func run(t *testing.T, p plan) error {
 	defer cancel()
 	log := zaptest.NewLogger(t, zaptest.Level(zap.ErrorLevel))
 	layout := scenario.Layout{Founders: p.members, Witness: p.witness, Disks: p.disks, FailingDisks: p.failingDisks, ShortLog: p.shortLogs}
+	layout.Cards = p.cards
 	c := &cluster{Cluster: startCluster(t, layout), t: t}
 	var endpoints []string
 	for _, m := range c.Members() {
@@ -133,6 +134,9 @@ func saveRecords(log *zap.Logger, p plan, reports []report.ClientReport, extra *
 	folder = filepath.Join(folder, fmt.Sprintf("chaos-seed-%d", p.seed))
 	if p.witness {
 		folder += "-witness"
+	}
+	if p.cards {
+		folder += "-card"
 	}
 	r, err := report.NewTestReport(log, folder, nil, &detail)
 	if err != nil {
