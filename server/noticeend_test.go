@@ -39,6 +39,7 @@ func testNoticesEndWithTheirCause(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := newConfig(t)
+	cfg.Snapshots.Schedule = "@every 12h" // not at noon, which the simulated clock may pass
 	cfg.Backup.Place, cfg.Backup.PublicKey = sim.TempDir(t), public
 	cfg.RestoreIfEmpty, cfg.RecoveryKeyFile = true, filepath.Join(sim.TempDir(t), "key")
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
