@@ -117,7 +117,10 @@ func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Respon
 		return false, err
 	}
 	switch req.Op {
-	case link.Ping, link.Inform:
+	case link.Ping:
+		resp.Data = req.Data
+		fallthrough
+	case link.Inform:
 		return !v.hasOtherLeaderLocked(from), nil
 	case link.PreVote, link.Vote, link.ForcedVote:
 		return v.voteLocked(from, req)

@@ -295,3 +295,12 @@ func FuzzSegment(f *testing.F) {
 		}
 	})
 }
+
+// TestPingReturnsItsData matters to a leader that can send large packets, and gets none.
+func TestPingReturnsItsData(t *testing.T) {
+	probe := make([]byte, 1600)
+	resp := newTestVoter(t, MinLogBytes).ask(1, link.Request{Op: link.Ping, Data: probe})
+	if !resp.Is(link.OK) || !bytes.Equal(resp.Data, probe) {
+		t.Errorf("got flags %b and %d bytes, want OK and %d", resp.Flags, len(resp.Data), len(probe))
+	}
+}

@@ -25,7 +25,7 @@ type Op uint64
 
 // The kinds of requests. Each comment names the fields of Request that are used.
 const (
-	Ping       Op = iota + 1 // OK unless the witness follows another board
+	Ping       Op = iota + 1 // OK unless the witness follows another board; it returns Data, which tests the line
 	Describe                 // the same; the response has an Outline
 	Inform                   // Data is an Info
 	PreVote                  // raft's pre-vote: Term, and At, the end of the candidate's log
