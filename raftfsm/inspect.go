@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -33,7 +32,11 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	end, err := endOfStopped(cfg.Dir, logs)
+	snaps := &manifestStore{dir: cfg.Dir}
+	if err := snaps.read(); err != nil {
+		return nil, err
+	}
+	end, err := witnessLog{logs, snaps}.lastPosition()
 	if err != nil {
 		return nil, err
 	}
@@ -47,19 +50,13 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 	if in.Membership, err = addLogMembers(f.current().members, logs, cfg.Store.Applied(), cfg.MemberID); err != nil {
 		return nil, err
 	}
-	in.Voters, err = newestVoters(cfg.Dir, logs)
+	newest, err := newestConfiguration(snaps.newest(), logs)
+	for _, s := range newest.Servers {
+		if s.Suffrage == raft.Voter {
+			in.Voters = append(in.Voters, memberID(s.ID))
+		}
+	}
 	return in, err
-}
-
-// endOfStopped returns the position of the last entry of a log that raft does not use, or of its manifest.
-func endOfStopped(dir string, logs *raftlog.Log) (end raftlog.Position, err error) {
-	if end.Index, err = logs.LastIndex(); err == nil {
-		end.Term, err = logs.TermAt(end.Index)
-	}
-	if man, err := readManifest(filepath.Join(dir, manifestName)); err == nil {
-		end = raftlog.Position{Index: max(end.Index, man.Index), Term: max(end.Term, man.Term)}
-	}
-	return end, err
 }
 
 // newestConfiguration returns the last configuration in the log or, if it has none after the snapshot, that of man.
@@ -79,25 +76,6 @@ func newestConfiguration(man *manifest, logs *raftlog.Log) (raftlog.Configuratio
 		}
 	}
 	return man.configuration(), nil
-}
-
-// newestVoters returns the voters of the newest configuration.
-func newestVoters(dir string, logs *raftlog.Log) ([]uint64, error) {
-	man, err := readManifestOrNone(dir)
-	if err != nil {
-		return nil, err
-	}
-	newest, err := newestConfiguration(man, logs)
-	if err != nil {
-		return nil, err
-	}
-	var out []uint64
-	for _, s := range newest.Servers {
-		if s.Suffrage == raft.Voter {
-			out = append(out, memberID(s.ID))
-		}
-	}
-	return out, nil
 }
 
 // addLogMembers returns ms with the members that appear in the log above index applied.

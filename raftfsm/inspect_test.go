@@ -91,10 +91,8 @@ func TestNewestVoters(t *testing.T) {
 	}
 	for index, want := range map[uint64][]uint64{0: {1, 2}, 1: {3}, 9: {3}} {
 		man := &manifest{SnapshotMeta: raft.SnapshotMeta{Configuration: configuration([]uint64{3}), ConfigurationIndex: index}}
-		if err := writeManifest(filepath.Join(dir, manifestName), man); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := newestVoters(dir, logs); err != nil || !slices.Equal(got, want) {
+		got, err := newestConfiguration(man, logs)
+		if err != nil || !slices.Equal(got.Servers, configuration(want).Servers) {
 			t.Errorf("manifest with the configuration of index %d: voters %v, %v, want %v", index, got, err, want)
 		}
 	}

@@ -140,34 +140,29 @@ func (n *Node) isVoter() bool {
 	return slices.Contains(n.Servers(), Server{ID: n.cfg.MemberID, Voter: true})
 }
 
-// otherVoters returns the voters except this member and the witness.
-func (n *Node) otherVoters() []raft.ServerID {
-	var out []raft.ServerID
+// otherBoards returns the members of raft's configuration except this one and the witness.
+func (n *Node) otherBoards(onlyVoters bool) (ids []raft.ServerID) {
+	self := serverID(n.cfg.MemberID)
 	for _, s := range n.configuration().Servers {
-		if s.Suffrage == raft.Voter && s.ID != serverID(n.cfg.MemberID) && !isWitnessAddress(s.Address) {
-			out = append(out, s.ID)
+		if s.ID != self && !isWitnessAddress(s.Address) && (s.Suffrage == raft.Voter || !onlyVoters) {
+			ids = append(ids, s.ID)
 		}
 	}
-	return out
+	return ids
 }
+
+// otherVoters returns the otherBoards that have a vote.
+func (n *Node) otherVoters() []raft.ServerID { return n.otherBoards(true) }
 
 // leadsIn reports whether raft regards this member as the leader of term.
 func (n *Node) leadsIn(term uint64) bool {
 	return n.raftStarted.Load() && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
 }
 
-// followers returns the other members of raft's configuration except the witness if this member leads
-// in term, else nil.
+// followers returns the otherBoards if this member leads in term, else nil.
 func (n *Node) followers(term uint64) []raft.ServerID {
 	if n.cfg.Peers == nil || !n.leadsIn(term) {
 		return nil
 	}
-	var others []raft.ServerID
-	self := serverID(n.cfg.MemberID)
-	for _, s := range n.configuration().Servers {
-		if s.ID != self && !isWitnessAddress(s.Address) {
-			others = append(others, s.ID)
-		}
-	}
-	return others
+	return n.otherBoards(false)
 }

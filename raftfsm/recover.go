@@ -50,7 +50,7 @@ func Recover(r Recovery) (rev int64, err error) {
 			return 0, err
 		}
 	}
-	return r.Store.Rev(), r.replaceLog(logs)
+	return r.Store.Rev(), r.replaceLog(snaps, logs)
 }
 
 // startCluster applies the entries that the store does not have. Then it changes the state to that
@@ -92,8 +92,11 @@ func (r *Recovery) startCluster(f *fsm, logs *raftlog.Log, last uint64) error {
 
 // replaceLog makes the log begin after the index of the store. In its configuration, this member is
 // alone.
-func (r *Recovery) replaceLog(logs *raftlog.Log) error {
-	end, err := endOfStopped(r.Dir, logs)
+func (r *Recovery) replaceLog(snaps *manifestStore, logs *raftlog.Log) error {
+	if err := snaps.read(); err != nil {
+		return err
+	}
+	end, err := witnessLog{logs, snaps}.lastPosition()
 	if err != nil {
 		return err
 	}

@@ -1,8 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
-	"slices"
 	"strconv"
 	"time"
 
@@ -113,12 +111,10 @@ func (n *Node) Progress() []Progress {
 		return nil
 	}
 	var out []Progress
-	self := serverID(n.cfg.MemberID)
-	for _, s := range n.configuration().Servers {
-		if s.ID != self {
-			out = append(out, n.transport.Peer(s.ID).Progress(memberID(s.ID)))
+	for _, s := range n.Servers() {
+		if s.ID != n.cfg.MemberID {
+			out = append(out, n.transport.Peer(serverID(s.ID)).Progress(s.ID))
 		}
 	}
-	slices.SortFunc(out, func(a, b Progress) int { return cmp.Compare(a.ID, b.ID) })
 	return out
 }

@@ -82,7 +82,8 @@ func (f *witnessFeed) wait(c chan struct{}) {
 // quorum. It would do so after half a second, which a slow line with a batch on it does not allow.
 func (f *witnessFeed) answers() bool {
 	c, err := f.node.witness.link(f.id)
-	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) && !f.otherHistory.Load() && !f.node.hasResigned()
+	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) &&
+		!f.otherHistory.Load() && !f.node.hasResigned()
 }
 
 // await returns nil when raft's call can be answered: when the witness has stored its entries, when they are
