@@ -50,7 +50,7 @@ func (p Point) IsOnDisk() bool { return p.Kind == Read || p.Kind == Write }
 func (p Point) IsSend() bool { return p.Kind == SendSmall || p.Kind == SendLarge }
 
 // serialNumbers matches the parts of a file's name that differ between runs.
-var serialNumbers = regexp.MustCompile(`\b[0-9a-fTZ]*[0-9][-0-9a-zTZ]*`)
+var serialNumbers = regexp.MustCompile(`(\b[a-f]*)?[0-9][-\w]*`)
 
 // Name returns a name that is the same in each run, such as "sync N.wal in sync<write<append". It has the callers,
 // so only the function of Network.OnPoint may call it.
@@ -61,7 +61,8 @@ func (p Point) Name() string {
 	case p.Kind == Step:
 		return p.Operation + " in " + callers(2)
 	}
-	return fmt.Sprintf("%s %s in %s", p.Operation, serialNumbers.ReplaceAllString(filepath.Base(p.File), "N"), callers(3))
+	file := serialNumbers.ReplaceAllString(filepath.Base(p.File), "N")
+	return strings.TrimSuffix(fmt.Sprintf("%s %s in %s", p.Operation, file, callers(3)), " in ")
 }
 
 // helpers has the beginnings of the functions whose names do not tell one procedure from another.
