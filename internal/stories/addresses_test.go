@@ -3,7 +3,6 @@ package stories
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -129,11 +128,7 @@ func TestListenAddressIsAdvertised(t *testing.T) {
 }
 
 func newAddressStory(t *testing.T, network *sim.Network, l layout, seed uint64) *addressStory {
-	s := &story{
-		shape: shape{name: l.name, members: l.boards, secure: true}, t: t, random: rand.New(rand.NewPCG(seed, 0)),
-		network: network, dir: sim.TempDir(t), began: time.Now(), clientHost: network.Host("10.0.1.1"),
-	}
-	s.clientsCtx, s.stopClients = context.WithCancel(context.Background())
+	s := newStory(t, network, shape{name: l.name, members: l.boards, secure: true}, seed)
 	return &addressStory{s, l, make(map[*board]int)}
 }
 
@@ -169,7 +164,7 @@ func (s *addressStory) begin(isFounded bool) {
 	s.startClients(s.boards[0])
 	for _, b := range s.boards[1:] {
 		b.seen = new(watcher)
-		s.clients.Go(func() { b.seen.run(s.clientsCtx, b) }) // Owner: the story; ends with stopClients.
+		s.clients.Go(func() { s.watch(s.clientsCtx, b, b.seen) }) // Owner: the story; ends with stopClients.
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"log/slog"
 	"math"
+	"net/http"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +21,9 @@ import (
 // restartPause is how long the service manager waits before it starts a process again that has failed.
 const restartPause = time.Second
 
+// rejoinPause is how long a member takes that starts again within its process.
+const rejoinPause = 200 * time.Millisecond
+
 // board is a machine with a member or a witness. Only the story's own goroutine changes it.
 type board struct {
 	name, ip string
@@ -28,11 +33,13 @@ type board struct {
 	member  *server.Config  // nil: it has a witness
 	witness *witness.Config // nil: it has a member
 	conn    *grpc.ClientConn
-	id      uint64   // of the member; 0 until it is known
-	seen    *watcher // at this member
+	web     *http.Transport // for the v2 API
+	id      uint64          // of the member; 0 until it is known
+	seen    *watcher        // at this member
 
-	process  *process // nil: none runs
-	diskDown bool     // its disk stalls or fails
+	process  *process     // nil: none runs
+	starts   atomic.Int64 // of its member
+	diskDown bool         // its disk stalls or fails
 	// mayFailUntil is the time, in Unix seconds, until which the board has a reason to end by itself: an error of its
 	// disk, or a change of its membership.
 	mayFailUntil atomic.Int64
@@ -44,14 +51,14 @@ type board struct {
 
 // process is a member or a witness that is started again when it fails, as by a service manager.
 type process struct {
-	end    context.CancelFunc
-	ended  chan struct{}
-	killed atomic.Bool
+	end   context.CancelFunc
+	ended chan struct{}
 }
 
 // start starts the board's process. It does not wait until that is ready.
 func (s *story) start(b *board) {
 	b.host = s.network.Host(b.ip)
+	b.host.Mount(filepath.Join(s.dir, b.name))
 	ctx, end := context.WithCancel(context.Background())
 	p := &process{end: end, ended: make(chan struct{})}
 	b.process, b.diskDown = p, false
@@ -62,10 +69,14 @@ func (s *story) start(b *board) {
 	// Owner: the board; ends in stop.
 	go func() {
 		defer close(p.ended)
-		for ok := true; ok; ok = sleep(ctx, restartPause) {
+		for pause := time.Duration(0); sleep(ctx, pause) && !host.IsKilled(); {
 			err := run(ctx, host)
+			pause = restartPause
+			if b.member != nil && server.Rejoins(err, *b.member, b.log) {
+				pause = rejoinPause
+			}
 			wasAsked := ctx.Err() != nil && errors.Is(err, context.Canceled)
-			isExcused := p.killed.Load() || time.Now().Unix() <= b.mayFailUntil.Load()
+			isExcused := host.IsKilled() || time.Now().Unix() <= b.mayFailUntil.Load()
 			if err != nil && !wasAsked && !isExcused {
 				s.violation("%s has ended: %v", b.name, err)
 			}
@@ -79,6 +90,7 @@ func (s *story) start(b *board) {
 
 // runMember runs a member until it fails or ctx ends.
 func (b *board) runMember(ctx context.Context, host *sim.Host) error {
+	b.starts.Add(1)
 	cfg := *b.member
 	cfg.Machine = host
 	if err := cfg.Validate(); err != nil {
@@ -137,7 +149,6 @@ func (b *board) stop() {
 
 // kill ends the process as SIGKILL does: it says nothing more to others, and writes neither log nor database.
 func (b *board) kill() {
-	b.process.killed.Store(true)
 	b.host.Kill()
 	b.stop()
 }

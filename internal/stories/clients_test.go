@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"time"
 
@@ -16,6 +17,8 @@ const (
 	// maxPause is the longest pause of a client between two calls.
 	maxPause = 600 * time.Millisecond
 	keyCount = 3
+	// largeBytes is the size of a value that fits into no single packet.
+	largeBytes = 1500
 )
 
 // The keys of the clients are in this range.
@@ -23,11 +26,18 @@ var firstKey, keysEnd = []byte("k"), []byte("l")
 
 // recorder makes the calls of all clients, and keeps them for checkHistory.
 type recorder struct {
-	mu      sync.Mutex // guards the fields below
-	calls   []call
-	values  int       // number of values that were handed out
-	highest int64     // revision, in any answer
-	written time.Time // when the newest write began that was acknowledged
+	mu       sync.Mutex // guards the fields below
+	calls    []call
+	values   int       // number of values that were handed out
+	highest  int64     // revision, in any answer
+	written  time.Time // when the newest write began that was acknowledged
+	answered time.Time // when a write was last acknowledged
+}
+
+func (r *recorder) newestAnswer() time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.answered
 }
 
 // writtenSince reports whether a write has succeeded that began at t or later.
@@ -56,6 +66,9 @@ func (r *recorder) do(ctx context.Context, b *board, c call) call {
 	defer r.mu.Unlock()
 	r.calls = append(r.calls, c)
 	r.highest = max(r.highest, c.rev)
+	if c.answered && c.kind != get {
+		r.answered = time.Now()
+	}
 	if c.answered && c.kind != get && began.After(r.written) {
 		r.written = began
 	}
@@ -65,7 +78,18 @@ func (r *recorder) do(ctx context.Context, b *board, c call) call {
 // send sets the fields of c that have the answer, unless it returns an error.
 func send(ctx context.Context, kv pb.KVClient, c *call) error {
 	write := &pb.PutRequest{Key: []byte(c.key), Value: []byte(c.value)}
+	if c.isLarge {
+		write.Value = fmt.Appendf(nil, "%-*s", largeBytes, c.value)
+	}
 	switch c.kind {
+	case move:
+		remove := &pb.DeleteRangeRequest{Key: []byte(c.from)}
+		resp, err := kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{
+			{Request: &pb.RequestOp_RequestPut{RequestPut: write}},
+			{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: remove}},
+		}})
+		c.rev = resp.GetHeader().GetRevision()
+		return err
 	case put:
 		resp, err := kv.Put(ctx, write)
 		c.rev = resp.GetHeader().GetRevision()
@@ -81,71 +105,34 @@ func send(ctx context.Context, kv pb.KVClient, c *call) error {
 		return err
 	}
 	resp, err := kv.Range(ctx, &pb.RangeRequest{Key: firstKey, RangeEnd: keysEnd})
-	c.rev, c.seen = resp.GetHeader().GetRevision(), make(map[string]version)
-	for _, kv := range resp.GetKvs() {
-		c.seen[string(kv.Key)] = versionOf(kv)
-	}
+	c.rev, c.seen = resp.GetHeader().GetRevision(), versionsOf(resp)
 	return err
 }
 
+func versionsOf(resp *pb.RangeResponse) map[string]version {
+	byKey := make(map[string]version)
+	for _, kv := range resp.GetKvs() {
+		byKey[string(kv.Key)] = versionOf(kv)
+	}
+	return byKey
+}
+
 func versionOf(kv *mvccpb.KeyValue) version {
-	return version{string(kv.Key), string(kv.Value), kv.ModRevision}
+	return version{string(kv.Key), strings.TrimSpace(string(kv.Value)), kv.ModRevision}
 }
 
 // runClient makes random calls at one board until ctx ends.
 func (r *recorder) runClient(ctx context.Context, b *board, random *rand.Rand) {
 	var seen map[string]version
 	for sleep(ctx, upTo(random, maxPause)) {
-		key := fmt.Sprint("k", random.IntN(keyCount))
-		kind := []callKind{put, swap, get, get}[random.IntN(4)]
-		if c := r.do(ctx, b, call{kind: kind, key: key, expect: seen[key].rev}); c.answered && kind == get {
+		number := random.IntN(keyCount)
+		key, next := fmt.Sprint("k", number), fmt.Sprint("k", (number+1)%keyCount)
+		kind := []callKind{put, swap, move, get, get, get}[random.IntN(6)]
+		c := r.do(ctx, b, call{kind: kind, key: key, from: next, expect: seen[key].rev, isLarge: random.IntN(3) == 0})
+		if c.answered && kind == get {
 			seen = c.seen
 		}
 	}
-}
-
-// watcher follows the changes of the keys.
-type watcher struct {
-	mu      sync.Mutex // guards changes
-	changes []version
-}
-
-// run watches at a board until ctx ends. If the stream breaks, it resumes after the last change that it has.
-func (w *watcher) run(ctx context.Context, b *board) {
-	for w.follow(ctx, b) != nil && sleep(ctx, maxPause) {
-		continue
-	}
-}
-
-func (w *watcher) follow(ctx context.Context, b *board) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := pb.NewWatchClient(b.conn).Watch(ctx)
-	if err != nil {
-		return err
-	}
-	create := &pb.WatchCreateRequest{Key: firstKey, RangeEnd: keysEnd, StartRevision: w.newest() + 1}
-	err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
-	for err == nil {
-		var resp *pb.WatchResponse
-		resp, err = stream.Recv()
-		w.mu.Lock()
-		for _, e := range resp.GetEvents() {
-			w.changes = append(w.changes, versionOf(e.Kv))
-		}
-		w.mu.Unlock()
-	}
-	return err
-}
-
-// newest returns the revision of the last change; 0 if there was none.
-func (w *watcher) newest() int64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if len(w.changes) == 0 {
-		return 0
-	}
-	return w.changes[len(w.changes)-1].rev
 }
 
 // sleep returns false if ctx ends before d has passed.

@@ -6,6 +6,7 @@ import (
 	"math/bits"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -30,8 +31,8 @@ const (
 var faults = []func(*story, *board){
 	(*story).kill, (*story).kill, (*story).switchOff, (*story).restart,
 	(*story).isolate, (*story).isolate, (*story).split, (*story).cutOneWay, (*story).cutOneLine,
-	(*story).slowDown, (*story).stallDisk, (*story).failDisk,
-	(*story).moveLeader, (*story).flood,
+	(*story).slowDown, (*story).stallDisk, (*story).stallOneDisk, (*story).failDisk, (*story).slowSteps,
+	(*story).moveLeader, (*story).flood, (*story).compact,
 }
 
 // round adds faults to those that are left, demands progress if a quorum can talk, and ends some of the faults.
@@ -220,33 +221,52 @@ func (s *story) slowDown(b *board) {
 	}
 }
 
-// stallDisk stops the writes of a member. The disk of a witness has no hook, so that is killed instead.
+func isWrite(p sim.Point) bool { return p.Kind == sim.Write }
+
+// isInLog reports whether a point would be on the disk of --wal-dir.
+func isInLog(p sim.Point) bool { return strings.HasPrefix(p.File, "raft") }
+
+// stallDisk stops all writes of a board.
 func (s *story) stallDisk(b *board) {
-	if b.member == nil {
-		s.kill(b)
-		return
-	}
 	s.step("stall the disk of %s", b.name)
-	b.host.StallDisk(time.Hour)
+	b.host.Inject(sim.Fault{At: isWrite, Delay: sim.Forever})
+	b.diskDown = true
+}
+
+// stallOneDisk stops the writes to the raft log, or all others.
+func (s *story) stallOneDisk(b *board) {
+	ofLog := s.random.IntN(2) == 0
+	s.step("at %s, stall the log: %t, the database: %t", b.name, ofLog, !ofLog)
+	isHit := func(p sim.Point) bool { return isWrite(p) && isInLog(p) == ofLog }
+	b.host.Inject(sim.Fault{At: isHit, Delay: sim.Forever})
 	b.diskDown = true
 }
 
 // failDisk is like stallDisk, but the writes fail.
 func (s *story) failDisk(b *board) {
-	if b.member == nil {
-		s.kill(b)
-		return
-	}
 	s.step("fail the disk of %s", b.name)
 	b.allowFailure()
-	b.host.FailDisk(syscall.EIO)
+	b.host.Inject(sim.Fault{At: isWrite, Err: syscall.EIO})
 	b.diskDown = true
 }
 
+// slowSteps makes applying and publishing take time, as on a busy processor.
+func (s *story) slowSteps(b *board) {
+	took := upTo(s.random, 50*time.Millisecond)
+	s.step("each step of %s takes %v", b.name, took)
+	b.host.Inject(sim.Fault{At: func(p sim.Point) bool { return p.Kind == sim.Step }, Delay: took})
+}
+
+func (s *story) compact(b *board) {
+	if b.member != nil {
+		s.step("compact at %s: %v", b.name, s.compactAt(b))
+	}
+}
+
+// mendDisk ends the faults at all points of a board.
 func (s *story) mendDisk(b *board) {
 	b.host.SetDiskTime(0)
-	b.host.StallDisk(0)
-	b.host.FailDisk(nil)
+	b.host.Mend()
 	b.diskDown = false
 }
 
@@ -268,7 +288,8 @@ func (s *story) damage() {
 	d := damagetest.Choose(s.random, kind, names[s.random.IntN(len(names))], files, []damagetest.Files{older})
 	s.step("damage %s: %v", b.name, d)
 	membertest.Must(s.t, d.Apply(dir))
-	b.allowFailure() // some repairs need a new start
+	s.records.forgetMember(b.id) // it may have to join as a new member
+	b.allowFailure()             // some repairs need a new start
 	s.start(b)
 	time.Sleep(upTo(s.random, 5*time.Second))
 }

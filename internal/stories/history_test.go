@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// version is a value of a key, with the revision that wrote it. No two calls write the same value.
+// version is a value of a key, with the revision that wrote it. No two calls write the same value. A deletion
+// has the empty value.
 type version struct {
 	key, value string
 	rev        int64
@@ -18,6 +19,7 @@ type callKind int
 const (
 	put  callKind = iota
 	swap          // a put, if the key has not changed since call.expect
+	move          // a put, and the deletion of call.from
 	get           // of all keys
 )
 
@@ -26,8 +28,10 @@ type call struct {
 	kind       callKind
 	member     string
 	key, value string
-	expect     int64 // of a swap: the revision of the key; 0: the key does not exist
-	after      int64 // the highest revision in any answer that a client had when this call began
+	from       string // of a move
+	isLarge    bool   // the value is filled up to largeBytes
+	expect     int64  // of a swap: the revision of the key; 0: the key does not exist
+	after      int64  // the highest revision in any answer that a client had when this call began
 
 	mustBeDropped bool // its member had no leader until the call had ended
 
@@ -41,6 +45,7 @@ func (c call) String() string {
 	asked := [...]string{
 		put:  fmt.Sprintf("put %s=%s", c.key, c.value),
 		swap: fmt.Sprintf("swap %s=%s if at revision %d", c.key, c.value, c.expect),
+		move: fmt.Sprintf("put %s=%s and delete %s", c.key, c.value, c.from),
 		get:  "get",
 	}[c.kind]
 	return fmt.Sprintf("%s at %s", asked, c.member)
@@ -61,7 +66,10 @@ var (
 // that had ended before it began.
 func checkHistory(calls []call, changes []version) error {
 	written := make(map[string]version)
-	for _, v := range changes {
+	for i, v := range changes {
+		if v.value == "" && i > 0 && changes[i-1].rev == v.rev {
+			continue // checkWrite checks the deletions of its revision
+		}
 		if first, twice := written[v.value]; twice {
 			return fmt.Errorf("%w: %s was written at revisions %d and %d", errWrong, v.value, first.rev, v.rev)
 		}
@@ -93,10 +101,17 @@ func checkHistory(calls []call, changes []version) error {
 
 // checkWrite checks the call that has written v.
 func checkWrite(c call, v version, changes []version) error {
-	before := stateAt(changes, v.rev-1)[c.key].rev
+	want := stateAt(changes, v.rev-1)
+	before := want[c.key].rev
+	want[c.key] = v
+	if c.kind == move {
+		delete(want, c.from)
+	}
 	switch {
 	case v.key != c.key, c.answered && (c.refused || c.rev != v.rev):
 		return fmt.Errorf("%w: answered with revision %d, refused %t, but stored as %v", errWrong, c.rev, c.refused, v)
+	case !maps.Equal(stateAt(changes, v.rev), want):
+		return fmt.Errorf("%w: it has left %v, want %v", errWrong, stateAt(changes, v.rev), want)
 	case v.rev <= c.after:
 		return fmt.Errorf("%w: it has revision %d, but began after %d", errStale, v.rev, c.after)
 	case c.kind == swap && before != c.expect:
@@ -127,6 +142,7 @@ func stateAt(changes []version, rev int64) map[string]version {
 			state[v.key] = v
 		}
 	}
+	maps.DeleteFunc(state, func(_ string, v version) bool { return v.value == "" })
 	return state
 }
 
@@ -134,6 +150,8 @@ func TestCheckHistory(t *testing.T) {
 	one, two := version{"k", "1", 2}, version{"k", "2", 3}
 	first := call{kind: put, key: "k", value: "1", answered: true, rev: 2}
 	second := call{kind: put, key: "k", value: "2", after: 2, answered: true, rev: 3}
+	moved := call{kind: move, key: "j", value: "2", from: "k"}
+	other, deleted := version{"j", "2", 3}, version{"k", "", 3}
 	read := func(after, rev int64, v version) call {
 		return call{kind: get, after: after, answered: true, rev: rev, seen: map[string]version{"k": v}}
 	}
@@ -152,6 +170,10 @@ func TestCheckHistory(t *testing.T) {
 		{"no answer, and not made", []call{{kind: put, key: "k", value: "2"}}, []version{one}, nil},
 		{"a swap of another revision is refused", []call{refused("2", 1)}, []version{one}, nil},
 		{"made too late", []call{{kind: put, key: "k", value: "2", mustBeDropped: true}}, []version{one, two}, errLate},
+		{"a deletion", []call{moved}, []version{one, other, deleted}, nil},
+		{"a lost deletion", []call{moved}, []version{one, other}, errWrong},
+		{"a deletion of no client", nil, []version{one, deleted}, errWrong},
+		{"a read of a deleted key", []call{moved, read(3, 3, one)}, []version{one, other, deleted}, errWrong},
 		{"a lost write", []call{second}, []version{one}, errLost},
 		{"a stale read", []call{second, read(3, 2, one)}, []version{one, two}, errStale},
 		{"a read of the future", []call{{kind: put, key: "k", value: "2", after: 3}}, []version{one, two}, errStale},

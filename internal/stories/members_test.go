@@ -68,6 +68,7 @@ func (s *story) removal(b *board) func() bool {
 	s.step("remove %s", b.name)
 	b.allowFailure()
 	b.leaves = true
+	s.records.forgetMember(b.id)
 	return func() bool {
 		_ = s.askAnyMember(func(ctx context.Context, c pb.ClusterClient) error {
 			_, err := c.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: b.id})
@@ -84,6 +85,7 @@ func (s *story) finishRemovals() {
 		if b.leaves {
 			s.await(returnLimit, b.name+" to notice its removal", b.removed.Load)
 			b.stop()
+			s.records.setMember(b.id, false)
 			s.gone = append(s.gone, b)
 		}
 	}

@@ -54,7 +54,6 @@ func (s *story) demandService(b *board) {
 func (s *story) cutPower(boards []*board) {
 	for _, b := range boards {
 		s.step("cut the power of %s", b.name)
-		b.process.killed.Store(true)
 		b.host.Kill()
 	}
 	for _, b := range boards {

@@ -17,8 +17,7 @@ var (
 
 // defaultSeeds returns fewer with the race detector, which makes a story ten times as slow.
 func defaultSeeds() uint64 {
-	info, ok := debug.ReadBuildInfo()
-	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+	if hasRaceDetector() {
 		return 20
 	}
 	return 200
@@ -28,10 +27,20 @@ func TestStories(all *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		all.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			if flag.Lookup("test.failfast").Value.String() == "true" && all.Failed() {
-				t.Skip("an earlier story has failed") // go test itself skips no test that waits for its turn
-			}
+			skipAfterFailure(t, all)
 			sim.Run(t, func(t *testing.T, network *sim.Network) { tell(t, network, seed) })
 		})
+	}
+}
+
+func hasRaceDetector() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
+// skipAfterFailure follows -failfast. go test itself skips no test that waits for its turn.
+func skipAfterFailure(t, parent *testing.T) {
+	if flag.Lookup("test.failfast").Value.String() == "true" && parent.Failed() {
+		t.Skip("an earlier test has failed")
 	}
 }

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,6 +34,8 @@ const (
 	// returnLimit is how long members may take to be complete again after the last fault.
 	returnLimit = 90 * time.Second
 	token       = "000102030405060708090a0b0c0d0e0f"
+	// bufferBytes is the buffer of each connection. An image is several times as large after a flood.
+	bufferBytes = 128 << 10
 	// violationText begins each verdict.
 	violationText = "violation: "
 )
@@ -66,24 +70,50 @@ type story struct {
 	broken map[[2]*board]bool // by sender and receiver: lines that are cut, or too slow for raft
 	grows  bool               // members may be added while one is off
 
+	backup      server.Backup // of all members
+	memoryBytes int64         // of each member; 0: that of the process
+
 	recorder
+	records        *records
+	compacted      watcher                  // has the changes up to the newest compaction that was asked for
+	endpoints      atomic.Pointer[[]*board] // the boards that have clients
+	leasesMustLast atomic.Bool              // no lease that is renewed may expire
+
 	clientHost  *sim.Host // its lines never fail, so it also reaches members in a minority
 	clients     sync.WaitGroup
 	clientsCtx  context.Context
 	stopClients context.CancelFunc
 }
 
-// tell runs the story of a seed.
-func tell(t *testing.T, network *sim.Network, seed uint64) {
+// newStory returns a story without boards. The caller must call end.
+func newStory(t *testing.T, network *sim.Network, sh shape, seed uint64) *story {
 	s := &story{
-		shape: shapes[seed%uint64(len(shapes))], t: t, random: rand.New(rand.NewPCG(seed, 0)), network: network,
-		dir: sim.TempDir(t), began: time.Now(), broken: make(map[[2]*board]bool), clientHost: network.Host("10.0.1.1"),
+		shape: sh, t: t, random: rand.New(rand.NewPCG(seed, 0)), network: network, dir: sim.TempDir(t),
+		began: time.Now(), broken: make(map[[2]*board]bool), clientHost: network.Host("10.0.1.1"),
+		records: newRecords(), backup: server.DefaultConfig().Backup,
 	}
 	s.clientsCtx, s.stopClients = context.WithCancel(context.Background())
+	s.endpoints.Store(new([]*board))
+	network.SetBuffers(bufferBytes)
+	return s
+}
+
+// newCall returns the context for one call of a client.
+func (s *story) newCall() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(s.clientsCtx, callTimeout)
+}
+
+// tell runs the story of a seed.
+func tell(t *testing.T, network *sim.Network, seed uint64) {
+	s := newStory(t, network, shapes[seed%uint64(len(shapes))], seed)
 	defer s.end()
 	opening := s.random.IntN(6)
 	s.grows = opening == 0 && s.members == 3
+	if s.random.IntN(4) == 0 {
+		s.useBackup(20 * time.Second)
+	}
 	s.found()
+	abandoned := s.grantLease(s.boards[0])
 	switch {
 	case s.grows:
 		s.growWithout()
@@ -99,6 +129,9 @@ func tell(t *testing.T, network *sim.Network, seed uint64) {
 		s.damage()
 	}
 	s.endAllFaults()
+	if abandoned != nil {
+		s.awaitExpiry(abandoned)
+	}
 	s.judge()
 }
 
@@ -123,8 +156,14 @@ func (s *story) await(limit time.Duration, what string, cond func() bool) {
 	}
 }
 
-// found starts the cluster, and waits until all of it votes.
+// found starts the cluster and its clients.
 func (s *story) found() {
+	s.startBoards()
+	s.startAllClients()
+}
+
+// startBoards starts the cluster, and waits until all of it votes.
+func (s *story) startBoards() {
 	s.step("start: %s", s.name)
 	var founders []string
 	for range s.members {
@@ -139,6 +178,9 @@ func (s *story) found() {
 		s.addWitness()
 	}
 	s.awaitVoters()
+}
+
+func (s *story) startAllClients() {
 	for _, b := range s.memberBoards() {
 		s.startClients(b)
 	}
@@ -170,7 +212,9 @@ func (s *story) addMember() *board {
 	if s.grows {
 		cfg.StrictReconfig, cfg.MaxLearners = false, 0
 	}
+	cfg.Backup, cfg.MemoryBytes = s.backup, s.memoryBytes
 	b.member = &cfg
+	b.web = &http.Transport{DialContext: s.clientHost.DialContext}
 
 	var err error
 	b.conn, err = grpc.NewClient("passthrough:///"+b.ip+":2379",
@@ -207,11 +251,21 @@ func (s *story) addWitness() *board {
 func (s *story) startClients(b *board) {
 	random := rand.New(rand.NewPCG(s.random.Uint64(), 0))
 	renewalRandom := rand.New(rand.NewPCG(s.random.Uint64(), 0))
+	recordsRandom := rand.New(rand.NewPCG(s.random.Uint64(), 0))
 	b.seen = new(watcher)
-	// Owner: the story, for all three; they end with stopClients.
+	s.endpoints.Store(new(append(slices.Clone(*s.endpoints.Load()), b)))
+	// Owner: the story, for all of these; they end with stopClients.
 	s.clients.Go(func() { s.renewLease(s.clientsCtx, b, renewalRandom) })
 	s.clients.Go(func() { s.runClient(s.clientsCtx, b, random) })
-	s.clients.Go(func() { b.seen.run(s.clientsCtx, b) })
+	s.clients.Go(func() { s.watch(s.clientsCtx, b, b.seen) })
+	s.clients.Go(func() { s.useRecords(s.clientsCtx, b, recordsRandom) })
+	s.clients.Go(func() { s.keepLease(s.clientsCtx, b) })
+}
+
+// endpointAfter returns the board that a client asks after b.
+func (s *story) endpointAfter(b *board) *board {
+	all := *s.endpoints.Load()
+	return all[(slices.Index(all, b)+1)%len(all)]
 }
 
 func (s *story) memberBoards() []*board {
@@ -241,6 +295,7 @@ func (s *story) knowsVoters(b *board) bool {
 		}
 		other := s.boards[i]
 		other.id = m.ID
+		s.records.setMember(m.ID, true)
 		if other.member != nil && m.IsLearner || other.member == nil && !other.hasVote() {
 			return false
 		}
@@ -266,6 +321,7 @@ func (s *story) judge() {
 	}
 	for _, b := range s.memberBoards() {
 		s.await(progressLimit, "the watcher at "+b.name, func() bool { return b.seen.newest() >= last.rev })
+		s.await(progressLimit, "reads at "+b.name, func() bool { return s.readsAll(b) })
 	}
 	s.stopClients()
 	s.clients.Wait()
@@ -288,12 +344,21 @@ func (s *story) judge() {
 		if b.seen == nil {
 			continue
 		}
-		seen := until(b.seen.changes, s.highest)
+		seen := b.seen.between(0, s.highest)
 		if len(seen) > len(changes) || !slices.Equal(seen, changes[:len(seen)]) {
 			s.violation("the watcher at %s has seen\n%v\nwant the beginning of\n%v", b.name, seen, changes)
 		}
 	}
+	if s.backup.Place != "" {
+		s.compareBackup(changes)
+	}
 	s.step("%d calls, %d changes", len(s.calls), len(changes))
+}
+
+// readsAll reads the keys and all records at a board, and reports whether each read was answered.
+func (s *story) readsAll(b *board) bool {
+	fails := func(kind *recordKind) bool { return !s.readRecords(b, kind) }
+	return s.do(s.clientsCtx, b, call{kind: get}).answered && !slices.ContainsFunc(recordKinds, fails)
 }
 
 // historyAt returns the changes that a member has up to a revision.
@@ -301,17 +366,11 @@ func (s *story) historyAt(b *board, rev int64) []version {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := new(watcher)
 	// Owner: this call.
-	s.clients.Go(func() { w.run(ctx, b) })
+	s.clients.Go(func() { s.watch(ctx, b, w) })
 	defer s.clients.Wait()
 	defer cancel()
 	s.await(progressLimit, fmt.Sprint("revision ", rev, " at ", b.name), func() bool { return w.newest() >= rev })
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return until(w.changes, rev)
-}
-
-func until(changes []version, rev int64) []version {
-	return slices.DeleteFunc(slices.Clone(changes), func(v version) bool { return v.rev > rev })
+	return w.between(0, rev)
 }
 
 // end stops everything. If the story has failed, it keeps the logs of the boards in a file.
@@ -325,6 +384,7 @@ func (s *story) end() {
 		}
 		if b.conn != nil {
 			_ = b.conn.Close()
+			b.web.CloseIdleConnections()
 		}
 	}
 	if !s.t.Failed() {
