@@ -241,7 +241,7 @@ func (f CopiedFile) lock() (unlock func()) {
 	if err != nil {
 		return func() {}
 	}
-	for errors.Is(syscall.Flock(int(dir.Fd()), syscall.LOCK_EX), syscall.EINTR) {
+	for errors.Is(point.Flock(dir), syscall.EINTR) {
 		continue
 	}
 	return func() { _ = dir.Close() }

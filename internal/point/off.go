@@ -2,13 +2,20 @@
 
 package point
 
-import "sync"
+import (
+	"os"
+	"sync"
+	"syscall"
+)
 
 // At returns nil in this build.
 func At(path, operation string) error { return nil }
 
 // Step does nothing in this build.
 func Step(path, name string) {}
+
+// Flock waits for an exclusive lock of f.
+func Flock(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_EX) }
 
 // Mutex is for locks that are held at a point.
 type Mutex = sync.Mutex

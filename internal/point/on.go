@@ -2,7 +2,13 @@
 
 package point
 
-import "sync"
+import (
+	"errors"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+)
 
 // Hook, if set, is called at each point, and returns the result of At. Only an init function may set it.
 var Hook func(path, name string, isStep bool) error
@@ -20,6 +26,14 @@ func Step(path, name string) {
 	if Hook != nil {
 		_ = Hook(path, name, true)
 	}
+}
+
+// Flock waits for an exclusive lock of f. In tests it polls, since a system call keeps a simulated clock standing.
+func Flock(f *os.File) error {
+	for Hook != nil && errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return syscall.Flock(int(f.Fd()), syscall.LOCK_EX)
 }
 
 // Mutex is for locks that are held at a point. A simulated clock advances while a goroutine waits for it, and stands

@@ -3,6 +3,8 @@ package wait
 import (
 	"sync"
 	"time"
+
+	"limpet/internal/point"
 )
 
 // maxDetachedWait is longer than a healthy card needs to replace a small file, and shorter than the timeouts of
@@ -11,7 +13,7 @@ const maxDetachedWait = 500 * time.Millisecond
 
 // Detached runs a function that uses the disk, for callers that must go on if the disk stalls. The zero value is ready.
 type Detached struct {
-	running sync.Mutex // held during a run; locked before mu
+	running point.Mutex // held during a run; locked before mu
 
 	mu   sync.Mutex    // guards next
 	next chan struct{} // closed at the end of the run that has not begun yet; nil if there is none
