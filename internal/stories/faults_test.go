@@ -294,8 +294,9 @@ func (s *story) damage() {
 	time.Sleep(upTo(s.random, 5*time.Second))
 }
 
-func (s *story) moveLeader(from *board) {
-	to := s.anyBoard()
+func (s *story) moveLeader(from *board) { s.moveLeaderTo(from, s.anyBoard()) }
+
+func (s *story) moveLeaderTo(from, to *board) {
 	if from.member == nil {
 		return
 	}

@@ -270,10 +270,7 @@ func (r *trial) repair(end func(*board), pattern string, edit func([]byte) []byt
 	b := cmp.Or(r.second, r.first)
 	r.addUnfit(b, 1)
 	r.damageMarker(b, end, pattern, edit)
-	isWhole := until("repair", func() bool {
-		exists, _ := r.hasKey(b, []byte("marked"))
-		return exists && r.isRepaired(b)
-	})
+	isWhole := until("repair", func() bool { return r.isRepaired(b) })
 	return []task{
 		once("start "+b.name, func() { r.start(b) }), isWhole, once("count it", func() { r.addUnfit(b, -1) }),
 	}
@@ -295,8 +292,11 @@ func (s *story) damageMarker(b *board, end func(*board), pattern string, edit fu
 	}
 }
 
-// isRepaired reports whether a member's files name no damage that is left.
+// isRepaired reports whether a member returns the marker, and knows of no damage that is left.
 func (s *story) isRepaired(b *board) bool {
+	if exists, _ := s.hasKey(b, []byte("marked")); !exists {
+		return false
+	}
 	var summary struct{ damage.Summary }
 	err := damage.ReadSealed(filepath.Join(b.member.DataDir, damage.FileName), &summary)
 	return err != nil || len(summary.Unrepaired) == 0

@@ -107,19 +107,29 @@ func (s *story) newCall() (context.Context, context.CancelFunc) {
 func tell(t *testing.T, network *sim.Network, seed uint64) {
 	s := newStory(t, network, shapes[seed%uint64(len(shapes))], seed)
 	defer s.end()
-	opening := s.random.IntN(6)
+	opening := s.random.IntN(9)
 	s.grows = opening == 0 && s.members == 3
 	if s.random.IntN(4) == 0 {
 		s.useBackup(20 * time.Second)
 	}
-	s.found()
+	s.startBoards()
+	if opening == 2 && s.members == 5 {
+		s.loseEntries()
+	}
+	s.startAllClients()
 	abandoned := s.grantLease(s.boards[0])
 	switch {
 	case s.grows:
 		s.growWithout()
 	case opening == 1:
 		s.giveUpWithoutLeader()
-	case opening >= 4:
+	case opening == 0 && s.members == 5:
+		s.leadHungFollower()
+	case opening == 2 && s.members == 3:
+		s.leadAgain()
+	case opening == 3:
+		s.leadMinority()
+	case opening >= 6:
 		s.stallAlone()
 	}
 	for range rounds {
@@ -154,12 +164,6 @@ func (s *story) await(limit time.Duration, what string, cond func() bool) {
 			s.t.FailNow()
 		}
 	}
-}
-
-// found starts the cluster and its clients.
-func (s *story) found() {
-	s.startBoards()
-	s.startAllClients()
 }
 
 // startBoards starts the cluster, and waits until all of it votes.

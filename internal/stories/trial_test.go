@@ -109,12 +109,9 @@ func (r *trial) begin(sc scenario) {
 
 // assignRoles leaves out the last two of five members, which have the same points as the third.
 func (r *trial) assignRoles() {
-	r.await(progressLimit, "a leader", func() bool {
-		r.first = r.leader()
-		return r.first != nil
-	})
-	followers := append(without(r.memberBoards(), r.first), nil, nil)
-	r.second, r.third = followers[0], followers[1]
+	leader, followers := r.roles()
+	followers = append(followers, nil, nil)
+	r.first, r.second, r.third = leader, followers[0], followers[1]
 	r.cast("leader", r.first)
 	r.cast("second", r.second)
 	r.cast("third", r.third)
