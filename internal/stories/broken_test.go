@@ -56,6 +56,29 @@ var brokenBuilds = []brokenbuild.Build{
 		Name: "a write outlives its call", File: "api/inplacewrite.go",
 		Old: "	c.OnAbandon(abandon)\n", New: "	_ = abandon\n",
 	},
+	{
+		Name: "one answer confirms a read among five", File: "raftfsm/reads.go",
+		Old: "	return check\n", New: "	check.Needed = min(check.Needed, 1)\n	return check\n",
+	},
+	{
+		Name: "a leader confirms reads by its earlier term", File: "raftfsm/reads.go",
+		Old: " || n.leaderTerm.Load() != term", New: "",
+	},
+	{
+		Name: "a board beside a witness applies alone", File: "raftfsm/node.go",
+		Old: "afterStoring(_ []*raft.Log, took time.Duration, bytes int) {\n",
+		New: `afterStoring(logs []*raft.Log, took time.Duration, bytes int) {
+			isNext := logs[0].Index == n.cfg.Store.Applied()+1
+			if isNext && n.leadsIn(logs[0].Term) && len(n.otherVoters()) == 0 {
+				defer n.fetcher.fsm.ApplyBatch(logs)
+			}
+		`,
+	},
+	{
+		Name: "no barrier after lost entries", File: "raftfsm/lostentries.go",
+		Old: "err := n.forward(n.ctx, leader, term, ",
+		New: "err := func(uint64, []byte) error { return nil }(term, ",
+	},
 }
 
 // TestBrokenBuilds checks that the stories find the fault of each broken build. Without -broken it only checks that
