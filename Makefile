@@ -44,7 +44,7 @@ FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build build-witness release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
+.PHONY: run build build-witness release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -110,6 +110,10 @@ sim: ## seeded stories on whole members in simulated time: SEEDS=N of them, or S
 
 sim-broken: ## the stories must find the fault of each build that is broken on purpose
 	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/stories -broken
+
+sweep: ## each fault at each point of short procedures: SCENARIO=, CASE= (regular expressions) or ONE_IN=N for some, SEED=N for others
+	cd internal/stories && $(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestSweep/$(SCENARIO)' \
+		-cases='$(CASE)' -one-in=$(or $(ONE_IN),1) -sweep-seed=$(or $(SEED),1) -write-limit=5s
 
 damage: ## damaged files on whole members in simulated time: SEEDS=N for more, ONE_IN=N or CASE=NAME for some; read errors need root
 	cd internal/damagematrix && $(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestMatrix/$(CASE)' \

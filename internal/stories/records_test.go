@@ -207,31 +207,31 @@ func callV2(ctx context.Context, b *board, method, keyAndQuery string) (names []
 	var answer struct {
 		Node struct{ Nodes []struct{ Key string } }
 	}
-	err := callHTTP(ctx, b.web, method, "http://"+b.ip+":2379/v2/keys/"+keyAndQuery, &answer)
+	body, err := callHTTP(ctx, b.web, method, "http://"+b.ip+":2379/v2/keys/"+keyAndQuery)
+	if err == nil {
+		err = json.Unmarshal(body, &answer)
+	}
 	for _, n := range answer.Node.Nodes {
 		names = append(names, path.Base(n.Key))
 	}
 	return names, err
 }
 
-func callHTTP(ctx context.Context, transport *http.Transport, method, url string, answer any) error {
+func callHTTP(ctx context.Context, transport *http.Transport, method, url string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return err
-	}
 	if resp.StatusCode >= http.StatusMultipleChoices {
-		return fmt.Errorf("%s: %s", resp.Status, body)
+		return nil, fmt.Errorf("%s: %s", resp.Status, body)
 	}
-	return json.Unmarshal(body, answer)
+	return body, err
 }
 
 func addUser(ctx context.Context, b *board, name string) error {

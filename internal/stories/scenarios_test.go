@@ -16,7 +16,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"limpet/internal/damage"
 	"limpet/internal/membertest"
 	"limpet/server/datadir"
 )
@@ -297,9 +296,11 @@ func (s *story) isRepaired(b *board) bool {
 	if exists, _ := s.hasKey(b, []byte("marked")); !exists {
 		return false
 	}
-	var summary struct{ damage.Summary }
-	err := damage.ReadSealed(filepath.Join(b.member.DataDir, damage.FileName), &summary)
-	return err != nil || len(summary.Unrepaired) == 0
+	time.Sleep(writePause) // metrics take much time of the processor
+	ctx, cancel := s.newCall()
+	defer cancel()
+	metrics, _ := callHTTP(ctx, b.web, http.MethodGet, "http://"+b.ip+":2379/metrics")
+	return bytes.Contains(metrics, []byte("\nlimpet_damage_unrepaired 0\n"))
 }
 
 // compactAll makes the members trim their logs, and then compacts and defragments.
@@ -325,7 +326,8 @@ func (r *trial) rotate() []task {
 				return host.DialContext(ctx, "unix", socket)
 			}
 			admin := &http.Transport{DialContext: dial, DisableKeepAlives: true}
-			return callHTTP(ctx, admin, http.MethodPost, "http://member"+path, new(struct{}))
+			_, err := callHTTP(ctx, admin, http.MethodPost, "http://member"+path)
+			return err
 		})
 	}
 	return []task{post("/token/rotate"), post("/token/finish"), pause(time.Second)}

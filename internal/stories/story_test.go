@@ -218,7 +218,7 @@ func (s *story) addMember() *board {
 	}
 	cfg.Backup, cfg.MemoryBytes = s.backup, s.memoryBytes
 	b.member = &cfg
-	b.web = &http.Transport{DialContext: s.clientHost.DialContext}
+	b.web = &http.Transport{DialContext: s.clientHost.DialContext, DisableCompression: true}
 
 	var err error
 	b.conn, err = grpc.NewClient("passthrough:///"+b.ip+":2379",
