@@ -9,6 +9,10 @@ import (
 // ErrKilled is the result of a write on a host that was killed.
 var ErrKilled = errors.New("sim: the process was killed")
 
+// errorTime is how long an operation takes to fail. raft repeats some without a pause until a timeout, which would
+// otherwise never come.
+const errorTime = time.Millisecond
+
 // disk decides how the writes of a host end. Network.mu guards it.
 type disk struct {
 	changed      *sync.Cond
@@ -51,5 +55,6 @@ func (h *Host) BeforeWrite() error {
 		}
 		waitLocked(h.disk.changed, end)
 	}
+	waitLocked(h.disk.changed, time.Now().Add(errorTime))
 	return ErrKilled
 }

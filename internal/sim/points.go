@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"limpet/internal/point"
 )
@@ -130,6 +131,7 @@ func reachPath(path, operation string, isStep bool) error {
 	}
 	h.network.announce(p)
 	if err := h.pass(p); err != nil {
+		time.Sleep(errorTime)
 		return &os.PathError{Op: operation, Path: path, Err: err}
 	}
 	return nil

@@ -28,7 +28,7 @@ func TestFaultsAtFiles(t *testing.T) {
 		atLog := func(p Point) bool { return p.File == "raft/log" }
 		h.Inject(Fault{At: atLog, Once: true, Delay: time.Second, Err: syscall.EIO})
 		want("db", 0, nil)
-		want("raft/log", time.Second, syscall.EIO)
+		want("raft/log", time.Second+errorTime, syscall.EIO)
 		want("raft/log", 0, nil)
 
 		h.Inject(Fault{At: atLog, Delay: Forever})
@@ -36,7 +36,7 @@ func TestFaultsAtFiles(t *testing.T) {
 		want("raft/log", time.Minute, nil)
 
 		network.OnPoint(func(p Point) { p.Host.Kill() })
-		want("db", 0, ErrKilled)
+		want("db", errorTime, ErrKilled)
 		want("../of no host", 0, nil)
 	})
 }
