@@ -15,6 +15,8 @@ import (
 const (
 	// slowestLine is the rate, in bytes a second, at which a leader expects its entries to reach the others at least.
 	slowestLine = 64 << 10
+	// maxImageDelay is how long a leader may take to begin an image. It flushes its database first.
+	maxImageDelay = 20 * time.Second
 	// leftBehindAfter is how long a member may apply nothing of what its leader has applied.
 	leftBehindAfter = 3 * time.Second
 )
@@ -70,7 +72,7 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 	e.commits.Note(committed, n.raft.LastIndex())
 	timeToCommit := 2*n.cfg.ElectionTimeout + time.Duration(n.logs.UnappliedBytes())*time.Second/slowestLine
 	isAsked := func(s Server) bool { return askWitness || !s.Witness }
-	switch {
+	switch opening := n.snaps.opening.Load(); {
 	case n.writeHangs():
 		return n.logs.CurrentWriteTime(), "a write to the disk of this member hangs"
 	case n.pace.Applying() >= n.hangTime():
@@ -79,6 +81,8 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 		return max(time.Since(began), 1), "the disk of this member fails"
 	case n.leading.Load() && e.commits.At(committed) >= timeToCommit: // a new leader may have much to send first
 		return e.commits.At(committed), "this member commits no entries"
+	case opening != nil && time.Since(*opening) > maxImageDelay && len(n.otherVoters()) > 1: // a third board has it
+		return time.Since(*opening), "this member cannot send its database"
 	case !e.quorumCanFollow(0, isAsked):
 		return max(time.Since(began), 1), "too few members can take entries from this one"
 	}

@@ -128,3 +128,28 @@ func TestCallsToADeadLeaderDelayNoWrite(t *testing.T) {
 		c.follower().wantWriteSoon("new")
 	})
 }
+
+// TestMemberGetsAnImageAlthoughTheLeaderCannotFlush has a leader whose log works, so that the cluster goes on.
+func TestMemberGetsAnImageAlthoughTheLeaderCannotFlush(t *testing.T) {
+	for name, fault := range map[string]sim.Fault{"error": {Err: syscall.EIO}, "hang": {Delay: sim.Forever}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				c := newCluster(t, network, 3, func(cfg *Config) { cfg.MaxLogBytes = 1 << 20 })
+				leader, lag := c.leaderAndFollower()
+				lag.halt()
+				leader.fillLog(30)
+				time.Sleep(time.Second)
+				database := network.Host("10.0.9.9")
+				database.Mount(leader.dir)
+				fault.At = func(p sim.Point) bool { return p.Kind == sim.Write && p.File == "limpet.db" }
+				database.Inject(fault)
+				defer database.Mend()
+				leader.put("k", "not flushed")
+				lag.start()
+				time.Sleep(time.Minute)
+				lag.wantValue("k", "not flushed")
+			})
+		})
+	}
+}

@@ -99,6 +99,9 @@ func receiveRebuild(
 		return err
 	}
 	applied, err := check(path)
+	if err == nil && applied < index {
+		err = fmt.Errorf("the other member could write its database only up to index %d, want %d", applied, index)
+	}
 	if err != nil {
 		return err
 	}

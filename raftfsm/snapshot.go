@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -94,9 +95,10 @@ type manifestStore struct {
 
 	current atomic.Pointer[manifest] // nil if there is none
 
-	index    atomic.Uint64 // index of the manifest; 0 if there is none
-	received pieceCounter  // number of pieces of images that have arrived since the start
-	adopting atomic.Bool   // a received image is replacing the database
+	index    atomic.Uint64             // index of the manifest; 0 if there is none
+	received pieceCounter              // number of pieces of images that have arrived since the start
+	opening  atomic.Pointer[time.Time] // since when a member has waited for an image to begin; nil if none waits
+	adopting atomic.Bool               // a received image is replacing the database
 }
 
 // Create implements raft.SnapshotStore.
@@ -180,6 +182,8 @@ func (m *manifestStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if len(metas) == 0 || metas[0].ID != id {
 		return nil, nil, fmt.Errorf("raftfsm: snapshot %s does not exist", id)
 	}
+	m.opening.CompareAndSwap(nil, new(time.Now()))
+	defer m.opening.Store(nil)
 	pr, pw := io.Pipe()
 	size := make(chan int64, 1)
 	// Owner: the reader of the pipe; ends when it has read everything or closed the pipe.

@@ -26,30 +26,31 @@ const (
 // The database is checked meanwhile. If Image returns an error, such as a Damage, what w has got must
 // not be used, even if it has the full size.
 func (s *Store) Image(ctx context.Context, size func(bytes int64) error, w io.Writer) error {
-	return s.image(ctx, withValues, size, w)
+	return s.image(ctx, withValues, true, size, w)
 }
 
 // ImageForMember is Image, except that it also has the rows whose values no source has. They are marked as lost there,
 // too. Otherwise one such value could keep a cluster from its quorum, which it needs to overwrite the key.
+// If the database cannot be written, the image has what is durable; the member gets the rest from the log.
 func (s *Store) ImageForMember(ctx context.Context, size func(bytes int64) error, w io.Writer) error {
 	if s.repairs.hasLost() {
 		// The sources are asked once more: the image may replace the last good copy.
 		if _, err := s.mend(ctx, true); err != nil {
 			return err
 		}
-		return s.image(ctx, withKeptValues, size, w)
+		return s.image(ctx, withKeptValues, false, size, w)
 	}
-	return s.image(ctx, withValues, size, w)
+	return s.image(ctx, withValues, false, size, w)
 }
 
-func (s *Store) image(ctx context.Context, d depth, size func(bytes int64) error, w io.Writer) error {
+func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(bytes int64) error, w io.Writer) error {
 	began := time.Now()
 	var (
 		c, checker *conn
 		at         position
 	)
 	err := s.diskWriter.do(ctx, func() (err error) {
-		if err := s.diskWriter.flush(); err != nil {
+		if err := s.diskWriter.flush(); err != nil && mustFlush {
 			return err
 		}
 		if c, at, err = s.diskWriter.openSnapshot(); err != nil {
