@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -62,7 +62,7 @@ type tokenRotation struct {
 
 	// beginMu is held from making a new token until it is in the log. Meanwhile dropUnused would
 	// take it for one that is left over.
-	beginMu sync.Mutex
+	beginMu point.Mutex
 }
 
 // follow takes this member's next steps in a rotation, and logs what prevents them.

@@ -59,6 +59,17 @@ func (m *Mutex) Lock() {
 	}
 }
 
+// TryLock is like that of sync.Mutex.
+func (m *Mutex) TryLock() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.owner != m.next {
+		return false
+	}
+	m.next++
+	return true
+}
+
 // Unlock is like that of sync.Mutex.
 func (m *Mutex) Unlock() {
 	m.mu.Lock()
