@@ -144,3 +144,18 @@ func TestLeaderStaysWithALongTimeout(t *testing.T) {
 		}
 	})
 }
+
+// TestTargetOfAHandOverLosesPower checks that the leader soon takes writes again.
+func TestTargetOfAHandOverLosesPower(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		leader, target := c.leaderAndFollower()
+		time.Sleep(10 * time.Millisecond)
+		c.isolate(target.id)
+		if err := leader.HandOver(t.Context(), target.id); err == nil {
+			t.Error("the hand-over has succeeded")
+		}
+		leader.wantWriteSoon("new")
+	})
+}

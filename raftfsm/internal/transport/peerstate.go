@@ -21,6 +21,7 @@ type Peer struct {
 	// a mutex, since a simulated clock stands still while a goroutine waits for one.
 	calling    chan struct{}
 	senderOnce sync.Once
+	openImages atomic.Int32  // images on their way to the member
 	probing    atomic.Bool   // a question of the kind CanFollow is on its way
 	sendSignal chan struct{} // of capacity 1; a value makes sendDue look for something to send
 
@@ -94,7 +95,7 @@ func (p *Peer) CanTakeCall(ctx context.Context, patience time.Duration) bool {
 		switch {
 		case !answers:
 			return false
-		case len(p.calling) == 0 && takesEntries:
+		case len(p.calling) == 0 && takesEntries && p.openImages.Load() == 0:
 			return true
 		case ctx.Err() != nil, time.Now().After(end):
 			return false

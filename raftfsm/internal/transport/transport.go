@@ -225,6 +225,8 @@ func (t *Transport) InstallSnapshot(
 	data io.Reader,
 ) error {
 	p := t.Peer(id)
+	p.openImages.Add(1)
+	defer p.openImages.Add(-1)
 	p.holdLog(req.LastLogIndex)
 	t.cfg.Logger.Info("sending the whole database to a member: the log no longer has all entries that it needs",
 		"member", string(id), "bytes", req.Size)
@@ -325,6 +327,25 @@ func (t *Transport) FastestWriter(ids []raft.ServerID) (id raft.ServerID, took t
 		}
 	}
 	return id, took
+}
+
+// maxTimeoutNow bounds the call that makes another member start an election. Its answer needs no disk.
+const maxTimeoutNow = time.Second
+
+// TimeoutNow implements raft.Transport. A leader that hands over refuses all entries until this call returns, even if
+// the other member has lost power.
+func (t *Transport) TimeoutNow(
+	id raft.ServerID, at raft.ServerAddress, req *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse,
+) error {
+	result := make(chan error, 1)
+	// Owner: the transport below; ends with the answer, or with its timeout.
+	go func() { result <- t.Transport.TimeoutNow(id, at, req, new(raft.TimeoutNowResponse)) }()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(maxTimeoutNow):
+		return ErrNoAnswer
+	}
 }
 
 // AskToCampaign makes another member start an election, in which the voters disregard their current leader.
