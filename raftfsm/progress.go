@@ -81,6 +81,8 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 		return max(time.Since(began), 1), "the disk of this member fails"
 	case n.leading.Load() && e.commits.At(committed) >= timeToCommit: // a new leader may have much to send first
 		return e.commits.At(committed), "this member commits no entries"
+	case !n.leading.Load() && n.commitMark.Newest().Term == n.raft.CurrentTerm():
+		return max(time.Since(began), 1), "this member was elected, and does not begin to serve"
 	case opening != nil && time.Since(*opening) > maxImageDelay && len(n.otherVoters()) > 1: // a third board has it
 		return time.Since(*opening), "this member cannot send its database"
 	case !e.quorumCanFollow(0, isAsked):
