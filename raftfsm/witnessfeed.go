@@ -181,7 +181,8 @@ func (f *witnessFeed) step() (sent bool, err error) {
 	case needed && commit > match:
 		return true, f.setBase(base)
 	case wereAway != f.boardsAway.Load():
-		return true, f.call(link.Request{Op: link.Heartbeat})
+		// The boards may be away because this member's line drops large packets. Then it must lose the witness, too.
+		return true, f.call(link.Request{Op: link.Heartbeat, Data: make([]byte, transport.ProbeBytes)})
 	case base > f.base && base >= f.log.snaps.index.Load() && time.Since(f.baseSet) > basePause(c):
 		return true, f.setBase(base) // the term of an entry before the snapshot may not be known any more
 	case needed && last > match:

@@ -116,11 +116,11 @@ func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Respon
 	if err := v.checkLocked(from); err != nil {
 		return false, err
 	}
+	if req.Op == link.Ping || req.Op == link.Heartbeat {
+		resp.Data = req.Data // so a board can test its line with large packets, in both directions
+	}
 	switch req.Op {
-	case link.Ping:
-		resp.Data = req.Data
-		fallthrough
-	case link.Inform:
+	case link.Ping, link.Inform:
 		return !v.hasOtherLeaderLocked(from), nil
 	case link.PreVote, link.Vote, link.ForcedVote:
 		return v.voteLocked(from, req)

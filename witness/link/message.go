@@ -31,7 +31,7 @@ const (
 	PreVote                  // raft's pre-vote: Term, and At, the end of the candidate's log
 	Vote                     // raft's vote, with the same fields
 	ForcedVote               // the same, but granted even if the witness has contact with a leader
-	Heartbeat                // Term, and At, the newest committed entry, or zero
+	Heartbeat                // Term, and At, the newest committed entry, or zero; it returns Data, too
 	SetBase                  // raft's InstallSnapshot without data: Term, At
 	Piece                    // Data is the part of a batch that begins at Offset, and has Total bytes in all; Term
 	Campaign                 // the witness becomes a candidate in a term above Term; the response has an Outline
