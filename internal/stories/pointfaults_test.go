@@ -17,12 +17,13 @@ type pointFault struct {
 
 var (
 	delay       = &pointFault{name: "delay", inject: (*trial).delayOnce}
+	hang        = &pointFault{name: "hang", lasts: true, inject: (*trial).hang}
 	switchOff   = &pointFault{name: "off", lasts: true, inject: (*trial).switchOffAt}
 	pointFaults = []*pointFault{
 		delay,
 		{name: "fail once", needsError: true, inject: (*trial).failOnce},
 		{name: "fail", needsError: true, lasts: true, inject: (*trial).failForGood},
-		{name: "hang", lasts: true, inject: (*trial).hang},
+		hang,
 		switchOff,
 	}
 )

@@ -78,8 +78,13 @@ func (r *trial) demandWrites() {
 // demandServiceWithout demands writes, reads and events from each healthy member. A watch at a member whose disk is
 // bad, or that cannot apply, must get the events or end, so that its client can go elsewhere.
 func (r *trial) demandServiceWithout(hit *strike) {
+	boards := r.healthyMembers()
+	if r.witness && hit.board == r.first && hit.at.IsOnDisk() && !isInLog(hit.at) && r.fault == hang {
+		// The leader may still commit with the witness, and its database is the only one that could give an image.
+		boards = without(boards, r.needsImage)
+	}
 	var last call
-	for _, b := range r.healthyMembers() {
+	for _, b := range boards {
 		r.await(progressLimit, "the healthy "+b.name+" to serve", func() bool {
 			last = r.do(r.clientsCtx, b, call{kind: put, key: "k0", isLarge: true})
 			return last.answered && r.readsAll(b)

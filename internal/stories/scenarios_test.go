@@ -227,6 +227,7 @@ func (r *trial) adopt() []task {
 		r.flood(r.first)
 		return r.join()
 	}
+	r.needsImage = r.second
 	r.isolate(r.second)
 	r.addRecords()
 	r.flood(r.first)
@@ -327,6 +328,9 @@ func (r *trial) rotate() []task {
 			}
 			admin := &http.Transport{DialContext: dial, DisableKeepAlives: true}
 			_, err := callHTTP(ctx, admin, http.MethodPost, "http://member"+path)
+			if err != nil && strings.Contains(err.Error(), "the token was replaced") {
+				return nil // by an attempt without an answer
+			}
 			return err
 		})
 	}

@@ -53,6 +53,7 @@ type trial struct {
 
 	// The leader at the beginning, and two of its followers. Those are nil if the shape has too few.
 	first, second, third *board
+	needsImage           *board // it began behind the log of the leader; may be nil
 	tasks                []task // that are not done yet
 
 	mu      sync.Mutex        // guards the fields below
