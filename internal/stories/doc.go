@@ -1,22 +1,57 @@
 // Package stories answers: do whole members keep their promises while the network, the disks and the membership
 // change? It has only tests.
 //
-// A story starts a cluster in simulated time (package sim): three members, five, or two with a witness. Clients
-// write, read, watch and renew Kubernetes Leases on all members, while faults come and go. The seed chooses the cluster
-// and the faults. Every third story begins with a disk that stalls, often with a power cut in the middle. Others
-// begin with a cluster that grows while a member is off, or with a write that is given up without a leader. In every
-// fourth story, the last fault damages a file. A story fails if
+// All tests run a cluster in simulated time (package sim). On each member, clients write, delete, read and watch keys,
+// renew leases and Kubernetes Leases, and add and read v2 keys, users and permissions. They also read the members.
+// Authentication stays off. A run fails if
 //
-//   - the calls are not linearizable, or an acknowledged write is lost (history_test.go);
+//   - the calls are not linearizable, or an acknowledged write is lost (history_test.go, records_test.go);
+//   - a lease ends too early, or its key outlives it;
+//   - a watcher misses a change, or two members have different histories;
+//   - a backup, if there is one, cannot be restored or differs from the history;
+//   - a member ends without a fault of its disk, or does not come back after all faults have ended.
+//
+// # Stories
+//
+// A story has three members, five, or two with a witness, and faults that come and go. The seed chooses the cluster
+// and the faults. Most stories begin with a sequence that random faults would hardly make, such as a power cut while
+// a disk stalls, or a leader in a minority. In every fourth story, the last fault damages a file. A story also fails if
+//
 //   - a write is made although its member had no leader until its call ended;
 //   - no write succeeds for half a minute, although a quorum can talk;
-//   - a call fails at a member whose stalled disk is the only fault;
-//   - a watcher misses a change, or two members have different histories;
-//   - a member ends without a fault of its disk, or does not come back after all faults have ended.
+//   - a call fails at a member whose stalled disk is the only fault.
 //
 // The scheduler and raft's timeouts are not seeded. So a seed that has failed may need many runs to fail again:
 //
 //	make sim SEEDS=5000       # more seeds
 //	make sim SEED=17 RUNS=200 # one seed, again and again
 //	make sim-broken           # each build that is broken on purpose must fail a story
+//
+// # The sweep
+//
+// The sweep runs each short procedure of scenarios_test.go on one member, two, two with a witness, three and five.
+// A first run lists the points. A point is the first time that one machine reaches one place in the code: a file
+// operation with its callers, a step, a small or a large packet, or each 256 KiB of a stream. The places count again
+// after a step that changes the voters. A case is one point with one fault:
+//
+//	delay      0.4, 1.3 or 3 seconds
+//	fail_once  the operation fails, or the connection breaks
+//	fail       the same from then on, for that disk or link
+//	hang       the disk, the link or the step stands still from then on
+//	off        the machine is switched off
+//
+// The seed chooses the delay, and whether the log has a disk of its own. A lasting fault stays until the healthy
+// machines have passed their checks. Then it is mended, so that the data of the bad one is checked, too. A case also
+// fails if
+//
+//   - a healthy quorum writes nothing for five seconds; go test allows half a minute;
+//   - a healthy member of that quorum does not serve within half a minute;
+//   - a lease expires although its client renews it;
+//   - a watch at a member with a bad disk gets neither its events nor an error.
+//
+// A few cases miss their point, since runs differ. The last line counts them, with all points and cases.
+//
+//	make sweep                                               # all cases
+//	make sweep ONE_IN=20 SEED=2                              # a part
+//	make sweep SCENARIO=adopt-on-3 CASE='leader.*piece.*off' # by their names
 package stories
