@@ -36,17 +36,6 @@ func (m *manifestStore) receive(data io.Reader, install func()) error {
 	return err
 }
 
-// adopt replaces the database of the running store by the received image. If its keys need more than room bytes of
-// memory, the member must start again, and adopts it then.
-func (m *manifestStore) adopt(room int64, load func(sqlstore.RecordReader) error) error {
-	m.adopting.Store(true)
-	defer m.adopting.Store(false)
-	if err := m.store.AdoptWithRecords(filepath.Join(m.dir, imageName), room, load); err != nil {
-		return err
-	}
-	return m.finishAdoption()
-}
-
 // roomForImage returns how much of the memory for keys is free.
 func (f *fsm) roomForImage() int64 {
 	records, v2Events := f.state.RecordBytes()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -112,4 +113,24 @@ func (p *peerMember) wantWriteSoon(value string) {
 		}
 	}
 	p.t.Fatalf("member %d cannot write: %v; %+v", p.id, err, p.Status())
+}
+
+// TestNoEntriesAfterAFailedAdoption has a member that takes long to stop. raft does not know that its log is gone, and
+// would panic at the next commit.
+func TestNoEntriesAfterAFailedAdoption(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		leader, lag := startImage(t, network)
+		leader.c.mountAll()
+		isLastStep := func(p sim.Point) bool { return p.Operation == "remove" && p.File == incomingName }
+		lag.host.Inject(sim.Fault{At: isLastStep, Once: true, Err: syscall.EIO})
+		for range 60 {
+			leader.put("k", "new")
+			time.Sleep(time.Second)
+		}
+		lag.halt()
+		network.Host(ipOf(lag.id)).Mount(lag.file("raft"))
+		lag.start()
+		lag.wantValue("k", "new")
+	})
 }

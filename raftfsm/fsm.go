@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -219,16 +220,15 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore implements raft.FSM. It replaces the database by the image that a leader has sent. raft
 // calls it between batches.
-func (f *fsm) Restore(source io.ReadCloser) error {
-	if err := source.Close(); err != nil {
-		return err
-	}
+func (f *fsm) Restore(io.ReadCloser) error {
+	f.snaps.adopting.Store(true)
 	if f.haltErr != nil {
 		return f.haltErr // the next start adopts the image
 	}
 	began, effects := time.Now(), allChanged
 	effects.Tokens = []auth.TokenChange{{}} // it is unknown who has logged in or changed a password in between
-	err := f.snaps.adopt(f.roomForImage(), func(records sqlstore.RecordReader) error {
+	image := filepath.Join(f.cfg.Dir, imageName)
+	err := f.store.AdoptWithRecords(image, f.roomForImage(), func(records sqlstore.RecordReader) error {
 		state, err := txn.LoadRecords(f.store, records, f.cfg.V2EventBytes)
 		if err == nil {
 			effects.Leases = leaseChanges(f.state.Leases(), state.Leases())
@@ -237,13 +237,18 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 		}
 		return err
 	})
-	if errors.Is(err, sqlstore.ErrImageRefused) { // it is damaged, or too old: the leader will send another
-		return errors.Join(err, removeIncoming(f.cfg.Dir))
+	if errors.Is(err, sqlstore.ErrImageRefused) && removeIncoming(f.cfg.Dir) == nil {
+		f.snaps.adopting.Store(false)
+		return err // it is damaged, or too old: the leader will send another
 	}
-	if err != nil { // the next start completes it
+	if err == nil {
+		err = f.snaps.finishAdoption()
+	}
+	if err != nil { // the next start completes it; that is also the way for keys that do not fit beside the old ones
 		f.halt(fmt.Errorf("the database from the leader could not replace this member's: %w", err))
 		return f.haltErr
 	}
+	f.snaps.adopting.Store(false)
 	if f.cfg.OnJump != nil {
 		f.cfg.OnJump()
 	}

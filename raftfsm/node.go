@@ -246,7 +246,8 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 
 // screen implements transport.Config.Screen.
 func (n *Node) screen(rpc *raft.RPC, isOwn bool) bool {
-	if n.logs.Unsynced() { // raft would confirm entries, and vote, by a log that a power cut can still shorten
+	// raft would confirm entries, and vote, by a log that a power cut can shorten, or that the next start removes.
+	if n.logs.Unsynced() || n.snaps.adopting.Load() {
 		rpc.Respond(nil, ErrLogFailed)
 		return true
 	}

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -98,7 +98,7 @@ type manifestStore struct {
 	index    atomic.Uint64             // index of the manifest; 0 if there is none
 	received pieceCounter              // number of pieces of images that have arrived since the start
 	opening  atomic.Pointer[time.Time] // since when a member has waited for an image to begin; nil if none waits
-	adopting atomic.Bool               // a received image is replacing the database
+	adopting atomic.Bool               // a received image is replacing the database, or has failed to
 }
 
 // Create implements raft.SnapshotStore.
@@ -167,13 +167,12 @@ func writeManifest(file string, man *manifest) error {
 	return damage.WriteSealed(file, man)
 }
 
-// Open implements raft.SnapshotStore. For an image that was just received, it returns the file.
+// Open implements raft.SnapshotStore. An image that was just received has no bytes here: Restore takes its file.
 // Otherwise another member needs the data of this one, and it returns the live database as a
 // stream, whose exact size is in the metadata.
 func (m *manifestStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if in, err := readManifest(filepath.Join(m.dir, incomingName)); err == nil && in.ID == id {
-		f, err := os.Open(filepath.Join(m.dir, imageName))
-		return &in.SnapshotMeta, f, err
+		return &in.SnapshotMeta, io.NopCloser(strings.NewReader("")), nil
 	}
 	metas, err := m.List()
 	if err != nil {
@@ -235,7 +234,10 @@ func (s *manifestSink) Close() error {
 		return err
 	}
 	// This also syncs the folder, and so the renamed image.
-	return writeManifest(filepath.Join(s.m.dir, incomingName), &manifest{SnapshotMeta: s.meta})
+	if err := writeManifest(filepath.Join(s.m.dir, incomingName), &manifest{SnapshotMeta: s.meta}); err != nil {
+		return errors.Join(err, removeIncoming(s.m.dir)) // raft goes on with its log, which a start must not remove
+	}
+	return nil
 }
 
 // open reads the manifest. If the log ends below it, open removes the log: a crash came after the
