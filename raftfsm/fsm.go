@@ -287,6 +287,11 @@ func (f *fsm) replayCommitted(logs *raftlog.Log) error {
 	committed := f.commitMark.CommittedIndex(logs)
 	f.replaying = true
 	defer func() { f.replaying = false }()
+	return f.replay(logs, committed)
+}
+
+// replay applies the entries of the log up to committed.
+func (f *fsm) replay(logs *raftlog.Log, committed uint64) error {
 	for index := f.store.Applied() + 1; index <= committed && f.haltErr == nil; {
 		var batch []*raft.Log
 		for size := 0; index <= committed && len(batch) < replayBatch && size < maxBatchBytes; index++ {

@@ -3,10 +3,7 @@ package raftfsm
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"limpet/raftfsm/internal/raftlog"
 )
@@ -56,24 +53,12 @@ func Recover(r Recovery) (rev int64, err error) {
 // startCluster applies the entries that the store does not have. Then it changes the state to that
 // of the new cluster, at the next index.
 func (r *Recovery) startCluster(f *fsm, logs *raftlog.Log, last uint64) error {
-	for index := r.Store.Applied() + 1; index <= last; index++ {
-		l := new(raft.Log)
-		if err := logs.GetLog(index, l); err != nil {
-			return fmt.Errorf("read index %d of the log: %w", index, err)
-		}
-		if l.Type == raft.LogCommand {
-			f.ApplyBatch([]*raft.Log{l})
-		}
-		if f.haltErr != nil {
-			return f.haltErr
-		}
+	if err := f.replay(logs, last); err != nil {
+		return err
 	}
 	last = max(last, r.Store.Applied()) // the database of an image may be newer than the log
 	ctx := context.Background()
 	w := r.Store.Writer()
-	if applied := r.Store.Applied(); applied < last {
-		w.Publish(last) // the last entries had no commands
-	}
 	if err := r.Store.WaitDurable(ctx, last); err != nil {
 		return err
 	}
