@@ -28,6 +28,8 @@ type elector struct {
 	diskIsSlow chan struct{}   // of capacity 1; a value means that the disk has become slow
 	writeHangs chan struct{}   // of capacity 1; a value means that a write has run for hangTime
 
+	// After a term in which it committed nothing, this member skips one election. Its line may carry only votes.
+	restsUntil   atomic.Pointer[time.Time]
 	resignedTerm atomic.Uint64 // the newest term that this member has given up
 }
 

@@ -39,6 +39,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 			term := n.raft.CurrentTerm()
 			if err := n.applyFirstEntry(term); err != nil {
 				n.log.Warn("leadership was lost before it could be used", "error", err)
+				n.elector.restsUntil.Store(new(time.Now().Add(2 * n.cfg.HeartbeatTimeout)))
 				continue
 			}
 			n.leaderTerm.Store(term)

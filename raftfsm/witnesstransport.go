@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -162,6 +163,10 @@ func (t *witnessTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, 
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) (err error) {
+	until := t.node.elector.restsUntil.Load()
+	if until != nil && time.Now().Before(*until) && len(t.node.voters()) > 2 {
+		return nil // not granted
+	}
 	if !isWitnessAddress(at) {
 		return t.Transport.RequestPreVote(id, at, req, resp)
 	}
