@@ -8,13 +8,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/transport"
 	"limpet/witness/link"
 )
 
 const (
-	// slowestLine is the rate, in bytes a second, at which a leader expects its entries to reach the others at least.
-	slowestLine = 64 << 10
 	// maxImageDelay is how long a leader may take to begin an image. It flushes its database first.
 	maxImageDelay = 20 * time.Second
 	// leftBehindAfter is how long a member may apply nothing of what its leader has applied.
@@ -23,7 +22,16 @@ const (
 
 // IsLeftBehind reports whether the cluster goes on while this member applies nothing, whatever the cause. Clients that
 // wait for events should go to another member then.
-func (n *Node) IsLeftBehind() bool { return n.transport.LeftBehind() >= leftBehindAfter }
+func (n *Node) IsLeftBehind() bool {
+	stood, excused := n.transport.LeftBehind()
+	return stood >= leftBehindAfter && (stood >= leftBehindAfter+excused || !n.elector.works())
+}
+
+// works reports whether this member stores and applies the entries that it gets.
+func (e *elector) works() bool {
+	n := e.node
+	return n.raftStarted.Load() && n.DiskErr() == nil && !n.writeHangs() && n.pace.Applying() < n.hangTime()
+}
 
 // hasResigned reports whether this member must not act as the leader of raft's current term, whatever raft says: it
 // has given that term up, or other members have told it of a newer one. It stays true until raft's term changes.
@@ -70,7 +78,7 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 	n := e.node
 	committed := n.raft.CommitIndex()
 	e.commits.Note(committed, n.raft.LastIndex())
-	timeToCommit := 2*n.cfg.ElectionTimeout + time.Duration(n.logs.UnappliedBytes())*time.Second/slowestLine
+	timeToCommit := 2*n.cfg.ElectionTimeout + pace.LineTime(n.logs.UnappliedBytes())
 	isAsked := func(s Server) bool { return askWitness || !s.Witness }
 	switch opening := n.snaps.opening.Load(); {
 	case n.writeHangs():
@@ -110,10 +118,9 @@ func (e *elector) findSuccessor(term uint64, stalled time.Duration) raft.ServerI
 // answer implements transport.Config.Answer.
 func (e *elector) answer(from raft.ServerID, q transport.Question) bool {
 	n := e.node
-	works := n.raftStarted.Load() && n.DiskErr() == nil && !n.writeHangs() && n.pace.Applying() < n.hangTime()
 	isTooEarly := q.Stalled > 0 && q.Stalled <= n.pace.Patience()
 	switch {
-	case !works, isTooEarly:
+	case !e.works(), isTooEarly:
 		return false
 	case q.Kind == transport.CanFollow:
 		return true

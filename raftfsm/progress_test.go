@@ -2,10 +2,12 @@ package raftfsm
 
 import (
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/sim"
@@ -152,4 +154,37 @@ func TestMemberGetsAnImageAlthoughTheLeaderCannotFlush(t *testing.T) {
 			})
 		})
 	}
+}
+
+// slowEntries delays the entries for one member as a line of 128 KiB/s does. Heartbeats pass meanwhile.
+type slowEntries struct {
+	*raft.NetworkTransport
+	to *atomic.Uint64
+}
+
+func (s slowEntries) AppendEntries(
+	id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	if memberID(id) == s.to.Load() && len(req.Entries) > 0 {
+		time.Sleep(time.Duration(len(req.Entries[0].Data)) * time.Second / (128 << 10))
+	}
+	return s.NetworkTransport.AppendEntries(id, at, req, resp)
+}
+
+func TestMemberThatReceivesALargeEntryIsNotLeftBehind(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		var slow atomic.Uint64
+		leader, follower := newCluster(t, network, 3, func(cfg *Config) {
+			cfg.Transport = slowEntries{cfg.Transport.(*raft.NetworkTransport), &slow}
+		}).leaderAndFollower()
+		slow.Store(follower.id)
+		rev := leader.put("k", strings.Repeat("x", 1<<20))
+		leader.put("k", "small")
+		for ; follower.store.Rev() < rev; time.Sleep(10 * time.Millisecond) {
+			if follower.IsLeftBehind() {
+				t.Fatal("the member would end its watches")
+			}
+		}
+	})
 }

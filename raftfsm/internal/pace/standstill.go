@@ -5,17 +5,20 @@ import (
 	"time"
 )
 
-// maxNoteAge is how long a note counts. Without newer ones, it is unknown whether there still is work.
-const maxNoteAge = 10 * time.Second
+// LineTime returns how long so many bytes take on the slowest line that limpet is made for.
+func LineTime(bytes int) time.Duration { return time.Duration(bytes) * time.Second / (64 << 10) }
 
 // Standstill measures for how long an index has not moved although it is behind another one. It may be used
 // concurrently.
 type Standstill struct {
+	MaxAge time.Duration // of a note that still counts; 0: any
+
 	mu       sync.Mutex // guards the fields below
 	index    uint64
 	isBehind bool
 	since    time.Time // of the first note with this index that was behind
 	notedAt  time.Time
+	excused  time.Duration
 }
 
 // Note records an index and the one that it should reach.
@@ -24,7 +27,7 @@ func (s *Standstill) Note(index, goal uint64) {
 	defer s.mu.Unlock()
 	now := time.Now()
 	if !s.standsLocked(index) {
-		s.since = now
+		s.since, s.excused = now, 0
 	}
 	s.index, s.isBehind, s.notedAt = index, index < goal, now
 }
@@ -39,6 +42,21 @@ func (s *Standstill) At(index uint64) time.Duration {
 	return s.notedAt.Sub(s.since)
 }
 
+// Excuse records that the current standstill has a good reason to last so long.
+func (s *Standstill) Excuse(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.excused = max(s.excused, d)
+}
+
+// Excused returns the longest Excuse of the current standstill.
+func (s *Standstill) Excused() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.excused
+}
+
 func (s *Standstill) standsLocked(index uint64) bool {
-	return s.isBehind && index == s.index && time.Since(s.notedAt) < maxNoteAge
+	isFresh := s.MaxAge == 0 || time.Since(s.notedAt) < s.MaxAge
+	return s.isBehind && index == s.index && isFresh
 }

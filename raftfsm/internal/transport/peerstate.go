@@ -21,6 +21,7 @@ type Peer struct {
 	// a mutex, since a simulated clock stands still while a goroutine waits for one.
 	calling    chan struct{}
 	senderOnce sync.Once
+	callBytes  atomic.Int64  // of the entries in the current call
 	openImages atomic.Int32  // images on their way to the member
 	probing    atomic.Bool   // a question of the kind CanFollow is on its way
 	sendSignal chan struct{} // of capacity 1; a value makes sendDue look for something to send

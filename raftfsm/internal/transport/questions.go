@@ -21,8 +21,10 @@ import (
 // An error means no. A member of an earlier release takes a question for a heartbeat of term 1, and refuses that
 // without an error. So it says yes whenever its raft runs.
 type Question struct {
-	Kind    QuestionKind
-	Stalled time.Duration // for how long the leader has made no progress; 0 if the leader is to stay
+	Kind QuestionKind
+	// Stalled is for how long the leader has made no progress; 0 if the leader is to stay. An ordinary heartbeat has
+	// the time that the newest entries may take on the line.
+	Stalled time.Duration
 }
 
 // QuestionKind says what is asked.
@@ -96,6 +98,7 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 	}
 	switch {
 	case q.Kind == noQuestion:
+		t.behind.Excuse(q.Stalled)
 		return false
 	case q.Kind <= CanLead && t.cfg.Answer(raft.ServerID(req.ID), q):
 		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: q.padding()}}, nil)
@@ -105,5 +108,8 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 	return true
 }
 
-// LeftBehind returns for how long this member has applied nothing, although its leader has applied more.
-func (t *Transport) LeftBehind() time.Duration { return t.behind.At(t.cfg.Applied()) }
+// LeftBehind returns for how long this member has applied nothing, although its leader has applied more. excused is
+// how much of that a slow line could explain.
+func (t *Transport) LeftBehind() (stood, excused time.Duration) {
+	return t.behind.At(t.cfg.Applied()), t.behind.Excused()
+}

@@ -88,6 +88,7 @@ func New(t raft.Transport, cfg Config) *Transport {
 	wrapped := &Transport{
 		Transport: t, cfg: cfg, rpcs: make(chan raft.RPC, 1), quit: make(chan struct{}),
 		peers:  make(map[raft.ServerID]*Peer),
+		behind: pace.Standstill{MaxAge: 10 * time.Second},
 		images: imageReceiver{complete: make(chan raft.RPC), turn: make(chan struct{}, 1)},
 	}
 	wrapped.confirmer = newLeaderConfirmer(wrapped)
@@ -143,7 +144,8 @@ func (t *Transport) AppendEntries(
 			return ErrDeposed
 		}
 		began, beat := time.Now(), *req
-		*questionField(&beat) = encodeQuestion(Question{}, t.cfg.Applied())
+		note := Question{Stalled: pace.LineTime(int(p.callBytes.Load()))}
+		*questionField(&beat) = encodeQuestion(note, t.cfg.Applied())
 		err := t.Transport.AppendEntries(id, at, &beat, resp)
 		t.NoteCall(id, began, err == nil && resp.Success, err)
 		return err
@@ -199,6 +201,10 @@ func (t *Transport) sendAppend(
 	}
 	began := time.Now()
 	t.appendsSent.Add(1)
+	for _, e := range req.Entries {
+		p.callBytes.Add(int64(len(e.Data)))
+	}
+	defer p.callBytes.Store(0)
 	err := t.Transport.AppendEntries(id, at, req, resp)
 	t.NoteCall(id, began, err == nil && resp.Success, err)
 	p.noteCallTime(time.Since(began), err)
