@@ -78,7 +78,10 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 	n := e.node
 	committed := n.raft.CommitIndex()
 	e.commits.Note(committed, n.raft.LastIndex())
-	timeToCommit := 2*n.cfg.ElectionTimeout + pace.LineTime(n.logs.UnappliedBytes())
+	if e.commits.At(committed) == 0 { // later entries must not put the limit off, and one call has about a megabyte
+		e.commits.Excuse(pace.LineTime(min(n.logs.UnappliedBytes(), 2*maxBatchBytes)))
+	}
+	timeToCommit := 2*n.cfg.ElectionTimeout + e.commits.Excused()
 	isAsked := func(s Server) bool { return askWitness || !s.Witness }
 	switch opening := n.snaps.opening.Load(); {
 	case n.writeHangs():

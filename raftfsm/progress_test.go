@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"os"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -186,5 +187,33 @@ func TestMemberThatReceivesALargeEntryIsNotLeftBehind(t *testing.T) {
 				t.Fatal("the member would end its watches")
 			}
 		}
+	})
+}
+
+// droppingTransport drops the entries that one member sends, and lets all questions pass.
+type droppingTransport struct {
+	*raft.NetworkTransport
+	from *atomic.Uint64
+}
+
+func (l droppingTransport) AppendEntries(
+	id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	if memberID(raft.ServerID(req.ID)) == l.from.Load() && len(req.Entries) > 0 {
+		time.Sleep(callTimeout)
+		return os.ErrDeadlineExceeded
+	}
+	return l.NetworkTransport.AppendEntries(id, at, req, resp)
+}
+
+func TestLeaderThatCommitsNothingHandsOverUnderLoad(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		var bad atomic.Uint64
+		leader, follower := newCluster(t, network, 3, func(cfg *Config) {
+			cfg.Transport = droppingTransport{cfg.Transport.(*raft.NetworkTransport), &bad}
+		}).leaderAndFollower()
+		bad.Store(leader.id)
+		follower.wantWriteSoon(strings.Repeat("x", 80<<10))
 	})
 }
