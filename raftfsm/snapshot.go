@@ -111,11 +111,6 @@ func (m *manifestStore) Create(version raft.SnapshotVersion, index, term uint64,
 
 // List implements raft.SnapshotStore.
 func (m *manifestStore) List() ([]*raft.SnapshotMeta, error) {
-	if m.current.Load() == nil {
-		if err := m.read(); err != nil {
-			return nil, err
-		}
-	}
 	if meta := m.newest().SnapshotMeta; meta.Index > 0 { // a manifest may have only Image
 		return []*raft.SnapshotMeta{&meta}, nil
 	}
@@ -174,11 +169,8 @@ func (m *manifestStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if in, err := readManifest(filepath.Join(m.dir, incomingName)); err == nil && in.ID == id {
 		return &in.SnapshotMeta, io.NopCloser(strings.NewReader("")), nil
 	}
-	metas, err := m.List()
-	if err != nil {
-		return nil, nil, err
-	}
-	if len(metas) == 0 || metas[0].ID != id {
+	meta := m.newest().SnapshotMeta
+	if meta.ID != id {
 		return nil, nil, fmt.Errorf("raftfsm: snapshot %s does not exist", id)
 	}
 	m.opening.CompareAndSwap(nil, new(time.Now()))
@@ -196,8 +188,8 @@ func (m *manifestStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		_, err := pr.Read(make([]byte, 1))
 		return nil, nil, err
 	}
-	metas[0].Size = n
-	return metas[0], pr, nil
+	meta.Size = n
+	return &meta, pr, nil
 }
 
 // manifestSink writes a manifest. For the image of another member, raft writes one byte to it: the transport has

@@ -111,8 +111,8 @@ func TestManifestRefuses(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(m.dir, manifestName), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.List(); err == nil || !strings.Contains(err.Error(), manifestName) {
-		t.Errorf("List of a damaged manifest: %v, want an error that names it", err)
+	if err := m.read(); err == nil || !strings.Contains(err.Error(), manifestName) {
+		t.Errorf("read of a damaged manifest: %v, want an error that names it", err)
 	}
 	if _, _, err := m.Open("1-5"); err == nil {
 		t.Error("a damaged manifest can be opened")

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -149,9 +150,9 @@ func TestLogIsBounded(t *testing.T) {
 		if limit := bound + 3*int64(raftlog.SegmentBytes); most > limit {
 			t.Errorf("the log had %d KiB of files, want at most %d", most>>10, limit>>10)
 		}
-		metas, err := (&manifestStore{dir: m.cfg.Dir, store: m.store}).List()
-		if err != nil || len(metas) != 1 || metas[0].Index > m.store.Durable() {
-			t.Errorf("manifest %+v, %v; want one at most at %d", metas, err, m.store.Durable())
+		man, err := readManifest(filepath.Join(m.cfg.Dir, manifestName))
+		if err != nil || man.Index == 0 || man.Index > m.store.Durable() {
+			t.Errorf("manifest %+v, %v; want one at most at %d", man, err, m.store.Durable())
 		}
 		hash := m.hash()
 		m.stop()
