@@ -269,6 +269,7 @@ func cutAtMarker(data []byte) []byte {
 func (r *trial) repair(end func(*board), pattern string, edit func([]byte) []byte) []task {
 	b := cmp.Or(r.second, r.first)
 	r.addUnfit(b, 1)
+	r.needsLog = isSole(r.shape)
 	r.damageMarker(b, end, pattern, edit)
 	isWhole := until("repair", func() bool { return r.isRepaired(b) })
 	return []task{

@@ -45,9 +45,6 @@ type sweepCounts struct {
 // TestSweep runs each scenario on each shape without a fault, to list its points. Then it runs the scenario again for
 // each point and each fault.
 func TestSweep(all *testing.T) {
-	if *oneIn == 0 {
-		all.Skip("give -one-in")
-	}
 	counts := &sweepCounts{places: make(map[string]bool)}
 	for _, sc := range scenarios {
 		for _, sh := range sweepShapes {

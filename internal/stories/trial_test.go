@@ -54,6 +54,7 @@ type trial struct {
 	// The leader at the beginning, and two of its followers. Those are nil if the shape has too few.
 	first, second, third *board
 	needsImage           *board // it began behind the log of the leader; may be nil
+	needsLog             bool   // it has the only good copy of a row, which a flood would trim away
 	tasks                []task // that are not done yet
 
 	mu      sync.Mutex        // guards the fields below
@@ -236,8 +237,7 @@ func (r *trial) observe(hit *strike) {
 	if r.fault.lasts {
 		end = hit.time.Add(observeTime)
 	}
-	fillsMemory := r.fault.lasts && r.fault != switchOff && hit.at.IsOnDisk() && r.hasTwoDisks && !isInLog(hit.at)
-	if fillsMemory && hit.board != nil && hit.board.member != nil {
+	if r.needsFlood(hit) {
 		r.flood(r.contact())
 		r.flood(r.contact())
 	}
@@ -256,4 +256,11 @@ func (r *trial) observe(hit *strike) {
 		b.stop()
 		r.start(b)
 	}
+}
+
+// needsFlood reports whether only the disk of a database is bad. That shows when the member's memory is full.
+func (r *trial) needsFlood(hit *strike) bool {
+	isAtMember := hit.board != nil && hit.board.member != nil
+	isAtDatabase := r.hasTwoDisks && hit.at.IsOnDisk() && !isInLog(hit.at)
+	return r.fault.lasts && r.fault != switchOff && isAtMember && isAtDatabase && !r.needsLog
 }
