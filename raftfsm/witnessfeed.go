@@ -14,6 +14,8 @@ import (
 )
 
 const (
+	// witnessProbePause is the time between two tests of the line with a large packet, while a board is away.
+	witnessProbePause = 10 * time.Second
 	// witnessIdleHeartbeat is the time between two heartbeats to a witness that is not needed.
 	witnessIdleHeartbeat = 2 * time.Second
 	// witnessTrimPause and witnessIdlePause are the least times between two new bases of a witness: if it has
@@ -53,6 +55,7 @@ type witnessFeed struct {
 	// The fields below are only for the goroutine of run.
 	inStep       bool      // the logs were compared, and no request has failed since
 	base         uint64    // the newest base that the witness is known to have
+	probed       time.Time // when a large packet has last come back
 	baseSet      time.Time // when this feed last tried to set one
 	boardsStored uint64
 	boardsMoved  time.Time // when the boards last had all entries, or stored more
@@ -180,9 +183,15 @@ func (f *witnessFeed) step() (sent bool, err error) {
 	switch {
 	case needed && commit > match:
 		return true, f.setBase(base)
-	case wereAway != f.boardsAway.Load():
+	case boards.enough && !boards.answer && time.Since(f.probed) > witnessProbePause:
 		// The boards may be away because this member's line drops large packets. Then it must lose the witness, too.
-		return true, f.call(link.Request{Op: link.Heartbeat, Data: make([]byte, transport.ProbeBytes)})
+		err := f.call(link.Request{Op: link.Heartbeat, Data: make([]byte, transport.ProbeBytes)})
+		if err == nil {
+			f.probed = time.Now()
+		}
+		return true, err
+	case wereAway != f.boardsAway.Load():
+		return true, f.call(link.Request{Op: link.Heartbeat})
 	case base > f.base && base >= f.log.snaps.index.Load() && time.Since(f.baseSet) > basePause(c):
 		return true, f.setBase(base) // the term of an entry before the snapshot may not be known any more
 	case needed && last > match:
