@@ -35,6 +35,8 @@ type scenario struct {
 	// prepare runs before any point is visited, and returns the procedure.
 	prepare func(*trial) []task
 
+	reaches string // a part of the name of a point; without that, the scenario no longer tests what it should
+
 	warmUp                  time.Duration // before the clients start
 	needsToken, needsBackup bool
 }
@@ -53,11 +55,11 @@ var scenarios = []scenario{
 	{name: "grow", fits: isSole, prepare: (*trial).grow, needsToken: true},
 	{name: "remove-leader", fits: hasFollower, prepare: (*trial).removeLeader, warmUp: connectedTime},
 	{name: "remove-other", fits: hasFollower, prepare: (*trial).removeOther, warmUp: connectedTime},
-	{name: "adopt", fits: anyShape, prepare: (*trial).adopt},
-	{name: "repair-row", fits: anyShape, prepare: (*trial).repairRow},
-	{name: "repair-database", fits: hasFollower, prepare: (*trial).repairDatabase},
-	{name: "repair-log", fits: hasFollower, prepare: (*trial).repairLog},
-	{name: "compact", fits: anyShape, prepare: (*trial).compactAll},
+	{name: "adopt", fits: anyShape, prepare: (*trial).adopt, reaches: "image"},
+	{name: "repair-row", fits: anyShape, prepare: (*trial).repairRow, reaches: "mend"},
+	{name: "repair-database", fits: hasFollower, prepare: (*trial).repairDatabase, reaches: "damage.json"},
+	{name: "repair-log", fits: hasFollower, prepare: (*trial).repairLog, reaches: "damage.json"},
+	{name: "compact", fits: anyShape, prepare: (*trial).compactAll, reaches: "trim"},
 	{name: "rotate", fits: anyShape, prepare: (*trial).rotate, needsToken: true},
 	{name: "hand-over", fits: hasFollower, prepare: (*trial).handOver},
 	{name: "backup", fits: anyShape, prepare: (*trial).ship, needsBackup: true},

@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -61,6 +62,9 @@ func TestSweep(all *testing.T) {
 
 func sweep(t *testing.T, sc scenario, sh shape, counts *sweepCounts) {
 	points := runTrial(t, sc, sh, visit{}, nil).visits
+	if !slices.ContainsFunc(points, func(v visit) bool { return strings.Contains(v.place, sc.reaches) }) {
+		t.Errorf("the scenario has reached no point with %q in its name", sc.reaches)
+	}
 	counts.points += len(points)
 	wanted := regexp.MustCompile(*onlyCases)
 	for _, at := range points {
