@@ -105,22 +105,22 @@ e2e-long: ## all scenarios of e2e/hosts, on limpet and on etcd, and more request
 	cd e2e && E2E_SEEDS=40 $(GO) test -count=1 -timeout 60m -v -run SideBySide .
 
 sim: ## seeded stories on whole members in simulated time: SEEDS=N of them, or SEED=N for one, RUNS=N times
-	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run TestStories ./internal/stories \
+	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run TestStories ./internal/testbed/stories \
 		-first-seed=$(or $(SEED),1) -seeds=$(or $(SEEDS),$(if $(SEED),1,1000))
 
 sim-broken: ## the stories must find the fault of each build that is broken on purpose
-	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/stories -broken
+	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/testbed/stories -broken
 
 sweep: ## each fault at each point of short procedures: SCENARIO=, CASE= (regular expressions) or ONE_IN=N for some, SEED=N for others
-	cd internal/stories && $(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestSweep/$(SCENARIO)' \
+	cd internal/testbed/stories && $(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestSweep/$(SCENARIO)' \
 		-cases='$(CASE)' -one-in=$(or $(ONE_IN),1) -sweep-seed=$(or $(SEED),1) -write-limit=5s
 
 damage: ## damaged files on whole members in simulated time: SEEDS=N for more, ONE_IN=N or CASE=NAME for some; read errors need root
-	cd internal/damagematrix && $(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestMatrix/$(CASE)' \
+	cd internal/testbed/damagematrix && $(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestMatrix/$(CASE)' \
 		-one-in=$(or $(ONE_IN),1) -seeds=$(or $(SEEDS),1) -thorough $(if $(CASE),-logs)
 
 damage-broken: ## the matrix must find the fault of each build whose checks are broken on purpose
-	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/damagematrix -broken
+	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/testbed/damagematrix -broken
 
 chaos: ## etcd's robustness checks while members die and lines are cut: SEED=N for one run, MINUTES=M for many from there on
 	cd e2e/chaos && E2E_SEED="$(SEED)" E2E_MINUTES="$(MINUTES)" $(GO) test -parallel 6 -count=1 -v \

@@ -74,7 +74,9 @@ var allowedImports = []importRule{
 	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile"}},
 	{"cli/printer", []string{"internal/fileutil"}},
 	{"cli/cmdline", []string{"internal/fileutil", "internal/plural"}},
-	{"internal/membertest", []string{"internal/sim", "server", "server/servertest", "login", "testtime"}},
+	{"internal/testbed/membertest", []string{
+		"internal/testbed/sim", "server", "server/servertest", "login", "testtime",
+	}},
 	{"server", []string{
 		"internal/bugreport", "internal/events", "server/internal/notify",
 		"internal/diskalarm",
@@ -166,11 +168,11 @@ var allowedImports = []importRule{
 	}},
 	{"raftfsm/internal/entry/entrytest", []string{"raftfsm/internal/entry", "txn", "v2tree"}},
 	{"raftfsm/internal/entry", []string{"txn"}},
-	{"internal/stories", nil},
-	{"internal/damagematrix", nil},
-	{"internal/brokenbuild", nil},
-	{"internal/damage/damagetest", nil},
-	{"internal/sim", []string{"witness/link", "internal/localnet", "testtime"}},
+	{"internal/testbed/stories", nil},
+	{"internal/testbed/damagematrix", nil},
+	{"internal/testbed/brokenbuild", nil},
+	{"internal/testbed/damagetest", nil},
+	{"internal/testbed/sim", []string{"witness/link", "internal/localnet", "testtime"}},
 	{"witness/link", []string{"internal/wait"}},
 	{"watch", []string{"sqlstore", "internal/wait", "internal/invariants"}},
 	{"internal/kubeservers", []string{"sqlstore"}},
@@ -203,7 +205,7 @@ var allowedImports = []importRule{
 	{"sqlstore/internal/sqlite", nil},
 	{"sqlstore/internal/walindex", nil},
 	{"internal/kubelease", nil},
-	{"internal/kubelease/kubeleasetest", nil},
+	{"internal/testbed/kubeleasetest", nil},
 	{"internal/encryption", nil},
 	{"internal/snapshotcall", nil},
 	{"internal/events", []string{"internal/damage", "internal/wait"}},
@@ -233,7 +235,7 @@ var restrictedImports = []struct {
 	{"github.com/hashicorp/raft", []string{
 		"raftfsm", "raftfsm/internal/raftlog", "raftfsm/internal/transport", "server",
 	}},
-	{"github.com/hashicorp/memberlist", []string{"discovery", "internal/sim"}},
+	{"github.com/hashicorp/memberlist", []string{"discovery", "internal/testbed/sim"}},
 	{"github.com/hashicorp/raft-wal", nil},
 	{"modernc.org/sqlite", []string{"sqlstore", "sqlstore/internal/sqlite", "sqlstore/internal/walindex", "migrate"}},
 	{"modernc.org/libc", []string{"sqlstore/internal/sqlite", "sqlstore/internal/walindex"}},
@@ -467,7 +469,8 @@ func TestImportsOfNewPackagesAreInternal(t *testing.T) {
 
 // isForTests reports whether only tests may use a package.
 func isForTests(pkg string) bool {
-	return strings.HasSuffix(pkg, "test") || strings.HasPrefix(path.Base(pkg), "test") || within(pkg, "internal/sim")
+	return strings.HasSuffix(pkg, "test") || strings.HasPrefix(path.Base(pkg), "test") ||
+		within(pkg, "internal/testbed")
 }
 
 // TestImportsOfTheProductHaveNoTestCode checks that only tests and their helpers import helpers of tests.

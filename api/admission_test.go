@@ -19,8 +19,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/api"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/testtime"
 )

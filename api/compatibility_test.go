@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 )
 
 // tableRow is a row of a table in docs/compatibility.md.

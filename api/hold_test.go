@@ -11,9 +11,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/internal/kubelease/kubeleasetest"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/kubeleasetest"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 )
 
 // settled is a time after which the members know each other's settings, and a new leader holds writes.

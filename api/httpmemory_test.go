@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
 

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/sqlstore"
 	"limpet/txn"
 )

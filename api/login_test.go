@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"limpet/api"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 )
 
 // TestPasswordGuessesAreDelayed checks that a client that guesses passwords has to wait, even if it sends

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"limpet/api/recipepb"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // encrypt restarts the first member with a new key, and returns its recovery key.

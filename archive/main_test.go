@@ -18,7 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"limpet/backup"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/sqlstore"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // object is an object in the answers of a test's store.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // TestDraft checks that a draft is removed, or gets its name when it is complete, and only replaces a file if

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"limpet/internal/encryption"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 func newKey(t testing.TB) (public string, keys encryption.RecoveryKeys) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // TestFolderSpellings checks that slashes and dots around the folder do not matter: snapshots that were

@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"go.uber.org/goleak"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/sqlstore"
 	"limpet/txn"
 )

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // testStore is a bucket at a store that keeps uploaded objects. The test can change its answers. Nobody may

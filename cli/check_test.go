@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"limpet/cli/cmdline"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
 

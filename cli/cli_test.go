@@ -9,7 +9,7 @@ import (
 
 	"limpet/api"
 	"limpet/cli/serverflags"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 )

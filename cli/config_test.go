@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"limpet/cli/connect"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 const someToken = "0123456789abcdef0123456789abcdef"

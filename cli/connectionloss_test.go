@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

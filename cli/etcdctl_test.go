@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server/servertest"
 	"limpet/testtime"
 )

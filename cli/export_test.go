@@ -8,7 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // enableAuth enables authentication, with a user alice who may use the keys below /app/.

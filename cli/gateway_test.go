@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server/servertest"
 	"limpet/testtime"
 )

@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"limpet/cli/cmdline"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/testtime"
 )

@@ -10,7 +10,7 @@ import (
 
 	_ "modernc.org/sqlite" // the driver, whose name is sqlite
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 func TestImportAndExportRefuse(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"limpet/certs/certtest"
 	"limpet/cli/connect"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 	"limpet/testtime"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 )
 
 // k3sRoot gives k3s its usual files below a temporary folder, and returns that folder.

@@ -11,7 +11,7 @@ import (
 	"limpet/certs/certtest"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server/servertest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"limpet/cli/connect"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 func TestRemoteAddressIsNeverAPath(t *testing.T) {

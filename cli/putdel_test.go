@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"limpet/cli/cmdline"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 func TestPutAndDel(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 	"limpet/testtime"

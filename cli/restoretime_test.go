@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 func TestRestoreAtATime(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"limpet/cli/internal/logging"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // logLines returns the lines that a logger writes to a file.

@@ -15,7 +15,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/connect"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 	"limpet/testtime"

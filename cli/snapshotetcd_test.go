@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
 

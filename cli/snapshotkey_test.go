@@ -12,7 +12,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
 

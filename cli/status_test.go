@@ -16,7 +16,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/events"
 	"limpet/internal/finding"
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 )
 
 // board is a healthy member, ill has an alarm, and gone does not answer.

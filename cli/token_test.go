@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 const aToken = "000102030405060708090a0b0c0d0e0f"

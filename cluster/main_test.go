@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/sqlstore"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"limpet/internal/localnet"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/peer"
 	"limpet/testtime"
 )

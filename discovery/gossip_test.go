@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"limpet/internal/localnet"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/internal/wait"
 	"limpet/testtime"
 )

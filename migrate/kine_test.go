@@ -13,7 +13,7 @@ import (
 
 	"modernc.org/sqlite"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/sqlstore"
 	"limpet/txn"
 )

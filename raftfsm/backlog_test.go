@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/sqlstore"
 	"limpet/testtime"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/raftlog"

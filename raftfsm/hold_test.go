@@ -12,8 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/kubelease"
-	"limpet/internal/kubelease/kubeleasetest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/kubeleasetest"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 	"limpet/txn"

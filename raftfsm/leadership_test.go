@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/transport"
 	"limpet/testtime"
 )

@@ -13,7 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/goleak"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/entry/entrytest"
 	"limpet/sqlstore"
 	"limpet/testtime"

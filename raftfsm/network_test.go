@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // The ports of a member in the simulated network, and the time for one call of raft, as in package server.

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/transport"
 	"limpet/sqlstore"
 )

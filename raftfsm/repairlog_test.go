@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"limpet/internal/damage"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/testtime"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // countingTransport counts how often each entry is sent.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 func TestLeaderOfTwoAppliesNothingAlone(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/testtime"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"limpet/auth"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/entry"
 	"limpet/testtime"
 	"limpet/txn"

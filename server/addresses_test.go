@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 )
 

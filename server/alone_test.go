@@ -13,7 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/testlog"
 	"limpet/testtime"

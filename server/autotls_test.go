@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // TestAutoTLSWithoutToken checks that --auto-tls works for clients without a token, when the members use

@@ -11,7 +11,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 	"limpet/witness"
 )

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"limpet/internal/fileutil"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/testtime"
 )

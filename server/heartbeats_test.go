@@ -9,7 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/internal/kubelease/kubeleasetest"
+	"limpet/internal/testbed/kubeleasetest"
 	"limpet/sqlstore"
 )
 

@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/cluster"
-	"limpet/internal/kubelease/kubeleasetest"
+	"limpet/internal/testbed/kubeleasetest"
 	"limpet/sqlstore"
 )
 

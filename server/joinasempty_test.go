@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"limpet/internal/damage"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/testtime"
 )

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // TestStockHostnames checks which host names count as the default name of an image for boards.

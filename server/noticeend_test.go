@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"limpet/archive"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/peer"
 	"limpet/testtime"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"limpet/cluster"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 )
 

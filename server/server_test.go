@@ -22,7 +22,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/login"
 	"limpet/server/clientport"
 	"limpet/server/datadir"

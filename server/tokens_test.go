@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/peer"
 	"limpet/server/datadir"
 	"limpet/testlog"

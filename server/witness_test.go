@@ -12,7 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server/servertest"
 	"limpet/testtime"
 	"limpet/witness"

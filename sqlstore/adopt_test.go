@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

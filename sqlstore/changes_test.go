@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // changeLines returns a line for each change that Changes returns.

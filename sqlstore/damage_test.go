@@ -17,7 +17,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/internal/wait"
 	"limpet/testtime"
 )

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // TestReplaceFile checks that a database with wrong content can be replaced by an older one,

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // TestSetChecksumsKeepsTheContent changes the schema in both directions, between writes and compactions.

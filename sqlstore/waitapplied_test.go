@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/sqlstore"
 	"limpet/v2tree"
 )

@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/sqlstore"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/kubelease/kubeleasetest"
+	"limpet/internal/testbed/kubeleasetest"
 	"limpet/sqlstore"
 )
 

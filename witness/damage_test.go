@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"limpet/internal/damage"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 	"limpet/trust"
 	"limpet/witness/link"

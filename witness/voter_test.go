@@ -15,7 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"limpet/internal/damage"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 	"limpet/witness/link"
 )

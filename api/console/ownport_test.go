@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 	"limpet/server"
 	"limpet/server/servertest"
 )

@@ -16,8 +16,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 	"limpet/server"
 	"limpet/server/datadir"
 	"limpet/server/servertest"

@@ -13,8 +13,8 @@ import (
 	"github.com/gorilla/websocket"
 
 	"limpet/api/recipepb"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"limpet/api/ops"
 	"limpet/cluster"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm"
 	"limpet/testlog"
 )

@@ -14,8 +14,8 @@ import (
 
 	"limpet/certs"
 	"limpet/certs/certtest"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 )
 
 const (

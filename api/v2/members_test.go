@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 )
 
 // v2API calls the pages of a member's v2 API that take JSON.

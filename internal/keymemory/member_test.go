@@ -22,8 +22,8 @@ import (
 	"limpet/api/recipepb"
 	"limpet/cluster"
 	"limpet/internal/keymemory"
-	. "limpet/internal/membertest"
-	"limpet/internal/sim"
+	. "limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
 

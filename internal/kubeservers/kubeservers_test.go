@@ -13,8 +13,8 @@ import (
 	"limpet/api/ops"
 	"limpet/cluster"
 	"limpet/internal/kubeservers"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 )
 
 // node returns the part of a Node that has k3s's arguments.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // writeState writes a database and a raft log whose content is text.

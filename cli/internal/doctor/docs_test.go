@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 )
 
 // TestManualHasAllFindings compares the IDs in the code with those in the tables of docs/doctor.md.

@@ -17,7 +17,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/damage"
 	"limpet/internal/finding"
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 	"limpet/server"
 	"limpet/server/datadir"
 	"limpet/server/servertest"

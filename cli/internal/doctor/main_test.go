@@ -17,8 +17,8 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/witnesscli"
 	"limpet/cli/serverflags"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/servertest"
 )

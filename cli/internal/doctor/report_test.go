@@ -14,7 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/cli/serverflags"
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 	"limpet/server"
 	"limpet/server/servertest"
 	"limpet/testtime"

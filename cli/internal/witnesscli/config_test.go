@@ -10,7 +10,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/program"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 func runConfig(file string, args ...string) (string, error) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/systemd"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // fillsSegment has the sizes of large records, after which a segment that grows begins.

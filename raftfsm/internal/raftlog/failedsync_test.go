@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 const page = 4096

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // TestEitherFileMendsTheOther damages each part of either file. The term and the vote must stay the newest ones.

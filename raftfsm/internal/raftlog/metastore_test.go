@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // smallSegment is so small that a few entries fill a segment.

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/entry/entrytest"
 )

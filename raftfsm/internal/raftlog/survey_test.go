@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 var firstSegment = segmentInfo{BaseIndex: 1, MinIndex: 1, Codec: entryCodec}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // TestNoGapInTheLog checks that raft cannot write entries after a gap. The missing ones would be

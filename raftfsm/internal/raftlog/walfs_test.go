@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 const testSegment = 64 << 10

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // TestStuckMember checks that Stuck is set only for a member that does not come closer to the

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"limpet/internal/events"
 	"limpet/internal/finding"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/internal/wait"
 )
 

@@ -16,7 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 	"limpet/server/datadir"
 )
 

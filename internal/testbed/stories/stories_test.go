@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 var (

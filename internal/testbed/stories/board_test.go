@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"limpet/cluster"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/witness"
 )

@@ -7,7 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/internal/kubelease/kubeleasetest"
+	"limpet/internal/testbed/kubeleasetest"
 )
 
 // renewLease renews a Kubernetes Lease at one board until ctx ends, so that the leader holds writes during the faults.

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"text/tabwriter"
 
-	"limpet/internal/damage/damagetest"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/damagetest"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 )
 
 var (

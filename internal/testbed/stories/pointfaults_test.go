@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // pointFault is what the sweep does to the machine that has reached a point.

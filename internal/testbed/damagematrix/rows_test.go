@@ -16,7 +16,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
-	"limpet/internal/damage/damagetest"
+	"limpet/internal/testbed/damagetest"
 	"limpet/server/datadir"
 )
 

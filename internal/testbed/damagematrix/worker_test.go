@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/damage/damagetest"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/damagetest"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 

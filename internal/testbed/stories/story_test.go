@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/testlog"
 	"limpet/trust"

@@ -15,7 +15,7 @@ import (
 // Build is limpet with one change, by which it breaks a promise.
 type Build struct {
 	Name     string
-	File     string // relative to the repository; the test's package must be two folders below that
+	File     string // relative to the repository; the test's package must be three folders below that
 	Old, New string // Old must be in the file exactly once
 }
 
@@ -28,7 +28,7 @@ func (b Build) Check(t *testing.T) {
 // source returns the path of the file, and its changed content.
 func (b Build) source(t *testing.T) (path, changed string) {
 	t.Helper()
-	path, err := filepath.Abs(filepath.Join("..", "..", b.File))
+	path, err := filepath.Abs(filepath.Join("..", "..", "..", b.File))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/brokenbuild"
+	"limpet/internal/testbed/brokenbuild"
 )
 
 var broken = flag.Bool("broken", false, "compile each broken build, and run the matrix on it")

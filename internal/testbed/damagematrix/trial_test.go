@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"limpet/internal/damage/damagetest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/damagetest"
+	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 )
 
 // loseEntries cuts the end off a follower's log, before any client runs. The leader may still count what that member

@@ -28,7 +28,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 	"limpet/login"
 	"limpet/server"
 	"limpet/server/servertest"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 )
 
 // stallAlone stalls the disk of one member of a healthy cluster. Its clients must not notice. Then the stall ends, or

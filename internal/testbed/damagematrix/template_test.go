@@ -13,9 +13,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/damage"
-	"limpet/internal/damage/damagetest"
-	"limpet/internal/membertest"
-	"limpet/internal/sim"
+	"limpet/internal/testbed/damagetest"
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 var (

@@ -13,7 +13,7 @@ import (
 	"limpet/archive"
 	"limpet/auth"
 	"limpet/backup"
-	"limpet/internal/membertest"
+	"limpet/internal/testbed/membertest"
 	"limpet/server"
 	"limpet/sqlstore"
 	"limpet/txn"

@@ -3,7 +3,7 @@ package stories
 import (
 	"time"
 
-	"limpet/internal/sim"
+	"limpet/internal/testbed/sim"
 )
 
 // roles waits for a leader, and returns it and the other members.
