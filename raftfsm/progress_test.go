@@ -157,19 +157,21 @@ func TestMemberGetsAnImageAlthoughTheLeaderCannotFlush(t *testing.T) {
 	}
 }
 
-// slowEntries delays the entries for one member as a line of 128 KiB/s does. Heartbeats pass meanwhile.
-type slowEntries struct {
+// badLine passes each call with entries to carry, which may delay it or fail. Heartbeats and questions pass.
+type badLine struct {
 	*raft.NetworkTransport
-	to *atomic.Uint64
+	carry func(to uint64, bytes int) error
 }
 
-func (s slowEntries) AppendEntries(
+func (l badLine) AppendEntries(
 	id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	if memberID(id) == s.to.Load() && len(req.Entries) > 0 {
-		time.Sleep(time.Duration(len(req.Entries[0].Data)) * time.Second / (128 << 10))
+	if len(req.Entries) > 0 {
+		if err := l.carry(memberID(id), len(req.Entries[0].Data)); err != nil {
+			return err
+		}
 	}
-	return s.NetworkTransport.AppendEntries(id, at, req, resp)
+	return l.NetworkTransport.AppendEntries(id, at, req, resp)
 }
 
 func TestMemberThatReceivesALargeEntryIsNotLeftBehind(t *testing.T) {
@@ -177,7 +179,12 @@ func TestMemberThatReceivesALargeEntryIsNotLeftBehind(t *testing.T) {
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		var slow atomic.Uint64
 		leader, follower := newCluster(t, network, 3, func(cfg *Config) {
-			cfg.Transport = slowEntries{cfg.Transport.(*raft.NetworkTransport), &slow}
+			cfg.Transport = badLine{cfg.Transport.(*raft.NetworkTransport), func(to uint64, bytes int) error {
+				if to == slow.Load() {
+					time.Sleep(time.Duration(bytes) * time.Second / (128 << 10))
+				}
+				return nil
+			}}
 		}).leaderAndFollower()
 		slow.Store(follower.id)
 		rev := leader.put("k", strings.Repeat("x", 1<<20))
@@ -190,28 +197,18 @@ func TestMemberThatReceivesALargeEntryIsNotLeftBehind(t *testing.T) {
 	})
 }
 
-// droppingTransport drops the entries that one member sends, and lets all questions pass.
-type droppingTransport struct {
-	*raft.NetworkTransport
-	from *atomic.Uint64
-}
-
-func (l droppingTransport) AppendEntries(
-	id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
-) error {
-	if memberID(raft.ServerID(req.ID)) == l.from.Load() && len(req.Entries) > 0 {
-		time.Sleep(callTimeout)
-		return os.ErrDeadlineExceeded
-	}
-	return l.NetworkTransport.AppendEntries(id, at, req, resp)
-}
-
 func TestLeaderThatCommitsNothingHandsOverUnderLoad(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		var bad atomic.Uint64
 		leader, follower := newCluster(t, network, 3, func(cfg *Config) {
-			cfg.Transport = droppingTransport{cfg.Transport.(*raft.NetworkTransport), &bad}
+			cfg.Transport = badLine{cfg.Transport.(*raft.NetworkTransport), func(uint64, int) error {
+				if cfg.MemberID != bad.Load() {
+					return nil
+				}
+				time.Sleep(callTimeout)
+				return os.ErrDeadlineExceeded
+			}}
 		}).leaderAndFollower()
 		bad.Store(leader.id)
 		follower.wantWriteSoon(strings.Repeat("x", 80<<10))
