@@ -144,6 +144,7 @@ func (s *Server) openDir(context.Context) (err error) {
 		return err
 	}
 	s.life.closeAt(stepCloseFiles, s.dir.Close)
+	s.life.callAt(stepCloseFiles, s.damage.Save)
 	mendErr := s.dir.MendFiles(s.damage)
 	if s.dir.LostIdentity() != nil {
 		return nil // see enterCluster

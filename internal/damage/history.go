@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"limpet/internal/point"
@@ -49,7 +50,8 @@ type History struct {
 	path string
 	log  *slog.Logger
 
-	fileMu point.Mutex // held while the file is written; locked before mu
+	fileMu    point.Mutex // held while the file is written; locked before mu
+	isUnsaved atomic.Bool // the last write of the file has failed
 
 	mu      sync.Mutex // guards the fields below
 	summary Summary
@@ -153,8 +155,12 @@ func (h *History) update(change func(*Summary) bool) bool {
 	if err == nil {
 		err = safefile.Write(h.path, Seal(data))
 	}
+	h.isUnsaved.Store(err != nil)
 	if err != nil {
-		h.log.Warn("the count of damage will be lost at the next start", "error", err)
+		h.log.Warn("the count of damage may be lost at the next start", "error", err)
 	}
 	return true
 }
+
+// Save writes the file again if its last write has failed. A member calls it when it stops.
+func (h *History) Save() { h.update(func(*Summary) bool { return h.isUnsaved.Load() }) }

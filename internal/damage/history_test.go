@@ -124,3 +124,16 @@ func TestCopiedCardBeginsAnew(t *testing.T) {
 	must(t, os.WriteFile(cid, []byte("1b53\n"), 0o600))
 	wantCounts(t, OpenHistory(dir, quiet), 0, 0, 1)
 }
+
+func TestSaveRepeatsAFailedWrite(t *testing.T) {
+	dir, log := filepath.Join(t.TempDir(), "missing"), slog.New(slog.DiscardHandler)
+	h := OpenHistory(dir, log)
+	h.Found("limpet.db", errors.New("a row has changed"))
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	h.Save()
+	if got := OpenHistory(dir, log).Summary(); got.Found != 1 {
+		t.Errorf("got %+v, want one finding", got)
+	}
+}
