@@ -162,7 +162,7 @@ func (n *Node) openAll() error {
 	n.cfg.OnEffects(txn.Effects{Leases: leaseChanges(nil, n.fsm.state.Leases())})
 	n.logs.Hooks = raftlog.Hooks{
 		BeforeStoring: n.transport.SendWhileStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
-		OnBroken: n.cfg.OnBroken, NeededAbove: n.transport.NeededAbove, StoreAgain: n.mustStoreAgain,
+		OnBroken: n.cfg.OnBroken, NeededAbove: n.neededAbove, StoreAgain: n.mustStoreAgain,
 	}
 	if !n.logs.Unsynced() { // entries that a power cut could still remove must not get into the database
 		if err := n.trimmer.trimAtStart(); err != nil {

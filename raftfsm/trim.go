@@ -93,3 +93,12 @@ func (t *trimmer) run(ctx context.Context, r *raft.Raft) {
 		}
 	}
 }
+
+// neededAbove implements raftlog.Hooks.NeededAbove. The log of a sole member may have the only good copy of a damaged
+// row, so it stays until the repair.
+func (n *Node) neededAbove() (index uint64, ok bool) {
+	if len(n.Membership().Boards()) <= 1 && len(n.cfg.Damage.Summary().Unrepaired) > 0 {
+		return 0, true
+	}
+	return n.transport.NeededAbove()
+}

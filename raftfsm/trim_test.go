@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/damage"
 	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/testtime"
@@ -203,5 +205,40 @@ func TestStartTakesNoTermFromBelowAnImage(t *testing.T) {
 	)
 	if got := snaps.newest(); err != nil || got.Index != 0 || got.Image != 1 {
 		t.Errorf("got %+v, %v; want the manifest as it was", got, err)
+	}
+}
+
+// TestSoleMemberKeepsItsLogForARepair matters since the log may have the only good copy of a damaged row.
+func TestSoleMemberKeepsItsLogForARepair(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(m *member, write func(mib int)){
+		"the repair": func(m *member, write func(int)) {
+			m.cfg.Damage.Repaired("limpet.db", "")
+			write(1)
+		},
+		"four times its bound": func(_ *member, write func(int)) { write(2) },
+	} {
+		sim.Run(t, func(t *testing.T, _ *sim.Network) {
+			history := damage.OpenHistory(sim.TempDir(t), slog.New(slog.DiscardHandler))
+			history.Found("limpet.db", errors.New("a row has changed"))
+			small := func(c *Config) { c.MaxLogBytes, c.Damage = 1<<20, history }
+			m := start(t, sim.TempDir(t), small)
+			write := func(mib int) {
+				for range 8 * mib {
+					m.put("k", strings.Repeat("x", 128<<10))
+					synctest.Wait()
+				}
+			}
+			write(3)
+			m.stop()
+			m = start(t, m.dir, small)
+			if first := must(m.logs.FirstIndex()); first != 1 {
+				t.Errorf("before %s, the log begins at %d, want 1", name, first)
+			}
+			end(m, write)
+			if must(m.logs.FirstIndex()) == 1 {
+				t.Errorf("the log is not trimmed after %s", name)
+			}
+		})
 	}
 }

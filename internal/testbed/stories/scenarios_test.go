@@ -41,7 +41,7 @@ type scenario struct {
 	needsToken, needsBackup bool
 }
 
-// task is what an operator does or waits for. It is attempted until it succeeds.
+// task is one step of an operator: a call or a wait. It is attempted until it succeeds.
 type task struct {
 	name    string
 	attempt func() error
@@ -271,7 +271,6 @@ func cutAtMarker(data []byte) []byte {
 func (r *trial) repair(end func(*board), pattern string, edit func([]byte) []byte) []task {
 	b := cmp.Or(r.second, r.first)
 	r.addUnfit(b, 1)
-	r.needsLog = isSole(r.shape)
 	r.damageMarker(b, end, pattern, edit)
 	isWhole := until("repair", func() bool { return r.isRepaired(b) })
 	return []task{

@@ -54,7 +54,6 @@ type trial struct {
 	// The leader at the beginning, and two of its followers. Those are nil if the shape has too few.
 	first, second, third *board
 	needsImage           *board // it began behind the log of the leader; may be nil
-	needsLog             bool   // it has the only good copy of a row, which a flood would trim away
 	tasks                []task // that are not done yet
 
 	mu      sync.Mutex        // guards the fields below
@@ -262,5 +261,5 @@ func (r *trial) observe(hit *strike) {
 func (r *trial) needsFlood(hit *strike) bool {
 	isAtMember := hit.board != nil && hit.board.member != nil
 	isAtDatabase := r.hasTwoDisks && hit.at.IsOnDisk() && !isInLog(hit.at)
-	return r.fault.lasts && r.fault != switchOff && isAtMember && isAtDatabase && !r.needsLog
+	return r.fault.lasts && r.fault != switchOff && isAtMember && isAtDatabase
 }
