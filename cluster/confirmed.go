@@ -16,8 +16,8 @@ import (
 // confirmedSavePause is the time between two writes of the roster that only save what boards have confirmed.
 const confirmedSavePause = time.Hour
 
-// confirmed is what another board has stored of the committed log. raft never removes such entries, so a board that
-// starts without them has lost them. The other members remember that, since its own card would forget it.
+// confirmed says how much of the committed log another board has stored. raft never removes such entries, so a board
+// that starts without them has lost them. The other members remember that, since its own card would forget it.
 type confirmed struct {
 	Cluster  uint64 `json:"cluster"`
 	Instance uint64 `json:"instance"` // its newest process

@@ -9,7 +9,7 @@ import (
 // Forever is the delay of something that hangs until Mend.
 const Forever = 1000 * time.Hour
 
-// Fault is what happens to a host at some of its points.
+// Fault delays some points of a host, or makes them fail.
 type Fault struct {
 	At   func(Point) bool // selects the points; it must not call the network or a host
 	Once bool             // only the first of them has the fault

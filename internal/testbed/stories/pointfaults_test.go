@@ -7,7 +7,7 @@ import (
 	"limpet/internal/testbed/sim"
 )
 
-// pointFault is what the sweep does to the machine that has reached a point.
+// pointFault is one way in which the sweep harms the machine that has reached a point.
 type pointFault struct {
 	name       string
 	needsError bool // so it is not for steps

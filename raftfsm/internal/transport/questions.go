@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Question is what one member asks another about its progress. It travels in a heartbeat, since that has a connection
+// Question asks another member about its progress. It travels in a heartbeat, since that has a connection
 // of its own, and does not wait for raft's main goroutine. It takes the field Leader, which raft no longer reads:
 //
 //	offset  size  is
