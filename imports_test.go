@@ -154,10 +154,14 @@ var allowedImports = []importRule{
 		"internal/invariants", "internal/damage",
 	}},
 	{"raftfsm", []string{
-		"raftfsm/internal/pace",
+		"raftfsm/internal/logdir", "raftfsm/internal/pace",
 		"raftfsm/internal/transport", "raftfsm/internal/raftlog", "raftfsm/internal/entry", "internal/invariants",
-		"witness/link", "txn", "auth", "v2tree", "sqlstore", "safefile", "internal/wait", "internal/damage",
+		"witness/link", "txn", "auth", "v2tree", "sqlstore", "internal/wait", "internal/damage",
 		"internal/kubelease", "internal/plural",
+	}},
+	{"raftfsm/internal/logdir", []string{
+		"raftfsm/internal/transport", "raftfsm/internal/raftlog", "raftfsm/internal/entry", "txn", "sqlstore",
+		"safefile", "internal/wait", "internal/damage",
 	}},
 	{"raftfsm/internal/transport", []string{
 		"raftfsm/internal/pace", "raftfsm/internal/entry", "internal/invariants", "internal/wait",
@@ -233,7 +237,7 @@ var restrictedImports = []struct {
 	pkgs []string
 }{
 	{"github.com/hashicorp/raft", []string{
-		"raftfsm", "raftfsm/internal/raftlog", "raftfsm/internal/transport", "server",
+		"raftfsm", "raftfsm/internal/logdir", "raftfsm/internal/raftlog", "raftfsm/internal/transport", "server",
 	}},
 	{"github.com/hashicorp/memberlist", []string{"discovery", "internal/testbed/sim"}},
 	{"github.com/hashicorp/raft-wal", nil},

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/testbed/sim"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/testtime"
 	"limpet/txn"
 )
@@ -122,7 +123,7 @@ func TestNoEntriesAfterAFailedAdoption(t *testing.T) {
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		leader, lag := startImage(t, network)
 		leader.c.mountAll()
-		isLastStep := func(p sim.Point) bool { return p.Operation == "remove" && p.File == incomingName }
+		isLastStep := func(p sim.Point) bool { return p.Operation == "remove" && p.File == logdir.IncomingName }
 		lag.host.Inject(sim.Fault{At: isLastStep, Once: true, Err: syscall.EIO})
 		for range 60 {
 			leader.put("k", "new")

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/damage"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -118,4 +119,13 @@ type Observer struct {
 	LogWritten, ZerosUsed func(bytes, syncs int64)
 	// Batch receives the commits of each applied batch, even if there are none, and the size of its entries.
 	Batch func(commits []*sqlstore.Commit, entryBytes int)
+}
+
+// openDir opens and repairs the folder of the log.
+func (c Config) openDir() (*logdir.Dir, error) {
+	return logdir.Open(logdir.Config{
+		Dir: c.Dir, MemberID: c.MemberID, Store: c.Store, MaxLogBytes: c.MaxLogBytes, Logger: c.Logger,
+		Damage: c.Damage, NoSync: c.NoSync, WasMember: c.WasMember, MayHaveVoted: c.MayHaveVoted,
+		BeforeLoss: c.BeforeLoss, SalvageCommand: c.SalvageCommand,
+	})
 }

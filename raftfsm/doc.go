@@ -11,8 +11,8 @@
 //   - The reader confirms indexes for linearizable reads, the elector replaces a leader sooner than raft would, the
 //     trimmer bounds the log, and the v2Expirer removes expired v2 keys.
 //   - The fetcher gets committed entries from other members while this member's disk hangs.
-//   - Package internal/raftlog keeps the log, the term and the vote on disk. Package internal/entry has the bytes of
-//     an entry.
+//   - Package internal/raftlog keeps the log, the term and the vote on disk. Package internal/logdir has the other
+//     files of that folder, and package internal/entry the bytes of an entry.
 //
 // A write waits for one thing on disk, the raft log. SQLite is written later.
 //

@@ -86,10 +86,10 @@ func (f *fetcher) run() {
 // begins to receive an image, which must not be older than what is applied.
 func (f *fetcher) fetchUntilCaughtUp() error {
 	n := f.node
-	imagePieces := n.snaps.received.Load()
+	imagePieces := n.snaps.Received.Load()
 	isNeeded := func() bool {
 		isBehind := n.raft.CommitIndex() < n.cfg.Store.Applied() || n.raft.CurrentTerm() < f.told.Load().Term
-		return (n.writeHangs() || isBehind) && n.snaps.received.Load() == imagePieces && n.ctx.Err() == nil
+		return (n.writeHangs() || isBehind) && n.snaps.Received.Load() == imagePieces && n.ctx.Err() == nil
 	}
 	for source := f.nextSource(0); source != 0 && isNeeded(); {
 		answer, err := f.ask(source)

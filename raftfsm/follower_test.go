@@ -11,6 +11,7 @@ import (
 
 	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/testtime"
 )
 
@@ -83,7 +84,8 @@ func (f *follower) install(term uint64, from *member, at entryPosition) {
 	resp := new(raft.InstallSnapshotResponse)
 	if err := f.to.InstallSnapshot("abc", "abc", &raft.InstallSnapshotRequest{
 		RPCHeader: headerOf("2"), SnapshotVersion: raft.SnapshotVersionMax, Term: term, Size: meta.Size,
-		LastLogIndex: at.index, LastLogTerm: at.term, Configuration: raft.EncodeConfiguration(configuration([]uint64{2, 3, 0xabc})), ConfigurationIndex: 1,
+		LastLogIndex: at.index, LastLogTerm: at.term,
+		Configuration: raft.EncodeConfiguration(logdir.AllVoting([]uint64{2, 3, 0xabc})), ConfigurationIndex: 1,
 	}, resp, io.NopCloser(image)); err != nil || !resp.Success {
 		f.t.Fatalf("InstallSnapshot: %+v, %v", resp, err)
 	}

@@ -1,9 +1,11 @@
 package raftfsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/sqlstore"
 	"limpet/txn"
@@ -27,7 +30,7 @@ type fsm struct {
 	store      *sqlstore.Store
 	proposer   *proposer
 	cfg        *Config
-	snaps      *manifestStore
+	snaps      *logdir.Dir
 	commitMark *raftlog.CommitMark // nil in tools that apply a log without raft
 	// Called with the last entry before each batch is applied; nil like commitMark.
 	announceCommit func(newest *raft.Log)
@@ -215,19 +218,19 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.rebuilding.Load() || f.haltErr != nil {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
-	return &virtualSnapshot{store: f.store, index: f.store.Applied()}, nil
+	return logdir.NewSnapshot(f.store), nil
 }
 
 // Restore implements raft.FSM. It replaces the database by the image that a leader has sent. raft
 // calls it between batches.
 func (f *fsm) Restore(io.ReadCloser) error {
-	f.snaps.adopting.Store(true)
+	f.snaps.Adopting.Store(true)
 	if f.haltErr != nil {
 		return f.haltErr // the next start adopts the image
 	}
 	began, effects := time.Now(), allChanged
 	effects.Tokens = []auth.TokenChange{{}} // it is unknown who has logged in or changed a password in between
-	image := filepath.Join(f.cfg.Dir, imageName)
+	image := filepath.Join(f.cfg.Dir, logdir.ImageName)
 	err := f.store.AdoptWithRecords(image, f.roomForImage(), func(records sqlstore.RecordReader) error {
 		state, err := txn.LoadRecords(f.store, records, f.cfg.V2EventBytes)
 		if err == nil {
@@ -237,18 +240,18 @@ func (f *fsm) Restore(io.ReadCloser) error {
 		}
 		return err
 	})
-	if errors.Is(err, sqlstore.ErrImageRefused) && removeIncoming(f.cfg.Dir) == nil {
-		f.snaps.adopting.Store(false)
+	if errors.Is(err, sqlstore.ErrImageRefused) && logdir.RemoveIncoming(f.cfg.Dir) == nil {
+		f.snaps.Adopting.Store(false)
 		return err // it is damaged, or too old: the leader will send another
 	}
 	if err == nil {
-		err = f.snaps.finishAdoption()
+		err = f.snaps.FinishAdoption()
 	}
 	if err != nil { // the next start completes it; that is also the way for keys that do not fit beside the old ones
 		f.halt(fmt.Errorf("the database from the leader could not replace this member's: %w", err))
 		return f.haltErr
 	}
-	f.snaps.adopting.Store(false)
+	f.snaps.Adopting.Store(false)
 	if f.cfg.OnJump != nil {
 		f.cfg.OnJump()
 	}
@@ -322,4 +325,10 @@ func (f *fsm) observeProposals(answers []proposalResult) {
 			f.cfg.Observe.Proposal(now.Sub(a.proposal.created))
 		}
 	}
+}
+
+// roomForImage returns how much of the memory for keys is free.
+func (f *fsm) roomForImage() int64 {
+	records, v2Events := f.state.RecordBytes()
+	return cmp.Or(f.cfg.KeyBytes, math.MaxInt64) - f.store.Stats().KeyBytes - records - v2Events
 }

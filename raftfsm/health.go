@@ -22,7 +22,7 @@ type LocalProgress struct {
 func (n *Node) LocalProgress() LocalProgress {
 	v := LocalProgress{
 		Deferred: n.cfg.Store.Deferred(), Durable: n.cfg.Store.Durable(), Applied: n.cfg.Store.Applied(),
-		Received: n.fsm.snaps.received.Load(), Adopting: n.fsm.snaps.adopting.Load(),
+		Received: n.fsm.snaps.Received.Load(), Adopting: n.fsm.snaps.Adopting.Load(),
 	}
 	v.Committed = n.Committed() // read last, so that it is not below Applied
 	return v

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/txn"
 )
@@ -27,15 +28,12 @@ type Inspection struct {
 
 // Inspect returns the state of a member that does not run.
 func Inspect(cfg Config) (in *Inspection, err error) {
-	logs, _, err := openLog(cfg.withDefaults())
+	snaps, err := cfg.withDefaults().openDir()
 	if err != nil {
 		return nil, err
 	}
+	logs := snaps.Logs
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	snaps := &manifestStore{dir: cfg.Dir}
-	if err := snaps.read(); err != nil {
-		return nil, err
-	}
 	end, err := witnessLog{logs, snaps}.lastPosition()
 	if err != nil {
 		return nil, err
@@ -50,32 +48,13 @@ func Inspect(cfg Config) (in *Inspection, err error) {
 	if in.Membership, err = addLogMembers(f.current().members, logs, cfg.Store.Applied(), cfg.MemberID); err != nil {
 		return nil, err
 	}
-	newest, err := newestConfiguration(snaps.newest(), logs)
+	newest, err := logdir.NewestConfiguration(snaps.Newest(), logs)
 	for _, s := range newest.Servers {
 		if s.Suffrage == raft.Voter {
 			in.Voters = append(in.Voters, memberID(s.ID))
 		}
 	}
 	return in, err
-}
-
-// newestConfiguration returns the last configuration in the log or, if it has none after the snapshot, that of man.
-func newestConfiguration(man *manifest, logs *raftlog.Log) (raftlog.Configuration, error) {
-	first, index, err := logs.Span()
-	if err != nil {
-		return raftlog.Configuration{}, err
-	}
-	e := new(raft.Log)
-	for ; first > 0 && index >= max(first, man.Index+1, man.ConfigurationIndex+1); index-- {
-		if err := logs.GetLog(index, e); err != nil {
-			return raftlog.Configuration{}, fmt.Errorf("read index %d of the log: %w", index, err)
-		}
-		if e.Type == raft.LogConfiguration {
-			at := raftlog.Position{Index: index, Term: e.Term}
-			return raftlog.Configuration{Position: at, Servers: raft.DecodeConfiguration(e.Data).Servers}, nil
-		}
-	}
-	return man.configuration(), nil
 }
 
 // addLogMembers returns ms with the members that appear in the log above index applied.

@@ -8,7 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/damage"
 	"limpet/internal/testbed/sim"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/sqlstore"
 	"limpet/txn"
@@ -85,14 +87,17 @@ func TestNewestVoters(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = logs.Close() }()
-	entry := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(configuration([]uint64{1, 2}))}
+	two := raft.EncodeConfiguration(logdir.AllVoting([]uint64{1, 2}))
+	entry := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: two}
 	if err := logs.StoreLog(entry); err != nil {
 		t.Fatal(err)
 	}
 	for index, want := range map[uint64][]uint64{0: {1, 2}, 1: {3}, 9: {3}} {
-		man := &manifest{SnapshotMeta: raft.SnapshotMeta{Configuration: configuration([]uint64{3}), ConfigurationIndex: index}}
-		got, err := newestConfiguration(man, logs)
-		if err != nil || !slices.Equal(got.Servers, configuration(want).Servers) {
+		man := &logdir.Manifest{SnapshotMeta: raft.SnapshotMeta{
+			Configuration: logdir.AllVoting([]uint64{3}), ConfigurationIndex: index,
+		}}
+		got, err := logdir.NewestConfiguration(man, logs)
+		if err != nil || !slices.Equal(got.Servers, logdir.AllVoting(want).Servers) {
 			t.Errorf("manifest with the configuration of index %d: voters %v, %v, want %v", index, got, err, want)
 		}
 	}
@@ -121,10 +126,12 @@ func TestInspectSeesTheImage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		man := &manifest{SnapshotMeta: raft.SnapshotMeta{
-			Version: raft.SnapshotVersionMax, ID: "x", Index: old, Term: term, Configuration: configuration([]uint64{0xabc, 1, 2}), ConfigurationIndex: 1,
+		man := &logdir.Manifest{SnapshotMeta: raft.SnapshotMeta{
+			Version: raft.SnapshotVersionMax, ID: "x", Index: old, Term: term,
+			Configuration: logdir.AllVoting([]uint64{0xabc, 1, 2}), ConfigurationIndex: 1,
 		}, Image: applied}
-		if err := errors.Join(logs.Close(), writeManifest(filepath.Join(dir, manifestName), man)); err != nil {
+		err = errors.Join(logs.Close(), damage.WriteSealed(filepath.Join(dir, logdir.ManifestName), man))
+		if err != nil {
 			t.Fatal(err)
 		}
 		store, err := sqlstore.Open(sqlstore.Config{Path: filepath.Join(m.dir, "limpet.db"), TailBytes: -1})

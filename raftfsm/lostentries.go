@@ -51,14 +51,14 @@ func (l *lostEntries) screen(rpc *raft.RPC) bool {
 		rpc.Respond(nil, errEntriesLost)
 		return true
 	case *raft.RequestPreVoteRequest:
-		term := l.node.storedTerm()
+		term := l.node.logs.Term()
 		hasLost := !raftlog.Position{Index: req.LastLogIndex, Term: req.LastLogTerm}.Before(*lost)
 		granted := hasLost && req.Term >= term && l.hasNoLeader()
 		rpc.Respond(&raft.RequestPreVoteResponse{Term: max(term, req.Term), Granted: granted}, nil)
 		return true
 	case *raft.RequestVoteRequest:
 		if (raftlog.Position{Index: req.LastLogIndex, Term: req.LastLogTerm}).Before(*lost) {
-			rpc.Respond(&raft.RequestVoteResponse{Term: l.node.storedTerm()}, nil)
+			rpc.Respond(&raft.RequestVoteResponse{Term: l.node.logs.Term()}, nil)
 			return true
 		}
 		changed := *req // the sender may still read req
@@ -91,7 +91,7 @@ func (l *lostEntries) awaitRestored() {
 			barrier = index
 		}
 	}
-	n.noteLogRepaired("the leader has sent what was lost")
+	n.snaps.NoteLogRepaired("the leader has sent what was lost")
 }
 
 // commitBarrier has the leader commit an empty entry, and returns an index that is not below it. The leader's commit
@@ -128,10 +128,4 @@ func (l *lostEntries) endIfRestored(barrier uint64) bool {
 	}
 	l.until.Store(nil)
 	return true
-}
-
-// storedTerm returns raft's current term. It may be called before raft runs.
-func (n *Node) storedTerm() uint64 {
-	term, _ := n.logs.GetUint64([]byte(raftlog.KeyTerm)) // it fails only after Close
-	return term
 }

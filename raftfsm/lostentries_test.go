@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/testbed/sim"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/testtime"
 )
 
@@ -104,7 +105,7 @@ func TestLossEndsWithoutAnElection(t *testing.T) {
 			t.Errorf("got %+v, want the whole log of term %d", damaged.Status(), term)
 		}
 		c.handOverTo(damaged)
-		if man := must(readManifestOrNone(damaged.cfg.Dir)); man.Version == 0 {
+		if man := must(logdir.ReadManifestOrNone(damaged.cfg.Dir)); man.Version == 0 {
 			t.Errorf("an older program cannot start with the manifest %+v", man)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 
 	"limpet/auth"
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/raftfsm/internal/transport"
@@ -51,7 +52,7 @@ type Node struct {
 	elector    *elector
 	fetcher    *fetcher
 	trimmer    *trimmer
-	snaps      *manifestStore
+	snaps      *logdir.Dir
 	lost       *lostEntries
 	history    *historyCheck
 	pace       *pace.Meter
@@ -84,13 +85,13 @@ type Node struct {
 // raft. AdoptFile must be called before the store is opened.
 func Open(cfg Config) (*Node, error) {
 	cfg = cfg.withDefaults()
-	logs, unchecked, err := openLog(cfg)
+	snaps, err := cfg.openDir()
 	if err != nil {
 		return nil, err
 	}
 	costs := raftlog.Observer{LogWritten: cfg.Observe.LogWritten, ZerosUsed: cfg.Observe.ZerosUsed}
-	logs.ConfigureWrites(cfg.NoSync, costs)
-	n := &Node{cfg: cfg, log: cfg.Logger, logs: logs, ready: make(chan struct{})}
+	snaps.Logs.ConfigureWrites(cfg.NoSync, costs)
+	n := &Node{cfg: cfg, log: cfg.Logger, snaps: snaps, logs: snaps.Logs, ready: make(chan struct{})}
 	n.pace = &pace.Meter{Election: cfg.ElectionTimeout}
 	n.reader = &reader{node: n, requests: make(chan *readRequest), leaderSeen: make(chan struct{}, 1)}
 	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1), writeHangs: make(chan struct{}, 1)}
@@ -98,33 +99,26 @@ func Open(cfg Config) (*Node, error) {
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.openAll(); err != nil {
 		n.cancel()
-		if _, isDamaged := errors.AsType[*LogDamage](err); isDamaged { // the disk has changed since openLog
+		if _, isDamaged := errors.AsType[*LogDamage](err); isDamaged { // the disk has changed since openDir
 			err = fmt.Errorf("%w: %w", err, ErrRepairAtStart)
 		}
-		return nil, errors.Join(err, logs.Close())
+		return nil, errors.Join(err, n.logs.Close())
 	}
 	// Owner: Node; ends by itself, or when Close cancels ctx.
-	n.wg.Go(func() { n.checkOldSegments(unchecked) })
+	n.wg.Go(func() { snaps.CheckOldSegments(n.ctx) })
 	return n, nil
 }
 
 // openAll opens the database's state and the files next to the log, applies what is committed, and
 // starts raft.
 func (n *Node) openAll() error {
-	snaps := &manifestStore{dir: n.cfg.Dir, store: n.cfg.Store, logs: n.logs}
-	n.snaps = snaps
-	if err := snaps.finishAdoption(); err != nil {
-		return err
-	}
-	if err := snaps.open(); err != nil {
-		return err
-	}
-	last, err := checkLogAndStore(n.cfg, n.logs)
+	snaps := n.snaps
+	last, err := snaps.Prepare()
 	if err != nil {
 		return err
 	}
 	if last == 0 {
-		warnIfLogLost(n.cfg, n.logs)
+		snaps.WarnIfLogLost()
 	}
 	if n.fsm, err = openFSM(&n.cfg); err != nil {
 		return err
@@ -132,22 +126,22 @@ func (n *Node) openAll() error {
 	if n.commitMark, err = raftlog.OpenCommitMark(n.cfg.Dir); err != nil {
 		return err
 	}
-	n.noteConfiguration()
+	n.snaps.NoteConfiguration()
 	n.lost.load()
-	n.history.load(snaps.newest())
+	n.history.load(snaps.Newest())
 	if !n.lost.areMissing() && !n.logs.Unsynced() {
-		n.noteLogRepaired("the start has replaced the file, or has found it whole; nothing is missing")
+		n.snaps.NoteLogRepaired("the start has replaced the file, or has found it whole; nothing is missing")
 	}
 	n.logs.OnDamage = n.onLogDamage // before the transport's goroutine reads the log
 	n.transport = transport.New(n.cfg.Transport, transport.Config{
 		Self: serverID(n.cfg.MemberID), Logger: n.log, HasResigned: n.hasResigned, IsFollower: n.isFollower,
 		Applied: n.cfg.Store.Applied, Answer: n.elector.answer,
-		Followers: n.followers, SnapshotIndex: snaps.index.Load, CheckReadable: n.logs.CheckReadable,
-		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), ReceiveImage: snaps.receive,
+		Followers: n.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
+		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), ReceiveImage: snaps.Receive,
 		Screen: n.screen,
 	})
 	n.witness = newWitnessTransport(n, snaps)
-	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, snaps: snaps, due: make(chan struct{}, 1)}
+	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, due: make(chan struct{}, 1)}
 	n.proposer = n.fsm.proposer
 	n.proposer.route = n.route
 	n.proposer.term = func() uint64 { return n.raft.CurrentTerm() }
@@ -165,7 +159,7 @@ func (n *Node) openAll() error {
 		OnBroken: n.cfg.OnBroken, NeededAbove: n.neededAbove, StoreAgain: n.mustStoreAgain,
 	}
 	if !n.logs.Unsynced() { // entries that a power cut could still remove must not get into the database
-		if err := n.trimmer.trimAtStart(); err != nil {
+		if err := snaps.TrimAtStart(); err != nil {
 			n.log.Warn("the log could not be trimmed at the start; trying again when it has grown", "error", err)
 		}
 		err = n.fsm.replayCommitted(n.logs)
@@ -183,7 +177,7 @@ func (n *Node) openAll() error {
 
 // startRaft starts raft and the goroutines of the node. last is the last index that the log and the
 // database have; if it is 0, a new cluster may begin.
-func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
+func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	leader := make(chan bool, 16)
 	conf := raft.DefaultConfig()
 	conf.LocalID = serverID(n.cfg.MemberID)
@@ -202,10 +196,10 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	conf.Logger = NewRaftLogger(n.log)
 	conf.NoLegacyTelemetry = true
 
-	logs := n.logs.View(snaps.index.Load, n.endRaftGoroutine, n.cfg.queueBytes())
+	logs := n.logs.View(snaps.Index.Load, n.endRaftGoroutine, n.cfg.queueBytes())
 	stable := n.logs.Stable(n.ctx, n.log)
 	if len(n.cfg.Bootstrap) > 0 && last == 0 {
-		err := raft.BootstrapCluster(conf, n.logs, n.logs, snaps, n.transport, configuration(n.cfg.Bootstrap))
+		err := raft.BootstrapCluster(conf, n.logs, n.logs, snaps, n.transport, logdir.AllVoting(n.cfg.Bootstrap))
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 			return fmt.Errorf("start a new cluster: %w", err)
 		}
@@ -238,7 +232,7 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 	n.wg.Go(func() { keepSchemaReadable(n.ctx, n.fsm) })
 	if !isLogWhole {
 		n.wg.Go(n.awaitWholeLog)
-	} else if isAmongVoters(n.configuration().Servers, n.cfg.MemberID, 1) {
+	} else if logdir.IsAmongVoters(n.configuration().Servers, n.cfg.MemberID, 1) {
 		n.transport.StartElection()
 	}
 	return nil
@@ -247,23 +241,12 @@ func (n *Node) startRaft(snaps *manifestStore, last uint64) error {
 // screen implements transport.Config.Screen.
 func (n *Node) screen(rpc *raft.RPC, isOwn bool) bool {
 	// raft would confirm entries, and vote, by a log that a power cut can shorten, or that the next start removes.
-	if n.logs.Unsynced() || n.snaps.adopting.Load() {
+	if n.logs.Unsynced() || n.snaps.Adopting.Load() {
 		rpc.Respond(nil, ErrLogFailed)
 		return true
 	}
 	n.admitCandidate(rpc)
 	return n.history.screen(rpc, isOwn) || n.lost.screen(rpc)
-}
-
-// noteConfiguration stores the newest configuration with the term, unless that has it. If this fails, only a later
-// repair of the log knows less.
-func (n *Node) noteConfiguration() {
-	if n.logs.Configuration().Index > 0 || n.logs.Unsynced() {
-		return
-	}
-	if conf, err := newestConfiguration(n.snaps.newest(), n.logs); err == nil && conf.Index > 0 {
-		_ = n.logs.NoteConfiguration(conf)
-	}
 }
 
 // afterStoring runs on raft's main goroutine after each write of the log. It proposes the next

@@ -2,32 +2,21 @@ package raftfsm
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"math"
-	"os"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/raftfsm/internal/transport"
-	"limpet/safefile"
 )
 
-// OtherHistorySuffix is added to the name of a database with entries that the leader does not have, when AdoptFile
-// sets it aside.
-const OtherHistorySuffix = ".other-history"
-
 const (
-	// replacedName is the marker in the folder of the log that makes the next start set the log and the database aside.
-	replacedName = "replaced"
 	// compareAfterSilence is the time without a leader after which a member compares an entry with the next one.
 	compareAfterSilence = 10 * time.Second
 	// maxStepsToCommand bounds the search for an entry with commands.
@@ -52,7 +41,7 @@ type historyCheck struct {
 }
 
 // load must be called before any call is screened.
-func (h *historyCheck) load(man *manifest) {
+func (h *historyCheck) load(man *logdir.Manifest) {
 	h.noteSilence()
 	applied := h.node.cfg.Store.Applied()
 	if applied <= max(man.Index, man.Image) { // entries up to an image may be other ones than were committed
@@ -77,7 +66,7 @@ func (h *historyCheck) agreesWith(term uint64) bool {
 
 // committed returns the newest entry that is known to be committed.
 func (h *historyCheck) committed() raftlog.Position {
-	man, newest := h.node.snaps.newest(), h.atStart
+	man, newest := h.node.snaps.Newest(), h.atStart
 	for _, p := range []raftlog.Position{{Index: man.Index, Term: man.Term}, h.node.commitMark.Newest()} {
 		if p.Index > newest.Index {
 			newest = p
@@ -98,24 +87,24 @@ func (h *historyCheck) screen(rpc *raft.RPC, isOwn bool) bool {
 		req.PrevLogEntry, req.PrevLogTerm = call.LastLogIndex, call.LastLogTerm
 	}
 	committed := h.committed() // before the term: a leader of that term or a later one must have it
-	if req != nil && req.Term >= h.node.storedTerm() && h.contradicts(req, committed) {
+	if req != nil && req.Term >= h.node.logs.Term() && h.contradicts(req, committed) {
 		h.noteReplaced()
 	}
 	switch {
 	case h.replaced.Load():
 		rpc.Respond(nil, errReplaced)
 		return true
-	case req == nil, isOwn, transport.IsHeartbeat(req), req.Term < h.node.storedTerm():
+	case req == nil, isOwn, transport.IsHeartbeat(req), req.Term < h.node.logs.Term():
 		return false
 	}
 	if h.mustCompare.Load() && req == rpc.Command {
 		last, _ := h.node.logs.LastIndex() // it fails only after Close
-		if req.PrevLogEntry > max(last, h.node.snaps.index.Load()) {
+		if req.PrevLogEntry > max(last, h.node.snaps.Index.Load()) {
 			return false // raft refuses it, and the leader goes back
 		}
 		h.mustCompare.Store(false)
 		if index := h.entryToResend(req, last); index > 0 {
-			resp := &raft.AppendEntriesResponse{Term: h.node.storedTerm(), LastLog: index - 1, NoRetryBackoff: true}
+			resp := &raft.AppendEntriesResponse{Term: h.node.logs.Term(), LastLog: index - 1, NoRetryBackoff: true}
 			rpc.Respond(resp, nil)
 			return true
 		}
@@ -183,61 +172,9 @@ func (h *historyCheck) noteReplaced() {
 	}
 	n.log.Error("this member's data differs from the cluster's; it is set aside, and the member gets the leader's",
 		"reason", errReplaced, "applied", n.cfg.Store.Applied())
-	if err := safefile.Write(filepath.Join(n.cfg.Dir, replacedName), nil); err != nil {
+	if err := n.snaps.MarkOtherHistory(); err != nil {
 		n.cfg.OnBroken(errors.Join(errReplaced, err))
 		return
 	}
 	n.cfg.OnBroken(fmt.Errorf("%w: %w", errReplaced, ErrRepairAtStart))
-}
-
-// setOtherHistoryAside empties a member whose history was replaced, except for its term and its vote. Without the
-// marker it does nothing. It may be repeated after a crash. The database at path must not be open.
-func setOtherHistoryAside(dir, path string, member uint64) error {
-	if _, err := os.Stat(filepath.Join(dir, replacedName)); errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	s, err := raftlog.Examine(context.Background(), dir, raftlog.Scope{From: math.MaxUint64})
-	if err != nil || s.VoteLost { // Open reports that
-		return err
-	}
-	if err := s.Repair(1, 0, lostPosition(s, s.Configuration(), member, math.MaxUint64)); err != nil {
-		return err
-	}
-	if err := moveDatabase(path, path+OtherHistorySuffix); err != nil {
-		return err
-	}
-	if err := errors.Join(removeRebuild(dir), raftlog.RemoveCommitMark(dir)); err != nil {
-		return err
-	}
-	for _, name := range []string{incomingName, manifestName, replacedName} {
-		if err := ignoreMissing(point.Remove(filepath.Join(dir, name))); err != nil {
-			return err
-		}
-		if err := safefile.SyncDir(dir); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// moveDatabase renames a database and SQLite's files beside it. It may be repeated after a crash.
-func moveDatabase(from, to string) error {
-	if _, err := os.Stat(from); err == nil {
-		if err := ignoreMissing(point.Remove(to + "-wal")); err != nil {
-			return err
-		}
-	}
-	for _, suffix := range []string{"", "-wal", "-shm"} {
-		if err := ignoreMissing(point.Rename(from+suffix, to+suffix)); err != nil {
-			return err
-		}
-	}
-	return safefile.SyncDir(filepath.Dir(from))
-}
-
-func ignoreMissing(err error) error {
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	return err
 }

@@ -83,7 +83,7 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 	}
 	timeToCommit := 2*n.cfg.ElectionTimeout + e.commits.Excused()
 	isAsked := func(s Server) bool { return askWitness || !s.Witness }
-	switch opening := n.snaps.opening.Load(); {
+	switch opening := n.snaps.Opening.Load(); {
 	case n.writeHangs():
 		return n.logs.CurrentWriteTime(), "a write to the disk of this member hangs"
 	case n.pace.Applying() >= n.hangTime():

@@ -10,10 +10,11 @@ import (
 
 	"limpet/internal/point"
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/txn"
 )
 
-func serverID(member uint64) raft.ServerID { return raft.ServerID(strconv.FormatUint(member, 16)) }
+func serverID(member uint64) raft.ServerID { return logdir.ServerID(member) }
 
 // memberID returns the member with a raft ID, 0 if limpet has not made the ID.
 func memberID(id raft.ServerID) uint64 {
@@ -36,11 +37,6 @@ func isWitnessAddress(at raft.ServerAddress) bool {
 // configuration returns raft's newest configuration, which may not be committed. It must not be changed.
 func (n *Node) configuration() raft.Configuration { return n.raft.GetConfiguration().Configuration() }
 
-// hasAppliedConfiguration reports whether all that configuration has returned so far is committed and applied.
-func (n *Node) hasAppliedConfiguration() bool {
-	return n.cfg.Store.Applied() >= n.logs.Configuration().Index
-}
-
 // isWitness reports whether raft's configuration has a witness with this ID.
 func (n *Node) isWitness(id raft.ServerID) bool {
 	isIt := func(s raft.Server) bool { return s.ID == id && isWitnessAddress(s.Address) }
@@ -56,15 +52,6 @@ func quorumOf(c raft.Configuration) int {
 		}
 	}
 	return voters/2 + 1
-}
-
-// configuration returns a raft configuration in which all members have a vote.
-func configuration(members []uint64) raft.Configuration {
-	var c raft.Configuration
-	for _, id := range members {
-		c.Servers = append(c.Servers, raft.Server{ID: serverID(id), Address: raft.ServerAddress(serverID(id))})
-	}
-	return c
 }
 
 // Server is a member in raft's configuration.
@@ -132,7 +119,7 @@ func (n *Node) voters() []Server {
 // HasVote reports whether a member has a vote in raft's configuration, and whether that is known to be committed.
 func (n *Node) HasVote(id uint64) (has, isCommitted bool) {
 	has = slices.ContainsFunc(n.voters(), func(s Server) bool { return s.ID == id })
-	return has, n.hasAppliedConfiguration()
+	return has, n.snaps.HasAppliedConfiguration()
 }
 
 // isVoter reports whether this member has a vote.

@@ -63,7 +63,7 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 // ReadsLocally reports whether the published view is always up to date. This holds if this member leads, and has
 // applied a configuration in which it is alone. Any other member may acknowledge a write first, even without a vote.
 func (n *Node) ReadsLocally() bool {
-	return n.leading.Load() && len(n.configuration().Servers) == 1 && n.hasAppliedConfiguration()
+	return n.leading.Load() && len(n.configuration().Servers) == 1 && n.snaps.HasAppliedConfiguration()
 }
 
 // run confirms one index for all waiting reads. Reads that arrive meanwhile wait for the

@@ -3,30 +3,10 @@ package raftfsm
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 
-	"limpet/internal/damage"
-	"limpet/internal/point"
-	"limpet/safefile"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/sqlstore"
-)
-
-// Files of Rebuild, next to those of an image that raft has sent:
-//
-//	rebuild.tmp    the other member's database so far; removed after a crash
-//	rebuild.db     complete and synced
-//	rebuild.json   its index; from here on it will become the database
-//	limpet.db      the image; the old file stays beside it: sqlstore.ReplaceFile
-//	(rebuild.json removed)
-//
-// The log stays. The entries above the index of the image are applied to it again.
-const (
-	rebuildPartialName = "rebuild.tmp"
-	rebuildImageName   = "rebuild.db"
-	rebuildMarkerName  = "rebuild.json"
 )
 
 // ErrRebuilding: Rebuild runs already, or has succeeded.
@@ -38,7 +18,7 @@ func (n *Node) SendImage(ctx context.Context, index uint64, w io.Writer) error {
 	if err := n.cfg.Store.WaitApplied(ctx, index); err != nil {
 		return err
 	}
-	return sendImage(ctx, n.cfg.Store, func(int64) {}, w)
+	return logdir.SendImage(ctx, n.cfg.Store, func(int64) {}, w)
 }
 
 // Rebuild prepares the replacement of this member's database, which is damaged, by that of another
@@ -46,18 +26,15 @@ func (n *Node) SendImage(ctx context.Context, index uint64, w io.Writer) error {
 // must have, and writes to w what SendImage writes there.
 //
 // After a success this member must be stopped. Until then nothing is removed from its log.
-func (n *Node) Rebuild(ctx context.Context, receive func(ctx context.Context, index uint64, w io.Writer) error) (err error) {
+func (n *Node) Rebuild(
+	ctx context.Context, receive func(ctx context.Context, index uint64, w io.Writer) error,
+) (err error) {
 	if !n.fsm.rebuilding.CompareAndSwap(false, true) {
 		return ErrRebuilding
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, removeRebuild(n.cfg.Dir))
-			n.fsm.rebuilding.Store(false)
-		}
-	}()
+	defer func() { n.fsm.rebuilding.Store(err == nil) }()
 	// A snapshot that began earlier may still trim the log up to this index.
-	return receiveRebuild(ctx, n.cfg.Dir, n.cfg.Store.Applied(), receive, func(image string) (uint64, error) {
+	return logdir.ReceiveRebuild(ctx, n.cfg.Dir, n.cfg.Store.Applied(), receive, func(image string) (uint64, error) {
 		got, err := sqlstore.Inspect(ctx, image, 0, nil) // an image with lost values may be worse than what is here
 		if err != nil {
 			return 0, err
@@ -66,96 +43,12 @@ func (n *Node) Rebuild(ctx context.Context, receive func(ctx context.Context, in
 	})
 }
 
+// Rebuilding reports whether Rebuild runs or has succeeded.
+func (n *Node) Rebuilding() bool { return n.fsm.rebuilding.Load() }
+
 // RebuildStopped is Rebuild for a member whose database does not open. dir is the folder of its log.
 func RebuildStopped(
 	ctx context.Context, dir string, receive func(ctx context.Context, index uint64, w io.Writer) error,
 ) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	man, err := readManifestOrNone(dir)
-	if damage.IsLost(err) { // the start after the rebuild repairs it
-		man, err = new(manifest), nil
-	}
-	if err == nil {
-		err = receiveRebuild(ctx, dir, man.Index, receive, sqlstore.CheckImage)
-	}
-	if err != nil {
-		return errors.Join(err, removeRebuild(dir))
-	}
-	return nil
-}
-
-// receiveRebuild receives and checks a database that has index, and writes its marker.
-func receiveRebuild(
-	ctx context.Context, dir string, index uint64, receive func(context.Context, uint64, io.Writer) error,
-	check func(image string) (applied uint64, err error),
-) error {
-	partial, path := filepath.Join(dir, rebuildPartialName), filepath.Join(dir, rebuildImageName)
-	if err := receiveImage(partial, func(w io.Writer) error { return receive(ctx, index, w) }); err != nil {
-		return err
-	}
-	if err := point.Rename(partial, path); err != nil {
-		return err
-	}
-	applied, err := check(path)
-	if err == nil && applied < index {
-		err = fmt.Errorf("the other member could write its database only up to index %d, want %d", applied, index)
-	}
-	if err != nil {
-		return err
-	}
-	// This also syncs the folder, and so the name of the image.
-	return safefile.Write(filepath.Join(dir, rebuildMarkerName), fmt.Appendf(nil, "%d\n", applied))
-}
-
-// readManifestOrNone returns an empty manifest if the log has all entries.
-func readManifestOrNone(dir string) (*manifest, error) {
-	man, err := readManifest(filepath.Join(dir, manifestName))
-	if errors.Is(err, os.ErrNotExist) {
-		return new(manifest), nil
-	}
-	return man, err
-}
-
-// Rebuilding reports whether Rebuild runs or has succeeded.
-func (n *Node) Rebuilding() bool { return n.fsm.rebuilding.Load() }
-
-// finishRebuild replaces the database at path if Rebuild has prepared that. The database must not
-// be open.
-func finishRebuild(dir, path string, owner uint64) error {
-	mark := filepath.Join(dir, rebuildMarkerName)
-	data, err := os.ReadFile(mark)
-	if errors.Is(err, os.ErrNotExist) {
-		return removeRebuild(dir)
-	}
-	if err != nil {
-		return err
-	}
-	var index uint64
-	if _, err := fmt.Sscan(string(data), &index); err != nil {
-		return removeRebuild(dir) // the file is damaged, too; the next comparison of members starts another Rebuild
-	}
-	switch man, err := readManifestOrNone(dir); {
-	case damage.IsLost(err): // Open repairs it
-	case err != nil:
-		return err
-	case man.Index > index: // raft has sent a newer database since
-		return removeRebuild(dir)
-	default:
-		man.Image = index // the image may be newer than the end of the log
-		if err := writeManifest(filepath.Join(dir, manifestName), man); err != nil {
-			return err
-		}
-	}
-	err = sqlstore.ReplaceFile(path, filepath.Join(dir, rebuildImageName), owner)
-	if err != nil && !errors.Is(err, sqlstore.ErrImageRefused) {
-		return err
-	}
-	return removeRebuild(dir)
-}
-
-// removeRebuild removes the files of Rebuild.
-func removeRebuild(dir string) error {
-	return removeFiles(dir, rebuildMarkerName, rebuildImageName, rebuildPartialName)
+	return logdir.RebuildStopped(ctx, dir, receive)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
 )
 
@@ -21,19 +22,16 @@ type Recovery struct {
 // Recover may be repeated after a crash.
 func Recover(r Recovery) (rev int64, err error) {
 	r.Config = r.withDefaults()
-	logs, _, err := openLog(r.Config)
+	snaps, err := r.openDir()
 	if err != nil {
 		return 0, err
 	}
+	logs := snaps.Logs
 	defer func() { err = errors.Join(err, logs.Close()) }()
 	if logs.Unsynced() {
 		return 0, logs.DiskErr()
 	}
-	snaps := &manifestStore{dir: r.Dir, store: r.Store, logs: logs}
-	if err := snaps.finishAdoption(); err != nil {
-		return 0, err
-	}
-	last, err := checkLogAndStore(r.Config, logs)
+	last, err := snaps.Prepare()
 	if err != nil {
 		return 0, err
 	}
@@ -77,15 +75,12 @@ func (r *Recovery) startCluster(f *fsm, logs *raftlog.Log, last uint64) error {
 
 // replaceLog makes the log begin after the index of the store. In its configuration, this member is
 // alone.
-func (r *Recovery) replaceLog(snaps *manifestStore, logs *raftlog.Log) error {
-	if err := snaps.read(); err != nil {
-		return err
-	}
+func (r *Recovery) replaceLog(snaps *logdir.Dir, logs *raftlog.Log) error {
 	end, err := witnessLog{logs, snaps}.lastPosition()
 	if err != nil {
 		return err
 	}
-	if err := beginLogAfter(r.Dir, r.Store.Applied(), end.Term, r.MemberID); err != nil {
+	if err := logdir.BeginLogAfter(r.Dir, r.Store.Applied(), end.Term, r.MemberID); err != nil {
 		return err
 	}
 	// The next start notes the configuration. What the old cluster has committed does not bind the new one.

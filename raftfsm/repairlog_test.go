@@ -12,6 +12,7 @@ import (
 
 	"limpet/internal/damage"
 	"limpet/internal/testbed/sim"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/testtime"
 )
@@ -119,7 +120,7 @@ func wantRefusal(t *testing.T, dir, path string) {
 
 // TestSmallFilesOfTheLog checks that a sole member loses nothing by damage to any one of them.
 func TestSmallFilesOfTheLog(t *testing.T) {
-	for _, name := range []string{manifestName, "wal-meta.db", "wal-meta.copy", "committed"} {
+	for _, name := range []string{logdir.ManifestName, "wal-meta.db", "wal-meta.copy", "committed"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			sim.Run(t, func(t *testing.T, _ *sim.Network) {

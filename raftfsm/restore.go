@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/txn"
 )
@@ -31,7 +32,7 @@ const restoredTerm = 1
 // there. The folder of the log must be empty or missing. After a crash, the caller must empty it
 // again and start with a new store.
 func Restore(r Restoration) (rev int64, err error) {
-	if _, err := os.Stat(filepath.Join(r.Dir, manifestName)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(r.Dir, logdir.ManifestName)); !errors.Is(err, os.ErrNotExist) {
 		return 0, fmt.Errorf("raftfsm: %s already has a raft log (%w)", r.Dir, errors.Join(err, os.ErrExist))
 	}
 	r.Config = r.withDefaults()
@@ -68,5 +69,5 @@ func Restore(r Restoration) (rev int64, err error) {
 	for _, m := range r.Found.Members {
 		members = append(members, m.ID)
 	}
-	return r.Store.Rev(), beginLogAfter(r.Dir, index, restoredTerm, members...)
+	return r.Store.Rev(), logdir.BeginLogAfter(r.Dir, index, restoredTerm, members...)
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,10 +12,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/damage"
 	"limpet/internal/testbed/sim"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/testtime"
 )
@@ -152,7 +151,7 @@ func TestLogIsBounded(t *testing.T) {
 		if limit := bound + 3*int64(raftlog.SegmentBytes); most > limit {
 			t.Errorf("the log had %d KiB of files, want at most %d", most>>10, limit>>10)
 		}
-		man, err := readManifest(filepath.Join(m.cfg.Dir, manifestName))
+		man, err := logdir.ReadManifestOrNone(m.cfg.Dir)
 		if err != nil || man.Index == 0 || man.Index > m.store.Durable() {
 			t.Errorf("manifest %+v, %v; want one at most at %d", man, err, m.store.Durable())
 		}
@@ -189,23 +188,6 @@ func TestRestartDoesNotTrimAtEachWrite(t *testing.T) {
 			t.Errorf("%d snapshots during 50 small writes after a restart, want a few at most", n)
 		}
 	})
-}
-
-// TestStartTakesNoTermFromBelowAnImage has a database of another member, and a log whose entry at the index of that
-// database was never committed.
-func TestStartTakesNoTermFromBelowAnImage(t *testing.T) {
-	f, dir := newFSM(t), sim.TempDir(t)
-	large := entryAt(t, 1, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, raftlog.SampleBytes)})
-	f.store.Writer().Publish(1)
-	logs, snaps := must(raftlog.Open(dir, 0)), &manifestStore{dir: dir}
-	tr := &trimmer{cfg: f.cfg, logs: logs, snaps: snaps}
-	err := errors.Join(
-		f.store.WaitDurable(t.Context(), 1), logs.StoreLog(large), snaps.setManifest(&manifest{Image: 1}),
-		tr.trimAtStart(), logs.Close(),
-	)
-	if got := snaps.newest(); err != nil || got.Index != 0 || got.Image != 1 {
-		t.Errorf("got %+v, %v; want the manifest as it was", got, err)
-	}
 }
 
 // TestSoleMemberKeepsItsLogForARepair matters since the log may have the only good copy of a damaged row.

@@ -171,7 +171,7 @@ func (f *witnessFeed) step() (sent bool, err error) {
 		return true, f.compareLogs(c)
 	}
 	// The commit index is read first. So if the boards have less, the witness has helped to commit.
-	commit, match := max(f.node.Committed(), f.log.snaps.index.Load()), f.match.Load()
+	commit, match := max(f.node.Committed(), f.log.snaps.Index.Load()), f.match.Load()
 	last, boards := f.node.raft.LastIndex(), f.boards()
 	f.peer.SetMatch(f.term, max(match, commit))
 	needed := f.haveStalled(boards, last) || !boards.answer || boards.stored < commit
@@ -192,7 +192,7 @@ func (f *witnessFeed) step() (sent bool, err error) {
 		return true, err
 	case wereAway != f.boardsAway.Load():
 		return true, f.call(link.Request{Op: link.Heartbeat})
-	case base > f.base && base >= f.log.snaps.index.Load() && time.Since(f.baseSet) > basePause(c):
+	case base > f.base && base >= f.log.snaps.Index.Load() && time.Since(f.baseSet) > basePause(c):
 		return true, f.setBase(base) // the term of an entry before the snapshot may not be known any more
 	case needed && last > match:
 		return true, f.sendBatch(c, commit, last)
@@ -230,7 +230,7 @@ func (f *witnessFeed) compareLogs(c *link.Client) error {
 		return errors.Join(transport.ErrDeposed, err)
 	}
 	f.base = outline[0].Last
-	f.otherHistory.Store(!found && f.base >= f.log.snaps.index.Load())
+	f.otherHistory.Store(!found && f.base >= f.log.snaps.Index.Load())
 	if f.otherHistory.Load() {
 		return errOtherHistory // it would take all entries up to its base for ones that it has
 	}

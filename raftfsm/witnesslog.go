@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/raftfsm/internal/entry"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/witness/link"
 )
@@ -16,14 +17,14 @@ import (
 // witnessLog translates between the log of this member and that of a witness.
 type witnessLog struct {
 	logs  *raftlog.Log
-	snaps *manifestStore
+	snaps *logdir.Dir
 }
 
 // positionAt returns the position of an entry in the log, or of the snapshot.
 func (l witnessLog) positionAt(index uint64) (link.Position, error) {
 	term, err := l.logs.TermAt(index)
 	if errors.Is(err, raft.ErrLogNotFound) {
-		if snapshot := l.snaps.newest(); snapshot.Index == index {
+		if snapshot := l.snaps.Newest(); snapshot.Index == index {
 			term, err = snapshot.Term, nil
 		}
 	}
@@ -36,7 +37,7 @@ func (l witnessLog) lastPosition() (link.Position, error) {
 	if err != nil {
 		return link.Position{}, err
 	}
-	return l.positionAt(max(last, l.snaps.index.Load()))
+	return l.positionAt(max(last, l.snaps.Index.Load()))
 }
 
 // commonEntry returns the last entry that both this member and a witness have. It looks from this member's snapshot
@@ -44,7 +45,7 @@ func (l witnessLog) lastPosition() (link.Position, error) {
 func (l witnessLog) commonEntry(outline link.Outline) (at link.Position, found bool, err error) {
 	end, err := l.lastPosition()
 	for _, run := range slices.Backward(outline) {
-		first, last := max(run.First, l.snaps.index.Load()), min(run.Last, end.Index)
+		first, last := max(run.First, l.snaps.Index.Load()), min(run.Last, end.Index)
 		if first > last || err != nil {
 			continue
 		}
@@ -114,11 +115,11 @@ func (l witnessLog) configurationAt(index uint64, latest raft.Configuration) (ra
 		return latest, err
 	}
 	// Usually no later entry changes it. Then the log before index need not be read.
-	later, _, err := snapshotAt(l.logs, raft.SnapshotMeta{}, index+1, end.Index)
+	later, _, err := logdir.SnapshotAt(l.logs, raft.SnapshotMeta{}, index+1, end.Index)
 	if err != nil || later.ConfigurationIndex == 0 {
 		return latest, err
 	}
-	snapshot := l.snaps.newest().SnapshotMeta
-	snapshot, _, err = snapshotAt(l.logs, snapshot, snapshot.Index+1, index)
+	snapshot := l.snaps.Newest().SnapshotMeta
+	snapshot, _, err = logdir.SnapshotAt(l.logs, snapshot, snapshot.Index+1, index)
 	return snapshot.Configuration, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/transport"
 	"limpet/witness/link"
 )
@@ -33,7 +34,7 @@ type witnessTransport struct {
 	feeds   map[raft.ServerID]*witnessFeed
 }
 
-func newWitnessTransport(n *Node, snaps *manifestStore) *witnessTransport {
+func newWitnessTransport(n *Node, snaps *logdir.Dir) *witnessTransport {
 	t := &witnessTransport{
 		Transport: n.transport, node: n, log: witnessLog{n.logs, snaps},
 		feeds:  make(map[raft.ServerID]*witnessFeed),

@@ -434,3 +434,9 @@ func (f *diskError) err() error {
 	}
 	return nil
 }
+
+// Term returns raft's current term. It may be called before raft runs.
+func (l *Log) Term() uint64 {
+	term, _ := l.GetUint64([]byte(KeyTerm)) // it fails only after Close
+	return term
+}

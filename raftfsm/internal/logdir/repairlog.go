@@ -1,4 +1,4 @@
-package raftfsm
+package logdir
 
 import (
 	"cmp"
@@ -30,12 +30,12 @@ func (c Config) salvageAdvice() string {
 // trimmedText is logged when damaged entries are dropped that are not needed.
 const trimmedText = "dropping the raft log up to its damage; nothing is lost, since the database has these entries"
 
-// openLog opens the log of a member whose database is open. It first repairs any damage that a start would meet.
-// unchecked has an index in each segment that it has not read.
-func openLog(cfg Config) (logs *raftlog.Log, unchecked []uint64, err error) {
+// Open opens the log of a member whose database is open. It first repairs any damage that a start would meet.
+// The caller must close Dir.Logs.
+func Open(cfg Config) (*Dir, error) {
 	s, err := examineForStart(cfg)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for _, d := range s.Findings {
 		isSameFile := func(f damage.Finding) bool { return f.File == d.File }
@@ -44,7 +44,7 @@ func openLog(cfg Config) (logs *raftlog.Log, unchecked []uint64, err error) {
 		}
 	}
 	if s.VoteLost {
-		return nil, nil, fmt.Errorf("%w: %w; %s", s.worstFinding(), ErrVoteLost, cfg.salvageAdvice())
+		return nil, fmt.Errorf("%w: %w; %s", s.worstFinding(), ErrVoteLost, cfg.salvageAdvice())
 	}
 	if s.Interrupted > 0 {
 		cfg.Logger.Warn("dropping an incomplete record at the end of the raft log, as an interrupted write leaves it",
@@ -52,19 +52,29 @@ func openLog(cfg Config) (logs *raftlog.Log, unchecked []uint64, err error) {
 	}
 	if s.markDamaged {
 		if err := raftlog.RemoveCommitMark(cfg.Dir); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
 	if s.NeedsRepair() || s.manifestLost {
 		if err := repairLog(cfg, s); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		if s, err = examineForStart(cfg); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
-	logs, err = s.Open(cfg.MaxLogBytes / 4)
-	return logs, s.Skipped, err
+	man, err := ReadManifestOrNone(cfg.Dir)
+	if err != nil {
+		return nil, err
+	}
+	logs, err := s.Open(cfg.MaxLogBytes / 4)
+	if err != nil {
+		return nil, err
+	}
+	d := &Dir{Logs: logs, cfg: cfg, unchecked: s.Skipped}
+	d.current.Store(man)
+	d.Index.Store(man.Index)
+	return d, nil
 }
 
 func examineForStart(cfg Config) (*logState, error) {
@@ -83,7 +93,7 @@ func examineForStart(cfg Config) (*logState, error) {
 }
 
 // worstFinding returns the finding that an error should name. Those of segments come last.
-func (s *logState) worstFinding() *LogDamage { return s.Findings[len(s.Findings)-1] }
+func (s *logState) worstFinding() *raftlog.Damage { return s.Findings[len(s.Findings)-1] }
 
 // logRepair repairs a log before raft starts. DESIGN.md has the reasons.
 type logRepair struct {
@@ -126,24 +136,17 @@ func votersInDatabase(cfg Config) ([]raft.Server, error) {
 			ids = append(ids, m.ID)
 		}
 	}
-	return configuration(ids).Servers, nil
-}
-
-// isAmongVoters reports whether there are so many voters, and member is one of them.
-func isAmongVoters(servers []raft.Server, member uint64, count int) bool {
-	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
-	isMember := func(s raft.Server) bool { return s.ID == serverID(member) }
-	return len(voters) == count && slices.ContainsFunc(voters, isMember)
+	return AllVoting(ids).Servers, nil
 }
 
 // isSole reports whether this member is the only voter. One that gets lost entries again may pass an old configuration
 // in which it was.
 func (r *logRepair) isSole() bool {
-	return isAmongVoters(r.conf.Servers, r.cfg.MemberID, 1) && r.Lost() == raftlog.Position{}
+	return IsAmongVoters(r.conf.Servers, r.cfg.MemberID, 1) && r.Lost() == raftlog.Position{}
 }
 
 // coveringManifest returns a manifest that is not before any lost entry; nil if the database cannot stand in for these.
-func (r *logRepair) coveringManifest() *manifest {
+func (r *logRepair) coveringManifest() *Manifest {
 	lastLost := r.LastLost(math.MaxUint64)
 	switch {
 	case r.OpenEnd, r.adopting:
@@ -178,7 +181,7 @@ func (r *logRepair) appliedTerm() uint64 {
 }
 
 // trim removes the log up to its last lost entry. man covers these entries.
-func (r *logRepair) trim(man *manifest) error {
+func (r *logRepair) trim(man *Manifest) error {
 	if man != r.manifest {
 		if err := r.replaceManifest(man); err != nil {
 			return err
@@ -230,7 +233,7 @@ func (r *logRepair) truncate(lost raftlog.Position) error {
 // lostPosition returns what a candidate's log must reach to get the vote of a member that loses entries up to end.
 func lostPosition(s *raftlog.Survey, conf raftlog.Configuration, member, end uint64) raftlog.Position {
 	lost := raftlog.Position{Index: end, Term: s.Term()}
-	if isAmongVoters(conf.Servers, member, 2) { // since then, nothing was committed without the other voter
+	if IsAmongVoters(conf.Servers, member, 2) { // since then, nothing was committed without the other voter
 		lost = conf.Position
 	}
 	if lost.Before(s.Lost()) {
@@ -240,8 +243,8 @@ func lostPosition(s *raftlog.Survey, conf raftlog.Configuration, member, end uin
 }
 
 // replaceManifest writes man. A damaged manifest stays under another name, if the file system has hard links.
-func (r *logRepair) replaceManifest(man *manifest) error {
-	path := filepath.Join(r.cfg.Dir, manifestName)
+func (r *logRepair) replaceManifest(man *Manifest) error {
+	path := filepath.Join(r.cfg.Dir, ManifestName)
 	if r.manifestLost {
 		_ = point.Remove(path + damage.AsideSuffix)
 		_ = os.Link(path, path+damage.AsideSuffix)
@@ -250,7 +253,7 @@ func (r *logRepair) replaceManifest(man *manifest) error {
 		return err
 	}
 	if r.manifestLost && r.adopting {
-		return removeIncoming(r.cfg.Dir)
+		return RemoveIncoming(r.cfg.Dir)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package logdir
 
 import (
 	"bytes"
@@ -15,9 +15,9 @@ import (
 	"limpet/sqlstore"
 )
 
-// sendImage writes the live database to w, followed by a checksum, since SQLite's pages have none.
+// SendImage writes the live database to w, followed by a checksum, since SQLite's pages have none.
 // Before that, it calls size with the number of all bytes.
-func sendImage(ctx context.Context, store *sqlstore.Store, size func(int64), w io.Writer) error {
+func SendImage(ctx context.Context, store *sqlstore.Store, size func(int64), w io.Writer) error {
 	sum := sha256.New()
 	withSum := func(n int64) error {
 		size(n + sha256.Size)
@@ -30,14 +30,14 @@ func sendImage(ctx context.Context, store *sqlstore.Store, size func(int64), w i
 	return err
 }
 
-// imageFile is a file that receives the output of sendImage.
+// imageFile is a file that receives the output of SendImage.
 type imageFile struct {
 	file        *os.File
 	sum         hash.Hash
 	newestBytes []byte // the last bytes received, not written yet; at the end, they are the checksum
 }
 
-// receiveImage makes a synced file of the output of sendImage, which fill must write. It leaves no file after an error.
+// receiveImage makes a synced file of the output of SendImage, which fill must write. It leaves no file after an error.
 func receiveImage(path string, fill func(io.Writer) error) error {
 	f, err := point.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

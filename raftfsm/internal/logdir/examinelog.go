@@ -1,10 +1,9 @@
-package raftfsm
+package logdir
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,18 +16,14 @@ import (
 	"limpet/txn"
 )
 
-// LogDamage means that a file in the folder of the raft log does not have what was written to it, or cannot be read.
-// Its fields File and Err have the path and what was found.
-type LogDamage = raftlog.Damage
-
-// checkLogTries is how often CheckLog must find the same damage. A file that is read while its member writes it can
+// checkLogTries is how often Check must find the same damage. A file that is read while its member writes it can
 // look damaged once.
 const checkLogTries = 3
 
 // logState is the state of all files in the folder of a log.
 type logState struct {
 	*raftlog.Survey
-	manifest *manifest        // zero if there is none, or if it is lost
+	manifest *Manifest        // zero if there is none, or if it is lost
 	mark     raftlog.Position // the commit mark; zero if there is none, or if it is damaged
 
 	manifestLost, markDamaged bool
@@ -38,27 +33,27 @@ type logState struct {
 // examineLog reads the folder of a log, and changes nothing. If scope is nil, it skips the segments before the
 // manifest's index, which a start does not need.
 func examineLog(ctx context.Context, dir string, scope *raftlog.Scope) (*logState, error) {
-	var findings []*LogDamage
+	var findings []*raftlog.Damage
 	mark, markDamage := raftlog.ReadCommitMark(dir) // first, since a running member adds to the log meanwhile
 	if markDamage != nil {
 		findings = append(findings, markDamage)
 	}
-	s := &logState{manifest: new(manifest), mark: mark, markDamaged: markDamage != nil}
-	for _, name := range []string{manifestName, incomingName} {
+	s := &logState{manifest: new(Manifest), mark: mark, markDamaged: markDamage != nil}
+	for _, name := range []string{ManifestName, IncomingName} {
 		man, err := readManifest(filepath.Join(dir, name))
 		damaged, isDamaged := errors.AsType[*damage.FileError](err)
 		switch {
 		case errors.Is(err, os.ErrNotExist):
 			continue
 		case isDamaged:
-			findings = append(findings, &LogDamage{File: damaged.File, Err: damaged.Cause})
-			s.manifest, s.manifestLost = new(manifest), true
+			findings = append(findings, &raftlog.Damage{File: damaged.File, Err: damaged.Cause})
+			s.manifest, s.manifestLost = new(Manifest), true
 		case err != nil:
 			return nil, err
-		case name == manifestName:
+		case name == ManifestName:
 			s.manifest = man
 		}
-		s.adopting = name == incomingName
+		s.adopting = name == IncomingName
 	}
 	if scope == nil {
 		scope = &raftlog.Scope{From: s.manifest.Index}
@@ -69,8 +64,8 @@ func examineLog(ctx context.Context, dir string, scope *raftlog.Scope) (*logStat
 	}
 	if s.First > s.manifest.Index+1 && !s.manifestLost && !s.adopting {
 		err := fmt.Errorf("it is missing or too old: the raft log begins at index %d", s.First)
-		findings = append(findings, &LogDamage{File: filepath.Join(dir, manifestName), Err: err})
-		s.manifest, s.manifestLost = new(manifest), true
+		findings = append(findings, &raftlog.Damage{File: filepath.Join(dir, ManifestName), Err: err})
+		s.manifest, s.manifestLost = new(Manifest), true
 	}
 	s.Findings = append(findings, s.Findings...)
 	return s, nil
@@ -92,13 +87,8 @@ func (s *logState) expectApplied(applied uint64) {
 	}
 }
 
-// CheckLog reads all files of the raft log in dir from the device, and returns their damage. It changes nothing, and
-// the member may run. An interrupted write at the end of the log is no damage.
-func CheckLog(ctx context.Context, dir string) (findings []*LogDamage, err error) {
-	return checkLogFiles(ctx, dir, &raftlog.Scope{FromDevice: true})
-}
-
-func checkLogFiles(ctx context.Context, dir string, scope *raftlog.Scope) (findings []*LogDamage, err error) {
+// Check returns the damage of the files in dir. It changes nothing, and the member may run.
+func Check(ctx context.Context, dir string, scope *raftlog.Scope) (findings []*raftlog.Damage, err error) {
 	for try := range checkLogTries {
 		s, err := examineLog(ctx, dir, scope)
 		if err != nil {
@@ -106,8 +96,9 @@ func checkLogFiles(ctx context.Context, dir string, scope *raftlog.Scope) (findi
 		}
 		s.expectMarked()
 		earlier := findings
-		findings = slices.DeleteFunc(s.Findings, func(d *LogDamage) bool {
-			return try > 0 && !slices.ContainsFunc(earlier, func(e *LogDamage) bool { return e.Error() == d.Error() })
+		findings = slices.DeleteFunc(s.Findings, func(d *raftlog.Damage) bool {
+			isSame := func(e *raftlog.Damage) bool { return e.Error() == d.Error() }
+			return try > 0 && !slices.ContainsFunc(earlier, isSame)
 		})
 		if len(findings) == 0 {
 			return nil, nil
@@ -116,9 +107,7 @@ func checkLogFiles(ctx context.Context, dir string, scope *raftlog.Scope) (findi
 	return findings, nil
 }
 
-// CheckFit returns an error if the log in dir does not continue a database that has the entries up to applied. Then one
-// of them is old or incomplete, although each may be whole by itself. The member must not run. CheckFit changes
-// nothing.
+// CheckFit implements raftfsm.CheckFit.
 func CheckFit(ctx context.Context, dir string, applied uint64) error {
 	s, err := examineLog(ctx, dir, nil)
 	if err != nil || s.adopting {
@@ -133,29 +122,28 @@ func CheckFit(ctx context.Context, dir string, applied uint64) error {
 	return nil
 }
 
-// LogEntry is an entry of the raft log.
-type LogEntry struct {
+// Entry is an entry of the raft log.
+type Entry struct {
 	Index, Term uint64
 	UnixMilli   int64
 	Commands    []txn.Command // none in raft's own entries
 }
 
-// LogEnd says where a raft log should end.
-type LogEnd struct {
+// End says where a raft log should end.
+type End struct {
 	Last        uint64 // the last index that the log is known to have had
 	Committed   uint64 // the highest index that its files show to be committed
 	MayLackMore bool   // entries after Last may be lost, too
 }
 
-// ReadLog calls visit with each good entry of the raft log in dir, in order. Damaged entries are left out. It changes
-// nothing, and the member may run.
-func ReadLog(dir string, visit func(LogEntry) error) (LogEnd, error) {
+// ReadLog implements raftfsm.ReadLog.
+func ReadLog(dir string, visit func(Entry) error) (End, error) {
 	s, err := examineLog(context.Background(), dir, nil)
 	if err != nil {
-		return LogEnd{}, err
+		return End{}, err
 	}
 	s.expectMarked()
-	end := LogEnd{Last: s.Last, Committed: max(s.mark.Index, s.manifest.Index), MayLackMore: s.OpenEnd || s.VoteLost}
+	end := End{Last: s.Last, Committed: max(s.mark.Index, s.manifest.Index), MayLackMore: s.OpenEnd || s.VoteLost}
 	end.MayLackMore = end.MayLackMore || s.Lost() != raftlog.Position{} // an earlier start has cut the log
 	err = s.ReadEntries(func(l *raft.Log) error {
 		end.Last = max(end.Last, l.Index)
@@ -169,8 +157,8 @@ func ReadLog(dir string, visit func(LogEntry) error) (LogEnd, error) {
 	return end, err
 }
 
-func decodeLogEntry(l *raft.Log) (LogEntry, error) {
-	e := LogEntry{Index: l.Index, Term: l.Term}
+func decodeLogEntry(l *raft.Log) (Entry, error) {
+	e := Entry{Index: l.Index, Term: l.Term}
 	if l.Type != raft.LogCommand {
 		return e, nil
 	}
@@ -181,17 +169,4 @@ func decodeLogEntry(l *raft.Log) (LogEntry, error) {
 	e.UnixMilli = head.Time
 	e.Commands, err = entry.DecodeCommands(rest)
 	return e, err
-}
-
-// LogIndex returns the last index in the log of a member that does not run. It returns 0 if the log is empty or
-// missing, and at least 1 if its end is unknown because of damage.
-func LogIndex(dir string) (uint64, error) {
-	s, err := raftlog.Examine(context.Background(), dir, raftlog.Scope{From: math.MaxUint64})
-	if err != nil {
-		return 0, err
-	}
-	if s.VoteLost || s.OpenEnd {
-		return max(s.Last, 1), nil
-	}
-	return s.Last, nil
 }
