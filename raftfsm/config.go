@@ -10,6 +10,7 @@ import (
 
 	"limpet/internal/damage"
 	"limpet/raftfsm/internal/logdir"
+	"limpet/raftfsm/internal/pace"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -129,3 +130,7 @@ func (c Config) openDir() (*logdir.Dir, error) {
 		BeforeLoss: c.BeforeLoss, SalvageCommand: c.SalvageCommand,
 	})
 }
+
+// hangTime returns after how long a write of the log counts as hanging. It has an upper limit, so that clients do
+// not wait longer with a long election timeout.
+func (c *Config) hangTime() time.Duration { return min(c.ElectionTimeout/4, pace.PauseTime) }

@@ -29,16 +29,15 @@ type elector struct {
 	writeHangs chan struct{}   // of capacity 1; a value means that a write has run for hangTime
 
 	// After a term in which it committed nothing, this member skips one election. Its line may carry only votes.
-	restsUntil   atomic.Pointer[time.Time]
-	resignedTerm atomic.Uint64 // the newest term that this member has given up
+	restsUntil atomic.Pointer[time.Time]
 }
 
 // Campaign starts an election if this member is a voter and still follows leader. The caller must
 // know that the leader's process has ended. If the disk fails or hangs, Campaign does nothing: raft would
 // handle the request only when the disk works again, and would depose the next leader.
 func (n *Node) Campaign(leader uint64) {
-	diskWorks := n.DiskErr() == nil && !n.writeHangs()
-	if n.Leader() == leader && leader != n.cfg.MemberID && n.isVoter() && diskWorks {
+	diskWorks := n.DiskErr() == nil && !n.logs.WriteHangs()
+	if n.Leader() == leader && leader != n.cfg.MemberID && n.role.isVoter() && diskWorks {
 		n.transport.StartElection()
 	}
 }
@@ -109,7 +108,7 @@ func (e *elector) watchLeaderContact() {
 // First it waits for the members that should be candidates before this one.
 func (e *elector) campaignIfLeaderLost(leader, term uint64) {
 	n := e.node
-	if n.cfg.Peers == nil || leader == n.cfg.MemberID || !n.isVoter() {
+	if n.cfg.Peers == nil || leader == n.cfg.MemberID || !n.role.isVoter() {
 		return
 	}
 	voters, lost, first := e.askVoters(leader, term)
@@ -135,7 +134,7 @@ func (e *elector) askVoters(leader, term uint64) (voters, lost, first int) {
 	ours := LeaderContact{LastTerm: n.LastTerm(), LastIndex: n.raft.LastIndex()}
 	var mu sync.Mutex // guards lost and first
 	var wg sync.WaitGroup
-	for _, s := range n.voters() {
+	for _, s := range n.role.voters() {
 		voters++
 		if s.ID == leader || s.ID == n.cfg.MemberID {
 			continue
@@ -172,11 +171,11 @@ func (e *elector) askContact(ctx context.Context, s Server, leader, term uint64)
 func (e *elector) leadWithFastDisk() {
 	n := e.node
 	for wait.For(n.ctx.Done(), e.diskIsSlow) {
-		if !n.leading.Load() {
+		if !n.role.leading.Load() {
 			continue
 		}
 		ours := n.logs.NewestWriteTime()
-		to, theirs := n.transport.FastestWriter(n.otherVoters())
+		to, theirs := n.transport.FastestWriter(n.role.otherVoters())
 		if to == "" || theirs > ours/2 {
 			continue // no other disk is much faster
 		}

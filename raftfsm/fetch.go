@@ -7,14 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
-	"limpet/raftfsm/internal/pace"
 )
 
 // maxFetchBytes ends an answer: no entry is added once it has so many bytes.
@@ -34,9 +31,6 @@ type (
 	}
 )
 
-// knownLeader is a term and its leader; 0 if none is known.
-type knownLeader struct{ Leader, Term uint64 }
-
 func hashOfEntry(e *raft.Log) []byte {
 	hash := sha256.New()
 	fmt.Fprintln(hash, e.Term)
@@ -53,25 +47,16 @@ func fetchedSize(e *raft.Log) int { return len(e.Data) + 64 }
 type fetcher struct {
 	node       *Node
 	fsm        *sharedFSM
-	writeHangs chan struct{}               // of capacity 1; a value means that a write has run for hangTime
-	told       atomic.Pointer[knownLeader] // what other members have last said; never nil
+	writeHangs chan struct{} // of capacity 1; a value means that a write has run for hangTime
 }
 
 func newFetcher(n *Node) *fetcher {
 	f := &fetcher{node: n, writeHangs: make(chan struct{}, 1)}
 	// The other members keep a quarter of their logs for members that are behind, so they have no more to give.
 	f.fsm = &sharedFSM{fsm: n.fsm, maxAhead: int(n.cfg.MaxLogBytes / 4), turn: make(chan struct{}, 1)}
-	f.fsm.load, f.fsm.afterApplying, f.fsm.pace = n.logs.Load, n.afterApplying, n.pace
-	f.told.Store(new(knownLeader))
+	f.fsm.logs, f.fsm.pace = n.logs, n.pace
 	return f
 }
-
-// hangTime returns after how long a write of the log counts as hanging. It has an upper limit, so that clients do
-// not wait longer with a long election timeout.
-func (n *Node) hangTime() time.Duration { return min(n.cfg.ElectionTimeout/4, pace.PauseTime) }
-
-// writeHangs reports whether raft's main goroutine has been waiting for the disk for hangTime.
-func (n *Node) writeHangs() bool { return n.logs.CurrentWriteTime() >= n.hangTime() }
 
 func (f *fetcher) run() {
 	for wait.For(f.node.ctx.Done(), f.writeHangs) {
@@ -88,15 +73,15 @@ func (f *fetcher) fetchUntilCaughtUp() error {
 	n := f.node
 	imagePieces := n.snaps.Received.Load()
 	isNeeded := func() bool {
-		isBehind := n.raft.CommitIndex() < n.cfg.Store.Applied() || n.raft.CurrentTerm() < f.told.Load().Term
-		return (n.writeHangs() || isBehind) && n.snaps.Received.Load() == imagePieces && n.ctx.Err() == nil
+		isBehind := n.raft.CommitIndex() < n.cfg.Store.Applied() || n.raft.CurrentTerm() < f.node.role.told.Load().Term
+		return (n.logs.WriteHangs() || isBehind) && n.snaps.Received.Load() == imagePieces && n.ctx.Err() == nil
 	}
 	for source := f.nextSource(0); source != 0 && isNeeded(); {
 		answer, err := f.ask(source)
 		if err != nil {
 			n.log.Debug("a member gives no committed entries", "member", string(serverID(source)), "error", err)
 		}
-		if source == f.told.Load().Leader && answer.Leader != source {
+		if source == f.node.role.told.Load().Leader && answer.Leader != source {
 			f.forgetLeader()
 		}
 		if len(answer.Entries) == 0 {
@@ -121,7 +106,7 @@ func (f *fetcher) nextSource(last uint64) uint64 {
 	if len(boards) == 0 || n.cfg.Fetch == nil {
 		return 0
 	}
-	isFresh := last == 0 || f.told.Load().Leader != 0 // raft's own leader may be long gone
+	isFresh := last == 0 || f.node.role.told.Load().Leader != 0 // raft's own leader may be long gone
 	if leader := n.Leader(); isFresh && leader != 0 && leader != last && leader != n.cfg.MemberID {
 		return leader
 	}
@@ -173,12 +158,12 @@ func decodeFetchAnswer(data []byte, after uint64) (answer fetchAnswer, err error
 
 // noteLeader records what another member has said, and sends the proposals and reads that waited for a leader.
 func (f *fetcher) noteLeader(now knownLeader) {
-	n, before := f.node, *f.told.Load()
+	n, before := f.node, *f.node.role.told.Load()
 	if now == before || now.Leader == 0 || now.Term < before.Term { // a term without a leader may never get one
 		return
 	}
-	f.told.Store(&now)
-	if n.raft.State() == raft.Leader && n.hasResigned() {
+	f.node.role.told.Store(&now)
+	if n.raft.State() == raft.Leader && n.role.hasResigned() {
 		n.proposer.leaveOwnLog()
 	}
 	n.proposer.send()
@@ -186,7 +171,9 @@ func (f *fetcher) noteLeader(now knownLeader) {
 }
 
 // forgetLeader keeps only the term: clients must not see it go back.
-func (f *fetcher) forgetLeader() { f.told.Store(&knownLeader{Term: f.told.Load().Term}) }
+func (f *fetcher) forgetLeader() {
+	f.node.role.told.Store(&knownLeader{Term: f.node.role.told.Load().Term})
+}
 
 // ServeFetch answers the Config.Fetch of a member whose disk hangs, with committed entries from the log. If there are
 // no new ones, it waits for them for half a heartbeat timeout.
@@ -220,6 +207,6 @@ func (n *Node) ServeFetch(ctx context.Context, request []byte) ([]byte, error) {
 		answer.Entries = append(answer.Entries, e)
 		size += fetchedSize(e)
 	}
-	answer.knownLeader = n.knownLeader()
+	answer.knownLeader = n.role.knownLeader()
 	return json.Marshal(answer)
 }

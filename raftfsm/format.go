@@ -1,6 +1,10 @@
 package raftfsm
 
-import "limpet/raftfsm/internal/entry"
+import (
+	"time"
+
+	"limpet/raftfsm/internal/entry"
+)
 
 // WitnessFormat is the format that all members must read before a witness joins. BoardsFormat is the
 // newest one that is written without a witness and a backup.
@@ -18,3 +22,12 @@ var EntryFormat = entry.LimitFormat(formatLimit)
 //
 //	go build -ldflags "-X limpet/raftfsm.formatLimit=1"
 var formatLimit string
+
+// entryFormat returns the format in which this member writes entries: the newest that all members read.
+func (f *fsm) entryFormat() byte { return byte(min(f.cfg.Format, f.current().members.Format())) }
+
+// emptyEntry returns an entry of this member without commands.
+func (f *fsm) emptyEntry() []byte {
+	head := entry.Head{Format: f.entryFormat(), Member: f.cfg.MemberID, Time: time.Now().UnixMilli()}
+	return entry.AppendSum(entry.Begin(head, 0, 0))
+}

@@ -2,11 +2,14 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/kubelease"
+	"limpet/raftfsm/internal/transport"
 	"limpet/txn"
 )
 
@@ -23,9 +26,21 @@ const (
 	maxHeldProposals = 64
 )
 
+// holder decides how long a command may be held.
+type holder struct {
+	cfg       *Config
+	role      *role
+	disk      *diskSpeed
+	proposer  *proposer
+	transport *transport.Transport
+
+	limit   atomic.Int64 // a time.Duration; see SetHoldLimit
+	stopped atomic.Bool
+}
+
 // SetHoldLimit sets how long a renewal of a Kubernetes Lease may wait for other writes. At the start it is 0: not at
 // all. All members should have the same limit, and that of the leader counts.
-func (n *Node) SetHoldLimit(limit time.Duration) { n.holdLimit.Store(int64(limit)) }
+func (n *Node) SetHoldLimit(limit time.Duration) { n.holder.limit.Store(int64(limit)) }
 
 // SendHeld ends the wait of all commands that are held now.
 func (n *Node) SendHeld() {
@@ -42,15 +57,17 @@ func (n *Node) SendHeld() {
 
 // StopHolding is like SendHeld, and no command is held from now on. It is for a member that is about to stop.
 func (n *Node) StopHolding() {
-	n.holdingStopped.Store(true)
+	n.holder.stopped.Store(true)
 	n.SendHeld()
 }
 
 // HoldTime returns how long the leader may hold cmd, if that is proposed now. It is 0 unless cmd is what an API server
 // sends to renew a Lease: a transaction that compares the key's current revision, and puts a Lease with the same
 // holder. HoldTime never reads the disk, so it is also 0 if the current value is not in memory.
-func (n *Node) HoldTime(cmd txn.Command) time.Duration {
-	limit := time.Duration(n.holdLimit.Load())
+func (n *Node) HoldTime(cmd txn.Command) time.Duration { return n.holder.holdOf(cmd) }
+
+func (h *holder) holdOf(cmd txn.Command) time.Duration {
+	limit := time.Duration(h.limit.Load())
 	r, isTxn := withoutCaller(cmd).(*pb.TxnRequest)
 	if limit == 0 || !isTxn || len(r.GetCompare()) != 1 || len(r.Success) != 1 {
 		return 0
@@ -60,7 +77,7 @@ func (n *Node) HoldTime(cmd txn.Command) time.Duration {
 	if !isLease || compare.GetResult() != pb.Compare_EQUAL || !bytes.Equal(compare.GetKey(), put.Key) {
 		return 0
 	}
-	row, _ := n.cfg.Store.View().GetFromMemory(string(put.Key))
+	row, _ := h.cfg.Store.View().GetFromMemory(string(put.Key))
 	if row == nil || row.ID.Rev() != compare.GetModRevision() {
 		return 0
 	}
@@ -68,31 +85,29 @@ func (n *Node) HoldTime(cmd txn.Command) time.Duration {
 	if !next.Renews(previous) {
 		return 0
 	}
-	if n.route().toOwnLog && !n.mayHold() {
+	if h.role.route().toOwnLog && !h.mayHold() {
 		return 0
 	}
 	return min(next.Hold(limit), previous.Hold(limit))
 }
 
 // holdOfEntry returns how long the entry of another member with these commands may be held.
-func (n *Node) holdOfEntry(cmds []txn.Command) (hold time.Duration) {
-	for i, cmd := range cmds {
-		h := n.HoldTime(cmd)
-		if h == 0 {
+func (h *holder) holdOfEntry(cmds []txn.Command) (hold time.Duration) {
+	for _, cmd := range cmds {
+		one := h.holdOf(cmd)
+		if one == 0 {
 			return 0
 		}
-		if i == 0 || h < hold {
-			hold = h
-		}
+		hold = min(one, cmp.Or(hold, one))
 	}
 	return hold
 }
 
 // holdAsLeader returns how long a command of ProposeAsLeader may be held. No client waits for the end of an expired
 // lease without keys. A write that is not applied yet could still attach a key, though.
-func (n *Node) holdAsLeader(cmd txn.Command) time.Duration {
+func (h *holder) holdAsLeader(cmd txn.Command) time.Duration {
 	r, isRevoke := withoutCaller(cmd).(*pb.LeaseRevokeRequest)
-	if !isRevoke || n.proposer.hasUnapplied() || n.cfg.Store.LeaseHasKeys(r.ID) {
+	if !isRevoke || h.proposer.hasUnapplied() || h.cfg.Store.LeaseHasKeys(r.ID) {
 		return 0
 	}
 	return maxLeaseEndHold
@@ -107,13 +122,13 @@ func withoutCaller(cmd txn.Command) txn.Command {
 
 // mayHold reports whether this member has led for a while, and the disks that a commit needs are fast. Otherwise
 // clients need all of their time for the write itself.
-func (n *Node) mayHold() bool {
-	leader := n.newestLeader.Load()
-	if leader == nil || leader.id != n.cfg.MemberID || time.Since(leader.since) < holdAfterElection {
+func (h *holder) mayHold() bool {
+	leader := h.role.newestLeader.Load()
+	if leader == nil || leader.id != h.cfg.MemberID || time.Since(leader.since) < holdAfterElection {
 		return false
 	}
-	_, fastestOther := n.transport.FastestWriter(n.otherVoters())
-	return n.leading.Load() && !n.holdingStopped.Load() && !n.diskIsSlow() && fastestOther < SlowSync
+	_, fastestOther := h.transport.FastestWriter(h.role.otherVoters())
+	return h.role.leading.Load() && !h.stopped.Load() && !h.disk.isSlow() && fastestOther < SlowSync
 }
 
 // hasUnapplied reports whether entries were sent whose results are not known yet.

@@ -204,7 +204,7 @@ func TestNothingIsHeldWhileTheDiskIsSlow(t *testing.T) {
 		m.put("b", "")
 		delay.Store(0)
 		m.beginRenewal("k").wantAfter("after slow writes", 0)
-		for m.diskIsSlow() {
+		for m.disk.isSlow() {
 			m.put("a", "")
 		}
 		m.beginRenewal("k").wantAfter("after fast writes", kubelease.MaxHold)

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sort"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/point"
 	"limpet/internal/wait"
-	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/transport"
 )
 
@@ -30,7 +28,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 			point.Step(n.cfg.Dir, "note own leadership")
 			n.transport.ResetPeers()
 			if !leads {
-				n.leading.Store(false)
+				n.role.leading.Store(false)
 				if n.cfg.OnLeader != nil {
 					n.cfg.OnLeader(false)
 				}
@@ -42,8 +40,8 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 				n.elector.restsUntil.Store(new(time.Now().Add(2 * n.cfg.HeartbeatTimeout)))
 				continue
 			}
-			n.leaderTerm.Store(term)
-			n.leading.Store(true)
+			n.role.leaderTerm.Store(term)
+			n.role.leading.Store(true)
 			wait.Signal(n.fsm.v2.expiryChanged)
 			if n.cfg.OnLeader != nil {
 				n.cfg.OnLeader(true)
@@ -59,8 +57,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 // again.
 func (n *Node) applyFirstEntry(term uint64) error {
 	for {
-		head := entry.Head{Format: n.entryFormat(), Member: n.cfg.MemberID, Time: time.Now().UnixMilli()}
-		err := awaitFuture(n.ctx, n.raft.Apply(entry.AppendSum(entry.Begin(head, 0, 0)), 0))
+		err := awaitFuture(n.ctx, n.raft.Apply(n.fsm.emptyEntry(), 0))
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || n.raft.CurrentTerm() != term {
 			return err
 		}
@@ -85,7 +82,7 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 			}
 			id := leader.LeaderID
 			if id != "" && id != last {
-				n.newestLeader.Store(&seenLeader{memberID(id), time.Now()})
+				n.role.newestLeader.Store(&seenLeader{memberID(id), time.Now()})
 				if n.cfg.OnNewLeader != nil {
 					n.cfg.OnNewLeader(memberID(id))
 				}
@@ -101,12 +98,7 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 
 // Leading reports whether this member leads and serves requests. It is false once it has
 // resigned, although raft does not notice that.
-func (n *Node) Leading() bool { return n.leading.Load() && !n.hasResigned() }
-
-// isFollower reports whether this member is a follower in term.
-func (n *Node) isFollower(term uint64) bool {
-	return n.raftStarted.Load() && n.raft.State() == raft.Follower && n.raft.CurrentTerm() == term
-}
+func (n *Node) Leading() bool { return n.role.leading.Load() && !n.role.hasResigned() }
 
 // HandOver hands leadership to the member with the ID to, or to the successor if to is 0. It returns
 // when this member has ceased to lead.
@@ -120,10 +112,10 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	}
 	n.SendHeld() // else the next leader would give an expired lease its full time again
 	if to == 0 {
-		to = memberID(cmp.Or(n.successors(n.raft.CurrentTerm())...))
+		to = memberID(cmp.Or(n.role.successors(n.raft.CurrentTerm(), n.transport)...))
 	}
 	id := serverID(to)
-	if to == 0 || n.isWitness(id) || !n.transport.Peer(id).CanTakeCall(ctx, n.cfg.HeartbeatTimeout) {
+	if to == 0 || n.role.isWitness(id) || !n.transport.Peer(id).CanTakeCall(ctx, n.cfg.HeartbeatTimeout) {
 		return transport.ErrNoAnswer
 	}
 	point.Step(n.cfg.Dir, "hand over")
@@ -135,16 +127,4 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 		return ctx.Err()
 	}
 	return err
-}
-
-// successors returns the voters with data that follow this leader of term, the one with the most entries first.
-func (n *Node) successors(term uint64) (ids []raft.ServerID) {
-	matches := make(map[raft.ServerID]uint64)
-	for _, id := range n.otherVoters() {
-		if match, follows := n.transport.Peer(id).Following(term, time.Now().Add(-n.cfg.HeartbeatTimeout)); follows {
-			ids, matches[id] = append(ids, id), match
-		}
-	}
-	sort.Slice(ids, func(i, j int) bool { return matches[ids[i]] > matches[ids[j]] })
-	return ids
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 
 	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/raftlog"
@@ -41,17 +40,10 @@ func (n *Node) onLogDamage(d *LogDamage) {
 	n.cfg.OnBroken(fmt.Errorf("%w: %w", d, ErrRepairAtStart))
 }
 
-// endRaftGoroutine is called on a goroutine of raft that has met a damaged entry. raft would panic, or go on without
-// the entry. So the goroutine waits until the node is closed, which onLogDamage has asked for, and ends.
-func (n *Node) endRaftGoroutine() {
-	if n.raftStarted.Load() {
-		<-n.ctx.Done()
-		runtime.Goexit() // this runs raft's deferred calls, which answer that nothing was done
-	}
-}
-
 // newRaft is raft.NewRaft, which panics if it cannot read an entry.
-func (n *Node) newRaft(conf *raft.Config, logs raft.LogStore, stable raft.StableStore, t raft.Transport) (err error) {
+func newRaft(
+	conf *raft.Config, f raft.FSM, logs raft.LogStore, stable raft.StableStore, dir *logdir.Dir, t raft.Transport,
+) (_ *raft.Raft, err error) {
 	defer func() {
 		cause := recover()
 		if d, isDamaged := cause.(*LogDamage); isDamaged {
@@ -60,6 +52,5 @@ func (n *Node) newRaft(conf *raft.Config, logs raft.LogStore, stable raft.Stable
 			panic(cause)
 		}
 	}()
-	n.raft, err = raft.NewRaft(conf, n.fetcher.fsm, logs, stable, n.snaps, t)
-	return err
+	return raft.NewRaft(conf, f, logs, stable, dir, t)
 }

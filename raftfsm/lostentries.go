@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
-	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/raftlog"
 )
 
@@ -71,7 +70,7 @@ func (l *lostEntries) screen(rpc *raft.RPC) bool {
 // hasNoLeader reports whether raft runs, and no leader has called for a heartbeat timeout.
 func (l *lostEntries) hasNoLeader() bool {
 	n := l.node
-	return n.raftStarted.Load() && time.Since(n.raft.LastContact()) >= n.cfg.HeartbeatTimeout
+	return n.role.started.Load() && time.Since(n.raft.LastContact()) >= n.cfg.HeartbeatTimeout
 }
 
 // awaitRestored ends the restriction as soon as that is safe. It also returns when the node is closed.
@@ -102,8 +101,7 @@ func (l *lostEntries) commitBarrier() (uint64, error) {
 	if leader == 0 || n.cfg.Peers == nil {
 		return 0, ErrNoLeader
 	}
-	head := entry.Head{Format: n.entryFormat(), Member: n.cfg.MemberID, Time: time.Now().UnixMilli()}
-	if err := n.forward(n.ctx, leader, term, entry.AppendSum(entry.Begin(head, 0, 0))); err != nil {
+	if err := n.cfg.forward(n.ctx, leader, term, n.fsm.emptyEntry()); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, confirmTimeout)
@@ -119,7 +117,7 @@ func (l *lostEntries) endIfRestored(barrier uint64) bool {
 	if err != nil || n.logs.Unsynced() {
 		return false
 	}
-	hasBarrier := n.raftStarted.Load() && n.raft.CommitIndex() >= barrier
+	hasBarrier := n.role.started.Load() && n.raft.CommitIndex() >= barrier
 	if !hasBarrier && (raftlog.Position{Index: end.Index, Term: end.Term}).Before(*l.until.Load()) {
 		return false
 	}

@@ -52,7 +52,7 @@ func (c *cluster) wantNoLeader() {
 	c.t.Helper()
 	time.Sleep(10 * shortTimeout)
 	for _, p := range c.connected() {
-		if p.newestLeader.Load() != nil {
+		if p.role.newestLeader.Load() != nil {
 			c.t.Fatalf("member %d has seen a leader", p.id)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -56,25 +55,17 @@ type Node struct {
 	lost       *lostEntries
 	history    *historyCheck
 	pace       *pace.Meter
+	role       *role
+	disk       *diskSpeed
+	holder     *holder
 
-	raftStarted atomic.Bool // field raft is set
-	// Newest term in which this member led and applied an entry of its own.
-	leaderTerm atomic.Uint64
-	leading    atomic.Bool   // this member leads, and has applied an entry of its term
-	ready      chan struct{} // closed when this member has first caught up with a leader
-	readyOnce  sync.Once
-	ctx        context.Context // ends when the node is closed
-	cancel     context.CancelFunc
-	wg         sync.WaitGroup
-	closeOnce  sync.Once
-	closeErr   error
-
-	newestLeader atomic.Pointer[seenLeader] // the last leader that this member has seen; nil if none
-
-	slowDiskLogged atomic.Bool // the newest line in the log about the disk's speed says that it is slow
-
-	holdLimit      atomic.Int64 // a time.Duration; see SetHoldLimit
-	holdingStopped atomic.Bool
+	ready     chan struct{}   // closed when this member has first caught up with a leader
+	setReady  func()          // closes ready
+	ctx       context.Context // ends when the node is closed
+	cancel    context.CancelFunc
+	wg        sync.WaitGroup
+	closeOnce sync.Once
+	closeErr  error
 
 	loopCheckMu sync.Mutex // guards loopCheck
 	// Closed when raft's main goroutine has answered the current question; nil if there is none.
@@ -97,6 +88,10 @@ func Open(cfg Config) (*Node, error) {
 	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1), writeHangs: make(chan struct{}, 1)}
 	n.lost, n.history = &lostEntries{node: n}, &historyCheck{node: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.setReady = sync.OnceFunc(func() { close(n.ready) })
+	n.role = &role{cfg: &n.cfg, closed: n.ctx.Done()}
+	n.role.told.Store(new(knownLeader))
+	n.disk = &diskSpeed{logs: n.logs, log: n.log}
 	if err := n.openAll(); err != nil {
 		n.cancel()
 		if _, isDamaged := errors.AsType[*LogDamage](err); isDamaged { // the disk has changed since openDir
@@ -134,29 +129,32 @@ func (n *Node) openAll() error {
 	}
 	n.logs.OnDamage = n.onLogDamage // before the transport's goroutine reads the log
 	n.transport = transport.New(n.cfg.Transport, transport.Config{
-		Self: serverID(n.cfg.MemberID), Logger: n.log, HasResigned: n.hasResigned, IsFollower: n.isFollower,
+		Self: serverID(n.cfg.MemberID), Logger: n.log, HasResigned: n.role.hasResigned, IsFollower: n.role.isFollower,
 		Applied: n.cfg.Store.Applied, Answer: n.elector.answer,
-		Followers: n.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
+		Followers: n.role.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), ReceiveImage: snaps.Receive,
 		Screen: n.screen,
 	})
 	n.witness = newWitnessTransport(n, snaps)
-	n.trimmer = &trimmer{cfg: &n.cfg, logs: n.logs, due: make(chan struct{}, 1)}
+	n.trimmer = &trimmer{
+		cfg: &n.cfg, logs: n.logs, transport: n.transport, members: n.Membership, due: make(chan struct{}, 1),
+	}
 	n.proposer = n.fsm.proposer
-	n.proposer.route = n.route
+	n.holder = &holder{cfg: &n.cfg, role: n.role, disk: n.disk, proposer: n.proposer, transport: n.transport}
+	n.proposer.route = n.role.route
 	n.proposer.term = func() uint64 { return n.raft.CurrentTerm() }
-	n.proposer.mayHold = n.mayHold
+	n.proposer.mayHold = n.holder.mayHold
 	n.proposer.unapplied, n.proposer.maxUnapplied = n.logs.UnappliedBytes, n.cfg.queueBytes()
-	n.proposer.format = n.entryFormat
+	n.proposer.format = n.fsm.entryFormat
 	n.proposer.apply = func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, 0) }
-	n.proposer.forward = n.forward
+	n.proposer.forward = n.cfg.forward
 	n.fsm.snaps, n.fsm.commitMark, n.fsm.announceCommit = snaps, n.commitMark, n.announceCommit
 	n.fetcher = newFetcher(n)
-	n.logs.OnHang(n.hangTime(), n.onWriteHangs)
+	n.logs.OnHang(n.cfg.hangTime(), n.onWriteHangs)
 	n.cfg.OnEffects(txn.Effects{Leases: leaseChanges(nil, n.fsm.state.Leases())})
 	n.logs.Hooks = raftlog.Hooks{
 		BeforeStoring: n.transport.SendWhileStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
-		OnBroken: n.cfg.OnBroken, NeededAbove: n.neededAbove, StoreAgain: n.mustStoreAgain,
+		OnBroken: n.cfg.OnBroken, NeededAbove: n.trimmer.neededAbove, StoreAgain: n.role.mustStoreAgain,
 	}
 	if !n.logs.Unsynced() { // entries that a power cut could still remove must not get into the database
 		if err := snaps.TrimAtStart(); err != nil {
@@ -196,7 +194,7 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	conf.Logger = NewRaftLogger(n.log)
 	conf.NoLegacyTelemetry = true
 
-	logs := n.logs.View(snaps.Index.Load, n.endRaftGoroutine, n.cfg.queueBytes())
+	logs := n.logs.View(snaps.Index.Load, n.role.endRaftGoroutine, n.cfg.queueBytes())
 	stable := n.logs.Stable(n.ctx, n.log)
 	if len(n.cfg.Bootstrap) > 0 && last == 0 {
 		err := raft.BootstrapCluster(conf, n.logs, n.logs, snaps, n.transport, logdir.AllVoting(n.cfg.Bootstrap))
@@ -208,10 +206,12 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	if !isLogWhole {
 		conf.HeartbeatTimeout, conf.ElectionTimeout = noElectionTimeout, noElectionTimeout
 	}
-	if err := n.newRaft(conf, logs, stable, n.witness); err != nil {
+	started, err := newRaft(conf, n.fetcher.fsm, logs, stable, snaps, n.witness)
+	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	n.raftStarted.Store(true)
+	n.raft, n.role.raft = started, started
+	n.role.started.Store(true)
 	seen := make(chan raft.Observation, 16)
 	n.raft.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -232,7 +232,7 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	n.wg.Go(func() { keepSchemaReadable(n.ctx, n.fsm) })
 	if !isLogWhole {
 		n.wg.Go(n.awaitWholeLog)
-	} else if logdir.IsAmongVoters(n.configuration().Servers, n.cfg.MemberID, 1) {
+	} else if logdir.IsAmongVoters(n.role.configuration().Servers, n.cfg.MemberID, 1) {
 		n.transport.StartElection()
 	}
 	return nil
@@ -245,7 +245,7 @@ func (n *Node) screen(rpc *raft.RPC, isOwn bool) bool {
 		rpc.Respond(nil, ErrLogFailed)
 		return true
 	}
-	n.admitCandidate(rpc)
+	n.role.admitCandidate(rpc, witnessLog{n.logs, n.snaps})
 	return n.history.screen(rpc, isOwn) || n.lost.screen(rpc)
 }
 
@@ -260,13 +260,7 @@ func (n *Node) afterStoring(_ []*raft.Log, took time.Duration, bytes int) {
 		wait.Signal(n.elector.diskIsSlow)
 	}
 	n.trimmer.noteWrite()
-	n.logDiskSpeed()
-}
-
-// afterApplying is called when the entries up to index are applied.
-func (n *Node) afterApplying(index uint64) {
-	n.logs.NoteApplied(index)
-	n.proposer.send()
+	n.disk.logChange()
 }
 
 // onWriteHangs is called when raft's main goroutine has waited for the disk for hangTime.
@@ -278,8 +272,6 @@ func (n *Node) onWriteHangs() {
 // Ready returns a channel that is closed when this member has caught up with the cluster and serves
 // requests.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
-
-func (n *Node) setReady() { n.readyOnce.Do(func() { close(n.ready) }) }
 
 // RecordBytes returns the result of txn.State.RecordBytes after the newest batch.
 func (n *Node) RecordBytes() (records, v2Events int64) {
@@ -295,7 +287,7 @@ func (n *Node) Rules() *auth.Rules { return n.fsm.current().rules }
 // Close stops raft and closes the log. The store stays open. Close may be called twice.
 func (n *Node) Close() error {
 	n.closeOnce.Do(func() {
-		n.leading.Store(false)
+		n.role.leading.Store(false)
 		n.cancel()
 		n.transport.Interrupt()
 		err := n.raft.Shutdown().Error()

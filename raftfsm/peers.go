@@ -19,16 +19,16 @@ type Peers interface {
 }
 
 // forward sends an entry to the leader and returns when it is committed or has failed.
-func (n *Node) forward(ctx context.Context, leader, term uint64, entry []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.ProposeTimeout)
+func (c *Config) forward(ctx context.Context, leader, term uint64, entry []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, c.ProposeTimeout)
 	defer cancel()
-	return n.cfg.Peers.Propose(ctx, leader, term, entry)
+	return c.Peers.Propose(ctx, leader, term, entry)
 }
 
 // Accept proposes the entry of another member if this one leads in term, and returns when the entry is applied here.
 // If ctx ends while the entry waits, it is dropped. After ErrNotLeader the entry is certainly in no log.
 func (n *Node) Accept(ctx context.Context, term uint64, data []byte) error {
-	if !n.leading.Load() || n.raft.CurrentTerm() != term || ctx.Err() != nil {
+	if !n.role.leading.Load() || n.raft.CurrentTerm() != term || ctx.Err() != nil {
 		return ErrNotLeader
 	}
 	cmds, err := entry.Decode(data)
@@ -38,7 +38,7 @@ func (n *Node) Accept(ctx context.Context, term uint64, data []byte) error {
 	if n.proposer.isFull() {
 		return ErrTooManyRequests
 	}
-	heldUntil := time.Now().Add(n.holdOfEntry(cmds))
+	heldUntil := time.Now().Add(n.holder.holdOfEntry(cmds))
 	a := &acceptedEntry{data: data, term: term, heldUntil: heldUntil, done: make(chan error, 1)}
 	n.proposer.accept(a)
 	select {

@@ -30,17 +30,7 @@ func (n *Node) IsLeftBehind() bool {
 // works reports whether this member stores and applies the entries that it gets.
 func (e *elector) works() bool {
 	n := e.node
-	return n.raftStarted.Load() && n.DiskErr() == nil && !n.writeHangs() && n.pace.Applying() < n.hangTime()
-}
-
-// hasResigned reports whether this member must not act as the leader of raft's current term, whatever raft says: it
-// has given that term up, or other members have told it of a newer one. It stays true until raft's term changes.
-func (n *Node) hasResigned() bool {
-	if !n.raftStarted.Load() {
-		return false
-	}
-	term := n.raft.CurrentTerm()
-	return term != 0 && term == n.elector.resignedTerm.Load() || term < n.fetcher.told.Load().Term
+	return n.role.started.Load() && n.DiskErr() == nil && !n.logs.WriteHangs() && n.pace.Applying() < n.cfg.hangTime()
 }
 
 // watchProgress hands leadership over if this member makes no progress and another one would. raft notices only
@@ -55,7 +45,7 @@ func (e *elector) watchProgress() {
 		case <-time.After(wait.UntilTick(n.cfg.ElectionTimeout)):
 		}
 		term, began := n.raft.CurrentTerm(), time.Now()
-		mayResign := func() bool { return n.leadsIn(term) && !n.hasResigned() && len(n.voters()) > 2 }
+		mayResign := func() bool { return n.role.leadsIn(term) && !n.role.hasResigned() && len(n.role.voters()) > 2 }
 		for mayResign() && n.ctx.Err() == nil {
 			stalled, _ := e.stalledFor(began, false) // the line to a witness may be metered
 			if stalled == 0 {
@@ -67,7 +57,7 @@ func (e *elector) watchProgress() {
 				}
 				break
 			}
-			wait.Sleep(n.ctx.Done(), min(max(stalled/16, n.hangTime()/5), n.cfg.ElectionTimeout/2))
+			wait.Sleep(n.ctx.Done(), min(max(stalled/16, n.cfg.hangTime()/5), n.cfg.ElectionTimeout/2))
 		}
 	}
 }
@@ -84,17 +74,17 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 	timeToCommit := 2*n.cfg.ElectionTimeout + e.commits.Excused()
 	isAsked := func(s Server) bool { return askWitness || !s.Witness }
 	switch opening := n.snaps.Opening.Load(); {
-	case n.writeHangs():
+	case n.logs.WriteHangs():
 		return n.logs.CurrentWriteTime(), "a write to the disk of this member hangs"
-	case n.pace.Applying() >= n.hangTime():
+	case n.pace.Applying() >= n.cfg.hangTime():
 		return n.pace.Applying(), "this member applies no entries"
 	case n.DiskErr() != nil:
 		return max(time.Since(began), 1), "the disk of this member fails"
-	case n.leading.Load() && e.commits.At(committed) >= timeToCommit: // a new leader may have much to send first
+	case n.role.leading.Load() && e.commits.At(committed) >= timeToCommit: // a new leader may have much to send first
 		return e.commits.At(committed), "this member commits no entries"
-	case !n.leading.Load() && n.commitMark.Newest().Term == n.raft.CurrentTerm():
+	case !n.role.leading.Load() && n.commitMark.Newest().Term == n.raft.CurrentTerm():
 		return max(time.Since(began), 1), "this member was elected, and does not begin to serve"
-	case opening != nil && time.Since(*opening) > maxImageDelay && len(n.otherVoters()) > 1: // a third board has it
+	case opening != nil && time.Since(*opening) > maxImageDelay && len(n.role.otherVoters()) > 1: // a third has it
 		return time.Since(*opening), "this member cannot send its database"
 	case !e.quorumCanFollow(0, isAsked):
 		return max(time.Since(began), 1), "too few members can take entries from this one"
@@ -110,7 +100,7 @@ func (e *elector) findSuccessor(term uint64, stalled time.Duration) raft.ServerI
 	}
 	q := transport.Question{Kind: transport.CanLead, Stalled: stalled}
 	ask := func(id raft.ServerID) bool { return n.transport.Ask(id, q) }
-	for _, id := range n.successors(term) {
+	for _, id := range n.role.successors(term, n.transport) {
 		if enoughAgree(n.ctx, 2*n.cfg.ElectionTimeout, 1, []raft.ServerID{id}, ask) {
 			return id
 		}
@@ -129,13 +119,13 @@ func (e *elector) answer(from raft.ServerID, q transport.Question) bool {
 		return true
 	}
 	isAsked := func(s Server) bool { return s.ID != memberID(from) }
-	return n.isVoter() && !n.lost.areMissing() && e.quorumCanFollow(q.Stalled, isAsked)
+	return n.role.isVoter() && !n.lost.areMissing() && e.quorumCanFollow(q.Stalled, isAsked)
 }
 
 // quorumCanFollow reports whether the voters that can take entries from this member are a quorum with it.
 func (e *elector) quorumCanFollow(stalled time.Duration, isAsked func(Server) bool) bool {
 	n := e.node
-	voters := n.voters()
+	voters := n.role.voters()
 	needed := len(voters) / 2
 	voters = slices.DeleteFunc(voters, func(s Server) bool { return s.ID == n.cfg.MemberID || !isAsked(s) })
 	return enoughAgree(n.ctx, n.cfg.ElectionTimeout, needed, voters, func(s Server) bool {
@@ -173,7 +163,7 @@ func enoughAgree[T any](ctx context.Context, within time.Duration, needed int, a
 // resign ends this member's leadership in term, and asks another member to start an election.
 func (e *elector) resign(term uint64, to raft.ServerID, why string) {
 	n := e.node
-	e.resignedTerm.Store(term) // first: from now on, nothing is sent or confirmed in this term
+	n.role.resignedTerm.Store(term) // first: from now on, nothing is sent or confirmed in this term
 	n.transport.ResetPeers()
 	n.proposer.leaveOwnLog()
 	n.log.Warn(why+"; handing leadership over", "to", string(to))

@@ -3,8 +3,6 @@ package raftfsm
 import (
 	"context"
 
-	"github.com/hashicorp/raft"
-
 	"limpet/raftfsm/internal/entry"
 	"limpet/txn"
 )
@@ -42,7 +40,8 @@ func (n *Node) ProposeAsLeader(ctx context.Context, cmd txn.Command) (any, error
 	if _, err := n.ConfirmedIndex(ctx); err != nil {
 		return nil, err
 	}
-	return n.proposer.propose(ctx, &proposal{cmd: cmd, keptBytes: kept, leaderOnly: true, hold: n.holdAsLeader(cmd)})
+	pr := &proposal{cmd: cmd, keptBytes: kept, leaderOnly: true, hold: n.holder.holdAsLeader(cmd)}
+	return n.proposer.propose(ctx, pr)
 }
 
 // maxKeptBytes bounds the values that one command stores again with ignore_value, unless a request may be larger.
@@ -55,7 +54,7 @@ func (n *Node) checkCommand(cmd txn.Command) (keptBytes int, err error) {
 	if err := n.DiskErr(); err != nil {
 		return 0, err
 	}
-	if txn.ForV2(cmd) && n.entryFormat() < entry.V2Format {
+	if txn.ForV2(cmd) && n.fsm.entryFormat() < entry.V2Format {
 		return 0, ErrOldMember
 	}
 	// If the cluster has the settings of a backup, all members have read such a command before.
@@ -74,25 +73,6 @@ func isBackup(cmd txn.Command) bool {
 	return ok
 }
 
-// route returns where entries are to be sent.
-func (n *Node) route() route {
-	if !n.raftStarted.Load() {
-		return route{}
-	}
-	if n.raft.State() == raft.Leader && !n.hasResigned() {
-		return route{toOwnLog: true}
-	}
-	known := n.knownLeader()
-	if known.Leader == n.cfg.MemberID || n.cfg.Peers == nil {
-		known.Leader = 0
-	}
-	return route{leader: known.Leader, term: known.Term}
-}
-
-// entryFormat returns the format in which this member writes entries: the newest that all members
-// read.
-func (n *Node) entryFormat() byte { return byte(min(n.cfg.Format, n.Membership().Format())) }
-
 // PartReports reports whether all members can read a report that leaves their peer URLs as they
 // are.
-func (n *Node) PartReports() bool { return n.entryFormat() >= entry.PartReportFormat }
+func (n *Node) PartReports() bool { return n.fsm.entryFormat() >= entry.PartReportFormat }

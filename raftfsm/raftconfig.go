@@ -35,12 +35,12 @@ func isWitnessAddress(at raft.ServerAddress) bool {
 }
 
 // configuration returns raft's newest configuration, which may not be committed. It must not be changed.
-func (n *Node) configuration() raft.Configuration { return n.raft.GetConfiguration().Configuration() }
+func (r *role) configuration() raft.Configuration { return r.raft.GetConfiguration().Configuration() }
 
 // isWitness reports whether raft's configuration has a witness with this ID.
-func (n *Node) isWitness(id raft.ServerID) bool {
+func (r *role) isWitness(id raft.ServerID) bool {
 	isIt := func(s raft.Server) bool { return s.ID == id && isWitnessAddress(s.Address) }
-	return slices.ContainsFunc(n.configuration().Servers, isIt)
+	return slices.ContainsFunc(r.configuration().Servers, isIt)
 }
 
 // quorumOf returns how many voters of c are a majority.
@@ -63,9 +63,11 @@ type Server struct {
 
 // Servers returns the members in raft's configuration, sorted by ID. The configuration follows the
 // Membership, with some delay.
-func (n *Node) Servers() []Server {
+func (n *Node) Servers() []Server { return n.role.servers() }
+
+func (r *role) servers() []Server {
 	var out []Server
-	for _, s := range n.configuration().Servers {
+	for _, s := range r.configuration().Servers {
 		out = append(out, Server{memberID(s.ID), s.Suffrage == raft.Voter, isWitnessAddress(s.Address)})
 	}
 	slices.SortFunc(out, func(a, b Server) int { return cmp.Compare(a.ID, b.ID) })
@@ -103,34 +105,34 @@ func (n *Node) RemoveServer(id uint64) error {
 
 // mustStoreAgain runs on raft's main goroutine after a failed write. It returns true, after a pause, for a leader's
 // new configuration: raft would use that although the log lacks it, and the next start would have the old one again.
-func (n *Node) mustStoreAgain(logs []*raft.Log) bool {
-	must := logs[0].Type == raft.LogConfiguration && n.leadsIn(logs[0].Term)
-	if must && !wait.Sleep(n.ctx.Done(), n.hangTime()) {
-		n.endRaftGoroutine()
+func (r *role) mustStoreAgain(logs []*raft.Log) bool {
+	must := logs[0].Type == raft.LogConfiguration && r.leadsIn(logs[0].Term)
+	if must && !wait.Sleep(r.closed, r.cfg.hangTime()) {
+		r.endRaftGoroutine()
 	}
 	return must
 }
 
 // voters returns the Servers that have a vote.
-func (n *Node) voters() []Server {
-	return slices.DeleteFunc(n.Servers(), func(s Server) bool { return !s.Voter })
+func (r *role) voters() []Server {
+	return slices.DeleteFunc(r.servers(), func(s Server) bool { return !s.Voter })
 }
 
 // HasVote reports whether a member has a vote in raft's configuration, and whether that is known to be committed.
 func (n *Node) HasVote(id uint64) (has, isCommitted bool) {
-	has = slices.ContainsFunc(n.voters(), func(s Server) bool { return s.ID == id })
+	has = slices.ContainsFunc(n.role.voters(), func(s Server) bool { return s.ID == id })
 	return has, n.snaps.HasAppliedConfiguration()
 }
 
 // isVoter reports whether this member has a vote.
-func (n *Node) isVoter() bool {
-	return slices.Contains(n.Servers(), Server{ID: n.cfg.MemberID, Voter: true})
+func (r *role) isVoter() bool {
+	return slices.Contains(r.servers(), Server{ID: r.cfg.MemberID, Voter: true})
 }
 
 // otherBoards returns the members of raft's configuration except this one and the witness.
-func (n *Node) otherBoards(onlyVoters bool) (ids []raft.ServerID) {
-	self := serverID(n.cfg.MemberID)
-	for _, s := range n.configuration().Servers {
+func (r *role) otherBoards(onlyVoters bool) (ids []raft.ServerID) {
+	self := serverID(r.cfg.MemberID)
+	for _, s := range r.configuration().Servers {
 		if s.ID != self && !isWitnessAddress(s.Address) && (s.Suffrage == raft.Voter || !onlyVoters) {
 			ids = append(ids, s.ID)
 		}
@@ -139,17 +141,12 @@ func (n *Node) otherBoards(onlyVoters bool) (ids []raft.ServerID) {
 }
 
 // otherVoters returns the otherBoards that have a vote.
-func (n *Node) otherVoters() []raft.ServerID { return n.otherBoards(true) }
-
-// leadsIn reports whether raft regards this member as the leader of term.
-func (n *Node) leadsIn(term uint64) bool {
-	return n.raftStarted.Load() && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
-}
+func (r *role) otherVoters() []raft.ServerID { return r.otherBoards(true) }
 
 // followers returns the otherBoards if this member leads in term, else nil.
-func (n *Node) followers(term uint64) []raft.ServerID {
-	if n.cfg.Peers == nil || !n.leadsIn(term) {
+func (r *role) followers(term uint64) []raft.ServerID {
+	if r.cfg.Peers == nil || !r.leadsIn(term) {
 		return nil
 	}
-	return n.otherBoards(false)
+	return r.otherBoards(false)
 }

@@ -63,7 +63,7 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 // ReadsLocally reports whether the published view is always up to date. This holds if this member leads, and has
 // applied a configuration in which it is alone. Any other member may acknowledge a write first, even without a vote.
 func (n *Node) ReadsLocally() bool {
-	return n.leading.Load() && len(n.configuration().Servers) == 1 && n.snaps.HasAppliedConfiguration()
+	return n.role.leading.Load() && len(n.role.configuration().Servers) == 1 && n.snaps.HasAppliedConfiguration()
 }
 
 // run confirms one index for all waiting reads. Reads that arrive meanwhile wait for the
@@ -128,13 +128,13 @@ func (r *reader) awaitConfirmedIndex() error {
 	defer cancel()
 	index, err := n.ConfirmedIndex(ctx)
 	if errors.Is(err, ErrNotLeader) {
-		leader := n.route().leader
+		leader := n.role.route().leader
 		if leader == 0 || n.cfg.Peers == nil {
 			err = ErrNoLeader
 		} else {
 			index, err = n.cfg.Peers.ReadIndex(ctx, leader)
 		}
-		hasOurHistory := n.history.agreesWith(n.raft.CurrentTerm()) || leader == n.fetcher.told.Load().Leader
+		hasOurHistory := n.history.agreesWith(n.raft.CurrentTerm()) || leader == n.role.told.Load().Leader
 		if err == nil && !hasOurHistory {
 			err = ErrNoLeader
 		}
@@ -167,7 +167,7 @@ func (n *Node) ConfirmedIndex(ctx context.Context) (uint64, error) {
 	// raft's notice that this member ceased to lead may be late, and it may lead again by now. Then
 	// it has not yet applied what another leader committed in between.
 	term := n.raft.CurrentTerm()
-	if !n.leading.Load() || n.leaderTerm.Load() != term || n.hasResigned() {
+	if !n.role.leading.Load() || n.role.leaderTerm.Load() != term || n.role.hasResigned() {
 		return 0, ErrNotLeader
 	}
 	// An entry of this term is applied, so the commit index is that of the cluster (Raft thesis,
@@ -185,7 +185,7 @@ func (n *Node) ConfirmedIndex(ctx context.Context) (uint64, error) {
 // asks them.
 func (n *Node) StillLeads(ctx context.Context) error {
 	check := n.reader.newCheck(n.raft.CurrentTerm())
-	if n.leading.Load() && check.StillLeads() &&
+	if n.role.leading.Load() && check.StillLeads() &&
 		n.transport.CountConfirmed(check.Voters, time.Now().Add(-n.cfg.HeartbeatTimeout/2)) >= check.Needed {
 		return nil
 	}
@@ -201,10 +201,10 @@ func (n *Node) StillLeads(ctx context.Context) error {
 func (r *reader) newCheck(term uint64) transport.LeaderCheck {
 	n, self := r.node, serverID(r.node.cfg.MemberID)
 	check := transport.LeaderCheck{Term: term, StillLeads: func() bool {
-		return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.hasResigned()
+		return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.role.hasResigned()
 	}}
 	voters := 0
-	for _, s := range n.configuration().Servers {
+	for _, s := range n.role.configuration().Servers {
 		if s.Suffrage != raft.Voter {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/raftfsm/internal/pace"
+	"limpet/raftfsm/internal/raftlog"
 	"limpet/sqlstore"
 )
 
@@ -25,9 +26,8 @@ type sharedFSM struct {
 	maxAhead int                      // bound of aheadBytes
 	newest   atomic.Pointer[raft.Log] // the last entry that was applied; nil or an older one if it is unknown
 
-	load          func([]*raft.Log) ([]*raft.Log, error) // see raftlog.Log.Load
-	afterApplying func(index uint64)
-	pace          *pace.Meter
+	logs *raftlog.Log
+	pace *pace.Meter
 
 	// turn is full while a side uses the fsm; it guards the fields below. It is not a mutex, since a simulated clock
 	// stands still while a goroutine waits for one.
@@ -59,7 +59,8 @@ func (s *sharedFSM) ApplyBatch(logs []*raft.Log) []any {
 		s.fsm.ApplyBatch(part)
 		s.pace.EndApply()
 		s.noteApplied(last)
-		s.afterApplying(last.Index)
+		s.logs.NoteApplied(last.Index)
+		s.fsm.proposer.send()
 		rest = rest[len(part):]
 	}
 	return make([]any, len(logs))
@@ -71,7 +72,7 @@ func (s *sharedFSM) nextPart(logs []*raft.Log) []*raft.Log {
 	if areApplied || s.fsm.haltErr != nil {
 		return logs
 	}
-	part, err := s.load(logs)
+	part, err := s.logs.Load(logs)
 	if err != nil {
 		s.fsm.halt(err)
 		return logs

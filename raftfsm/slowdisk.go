@@ -1,6 +1,12 @@
 package raftfsm
 
-import "time"
+import (
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"limpet/raftfsm/internal/raftlog"
+)
 
 // The limits by which status, the console, the log, the alert rules and the guides judge a disk.
 const (
@@ -13,17 +19,24 @@ const (
 	StalledSync = 5 * time.Second
 )
 
-// diskIsSlow reports whether the newest writes of the log, or the current one, have reached SlowSync.
-func (n *Node) diskIsSlow() bool { return n.logs.SlowWriteTime() >= SlowSync }
+// diskSpeed judges the disk of the log by SlowSync.
+type diskSpeed struct {
+	logs    *raftlog.Log
+	log     *slog.Logger
+	wasSlow atomic.Bool // at the last call of logChange
+}
 
-// logDiskSpeed logs when the disk has become slow, and when it has ceased to be.
-func (n *Node) logDiskSpeed() {
-	slow := n.diskIsSlow()
+// isSlow reports whether the newest writes of the log, or the current one, have reached SlowSync.
+func (d *diskSpeed) isSlow() bool { return d.logs.SlowWriteTime() >= SlowSync }
+
+// logChange logs when the disk has become slow, and when it has ceased to be.
+func (d *diskSpeed) logChange() {
+	slow := d.isSlow()
 	switch {
-	case n.slowDiskLogged.Swap(slow) == slow:
+	case d.wasSlow.Swap(slow) == slow:
 	case slow:
-		n.log.Warn("the disk of this member is slow", "p99", n.logs.SlowWriteTime(), "limit", SlowSync)
+		d.log.Warn("the disk of this member is slow", "p99", d.logs.SlowWriteTime(), "limit", SlowSync)
 	default:
-		n.log.Info("the disk of this member is no longer slow", "p99", n.logs.SlowWriteTime())
+		d.log.Info("the disk of this member is no longer slow", "p99", d.logs.SlowWriteTime())
 	}
 }

@@ -28,7 +28,7 @@ type Status struct {
 // Status returns the current state.
 func (n *Node) Status() Status {
 	state := n.raft.State()
-	if state == raft.Leader && n.hasResigned() {
+	if state == raft.Leader && n.role.hasResigned() {
 		state = raft.Follower
 	}
 	return Status{
@@ -52,27 +52,11 @@ func (n *Node) LastTerm() uint64 {
 func (n *Node) Committed() uint64 { return max(n.raft.CommitIndex(), n.cfg.Store.Applied()) }
 
 // Term returns the current raft term.
-func (n *Node) Term() uint64 { return max(n.raft.CurrentTerm(), n.fetcher.told.Load().Term) }
+func (n *Node) Term() uint64 { return max(n.raft.CurrentTerm(), n.role.told.Load().Term) }
 
 // Leader returns the ID of the leader, 0 if none is known. A witness that leads for a moment serves
 // nobody, so it counts as none.
-func (n *Node) Leader() uint64 { return n.knownLeader().Leader }
-
-// knownLeader returns what raft knows of the leader, or what other members have said if that is newer.
-func (n *Node) knownLeader() knownLeader {
-	// The term is read first: a leader of a newer term refuses an entry with the older one.
-	known := knownLeader{Term: n.raft.CurrentTerm()}
-	if at, id := n.raft.LeaderWithID(); !isWitnessAddress(at) {
-		known.Leader = memberID(id)
-	}
-	if told := n.fetcher.told.Load(); told.Term > known.Term || told.Term == known.Term && known.Leader == 0 {
-		known = *told
-	}
-	if known.Leader == n.cfg.MemberID && (n.hasResigned() || n.raft.State() != raft.Leader) {
-		known.Leader = 0
-	}
-	return known
-}
+func (n *Node) Leader() uint64 { return n.role.knownLeader().Leader }
 
 // SelfStats has the numbers that etcd's v2 API returns under /v2/stats/self. They begin when the
 // Node is opened. As in etcd, heartbeats are not counted.
@@ -86,16 +70,10 @@ type SelfStats struct {
 func (n *Node) SelfStats() SelfStats {
 	var f SelfStats
 	f.SentAppends, f.ReceivedAppends = n.transport.Appends()
-	if r := n.newestLeader.Load(); r != nil {
+	if r := n.role.newestLeader.Load(); r != nil {
 		f.Leader, f.LeaderSince = r.id, r.since
 	}
 	return f
-}
-
-// seenLeader is a leader and when this member first saw it.
-type seenLeader struct {
-	id    uint64
-	since time.Time
 }
 
 // Progress is what a leader knows of another member.
@@ -107,7 +85,7 @@ type AppendStats = transport.AppendStats
 // Progress returns the state of the other members, sorted by ID. It returns nil if this member does
 // not lead.
 func (n *Node) Progress() []Progress {
-	if n.raft.State() != raft.Leader || n.hasResigned() {
+	if n.raft.State() != raft.Leader || n.role.hasResigned() {
 		return nil
 	}
 	var out []Progress

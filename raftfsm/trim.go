@@ -10,12 +10,15 @@ import (
 
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/raftlog"
+	"limpet/raftfsm/internal/transport"
 )
 
 // trimmer keeps the log within its bound in bytes.
 type trimmer struct {
 	cfg            *Config
 	logs           *raftlog.Log
+	transport      *transport.Transport
+	members        func() *Membership
 	due            chan struct{} // of capacity 1; a value means that the log should be trimmed
 	bytesAtRequest atomic.Int64  // logs.BytesWritten when trimming was last requested
 }
@@ -51,9 +54,9 @@ func (t *trimmer) run(ctx context.Context, r *raft.Raft) {
 
 // neededAbove implements raftlog.Hooks.NeededAbove. The log of a sole member may have the only good copy of a damaged
 // row, so it stays until the repair.
-func (n *Node) neededAbove() (index uint64, ok bool) {
-	if len(n.Membership().Boards()) <= 1 && len(n.cfg.Damage.Summary().Unrepaired) > 0 {
+func (t *trimmer) neededAbove() (index uint64, ok bool) {
+	if len(t.members().Boards()) <= 1 && len(t.cfg.Damage.Summary().Unrepaired) > 0 {
 		return 0, true
 	}
-	return n.transport.NeededAbove()
+	return t.transport.NeededAbove()
 }

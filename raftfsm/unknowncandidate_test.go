@@ -78,7 +78,7 @@ func TestNoVoteForANewVoterAfterALoss(t *testing.T) {
 		away := c.outgrow(func(p *peerMember) { p.loseFrom("old") })
 		away.start()
 		time.Sleep(10 * shortTimeout)
-		if away.newestLeader.Load() != nil {
+		if away.role.newestLeader.Load() != nil {
 			t.Error("the member has seen a leader")
 		}
 	})

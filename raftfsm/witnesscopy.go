@@ -55,7 +55,7 @@ func (w *witnessCopier) request(id raft.ServerID) {
 // witness for no vote, so it would not learn that the witness has a newer log.
 func (w *witnessCopier) requestWithoutElection() {
 	for _, s := range w.node.Servers() {
-		if s.Witness && w.node.Leader() == 0 && (!s.Voter || !w.node.isVoter()) {
+		if s.Witness && w.node.Leader() == 0 && (!s.Voter || !w.node.role.isVoter()) {
 			w.request(serverID(s.ID))
 		}
 	}
@@ -63,7 +63,7 @@ func (w *witnessCopier) requestWithoutElection() {
 
 // WaitingFor returns in words why this member and the witness have not elected a leader; empty if that is unknown.
 func (n *Node) WaitingFor() string {
-	if r := n.witness.copier.waiting.Load(); r != nil && r.after == n.newestLeader.Load() && n.Leader() == 0 {
+	if r := n.witness.copier.waiting.Load(); r != nil && r.after == n.role.newestLeader.Load() && n.Leader() == 0 {
 		return r.text
 	}
 	if n.lost.areMissing() && n.Leader() == 0 {
@@ -73,7 +73,7 @@ func (n *Node) WaitingFor() string {
 }
 
 func (w *witnessCopier) setWaiting(text string) {
-	w.waiting.Store(&waitReason{text, w.node.newestLeader.Load()})
+	w.waiting.Store(&waitReason{text, w.node.role.newestLeader.Load()})
 }
 
 func (w *witnessCopier) run() {
@@ -118,7 +118,7 @@ func (w *witnessCopier) catchUp(id raft.ServerID) error {
 			return err
 		}
 	}
-	if n.raft.CurrentTerm() == t.term && n.isVoter() {
+	if n.raft.CurrentTerm() == t.term && n.role.isVoter() {
 		n.transport.StartElection()
 	}
 	return nil

@@ -69,7 +69,7 @@ func newWitnessFeed(n *Node, id raft.ServerID, term uint64) *witnessFeed {
 }
 
 func (f *witnessFeed) hasEnded() bool {
-	return f.node.ctx.Err() != nil || !f.node.leadsIn(f.term) || !f.node.isWitness(f.id)
+	return f.node.ctx.Err() != nil || !f.node.role.leadsIn(f.term) || !f.node.role.isWitness(f.id)
 }
 
 // wait returns after a value on c, or after a tick.
@@ -86,7 +86,7 @@ func (f *witnessFeed) wait(c chan struct{}) {
 func (f *witnessFeed) answers() bool {
 	c, err := f.node.witness.link(f.id)
 	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) &&
-		!f.otherHistory.Load() && !f.node.hasResigned()
+		!f.otherHistory.Load() && !f.node.role.hasResigned()
 }
 
 // await returns nil when raft's call can be answered: when the witness has stored its entries, when they are
@@ -120,7 +120,7 @@ func (f *witnessFeed) boards() boardProgress {
 	n := f.node
 	matches, answering := []uint64{n.raft.LastIndex()}, 1
 	since := time.Now().Add(-4 * f.tick) // raft sends a heartbeat after two ticks at most
-	for _, id := range n.otherVoters() {
+	for _, id := range n.role.otherVoters() {
 		match, follows := n.transport.Peer(id).Following(f.term, since)
 		if matches = append(matches, match); follows {
 			answering++
@@ -226,7 +226,7 @@ func (f *witnessFeed) compareLogs(c *link.Client) error {
 		return errors.Join(errWitnessRefused, err)
 	}
 	common, found, err := f.log.commonEntry(outline)
-	if err != nil || !f.node.leadsIn(f.term) {
+	if err != nil || !f.node.role.leadsIn(f.term) {
 		return errors.Join(transport.ErrDeposed, err)
 	}
 	f.base = outline[0].Last
@@ -283,7 +283,7 @@ func (f *witnessFeed) call(req link.Request) error {
 // exchange calls send, and records the outcome. First it checks that this member still leads: only then is all that
 // the caller has read from the log that of the leader of term.
 func (f *witnessFeed) exchange(send func() (link.Response, error)) error {
-	if !f.node.leadsIn(f.term) || f.node.hasResigned() {
+	if !f.node.role.leadsIn(f.term) || f.node.role.hasResigned() {
 		return transport.ErrDeposed
 	}
 	began := time.Now()

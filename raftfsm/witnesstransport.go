@@ -66,7 +66,7 @@ func (t *witnessTransport) call(ctx context.Context, id raft.ServerID, req link.
 func (t *witnessTransport) feed(id raft.ServerID, term uint64) (*witnessFeed, error) {
 	t.feedsMu.Lock()
 	defer t.feedsMu.Unlock()
-	if !t.node.leadsIn(term) || t.node.ctx.Err() != nil {
+	if !t.node.role.leadsIn(term) || t.node.ctx.Err() != nil {
 		return nil, transport.ErrDeposed
 	}
 	f := t.feeds[id]
@@ -138,7 +138,7 @@ func (t *witnessTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddre
 // sendConfirmation sends a heartbeat of Confirm. Unlike raft's own, it always needs a real answer of a
 // witness. But that is not asked while the boards answer.
 func (t *witnessTransport) sendConfirmation(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if !t.node.isWitness(id) {
+	if !t.node.role.isWitness(id) {
 		return t.Transport.AppendEntries(id, at, req, resp)
 	}
 	f, err := t.feed(id, req.Term)
@@ -165,7 +165,7 @@ func (t *witnessTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, 
 // RequestPreVote implements raft.WithPreVote.
 func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) (err error) {
 	until := t.node.elector.restsUntil.Load()
-	if until != nil && time.Now().Before(*until) && len(t.node.voters()) > 2 {
+	if until != nil && time.Now().Before(*until) && len(t.node.role.voters()) > 2 {
 		return nil // not granted
 	}
 	if !isWitnessAddress(at) {
@@ -177,7 +177,7 @@ func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddres
 
 // requestVote asks a witness. If that has a newer log than this member, the copier fetches it.
 func (t *witnessTransport) requestVote(id raft.ServerID, op link.Op, term uint64, last link.Position) (witnessTerm uint64, granted bool, err error) {
-	req := link.Request{Op: op, Term: term, At: last}.With(link.Restarted, t.node.newestLeader.Load() == nil)
+	req := link.Request{Op: op, Term: term, At: last}.With(link.Restarted, t.node.role.newestLeader.Load() == nil)
 	resp, err := t.call(t.node.ctx, id, req)
 	if err == nil && resp.Last.After(last) {
 		t.copier.request(id)

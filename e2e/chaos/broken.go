@@ -37,7 +37,7 @@ var brokenBuilds = []brokenBuild{
 		name:   "stale reads at a follower",
 		file:   "raftfsm/reads.go",
 		line:   "	if n.ReadsLocally() {\n",
-		broken: "	if n.ReadsLocally() || !n.leading.Load() {\n",
+		broken: "	if n.ReadsLocally() || !n.role.leading.Load() {\n",
 		faults: "split",
 	},
 	{

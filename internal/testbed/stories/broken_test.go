@@ -14,7 +14,7 @@ var broken = flag.Bool("broken", false, "compile each broken build, and run the 
 var brokenBuilds = []brokenbuild.Build{
 	{
 		Name: "a follower reads without asking the leader", File: "raftfsm/reads.go",
-		Old: "	if n.ReadsLocally() {\n", New: "	if n.ReadsLocally() || !n.leading.Load() {\n",
+		Old: "	if n.ReadsLocally() {\n", New: "	if n.ReadsLocally() || !n.role.leading.Load() {\n",
 	},
 	{
 		Name: "a read does not wait for the newest entry", File: "raftfsm/reads.go",
@@ -38,7 +38,7 @@ var brokenBuilds = []brokenbuild.Build{
 	},
 	{
 		Name: "a leader whose disk hangs leads for ever", File: "raftfsm/progress.go",
-		Old: "len(n.voters()) > 2", New: "false",
+		Old: "len(n.role.voters()) > 2", New: "false",
 	},
 	{
 		Name: "a member whose disk hangs fetches nothing", File: "raftfsm/node.go",
@@ -50,7 +50,7 @@ var brokenBuilds = []brokenbuild.Build{
 	},
 	{
 		Name: "a member votes only for voters that it knows", File: "raftfsm/node.go",
-		Old: "n.admitCandidate(rpc)", New: "",
+		Old: "n.role.admitCandidate(rpc, witnessLog{n.logs, n.snaps})", New: "",
 	},
 	{
 		Name: "a write outlives its call", File: "api/inplacewrite.go",
@@ -62,21 +62,21 @@ var brokenBuilds = []brokenbuild.Build{
 	},
 	{
 		Name: "a leader confirms reads by its earlier term", File: "raftfsm/reads.go",
-		Old: " || n.leaderTerm.Load() != term", New: "",
+		Old: " || n.role.leaderTerm.Load() != term", New: "",
 	},
 	{
 		Name: "a board beside a witness applies alone", File: "raftfsm/node.go",
 		Old: "afterStoring(_ []*raft.Log, took time.Duration, bytes int) {\n",
 		New: `afterStoring(logs []*raft.Log, took time.Duration, bytes int) {
 			isNext := logs[0].Index == n.cfg.Store.Applied()+1
-			if isNext && n.leadsIn(logs[0].Term) && len(n.otherVoters()) == 0 {
+			if isNext && n.role.leadsIn(logs[0].Term) && len(n.role.otherVoters()) == 0 {
 				defer n.fetcher.fsm.ApplyBatch(logs)
 			}
 		`,
 	},
 	{
 		Name: "no barrier after lost entries", File: "raftfsm/lostentries.go",
-		Old: "err := n.forward(n.ctx, leader, term, ",
+		Old: "err := n.cfg.forward(n.ctx, leader, term, ",
 		New: "err := func(uint64, []byte) error { return nil }(term, ",
 	},
 }

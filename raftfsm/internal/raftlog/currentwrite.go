@@ -28,6 +28,9 @@ func (l *Log) CurrentWriteTime() time.Duration {
 	return 0
 }
 
+// WriteHangs reports whether the current write has run for the time of OnHang, which must have been called.
+func (l *Log) WriteHangs() bool { return l.CurrentWriteTime() >= l.current.hangsAfter }
+
 // timed calls write as the current write, after Hooks.BeforeWrite.
 func (l *Log) timed(write func() error) error {
 	began := time.Now()
