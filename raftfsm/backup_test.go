@@ -32,7 +32,7 @@ func TestBackupWaitsForTheUpgrade(t *testing.T) {
 		}
 		wantFormat(&txn.Found{Cluster: 7, Members: members}, 1)
 		settings := &txn.Backup{Place: "/mnt/nas"}
-		if _, err := m.Propose(t.Context(), settings); !errors.Is(err, errBackupUnknown) {
+		if _, err := m.Propose(t.Context(), settings); !errors.Is(err, errCommandUnknown) {
 			t.Fatalf("beside an older board: got %v, want a refusal", err)
 		}
 		upgraded := &txn.Member{ID: 1, Name: "old", Format: entry.NewestFormat}

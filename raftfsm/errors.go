@@ -22,5 +22,5 @@ var (
 	// ErrOldMember: a member could not read the command in its log. The command was not proposed.
 	ErrOldMember = errors.New("raftfsm: a member of the cluster runs a limpet that does not know the v2 API: upgrade limpet on every member")
 
-	errBackupUnknown = errors.New("raftfsm: a member has not started yet, or runs a limpet that cannot remember a backup")
+	errCommandUnknown = errors.New("raftfsm: a member has not started yet, or runs a limpet that is too old for this")
 )

@@ -31,3 +31,16 @@ func (f *fsm) emptyEntry() []byte {
 	head := entry.Head{Format: f.entryFormat(), Member: f.cfg.MemberID, Time: time.Now().UnixMilli()}
 	return entry.AppendSum(entry.Begin(head, 0, 0))
 }
+
+// checkFormat returns an error unless all members read entries of the format that a command needs.
+func (f *fsm) checkFormat(needed byte) error {
+	switch ms := f.current().members; {
+	case needed == 0, needed <= f.entryFormat():
+	case needed <= BoardsFormat:
+		return ErrOldMember
+	case needed <= entry.BackupFormat && ms.Backup != nil: // all members have read these settings
+	case !ms.allRead(int(needed)):
+		return errCommandUnknown
+	}
+	return nil
+}

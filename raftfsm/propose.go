@@ -54,23 +54,14 @@ func (n *Node) checkCommand(cmd txn.Command) (keptBytes int, err error) {
 	if err := n.DiskErr(); err != nil {
 		return 0, err
 	}
-	if txn.ForV2(cmd) && n.fsm.entryFormat() < entry.V2Format {
-		return 0, ErrOldMember
-	}
-	// If the cluster has the settings of a backup, all members have read such a command before.
-	if ms := n.Membership(); isBackup(cmd) && ms.Backup == nil && !ms.allRead(entry.BackupFormat) {
-		return 0, errBackupUnknown
+	if err := n.fsm.checkFormat(txn.Format(cmd)); err != nil {
+		return 0, err
 	}
 	kept, err := txn.KeptValueBytes(n.Rules(), cmd, n.cfg.Store)
 	if limit := n.proposer.maxSize; limit > 0 && kept > int64(max(limit, maxKeptBytes)) {
 		return 0, ErrKeepsTooMuch
 	}
 	return int(min(kept, maxKeptBytes)), err
-}
-
-func isBackup(cmd txn.Command) bool {
-	_, ok := cmd.(*txn.Backup)
-	return ok
 }
 
 // PartReports reports whether all members can read a report that leaves their peer URLs as they

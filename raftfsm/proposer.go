@@ -471,9 +471,7 @@ func (p *proposer) encode(b *batch) {
 	size := 0
 	for _, pr := range b.proposals {
 		size += pr.size
-		if isBackup(pr.cmd) {
-			head.Format = entry.BackupFormat
-		}
+		head.Format = max(head.Format, txn.Format(pr.cmd))
 	}
 	b.entry = entry.Begin(head, len(b.proposals), size)
 	for _, pr := range b.proposals {

@@ -14,23 +14,13 @@ import (
 // Rules returns the present users, roles and permissions.
 func (st *State) Rules() *auth.Rules { return st.rules }
 
-func (st *State) loadRules(records sqlstore.RecordReader) error {
-	for _, kind := range []string{auth.RecordUser, auth.RecordRole, auth.RecordAuth} {
-		err := records(kind, func(name string, data []byte) error { return st.rules.Load(kind, name, data) })
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // permit returns an error unless the caller may execute a command. It runs before any change (etcd's auth
 // applier).
 func (st *State) permit(c auth.Caller, cmd Command) error {
 	return Permit(st.rules, c, cmd, st.kv.View().Store())
 }
 
-// Permit returns an error unless the caller may execute a command. Commands that are not named here were
+// Permit returns an error unless the caller may execute a command. Commands without a rule here or in kinds were
 // checked by the API, or come from the cluster itself.
 func Permit(rules *auth.Rules, c auth.Caller, cmd Command, store *sqlstore.Store) error {
 	if !rules.Enabled() {
@@ -48,11 +38,8 @@ func Permit(rules *auth.Rules, c auth.Caller, cmd Command, store *sqlstore.Store
 		return rules.Lease(c, keys(q.ID))
 	case *v2tree.Request:
 		return rules.V2(c, q.Key(), q.Recursive, true)
-	case *pb.AuthEnableRequest, *pb.AuthDisableRequest,
-		*pb.AuthUserAddRequest, *pb.AuthUserDeleteRequest, *pb.AuthUserChangePasswordRequest,
-		*pb.AuthUserGrantRoleRequest, *pb.AuthUserRevokeRoleRequest,
-		*pb.AuthRoleAddRequest, *pb.AuthRoleDeleteRequest,
-		*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleRevokePermissionRequest, *auth.V2Change:
+	}
+	if rowOf(cmd).needsRoot {
 		return rules.Admin(c)
 	}
 	return nil
@@ -74,7 +61,7 @@ func refusedLeaseKeys(rules *auth.Rules, c auth.Caller, store *sqlstore.Store, l
 
 // issueToken gives a simple token to a user. The API has checked the password with the rules of the caller's
 // revision, so they must not have changed since.
-func (st *State) issueToken(c auth.Caller, l *Login, index uint64) (*pb.AuthenticateResponse, error) {
+func (st *State) issueToken(login Command, c auth.Caller, at Moment) (any, error) {
 	u := st.rules.User(c.User)
 	switch {
 	case !st.rules.Enabled():
@@ -84,7 +71,7 @@ func (st *State) issueToken(c auth.Caller, l *Login, index uint64) (*pb.Authenti
 	case u == nil || u.NoPassword:
 		return nil, auth.ErrFailed
 	}
-	token := l.Digest + "." + strconv.FormatUint(index, 10)
+	token := login.(*Login).Digest + "." + strconv.FormatUint(at.Index, 10)
 	st.effects.Tokens = append(st.effects.Tokens, auth.TokenChange{Token: token, User: c.User})
 	return &pb.AuthenticateResponse{Header: st.header(), Token: token}, nil
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // Backup has the settings of the cluster's continuous backup. It has no secrets. As a command, it replaces the
-// settings; without a place, it removes them. It needs log entries of format 12 (raftfsm).
+// settings; without a place, it removes them.
 type Backup struct {
 	Place        string   `json:"place"`
 	PublicKey    string   `json:"public_key,omitempty"`
@@ -21,30 +21,27 @@ type Backup struct {
 func (st *State) Backup() *Backup { return st.backup }
 
 // StoredBackup returns the settings of the backup in the file of a store, or nil if it has none.
-func StoredBackup(store *sqlstore.Store) (*Backup, error) {
-	var st State
-	err := store.Records(recordBackup, st.loadBackup)
-	return st.backup, err
+func StoredBackup(store *sqlstore.Store) (b *Backup, err error) {
+	err = store.Records(recordBackup, func(_ string, data []byte) error { return json.Unmarshal(data, &b) })
+	return b, err
 }
 
 // ParseBackup returns the settings of the backup if a record has them, or else nil.
-func ParseBackup(r sqlstore.Record) *Backup {
-	var st State
-	if r.Kind != recordBackup || st.loadBackup(r.Name, r.Data) != nil {
+func ParseBackup(r sqlstore.Record) (b *Backup) {
+	if r.Kind != recordBackup || json.Unmarshal(r.Data, &b) != nil {
 		return nil
 	}
-	return st.backup
+	return b
 }
 
-func (st *State) loadBackup(_ string, data []byte) error { return json.Unmarshal(data, &st.backup) }
-
-func (st *State) setBackup(b *Backup) {
+func (st *State) setBackup(b *Backup) error {
 	st.effects.Members = true
 	if b.Place == "" {
 		st.backup = nil
 		st.kv.DeleteRecord(recordBackup, recordBackup)
-		return
+		return nil
 	}
 	st.backup = b
 	st.kv.SetRecord(recordBackup, recordBackup, encode(b))
+	return nil
 }

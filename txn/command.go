@@ -9,11 +9,9 @@ import (
 	"reflect"
 	"slices"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
-	"limpet/v2tree"
 )
 
 // Command is a pointer to one of the types in kinds, or *As.
@@ -31,71 +29,6 @@ type As struct {
 // the token's name in the state and in the response.
 type Login struct {
 	Digest string `json:"digest"`
-}
-
-// The kinds of commands in a log entry. The numbers are on disk: never use one for another command.
-const kindAs = 15
-
-// kinds has the other kinds. etcd's messages are encoded with protobuf. Our own types are encoded as JSON,
-// unless they implement encoding.BinaryAppender.
-var kinds = map[byte]func() Command{
-	1:  func() Command { return new(pb.PutRequest) },
-	2:  func() Command { return new(pb.DeleteRangeRequest) },
-	3:  func() Command { return new(pb.TxnRequest) },
-	4:  func() Command { return new(pb.CompactionRequest) },
-	5:  func() Command { return new(pb.LeaseGrantRequest) },
-	6:  func() Command { return new(pb.LeaseRevokeRequest) },
-	7:  func() Command { return new(pb.AlarmRequest) },
-	8:  func() Command { return new(Member) },
-	9:  func() Command { return new(Found) },
-	10: func() Command { return new(MemberAdd) },
-	11: func() Command { return new(MemberRemove) },
-	12: func() Command { return new(MemberUpdate) },
-	13: func() Command { return new(MemberPromote) },
-	14: func() Command { return new(MemberRelease) },
-
-	16: func() Command { return new(Login) },
-	17: func() Command { return new(pb.AuthEnableRequest) },
-	18: func() Command { return new(pb.AuthDisableRequest) },
-	19: func() Command { return new(pb.AuthUserAddRequest) },
-	20: func() Command { return new(pb.AuthUserDeleteRequest) },
-	21: func() Command { return new(pb.AuthUserChangePasswordRequest) },
-	22: func() Command { return new(pb.AuthUserGrantRoleRequest) },
-	23: func() Command { return new(pb.AuthUserRevokeRoleRequest) },
-	24: func() Command { return new(pb.AuthRoleAddRequest) },
-	25: func() Command { return new(pb.AuthRoleDeleteRequest) },
-	26: func() Command { return new(pb.AuthRoleGrantPermissionRequest) },
-	27: func() Command { return new(pb.AuthRoleRevokePermissionRequest) },
-
-	28: func() Command { return new(RotationStep) },
-
-	// Commands of etcd's v2 API, in log entries of format 6 (raftfsm).
-	29: func() Command { return new(v2tree.Request) },
-	30: func() Command { return new(v2tree.Expire) },
-	31: func() Command { return new(auth.V2Change) },
-
-	32: func() Command { return new(Backup) },
-}
-
-// kindOf is the inverse of kinds.
-var kindOf = func() map[reflect.Type]byte {
-	m := make(map[reflect.Type]byte, len(kinds))
-	for kind, empty := range kinds {
-		m[reflect.TypeOf(empty())] = kind
-	}
-	return m
-}()
-
-// ForV2 reports whether cmd belongs to etcd's v2 API.
-func ForV2(cmd Command) bool {
-	if as, ok := cmd.(*As); ok {
-		cmd = as.Command
-	}
-	switch cmd.(type) {
-	case *v2tree.Request, *v2tree.Expire, *auth.V2Change:
-		return true
-	}
-	return false
 }
 
 // Kind returns the kind of a command other than *As.
@@ -159,8 +92,8 @@ func Decode(kind byte, data []byte) (Command, error) {
 	if kind == kindAs {
 		return decodeAs(data)
 	}
-	empty, ok := kinds[kind]
-	if !ok {
+	empty := kinds[kind].empty
+	if empty == nil {
 		return nil, fmt.Errorf("txn: unknown command kind %d: written by a newer limpet", kind)
 	}
 	cmd := empty()

@@ -381,8 +381,8 @@ func TestCommandsSurviveEncoding(t *testing.T) {
 			t.Fatalf("the command became %v when the data it was decoded from was cleared", got)
 		}
 	}
-	if len(seen) != len(kinds)+1 { // one more for As
-		t.Errorf("tested only the kinds %v, want all %d", seen, len(kinds)+1)
+	if len(seen) != len(kindOf)+1 { // one more for As
+		t.Errorf("tested only the kinds %v, want all %d", seen, len(kindOf)+1)
 	}
 }
 

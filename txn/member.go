@@ -86,21 +86,6 @@ type membership struct {
 	backup   *Backup // nil: there is none
 }
 
-func (st *State) loadMember(_ string, data []byte) error {
-	m := new(Member)
-	err := json.Unmarshal(data, m)
-	st.members[m.ID] = m
-	return err
-}
-
-func (st *State) loadRemoved(name string, _ []byte) error {
-	id, err := strconv.ParseUint(name, 16, 64)
-	st.removed[id] = true
-	return err
-}
-
-func (st *State) loadCluster(_ string, data []byte) error { return json.Unmarshal(data, &st.cluster) }
-
 // Members returns the members ordered by ID. The caller must not change them.
 func (st *State) Members() []*Member {
 	return slices.SortedFunc(maps.Values(st.members), func(a, b *Member) int { return cmp.Compare(a.ID, b.ID) })
@@ -305,7 +290,7 @@ func (st *State) Restore(f *Found) {
 	clear(st.alarms)
 	st.rotation = Rotation{}
 	st.kv.DeleteRecord(recordRotation, recordRotation)
-	st.setBackup(&Backup{})
+	_ = st.setBackup(&Backup{}) // it never fails
 	st.cluster = Found{Cluster: f.Cluster}
 	st.kv.SetRecord(recordCluster, "cluster", encode(st.cluster))
 	for _, m := range f.Members {

@@ -1,7 +1,5 @@
 package txn
 
-import "encoding/json"
-
 // Rotation says how far the cluster has replaced its token. It has the fingerprints of the tokens, since a
 // secret must not be in the log. The zero value means that the token was never replaced.
 type Rotation struct {
@@ -29,10 +27,6 @@ type RotationStep struct {
 
 // Rotation returns how far the cluster has replaced its token.
 func (st *State) Rotation() Rotation { return st.rotation }
-
-func (st *State) loadRotation(_ string, data []byte) error {
-	return json.Unmarshal(data, &st.rotation)
-}
 
 func (st *State) rotationStep(c *RotationStep) error {
 	if st.rotation != c.Was {

@@ -48,6 +48,20 @@ type State struct {
 	batchResponseBytes int // read for responses since the last TakeEffects
 }
 
+// storedParts returns the parts of the state that are kept in records.
+func (st *State) storedParts() []storedPart {
+	return []storedPart{
+		{[]string{recordLease}, st.loadLease, st.listLeases},
+		{[]string{recordAlarm}, st.loadAlarm, st.listAlarms},
+		{[]string{recordMember, recordRemoved}, st.loadMember, st.listMembers},
+		single(recordCluster, &st.cluster),
+		single(recordRotation, &st.rotation),
+		single(recordBackup, &st.backup),
+		{[]string{auth.RecordUser, auth.RecordRole, auth.RecordAuth}, st.rules.Load, st.listRules},
+		{[]string{v2tree.RecordNode, v2tree.RecordEvent, v2tree.RecordIndex}, st.v2.Load, st.v2.EachRecord},
+	}
+}
+
 // Moment is when a command is applied.
 type Moment struct {
 	Index     uint64 // of its log entry
@@ -143,27 +157,13 @@ func LoadRecords(store *sqlstore.Store, records sqlstore.RecordReader, v2EventBy
 	if v2EventBytes > 0 {
 		st.v2.LimitEvents(v2EventBytes)
 	}
-	err := errors.Join(
-		records(recordLease, func(name string, data []byte) error {
-			l, _, err := ParseLease(recordLease, name, data)
-			if err == nil {
-				st.leases[l.ID] = l.TTL
-			}
-			return err
-		}),
-		records(recordAlarm, func(name string, data []byte) error {
-			var a Alarm
-			err := json.Unmarshal(data, &a)
-			st.alarms[a] = true
-			return err
-		}),
-		records(recordMember, st.loadMember),
-		records(recordRemoved, st.loadRemoved),
-		records(recordCluster, st.loadCluster),
-		records(recordRotation, st.loadRotation),
-		records(recordBackup, st.loadBackup),
-		st.loadRules(records),
-		st.loadV2(records))
+	var err error
+	for _, part := range st.storedParts() {
+		for _, kind := range part.kinds {
+			load := func(name string, data []byte) error { return part.load(kind, name, data) }
+			err = errors.Join(err, records(kind, load))
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the records: %w", err)
 	}
@@ -195,227 +195,4 @@ func (st *State) Alarms() []Alarm {
 		return cmp.Or(cmp.Compare(out[i].Type, out[j].Type), cmp.Compare(out[i].Member, out[j].Member)) < 0
 	})
 	return out
-}
-
-// admit returns an error if an alarm forbids the command. It runs before any change.
-func (st *State) admit(cmd Command) error {
-	if len(st.alarms) == 0 {
-		return nil
-	}
-	return Admit(slices.Collect(maps.Keys(st.alarms)), cmd)
-}
-
-// Admit returns an error if one of the alarms forbids the command (etcd's corrupt and capped appliers).
-func Admit(alarms []Alarm, cmd Command) error {
-	raised := func(t pb.AlarmType) bool {
-		return slices.ContainsFunc(alarms, func(a Alarm) bool { return a.Type == t })
-	}
-	if raised(pb.AlarmType_CORRUPT) {
-		switch cmd.(type) {
-		case *pb.PutRequest, *pb.DeleteRangeRequest, *pb.TxnRequest, *pb.CompactionRequest,
-			*pb.LeaseGrantRequest, *pb.LeaseRevokeRequest:
-			return ErrCorrupt
-		}
-	}
-	if q, ok := cmd.(*v2tree.Request); ok && q.Adds() && raised(pb.AlarmType_CORRUPT) {
-		return ErrCorrupt
-	}
-	if raised(pb.AlarmType_NOSPACE) && Cost(cmd) > 0 {
-		return ErrNoSpace
-	}
-	return nil
-}
-
-// Apply executes a command. The response is a response message of etcd, Membership or *RulesChange. On error
-// nothing has changed.
-func (st *State) Apply(cmd Command, at Moment) (resp any, err error) {
-	if st.err != nil {
-		return nil, st.err
-	}
-	caller := auth.Caller{}
-	if as, ok := cmd.(*As); ok {
-		caller, cmd = as.Caller, as.Command
-	}
-	if err := st.admit(cmd); err != nil {
-		return nil, err
-	}
-	if err := st.permit(caller, cmd); err != nil {
-		return nil, err
-	}
-	st.kv.SetIndex(at.Index)
-	st.kv.Begin(at.UnixMilli)
-	before := st.effects.Ops.total()
-	resp, err = st.executeOrAbandon(caller, cmd, at)
-	if st.err != nil {
-		return nil, st.err
-	}
-	st.kv.End()
-	if st.effects.Ops.total() > before+1 {
-		st.effects.Ops.Txns++
-	}
-	if st.response.err != nil {
-		resp, err, st.response.err = nil, st.response.err, nil
-	}
-	return resp, err
-}
-
-// Replay executes a command whose response nobody needs. It does not read what only the response would have,
-// which can be the whole store.
-func (st *State) Replay(cmd Command, at Moment) {
-	st.replaying = true
-	_, _ = st.Apply(cmd, at)
-	st.replaying = false
-}
-
-func (st *State) execute(caller auth.Caller, cmd Command, at Moment) (resp any, err error) {
-	switch c := cmd.(type) {
-	case *pb.PutRequest:
-		return st.put(c)
-	case *pb.DeleteRangeRequest:
-		return st.deleteRange(c)
-	case *pb.TxnRequest:
-		return st.txn(c)
-	case *pb.CompactionRequest:
-		return st.compact(c)
-	case *pb.LeaseGrantRequest:
-		return st.leaseGrant(c)
-	case *pb.LeaseRevokeRequest:
-		return st.leaseRevoke(c)
-	case *pb.AlarmRequest:
-		return st.alarm(c), nil
-	case *Found, *Member, *MemberAdd, *MemberRemove, *MemberUpdate, *MemberPromote, *MemberRelease, *RotationStep, *Backup:
-		return st.applyMembership(c)
-	case *Login:
-		return st.issueToken(caller, c, at.Index)
-	case *v2tree.Request, *v2tree.Expire:
-		return st.applyV2(c)
-	}
-	return st.applyRules(cmd)
-}
-
-// applyMembership executes a command about members, and returns all members.
-func (st *State) applyMembership(cmd Command) (resp any, err error) {
-	switch c := cmd.(type) {
-	case *Found:
-		err = st.found(c)
-	case *Member:
-		err = st.updateMember(c)
-	case *MemberAdd:
-		err = st.memberAdd(c)
-	case *MemberRemove:
-		err = st.memberRemove(c)
-	case *MemberUpdate:
-		err = st.memberUpdate(c)
-	case *MemberPromote:
-		err = st.memberPromote(c)
-	case *MemberRelease:
-		err = st.memberRelease(c)
-	case *RotationStep:
-		err = st.rotationStep(c)
-	case *Backup:
-		st.setBackup(c)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return Membership(st.Members()), nil
-}
-
-// Cost estimates how many bytes a command adds to the database; 0 if it adds nothing (etcd
-// BackendQuota.Cost).
-func Cost(cmd Command) int {
-	const leaseOverhead = 64
-	switch c := cmd.(type) {
-	case *pb.PutRequest:
-		return costPut(c)
-	case *pb.TxnRequest:
-		return costTxn(c)
-	case *pb.LeaseGrantRequest:
-		return leaseOverhead
-	case *v2tree.Request:
-		return costV2(c)
-	}
-	return 0
-}
-
-func costPut(r *pb.PutRequest) int {
-	const kvOverhead = 256
-	return kvOverhead + len(r.Key) + len(r.Value)
-}
-
-func costTxn(r *pb.TxnRequest) int { return max(costOps(r.Success), costOps(r.Failure)) }
-
-func costOps(ops []*pb.RequestOp) int {
-	n := 0
-	for _, op := range ops {
-		if p := op.GetRequestPut(); p != nil {
-			n += costPut(p)
-		}
-		if t := op.GetRequestTxn(); t != nil {
-			n += costTxn(t)
-		}
-	}
-	return n
-}
-
-func (st *State) compact(r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	switch err := st.kv.Compact(r.Revision); {
-	case errors.Is(err, sqlstore.ErrCompacted):
-		return nil, ErrCompacted
-	case errors.Is(err, sqlstore.ErrFuture):
-		return nil, ErrFutureRev
-	}
-	return &pb.CompactionResponse{Header: st.header()}, nil
-}
-
-func (st *State) leaseGrant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
-	if r.TTL > MaxLeaseTTL {
-		return nil, ErrLeaseTTLTooLong
-	}
-	if _, exists := st.leases[r.ID]; exists {
-		return nil, ErrLeaseExists
-	}
-	st.leases[r.ID] = r.TTL
-	st.kv.SetRecord(LeaseRecord(Lease{r.ID, r.TTL}))
-	st.effects.Leases = append(st.effects.Leases, LeaseChange{Lease: Lease{r.ID, r.TTL}})
-	return &pb.LeaseGrantResponse{Header: st.header(), ID: r.ID, TTL: r.TTL}, nil
-}
-
-// leaseRevoke deletes a lease and its keys, in one revision and in the order of the keys.
-func (st *State) leaseRevoke(r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	if _, ok := st.leases[r.ID]; !ok {
-		return nil, ErrLeaseNotFound
-	}
-	st.effects.Ops.Deletes += int64(st.kv.DeleteLeaseKeys(r.ID))
-	delete(st.leases, r.ID)
-	st.kv.DeleteRecord(recordLease, strconv.FormatInt(r.ID, 10))
-	st.effects.Leases = append(st.effects.Leases, LeaseChange{Lease: Lease{ID: r.ID}, Revoked: true})
-	return &pb.LeaseRevokeResponse{Header: st.header()}, nil
-}
-
-func (st *State) alarm(r *pb.AlarmRequest) *pb.AlarmResponse {
-	resp := &pb.AlarmResponse{Header: st.header()}
-	a := Alarm{r.MemberID, r.Alarm}
-	switch {
-	case r.Action == pb.AlarmRequest_ACTIVATE && r.Alarm != pb.AlarmType_NONE:
-		if !st.alarms[a] {
-			data, _ := json.Marshal(a) // two numbers cannot fail to marshal
-			st.alarms[a] = true
-			st.kv.SetRecord(recordAlarm, a.name(), data)
-			st.effects.Alarms = true
-		}
-	case r.Action == pb.AlarmRequest_DEACTIVATE && st.alarms[a]:
-		delete(st.alarms, a)
-		st.kv.DeleteRecord(recordAlarm, a.name())
-		st.effects.Alarms = true
-	default:
-		return resp
-	}
-	resp.Alarms = []*pb.AlarmMember{{MemberID: a.Member, Alarm: a.Type}}
-	return resp
-}
-
-// header returns a response header with the revision after the changes so far.
-func (st *State) header() *pb.ResponseHeader {
-	return &pb.ResponseHeader{Revision: st.kv.View().Rev()}
 }

@@ -46,7 +46,6 @@ import (
 // anything: then the newer limpet must first be installed everywhere.
 const (
 	NewestFormat     = ChecksumsFormat
-	V2Format         = 6
 	PartReportFormat = 8
 	BackupFormat     = 12
 	ChecksumsFormat  = 14
@@ -134,9 +133,9 @@ func DecodeHead(b []byte) (h Head, rest []byte, err error) {
 		return h, nil, err
 	}
 	rest = b[headerBytes:]
-	switch b[0] {
-	case 1:
-	case 2, 4, 6, 8, 10, 12, 14:
+	switch {
+	case b[0] == 1:
+	case b[0] > 0 && b[0]%2 == 0:
 		if len(rest) < sumBytes {
 			return h, nil, fmt.Errorf("%w: %d bytes, want at least %d", ErrMalformed, len(b), headerBytes+sumBytes)
 		}
