@@ -11,8 +11,10 @@ import (
 
 	"limpet/api"
 	"limpet/cli/history"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/doctor"
 	"limpet/cli/internal/program"
+	"limpet/cli/internal/setup"
 	"limpet/cli/internal/witnesscli"
 	"limpet/cluster"
 	"limpet/internal/memory"
@@ -28,7 +30,7 @@ func Run(args []string, version string) int {
 	// one of etcd's other commands is named.
 	switch strings.TrimSuffix(filepath.Base(args[0]), ".exe") {
 	case "etcdctl":
-		return runEtcdctl(hideSecrets(args, false)[1:])
+		return setup.RunEtcdctl(hideSecrets(args, false)[1:])
 	case "etcd":
 		args = hideSecrets(args, true)[1:]
 		if len(args) == 0 || args[0] != gatewayName && args[0] != grpcProxyName {
@@ -63,7 +65,7 @@ func newApp(version string, out io.Writer) *cli.App {
 	}
 	addGroups(app, []commandGroup{
 		{"Run a cluster", []*cli.Command{
-			serverCommand(version), configCommand(), memberCommand(),
+			serverCommand(version), setup.ConfigCommand(), memberCommand(),
 			witnesscli.Command(version, witnessInviteCommand()), tokenCommand(),
 			program.ServiceCommand(readServicePaths, witnesscli.ReadServicePaths),
 		}},
@@ -71,24 +73,25 @@ func newApp(version string, out io.Writer) *cli.App {
 			doctor.Command(version), statusCommand(), consoleCommand(), wearCommand(),
 		}},
 		{"Read and write keys", []*cli.Command{
-			history.GetCommand(), putCommand(), delCommand(), history.SQLCommand(), etcdctlCommand(),
+			history.GetCommand(), putCommand(), delCommand(), history.SQLCommand(), setup.EtcdctlCommand(),
 		}},
 		{"See and undo changes", []*cli.Command{
 			history.RevertCommand(), history.HistoryCommand(), history.DiffCommand(), history.UndeleteCommand(),
 		}},
 		{"Back up and recover", []*cli.Command{
-			backupCommand(), restoreBackupCommand(version), snapshotCommand(version), recoverCommand(version),
-			checkCommand(),
+			copies.BackupCommand(), copies.RestoreBackupCommand(version), copies.SnapshotCommand(version),
+			copies.RecoverCommand(version), copies.CheckCommand(),
 		}},
 		{"Connect clients, and move data", []*cli.Command{
-			k3sCommand(), certCommand(), gatewayCommand(), grpcProxyCommand(), importCommand(version), exportCommand(),
+			setup.K3sCommand(), setup.CertCommand(), gatewayCommand(), grpcProxyCommand(),
+			copies.ImportCommand(version), copies.ExportCommand(),
 		}},
 		{"About this program", []*cli.Command{completionCommand(), manCommand(version)}},
 	})
 	program.Complete(app, api.Version)
 	addManual(app)
 	for _, c := range app.Commands {
-		checkFolderFlags(c)
+		copies.CheckFolderFlags(c)
 	}
 	return app
 }

@@ -20,8 +20,9 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
+	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
-	"limpet/cluster"
 	"limpet/internal/plural"
 	"limpet/server"
 )
@@ -227,7 +228,7 @@ func eraseCommand() *cli.Command {
 		},
 		Action: func(c *cli.Context) error {
 			dir := c.String("data-dir")
-			if !c.Bool("yes") && !confirm(c.App.Writer, "This removes all data of the member in "+dir+". Type yes to continue: ") {
+			if !c.Bool("yes") && !program.Confirm(c.App.Writer, "This removes all data of the member in "+dir+". Type yes to continue: ") {
 				return errors.New("nothing was changed")
 			}
 			left, err := server.EraseDataDir(dir)
@@ -297,13 +298,13 @@ func foundCommand() *cli.Command {
 			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
 		},
 		Action: func(c *cli.Context) error {
-			admin, r, err := askLocalMember(c)
+			admin, r, err := setup.AskLocalMember(c)
 			if err != nil {
 				return err
 			}
 			if r.CanFormEarly && !c.Bool("yes") {
 				question := fmt.Sprintf("%s waits %s.\nThis starts a new, empty cluster without the missing members. If one of them has data, start that member instead. Type yes to continue: ", r.Name, r.Waiting)
-				if !confirm(c.App.Writer, question) {
+				if !program.Confirm(c.App.Writer, question) {
 					return errors.New("nothing was changed")
 				}
 			}
@@ -314,15 +315,4 @@ func foundCommand() *cli.Command {
 			return err
 		},
 	}
-}
-
-// askLocalMember returns the member that runs with the data directory of the command, and its report.
-func askLocalMember(c *cli.Context) (*server.Admin, *cluster.Report, error) {
-	dir, err := connect.DataDir(c)
-	if err != nil {
-		return nil, nil, err
-	}
-	admin := server.AdminOf(dir)
-	report, err := admin.Report(c.Context)
-	return admin, report, err
 }

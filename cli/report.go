@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"limpet/cli/internal/copies"
 	"limpet/cli/printer"
 	"limpet/cluster"
 )
@@ -32,7 +33,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	}
 	printWitnessReport(w, r)
 	if best := r.ShippingMember(); best != nil {
-		printBackupLines(w, best, best.BackupState())
+		copies.PrintBackupLines(w, best, best.BackupState())
 	}
 	if r.Rotation != nil {
 		_, _ = fmt.Fprintf(w, "the token is being replaced: %s\n", rotationText(r))

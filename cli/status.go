@@ -15,6 +15,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/setup"
 	"limpet/cli/internal/witnesscli"
 	"limpet/cli/printer"
 	"limpet/cluster"
@@ -79,7 +80,7 @@ func showStatus(c *cli.Context) error {
 	if report != nil {
 		report.Assess() // the member may run an older release
 	}
-	k3sProblems := currentK3sProblems(c.Context)
+	k3sProblems := setup.CurrentK3sProblems(c.Context)
 	if err := printStatus(c.App.Writer, report, rows, c.String("output"), k3sProblems...); err != nil {
 		return err
 	}

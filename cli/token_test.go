@@ -140,3 +140,37 @@ func openTerminal(t *testing.T) (terminal, screen *os.File) {
 	t.Cleanup(func() { _ = terminal.Close() })
 	return terminal, screen
 }
+
+// TestSecretOfBucket checks that the secret is neither in the process list nor in a file that all users can
+// read.
+func TestSecretOfBucket(t *testing.T) {
+	cleanEnv(t)
+	file := filepath.Join(sim.TempDir(t), "config.yaml")
+	for _, flag := range []string{"--s3-secret-key", "--s3-session-token"} {
+		line := "limpet snapshot list " + flag + " hush"
+		var args []string
+		for _, w := range strings.Fields(line) {
+			args = append(args, strings.Clone(w))
+		}
+		if got := hideSecrets(args, false); got[4] != "hush" || args[4] != "xxxx" {
+			t.Errorf("%s: the command got %q, and the process list shows %q", line, got[4], args[4])
+		}
+		out, err := limpet("config", "set", "--file", file, "--s3-bucket", "b", flag, "hush")
+		if err == nil || !strings.Contains(err.Error(), "--s3-secret-key-file") || strings.Contains(out+err.Error(), "hush") {
+			t.Errorf("config set %s: %q, %v", flag, out, err)
+		}
+	}
+	written := writeFile(t, "config.yaml", "s3-bucket: b\ns3-access-key: a\ns3-secret-key: hush\n")
+	if err := os.Chmod(written, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	cfg, notes, err := readServerFlags(t, "--config-file", written)
+	if err != nil || cfg.Snapshots.S3.SecretKey != "hush" || len(notes) != 1 || !strings.Contains(notes[0], "chmod 600") || strings.Contains(notes[0], "hush") {
+		t.Errorf("a file that all users can read: got %v, %v; want a warning", notes, err)
+	}
+	t.Setenv("LIMPET_S3_BUCKET", "boards")
+	t.Setenv("LIMPET_S3_SECRET_KEY", "hush")
+	if _, err := limpet("snapshot", "list"); err == nil || !strings.Contains(err.Error(), "belong together") || strings.Contains(err.Error(), "hush") {
+		t.Errorf("by variables, without a key: %v", err)
+	}
+}

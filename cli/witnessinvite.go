@@ -12,6 +12,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/setup"
 	"limpet/cluster"
 	"limpet/textfile"
 	"limpet/trust"
@@ -86,7 +87,7 @@ func inviteToken(c *cli.Context) (trust.Token, error) {
 
 // boardAddresses asks the member on this machine for the peer addresses of all boards.
 func boardAddresses(c *cli.Context) (addresses []string, err error) {
-	_, report, err := askLocalMember(c)
+	_, report, err := setup.AskLocalMember(c)
 	if err != nil {
 		return nil, err
 	}

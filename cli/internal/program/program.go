@@ -3,9 +3,11 @@
 package program
 
 import (
+	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"slices"
@@ -166,4 +168,11 @@ func StopSignals() []os.Signal {
 		ends = append(ends, syscall.SIGHUP)
 	}
 	return ends
+}
+
+// Confirm prints a question, and reports whether the answer on the standard input is yes.
+func Confirm(w io.Writer, question string) bool {
+	_, _ = fmt.Fprint(w, question)
+	line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
+	return strings.TrimSpace(line) == "yes"
 }

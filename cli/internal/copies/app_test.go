@@ -1,0 +1,3 @@
+package copies_test
+
+import _ "limpet/cli" // for clitest.NewApp

@@ -1,0 +1,289 @@
+package copies
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/setup"
+	"limpet/cli/printer"
+	"limpet/internal/plural"
+	"limpet/server"
+	"limpet/sqlstore"
+)
+
+// BackupCommand returns limpet backup.
+func BackupCommand() *cli.Command {
+	commands := cmdline.AllCancelOnSignal(
+		backupStatusCommand(),
+		backupFlagsCommand(),
+		&cli.Command{
+			Name: "list", Usage: "list the clusters and generations in a backup",
+			Description: "The command needs neither a member nor the recovery key.",
+			Flags:       backupPlaceFlags(), Action: listBackup,
+		},
+		&cli.Command{
+			Name: "verify", Usage: "read a whole backup, and check it",
+			Description: "The command compares the hash of each object, and restores the newest moment into a\n" +
+				"temporary file. Of an encrypted backup without its recovery key, it checks the hashes\n" +
+				"only. It exits with 1 if something is damaged or missing.",
+			Flags: append(backupPlaceFlags(), recoveryKeyFlag(), cmdline.TempFlag()), Action: verifyBackup,
+		},
+		&cli.Command{
+			Name: "key", Usage: "make the keys for an encrypted backup",
+			Description: "The command prints a recovery key, which reads the backup, and a public key, which the\n" +
+				"members need to write it. It stores neither. Keys of age-keygen work, too.",
+			Flags: []cli.Flag{printer.OutputFlag()}, Action: printBackupKey,
+		},
+		&cli.Command{
+			Name: "send-files", Usage: "hand the files of --backup-include to the member",
+			Description: "The member may not read these files. The command runs as root, encrypts them, and has\n" +
+				"the member ship them if they have changed. An installed service runs it regularly.",
+			Flags: []cli.Flag{
+				connect.DataDirFlag(),
+				&cli.StringFlag{Name: "backup-include", EnvVars: []string{"LIMPET_BACKUP_INCLUDE"}, Usage: "files and folders, comma-separated (default: those of the installed member)"},
+				&cli.StringFlag{Name: "backup-public-key", EnvVars: []string{"LIMPET_BACKUP_PUBLIC_KEY"}, Usage: "public key of the backup (default: that of the installed member)"},
+				printer.OutputFlag(),
+			},
+			Action: sendBackupFiles,
+		},
+		&cli.Command{
+			Name: "end", Usage: "make the cluster forget its continuous backup",
+			Description: "A cluster remembers its backup: it goes on with it, or warns that it has stopped. To end it,\n" +
+				"remove --backup from all members and restart them. Then run this command on one board,\n" +
+				"as root. The place keeps what it has.",
+			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: endBackup,
+		},
+	)
+	return &cli.Command{
+		Name: "backup", Usage: "show and check the continuous backup", Subcommands: commands,
+		Description: "With limpet server --backup PLACE, a cluster ships each change to a folder or a bucket\n" +
+			"within seconds. limpet restore brings back any moment of it.",
+	}
+}
+
+// backupList is the JSON form of limpet backup list and verify.
+type backupList struct {
+	Place    string          `json:"place"`
+	Clusters []backupCluster `json:"clusters"`
+}
+
+type backupCluster struct {
+	archive.Summary
+	Restored *archive.Moment `json:"restored,omitempty"` // by verify
+}
+
+func listBackup(c *cli.Context) error {
+	return withLines(c, c.String("from"), c.String("cluster"), func(place string, lines []*archive.Line) error {
+		list := backupList{Place: place}
+		for _, l := range lines {
+			list.Clusters = append(list.Clusters, backupCluster{Summary: l.Summary()})
+		}
+		if c.String("output") == "json" {
+			return printer.JSON(c.App.Writer, list)
+		}
+		for i, s := range list.Clusters {
+			if i > 0 {
+				_, _ = fmt.Fprintln(c.App.Writer)
+			}
+			printSummary(c.App.Writer, s.Summary)
+			if err := printGenerations(c.App.Writer, s.Generations); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func printGenerations(w io.Writer, all []archive.Generation) error {
+	t := printer.Table{{"GENERATION", "BEGAN", "REVISIONS", "BASE", "SEGMENTS", "THEIR SIZE"}}
+	for _, g := range all {
+		base := "incomplete"
+		if g.HasBase {
+			base = printer.SizeText(g.BaseBytes)
+		}
+		t.Add(fmt.Sprint(g.Number), backupplace.MomentText(g.FromTime), fmt.Sprintf("%d to %d",
+			g.From, g.To), base, fmt.Sprint(g.Segments), printer.SizeText(g.SegmentBytes))
+	}
+	return t.Print(w)
+}
+
+func verifyBackup(c *cli.Context) error {
+	keys, err := readRecoveryKeys(c)
+	if err != nil {
+		return err
+	}
+	return withLines(c, c.String("from"), c.String("cluster"), func(place string, lines []*archive.Line) (failed error) {
+		list := backupList{Place: place}
+		for _, l := range lines {
+			l.Keys = keys
+			result, err := verifyLine(c, l)
+			if err != nil {
+				return fmt.Errorf("cluster %s: %w", l.Cluster(), err)
+			}
+			if list.Clusters = append(list.Clusters, result); len(result.Problems) > 0 || len(result.Ranges) == 0 {
+				failed = errors.New("the backup is not whole; if its newest changes cannot be restored, the member that ships finds that within a generation, and ships all data again; to have it now, remove the damaged objects and restart that member. Older generations stay incomplete until the retention removes them")
+			}
+		}
+		if c.String("output") == "json" {
+			return errors.Join(printer.JSON(c.App.Writer, list), failed)
+		}
+		for _, s := range list.Clusters {
+			if printSummary(c.App.Writer, s.Summary); s.Restored != nil {
+				printFact(c.App.Writer, "checked", "all hashes, and a restore of revision %d with %s",
+					s.Restored.Revision, plural.Count(s.Restored.Keys, "key"))
+			} else if len(s.Ranges) > 0 {
+				printFact(c.App.Writer, "checked", "all hashes; to try a restore and check the files, give --recovery-key-file")
+			}
+		}
+		return failed
+	})
+}
+
+func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err error) {
+	folder, err := openImportFolder("", cmdline.TempDir(c), "")
+	if err != nil {
+		return result, err
+	}
+	defer func() { err = errors.Join(err, folder.close()) }()
+	progress := printer.NewProgressLine("reading")
+	defer progress.Clear()
+	l.Progress = progress.Update
+	if err := l.Verify(c.Context); err != nil {
+		return result, err
+	}
+	switch m, err := l.Restore(c.Context, archive.Target{}, folder.database()); {
+	case err == nil:
+		result.Restored = &m
+	case errors.Is(err, archive.ErrNoKey) && len(l.Keys) == 0:
+	case sqlstore.IsDiskFull(err):
+		return result, fmt.Errorf("%w; name a folder with space for the database with --temp-dir", err)
+	case !errors.Is(err, archive.ErrNotInBackup):
+		return result, err
+	}
+	result.Summary = l.Summary()
+	return result, nil
+}
+
+func endBackup(c *cli.Context) error {
+	admin, before, err := setup.AskLocalMember(c)
+	if err != nil {
+		return err
+	}
+	if err := admin.EndBackup(c.Context); err != nil {
+		return err
+	}
+	if b := before.Backup; b != nil && b.PublicKey != "" {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the cluster has forgotten its public key, too. A member goes on "+
+			"encrypting its snapshots only with --backup-public-key %s\n", printer.Printable(b.PublicKey))
+	}
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, map[string]bool{"ended": true})
+	}
+	_, err = fmt.Fprintln(c.App.Writer, "the continuous backup has ended; its place keeps what it has")
+	return err
+}
+
+func printBackupKey(c *cli.Context) error {
+	recovery, public, err := archive.NewKey()
+	if err != nil {
+		return err
+	}
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, map[string]string{"recovery_key": recovery, "public_key": public})
+	}
+	_, err = fmt.Fprintf(c.App.Writer, "# Keep this recovery key somewhere else than on this machine, such as in a password manager.\n"+
+		"# It is stored nowhere, and the backup cannot be read without it.\n%s\n"+
+		"# Then give all members this setting, with which encryption begins:\n# --backup-public-key %s\n", recovery, public)
+	return err
+}
+
+func sendBackupFiles(c *cli.Context) error {
+	cfg, err := installedConfig()
+	if err != nil {
+		return err
+	}
+	if c.IsSet("backup-include") {
+		if cfg.Backup.Include, err = absolutePaths(c.String("backup-include")); err != nil {
+			return err
+		}
+	}
+	if c.IsSet("backup-public-key") {
+		cfg.Backup.PublicKey = c.String("backup-public-key")
+	}
+	bundle, missing, err := archive.ReadBundle(cfg.Backup.Include)
+	if errors.Is(err, os.ErrPermission) {
+		return fmt.Errorf("%w: run the command as root", err)
+	}
+	if err == nil && len(bundle) > 0 {
+		err = sendBundle(c, bundle, cfg.Backup.PublicKey)
+	}
+	switch files := bundle.Files("/"); {
+	case err != nil:
+	case c.String("output") == "json":
+		err = printer.JSON(c.App.Writer, map[string][]string{"files": append([]string{}, files...), "missing": append([]string{}, missing...)})
+	case len(cfg.Backup.Include) == 0:
+		_, err = fmt.Fprintln(c.App.Writer, "nothing to send: --backup-include is not set")
+	case len(missing) > 0:
+		_, err = fmt.Fprintf(c.App.Writer, "files in the backup: %d; not found: %s\n", len(files), strings.Join(missing, ", "))
+	default:
+		_, err = fmt.Fprintf(c.App.Writer, "files in the backup: %d\n", len(files))
+	}
+	return err
+}
+
+func sendBundle(c *cli.Context, bundle archive.Bundle, publicKey string) error {
+	key, err := archive.ParsePublicKey(publicKey)
+	if err != nil {
+		return err
+	}
+	sealed, version, err := bundle.Seal(key)
+	if err != nil {
+		return err
+	}
+	dir, err := connect.DataDir(c)
+	if err != nil {
+		return err
+	}
+	return server.AdminOf(dir).BackUpFiles(c.Context, sealed, version)
+}
+
+func backupFlagsCommand() *cli.Command {
+	return &cli.Command{
+		Name: "flags", Usage: "print the flags of the backup that the cluster remembers",
+		Description: "The command asks the member on this machine, and prints one flag on each line, or\n" +
+			"nothing if the cluster has no backup. A service can use these settings only after root\n" +
+			"has given them to install.sh or to limpet config set.",
+		Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: printBackupFlags,
+	}
+}
+
+func printBackupFlags(c *cli.Context) error {
+	_, r, err := setup.AskLocalMember(c)
+	if err != nil {
+		return err
+	}
+	flags := []string{}
+	for name, value := range server.ClusterBackupFlags(r) {
+		flags = append(flags, "--"+name+"="+value)
+	}
+	slices.Sort(flags)
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, flags)
+	}
+	for _, flag := range flags {
+		if _, err := fmt.Fprintln(c.App.Writer, printer.Printable(flag)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

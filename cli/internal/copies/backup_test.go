@@ -1,0 +1,95 @@
+package copies
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"limpet/internal/testbed/sim"
+	"limpet/server"
+	"limpet/testtime"
+)
+
+// TestBackupCommands loses a card, and restores its keys and a file from an encrypted backup.
+func TestBackupCommands(t *testing.T) {
+	cleanEnv(t)
+	place, dir, restored := filepath.Join(sim.TempDir(t), "nas"), sim.TempDir(t), filepath.Join(sim.TempDir(t), "data")
+	shown := mustRun(t, "backup", "key")
+	public, keyFile := regexp.MustCompile(`age1\w+`).FindString(shown), writeFile(t, "key", "\ufeff"+strings.ReplaceAll(shown, "\n", "\r\n"))
+	withBackup := func(c *server.Config) {
+		c.Backup.Place, c.Backup.PublicKey, c.Backup.Interval = place, public, c.Heartbeat
+	}
+	await := func(at, text string) {
+		testtime.Until(t, text, func() bool { return strings.Contains(mustRun(t, "status", "--endpoints", at), text) })
+	}
+	at, stop := runMember(t, dir, withBackup)
+	if _, err := connectTo(t, at).Put(t.Context(), "a", "1"); err != nil {
+		t.Fatal(err)
+	}
+	await(at, "does not exist: mount its disk")
+	if err := os.Mkdir(place, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	await(at, "up to date, shipped by board")
+	token := writeFile(t, "token", "K10")
+	wantRefusal(t, "needs --backup-public-key", "backup", "send-files", "--data-dir", dir, "--backup-include", token)
+	mustRun(t, "backup", "send-files", "--data-dir", dir, "--backup-include", token, "--backup-public-key", public)
+	var st backupStatus
+	if err := json.Unmarshal([]byte(mustRun(t, "backup", "status", "--endpoints", at, "-o", "json")), &st); err != nil || st.Revision != 2 || !st.Contents.Encrypted {
+		t.Fatalf("got %+v, %v", st, err)
+	}
+	stop()
+	if err := os.Remove(token); err != nil {
+		t.Fatal(err)
+	}
+
+	restore := []string{"restore", "--from", place, "--data-dir", restored, "--files", token}
+	wantRefusal(t, "give its recovery key", restore...)
+	restore = append(restore, "--recovery-key-file", keyFile)
+	wantRefusal(t, "revisions 1 to 2", append(restore, "--revision", "3")...)
+	if out := mustRun(t, restore...); !strings.Contains(out, "--backup-public-key="+public) {
+		t.Errorf("the restore does not name the settings of the old cluster's backup:\n%s", out)
+	}
+	wantRefusal(t, "there is a member", restore...)
+	at, _ = runMember(t, restored, withBackup)
+	got, err := connectTo(t, at).Get(t.Context(), "a")
+	if data, _ := os.ReadFile(token); err != nil || got.Count != 1 || string(data) != "K10" {
+		t.Errorf("got %v, %v and the token %q", got, err, data)
+	}
+	await(at, "up to date")
+	await(at, "read back and found whole") // a later check would repair the damage below
+	wantRefusal(t, "backups of 2 clusters", "restore", "--from", place, "--data-dir", sim.TempDir(t))
+	if out := mustRun(t, "backup", "verify", "--from", place, "--recovery-key-file", keyFile); strings.Count(out, "a restore of revision") != 2 {
+		t.Errorf("got %s", out)
+	}
+	bases, _ := filepath.Glob(place + "/*/*/*_base_*")
+	for _, base := range bases {
+		if err := os.Truncate(base, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantRefusal(t, "has lost objects", "backup", "status", "--endpoints", at)
+	wantRefusal(t, "not whole", "backup", "verify", "--from", place)
+}
+
+func TestBadBackupSettings(t *testing.T) {
+	cleanEnv(t)
+	for flags, want := range map[string]string{
+		"--backup s3://":                                   "name of a bucket",
+		"--backup s3:/boards":                              "s3://bucket/folder",
+		"--backup /b --backup-interval 0s":                 "--backup-interval",
+		"--backup /b --backup-retention 0":                 "--backup-retention",
+		"--backup /b --backup-include /token":              "needs --backup-public-key",
+		"--backup /b --backup-public-key age1":             "mistyped",
+		"--backup /b --backup-public-key AGE-SECRET-KEY-1": "is the recovery key",
+		"--backup-include /token":                          "needs --backup",
+	} {
+		cfg := mustReadServerFlags(t, strings.Fields(flags)...)
+		if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", flags, err, want)
+		}
+	}
+}

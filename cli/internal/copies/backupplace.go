@@ -1,0 +1,48 @@
+package copies
+
+import (
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/recoverykey"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/server"
+)
+
+// backupPlaceFlags returns the flags of commands that read a continuous backup.
+func backupPlaceFlags() []cli.Flag {
+	return slices.Concat([]cli.Flag{
+		&cli.StringFlag{Name: "from", Aliases: []string{"backup"}, TakesFile: true, EnvVars: []string{"LIMPET_BACKUP"},
+			Usage: "`PLACE` of the backup: a folder or s3://bucket/folder (default: that of the installed member)"},
+		&cli.StringFlag{Name: "cluster", Usage: "`ID` of the cluster, if the place has several"},
+	}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()})
+}
+
+func recoveryKeyFlag() cli.Flag { return recoverykey.Flag() }
+
+// readRecoveryKeys returns nil if none was given.
+func readRecoveryKeys(c *cli.Context) (archive.RecoveryKeys, error) {
+	keys, err := recoverykey.Read(c)
+	return archive.RecoveryKeys(keys), err
+}
+
+// installedConfig returns the settings of the installed member, or the defaults.
+func installedConfig() (server.Config, error) { return backupplace.InstalledConfig() }
+
+// withLines calls do with the lines of a place, at least one. If cluster is not empty, it selects one;
+// with a dot at its end, the newest history of that cluster.
+func withLines(c *cli.Context, from, cluster string, do func(place string, lines []*archive.Line) error) error {
+	place, err := backupplace.Open(c, from, cluster)
+	if err != nil {
+		return err
+	}
+	defer place.Close()
+	if err := place.Select(cluster); err != nil {
+		return err
+	}
+	return do(place.Name, place.Lines)
+}

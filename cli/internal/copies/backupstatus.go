@@ -1,0 +1,142 @@
+package copies
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/cli/connect"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/printer"
+	"limpet/cluster"
+	"limpet/internal/plural"
+)
+
+// backupStatus is the JSON form of limpet backup status.
+type backupStatus struct {
+	Member string `json:"member"` // the one that ships, or else the one that is least behind
+	*cluster.BackupReport
+	Contents    *archive.Summary `json:"contents,omitempty"` // nil if the place cannot be read
+	MonthlyCost *archive.Cost    `json:"monthly_cost,omitempty"`
+}
+
+func backupStatusCommand() *cli.Command {
+	flags := slices.DeleteFunc(backupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
+	return &cli.Command{
+		Name: "status", Usage: "show how far behind the backup is, how far back it goes, and what it costs",
+		Description: "The command asks a member, and lists its place. It exits with 1 if no member can ship, or\n" +
+			"the place lacks what was shipped. Without a member, use limpet backup list.",
+		Flags: append(connect.ClientFlags(5*time.Second), flags...), Action: showBackupStatus,
+	}
+}
+
+func showBackupStatus(c *cli.Context) error {
+	mc, err := connect.NewClient(c)
+	if err != nil {
+		return err
+	}
+	report, err := connect.FetchReport(c.Context, mc)
+	if err != nil {
+		return fmt.Errorf("%w; limpet backup list needs no member", err)
+	}
+	m := report.ShippingMember()
+	if m == nil && report.Backup != nil {
+		return fmt.Errorf("the backup in %s has stopped: no member that answers ships it; see limpet status", report.Backup.Place)
+	}
+	if m == nil {
+		return errors.New("no member that answers has a continuous backup: " +
+			"start them with --backup PLACE; see limpet help backup")
+	}
+	st := backupStatus{Member: m.Name, BackupReport: m.Backup}
+	from := cmp.Or(st.FullPlace, st.Place)
+	if c.IsSet("s3-endpoint") {
+		from = st.Place // this machine may reach the store at another address
+	}
+	err = withLines(c, cmp.Or(c.String("from"), from), report.Cluster+".", func(place string, lines []*archive.Line) error {
+		s := lines[0].Summary()
+		st.Contents, st.MonthlyCost = &s, s.MonthlyCost(time.Now(), time.Duration(st.GenerationMs)*time.Millisecond)
+		if st.MonthlyCost != nil {
+			st.MonthlyCost.AddLooks(time.Duration(st.IntervalMs) * time.Millisecond)
+		}
+		if n := len(s.Ranges); st.Revision > 0 && (n == 0 || s.Ranges[n-1].To < st.Revision) {
+			return fmt.Errorf("%s has lost objects, and cannot restore revision %d: if this lasts for ten minutes, restart %s, which then ships what is missing", place, st.Revision, st.Member)
+		}
+		return nil
+	})
+	state := m.BackupState()
+	if err != nil && st.LagMs == 0 {
+		state = "the member has shipped everything, but the place does not confirm that"
+	}
+	if err == nil && st.Error != "" {
+		err = errors.New("no member can ship the backup")
+	}
+	if c.String("output") == "json" {
+		return errors.Join(printer.JSON(c.App.Writer, st), err)
+	}
+	var text strings.Builder
+	PrintBackupLines(&text, m, state)
+	for _, warning := range report.BackupWarnings() {
+		text.WriteString(printer.Printable(warning) + "\n")
+	}
+	if st.Contents != nil {
+		printSummary(&text, *st.Contents)
+		printMonthlyCost(&text, st.MonthlyCost)
+	}
+	return errors.Join(printer.Wrapped(c.App.Writer, text.String()), err)
+}
+
+func printMonthlyCost(w io.Writer, cost *archive.Cost) {
+	if cost == nil {
+		printFact(w, "a month", "the cost is known after a minute")
+		return
+	}
+	printFact(w, "a month", "about %s shipped, %s, %s, %s",
+		printer.SizeText(cost.Bytes), plural.Count(cost.Writes, "write"), plural.Count(cost.Lists, "list"),
+		plural.Count(cost.Deletes, "delete"))
+	printFact(w, "", "for checks, about %s read back, %s",
+		printer.SizeText(cost.ReadBytes), plural.Count(cost.Reads, "read"))
+}
+
+// PrintBackupLines prints where the backup of a member is, these words for how far it is, and its last check.
+func PrintBackupLines(w io.Writer, m *cluster.MemberReport, state string) {
+	_, _ = fmt.Fprintf(w, "backup in %s: %s\n", printer.Printable(m.Backup.Place), state)
+	_, _ = fmt.Fprintf(w, "the backup was %s\n", m.BackupCheck())
+}
+
+func printFact(w io.Writer, name, format string, args ...any) {
+	_, _ = fmt.Fprintf(w, "%-9s %s\n", name, fmt.Sprintf(format, args...))
+}
+
+func printSummary(w io.Writer, s archive.Summary) {
+	encryption := "not encrypted"
+	if s.Encrypted {
+		encryption = "encrypted"
+	}
+	printFact(w, "cluster", "%s: %s in %s, %s",
+		s.Cluster, printer.SizeText(s.Bytes), plural.Count(s.Objects, "object"), encryption)
+	for _, r := range s.Ranges {
+		printFact(w, "restores", "%s", backupplace.RangeText(r))
+	}
+	if len(s.Ranges) == 0 {
+		printFact(w, "restores", "nothing: no base is complete")
+	}
+	for _, r := range s.Gaps {
+		printFact(w, "gap", "%s", backupplace.RangeText(r))
+	}
+	if len(s.Gaps) > 0 {
+		printFact(w, "", "in a gap, keys are exact; leases, users, alarms and v2 keys are as of its end")
+	}
+	if s.FilesRevision > 0 {
+		printFact(w, "files", "last changed at revision %d", s.FilesRevision)
+	}
+	for _, p := range s.Problems {
+		printFact(w, "problem", "%s", p)
+	}
+}

@@ -1,0 +1,105 @@
+package copies
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/backup"
+	"limpet/cli/connect"
+	"limpet/server"
+)
+
+// restartClientsText is printed after revisions were raised.
+const restartClientsText = "If k3s uses this cluster, restart it on each server once limpet runs: " +
+	"systemctl restart k3s\n"
+
+// bumpValue is the value of --bump-revision: a number, or auto.
+type bumpValue struct {
+	auto bool
+	by   int64
+}
+
+// Set implements flag.Value.
+func (b *bumpValue) Set(text string) error {
+	if text == "auto" {
+		*b = bumpValue{auto: true}
+		return nil
+	}
+	by, err := strconv.ParseInt(text, 0, 64) // base 0, as in package flag
+	if err != nil {
+		return errors.New("want " + b.AllowedValues())
+	}
+	*b = bumpValue{by: by}
+	return nil
+}
+
+// AllowedValues returns, for error messages, which values the flag takes.
+func (*bumpValue) AllowedValues() string { return "auto or a whole number" }
+
+// String implements flag.Value.
+func (b *bumpValue) String() string {
+	if b.auto {
+		return "auto"
+	}
+	return strconv.FormatInt(b.by, 10)
+}
+
+func bumpFlag(byDefault bumpValue) cli.Flag {
+	return &cli.GenericFlag{
+		Name: "bump-revision", Value: &byDefault,
+		Usage: "add this to revisions, and more if clients are known to have seen the result; " +
+			"auto: begin above all that they can have seen; 0: keep the revisions",
+	}
+}
+
+func bumpOf(c *cli.Context) bumpValue { return *c.Generic("bump-revision").(*bumpValue) }
+
+// restoringOf returns what the flags say about revisions. The places of the installed member are searched for earlier
+// ones.
+func restoringOf(c *cli.Context, database string) server.Restoring {
+	bump := bumpOf(c)
+	earlier := &server.Earlier{Auto: bump.auto, Members: installedMembers(c)}
+	earlier.ReadSnapshot = func(place backup.Place, s backup.Snapshot) (int64, error) {
+		return readSnapshotRevision(c, place, s.Name)
+	}
+	return server.Restoring{
+		Database: database, Bump: bump.by, MarkCompacted: c.Bool("mark-compacted"), Earlier: earlier,
+	}
+}
+
+// installedMembers returns the settings of the installed member, if there is one. If its file cannot be read, it only
+// warns: the file may have been lost with the data.
+func installedMembers(c *cli.Context) []server.Config {
+	m, err := connect.FindInstalledMember()
+	if err != nil {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: the member's places are not searched for later revisions, "+
+			"since its settings cannot be read: %v\n", errors.Unwrap(err))
+	}
+	if m == nil {
+		return nil
+	}
+	return []server.Config{m.Config}
+}
+
+func readSnapshotRevision(c *cli.Context, place backup.Place, name string) (int64, error) {
+	s, err := snapshotIn(c, place, name)
+	if err != nil {
+		return 0, err
+	}
+	rev, err := revisionOf(c, s.file)
+	return rev, errors.Join(err, s.removeCopy())
+}
+
+// printRevisionNotes prints what the operator should know about the new revisions.
+func printRevisionNotes(w io.Writer, notes, warnings []string) {
+	for _, text := range warnings {
+		_, _ = fmt.Fprintf(w, "warning: %s\n", text)
+	}
+	for _, text := range notes {
+		_, _ = fmt.Fprintf(w, "note: %s\n", text)
+	}
+}

@@ -1,0 +1,224 @@
+package copies
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/program"
+	"limpet/cli/internal/recoverykey"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/internal/plural"
+	"limpet/server"
+)
+
+// exitDamaged is the exit status of limpet check if it has found damage.
+const exitDamaged = 4
+
+// maxListed is how many findings or keys are printed as text.
+const maxListed = 20
+
+// CheckCommand returns limpet check.
+func CheckCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "check",
+		Usage: "find damage in a data directory, and save what is good if the member does not start",
+		Description: "Reads the database, the log, the small files and the kept snapshots of a member, or the\n" +
+			"files of a witness, from the disk. It lists what is damaged, and says what to do. It writes\n" +
+			"nothing, and the member may run:\n\n" +
+			"    sudo limpet check\n\n" +
+			"The exit status is 0 if all is whole, 4 if there is damage, and 1 if the check has failed.\n\n" +
+			"A member of a cluster repairs itself from the others. If a sole member does not start, run:\n\n" +
+			"    sudo limpet check --salvage\n\n" +
+			"That builds new data from what is good in the database, the log, the backup and the\n" +
+			"snapshots, and lists what is lost, also in lost.txt. The damaged files are kept in the folder\n" +
+			"before-salvage. Revisions go on higher and the history is dropped, as after a restore.\n" +
+			"Then start the member as before. If the command is interrupted, run it again.",
+		Flags: []cli.Flag{
+			connect.DataDirFlag(),
+			&cli.BoolFlag{Name: "salvage", Usage: "replace the data of a stopped, sole member by what is good in it"},
+			recoverykey.Flag(),
+			printer.OutputFlag(),
+		},
+		Action: func(c *cli.Context) error {
+			cfg, err := checkedConfig(c)
+			if err != nil {
+				return err
+			}
+			if c.Bool("salvage") {
+				err = salvageMember(c, cfg)
+			} else {
+				err = checkMember(c, cfg)
+			}
+			if errors.Is(err, os.ErrPermission) && os.Geteuid() != 0 {
+				return fmt.Errorf("%w; run the command with sudo", err)
+			}
+			return err
+		},
+	}
+}
+
+// checkedConfig returns the settings of the member in the data directory, as far as they are known: those of the
+// installed member if it is that one, and else those in the environment, as in a container.
+func checkedConfig(c *cli.Context) (server.Config, error) {
+	dir, err := connect.DataDir(c)
+	if err != nil {
+		return server.Config{}, err
+	}
+	if m, _ := connect.FindInstalledMember(); m != nil && isSameFolder(m.Config.DataDir, dir) {
+		return m.Config, nil
+	}
+	cfg, err := serverflags.ReadVariables()
+	cfg.DataDir = dir
+	return cfg, err
+}
+
+func isSameFolder(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
+
+// fileProgress shows on a terminal which file is being read.
+type fileProgress struct {
+	file string
+	line *printer.ProgressLine // nil before the first file
+}
+
+func (p *fileProgress) update(file string, done, total int64) {
+	if file != p.file {
+		p.clear()
+		p.file, p.line = file, printer.NewProgressLine("reading "+printer.Printable(filepath.Base(file)))
+	}
+	p.line.Update(done, total)
+}
+
+func (p *fileProgress) clear() {
+	if p.line != nil {
+		p.line.Clear()
+	}
+}
+
+func checkMember(c *cli.Context, cfg server.Config) error {
+	progress := new(fileProgress)
+	checked, err := server.Check(c.Context, cfg, server.Checking{Progress: progress.update})
+	progress.clear()
+	if err != nil {
+		return err
+	}
+	if c.String("output") == "json" {
+		err = printer.JSON(c.App.Writer, checked)
+	} else {
+		err = printChecked(c.App.Writer, checked)
+	}
+	if err == nil && len(checked.Findings) > 0 {
+		return cmdline.ExitCode(exitDamaged)
+	}
+	return err
+}
+
+func printChecked(w io.Writer, c server.Checked) error {
+	what := fmt.Sprintf("the database, the log, the small files and %s", plural.Count(c.Snapshots, "snapshot"))
+	if c.Witness {
+		what = "the files of the witness"
+	}
+	_, _ = fmt.Fprintf(w, "checked %s in %s\n", what, c.DataDir)
+	printRevisionNotes(w, c.Notes, nil)
+	if len(c.Findings) == 0 {
+		_, err := fmt.Fprintln(w, "no damage found")
+		return err
+	}
+	printFindings(w, c.Findings, len(c.Findings))
+	_, err := fmt.Fprintf(w, "\n%s\n", strings.Join(c.Advice, "\n"))
+	return err
+}
+
+// printFindings prints up to limit findings.
+func printFindings(w io.Writer, findings []server.CheckFinding, limit int) {
+	for _, f := range findings[:min(len(findings), limit)] {
+		where := f.File
+		if f.Key != "" {
+			where += fmt.Sprintf(", key %q, revision %d", f.Key, f.Revision)
+		}
+		_, _ = fmt.Fprintf(w, "damaged: %s: %s\n", printer.Printable(where), printer.Printable(f.What))
+	}
+	if len(findings) > limit {
+		_, _ = fmt.Fprintf(w, "and %s\n", plural.Count(len(findings)-limit, "more finding"))
+	}
+}
+
+func salvageMember(c *cli.Context, cfg server.Config) error {
+	keys, err := recoverykey.Read(c)
+	if err != nil {
+		return err
+	}
+	progress := new(fileProgress)
+	salvaged, err := server.Salvage(c.Context, cfg, server.Salvaging{
+		Checking: server.Checking{Progress: progress.update}, Keys: archive.RecoveryKeys(keys),
+		Confirm: func(warning string) bool {
+			progress.clear()
+			return program.Confirm(c.App.ErrWriter, warning+"\nType yes to salvage it anyway:\n")
+		},
+	}, slog.New(slog.DiscardHandler))
+	progress.clear()
+	switch {
+	case err != nil:
+		return err
+	case c.String("output") == "json":
+		return printer.JSON(c.App.Writer, salvaged)
+	}
+	return printSalvaged(c.App.Writer, salvaged)
+}
+
+func printSalvaged(w io.Writer, s server.Salvaged) error {
+	printFindings(w, s.Findings, maxListed)
+	if !s.Changed {
+		_, err := fmt.Fprintln(w, "nothing was changed; start the member as before")
+		return err
+	}
+	printRevisionNotes(w, s.Notes, s.Warnings)
+	if s.Resumed {
+		printList(w, "finished an interrupted salvage, which has noted", s.Losses, s.LossesFile)
+	} else {
+		printLosses(w, s)
+		_, _ = fmt.Fprintf(w, "salvaged %s; the member is now cluster %s, at revision %d\n",
+			plural.Count(s.Keys, "key"), s.ClusterID, s.Revision)
+	}
+	_, err := fmt.Fprintf(w, "the damaged files are in %s; remove that folder when all works\n"+
+		"start the member as before, and replace the card or disk\n%s", s.OldFiles, restartClientsText)
+	return err
+}
+
+func printLosses(w io.Writer, s server.Salvaged) {
+	if s.IsEmpty() {
+		_, _ = fmt.Fprintln(w, "nothing is lost")
+	}
+	printList(w, "losses", s.Losses, s.LossesFile)
+	printList(w, "these keys were deleted, since their values are lost", s.LostKeys, s.LossesFile)
+	printList(w, "these keys may have an older value, may have come back, or may be missing",
+		s.DoubtfulKeys, s.LossesFile)
+}
+
+// printList prints the first items under a title. file has all of them.
+func printList(w io.Writer, title string, items []string, file string) {
+	if len(items) == 0 {
+		return
+	}
+	_, _ = fmt.Fprintf(w, "%s:\n", title)
+	for _, item := range items[:min(len(items), maxListed)] {
+		_, _ = fmt.Fprintf(w, "  %s\n", printer.Printable(item))
+	}
+	if len(items) > maxListed {
+		_, _ = fmt.Fprintf(w, "  and %d more, see %s\n", len(items)-maxListed, file)
+	}
+}

@@ -1,0 +1,201 @@
+package copies
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/setup"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/internal/plural"
+	"limpet/migrate"
+	"limpet/safefile"
+)
+
+// ExportCommand returns limpet export.
+func ExportCommand() *cli.Command {
+	return &cli.Command{
+		Name: "export", Usage: "copy the data to an etcd, or into a file", ArgsUsage: "[FILE]",
+		Description: "There are three ways to export.\n\n" +
+			"--format etcd-snapshot writes a snapshot from which etcdutl can restore an etcd, 3.6\n" +
+			"or later. It has all keys with their revisions and history, leases, users and roles.\n" +
+			"So clients that remember revisions, like the components of Kubernetes, can continue.\n" +
+			"Keys of the v2 API are not exported.\n\n" +
+			"    limpet export --format etcd-snapshot etcd.db\n" +
+			"    limpet export --format etcd-snapshot --snapshot backup.db etcd.db\n" +
+			"    etcdutl snapshot restore etcd.db --data-dir /var/lib/etcd\n\n" +
+			"The first command reads from a running member, the second one from a snapshot that\n" +
+			"limpet snapshot save has written. The disk of FILE needs space for twice the data. A\n" +
+			"copy of limpet's database is part of that. It is removed at the end, and --temp-dir\n" +
+			"puts it on another disk.\n\n" +
+			"--to copies the keys of a running limpet, as they are at one revision, to a running\n" +
+			"etcd. Leases keep their remaining time. Then the command compares both sides key by\n" +
+			"key. The etcd assigns new revisions, so clients that remember revisions, like the\n" +
+			"components of Kubernetes, must be restarted. Users and roles are not copied. To\n" +
+			"continue an interrupted copy, add --force: it skips keys that are the same on both\n" +
+			"sides.\n\n" +
+			"    limpet export --to http://127.0.0.1:12379\n" +
+			"    limpet export --to https://etcd1:2379 --to-cacert ca.crt --to-cert c.crt --to-key c.key --prefix /registry/\n\n" +
+			"--out writes the keys as JSON, one per line.\n\n" +
+			"    limpet export --out keys.jsonl\n\n" +
+			"First stop all clients that write: later changes are not exported.",
+		Flags: slices.Concat(connect.ClientFlags(10*time.Second), connect.RemoteFlags("to", "to-", "client URLs of the etcd to write to; comma-separated"), []cli.Flag{
+			&cli.StringFlag{Name: "prefix", Usage: "only keys that begin with this"},
+			&cli.StringFlag{Name: "out", Usage: "file for the keys as JSON, one per line, instead of --to; - for standard output"},
+			&cli.StringFlag{Name: "format", Usage: "etcd-snapshot: write a snapshot for etcd into FILE"},
+			&cli.StringFlag{Name: "snapshot", Usage: "with --format: read this snapshot of limpet, a file or s3://bucket/folder/NAME, instead of a running member"},
+			recoveryKeyFlag(),
+			&cli.StringFlag{Name: "temp-dir", Usage: "with --format: folder for a temporary copy of the database (default: that of FILE)"},
+			&cli.BoolFlag{Name: "force", Usage: "write even if the target has keys with the prefix, or if the file exists"},
+		}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()}),
+		Action: cmdline.CancelOnSignal(func(c *cli.Context) error {
+			args := c.Args().Slice()
+			switch format := c.String("format"); {
+			case format == etcdSnapshotFormat:
+				return backup.WriteIn(filepath.Dir(c.Args().First()), func() error { return exportEtcdSnapshot(c, args) })
+			case format != "":
+				return cmdline.InvalidValue("format", format, etcdSnapshotFormat)
+			case c.String("snapshot") != "" || c.String("temp-dir") != "":
+				return fmt.Errorf("--snapshot and --temp-dir only work with --format %s", etcdSnapshotFormat)
+			case len(args) > 0:
+				return fmt.Errorf("limpet export takes an argument only with --format %s, got %q; see limpet export --help", etcdSnapshotFormat, args[0])
+			case (c.String("to") == "") == (c.String("out") == ""):
+				return errors.New("name one target: --to with the client URL of an etcd, --out with a file, or --format etcd-snapshot FILE")
+			}
+			if err := backup.CheckPath(c.String("out")); err != nil {
+				return fmt.Errorf("--out: %w", err)
+			}
+			return backup.WriteIn(filepath.Dir(c.String("out")), func() error { return exportKeys(c) })
+		}),
+	}
+}
+
+// exportKeys copies the keys of a running member to an etcd, or into a file.
+func exportKeys(c *cli.Context) error {
+	mc, err := connect.NewClient(c)
+	if err != nil {
+		return err
+	}
+	var target *connect.Client
+	if c.String("to") != "" {
+		if target, err = connect.NewRemoteClient(c, "to", "to-"); err != nil {
+			return err
+		}
+	}
+	from, err := openClient(c.Context, mc)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = from.Close() }()
+	there, stop := mc.WhileConnected(c.Context, from, "the source, "+strings.Join(mc.Endpoints, ",")+",")
+	defer stop()
+	if target == nil {
+		err = writeKeys(there, c, from)
+	} else {
+		err = copyToEtcd(there, c, from, target)
+	}
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		err = fmt.Errorf("%w; the user needs the right to read all keys of --prefix, and to write them at the target", err)
+	}
+	return connect.WithConnectionLoss(there, err)
+}
+
+// openClient returns a client of a server that has answered a request. The answer may be that the user may not
+// read the key.
+func openClient(ctx context.Context, mc *connect.Client) (*clientv3.Client, error) {
+	client, err := mc.EtcdClient(mc.Endpoints...)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
+	defer cancel()
+	_, err = client.Get(ctx, "limpet", clientv3.WithCountOnly())
+	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil, errors.Join(mc.Explain(mc.Endpoints[0], fmt.Errorf("connect to %s: %w", strings.Join(mc.Endpoints, ","), err)), client.Close())
+	}
+	return client, nil
+}
+
+func copyToEtcd(ctx context.Context, c *cli.Context, from *clientv3.Client, target *connect.Client) error {
+	to, err := openClient(ctx, target)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = to.Close() }()
+	there, stop := target.WhileConnected(ctx, to, "the target, "+strings.Join(target.Endpoints, ",")+",")
+	defer stop()
+	progress, done := showProgress(os.Stderr)
+	e := &migrate.Export{From: from, To: to, Prefix: c.String("prefix"), Force: c.Bool("force"), Progress: progress}
+	out, err := e.Run(there)
+	done()
+	if err != nil {
+		if context.Cause(ctx) != nil { // the source is lost, which the caller reports
+			return err
+		}
+		return connect.WithConnectionLoss(there, err)
+	}
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, out)
+	}
+	_, err = fmt.Fprintf(c.App.Writer, "the target has %s of revision %d; %d written now, with %s\n"+
+		"both sides were compared and are the same: SHA-256 %s\n",
+		plural.Count(out.Keys, "key"), out.Revision, out.Written, plural.Count(out.Leases, "lease"), out.Hash)
+	if out.Expired > 0 {
+		_, err = fmt.Fprintf(c.App.Writer, "note: %s expired in the meantime\n", plural.Count(out.Expired, "key"))
+	}
+	if out.Extra > 0 {
+		_, err = fmt.Fprintf(c.App.Writer, "note: the target has %s\n", plural.Count(out.Extra, "other key"))
+	}
+	return err
+}
+
+// writeKeys writes the keys to a file. The file gets its name when it is complete.
+func writeKeys(ctx context.Context, c *cli.Context, from *clientv3.Client) (err error) {
+	out := c.String("out")
+	progress, done := showProgress(os.Stderr)
+	defer done()
+	if out == "-" {
+		_, _, err := migrate.Dump(ctx, from, c.String("prefix"), c.App.Writer, nil)
+		return err
+	}
+	if err := setup.CheckWritable(out, c.Bool("force")); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(filepath.Dir(out), filepath.Base(out)+".*.tmp") // mode 0600: there are secrets in it
+	if err != nil {
+		return err
+	}
+	w := bufio.NewWriterSize(f, 1<<16)
+	keys, rev, err := migrate.Dump(ctx, from, c.String("prefix"), w, progress)
+	if err = errors.Join(err, w.Flush(), f.Sync()); err == nil {
+		err = os.Rename(f.Name(), out)
+	}
+	if err != nil {
+		return errors.Join(err, f.Close(), os.Remove(f.Name()))
+	}
+	done()
+	// On FAT, the new name is that of an empty file until the file is synced again.
+	if err := errors.Join(f.Sync(), f.Close(), safefile.SyncDir(filepath.Dir(out))); err != nil {
+		return err
+	}
+	if c.String("output") == "json" {
+		return json.NewEncoder(c.App.Writer).Encode(map[string]any{"keys": keys, "revision": rev, "file": out})
+	}
+	_, err = fmt.Fprintf(c.App.Writer, "wrote %s of revision %d to %s\n", plural.Count(keys, "key"), rev, out)
+	return err
+}

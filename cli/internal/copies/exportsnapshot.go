@@ -1,0 +1,188 @@
+package copies
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/urfave/cli/v2"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/setup"
+	"limpet/cli/printer"
+	"limpet/internal/plural"
+	"limpet/migrate"
+)
+
+// etcdSnapshotFormat is the value of --format in limpet export.
+const etcdSnapshotFormat = "etcd-snapshot"
+
+// exportResult is what limpet export --format prints as JSON.
+type exportResult struct {
+	File string `json:"file"`
+	*migrate.EtcdSnapshot
+}
+
+// exportEtcdSnapshot writes a snapshot for etcd, from a running member or from a snapshot of limpet.
+func exportEtcdSnapshot(c *cli.Context, args []string) error {
+	file, err := checkSnapshotFile(c, args)
+	if err != nil {
+		return err
+	}
+	spool := cmp.Or(c.String("temp-dir"), filepath.Dir(file))
+	if from := c.String("snapshot"); from != "" {
+		return exportFromSnapshot(c, from, spool, file)
+	}
+	mc, err := connect.NewClient(c)
+	if err != nil {
+		return err
+	}
+	member, err := findSourceMember(c.Context, mc)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = member.client.Close() }()
+	progress := printer.NewProgressLine("receiving")
+	t, err := backup.Take(c.Context, backup.Taking{Source: member.snapshotSource(mc.Timeout), Spool: spool, Progress: progress.Update})
+	progress.Clear()
+	if err != nil {
+		return mc.Explain(mc.Endpoints[0], explainSnapshotError(err))
+	}
+	return errors.Join(writeEtcdSnapshot(c, t.Path(), t.Contents, file), t.Drop())
+}
+
+// explainSnapshotError adds what to do if the user may not take a snapshot.
+func explainSnapshotError(err error) error {
+	if errors.Is(err, rpctypes.ErrPermissionDenied) || status.Code(err) == codes.PermissionDenied {
+		return fmt.Errorf("%w: authentication is enabled, and only root may take a snapshot; give --user root:PASSWORD", err)
+	}
+	return err
+}
+
+// checkSnapshotFile returns the name of the file to write. It refuses all mistakes that can be found without
+// reading the source.
+func checkSnapshotFile(c *cli.Context, args []string) (string, error) {
+	for _, name := range []string{"to", "out", "prefix"} {
+		if c.String(name) != "" {
+			return "", fmt.Errorf("a snapshot has all keys, and is written to FILE: omit either --%s or --format", name)
+		}
+	}
+	if c.String("snapshot") != "" && cmdline.IsOnCommandLine(c, "endpoints") {
+		return "", errors.New("--snapshot and --endpoints both name a source; give one")
+	}
+	if len(args) != 1 {
+		return "", fmt.Errorf("name the file to write: limpet export --format %s FILE", etcdSnapshotFormat)
+	}
+	file := args[0]
+	if file == "-" {
+		return "", errors.New("a snapshot cannot be written to standard output, since it is read again to check it: give a FILE, or ./- for a file of that name")
+	}
+	if err := backup.CheckPath(file); err != nil {
+		return "", fmt.Errorf("FILE: %w", err)
+	}
+	if info, err := os.Stat(file); err == nil && info.IsDir() {
+		return "", fmt.Errorf("%s is a folder; give a file in it", file)
+	}
+	if err := backup.CheckFile(file); err != nil {
+		return "", err
+	}
+	if err := setup.CheckWritable(file, c.Bool("force")); err != nil {
+		return "", err
+	}
+	if isSameFile(file, c.String("snapshot")) {
+		return "", fmt.Errorf("%s is also the snapshot to read: give another FILE", file)
+	}
+	return file, nil
+}
+
+func isSameFile(a, b string) bool {
+	one, err := os.Stat(a)
+	if err != nil {
+		return false
+	}
+	other, err := os.Stat(b)
+	return err == nil && os.SameFile(one, other)
+}
+
+func exportFromSnapshot(c *cli.Context, from, spool, file string) (err error) {
+	snapshot := &foundSnapshot{file: from, title: from}
+	if backup.IsURL(from) {
+		if snapshot, err = findSnapshot(c, from); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, snapshot.removeCopy()) }()
+	}
+	contents, db, err := openSnapshotFile(c, snapshot.file, backup.Opening{Title: from, Spool: spool, Etcd: true})
+	if err != nil {
+		return err
+	}
+	if contents.Etcd {
+		return errors.Join(fmt.Errorf("%s is a snapshot of etcd already; --snapshot converts one of limpet", from), db.Close())
+	}
+	if !contents.Hashed {
+		return errors.Join(fmt.Errorf("%s has no hash, so it cannot be checked: give a snapshot of limpet snapshot save, or start the member and export from it", from), db.Close())
+	}
+	return errors.Join(writeEtcdSnapshot(c, db.Path, contents, file), db.Close())
+}
+
+// writeEtcdSnapshot converts a database of limpet into a snapshot for etcd, and prints a summary.
+func writeEtcdSnapshot(c *cli.Context, database string, contents *backup.Contents, file string) error {
+	draft, err := backup.NewDraft(filepath.Dir(file), contents.Bytes)
+	if err != nil {
+		return err
+	}
+	progress, done := showProgress(os.Stderr)
+	made, err := migrate.WriteEtcd(c.Context, database, draft.File(), progress)
+	done()
+	switch {
+	case errors.Is(err, syscall.ENOSPC):
+		err = fmt.Errorf("the disk of %s is full: free some space, or give a FILE on another disk (%w)", filepath.Dir(file), err)
+	case errors.Is(err, syscall.ENOMEM):
+		err = fmt.Errorf("%w: the file is too large for a machine with 32 bits; run the command on one with 64 bits, with --endpoints or --snapshot", err)
+	}
+	if err != nil {
+		return errors.Join(err, draft.Drop())
+	}
+	if err := draft.Keep(file, c.Bool("force")); err != nil {
+		return err
+	}
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, exportResult{file, made})
+	}
+	return printEtcdSnapshot(c.App.Writer, file, made)
+}
+
+func printEtcdSnapshot(w io.Writer, file string, s *migrate.EtcdSnapshot) error {
+	compacted := "never compacted"
+	if s.Compacted >= 0 {
+		compacted = fmt.Sprintf("compacted at %d", s.Compacted)
+	}
+	_, _ = fmt.Fprintf(w, "%s is a snapshot for etcd, %s: %s, %s of keys, revision %d, %s\n",
+		file, printer.SizeText(s.Bytes), plural.Count(s.Keys, "key"), plural.Count(s.Rows, "version"), s.Revision,
+		compacted)
+	_, _ = fmt.Fprintf(w, "%s, %s, %s; authentication is %s\n",
+		plural.Count(s.Leases, "lease"), plural.Count(s.Users, "user"), plural.Count(s.Roles, "role"),
+		enabledText(s.Auth))
+	for _, n := range s.Notes {
+		_, _ = fmt.Fprintf(w, "note: %s\n", n)
+	}
+	_, err := fmt.Fprintf(w, "both sides were compared and are the same: SHA-256 %s\n"+
+		"To make a data directory for etcd, run: etcdutl snapshot restore %s --data-dir DIR\n", s.Hash, file)
+	return err
+}
+
+func enabledText(enabled bool) string {
+	if enabled {
+		return "enabled"
+	}
+	return "not enabled"
+}

@@ -1,0 +1,288 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/logging"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/internal/plural"
+	"limpet/migrate"
+	"limpet/server"
+)
+
+// ImportCommand returns limpet import.
+func ImportCommand(version string) *cli.Command {
+	return &cli.Command{
+		Name:  "import",
+		Usage: "make a data directory from k3s's SQLite file or from an etcd",
+		Description: "Revisions stay the same, so Kubernetes can continue where it was. The source is only\n" +
+			"read. The command reads the written data again and compares it with the source. limpet\n" +
+			"server cannot start with the data directory before all data is complete and on disk.",
+		Subcommands: cmdline.AllCancelOnSignal(importKineCommand(version), importEtcdCommand(version)),
+	}
+}
+
+func importKineCommand(version string) *cli.Command {
+	return &cli.Command{
+		Name:      "kine",
+		Usage:     "import k3s's own datastore, while k3s is stopped",
+		ArgsUsage: "STATE.DB",
+		Description: "Stop k3s first. The command refuses a file that k3s has open.\n\n" +
+			"    systemctl stop k3s\n" +
+			"    limpet import kine --data-dir /var/lib/limpet /var/lib/rancher/k3s/server/db/state.db\n" +
+			"    limpet server --data-dir /var/lib/limpet\n\n" +
+			"kine does not store the versions of keys. They are counted in the history that it has\n" +
+			"kept. For keys that expire, kine stores how long they live, but not since when. Their\n" +
+			"time begins again when limpet starts.",
+		Flags: importFlags(),
+		Action: func(c *cli.Context) error {
+			args := c.Args().Slice()
+			if len(args) != 1 {
+				return errors.New("name the file: limpet import kine --data-dir DIR /var/lib/rancher/k3s/server/db/state.db")
+			}
+			return runImport(c, version, args[0], func(*importFolder) (migrate.Source, error) { return migrate.OpenKine(args[0]) })
+		},
+	}
+}
+
+func importEtcdCommand(version string) *cli.Command {
+	return &cli.Command{
+		Name:      "etcd",
+		Usage:     "import a snapshot, the file of a stopped member, or a running etcd",
+		ArgsUsage: "[SNAPSHOT.DB]",
+		Description: "From a running etcd, the command takes all data as it is at one moment: keys with\n" +
+			"their history, leases, users and roles. Later changes are not imported. If\n" +
+			"authentication is enabled, only root may do this.\n\n" +
+			"    limpet import etcd --data-dir /var/lib/limpet --endpoints https://10.0.0.1:2379 --cacert ca.crt --cert c.crt --key c.key\n" +
+			"    etcdctl snapshot save snapshot.db; limpet import etcd --data-dir /var/lib/limpet snapshot.db\n\n" +
+			"From a stopped member, import the file member/snap/db in its data directory. The\n" +
+			"member must have been stopped normally. If it was killed, its log has more data, and\n" +
+			"the file is refused.",
+		Flags: slices.Concat(importFlags(), connect.RemoteFlags("endpoints", "", "client URLs of a running etcd, instead of a file; comma-separated"), []cli.Flag{
+			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for an answer, and for an etcd that stops to answer during the import", Value: 10 * time.Second},
+		}),
+		Action: func(c *cli.Context) error {
+			args := c.Args().Slice()
+			live := c.String("endpoints") != ""
+			switch {
+			case live && len(args) > 0:
+				return errors.New("give a file or --endpoints, not both")
+			case !live && len(args) != 1:
+				return errors.New("name a snapshot, or give --endpoints of a running etcd: limpet import etcd --data-dir DIR SNAPSHOT.DB")
+			case !live:
+				return runImport(c, version, args[0], func(folder *importFolder) (migrate.Source, error) { return openEtcdFile(c, args[0], folder) })
+			}
+			mc, err := connect.NewRemoteClient(c, "endpoints", "")
+			if err != nil {
+				return err
+			}
+			return runImport(c, version, "", func(folder *importFolder) (migrate.Source, error) { return fetchSnapshot(c, mc, folder) })
+		},
+	}
+}
+
+func importFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "data-dir", Usage: "data directory to make; must be empty or not exist", EnvVars: serverflags.EnvVars("data-dir")},
+		&cli.StringFlag{Name: "name", Usage: "name of the new member (default: the machine's name)"},
+		&cli.StringFlag{Name: "wal-dir", Usage: "folder for the raft log, the same as for limpet server", EnvVars: serverflags.EnvVars("wal-dir")},
+		&cli.StringFlag{Name: "token", Usage: "the new cluster's secret (default: a new one)", EnvVars: serverflags.EnvVars("token")},
+		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
+		bumpFlag(bumpValue{}),
+		&cli.BoolFlag{Name: "mark-compacted", Usage: "mark all imported revisions as compacted, so that clients that watch must list again"},
+		&cli.StringFlag{Name: "temp-dir", Usage: "folder for temporary files, with space for the database (default: beside the data directory; with --dry-run, the system's)"},
+		&cli.BoolFlag{Name: "dry-run", Usage: "only read the source and print a summary"},
+		printer.OutputFlag(),
+	}
+}
+
+// importReport is what limpet import prints as JSON.
+type importReport struct {
+	*migrate.Summary
+	DryRun    bool   `json:"dry_run,omitempty"`
+	DataDir   string `json:"data_dir,omitempty"`
+	ClusterID string `json:"cluster_id,omitempty"`
+	MemberID  string `json:"member_id,omitempty"`
+	// MemberRevision is the newest revision of the new member. It is higher than the source's with
+	// --bump-revision.
+	MemberRevision int64 `json:"member_revision,omitempty"`
+	// RevisionNotes and RevisionWarnings are Notes and Warnings of server.Restored.
+	RevisionNotes    []string `json:"revision_notes,omitempty"`
+	RevisionWarnings []string `json:"revision_warnings,omitempty"`
+}
+
+// runImport builds the database in a folder beside the data directory, and then makes a member with it. file is
+// the path of the source, or "" if the source is a server.
+func runImport(c *cli.Context, version, file string, open func(*importFolder) (migrate.Source, error)) (err error) {
+	if err := checkLocalPath("the file to import", file); err != nil {
+		return err
+	}
+	dir, temp, dry := c.String("data-dir"), c.String("temp-dir"), c.Bool("dry-run")
+	if dir == "" {
+		return errors.New("--data-dir is missing: give the folder of the new member")
+	}
+	if err := server.MayRestore(newMemberConfig(c, version), bumpOf(c).by); err != nil {
+		return err
+	}
+	if dry && temp == "" {
+		temp = cmdline.TempDir(c)
+	}
+	if !dry {
+		if err := server.MayMake(dir); err != nil {
+			return err
+		}
+	}
+	folder, err := openImportFolder(dir, temp, file)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, folder.close()) }()
+	progress, done := showProgress(os.Stderr)
+	defer done()
+	src, err := open(folder)
+	if err != nil {
+		return err
+	}
+	report := importReport{DryRun: dry}
+	if report.DryRun {
+		report.Summary, err = migrate.Inspect(c.Context, src, progress)
+	} else {
+		report.Summary, err = migrate.Import(c.Context, src, folder.database(), progress)
+	}
+	if err := errors.Join(err, src.Close()); err != nil {
+		return err
+	}
+	done()
+	if !report.DryRun {
+		made, err := createMember(c, version, folder.database())
+		if err != nil {
+			return err
+		}
+		report.DataDir, report.ClusterID, report.MemberID, report.MemberRevision = dir, made.ClusterID, made.MemberID, made.Revision
+		report.RevisionNotes, report.RevisionWarnings = made.Notes, made.Warnings
+	}
+	return printImport(c.App.Writer, report, c.String("output"))
+}
+
+func newMemberConfig(c *cli.Context, version string) server.Config {
+	cfg := server.DefaultConfig()
+	cfg.DataDir, cfg.WALDir, cfg.Version = c.String("data-dir"), c.String("wal-dir"), version
+	cfg.Token, cfg.TokenFile = c.String("token"), c.String("token-file")
+	cfg.Name = cmp.Or(c.String("name"), cfg.Name)
+	return cfg
+}
+
+func createMember(c *cli.Context, version, database string) (server.Restored, error) {
+	log, err := logging.Open("error", "text", "stderr")
+	if err != nil {
+		return server.Restored{}, err
+	}
+	defer log.Close()
+	restoring := restoringOf(c, database)
+	restoring.IsBuilt = true
+	progress := printer.NewProgressLine("copying")
+	restoring.Progress = progress.Update
+	made, err := server.Restore(c.Context, newMemberConfig(c, version), restoring, log.Logger)
+	progress.Clear()
+	if err != nil {
+		return made, fmt.Errorf("make a member from the imported data: %w", err)
+	}
+	return made, nil
+}
+
+func printImport(w io.Writer, r importReport, output string) error {
+	if output == "json" {
+		return printer.JSON(w, r)
+	}
+	compacted := "never compacted"
+	if r.Compacted >= 0 {
+		compacted = fmt.Sprintf("compacted at %d", r.Compacted)
+	}
+	_, _ = fmt.Fprintf(w, "%s: %s, %s of keys, revision %d, %s\n",
+		r.Source, plural.Count(r.Keys, "key"), plural.Count(r.Rows, "version"), r.Revision, compacted)
+	_, _ = fmt.Fprintf(w, "%s, %s, %s; authentication is %s\n",
+		plural.Count(r.Leases, "lease"), plural.Count(r.Users, "user"), plural.Count(r.Roles, "role"),
+		enabledText(r.Auth))
+	for _, n := range r.Notes {
+		_, _ = fmt.Fprintf(w, "note: %s\n", n)
+	}
+	if r.DryRun {
+		_, err := fmt.Fprintln(w, "nothing was written (--dry-run)")
+		return err
+	}
+	_, _ = fmt.Fprintf(w, "both sides were compared and are the same: SHA-256 %s\n", r.Hash)
+	_, err := fmt.Fprintf(w, "%s is cluster %s of one member, at revision %d; start it with limpet server --data-dir %s\n", r.DataDir, r.ClusterID, r.MemberRevision, r.DataDir)
+	printRevisionNotes(w, r.RevisionNotes, r.RevisionWarnings)
+	if err == nil && r.MemberRevision > r.Revision {
+		_, err = io.WriteString(w, restartClientsText)
+	}
+	return err
+}
+
+// fetchSnapshot downloads a snapshot of a running etcd into folder, and opens it.
+func fetchSnapshot(c *cli.Context, mc *connect.Client, folder *importFolder) (migrate.Source, error) {
+	client, err := openClient(c.Context, mc)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = client.Close() }()
+	if err := folder.checkSpace(estimateSnapshotSize(c.Context, client, mc)); err != nil {
+		return nil, err
+	}
+	progress, done := showProgress(os.Stderr)
+	defer done()
+	who := strings.Join(mc.Endpoints, ",")
+	there, stop := mc.WhileConnected(c.Context, client, who)
+	defer stop()
+	if err := connect.WithConnectionLoss(there, migrate.Fetch(there, client, folder.snapshot(), progress)); err != nil {
+		if connect.IsUnavailable(err) {
+			err = fmt.Errorf("%s %w: %w", who, connect.ErrConnectionLost, err)
+		}
+		if errors.Is(err, connect.ErrConnectionLost) {
+			err = fmt.Errorf("%w; nothing was imported: run the command again when the etcd answers", err)
+		}
+		return nil, explainSnapshotError(err)
+	}
+	return migrate.OpenEtcd(folder.snapshot())
+}
+
+// estimateSnapshotSize returns about how many bytes a snapshot of the server has, or 0 if that is not known.
+func estimateSnapshotSize(ctx context.Context, client *clientv3.Client, mc *connect.Client) int64 {
+	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
+	defer cancel()
+	st, err := client.Status(ctx, mc.Endpoints[0])
+	if err != nil {
+		return 0
+	}
+	return st.DbSize
+}
+
+// showProgress returns a function that shows on the terminal f how far a step is. If f is not a terminal, it
+// returns nil. done removes the text.
+func showProgress(f *os.File) (progress migrate.Progress, done func()) {
+	if !printer.IsTerminal(f) {
+		return nil, func() {}
+	}
+	var last time.Time
+	progress = func(step string, n int64) {
+		if now := time.Now(); now.Sub(last) > 200*time.Millisecond {
+			last = now
+			_, _ = fmt.Fprintf(f, "\r\033[K%s: %d", step, n)
+		}
+	}
+	return progress, func() { _, _ = fmt.Fprint(f, "\r\033[K") }
+}

@@ -1,0 +1,171 @@
+package copies
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"limpet/internal/fileutil"
+	"limpet/safefile"
+)
+
+// importFolder is the folder in which an import writes its files until they are complete. It is beside the data
+// directory, or below --temp-dir, and locked while it is used. A marker file, which is written first, tells it
+// from folders that limpet has not made.
+type importFolder struct {
+	path string
+	lock *os.File
+}
+
+// importMarkerName is the name of the marker file, which is empty.
+const importMarkerName = "made-by-limpet-import"
+
+// openImportFolder creates the folder and locks it. If an interrupted import has left one, it removes the files
+// of that import, but never any others. It refuses a source that is in the folder. If temp is set, it always
+// creates a new folder there.
+func openImportFolder(dataDir, temp, source string) (*importFolder, error) {
+	dir, err := filepath.Abs(dataDir)
+	if err != nil {
+		return nil, err
+	}
+	folder := &importFolder{path: dir + ".import"}
+	if temp != "" {
+		if folder.path, err = os.MkdirTemp(temp, "limpet-import-"); err != nil {
+			return nil, &fileutil.NotWritableError{Dir: temp, Err: safefile.WithoutPath(err)}
+		}
+	} else if err := folder.createBesideDataDir(source); err != nil {
+		return nil, err
+	}
+	if folder.lock, err = os.OpenFile(folder.path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0); err != nil {
+		return nil, folder.explainCreateError(err)
+	}
+	if err := folder.lockAndCheck(); err != nil {
+		return nil, errors.Join(err, folder.lock.Close())
+	}
+	return folder, nil
+}
+
+func (folder *importFolder) createBesideDataDir(source string) error {
+	if source != "" && folder.contains(source) {
+		return fmt.Errorf("%s is in %s, where limpet import removes old files: move it to another folder first", source, folder.path)
+	}
+	if err := os.MkdirAll(filepath.Dir(folder.path), 0o700); err != nil {
+		return folder.explainCreateError(err)
+	}
+	if err := os.Mkdir(folder.path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return folder.explainCreateError(err)
+	}
+	return nil
+}
+
+// explainCreateError adds what to do if the folder cannot be created.
+func (folder *importFolder) explainCreateError(err error) error {
+	if errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.EROFS) {
+		return fmt.Errorf("limpet import needs a folder beside the data directory, and cannot create it: %w; name another folder with --temp-dir, or run the command as root: the owner of the data directory will own the files", err)
+	}
+	return fmt.Errorf("the folder for temporary files cannot be created: %w", err)
+}
+
+func (folder *importFolder) lockAndCheck() error {
+	if err := fileutil.TryLock(folder.lock); err != nil {
+		return fmt.Errorf("another limpet import uses %s: wait until it has ended", folder.path)
+	}
+	there, err := os.ReadDir(folder.path)
+	if err != nil {
+		return err // for example, if another import has just ended and removed the folder
+	}
+	if len(there) == 0 {
+		return folder.writeMarker()
+	}
+	if !slices.ContainsFunc(there, func(e os.DirEntry) bool { return e.Name() == importMarkerName }) {
+		return fmt.Errorf("limpet import needs the folder %s, which it did not make: it has %s; move the folder away, or give another --data-dir", folder.path, there[0].Name())
+	}
+	for _, e := range there {
+		if e.Name() != importMarkerName && !slices.Contains(folder.files(), filepath.Join(folder.path, e.Name())) {
+			return fmt.Errorf("limpet import needs the folder %s, but did not write %s there: move that file away", folder.path, e.Name())
+		}
+	}
+	return folder.removeFiles() // the files of an interrupted import
+}
+
+// writeMarker writes the marker file, before any other file.
+func (folder *importFolder) writeMarker() error {
+	f, err := os.OpenFile(folder.markFile(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return folder.explainCreateError(err)
+	}
+	return errors.Join(f.Sync(), f.Close(), safefile.SyncDir(folder.path), safefile.SyncDir(filepath.Dir(folder.path)))
+}
+
+func (folder *importFolder) markFile() string { return filepath.Join(folder.path, importMarkerName) }
+func (folder *importFolder) database() string { return filepath.Join(folder.path, "limpet.db") }
+func (folder *importFolder) snapshot() string { return filepath.Join(folder.path, "snapshot.db") }
+
+// checkSpace returns an error if the disk has fewer free bytes than that.
+func (folder *importFolder) checkSpace(bytes int64) error {
+	space, err := fileutil.SpaceOf(folder.path)
+	if err != nil || space.Free >= bytes {
+		return nil // a full disk is reported when the file is written
+	}
+	return fmt.Errorf("the disk of %s has %s free, and the snapshot alone needs %s: "+
+		"free some space, or name another folder with --temp-dir",
+		folder.path, fileutil.SizeText(space.Free), fileutil.SizeText(bytes))
+}
+
+// files returns all files that an import may write here, with SQLite's own.
+func (folder *importFolder) files() []string {
+	files := []string{folder.snapshot()}
+	for _, db := range []string{folder.database(), folder.database() + ".building"} {
+		files = append(files, db, db+"-journal", db+"-wal", db+"-shm")
+	}
+	return files
+}
+
+func (folder *importFolder) removeFiles() error {
+	var errs []error
+	for _, file := range folder.files() {
+		if err := os.Remove(file); !errors.Is(err, os.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// close removes the folder, unless there are files that the import has not written, and unlocks it.
+func (folder *importFolder) close() error {
+	err := folder.removeFiles()
+	if err == nil {
+		err = os.Remove(folder.markFile())
+	}
+	if err == nil {
+		if err = os.Remove(folder.path); errors.Is(err, syscall.ENOTEMPTY) {
+			err = nil
+		}
+	}
+	return errors.Join(err, folder.lock.Close())
+}
+
+// contains reports whether a file is in the folder, also if its path leads through links.
+func (folder *importFolder) contains(file string) bool {
+	here, err := os.Stat(folder.path)
+	if err != nil {
+		return false
+	}
+	at, err := filepath.EvalSymlinks(file)
+	if err == nil {
+		at, err = filepath.Abs(at)
+	}
+	for ; err == nil; at = filepath.Dir(at) {
+		var info os.FileInfo
+		if info, err = os.Stat(at); err == nil && os.SameFile(info, here) {
+			return true
+		}
+		if at == filepath.Dir(at) {
+			break
+		}
+	}
+	return false
+}

@@ -1,0 +1,160 @@
+package copies
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/serverflags"
+	"limpet/server"
+)
+
+// openSnapshotPlace opens a folder or s3://bucket/folder.
+func openSnapshotPlace(c *cli.Context, place string) (backup.Place, error) {
+	if !backup.IsBucket(place) {
+		return backup.Dir{Path: place}, backup.CheckPlace(place, backup.S3{})
+	}
+	cfg, err := installedConfig()
+	if err != nil {
+		return nil, err
+	}
+	keys, err := backupplace.BucketSettings(c, cfg.Snapshots.S3, place)
+	if err != nil {
+		return nil, err
+	}
+	if err := backup.CheckPlace(place, keys); err != nil {
+		return nil, err
+	}
+	return backup.OpenBucket(keys.At(place))
+}
+
+// openBucketOfFlags opens the bucket of --s3-bucket and --s3-folder.
+func openBucketOfFlags(c *cli.Context) (backup.Place, error) {
+	bucket := c.String("s3-bucket")
+	if backup.IsURL(bucket) {
+		if c.String("s3-folder") != "" {
+			return nil, errors.New("--s3-folder needs only the name of a bucket in --s3-bucket; or give --dir s3://bucket/folder")
+		}
+		return openSnapshotPlace(c, bucket)
+	}
+	cfg, err := installedConfig()
+	if err != nil {
+		return nil, err
+	}
+	member := cfg.Snapshots.S3
+	if c.IsSet("s3-access-key") || os.Getenv("AWS_ACCESS_KEY_ID") != "" {
+		// The command has its own keys, so it only needs to know where the store is.
+		member.AccessKey, member.SecretKey, member.SecretKeyFile = "", "", ""
+		member.SessionToken, member.CredentialsFile = "", ""
+		if member.SameStore(backup.DefaultS3()) {
+			member = backup.DefaultS3() // the bucket may be in another region
+		}
+	}
+	keys, err := backupplace.BucketSettings(c, member, "s3://"+bucket)
+	if err != nil {
+		return nil, err
+	}
+	keys = keys.At("s3://" + bucket)
+	keys.Bucket, keys.Folder = bucket, c.String("s3-folder")
+	return backup.OpenBucket(keys)
+}
+
+// snapshotPlace returns the folder or bucket of snapshots by flags, variables or the installed member, or nil
+// if none names one. The command line wins over the environment, which may have been made for the service.
+func snapshotPlace(c *cli.Context) (backup.Place, error) {
+	bucket, dir := c.String("s3-bucket") != "", c.String("dir") != ""
+	switch {
+	case cmdline.IsOnCommandLine(c, "dir") == cmdline.IsOnCommandLine(c, "s3-bucket"):
+		other := c.Command.Name == saveName || c.Command.Name == restoreName // for these, --data-dir does not only name the folder of snapshots
+		if cmdline.IsOnCommandLine(c, "data-dir") && !cmdline.IsOnCommandLine(c, "dir") && !other {
+			bucket, dir = false, false
+		}
+	case cmdline.IsOnCommandLine(c, "dir"):
+		bucket = false
+	default:
+		dir = false
+	}
+	switch {
+	case bucket && dir:
+		return nil, errors.New("--dir and --s3-bucket cannot be combined; give one")
+	case bucket:
+		return openBucketOfFlags(c)
+	case dir && backup.IsBucket(c.String("dir")) && cmdline.IsOnCommandLine(c, "s3-folder"):
+		return nil, errors.New("--dir names the folder in the bucket, too: omit --s3-folder")
+	case dir: // even if the environment has keys for a bucket
+		place, err := openSnapshotPlace(c, c.String("dir"))
+		if err != nil && !backup.IsBucket(c.String("dir")) {
+			err = fmt.Errorf("--dir: %w", err)
+		}
+		return place, err
+	case c.String("data-dir") != "":
+		return backup.Dir{Path: filepath.Join(c.String("data-dir"), server.SnapshotsName)}, nil
+	}
+	if _, err := serverflags.S3FromFlags(c); err != nil || c.Command.Name == restoreName {
+		return nil, err // restore makes a new data directory, which has no snapshots
+	}
+	m, err := connect.FindInstalledMember()
+	if m == nil || err != nil {
+		return nil, err
+	}
+	return backup.Dir{Path: cmp.Or(m.Config.Snapshots.Dir, filepath.Join(m.Config.DataDir, server.SnapshotsName))}, nil
+}
+
+// locateSnapshot returns the place and the name of a snapshot that an argument gives by its location or by its
+// name. The place is nil if neither the argument nor snapshotPlace names one.
+func locateSnapshot(c *cli.Context, argument string) (_ backup.Place, name string, err error) {
+	place, name := backup.SplitLocation(argument)
+	var p backup.Place
+	switch {
+	case backup.IsURL(argument) && !backup.IsBucket(argument):
+		err = backup.CheckPlace(argument, backup.S3{})
+	case place != "" && name == "":
+		err = errors.New("this is a folder or a bucket: add /NAME or /" + latestName + " to its path")
+	case place != "":
+		p, err = openSnapshotPlace(c, place)
+	default:
+		p, err = snapshotPlace(c)
+	}
+	return p, name, err
+}
+
+// checkLocalPath returns an error if a path looks like a remote address, unless a file or folder has that name.
+func checkLocalPath(what, path string) error {
+	refusal := backup.CheckPath(path)
+	if refusal == nil {
+		return nil
+	}
+	if _, err := os.Lstat(path); err != nil {
+		return fmt.Errorf("%s: %w", what, refusal)
+	}
+	return nil
+}
+
+// CheckFolderFlags makes a command and its subcommands refuse a remote address in the flags with which they would
+// create a local folder of that name, and name --temp-dir if they cannot write temporary files. limpet server takes
+// every name that etcd takes.
+func CheckFolderFlags(command *cli.Command) {
+	for _, below := range command.Subcommands {
+		CheckFolderFlags(below)
+	}
+	do := command.Action
+	if do == nil || command.SkipFlagParsing || command.Name == "server" {
+		return
+	}
+	command.Action = func(c *cli.Context) error {
+		for _, flag := range []string{"data-dir", "wal-dir", "temp-dir"} {
+			if err := checkLocalPath("--"+flag, c.String(flag)); err != nil {
+				return err
+			}
+		}
+		return cmdline.ExplainTempError(c, do(c))
+	}
+}

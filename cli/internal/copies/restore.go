@@ -1,0 +1,303 @@
+package copies
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/cli/cmdline"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/logging"
+	"limpet/cli/internal/setup"
+	"limpet/cli/printer"
+	"limpet/internal/plural"
+	"limpet/server"
+)
+
+// restoreResult is the JSON form of limpet restore.
+type restoreResult struct {
+	*server.Restored
+	From         *archive.Moment `json:"from,omitempty"`
+	Files        []string        `json:"files,omitempty"`
+	MissingFiles []string        `json:"missing_files,omitempty"` // in --files, but not in the backup
+	OtherFiles   []string        `json:"other_files,omitempty"`   // in the backup, if there is no --files
+
+	Member           string        `json:"settings_of,omitempty"` // name of the member whose settings were read
+	Config           *configResult `json:"config,omitempty"`
+	SettingsNotes    []string      `json:"settings_notes,omitempty"`
+	SettingsWarnings []string      `json:"settings_warnings,omitempty"`
+}
+
+// RestoreBackupCommand returns limpet restore.
+func RestoreBackupCommand(version string) *cli.Command {
+	ofMember := []string{"name", "wal-dir", "token", "token-file", "bump-revision", "mark-compacted"}
+	return &cli.Command{
+		Name: "restore", Usage: "make the data directory of a new cluster from a continuous backup",
+		ArgsUsage: "[-- FLAGS]",
+		Description: "The command restores the newest moment that is whole, or the one of --at or --revision:\n" +
+			"keys, users, roles, leases and the keys of the v2 API. The member is the only one of a\n" +
+			"new cluster, which others join with empty data directories. The backup is not changed.\n\n" +
+			"    limpet restore --from /mnt/nas/limpet --data-dir /var/lib/limpet\n" +
+			"    limpet restore --from s3://boards/kitchen --at '2026-12-18 14:03 CET' --data-dir old\n\n" +
+			cmdline.TimeHelp + "\n\n" +
+			"With --config-file it is the old member again: the command also restores its settings\n" +
+			"and, from an encrypted backup, its keys and the included files. It replaces no file with\n" +
+			"another content. Keys that the configuration file has already win over the backup. So do\n" +
+			"LIMPET_ variables, and flags of limpet config set after --:\n\n" +
+			"    limpet restore --from /mnt/nas/limpet --recovery-key-file key \\\n" +
+			"      --config-file /etc/limpet/config.yaml --owner limpet -- --backup-retention 14\n\n" +
+			"limpet backup list shows what a place has. For snapshots, see limpet snapshot restore.",
+		Flags: slices.Concat([]cli.Flag{
+			&cli.StringFlag{Name: "data-dir", EnvVars: []string{"LIMPET_DATA_DIR"}, Usage: "folder of the new member, which must be empty or not exist"},
+			&cli.StringFlag{Name: "at", Usage: "restore this `TIME`, such as '2006-01-02 15:04 CET', 15:04 or 10m"},
+			&cli.Int64Flag{Name: "revision", Usage: "restore this revision", DefaultText: "the newest"},
+			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; without --data-dir, only these"},
+			recoveryKeyFlag(),
+			&cli.StringFlag{Name: "config-file", TakesFile: true, Usage: "also restore the member's settings into this `FILE`, and its keys and included files"},
+			&cli.StringFlag{Name: "owner", Usage: "with --config-file: the `USER` who gets the data, the token and the keys"},
+			&cli.StringFlag{Name: "member", Usage: "`NAME` of the member whose settings and files are restored (default: the one of this machine, else the one that has changed its settings last)"},
+			&cli.StringFlag{Name: "temp-dir", Usage: "folder in which the database is put together (default: one beside the data directory)"},
+			&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: chosen at its first start)"},
+		}, slices.DeleteFunc(restoreFlags(), func(f cli.Flag) bool { return !slices.Contains(ofMember, f.Names()[0]) }), backupPlaceFlags()),
+		Action: cmdline.CancelOnSignal(func(c *cli.Context) error {
+			r := &backupRestore{c: c}
+			var err error
+			if r.config, err = readConfigRestore(c, &r.result); err != nil {
+				return err
+			}
+			r.cfg = restoreConfig(c, version)
+			if err := r.readFlags(); err != nil {
+				return err
+			}
+			return withLines(c, c.String("from"), c.String("cluster"), r.run)
+		}),
+	}
+}
+
+// backupRestore is a run of limpet restore.
+type backupRestore struct {
+	c      *cli.Context
+	cfg    server.Config
+	target archive.Target
+	roots  []string // of the files to restore
+	keys   archive.RecoveryKeys
+	config *configRestore    // nil without --config-file
+	old    *archive.Settings // of the member that is restored; nil if the backup has none
+	result restoreResult
+}
+
+// readFlags returns the errors that need no look at the backup.
+func (r *backupRestore) readFlags() (err error) {
+	c := r.c
+	if r.roots, err = absolutePaths(c.String("files")); err != nil {
+		return err
+	}
+	switch r.target.Revision = c.Int64("revision"); {
+	case c.IsSet("at") && c.IsSet("revision"):
+		return errors.New("--at and --revision are both given; give one")
+	case c.IsSet("revision") && r.target.Revision < 1:
+		return cmdline.InvalidValue("revision", c.String("revision"), "1 or more")
+	case r.cfg.DataDir == "" && r.config == nil && (len(r.roots) == 0 || c.IsSet("at")):
+		return errors.New("limpet restore needs --data-dir, the folder of the new member")
+	case c.IsSet("at"):
+		// Whether it is in the future depends on the backup: a board with a new card may not know the date yet.
+		if r.target.Time, err = cmdline.ParseTime(c.String("at"), time.Now()); err != nil {
+			return fmt.Errorf("--at: %w", err)
+		}
+		if r.target.Time.UnixMilli() <= 0 {
+			return cmdline.InvalidValue("at", c.String("at"), "a time after 1970")
+		}
+	}
+	if r.keys, err = readRecoveryKeys(c); err != nil || r.cfg.DataDir == "" || r.config != nil {
+		return err
+	}
+	return r.checkDataDir()
+}
+
+func (r *backupRestore) checkDataDir() error {
+	if err := server.MayRestore(r.cfg, bumpOf(r.c).by); err != nil {
+		return err
+	}
+	return server.MayMake(r.cfg.DataDir)
+}
+
+func absolutePaths(list string) (paths []string, err error) {
+	paths = cmdline.SplitList(list)
+	for i := 0; i < len(paths) && err == nil; i++ {
+		paths[i], err = filepath.Abs(paths[i])
+	}
+	return paths, err
+}
+
+func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
+	var line *archive.Line
+	if len(lines) == 1 {
+		line = lines[0]
+	} else if r.config != nil {
+		line = r.lastLine(lines)
+	}
+	if line == nil {
+		return fmt.Errorf("%s has the backups of %d clusters; choose one with --cluster:%s",
+			place, len(lines), backupplace.LinesText(lines))
+	}
+	line.Keys = r.keys
+	if err := r.checkTime(line); err != nil {
+		return err
+	}
+	if err := r.restoreSettings(line); err != nil {
+		return err
+	}
+	if r.cfg.DataDir == "" {
+		err = r.restoreFiles(line, r.target.Revision)
+	} else {
+		err = r.restoreMember(line)
+	}
+	switch {
+	case errors.Is(err, archive.ErrNotInBackup) && len(lines) > 1:
+		return fmt.Errorf("%w in cluster %s; choose another one with --cluster:%s",
+			err, line.Cluster(), backupplace.LinesText(lines))
+	case errors.Is(err, archive.ErrNotInBackup):
+		return fmt.Errorf("%w; it has:%s", err, backupplace.LinesText(lines))
+	case err != nil:
+		return err
+	case r.cfg.DataDir == "" && len(r.result.Files) == 0:
+		return fmt.Errorf("the backup has no files at %s", strings.Join(r.roots, ", "))
+	case r.c.String("output") == "json":
+		return printer.JSON(r.c.App.Writer, r.result)
+	}
+	return r.print(r.c.App.Writer)
+}
+
+// checkTime refuses an --at that is later than both the clock and the backup.
+func (r *backupRestore) checkTime(line *archive.Line) error {
+	if r.target.Time.IsZero() {
+		return nil
+	}
+	var newest time.Time
+	for _, held := range line.Summary().Ranges {
+		if end := held.ToTime.Add(time.Second); end.After(newest) { // momentText rounds up
+			newest = end
+		}
+	}
+	if _, err := cmdline.ParsePastTime(r.c.String("at"), time.Now(), newest); err != nil {
+		return fmt.Errorf("--at: %w. The backup has:%s", err, backupplace.LinesText([]*archive.Line{line}))
+	}
+	return nil
+}
+
+// restoreMember makes the member last, so that the command can be repeated after any failure.
+func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
+	c := r.c
+	log, err := logging.Open("warn", "text", "stderr")
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	folder, err := openImportFolder(r.cfg.DataDir, c.String("temp-dir"), "")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, folder.close()) }()
+	progress := printer.NewProgressLine("reading")
+	line.Progress = progress.Update
+	moment, err := line.Restore(c.Context, r.target, folder.database())
+	if progress.Clear(); err != nil {
+		return err
+	}
+	filesRev := moment.Revision
+	if r.target == (archive.Target{}) {
+		filesRev = 0 // files may be ahead of the segments
+	}
+	if err := r.restoreFiles(line, filesRev); err != nil {
+		return err
+	}
+	if r.config != nil {
+		if err := r.config.write(); err != nil {
+			return err
+		}
+	}
+	restoring := restoringOf(c, folder.database())
+	restoring.IsBuilt = true
+	progress = printer.NewProgressLine("copying")
+	defer progress.Clear()
+	restoring.Progress = progress.Update
+	if r.old != nil {
+		restoring.AutoTLSSecret = r.old.AutoTLSSecret
+	}
+	restoring.Earlier.Backups = append(restoring.Earlier.Backups, line.Place())
+	restored, err := server.Restore(c.Context, r.cfg, restoring, log.Logger)
+	if r.config != nil {
+		restored.OldBackup = nil // the configuration file has what the operator wants
+	}
+	r.result.Restored, r.result.From = &restored, &moment
+	r.checkK3sCertificates()
+	if err == nil && r.config != nil {
+		setup.WarnOfMemberSettings(c, r.config.file) // the settings are the newest, but k3s's files may be older
+	}
+	return err
+}
+
+func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
+	if len(r.roots) == 0 {
+		all, _, _ := line.Files(r.c.Context, rev, []string{"/"}) // only for a hint
+		r.result.OtherFiles = all.Files("/")
+		return nil
+	}
+	files, missing, err := line.Files(r.c.Context, rev, r.roots)
+	if err != nil {
+		return err
+	}
+	if r.config != nil {
+		for _, path := range r.config.ownFiles(r.old) {
+			delete(files, path)
+		}
+	}
+	if err := files.CheckFree(); err != nil {
+		return err
+	}
+	r.result.Files, r.result.MissingFiles = append(r.result.Files, files.Files("/")...), missing
+	return files.WriteFiles()
+}
+
+func (r *backupRestore) print(w io.Writer) error {
+	if m := r.result.From; m != nil {
+		_, _ = fmt.Fprintf(w, "restored revision %d of cluster %s: %s, last changed %s\n",
+			m.Revision, m.Cluster, plural.Count(m.Keys, "key"), backupplace.MomentText(m.Time))
+		if at := r.target.Time; !at.IsZero() && m.Revision == m.Newest {
+			_, _ = fmt.Fprintf(w, "warning: this is the newest state: the backup has no change after %s\n", cmdline.TimeText(at))
+		}
+		if m.InGap {
+			_, _ = fmt.Fprintf(w, "this is in a gap of the backup: leases, users and v2 keys are not exact, but of revision %d\n", m.RecordsRevision)
+		}
+		for _, p := range m.Problems {
+			_, _ = fmt.Fprintf(w, "warning: %s\n", p)
+		}
+		if r.target == (archive.Target{}) && m.Newest > m.Revision {
+			_, _ = fmt.Fprintf(w, "warning: the cluster had reached revision %d, but the backup is not whole up to there\n", m.Newest)
+		}
+	}
+	for _, path := range r.result.Files {
+		_, _ = fmt.Fprintf(w, "restored %s\n", printer.Printable(path))
+	}
+	for _, path := range r.result.MissingFiles {
+		_, _ = fmt.Fprintf(w, "warning: the backup does not have %s\n", path)
+	}
+	if len(r.result.OtherFiles) > 0 {
+		_, _ = fmt.Fprintf(w, "these files were not restored; use limpet restore --cluster %s --files PATHS:\n", r.result.From.Cluster)
+	}
+	for _, path := range r.result.OtherFiles {
+		_, _ = fmt.Fprintf(w, "  %s\n", printer.Printable(path))
+	}
+	r.result.printSettings(w)
+	if r.result.Restored == nil {
+		return nil
+	}
+	return printRestored(w, r.cfg, *r.result.Restored)
+}

@@ -1,0 +1,218 @@
+package copies
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"limpet/archive"
+	"limpet/cli/internal/k3s"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/server"
+)
+
+// k3sCAFile is the name under which limpet k3s-config writes the certificate of the cluster's authority.
+const k3sCAFile = "limpet-ca.crt"
+
+// k3sConfigCommand returns the command that writes new certificates for k3s into a folder.
+func k3sConfigCommand(folder string) string {
+	command := "limpet k3s-config --force"
+	if k3s.Installed().SingleServer() {
+		command += " --single-server"
+	}
+	return fmt.Sprintf("%s --certs %s --out %[2]s/config.yaml.d/limpet.yaml", command, folder)
+}
+
+func (r *restoreResult) warn(text string) { r.SettingsWarnings = append(r.SettingsWarnings, text) }
+func (r *restoreResult) note(text string) { r.SettingsNotes = append(r.SettingsNotes, text) }
+
+// lastLine returns the cluster that this board had last, or nil if that is not clear. Each restore adds a cluster to the
+// place. The last one has both the highest revision and the latest change: a restore that was only tried has just the
+// first, and clocks alone may be wrong. A cluster without any change may be a trial, too, and so may one on another
+// board if this board had one.
+func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
+	machine := describeThisMachine()
+	var own []*archive.Line
+	clustersWithName := map[string]int{}
+	onThisBoard := map[*archive.Line]bool{}
+	for _, l := range lines {
+		l.Keys = r.keys
+		members, _, _ := l.Settings(r.c.Context) // other clusters may have other keys
+		if machine.find(members) >= 0 {
+			own = append(own, l)
+		}
+		for _, s := range members {
+			clustersWithName[s.Name]++
+			if machine.board != "" && s.Board == machine.board {
+				onThisBoard[l] = true
+			}
+		}
+	}
+	// A new card may have another host name. Then all clusters must have had the same member.
+	if len(own) == 0 && slices.Contains(slices.Collect(maps.Values(clustersWithName)), len(lines)) {
+		own = lines
+	}
+	ends := map[*archive.Line]archive.Range{}
+	for _, l := range own {
+		if ranges := l.Summary().Ranges; len(ranges) > 0 {
+			ends[l] = ranges[len(ranges)-1]
+		}
+	}
+	for l, end := range ends {
+		isLast := end.To > end.From && (onThisBoard[l] || len(onThisBoard) == 0)
+		for other, otherEnd := range ends {
+			isLast = isLast && (other == l || end.To > otherEnd.To && end.ToTime.After(otherEnd.ToTime))
+		}
+		if isLast {
+			r.result.note(fmt.Sprintf("the place has %d clusters, and %s was this board's last; --cluster chooses another",
+				len(lines), l.Cluster()))
+			return l
+		}
+	}
+	return nil
+}
+
+// restoreSettings chooses the member to restore, and takes its token. With --config-file it also merges and checks its
+// settings, and writes the key files that they name.
+func (r *backupRestore) restoreSettings(line *archive.Line) error {
+	members, problems, err := line.Settings(r.c.Context)
+	if err != nil && (r.config != nil || r.c.IsSet("member")) {
+		return err
+	}
+	if err != nil && !errors.Is(err, archive.ErrNoKey) { // the data may have another key
+		problems = append(problems, "the settings in the backup cannot be read: "+err.Error())
+	}
+	for _, p := range problems {
+		r.result.warn(p)
+	}
+	replaces := false
+	switch {
+	case len(members) > 0:
+		r.old = new(archive.Settings)
+		if *r.old, replaces, err = describeThisMachine().chooseMember(members, r.c.String("member")); err != nil {
+			return err
+		}
+		line.PreferFilesOf(r.old.Member)
+		r.result.Member = r.old.Name
+	case r.c.IsSet("member"):
+		return errors.New("--member is given, but the backup has no settings of members")
+	}
+	if r.config == nil {
+		r.takeToken()
+		return nil
+	}
+	r.explainSettings(members)
+	if err := r.config.merge(r.old, replaces, r.c.String("from"), line.PublicKey()); err != nil {
+		return err
+	}
+	r.config.apply(&r.cfg)
+	if len(r.roots) == 0 {
+		r.roots = r.config.includes(r.old)
+	}
+	if r.old == nil && len(r.roots) == 0 && !r.config.isGiven("backup-include") && line.Summary().FilesRevision > 0 {
+		r.roots = []string{"/"} // an older release has shipped files, but not the setting
+	}
+	if err := r.checkDataDir(); err != nil {
+		return err
+	}
+	if err := r.config.writeKeyFiles(r.old); err != nil {
+		return err
+	}
+	if err := r.config.doc.Check(r.c.App.ErrWriter, serverflags.Settings()); err != nil {
+		return fmt.Errorf("the member could not start with the restored settings: %w", err)
+	}
+	return errors.Join(r.config.makeFolder(r.cfg.DataDir), r.config.makeFolder(r.cfg.WALDir))
+}
+
+// explainSettings says whose settings are restored, and what the backup lacks.
+func (r *backupRestore) explainSettings(members []archive.Settings) {
+	switch {
+	case r.old == nil:
+		r.result.warn("the backup has no settings, as with an older limpet: give the flags of the old board again. " +
+			"Without --backup-include, files are no longer shipped")
+	case !r.old.Encrypted:
+		r.result.warn("the backup is not encrypted, so it has no secrets and no files. If you run k3s, put its token " +
+			"back before you start it: /var/lib/rancher/k3s/server/token")
+	}
+	if len(members) > 1 && !r.c.IsSet("member") {
+		r.result.note(fmt.Sprintf("the backup has the settings of %s; --member chooses other ones than those of %s",
+			memberNames(members), printer.Printable(r.old.Name)))
+	}
+}
+
+// takeToken gives a member without --config-file the token of the backup, unless the operator wants it otherwise.
+func (r *backupRestore) takeToken() {
+	if r.old == nil || r.cfg.DataDir == "" {
+		return
+	}
+	r.result.note("the backup has the settings of the member, too; --config-file restores them")
+	_, err := server.StoredToken(r.cfg.DataDir)
+	isPlain := func(u string) bool { return strings.HasPrefix(u, "http:") }
+	if r.cfg.Token+r.cfg.TokenFile != "" || err == nil || slices.ContainsFunc(r.cfg.AdvertisePeerURLs, isPlain) {
+		return
+	}
+	r.cfg.Token = r.old.Token
+	if r.old.HasToken && r.old.Token == "" {
+		r.result.note("the backup is not encrypted, so it does not have the token. With another token, k3s over TLS " +
+			"needs new certificates: " + k3sConfigCommand("/etc/rancher/k3s"))
+	}
+}
+
+// checkK3sCertificates warns of restored certificates that the new member will not accept.
+func (r *backupRestore) checkK3sCertificates() {
+	var own []byte
+	if token, err := server.StoredAuthority(r.cfg.DataDir); err == nil {
+		own, _ = token.CAPEM() // without it, no certificate matches
+	}
+	for _, path := range r.result.Files {
+		if filepath.Base(path) != k3sCAFile {
+			continue
+		}
+		restored, err := os.ReadFile(path)
+		if err == nil && !bytes.Equal(certificateKey(restored), certificateKey(own)) {
+			r.result.warn("the restored certificates of k3s belong to another token than this member's. " +
+				"When the member runs, make new ones: " + k3sConfigCommand(printer.Printable(filepath.Dir(path))))
+		}
+	}
+}
+
+// certificateKey returns the public key of the first certificate in PEM, or nil.
+func certificateKey(data []byte) []byte {
+	block, _ := pem.Decode(data)
+	if block == nil {
+		return nil
+	}
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return nil
+	}
+	return cert.RawSubjectPublicKeyInfo
+}
+
+func (r *restoreResult) printSettings(w io.Writer) {
+	if r.Config != nil {
+		of := ""
+		if r.Member != "" {
+			of = " of " + printer.Printable(r.Member)
+		}
+		_, _ = fmt.Fprintf(w, "the settings%s are in %s:\n", of, r.Config.File)
+		for _, change := range r.Config.Changes {
+			_, _ = fmt.Fprintf(w, "  %s\n", printer.Printable(change))
+		}
+	}
+	for _, text := range r.SettingsNotes {
+		_, _ = fmt.Fprintf(w, "note: %s\n", printer.Printable(text))
+	}
+	for _, text := range r.SettingsWarnings {
+		_, _ = fmt.Fprintf(w, "warning: %s\n", printer.Printable(text))
+	}
+}

@@ -1,0 +1,175 @@
+package copies
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/cli/printer"
+	"limpet/server"
+)
+
+// thisMachine describes the machine on which a backup is restored.
+type thisMachine struct {
+	hostname, board string
+	hasAddress      func(netip.Addr) bool
+}
+
+func describeThisMachine() thisMachine {
+	hostname, _ := os.Hostname() // without it, the machine is recognised by its board only
+	return thisMachine{hostname: hostname, board: server.BoardID(), hasAddress: func(a netip.Addr) bool {
+		all, err := net.InterfaceAddrs()
+		return err != nil || slices.ContainsFunc(all, func(own net.Addr) bool {
+			prefix, err := netip.ParsePrefix(own.String())
+			return err == nil && prefix.Addr().Unmap() == a.Unmap().WithZone("")
+		})
+	}}
+}
+
+// find returns the index of the member that has run on this machine, or -1. Several members may share a board, and
+// many boards have the host name of their image, so a match of both counts most.
+func (m thisMachine) find(members []archive.Settings) int {
+	sameBoard := func(s archive.Settings) bool { return m.board != "" && s.Board == m.board }
+	sameName := func(s archive.Settings) bool { return s.Name == m.hostname }
+	both := func(s archive.Settings) bool { return sameBoard(s) && sameName(s) }
+	for _, matches := range []func(archive.Settings) bool{both, sameBoard, sameName} {
+		if i := slices.IndexFunc(members, matches); i >= 0 {
+			return i
+		}
+	}
+	return -1
+}
+
+// chooseMember returns the member with this name. Without a name, it returns the one that has run on this machine, or
+// else the one that has shipped its settings last. replaces is false in the last case, if there are several: the
+// board of that member may still join. members must not be empty.
+func (m thisMachine) chooseMember(members []archive.Settings, name string) (_ archive.Settings, replaces bool, _ error) {
+	if name == "" {
+		i := m.find(members)
+		return members[max(i, 0)], i >= 0 || len(members) == 1, nil
+	}
+	i := slices.IndexFunc(members, func(s archive.Settings) bool {
+		return s.Name == name || fmt.Sprintf("%x", s.Member) == name
+	})
+	if i < 0 {
+		err := fmt.Errorf("--member is %q, but the backup has the settings of %s", name, memberNames(members))
+		return archive.Settings{}, false, err
+	}
+	return members[i], true, nil
+}
+
+func memberNames(members []archive.Settings) string {
+	var names []string
+	for _, s := range members {
+		names = append(names, printer.Printable(s.Name))
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
+}
+
+// formsCluster reports whether a flag says how the old cluster was formed. The restored member is a cluster already,
+// and has no witness.
+func formsCluster(flag string) bool {
+	return strings.HasPrefix(flag, "initial-cluster") || strings.HasPrefix(flag, "discover") ||
+		slices.Contains([]string{"join", "bootstrap-expect", "expect-witness", "witness-address", "force-new-cluster"}, flag)
+}
+
+// oldFlags are the flags of a member in a backup, while they are adapted to a new card.
+type oldFlags struct {
+	values map[string]string
+	notes  []string // what was changed, for the operator
+}
+
+func (f *oldFlags) notef(format string, args ...any) {
+	f.notes = append(f.notes, fmt.Sprintf(format, args...))
+}
+
+// adaptFlags returns the flags with which the member s can start on this machine, alone. It leaves out those for which
+// isGiven is true. replaces is a result of chooseMember.
+func (m thisMachine) adaptFlags(s archive.Settings, replaces bool, isGiven func(flag string) bool) *oldFlags {
+	f := &oldFlags{values: map[string]string{}}
+	maps.Copy(f.values, s.Flags)
+	if replaces && s.Name != m.hostname && s.Name != server.DefaultConfig().Name {
+		f.values["name"] = s.Name
+	}
+	if !s.HasToken && f.values["listen-peer-urls"]+f.values["initial-advertise-peer-urls"] == "" {
+		f.values["listen-peer-urls"] = server.DefaultConfig().ListenPeerURLs[0] // or the first start makes a token
+	}
+	maps.DeleteFunc(f.values, func(flag, _ string) bool { return isGiven(flag) })
+	f.leaveOut("they belong to the old cluster", formsCluster)
+	if !replaces {
+		f.leaveOut("they belong to another board", func(flag string) bool {
+			return flag == "name" || flag == "peer-interface" || strings.Contains(flag, "advertise-")
+		})
+	}
+	for _, flag := range slices.Sorted(maps.Keys(f.values)) {
+		if strings.HasSuffix(flag, "-urls") || flag == "gossip-address" {
+			m.adaptAddresses(f, flag, s.HasToken)
+		}
+	}
+	return f
+}
+
+func (f *oldFlags) leaveOut(reason string, matches func(flag string) bool) {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(f.values)), func(flag string) bool { return !matches(flag) })
+	for _, flag := range names {
+		delete(f.values, flag)
+	}
+	if len(names) > 0 {
+		f.notef("these settings were left out, since %s: %s", reason, strings.Join(names, ", "))
+	}
+}
+
+// adaptAddresses replaces the addresses in a flag that this machine does not have: the member could not listen there.
+// Loopback takes their place, which opens no port to another network. Only members with a token get the defaults for
+// their peers.
+func (m thisMachine) adaptAddresses(f *oldFlags, flag string, hasToken bool) {
+	var values, lacking []string
+	for _, value := range cmdline.SplitList(f.values[flag]) {
+		host, _, _ := net.SplitHostPort(value)
+		if u, err := url.Parse(value); err == nil && u.Host != "" {
+			host = u.Hostname()
+		}
+		a, err := netip.ParseAddr(host)
+		if err == nil && !a.IsLoopback() && !a.IsUnspecified() && !m.hasAddress(a) {
+			lacking = append(lacking, host)
+			value = strings.NewReplacer("["+host+"]", "127.0.0.1", host, "127.0.0.1").Replace(value)
+		}
+		value = strings.Replace(value, "//localhost:", "//127.0.0.1:", 1) // the port can be opened only once
+		if !slices.Contains(values, value) {
+			values = append(values, value)
+		}
+	}
+	if len(lacking) == 0 {
+		return
+	}
+	result := "has 127.0.0.1 instead"
+	f.values[flag] = strings.Join(values, ",")
+	if hasToken && !strings.Contains(flag, "-client-") && !strings.Contains(flag, "-metrics-") {
+		result = "was left out"
+		delete(f.values, flag)
+	}
+	f.notef("this machine does not have the address %s, so %s %s", strings.Join(lacking, ", "), flag, result)
+}
+
+// continueBackup makes the new member ship to the place that it is restored from. A member with encrypted settings keeps
+// its place if that is there, since from may be a copy.
+func (f *oldFlags) continueBackup(from string, encrypted bool) {
+	old := f.values["backup"]
+	_, err := os.Stat(old)
+	if encrypted && (backup.IsBucket(old) || err == nil) {
+		return
+	}
+	f.values["backup"] = from
+	if old != "" && old != from {
+		f.notef("the backup goes on in %s; before, it was in %s", from, old)
+	}
+}

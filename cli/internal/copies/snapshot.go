@@ -1,0 +1,300 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"time"
+
+	"github.com/urfave/cli/v2"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/internal/snapshotcall"
+)
+
+// SnapshotCommand returns limpet snapshot.
+func SnapshotCommand(version string) *cli.Command {
+	return &cli.Command{
+		Name:  "snapshot",
+		Usage: "save all data to a file or bucket, check snapshots, and restore them",
+		Description: "Members take snapshots by themselves, see --snapshot-schedule of limpet server. A\n" +
+			"snapshot has the format of etcdctl snapshot save: the database, followed by its hash.\n" +
+			"It has all keys, users and leases, but not the token. Keep the token elsewhere, and\n" +
+			"keep snapshots where only you can read them.",
+		Subcommands: cmdline.AllCancelOnSignal(
+			saveCommand(), snapshotStatusCommand(), restoreCommand(version), snapshotListCommand(), snapshotDeleteCommand(), snapshotPruneCommand(),
+		),
+	}
+}
+
+// onDemandName begins the names of snapshots that are taken by a command, not by schedule.
+const onDemandName = "on-demand"
+
+func dirFlag() cli.Flag {
+	return &cli.StringFlag{Name: "dir", Usage: "`PLACE` of snapshots: a folder or s3://bucket/folder (default: snapshots in --data-dir)", EnvVars: serverflags.EnvVars("snapshot-dir")[:1]}
+}
+
+func nameFlag(usage string) cli.Flag {
+	return &cli.StringFlag{Name: "snapshot-name", Usage: usage, Value: onDemandName}
+}
+
+const saveName = "save"
+
+func saveCommand() *cli.Command {
+	flags := append(connect.ClientFlags(10*time.Second), dirFlag(), nameFlag("what the name begins with, in a folder or bucket"),
+		&cli.BoolFlag{Name: "compress", Usage: "compress it with zstd, if that saves space; etcdctl cannot read the result"}, cmdline.TempFlag(),
+		publicKeyFlag())
+	return &cli.Command{
+		Name: saveName, Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",
+		Description: "Asks the member at the first endpoint that answers. The snapshot is written to FILE,\n" +
+			"or gets its own name in a folder or bucket. The command checks the whole snapshot\n" +
+			"before it gives it its name. If it fails, it leaves no file, and existing files stay\n" +
+			"as they are.\n\n" +
+			"If the member has a --backup-public-key, the snapshot is encrypted with it, except in\n" +
+			"the data directory, and as a FILE on the disk of the data directory.\n\n" +
+			"    limpet snapshot save backup.db\n" +
+			"    limpet snapshot save --compress --dir /mnt/usb\n" +
+			"    limpet snapshot save --data-dir /var/lib/limpet --endpoints https://board1:2379\n" +
+			"    limpet snapshot save --dir 's3://boards/kitchen?endpoint=s3.example.org'",
+		Flags: append(append(flags, serverflags.S3Flags()...), printer.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			args, err := cmdline.Arguments(c, 0, 1)
+			if err != nil {
+				return err
+			}
+			mc, err := connect.NewClient(c)
+			if err != nil {
+				return err
+			}
+			if err := backup.CheckName(c.String("snapshot-name")); err != nil {
+				return fmt.Errorf("--snapshot-name: %w", err)
+			}
+			if len(args) > 0 {
+				if cmdline.IsOnCommandLine(c, "dir") || cmdline.IsOnCommandLine(c, "s3-bucket") {
+					return errors.New("FILE, --dir and --s3-bucket cannot be combined; give one")
+				}
+				if args[0] == "-" {
+					return errors.New("limpet snapshot save cannot write to standard output, since it reads the snapshot again to check it: give a FILE, or ./- for a file of that name")
+				}
+				if backup.IsBucket(args[0]) {
+					return errors.New("a snapshot in a bucket gets its own name: give the bucket with --dir")
+				}
+				if err := backup.CheckPath(args[0]); err != nil {
+					return fmt.Errorf("FILE: %w", err)
+				}
+				return backup.WriteIn(filepath.Dir(args[0]), func() error {
+					if err := backup.CheckFile(args[0]); err != nil {
+						return err
+					}
+					return saveSnapshot(c, mc, nil, args[0])
+				})
+			}
+			to, err := snapshotPlace(c)
+			if err == nil && to == nil {
+				err = errors.New("limpet snapshot save needs a FILE, or --dir, --data-dir or --s3-bucket")
+			}
+			if err != nil {
+				return err
+			}
+			return saveSnapshot(c, mc, to, "")
+		},
+	}
+}
+
+// sourceMember is the member from which a snapshot is taken.
+type sourceMember struct {
+	client        *clientv3.Client
+	name          string // or its ID, if the name is not known
+	clusterID     uint64
+	databaseBytes int64  // about the size of its database
+	publicKey     string // its --backup-public-key
+}
+
+// findSourceMember returns the first member that answers.
+func findSourceMember(ctx context.Context, mc *connect.Client) (*sourceMember, error) {
+	var errs []error
+	for _, ep := range mc.Endpoints {
+		member, err := askSourceMember(ctx, mc, ep)
+		if err == nil {
+			return member, nil
+		}
+		if !errors.As(err, new(*connect.NotListeningError)) { // its text has the endpoint
+			err = fmt.Errorf("%s: %w", ep, mc.Explain(ep, err))
+		}
+		errs = append(errs, err)
+	}
+	return nil, errors.Join(errs...)
+}
+
+func askSourceMember(ctx context.Context, mc *connect.Client, endpoint string) (*sourceMember, error) {
+	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
+	defer cancel()
+	client, err := mc.EtcdClient(endpoint)
+	if err != nil {
+		return nil, err
+	}
+	st, publicKey, err := askStatusAndKey(ctx, client)
+	if err != nil {
+		return nil, errors.Join(err, client.Close())
+	}
+	source := &sourceMember{client, fmt.Sprintf("%x", st.Header.MemberId), st.Header.ClusterId, st.DbSize, publicKey}
+	list, err := client.MemberList(ctx, clientv3.WithSerializable()) // also works without a leader
+	if err != nil {
+		return source, nil // with the ID as name
+	}
+	for _, member := range list.Members {
+		if member.ID == st.Header.MemberId && member.Name != "" {
+			source.name = member.Name
+		}
+	}
+	return source, nil
+}
+
+// snapshotSource returns a source that streams a snapshot of the member. It fails if no data arrives for the
+// time of patience.
+func (member *sourceMember) snapshotSource(patience time.Duration) backup.Source {
+	return func(ctx context.Context, size func(int64) error, w io.Writer) error {
+		if err := size(member.databaseBytes); err != nil {
+			return err
+		}
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		stalled := time.AfterFunc(patience, func() { cancel(fmt.Errorf("the member sent nothing for %v", patience)) })
+		defer stalled.Stop()
+		resp, err := member.client.SnapshotWithVersion(snapshotcall.AskForOwnFormat(ctx))
+		if err != nil {
+			return errors.Join(context.Cause(ctx), err)
+		}
+		_, err = io.Copy(writerFunc(func(p []byte) (int, error) {
+			stalled.Reset(patience)
+			return w.Write(p)
+		}), resp.Snapshot)
+		if cause := context.Cause(ctx); err != nil && cause != nil {
+			err = cause
+		}
+		return errors.Join(err, resp.Snapshot.Close())
+	}
+}
+
+type writerFunc func([]byte) (int, error)
+
+// Write implements io.Writer.
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+// savedSnapshot is what limpet snapshot save prints as JSON.
+type savedSnapshot struct {
+	Location string `json:"location"`
+	Name     string `json:"name,omitempty"`
+	*backup.Contents
+}
+
+// saveSnapshot takes a snapshot and stores it in a place, or in a file if to is nil.
+func saveSnapshot(c *cli.Context, mc *connect.Client, to backup.Place, file string) error {
+	member, err := findSourceMember(c.Context, mc)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = member.client.Close() }()
+	d, inFolder := to.(backup.Dir)
+	switch {
+	case to == nil:
+		return member.save(c, mc, nil, file, filepath.Dir(file))
+	case !inFolder:
+		return member.save(c, mc, to, "", cmdline.TempDir(c))
+	}
+	if err := d.Create(); err != nil {
+		return err
+	}
+	return backup.WriteIn(d.Path, func() error { return member.save(c, mc, d, "", d.Path) })
+}
+
+// save does the work of saveSnapshot, with the incomplete snapshot in the folder spool.
+func (member *sourceMember) save(c *cli.Context, mc *connect.Client, to backup.Place, file, spool string) error {
+	series := backup.Series(c.String("snapshot-name"), member.name, member.clusterID)
+	if _, ok := to.(backup.Dir); ok { // files of interrupted saves may take the space that this one needs
+		removeLeftovers(c, to, series)
+	}
+	key, err := keyForSave(c, member.publicKey, to, spool)
+	if err != nil {
+		return err
+	}
+	progress := printer.NewProgressLine("saving")
+	taking := backup.Taking{Source: member.snapshotSource(mc.Timeout), Spool: spool, Compress: c.Bool("compress"), Progress: progress.Update}
+	t, err := takeEncrypted(c, taking, key)
+	progress.Clear()
+	if err != nil {
+		return mc.Explain(mc.Endpoints[0], err)
+	}
+	out := savedSnapshot{Contents: t.Contents}
+	if to == nil {
+		out.Location = file
+		err = t.Keep(out.Location, true)
+	} else {
+		out.Name, out.Location, err = storeSnapshot(c, to, t, series)
+	}
+	if err != nil {
+		return err
+	}
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, out)
+	}
+	_, err = fmt.Fprintf(c.App.Writer, "saved %s: revision %d, %s%s\n", out.Location, out.Revision, printer.SizeText(out.Kept), encryptedText(out.Contents))
+	return err
+}
+
+// storeSnapshot stores a snapshot in a bucket, or gives it its name in the folder where it already is.
+func storeSnapshot(c *cli.Context, to backup.Place, t *backup.Taken, series string) (name, location string, err error) {
+	if d, ok := to.(backup.Dir); ok {
+		s, err := backup.KeepIn(c.Context, d, t, series, time.Now())
+		return s.Name, s.Location, err
+	}
+	all, err := to.List(c.Context)
+	if err != nil {
+		return "", "", errors.Join(err, t.Drop())
+	}
+	progress := printer.NewProgressLine("uploading")
+	s, err := backup.Upload(c.Context, to, t.Path(), t.NameIn(all, series, time.Now()), progress.Update)
+	progress.Clear()
+	if err == nil {
+		removeLeftovers(c, to, series)
+	}
+	return s.Name, s.Location, errors.Join(err, t.Drop())
+}
+
+// removeLeftovers removes the files of interrupted saves. If that fails, it only prints a warning: the snapshot
+// itself is not affected.
+func removeLeftovers(c *cli.Context, p backup.Place, series string) {
+	if err := p.Tidy(c.Context, series); err != nil {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s: %v\n", backup.CleanupFailed, err)
+	}
+}
+
+func snapshotStatusCommand() *cli.Command {
+	return &cli.Command{
+		Name: "status", Usage: "check a snapshot, and show what it has", ArgsUsage: "FILE|NAME|latest",
+		Description: "Reads snapshots of limpet snapshot save and etcdctl snapshot save, also if they are\n" +
+			"compressed with gzip or zip, and the limpet.db of a stopped member. NAME is a snapshot\n" +
+			"in the folder or bucket that the flags name. The command fails if the snapshot is\n" +
+			"damaged. Without its recovery key, it checks only the hash of an encrypted snapshot.\n" +
+			"FILE may be a location that limpet snapshot list prints, also in a bucket.\n\n" + latestRule,
+		Flags: append(append([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoveryKeyFlag()}, serverflags.S3Flags()...), printer.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			args, err := cmdline.Arguments(c, 1, 1)
+			if err != nil {
+				return err
+			}
+			return showSnapshot(c, args[0])
+		},
+	}
+}
+
+func dataDirFolderFlag() cli.Flag {
+	return &cli.StringFlag{Name: "data-dir", Usage: "data directory of a member on this machine, which has its snapshots", EnvVars: serverflags.EnvVars("data-dir")[:1]}
+}

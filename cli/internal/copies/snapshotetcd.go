@@ -1,0 +1,120 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/internal/plural"
+	"limpet/migrate"
+)
+
+// readEtcdContents reads all rows of a snapshot of etcd, and sets the fields of contents that describe its data.
+func readEtcdContents(c *cli.Context, title string, contents *backup.Contents, d *backup.Database) error {
+	_, err := readEtcd(c.Context, title, contents, d, migrate.Inspect)
+	return err
+}
+
+// withImported makes a temporary database of limpet from a snapshot of etcd, and passes it to do. The same snapshot
+// always gives the same file, so members that are restored from it separately are one cluster.
+func withImported(
+	c *cli.Context, title string, contents *backup.Contents, d *backup.Database, do snapshotFunc,
+) (err error) {
+	folder, err := openImportFolder(c.String("data-dir"), cmdline.TempDir(c), d.Path)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, folder.close()) }()
+	if err := folder.checkSpace(contents.Bytes); err != nil {
+		return err
+	}
+	convert := func(ctx context.Context, src migrate.Source, progress migrate.Progress) (*migrate.Summary, error) {
+		return migrate.Import(ctx, src, folder.database(), progress)
+	}
+	summary, err := readEtcd(c.Context, title, contents, d, convert)
+	if err != nil {
+		return err
+	}
+	_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s is a snapshot of etcd: read %s, revision %d\n",
+		title, plural.Count(summary.Keys, "key"), summary.Revision)
+	for _, note := range summary.Notes {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", note)
+	}
+	return do(title, contents, &backup.Database{Path: folder.database()})
+}
+
+// readEtcd calls read with a snapshot of etcd, and copies the summary into contents.
+func readEtcd(
+	ctx context.Context, title string, contents *backup.Contents, d *backup.Database,
+	read func(context.Context, migrate.Source, migrate.Progress) (*migrate.Summary, error),
+) (*migrate.Summary, error) {
+	src, err := migrate.OpenEtcd(d.Path)
+	if err != nil {
+		return nil, &etcdSnapshotError{err, d.Path, title}
+	}
+	progress, done := showProgress(os.Stderr)
+	defer done()
+	s, err := read(ctx, src, progress)
+	if err := errors.Join(err, src.Close()); err != nil {
+		return nil, &etcdSnapshotError{err, d.Path, title}
+	}
+	contents.Revision, contents.Compacted = s.Revision, s.Compacted
+	contents.Keys, contents.Versions = int(s.Keys), s.Rows
+	return s, nil
+}
+
+// etcdSnapshotError is an error of package migrate about the file at path, which may be a temporary copy.
+type etcdSnapshotError struct {
+	err         error
+	path, title string
+}
+
+// Error implements error. The text has the title of the snapshot instead of the path.
+func (e *etcdSnapshotError) Error() string { return strings.ReplaceAll(e.err.Error(), e.path, e.title) }
+
+// Unwrap returns the error, and backup.ErrDamaged if the file is the cause.
+func (e *etcdSnapshotError) Unwrap() []error {
+	if errors.Is(e.err, migrate.ErrDamaged) || errors.Is(e.err, migrate.ErrForeign) {
+		return []error{e.err, backup.ErrDamaged}
+	}
+	return []error{e.err}
+}
+
+// openEtcdFile opens the file for limpet import etcd. If it is compressed, it is unpacked beside folder.
+func openEtcdFile(c *cli.Context, file string, folder *importFolder) (migrate.Source, error) {
+	if packed, err := backup.IsCompressed(file); err != nil || !packed {
+		return migrate.OpenEtcd(file) // it reports what is wrong with the file
+	}
+	contents, d, err := backup.Opening{Title: file, Spool: filepath.Dir(folder.path), Etcd: true}.Open(c.Context, file)
+	if err == nil && contents.Etcd {
+		src, err := migrate.OpenEtcd(d.Path)
+		if err != nil {
+			return nil, errors.Join(&etcdSnapshotError{err, d.Path, file}, d.Close())
+		}
+		return unpackedSource{src, d}, nil
+	}
+	notEtcd := fmt.Errorf("%s is a snapshot of limpet, not of etcd: run limpet snapshot restore", file)
+	if err == nil {
+		return nil, errors.Join(notEtcd, d.Close())
+	}
+	if errors.As(err, new(*backup.NoKeyError)) {
+		return nil, notEtcd
+	}
+	return nil, err
+}
+
+// unpackedSource is a source in a temporary file.
+type unpackedSource struct {
+	migrate.Source
+	file *backup.Database
+}
+
+// Close closes the source, and removes the file.
+func (s unpackedSource) Close() error { return errors.Join(s.Source.Close(), s.file.Close()) }

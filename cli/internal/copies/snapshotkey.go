@@ -1,0 +1,81 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/urfave/cli/v2"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/internal/encryption"
+	"limpet/internal/snapshotcall"
+)
+
+const publicKeyName = "backup-public-key"
+
+func publicKeyFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name: publicKeyName, EnvVars: []string{"LIMPET_BACKUP_PUBLIC_KEY"},
+		Usage: "encrypt with this key, wherever the snapshot is saved; '' saves it in clear " +
+			"(default: the member's key)",
+	}
+}
+
+// askStatusAndKey returns the status of a member, and its public key. The member is asked since it may have the key
+// from its cluster, and not from a configuration file.
+func askStatusAndKey(ctx context.Context, client *clientv3.Client) (_ *pb.StatusResponse, publicKey string, _ error) {
+	var header metadata.MD
+	maintenance := clientv3.RetryMaintenanceClient(client, client.ActiveConnection())
+	ctx = snapshotcall.AskForKey(ctx)
+	st, err := maintenance.Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true), grpc.Header(&header))
+	return st, snapshotcall.Key(header), clientv3.ContextError(ctx, err)
+}
+
+// keyForSave returns the key with which limpet snapshot save encrypts, which may be none. to is nil for a FILE.
+// folder is the folder of the snapshot, unless to is a bucket.
+func keyForSave(c *cli.Context, membersKey string, to backup.Place, folder string) (encryption.PublicKey, error) {
+	if cmdline.IsOnCommandLine(c, publicKeyName) {
+		return encryption.ParsePublicKey(c.String(publicKeyName))
+	}
+	key, err := encryption.ParsePublicKey(cmp.Or(c.String(publicKeyName), membersKey))
+	if !key.Given() {
+		return key, err
+	}
+	installed, _ := installedConfig() // without a data directory, the snapshot is encrypted
+	dataDir := cmp.Or(c.String("data-dir"), installed.DataDir)
+	_, inFolder := to.(backup.Dir)
+	fileStays := to == nil && backup.IsOnSameDisk(folder, dataDir)
+	folderStays := inFolder && backup.IsInDataDir(folder, dataDir)
+	if fileStays || folderStays {
+		return encryption.PublicKey{}, nil
+	}
+	return key, nil
+}
+
+// takeEncrypted does the same as backup.Take. With a key, the result is encrypted, and the snapshot in clear is
+// only in the folder for temporary files.
+func takeEncrypted(c *cli.Context, taking backup.Taking, key encryption.PublicKey) (*backup.Taken, error) {
+	if !key.Given() {
+		return backup.Take(c.Context, taking)
+	}
+	folder := taking.Spool
+	taking.Spool = cmdline.TempDir(c)
+	t, err := backup.Take(c.Context, taking)
+	if err != nil {
+		return nil, err
+	}
+	return t, t.Encrypt(c.Context, key, folder)
+}
+
+// encryptedText returns what follows the size of an encrypted snapshot.
+func encryptedText(c *backup.Contents) string {
+	if c.Encrypted {
+		return ", encrypted"
+	}
+	return ""
+}

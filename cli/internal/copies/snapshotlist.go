@@ -1,0 +1,151 @@
+package copies
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"text/tabwriter"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/backup"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+)
+
+// placeFlags returns the flags that name a place of snapshots, and more.
+func placeFlags(more ...cli.Flag) []cli.Flag {
+	return append(append([]cli.Flag{dataDirFolderFlag(), dirFlag()}, serverflags.S3Flags()...), more...)
+}
+
+// requiredPlace returns the place of snapshots, or an error if no flag names one.
+func requiredPlace(c *cli.Context) (backup.Place, error) {
+	p, err := snapshotPlace(c)
+	if err == nil && p == nil {
+		err = fmt.Errorf("%s needs a place: give --data-dir, --dir or --s3-bucket", c.Command.HelpName)
+	}
+	return p, err
+}
+
+func snapshotListCommand() *cli.Command {
+	return &cli.Command{
+		Name: "list", Aliases: []string{"ls"}, Usage: "show the snapshots in a folder or a bucket, the newest last",
+		Flags: placeFlags(printer.OutputFlag()),
+		Action: func(c *cli.Context) error {
+			p, err := requiredPlace(c)
+			if err != nil {
+				return err
+			}
+			if d, ok := p.(backup.Dir); ok {
+				if _, err := os.Stat(filepath.Dir(filepath.Clean(d.Path))); errors.Is(err, fs.ErrNotExist) {
+					return fmt.Errorf("there is no folder %s; give another one with --dir or --data-dir", d.Path)
+				}
+			}
+			all, err := p.List(c.Context)
+			if err != nil {
+				return err
+			}
+			if c.String("output") == "json" {
+				if all == nil {
+					all = []backup.Snapshot{}
+				}
+				return printer.JSON(c.App.Writer, all)
+			}
+			if len(all) == 0 {
+				_, err := fmt.Fprintf(c.App.Writer, "no snapshots in %s\n", p)
+				return err
+			}
+			tw := tabwriter.NewWriter(c.App.Writer, 0, 0, 2, ' ', 0)
+			_, _ = fmt.Fprintln(tw, "NAME\tSIZE\tCREATED\tLOCATION")
+			for _, s := range all {
+				_, _ = fmt.Fprintf(tw, "%s\t%s\t%s\t%s\n", s.Name, printer.SizeText(s.Bytes), s.Created.Local().Format(time.RFC3339), s.Location)
+			}
+			return tw.Flush()
+		},
+	}
+}
+
+func snapshotDeleteCommand() *cli.Command {
+	return &cli.Command{
+		Name: "delete", Aliases: []string{"rm"}, Usage: "remove snapshots for good", ArgsUsage: "NAME…",
+		Description: "Give the names or the locations that limpet snapshot list prints.",
+		Flags:       placeFlags(),
+		Action: func(c *cli.Context) error {
+			names := c.Args().Slice()
+			if len(names) == 0 {
+				return errors.New("limpet snapshot delete needs names of snapshots; see limpet snapshot list")
+			}
+			for _, location := range names {
+				p, name, err := locateSnapshot(c, location)
+				if err == nil && p == nil {
+					p, err = requiredPlace(c)
+				}
+				if err != nil {
+					return err
+				}
+				if err := p.Delete(c.Context, name); err != nil {
+					return err
+				}
+				if _, err := fmt.Fprintf(c.App.Writer, "removed %s from %s\n", name, p); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+}
+
+func snapshotPruneCommand() *cli.Command {
+	return &cli.Command{
+		Name: "prune", Usage: "remove all but the newest snapshots of each member",
+		Description: "Keeps the newest complete snapshots of each member and cluster. In a folder, it reads\n" +
+			"the snapshots to see which are complete. Snapshots with other names than\n" +
+			"--snapshot-name stay. Damaged ones that are newer than the oldest that it keeps stay,\n" +
+			"too, and are listed.",
+		Flags: placeFlags(
+			nameFlag("the --snapshot-name with which they were taken"),
+			&cli.Int64Flag{Name: "snapshot-retention", Usage: "how many to keep of each member", Value: 5, EnvVars: serverflags.EnvVars("snapshot-retention")[:1]}),
+		Action: func(c *cli.Context) error {
+			p, err := requiredPlace(c)
+			if err != nil {
+				return err
+			}
+			return prune(c, p)
+		},
+	}
+}
+
+func prune(c *cli.Context, p backup.Place) error {
+	if err := backup.CheckName(c.String("snapshot-name")); err != nil {
+		return fmt.Errorf("--snapshot-name: %w", err)
+	}
+	all, err := p.List(c.Context)
+	if err != nil {
+		return err
+	}
+	gone := 0
+	mine, unclear := backup.SeriesOf(all, c.String("snapshot-name"))
+	for _, series := range unclear {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: keeping %s-…, which may have another --snapshot-name; limpet snapshot delete removes them\n", series)
+	}
+	for _, series := range mine {
+		removed, damaged, err := backup.Prune(c.Context, p, series, int(c.Int64("snapshot-retention")))
+		for _, s := range removed {
+			_, _ = fmt.Fprintf(c.App.Writer, "removed %s\n", s.Location)
+		}
+		for _, s := range damaged {
+			_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s is damaged, and is not counted\n", s.Location)
+		}
+		if err != nil {
+			return err
+		}
+		gone += len(removed)
+	}
+	if gone == 0 {
+		_, err = fmt.Fprintf(c.App.Writer, "nothing to remove from %s\n", p)
+	}
+	return err
+}

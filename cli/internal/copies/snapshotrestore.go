@@ -1,0 +1,150 @@
+package copies
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/cli/internal/logging"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/server"
+)
+
+const restoreName = "restore"
+
+func restoreFlags() []cli.Flag {
+	def := server.DefaultConfig()
+	flags := []cli.Flag{
+		&cli.StringFlag{Name: "data-dir", Usage: "folder of the new member, which must be empty or not exist; required", EnvVars: serverflags.EnvVars("data-dir")},
+		dirFlag(), cmdline.TempFlag(), recoveryKeyFlag(),
+		&cli.StringFlag{Name: "name", Usage: "name of the member", Value: def.Name, EnvVars: serverflags.EnvVars("name")},
+		&cli.StringFlag{Name: "wal-dir", Usage: "folder for the raft log, the same as for limpet server", EnvVars: serverflags.EnvVars("wal-dir")},
+		&cli.StringFlag{Name: "initial-cluster", Usage: "all members that are restored from this snapshot, as name=url (default: only this one)", EnvVars: serverflags.EnvVars("initial-cluster")},
+		&cli.StringFlag{Name: "initial-cluster-token", Usage: "name of the cluster, the same for all members", Value: def.InitialClusterToken, EnvVars: serverflags.EnvVars("initial-cluster-token")},
+		&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: those in --initial-cluster)", EnvVars: serverflags.EnvVars("initial-advertise-peer-urls")},
+		&cli.StringFlag{Name: "token", Usage: "the cluster's secret; LIMPET_TOKEN and --token-file are safer (default: set at the first start, as for a new cluster)", EnvVars: serverflags.EnvVars("token")},
+		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
+		bumpFlag(bumpValue{auto: true}),
+		&cli.BoolFlag{Name: "mark-compacted", Usage: "make clients that watch from older revisions list again; off keeps the history", Value: true},
+		&cli.BoolFlag{Name: "skip-hash-check", Usage: "accept a file without a hash, such as limpet.db of a stopped member; if there is a hash, it is still checked"},
+	}
+	return append(append(flags, serverflags.S3Flags()...), printer.OutputFlag())
+}
+
+func restoreCommand(version string) *cli.Command {
+	return &cli.Command{
+		Name: restoreName, Usage: "make the data directory of a new cluster from a snapshot", ArgsUsage: "FILE|NAME|latest",
+		Description: "The member must not run. The command restores keys, users, roles, leases and the keys\n" +
+			"of the v2 API. It does not restore members, tokens and alarms. The cluster is a new\n" +
+			"one: members of the old one must not run again with their data.\n\n" +
+			"If you restore one member, it starts the cluster, and others join it with empty data\n" +
+			"directories. You can also restore the same snapshot on each member, with the same\n" +
+			"--initial-cluster, as with etcd. Once they run, do not restore one of them again: the\n" +
+			"others would refuse it. Start it with an empty data directory, and it joins them.\n\n" +
+			"A snapshot of etcd is imported, also one that k3s has compressed as a zip file.\n\n" + latestRule + "\n" +
+			"    limpet snapshot restore --data-dir /var/lib/limpet backup.db\n" +
+			"    limpet snapshot restore --data-dir /var/lib/limpet --dir /mnt/usb latest",
+		Flags: restoreFlags(),
+		Action: func(c *cli.Context) error {
+			args, err := cmdline.Arguments(c, 1, 1)
+			if err != nil {
+				return err
+			}
+			log, err := logging.Open("warn", "text", "stderr")
+			if err != nil {
+				return err
+			}
+			defer log.Close()
+			cfg := restoreConfig(c, version)
+			if cfg.DataDir == "" {
+				return errors.New("limpet snapshot restore needs --data-dir, the folder of the new member")
+			}
+			return withSnapshot(c, args[0], func(title string, contents *backup.Contents, d *backup.Database) error {
+				if !contents.Hashed && !c.Bool("skip-hash-check") {
+					return fmt.Errorf("%s has no hash, so it cannot be checked: give a snapshot of limpet or etcdctl snapshot save; if you trust the file, such as the limpet.db of a stopped member, add --skip-hash-check", title)
+				}
+				restoring := restoringOf(c, d.Path)
+				searchSnapshotPlaces(c, restoring.Earlier, args[0], title, contents.Revision)
+				progress := printer.NewProgressLine("copying")
+				restoring.Tail, restoring.Progress = d.Tail, progress.Update
+				out, err := server.Restore(c.Context, cfg, restoring, log.Logger)
+				progress.Clear()
+				if err != nil {
+					return err
+				}
+				if c.String("output") == "json" {
+					return printer.JSON(c.App.Writer, out)
+				}
+				return printRestored(c.App.Writer, cfg, out)
+			})
+		},
+	}
+}
+
+// searchSnapshotPlaces adds the place that a snapshot comes from to earlier. arg is the argument that names the
+// snapshot, location is where it was found, and rev is its revision.
+func searchSnapshotPlaces(c *cli.Context, earlier *server.Earlier, arg, location string, rev int64) {
+	place, err := snapshotPlace(c)
+	if err == nil && place != nil { // a FILE needs no place
+		earlier.Snapshots = append(earlier.Snapshots, place)
+	}
+	if arg == location {
+		earlier.Snapshots = append(earlier.Snapshots, backup.Dir{Path: filepath.Dir(location)})
+	}
+	read := earlier.ReadSnapshot
+	earlier.ReadSnapshot = func(place backup.Place, s backup.Snapshot) (int64, error) {
+		if s.Name == filepath.Base(location) {
+			return rev, nil
+		}
+		return read(place, s)
+	}
+}
+
+func restoreConfig(c *cli.Context, version string) server.Config {
+	cfg := server.DefaultConfig()
+	cfg.Version, cfg.DataDir, cfg.WALDir, cfg.Name = version, c.String("data-dir"), c.String("wal-dir"), c.String("name")
+	cfg.Token, cfg.TokenFile = c.String("token"), c.String("token-file")
+	cfg.InitialCluster, cfg.InitialClusterToken = c.String("initial-cluster"), c.String("initial-cluster-token")
+	cfg.AdvertisePeerURLs = cmdline.SplitList(c.String("initial-advertise-peer-urls"))
+	return cfg
+}
+
+// printRestored prints the result, and what to do next.
+func printRestored(w io.Writer, cfg server.Config, r server.Restored) error {
+	_, _ = fmt.Fprintf(w, "%s is now member %s of the new cluster %s, at revision %d\n", cfg.DataDir, r.MemberID, r.ClusterID, r.Revision)
+	printRevisionNotes(w, r.Notes, r.Warnings)
+	if len(r.OldBackup) > 0 {
+		_, _ = io.WriteString(w, "The old cluster had a continuous backup. The new one has none until a member has these settings:\n")
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.OldBackup)) {
+		_, _ = fmt.Fprintf(w, "  --%s=%s\n", name, printer.Printable(r.OldBackup[name]))
+	}
+	_, _ = io.WriteString(w, restartClientsText)
+	if len(r.Members) > 1 {
+		_, err := fmt.Fprintf(w, "Restore the same snapshot with the same --initial-cluster and --initial-cluster-token on %s,\n"+
+			"then start all of them as before. Each must say cluster %s.\n", strings.Join(without(r.Members, cfg.Name), " and "), r.ClusterID)
+		return err
+	}
+	text := "Start it as before. Members that join it need an empty data directory and its token:\n" +
+		"limpet token show --data-dir %s\n"
+	if !r.Secured {
+		text = "Start it as before. If its members use a token, and neither --token nor --token-file gives one, it\n" +
+			"makes a new token. Members that join it need an empty data directory and that token\n" +
+			"(limpet token show --data-dir %s), or, without a token, limpet member add.\n"
+	}
+	_, err := fmt.Fprintf(w, text, cfg.DataDir)
+	return err
+}
+
+func without(names []string, but string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == but })
+}

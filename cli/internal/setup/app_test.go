@@ -1,0 +1,3 @@
+package setup_test
+
+import _ "limpet/cli" // for clitest.NewApp

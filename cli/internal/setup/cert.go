@@ -1,0 +1,136 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/connect"
+	"limpet/safefile"
+	"limpet/server"
+	"limpet/trust"
+)
+
+// certMode is the mode of files with certificates, which are not secret. Keys get the mode of package safefile,
+// 0600.
+const certMode = 0o644
+
+// CertCommand returns limpet cert.
+func CertCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "cert",
+		Usage: "certificates of the cluster's authority, for clients and servers",
+		Description: "The cluster's authority is derived from its token, so every member's data directory\n" +
+			"has it. A member with --auto-tls uses a certificate of this authority. With\n" +
+			"--client-cert-auth, it accepts clients that have one.",
+		Subcommands: []*cli.Command{
+			{
+				Name: "ca", Usage: "print the certificate of the authority",
+				Flags: []cli.Flag{connect.DataDirFlag(), browserFlag()},
+				Action: func(c *cli.Context) error {
+					token, err := storedAuthority(c)
+					if err != nil {
+						return err
+					}
+					ca, err := token.Issuer(c.Bool("browser")).CAPEM()
+					if err != nil {
+						return err
+					}
+					_, err = c.App.Writer.Write(ca)
+					return err
+				},
+			},
+			issueCommand("client", "write a certificate for a client, and its key; if authentication is enabled, --cn is the user", trust.Issuer.IssueClient),
+			issueCommand("server", "write a certificate for a server, and its key; it is valid for the names --cn and --san", func(i trust.Issuer, cn string, names []string) ([]byte, []byte, error) {
+				return i.IssueServer(cn, append(names, cn))
+			}),
+		},
+	}
+}
+
+func browserFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "browser", Usage: "use the authority for browsers, which need P-256 instead of Ed25519"}
+}
+
+func forceFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "force", Usage: "replace existing files"}
+}
+
+// stdoutName is the value of --out that means standard output. It is there because files are hard to copy out
+// of a container without a shell.
+const stdoutName = "-"
+
+// issueCommand returns the subcommand that writes PREFIX.crt and PREFIX.key, or prints both.
+func issueCommand(name, usage string, issue func(trust.Issuer, string, []string) (cert, key []byte, err error)) *cli.Command {
+	return &cli.Command{
+		Name: name, Usage: usage,
+		Flags: []cli.Flag{
+			connect.DataDirFlag(),
+			&cli.StringFlag{Name: "cn", Usage: "common name", Required: true},
+			&cli.StringSliceFlag{Name: "san", Usage: "host name or address; may be repeated, or comma-separated"},
+			&cli.StringFlag{Name: "out", Usage: "PREFIX of the files PREFIX.crt and PREFIX.key, or - to print the certificate and then its key", Required: true},
+			browserFlag(),
+			forceFlag(),
+		},
+		Action: func(c *cli.Context) error {
+			token, err := storedAuthority(c)
+			if err != nil {
+				return err
+			}
+			cert, key, err := issue(token.Issuer(c.Bool("browser")), c.String("cn"), c.StringSlice("san"))
+			if err != nil {
+				return err
+			}
+			if c.String("out") == stdoutName {
+				_, err = c.App.Writer.Write(append(cert, key...))
+				return err
+			}
+			return writeCertAndKey(c.String("out"), cert, key, c.Bool("force"))
+		},
+	}
+}
+
+// writeCertAndKey writes PREFIX.key, and then PREFIX.crt.
+func writeCertAndKey(prefix string, cert, key []byte, force bool) error {
+	for _, file := range []string{prefix + ".key", prefix + ".crt"} {
+		if err := CheckWritable(file, force); err != nil {
+			return err
+		}
+	}
+	if err := safefile.Write(prefix+".key", key); err != nil {
+		return err
+	}
+	return writePublicFile(prefix+".crt", cert)
+}
+
+// CheckWritable returns an error if the file exists, unless force is set, or if its folder cannot be read.
+func CheckWritable(file string, force bool) error {
+	switch _, err := os.Lstat(file); {
+	case force, errors.Is(err, os.ErrNotExist):
+	case err != nil:
+		return fmt.Errorf("%s cannot be checked: %w", file, safefile.WithoutPath(err))
+	default:
+		return fmt.Errorf("%s exists: choose another name, or replace it with --force", file)
+	}
+	if _, err := os.Stat(filepath.Dir(file)); err != nil {
+		return fmt.Errorf("no file can be written to the folder of %s: %w", file, err)
+	}
+	return nil
+}
+
+// writePublicFile writes a file that all users may read.
+func writePublicFile(file string, data []byte) error {
+	return errors.Join(safefile.Write(file, data), os.Chmod(file, certMode))
+}
+
+// storedAuthority returns the authority in the data directory that the flags name.
+func storedAuthority(c *cli.Context) (trust.Token, error) {
+	dir, err := connect.DataDir(c)
+	if err != nil {
+		return trust.Token{}, err
+	}
+	return server.StoredAuthority(dir)
+}

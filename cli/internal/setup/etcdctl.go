@@ -1,0 +1,264 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"github.com/urfave/cli/v2"
+	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
+	"go.etcd.io/etcd/etcdctl/v3/ctlv3/command"
+	"golang.org/x/sys/unix"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+)
+
+// EtcdctlCommand returns limpet etcdctl.
+func EtcdctlCommand() *cli.Command {
+	return &cli.Command{
+		Name:            "etcdctl",
+		Usage:           "run the built-in etcdctl, with all its commands and flags",
+		ArgsUsage:       "COMMAND …",
+		SkipFlagParsing: true,
+		Action: func(c *cli.Context) error {
+			warnOfAuthEnable(c.Context, c.App.ErrWriter, c.Args().Slice())
+			if code := RunEtcdctl(c.Args().Slice()); code != 0 {
+				return cmdline.ExitCode(code)
+			}
+			return nil
+		},
+	}
+}
+
+// RunEtcdctl runs etcd's client. Unless args or variables name another member, it uses the installed one. If
+// etcdctl fails, it ends the process itself, with its own exit codes.
+func RunEtcdctl(args []string) int {
+	args, err := addMemberFlags(args)
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "limpet: %v\n", err)
+		return 1
+	}
+	os.Args = append([]string{"etcdctl"}, args...)
+	ctlv3.MustStart()
+	return 0
+}
+
+// wordsWithoutMember has words that mark commands of etcdctl which need no member, or which report themselves
+// that a member does not answer.
+var wordsWithoutMember = []string{"help", "version", "completion", "options", "endpoint", "--help", "-h"}
+
+// etcdctlTimeout is etcdctl's default for the time to wait for an answer.
+const etcdctlTimeout = 5 * time.Second
+
+// proxyNoteDelay is how long etcdctl runs before a proxy is named. It is shorter than etcdctl's time for a connection.
+const proxyNoteDelay = 1500 * time.Millisecond
+
+// addMemberFlags returns args with flags that connect etcdctl to the installed member, unless args or variables
+// name another. It returns an error if nothing listens at the endpoint.
+func addMemberFlags(args []string) ([]string, error) {
+	if readable, err := etcdctlCanParse(args); !readable {
+		return args, err
+	}
+	for _, flag := range []string{"endpoints", "cacert", "cert", "key"} { // as for the other commands
+		if value := os.Getenv("LIMPET_" + strings.ToUpper(flag)); value != "" && etcdctlFlagValue(args, flag) == "" {
+			if err := os.Setenv(etcdctlVariable(flag), value); err != nil {
+				return nil, err
+			}
+		}
+	}
+	args, err := addDefaultPorts(args)
+	if err != nil {
+		return nil, err
+	}
+	mc := &connect.Client{Timeout: etcdctlTimeout, Remedy: "start a member with limpet server, or name another address with --endpoints"}
+	found, err := installedMemberFlags(mc, args)
+	if len(args) == 0 || slices.ContainsFunc(args, func(a string) bool { return slices.Contains(wordsWithoutMember, a) }) {
+		err = nil
+	} else if err == nil {
+		err = mc.CheckListening(mc.Endpoints...)
+		if err == nil && len(found) == 0 {
+			err = connect.CheckPlain(mc.Endpoints, etcdctlHasTLSFlags(args))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if advice := connect.ProxyAdvice(mc.Endpoints); advice != "" {
+		// etcdctl ends the process after its timeout, so nothing can be added to its error.
+		time.AfterFunc(proxyNoteDelay, func() { fmt.Fprintf(os.Stderr, "note: %s\n", advice) })
+	}
+	for _, flag := range found { // etcdctl refuses a flag if its variable is set, even if that is empty
+		name, _, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")
+		if err := os.Unsetenv(etcdctlVariable(name)); err != nil {
+			return nil, err
+		}
+	}
+	return append(found, args...), nil
+}
+
+// etcdctlHasTLSFlags reports whether args or variables may make etcdctl use TLS for an endpoint without a scheme.
+func etcdctlHasTLSFlags(args []string) bool {
+	return slices.ContainsFunc([]string{"cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify"}, func(flag string) bool {
+		return etcdctlFlagValue(args, flag) != "" || slices.Contains(args, "--"+flag)
+	})
+}
+
+// addDefaultPorts returns args with the default port in endpoints that have none. It changes etcdctl's variable
+// in the same way.
+func addDefaultPorts(args []string) ([]string, error) {
+	tlsFlags := etcdctlHasTLSFlags(args)
+	complete := func(list string) string {
+		endpoints := strings.Split(list, ",")
+		for i, ep := range endpoints {
+			endpoints[i] = connect.WithDefaultPort(ep, tlsFlags)
+		}
+		return strings.Join(endpoints, ",")
+	}
+	args = slices.Clone(args)
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		if list, ok := strings.CutPrefix(args[i], "--endpoints="); ok {
+			args[i] = "--endpoints=" + complete(list)
+		} else if i > 0 && args[i-1] == "--endpoints" {
+			args[i] = complete(args[i])
+		}
+	}
+	if name := etcdctlVariable("endpoints"); os.Getenv(name) != "" {
+		return args, os.Setenv(name, complete(os.Getenv(name)))
+	}
+	return args, nil
+}
+
+// etcdctlCanParse reports whether etcdctl can parse args. The error names a flag that does not exist.
+func etcdctlCanParse(args []string) (bool, error) {
+	cmd, rest, err := etcdctlTree().Find(args)
+	if err != nil {
+		return false, nil
+	}
+	err = cmd.ParseFlags(rest)
+	var unknown *pflag.NotExistError
+	if !errors.As(err, &unknown) || unknown.GetSpecifiedShortnames() != "" {
+		return err == nil || errors.Is(err, pflag.ErrHelp), nil
+	}
+	var known []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
+	name := unknown.GetSpecifiedName()
+	return false, fmt.Errorf("there is no flag --%s; %s", name, cmdline.Hint("--", name, known, "limpet "+cmd.CommandPath()))
+}
+
+// etcdctlTree returns etcdctl's commands and flags, which are only used to parse command lines. Package ctlv3
+// exports neither its root command nor the global flags.
+func etcdctlTree() *cobra.Command {
+	root := &cobra.Command{Use: "etcdctl"}
+	global := root.PersistentFlags()
+	for _, name := range []string{"debug", "hex", "insecure-discovery", "insecure-skip-tls-verify", "insecure-transport"} {
+		global.Bool(name, false, "")
+	}
+	for _, name := range []string{
+		"auth-jwt-token", "cacert", "cert", "command-timeout", "dial-timeout", "discovery-srv-name", "endpoints", "keepalive-time",
+		"keepalive-timeout", "key", "max-recv-bytes", "max-request-bytes", "password", "user",
+	} {
+		global.String(name, "", "")
+	}
+	global.StringP("discovery-srv", "d", "", "")
+	global.StringP("write-out", "w", "", "")
+	root.AddCommand(
+		command.NewGetCommand(), command.NewPutCommand(), command.NewDelCommand(), command.NewTxnCommand(), command.NewCompactionCommand(),
+		command.NewAlarmCommand(), command.NewDefragCommand(), command.NewEndpointCommand(), command.NewMoveLeaderCommand(),
+		command.NewWatchCommand(), command.NewVersionCommand(), command.NewLeaseCommand(), command.NewMemberCommand(),
+		command.NewSnapshotCommand(), command.NewMakeMirrorCommand(), command.NewLockCommand(), command.NewElectCommand(),
+		command.NewAuthCommand(), command.NewUserCommand(), command.NewRoleCommand(), command.NewCheckCommand(),
+		command.NewCompletionCommand(), command.NewDowngradeCommand(), command.NewOptionsCommand(root),
+	)
+	return root
+}
+
+// installedMemberFlags returns the flags that args lack for the installed member. It sets mc.Endpoints to those
+// that etcdctl will use, unless etcdctl finds them by DNS. It uses flags and not variables, because commands
+// that etcdctl starts, as lock does, would inherit variables.
+func installedMemberFlags(mc *connect.Client, args []string) ([]string, error) {
+	mc.Endpoints = cmdline.SplitList(etcdctlFlagValue(args, "endpoints"))
+	if len(mc.Endpoints) > 0 || etcdctlFlagValue(args, "discovery-srv") != "" || slices.Contains(args, "-d") {
+		return nil, nil
+	}
+	m, err := connect.FindInstalledMember()
+	if err != nil {
+		return nil, err
+	}
+	if m == nil || m.Endpoint == "" {
+		mc.Endpoints = []string{"127.0.0.1:2379"}
+		return nil, nil
+	}
+	mc.Endpoints, mc.Remedy = []string{m.Endpoint}, m.Remedy()
+	flags := []string{"--endpoints=" + m.Endpoint}
+	if !connect.UsesTLS(m.Endpoint) || etcdctlFlagValue(args, "cacert")+etcdctlFlagValue(args, "cert")+etcdctlFlagValue(args, "insecure-skip-tls-verify") != "" {
+		return flags, nil
+	}
+	p, err := m.Credentials()
+	if err != nil {
+		return flags, err
+	}
+	for _, file := range []struct {
+		flag string
+		data []byte
+	}{{"cacert", p.CA}, {"cert", p.Cert}, {"key", p.Key}} {
+		if len(file.data) == 0 {
+			continue
+		}
+		path, err := memoryFile(file.data)
+		if err != nil {
+			return nil, err
+		}
+		flags = append(flags, "--"+file.flag+"="+path)
+	}
+	return flags, nil
+}
+
+func etcdctlVariable(flag string) string {
+	return "ETCDCTL_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// etcdctlFlagValue returns the value of one of etcdctl's flags, from args or from its variable. The values of a
+// repeated flag are joined by commas.
+func etcdctlFlagValue(args []string, flag string) string {
+	var values []string
+	for i, word := range args {
+		if word == "--" {
+			break
+		}
+		name, value, hasValue := strings.Cut(word, "=")
+		switch {
+		case name != "--"+flag:
+		case hasValue:
+			values = append(values, value)
+		case i+1 < len(args):
+			values = append(values, args[i+1])
+		}
+	}
+	if len(values) > 0 {
+		return strings.Join(values, ",")
+	}
+	return os.Getenv(etcdctlVariable(flag))
+}
+
+// memoryFile writes data into a file in memory, and returns its path. Only this process can read the file,
+// which is gone when the process ends.
+func memoryFile(data []byte) (path string, err error) {
+	fd, err := unix.MemfdCreate("limpet", unix.MFD_CLOEXEC)
+	if err != nil {
+		return "", fmt.Errorf("write a certificate for etcdctl: %w", err)
+	}
+	for len(data) > 0 {
+		n, err := unix.Write(fd, data)
+		if err != nil {
+			return "", errors.Join(fmt.Errorf("write a certificate for etcdctl: %w", err), unix.Close(fd))
+		}
+		data = data[n:]
+	}
+	return fmt.Sprintf("/proc/self/fd/%d", fd), nil
+}

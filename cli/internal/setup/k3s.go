@@ -1,0 +1,218 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+	"go.yaml.in/yaml/v3"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/k3s"
+	"limpet/cli/printer"
+	"limpet/safefile"
+)
+
+// K3sCommand returns limpet k3s-config.
+func K3sCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "k3s-config",
+		Usage: "make the settings with which k3s uses limpet, and for TLS its certificates",
+		Description: "Prints lines for /etc/rancher/k3s/config.yaml. With --out, it writes them to a file,\n" +
+			"such as /etc/rancher/k3s/config.yaml.d/limpet.yaml.\n\n" +
+			"For an endpoint with TLS, it always writes three files into the folder --certs, also\n" +
+			"without --out: limpet-ca.crt, limpet-client.crt and limpet-client.key. It writes none\n" +
+			"if --datastore-cafile, --datastore-certfile or --datastore-keyfile name other files.\n\n" +
+			"    limpet k3s-config --endpoint https://127.0.0.1:2379 --data-dir /var/lib/limpet\n" +
+			"    limpet k3s-config --endpoint unix:///run/limpet.sock\n\n" +
+			"--single-server turns off the leader elections, which cause most writes of an idle k3s.\n" +
+			"If --out is a file of the k3s on this machine, it also adds three variables to\n" +
+			"/etc/default/k3s (OpenRC: /etc/conf.d/k3s). Before you add a second server of k3s, run\n" +
+			"the command again without the flag, and restart k3s. Agents do not count.\n\n" +
+			"The command warns if k3s could not use the installed member with these settings, and if\n" +
+			"the k3s on this machine may be too old for a socket file.",
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "endpoint", Usage: "client URLs of members, http, https, unix or unixs; comma-separated", Value: "http://127.0.0.1:2379"},
+			connect.DataDirFlag(),
+			&cli.StringFlag{Name: "certs", Usage: "folder for limpet-ca.crt, limpet-client.crt and limpet-client.key", Value: "/etc/rancher/k3s"},
+			&cli.StringFlag{Name: "cn", Usage: "common name of the certificate; if authentication is enabled, this is the user", Value: "k3s"},
+			&cli.StringFlag{Name: "datastore-cafile", Usage: "authorities of the members' certificates"},
+			&cli.StringFlag{Name: "datastore-certfile", Usage: "client certificate of k3s"},
+			&cli.StringFlag{Name: "datastore-keyfile", Usage: "key of --datastore-certfile"},
+			&cli.BoolFlag{Name: "single-server", Usage: "k3s has only one server: turn off its leader elections"},
+			&cli.StringFlag{Name: "out", Usage: "write to this file instead of standard output"},
+			forceFlag(),
+		},
+		Action: func(c *cli.Context) error {
+			snippet, err := makeK3sDatastore(c)
+			if err != nil {
+				return err
+			}
+			if err := checkK3sVersion(c.Context, snippet.Endpoint); err != nil {
+				_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v\n", err)
+			}
+			if err := writeK3sConfig(c, snippet); err != nil {
+				return err
+			}
+			warnOfK3sSettings(c, snippet)
+			return nil
+		},
+	}
+}
+
+// writeK3sConfig prints or writes the settings. If they are for the k3s on this machine, it also makes the environment
+// of k3s agree with --single-server.
+func writeK3sConfig(c *cli.Context, snippet *k3sDatastore) error {
+	text, err := yaml.Marshal(snippet)
+	if err != nil {
+		return err
+	}
+	single, out, before := c.Bool("single-server"), c.String("out"), k3s.Installed()
+	if single {
+		warnings, err := snippet.settings().CheckSingleServer(c.Context)
+		if err != nil {
+			return err
+		}
+		printK3sProblems(c.App.ErrWriter, warnings)
+		text = append(text, k3s.SingleServerYAML()...)
+	}
+	if out != "" {
+		err = safefile.Write(out, text)
+	} else {
+		_, err = c.App.Writer.Write(text)
+	}
+	if err != nil {
+		return err
+	}
+	after := k3s.Installed()
+	if !after.HasFile(out) {
+		printK3sProblems(c.App.ErrWriter, k3s.LeaseAdvice(single))
+		return nil
+	}
+	if before.SingleServer() && !after.SingleServer() && !single {
+		_, _ = fmt.Fprintln(c.App.ErrWriter, "without --single-server, k3s has leader elections after its next restart")
+	}
+	warnings, err := k3s.SetLeaseVariables(single)
+	printK3sProblems(c.App.ErrWriter, append(warnings, after.ElectionWarnings(single)...))
+	return err
+}
+
+// k3sDatastore has the keys of k3s's configuration, which are the names of its flags.
+type k3sDatastore struct {
+	Endpoint string `yaml:"datastore-endpoint"`
+	CA       string `yaml:"datastore-cafile,omitempty"`
+	Cert     string `yaml:"datastore-certfile,omitempty"`
+	Key      string `yaml:"datastore-keyfile,omitempty"`
+}
+
+func (s *k3sDatastore) settings() k3s.Datastore {
+	return k3s.Datastore{Endpoint: s.Endpoint, CA: s.CA, Cert: s.Cert, Key: s.Key, ForLimpet: true}
+}
+
+// makeK3sDatastore returns the keys for k3s. If k3s needs certificates and no flag names them, it writes new
+// ones. It checks all flags before it writes anything.
+func makeK3sDatastore(c *cli.Context) (*k3sDatastore, error) {
+	endpoints := cmdline.SplitList(c.String("endpoint"))
+	if !c.IsSet("endpoint") {
+		m, err := connect.FindInstalledMember()
+		if err != nil {
+			return nil, err
+		}
+		if m != nil && m.Endpoint != "" {
+			endpoints = []string{m.Endpoint}
+		}
+	}
+	if len(endpoints) == 0 {
+		return nil, errors.New("--endpoint is empty; give a client URL such as https://127.0.0.1:2379")
+	}
+	secure, err := checkScheme(endpoints)
+	if err != nil {
+		return nil, err
+	}
+	if out := c.String("out"); out != "" {
+		if err := makeK3sFolder(out); err != nil {
+			return nil, err
+		}
+		if err := CheckWritable(out, c.Bool("force")); err != nil {
+			return nil, err
+		}
+	}
+	s := &k3sDatastore{Endpoint: strings.Join(endpoints, ","), CA: c.String("datastore-cafile"), Cert: c.String("datastore-certfile"), Key: c.String("datastore-keyfile")}
+	switch named := s.CA + s.Cert + s.Key; {
+	case (s.Cert == "") != (s.Key == ""):
+		return nil, errors.New("--datastore-certfile and --datastore-keyfile belong together; give both")
+	case named != "" && !secure:
+		return nil, fmt.Errorf("--endpoint %s does not use TLS, but there are flags for certificates; write https", s.Endpoint)
+	case named != "" || !secure:
+		return s, nil
+	}
+	return s, s.issueCertificates(c)
+}
+
+// makeK3sFolder creates the folder of a file in config.yaml.d, which neither k3s nor its installer creates.
+func makeK3sFolder(file string) error {
+	folder := filepath.Dir(file)
+	if filepath.Base(folder) != "config.yaml.d" {
+		return nil
+	}
+	return os.MkdirAll(folder, 0o755)
+}
+
+// checkScheme reports whether the endpoints use TLS. All must have the same scheme: k3s treats them like the
+// first one, and selects the driver by the scheme.
+func checkScheme(endpoints []string) (secure bool, err error) {
+	first, _, _ := strings.Cut(endpoints[0], "://")
+	for _, e := range endpoints {
+		scheme, rest, ok := strings.Cut(e, "://")
+		switch {
+		case !ok || rest == "":
+			return false, fmt.Errorf("--endpoint has %q, want a URL such as https://127.0.0.1:2379 or unix:///run/limpet.sock", e)
+		case scheme != "http" && scheme != "https" && scheme != "unix" && scheme != "unixs":
+			return false, fmt.Errorf("--endpoint has %q: k3s uses limpet over http, https, unix or unixs", e)
+		case scheme != first:
+			return false, fmt.Errorf("--endpoint has %q and %q: k3s needs the same scheme in all", e, endpoints[0])
+		}
+	}
+	return first == "https" || first == "unixs", nil
+}
+
+// issueCertificates writes a client's certificate and that of the authority for k3s.
+func (s *k3sDatastore) issueCertificates(c *cli.Context) error {
+	token, err := storedAuthority(c)
+	if err != nil {
+		return err
+	}
+	folder, err := filepath.Abs(c.String("certs"))
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(folder, 0o700); err != nil {
+		return err
+	}
+	prefix := filepath.Join(folder, "limpet-client")
+	s.CA, s.Cert, s.Key = filepath.Join(folder, "limpet-ca.crt"), prefix+".crt", prefix+".key"
+	if err := CheckWritable(s.CA, c.Bool("force")); err != nil {
+		return err
+	}
+	ca, err := token.CAPEM()
+	if err != nil {
+		return err
+	}
+	cert, key, err := token.IssueClient(c.String("cn"), nil)
+	if err != nil {
+		return err
+	}
+	if err := writeCertAndKey(prefix, cert, key, c.Bool("force")); err != nil {
+		return err
+	}
+	if err := writePublicFile(s.CA, ca); err != nil {
+		return err
+	}
+	_, _ = fmt.Fprintf(c.App.ErrWriter, "wrote limpet-ca.crt, limpet-client.crt and limpet-client.key to %s\n",
+		printer.Printable(folder))
+	return nil
+}

@@ -1,0 +1,66 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"regexp"
+	"strings"
+	"time"
+
+	"limpet/cli/internal/program"
+)
+
+// socketFileReleases has, for each minor version of k3s, the first release that is known to take a socket file
+// as datastore, the oldest first. k3s hands the endpoint to kine, which has a driver for unix:// since 0.14.13.
+// Later minor versions have it from the beginning.
+var socketFileReleases = []string{"v1.34.9", "v1.35.5", "v1.36.1"}
+
+// k3sVersionTimeout is how long k3s --version may take.
+const k3sVersionTimeout = 10 * time.Second
+
+// k3sVersionLine matches the first line of k3s --version: k3s version v1.36.1+k3s1 (HASH).
+var k3sVersionLine = regexp.MustCompile(`(?m)^k3s version (v\S+)`)
+
+// checkK3sVersion returns an error if the k3s on this machine may be too old for a datastore endpoint. It
+// returns nil if there is no k3s, or if its version is not known.
+func checkK3sVersion(ctx context.Context, endpoint string) error {
+	if !strings.HasPrefix(endpoint, "unix") {
+		return nil
+	}
+	version := k3sVersion(ctx)
+	if version == "" || supportsSocketFiles(version) {
+		return nil
+	}
+	return fmt.Errorf("k3s %s on this machine may not support %s: socket files need k3s %s or later; upgrade k3s, or use http://127.0.0.1:2379", version, endpoint, strings.Join(socketFileReleases, ", "))
+}
+
+// k3sVersion returns the version of the k3s on this machine, or "" if none was found.
+func k3sVersion(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, k3sVersionTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "k3s", "--version")
+	cmd.WaitDelay = time.Second // for processes that k3s has started
+	out, _ := cmd.Output()      // without output, the version is not known
+	found := k3sVersionLine.FindSubmatch(out)
+	if found == nil {
+		return ""
+	}
+	return string(found[1])
+}
+
+// supportsSocketFiles reports whether a version of k3s is known to take a socket file as datastore.
+func supportsSocketFiles(version string) bool {
+	for _, first := range socketFileReleases {
+		if minorVersion(first) == minorVersion(version) {
+			return !program.NewerVersion(first, version)
+		}
+	}
+	return program.NewerVersion(version, socketFileReleases[len(socketFileReleases)-1])
+}
+
+// minorVersion returns the first two numbers of a version.
+func minorVersion(version string) string {
+	parts := strings.SplitN(version, ".", 3)
+	return strings.Join(parts[:min(len(parts), 2)], ".")
+}
