@@ -16,7 +16,6 @@ import (
 
 	"limpet/api/console"
 	"limpet/api/ops"
-	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/printer"
 	"limpet/internal/localnet"
@@ -37,10 +36,6 @@ func consoleCommand() *cli.Command {
 }
 
 func runConsole(c *cli.Context) error {
-	output := c.String("output")
-	if output != "text" && output != "json" {
-		return cmdline.InvalidValue("output", output, "text or json")
-	}
 	dir, err := connect.DataDir(c)
 	if err != nil {
 		return err
@@ -53,7 +48,7 @@ func runConsole(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if output == "json" {
+	if c.String("output") == "json" {
 		return printer.JSON(c.App.Writer, way)
 	}
 	return way.print(c.App.Writer)

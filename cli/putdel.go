@@ -16,6 +16,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
 )
@@ -58,11 +59,8 @@ func runPut(c *cli.Context) error {
 		return err
 	}
 	rev := resp.Put().Header.Revision
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, map[string]int64{"revision": rev})
-	}
-	_, err = fmt.Fprintf(c.App.Writer, "wrote %s at revision %d\n", printer.Printable(args[0]), rev)
-	return err
+	return program.PrintResult(c, map[string]int64{"revision": rev},
+		"wrote %s at revision %d\n", printer.Printable(args[0]), rev)
 }
 
 // readValue refuses an empty input. That is what a script has if a command before it failed, or a variable is unset.
@@ -120,22 +118,15 @@ func runDel(c *cli.Context) error {
 		return err
 	}
 	deleted, rev := resp.Del().Deleted, resp.Del().Header.Revision
-	switch {
-	case c.String("output") == "json":
-		return printer.JSON(c.App.Writer, map[string]int64{"deleted": deleted, "revision": rev})
-	case deleted == 0:
-		_, err = fmt.Fprintln(c.App.Writer, "there is no such key; nothing was deleted")
-	default:
-		_, err = fmt.Fprintf(c.App.Writer, "deleted %s at revision %d\n", plural.Count(deleted, "key"), rev)
+	result := map[string]int64{"deleted": deleted, "revision": rev}
+	if deleted == 0 {
+		return program.PrintResult(c, result, "there is no such key; nothing was deleted\n")
 	}
-	return err
+	return program.PrintResult(c, result, "deleted %s at revision %d\n", plural.Count(deleted, "key"), rev)
 }
 
 // sendChange sends one change to the member that the flags name.
 func sendChange(c *cli.Context, op clientv3.Op) (resp clientv3.OpResponse, err error) {
-	if o := c.String("output"); o != "text" && o != "json" {
-		return resp, cmdline.InvalidValue("output", o, "text or json")
-	}
 	mc, err := connect.NewClient(c)
 	if err != nil {
 		return resp, err

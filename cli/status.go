@@ -54,9 +54,6 @@ func statusCommand() *cli.Command {
 }
 
 func showStatus(c *cli.Context) error {
-	if o := c.String("output"); o != "text" && o != "json" {
-		return cmdline.InvalidValue("output", o, "text or json")
-	}
 	mc, err := connect.NewClient(c)
 	if err != nil {
 		return err

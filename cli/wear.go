@@ -40,9 +40,6 @@ func wearCommand() *cli.Command {
 
 func runWear(c *cli.Context) error {
 	output, endurance := c.String("output"), c.Value("endurance").(int64)
-	if output != "text" && output != "json" {
-		return cmdline.InvalidValue("output", output, "text or json")
-	}
 	if endurance < minEndurance {
 		return cmdline.InvalidValue("endurance", fmt.Sprint(endurance), "at least 1GB, such as 32TB")
 	}

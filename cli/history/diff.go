@@ -56,9 +56,6 @@ func runDiff(c *cli.Context, h *historyClient, args []string) error {
 }
 
 func diffKeys(c *cli.Context, h *historyClient, args []string) (n int, err error) {
-	if o := c.String("output"); o != "text" && o != "json" {
-		return 0, cmdline.InvalidValue("output", o, "text or json")
-	}
 	keys := prefixRange("")
 	if len(args) > 2 {
 		keys = prefixRange(args[2])

@@ -12,7 +12,6 @@ import (
 	"github.com/urfave/cli/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"limpet/cli/cmdline"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
 	"limpet/kubeobject"
@@ -46,9 +45,6 @@ func GetCommand() *cli.Command {
 
 func runGet(c *cli.Context, h *historyClient, args []string) error {
 	output := c.String("output")
-	if output != "text" && output != "json" && output != "yaml" {
-		return cmdline.InvalidValue("output", output, "text, json or yaml")
-	}
 	if output == "yaml" && c.Bool("keys-only") {
 		return errors.New("--output yaml and --keys-only cannot be combined; give one")
 	}

@@ -45,9 +45,6 @@ func HistoryCommand() *cli.Command {
 }
 
 func runHistory(c *cli.Context, h *historyClient, args []string) error {
-	if o := c.String("output"); o != "text" && o != "json" {
-		return cmdline.InvalidValue("output", o, "text or json")
-	}
 	limit, prefix := int(c.Int64("limit")), c.Bool("prefix")
 	if limit < 0 || limit > keyhistory.MaxChanges {
 		return cmdline.InvalidValue("limit", strconv.Itoa(limit), fmt.Sprintf("a number up to %d, or 0 for all", keyhistory.MaxChanges))

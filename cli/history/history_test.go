@@ -146,11 +146,8 @@ func TestPrintRows(t *testing.T) {
 		"csv":   "n,t,v\n1,,\"a\nb\"\n2.5,ü,x'00ff'\n+Inf,\"x,y\",\n",
 	} {
 		var out bytes.Buffer
-		p, err := newRowPrinter(&out, output)
-		if err != nil {
-			t.Fatal(err)
-		}
-		err = p.columns([]string{"n", "t", "v"})
+		p := newRowPrinter(&out, output)
+		err := p.columns([]string{"n", "t", "v"})
 		for _, r := range rows {
 			if err == nil {
 				err = p.row(r)
@@ -162,9 +159,6 @@ func TestPrintRows(t *testing.T) {
 		if err != nil || out.String() != want {
 			t.Errorf("%s: got %q, %v, want %q", output, out.String(), err, want)
 		}
-	}
-	if _, err := newRowPrinter(nil, "xml"); err == nil {
-		t.Error("xml: got no error")
 	}
 	// The first rows of a long result are printed before its end.
 	var out bytes.Buffer

@@ -66,9 +66,6 @@ type reverter struct {
 }
 
 func runRevert(c *cli.Context, h *historyClient, args []string) error {
-	if o := c.String("output"); o != "text" && o != "json" {
-		return cmdline.InvalidValue("output", o, "text or json")
-	}
 	scope, err := parseScope(c, args)
 	if err != nil {
 		return cmdline.NewUsageError(err)

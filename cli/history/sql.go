@@ -116,19 +116,15 @@ const endGrace = time.Second
 
 // runQuery runs a query and prints its rows. After the timeout it returns even if SQLite is still busy with a
 // row, or if nobody reads the output. The process then ends, which releases the member's file.
-func runQuery(c *cli.Context, file, sql string) error {
+func runQuery(c *cli.Context, file, sql string) (err error) {
 	dir := ""
 	if file == "" {
-		var err error
 		if dir, err = connect.DataDir(c); err != nil {
 			return err
 		}
 	}
 	out := bufio.NewWriter(c.App.Writer)
-	p, err := newRowPrinter(out, c.String("output"))
-	if err != nil {
-		return err
-	}
+	p := newRowPrinter(out, c.String("output"))
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
 	done := make(chan error, 1)
@@ -165,16 +161,14 @@ type rowPrinter interface {
 	end() error
 }
 
-func newRowPrinter(w io.Writer, output string) (rowPrinter, error) {
+func newRowPrinter(w io.Writer, output string) rowPrinter {
 	switch output {
-	case "table":
-		return &tableRows{w: w}, nil
 	case "json":
-		return &jsonRows{w: w}, nil
+		return &jsonRows{w: w}
 	case "csv":
-		return &csvRows{w: csv.NewWriter(w)}, nil
+		return &csvRows{w: csv.NewWriter(w)}
 	}
-	return nil, cmdline.InvalidValue("output", output, "table, json or csv")
+	return &tableRows{w: w}
 }
 
 // sqlCell returns a value as text.

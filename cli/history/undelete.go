@@ -15,7 +15,6 @@ import (
 
 	"limpet/api/keyhistory"
 	"limpet/archive"
-	"limpet/cli/cmdline"
 	"limpet/cli/printer"
 	"limpet/sqlstore"
 )
@@ -56,9 +55,6 @@ type undeleteResult struct {
 }
 
 func runUndelete(c *cli.Context, h *historyClient, args []string) error {
-	if o := c.String("output"); o != "text" && o != "json" {
-		return cmdline.InvalidValue("output", o, "text or json")
-	}
 	key, rev, err := parseKeyAtRevision(args[0], c.String("rev"))
 	if err != nil {
 		return err

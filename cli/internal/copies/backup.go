@@ -14,6 +14,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
@@ -186,11 +187,8 @@ func endBackup(c *cli.Context) error {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the cluster has forgotten its public key, too. A member goes on "+
 			"encrypting its snapshots only with --backup-public-key %s\n", printer.Printable(b.PublicKey))
 	}
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, map[string]bool{"ended": true})
-	}
-	_, err = fmt.Fprintln(c.App.Writer, "the continuous backup has ended; its place keeps what it has")
-	return err
+	return program.PrintResult(c, map[string]bool{"ended": true},
+		"the continuous backup has ended; its place keeps what it has\n")
 }
 
 func printBackupKey(c *cli.Context) error {
@@ -198,13 +196,11 @@ func printBackupKey(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, map[string]string{"recovery_key": recovery, "public_key": public})
-	}
-	_, err = fmt.Fprintf(c.App.Writer, "# Keep this recovery key somewhere else than on this machine, such as in a password manager.\n"+
-		"# It is stored nowhere, and the backup cannot be read without it.\n%s\n"+
-		"# Then give all members this setting, with which encryption begins:\n# --backup-public-key %s\n", recovery, public)
-	return err
+	return program.PrintResult(c, map[string]string{"recovery_key": recovery, "public_key": public},
+		"# Keep this recovery key somewhere else than on this machine, such as in a password manager.\n"+
+			"# It is stored nowhere, and the backup cannot be read without it.\n%s\n"+
+			"# Then give all members this setting, with which encryption begins:\n# --backup-public-key %s\n",
+		recovery, public)
 }
 
 func sendBackupFiles(c *cli.Context) error {

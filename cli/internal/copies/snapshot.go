@@ -14,6 +14,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/snapshotcall"
@@ -242,11 +243,8 @@ func (member *sourceMember) save(c *cli.Context, mc *connect.Client, to backup.P
 	if err != nil {
 		return err
 	}
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, out)
-	}
-	_, err = fmt.Fprintf(c.App.Writer, "saved %s: revision %d, %s%s\n", out.Location, out.Revision, printer.SizeText(out.Kept), encryptedText(out.Contents))
-	return err
+	return program.PrintResult(c, out, "saved %s: revision %d, %s%s\n",
+		out.Location, out.Revision, printer.SizeText(out.Kept), encryptedText(out.Contents))
 }
 
 // storeSnapshot stores a snapshot in a bucket, or gives it its name in the folder where it already is.

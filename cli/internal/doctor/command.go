@@ -36,9 +36,6 @@ func Command(version string) *cli.Command {
 }
 
 func run(c *cli.Context, version string) error {
-	if o := c.String("output"); o != "text" && o != "json" {
-		return cmdline.InvalidValue("output", o, "text or json")
-	}
 	if timeout := c.Duration("timeout"); timeout <= 0 {
 		return cmdline.InvalidValue("timeout", timeout.String(), "a duration such as 5s")
 	}

@@ -74,6 +74,11 @@ func setDefaults(c *cli.Command) {
 		setDefaults(below)
 	}
 	c.OnUsageError = cmdline.OnUsageError
+	for _, f := range c.Flags {
+		if s, ok := f.(*cli.StringFlag); ok && s.Name == "output" {
+			s.Action = checkOutput
+		}
+	}
 	switch {
 	case c.SkipFlagParsing:
 	case len(c.Subcommands) > 0:

@@ -9,7 +9,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/cmdline"
 	"limpet/cli/printer"
 )
 
@@ -34,15 +33,11 @@ func versionCommand(version, etcdVersion string) *cli.Command {
 				_, err := fmt.Fprintln(c.App.Writer, answer)
 				return err
 			}
-			switch o := c.String("output"); o {
-			case "text":
-				return printVersions(c.App.Writer, version, etcdVersion)
-			case "json":
+			if c.String("output") == "json" {
 				all := versionJSON{version, Commit(), etcdVersion, runtime.Version(), runtime.GOOS, runtime.GOARCH}
 				return printer.JSON(c.App.Writer, all)
-			default:
-				return cmdline.InvalidValue("output", o, "text or json")
 			}
+			return printVersions(c.App.Writer, version, etcdVersion)
 		},
 	}
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/cmdline"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
 	"limpet/witness"
@@ -30,9 +29,6 @@ func witnessStatusCommand() *cli.Command {
 			printer.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			if o := c.String("output"); o != "text" && o != "json" {
-				return cmdline.InvalidValue("output", o, "text or json")
-			}
 			s, err := fetchWitnessStatus(c.String("address"))
 			if err != nil {
 				return err

@@ -1,0 +1,50 @@
+package program
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/printer"
+)
+
+// outputValues has the values of --output for the commands that take others than text and json.
+var outputValues = map[string][]string{"get": {"text", "json", "yaml"}, "sql": {"table", "json", "csv"}}
+
+// acceptsAnyOutput has the commands, with their subcommands, that printed text for an unknown --output in a release.
+// Scripts may rely on that, so these commands only warn. Add nothing here.
+var acceptsAnyOutput = []string{
+	"backup", "can-stop", "check", "export", "import", "member", "recover", "restore", "snapshot",
+}
+
+// checkOutput runs before each command that is given --output.
+func checkOutput(c *cli.Context, value string) error {
+	values := outputValues[c.Command.Name]
+	if values == nil {
+		values = []string{"text", "json"}
+	}
+	if slices.Contains(values, value) {
+		return nil
+	}
+	last := len(values) - 1
+	err := cmdline.InvalidValue("output", value, strings.Join(values[:last], ", ")+" or "+values[last])
+	accepts := func(name string) bool { return slices.Contains(acceptsAnyOutput, name) }
+	isIgnored := c.String("newer-than") != "" // by limpet version
+	if !isIgnored && !slices.ContainsFunc(strings.Fields(cmdline.CommandPath(c)), accepts) {
+		return err
+	}
+	_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: %v; printing text\n", err)
+	return nil
+}
+
+// PrintResult prints result as JSON if --output says so, and else the formatted text.
+func PrintResult(c *cli.Context, result any, format string, args ...any) error {
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, result)
+	}
+	_, err := fmt.Fprintf(c.App.Writer, format, args...)
+	return err
+}
