@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
@@ -35,15 +34,11 @@ func putCommand() *cli.Command {
 			"    limpet put config/region eu\n" +
 			"    limpet put config/logo <logo.png",
 		Flags:  append([]cli.Flag{printer.OutputFlag()}, connect.ClientFlags(10*time.Second)...),
-		Action: runPut,
+		Action: program.WithArguments(1, 2, runPut),
 	}
 }
 
-func runPut(c *cli.Context) error {
-	args, err := cmdline.Arguments(c, 1, 2)
-	if err != nil {
-		return err
-	}
+func runPut(c *cli.Context, args []string) error {
 	if args[0] == "" {
 		return errors.New("KEY is empty; give a key")
 	}
@@ -95,15 +90,11 @@ func delCommand() *cli.Command {
 			&cli.BoolFlag{Name: "force", Usage: "allow an empty prefix, which deletes all keys"},
 			printer.OutputFlag(),
 		}, connect.ClientFlags(10*time.Second)...),
-		Action: runDel,
+		Action: program.WithArguments(1, 1, runDel),
 	}
 }
 
-func runDel(c *cli.Context) error {
-	args, err := cmdline.Arguments(c, 1, 1)
-	if err != nil {
-		return err
-	}
+func runDel(c *cli.Context, args []string) error {
 	op := clientv3.OpDelete(args[0])
 	switch {
 	case args[0] == "" && !c.Bool("prefix"):

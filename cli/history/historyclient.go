@@ -21,6 +21,7 @@ import (
 	"limpet/api/keyhistory"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
 )
 
 // historyClient reads old states and changes from members, and from their backup.
@@ -50,11 +51,7 @@ func historyFlags(flags ...cli.Flag) []cli.Flag {
 // client.
 func historySubcommand(cmd *cli.Command, minArgs, maxArgs int, do func(*cli.Context, *historyClient, []string) error) *cli.Command {
 	cmd.OnUsageError = cmdline.OnUsageError
-	cmd.Action = func(c *cli.Context) error {
-		args, err := cmdline.Arguments(c, minArgs, maxArgs)
-		if err != nil {
-			return err
-		}
+	cmd.Action = program.WithArguments(minArgs, maxArgs, func(c *cli.Context, args []string) error {
 		h := &historyClient{local: c.Bool("local"), loginTokens: map[string]string{}, flags: c}
 		if h.Client, h.noClient = connect.NewClient(c); h.noClient != nil {
 			if !h.onlyBackup() {
@@ -62,7 +59,7 @@ func historySubcommand(cmd *cli.Command, minArgs, maxArgs int, do func(*cli.Cont
 			}
 			h.Client = &connect.Client{Endpoints: []string{""}} // the member's files may be lost
 		}
-		err = do(c, h, args)
+		err := do(c, h, args)
 		if h.backup != nil {
 			h.backup.place.Close()
 		}
@@ -70,7 +67,7 @@ func historySubcommand(cmd *cli.Command, minArgs, maxArgs int, do func(*cli.Cont
 			_ = h.etcd.Close()
 		}
 		return err
-	}
+	})
 	return cmd
 }
 

@@ -21,6 +21,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/server"
@@ -53,11 +54,7 @@ func SQLCommand() *cli.Command {
 		},
 		OnUsageError: cmdline.OnUsageError,
 	}
-	cmd.Action = func(c *cli.Context) error {
-		args, err := cmdline.Arguments(c, 1, 1)
-		if err != nil {
-			return err
-		}
+	cmd.Action = program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
 		if c.String("file") != "" && c.IsSet("data-dir") {
 			return errors.New("--file and --data-dir cannot be combined; give one")
 		}
@@ -70,7 +67,7 @@ func SQLCommand() *cli.Command {
 		return withUnpacked(c, c.String("file"), func(file string) error {
 			return withSQLTempDir(c, func() error { return runQuery(c, file, args[0]) })
 		})
-	}
+	})
 	cmd.Action = cmdline.CancelOnSignal(cmd.Action)
 	return cmd
 }

@@ -15,6 +15,7 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/program"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
@@ -37,7 +38,7 @@ func BackupCommand() *cli.Command {
 			Description: "The command compares the hash of each object, and restores the newest moment into a\n" +
 				"temporary file. Of an encrypted backup without its recovery key, it checks the hashes\n" +
 				"only. It exits with 1 if something is damaged or missing.",
-			Flags: append(backupPlaceFlags(), recoveryKeyFlag(), cmdline.TempFlag()), Action: verifyBackup,
+			Flags: append(backupPlaceFlags(), recoverykey.Flag(), cmdline.TempFlag()), Action: verifyBackup,
 		},
 		&cli.Command{
 			Name: "key", Usage: "make the keys for an encrypted backup",
@@ -204,7 +205,7 @@ func printBackupKey(c *cli.Context) error {
 }
 
 func sendBackupFiles(c *cli.Context) error {
-	cfg, err := installedConfig()
+	cfg, err := backupplace.InstalledConfig()
 	if err != nil {
 		return err
 	}

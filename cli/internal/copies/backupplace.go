@@ -10,7 +10,6 @@ import (
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
-	"limpet/server"
 )
 
 // backupPlaceFlags returns the flags of commands that read a continuous backup.
@@ -22,16 +21,11 @@ func backupPlaceFlags() []cli.Flag {
 	}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()})
 }
 
-func recoveryKeyFlag() cli.Flag { return recoverykey.Flag() }
-
 // readRecoveryKeys returns nil if none was given.
 func readRecoveryKeys(c *cli.Context) (archive.RecoveryKeys, error) {
 	keys, err := recoverykey.Read(c)
 	return archive.RecoveryKeys(keys), err
 }
-
-// installedConfig returns the settings of the installed member, or the defaults.
-func installedConfig() (server.Config, error) { return backupplace.InstalledConfig() }
 
 // withLines calls do with the lines of a place, at least one. If cluster is not empty, it selects one;
 // with a dot at its end, the newest history of that cluster.

@@ -75,7 +75,7 @@ func checkedConfig(c *cli.Context) (server.Config, error) {
 	if err != nil {
 		return server.Config{}, err
 	}
-	if m, _ := connect.FindInstalledMember(); m != nil && isSameFolder(m.Config.DataDir, dir) {
+	if m, _ := connect.FindInstalledMember(); m != nil && isSameFile(m.Config.DataDir, dir) {
 		return m.Config, nil
 	}
 	cfg, err := serverflags.ReadVariables()
@@ -83,7 +83,7 @@ func checkedConfig(c *cli.Context) (server.Config, error) {
 	return cfg, err
 }
 
-func isSameFolder(a, b string) bool {
+func isSameFile(a, b string) bool {
 	infoA, errA := os.Stat(a)
 	infoB, errB := os.Stat(b)
 	return errA == nil && errB == nil && os.SameFile(infoA, infoB)

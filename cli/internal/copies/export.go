@@ -19,6 +19,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -59,7 +60,7 @@ func ExportCommand() *cli.Command {
 			&cli.StringFlag{Name: "out", Usage: "file for the keys as JSON, one per line, instead of --to; - for standard output"},
 			&cli.StringFlag{Name: "format", Usage: "etcd-snapshot: write a snapshot for etcd into FILE"},
 			&cli.StringFlag{Name: "snapshot", Usage: "with --format: read this snapshot of limpet, a file or s3://bucket/folder/NAME, instead of a running member"},
-			recoveryKeyFlag(),
+			recoverykey.Flag(),
 			&cli.StringFlag{Name: "temp-dir", Usage: "with --format: folder for a temporary copy of the database (default: that of FILE)"},
 			&cli.BoolFlag{Name: "force", Usage: "write even if the target has keys with the prefix, or if the file exists"},
 		}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()}),

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -17,9 +16,9 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
-	"limpet/internal/plural"
 	"limpet/migrate"
 )
 
@@ -104,15 +103,6 @@ func checkSnapshotFile(c *cli.Context, args []string) (string, error) {
 	return file, nil
 }
 
-func isSameFile(a, b string) bool {
-	one, err := os.Stat(a)
-	if err != nil {
-		return false
-	}
-	other, err := os.Stat(b)
-	return err == nil && os.SameFile(one, other)
-}
-
 func exportFromSnapshot(c *cli.Context, from, spool, file string) (err error) {
 	snapshot := &foundSnapshot{file: from, title: from}
 	if backup.IsURL(from) {
@@ -155,34 +145,8 @@ func writeEtcdSnapshot(c *cli.Context, database string, contents *backup.Content
 	if err := draft.Keep(file, c.Bool("force")); err != nil {
 		return err
 	}
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, exportResult{file, made})
-	}
-	return printEtcdSnapshot(c.App.Writer, file, made)
-}
-
-func printEtcdSnapshot(w io.Writer, file string, s *migrate.EtcdSnapshot) error {
-	compacted := "never compacted"
-	if s.Compacted >= 0 {
-		compacted = fmt.Sprintf("compacted at %d", s.Compacted)
-	}
-	_, _ = fmt.Fprintf(w, "%s is a snapshot for etcd, %s: %s, %s of keys, revision %d, %s\n",
-		file, printer.SizeText(s.Bytes), plural.Count(s.Keys, "key"), plural.Count(s.Rows, "version"), s.Revision,
-		compacted)
-	_, _ = fmt.Fprintf(w, "%s, %s, %s; authentication is %s\n",
-		plural.Count(s.Leases, "lease"), plural.Count(s.Users, "user"), plural.Count(s.Roles, "role"),
-		enabledText(s.Auth))
-	for _, n := range s.Notes {
-		_, _ = fmt.Fprintf(w, "note: %s\n", n)
-	}
-	_, err := fmt.Fprintf(w, "both sides were compared and are the same: SHA-256 %s\n"+
-		"To make a data directory for etcd, run: etcdutl snapshot restore %s --data-dir DIR\n", s.Hash, file)
-	return err
-}
-
-func enabledText(enabled bool) string {
-	if enabled {
-		return "enabled"
-	}
-	return "not enabled"
+	return program.PrintResult(c, exportResult{file, made}, "%s is a snapshot for etcd, %s: %s"+
+		"both sides were compared and are the same: SHA-256 %s\n"+
+		"To make a data directory for etcd, run: etcdutl snapshot restore %[1]s --data-dir DIR\n",
+		file, printer.SizeText(made.Bytes), summaryText(made.Summary), made.Hash)
 }

@@ -16,7 +16,6 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
-	"limpet/cli/internal/logging"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/plural"
@@ -168,9 +167,11 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 	}
 	done()
 	if !report.DryRun {
-		made, err := createMember(c, version, folder.database())
+		restoring := restoringOf(c, folder.database())
+		restoring.IsBuilt = true
+		made, err := makeMember(c, newMemberConfig(c, version), restoring, "error")
 		if err != nil {
-			return err
+			return fmt.Errorf("make a member from the imported data: %w", err)
 		}
 		report.DataDir, report.ClusterID, report.MemberID, report.MemberRevision = dir, made.ClusterID, made.MemberID, made.Revision
 		report.RevisionNotes, report.RevisionWarnings = made.Notes, made.Warnings
@@ -186,40 +187,11 @@ func newMemberConfig(c *cli.Context, version string) server.Config {
 	return cfg
 }
 
-func createMember(c *cli.Context, version, database string) (server.Restored, error) {
-	log, err := logging.Open("error", "text", "stderr")
-	if err != nil {
-		return server.Restored{}, err
-	}
-	defer log.Close()
-	restoring := restoringOf(c, database)
-	restoring.IsBuilt = true
-	progress := printer.NewProgressLine("copying")
-	restoring.Progress = progress.Update
-	made, err := server.Restore(c.Context, newMemberConfig(c, version), restoring, log.Logger)
-	progress.Clear()
-	if err != nil {
-		return made, fmt.Errorf("make a member from the imported data: %w", err)
-	}
-	return made, nil
-}
-
 func printImport(w io.Writer, r importReport, output string) error {
 	if output == "json" {
 		return printer.JSON(w, r)
 	}
-	compacted := "never compacted"
-	if r.Compacted >= 0 {
-		compacted = fmt.Sprintf("compacted at %d", r.Compacted)
-	}
-	_, _ = fmt.Fprintf(w, "%s: %s, %s of keys, revision %d, %s\n",
-		r.Source, plural.Count(r.Keys, "key"), plural.Count(r.Rows, "version"), r.Revision, compacted)
-	_, _ = fmt.Fprintf(w, "%s, %s, %s; authentication is %s\n",
-		plural.Count(r.Leases, "lease"), plural.Count(r.Users, "user"), plural.Count(r.Roles, "role"),
-		enabledText(r.Auth))
-	for _, n := range r.Notes {
-		_, _ = fmt.Fprintf(w, "note: %s\n", n)
-	}
+	_, _ = fmt.Fprintf(w, "%s: %s", r.Source, summaryText(r.Summary))
 	if r.DryRun {
 		_, err := fmt.Fprintln(w, "nothing was written (--dry-run)")
 		return err
@@ -231,6 +203,25 @@ func printImport(w io.Writer, r importReport, output string) error {
 		_, err = io.WriteString(w, restartClientsText)
 	}
 	return err
+}
+
+// summaryText returns the lines that describe imported or exported data.
+func summaryText(s *migrate.Summary) string {
+	compacted, auth := "never compacted", "not enabled"
+	if s.Compacted >= 0 {
+		compacted = fmt.Sprintf("compacted at %d", s.Compacted)
+	}
+	if s.Auth {
+		auth = "enabled"
+	}
+	text := fmt.Sprintf("%s, %s of keys, revision %d, %s\n",
+		plural.Count(s.Keys, "key"), plural.Count(s.Rows, "version"), s.Revision, compacted)
+	text += fmt.Sprintf("%s, %s, %s; authentication is %s\n",
+		plural.Count(s.Leases, "lease"), plural.Count(s.Users, "user"), plural.Count(s.Roles, "role"), auth)
+	for _, note := range s.Notes {
+		text += "note: " + note + "\n"
+	}
+	return text
 }
 
 // fetchSnapshot downloads a snapshot of a running etcd into folder, and opens it.

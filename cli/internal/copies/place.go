@@ -22,7 +22,7 @@ func openSnapshotPlace(c *cli.Context, place string) (backup.Place, error) {
 	if !backup.IsBucket(place) {
 		return backup.Dir{Path: place}, backup.CheckPlace(place, backup.S3{})
 	}
-	cfg, err := installedConfig()
+	cfg, err := backupplace.InstalledConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func openBucketOfFlags(c *cli.Context) (backup.Place, error) {
 		}
 		return openSnapshotPlace(c, bucket)
 	}
-	cfg, err := installedConfig()
+	cfg, err := backupplace.InstalledConfig()
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"limpet/cli/connect"
+	"limpet/cli/internal/backupplace"
 	"limpet/internal/testbed/sim"
 )
 
@@ -68,7 +69,7 @@ func TestCommandsUseTheStoreOfTheMember(t *testing.T) {
 		"snapshot-dir: s3://boards/kitchen?endpoint=" + own.url,
 	} {
 		connect.InstalledConfigFile = writeFile(t, "config.yaml", keys+settings)
-		cfg, err := installedConfig()
+		cfg, err := backupplace.InstalledConfig()
 		if err != nil || cfg.Snapshots.S3.Endpoint != own.url {
 			t.Fatalf("%s: the member has the endpoint %s, %v", settings, cfg.Snapshots.S3.Endpoint, err)
 		}

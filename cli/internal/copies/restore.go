@@ -14,7 +14,7 @@ import (
 	"limpet/archive"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
-	"limpet/cli/internal/logging"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
@@ -59,7 +59,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 			&cli.StringFlag{Name: "at", Usage: "restore this `TIME`, such as '2006-01-02 15:04 CET', 15:04 or 10m"},
 			&cli.Int64Flag{Name: "revision", Usage: "restore this revision", DefaultText: "the newest"},
 			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; without --data-dir, only these"},
-			recoveryKeyFlag(),
+			recoverykey.Flag(),
 			&cli.StringFlag{Name: "config-file", TakesFile: true, Usage: "also restore the member's settings into this `FILE`, and its keys and included files"},
 			&cli.StringFlag{Name: "owner", Usage: "with --config-file: the `USER` who gets the data, the token and the keys"},
 			&cli.StringFlag{Name: "member", Usage: "`NAME` of the member whose settings and files are restored (default: the one of this machine, else the one that has changed its settings last)"},
@@ -195,11 +195,6 @@ func (r *backupRestore) checkTime(line *archive.Line) error {
 // restoreMember makes the member last, so that the command can be repeated after any failure.
 func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	c := r.c
-	log, err := logging.Open("warn", "text", "stderr")
-	if err != nil {
-		return err
-	}
-	defer log.Close()
 	folder, err := openImportFolder(r.cfg.DataDir, c.String("temp-dir"), "")
 	if err != nil {
 		return err
@@ -225,14 +220,11 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	}
 	restoring := restoringOf(c, folder.database())
 	restoring.IsBuilt = true
-	progress = printer.NewProgressLine("copying")
-	defer progress.Clear()
-	restoring.Progress = progress.Update
 	if r.old != nil {
 		restoring.AutoTLSSecret = r.old.AutoTLSSecret
 	}
 	restoring.Earlier.Backups = append(restoring.Earlier.Backups, line.Place())
-	restored, err := server.Restore(c.Context, r.cfg, restoring, log.Logger)
+	restored, err := makeMember(c, r.cfg, restoring, "warn")
 	if r.config != nil {
 		restored.OldBackup = nil // the configuration file has what the operator wants
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -15,6 +16,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/program"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/snapshotcall"
@@ -65,11 +67,7 @@ func saveCommand() *cli.Command {
 			"    limpet snapshot save --data-dir /var/lib/limpet --endpoints https://board1:2379\n" +
 			"    limpet snapshot save --dir 's3://boards/kitchen?endpoint=s3.example.org'",
 		Flags: append(append(flags, serverflags.S3Flags()...), printer.OutputFlag()),
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Arguments(c, 0, 1)
-			if err != nil {
-				return err
-			}
+		Action: program.WithArguments(0, 1, func(c *cli.Context, args []string) error {
 			mc, err := connect.NewClient(c)
 			if err != nil {
 				return err
@@ -105,7 +103,7 @@ func saveCommand() *cli.Command {
 				return err
 			}
 			return saveSnapshot(c, mc, to, "")
-		},
+		}),
 	}
 }
 
@@ -282,14 +280,11 @@ func snapshotStatusCommand() *cli.Command {
 			"in the folder or bucket that the flags name. The command fails if the snapshot is\n" +
 			"damaged. Without its recovery key, it checks only the hash of an encrypted snapshot.\n" +
 			"FILE may be a location that limpet snapshot list prints, also in a bucket.\n\n" + latestRule,
-		Flags: append(append([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoveryKeyFlag()}, serverflags.S3Flags()...), printer.OutputFlag()),
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Arguments(c, 1, 1)
-			if err != nil {
-				return err
-			}
+		Flags: slices.Concat([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoverykey.Flag()},
+			serverflags.S3Flags(), []cli.Flag{printer.OutputFlag()}),
+		Action: program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
 			return showSnapshot(c, args[0])
-		},
+		}),
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/backupplace"
 	"limpet/internal/encryption"
 	"limpet/internal/snapshotcall"
 )
@@ -46,7 +47,7 @@ func keyForSave(c *cli.Context, membersKey string, to backup.Place, folder strin
 	if !key.Given() {
 		return key, err
 	}
-	installed, _ := installedConfig() // without a data directory, the snapshot is encrypted
+	installed, _ := backupplace.InstalledConfig() // without a data directory, the snapshot is encrypted
 	dataDir := cmp.Or(c.String("data-dir"), installed.DataDir)
 	_, inFolder := to.(backup.Dir)
 	fileStays := to == nil && backup.IsOnSameDisk(folder, dataDir)

@@ -14,6 +14,8 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/logging"
+	"limpet/cli/internal/program"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/server"
@@ -25,7 +27,7 @@ func restoreFlags() []cli.Flag {
 	def := server.DefaultConfig()
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: "data-dir", Usage: "folder of the new member, which must be empty or not exist; required", EnvVars: serverflags.EnvVars("data-dir")},
-		dirFlag(), cmdline.TempFlag(), recoveryKeyFlag(),
+		dirFlag(), cmdline.TempFlag(), recoverykey.Flag(),
 		&cli.StringFlag{Name: "name", Usage: "name of the member", Value: def.Name, EnvVars: serverflags.EnvVars("name")},
 		&cli.StringFlag{Name: "wal-dir", Usage: "folder for the raft log, the same as for limpet server", EnvVars: serverflags.EnvVars("wal-dir")},
 		&cli.StringFlag{Name: "initial-cluster", Usage: "all members that are restored from this snapshot, as name=url (default: only this one)", EnvVars: serverflags.EnvVars("initial-cluster")},
@@ -54,16 +56,7 @@ func restoreCommand(version string) *cli.Command {
 			"    limpet snapshot restore --data-dir /var/lib/limpet backup.db\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet --dir /mnt/usb latest",
 		Flags: restoreFlags(),
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Arguments(c, 1, 1)
-			if err != nil {
-				return err
-			}
-			log, err := logging.Open("warn", "text", "stderr")
-			if err != nil {
-				return err
-			}
-			defer log.Close()
+		Action: program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
 			cfg := restoreConfig(c, version)
 			if cfg.DataDir == "" {
 				return errors.New("limpet snapshot restore needs --data-dir, the folder of the new member")
@@ -74,10 +67,8 @@ func restoreCommand(version string) *cli.Command {
 				}
 				restoring := restoringOf(c, d.Path)
 				searchSnapshotPlaces(c, restoring.Earlier, args[0], title, contents.Revision)
-				progress := printer.NewProgressLine("copying")
-				restoring.Tail, restoring.Progress = d.Tail, progress.Update
-				out, err := server.Restore(c.Context, cfg, restoring, log.Logger)
-				progress.Clear()
+				restoring.Tail = d.Tail
+				out, err := makeMember(c, cfg, restoring, "warn")
 				if err != nil {
 					return err
 				}
@@ -86,7 +77,7 @@ func restoreCommand(version string) *cli.Command {
 				}
 				return printRestored(c.App.Writer, cfg, out)
 			})
-		},
+		}),
 	}
 }
 
@@ -116,6 +107,20 @@ func restoreConfig(c *cli.Context, version string) server.Config {
 	cfg.InitialCluster, cfg.InitialClusterToken = c.String("initial-cluster"), c.String("initial-cluster-token")
 	cfg.AdvertisePeerURLs = cmdline.SplitList(c.String("initial-advertise-peer-urls"))
 	return cfg
+}
+
+// makeMember makes the data directory of a new cluster from a database. It shows the progress, and logs from logLevel
+// on.
+func makeMember(c *cli.Context, cfg server.Config, r server.Restoring, logLevel string) (server.Restored, error) {
+	log, err := logging.Open(logLevel, "text", "stderr")
+	if err != nil {
+		return server.Restored{}, err
+	}
+	defer log.Close()
+	progress := printer.NewProgressLine("copying")
+	defer progress.Clear()
+	r.Progress = progress.Update
+	return server.Restore(c.Context, cfg, r, log.Logger)
 }
 
 // printRestored prints the result, and what to do next.

@@ -181,3 +181,14 @@ func Confirm(w io.Writer, question string) bool {
 	line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
 	return strings.TrimSpace(line) == "yes"
 }
+
+// WithArguments returns an action that calls do if the command has minArgs to maxArgs arguments.
+func WithArguments(minArgs, maxArgs int, do func(c *cli.Context, args []string) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		args, err := cmdline.Arguments(c, minArgs, maxArgs)
+		if err != nil {
+			return err
+		}
+		return do(c, args)
+	}
+}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/cmdline"
+	"limpet/cli/internal/program"
 	"limpet/safefile"
 )
 
@@ -35,7 +35,7 @@ func configCommand() *cli.Command {
 			ArgsUsage:   "FLAG",
 			Description: "The command fails if the file does not have the flag. The witness uses the default then.",
 			Flags:       []cli.Flag{file},
-			Action:      getConfig,
+			Action:      program.WithArguments(1, 1, getConfig),
 		}},
 	}
 }
@@ -66,11 +66,7 @@ func setConfig(c *cli.Context) error {
 	return safefile.WriteFor(file, []byte(strings.Join(stored, "\n")+"\n"), 0o644, nil)
 }
 
-func getConfig(c *cli.Context) error {
-	args, err := cmdline.Arguments(c, 1, 1)
-	if err != nil {
-		return err
-	}
+func getConfig(c *cli.Context, args []string) error {
 	stored, err := readSettings(c.String("file"))
 	if err != nil {
 		return err
