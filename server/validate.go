@@ -16,9 +16,9 @@ import (
 	"limpet/backup"
 	"limpet/certs"
 	"limpet/cluster"
+	"limpet/internal/autocompact"
 	"limpet/internal/localnet"
 	"limpet/server/clientport"
-	"limpet/server/internal/autocompact"
 )
 
 const (
