@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 )
@@ -35,16 +36,17 @@ func TestChosenDefaults(t *testing.T) {
 		if c.old {
 			setIdentity(t, cfg.DataDir, datadir.Identity{Format: 1, MemberID: "a"})
 		}
-		start := cfg.inspect()
-		if got := start.makesToken(); got != c.mints {
+		start := settings.Inspect(cfg)
+		if got := start.MakesToken(); got != c.mints {
 			t.Errorf("%s: makesToken is %v, want %v", c.what, got, c.mints)
 		}
-		start.Token, start.tokens = tokenA, datadir.NewTokens(parseToken(t, tokenA))
-		listen, advertise := start.peerURLs()
-		if !slices.Equal(listen, c.listen) || !slices.Equal(advertise, c.advertise) || start.memberName() != c.name {
-			t.Errorf("%s: with a token, the member %s listens on %v and advertises %v; want %s, %v and %v", c.what, start.memberName(), listen, advertise, c.name, c.listen, c.advertise)
+		start.Token, start.Tokens = tokenA, datadir.NewTokens(parseToken(t, tokenA))
+		listen, advertise := start.PeerURLs()
+		if !slices.Equal(listen, c.listen) || !slices.Equal(advertise, c.advertise) || start.MemberName() != c.name {
+			t.Errorf("%s: with a token, the member %s listens on %v and advertises %v; want %s, %v and %v", c.what,
+				start.MemberName(), listen, advertise, c.name, c.listen, c.advertise)
 		}
-		if got := start.peersAreLocal(); got != slices.Equal(listen, local) {
+		if got := start.PeersAreLocal(); got != slices.Equal(listen, local) {
 			t.Errorf("%s: peersAreLocal is %v", c.what, got)
 		}
 	}

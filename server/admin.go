@@ -67,7 +67,7 @@ func (a *adminServer) serve(dir string) {
 		return
 	}
 	rotate, finish := a.local.RotateToken, a.local.FinishRotation
-	if a.cfg.tokens == nil {
+	if a.cfg.Tokens == nil {
 		noToken := func(context.Context) error {
 			return errors.New("this member has no token, which could be replaced")
 		}

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 	"weak"
+
+	"limpet/internal/settings"
 )
 
 // A member that is far behind must never have two key indexes that exceed its memory for keys.
@@ -25,7 +27,7 @@ func testAdoptionWithoutRoomForTwoIndexes(t *testing.T) {
 	members := startAll(t, cfgs...)
 	i := slices.IndexFunc(members, func(m *member) bool { return !m.node.Leading() })
 	other := members[(i+1)%3]
-	for n := 0; other.store.Stats().KeyBytes < cfgs[i].plan().Keys*6/10; n++ {
+	for n := 0; other.store.Stats().KeyBytes < settings.Inspect(cfgs[i]).Plan().Keys*6/10; n++ {
 		other.put(fmt.Sprint(n, strings.Repeat("k", 100_000)), "v")
 	}
 	if err := members[i].store.WaitApplied(t.Context(), other.store.Applied()); err != nil {

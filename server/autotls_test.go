@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 )
 
@@ -65,11 +66,12 @@ func testAutoTLSWithoutToken(t *testing.T) {
 		m.stop()
 	}
 	changeFile(t, file, zeroed)
-	if err := cfg.inspect().readAutoTLSSecret(); err != nil {
+	if err := settings.Inspect(cfg).ReadAutoTLSSecret(); err != nil {
 		t.Errorf("a damaged secret with a good copy: %v", err)
 	}
 	changeFile(t, file+".copy", zeroed)
-	if err := cfg.inspect().readAutoTLSSecret(); err == nil || !strings.Contains(err.Error(), file+" is damaged: remove it") {
+	if err := settings.Inspect(cfg).ReadAutoTLSSecret(); err == nil ||
+		!strings.Contains(err.Error(), file+" is damaged: remove it") {
 		t.Errorf("a damaged secret: got %v, want an error that names the file", err)
 	}
 	if _, err := StoredAuthority(sim.TempDir(t)); err == nil || errors.Is(err, os.ErrNotExist) {

@@ -2,13 +2,8 @@ package server
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -19,67 +14,9 @@ import (
 	"limpet/internal/wait"
 )
 
-// Backup has the settings of the continuous backup. A bucket has the endpoint and the keys of Snapshots.S3.
-type Backup struct {
-	Place      string        // a folder or s3://bucket/folder; empty: there is no backup
-	Interval   time.Duration // a change is shipped within this time
-	Generation time.Duration // how often all data is shipped again
-	Retention  int           // number of generations to keep
-	PublicKey  string        // empty: no encryption
-	Include    []string      // files and folders that limpet backup send-files hands over
-}
-
-const (
-	minBackupInterval   = 100 * time.Millisecond
-	minBackupGeneration = time.Second
-)
-
-// checkBackups checks the settings of snapshots and of the continuous backup, which share those of S3.
-func (c *Config) checkBackups() error {
-	snapshots := c.Snapshots
-	hasOthers := len(c.Join) > 0 || c.Discover || c.BootstrapExpect > 1 || strings.Contains(c.InitialCluster, ",")
-	mayUseClusterBackup := c.Backup.Place == "" && hasOthers
-	if (backup.IsBucket(c.Backup.Place) || mayUseClusterBackup) && !snapshots.S3.Given() {
-		snapshots.S3 = backup.S3{Folder: snapshots.S3.Folder} // the keys are for the backup alone
-	}
-	if err := c.Backup.check(c.Snapshots.S3); err != nil {
-		return err
-	}
-	return snapshots.check()
-}
-
-func (b Backup) check(keys backup.S3) error {
-	if _, err := archive.ParsePublicKey(b.PublicKey); err != nil {
-		return err
-	}
-	switch {
-	case b.Place == "" && len(b.Include) > 0:
-		return errors.New("--backup-include needs --backup; it does not apply to snapshots")
-	case b.Place == "":
-		return nil
-	case b.Interval < minBackupInterval:
-		return fmt.Errorf("--backup-interval is %v, want %v or more", b.Interval, minBackupInterval)
-	case b.Generation < minBackupGeneration:
-		return fmt.Errorf("--backup-generation is %v, want %v or more", b.Generation, minBackupGeneration)
-	case b.Retention < 1:
-		return fmt.Errorf("--backup-retention is %d, want 1 or more generations", b.Retention)
-	case len(b.Include) > 0 && b.PublicKey == "":
-		return archive.ErrFilesNeedKey
-	}
-	for _, path := range b.Include {
-		if !filepath.IsAbs(path) {
-			return fmt.Errorf("--backup-include has %q, want paths that begin with /", path)
-		}
-	}
-	if err := backup.CheckPlace(b.Place, keys); err != nil {
-		return fmt.Errorf("--backup: %w", err)
-	}
-	return nil
-}
-
 // journalBytes returns the size of the store's journal at the start. Without --backup, it keeps nothing until the
 // member uses the settings of its cluster.
-func (b Backup) journalBytes() int64 {
+func journalBytes(b Backup) int64 {
 	if b.Place == "" {
 		return 1
 	}
@@ -154,7 +91,7 @@ func (b *continuousBackup) startShipper(ctx context.Context, o Backup, ready <-c
 	shipper := archive.NewShipper(archive.Config{
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
 		FullPlace: fullPlace, FromCluster: b.cfg.Backup.Place == "", NeedsKey: needsKey,
-		IsNew: !b.cfg.identity.InCluster(), OnList: checkDisk, OnDataDisk: onDataDisk.Load,
+		IsNew: !b.cfg.Identity.InCluster(), OnList: checkDisk, OnDataDisk: onDataDisk.Load,
 		Store: b.store, Member: b.self, Cluster: b.clusterID, Leading: b.node.Leading,
 		Alone:   func() bool { return len(b.node.Membership().Boards()) == 1 },
 		CatchUp: b.node.ReadIndex, Others: b.others, Settings: b.settings(o), Logger: b.log.Logger,

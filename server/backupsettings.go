@@ -3,43 +3,22 @@ package server
 import (
 	"maps"
 	"os"
-	"strconv"
-	"strings"
 
 	"limpet/archive"
 	"limpet/cluster"
+	"limpet/internal/settings"
 	"limpet/server/datadir"
 )
 
-// Given has the settings of a member as an operator has written them. The backup carries them.
-type Given struct {
-	Flags map[string]string // by their names; without secrets, and with absolute paths
-	Files []string          // the keys and certificates that Flags name
-}
-
 // BoardID returns an ID of this machine that stays the same with a new card; it is empty if there is none.
-func BoardID() string { return boardID("/sys") }
+func BoardID() string { return settings.BoardID("/sys") }
 
 // ClusterBackupFlags returns the flags, by their names, for the backup that a cluster remembers.
 func ClusterBackupFlags(r *cluster.Report) map[string]string {
 	if r.Backup == nil {
 		return nil
 	}
-	return backupOfRecord(r.Backup).flags()
-}
-
-// flags returns the flags that differ from their defaults.
-func (b Backup) flags() map[string]string {
-	all := func(b Backup) map[string]string {
-		return map[string]string{
-			"backup": b.Place, "backup-public-key": b.PublicKey, "backup-include": strings.Join(b.Include, ","),
-			"backup-interval": b.Interval.String(), "backup-generation": b.Generation.String(),
-			"backup-retention": strconv.Itoa(b.Retention),
-		}
-	}
-	flags, defaults := all(b), all(DefaultConfig().Backup)
-	maps.DeleteFunc(flags, func(name, value string) bool { return value == defaults[name] })
-	return flags
+	return settings.BackupFlags(settings.BackupOfRecord(r.Backup))
 }
 
 // settings returns the function with which the shipper of o reads the settings of this member. o may have
@@ -48,11 +27,11 @@ func (b *continuousBackup) settings(o Backup) func() archive.Settings {
 	flags := map[string]string{}
 	maps.Copy(flags, b.cfg.Given.Flags)
 	if b.cfg.Backup.Place == "" {
-		maps.Copy(flags, o.flags())
+		maps.Copy(flags, settings.BackupFlags(o))
 	}
 	fixed := archive.Settings{
-		Name: b.cfg.memberName(), Board: BoardID(), Flags: flags,
-		HasToken: b.cfg.keyring != nil, S3SecretKey: b.cfg.Snapshots.S3.SecretKey,
+		Name: b.cfg.MemberName(), Board: BoardID(), Flags: flags,
+		HasToken: b.cfg.Keyring != nil, S3SecretKey: b.cfg.Snapshots.S3.SecretKey,
 	}
 	if !fixed.HasToken {
 		if secret, err := datadir.ReadAutoTLSSecret(b.cfg.DataDir); err == nil {
@@ -64,7 +43,7 @@ func (b *continuousBackup) settings(o Backup) func() archive.Settings {
 	return func() archive.Settings {
 		now := fixed
 		if now.HasToken {
-			now.Token = b.cfg.keyring.InUse().Reveal()
+			now.Token = b.cfg.Keyring.InUse().Reveal()
 		}
 		if o.PublicKey == "" {
 			return now

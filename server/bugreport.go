@@ -24,12 +24,6 @@ const (
 	bugReportTimeout = 10 * time.Second
 )
 
-// Secrets returns the secrets among the settings, to be removed from texts.
-func (c *Config) Secrets() []string {
-	s3 := c.Snapshots.S3
-	return []string{c.Token, c.RecoveryKey, s3.AccessKey, s3.SecretKey, s3.SessionToken, c.NotifyURL}
-}
-
 // bugReportPart returns what this member adds to a bug report. It also works while the member waits for its cluster.
 func (e *environment) bugReportPart(ctx context.Context, local *cluster.Local) bugreport.Part {
 	r, redactor := local.Report(ctx), bugreport.Redactor(e.cfg.Secrets())

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"limpet/certs/certtest"
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 	"limpet/trust"
@@ -287,10 +288,10 @@ func TestIssuerFollowsAddresses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := &certIssuer{ring: ring, names: []string{"board.local", "10.1.1.1"}}
+	i := &settings.CertIssuer{Ring: ring, Names: []string{"board.local", "10.1.1.1"}}
 	at := func(ip string) *tls.Certificate {
 		t.Helper()
-		pair, err := i.certificate(&net.TCPAddr{IP: net.ParseIP(ip)})
+		pair, err := i.Certificate(&net.TCPAddr{IP: net.ParseIP(ip)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -308,7 +309,7 @@ func TestIssuerFollowsAddresses(t *testing.T) {
 	if at("192.0.2.7") == first {
 		t.Error("no new certificate was made for a new address")
 	}
-	if pair, err := i.certificate(&net.UnixAddr{Name: "x", Net: "unix"}); pair == nil || err != nil {
+	if pair, err := i.Certificate(&net.UnixAddr{Name: "x", Net: "unix"}); pair == nil || err != nil {
 		t.Errorf("on a socket file: got %v, %v, want a certificate", pair, err)
 	}
 	// During a rotation, clients that trust only one of the two authorities accept the certificate.
@@ -400,29 +401,6 @@ func testNoticeForPlainClients(t *testing.T) {
 	for _, want := range []string{"without TLS beyond this machine", cfg.ListenClientURLs[0]} {
 		if n := m.local.Report(t.Context()).Notices; len(n) != 1 || !strings.Contains(n[0].Text, want) {
 			t.Errorf("on all addresses: got %v, want a notice with %q", n, want)
-		}
-	}
-}
-
-// TestServerNames checks that the certificate of --auto-tls names this machine and the hosts in the client URLs, and no
-// wildcard addresses.
-func TestServerNames(t *testing.T) {
-	cfg := DefaultConfig()
-	cfg.ListenClientURLs = []string{"https://0.0.0.0:1", "https://[::]:1", "https://10.0.0.1:2", "unixs:///run/x.sock"}
-	cfg.AdvertiseClientURLs = []string{"https://board.local:1"}
-	got := cfg.serverNames()
-	host, _ := os.Hostname()
-	short, _, _ := strings.Cut(host, ".")
-	for _, want := range []string{
-		"localhost", "127.0.0.1", "::1", "10.0.0.1", "board.local", "x.sock", host, short + ".local",
-	} {
-		if !slices.Contains(got, want) {
-			t.Errorf("%s is missing in %v", want, got)
-		}
-	}
-	for _, not := range []string{"0.0.0.0", "::", "", "/run/x.sock"} {
-		if slices.Contains(got, not) {
-			t.Errorf("got %q in %v, want it left out", not, got)
 		}
 	}
 }

@@ -15,7 +15,7 @@ var refusalMessages = map[string]string{
 
 // newBudget returns the memory for clients. It counts and logs what they lose for lack of it.
 func (e *environment) newBudget() *memory.Budget {
-	b := memory.NewBudget(e.cfg.plan())
+	b := memory.NewBudget(e.cfg.Plan())
 	b.HasFixedAnswers = e.cfg.AnswerBytes > 0
 	count := e.metrics.WatchBudget(b)
 	logged := new(peer.Notices)
@@ -32,7 +32,7 @@ func (e *environment) newBudget() *memory.Budget {
 // spareKeyBytes returns how much of this member's memory for keys is not in use. It is rounded down, so that
 // the limits of clients rarely change.
 func (r *replica) spareKeyBytes() int64 {
-	planned := r.cfg.plan().Keys
+	planned := r.cfg.Plan().Keys
 	spare := planned - r.keyMemory.Usage().Bytes
 	return spare - spare%(planned/32)
 }

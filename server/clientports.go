@@ -13,6 +13,7 @@ import (
 
 	"limpet/api/ops"
 	"limpet/cluster"
+	"limpet/internal/settings"
 	"limpet/peer"
 	"limpet/server/clientport"
 	"limpet/wire"
@@ -40,7 +41,7 @@ type clientPorts struct {
 func openClientPorts(env *environment) (_ *clientPorts, err error) {
 	p := &clientPorts{environment: env}
 	protocols := http2First
-	if p.cfg.GRPCServer == grpcClassic && len(p.cfg.ListenClientHTTPURLs) == 0 {
+	if p.cfg.GRPCServer == settings.GRPCClassic && len(p.cfg.ListenClientHTTPURLs) == 0 {
 		protocols = http1First // grpc-go cannot pass on requests that are not gRPC
 	}
 	if p.grpcPort, err = p.open("listen-client-urls", p.cfg.ListenClientURLs, protocols); err != nil {
@@ -62,7 +63,7 @@ func openClientPorts(env *environment) (_ *clientPorts, err error) {
 }
 
 func (p *clientPorts) open(flag string, urls, protocols []string) (*clientport.Port, error) {
-	listeners, err := p.cfg.listenAll(flag, urls)
+	listeners, err := p.cfg.ListenAll(flag, urls)
 	if err != nil {
 		return nil, err
 	}
@@ -70,8 +71,8 @@ func (p *clientPorts) open(flag string, urls, protocols []string) (*clientport.P
 		Received: &p.metrics.Traffic.Received, Sent: &p.metrics.Traffic.Sent,
 		OnRejected: p.onRejected, AckTimeout: p.cfg.KeepaliveTimeout, Memory: p.budget,
 	}
-	if p.cfg.clientCerts != nil {
-		cfg.TLS = p.cfg.clientCerts.ServerWith(protocols...)
+	if p.cfg.ClientCerts != nil {
+		cfg.TLS = p.cfg.ClientCerts.ServerWith(protocols...)
 	}
 	port := clientport.Open(listeners, cfg)
 	p.life.callAt(stepClosePorts, port.Close)
@@ -100,7 +101,7 @@ func (p *clientPorts) closeUntrustedClients() {
 	if p.cfg.ClientTLS.Cert != "" || p.cfg.ClientTLS.TrustedCA != "" {
 		return // the certificates of clients do not come from the token
 	}
-	pools := []*x509.CertPool{p.cfg.keyring.CAs(), p.cfg.keyring.BrowserCAs()}
+	pools := []*x509.CertPool{p.cfg.Keyring.CAs(), p.cfg.Keyring.BrowserCAs()}
 	trusted := func(c *x509.Certificate) bool {
 		return slices.ContainsFunc(pools, func(roots *x509.CertPool) bool {
 			_, err := c.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
@@ -118,17 +119,17 @@ func (p *clientPorts) serve(local *cluster.Local, built *builtServices) {
 	if p.metricsPort != nil {
 		_ = p.metricsPort.GRPC.Close() // refuses gRPC
 		probes := untilBuilt(early, built, func(s *services) http.Handler { return s.probes })
-		p.serveHTTP(p.metricsPort.HTTP, p.cfg.refuseOtherSites(probes))
+		p.serveHTTP(p.metricsPort.HTTP, refuseOtherSites(p.cfg, probes))
 	}
 	if p.console.port != nil {
 		p.serveHTTPWithin(p.console.budget, p.console.port.HTTP, p.console.handler(built))
 	}
 	pages := untilBuilt(early, built, func(s *services) http.Handler { return s.pages })
-	p.serveHTTP(p.httpPort.HTTP, p.cfg.guardClientHTTP(pages, built))
+	p.serveHTTP(p.httpPort.HTTP, guardClientHTTP(p.cfg, pages, built))
 	if p.httpPort != p.grpcPort {
 		_ = p.httpPort.GRPC.Close() // each port refuses the protocol of the other
 		_ = p.grpcPort.HTTP.Close()
-	} else if p.cfg.clientCerts != nil {
+	} else if p.cfg.ClientCerts != nil {
 		p.serveEarlyHTTP2()
 	}
 }

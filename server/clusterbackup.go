@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"limpet/archive"
-	"limpet/backup"
+	"limpet/internal/settings"
 	"limpet/internal/wait"
 	"limpet/txn"
 )
@@ -22,32 +22,11 @@ import (
 // rememberRetry is the pause after the cluster has not taken the settings of the backup.
 const rememberRetry = time.Second
 
-// record returns the settings as the cluster remembers them.
-func (b Backup) record(keys backup.S3) *txn.Backup {
-	r := &txn.Backup{
-		Place: backup.FullPlace(b.Place, keys), PublicKey: b.PublicKey, Retention: b.Retention,
-		IntervalMs: b.Interval.Milliseconds(), GenerationMs: b.Generation.Milliseconds(),
-	}
-	if len(b.Include) > 0 {
-		r.Include = b.Include
-	}
-	return r
-}
-
-// backupOfRecord is the inverse of Backup.record.
-func backupOfRecord(r *txn.Backup) Backup {
-	return Backup{
-		Place: r.Place, PublicKey: r.PublicKey, Include: r.Include, Retention: r.Retention,
-		Interval:   time.Duration(r.IntervalMs) * time.Millisecond,
-		Generation: time.Duration(r.GenerationMs) * time.Millisecond,
-	}
-}
-
 // reportSettings makes the cluster remember this member's settings, until ctx ends. It replaces other settings only
 // once after the start, so that members with different ones do not take turns. It never drops the key of a place.
 // It calls tried after each attempt.
 func (b *continuousBackup) reportSettings(ctx context.Context, tried func()) {
-	own := b.cfg.Backup.record(b.cfg.Snapshots.S3)
+	own := settings.RecordOfBackup(b.cfg.Backup, b.cfg.Snapshots.S3)
 	for mayReplace := true; ctx.Err() == nil; {
 		known := b.node.Membership().Backup
 		dropsKey := known != nil && known.Place == own.Place && known.PublicKey != "" && own.PublicKey == ""
@@ -85,15 +64,15 @@ func (b *continuousBackup) followCluster(ctx context.Context) {
 }
 
 // shipForCluster starts to ship with the settings of the cluster, which may be nil. stop waits for the end.
-func (b *continuousBackup) shipForCluster(ctx context.Context, settings *txn.Backup) (stop func()) {
-	if settings == nil {
+func (b *continuousBackup) shipForCluster(ctx context.Context, remembered *txn.Backup) (stop func()) {
+	if remembered == nil {
 		b.log.Info("the continuous backup was ended")
 		b.running.Store(nil)
 		return func() {}
 	}
 	b.log.Info("this member has no --backup, and uses the settings of its cluster; limpet backup end ends that",
-		"place", settings.Place)
-	o := backupOfRecord(settings)
+		"place", remembered.Place)
+	o := settings.BackupOfRecord(remembered)
 	o.PublicKey = cmp.Or(b.cfg.Backup.PublicKey, o.PublicKey) // a member with a key ships nothing in clear
 	stop, err := b.startShipper(ctx, o, b.life.serving)
 	if err == nil {
@@ -103,8 +82,8 @@ func (b *continuousBackup) shipForCluster(ctx context.Context, settings *txn.Bac
 	since := time.Now()
 	b.running.Store(&runningBackup{state: func() archive.State {
 		return archive.State{
-			Place: settings.Place, FullPlace: settings.Place, FromCluster: true, Error: err.Error(),
-			IntervalMs: settings.IntervalMs, GenerationMs: settings.GenerationMs,
+			Place: remembered.Place, FullPlace: remembered.Place, FromCluster: true, Error: err.Error(),
+			IntervalMs: remembered.IntervalMs, GenerationMs: remembered.GenerationMs,
 			LagMs: max(time.Since(since).Milliseconds(), 1), Isolated: true,
 		}
 	}})

@@ -11,6 +11,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
@@ -36,13 +37,14 @@ func testClusterRemembersItsBackup(t *testing.T) {
 	}
 	place, cfgs := sim.TempDir(t), threeFounders(t)
 	own := &cfgs[0].Backup
-	own.Place, own.PublicKey, own.Interval, own.Retention = place, public, minBackupInterval, 30
+	own.Place, own.PublicKey, own.Interval, own.Retention = place, public, settings.MinBackupInterval, 30
 	members := startAll(t, cfgs...)
 	awaitShipped(t, members, members[0].put("a", "1"))
 	others := members[1:]
 	for _, m := range others {
 		testtime.Until(t, "the settings of the cluster", func() bool { return m.backup.state().FromCluster })
-		if got := backupOfRecord(m.node.Membership().Backup); got.Retention != 30 || m.backupPublicKey() != public {
+		if got := settings.BackupOfRecord(m.node.Membership().Backup); got.Retention != 30 ||
+			m.backupPublicKey() != public {
 			t.Errorf("%s has the settings %+v, want %+v", m.cfg.Name, got, *own)
 		}
 	}
@@ -103,18 +105,6 @@ func testSoleMemberWithoutTheSetting(t *testing.T) {
 	}
 }
 
-func TestKeysForTheBucketOfTheCluster(t *testing.T) {
-	cfg := DefaultConfig()
-	cfg.Snapshots.S3.AccessKey, cfg.Snapshots.S3.SecretKey = "board", "secret"
-	if err := cfg.checkBackups(); err == nil {
-		t.Error("a sole member takes keys without a bucket")
-	}
-	cfg.Join = []string{"board1"}
-	if err := cfg.checkBackups(); err != nil {
-		t.Errorf("a member that joins: %v", err)
-	}
-}
-
 func TestOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
 	simulate(t, testOwnKeyEncryptsTheBackupOfTheCluster)
 }
@@ -126,7 +116,7 @@ func testOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
 	}
 	cfgs := threeFounders(t)
 	with := &cfgs[0]
-	with.Backup.Place, with.Backup.Interval = sim.TempDir(t), minBackupInterval
+	with.Backup.Place, with.Backup.Interval = sim.TempDir(t), settings.MinBackupInterval
 	cfgs[1].Backup.PublicKey, cfgs[2].Backup.PublicKey = public, public
 	members := startAll(t, cfgs...)
 	others := members[1:]
@@ -159,7 +149,7 @@ func testMemberWithoutTheKeyShipsNothingInClear(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := newConfig(t)
-	cfg.Backup.Place, cfg.Backup.Interval, cfg.Backup.PublicKey = sim.TempDir(t), minBackupInterval, public
+	cfg.Backup.Place, cfg.Backup.Interval, cfg.Backup.PublicKey = sim.TempDir(t), settings.MinBackupInterval, public
 	m := start(t, cfg)
 	awaitShipped(t, []*member{m}, m.put("a", "1"))
 	testtime.Until(t, "the cluster to remember", func() bool { return m.node.Membership().Backup != nil })

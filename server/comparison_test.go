@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/settings"
 	"limpet/scrub"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
@@ -126,7 +127,7 @@ func TestNoSpaceForARebuild(t *testing.T) { simulate(t, testNoSpaceForARebuild) 
 func testNoSpaceForARebuild(t *testing.T) {
 	var logged strings.Builder
 	cfg := newConfig(t)
-	cfg.spaceOf = func(string) (fileutil.Space, error) {
+	settings.HooksOf(&cfg).SpaceOf = func(string) (fileutil.Space, error) {
 		return fileutil.Space{Total: 1 << 30, Free: 22 << 20}, nil // 2 MiB more than must stay free
 	}
 	m := start(t, cfg)

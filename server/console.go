@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -18,27 +17,10 @@ import (
 	"limpet/backup"
 	"limpet/cluster"
 	"limpet/internal/crosssite"
+	"limpet/internal/settings"
 	"limpet/server/clientport"
 	"limpet/trust"
 )
-
-// checkConsole returns an error if a name for the console could never match, or its address is invalid.
-func (c *Config) checkConsole() error {
-	for _, name := range c.UIHosts {
-		if strings.ContainsAny(name, "/*") {
-			return fmt.Errorf("--ui-hosts has %q, want names such as board1.example, without a scheme and without *", name)
-		}
-	}
-	switch text := c.consoleURL(); {
-	case text == "":
-		return nil
-	case !c.UI:
-		return errors.New("--ui-address and --ui=false are both given; give one")
-	case !strings.HasPrefix(text, "http") || checkURL(text, toListen) != nil:
-		return fmt.Errorf("--ui-address is %q, want a port such as :2384, or an IP address with a port", c.UIAddress)
-	}
-	return nil
-}
 
 // newConsole returns nil if the console is off.
 func (s *services) newConsole() *console.Console {
@@ -49,13 +31,13 @@ func (s *services) newConsole() *console.Console {
 		API: s.api, Node: s.node, Store: s.store, Hub: s.hub, Metrics: s.metrics, Wear: s.wear,
 		Report: s.local.Report, Name: func() string { return s.local.Hello().Name },
 		AskCurves: s.askCurves,
-		Snapshots: backup.Dir{Path: s.cfg.snapshotDir()},
-		Hosts:     s.cfg.consoleHosts(), Writable: s.cfg.UIWritable, Logger: s.log.Logger,
+		Snapshots: settings.SnapshotDir(&s.cfg.Config),
+		Hosts:     consoleHosts(s.cfg), Writable: s.cfg.UIWritable, Logger: s.log.Logger,
 	}
 	if schedule, _ := backup.ParseSchedule(s.cfg.Snapshots.Schedule); schedule != nil { // Config.Validate returns the error
 		cfg.SnapshotSchedule = s.cfg.Snapshots.Schedule
 	}
-	own := strings.Fields(s.cfg.consoleURL())
+	own := strings.Fields(settings.ConsoleURL(&s.cfg.Config))
 	for _, text := range slices.Concat(s.cfg.ListenClientURLs, s.cfg.ListenClientHTTPURLs, own) {
 		if u, err := url.Parse(text); err == nil && !clientport.IsSocket(u) && (u.Hostname() == "" || net.ParseIP(u.Hostname()).IsUnspecified()) {
 			cfg.OpenPorts = append(cfg.OpenPorts, u.Port())
@@ -84,7 +66,7 @@ func (s *services) askCurves(ctx context.Context, member uint64) ([]byte, error)
 
 // consoleHosts returns the names of this member that no stranger controls: those that an operator has given, and the
 // hostname, also in the domains that are reserved for local networks.
-func (c *Config) consoleHosts() []string {
+func consoleHosts(c *settings.Start) []string {
 	hosts := slices.Concat(c.UIHosts, c.HostWhitelist, crosssite.MachineNames())
 	for _, text := range c.AdvertiseClientURLs {
 		if u, err := url.Parse(text); err == nil {

@@ -14,6 +14,7 @@ import (
 	"limpet/api/ops"
 	"limpet/certs"
 	"limpet/internal/memory"
+	"limpet/internal/settings"
 	"limpet/server/clientport"
 )
 
@@ -27,21 +28,13 @@ type consolePort struct {
 	err    error  // why it is not open
 	port   *clientport.Port
 	budget *memory.Budget
-	issuer *certIssuer // nil unless the member makes the certificate
-}
-
-// consoleURL returns --ui-address as a URL; empty if it is not given.
-func (c *Config) consoleURL() string {
-	if c.UIAddress == "" || strings.Contains(c.UIAddress, "://") {
-		return strings.TrimSuffix(c.UIAddress, "/")
-	}
-	return "https://" + c.UIAddress
+	issuer *settings.CertIssuer // nil unless the member makes the certificate
 }
 
 // openConsolePort opens the console's own port. If that fails, the member runs without it: its clients matter more.
 func (p *clientPorts) openConsolePort() {
 	c := &p.console
-	if c.url = p.cfg.consoleURL(); c.url == "" {
+	if c.url = settings.ConsoleURL(&p.cfg.Config); c.url == "" {
 		return
 	}
 	c.budget = memory.NewBudget(memory.Plan{Connections: consolePortBytes, Requests: consolePortBytes})
@@ -67,7 +60,7 @@ func (c *consolePort) listen(e *environment) error {
 		cfg.TLS = guard.ServerWith("http/1.1")
 		urls = append(urls, "http://"+address) // for browsers that get the address without https
 	}
-	listeners, err := e.cfg.listenAll("ui-address", urls)
+	listeners, err := e.cfg.ListenAll("ui-address", urls)
 	if err != nil {
 		return err
 	}
@@ -77,13 +70,13 @@ func (c *consolePort) listen(e *environment) error {
 
 // certConfig returns the certificate of --cert-file, or else one for browsers. It asks browsers for none of theirs.
 func (c *consolePort) certConfig(e *environment) certs.Config {
-	limits, _ := e.cfg.tlsLimits() // Config.check returns the error
+	limits, _ := settings.TLSLimits(&e.cfg.Config) // Config.check returns the error
 	cfg := certs.Config{Limits: limits, Logger: e.log.Logger}
 	cfg.Files.Cert, cfg.Files.Key = e.cfg.ClientTLS.Cert, e.cfg.ClientTLS.Key
 	if cfg.Files.Cert == "" {
-		names := append(e.cfg.serverNames(), e.cfg.UIHosts...)
-		c.issuer = &certIssuer{ring: e.cfg.authority, names: names, browser: true}
-		cfg.Issued = func(local net.Addr, _ bool) (*tls.Certificate, error) { return c.issuer.certificate(local) }
+		names := append(settings.ServerNames(&e.cfg.Config), e.cfg.UIHosts...)
+		c.issuer = &settings.CertIssuer{Ring: e.cfg.Authority, Names: names, Browser: true}
+		cfg.Issued = func(local net.Addr, _ bool) (*tls.Certificate, error) { return c.issuer.Certificate(local) }
 	}
 	return cfg
 }
@@ -139,7 +132,7 @@ func (a *adminServer) newConsoleAccess() (*ConsoleAccess, error) {
 		access.ClientURLs = a.cfg.ListenClientURLs
 	}
 	if own.issuer != nil {
-		cert, err := own.issuer.certificate(nil)
+		cert, err := own.issuer.Certificate(nil)
 		if err != nil {
 			return nil, err
 		}

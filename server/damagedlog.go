@@ -32,7 +32,7 @@ func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough
 				return struct{}{}, refusal
 			}
 			if tries == 0 {
-				p.cfg.Doing.setStage(stage, nil)
+				setStage(p.cfg.Doing, stage, nil)
 				p.log.Warn(stage, "if-none-comes-back", refusal)
 			}
 			if !wait.Sleep(ctx.Done(), askBoardsEvery) {

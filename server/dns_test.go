@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"limpet/internal/settings"
 	"limpet/server/servertest"
 )
 
@@ -42,7 +43,7 @@ func TestDiscoverySRV(t *testing.T) {
 	var members [3]*member
 	var wg sync.WaitGroup
 	for i, cfg := range cfgs {
-		cfg.resolver = dns
+		settings.HooksOf(&cfg).Resolver = dns
 		// Owner: this call.
 		wg.Go(func() { members[i] = start(t, cfg) })
 	}
@@ -52,7 +53,7 @@ func TestDiscoverySRV(t *testing.T) {
 		m.wantValue("a", "1")
 	}
 	members[2].stop()
-	cfgs[2].resolver = servertest.Zone{}.Resolver(t)
+	settings.HooksOf(&cfgs[2]).Resolver = servertest.Zone{}.Resolver(t)
 	start(t, cfgs[2]).wantValue("a", "1")
 }
 
@@ -76,7 +77,7 @@ func TestDiscoverySRVRefuses(t *testing.T) {
 			[]string{fmt.Sprintf("bootstrap at https://localhost:%d from DNS for etcd-server-ssl has scheme mismatch with expected peer %s", port, cfg.AdvertisePeerURLs[0])},
 		},
 	} {
-		cfg.resolver = c.zone.Resolver(t)
+		settings.HooksOf(&cfg).Resolver = c.zone.Resolver(t)
 		_, err := Start(t.Context(), cfg, slog.New(slog.DiscardHandler))
 		if err == nil {
 			t.Fatalf("%s: the member has started, want an error", c.name)

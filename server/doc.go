@@ -11,6 +11,8 @@
 // The first three answer long before the services exist, and find them in builtServices. Each part tells the
 // lifecycle how it is closed; stopStep has the order, and its reasons.
 //
-// Config is what an operator says. startConfig adds what a start finds out in the data directory and in
-// the DNS.
+// The settings and the tools for a stopped member are aliases here. These commands show their fields and methods:
+//
+//	go doc limpet/internal/settings Config
+//	go doc limpet/server/internal/offline Restoring
 package server

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/testtime"
@@ -21,7 +22,7 @@ func TestErase(t *testing.T) { simulate(t, testErase) }
 
 func testErase(t *testing.T) {
 	cfg := newConfig(t)
-	cfg.WALDir, cfg.spaceOf = sim.TempDir(t), fileutil.SpaceOf
+	cfg.WALDir, settings.HooksOf(&cfg).SpaceOf = sim.TempDir(t), fileutil.SpaceOf
 	m := start(t, cfg)
 	m.put("k", "v")
 	testtime.Until(t, "the reserve of disk space", func() bool {

@@ -10,13 +10,8 @@ import (
 
 	"limpet/api"
 	"limpet/backup"
+	"limpet/internal/settings"
 	"limpet/migrate"
-)
-
-// Values of --snapshot-format.
-const (
-	limpetFormat = "limpet"
-	etcdFormat   = "etcd"
 )
 
 // etcdGrowth is how many times larger than limpet's a database of etcd may be: its pages may be half empty.
@@ -27,7 +22,7 @@ const etcdGrowth = 2
 // etcd's format cannot be written as a stream, so the function uses two temporary files in the data directory. One
 // conversion runs at a time, which limits the memory. A client that reads slowly does not delay the others.
 func (r *replica) newEtcdImage() func(context.Context, func(int64) error, io.Writer) error {
-	if r.cfg.Snapshots.Format != etcdFormat {
+	if r.cfg.Snapshots.Format != settings.EtcdFormat {
 		return nil
 	}
 	converting := make(chan struct{}, 1)

@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"limpet/server/datadir"
+	"limpet/server/internal/offline"
 )
 
 // forceNewCluster does what etcd's --force-new-cluster says: a member that has others becomes a cluster of its own, with all its
@@ -30,7 +31,7 @@ func (p *dirPreparer) forceNewCluster(ctx context.Context) error {
 }
 
 func (p *dirPreparer) recoverAlone(ctx context.Context, r *Recovery) error {
-	seen, err := r.inspect()
+	seen, err := offline.InspectRecovery(r)
 	if err != nil {
 		return err
 	}
@@ -38,7 +39,7 @@ func (p *dirPreparer) recoverAlone(ctx context.Context, r *Recovery) error {
 		return nil
 	}
 	// A container may have no other folder than the data directory to write to.
-	r.Earlier = Earlier{Members: []Config{p.cfg}, ReadSnapshot: snapshotReader(ctx, p.cfg.DataDir)}
+	r.Earlier = Earlier{Members: []Config{p.cfg}, ReadSnapshot: offline.SnapshotReader(ctx, p.cfg.DataDir)}
 	clusterID, rev, err := r.Run()
 	for _, text := range r.Warnings {
 		p.log.Warn("--force-new-cluster: revisions may go back", "reason", text)

@@ -6,10 +6,15 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"log/slog"
 	"time"
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/encryption"
+	"limpet/internal/settings"
+	"limpet/server/datadir"
+	"limpet/server/internal/offline"
 	"limpet/sqlstore"
 )
 
@@ -151,4 +156,35 @@ func (p *peering) serveCopies(ctx context.Context, request *wrapperspb.BytesValu
 	return source.Rows(ctx, q.From, q.To, func(r *sqlstore.Row, unixMilli int64) error {
 		return encoder.Encode(copiedItem{r.ID, r.Create, r.Version, r.Lease, unixMilli, "", r.KeyBytes(), r.Value})
 	})
+}
+
+// ownSources returns where a member finds a good copy of a row without other members: in its log, its backup and its
+// snapshots. The database and the log need not be open. A temporary file is removed when the next source is requested,
+// or else by the next start.
+func (e *environment) ownSources(dir *datadir.Dir) sqlstore.Sources {
+	return func(ctx context.Context) iter.Seq[sqlstore.Source] {
+		return func(yield func(sqlstore.Source) bool) {
+			if yield(offline.LogSource(dir.RaftLog())) {
+				e.copiesOf(dir).YieldSources(ctx, sqlstore.FileSource(dir.Database()), yield)
+			}
+		}
+	}
+}
+
+func (e *environment) copiesOf(dir *datadir.Dir) *offline.OwnCopies {
+	skipped := func(where string, why error) {
+		level := slog.LevelWarn
+		if errors.Is(why, context.Canceled) {
+			level = slog.LevelDebug
+		}
+		e.log.Log(context.Background(), level, "a copy cannot be used for the repair", "copy", where, "error", why)
+	}
+	keys, err := settings.RecoveryKeys(&e.cfg.Config)
+	if err != nil {
+		skipped("encrypted copies", err)
+	}
+	return &offline.OwnCopies{
+		Cfg: &e.cfg.Config, Cluster: dir.Identity().Cluster(), Backup: e.cfg.Backup.Place,
+		Keys: encryption.RecoveryKeys(keys), Spool: dir.Path(), Skipped: skipped, Contents: &e.snapshotContents,
+	}
 }

@@ -11,12 +11,13 @@ import (
 
 	"limpet/cluster"
 	"limpet/discovery"
+	"limpet/internal/settings"
 	"limpet/internal/wait"
 )
 
 // openGossip opens gossip, and the beacon if gossip reaches other machines.
 func (p *peering) openGossip(roster *cluster.Roster) (err error) {
-	if !p.cfg.usesGossip() {
+	if !p.cfg.UsesGossip() {
 		return nil
 	}
 	var key []byte
@@ -27,23 +28,23 @@ func (p *peering) openGossip(roster *cluster.Roster) (err error) {
 	bind := p.cfg.GossipAddress
 	if bind == "" {
 		bind = "127.0.0.1"
-		if key != nil && !p.cfg.peersAreLocal() {
+		if key != nil && !p.cfg.PeersAreLocal() {
 			bind = "0.0.0.0"
 		}
 	}
 	if _, _, err := net.SplitHostPort(bind); err != nil {
-		bind = net.JoinHostPort(bind, gossipPort)
+		bind = net.JoinHostPort(bind, settings.GossipPort)
 	}
 	advertise := ""
-	if _, urls := p.cfg.peerURLs(); len(urls) > 0 {
+	if _, urls := p.cfg.PeerURLs(); len(urls) > 0 {
 		advertise = gossipAddress(urls[0], bind)
-	} else if len(p.listenAddresses) > 0 && listensOnAll(bind) && !p.cfg.peersAreLocal() {
+	} else if len(p.listenAddresses) > 0 && listensOnAll(bind) && !p.cfg.PeersAreLocal() {
 		advertise = gossipAddress("//"+p.listenAddresses[0], bind)
 	}
 	p.gossip, err = discovery.Open(discovery.Config{
 		Bind: bind, Advertise: advertise, Key: key, MoreKeys: more, Label: "limpet",
 		Self: discovery.Info{
-			ID: p.dir.Identity().Member(), Instance: roster.Instance(), Name: p.cfg.memberName(),
+			ID: p.dir.Identity().Member(), Instance: roster.Instance(), Name: p.cfg.MemberName(),
 			Version: p.cfg.Version,
 		},
 		Logger: p.log.Logger, Machine: p.cfg.Machine, Network: p.network, Routes: roster,
@@ -54,7 +55,7 @@ func (p *peering) openGossip(roster *cluster.Roster) (err error) {
 		return err
 	}
 	p.life.closeAt(stepDisconnect, p.gossip.Close)
-	if key != nil && p.cfg.Machine == nil && !isLoopback(bind) {
+	if key != nil && p.cfg.Machine == nil && !settings.IsLoopback(bind) {
 		p.openBeacon()
 	}
 	return nil

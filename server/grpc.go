@@ -10,22 +10,17 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/gzip" // clients may compress, as with etcd
+	_ "google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 
 	"limpet/api"
+	"limpet/internal/settings"
 	"limpet/internal/wait"
 	"limpet/server/clientport"
 	"limpet/wire"
-)
-
-// The values of Config.GRPCServer.
-const (
-	grpcWire    = "wire"
-	grpcClassic = "classic"
 )
 
 // classicWorkers is the number of grpc-go's goroutines that handle requests one after the other.
@@ -55,7 +50,7 @@ func (s *services) buildGRPC() {
 	if len(s.cfg.ListenClientHTTPURLs) == 0 {
 		cfg.DialHTTP = s.grpcPort.DialHTTP
 	}
-	if s.cfg.GRPCServer == grpcClassic {
+	if s.cfg.GRPCServer == settings.GRPCClassic {
 		s.grpc = newClassicServer(cfg)
 	} else {
 		s.grpc = wire.NewServer(cfg)

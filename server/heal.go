@@ -16,6 +16,7 @@ import (
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/server/internal/diskspace"
+	"limpet/server/internal/offline"
 	"limpet/sqlstore"
 )
 
@@ -31,8 +32,6 @@ const maxImagesForValues = 3
 
 // errStartAgain means that the member has stopped to repair its database. Rejoins returns true for it.
 var errStartAgain = errors.New("this member must start again to repair its database")
-
-func salvageCommand(dataDir string) string { return "limpet check --salvage --data-dir " + dataDir }
 
 // onBroken stops a member whose raft node cannot go on. After damage it starts again, and healAtStart meets the same.
 func (e *environment) onBroken(err error) {
@@ -102,7 +101,7 @@ func (s *services) reportUnhealed(lost []*sqlstore.Damage, err error) {
 	}
 	if err != nil {
 		s.log.Error("the database could not be repaired; trying again. If it has no other copy, "+
-			"stop this member and run the command", "command", salvageCommand(s.dir.Path()), "error", err)
+			"stop this member and run the command", "command", offline.SalvageCommand(s.dir.Path()), "error", err)
 		return
 	}
 	s.log.Error("no good copy of some values was found, so reads of them fail; trying again. "+
@@ -116,7 +115,7 @@ func (s *services) reportUnhealed(lost []*sqlstore.Damage, err error) {
 func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, disks *diskspace.Monitor) error {
 	file := p.dir.Database()
 	p.damage.Found(file, cause)
-	p.cfg.Doing.setStage("waiting: for a good copy of the damaged database", nil)
+	setStage(p.cfg.Doing, "waiting: for a good copy of the damaged database", nil)
 	_, err := runUntilFailure(ctx, p.life, func(ctx context.Context) (struct{}, error) {
 		for pause := firstHealPause; ; pause = min(2*pause, maxStartPause) {
 			err := p.replaceDatabase(ctx, isOpen, disks)
@@ -125,11 +124,11 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 			}
 			if !p.local.KnowsOtherBoards() {
 				return struct{}{}, fmt.Errorf("no good copy of %s was found. "+
-					"To start with all that is still good, run: %s", file, salvageCommand(p.dir.Path()))
+					"To start with all that is still good, run: %s", file, offline.SalvageCommand(p.dir.Path()))
 			}
 			p.log.Warn("waiting for a good copy of the database from another member. "+
 				"If none will come back, stop this one and run the command",
-				"command", salvageCommand(p.dir.Path()), "file", file, "error", err)
+				"command", offline.SalvageCommand(p.dir.Path()), "file", file, "error", err)
 			if !wait.Sleep(ctx.Done(), pause) {
 				return struct{}{}, fmt.Errorf("stopped before the database was repaired: %w", ctx.Err())
 			}

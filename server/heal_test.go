@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/settings"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 	"limpet/testtime"
@@ -308,7 +309,7 @@ func testNoRoomForASecondDatabase(t *testing.T) {
 	editDatabase(t, cfgs[0], zeroFirstBlock)
 	startAll(t, cfgs[1:]...)
 	file := filepath.Join(cfgs[0].DataDir, datadir.DatabaseFile)
-	cfgs[0].spaceOf = func(string) (fileutil.Space, error) {
+	settings.HooksOf(&cfgs[0]).SpaceOf = func(string) (fileutil.Space, error) {
 		space := fileutil.Space{Total: 1 << 30, Free: 1 << 29}
 		if data, _ := os.ReadFile(file); len(data) > 0 && data[0] == 0 {
 			space.Free = 0

@@ -2,18 +2,16 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
 	"limpet/backup"
 	"limpet/cluster"
-	"limpet/internal/fileutil"
 	"limpet/internal/kubeservers"
 	"limpet/internal/memory"
+	"limpet/internal/settings"
 	"limpet/raftfsm"
 	"limpet/server/internal/card"
 	"limpet/server/internal/diskspace"
@@ -35,7 +33,7 @@ type healthReader struct {
 
 func (h *healthReader) health() *cluster.Health {
 	out := h.recentBoard()
-	out.Settings, out.Findings = h.cfg.sharedSettings(), h.ownFindings()
+	out.Settings, out.Findings = h.cfg.SharedSettings(), h.ownFindings()
 	out.Findings = append(out.Findings, h.monitor.webhookFindings()...)
 	out.ClockMs, out.QuotaBytes = time.Now().UnixMilli(), h.cfg.QuotaBytes
 	if r := h.replica.Load(); r != nil {
@@ -70,20 +68,17 @@ func (h *healthReader) recentBoard() cluster.Health {
 // readBoard returns the facts for which it must ask the kernel.
 func (h *healthReader) readBoard() *cluster.Health {
 	written := h.wear.Report(nil)
-	out := &cluster.Health{WearSeconds: written.Seconds, SnapshotsElsewhere: h.cfg.keepsSnapshotsElsewhere()}
+	out := &cluster.Health{WearSeconds: written.Seconds, SnapshotsElsewhere: keepsSnapshotsElsewhere(h.cfg)}
 	if days := written.LifeDays(wear.DefaultEndurance); !math.IsInf(days, 0) {
 		out.CardDays, out.CardLife = days, written.LifeText(wear.DefaultEndurance)
 	}
-	if h.cfg.Machine != nil && h.cfg.spaceOf == nil {
+	spaceOf := h.cfg.SpaceReader()
+	if spaceOf == nil {
 		return out // a simulated board has nothing in common with this one
 	}
 	out.WastesJournal = written.WastesJournal() && written.Seconds >= time.Minute.Seconds()
 	out.ClockIsUnset = !startrev.UsesClock(time.Now())
 	out.MemoryBytes, out.AvailableMemoryBytes = memory.OfMachine(os.DirFS("/"))
-	spaceOf := h.cfg.spaceOf
-	if spaceOf == nil {
-		spaceOf = fileutil.SpaceOf
-	}
 	for _, dir := range h.dir.Disks() {
 		space, err := spaceOf(dir)
 		if err != nil {
@@ -98,26 +93,12 @@ func (h *healthReader) readBoard() *cluster.Health {
 	return out
 }
 
-func (c *Config) keepsSnapshotsElsewhere() bool {
+func keepsSnapshotsElsewhere(c *settings.Start) bool {
 	schedule, _ := backup.ParseSchedule(c.Snapshots.Schedule) // Config.Validate returns the error
 	if schedule == nil {
 		return false
 	}
 	return c.Snapshots.S3.Given() || c.Snapshots.Dir != "" && !onSameDisk(c.Snapshots.Dir, c.DataDir)
-}
-
-// sharedSettings returns the flags with which the cluster would behave differently, depending on who leads or who is
-// asked. Timeouts are not among them: a slow board may need longer ones.
-func (c *Config) sharedSettings() map[string]string {
-	tokenKind, _, _ := strings.Cut(c.Login.Token, ",") // its options name the files of keys
-	return map[string]string{
-		"quota-backend-bytes":       fmt.Sprint(c.QuotaBytes),
-		"max-request-bytes":         fmt.Sprint(c.MaxRequestBytes),
-		"max-txn-ops":               fmt.Sprint(c.MaxTxnOps),
-		"auto-compaction-mode":      c.AutoCompactionMode,
-		"auto-compaction-retention": c.AutoCompactionRetention,
-		"auth-token":                tokenKind,
-	}
 }
 
 // dataFacts is cluster.Config.Data. It reads the keys of Kubernetes only if they are current, and if the disk answers.

@@ -1,36 +1,17 @@
 package server
 
 import (
-	"fmt"
 	"time"
 
 	"limpet/cluster"
 	"limpet/internal/kubelease"
+	"limpet/internal/settings"
 	"limpet/server/internal/card"
 )
 
-// holdAuto is the default of --hold-renewals.
-const holdAuto = "auto"
-
-// parseHold returns how long this member asks the leader to hold renewals; cluster.AnyHold for auto.
-func (c *Config) parseHold() (time.Duration, error) {
-	switch c.HoldRenewals {
-	case holdAuto, "":
-		return cluster.AnyHold, nil
-	case "off":
-		return 0, nil
-	}
-	hold, err := time.ParseDuration(c.HoldRenewals)
-	if err != nil || hold < 0 || hold > kubelease.MaxHold {
-		return 0, fmt.Errorf("--hold-renewals is %q, want auto, off or a duration up to %v",
-			c.HoldRenewals, kubelease.MaxHold)
-	}
-	return hold, nil
-}
-
-// holdFor is parseHold for a member whose raft log is in this folder. On a card, auto asks for the longest time.
-func (c *Config) holdFor(logDir string) time.Duration {
-	hold, _ := c.parseHold() // Config.check returns the error
+// holdFor is ParseHold for a member whose raft log is in this folder. On a card, auto asks for the longest time.
+func holdFor(c *settings.Start, logDir string) time.Duration {
+	hold, _ := settings.ParseHold(&c.Config) // Config.check returns the error
 	if hold == cluster.AnyHold && card.Holds(logDir) {
 		return kubelease.MaxHold
 	}

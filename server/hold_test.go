@@ -7,27 +7,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/cluster"
 	"limpet/internal/testbed/kubeleasetest"
 	"limpet/sqlstore"
 )
-
-func TestParseHold(t *testing.T) {
-	for text, want := range map[string]time.Duration{
-		"": cluster.AnyHold, "auto": cluster.AnyHold, "off": 0, "0": 0, "0.45s": 450 * time.Millisecond,
-	} {
-		if got, err := (&Config{HoldRenewals: text}).parseHold(); got != want || err != nil {
-			t.Errorf("%q: got %v, %v; want %v", text, got, err, want)
-		}
-	}
-	for _, text := range []string{"on", "900", "901ms", "-1ns"} {
-		cfg := DefaultConfig()
-		cfg.HoldRenewals = text
-		if cfg.check() == nil {
-			t.Errorf("%q was accepted", text)
-		}
-	}
-}
 
 func TestRenewalsAreHeldAfterARepair(t *testing.T) { simulate(t, testRenewalsAreHeldAfterARepair) }
 

@@ -21,6 +21,7 @@ import (
 	"limpet/internal/crosssite"
 	"limpet/internal/httpmemory"
 	"limpet/internal/memory"
+	"limpet/internal/settings"
 	"limpet/server/clientport"
 )
 
@@ -88,15 +89,15 @@ func (s *services) waitReadable(ctx context.Context, local bool) error {
 }
 
 // httpAccess returns which web pages and host names may use clients' HTTP.
-func (c *Config) httpAccess() *ops.Access {
+func httpAccess(c *settings.Start) *ops.Access {
 	return &ops.Access{Origins: c.CORS, Hosts: c.HostWhitelist, OnlyPrograms: len(c.CORS) == 0}
 }
 
 // guardClientHTTP returns the handler of the client port. The console refuses other sites by itself, also those in
 // --cors, and explains that on a page of its own.
-func (c *Config) guardClientHTTP(pages http.Handler, built *builtServices) http.Handler {
-	inner := confineBrowsers(c.httpAccess().Guard(pages))
-	guarded := c.refuseOtherSites(inner)
+func guardClientHTTP(c *settings.Start, pages http.Handler, built *builtServices) http.Handler {
+	inner := confineBrowsers(httpAccess(c).Guard(pages))
+	guarded := refuseOtherSites(c, inner)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		hasConsole := c.UI && built.Load() != nil
 		if hasConsole && strings.HasPrefix(r.URL.Path, ops.ConsolePath) {
@@ -108,11 +109,11 @@ func (c *Config) guardClientHTTP(pages http.Handler, built *builtServices) http.
 }
 
 // refuseOtherSites returns a handler that calls next, unless a browser has sent the request for another site.
-func (c *Config) refuseOtherSites(next http.Handler) http.Handler {
+func refuseOtherSites(c *settings.Start, next http.Handler) http.Handler {
 	guard := crosssite.Guard{
 		Origins:    c.CORS,
 		OriginHint: "To allow a site, start the member with its origin in --cors.",
-		Hosts:      c.consoleHosts(),
+		Hosts:      consoleHosts(c),
 		HostHint:   "Or start the member with this name in --ui-hosts.",
 	}
 	if c.UI {

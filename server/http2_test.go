@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"limpet/certs/certtest"
+	"limpet/internal/settings"
 )
 
 // withClientTLS makes the client URL of cfg use TLS, and returns the configuration of a client with a certificate.
@@ -72,10 +73,10 @@ func TestProtocolOfEachPort(t *testing.T) {
 		hasHTTPPort  bool
 		grpc, health string
 	}{
-		{"one port", grpcWire, false, served, "HTTP/2.0 200"},
-		{"two ports", grpcWire, true, served, "HTTP/1.1 200"},
-		{"classic with one port", grpcClassic, false, "HTTP/1.1 404", "HTTP/1.1 200"},
-		{"classic with two ports", grpcClassic, true, served, "HTTP/1.1 200"},
+		{"one port", settings.GRPCWire, false, served, "HTTP/2.0 200"},
+		{"two ports", settings.GRPCWire, true, served, "HTTP/1.1 200"},
+		{"classic with one port", settings.GRPCClassic, false, "HTTP/1.1 404", "HTTP/1.1 200"},
+		{"classic with two ports", settings.GRPCClassic, true, served, "HTTP/1.1 200"},
 	} {
 		runSimulated(t, c.name, func(t *testing.T) {
 			cfg := newConfig(t)

@@ -99,7 +99,7 @@ func testDamagedTokenInTheSettings(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := start(t, cfg)
-		if wasIgnored := m.cfg.givenTokenErr != nil; wasIgnored != (i > 0) {
+		if wasIgnored := m.cfg.GivenTokenErr != nil; wasIgnored != (i > 0) {
 			t.Errorf("with %q: the token was ignored: %t", content, wasIgnored)
 		}
 		m.stop()

@@ -13,6 +13,7 @@ import (
 	"limpet/internal/fileutil"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/offline"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -36,7 +37,7 @@ func (p *peering) yieldReplayed(ctx context.Context, store *sqlstore.Store, yiel
 	r := logReplay{peering: p, own: store.Source()}
 	r.index, r.rev = store.Newest()
 	r.use = func(replayed *sqlstore.Store) error {
-		yield(unlessContradicted(replayed.Source(), r.own))
+		yield(offline.UnlessContradicted(replayed.Source(), r.own))
 		return nil
 	}
 	if err := r.run(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errNoBase) {
@@ -90,13 +91,13 @@ func (r logReplay) run(ctx context.Context) error {
 		return r.from(ctx, "", goal)
 	}
 	copies := r.copiesOf(r.dir)
-	copies.lowestIndex = before
-	for s := range copies.snapshots(ctx) {
-		if s.contents.Index < before {
+	copies.LowestIndex = before
+	for s := range copies.Snapshots(ctx) {
+		if s.Contents.Index < before {
 			break
 		}
-		if s.contents.Index <= goal {
-			return r.from(ctx, s.path, goal)
+		if s.Contents.Index <= goal {
+			return r.from(ctx, s.Path, goal)
 		}
 	}
 	return errNoBase
@@ -106,7 +107,7 @@ func (r logReplay) run(ctx context.Context) error {
 func (r logReplay) from(ctx context.Context, base string, goal uint64) (err error) {
 	folder := r.dir.File(datadir.ReplayFolder)
 	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
-	cfg := sqlstore.Config{Path: filepath.Join(folder, datadir.DatabaseFile), MemoryBytes: r.cfg.plan().Store / 4}
+	cfg := sqlstore.Config{Path: filepath.Join(folder, datadir.DatabaseFile), MemoryBytes: r.cfg.Plan().Store / 4}
 	if err := r.copyBase(base, cfg.Path); err != nil {
 		return err
 	}
@@ -125,7 +126,7 @@ func (r logReplay) from(ctx context.Context, base string, goal uint64) (err erro
 	}
 	for _, rev := range []int64{baseRev, r.rev} {
 		id := sqlstore.MakeID(rev, 0)
-		if err := unlessContradicted(store.Source(), r.own).Rows(ctx, id, id, nil); err != nil {
+		if err := offline.UnlessContradicted(store.Source(), r.own).Rows(ctx, id, id, nil); err != nil {
 			return err
 		}
 	}

@@ -65,7 +65,7 @@ type loggedFinding struct {
 func newMonitor(env *environment, all *events.Log) *monitor {
 	m := &monitor{events: all, log: env.log.Logger, findings: make(map[string]*loggedFinding)}
 	var webhook *notify.Webhook
-	webhook, m.urlErr = env.cfg.openWebhook()
+	webhook, m.urlErr = openWebhook(env.cfg)
 	m.notifier = notify.New(notify.Config{Webhook: webhook, Events: all, Logger: m.log})
 	last := verdictText(nil)
 	for _, e := range all.All() {

@@ -12,8 +12,10 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
+	"limpet/server/internal/offline"
 	"limpet/sqlstore"
 	"limpet/testtime"
 )
@@ -48,7 +50,7 @@ func TestOwnSources(t *testing.T) { simulate(t, testOwnSources) }
 
 func testOwnSources(t *testing.T) {
 	cfg := newConfig(t)
-	cfg.Backup.Place, cfg.Backup.Interval, cfg.Snapshots.Compress = sim.TempDir(t), minBackupInterval, true
+	cfg.Backup.Place, cfg.Backup.Interval, cfg.Snapshots.Compress = sim.TempDir(t), settings.MinBackupInterval, true
 	m := start(t, cfg)
 	m.put("k", "old")
 	rev := m.put("k", "new")
@@ -89,7 +91,8 @@ func testOwnSourcesOfOtherHistories(t *testing.T) {
 	m.put("b", "v")
 	m.stop() // so that the rows are in the file, and not in its WAL
 	m = start(t, cfg)
-	if got, want := m.offeredValues("k", rev), []string{"[ours]", errOtherHistory.Error()}; !slices.Equal(got, want) {
+	want := []string{"[ours]", offline.ErrOtherHistory.Error()}
+	if got := m.offeredValues("k", rev); !slices.Equal(got, want) {
 		t.Errorf("the sources have %q, want %q", got, want)
 	}
 }
@@ -105,7 +108,7 @@ func TestSoleMemberRepairsItself(t *testing.T) {
 				cfg = withoutLog(t, cfg)
 			}
 			if source == "backup" {
-				cfg.Backup.Place, cfg.Backup.Interval = sim.TempDir(t), minBackupInterval
+				cfg.Backup.Place, cfg.Backup.Interval = sim.TempDir(t), settings.MinBackupInterval
 			}
 			m := start(t, cfg)
 			if source == "backup" {
@@ -168,7 +171,7 @@ func TestLostValueIsNeitherShippedNorSaved(t *testing.T) {
 
 func testLostValueIsNeitherShippedNorSaved(t *testing.T) {
 	cfg := withoutLog(t, stoppedWithData(t, 1)[0])
-	cfg.Backup.Place, cfg.Backup.Interval = sim.TempDir(t), minBackupInterval
+	cfg.Backup.Place, cfg.Backup.Interval = sim.TempDir(t), settings.MinBackupInterval
 	changeText(t, cfg, "value-1")
 	m := start(t, cfg)
 	testtime.Until(t, "the backup to name the key", func() bool {
@@ -183,7 +186,7 @@ func testLostValueIsNeitherShippedNorSaved(t *testing.T) {
 	}
 	defer release()
 	wantErrorWith(t, "a snapshot", keeper.Once(t.Context()), `"key-1"`)
-	if all, _ := (backup.Dir{Path: cfg.snapshotDir()}).List(t.Context()); len(all) > 0 {
+	if all, _ := settings.SnapshotDir(&cfg).List(t.Context()); len(all) > 0 {
 		t.Errorf("snapshots were saved: %v", all)
 	}
 
@@ -200,8 +203,8 @@ func TestBackupGoesOnBesideLostValue(t *testing.T) { simulate(t, testBackupGoesO
 func testBackupGoesOnBesideLostValue(t *testing.T) {
 	cfg := withoutLog(t, stoppedWithData(t, 1)[0])
 	recovery, public, _ := archive.NewKey()
-	cfg.Backup.Place, cfg.Backup.Interval, cfg.Backup.PublicKey = sim.TempDir(t), minBackupInterval, public
-	cfg.Backup.Generation = minBackupGeneration
+	cfg.Backup.Place, cfg.Backup.Interval, cfg.Backup.PublicKey = sim.TempDir(t), settings.MinBackupInterval, public
+	cfg.Backup.Generation = settings.MinBackupGeneration
 	m := start(t, cfg)
 	m.awaitBase(recovery)
 	m.put("a", "v")

@@ -14,39 +14,18 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/api"
+	"limpet/api/ops"
 	"limpet/cluster"
 	"limpet/discovery"
 	"limpet/internal/events"
 	"limpet/internal/keymemory"
 	"limpet/internal/localnet"
+	"limpet/internal/settings"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
-	"limpet/trust"
 )
-
-// peerTLS is how members speak to each other.
-type peerTLS struct {
-	scheme string                        // http or https
-	accept *tls.Config                   // nil: without TLS
-	call   func(host string) *tls.Config // nil: with accept
-}
-
-// choosePeerTLS returns how members speak: with certificates that an operator has given, else with those that
-// come from the token, else as PeerAutoTLS says.
-func (c *startConfig) choosePeerTLS(self uint64) (peerTLS, error) {
-	switch {
-	case c.peerCerts != nil:
-		return peerTLS{scheme: "https", accept: c.peerCerts.Server(), call: c.peerCerts.Client}, nil
-	case c.acceptsAnybody():
-		accept, err := trust.AnybodyTLS(self)
-		return peerTLS{scheme: "https", accept: accept}, err
-	case c.tokens != nil:
-		return peerTLS{scheme: "https", accept: c.keyring.MemberTLS(self)}, nil
-	}
-	return peerTLS{scheme: "http"}, nil
-}
 
 // peering connects a member with the others. It answers them before the member is in a cluster.
 type peering struct {
@@ -76,21 +55,21 @@ func openPeering(
 	p := &peering{environment: env, dir: dir, gossipChanged: make(chan struct{}, 1), replaying: make(chan struct{}, 1)}
 	p.openEvents()
 	p.monitor = newMonitor(env, p.events)
-	p.network, p.listenAddresses = p.cfg.peerNetwork(), specificAddresses(listeners)
+	p.network, p.listenAddresses = p.cfg.PeerNetwork(), specificAddresses(listeners)
 	self := dir.Identity().Member()
-	secure, err := p.cfg.choosePeerTLS(self)
+	secure, err := p.cfg.ChoosePeerTLS(self)
 	if err != nil {
 		return nil, err
 	}
-	if secure.accept == nil {
-		p.cfg.warnOfPlainPeers(p.log)
+	if secure.Accept == nil {
+		warnOfPlainPeers(p.cfg, p.log)
 	}
 	// Gossip and the port need the tokens, and must follow their changes. Only a member with a replica changes them.
 	var opened atomic.Pointer[peering]
 	var witnessTLS *tls.Config
-	if p.cfg.tokens != nil {
-		witnessTLS = p.cfg.keyring.TLSForWitness(self)
-		p.tokens = datadir.NewTokenStore(dir.Path(), p.cfg.tokens, p.cfg.keyring, func() {
+	if p.cfg.Tokens != nil {
+		witnessTLS = p.cfg.Keyring.TLSForWitness(self)
+		p.tokens = datadir.NewTokenStore(dir.Path(), p.cfg.Tokens, p.cfg.Keyring, func() {
 			opened.Load().onTokensChanged()
 			clients.closeUntrustedClients()
 		})
@@ -100,14 +79,14 @@ func openPeering(
 	if err := p.openGossip(roster); err != nil {
 		return nil, err
 	}
-	if p.local, err = p.newLocal(secure.scheme, listeners[0].Addr(), roster, built); err != nil {
+	if p.local, err = p.newLocal(secure.Scheme, listeners[0].Addr(), roster, built); err != nil {
 		return nil, err
 	}
 	methods := append(peerMethods(built), cluster.Method(bugReportMethod, p.serveBugReport))
 	methods = append(methods, cluster.Method(viewMethod, p.monitor.serveView))
 	p.port = peer.Open(peer.Config{
-		Listeners: listeners, TLS: secure.accept, CallTLS: secure.call, IsPlain: p.local.Plain,
-		LocalAddr: p.cfg.chooseLocalAddr(p.log), Machine: p.cfg.Machine,
+		Listeners: listeners, TLS: secure.Accept, CallTLS: secure.Call, IsPlain: p.local.Plain,
+		LocalAddr: chooseLocalAddr(p.cfg, p.log), Machine: p.cfg.Machine,
 		WitnessTLS: witnessTLS, ServeWitness: p.local.ServeWitness,
 		Self: p.local.Hello, Admit: p.local.Admit, CheckAnswer: p.local.CheckRestore, Addresses: p.local.Addresses,
 		OnRefusal: p.local.HandleRefusal, OnReached: roster.NoteReached, Network: p.network,
@@ -134,25 +113,25 @@ func (p *peering) newLocal(
 		return nil, err
 	}
 	c := p.cfg
-	_, peerURLs := c.peerURLs()
+	_, peerURLs := c.PeerURLs()
 	_, peerPort, _ := net.SplitHostPort(addr.String())
-	clientScheme, clientPort := c.openClientPort()
-	witnessAddress, _ := c.witnessAddress() // Config.Validate returns the error
+	clientScheme, clientPort := c.OpenClientPort()
+	witnessAddress, _ := settings.WitnessAddress(&c.Config) // Config.Validate returns the error
 	cfg := cluster.Config{
-		Identity: clusterIdentity(p.dir.Identity()), SaveIdentity: p.saveClusterIdentity, LastLogIndex: last,
-		Name: c.memberName(), StockName: c.hasStockName(), Board: BoardID(), Version: c.Version,
+		Identity: settings.ClusterIdentity(p.dir.Identity()), SaveIdentity: p.saveClusterIdentity, LastLogIndex: last,
+		Name: c.MemberName(), StockName: c.HasStockName(), Board: BoardID(), Version: c.Version,
 		Format: raftfsm.EntryFormat, PeerURLs: peerURLs, Scheme: scheme, PeerPort: peerPort,
-		ClientURLs: c.advertisedClientURLs(), ClientPort: clientPort, ClientScheme: clientScheme,
-		Static: c.initialMembers, InitialToken: c.InitialClusterToken, Existing: c.InitialClusterState == "existing",
-		Expect: c.BootstrapExpect, Join: c.joinAddresses(), Discover: c.Discover, AutoAdd: c.usesGossip(),
+		ClientURLs: c.AdvertisedClientURLs(), ClientPort: clientPort, ClientScheme: clientScheme,
+		Static: c.InitialMembers, InitialToken: c.InitialClusterToken, Existing: c.InitialClusterState == "existing",
+		Expect: c.BootstrapExpect, Join: c.JoinAddresses(), Discover: c.Discover, AutoAdd: c.UsesGossip(),
 		WitnessAddress: witnessAddress, ExpectWitness: c.ExpectWitness || witnessAddress != "", Election: c.Election,
 		Gossip: p.gossip, Beacon: p.beacon, Roster: roster, Logger: p.log.Logger, OnBroken: p.life.fail,
 		PeerListeners: p.listenAddresses, Network: p.network,
-		Hold:          c.holdFor(cmp.Or(p.dir.Identity().RaftDir, c.DataDir)),
+		Hold:          holdFor(c, cmp.Or(p.dir.Identity().RaftDir, c.DataDir)),
 		Damage:        p.damage,
 		Events:        p.events,
 		HasLostWrites: p.hasOtherHistory.Load,
-		KeyMemory:     c.plan().Keys,
+		KeyMemory:     c.Plan().Keys,
 		Health:        (&healthReader{peering: p}).health,
 		// Package cluster calls these only after setReplica.
 		KeyGuard:       func() *keymemory.Guard { return p.replica.Load().keyMemory },
@@ -168,7 +147,7 @@ func (p *peering) newLocal(
 		},
 	}
 	if p.tokens != nil { // else the interfaces must be nil
-		cfg.Tokens, cfg.WitnessKeys = p.tokens, c.keyring
+		cfg.Tokens, cfg.WitnessKeys = p.tokens, c.Keyring
 	}
 	return cluster.New(cfg), nil
 }
@@ -177,15 +156,6 @@ func (p *peering) newLocal(
 func (p *peering) setReplica(r *replica) {
 	p.replica.Store(r)
 	p.local.SetNode(r.node)
-}
-
-// clusterIdentity returns an identity in the form that package cluster uses.
-func clusterIdentity(id datadir.Identity) cluster.Identity {
-	return cluster.Identity{
-		Member: id.Member(), Cluster: id.Cluster(), Forming: id.Forming, Removed: id.Removed, Rejoin: id.Rejoin,
-		Restored: datadir.ParseID(id.RestoredAs), AdvertisedURLs: id.Advertised, InitialToken: id.InitialToken,
-		FormerCluster: datadir.ParseID(id.FormerCluster), Replaces: datadir.ParseID(id.Replaces),
-	}
 }
 
 // saveClusterIdentity saves what package cluster has changed in the identity. Package cluster makes one call at a
@@ -205,11 +175,11 @@ func (p *peering) saveClusterIdentity(changed cluster.Identity) error {
 
 // chooseLocalAddr returns the address from which this member connects to others; the zero value leaves that to the
 // route.
-func (c *startConfig) chooseLocalAddr(log *statusLog) netip.Addr {
+func chooseLocalAddr(c *settings.Start, log *statusLog) netip.Addr {
 	if !c.CallFromAdvertised {
 		return netip.Addr{}
 	}
-	addr, ok := c.outgoingAddr()
+	addr, ok := c.OutgoingAddr()
 	if !ok {
 		log.Warn("members are called from whatever address the route has: "+
 			"--initial-advertise-peer-urls names no address, but hosts or loopback alone", "urls", c.AdvertisePeerURLs)
@@ -275,4 +245,48 @@ func comparisonMethod[Req any, PReq interface {
 		}
 		return fn(s.comparison, ctx, r)
 	})
+}
+
+// specificAddresses returns the IP addresses and ports of listeners, loopback last; none if one listens on all.
+func specificAddresses(listeners []net.Listener) []string {
+	var others, loopback []string
+	for _, l := range listeners {
+		switch at, ok := l.Addr().(*net.TCPAddr); {
+		case !ok:
+		case at.IP.IsUnspecified():
+			return nil
+		case at.IP.IsLoopback():
+			loopback = append(loopback, at.String())
+		default:
+			others = append(others, at.String())
+		}
+	}
+	return append(others, loopback...)
+}
+
+// onTokensChanged makes everything that is encrypted between members use the new tokens. It closes the
+// connections of members that have a token which is no longer trusted.
+func (p *peering) onTokensChanged() {
+	if p.gossip != nil {
+		key, more := p.tokens.GossipKeys()
+		if err := p.gossip.SetKeys(key, more...); err != nil {
+			p.log.Error("gossip has not taken the keys of the new token: restart this member", "error", err)
+		}
+	}
+	if p.beacon != nil {
+		key, more := p.tokens.BeaconKeys()
+		if err := p.beacon.SetKeys(key, more...); err != nil {
+			p.log.Error("the beacon has not taken the keys of the new token: restart this member", "error", err)
+		}
+	}
+	p.port.Renew()
+	p.port.Recheck()
+}
+
+func (p *peering) witnessMetrics() ops.Witness {
+	w := p.local.WitnessState()
+	return ops.Witness{
+		Expected: w.Expected, Up: w.Up, OnlyCopy: w.Overflowed, Damaged: w.Damaged,
+		LogBytes: w.LogBytes, MaxLogBytes: w.MaxLogBytes,
+	}
 }

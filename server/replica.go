@@ -22,6 +22,7 @@ import (
 	"limpet/server/datadir"
 	"limpet/server/internal/card"
 	"limpet/server/internal/diskspace"
+	"limpet/server/internal/offline"
 	"limpet/sqlstore"
 	"limpet/txn"
 	"limpet/watch"
@@ -72,9 +73,9 @@ func openState(
 	logDir := p.dir.RaftLog()
 	a.wear.CheckMount(func() bool { return card.LacksLazytime(logDir) })
 	a.store, err = sqlstore.Open(sqlstore.Config{
-		MemoryBytes: a.cfg.plan().Store,
-		Path:        p.dir.Database(), Owner: self, JournalBytes: a.cfg.Backup.journalBytes(),
-		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.beforeWrite(), Sources: p.goodCopies,
+		MemoryBytes: a.cfg.Plan().Store,
+		Path:        p.dir.Database(), Owner: self, JournalBytes: journalBytes(a.cfg.Backup),
+		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.BeforeWrite(), Sources: p.goodCopies,
 		Heartbeats:   kubernetesHeartbeats(),
 		OtherMembers: p.otherBoards, IsAlone: p.isSoleMember,
 	})
@@ -96,7 +97,7 @@ func openState(
 // newHub returns a hub within the plan of memory.
 func (a *appliedState) newHub() *watch.Hub {
 	const bytesOfReader = 16 << 20 // twice the largest piece of events, read and encoded
-	plan, hub := a.cfg.plan(), watch.NewHub(a.store)
+	plan, hub := a.cfg.Plan(), watch.NewHub(a.store)
 	noted := plan.Connections / 32
 	a.budget.NewClient().Add(noted)
 	hub.SetLimits(noted, int(min(plan.Answers/bytesOfReader, 64)))
@@ -202,17 +203,17 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		Transport: countingTransport{transport, a.metrics.Images}, Peers: a.local, Witnesses: a.local.Witnesses(),
 		ElectionTimeout: c.Election, HeartbeatTimeout: c.Election, ProposeTimeout: api.RequestTimeout(c.Election),
 		MaxRequestBytes: c.MaxRequestBytes, SnapshotEntries: c.SnapshotCount, MaxLogBytes: c.MaxLogBytes,
-		NoSync: c.NoFsync, BeforeWrite: c.beforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
-		DeferRows: true, KeyBytes: c.plan().Keys,
+		NoSync: c.NoFsync, BeforeWrite: c.BeforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
+		DeferRows: true, KeyBytes: c.Plan().Keys,
 		OnCommit: a.onCommit, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
 		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.onBroken, Damage: a.damage,
 		BeforeLoss: func(refusal error, isEnough func(term, index uint64) bool) error {
 			return p.awaitBoardWithLog(ctx, refusal, isEnough)
 		},
-		V2EventBytes:   keymemory.V2EventBytes(c.plan().Keys),
-		MemoryBytes:    c.plan().Store / 4,
+		V2EventBytes:   keymemory.V2EventBytes(c.Plan().Keys),
+		MemoryBytes:    c.Plan().Store / 4,
 		Fetch:          a.local.FetchEntries,
-		SalvageCommand: salvageCommand(c.DataDir),
+		SalvageCommand: offline.SalvageCommand(c.DataDir),
 		MayHaveVoted:   p.dir.Identity().HasLog && p.local.KnowsOtherBoards(),
 	})
 	if errors.Is(err, raftfsm.ErrVoteLost) {

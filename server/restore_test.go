@@ -22,6 +22,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
@@ -403,22 +404,19 @@ func testRestoreFullDisk(t *testing.T) {
 	if _, err := Restore(t.Context(), cfg, Restoring{Database: file}, quiet); err == nil || !strings.Contains(err.Error(), "make room") || exists(filepath.Join(cfg.DataDir, identityFile)) {
 		t.Errorf("Restore: got %v, want an error about missing space, and no new files", err)
 	}
-	// Skip the first check of the space, as if other programs filled the disk after it.
-	d, err := datadir.BeginRestore(cfg.DataDir)
-	if err != nil {
-		t.Fatal(err)
+	// The disk shrinks after the first check of the space, as if other programs filled it.
+	resize := func(size string) {
+		if err := unix.Mount("none", cfg.DataDir, "tmpfs", unix.MS_REMOUNT, "size="+size); err != nil {
+			t.Fatal(err)
+		}
 	}
-	_, err = (&restoreRun{cfg: cfg.inspect(), Restoring: Restoring{Database: file}, log: quiet, dir: d}).run(t.Context())
+	resize("40m")
+	_, err := Restore(t.Context(), cfg, Restoring{Database: file, Progress: func(_, _ int64) { resize("16m") }}, quiet)
 	if want := "the disk of " + cfg.DataDir + " is full; make room, and run the same again"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("a disk that becomes full during the restore: got %v, want an error with %q", err, want)
 	}
-	if err := d.Close(); err != nil {
-		t.Fatal(err)
-	}
 	// Now there is space for one copy, but not for the files of the first run as well.
-	if err := unix.Mount("none", cfg.DataDir, "tmpfs", unix.MS_REMOUNT, "size=40m"); err != nil {
-		t.Fatal(err)
-	}
+	resize("40m")
 	restore(t, cfg, Restoring{Database: file})
 	start(t, cfg).wantValue("k", "v")
 }
@@ -441,9 +439,11 @@ func testRestoreToken(t *testing.T) {
 			t.Errorf("%s given: got identity %+v, %v", what, id, err)
 		}
 		cfg.Token = ""
-		start := cfg.inspect()
-		if err := start.readTokens(slog.New(slog.DiscardHandler)); err != nil || start.tokens == nil || start.newToken != (given == "") {
-			t.Errorf("%s given: the first start has a token: %v, and has made it: %v (%v)", what, start.tokens != nil, start.newToken, err)
+		start := settings.Inspect(cfg)
+		if err := start.ReadTokens(slog.New(slog.DiscardHandler)); err != nil || start.Tokens == nil ||
+			start.NewToken != (given == "") {
+			t.Errorf("%s given: the first start has a token: %v, and has made it: %v (%v)", what, start.Tokens != nil,
+				start.NewToken, err)
 		}
 	}
 	plain := newConfig(t) // its peer URLs say http
@@ -455,7 +455,7 @@ func testRestoreToken(t *testing.T) {
 	}
 	stated := DefaultConfig()
 	stated.DataDir = plain.DataDir
-	if stated.inspect().makesToken() {
+	if settings.Inspect(stated).MakesToken() {
 		t.Error("a later start would make a token, which the other members do not have")
 	}
 }

@@ -14,54 +14,23 @@ import (
 	"limpet/backup"
 	"limpet/internal/encryption"
 	"limpet/internal/fileutil"
+	"limpet/internal/settings"
 	"limpet/server/datadir"
+	"limpet/server/internal/offline"
+	"limpet/server/internal/startrev"
 	"limpet/sqlstore"
-	"limpet/textfile"
 	"limpet/txn"
 )
 
 // Invariant: with --restore-if-empty, a member founds an empty cluster only after it has listed the place of its backup
 // and found no cluster there. After any doubt it does not start, and the next start tries again.
 
-const (
-	// placeTimeout limits the first look at the place, which may be a mount that hangs.
-	placeTimeout = 30 * time.Second
-
-	restoreByHand = "restore it with limpet restore, into the data directory"
-)
-
-func (c *Config) checkRestoreIfEmpty() error {
-	if !c.RestoreIfEmpty {
-		return nil
-	}
-	if c.Backup.Place == "" {
-		return errors.New("--restore-if-empty needs --backup, the place to restore from")
-	}
-	members, _ := parseInitialCluster(c.InitialCluster) // checkInitialCluster returns the error
-	for _, setting := range []struct {
-		name  string
-		isSet bool
-	}{
-		{"--join", len(c.Join) > 0},
-		{"--discover", c.Discover},
-		{"--bootstrap-expect", c.BootstrapExpect > 1},
-		{"--expect-witness", c.ExpectWitness},
-		{"--witness-address", c.WitnessAddress != ""},
-		{"--discovery-srv", c.SRVDomain != ""},
-		{"--initial-cluster of several members", len(members) > 1},
-		{"--initial-cluster-state existing", c.InitialClusterState == "existing"},
-	} {
-		if setting.isSet {
-			return fmt.Errorf("--restore-if-empty is for a sole member, and cannot be combined with %s: "+
-				"one of several members gets its data from the others; leave out one of the two", setting.name)
-		}
-	}
-	return nil
-}
+// restoreByHand is the advice when only an operator can decide.
+const restoreByHand = "restore it with limpet restore, into the data directory"
 
 // restoreIfEmpty restores the member from its backup, if the settings say so and it has no data.
 func (p *dirPreparer) restoreIfEmpty(ctx context.Context) error {
-	if !p.cfg.RestoreIfEmpty || p.cfg.inspect().replacesMember() {
+	if !p.cfg.RestoreIfEmpty || settings.Inspect(p.cfg).ReplacesMember() {
 		return nil
 	}
 	if err := datadir.Inspect(p.cfg.DataDir); err != nil {
@@ -111,7 +80,7 @@ func (p *dirPreparer) prepareNextRestore(ctx context.Context, place backup.Objec
 
 // checkNextRestore does the work of prepareNextRestore, and returns what would stop the next restore.
 func (p *dirPreparer) checkNextRestore(ctx context.Context, place backup.Objects) error {
-	keys, err := p.cfg.recoveryKeys()
+	keys, err := settings.RecoveryKeys(&p.cfg)
 	if err == nil && keys == nil && p.cfg.Backup.PublicKey != "" {
 		err = errors.New("give the recovery key with --recovery-key-file, or in LIMPET_RECOVERY_KEY")
 	}
@@ -119,11 +88,11 @@ func (p *dirPreparer) checkNextRestore(ctx context.Context, place backup.Objects
 	if keys != nil && encryption.RecoveryKeys(keys).PublicKey(public.Tag()).Text() != public.Text() {
 		err = errors.New("the recovery key does not belong to --backup-public-key")
 	}
-	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, offline.PlaceTimeout)
 	defer cancel()
 	id, _ := datadir.ReadIdentity(p.cfg.DataDir) // a new cluster has none yet
 	if id.RestoredAs != "" && id.InCluster() {
-		_ = os.RemoveAll(p.cfg.restoreFolder()) // a crash may have left it; it only takes space
+		_ = os.RemoveAll(restoreFolder(&p.cfg)) // a crash may have left it; it only takes space
 		err = errors.Join(err, archive.NoteSuccessor(ctx, place, id.Cluster()))
 	} else if id.InCluster() {
 		err = errors.Join(err, checkSuccessor(ctx, place))
@@ -144,31 +113,13 @@ func checkSuccessor(ctx context.Context, place backup.Objects) error {
 	return nil
 }
 
-// recoveryKeys returns nil if none was given.
-func (c *Config) recoveryKeys() (archive.RecoveryKeys, error) {
-	text := c.RecoveryKey
-	if strings.HasPrefix(strings.ToUpper(c.RecoveryKeyFile), "AGE-SECRET-KEY-") {
-		return nil, errors.New("--recovery-key-file wants the name of a file; give the key itself in LIMPET_RECOVERY_KEY")
-	}
-	if c.RecoveryKeyFile != "" {
-		data, err := textfile.Read(c.RecoveryKeyFile)
-		if err != nil {
-			return nil, fmt.Errorf("--recovery-key-file: %w", err)
-		}
-		text = string(data)
-	} else if text == "" {
-		return nil, nil
-	}
-	return archive.ParseRecoveryKeys(text)
-}
-
 // restoreFolder returns the folder in which the database is put together. A container may be able to write only to its
 // data directory, and that counts as empty while it has nothing but the folder of snapshots.
-func (c *Config) restoreFolder() string { return filepath.Join(c.DataDir, SnapshotsName, ".restoring") }
+func restoreFolder(c *Config) string { return filepath.Join(c.DataDir, SnapshotsName, ".restoring") }
 
 // restoreFrom restores the newest state in a place. It does nothing if no cluster has used the place.
 func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (err error) {
-	first, cancel := context.WithTimeout(ctx, placeTimeout)
+	first, cancel := context.WithTimeout(ctx, offline.PlaceTimeout)
 	defer cancel()
 	if _, err := place.Entries(first, ""); err != nil {
 		return err
@@ -190,11 +141,11 @@ func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (er
 	if line.Summary().Encrypted && p.cfg.Backup.PublicKey == "" {
 		return errors.New("the backup is encrypted, and would go on in clear: give --backup-public-key, too")
 	}
-	line.Keys, err = p.cfg.recoveryKeys()
+	line.Keys, err = settings.RecoveryKeys(&p.cfg)
 	if err != nil {
 		return err
 	}
-	folder := p.cfg.restoreFolder()
+	folder := restoreFolder(&p.cfg)
 	lock, err := lockEmptyFolder(folder)
 	if err != nil {
 		return err
@@ -242,7 +193,7 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 	}
 	cfg := p.cfg
 	restoring := Restoring{Database: database, IsBuilt: true, MarkCompacted: true, Earlier: &Earlier{
-		Auto: true, Members: []Config{cfg}, ReadSnapshot: snapshotReader(ctx, folder),
+		Auto: true, Members: []Config{cfg}, ReadSnapshot: offline.SnapshotReader(ctx, folder),
 	}}
 	if err := p.takeSecrets(ctx, line, &cfg, &restoring); err != nil {
 		return err
@@ -295,16 +246,34 @@ func (p *dirPreparer) takeSecrets(ctx context.Context, line *archive.Line, cfg *
 		old = members[0]
 	}
 	r.AutoTLSSecret = old.AutoTLSSecret
-	c := cfg.inspect()
-	c.identityErr = os.ErrNotExist // an interrupted restore may have left an identity
-	given := cfg.Token != "" || cfg.TokenFile != "" || c.hasTokenFile
+	c := settings.Inspect(*cfg)
+	c.IdentityErr = os.ErrNotExist // an interrupted restore may have left an identity
+	given := cfg.Token != "" || cfg.TokenFile != "" || c.HasTokenFile
 	switch {
-	case given || !c.makesToken():
+	case given || !c.MakesToken():
 	case old.Token != "":
 		cfg.Token = old.Token
 	default:
 		p.log.Warn("the backup has no token, so this member makes a new one, and clients need new certificates; " +
 			"only an encrypted backup has the token")
+	}
+	return nil
+}
+
+// noteRestore writes the note for a later restore, when a restored member starts for the first time. Until then, no
+// client has seen its revisions.
+func (p *dirPreparer) noteRestore(context.Context) error {
+	id, err := datadir.ReadIdentity(p.cfg.DataDir)
+	if err != nil || !id.Fresh {
+		return nil // opening the directory reports the error
+	}
+	ignore := func(string, string, []byte) error { return nil }
+	extent, err := sqlstore.ReadRecords(filepath.Join(p.cfg.DataDir, datadir.DatabaseFile), ignore)
+	if err == nil {
+		err = startrev.WriteNote(p.cfg.DataDir, id.Cluster(), extent.Rev)
+	}
+	if err != nil {
+		p.log.Warn("the revision of this restore could not be noted for a later one", "error", err)
 	}
 	return nil
 }

@@ -64,7 +64,7 @@ func testRotationOfARunningCluster(t *testing.T) {
 	for _, m := range members {
 		testtime.Until(t, m.cfg.Name+" to use the new token", func() bool { return inUse(m) != old && inUse(m) == inUse(members[0]) })
 	}
-	fresh := members[0].cfg.keyring.InUse().Reveal()
+	fresh := members[0].cfg.Keyring.InUse().Reveal()
 	members[1].put("k", "during")
 
 	late := start(t, joinConfig(t, members[0], tokenA))
@@ -164,8 +164,9 @@ func testClientsDuringARotation(t *testing.T) {
 	if _, err := admin.RotateToken(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	testtime.Until(t, "the member to use the new token", func() bool { return m.cfg.keyring.InUse().Fingerprint() != old.Fingerprint() })
-	fresh := m.cfg.keyring.InUse()
+	testtime.Until(t, "the member to use the new token",
+		func() bool { return m.cfg.Keyring.InUse().Fingerprint() != old.Fingerprint() })
+	fresh := m.cfg.Keyring.InUse()
 	for _, token := range []trust.Token{old, fresh} {
 		if err := request(token); err != nil {
 			t.Errorf("during the rotation, with token %s: %v", token.Fingerprint(), err)

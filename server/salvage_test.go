@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/archive"
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/testtime"
@@ -253,7 +254,8 @@ func TestSalvageUsesCopies(t *testing.T) {
 		runSimulated(t, fmt.Sprint("encrypted backup with key: ", hasKey), func(t *testing.T) {
 			cfg, o := newConfig(t), Salvaging{}
 			recovery, public, _ := archive.NewKey()
-			cfg.Backup.Place, cfg.Backup.PublicKey, cfg.Backup.Interval = sim.TempDir(t), public, minBackupInterval
+			cfg.Backup.Place, cfg.Backup.PublicKey = sim.TempDir(t), public
+			cfg.Backup.Interval = settings.MinBackupInterval
 			cfg.ListenPeerURLs = []string{strings.Replace(cfg.ListenPeerURLs[0], "http:", "https:", 1)}
 			cfg.AdvertisePeerURLs = cfg.ListenPeerURLs
 			d := newDamagedMember(t, cfg, nil)

@@ -8,6 +8,7 @@ import (
 
 	"limpet/backup"
 	"limpet/internal/damage"
+	"limpet/internal/settings"
 	"limpet/internal/wait"
 	"limpet/server/datadir"
 )
@@ -29,7 +30,7 @@ func (r *replica) runScrub(ctx context.Context, tokens *datadir.TokenStore) {
 		}
 		small := damage.Part{
 			Files: datadir.SmallFiles(r.dir.Path()),
-			Check: func(context.Context) error { return r.dir.MendFromMemory(r.damage, tokens, r.cfg.authority) },
+			Check: func(context.Context) error { return r.dir.MendFromMemory(r.damage, tokens, r.cfg.Authority) },
 		}
 		log := damage.Part{Files: damage.FilesIn(r.dir.RaftLog()), Check: r.node.CheckLog}
 		return append([]damage.Part{small, log, database}, r.snapshotParts(ctx)...)
@@ -48,7 +49,7 @@ func (r *replica) runScrub(ctx context.Context, tokens *datadir.TokenStore) {
 func (r *replica) snapshotParts(ctx context.Context) (parts []damage.Part) {
 	ctx, cancel := context.WithTimeout(ctx, scrubListTimeout)
 	defer cancel()
-	folder := backup.Dir{Path: r.cfg.snapshotDir()}
+	folder := settings.SnapshotDir(&r.cfg.Config)
 	all, err := folder.List(ctx)
 	if err != nil {
 		return []damage.Part{{Check: func(context.Context) error { return err }}}

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/api/ops"
-	"limpet/backup"
 	"limpet/cluster"
+	"limpet/internal/settings"
 	"limpet/testlog"
 	"limpet/testtime"
 )
@@ -44,7 +44,7 @@ func (m *member) takeSnapshot() string {
 	}
 	defer release()
 	err = keeper.Once(m.t.Context())
-	all, listErr := backup.Dir{Path: m.cfg.snapshotDir()}.List(m.t.Context())
+	all, listErr := settings.SnapshotDir(&m.cfg.Config).List(m.t.Context())
 	if err := errors.Join(err, listErr); err != nil {
 		m.t.Fatal(err)
 	}

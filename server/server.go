@@ -13,8 +13,8 @@ import (
 	"limpet/certs"
 	"limpet/internal/bugreport"
 	"limpet/internal/damage"
-	"limpet/internal/fileutil"
 	"limpet/internal/memory"
+	"limpet/internal/settings"
 	"limpet/login"
 	"limpet/server/clientport"
 	"limpet/server/datadir"
@@ -40,7 +40,7 @@ type Server struct {
 
 // environment has what all parts of a member use. It leads to no other part.
 type environment struct {
-	cfg     *startConfig
+	cfg     *settings.Start
 	log     *statusLog
 	life    *lifecycle
 	metrics *ops.Metrics
@@ -50,7 +50,7 @@ type environment struct {
 
 	recentLog *bugreport.RecentLog
 
-	snapshotContents sync.Map // see ownCopies.contents
+	snapshotContents sync.Map // see OwnCopies.contents
 }
 
 // dirPreparer has the stages of a start that change the data directory before it is opened.
@@ -66,7 +66,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 	log = recentLog.Tee(log)
 	s := &Server{environment: &environment{
 		recentLog: recentLog,
-		cfg:       &startConfig{Config: cfg}, log: &statusLog{Logger: log}, life: newLifecycle(),
+		cfg:       &settings.Start{Config: cfg}, log: &statusLog{Logger: log}, life: newLifecycle(),
 		metrics: ops.NewMetrics(), wear: wear.NewMeter(), damage: damage.OpenHistory(cfg.DataDir, log),
 	}}
 	s.budget = s.newBudget()
@@ -87,12 +87,12 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		{"waiting: for a leader, and to have caught up with it", s.awaitReady},
 		{"beginning to serve", s.serve},
 	} {
-		cfg.Doing.setStage(stage.name, s.peering)
+		setStage(cfg.Doing, stage.name, s.peering)
 		if err := stage.run(ctx); err != nil {
 			return nil, errors.Join(err, s.Stop())
 		}
 	}
-	cfg.Doing.set(func() string { return "" })
+	settings.SetDoing(cfg.Doing, func() string { return "" })
 	return s, nil
 }
 
@@ -101,16 +101,16 @@ func (s *Server) listen(context.Context) (err error) {
 	if err := datadir.Inspect(s.cfg.DataDir); err != nil {
 		return err
 	}
-	s.cfg = s.cfg.inspect() // forceNewCluster may have changed the directory
-	if err := s.cfg.readTokens(s.log.Logger); err != nil {
+	s.cfg = settings.Inspect(s.cfg.Config) // forceNewCluster may have changed the directory
+	if err := s.cfg.ReadTokens(s.log.Logger); err != nil {
 		return err
 	}
-	if err := s.cfg.givenTokenErr; err != nil {
+	if err := s.cfg.GivenTokenErr; err != nil {
 		s.log.warnInStatus("given token", "the token given seems damaged; the one in the data directory is used. "+
 			"Put that one into the settings (limpet token show). To replace it instead, remove "+
 			datadir.TokenFile(s.cfg.DataDir), "error", err)
 	}
-	if err := s.cfg.checkWitness(); err != nil {
+	if err := s.cfg.CheckWitness(); err != nil {
 		return err
 	}
 	s.login, err = login.Open(s.cfg.Login, func(ctx context.Context, index uint64) error {
@@ -119,23 +119,23 @@ func (s *Server) listen(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.cfg.clientCerts, err = s.cfg.openClientCerts(s.log.Logger); err != nil {
+	if s.cfg.ClientCerts, err = s.cfg.OpenClientCerts(s.log.Logger); err != nil {
 		return err
 	}
-	if s.cfg.peerCerts, err = s.cfg.openPeerCerts(s.log.Logger); err != nil {
+	if s.cfg.PeerCerts, err = s.cfg.OpenPeerCerts(s.log.Logger); err != nil {
 		return err
 	}
 	if s.ports, err = openClientPorts(s.environment); err != nil {
 		return err
 	}
-	urls, _ := s.cfg.peerURLs()
-	listeners, err := s.cfg.listenAll("listen-peer-urls", urls)
+	urls, _ := s.cfg.PeerURLs()
+	listeners, err := s.cfg.ListenAll("listen-peer-urls", urls)
 	s.life.callAt(stepDisconnect, func() { clientport.CloseAll(listeners) })
 	for _, l := range listeners {
 		s.peerListeners = append(s.peerListeners, l)
 	}
-	s.cfg.logTLSWarnings(s.log)
-	s.cfg.logLimitWarnings(s.log)
+	logTLSWarnings(s.cfg, s.log)
+	logLimitWarnings(s.cfg, s.log)
 	return err
 }
 
@@ -149,13 +149,13 @@ func (s *Server) openDir(context.Context) (err error) {
 	if s.dir.LostIdentity() != nil {
 		return nil // see enterCluster
 	}
-	s.cfg.warnOfWritableDir(s.log)
-	s.cfg.warnOfIgnoredURLs(s.log)
+	warnOfWritableDir(s.cfg, s.log)
+	warnOfIgnoredURLs(s.cfg, s.log)
 	if s.dir.Identity().InCluster() {
 		// Owner: lifecycle; ends when the DNS has answered, or after lookupTimeout.
-		s.life.wg.Go(func() { s.cfg.logInitialCluster(s.log) })
+		s.life.wg.Go(func() { logInitialCluster(s.cfg, s.log) })
 	} else {
-		s.cfg.warnOfPair(s.log)
+		warnOfPair(s.cfg, s.log)
 	}
 	if s.dir.Identity().Recovering != "" {
 		return fmt.Errorf("limpet recover did not finish on %s: run it again", s.cfg.DataDir)
@@ -170,15 +170,13 @@ func (s *Server) openDir(context.Context) (err error) {
 	if instead != "" {
 		s.log.Warn("--wal-dir has no effect: the raft log stays where it was at the first start of this member", "folder", instead)
 	}
-	disks, spaceOf := s.dir.Disks(), s.cfg.spaceOf
-	if spaceOf == nil && s.cfg.Machine != nil {
+	disks, spaceOf := s.dir.Disks(), s.cfg.SpaceReader()
+	if spaceOf == nil {
 		disks = nil // a simulated disk is never full
-	} else if spaceOf == nil {
-		spaceOf = fileutil.SpaceOf
 	}
 	s.disks = diskspace.New(disks, spaceOf, s.log.Logger)
 	s.disks.AdjustReserves(false) // the rest of the start writes to the disks
-	if err := s.cfg.storeTokens(s.dir); err != nil || mendErr == nil {
+	if err := s.cfg.StoreTokens(s.dir); err != nil || mendErr == nil {
 		return err
 	}
 	// The reserve may have made room, and a given token may have replaced a damaged one.
@@ -192,7 +190,7 @@ func (s *Server) findInitialMembers(ctx context.Context) error {
 	if s.dir.Identity().InCluster() {
 		return nil // the data directory has the members
 	}
-	return s.cfg.findInitialMembers(ctx, s.log)
+	return s.cfg.FindInitialMembers(ctx, s.log.Logger)
 }
 
 // openPeers opens gossip, the port for other members and the admin socket.
@@ -298,10 +296,22 @@ func (s *Server) Alive(ctx context.Context) error { return s.built.Load().livene
 // Reload returns an error.
 func (s *Server) Reload() error {
 	var errs []error
-	for _, g := range []*certs.Guard{s.cfg.clientCerts, s.cfg.peerCerts} {
+	for _, g := range []*certs.Guard{s.cfg.ClientCerts, s.cfg.PeerCerts} {
 		if g != nil {
 			errs = append(errs, g.Reread())
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// setStage shows a stage of the start, or what the member waits for in it. p is nil in the first stages.
+func setStage(d *Doing, stage string, p *peering) {
+	settings.SetDoing(d, func() string {
+		if p != nil {
+			if what := p.local.WaitingFor(); what != "" {
+				return "waiting: " + what
+			}
+		}
+		return stage
+	})
 }

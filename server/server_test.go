@@ -22,6 +22,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/login"
 	"limpet/server/clientport"
@@ -642,7 +643,7 @@ func testMemberLogsReady(t *testing.T) {
 // wantFree checks that the ports of the URLs are free.
 func wantFree(t testing.TB, urls []string) {
 	t.Helper()
-	ls, err := (&Config{Machine: machineOf(t)}).listenAll("x", urls)
+	ls, err := (&settings.Start{Config: Config{Machine: machineOf(t)}}).ListenAll("x", urls)
 	if err != nil {
 		t.Errorf("the ports are not free: %v", err)
 	}

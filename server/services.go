@@ -84,7 +84,7 @@ func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, 
 	}
 	g, err := gateway.Open(gateway.Config{
 		Dial: grpcPort.GRPC.Dial, MaxBytes: s.cfg.MaxRequestBytes + api.MessageOverhead,
-		CertUser: s.api.CertUserHTTP, Metadata: s.api.GatewayMetadata, MayConnect: s.cfg.httpAccess().MayConnect,
+		CertUser: s.api.CertUserHTTP, Metadata: s.api.GatewayMetadata, MayConnect: httpAccess(s.cfg).MayConnect,
 		Written: s.api.GatewayWritten,
 	})
 	if err != nil {
@@ -105,7 +105,7 @@ func (r *replica) newAPI() *api.Server {
 		EtcdImage: r.newEtcdImage(), BackupPublicKey: r.backupPublicKey,
 		CertUsers: c.ClientTLS.ClientAuth, RelaxedReconfig: !c.StrictReconfig, MaxLearners: c.MaxLearners,
 		MaxTxnOps: c.MaxTxnOps, MaxRequestBytes: c.MaxRequestBytes, QuotaBytes: c.QuotaBytes,
-		AnswerBytes: c.plan().Answers, Memory: r.budget, ElectionTimeout: c.Election,
+		AnswerBytes: c.Plan().Answers, Memory: r.budget, ElectionTimeout: c.Election,
 		ProgressEvery: c.ProgressEvery, SlowRead: c.SlowRead, SlowRequest: c.SlowRequest,
 		Logger: r.log.Logger, Metrics: r.metrics.API,
 	})

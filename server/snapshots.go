@@ -1,11 +1,10 @@
 package server
 
 import (
-	"cmp"
 	"context"
-	"path/filepath"
 
 	"limpet/backup"
+	"limpet/internal/settings"
 	"limpet/server/datadir"
 	"limpet/wear"
 )
@@ -16,11 +15,6 @@ const SnapshotsName = datadir.SnapshotsFolder
 // snapshotSyncs counts the syncs for a snapshot. Each file and each renaming needs one.
 const snapshotSyncs = 4
 
-// snapshotDir returns the folder of this member's snapshots.
-func (c *Config) snapshotDir() string {
-	return cmp.Or(c.Snapshots.Dir, filepath.Join(c.DataDir, SnapshotsName))
-}
-
 // newSnapshotKeeper returns what takes the scheduled snapshots, and a function that closes its bucket. If there is no schedule,
 // the keeper is nil.
 func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(), err error) {
@@ -30,7 +24,7 @@ func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func()
 		return nil, nil, err
 	}
 	cfg := backup.KeeperConfig{
-		Schedule: schedule, Retention: o.Retention, Compress: o.Compress, Dir: backup.Dir{Path: r.cfg.snapshotDir()},
+		Schedule: schedule, Retention: o.Retention, Compress: o.Compress, Dir: settings.SnapshotDir(&r.cfg.Config),
 		PublicKey: r.backupPublicKey, DataDir: r.cfg.DataDir,
 		Series: func() string { return backup.Series(o.Name, r.local.Hello().Name, r.clusterID()) },
 		Source: backup.ImageSource(r.store.Image),

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/settings"
 	"limpet/server/datadir"
 	"limpet/testtime"
 )
@@ -26,7 +27,7 @@ func testDiskNearlyFull(t *testing.T) {
 	var free atomic.Int64
 	free.Store(1 << 30)
 	cfg := newConfig(t)
-	cfg.spaceOf = func(string) (fileutil.Space, error) {
+	settings.HooksOf(&cfg).SpaceOf = func(string) (fileutil.Space, error) {
 		return fileutil.Space{Total: 1 << 30, Free: free.Load()}, nil
 	}
 	m := start(t, cfg)
@@ -79,7 +80,7 @@ func testFullDisk(t *testing.T) {
 		}
 	})
 	cfg := newConfig(t)
-	cfg.DataDir, cfg.spaceOf = filepath.Join(disk, "data"), fileutil.SpaceOf
+	cfg.DataDir, settings.HooksOf(&cfg).SpaceOf = filepath.Join(disk, "data"), fileutil.SpaceOf
 	m := start(t, cfg)
 	for i := range 200 {
 		m.put(fmt.Sprintf("k%03d", i), strings.Repeat("v", 50<<10))

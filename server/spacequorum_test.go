@@ -13,6 +13,7 @@ import (
 
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
+	"limpet/internal/settings"
 	"limpet/testtime"
 )
 
@@ -30,7 +31,7 @@ func startFillable(t *testing.T, cfgs ...Config) []fillable {
 	for i := range cfgs {
 		isFull := new(atomic.Bool)
 		members[i].isFull = isFull
-		cfgs[i].spaceOf = func(string) (fileutil.Space, error) {
+		settings.HooksOf(&cfgs[i]).SpaceOf = func(string) (fileutil.Space, error) {
 			if isFull.Load() {
 				return fileutil.Space{Total: 1 << 30, Free: 20 << 20}, nil
 			}

@@ -1,12 +1,15 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 
 	"limpet/cluster"
+	"limpet/internal/settings"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/offline"
 	"limpet/sqlstore"
 	"limpet/trust"
 )
@@ -25,7 +28,7 @@ func StoredToken(dir string) (trust.Token, error) { return datadir.StoredToken(d
 
 // ReadTokenFile returns the token in a file, as --token-file reads it.
 func ReadTokenFile(path string) (string, error) {
-	token, err := (&Config{TokenFile: path}).givenToken(slog.New(slog.DiscardHandler))
+	token, err := settings.GivenToken((&Config{TokenFile: path}), slog.New(slog.DiscardHandler))
 	if token == nil || err != nil {
 		return "", err
 	}
@@ -48,7 +51,8 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 	if asEmpty, ok := errors.AsType[*joinAsEmptyError](err); ok {
 		return asEmpty.prepare(cfg.DataDir, log)
 	}
-	if !errors.Is(err, cluster.ErrRecovered) && !errors.Is(err, cluster.ErrJoinOther) || !cfg.inspect().usesGossip() {
+	if !errors.Is(err, cluster.ErrRecovered) && !errors.Is(err, cluster.ErrJoinOther) ||
+		!settings.Inspect(cfg).UsesGossip() {
 		return false
 	}
 	folder := ""
@@ -67,4 +71,87 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 	}
 	log.Warn("the cluster was recovered without this member: it joins again as a new one; its old data is kept", "folder", folder)
 	return true
+}
+
+// Checking has the options of Check.
+type Checking = offline.Checking
+
+// CheckFinding is one damage in a data directory.
+type CheckFinding = offline.CheckFinding
+
+// Checked is the result of Check.
+type Checked = offline.Checked
+
+// Check reads all files in the data directory of a member or a witness, which may run, and the snapshots in the
+// member's folder. It reads them from the disk and not from the page cache, and writes nothing. While it runs, a
+// stopped member cannot start. It uses DataDir, WALDir and the folder of snapshots of cfg.
+//
+// Damage is no error: it is in the result.
+func Check(ctx context.Context, cfg Config, o Checking) (Checked, error) {
+	return offline.Check(ctx, cfg, o)
+}
+
+// Survivor is a member of a cluster that has lost its quorum.
+type Survivor = offline.Survivor
+
+// Survey says what is left of a cluster.
+type Survey = offline.Survey
+
+// Recovery turns a stopped member into a cluster of its own.
+type Recovery = offline.Recovery
+
+// OpenRecovery opens the data directory of a stopped member.
+func OpenRecovery(cfg Config, log *slog.Logger) (*Recovery, error) {
+	return offline.OpenRecovery(cfg, log)
+}
+
+// RestoreBump is the margin for revisions that a cluster has given out after its snapshot. Members that are restored
+// separately add it by default.
+const RestoreBump = offline.RestoreBump
+
+// Restoring says what Restore makes a member of.
+type Restoring = offline.Restoring
+
+// Restored describes the member that Restore has made.
+type Restored = offline.Restored
+
+// Restore makes a data directory from a database. Its next start is a member of a new cluster with all keys, leases, users,
+// roles and the keys of the v2 API. The members, tokens and alarms of the old cluster are left out.
+//
+// It uses these settings of cfg: Name, DataDir, WALDir, Version, the token, the advertised URLs, InitialCluster and its token.
+// Without an initial cluster, the member is alone and has new IDs; its first start chooses URLs that cfg does not have, and makes
+// a token if that of a new cluster would. With one, each member is restored separately from the same database. They are one
+// cluster if InitialCluster, InitialClusterToken, Bump and MarkCompacted are the same, since the IDs are derived from these.
+//
+// If the database is damaged, or the data directory has more than a token, snapshots and an empty mount point, nothing changes.
+// If Restore fails later, ctx ends or the power goes, the member does not start until another Restore has finished. If root runs
+// Restore, the files get the owner of the directory.
+func Restore(ctx context.Context, cfg Config, r Restoring, log *slog.Logger) (Restored, error) {
+	return offline.Restore(ctx, cfg, r, log)
+}
+
+// MayRestore returns the error with which Restore would refuse the settings, the data directory, the token or the bump,
+// whatever the database is. It changes nothing.
+func MayRestore(cfg Config, bump int64) error { return offline.MayRestore(cfg, bump) }
+
+// MayMake returns an error if this process cannot write a data directory at path, or make it there.
+func MayMake(path string) error { return offline.MayMake(path) }
+
+// Earlier says where to look for revisions that clients may have seen. The data directory, and those beside it, are
+// always searched.
+type Earlier = offline.Earlier
+
+// Salvaging has the options of Salvage.
+type Salvaging = offline.Salvaging
+
+// Salvaged is the result of Salvage.
+type Salvaged = offline.Salvaged
+
+// Salvage replaces the data of a stopped member by what is good in its database, its log, its backup and its
+// snapshots. The member becomes a new cluster of its own with higher revisions, as after a restore, and keeps its ID
+// and its token. The old files are kept aside. After an error or a power cut, Salvage can be repeated.
+//
+// It uses these settings of cfg: Name, DataDir, WALDir, the token, and those of the backup and the snapshots.
+func Salvage(ctx context.Context, cfg Config, o Salvaging, log *slog.Logger) (Salvaged, error) {
+	return offline.Salvage(ctx, cfg, o, log)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/peer"
 	"limpet/server/datadir"
@@ -123,7 +124,8 @@ func testLostToken(t *testing.T) {
 	plain := newConfig(t)
 	plain.DataDir = cfg.DataDir
 	for _, c := range []Config{cfg, plain} {
-		if err := c.inspect().readTokens(slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), file+" is missing") {
+		if err := settings.Inspect(c).ReadTokens(slog.New(slog.DiscardHandler)); err == nil ||
+			!strings.Contains(err.Error(), file+" is missing") {
 			t.Errorf("with the peer URLs %v: got %v, want the error that %s is missing", c.ListenPeerURLs, err, file)
 		}
 	}
@@ -166,7 +168,7 @@ func TestWhenTokenIsMade(t *testing.T) {
 			cfg := DefaultConfig()
 			cfg.DataDir = sim.TempDir(t)
 			c.set(&cfg)
-			if got := cfg.inspect().makesToken(); got != c.want {
+			if got := settings.Inspect(cfg).MakesToken(); got != c.want {
 				t.Errorf("makesToken: got %v, want %v", got, c.want)
 			}
 		})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"limpet/internal/settings"
 	"limpet/login"
 	"limpet/peer"
 	"limpet/server/clientport"
@@ -29,7 +30,7 @@ func (l *statusLog) warnInStatus(key, text string, attrs ...any) {
 const maxAdvisedQuota = 8 << 30
 
 // logLimitWarnings logs numbers that are out of bounds, or larger than is useful, as etcd does.
-func (c *startConfig) logLimitWarnings(log *statusLog) {
+func logLimitWarnings(c *settings.Start, log *statusLog) {
 	if cost := c.Login.Cost; cost < login.MinCost || cost > login.MaxCost {
 		log.Warn("--bcrypt-cost is out of its bounds; the default is used",
 			"given", cost, "min", login.MinCost, "max", login.MaxCost, "used", login.DefaultCost)
@@ -41,31 +42,31 @@ func (c *startConfig) logLimitWarnings(log *statusLog) {
 }
 
 // logTLSWarnings warns of settings of TLS that have no effect, and of listeners that anybody can use.
-func (c *startConfig) logTLSWarnings(log *statusLog) {
+func logTLSWarnings(c *settings.Start, log *statusLog) {
 	given := c.ClientTLS.Cert != "" || c.AutoTLS || c.ClientTLS.ClientAuth
 	switch {
 	case c.ClientTLS.Cert != "" && c.AutoTLS:
 		log.Warn("--auto-tls has no effect beside --cert-file")
-	case given && clientport.FirstTLS(c.clientURLs()) == "":
+	case given && clientport.FirstTLS(settings.ClientURLs(&c.Config)) == "":
 		log.Warn("TLS for clients has no effect: no URL to listen on is https or unixs")
 	}
-	if c.ClientTLS.restrictsCallers() && !c.ClientTLS.ClientAuth && c.ClientTLS.TrustedCA == "" {
+	if settings.RestrictsCallers(&c.ClientTLS) && !c.ClientTLS.ClientAuth && c.ClientTLS.TrustedCA == "" {
 		log.Warn("limits on certificates of clients have no effect: clients are asked for none; " +
 			"give --client-cert-auth")
 	}
-	if c.PeerTLS.Cert != "" && c.peerCerts == nil {
+	if c.PeerTLS.Cert != "" && c.PeerCerts == nil {
 		log.Warn("--peer-cert-file has no effect: no URL of --listen-peer-urls is https")
 	}
-	if c.peerCerts != nil && c.PeerTLS.TrustedCA == "" {
+	if c.PeerCerts != nil && c.PeerTLS.TrustedCA == "" {
 		log.warnInStatus("peers of any authority",
 			"every authority that this system trusts can make members: give --peer-trusted-ca-file")
 	}
 	switch {
-	case c.acceptsAnybody():
+	case c.AcceptsAnybody():
 		log.warnInStatus("peers unchecked", "members encrypt what they say to each other, but do not check who the "+
 			"other end is (--peer-auto-tls): whoever reaches the peer port can become a member. "+
 			"Give all of them one token, or certificates")
-	case c.PeerAutoTLS && c.tokens == nil && c.peerCerts == nil:
+	case c.PeerAutoTLS && c.Tokens == nil && c.PeerCerts == nil:
 		log.Warn("--peer-auto-tls has no effect: no URL of --listen-peer-urls is https")
 	}
 	for _, text := range slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs) {
@@ -76,7 +77,7 @@ func (c *startConfig) logTLSWarnings(log *statusLog) {
 		if given {
 			log.Warn("clients need no TLS at this URL, which is http", "url", text)
 		}
-		if !isLoopback(u.Host) {
+		if !settings.IsLoopback(u.Host) {
 			log.warnInStatus("plain clients "+text,
 				"clients are served without TLS beyond this machine: "+
 					"whoever is on the network can read and change everything; "+
@@ -86,9 +87,9 @@ func (c *startConfig) logTLSWarnings(log *statusLog) {
 }
 
 // warnOfPlainPeers warns if members speak to other machines without TLS.
-func (c *startConfig) warnOfPlainPeers(log *statusLog) {
-	for _, text := range c.explicitPeerURLs() {
-		if u, err := url.Parse(text); err != nil || clientport.IsSocket(u) || isLoopback(u.Hostname()) {
+func warnOfPlainPeers(c *settings.Start, log *statusLog) {
+	for _, text := range c.ExplicitPeerURLs() {
+		if u, err := url.Parse(text); err != nil || clientport.IsSocket(u) || settings.IsLoopback(u.Hostname()) {
 			continue
 		}
 		log.warnInStatus("plain peers", "members speak to each other without encryption: "+
@@ -100,7 +101,7 @@ func (c *startConfig) warnOfPlainPeers(log *statusLog) {
 
 // warnOfWritableDir warns if other users can change the data directory: they could replace the token, or the
 // data.
-func (c *startConfig) warnOfWritableDir(log *statusLog) {
+func warnOfWritableDir(c *settings.Start, log *statusLog) {
 	info, err := os.Stat(c.DataDir)
 	if err != nil || info.Mode().Perm()&0o022 == 0 {
 		return
@@ -114,9 +115,9 @@ func (c *startConfig) warnOfWritableDir(log *statusLog) {
 	})
 }
 
-// warnOfIgnoredURLs warns of peer URLs that an operator has chosen and startConfig.obeysChosen ignores.
-func (c *startConfig) warnOfIgnoredURLs(log *statusLog) {
-	if c.tokens == nil || c.obeysChosen() {
+// warnOfIgnoredURLs warns of peer URLs that an operator has chosen and Start.ObeysChosen ignores.
+func warnOfIgnoredURLs(c *settings.Start, log *statusLog) {
+	if c.Tokens == nil || c.ObeysChosen() {
 		return
 	}
 	for _, flag := range c.Chosen {
@@ -129,7 +130,7 @@ func (c *startConfig) warnOfIgnoredURLs(log *statusLog) {
 }
 
 // warnOfPair warns the founders of a cluster of two.
-func (c *startConfig) warnOfPair(log *statusLog) {
+func warnOfPair(c *settings.Start, log *statusLog) {
 	if c.BootstrapExpect == 2 && !c.ExpectWitness {
 		log.Warn("a cluster of two stops if either member is lost: add a third board, or a witness " +
 			"(--expect-witness; see limpet witness invite --help)")
@@ -138,8 +139,8 @@ func (c *startConfig) warnOfPair(log *statusLog) {
 
 // logInitialCluster logs how --initial-cluster differs from the other settings of a member that belongs to a
 // cluster. It starts all the same, since its data directory has the members.
-func (c *startConfig) logInitialCluster(log *statusLog) {
-	if err := c.compareInitialCluster(); err != nil {
+func logInitialCluster(c *settings.Start, log *statusLog) {
+	if err := c.CompareInitialCluster(); err != nil {
 		log.Info("the members are those that the data directory names; "+
 			"--initial-cluster, which differs, adds addresses at which to look for them", "difference", err)
 	}

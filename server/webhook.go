@@ -2,12 +2,12 @@ package server
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"strings"
 
 	"limpet/cluster"
 	"limpet/internal/finding"
+	"limpet/internal/settings"
 	"limpet/safefile"
 	"limpet/server/internal/notify"
 	"limpet/textfile"
@@ -16,33 +16,13 @@ import (
 // webhookFindingID is the ID of a finding that is never posted: after an outage of the line, it would only be noise.
 const webhookFindingID = "webhook-fails"
 
-// CheckNotifyURL returns an error unless url can be that of --notify-url. The error does not quote it.
-func CheckNotifyURL(url string) error {
-	if err := notify.CheckURL(url); err != nil {
-		return fmt.Errorf("--notify-url: %w", err)
-	}
-	return nil
-}
-
-func (c *Config) checkWebhook() error {
-	switch {
-	case c.NotifyURL != "" && c.NotifyURLFile != "":
-		return errors.New("--notify-url and --notify-url-file are both given; give one")
-	case strings.Contains(c.NotifyURLFile, ":/"):
-		return errors.New("--notify-url-file needs the name of a file; give the URL itself with --notify-url")
-	case c.NotifyURL != "":
-		return CheckNotifyURL(c.NotifyURL)
-	}
-	return nil
-}
-
 // openWebhook returns nil if the member has no webhook. An error becomes a finding: it must not prevent a start.
-func (c *Config) openWebhook() (*notify.Webhook, error) {
+func openWebhook(c *settings.Start) (*notify.Webhook, error) {
 	url := c.NotifyURL
 	if c.NotifyURLFile != "" {
 		data, err := textfile.Read(c.NotifyURLFile)
 		url = strings.TrimSpace(string(data))
-		if err := cmp.Or(err, notify.CheckURL(url)); err != nil {
+		if err := cmp.Or(err, settings.CheckWebhookURL(url)); err != nil {
 			return nil, fmt.Errorf("%s: %w", c.NotifyURLFile, safefile.WithoutPath(err))
 		}
 	}

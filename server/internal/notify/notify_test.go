@@ -326,9 +326,4 @@ func TestErrorsDoNotShowTheURL(t *testing.T) {
 			}
 		}
 	})
-	for _, url := range []string{"host/hush", "ftp://host/hush", "https:///hush", "https://u:hush%@host/", "hush\n"} {
-		if err := CheckURL(url); err == nil || strings.Contains(err.Error(), "hush") {
-			t.Errorf("got %v for %q, want an error without it", err, url)
-		}
-	}
 }

@@ -23,19 +23,6 @@ const (
 	maxMessageBytes = 4000
 )
 
-// errBadURL does not quote the URL, as the errors of net/url do.
-var errBadURL = errors.New("the URL must look like https://ntfy.sh/TOPIC or https://USER:PASSWORD@HOST/PATH, " +
-	"with special characters written as %XX")
-
-// CheckURL returns an error unless a message can be posted to address.
-func CheckURL(address string) error {
-	u, err := url.Parse(address)
-	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return errBadURL
-	}
-	return nil
-}
-
 // Webhook posts plain text to a URL.
 //
 // Invariant: no error has a part of the URL. With some services, even the host is secret.
@@ -45,7 +32,7 @@ type Webhook struct {
 	client    *http.Client
 }
 
-// NewWebhook returns a webhook for a URL that CheckURL accepts. If dial is nil, it uses the machine's network and the
+// NewWebhook returns a webhook for a valid URL of http or https. If dial is nil, it uses the machine's network and the
 // proxy that the environment names.
 func NewWebhook(address string, dial func(ctx context.Context, network, address string) (net.Conn, error)) *Webhook {
 	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSHandshakeTimeout: postTimeout}
@@ -70,7 +57,7 @@ func (w *Webhook) post(ctx context.Context, text string, isUrgent bool) error {
 	text = strings.ToValidUTF8(text[:min(len(text), maxMessageBytes)], "")
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, w.url, strings.NewReader(text))
 	if err != nil {
-		return errBadURL
+		return errors.New("the URL is not valid") // err quotes it
 	}
 	req.Header.Set("Content-Type", "text/plain; charset=utf-8")
 	if isUrgent {

@@ -1,4 +1,4 @@
-package server
+package settings
 
 import (
 	"os"
@@ -37,7 +37,7 @@ func TestBoardID(t *testing.T) {
 	seen := map[string]string{"": "nothing"}
 	step := func(what string, differs bool) {
 		t.Helper()
-		id := boardID(sys)
+		id := BoardID(sys)
 		if _, known := seen[id]; known == differs {
 			t.Errorf("%s: got ID %q, want a new one: %v; the same ID was seen with: %s", what, id, differs, seen[id])
 		}

@@ -1,19 +1,20 @@
-package server
+package offline
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"iter"
-	"log/slog"
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/internal/damage"
 	"limpet/internal/encryption"
+	"limpet/internal/settings"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
@@ -28,61 +29,30 @@ const (
 	comparedRevisions = 64
 )
 
-var errOtherHistory = errors.New("it has other data for the same revisions, so it is of another history")
+var ErrOtherHistory = errors.New("it has other data for the same revisions, so it is of another history")
 
-// ownCopies finds the copies of a member's data that need no other member: its backup and its snapshots. It uses only
+// OwnCopies finds the copies of a member's data that need no other member: its backup and its snapshots. It uses only
 // those of the member's cluster. A restore makes another cluster, in which a revision may mean something else.
-type ownCopies struct {
-	cfg     *Config
-	cluster uint64
-	backup  string                  // the place of the continuous backup; empty: there is none
-	keys    encryption.RecoveryKeys // nil: encrypted copies cannot be read
-	spool   string                  // folder for a snapshot that is downloaded or unpacked
-	skipped func(where string, why error)
+type OwnCopies struct {
+	Cfg     *settings.Config
+	Cluster uint64
+	Backup  string                  // the place of the continuous backup; empty: there is none
+	Keys    encryption.RecoveryKeys // nil: encrypted copies cannot be read
+	Spool   string                  // folder for a snapshot that is downloaded or unpacked
+	Skipped func(where string, why error)
 	// hasUnread: a skipped copy may be good. For example, its key is missing, or its disk is not mounted.
 	hasUnread bool
 
-	// contents has the *backup.Contents of each snapshot that was read, by its location. A snapshot below the revision
-	// oldestWanted or the raft index lowestIndex is not read again. Otherwise each attempt to repair a lost value would
+	// Contents has the *backup.Contents of each snapshot that was read, by its location. A snapshot below the revision
+	// oldestWanted or the raft index LowestIndex is not read again. Otherwise each attempt to repair a lost value would
 	// unpack it onto the card.
-	contents     *sync.Map
+	Contents     *sync.Map
 	oldestWanted int64
-	lowestIndex  uint64
+	LowestIndex  uint64
 }
 
-// ownSources returns where a member finds a good copy of a row without other members: in its log, its backup and its
-// snapshots. The database and the log need not be open. A temporary file is removed when the next source is requested,
-// or else by the next start.
-func (e *environment) ownSources(dir *datadir.Dir) sqlstore.Sources {
-	return func(ctx context.Context) iter.Seq[sqlstore.Source] {
-		return func(yield func(sqlstore.Source) bool) {
-			if yield(logSource(dir.RaftLog())) {
-				e.copiesOf(dir).yieldSources(ctx, sqlstore.FileSource(dir.Database()), yield)
-			}
-		}
-	}
-}
-
-func (e *environment) copiesOf(dir *datadir.Dir) *ownCopies {
-	skipped := func(where string, why error) {
-		level := slog.LevelWarn
-		if errors.Is(why, context.Canceled) {
-			level = slog.LevelDebug
-		}
-		e.log.Log(context.Background(), level, "a copy cannot be used for the repair", "copy", where, "error", why)
-	}
-	keys, err := e.cfg.recoveryKeys()
-	if err != nil {
-		skipped("encrypted copies", err)
-	}
-	return &ownCopies{
-		cfg: &e.cfg.Config, cluster: dir.Identity().Cluster(), backup: e.cfg.Backup.Place,
-		keys: encryption.RecoveryKeys(keys), spool: dir.Path(), skipped: skipped, contents: &e.snapshotContents,
-	}
-}
-
-// logSource returns the values that the commands in a raft log put, or compare with.
-func logSource(dir string) sqlstore.Source {
+// LogSource returns the values that the commands in a raft log put, or compare with.
+func LogSource(dir string) sqlstore.Source {
 	return sqlstore.Source{Values: func(ctx context.Context, key string, fn func([]byte) error) error {
 		_, err := raftfsm.ReadLog(dir, func(e raftfsm.LogEntry) error {
 			for _, cmd := range e.Commands {
@@ -101,10 +71,10 @@ func logSource(dir string) sqlstore.Source {
 	}}
 }
 
-// yieldSources yields the backup, and then the newest snapshots. own is the member's database.
-func (o *ownCopies) yieldSources(ctx context.Context, own sqlstore.Source, yield func(sqlstore.Source) bool) {
+// YieldSources yields the backup, and then the newest snapshots. own is the member's database.
+func (o *OwnCopies) YieldSources(ctx context.Context, own sqlstore.Source, yield func(sqlstore.Source) bool) {
 	for line := range o.lines(ctx) {
-		if !yield(o.reportErrors(o.backup, line.Source())) {
+		if !yield(o.reportErrors(o.Backup, line.Source())) {
 			return
 		}
 	}
@@ -112,9 +82,9 @@ func (o *ownCopies) yieldSources(ctx context.Context, own sqlstore.Source, yield
 		return
 	}
 	asked := 0
-	for s := range o.snapshots(ctx) {
+	for s := range o.Snapshots(ctx) {
 		asked++
-		source := unlessContradicted(sqlstore.FileSource(s.path), own)
+		source := UnlessContradicted(sqlstore.FileSource(s.Path), own)
 		if !yield(o.reportErrors(s.where, source)) || asked == maxSourceSnapshots {
 			return
 		}
@@ -122,7 +92,7 @@ func (o *ownCopies) yieldSources(ctx context.Context, own sqlstore.Source, yield
 }
 
 // noteWanted returns an empty source that sets oldestWanted by what it is asked for.
-func (o *ownCopies) noteWanted() sqlstore.Source {
+func (o *OwnCopies) noteWanted() sqlstore.Source {
 	o.oldestWanted = math.MaxInt64
 	return sqlstore.Source{
 		Rows: func(_ context.Context, from, _ sqlstore.ID, _ func(*sqlstore.Row, int64) error) error {
@@ -137,7 +107,7 @@ func (o *ownCopies) noteWanted() sqlstore.Source {
 }
 
 // reportErrors returns s, which then also reports why its rows cannot be read.
-func (o *ownCopies) reportErrors(where string, s sqlstore.Source) sqlstore.Source {
+func (o *OwnCopies) reportErrors(where string, s sqlstore.Source) sqlstore.Source {
 	rows := s.Rows
 	s.Rows = func(ctx context.Context, from, to sqlstore.ID, fn func(*sqlstore.Row, int64) error) error {
 		var fnErr error
@@ -154,18 +124,18 @@ func (o *ownCopies) reportErrors(where string, s sqlstore.Source) sqlstore.Sourc
 }
 
 // skip reports a copy that cannot be used.
-func (o *ownCopies) skip(where string, why error) {
+func (o *OwnCopies) skip(where string, why error) {
 	if errors.Is(why, encryption.ErrNoKey) {
 		why = errors.New("it is encrypted, and its recovery key is missing (--recovery-key-file)")
 	}
 	isBad := errors.Is(why, backup.ErrDamaged) || errors.Is(why, archive.ErrNotInBackup) || damage.IsReadError(why)
 	o.hasUnread = o.hasUnread || !isBad
-	o.skipped(where, why)
+	o.Skipped(where, why)
 }
 
-// unlessContradicted returns s, which then has no rows in a range if those around it differ from own. One cluster ID
+// UnlessContradicted returns s, which then has no rows in a range if those around it differ from own. One cluster ID
 // has two histories if a data directory was replaced by an older copy.
-func unlessContradicted(s, own sqlstore.Source) sqlstore.Source {
+func UnlessContradicted(s, own sqlstore.Source) sqlstore.Source {
 	const margin = sqlstore.ID(comparedRevisions * (sqlstore.MaxChanges + 1))
 	rows := s.Rows
 	s.Rows = func(ctx context.Context, from, to sqlstore.ID, fn func(*sqlstore.Row, int64) error) error {
@@ -178,7 +148,7 @@ func unlessContradicted(s, own sqlstore.Source) sqlstore.Source {
 			})
 			err := rows(ctx, side[0], side[1], func(r *sqlstore.Row, unixMilli int64) error {
 				if our, ok := ours[r.ID]; ok && our != fmt.Sprint(unixMilli, r.Key) {
-					return errOtherHistory
+					return ErrOtherHistory
 				}
 				return nil
 			})
@@ -192,27 +162,27 @@ func unlessContradicted(s, own sqlstore.Source) sqlstore.Source {
 }
 
 // lines yields the cluster's continuous backup, if there is one.
-func (o *ownCopies) lines(ctx context.Context) iter.Seq[*archive.Line] {
+func (o *OwnCopies) lines(ctx context.Context) iter.Seq[*archive.Line] {
 	return func(yield func(*archive.Line) bool) {
-		if o.backup == "" {
+		if o.Backup == "" {
 			return
 		}
-		place, err := backup.OpenObjects(o.backup, o.cfg.Snapshots.S3)
+		place, err := backup.OpenObjects(o.Backup, o.Cfg.Snapshots.S3)
 		if err != nil {
-			o.skip(o.backup, err)
+			o.skip(o.Backup, err)
 			return
 		}
 		defer place.Close()
-		first, cancel := context.WithTimeout(ctx, placeTimeout)
+		first, cancel := context.WithTimeout(ctx, PlaceTimeout)
 		defer cancel()
 		var line *archive.Line
 		if _, err = place.Entries(first, ""); err == nil {
-			line, err = archive.CurrentLine(ctx, place, o.cluster)
+			line, err = archive.CurrentLine(ctx, place, o.Cluster)
 		}
 		if err != nil {
-			o.skip(o.backup, err)
+			o.skip(o.Backup, err)
 		} else if line != nil {
-			line.Keys = archive.RecoveryKeys(o.keys)
+			line.Keys = archive.RecoveryKeys(o.Keys)
 			yield(line)
 		}
 	}
@@ -221,19 +191,19 @@ func (o *ownCopies) lines(ctx context.Context) iter.Seq[*archive.Line] {
 // openSnapshot is a snapshot that was read completely, and found whole.
 type openSnapshot struct {
 	where    string // its location
-	path     string // of its database
-	contents *backup.Contents
+	Path     string // of its database
+	Contents *backup.Contents
 }
 
-// snapshots yields the good snapshots of the cluster, the newest first: those in the folder, and then those that only
+// Snapshots yields the good snapshots of the cluster, the newest first: those in the folder, and then those that only
 // the bucket has. Each is valid until the next one is requested.
-func (o *ownCopies) snapshots(ctx context.Context) iter.Seq[openSnapshot] {
+func (o *OwnCopies) Snapshots(ctx context.Context) iter.Seq[openSnapshot] {
 	return func(yield func(openSnapshot) bool) {
 		good := make(map[int64]bool) // by the time, since an encrypted upload has another name
-		if !o.yieldSnapshots(ctx, backup.Dir{Path: o.cfg.snapshotDir()}, good, yield) || !o.cfg.Snapshots.S3.Given() {
+		if !o.yieldSnapshots(ctx, settings.SnapshotDir(o.Cfg), good, yield) || !o.Cfg.Snapshots.S3.Given() {
 			return
 		}
-		bucket, err := backup.OpenBucket(o.cfg.Snapshots.S3)
+		bucket, err := backup.OpenBucket(o.Cfg.Snapshots.S3)
 		if err != nil {
 			o.skip("the bucket of snapshots", err)
 			return
@@ -245,10 +215,10 @@ func (o *ownCopies) snapshots(ctx context.Context) iter.Seq[openSnapshot] {
 
 // yieldSnapshots yields the snapshots of a place whose times are not in good, and adds those. It returns false if no
 // further ones are wanted.
-func (o *ownCopies) yieldSnapshots(
+func (o *OwnCopies) yieldSnapshots(
 	ctx context.Context, place backup.Place, good map[int64]bool, yield func(openSnapshot) bool,
 ) (goesOn bool) {
-	listing, cancel := context.WithTimeout(ctx, placeTimeout)
+	listing, cancel := context.WithTimeout(ctx, PlaceTimeout)
 	defer cancel()
 	all, err := place.List(listing)
 	if err != nil {
@@ -256,19 +226,19 @@ func (o *ownCopies) yieldSnapshots(
 	}
 	goesOn = true
 	for _, s := range slices.Backward(all) {
-		isOfOther := s.Cluster != "" && datadir.ParseID(s.Cluster) != o.cluster
+		isOfOther := s.Cluster != "" && datadir.ParseID(s.Cluster) != o.Cluster
 		if isOfOther || good[s.Created.Unix()] {
 			continue
 		}
-		known, _ := o.contents.Load(s.Location)
-		if c, ok := known.(*backup.Contents); ok && (c.Revision < o.oldestWanted || c.Index < o.lowestIndex) {
+		known, _ := o.Contents.Load(s.Location)
+		if c, ok := known.(*backup.Contents); ok && (c.Revision < o.oldestWanted || c.Index < o.LowestIndex) {
 			return false
 		}
-		err := useSnapshot(ctx, place, s, backup.Opening{Title: s.Location, Spool: o.spool, Keys: o.keys},
+		err := useSnapshot(ctx, place, s, backup.Opening{Title: s.Location, Spool: o.Spool, Keys: o.Keys},
 			func(contents *backup.Contents, database *backup.Database) error {
-				if datadir.ParseID(contents.Cluster) == o.cluster {
+				if datadir.ParseID(contents.Cluster) == o.Cluster {
 					good[s.Created.Unix()] = true
-					o.contents.Store(s.Location, contents)
+					o.Contents.Store(s.Location, contents)
 					goesOn = yield(openSnapshot{s.Location, database.Path, contents})
 				}
 				return nil
@@ -283,3 +253,6 @@ func (o *ownCopies) yieldSnapshots(
 	}
 	return goesOn && ctx.Err() == nil
 }
+
+// PlaceTimeout limits the first request to a place of copies, which may be a mount that hangs.
+const PlaceTimeout = 30 * time.Second

@@ -1,14 +1,21 @@
-package server
+package settings
 
 import (
+	"cmp"
+	"fmt"
 	"net"
+	"path/filepath"
+	"strings"
 	"time"
+
+	_ "google.golang.org/grpc/encoding/gzip"
 
 	"limpet/api"
 	"limpet/backup"
 	"limpet/certs"
 	"limpet/internal/fileutil"
 	"limpet/login"
+	"limpet/server/datadir"
 )
 
 // Config has the settings of a member. DefaultConfig returns the defaults, and Validate checks them.
@@ -132,9 +139,16 @@ type Config struct {
 	// ScrubEvery, if set, is the time between two passes of the scrub, which then makes no pauses. It is for tests.
 	ScrubEvery time.Duration
 
-	// Tests set these.
-	resolver *net.Resolver                            // of SRV records and hosts; nil: the system's
-	spaceOf  func(dir string) (fileutil.Space, error) // nil: fileutil.SpaceOf
+	hooks Hooks
+}
+
+// HooksOf returns the hooks of c.
+func HooksOf(c *Config) *Hooks { return &c.hooks }
+
+// Hooks has the parts of a Config that only limpet's own tests can set.
+type Hooks struct {
+	Resolver *net.Resolver                            // of SRV records and hosts; nil: the system's
+	SpaceOf  func(dir string) (fileutil.Space, error) // nil: fileutil.SpaceOf
 }
 
 // SideTLS has the settings of TLS for one side: clients, or other members.
@@ -146,8 +160,8 @@ type SideTLS struct {
 	SkipCallerSAN    bool // accept members from addresses that their certificates do not name
 }
 
-// restrictsCallers reports whether a setting limits which certificates are accepted.
-func (t *SideTLS) restrictsCallers() bool {
+// RestrictsCallers reports whether a setting limits which certificates are accepted.
+func RestrictsCallers(t *SideTLS) bool {
 	return t.CRL != "" || len(t.AllowedCNs)+len(t.AllowedHostnames) > 0
 }
 
@@ -183,7 +197,7 @@ func DefaultConfig() Config {
 		MaxTxnOps:               api.DefaultMaxTxnOps,
 		MaxRequestBytes:         api.DefaultMaxRequestBytes,
 		HoldRenewals:            holdAuto,
-		GRPCServer:              grpcWire,
+		GRPCServer:              GRPCWire,
 		MaxStreams:              1<<32 - 1,
 		KeepaliveMinTime:        5 * time.Second,
 		KeepaliveInterval:       2 * time.Hour,
@@ -202,4 +216,47 @@ func DefaultConfig() Config {
 		V2:                      true,
 		Metrics:                 "basic",
 	}
+}
+
+// Given has the settings of a member as an operator has written them. The backup carries them.
+type Given struct {
+	Flags map[string]string // by their names; without secrets, and with absolute paths
+	Files []string          // the keys and certificates that Flags name
+}
+
+// Secrets returns the secrets among the settings, to be removed from texts.
+func (c *Config) Secrets() []string {
+	s3 := c.Snapshots.S3
+	return []string{c.Token, c.RecoveryKey, s3.AccessKey, s3.SecretKey, s3.SessionToken, c.NotifyURL}
+}
+
+// Values of --snapshot-format.
+const (
+	limpetFormat = "limpet"
+	EtcdFormat   = "etcd"
+)
+
+// The values of Config.GRPCServer.
+const (
+	GRPCWire    = "wire"
+	GRPCClassic = "classic"
+)
+
+// SharedSettings returns the flags with which the cluster would behave differently, depending on who leads or who is
+// asked. Timeouts are not among them: a slow board may need longer ones.
+func (c *Start) SharedSettings() map[string]string {
+	tokenKind, _, _ := strings.Cut(c.Login.Token, ",") // its options name the files of keys
+	return map[string]string{
+		"quota-backend-bytes":       fmt.Sprint(c.QuotaBytes),
+		"max-request-bytes":         fmt.Sprint(c.MaxRequestBytes),
+		"max-txn-ops":               fmt.Sprint(c.MaxTxnOps),
+		"auto-compaction-mode":      c.AutoCompactionMode,
+		"auto-compaction-retention": c.AutoCompactionRetention,
+		"auth-token":                tokenKind,
+	}
+}
+
+// SnapshotDir returns the folder of this member's snapshots.
+func SnapshotDir(c *Config) backup.Dir {
+	return backup.Dir{Path: cmp.Or(c.Snapshots.Dir, filepath.Join(c.DataDir, datadir.SnapshotsFolder))}
 }

@@ -1,4 +1,4 @@
-package server
+package offline
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"limpet/backup"
 	"limpet/internal/damage"
+	"limpet/internal/settings"
 	"limpet/raftfsm"
 	"limpet/safefile"
 	"limpet/server/datadir"
@@ -46,12 +47,8 @@ type Checked struct {
 	Advice    []string       `json:"advice,omitempty"` // what to do about the findings
 }
 
-// Check reads all files in the data directory of a member or a witness, which may run, and the snapshots in the
-// member's folder. It reads them from the disk and not from the page cache, and writes nothing. While it runs, a
-// stopped member cannot start. It uses DataDir, WALDir and the folder of snapshots of cfg.
-//
-// Damage is no error: it is in the result.
-func Check(ctx context.Context, cfg Config, o Checking) (Checked, error) {
+// Check implements server.Check, whose comment says what it promises.
+func Check(ctx context.Context, cfg settings.Config, o Checking) (Checked, error) {
 	c := &checker{Checking: o, cfg: &cfg, Checked: Checked{DataDir: cfg.DataDir, Findings: []CheckFinding{}}}
 	if isWitnessDir(cfg.DataDir) {
 		for _, file := range damage.FilesIn(cfg.DataDir) {
@@ -95,7 +92,7 @@ func isWitnessDir(dir string) bool {
 type checker struct {
 	Checking
 	Checked
-	cfg *Config
+	cfg *settings.Config
 
 	// identity is that of the directory. If that is lost, it has the IDs from the database, which may be empty.
 	identity datadir.Identity
@@ -240,8 +237,8 @@ func (c *checker) checkLog(ctx context.Context, db *sqlstore.Remains) error {
 
 // checkSnapshots compares the hashes. The rows of a snapshot were checked before it got its name.
 func (c *checker) checkSnapshots(ctx context.Context) {
-	folder := backup.Dir{Path: c.cfg.snapshotDir()}
-	listing, cancel := context.WithTimeout(ctx, placeTimeout)
+	folder := settings.SnapshotDir(c.cfg)
+	listing, cancel := context.WithTimeout(ctx, PlaceTimeout)
 	defer cancel()
 	all, err := folder.List(listing)
 	if err != nil {
@@ -275,7 +272,7 @@ func (c *checker) advise(ofMember int) {
 	if c.Running {
 		begin = "Leave the member running."
 	}
-	salvage := salvageCommand(c.cfg.DataDir)
+	salvage := SalvageCommand(c.cfg.DataDir)
 	switch {
 	case ofMember == 0:
 	case c.Witness:
@@ -298,3 +295,5 @@ func (c *checker) advise(ofMember int) {
 	}
 	advise("Replace the card or disk: one that has changed data will do it again.")
 }
+
+func SalvageCommand(dataDir string) string { return "limpet check --salvage --data-dir " + dataDir }

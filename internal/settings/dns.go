@@ -1,10 +1,11 @@
-package server
+package settings
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/url"
 	"slices"
@@ -14,9 +15,9 @@ import (
 	"limpet/cluster"
 )
 
-// findInitialMembers asks the DNS for the members of a new cluster, as etcd's --discovery-srv does.
+// FindInitialMembers asks the DNS for the members of a new cluster, as etcd's --discovery-srv does.
 // The records have the addresses of the other members, not their names.
-func (c *startConfig) findInitialMembers(ctx context.Context, log *statusLog) error {
+func (c *Start) FindInitialMembers(ctx context.Context, log *slog.Logger) error {
 	if err := c.refuseDiscoveryService(); err != nil || c.SRVDomain == "" {
 		return err
 	}
@@ -28,7 +29,7 @@ func (c *startConfig) findInitialMembers(ctx context.Context, log *statusLog) er
 		return fmt.Errorf("cannot find local etcd member %q in SRV records: none of those of %s leads to %s", c.Name, c.SRVDomain, strings.Join(c.AdvertisePeerURLs, ","))
 	}
 	log.Info("the DNS names the members to begin with", "domain", c.SRVDomain, "members", len(found))
-	c.initialMembers = found
+	c.InitialMembers = found
 	return nil
 }
 
@@ -49,7 +50,7 @@ func (c *Config) refuseDiscoveryService() error {
 
 // lookUpMembers reads the SRV records for https and for http, as etcd's embed.GetDNSClusterNames does. The error
 // matters only if there are no members.
-func (c *startConfig) lookUpMembers(ctx context.Context) ([]cluster.Founder, error) {
+func (c *Start) lookUpMembers(ctx context.Context) ([]cluster.Founder, error) {
 	suffix := ""
 	if c.SRVName != "" {
 		suffix = "-" + c.SRVName
@@ -70,7 +71,9 @@ func (c *startConfig) lookUpMembers(ctx context.Context) ([]cluster.Founder, err
 }
 
 // lookUpService reads the SRV records of one service.
-func (c *startConfig) lookUpService(ctx context.Context, scheme, service string, own map[string]string) ([]cluster.Founder, error) {
+func (c *Start) lookUpService(
+	ctx context.Context, scheme, service string, own map[string]string,
+) ([]cluster.Founder, error) {
 	_, records, err := c.dns().LookupSRV(ctx, service, "tcp", c.SRVDomain)
 	if err != nil {
 		return nil, fmt.Errorf("error querying DNS SRV records for _%s: %w", service, err)
@@ -108,4 +111,4 @@ func (c *Config) hostPorts(ctx context.Context, host, port string) []string {
 	return out
 }
 
-func (c *Config) dns() *net.Resolver { return cmp.Or(c.resolver, net.DefaultResolver) }
+func (c *Config) dns() *net.Resolver { return cmp.Or(c.hooks.Resolver, net.DefaultResolver) }

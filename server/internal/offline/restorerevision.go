@@ -1,4 +1,4 @@
-package server
+package offline
 
 import (
 	"context"
@@ -11,10 +11,10 @@ import (
 
 	"limpet/backup"
 	"limpet/internal/fileutil"
+	"limpet/internal/settings"
 	"limpet/migrate"
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"
-	"limpet/sqlstore"
 )
 
 // Earlier says where to look for revisions that clients may have seen. The data directory, and those beside it, are
@@ -23,7 +23,7 @@ type Earlier struct {
 	// Auto lets Restore choose the revision. Otherwise Restoring.Bump holds, unless it is known to be too small.
 	Auto bool
 	// Members has the settings of members whose places of backups and snapshots are searched.
-	Members []Config
+	Members []settings.Config
 	// Backups and Snapshots are further places, such as the one that is restored from. Each is searched for both.
 	Backups   []backup.Objects
 	Snapshots []backup.Place
@@ -37,10 +37,10 @@ func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
 	s := &startrev.Search{}
 	s.DataDirs(dataDir)
 	backups := slices.Clone(e.Backups)
-	own := backup.Dir{Path: filepath.Join(dataDir, SnapshotsName)}
+	own := backup.Dir{Path: filepath.Join(dataDir, datadir.SnapshotsFolder)}
 	snapshots := append(slices.Clone(e.Snapshots), own)
 	for _, m := range e.Members {
-		snapshots = append(snapshots, backup.Dir{Path: m.snapshotDir()})
+		snapshots = append(snapshots, settings.SnapshotDir(&m))
 		if m.Snapshots.S3.Given() {
 			bucket, err := backup.OpenBucket(m.Snapshots.S3)
 			if err != nil {
@@ -76,7 +76,7 @@ func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
 	}
 	read := e.ReadSnapshot
 	if read == nil {
-		read = snapshotReader(ctx, fileutil.TempDir())
+		read = SnapshotReader(ctx, fileutil.TempDir())
 	}
 	for _, place := range distinct(snapshots) {
 		s.Snapshots(ctx, place, func(snapshot backup.Snapshot) (int64, error) { return read(place, snapshot) })
@@ -94,8 +94,8 @@ func distinct[P fmt.Stringer](places []P) (out []P) {
 	return out
 }
 
-// snapshotReader returns a function for Earlier.ReadSnapshot that has its temporary files in spool.
-func snapshotReader(ctx context.Context, spool string) func(backup.Place, backup.Snapshot) (int64, error) {
+// SnapshotReader returns a function for Earlier.ReadSnapshot that has its temporary files in spool.
+func SnapshotReader(ctx context.Context, spool string) func(backup.Place, backup.Snapshot) (int64, error) {
 	return func(place backup.Place, s backup.Snapshot) (int64, error) {
 		return snapshotRevision(ctx, place, s, spool)
 	}
@@ -237,7 +237,7 @@ func (r *restoreRun) chooseRevision(ctx context.Context, rev int64) (revisionCho
 	}
 	var err error
 	switch {
-	case len(r.cfg.initialMembers) > 1:
+	case len(r.cfg.InitialMembers) > 1:
 		err = r.chooseShared(ctx, c)
 	case r.Earlier.Auto:
 		err = c.auto()
@@ -257,22 +257,4 @@ func (r *restoreRun) chooseShared(ctx context.Context, c *revisionChooser) error
 	}
 	found, _ := r.newCluster(hash)
 	return c.shared(r.Bump, found.Cluster)
-}
-
-// noteRestore writes the note for a later restore, when a restored member starts for the first time. Until then, no
-// client has seen its revisions.
-func (p *dirPreparer) noteRestore(context.Context) error {
-	id, err := datadir.ReadIdentity(p.cfg.DataDir)
-	if err != nil || !id.Fresh {
-		return nil // opening the directory reports the error
-	}
-	ignore := func(string, string, []byte) error { return nil }
-	extent, err := sqlstore.ReadRecords(filepath.Join(p.cfg.DataDir, datadir.DatabaseFile), ignore)
-	if err == nil {
-		err = startrev.WriteNote(p.cfg.DataDir, id.Cluster(), extent.Rev)
-	}
-	if err != nil {
-		p.log.Warn("the revision of this restore could not be noted for a later one", "error", err)
-	}
-	return nil
 }

@@ -1,9 +1,13 @@
-package server
+package settings
 
 import (
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	"limpet/cluster"
 )
 
 // TestDefaultConfigIsValid checks that the default settings are valid, and which data directory they use.
@@ -333,5 +337,65 @@ func TestValidate(t *testing.T) {
 				t.Errorf("Validate:\n got %q\nwant %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestCheckWebhookURL(t *testing.T) {
+	for _, url := range []string{"host/hush", "ftp://host/hush", "https:///hush", "https://u:hush%@host/", "hush\n"} {
+		if err := CheckWebhookURL(url); err == nil || strings.Contains(err.Error(), "hush") {
+			t.Errorf("got %v for %q, want an error without it", err, url)
+		}
+	}
+}
+
+// TestServerNames checks that the certificate of --auto-tls names this machine and the hosts in the client URLs, and no
+// wildcard addresses.
+func TestServerNames(t *testing.T) {
+	cfg := DefaultConfig()
+	cfg.ListenClientURLs = []string{"https://0.0.0.0:1", "https://[::]:1", "https://10.0.0.1:2", "unixs:///run/x.sock"}
+	cfg.AdvertiseClientURLs = []string{"https://board.local:1"}
+	got := ServerNames(&cfg)
+	host, _ := os.Hostname()
+	short, _, _ := strings.Cut(host, ".")
+	for _, want := range []string{
+		"localhost", "127.0.0.1", "::1", "10.0.0.1", "board.local", "x.sock", host, short + ".local",
+	} {
+		if !slices.Contains(got, want) {
+			t.Errorf("%s is missing in %v", want, got)
+		}
+	}
+	for _, not := range []string{"0.0.0.0", "::", "", "/run/x.sock"} {
+		if slices.Contains(got, not) {
+			t.Errorf("got %q in %v, want it left out", not, got)
+		}
+	}
+}
+
+func TestKeysForTheBucketOfTheCluster(t *testing.T) {
+	cfg := DefaultConfig()
+	cfg.Snapshots.S3.AccessKey, cfg.Snapshots.S3.SecretKey = "board", "secret"
+	if err := cfg.checkBackups(); err == nil {
+		t.Error("a sole member takes keys without a bucket")
+	}
+	cfg.Join = []string{"board1"}
+	if err := cfg.checkBackups(); err != nil {
+		t.Errorf("a member that joins: %v", err)
+	}
+}
+
+func TestParseHold(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"": cluster.AnyHold, "auto": cluster.AnyHold, "off": 0, "0": 0, "0.45s": 450 * time.Millisecond,
+	} {
+		if got, err := ParseHold((&Config{HoldRenewals: text})); got != want || err != nil {
+			t.Errorf("%q: got %v, %v; want %v", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"on", "900", "901ms", "-1ns"} {
+		cfg := DefaultConfig()
+		cfg.HoldRenewals = text
+		if cfg.check() == nil {
+			t.Errorf("%q was accepted", text)
+		}
 	}
 }

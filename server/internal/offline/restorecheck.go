@@ -1,7 +1,6 @@
-package server
+package offline
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,21 +11,22 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/settings"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 )
 
 // MayRestore returns the error with which Restore would refuse the settings, the data directory, the token or the bump, whatever
 // the database is. It changes nothing.
-func MayRestore(cfg Config, bump int64) error {
-	c, err := cfg.inspectForRestore()
+func MayRestore(cfg settings.Config, bump int64) error {
+	c, err := settings.InspectForRestore(cfg)
 	if err != nil {
 		return err
 	}
 	if err := checkBump(bump); err != nil {
 		return err
 	}
-	return c.readTokens(slog.New(slog.DiscardHandler))
+	return c.ReadTokens(slog.New(slog.DiscardHandler))
 }
 
 // MayMake returns an error if this process cannot write a data directory at path, or make it there.
@@ -46,36 +46,6 @@ func MayMake(path string) error {
 		}
 		return nil
 	}
-}
-
-// inspectForRestore fills in settings that are empty, and returns an error if they do not match each other, or the data directory
-// has anything that a restore must not replace.
-func (c Config) inspectForRestore() (*startConfig, error) {
-	members, err := parseInitialCluster(c.InitialCluster)
-	if err != nil {
-		return nil, err
-	}
-	if len(c.AdvertisePeerURLs) == 0 {
-		c.AdvertisePeerURLs = DefaultConfig().AdvertisePeerURLs
-		for _, m := range members {
-			if m.Name == c.Name {
-				c.AdvertisePeerURLs = m.URLs
-			}
-		}
-	}
-	c.InitialClusterState = cmp.Or(c.InitialClusterState, "new")
-	if err := c.checkInitialCluster(); err != nil {
-		return nil, err
-	}
-	s := c.inspect()
-	if err := s.compareInitialCluster(); err != nil {
-		return nil, err
-	}
-	if err := datadir.InspectForRestore(c.DataDir); err != nil {
-		return nil, err
-	}
-	s.identity, s.identityErr = datadir.Identity{}, os.ErrNotExist // an unfinished restore may have left one, which is replaced
-	return s, nil
 }
 
 func checkBump(bump int64) error {

@@ -1,4 +1,4 @@
-package server
+package offline
 
 import (
 	"cmp"
@@ -18,6 +18,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/damage"
 	"limpet/internal/encryption"
+	"limpet/internal/settings"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -60,12 +61,8 @@ type Salvaged struct {
 	OldFiles   string   `json:"old_files,omitempty"` // the folder with the damaged files
 }
 
-// Salvage replaces the data of a stopped member by what is good in its database, its log, its backup and its
-// snapshots. The member becomes a new cluster of its own with higher revisions, as after a restore, and keeps its ID
-// and its token. The old files are kept aside. After an error or a power cut, Salvage can be repeated.
-//
-// It uses these settings of cfg: Name, DataDir, WALDir, the token, and those of the backup and the snapshots.
-func Salvage(ctx context.Context, cfg Config, o Salvaging, log *slog.Logger) (_ Salvaged, err error) {
+// Salvage implements server.Salvage, whose comment says what it promises.
+func Salvage(ctx context.Context, cfg settings.Config, o Salvaging, log *slog.Logger) (_ Salvaged, err error) {
 	if isWitnessDir(cfg.DataDir) {
 		return Salvaged{}, fmt.Errorf("%s belongs to a witness, which has no data to salvage: "+
 			"start it, and it repairs its files by itself", cfg.DataDir)
@@ -96,7 +93,7 @@ func lockForSalvage(ctx context.Context, path string) (*datadir.Dir, error) {
 // salvageRun is a call of Salvage.
 type salvageRun struct {
 	Salvaging
-	cfg *Config
+	cfg *settings.Config
 	dir *datadir.Dir
 	log *slog.Logger
 	out Salvaged
@@ -182,7 +179,7 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 	s.out.Report, s.out.Notes = built.Report, built.Notes
 	err = s.checkLossIsNeeded(copies)
 	if err == nil {
-		err = s.foundCluster(ctx, built.Store, id, raftLog, copies.spool)
+		err = s.foundCluster(ctx, built.Store, id, raftLog, copies.Spool)
 	}
 	if err = errors.Join(err, built.Store.Close()); err != nil {
 		return err
@@ -205,7 +202,7 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 
 // checkLossIsNeeded returns an error if a skipped copy may have what is lost, unless the operator accepts the loss.
 // After the salvage, the copy is of another cluster.
-func (s *salvageRun) checkLossIsNeeded(copies *ownCopies) error {
+func (s *salvageRun) checkLossIsNeeded(copies *OwnCopies) error {
 	if s.out.IsEmpty() || !copies.hasUnread {
 		return nil
 	}
@@ -220,9 +217,9 @@ func (s *salvageRun) addLossf(format string, args ...any) {
 	s.out.Losses = append(s.out.Losses, fmt.Sprintf(format, args...))
 }
 
-func (s *salvageRun) ownCopies(db *sqlstore.Remains, spool string) (_ *ownCopies, err error) {
+func (s *salvageRun) ownCopies(db *sqlstore.Remains, spool string) (_ *OwnCopies, err error) {
 	if s.Keys == nil {
-		if s.Keys, err = s.cfg.recoveryKeys(); err != nil {
+		if s.Keys, err = settings.RecoveryKeys(s.cfg); err != nil {
 			return nil, err
 		}
 	}
@@ -232,35 +229,35 @@ func (s *salvageRun) ownCopies(db *sqlstore.Remains, spool string) (_ *ownCopies
 			place = cmp.Or(place, remembered.Place)
 		}
 	}
-	return &ownCopies{
-		cfg: s.cfg, cluster: s.checked.identity.Cluster(), backup: place,
-		keys: encryption.RecoveryKeys(s.Keys), spool: spool, contents: new(sync.Map),
-		skipped: func(where string, why error) {
+	return &OwnCopies{
+		Cfg: s.cfg, Cluster: s.checked.identity.Cluster(), Backup: place,
+		Keys: encryption.RecoveryKeys(s.Keys), Spool: spool, Contents: new(sync.Map),
+		Skipped: func(where string, why error) {
 			s.out.Warnings = append(s.out.Warnings, fmt.Sprintf("%s was not used: %v", where, why))
 		},
 	}, nil
 }
 
 // wholeCopies yields the newest state of the backup, and then the snapshots.
-func (s *salvageRun) wholeCopies(ctx context.Context, o *ownCopies) iter.Seq[salvage.Copy] {
+func (s *salvageRun) wholeCopies(ctx context.Context, o *OwnCopies) iter.Seq[salvage.Copy] {
 	return func(yield func(salvage.Copy) bool) {
 		for line := range o.lines(ctx) {
-			path := filepath.Join(o.spool, "backup.db")
-			line.Progress = s.checked.progressOf(o.backup)
+			path := filepath.Join(o.Spool, "backup.db")
+			line.Progress = s.checked.progressOf(o.Backup)
 			moment, err := line.Restore(ctx, archive.Target{}, path)
 			if err != nil {
-				o.skip(o.backup, err)
+				o.skip(o.Backup, err)
 				break
 			}
-			goesOn := yield(salvage.Copy{Where: "the backup in " + o.backup, Path: path, Applied: moment.Index})
+			goesOn := yield(salvage.Copy{Where: "the backup in " + o.Backup, Path: path, Applied: moment.Index})
 			_ = os.Remove(path) // otherwise it is removed with its folder
 			if !goesOn {
 				return
 			}
 		}
-		for found := range o.snapshots(ctx) {
+		for found := range o.Snapshots(ctx) {
 			where := "the snapshot " + found.where
-			if !yield(salvage.Copy{Where: where, Path: found.path, Applied: found.contents.Index}) {
+			if !yield(salvage.Copy{Where: where, Path: found.Path, Applied: found.Contents.Index}) {
 				return
 			}
 		}
@@ -283,7 +280,7 @@ func (s *salvageRun) foundCluster(
 	if i := slices.IndexFunc(members, func(m *txn.Member) bool { return m.ID == self.ID }); i >= 0 {
 		self.Name, self.PeerURLs, self.Format = members[i].Name, members[i].PeerURLs, members[i].Format
 	}
-	earlier := Earlier{Members: []Config{*s.cfg}, ReadSnapshot: snapshotReader(ctx, spool)}
+	earlier := Earlier{Members: []settings.Config{*s.cfg}, ReadSnapshot: SnapshotReader(ctx, spool)}
 	search := earlier.search(ctx, s.dir.Path())
 	search.Errors = slices.DeleteFunc(search.Errors, func(err error) bool { // the damaged database has been read
 		return strings.HasPrefix(err.Error(), s.dir.Database())
@@ -306,7 +303,7 @@ func (s *salvageRun) foundCluster(
 
 // replaceLostSecrets gives the member a token if its own is lost: that of its settings or of its encrypted backup, or
 // else a new one. It also sets a damaged secret of --auto-tls aside.
-func (s *salvageRun) replaceLostSecrets(ctx context.Context, copies *ownCopies) error {
+func (s *salvageRun) replaceLostSecrets(ctx context.Context, copies *OwnCopies) error {
 	const newCertificates = "clients that use TLS need new certificates (limpet k3s-config --force, or limpet cert)"
 	history := damage.OpenHistory(s.dir.Path(), s.log)
 	_ = s.dir.MendFiles(history) // it fails for what has no copy, which is replaced here
@@ -316,7 +313,7 @@ func (s *salvageRun) replaceLostSecrets(ctx context.Context, copies *ownCopies) 
 	if !hasLostToken(s.dir.Path(), s.dir.Identity()) {
 		return nil
 	}
-	given, err := s.cfg.givenToken(s.log)
+	given, err := settings.GivenToken(s.cfg, s.log)
 	if err != nil {
 		return err
 	}
@@ -382,7 +379,7 @@ func (s *salvageRun) finish() error {
 		return fmt.Errorf("%w; run the same again", err)
 	}
 	for _, f := range history.Summary().Unrepaired {
-		if !strings.HasPrefix(f.File, s.cfg.snapshotDir()) {
+		if !strings.HasPrefix(f.File, settings.SnapshotDir(s.cfg).Path) {
 			history.Repaired(f.File, "limpet check --salvage")
 		}
 	}

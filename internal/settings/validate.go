@@ -1,4 +1,4 @@
-package server
+package settings
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 	"limpet/certs"
 	"limpet/cluster"
 	"limpet/internal/autocompact"
+	"limpet/internal/kubelease"
 	"limpet/internal/localnet"
 	"limpet/server/clientport"
 )
@@ -38,7 +39,7 @@ func (c *Config) Validate() error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	s := c.inspect()
+	s := Inspect(*c)
 	if err := s.setAdvertised(); err != nil {
 		return err
 	}
@@ -69,10 +70,10 @@ func (c *Config) check() error {
 			return err
 		}
 	}
-	if c.GRPCServer != "" && c.GRPCServer != grpcWire && c.GRPCServer != grpcClassic {
+	if c.GRPCServer != "" && c.GRPCServer != GRPCWire && c.GRPCServer != GRPCClassic {
 		return fmt.Errorf("--grpc-server is %q, want wire or classic", c.GRPCServer)
 	}
-	if _, err := c.parseHold(); err != nil {
+	if _, err := ParseHold(c); err != nil {
 		return err
 	}
 	if c.Metrics != "basic" && c.Metrics != "extensive" {
@@ -203,7 +204,7 @@ func (c *Config) checkJoining() error {
 	case c.Token != "" && c.TokenFile != "":
 		return errors.New("--token and --token-file are both given; give one")
 	}
-	if _, err := c.witnessAddress(); err != nil {
+	if _, err := WitnessAddress(c); err != nil {
 		return err
 	}
 	if _, err := localnet.ParseLimit(c.PeerInterfaces); err != nil {
@@ -271,7 +272,7 @@ func sameAddress(a, b string) bool {
 // checkTLS returns an error if settings of TLS contradict each other, or one is missing. The files are
 // read when the member starts.
 func (c *Config) checkTLS() error {
-	if _, err := c.tlsLimits(); err != nil {
+	if _, err := TLSLimits(c); err != nil {
 		return err
 	}
 	for _, pair := range []struct{ cert, certFile, key, keyFile string }{
@@ -302,7 +303,7 @@ func (c *Config) checkTLS() error {
 	return nil
 }
 
-func (c *Config) tlsLimits() (certs.Limits, error) {
+func TLSLimits(c *Config) (certs.Limits, error) {
 	l, err := certs.ParseLimits(c.TLSMinVersion, c.TLSMaxVersion, c.CipherSuites)
 	if err != nil {
 		return l, fmt.Errorf("%w; see --tls-min-version, --tls-max-version and --cipher-suites", err)
@@ -311,8 +312,8 @@ func (c *Config) tlsLimits() (certs.Limits, error) {
 }
 
 func (s Snapshots) check() error {
-	if s.Format != "" && s.Format != limpetFormat && s.Format != etcdFormat {
-		return fmt.Errorf("--snapshot-format is %q, want %s or %s", s.Format, limpetFormat, etcdFormat)
+	if s.Format != "" && s.Format != limpetFormat && s.Format != EtcdFormat {
+		return fmt.Errorf("--snapshot-format is %q, want %s or %s", s.Format, limpetFormat, EtcdFormat)
 	}
 	if err := backup.CheckPath(s.Dir); err != nil {
 		return fmt.Errorf("--snapshot-dir: %w", err)
@@ -379,6 +380,82 @@ func checkURL(s string, purpose urlPurpose) error {
 	}
 	if purpose != toAdvertise && host != "localhost" && host != "" && net.ParseIP(host) == nil {
 		return fmt.Errorf("expected IP in URL for binding (%s); localhost, 0.0.0.0 and [::] will do, too", s)
+	}
+	return nil
+}
+
+// checkConsole returns an error if a name for the console could never match, or its address is invalid.
+func (c *Config) checkConsole() error {
+	for _, name := range c.UIHosts {
+		if strings.ContainsAny(name, "/*") {
+			return fmt.Errorf("--ui-hosts has %q, want names such as board1.example, without a scheme and without *", name)
+		}
+	}
+	switch text := ConsoleURL(c); {
+	case text == "":
+		return nil
+	case !c.UI:
+		return errors.New("--ui-address and --ui=false are both given; give one")
+	case !strings.HasPrefix(text, "http") || checkURL(text, toListen) != nil:
+		return fmt.Errorf("--ui-address is %q, want a port such as :2384, or an IP address with a port", c.UIAddress)
+	}
+	return nil
+}
+
+// ConsoleURL returns --ui-address as a URL; empty if it is not given.
+func ConsoleURL(c *Config) string {
+	if c.UIAddress == "" || strings.Contains(c.UIAddress, "://") {
+		return strings.TrimSuffix(c.UIAddress, "/")
+	}
+	return "https://" + c.UIAddress
+}
+
+// holdAuto is the default of --hold-renewals.
+const holdAuto = "auto"
+
+// ParseHold returns how long this member asks the leader to hold renewals; cluster.AnyHold for auto.
+func ParseHold(c *Config) (time.Duration, error) {
+	switch c.HoldRenewals {
+	case holdAuto, "":
+		return cluster.AnyHold, nil
+	case "off":
+		return 0, nil
+	}
+	hold, err := time.ParseDuration(c.HoldRenewals)
+	if err != nil || hold < 0 || hold > kubelease.MaxHold {
+		return 0, fmt.Errorf("--hold-renewals is %q, want auto, off or a duration up to %v",
+			c.HoldRenewals, kubelease.MaxHold)
+	}
+	return hold, nil
+}
+
+// CheckNotifyURL returns an error unless url can be that of --notify-url. The error does not quote it.
+func CheckNotifyURL(url string) error {
+	if err := CheckWebhookURL(url); err != nil {
+		return fmt.Errorf("--notify-url: %w", err)
+	}
+	return nil
+}
+
+func (c *Config) checkWebhook() error {
+	switch {
+	case c.NotifyURL != "" && c.NotifyURLFile != "":
+		return errors.New("--notify-url and --notify-url-file are both given; give one")
+	case strings.Contains(c.NotifyURLFile, ":/"):
+		return errors.New("--notify-url-file needs the name of a file; give the URL itself with --notify-url")
+	case c.NotifyURL != "":
+		return CheckNotifyURL(c.NotifyURL)
+	}
+	return nil
+}
+
+// CheckWebhookURL returns an error unless a message can be posted to address. Unlike the errors of net/url, it does
+// not quote the address.
+func CheckWebhookURL(address string) error {
+	u, err := url.Parse(address)
+	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
+		return errors.New("the URL must look like https://ntfy.sh/TOPIC or https://USER:PASSWORD@HOST/PATH, " +
+			"with special characters written as %XX")
 	}
 	return nil
 }

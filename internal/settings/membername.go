@@ -1,4 +1,4 @@
-package server
+package settings
 
 import (
 	"bytes"
@@ -13,11 +13,11 @@ import (
 	"limpet/cluster"
 )
 
-// memberName returns the name of this member. If members find each other by gossip and no operator has given a
+// MemberName returns the name of this member. If members find each other by gossip and no operator has given a
 // name, that is the name of the machine: then all members can have the same settings.
-func (c *startConfig) memberName() string {
-	named := slices.ContainsFunc(c.initialMembers, func(m cluster.Founder) bool { return m.Name == c.Name })
-	if c.usesGossip() && !named && c.isUnset("name", []string{c.Name}, []string{DefaultConfig().Name}) {
+func (c *Start) MemberName() string {
+	named := slices.ContainsFunc(c.InitialMembers, func(m cluster.Founder) bool { return m.Name == c.Name })
+	if c.UsesGossip() && !named && c.IsUnset("name", []string{c.Name}, []string{DefaultConfig().Name}) {
 		if host, err := os.Hostname(); err == nil && host != "" {
 			return host
 		}
@@ -25,9 +25,9 @@ func (c *startConfig) memberName() string {
 	return c.Name
 }
 
-// hasStockName reports whether the member has the name of the machine, and that has the name of its image.
-func (c *startConfig) hasStockName() bool {
-	return c.memberName() != c.Name && isStockHostname(c.memberName())
+// HasStockName reports whether the member has the name of the machine, and that has the name of its image.
+func (c *Start) HasStockName() bool {
+	return c.MemberName() != c.Name && isStockHostname(c.MemberName())
 }
 
 // stockHostname matches the host names of images for boards. Two boards with the same one need not be related.
@@ -36,9 +36,9 @@ var stockHostname = regexp.MustCompile(`^(localhost|raspberrypi|dietpi|armbian|d
 
 func isStockHostname(name string) bool { return stockHostname.MatchString(strings.ToLower(name)) }
 
-// boardID returns an ID of this board that stays the same with a new card; it is empty if the board has none.
+// BoardID returns an ID of this board that stays the same with a new card; it is empty if the board has none.
 // sysfs is the path of /sys. The machine ID of systemd is no such ID: it is on the card, and copied with it.
-func boardID(sysfs string) string {
+func BoardID(sysfs string) string {
 	id, err := os.ReadFile(filepath.Join(sysfs, "firmware/devicetree/base/serial-number"))
 	if id = bytes.Trim(id, "\x00 \n"); err != nil || len(bytes.Trim(id, "0")) == 0 {
 		id = hardwareAddress(sysfs)

@@ -1,4 +1,4 @@
-package server
+package settings
 
 import (
 	"errors"
@@ -17,73 +17,74 @@ import (
 
 // hasToken reports whether this member has a token, or gets one when it starts. Then members speak TLS, and
 // gossip is encrypted.
-func (c *startConfig) hasToken() bool {
-	return c.Token != "" || c.TokenFile != "" || c.hasTokenFile || c.makesToken()
+func (c *Start) hasToken() bool {
+	return c.Token != "" || c.TokenFile != "" || c.HasTokenFile || c.MakesToken()
 }
 
-// makesToken reports whether this start makes a token: the member founds a cluster alone, and no operator has
+// MakesToken reports whether this start makes a token: the member founds a cluster alone, and no operator has
 // said how its members will speak.
-func (c *startConfig) makesToken() bool {
-	if len(c.initialMembers) > 1 || c.InitialClusterState == "existing" || c.BootstrapExpect > 1 || len(c.Join) > 0 || c.Discover || c.SRVDomain != "" {
+func (c *Start) MakesToken() bool {
+	if len(c.InitialMembers) > 1 || c.InitialClusterState == "existing" || c.BootstrapExpect > 1 || len(c.Join) > 0 ||
+		c.Discover || c.SRVDomain != "" {
 		return false
 	}
-	urls := c.explicitPeerURLs()
+	urls := c.ExplicitPeerURLs()
 	isPlain := func(u string) bool { return strings.HasPrefix(u, "http:") }
 	if slices.ContainsFunc(urls, isPlain) || (c.PeerTLS.Cert != "" || c.PeerAutoTLS) && len(urls) > 0 {
 		return false
 	}
-	return c.isNew() || c.identityErr == nil && (c.identity.ClusterID == "" || c.identity.Fresh) && !c.identity.Rejoin
+	return c.isNew() || c.IdentityErr == nil && (c.Identity.ClusterID == "" || c.Identity.Fresh) && !c.Identity.Rejoin
 }
 
-// readTokens finds the cluster's tokens: the stored ones, unless an operator gives another, or a new one if
-// makesToken. It writes nothing. It leaves tokens and keyring nil if there are none.
-func (c *startConfig) readTokens(log *slog.Logger) error {
-	given, givenErr := c.givenToken(log)
+// ReadTokens finds the cluster's tokens: the stored ones, unless an operator gives another, or a new one if
+// MakesToken. It writes nothing. It leaves tokens and keyring nil if there are none.
+func (c *Start) ReadTokens(log *slog.Logger) error {
+	given, givenErr := GivenToken(&c.Config, log)
 	stored, err := datadir.ReadTokens(c.DataDir)
-	if err == nil && (c.inCluster() || c.replacesMember()) {
-		c.givenTokenErr = givenTokenDamage(given, givenErr, stored)
+	if err == nil && (c.inCluster() || c.ReplacesMember()) {
+		c.GivenTokenErr = givenTokenDamage(given, givenErr, stored)
 	}
-	if c.givenTokenErr != nil {
+	if c.GivenTokenErr != nil {
 		given = nil
 	} else if givenErr != nil {
 		return givenErr
 	}
 	switch {
 	case damage.IsLost(err) && given != nil:
-		c.tokens = datadir.NewTokens(*given)
+		c.Tokens = datadir.NewTokens(*given)
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err
 	case err == nil:
 		warnOfReadableToken(datadir.TokenFile(c.DataDir), log)
-		c.tokens = stored
+		c.Tokens = stored
 		if given != nil {
-			c.tokens = stored.Given(*given, log)
+			c.Tokens = stored.Given(*given, log)
 		}
 	case given != nil:
-		c.tokens = datadir.NewTokens(*given)
-	case c.makesToken():
+		c.Tokens = datadir.NewTokens(*given)
+	case c.MakesToken():
 		token, err := trust.ParseToken(trust.GenerateToken())
 		if err != nil {
 			return err
 		}
-		c.tokens, c.newToken = datadir.NewTokens(token), true
-	case c.identityErr == nil && c.identity.Secured:
+		c.Tokens, c.NewToken = datadir.NewTokens(token), true
+	case c.IdentityErr == nil && c.Identity.Secured:
 		return fmt.Errorf("the token of this member is gone: %s is missing. Give the cluster's token, from another member (limpet token show), with --token-file or LIMPET_TOKEN", datadir.TokenFile(c.DataDir))
 	}
-	if c.tokens != nil {
-		c.keyring, err = c.tokens.Keyring()
-		c.authority = c.keyring
+	if c.Tokens != nil {
+		c.Keyring, err = c.Tokens.Keyring()
+		c.Authority = c.Keyring
 		return err
 	}
-	forClients := c.AutoTLS && clientport.FirstTLS(c.clientURLs()) != ""
-	forConsole := strings.HasPrefix(c.consoleURL(), "https:")
+	forClients := c.AutoTLS && clientport.FirstTLS(ClientURLs(&c.Config)) != ""
+	forConsole := strings.HasPrefix(ConsoleURL(&c.Config), "https:")
 	if c.ClientTLS.Cert == "" && (forClients || forConsole) {
-		return c.readAutoTLSSecret()
+		return c.ReadAutoTLSSecret()
 	}
 	return nil
 }
 
-// givenTokenDamage returns why the result of givenToken seems to come from a damaged file; nil if it does not. The
+// givenTokenDamage returns why the result of GivenToken seems to come from a damaged file; nil if it does not. The
 // settings are often on the same card as the data, and a wrong token would lock the member out of its cluster.
 func givenTokenDamage(given *trust.Token, err error, stored *datadir.Tokens) error {
 	if _, isInvalid := errors.AsType[invalidTokenFileError](err); isInvalid || damage.IsReadError(err) {
@@ -98,8 +99,8 @@ func givenTokenDamage(given *trust.Token, err error, stored *datadir.Tokens) err
 // invalidTokenFileError means that the file of --token-file has no token.
 type invalidTokenFileError struct{ error }
 
-// givenToken returns the token that an operator gives by flag, variable or file; nil: none.
-func (c *Config) givenToken(log *slog.Logger) (*trust.Token, error) {
+// GivenToken returns the token that an operator gives by flag, variable or file; nil: none.
+func GivenToken(c *Config, log *slog.Logger) (*trust.Token, error) {
 	text := c.Token
 	if c.TokenFile != "" {
 		if _, err := trust.ParseToken(c.TokenFile); err == nil {
@@ -133,9 +134,9 @@ func warnOfReadableToken(file string, log *slog.Logger) {
 	}
 }
 
-// readAutoTLSSecret sets authority for a member without a token. If there is no secret yet, it makes one in
+// ReadAutoTLSSecret sets authority for a member without a token. If there is no secret yet, it makes one in
 // memory.
-func (c *startConfig) readAutoTLSSecret() error {
+func (c *Start) ReadAutoTLSSecret() error {
 	secret, err := datadir.ReadAutoTLSSecret(c.DataDir)
 	if errors.Is(err, os.ErrNotExist) {
 		secret, err = trust.ParseToken(trust.GenerateToken())
@@ -144,13 +145,13 @@ func (c *startConfig) readAutoTLSSecret() error {
 	if err != nil {
 		return err
 	}
-	c.authority, err = trust.NewKeyring(secret)
+	c.Authority, err = trust.NewKeyring(secret)
 	return err
 }
 
-// storeTokens stores what readTokens has found or made, before it is used. Then it shows a new token.
-func (c *startConfig) storeTokens(dir *datadir.Dir) error {
-	if c.tokens == nil {
+// StoreTokens stores what ReadTokens has found or made, before it is used. Then it shows a new token.
+func (c *Start) StoreTokens(dir *datadir.Dir) error {
+	if c.Tokens == nil {
 		if secret := c.autoTLSSecret; secret != nil {
 			if err := datadir.SaveAutoTLSSecret(c.DataDir, *secret); err != nil {
 				return err
@@ -159,33 +160,14 @@ func (c *startConfig) storeTokens(dir *datadir.Dir) error {
 		}
 		return dir.SaveStarted()
 	}
-	if err := c.tokens.Save(dir.Path()); err != nil {
+	if err := c.Tokens.Save(dir.Path()); err != nil {
 		return err
 	}
 	if err := errors.Join(dir.SaveSecured(), dir.SaveStarted()); err != nil {
 		return err
 	}
-	if c.newToken && c.ShowToken != nil {
-		c.ShowToken(c.tokens.InUse().Reveal())
+	if c.NewToken && c.ShowToken != nil {
+		c.ShowToken(c.Tokens.InUse().Reveal())
 	}
 	return nil
-}
-
-// onTokensChanged makes everything that is encrypted between members use the new tokens. It closes the
-// connections of members that have a token which is no longer trusted.
-func (p *peering) onTokensChanged() {
-	if p.gossip != nil {
-		key, more := p.tokens.GossipKeys()
-		if err := p.gossip.SetKeys(key, more...); err != nil {
-			p.log.Error("gossip has not taken the keys of the new token: restart this member", "error", err)
-		}
-	}
-	if p.beacon != nil {
-		key, more := p.tokens.BeaconKeys()
-		if err := p.beacon.SetKeys(key, more...); err != nil {
-			p.log.Error("the beacon has not taken the keys of the new token: restart this member", "error", err)
-		}
-	}
-	p.port.Renew()
-	p.port.Recheck()
 }

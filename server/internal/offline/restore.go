@@ -1,4 +1,4 @@
-package server
+package offline
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 	"sort"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/settings"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"
@@ -59,22 +60,12 @@ type Restored struct {
 	OldBackup map[string]string `json:"old_backup,omitempty"`
 }
 
-// Restore makes a data directory from a database. Its next start is a member of a new cluster with all keys, leases, users,
-// roles and the keys of the v2 API. The members, tokens and alarms of the old cluster are left out.
-//
-// It uses these settings of cfg: Name, DataDir, WALDir, Version, the token, the advertised URLs, InitialCluster and its token.
-// Without an initial cluster, the member is alone and has new IDs; its first start chooses URLs that cfg does not have, and makes
-// a token if that of a new cluster would. With one, each member is restored separately from the same database. They are one
-// cluster if InitialCluster, InitialClusterToken, Bump and MarkCompacted are the same, since the IDs are derived from these.
-//
-// If the database is damaged, or the data directory has more than a token, snapshots and an empty mount point, nothing changes.
-// If Restore fails later, ctx ends or the power goes, the member does not start until another Restore has finished. If root runs
-// Restore, the files get the owner of the directory.
-func Restore(ctx context.Context, cfg Config, r Restoring, log *slog.Logger) (Restored, error) {
+// Restore implements server.Restore, whose comment says what it promises.
+func Restore(ctx context.Context, cfg settings.Config, r Restoring, log *slog.Logger) (Restored, error) {
 	if cfg.DataDir == "" {
 		return Restored{}, errors.New("--data-dir is missing: give the folder of the member to be")
 	}
-	c, err := cfg.inspectForRestore()
+	c, err := settings.InspectForRestore(cfg)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -82,11 +73,11 @@ func Restore(ctx context.Context, cfg Config, r Restoring, log *slog.Logger) (Re
 	if err != nil {
 		return Restored{}, err
 	}
-	if err := c.readTokens(log); err != nil {
+	if err := c.ReadTokens(log); err != nil {
 		return Restored{}, err
 	}
-	if c.newToken { // the first start decides with its own settings whether there is a token
-		c.tokens = nil
+	if c.NewToken { // the first start decides with its own settings whether there is a token
+		c.Tokens = nil
 	}
 	run := &restoreRun{cfg: c, Restoring: r, log: log}
 	choice, err := run.chooseRevision(ctx, rev)
@@ -105,7 +96,7 @@ func Restore(ctx context.Context, cfg Config, r Restoring, log *slog.Logger) (Re
 
 // restoreRun is a call of Restore.
 type restoreRun struct {
-	cfg *startConfig
+	cfg *settings.Start
 	Restoring
 	log *slog.Logger
 	dir *datadir.Dir // marked for the restore; nil until the revision is chosen
@@ -134,8 +125,8 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 	}
 	id = r.dir.Identity()
 	id.ClusterID = datadir.FormatID(found.Cluster)
-	if r.cfg.tokens != nil {
-		if err := r.cfg.tokens.Save(r.dir.Path()); err != nil {
+	if r.cfg.Tokens != nil {
+		if err := r.cfg.Tokens.Save(r.dir.Path()); err != nil {
 			return Restored{}, err
 		}
 		id.Secured = true
@@ -148,7 +139,7 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 	}
 	out := Restored{ClusterID: id.ClusterID, MemberID: id.MemberID, Revision: rev, Secured: id.Secured}
 	if r.oldBackup != nil {
-		out.OldBackup = backupOfRecord(r.oldBackup).flags()
+		out.OldBackup = settings.BackupFlags(settings.BackupOfRecord(r.oldBackup))
 	}
 	for _, m := range found.Members {
 		out.Members = append(out.Members, m.Name)
@@ -157,7 +148,7 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 }
 
 func (r *restoreRun) saveAutoTLSSecret() error {
-	if r.AutoTLSSecret == "" || r.cfg.tokens != nil {
+	if r.AutoTLSSecret == "" || r.cfg.Tokens != nil {
 		return nil
 	}
 	secret, err := trust.ParseToken(r.AutoTLSSecret)
@@ -178,7 +169,7 @@ func (r *restoreRun) retryError(err error) error {
 
 // bringDatabase moves or copies the database into the data directory. It returns its hash if newCluster needs that.
 func (r *restoreRun) bringDatabase(ctx context.Context) (hash []byte, err error) {
-	needsHash := len(r.cfg.initialMembers) > 1
+	needsHash := len(r.cfg.InitialMembers) > 1
 	if r.IsBuilt && !needsHash {
 		r.isMoved = os.Rename(r.Database, r.dir.RestoredDatabase()) == nil // it may be on another file system
 	}
@@ -221,10 +212,11 @@ func (r *restoreRun) readDatabase(ctx context.Context, out io.Writer) (hash []by
 // newCluster returns the new cluster with its members, and the ID of this one. If there are several members, all IDs are derived
 // from the hash of the database and the settings that the members must have in common.
 func (r *restoreRun) newCluster(hash []byte) (found *txn.Found, self uint64) {
-	members := slices.Clone(r.cfg.initialMembers)
+	members := slices.Clone(r.cfg.InitialMembers)
 	if len(members) <= 1 {
-		m := &txn.Member{ID: datadir.ParseID(datadir.NewID()), Name: r.cfg.memberName()}
-		if !r.cfg.isUnset("initial-advertise-peer-urls", r.cfg.AdvertisePeerURLs, DefaultConfig().AdvertisePeerURLs) {
+		m := &txn.Member{ID: datadir.ParseID(datadir.NewID()), Name: r.cfg.MemberName()}
+		if !r.cfg.IsUnset("initial-advertise-peer-urls", r.cfg.AdvertisePeerURLs,
+			settings.DefaultConfig().AdvertisePeerURLs) {
 			m.PeerURLs = r.cfg.AdvertisePeerURLs
 		}
 		return &txn.Found{Cluster: datadir.ParseID(datadir.NewID()), Members: []*txn.Member{m}}, m.ID

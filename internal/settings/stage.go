@@ -1,6 +1,8 @@
-package server
+package settings
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+)
 
 // Doing shows what a member does while it starts. The zero value is ready to use, and its methods may be called
 // concurrently.
@@ -14,20 +16,8 @@ func (d *Doing) String() string {
 	return ""
 }
 
-func (d *Doing) set(f func() string) {
+func SetDoing(d *Doing, f func() string) {
 	if d != nil {
 		d.current.Store(&f)
 	}
-}
-
-// setStage shows a stage of the start, or what the member waits for in it. p is nil in the first stages.
-func (d *Doing) setStage(stage string, p *peering) {
-	d.set(func() string {
-		if p != nil {
-			if what := p.local.WaitingFor(); what != "" {
-				return "waiting: " + what
-			}
-		}
-		return stage
-	})
 }

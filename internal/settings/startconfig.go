@@ -1,6 +1,7 @@
-package server
+package settings
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,46 +19,46 @@ import (
 	"limpet/trust"
 )
 
-// startConfig is a Config, and what a start has found out in the data directory and in the DNS.
-type startConfig struct {
+// Start is a Config, and what a start has found out in the data directory and in the DNS.
+type Start struct {
 	Config
 
-	identity     datadir.Identity // when the start began
-	identityErr  error            // os.ErrNotExist: the member is new
-	hasTokenFile bool
-	// initialMembers are the members that --initial-cluster or the DNS names.
-	initialMembers []cluster.Founder
+	Identity     datadir.Identity // when the start began
+	IdentityErr  error            // os.ErrNotExist: the member is new
+	HasTokenFile bool
+	// InitialMembers are the members that --initial-cluster or the DNS names.
+	InitialMembers []cluster.Founder
 
-	tokens   *datadir.Tokens // nil: the member has none
-	newToken bool            // this start has made the token
-	keyring  *trust.Keyring  // trusts tokens, and those of later rotations
-	// givenTokenErr says why the token of the settings is ignored; nil if it is not.
-	givenTokenErr error
+	Tokens   *datadir.Tokens // nil: the member has none
+	NewToken bool            // this start has made the token
+	Keyring  *trust.Keyring  // trusts tokens, and those of later rotations
+	// GivenTokenErr says why the token of the settings is ignored; nil if it is not.
+	GivenTokenErr error
 
-	// authority makes the certificates of --auto-tls. It is keyring if the member has a token.
-	authority *trust.Keyring
+	// Authority makes the certificates of --auto-tls. It is keyring if the member has a token.
+	Authority *trust.Keyring
 	// autoTLSSecret is the secret of authority, if this start has made one and not stored it yet.
 	autoTLSSecret *trust.Token
 
-	clientCerts *certs.Guard // nil: no client port has TLS
-	peerCerts   *certs.Guard // given by an operator; nil: none
+	ClientCerts *certs.Guard // nil: no client port has TLS
+	PeerCerts   *certs.Guard // given by an operator; nil: none
 }
 
-// inspect reads what a start has to know from the data directory. It changes nothing.
-func (c Config) inspect() *startConfig {
-	s := &startConfig{Config: c}
-	s.identity, s.identityErr = datadir.ReadIdentity(c.DataDir)
+// Inspect reads what a start has to know from the data directory. It changes nothing.
+func Inspect(c Config) *Start {
+	s := &Start{Config: c}
+	s.Identity, s.IdentityErr = datadir.ReadIdentity(c.DataDir)
 	_, err := os.Stat(datadir.TokenFile(c.DataDir))
-	s.hasTokenFile = err == nil
-	s.initialMembers, _ = parseInitialCluster(c.InitialCluster) // Config.check returns the error
+	s.HasTokenFile = err == nil
+	s.InitialMembers, _ = parseInitialCluster(c.InitialCluster) // Config.check returns the error
 	return s
 }
 
 // check returns the first error in settings whose validity depends on the data directory, on other files
 // or on the DNS.
-func (c *startConfig) check() error {
-	if !c.inCluster() && !c.replacesMember() { // else the data directory has the members, and addresses of some
-		if err := c.compareInitialCluster(); err != nil {
+func (c *Start) check() error {
+	if !c.inCluster() && !c.ReplacesMember() { // else the data directory has the members, and addresses of some
+		if err := c.CompareInitialCluster(); err != nil {
 			return err
 		}
 		if err := checkGossipHosts("join", c.Join); err != nil {
@@ -82,19 +83,19 @@ func (c *startConfig) check() error {
 }
 
 // inCluster reports whether the member belonged to a cluster when the start began.
-func (c *startConfig) inCluster() bool { return c.identityErr == nil && c.identity.InCluster() }
+func (c *Start) inCluster() bool { return c.IdentityErr == nil && c.Identity.InCluster() }
 
-// replacesMember reports whether the member is to take the place of its damaged former self, if the others answer.
-func (c *startConfig) replacesMember() bool {
-	return damage.IsLost(c.identityErr) || c.identity.FormerCluster != ""
+// ReplacesMember reports whether the member is to take the place of its damaged former self, if the others answer.
+func (c *Start) ReplacesMember() bool {
+	return damage.IsLost(c.IdentityErr) || c.Identity.FormerCluster != ""
 }
 
 // isNew reports whether the data directory was new when the start began.
-func (c *startConfig) isNew() bool { return errors.Is(c.identityErr, os.ErrNotExist) }
+func (c *Start) isNew() bool { return errors.Is(c.IdentityErr, os.ErrNotExist) }
 
-// compareInitialCluster returns an error, in etcd's words, if --initial-cluster and the name and peer URLs
+// CompareInitialCluster returns an error, in etcd's words, if --initial-cluster and the name and peer URLs
 // of this member do not match.
-func (c *startConfig) compareInitialCluster() error {
+func (c *Start) CompareInitialCluster() error {
 	members, err := parseInitialCluster(c.InitialCluster)
 	if err != nil || len(members) == 0 {
 		return err
@@ -130,7 +131,7 @@ const lookupTimeout = 5 * time.Second
 // leadToSameAddresses reports whether two lists of URLs are equal, or their hosts have the same
 // addresses: a manifest may have the name of a host in one place and its address in the other. Names that
 // the DNS does not know are compared as they are. etcd tries for 30 s first.
-func (c *startConfig) leadToSameAddresses(urls, others []string) bool {
+func (c *Start) leadToSameAddresses(urls, others []string) bool {
 	a, b := slices.Sorted(slices.Values(urls)), slices.Sorted(slices.Values(others))
 	if slices.Equal(a, b) {
 		return true
@@ -141,7 +142,7 @@ func (c *startConfig) leadToSameAddresses(urls, others []string) bool {
 }
 
 // replaceHosts replaces the hosts in URLs by their addresses, and sorts the URLs.
-func (c *startConfig) replaceHosts(ctx context.Context, urls []string) []string {
+func (c *Start) replaceHosts(ctx context.Context, urls []string) []string {
 	var out []string
 	for _, s := range urls {
 		if u, err := url.Parse(s); err == nil {
@@ -156,17 +157,17 @@ func (c *startConfig) replaceHosts(ctx context.Context, urls []string) []string 
 }
 
 // checkNeedsToken returns an error if the member would talk to other machines by gossip without a token.
-func (c *startConfig) checkNeedsToken() error {
+func (c *Start) checkNeedsToken() error {
 	switch {
 	case c.hasToken():
 		return nil
 	case c.Discover:
 		return errors.New("--discover needs the cluster's token: give --token-file, or LIMPET_TOKEN; limpet token generate makes one")
-	case c.GossipAddress != "" && !isLoopback(c.GossipAddress):
+	case c.GossipAddress != "" && !IsLoopback(c.GossipAddress):
 		return fmt.Errorf("--gossip-address %s needs the cluster's token: give --token-file, or LIMPET_TOKEN; without one gossip stays on this machine", c.GossipAddress)
 	}
 	for _, a := range c.Join {
-		if !isLoopback(a) {
+		if !IsLoopback(a) {
 			return fmt.Errorf("--join %s needs the cluster's token: give --token-file, or LIMPET_TOKEN (sudo drops variables); without one members meet on their own machine only", a)
 		}
 	}
@@ -175,7 +176,7 @@ func (c *startConfig) checkNeedsToken() error {
 
 // checkPeerSchemes returns an error if the peer URLs do not match how members will speak. They speak TLS if
 // there is a token, or if their URLs are https and there are certificates.
-func (c *startConfig) checkPeerSchemes() error {
+func (c *Start) checkPeerSchemes() error {
 	def := DefaultConfig()
 	hasToken, secure, plain := c.hasToken(), "", ""
 	for _, f := range []struct {
@@ -188,7 +189,7 @@ func (c *startConfig) checkPeerSchemes() error {
 		for _, u := range f.urls {
 			switch https := strings.HasPrefix(u, "https:"); {
 			case strings.HasPrefix(u, "unix:"): // can be with TLS and without
-			case hasToken && !https && !slices.Equal(f.urls, f.def): // peerURLs changes defaults to https
+			case hasToken && !https && !slices.Equal(f.urls, f.def): // PeerURLs changes defaults to https
 				return fmt.Errorf("--%s has %s, but with a token (given, or stored in %s) members speak TLS: write https", f.flag, u, c.DataDir)
 			case !hasToken && https && c.PeerTLS.Cert == "" && !c.PeerAutoTLS:
 				return fmt.Errorf("--%s has %s, but without a token or certificates members cannot speak TLS: give --token-file, or --peer-cert-file and --peer-key-file, or write http", f.flag, u)
@@ -205,19 +206,67 @@ func (c *startConfig) checkPeerSchemes() error {
 	return nil
 }
 
-// isUnset reports whether a flag has its default and no operator has chosen that, so that limpet may choose a
+// IsUnset reports whether a flag has its default and no operator has chosen that, so that limpet may choose a
 // better value.
-func (c *startConfig) isUnset(flag string, value, def []string) bool {
-	return slices.Equal(value, def) && !(slices.Contains(c.Chosen, flag) && c.obeysChosen())
+func (c *Start) IsUnset(flag string, value, def []string) bool {
+	return slices.Equal(value, def) && !(slices.Contains(c.Chosen, flag) && c.ObeysChosen())
 }
 
-// obeysChosen returns false for members that began with an older limpet, which took a default for "not
+// ObeysChosen returns false for members that began with an older limpet, which took a default for "not
 // given" also if an operator had chosen it. Their clusters may rely on the ports that it opened.
-func (c *startConfig) obeysChosen() bool {
-	return c.identityErr != nil || c.identity.ObeysChosen // a new or a lost identity
+func (c *Start) ObeysChosen() bool {
+	return c.IdentityErr != nil || c.Identity.ObeysChosen // a new or a lost identity
 }
 
-// usesGossip reports whether members can find each other by gossip.
-func (c *startConfig) usesGossip() bool {
+// UsesGossip reports whether members can find each other by gossip.
+func (c *Start) UsesGossip() bool {
 	return c.hasToken() || c.GossipAddress != "" || len(c.Join) > 0 || c.BootstrapExpect > 1
+}
+
+// ClusterIdentity returns an identity in the form that package cluster uses.
+func ClusterIdentity(id datadir.Identity) cluster.Identity {
+	return cluster.Identity{
+		Member: id.Member(), Cluster: id.Cluster(), Forming: id.Forming, Removed: id.Removed, Rejoin: id.Rejoin,
+		Restored: datadir.ParseID(id.RestoredAs), AdvertisedURLs: id.Advertised, InitialToken: id.InitialToken,
+		FormerCluster: datadir.ParseID(id.FormerCluster), Replaces: datadir.ParseID(id.Replaces),
+	}
+}
+
+// InspectForRestore fills in settings that are empty, and returns an error if they do not match each other, or the data
+// directory has anything that a restore must not replace.
+func InspectForRestore(c Config) (*Start, error) {
+	members, err := parseInitialCluster(c.InitialCluster)
+	if err != nil {
+		return nil, err
+	}
+	if len(c.AdvertisePeerURLs) == 0 {
+		c.AdvertisePeerURLs = DefaultConfig().AdvertisePeerURLs
+		for _, m := range members {
+			if m.Name == c.Name {
+				c.AdvertisePeerURLs = m.URLs
+			}
+		}
+	}
+	c.InitialClusterState = cmp.Or(c.InitialClusterState, "new")
+	if err := c.checkInitialCluster(); err != nil {
+		return nil, err
+	}
+	s := Inspect(c)
+	if err := s.CompareInitialCluster(); err != nil {
+		return nil, err
+	}
+	if err := datadir.InspectForRestore(c.DataDir); err != nil {
+		return nil, err
+	}
+	// An unfinished restore may have left an identity, which is replaced.
+	s.Identity, s.IdentityErr = datadir.Identity{}, os.ErrNotExist
+	return s, nil
+}
+
+// CheckWitness returns an error if the settings ask for a witness that could not join. It needs ReadTokens.
+func (c *Start) CheckWitness() error {
+	if (c.ExpectWitness || c.WitnessAddress != "") && c.Tokens == nil {
+		return errors.New("a cluster with a witness needs a token: make one with limpet token generate, and give it to all boards as LIMPET_TOKEN or with --token-file")
+	}
+	return nil
 }

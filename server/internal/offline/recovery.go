@@ -1,4 +1,4 @@
-package server
+package offline
 
 import (
 	"context"
@@ -13,12 +13,15 @@ import (
 
 	"limpet/certs"
 	"limpet/cluster"
+	"limpet/internal/settings"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"
 	"limpet/sqlstore"
 	"limpet/trust"
+	"limpet/txn"
+	"limpet/witness/link"
 )
 
 // surveyTimeout limits how long Survey waits for the other members.
@@ -74,7 +77,7 @@ func (s *Survey) Quorum() bool {
 type Recovery struct {
 	*recoveryRevision // a pointer, so that a Recovery is comparable
 
-	cfg       *startConfig
+	cfg       *settings.Start
 	log       *slog.Logger
 	dir       *datadir.Dir
 	peerCerts *certs.Guard // nil: the settings have no certificates
@@ -89,15 +92,15 @@ type recoveryRevision struct {
 }
 
 // OpenRecovery opens the data directory of a stopped member.
-func OpenRecovery(cfg Config, log *slog.Logger) (*Recovery, error) {
-	c := cfg.inspect()
-	if err := c.readTokens(log); err != nil {
+func OpenRecovery(cfg settings.Config, log *slog.Logger) (*Recovery, error) {
+	c := settings.Inspect(cfg)
+	if err := c.ReadTokens(log); err != nil {
 		return nil, err
 	}
 	var peerCerts *certs.Guard
 	if cfg.PeerTLS.Cert != "" {
 		var err error
-		if peerCerts, err = cfg.readPeerCerts(log); err != nil {
+		if peerCerts, err = c.ReadPeerCerts(log); err != nil {
 			return nil, err
 		}
 	}
@@ -125,8 +128,8 @@ func (r *Recovery) openStore() (*sqlstore.Store, error) {
 	return sqlstore.Open(sqlstore.Config{Path: r.dir.Database(), Owner: self, TailBytes: -1, Logger: r.log})
 }
 
-// inspect returns what this member has.
-func (r *Recovery) inspect() (*raftfsm.Inspection, error) {
+// InspectRecovery returns what this member has.
+func InspectRecovery(r *Recovery) (*raftfsm.Inspection, error) {
 	store, err := r.openStore()
 	if err != nil {
 		return nil, err
@@ -137,7 +140,7 @@ func (r *Recovery) inspect() (*raftfsm.Inspection, error) {
 
 // Survey asks the other members, which run without a quorum, how new their data are.
 func (r *Recovery) Survey(ctx context.Context) (*Survey, error) {
-	seen, err := r.inspect()
+	seen, err := InspectRecovery(r)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +165,7 @@ func (r *Recovery) Survey(ctx context.Context) (*Survey, error) {
 		}
 		out.Members = append(out.Members, s)
 	}
-	if m := seen.Membership.Witness(); m != nil && r.cfg.keyring != nil {
+	if m := seen.Membership.Witness(); m != nil && r.cfg.Keyring != nil {
 		out.addWitness(context.WithoutCancel(ctx), local, m, slices.Contains(seen.Voters, m.ID)) // a board may have used all the time
 	}
 	for _, id := range seen.Voters { // a removed member has its vote until raft's configuration follows
@@ -181,8 +184,8 @@ func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err e
 	switch {
 	case r.peerCerts != nil:
 		accept, call = r.peerCerts.Server(), r.peerCerts.Client
-	case r.cfg.keyring != nil:
-		accept = r.cfg.keyring.MemberTLS(id.Member())
+	case r.cfg.Keyring != nil:
+		accept = r.cfg.Keyring.MemberTLS(id.Member())
 	case r.cfg.PeerAutoTLS:
 		if accept, err = trust.AnybodyTLS(id.Member()); err != nil {
 			return nil, nil, err
@@ -197,17 +200,18 @@ func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err e
 		return nil, nil, err
 	}
 	local = cluster.New(cluster.Config{
-		Identity: clusterIdentity(id), SaveIdentity: func(cluster.Identity) error { return nil }, Name: r.cfg.memberName(),
+		Identity: settings.ClusterIdentity(id), SaveIdentity: func(cluster.Identity) error { return nil },
+		Name:    r.cfg.MemberName(),
 		Version: r.cfg.Version, Roster: cluster.OpenRoster(r.dir.File(datadir.PeersFile)), Logger: r.log, OnBroken: func(error) {},
 	})
 	var witnessTLS *tls.Config
-	if r.cfg.keyring != nil {
-		witnessTLS = r.cfg.keyring.TLSForWitness(id.Member())
+	if r.cfg.Keyring != nil {
+		witnessTLS = r.cfg.Keyring.TLSForWitness(id.Member())
 	}
 	port := peer.Open(peer.Config{
 		Listeners: []net.Listener{l}, TLS: accept, CallTLS: call, Self: local.Hello, Admit: local.Admit, Addresses: local.Addresses,
 		Services: local.Services(nil), WitnessTLS: witnessTLS, ServeWitness: local.ServeWitness, Logger: r.log,
-		Machine: r.cfg.Machine, Network: r.cfg.peerNetwork(),
+		Machine: r.cfg.Machine, Network: r.cfg.PeerNetwork(),
 	})
 	local.SetPort(port)
 	return local, func() { _ = port.Close() }, nil
@@ -219,7 +223,7 @@ func (r *Recovery) checkMembers(ms *raftfsm.Membership) error {
 	if ms.Self == nil {
 		return fmt.Errorf("the data in %s does not name this member: it was not in its cluster yet; start it as before, or with an empty data directory", r.cfg.DataDir)
 	}
-	if r.cfg.tokens != nil || r.peerCerts != nil || r.cfg.PeerAutoTLS {
+	if r.cfg.Tokens != nil || r.peerCerts != nil || r.cfg.PeerAutoTLS {
 		return nil
 	}
 	for _, m := range ms.Members {
@@ -269,4 +273,15 @@ func (r *Recovery) Run() (clusterID string, rev int64, err error) {
 		return "", 0, err
 	}
 	return id.ClusterID, rev, nil
+}
+
+// addWitness asks the witness, after the boards.
+func (s *Survey) addWitness(ctx context.Context, local *cluster.Local, m *txn.Member, voter bool) {
+	w := Survivor{ID: datadir.FormatID(m.ID), Name: m.Name, Address: strings.Join(m.PeerURLs, ","), Voter: voter, Witness: true}
+	if outline, hasLeader := local.AskWitness(ctx, m); outline != nil {
+		base, end, best := outline[:1].End(), outline.End(), s.Best()
+		w.Answers, w.Leader, w.Term, w.Index = true, hasLeader, end.Term, end.Index
+		w.TooFarAhead = base.After(link.Position{Index: best.Index, Term: best.Term})
+	}
+	s.Members = append(s.Members, w)
 }

@@ -1,6 +1,8 @@
-package server
+package settings
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestCommandsForASoleMember(t *testing.T) {
 	for _, c := range []struct {
@@ -18,7 +20,8 @@ func TestCommandsForASoleMember(t *testing.T) {
 		},
 	} {
 		cfg := Config{Service: c.service, DataDir: c.dir, Join: []string{"board1"}}
-		if stay, giveUp := cfg.stayAloneCommand(), cfg.giveUpSteps(0x63f3b7b1b54777f4); stay != c.stay || giveUp != c.giveUp {
+		if stay, giveUp := StayAloneCommand(&cfg), GiveUpSteps(&cfg, 0x63f3b7b1b54777f4); stay != c.stay ||
+			giveUp != c.giveUp {
 			t.Errorf("%+v: got %q and %q, want %q and %q", c.service, stay, giveUp, c.stay, c.giveUp)
 		}
 	}

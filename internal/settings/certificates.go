@@ -1,0 +1,194 @@
+package settings
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/url"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"limpet/certs"
+	"limpet/server/clientport"
+	"limpet/trust"
+)
+
+// ClientURLs returns all URLs on which the member listens for clients and for metrics.
+func ClientURLs(c *Config) []string {
+	return slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs, c.ListenMetricsURLs)
+}
+
+// OpenClientCerts returns the certificates for clients; nil if no URL needs them.
+func (c *Start) OpenClientCerts(log *slog.Logger) (*certs.Guard, error) {
+	if clientport.FirstTLS(ClientURLs(&c.Config)) == "" {
+		return nil, nil
+	}
+	limits, _ := TLSLimits(&c.Config) // Config.check returns the error
+	cfg := certs.Config{
+		Files: c.ClientTLS.Files, Limits: limits, ClientAuth: c.ClientTLS.ClientAuth,
+		AllowedCNs: c.ClientTLS.AllowedCNs, AllowedHostnames: c.ClientTLS.AllowedHostnames,
+		Logger: log,
+	}
+	if c.ClientTLS.Cert == "" {
+		cfg.Issued, cfg.Authority = c.issuedCert(), c.clientCAs
+	}
+	g, err := certs.Open(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("TLS for clients: %w", err)
+	}
+	return g, nil
+}
+
+// issuedCert returns the source of the certificates of --auto-tls.
+func (c *Start) issuedCert() func(net.Addr, bool) (*tls.Certificate, error) {
+	others := &CertIssuer{Ring: c.Authority, Names: ServerNames(&c.Config)}
+	browsers := &CertIssuer{Ring: c.Authority, Names: others.Names, Browser: true}
+	return func(local net.Addr, browser bool) (*tls.Certificate, error) {
+		if browser {
+			return browsers.Certificate(local)
+		}
+		return others.Certificate(local)
+	}
+}
+
+// clientCAs returns the authorities whose client certificates are accepted with --auto-tls.
+func (c *Start) clientCAs(browser bool) *x509.CertPool {
+	if browser {
+		return c.Authority.BrowserCAs()
+	}
+	return c.Authority.CAs()
+}
+
+// ServerNames returns the names and addresses by which clients may reach this member. CertIssuer adds those of
+// the network interfaces.
+func ServerNames(c *Config) []string {
+	names := []string{"localhost", "127.0.0.1", "::1"}
+	if host, err := os.Hostname(); err == nil {
+		short, _, _ := strings.Cut(host, ".") // mDNS announces only this part
+		names = append(names, host, short+".local")
+	}
+	for _, s := range slices.Concat(ClientURLs(c), c.AdvertiseClientURLs) {
+		u, err := url.Parse(s)
+		switch {
+		case err != nil:
+			continue
+		case clientport.IsSocket(u):
+			names = append(names, path.Base(clientport.SocketPath(u))) // which etcd's client expects
+			continue
+		case u.Hostname() == "":
+			continue
+		}
+		if ip := net.ParseIP(u.Hostname()); ip == nil || !ip.IsUnspecified() {
+			names = append(names, u.Hostname())
+		}
+	}
+	return names
+}
+
+// OpenPeerCerts returns the certificates for other members that an operator has given; nil if members speak
+// without TLS, or with certificates that come from the token.
+func (c *Start) OpenPeerCerts(log *slog.Logger) (*certs.Guard, error) {
+	if c.PeerTLS.Cert == "" || c.Tokens == nil && clientport.FirstTLS(c.ListenPeerURLs) == "" {
+		return nil, nil
+	}
+	return c.ReadPeerCerts(log)
+}
+
+func (c *Start) ReadPeerCerts(log *slog.Logger) (*certs.Guard, error) {
+	limits, _ := TLSLimits(&c.Config) // Config.check returns the error
+	g, err := certs.Open(certs.Config{
+		Members: true, Files: c.PeerTLS.Files, Limits: limits, Protocols: []string{"limpet-peer"},
+		AllowedCNs: c.PeerTLS.AllowedCNs, AllowedHostnames: c.PeerTLS.AllowedHostnames,
+		SkipCallerSAN: c.PeerTLS.SkipCallerSAN, Logger: log,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("TLS between members: %w", err)
+	}
+	return g, nil
+}
+
+// AcceptsAnybody reports whether members encrypt without checking who the other side is, as with etcd's
+// --peer-auto-tls.
+func (c *Start) AcceptsAnybody() bool {
+	return c.PeerAutoTLS && c.Tokens == nil && c.PeerTLS.Cert == "" && clientport.FirstTLS(c.ListenPeerURLs) != ""
+}
+
+// CertIssuer makes the certificate that clients get with --auto-tls. It makes a new one when this machine has a
+// new address, or the cluster has other tokens.
+type CertIssuer struct {
+	Ring    *trust.Keyring
+	Names   []string
+	Browser bool // use the authority for browsers
+
+	mu     sync.Mutex // guards cert and tokens
+	cert   *tls.Certificate
+	tokens []string // fingerprints of the tokens when cert was made
+}
+
+// Certificate returns a certificate that is valid for local, the address to which a client has connected.
+func (i *CertIssuer) Certificate(local net.Addr) (*tls.Certificate, error) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	tcp, _ := local.(*net.TCPAddr) // nil for a socket file
+	tokens := i.Ring.Fingerprints()
+	if i.cert != nil && slices.Equal(i.tokens, tokens) && (tcp == nil || slices.ContainsFunc(i.cert.Leaf.IPAddresses, tcp.IP.Equal)) {
+		return i.cert, nil
+	}
+	names := slices.Clone(i.Names)
+	if tcp != nil {
+		names = append(names, tcp.IP.String())
+	}
+	addrs, err := net.InterfaceAddrs()
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range addrs {
+		if n, ok := a.(*net.IPNet); ok {
+			names = append(names, n.IP.String())
+		}
+	}
+	slices.Sort(names)
+	certPEM, keyPEM, err := i.Ring.InUse().Issuer(i.Browser).IssueServer("limpet", slices.Compact(names))
+	if err != nil {
+		return nil, err
+	}
+	cert, err := tls.X509KeyPair(certPEM, keyPEM)
+	if err != nil {
+		return nil, err
+	}
+	// With the chain, clients that know only the CA of an older token accept the certificate, too.
+	chain := i.Ring.Chain()
+	if i.Browser {
+		chain = i.Ring.BrowserChain()
+	}
+	cert.Certificate = append(cert.Certificate, chain...)
+	i.cert, i.tokens = &cert, tokens
+	return i.cert, nil
+}
+
+// peerTLS is how members speak to each other.
+type peerTLS struct {
+	Scheme string                        // http or https
+	Accept *tls.Config                   // nil: without TLS
+	Call   func(host string) *tls.Config // nil: with accept
+}
+
+// ChoosePeerTLS returns how members speak: with certificates that an operator has given, else with those that
+// come from the token, else as PeerAutoTLS says.
+func (c *Start) ChoosePeerTLS(self uint64) (peerTLS, error) {
+	switch {
+	case c.PeerCerts != nil:
+		return peerTLS{Scheme: "https", Accept: c.PeerCerts.Server(), Call: c.PeerCerts.Client}, nil
+	case c.AcceptsAnybody():
+		accept, err := trust.AnybodyTLS(self)
+		return peerTLS{Scheme: "https", Accept: accept}, err
+	case c.Tokens != nil:
+		return peerTLS{Scheme: "https", Accept: c.Keyring.MemberTLS(self)}, nil
+	}
+	return peerTLS{Scheme: "http"}, nil
+}
