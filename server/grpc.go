@@ -39,29 +39,31 @@ type grpcServer interface {
 
 // buildGRPC builds the gRPC server for clients.
 func (s *services) buildGRPC() {
-	calls := &api.CallMetrics{HoldTime: s.node.HoldTime}
+	calls := &api.CallMetrics{HoldTime: s.replica.node.HoldTime}
 	cfg := wire.Config{
 		Codec: api.Codec(), Credentials: clientport.Credentials(),
 		UnaryInterceptor:  chainUnary(calls.UnaryInterceptor, chainUnary(s.api.UnaryInterceptor, s.streams.UnaryInterceptor)),
 		StreamInterceptor: chainStream(calls.StreamInterceptor, s.streams.Interceptor),
-		MaxMessageBytes:   s.cfg.MaxRequestBytes + api.MessageOverhead, MaxStreams: s.cfg.MaxStreams,
-		KeepaliveMinTime: s.cfg.KeepaliveMinTime, KeepaliveInterval: s.cfg.KeepaliveInterval, KeepaliveTimeout: s.cfg.KeepaliveTimeout,
+		MaxMessageBytes:   s.env.cfg.MaxRequestBytes + api.MessageOverhead, MaxStreams: s.env.cfg.MaxStreams,
+		KeepaliveMinTime: s.env.cfg.KeepaliveMinTime, KeepaliveInterval: s.env.cfg.KeepaliveInterval,
+		KeepaliveTimeout: s.env.cfg.KeepaliveTimeout,
 	}
-	if len(s.cfg.ListenClientHTTPURLs) == 0 {
+	if len(s.env.cfg.ListenClientHTTPURLs) == 0 {
 		cfg.DialHTTP = s.grpcPort.DialHTTP
 	}
-	if s.cfg.GRPCServer == settings.GRPCClassic {
+	if s.env.cfg.GRPCServer == settings.GRPCClassic {
 		s.grpc = newClassicServer(cfg)
 	} else {
 		s.grpc = wire.NewServer(cfg)
 	}
-	s.life.callAt(stepDrain, s.stopGRPC) // runs before the servers of HTTP are closed: their requests go on meanwhile
+	// This runs before the servers of HTTP are closed: their requests go on meanwhile.
+	s.env.life.callAt(stepDrain, s.stopGRPC)
 	s.api.Register(s.grpc)
 	h := health.NewServer()
 	h.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
 	healthpb.RegisterHealthServer(s.grpc, h)
 	registerReflection(s.grpc)
-	calls.Register(s.metrics.Registry, s.grpc.GetServiceInfo(), s.cfg.Metrics == "extensive")
+	calls.Register(s.env.metrics.Registry, s.grpc.GetServiceInfo(), s.env.cfg.Metrics == "extensive")
 	if g, ok := s.grpc.(*wire.Server); ok {
 		s.inPlace = api.NewInPlace(s.api, g, calls)
 	}
@@ -120,17 +122,17 @@ func chainStream(outer, inner grpc.StreamServerInterceptor) grpc.StreamServerInt
 
 // serveGRPC starts to serve gRPC. It returns false if that has started before. Only Start's goroutine calls it.
 func (s *services) serveGRPC() bool {
-	if wait.IsClosed(s.life.servingLocal) {
+	if wait.IsClosed(s.env.life.servingLocal) {
 		return false
 	}
 	// Owner: lifecycle; ends with stopGRPC.
-	s.life.wg.Go(func() {
+	s.env.life.wg.Go(func() {
 		err := s.grpc.Serve(s.grpcPort.GRPC)
 		if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
-			s.life.fail(fmt.Errorf("serve gRPC: %w", err))
+			s.env.life.fail(fmt.Errorf("serve gRPC: %w", err))
 		}
 	})
-	close(s.life.servingLocal)
+	close(s.env.life.servingLocal)
 	return true
 }
 

@@ -51,31 +51,31 @@ func (a *appliedState) noteDamage(d *sqlstore.Damage) {
 
 // keepHealed repairs the database whenever damage is found, until ctx ends.
 func (s *services) keepHealed(ctx context.Context, p *peering) {
-	file := s.dir.Database()
+	file := s.replica.dir.Database()
 	var retry <-chan time.Time
-	if slices.ContainsFunc(s.damage.Summary().Unrepaired, func(f damage.Finding) bool { return f.File == file }) {
+	if slices.ContainsFunc(s.env.damage.Summary().Unrepaired, func(f damage.Finding) bool { return f.File == file }) {
 		retry = time.After(0)
 	}
 	for pause, failures := firstHealPause, 0; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case d := <-s.damageFound:
-			s.damage.Found(file, d)
-			s.handOver()
+		case d := <-s.state.damageFound:
+			s.env.damage.Found(file, d)
+			s.replica.handOver()
 		case <-retry:
 		}
 		began := time.Now()
-		lost, err := s.store.Mend(ctx)
+		lost, err := s.state.store.Mend(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		select {
-		case <-s.damageFound: // it was found in the old file
+		case <-s.state.damageFound: // it was found in the old file
 		default:
 		}
 		if err == nil && len(lost) == 0 {
-			s.damage.Repaired(file, "all rows and records pass their checks again")
+			s.env.damage.Repaired(file, "all rows and records pass their checks again")
 			retry, pause, failures = nil, firstHealPause, 0
 			continue
 		}
@@ -97,14 +97,15 @@ func (s *services) keepHealed(ctx context.Context, p *peering) {
 // reportUnhealed logs the result of a repair that has not succeeded.
 func (s *services) reportUnhealed(lost []*sqlstore.Damage, err error) {
 	for _, d := range lost {
-		s.damage.Found(d.Path, d)
+		s.env.damage.Found(d.Path, d)
 	}
 	if err != nil {
-		s.log.Error("the database could not be repaired; trying again. If it has no other copy, "+
-			"stop this member and run the command", "command", offline.SalvageCommand(s.dir.Path()), "error", err)
+		s.env.log.Error("the database could not be repaired; trying again. If it has no other copy, "+
+			"stop this member and run the command",
+			"command", offline.SalvageCommand(s.replica.dir.Path()), "error", err)
 		return
 	}
-	s.log.Error("no good copy of some values was found, so reads of them fail; trying again. "+
+	s.env.log.Error("no good copy of some values was found, so reads of them fail; trying again. "+
 		"To give them up, overwrite or delete their keys, and compact",
 		"values", len(lost), "first-key", lost[0].Key, "revision", lost[0].ID.Rev())
 }

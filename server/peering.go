@@ -93,7 +93,7 @@ func openPeering(
 		Services: p.local.Services(methods, imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
 		OnStreamBroken: func(member uint64) {
 			if s := built.Load(); s != nil {
-				s.life.goUntilStop(func() { s.node.CampaignIfEnded(s.life.stopping, member, s.port.Refuses) })
+				p.life.goUntilStop(func() { s.replica.node.CampaignIfEnded(p.life.stopping, member, p.port.Refuses) })
 			}
 		},
 		Notices: &p.log.notices, Logger: p.log.Logger,
@@ -206,7 +206,7 @@ func peerMethods(built *builtServices) []grpc.MethodDesc {
 func imageStream(built *builtServices) grpc.StreamDesc {
 	return peer.ByteStream("Image", func(ctx context.Context, index *wrapperspb.UInt64Value, w io.Writer) error {
 		if s := built.Load(); s != nil {
-			return s.node.SendImage(ctx, index.Value, w)
+			return s.replica.node.SendImage(ctx, index.Value, w)
 		}
 		return raftfsm.ErrStopped
 	})
@@ -222,7 +222,7 @@ func leaderMethod[Req any, PReq interface {
 ) grpc.MethodDesc {
 	return cluster.Method(name, func(ctx context.Context, r PReq) (Resp, error) {
 		s := built.Load()
-		if s == nil || !s.node.Leading() {
+		if s == nil || !s.replica.node.Leading() {
 			var none Resp
 			return none, raftfsm.ErrNotLeader
 		}

@@ -114,7 +114,7 @@ func (s *Server) listen(context.Context) (err error) {
 		return err
 	}
 	s.login, err = login.Open(s.cfg.Login, func(ctx context.Context, index uint64) error {
-		return s.built.Load().store.WaitApplied(ctx, index) // only the services check tokens
+		return s.built.Load().state.store.WaitApplied(ctx, index) // only the services check tokens
 	})
 	if err != nil {
 		return err
@@ -275,8 +275,8 @@ func (s *Server) serve(context.Context) error {
 	}
 	close(s.life.serving)
 	s.log.Info("ready to serve client requests",
-		"member", s.dir.Identity().MemberID, "cluster", datadir.FormatID(all.clusterID()),
-		"name", all.local.Hello().Name, "client-urls", s.cfg.ListenClientURLs, "revision", all.store.Rev())
+		"member", s.dir.Identity().MemberID, "cluster", datadir.FormatID(all.replica.clusterID()),
+		"name", all.state.local.Hello().Name, "client-urls", s.cfg.ListenClientURLs, "revision", all.state.store.Rev())
 	return nil
 }
 

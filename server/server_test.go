@@ -53,6 +53,8 @@ func newConfig(t testing.TB) Config {
 type member struct {
 	*Server
 	*services
+	*replica
+	dir     *datadir.Dir // which Server and replica both have
 	t       testing.TB
 	conn    *grpc.ClientConn
 	kv      pb.KVClient
@@ -107,6 +109,7 @@ func connect(t testing.TB, s *Server) *member {
 		t.Fatal(err)
 	}
 	m := &member{Server: s, services: s.built.Load(), t: t, conn: conn, kv: pb.NewKVClient(conn)}
+	m.replica, m.dir = m.services.replica, s.dir
 	t.Cleanup(func() {
 		_ = conn.Close()
 		if !m.stopped {

@@ -22,7 +22,10 @@ import (
 
 // services answer clients from a replica, and do the work in the background.
 type services struct {
-	*replica
+	env     *environment
+	state   *appliedState
+	replica *replica
+
 	api        *api.Server
 	streams    *api.Streams
 	grpc       grpcServer
@@ -42,7 +45,7 @@ type builtServices struct{ atomic.Pointer[services] }
 
 // caughtUp returns nil until the member has applied everything that was committed before it started.
 func (b *builtServices) caughtUp() *services {
-	if s := b.Load(); s != nil && wait.IsClosed(s.node.Ready()) {
+	if s := b.Load(); s != nil && wait.IsClosed(s.replica.node.Ready()) {
 		return s
 	}
 	return nil
@@ -51,7 +54,8 @@ func (b *builtServices) caughtUp() *services {
 // newServices builds the services for the clients of grpcPort and of HTTP, and what observes them.
 func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, error) {
 	s := &services{
-		replica: r, grpcPort: grpcPort, api: r.newAPI(), backup: &continuousBackup{replica: r},
+		env: r.environment, state: r.appliedState, replica: r,
+		grpcPort: grpcPort, api: r.newAPI(), backup: &continuousBackup{replica: r},
 		comparison: &comparison{replica: r, rebuildFrom: make(chan uint64, 1)},
 	}
 	s.liveness = &liveness.Checker{
@@ -59,38 +63,39 @@ func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, 
 		DiskStalls: liveness.ThreadWaitsForDisk,
 	}
 	s.streams = api.NewStreams(s.api)
-	s.life.callAt(stepEndStreams, s.streams.Stop)
-	s.metrics.Watch(ops.Sources{
-		Store: s.store, Node: s.node, Hub: s.hub, MemberID: s.self, QuotaBytes: s.cfg.QuotaBytes,
-		Version: s.cfg.Version, Peer: p.port.MemberStats, Port: p.port.Stats,
+	s.env.life.callAt(stepEndStreams, s.streams.Stop)
+	s.env.metrics.Watch(ops.Sources{
+		Store: s.state.store, Node: s.replica.node, Hub: s.state.hub, MemberID: s.replica.self,
+		QuotaBytes: s.env.cfg.QuotaBytes,
+		Version:    s.env.cfg.Version, Peer: p.port.MemberStats, Port: p.port.Stats,
 	})
-	s.metrics.WatchWitness(p.witnessMetrics)
-	s.metrics.WatchKeyMemory(s.keyMemory.Usage)
-	s.metrics.WatchWear(s.wear)
-	s.metrics.WatchDamage(s.damage)
+	s.env.metrics.WatchWitness(p.witnessMetrics)
+	s.env.metrics.WatchKeyMemory(s.replica.keyMemory.Usage)
+	s.env.metrics.WatchWear(s.env.wear)
+	s.env.metrics.WatchDamage(s.env.damage)
 	health := &ops.Health{
-		Alarms: s.alarms, HasLeader: func() bool { return s.node.Leader() != 0 },
+		Alarms: s.replica.alarms, HasLeader: func() bool { return s.replica.node.Leader() != 0 },
 		Learner: func() bool {
-			self := s.node.Membership().Self
+			self := s.replica.node.Membership().Self
 			return self != nil && self.Learner
 		},
-		Disk: s.diskErr, Read: s.healthRead, Logger: s.log.Logger, Metrics: s.metrics,
+		Disk: s.replica.diskErr, Read: s.healthRead, Logger: s.env.log.Logger, Metrics: s.env.metrics,
 	}
 	s.console = s.newConsole()
 	s.buildGRPC()
 	s.pages, s.probes = s.newPages(health), ops.MetricsHandler(health)
-	if !s.cfg.Gateway {
+	if !s.env.cfg.Gateway {
 		return s, nil
 	}
 	g, err := gateway.Open(gateway.Config{
-		Dial: grpcPort.GRPC.Dial, MaxBytes: s.cfg.MaxRequestBytes + api.MessageOverhead,
-		CertUser: s.api.CertUserHTTP, Metadata: s.api.GatewayMetadata, MayConnect: httpAccess(s.cfg).MayConnect,
+		Dial: grpcPort.GRPC.Dial, MaxBytes: s.env.cfg.MaxRequestBytes + api.MessageOverhead,
+		CertUser: s.api.CertUserHTTP, Metadata: s.api.GatewayMetadata, MayConnect: httpAccess(s.env.cfg).MayConnect,
 		Written: s.api.GatewayWritten,
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.life.callAt(stepCloseHelpers, func() { _ = g.Close() })
+	s.env.life.callAt(stepCloseHelpers, func() { _ = g.Close() })
 	s.pages = g.WithFallback(s.pages)
 	return s, nil
 }
@@ -118,43 +123,43 @@ func (s *services) healthRead(ctx context.Context, serializable bool) error {
 			return err
 		}
 	}
-	_, err := s.store.View().Range("", "", sqlstore.RangeOptions{Limit: 1, KeysOnly: true, NoCount: true})
+	_, err := s.state.store.View().Range("", "", sqlstore.RangeOptions{Limit: 1, KeysOnly: true, NoCount: true})
 	return err
 }
 
 // runBackground starts what runs until Stop.
 func (s *services) runBackground(p *peering) error {
-	s.removeSnapshotLeftovers()
-	snapshots, closeBucket, err := s.newSnapshotKeeper()
+	s.replica.removeSnapshotLeftovers()
+	snapshots, closeBucket, err := s.replica.newSnapshotKeeper()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	s.life.callAt(stepEndWork, cancel)
+	s.env.life.callAt(stepEndWork, cancel)
 	// Owner: lifecycle; each ends when Stop cancels ctx.
-	run := func(loop func(context.Context)) { s.life.wg.Go(func() { loop(ctx) }) }
+	run := func(loop func(context.Context)) { s.env.life.wg.Go(func() { loop(ctx) }) }
 	// Config.check returns the error.
-	retention, _ := autocompact.ParseRetention(s.cfg.AutoCompactionMode, s.cfg.AutoCompactionRetention)
+	retention, _ := autocompact.ParseRetention(s.env.cfg.AutoCompactionMode, s.env.cfg.AutoCompactionRetention)
 	compactor := &autocompact.Compactor{
-		Retention: retention, Revision: s.store.Rev, IsLeading: s.node.Leading, Compact: s.compact,
-		Logger: s.log.Logger,
+		Retention: retention, Revision: s.state.store.Rev, IsLeading: s.replica.node.Leading,
+		Compact: s.replica.compact, Logger: s.env.log.Logger,
 	}
-	run(s.lessor.Run)
+	run(s.state.lessor.Run)
 	run(s.streams.Run)
 	run(compactor.Run)
 	if !testing.Testing() { // the process of a test has many members
 		run(memtune.Run)
 	}
-	run(func(ctx context.Context) { s.disks.Run(ctx, s.local.UpdateDiskAlarms) })
-	run(func(ctx context.Context) { s.keyMemory.Log(ctx, s.log.Logger) })
-	run(func(ctx context.Context) { s.budget.Borrow(ctx, s.spareKeyBytes) })
-	run(s.local.Run)
-	run(s.local.Probe)
-	run(s.local.TrackContacts)
-	run(func(ctx context.Context) { s.local.AgreeOnHold(ctx, s.setHoldLimit) })
-	run(s.local.CallWitness)
+	run(func(ctx context.Context) { s.state.disks.Run(ctx, s.state.local.UpdateDiskAlarms) })
+	run(func(ctx context.Context) { s.replica.keyMemory.Log(ctx, s.env.log.Logger) })
+	run(func(ctx context.Context) { s.env.budget.Borrow(ctx, s.replica.spareKeyBytes) })
+	run(s.state.local.Run)
+	run(s.state.local.Probe)
+	run(s.state.local.TrackContacts)
+	run(func(ctx context.Context) { s.state.local.AgreeOnHold(ctx, s.replica.setHoldLimit) })
+	run(s.state.local.CallWitness)
 	run(s.comparison.runRebuilds)
-	run(func(ctx context.Context) { s.runScrub(ctx, p.tokens) })
+	run(func(ctx context.Context) { s.replica.runScrub(ctx, p.tokens) })
 	run(func(ctx context.Context) { s.keepHealed(ctx, p) })
 	if s.console != nil {
 		run(s.console.Run)
@@ -162,7 +167,7 @@ func (s *services) runBackground(p *peering) error {
 	if s.inPlace != nil {
 		run(s.inPlace.Run)
 	}
-	if s.cfg.CompareEvery > 0 {
+	if s.env.cfg.CompareEvery > 0 {
 		run(s.comparison.run)
 	}
 	if p.gossip != nil {
@@ -180,12 +185,12 @@ func (s *services) runBackground(p *peering) error {
 // awaitLeader waits until this member has caught up with the leader. If that takes long, the member serves
 // meanwhile what needs no leader.
 func (s *services) awaitLeader(ctx context.Context) error {
-	timeout := time.NewTicker(leaderTimeout(s.cfg.Election))
+	timeout := time.NewTicker(leaderTimeout(s.env.cfg.Election))
 	defer timeout.Stop()
 	logged := false
 	for {
 		select {
-		case <-s.node.Ready():
+		case <-s.replica.node.Ready():
 			return nil
 		case <-timeout.C:
 			logged = s.serveWithoutLeader(logged)
@@ -201,15 +206,17 @@ func leaderTimeout(election time.Duration) time.Duration { return time.Second + 
 // serveWithoutLeader starts to serve serializable reads, if the member has data that is known to be committed.
 // Else it logs that once, and returns true; logged is what the call before has returned.
 func (s *services) serveWithoutLeader(logged bool) bool {
-	st := s.node.Status()
+	st, applied := s.replica.node.Status(), s.state.store.Applied()
 	switch {
-	case s.store.Applied() > 0:
+	case applied > 0:
 		if s.serveGRPC() {
-			s.log.Warn("no leader: this member only serves serializable reads, of what it knows to be agreed on, until it finds one",
-				"revision", s.store.Rev(), "index", s.store.Applied(), "not-known", st.LastIndex-min(st.LastIndex, s.store.Applied()))
+			s.env.log.Warn("no leader: this member only serves serializable reads, "+
+				"of what it knows to be agreed on, until it finds one",
+				"revision", s.state.store.Rev(), "index", applied, "not-known", st.LastIndex-min(st.LastIndex, applied))
 		}
 	case st.LastIndex > 1 && !logged: // the first entry only has the members
-		s.log.Warn("no leader: this member serves nothing until it finds one, as it does not know what of its log was agreed on", "not-known", st.LastIndex)
+		s.env.log.Warn("no leader: this member serves nothing until it finds one, "+
+			"as it does not know what of its log was agreed on", "not-known", st.LastIndex)
 		return true
 	}
 	return logged
