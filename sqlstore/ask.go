@@ -16,6 +16,8 @@ import (
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"limpet/sqlstore/internal/walindex"
 )
 
 // ErrReadOnly means that a question in SQL would do something other than read.
@@ -114,7 +116,7 @@ func openForQuestion(ctx context.Context, q Question) (c questionConn, err error
 		} else if err := checkFileOwner(q.Path, before); err != nil {
 			return c, err
 		}
-		c, err := openQuestionConn(ctx, uri(q.Path, query))
+		c, err := openQuestionConn(ctx, walindex.URI(q.Path, query))
 		if err != nil {
 			return c, err
 		}

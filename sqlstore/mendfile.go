@@ -8,6 +8,8 @@ import (
 	"maps"
 	"os"
 	"slices"
+
+	"limpet/sqlstore/internal/walindex"
 )
 
 // maxGapBytes bounds the rows that MendFile takes from the sources without knowing their IDs.
@@ -23,7 +25,7 @@ func MendFile(ctx context.Context, path string, sources Sources) (err error) {
 		at   position
 		lost []*storedRow
 	)
-	err = withConn(uri(path, "mode=ro"), func(c *conn) (err error) {
+	err = withConn(walindex.URI(path, "mode=ro"), func(c *conn) (err error) {
 		if !c.hasChecksums {
 			return damagef("it has no checksums yet")
 		}

@@ -11,6 +11,7 @@ import (
 
 	"limpet/safefile"
 	"limpet/sqlstore/internal/pages"
+	"limpet/sqlstore/internal/walindex"
 )
 
 // Remains is what can be read of a database that may be damaged. It is read without SQLite, and nothing is written.
@@ -159,7 +160,7 @@ func (r *Remains) askSQLite(ctx context.Context, path string, usesWAL bool) {
 	if usesWAL { // so SQLite reads the WAL, but creates no -shm file
 		query, pragmas = "mode=ro&vfs=unix-none", []string{"locking_mode = EXCLUSIVE"}
 	}
-	c, err := openConn(uri(path, query), pragmas)
+	c, err := openConn(walindex.URI(path, query), pragmas)
 	if err == nil {
 		err = errors.Join(r.checkStructure(ctx, c), c.close())
 	}

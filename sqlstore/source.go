@@ -5,6 +5,8 @@ import (
 	"errors"
 	"iter"
 	"slices"
+
+	"limpet/sqlstore/internal/walindex"
 )
 
 // Source is a place that may have a good copy of what is damaged in a database. Each field may be nil. The functions
@@ -25,7 +27,8 @@ type Sources func(context.Context) iter.Seq[Source]
 
 // FileSource returns what is good in a database file. It ignores a WAL, and creates no files.
 func FileSource(path string) Source {
-	return sourceOf(func(fn func(*conn) error) error { return withConn(uri(path, "mode=ro&immutable=1"), fn) })
+	name := walindex.URI(path, "mode=ro&immutable=1")
+	return sourceOf(func(fn func(*conn) error) error { return withConn(name, fn) })
 }
 
 // Source returns what is good in this store, for a member with damage. It asks no other source.

@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
+	"strings"
 
 	driver "modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
@@ -36,9 +36,12 @@ type conn struct {
 	pageSize     int64 // of the file, in bytes
 }
 
-// openConn opens the database at path and runs the pragmas in their order.
-func openConn(path string, pragmas []string) (*conn, error) {
-	db, err := sqlite.Open(path)
+// openConn opens the database and runs the pragmas in their order. name is a path, or from walindex.URI.
+func openConn(name string, pragmas []string) (*conn, error) {
+	if !strings.HasPrefix(name, "file:") {
+		name = walindex.URI(name, "")
+	}
+	db, err := sqlite.Open(name)
 	// Opening only reads the header of the file. SQLite's extended codes are turned on after that.
 	if e, ok := errors.AsType[*sqlite.Error](err); ok && e.Code() == sqlite3.SQLITE_IOERR {
 		return nil, &Damage{Err: err}
@@ -57,21 +60,17 @@ func openConn(path string, pragmas []string) (*conn, error) {
 // the last one, it neither copies SQLite's WAL into the file nor removes the WAL. That matters if
 // the file was replaced while it was open: the WAL at this path then belongs to another database.
 func openReadOnly(path string, pragmas []string) (*conn, error) {
-	return openConn(uri(path, "mode=ro"), pragmas)
+	return openConn(walindex.URI(path, "mode=ro"), pragmas)
 }
 
 // openImmutable opens a file that no program writes. It ignores a WAL and creates no files.
 func openImmutable(path string) (*conn, error) {
-	c, err := openConn(uri(path, "mode=ro&immutable=1"), nil)
+	c, err := openConn(walindex.URI(path, "mode=ro&immutable=1"), nil)
 	if err == nil {
 		c.db.Buffer()
 	}
 	return c, err
 }
-
-// uri returns a SQLite URI (https://www.sqlite.org/uri.html). Slashes in the path are escaped, so
-// that SQLite does not take the beginning of the path for an authority.
-func uri(path, query string) string { return "file:" + url.PathEscape(path) + "?" + query }
 
 func (c *conn) setPragmas(pragmas []string) error {
 	for _, p := range pragmas {

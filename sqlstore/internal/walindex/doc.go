@@ -17,6 +17,8 @@
 //
 // A reader that shares its lock with another reader of this process makes no system call. It may therefore miss what
 // another process has written since that lock was taken. Its snapshot is whole all the same, and writers miss nothing.
+// The store can accept that, since no other process writes its rows. Other users of SQLite cannot. So this package
+// takes only the databases that are opened by a name from URI, and not those of a program that embeds limpet.
 //
 // The file is never synced, and most of it has no checksum. A wrong index makes SQLite overwrite frames, or skip them
 // in a checkpoint. So the owner, which is the process that writes the database, does not trust the file. If the header

@@ -32,8 +32,8 @@ const (
 
 var isOwner atomic.Bool
 
-// BecomeOwner makes this process take only the marks of readers from any -shm file. Call it before a database that
-// another process may have open is opened for writing.
+// BecomeOwner makes this process take only the marks of readers from limpet's -shm files. Call it before a database
+// that another process may have open is opened for writing.
 func BecomeOwner() { isOwner.Store(true) }
 
 // index is one -shm file, and the memory that all connections of this process use in its place.

@@ -19,11 +19,13 @@ var (
 // indexes has an *index for the descriptor (int32) of each open -shm file.
 var indexes sync.Map
 
-// Install replaces three system calls for all connections of the process (xSetSystemCall in
-// https://www.sqlite.org/c3ref/vfs.html). Call it once, before a connection is opened.
+// Install registers the VFS that URI names, and replaces three system calls (xSetSystemCall in
+// https://www.sqlite.org/c3ref/vfs.html). SQLite has one table of these for the process, so they pass the calls for
+// all other files on. Call Install once, before a connection is opened.
 func Install() {
 	tls := libc.NewTLS()
 	defer tls.Close()
+	registerVFS(tls)
 	realMmap = replace(tls, "mmap", mmap)
 	realMunmap = replace(tls, "munmap", munmap)
 	realFcntl = replace(tls, "fcntl", fcntl)
@@ -31,28 +33,28 @@ func Install() {
 
 // replace makes SQLite call fn, which must be no closure, and returns the function that it has called until now.
 func replace[F any](tls *libc.TLS, name string, fn F) F {
-	vfs := sqlite3.Xsqlite3_vfs_find(tls, 0)
-	methods := cast[*sqlite3.Tsqlite3_vfs](vfs)
-	cName, _ := libc.CString(name) // it fails only without memory
-	defer libc.Xfree(tls, cName)
-	old := cast[func(*libc.TLS, uintptr, uintptr) F](methods.FxGetSystemCall)(tls, vfs, cName)
-	cast[func(*libc.TLS, uintptr, uintptr, F) int32](methods.FxSetSystemCall)(tls, vfs, cName, fn)
+	vfs, cName := cast[uintptr](unixVFS), cString(name)
+	old := cast[func(*libc.TLS, uintptr, uintptr) F](unixVFS.FxGetSystemCall)(tls, vfs, cName)
+	cast[func(*libc.TLS, uintptr, uintptr, F) int32](unixVFS.FxSetSystemCall)(tls, vfs, cName, fn)
 	return old
 }
 
-// cast returns a pointer of C as the Go pointer or function that it is.
-func cast[T any](address uintptr) T { return *(*T)(unsafe.Pointer(&address)) }
+// cast converts between a pointer of C and the Go pointer or function that it is. A function must be no closure.
+func cast[To, From any](pointer From) To { return *(*To)(unsafe.Pointer(&pointer)) }
 
 func mmap(tls *libc.TLS, at uintptr, size sqlite3.Tsize_t, prot, flags, fd int32, offset sqlite3.Toff_t) uintptr {
 	const failed = ^uintptr(0)
-	if prot&unix.PROT_WRITE == 0 { // only the -shm file is mapped for writing
+	// The connections of a process share the regions of a file. So the one that maps the first region decides for all.
+	_, isOwnVFS := mapping.Load(tls)
+	beginsIndex := isOwnVFS && offset == 0 && prot&unix.PROT_WRITE != 0
+	x := indexOf(fd)
+	if x == nil && !beginsIndex {
 		return realMmap(tls, at, size, prot, flags, fd, offset)
 	}
 	at = realMmap(tls, 0, size, prot, unix.MAP_PRIVATE|unix.MAP_ANON, -1, 0)
 	if at == failed {
 		return failed
 	}
-	x := indexOf(fd)
 	if x == nil {
 		x = &index{fd: int(fd), address: at}
 		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, unix.O_NOATIME) // else reads would write the file's time
