@@ -224,9 +224,11 @@ var allowedImports = []importRule{
 		"internal/memory",
 		"sqlstore/internal/pages", "safefile", "internal/fileutil", "internal/wait", "internal/invariants",
 		"internal/packed", "sqlstore/internal/sqlite", "sqlstore/internal/walindex", "internal/plural",
+		"sqlstore/internal/ask",
 	}},
 	{"internal/packed", nil},
 	{"internal/localnet", nil},
+	{"sqlstore/internal/ask", []string{"sqlstore/internal/walindex"}},
 	{"sqlstore/internal/pages", nil},
 	{"sqlstore/internal/sqlite", nil},
 	{"sqlstore/internal/walindex", nil},
@@ -263,7 +265,9 @@ var restrictedImports = []struct {
 	}},
 	{"github.com/hashicorp/memberlist", []string{"discovery", "internal/testbed/sim"}},
 	{"github.com/hashicorp/raft-wal", nil},
-	{"modernc.org/sqlite", []string{"sqlstore", "sqlstore/internal/sqlite", "sqlstore/internal/walindex", "migrate"}},
+	{"modernc.org/sqlite", []string{
+		"sqlstore", "sqlstore/internal/ask", "sqlstore/internal/sqlite", "sqlstore/internal/walindex", "migrate",
+	}},
 	{"modernc.org/libc", []string{"sqlstore/internal/sqlite", "sqlstore/internal/walindex"}},
 	{"go.etcd.io/bbolt", []string{"migrate"}},
 	{"github.com/urfave/cli", []string{

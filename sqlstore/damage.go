@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 
 	sqlite3 "modernc.org/sqlite/lib"
 )
@@ -86,4 +87,10 @@ func (s *Store) noteDamage(err error) error {
 		s.cfg.Observe.Damage(d)
 	}
 	return err
+}
+
+// IsDiskFull reports whether err says that a file could not be written for lack of space.
+func IsDiskFull(err error) bool {
+	e, ok := errors.AsType[sqliteError](err)
+	return ok && e.Code() == sqlite3.SQLITE_FULL || errors.Is(err, syscall.ENOSPC)
 }

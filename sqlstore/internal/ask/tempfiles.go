@@ -1,20 +1,19 @@
-package sqlstore
+package ask
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"strings"
-	"syscall"
 
+	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 )
 
 // ErrNoTempSpace means that a question needs temporary files, for example to sort, and cannot write them.
 var ErrNoTempSpace = errors.New("the query needs temporary files, and cannot write them")
 
-// SetTempDir makes all questions of this process write their temporary files into dir. No question may run meanwhile.
-// Without it, SQLite tries SQLITE_TMPDIR, TMPDIR, /var/tmp, /usr/tmp, /tmp and the current folder.
+// SetTempDir sets the folder for temporary files. SQLite has one for the whole process.
 func SetTempDir(ctx context.Context, dir string) error {
 	c, err := openQuestionConn(ctx, ":memory:")
 	if err != nil {
@@ -27,15 +26,9 @@ func SetTempDir(ctx context.Context, dir string) error {
 	return errors.Join(err, c.close())
 }
 
-// IsDiskFull reports whether err says that a file could not be written for lack of space.
-func IsDiskFull(err error) bool {
-	e, ok := errors.AsType[sqliteError](err)
-	return ok && e.Code() == sqlite3.SQLITE_FULL || errors.Is(err, syscall.ENOSPC)
-}
-
 // asTempError wraps an error of writing in ErrNoTempSpace. A question writes only temporary files.
 func asTempError(err error) error {
-	if e, ok := errors.AsType[sqliteError](err); ok {
+	if e, ok := errors.AsType[*sqlite.Error](err); ok {
 		switch e.Code() {
 		case sqlite3.SQLITE_IOERR_GETTEMPPATH, sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_FULL:
 			return fmt.Errorf("%w: %v", ErrNoTempSpace, e)

@@ -1,4 +1,5 @@
-package sqlstore
+// Package ask answers: how does SQL of a user run on a database, so that it can only read?
+package ask
 
 import (
 	"cmp"
@@ -23,13 +24,12 @@ import (
 // ErrReadOnly means that a question in SQL would do something other than read.
 var ErrReadOnly = errors.New("sqlstore: questions in SQL only read")
 
-// Question is a SQL statement for a database file, which a member may be using.
-type Question struct {
-	Path string
-	// Immutable: no program writes the file, and it has no WAL, as the file of a snapshot. Then
-	// SQLite creates no files beside it.
-	Immutable bool
-	SQL       string // one statement
+// File is the database that a question reads.
+type File struct {
+	Path          string
+	Immutable     bool              // no program writes it, and it has no WAL
+	ApplicationID int64             // that it must have
+	AsDamage      func(error) error // marks the errors of SQLite that mean damage, and returns others unchanged
 }
 
 // questionPragmas are run before the authorizer is set, which then does not allow to change them.
@@ -45,24 +45,15 @@ var questionPragmas = []string{
 // SQLite would keep up to a gigabyte in memory, for example for the concatenation of all values.
 const maxComputedValue = 64 << 20
 
-// Ask calls columns once, with the names of the columns, and then row for each row of the answer.
-// Both must not keep the slice. Values are int64, float64, string, []byte or nil.
-//
-// The question can only read, and only this file; otherwise Ask returns ErrReadOnly with the
-// reason. It takes only SQLite's locks for reading. When ctx ends, Ask returns before the next row.
-// SQLite may need long to find a row; a caller that cannot wait for that must end its process.
-//
-// Unless the file is immutable, SQLite creates its shared memory beside it. Therefore only the
-// owner of the file and root may ask: in both cases the new file belongs to the owner, and the
-// member can use it.
-func Ask(ctx context.Context, q Question, columns func([]string) error, row func([]driver.Value) error) error {
-	statement, err := oneStatement(q.SQL)
+// Run answers one statement. sqlstore.Ask describes the arguments.
+func Run(ctx context.Context, f File, sql string, columns func([]string) error, row func([]driver.Value) error) error {
+	statement, err := oneStatement(sql)
 	if err != nil {
 		return err
 	}
-	c, err := openForQuestion(ctx, q)
+	c, err := openForQuestion(ctx, f)
 	if err != nil {
-		return asDamage(err)
+		return f.AsDamage(err)
 	}
 	authorizer := &readOnlyAuthorizer{}
 	_, err = sqlite.Limit(c.Conn, sqlite3.SQLITE_LIMIT_LENGTH, maxComputedValue)
@@ -72,7 +63,7 @@ func Ask(ctx context.Context, q Question, columns func([]string) error, row func
 		})
 	}
 	if err == nil {
-		err = asTempError(c.run(ctx, statement, columns, row))
+		err = asTempError(c.run(ctx, f, statement, columns, row))
 	}
 	if err != nil && authorizer.refusal != "" {
 		err = fmt.Errorf("%w; this one wants %s", ErrReadOnly, authorizer.refusal)
@@ -101,41 +92,41 @@ func (c questionConn) close() error { return errors.Join(c.Conn.Close(), c.db.Cl
 
 // openForQuestion opens the file. If a member replaces the file meanwhile, SQLite may have opened
 // the old file with the WAL of the new one; then it tries again.
-func openForQuestion(ctx context.Context, q Question) (c questionConn, err error) {
+func openForQuestion(ctx context.Context, f File) (c questionConn, err error) {
 	for range 10 {
-		before, err := os.Stat(q.Path)
+		before, err := os.Stat(f.Path)
 		if err != nil {
 			return c, err
 		}
-		if err := checkMagic(q.Path); err != nil {
+		if err := checkMagic(f.Path); err != nil {
 			return c, err
 		}
 		query := "mode=ro&_defensive=1&" + url.Values{"_pragma": questionPragmas}.Encode()
-		if q.Immutable {
+		if f.Immutable {
 			query += "&immutable=1"
-		} else if err := checkFileOwner(q.Path, before); err != nil {
+		} else if err := checkFileOwner(f.Path, before); err != nil {
 			return c, err
 		}
-		c, err := openQuestionConn(ctx, walindex.URI(q.Path, query))
+		c, err := openQuestionConn(ctx, walindex.URI(f.Path, query))
 		if err != nil {
 			return c, err
 		}
 		var app int64
 		err = c.QueryRowContext(ctx, "PRAGMA application_id").Scan(&app) // this also opens the WAL
-		if err == nil && app != ApplicationID {
-			err = fmt.Errorf("%s is a SQLite database of another program (application_id %#x)", q.Path, app)
+		if err == nil && app != f.ApplicationID {
+			err = fmt.Errorf("%s is a SQLite database of another program (application_id %#x)", f.Path, app)
 		}
 		if err != nil {
 			return c, errors.Join(err, c.close())
 		}
-		if after, err := os.Stat(q.Path); err == nil && os.SameFile(before, after) {
+		if after, err := os.Stat(f.Path); err == nil && os.SameFile(before, after) {
 			return c, nil
 		}
 		if err := c.close(); err != nil {
 			return c, err
 		}
 	}
-	return c, fmt.Errorf("%s is replaced again and again; ask again later", q.Path)
+	return c, fmt.Errorf("%s is replaced again and again; ask again later", f.Path)
 }
 
 // checkMagic returns an error if the file is no SQLite database. SQLite's own error is less clear.
@@ -146,9 +137,7 @@ func checkMagic(path string) error {
 	}
 	var head [16]byte
 	_, err = io.ReadFull(f, head[:])
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
+	err = errors.Join(err, f.Close())
 	if err != nil || string(head[:]) != "SQLite format 3\x00" {
 		return fmt.Errorf("%s is no SQLite database", path)
 	}
@@ -166,7 +155,7 @@ func checkFileOwner(path string, info os.FileInfo) error {
 
 // run runs a statement, and calls columns once and fn for each row.
 func (c questionConn) run(
-	ctx context.Context, statement string, columns func([]string) error, fn func([]driver.Value) error,
+	ctx context.Context, f File, statement string, columns func([]string) error, fn func([]driver.Value) error,
 ) error {
 	rows, err := c.QueryContext(ctx, statement)
 	if err != nil {
@@ -185,7 +174,7 @@ func (c questionConn) run(
 			err = fn(row)
 		}
 	}
-	return cmp.Or(err, asDamage(rows.Err()), rows.Close())
+	return cmp.Or(err, f.AsDamage(rows.Err()), rows.Close())
 }
 
 // readOnlyAuthorizer is an authorizer of SQLite, which calls it for each action of a statement
@@ -229,11 +218,7 @@ func (a *readOnlyAuthorizer) authorize(action sqlite.AuthorizerActionCode, arg1,
 	if ok {
 		return sqlite.AuthorizerOK
 	}
-	if a.refusal == "" {
-		if a.refusal = deniedActions[action]; a.refusal == "" {
-			a.refusal = "to change the schema"
-		}
-	}
+	a.refusal = cmp.Or(a.refusal, deniedActions[action], "to change the schema")
 	return sqlite.AuthorizerDeny
 }
 
