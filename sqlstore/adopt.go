@@ -36,12 +36,13 @@ func (s *Store) AdoptWithin(image string, room int64) error {
 
 // AdoptWithRecords is AdoptWithin, and calls load with the records of the image before its keys can be read. So the
 // caller can publish both together. Once load was called, the error is not ErrImageRefused.
-func (s *Store) AdoptWithRecords(image string, room int64, load func(RecordReader) error) error {
+func (s *Store) AdoptWithRecords(image string, room int64, load func(RecordReader) error) (err error) {
 	s.adopting.Store(true)
 	defer s.adopting.Store(false)
 	s.diskWriter.signalProgress() // a flush may be waiting for the log
 	s.repairs.replacing <- struct{}{}
 	defer func() { <-s.repairs.replacing }()
+	defer func() { s.repairs.isAdoptionUnfinished = err != nil && !errors.Is(err, ErrImageRefused) }()
 	began := time.Now()
 	a := adoption{path: s.cfg.Path, image: image, owner: s.cfg.Owner, room: max(room, noIndex+1)}
 	ours := position{rev: s.Rev(), applied: s.Applied(), floor: s.Floor()}
@@ -50,9 +51,9 @@ func (s *Store) AdoptWithRecords(image string, room int64, load func(RecordReade
 		return fmt.Errorf("adopt %s: %w", image, err)
 	}
 	s.writer.OfferRecords(nil)
-	err = a.loadRecords(load)
+	err = readFile(a.nextPath(), func(c *conn, _ position) error { return load(c.recordsOfKind) })
 	if err == nil {
-		err = s.diskWriter.do(context.Background(), func() error { return s.diskWriter.adopt(a, index, at) })
+		err = s.diskWriter.do(context.Background(), func() error { return s.diskWriter.adopt(index, at) })
 	}
 	if err != nil {
 		s.writer.OfferRecords(nil) // load may have offered those of the image
@@ -63,19 +64,6 @@ func (s *Store) AdoptWithRecords(image string, room int64, load func(RecordReade
 	s.log.Info("adopted another member's database", "applied", at.applied, "rev", at.rev, "floor", at.floor,
 		"behind", at.applied-ours.applied, "took", time.Since(began))
 	return nil
-}
-
-// loadRecords calls load with the records of the staged image.
-func (a adoption) loadRecords(load func(RecordReader) error) error {
-	c, err := openImmutable(a.nextPath())
-	if err != nil {
-		return err
-	}
-	err = c.checkSchema()
-	if err == nil {
-		err = load(c.recordsOfKind)
-	}
-	return errors.Join(err, c.close())
 }
 
 // AdoptFile does what Adopt does, for a store that is not open. It builds no key index. It also completes an Adopt
@@ -93,12 +81,9 @@ func AdoptFile(path, image string, owner uint64) error {
 // database. After a crash, the caller must remove all files and begin again.
 func AdoptCheckedFile(path, image string, owner uint64) error {
 	a := adoption{path: path, image: image, owner: owner}
-	err := a.stage()
+	err := a.stageOwned()
 	if err == nil {
-		err = a.setOwner()
-	}
-	if err == nil {
-		_, err = a.install()
+		err = swapClosed(path)
 	}
 	if err != nil {
 		return fmt.Errorf("adopt %s: %w", image, err)
@@ -120,74 +105,56 @@ func ReplaceFile(path, image string, owner uint64) error {
 // adopt replaces the database, the connections and the state in memory by those of the image. index
 // is the key index of the image, and at its position. It must run on the disk writer's goroutine:
 // then nothing else writes SQLite, and no Image begins meanwhile.
-func (d *diskWriter) adopt(a adoption, index *keyIndex, at position) error {
-	return d.install(a, func(readers *readerPool) {
-		d.s.replaceState(index, at, readers).retire()
-		d.reset(at)
+func (d *diskWriter) adopt(index *keyIndex, at position) error {
+	return d.swapOpen(func(readers *readerPool) *readerPool {
+		old := d.s.replaceState(index, at, readers)
+		d.compactionNext = "" // a compaction of the new file begins at its first key
+		d.compactedFloor.Store(at.compacted)
+		d.signalProgress()
+		return old
 	})
 }
 
-// install gives the staged file the name of the database, and opens it. use must give its readers to the store.
-func (d *diskWriter) install(a adoption, use func(*readerPool)) error {
+// swapOpen swaps the staged file in, and opens it. use must give its readers to the store, and return the old ones.
+func (d *diskWriter) swapOpen(use func(*readerPool) (old *readerPool)) error {
 	if d.reopenErr != nil {
 		return d.reopenErr
 	}
-	if err := a.moveSidecarsAside(); err != nil {
-		return errors.Join(err, cleanUpAdoption(a.path))
+	path, old := d.s.cfg.Path, d.conn
+	isSwapped, err := swap(path)
+	if !isSwapped {
+		return err
 	}
-	installed, err := a.install()
-	if !installed {
-		return errors.Join(err, cleanUpAdoption(a.path))
-	}
-	var (
-		conn    writeConn
-		readers *readerPool
-	)
 	if err == nil {
-		conn, readers, err = d.s.openConns()
+		err = d.reconnect(use)
 	}
-	if err != nil {
-		return d.demandReopen(err)
+	if err != nil { // the connection is to the old file, so all writing must stop
+		const text = "%s was being replaced, and the store could not follow: close it and open it again: %w"
+		d.reopenErr = fmt.Errorf(text, path, err)
+		d.handleFailure(d.reopenErr)
+		return d.reopenErr
 	}
-	old := d.useConn(conn)
-	use(readers)
 	d.sinceCheckpoint.bytes, d.sinceCheckpoint.flushes = 0, 0
 	d.retryAt = time.Time{}
 	// The old connection is to a file that no longer has a name. SQLite detects that
 	// (SQLITE_FCNTL_HAS_MOVED), and does not remove the WAL of the new database.
-	if err := errors.Join(old.close(), a.cleanUp(), d.updateSizes()); err != nil {
+	if err := errors.Join(old.close(), cleanUpSwap(path), d.updateSizes()); err != nil {
 		d.s.log.Warn("the database adopted is in use; files of the one before may be left beside it until the next start", "error", err)
 	}
 	return nil
 }
 
-// demandReopen stops all writing, since the disk writer's connection may not be to the file that has the name of the
-// database. It returns the error that Err returns from now on.
-func (d *diskWriter) demandReopen(cause error) error {
-	const text = "%s was being replaced, and the store could not follow: close it and open it again: %w"
-	d.reopenErr = fmt.Errorf(text, d.s.cfg.Path, cause)
-	d.handleFailure(d.reopenErr)
-	return d.reopenErr
-}
-
-// openConns opens the connections to the file that is now at the store's path.
-func (s *Store) openConns() (w writeConn, readers *readerPool, err error) {
-	c, err := openConn(s.cfg.Path, nil)
+// reconnect changes to the file that is now at the store's path. use is as for swapOpen.
+func (d *diskWriter) reconnect(use func(*readerPool) (old *readerPool)) error {
+	w, err := openForWriting(d.s.cfg.Path)
 	if err != nil {
-		return writeConn{}, nil, err
+		return err
 	}
-	if w, err = openForWriting(c, s.cfg.Path); err == nil {
-		readers, err = s.openPool()
-	}
+	readers, err := d.s.openPool()
 	if err != nil {
-		return writeConn{}, nil, errors.Join(err, c.close())
+		return errors.Join(err, w.conn.close())
 	}
-	return w, readers, nil
-}
-
-// reset drops all work on the old file. A compaction of the new file begins at its first key.
-func (d *diskWriter) reset(at position) {
-	d.compactionNext = ""
-	d.compactedFloor.Store(at.compacted)
-	d.signalProgress()
+	d.useConn(w)
+	use(readers).retire()
+	return nil
 }

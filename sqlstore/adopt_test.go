@@ -276,7 +276,7 @@ func TestAdoptWhileCompacting(t *testing.T) {
 	adopted := make(chan error, 1)
 	// Owner: this test; ends with the adoption, after this slice or the next.
 	go func() {
-		adopted <- follower.diskWriter.do(t.Context(), func() error { return follower.diskWriter.adopt(a, index, at) })
+		adopted <- follower.diskWriter.do(t.Context(), func() error { return follower.diskWriter.adopt(index, at) })
 	}()
 	close(goOn)
 	if err := errors.Join(<-adopted, <-waited); err != nil {
@@ -349,7 +349,7 @@ func TestAdoptFailsBeforeTheMove(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(inTheWay, "folder"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.diskWriter.do(t.Context(), func() error { return s.diskWriter.adopt(a, index, at) }); err == nil {
+	if err := s.diskWriter.do(t.Context(), func() error { return s.diskWriter.adopt(index, at) }); err == nil {
 		t.Fatal("adopt moved a file over a folder")
 	}
 	if err := os.RemoveAll(inTheWay); err != nil {

@@ -96,20 +96,20 @@ func crashPoints(t *testing.T, a adoption) []struct {
 	name string
 	do   func() error
 } {
-	install := func() error { _, err := a.install(); return err }
+	install := func() error { return os.Rename(a.nextPath(), a.path) }
 	return []struct {
 		name string
 		do   func() error
 	}{
 		{"before", func() error { return nil }},
-		{"staged", a.stage},
+		{"staged", func() error { return stage(a.path, a.image) }},
 		{"owner in the WAL", func() error { return writeOwnerToWAL(t, a) }},
 		{"owned", a.setOwner},
 		{"shm aside", func() error { return renameIfExists(a.path+"-shm", a.path+"-shm"+asideSuffix) }},
 		{"WAL aside", func() error { return renameIfExists(a.path+"-wal", a.path+"-wal"+asideSuffix) }},
-		{"sidecars aside", a.moveSidecarsAside},
+		{"sidecars aside", func() error { return moveSidecarsAside(a.path) }},
 		{"installed", install},
-		{"cleaned up", a.cleanUp},
+		{"cleaned up", func() error { return cleanUpSwap(a.path) }},
 	}
 }
 

@@ -91,9 +91,8 @@ type diskWriter struct {
 	progress chan struct{}
 }
 
-// newDiskWriter prepares the file of c, loads its content into s, and returns the disk writer,
-// which start must start. If it returns an error, the caller still has to close c.
-func newDiskWriter(s *Store, c *conn) (*diskWriter, error) {
+// newDiskWriter loads the file of w into s. The caller must then run the result, or close w after an error.
+func newDiskWriter(s *Store, w writeConn) (*diskWriter, error) {
 	d := &diskWriter{
 		s:           s,
 		wakeups:     make(chan struct{}, 1),
@@ -103,16 +102,12 @@ func newDiskWriter(s *Store, c *conn) (*diskWriter, error) {
 		done:        make(chan struct{}),
 		progress:    make(chan struct{}),
 	}
-	w, err := openForWriting(c, s.cfg.Path)
-	if err != nil {
-		return nil, err
-	}
 	d.useConn(w)
 	rewriteErr := rewriteWAL(s.cfg.Path)
 	if errors.Is(rewriteErr, ErrUnreadable) { // SQLite may not need that block, but nothing could ever be written
 		return nil, rewriteErr
 	}
-	if err := s.load(c, d.at); err != nil {
+	if err := s.load(w.conn, d.at); err != nil {
 		return nil, err
 	}
 	if rewriteErr != nil {
@@ -132,31 +127,27 @@ func newDiskWriter(s *Store, c *conn) (*diskWriter, error) {
 	return d, nil
 }
 
-// openForWriting prepares the file of c for writing: its schema, pragmas and statements. If it returns an error, the
-// caller still has to close c.
-func openForWriting(c *conn, path string) (writeConn, error) {
+// openForWriting opens a file, and prepares its schema, pragmas and statements.
+func openForWriting(path string) (writeConn, error) {
+	c, err := openConn(path, nil) // initSchema sets the pragmas once it knows the file
+	if err != nil {
+		return writeConn{}, fmt.Errorf("open %s: %w", path, err)
+	}
 	if err := initSchema(c, path); err != nil {
-		return writeConn{}, err
+		return writeConn{}, errors.Join(err, c.close())
 	}
 	w, err := newWriteConn(c)
 	if err != nil {
-		return writeConn{}, fmt.Errorf("%s: %w", path, err)
+		return writeConn{}, errors.Join(fmt.Errorf("%s: %w", path, err), c.close())
 	}
 	c.db.Buffer()
 	return w, nil
 }
 
-// useConn makes the disk writer write with w, and returns its previous connection.
-func (d *diskWriter) useConn(w writeConn) (old *conn) {
-	old, d.writeConn = d.conn, w
+// useConn makes the disk writer write with w.
+func (d *diskWriter) useConn(w writeConn) {
+	d.writeConn = w
 	d.hasChecksums.Store(w.conn.hasChecksums)
-	return old
-}
-
-// start runs the goroutine.
-func (d *diskWriter) start() {
-	// Owner: Store; ends when stop closes quit.
-	go d.run()
 }
 
 // Interrupt ends all waits for the disk: those of Publish, WaitDurable and WaitCompacted. Call it

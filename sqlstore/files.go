@@ -52,6 +52,18 @@ func exists(file string) (bool, error) {
 	return err == nil, err
 }
 
+// firstExisting returns the first of the files that exists, or fs.ErrNotExist.
+func firstExisting(files ...string) (string, error) {
+	for _, file := range files {
+		if _, err := os.Lstat(file); err == nil {
+			return file, nil
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return "", err
+		}
+	}
+	return "", fs.ErrNotExist
+}
+
 func renameIfExists(from, to string) error {
 	if err := point.Rename(from, to); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -47,12 +47,10 @@ func (s *Store) mend(ctx context.Context, markLost bool) (lost []*Damage, err er
 		needsCopy = err != nil || markLost && slices.ContainsFunc(missing, isUnmarked)
 	}
 	if needsCopy {
-		s.repairs.replacing <- struct{}{}
-		err = s.diskWriter.do(ctx, func() (err error) {
+		err = s.diskWriter.doSwap(ctx, func() (err error) {
 			missing, err = s.diskWriter.mend(ctx)
 			return err
 		})
-		<-s.repairs.replacing
 	}
 	if err != nil {
 		return nil, fmt.Errorf("repair %s: %w", s.cfg.Path, err)
@@ -127,9 +125,6 @@ func (s *Store) sources() Sources {
 
 // mend replaces the file by a repaired copy. It returns the heads of the rows that are lost.
 func (d *diskWriter) mend(ctx context.Context) (lost []*storedRow, err error) {
-	if err := cmp.Or(d.reopenErr, d.checkRoomForCopy()); err != nil {
-		return nil, err
-	}
 	damaged := d.conn
 	_ = damaged.exec("PRAGMA " + readCutFile)
 	defer func() {
@@ -137,36 +132,31 @@ func (d *diskWriter) mend(ctx context.Context) (lost []*storedRow, err error) {
 			_ = damaged.exec("PRAGMA writable_schema = OFF")
 		}
 	}()
-	b := &Builder{path: d.s.cfg.Path}
-	defer func() { err = errors.Join(err, b.Discard()) }()
-	if err := b.open(d.conn.hasChecksums); err != nil {
-		return nil, err
-	}
 	at := d.at
 	at.owner, at.hasOwner = d.s.cfg.Owner, true
-	err = b.copyRecords(ctx, d.conn, at, noSources)
-	if errors.Is(err, ErrUnreadable) {
-		err = d.copyRecordsFromMemory(ctx, b, &at)
+	var wereLost map[ID]bool
+	err = d.stageOwnCopy(d.conn.hasChecksums, func(b *Builder) error {
+		err := b.copyRecords(ctx, d.conn, at, noSources)
+		if errors.Is(err, ErrUnreadable) {
+			err = d.copyRecordsFromMemory(ctx, b, &at)
+		}
+		if err != nil {
+			return err
+		}
+		if lost, wereLost, err = d.copyGoodRows(ctx, b, at.rev); err != nil {
+			return err
+		}
+		if lost, err = d.copyMissingRows(ctx, b, lost); err != nil {
+			return err
+		}
+		return b.finishRepaired(ctx, at, lost)
+	})
+	if err == nil {
+		err = keepDamaged(d.s.cfg.Path, lost, wereLost)
 	}
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = d.swapOpen(d.s.readers.Swap)
 	}
-	missing, wereLost, err := d.copyGoodRows(ctx, b, at.rev)
-	if err != nil {
-		return nil, err
-	}
-	if lost, err = d.copyMissingRows(ctx, b, missing); err != nil {
-		return nil, err
-	}
-	a, err := b.stageRepaired(ctx, at, lost)
-	if err != nil {
-		return nil, err
-	}
-	isNewLoss := slices.ContainsFunc(lost, func(head *storedRow) bool { return !wereLost[head.ID] })
-	if err := a.keepDamaged(len(lost) > 0, isNewLoss); err != nil {
-		return nil, err
-	}
-	err = d.install(a, func(readers *readerPool) { d.s.readers.Swap(readers).retire() })
 	if err != nil {
 		return nil, err
 	}
@@ -206,14 +196,14 @@ func (d *diskWriter) copyRecordsFromMemory(ctx context.Context, b *Builder, at *
 }
 
 // keepDamaged gives the old file a second name if rows of it are given up. It removes such a file once none is lost.
-func (a adoption) keepDamaged(isAnyLost, isNewLoss bool) error {
+func keepDamaged(path string, lost []*storedRow, wereLost map[ID]bool) error {
 	switch {
-	case isNewLoss:
-		return a.linkOld(damagedSuffix)
-	case isAnyLost:
+	case slices.ContainsFunc(lost, func(head *storedRow) bool { return !wereLost[head.ID] }):
+		return linkOld(path, damagedSuffix)
+	case len(lost) > 0:
 		return nil
 	}
-	return removeIfExists(a.path + damagedSuffix)
+	return removeIfExists(path + damagedSuffix)
 }
 
 // storedRows returns the rows that a file at rev must have, in ascending order. Only the disk writer removes them from

@@ -3,7 +3,6 @@ package sqlstore
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -18,36 +17,32 @@ const maxGapBytes = 16 << 20
 // MendFile repairs a database that Open refuses with a Damage. It copies what is good into a new file, and takes
 // the rest from the sources. Without an index, only the sums in table meta tell whether the result is complete. If
 // they do not match, it returns a Damage, and the file stays. Values that no source has stay lost, as with Mend.
-func MendFile(ctx context.Context, path string, sources Sources) (err error) {
-	b := &Builder{path: path}
-	defer func() { err = errors.Join(err, b.Discard()) }()
-	var (
-		at   position
-		lost []*storedRow
-	)
-	err = withConn(walindex.URI(path, "mode=ro"), func(c *conn) (err error) {
+func MendFile(ctx context.Context, path string, sources Sources) error {
+	var lost []*storedRow
+	err := withConn(walindex.URI(path, "mode=ro"), func(c *conn) error {
 		if !c.hasChecksums {
 			return damagef("it has no checksums yet")
 		}
-		if at, err = readPosition(c); err != nil {
+		at, err := readPosition(c)
+		info, statErr := os.Stat(path)
+		if err := cmp.Or(err, statErr); err != nil {
 			return err
 		}
-		if info, err := os.Stat(path); err == nil {
-			if err := checkRoomFor(path, info.Size()); err != nil {
+		return stageNewFile(path, info.Size(), true, func(b *Builder) (err error) {
+			if err := b.copyRecords(ctx, c, at, sources); err != nil {
 				return err
 			}
-		}
-		if err := b.open(true); err != nil {
-			return err
-		}
-		if err := b.copyRecords(ctx, c, at, sources); err != nil {
-			return err
-		}
-		lost, err = b.copyRows(ctx, c, at, sources)
-		return err
+			if lost, err = b.copyRows(ctx, c, at, sources); err != nil {
+				return err
+			}
+			return b.finishRepaired(ctx, at, lost)
+		})
 	})
 	if err == nil {
-		err = b.replaceClosedFile(ctx, at, lost)
+		err = keepDamaged(path, lost, nil)
+	}
+	if err == nil {
+		err = swapClosed(path)
 	}
 	if err != nil {
 		return fmt.Errorf("repair %s: %w", path, err)
@@ -55,43 +50,23 @@ func MendFile(ctx context.Context, path string, sources Sources) (err error) {
 	return nil
 }
 
-// replaceClosedFile finishes the repaired copy, and gives it the name of the database.
-func (b *Builder) replaceClosedFile(ctx context.Context, at position, lost []*storedRow) error {
-	a, err := b.stageRepaired(ctx, at, lost)
-	if err == nil {
-		err = a.keepDamaged(len(lost) > 0, len(lost) > 0)
-	}
-	if err == nil {
-		err = a.moveSidecarsAside()
-	}
-	if err == nil {
-		_, err = a.install()
-	}
-	return errors.Join(err, cleanUpAdoption(b.path))
-}
-
-// stageRepaired writes the lost rows, finishes the file and checks it. The result can install it.
-func (b *Builder) stageRepaired(ctx context.Context, at position, lost []*storedRow) (adoption, error) {
-	a := adoption{path: b.path, image: b.tempPath()}
+// finishRepaired writes the lost rows, finishes the file and checks it.
+func (b *Builder) finishRepaired(ctx context.Context, at position, lost []*storedRow) error {
 	for _, head := range lost {
 		if err := b.insertLost(head); err != nil {
-			return a, err
+			return err
 		}
 	}
 	if err := b.commitAt(at); err != nil {
-		return a, err
+		return err
 	}
-	err := readFile(b.tempPath(), func(c *conn, at position) error {
+	return readFile(b.tempPath(), func(c *conn, at position) error {
 		bad, err := checkAllButValues(ctx, c, at)
 		if err == nil && len(bad) != len(lost) {
 			return damagef("the disk has changed the new copy, too")
 		}
 		return err
 	})
-	if err != nil {
-		return a, err
-	}
-	return a, a.stage()
 }
 
 // copyRows copies the rows of a damaged file, and fills its gaps. It returns the heads of the rows without a value.

@@ -24,7 +24,9 @@ type repairs struct {
 	stopping   context.Context // ends at Interrupt or Close
 	stop       context.CancelFunc
 	refetching chan struct{} // of capacity 1; full while a read asks the sources
-	replacing  chan struct{} // of capacity 1; full while Mend or Adopt has a file with nextSuffix
+	replacing  chan struct{} // of capacity 1; full while a file is staged and swapped in
+	// isAdoptionUnfinished is set if the last Adopt has failed, and may have staged its image. replacing guards it.
+	isAdoptionUnfinished bool
 
 	mu          sync.Mutex       // guards the fields below
 	pausedUntil map[ID]time.Time // rows that no source had; reads do not ask again before that time

@@ -26,7 +26,7 @@ func TestReplaceFile(t *testing.T) {
 	steps = append(steps[:len(steps)-2:len(steps)-2], struct {
 		name string
 		do   func() error
-	}{"kept", func() error { return a.linkOld(ReplacedSuffix) }}, last[0], last[1])
+	}{"kept", func() error { return linkOld(a.path, ReplacedSuffix) }}, last[0], last[1])
 	for _, crash := range steps {
 		if err := crash.do(); err != nil {
 			t.Fatalf("%s: %v", crash.name, err)

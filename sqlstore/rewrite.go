@@ -1,13 +1,11 @@
 package sqlstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"path/filepath"
 	"time"
 
-	"limpet/internal/fileutil"
 	"limpet/internal/wait"
 )
 
@@ -20,7 +18,7 @@ func (s *Store) HasChecksums() bool { return s.diskWriter.hasChecksums.Load() }
 //
 // A crash leaves the old file or the new one, with the same content.
 func (s *Store) SetChecksums(ctx context.Context, on bool) error {
-	return s.noteDamage(s.diskWriter.do(ctx, func() error {
+	return s.noteDamage(s.diskWriter.doSwap(ctx, func() error {
 		if s.HasChecksums() == on {
 			return nil
 		}
@@ -29,47 +27,45 @@ func (s *Store) SetChecksums(ctx context.Context, on bool) error {
 }
 
 // rewrite replaces the file by a copy of its content. The state in memory stays.
-func (d *diskWriter) rewrite(ctx context.Context, checksums bool) (err error) {
+func (d *diskWriter) rewrite(ctx context.Context, checksums bool) error {
 	began := time.Now()
 	if err := d.flush(); err != nil {
-		return err
-	}
-	if err := d.checkRoomForCopy(); err != nil {
 		return err
 	}
 	if err := emptyWAL(d.conn); err != nil {
 		return err
 	}
 	d.sinceCheckpoint.bytes, d.sinceCheckpoint.flushes = 0, 0
-	b := &Builder{path: d.s.cfg.Path}
-	defer func() { err = errors.Join(err, b.Discard()) }()
-	if err := b.open(checksums); err != nil {
+	if err := d.stageOwnCopy(checksums, func(b *Builder) error { return d.copyInto(ctx, b) }); err != nil {
 		return err
 	}
-	if err := d.copyInto(ctx, b); err != nil {
+	if err := d.swapOpen(d.s.readers.Swap); err != nil {
 		return err
 	}
-	if err := d.switchTo(b); err != nil {
-		return d.demandReopen(err)
-	}
+	d.observeRewrite()
 	d.s.log.Info("the database was written anew", "checksums", checksums, "took", time.Since(began))
-	return d.updateSizes()
+	return nil
 }
 
-func (d *diskWriter) checkRoomForCopy() error {
-	return checkRoomFor(d.s.cfg.Path, d.usedBytes.Load()*5/4) // checksums make the smallest rows a quarter larger
+// doSwap is do for a function that stages a copy of the store's own file. It waits for an Adopt.
+func (d *diskWriter) doSwap(ctx context.Context, fn func() error) error {
+	d.s.repairs.replacing <- struct{}{}
+	defer func() { <-d.s.repairs.replacing }()
+	return d.do(ctx, fn)
 }
 
-// checkRoomFor returns an error if a file of so many bytes does not fit beside the database at path.
-func checkRoomFor(path string, bytes int64) error {
-	dir := filepath.Dir(path)
-	space, err := fileutil.SpaceOf(dir)
-	need := bytes + space.Spare()
-	if err != nil || space.Free >= need {
-		return nil // a full disk is reported when the file is written
+// stageOwnCopy is stageNewFile for the open store. It must run within doSwap.
+func (d *diskWriter) stageOwnCopy(checksums bool, fill func(*Builder) error) error {
+	// If the staged image were gone, AdoptFile would take the adoption for complete.
+	isStaged, err := exists(d.s.cfg.Path + nextSuffix)
+	if isStaged && d.s.repairs.isAdoptionUnfinished {
+		err = errors.New("another member's database is waiting to replace this one")
 	}
-	return fmt.Errorf("the disk of %s has %s free, and a new copy of the database needs %s: make room",
-		dir, fileutil.SizeText(space.Free), fileutil.SizeText(need))
+	if err := cmp.Or(d.reopenErr, err); err != nil {
+		return err
+	}
+	bytes := d.usedBytes.Load() * 5 / 4 // checksums make the smallest rows a quarter larger
+	return stageNewFile(d.s.cfg.Path, bytes, checksums, fill)
 }
 
 var errInUse = errors.New("the database is in use by a long read or by another program")
@@ -102,28 +98,4 @@ func (d *diskWriter) copyInto(ctx context.Context, b *Builder) error {
 		return err
 	}
 	return b.finishAt(ctx, d.at)
-}
-
-// switchTo gives the finished file of b the name of the database, and opens it. The old WAL must be empty. It is
-// removed first, so that no crash leaves it beside the new file.
-func (d *diskWriter) switchTo(b *Builder) error {
-	for _, suffix := range sidecars {
-		if err := removeIfExists(b.path + suffix); err != nil {
-			return err
-		}
-	}
-	if err := syncFolder(b.path); err != nil {
-		return err
-	}
-	if err := b.Publish(); err != nil {
-		return err
-	}
-	conn, readers, err := d.s.openConns()
-	if err != nil {
-		return err
-	}
-	d.observeRewrite()
-	old := d.useConn(conn)
-	d.s.readers.Swap(readers).retire()
-	return old.close()
 }

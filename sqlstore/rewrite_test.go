@@ -93,7 +93,10 @@ func TestCrashDuringSetChecksums(t *testing.T) {
 		func() error { return emptyWAL(d.conn) },
 		func() error { return b.open(true) },
 		func() error { return d.copyInto(t.Context(), b) },
-		func() error { return d.switchTo(b) },
+		func() error { return os.Remove(b.path + "-wal") }, // as releases up to v0.3.0 did
+		func() error { return stage(b.path, b.tempPath()) },
+		func() error { return moveSidecarsAside(b.path) },
+		func() error { return d.swapOpen(s.readers.Swap) },
 	} {
 		if err := d.do(t.Context(), step); err != nil {
 			t.Fatal(err)
@@ -107,6 +110,7 @@ func TestCrashDuringSetChecksums(t *testing.T) {
 		if got := hashOf(t, started); got != want {
 			t.Errorf("after step %d: got %+v, want %+v", i+1, got, want)
 		}
+		crashedMember{dir}.wantNoLeftovers(t)
 		if left, _ := filepath.Glob(filepath.Join(dir, "*"+buildingSuffix)); len(left) > 0 {
 			t.Errorf("after step %d, the start has left %v", i+1, left)
 		}

@@ -153,7 +153,7 @@ func Open(cfg Config) (*Store, error) {
 		s.journal = &Journal{s: s, grown: make(chan struct{}, 1), maxBytes: cfg.JournalBytes}
 	}
 	distrustCaches(cfg.Path)
-	if err := cleanUpAdoption(cfg.Path); err != nil {
+	if err := cleanUpSwap(cfg.Path); err != nil {
 		return nil, fmt.Errorf("finish what a crash left of an adoption: %w", err)
 	}
 	if err := removeIfExists(cfg.Path + buildingSuffix); err != nil { // of an interrupted SetChecksums
@@ -168,18 +168,17 @@ func Open(cfg Config) (*Store, error) {
 	} else if err := f.Close(); err != nil {
 		return nil, err
 	}
-	c, err := openConn(cfg.Path, nil) // newDiskWriter sets the pragmas once it knows the file
+	w, err := openForWriting(cfg.Path)
 	if err != nil {
-		return nil, explainUnreadable(cfg.Path, fmt.Errorf("open %s: %w", cfg.Path, err))
+		return nil, explainUnreadable(cfg.Path, err)
 	}
-	s.diskWriter, err = newDiskWriter(s, c)
-	if err != nil {
-		_ = c.close()
+	if s.diskWriter, err = newDiskWriter(s, w); err != nil {
+		_ = w.conn.close()
 		return nil, explainUnreadable(cfg.Path, err)
 	}
 	s.openedAt = Moment{Rev: s.current.Load(), Time: time.Now().UnixMilli()}
 	s.writer = &Writer{s: s, rev: s.current.Load(), floor: s.floor.Load()}
-	s.diskWriter.start()
+	go s.diskWriter.run() // Owner: Store; ends with Close.
 	s.workers.start(s.repairs.stopping, cfg.ReaderConns)
 	return s, nil
 }

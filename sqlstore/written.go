@@ -28,7 +28,7 @@ func (d *diskWriter) observeCheckpoint() {
 
 // observeRewrite reports that the whole file was written anew.
 func (d *diskWriter) observeRewrite() {
-	const syncs = 3 // of the file, and of its folder before and after the renaming
+	const syncs = 4 // of the file, and of its folder after each renaming; the other syncs rarely find a change
 	info, err := os.Stat(d.s.cfg.Path)
 	if err == nil && d.s.cfg.Observe.Rewritten != nil {
 		d.s.cfg.Observe.Rewritten(info.Size(), syncs)

@@ -45,7 +45,7 @@ func TestPowerCutsDuringMigration(t *testing.T) {
 			t.Fatal(err)
 		}
 		database := filepath.Join(s.DataDir, "limpet.db")
-		hasCopy := func() bool { return sizeOf(database+".building") >= 0 }
+		hasCopy := func() bool { return sizeOf(database+".building") >= 0 || sizeOf(database+".next") >= 0 }
 		moments := map[string]func() bool{
 			"the copy is begun":  func() bool { return true },
 			"the copy has data":  func() bool { return sizeOf(database+".building") != 0 },
