@@ -150,7 +150,7 @@ func (d *diskWriter) reconnect(use func(*readerPool) (old *readerPool)) error {
 	if err != nil {
 		return err
 	}
-	readers, err := d.s.openPool()
+	readers, err := d.s.readers.openPool()
 	if err != nil {
 		return errors.Join(err, w.conn.close())
 	}

@@ -507,7 +507,7 @@ func TestDamagedRow(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	s.cache = newRowCache(0)
+	s.mem.cache = newRowCache(0)
 	_, err := s.View().Get("k")
 	if err == nil || !strings.Contains(err.Error(), s.cfg.Path) || !strings.Contains(err.Error(), "wrong type") {
 		t.Errorf("Get: %v, want the database named, and what is wrong with its row", err)

@@ -9,7 +9,7 @@ func (m Match) selects(key []byte) bool { return m == nil || m(stringOf(key)) }
 
 // eachVersion calls fn for the keys in span that exist in the view, until it returns false. fn runs under mu.
 func (v View) eachVersion(span Span, fn func(key []byte, id ID) bool) {
-	v.s.eachEntry(span.Key, func(key []byte, e *entry) bool {
+	v.s.mem.eachEntry(span.Key, func(key []byte, e *entry) bool {
 		if !span.Contains(stringOf(key)) {
 			return false
 		}
@@ -80,10 +80,10 @@ func everySecond(ids []ID) []ID {
 
 // valueSize returns the size of a row's value without reading the value; 0 if a compaction has deleted the row.
 func (s *Store) valueSize(id ID) (size int64, err error) {
-	if c := s.tailChange(rowRequest{id: id}); c != nil {
+	if c := s.mem.tailChange(rowRequest{id: id}); c != nil {
 		return c.Size, nil
 	}
-	err = s.read(func(r *reader) error {
+	err = s.readers.read(func(r *reader) error {
 		return r.getSize.query(func(cols []column) error {
 			size = cols[headCols].Int
 			return errStop

@@ -47,7 +47,7 @@ func (v View) Changes(c ChangesOptions, fn func(*Change) error) (more bool, err 
 
 // ChangesOf is like Changes, for the keys that match selects.
 func (v View) ChangesOf(match Match, c ChangesOptions, fn func(*Change) error) (more bool, err error) {
-	atFloor := View{s: v.s, rev: v.s.floor.Load()} // it has all rows that are found, until the floor rises
+	atFloor := View{s: v.s, rev: v.s.mem.floor.Load()} // it has all rows that are found, until the floor rises
 	changes, more := v.findChanges(match, c, atFloor.rev)
 	for _, ids := range changes {
 		change, err := atFloor.readChange(ids, c.Values)
@@ -80,8 +80,8 @@ func (v View) findChanges(match Match, c ChangesOptions, floor int64) (found []c
 	for from, more := c.Span.Key, true; more; {
 		more = false
 		n := 0
-		v.s.mu.RLock()
-		v.s.index.ascend(from, func(key []byte, e *entry) bool {
+		v.s.mem.mu.RLock()
+		v.s.mem.index.ascend(from, func(key []byte, e *entry) bool {
 			if !c.Span.Contains(stringOf(key)) {
 				return false
 			}
@@ -100,7 +100,7 @@ func (v View) findChanges(match Match, c ChangesOptions, floor int64) (found []c
 			}
 			return true
 		})
-		v.s.mu.RUnlock()
+		v.s.mem.mu.RUnlock()
 		if len(found) > 2*c.Limit {
 			applyLimit()
 		}
@@ -152,14 +152,14 @@ func (v View) readChange(ids changeIDs, values bool) (*Change, error) {
 
 // readVersion reads everything of a change but PreviousSize.
 func (v View) readVersion(want rowRequest, values bool) (*Change, error) {
-	c := v.s.tailChange(want)
+	c := v.s.mem.tailChange(want)
 	if c != nil {
 		if !values {
 			c.Value = nil
 		}
 		return c, nil
 	}
-	err := v.s.read(func(r *reader) error {
+	err := v.s.readers.read(func(r *reader) error {
 		statement := r.getSize
 		if values {
 			statement = r.getRow
@@ -199,19 +199,4 @@ func (v View) readVersion(want rowRequest, values bool) (*Change, error) {
 		c.Value = nil
 	}
 	return c, nil
-}
-
-// tailChange returns a change without PreviousSize, or nil if the tail does not have it.
-func (s *Store) tailChange(want rowRequest) *Change {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	c := s.tail.commit(want.id.Rev())
-	if c == nil {
-		return nil
-	}
-	row := s.tail.row(want.id)
-	if row == nil { // a tombstone of a large commit
-		row = &Row{ID: want.id, Key: want.key}
-	}
-	return &Change{Row: *row, Time: c.Time, Size: int64(len(row.Value)), PreviousSize: -1}
 }

@@ -242,7 +242,7 @@ func TestTimesAreBounded(t *testing.T) {
 	}
 	compact(t, s, s.Rev())
 	waitCompacted(t, s)
-	if n := len(s.index.times.blocks); n != 1 {
+	if n := len(s.mem.index.times.blocks); n != 1 {
 		t.Errorf("%d blocks are left of 10, want 1", n)
 	}
 }

@@ -40,7 +40,7 @@ func (s *Store) inSnapshot(ctx context.Context, fn func(*conn, position) error) 
 	if err == nil {
 		err = errors.Join(fn(c, at), c.close())
 	}
-	return s.noteDamage(err)
+	return s.repairs.noteDamage(err)
 }
 
 // openSnapshot opens a connection, and begins a read transaction on it. It does not use a connection of the pool,

@@ -20,13 +20,13 @@ const (
 // does not grow, and calls pause after each with the bytes that it has read. Only the structure is checked at once. It
 // passes each damaged value to Observer.Damage, and returns the first Damage.
 func (s *Store) CheckSlowly(ctx context.Context, pause func(ctx context.Context, bytes int) error) error {
-	first := s.noteDamage(s.diskWriter.do(ctx, s.diskWriter.checkWAL))
+	first := s.repairs.noteDamage(s.diskWriter.do(ctx, s.diskWriter.checkWAL))
 	end := MakeID(s.Rev()+1, 0) // so that it ends, however fast clients write
 	for from := ID(0); from < end; {
 		slice := rowSlice{next: from}
-		err := s.read(func(r *reader) error { return slice.read(ctx, r.conn, end) })
+		err := s.readers.read(func(r *reader) error { return slice.read(ctx, r.conn, end) })
 		for _, valueErr := range slice.valueErrs {
-			first = cmp.Or(first, s.noteDamage(valueErr))
+			first = cmp.Or(first, s.repairs.noteDamage(valueErr))
 		}
 		if err == nil {
 			err = pause(ctx, slice.bytes)

@@ -28,14 +28,14 @@ func (d *diskWriter) compactSlice() error {
 	s := d.s
 	began := time.Now()
 	if d.compactionNext == "" {
-		d.compactionFloor = s.removableFloor()
+		d.compactionFloor = s.mem.removableFloor()
 		d.compactionStart, d.compactionRows = began, 0
 	}
 	step := compactionStep{next: d.compactionNext}
 	for !step.isComplete() {
-		s.mu.RLock()
-		s.index.findCompacted(&step, d.compactionFloor)
-		s.mu.RUnlock()
+		s.mem.mu.RLock()
+		s.mem.index.findCompacted(&step, d.compactionFloor)
+		s.mem.mu.RUnlock()
 	}
 	rows, isLast := step.rows, step.isLast
 	slices.Sort(rows)
@@ -47,9 +47,9 @@ func (d *diskWriter) compactSlice() error {
 		return err
 	}
 	for chunk := range slices.Chunk(step.cuts, pruneChunkKeys) {
-		s.mu.Lock()
-		s.index.prune(chunk)
-		s.mu.Unlock()
+		s.mem.mu.Lock()
+		s.mem.index.prune(chunk)
+		s.mem.mu.Unlock()
 	}
 	d.compactionNext = step.next
 	d.compactionRows += len(rows)
@@ -68,9 +68,9 @@ func (d *diskWriter) finishCompaction() error {
 	if err := d.updateSizes(); err != nil { // before WaitCompacted returns, since its caller may read the sizes next
 		return err
 	}
-	d.s.mu.Lock()
-	d.s.index.dropBelow(d.compactionFloor)
-	d.s.mu.Unlock()
+	d.s.mem.mu.Lock()
+	d.s.mem.index.dropBelow(d.compactionFloor)
+	d.s.mem.mu.Unlock()
 	took := time.Since(d.compactionStart)
 	d.s.log.Info("finished scheduled compaction", "compact-revision", d.compactionFloor, "rows", d.compactionRows, "took", took)
 	d.compactedFloor.Store(d.compactionFloor)

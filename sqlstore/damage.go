@@ -77,14 +77,14 @@ func damageAt(want rowRequest, err error) error {
 }
 
 // noteDamage returns err. If that is a Damage, it first sets its path, and passes it to the observer.
-func (s *Store) noteDamage(err error) error {
+func (r *repairs) noteDamage(err error) error {
 	d, ok := errors.AsType[*Damage](err)
 	if !ok {
 		return err
 	}
-	d.Path = s.cfg.Path
-	if s.cfg.Observe.Damage != nil && !s.repairs.isLost(d.ID) {
-		s.cfg.Observe.Damage(d)
+	d.Path = r.cfg.Path
+	if r.cfg.Observe.Damage != nil && !r.isLost(d.ID) {
+		r.cfg.Observe.Damage(d)
 	}
 	return err
 }

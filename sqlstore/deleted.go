@@ -6,8 +6,8 @@ func (s *Store) Deleted(span Span, limit int) (keys []string) { return s.Deleted
 
 // DeletedOf is like Deleted, for the keys that match selects.
 func (s *Store) DeletedOf(match Match, span Span, limit int) (keys []string) {
-	floor, rev := s.floor.Load(), s.current.Load()
-	s.eachEntry(span.Key, func(key []byte, e *entry) bool {
+	floor, rev := s.mem.floor.Load(), s.mem.current.Load()
+	s.mem.eachEntry(span.Key, func(key []byte, e *entry) bool {
 		if !span.Contains(stringOf(key)) || len(keys) == limit {
 			return false
 		}

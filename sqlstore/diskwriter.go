@@ -63,7 +63,6 @@ type diskWriter struct {
 	usedBytes      atomic.Int64 // bytes of the pages that are not free
 	rowsWritten    atomic.Int64
 	hasChecksums   atomic.Bool
-	hasRead        atomic.Bool           // since the last rest
 	err            atomic.Pointer[error] // of the last attempt to write; nil after a success
 
 	sinceCheckpoint struct {
@@ -95,7 +94,7 @@ type diskWriter struct {
 func newDiskWriter(s *Store, w writeConn) (*diskWriter, error) {
 	d := &diskWriter{
 		s:           s,
-		wakeups:     make(chan struct{}, 1),
+		wakeups:     s.readers.wakeups,
 		tasks:       make(chan func()),
 		quit:        make(chan struct{}),
 		interrupted: make(chan struct{}),
@@ -121,7 +120,7 @@ func newDiskWriter(s *Store, w writeConn) (*diskWriter, error) {
 	}
 	d.compactedFloor.Store(d.at.compacted)
 	if err := d.updateSizes(); err != nil {
-		s.readers.Swap(nil).retire()
+		s.readers.pool.Swap(nil).retire()
 		return nil, err
 	}
 	return d, nil
@@ -212,7 +211,7 @@ func (d *diskWriter) step() time.Duration {
 		}
 		due = d.flushDueIn()
 	}
-	if d.compactedFloor.Load() < d.s.removableFloor() && !d.s.cfg.RecordsOnly {
+	if d.compactedFloor.Load() < d.s.mem.removableFloor() && !d.s.cfg.RecordsOnly {
 		if err := d.compactSlice(); err != nil {
 			d.handleFailure(fmt.Errorf("compact %s: %w", d.s.cfg.Path, err))
 			return retryAfter
@@ -230,7 +229,7 @@ func (d *diskWriter) handleFailure(err error) {
 		d.flushNow.Store(true)
 		return
 	}
-	err = d.s.noteDamage(err)
+	err = d.s.repairs.noteDamage(err)
 	if last := d.err.Swap(&err); last == nil || (*last).Error() != err.Error() {
 		d.s.log.Error("the database cannot be written; trying again", "error", err)
 	}
@@ -250,13 +249,13 @@ func (d *diskWriter) handleFailure(err error) {
 
 // flushDueIn returns after how long the oldest change must be flushed.
 func (d *diskWriter) flushDueIn() time.Duration {
-	d.s.mu.RLock()
-	defer d.s.mu.RUnlock()
+	d.s.mem.mu.RLock()
+	defer d.s.mem.mu.RUnlock()
 	due := time.Hour
-	if oldest := d.s.flushBuffer.oldestChange; !oldest.IsZero() {
+	if oldest := d.s.mem.flushBuffer.oldestChange; !oldest.IsZero() {
 		due = d.s.cfg.FlushAge - time.Since(oldest)
 	}
-	if oldest := d.s.flushBuffer.deferred.oldest; !oldest.IsZero() {
+	if oldest := d.s.mem.flushBuffer.deferred.oldest; !oldest.IsZero() {
 		due = min(due, d.s.cfg.Heartbeats.MaxAge-time.Since(oldest))
 	}
 	return due
@@ -290,13 +289,13 @@ func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 	}
 	s := d.s
 	began := time.Now()
-	s.mu.Lock()
-	rev, applied, floor := s.current.Load(), s.applied.Load(), s.floor.Load()
-	commits := s.tail.unflushed(rev)
-	records, recordBytes := s.flushBuffer.records, s.flushBuffer.recordBytes
-	s.flushBuffer.records = make(map[recordKey][]byte)
-	s.flushBuffer.oldestChange = time.Time{}
-	s.mu.Unlock()
+	s.mem.mu.Lock()
+	rev, applied, floor := s.mem.current.Load(), s.mem.applied.Load(), s.mem.floor.Load()
+	commits := s.mem.tail.unflushed(rev)
+	records, recordBytes := s.mem.flushBuffer.records, s.mem.flushBuffer.recordBytes
+	s.mem.flushBuffer.records = make(map[recordKey][]byte)
+	s.mem.flushBuffer.oldestChange = time.Time{}
+	s.mem.mu.Unlock()
 
 	var rows int
 	var bytes int64
@@ -310,23 +309,23 @@ func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 		})
 	}
 	if err != nil {
-		s.mu.Lock()
+		s.mem.mu.Lock()
 		for key, data := range records {
-			if _, newer := s.flushBuffer.records[key]; !newer {
-				s.flushBuffer.records[key] = data
+			if _, newer := s.mem.flushBuffer.records[key]; !newer {
+				s.mem.flushBuffer.records[key] = data
 			}
 		}
-		s.flushBuffer.oldestChange = began
-		s.mu.Unlock()
+		s.mem.flushBuffer.oldestChange = began
+		s.mem.mu.Unlock()
 		return err
 	}
 	d.restAt = time.Now().Add(s.cfg.FlushAge)
-	s.mu.Lock()
-	s.tail.markFlushed(rev)
-	s.flushBuffer.recordBytes -= recordBytes
-	s.flushBuffer.deferred = deferral{}
-	s.mu.Unlock()
-	invariants.AtMost("I3: durable index <= applied index", applied, s.applied.Load())
+	s.mem.mu.Lock()
+	s.mem.tail.markFlushed(rev)
+	s.mem.flushBuffer.recordBytes -= recordBytes
+	s.mem.flushBuffer.deferred = deferral{}
+	s.mem.mu.Unlock()
+	invariants.AtMost("I3: durable index <= applied index", applied, s.mem.applied.Load())
 	s.durable.Store(applied)
 	d.rowsWritten.Add(int64(rows))
 	d.signalProgress()
@@ -470,8 +469,8 @@ func (d *diskWriter) shutdown() error {
 		// happen yet. So close this one first: readers cannot do that.
 		flushErr = errors.Join(flushErr, d.conn.close())
 	}
-	d.s.readers.Swap(nil).retire()
-	d.s.openReaders.Wait()
+	d.s.readers.pool.Swap(nil).retire()
+	d.s.readers.open.Wait()
 	if d.walUnsynced {
 		return flushErr
 	}

@@ -315,7 +315,7 @@ func TestCloseWaitsForReaders(t *testing.T) {
 	if err := errors.Join(<-done, <-closed); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.acquireReader(); !errors.Is(err, ErrClosed) {
+	if _, err := s.readers.acquire(); !errors.Is(err, ErrClosed) {
 		t.Errorf("a read after Close: %v, want ErrClosed", err)
 	}
 }

@@ -50,13 +50,13 @@ func (v View) Values(rows []*Row, fn func(*Row) error) error {
 	for len(rows) > 0 {
 		n := min(size, len(rows))
 		piece, want := make([]*Row, n), []rowRequest(nil)
-		v.s.mu.RLock()
+		v.s.mem.mu.RLock()
 		for i, row := range rows[:n] {
-			if piece[i] = v.s.tail.row(row.ID); piece[i] == nil {
+			if piece[i] = v.s.mem.tail.row(row.ID); piece[i] == nil {
 				want = append(want, rowRequest{row.ID, row.Key, i})
 			}
 		}
-		v.s.mu.RUnlock()
+		v.s.mem.mu.RUnlock()
 		var err error
 		if size, err = v.deliver(piece, want, size, fn); err != nil {
 			return err

@@ -33,7 +33,7 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 	s := v.s
 	uncached := want[:0]
 	for _, m := range want {
-		if r := s.cache.get(m.id); r != nil && maxBytes > 0 {
+		if r := s.mem.cache.get(m.id); r != nil && maxBytes > 0 {
 			out[m.pos] = r
 			maxBytes -= r.size()
 		} else {
@@ -51,9 +51,11 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 			chunk[i].key = strings.Clone(chunk[i].key) // the cache keeps it, and it may be a part of a request's buffer
 		}
 		room := maxBytes
-		rows, err := readOrAsk(s,
+		rows, err := readOrAsk(&s.workers,
 			func() ([]*Row, error) { return v.readRows(chunk, room) },
-			func(ctx context.Context, source Source) ([]*Row, error) { return s.rowsFrom(ctx, source, chunk, room) })
+			func(ctx context.Context, source Source) ([]*Row, error) {
+				return s.mem.rowsFrom(ctx, source, chunk, room)
+			})
 		for i, row := range rows {
 			if row != nil {
 				out[chunk[i].pos] = row
@@ -69,7 +71,7 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 			return uncached, err
 		}
 		// readRows has stopped at the first row that it could not read.
-		s.cache.add(&row.Row)
+		s.mem.cache.add(&row.Row)
 		out[uncached[0].pos], uncached = &row.Row, uncached[1:]
 		maxBytes -= row.size()
 	}
@@ -80,7 +82,7 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 // that it has not read, also with an error.
 func (v View) readRows(want []rowRequest, room int64) ([]*Row, error) {
 	out := make([]*Row, len(want))
-	return out, v.s.read(func(r *reader) error {
+	return out, v.s.readers.read(func(r *reader) error {
 		return r.inTransaction(func() error { return v.readRowsInto(out, r, want, room) })
 	})
 }
@@ -92,7 +94,7 @@ func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64)
 			return err
 		}
 		row.Value = bytes.Clone(row.Value)
-		v.s.cache.add(&row.Row)
+		v.s.mem.cache.add(&row.Row)
 		out[i] = &row.Row
 		room -= row.size()
 		return nil

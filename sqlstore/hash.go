@@ -48,7 +48,7 @@ func (s *Store) HashKV(ctx context.Context, rev int64) (Hash, error) {
 	h := hasher{sum: emptyHash, floor: floor, includes: v.contains}
 	if isEmpty {
 		// etcd then hashes all rows that are still in the database.
-		h.includes = s.hasVersion
+		h.includes = s.mem.hasVersion
 	}
 	span := Span{}
 	for from := ID(0); from.Rev() <= rev; {
@@ -71,7 +71,8 @@ func (s *Store) HashKV(ctx context.Context, rev int64) (Hash, error) {
 		return s.HashKV(ctx, asked)
 	}
 	if missing := visible - h.included; missing > 0 {
-		return Hash{}, s.noteDamage(damagef("it lacks %s up to the compaction floor", plural.Count(missing, "row")))
+		err := damagef("it lacks %s up to the compaction floor", plural.Count(missing, "row"))
+		return Hash{}, s.repairs.noteDamage(err)
 	}
 	if s.cfg.Observe.Hash != nil {
 		s.cfg.Observe.Hash(time.Since(began))
@@ -83,7 +84,7 @@ func (s *Store) HashKV(ctx context.Context, rev int64) (Hash, error) {
 // none at all.
 func (v View) countUpTo(floor int64) (n int, isEmpty bool) {
 	isEmpty = true
-	v.s.eachEntry("", func(_ []byte, e *entry) bool {
+	v.s.mem.eachEntry("", func(_ []byte, e *entry) bool {
 		ver, ok := e.at(v.rev)
 		isEmpty = isEmpty && !ok
 		if ok && ver.id.Rev() <= floor {
@@ -122,14 +123,6 @@ func (h *hasher) add(r *Row) {
 	b = appendKeyValue(b, r)
 	h.sum = crc32.Update(h.sum, castagnoli, b)
 	h.buf = b
-}
-
-// hasVersion reports whether the row is in the key index, which means that no compaction has
-// removed it.
-func (s *Store) hasVersion(r *Row) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.index.get(r.Key).ids.before(r.ID+1).id() == r.ID
 }
 
 // appendKeyValue appends the protobuf encoding of mvccpb.KeyValue: key 1, create_revision 2,

@@ -28,45 +28,45 @@ type deferral struct {
 // Deferred returns the raft index up to which all changes are in SQLite, or are heartbeats that the disk writer has
 // left in the log. Unlike Durable, it follows Applied within Config.FlushAge while the disk works.
 func (s *Store) Deferred() uint64 {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return max(s.flushBuffer.deferred.index, s.durable.Load())
+	s.mem.mu.RLock()
+	defer s.mem.mu.RUnlock()
+	return max(s.mem.flushBuffer.deferred.index, s.durable.Load())
 }
 
 // deferHeartbeats examines the changes that are due by Config.FlushAge. If all are heartbeats, it defers them.
 func (d *diskWriter) deferHeartbeats() {
-	s, now := d.s, time.Now()
-	s.mu.RLock()
-	oldest, before := s.flushBuffer.oldestChange, s.flushBuffer.deferred
-	next := deferral{rev: s.current.Load(), index: s.applied.Load(), oldest: before.oldest}
+	s, beats, now := d.s, d.s.cfg.Heartbeats, time.Now()
+	s.mem.mu.RLock()
+	oldest, before := s.mem.flushBuffer.oldestChange, s.mem.flushBuffer.deferred
+	next := deferral{rev: s.mem.current.Load(), index: s.mem.applied.Load(), oldest: before.oldest}
 	isDue := !oldest.IsZero() && now.Sub(oldest) >= s.cfg.FlushAge
-	mayDefer := isDue && s.floor.Load() == d.at.floor && s.hasOnlyHeartbeatRecordsLocked()
-	from := max(before.rev, s.tail.flushed) + 1
-	s.mu.RUnlock()
+	mayDefer := isDue && s.mem.floor.Load() == d.at.floor && s.mem.hasOnlyRecordsOfLocked(beats.RecordKind)
+	from := max(before.rev, s.mem.tail.flushed) + 1
+	s.mem.mu.RUnlock()
 	if !mayDefer {
 		return
 	}
 	for rev := from; rev <= next.rev; rev++ {
-		if !s.hasOnlyRenewals(rev) {
+		if !s.mem.hasOnlyRenewals(rev, beats.IsRenewal) {
 			return
 		}
 	}
 	if next.oldest.IsZero() {
 		next.oldest = oldest
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.flushBuffer.deferred = next
-	s.flushBuffer.oldestChange = time.Time{}
-	if s.applied.Load() > next.index { // published meanwhile, and not examined
-		s.flushBuffer.oldestChange = now
+	s.mem.mu.Lock()
+	defer s.mem.mu.Unlock()
+	s.mem.flushBuffer.deferred = next
+	s.mem.flushBuffer.oldestChange = time.Time{}
+	if s.mem.applied.Load() > next.index { // published meanwhile, and not examined
+		s.mem.flushBuffer.oldestChange = now
 	}
 }
 
-// hasOnlyHeartbeatRecordsLocked reports whether all records that wait for a flush are of Heartbeats.RecordKind.
-func (s *Store) hasOnlyHeartbeatRecordsLocked() bool {
-	for key := range s.flushBuffer.records {
-		if key.kind != s.cfg.Heartbeats.RecordKind {
+// hasOnlyRecordsOfLocked reports whether all records that wait for a flush are of one kind.
+func (m *memState) hasOnlyRecordsOfLocked(kind string) bool {
+	for key := range m.flushBuffer.records {
+		if key.kind != kind {
 			return false
 		}
 	}
@@ -75,28 +75,18 @@ func (s *Store) hasOnlyHeartbeatRecordsLocked() bool {
 
 // hasOnlyRenewals reports whether all rows of a revision that is not flushed are renewals. It does not read SQLite:
 // a put whose previous version is not in memory does not count as a renewal.
-func (s *Store) hasOnlyRenewals(rev int64) bool {
-	isRenewal := s.cfg.Heartbeats.IsRenewal
-	c := s.Recent([]int64{rev})[0]
-	if isRenewal == nil || c == nil { // Bump skips revisions
+func (m *memState) hasOnlyRenewals(rev int64, isRenewal func(previous, next *Row) bool) bool {
+	m.mu.RLock()
+	c := m.tail.commit(rev)
+	m.mu.RUnlock()
+	if isRenewal == nil || c == nil || c.IsLarge() { // Bump skips revisions
 		return false
 	}
 	for i := range c.Rows {
-		previous, next := s.rowInMemory(c.Prev[i]), &c.Rows[i]
+		previous, next := m.rowInMemory(c.Prev[i]), &c.Rows[i]
 		if previous == nil || next.Tombstone() || !isRenewal(previous, next) {
 			return false
 		}
 	}
 	return true
-}
-
-// rowInMemory returns a row from the tail or the row cache, or nil if neither has it.
-func (s *Store) rowInMemory(id ID) *Row {
-	s.mu.RLock()
-	row := s.tail.row(id)
-	s.mu.RUnlock()
-	if row != nil {
-		return row
-	}
-	return s.cache.get(id)
 }

@@ -160,9 +160,9 @@ func TestQuietStoreKeepsLessOfItsTail(t *testing.T) {
 	const tailBytes = 40_000
 	withBeatingStore(t, Config{TailBytes: tailBytes}, func(t *testing.T, s *beatingStore) {
 		s.beat(31 * time.Minute)
-		s.mu.RLock()
-		kept := s.tail.bytes - s.tail.pending
-		s.mu.RUnlock()
+		s.mem.mu.RLock()
+		kept := s.mem.tail.bytes - s.mem.tail.pending
+		s.mem.mu.RUnlock()
 		if n := s.flushes.Load(); n != 3 || kept == 0 || kept > tailBytes/quietTailShare {
 			t.Errorf("%d flushes and %d bytes kept, want 3 and at most %d", n, kept, tailBytes/quietTailShare)
 		}

@@ -56,21 +56,14 @@ func (s *Store) HistoryFrom(span Span, from ID, to int64) (commits []*Commit, ne
 	if err != nil {
 		return nil, 0, err
 	}
-	return commits, next, s.checkFloor(from.Rev())
-}
-
-func (s *Store) checkFloor(from int64) error {
-	if from < s.floor.Load() {
-		return ErrCompacted
-	}
-	return nil
+	return commits, next, s.mem.checkFloor(from.Rev())
 }
 
 // tailHistoryLocked returns the first commits of [from, to], which must be in the tail. It stops before a large one.
-func (s *Store) tailHistoryLocked(from ID, to int64) (commits []*Commit, next ID) {
+func (m *memState) tailHistoryLocked(from ID, to int64) (commits []*Commit, next ID) {
 	n, bytes := 0, int64(0)
 	for next = from; next.Rev() <= to && n < historyRows && bytes < historyBytes; next = MakeID(next.Rev()+1, 0) {
-		c := s.tail.commit(next.Rev())
+		c := m.tail.commit(next.Rev())
 		if c.IsLarge() {
 			break
 		}
@@ -87,10 +80,10 @@ func (s *Store) tailHistoryLocked(from ID, to int64) (commits []*Commit, next ID
 // Recent returns the commits of revs, with nil for each one that is large or no longer in the tail.
 func (s *Store) Recent(revs []int64) []*Commit {
 	out := make([]*Commit, len(revs))
-	s.mu.RLock()
-	defer s.mu.RUnlock()
+	s.mem.mu.RLock()
+	defer s.mem.mu.RUnlock()
 	for i, rev := range revs {
-		if c := s.tail.commit(rev); c != nil && !c.IsLarge() {
+		if c := s.mem.tail.commit(rev); c != nil && !c.IsLarge() {
 			out[i] = c
 		}
 	}
@@ -140,10 +133,10 @@ func (s *Store) diskHistory(span Span, from ID, to int64) (*historyPart, error) 
 // diskOrOthersHistory is diskHistory for a disk that may stall.
 func (s *Store) diskOrOthersHistory(span Span, from ID, to int64) (*historyPart, error) {
 	to = min(to, from.Rev()+historyScanRevs-1)
-	return readOrAsk(s,
+	return readOrAsk(&s.workers,
 		func() (*historyPart, error) { return s.diskHistory(span, from, to) },
 		func(ctx context.Context, source Source) (*historyPart, error) {
-			return s.historyFrom(ctx, source, span, from, to)
+			return s.mem.historyFrom(ctx, source, span, from, to)
 		})
 }
 
@@ -168,15 +161,15 @@ func (s *Store) uncheckedHistory(span Span, from ID, to int64) (commits []*Commi
 func (s *Store) historyWith(
 	read func(span Span, from ID, to int64) (*historyPart, error), span Span, from ID, to int64,
 ) (commits []*Commit, next ID, err error) {
-	s.mu.RLock()
-	first, c := s.tail.firstRev(s.current.Load()), s.tail.commit(from.Rev())
+	s.mem.mu.RLock()
+	first, c := s.mem.tail.firstRev(s.mem.current.Load()), s.mem.tail.commit(from.Rev())
 	isLarge := c != nil && c.IsLarge() && from.Rev() <= to
 	if from.Rev() >= first && !isLarge {
-		defer s.mu.RUnlock()
-		commits, next = s.tailHistoryLocked(from, to)
+		defer s.mem.mu.RUnlock()
+		commits, next = s.mem.tailHistoryLocked(from, to)
 		return commits, next, nil
 	}
-	s.mu.RUnlock()
+	s.mem.mu.RUnlock()
 	if isLarge {
 		if rows, next, err := c.part(span, from); err == nil {
 			return []*Commit{{Rev: c.Rev, Time: c.Time, Rows: rows}}, next, nil
@@ -185,7 +178,7 @@ func (s *Store) historyWith(
 	}
 	// Everything below the tail is flushed (I3), so it is in the file.
 	var part *historyPart
-	err = s.scanMended(func() (err error) {
+	err = s.repairs.scanMended(func() (err error) {
 		part, err = read(span, from, min(to, first-1))
 		return err
 	})

@@ -17,15 +17,15 @@ type hold struct {
 // defragmented or replaced. From then on the view is like v. release may be called twice.
 func (v View) Hold(limit time.Duration) (held View, release func()) {
 	s := v.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	h := &hold{floor: s.floor.Load()}
-	s.holds[h] = struct{}{}
+	s.mem.mu.Lock()
+	defer s.mem.mu.Unlock()
+	h := &hold{floor: s.mem.floor.Load()}
+	s.mem.holds[h] = struct{}{}
 	end := func() {
 		h.released.Store(true)
-		s.mu.Lock()
-		delete(s.holds, h)
-		s.mu.Unlock()
+		s.mem.mu.Lock()
+		delete(s.mem.holds, h)
+		s.mem.mu.Unlock()
 		s.diskWriter.wake(wakeCompact)
 	}
 	timer := time.AfterFunc(limit, end)
@@ -48,34 +48,34 @@ func (w *Writer) HoldView() (held View, release func()) {
 
 // removableFloor returns the floor below which rows may be removed. It only grows, since a new hold
 // has the current floor.
-func (s *Store) removableFloor() int64 {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	floor := s.floor.Load()
-	for h := range s.holds {
+func (m *memState) removableFloor() int64 {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	floor := m.floor.Load()
+	for h := range m.holds {
 		floor = min(floor, h.floor)
 	}
 	return floor
 }
 
 // dropHoldsLocked releases all holds.
-func (s *Store) dropHoldsLocked() {
-	for h := range s.holds {
+func (m *memState) dropHoldsLocked() {
+	for h := range m.holds {
 		h.released.Store(true)
 	}
-	s.holds = make(map[*hold]struct{})
+	m.holds = make(map[*hold]struct{})
 }
 
 // compactHeldRows finishes a compaction that holds have delayed. An operator who defragments needs
 // the space now.
 func (d *diskWriter) compactHeldRows() error {
 	floor := d.s.Floor()
-	if d.s.removableFloor() >= floor {
+	if d.s.mem.removableFloor() >= floor {
 		return nil
 	}
-	d.s.mu.Lock()
-	d.s.dropHoldsLocked()
-	d.s.mu.Unlock()
+	d.s.mem.mu.Lock()
+	d.s.mem.dropHoldsLocked()
+	d.s.mem.mu.Unlock()
 	for d.compactedFloor.Load() < floor {
 		if err := d.compactSlice(); err != nil {
 			return err

@@ -7,7 +7,7 @@ import (
 
 // idRuns has the IDs of the rows from the compaction floor on. By it, a scan of the history knows how many rows it
 // must find. IDs at equal distances share a run of 24 bytes: revisions of one row, or the rows of one revision.
-// Store.mu guards it.
+// memState.mu guards it.
 type idRuns struct {
 	runs  []idRun // ascending
 	last  ID      // the ID that was added last

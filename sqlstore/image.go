@@ -62,14 +62,14 @@ func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(by
 		return nil
 	})
 	if err != nil {
-		return s.noteDamage(err)
+		return s.repairs.noteDamage(err)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	checked := make(chan error, 1)
 	// Owner: this call; ends with the check, or with cancel.
 	go func() {
-		err := s.noteDamage(errors.Join(checkEverything(ctx, checker, at, d), checker.close()))
+		err := s.repairs.noteDamage(errors.Join(checkEverything(ctx, checker, at, d), checker.close()))
 		if errors.Is(err, ErrUnreadable) {
 			cancel(err)
 		}

@@ -73,7 +73,7 @@ type Journal struct {
 	s     *Store
 	grown chan struct{} // of capacity 1
 
-	// Store.mu guards the fields below.
+	// memState.mu guards the fields below.
 	entries  []*journalEntry
 	after    uint64 // Invariant: entries has all updates above this raft index.
 	bytes    int64  // of entries
@@ -86,8 +86,8 @@ func (s *Store) Journal() *Journal { return s.journal }
 
 // Resize replaces Config.JournalBytes, from the next update on.
 func (j *Journal) Resize(bytes int64) {
-	j.s.mu.Lock()
-	defer j.s.mu.Unlock()
+	j.s.mem.mu.Lock()
+	defer j.s.mem.mu.Unlock()
 	j.maxBytes = bytes
 }
 
@@ -122,9 +122,9 @@ func (j *Journal) Grown() <-chan struct{} { return j.grown }
 // End returns the cursor after everything that is published. There are no updates between changed
 // and end: some raft entries change nothing.
 func (j *Journal) End() (end, changed Cursor) {
-	j.s.mu.RLock()
-	defer j.s.mu.RUnlock()
-	end = Cursor{j.s.current.Load(), j.s.applied.Load()}
+	j.s.mem.mu.RLock()
+	defer j.s.mem.mu.RUnlock()
+	end = Cursor{j.s.mem.current.Load(), j.s.mem.applied.Load()}
 	if n := len(j.entries); n > 0 {
 		return end, Cursor{end.Rev, j.entries[n-1].index}
 	}
@@ -133,8 +133,8 @@ func (j *Journal) End() (end, changed Cursor) {
 
 // between returns the entries of the raft indexes (after, to].
 func (j *Journal) between(after, to uint64) ([]*journalEntry, error) {
-	j.s.mu.RLock()
-	defer j.s.mu.RUnlock()
+	j.s.mem.mu.RLock()
+	defer j.s.mem.mu.RUnlock()
 	if after < j.after {
 		return nil, ErrNotInJournal
 	}
@@ -207,7 +207,7 @@ func (j *Journal) Records(ctx context.Context, fn func(*Update) error) (end, cha
 // storedRecords calls fn with UpdateClearRecords, and then for each record in the file.
 func (j *Journal) storedRecords(ctx context.Context, fn func(*Update) error) error {
 	const sql = `SELECT ` + recordColumns + ` FROM records WHERE (kind, name) > (?, ?) ORDER BY kind, name`
-	file := j.s.readers.Load()
+	file := j.s.readers.pool.Load()
 	for piece := []Update{{Kind: UpdateClearRecords}}; len(piece) > 0; {
 		err := eachUpdate(piece, fn)
 		if err != nil {
@@ -220,7 +220,7 @@ func (j *Journal) storedRecords(ctx context.Context, fn func(*Update) error) err
 	}
 	// The pieces are of different states of the file, so their sum does not show whether records are missing.
 	err := j.s.inSnapshot(ctx, func(c *conn, at position) error { return scanAllRecords(c, at, nil) })
-	if err == nil && j.s.readers.Load() != file {
+	if err == nil && j.s.readers.pool.Load() != file {
 		return errReplaced // after a repair, the check says nothing about the file that was read
 	}
 	return err
@@ -236,7 +236,7 @@ func (j *Journal) queryPiece(
 	sql string, decode func(*conn, []column) (Update, error), args ...any,
 ) (piece []Update, err error) {
 	bytes := int64(0)
-	err = j.s.read(func(r *reader) error {
+	err = j.s.readers.read(func(r *reader) error {
 		return r.conn.query(r.conn.adapt(sql), func(cols []column) error {
 			u, err := decode(r.conn, cols)
 			piece = append(piece, u)

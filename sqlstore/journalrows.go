@@ -37,7 +37,7 @@ func (j *Journal) Rows(after, to int64, fn func(*Update) error, done func(rev in
 		}
 		stop := min(end, MakeID(first, 0))
 		piece, err := j.rowPiece(next, stop)
-		if err := errors.Join(err, j.s.checkFloor(next.Rev())); err != nil {
+		if err := errors.Join(err, j.s.mem.checkFloor(next.Rev())); err != nil {
 			return err
 		}
 		if len(piece) == 0 {
@@ -57,7 +57,7 @@ func (j *Journal) Rows(after, to int64, fn func(*Update) error, done func(rev in
 // That needs this order: a compaction never removes a row before the older rows of its key. Read
 // forward, a put could be found and its tombstone not.
 func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, err error) {
-	file := j.s.readers.Load()
+	file := j.s.readers.pool.Load()
 	below := MakeID(rev+1, 0)
 	for c, _ := j.tailCommit(rev); c != nil; c, _ = j.tailCommit((below - 1).Rev()) {
 		last := min(below, MakeID(c.Rev, c.Len())) - 1
@@ -78,9 +78,9 @@ func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, 
 			err = j.s.checkNoRowIsMissing(context.Background())
 		}
 		if err == nil && len(piece) > 0 && piece[len(piece)-1].Row.ID >= below {
-			err = j.s.noteDamage(damagef("the rows below %d are not in their order", below))
+			err = j.s.repairs.noteDamage(damagef("the rows below %d are not in their order", below))
 		}
-		if err == nil && j.s.readers.Load() != file {
+		if err == nil && j.s.readers.pool.Load() != file {
 			err = errReplaced // the other member may have compacted less
 		}
 		if err != nil || len(piece) == 0 {
@@ -96,9 +96,9 @@ func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, 
 // tailCommit returns the commit of a published revision if the tail has it, and the tail's first
 // revision.
 func (j *Journal) tailCommit(rev int64) (c *Commit, first int64) {
-	j.s.mu.RLock()
-	defer j.s.mu.RUnlock()
-	return j.s.tail.commit(rev), j.s.tail.firstRev(j.s.current.Load())
+	j.s.mem.mu.RLock()
+	defer j.s.mem.mu.RUnlock()
+	return j.s.mem.tail.commit(rev), j.s.mem.tail.firstRev(j.s.mem.current.Load())
 }
 
 // rowPiece returns the first rows with IDs in [lo, hi), of about historyBytes.

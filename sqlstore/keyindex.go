@@ -113,7 +113,7 @@ func (e *entry) at(rev int64) (v version, ok bool) {
 	return version{id: id.id()}, id > 0
 }
 
-// keyIndex has an entry for each key that has any version left, in the order of the keys. Store.mu
+// keyIndex has an entry for each key that has any version left, in the order of the keys. memState.mu
 // guards it.
 type keyIndex struct {
 	entries  *packed.Map // the compactible ones are marked, so that a compaction does not visit all keys
@@ -161,12 +161,12 @@ func (x *keyIndex) ascend(from string, fn func(key []byte, e *entry) bool) {
 
 // eachEntry is keyIndex.ascend for a caller that does not hold mu. fn runs under mu, which is released after each
 // indexChunk keys. A long key counts as several.
-func (s *Store) eachEntry(from string, fn func(key []byte, e *entry) bool) {
+func (m *memState) eachEntry(from string, fn func(key []byte, e *entry) bool) {
 	for more := true; more; {
 		more = false
 		n := 0
-		s.mu.RLock()
-		s.index.ascend(from, func(key []byte, e *entry) bool {
+		m.mu.RLock()
+		m.index.ascend(from, func(key []byte, e *entry) bool {
 			if n >= indexChunk {
 				from, more = string(key), true
 				return false
@@ -174,7 +174,7 @@ func (s *Store) eachEntry(from string, fn func(key []byte, e *entry) bool) {
 			n += 1 + len(key)>>10
 			return fn(key, e)
 		})
-		s.mu.RUnlock()
+		m.mu.RUnlock()
 	}
 }
 

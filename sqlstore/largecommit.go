@@ -32,7 +32,7 @@ type deletionRun struct {
 // Invariant: the index has all of them while the commit is in the tail. A compaction changes the index only after a
 // flush, and a flush drops the commit from the tail.
 type deletionRuns struct {
-	s          *Store
+	mem        *memState
 	runs       []deletionRun // ascending
 	rows       int
 	longestKey int
@@ -118,23 +118,23 @@ func (c *Commit) part(span Span, from ID) (rows []Row, next ID, err error) {
 	if !c.IsLarge() {
 		return kept, next, nil
 	}
-	s, runs := c.deleted.s, c.deleted.runs
+	m, runs := c.deleted.mem, c.deleted.runs
 	runs = runs[sort.Search(len(runs), func(i int) bool { return runs[i].last >= from }):]
 	for ; len(runs) > 0 && runs[0].first < next; runs = runs[1:] {
-		rows = s.appendTombstones(rows, runs[0], span, max(runs[0].first, from), min(runs[0].last, next-1))
+		rows = m.appendTombstones(rows, runs[0], span, max(runs[0].first, from), min(runs[0].last, next-1))
 	}
 	rows = append(rows, kept...)
 	slices.SortFunc(rows, func(a, b Row) int { return cmp.Compare(a.ID, b.ID) })
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if s.tail.commit(c.Rev) != c {
-		err = s.checkFloor(c.Rev)
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	if m.tail.commit(c.Rev) != c {
+		err = m.checkFloor(c.Rev)
 	}
 	return rows, next, err
 }
 
 // appendTombstones appends the rows of a run from one ID to another. It may leave out those outside span.
-func (s *Store) appendTombstones(rows []Row, run deletionRun, span Span, first, last ID) []Row {
+func (m *memState) appendTombstones(rows []Row, run deletionRun, span Span, first, last ID) []Row {
 	if b := run.listed; b != nil {
 		for id, key := run.first, []byte(run.firstKey); id <= last; id++ {
 			shared, i := binary.Uvarint(b)
@@ -146,7 +146,7 @@ func (s *Store) appendTombstones(rows []Row, run deletionRun, span Span, first, 
 		}
 		return rows
 	}
-	s.eachEntry(max(run.firstKey, span.Key), func(key []byte, e *entry) bool {
+	m.eachEntry(max(run.firstKey, span.Key), func(key []byte, e *entry) bool {
 		if string(key) > run.lastKey || !span.Contains(stringOf(key)) {
 			return false
 		}

@@ -276,7 +276,7 @@ func TestDeletionOfLongKeys(t *testing.T) {
 func TestDeletedKeysOfALeaseNeedNoIndex(t *testing.T) {
 	_, commits := deleteMany(t, true)
 	revoked := commits[1]
-	revoked.deleted.s = newStore(t, Config{})
+	revoked.deleted.mem = &newStore(t, Config{}).mem
 	next := 1
 	err := revoked.Each(func(r *Row) {
 		if r.Key == manyKey(next) {

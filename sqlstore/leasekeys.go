@@ -9,13 +9,13 @@ import (
 const leasePieceBytes = indexChunk * RowOverhead
 
 // LeaseKeys returns the keys that are attached to a lease in the newest applied state, in their order.
-func (s *Store) LeaseKeys(lease int64) []string { return s.firstLeaseKeys(lease, "", math.MaxInt) }
+func (s *Store) LeaseKeys(lease int64) []string { return s.mem.firstLeaseKeys(lease, "", math.MaxInt) }
 
 // LeaseKeyPieces returns the same keys, a few at a time. No piece is empty. Commands may be applied between two pieces.
 func (s *Store) LeaseKeyPieces(lease int64) iter.Seq[[]string] {
 	return func(yield func([]string) bool) {
 		for from := ""; ; {
-			keys := s.firstLeaseKeys(lease, from, leasePieceBytes)
+			keys := s.mem.firstLeaseKeys(lease, from, leasePieceBytes)
 			if len(keys) == 0 || !yield(keys) {
 				return
 			}
@@ -25,13 +25,13 @@ func (s *Store) LeaseKeyPieces(lease int64) iter.Seq[[]string] {
 }
 
 // LeaseHasKeys reports whether any key is attached to a lease.
-func (s *Store) LeaseHasKeys(lease int64) bool { return len(s.firstLeaseKeys(lease, "", 1)) > 0 }
+func (s *Store) LeaseHasKeys(lease int64) bool { return len(s.mem.firstLeaseKeys(lease, "", 1)) > 0 }
 
 // firstLeaseKeys returns the keys of a lease that are not below from, until they have taken room bytes.
-func (s *Store) firstLeaseKeys(lease int64, from string, room int) (keys []string) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	s.index.ascendLease(lease, from, func(key []byte) bool {
+func (m *memState) firstLeaseKeys(lease int64, from string, room int) (keys []string) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	m.index.ascendLease(lease, from, func(key []byte) bool {
 		keys = append(keys, string(key))
 		room -= RowOverhead + len(key)
 		return room > 0

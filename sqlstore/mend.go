@@ -42,7 +42,7 @@ func (s *Store) mend(ctx context.Context, markLost bool) (lost []*Damage, err er
 		return nil, err
 	}
 	if !needsCopy {
-		_, err = findRows(ctx, s.sources(), missing, func(*storedRow) error { return errStop })
+		_, err = findRows(ctx, s.repairs.sources(), missing, func(*storedRow) error { return errStop })
 		isUnmarked := func(head *storedRow) bool { return !head.isMarkedLost }
 		needsCopy = err != nil || markLost && slices.ContainsFunc(missing, isUnmarked)
 	}
@@ -108,17 +108,17 @@ func (r *storedRow) head() *storedRow {
 }
 
 // sources returns Config.Sources, and then the file that an earlier Mend has kept: a read error may pass.
-func (s *Store) sources() Sources {
+func (r *repairs) sources() Sources {
 	return func(ctx context.Context) iter.Seq[Source] {
 		return func(yield func(Source) bool) {
-			if s.cfg.Sources != nil {
-				for source := range s.cfg.Sources(ctx) {
+			if r.cfg.Sources != nil {
+				for source := range r.cfg.Sources(ctx) {
 					if !yield(source) {
 						return
 					}
 				}
 			}
-			yield(FileSource(s.cfg.Path + damagedSuffix))
+			yield(FileSource(r.cfg.Path + damagedSuffix))
 		}
 	}
 }
@@ -155,14 +155,14 @@ func (d *diskWriter) mend(ctx context.Context) (lost []*storedRow, err error) {
 		err = keepDamaged(d.s.cfg.Path, lost, wereLost)
 	}
 	if err == nil {
-		err = d.swapOpen(d.s.readers.Swap)
+		err = d.swapOpen(d.s.readers.pool.Swap)
 	}
 	if err != nil {
 		return nil, err
 	}
-	d.s.mu.Lock()
-	d.s.tail.markFlushed(at.rev)
-	d.s.mu.Unlock()
+	d.s.mem.mu.Lock()
+	d.s.mem.tail.markFlushed(at.rev)
+	d.s.mem.mu.Unlock()
 	d.err.Store(nil)
 	d.observeRewrite()
 	return lost, nil
@@ -184,12 +184,12 @@ func (d *diskWriter) copyRecordsFromMemory(ctx context.Context, b *Builder, at *
 	if s.writer.eachRecord == nil {
 		return damagef("records are damaged, and no good copy of them was found")
 	}
-	if s.logged.Load() < s.applied.Load() {
+	if s.logged.Load() < s.mem.applied.Load() {
 		return errUnlogged
 	}
-	s.mu.RLock()
-	at.rev, at.applied, at.floor = s.current.Load(), s.applied.Load(), s.floor.Load()
-	s.mu.RUnlock()
+	s.mem.mu.RLock()
+	at.rev, at.applied, at.floor = s.mem.current.Load(), s.mem.applied.Load(), s.mem.floor.Load()
+	s.mem.mu.RUnlock()
 	err := b.clearRecords()
 	s.writer.eachRecord(func(kind, name string, data []byte) { err = cmp.Or(err, b.SetRecord(kind, name, data)) })
 	return err
@@ -214,7 +214,7 @@ func (d *diskWriter) storedRows(rev int64) iter.Seq[rowRequest] {
 		maxBytes := max(d.s.Stats().KeyBytes/10, 2*readAheadBytes)
 		for from, end := ID(0), MakeID(rev+1, 0); from < end; {
 			var rows []rowRequest
-			rows, from = d.s.lowestRows(from, end, maxBytes)
+			rows, from = d.s.mem.lowestRows(from, end, maxBytes)
 			for _, row := range rows {
 				if !yield(row) {
 					return
@@ -225,11 +225,11 @@ func (d *diskWriter) storedRows(rev int64) iter.Seq[rowRequest] {
 }
 
 // lowestRows returns the rows of the index in [from, next), in ascending order. next is end if they fit into maxBytes.
-func (s *Store) lowestRows(from, end ID, maxBytes int64) (rows []rowRequest, next ID) {
+func (m *memState) lowestRows(from, end ID, maxBytes int64) (rows []rowRequest, next ID) {
 	const requestBytes = 32
 	byID := func(a, b rowRequest) int { return cmp.Compare(a.id, b.id) }
 	var bytes int64
-	s.eachEntry("", func(key []byte, e *entry) bool {
+	m.eachEntry("", func(key []byte, e *entry) bool {
 		for id := range e.ids[len(e.ids.below(from)):].all() {
 			if id.id() >= end {
 				break
@@ -275,10 +275,10 @@ func (d *diskWriter) copyGoodRows(
 		}
 		if err == nil && row.ID == want.id {
 			err = b.insertOne(&row.Row, row.time)
-		} else if c := d.s.tailChange(want); c != nil {
+		} else if c := d.s.mem.tailChange(want); c != nil {
 			err = b.insertOne(&c.Row, c.Time)
 		} else {
-			missing, err = append(missing, d.s.headOf(d.conn, want)), nil
+			missing, err = append(missing, d.s.mem.headOf(d.conn, want)), nil
 		}
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return nil, nil, err
@@ -289,11 +289,11 @@ func (d *diskWriter) copyGoodRows(
 
 // copyMissingRows copies rows from the sources, or else from memory. It returns the heads of the others.
 func (d *diskWriter) copyMissingRows(ctx context.Context, b *Builder, missing []*storedRow) ([]*storedRow, error) {
-	missing, err := findRows(ctx, d.s.sources(), missing, b.insertStored)
+	missing, err := findRows(ctx, d.s.repairs.sources(), missing, b.insertStored)
 	var lost []*storedRow
 	lostHeads := 0
 	for _, head := range missing {
-		switch cached := d.s.cache.get(head.ID); {
+		switch cached := d.s.mem.cache.get(head.ID); {
 		case cached != nil:
 			err = cmp.Or(err, b.insertOne(cached, head.time))
 		case head.Tombstone(): // only its time is lost

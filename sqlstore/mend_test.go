@@ -186,7 +186,7 @@ func TestMendWithoutASourceLosesOnlyWhatItNames(t *testing.T) {
 				t.Errorf("%s: lost=%t, but Get returns %.80v, %v", want.Key, isLost, row, err)
 			}
 		}
-		s.cfg.Sources = sourcesOf(good)
+		s.repairs.cfg.Sources = sourcesOf(good)
 		if lost, err := s.Mend(t.Context()); err != nil || len(lost) > 0 {
 			t.Fatalf("Mend once there is a source: lost %v, %v", lost, err)
 		}
@@ -290,7 +290,7 @@ func testAdoptionWaitsForMend(t *testing.T) {
 	if err := other.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s.cfg.Sources = func(context.Context) iter.Seq[Source] {
+	s.repairs.cfg.Sources = func(context.Context) iter.Seq[Source] {
 		time.Sleep(2 * time.Second)
 		return slices.Values([]Source{})
 	}

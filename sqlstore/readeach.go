@@ -24,7 +24,7 @@ type RowRef struct {
 func (v View) Locate(key string) (row *Row, ref RowRef, inMemory bool) {
 	id, row := v.find(key)
 	if id != 0 && row == nil {
-		row = v.s.cache.get(id)
+		row = v.s.mem.cache.get(id)
 	}
 	isKnown := id == 0 || row != nil
 	return row, RowRef{view: v, id: id, key: key}, isKnown && v.checkFloor() == nil
@@ -47,9 +47,9 @@ var rowBatches = sync.Pool{New: func() any { return new(rowBatch) }}
 func (s *Store) ReadEach(refs []RowRef, maxValue int, fn func(i int, row *Row)) (n int) {
 	b := rowBatches.Get().(*rowBatch)
 	b.refs = append(b.refs[:0], refs[:min(len(refs), batchRows)]...)
-	isRead, _ := readOrAsk(s,
+	isRead, _ := readOrAsk(&s.workers,
 		func() (bool, error) {
-			return s.read(func(r *reader) error { return b.read(r, int64(maxValue)) }) == nil, nil
+			return s.readers.read(func(r *reader) error { return b.read(r, int64(maxValue)) }) == nil, nil
 		},
 		func(context.Context, Source) (bool, error) { return false, nil })
 	if !isRead { // a worker may still use b
@@ -65,7 +65,7 @@ func (s *Store) ReadEach(refs []RowRef, maxValue int, fn func(i int, row *Row)) 
 			fn(i, nil)
 			continue
 		}
-		s.cache.offer(row)
+		s.mem.cache.offer(row)
 		fn(i, row)
 	}
 	return len(b.rows)

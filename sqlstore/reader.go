@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"limpet/internal/point"
 	"limpet/internal/wait"
 )
 
 // reader is a connection for reading, with its prepared statements. Invariant: a transaction on it
-// lasts only as long as one call of Store.read, so a checkpoint never waits long.
+// lasts only as long as one call of readers.read, so a checkpoint never waits long.
 type reader struct {
 	pool       *readerPool
 	conn       *conn
@@ -41,16 +42,27 @@ type readerPool struct {
 	openReaders *sync.WaitGroup
 }
 
-func (s *Store) openPool() (*readerPool, error) {
+// readers lends the connections for reading the store's file, whichever file that is at the moment.
+type readers struct {
+	cfg     Config
+	repairs *repairs
+	pool    atomic.Pointer[readerPool] // nil once the store is closed
+	open    sync.WaitGroup             // counts the connections, those of retired pools too
+	// A read fills SQLite's cache. So the first one after a rest wakes the disk writer, which plans the next rest.
+	hasRead atomic.Bool
+	wakeups chan struct{}
+}
+
+func (rs *readers) openPool() (*readerPool, error) {
 	p := &readerPool{
-		idle:        make(chan *reader, s.cfg.ReaderConns),
+		idle:        make(chan *reader, rs.cfg.ReaderConns),
 		retired:     make(chan struct{}),
-		openReaders: &s.openReaders,
+		openReaders: &rs.open,
 	}
-	for range s.cfg.ReaderConns {
-		if err := p.add(s.cfg.Path, s.cfg.CacheBytes); err != nil {
+	for range rs.cfg.ReaderConns {
+		if err := p.add(rs.cfg.Path, rs.cfg.CacheBytes); err != nil {
 			p.retire()
-			return nil, fmt.Errorf("open %s for reading: %w", s.cfg.Path, err)
+			return nil, fmt.Errorf("open %s for reading: %w", rs.cfg.Path, err)
 		}
 	}
 	return p, nil
@@ -81,7 +93,7 @@ func (p *readerPool) add(path string, rowCacheBytes int64) error {
 	return nil
 }
 
-// retire closes the pool. It must be called once, after Store.readers has been changed.
+// retire closes the pool. It must be called once, after readers.pool has been changed.
 func (p *readerPool) retire() {
 	close(p.retired)
 	p.closeIdle()
@@ -102,26 +114,28 @@ func (p *readerPool) closeIdle() {
 }
 
 // read calls fn with a reader, and reports the damage that fn finds.
-func (s *Store) read(fn func(*reader) error) error {
-	r, err := s.acquireReader()
+func (rs *readers) read(fn func(*reader) error) error {
+	r, err := rs.acquire()
 	if err != nil {
 		return err
 	}
-	defer s.releaseReader(r)
-	if err := point.At(s.cfg.Path, "read"); err != nil {
+	defer r.release()
+	if err := point.At(rs.cfg.Path, "read"); err != nil {
 		return err
 	}
-	s.diskWriter.noteRead()
+	if !rs.hasRead.Load() && !rs.hasRead.Swap(true) {
+		wait.Signal(rs.wakeups)
+	}
 	err = fn(r)
 	if errors.Is(err, ErrUnreadable) {
 		_ = r.conn.exec("PRAGMA shrink_memory") // the disk may return the page rightly next time
 	}
-	return s.noteDamage(err)
+	return rs.repairs.noteDamage(err)
 }
 
-func (s *Store) acquireReader() (*reader, error) {
+func (rs *readers) acquire() (*reader, error) {
 	for {
-		p := s.readers.Load()
+		p := rs.pool.Load()
 		if p == nil {
 			return nil, ErrClosed
 		}
@@ -133,9 +147,9 @@ func (s *Store) acquireReader() (*reader, error) {
 	}
 }
 
-// releaseReader puts a reader back into its pool. It first puts it back and then looks at retired;
+// release puts a reader back into its pool. It first puts it back and then looks at retired;
 // retire closes retired first and then closes idle readers. So one of the two closes the reader.
-func (s *Store) releaseReader(r *reader) {
+func (r *reader) release() {
 	p := r.pool
 	p.idle <- r
 	if wait.IsClosed(p.retired) {

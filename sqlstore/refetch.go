@@ -19,8 +19,9 @@ const (
 	maxRunGap = 64
 )
 
-// repairs has what reads and Mend know of each other.
+// repairs reports damage, knows the sources of good rows, and has what reads and Mend know of each other.
 type repairs struct {
+	cfg        Config
 	stopping   context.Context // ends at Interrupt or Close
 	stop       context.CancelFunc
 	refetching chan struct{} // of capacity 1; full while a read asks the sources
@@ -35,9 +36,9 @@ type repairs struct {
 	mendEnded   chan struct{}    // closed and replaced when Mend returns
 }
 
-func newRepairs() *repairs {
+func newRepairs(cfg Config) *repairs {
 	r := &repairs{
-		refetching: make(chan struct{}, 1), replacing: make(chan struct{}, 1),
+		cfg: cfg, refetching: make(chan struct{}, 1), replacing: make(chan struct{}, 1),
 		pausedUntil: make(map[ID]time.Time), mendEnded: make(chan struct{}),
 	}
 	r.stopping, r.stop = context.WithCancel(context.Background())
@@ -70,14 +71,13 @@ func (r *repairs) isLost(id ID) bool {
 }
 
 // scanMended calls scan. If that finds damage that Mend may repair, it waits for Mend and calls scan again.
-func (s *Store) scanMended(scan func() error) error {
-	r := s.repairs
+func (r *repairs) scanMended(scan func() error) error {
 	r.mu.Lock()
 	mendEnded, mendFailed := r.mendEnded, r.mendFailed
 	r.mu.Unlock()
 	err := scan()
 	d, isDamage := errors.AsType[*Damage](err)
-	if !isDamage || s.cfg.Sources == nil || mendFailed || r.isLost(d.ID) {
+	if !isDamage || r.cfg.Sources == nil || mendFailed || r.isLost(d.ID) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(r.stopping, mendTimeout)
@@ -93,7 +93,7 @@ func (s *Store) scanMended(scan func() error) error {
 // refetch returns the row that err names from the sources. It returns err if that names none, or no source has it.
 func (s *Store) refetch(err error) (*storedRow, error) {
 	d, isDamage := errors.AsType[*Damage](err)
-	if !isDamage || d.ID == 0 || s.cfg.Sources == nil {
+	if !isDamage || d.ID == 0 || s.repairs.cfg.Sources == nil {
 		return nil, err
 	}
 	r := s.repairs
@@ -112,14 +112,14 @@ func (s *Store) refetch(err error) (*storedRow, error) {
 		return nil, err
 	}
 	var missing, found *storedRow
-	if s.read(func(r *reader) error {
-		missing = s.headOf(r.conn, rowRequest{id: d.ID, key: d.Key})
+	if s.readers.read(func(r *reader) error {
+		missing = s.mem.headOf(r.conn, rowRequest{id: d.ID, key: d.Key})
 		return nil
 	}) != nil {
 		return nil, err
 	}
 	began := time.Now()
-	_, _ = findRows(ctx, s.sources(), []*storedRow{missing}, func(row *storedRow) error {
+	_, _ = findRows(ctx, s.repairs.sources(), []*storedRow{missing}, func(row *storedRow) error {
 		found = row
 		return nil
 	})
@@ -133,7 +133,7 @@ func (s *Store) refetch(err error) (*storedRow, error) {
 }
 
 // headOf returns all that is known of a row but its value: from the file, or else from the index.
-func (s *Store) headOf(c *conn, want rowRequest) *storedRow {
+func (m *memState) headOf(c *conn, want rowRequest) *storedRow {
 	row := new(storedRow)
 	_ = c.query(c.adapt(sqlGetSize), func(cols []column) error {
 		if c.decodeHead(cols, row) != nil {
@@ -144,16 +144,16 @@ func (s *Store) headOf(c *conn, want rowRequest) *storedRow {
 	if row.ID == want.id && c.hasChecksums {
 		return row
 	}
-	return s.headInIndex(want)
+	return m.headInIndex(want)
 }
 
 // headInIndex returns what the index knows of a row.
-func (s *Store) headInIndex(want rowRequest) *storedRow {
+func (m *memState) headInIndex(want rowRequest) *storedRow {
 	// Of an older version, the index knows only whether it is a deletion. No read returns the numbers that are made up.
 	row := &storedRow{Row: Row{ID: want.id, Key: want.key, Create: want.id.Rev(), Version: 1}, checksum: unknownCRC}
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	switch e := s.index.get(want.key); {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	switch e := m.index.get(want.key); {
 	case e.head.id == want.id:
 		row.Create, row.Version, row.Lease = e.head.create, e.head.version, e.head.lease
 	case e.ids.before(want.id+1) == signedID(-want.id):

@@ -10,18 +10,11 @@ import (
 // an idle Kubernetes.
 const quietTailShare = 16
 
-// noteRead plans a rest, since a read fills SQLite's cache. Any goroutine may call it.
-func (d *diskWriter) noteRead() {
-	if !d.hasRead.Load() && !d.hasRead.Swap(true) {
-		d.wake(wakeAge)
-	}
-}
-
 // restIfDue gives back the memory that only a busy store needs: FlushAge after a read or a flush, unless another flush
 // comes first. It returns after how long it must be called again.
 func (d *diskWriter) restIfDue() time.Duration {
 	if d.restAt.IsZero() {
-		if !d.hasRead.Load() {
+		if !d.s.readers.hasRead.Load() {
 			return time.Hour
 		}
 		d.restAt = time.Now().Add(d.s.cfg.FlushAge)
@@ -30,17 +23,17 @@ func (d *diskWriter) restIfDue() time.Duration {
 		return left
 	}
 	d.restAt = time.Time{}
-	d.hasRead.Store(false)
+	d.s.readers.hasRead.Store(false)
 	s := d.s
-	s.mu.Lock()
-	s.tail.trim(0, s.tail.maxBytes/quietTailShare)
-	s.mu.Unlock()
+	s.mem.mu.Lock()
+	s.mem.tail.trim(0, s.mem.tail.maxBytes/quietTailShare)
+	s.mem.mu.Unlock()
 	d.conn.db.ReleaseBuffers()
 	for range s.cfg.ReaderConns {
 		select {
-		case r := <-s.readers.Load().idle:
+		case r := <-s.readers.pool.Load().idle:
 			r.conn.db.ReleaseBuffers()
-			s.releaseReader(r)
+			r.release()
 		default:
 		}
 	}

@@ -15,9 +15,9 @@ func TestStoreRestsAfterABurstAndAfterARead(t *testing.T) {
 		tailAfter := func(pause time.Duration) int64 {
 			time.Sleep(pause)
 			synctest.Wait()
-			s.mu.RLock()
-			defer s.mu.RUnlock()
-			return s.tail.bytes
+			s.mem.mu.RLock()
+			defer s.mem.mu.RUnlock()
+			return s.mem.tail.bytes
 		}
 		put(s, "old", "value")
 		flushRows(t, s, 100)
@@ -26,9 +26,9 @@ func TestStoreRestsAfterABurstAndAfterARead(t *testing.T) {
 			t.Errorf("the tail has %d bytes after a burst, and %d later", busy, rested)
 		}
 		get(t, s, "old", s.Rev())
-		isPlanned := s.diskWriter.hasRead.Load()
+		isPlanned := s.readers.hasRead.Load()
 		tailAfter(s.cfg.FlushAge)
-		if !isPlanned || s.diskWriter.hasRead.Load() {
+		if !isPlanned || s.readers.hasRead.Load() {
 			t.Errorf("a read has planned a rest: %t; it has not come", isPlanned)
 		}
 	})

@@ -18,7 +18,7 @@ func (s *Store) HasChecksums() bool { return s.diskWriter.hasChecksums.Load() }
 //
 // A crash leaves the old file or the new one, with the same content.
 func (s *Store) SetChecksums(ctx context.Context, on bool) error {
-	return s.noteDamage(s.diskWriter.doSwap(ctx, func() error {
+	return s.repairs.noteDamage(s.diskWriter.doSwap(ctx, func() error {
 		if s.HasChecksums() == on {
 			return nil
 		}
@@ -39,7 +39,7 @@ func (d *diskWriter) rewrite(ctx context.Context, checksums bool) error {
 	if err := d.stageOwnCopy(checksums, func(b *Builder) error { return d.copyInto(ctx, b) }); err != nil {
 		return err
 	}
-	if err := d.swapOpen(d.s.readers.Swap); err != nil {
+	if err := d.swapOpen(d.s.readers.pool.Swap); err != nil {
 		return err
 	}
 	d.observeRewrite()

@@ -96,7 +96,7 @@ func TestCrashDuringSetChecksums(t *testing.T) {
 		func() error { return os.Remove(b.path + "-wal") }, // as releases up to v0.3.0 did
 		func() error { return stage(b.path, b.tempPath()) },
 		func() error { return moveSidecarsAside(b.path) },
-		func() error { return d.swapOpen(s.readers.Swap) },
+		func() error { return d.swapOpen(s.readers.pool.Swap) },
 	} {
 		if err := d.do(t.Context(), step); err != nil {
 			t.Fatal(err)

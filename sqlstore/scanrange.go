@@ -13,9 +13,9 @@ import (
 // missing. That shows only at the end, so the caller must not use the rows before.
 func (s *Store) scanRange(lo, hi ID, values *Span, fn func(*storedRow) error) error {
 	sql, args := rangeQuery(lo, hi, values)
-	floor := s.floor.Load()
+	floor := s.mem.floor.Load()
 	counted, found, end := max(lo, MakeID(floor, 0)), int64(0), hi
-	err := s.read(func(r *reader) error {
+	err := s.readers.read(func(r *reader) error {
 		row := &storedRow{Row: Row{ID: lo - 1}}
 		return r.conn.query(r.conn.adapt(sql), func(cols []column) error {
 			previous := row.ID
@@ -41,12 +41,12 @@ func (s *Store) scanRange(lo, hi ID, values *Span, fn func(*storedRow) error) er
 	if err != nil {
 		return err
 	}
-	s.mu.RLock()
-	want, isCompacted := s.index.ids.between(counted, end), s.floor.Load() > counted.Rev()
-	s.mu.RUnlock()
+	s.mem.mu.RLock()
+	want, isCompacted := s.mem.index.ids.between(counted, end), s.mem.floor.Load() > counted.Rev()
+	s.mem.mu.RUnlock()
 	if found != want && !isCompacted {
 		const text = "the revisions %d to %d have %d rows instead of %d"
-		return s.noteDamage(damagef(text, counted.Rev(), (end - 1).Rev(), found, want))
+		return s.repairs.noteDamage(damagef(text, counted.Rev(), (end - 1).Rev(), found, want))
 	}
 	return nil
 }

@@ -108,11 +108,11 @@ func TestPragmas(t *testing.T) {
 			t.Errorf("PRAGMA %s = %d, want %d", pragma, got, want)
 		}
 	}
-	r, err := s.acquireReader()
+	r, err := s.readers.acquire()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.releaseReader(r)
+	defer r.release()
 	if err := r.conn.exec("DELETE FROM meta"); err == nil {
 		t.Error("a read connection can write")
 	}

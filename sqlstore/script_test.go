@@ -127,7 +127,7 @@ func (sc *script) inspect() string {
 		st := sc.s.Stats()
 		return fmt.Sprintf("%d keys, %d bytes pending, %d rows written", st.Keys, st.Pending, st.Rows)
 	case "tail":
-		tl := &sc.s.tail
+		tl := &sc.s.mem.tail
 		if len(tl.commits) == 0 {
 			return fmt.Sprintf("empty, flushed %d", tl.flushed)
 		}

@@ -15,15 +15,17 @@ const slowRead = 500 * time.Millisecond
 // readWorkers read the file for callers that must be able to stop waiting. They are not started for each read, since a
 // new goroutine would have to grow its stack for SQLite.
 type readWorkers struct {
-	jobs    chan func()
-	isLate  atomic.Bool // a read has taken longer than slowRead, and none has ended since
-	running sync.WaitGroup
+	cfg      Config
+	stopping <-chan struct{}
+	jobs     chan func()
+	isLate   atomic.Bool // a read has taken longer than slowRead, and none has ended since
+	running  sync.WaitGroup
 }
 
-// start starts n goroutines. Owner: the Store; they end with ctx.
-func (w *readWorkers) start(ctx context.Context, n int) {
-	w.jobs = make(chan func())
-	for range n {
+// start starts a goroutine for each reader. Owner: the Store; they end with ctx.
+func (w *readWorkers) start(ctx context.Context, cfg Config) {
+	w.cfg, w.stopping, w.jobs = cfg, ctx.Done(), make(chan func())
+	for range cfg.ReaderConns {
 		w.running.Go(func() {
 			for {
 				select {
@@ -41,10 +43,10 @@ func (w *readWorkers) start(ctx context.Context, n int) {
 // the first result without an error. fromDisk may then still run, so it must share no memory that the caller changes.
 // A slow disk is not damage, and causes no error: if no member has the rows, the read waits.
 func readOrAsk[T any](
-	s *Store, fromDisk func() (T, error), fromOther func(context.Context, Source) (T, error),
+	w *readWorkers, fromDisk func() (T, error), fromOther func(context.Context, Source) (T, error),
 ) (T, error) {
-	isAlone := s.cfg.IsAlone != nil && s.cfg.IsAlone()
-	if s.cfg.OtherMembers == nil || isAlone {
+	isAlone := w.cfg.IsAlone != nil && w.cfg.IsAlone()
+	if w.cfg.OtherMembers == nil || isAlone {
 		return fromDisk()
 	}
 	var result T
@@ -53,25 +55,25 @@ func readOrAsk[T any](
 	defer endReading()
 	job := func() {
 		result, err = fromDisk()
-		s.workers.isLate.Store(false)
+		w.isLate.Store(false)
 		endReading()
 	}
 	late := time.NewTimer(slowRead)
 	defer late.Stop()
-	if s.workers.isLate.Load() {
+	if w.isLate.Load() {
 		late.Reset(0)
 	}
-	for jobs := s.workers.jobs; ; {
+	for jobs := w.jobs; ; {
 		select {
 		case jobs <- job:
 			jobs = nil
 		case <-reading.Done():
 			return result, err
-		case <-s.repairs.stopping.Done():
+		case <-w.stopping:
 			return fromDisk()
 		case <-late.C:
-			s.workers.isLate.Store(true)
-			if answer, ok := askOthers(reading, s.cfg.OtherMembers, fromOther); ok {
+			w.isLate.Store(true)
+			if answer, ok := askOthers(reading, w.cfg.OtherMembers, fromOther); ok {
 				return answer, nil
 			}
 			late.Reset(slowRead)
@@ -93,16 +95,16 @@ func askOthers[T any](ctx context.Context, others Sources, ask func(context.Cont
 var errRowsMissing = errors.New("the member lacks these rows")
 
 // rowsFrom does what readRows does, at a source. It may leave out any row, but not all.
-func (s *Store) rowsFrom(ctx context.Context, source Source, want []rowRequest, room int64) ([]*Row, error) {
+func (m *memState) rowsFrom(ctx context.Context, source Source, want []rowRequest, room int64) ([]*Row, error) {
 	rows, heads := make([]*Row, len(want)), make([]*storedRow, len(want))
 	finder := &rowFinder{missing: make(map[ID]*storedRow)}
-	for i, m := range want {
-		heads[i] = s.headInIndex(m)
-		finder.missing[m.id] = heads[i]
+	for i, w := range want {
+		heads[i] = m.headInIndex(w)
+		finder.missing[w.id] = heads[i]
 	}
 	finder.fn = func(row *storedRow) error {
-		rows[slices.IndexFunc(want, func(m rowRequest) bool { return m.id == row.ID })] = &row.Row
-		s.cache.add(&row.Row)
+		rows[slices.IndexFunc(want, func(w rowRequest) bool { return w.id == row.ID })] = &row.Row
+		m.cache.add(&row.Row)
 		room -= row.size()
 		if room <= 0 {
 			return errStop
@@ -117,7 +119,7 @@ func (s *Store) rowsFrom(ctx context.Context, source Source, want []rowRequest, 
 }
 
 // historyFrom does what diskHistory does, at a source. The caller must then compare from with the floor.
-func (s *Store) historyFrom(ctx context.Context, source Source, span Span, from ID, to int64) (*historyPart, error) {
+func (m *memState) historyFrom(ctx context.Context, source Source, span Span, from ID, to int64) (*historyPart, error) {
 	first, end := from, MakeID(min(to+1, from.Rev()+historyRows), 0) // the source sends the rows of all keys
 	part := &historyPart{span: span, next: end}
 	next, found := first, int64(0)
@@ -136,9 +138,9 @@ func (s *Store) historyFrom(ctx context.Context, source Source, span Span, from 
 	if err != nil && !errors.Is(err, errStop) {
 		return nil, err
 	}
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if found != s.index.ids.between(first, end) && s.checkFloor(from.Rev()) == nil {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	if found != m.index.ids.between(first, end) && m.checkFloor(from.Rev()) == nil {
 		return nil, errRowsMissing
 	}
 	return part, nil

@@ -17,7 +17,7 @@ import (
 func hangReads(t *testing.T, s *Store) (resume func()) {
 	var taken []*reader
 	for range s.cfg.ReaderConns {
-		r, err := s.acquireReader()
+		r, err := s.readers.acquire()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -25,7 +25,7 @@ func hangReads(t *testing.T, s *Store) (resume func()) {
 	}
 	resume = func() {
 		for _, r := range taken {
-			s.releaseReader(r)
+			r.release()
 		}
 		taken = nil
 	}

@@ -35,14 +35,14 @@ func FileSource(path string) Source {
 // Rows come in the order of their IDs.
 func (s *Store) Source() Source {
 	src := sourceOf(func(fn func(*conn) error) error {
-		return s.read(func(r *reader) error { return fn(r.conn) })
+		return s.readers.read(func(r *reader) error { return fn(r.conn) })
 	})
 	fileRows := src.Rows
 	src.Rows = func(ctx context.Context, from, to ID, fn func(*Row, int64) error) error {
-		s.mu.RLock()
-		rev := s.current.Load()
-		first, commits := s.tail.firstRev(rev), slices.Clone(s.tail.commits)
-		s.mu.RUnlock()
+		s.mem.mu.RLock()
+		rev := s.mem.current.Load()
+		first, commits := s.mem.tail.firstRev(rev), slices.Clone(s.mem.tail.commits)
+		s.mem.mu.RUnlock()
 		if from < MakeID(first, 0) {
 			if err := fileRows(ctx, from, min(to, MakeID(first, 0)), fn); err != nil {
 				return err

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -89,64 +88,31 @@ func (c Config) withDefaults() Config {
 // Store is the MVCC store. Any goroutine may call the methods that read. The Writer belongs to one
 // goroutine.
 type Store struct {
-	cfg   Config
-	log   *slog.Logger
-	cache *rowCache
-	// readers is nil once the store is closed.
-	readers     atomic.Pointer[readerPool]
-	openReaders sync.WaitGroup // counts open connections for reading, those of retired pools too
-	diskWriter  *diskWriter
-	writer      *Writer
-	repairs     *repairs
-	workers     readWorkers
-	journal     *Journal // nil: there is none
-	openedAt    Moment   // the revision that the store had when it was opened, and the time of that
+	cfg        Config
+	log        *slog.Logger
+	mem        memState
+	readers    readers
+	diskWriter *diskWriter
+	writer     *Writer
+	repairs    *repairs
+	workers    readWorkers
+	journal    *Journal // nil: there is none
+	openedAt   Moment   // the revision that the store had when it was opened, and the time of that
 
-	// current is the newest published revision. floor is the compaction floor, -1 if the store was
-	// never compacted. Invariant: both only grow, and change only under mu.
-	current atomic.Int64
-	floor   atomic.Int64
-	applied atomic.Uint64 // raft index of the published state; changes only under mu
 	durable atomic.Uint64 // raft index of the state that is synced in SQLite
 	logged  atomic.Uint64 // see SetLogged
 
 	adopting atomic.Bool // Adopt runs
 	// appliedWaits has the goroutines that wait until applied reaches some index.
 	appliedWaits appliedWaits
-
-	// mu guards the fields below. It is held only for short steps in memory, never while
-	// the disk is used.
-	mu          sync.RWMutex
-	index       *keyIndex
-	tail        tail
-	flushBuffer flushBuffer
-	holds       map[*hold]struct{}
 }
-
-// flushBuffer has what the next flush must write besides the commits of the tail: the newest value
-// of each record that has changed since the last flush. Store.mu guards it.
-type flushBuffer struct {
-	records     map[recordKey][]byte // nil: the record is deleted
-	recordBytes int64                // bytes of all record changes that are not in SQLite
-	// oldestChange is when the oldest change that is not in SQLite was published, of a key or a
-	// record; zero if there is none. Deferred changes do not count.
-	oldestChange time.Time
-	deferred     deferral
-}
-
-type recordKey struct{ kind, name string }
-
-func (k recordKey) size() int64 { return int64(len(k.kind) + len(k.name)) }
 
 // Open opens the store, or creates it, and builds the key index by one sequential scan of the file.
 func Open(cfg Config) (*Store, error) {
 	cfg = cfg.withDefaults()
-	s := &Store{
-		cfg:     cfg,
-		log:     cfg.Logger,
-		cache:   newRowCache(cfg.CacheBytes),
-		repairs: newRepairs(),
-	}
+	s := &Store{cfg: cfg, log: cfg.Logger, repairs: newRepairs(cfg)}
+	s.mem.cache = newRowCache(cfg.CacheBytes)
+	s.readers = readers{cfg: cfg, repairs: s.repairs, wakeups: make(chan struct{}, 1)}
 	s.appliedWaits.nextIndex.Store(noWaits)
 	s.logged.Store(AllLogged)
 	if cfg.JournalBytes > 0 {
@@ -176,10 +142,10 @@ func Open(cfg Config) (*Store, error) {
 		_ = w.conn.close()
 		return nil, explainUnreadable(cfg.Path, err)
 	}
-	s.openedAt = Moment{Rev: s.current.Load(), Time: time.Now().UnixMilli()}
-	s.writer = &Writer{s: s, rev: s.current.Load(), floor: s.floor.Load()}
+	s.openedAt = Moment{Rev: s.mem.current.Load(), Time: time.Now().UnixMilli()}
+	s.writer = &Writer{s: s, rev: s.mem.current.Load(), floor: s.mem.floor.Load()}
 	go s.diskWriter.run() // Owner: Store; ends with Close.
-	s.workers.start(s.repairs.stopping, cfg.ReaderConns)
+	s.workers.start(s.repairs.stopping, cfg)
 	return s, nil
 }
 
@@ -187,22 +153,22 @@ func Open(cfg Config) (*Store, error) {
 func (s *Store) Writer() *Writer { return s.writer }
 
 // Rev returns the newest published revision.
-func (s *Store) Rev() int64 { return s.current.Load() }
+func (s *Store) Rev() int64 { return s.mem.current.Load() }
 
 // Floor returns the compaction floor, which is the oldest revision that can be read; -1 if the
 // store was never compacted.
-func (s *Store) Floor() int64 { return s.floor.Load() }
+func (s *Store) Floor() int64 { return s.mem.floor.Load() }
 
 // Applied returns the raft index of the published state. Invariant (I3): Durable <= Applied.
-func (s *Store) Applied() uint64 { return s.applied.Load() }
+func (s *Store) Applied() uint64 { return s.mem.applied.Load() }
 
 // Newest returns the newest published revision together with the raft index of its state: every
 // member that has applied this index has this revision. Calling Applied and then Rev may return
 // numbers of two different states.
 func (s *Store) Newest() (index uint64, rev int64) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.applied.Load(), s.current.Load()
+	s.mem.mu.RLock()
+	defer s.mem.mu.RUnlock()
+	return s.mem.applied.Load(), s.mem.current.Load()
 }
 
 // Durable returns the highest raft index whose effects are synced in SQLite.
@@ -221,7 +187,7 @@ func (s *Store) load(c *conn, at position) (err error) {
 			return fmt.Errorf("%s: %w", s.cfg.Path, err)
 		}
 	}
-	readers, err := s.openPool()
+	readers, err := s.readers.openPool()
 	if err != nil {
 		return err
 	}
@@ -234,26 +200,26 @@ func (s *Store) load(c *conn, at position) (err error) {
 // at index or tail under mu, and then acquires a reader, gets a reader of the same file or of a
 // newer one.
 func (s *Store) replaceState(index *keyIndex, at position, readers *readerPool) (old *readerPool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.dropHoldsLocked()
+	s.mem.mu.Lock()
+	defer s.mem.mu.Unlock()
+	s.mem.dropHoldsLocked()
 	if j := s.journal; j != nil {
 		j.entries, j.bytes, j.after = nil, 0, at.applied
 	}
-	s.index = index
-	s.tail = tail{maxBytes: s.cfg.TailBytes, flushed: at.rev}
-	s.flushBuffer = flushBuffer{records: make(map[recordKey][]byte)}
-	s.current.Store(at.rev)
-	s.floor.Store(at.floor)
-	s.applied.Store(at.applied)
+	s.mem.index = index
+	s.mem.tail = tail{maxBytes: s.cfg.TailBytes, flushed: at.rev}
+	s.mem.flushBuffer = flushBuffer{records: make(map[recordKey][]byte)}
+	s.mem.current.Store(at.rev)
+	s.mem.floor.Store(at.floor)
+	s.mem.applied.Store(at.applied)
 	s.durable.Store(at.applied)
-	return s.readers.Swap(readers)
+	return s.readers.pool.Swap(readers)
 }
 
 // Records calls fn for each stored record of a kind, ordered by name. It reads only the file, not
 // what waits to be written: call it before the first write.
 func (s *Store) Records(kind string, fn func(name string, data []byte) error) error {
-	return s.read(func(r *reader) error { return r.conn.recordsOfKind(kind, fn) })
+	return s.readers.read(func(r *reader) error { return r.conn.recordsOfKind(kind, fn) })
 }
 
 // RecordReader is a function like Store.Records.
@@ -284,18 +250,15 @@ type Stats struct {
 
 // Stats returns the current sizes.
 func (s *Store) Stats() Stats {
-	s.mu.RLock()
-	st := Stats{Keys: s.index.liveKeys, Pending: s.pendingLocked(), KeyBytes: s.index.bytes()}
-	s.mu.RUnlock()
+	s.mem.mu.RLock()
+	st := Stats{Keys: s.mem.index.liveKeys, Pending: s.mem.pendingLocked(), KeyBytes: s.mem.index.bytes()}
+	s.mem.mu.RUnlock()
 	st.FileBytes = s.diskWriter.fileBytes.Load()
 	st.Size = st.FileBytes + st.Pending
 	st.SizeInUse = s.diskWriter.usedBytes.Load() + st.Pending
 	st.Rows = s.diskWriter.rowsWritten.Load()
 	return st
 }
-
-// pendingLocked returns how many bytes are not in SQLite yet.
-func (s *Store) pendingLocked() int64 { return s.tail.pending + s.flushBuffer.recordBytes }
 
 // Err returns the error that currently keeps the disk writer from writing; nil if there is none.
 // The disk writer tries again, unless the error says that the store must be opened again.

@@ -4,7 +4,7 @@ import "limpet/internal/invariants"
 
 // tail has the newest commits, one for each revision without gaps. It has three uses: it returns
 // values that are not in SQLite yet, it is the recent history for watchers, and the next flush
-// writes from it. Store.mu guards it.
+// writes from it. memState.mu guards it.
 type tail struct {
 	// commits are ascending by revision, without gaps.
 	// Invariant (I3): a commit above flushed is never dropped.

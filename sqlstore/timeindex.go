@@ -12,7 +12,7 @@ const unknownTime = math.MaxInt64
 // timeIndex is used to find the revision of a time without reading the whole file. It has the
 // earliest time of each block of revisions. The times are in no order, since clocks jump, most of
 // all back after a power cut. So a binary search would be wrong, while the earliest time of a block
-// is correct for any order. Store.mu guards it.
+// is correct for any order. memState.mu guards it.
 type timeIndex struct {
 	blocks []timeBlock // ascending by first
 	newest int64       // the revision that was added last
@@ -83,10 +83,10 @@ type Moment struct {
 func (v View) AsOf(unixMilli int64) (Moment, bool, error) {
 	s := v.s
 	for rev := v.rev; ; {
-		s.mu.RLock()
-		lo, hi, ok := s.index.times.candidate(rev, unixMilli)
-		s.mu.RUnlock()
-		lo = max(lo, s.floor.Load())
+		s.mem.mu.RLock()
+		lo, hi, ok := s.mem.index.times.candidate(rev, unixMilli)
+		s.mem.mu.RUnlock()
+		lo = max(lo, s.mem.floor.Load())
 		if !ok || hi < lo {
 			m, ok := s.openedMoment(v.rev, unixMilli)
 			return m, ok, nil
@@ -103,7 +103,7 @@ func (v View) AsOf(unixMilli int64) (Moment, bool, error) {
 // that. It is needed after a restore or an import: no revision has a time then until the first
 // write.
 func (s *Store) openedMoment(rev, unixMilli int64) (Moment, bool) {
-	ok := unixMilli >= s.openedAt.Time && s.openedAt.Rev <= rev && s.openedAt.Rev >= s.floor.Load()
+	ok := unixMilli >= s.openedAt.Time && s.openedAt.Rev <= rev && s.openedAt.Rev >= s.mem.floor.Load()
 	if !ok {
 		return Moment{}, false
 	}
@@ -112,23 +112,23 @@ func (s *Store) openedMoment(rev, unixMilli int64) (Moment, bool) {
 
 // searchTimes returns the newest of the revisions [lo, hi] whose time is not later than unixMilli.
 func (s *Store) searchTimes(lo, hi, unixMilli int64) (m Moment, ok bool, err error) {
-	s.mu.RLock()
+	s.mem.mu.RLock()
 	for ; hi >= lo; hi-- {
-		c := s.tail.commit(hi)
+		c := s.mem.tail.commit(hi)
 		if c == nil {
 			break
 		}
 		if c.Time > 0 && c.Time <= unixMilli {
-			s.mu.RUnlock()
+			s.mem.mu.RUnlock()
 			return Moment{hi, c.Time}, true, nil
 		}
 	}
-	s.mu.RUnlock()
+	s.mem.mu.RUnlock()
 	if hi < lo {
 		return Moment{}, false, nil
 	}
 	// Everything below the tail is flushed (I3), so it is in the file.
-	err = s.scanMended(func() error {
+	err = s.repairs.scanMended(func() error {
 		return s.scanRange(MakeID(lo, 0), MakeID(hi+1, 0), nil, func(row *storedRow) error {
 			if row.time > 0 && row.time <= unixMilli {
 				m, ok = Moment{row.ID.Rev(), row.time}, true
@@ -142,10 +142,10 @@ func (s *Store) searchTimes(lo, hi, unixMilli int64) (m Moment, ok bool, err err
 // FirstChange returns the oldest revision at or after rev that has changes, and its time. Rev is 0
 // if there is none.
 func (s *Store) FirstChange(rev int64) (Moment, error) {
-	s.mu.RLock()
-	first := s.tail.firstRev(s.current.Load())
-	c := s.tail.commit(max(rev, first))
-	s.mu.RUnlock()
+	s.mem.mu.RLock()
+	first := s.mem.tail.firstRev(s.mem.current.Load())
+	c := s.mem.tail.commit(max(rev, first))
+	s.mem.mu.RUnlock()
 	var inTail Moment
 	if c != nil {
 		inTail = Moment{c.Rev, c.Time}
@@ -154,7 +154,7 @@ func (s *Store) FirstChange(rev int64) (Moment, error) {
 		return inTail, nil
 	}
 	m := inTail
-	err := s.scanMended(func() error {
+	err := s.repairs.scanMended(func() error {
 		return s.scanRange(MakeID(rev, 0), MakeID(first, 0), nil, func(row *storedRow) error {
 			m = Moment{row.ID.Rev(), row.time}
 			return errStop

@@ -24,9 +24,9 @@ func (s *Store) SetLogged(index uint64) {
 
 // HasRoom reports whether less than Config.MaxPending bytes are not in SQLite.
 func (s *Store) HasRoom() bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.pendingLocked() < s.cfg.MaxPending
+	s.mem.mu.RLock()
+	defer s.mem.mu.RUnlock()
+	return s.mem.pendingLocked() < s.cfg.MaxPending
 }
 
 // awaitLogged returns nil when the raft log has index. It gives up when the store is about to close, or to adopt an

@@ -14,15 +14,15 @@ type View struct {
 }
 
 // View returns the newest published state.
-func (s *Store) View() View { return View{s: s, rev: s.current.Load()} }
+func (s *Store) View() View { return View{s: s, rev: s.mem.current.Load()} }
 
 // At returns the state at a revision. It returns ErrFuture if there is no such revision yet, and
 // ErrCompacted if it is below the floor. The floor itself can be read.
 func (s *Store) At(rev int64) (View, error) {
-	if rev > s.current.Load() {
+	if rev > s.mem.current.Load() {
 		return View{}, ErrFuture
 	}
-	if rev < s.floor.Load() {
+	if rev < s.mem.floor.Load() {
 		return View{}, ErrCompacted
 	}
 	return View{s: s, rev: rev}, nil
@@ -85,11 +85,11 @@ func (v View) GetFromMemory(key string) (row *Row, ok bool) {
 // find returns the ID of the version of key, and its row if that is in the tail. The ID is 0 if the
 // key does not exist.
 func (v View) find(key string) (ID, *Row) {
-	v.s.mu.RLock()
-	defer v.s.mu.RUnlock()
-	e := v.s.index.get(key)
+	v.s.mem.mu.RLock()
+	defer v.s.mem.mu.RUnlock()
+	e := v.s.mem.index.get(key)
 	if ver, ok := v.versionOf(&e); ok {
-		return ver.id, v.s.tail.row(ver.id)
+		return ver.id, v.s.mem.tail.row(ver.id)
 	}
 	return 0, nil
 }
@@ -106,7 +106,7 @@ func (v View) versionOf(e *entry) (version, bool) {
 // checkFloor returns ErrCompacted if the compaction floor is above the view's revision. Call it
 // after reading: then what was read is complete if it returns nil.
 func (v View) checkFloor() error {
-	floor := v.s.floor.Load()
+	floor := v.s.mem.floor.Load()
 	if v.hold != nil && !v.hold.released.Load() {
 		floor = v.hold.floor
 	}
@@ -150,10 +150,10 @@ func (v View) rangeChunk(
 	from, end string, o RangeOptions, res *Range, want *[]rowRequest,
 ) (next string, more bool, keyBytes int) {
 	s := v.s
-	s.mu.RLock()
-	defer s.mu.RUnlock()
+	s.mem.mu.RLock()
+	defer s.mem.mu.RUnlock()
 	n := 0
-	s.index.ascend(from, func(key []byte, e *entry) bool {
+	s.mem.index.ascend(from, func(key []byte, e *entry) bool {
 		if end != "" && string(key) >= end {
 			return false
 		}
@@ -174,7 +174,7 @@ func (v View) rangeChunk(
 		if o.CountOnly || full {
 			return true
 		}
-		row := s.tail.row(ver.id)
+		row := s.mem.tail.row(ver.id)
 		switch {
 		case o.KeysOnly && ver.version != 0:
 			row = &Row{ID: ver.id, Create: ver.create, Version: ver.version, Lease: ver.lease, Key: string(key)}
@@ -192,9 +192,9 @@ func (v View) rangeChunk(
 // a row: everything if it is the newest version, else only its ID. It returns false if the key does
 // not exist there.
 func (v View) lookup(key string) (version, bool) {
-	v.s.mu.RLock()
-	defer v.s.mu.RUnlock()
-	e := v.s.index.get(key)
+	v.s.mem.mu.RLock()
+	defer v.s.mem.mu.RUnlock()
+	e := v.s.mem.index.get(key)
 	return v.versionOf(&e)
 }
 

@@ -39,11 +39,11 @@ type appliedWait struct {
 // closes. Interrupt does not end it, since it does not wait for the disk. Any number of goroutines
 // may call it.
 func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
-	if s.applied.Load() >= index {
+	if s.mem.applied.Load() >= index {
 		return nil
 	}
 	a := s.appliedWaits.add(index)
-	if s.applied.Load() >= index {
+	if s.mem.applied.Load() >= index {
 		s.appliedWaits.remove(a)
 		return nil
 	}
@@ -93,7 +93,7 @@ func (x *appliedWaits) remove(a *appliedWait) {
 	}
 }
 
-// wake wakes all goroutines that wait for an index up to this one. Store.applied must have been set
+// wake wakes all goroutines that wait for an index up to this one. memState.applied must have been set
 // before.
 func (x *appliedWaits) wake(index uint64) {
 	if index < x.nextIndex.Load() {

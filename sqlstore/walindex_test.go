@@ -139,7 +139,7 @@ func TestStoreSeesWhatTheShellWrites(t *testing.T) {
 			sh.want("PRAGMA wal_checkpoint(TRUNCATE);", "0|0|0")
 		}
 		var rows int64
-		err := s.read(func(r *reader) (err error) {
+		err := s.readers.read(func(r *reader) (err error) {
 			rows, err = r.conn.int64("SELECT count(*) FROM mine")
 			return err
 		})

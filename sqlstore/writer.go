@@ -20,8 +20,8 @@ import (
 // them before (txn does).
 type Writer struct {
 	s          *Store
-	rev        int64   // revision after the last End; Invariant: >= Store.current
-	floor      int64   // compaction floor, maybe not published yet; Invariant: >= Store.floor
+	rev        int64   // revision after the last End; Invariant: >= memState.current
+	floor      int64   // compaction floor, maybe not published yet; Invariant: >= memState.floor
 	proposedAt int64   // of the current command, Unix ms
 	openCommit *Commit // of the current command; nil until it changes a key
 
@@ -77,9 +77,9 @@ func (w *Writer) note(u Update) {
 		return
 	}
 	if w.entryBytes == 0 {
-		w.s.mu.RLock()
+		w.s.mem.mu.RLock()
 		w.maxEntryBytes = w.s.journal.maxBytes
-		w.s.mu.RUnlock()
+		w.s.mem.mu.RUnlock()
 	}
 	u.Time = w.proposedAt
 	e := &journalEntry{u, w.index}
@@ -109,10 +109,10 @@ func (w *Writer) Base() int64 { return w.rev }
 
 // Put stores a new version of key. It does not copy value, which must not change afterwards.
 func (w *Writer) Put(key string, value []byte, lease int64) {
-	w.s.mu.Lock()
-	defer w.s.mu.Unlock()
+	w.s.mem.mu.Lock()
+	defer w.s.mem.mu.Unlock()
 	v := version{create: w.rev + 1, version: 1, lease: lease}
-	e := w.s.index.get(key)
+	e := w.s.mem.index.get(key)
 	if e.head.version != 0 {
 		v.create, v.version = e.head.create, e.head.version+1
 	}
@@ -124,13 +124,13 @@ func (w *Writer) Put(key string, value []byte, lease int64) {
 
 // Delete deletes key. It returns false if the key does not exist.
 func (w *Writer) Delete(key string) bool {
-	w.s.mu.Lock()
-	defer w.s.mu.Unlock()
+	w.s.mem.mu.Lock()
+	defer w.s.mem.mu.Unlock()
 	return w.deleteLocked(key)
 }
 
 func (w *Writer) deleteLocked(key string) bool {
-	e := w.s.index.get(key)
+	e := w.s.mem.index.get(key)
 	if e.head.version == 0 {
 		return false
 	}
@@ -165,17 +165,17 @@ func (w *Writer) DeleteLeaseKeys(lease int64) (n int) {
 // deleteInOrder deletes one of many keys, which must exist. It reports whether the tombstone is in a run. isNext is
 // that result for the key before, which must be lower.
 func (w *Writer) deleteInOrder(key string, isNext, ofLease bool) (inRun bool) {
-	w.s.mu.Lock()
-	defer w.s.mu.Unlock()
+	w.s.mem.mu.Lock()
+	defer w.s.mem.mu.Unlock()
 	if w.deletionBytes < keptDeletionBytes {
 		w.deletionBytes += RowOverhead + int64(len(key))
 		w.deleteLocked(key)
 		return false
 	}
 	id := w.nextIDLocked()
-	w.s.index.add(w.s.index.get(key), key, version{id: id})
+	w.s.mem.index.add(w.s.mem.index.get(key), key, version{id: id})
 	if !w.openCommit.IsLarge() {
-		w.openCommit.deleted = &deletionRuns{s: w.s}
+		w.openCommit.deleted = &deletionRuns{mem: &w.s.mem}
 	}
 	w.openCommit.deleted.add(id, key, isNext, ofLease)
 	return true
@@ -185,8 +185,8 @@ func (w *Writer) deleteInOrder(key string, isNext, ofLease bool) (inRun bool) {
 func (w *Writer) nextIDLocked() ID {
 	if w.openCommit == nil {
 		w.openCommit = newCommit(w.rev+1, w.proposedAt)
-		w.s.tail.append(w.openCommit)
-		w.s.index.times.add(w.openCommit.Rev, w.proposedAt)
+		w.s.mem.tail.append(w.openCommit)
+		w.s.mem.index.times.add(w.openCommit.Rev, w.proposedAt)
 	}
 	return MakeID(w.openCommit.Rev, w.openCommit.Len())
 }
@@ -194,7 +194,7 @@ func (w *Writer) nextIDLocked() ID {
 // addLocked adds a version of key. e is its entry.
 func (w *Writer) addLocked(e entry, key string, v version, value []byte) {
 	v.id = w.nextIDLocked()
-	prev := w.s.index.add(e, key, v)
+	prev := w.s.mem.index.add(e, key, v)
 	var prevID ID
 	if prev.version != 0 {
 		prevID = prev.id
@@ -220,9 +220,9 @@ func (w *Writer) End() int64 {
 	if w.openCommit == nil {
 		return w.rev
 	}
-	w.s.mu.Lock()
-	w.batchBytes += w.s.tail.addSize(w.openCommit)
-	w.s.mu.Unlock()
+	w.s.mem.mu.Lock()
+	w.batchBytes += w.s.mem.tail.addSize(w.openCommit)
+	w.s.mem.mu.Unlock()
 	w.rev = w.openCommit.Rev
 	w.unpublished = append(w.unpublished, w.openCommit)
 	w.openCommit = nil
@@ -275,29 +275,29 @@ func (w *Writer) Compact(rev int64) error {
 func (w *Writer) Publish(index uint64) []*Commit {
 	s := w.s
 	commits := w.unpublished
-	s.mu.Lock()
+	s.mem.mu.Lock()
 	for _, r := range w.records {
-		s.flushBuffer.records[r.key] = r.data
-		s.flushBuffer.recordBytes += r.key.size() + int64(len(r.data))
+		s.mem.flushBuffer.records[r.key] = r.data
+		s.mem.flushBuffer.recordBytes += r.key.size() + int64(len(r.data))
 	}
 	if s.journal != nil {
 		s.journal.addLocked(w.entries, commits, w.lostIndex)
 		w.entries, w.ended, w.entryBytes, w.lostIndex = nil, 0, 0, 0
 	}
-	first := s.flushBuffer.oldestChange.IsZero() && index > s.applied.Load()
+	first := s.mem.flushBuffer.oldestChange.IsZero() && index > s.mem.applied.Load()
 	if first {
-		s.flushBuffer.oldestChange = time.Now()
+		s.mem.flushBuffer.oldestChange = time.Now()
 	}
-	invariants.AtMost("published revision <= the writer's", s.current.Load(), w.rev)
-	invariants.AtMost("published floor <= the writer's", s.floor.Load(), w.floor)
-	s.current.Store(w.rev)
-	s.applied.Store(index)
-	compact := w.floor > s.floor.Load()
+	invariants.AtMost("published revision <= the writer's", s.mem.current.Load(), w.rev)
+	invariants.AtMost("published floor <= the writer's", s.mem.floor.Load(), w.floor)
+	s.mem.current.Store(w.rev)
+	s.mem.applied.Store(index)
+	compact := w.floor > s.mem.floor.Load()
 	if compact {
-		s.floor.Store(w.floor)
+		s.mem.floor.Store(w.floor)
 	}
-	pending := s.pendingLocked()
-	s.mu.Unlock()
+	pending := s.mem.pendingLocked()
+	s.mem.mu.Unlock()
 	w.unpublished, w.records = nil, nil
 	w.deletionBytes, w.batchBytes = 0, 0
 	if w.inBatch {
@@ -327,16 +327,16 @@ func (w *Writer) Publish(index uint64) []*Commit {
 // Clients may have seen revisions that this store never had, for example after a restore. They
 // would take new revisions for those. MarkCompacted after Bump prevents that.
 func (w *Writer) Bump(by int64) error {
-	w.s.mu.Lock()
-	defer w.s.mu.Unlock()
-	if len(w.s.tail.commits) > 0 || len(w.unpublished) > 0 {
-		return fmt.Errorf("sqlstore: bump revision %d: %d commits are still in memory", w.rev, len(w.s.tail.commits)+len(w.unpublished))
+	w.s.mem.mu.Lock()
+	defer w.s.mem.mu.Unlock()
+	if n := len(w.s.mem.tail.commits) + len(w.unpublished); n > 0 {
+		return fmt.Errorf("sqlstore: bump revision %d: %d commits are still in memory", w.rev, n)
 	}
 	if by < 0 || by > MaxRevision-w.rev {
 		return fmt.Errorf("sqlstore: revision %d cannot be raised by %d: the largest to begin with is %d", w.rev, by, int64(MaxRevision))
 	}
 	w.rev += by
-	w.s.tail.flushed = w.rev
+	w.s.mem.tail.flushed = w.rev
 	return nil
 }
 
