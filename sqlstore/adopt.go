@@ -48,7 +48,7 @@ func (s *Store) AdoptWithRecords(image string, room int64, load func(RecordReade
 	ours := position{rev: s.Rev(), applied: s.Applied(), floor: s.Floor()}
 	index, at, err := a.prepare(ours)
 	if err != nil {
-		return fmt.Errorf("adopt %s: %w", image, err)
+		return adoptError(image, err)
 	}
 	s.writer.OfferRecords(nil)
 	err = readFile(a.nextPath(), func(c *conn, _ position) error { return load(c.recordsOfKind) })
@@ -57,7 +57,7 @@ func (s *Store) AdoptWithRecords(image string, room int64, load func(RecordReade
 	}
 	if err != nil {
 		s.writer.OfferRecords(nil) // load may have offered those of the image
-		return fmt.Errorf("adopt %s: %w", image, err)
+		return adoptError(image, err)
 	}
 	s.writer.rev, s.writer.floor = at.rev, at.floor
 	s.appliedWaits.wake(at.applied)
@@ -70,11 +70,7 @@ func (s *Store) AdoptWithRecords(image string, room int64, load func(RecordReade
 // with the same arguments that a crash has interrupted. If that was complete already, the image no longer
 // exists and AdoptFile does nothing. If the database at path cannot be read, any image is accepted.
 func AdoptFile(path, image string, owner uint64) error {
-	a := adoption{path: path, image: image, owner: owner}
-	if err := a.replace(); err != nil {
-		return fmt.Errorf("adopt %s: %w", image, err)
-	}
-	return nil
+	return adoptError(image, adoption{path: path, image: image, owner: owner}.replace())
 }
 
 // AdoptCheckedFile does what AdoptFile does, for an image that this process has just checked and a path without a
@@ -85,6 +81,11 @@ func AdoptCheckedFile(path, image string, owner uint64) error {
 	if err == nil {
 		err = swapClosed(path)
 	}
+	return adoptError(image, err)
+}
+
+// adoptError adds the name of the image to err, unless that is nil.
+func adoptError(image string, err error) error {
 	if err != nil {
 		return fmt.Errorf("adopt %s: %w", image, err)
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+
+	"limpet/safefile"
 )
 
 // adoption replaces the database at path by an image of another member. It checks the image, stages it, sets its
@@ -29,14 +31,11 @@ func (a adoption) setOwner() error {
 	if err := errors.Join(err, c.close()); err != nil {
 		return err
 	}
-	return syncFile(a.nextPath())
+	return safefile.SyncDir(a.nextPath()) // it syncs a file in the same way
 }
 
 // putOwner writes the owner into SQLite's WAL.
 func (a adoption) putOwner(c *conn) error {
-	if err := c.checkSchema(); err != nil {
-		return refusedError(a.nextPath(), err)
-	}
 	w, err := newWriteConn(c)
 	if err != nil {
 		return refusedError(a.nextPath(), err)

@@ -11,36 +11,26 @@ func (s *Store) Check(ctx context.Context) error {
 	return s.inSnapshot(ctx, func(c *conn, at position) error { return checkEverything(ctx, c, at, withValues) })
 }
 
-// checkEverything checks all pages, rows and records of a file at a position.
-func checkEverything(ctx context.Context, c *conn, at position, d depth) error {
-	if err := scanAllRows(ctx, c, at, d, nil); err != nil { // first, since it can name a key
-		return err
-	}
-	if err := scanAllRecords(c, at, nil); err != nil {
-		return err
-	}
-	return quickCheck(ctx, c)
-}
-
-// checkNoRowIsMissing is for callers that have scanned rows below the compaction floor, where scanRange cannot tell.
-func (s *Store) checkNoRowIsMissing(ctx context.Context) error {
-	return s.inSnapshot(ctx, func(c *conn, at position) error { return scanAllRows(ctx, c, at, headsOnly, nil) })
+// inSnapshot is diskWriter.inSnapshot, and reports the damage that it finds.
+func (s *Store) inSnapshot(ctx context.Context, fn func(*conn, position) error) error {
+	return s.repairs.noteDamage(s.diskWriter.inSnapshot(ctx, fn))
 }
 
 // inSnapshot calls fn with a connection that reads one state of the file, and with the position of that state.
-func (s *Store) inSnapshot(ctx context.Context, fn func(*conn, position) error) error {
+// fn runs on the caller's goroutine.
+func (d *diskWriter) inSnapshot(ctx context.Context, fn func(*conn, position) error) error {
 	var (
 		c  *conn
 		at position
 	)
-	err := s.diskWriter.do(ctx, func() (err error) {
-		c, at, err = s.diskWriter.openSnapshot()
+	err := d.do(ctx, func() (err error) {
+		c, at, err = d.openSnapshot()
 		return err
 	})
 	if err == nil {
 		err = errors.Join(fn(c, at), c.close())
 	}
-	return s.repairs.noteDamage(err)
+	return err
 }
 
 // openSnapshot opens a connection, and begins a read transaction on it. It does not use a connection of the pool,
@@ -51,9 +41,6 @@ func (d *diskWriter) openSnapshot() (c *conn, at position, err error) {
 		return nil, at, err
 	}
 	err = c.exec("BEGIN")
-	if err == nil {
-		err = c.checkSchema()
-	}
 	if err == nil {
 		at, err = readPosition(c)
 	}

@@ -121,9 +121,6 @@ func checkContent(c *conn, ours position, room int64) (*keyIndex, position, erro
 
 // checkPosition checks the schema and table meta, and returns the position.
 func checkPosition(c *conn) (position, error) {
-	if err := c.checkSchema(); err != nil {
-		return position{}, err
-	}
 	at, err := readPosition(c)
 	switch {
 	case err != nil:

@@ -99,22 +99,3 @@ func (r *rowSlice) read(ctx context.Context, c *conn, end ID) error {
 	r.next = end
 	return err
 }
-
-// checkStructure checks all that needs one state of the whole file: the sum of the rows, the records and the pages.
-func checkStructure(ctx context.Context, c *conn, at position) error {
-	sum := int64(0)
-	err := c.scan(ctx, "SELECT id FROM revisions", func(cols []column) error {
-		sum += sumOfID(ID(cols[0].Int))
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if err := c.checkRowsSum(sum, at); err != nil {
-		return err
-	}
-	if err := scanAllRecords(c, at, nil); err != nil {
-		return err
-	}
-	return quickCheck(ctx, c)
-}

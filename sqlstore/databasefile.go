@@ -83,10 +83,7 @@ func readFile(file string, fn func(*conn, position) error) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", file, err)
 	}
-	at, err := position{}, c.checkSchema()
-	if err == nil {
-		at, err = readPosition(c)
-	}
+	at, err := readPosition(c)
 	if err == nil {
 		err = fn(c, at)
 	}

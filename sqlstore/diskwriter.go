@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -30,15 +31,6 @@ const (
 	closeBusyTimeout = 500 * time.Millisecond
 	// pageSize is that of new files, and SQLite's default. A file from elsewhere may have any other (conn.pageSize).
 	pageSize = 4096
-)
-
-// wakeReason says why the disk writer is woken.
-type wakeReason int
-
-const (
-	wakeAge     wakeReason = iota // there are new changes; flush them when they are old enough
-	wakeFlush                     // flush now
-	wakeCompact                   // the floor has risen
 )
 
 // diskWriter is the only goroutine that writes SQLite (I2). It flushes, removes compacted rows,
@@ -165,11 +157,12 @@ func (d *diskWriter) stop() error {
 }
 
 // wake makes the goroutine do its next step now.
-func (d *diskWriter) wake(why wakeReason) {
-	if why == wakeFlush {
-		d.flushNow.Store(true)
-	}
-	wait.Signal(d.wakeups)
+func (d *diskWriter) wake() { wait.Signal(d.wakeups) }
+
+// wakeToFlush also makes that step flush.
+func (d *diskWriter) wakeToFlush() {
+	d.flushNow.Store(true)
+	d.wake()
 }
 
 // run does a step, and then waits for the next reason to do one, until quit is closed.
@@ -310,11 +303,8 @@ func (d *diskWriter) commit(deleted []ID, compacted int64) error {
 	}
 	if err != nil {
 		s.mem.mu.Lock()
-		for key, data := range records {
-			if _, newer := s.mem.flushBuffer.records[key]; !newer {
-				s.mem.flushBuffer.records[key] = data
-			}
-		}
+		maps.Copy(records, s.mem.flushBuffer.records) // these are newer
+		s.mem.flushBuffer.records = records
 		s.mem.flushBuffer.oldestChange = began
 		s.mem.mu.Unlock()
 		return err
@@ -519,7 +509,7 @@ func (d *diskWriter) waitUntil(ctx context.Context, ok func() bool) error {
 // waitForRoom blocks until less than MaxPending bytes are not in SQLite, or until Interrupt is
 // called or the store closes.
 func (d *diskWriter) waitForRoom() {
-	d.wake(wakeFlush)
+	d.wakeToFlush()
 	_ = d.waitUntil(context.Background(), d.s.HasRoom)
 }
 
@@ -530,7 +520,7 @@ func (s *Store) WaitDurable(ctx context.Context, index uint64) error {
 		if s.durable.Load() >= index {
 			return true
 		}
-		s.diskWriter.wake(wakeFlush)
+		s.diskWriter.wakeToFlush()
 		return false
 	})
 }

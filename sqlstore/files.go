@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"limpet/internal/point"
+	"limpet/safefile"
 )
 
 // CopyUnowned copies a checked database file to path, where it belongs to no member. After a crash, the caller must
@@ -78,12 +79,4 @@ func removeIfExists(file string) error {
 	return nil
 }
 
-func syncFile(file string) error {
-	f, err := os.Open(file)
-	if err != nil {
-		return err
-	}
-	return errors.Join(point.Sync(f), f.Close())
-}
-
-func syncFolder(file string) error { return syncFile(filepath.Dir(file)) }
+func syncFolder(file string) error { return safefile.SyncDir(filepath.Dir(file)) }

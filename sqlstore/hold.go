@@ -26,7 +26,7 @@ func (v View) Hold(limit time.Duration) (held View, release func()) {
 		s.mem.mu.Lock()
 		delete(s.mem.holds, h)
 		s.mem.mu.Unlock()
-		s.diskWriter.wake(wakeCompact)
+		s.diskWriter.wake()
 	}
 	timer := time.AfterFunc(limit, end)
 	v.hold = h

@@ -75,7 +75,10 @@ func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, 
 	for {
 		piece, err := j.queryPiece(sqlScanRows+" DESC", decodeRowUpdate, int64(0), int64(below))
 		if err == nil && len(piece) == 0 {
-			err = j.s.checkNoRowIsMissing(context.Background())
+			// Below the floor, only the sum of all rows shows that one is missing.
+			err = j.s.inSnapshot(context.Background(), func(c *conn, at position) error {
+				return scanAllRows(context.Background(), c, at, headsOnly, nil)
+			})
 		}
 		if err == nil && len(piece) > 0 && piece[len(piece)-1].Row.ID >= below {
 			err = j.s.repairs.noteDamage(damagef("the rows below %d are not in their order", below))

@@ -36,7 +36,11 @@ func (s *Store) mend(ctx context.Context, markLost bool) (lost []*Damage, err er
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.repairs.stopping, cancel)()
-	missing, err := s.findBadValues(ctx)
+	var missing []*storedRow
+	err = s.diskWriter.inSnapshot(ctx, func(c *conn, at position) (err error) {
+		missing, err = checkAllButValues(ctx, c, at)
+		return err
+	})
 	needsCopy := errors.Is(err, ErrUnreadable) || errors.Is(s.Err(), ErrUnreadable)
 	if err != nil && !needsCopy {
 		return nil, err
@@ -59,45 +63,6 @@ func (s *Store) mend(ctx context.Context, markLost bool) (lost []*Damage, err er
 		lost = append(lost, &Damage{Path: s.cfg.Path, ID: head.ID, Key: head.Key, Err: errValueChanged})
 	}
 	return lost, nil
-}
-
-// findBadValues returns the heads of the rows whose values are damaged. It returns a Damage if anything else is.
-func (s *Store) findBadValues(ctx context.Context) (heads []*storedRow, err error) {
-	var (
-		c  *conn
-		at position
-	)
-	err = s.diskWriter.do(ctx, func() (err error) {
-		c, at, err = s.diskWriter.openSnapshot()
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	heads, err = checkAllButValues(ctx, c, at)
-	return heads, errors.Join(err, c.close())
-}
-
-// checkAllButValues is checkEverything, except that it returns the heads of rows with damaged values.
-func checkAllButValues(ctx context.Context, c *conn, at position) (heads []*storedRow, err error) {
-	if err := scanAllRows(ctx, c, at, headsOnly, nil); err != nil {
-		return nil, err
-	}
-	_, err = walkRows(ctx, c, idRange{0, endOfIDs}, func(r *storedRow, valueErr error) error {
-		if valueErr != nil {
-			head := r.head()
-			head.isMarkedLost = errors.Is(valueErr, errValueLost)
-			heads = append(heads, head)
-		}
-		return nil
-	})
-	if err == nil {
-		err = scanAllRecords(c, at, nil)
-	}
-	if err == nil {
-		err = quickCheck(ctx, c)
-	}
-	return heads, err
 }
 
 // head returns a copy of r without the value.

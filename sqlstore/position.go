@@ -40,8 +40,11 @@ func (p position) meta(checksums bool) map[string]int64 {
 	return meta
 }
 
-// readPosition reads table meta.
+// readPosition checks the schema, and reads table meta.
 func readPosition(c *conn) (position, error) {
+	if err := c.checkSchema(); err != nil {
+		return position{}, err
+	}
 	meta := map[string]int64{}
 	err := c.query("SELECT name, value FROM meta", func(row []column) error { return addMeta(meta, row) })
 	if err != nil {
@@ -94,10 +97,7 @@ func filePosition(path string) position {
 	if err != nil {
 		return emptyPosition
 	}
-	at, err := emptyPosition, c.checkSchema()
-	if err == nil {
-		at, err = readPosition(c)
-	}
+	at, err := readPosition(c)
 	if errors.Join(err, c.close()) != nil {
 		return emptyPosition
 	}

@@ -6,11 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"sort"
-
-	"limpet/internal/fileutil"
 )
 
 // Position returns up to where the database had the history, and the member that it belonged to. If ok is false, table
@@ -279,7 +276,11 @@ func (r *Remains) Write(
 	}
 	defer func() { err = errors.Join(err, b.Discard()) }()
 	live := r.rows.live()
-	if err := checkRoomForRows(filepath.Dir(path), live); err != nil {
+	var bytes int64
+	for _, row := range live {
+		bytes += row.bytes
+	}
+	if err := checkRoomFor("the new database", path, bytes); err != nil {
 		return err
 	}
 	for _, found := range live {
@@ -304,19 +305,6 @@ func (r *Remains) Write(
 		return err
 	}
 	return b.Publish()
-}
-
-func checkRoomForRows(dir string, rows []*foundRow) error {
-	space, err := fileutil.SpaceOf(dir)
-	need := space.Spare()
-	for _, row := range rows {
-		need += row.bytes
-	}
-	if err != nil || space.Free >= need {
-		return nil // a full disk is reported when the file is written
-	}
-	return fmt.Errorf("the disk of %s has %s free, and the new database needs %s: make room",
-		dir, fileutil.SizeText(space.Free), fileutil.SizeText(need))
 }
 
 // read reads the row from its file again.

@@ -168,7 +168,7 @@ func stageNewFile(path string, bytes int64, checksums bool, fill func(*Builder) 
 	if err := unstage(path); err != nil {
 		return err
 	}
-	if err := checkRoomFor(path, bytes); err != nil {
+	if err := checkRoomFor("a new copy of the database", path, bytes); err != nil {
 		return err
 	}
 	b := &Builder{path: path}
@@ -182,14 +182,14 @@ func stageNewFile(path string, bytes int64, checksums bool, fill func(*Builder) 
 	return stage(path, b.tempPath())
 }
 
-// checkRoomFor returns an error if a file of so many bytes does not fit beside the database at path.
-func checkRoomFor(path string, bytes int64) error {
+// checkRoomFor returns an error if a file of so many bytes does not fit beside path. what describes the file.
+func checkRoomFor(what, path string, bytes int64) error {
 	dir := filepath.Dir(path)
 	space, err := fileutil.SpaceOf(dir)
 	need := bytes + space.Spare()
 	if err != nil || space.Free >= need {
 		return nil // a full disk is reported when the file is written
 	}
-	return fmt.Errorf("the disk of %s has %s free, and a new copy of the database needs %s: make room",
-		dir, fileutil.SizeText(space.Free), fileutil.SizeText(need))
+	return fmt.Errorf("the disk of %s has %s free, and %s needs %s: make room",
+		dir, fileutil.SizeText(space.Free), what, fileutil.SizeText(need))
 }

@@ -88,8 +88,11 @@ func (v View) AsOf(unixMilli int64) (Moment, bool, error) {
 		s.mem.mu.RUnlock()
 		lo = max(lo, s.mem.floor.Load())
 		if !ok || hi < lo {
-			m, ok := s.openedMoment(v.rev, unixMilli)
-			return m, ok, nil
+			// After a restore or an import, no revision has a time until the first write.
+			if at := s.openedAt; unixMilli >= at.Time && at.Rev <= v.rev && at.Rev >= s.Floor() {
+				return Moment{Rev: at.Rev}, true, nil
+			}
+			return Moment{}, false, nil
 		}
 		m, ok, err := s.searchTimes(lo, hi, unixMilli)
 		if ok || err != nil {
@@ -97,17 +100,6 @@ func (v View) AsOf(unixMilli int64) (Moment, bool, error) {
 		}
 		rev = lo - 1
 	}
-}
-
-// openedMoment returns the revision that the store was opened with, if unixMilli is not before
-// that. It is needed after a restore or an import: no revision has a time then until the first
-// write.
-func (s *Store) openedMoment(rev, unixMilli int64) (Moment, bool) {
-	ok := unixMilli >= s.openedAt.Time && s.openedAt.Rev <= rev && s.openedAt.Rev >= s.mem.floor.Load()
-	if !ok {
-		return Moment{}, false
-	}
-	return Moment{Rev: s.openedAt.Rev}, true
 }
 
 // searchTimes returns the newest of the revisions [lo, hi] whose time is not later than unixMilli.

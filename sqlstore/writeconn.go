@@ -25,7 +25,7 @@ type writeConn struct {
 	putMeta                                stmt
 }
 
-// newWriteConn prepares the statements for a file whose schema is checked, and reads its position. If it returns an
+// newWriteConn checks the schema of a file, reads its position and prepares the statements. If it returns an
 // error, the caller still has to close c.
 func newWriteConn(c *conn) (w writeConn, err error) {
 	if w.at, err = readPosition(c); err != nil {

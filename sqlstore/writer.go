@@ -307,15 +307,15 @@ func (w *Writer) Publish(index uint64) []*Commit {
 	s.appliedWaits.wake(index)
 
 	if compact {
-		s.diskWriter.wake(wakeCompact)
+		s.diskWriter.wake()
 	}
 	switch {
 	case pending >= s.cfg.MaxPending && s.logged.Load() >= index:
 		s.diskWriter.waitForRoom()
 	case pending >= s.cfg.FlushBytes:
-		s.diskWriter.wake(wakeFlush)
+		s.diskWriter.wakeToFlush()
 	case first: // for later changes, its timer is set already
-		s.diskWriter.wake(wakeAge)
+		s.diskWriter.wake()
 	}
 	return commits
 }
