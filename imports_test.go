@@ -33,11 +33,11 @@ var allowedImports = []importRule{
 	}},
 	{"cli", []string{
 		"cli/internal/witnesscli", "cli/internal/program", "cli/internal/canstop", "cli/internal/logging",
-		"cli/internal/doctor", "internal/events", "internal/finding", "cli/internal/k3s", "cli/history",
-		"cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "api/ops", "api",
-		"wear", "backup", "cluster", "witness", "trust", "textfile", "systemd", "internal/memory", "api/console",
-		"server/clientport", "internal/localnet", "internal/plural", "internal/manual", "cli/internal/copies",
-		"cli/internal/setup",
+		"cli/internal/doctor", "internal/events", "internal/finding", "cli/internal/k3s", "cli/history", "cli/tcpproxy",
+		"cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "api/ops", "api", "wear", "backup",
+		"cluster", "witness", "trust", "textfile", "systemd", "internal/memory", "api/console", "server/clientport",
+		"internal/localnet", "internal/plural", "internal/manual", "cli/internal/copies", "cli/internal/setup",
+		"internal/settings",
 	}},
 	{"cli/internal/clitest", []string{
 		"cli/cmdline", "cli/connect", "cli/serverflags", "internal/testbed/sim", "server", "server/servertest",
@@ -45,9 +45,9 @@ var allowedImports = []importRule{
 	}},
 	{"cli/internal/copies", []string{
 		"archive", "backup", "cli/cmdline", "cli/connect", "cli/internal/backupplace", "cli/internal/k3s",
-		"cli/internal/logging", "cli/internal/program", "cli/internal/recoverykey", "cli/internal/setup",
-		"cli/printer", "cli/serverflags", "cluster", "internal/encryption", "internal/fileutil", "internal/plural",
-		"internal/snapshotcall", "migrate", "safefile", "server", "sqlstore", "trust",
+		"cli/internal/logging", "cli/internal/program", "cli/internal/recoverykey", "cli/internal/setup", "cli/printer",
+		"cli/serverflags", "cluster", "internal/encryption", "internal/fileutil", "internal/plural",
+		"internal/snapshotcall", "migrate", "safefile", "server", "sqlstore", "trust", "internal/settings",
 	}},
 	{"cli/internal/setup", []string{
 		"cli/cmdline", "cli/connect", "cli/internal/k3s", "cli/internal/program", "cli/printer", "cli/serverflags",
@@ -56,7 +56,7 @@ var allowedImports = []importRule{
 	{"cli/internal/doctor", []string{
 		"cli/internal/witnesscli", "cli/internal/k3s", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline",
 		"server", "server/datadir", "cluster", "internal/bugreport", "internal/damage", "internal/fileutil",
-		"internal/finding",
+		"internal/finding", "internal/settings",
 	}},
 	{"cli/internal/witnesscli", []string{
 		"cli/internal/program", "cli/internal/canstop", "cli/internal/logging", "cli/printer", "cli/cmdline",
@@ -84,7 +84,7 @@ var allowedImports = []importRule{
 	{"cli/connect", []string{
 		"cli/serverflags", "cli/cmdline", "server", "api/ops", "cluster", "certs", "textfile", "internal/proxyenv",
 	}},
-	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile"}},
+	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile", "internal/settings"}},
 	{"cli/printer", []string{"internal/fileutil"}},
 	{"cli/cmdline", []string{"internal/fileutil", "internal/plural"}},
 	{"internal/testbed/membertest", []string{

@@ -5,13 +5,9 @@ import (
 	"strings"
 	"unsafe"
 
+	"limpet/internal/settings"
 	"limpet/trust"
 )
-
-// secretFlags has the flags of limpet and etcdctl whose values are secret.
-var secretFlags = []string{
-	"token", "discovery-password", "password", "new-user-password", "s3-secret-key", "s3-session-token", "notify-url",
-}
 
 // hideSecrets removes tokens and passwords from the command line in the process list. It returns a copy of args
 // and overwrites the secrets in the original, which must be os.Args: Go's strings there point to the memory
@@ -30,10 +26,11 @@ func hideSecrets(args []string, server bool) []string {
 			value = args[i]
 		}
 		_, password, _ := strings.Cut(value, ":")
+		isSecret := settings.Secret.AppliesTo(name) || name == "password" || name == "new-user-password" // of etcdctl
 		switch {
-		case slices.Contains(secretFlags, name), server && isToken(value): // also after a wrong flag
+		case isSecret, server && isToken(value): // also after a wrong flag
 			password = value
-		case name == "" && users, name == "user", name == "to-user", name == "discovery-user":
+		case name == "" && users, name == "user", name == "to-user", settings.HasPassword.AppliesTo(name):
 		default:
 			continue
 		}

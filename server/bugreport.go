@@ -14,6 +14,7 @@ import (
 
 	"limpet/cluster"
 	"limpet/internal/bugreport"
+	"limpet/internal/settings"
 	"limpet/server/datadir"
 )
 
@@ -33,7 +34,8 @@ func (e *environment) bugReportPart(ctx context.Context, local *cluster.Local) b
 	}
 	return bugreport.Part{
 		Name: r.Name, Version: e.cfg.Version, Machine: bugreport.Machine(),
-		Settings: redactor.Settings(e.cfg.Given.Flags), State: redactor.JSON(state), Log: e.recentLog.Lines(redactor),
+		Settings: redactor.Settings(e.cfg.Given.Flags, settings.Public.AppliesTo),
+		State:    redactor.JSON(state), Log: e.recentLog.Lines(redactor),
 		Metrics: bugreport.Metrics(e.metrics.Registry), Goroutines: bugreport.Goroutines(),
 	}
 }

@@ -9,26 +9,15 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/internal/settings"
 	"limpet/server"
 )
-
-// secretFlags are the flags whose values are secrets.
-var secretFlags = []string{
-	"token", "s3-secret-key", "s3-session-token", "discovery-token", "discovery-password", NotifyURLFlag,
-}
-
-// unshippedFlags are left out of the backup, too. A restore must not put the recovery key on a board.
-var unshippedFlags = []string{"config-file", "restore-if-empty", "recovery-key-file"}
-
-// notKeyFiles are the flags with a path that KeyFiles leaves out. The token in use may be another than the one in
-// its file. The recovery key does not belong into the backup that it opens.
-var notKeyFiles = []string{"data-dir", "wal-dir", "snapshot-dir", "backup", "token-file", "recovery-key-file"}
 
 // Given returns the settings that r has read into c, for the backup.
 func (r *Reader) Given(c *cli.Context, all []Setting) server.Given {
 	flags := map[string]string{}
 	for name := range r.IsSet {
-		if !slices.Contains(secretFlags, name) && !slices.Contains(unshippedFlags, name) {
+		if !(settings.Secret | settings.HasPassword | settings.NotShipped).AppliesTo(name) {
 			flags[name] = c.String(name)
 		}
 	}
@@ -37,7 +26,7 @@ func (r *Reader) Given(c *cli.Context, all []Setting) server.Given {
 		switch {
 		case s.NewerName != "":
 			delete(flags, s.Name) // the newer name has its value
-		case isSet && namesPath(s):
+		case isSet && (settings.Path | settings.KeyFile).AppliesTo(s.Name):
 			flags[s.Name] = absolutePath(value)
 		}
 	}
@@ -51,7 +40,7 @@ func (r *Reader) Given(c *cli.Context, all []Setting) server.Given {
 func KeyFiles(flags map[string]string) map[string]string {
 	files := map[string]string{}
 	for _, s := range Settings() {
-		if namesPath(s) && flags[s.Name] != "" && !slices.Contains(notKeyFiles, s.Name) {
+		if flags[s.Name] != "" && settings.KeyFile.AppliesTo(s.Name) {
 			files[flags[s.Name]] = s.Name
 		}
 	}
@@ -60,12 +49,6 @@ func KeyFiles(flags map[string]string) map[string]string {
 		return path
 	})
 	return files
-}
-
-func namesPath(s Setting) bool {
-	f, ok := s.Flag.(*cli.StringFlag)
-	// The member ignores these two, but commands on its machine use them.
-	return ok && f.TakesFile || s.Name == "client-cert-file" || s.Name == "client-key-file"
 }
 
 // absolutePath leaves a URL and an empty value as they are.

@@ -2,10 +2,11 @@ package serverflags
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"limpet/internal/settings"
 )
 
 // helpWidth is the maximum width of lines in the help, except for long words.
@@ -13,10 +14,6 @@ const helpWidth = 90
 
 // HelpAllFlag is the flag that prints all flags of limpet server.
 const HelpAllFlag = "help-all"
-
-// refusedOrIgnored has flags outside catIgnored that nobody needs: limpet refuses them, or does in any case
-// what they ask for.
-var refusedOrIgnored = []string{"discovery", "discovery-token", "discovery-endpoints", "peer-client-cert-auth"}
 
 // Help returns the help of limpet server, with flags grouped by category as in etcd's help. Only if all
 // is set, it has flags without effect, too. The text is a template of urfave/cli without fields.
@@ -34,12 +31,13 @@ func Help(flags []cli.Flag, all bool) string {
 		b.WriteString("\nlimpet server --help-all also shows flags that are accepted for compatibility and have no effect.\n")
 	}
 	for _, category := range Categories {
-		if category == categoryIgnored && !all {
-			continue
-		}
-		fmt.Fprintf(&b, "\n%s:\n", category)
+		heading := "\n" + category + ":\n"
 		for _, f := range flags {
-			if c, ok := f.(cli.CategorizableFlag); ok && c.GetCategory() == category && (all || !slices.Contains(refusedOrIgnored, f.Names()[0])) {
+			c, ok := f.(cli.CategorizableFlag)
+			isShown := all || !settings.Hidden.AppliesTo(f.Names()[0])
+			if ok && isShown && c.GetCategory() == category {
+				b.WriteString(heading)
+				heading = ""
 				writeFlagHelp(&b, f)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/internal/settings"
 	"limpet/server"
 )
 
@@ -86,16 +87,20 @@ func (r *Reader) buildConfig(c *cli.Context, all []Setting) error {
 			r.Config.Chosen = append(r.Config.Chosen, name)
 		}
 	}
+	table := settings.FlagsOf(&r.Config)
 	for _, s := range all {
-		if err := s.apply(c, &r.Config); err != nil {
+		if err := storeValue(c, table.Find(s.Name)); err != nil {
 			return err
 		}
 		if s.IgnoredBecause != "" && r.IsSet[s.Name] {
 			r.info("this flag has no effect in limpet: "+s.IgnoredBecause, "flag", "--"+s.Name)
 		}
 	}
+	if err := applyFeatureGates(c, &r.Config); err != nil {
+		return err
+	}
 	if r.IsSet["feature-gates"] && !r.Config.CallFromAdvertised {
-		r.info("this flag has no effect in limpet: "+reasonNoFeature, "flag", "--feature-gates")
+		r.info("this flag has no effect in limpet: "+settings.ReasonNoFeature, "flag", "--feature-gates")
 	}
 	if q := r.Config.QuotaBytes; q > 0 && q < minQuota {
 		r.warn("--quota-backend-bytes is smaller than an empty database, so nothing can be written; give a unit, such as 4GB", "quota-backend-bytes", q)
@@ -323,4 +328,16 @@ func ReadVariables() (server.Config, error) {
 		err = r.buildConfig(c, all)
 	}
 	return r.Config, err
+}
+
+// valueForNewerName returns the value for the newer flag if the older one has this value.
+func valueForNewerName(name string, value any) string {
+	text := fmt.Sprint(value)
+	if name != "debug" {
+		return text
+	}
+	if text == "true" {
+		return "debug"
+	}
+	return "info"
 }

@@ -4,68 +4,29 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/internal/settings"
 	"limpet/server"
 )
 
-// snapshotSettings returns the flags for the snapshots that members take by schedule.
-func snapshotSettings() []Setting {
-	type C = server.Config
-	return append([]Setting{
-		textSetting("snapshot-schedule", categorySnapshots, "when to take a snapshot, as in cron: minute, hour, day of the month, month, day of the week; off for never. None is taken if nothing has changed", func(c *C) *string { return &c.Snapshots.Schedule }),
-		numberSetting("snapshot-retention", categorySnapshots, "how many snapshots of this member to keep, in the folder and in the bucket", func(c *C) *int { return &c.Snapshots.Retention }),
-		pathSetting("snapshot-dir", categorySnapshots, "folder for snapshots; on another disk, they survive the loss of this one; s3://bucket/folder stands for --s3-bucket and --s3-folder (default: snapshots in the data directory)", func(c *C) *string { return &c.Snapshots.Dir }),
-		textSetting("snapshot-name", categorySnapshots, "beginning of their names; the member's name, the cluster's ID and the time follow", func(c *C) *string { return &c.Snapshots.Name }),
-		boolSetting("snapshot-compress", categorySnapshots, "compress them, if that saves space", func(c *C) *bool { return &c.Snapshots.Compress }),
-		textSetting("snapshot-format", categorySnapshots, "format of the snapshot that etcdctl snapshot save gets: limpet, or etcd for etcdutl; limpet's own snapshots do not change", func(c *C) *string { return &c.Snapshots.Format }),
-	}, s3Settings()...)
-}
-
-// s3Settings returns the flags for a bucket. They have the names that k3s uses.
-func s3Settings() []Setting {
-	type C = server.Config
-	get := func(c *C) *backup.S3 { return &c.Snapshots.S3 }
-	field := func(name, usage string, of func(*backup.S3) *string) Setting {
-		return textSetting(name, categorySnapshots, usage, func(c *C) *string { return of(get(c)) })
-	}
-	return []Setting{
-		field("s3-bucket", "bucket of an S3-compatible store, to which the leader uploads its snapshots; it must exist", func(o *backup.S3) *string { return &o.Bucket }),
-		field("s3-endpoint", "address of the store, as host:port or URL", func(o *backup.S3) *string { return &o.Endpoint }),
-		field("s3-folder", "folder in the bucket", func(o *backup.S3) *string { return &o.Folder }),
-		field("s3-region", "region of the bucket (default: the one that the store reports)", func(o *backup.S3) *string { return &o.Region }),
-		field("s3-bucket-lookup-type", "where a request has the bucket's name: dns for bucket.host, path for host/bucket (default: auto, by the store)", func(o *backup.S3) *string { return &o.Lookup }),
-		field("s3-access-key", "ID of the access key (default: the keys in the variables and files of AWS's and MinIO's tools)", func(o *backup.S3) *string { return &o.AccessKey }),
-		field("s3-secret-key", "secret of the access key; LIMPET_S3_SECRET_KEY and a file are safer, since other users cannot see them", func(o *backup.S3) *string { return &o.SecretKey }),
-		pathSetting("s3-secret-key-file", categorySnapshots, "file with the secret", func(c *C) *string { return &get(c).SecretKeyFile }),
-		field("s3-session-token", "session token of temporary keys", func(o *backup.S3) *string { return &o.SessionToken }),
-		pathSetting("s3-credentials-file", categorySnapshots, "file with the keys, as ~/.aws/credentials has them; new keys in it need no restart", func(c *C) *string { return &get(c).CredentialsFile }),
-		pathSetting("s3-endpoint-ca", categorySnapshots, "authorities of the store's certificate, PEM (default: the system's)", func(c *C) *string { return &get(c).CAFile }),
-		boolSetting("s3-skip-ssl-verify", categorySnapshots, "do not check the certificate of the store", func(c *C) *bool { return &get(c).SkipVerify }),
-		boolSetting("s3-insecure", categorySnapshots, "use http for the store", func(c *C) *bool { return &get(c).Insecure }),
-		durationSetting("s3-timeout", categorySnapshots, "maximum time for one upload or download; HTTPS_PROXY and NO_PROXY are used", func(c *C) *time.Duration { return &get(c).Timeout }),
-	}
+// s3FlagsOf returns the flags for a bucket.
+func s3FlagsOf(cfg *server.Config) settings.Flags {
+	isOther := func(f settings.Flag) bool { return !strings.HasPrefix(f.Name, "s3-") }
+	return slices.DeleteFunc(settings.FlagsOf(cfg), isOther)
 }
 
 // S3Flags returns the flags for a bucket in other commands than limpet server.
-func S3Flags() []cli.Flag {
-	var out []cli.Flag
-	for _, s := range s3Settings() {
-		switch f := s.Flag.(type) {
-		case *cli.StringFlag:
-			f.Category, f.EnvVars = "", EnvVars(s.Name)[:1]
-			if s.Name == "s3-bucket" {
-				f.Usage = "bucket of an S3-compatible store, instead of a folder"
-			}
-		case *cli.BoolFlag:
-			f.Category, f.EnvVars = "", EnvVars(s.Name)[:1]
-		case *cli.DurationFlag:
-			f.Category, f.EnvVars = "", EnvVars(s.Name)[:1]
+func S3Flags() (out []cli.Flag) {
+	for _, f := range s3FlagsOf(new(server.DefaultConfig())) {
+		f.Category = ""
+		if f.Name == "s3-bucket" {
+			f.Usage = "bucket of an S3-compatible store, instead of a folder"
 		}
-		out = append(out, s.Flag)
+		out = append(out, newFlag(f, EnvVars(f.Name)[0]))
 	}
 	return out
 }
@@ -73,8 +34,8 @@ func S3Flags() []cli.Flag {
 // S3FromFlags returns the settings of a bucket by S3Flags.
 func S3FromFlags(c *cli.Context) (backup.S3, error) {
 	cfg := server.DefaultConfig()
-	for _, s := range s3Settings() {
-		if err := s.apply(c, &cfg); err != nil {
+	for _, f := range s3FlagsOf(&cfg) {
+		if err := storeValue(c, f); err != nil {
 			return backup.S3{}, err
 		}
 	}
@@ -108,11 +69,11 @@ func S3Over(c *cli.Context, member backup.S3) (backup.S3, error) {
 	if c.IsSet("s3-skip-ssl-verify") || c.IsSet("s3-endpoint-ca") {
 		o.SkipVerify, o.CAFile = false, ""
 	}
-	for _, s := range s3Settings() {
-		if !c.IsSet(s.Name) {
+	for _, f := range s3FlagsOf(&cfg) {
+		if !c.IsSet(f.Name) {
 			continue
 		}
-		if err := s.apply(c, &cfg); err != nil {
+		if err := storeValue(c, f); err != nil {
 			return backup.S3{}, err
 		}
 	}

@@ -2,7 +2,8 @@
 //
 // People publish such reports. So a Part has no secrets, keys, values or names of users:
 //
-//  1. Settings, attributes of log lines and labels of metrics have a value only if a list in this package names them.
+//  1. Attributes of log lines and labels of metrics have a value only if a list in this package names them.
+//     Settings have one only if the table of flags calls them public.
 //  2. Every text that is left passes Redactor.Text, since an error can quote what it is about.
 //
 // A Part does have the names, addresses and folders of machines.
@@ -67,23 +68,12 @@ func Machine() map[string]string {
 	return facts
 }
 
-// publicSettings has the flags whose values a report shows.
-var publicSettings = strings.Fields(`
-	name data-dir wal-dir snapshot-count max-log-bytes hold-renewals heartbeat-interval election-timeout
-	corrupt-check-time join discover bootstrap-expect expect-witness witness-address gossip-address peer-interface
-	listen-peer-urls initial-advertise-peer-urls initial-cluster initial-cluster-state listen-client-urls
-	listen-client-http-urls advertise-client-urls listen-metrics-urls grpc-server max-concurrent-streams
-	watch-progress-notify-interval enable-v2 ui ui-writable ui-address auto-tls peer-auto-tls client-cert-auth
-	peer-client-cert-auth quota-backend-bytes max-txn-ops max-request-bytes auto-compaction-mode
-	auto-compaction-retention snapshot-schedule snapshot-retention snapshot-dir backup backup-interval
-	backup-generation backup-retention restore-if-empty log-level force-new-cluster unsafe-no-fsync`)
-
 // Settings returns flags by their names. Those that are not public only show that they are set.
-func (r Redactor) Settings(flags map[string]string) map[string]string {
+func (r Redactor) Settings(flags map[string]string, isPublic func(name string) bool) map[string]string {
 	shown := map[string]string{}
 	for name, value := range flags {
 		shown[name] = removed
-		if slices.Contains(publicSettings, name) {
+		if isPublic(name) {
 			shown[name] = r.Text(value)
 		}
 	}

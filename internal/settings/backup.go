@@ -3,9 +3,7 @@ package settings
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -73,17 +71,15 @@ func (b Backup) check(keys backup.S3) error {
 	return nil
 }
 
-// BackupFlags returns the flags that differ from their defaults.
+// BackupFlags returns the flags for a backup that a cluster remembers, if they differ from their defaults.
 func BackupFlags(b Backup) map[string]string {
-	all := func(b Backup) map[string]string {
-		return map[string]string{
-			"backup": b.Place, "backup-public-key": b.PublicKey, "backup-include": strings.Join(b.Include, ","),
-			"backup-interval": b.Interval.String(), "backup-generation": b.Generation.String(),
-			"backup-retention": strconv.Itoa(b.Retention),
+	c, flags := DefaultConfig(), map[string]string{}
+	c.Backup = b
+	for i, f := range FlagsOf(&c) {
+		if f.Text() != defaultFlags()[i].Text() {
+			flags[f.Name] = f.Text()
 		}
 	}
-	flags, defaults := all(b), all(DefaultConfig().Backup)
-	maps.DeleteFunc(flags, func(name, value string) bool { return value == defaults[name] })
 	return flags
 }
 

@@ -2,7 +2,6 @@ package settings
 
 import (
 	"cmp"
-	"fmt"
 	"net"
 	"path/filepath"
 	"strings"
@@ -226,8 +225,13 @@ type Given struct {
 
 // Secrets returns the secrets among the settings, to be removed from texts.
 func (c *Config) Secrets() []string {
-	s3 := c.Snapshots.S3
-	return []string{c.Token, c.RecoveryKey, s3.AccessKey, s3.SecretKey, s3.SessionToken, c.NotifyURL}
+	secrets := []string{c.RecoveryKey} // it has no flag
+	for _, f := range FlagsOf(c) {
+		if f.Is(Secret | Redacted) {
+			secrets = append(secrets, f.Text())
+		}
+	}
+	return secrets
 }
 
 // Values of --snapshot-format.
@@ -242,18 +246,16 @@ const (
 	GRPCClassic = "classic"
 )
 
-// SharedSettings returns the flags with which the cluster would behave differently, depending on who leads or who is
-// asked. Timeouts are not among them: a slow board may need longer ones.
+// SharedSettings returns the values of the Shared flags, by their names. It leaves out options after a comma, since
+// those of --auth-token name the files of keys.
 func (c *Start) SharedSettings() map[string]string {
-	tokenKind, _, _ := strings.Cut(c.Login.Token, ",") // its options name the files of keys
-	return map[string]string{
-		"quota-backend-bytes":       fmt.Sprint(c.QuotaBytes),
-		"max-request-bytes":         fmt.Sprint(c.MaxRequestBytes),
-		"max-txn-ops":               fmt.Sprint(c.MaxTxnOps),
-		"auto-compaction-mode":      c.AutoCompactionMode,
-		"auto-compaction-retention": c.AutoCompactionRetention,
-		"auth-token":                tokenKind,
+	shared := map[string]string{}
+	for _, f := range FlagsOf(&c.Config) {
+		if f.Is(Shared) {
+			shared[f.Name], _, _ = strings.Cut(f.Text(), ",")
+		}
 	}
+	return shared
 }
 
 // SnapshotDir returns the folder of this member's snapshots.

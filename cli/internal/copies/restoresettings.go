@@ -14,6 +14,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/printer"
+	"limpet/internal/settings"
 	"limpet/server"
 )
 
@@ -75,13 +76,6 @@ func memberNames(members []archive.Settings) string {
 	return strings.Join(names, ", ")
 }
 
-// formsCluster reports whether a flag says how the old cluster was formed. The restored member is a cluster already,
-// and has no witness.
-func formsCluster(flag string) bool {
-	return strings.HasPrefix(flag, "initial-cluster") || strings.HasPrefix(flag, "discover") ||
-		slices.Contains([]string{"join", "bootstrap-expect", "expect-witness", "witness-address", "force-new-cluster"}, flag)
-}
-
 // oldFlags are the flags of a member in a backup, while they are adapted to a new card.
 type oldFlags struct {
 	values map[string]string
@@ -104,11 +98,9 @@ func (m thisMachine) adaptFlags(s archive.Settings, replaces bool, isGiven func(
 		f.values["listen-peer-urls"] = server.DefaultConfig().ListenPeerURLs[0] // or the first start makes a token
 	}
 	maps.DeleteFunc(f.values, func(flag, _ string) bool { return isGiven(flag) })
-	f.leaveOut("they belong to the old cluster", formsCluster)
+	f.leaveOut("they belong to the old cluster", settings.FormsCluster.AppliesTo)
 	if !replaces {
-		f.leaveOut("they belong to another board", func(flag string) bool {
-			return flag == "name" || flag == "peer-interface" || strings.Contains(flag, "advertise-")
-		})
+		f.leaveOut("they belong to another board", settings.OfBoard.AppliesTo)
 	}
 	for _, flag := range slices.Sorted(maps.Keys(f.values)) {
 		if strings.HasSuffix(flag, "-urls") || flag == "gossip-address" {

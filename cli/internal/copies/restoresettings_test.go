@@ -100,7 +100,7 @@ func TestShippedFlags(t *testing.T) {
 		return err
 	}
 	err := cmdline.Execute(app, strings.Fields("limpet server --data-dir d --backup s3://b/f --token-file t --ca-file ca "+
-		"--notify-url https://host.invalid/SECRET "+
+		"--notify-url https://host.invalid/SECRET --discovery-token SECRET --discovery-user root:SECRET "+
 		"--auth-token jwt,priv-key=jwt,ttl=1m --s3-secret-key SECRET --token SECRET --restore-if-empty --recovery-key-file key"))
 	want := server.Given{Files: []string{"/ca", "/jwt"}, Flags: map[string]string{
 		"data-dir": "/d", "backup": "s3://b/f", "token-file": "/t", "trusted-ca-file": "/ca", "auth-token": "jwt,priv-key=/jwt,ttl=1m",

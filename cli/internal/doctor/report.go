@@ -11,6 +11,7 @@ import (
 
 	"limpet/cli/printer"
 	"limpet/internal/bugreport"
+	"limpet/internal/settings"
 	"limpet/server"
 )
 
@@ -57,7 +58,7 @@ func (e *examination) bugReport() bugReport {
 	here.Name, _ = os.Hostname() // the report is useful without it
 	if e.config != nil {
 		redactor = append(redactor, e.config.Secrets()...)
-		here.Settings = redactor.Settings(e.config.Given.Flags)
+		here.Settings = redactor.Settings(e.config.Given.Flags, settings.Public.AppliesTo)
 	}
 	if e.service != nil {
 		for _, line := range e.service.log {

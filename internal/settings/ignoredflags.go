@@ -1,59 +1,23 @@
-package serverflags
+package settings
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-	"time"
-
-	"github.com/urfave/cli/v2"
-
-	"limpet/cli/cmdline"
-	"limpet/server"
-)
+import "time"
 
 // Ignored flags are those that limpet accepts and checks, but that change nothing. Each says why, in the help
 // and, if it is set, once in the log.
 
 // ignored returns an ignored flag. Its value has the type of def.
-func ignored(name string, def any, why string) Setting {
-	s := Setting{Name: name, IgnoredBecause: why, apply: func(*cli.Context, *server.Config) error { return nil }}
-	switch def := def.(type) {
-	case bool:
-		s.Flag = &cli.BoolFlag{Name: name, Value: def, Usage: why, Category: categoryIgnored}
-	case int:
-		s.Flag = &cli.Int64Flag{Name: name, Value: int64(def), Usage: why, Category: categoryIgnored}
-	case uint:
-		s.Flag = &cli.Uint64Flag{Name: name, Value: uint64(def), Usage: why, Category: categoryIgnored}
-	case time.Duration:
-		s.Flag = &cli.DurationFlag{Name: name, Value: def, Usage: why, Category: categoryIgnored}
-	case *cmdline.Amount:
-		s.Flag = &cli.GenericFlag{Name: name, Value: def, Usage: why, Category: categoryIgnored}
-	case string:
-		s.Flag = &cli.StringFlag{Name: name, Value: def, Usage: why, Category: categoryIgnored}
-	default:
-		panic(fmt.Sprintf("cli: flag --%s cannot have a %T", name, def))
-	}
-	return s
-}
-
-func millisecondsAmount(n int64) *cmdline.Amount {
-	return &cmdline.Amount{Count: n, Unit: time.Millisecond}
+func ignored[T any](name string, def T, why string) Flag {
+	return onIgnored.flag(name, &def, Private|Ignored, why)
 }
 
 // ignoredChoice returns an ignored flag that takes only these values.
-func ignoredChoice(name, def, why string, values ...string) Setting {
-	s := ignored(name, def, why)
-	s.apply = func(c *cli.Context, _ *server.Config) error {
-		got := c.String(name)
-		if slices.Contains(values, got) {
-			return nil
-		}
-		return cmdline.InvalidValue(name, got, "one of "+strings.Join(values, ", "))
-	}
-	return s
+func ignoredChoice(name, def, why string, values ...string) Flag {
+	f := ignored(name, def, why)
+	f.Choices = values
+	return f
 }
 
+// Why flags are ignored.
 const (
 	reasonBbolt         = "limpet's database is SQLite, not bbolt"
 	reasonLogFiles      = "--max-log-bytes limits the raft log, and old files are removed automatically"
@@ -65,14 +29,14 @@ const (
 	reasonPeerDeadlines = "connections between members have their own deadlines"
 	reasonNoProxy       = "a member is not a proxy: use limpet gateway start"
 	reasonNoRotation    = "limpet does not rotate logs: journald or logrotate (copytruncate) do"
-	reasonNoFeature     = "limpet does not have this feature"
+	ReasonNoFeature     = "limpet does not have this feature"
 	reasonNoDiscovery   = "limpet does not use discovery services"
 	reasonOld           = "it has had no effect since etcd 2"
 )
 
-// ignoredSettings returns all flags without effect.
-func ignoredSettings() []Setting {
-	all := []Setting{
+// ignoredFlags returns all flags without effect.
+func ignoredFlags() Flags {
+	all := Flags{
 		ignored("initial-election-tick-advance", true, "limpet does not delay the first election of a member"),
 		ignored("max-snapshots", uint(5), reasonLogFiles), ignored("max-wals", uint(5), reasonLogFiles),
 		ignored("snapshot-catchup-entries", uint(5000), reasonLogFiles),
@@ -83,7 +47,9 @@ func ignoredSettings() []Setting {
 		ignored("socket-reuse-address", false, "all listeners do this"),
 		ignored("raft-read-timeout", 5*time.Second, reasonPeerDeadlines), ignored("raft-write-timeout", 5*time.Second, reasonPeerDeadlines),
 		ignored("pre-vote", true, reasonPreVote),
-		ignored("client-cert-file", "", reasonNoOwnCalls), ignored("client-key-file", "", reasonNoOwnCalls),
+		// The member ignores these two, but commands on its machine use them.
+		ignored("client-cert-file", "", reasonNoOwnCalls).with(KeyFile),
+		ignored("client-key-file", "", reasonNoOwnCalls).with(KeyFile),
 		ignored("self-signed-cert-validity", uint(1), "automatic certificates do not expire, so that boards without a clock can connect"),
 		ignoredChoice("v2-deprecation", "write-only", "the v2 API is served as long as --enable-v2 is on", "not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"),
 		ignored("compact-hash-check-time", time.Minute, reasonCorruptCheck),
@@ -102,25 +68,33 @@ func ignoredSettings() []Setting {
 
 // ignoredDiscovery returns the flags for discovery services and proxies. Values that would make the process a
 // proxy, and not a member, are refused.
-func ignoredDiscovery() []Setting {
-	return []Setting{
+func ignoredDiscovery() Flags {
+	all := Flags{
 		ignored("discovery-dial-timeout", 2*time.Second, reasonNoDiscovery), ignored("discovery-request-timeout", 5*time.Second, reasonNoDiscovery),
 		ignored("discovery-keepalive-time", 2*time.Second, reasonNoDiscovery), ignored("discovery-keepalive-timeout", 6*time.Second, reasonNoDiscovery),
 		ignored("discovery-insecure-transport", true, reasonNoDiscovery), ignored("discovery-insecure-skip-tls-verify", false, reasonNoDiscovery),
 		ignored("discovery-cert", "", reasonNoDiscovery), ignored("discovery-key", "", reasonNoDiscovery), ignored("discovery-cacert", "", reasonNoDiscovery),
-		ignored("discovery-user", "", reasonNoDiscovery), ignored("discovery-password", "", reasonNoDiscovery),
+		ignored("discovery-user", "", reasonNoDiscovery).with(HasPassword),
+		onIgnored.flag("discovery-password", new(""), Secret|Ignored, reasonNoDiscovery),
 		ignored("discovery-proxy", "", reasonNoDiscovery), ignoredChoice("discovery-fallback", "exit", reasonNoDiscovery, "exit", "proxy"),
-		ignoredChoice("proxy", "off", reasonNoProxy, "off"),
-		ignored("proxy-failure-wait", millisecondsAmount(5000), reasonNoProxy), ignored("proxy-refresh-interval", millisecondsAmount(30000), reasonNoProxy),
-		ignored("proxy-dial-timeout", millisecondsAmount(1000), reasonNoProxy), ignored("proxy-write-timeout", millisecondsAmount(5000), reasonNoProxy),
-		ignored("proxy-read-timeout", millisecondsAmount(0), reasonNoProxy),
 	}
+	for i := range all {
+		all[i].traits |= FormsCluster
+	}
+	return append(all,
+		ignoredChoice("proxy", "off", reasonNoProxy, "off"),
+		ignored("proxy-failure-wait", 5*time.Second, reasonNoProxy).with(Milliseconds),
+		ignored("proxy-refresh-interval", 30*time.Second, reasonNoProxy).with(Milliseconds),
+		ignored("proxy-dial-timeout", time.Second, reasonNoProxy).with(Milliseconds),
+		ignored("proxy-write-timeout", 5*time.Second, reasonNoProxy).with(Milliseconds),
+		ignored("proxy-read-timeout", time.Duration(0), reasonNoProxy).with(Milliseconds),
+	)
 }
 
 // ignoredOld returns flags of etcd 3.3 to 3.5 that later releases do not have, and those that etcd itself
 // ignores.
-func ignoredOld() []Setting {
-	out := []Setting{
+func ignoredOld() Flags {
+	out := Flags{
 		ignored("experimental-compact-hash-check-time", time.Minute, reasonCorruptCheck),
 		ignored("experimental-enable-v2v3", "", "keys of the v2 and v3 APIs are separate, as in etcd without this flag"),
 		ignored("experimental-compaction-batch-limit", 1000, reasonSmallSteps), ignored("experimental-compaction-sleep-interval", time.Duration(0), reasonSmallSteps),
@@ -137,31 +111,13 @@ func ignoredOld() []Setting {
 		"initial-corrupt-check", "compact-hash-check-enabled", "enable-lease-checkpoint", "enable-lease-checkpoint-persist",
 		"txn-mode-write-with-shared-buffer", "stop-grpc-service-on-defrag",
 	} {
-		out = append(out, ignored("experimental-"+gate, gate == "txn-mode-write-with-shared-buffer", reasonNoFeature))
+		out = append(out, ignored("experimental-"+gate, gate == "txn-mode-write-with-shared-buffer", ReasonNoFeature))
 	}
 	for _, name := range []string{
 		"cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force", "max-result-buffer", "max-retry-attempts",
 		"peer-heartbeat-interval", "peer-election-timeout", "retry-interval", "snapshot", "v", "vv", "test.coverprofile", "test.outputdir",
 	} {
-		s := ignored(name, false, reasonOld)
-		s.Flag = &cli.GenericFlag{Name: name, Value: new(optionalText), Usage: reasonOld, Category: categoryIgnored}
-		out = append(out, s)
+		out = append(out, ignored(name, "", reasonOld).with(OptionalValue))
 	}
 	return out
 }
-
-// optionalText is the value of a flag that stands alone or is followed by =TEXT, like the flags that etcd
-// ignores. So in "-v --name m", --name is not the value of -v.
-type optionalText string
-
-// Set implements flag.Value.
-func (a *optionalText) Set(s string) error { *a = optionalText(s); return nil }
-
-// String implements flag.Value.
-func (a *optionalText) String() string { return string(*a) }
-
-// Get implements flag.Getter.
-func (a *optionalText) Get() any { return string(*a) }
-
-// IsBoolFlag tells package flag that the flag may stand alone.
-func (a *optionalText) IsBoolFlag() bool { return true }
