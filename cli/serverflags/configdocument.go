@@ -18,7 +18,6 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/safefile"
-	"limpet/server"
 	"limpet/trust"
 )
 
@@ -203,15 +202,8 @@ func (d *Document) Check(w io.Writer, all []Setting) error {
 	if err != nil {
 		return err
 	}
-	c, err := defaultContext(all)
+	r, _, err := readWithoutFlags(all, func(r *Reader, c *cli.Context) error { return r.readContent(c, d.file, data) })
 	if err != nil {
-		return err
-	}
-	r := &Reader{Config: server.DefaultConfig(), IsSet: map[string]bool{}}
-	if err := r.readContent(c, d.file, data); err != nil {
-		return err
-	}
-	if err := r.buildConfig(c, all); err != nil {
 		return err
 	}
 	if err := r.checkUnknownKeys(all); err != nil {

@@ -14,20 +14,17 @@ import (
 )
 
 // Given returns the settings that r has read into c, for the backup.
-func (r *Reader) Given(c *cli.Context, all []Setting) server.Given {
+func (r *Reader) Given(c *cli.Context, _ []Setting) server.Given {
 	flags := map[string]string{}
-	for name := range r.IsSet {
-		if !(settings.Secret | settings.HasPassword | settings.NotShipped).AppliesTo(name) {
-			flags[name] = c.String(name)
-		}
-	}
-	for _, s := range all {
-		value, isSet := flags[s.Name]
+	const leftOut = settings.Secret | settings.HasPassword | settings.NotShipped
+	for _, f := range settings.FlagsOf(&r.Config) {
 		switch {
-		case s.NewerName != "":
-			delete(flags, s.Name) // the newer name has its value
-		case isSet && (settings.Path | settings.KeyFile).AppliesTo(s.Name):
-			flags[s.Name] = absolutePath(value)
+		case !r.IsSet[f.Name] || f.Is(leftOut):
+		case f.NewerName != "": // the newer name has its value
+		case f.Is(settings.Path | settings.KeyFile):
+			flags[f.Name] = absolutePath(c.String(f.Name))
+		default:
+			flags[f.Name] = c.String(f.Name)
 		}
 	}
 	if options, isSet := flags["auth-token"]; isSet {

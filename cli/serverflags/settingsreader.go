@@ -280,34 +280,33 @@ func (r *Reader) applyOlderNames(c *cli.Context, all []Setting) error {
 	return nil
 }
 
+// readWithoutFlags makes a configuration of what read sets, without a command line.
+func readWithoutFlags(all []Setting, read func(*Reader, *cli.Context) error) (*Reader, *cli.Context, error) {
+	r := &Reader{Config: server.DefaultConfig(), IsSet: map[string]bool{}}
+	c, err := defaultContext(all)
+	if err == nil {
+		err = read(r, c)
+	}
+	if err != nil {
+		return r, nil, err
+	}
+	return r, c, r.buildConfig(c, all)
+}
+
 // ReadFile reads a configuration file as limpet server would, without validating it. If the file does not
 // exist, it returns the defaults and an error.
 func ReadFile(file string) (*cli.Context, server.Config, error) {
-	all := Settings()
-	c, err := defaultContext(all)
-	if err != nil {
-		return nil, server.Config{}, err
+	r, c, err := readWithoutFlags(Settings(), func(r *Reader, c *cli.Context) error { return r.readFile(c, file) })
+	if c == nil && errors.Is(err, os.ErrNotExist) {
+		r, c, _ = readWithoutFlags(Settings(), func(*Reader, *cli.Context) error { return nil })
 	}
-	r := &Reader{Config: server.DefaultConfig(), IsSet: map[string]bool{}}
-	fileErr := r.readFile(c, file)
-	if fileErr != nil && !errors.Is(fileErr, os.ErrNotExist) {
-		return nil, r.Config, fileErr
-	}
-	err = r.buildConfig(c, all)
-	return c, r.Config, cmp.Or(fileErr, err)
+	return c, r.Config, err
 }
 
 // ReadFileAsServer is ReadFile, but also refuses misspelt keys as limpet server does, and sets Config.Given.
 func ReadFileAsServer(file string) (server.Config, error) {
 	all := Settings()
-	r := &Reader{Config: server.DefaultConfig(), IsSet: map[string]bool{}}
-	c, err := defaultContext(all)
-	if err == nil {
-		err = r.readFile(c, file)
-	}
-	if err == nil {
-		err = r.buildConfig(c, all)
-	}
+	r, c, err := readWithoutFlags(all, func(r *Reader, c *cli.Context) error { return r.readFile(c, file) })
 	if err != nil {
 		return r.Config, err
 	}
@@ -318,15 +317,10 @@ func ReadFileAsServer(file string) (server.Config, error) {
 // ReadVariables reads the environment as limpet server would without a configuration file. It validates nothing.
 func ReadVariables() (server.Config, error) {
 	all := Settings()
-	r := &Reader{Config: server.DefaultConfig(), IsSet: map[string]bool{}}
-	c, err := defaultContext(all)
-	if err == nil {
+	r, _, err := readWithoutFlags(all, func(r *Reader, c *cli.Context) error {
 		c.App = new(cli.App)
-		err = r.readVariables(c, Flags(all))
-	}
-	if err == nil {
-		err = r.buildConfig(c, all)
-	}
+		return r.readVariables(c, Flags(all))
+	})
 	return r.Config, err
 }
 
