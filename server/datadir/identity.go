@@ -144,31 +144,27 @@ func (d *Dir) Save(id Identity) error {
 
 // SaveSecured notes that this member has a token.
 func (d *Dir) SaveSecured() error {
-	id := d.Identity()
-	if id.Secured {
-		return nil
-	}
-	id.Secured = true
-	return d.Save(id)
+	return d.update(func(id *Identity) { id.Secured = true })
 }
 
 // SaveHasLog notes that this member has a raft log.
 func (d *Dir) SaveHasLog() error {
-	id := d.Identity()
-	if id.HasLog {
-		return nil
-	}
-	id.HasLog = true
-	return d.Save(id)
+	return d.update(func(id *Identity) { id.HasLog = true })
 }
 
 // SaveStarted notes that the first start after a restore has decided whether there is a token.
 func (d *Dir) SaveStarted() error {
-	id := d.Identity()
-	if !id.Fresh {
+	return d.update(func(id *Identity) { id.Fresh = false })
+}
+
+// update saves the identity if change makes it differ.
+func (d *Dir) update(change func(*Identity)) error {
+	before := d.Identity()
+	id := before
+	change(&id)
+	if id == before {
 		return nil
 	}
-	id.Fresh = false
 	return d.Save(id)
 }
 

@@ -72,19 +72,9 @@ func giveFromRoot(dir, name string, owner *safefile.Owner) error {
 // isForeign reports whether a file in a data directory belongs neither to the owner of the directory
 // nor to root. Somebody who may write the directory may have put it there.
 func isForeign(dir, file string) bool {
-	dirOwner, ok := ownerID(dir)
-	fileOwner, ok2 := ownerID(file)
-	return ok && ok2 && fileOwner != dirOwner && fileOwner != 0
-}
-
-func ownerID(path string) (uid uint32, ok bool) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return 0, false
+	var ofDir, ofFile syscall.Stat_t
+	if syscall.Stat(dir, &ofDir) != nil || syscall.Stat(file, &ofFile) != nil {
+		return false
 	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return 0, false
-	}
-	return st.Uid, true
+	return ofFile.Uid != ofDir.Uid && ofFile.Uid != 0
 }

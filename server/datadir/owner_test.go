@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 )
 
@@ -33,4 +34,16 @@ func TestFilesOfRoot(t *testing.T) {
 			t.Errorf("%s belongs to user %d, want %d", path, got, want)
 		}
 	}
+}
+
+func ownerID(path string) (uid uint32, ok bool) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0, false
+	}
+	st, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return 0, false
+	}
+	return st.Uid, true
 }

@@ -82,10 +82,8 @@ func (d *Dir) FinishRestore(id Identity) error {
 		return err
 	}
 	// The names in the folder of the raft log must be durable, and that of the folder.
-	for _, folder := range []string{d.RaftLog(), filepath.Dir(d.RaftLog()), d.path} {
-		if err := safefile.SyncDir(folder); err != nil {
-			return err
-		}
+	if err := syncFolders(d.RaftLog(), filepath.Dir(d.RaftLog()), d.path); err != nil {
+		return err
 	}
 	id.Restoring, id.Fresh = false, true
 	return d.Save(id)
