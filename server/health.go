@@ -26,6 +26,8 @@ const boardTimeout = 200 * time.Millisecond
 // healthReader finds the facts about this member for cluster.Config.Health.
 type healthReader struct {
 	*peering
+	shared map[string]string // the Shared flags; only read
+
 	mu      sync.Mutex      // guards the fields below
 	reading <-chan struct{} // is closed when the running readBoard has ended, or is late; nil if none runs
 	board   cluster.Health  // the last result
@@ -33,7 +35,7 @@ type healthReader struct {
 
 func (h *healthReader) health() *cluster.Health {
 	out := h.recentBoard()
-	out.Settings, out.Findings = h.cfg.SharedSettings(), h.ownFindings()
+	out.Settings, out.Findings = h.shared, h.ownFindings()
 	out.Findings = append(out.Findings, h.monitor.webhookFindings()...)
 	out.ClockMs, out.QuotaBytes = time.Now().UnixMilli(), h.cfg.QuotaBytes
 	if r := h.replica.Load(); r != nil {

@@ -57,7 +57,7 @@ func openPeering(
 	p.monitor = newMonitor(env, p.events)
 	p.network, p.listenAddresses = p.cfg.PeerNetwork(), specificAddresses(listeners)
 	self := dir.Identity().Member()
-	secure, err := p.cfg.ChoosePeerTLS(self)
+	secure, err := p.cfg.ChoosePeerTLS(self, p.cfg.AcceptsAnybody())
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func (p *peering) newLocal(
 		Events:        p.events,
 		HasLostWrites: p.hasOtherHistory.Load,
 		KeyMemory:     c.Plan().Keys,
-		Health:        (&healthReader{peering: p}).health,
+		Health:        (&healthReader{peering: p, shared: c.SharedSettings()}).health,
 		// Package cluster calls these only after setReplica.
 		KeyGuard:       func() *keymemory.Guard { return p.replica.Load().keyMemory },
 		DiskErr:        func() error { return p.replica.Load().diskErr() },

@@ -36,8 +36,7 @@ func (c *Start) setAdvertised() error {
 // AdvertisedClientURLs returns the URLs that clients get. nil means the address that gossip finds: the member
 // listens on all interfaces, and no operator has said where clients reach it.
 func (c *Start) AdvertisedClientURLs() []string {
-	if _, port := c.OpenClientPort(); c.UsesGossip() && port != "" &&
-		c.IsUnset("advertise-client-urls", c.AdvertiseClientURLs, DefaultConfig().AdvertiseClientURLs) {
+	if _, port := c.OpenClientPort(); c.UsesGossip() && port != "" && c.IsUnset("advertise-client-urls") {
 		return nil
 	}
 	return c.AdvertiseClientURLs
@@ -62,15 +61,14 @@ func (c *Start) OpenClientPort() (scheme, port string) {
 // If advertise is nil, gossip finds the address. Members with a token speak TLS, also if an operator has
 // chosen a default with http.
 func (c *Start) PeerURLs() (listen, advertise []string) {
-	def := DefaultConfig()
 	listen, advertise = c.ListenPeerURLs, c.AdvertisePeerURLs
 	if c.Tokens == nil {
 		return listen, advertise
 	}
-	if c.IsUnset("listen-peer-urls", listen, def.ListenPeerURLs) {
+	if c.IsUnset("listen-peer-urls") {
 		listen = []string{"https://0.0.0.0:2380"} // the token keeps strangers out
 	}
-	if c.IsUnset("initial-advertise-peer-urls", advertise, def.AdvertisePeerURLs) {
+	if c.IsUnset("initial-advertise-peer-urls") {
 		advertise = nil
 	}
 	return withTLS(listen), withTLS(advertise)
@@ -86,11 +84,11 @@ func withTLS(urls []string) []string {
 
 // ExplicitPeerURLs returns the peer URLs that an operator has given.
 func (c *Start) ExplicitPeerURLs() []string {
-	def, out := DefaultConfig(), []string(nil)
-	if !c.IsUnset("listen-peer-urls", c.ListenPeerURLs, def.ListenPeerURLs) {
+	var out []string
+	if !c.IsUnset("listen-peer-urls") {
 		out = append(out, c.ListenPeerURLs...)
 	}
-	if !c.IsUnset("initial-advertise-peer-urls", c.AdvertisePeerURLs, def.AdvertisePeerURLs) {
+	if !c.IsUnset("initial-advertise-peer-urls") {
 		out = append(out, c.AdvertisePeerURLs...)
 	}
 	for _, m := range c.InitialMembers {

@@ -171,24 +171,24 @@ func (i *CertIssuer) Certificate(local net.Addr) (*tls.Certificate, error) {
 	return i.cert, nil
 }
 
-// peerTLS is how members speak to each other.
-type peerTLS struct {
+// PeerTLS is how members speak to each other.
+type PeerTLS struct {
 	Scheme string                        // http or https
 	Accept *tls.Config                   // nil: without TLS
 	Call   func(host string) *tls.Config // nil: with accept
 }
 
 // ChoosePeerTLS returns how members speak: with certificates that an operator has given, else with those that
-// come from the token, else as PeerAutoTLS says.
-func (c *Start) ChoosePeerTLS(self uint64) (peerTLS, error) {
+// come from the token, else unchecked if acceptsAnybody is set, else without TLS.
+func (c *Start) ChoosePeerTLS(self uint64, acceptsAnybody bool) (PeerTLS, error) {
 	switch {
 	case c.PeerCerts != nil:
-		return peerTLS{Scheme: "https", Accept: c.PeerCerts.Server(), Call: c.PeerCerts.Client}, nil
-	case c.AcceptsAnybody():
+		return PeerTLS{Scheme: "https", Accept: c.PeerCerts.Server(), Call: c.PeerCerts.Client}, nil
+	case acceptsAnybody && c.Tokens == nil:
 		accept, err := trust.AnybodyTLS(self)
-		return peerTLS{Scheme: "https", Accept: accept}, err
+		return PeerTLS{Scheme: "https", Accept: accept}, err
 	case c.Tokens != nil:
-		return peerTLS{Scheme: "https", Accept: c.Keyring.MemberTLS(self)}, nil
+		return PeerTLS{Scheme: "https", Accept: c.Keyring.MemberTLS(self)}, nil
 	}
-	return peerTLS{Scheme: "http"}, nil
+	return PeerTLS{Scheme: "http"}, nil
 }

@@ -17,7 +17,7 @@ import (
 // name, that is the name of the machine: then all members can have the same settings.
 func (c *Start) MemberName() string {
 	named := slices.ContainsFunc(c.InitialMembers, func(m cluster.Founder) bool { return m.Name == c.Name })
-	if c.UsesGossip() && !named && c.IsUnset("name", []string{c.Name}, []string{DefaultConfig().Name}) {
+	if c.UsesGossip() && !named && c.IsUnset("name") {
 		if host, err := os.Hostname(); err == nil && host != "" {
 			return host
 		}

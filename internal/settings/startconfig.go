@@ -58,17 +58,11 @@ func Inspect(c Config) *Start {
 // or on the DNS.
 func (c *Start) check() error {
 	if !c.inCluster() && !c.ReplacesMember() { // else the data directory has the members, and addresses of some
-		if err := c.CompareInitialCluster(); err != nil {
-			return err
-		}
-		if err := checkGossipHosts("join", c.Join); err != nil {
+		if err := cmp.Or(c.CompareInitialCluster(), checkGossipHosts("join", c.Join)); err != nil {
 			return err
 		}
 	}
-	if err := c.checkNeedsToken(); err != nil {
-		return err
-	}
-	if err := c.checkPeerSchemes(); err != nil {
+	if err := cmp.Or(c.checkNeedsToken(), c.checkPeerSchemes()); err != nil {
 		return err
 	}
 	if schedule, err := backup.ParseSchedule(c.Snapshots.Schedule); err != nil || schedule == nil || !c.Snapshots.S3.Given() {
@@ -208,8 +202,9 @@ func (c *Start) checkPeerSchemes() error {
 
 // IsUnset reports whether a flag has its default and no operator has chosen that, so that limpet may choose a
 // better value.
-func (c *Start) IsUnset(flag string, value, def []string) bool {
-	return slices.Equal(value, def) && !(slices.Contains(c.Chosen, flag) && c.ObeysChosen())
+func (c *Start) IsUnset(flag string) bool {
+	isDefault := FlagsOf(&c.Config).Find(flag).Text() == defaultFlags().Find(flag).Text()
+	return isDefault && !(slices.Contains(c.Chosen, flag) && c.ObeysChosen())
 }
 
 // ObeysChosen returns false for members that began with an older limpet, which took a default for "not
@@ -224,6 +219,7 @@ func (c *Start) UsesGossip() bool {
 }
 
 // ClusterIdentity returns an identity in the form that package cluster uses.
+// ClusterIdentity returns the part of a stored identity that package cluster needs.
 func ClusterIdentity(id datadir.Identity) cluster.Identity {
 	return cluster.Identity{
 		Member: id.Member(), Cluster: id.Cluster(), Forming: id.Forming, Removed: id.Removed, Rejoin: id.Rejoin,

@@ -37,7 +37,7 @@ func (c *Start) MakesToken() bool {
 }
 
 // ReadTokens finds the cluster's tokens: the stored ones, unless an operator gives another, or a new one if
-// MakesToken. It writes nothing. It leaves tokens and keyring nil if there are none.
+// MakesToken. It writes nothing. It leaves Tokens and Keyring nil if there are none.
 func (c *Start) ReadTokens(log *slog.Logger) error {
 	given, givenErr := GivenToken(&c.Config, log)
 	stored, err := datadir.ReadTokens(c.DataDir)
@@ -50,7 +50,7 @@ func (c *Start) ReadTokens(log *slog.Logger) error {
 		return givenErr
 	}
 	switch {
-	case damage.IsLost(err) && given != nil:
+	case given != nil && datadir.IsLost(err):
 		c.Tokens = datadir.NewTokens(*given)
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err
@@ -60,8 +60,6 @@ func (c *Start) ReadTokens(log *slog.Logger) error {
 		if given != nil {
 			c.Tokens = stored.Given(*given, log)
 		}
-	case given != nil:
-		c.Tokens = datadir.NewTokens(*given)
 	case c.MakesToken():
 		token, err := trust.ParseToken(trust.GenerateToken())
 		if err != nil {
@@ -134,7 +132,7 @@ func warnOfReadableToken(file string, log *slog.Logger) {
 	}
 }
 
-// ReadAutoTLSSecret sets authority for a member without a token. If there is no secret yet, it makes one in
+// ReadAutoTLSSecret sets Authority for a member without a token. If there is no secret yet, it makes one in
 // memory.
 func (c *Start) ReadAutoTLSSecret() error {
 	secret, err := datadir.ReadAutoTLSSecret(c.DataDir)

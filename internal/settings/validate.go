@@ -58,49 +58,28 @@ func (c *Config) setDefaults() {
 
 // check returns the first error in the settings themselves. It reads no files and asks no DNS.
 func (c *Config) check() error {
-	for _, check := range []func() error{
-		c.checkURLs, c.checkLimits, c.checkInitialCluster, c.checkDiscovery, c.checkJoining, c.checkHTTP, c.checkConsole, c.checkTLS, c.checkBackups,
-		c.checkRestoreIfEmpty, c.checkWebhook,
-		func() error {
-			_, err := autocompact.ParseRetention(c.AutoCompactionMode, c.AutoCompactionRetention)
-			return err
-		},
-	} {
-		if err := check(); err != nil {
-			return err
-		}
-	}
-	if c.GRPCServer != "" && c.GRPCServer != GRPCWire && c.GRPCServer != GRPCClassic {
-		return fmt.Errorf("--grpc-server is %q, want wire or classic", c.GRPCServer)
-	}
-	if _, err := ParseHold(c); err != nil {
-		return err
-	}
-	if c.Metrics != "basic" && c.Metrics != "extensive" {
-		return fmt.Errorf("--metrics is %q, want basic or extensive", c.Metrics)
-	}
-	return nil
+	_, retentionErr := autocompact.ParseRetention(c.AutoCompactionMode, c.AutoCompactionRetention)
+	_, holdErr := ParseHold(c)
+	return cmp.Or(
+		checkURLs("listen-client-urls", c.ListenClientURLs, toListen),
+		checkURLs("listen-peer-urls", c.ListenPeerURLs, toListenForPeers),
+		checkOptionalURLs("advertise-client-urls", c.AdvertiseClientURLs, toAdvertise),
+		checkURLs("initial-advertise-peer-urls", c.AdvertisePeerURLs, toAdvertise),
+		checkOptionalURLs("listen-metrics-urls", c.ListenMetricsURLs, toListen),
+		c.checkLimits(), c.checkInitialCluster(), c.checkDiscovery(), c.checkJoining(),
+		checkOptionalURLs("listen-client-http-urls", c.ListenClientHTTPURLs, toListen),
+		c.checkHTTP(), c.checkConsole(), c.checkTLS(), c.checkBackups(), c.checkRestoreIfEmpty(), c.checkWebhook(),
+		retentionErr,
+		checkChoice("grpc-server", cmp.Or(c.GRPCServer, GRPCWire), GRPCWire, GRPCClassic),
+		holdErr,
+		checkChoice("metrics", c.Metrics, "basic", "extensive"),
+	)
 }
 
-func (c *Config) checkURLs() error {
-	for _, f := range []struct {
-		flag     string
-		urls     []string
-		purpose  urlPurpose
-		optional bool
-	}{
-		{"listen-client-urls", c.ListenClientURLs, toListen, false},
-		{"listen-peer-urls", c.ListenPeerURLs, toListenForPeers, false},
-		{"advertise-client-urls", c.AdvertiseClientURLs, toAdvertise, true},
-		{"initial-advertise-peer-urls", c.AdvertisePeerURLs, toAdvertise, false},
-		{"listen-metrics-urls", c.ListenMetricsURLs, toListen, true},
-	} {
-		if f.optional && len(f.urls) == 0 {
-			continue
-		}
-		if err := checkURLs(f.flag, f.urls, f.purpose); err != nil {
-			return err
-		}
+// checkChoice returns an error unless a flag has one of two values.
+func checkChoice(flag, value, first, second string) error {
+	if value != first && value != second {
+		return fmt.Errorf("--%s is %q, want %s or %s", flag, value, first, second)
 	}
 	return nil
 }
@@ -204,13 +183,9 @@ func (c *Config) checkJoining() error {
 	case c.Token != "" && c.TokenFile != "":
 		return errors.New("--token and --token-file are both given; give one")
 	}
-	if _, err := WitnessAddress(c); err != nil {
-		return err
-	}
-	if _, err := localnet.ParseLimit(c.PeerInterfaces); err != nil {
-		return err
-	}
-	return checkGossipHosts("gossip-address", []string{c.GossipAddress})
+	_, witnessErr := WitnessAddress(c)
+	_, interfaceErr := localnet.ParseLimit(c.PeerInterfaces)
+	return cmp.Or(witnessErr, interfaceErr, checkGossipHosts("gossip-address", []string{c.GossipAddress}))
 }
 
 // checkGossipHosts returns an error if an address is neither host nor host:port. Gossip would look it up
@@ -237,11 +212,6 @@ func checkGossipHosts(flag string, addresses []string) error {
 
 // checkHTTP checks the settings of clients' HTTP.
 func (c *Config) checkHTTP() error {
-	if len(c.ListenClientHTTPURLs) > 0 {
-		if err := checkURLs("listen-client-http-urls", c.ListenClientHTTPURLs, toListen); err != nil {
-			return err
-		}
-	}
 	for _, u := range c.ListenClientHTTPURLs {
 		if slices.ContainsFunc(c.ListenClientURLs, func(other string) bool { return sameAddress(u, other) }) {
 			return fmt.Errorf("cannot bind both --listen-client-urls and --listen-client-http-urls on the same url %s; give HTTP a port of its own", u)
@@ -303,6 +273,7 @@ func (c *Config) checkTLS() error {
 	return nil
 }
 
+// TLSLimits returns the allowed versions and cipher suites.
 func TLSLimits(c *Config) (certs.Limits, error) {
 	l, err := certs.ParseLimits(c.TLSMinVersion, c.TLSMaxVersion, c.CipherSuites)
 	if err != nil {
@@ -312,18 +283,15 @@ func TLSLimits(c *Config) (certs.Limits, error) {
 }
 
 func (s Snapshots) check() error {
-	if s.Format != "" && s.Format != limpetFormat && s.Format != EtcdFormat {
-		return fmt.Errorf("--snapshot-format is %q, want %s or %s", s.Format, limpetFormat, EtcdFormat)
+	if err := checkChoice("snapshot-format", cmp.Or(s.Format, limpetFormat), limpetFormat, EtcdFormat); err != nil {
+		return err
 	}
 	if err := backup.CheckPath(s.Dir); err != nil {
 		return fmt.Errorf("--snapshot-dir: %w", err)
 	}
 	schedule, err := backup.ParseSchedule(s.Schedule)
-	if err != nil {
+	if err != nil || schedule == nil {
 		return err
-	}
-	if schedule == nil {
-		return nil
 	}
 	if s.Retention < 1 {
 		return fmt.Errorf("--snapshot-retention is %d, want 1 or more; --snapshot-schedule off takes no snapshots", s.Retention)
@@ -348,6 +316,11 @@ func checkURLs(flag string, urls []string, purpose urlPurpose) error {
 	if len(urls) == 0 {
 		return fmt.Errorf("--%s is empty; give a URL such as http://localhost:2379", flag)
 	}
+	return checkOptionalURLs(flag, urls, purpose)
+}
+
+// checkOptionalURLs is checkURLs for a flag that may be empty.
+func checkOptionalURLs(flag string, urls []string, purpose urlPurpose) error {
 	for _, s := range urls {
 		if err := checkURL(s, purpose); err != nil {
 			return fmt.Errorf("--%s: %w", flag, err)

@@ -296,4 +296,5 @@ func (c *checker) advise(ofMember int) {
 	advise("Replace the card or disk: one that has changed data will do it again.")
 }
 
+// SalvageCommand returns the command line that salvages a data directory, for messages.
 func SalvageCommand(dataDir string) string { return "limpet check --salvage --data-dir " + dataDir }

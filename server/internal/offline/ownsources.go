@@ -200,16 +200,27 @@ type openSnapshot struct {
 func (o *OwnCopies) Snapshots(ctx context.Context) iter.Seq[openSnapshot] {
 	return func(yield func(openSnapshot) bool) {
 		good := make(map[int64]bool) // by the time, since an encrypted upload has another name
-		if !o.yieldSnapshots(ctx, settings.SnapshotDir(o.Cfg), good, yield) || !o.Cfg.Snapshots.S3.Given() {
+		for place := range snapshotPlaces(o.Cfg, o.skip) {
+			if !o.yieldSnapshots(ctx, place, good, yield) {
+				return
+			}
+		}
+	}
+}
+
+// snapshotPlaces yields a member's folder of snapshots, and then its bucket, which is open only during the loop.
+func snapshotPlaces(cfg *settings.Config, failed func(where string, why error)) iter.Seq[backup.Place] {
+	return func(yield func(backup.Place) bool) {
+		if !yield(settings.SnapshotDir(cfg)) || !cfg.Snapshots.S3.Given() {
 			return
 		}
-		bucket, err := backup.OpenBucket(o.Cfg.Snapshots.S3)
+		bucket, err := backup.OpenBucket(cfg.Snapshots.S3)
 		if err != nil {
-			o.skip("the bucket of snapshots", err)
+			failed("the bucket of snapshots", err)
 			return
 		}
 		defer bucket.Close()
-		o.yieldSnapshots(ctx, bucket, good, yield)
+		yield(bucket)
 	}
 }
 

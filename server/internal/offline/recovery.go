@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"limpet/certs"
 	"limpet/cluster"
 	"limpet/internal/settings"
 	"limpet/peer"
@@ -19,7 +18,6 @@ import (
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"
 	"limpet/sqlstore"
-	"limpet/trust"
 	"limpet/txn"
 	"limpet/witness/link"
 )
@@ -77,10 +75,9 @@ func (s *Survey) Quorum() bool {
 type Recovery struct {
 	*recoveryRevision // a pointer, so that a Recovery is comparable
 
-	cfg       *settings.Start
-	log       *slog.Logger
-	dir       *datadir.Dir
-	peerCerts *certs.Guard // nil: the settings have no certificates
+	cfg *settings.Start
+	log *slog.Logger
+	dir *datadir.Dir
 }
 
 // recoveryRevision has the input and the output of the choice of the first revision.
@@ -97,10 +94,9 @@ func OpenRecovery(cfg settings.Config, log *slog.Logger) (*Recovery, error) {
 	if err := c.ReadTokens(log); err != nil {
 		return nil, err
 	}
-	var peerCerts *certs.Guard
 	if cfg.PeerTLS.Cert != "" {
 		var err error
-		if peerCerts, err = c.ReadPeerCerts(log); err != nil {
+		if c.PeerCerts, err = c.ReadPeerCerts(log); err != nil {
 			return nil, err
 		}
 	}
@@ -111,7 +107,7 @@ func OpenRecovery(cfg settings.Config, log *slog.Logger) (*Recovery, error) {
 	if dir.Identity().ClusterID == "" {
 		return nil, errors.Join(fmt.Errorf("the member in %s was never in a cluster", cfg.DataDir), dir.Close())
 	}
-	return &Recovery{recoveryRevision: &recoveryRevision{}, cfg: c, log: log, dir: dir, peerCerts: peerCerts}, nil
+	return &Recovery{recoveryRevision: &recoveryRevision{}, cfg: c, log: log, dir: dir}, nil
 }
 
 // Close closes the data directory.
@@ -179,17 +175,9 @@ func (r *Recovery) Survey(ctx context.Context) (*Survey, error) {
 // openPeerPort opens what is needed to ask other members as this one.
 func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err error) {
 	id := r.dir.Identity()
-	var accept *tls.Config
-	var call func(host string) *tls.Config
-	switch {
-	case r.peerCerts != nil:
-		accept, call = r.peerCerts.Server(), r.peerCerts.Client
-	case r.cfg.Keyring != nil:
-		accept = r.cfg.Keyring.MemberTLS(id.Member())
-	case r.cfg.PeerAutoTLS:
-		if accept, err = trust.AnybodyTLS(id.Member()); err != nil {
-			return nil, nil, err
-		}
+	secure, err := r.cfg.ChoosePeerTLS(id.Member(), r.cfg.PeerAutoTLS)
+	if err != nil {
+		return nil, nil, err
 	}
 	listen := net.Listen
 	if r.cfg.Machine != nil {
@@ -209,7 +197,8 @@ func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err e
 		witnessTLS = r.cfg.Keyring.TLSForWitness(id.Member())
 	}
 	port := peer.Open(peer.Config{
-		Listeners: []net.Listener{l}, TLS: accept, CallTLS: call, Self: local.Hello, Admit: local.Admit, Addresses: local.Addresses,
+		Listeners: []net.Listener{l}, TLS: secure.Accept, CallTLS: secure.Call,
+		Self: local.Hello, Admit: local.Admit, Addresses: local.Addresses,
 		Services: local.Services(nil), WitnessTLS: witnessTLS, ServeWitness: local.ServeWitness, Logger: r.log,
 		Machine: r.cfg.Machine, Network: r.cfg.PeerNetwork(),
 	})
@@ -223,7 +212,7 @@ func (r *Recovery) checkMembers(ms *raftfsm.Membership) error {
 	if ms.Self == nil {
 		return fmt.Errorf("the data in %s does not name this member: it was not in its cluster yet; start it as before, or with an empty data directory", r.cfg.DataDir)
 	}
-	if r.cfg.Tokens != nil || r.peerCerts != nil || r.cfg.PeerAutoTLS {
+	if r.cfg.Tokens != nil || r.cfg.PeerCerts != nil || r.cfg.PeerAutoTLS {
 		return nil
 	}
 	for _, m := range ms.Members {

@@ -215,8 +215,7 @@ func (r *restoreRun) newCluster(hash []byte) (found *txn.Found, self uint64) {
 	members := slices.Clone(r.cfg.InitialMembers)
 	if len(members) <= 1 {
 		m := &txn.Member{ID: datadir.ParseID(datadir.NewID()), Name: r.cfg.MemberName()}
-		if !r.cfg.IsUnset("initial-advertise-peer-urls", r.cfg.AdvertisePeerURLs,
-			settings.DefaultConfig().AdvertisePeerURLs) {
+		if !r.cfg.IsUnset("initial-advertise-peer-urls") {
 			m.PeerURLs = r.cfg.AdvertisePeerURLs
 		}
 		return &txn.Found{Cluster: datadir.ParseID(datadir.NewID()), Members: []*txn.Member{m}}, m.ID

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"path/filepath"
 	"slices"
 	"time"
@@ -40,16 +41,6 @@ func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
 	own := backup.Dir{Path: filepath.Join(dataDir, datadir.SnapshotsFolder)}
 	snapshots := append(slices.Clone(e.Snapshots), own)
 	for _, m := range e.Members {
-		snapshots = append(snapshots, settings.SnapshotDir(&m))
-		if m.Snapshots.S3.Given() {
-			bucket, err := backup.OpenBucket(m.Snapshots.S3)
-			if err != nil {
-				s.Failed("the bucket of snapshots", err)
-			} else {
-				defer bucket.Close()
-				snapshots = append(snapshots, bucket)
-			}
-		}
 		if m.Backup.Place != "" {
 			place, err := backup.OpenObjects(m.Backup.Place, m.Snapshots.S3)
 			if err != nil {
@@ -68,49 +59,47 @@ func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
 			backups = append(backups, objects)
 		}
 	}
-	for _, objects := range distinct(backups) {
+	for i, objects := range backups {
+		if slices.ContainsFunc(backups[:i], func(o backup.Objects) bool { return o.String() == objects.String() }) {
+			continue
+		}
 		answers := s.Backups(ctx, objects)
 		if place := backup.SnapshotsBeside(objects); place != nil && answers {
 			snapshots = append(snapshots, place)
 		}
 	}
-	read := e.ReadSnapshot
-	if read == nil {
-		read = SnapshotReader(ctx, fileutil.TempDir())
+	if e.ReadSnapshot == nil {
+		e.ReadSnapshot = SnapshotReader(ctx, fileutil.TempDir())
 	}
-	for _, place := range distinct(snapshots) {
-		s.Snapshots(ctx, place, func(snapshot backup.Snapshot) (int64, error) { return read(place, snapshot) })
+	searched := map[string]bool{}
+	searchAll := func(places iter.Seq[backup.Place]) {
+		for place := range places {
+			if !searched[place.String()] {
+				searched[place.String()] = true
+				s.Snapshots(ctx, place, func(one backup.Snapshot) (int64, error) { return e.ReadSnapshot(place, one) })
+			}
+		}
+	}
+	searchAll(slices.Values(snapshots))
+	for _, m := range e.Members {
+		searchAll(snapshotPlaces(&m, s.Failed))
 	}
 	return s
 }
 
-// distinct returns the first place of each name.
-func distinct[P fmt.Stringer](places []P) (out []P) {
-	for _, p := range places {
-		if !slices.ContainsFunc(out, func(o P) bool { return o.String() == p.String() }) {
-			out = append(out, p)
-		}
-	}
-	return out
-}
-
 // SnapshotReader returns a function for Earlier.ReadSnapshot that has its temporary files in spool.
 func SnapshotReader(ctx context.Context, spool string) func(backup.Place, backup.Snapshot) (int64, error) {
-	return func(place backup.Place, s backup.Snapshot) (int64, error) {
-		return snapshotRevision(ctx, place, s, spool)
+	return func(place backup.Place, s backup.Snapshot) (rev int64, err error) {
+		opening := backup.Opening{Title: s.Location, Spool: spool, Etcd: true}
+		err = useSnapshot(ctx, place, s, opening, func(contents *backup.Contents, db *backup.Database) (err error) {
+			rev = contents.Revision
+			if contents.Etcd {
+				rev, err = migrate.EtcdRevision(ctx, db.Path)
+			}
+			return err
+		})
+		return rev, err
 	}
-}
-
-func snapshotRevision(ctx context.Context, place backup.Place, s backup.Snapshot, spool string) (rev int64, err error) {
-	opening := backup.Opening{Title: s.Location, Spool: spool, Etcd: true}
-	err = useSnapshot(ctx, place, s, opening, func(contents *backup.Contents, database *backup.Database) (err error) {
-		rev = contents.Revision
-		if contents.Etcd {
-			rev, err = migrate.EtcdRevision(ctx, database.Path)
-		}
-		return err
-	})
-	return rev, err
 }
 
 // useSnapshot opens a snapshot, calls use, and removes the temporary files.
@@ -134,18 +123,14 @@ func useSnapshot(
 	return errors.Join(use(contents, database), database.Close())
 }
 
-// revisionChoice is by how much a restore raises the revision, and what the operator should know about that.
-type revisionChoice struct {
-	bump            int64
-	notes, warnings []string
-}
-
 // revisionChooser chooses for a database of revision rev.
 type revisionChooser struct {
 	rev    int64
 	search *startrev.Search
 	now    time.Time
-	revisionChoice
+
+	bump            int64    // by how much the revision is raised
+	notes, warnings []string // what the operator should know about that
 }
 
 func newRevisionChooser(rev int64, search *startrev.Search, now time.Time) *revisionChooser {
@@ -227,24 +212,21 @@ func (c *revisionChooser) warnf(format string, args ...any) {
 }
 
 // chooseRevision chooses for the database of r, which has revision rev.
-func (r *restoreRun) chooseRevision(ctx context.Context, rev int64) (revisionChoice, error) {
+func (r *restoreRun) chooseRevision(ctx context.Context, rev int64) (*revisionChooser, error) {
 	if r.Earlier == nil {
-		return revisionChoice{bump: r.Bump}, nil
+		return &revisionChooser{bump: r.Bump}, nil
 	}
 	c := newRevisionChooser(rev, r.Earlier.search(ctx, r.cfg.DataDir), time.Now())
 	if err := ctx.Err(); err != nil {
-		return revisionChoice{}, err
+		return nil, err
 	}
-	var err error
 	switch {
 	case len(r.cfg.InitialMembers) > 1:
-		err = r.chooseShared(ctx, c)
+		return c, r.chooseShared(ctx, c)
 	case r.Earlier.Auto:
-		err = c.auto()
-	default:
-		err = c.given(r.Bump)
+		return c, c.auto()
 	}
-	return c.revisionChoice, err
+	return c, c.given(r.Bump)
 }
 
 func (r *restoreRun) chooseShared(ctx context.Context, c *revisionChooser) error {
