@@ -70,7 +70,7 @@ func (c *consolePort) listen(e *environment) error {
 
 // certConfig returns the certificate of --cert-file, or else one for browsers. It asks browsers for none of theirs.
 func (c *consolePort) certConfig(e *environment) certs.Config {
-	limits, _ := settings.TLSLimits(&e.cfg.Config) // Config.check returns the error
+	limits, _ := settings.TLSLimits(&e.cfg.Config) // Config.Validate returns the error
 	cfg := certs.Config{Limits: limits, Logger: e.log.Logger}
 	cfg.Files.Cert, cfg.Files.Key = e.cfg.ClientTLS.Cert, e.cfg.ClientTLS.Key
 	if cfg.Files.Cert == "" {

@@ -84,7 +84,7 @@ func (p *dirPreparer) checkNextRestore(ctx context.Context, place backup.Objects
 	if err == nil && keys == nil && p.cfg.Backup.PublicKey != "" {
 		err = errors.New("give the recovery key with --recovery-key-file, or in LIMPET_RECOVERY_KEY")
 	}
-	public, _ := encryption.ParsePublicKey(p.cfg.Backup.PublicKey) // Config.check returns the error
+	public, _ := encryption.ParsePublicKey(p.cfg.Backup.PublicKey) // Config.Validate returns the error
 	if keys != nil && encryption.RecoveryKeys(keys).PublicKey(public.Tag()).Text() != public.Text() {
 		err = errors.New("the recovery key does not belong to --backup-public-key")
 	}

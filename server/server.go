@@ -50,7 +50,7 @@ type environment struct {
 
 	recentLog *bugreport.RecentLog
 
-	snapshotContents sync.Map // see OwnCopies.contents
+	snapshotContents sync.Map // see offline.OwnCopies.Contents
 }
 
 // dirPreparer has the stages of a start that change the data directory before it is opened.

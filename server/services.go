@@ -138,7 +138,7 @@ func (s *services) runBackground(p *peering) error {
 	s.env.life.callAt(stepEndWork, cancel)
 	// Owner: lifecycle; each ends when Stop cancels ctx.
 	run := func(loop func(context.Context)) { s.env.life.wg.Go(func() { loop(ctx) }) }
-	// Config.check returns the error.
+	// Config.Validate returns the error.
 	retention, _ := autocompact.ParseRetention(s.env.cfg.AutoCompactionMode, s.env.cfg.AutoCompactionRetention)
 	compactor := &autocompact.Compactor{
 		Retention: retention, Revision: s.state.store.Rev, IsLeading: s.replica.node.Leading,

@@ -95,7 +95,7 @@ func RecordOfBackup(b Backup, keys backup.S3) *txn.Backup {
 	return r
 }
 
-// BackupOfRecord is the inverse of Backup.record.
+// BackupOfRecord is the inverse of RecordOfBackup.
 func BackupOfRecord(r *txn.Backup) Backup {
 	return Backup{
 		Place: r.Place, PublicKey: r.PublicKey, Include: r.Include, Retention: r.Retention,

@@ -99,6 +99,7 @@ func (c *Start) OpenPeerCerts(log *slog.Logger) (*certs.Guard, error) {
 	return c.ReadPeerCerts(log)
 }
 
+// ReadPeerCerts reads the files of PeerTLS, whatever the peer URLs are.
 func (c *Start) ReadPeerCerts(log *slog.Logger) (*certs.Guard, error) {
 	limits, _ := TLSLimits(&c.Config) // Config.check returns the error
 	g, err := certs.Open(certs.Config{

@@ -16,6 +16,7 @@ func (d *Doing) String() string {
 	return ""
 }
 
+// SetDoing makes d show the result of f. d may be nil.
 func SetDoing(d *Doing, f func() string) {
 	if d != nil {
 		d.current.Store(&f)

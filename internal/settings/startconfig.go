@@ -31,13 +31,13 @@ type Start struct {
 
 	Tokens   *datadir.Tokens // nil: the member has none
 	NewToken bool            // this start has made the token
-	Keyring  *trust.Keyring  // trusts tokens, and those of later rotations
+	Keyring  *trust.Keyring  // trusts Tokens, and those of later rotations
 	// GivenTokenErr says why the token of the settings is ignored; nil if it is not.
 	GivenTokenErr error
 
-	// Authority makes the certificates of --auto-tls. It is keyring if the member has a token.
+	// Authority makes the certificates of --auto-tls. It is Keyring if the member has a token.
 	Authority *trust.Keyring
-	// autoTLSSecret is the secret of authority, if this start has made one and not stored it yet.
+	// autoTLSSecret is the secret of Authority, if this start has made one and not stored it yet.
 	autoTLSSecret *trust.Token
 
 	ClientCerts *certs.Guard // nil: no client port has TLS

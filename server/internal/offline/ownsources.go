@@ -29,6 +29,7 @@ const (
 	comparedRevisions = 64
 )
 
+// ErrOtherHistory means that a copy contradicts the member's database.
 var ErrOtherHistory = errors.New("it has other data for the same revisions, so it is of another history")
 
 // OwnCopies finds the copies of a member's data that need no other member: its backup and its snapshots. It uses only
