@@ -102,7 +102,7 @@ var allowedImports = []importRule{
 		"server/internal/offline",
 	}},
 	{"server/internal/offline", []string{
-		"archive", "backup", "certs", "cluster", "internal/damage", "internal/encryption", "internal/fileutil",
+		"archive", "backup", "cluster", "internal/damage", "internal/encryption", "internal/fileutil",
 		"internal/settings", "internal/wait", "migrate", "peer", "raftfsm", "safefile", "server/datadir",
 		"server/internal/salvage", "server/internal/startrev", "sqlstore", "trust", "txn", "witness", "witness/link",
 	}},
