@@ -33,11 +33,11 @@ var allowedImports = []importRule{
 	}},
 	{"cli", []string{
 		"cli/internal/witnesscli", "cli/internal/program", "cli/internal/canstop", "cli/internal/logging",
-		"cli/internal/doctor", "internal/events", "internal/finding", "cli/internal/k3s", "cli/history", "cli/tcpproxy",
-		"cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "api/ops", "api", "wear", "backup",
-		"cluster", "witness", "trust", "textfile", "systemd", "internal/memory", "api/console", "server/clientport",
-		"internal/localnet", "internal/plural", "internal/manual", "cli/internal/copies", "cli/internal/setup",
-		"internal/settings",
+		"cli/internal/doctor", "internal/events", "internal/finding", "cli/internal/k3s", "cli/history",
+		"cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "api/ops", "api",
+		"wear", "backup", "cluster", "witness", "trust", "textfile", "systemd", "internal/memory", "api/console",
+		"server/clientport", "internal/localnet", "internal/plural", "internal/manual", "cli/internal/copies",
+		"cli/internal/setup", "internal/settings", "internal/othertoken", "server/datadir",
 	}},
 	{"cli/internal/clitest", []string{
 		"cli/cmdline", "cli/connect", "cli/serverflags", "internal/testbed/sim", "server", "server/servertest",
@@ -160,11 +160,9 @@ var allowedImports = []importRule{
 		"internal/proxyenv",
 	}},
 	{"cluster", []string{
-		"internal/finding", "internal/fileutil",
-		"internal/events",
-		"internal/keymemory", "internal/localnet", "internal/diskalarm",
-		"cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer", "internal/damage", "internal/wait",
-		"internal/plural",
+		"internal/finding", "internal/fileutil", "internal/events", "internal/keymemory", "internal/localnet",
+		"internal/diskalarm", "cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer",
+		"internal/damage", "internal/wait", "internal/plural", "internal/othertoken",
 	}},
 	{"internal/diskalarm", []string{"raftfsm", "txn"}},
 	{"internal/keymemory", []string{
@@ -212,7 +210,9 @@ var allowedImports = []importRule{
 	{"internal/jsonyaml", nil},
 	{"linediff", nil},
 	{"internal/crosssite", nil},
-	{"discovery", []string{"internal/localnet", "internal/wait", "cluster/plan"}}, // plan only for deprecated names
+	{"discovery", []string{ // plan only for deprecated names
+		"internal/localnet", "internal/wait", "cluster/plan", "internal/othertoken",
+	}},
 	{"cluster/plan", nil},
 	{"peer", []string{"internal/localnet", "internal/wait"}},
 	{"wire", []string{"internal/wait", "internal/invariants", "internal/memory"}},
@@ -247,6 +247,7 @@ var allowedImports = []importRule{
 	{"internal/fileutil", nil},
 	{"internal/manual", nil},
 	{"internal/plural", nil},
+	{"internal/othertoken", nil},
 	{"internal/proxyenv", nil},
 	{"internal/memory", []string{"internal/wait"}},
 	{"internal/wait", nil},

@@ -352,9 +352,6 @@ get_program() {
 	"$NEW" version >"$TMP/version" 2>&1 || fatal "the new program does not run on this machine: $(head -n 1 "$TMP/version")"
 }
 
-# version_of is a program's own version, without v in front.
-version_of() { "$1" version 2>/dev/null | sed -n 's/^limpet Version: v\{0,1\}//p'; }
-
 refuse_downgrade() {
 	[ -n "$NEW" ] && [ -x "$BIN" ] || return 0
 	have=$(version_of "$BIN") get=$(version_of "$NEW")
@@ -387,6 +384,51 @@ put_link() {
 	fi
 	as_root ln -sf "$BIN" "$link"
 	info "etcdctl is limpet's: $link"
+}
+
+# --- facts ----------------------------------------------------------------------
+
+# The texts of limpet may change, so this script asks limpet facts. Releases up to v0.3.0 lack that
+# command. Only this section reads their texts, which no longer change.
+has_facts() { "${NEW:-$BIN}" facts version >/dev/null 2>&1; }
+
+# supports reports whether the program has the command or flag in the arguments.
+supports() { "${NEW:-$BIN}" "$@" --help >/dev/null 2>&1; }
+
+# version_of prints the version of the program $1, without v in front.
+version_of() { { "$1" facts version || "$1" version | sed -n 's/^limpet Version: //p'; } 2>/dev/null | sed 's/^v//'; }
+
+# fact prints the value of the fact $1 about $2. It may fail if there is no answer.
+fact() {
+	if has_facts; then with_config facts "$@"; else older_fact "$@"; fi 2>/dev/null
+}
+
+is_fact() { [ "$(fact "$@")" = true ]; }
+
+older_fact() {
+	case "$1" in
+	fresh | restoring) as_root grep -q "\"$1\":" "$2/limpet.json" && echo true ;;
+	in-cluster) as_root grep -q '"cluster_id": *"[0-9a-f]' "$2/limpet.json" && echo true ;;
+	waiting) member_command status --timeout 1s | sed -n 's/^waiting //p' ;;
+	other-token) case "$WAITING" in *'another token'*) echo true ;; esac ;;
+	token-refused) case "${WAITING%; limpet runs with another token at *}" in *' token'*) echo true ;; esac ;;
+	own-cluster) member_command status | sed -n 's/^.*[Tt]\(his member is a cluster of its own.*\)/t\1/p' ;;
+	stop-refusal) ! supports "$2" can-stop || said=$(with_config "$2" can-stop ${3:+"$3"} 2>&1) || echo "${said#limpet: }" ;;
+	esac
+}
+
+# has_same_settings reports whether the flags in its arguments, and the variables, change nothing.
+has_same_settings() {
+	if has_facts; then
+		[ "$(with_settings "${NEW:-$BIN}" facts same-settings "$CONFIG" "$@")" = true ]
+	else
+		set_config --dry-run "$@" | grep -q ': no change$'
+	fi 2>/dev/null
+}
+
+# restore_output prints what limpet restore has said, without the advice on how to start the member.
+restore_output() {
+	if has_facts; then cat; else sed '/^Start it as before/,/limpet token show/d'; fi <"$TMP/restore"
 }
 
 # --- settings -------------------------------------------------------------------
@@ -458,16 +500,18 @@ with_variables() {
 	variables | as_root sh -c 'eval "$(cat)"; exec "$@"' sh "$@"
 }
 
-# set_config runs limpet config set with its arguments.
-set_config() {
+# with_settings runs a command that takes settings, with the variables and the default data directory.
+with_settings() {
 	if [ -z "$(setting data-dir)" ]; then
 		case " $* ${LIMPET_DATA_DIR:+--data-dir}" in
 		*' --data-dir'* | *' -data-dir'*) ;;
 		*) set -- "$@" --data-dir "$DATA" ;;
 		esac
 	fi
-	with_variables "${NEW:-$BIN}" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"
+	with_variables "$@"
 }
+
+set_config() { with_settings "${NEW:-$BIN}" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"; }
 
 make_config_folder() {
 	as_root mkdir -p "/etc/$NAME"
@@ -477,8 +521,10 @@ make_config_folder() {
 # put_settings has limpet write what it was told into its configuration file.
 put_settings() {
 	make_config_folder
+	same=''
+	! has_same_settings "$@" || same=true
 	set_config "$@" >"$TMP/settings" || fatal "invalid settings; the service was not changed"
-	if ! grep -q ': no change$' "$TMP/settings"; then
+	if [ -z "$same" ]; then
 		info "settings in $CONFIG:"
 		sed 's/^/          /' "$TMP/settings"
 	fi
@@ -681,14 +727,14 @@ set_own_flag() {
 # is_restored reports whether an interrupted run with the same flags has finished its restore.
 is_restored() {
 	[ "$(cat "/etc/$NAME/restoring" 2>/dev/null)" = "$RESTORE_FROM$RESTORE_FLAGS" ] &&
-		as_root grep -q -s '"fresh":' "$(setting data-dir)/limpet.json"
+		is_fact fresh "$(setting data-dir)"
 }
 
 # check_restore refuses a restore that cannot work, or that would replace data: in the data directory of
 # the installed member, or in the one that this run names. Its arguments are the flags of limpet server.
 check_restore() {
 	[ -n "$RESTORE_FROM" ] && ! is_restored || return 0
-	"${NEW:-$BIN}" restore --help | grep -q -e --config-file ||
+	supports restore --config-file= ||
 		fatal "limpet $(version_of "${NEW:-$BIN}") cannot restore settings: use a newer version, or the install.sh of that one. Nothing was changed"
 	# The user is made before the restore, with the ID that owns the backup.
 	point=$(unmounted "$RESTORE_FROM" anywhere)
@@ -696,7 +742,7 @@ check_restore() {
 	installed=$(setting data-dir) named=$(flag_value data-dir "$@")
 	named=${named:-${LIMPET_DATA_DIR:-${installed:-$DATA}}}
 	for dir in "${installed:-$named}" "$named"; do
-		! as_root grep -q -s '"restoring":' "$dir/limpet.json" || continue # an interrupted restore can be repeated
+		! is_fact restoring "$dir" || continue # an interrupted restore can be repeated
 		if as_root test -e "$dir/limpet.json" || as_root test -e "$dir/limpet.db"; then
 			fatal "$dir has the data of a member; nothing was changed. To keep the data, leave out --restore-from. To replace it, run $NAME-uninstall.sh first"
 		fi
@@ -735,12 +781,12 @@ restore() {
 	if ! (
 		export LIMPET_RECOVERY_KEY="$RECOVERY_KEY"
 		[ ! -e "$CONFIG" ] || export LIMPET_CONFIG_FILE="$CONFIG"
-		with_variables "$BIN" restore --from "$RESTORE_FROM" --config-file "$CONFIG" --owner "$SERVICE_USER" "$@"
+		with_variables env INSTALL_LIMPET_STARTS=true "$BIN" restore --from "$RESTORE_FROM" --config-file "$CONFIG" --owner "$SERVICE_USER" "$@"
 	) >"$TMP/restore" 2>&1; then
 		sed -E -e "$own_flags" -e 's/limpet (restore|config set) --help/install.sh --help/' "$TMP/restore" >&2
 		fatal "the restore has failed, so the service was not installed. Correct the cause, and run this command again"
 	fi
-	sed -E -e '/^Start it as before/,/limpet token show/d' -e "/^note:/$own_flags" -e 's/^/          /' "$TMP/restore"
+	restore_output | sed -E -e "/^note:/$own_flags" -e 's/^/          /'
 }
 
 # --- the service ----------------------------------------------------------------
@@ -859,7 +905,7 @@ would_restart() {
 		cmp -s "$TMP/witness.env" "$CONFIG" || return 0
 		[ -z "$INVITE" ] || as_root cmp -s "$TMP/invite" "/etc/$NAME/invite" || return 0
 	else
-		set_config --dry-run "$@" 2>/dev/null | grep -q ': no change$' || return 0
+		has_same_settings "$@" || return 0
 	fi
 	file=/etc/init.d/$NAME
 	[ "$INIT" != systemd ] || file=$UNIT_DIR/$NAME.service
@@ -874,9 +920,9 @@ refuse_to_stop_cluster() {
 	! is_true "${INSTALL_LIMPET_FORCE_RESTART:-}" INSTALL_LIMPET_FORCE_RESTART || return 0
 	role=member at=$(setting listen-status-address)
 	[ -z "$WITNESS" ] || role=witness
-	"${NEW:-$BIN}" $role --help | grep -q can-stop || return 0 # an older version cannot tell
-	if ! said=$(as_root env "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" $role can-stop ${at:+--address "$at"} 2>&1) && would_restart "$@"; then
-		fatal "this run would restart $NAME, and ${said#limpet: }. Bring the missing member back first, or set INSTALL_LIMPET_FORCE_RESTART=true. Nothing was changed"
+	said=$(fact stop-refusal $role ${at:+"--address=$at"}) || said='limpet cannot tell whether the cluster goes on'
+	if [ -n "$said" ] && would_restart "$@"; then
+		fatal "this run would restart $NAME, and $said. Bring the missing member back first, or set INSTALL_LIMPET_FORCE_RESTART=true. Nothing was changed"
 	fi
 }
 
@@ -962,14 +1008,12 @@ await_service() {
 # report_waiting prints what the member waits for, which is $1. It warns if the board should have
 # joined a cluster by now, and then sets NOT_JOINED.
 report_waiting() {
-	WAITING=true
+	WAITING=$1
 	info "$NAME runs, but does not serve yet: it waits $1"
-	case "$1" in
-	'for a leader'*) return 0 ;; # it is a member already
-	*'another token'*) warn "all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again" ;;
-	esac
+	! is_fact in-cluster "$DATA" || return 0
+	! is_fact other-token "$DATA" || warn "all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again"
 	# A board that was only seen on the local network may belong to another cluster.
-	case "${1%; limpet runs with another token at *}" in *' token'*) NOT_JOINED=true ;; esac
+	! is_fact token-refused "$DATA" || NOT_JOINED=true
 	case "$(setting bootstrap-expect)" in '' | 0 | 1) ! expects_others || NOT_JOINED=true ;; esac
 	[ -n "$NOT_JOINED" ] || return 0
 	warn "this board has not joined a cluster yet, and keeps trying. Check that the other board runs, that --join has its address, and that LIMPET_TOKEN is what limpet token show prints there. To correct them, run install.sh again"
@@ -990,7 +1034,7 @@ await_supervised() {
 		fi
 	done
 	[ -z "$WITNESS" ] || return 0
-	status=$(member_command status --timeout 1s | sed -n 's/^waiting //p')
+	status=$(fact waiting "$DATA") || true
 	if [ -n "$status" ]; then report_waiting "$status"; else info "$NAME runs"; fi
 }
 
@@ -1028,7 +1072,7 @@ warn_if_apart() {
 	[ -z "$FIRST" ] && [ -n "$STARTED" ] && expects_others || return 0
 	n=0
 	while [ $n -lt 20 ] && [ "$(member_command etcdctl member list | wc -l)" = 1 ]; do
-		said=$(member_command status | sed -n 's/^.*[Tt]\(his member is a cluster of its own.*\)/t\1/p')
+		said=$(fact own-cluster "$DATA") || true
 		if [ -n "$said" ]; then
 			warn "$said"
 			return 0
@@ -1038,7 +1082,9 @@ warn_if_apart() {
 	done
 }
 
-member_command() { as_root env "LIMPET_CONFIG_FILE=$CONFIG" "$BIN" "$@" 2>/dev/null || true; }
+with_config() { as_root env "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" "$@"; }
+
+member_command() { with_config "$@" 2>/dev/null || true; }
 
 # --- what may surprise ----------------------------------------------------------
 
@@ -1180,12 +1226,10 @@ witness_setting() { "${NEW:-$BIN}" witness config get --file "$1" "$2" 2>/dev/nu
 # set_witness_config has limpet write its variables, and the flags in the arguments, into the new settings.
 set_witness_config() {
 	said=$("${NEW:-$BIN}" witness config set --file "$TMP/witness.env" "$@" 2>&1) && return 0
-	case "$said" in *'there is no flag '*)
-		said=${said#*there is no flag }
-		refuse_for_witness "${said%%;*}"
-		;;
-	esac
-	echo "${said%; see limpet *}" >&2
+	for word; do
+		case "$word" in --?* | -[a-z]*) supports witness config set "${word%%=*}=" || refuse_for_witness "${word%%=*}" ;; esac
+	done
+	echo "$said" >&2
 	fatal "invalid settings; nothing was changed"
 }
 
@@ -1204,7 +1248,7 @@ read_witness_flags() {
 		eval "[ -z \"\${$var:-}\" ]" || refuse_for_witness "the variable $var"
 	done
 	case " $*" in *' --file'* | *' -file'*) refuse_for_witness --file ;; esac
-	"${NEW:-$BIN}" witness --help 2>/dev/null | grep -q '^ *config ' ||
+	supports witness config ||
 		fatal "limpet $(version_of "${NEW:-$BIN}") is too old for a witness with this script: use a newer version, or the install.sh of that one. Nothing was changed"
 	[ -n "$FIRST" ] || cp "$CONFIG" "$TMP/witness.env"
 	set_witness_config "$@"
@@ -1403,7 +1447,7 @@ main() {
 	as_root rm -f "/etc/$NAME/restoring"
 	warn_of_machine
 	JOINS=true
-	! as_root grep -q -s '"cluster_id": *"[0-9a-f]' "$DATA/limpet.json" || JOINS=''
+	! is_fact in-cluster "$DATA" || JOINS=''
 	start_service
 	take_cluster_backup
 	warn_if_apart

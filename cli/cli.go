@@ -40,7 +40,9 @@ func Run(args []string, version string) int {
 	default:
 		args = hideSecrets(args, slices.Contains(args, "server"))
 	}
-	return program.Run(newApp(version, os.Stdout), args, cluster.ErrRemoved, witness.ErrRemoved)
+	app := newApp(version, os.Stdout)
+	program.AddFacts(app, memberFacts) // not in newApp, whose commands all get a manual page
+	return program.Run(app, args, cluster.ErrRemoved, witness.ErrRemoved)
 }
 
 func newApp(version string, out io.Writer) *cli.App {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/internal/localnet"
+	"limpet/internal/othertoken"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -280,13 +281,13 @@ func failureReason(err error) string {
 	)
 	switch {
 	case errors.Is(err, peer.ErrOtherToken):
-		return "it has another token, or only one of the two has one"
+		return othertoken.Peer
 	case errors.As(err, &host):
 		return "its certificate names another host: " + strings.TrimPrefix(host.Error(), "x509: ")
 	case errors.Is(err, peer.ErrCertificate):
 		return "it and this member do not accept each other's certificates: the log says why"
 	case errors.Is(err, peer.ErrSilent):
-		return "it closes the connection without an answer: it is stopping, or only one of the two has a token"
+		return othertoken.SilentPeer
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return "there is no such host"
 	case errors.As(err, &dns):

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"limpet/discovery"
+	"limpet/internal/othertoken"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -156,8 +157,7 @@ func (g *gossipView) failureText(seen descriptions) string {
 	}
 	if g.self.cfg.Beacon != nil {
 		if hosts := g.self.cfg.Beacon.OtherKeyHosts(); len(hosts) > 0 {
-			// install.sh looks for these words, at the end of the message.
-			text += "; limpet runs with another token at " + strings.Join(hosts, ", ")
+			text += "; " + othertoken.Nearby + strings.Join(hosts, ", ")
 		}
 	}
 	return text

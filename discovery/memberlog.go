@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"limpet/internal/othertoken"
 )
 
 const (
@@ -41,12 +43,9 @@ type memberLog struct {
 
 // knownWarnings has the texts that an operator can act on, and the advice for each.
 var knownWarnings = []struct{ text, advice string }{
-	{"no installed keys could decrypt the message",
-		"gossip from there cannot be decrypted: its token differs from this member's"},
-	{"encryption is configured but remote state is not encrypted",
-		"gossip from there is not encrypted: it was started without a token"},
-	{"remote state is encrypted and encryption is not configured",
-		"gossip there is encrypted: it has a token and this member has none"},
+	{"no installed keys could decrypt the message", othertoken.Gossip},
+	{"encryption is configured but remote state is not encrypted", othertoken.PlainGossip},
+	{"remote state is encrypted and encryption is not configured", othertoken.EncryptedGossip},
 	{"over TCP but UDP probes failed",
 		"gossip reaches this host over TCP only: let UDP packets to its gossip port pass"},
 }

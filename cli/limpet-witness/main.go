@@ -35,6 +35,7 @@ func main() {
 		},
 	}
 	program.Complete(app, "")
+	program.AddFacts(app, nil)
 	os.Exit(program.Run(app, os.Args, witness.ErrRemoved))
 }
 

@@ -140,11 +140,12 @@ give_access() {
 
 witness_setting() { "$program" witness config get "$1" 2>/dev/null; }
 
-can_stop() {
+# stop_refusal prints why the service must not stop now; nothing if it may.
+stop_refusal() {
 	if [ -z "$witness" ]; then
-		"$program" member can-stop
+		"$program" facts stop-refusal member
 	else
-		"$program" witness can-stop --address "$(witness_setting listen-status-address || echo 127.0.0.1)"
+		"$program" facts stop-refusal witness --address "$(witness_setting listen-status-address || echo 127.0.0.1)"
 	fi
 }
 
@@ -162,8 +163,9 @@ if [ "${1:-}" = service ]; then
 	echo "$service"
 	exit 0
 elif [ "${1:-}" = may-restart ]; then
-	if is_running && ! said=$(can_stop 2>&1); then
-		say "WARNING: the service was not restarted, since ${said#limpet: }"
+	is_running || exit 0
+	if ! said=$(stop_refusal) || [ -n "$said" ]; then
+		say "WARNING: the service was not restarted, since ${said:-limpet cannot tell whether the cluster goes on}"
 		say "it goes on as it was started. When all members are back, run: $2"
 		exit 1
 	fi

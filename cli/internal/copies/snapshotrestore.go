@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -138,6 +139,9 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored) error {
 		_, err := fmt.Fprintf(w, "Restore the same snapshot with the same --initial-cluster and --initial-cluster-token on %s,\n"+
 			"then start all of them as before. Each must say cluster %s.\n", strings.Join(without(r.Members, cfg.Name), " and "), r.ClusterID)
 		return err
+	}
+	if os.Getenv("INSTALL_LIMPET_STARTS") != "" { // install.sh starts the member, and says how others join
+		return nil
 	}
 	text := "Start it as before. Members that join it need an empty data directory and its token:\n" +
 		"limpet token show --data-dir %s\n"

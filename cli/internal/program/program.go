@@ -1,5 +1,5 @@
 // Package program answers: what do limpet and its small build for a witness have in common as programs? That is the
-// help, the errors and exit codes, and the commands version and service, which install.sh calls.
+// help, the errors and exit codes, and the commands version, service and facts, which install.sh calls.
 package program
 
 import (

@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/internal/program"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/cluster"
+	"limpet/internal/othertoken"
+	"limpet/server"
+	"limpet/server/datadir"
+)
+
+// memberFacts has the facts of limpet facts that the small build for a witness lacks. The subject of same-settings
+// is a configuration file, and that of the others is a data directory.
+var memberFacts = map[string]program.Fact{
+	"same-settings": sameSettings,
+	"in-cluster":    identityFact(datadir.Identity.InCluster),
+	"restoring":     identityFact(func(id datadir.Identity) bool { return id.Restoring }),
+	"fresh":         identityFact(func(id datadir.Identity) bool { return id.Fresh }),
+	"waiting":       reportFact(func(r *cluster.Report) any { return r.Waiting }),
+	"other-token":   waitsBecause(othertoken.Nearby, othertoken.Peer),
+	"token-refused": waitsBecause(othertoken.Refusals...),
+	"own-cluster":   reportFact(ownClusterText),
+}
+
+// sameSettings reports whether limpet config set would change nothing with these flags.
+func sameSettings(c *cli.Context, file string, flags []string) (any, error) {
+	changes, err := program.OutputOf(c.App, append([]string{"config", "set", "--dry-run", "--file", file}, flags...))
+	var none strings.Builder
+	untouched, _ := serverflags.ReadDocument(file, nil) // an empty document is valid
+	_ = untouched.PrintChanges(&none, "")
+	return changes == none.String(), err
+}
+
+func identityFact(holds func(datadir.Identity) bool) program.Fact {
+	return func(_ *cli.Context, dir string, _ []string) (any, error) {
+		id, err := datadir.ReadIdentity(dir)
+		return holds(id), err
+	}
+}
+
+// reportFact asks the running member through its admin socket, which needs neither certificates nor a password.
+func reportFact(value func(*cluster.Report) any) program.Fact {
+	return func(c *cli.Context, dir string, _ []string) (any, error) {
+		ctx, cancel := context.WithTimeout(c.Context, 5*time.Second) // as limpet status does
+		defer cancel()
+		r, err := server.AdminOf(dir).Report(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return value(r), nil
+	}
+}
+
+func waitsBecause(reasons ...string) program.Fact {
+	return reportFact(func(r *cluster.Report) any {
+		return slices.ContainsFunc(reasons, func(reason string) bool { return strings.Contains(r.Waiting, reason) })
+	})
+}
+
+// ownClusterText returns why the member stays alone although it was told to join others, or "".
+func ownClusterText(r *cluster.Report) any {
+	for _, f := range r.Findings {
+		if f.ID == "own-cluster" {
+			return printer.Sentences(strings.TrimSpace(f.Text + " " + f.Remedy))
+		}
+	}
+	return ""
+}
