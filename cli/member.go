@@ -228,7 +228,8 @@ func eraseCommand() *cli.Command {
 		},
 		Action: func(c *cli.Context) error {
 			dir := c.String("data-dir")
-			if !c.Bool("yes") && !program.Confirm(c.App.Writer, "This removes all data of the member in "+dir+". Type yes to continue: ") {
+			question := "This removes all data of the member in " + dir + ". Type yes to continue: "
+			if !c.Bool("yes") && !program.Confirm(c.App.Writer, question) {
 				return errors.New("nothing was changed")
 			}
 			left, err := server.EraseDataDir(dir)

@@ -82,7 +82,9 @@ func recoverMember(c *cli.Context, r *server.Recovery) error {
 		return nil
 	case !best.Here && !c.Bool("here"):
 		return fmt.Errorf("member %s, %s, has more data than this one: recover that member, or give --here to lose what only it has", best.ID, best.Name)
-	case !c.Bool("yes-i-lost-quorum") && !program.Confirm(c.App.Writer, "The members that do not answer must never run again with their data.\nData that only they had is lost. Type yes to make a new cluster of this member: "):
+	case !c.Bool("yes-i-lost-quorum") && !program.Confirm(c.App.Writer,
+		"The members that do not answer must never run again with their data.\n"+
+			"Data that only they had is lost. Type yes to make a new cluster of this member: "):
 		return errors.New("nothing was changed")
 	}
 	r.Earlier.Members = installedMembers(c)
