@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -50,6 +51,9 @@ func TestOutputIsChecked(t *testing.T) {
 		}
 		wantError(t, err, `--output is "xml", want …`)
 		refusing = append(refusing, line)
+	}
+	if err := run("diff --exit-code -o xml"); !errors.As(err, new(cmdline.UsageError)) {
+		t.Errorf("diff --exit-code: got %v, want an error with exit code 2", err)
 	}
 	slices.Sort(refusing)
 	const want = "console,del,diff,doctor,get,history,put,revert,sql,status,undelete,version,wear,witness status"

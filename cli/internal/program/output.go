@@ -31,6 +31,9 @@ func checkOutput(c *cli.Context, value string) error {
 	}
 	last := len(values) - 1
 	err := cmdline.InvalidValue("output", value, strings.Join(values[:last], ", ")+" or "+values[last])
+	if c.Bool("exit-code") { // for limpet diff, 1 then means that keys differ
+		return cmdline.NewUsageError(err)
+	}
 	accepts := func(name string) bool { return slices.Contains(acceptsAnyOutput, name) }
 	isIgnored := c.String("newer-than") != "" // by limpet version
 	if !isIgnored && !slices.ContainsFunc(strings.Fields(cmdline.CommandPath(c)), accepts) {
