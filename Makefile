@@ -17,23 +17,10 @@ MIRROR  ?= $(shell sed -n 's/^MIRROR=.*MIRROR:-\(.*\)}$$/\1/p' "$(DIST)/install.
 # manual pages of urfave/cli, HTTP/2 of net/http (package wire has its own, and all clients use HTTP/1.1).
 # nopoints leaves out the points at which tests inject faults.
 TAGS    := grpcnotrace,urfave_cli_no_docs,nethttpomithttp2,nopoints
-# On amd64 the linker pads each function to 32 bytes. 8 bytes save half a megabyte, and keep the binary below its limit.
-ALIGN    = $(if $(filter amd64,$(shell $(GO) env GOARCH)),-funcalign=8)
-# Reads, writes and watches do not run through these packages. Without inlining they are 1.2 MB smaller.
-COLD    := limpet/cli/... go.etcd.io/etcd/etcdctl/... go.etcd.io/etcd/client/... go.uber.org/... github.com/spf13/... \
-	github.com/urfave/... github.com/olekukonko/... github.com/cheggaaa/... go.yaml.in/... limpet/systemd \
-	limpet/backup github.com/minio/minio-go/... github.com/tinylib/... gopkg.in/ini.v1 encoding/xml \
-	limpet/migrate go.etcd.io/bbolt limpet/server/datadir limpet/server/internal/salvage \
-	limpet/discovery github.com/hashicorp/memberlist github.com/hashicorp/go-sockaddr github.com/miekg/dns \
-	limpet/internal/manual limpet/api/console/... html/template text/template/... archive/zip regexp/... encoding/gob net/rpc \
-	runtime/pprof internal/profile net/http/pprof github.com/prometheus/common/... github.com/prometheus/procfs/... \
-	google.golang.org/protobuf/reflect/protodesc google.golang.org/protobuf/types/descriptorpb \
-	google.golang.org/genproto/googleapis/api/... github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv2/... \
-	google.golang.org/grpc/reflection/... go.etcd.io/etcd/api/v3/etcdserverpb/gw
 # The small build has inlining only in these, which compute. That saves a megabyte on MIPS.
 HOT     := runtime internal/... sync/... math/bits encoding/binary hash/... crypto/internal/... vendor/golang.org/x/crypto/...
-INLINE   = $(foreach p,$(COLD),-gcflags=$(p)=-l)
-LDFLAGS  = -s -w $(ALIGN) -X main.version=$(VERSION) -X limpet/cli/internal/program.linkedCommit=$(COMMIT)
+INLINE  :=
+LDFLAGS  = -s -w -X main.version=$(VERSION) -X limpet/cli/internal/program.linkedCommit=$(COMMIT)
 # For tests that need a limpet with one difference: a file for go build -overlay, and a -X of the linker.
 OVERLAY :=
 DEFINE  :=

@@ -11,7 +11,6 @@ import (
 	"math"
 	"path/filepath"
 	"slices"
-	"sort"
 	"sync/atomic"
 	"time"
 
@@ -53,7 +52,7 @@ func listBundles(ctx context.Context, place backup.Objects, line lineName) (all 
 			all = append(all, n)
 		}
 	}
-	sort.Slice(all, func(i, j int) bool { return all[i].number > all[j].number })
+	slices.SortFunc(all, func(a, b bundleName) int { return cmp.Compare(b.number, a.number) })
 	return all, err
 }
 

@@ -7,7 +7,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"sort"
 	"strconv"
 
 	"limpet/backup"
@@ -59,9 +58,7 @@ func listLines(ctx context.Context, place backup.Objects) (all []lineName, _ err
 			all = append(all, n)
 		}
 	}
-	sort.Slice(all, func(i, j int) bool {
-		return cmp.Or(cmp.Compare(all[i].cluster, all[j].cluster), all[i].history-all[j].history) < 0
-	})
+	slices.SortFunc(all, func(a, b lineName) int { return cmp.Or(cmp.Compare(a.cluster, b.cluster), a.history-b.history) })
 	return all, err
 }
 

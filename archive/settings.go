@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -12,7 +13,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"sort"
 	"time"
 
 	"limpet/backup"
@@ -92,7 +92,7 @@ func listSettings(ctx context.Context, place backup.Objects, line lineName) (all
 			all = append(all, n)
 		}
 	}
-	sort.Slice(all, func(i, j int) bool { return all[i].number > all[j].number })
+	slices.SortFunc(all, func(a, b settingsName) int { return cmp.Compare(b.number, a.number) })
 	return all, err
 }
 

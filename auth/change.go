@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"slices"
-	"sort"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -213,7 +212,7 @@ func (r *Rules) grantPermission(q *pb.AuthRoleGrantPermissionRequest) (*Rules, e
 		perms[i] = perm
 	} else {
 		perms = append(perms, perm)
-		sort.SliceStable(perms, func(i, j int) bool { return bytes.Compare(perms[i].Key, perms[j].Key) < 0 })
+		slices.SortStableFunc(perms, func(a, b Perm) int { return bytes.Compare(a.Key, b.Key) })
 	}
 	n := r.copy()
 	n.roles[q.Name] = &Role{Perms: perms}

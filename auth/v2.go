@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"strings"
 	"unicode/utf8"
 
@@ -216,9 +215,8 @@ func (a access) role() *Role {
 			out.Perms = append(out.Perms, p)
 		}
 	}
-	sort.Slice(out.Perms, func(i, j int) bool {
-		p, q := out.Perms[i], out.Perms[j]
-		return cmp.Or(bytes.Compare(p.Key, q.Key), bytes.Compare(p.End, q.End)) < 0
+	slices.SortFunc(out.Perms, func(p, q Perm) int {
+		return cmp.Or(bytes.Compare(p.Key, q.Key), bytes.Compare(p.End, q.End))
 	})
 	return out
 }

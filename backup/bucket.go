@@ -106,7 +106,7 @@ const sizeKey = "Limpet-Bytes"
 type Bucket struct {
 	opts   S3
 	prefix string // the keys of new objects begin with it: the folder and a slash; empty without a folder
-	client *bucketCalls
+	client *minio.Client
 	http   *http.Transport
 	clock  *clockCheck
 	keys   *keyChain
@@ -144,7 +144,7 @@ func OpenBucket(o S3) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--s3-endpoint %s: %w", o.Endpoint, err)
 	}
-	return &Bucket{o, o.prefix(), callsOf(client), transport, clock, keys}, nil
+	return &Bucket{o, o.prefix(), client, transport, clock, keys}, nil
 }
 
 // prefix returns what the keys of all objects in the folder begin with. S3 compares keys byte by byte, so

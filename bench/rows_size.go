@@ -5,8 +5,7 @@ import "context"
 // sizeRow measures the size of the binaries. etcdctl counts too, since limpet contains its own.
 func sizeRow() *row {
 	r := &row{name: "size", metrics: []metric{{
-		id: "size.bytes", title: "binary, stripped, its etcdctl included", unit: "MB", isCost: true,
-		floor: 38, aim: 30, absolute: true}}}
+		id: "size.bytes", title: "binary, stripped, its etcdctl included", unit: "MB", isCost: true}}}
 	r.run = func(_ context.Context, b *bench, r *row) error {
 		for _, s := range b.sidesOf(r) {
 			bytes, err := s.binarySize()

@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sort"
 	"time"
 )
 
@@ -42,8 +41,8 @@ func (t *nodeTable) unconfirmedDuplicates() []duplicate {
 			due = append(due, *c)
 		}
 	}
-	sort.Slice(due, func(i, j int) bool {
-		return cmp.Or(cmp.Compare(due[i].id, due[j].id), cmp.Compare(due[i].names[1], due[j].names[1])) < 0
+	slices.SortFunc(due, func(a, b duplicate) int {
+		return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.names[1], b.names[1]))
 	})
 	return due
 }

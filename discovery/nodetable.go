@@ -1,9 +1,9 @@
 package discovery
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"sort"
 	"sync"
 	"time"
 )
@@ -218,7 +218,7 @@ func (t *nodeTable) peers() []Peer {
 		p.Client = slices.Clone(p.Client)
 		peers = append(peers, p)
 	}
-	sort.Slice(peers, func(i, j int) bool { return peers[i].ID < peers[j].ID })
+	slices.SortFunc(peers, func(a, b Peer) int { return cmp.Compare(a.ID, b.ID) })
 	return peers
 }
 

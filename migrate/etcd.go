@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"sort"
 	"syscall"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -378,7 +377,7 @@ func parsePermissions(r *authpb.Role) []auth.Perm {
 	for _, p := range r.KeyPermission {
 		perms = append(perms, auth.Perm{Type: p.PermType, Key: p.Key, End: p.RangeEnd})
 	}
-	sort.SliceStable(perms, func(i, j int) bool { return bytes.Compare(perms[i].Key, perms[j].Key) < 0 })
+	slices.SortStableFunc(perms, func(a, b auth.Perm) int { return bytes.Compare(a.Key, b.Key) })
 	return perms
 }
 

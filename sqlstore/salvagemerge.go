@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 )
 
 // Position returns up to where the database had the history, and the member that it belonged to. If ok is false, table
@@ -155,7 +154,7 @@ func (x *rowRemains) fillGaps(older *rowRemains) {
 		}
 	}
 	x.found = append(x.found, added...)
-	sort.Slice(x.found, func(i, j int) bool { return x.found[i].id < x.found[j].id })
+	slices.SortFunc(x.found, func(a, b foundRow) int { return cmp.Compare(a.id, b.id) })
 }
 
 // verify removes all doubts if the rows match rows_sum.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sort"
 	"strings"
 
 	"limpet/sqlstore/internal/pages"
@@ -238,7 +237,7 @@ var errDamagedHead = errors.New("the head of the row is damaged, maybe in this k
 // sortAndFindGaps sorts found, removes rows that were found twice, and sets gaps. end is the number of the end of the
 // table.
 func (x *rowRemains) sortAndFindGaps(end int) {
-	sort.SliceStable(x.found, func(i, j int) bool { return x.found[i].id < x.found[j].id })
+	slices.SortStableFunc(x.found, func(a, b foundRow) int { return cmp.Compare(a.id, b.id) })
 	x.found = slices.CompactFunc(x.found, func(a, b foundRow) bool { return a.id == b.id })
 	var previous foundRow
 	for _, row := range x.found {
@@ -267,7 +266,7 @@ func (x *rowRemains) addMissingRevisions(at position) {
 		addIfMissing(row.id, row.id.Rev())
 	}
 	addIfMissing(endOfIDs, at.rev+1)
-	sort.Slice(x.gaps, func(i, j int) bool { return x.gaps[i].after < x.gaps[j].after })
+	slices.SortFunc(x.gaps, func(a, b idGap) int { return cmp.Compare(a.after, b.after) })
 	x.gaps = slices.Compact(x.gaps)
 	if len(x.gaps) == 0 {
 		x.gaps = []idGap{{before: endOfIDs, isGuess: true}}
@@ -341,7 +340,7 @@ func compareRecords(a, b foundRecord) int {
 }
 
 func (x *recordRemains) sort() {
-	sort.SliceStable(x.found, func(i, j int) bool { return compareRecords(x.found[i], x.found[j]) < 0 })
+	slices.SortStableFunc(x.found, compareRecords)
 	x.found = slices.CompactFunc(x.found, func(a, b foundRecord) bool { return compareRecords(a, b) == 0 })
 }
 

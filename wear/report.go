@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 )
@@ -96,7 +95,7 @@ func (r *Report) divide(t prefixTable, perDay float64, mayRead func([]byte) bool
 		rate := Rate{byBatches.BytesPerDay*batches + bySize*l.bytes/all.bytes, byBatches.SyncsPerDay * batches}
 		named = append(named, Prefix{prefix, l.writes * perDay, rate})
 	}
-	sortLargestFirst(named)
+	slices.SortFunc(named, largestFirst)
 	named = named[:min(len(named), maxNamed)]
 
 	others := Prefix{[]byte{}, all.writes * perDay, r.Total}
@@ -107,16 +106,13 @@ func (r *Report) divide(t prefixTable, perDay float64, mayRead func([]byte) bool
 	}
 	if others.BytesPerDay >= 1 { // less is an error of rounding
 		named = append(named, others)
-		sortLargestFirst(named)
+		slices.SortFunc(named, largestFirst)
 	}
 	return named
 }
 
-func sortLargestFirst(all []Prefix) {
-	sort.Slice(all, func(i, j int) bool {
-		a, b := all[i], all[j]
-		return cmp.Or(cmp.Compare(b.BytesPerDay, a.BytesPerDay), bytes.Compare(a.Prefix, b.Prefix)) < 0
-	})
+func largestFirst(a, b Prefix) int {
+	return cmp.Or(cmp.Compare(b.BytesPerDay, a.BytesPerDay), bytes.Compare(a.Prefix, b.Prefix))
 }
 
 // DefaultEndurance is what a card of 32 GB can write if its cells last 1000 cycles, in bytes.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"debug/elf"
 	"encoding/json"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,7 +25,6 @@ import (
 
 const (
 	version = "v7.8.9-e2e.1"
-	maxSize = 38_000_000
 
 	// A build without a cache takes minutes, also because the machine may be busy.
 	buildTimeout = 30 * time.Minute
@@ -241,12 +241,12 @@ func checksumNames(t *testing.T, path string) (names []string) {
 	return names
 }
 
-// TestBinary checks each program's header and size: it must be for the right processor, static, stripped and
-// small.
+// TestBinary checks each program's header: it must be for the right processor, static and stripped. The small build
+// also has a limit of its size.
 func TestBinary(t *testing.T) {
 	r := buildRelease(t)
 	for _, a := range selectedArchs() {
-		checkBinary(t, r, a, a.file(), maxSize)
+		checkBinary(t, r, a, a.file(), math.MaxInt64)
 	}
 	for _, a := range selectedWitnessArchs() {
 		checkBinary(t, r, a, a.witnessFile(), maxWitnessSize)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"sort"
 	"sync/atomic"
 	"time"
 )
@@ -53,7 +52,7 @@ func (n *Network) Addresses() ([]Address, error) {
 		canBeDialed := a.IP.IsGlobalUnicast() || a.IP.IsLoopback()
 		return !canBeDialed || !n.limit.has(a)
 	})
-	sort.SliceStable(all, func(i, j int) bool { return all[i].rank() < all[j].rank() })
+	slices.SortStableFunc(all, func(a, b Address) int { return cmp.Compare(a.rank(), b.rank()) })
 	n.newest.Store(&addressList{all, time.Now()})
 	return all, nil
 }

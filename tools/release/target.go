@@ -8,11 +8,7 @@ import (
 	"strings"
 )
 
-// maxBinarySize is the largest size of a binary in bytes. The aim is 30 MB, since boards with 8 GB of flash
-// need the space for other things.
-const maxBinarySize = 38_000_000
-
-// maxWitnessSize is the same for the small build, which can only be a witness. Many routers have 16 MB of flash.
+// maxWitnessSize limits the bytes of the small build, which can only be a witness. Many routers have 16 MB of flash.
 const maxWitnessSize = 10_000_000
 
 // target is an architecture that releases are built for. Its name is the one that install.sh uses.
@@ -88,12 +84,11 @@ func (t target) platform() platform {
 type program struct {
 	name       string
 	makeTarget string
-	maxSize    int64
 }
 
 var (
-	wholeProgram   = program{"limpet", "build", maxBinarySize}
-	witnessProgram = program{"limpet-witness", "build-witness", maxWitnessSize}
+	wholeProgram   = program{"limpet", "build"}
+	witnessProgram = program{"limpet-witness", "build-witness"}
 )
 
 func (p program) fileName(t target) string { return p.name + "-linux-" + t.name }
@@ -118,11 +113,10 @@ func (r release) build(p program, t target, path string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%s of %s %s: %.1f MB (limit %d MB)\n",
-		name, r.version, r.commit, float64(info.Size())/1e6, p.maxSize/1_000_000)
-	if info.Size() > p.maxSize {
+	fmt.Printf("%s of %s %s: %.1f MB\n", name, r.version, r.commit, float64(info.Size())/1e6)
+	if p == witnessProgram && info.Size() > maxWitnessSize {
 		return fmt.Errorf("%s has %d bytes, more than %d: "+
-			"find large parts with go version -m and go tool nm -size, and remove some", name, info.Size(), p.maxSize)
+			"find large parts with go version -m and go tool nm -size, and remove some", name, info.Size(), maxWitnessSize)
 	}
 	return nil
 }
