@@ -126,8 +126,9 @@ func (l *Line) download(ctx context.Context, o *object) (content []byte, err err
 	return nil, err
 }
 
-// downloadAll calls fn with the results of download for each object, in order, until fn returns an error.
-func (l *Line) downloadAll(ctx context.Context, objects []*object, fn func(i int, content []byte, err error) error) error {
+// read calls fn for each object, in order, until fn returns an error. fn gets the updates of the object, or the
+// error of its download or unpacking.
+func (l *Line) read(ctx context.Context, objects []*object, fn func(int, []sqlstore.Update, error) error) error {
 	type result struct {
 		content []byte
 		err     error
@@ -155,7 +156,11 @@ func (l *Line) downloadAll(ctx context.Context, objects []*object, fn func(i int
 		if started = started[1:]; ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if err := fn(i, r.content, r.err); err != nil {
+		var updates []sqlstore.Update
+		if r.err == nil {
+			updates, r.err = l.updates(o, r.content)
+		}
+		if err := fn(i, updates, r.err); err != nil {
 			return err
 		}
 		if done += o.bytes; l.Progress != nil {
@@ -177,20 +182,16 @@ func (l *Line) updates(o *object, content []byte) ([]sqlstore.Update, error) {
 	return all, err
 }
 
-// read calls fn with the updates of each object. Meanwhile the next object is unpacked.
-func (l *Line) read(ctx context.Context, objects []*object, fn func(i int, updates []sqlstore.Update) error) error {
+// readOverlapped calls fn with the updates of each object. Meanwhile the next object is unpacked.
+func (l *Line) readOverlapped(ctx context.Context, objects []*object, fn func(int, []sqlstore.Update) error) error {
 	previous := make(chan error, 1) // has the result of the last call of fn, once that has returned
 	previous <- nil
-	err := l.downloadAll(ctx, objects, func(i int, content []byte, err error) error {
-		var updates []sqlstore.Update
-		if err == nil {
-			updates, err = l.updates(objects[i], content)
-		}
+	err := l.read(ctx, objects, func(i int, updates []sqlstore.Update, err error) error {
 		if err = cmp.Or(<-previous, err); err != nil {
 			previous <- err
 			return err
 		}
-		// Owner: read, which waits for its result.
+		// Owner: this call, which waits for its result.
 		go func() { previous <- fn(i, updates) }()
 		return nil
 	})
@@ -204,10 +205,7 @@ func (l *Line) Verify(ctx context.Context) error {
 		return err
 	}
 	all := l.objects.sorted()
-	return l.downloadAll(ctx, all, func(i int, content []byte, err error) error {
-		if err == nil {
-			_, err = l.updates(all[i], content)
-		}
+	return l.read(ctx, all, func(_ int, _ []sqlstore.Update, err error) error {
 		if d, ok := errors.AsType[*damageError](err); ok && d.why == wasRemoved && d.object.generation < all[len(all)-1].generation {
 			// The retention is removing its generation.
 			if l.objects[d.object.id] != nil {

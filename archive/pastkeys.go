@@ -41,11 +41,7 @@ func (l *Line) eachRow(
 		objects = slices.Clone(objects)
 		slices.Reverse(objects)
 	}
-	err := l.downloadAll(ctx, objects, func(i int, content []byte, err error) error {
-		if err != nil {
-			return err
-		}
-		updates, err := l.updates(objects[i], content)
+	err := l.read(ctx, objects, func(i int, updates []sqlstore.Update, err error) error {
 		if backward {
 			slices.Reverse(updates)
 			i = len(objects) - 1 - i

@@ -74,7 +74,7 @@ func (l *Line) replay(ctx context.Context, p *plan, path string) (m Moment, err 
 	m = Moment{Cluster: l.Cluster(), Revision: p.rev, RecordsRevision: p.recordsRev()}
 	whole := len(p.base) + p.through
 	objects := slices.Concat(p.base, p.segments[1:p.through+1+min(p.more, 1)])
-	err = l.read(ctx, objects, func(i int, updates []sqlstore.Update) error {
+	err = l.readOverlapped(ctx, objects, func(i int, updates []sqlstore.Update) error {
 		if i == whole {
 			updates = updates[:min(p.more, len(updates))]
 		}

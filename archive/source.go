@@ -49,8 +49,8 @@ func (l *Line) rows(ctx context.Context, from, to sqlstore.ID, fn func(*sqlstore
 				objects = append(objects, o)
 			}
 		}
-		return l.readEach(ctx, objects, func(u *sqlstore.Update) error {
-			if u.Kind != sqlstore.UpdateRow || u.Row.ID < from || u.Row.ID >= to {
+		return l.eachRow(ctx, objects, false, func(_ int, u *sqlstore.Update) error {
+			if u.Row.ID < from || u.Row.ID >= to {
 				return nil
 			}
 			from = u.Row.ID + 1 // for another chain
@@ -68,7 +68,7 @@ func (l *Line) baseObjectsWith(ctx context.Context, c *chain, from, to sqlstore.
 	// firstReaching returns the first object with a row from id on, or else the last one, which it does not read.
 	firstReaching := func(id sqlstore.ID) int {
 		return sort.Search(len(objects)-1, func(i int) (reaches bool) {
-			err = cmp.Or(err, l.readEach(ctx, objects[i:i+1], func(u *sqlstore.Update) error {
+			err = cmp.Or(err, l.eachRow(ctx, objects[i:i+1], false, func(_ int, u *sqlstore.Update) error {
 				reaches = u.Row.ID >= id
 				return nil
 			}))
@@ -86,23 +86,13 @@ func (l *Line) baseObjectsWith(ctx context.Context, c *chain, from, to sqlstore.
 func (l *Line) records(ctx context.Context, fn func(sqlstore.Record) error) error {
 	return l.withNewestChain(func(c *chain) error {
 		objects := slices.DeleteFunc(slices.Clone(c.base), func(o *object) bool { return o.kind != kindRecords })
-		return l.readEach(ctx, append(objects, c.segments[1:]...), func(u *sqlstore.Update) error {
-			if u.Kind != sqlstore.UpdateRecord {
-				return nil
+		return l.read(ctx, append(objects, c.segments[1:]...), func(_ int, updates []sqlstore.Update, err error) error {
+			for n := 0; n < len(updates) && err == nil; n++ {
+				if updates[n].Kind == sqlstore.UpdateRecord {
+					err = fn(updates[n].Record)
+				}
 			}
-			return fn(u.Record)
+			return err
 		})
-	})
-}
-
-// readEach calls fn for each update in the objects, the oldest first.
-func (l *Line) readEach(ctx context.Context, objects []*object, fn func(*sqlstore.Update) error) error {
-	return l.read(ctx, objects, func(_ int, updates []sqlstore.Update) error {
-		for i := range updates {
-			if err := fn(&updates[i]); err != nil {
-				return err
-			}
-		}
-		return nil
 	})
 }

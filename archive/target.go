@@ -147,16 +147,15 @@ func (l *Line) searchTime(ctx context.Context, chains []*chain, limit int64) (*t
 	objects = slices.DeleteFunc(objects, func(o *object) bool { return o.earliest > limit || o.latest < closest-maxSkewMs })
 	s := &timeSearch{limit: limit}
 	var noKey error // of the object that may have the result
-	err := l.downloadAll(ctx, objects, func(i int, content []byte, err error) error {
-		if err != nil {
-			return err
-		}
-		o := objects[i]
-		updates, err := l.updates(o, content)
+	err := l.read(ctx, objects, func(i int, updates []sqlstore.Update, err error) error {
 		if errors.Is(err, ErrNoKey) { // it may be from before a change of the key
 			noKey = err
 			return nil
 		}
+		if err != nil {
+			return err
+		}
+		o := objects[i]
 		if o.kind == kindBegin {
 			s.offer(o, 0, o.end.Rev, o.latest)
 		}
@@ -166,7 +165,7 @@ func (l *Line) searchTime(ctx context.Context, chains []*chain, limit int64) (*t
 		if s.object == o {
 			noKey = nil
 		}
-		return err
+		return nil
 	})
 	return s, cmp.Or(err, noKey)
 }
