@@ -31,7 +31,7 @@ FUZZTIME ?= 30s
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build build-witness release release-check release-smoke test test-race test-tools check e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
+.PHONY: run build build-witness release release-check release-smoke test test-race test-tools check size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -65,15 +65,19 @@ test-race:
 test-tools:
 	cd tools && $(GO) test -count=1 ./... # the cache would miss changes outside the module, such as in .ci
 
-check: ## format, vet, staticcheck, shellcheck, actionlint, tsc, oxlint, mypy, pyflakes, new lines, apidiff, import table
+check: ## format, vet, staticcheck, shellcheck, actionlint, tsc, oxlint, mypy, pyflakes, new lines, apidiff, SIZE.txt, import table
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
 	cd tools && $(GO) run ./internal/linecheck
 	cd tools && $(GO) run ./internal/apicheck
+	cd tools && $(GO) run ./internal/sizecheck
 	GO="$(GO)" sh tools/lint.sh
 	GOARCH=arm GOARM=6 $(GO) build -o /dev/null . # constants must fit into 32 bits
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product
+
+size: ## writes the current figures to SIZE.txt
+	cd tools && $(GO) run ./internal/sizecheck -write
 
 e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-k3sconfig e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
