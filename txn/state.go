@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -184,15 +183,15 @@ func (st *State) Leases() []Lease {
 	for id, ttl := range st.leases {
 		out = append(out, Lease{id, ttl})
 	}
-	sort.Slice(out, func(i, j int) bool { return out[i].ID < out[j].ID })
+	slices.SortFunc(out, func(a, b Lease) int { return cmp.Compare(a.ID, b.ID) })
 	return out
 }
 
 // Alarms returns the active alarms, ordered by type and member.
 func (st *State) Alarms() []Alarm {
 	out := slices.AppendSeq(make([]Alarm, 0, len(st.alarms)), maps.Keys(st.alarms))
-	sort.Slice(out, func(i, j int) bool {
-		return cmp.Or(cmp.Compare(out[i].Type, out[j].Type), cmp.Compare(out[i].Member, out[j].Member)) < 0
+	slices.SortFunc(out, func(a, b Alarm) int {
+		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Member, b.Member))
 	})
 	return out
 }
