@@ -136,16 +136,19 @@ var allowedImports = []importRule{
 	{"api/look", []string{"api/keyhistory"}},
 	{"api/keyhistory", []string{"auth", "sqlstore", "internal/httpmemory"}},
 	{"api/v2", []string{
+		"internal/localnet",
 		"api", "raftfsm", "txn", "login", "auth", "v2tree", "internal/wait", "internal/keymemory",
 		"internal/httpmemory",
 	}},
 	{"api/ops", []string{
+		"internal/localnet",
 		"internal/finding",
 		"internal/keymemory",
 		"internal/crosssite", "api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer",
 		"internal/damage", "internal/memory", "internal/httpmemory",
 	}},
 	{"api", []string{
+		"internal/localnet",
 		"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire", "internal/memory",
 		"internal/snapshotcall", "internal/wait", "internal/invariants", "internal/keymemory", "internal/diskalarm",
 	}},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"net"
 	"net/http"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"limpet/auth"
+	"limpet/internal/localnet"
 	"limpet/sqlstore"
 )
 
@@ -105,7 +105,7 @@ func (s *Server) BasicCaller(r *http.Request) (auth.Caller, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), s.RequestTimeout()) // it may have to wait for other logins
 	defer cancel()
-	from := withoutPort(r.RemoteAddr)
+	from := localnet.HostOf(r.RemoteAddr)
 	revision, err := s.cfg.Login.Passwords.CheckWithCache(ctx, rules, from, name, password)
 	if err != nil {
 		s.logFailedLogin(err, rules, name, from)
@@ -253,16 +253,7 @@ func remoteHost(ctx context.Context) string {
 		if len(from) == 0 {
 			return ""
 		}
-		return withoutPort(from[len(from)-1])
+		return localnet.HostOf(from[len(from)-1])
 	}
-	return withoutPort(p.Addr.String())
-}
-
-// withoutPort returns an address without its port.
-func withoutPort(addr string) string {
-	h, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return addr
-	}
-	return h
+	return localnet.HostOf(p.Addr.String())
 }

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/auth"
+	"limpet/internal/localnet"
 )
 
 // This file serves the console, which has logins of its own and calls the services within the process.
@@ -22,7 +23,7 @@ func (s *Server) CheckPassword(r *http.Request, rules *auth.Rules, name, passwor
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), s.RequestTimeout()) // it may have to wait for other logins
 	defer cancel()
-	from := withoutPort(r.RemoteAddr)
+	from := localnet.HostOf(r.RemoteAddr)
 	_, err := s.cfg.Login.Passwords.Check(ctx, rules, from, name, password)
 	s.logFailedLogin(err, rules, name, from)
 	return err

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strings"
 
+	"limpet/internal/localnet"
 	"limpet/peer"
 )
 
@@ -35,9 +36,6 @@ func urlAt(scheme, hostPort string) string {
 
 // replacePort returns addr with another port.
 func replacePort(addr, port string) string {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		host = addr
-	}
+	host := localnet.HostOf(addr)
 	return net.JoinHostPort(host, port)
 }

@@ -44,9 +44,4 @@ func fromWire(err error) error {
 }
 
 // errorText returns the text of an error, without what gRPC adds to it.
-func errorText(err error) string {
-	if s, ok := status.FromError(err); ok {
-		return s.Message()
-	}
-	return err.Error()
-}
+func errorText(err error) string { return status.Convert(err).Message() }

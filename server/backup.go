@@ -5,8 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sys/unix"
-
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/cluster"
@@ -117,7 +115,7 @@ func (b *continuousBackup) startShipper(ctx context.Context, o Backup, ready <-c
 // checkDisk updates onDataDisk. It warns while a folder for the backup is on the disk of the data, until ctx ends.
 func (b *continuousBackup) checkDisk(ctx context.Context, folder string, onDataDisk *atomic.Bool) {
 	update := func() (same, before bool) {
-		same = onSameDisk(folder, b.cfg.DataDir) && ctx.Err() == nil
+		same = backup.IsOnSameDisk(folder, b.cfg.DataDir) && ctx.Err() == nil
 		return same, onDataDisk.Swap(same)
 	}
 	if same, before := update(); !same || before {
@@ -130,12 +128,6 @@ func (b *continuousBackup) checkDisk(ctx context.Context, folder string, onDataD
 		same, _ := update()
 		return !same
 	})
-}
-
-// onSameDisk returns false if one of the folders cannot be found.
-func onSameDisk(folder, other string) bool {
-	var a, b unix.Stat_t
-	return unix.Stat(folder, &a) == nil && unix.Stat(other, &b) == nil && a.Dev == b.Dev
 }
 
 func (b *continuousBackup) others(ctx context.Context) map[uint64]archive.State {

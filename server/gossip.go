@@ -11,6 +11,7 @@ import (
 
 	"limpet/cluster"
 	"limpet/discovery"
+	"limpet/internal/localnet"
 	"limpet/internal/settings"
 	"limpet/internal/wait"
 )
@@ -134,10 +135,7 @@ func (p *peering) closeMovedConnections(ctx context.Context) {
 // onGossipWarning is called with a warning that gossip has logged about another machine. limpet status shows it,
 // too.
 func (p *peering) onGossipWarning(remote, advice string) {
-	host, _, err := net.SplitHostPort(remote)
-	if err != nil {
-		host = remote
-	}
+	host := localnet.HostOf(remote)
 	key, seen := "gossip "+host+" "+advice, time.Now()
 	p.log.notices.Add(key, advice, "remote", remote)
 	hasJoinedSince := func(other discovery.Peer) bool {

@@ -100,7 +100,7 @@ func keepsSnapshotsElsewhere(c *settings.Start) bool {
 	if schedule == nil {
 		return false
 	}
-	return c.Snapshots.S3.Given() || c.Snapshots.Dir != "" && !onSameDisk(c.Snapshots.Dir, c.DataDir)
+	return c.Snapshots.S3.Given() || c.Snapshots.Dir != "" && !backup.IsOnSameDisk(c.Snapshots.Dir, c.DataDir)
 }
 
 // dataFacts is cluster.Config.Data. It reads the keys of Kubernetes only if they are current, and if the disk answers.

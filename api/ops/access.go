@@ -2,12 +2,12 @@ package ops
 
 import (
 	"fmt"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
 
 	"limpet/internal/crosssite"
+	"limpet/internal/localnet"
 )
 
 // anything in a list means all origins, or all hosts.
@@ -48,7 +48,7 @@ func (a *Access) MayConnect(r *http.Request) bool {
 // debugPath and ConsolePath.
 func (a *Access) Guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if host := withoutPort(r); r.TLS == nil && !contains(a.Hosts, host) {
+		if host := localnet.HostOf(r.Host); r.TLS == nil && !contains(a.Hosts, host) {
 			http.Error(w, fmt.Sprintf("limpet: this member may not be asked as %q without TLS (a page in your browser could have led here by its own DNS): ask over https, or list the name in --host-whitelist", host), http.StatusMisdirectedRequest)
 			return
 		}
@@ -82,12 +82,4 @@ func (a *Access) allowedOrigin(r *http.Request) string {
 		return origin
 	}
 	return ""
-}
-
-// withoutPort returns the host that r asks for, without its port.
-func withoutPort(r *http.Request) string {
-	if host, _, err := net.SplitHostPort(r.Host); err == nil {
-		return host
-	}
-	return r.Host
 }

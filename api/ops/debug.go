@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"limpet/internal/localnet"
 )
 
 // debugPath is where the pages begin that show the inside of the process. They are only served through
@@ -63,9 +65,7 @@ func isLocalRequest(r *http.Request) bool {
 
 // isAddressOrLocalhost reports whether host is reached without DNS.
 func isAddressOrLocalhost(host string) bool {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
-	}
+	host = localnet.HostOf(host)
 	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
 	return err == nil || strings.EqualFold(host, "localhost")
 }

@@ -62,17 +62,9 @@ func (h *Health) healthProblem(ctx context.Context, exclude []string, serializab
 		return "RAFT NO LEADER"
 	}
 	if err := h.Read(ctx, serializable); err != nil {
-		return "RANGE ERROR:" + errorMessage(err)
+		return "RANGE ERROR:" + status.Convert(err).Message()
 	}
 	return ""
-}
-
-// errorMessage returns an error's text without the prefix that gRPC adds.
-func errorMessage(err error) string {
-	if s, ok := status.FromError(err); ok {
-		return s.Message()
-	}
-	return err.Error()
 }
 
 type check struct {
@@ -106,7 +98,7 @@ func (h *Health) serializableRead(ctx context.Context) error { return h.read(ctx
 
 func (h *Health) read(ctx context.Context, serializable bool) error {
 	if err := h.Read(ctx, serializable); err != nil {
-		return errors.New(errorMessage(err))
+		return errors.New(status.Convert(err).Message())
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"net"
 	"net/http"
 	slashpath "path"
 	"strings"
@@ -13,6 +12,7 @@ import (
 
 	"limpet/auth"
 	"limpet/internal/keymemory"
+	"limpet/internal/localnet"
 	"limpet/login"
 	"limpet/txn"
 )
@@ -281,10 +281,7 @@ func (h *Handler) putUser(w http.ResponseWriter, r *http.Request, c auth.Caller,
 func (h *Handler) hash(r *http.Request, password string) (string, error) {
 	ctx, cancel := h.withTimeout(r)
 	defer cancel()
-	host, _, err := net.SplitHostPort(r.RemoteAddr)
-	if err != nil {
-		host = r.RemoteAddr
-	}
+	host := localnet.HostOf(r.RemoteAddr)
 	return h.cfg.Hash(ctx, host, password)
 }
 
