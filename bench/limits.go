@@ -12,6 +12,7 @@ var limits = map[string]string{
 	"rss":     "Memory holds the index of all keys, the newest revisions, caches and the used pages of the binary.",
 	"idle":    "Each group of writes needs one sync of the log, which writes at least one block.",
 	"restart": "The index of the keys is rebuilt from SQLite.",
+	"size":    "The binary contains SQLite, gRPC, etcdctl and an S3 client, and has grown to 41.2 MB in v0.4.0.",
 
 	"put4k":    "A value is written to raft's log, to SQLite's log and to the database.",
 	"put16k":   "The cost is that of moving bytes: from the socket, to raft's log, and twice in SQLite.",

@@ -116,7 +116,8 @@ func (r release) build(p program, t target, path string) error {
 	fmt.Printf("%s of %s %s: %.1f MB\n", name, r.version, r.commit, float64(info.Size())/1e6)
 	if p == witnessProgram && info.Size() > maxWitnessSize {
 		return fmt.Errorf("%s has %d bytes, more than %d: "+
-			"find large parts with go version -m and go tool nm -size, and remove some", name, info.Size(), maxWitnessSize)
+			"find large parts with go version -m and go tool nm -size, and remove some",
+			name, info.Size(), maxWitnessSize)
 	}
 	return nil
 }
