@@ -60,10 +60,10 @@ func waitBackup(t *testing.T, member []string) {
 	}
 }
 
-// TestEncryptedSnapshots checks what a release does with encrypted snapshots, which it cannot read: it prunes them as
+// TestEncryptedSnapshots checks what a release does with encrypted snapshots if it cannot read them: it prunes them as
 // complete ones, and does not restore an older snapshot in their place.
 func TestEncryptedSnapshots(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, release string) {
+	forEachReleaseBetween(t, releases[0], withChecksums, func(t *testing.T, release string) {
 		folder, current := t.TempDir(), currentProgram(t)
 		key, _ := newBackupKeys(t, current)
 		s := proc.New(t, proc.Limpet)

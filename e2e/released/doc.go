@@ -1,8 +1,8 @@
 // Package released tests that the current limpet accepts all data of each release.
 //
 // Each release is built from the history of the repository. The release writes data, the current program
-// continues with it, and the tests compare the answers of both. The data are data directories, snapshots, a
-// witness's folder, and backups with and without encryption. The tests also compare command lines,
+// continues with it, and the tests compare the answers of both. The data are data directories, a witness's
+// folder, and snapshots and backups with and without encryption. The tests also compare command lines,
 // configuration, HTTP routes, metrics, and a program that embeds a member.
 //
 // To add a release, add its commit to the list releases. Intended differences, with their reasons, are in the

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -68,12 +69,14 @@ func (s jsonTypes) checkCompatible(t *testing.T, name string, release jsonTypes)
 // TestJSON runs every command with JSON output, of a release and of the current program, each on its own
 // member. Every key of the release must still exist, with the same type.
 func TestJSON(t *testing.T) {
+	var once sync.Once
+	var now map[string]string
 	forEachRelease(t, func(t *testing.T, release string) {
 		sources := importSources(t)
-		now, then := jsonOutputs(t, currentProgram(t), sources), jsonOutputs(t, release, sources)
-		if slices.Contains(helpOf(t, release).subcommands, "backup") {
-			maps.Copy(now, laterJSONOutputs(t, currentProgram(t)))
-			maps.Copy(then, laterJSONOutputs(t, release))
+		then := allJSONOutputs(t, release, sources)
+		once.Do(func() { now = allJSONOutputs(t, currentProgram(t), sources) })
+		if now == nil {
+			t.Fatal("the current program has failed in the test of another release")
 		}
 		for _, name := range slices.Sorted(maps.Keys(then)) {
 			want := jsonTypesOf(then[name])
@@ -88,6 +91,19 @@ func TestJSON(t *testing.T) {
 			}
 		})
 	})
+}
+
+// allJSONOutputs returns the JSON output of each command that the program has, by the command's name.
+func allJSONOutputs(t *testing.T, path string, sources map[string]string) map[string]string {
+	t.Helper()
+	out, commands := jsonOutputs(t, path, sources), helpOf(t, path).subcommands
+	if slices.Contains(commands, "backup") {
+		maps.Copy(out, laterJSONOutputs(t, path))
+	}
+	if slices.Contains(commands, "doctor") {
+		maps.Copy(out, checksumsJSONOutputs(t, path))
+	}
+	return out
 }
 
 // eachJSONCommand calls found for each command with the flag --output.
@@ -193,5 +209,37 @@ func laterJSONOutputs(t *testing.T, path string) map[string]string {
 
 	_, w := startBoardsAndWitness(t, path)
 	add("witness status", "--address="+w.statusAddress)
+	if slices.Contains(helpOf(t, path, "witness").subcommands, "can-stop") {
+		add("witness can-stop", "--address="+w.statusAddress)
+	}
+	return out
+}
+
+// checksumsJSONOutputs is jsonOutputs for the commands of a member that have had JSON output since withChecksums.
+func checksumsJSONOutputs(t *testing.T, path string) map[string]string {
+	t.Helper()
+	folder := t.TempDir()
+	s := proc.New(t, proc.Limpet, proc.Flags("--backup="+folder, "--backup-interval=200ms"))
+	s.Use(path)
+	s.Run()
+	waitBackupRemembered(t, s, folder)
+	endpoints, dataDir := "--endpoints="+s.ClientURL(), "--data-dir="+s.DataDir
+	out := map[string]string{}
+	add := func(name string, args ...string) {
+		out[name] = run(t, path, slices.Concat(strings.Fields(name), []string{"--output=json"}, args)...)
+	}
+	add("put", endpoints, "a", "1")
+	add("del", endpoints, "a")
+	add("revert", endpoints, "--rev=2", "--yes", "a")
+	add("member can-stop", dataDir)
+	add("console", dataDir)
+	add("backup flags", dataDir)
+	// Its exit code depends on the machine.
+	out["doctor"] = proc.Command{Path: path, Args: []string{"doctor", "--output=json", endpoints}}.Run(t).Stdout
+	s.Terminate(waitTimeout)
+	add("check", dataDir)
+	proc.Flags("--backup=")(s)
+	s.Run()
+	add("backup end", dataDir)
 	return out
 }

@@ -19,10 +19,15 @@ import (
 var releases = []string{
 	"babf9ea",
 	withWitnessAndBackup,
+	withChecksums,
 }
 
 // withWitnessAndBackup is the first release that has witnesses and the continuous backup.
 const withWitnessAndBackup = "4c69d43"
+
+// withChecksums is the first release that has schema 2, sealed small files, subfolders in the backup and encrypted
+// snapshots.
+const withChecksums = "37384db3"
 
 const (
 	waitTimeout  = 60 * time.Second // for one request, or for a state that members reach by themselves
@@ -43,8 +48,17 @@ func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
 
 // forEachReleaseSince is forEachRelease without the releases before first.
 func forEachReleaseSince(t *testing.T, first string, test func(t *testing.T, release string)) {
+	forReleases(t, releases[slices.Index(releases, first):], test)
+}
+
+// forEachReleaseBetween is forEachReleaseSince without the release end and those after it.
+func forEachReleaseBetween(t *testing.T, first, end string, test func(t *testing.T, release string)) {
+	forReleases(t, releases[slices.Index(releases, first):slices.Index(releases, end)], test)
+}
+
+func forReleases(t *testing.T, commits []string, test func(t *testing.T, release string)) {
 	t.Parallel()
-	for _, commit := range releases[slices.Index(releases, first):] {
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			test(t, releasedProgram(t, commit))

@@ -38,7 +38,7 @@ func onOwnDisk(t *testing.T, release string) (*proc.Server, *hosts.Disk, memberD
 // TestPowerCutsDuringMigration cuts the power at each step of the change of the schema. E2E_CUTS is the number of
 // further cuts at random moments.
 func TestPowerCutsDuringMigration(t *testing.T) {
-	forEachReleaseSince(t, withWitnessAndBackup, func(t *testing.T, release string) {
+	forEachReleaseBetween(t, withWitnessAndBackup, withChecksums, func(t *testing.T, release string) {
 		s, disk, want := onOwnDisk(t, release)
 		original := filepath.Join(t.TempDir(), "data")
 		if err := proc.CopyDir(original, s.DataDir); err != nil {
@@ -107,7 +107,7 @@ func spinUntil(t *testing.T, cond func() bool) {
 
 // TestMigrationWaitsForRoom checks that a member serves with its old database until there is room for a new one.
 func TestMigrationWaitsForRoom(t *testing.T) {
-	forEachReleaseSince(t, withWitnessAndBackup, func(t *testing.T, release string) {
+	forEachReleaseBetween(t, withWitnessAndBackup, withChecksums, func(t *testing.T, release string) {
 		s, disk, want := onOwnDisk(t, release)
 		s.Use(release)
 		s.Run()
@@ -125,7 +125,7 @@ func TestMigrationWaitsForRoom(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkData(t, "without room", readData(t, s), want)
-		waitSchema(t, schemaOfReleases, s)
+		waitSchema(t, firstSchema, s)
 		if err := os.Remove(filler); err != nil {
 			t.Fatal(err)
 		}

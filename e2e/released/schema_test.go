@@ -13,7 +13,7 @@ import (
 
 // The versions of the database's schema.
 const (
-	schemaOfReleases    = "1"
+	firstSchema         = "1"
 	schemaWithChecksums = "2"
 )
 
@@ -52,7 +52,9 @@ func TestImagesDuringUpgrade(t *testing.T) {
 		passImage(t, old, upgraded, members)
 		upgrade(t, old)
 		passImage(t, old, last, members)
-		waitSchema(t, schemaOfReleases, members...)
+		if release != releasedProgram(t, withChecksums) {
+			waitSchema(t, firstSchema, members...)
+		}
 
 		upgraded.Terminate(waitTimeout) // so far, each member can go back
 		upgraded.Use(release)
@@ -96,7 +98,7 @@ func passImage(t *testing.T, from, to *proc.Server, all []*proc.Server) {
 
 // TestGoingBack tries what docs/upgrade.md says about an older program.
 func TestGoingBack(t *testing.T) {
-	forEachReleaseSince(t, withWitnessAndBackup, func(t *testing.T, release string) {
+	forEachReleaseBetween(t, withWitnessAndBackup, withChecksums, func(t *testing.T, release string) {
 		folder := t.TempDir()
 		s := startWithBackup(t, release, folder)
 		upgrade(t, s)
