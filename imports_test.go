@@ -163,9 +163,13 @@ var allowedImports = []importRule{
 		"internal/proxyenv",
 	}},
 	{"cluster", []string{
-		"internal/finding", "internal/fileutil", "internal/events", "internal/keymemory", "internal/localnet",
+		"cluster/internal/report", "internal/finding", "internal/events", "internal/keymemory", "internal/localnet",
 		"internal/diskalarm", "cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer",
-		"internal/damage", "internal/wait", "internal/plural", "internal/othertoken",
+		"internal/damage", "internal/wait", "internal/othertoken",
+	}},
+	{"cluster/internal/report", []string{
+		"internal/keymemory", "raftfsm", "txn", "internal/events", "internal/finding", "internal/damage",
+		"internal/fileutil", "internal/plural",
 	}},
 	{"internal/diskalarm", []string{"raftfsm", "txn"}},
 	{"internal/keymemory", []string{
@@ -217,7 +221,7 @@ var allowedImports = []importRule{
 		"internal/localnet", "internal/wait", "cluster/plan", "internal/othertoken",
 	}},
 	{"cluster/plan", nil},
-	{"peer", []string{"internal/localnet", "internal/wait"}},
+	{"peer", []string{"internal/finding", "internal/localnet", "internal/wait"}},
 	{"wire", []string{"internal/wait", "internal/invariants", "internal/memory"}},
 	{"trust", nil},
 	{"certs", []string{"textfile", "internal/wait"}},
@@ -240,7 +244,7 @@ var allowedImports = []importRule{
 	{"internal/encryption", nil},
 	{"internal/snapshotcall", nil},
 	{"internal/events", []string{"internal/damage", "internal/wait"}},
-	{"internal/finding", nil},
+	{"internal/finding", []string{"internal/wait"}},
 	{"internal/damage", []string{"safefile", "internal/wait"}},
 	{"safefile", nil},
 	{"textfile", nil},

@@ -3,11 +3,10 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
-	"limpet/internal/finding"
+	"limpet/cluster/internal/report"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/witness/link"
@@ -68,7 +67,7 @@ func (r *Roster) losses() map[uint64]time.Time {
 	defer r.mu.Unlock()
 	out := make(map[uint64]time.Time)
 	for id, c := range r.confirmed {
-		if !c.LostAt.IsZero() && time.Since(c.LostAt) < recentDamage {
+		if !c.LostAt.IsZero() && time.Since(c.LostAt) < report.RecentDamage {
 			out[id] = c.LostAt
 		}
 	}
@@ -135,16 +134,4 @@ func (r *reconciler) compareStart(ctx context.Context, id uint64, known confirme
 			"name", d.Name, "confirmed", known.Before, "started-with", d.StartIndex)
 		roster.saving.Run(roster.save)
 	}
-}
-
-func (r *Report) assessDroppedWrites(m *MemberReport) {
-	if m.DroppedWritesAt.IsZero() {
-		return
-	}
-	r.add(finding.Finding{
-		ID: "dropped-writes", Topic: finding.Disk, Level: finding.Warning, Member: m.label(),
-		Text: fmt.Sprintf("%s started on %s without writes that it had confirmed.",
-			m.label(), m.DroppedWritesAt.Format(time.DateOnly)),
-		Remedy: "Replace its card, unless it was started from an older copy of its data.",
-	})
 }

@@ -69,8 +69,3 @@ func (l *Local) Hear(ctx context.Context, member, leader, term uint64) (raftfsm.
 func (l *Local) AskAny(ctx context.Context, m *txn.Member) *Description {
 	return l.FindMember(ctx, m)
 }
-
-// Waits is the former name of RotationWaitsFor.
-//
-// Deprecated: Use RotationWaitsFor.
-func (r *Report) Waits() []string { return r.RotationWaitsFor() }

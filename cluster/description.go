@@ -217,7 +217,9 @@ func (c *peerClient) askDescription(ctx context.Context, id uint64, request stri
 	}
 	d, err := readDescription(out.Value)
 	if err == nil && d.Health != nil {
-		d.Health.setClockOffset(asked, time.Now())
+		// Any time between the request and the answer is right, so a slow line never looks like a wrong clock.
+		clock := d.Health.ClockMs
+		d.Health.ClockOffsetMs = clock - min(max(clock, asked.UnixMilli()), time.Now().UnixMilli())
 	}
 	return d, err
 }
@@ -325,4 +327,24 @@ func (d *descriptions) failureAt(addr string) string {
 		}
 	}
 	return ""
+}
+
+// healthRequest in a call of Describe asks for Description.Health, too. A member of an earlier release ignores it.
+const healthRequest = "health"
+
+// describeFor is Description for a call of Describe with this request.
+func (l *localMember) describeFor(request string) *Description {
+	d := l.Description()
+	if request == healthRequest {
+		d.Health = l.health()
+	}
+	return d
+}
+
+// health returns nil if this member does not know its health.
+func (l *localMember) health() *Health {
+	if l.cfg.Health == nil {
+		return nil
+	}
+	return l.cfg.Health()
 }

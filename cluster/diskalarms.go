@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/cluster/internal/report"
 	"limpet/internal/diskalarm"
 )
 
@@ -29,7 +30,7 @@ func (l *Local) UpdateDiskAlarms(ctx context.Context, isFull bool) (again bool) 
 	if reports == nil {
 		return true
 	}
-	needed := neededWithoutRoom(reports, hex(self), isFull)
+	needed := report.NeededWithoutRoom(reports, hex(self), isFull)
 	if isFull && slices.Contains(needed, hex(self)) && !slices.Contains(alarmed, self) {
 		if _, err := n.Propose(ctx, diskalarm.Request(pb.AlarmRequest_ACTIVATE, self)); err == nil {
 			l.self.cfg.Logger.Error("the disk is nearly full and no quorum has room: only deletions are accepted " +
@@ -42,27 +43,4 @@ func (l *Local) UpdateDiskAlarms(ctx context.Context, isFull bool) (again bool) 
 		}
 	}
 	return true
-}
-
-// neededWithoutRoom returns the IDs of the voters that are nearly full, cannot write or do not answer. It returns nil
-// if the others are a quorum. isFull is about the member self, since an earlier release reports no disks.
-func neededWithoutRoom(reports []MemberReport, self string, isFull bool) (ids []string) {
-	withRoom := 0
-	for _, m := range reports {
-		switch {
-		case !m.votes():
-		case m.ID == self && isFull, m.Health.hasFullDisk(), m.cannotWrite(), !m.Answers:
-			ids = append(ids, m.ID)
-		default:
-			withRoom++
-		}
-	}
-	if withRoom > len(ids) {
-		return nil
-	}
-	return ids
-}
-
-func (h *Health) hasFullDisk() bool {
-	return h != nil && slices.ContainsFunc(h.Disks, DiskHealth.isFull)
 }

@@ -28,13 +28,6 @@ func (l *Local) SmallestMember() keymemory.Member {
 	return smallest
 }
 
-func (r *Report) addKeyMemory(u keymemory.Usage) {
-	r.KeyMemory = &u
-	if text := u.Warning(); text != "" {
-		r.Warnings = append(r.Warnings, text)
-	}
-}
-
 func (r *Roster) keyMemoryOf(id uint64) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/cluster/internal/report"
 	"limpet/discovery"
 	"limpet/internal/damage"
 	"limpet/internal/events"
@@ -314,7 +315,9 @@ func (l *Local) Receive(ctx context.Context, member uint64, method string, req p
 
 // Report returns the state of the cluster and its members. It asks the leader or, if there is none,
 // the members themselves.
-func (l *Local) Report(ctx context.Context) *Report { return l.status.report(ctx) }
+func (l *Local) Report(ctx context.Context) *Report {
+	return report.Finish(l.status.gatherFacts(ctx), l.self.health)
+}
 
 // DescribeOthers returns the descriptions of the other boards that answer, by their IDs. It needs SetNode.
 func (l *Local) DescribeOthers(ctx context.Context) map[uint64]*Description {

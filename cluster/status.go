@@ -11,11 +11,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/cluster/internal/report"
 	"limpet/internal/diskalarm"
-	"limpet/internal/events"
 	"limpet/internal/finding"
-	"limpet/internal/keymemory"
-	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
 )
@@ -23,153 +21,38 @@ import (
 // reportTimeout bounds how long the members are asked for their descriptions.
 const reportTimeout = time.Second
 
-// Report is the state of a cluster, for people. limpet status gets it as JSON.
-type Report struct {
-	Member       string         `json:"member"` // the member that made the report
-	Name         string         `json:"name"`
-	Cluster      string         `json:"cluster,omitempty"`
-	Leader       string         `json:"leader,omitempty"`
-	Waiting      string         `json:"waiting,omitempty"`        // what that member waits for before it is in a cluster, or has a leader
-	CanFormEarly bool           `json:"can_form_early,omitempty"` // FormEarly would form the cluster without those missing
-	Members      []MemberReport `json:"members,omitempty"`
-	Notices      []peer.Notice  `json:"notices,omitempty"`
-	// Rotation is nil if the token is not being replaced.
-	Rotation *RotationReport `json:"rotation,omitempty"`
-	Others   []string        `json:"others,omitempty"` // processes of no or another cluster that gossip sees
-	// Plain has the names of the members without TLS, if others have it.
-	Plain []string `json:"without_tls,omitempty"`
-	// Warnings are about the witness, about what the next loss would do, about Kubernetes without elections,
-	// about addresses, and about the memory for keys.
-	Warnings []string `json:"warnings,omitempty"`
-	// Backup has the settings that members without --backup use; nil if the cluster remembers none.
-	Backup *txn.Backup `json:"backup,omitempty"`
-	// Damage is that of the member that made the report. It is also set while Members is empty.
-	Damage *DamageReport `json:"damage,omitempty"`
-	// KeyMemory compares the keys with the memory of the smallest member; nil until the member has opened its log.
-	KeyMemory *keymemory.Usage `json:"key_memory,omitempty"`
+// The state of a cluster, for people. limpet status gets a Report as JSON; the other types are its parts.
+type (
+	Report         = report.Report
+	MemberReport   = report.MemberReport
+	AlarmReport    = report.AlarmReport
+	BackupReport   = report.BackupReport
+	DamageReport   = report.DamageReport
+	RotationReport = report.RotationReport
+	WitnessReport  = report.WitnessReport
+	Health         = report.Health
+	DiskHealth     = report.DiskHealth
+)
 
-	Revision int64         `json:"revision,omitempty"` // the newest one of the member that made the report
-	Alarms   []AlarmReport `json:"alarms,omitempty"`
-	// Spare is how many more voters may fail before writes stop.
-	Spare int `json:"spare_voters"`
-	// Findings has what follows from all other fields, the worst first. See Assess for reports of earlier releases.
-	Findings finding.List `json:"findings,omitempty"`
-	// Events has the last events that the member that made the report has seen, the oldest first.
-	Events []events.Event `json:"events,omitempty"`
-}
+// The results of MemberReport.State.
+const (
+	StateOK        = report.StateOK
+	StateAway      = report.StateAway
+	StateDiskError = report.StateDiskError
+	StateStalled   = report.StateStalled
+	StateDamaged   = report.StateDamaged
+	StateSlowDisk  = report.StateSlowDisk
+	StateStuck     = report.StateStuck
+)
 
-// MemberReport is one member in a Report.
-type MemberReport struct {
-	ID         string   `json:"id"`
-	Name       string   `json:"name"`
-	Role       string   `json:"role"` // leader, voter, joining (a voter to be, not yet in raft), learner, not started, witness, joining witness
-	Version    string   `json:"version,omitempty"`
-	Format     int      `json:"log_format,omitempty"` // newest format of log entries that it reads
-	PeerURLs   []string `json:"peer_urls"`
-	ClientURLs []string `json:"client_urls"`
-	// Address is where the reporting member has last reached it. CallsIn is set instead if it cannot be called, and
-	// connections that it has made are used.
-	Address string `json:"address,omitempty"`
-	CallsIn bool   `json:"calls_in,omitempty"`
-	// Addresses has all that it has found for its peer port, without those of containers. It is empty if an operator
-	// has chosen one, or if the member does not answer.
-	Addresses []string `json:"addresses,omitempty"`
-	// The fields below come from the member and the leader. Without a leader, the reporting member
-	// asks.
-	Answers   bool   `json:"answers"`
-	Index     uint64 `json:"index,omitempty"`              // last index of its log
-	Lag       uint64 `json:"lag"`                          // entries behind the leader or, without one, behind the longest log
-	ContactMs int64  `json:"last_contact_ms,omitempty"`    // since its last answer to the leader; negative if there was none
-	StuckMs   int64  `json:"not_catching_up_ms,omitempty"` // for how long Lag has not become smaller
-	SyncMicro int64  `json:"log_sync_us,omitempty"`        // 99th percentile of the time that a write of its log takes
-	DiskError string `json:"disk_error,omitempty"`         // why it cannot write its data; empty if it can
-	StalledMs int64  `json:"stalled_ms,omitempty"`         // for how long a write of its log hangs, if it is stalled
-	Replaces  string `json:"replaces,omitempty"`
-	// Tokens has the fingerprints of the tokens that it trusts, the one in use first.
-	Tokens  []string       `json:"tokens,omitempty"`
-	Backup  *BackupReport  `json:"backup,omitempty"`  // nil without a backup
-	Witness *WitnessReport `json:"witness,omitempty"` // only for a witness that answers
-	Damage  *DamageReport  `json:"damage,omitempty"`  // nil if its disk has changed nothing
-	Health  *Health        `json:"health,omitempty"`  // nil for a witness, an earlier release, or without an answer
-
-	HasLostWrites bool `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
-	// DroppedWritesAt is when another member found that this one had started without entries that it had confirmed.
-	DroppedWritesAt time.Time `json:"dropped_writes_at,omitzero"`
-}
-
-// BackupReport has the state of the continuous backup on one member. archive.State explains the fields.
-type BackupReport struct {
-	Place        string `json:"place"`
-	IntervalMs   int64  `json:"interval_ms"`
-	GenerationMs int64  `json:"generation_ms"`
-	Shipping     bool   `json:"shipping"`
-	Leading      bool   `json:"leading,omitempty"`
-	Isolated     bool   `json:"isolated,omitempty"`
-	Error        string `json:"error,omitempty"`
-	Warning      string `json:"warning,omitempty"`
-	SendsBase    bool   `json:"sends_base,omitempty"`
-	Revision     int64  `json:"revision"`
-	LagRevisions int64  `json:"lag_revisions"`
-	LagMs        int64  `json:"lag_ms"`
-	Objects      int64  `json:"objects_written"`
-	Bytes        int64  `json:"bytes_written"`
-	Failures     int64  `json:"failures"`
-	FullPlace    string `json:"full_place,omitempty"`
-	FromCluster  bool   `json:"from_cluster,omitempty"`
-	CheckedAtMs  int64  `json:"checked_at_ms,omitempty"`
-	OnDataDisk   bool   `json:"on_data_disk,omitempty"`
-}
-
-// hasPlaceOf reports whether two members ship to the same place.
-func (b *BackupReport) hasPlaceOf(other *BackupReport) bool {
-	return b.Place == other.Place || b.FullPlace != "" && b.FullPlace == other.FullPlace
-}
-
-// RotationReport says that the token From is being replaced by To. Both are fingerprints.
-type RotationReport struct {
-	From     string `json:"from"`
-	To       string `json:"to"`
-	Switched bool   `json:"switched"` // all members have To, and start to use it
-}
-
-// RotationWaitsFor returns the names of the members for which the rotation waits: before the
-// switch, those that do not have the new token; after it, those that do not use it.
-func (r *Report) RotationWaitsFor() []string {
-	if r.Rotation == nil {
-		return nil
-	}
-	var out []string
-	for _, m := range r.Members {
-		done := slices.Contains(m.Tokens, r.Rotation.To)
-		if r.Rotation.Switched {
-			done = done && m.Tokens[0] == r.Rotation.To
-		}
-		if !done && m.Role != roleNotStarted {
-			out = append(out, m.Name)
-		}
-	}
-	return out
-}
-
-// roleNotStarted is the role of a member that an operator has added and that has never started.
-const roleNotStarted = "not started"
+// MemberPlaceholder stands for the name of the member in a text of Health.Findings. It must not begin a sentence.
+const MemberPlaceholder = finding.ThisMember
 
 // statusReporter makes reports about the cluster for people.
 type statusReporter struct {
 	self   *localMember
 	peers  *peerClient
 	gossip *gossipView
-}
-
-// report returns the state of the cluster, with its findings.
-func (s *statusReporter) report(ctx context.Context) *Report {
-	r := s.gatherFacts(ctx)
-	self := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.ID == r.Member })
-	if self < 0 || r.Members[self].Health == nil { // it has no members yet, or a leader of an earlier release
-		r.assessHealth(r.Name, s.self.health())
-	}
-	r.assess()
-	return r
 }
 
 // gatherFacts gets the members from the leader or, without one, asks them itself.
@@ -191,7 +74,9 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 	r.Backup = n.Membership().Backup
 	r.Plain = namesWithoutTLS(n.Membership())
 	if rotation := n.Membership().Rotation; rotation.Phase == txn.RotationGathers || rotation.Phase == txn.RotationSwitched {
-		r.Rotation = &RotationReport{rotation.From, rotation.To, rotation.Phase == txn.RotationSwitched}
+		r.Rotation = &RotationReport{
+			From: rotation.From, To: rotation.To, Switched: rotation.Phase == txn.RotationSwitched,
+		}
 	}
 	if !n.Leading() {
 		if reports, err := s.askLeader(ctx); err == nil {
@@ -203,18 +88,21 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 	}
 	r.Waiting = cmp.Or(r.Waiting, n.WaitingFor())
 	for _, a := range diskalarm.Listed(n) {
-		r.Alarms = append(r.Alarms, AlarmReport{hex(a.Member), a.Type.String()})
+		r.Alarms = append(r.Alarms, AlarmReport{Member: hex(a.Member), Type: a.Type.String()})
 	}
 	s.peers.witnesses.addWarnings(n, r)
 	s.addRoutes(r)
 	if guard := s.self.cfg.KeyGuard; guard != nil {
-		r.addKeyMemory(guard().Usage())
+		r.KeyMemory = new(guard().Usage())
+		if text := r.KeyMemory.Warning(); text != "" {
+			r.Warnings = append(r.Warnings, text)
+		}
 	}
 	if data := s.self.cfg.Data; data != nil {
 		var warnings []string
 		r.Revision, warnings = data()
 		for _, text := range warnings {
-			r.warn("elections-off", finding.Clients, text)
+			report.Warn(r, "elections-off", finding.Clients, text)
 		}
 	}
 	return r
@@ -259,9 +147,9 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 		r := memberReport(m, leader)
 		switch votes := hasVote(n, m.ID); {
 		case m.Witness && votes:
-			r.Role = roleWitness
+			r.Role = report.RoleWitness
 		case m.Witness:
-			r.Role = roleJoiningWitness
+			r.Role = report.RoleJoiningWitness
 		case r.Role == "voter" && !votes:
 			r.Role = "joining"
 		}
@@ -299,7 +187,7 @@ func memberReport(m *txn.Member, leader uint64) MemberReport {
 	case m.ID == leader:
 		r.Role = "leader"
 	case !m.Started():
-		r.Role = roleNotStarted
+		r.Role = report.RoleNotStarted
 	case m.Learner:
 		r.Role = "learner"
 	}
@@ -335,10 +223,10 @@ func (s *statusReporter) addRoutes(r *Report) {
 		case m.CallsIn && len(r.Members) > 2:
 			const text = "%s advertises %s, but cannot be called there, so its own connections are used. " +
 				"It cannot talk to a member with the same problem. %s"
-			r.warn("not-callable", finding.Members, fmt.Sprintf(text, m.Name, advertised, remedy))
+			report.Warn(r, "not-callable", finding.Members, fmt.Sprintf(text, m.Name, advertised, remedy))
 		}
 	}
 	if problem := s.self.cfg.Network.Problem(); problem != "" {
-		r.warn("no-peer-address", finding.Members, problem)
+		report.Warn(r, "no-peer-address", finding.Members, problem)
 	}
 }

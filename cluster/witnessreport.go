@@ -8,28 +8,13 @@ import (
 	"strings"
 	"time"
 
+	"limpet/cluster/internal/report"
 	"limpet/internal/finding"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
 	"limpet/witness/link"
 )
-
-// The roles of a witness in a Report, with and without its vote.
-const (
-	roleWitness        = "witness"
-	roleJoiningWitness = "joining witness"
-)
-
-// WitnessReport has the state of a witness's log.
-type WitnessReport struct {
-	LogBytes    int64 `json:"log_bytes"`
-	MaxLogBytes int64 `json:"max_log_bytes"`
-	Overflowed  bool  `json:"overflowed"` // it has dropped entries that a board lacks
-}
-
-// IsWitness reports whether the member is a witness, which has no data.
-func (m *MemberReport) IsWitness() bool { return m.Role == roleWitness || m.Role == roleJoiningWitness }
 
 // WitnessState is what a member knows about the witness without asking anybody.
 type WitnessState struct {
@@ -68,7 +53,9 @@ func (w *witnessLinks) isStillOverflowed(n *raftfsm.Node) bool {
 
 func (l *witnessLink) report() WitnessReport {
 	resp := l.Newest()
-	return WitnessReport{int64(resp.LogBytes), int64(resp.MaxLogBytes), resp.Is(link.Overflowed)}
+	return WitnessReport{
+		LogBytes: int64(resp.LogBytes), MaxLogBytes: int64(resp.MaxLogBytes), Overflowed: resp.Is(link.Overflowed),
+	}
 }
 
 // describe returns the description of a witness; nil if it does not answer. It counts as having all tokens, since
@@ -95,15 +82,15 @@ func (w *witnessLinks) describe(ctx context.Context, id uint64) *Description {
 }
 
 // askDamage returns nil if the witness has no damage, or does not say which.
-func (l *witnessLink) askDamage(ctx context.Context) (report *DamageReport) {
+func (l *witnessLink) askDamage(ctx context.Context) (damage *DamageReport) {
 	if !l.Newest().Is(link.Damaged) {
 		return nil
 	}
 	resp, err := l.Call(ctx, link.Request{Op: link.AskDamage})
-	if err != nil || json.Unmarshal(resp.Data, &report) != nil {
+	if err != nil || json.Unmarshal(resp.Data, &damage) != nil {
 		return nil
 	}
-	return report
+	return damage
 }
 
 // addWarnings adds what an operator must know about the witness, or about a pair of boards without one.
@@ -112,65 +99,22 @@ func (w *witnessLinks) addWarnings(n *raftfsm.Node, r *Report) {
 	for _, l := range w.all() {
 		if !hasVote(n, l.Witness.ID) {
 			text, _ := w.waitingFor(n, l)
-			r.warn("witness-waits", finding.Quorum, fmt.Sprintf("witness %s waits %s", l.Witness.Name, text))
+			report.Warn(r, "witness-waits", finding.Quorum, fmt.Sprintf("witness %s waits %s", l.Witness.Name, text))
 			isJoining = true
 		} else if l.Newest().Is(link.DelaysVote) && r.Leader == "" && r.Waiting == "" {
 			r.Waiting = "for another board, which may have newer data. Without it, the witness votes in half a minute"
 		}
 	}
-	switch m := n.Membership().Witness(); {
+	m := n.Membership().Witness()
+	switch {
 	case m != nil && w.answering(m.ID) == nil:
 		text := fmt.Sprintf("%s has no connection with witness %s%s", r.Name, m.Name, w.failureText())
-		r.warn("witness-unreachable", finding.Quorum, text)
-	case m != nil || isJoining:
-	case w.self.cfg.ExpectWitness:
-		text := fmt.Sprintf("the expected witness has not joined%s; see %s", w.failureText(), inviteCommand)
-		r.warn("witness-missing", finding.Quorum, text)
-	case len(r.Members) == 2 && !slices.ContainsFunc(r.Members, func(m MemberReport) bool { return !m.votes() }):
-		r.Warnings = append(r.Warnings, pairWarning)
+		report.Warn(r, "witness-unreachable", finding.Quorum, text)
+	case m == nil && !isJoining && w.self.cfg.ExpectWitness:
+		text := fmt.Sprintf("the expected witness has not joined%s; see %s", w.failureText(), report.InviteCommand)
+		report.Warn(r, "witness-missing", finding.Quorum, text)
 	}
-	r.Warnings = append(r.Warnings, r.lossWarnings()...) // assessNextLoss has the findings for these
-}
-
-func (m *MemberReport) votes() bool {
-	return m.Role == "leader" || m.Role == "voter" || m.Role == roleWitness
-}
-
-// lossWarnings says what the next loss would do to a cluster with a witness.
-func (r *Report) lossWarnings() (out []string) {
-	i := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.Role == roleWitness })
-	if i < 0 || r.Leader == "" {
-		return nil
-	}
-	var away []string
-	voters, leader := 0, ""
-	for _, m := range r.Members {
-		if m.ID == r.Leader {
-			leader = m.Name
-		}
-		if !m.votes() {
-			continue
-		}
-		if voters++; !m.Answers || m.DiskError != "" {
-			away = append(away, m.Name)
-		}
-	}
-	switch {
-	case voters == 2:
-		return []string{leader + " holds the only complete copy of the data, and the next loss stops the cluster: add a second board"}
-	case len(away) == 0 && voters%2 == 0:
-		out = append(out, fmt.Sprintf("%d boards survive as many losses without a witness: limpet member remove %s", voters-1, r.Members[i].Name))
-	case len(away) > 0 && voters-len(away) == voters/2+1:
-		out = append(out, fmt.Sprintf("without %s, the next loss stops the cluster", strings.Join(away, " and ")))
-	}
-	switch log := r.Members[i].Witness; {
-	case log == nil || !log.Overflowed:
-	case voters == 3:
-		out = append(out, fmt.Sprintf("the disk of %s holds the only complete copy of the data: the witness has dropped entries that the other board lacks", leader))
-	default:
-		out = append(out, "only the boards that are up to date hold a complete copy of the data: the witness has dropped entries that the others lack")
-	}
-	return out
+	report.WarnOfLoss(r, m != nil || isJoining || w.self.cfg.ExpectWitness)
 }
 
 // AskWitness asks a witness for its log, and whether it follows a leader. The outline is nil if it does not answer.

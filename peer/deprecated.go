@@ -48,8 +48,3 @@ func (p *Port) Figures(id uint64) *MemberStats { return p.MemberStats(id) }
 //
 // Deprecated: Use CloseConnections.
 func (p *Port) Moved(id uint64) { p.CloseConnections(id) }
-
-// Stand is the former name of AddPermanent.
-//
-// Deprecated: Use AddPermanent.
-func (n *Notices) Stand(key, msg string, args ...any) { n.AddPermanent(key, msg, args...) }

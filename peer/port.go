@@ -20,6 +20,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"limpet/internal/finding"
 	"limpet/internal/localnet"
 	"limpet/internal/wait"
 )
@@ -73,6 +74,12 @@ type Config struct {
 	// Machine, if set, makes the connections instead of the kernel. It is for tests in simulated time.
 	Machine dialer
 }
+
+// Notice is a problem that an operator should know about.
+type Notice = finding.Notice
+
+// Notices has the current problems, by key. The zero value is ready for use.
+type Notices = finding.Notices
 
 // dialer makes connections, as a net.Dialer does.
 type dialer = interface {

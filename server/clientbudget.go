@@ -1,8 +1,8 @@
 package server
 
 import (
+	"limpet/internal/finding"
 	"limpet/internal/memory"
-	"limpet/peer"
 )
 
 // refusalMessages has the log message for each reason of memory.Budget.OnRefused.
@@ -18,7 +18,7 @@ func (e *environment) newBudget() *memory.Budget {
 	b := memory.NewBudget(e.cfg.Plan())
 	b.HasFixedAnswers = e.cfg.AnswerBytes > 0
 	count := e.metrics.WatchBudget(b)
-	logged := new(peer.Notices)
+	logged := new(finding.Notices)
 	b.OnRefused = func(reason string) {
 		count(reason)
 		if logged.Add(reason, "") {

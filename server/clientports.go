@@ -13,8 +13,8 @@ import (
 
 	"limpet/api/ops"
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/internal/settings"
-	"limpet/peer"
 	"limpet/server/clientport"
 	"limpet/wire"
 )
@@ -35,7 +35,7 @@ type clientPorts struct {
 	all         []*clientport.Port
 	console     consolePort
 	// rejected has the clients whose TLS handshake failed, so that the log has each only once.
-	rejected peer.Notices
+	rejected finding.Notices
 }
 
 func openClientPorts(env *environment) (_ *clientPorts, err error) {

@@ -7,16 +7,16 @@ import (
 	"slices"
 	"strings"
 
+	"limpet/internal/finding"
 	"limpet/internal/settings"
 	"limpet/login"
-	"limpet/peer"
 	"limpet/server/clientport"
 )
 
 // statusLog is the log of a member, and the notices that limpet status shows.
 type statusLog struct {
 	*slog.Logger
-	notices peer.Notices
+	notices finding.Notices
 }
 
 // warnInStatus logs a warning, and shows it in limpet status. If its cause can end while the member runs, the caller

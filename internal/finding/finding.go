@@ -48,6 +48,9 @@ const (
 	Security = "security"
 )
 
+// ThisMember stands for the name of the member in a text, until a report replaces it. It must not begin a sentence.
+const ThisMember = "{member}"
+
 // Finding is one fact about a cluster or a member. Its texts never have keys, values or secrets.
 type Finding struct {
 	ID      string `json:"id"` // the kind, such as "slow-disk"; scripts and alerts rely on it

@@ -1,14 +1,9 @@
-package cluster
+package report
 
 import (
-	"time"
-
 	"limpet/internal/damage"
 	"limpet/internal/finding"
 )
-
-// healthRequest in a call of Describe asks for Description.Health, too. A member of an earlier release ignores it.
-const healthRequest = "health"
 
 // Health has the facts about one board that only a report needs. A zero means that the fact is not known.
 type Health struct {
@@ -36,13 +31,10 @@ type Health struct {
 	SnapshotsElsewhere bool `json:"snapshots_elsewhere,omitempty"`
 	// Settings has the values of flags that should be the same on all members. None is a secret.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Findings has what only the member itself can put into words. MemberPlaceholder stands for its name. A finished
+	// Findings has what only the member itself can put into words. finding.ThisMember stands for its name. A finished
 	// report has them in Report.Findings instead.
 	Findings finding.List `json:"findings,omitempty"`
 }
-
-// MemberPlaceholder stands for the name of the member in a text of Health.Findings. It must not begin a sentence.
-const MemberPlaceholder = "{member}"
 
 // DamageReport says what a member's disk has changed or lost, and what of that was repaired.
 type DamageReport = damage.Report
@@ -58,27 +50,4 @@ type DiskHealth struct {
 	IsCard     bool   `json:"is_card,omitempty"`
 	// WornPercent is how much of its life an eMMC has at least used, by its own estimate.
 	WornPercent int `json:"worn_percent,omitempty"`
-}
-
-// describeFor is Description for a call of Describe with this request.
-func (l *localMember) describeFor(request string) *Description {
-	d := l.Description()
-	if request == healthRequest {
-		d.Health = l.health()
-	}
-	return d
-}
-
-// health returns nil if this member does not know its health.
-func (l *localMember) health() *Health {
-	if l.cfg.Health == nil {
-		return nil
-	}
-	return l.cfg.Health()
-}
-
-// setClockOffset compares the clock in an answer with the time between the request and the answer. A slow line so
-// never looks like a wrong clock.
-func (h *Health) setClockOffset(asked, answered time.Time) {
-	h.ClockOffsetMs = h.ClockMs - min(max(h.ClockMs, asked.UnixMilli()), answered.UnixMilli())
 }

@@ -1,4 +1,4 @@
-package cluster
+package report
 
 import (
 	"cmp"
@@ -41,6 +41,16 @@ func (r *Report) Assess() {
 	r.assess()
 }
 
+// Finish adds the findings to the facts that a member has gathered, and returns r. ownHealth is that of this member.
+func Finish(r *Report, ownHealth func() *Health) *Report {
+	self := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.ID == r.Member })
+	if self < 0 || r.Members[self].Health == nil { // it has no members yet, or a leader of an earlier release
+		r.assessHealth(r.Name, ownHealth())
+	}
+	r.assess()
+	return r
+}
+
 // assess applies all rules. Findings may already have those that need the state of the reporting member.
 func (r *Report) assess() {
 	r.assessQuorum()
@@ -66,8 +76,8 @@ func (r *Report) assess() {
 
 func (r *Report) add(f finding.Finding) { r.Findings = append(r.Findings, f) }
 
-// warn adds a line to Warnings and to Findings.
-func (r *Report) warn(id, topic, line string) {
+// Warn adds a line to Warnings and to Findings.
+func Warn(r *Report, id, topic, line string) {
 	r.Warnings = append(r.Warnings, line)
 	r.addLine(id, topic, line)
 }
@@ -105,31 +115,31 @@ func (m *MemberReport) label() string { return cmp.Or(m.Name, m.ID) }
 // boards returns the members that have the data.
 func (r *Report) boards() []MemberReport {
 	return slices.DeleteFunc(slices.Clone(r.Members), func(m MemberReport) bool {
-		return m.IsWitness() || m.Role == roleNotStarted
+		return m.IsWitness() || m.Role == RoleNotStarted
 	})
 }
 
-// nameMembers replaces MemberPlaceholder. A note that all boards have becomes one note about every member.
+// nameMembers replaces finding.ThisMember. A note that all boards have becomes one note about every member.
 func (r *Report) nameMembers() {
 	aboutAll := func(f finding.Finding) finding.Finding {
 		f.Member = ""
 		return f
 	}
-	membersWith := map[finding.Finding][]string{}
-	for _, f := range r.Findings {
-		if f.Level == finding.Note && strings.Contains(f.Text, MemberPlaceholder) {
-			key := aboutAll(f)
-			membersWith[key] = union(membersWith[key], []string{f.Member})
+	membersWith := map[finding.Finding]int{}
+	for i, f := range r.Findings {
+		isFirst := f.Member != "" && slices.Index(r.Findings, f) == i
+		if isFirst && f.Level == finding.Note && strings.Contains(f.Text, finding.ThisMember) {
+			membersWith[aboutAll(f)]++
 		}
 	}
 	boards := len(r.boards())
 	var out finding.List
 	for _, f := range r.Findings {
 		name := f.Member
-		if boards > 1 && len(membersWith[aboutAll(f)]) == boards {
+		if boards > 1 && membersWith[aboutAll(f)] == boards {
 			f, name = aboutAll(f), "every member"
 		}
-		f.Text = strings.ReplaceAll(f.Text, MemberPlaceholder, name)
+		f.Text = strings.ReplaceAll(f.Text, finding.ThisMember, name)
 		if !slices.Contains(out, f) {
 			out = append(out, f)
 		}

@@ -1,4 +1,4 @@
-package peer
+package finding
 
 import (
 	"context"
@@ -168,3 +168,8 @@ func noticeText(msg string, args []any) string {
 	}
 	return msg + reason
 }
+
+// Stand is the former name of AddPermanent.
+//
+// Deprecated: Use AddPermanent.
+func (n *Notices) Stand(key, msg string, args ...any) { n.AddPermanent(key, msg, args...) }

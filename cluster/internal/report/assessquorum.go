@@ -1,4 +1,4 @@
-package cluster
+package report
 
 import (
 	"fmt"
@@ -12,9 +12,9 @@ import (
 // This file has the rules about the leader, the voters and the alarms.
 
 const (
-	inviteCommand = "limpet witness invite --help"
+	InviteCommand = "limpet witness invite --help"
 	// pairWarning is the line in Report.Warnings for two boards without a witness.
-	pairWarning = "a cluster of two stops if either is lost: add a board, or see " + inviteCommand
+	pairWarning = "a cluster of two stops if either is lost: add a board, or see " + InviteCommand
 )
 
 // AlarmReport is an alarm that a member has raised.
@@ -101,7 +101,7 @@ func (r *Report) addNoLeader(voters int, lost []string) {
 
 // assessNextLoss is for a cluster that takes writes.
 func (r *Report) assessNextLoss(voters int, lost []string) {
-	witness := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.Role == roleWitness })
+	witness := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.Role == RoleWitness })
 	overflowed := witness >= 0 && r.Members[witness].Witness != nil && r.Members[witness].Witness.Overflowed
 	f := finding.Finding{ID: "next-loss", Topic: finding.Quorum, Level: finding.Warning}
 	switch {
@@ -115,7 +115,7 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 		f.Remedy = "Add a second board."
 	case voters == 2:
 		f.Text = "A cluster of two stops if either is lost."
-		f.Remedy, f.Command = "Add a third board, or a witness on a NAS or a router:", inviteCommand
+		f.Remedy, f.Command = "Add a third board, or a witness on a NAS or a router:", InviteCommand
 	case r.Spare == 0:
 		f.Text = "Without " + strings.Join(lost, " and ") + ", the next loss stops the cluster."
 		f.Remedy = "Do not restart or upgrade another member until all work again."
@@ -151,7 +151,7 @@ func (r *Report) assessMember(m *MemberReport) {
 	name := m.label()
 	f := finding.Finding{Topic: finding.Members, Level: finding.Warning, Member: name}
 	switch {
-	case m.Role == roleNotStarted:
+	case m.Role == RoleNotStarted:
 		f.ID, f.Text = "not-started", "Member "+name+" was added, but has never started."
 		f.Remedy, f.Command = "Start it, or remove it:", "limpet member remove "+m.ID
 	case !m.Answers:
@@ -239,4 +239,69 @@ func (r *Report) assessAlarms() {
 		}
 		r.add(f)
 	}
+}
+
+// NeededWithoutRoom returns the IDs of the voters that are nearly full, cannot write or do not answer. It returns nil
+// if the others are a quorum. isFull is about the member self, since an earlier release reports no disks.
+func NeededWithoutRoom(reports []MemberReport, self string, isFull bool) (ids []string) {
+	withRoom := 0
+	for _, m := range reports {
+		switch {
+		case !m.votes():
+		case m.ID == self && isFull, m.Health.hasFullDisk(), m.cannotWrite(), !m.Answers:
+			ids = append(ids, m.ID)
+		default:
+			withRoom++
+		}
+	}
+	if withRoom > len(ids) {
+		return nil
+	}
+	return ids
+}
+
+// WarnOfLoss adds to r.Warnings what the next loss would do. assessNextLoss makes the findings for these lines.
+// wantsWitness is true if a witness has joined, is joining or is expected.
+func WarnOfLoss(r *Report, wantsWitness bool) {
+	if !wantsWitness && len(r.Members) == 2 && r.Members[0].votes() && r.Members[1].votes() {
+		r.Warnings = append(r.Warnings, pairWarning)
+	}
+	r.Warnings = append(r.Warnings, r.lossWarnings()...)
+}
+
+// lossWarnings says what the next loss would do to a cluster with a witness.
+func (r *Report) lossWarnings() (out []string) {
+	i := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.Role == RoleWitness })
+	if i < 0 || r.Leader == "" {
+		return nil
+	}
+	var away []string
+	voters, leader := 0, ""
+	for _, m := range r.Members {
+		if m.ID == r.Leader {
+			leader = m.Name
+		}
+		if !m.votes() {
+			continue
+		}
+		if voters++; !m.Answers || m.DiskError != "" {
+			away = append(away, m.Name)
+		}
+	}
+	switch {
+	case voters == 2:
+		return []string{leader + " holds the only complete copy of the data, and the next loss stops the cluster: add a second board"}
+	case len(away) == 0 && voters%2 == 0:
+		out = append(out, fmt.Sprintf("%d boards survive as many losses without a witness: limpet member remove %s", voters-1, r.Members[i].Name))
+	case len(away) > 0 && voters-len(away) == voters/2+1:
+		out = append(out, fmt.Sprintf("without %s, the next loss stops the cluster", strings.Join(away, " and ")))
+	}
+	switch log := r.Members[i].Witness; {
+	case log == nil || !log.Overflowed:
+	case voters == 3:
+		out = append(out, fmt.Sprintf("the disk of %s holds the only complete copy of the data: the witness has dropped entries that the other board lacks", leader))
+	default:
+		out = append(out, "only the boards that are up to date hold a complete copy of the data: the witness has dropped entries that the others lack")
+	}
+	return out
 }

@@ -1,4 +1,4 @@
-package cluster
+package report
 
 import (
 	"cmp"
@@ -17,8 +17,8 @@ import (
 const (
 	kernelLogCommand = "sudo dmesg | tail"
 
-	// recentDamage is for how long repaired damage is a warning. A card that has been good since then gets a note.
-	recentDamage = 30 * 24 * time.Hour
+	// RecentDamage is for how long repaired damage is a warning. A card that has been good since then gets a note.
+	RecentDamage = 30 * 24 * time.Hour
 	// nearQuota is the share of the quota from which on the size of the database is a warning.
 	nearQuota = 0.8
 	// shortLifeDays is the life of a card below which its wear is reported.
@@ -58,10 +58,22 @@ func (r *Report) assessDamage(name string, d *DamageReport) {
 	case len(d.Files) > 0:
 		f.Text += " Not repaired yet: " + strings.Join(d.Files, ", ") + "."
 		f.Remedy, f.Command = strings.TrimSpace(f.Remedy+" If it is not repaired soon, run there:"), "limpet check"
-	case time.Since(d.LastFound) > recentDamage:
+	case time.Since(d.LastFound) > RecentDamage:
 		f.Level = finding.Note
 	}
 	r.add(f)
+}
+
+func (r *Report) assessDroppedWrites(m *MemberReport) {
+	if m.DroppedWritesAt.IsZero() {
+		return
+	}
+	r.add(finding.Finding{
+		ID: "dropped-writes", Topic: finding.Disk, Level: finding.Warning, Member: m.label(),
+		Text: fmt.Sprintf("%s started on %s without writes that it had confirmed.",
+			m.label(), m.DroppedWritesAt.Format(time.DateOnly)),
+		Remedy: "Replace its card, unless it was started from an older copy of its data.",
+	})
 }
 
 // assessHealth moves the findings of a board into the report, and adds those about its facts.
@@ -89,7 +101,7 @@ func (h *Health) roomFindings() (out finding.List) {
 		out = append(out, finding.Finding{
 			ID: "near-quota", Topic: finding.Disk, Level: finding.Warning,
 			Text: fmt.Sprintf("The database of %s has %s. Writes stop at its quota of %s.",
-				MemberPlaceholder, fileutil.SizeText(h.DatabaseBytes), fileutil.SizeText(h.QuotaBytes)),
+				finding.ThisMember, fileutil.SizeText(h.DatabaseBytes), fileutil.SizeText(h.QuotaBytes)),
 			Remedy: "Raise --quota-backend-bytes, or let --auto-compaction-retention remove old history. " +
 				"After a compaction, and run there, this shrinks the file:",
 			Command: "limpet etcdctl defrag",
@@ -99,7 +111,7 @@ func (h *Health) roomFindings() (out finding.List) {
 		out = append(out, finding.Finding{
 			ID: "low-memory", Topic: finding.Memory, Level: finding.Warning,
 			Text: fmt.Sprintf("The machine of %s has only %s of its %s of memory left, so it may kill programs.",
-				MemberPlaceholder, fileutil.SizeText(h.AvailableMemoryBytes), fileutil.SizeText(h.MemoryBytes)),
+				finding.ThisMember, fileutil.SizeText(h.AvailableMemoryBytes), fileutil.SizeText(h.MemoryBytes)),
 			Remedy: "Move or limit the largest programs:", Command: "ps -eo rss,comm --sort=-rss | head",
 		})
 	}
@@ -111,7 +123,7 @@ func (h *Health) wearFindings() (out finding.List) {
 	if h.WearSeconds >= time.Hour.Seconds() && h.CardDays > 0 && h.CardDays < shortLifeDays {
 		f := finding.Finding{
 			ID: "card-wear", Topic: finding.Disk, Level: finding.Note,
-			Text:   "At the rate at which " + MemberPlaceholder + " writes, a card of 32 GB lasts " + h.CardLife + ".",
+			Text:   "At the rate at which " + finding.ThisMember + " writes, a card of 32 GB lasts " + h.CardLife + ".",
 			Remedy: "This shows which keys cause it, and how to write less:", Command: "limpet wear",
 		}
 		if slices.ContainsFunc(h.Disks, func(d DiskHealth) bool { return d.IsCard }) {
@@ -122,12 +134,16 @@ func (h *Health) wearFindings() (out finding.List) {
 	if h.WastesJournal {
 		out = append(out, finding.Finding{
 			ID: "no-lazytime", Topic: finding.Disk, Level: finding.Note,
-			Text: "The raft log of " + MemberPlaceholder + " is on ext4 without lazytime, so ext4 writes its " +
+			Text: "The raft log of " + finding.ThisMember + " is on ext4 without lazytime, so ext4 writes its " +
 				"journal every few seconds, only for the times of files.",
 			Remedy: "Add lazytime to the options of that mount in /etc/fstab.",
 		})
 	}
 	return out
+}
+
+func (h *Health) hasFullDisk() bool {
+	return h != nil && slices.ContainsFunc(h.Disks, DiskHealth.isFull)
 }
 
 func (d DiskHealth) isFull() bool { return d.TotalBytes > 0 && d.FreeBytes < d.SpareBytes }
@@ -137,7 +153,7 @@ func (d DiskHealth) findings(databaseBytes int64) (out finding.List) {
 	add := func(id, text, remedy, command string) {
 		out = append(out, finding.Finding{
 			ID: id, Topic: finding.Disk, Level: finding.Warning, Remedy: remedy, Command: command,
-			Text: "The disk of " + MemberPlaceholder + " (" + d.Folder + ") " + text,
+			Text: "The disk of " + finding.ThisMember + " (" + d.Folder + ") " + text,
 		})
 	}
 	// A snapshot and a defragmentation each need room for a copy of the database.
