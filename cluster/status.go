@@ -102,7 +102,7 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 		var warnings []string
 		r.Revision, warnings = data()
 		for _, text := range warnings {
-			report.Warn(r, "elections-off", finding.Clients, text)
+			report.Warn(r, finding.ElectionsOff, text)
 		}
 	}
 	return r
@@ -223,10 +223,10 @@ func (s *statusReporter) addRoutes(r *Report) {
 		case m.CallsIn && len(r.Members) > 2:
 			const text = "%s advertises %s, but cannot be called there, so its own connections are used. " +
 				"It cannot talk to a member with the same problem. %s"
-			report.Warn(r, "not-callable", finding.Members, fmt.Sprintf(text, m.Name, advertised, remedy))
+			report.Warn(r, finding.NotCallable, fmt.Sprintf(text, m.Name, advertised, remedy))
 		}
 	}
 	if problem := s.self.cfg.Network.Problem(); problem != "" {
-		report.Warn(r, "no-peer-address", finding.Members, problem)
+		report.Warn(r, finding.NoPeerAddress, problem)
 	}
 }

@@ -99,7 +99,7 @@ func (w *witnessLinks) addWarnings(n *raftfsm.Node, r *Report) {
 	for _, l := range w.all() {
 		if !hasVote(n, l.Witness.ID) {
 			text, _ := w.waitingFor(n, l)
-			report.Warn(r, "witness-waits", finding.Quorum, fmt.Sprintf("witness %s waits %s", l.Witness.Name, text))
+			report.Warn(r, finding.WitnessWaits, fmt.Sprintf("witness %s waits %s", l.Witness.Name, text))
 			isJoining = true
 		} else if l.Newest().Is(link.DelaysVote) && r.Leader == "" && r.Waiting == "" {
 			r.Waiting = "for another board, which may have newer data. Without it, the witness votes in half a minute"
@@ -109,10 +109,10 @@ func (w *witnessLinks) addWarnings(n *raftfsm.Node, r *Report) {
 	switch {
 	case m != nil && w.answering(m.ID) == nil:
 		text := fmt.Sprintf("%s has no connection with witness %s%s", r.Name, m.Name, w.failureText())
-		report.Warn(r, "witness-unreachable", finding.Quorum, text)
+		report.Warn(r, finding.WitnessUnreachable, text)
 	case m == nil && !isJoining && w.self.cfg.ExpectWitness:
 		text := fmt.Sprintf("the expected witness has not joined%s; see %s", w.failureText(), report.InviteCommand)
-		report.Warn(r, "witness-missing", finding.Quorum, text)
+		report.Warn(r, finding.WitnessMissing, text)
 	}
 	report.WarnOfLoss(r, m != nil || isJoining || w.self.cfg.ExpectWitness)
 }

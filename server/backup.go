@@ -8,6 +8,7 @@ import (
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/internal/invariants"
 	"limpet/internal/wait"
 )
@@ -121,10 +122,10 @@ func (b *continuousBackup) checkDisk(ctx context.Context, folder string, onDataD
 	if same, before := update(); !same || before {
 		return
 	}
-	b.log.warnInStatus("backup disk",
+	b.log.Raise(finding.BackupOnDataDisk,
 		"the backup is on the same disk as the data, and would be lost with it: mount another disk there",
 		"folder", folder)
-	b.log.notices.EndWhen("backup disk", func() bool {
+	b.log.EndWhen(finding.BackupOnDataDisk, func() bool {
 		same, _ := update()
 		return !same
 	})

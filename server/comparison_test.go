@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/finding"
 	"limpet/internal/settings"
 	"limpet/scrub"
 	"limpet/server/datadir"
@@ -137,7 +138,7 @@ func testNoSpaceForARebuild(t *testing.T) {
 		t.Fatal(err)
 	}
 	testtime.Until(t, "the size of the database to be up to date", func() bool { return m.store.Stats().FileBytes > 2<<20 })
-	log := &statusLog{Logger: slog.New(slog.NewTextHandler(&logged, nil))}
+	log := &finding.Log{Logger: slog.New(slog.NewTextHandler(&logged, nil))}
 	state := &appliedState{environment: &environment{log: log}, store: m.store, disks: m.disks}
 	c := &comparison{&replica{appliedState: state, node: m.node}, make(chan uint64)}
 	ctx, cancel := context.WithCancel(t.Context())

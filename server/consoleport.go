@@ -13,6 +13,7 @@ import (
 
 	"limpet/api/ops"
 	"limpet/certs"
+	"limpet/internal/finding"
 	"limpet/internal/memory"
 	"limpet/internal/settings"
 	"limpet/server/clientport"
@@ -40,7 +41,7 @@ func (p *clientPorts) openConsolePort() {
 	c.budget = memory.NewBudget(memory.Plan{Connections: consolePortBytes, Requests: consolePortBytes})
 	c.budget.Answers = p.budget.Answers // only users who have logged in take from it
 	if c.err = c.listen(p.environment); c.err != nil {
-		p.log.warnInStatus("console port", "the console's own port is not open: "+c.err.Error())
+		p.log.Raise(finding.ConsolePort, "the console's own port is not open: "+c.err.Error())
 		return
 	}
 	p.life.callAt(stepClosePorts, c.port.Close)

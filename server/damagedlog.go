@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 )
@@ -51,7 +52,7 @@ func (p *peering) warnOfOtherHistory() {
 		return
 	}
 	p.hasOtherHistory.Store(true)
-	p.log.warnInStatus("other history", "the cluster has lost acknowledged writes, probably because another member "+
+	p.log.Raise(finding.LostWrites, "the cluster has lost acknowledged writes, probably because another member "+
 		"came back with an older copy of its data. This member had them, and has kept its old database as "+
 		filepath.Base(file)+": take from it what you need, then delete it and restart the member", "file", file)
 }

@@ -93,7 +93,7 @@ func (p *peering) openBeacon() {
 	})
 	if err != nil {
 		const text = "members on the local network cannot be found without help"
-		p.log.notices.Add("beacon", text, "error", err)
+		p.log.Notices.Add("beacon", text, "error", err)
 		p.log.Warn(text, "error", err)
 		return
 	}
@@ -137,19 +137,19 @@ func (p *peering) closeMovedConnections(ctx context.Context) {
 func (p *peering) onGossipWarning(remote, advice string) {
 	host := localnet.HostOf(remote)
 	key, seen := "gossip "+host+" "+advice, time.Now()
-	p.log.notices.Add(key, advice, "remote", remote)
+	p.log.Notices.Add(key, advice, "remote", remote)
 	hasJoinedSince := func(other discovery.Peer) bool {
 		at, _, _ := net.SplitHostPort(other.Gossip)
 		return at == host && other.Status == discovery.Alive && other.Since.After(seen)
 	}
-	p.log.notices.EndWhen(key, func() bool { return slices.ContainsFunc(p.gossip.Peers(), hasJoinedSince) })
+	p.log.Notices.EndWhen(key, func() bool { return slices.ContainsFunc(p.gossip.Peers(), hasJoinedSince) })
 }
 
 // onDuplicateID is called when two processes have the same member ID. If it is that of this member, the one that
 // started later stops.
 func (p *peering) onDuplicateID(id uint64, here, there string) {
 	const text = "two processes run with the same data directory, or a copy of it"
-	p.log.notices.Add("conflict "+there, text, "member", fmt.Sprintf("%x", id), "here", here, "there", there)
+	p.log.Notices.Add("conflict "+there, text, "member", fmt.Sprintf("%x", id), "here", here, "there", there)
 	p.log.Error(text, "member", fmt.Sprintf("%x", id), "here", here, "there", there)
 	if id != p.dir.Identity().Member() {
 		return

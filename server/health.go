@@ -4,11 +4,13 @@ import (
 	"context"
 	"math"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
 	"limpet/backup"
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/internal/kubeservers"
 	"limpet/internal/memory"
 	"limpet/internal/settings"
@@ -35,8 +37,10 @@ type healthReader struct {
 
 func (h *healthReader) health() *cluster.Health {
 	out := h.recentBoard()
-	out.Settings, out.Findings = h.shared, h.ownFindings()
-	out.Findings = append(out.Findings, h.monitor.webhookFindings()...)
+	out.Settings, out.Findings = h.shared, append(h.log.Findings(), h.monitor.webhookFindings()...)
+	if h.cfg.NoFsync {
+		out.Findings = slices.Insert(out.Findings, 0, finding.NoFsync.Finding)
+	}
 	out.ClockMs, out.QuotaBytes = time.Now().UnixMilli(), h.cfg.QuotaBytes
 	if r := h.replica.Load(); r != nil {
 		out.DatabaseBytes = r.store.Stats().Size

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"testing"
 
+	"limpet/internal/finding"
 	"limpet/testlog"
 	"limpet/testtime"
 )
@@ -13,7 +14,7 @@ import (
 // TestPanicsAreLogged checks that the panic of an HTTP handler is logged as an error.
 func TestPanicsAreLogged(t *testing.T) {
 	logged := new(testlog.Buffer)
-	s := &environment{log: &statusLog{Logger: slog.New(slog.NewTextHandler(logged, nil))}, life: newLifecycle()}
+	s := &environment{log: &finding.Log{Logger: slog.New(slog.NewTextHandler(logged, nil))}, life: newLifecycle()}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -31,17 +31,10 @@ const (
 	viewMethod = "View"
 )
 
-// loggedByOwner has the IDs of findings that have lines of their own in the log of the member that they are about.
-var loggedByOwner = []string{
-	"notice", "no-cluster", "slow-disk", "disk-damage", "lost-writes", "key-memory", "no-fsync", "plain-clients",
-	"plain-peers", "unchecked-peers", "open-data-dir", "damaged-token", "own-cluster", "cannot-restore",
-	"snapshot-bucket",
-}
-
 // hasOwnLine reports whether the member with this name logs f where it happens.
 func hasOwnLine(f finding.Finding, name string) bool {
 	isAboutIt := f.Member == name || f.Member == ""
-	return f.ID == "member-away" || isAboutIt && slices.Contains(loggedByOwner, f.ID)
+	return finding.LoggedByAll.AppliesTo(f) || isAboutIt && finding.LoggedByOwner.AppliesTo(f)
 }
 
 // monitor looks at the findings now and then, and passes them on to the log, the events, the metrics and the webhook.
@@ -96,8 +89,7 @@ func (m *monitor) run(ctx context.Context, local *cluster.Local) {
 		isSettled := m.logFindings(r)
 		m.noteVerdict(r.Findings)
 		look := notify.Look{ID: r.Member, Name: r.Name, Findings: r.Findings.Problems()}
-		isOfWebhook := func(f finding.Finding) bool { return f.ID == webhookFindingID }
-		look.Findings = slices.DeleteFunc(look.Findings, isOfWebhook)
+		look.Findings = slices.DeleteFunc(look.Findings, finding.NotPosted.AppliesTo)
 		if r.Cluster != "" {
 			look.Ask = func(ctx context.Context) map[string]*notify.View { return askViews(ctx, local, r) }
 		}

@@ -16,7 +16,7 @@ import (
 
 func (m *member) hasNotice(text string) bool {
 	hasText := func(n peer.Notice) bool { return strings.Contains(n.Text, text) }
-	return slices.ContainsFunc(m.log.notices.Recent(), hasText)
+	return slices.ContainsFunc(m.log.Notices.Recent(), hasText)
 }
 
 // wantNoticeToEnd waits for a notice, removes its cause, and wants the notice to be gone at once.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/internal/settings"
 	"limpet/server/datadir"
 )
@@ -36,7 +37,7 @@ func (r *replica) onOtherCluster(other *cluster.Description) {
 	stay, giveUp := settings.StayAloneCommand(&r.cfg.Config), settings.GiveUpSteps(&r.cfg.Config, r.clusterID())
 	text := fmt.Sprintf("this member is a cluster of its own%s and so does not join the cluster of %s. To keep its data, leave out %s%s. To give it up and join, %s",
 		data, other.Name, flags, stay, giveUp)
-	r.log.warnInStatus("cluster of its own", text, "cluster", datadir.FormatID(r.clusterID()),
+	r.log.Raise(finding.OwnCluster, text, "cluster", datadir.FormatID(r.clusterID()),
 		"other", datadir.FormatID(other.Cluster))
-	r.log.notices.EndWhen("cluster of its own", func() bool { return len(r.node.Membership().Members) > 1 })
+	r.log.EndWhen(finding.OwnCluster, func() bool { return len(r.node.Membership().Members) > 1 })
 }

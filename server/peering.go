@@ -18,6 +18,7 @@ import (
 	"limpet/cluster"
 	"limpet/discovery"
 	"limpet/internal/events"
+	"limpet/internal/finding"
 	"limpet/internal/keymemory"
 	"limpet/internal/localnet"
 	"limpet/internal/settings"
@@ -96,7 +97,7 @@ func openPeering(
 				p.life.goUntilStop(func() { s.replica.node.CampaignIfEnded(p.life.stopping, member, p.port.Refuses) })
 			}
 		},
-		Notices: &p.log.notices, Logger: p.log.Logger,
+		Notices: &p.log.Notices, Logger: p.log.Logger,
 	})
 	p.life.closeAt(stepDisconnect, p.port.Close)
 	p.local.SetPort(p.port)
@@ -175,7 +176,7 @@ func (p *peering) saveClusterIdentity(changed cluster.Identity) error {
 
 // chooseLocalAddr returns the address from which this member connects to others; the zero value leaves that to the
 // route.
-func chooseLocalAddr(c *settings.Start, log *statusLog) netip.Addr {
+func chooseLocalAddr(c *settings.Start, log *finding.Log) netip.Addr {
 	if !c.CallFromAdvertised {
 		return netip.Addr{}
 	}

@@ -14,6 +14,7 @@ import (
 	"limpet/backup"
 	"limpet/internal/encryption"
 	"limpet/internal/fileutil"
+	"limpet/internal/finding"
 	"limpet/internal/settings"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
@@ -61,10 +62,10 @@ func (p *dirPreparer) prepareNextRestore(ctx context.Context, place backup.Objec
 	if err == nil {
 		return
 	}
-	p.log.warnInStatus("restore if empty",
+	p.log.Raise(finding.CannotRestore,
 		"--restore-if-empty could not restore this member if it lost its data now", "error", err)
 	checked := time.Now()
-	p.log.notices.EndWhen("restore if empty", func() bool {
+	p.log.EndWhen(finding.CannotRestore, func() bool {
 		if time.Since(checked) < time.Minute { // requests to a bucket cost money
 			return false
 		}

@@ -13,6 +13,7 @@ import (
 	"limpet/certs"
 	"limpet/internal/bugreport"
 	"limpet/internal/damage"
+	"limpet/internal/finding"
 	"limpet/internal/memory"
 	"limpet/internal/settings"
 	"limpet/login"
@@ -41,7 +42,7 @@ type Server struct {
 // environment has what all parts of a member use. It leads to no other part.
 type environment struct {
 	cfg     *settings.Start
-	log     *statusLog
+	log     *finding.Log
 	life    *lifecycle
 	metrics *ops.Metrics
 	wear    *wear.Meter
@@ -56,7 +57,7 @@ type environment struct {
 // dirPreparer has the stages of a start that change the data directory before it is opened.
 type dirPreparer struct {
 	cfg Config
-	log *statusLog
+	log *finding.Log
 }
 
 // Start starts a member, and returns when it serves clients. Config.Validate must have accepted cfg. On error,
@@ -66,7 +67,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 	log = recentLog.Tee(log)
 	s := &Server{environment: &environment{
 		recentLog: recentLog,
-		cfg:       &settings.Start{Config: cfg}, log: &statusLog{Logger: log}, life: newLifecycle(),
+		cfg:       &settings.Start{Config: cfg}, log: &finding.Log{Logger: log}, life: newLifecycle(),
 		metrics: ops.NewMetrics(), wear: wear.NewMeter(), damage: damage.OpenHistory(cfg.DataDir, log),
 	}}
 	s.budget = s.newBudget()
@@ -106,7 +107,7 @@ func (s *Server) listen(context.Context) (err error) {
 		return err
 	}
 	if err := s.cfg.GivenTokenErr; err != nil {
-		s.log.warnInStatus("given token", "the token given seems damaged; the one in the data directory is used. "+
+		s.log.Raise(finding.DamagedToken, "the token given seems damaged; the one in the data directory is used. "+
 			"Put that one into the settings (limpet token show). To replace it instead, remove "+
 			datadir.TokenFile(s.cfg.DataDir), "error", err)
 	}

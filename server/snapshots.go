@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"limpet/backup"
+	"limpet/internal/finding"
 	"limpet/internal/settings"
 	"limpet/server/datadir"
 	"limpet/wear"
@@ -38,19 +39,19 @@ func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func()
 				r.wear.Add(wear.Snapshots, out.Snapshot.Bytes, snapshotSyncs)
 			}
 			if out.Err != nil {
-				r.log.notices.Add("snapshot", "the scheduled snapshot failed", "error", out.Err)
+				r.log.RaiseBriefly(finding.SnapshotFailed, "the scheduled snapshot failed", "error", out.Err)
 			} else {
-				r.log.notices.Resolve("snapshot")
+				r.log.End(finding.SnapshotFailed)
 			}
 			if out.Advice != "" {
-				r.log.warnInStatus("snapshot bucket", out.Advice)
+				r.log.Raise(finding.SnapshotBucket, out.Advice)
 			} else if out.Err == nil {
-				r.log.notices.Resolve("snapshot bucket")
+				r.log.End(finding.SnapshotBucket)
 			}
 			if out.Cleanup != nil {
-				r.log.notices.Add("snapshot cleanup", backup.CleanupFailed, "error", out.Cleanup)
+				r.log.RaiseBriefly(finding.SnapshotFailed.For("cleanup"), backup.CleanupFailed, "error", out.Cleanup)
 			} else if out.Err == nil {
-				r.log.notices.Resolve("snapshot cleanup")
+				r.log.End(finding.SnapshotFailed.For("cleanup"))
 			}
 		},
 	}

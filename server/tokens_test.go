@@ -240,7 +240,7 @@ func testNoticeForWritableDataDir(t *testing.T) {
 	}
 	m := start(t, cfg)
 	isAboutDir := func(n peer.Notice) bool { return strings.Contains(n.Text, "may change the data directory") }
-	if !slices.ContainsFunc(m.log.notices.Recent(), isAboutDir) {
-		t.Errorf("notices: got %v, want one about the data directory", m.log.notices.Recent())
+	if !slices.ContainsFunc(m.log.Notices.Recent(), isAboutDir) {
+		t.Errorf("notices: got %v, want one about the data directory", m.log.Notices.Recent())
 	}
 }

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"log/slog"
 	"net/url"
 	"os"
 	"slices"
@@ -13,24 +12,11 @@ import (
 	"limpet/server/clientport"
 )
 
-// statusLog is the log of a member, and the notices that limpet status shows.
-type statusLog struct {
-	*slog.Logger
-	notices finding.Notices
-}
-
-// warnInStatus logs a warning, and shows it in limpet status. If its cause can end while the member runs, the caller
-// must end the notice, with Resolve or EndWhen.
-func (l *statusLog) warnInStatus(key, text string, attrs ...any) {
-	l.notices.AddPermanent(key, text, attrs...)
-	l.Warn(text, attrs...)
-}
-
 // maxAdvisedQuota is the largest database that etcd advises.
 const maxAdvisedQuota = 8 << 30
 
 // logLimitWarnings logs numbers that are out of bounds, or larger than is useful, as etcd does.
-func logLimitWarnings(c *settings.Start, log *statusLog) {
+func logLimitWarnings(c *settings.Start, log *finding.Log) {
 	if cost := c.Login.Cost; cost < login.MinCost || cost > login.MaxCost {
 		log.Warn("--bcrypt-cost is out of its bounds; the default is used",
 			"given", cost, "min", login.MinCost, "max", login.MaxCost, "used", login.DefaultCost)
@@ -42,7 +28,7 @@ func logLimitWarnings(c *settings.Start, log *statusLog) {
 }
 
 // logTLSWarnings warns of settings of TLS that have no effect, and of listeners that anybody can use.
-func logTLSWarnings(c *settings.Start, log *statusLog) {
+func logTLSWarnings(c *settings.Start, log *finding.Log) {
 	given := c.ClientTLS.Cert != "" || c.AutoTLS || c.ClientTLS.ClientAuth
 	switch {
 	case c.ClientTLS.Cert != "" && c.AutoTLS:
@@ -58,12 +44,12 @@ func logTLSWarnings(c *settings.Start, log *statusLog) {
 		log.Warn("--peer-cert-file has no effect: no URL of --listen-peer-urls is https")
 	}
 	if c.PeerCerts != nil && c.PeerTLS.TrustedCA == "" {
-		log.warnInStatus("peers of any authority",
+		log.Raise(finding.AnyAuthority,
 			"every authority that this system trusts can make members: give --peer-trusted-ca-file")
 	}
 	switch {
 	case c.AcceptsAnybody():
-		log.warnInStatus("peers unchecked", "members encrypt what they say to each other, but do not check who the "+
+		log.Raise(finding.UncheckedPeers, "members encrypt what they say to each other, but do not check who the "+
 			"other end is (--peer-auto-tls): whoever reaches the peer port can become a member. "+
 			"Give all of them one token, or certificates")
 	case c.PeerAutoTLS && c.Tokens == nil && c.PeerCerts == nil:
@@ -78,7 +64,7 @@ func logTLSWarnings(c *settings.Start, log *statusLog) {
 			log.Warn("clients need no TLS at this URL, which is http", "url", text)
 		}
 		if !settings.IsLoopback(u.Host) {
-			log.warnInStatus("plain clients "+text,
+			log.Raise(finding.PlainClients.For(text),
 				"clients are served without TLS beyond this machine: "+
 					"whoever is on the network can read and change everything; "+
 					"give --cert-file and --key-file, or --auto-tls, and an https URL", "url", text)
@@ -87,12 +73,12 @@ func logTLSWarnings(c *settings.Start, log *statusLog) {
 }
 
 // warnOfPlainPeers warns if members speak to other machines without TLS.
-func warnOfPlainPeers(c *settings.Start, log *statusLog) {
+func warnOfPlainPeers(c *settings.Start, log *finding.Log) {
 	for _, text := range c.ExplicitPeerURLs() {
 		if u, err := url.Parse(text); err != nil || clientport.IsSocket(u) || settings.IsLoopback(u.Hostname()) {
 			continue
 		}
-		log.warnInStatus("plain peers", "members speak to each other without encryption: "+
+		log.Raise(finding.PlainPeers, "members speak to each other without encryption: "+
 			"whoever is on the network between them can read and change all data; "+
 			"give all of them one token, and https peer URLs", "peer-url", text)
 		return
@@ -101,22 +87,22 @@ func warnOfPlainPeers(c *settings.Start, log *statusLog) {
 
 // warnOfWritableDir warns if other users can change the data directory: they could replace the token, or the
 // data.
-func warnOfWritableDir(c *settings.Start, log *statusLog) {
+func warnOfWritableDir(c *settings.Start, log *finding.Log) {
 	info, err := os.Stat(c.DataDir)
 	if err != nil || info.Mode().Perm()&0o022 == 0 {
 		return
 	}
-	log.warnInStatus("open data directory",
+	log.Raise(finding.OpenDataDir,
 		"other users of this machine may change the data directory, and take this member over: chmod 700 it",
 		"folder", c.DataDir, "mode", info.Mode().Perm().String())
-	log.notices.EndWhen("open data directory", func() bool {
+	log.EndWhen(finding.OpenDataDir, func() bool {
 		info, err := os.Stat(c.DataDir)
 		return err == nil && info.Mode().Perm()&0o022 == 0
 	})
 }
 
 // warnOfIgnoredURLs warns of peer URLs that an operator has chosen and Start.ObeysChosen ignores.
-func warnOfIgnoredURLs(c *settings.Start, log *statusLog) {
+func warnOfIgnoredURLs(c *settings.Start, log *finding.Log) {
 	if c.Tokens == nil || c.ObeysChosen() {
 		return
 	}
@@ -130,7 +116,7 @@ func warnOfIgnoredURLs(c *settings.Start, log *statusLog) {
 }
 
 // warnOfPair warns the founders of a cluster of two.
-func warnOfPair(c *settings.Start, log *statusLog) {
+func warnOfPair(c *settings.Start, log *finding.Log) {
 	if c.BootstrapExpect == 2 && !c.ExpectWitness {
 		log.Warn("a cluster of two stops if either member is lost: add a third board, or a witness " +
 			"(--expect-witness; see limpet witness invite --help)")
@@ -139,7 +125,7 @@ func warnOfPair(c *settings.Start, log *statusLog) {
 
 // logInitialCluster logs how --initial-cluster differs from the other settings of a member that belongs to a
 // cluster. It starts all the same, since its data directory has the members.
-func logInitialCluster(c *settings.Start, log *statusLog) {
+func logInitialCluster(c *settings.Start, log *finding.Log) {
 	if err := c.CompareInitialCluster(); err != nil {
 		log.Info("the members are those that the data directory names; "+
 			"--initial-cluster, which differs, adds addresses at which to look for them", "difference", err)

@@ -5,16 +5,12 @@ import (
 	"fmt"
 	"strings"
 
-	"limpet/cluster"
 	"limpet/internal/finding"
 	"limpet/internal/settings"
 	"limpet/safefile"
 	"limpet/server/internal/notify"
 	"limpet/textfile"
 )
-
-// webhookFindingID is the ID of a finding that is never posted: after an outage of the line, it would only be noise.
-const webhookFindingID = "webhook-fails"
 
 // openWebhook returns nil if the member has no webhook. An error becomes a finding: it must not prevent a start.
 func openWebhook(c *settings.Start) (*notify.Webhook, error) {
@@ -41,10 +37,6 @@ func (m *monitor) webhookFindings() finding.List {
 	if err == nil {
 		return nil
 	}
-	return finding.List{{
-		ID: webhookFindingID, Topic: finding.Members, Level: finding.Warning,
-		Text: fmt.Sprintf("Notifications from %s do not reach the webhook: %v.", cluster.MemberPlaceholder, err),
-		Remedy: "Check --notify-url, and whether this board can reach it. " +
-			"The member reads the URL at its start, and repeats a failed post within an hour.",
-	}}
+	text := fmt.Sprintf("Notifications from %s do not reach the webhook: %v.", finding.ThisMember, err)
+	return finding.List{finding.WebhookFails.New(text)}
 }

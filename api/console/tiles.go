@@ -56,20 +56,18 @@ func backupTile(r *cluster.Report) tile {
 	default:
 		t.Value = secondsText(float64(b.LagMs)/1e3) + " behind"
 	}
-	if t.Level == finding.Note && slices.ContainsFunc(r.Findings, hasID("backup-current")) {
+	if t.Level == finding.Note && slices.ContainsFunc(r.Findings, finding.BackupCurrent.Matches) {
 		t.Level = finding.OK // a note, such as one about encryption, does not question it
 	}
 	return t
 }
 
-func hasID(ids ...string) func(finding.Finding) bool {
-	return func(f finding.Finding) bool { return slices.Contains(ids, f.ID) }
-}
-
 // cardTile shows the board whose card wears out first.
 func cardTile(r *cluster.Report) tile {
 	t := tile{ID: "card", Title: "Life of the card", Value: "Not known", Detail: "nothing is measured yet"}
-	t.Level = levelOf(r, hasID("card-life", "card-wear", "card-worn"))
+	t.Level = levelOf(r, func(f finding.Finding) bool {
+		return finding.CardLife.Matches(f) || finding.CardWear.Matches(f) || finding.CardWorn.Matches(f)
+	})
 	var worst *cluster.Health
 	for _, m := range r.Members {
 		h := m.Health

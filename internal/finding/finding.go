@@ -1,8 +1,10 @@
 // Package finding answers: is everything fine, and if not, what is to be done?
 //
 // A List of findings is the only source of verdicts. limpet doctor, limpet status, the console, the metrics, the log
-// and notifications all show it. Members make findings in packages cluster and server; limpet doctor adds those that
-// only a command can see. The package is pure.
+// and notifications all show it.
+//
+// Each Kind of finding is declared once, in table.go. A rule that looks at facts calls Kind.New or Kind.About. Code
+// that sees a problem happen raises it in the member's Log, and ends it there.
 package finding
 
 import (
@@ -65,9 +67,19 @@ type Finding struct {
 // List has the findings about one cluster.
 type List []Finding
 
-// Sort puts the worst findings first, and keeps the order within a level.
+// Sort puts the worst findings first, which scripts rely on. Within a level, it moves each cause before the findings
+// that follow from it, and otherwise keeps the order.
 func (l List) Sort() {
 	sort.SliceStable(l, func(i, j int) bool { return l[i].Level.rank() > l[j].Level.rank() })
+	for i := 0; i < len(l); {
+		if distance := slices.IndexFunc(l[i:], l[i].isListedAfter); distance > 0 {
+			cause := l[i+distance]
+			copy(l[i+1:], l[i:i+distance])
+			l[i] = cause // its own causes are next
+		} else {
+			i++
+		}
+	}
 }
 
 // Problems returns the findings whose level is not OK.

@@ -31,7 +31,7 @@ type Notice struct {
 }
 
 // Notices has the current problems, by key. The zero value is empty and ready for use. All methods may be
-// called concurrently.
+// called concurrently. Package peer exports this type by an alias, so add new methods to Log.
 type Notices struct {
 	mu    sync.Mutex // guards byKey
 	byKey map[string]*notice
@@ -39,6 +39,7 @@ type Notices struct {
 
 type notice struct {
 	Notice
+	kind       Kind
 	lastLogged time.Time
 	permanent  bool // it does not expire
 	resolved   bool // Recent omits it until it happens again
@@ -49,18 +50,26 @@ type notice struct {
 
 // AddPermanent adds a notice that does not expire. msg and args are those of a log line.
 func (n *Notices) AddPermanent(key, msg string, args ...any) {
+	n.addPermanent(OtherNotice, key, noticeText(msg, args))
+}
+
+func (n *Notices) addPermanent(kind Kind, key, text string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.byKey == nil {
 		n.byKey = make(map[string]*notice)
 	}
 	now := time.Now()
-	n.byKey[key] = &notice{Notice: Notice{now, noticeText(msg, args), key}, lastLogged: now, permanent: true}
+	n.byKey[key] = &notice{Notice: Notice{now, text, key}, kind: kind, lastLogged: now, permanent: true}
 }
 
 // Add adds a notice, or replaces the one with the same key. msg and args are those of a log line. Add reports
 // whether the caller should log it, which is at most once per logInterval for a key.
 func (n *Notices) Add(key, msg string, args ...any) bool {
+	return n.add(OtherNotice, key, noticeText(msg, args))
+}
+
+func (n *Notices) add(kind Kind, key, text string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := time.Now()
@@ -75,7 +84,7 @@ func (n *Notices) Add(key, msg string, args ...any) bool {
 		old = new(notice)
 		n.byKey[key] = old
 	}
-	old.Notice, old.resolved = Notice{now, noticeText(msg, args), key}, false
+	old.Notice, old.kind, old.resolved = Notice{now, text, key}, kind, false
 	if now.Sub(old.lastLogged) < logInterval {
 		return false
 	}
@@ -129,7 +138,14 @@ func (n *Notices) startChecks() (checks []chan struct{}) {
 }
 
 // Recent returns the permanent notices and those of the last noticeTTL, unless they are resolved, the newest first.
-func (n *Notices) Recent() []Notice {
+func (n *Notices) Recent() (out []Notice) {
+	for _, l := range n.recent() {
+		out = append(out, l.Notice)
+	}
+	return out
+}
+
+func (n *Notices) recent() (out []notice) {
 	patience, cancel := context.WithTimeout(context.Background(), checkPatience)
 	defer cancel()
 	for _, done := range n.startChecks() {
@@ -137,14 +153,13 @@ func (n *Notices) Recent() []Notice {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	var out []Notice
 	for key, l := range n.byKey {
 		if time.Since(l.Time) > noticeTTL && !l.permanent {
 			delete(n.byKey, key)
 			continue
 		}
 		if !l.resolved {
-			out = append(out, l.Notice)
+			out = append(out, *l)
 		}
 	}
 	sort.Slice(out, func(i, j int) bool { return out[i].Time.After(out[j].Time) })

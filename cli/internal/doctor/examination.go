@@ -58,9 +58,7 @@ func examine(c *cli.Context, version string) (*examination, error) {
 			return e, err
 		case <-time.After(limit):
 			stuck := &examination{c: c, version: version, subject: "This machine"} // the goroutine still has e
-			stuck.add(finding.Critical, "machine-hangs", finding.Disk,
-				fmt.Sprintf("This machine has not finished %s within %v.", step, limit),
-				"A disk or a network mount probably hangs. The kernel's log may name it.", "dmesg | tail")
+			stuck.add(finding.MachineHangs, fmt.Sprintf("This machine has not finished %s within %v.", step, limit))
 			return stuck, nil
 		}
 	}
@@ -90,9 +88,8 @@ func (e *examination) run() error {
 	return nil
 }
 
-func (e *examination) add(level finding.Level, id, topic, text, remedy, command string) {
-	f := finding.Finding{ID: id, Topic: topic, Level: level, Text: text, Remedy: remedy, Command: command}
-	e.findings = append(e.findings, f)
+func (e *examination) add(kind finding.Kind, text string) {
+	e.findings = append(e.findings, kind.New(text))
 }
 
 func (e *examination) result() Result {
@@ -241,12 +238,11 @@ func (e *examination) addNoAnswer(failures []error) {
 		remedy, command = "No member is installed here. If you have started one, name it with --data-dir.", ""
 	}
 	for _, err := range failures {
-		text := finding.Sentence("No member has answered: " + err.Error())
+		kind := finding.NoAnswer
 		if errors.Is(err, connect.ErrNeedsLogin) {
-			e.add(finding.Warning, "no-rights", finding.Clients, text, remedy, command)
-		} else {
-			e.add(finding.Critical, "no-answer", finding.Members, text, remedy, command)
+			kind = finding.NeedsLogin
 		}
+		e.add(kind.Advise(remedy).Run(command), finding.Sentence("No member has answered: "+err.Error()))
 	}
 }
 
@@ -255,9 +251,7 @@ func (e *examination) addNoRights() {
 	if e.report == nil {
 		level, unchecked = finding.Warning, "the member was"
 	}
-	e.add(level, "no-rights", finding.Members,
-		fmt.Sprintf("This user may not open %s, so %s not examined.", e.dir, unchecked),
-		"Use sudo.", "sudo limpet doctor")
+	e.add(finding.NoRights.At(level), fmt.Sprintf("This user may not open %s, so %s not examined.", e.dir, unchecked))
 	if e.report == nil && e.service != nil && !e.service.isActive {
 		e.subject = "The member on this machine"
 		e.explainService()
@@ -272,9 +266,8 @@ func (e *examination) checkConfig(level finding.Level) {
 		e.configErr = validated.Validate()
 	}
 	if e.configErr != nil && !errors.Is(e.configErr, os.ErrPermission) {
-		e.add(level, "settings-invalid", finding.Members,
-			finding.Sentence(fmt.Sprintf("The member cannot start with %s: %v", e.file, e.configErr)),
-			"Correct the file. This checks it:", "limpet config set --file "+e.file)
+		e.add(finding.SettingsInvalid.At(level).Run("limpet config set --file "+e.file),
+			finding.Sentence(fmt.Sprintf("The member cannot start with %s: %v", e.file, e.configErr)))
 	}
 }
 
@@ -297,10 +290,9 @@ func (e *examination) checkRestartPending() {
 	})
 	if len(changed) > 0 {
 		names := strings.Join(slices.Sorted(maps.Keys(changed)), ", ")
-		e.add(finding.Warning, "restart-pending", finding.Members,
-			fmt.Sprintf("The member runs with other settings than %s has: %s.", e.file, names),
-			"Restart it, if the cluster can do without it for a moment.",
-			strings.TrimSuffix("limpet member can-stop && "+e.service.command("restart"), " && "))
+		restart := strings.TrimSuffix("limpet member can-stop && "+e.service.command("restart"), " && ")
+		e.add(finding.RestartPending.Run(restart),
+			fmt.Sprintf("The member runs with other settings than %s has: %s.", e.file, names))
 	}
 }
 

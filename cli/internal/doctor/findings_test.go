@@ -76,7 +76,7 @@ func testLossOfMembers(t *testing.T, network *sim.Network) {
 			"[plain-peers]: The peer port of every member", "[plain-clients]: Other machines reach every member")
 	}
 	members[2].Stop()
-	await(t, members[0], attention, "[member-away]: m3 does not answer.", "limpet member remove ",
+	await(t, members[0], attention+"\n\nwarning [member-away]: m3 does not answer.", "limpet member remove ",
 		"[next-loss]: Without m3, the next loss stops the cluster.", "!survives")
 	await(t, members[0], "m3 has not answered for 2 minutes.")
 	members[1].Stop()

@@ -153,20 +153,19 @@ func (e *examination) explainService() {
 	lastError := s.lastError()
 	switch {
 	case !s.isActive && !s.hasEnded:
-		e.add(finding.Critical, "service-stopped", finding.Members, "The service "+s.name+" is stopped.",
-			"Start it.", s.command("start"))
+		e.add(finding.ServiceStopped.Run(s.command("start")), "The service "+s.name+" is stopped.")
 	case !s.isActive:
 		text := "The service " + s.name + " is stopped. Its last failure: " + cmp.Or(lastError, s.result)
-		e.add(finding.Critical, "service-stopped", finding.Members, finding.Sentence(text),
-			"When the cause is gone, start it.", s.command("start"))
+		e.add(finding.ServiceStopped.Advise("When the cause is gone, start it.").Run(s.command("start")),
+			finding.Sentence(text))
 	case s.doing != "":
-		e.add(finding.Critical, "member-starting", finding.Members,
-			finding.Sentence("The service "+s.name+" is still starting: "+s.doing), "Wait for it.", s.logCommand)
+		e.add(finding.MemberStarting.Run(s.logCommand),
+			finding.Sentence("The service "+s.name+" is still starting: "+s.doing))
 	default:
 		why := cmp.Or(lastError, s.result, "its log has no error")
-		e.add(finding.Critical, "service-failed", finding.Members,
-			finding.Sentence("The service "+s.name+" fails: "+why),
-			"When the cause is gone, run "+s.command("restart")+". The log has more:", s.logCommand)
+		remedy := "When the cause is gone, run " + s.command("restart") + ". The log has more:"
+		e.add(finding.ServiceFailed.Advise(remedy).Run(s.logCommand),
+			finding.Sentence("The service "+s.name+" fails: "+why))
 	}
 	e.checkKilled(finding.Critical)
 	e.checkEnabled()
@@ -178,15 +177,14 @@ func (e *examination) checkRunningService() {
 		e.checkEnabled()
 		if s.isActive && s.enable == "" {
 			text := "The service " + s.name + " runs, and starts at boot."
-			e.add(finding.OK, "service-runs", finding.Members, text, "", "")
+			e.add(finding.ServiceRuns, text)
 		}
 	}
 }
 
 func (e *examination) checkEnabled() {
 	if s := e.service; s.enable != "" {
-		e.add(finding.Warning, "service-disabled", finding.Members,
-			"The service "+s.name+" does not start at boot.", "Enable it.", s.enable)
+		e.add(finding.ServiceDisabled.Run(s.enable), "The service "+s.name+" does not start at boot.")
 	}
 }
 
@@ -204,7 +202,6 @@ func (e *examination) checkKilled(level finding.Level) {
 		wasKilled = strings.Contains(kernel, " (limpet) total-vm:") // __oom_kill_process in mm/oom_kill.c
 	}
 	if wasKilled {
-		e.add(level, "killed-for-memory", finding.Memory, "limpet was killed because the memory ran out.",
-			"Free some memory on this machine, or raise the limit of the service; see limpet help memory.", "free -m")
+		e.add(finding.KilledForMemory.At(level), "limpet was killed because the memory ran out.")
 	}
 }

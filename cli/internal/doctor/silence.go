@@ -34,7 +34,7 @@ func (e *examination) explainSilence(holder process) {
 		e.steps <- "reading " + e.dir
 		e.checkDataDir()
 	}
-	if slices.ContainsFunc(e.findings, func(f finding.Finding) bool { return f.ID == removedID }) {
+	if slices.ContainsFunc(e.findings, finding.MemberRemoved.Matches) {
 		return // to start it would not help
 	}
 	if e.config != nil && !isStarting {
@@ -44,73 +44,58 @@ func (e *examination) explainSilence(holder process) {
 		e.explainService()
 		return
 	}
-	e.add(finding.Critical, "member-stopped", finding.Members, "No member runs with "+e.dir+".",
-		"Start it with limpet server and its settings. If it ends again, look for damage:",
-		"limpet check --data-dir "+e.dir)
+	e.add(finding.MemberStopped.Run("limpet check --data-dir "+e.dir), "No member runs with "+e.dir+".")
 }
 
 func (e *examination) explainHolder(holder process) {
 	what := fmt.Sprintf("Process %s has locked %s", holder.id, e.dir)
 	switch {
 	case !holder.isServer():
-		e.add(finding.Critical, "data-dir-locked", finding.Disk, what+", so the member cannot start.",
-			"Wait until that command has ended.", "ps -f -p "+holder.id)
+		e.add(finding.DataDirLocked.Run("ps -f -p "+holder.id), what+", so the member cannot start.")
 	case strings.Contains(holder.states, "T"):
-		e.add(finding.Critical, "member-hangs", finding.Members, what+", but a signal has stopped it.",
-			"Let it go on.", "kill -CONT "+holder.id)
+		e.add(finding.MemberHangs.Advise("Let it go on.").Run("kill -CONT "+holder.id),
+			what+", but a signal has stopped it.")
 	case strings.Contains(holder.states, "D"):
-		e.add(finding.Critical, "member-hangs", finding.Disk, what+", but does not answer: it waits for a disk.",
-			"The card may be failing, or its file system is frozen. The kernel's log may say which.", "dmesg | tail")
+		e.add(finding.WaitsForDisk, what+", but does not answer: it waits for a disk.")
 	default:
-		e.add(finding.Critical, "member-hangs", finding.Members, what+", but does not answer.",
-			"It may be starting or stopping. If this lasts, restart it.", e.service.command("restart"))
+		e.add(finding.MemberHangs.Run(e.service.command("restart")), what+", but does not answer.")
 	}
 }
 
-// removedID is the ID of the finding about a member that was removed.
-const removedID = "member-removed"
-
 // checkDataDir adds what keeps a member from using its data directory.
 func (e *examination) checkDataDir() {
-	problem := func(id, text, remedy, command string) {
-		e.add(finding.Critical, id, finding.Disk, finding.Sentence(text), remedy, command)
-	}
+	problem := func(kind finding.Kind, text string) { e.add(kind, finding.Sentence(text)) }
 	if mount := missingMount(e.dir); mount != "" {
-		problem("disk-not-mounted", "The data directory "+e.dir+" is on "+mount+", which is not mounted",
-			"Mount it before the member starts.", "mount "+mount)
+		problem(finding.DiskNotMounted.Run("mount "+mount),
+			"The data directory "+e.dir+" is on "+mount+", which is not mounted")
 		return
 	}
-	const checkRemedy = "This lists the damage, and says what to do:"
 	check := "limpet check --data-dir " + e.dir
 	unrepaired := damage.OpenHistory(e.dir, slog.New(slog.DiscardHandler)).Summary().Unrepaired
 	switch id, err := datadir.ReadIdentity(e.dir); {
 	case damage.IsLost(err):
-		problem("data-damaged", err.Error(), checkRemedy, check)
+		problem(finding.DataDamaged.Run(check), err.Error())
 	case errors.Is(err, os.ErrNotExist):
-		e.add(finding.Warning, "data-dir-empty", finding.Disk, "There is no member's data in "+e.dir+".",
-			"If the member has run before, mount its disk, or see limpet restore --help. Else it begins empty.", "")
+		e.add(finding.DataDirEmpty, "There is no member's data in "+e.dir+".")
 	case err != nil:
-		problem("data-damaged", "The data directory cannot be used: "+err.Error(), "", check)
+		problem(finding.DataDamaged.Advise("").Run(check), "The data directory cannot be used: "+err.Error())
 	case id.Removed:
-		e.add(finding.Critical, removedID, finding.Members, "This member was removed from its cluster.",
-			"To use the board again, follow limpet help operations/remove-a-board.", "")
+		e.add(finding.MemberRemoved, "This member was removed from its cluster.")
 	case len(unrepaired) > 0:
-		problem("data-damaged", "The member has found damage in "+unrepaired[0].File, checkRemedy, check)
+		problem(finding.DataDamaged.Run(check), "The member has found damage in "+unrepaired[0].File)
 	case e.service != nil && strings.Contains(e.service.lastError(), "limpet check"): // it could not note the damage
-		problem("data-damaged", "The member has found damage in "+e.dir, checkRemedy, check)
+		problem(finding.DataDamaged.Run(check), "The member has found damage in "+e.dir)
 	}
 	switch space, err := fileutil.SpaceOf(e.dir); {
 	case err != nil:
 	case space.ReadOnly:
-		problem("data-dir-read-only", "The file system of "+e.dir+" is read-only",
-			"The kernel does that after errors of a card. If its log has some, replace the card.", "dmesg | tail")
+		problem(finding.DataDirReadOnly, "The file system of "+e.dir+" is read-only")
 	case space.NoInodes || space.Free < fileutil.MinSpare:
-		problem("data-dir-full", "The disk of "+e.dir+" is full",
-			"Remove other files from it, but none of the data directory.", "df -h "+e.dir)
+		problem(finding.DataDirFull.Run("df -h "+e.dir), "The disk of "+e.dir+" is full")
 	}
 	if file, owner := e.foreignFile(); file != "" {
-		problem("data-dir-owner", fmt.Sprintf("The member runs as the user %s, who does not own %s", owner, file),
-			"Give the files to that user.", fmt.Sprintf("chown -R %s: %s", owner, e.dir))
+		problem(finding.DataDirOwner.Run(fmt.Sprintf("chown -R %s: %s", owner, e.dir)),
+			fmt.Sprintf("The member runs as the user %s, who does not own %s", owner, file))
 	}
 }
 
@@ -179,8 +164,6 @@ func (e *examination) checkPorts() {
 		}
 		_ = conn.Close()
 		taken = append(taken, u.Port())
-		e.add(finding.Critical, "port-taken", finding.Members, "Another program listens at "+u.Host+".",
-			"It may be an etcd, also that of k3s. Stop it, or give limpet another port. This names it:",
-			"ss -ltnp sport = :"+u.Port())
+		e.add(finding.PortTaken.Run("ss -ltnp sport = :"+u.Port()), "Another program listens at "+u.Host+".")
 	}
 }

@@ -24,31 +24,28 @@ func (e *examination) examineWitness() {
 	switch {
 	case errors.Is(err, witnesscli.ErrStatusOff) && (e.service == nil || e.service.isActive):
 		e.subject = ""
-		e.add(finding.Warning, "no-answer", finding.Members, finding.Sentence(err.Error()),
-			"A board shows the state of the witness.", "")
+		e.add(finding.NoAnswer.At(finding.Warning).Advise("A board shows the state of the witness."),
+			finding.Sentence(err.Error()))
 		return
 	case err != nil && e.service != nil:
 		e.explainService()
 		return
 	case err != nil:
-		e.add(finding.Critical, "no-answer", finding.Members, finding.Sentence(err.Error()), "", "")
+		e.add(finding.NoAnswer, finding.Sentence(err.Error()))
 		return
 	case s.Trouble() != "":
-		e.add(finding.Critical, "witness-cannot-vote", finding.Quorum,
-			finding.Sentence("The witness cannot vote: "+s.Trouble()),
-			"Run limpet doctor on a board, too.", "limpet witness status")
+		e.add(finding.WitnessCannotVote, finding.Sentence("The witness cannot vote: "+s.Trouble()))
 	default:
-		e.add(finding.OK, "witness-votes", finding.Quorum,
-			"The witness has its vote. For the state of the cluster, run limpet doctor on a board.", "", "")
+		e.add(finding.WitnessVotes,
+			"The witness has its vote. For the state of the cluster, run limpet doctor on a board.")
 	}
 	for _, board := range s.Boards {
 		if !board.Connected && s.Trouble() == "" {
-			e.add(finding.Warning, "witness-misses-board", finding.Quorum,
-				"The witness has no connection with "+board.Name+".", "Run limpet doctor on that board.", "")
+			e.add(finding.WitnessMissesBoard, "The witness has no connection with "+board.Name+".")
 		}
 	}
 	if s.Damage != nil {
-		e.add(finding.Warning, "data-damaged", finding.Disk, finding.Sentence(s.Damage.Text(s.Name), s.Name), "", "")
+		e.add(finding.DataDamaged.At(finding.Warning).Advise(""), finding.Sentence(s.Damage.Text(s.Name), s.Name))
 	}
 	e.checkRunningService()
 }

@@ -30,13 +30,11 @@ func (r *Report) Assess() {
 	}
 	for _, text := range r.Warnings {
 		if !slices.Contains(hasRule, text) {
-			r.addLine("warning", finding.Members, text)
+			r.addLine(finding.OtherWarning, text)
 		}
 	}
 	for _, n := range r.Notices[:min(len(r.Notices), maxForeignNotes)] {
-		r.add(finding.Finding{
-			ID: "notice", Topic: finding.Members, Level: finding.Note, Member: r.Name, Text: r.sentence(n.Text),
-		})
+		r.add(finding.OtherNotice.About(r.Name, r.sentence(n.Text)))
 	}
 	r.assess()
 }
@@ -76,21 +74,19 @@ func (r *Report) assess() {
 
 func (r *Report) add(f finding.Finding) { r.Findings = append(r.Findings, f) }
 
-// Warn adds a line to Warnings and to Findings.
-func Warn(r *Report, id, topic, line string) {
+// Warn adds a finding that earlier releases read as a line of Warnings. New kinds need no such line.
+func Warn(r *Report, kind finding.Kind, line string) {
 	r.Warnings = append(r.Warnings, line)
-	r.addLine(id, topic, line)
+	r.addLine(kind, line)
 }
 
 // addLine adds a warning whose text has the form of a log line. Its remedy, if any, follows a full stop or a semicolon.
-func (r *Report) addLine(id, topic, line string) {
+func (r *Report) addLine(kind finding.Kind, line string) {
 	cause, remedy, found := strings.Cut(line, ". ")
 	if i := strings.LastIndex(line, "; "); !found && i >= 0 {
 		cause, remedy = line[:i], line[i+2:]
 	}
-	r.add(finding.Finding{
-		ID: id, Topic: topic, Level: finding.Warning, Text: r.sentence(cause), Remedy: r.sentence(remedy),
-	})
+	r.add(kind.Advise(r.sentence(remedy)).New(r.sentence(cause)))
 }
 
 // sentence is finding.Sentence, which keeps the names of the members as they are.
@@ -152,15 +148,11 @@ func (r *Report) assessKeyMemory() {
 	if u == nil || u.Limit <= 0 {
 		return
 	}
-	f := finding.Finding{
-		ID: "key-memory", Topic: finding.Memory, Level: finding.Warning, Member: u.Name,
-		Text:    fmt.Sprintf("The keys take %d %% of the memory that %s has for them.", 100*u.Bytes/u.Limit, u.Name),
-		Remedy:  "Delete keys and compact, or give that member more memory. The console shows the largest folders:",
-		Command: "limpet console",
-	}
+	text := fmt.Sprintf("The keys take %d %% of the memory that %s has for them.", 100*u.Bytes/u.Limit, u.Name)
+	f := finding.KeyMemory.About(u.Name, text)
 	switch u.State {
 	case keymemory.OK:
-		f = finding.Finding{ID: "memory-room", Topic: finding.Memory, Level: finding.OK, Text: f.Text}
+		f = finding.MemoryRoom.New(text)
 	case keymemory.Warning:
 		f.Text += " At 100 %, new keys are refused."
 	case keymemory.NoNewKeys:
@@ -173,26 +165,17 @@ func (r *Report) assessKeyMemory() {
 
 func (r *Report) assessSecurity() {
 	if len(r.Plain) > 0 {
-		r.add(finding.Finding{
-			ID: "peers-without-tls", Topic: finding.Security, Level: finding.Warning,
-			Text: "The connections to " + strings.Join(r.Plain, ", ") +
-				" have no TLS, so others can read and change the data on the way.",
-			Remedy: "Finish the change to TLS, as limpet help peer-tls describes.",
-		})
+		r.add(finding.PeersWithoutTLS.New("The connections to " + strings.Join(r.Plain, ", ") +
+			" have no TLS, so others can read and change the data on the way."))
 	}
-	rotation := finding.Finding{ID: "token-rotation", Topic: finding.Security, Level: finding.Note}
 	if waits := r.RotationWaitsFor(); len(waits) > 0 {
-		rotation.Text = "The token is being replaced. That waits for " + strings.Join(waits, ", ") + "."
-		r.add(rotation)
+		text := "The token is being replaced. That waits for " + strings.Join(waits, ", ") + "."
+		r.add(finding.TokenRotation.New(text))
 	} else if r.Rotation != nil {
-		rotation.Text = "The token is being replaced, and the old one is still trusted."
-		rotation.Remedy, rotation.Command = "When all clients have the new one:", "limpet token rotate --finish"
-		r.add(rotation)
+		kind := finding.TokenRotation.Advise("When all clients have the new one:").Run("limpet token rotate --finish")
+		r.add(kind.New("The token is being replaced, and the old one is still trusted."))
 	}
 	for _, text := range r.Others[:min(len(r.Others), maxForeignNotes)] {
-		r.add(finding.Finding{
-			ID: "other-process", Topic: finding.Members, Level: finding.Note,
-			Text: "Found on the network, but not in this cluster: " + text + ".",
-		})
+		r.add(finding.OtherProcess.New("Found on the network, but not in this cluster: " + text + "."))
 	}
 }

@@ -17,11 +17,7 @@ func (r *Report) assessDifferences() {
 	before := len(r.Findings)
 	boards := r.boards()
 	if differences := differenceText(boards, func(m MemberReport) string { return m.Version }); differences != "" {
-		f := finding.Finding{
-			ID: "versions-differ", Topic: finding.Members, Level: finding.Note,
-			Text:   "The members run different versions: " + differences + ".",
-			Remedy: "Upgrade the older ones, one at a time. Before each:", Command: "limpet member can-stop",
-		}
+		f := finding.VersionsDiffer.New("The members run different versions: " + differences + ".")
 		if slices.ContainsFunc(boards, func(m MemberReport) bool { return m.Format != boards[0].Format }) {
 			f.Text += " Until all are upgraded, the log keeps an older format."
 		}
@@ -35,19 +31,12 @@ func (r *Report) assessDifferences() {
 	for _, flag := range slices.Sorted(maps.Keys(known[0].Health.Settings)) {
 		differences := differenceText(known, func(m MemberReport) string { return m.Health.Settings[flag] })
 		if differences != "" {
-			r.add(finding.Finding{
-				ID: "settings-differ", Topic: finding.Members, Level: finding.Warning,
-				Text: "The members differ in --" + flag + ": " + differences +
-					". So the cluster behaves differently depending on who leads, or who is asked.",
-				Remedy: "Give all of them the same value, and restart them one at a time.",
-			})
+			r.add(finding.SettingsDiffer.New("The members differ in --" + flag + ": " + differences +
+				". So the cluster behaves differently depending on who leads, or who is asked."))
 		}
 	}
 	if len(r.Findings) == before && len(known) == len(boards) && len(boards) > 1 {
-		r.add(finding.Finding{
-			ID: "members-alike", Topic: finding.Members, Level: finding.OK,
-			Text: "All members have the same version, time and settings.",
-		})
+		r.add(finding.MembersAlike.New("All members have the same version, time and settings."))
 	}
 }
 
@@ -92,10 +81,7 @@ func (r *Report) assessClocks(boards []MemberReport) {
 		default:
 			continue
 		}
-		r.add(finding.Finding{
-			ID: "clock-wrong", Topic: finding.Members, Level: finding.Warning, Member: m.Name,
-			Text:   "The clock of " + m.Name + " " + state + ", so times in history and in the backup are wrong.",
-			Remedy: "Let NTP set the clocks of all boards:", Command: "sudo timedatectl set-ntp true",
-		})
+		text := "The clock of " + m.Name + " " + state + ", so times in history and in the backup are wrong."
+		r.add(finding.ClockWrong.About(m.Name, text))
 	}
 }

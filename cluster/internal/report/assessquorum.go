@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"limpet/internal/finding"
+	"limpet/raftfsm"
 )
 
 // This file has the rules about the leader, the voters and the alarms.
@@ -43,32 +44,25 @@ func (r *Report) assessQuorum() {
 	lost := r.votersWhere(func(m *MemberReport) bool { return !m.Answers || m.cannotWrite() })
 	// A leader steps down without a majority, so members that were only too slow for this report do not stop writes.
 	broken := r.votersWhere((*MemberReport).cannotWrite)
-	f := finding.Finding{Topic: finding.Quorum, Level: finding.Critical}
 	switch {
 	case r.Cluster == "":
 		r.addNoCluster()
 	case r.Leader == "":
 		r.addNoLeader(voters, lost)
 	case len(broken) > 0 && len(lost) > tolerated:
-		f.ID = "no-writable-disks"
-		f.Text = "Nothing can be written: too few voters work without " + strings.Join(lost, " and ") + "."
-		f.Remedy = "Mend what the findings about these members say."
-		r.add(f)
+		text := "Nothing can be written: too few voters work without " + strings.Join(lost, " and ") + "."
+		r.add(finding.NoWritableDisks.New(text))
 	default:
 		r.Spare = max(tolerated-len(lost), 0)
 		r.assessNextLoss(voters, lost)
 	}
 	if r.Leader != "" && r.Waiting != "" {
-		r.addLine("waiting", finding.Members, r.Name+" waits "+r.Waiting)
+		r.addLine(finding.Waiting, r.Name+" waits "+r.Waiting)
 	}
 }
 
 func (r *Report) addNoCluster() {
-	f := finding.Finding{
-		ID: "no-cluster", Topic: finding.Quorum, Level: finding.Critical, Member: r.Name,
-		Text:   r.Name + " is in no cluster yet, so nothing can be written." + r.waitingText(),
-		Remedy: "Start the other members with the same token, and let them reach each other.",
-	}
+	f := finding.NoCluster.About(r.Name, r.Name+" is in no cluster yet, so nothing can be written."+r.waitingText())
 	if r.CanFormEarly {
 		f.Remedy += " To start the cluster without the missing ones:"
 		f.Command = "limpet member found"
@@ -84,11 +78,7 @@ func (r *Report) waitingText() string {
 }
 
 func (r *Report) addNoLeader(voters int, lost []string) {
-	f := finding.Finding{
-		ID: "no-leader", Topic: finding.Quorum, Level: finding.Critical,
-		Text:   r.Name + " has no leader, so nothing can be written.",
-		Remedy: "A start or an election takes seconds. If this lasts, look at the other members.",
-	}
+	f := finding.NoLeader.New(r.Name + " has no leader, so nothing can be written.")
 	if needed := voters/2 + 1; voters > 0 && voters-len(lost) < needed {
 		f.Text += fmt.Sprintf(" It reaches %d of %d voters, and needs %d.", voters-len(lost), voters, needed)
 		f.Remedy = "Bring back " + strings.Join(lost, " or ") + ". If the others work, only " + r.Name +
@@ -103,13 +93,10 @@ func (r *Report) addNoLeader(voters int, lost []string) {
 func (r *Report) assessNextLoss(voters int, lost []string) {
 	witness := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.Role == RoleWitness })
 	overflowed := witness >= 0 && r.Members[witness].Witness != nil && r.Members[witness].Witness.Overflowed
-	f := finding.Finding{ID: "next-loss", Topic: finding.Quorum, Level: finding.Warning}
+	f := finding.NextLoss.Finding
 	switch {
 	case voters <= 1:
-		f.ID, f.Level = "one-member", finding.Note
-		f.Text = "The cluster has one voter, and stops when that board does."
-		f.Remedy = "To survive the loss of a board, add two boards, or a board and a witness; " +
-			"see limpet help clustering."
+		f = finding.OneMember.New("The cluster has one voter, and stops when that board does.")
 	case voters == 2 && witness >= 0:
 		f.Text = "One board holds the only complete copy of the data, and the next loss stops the cluster."
 		f.Remedy = "Add a second board."
@@ -120,73 +107,56 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 		f.Text = "Without " + strings.Join(lost, " and ") + ", the next loss stops the cluster."
 		f.Remedy = "Do not restart or upgrade another member until all work again."
 	case r.Spare == 1:
-		f.ID, f.Level, f.Text = "survives-loss", finding.OK, "The cluster survives the loss of any one member."
+		f = finding.SurvivesLoss.New("The cluster survives the loss of any one member.")
 	default:
-		f.ID, f.Level = "survives-loss", finding.OK
-		f.Text = fmt.Sprintf("The cluster survives the loss of any %d members.", r.Spare)
+		f = finding.SurvivesLoss.New(fmt.Sprintf("The cluster survives the loss of any %d members.", r.Spare))
 	}
 	if overflowed {
 		r.Spare = 0
-		r.add(finding.Finding{
-			ID: "witness-overflow", Topic: finding.Quorum, Level: finding.Warning, Member: r.Members[witness].Name,
-			Text: "The witness has dropped entries that a board lacks, so only the boards that are up to date " +
-				"hold a complete copy of the data.",
-			Remedy: "Bring that board back, and let it catch up.",
-		})
+		text := "The witness has dropped entries that a board lacks, so only the boards that are up to date " +
+			"hold a complete copy of the data."
+		r.add(finding.WitnessOverflow.About(r.Members[witness].Name, text))
 	}
 	if !overflowed || f.Level != finding.OK {
 		r.add(f)
 	}
 	if witness >= 0 && len(lost) == 0 && voters > 2 && voters%2 == 0 {
-		r.add(finding.Finding{
-			ID: "needless-witness", Topic: finding.Quorum, Level: finding.Note,
-			Text:   fmt.Sprintf("%d boards survive as many losses without a witness.", voters-1),
-			Remedy: "You can remove it:", Command: "limpet member remove " + r.Members[witness].ID,
-		})
+		text := fmt.Sprintf("%d boards survive as many losses without a witness.", voters-1)
+		r.add(finding.NeedlessWitness.Run("limpet member remove " + r.Members[witness].ID).New(text))
 	}
 }
 
 // assessMember says what keeps a member from doing its part.
 func (r *Report) assessMember(m *MemberReport) {
 	name := m.label()
-	f := finding.Finding{Topic: finding.Members, Level: finding.Warning, Member: name}
+	remove := "limpet member remove " + m.ID
 	switch {
 	case m.Role == RoleNotStarted:
-		f.ID, f.Text = "not-started", "Member "+name+" was added, but has never started."
-		f.Remedy, f.Command = "Start it, or remove it:", "limpet member remove "+m.ID
+		r.add(finding.NotStarted.Run(remove).About(name, "Member "+name+" was added, but has never started."))
 	case !m.Answers:
-		f.ID, f.Text = "member-away", name+" does not answer."
+		f := finding.MemberAway.About(name, name+" does not answer.")
 		if m.ContactMs >= time.Minute.Milliseconds() {
 			f.Text = name + " has not answered for " + durationText(m.ContactMs) + "."
 		}
-		f.Remedy = "Check its power and its network, and run limpet doctor there."
 		if r.Leader != "" { // else no member can be removed
 			f.Remedy += " If it is gone for good, replace it, or:"
-			f.Command = "limpet member remove " + m.ID
+			f.Command = remove
 		}
-	case m.DiskError != "":
-		f.ID, f.Topic = "disk-error", finding.Disk
-		f.Text = finding.Sentence(name+" cannot write to its disk: "+m.DiskError, name)
-		f.Remedy, f.Command = "Free some space there, or replace its card. The kernel may say why:", kernelLogCommand
-	case m.StalledMs > 0:
-		f.ID, f.Topic = "disk-stalled", finding.Disk
-		f.Text = "The disk of " + name + " has stalled for " + durationText(m.StalledMs) + "."
-		f.Remedy, f.Command = "If that happens often, replace the card. The kernel may say why:", kernelLogCommand
-	case m.StuckMs >= stuckLagMillis:
-		f.ID, f.Text = "not-catching-up", name+" is not catching up: its line or its disk is slower than the writes."
-		f.Remedy, f.Command = "Check both, or write less. This shows what is written:", "limpet wear"
-	default:
-		r.assessDiskSpeed(m)
-	}
-	if f.ID != "" {
 		r.add(f)
+	case m.DiskError != "":
+		r.add(finding.DiskError.About(name, finding.Sentence(name+" cannot write to its disk: "+m.DiskError, name)))
+	case m.StalledMs > 0:
+		r.add(finding.DiskStalled.About(name, "The disk of "+name+" has stalled for "+durationText(m.StalledMs)+"."))
+	case m.StuckMs >= stuckLagMillis:
+		text := name + " is not catching up: its line or its disk is slower than the writes."
+		r.add(finding.NotCatchingUp.About(name, text))
+	case m.SyncMicro >= raftfsm.SlowSync.Microseconds():
+		text := fmt.Sprintf("%s has a slow disk: one write in a hundred takes %d ms or more.", name, m.SyncMicro/1000)
+		r.add(finding.SlowDisk.About(name, text))
 	}
 	if m.HasLostWrites && m.Health == nil { // else it has a finding with the details
-		r.add(finding.Finding{
-			ID: "lost-writes", Topic: finding.Disk, Level: finding.Warning, Member: name,
-			Text:   "The cluster has lost acknowledged writes, which " + name + " still has.",
-			Remedy: "This says where they are, when it is run there:", Command: "limpet status",
-		})
+		kind := finding.LostWrites.Advise("This says where they are, when it is run there:").Run("limpet status")
+		r.add(kind.About(name, "The cluster has lost acknowledged writes, which "+name+" still has."))
 	}
 }
 
@@ -205,22 +175,18 @@ func durationText(ms int64) string {
 
 func (r *Report) assessAlarms() {
 	for _, a := range r.Alarms {
-		f := finding.Finding{Topic: finding.Disk, Level: finding.Critical}
 		var health *Health
-		name := "a member"
+		member, name := "", "a member"
 		if i := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.ID == a.Member }); i >= 0 {
 			name, health = r.Members[i].label(), r.Members[i].Health
-			f.Member = name
+			member = name
 		}
 		if a.Type == "CORRUPT" {
-			f.ID, f.Text = "alarm-corrupt", "Alarm CORRUPT: the data of "+name+" differ, so writes are refused."
-			f.Remedy = "Follow limpet help card-died/members-with-different-data. This names the members:"
-			f.Command = "limpet etcdctl alarm list"
-			r.add(f)
+			text := "Alarm CORRUPT: the data of " + name + " differ, so writes are refused."
+			r.add(finding.AlarmCorrupt.About(member, text))
 			continue
 		}
-		f.ID, f.Text = "alarm-nospace", "Alarm NOSPACE: only deletions are accepted, since "
-		f.Command = "limpet etcdctl alarm disarm"
+		f := finding.AlarmNoSpace.About(member, "Alarm NOSPACE: only deletions are accepted, since ")
 		switch {
 		case health.hasFullDisk():
 			f.Text += "the disk of " + name + " is nearly full."
@@ -235,7 +201,6 @@ func (r *Report) assessAlarms() {
 				r.Revision, f.Command)
 		default:
 			f.Text += "the disk or the quota of " + name + " was full."
-			f.Remedy = "If there is room now, end the alarm:"
 		}
 		r.add(f)
 	}

@@ -1,0 +1,220 @@
+package finding
+
+// This file is the table of all kinds of findings. To add one, declare it here, raise it where its cause is seen, and
+// list it in docs/doctor.md. Scripts and alerts rely on the IDs.
+
+// startObstacles keep a member from running.
+var startObstacles = []Kind{
+	SettingsInvalid, DiskNotMounted, DataDamaged, DataDirReadOnly, DataDirFull, DataDirOwner, PortTaken,
+	KilledForMemory,
+}
+
+// The findings about this machine. Only commands raise them.
+var (
+	NoAnswer           = declare("no-answer", Members, Critical)
+	NoRights           = declare("no-rights", Members, Warning).Advise("Use sudo.").Run("sudo limpet doctor")
+	NeedsLogin         = NoRights.under(Clients)
+	SettingsInvalid    = declare("settings-invalid", Members, Critical).Advise("Correct the file. This checks it:")
+	DataDirLocked      = declare("data-dir-locked", Disk, Critical).Advise("Wait until that command has ended.")
+	DiskNotMounted     = declare("disk-not-mounted", Disk, Critical).Advise("Mount it before the member starts.")
+	DataDamaged        = declare("data-damaged", Disk, Critical).Advise("This lists the damage, and says what to do:")
+	DataDirOwner       = declare("data-dir-owner", Disk, Critical).Advise("Give the files to that user.")
+	ServiceStopped     = declare("service-stopped", Members, Critical).follows(startObstacles...).Advise("Start it.")
+	MemberStarting     = declare("member-starting", Members, Critical).Advise("Wait for it.")
+	ServiceFailed      = declare("service-failed", Members, Critical).follows(startObstacles...)
+	ServiceRuns        = declare("service-runs", Members, OK)
+	ServiceDisabled    = declare("service-disabled", Members, Warning).Advise("Enable it.")
+	WitnessVotes       = declare("witness-votes", Quorum, OK)
+	WitnessMissesBoard = declare("witness-misses-board", Quorum, Warning).Advise("Run limpet doctor on that board.")
+	K3sCutOff          = declare("k3s-cut-off", Clients, Warning)
+	K3sConnects        = declare("k3s-connects", Clients, OK)
+
+	MemberHangs = declare("member-hangs", Members, Critical).
+			Advise("It may be starting or stopping. If this lasts, restart it.")
+	WaitsForDisk = MemberHangs.under(Disk).Run("dmesg | tail").
+			Advise("The card may be failing, or its file system is frozen. The kernel's log may say which.")
+	MachineHangs = declare("machine-hangs", Disk, Critical).
+			Advise("A disk or a network mount probably hangs. The kernel's log may name it.").Run("dmesg | tail")
+	RestartPending = declare("restart-pending", Members, Warning).
+			Advise("Restart it, if the cluster can do without it for a moment.")
+	MemberStopped = declare("member-stopped", Members, Critical).follows(startObstacles...).
+			Advise("Start it with limpet server and its settings. If it ends again, look for damage:")
+	DataDirEmpty = declare("data-dir-empty", Disk, Warning).
+			Advise("If the member has run before, mount its disk, or see limpet restore --help. Else it begins empty.")
+	MemberRemoved = declare("member-removed", Members, Critical).
+			Advise("To use the board again, follow limpet help operations/remove-a-board.")
+	DataDirReadOnly = declare("data-dir-read-only", Disk, Critical).
+			Advise("The kernel does that after errors of a card. If its log has some, replace the card.").
+			Run("dmesg | tail")
+	DataDirFull = declare("data-dir-full", Disk, Critical).
+			Advise("Remove other files from it, but none of the data directory.")
+	PortTaken = declare("port-taken", Members, Critical).
+			Advise("It may be an etcd, also that of k3s. Stop it, or give limpet another port. This names it:")
+	KilledForMemory = declare("killed-for-memory", Memory, Critical).
+			Advise("Free some memory on this machine, or raise the limit of the service; see limpet help memory.").
+			Run("free -m")
+	WitnessCannotVote = declare("witness-cannot-vote", Quorum, Critical).Advise("Run limpet doctor on a board, too.").
+				Run("limpet witness status")
+	K3sWastesWrites = declare("k3s-wastes-writes", Clients, Note).
+			Advise("If it will never have a second server, turn them off and restart k3s; see limpet help k3s.")
+)
+
+// The findings about the quorum.
+var (
+	SurvivesLoss       = declare("survives-loss", Quorum, OK)
+	NeedlessWitness    = declare("needless-witness", Quorum, Note).Advise("You can remove it:")
+	WitnessWaits       = declare("witness-waits", Quorum, Warning)
+	WitnessUnreachable = declare("witness-unreachable", Quorum, Warning)
+	WitnessMissing     = declare("witness-missing", Quorum, Warning)
+
+	NoWritableDisks = declare("no-writable-disks", Quorum, Critical).
+			Advise("Mend what the findings about these members say.")
+	NoCluster = declare("no-cluster", Quorum, Critical).with(LoggedByOwner).
+			Advise("Start the other members with the same token, and let them reach each other.")
+	NoLeader = declare("no-leader", Quorum, Critical).
+			Advise("A start or an election takes seconds. If this lasts, look at the other members.")
+	NextLoss = declare("next-loss", Quorum, Warning).
+			follows(MemberAway, DiskError, DiskStalled, WitnessMissing, WitnessWaits)
+	OneMember = declare("one-member", Quorum, Note).
+			Advise("To survive the loss of a board, add two boards, or a board and a witness; " +
+			"see limpet help clustering.")
+	WitnessOverflow = declare("witness-overflow", Quorum, Warning).
+			Advise("Bring that board back, and let it catch up.")
+)
+
+// The findings about the members.
+var (
+	Waiting       = declare("waiting", Members, Warning)
+	NotStarted    = declare("not-started", Members, Warning).Advise("Start it, or remove it:")
+	MembersAlike  = declare("members-alike", Members, OK)
+	OtherWarning  = declare("warning", Members, Warning)
+	OtherNotice   = declare("notice", Members, Note).with(LoggedByOwner)
+	OtherProcess  = declare("other-process", Members, Note)
+	NotCallable   = declare("not-callable", Members, Warning)
+	NoPeerAddress = declare("no-peer-address", Members, Warning)
+	OwnCluster    = declare("own-cluster", Members, Warning).with(LoggedByOwner)
+
+	MemberAway = declare("member-away", Members, Warning).with(LoggedByAll).follows(NoPeerAddress).
+			Advise("Check its power and its network, and run limpet doctor there.")
+	NotCatchingUp = declare("not-catching-up", Members, Warning).
+			Advise("Check both, or write less. This shows what is written:").Run("limpet wear")
+	VersionsDiffer = declare("versions-differ", Members, Note).
+			Advise("Upgrade the older ones, one at a time. Before each:").Run("limpet member can-stop")
+	SettingsDiffer = declare("settings-differ", Members, Warning).
+			Advise("Give all of them the same value, and restart them one at a time.")
+	ClockWrong = declare("clock-wrong", Members, Warning).Advise("Let NTP set the clocks of all boards:").
+			Run("sudo timedatectl set-ntp true")
+		// After an outage of the line, a post about WebhookFails would only be noise.
+	WebhookFails = declare("webhook-fails", Members, Warning).with(NotPosted).
+			Advise("Check --notify-url, and whether this board can reach it. " +
+			"The member reads the URL at its start, and repeats a failed post within an hour.")
+)
+
+// The findings about disks.
+var (
+	DiskDamage = declare("disk-damage", Disk, Warning).with(LoggedByOwner).follows(CardWorn, UnsafeMount)
+	DisksFine  = declare("disks-fine", Disk, OK)
+	CardLife   = declare("card-life", Disk, OK)
+	LostWrites = declare("lost-writes", Disk, Warning).with(LoggedByOwner)
+
+	DiskError = declare("disk-error", Disk, Warning).follows(LowSpace, CardWorn).
+			Advise("Free some space there, or replace its card. The kernel may say why:").Run("sudo dmesg | tail")
+	DiskStalled = declare("disk-stalled", Disk, Warning).follows(CardWorn).
+			Advise("If that happens often, replace the card. The kernel may say why:").Run("sudo dmesg | tail")
+	SlowDisk = declare("slow-disk", Disk, Warning).with(LoggedByOwner).follows(CardWorn).
+			Advise("Find out what else writes to it. A card that has become slow may fail soon. limpet's own writes:").
+			Run("limpet wear")
+	AlarmCorrupt = declare("alarm-corrupt", Disk, Critical).
+			Advise("Follow limpet help card-died/members-with-different-data. This names the members:").
+			Run("limpet etcdctl alarm list")
+	AlarmNoSpace = declare("alarm-nospace", Disk, Critical).Advise("If there is room now, end the alarm:").
+			Run("limpet etcdctl alarm disarm")
+	DroppedWrites = declare("dropped-writes", Disk, Warning).follows(CardWorn, UnsafeMount).
+			Advise("Replace its card, unless it was started from an older copy of its data.")
+	NearQuota = declare("near-quota", Disk, Warning).
+			Advise("Raise --quota-backend-bytes, or let --auto-compaction-retention remove old history. " +
+			"After a compaction, and run there, this shrinks the file:").Run("limpet etcdctl defrag")
+	CardWear = declare("card-wear", Disk, Note).
+			Advise("This shows which keys cause it, and how to write less:").Run("limpet wear")
+	NoLazytime = declare("no-lazytime", Disk, Note).
+			Advise("Add lazytime to the options of that mount in /etc/fstab.")
+	LowSpace = declare("low-space", Disk, Warning).
+			Advise("Free some space. Old logs and container images are the usual causes:").
+			Run("sudo du -xh --max-depth=3 /var | sort -h | tail")
+	UnsafeMount = declare("unsafe-mount", Disk, Warning).
+			Advise("Put the data directory on ext4, xfs, btrfs or f2fs.")
+	CardWorn = declare("card-worn", Disk, Warning).
+			Advise("Move the data to another disk, or replace the board.")
+	NoFsync = declare("no-fsync", Disk, Note).with(LoggedByOwner).
+		saying("With --unsafe-no-fsync, a power cut of " + ThisMember + " can take acknowledged writes.").
+		Advise("Remove that flag, unless the data may be lost.")
+)
+
+// The findings about memory.
+var (
+	MemoryRoom = declare("memory-room", Memory, OK)
+
+	LowMemory = declare("low-memory", Memory, Warning).Advise("Move or limit the largest programs:").
+			Run("ps -eo rss,comm --sort=-rss | head")
+	KeyMemory = declare("key-memory", Memory, Warning).with(LoggedByOwner).
+			Advise("Delete keys and compact, or give that member more memory. The console shows the largest folders:").
+			Run("limpet console")
+)
+
+// The findings about the backup and snapshots.
+var (
+	BackupCurrent  = declare("backup-current", Backup, OK)
+	SnapshotBucket = declare("snapshot-bucket", Backup, Note).with(LoggedByOwner)
+
+	BackupStopped = declare("backup-stopped", Backup, Warning).follows(BackupError).
+			Advise("Check its place, and the line to it:").Run("limpet backup status")
+	BackupLate = declare("backup-late", Backup, Warning).follows(BackupStopped, BackupError).
+			Advise("Check its place, and the line to it:").Run("limpet backup status")
+	BackupUnproven = declare("backup-unproven", Backup, Warning).follows(BackupStopped, BackupWarning).
+			Advise("Find out whether it still restores:").Run("limpet backup verify")
+	BackupUnencrypted = declare("backup-unencrypted", Backup, Note).Advise("Make a key for --backup-public-key:").
+				Run("limpet backup key --help")
+	BackupDiffers = declare("backup-differs", Backup, Warning).
+			Advise("Give it the same --backup as the others, which this shows:").Run("limpet backup status")
+	BackupError = declare("backup-error", Backup, Warning).Advise("Check the place from that board:").
+			Run("limpet backup status")
+	BackupWarning = declare("backup-warning", Backup, Warning).Advise("This shows what the place has:").
+			Run("limpet backup status")
+	BackupOnDataDisk = declare("backup-on-data-disk", Backup, Warning).with(derivedFromFacts).
+				Run("limpet backup status")
+	NoBackup = declare("no-backup", Backup, Note).
+			Advise("Give the members a folder on another disk, or a bucket, as --backup PLACE; see limpet help backup.")
+	CannotRestore = declare("cannot-restore", Backup, Warning).with(LoggedByOwner).
+			Advise("Check the place and the recovery key:").Run("limpet backup verify")
+	SnapshotFailed = declare("snapshot-failed", Backup, Warning).follows(DiskError).
+			Advise("Check the folder or the bucket of the snapshots:").Run("limpet snapshot list")
+)
+
+// The findings about clients.
+var (
+	ElectionsOff = declare("elections-off", Clients, Warning)
+
+	ConsolePort = declare("console-port", Clients, Warning).
+			Advise("Change --ui-address, or free the port. Then restart the member.")
+)
+
+// The findings about security.
+var (
+	TokenRotation = declare("token-rotation", Security, Note)
+	OpenDataDir   = declare("open-data-dir", Security, Warning).with(LoggedByOwner)
+	DamagedToken  = declare("damaged-token", Security, Warning).with(LoggedByOwner)
+
+	PeersWithoutTLS = declare("peers-without-tls", Security, Warning).
+			Advise("Finish the change to TLS, as limpet help peer-tls describes.")
+	PlainClients = declare("plain-clients", Security, Note).with(LoggedByOwner).
+			saying("Other machines reach " + ThisMember + " without TLS, so the network can read what clients send.").
+			Advise("Use an https URL for clients, with --auto-tls or with --cert-file and --key-file.")
+	PlainPeers = declare("plain-peers", Security, Note).with(LoggedByOwner).
+			saying("The peer port of " + ThisMember + " has no TLS, so the network can read and change all data.").
+			Advise("Give all members one token, and https peer URLs; see limpet help peer-tls.")
+	UncheckedPeers = declare("unchecked-peers", Security, Note).with(LoggedByOwner).
+			saying("With --peer-auto-tls, whoever reaches the peer port of " + ThisMember + " can become a member.").
+			Advise("Give all members one token, or certificates.")
+	AnyAuthority = UncheckedPeers.For("authority").Advise("Give --peer-trusted-ca-file.").
+			saying("Every authority that the system of " + ThisMember + " trusts can make members.")
+)
