@@ -17,11 +17,11 @@ const chunkBytes = 64 << 10
 // Receive calls a method of member id that was made with ByteStream, and writes the bytes of the answer to
 // w. If it returns nil, the answer was complete.
 func (p *Port) Receive(ctx context.Context, id uint64, method string, req proto.Message, w io.Writer) error {
-	k, err := p.acquireConn(id)
+	k, err := p.clients.acquire(id)
 	if err != nil {
 		return err
 	}
-	defer p.releaseConn(k)
+	defer p.clients.release(k)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream also after an error
 	s, err := k.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)

@@ -104,84 +104,28 @@ func (g greetingCredentials) Clone() credentials.TransportCredentials {
 	return greetingCredentials{g.TransportCredentials.Clone()}
 }
 
-// memberConn is the gRPC client for calls to a member. It is kept between calls.
-type memberConn struct {
-	conn       *grpc.ClientConn
-	calls      int  // calls that have not ended; guarded by Port.mu
-	noNewCalls bool // close conn when calls is 0; guarded by Port.mu
-}
-
 // Invoke calls a method of member id.
 func (p *Port) Invoke(ctx context.Context, id uint64, method string, req, resp proto.Message) error {
-	k, err := p.acquireConn(id)
+	k, err := p.clients.acquire(id)
 	if err != nil {
 		return err
 	}
-	defer p.releaseConn(k)
+	defer p.clients.release(k)
 	return k.conn.Invoke(ctx, method, req, resp)
-}
-
-// acquireConn returns the gRPC client for member id, for one call. After the call, pass it to releaseConn.
-func (p *Port) acquireConn(id uint64) (*memberConn, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
-		return nil, net.ErrClosed
-	}
-	k := p.callConns[id]
-	if k == nil {
-		conn, err := newClient(func(ctx context.Context, _ string) (net.Conn, error) {
-			return p.dial(ctx, Call, id)
-		})
-		if err != nil {
-			return nil, err
-		}
-		k = &memberConn{conn: conn}
-		p.callConns[id] = k
-	}
-	k.calls++
-	return k, nil
-}
-
-// releaseConn ends a call that acquireConn began.
-func (p *Port) releaseConn(k *memberConn) {
-	p.mu.Lock()
-	k.calls--
-	last := k.noNewCalls && k.calls == 0
-	p.mu.Unlock()
-	if last {
-		_ = k.conn.Close()
-	}
 }
 
 // Forget drops all that is kept about a member that was removed. Calls that have begun still get
 // their answers, since the removal itself may be one of them.
 func (p *Port) Forget(id uint64) {
 	p.mu.Lock()
-	delete(p.counters, id)
 	delete(p.routes, id)
 	if s := p.spares[id]; s != nil {
 		s.cancel()
 	}
-	lent := p.removeLenderLocked(id)
 	p.mu.Unlock()
-	closeAll(lent)
-	p.retireClient(id)
-}
-
-// retireClient makes new calls to a member use a new connection. Calls that have begun end on the old one.
-func (p *Port) retireClient(id uint64) {
-	p.mu.Lock()
-	k := p.callConns[id]
-	delete(p.callConns, id)
-	idle := false
-	if k != nil {
-		k.noNewCalls, idle = true, k.calls == 0
-	}
-	p.mu.Unlock()
-	if idle {
-		_ = k.conn.Close()
-	}
+	p.open.forget(id)
+	p.borrower.forget(id)
+	p.clients.retire(id)
 }
 
 // AskAt calls a method with AskPrefix of the process at addr, and returns its answer to the greeting, too.

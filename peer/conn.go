@@ -7,11 +7,11 @@ import (
 	"net"
 )
 
-// conn is a connection with another member that counts its bytes. Port.mu guards the fields, except for the
+// conn is a connection with another member that counts its bytes. set.mu guards the fields, except for the
 // goroutine that uses the connection, which may read them without it.
 type conn struct {
 	net.Conn
-	port     *Port
+	set      *connSet
 	caller   Hello           // if another member calls: its greeting, after it was admitted
 	callee   uint64          // if this member has made the connection: the ID that it called, or 0
 	ownCalls bool            // used for gRPC calls by this member
@@ -26,9 +26,9 @@ type conn struct {
 
 // startTLS replaces the connection by one with TLS, and does the handshake.
 func (c *conn) startTLS(ctx context.Context, t *tls.Conn) error {
-	c.port.mu.Lock()
+	c.set.mu.Lock()
 	c.Conn, c.handshakeDone = t, make(chan struct{})
-	c.port.mu.Unlock()
+	c.set.mu.Unlock()
 	defer close(c.handshakeDone)
 	return t.HandshakeContext(ctx)
 }
@@ -36,10 +36,11 @@ func (c *conn) startTLS(ctx context.Context, t *tls.Conn) error {
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.port.received.Add(int64(n))
+	c.set.received.Add(int64(n))
 	c.counters.addReceived(n, err)
-	if err != nil && c.caller.Purpose == Raft && !isTimeout(err) && c.port.cfg.OnStreamBroken != nil && c.port.ctx.Err() == nil {
-		c.port.cfg.OnStreamBroken(c.caller.ID)
+	isStreamBroken := err != nil && c.caller.Purpose == Raft && !isTimeout(err)
+	if isStreamBroken && c.set.onStreamBroken != nil && !c.set.closed.Load() {
+		c.set.onStreamBroken(c.caller.ID)
 	}
 	return n, err
 }
@@ -47,22 +48,22 @@ func (c *conn) Read(b []byte) (int, error) {
 // Write implements net.Conn.
 func (c *conn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
-	c.port.sent.Add(int64(n))
+	c.set.sent.Add(int64(n))
 	c.counters.addSent(n, err)
 	return n, err
 }
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
-	c.port.mu.Lock()
-	if _, open := c.port.conns[c]; open && c.counters != nil {
+	c.set.mu.Lock()
+	if _, open := c.set.conns[c]; open && c.counters != nil {
 		if c.counters.conns--; c.counters.conns == 0 {
 			c.counters.disconnects++
 		}
 	}
-	delete(c.port.conns, c)
+	delete(c.set.conns, c)
 	stream := c.Conn
-	c.port.mu.Unlock()
+	c.set.mu.Unlock()
 	return stream.Close()
 }
 

@@ -3,7 +3,6 @@ package peer
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -53,7 +52,9 @@ func (p *Port) greetAndClose(ctx context.Context, purpose Purpose, to uint64, ad
 func (p *Port) dial(ctx context.Context, purpose Purpose, to uint64) (net.Conn, error) {
 	c, answer, err := p.dialFirst(ctx, purpose, to, p.withLent(to, p.cfg.Addresses(to)))
 	if err != nil {
-		p.countDialFailure(to, err)
+		if to != 0 && !errors.Is(err, context.Canceled) && p.ctx.Err() == nil {
+			p.open.countersOf(to).sendFailures.Add(1)
+		}
 		return nil, err
 	}
 	p.noteRoute(answer)
@@ -152,7 +153,7 @@ func (p *Port) connect(ctx context.Context, a attempt) greetResult {
 	plain := p.mayCallPlain(to, addr, true)
 	out := p.connectOnce(ctx, a, plain)
 	if out.err == nil {
-		p.noteCallable(to)
+		p.borrower.update(to, func(from *lender) { from.needsTLS = false }) // its addresses come first again
 		p.cfg.Notices.Resolve("token" + addr)
 		return out
 	}
@@ -170,7 +171,7 @@ func (p *Port) connect(ctx context.Context, a attempt) greetResult {
 		}
 	}
 	if errors.Is(out.err, ErrOtherToken) || errors.Is(out.err, ErrCertificate) {
-		p.warn("token"+addr, "a connection to a member was closed", "address", addr, "error", out.err)
+		p.greeter.warn("token"+addr, "a connection to a member was closed", "address", addr, "error", out.err)
 	}
 	return out
 }
@@ -204,153 +205,12 @@ func (p *Port) connectOnce(ctx context.Context, a attempt, plain bool) greetResu
 		return greetResult{err: err}
 	}
 	wait.Signal(a.accepted)
-	c := p.newConn(raw, a.to, a.purpose)
+	c := p.open.newConn(raw, a.to, a.purpose)
 	if c == nil {
 		return greetResult{err: net.ErrClosed}
 	}
 	c.plain = plain
-	return p.greetOver(ctx, c, a.purpose, a.to, a.addr)
-}
-
-// greetOver exchanges greetings over a new or lent connection. It closes c if that fails.
-func (p *Port) greetOver(ctx context.Context, c *conn, purpose Purpose, to uint64, addr string) greetResult {
-	// When ctx ends, an expired deadline interrupts reads and writes. Closing the connection instead would
-	// race with the end of the greeting.
-	raw := c.Conn
-	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	answer, err := p.handshake(ctx, c, hostOf(addr), purpose, to)
-	if !stop() {
-		err = ctx.Err()
-	}
-	if err != nil {
-		_ = c.Close()
-		return greetResult{err: fmt.Errorf("%s: %w", addr, err)}
-	}
-	if purpose == Raft || purpose == Call { // a lent connection is counted when the borrower calls
-		p.setMember(c, to)
-	}
-	answer.Route = newRoute(c, addr, answer)
-	p.mu.Lock()
-	c.addr = addr
-	p.mu.Unlock()
-	return greetResult{c, answer, nil}
-}
-
-// checkAnswer calls Config.CheckAnswer for connections of members.
-func (p *Port) checkAnswer(h Hello, purpose Purpose) *Refusal {
-	if p.cfg.CheckAnswer == nil || purpose != Raft && purpose != Call {
-		return nil
-	}
-	return p.cfg.CheckAnswer(h)
-}
-
-// handshake exchanges greetings and checks the answer. It logs refusals.
-func (p *Port) handshake(ctx context.Context, c *conn, host string, purpose Purpose, to uint64) (*Answer, error) {
-	answer, err := p.exchangeHellos(ctx, c, host, purpose, to)
-	if err != nil {
-		return nil, asSilenceError(p.asTrustError(err))
-	}
-	if answer.Refusal == nil && to != 0 && answer.ID != to {
-		return nil, &Refusal{OtherMember, fmt.Sprintf("this is member %x, not %x", answer.ID, to)}
-	}
-	remote := c.RemoteAddr().String()
-	noticeKey := "to " + remote
-	if answer.Refusal != nil {
-		if p.cfg.OnRefusal != nil {
-			p.cfg.OnRefusal(answer.Refusal)
-		}
-		if ownCluster := p.cfg.Self().Cluster; answer.Refusal.Code == OtherMember && ownCluster != 0 && answer.Cluster != 0 && answer.Cluster != ownCluster {
-			p.warn(noticeKey, "another cluster is where a member should be", "member", fmt.Sprintf("%x", to),
-				"remote", remote, "there", answer.Name, "cluster", fmt.Sprintf("%x", answer.Cluster))
-		}
-		if answer.Refusal.Code != OtherMember && answer.Refusal.Code != NoMember {
-			p.warn(noticeKey, "refused by a member", "member", fmt.Sprintf("%x", answer.ID),
-				"name", answer.Name, "cluster", fmt.Sprintf("%x", answer.Cluster), "remote", remote,
-				"reason", answer.Refusal.Text)
-		}
-		return nil, answer.Refusal
-	}
-	if r := p.checkAnswer(answer.Hello, purpose); r != nil {
-		p.warn(noticeKey, "a member is not wanted", "member", fmt.Sprintf("%x", answer.ID),
-			"name", answer.Name, "remote", remote, "reason", r.Text)
-		return nil, r
-	}
-	if purpose == Raft || purpose == Call {
-		p.cfg.Notices.Resolve(noticeKey)
-	}
-	return answer, nil
-}
-
-// exchangeHellos does the TLS handshake with host if there is one, sends the greeting and reads the answer.
-func (p *Port) exchangeHellos(ctx context.Context, c *conn, host string, purpose Purpose, to uint64) (*Answer, error) {
-	cfg := p.cfg.TLS
-	if p.cfg.CallTLS != nil {
-		cfg = p.cfg.CallTLS(host)
-	}
-	if c.plain || c.lent {
-		cfg = nil
-	}
-	if cfg != nil {
-		if err := c.startTLS(ctx, tls.Client(c.Conn, cfg)); err != nil {
-			return nil, err
-		}
-	}
-	hello := p.cfg.Self()
-	hello.Purpose, hello.To = purpose, to
-	if err := writeJSON(c, magic, hello); err != nil {
-		return nil, err
-	}
-	answer := &Answer{Route: Route{told: hello.Addresses}}
-	return answer, readJSON(c, answer)
-}
-
-var (
-	// ErrOtherToken means that the other side has no token, or another one.
-	ErrOtherToken = errors.New("peer: the other side has another token, or none")
-	errToken      = fmt.Errorf("%w: it speaks TLS, this member does not", ErrOtherToken)
-	// ErrCertificate means that one side does not accept the other one's certificate. Members with a token get
-	// ErrOtherToken instead.
-	ErrCertificate = errors.New("peer: the two sides do not accept each other's certificates")
-	errPlain       = errors.New("peer: it speaks without TLS")
-	// ErrSilent means that the other side has closed the connection instead of answering. It is
-	// stopping, or only one side has a token and the TLS alert that says so was lost.
-	ErrSilent = errors.New("peer: the connection was closed without an answer: the other side is stopping, or one of the two has a token and the other has none")
-)
-
-// asTrustError wraps an error of TLS in ErrOtherToken, ErrCertificate or errPlain if it has one of these
-// causes. It returns other errors as they are.
-func (p *Port) asTrustError(err error) error {
-	var (
-		plain tls.RecordHeaderError
-		cert  *tls.CertificateVerificationError
-		op    *net.OpError
-	)
-	hasCerts := p.cfg.CallTLS != nil
-	switch {
-	case errors.Is(err, ErrOtherToken):
-		return err
-	case hasCerts && errors.As(err, &plain):
-		return fmt.Errorf("%w (%w)", errPlain, err)
-	case hasCerts && errors.Is(err, errPlain):
-		return err
-	case errors.Is(err, errPlain), errors.As(err, &plain), errors.As(err, &cert),
-		errors.As(err, &op) && op.Op == "remote error": // an alert from the other side; crypto/tls has no type for it but with QUIC
-		if hasCerts {
-			return fmt.Errorf("%w: %w", ErrCertificate, err)
-		}
-		return fmt.Errorf("%w: %w", ErrOtherToken, err)
-	}
-	return err
-}
-
-// asSilenceError wraps err in ErrSilent if it means that the other side has closed the connection.
-func asSilenceError(err error) error {
-	for _, end := range closeErrors {
-		if errors.Is(err, end) {
-			return fmt.Errorf("%w (%w)", ErrSilent, err)
-		}
-	}
-	return err
+	return p.greeter.greetOver(ctx, c, a.purpose, a.to, a.addr)
 }
 
 // Refuses reports whether the address at which a member was reached refuses connections: the machine is up, and no

@@ -52,11 +52,11 @@ func testDialSeveralAddresses(t *testing.T, w *network) {
 			t.Errorf("%s: got member %x at %s, want b at %s", name, answer.ID, conn.RemoteAddr(), b.addr())
 		}
 		_ = conn.Close()
-		a.mu.Lock()
-		if len(a.conns) != 0 {
-			t.Errorf("%s: %d connections are still open, want none", name, len(a.conns))
+		a.open.mu.Lock()
+		if len(a.open.conns) != 0 {
+			t.Errorf("%s: %d connections are still open, want none", name, len(a.open.conns))
 		}
-		a.mu.Unlock()
+		a.open.mu.Unlock()
 	}
 }
 
@@ -91,9 +91,9 @@ func TestDialEnds(t *testing.T) {
 					done <- err
 				}()
 				testtime.Until(t, "the greeting to begin", func() bool {
-					a.mu.Lock()
-					defer a.mu.Unlock()
-					return len(a.conns) == 1
+					a.open.mu.Lock()
+					defer a.open.mu.Unlock()
+					return len(a.open.conns) == 1
 				})
 			}
 			begin(ctx)
@@ -208,9 +208,9 @@ func testAskAt(t *testing.T, w *network) {
 	// AskAt closes its connection.
 	for _, h := range []*testMember{a, b} {
 		testtime.Until(t, "the connection to be closed", func() bool {
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			return len(h.conns) == 0
+			h.open.mu.Lock()
+			defer h.open.mu.Unlock()
+			return len(h.open.conns) == 0
 		})
 	}
 }

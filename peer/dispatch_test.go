@@ -2,9 +2,7 @@ package peer
 
 import (
 	"bytes"
-	"context"
 	"io"
-	"log/slog"
 	"net"
 	"testing"
 	"time"
@@ -44,12 +42,8 @@ func newManualPort(cfg Config) *manualPort {
 		}
 		return nil
 	}
-	cfg.Notices, cfg.Logger = new(Notices), slog.New(slog.DiscardHandler)
-	l.Port = &Port{
-		cfg: cfg, log: cfg.Logger, incomingRaft: make(chan net.Conn, 1), incomingCalls: make(chan net.Conn, 1),
-		conns: make(map[*conn]struct{}), counters: make(map[uint64]*memberCounters),
-	}
-	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.Port = newPort(cfg)
+	l.incomingRaft, l.incomingCalls = make(chan net.Conn, 1), make(chan net.Conn, 1)
 	return l
 }
 
@@ -131,10 +125,11 @@ func FuzzWelcome(f *testing.F) {
 		if to != "" && refused {
 			t.Fatalf("%+v was refused, but passed to %q", want, to)
 		}
-		if (to == "") != c.closed || c.closed && len(l.conns) > 0 || !c.closed && len(l.conns) != 1 {
-			t.Fatalf("passed to %q, closed: %v, %d open connections; want it either passed on and open, or closed", to, c.closed, len(l.conns))
+		if (to == "") != c.closed || c.closed && len(l.open.conns) > 0 || !c.closed && len(l.open.conns) != 1 {
+			t.Fatalf("passed to %q, closed: %v, %d open connections; want it either passed on and open, or closed",
+				to, c.closed, len(l.open.conns))
 		}
-		if refused && len(l.counters) > 0 {
+		if refused && len(l.open.counters) > 0 {
 			t.Fatalf("%+v was refused, but has counters like a member", want)
 		}
 		if n := len(l.Notices()); n > 1 {

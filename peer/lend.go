@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"maps"
 	"slices"
 	"time"
 )
@@ -43,7 +42,7 @@ var errNothingLent = errors.New("it has lent no connection")
 func (p *Port) Lend(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for ; p.unusedLent[id] < maxUnusedLent && !p.closed; p.unusedLent[id]++ {
+	for ; p.unusedLent[id] < maxUnusedLent && p.ctx.Err() == nil; p.unusedLent[id]++ {
 		// Owner: Port; ends with the connection.
 		p.wg.Go(func() { p.lend(id) })
 	}
@@ -73,7 +72,7 @@ func (p *Port) lendSpare(answer *Answer, replace bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	old := p.spares[id]
-	if p.closed || !answer.Route.takesSpare || old != nil && !replace {
+	if p.ctx.Err() != nil || !answer.Route.takesSpare || old != nil && !replace {
 		return
 	}
 	if old != nil {
@@ -119,72 +118,15 @@ func (p *Port) newLentConn(ctx context.Context, purpose Purpose, id uint64) *con
 	return c
 }
 
-// lender is a member that has lent connections to this one. Port.mu guards all but conns.
-type lender struct {
-	conns     chan *conn // the unused ones
-	instance  uint64     // Hello.Instance of the process that lent the newest one
-	needsTLS  bool       // it has lent by Lend, and could not be called since then
-	nextUntil time.Time  // until then, a spare connection is probably on its way
-	lastLent  time.Time
-}
-
-// storeLent stores a lent connection until borrow takes it. If there are too many, it closes the oldest.
-func (p *Port) storeLent(c *conn) {
-	var surplus []*conn
-	p.mu.Lock()
-	from, keep := p.lenders[c.caller.ID], 2*maxUnusedLent
-	if from == nil {
-		if len(p.lenders) == maxLenders {
-			byAge := func(a, b uint64) int { return p.lenders[a].lastLent.Compare(p.lenders[b].lastLent) }
-			surplus = p.removeLenderLocked(slices.MinFunc(slices.Collect(maps.Keys(p.lenders)), byAge))
-		}
-		from = &lender{conns: make(chan *conn, keep)}
-		p.lenders[c.caller.ID] = from
-	}
-	from.instance, from.needsTLS, from.lastLent = c.caller.Instance, c.caller.Purpose == Lend, time.Now()
-	if c.caller.Purpose == Spare {
-		keep = 1
-	}
-	c.lent = true
-	surplus = append(surplus, from.takeAllBut(keep-1)...)
-	from.conns <- c // it has room, since all senders hold mu
-	p.mu.Unlock()
-	closeAll(surplus)
-}
-
-// takeAllBut removes the oldest connections until at most keep are left, and returns them.
-func (l *lender) takeAllBut(keep int) (taken []*conn) {
-	for len(l.conns) > keep {
-		select {
-		case c := <-l.conns:
-			taken = append(taken, c)
-		default: // borrow has taken it
-		}
-	}
-	return taken
-}
-
-// removeLenderLocked forgets a lender. The caller must close the returned connections after it has released mu.
-func (p *Port) removeLenderLocked(id uint64) []*conn {
-	from := p.lenders[id]
-	if from == nil {
-		return nil
-	}
-	delete(p.lenders, id)
-	return from.takeAllBut(0)
-}
-
 // withLent returns addrs with lentAddr in its place, if member id has lent connections.
 func (p *Port) withLent(id uint64, addrs []string) []string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	from, before := p.lenders[id], addressesBeforeSpare
+	from, before := p.borrower.lender(id), addressesBeforeSpare
 	switch {
-	case from == nil || id == 0:
+	case from.conns == nil || id == 0:
 		return addrs
 	case from.needsTLS:
 		before = 0
-	case p.routes[id].Borrowed:
+	case p.Route(id).Borrowed:
 		before = 1
 	}
 	return slices.Insert(slices.Clone(addrs), min(before, len(addrs)), lentAddr)
@@ -199,88 +141,21 @@ func (p *Port) spareDelay(id uint64) time.Duration {
 	return time.Second
 }
 
-// needsTLS reports whether member id cannot be called because it has TLS, and this one has none.
-func (p *Port) needsTLS(id uint64) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	from := p.lenders[id]
-	return from != nil && from.needsTLS
-}
-
-// noteCallable makes dial try the addresses of member id first again.
-func (p *Port) noteCallable(id uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if from := p.lenders[id]; from != nil {
-		from.needsTLS = false
-	}
-}
-
 // greetOverLent exchanges greetings over a connection that member id has lent.
 func (p *Port) greetOverLent(ctx context.Context, purpose Purpose, id uint64) greetResult {
-	p.mu.Lock()
-	from := p.lenders[id]
-	p.mu.Unlock()
-	if from == nil {
-		return greetResult{err: errNothingLent}
-	}
-	c, err := p.borrow(ctx, from, purpose)
+	c, err := p.borrower.borrow(ctx, id, purpose)
 	if err != nil {
 		return greetResult{err: err}
 	}
-	out := p.greetOver(ctx, c, purpose, id, lentAddr)
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	out := p.greeter.greetOver(ctx, c, purpose, id, lentAddr)
 	switch {
 	case out.err == nil && purpose == Ask:
+		p.mu.Lock()
 		p.routes[id] = out.answer.Route // for spareDelay
+		p.mu.Unlock()
 	case out.err != nil && ctx.Err() == nil:
-		from.nextUntil = time.Time{} // the process has probably ended, and callers should learn that at once
+		// The process has probably ended, and callers should learn that at once.
+		p.borrower.update(id, func(from *lender) { from.nextUntil = time.Time{} })
 	}
 	return out
-}
-
-// borrow returns a lent connection. It waits for one only if the lender is expected to make it.
-func (p *Port) borrow(ctx context.Context, from *lender, purpose Purpose) (*conn, error) {
-	for {
-		c := p.nextLent(ctx, from)
-		if c == nil {
-			return nil, errNothingLent
-		}
-		p.mu.Lock()
-		stale := c.caller.Instance != from.instance // the process that lent it has ended
-		c.caller, c.callee, c.ownCalls, c.ownRaft = Hello{}, c.caller.ID, purpose == Call, purpose == Raft
-		p.mu.Unlock()
-		if !stale {
-			if _, err := c.Write([]byte{0}); err == nil {
-				p.mu.Lock()
-				from.nextUntil = time.Now().Add(replacementTime)
-				p.mu.Unlock()
-				return c, nil
-			}
-		}
-		_ = c.Close()
-	}
-}
-
-func (p *Port) nextLent(ctx context.Context, from *lender) *conn {
-	select {
-	case c := <-from.conns:
-		return c
-	default:
-	}
-	p.mu.Lock()
-	patience := time.Until(from.nextUntil)
-	if from.needsTLS {
-		patience = greetingTimeout
-	}
-	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	select {
-	case c := <-from.conns:
-		return c
-	case <-ctx.Done():
-		return nil
-	}
 }

@@ -105,7 +105,7 @@ func testCallsWithoutTLSOnlyToPlainMembers(t *testing.T, w *network) {
 	})
 	a.Lend(0xc)
 	testtime.Until(t, "a call with the ID that the connection was lent to", func() bool { n, _ := c.instance(0xa); return n == 1 })
-	c.retireClient(0xa)
+	c.clients.retire(0xa)
 	id.Store(0xd)
 	if n, err := c.instance(0xa); err == nil {
 		t.Errorf("a call with another ID succeeded over a lent connection: got %d, want an error", n)

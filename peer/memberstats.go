@@ -43,44 +43,41 @@ type memberCounters struct {
 	roundTrips, roundTripNanos atomic.Uint64
 	buckets                    [16]atomic.Uint64
 
-	// Port.mu guards the fields below.
+	// connSet.mu guards the fields below.
 	conns       int       // open connections
 	since       time.Time // when conns last changed from 0 to 1
 	disconnects int64
 }
 
-// countersLocked returns the counters of a member, and creates them if needed.
-func (p *Port) countersLocked(id uint64) *memberCounters {
-	l := p.counters[id]
-	if l == nil {
-		l = new(memberCounters)
-		p.counters[id] = l
+// countersOf returns the counters of a member, and creates them if needed.
+func (s *connSet) countersOf(id uint64) *memberCounters {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.counters[id] == nil {
+		s.counters[id] = new(memberCounters)
 	}
-	return l
+	return s.counters[id]
+}
+
+// forget drops the counters of a member.
+func (s *connSet) forget(id uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.counters, id)
 }
 
 // setMember counts c as a connection with member id from now on.
-func (p *Port) setMember(c *conn, id uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if _, open := p.conns[c]; !open {
+func (c *conn) setMember(id uint64) {
+	counters := c.set.countersOf(id)
+	c.set.mu.Lock()
+	defer c.set.mu.Unlock()
+	if _, open := c.set.conns[c]; !open {
 		return
 	}
-	c.counters = p.countersLocked(id)
+	c.counters = counters
 	if c.counters.conns++; c.counters.conns == 1 {
 		c.counters.since = time.Now()
 	}
-}
-
-// countDialFailure counts a connection to member id that failed with err. It ignores calls without an ID,
-// and those that were canceled.
-func (p *Port) countDialFailure(id uint64, err error) {
-	if id == 0 || errors.Is(err, context.Canceled) || p.ctx.Err() != nil {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.countersLocked(id).sendFailures.Add(1)
 }
 
 // addSent counts a write. l may be nil.
@@ -112,10 +109,12 @@ func isBroken(err error) bool {
 }
 
 // MemberStats returns the counters of member id.
-func (p *Port) MemberStats(id uint64) *MemberStats {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	l, f := p.counters[id], new(MemberStats)
+func (p *Port) MemberStats(id uint64) *MemberStats { return p.open.statsOf(id) }
+
+func (s *connSet) statsOf(id uint64) *MemberStats {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l, f := s.counters[id], new(MemberStats)
 	if l == nil {
 		return f
 	}
@@ -134,21 +133,18 @@ func (p *Port) MemberStats(id uint64) *MemberStats {
 // Probe calls a method of member id that does nothing, and counts the round trip. It does not count it if
 // there was no connection before. If the member answers, Probe also checks the route to it.
 func (p *Port) Probe(ctx context.Context, id uint64, method string, req, resp proto.Message) error {
-	k, err := p.acquireConn(id)
+	k, err := p.clients.acquire(id)
 	if err != nil {
 		return err
 	}
-	defer p.releaseConn(k)
+	defer p.clients.release(k)
 	ready := k.conn.GetState() == connectivity.Ready
 	began := time.Now()
 	if err := k.conn.Invoke(ctx, method, req, resp); err != nil {
 		return err
 	}
 	if ready {
-		p.mu.Lock()
-		l := p.countersLocked(id)
-		p.mu.Unlock()
-		l.addRoundTrip(time.Since(began))
+		p.open.countersOf(id).addRoundTrip(time.Since(began))
 	}
 	p.checkRoute(ctx, id)
 	return nil

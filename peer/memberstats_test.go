@@ -130,7 +130,7 @@ func testForgetLetsCallsEnd(t *testing.T, w *network) {
 	if _, err := a.instance(0xb); err != nil {
 		t.Fatal(err)
 	}
-	k, err := a.acquireConn(0xb) // as a call does when it begins
+	k, err := a.clients.acquire(0xb) // as a call does when it begins
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,10 +141,10 @@ func testForgetLetsCallsEnd(t *testing.T, w *network) {
 	if _, err := a.instance(0xb); err != nil {
 		t.Errorf("a later call got %v", err)
 	}
-	if k == a.callConns[0xb] {
+	if k == a.clients.byMember[0xb] {
 		t.Error("the later call has used the old connection")
 	}
-	a.releaseConn(k)
+	a.clients.release(k)
 	if err := k.conn.Invoke(t.Context(), memberWho, new(emptypb.Empty), new(wrapperspb.UInt64Value)); err == nil {
 		t.Error("the old connection still works after its last call, want it closed")
 	}

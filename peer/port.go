@@ -1,21 +1,14 @@
 package peer
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
-	"io"
 	"log/slog"
-	"maps"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
-	"sync/atomic"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -97,8 +90,7 @@ type Stats struct {
 // Port is the peer port of a member, and makes the connections to other members. All methods may be called
 // concurrently.
 type Port struct {
-	cfg           Config
-	log           *slog.Logger
+	cfg           *Config
 	grpc          *grpc.Server
 	incomingRaft  chan net.Conn
 	incomingCalls chan net.Conn
@@ -107,36 +99,22 @@ type Port struct {
 	closeOnce     sync.Once
 	wg            sync.WaitGroup
 
-	refusals, sent, received atomic.Int64
-	foreign                  [len(Reasons)]atomic.Int64
+	greeter  greeter
+	open     connSet
+	clients  clientPool
+	borrower borrower
 
 	// mu guards the fields below.
 	mu         sync.Mutex
-	conns      map[*conn]struct{}         // all open connections, in both directions
-	callConns  map[uint64]*memberConn     // by member
-	counters   map[uint64]*memberCounters // by member
-	plainAddrs map[string]bool            // whether an address was last reached without TLS
-	unusedLent map[uint64]int             // number of unused connections that Lend has made or is making, by member
-	lenders    map[uint64]*lender         // by member
-	spares     map[uint64]*spare          // the unused connection that a member has or is getting from this one
-	routes     map[uint64]Route           // of the newest connection to each member
-	ungreeted  []net.Conn                 // accepted connections before their greeting, the oldest first
-	closed     bool
+	plainAddrs map[string]bool   // whether an address was last reached without TLS
+	unusedLent map[uint64]int    // number of unused connections that Lend has made or is making, by member
+	spares     map[uint64]*spare // the unused connection that a member has or is getting from this one
+	routes     map[uint64]Route  // of the newest connection to each member
 }
 
 // Open returns a port that accepts connections.
 func Open(cfg Config) *Port {
-	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	cfg.Notices = cmp.Or(cfg.Notices, new(Notices))
-	p := &Port{
-		cfg: cfg, log: cfg.Logger,
-		incomingRaft: make(chan net.Conn), incomingCalls: make(chan net.Conn),
-		conns:     make(map[*conn]struct{}),
-		callConns: make(map[uint64]*memberConn), counters: make(map[uint64]*memberCounters),
-		plainAddrs: make(map[string]bool), unusedLent: make(map[uint64]int), lenders: make(map[uint64]*lender),
-		spares: make(map[uint64]*spare), routes: make(map[uint64]Route),
-	}
-	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p := newPort(cfg)
 	p.grpc = newServer(cfg.Services)
 	for _, l := range cfg.Listeners {
 		// Owner: Port; ends when Close closes l.
@@ -147,26 +125,38 @@ func Open(cfg Config) *Port {
 	return p
 }
 
+// newPort returns a port that has no goroutines yet.
+func newPort(cfg Config) *Port {
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Notices = cmp.Or(cfg.Notices, new(Notices))
+	p := &Port{
+		cfg: &cfg, greeter: greeter{cfg: &cfg}, borrower: borrower{lenders: make(map[uint64]*lender)},
+		incomingRaft: make(chan net.Conn), incomingCalls: make(chan net.Conn),
+		open: connSet{
+			onStreamBroken: cfg.OnStreamBroken,
+			conns:          make(map[*conn]struct{}), counters: make(map[uint64]*memberCounters),
+		},
+		plainAddrs: make(map[string]bool), unusedLent: make(map[uint64]int),
+		spares: make(map[uint64]*spare), routes: make(map[uint64]Route),
+	}
+	p.clients = clientPool{dial: p.dial, byMember: make(map[uint64]*memberConn)}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	return p
+}
+
 // Close closes the listeners and all connections, and waits until the handlers of calls have returned. It may
 // be called twice.
 func (p *Port) Close() error {
 	p.closeOnce.Do(func() {
+		p.open.closed.Store(true)
+		p.mu.Lock() // so that Lend and lendSpare start no goroutine after this
 		p.cancel()
+		p.mu.Unlock()
 		for _, l := range p.cfg.Listeners {
 			_ = l.Close()
 		}
-		p.mu.Lock()
-		p.closed = true
-		callers := p.callConns
-		p.callConns = nil
-		open := slices.Collect(maps.Keys(p.conns))
-		p.mu.Unlock()
-		for _, k := range callers {
-			_ = k.conn.Close()
-		}
-		for _, c := range open {
-			_ = c.Close()
-		}
+		p.clients.close()
+		p.open.closeMatching(func(*conn) bool { return true })
 		p.grpc.Stop()
 	})
 	p.wg.Wait()
@@ -178,9 +168,9 @@ func (p *Port) Addr() net.Addr { return p.cfg.Listeners[0].Addr() }
 
 // Stats returns the counters.
 func (p *Port) Stats() Stats {
-	s := Stats{Refusals: p.refusals.Load(), Sent: p.sent.Load(), Received: p.received.Load()}
-	for i := range p.foreign {
-		s.Foreign[i] = p.foreign[i].Load()
+	s := Stats{Refusals: p.greeter.refusals.Load(), Sent: p.open.sent.Load(), Received: p.open.received.Load()}
+	for i := range p.greeter.foreign {
+		s.Foreign[i] = p.greeter.foreign[i].Load()
 	}
 	return s
 }
@@ -190,12 +180,12 @@ func (p *Port) accept(l net.Listener) {
 	_ = wait.Accept(p.ctx.Done(), l, 50*time.Millisecond, nil, func(c net.Conn) {
 		if !p.cfg.Network.AllowsAddress(c.RemoteAddr().String()) {
 			// One key for all: on a public network, any number of strangers call.
-			p.warn("outside", "rejected connection on peer endpoint",
+			p.greeter.warn("outside", "rejected connection on peer endpoint",
 				"remote", c.RemoteAddr().String(), "error", localnet.ErrOutsideLimit)
 			_ = c.Close()
 			return
 		}
-		if oldest := p.addUngreeted(c); oldest != nil {
+		if oldest := p.open.addUngreeted(c); oldest != nil {
 			_ = oldest.Close()
 		}
 		// Owner: Port; ends with the greeting, its deadline, or cancel.
@@ -203,21 +193,9 @@ func (p *Port) accept(l net.Listener) {
 	})
 }
 
-// addUngreeted returns the connection that has to make room for c, or nil.
-func (p *Port) addUngreeted(c net.Conn) (oldest net.Conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.ungreeted) == maxUngreeted {
-		oldest = p.ungreeted[0]
-		p.ungreeted = slices.Delete(p.ungreeted, 0, 1)
-	}
-	p.ungreeted = append(p.ungreeted, c)
-	return oldest
-}
-
 // serveConn serves a connection that a listener has accepted.
 func (p *Port) serveConn(raw net.Conn) {
-	if c := p.newConn(raw, 0, ""); c != nil {
+	if c := p.open.newConn(raw, 0, ""); c != nil {
 		p.greetAndDispatch(c)
 	}
 }
@@ -226,10 +204,8 @@ func (p *Port) serveConn(raw net.Conn) {
 // purpose.
 func (p *Port) greetAndDispatch(c *conn) {
 	raw := c.Conn
-	err := p.answerGreeting(c)
-	p.mu.Lock()
-	p.ungreeted = slices.DeleteFunc(p.ungreeted, func(other net.Conn) bool { return other == raw })
-	p.mu.Unlock()
+	err := p.greeter.answerGreeting(p.ctx, c)
+	p.open.removeUngreeted(raw)
 	if err != nil {
 		if errors.Is(err, errWitness) {
 			p.cfg.ServeWitness(WitnessConn{c})
@@ -244,7 +220,7 @@ func (p *Port) greetAndDispatch(c *conn) {
 	case Call, Ask:
 		conns = p.incomingCalls
 	case Lend, Spare:
-		p.storeLent(c)
+		p.borrower.storeLent(c)
 		return
 	default: // Identify: the caller has its answer; or an unknown purpose
 		_ = c.Close()
@@ -262,183 +238,21 @@ func (p *Port) greetAndDispatch(c *conn) {
 	}
 }
 
-// answerGreeting reads the greeting of a caller and answers it. It returns an error if the caller is refused.
-func (p *Port) answerGreeting(c *conn) error {
-	remote := c.RemoteAddr().String()
-	_ = c.SetDeadline(time.Now().Add(greetingTimeout))
-	hello, err := p.readGreeting(c)
-	if errors.Is(err, errWitness) {
-		p.cfg.Notices.Resolve(hostOf(remote))
-		return err
-	}
-	if err == nil && c.callee != 0 && hello.ID != c.callee {
-		err = fmt.Errorf("peer: member %x calls over what was lent to member %x", hello.ID, c.callee)
-	}
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-		return err // a member has only checked whether the port is open, or has got an answer at another address
-	}
-	if err != nil {
-		p.warn(hostOf(remote), "rejected connection on peer endpoint", "remote", remote, "error", err)
-		return err
-	}
-	answer := Answer{Hello: p.cfg.Self(), Borrows: true, CallerHost: hostOf(remote)}
-	caller := hello
-	caller.Source = answer.CallerHost
-	answer.Refusal = p.checkHello(answer.Hello, caller)
-	if err := writeJSON(c, "", answer); err != nil {
-		return err
-	}
-	noticeKey := "from " + hello.Name + " " + hostOf(remote) // a board that begins anew has another ID
-	if r := answer.Refusal; r != nil {
-		if r.Code == OtherMember || r.Code == NoMember {
-			return r // this is normal: an old address, or a start that is not finished
-		}
-		p.warn(noticeKey, "refused a member", "member", fmt.Sprintf("%x", hello.ID), "name", hello.Name,
-			"cluster", fmt.Sprintf("%x", hello.Cluster), "remote", remote, "reason", r.Text)
-		p.refusals.Add(1)
-		return r
-	}
-	hello.Plain = c.plain
-	p.mu.Lock()
-	c.caller = hello
-	p.mu.Unlock()
-	if hello.Purpose == Raft || hello.Purpose == Call {
-		p.setMember(c, hello.ID)
-		p.cfg.Notices.Resolve(hostOf(remote)) // the problem is solved
-		p.cfg.Notices.Resolve(noticeKey)
-	}
-	return c.SetDeadline(time.Time{})
-}
-
-// readGreeting does the TLS handshake and reads the greeting. If this fails, it counts the reason. If only one
-// side uses TLS, it sends a TLS alert, which callers with and without TLS understand.
-func (p *Port) readGreeting(c *conn) (Hello, error) {
-	raw := c.Conn
-	var h Hello
-	err, otherwise := p.serveTLS(c), badHandshake
-	if err == nil {
-		h, err = readHello(c)
-		otherwise = badGreeting
-	}
-	if err == nil || errors.Is(err, errWitness) {
-		return h, err
-	}
-	p.foreign[reasonOf(err, otherwise)].Add(1)
-	if errors.Is(err, errToken) || errors.Is(err, errPlain) {
-		sendAlert(raw)
-	}
-	return h, p.asTrustError(err)
-}
-
-// alertTimeout is the time that the caller has to read an alert.
-const alertTimeout = time.Second
-
-// sendAlert sends the TLS alert that the handshake has failed. Then it reads until the caller closes the
-// connection, or alertTimeout: if a connection is closed with unread bytes, it is reset, and the alert may be
-// lost.
-func sendAlert(raw net.Conn) {
-	_ = raw.SetDeadline(time.Now().Add(alertTimeout))
-	const fatal, handshakeFailure = 2, 40 // RFC 8446, section 6
-	if _, err := raw.Write([]byte{tlsAlert, tlsMajor, 3, 0, 2, fatal, handshakeFailure}); err != nil {
-		return
-	}
-	if half, ok := raw.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, raw, 64<<10)
-	}
-}
-
-// hostOf returns an address without the port. A caller has another port at each attempt.
-func hostOf(remote string) string {
-	host, _, err := net.SplitHostPort(remote)
-	if err != nil {
-		return remote
-	}
-	return host
-}
-
-// checkHello returns why this member refuses a caller, or nil.
-func (p *Port) checkHello(self, caller Hello) *Refusal {
-	if r := checkProtocol(self.Protocol, caller.Protocol); r != nil {
-		return r
-	}
-	if caller.To != 0 && caller.To != self.ID {
-		return &Refusal{OtherMember, fmt.Sprintf("this is member %x, not %x", self.ID, caller.To)}
-	}
-	return p.cfg.Admit(caller)
-}
-
-// serveTLS does the TLS handshake, unless the connection is without TLS. It returns errPlain if the caller
-// sends a greeting instead, and errWitness after the handshake with a witness.
-func (p *Port) serveTLS(c *conn) error {
-	if p.cfg.TLS == nil || c.plain || c.lent {
-		return nil
-	}
-	isWitness := false
-	t := tls.Server(c.Conn, p.acceptTLS(&isWitness))
-	ctx, cancel := context.WithTimeout(p.ctx, greetingTimeout)
-	defer cancel()
-	err := c.startTLS(ctx, t)
-	if err == nil && isWitness {
-		return errWitness
-	}
-	var plain tls.RecordHeaderError
-	if errors.As(err, &plain) && bytes.HasPrefix([]byte(magic), plain.RecordHeader[:]) {
-		return errPlain
-	}
-	return err
-}
-
-// warn adds a notice, and logs it if the same key was not logged within logInterval.
-func (p *Port) warn(key, msg string, args ...any) {
-	if p.cfg.Notices.Add(key, msg, args...) {
-		p.log.Warn(msg, args...)
-	}
-}
-
 // Notices returns the recent problems, the newest first.
 func (p *Port) Notices() []Notice { return p.cfg.Notices.Recent() }
-
-// newConn adds raw to the open connections. to and purpose are those of a call by this member; to is 0 if
-// another one calls. If the port is closed, newConn closes raw and returns nil.
-func (p *Port) newConn(raw net.Conn, to uint64, purpose Purpose) *conn {
-	c := &conn{Conn: raw, port: p, callee: to, ownCalls: purpose == Call, ownRaft: purpose == Raft}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
-		_ = raw.Close()
-		return nil
-	}
-	p.conns[c] = struct{}{}
-	return c
-}
 
 // CloseConnections closes all connections with a member, so that new ones are made. Call it when the member has
 // got another address: connections to the old one would only end after a timeout.
 func (p *Port) CloseConnections(id uint64) {
-	p.mu.Lock()
-	k := p.callConns[id]
-	delete(p.callConns, id) // gRPC may wait before it tries again
-	p.mu.Unlock()
-	if k != nil {
-		_ = k.conn.Close()
-	}
-	p.closeMatching(func(c *conn) bool { return c.callee == id || c.caller.ID == id })
+	p.clients.interrupt(id) // gRPC may wait before it tries again
+	p.open.closeMatching(func(c *conn) bool { return c.callee == id || c.caller.ID == id })
 }
 
 // Renew makes new calls use new connections, which present the current certificate. Calls that have begun end
 // on the old ones.
 func (p *Port) Renew() {
-	p.mu.Lock()
-	var idle []*memberConn
-	for id, k := range p.callConns {
-		delete(p.callConns, id)
-		if k.noNewCalls = true; k.calls == 0 {
-			idle = append(idle, k)
-		}
-	}
-	p.mu.Unlock()
-	for _, k := range idle {
-		_ = k.conn.Close()
+	for _, id := range p.clients.members() {
+		p.clients.retire(id)
 	}
 }
 
@@ -448,19 +262,17 @@ func (p *Port) Renew() {
 // It does not close connections for calls by this member, which Renew replaces. If a call was interrupted, it
 // would be unknown whether its write took effect.
 func (p *Port) Recheck() {
-	p.mu.Lock()
 	streams := make(map[*conn]*tls.Conn)
-	for c := range p.conns {
+	p.open.each(func(c *conn) {
 		if t, ok := c.Conn.(*tls.Conn); ok && !c.ownCalls {
 			streams[c] = t
 		}
-	}
-	p.mu.Unlock()
+	})
 	for c, t := range streams {
 		if c.handshakeDone != nil { // else the listener does the TLS
 			<-c.handshakeDone // ConnectionState would wait, too, but for a mutex, which stops a simulated clock
 		}
-		if !p.isTrusted(t.ConnectionState()) {
+		if !p.greeter.isTrusted(t.ConnectionState()) {
 			_ = c.Close()
 		}
 	}

@@ -235,9 +235,9 @@ func testManySilentConnections(t *testing.T, w *network) {
 		w.dialRaw(h.addr())
 	}
 	time.Sleep(greetingTimeout / 5)
-	h.mu.Lock()
-	open := len(h.conns)
-	h.mu.Unlock()
+	h.open.mu.Lock()
+	open := len(h.open.conns)
+	h.open.mu.Unlock()
 	if open != maxUngreeted {
 		t.Errorf("got %d open connections, want %d", open, maxUngreeted)
 	}
@@ -261,9 +261,9 @@ func testCloseWithIdleConnections(t *testing.T, w *network) {
 		idle = append(idle, c)
 	}
 	testtime.Until(t, "all to be accepted", func() bool {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		return len(h.conns) == len(idle)
+		h.open.mu.Lock()
+		defer h.open.mu.Unlock()
+		return len(h.open.conns) == len(idle)
 	})
 	if err := errors.Join(h.Close(), h.Close()); err != nil {
 		t.Fatal(err)

@@ -65,10 +65,10 @@ func testRecheckClosesConnections(t *testing.T, w *network) {
 }
 
 func connections(h *testMember) map[any]bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	h.open.mu.Lock()
+	defer h.open.mu.Unlock()
 	out := make(map[any]bool)
-	for c := range h.conns {
+	for c := range h.open.conns {
 		out[c] = true
 	}
 	return out
@@ -84,8 +84,8 @@ func testRenewLetsCallsEnd(t *testing.T, w *network) {
 	if _, err := a.instance(0xb); err != nil {
 		t.Fatal(err)
 	}
-	idle := a.callConns[0xb]
-	k, err := a.acquireConn(0xb)
+	idle := a.clients.byMember[0xb]
+	k, err := a.clients.acquire(0xb)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,10 +93,10 @@ func testRenewLetsCallsEnd(t *testing.T, w *network) {
 	if err := k.conn.Invoke(t.Context(), memberWho, new(emptypb.Empty), new(wrapperspb.UInt64Value)); err != nil {
 		t.Errorf("the call that began before Renew got %v", err)
 	}
-	if _, err := a.instance(0xb); err != nil || a.callConns[0xb] == idle {
-		t.Errorf("a later call got error %v; it used the old connection: %v", err, a.callConns[0xb] == idle)
+	if _, err := a.instance(0xb); err != nil || a.clients.byMember[0xb] == idle {
+		t.Errorf("a later call got error %v; it used the old connection: %v", err, a.clients.byMember[0xb] == idle)
 	}
-	a.releaseConn(k)
+	a.clients.release(k)
 	if err := k.conn.Invoke(t.Context(), memberWho, new(emptypb.Empty), new(wrapperspb.UInt64Value)); err == nil {
 		t.Error("the old connection still works after its last call, want it closed")
 	}

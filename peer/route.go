@@ -54,15 +54,13 @@ func (p *Port) checkRoute(ctx context.Context, id uint64) {
 		p.tellAddresses(ctx, id, addrs)
 	}
 	rank := func(addr string) int { return slices.Index(append(slices.Clip(addrs), lentAddr), addr) }
-	p.mu.Lock()
-	worst := rank(cmp.Or(p.routes[id].Address, lentAddr))
-	for c := range p.conns {
+	worst := rank(cmp.Or(p.Route(id).Address, lentAddr))
+	p.open.each(func(c *conn) {
 		if c.callee == id && (c.ownRaft || c.ownCalls) {
 			worst = max(worst, rank(c.addr))
 		}
-	}
-	p.mu.Unlock()
-	if worst <= 0 || p.needsTLS(id) {
+	})
+	if worst <= 0 || p.borrower.lender(id).needsTLS {
 		return
 	}
 	// The addresses in use take part, since new connections would return to one that is much faster.
@@ -71,8 +69,8 @@ func (p *Port) checkRoute(ctx context.Context, id uint64) {
 		return
 	}
 	p.noteRoute(answer)
-	p.retireClient(id)
-	p.closeMatching(func(c *conn) bool { return c.callee == id && c.ownRaft && c.addr != answer.Route.Address })
+	p.clients.retire(id)
+	p.open.closeMatching(func(c *conn) bool { return c.callee == id && c.ownRaft && c.addr != answer.Route.Address })
 }
 
 // tellAddresses sends member id a greeting. Connections may last for months, and it would not learn of new addresses.
@@ -86,24 +84,5 @@ func (p *Port) tellAddresses(ctx context.Context, id uint64, addrs []string) {
 	if route, ok := p.routes[id]; ok {
 		route.told = answer.Route.told
 		p.routes[id] = route
-	}
-}
-
-// closeMatching closes the connections for which match returns true. It calls match with mu held.
-func (p *Port) closeMatching(match func(*conn) bool) {
-	p.mu.Lock()
-	var old []*conn
-	for c := range p.conns {
-		if match(c) {
-			old = append(old, c)
-		}
-	}
-	p.mu.Unlock()
-	closeAll(old)
-}
-
-func closeAll(conns []*conn) {
-	for _, c := range conns {
-		_ = c.Close()
 	}
 }

@@ -31,7 +31,7 @@ func TestSpareConnection(t *testing.T) {
 
 			w.setAddresses(0xb, w.silentAddr(), w.closedAddr())
 			for range 3 {
-				a.retireClient(0xb)
+				a.clients.retire(0xb)
 				a.mustProbe(t, 0xb)
 				if got := a.Route(0xb); !got.Borrowed {
 					t.Errorf("while it cannot be called: got %+v, want a borrowed connection", got)

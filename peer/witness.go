@@ -23,22 +23,7 @@ func (w WitnessConn) Certificates() []*x509.Certificate {
 }
 
 // SetMember counts the connection for a member from now on. Call it once, while nothing is read or written.
-func (w WitnessConn) SetMember(id uint64) { w.port.setMember(w.conn, id) }
-
-// acceptTLS returns the settings for one incoming connection. If the caller asks for the protocol of witnesses, they
-// are Config.WitnessTLS, and isWitness is set.
-func (p *Port) acceptTLS(isWitness *bool) *tls.Config {
-	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		switch {
-		case p.cfg.WitnessTLS != nil && slices.Equal(hello.SupportedProtos, p.cfg.WitnessTLS.NextProtos):
-			*isWitness = true
-			return p.cfg.WitnessTLS, nil
-		case p.cfg.TLS.GetConfigForClient != nil:
-			return p.cfg.TLS.GetConfigForClient(hello)
-		}
-		return p.cfg.TLS, nil
-	}}
-}
+func (w WitnessConn) SetMember(id uint64) { w.setMember(id) }
 
 // DialWitness connects to a witness at addr, host:port. It needs Config.WitnessTLS.
 func (p *Port) DialWitness(ctx context.Context, addr string) (WitnessConn, error) {
@@ -48,7 +33,7 @@ func (p *Port) DialWitness(ctx context.Context, addr string) (WitnessConn, error
 	if err != nil {
 		return WitnessConn{}, err
 	}
-	c := p.newConn(raw, 0, "")
+	c := p.open.newConn(raw, 0, "")
 	if c == nil {
 		return WitnessConn{}, net.ErrClosed
 	}
@@ -60,10 +45,25 @@ func (p *Port) DialWitness(ctx context.Context, addr string) (WitnessConn, error
 	return WitnessConn{c}, nil
 }
 
+// acceptTLS returns the settings for one incoming connection. If the caller asks for the protocol of witnesses, they
+// are Config.WitnessTLS, and isWitness is set.
+func (g *greeter) acceptTLS(isWitness *bool) *tls.Config {
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		switch {
+		case g.cfg.WitnessTLS != nil && slices.Equal(hello.SupportedProtos, g.cfg.WitnessTLS.NextProtos):
+			*isWitness = true
+			return g.cfg.WitnessTLS, nil
+		case g.cfg.TLS.GetConfigForClient != nil:
+			return g.cfg.TLS.GetConfigForClient(hello)
+		}
+		return g.cfg.TLS, nil
+	}}
+}
+
 // isTrusted reports whether the certificate of the other side of a connection is still accepted.
-func (p *Port) isTrusted(s tls.ConnectionState) bool {
-	cfg := p.cfg.TLS
-	if w := p.cfg.WitnessTLS; w != nil && slices.Contains(w.NextProtos, s.NegotiatedProtocol) {
+func (g *greeter) isTrusted(s tls.ConnectionState) bool {
+	cfg := g.cfg.TLS
+	if w := g.cfg.WitnessTLS; w != nil && slices.Contains(w.NextProtos, s.NegotiatedProtocol) {
 		cfg = w
 	}
 	return cfg == nil || cfg.VerifyConnection == nil || cfg.VerifyConnection(s) == nil

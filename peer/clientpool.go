@@ -1,0 +1,100 @@
+package peer
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc"
+)
+
+// clientPool keeps one gRPC client for each member that is called.
+type clientPool struct {
+	dial func(context.Context, Purpose, uint64) (net.Conn, error)
+
+	mu       sync.Mutex // guards the fields below
+	byMember map[uint64]*memberConn
+	closed   bool
+}
+
+// memberConn is the gRPC client for calls to a member. It is kept between calls.
+type memberConn struct {
+	conn       *grpc.ClientConn
+	calls      int  // calls that have not ended; guarded by clientPool.mu
+	noNewCalls bool // close conn when calls is 0; guarded by clientPool.mu
+}
+
+// acquire returns the gRPC client for member id, for one call. After the call, pass it to release.
+func (p *clientPool) acquire(id uint64) (*memberConn, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
+		return nil, net.ErrClosed
+	}
+	k := p.byMember[id]
+	if k == nil {
+		conn, err := newClient(func(ctx context.Context, _ string) (net.Conn, error) {
+			return p.dial(ctx, Call, id)
+		})
+		if err != nil {
+			return nil, err
+		}
+		k = &memberConn{conn: conn}
+		p.byMember[id] = k
+	}
+	k.calls++
+	return k, nil
+}
+
+// release ends a call that acquire began.
+func (p *clientPool) release(k *memberConn) {
+	p.mu.Lock()
+	k.calls--
+	last := k.noNewCalls && k.calls == 0
+	p.mu.Unlock()
+	if last {
+		_ = k.conn.Close()
+	}
+}
+
+// retire makes new calls to a member use a new connection. Calls that have begun end on the old client, which it
+// returns; nil if there was none.
+func (p *clientPool) retire(id uint64) *memberConn {
+	p.mu.Lock()
+	k := p.byMember[id]
+	delete(p.byMember, id)
+	idle := false
+	if k != nil {
+		k.noNewCalls, idle = true, k.calls == 0
+	}
+	p.mu.Unlock()
+	if idle {
+		_ = k.conn.Close()
+	}
+	return k
+}
+
+// members returns the IDs of the members that have a client.
+func (p *clientPool) members() []uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Keys(p.byMember))
+}
+
+// interrupt is retire, but also ends the calls that have begun.
+func (p *clientPool) interrupt(id uint64) {
+	if k := p.retire(id); k != nil {
+		_ = k.conn.Close() // fails if retire has closed it
+	}
+}
+
+func (p *clientPool) close() {
+	p.mu.Lock()
+	p.closed = true
+	p.mu.Unlock()
+	for _, id := range p.members() {
+		p.interrupt(id)
+	}
+}
