@@ -141,7 +141,8 @@ func testRotation(t *simT) {
 			t.Errorf("RotateToken before FinishRotation: got error %v, want one that mentions --finish", err)
 		}
 		r := a.local.Report(t.Context())
-		if r.Rotation == nil || *r.Rotation != (RotationReport{old, fresh, true}) || len(r.RotationWaitsFor()) > 0 {
+		want := RotationReport{From: old, To: fresh, Switched: true}
+		if r.Rotation == nil || *r.Rotation != want || len(r.RotationWaitsFor()) > 0 {
 			t.Errorf("the report has the rotation %+v, which waits for %v; want it switched and waiting for no member", r.Rotation, r.RotationWaitsFor())
 		}
 		b.mustRotate((*Local).FinishRotation)
