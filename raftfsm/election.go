@@ -28,8 +28,12 @@ type elector struct {
 	diskIsSlow chan struct{}   // of capacity 1; a value means that the disk has become slow
 	writeHangs chan struct{}   // of capacity 1; a value means that a write has run for hangTime
 
-	// After a term in which it committed nothing, this member skips one election. Its line may carry only votes.
-	restsUntil atomic.Pointer[time.Time]
+	restsUntil atomic.Pointer[time.Time] // see skipElection
+}
+
+// skipElection lets other members go first after this one has failed as their leader. Its line may carry only votes.
+func (e *elector) skipElection() {
+	e.restsUntil.Store(new(time.Now().Add(2 * e.node.cfg.HeartbeatTimeout)))
 }
 
 // Campaign starts an election if this member is a voter and still follows leader. The caller must

@@ -28,6 +28,9 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 			point.Step(n.cfg.Dir, "note own leadership")
 			n.transport.ResetPeers()
 			if !leads {
+				if led := n.role.leaderTerm.Load(); led == n.raft.CurrentTerm() || led == n.role.resignedTerm.Load() {
+					n.elector.skipElection() // it has lost its quorum, or has made no progress
+				}
 				n.role.leading.Store(false)
 				if n.cfg.OnLeader != nil {
 					n.cfg.OnLeader(false)
@@ -37,7 +40,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 			term := n.raft.CurrentTerm()
 			if err := n.applyFirstEntry(term); err != nil {
 				n.log.Warn("leadership was lost before it could be used", "error", err)
-				n.elector.restsUntil.Store(new(time.Now().Add(2 * n.cfg.HeartbeatTimeout)))
+				n.elector.skipElection()
 				continue
 			}
 			n.role.leaderTerm.Store(term)

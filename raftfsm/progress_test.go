@@ -6,12 +6,14 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 // mountAll gives all members their points.
@@ -212,5 +214,27 @@ func TestLeaderThatCommitsNothingHandsOverUnderLoad(t *testing.T) {
 		}).leaderAndFollower()
 		bad.Store(leader.id)
 		follower.wantWriteSoon(strings.Repeat("x", 80<<10))
+	})
+}
+
+// TestLeaderThatLostItsQuorumSkipsAnElection matters since it has the newest log, and its line may carry only votes.
+func TestLeaderThatLostItsQuorumSkipsAnElection(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		old, follower := c.leaderAndFollower()
+		c.isolate(old.id)
+		testtime.Until(t, "the end of the term", func() bool { return !old.Leading() })
+		c.isolate()
+		asks := func() bool {
+			id, resp := serverID(follower.id), new(raft.RequestPreVoteResponse)
+			req := &raft.RequestPreVoteRequest{RPCHeader: headerOf("9"), Term: 1}
+			return old.witness.RequestPreVote(id, raft.ServerAddress(id), req, resp) != nil || resp.Term != 0
+		}
+		synctest.Wait()
+		if asks() {
+			t.Error("the member asks for votes at once")
+		}
+		testtime.Until(t, "the next election", asks)
 	})
 }
