@@ -85,6 +85,18 @@ func TestConfigFileWithToken(t *testing.T) {
 	}
 }
 
+func TestReadableConfigFileWithAnySecretIsNamed(t *testing.T) {
+	cleanEnv(t)
+	file := writeFile(t, "limpet.yml", "discovery-token: hush\n")
+	if err := os.Chmod(file, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	_, notes, _ := readServerFlags(t, "--config-file", file)
+	if all := strings.Join(notes, "\n"); !strings.Contains(all, "chmod 600") || strings.Contains(all, "hush") {
+		t.Errorf("got %q, want the advice without the secret", notes)
+	}
+}
+
 // TestConfigFileReplacesFlagsAndVariables checks that flags and variables are ignored if there is a
 // configuration file (etcd: "If any configuration file is provided, other command line flags and environment
 // variables are ignored").

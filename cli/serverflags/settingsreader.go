@@ -246,18 +246,18 @@ func (r *Reader) readContent(c *cli.Context, file string, data []byte) error {
 		return err
 	}
 	r.ConfigFile, r.unknownKeys = file, unknown
+	info, err := os.Stat(file)
+	isPublic := err == nil && info.Mode().Perm()&0o077 != 0
 	for _, name := range given {
 		r.IsSet[name] = true
-	}
-	if info, err := os.Stat(file); err == nil && r.IsSet["token"] && info.Mode().Perm()&0o077 != 0 {
-		r.warn("the configuration file has the token, and other users of this machine can read it: run chmod 600 on it, or use token-file instead", "file", file)
-	}
-	if info, err := os.Stat(file); err == nil && r.IsSet["s3-secret-key"] && info.Mode().Perm()&0o077 != 0 {
-		r.warn("the configuration file has the secret of the bucket, and other users of this machine can read it: run chmod 600 on it, or use s3-secret-key-file instead", "file", file)
-	}
-	if info, err := os.Stat(file); err == nil && r.IsSet[NotifyURLFlag] && info.Mode().Perm()&0o077 != 0 {
-		r.warn("the configuration file has the URL of the webhook, and other users of this machine can read it: "+
-			"run chmod 600 on it, or use notify-url-file instead", "file", file)
+		if isPublic && settings.Secret.AppliesTo(name) {
+			remedy := "run chmod 600 on it"
+			if (settings.Path | settings.KeyFile).AppliesTo(name + "-file") {
+				remedy += ", or use " + name + "-file instead"
+			}
+			r.warn("the configuration file has the "+name+", and other users of this machine can read it: "+remedy,
+				"file", file)
+		}
 	}
 	return nil
 }
