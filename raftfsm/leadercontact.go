@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -28,8 +29,5 @@ func (n *Node) LeaderContact(leader, term uint64) LeaderContact {
 // moreUpToDate reports whether the log of h is newer than that of o, by the rule for votes (Raft
 // paper, 5.4.1).
 func (h LeaderContact) moreUpToDate(o LeaderContact) bool {
-	if h.LastTerm != o.LastTerm {
-		return h.LastTerm > o.LastTerm
-	}
-	return h.LastIndex > o.LastIndex
+	return cmp.Or(cmp.Compare(h.LastTerm, o.LastTerm), cmp.Compare(h.LastIndex, o.LastIndex)) > 0
 }

@@ -20,10 +20,12 @@ type Membership struct {
 
 // Member returns the member with an ID, nil if there is none.
 func (m *Membership) Member(id uint64) *txn.Member {
-	for _, mb := range m.Members {
-		if mb.ID == id {
-			return mb
-		}
+	return m.find(func(mb *txn.Member) bool { return mb.ID == id })
+}
+
+func (m *Membership) find(is func(*txn.Member) bool) *txn.Member {
+	if i := slices.IndexFunc(m.Members, is); i >= 0 {
+		return m.Members[i]
 	}
 	return nil
 }
@@ -35,10 +37,7 @@ func (m *Membership) Boards() []*txn.Member {
 
 // Witness returns the witness, nil if there is none.
 func (m *Membership) Witness() *txn.Member {
-	if i := slices.IndexFunc(m.Members, func(mb *txn.Member) bool { return mb.Witness }); i >= 0 {
-		return m.Members[i]
-	}
-	return nil
+	return m.find(func(mb *txn.Member) bool { return mb.Witness })
 }
 
 // Format returns the format in which entries are written: the newest that the cluster needs and all

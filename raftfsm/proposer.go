@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
+	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -149,7 +149,9 @@ type proposer struct {
 func newProposer(member uint64, maxSize int, timeout time.Duration) *proposer {
 	p := &proposer{
 		member: member, maxSize: maxSize, timeout: timeout,
-		nextNumber: firstBatchNumber(),
+		// Entries of an earlier process may still be applied. The time would not do: a board without a clock starts at
+		// the same time again. 0 is for entries without a batch.
+		nextNumber: max(rand.Uint64(), 1),
 		pending:    make(map[uint64]*batch),
 		unapplied:  func() int { return 0 },
 	}
@@ -157,15 +159,6 @@ func newProposer(member uint64, maxSize int, timeout time.Duration) *proposer {
 	p.checkTimer = time.AfterFunc(time.Hour, p.check)
 	p.checkTimer.Stop()
 	return p
-}
-
-// firstBatchNumber returns the number of a process's first batch. It is random because entries of
-// an earlier process may still be applied. The time would not do: a board without a clock starts at
-// the same time again. 0 is for entries without a batch.
-func firstBatchNumber() uint64 {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // rand.Read never fails
-	return max(binary.BigEndian.Uint64(b[:]), 1)
 }
 
 // propose commits the command of pr and returns its result. If ctx ends first, pr is abandoned.
@@ -558,13 +551,15 @@ func (p *proposer) pendingCount() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := len(p.queue)
-	for _, b := range p.pending {
-		n += len(b.proposals)
-	}
-	for _, b := range p.retries {
+	for _, b := range p.batchesLocked() {
 		n += len(b.proposals)
 	}
 	return n
+}
+
+// batchesLocked returns the batches without a result.
+func (p *proposer) batchesLocked() []*batch {
+	return slices.AppendSeq(slices.Clone(p.retries), maps.Values(p.pending))
 }
 
 // isFull reports whether the queue is full.
@@ -584,13 +579,10 @@ func (p *proposer) close() {
 	}
 	p.closed = true
 	waiting := p.queue
-	for _, b := range p.retries {
+	for _, b := range p.batchesLocked() {
 		waiting = append(waiting, b.proposals...)
 	}
 	p.queue, p.retries = nil, nil
-	for _, b := range p.pending {
-		waiting = append(waiting, b.proposals...)
-	}
 	clear(p.pending)
 	p.refuseAcceptedLocked(route{})
 	p.checkTimer.Stop()

@@ -203,16 +203,16 @@ func (r *reader) newCheck(term uint64) transport.LeaderCheck {
 	check := transport.LeaderCheck{Term: term, StillLeads: func() bool {
 		return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && !n.role.hasResigned()
 	}}
-	voters := 0
-	for _, s := range n.role.configuration().Servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		voters++
-		if s.ID != self {
+	conf := n.role.configuration()
+	check.Needed = quorumOf(conf)
+	for _, s := range conf.Servers {
+		switch {
+		case s.Suffrage != raft.Voter:
+		case s.ID == self:
+			check.Needed--
+		default:
 			check.Voters = append(check.Voters, s.ID)
 		}
 	}
-	check.Needed = voters/2 + 1 - (voters - len(check.Voters)) // this member counts itself if it is a voter
 	return check
 }

@@ -1,8 +1,9 @@
 package raftfsm
 
 import (
+	"cmp"
 	"runtime"
-	"sort"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -104,6 +105,6 @@ func (r *role) successors(term uint64, peers *transport.Transport) (ids []raft.S
 			ids, matches[id] = append(ids, id), match
 		}
 	}
-	sort.Slice(ids, func(i, j int) bool { return matches[ids[i]] > matches[ids[j]] })
+	slices.SortFunc(ids, func(a, b raft.ServerID) int { return cmp.Compare(matches[b], matches[a]) })
 	return ids
 }

@@ -195,7 +195,7 @@ func (t *witnessTerm) findCommon() (err error) {
 // likelyConfiguration is for the pre-vote, before the witness's entries can be read. If these change the
 // configuration, they may give this member or the witness a vote.
 func (t *witnessTerm) likelyConfiguration() raft.Configuration {
-	own := t.node.raft.GetConfiguration().Configuration()
+	own := t.node.role.configuration()
 	conf := own.Clone()
 	changes := slices.ContainsFunc(t.outline, func(r link.Run) bool { return r.Config && r.First > t.common.Index })
 	for i, s := range conf.Servers {
@@ -222,7 +222,7 @@ func (t *witnessTerm) configuration() (raft.Configuration, error) {
 		}
 		return raft.DecodeConfiguration(first.Data), nil
 	}
-	return t.log.configurationAt(t.common.Index, t.node.raft.GetConfiguration().Configuration())
+	return t.log.configurationAt(t.common.Index, t.node.role.configuration())
 }
 
 // wins asks all voters of conf at once, and reports whether a quorum is for the witness.
