@@ -130,7 +130,7 @@ func (n *Node) openAll() error {
 	n.logs.OnDamage = n.onLogDamage // before the transport's goroutine reads the log
 	n.transport = transport.New(n.cfg.Transport, transport.Config{
 		Self: serverID(n.cfg.MemberID), Logger: n.log, HasResigned: n.role.hasResigned, IsFollower: n.role.isFollower,
-		Applied: n.cfg.Store.Applied, Answer: n.elector.answer,
+		Applied: n.cfg.Store.Applied, Answer: n.elector.answer, LeadsIn: n.role.leadsIn,
 		Followers: n.role.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), ReceiveImage: snaps.Receive,
 		Screen: n.screen,

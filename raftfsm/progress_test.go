@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/testbed/sim"
+	"limpet/raftfsm/internal/transport"
 	"limpet/testtime"
 )
 
@@ -236,5 +238,23 @@ func TestLeaderThatLostItsQuorumSkipsAnElection(t *testing.T) {
 			t.Error("the member asks for votes at once")
 		}
 		testtime.Until(t, "the next election", asks)
+	})
+}
+
+// TestFormerLeaderSendsNoHeartbeats matters since raft goes on with them while a call with entries hangs. Their
+// receivers would vote for no other member.
+func TestFormerLeaderSendsNoHeartbeats(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 2, nil)
+		old, follower := c.leaderAndFollower()
+		term, id := old.Term(), serverID(follower.id)
+		c.isolate(old.id)
+		testtime.Until(t, "the end of the term", func() bool { return !old.Leading() })
+		beat := &raft.AppendEntriesRequest{RPCHeader: headerOf("9"), Term: term}
+		err := old.transport.AppendEntries(id, raft.ServerAddress(id), beat, new(raft.AppendEntriesResponse))
+		if !errors.Is(err, transport.ErrDeposed) {
+			t.Errorf("got %v, want the heartbeat to be refused", err)
+		}
 	})
 }

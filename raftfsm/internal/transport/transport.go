@@ -30,6 +30,7 @@ type Config struct {
 	Self        raft.ServerID
 	Logger      *slog.Logger
 	HasResigned func() bool
+	LeadsIn     func(term uint64) bool
 	Applied     func() uint64                     // returns the index that this member has applied
 	IsFollower  func(term uint64) bool            // reports whether this member is a follower in term
 	Followers   func(term uint64) []raft.ServerID // returns the other members with data, if this one leads in term
@@ -140,7 +141,8 @@ func (t *Transport) AppendEntries(
 ) error {
 	p := t.Peer(id)
 	if IsHeartbeat(req) {
-		if t.cfg.HasResigned() {
+		// After a leader has stepped down, raft sends heartbeats until its last call with entries has returned.
+		if t.cfg.HasResigned() || !t.cfg.LeadsIn(req.Term) {
 			return ErrDeposed
 		}
 		began, beat := time.Now(), *req

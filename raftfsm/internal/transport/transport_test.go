@@ -23,8 +23,9 @@ type incomingTransport struct {
 func newTestTransport(under raft.Transport) *Transport {
 	return New(under, Config{
 		MaxEarlyBytes: maxEarlyBytes,
-		Self:          "here", Logger: slog.New(slog.DiscardHandler), HasResigned: func() bool { return false },
-		Applied: func() uint64 { return 0 }, Answer: func(raft.ServerID, Question) bool { return true },
+		Self:          "here", Logger: slog.New(slog.DiscardHandler), LeadsIn: func(uint64) bool { return true },
+		HasResigned: func() bool { return false },
+		Applied:     func() uint64 { return 0 }, Answer: func(raft.ServerID, Question) bool { return true },
 		IsFollower: func(uint64) bool { return true }, SnapshotIndex: func() uint64 { return 0 },
 		ReceiveImage: func(data io.Reader, install func()) error {
 			_, err := io.Copy(io.Discard, data)
