@@ -115,7 +115,7 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	}
 	n.SendHeld() // else the next leader would give an expired lease its full time again
 	if to == 0 {
-		to = memberID(cmp.Or(n.role.successors(n.raft.CurrentTerm(), n.transport)...))
+		to = memberID(cmp.Or(n.role.successors(n.raft.CurrentTerm(), 0, n.transport)...)) // raft sends what it lacks
 	}
 	id := serverID(to)
 	if to == 0 || n.role.isWitness(id) || !n.transport.Peer(id).CanTakeCall(ctx, n.cfg.HeartbeatTimeout) {

@@ -100,7 +100,7 @@ func (e *elector) findSuccessor(term uint64, stalled time.Duration) raft.ServerI
 	}
 	q := transport.Question{Kind: transport.CanLead, Stalled: stalled}
 	ask := func(id raft.ServerID) bool { return n.transport.Ask(id, q) }
-	for _, id := range n.role.successors(term, n.transport) {
+	for _, id := range n.role.successors(term, n.snaps.Index.Load(), n.transport) {
 		if enoughAgree(n.ctx, 2*n.cfg.ElectionTimeout, 1, []raft.ServerID{id}, ask) {
 			return id
 		}

@@ -97,14 +97,17 @@ func (r *role) endRaftGoroutine() {
 	}
 }
 
-// successors returns the voters with data that follow this leader of term, the one with the most entries first.
-func (r *role) successors(term uint64, peers *transport.Transport) (ids []raft.ServerID) {
-	matches := make(map[raft.ServerID]uint64)
+// successors returns the voters with data that follow this leader of term, the one with the most entries first. It
+// leaves out one that lacks this member's snapshot while another voter has more: that one would refuse its vote.
+func (r *role) successors(term, snapshot uint64, peers *transport.Transport) (ids []raft.ServerID) {
+	matches, most := make(map[raft.ServerID]uint64), uint64(0)
 	for _, id := range r.otherVoters() {
-		if match, follows := peers.Peer(id).Following(term, time.Now().Add(-r.cfg.HeartbeatTimeout)); follows {
-			ids, matches[id] = append(ids, id), match
+		match, follows := peers.Peer(id).Following(term, time.Now().Add(-r.cfg.HeartbeatTimeout))
+		matches[id], most = match, max(most, match)
+		if follows {
+			ids = append(ids, id)
 		}
 	}
 	slices.SortFunc(ids, func(a, b raft.ServerID) int { return cmp.Compare(matches[b], matches[a]) })
-	return ids
+	return slices.DeleteFunc(ids, func(id raft.ServerID) bool { return matches[id] < min(snapshot, most) })
 }
