@@ -36,10 +36,15 @@ func For[T any](done <-chan struct{}, c <-chan T) bool {
 }
 
 // Signal wakes the goroutine that receives from c, which has room for one signal. It never blocks.
-func Signal(c chan<- struct{}) {
+func Signal(c chan<- struct{}) { TrySend(c, struct{}{}) }
+
+// TrySend sends v on c unless that would block, and reports whether it has sent it.
+func TrySend[T any](c chan<- T, v T) bool {
 	select {
-	case c <- struct{}{}:
+	case c <- v:
+		return true
 	default:
+		return false
 	}
 }
 
