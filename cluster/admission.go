@@ -29,20 +29,15 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 	if n := a.self.node.Load(); n != nil && n.Membership().WasRemoved(h.ID) && !inRaft(n, h.ID) {
 		return &peer.Refusal{Code: peer.Removed, Text: fmt.Sprintf("member %x was removed from the cluster", h.ID)}
 	}
-	if h.Purpose == peer.Ask && a.recoveredFrom(h.Cluster) {
-		return &peer.Refusal{Code: peer.Recovered, Text: fmt.Sprintf("cluster %x lost its quorum and was recovered as cluster %x", h.Cluster, id.Cluster)}
-	}
 	// A founder lends a connection before it has a cluster. The greeting that is sent over it later is checked.
 	isForMembers := h.Purpose != peer.Ask && h.Purpose != peer.Spare
-	if isForMembers {
-		switch {
-		case id.Cluster == 0:
-			return &peer.Refusal{Code: peer.NoMember, Text: "this member is in no cluster yet"}
-		case a.recoveredFrom(h.Cluster):
-			return &peer.Refusal{Code: peer.Recovered, Text: fmt.Sprintf("cluster %x lost its quorum and was recovered as cluster %x", h.Cluster, id.Cluster)}
-		case h.Cluster != id.Cluster:
-			return &peer.Refusal{Code: peer.OtherCluster, Text: fmt.Sprintf("the caller belongs to cluster %x, this member to cluster %x: two clusters never become one; to move a member, start it with an empty data directory", h.Cluster, id.Cluster)}
-		}
+	switch {
+	case isForMembers && id.Cluster == 0:
+		return &peer.Refusal{Code: peer.NoMember, Text: "this member is in no cluster yet"}
+	case h.Purpose != peer.Spare && a.recoveredFrom(h.Cluster):
+		return &peer.Refusal{Code: peer.Recovered, Text: fmt.Sprintf("cluster %x lost its quorum and was recovered as cluster %x", h.Cluster, id.Cluster)}
+	case isForMembers && h.Cluster != id.Cluster:
+		return &peer.Refusal{Code: peer.OtherCluster, Text: fmt.Sprintf("the caller belongs to cluster %x, this member to cluster %x: two clusters never become one; to move a member, start it with an empty data directory", h.Cluster, id.Cluster)}
 	}
 	if r := a.checkRestore(h); r != nil && isForMembers {
 		return r

@@ -57,11 +57,7 @@ func (a *autopilot) takeStep(ctx context.Context, n *raftfsm.Node) {
 
 // proposeCluster proposes the first command of a new cluster's log: its ID and its first members.
 func (a *autopilot) proposeCluster(ctx context.Context, n *raftfsm.Node) {
-	var ids []uint64
-	for _, s := range n.Servers() {
-		ids = append(ids, s.ID)
-	}
-	_, err := n.Propose(ctx, &txn.Found{Cluster: a.self.Identity().Cluster, Members: a.firstMembers(ids)})
+	_, err := n.Propose(ctx, &txn.Found{Cluster: a.self.Identity().Cluster, Members: a.firstMembers(n.Servers())})
 	if err != nil && !errors.Is(err, txn.ErrFounded) {
 		a.self.log.Debug("the cluster could not be founded yet", "error", err)
 		return
@@ -71,15 +67,15 @@ func (a *autopilot) proposeCluster(ctx context.Context, n *raftfsm.Node) {
 
 // firstMembers returns the records of a new cluster's first members, with what this member knows
 // about them.
-func (a *autopilot) firstMembers(servers []uint64) []*txn.Member {
+func (a *autopilot) firstMembers(servers []raftfsm.Server) []*txn.Member {
 	var out []*txn.Member
-	for _, id := range servers {
-		known := a.self.cfg.Roster.lookup(id)
-		m := &txn.Member{ID: id, Name: known.Name} // a record with a name counts as started
+	for _, s := range servers {
+		known := a.self.cfg.Roster.lookup(s.ID)
+		m := &txn.Member{ID: s.ID, Name: known.Name} // a record with a name counts as started
 		if known.Address != "" {
 			m.PeerURLs = []string{urlAt(a.self.cfg.Scheme, known.Address)}
 		}
-		if id == a.self.Identity().Member {
+		if s.ID == a.self.Identity().Member {
 			m = a.self.ownRecord()
 		}
 		out = append(out, m)
@@ -89,6 +85,7 @@ func (a *autopilot) firstMembers(servers []uint64) []*txn.Member {
 
 // execute carries out a step that plan.Next has returned.
 func (a *autopilot) execute(ctx context.Context, n *raftfsm.Node, step plan.Step) error {
+	var cmd txn.Command
 	switch step.Kind {
 	case plan.AddNonvoter:
 		return n.AddServer(step.ID, false)
@@ -103,9 +100,6 @@ func (a *autopilot) execute(ctx context.Context, n *raftfsm.Node, step plan.Step
 			return n.HandOver(ctx, 0)
 		}
 		return n.RemoveServer(step.ID)
-	}
-	var cmd txn.Command
-	switch step.Kind {
 	case plan.Promote:
 		cmd = &txn.MemberPromote{ID: step.ID, Replaces: step.Replaces}
 	case plan.Release:

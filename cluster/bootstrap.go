@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -172,7 +173,7 @@ func (b *bootstrapper) bootstrapStatic(ctx context.Context) (*Start, error) {
 // memberWithOtherInitialToken returns a member that was started with another
 // --initial-cluster-token; nil if there is none.
 func (b *bootstrapper) memberWithOtherInitialToken(seen descriptions) *Description {
-	for _, d := range slices.Concat(seen.settled, seen.empty) {
+	for _, d := range seen.all() {
 		if d.InitialToken != "" && d.InitialToken != b.self.cfg.InitialToken {
 			return d
 		}
@@ -335,12 +336,4 @@ func (b *bootstrapper) saveJoin(r *joinReply, initialToken string) (*Start, erro
 	return &Start{}, nil
 }
 
-func compareIDs(a, b *Description) int {
-	switch {
-	case a.ID < b.ID:
-		return -1
-	case a.ID > b.ID:
-		return 1
-	}
-	return 0
-}
+func compareIDs(a, b *Description) int { return cmp.Compare(a.ID, b.ID) }

@@ -241,16 +241,15 @@ func (c *peerClient) askDescriptions(
 	for _, m := range ms.Members {
 		// Owner: this call; ends with ctx.
 		go func() {
-			if m.ID == selfID {
+			switch {
+			case m.ID == selfID:
 				results <- c.self.describeFor(request)
-				return
-			}
-			if m.Witness {
+			case m.Witness:
 				results <- c.witnesses.describe(ctx, m.ID)
-				return
+			default:
+				d, _ := c.askDescription(ctx, m.ID, request)
+				results <- d
 			}
-			d, _ := c.askDescription(ctx, m.ID, request)
-			results <- d
 		}()
 	}
 	answers := make(map[uint64]*Description)

@@ -120,20 +120,12 @@ func (d *Description) mayInclude(id uint64) bool {
 func (f *formation) createCluster(members []uint64) (*Start, error) {
 	err := f.self.changeIdentity(func(id *Identity) error {
 		if id.Cluster == 0 {
-			id.Cluster = newClusterID()
+			id.Cluster = max(rand.Uint64(), 1) // 0 means that there is no cluster
 		}
 		id.Forming, id.InitialToken = true, f.self.cfg.InitialToken
 		return nil
 	})
 	return &Start{Bootstrap: members}, err
-}
-
-func newClusterID() uint64 {
-	for {
-		if id := rand.Uint64(); id != 0 { // 0 means that there is no cluster
-			return id
-		}
-	}
 }
 
 // formWith forms a cluster with others if this member has the lowest ID. Otherwise, or if one of

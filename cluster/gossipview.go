@@ -36,12 +36,10 @@ func (g *gossipView) peerAddresses(ctx context.Context) []string {
 	var advertised []string
 	ports := []string{g.self.cfg.PeerPort}
 	peerAt := make(map[string]string) // by the address of gossip
-	for _, p := range g.self.cfg.Gossip.Peers() {
-		if p.Status == discovery.Alive {
-			_, port, _ := net.SplitHostPort(p.Peer)
-			advertised, ports = append(advertised, p.Peer), union(ports, []string{port})
-			peerAt[p.Gossip] = p.Peer
-		}
+	for _, p := range g.self.gossipPeers(discovery.Alive) {
+		_, port, _ := net.SplitHostPort(p.Peer)
+		advertised, ports = append(advertised, p.Peer), union(ports, []string{port})
+		peerAt[p.Gossip] = p.Peer
 	}
 	var joined, others []string
 	for _, at := range targets {
@@ -125,10 +123,8 @@ func (g *gossipView) publish() {
 // missesMember reports whether gossip does not see one of the cluster's members.
 func (g *gossipView) missesMember(n *raftfsm.Node) bool {
 	alive := map[uint64]bool{g.self.Identity().Member: true}
-	for _, p := range g.self.cfg.Gossip.Peers() {
-		if p.Status == discovery.Alive {
-			alive[p.ID] = true
-		}
+	for _, p := range g.self.gossipPeers(discovery.Alive) {
+		alive[p.ID] = true
 	}
 	return slices.ContainsFunc(n.Membership().Boards(), func(m *txn.Member) bool { return !alive[m.ID] })
 }
@@ -184,12 +180,9 @@ func (g *gossipView) otherHostOf(p discovery.Peer, seen descriptions) string {
 // foreignProcesses lists the processes that gossip sees and that belong to another cluster or to
 // none.
 func (g *gossipView) foreignProcesses(own peer.Hello) []string {
-	if g.self.cfg.Gossip == nil {
-		return nil
-	}
 	var out []string
-	for _, p := range g.self.cfg.Gossip.Peers() {
-		if p.Status != discovery.Alive || p.Cluster == own.Cluster {
+	for _, p := range g.self.gossipPeers(discovery.Alive) {
+		if p.Cluster == own.Cluster {
 			continue
 		}
 		where := "no cluster yet"
@@ -207,14 +200,21 @@ func (g *gossipView) foreignProcesses(own peer.Hello) []string {
 // logOtherClusters logs each other cluster that gossip sees, once.
 func (g *gossipView) logOtherClusters() {
 	h := g.self.Hello()
-	for _, p := range g.self.cfg.Gossip.Peers() {
-		if p.Status == discovery.Alive && p.Cluster != 0 && h.Cluster != 0 && p.Cluster != h.Cluster && !g.loggedClusters[p.Cluster] {
-			if g.loggedClusters == nil {
-				g.loggedClusters = make(map[uint64]bool)
-			}
+	for _, p := range g.self.gossipPeers(discovery.Alive) {
+		if p.Cluster != 0 && h.Cluster != 0 && p.Cluster != h.Cluster && !g.loggedClusters[p.Cluster] {
 			g.loggedClusters[p.Cluster] = true
 			g.self.log.Warn("another cluster with the same token is in sight; two clusters never become one: to move its members here, start them with empty data directories",
 				"cluster", hex(p.Cluster), "member", p.Name, "at", p.Gossip)
 		}
 	}
+}
+
+// gossipPeers returns the processes that gossip shows with one of the given states, or nil if gossip is off.
+func (l *localMember) gossipPeers(states ...discovery.Status) []discovery.Peer {
+	if l.cfg.Gossip == nil {
+		return nil
+	}
+	return slices.DeleteFunc(l.cfg.Gossip.Peers(), func(p discovery.Peer) bool {
+		return !slices.Contains(states, p.Status)
+	})
 }

@@ -199,7 +199,8 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 		newMember.Replaces = old.ID
 	}
 	if !j.self.cfg.AutoAdd && newMember.Replaces == 0 {
-		return nil, fmt.Errorf("limpet: the cluster has no member with the peer URLs %v; add it first: etcdctl member add %s --peer-urls=%s", req.PeerURLs, req.Name, firstURL(req.PeerURLs))
+		return nil, fmt.Errorf("limpet: the cluster has no member with the peer URLs %v; add it first: "+
+			"etcdctl member add %s --peer-urls=%s", req.PeerURLs, req.Name, cmp.Or(req.PeerURLs...))
 	}
 	if m := j.memberNamed(ms, req.Name); m != nil && newMember.Replaces == 0 {
 		switch {
@@ -214,13 +215,6 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 		}
 	}
 	return newMember, nil
-}
-
-func firstURL(urls []string) string {
-	if len(urls) == 0 {
-		return ""
-	}
-	return urls[0]
 }
 
 // memberByURL returns a member with one of the peer URLs; nil if there is none.

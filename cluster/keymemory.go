@@ -22,9 +22,7 @@ func (l *Local) SmallestMember() keymemory.Member {
 			smallest = keymemory.Member{ID: m.ID, Name: m.Name, Limit: limit}
 		}
 	}
-	if smallest.Name == "" {
-		smallest.Name = hex(smallest.ID)
-	}
+	smallest.Name = cmp.Or(smallest.Name, hex(smallest.ID))
 	return smallest
 }
 

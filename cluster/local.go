@@ -151,7 +151,7 @@ func New(cfg Config) *Local {
 	}
 	witnesses := &witnessLinks{self: self, byID: make(map[uint64]*witnessLink), failures: make(map[string]string)}
 	peers := &peerClient{self: self, witnesses: witnesses, portReady: make(chan struct{}), membersChanged: make(chan struct{}, 1)}
-	gossip := &gossipView{self: self}
+	gossip := &gossipView{self: self, loggedClusters: make(map[uint64]bool)}
 	rotation := &tokenRotation{self: self, peers: peers}
 	formation := &formation{self: self, peers: peers, formLock: make(chan struct{}, 1)}
 	return &Local{
@@ -189,7 +189,10 @@ func (l *Local) Services(methods []grpc.MethodDesc, streams ...grpc.StreamDesc) 
 
 // SetPort sets the port that is used to call other members. Call it once, before Enter. Other
 // members may already be connected to the port.
-func (l *Local) SetPort(p *peer.Port) { l.peers.setPort(p) }
+func (l *Local) SetPort(p *peer.Port) {
+	l.peers.port = p
+	close(l.peers.portReady)
+}
 
 // Enter returns once this member belongs to a cluster. It tries again until ctx ends. If it returns
 // an error before that, trying again would not help.
@@ -276,21 +279,6 @@ func (l *Local) Plain(id uint64, addr string) bool { return l.peers.isPlaintext(
 // Addresses returns the addresses at which a member may be found, the most likely one first.
 func (l *Local) Addresses(id uint64) []string { return l.peers.addresses(id) }
 
-// Propose implements raftfsm.Peers.
-func (l *Local) Propose(ctx context.Context, leader, term uint64, entry []byte) error {
-	return l.peers.propose(ctx, leader, term, entry)
-}
-
-// ReadIndex implements raftfsm.Peers.
-func (l *Local) ReadIndex(ctx context.Context, leader uint64) (uint64, error) {
-	return l.peers.readIndex(ctx, leader)
-}
-
-// LeaderContact implements raftfsm.Peers.
-func (l *Local) LeaderContact(ctx context.Context, member, leader, term uint64) (raftfsm.LeaderContact, error) {
-	return l.peers.hear(ctx, member, leader, term)
-}
-
 // FetchEntries is the Fetch of raftfsm.Config.
 func (l *Local) FetchEntries(ctx context.Context, member uint64, request []byte) ([]byte, error) {
 	answer := new(wrapperspb.BytesValue)
@@ -347,5 +335,10 @@ func (l *Local) FinishRotation(ctx context.Context) error { return l.rotation.fi
 // FindMember asks for m at each address where it may be, and returns its description, or nil if it
 // does not answer. It works before Enter and SetNode, too.
 func (l *Local) FindMember(ctx context.Context, m *txn.Member) *Description {
-	return l.status.findMember(ctx, m)
+	addrs := l.peers.addresses(m.ID)
+	for _, u := range m.PeerURLs {
+		addrs = union(addrs, []string{addressOf([]string{u})})
+	}
+	d, _ := l.peers.describe(ctx, target{m.ID, addrs})
+	return d
 }

@@ -321,3 +321,13 @@ func (l *localMember) enterStage(cluster uint64, stage Stage) error {
 		return nil
 	})
 }
+
+// founderAddresses returns one address for each of the other members in Config.Static.
+func (l *localMember) founderAddresses() (addrs []string) {
+	for _, f := range l.cfg.Static {
+		if f.Name != l.cfg.Name {
+			addrs = append(addrs, addressOf(f.URLs))
+		}
+	}
+	return addrs
+}

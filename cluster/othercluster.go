@@ -50,17 +50,10 @@ func (c *otherClusterCheck) addresses(cluster uint64) []string {
 	var out []string
 	if time.Now().After(c.nextStatic) { // once a minute is enough: perhaps none of them will ever answer
 		c.nextStatic = time.Now().Add(idleDiscoveryInterval)
-		for _, f := range c.self.cfg.Static {
-			if f.Name != c.self.cfg.Name {
-				out = append(out, addressOf(f.URLs))
-			}
-		}
+		out = c.self.founderAddresses()
 	}
-	if c.self.cfg.Gossip == nil {
-		return out
-	}
-	for _, p := range c.self.cfg.Gossip.Peers() {
-		if p.Status == discovery.Alive && p.State && p.Cluster != cluster {
+	for _, p := range c.self.gossipPeers(discovery.Alive) {
+		if p.State && p.Cluster != cluster {
 			out = append(out, p.Peer)
 		}
 	}

@@ -36,28 +36,19 @@ type peerClient struct {
 	self      *localMember
 	witnesses *witnessLinks
 	port      *peer.Port    // set before portReady is closed, and never changed after that
-	portReady chan struct{} // closed by setPort
+	portReady chan struct{} // closed by Local.SetPort
 
 	membersChanged chan struct{}            // holds one element if probe is to run now
 	searched       atomic.Pointer[[]string] // the peer addresses of the newest search by gossip
 	lastAnswers    lastAnswers
 }
 
-// setPort sets the port that is used to call other members. Call it once, before Enter. Other
-// members may already be connected to the port.
-func (c *peerClient) setPort(p *peer.Port) {
-	c.port = p
-	close(c.portReady)
-}
-
 // addresses returns the addresses at which a member may be found, the most likely one first.
 func (c *peerClient) addresses(id uint64) []string {
 	var gossiped []string
-	if c.self.cfg.Gossip != nil {
-		for _, p := range c.self.cfg.Gossip.Peers() {
-			if p.ID == id && (p.Status == discovery.Alive || p.Status == discovery.Suspect) {
-				gossiped = append(gossiped, p.Peer)
-			}
+	for _, p := range c.self.gossipPeers(discovery.Alive, discovery.Suspect) {
+		if p.ID == id {
+			gossiped = append(gossiped, p.Peer)
 		}
 	}
 	configured := []string{c.self.cfg.Roster.lookup(id).Address}
@@ -116,28 +107,28 @@ func (c *peerClient) callLeader(ctx context.Context, method string, req, resp pr
 	return fromWire(err)
 }
 
-// propose implements raftfsm.Peers. The message is the term in 8 bytes, big-endian, and the entry.
-func (c *peerClient) propose(ctx context.Context, leader, term uint64, entry []byte) error {
+// Propose implements raftfsm.Peers. The message is the term in 8 bytes, big-endian, and the entry.
+func (l *Local) Propose(ctx context.Context, leader, term uint64, entry []byte) error {
 	msg := make([]byte, 8, 8+len(entry))
 	binary.BigEndian.PutUint64(msg, term)
-	return fromWire(c.port.Invoke(ctx, leader, memberPath+"Propose", wrapperspb.Bytes(append(msg, entry...)), new(emptypb.Empty)))
+	return l.Call(ctx, leader, "Propose", wrapperspb.Bytes(append(msg, entry...)), new(emptypb.Empty))
 }
 
-// readIndex implements raftfsm.Peers.
-func (c *peerClient) readIndex(ctx context.Context, leader uint64) (uint64, error) {
+// ReadIndex implements raftfsm.Peers.
+func (l *Local) ReadIndex(ctx context.Context, leader uint64) (uint64, error) {
 	resp := new(wrapperspb.UInt64Value)
-	err := c.port.Invoke(ctx, leader, memberPath+"ReadIndex", new(emptypb.Empty), resp)
-	return resp.Value, fromWire(err)
+	err := l.Call(ctx, leader, "ReadIndex", new(emptypb.Empty), resp)
+	return resp.Value, err
 }
 
-// hear implements raftfsm.Peers. The request is the leader's ID and the term, 8 bytes each. The
+// LeaderContact implements raftfsm.Peers. The request is the leader's ID and the term, 8 bytes each. The
 // answer has 1 byte that is 1 if the leader is silent, and the term and index of the member's last
 // entry, 8 bytes each. All numbers are big-endian.
-func (c *peerClient) hear(ctx context.Context, member, leader, term uint64) (raftfsm.LeaderContact, error) {
+func (l *Local) LeaderContact(ctx context.Context, member, leader, term uint64) (raftfsm.LeaderContact, error) {
 	req := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, leader), term)
 	resp := new(wrapperspb.BytesValue)
-	if err := c.port.Invoke(ctx, member, memberPath+"Hear", wrapperspb.Bytes(req), resp); err != nil {
-		return raftfsm.LeaderContact{}, fromWire(err)
+	if err := l.Call(ctx, member, "Hear", wrapperspb.Bytes(req), resp); err != nil {
+		return raftfsm.LeaderContact{}, err
 	}
 	b := resp.Value
 	if len(b) < 17 {
@@ -164,10 +155,9 @@ func (c *peerClient) answers(ctx context.Context, id uint64) bool {
 func (c *peerClient) unreachable(ctx context.Context, id uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second/2)
 	defer cancel()
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
+	ticker := time.Tick(50 * time.Millisecond)
 	for !c.answers(ctx, id) {
-		if !wait.For(ctx.Done(), ticker.C) {
+		if !wait.For(ctx.Done(), ticker) {
 			return true
 		}
 	}
@@ -260,18 +250,11 @@ func (c *peerClient) fetchMembers(ctx context.Context) {
 
 // knownAddresses returns the peer addresses of other processes that the roster, the configuration and gossip have.
 func (c *peerClient) knownAddresses() []string {
-	cfg, self := c.self.cfg, c.self.Identity()
-	addrs := cfg.Roster.addresses(self.Member)
-	for _, f := range cfg.Static {
-		if f.Name != cfg.Name {
-			addrs = append(addrs, addressOf(f.URLs))
-		}
-	}
-	if cfg.Gossip != nil {
-		for _, p := range cfg.Gossip.Peers() {
-			if p.ID != self.Member && p.Status == discovery.Alive && !slices.Contains(addrs, p.Peer) {
-				addrs = append(addrs, p.Peer)
-			}
+	self := c.self.Identity()
+	addrs := append(c.self.cfg.Roster.addresses(self.Member), c.self.founderAddresses()...)
+	for _, p := range c.self.gossipPeers(discovery.Alive) {
+		if p.ID != self.Member && !slices.Contains(addrs, p.Peer) {
+			addrs = append(addrs, p.Peer)
 		}
 	}
 	return addrs

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -159,7 +158,7 @@ func (r *Roster) save() {
 	f.Routes, f.Interface = make(map[uint64]savedRoutes), r.preferred
 	f.Confirmed = maps.Clone(r.confirmed)
 	for id, s := range r.peers {
-		f.Members[fmt.Sprintf("%x", id)] = s
+		f.Members[hex(id)] = s
 		if to := r.routes[id]; to != nil {
 			f.Routes[id] = to.savedRoutes
 		}

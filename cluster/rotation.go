@@ -141,7 +141,7 @@ func (r *tokenRotation) dropUnused(n *raftfsm.Node, rotation txn.Rotation) error
 func (r *tokenRotation) fetch(ctx context.Context, n *raftfsm.Node, fingerprint string) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	var lastErr error
+	lastErr := errors.New("no member that answers has it")
 	for id, d := range r.peers.describeMembers(ctx, n.Membership()) {
 		if d.witness != nil || !slices.Contains(d.Tokens, fingerprint) {
 			continue
@@ -150,9 +150,6 @@ func (r *tokenRotation) fetch(ctx context.Context, n *raftfsm.Node, fingerprint 
 		if lastErr = r.peers.port.Invoke(ctx, id, memberPath+"Token", wrapperspb.Bytes([]byte(fingerprint)), out); lastErr == nil {
 			return r.self.cfg.Tokens.Add(fingerprint, string(out.Value))
 		}
-	}
-	if lastErr == nil {
-		lastErr = errors.New("no member that answers has it")
 	}
 	return fmt.Errorf("the new token %s could not be fetched: %w", fingerprint, lastErr)
 }

@@ -197,17 +197,6 @@ func memberReport(m *txn.Member, leader uint64) MemberReport {
 	return r
 }
 
-// findMember asks for m at each address where it may be, and returns its description, or nil if it
-// does not answer. It works before Enter and SetNode, too.
-func (s *statusReporter) findMember(ctx context.Context, m *txn.Member) *Description {
-	addrs := s.peers.addresses(m.ID)
-	for _, u := range m.PeerURLs {
-		addrs = union(addrs, []string{addressOf([]string{u})})
-	}
-	d, _ := s.peers.describe(ctx, target{m.ID, addrs})
-	return d
-}
-
 // addRoutes adds how this member reaches the other boards, and warns of those that it cannot call.
 func (s *statusReporter) addRoutes(r *Report) {
 	const remedy = "Open or publish its peer port; " + advertiseRemedy

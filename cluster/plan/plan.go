@@ -144,6 +144,7 @@ func Next(v View) Step {
 // planner is a View with its defaults, and values that several rules need.
 type planner struct {
 	View
+	sorted        []*Member // those of View, by ID
 	byID          map[uint64]*Member
 	voters        int // in raft's configuration
 	presentVoters int
@@ -163,6 +164,7 @@ func newPlanner(v View) *planner {
 			m.Present, m.Match = true, p.LastIndex
 		}
 		p.byID[m.ID] = m
+		p.sorted = append(p.sorted, m)
 		if m.hasVote() {
 			p.voters++
 			if m.Present {
@@ -212,8 +214,7 @@ func (p *planner) isLost(m *Member) bool {
 // successor returns the member that replaces m, if that is not away itself; nil if there is none. A learner
 // that an operator has added replaces nobody.
 func (p *planner) successor(m *Member) *Member {
-	for i := range p.Members {
-		h := &p.Members[i]
+	for _, h := range p.sorted {
 		if h.InState && (h.Auto || !h.Learner) && h.Replaces == m.ID && h.ID != m.ID && !p.isAway(h) {
 			return h
 		}
@@ -238,8 +239,8 @@ func (p *planner) hasQuorumWithout(m *Member) bool {
 
 // first returns a step for the first member for which ok returns true.
 func (p *planner) first(kind StepKind, why string, ok func(*Member) bool) (Step, bool) {
-	for i := range p.Members {
-		if m := &p.Members[i]; !m.isInconsistent() && ok(m) {
+	for _, m := range p.sorted {
+		if !m.isInconsistent() && ok(m) {
 			return Step{Kind: kind, ID: m.ID, Why: why}, true
 		}
 	}
@@ -280,8 +281,7 @@ func (p *planner) addNonvoter() (Step, bool) {
 
 // promote applies R4 and R5.
 func (p *planner) promote() (Step, bool) {
-	for i := range p.Members {
-		m := &p.Members[i]
+	for _, m := range p.sorted {
 		if !p.isReady(m) || !isQuorum(p.voters+1, p.presentVoters+1) {
 			continue
 		}
@@ -307,8 +307,8 @@ func (p *planner) findPlace(m *Member) *Member {
 	if old := p.byID[m.Replaces]; old != nil && old.ID != m.ID && old.InState && p.isAway(old) && old.Started {
 		return old
 	}
-	for i := range p.Members {
-		if lost := &p.Members[i]; p.isLost(lost) && p.successor(lost) == nil {
+	for _, lost := range p.sorted {
+		if p.isLost(lost) && p.successor(lost) == nil {
 			return lost
 		}
 	}
@@ -328,8 +328,7 @@ func (p *planner) standBy() bool {
 		return false
 	}
 	lost, ready := 0, 0
-	for i := range p.Members {
-		m := &p.Members[i]
+	for _, m := range p.sorted {
 		if m.isVoter() && m.hasVote() && m.Started && !m.Present && p.successor(m) == nil {
 			lost++
 		}
@@ -344,8 +343,7 @@ func (p *planner) standBy() bool {
 // replaced.
 func (p *planner) countVoters(gone *Member) int {
 	n := 0
-	for i := range p.Members {
-		m := &p.Members[i]
+	for _, m := range p.sorted {
 		if !m.isVoter() || m == gone {
 			continue
 		}
@@ -398,8 +396,7 @@ func (p *planner) removeSelf() (Step, bool) {
 
 // explain returns the step None, with the first reason why a member has to wait.
 func (p *planner) explain() Step {
-	for i := range p.Members {
-		m := &p.Members[i]
+	for _, m := range p.sorted {
 		switch {
 		case m.isInconsistent():
 			return Step{ID: m.ID, Why: "votes in raft but is a learner in the membership"}
