@@ -218,8 +218,7 @@ func (b *Beacon) Find(ctx context.Context) ([]string, error) {
 
 	ask := packet{kind: kindAsk, nonce: nonce}
 	sent, err := b.ask(ask)
-	again := time.NewTicker(askInterval)
-	defer again.Stop()
+	again := time.Tick(askInterval)
 	var found []string
 	var enough <-chan time.Time // nil until the first answer
 	for {
@@ -230,7 +229,7 @@ func (b *Beacon) Find(ctx context.Context) ([]string, error) {
 			}
 		case <-enough:
 			return found, nil
-		case <-again.C:
+		case <-again:
 			s, askErr := b.ask(ask)
 			sent, err = sent || s, askErr
 		case <-b.done:
@@ -287,39 +286,34 @@ func (b *Beacon) targets() ([]netip.AddrPort, error) {
 		return b.cfg.targets(), nil
 	}
 	var all []netip.AddrPort
-	err := eachLink(func(link net.Interface) {
+	links, err := upLinks()
+	for _, link := range links {
 		if link.Flags&net.FlagMulticast != 0 {
 			all = append(all, netip.AddrPortFrom(beaconGroup.WithZone(link.Name), b.port))
 		}
 		if link.Flags&net.FlagBroadcast == 0 {
-			return
+			continue
 		}
 		addrs, err := link.Addrs()
 		if err != nil {
 			b.log.Debug("beacon: addresses of an interface", "interface", link.Name, "error", err)
-			return
+			continue
 		}
 		for _, a := range addrs {
 			if bc, ok := broadcastOf(a); ok {
 				all = append(all, netip.AddrPortFrom(bc, b.port))
 			}
 		}
-	})
+	}
 	return all, err
 }
 
-// eachLink calls fn for each interface that is up and is not loopback.
-func eachLink(fn func(net.Interface)) error {
+// upLinks returns the interfaces that are up, without loopback.
+func upLinks() ([]net.Interface, error) {
 	links, err := net.Interfaces()
-	if err != nil {
-		return err
-	}
-	for _, link := range links {
-		if link.Flags&net.FlagUp != 0 && link.Flags&net.FlagLoopback == 0 {
-			fn(link)
-		}
-	}
-	return nil
+	return slices.DeleteFunc(links, func(link net.Interface) bool {
+		return link.Flags&net.FlagUp == 0 || link.Flags&net.FlagLoopback != 0
+	}), err
 }
 
 // broadcastOf returns the broadcast address of an IPv4 subnet, if it is large enough to have one.
@@ -337,9 +331,8 @@ func broadcastOf(a net.Addr) (netip.Addr, bool) {
 
 // keepGroups joins the IPv6 group on interfaces that appear later.
 func (b *Beacon) keepGroups() {
-	ticker := time.NewTicker(joinInterval)
-	defer ticker.Stop()
-	for wait.For(b.done, ticker.C) {
+	ticker := time.Tick(joinInterval)
+	for wait.For(b.done, ticker) {
 		b.joinGroups()
 	}
 }
@@ -356,7 +349,8 @@ func (b *Beacon) joinGroups() {
 		b.log.Debug("beacon: IPv6 group", "error", err)
 		return
 	}
-	err = eachLink(func(link net.Interface) {
+	links, err := upLinks()
+	for _, link := range links {
 		mreq := &syscall.IPv6Mreq{Multiaddr: beaconGroup.As16(), Interface: uint32(link.Index)}
 		var joinErr error
 		err := raw.Control(func(fd uintptr) {
@@ -366,7 +360,7 @@ func (b *Beacon) joinGroups() {
 		if err := cmp.Or(err, joinErr); err != nil && !errors.Is(err, syscall.EADDRINUSE) {
 			b.log.Debug("beacon: IPv6 group", "interface", link.Name, "error", err)
 		}
-	})
+	}
 	if err != nil {
 		b.log.Debug("beacon: interfaces", "error", err)
 	}
@@ -447,10 +441,8 @@ func (b *Beacon) deliver(p packet, from netip.AddrPort) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	select {
-	case b.finds[p.nonce] <- addrs: // blocks if no Find has this nonce, since the channel is nil
-	default: // Find will ask again
-	}
+	// The channel is nil if no Find has this nonce. If it is full, Find will ask again.
+	wait.TrySend(b.finds[p.nonce], addrs)
 }
 
 // completeAddr replaces a missing host in an announced address by from, the address of the sender.

@@ -36,7 +36,7 @@ func (d *delegate) NotifyJoin(n *memberlist.Node) {
 		return // NotifyAlive refused it
 	}
 	if d.g.table.add(d.epoch, node) {
-		d.g.noteChange()
+		wait.Signal(d.g.changes)
 		wait.Signal(d.g.checkNow)
 	}
 }

@@ -140,9 +140,7 @@ func (g *Gossip) checkDuplicates() {
 			}
 		}
 		conflict, changed := g.table.confirmDuplicate(c, silent)
-		if changed {
-			g.noteChange()
-		}
+		g.noteIf(changed)
 		if !conflict {
 			continue
 		}

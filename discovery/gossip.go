@@ -334,8 +334,6 @@ func (g *Gossip) callOnChange() {
 	}
 }
 
-func (g *Gossip) noteChange() { wait.Signal(g.changes) }
-
 // noteIf notes a change if there was one.
 func (g *Gossip) noteIf(changed bool) {
 	if changed {
@@ -347,14 +345,13 @@ func (g *Gossip) noteIf(changed bool) {
 func (g *Gossip) maintain() {
 	look := time.NewTimer(wait.UntilTick(g.intervals.check))
 	defer look.Stop()
-	reconnect := time.NewTicker(g.intervals.reconnect)
-	defer reconnect.Stop()
+	reconnect := time.Tick(g.intervals.reconnect)
 	var last uint64 // the dead member that was tried last
 	for {
 		select {
 		case <-look.C:
 			look.Reset(wait.UntilTick(g.intervals.check))
-			g.checkAddress()
+			g.changeAddr(nil)
 			g.checkID()
 			g.repeatBroadcast()
 			g.noteIf(g.table.cleanUp())
@@ -363,7 +360,7 @@ func (g *Gossip) maintain() {
 			g.checkDuplicates()
 		case <-g.idChanged:
 			g.checkID()
-		case <-reconnect.C:
+		case <-reconnect:
 			last = g.tryDead(last)
 		case <-g.ctx.Done():
 			return

@@ -86,13 +86,19 @@ func encodeInfo(in *Info, leaving bool) []byte {
 	}
 	b = appendString(b, peer)
 
+	return appendStrings(b, in.Client, 255, metaSize)
+}
+
+// appendStrings appends a count of one byte, and the first strings of list: at most maxCount, and only while b stays
+// within maxBytes.
+func appendStrings(b []byte, list []string, maxCount byte, maxBytes int) []byte {
 	count := len(b)
 	b = append(b, 0)
-	for _, url := range in.Client {
-		if b[count] == 255 || len(b)+2+len(url) > metaSize {
+	for _, s := range list {
+		if b[count] == maxCount || len(b)+2+len(s) > maxBytes {
 			break
 		}
-		b = appendString(b, url)
+		b = appendString(b, s)
 		b[count]++
 	}
 	return b

@@ -3,12 +3,12 @@ package discovery
 import (
 	"cmp"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"limpet/internal/localnet"
 	"limpet/internal/othertoken"
 )
 
@@ -70,11 +70,7 @@ func (l *memberLog) Write(line []byte) (int, error) {
 
 // warn logs a warning about a host, at most once in warnInterval.
 func (l *memberLog) warn(remote, advice string) {
-	host := remote
-	if h, _, err := net.SplitHostPort(remote); err == nil {
-		host = h
-	}
-	if l.mayWarn(host + ": " + advice) {
+	if l.mayWarn(localnet.HostOf(remote) + ": " + advice) {
 		l.log.Warn(advice, "remote", remote)
 		if l.onWarning != nil {
 			l.onWarning(remote, advice)

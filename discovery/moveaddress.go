@@ -10,20 +10,13 @@ import (
 // chooseAddrFor advertises the address of the route to targets, if no peer was found with the
 // present one.
 func (g *Gossip) chooseAddrFor(targets []netip.AddrPort) {
-	if g.fixedAddr || len(targets) == 0 || len(g.peerAddresses(Alive, Suspect)) > 0 {
+	if len(targets) == 0 || len(g.peerAddresses(Alive, Suspect)) > 0 {
 		return
 	}
 	if slices.ContainsFunc(targets, func(t netip.AddrPort) bool { return t.Addr().IsLoopback() }) {
 		return // on this machine all addresses work
 	}
 	g.changeAddr(targets)
-}
-
-// checkAddress reads the addresses of the machine again, and advertises another one if that is better.
-func (g *Gossip) checkAddress() {
-	if !g.fixedAddr {
-		g.changeAddr(nil)
-	}
 }
 
 // chooseAddr returns the address to advertise. It follows the routes to the members that were reached. Without any,
@@ -60,6 +53,9 @@ func (g *Gossip) chooseAddr(joining []netip.AddrPort) (netip.Addr, error) {
 
 // changeAddr advertises the result of chooseAddr, if that is another address.
 func (g *Gossip) changeAddr(joining []netip.AddrPort) {
+	if g.fixedAddr {
+		return
+	}
 	next, err := g.chooseAddr(joining)
 	if err != nil {
 		g.log.Debug("gossip: the address told stays", "error", err)

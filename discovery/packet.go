@@ -71,15 +71,7 @@ func (s sealer) seal(p packet) []byte {
 	body := make([]byte, 0, packetBody)
 	body = append(body, byte(p.kind))
 	body = binary.BigEndian.AppendUint64(body, p.nonce)
-	count := len(body)
-	body = append(body, 0)
-	for _, a := range p.addrs {
-		if body[count] == maxAnnounced || len(body)+2+len(a) > packetBody {
-			break
-		}
-		body = appendString(body, a)
-		body[count]++
-	}
+	body = appendStrings(body, p.addrs, maxAnnounced, packetBody)
 	out := make([]byte, packetHeader, packetBytes)
 	copy(out, packetMagic)
 	out[packetHeader-1] = packetVersion

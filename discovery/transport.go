@@ -101,14 +101,12 @@ func listen(
 		open: make(map[*stream]struct{}),
 	}
 	t.dialing, t.cancel = context.WithCancel(context.Background())
-	t.forwarding.Add(1)
-	go t.forward() // Owner: the transport; ends in Shutdown.
+	t.forwarding.Go(t.forward) // Owner: the transport; ends in Shutdown.
 	return t, nil
 }
 
 // forward passes accepted connections on, at most maxStreams at the same time.
 func (t *transport) forward() {
-	defer t.forwarding.Done()
 	for {
 		select {
 		case conn := <-t.sockets.StreamCh():

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"limpet/internal/localnet"
 )
 
 // greeter does the TLS handshake and exchanges the greetings, in both directions. It counts and logs what fails.
@@ -23,10 +25,11 @@ type greeter struct {
 // answerGreeting reads the greeting of a caller and answers it. It returns an error if the caller is refused.
 func (g *greeter) answerGreeting(ctx context.Context, c *conn) error {
 	remote := c.RemoteAddr().String()
+	host := localnet.HostOf(remote)
 	_ = c.SetDeadline(time.Now().Add(greetingTimeout))
 	hello, err := g.readGreeting(ctx, c)
 	if errors.Is(err, errWitness) {
-		g.cfg.Notices.Resolve(hostOf(remote))
+		g.cfg.Notices.Resolve(host)
 		return err
 	}
 	if err == nil && c.callee != 0 && hello.ID != c.callee {
@@ -36,17 +39,17 @@ func (g *greeter) answerGreeting(ctx context.Context, c *conn) error {
 		return err // a member has only checked whether the port is open, or has got an answer at another address
 	}
 	if err != nil {
-		g.warn(hostOf(remote), "rejected connection on peer endpoint", "remote", remote, "error", err)
+		g.warn(host, "rejected connection on peer endpoint", "remote", remote, "error", err)
 		return err
 	}
-	answer := Answer{Hello: g.cfg.Self(), Borrows: true, CallerHost: hostOf(remote)}
+	answer := Answer{Hello: g.cfg.Self(), Borrows: true, CallerHost: host}
 	caller := hello
 	caller.Source = answer.CallerHost
 	answer.Refusal = g.checkHello(answer.Hello, caller)
 	if err := writeJSON(c, "", answer); err != nil {
 		return err
 	}
-	noticeKey := "from " + hello.Name + " " + hostOf(remote) // a board that begins anew has another ID
+	noticeKey := "from " + hello.Name + " " + host // a board that begins anew has another ID
 	if r := answer.Refusal; r != nil {
 		if r.Code == OtherMember || r.Code == NoMember {
 			return r // this is normal: an old address, or a start that is not finished
@@ -62,7 +65,7 @@ func (g *greeter) answerGreeting(ctx context.Context, c *conn) error {
 	c.set.mu.Unlock()
 	if hello.Purpose == Raft || hello.Purpose == Call {
 		c.setMember(hello.ID)
-		g.cfg.Notices.Resolve(hostOf(remote)) // the problem is solved
+		g.cfg.Notices.Resolve(host) // the problem is solved
 		g.cfg.Notices.Resolve(noticeKey)
 	}
 	return c.SetDeadline(time.Time{})
@@ -143,7 +146,7 @@ func (g *greeter) greetOver(ctx context.Context, c *conn, purpose Purpose, to ui
 	// race with the end of the greeting.
 	raw := c.Conn
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	answer, err := g.handshake(ctx, c, hostOf(addr), purpose, to)
+	answer, err := g.handshake(ctx, c, localnet.HostOf(addr), purpose, to)
 	if !stop() {
 		err = ctx.Err()
 	}
@@ -247,11 +250,8 @@ var (
 // asTrustError wraps an error of TLS in ErrOtherToken, ErrCertificate or errPlain if it has one of these
 // causes. It returns other errors as they are.
 func (g *greeter) asTrustError(err error) error {
-	var (
-		plain tls.RecordHeaderError
-		cert  *tls.CertificateVerificationError
-		op    *net.OpError
-	)
+	var plain tls.RecordHeaderError
+	var op *net.OpError
 	hasCerts := g.cfg.CallTLS != nil
 	switch {
 	case errors.Is(err, ErrOtherToken):
@@ -260,7 +260,7 @@ func (g *greeter) asTrustError(err error) error {
 		return fmt.Errorf("%w (%w)", errPlain, err)
 	case hasCerts && errors.Is(err, errPlain):
 		return err
-	case errors.Is(err, errPlain), errors.As(err, &plain), errors.As(err, &cert),
+	case errors.Is(err, errPlain), errors.As(err, &plain), errors.As(err, new(*tls.CertificateVerificationError)),
 		errors.As(err, &op) && op.Op == "remote error": // an alert from the other side; crypto/tls has no type for it but with QUIC
 		if hasCerts {
 			return fmt.Errorf("%w: %w", ErrCertificate, err)
@@ -285,13 +285,4 @@ func (g *greeter) warn(key, msg string, args ...any) {
 	if g.cfg.Notices.Add(key, msg, args...) {
 		g.cfg.Logger.Warn(msg, args...)
 	}
-}
-
-// hostOf returns an address without the port. A caller has another port at each attempt.
-func hostOf(remote string) string {
-	host, _, err := net.SplitHostPort(remote)
-	if err != nil {
-		return remote
-	}
-	return host
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -153,11 +154,8 @@ func (p *Port) Probe(ctx context.Context, id uint64, method string, req, resp pr
 // addRoundTrip counts a round trip.
 func (l *memberCounters) addRoundTrip(took time.Duration) {
 	l.roundTripNanos.Add(uint64(took))
-	for i, bound := range RoundTripBounds {
-		if took.Seconds() <= bound {
-			l.buckets[i].Add(1)
-			break
-		}
+	if i, _ := slices.BinarySearch(RoundTripBounds, took.Seconds()); i < len(RoundTripBounds) {
+		l.buckets[i].Add(1)
 	}
 	l.roundTrips.Add(1)
 }

@@ -227,11 +227,9 @@ func (p *Port) greetAndDispatch(c *conn) {
 		return
 	}
 	// raft may not run yet. As callers keep trying, the connections that it does not accept must be closed.
-	timeout := time.NewTimer(greetingTimeout)
-	defer timeout.Stop()
 	select {
 	case conns <- c:
-	case <-timeout.C:
+	case <-time.After(greetingTimeout):
 		_ = c.Close()
 	case <-p.ctx.Done():
 		_ = c.Close()

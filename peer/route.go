@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"slices"
+
+	"limpet/internal/localnet"
 )
 
 // Route says how a connection to a member was made. The zero value means that none was.
@@ -24,7 +26,7 @@ func newRoute(c *conn, addr string, answer *Answer) Route {
 	}
 	return Route{
 		Address: addr, Remote: c.RemoteAddr().String(), told: answer.Route.told,
-		Translated: answer.CallerHost != "" && answer.CallerHost != hostOf(c.LocalAddr().String()),
+		Translated: answer.CallerHost != "" && answer.CallerHost != localnet.HostOf(c.LocalAddr().String()),
 		takesSpare: answer.Borrows && !c.plain, // without TLS, it gets connections by Lend
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/internal/point"
+	"limpet/internal/wait"
 	"limpet/safefile"
 	"limpet/witness/link"
 )
@@ -140,12 +141,10 @@ func (w *Witness) Alive(ctx context.Context) error {
 		defer w.voter.mu.Unlock()
 		close(free)
 	}()
-	select {
-	case <-free:
-		return nil
-	case <-ctx.Done():
+	if !wait.For(ctx.Done(), free) {
 		return errors.New("a write to the disk does not end")
 	}
+	return nil
 }
 
 // serve answers a board until the link breaks.
