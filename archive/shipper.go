@@ -174,14 +174,13 @@ func (s *Shipper) Run(ctx context.Context) {
 	defer w.stop()
 	// A segment is begun one tick before the interval ends, to leave time for the upload.
 	tick := min(s.cfg.Interval/10, time.Second)
-	ticker := time.NewTicker(tick)
-	defer ticker.Stop()
+	ticker := time.Tick(tick)
 	for pause := tick; ctx.Err() == nil; {
 		maxAge := time.Duration(0)
 		select {
 		case <-ctx.Done():
 			continue
-		case <-ticker.C:
+		case <-ticker:
 			maxAge = s.cfg.Interval - tick*3/2
 		case <-s.journal.Grown():
 		case <-s.chosen:

@@ -52,11 +52,10 @@ func isTurnOf(id uint64, self State, others map[uint64]State) bool {
 }
 
 func (s *Shipper) chooseUntilDone(ctx context.Context) {
-	ticker := time.NewTicker(min(chooseEvery, s.cfg.Interval))
-	defer ticker.Stop()
+	ticker := time.Tick(min(chooseEvery, s.cfg.Interval))
 	for {
 		s.choose(ctx)
-		if !wait.For(ctx.Done(), ticker.C) {
+		if !wait.For(ctx.Done(), ticker) {
 			return
 		}
 	}

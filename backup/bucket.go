@@ -250,7 +250,8 @@ func (b *Bucket) explain(err error) error {
 		return fmt.Errorf("%s: %s", at, b.keys.explainRefusal(r.Message))
 	}
 	if r.StatusCode == 0 && errors.As(err, new(net.Error)) { // no answer came
-		err = b.explainProxy(err)
+		endpoint := b.client.EndpointURL()
+		err = proxyenv.Explain(err, endpoint.Scheme, endpoint.Host)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%s: the store takes longer than --s3-timeout allows: %v for an upload or a download, and at most a minute for other requests (%w)", at, b.opts.Timeout, err)
@@ -262,15 +263,6 @@ func (b *Bucket) explain(err error) error {
 		return fmt.Errorf("%s: the store's certificate is not valid at this machine's time, %s: set the clock if it is wrong (%w)", at, time.Now().UTC().Format(time.RFC3339), err)
 	}
 	return fmt.Errorf("%s: %w", at, err)
-}
-
-// explainProxy adds to err that requests go through a proxy, if they do.
-func (b *Bucket) explainProxy(err error) error {
-	address, secure, _ := b.opts.address() // OpenBucket has checked it
-	if secure {
-		return proxyenv.Explain(err, "https", address)
-	}
-	return proxyenv.Explain(err, "http", address)
 }
 
 // List implements Place. A store only lists complete objects.
@@ -313,24 +305,20 @@ func (b *Bucket) Put(ctx context.Context, file, name string, progress Progress) 
 	if !ok {
 		return s, fmt.Errorf("%q is not a name of a snapshot", name)
 	}
-	in, err := os.Open(file)
+	in, fileBytes, err := openWithSize(file)
 	if err != nil {
 		return s, err
 	}
 	defer func() { _ = in.Close() }() // it was only read
-	info, err := in.Stat()
-	if err != nil {
-		return s, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
 	defer cancel()
 	if _, err := b.client.StatObject(ctx, b.opts.Bucket, b.prefix+name, minio.StatObjectOptions{}); err == nil {
 		return s, fmt.Errorf("%s has %s already", b, name)
 	}
-	s.Bytes, s.Location = info.Size(), b.Location(name)
-	up, err := b.putObject(ctx, in, info.Size(), name, progress, true)
+	s.Bytes, s.Location = fileBytes, b.Location(name)
+	up, err := b.putObject(ctx, in, fileBytes, name, progress, true)
 	if minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented {
-		up, err = b.putObject(ctx, in, info.Size(), name, progress, false)
+		up, err = b.putObject(ctx, in, fileBytes, name, progress, false)
 	}
 	if minio.ToErrorResponse(err).StatusCode == http.StatusPreconditionFailed {
 		return s, fmt.Errorf("%s has %s already", b, name)
@@ -339,8 +327,9 @@ func (b *Bucket) Put(ctx context.Context, file, name string, progress Progress) 
 		b.abortUpload(name)
 		return s, b.explain(err)
 	}
-	if s.etag = up.ETag; up.Size != info.Size() {
-		return s, fmt.Errorf("%s has stored only %d of %d bytes", b, up.Size, info.Size())
+	s.etag = up.ETag
+	if up.Size != fileBytes {
+		return s, fmt.Errorf("%s has stored only %d of %d bytes", b, up.Size, fileBytes)
 	}
 	return s, nil
 }

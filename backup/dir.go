@@ -108,26 +108,22 @@ func (d Dir) Put(ctx context.Context, file, name string, progress Progress) (s S
 	if !ok {
 		return s, fmt.Errorf("%q is not a name of a snapshot", name)
 	}
-	in, err := os.Open(file)
+	in, fileBytes, err := openWithSize(file)
 	if err != nil {
 		return s, err
 	}
 	defer func() { _ = in.Close() }() // it was only read
-	info, err := in.Stat()
-	if err != nil {
-		return s, err
-	}
-	if err := checkSpace(d.Path, info.Size()); err != nil {
+	if err := checkSpace(d.Path, fileBytes); err != nil {
 		return s, err
 	}
 	out, err := newPart(d.Path)
 	if err != nil {
 		return s, err
 	}
-	if err := fileutil.Copy(ctx, out, in, info.Size(), progress); err != nil {
+	if err := fileutil.Copy(ctx, out, in, fileBytes, progress); err != nil {
 		return s, errors.Join(err, out.remove())
 	}
-	s.Bytes, s.Location = info.Size(), d.File(name)
+	s.Bytes, s.Location = fileBytes, d.File(name)
 	return s, out.moveTo(s.Location, false)
 }
 

@@ -69,16 +69,12 @@ func (t *Taken) Encrypt(ctx context.Context, key encryption.PublicKey, dir strin
 func encryptFile(
 	ctx context.Context, file string, key encryption.PublicKey, l label, dir string,
 ) (*part, int64, error) {
-	in, err := os.Open(file)
+	in, fileBytes, err := openWithSize(file)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer func() { _ = in.Close() }() // it was only read
-	info, err := in.Stat()
-	if err != nil {
-		return nil, 0, err
-	}
-	draft, err := NewDraft(dir, info.Size())
+	draft, err := NewDraft(dir, fileBytes)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -118,14 +118,9 @@ func (k *Keeper) firstRun(ctx context.Context) time.Time {
 	due := now.Add(overdueDelay)
 	ctx, cancel := context.WithTimeout(ctx, folderTimeout)
 	defer cancel()
-	if all, err := k.cfg.Dir.List(ctx); err == nil {
-		for _, s := range all {
-			if s.Series == k.cfg.Series() {
-				if next := k.cfg.Schedule.Next(s.Created); next.After(now) {
-					due = at
-				}
-			}
-		}
+	isFresh := func(s Snapshot) bool { return s.Series == k.cfg.Series() && k.cfg.Schedule.Next(s.Created).After(now) }
+	if all, err := k.cfg.Dir.List(ctx); err == nil && slices.ContainsFunc(all, isFresh) {
+		return at
 	}
 	if due.Before(at) {
 		return due

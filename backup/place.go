@@ -105,22 +105,18 @@ func Upload(ctx context.Context, p Place, file, name string, progress Progress) 
 
 // compareWithFile reads a snapshot, and returns an error if it differs from the file. It needs no disk space.
 func compareWithFile(ctx context.Context, p Place, file string, s Snapshot) error {
-	in, err := os.Open(file)
+	in, fileBytes, err := openWithSize(file)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = in.Close() }() // it was only read
-	info, err := in.Stat()
-	if err != nil {
-		return err
-	}
 	want, got := sha256.New(), sha256.New()
 	if err := fileutil.Copy(ctx, want, in, 0, nil); err != nil {
 		return err
 	}
 	size := func(n int64) error {
-		if n != info.Size() {
-			return damagedf("%s has %d bytes, but %d were uploaded", s.Location, n, info.Size())
+		if n != fileBytes {
+			return damagedf("%s has %d bytes, but %d were uploaded", s.Location, n, fileBytes)
 		}
 		return nil
 	}
@@ -184,4 +180,17 @@ func FetchTo(ctx context.Context, p Place, name, spool string, progress Progress
 		return nil, errors.Join(err, f.remove())
 	}
 	return &Fetched{f}, nil
+}
+
+// openWithSize opens file for reading, and returns its size.
+func openWithSize(file string) (*os.File, int64, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, 0, err
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return nil, 0, errors.Join(err, f.Close())
+	}
+	return f, info.Size(), nil
 }

@@ -140,10 +140,7 @@ func (t *Taking) compress(ctx context.Context, raw *part, c *Contents) (_ *part,
 			err = errors.Join(err, compressed.remove())
 		}
 	}()
-	if _, err := raw.Seek(0, io.SeekStart); err != nil {
-		return nil, err
-	}
-	if err := compress(ctx, compressed, raw, nil); err != nil {
+	if err := compress(ctx, compressed, io.NewSectionReader(raw, 0, c.Kept), nil); err != nil {
 		return nil, err
 	}
 	info, err := compressed.Stat()

@@ -176,14 +176,12 @@ func checkHeader(path string, header []byte) error {
 
 // checkHash compares the hash at the end of a snapshot with that of the size bytes before.
 func (e *etcdFile) checkHash(f *os.File, size int64) error {
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
+	in := io.NewSectionReader(f, 0, size+sha256.Size)
 	h := sha256.New()
-	if _, err := io.CopyN(h, f, size); err != nil {
+	if _, err := io.CopyN(h, in, size); err != nil {
 		return err
 	}
-	want, err := io.ReadAll(f)
+	want, err := io.ReadAll(in)
 	if err == nil && !bytes.Equal(h.Sum(nil), want) {
 		err = fmt.Errorf("%w: %s does not match the hash at its end: copy or save it again", ErrDamaged, e.path)
 	}

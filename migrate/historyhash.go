@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -25,11 +24,6 @@ type historyHash struct {
 
 // defaultMaxRequestBytes is etcd's default for --max-request-bytes.
 const defaultMaxRequestBytes = 1536 * 1024
-
-// newHistoryHash returns an empty hash. Hashes can only be compared if they have the same seed.
-func newHistoryHash(seed maphash.Seed) *historyHash {
-	return &historyHash{seed: seed, keyHashes: packed.New(nil), sum: sha256.New()}
-}
 
 // add adds a row to the hash:
 //
@@ -59,13 +53,11 @@ func (t *historyHash) add(r *sqlstore.Row) {
 // compare returns an error unless other has the same rows as t. t was read from the source, and other from
 // what.
 func (t *historyHash) compare(what string, other *historyHash) error {
-	if other.rows == t.rows && other.keyCount() == t.keyCount() && other.hash() == t.hash() {
+	if other.rows == t.rows && other.keys == t.keys && other.hash() == t.hash() {
 		return nil
 	}
 	return fmt.Errorf("%s has %d rows of %d keys with hash %s; the source had %d rows of %d keys with hash %s: a disk or the memory of this machine is faulty",
-		what, other.rows, other.keyCount(), other.hash(), t.rows, t.keyCount(), t.hash())
+		what, other.rows, other.keys, other.hash(), t.rows, t.keys, t.hash())
 }
-
-func (t *historyHash) keyCount() int64 { return t.keys }
 
 func (t *historyHash) hash() string { return hex.EncodeToString(t.sum.Sum(nil)) }

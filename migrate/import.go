@@ -3,6 +3,7 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -10,6 +11,7 @@ import (
 	"slices"
 
 	"limpet/auth"
+	"limpet/internal/packed"
 	"limpet/internal/plural"
 	"limpet/sqlstore"
 	"limpet/txn"
@@ -108,7 +110,7 @@ func verifyDatabase(ctx context.Context, src Source, b *sqlstore.Builder, read *
 
 // hashRows checks and hashes all rows, and calls fn for each of them.
 func hashRows(ctx context.Context, step string, rows func(context.Context, func(*sqlstore.Row) error) error, seed maphash.Seed, progress Progress, fn func(*sqlstore.Row) error) (*historyHash, error) {
-	t := newHistoryHash(seed)
+	t := &historyHash{seed: seed, keyHashes: packed.New(nil), sum: sha256.New()}
 	last := sqlstore.ID(0)
 	err := rows(ctx, func(r *sqlstore.Row) error {
 		if err := r.Check(); err != nil {
@@ -137,7 +139,7 @@ func hashRows(ctx context.Context, step string, rows func(context.Context, func(
 
 // summarize returns the summary of a source whose rows have the hash t.
 func summarize(src Source, t *historyHash) (*Summary, error) {
-	s := &Summary{Source: src.Kind(), Keys: t.keyCount(), Rows: t.rows, Hash: t.hash(), Notes: src.Notes()}
+	s := &Summary{Source: src.Kind(), Keys: t.keys, Rows: t.rows, Hash: t.hash(), Notes: src.Notes()}
 	s.Revision, s.Compacted = src.Extent()
 	leases, err := src.Leases()
 	if err != nil {

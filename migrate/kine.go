@@ -253,7 +253,7 @@ func (k *kineSource) Rows(ctx context.Context, fn func(*sqlstore.Row) error) (er
 		return k.explain(err)
 	}
 	defer func() { err = errors.Join(err, rows.Close()) }()
-	k.history = newKineHistory()
+	k.history = &kineHistory{keys: packed.New(nil), leaseRows: make(map[int64]int64)}
 	var value sql.RawBytes
 	for rows.Next() {
 		var r kineRow
@@ -343,10 +343,6 @@ func decodeKineKey(b []byte) *kineKey {
 		*field, b = n, b[size:]
 	}
 	return k
-}
-
-func newKineHistory() *kineHistory {
-	return &kineHistory{keys: packed.New(nil), leaseRows: make(map[int64]int64)}
 }
 
 // convert returns the limpet row for a row of kine. It returns nil for rows that kine has made for itself.
