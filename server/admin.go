@@ -18,6 +18,7 @@ import (
 	"limpet/archive"
 	"limpet/cluster"
 	"limpet/internal/crosssite"
+	"limpet/internal/wait"
 	"limpet/server/clientport"
 	"limpet/server/datadir"
 )
@@ -160,12 +161,11 @@ func (a *adminServer) action(do func(context.Context) error) http.HandlerFunc {
 		switch err := do(r.Context()); {
 		case errors.Is(err, ErrOnlyMember):
 			http.Error(w, err.Error(), http.StatusPreconditionFailed)
-			return
 		case err != nil:
 			http.Error(w, err.Error(), http.StatusConflict)
-			return
+		default:
+			a.report(w, r)
 		}
-		a.report(w, r)
 	}
 }
 
@@ -191,13 +191,11 @@ func (a *adminServer) formEarly(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout*2/3) // the client must get the answer before its own timeout
 	defer cancel()
-	select {
-	case <-a.life.built:
+	if wait.For(ctx.Done(), a.life.built) {
 		return nil
-	case <-ctx.Done():
-		a.local.WaitForAll()
-		return fmt.Errorf("no cluster has begun: this member waits %s", a.local.WaitingFor())
 	}
+	a.local.WaitForAll()
+	return fmt.Errorf("no cluster has begun: this member waits %s", a.local.WaitingFor())
 }
 
 // flush writes everything that the member has in memory to its database.

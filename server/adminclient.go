@@ -87,8 +87,7 @@ func (a *Admin) Flush(ctx context.Context) (runs bool, err error) {
 
 // BackUpFiles makes the member ship the results of archive.Bundle.Seal.
 func (a *Admin) BackUpFiles(ctx context.Context, sealed []byte, version uint64) error {
-	_, err := a.sendContent(ctx, http.MethodPost, fmt.Sprintf("%s?version=%d", filesPath, version), sealed)
-	return err
+	return a.call(ctx, http.MethodPost, fmt.Sprintf("%s?version=%d", filesPath, version), sealed, new(cluster.Report))
 }
 
 // EndBackup makes the cluster forget its continuous backup. It fails while a member has --backup.
@@ -98,12 +97,8 @@ func (a *Admin) EndBackup(ctx context.Context) error {
 }
 
 func (a *Admin) send(ctx context.Context, method, path string) (*cluster.Report, error) {
-	return a.sendContent(ctx, method, path, nil)
-}
-
-func (a *Admin) sendContent(ctx context.Context, method, path string, content []byte) (*cluster.Report, error) {
 	r := new(cluster.Report)
-	if err := a.call(ctx, method, path, content, r); err != nil {
+	if err := a.call(ctx, method, path, nil, r); err != nil {
 		return nil, err
 	}
 	return r, nil

@@ -147,6 +147,5 @@ func (b *continuousBackup) report() *cluster.BackupReport {
 	if running == nil {
 		return nil
 	}
-	r := cluster.BackupReport(running.state())
-	return &r
+	return new(cluster.BackupReport(running.state()))
 }

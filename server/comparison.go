@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/scrub"
 	"limpet/sqlstore"
@@ -92,7 +93,8 @@ func (c *comparison) Rebuild(ctx context.Context, member, from uint64) error {
 // Alarm implements scrub.Members.
 func (c *comparison) Alarm(ctx context.Context, members []uint64) error {
 	for _, id := range members {
-		if err := c.raiseAlarm(ctx, id, pb.AlarmType_CORRUPT); err != nil {
+		alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT}
+		if _, err := c.node.Propose(ctx, alarm); err != nil {
 			return fmt.Errorf("raise the alarm CORRUPT: %w", err)
 		}
 	}
@@ -145,12 +147,10 @@ func (c *comparison) serveRebuild(_ context.Context, from *wrapperspb.UInt64Valu
 
 // requestRebuild makes runRebuilds get the data of another member.
 func (c *comparison) requestRebuild(from uint64) error {
-	select {
-	case c.rebuildFrom <- from:
-		return nil
-	default:
+	if !wait.TrySend(c.rebuildFrom, from) {
 		return raftfsm.ErrRebuilding
 	}
+	return nil
 }
 
 // runRebuilds gets the data of another member when a comparison has found those of this member wrong. Then the member

@@ -43,10 +43,7 @@ func (e *environment) onBroken(err error) {
 
 // noteDamage implements sqlstore.Observer.Damage. It does not block.
 func (a *appliedState) noteDamage(d *sqlstore.Damage) {
-	select {
-	case a.damageFound <- d:
-	default: // the next repair examines the whole file
-	}
+	wait.TrySend(a.damageFound, d) // if it is full, the next repair examines the whole file
 }
 
 // keepHealed repairs the database whenever damage is found, until ctx ends.

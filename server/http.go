@@ -69,11 +69,9 @@ func (s *services) waitReadable(ctx context.Context, local bool) error {
 	if local {
 		serving = s.env.life.servingLocal
 	}
-	timeout := time.NewTimer(s.api.RequestTimeout())
-	defer timeout.Stop()
 	select {
 	case <-serving:
-	case <-timeout.C:
+	case <-time.After(s.api.RequestTimeout()):
 		return errNotServing
 	case <-s.env.life.stopping:
 		return errNotServing

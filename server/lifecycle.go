@@ -110,10 +110,7 @@ func (l *lifecycle) fail(err error) {
 	if errors.Is(err, cluster.ErrJoinOther) {
 		l.leavesCluster.Store(true)
 	}
-	select {
-	case l.failed <- err:
-	default:
-	}
+	wait.TrySend(l.failed, err)
 }
 
 // runUntilFailure runs a stage of the start. The stage ends if fail is called meanwhile.

@@ -3,13 +3,13 @@ package server
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 
+	"limpet/backup"
 	"limpet/internal/fileutil"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -57,12 +57,7 @@ func (p *peering) writeReplayed(ctx context.Context, minIndex uint64, w io.Write
 		r.index = at.Applied
 	}
 	r.use = func(replayed *sqlstore.Store) error {
-		sum := sha256.New()
-		err := replayed.Image(ctx, func(int64) error { return nil }, io.MultiWriter(w, sum))
-		if err == nil {
-			_, err = w.Write(sum.Sum(nil))
-		}
-		return err
+		return backup.ImageSource(replayed.Image)(ctx, func(int64) error { return nil }, w)
 	}
 	return errors.Join(r.run(ctx), remains.Close())
 }

@@ -221,10 +221,9 @@ func leaderMethod[Req any, PReq interface {
 }, Resp proto.Message](
 	built *builtServices, name string, fn func(*api.Server, context.Context, PReq) (Resp, error),
 ) grpc.MethodDesc {
-	return cluster.Method(name, func(ctx context.Context, r PReq) (Resp, error) {
+	return cluster.Method(name, func(ctx context.Context, r PReq) (none Resp, _ error) {
 		s := built.Load()
 		if s == nil || !s.replica.node.Leading() {
-			var none Resp
 			return none, raftfsm.ErrNotLeader
 		}
 		return fn(s.api, ctx, r)
@@ -238,10 +237,9 @@ func comparisonMethod[Req any, PReq interface {
 }, Resp proto.Message](
 	built *builtServices, name string, fn func(*comparison, context.Context, PReq) (Resp, error),
 ) grpc.MethodDesc {
-	return cluster.Method(name, func(ctx context.Context, r PReq) (Resp, error) {
+	return cluster.Method(name, func(ctx context.Context, r PReq) (none Resp, _ error) {
 		s := built.Load()
 		if s == nil {
-			var none Resp
 			return none, raftfsm.ErrStopped
 		}
 		return fn(s.comparison, ctx, r)

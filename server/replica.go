@@ -129,11 +129,6 @@ func (a *appliedState) raftObserver() raftfsm.Observer {
 	return o
 }
 
-// onCommit is called with applied changes.
-func (a *appliedState) onCommit(commits []*sqlstore.Commit) {
-	a.hub.Notify(commits)
-}
-
 // onDatabaseReplaced is called when the leader's database has replaced that of this member.
 func (a *appliedState) onDatabaseReplaced() {
 	a.hub.DatabaseReplaced()
@@ -205,7 +200,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		MaxRequestBytes: c.MaxRequestBytes, SnapshotEntries: c.SnapshotCount, MaxLogBytes: c.MaxLogBytes,
 		NoSync: c.NoFsync, BeforeWrite: c.BeforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
 		DeferRows: true, KeyBytes: c.Plan().Keys,
-		OnCommit: a.onCommit, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
+		OnCommit: a.hub.Notify, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
 		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.onBroken, Damage: a.damage,
 		BeforeLoss: func(refusal error, isEnough func(term, index uint64) bool) error {
 			return p.awaitBoardWithLog(ctx, refusal, isEnough)
@@ -283,12 +278,6 @@ func (r *replica) alarms() []*pb.AlarmMember {
 		out = append(out, &pb.AlarmMember{MemberID: a.Member, Alarm: a.Type})
 	}
 	return out
-}
-
-// raiseAlarm raises an alarm in the name of a member.
-func (r *replica) raiseAlarm(ctx context.Context, member uint64, alarm pb.AlarmType) error {
-	_, err := r.node.Propose(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: alarm})
-	return err
 }
 
 // compact proposes a compaction. It is no error if a client has compacted further.

@@ -268,8 +268,7 @@ func (p *dirPreparer) noteRestore(context.Context) error {
 	if err != nil || !id.Fresh {
 		return nil // opening the directory reports the error
 	}
-	ignore := func(string, string, []byte) error { return nil }
-	extent, err := sqlstore.ReadRecords(filepath.Join(p.cfg.DataDir, datadir.DatabaseFile), ignore)
+	extent, err := sqlstore.ReadRecords(filepath.Join(p.cfg.DataDir, datadir.DatabaseFile), nil)
 	if err == nil {
 		err = startrev.WriteNote(p.cfg.DataDir, id.Cluster(), extent.Rev)
 	}

@@ -185,14 +185,13 @@ func (s *services) runBackground(p *peering) error {
 // awaitLeader waits until this member has caught up with the leader. If that takes long, the member serves
 // meanwhile what needs no leader.
 func (s *services) awaitLeader(ctx context.Context) error {
-	timeout := time.NewTicker(leaderTimeout(s.env.cfg.Election))
-	defer timeout.Stop()
+	timeout := time.Tick(leaderTimeout(s.env.cfg.Election))
 	logged := false
 	for {
 		select {
 		case <-s.replica.node.Ready():
 			return nil
-		case <-timeout.C:
+		case <-timeout:
 			logged = s.serveWithoutLeader(logged)
 		case <-ctx.Done():
 			return fmt.Errorf("stopped before the member was ready: %w", ctx.Err())

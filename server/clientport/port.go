@@ -236,8 +236,7 @@ func endTLS(c net.Conn, l *Listener, cfg *tls.Config) (net.Conn, *tls.Connection
 	if err := t.Handshake(); err != nil {
 		return nil, nil, err
 	}
-	state := t.ConnectionState()
-	return t, &state, nil
+	return t, new(t.ConnectionState()), nil
 }
 
 // setAckTimeout makes the kernel close a TCP connection if the other side does not acknowledge data for

@@ -51,10 +51,8 @@ func (d *Dir) beginRestore() error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	if before.RaftDir != "" {
-		if err := os.RemoveAll(before.RaftDir); err != nil {
-			return err
-		}
+	if err := os.RemoveAll(before.RaftDir); err != nil { // does nothing for an empty path
+		return err
 	}
 	id := newIdentity()
 	id.Restoring, id.RestoredAs = true, NewID()

@@ -6,8 +6,6 @@
 package memtune
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +13,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"strings"
 	"syscall"
 	"time"
 
@@ -122,9 +121,7 @@ func cleanMappings(smaps []byte, exe string) []mapping {
 		}
 		ok = false
 	}
-	lines := bufio.NewScanner(bytes.NewReader(smaps))
-	for lines.Scan() {
-		line := lines.Text()
+	for line := range strings.SplitSeq(string(smaps), "\n") {
 		var start, end uintptr
 		var perm, offset, dev, path string
 		var inode uint64

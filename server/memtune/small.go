@@ -51,10 +51,9 @@ func (s *Small) Run(ctx context.Context) {
 		return
 	}
 	defer func() { _ = statm.Close() }()
-	ticker := time.NewTicker(smallInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(smallInterval)
 	_, ownAtStart := resident(statm)
-	for freed := time.Now(); ctx.Err() == nil; <-ticker.C {
+	for freed := time.Now(); ctx.Err() == nil; <-ticker {
 		if _, own := resident(statm); own > ownAtStart+smallGrowth && time.Since(freed) > tuneInterval {
 			debug.FreeOSMemory()
 			freed = time.Now()

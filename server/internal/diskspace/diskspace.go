@@ -80,8 +80,7 @@ func Needed(dir string, space fileutil.Space) int64 {
 // Run tells updateAlarms whether a disk is nearly full, until ctx ends: after a write, and for as long as that returns
 // true. An alarm must come before the disks are full: then nothing could be written, and so nothing could be deleted.
 func (m *Monitor) Run(ctx context.Context, updateAlarms func(ctx context.Context, isFull bool) (again bool)) {
-	pause := time.NewTicker(checkPause)
-	defer pause.Stop()
+	pause := time.Tick(checkPause)
 	var (
 		again, wasFull bool
 		updated        time.Time
@@ -97,7 +96,7 @@ func (m *Monitor) Run(ctx context.Context, updateAlarms func(ctx context.Context
 			again = updateAlarms(ctx, isFull)
 			wasFull, updated = isFull, time.Now()
 		}
-		if !wait.For(ctx.Done(), pause.C) {
+		if !wait.For(ctx.Done(), pause) {
 			return
 		}
 	}

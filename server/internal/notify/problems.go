@@ -20,13 +20,15 @@ const (
 func Key(f finding.Finding) string { return string(f.Level) + " " + f.ID + " " + f.Member }
 
 // severity returns finding.List.ExitStatus for the findings with these keys.
-func severity(keys ...string) int {
-	var list finding.List
+func severity(keys ...string) int { return levelsOf(keys).ExitStatus() }
+
+// levelsOf returns a finding for each key, with only its level set.
+func levelsOf(keys []string) (list finding.List) {
 	for _, key := range keys {
 		level, _, _ := strings.Cut(key, " ")
 		list = append(list, finding.Finding{Level: finding.Level(level)})
 	}
-	return list.ExitStatus()
+	return list
 }
 
 // worst returns the keys of the highest level.
@@ -99,11 +101,9 @@ func (all problems) current(told []string) (lasting, changing []string) {
 
 // message returns the text for a webhook that knows the problems told, and is to know those with keys.
 func (all problems) message(keys, told []string) string {
-	var verdict finding.List
+	verdict := levelsOf(worst(keys))
 	var fresh, old []string
 	for _, key := range worst(keys) {
-		level, _, _ := strings.Cut(key, " ")
-		verdict = append(verdict, finding.Finding{Level: finding.Level(level)})
 		switch text := all[key].Text; {
 		case text == "":
 		case slices.Contains(told, key):

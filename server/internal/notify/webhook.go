@@ -84,16 +84,12 @@ func (w *Webhook) post(ctx context.Context, text string, isUrgent bool) error {
 
 // failureReason returns in fixed words why a request has failed.
 func failureReason(err error) string {
-	var (
-		dns         *net.DNSError
-		certificate *tls.CertificateVerificationError
-		request     *url.Error
-		errno       syscall.Errno
-	)
+	var request *url.Error
+	var errno syscall.Errno
 	switch {
-	case errors.As(err, &dns):
+	case errors.As(err, new(*net.DNSError)):
 		return "the name of its host, or of the proxy, cannot be looked up"
-	case errors.As(err, &certificate):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return "its certificate is not trusted, is for another host, or is not valid by this board's clock"
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return "it speaks http, not https"

@@ -17,8 +17,8 @@ import (
 	"limpet/internal/settings"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/salvage"
 	"limpet/sqlstore"
-	"limpet/txn"
 )
 
 const (
@@ -56,14 +56,12 @@ type OwnCopies struct {
 func LogSource(dir string) sqlstore.Source {
 	return sqlstore.Source{Values: func(ctx context.Context, key string, fn func([]byte) error) error {
 		_, err := raftfsm.ReadLog(dir, func(e raftfsm.LogEntry) error {
-			for _, cmd := range e.Commands {
-				for _, m := range txn.Mentions(cmd) {
-					if !m.Covers(key) {
-						continue
-					}
-					if err := fn(m.Value); err != nil {
-						return err
-					}
+			for _, m := range salvage.Mentions(e) {
+				if !m.Covers(key) {
+					continue
+				}
+				if err := fn(m.Value); err != nil {
+					return err
 				}
 			}
 			return ctx.Err()

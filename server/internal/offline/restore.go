@@ -176,11 +176,6 @@ func (r *restoreRun) bringDatabase(ctx context.Context) (hash []byte, err error)
 	if r.isMoved {
 		return nil, nil
 	}
-	return r.copyDatabase(ctx)
-}
-
-// copyDatabase copies the database into the data directory, and returns its hash.
-func (r *restoreRun) copyDatabase(ctx context.Context) (hash []byte, err error) {
 	out, err := os.OpenFile(r.dir.RestoredDatabase(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package salvage
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -53,7 +54,8 @@ func (l *raftLog) each(ctx context.Context, after uint64, fn func(raftfsm.LogEnt
 	return err
 }
 
-func mentions(e raftfsm.LogEntry) (all []txn.Mention) {
+// Mentions returns the keys and values that the commands of e name.
+func Mentions(e raftfsm.LogEntry) (all []txn.Mention) {
 	for _, cmd := range e.Commands {
 		all = append(all, txn.Mentions(cmd)...)
 	}
@@ -67,7 +69,7 @@ func (l *raftLog) offerValues(ctx context.Context, db *sqlstore.Remains) error {
 		return nil
 	}
 	return l.each(ctx, 0, func(e raftfsm.LogEntry) error {
-		for _, m := range mentions(e) {
+		for _, m := range Mentions(e) {
 			if id, ok := lost[string(m.Key)]; ok {
 				db.OfferValue(id, m.Value)
 			}
@@ -85,7 +87,7 @@ func (l *raftLog) estimateApplied(ctx context.Context, db *sqlstore.Remains) (ui
 	key, changedAt := db.NewestChange()
 	earlier, sameTime := l.runs[0][0]-1, uint64(0)
 	err := l.each(ctx, 0, func(e raftfsm.LogEntry) error {
-		writesKey := slices.ContainsFunc(mentions(e), func(m txn.Mention) bool { return m.Writes && m.Covers(key) })
+		writesKey := slices.ContainsFunc(Mentions(e), func(m txn.Mention) bool { return m.Writes && m.Covers(key) })
 		switch {
 		case len(e.Commands) == 0:
 		case e.UnixMilli < changedAt:
@@ -95,8 +97,5 @@ func (l *raftLog) estimateApplied(ctx context.Context, db *sqlstore.Remains) (ui
 		}
 		return nil
 	})
-	if sameTime != 0 {
-		return sameTime, err
-	}
-	return earlier, err
+	return cmp.Or(sameTime, earlier), err
 }

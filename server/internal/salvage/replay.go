@@ -6,6 +6,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"limpet/raftfsm"
 	"limpet/sqlstore"
@@ -107,7 +109,7 @@ func (r *replay) complete(ctx context.Context, losses sqlstore.Losses) (result *
 	w.End()
 	index := r.store.Applied() + 1
 	w.Publish(index)
-	r.report.DoubtfulKeys = sortedKeys(r.doubtful)
+	r.report.DoubtfulKeys = slices.Sorted(maps.Keys(r.doubtful))
 	result.Report = r.report
 	return result, r.store.WaitDurable(ctx, index)
 }
@@ -143,7 +145,7 @@ func (r *replay) applyLog(ctx context.Context, login *loginGuard) error {
 
 // apply applies an entry. lost has the keys whose values the base lacks.
 func (r *replay) apply(e raftfsm.LogEntry, lost map[string]sqlstore.ID) error {
-	for _, m := range mentions(e) {
+	for _, m := range Mentions(e) {
 		for key := range lost {
 			r.isInexact = r.isInexact || !m.Writes && m.Value != nil && m.Covers(key)
 		}
@@ -166,7 +168,7 @@ func (r *replay) apply(e raftfsm.LogEntry, lost map[string]sqlstore.ID) error {
 
 // doubtWrites marks the keys that an entry may change as doubtful.
 func (r *replay) doubtWrites(e raftfsm.LogEntry) error {
-	for _, m := range mentions(e) {
+	for _, m := range Mentions(e) {
 		if !m.Writes {
 			continue
 		}
@@ -188,18 +190,17 @@ func (r *replay) doubtWrites(e raftfsm.LogEntry) error {
 
 // deleteLostKeys deletes the keys that still have the stand-in.
 func (r *replay) deleteLostKeys(w *sqlstore.Writer) error {
-	lost := make(map[string]bool)
 	for key := range r.base.LostValues() {
 		row, err := r.store.View().Get(key)
 		if err != nil {
 			return err
 		}
 		if row != nil && bytes.Equal(row.Value, r.standIn) {
-			lost[key] = true
+			r.report.LostKeys = append(r.report.LostKeys, key)
 			delete(r.doubtful, key)
 		}
 	}
-	r.report.LostKeys = sortedKeys(lost)
+	slices.Sort(r.report.LostKeys)
 	for _, key := range r.report.LostKeys {
 		w.Delete(key)
 	}

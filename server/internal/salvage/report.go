@@ -2,8 +2,6 @@ package salvage
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
 	"limpet/sqlstore"
 )
@@ -62,5 +60,3 @@ func describeRecord(r sqlstore.Record, ifZero string) string {
 	}
 	return fmt.Sprintf("%s %q", r.Kind, r.Name)
 }
-
-func sortedKeys(set map[string]bool) []string { return slices.Sorted(maps.Keys(set)) }

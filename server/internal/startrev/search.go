@@ -154,8 +154,7 @@ func (s *Search) readDataDir(dir string, doubtful bool) {
 	}
 	s.readNote(dir, doubtful)
 	// The newest changes may be in SQLite's WAL or in the raft log only. The margin covers them.
-	ignore := func(string, string, []byte) error { return nil }
-	extent, err := sqlstore.ReadRecords(filepath.Join(dir, datadir.DatabaseFile), ignore)
+	extent, err := sqlstore.ReadRecords(filepath.Join(dir, datadir.DatabaseFile), nil)
 	switch {
 	case err == nil:
 		s.Traces = append(s.Traces, Trace{Cluster: id.Cluster(), Revision: extent.Rev, Where: dir, Doubtful: doubtful})
