@@ -12,6 +12,7 @@ import (
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/internal/othertoken"
 	"limpet/server"
 	"limpet/server/datadir"
@@ -68,7 +69,7 @@ func waitsBecause(reasons ...string) program.Fact {
 // ownClusterText returns why the member stays alone although it was told to join others, or "".
 func ownClusterText(r *cluster.Report) any {
 	for _, f := range r.Findings {
-		if f.ID == "own-cluster" {
+		if finding.OwnCluster.Matches(f) {
 			return printer.Sentences(strings.TrimSpace(f.Text + " " + f.Remedy))
 		}
 	}
