@@ -218,7 +218,6 @@ func (c *Start) UsesGossip() bool {
 	return c.hasToken() || c.GossipAddress != "" || len(c.Join) > 0 || c.BootstrapExpect > 1
 }
 
-// ClusterIdentity returns an identity in the form that package cluster uses.
 // ClusterIdentity returns the part of a stored identity that package cluster needs.
 func ClusterIdentity(id datadir.Identity) cluster.Identity {
 	return cluster.Identity{
