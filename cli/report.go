@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -14,44 +13,42 @@ import (
 )
 
 // printReport prints the state of the cluster, on one screen, without its findings.
-func printReport(w io.Writer, r *cluster.Report) error {
+func printReport(w *strings.Builder, r *cluster.Report) {
 	switch {
 	case r.Cluster == "":
-		_, _ = fmt.Fprintf(w, "member %s, %s, is in no cluster yet\n", r.Member, r.Name)
+		fmt.Fprintf(w, "member %s, %s, is in no cluster yet\n", r.Member, r.Name)
 	case r.Leader == "":
-		_, _ = fmt.Fprintf(w, "cluster %s has no leader, as seen from %s: nothing can be written\n", r.Cluster, r.Name)
+		fmt.Fprintf(w, "cluster %s has no leader, as seen from %s: nothing can be written\n", r.Cluster, r.Name)
 	default:
-		_, _ = fmt.Fprintf(w, "cluster %s, seen from %s\n", r.Cluster, r.Name)
+		fmt.Fprintf(w, "cluster %s, seen from %s\n", r.Cluster, r.Name)
 	}
 	if r.Waiting != "" {
-		_, _ = fmt.Fprintf(w, "waiting %s\n", r.Waiting)
+		fmt.Fprintf(w, "waiting %s\n", r.Waiting)
 	}
 	if len(r.Members) > 0 {
-		if err := printMembers(w, r); err != nil {
-			return err
-		}
+		printMembers(w, r)
 	}
 	printWitnessReport(w, r)
 	if best := r.ShippingMember(); best != nil {
 		copies.PrintBackupLines(w, best, best.BackupState())
 	}
 	if r.Rotation != nil {
-		_, _ = fmt.Fprintf(w, "the token is being replaced: %s\n", rotationText(r))
+		fmt.Fprintf(w, "the token is being replaced: %s\n", rotationText(r))
 	}
-	_, err := fmt.Fprintln(w)
-	return err
+	fmt.Fprintln(w)
 }
 
-func printWitnessReport(w io.Writer, r *cluster.Report) {
+func printWitnessReport(w *strings.Builder, r *cluster.Report) {
 	for _, m := range r.Members {
 		if log := m.Witness; log != nil && log.LogBytes > 0 {
-			_, _ = fmt.Fprintf(w, "witness %s keeps %s of the log, of at most %s\n", m.Name, printer.SizeText(log.LogBytes), printer.SizeText(log.MaxLogBytes))
+			fmt.Fprintf(w, "witness %s keeps %s of the log, of at most %s\n",
+				m.Name, printer.SizeText(log.LogBytes), printer.SizeText(log.MaxLogBytes))
 		}
 	}
 }
 
 // printAddresses prints where the reporting member reaches the others.
-func printAddresses(w io.Writer, members []cluster.MemberReport) error {
+func printAddresses(w *strings.Builder, members []cluster.MemberReport) {
 	var all []string
 	for _, m := range members {
 		name := cmp.Or(m.Name, m.ID)
@@ -62,14 +59,13 @@ func printAddresses(w io.Writer, members []cluster.MemberReport) error {
 			all = append(all, name+" "+m.Address)
 		}
 	}
-	if len(all) < 2 {
-		return nil
+	if len(all) > 1 {
+		fmt.Fprintf(w, "addresses in use: %s\n", strings.Join(all, ", "))
 	}
-	return printer.Wrapped(w, "addresses in use: "+strings.Join(all, ", ")+"\n")
 }
 
 // printMembers prints a table of the members, sorted by name.
-func printMembers(w io.Writer, r *cluster.Report) error {
+func printMembers(w *strings.Builder, r *cluster.Report) {
 	t := printer.Table{{"MEMBER", "ID", "ROLE", "STATE", "LAG", "LAST CONTACT", "DISK p99", "VERSION"}}
 	// If no member answers, not even the one that reports, the states are not known.
 	known := slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool { return m.Answers })
@@ -99,20 +95,13 @@ func printMembers(w io.Writer, r *cluster.Report) error {
 		}
 		t.Add(cmp.Or(m.Name, "-"), m.ID, m.Role, state, lag, contact, disk, m.Version)
 	}
-	if err := t.Print(w, 0, 7); err != nil {
-		return err
-	}
-	if err := printAddresses(w, byName); err != nil {
-		return err
-	}
+	_ = t.Print(w, 0, 7) // a Builder does not fail
+	printAddresses(w, byName)
 	for _, m := range byName {
 		if m.Replaces != "" {
-			if _, err := fmt.Fprintf(w, "%s replaces %s\n", cmp.Or(m.Name, m.ID), m.Replaces); err != nil {
-				return err
-			}
+			fmt.Fprintf(w, "%s replaces %s\n", cmp.Or(m.Name, m.ID), m.Replaces)
 		}
 	}
-	return nil
 }
 
 func contactText(ago time.Duration) string {

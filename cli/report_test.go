@@ -24,10 +24,8 @@ func TestPrintReport(t *testing.T) {
 			{ID: "6", Name: "f", Role: "voter", Version: "0.4", Format: 2, Answers: true, DiskError: "read-only file system"},
 		},
 	}
-	var out bytes.Buffer
-	if err := printReport(&out, r); err != nil {
-		t.Fatal(err)
-	}
+	var out strings.Builder
+	printReport(&out, r)
 	for _, want := range []string{
 		"cluster c, seen from a\n", " joining ", " 1.23ms ", " slow disk ", " disk error ", " not catching up ",
 		" never ", " 15s ",
@@ -38,9 +36,7 @@ func TestPrintReport(t *testing.T) {
 	}
 	r.Leader, r.Members[1].Answers = "", false
 	out.Reset()
-	if err := printReport(&out, r); err != nil {
-		t.Fatal(err)
-	}
+	printReport(&out, r)
 	for _, want := range []string{"has no leader, as seen from a", " ok ", " away ", " slow disk "} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("without a leader: %q is missing in\n%s", want, out.String())
@@ -53,8 +49,9 @@ func TestPrintReport(t *testing.T) {
 		r.Members[i].Answers = false
 	}
 	out.Reset()
-	if err := printReport(&out, r); err != nil || strings.Contains(out.String(), "away") {
-		t.Errorf("if no member answers, got error %v, and a report that must not have \"away\":\n%s", err, out.String())
+	printReport(&out, r)
+	if strings.Contains(out.String(), "away") {
+		t.Errorf("if no member answers, the report must not have \"away\":\n%s", out.String())
 	}
 }
 

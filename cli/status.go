@@ -167,13 +167,9 @@ func printStatus(w io.Writer, report *cluster.Report, rows []memberStatus, outpu
 		findings = slices.Concat(report.Findings, findings)
 		findings.Sort()
 		text.WriteString(findings.Verdict() + ".\n")
-		if err := printReport(&text, report); err != nil {
-			return err
-		}
+		printReport(&text, report)
 	}
-	if err := printEndpoints(&text, report, rows); err != nil {
-		return err
-	}
+	printEndpoints(&text, report, rows)
 	printProblems(&text, findings)
 	if report != nil {
 		printLastEvents(&text, report.Events)
@@ -206,7 +202,7 @@ func printLastEvents(w *strings.Builder, all []events.Event) {
 	}
 }
 
-func printEndpoints(w io.Writer, report *cluster.Report, rows []memberStatus) error {
+func printEndpoints(w *strings.Builder, report *cluster.Report, rows []memberStatus) {
 	t := printer.Table{{"ENDPOINT", "NAME", "ROLE", "REVISION", "DB SIZE", "IN USE", "QUOTA"}}
 	for _, r := range rows {
 		if r.Error != "" {
@@ -217,23 +213,16 @@ func printEndpoints(w io.Writer, report *cluster.Report, rows []memberStatus) er
 		t.Add(r.Endpoint, r.Name, role, fmt.Sprint(r.Revision),
 			printer.SizeText(r.Size), printer.SizeText(r.InUse), printer.SizeText(r.Quota))
 	}
-	if err := t.Print(w, 0, 1); err != nil {
-		return err
-	}
+	_ = t.Print(w, 0, 1) // a Builder does not fail
 	for _, r := range rows {
 		if r.Error != "" {
-			if _, err := fmt.Fprintf(w, "%s returned no status: %s\n", r.Endpoint, r.Error); err != nil {
-				return err
-			}
+			fmt.Fprintf(w, "%s returned no status: %s\n", r.Endpoint, r.Error)
 		}
 		for _, t := range r.Trouble {
 			if report != nil && report.Member == r.ID && report.Revision != 0 {
 				continue // the findings have it; a report without a revision is of an older release, and lacks alarms
 			}
-			if _, err := fmt.Fprintf(w, "%s: %s\n", r.Endpoint, t); err != nil {
-				return err
-			}
+			fmt.Fprintf(w, "%s: %s\n", r.Endpoint, t)
 		}
 	}
-	return nil
 }

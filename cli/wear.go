@@ -147,9 +147,7 @@ func printWear(w io.Writer, endpoint string, r *wear.Report, endurance int64) er
 	fmt.Fprintf(&text, "%s writes %s a day, with %.0f syncs (measured for %v)\n\n",
 		endpoint, printer.SizeText(int64(r.Total.BytesPerDay)), r.Total.SyncsPerDay, time.Duration(r.Seconds)*time.Second)
 	for _, t := range []printer.Table{layers, prefixes} {
-		if err := t.Print(&text, 0); err != nil {
-			return err
-		}
+		_ = t.Print(&text, 0) // a Builder does not fail
 		text.WriteByte('\n')
 	}
 	for _, f := range r.Findings {

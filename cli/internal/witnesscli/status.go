@@ -78,9 +78,7 @@ func printWitnessStatus(w io.Writer, s *witness.Status) error {
 			}
 			t.Add(printer.Printable(board.Name), board.ID, state, strings.Join(board.Addresses, ","))
 		}
-		if err := t.Print(&b, 0, 3); err != nil {
-			return err
-		}
+		_ = t.Print(&b, 0, 3) // a Builder does not fail
 	}
 	fmt.Fprintf(&b, "log: %s, %s of at most %s\n",
 		plural.Count(s.LastIndex-s.BaseIndex, "entry"), printer.SizeText(s.LogBytes), printer.SizeText(s.MaxLogBytes))
