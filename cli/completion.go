@@ -57,7 +57,8 @@ func completionCommand() *cli.Command {
 type commandCompletion struct {
 	path        string // such as limpet snapshot save
 	usage       string
-	aliases     []string // other names of the command
+	names       []string // its name, and then its aliases
+	paths       []string // path with each of these names
 	subcommands []commandCompletion
 	flags       []flagCompletion
 	arguments   []string // possible arguments; anyFile and anyFolder stand for names of files and folders
@@ -79,7 +80,7 @@ const (
 
 // completionsOf returns the completions of a command, and after it those of all commands below it.
 func completionsOf(path, usage string, below []*cli.Command, flags []cli.Flag, arguments string) []commandCompletion {
-	top := commandCompletion{path: path, usage: usage, arguments: argumentValues(arguments)}
+	top := commandCompletion{path: path, paths: []string{path}, usage: usage, arguments: argumentValues(arguments)}
 	for _, f := range flags {
 		top.flags = append(top.flags, flagCompletionOf(f))
 	}
@@ -90,7 +91,10 @@ func completionsOf(path, usage string, below []*cli.Command, flags []cli.Flag, a
 			continue
 		}
 		words := completionsOf(path+" "+c.Name, c.Usage, c.Subcommands, c.Flags, c.ArgsUsage)
-		words[0].aliases = c.Aliases
+		words[0].names = c.Names()
+		for _, alias := range c.Aliases {
+			words[0].paths = append(words[0].paths, path+" "+alias)
+		}
 		if words[0].path == "limpet help" {
 			words[0].arguments = helpWords(below)
 		}
@@ -158,7 +162,7 @@ func writeBash(w io.Writer, all []commandCompletion) {
 	for _, c := range all {
 		var commands, flags []string
 		for _, sub := range c.subcommands {
-			commands = append(append(commands, lastWord(sub.path)), sub.aliases...)
+			commands = append(commands, sub.names...)
 		}
 		for _, f := range c.flags {
 			for _, name := range f.names {
@@ -168,17 +172,15 @@ func writeBash(w io.Writer, all []commandCompletion) {
 				flags = append(flags, name)
 			}
 		}
-		patterns := []string{shellQuote(c.path)}
-		for _, alias := range c.aliases {
-			patterns = append(patterns, shellQuote(strings.TrimSuffix(c.path, lastWord(c.path))+alias))
+		var patterns []string
+		for _, path := range c.paths {
+			patterns = append(patterns, shellQuote(path))
 		}
 		fmt.Fprintf(w, "\t%s)\n\t\tcommands=%s\n\t\tflags=%s\n\t\targuments=%s\n\t\t;;\n", strings.Join(patterns, " | "),
 			shellQuote(strings.Join(commands, " ")), shellQuote(strings.Join(flags, " ")), shellQuote(strings.Join(c.arguments, ",")))
 	}
 	fmt.Fprint(w, "\tesac\n}\n")
 }
-
-func lastWord(path string) string { return path[strings.LastIndex(path, " ")+1:] }
 
 // zshText escapes text for descriptions in zsh's _arguments and _describe.
 var zshText = strings.NewReplacer(`\`, `\\`, "[", `\[`, "]", `\]`, ":", `\:`)
@@ -201,7 +203,7 @@ func writeZsh(w io.Writer, all []commandCompletion) {
 		}
 		fmt.Fprint(w, "\tlocal curcontext=$curcontext state line\n\tlocal -a commands=(\n")
 		for _, sub := range c.subcommands {
-			for _, name := range append([]string{lastWord(sub.path)}, sub.aliases...) {
+			for _, name := range sub.names {
 				fmt.Fprintf(w, "\t\t%s\n", shellQuote(name+":"+zshText.Replace(sub.usage)))
 			}
 		}
@@ -209,7 +211,7 @@ func writeZsh(w io.Writer, all []commandCompletion) {
 		writeZshFlags(w, c.flags)
 		fmt.Fprint(w, " \\\n\t\t'1: :->command' \\\n\t\t'*:: :->below'\n\tcase $state in\n\t(command) _describe command commands ;;\n\t(below)\n\t\tcase $words[1] in\n")
 		for _, sub := range c.subcommands {
-			fmt.Fprintf(w, "\t\t(%s) %s ;;\n", strings.Join(append([]string{lastWord(sub.path)}, sub.aliases...), "|"), zshFunction(sub.path))
+			fmt.Fprintf(w, "\t\t(%s) %s ;;\n", strings.Join(sub.names, "|"), zshFunction(sub.path))
 		}
 		fmt.Fprint(w, "\t\tesac\n\t\t;;\n\tesac\n}\n\n")
 	}
@@ -249,8 +251,8 @@ func zshValues(words []string) string {
 func writeFish(w io.Writer, all []commandCompletion) {
 	fmt.Fprint(w, fishFunctions, "set -g __limpet_commands")
 	for _, c := range all[1:] {
-		for _, name := range append([]string{lastWord(c.path)}, c.aliases...) {
-			fmt.Fprintf(w, " %s", shellQuote(strings.TrimSuffix(c.path, lastWord(c.path))+name))
+		for _, path := range c.paths {
+			fmt.Fprintf(w, " %s", shellQuote(path))
 		}
 	}
 	fmt.Fprintln(w)
@@ -258,14 +260,10 @@ func writeFish(w io.Writer, all []commandCompletion) {
 		if c.path == "limpet etcdctl" {
 			continue
 		}
-		conditions := []string{c.path}
-		for _, alias := range c.aliases {
-			conditions = append(conditions, strings.TrimSuffix(c.path, lastWord(c.path))+alias)
-		}
-		for _, at := range conditions {
+		for _, at := range c.paths {
 			start := fmt.Sprintf("complete -c limpet -n '__limpet_at %s'", at)
 			for _, sub := range c.subcommands {
-				fmt.Fprintf(w, "%s -a %s -d %s\n", start, lastWord(sub.path), fishText(sub.usage))
+				fmt.Fprintf(w, "%s -a %s -d %s\n", start, sub.names[0], fishText(sub.usage))
 			}
 			if len(c.arguments) > 0 {
 				fmt.Fprintf(w, "%s%s\n", start, fishValues(c.arguments))
