@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"context"
-
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/connect"
@@ -44,13 +42,7 @@ func memberCanStopCommand() *cli.Command {
 				return err
 			}
 			// The admin socket needs neither certificates nor a password.
-			return canstop.Report(c, func(ctx context.Context) (canstop.Votes, error) {
-				r, err := server.AdminOf(dir).Report(ctx)
-				if err != nil {
-					return canstop.Votes{}, err
-				}
-				return memberVotes(r), nil
-			})
+			return canstop.Report(c, server.AdminOf(dir).Report, memberVotes)
 		},
 	}
 }

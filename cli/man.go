@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -181,11 +182,7 @@ func (r *roffWriter) command(above string, c *cli.Command, heading string) {
 		if len(in) == 0 || category != "" && name == "limpet config set" {
 			continue
 		}
-		title := "OPTIONS"
-		if category != "" {
-			title = strings.ToUpper(category)
-		}
-		fmt.Fprintf(r, ".%s %s\n", heading, title)
+		fmt.Fprintf(r, ".%s %s\n", heading, strings.ToUpper(cmp.Or(category, "options")))
 		for _, f := range in {
 			r.flag(f)
 		}

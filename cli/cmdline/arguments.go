@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -107,10 +108,7 @@ func findFlag(flags []cli.Flag, name string) cli.Flag {
 // findFlagBelow returns the flag with this name of the first command or subcommand that has one, or nil.
 func findFlagBelow(commands []*cli.Command, name string) cli.Flag {
 	for _, c := range commands {
-		if f := findFlag(c.Flags, name); f != nil {
-			return f
-		}
-		if f := findFlagBelow(c.Subcommands, name); f != nil {
+		if f := cmp.Or(findFlag(c.Flags, name), findFlagBelow(c.Subcommands, name)); f != nil {
 			return f
 		}
 	}

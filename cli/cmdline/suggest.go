@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 )
 
@@ -18,17 +19,11 @@ func Hint(prefix, misspelt string, known []string, help string) string {
 // uniqueCompletion returns the known name that begins with word. It returns "" if there are none or several, or
 // if word has fewer than three characters.
 func uniqueCompletion(word string, known []string) string {
-	found := ""
-	for _, name := range known {
-		switch {
-		case len(word) < 3 || !strings.HasPrefix(name, word):
-		case found != "":
-			return ""
-		default:
-			found = name
-		}
+	found := slices.DeleteFunc(slices.Clone(known), func(name string) bool { return !strings.HasPrefix(name, word) })
+	if len(word) < 3 || len(found) != 1 {
+		return ""
 	}
-	return found
+	return found[0]
 }
 
 // Nearest returns the known name that is most similar to a misspelt one, or "" if none is. It allows one

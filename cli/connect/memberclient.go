@@ -83,7 +83,11 @@ func NewClient(c *cli.Context) (*Client, error) {
 		return mc, nil
 	}
 	if dir != "" {
-		if mc.TLS, err = tokenTLS(dir); err != nil {
+		p, err := tokenCredentials(dir)
+		if err != nil {
+			return nil, err
+		}
+		if mc.TLS, err = p.TLSConfig(false); err != nil {
 			return nil, err
 		}
 	}
@@ -190,16 +194,6 @@ func NewRemoteClient(c *cli.Context, endpoints, prefix string) (*Client, error) 
 		mc.TLS.Certificates = []tls.Certificate{*pair}
 	}
 	return mc, nil
-}
-
-// tokenTLS returns TLS settings that trust the authority of the token in a data directory. They have a new
-// certificate of the operator, which is not stored.
-func tokenTLS(dir string) (*tls.Config, error) {
-	p, err := tokenCredentials(dir)
-	if err != nil {
-		return nil, err
-	}
-	return p.TLSConfig(false)
 }
 
 func tokenCredentials(dir string) (p Credentials, err error) {

@@ -83,10 +83,7 @@ func diffKeys(c *cli.Context, h *historyClient, args []string) (n int, err error
 		_, err = fmt.Fprintf(out, "%d added, %d removed, %d changed from revision %d to %d\n",
 			p.count['+'], p.count['-'], p.count['~'], states[0].Revision, states[1].Revision)
 	}
-	if ferr := out.Flush(); err == nil {
-		err = ferr
-	}
-	return n, err
+	return n, cmp.Or(err, out.Flush())
 }
 
 // difference is a key that differs between two revisions. before or after is nil if the key did not exist then.

@@ -2,6 +2,7 @@ package history
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -82,9 +83,7 @@ func runGet(c *cli.Context, h *historyClient, args []string) error {
 		}
 		return p.print(kv)
 	})
-	if ferr := out.Flush(); err == nil {
-		err = ferr
-	}
+	err = cmp.Or(err, out.Flush())
 	if err == nil && count == 0 && !c.Bool("prefix") {
 		return fmt.Errorf("%s does not exist at revision %d; limpet history shows its changes",
 			printer.Printable(args[0]), s.Revision)

@@ -2,6 +2,7 @@ package history
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -69,10 +70,7 @@ func runHistory(c *cli.Context, h *historyClient, args []string) error {
 	out := bufio.NewWriter(c.App.Writer)
 	p := &changePrinter{w: out, json: json.NewEncoder(out), asJSON: c.String("output") == "json", showValues: c.Bool("values"), showKeys: prefix}
 	err := search.run(c.Context, h, p.print)
-	if ferr := out.Flush(); err == nil {
-		err = ferr
-	}
-	if err != nil {
+	if err := cmp.Or(err, out.Flush()); err != nil {
 		return err
 	}
 	return p.explainOmitted(h, search, printer.Printable(args[0]), c.String("since"))

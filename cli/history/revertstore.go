@@ -31,10 +31,6 @@ func (s earlierKeys) Keys(ctx context.Context, key, end string) ([]*mvccpb.KeyVa
 	return keys.page, !keys.isLastPage, nil
 }
 
-func (s earlierKeys) EachValue(ctx context.Context, keys []string, fn func(*mvccpb.KeyValue) error) error {
-	return s.eachValue(ctx, keys, fn)
-}
-
 // runningCluster is the revert.Cluster of the endpoints.
 type runningCluster struct{ h *historyClient }
 

@@ -265,10 +265,7 @@ type jsonRows struct {
 
 func (j *jsonRows) columns(names []string) error {
 	for _, n := range names {
-		name, err := json.Marshal(n)
-		if err != nil {
-			return err
-		}
+		name, _ := json.Marshal(n) // a string cannot fail to marshal
 		j.names = append(j.names, name)
 	}
 	return nil
@@ -282,10 +279,8 @@ func (j *jsonRows) row(values []driver.Value) error {
 		}
 		line = append(append(line, j.names[i]...), ':')
 		switch x := v.(type) {
-		case []byte:
-			v = sqlBytes(x)
-		case string:
-			v = sqlBytes([]byte(x))
+		case []byte, string:
+			v = sqlCell(x)
 		case float64:
 			if math.IsInf(x, 0) || math.IsNaN(x) {
 				v = sqlCell(x)

@@ -110,9 +110,9 @@ func (s *state) eachKey(ctx context.Context, r keyRange, withValues bool, fn fun
 	}
 }
 
-// eachValue calls fn for those of the keys that exist, in the given order. With a backup, one call for many keys is
+// EachValue calls fn for those of the keys that exist, in the given order. With a backup, one call for many keys is
 // much faster than a call for each.
-func (s *state) eachValue(ctx context.Context, keys []string, fn func(*mvccpb.KeyValue) error) error {
+func (s *state) EachValue(ctx context.Context, keys []string, fn func(*mvccpb.KeyValue) error) error {
 	values := valueIterator{state: s, rest: keys}
 	for range keys {
 		kv, err := values.next(ctx)
@@ -124,12 +124,6 @@ func (s *state) eachValue(ctx context.Context, keys []string, fn func(*mvccpb.Ke
 		}
 	}
 	return nil
-}
-
-// get returns a key with its value; nil if it does not exist.
-func (s *state) get(ctx context.Context, key string) (*mvccpb.KeyValue, error) {
-	values := valueIterator{state: s, rest: []string{key}}
-	return values.next(ctx)
 }
 
 // keyIterator reads the keys of a range in order, a page at a time.

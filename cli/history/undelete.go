@@ -118,7 +118,8 @@ func (h *historyClient) valueAt(ctx context.Context, key string, rev int64) (*mv
 		if err != nil {
 			return nil, err
 		}
-		kv, err := s.get(ctx, key)
+		values := valueIterator{state: s, rest: []string{key}}
+		kv, err := values.next(ctx)
 		if kv != nil || err != nil {
 			return kv, err
 		}

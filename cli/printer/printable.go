@@ -44,8 +44,7 @@ type JSONBytes struct {
 // NewJSONBytes returns b as text if it is valid UTF-8.
 func NewJSONBytes(b []byte) JSONBytes {
 	if utf8.Valid(b) {
-		s := string(b)
-		return JSONBytes{Text: &s}
+		return JSONBytes{Text: new(string(b))}
 	}
 	return JSONBytes{Base64: b}
 }

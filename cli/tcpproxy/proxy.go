@@ -139,10 +139,7 @@ func (p *proxy) dial(ctx context.Context, e *endpointState) (net.Conn, error) {
 	case changed:
 		p.log.Info("an endpoint can be reached again", "endpoint", e.String())
 	}
-	if err != nil {
-		return nil, err
-	}
-	return conn, nil
+	return conn, err
 }
 
 // choose returns the endpoint for a new connection. tried are endpoints that have already failed for it.

@@ -55,20 +55,20 @@ func (v Votes) Verdict() Verdict {
 
 // Report returns an error if the cluster would stop. A process that does not answer may be stopped: a restart
 // is the usual remedy for it.
-func Report(c *cli.Context, count func(context.Context) (Votes, error)) error {
+func Report[S any](c *cli.Context, fetchState func(context.Context) (S, error), count func(S) Votes) error {
 	var verdict Verdict
 	for attempt := 0; attempt <= retries && !verdict.CanStop; attempt++ {
 		if attempt > 0 {
 			time.Sleep(time.Second)
 		}
-		v, err := count(c.Context)
+		state, err := fetchState(c.Context)
 		switch {
 		case errors.Is(err, os.ErrPermission):
 			return err
 		case err != nil:
 			verdict = Verdict{true, err.Error()}
 		default:
-			verdict = v.Verdict()
+			verdict = count(state).Verdict()
 		}
 	}
 	var err error

@@ -282,9 +282,7 @@ func snapshotStatusCommand() *cli.Command {
 			"FILE may be a location that limpet snapshot list prints, also in a bucket.\n\n" + latestRule,
 		Flags: slices.Concat([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoverykey.Flag()},
 			serverflags.S3Flags(), []cli.Flag{printer.OutputFlag()}),
-		Action: program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
-			return showSnapshot(c, args[0])
-		}),
+		Action: program.WithArguments(1, 1, showSnapshot),
 	}
 }
 

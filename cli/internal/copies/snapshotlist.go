@@ -49,10 +49,7 @@ func snapshotListCommand() *cli.Command {
 				return err
 			}
 			if c.String("output") == "json" {
-				if all == nil {
-					all = []backup.Snapshot{}
-				}
-				return printer.JSON(c.App.Writer, all)
+				return printer.JSON(c.App.Writer, append([]backup.Snapshot{}, all...)) // never null
 			}
 			if len(all) == 0 {
 				_, err := fmt.Fprintf(c.App.Writer, "no snapshots in %s\n", p)
@@ -108,17 +105,15 @@ func snapshotPruneCommand() *cli.Command {
 		Flags: placeFlags(
 			nameFlag("the --snapshot-name with which they were taken"),
 			&cli.Int64Flag{Name: "snapshot-retention", Usage: "how many to keep of each member", Value: 5, EnvVars: serverflags.EnvVars("snapshot-retention")[:1]}),
-		Action: func(c *cli.Context) error {
-			p, err := requiredPlace(c)
-			if err != nil {
-				return err
-			}
-			return prune(c, p)
-		},
+		Action: prune,
 	}
 }
 
-func prune(c *cli.Context, p backup.Place) error {
+func prune(c *cli.Context) error {
+	p, err := requiredPlace(c)
+	if err != nil {
+		return err
+	}
 	if err := backup.CheckName(c.String("snapshot-name")); err != nil {
 		return fmt.Errorf("--snapshot-name: %w", err)
 	}

@@ -136,8 +136,9 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored) error {
 	}
 	_, _ = io.WriteString(w, restartClientsText)
 	if len(r.Members) > 1 {
+		others := slices.DeleteFunc(slices.Clone(r.Members), func(name string) bool { return name == cfg.Name })
 		_, err := fmt.Fprintf(w, "Restore the same snapshot with the same --initial-cluster and --initial-cluster-token on %s,\n"+
-			"then start all of them as before. Each must say cluster %s.\n", strings.Join(without(r.Members, cfg.Name), " and "), r.ClusterID)
+			"then start all of them as before. Each must say cluster %s.\n", strings.Join(others, " and "), r.ClusterID)
 		return err
 	}
 	if os.Getenv("INSTALL_LIMPET_STARTS") != "" { // install.sh starts the member, and says how others join
@@ -152,8 +153,4 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored) error {
 	}
 	_, err := fmt.Fprintf(w, text, cfg.DataDir)
 	return err
-}
-
-func without(names []string, but string) []string {
-	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == but })
 }

@@ -14,8 +14,8 @@ import (
 )
 
 // showSnapshot checks a snapshot, and prints what it has.
-func showSnapshot(c *cli.Context, name string) error {
-	err := withAnySnapshot(c, name, func(title string, contents *backup.Contents, d *backup.Database) (err error) {
+func showSnapshot(c *cli.Context, args []string) error {
+	err := withAnySnapshot(c, args[0], func(title string, contents *backup.Contents, d *backup.Database) (err error) {
 		if contents.Etcd {
 			err = readEtcdContents(c, title, contents, d)
 		} else {

@@ -3,6 +3,7 @@ package program
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strconv"
 )
 
@@ -22,10 +23,8 @@ func NewerVersion(a, b string) bool {
 	if x == nil || y == nil {
 		return false
 	}
-	for i := 1; i <= 3; i++ {
-		if order := compareNumbers(x[i], y[i]); order != 0 {
-			return order > 0
-		}
+	if order := slices.CompareFunc(x[1:4], y[1:4], compareNumbers); order != 0 {
+		return order > 0
 	}
 	if x[4] == undatedBuild || y[4] == undatedBuild {
 		return false
@@ -50,17 +49,12 @@ var digitRuns = regexp.MustCompile(`\d+|\D+`)
 
 // compareNatural compares texts, and the numbers in them as numbers: rc9 comes before rc10.
 func compareNatural(a, b string) int {
-	x, y := digitRuns.FindAllString(a, -1), digitRuns.FindAllString(b, -1)
-	for i := range min(len(x), len(y)) {
-		order := cmp.Compare(x[i], y[i])
-		if isDigit(x[i][0]) && isDigit(y[i][0]) {
-			order = compareNumbers(x[i], y[i])
+	return slices.CompareFunc(digitRuns.FindAllString(a, -1), digitRuns.FindAllString(b, -1), func(x, y string) int {
+		if isDigit(x[0]) && isDigit(y[0]) {
+			return compareNumbers(x, y)
 		}
-		if order != 0 {
-			return order
-		}
-	}
-	return cmp.Compare(len(x), len(y))
+		return cmp.Compare(x, y)
+	})
 }
 
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }

@@ -28,13 +28,8 @@ func witnessCanStopCommand() *cli.Command {
 		Description: canstop.Description,
 		Flags:       witnessStatusCommand().Flags,
 		Action: func(c *cli.Context) error {
-			return canstop.Report(c, func(context.Context) (canstop.Votes, error) {
-				s, err := fetchWitnessStatus(c.String("address"))
-				if err != nil {
-					return canstop.Votes{}, err
-				}
-				return witnessVotes(s), nil
-			})
+			fetch := func(context.Context) (*witness.Status, error) { return fetchWitnessStatus(c.String("address")) }
+			return canstop.Report(c, fetch, witnessVotes)
 		},
 	}
 }
