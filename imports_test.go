@@ -132,7 +132,7 @@ var allowedImports = []importRule{
 		"sqlstore", "kubeobject", "linediff", "internal/fileutil", "internal/httpmemory",
 		"internal/jsonyaml", "internal/finding", "internal/events",
 	}},
-	{"api/gateway", []string{"api/recipepb", "internal/httpmemory"}},
+	{"api/gateway", []string{"api/recipepb", "internal/crosssite", "internal/httpmemory"}},
 	{"api/look", []string{"api/keyhistory"}},
 	{"api/keyhistory", []string{"auth", "sqlstore", "internal/httpmemory"}},
 	{"api/v2", []string{

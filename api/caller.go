@@ -173,18 +173,19 @@ func (s *Server) RootHTTP(r *http.Request) bool {
 
 // checkKnown returns an error unless the request has a user, or authentication is disabled.
 func (s *Server) checkKnown(ctx context.Context) error {
-	c, err := s.caller(ctx)
-	if err == nil {
-		err = s.rules().Known(c)
-	}
-	return wireError(err)
+	return s.checkCaller(ctx, (*auth.Rules).Known)
 }
 
 // checkAdmin returns an error unless the caller has the role root, or authentication is disabled.
 func (s *Server) checkAdmin(ctx context.Context) error {
+	return s.checkCaller(ctx, (*auth.Rules).Admin)
+}
+
+// checkCaller returns an error for the client unless may accepts the caller under the current rules.
+func (s *Server) checkCaller(ctx context.Context, may func(*auth.Rules, auth.Caller) error) error {
 	c, err := s.caller(ctx)
 	if err == nil {
-		err = s.rules().Admin(c)
+		err = may(s.rules(), c)
 	}
 	return wireError(err)
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"maps"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -164,15 +165,8 @@ func checkOverlap(ops []*pb.RequestOp) (branchWrites, error) {
 }
 
 func (t *branchWrites) merge(then, other branchWrites) error {
+	maps.Copy(then.puts, other.puts) // both branches may put a key, since only one of them runs
 	for key := range then.puts {
-		if err := t.put(key); err != nil {
-			return err
-		}
-	}
-	for key := range other.puts {
-		if then.puts[key] {
-			continue // both branches put it, and only one of them runs
-		}
 		if err := t.put(key); err != nil {
 			return err
 		}

@@ -177,15 +177,11 @@ func (s *Server) isCutOff(ctx context.Context) bool {
 	if s.cfg.RelaxedReconfig {
 		return false
 	}
-	patience := time.NewTimer(maxMissingLeader * s.cfg.ElectionTimeout)
-	defer patience.Stop()
+	patience, cancel := context.WithTimeout(ctx, maxMissingLeader*s.cfg.ElectionTimeout)
+	defer cancel()
 	for s.cfg.Node.Leader() == 0 {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-patience.C:
-			return true
-		case <-time.After(retryInterval):
+		if !wait.Sleep(patience.Done(), retryInterval) {
+			return ctx.Err() == nil
 		}
 	}
 	return false

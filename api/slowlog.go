@@ -52,7 +52,7 @@ func (s *slowLog) entry(ctx context.Context, info *grpc.UnaryServerInfo, began t
 		s.omitted.Add(1)
 		return nil
 	}
-	size := answerSize(resp)
+	size := messageSize(resp)
 	omitted := s.omitted.Swap(0)
 	return func() {
 		if slowRead {
@@ -61,7 +61,8 @@ func (s *slowLog) entry(ctx context.Context, info *grpc.UnaryServerInfo, began t
 		}
 		if slow {
 			s.log.Warn("request stats", "start time", began, "time spent", took, "remote", remoteOf(ctx), "response type", info.FullMethod,
-				"request size", requestSize(req), "response size", size, "request content", withoutValues(req), "omitted", omitted)
+				"request size", messageSize(req), "response size", size,
+				"request content", withoutValues(req), "omitted", omitted)
 		}
 	}
 }
@@ -80,15 +81,8 @@ func remoteOf(ctx context.Context) string {
 	return ""
 }
 
-func requestSize(req any) int {
-	if m, ok := req.(proto.Message); ok {
-		return proto.Size(m)
-	}
-	return 0
-}
-
-func answerSize(resp any) int {
-	switch r := resp.(type) {
+func messageSize(message any) int {
+	switch r := message.(type) {
 	case *wireResponse:
 		if r != nil {
 			return r.len()

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"limpet/auth"
 	"limpet/sqlstore"
 	"limpet/watch"
 )
@@ -80,7 +81,9 @@ func (ws *watchServer) create(ctx context.Context, r *pb.WatchCreateRequest, str
 	if len(key) == 0 {
 		key = []byte{0}
 	}
-	if err := ws.permitted(ctx, key, r.RangeEnd); err != nil {
+	// As in etcd, the permission is only checked at the start of a watch.
+	mayRead := func(rules *auth.Rules, c auth.Caller) error { return rules.Read(c, key, r.RangeEnd) }
+	if err := ws.s.checkCaller(ctx, mayRead); err != nil {
 		return stream.Reject(ctx, err)
 	}
 	end, single := sqlstore.End(key, r.RangeEnd)
@@ -94,16 +97,6 @@ func (ws *watchServer) create(ctx context.Context, r *pb.WatchCreateRequest, str
 		req.NoDelete = req.NoDelete || f == pb.WatchCreateRequest_NODELETE
 	}
 	return stream.Watch(ctx, req)
-}
-
-// permitted returns an error, in the form for clients, unless the caller may read what it wants to watch. As
-// in etcd, this is only checked at the start of a watch.
-func (ws *watchServer) permitted(ctx context.Context, key, end []byte) error {
-	c, err := ws.s.caller(ctx)
-	if err == nil {
-		err = ws.s.rules().Read(c, key, end)
-	}
-	return wireError(err)
 }
 
 func (ws *watchServer) send(ctx context.Context, g pb.Watch_WatchServer, stream *watch.Stream) error {

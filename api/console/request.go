@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"limpet/auth"
 	"limpet/sqlstore"
 )
@@ -166,12 +168,8 @@ func (q *request) readable(span sqlstore.Span) (parts []sqlstore.Span) {
 
 // prefixSpan returns the keys that begin with prefix.
 func prefixSpan(prefix string) sqlstore.Span {
-	for end := []byte(prefix); len(end) > 0; end = end[:len(end)-1] {
-		if end[len(end)-1]++; end[len(end)-1] != 0 {
-			return sqlstore.Span{Key: prefix, End: string(end)}
-		}
-	}
-	return sqlstore.Span{Key: prefix}
+	end, _ := sqlstore.End([]byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix)))
+	return sqlstore.Span{Key: prefix, End: end}
 }
 
 // oneChange returns the newest change that the options select, or the oldest; nil if there is none.

@@ -5,12 +5,12 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"net/url"
 	"strings"
 	"sync"
 
 	"github.com/gorilla/websocket"
 
+	"limpet/internal/crosssite"
 	"limpet/internal/httpmemory"
 )
 
@@ -51,7 +51,7 @@ func (g *Gateway) serveWebsocket(w http.ResponseWriter, r *http.Request) {
 		defer cancel()
 		receiveMessages(conn, said, stream)
 	})
-	out := &messageWriter{conn: conn}
+	out := &messageWriter{conn: conn, header: http.Header{}}
 	body := &requestBody{
 		ReadCloser: httpmemory.LimitBody(r, in, -1), cancel: cancel, isStream: stream, remaining: g.maxBody(),
 	}
@@ -72,18 +72,11 @@ func newPostRequest(ctx context.Context, r *http.Request, body io.ReadCloser) *h
 		}
 		req.Header.Set("Authorization", token)
 	}
-	if c, err := r.Cookie(tokenCookie); err == nil && isSameHost(r) {
+	// Browsers add their cookies to requests of all pages; etcd accepts those, too.
+	if c, err := r.Cookie(tokenCookie); err == nil && crosssite.NamesOwnHost(r, "Origin") {
 		req.Header.Set("Authorization", bearer+" "+c.Value)
 	}
 	return req
-}
-
-// isSameHost reports whether r was sent by a page of this host, or by no page. Browsers add their cookies to
-// requests of all pages; etcd accepts those, too.
-func isSameHost(r *http.Request) bool {
-	origin := r.Header.Get("Origin")
-	u, err := url.Parse(origin)
-	return origin == "" || err == nil && strings.EqualFold(u.Host, r.Host)
 }
 
 // receiveMessages copies the client's messages to said, or only the first if all is false. It returns when
@@ -119,9 +112,6 @@ type messageWriter struct {
 
 // Header implements http.ResponseWriter.
 func (m *messageWriter) Header() http.Header {
-	if m.header == nil {
-		m.header = http.Header{}
-	}
 	return m.header
 }
 

@@ -110,7 +110,7 @@ func changesMemory(ask sqlstore.ChangesOptions) int64 {
 
 // history returns the parameters of HistoryPath.
 func (q *query) history() (key, rangeEnd []byte, ask sqlstore.ChangesOptions, local bool) {
-	key, rangeEnd = []byte(q.text("key")), []byte(q.text("range_end"))
+	key, rangeEnd = []byte(q.values.Get("key")), []byte(q.values.Get("range_end"))
 	end, single := sqlstore.End(key, rangeEnd)
 	ask = sqlstore.ChangesOptions{
 		Span: sqlstore.Span{Key: string(key), End: end, Single: single},
@@ -265,7 +265,7 @@ func (h *Handler) find(at, rev int64) (*Found, error) {
 
 // query reads the parameters of a request. err is the first error.
 type query struct {
-	values map[string][]string
+	values url.Values
 	err    error
 }
 
@@ -292,15 +292,8 @@ func (q *query) fail(text string) {
 	}
 }
 
-func (q *query) text(name string) string {
-	if v := q.values[name]; len(v) > 0 {
-		return v[0]
-	}
-	return ""
-}
-
 func (q *query) number(name string, otherwise, least int64) int64 {
-	text := q.text(name)
+	text := q.values.Get(name)
 	if text == "" {
 		return otherwise
 	}
@@ -312,7 +305,7 @@ func (q *query) number(name string, otherwise, least int64) int64 {
 }
 
 func (q *query) flag(name string) bool {
-	text := q.text(name)
+	text := q.values.Get(name)
 	if text == "" {
 		return false
 	}

@@ -1,29 +1,20 @@
 package ops
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
 	"limpet/archive"
 )
 
 // WatchBackup makes the metrics of the continuous backup show a state. Without it they are 0.
 func (m *Metrics) WatchBackup(state func() archive.State) { m.backup.Store(&state) }
 
-func (m *Metrics) backupState() archive.State {
-	if state := m.backup.Load(); state != nil {
-		return (*state)()
-	}
-	return archive.State{}
-}
-
 func (m *Metrics) registerBackup() {
-	gauge := func(name, help string, value func() float64) {
-		m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
+	gauge, counter := m.addGauge, m.addCounter
+	st := func() archive.State {
+		if state := m.backup.Load(); state != nil {
+			return (*state)()
+		}
+		return archive.State{}
 	}
-	counter := func(name, help string, value func() float64) {
-		m.Registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, value))
-	}
-	st := m.backupState
 	gauge("limpet_backup_lag_seconds", "Age of the oldest change that the continuous backup cannot restore, at most the time since the start.", func() float64 { return float64(st().LagMs) / 1000 })
 	gauge("limpet_backup_lag_revisions", "Revisions that the continuous backup is not known to have.", func() float64 { return float64(st().LagRevisions) })
 	gauge("limpet_backup_interval_seconds", "The value of --backup-interval, of this member or else of its cluster; 0 without a continuous backup.", func() float64 { return float64(st().IntervalMs) / 1000 })

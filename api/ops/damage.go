@@ -1,26 +1,19 @@
 package ops
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
 	"limpet/internal/damage"
 )
 
 // WatchDamage adds the metrics of what the disk has changed or lost. Call it once.
 func (m *Metrics) WatchDamage(h *damage.History) {
-	counter := func(name, help string, value func() float64) {
-		m.Registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, value))
-	}
-	gauge := func(name, help string, value func() float64) {
-		m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
-	}
-	counter("limpet_damage_found_total", "Times that this disk has changed or lost data. A restart keeps the count.",
+	m.addCounter("limpet_damage_found_total",
+		"Times that this disk has changed or lost data. A restart keeps the count.",
 		func() float64 { return float64(h.Summary().Found) })
-	counter("limpet_damage_repaired_total", "How many of limpet_damage_found_total are repaired.",
+	m.addCounter("limpet_damage_repaired_total", "How many of limpet_damage_found_total are repaired.",
 		func() float64 { return float64(h.Summary().Repaired) })
-	gauge("limpet_damage_unrepaired", "Damage that is not repaired yet.",
+	m.addGauge("limpet_damage_unrepaired", "Damage that is not repaired yet.",
 		func() float64 { return float64(len(h.Summary().Unrepaired)) })
-	gauge("limpet_scrub_last_success_timestamp_seconds",
+	m.addGauge("limpet_scrub_last_success_timestamp_seconds",
 		"When the scrub last found all files whole; 0 if it has not since the start.",
 		func() float64 { return float64(max(h.Summary().LastScrub.Unix(), 0)) })
 }

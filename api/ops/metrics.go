@@ -78,7 +78,7 @@ func NewMetrics() *Metrics {
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.histograms()
 	m.healthMetrics()
-	m.Snapshots.register(reg)
+	m.Snapshots.register(m)
 	m.registerBackup()
 	return m
 }
@@ -207,12 +207,22 @@ func (m *Metrics) check(kind, name string, err error) {
 func (m *Metrics) Watch(src Sources) {
 	m.src = src
 	for _, g := range m.gauges() {
-		m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: g.name, Help: g.help}, g.value))
+		m.addGauge(g.name, g.help, g.value)
 	}
 	for _, c := range m.counters() {
-		m.Registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: c.name, Help: c.help}, c.value))
+		m.addCounter(c.name, c.help, c.value)
 	}
 	m.registerInfos()
+}
+
+// addGauge registers a gauge whose value is read at each scrape.
+func (m *Metrics) addGauge(name, help string, value func() float64) {
+	m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
+}
+
+// addCounter is addGauge for a counter.
+func (m *Metrics) addCounter(name, help string, value func() float64) {
+	m.Registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, value))
 }
 
 // registerInfos registers metrics that are always 1 and tell something in their labels.

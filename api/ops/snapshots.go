@@ -3,8 +3,6 @@ package ops
 import (
 	"sync/atomic"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 // Snapshots counts the snapshots that this member takes on schedule.
@@ -24,13 +22,12 @@ func (s *Snapshots) Note(bytes int64, err error) {
 	s.bytes.Store(bytes)
 }
 
-func (s *Snapshots) register(r *prometheus.Registry) {
+func (s *Snapshots) register(m *Metrics) {
 	gauge := func(name, help string, v *atomic.Int64) {
-		r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(v.Load()) }))
+		m.addGauge(name, help, func() float64 { return float64(v.Load()) })
 	}
 	gauge("limpet_snapshot_last_success_timestamp_seconds", "Unix time at which the newest scheduled snapshot was known to be complete: in the folder and, on the leader, in the bucket. 0 if there was none since the start.", &s.succeeded)
 	gauge("limpet_snapshot_size_bytes", "Size of the newest scheduled snapshot.", &s.bytes)
-	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
-		Name: "limpet_snapshot_failures_total", Help: "Scheduled snapshots that could not be taken or uploaded.",
-	}, func() float64 { return float64(s.failed.Load()) }))
+	m.addCounter("limpet_snapshot_failures_total", "Scheduled snapshots that could not be taken or uploaded.",
+		func() float64 { return float64(s.failed.Load()) })
 }

@@ -1,11 +1,11 @@
 package ops
 
 import (
-	"bytes"
 	"context"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"limpet/wear"
 )
@@ -43,15 +43,7 @@ func (h *Wear) WithFallback(other http.Handler) http.Handler {
 }
 
 // prefixEnd returns the end of the range of all keys with a prefix, as clientv3.GetPrefixRangeEnd does.
-func prefixEnd(prefix []byte) []byte {
-	for end := bytes.Clone(prefix); len(end) > 0; end = end[:len(end)-1] {
-		if last := &end[len(end)-1]; *last < 0xff {
-			*last++
-			return end
-		}
-	}
-	return []byte{0}
-}
+func prefixEnd(prefix []byte) []byte { return []byte(clientv3.GetPrefixRangeEnd(string(prefix))) }
 
 // WatchWear adds the metrics of the meter. Call it once.
 func (m *Metrics) WatchWear(meter *wear.Meter) {

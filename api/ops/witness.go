@@ -1,7 +1,5 @@
 package ops
 
-import "github.com/prometheus/client_golang/prometheus"
-
 // Witness is what a member knows about the witness of its cluster. The metrics explain the fields.
 type Witness struct {
 	Expected, Up, OnlyCopy bool
@@ -11,10 +9,7 @@ type Witness struct {
 
 // WatchWitness adds the metrics of the witness. Call it once.
 func (m *Metrics) WatchWitness(state func() Witness) {
-	for _, g := range []struct {
-		name, help string
-		value      func() float64
-	}{
+	for _, g := range []scrapedMetric{
 		{"expected", "1 if the cluster has a witness, or with --expect-witness.", func() float64 { return boolToFloat(state().Expected) }},
 		{"up", "1 if the witness has a vote, answers this member, and its disk works.", func() float64 { return boolToFloat(state().Up) }},
 		{"only_copy", "1 if the witness has dropped entries that a board lacks.", func() float64 { return boolToFloat(state().OnlyCopy) }},
@@ -24,6 +19,6 @@ func (m *Metrics) WatchWitness(state func() Witness) {
 		{"log_bytes", "Size of the witness's log.", func() float64 { return float64(state().LogBytes) }},
 		{"max_log_bytes", "Bound of the witness's log; 0 while it does not answer.", func() float64 { return float64(state().MaxLogBytes) }},
 	} {
-		m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "limpet_witness_" + g.name, Help: g.help}, g.value))
+		m.addGauge("limpet_witness_"+g.name, g.help, g.value)
 	}
 }

@@ -26,18 +26,15 @@ type keyRequest struct {
 	noValue   bool // the answer to a change has its action only
 }
 
-// flags are the parameters that are true or false, in the order in which etcd checks them (parseKeyRequest).
+// readFlags reads the parameters that are true or false, in the order in which etcd checks them (parseKeyRequest).
 // The content of a directory is always sorted, with or without "sorted".
-type flags struct {
-	recursive, sorted, wait, dir, quorum, stream bool
-}
-
-func (f *flags) read(form url.Values) *v2tree.Error {
+func (a *keyRequest) readFlags(form url.Values, q *v2tree.Request) *v2tree.Error {
 	for _, p := range []struct {
 		name string
 		to   *bool
 	}{
-		{"recursive", &f.recursive}, {"sorted", &f.sorted}, {"wait", &f.wait}, {"dir", &f.dir}, {"quorum", &f.quorum}, {"stream", &f.stream},
+		{"recursive", &a.recursive}, {"sorted", new(bool)}, {"wait", &a.wait},
+		{"dir", &q.Dir}, {"quorum", &a.quorum}, {"stream", &a.stream},
 	} {
 		if err := readBool(form, p.name, p.to); err != nil {
 			return invalid(`invalid value for "` + p.name + `"`)
@@ -78,13 +75,12 @@ func parse(r *http.Request, now time.Time) (*keyRequest, *v2tree.Error) {
 	if readUint(r.Form, "waitIndex", &a.waitIndex) != nil {
 		return nil, v2tree.NewError(v2tree.IndexNotANumber, `invalid value for "waitIndex"`, 0)
 	}
-	var f flags
-	if err := f.read(r.Form); err != nil {
+	if err := a.readFlags(r.Form, q); err != nil {
 		return nil, err
 	}
-	a.recursive, a.wait, a.quorum, a.stream = f.recursive, f.wait, f.quorum && r.Method == http.MethodGet, f.stream
-	q.Recursive, q.Dir = f.recursive, f.dir
-	if f.wait && r.Method != http.MethodGet {
+	a.quorum = a.quorum && r.Method == http.MethodGet
+	q.Recursive = a.recursive
+	if a.wait && r.Method != http.MethodGet {
 		return nil, invalid(`"wait" can only be used with GET requests`)
 	}
 	prevExist, err := readChange(r.Form, q, &a.noValue, now)

@@ -3,6 +3,7 @@
 package v2
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -86,15 +87,9 @@ func (h *Handler) awaitServing(r *http.Request) bool {
 	if wait.IsClosed(h.cfg.Serving) {
 		return true
 	}
-	timer := time.NewTimer(h.cfg.Timeout)
-	defer timer.Stop()
-	select {
-	case <-h.cfg.Serving:
-		return true
-	case <-timer.C:
-	case <-r.Context().Done():
-	}
-	return false
+	ctx, cancel := context.WithTimeout(r.Context(), h.cfg.Timeout)
+	defer cancel()
+	return wait.For(ctx.Done(), h.cfg.Serving)
 }
 
 // allow reports whether r has one of the methods. If not, it answers r (etcd allowMethod).
@@ -126,12 +121,8 @@ var statuses = map[v2tree.Code]int{
 
 // writeError answers a request for keys with an error.
 func writeError(w http.ResponseWriter, e *v2tree.Error) {
-	status, ok := statuses[e.Code]
-	if !ok {
-		status = http.StatusBadRequest
-	}
 	w.Header().Set("X-Etcd-Index", strconv.FormatUint(e.Index, 10))
-	writeJSON(w, status, e)
+	writeJSON(w, cmp.Or(statuses[e.Code], http.StatusBadRequest), e)
 }
 
 // writeMessage answers any other request with an error. As in etcd, the body has no newline
