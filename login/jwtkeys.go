@@ -2,9 +2,6 @@ package login
 
 import (
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"crypto/rsa"
 	"errors"
 	"fmt"
 	"strings"
@@ -121,24 +118,15 @@ func parsePublicKey(method jwt.SigningMethod, pem []byte) (any, error) {
 func parsePrivateKey(method jwt.SigningMethod, pem []byte) (crypto.Signer, error) {
 	switch method.(type) {
 	case *jwt.SigningMethodECDSA:
-		return toSigner[*ecdsa.PrivateKey](jwt.ParseECPrivateKeyFromPEM(pem))
+		return jwt.ParseECPrivateKeyFromPEM(pem)
 	case *jwt.SigningMethodEd25519:
 		key, err := jwt.ParseEdPrivateKeyFromPEM(pem)
 		if err != nil {
 			return nil, err
 		}
-		return toSigner[ed25519.PrivateKey](key.(ed25519.PrivateKey), nil)
+		return key.(crypto.Signer), nil
 	}
-	return toSigner[*rsa.PrivateKey](jwt.ParseRSAPrivateKeyFromPEM(pem))
-}
-
-// toSigner returns key, or a nil interface if there is an error. A nil key in an interface would not be
-// equal to nil.
-func toSigner[K crypto.Signer](key K, err error) (crypto.Signer, error) {
-	if err != nil {
-		return nil, err
-	}
-	return key, nil
+	return jwt.ParseRSAPrivateKeyFromPEM(pem)
 }
 
 // Sign returns a token for a user whose password was correct at that revision of the rules. Without a
