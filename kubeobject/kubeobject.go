@@ -116,27 +116,18 @@ const (
 // function may be nil. It returns false if msg is not a valid protobuf message.
 func parseFields(msg []byte, message func(n protowire.Number, b []byte), number func(n protowire.Number, v uint64)) bool {
 	for len(msg) > 0 {
-		n, kind, size := protowire.ConsumeTag(msg)
+		n, kind, size := protowire.ConsumeField(msg)
 		if size < 0 {
 			return false
 		}
-		msg = msg[size:]
+		_, _, tagSize := protowire.ConsumeTag(msg)
 		switch {
-		case kind == protowire.BytesType:
-			var b []byte
-			if b, size = protowire.ConsumeBytes(msg); size >= 0 && message != nil {
-				message(n, b)
-			}
-		case kind == protowire.VarintType:
-			var v uint64
-			if v, size = protowire.ConsumeVarint(msg); size >= 0 && number != nil {
-				number(n, v)
-			}
-		default:
-			size = protowire.ConsumeFieldValue(n, kind, msg)
-		}
-		if size < 0 {
-			return false
+		case kind == protowire.BytesType && message != nil:
+			b, _ := protowire.ConsumeBytes(msg[tagSize:])
+			message(n, b)
+		case kind == protowire.VarintType && number != nil:
+			v, _ := protowire.ConsumeVarint(msg[tagSize:])
+			number(n, v)
 		}
 		msg = msg[size:]
 	}
