@@ -69,10 +69,8 @@ func Open(cfg Config) (*Guard, error) {
 	if f.CRL != "" {
 		g.revoked, errs[3] = watchFiles(cfg.Logger, func() (map[string]bool, error) { return readCRL(f.CRL) }, f.CRL)
 	}
-	for _, err := range errs {
-		if err != nil {
-			return nil, err
-		}
+	if err := cmp.Or(errs[:]...); err != nil {
+		return nil, err
 	}
 	return g, nil
 }
