@@ -3,6 +3,7 @@
 package witnesscli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,12 +126,10 @@ func runWitness(c *cli.Context, version string) error {
 		return err
 	}
 	format := c.String("log-format")
-	if format == "" {
-		if format = "json"; printer.IsTerminal(os.Stderr) {
-			format = "text"
-		}
+	if format == "" && printer.IsTerminal(os.Stderr) {
+		format = "text"
 	}
-	log, err := logging.Open(c.String("log-level"), format, "stderr")
+	log, err := logging.Open(c.String("log-level"), cmp.Or(format, "json"), "stderr")
 	if err != nil {
 		return err
 	}
