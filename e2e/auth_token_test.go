@@ -18,6 +18,7 @@ import (
 func TestAuthTokens(t *testing.T) {
 	t.Parallel()
 	forBothSizes(t, func(t *testing.T, s *authClusters) {
+		s.AllowElections()
 		addTestUsers(s)
 		for _, part := range []struct {
 			name string

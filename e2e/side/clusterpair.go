@@ -39,6 +39,11 @@ func StartClusterPair(t testing.TB, subject proc.Kind, size int, flags ...string
 	return c
 }
 
+// AllowElections accepts different leaders in the two clusters, for tests of something else.
+func (c *ClusterPair) AllowElections() {
+	c.comparer = NewComparer(Rule{"etcdserverpb.StatusResponse.leader", "a busy machine causes elections", bothSet})
+}
+
 // WithT returns the same clusters for a subtest. Mismatches are then reported to its t.
 func (c *ClusterPair) WithT(t testing.TB) *ClusterPair {
 	clusters := *c
