@@ -351,7 +351,7 @@ func TestImportsRunDownward(t *testing.T) {
 	// This also checks the code, in case the table is wrong.
 	code := projectImports(t)
 	for pkg := range code {
-		if loop := findCycle(code, []string{pkg}); loop != nil {
+		if loop := findCycle(code, []string{pkg}, map[string]bool{}); loop != nil {
 			t.Errorf("packages import each other: %s", strings.Join(loop, " → "))
 		}
 	}
@@ -381,15 +381,16 @@ func within(name, module string) bool {
 }
 
 // findCycle returns the path of imports that leads from the last package of way back to the first, or nil.
-func findCycle(code map[string]map[string]string, way []string) []string {
+func findCycle(code map[string]map[string]string, way []string, seen map[string]bool) []string {
 	for next := range inProject(code[way[len(way)-1]]) {
 		if next == way[0] {
 			return append(way, next)
 		}
-		if slices.Contains(way, next) {
+		if seen[next] {
 			continue // a cycle without the first package is found from another one
 		}
-		if loop := findCycle(code, append(slices.Clone(way), next)); loop != nil {
+		seen[next] = true
+		if loop := findCycle(code, append(slices.Clone(way), next), seen); loop != nil {
 			return loop
 		}
 	}
