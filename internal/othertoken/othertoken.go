@@ -2,7 +2,7 @@
 // has no field for that, so the code that writes a phrase and the code that looks for it share these constants.
 package othertoken
 
-// The phrases.
+// The phrases. Do not reword them: during an upgrade, a newer program asks the running member.
 const (
 	Nearby = "limpet runs with another token at " // a host that was only seen on the local network
 
