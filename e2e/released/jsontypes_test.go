@@ -60,7 +60,9 @@ func (s jsonTypes) add(path string, v any) {
 func (s jsonTypes) checkCompatible(t *testing.T, name string, release jsonTypes) {
 	t.Helper()
 	for _, path := range slices.Sorted(maps.Keys(release)) {
-		if s[path] != release[path] && !isIntended(name+" "+path) {
+		// A backup has a gap only if the first writes were faster than its first shipment.
+		isChance := s[path] == "" && strings.Contains(path, ".gaps")
+		if s[path] != release[path] && !isChance && !isIntended(name+" "+path) {
 			t.Errorf("%s: %q is %q, the release has %q", name, path, s[path], release[path])
 		}
 	}
