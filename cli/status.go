@@ -182,7 +182,7 @@ func printProblems(w *strings.Builder, findings finding.List) {
 		if i == 0 {
 			w.WriteString("\n")
 		}
-		line := strings.TrimSpace(fmt.Sprintf("%s: %s %s", f.Level, f.Text, f.Remedy))
+		line := strings.TrimSpace(fmt.Sprintf("%s: %s %s", f.Label(), f.Text, f.Remedy))
 		if !strings.Contains(line, f.Command) {
 			line += " `" + printer.ForUser(f.Command) + "`"
 		}

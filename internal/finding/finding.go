@@ -62,6 +62,17 @@ type Finding struct {
 	Text    string `json:"text"`              // what is the case, and why; whole sentences
 	Remedy  string `json:"remedy,omitempty"`  // what to do; whole sentences
 	Command string `json:"command,omitempty"` // mends it, or shows more; to be run on Member, if that is set
+
+	// IsUnknown means that a check could not be made. It is no level, since older releases and scripts know only four.
+	IsUnknown bool `json:"unknown,omitempty"`
+}
+
+// Label returns the word that people see before the text: the level, or "unknown".
+func (f Finding) Label() string {
+	if f.IsUnknown {
+		return "unknown"
+	}
+	return string(f.Level)
 }
 
 // List has the findings about one cluster.

@@ -51,3 +51,12 @@ func TestSentence(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownIsNeverGreen(t *testing.T) {
+	for level, want := range map[Level]Level{OK: Note, Note: Note, Warning: Warning} {
+		f := ServiceRuns.At(level).Unknown().New("It was not checked.")
+		if f.Level != want || f.Label() != "unknown" {
+			t.Errorf("%s: level %s, label %s", level, f.Level, f.Label())
+		}
+	}
+}

@@ -67,6 +67,16 @@ func (k Kind) At(level Level) Kind {
 	return k
 }
 
+// Unknown returns k for a check that could not be made. Its level is at least Note. It should be Warning if the
+// verdict "healthy" could be wrong without the check.
+func (k Kind) Unknown() Kind {
+	k.IsUnknown = true
+	if k.Level == OK {
+		k.Level = Note
+	}
+	return k
+}
+
 // Advise returns k with this remedy.
 func (k Kind) Advise(remedy string) Kind {
 	k.Remedy = remedy

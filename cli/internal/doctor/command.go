@@ -79,7 +79,7 @@ func (r Result) Print(w io.Writer) error {
 	line("%s.", r.Verdict)
 	problems := r.Findings.Problems()
 	for _, f := range problems {
-		line("\n%s", fmt.Sprintf("%s [%s]: %s", f.Level, f.ID, f.Text))
+		line("\n%s", fmt.Sprintf("%s [%s]: %s", f.Label(), f.ID, f.Text))
 		line("  %s", f.Remedy)
 		line("  `%s`", printer.ForUser(f.Command))
 	}
