@@ -34,8 +34,10 @@ func Help(flags []cli.Flag, all bool) string {
 		heading := "\n" + category + ":\n"
 		for _, f := range flags {
 			c, ok := f.(cli.CategorizableFlag)
-			isShown := all || !settings.Hidden.AppliesTo(f.Names()[0])
-			if ok && isShown && c.GetCategory() == category {
+			if !ok || c.GetCategory() != category {
+				continue
+			}
+			if all || !settings.Hidden.AppliesTo(f.Names()[0]) { // Names is slow, and every command comes here
 				b.WriteString(heading)
 				heading = ""
 				writeFlagHelp(&b, f)
