@@ -32,6 +32,7 @@ var allowedImports = []importRule{
 		"cli/internal/witnesscli", "cli/internal/program", "witness", "systemd", "internal/memory",
 	}},
 	{"cli", []string{
+		"cli/internal/change",
 		"cli/internal/witnesscli", "cli/internal/program", "cli/internal/canstop", "cli/internal/logging",
 		"cli/internal/doctor", "internal/events", "internal/finding", "cli/internal/k3s", "cli/history",
 		"cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "api/ops", "api",
@@ -44,14 +45,20 @@ var allowedImports = []importRule{
 		"testtime",
 	}},
 	{"cli/internal/copies", []string{
+		"cli/internal/change",
 		"archive", "backup", "cli/cmdline", "cli/connect", "cli/internal/backupplace", "cli/internal/k3s",
 		"cli/internal/logging", "cli/internal/program", "cli/internal/recoverykey", "cli/internal/setup", "cli/printer",
 		"cli/serverflags", "cluster", "internal/encryption", "internal/fileutil", "internal/plural",
 		"internal/snapshotcall", "migrate", "safefile", "server", "sqlstore", "trust", "internal/settings",
 	}},
 	{"cli/internal/setup", []string{
+		"cli/internal/change", "internal/settings",
 		"cli/cmdline", "cli/connect", "cli/internal/k3s", "cli/internal/program", "cli/printer", "cli/serverflags",
 		"cluster", "safefile", "server", "trust",
+	}},
+	{"cli/internal/change", []string{
+		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/settings", "safefile",
+		"cluster", "server", "server/datadir", "systemd",
 	}},
 	{"cli/internal/doctor", []string{
 		"cli/internal/witnesscli", "cli/internal/k3s", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline",
@@ -60,7 +67,7 @@ var allowedImports = []importRule{
 	}},
 	{"cli/internal/witnesscli", []string{
 		"cli/internal/program", "cli/internal/canstop", "cli/internal/logging", "cli/printer", "cli/cmdline",
-		"server/memtune", "witness", "witness/link", "safefile", "systemd", "internal/plural",
+		"server/memtune", "witness", "witness/link", "safefile", "textfile", "systemd", "internal/plural",
 	}},
 	{"cli/internal/canstop", []string{"cli/printer", "internal/plural"}},
 	{"cli/internal/logging", []string{"cli/printer", "cli/cmdline"}},
@@ -281,7 +288,7 @@ var restrictedImports = []struct {
 	{"github.com/urfave/cli", []string{
 		"cli", "cli/internal/recoverykey", "cli/history", "cli/connect", "cli/serverflags", "cli/printer",
 		"cli/cmdline", "cli/limpet-witness", "cli/internal/witnesscli", "cli/internal/program", "cli/internal/canstop",
-		"cli/internal/backupplace",
+		"cli/internal/backupplace", "cli/internal/change",
 		"cli/internal/doctor", "cli/internal/copies", "cli/internal/setup", "cli/internal/clitest",
 	}},
 	{"github.com/coreos/go-systemd", []string{"systemd"}},

@@ -11,6 +11,7 @@ import (
 
 	"limpet/api"
 	"limpet/cli/history"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/copies"
 	"limpet/cli/internal/doctor"
 	"limpet/cli/internal/program"
@@ -69,7 +70,7 @@ func newApp(version string, out io.Writer) *cli.App {
 		{"Run a cluster", []*cli.Command{
 			serverCommand(version), setup.ConfigCommand(), memberCommand(),
 			witnesscli.Command(version, witnessInviteCommand()), tokenCommand(),
-			program.ServiceCommand(readServicePaths, witnesscli.ReadServicePaths),
+			program.ServiceCommand(change.ReadServicePaths, witnesscli.ReadServicePaths),
 		}},
 		{"See whether all is well", []*cli.Command{
 			doctor.Command(version), statusCommand(), consoleCommand(), wearCommand(),

@@ -195,6 +195,7 @@ if [ -z "$keep" ]; then
 	if [ "$witness" = true ]; then erase_witness; else erase_member; fi
 	rm -rf "${config%/*}"
 	rm -f "/var/log/$name.log"*
+	[ -e "/var/lib/$name/limpet.json" ] || rm -f "/var/lib/$name/moved" # it says where the data went
 	rmdir "/var/lib/$name" 2>/dev/null # systemd always creates it, even if the data is elsewhere
 fi
 

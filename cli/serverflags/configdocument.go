@@ -17,7 +17,9 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/internal/settings"
 	"limpet/safefile"
+	"limpet/server"
 	"limpet/trust"
 )
 
@@ -64,9 +66,6 @@ func (d *Document) SetFromFlags(c *cli.Context, all []Setting) (token string, er
 				return "", fmt.Errorf("invalid value %q for %s: %w", value, EnvVars(name)[0], err)
 			}
 		}
-		if (name == "s3-secret-key" || name == "s3-session-token") && c.String(name) != "" {
-			return "", errSecretInFile
-		}
 		if name == "token" {
 			t, err := trust.ParseToken(c.String(name))
 			if err != nil {
@@ -84,6 +83,14 @@ func (d *Document) SetFromFlags(c *cli.Context, all []Setting) (token string, er
 				return "", err
 			}
 			continue
+		}
+		if settings.IsSecret(name, value) {
+			if strings.HasPrefix(name, "s3-") {
+				return "", errSecretInFile
+			} else if !settings.Ignored.AppliesTo(name) {
+				return "", fmt.Errorf("--%s is a secret, and all users can read %s: leave it out", name, d.file)
+			}
+			continue // it would have no effect
 		}
 		if p, ok := f.(*cli.StringFlag); ok && p.TakesFile && value != "" && !backup.IsURL(value) {
 			// Absolute, since a member may start in any folder.
@@ -151,7 +158,8 @@ func (d *Document) Set(key string, value *yaml.Node) {
 	}
 	value.LineComment = old.LineComment
 	in.Content[i+1] = value
-	d.changes = append(d.changes, fmt.Sprintf("%s: %s (was %s)", key, value.Value, ValueText(old, nil)))
+	was := settings.Shown(key, ValueText(old, nil))
+	d.changes = append(d.changes, fmt.Sprintf("%s: %s (was %s)", key, value.Value, was))
 }
 
 // CheckSpelling returns an error if a key is neither known nor in the file, but similar to a known one. Other
@@ -196,13 +204,25 @@ func (d *Document) encode() ([]byte, error) {
 	return b.Bytes(), err
 }
 
+func (d *Document) read(all []Setting) (*Reader, *cli.Context, error) {
+	return readWithoutFlags(all, func(r *Reader, c *cli.Context) error {
+		data, err := d.encode()
+		if err != nil {
+			return err
+		}
+		return r.readContent(c, d.file, data)
+	})
+}
+
+// Read is ReadFile for the document as it is now.
+func (d *Document) Read() (*cli.Context, server.Config, error) {
+	r, c, err := d.read(Settings())
+	return c, r.Config, err
+}
+
 // Check returns an error if limpet server would refuse the file. It writes the warnings of limpet server to w.
 func (d *Document) Check(w io.Writer, all []Setting) error {
-	data, err := d.encode()
-	if err != nil {
-		return err
-	}
-	r, _, err := readWithoutFlags(all, func(r *Reader, c *cli.Context) error { return r.readContent(c, d.file, data) })
+	r, _, err := d.read(all)
 	if err != nil {
 		return err
 	}
@@ -239,11 +259,23 @@ func (d *Document) Write(w io.Writer, before []byte) error {
 		data = before // keeps the formatting if only the token has changed
 	}
 	if !bytes.Equal(data, before) {
-		if err := safefile.WriteFor(d.file, data, 0o644, nil); err != nil {
+		mode, owner := d.access()
+		if err := safefile.WriteFor(d.file, data, mode, owner); err != nil {
 			return err
 		}
 	}
 	return d.PrintChanges(w, "")
+}
+
+// access returns the mode and the owner for the file. They stay as they are if somebody has put a secret into it.
+func (d *Document) access() (os.FileMode, *safefile.Owner) {
+	var stat syscall.Stat_t
+	for name, value := range d.Flags() {
+		if settings.IsSecret(name, value) && syscall.Stat(d.file, &stat) == nil {
+			return os.FileMode(stat.Mode).Perm(), &safefile.Owner{UID: int(stat.Uid), GID: int(stat.Gid)}
+		}
+	}
+	return 0o644, nil
 }
 
 // PrintChanges prints the changes to w. If token is not empty, it counts as one unless its file has it.

@@ -46,6 +46,19 @@ var defaultFlags = sync.OnceValue(func() Flags { return FlagsOf(new(DefaultConfi
 // AppliesTo reports whether the flag with this name has one of the traits in t. An unknown flag has none.
 func (t Trait) AppliesTo(name string) bool { return defaultFlags().Find(name).Is(t) }
 
+// IsSecret reports whether this value of a flag is a secret, or has one.
+func IsSecret(name, value string) bool {
+	return value != "" && Secret.AppliesTo(name) || strings.Contains(value, ":") && HasPassword.AppliesTo(name)
+}
+
+// Shown returns the value of a flag as a command may print it.
+func Shown(name, value string) string {
+	if IsSecret(name, value) {
+		return "a secret"
+	}
+	return value
+}
+
 // Flag is a flag of limpet server.
 type Flag struct {
 	Name      string

@@ -55,9 +55,18 @@ type Dir struct {
 	id Identity
 }
 
-// Inspect returns an error if the directory belongs to another program, or cannot be read. A missing
-// or empty directory is fine. Inspect changes nothing.
+// Inspect returns an error if the directory belongs to another program, cannot be read, or has lost its data to a
+// move or a missing mount. Any other missing or empty directory is fine. Inspect changes nothing.
 func Inspect(path string) error {
+	if err := checkNotMoved(path); err != nil {
+		return err
+	}
+	if HasFiles(path) != nil {
+		if point := fileutil.MissingMount("/", path); point != "" {
+			return fmt.Errorf("no disk is mounted at %s, so the data directory %s would begin empty: "+
+				"mount the disk, or remove it from /etc/fstab", point, path)
+		}
+	}
 	info, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

@@ -17,6 +17,7 @@ import (
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -63,7 +64,7 @@ func readConfigRestore(c *cli.Context, result *restoreResult) (r *configRestore,
 	if r.file, err = filepath.Abs(c.String("config-file")); err != nil {
 		return nil, err
 	}
-	if r.owner, err = setup.LookUpOwner(c.String("owner")); err != nil {
+	if r.owner, err = change.LookUpOwner(c.String("owner")); err != nil {
 		return nil, errors.New(strings.Replace(err.Error(), "--token-owner", "--owner", 1))
 	}
 	if r.before, err = os.ReadFile(r.file); err != nil && !errors.Is(err, os.ErrNotExist) {

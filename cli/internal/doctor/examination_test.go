@@ -130,9 +130,9 @@ func TestWhyTheMemberCannotStart(t *testing.T) {
 
 	m.write("etc/fstab", "# /dev/a "+root+" ext4\n/dev/b "+root+"/dis ext4\n/dev/c "+root+"/disk/ ext4\n"+
 		"/dev/d / ext4\n")
-	m.write("proc/self/mounts", "/dev/d / ext4\n")
+	m.write("proc/self/mountinfo", "1 1 8:1 / /\n")
 	m.want(2, "[disk-not-mounted]", "`mount "+root+"/disk`")
-	m.write("proc/self/mounts", "/dev/c "+root+"/disk ext4\n")
+	m.write("proc/self/mountinfo", "1 1 8:1 / /\n2 1 8:2 / "+root+"/disk\n")
 	m.want(2, "![disk-not-mounted]")
 
 	database, err := os.OpenFile(m.dir+"/"+datadir.DatabaseFile, os.O_WRONLY, 0)

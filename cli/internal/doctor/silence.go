@@ -65,7 +65,7 @@ func (e *examination) explainHolder(holder process) {
 // checkDataDir adds what keeps a member from using its data directory.
 func (e *examination) checkDataDir() {
 	problem := func(kind finding.Kind, text string) { e.add(kind, finding.Sentence(text)) }
-	if mount := missingMount(e.dir); mount != "" {
+	if mount := fileutil.MissingMount(root, e.dir); mount != "" {
 		problem(finding.DiskNotMounted.Run("mount "+mount),
 			"The data directory "+e.dir+" is on "+mount+", which is not mounted")
 		return
@@ -97,32 +97,6 @@ func (e *examination) checkDataDir() {
 		problem(finding.DataDirOwner.Run(fmt.Sprintf("chown -R %s: %s", owner, e.dir)),
 			fmt.Sprintf("The member runs as the user %s, who does not own %s", owner, file))
 	}
-}
-
-// missingMount returns the mount point that /etc/fstab has for dir, if it is not mounted.
-func missingMount(dir string) string {
-	mounted := mountPoints("proc/self/mounts")
-	for _, point := range mountPoints("etc/fstab") {
-		target, err := filepath.EvalSymlinks(point)
-		if err != nil {
-			target = point
-		}
-		if strings.HasPrefix(dir+"/", point+"/") && len(mounted) > 0 && !slices.Contains(mounted, target) {
-			return point
-		}
-	}
-	return ""
-}
-
-// mountPoints returns the second column of a file in the format of fstab(5).
-func mountPoints(file string) (points []string) {
-	data, _ := os.ReadFile(filepath.Join(root, file)) // a container has no fstab
-	for line := range strings.Lines(string(data)) {
-		if fields := strings.Fields(line); len(fields) > 1 && !strings.HasPrefix(fields[0], "#") {
-			points = append(points, filepath.Clean(strings.ReplaceAll(fields[1], `\040`, " ")))
-		}
-	}
-	return points
 }
 
 // foreignFile returns a file in the data directory that the user of the service does not own, and that user.

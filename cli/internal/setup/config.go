@@ -4,25 +4,28 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/user"
-	"path/filepath"
-	"strconv"
+	"os/signal"
+	"slices"
+	"syscall"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/change"
 	"limpet/cli/serverflags"
-	"limpet/safefile"
 )
 
 // ConfigCommand returns limpet config.
 func ConfigCommand() *cli.Command {
-	all := serverflags.Settings()
+	// etcd once had a --force, which limpet server ignores.
+	all := slices.DeleteFunc(serverflags.Settings(), func(s serverflags.Setting) bool { return s.Name == "force" })
 	flags := cmdline.WithCachedNames([]cli.Flag{
 		configFileFlag(),
 		&cli.StringSliceFlag{Name: "unset", Usage: "a key to set back to its default"},
 		&cli.BoolFlag{Name: "dry-run", Usage: "print what would change, and write nothing"},
+		&cli.BoolFlag{Name: "restart", Usage: "restart the service; undo the change if the member does not serve"},
+		&cli.BoolFlag{Name: "force", Usage: "skip the checks that protect the cluster and the data"},
 		&cli.StringFlag{Name: "token-owner", Usage: "owner of the token's file; only root can set another user"},
 	})
 	for _, f := range cmdline.WithCachedNames(serverflags.Flags(all)) {
@@ -32,7 +35,7 @@ func ConfigCommand() *cli.Command {
 	}
 	return &cli.Command{
 		Name:  "config",
-		Usage: "write and check a configuration file",
+		Usage: "change, check and show the settings of a member",
 		Subcommands: []*cli.Command{{
 			Name:  "set",
 			Usage: "write flags and LIMPET_ variables into a configuration file",
@@ -40,8 +43,11 @@ func ConfigCommand() *cli.Command {
 				"file is only written if a member could start with the new settings. A token is written\n" +
 				"into the file that token-file names, or into a file beside the configuration file.\n" +
 				"Only its owner can read it. The URL of --notify-url gets such a file, too.\n" +
+				"The unit and the timer of an installed member follow its settings, and a new\n" +
+				"--data-dir moves its data. --restart is refused if the cluster would stop.\n" +
 				"Without flags, the command checks the file:\n\n" +
-				"    limpet config set --quota-backend-bytes 4294967296\n" +
+				"    limpet config set --restart --quota-backend-bytes 4294967296\n" +
+				"    limpet config set --restart --data-dir /srv/ssd/limpet\n" +
 				"    limpet config set --unset join\n" +
 				"    limpet config set --file other.yaml",
 			CustomHelpTemplate: configHelp,
@@ -54,7 +60,7 @@ func ConfigCommand() *cli.Command {
 			Description: "The command fails if the file does not have the key. A member uses the default then.",
 			Flags:       []cli.Flag{configFileFlag()},
 			Action:      getConfig,
-		}},
+		}, showCommand()},
 	}
 }
 
@@ -113,13 +119,15 @@ func getConfig(c *cli.Context) error {
 // its own help.
 const configHelp = `limpet config set: {{.Usage}}
 
-  limpet config set [--file FILE] [--unset KEY] [--token-owner USER] [flags of limpet server]
+  limpet config set [--file FILE] [--unset KEY] [--restart] [flags of limpet server]
 
 {{.Description}}
 
   --file FILE          the configuration file; default: LIMPET_CONFIG_FILE or /etc/limpet/config.yaml
   --unset KEY          a key to set back to its default; may be repeated
   --dry-run            print what would change, and write nothing
+  --restart            restart the service; undo the change if the member does not serve
+  --force              skip the checks that protect the cluster and the data
   --token-owner USER   owner of the token's file; only root can set another user
 `
 
@@ -128,71 +136,35 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	if err != nil {
 		return err
 	}
-	owner, err := LookUpOwner(c.String("token-owner"))
+	ch, err := change.Begin(file, c.App.Writer, c.App.ErrWriter)
 	if err != nil {
 		return err
 	}
-	before, err := os.ReadFile(file)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("--file: %w", err)
+	if name := c.String("token-owner"); name != "" {
+		if ch.Owner, err = change.LookUpOwner(name); err != nil {
+			return err
+		}
 	}
-	doc, err := serverflags.ReadDocument(file, before)
-	if err != nil {
+	if err := ch.CheckSpelling(all, c.StringSlice("unset")...); err != nil {
 		return err
 	}
-	if err := doc.CheckSpelling(all, c.StringSlice("unset")...); err != nil {
-		return err
-	}
-	token, err := doc.SetFromFlags(c, all)
-	if err != nil {
+	if err := ch.SetFlags(c, all); err != nil {
 		return err
 	}
 	for _, key := range c.StringSlice("unset") {
-		doc.Unset(key)
+		ch.Unset(key)
 	}
-	if token != "" && doc.Value("token-file") == "" {
-		// Absolute, since a member may start in any folder.
-		tokenFile, err := filepath.Abs(filepath.Join(filepath.Dir(file), "token"))
-		if err != nil {
-			return err
-		}
-		doc.Set("token-file", serverflags.TextNode(tokenFile))
+	o := change.Options{
+		DryRun: c.Bool("dry-run"), Restart: c.Bool("restart"), Force: c.Bool("force"), MayWait: true,
+		ByInstaller: os.Getenv("INSTALL_LIMPET_STARTS") != "",
 	}
-	if err := doc.Check(c.App.ErrWriter, all); err != nil {
-		return err
-	}
-	if c.Bool("dry-run") {
-		return doc.PrintChanges(c.App.Writer, token)
-	}
-	if token != "" {
-		// The token is written first, so that the configuration never names a file that is missing.
-		if err := doc.WriteToken(token, owner); err != nil {
-			return err
-		}
-	}
-	if err := doc.WriteNotifyURL(owner); err != nil {
-		return err
-	}
-	if err := doc.Write(c.App.Writer, before); err != nil {
+	// A lost terminal must not leave the member stopped. Other signals undo the change.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGPIPE)
+	ctx, stop := signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	if err := ch.Apply(ctx, o); err != nil || o.DryRun {
 		return err
 	}
 	WarnOfMemberSettings(c, file)
 	return nil
-}
-
-// LookUpOwner returns the IDs of a user, or nil if the name is empty.
-func LookUpOwner(name string) (*safefile.Owner, error) {
-	if name == "" {
-		return nil, nil
-	}
-	u, err := user.Lookup(name)
-	if err != nil {
-		return nil, fmt.Errorf("--token-owner: %w", err)
-	}
-	uid, err := strconv.Atoi(u.Uid)
-	if err != nil {
-		return nil, fmt.Errorf("--token-owner: %w", err)
-	}
-	gid, err := strconv.Atoi(u.Gid)
-	return &safefile.Owner{UID: uid, GID: gid}, err
 }

@@ -18,6 +18,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/logging"
 	"limpet/systemd"
+	"limpet/textfile"
 )
 
 // settings has the lines of a witness's settings file. A line NAME=value sets a variable. The service manager passes
@@ -27,9 +28,21 @@ type settings []string
 // plainValue matches the values that systemd and sh read alike, without quotes.
 var plainValue = regexp.MustCompile(`^[]A-Za-z0-9/._@:%+[-]*$`)
 
+// comment matches a comment after a value. After a value in quotes, systemd drops the space before the #.
+var comment = regexp.MustCompile(`(\s+#|#\s).*`)
+
+// dropComments removes comments from the witness's variables. Unlike sh, systemd takes them for a part of the value.
+func dropComments() {
+	for _, entry := range os.Environ() {
+		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, witnessVariable("")[0]) {
+			_ = os.Setenv(name, comment.ReplaceAllString(value, "")) // the name is valid
+		}
+	}
+}
+
 // readSettings reads a settings file. A missing one is like an empty one.
 func readSettings(file string) (settings, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
@@ -42,7 +55,7 @@ func readSettings(file string) (settings, error) {
 // valueIn returns the value that a line gives to a flag. ok is false if the line is about something else.
 func valueIn(line, flag string) (value string, ok bool) {
 	value, ok = strings.CutPrefix(strings.TrimSpace(line), witnessVariable(flag)[0]+"=")
-	return strings.Trim(value, `"'`), ok
+	return strings.Trim(comment.ReplaceAllString(value, ""), `"'`), ok
 }
 
 // get returns the value of a flag; empty means the default. The last line counts.

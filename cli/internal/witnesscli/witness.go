@@ -38,6 +38,7 @@ func witnessVariable(flag string) []string {
 
 // Command returns limpet witness, with the subcommand invite, which differs between the programs.
 func Command(version string, invite *cli.Command) *cli.Command {
+	dropComments() // before the flags read their variables
 	return &cli.Command{
 		Name:  "witness",
 		Usage: "run the third vote of a cluster of two boards, without the data",

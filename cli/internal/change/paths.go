@@ -1,4 +1,4 @@
-package cli
+package change
 
 import (
 	"cmp"
@@ -9,9 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/urfave/cli/v2"
+
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/serverflags"
+	"limpet/server"
 	"limpet/systemd"
 )
 
@@ -27,13 +30,18 @@ func writableForBackup(place string) string {
 	return place
 }
 
-// readServicePaths sets the paths that the service reads and writes, from its configuration file below the
+// ReadServicePaths sets the paths that the service reads and writes, from its configuration file below the
 // folder root.
-func readServicePaths(s *systemd.Service, root string) error {
+func ReadServicePaths(s *systemd.Service, root string) error {
 	c, cfg, err := serverflags.ReadFile(filepath.Join(root, s.Config))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+	setPaths(s, c, cfg)
+	return nil
+}
+
+func setPaths(s *systemd.Service, c *cli.Context, cfg server.Config) {
 	s.Data = cmp.Or(cfg.DataDir, "/var/lib/"+s.Name) // as install.sh has it
 	var writes []string
 	if s.Data != "/var/lib/"+s.Name {
@@ -68,5 +76,4 @@ func readServicePaths(s *systemd.Service, root string) error {
 	s.Reads = []string{cfg.TokenFile, f.Cert, f.Key, f.TrustedCA, f.CRL, p.Cert, p.Key, p.CallerCert, p.CallerKey, p.TrustedCA, p.CRL,
 		cfg.Snapshots.S3.SecretKeyFile, cfg.Snapshots.S3.CredentialsFile, cfg.Snapshots.S3.CAFile}
 	s.Reads = append(s.Reads, cfg.NotifyURLFile)
-	return nil
 }

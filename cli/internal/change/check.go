@@ -1,0 +1,166 @@
+package change
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"limpet/cli/serverflags"
+	"limpet/internal/settings"
+	"limpet/server"
+	"limpet/server/datadir"
+	"limpet/systemd"
+)
+
+// isInstalled reports whether the file has the settings of a member on this machine. Any other file may be a copy, or
+// meant for another machine, so the folders that it names are left alone.
+func (c *Change) isInstalled(o Options) bool { return c.Service != nil || o.ByInstaller }
+
+func (c *Change) check(ctx context.Context, o Options) error {
+	if c.token != "" && c.Value("token-file") == "" {
+		c.Set("token-file", c.beside("token"))
+	}
+	if c.isInstalled(o) && c.old.DataDir != "" && c.Value("data-dir") == "" {
+		c.Set("data-dir", "/var/lib/"+filepath.Base(c.beside(".")))
+	}
+	if err := c.Check(c.warnings, serverflags.Settings()); err != nil {
+		return err
+	}
+	flags, next, err := c.Read()
+	if err != nil {
+		return err
+	}
+	c.next = next
+	if c.Service != nil {
+		c.oldPaths, c.paths = c.Service.Service, c.Service.Service
+		setPaths(&c.paths, flags, next)
+		if _, err := c.paths.File(systemd.Unit); err != nil {
+			return err
+		}
+		_ = ReadServicePaths(&c.oldPaths, "")
+		if _, err := c.oldPaths.File(systemd.Unit); err != nil {
+			c.oldPaths = c.paths // the change repairs the file
+		}
+	} else if o.Restart {
+		return fmt.Errorf("no service is installed for %s, so none can be restarted", c.file)
+	}
+	if !c.isInstalled(o) {
+		return nil
+	}
+	if err := cmp.Or(c.checkFolders(o), c.checkMove(ctx, o), c.checkToken(ctx, o), c.checkStop(ctx, o)); err != nil {
+		return fmt.Errorf("%w. Nothing was changed", err)
+	}
+	return nil
+}
+
+func (c *Change) checkFolders(o Options) error {
+	for _, dir := range c.newDataFolders(o) {
+		if point := missingDisk(dir, false); point != "" && datadir.HasFiles(dir) != nil {
+			return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder than %s", point, dir)
+		}
+	}
+	for _, dir := range c.paths.Writes {
+		if (isWithin(dir, "/tmp") || isWithin(dir, "/var/tmp")) && !slices.Contains(c.oldPaths.Writes, dir) {
+			return fmt.Errorf("the service cannot keep files in %s, which is temporary: give another folder", dir)
+		}
+	}
+	return nil
+}
+
+func isWithin(path, dir string) bool { return strings.HasPrefix(path+"/", filepath.Clean(dir)+"/") }
+
+// checkMove decides whether the data moves.
+func (c *Change) checkMove(ctx context.Context, o Options) error {
+	from, to := c.old.DataDir, c.next.DataDir
+	source, _ := os.Stat(from)
+	target, _ := os.Stat(to)
+	if from == "" || from == to || os.SameFile(source, target) {
+		return nil
+	}
+	sourceErr := datadir.Inspect(from)
+	hasSource := datadir.HasFiles(from) == nil && !datadir.CanMoveTo(from)
+	hasTarget := datadir.HasFiles(to) == nil && !datadir.CanMoveTo(to)
+	isAway := missingDisk(from, true) != "" || sourceErr != nil && datadir.CanMoveTo(from)
+	switch {
+	case hasTarget && hasSource && !o.Force:
+		return fmt.Errorf("both %s and %s have the data of a member. To move the data, empty %[2]s. "+
+			"To use what is there, add --force", from, to)
+	case !hasSource && !hasTarget && !o.Force && isAway:
+		return fmt.Errorf("the data is not in %s, so it cannot move: mount its disk, or give the folder that has it. "+
+			"To go on without the data, add --force", from)
+	case hasTarget || !hasSource:
+		return datadir.Inspect(to)
+	case !datadir.CanMoveTo(to) || isWithin(to, from):
+		return fmt.Errorf("the data cannot move to %s: give a new or empty folder outside %s", to, from)
+	case isInMemory(to) && !o.Force:
+		return fmt.Errorf("%s is in memory, so the data would be lost at the next boot: give a folder on a disk", to)
+	case !o.Restart && !o.DryRun && c.Service.IsRunning(ctx):
+		return errors.New("the data cannot move while the member runs: add --restart, or stop the service first")
+	}
+	for key, value := range c.Flags() {
+		if key != "wal-dir" && isWithin(value, from) {
+			return fmt.Errorf("%s is %s, in the old data directory: change that setting first", key, value)
+		}
+	}
+	c.moves, c.oldPaths.Data, c.paths.Data = true, from, to
+	return sourceErr
+}
+
+func isInMemory(dir string) bool {
+	var fs unix.Statfs_t
+	for unix.Statfs(dir, &fs) != nil && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+	}
+	return fs.Type == unix.TMPFS_MAGIC
+}
+
+// checkToken refuses a token that would cut the member off, and replaces one that a rotation has made outdated.
+func (c *Change) checkToken(ctx context.Context, o Options) error {
+	quiet := slog.New(slog.DiscardHandler)
+	source := server.Config{Token: c.token}
+	if c.token == "" && c.next.TokenFile != c.old.TokenFile {
+		source.TokenFile = c.next.TokenFile
+	}
+	dir := c.next.DataDir
+	if c.moves {
+		dir = c.old.DataDir
+	}
+	given, _ := settings.GivenToken(&source, quiet)
+	stored, err := datadir.ReadTokens(dir)
+	if given == nil || err != nil || given.Fingerprint() == stored.InUse().Fingerprint() {
+		return nil
+	}
+	if stored.Given(*given, quiet) == stored {
+		c.warn("limpet token rotate has replaced the token given; the member keeps the one of limpet token show")
+		if c.token != "" {
+			c.token = stored.InUse().Reveal()
+		}
+		return nil
+	}
+	id, _ := datadir.ReadIdentity(dir)
+	isAlone := len(report(ctx, dir).Members) == 1 && !c.old.AutoTLS // certificates of clients follow from the token
+	if o.Force || !id.InCluster() || isAlone {
+		return nil
+	}
+	return errors.New("the token given is not the one of this member, and would cut it off from its cluster and " +
+		"from clients with certificates. Leave it out, or use limpet token rotate. If it is right, add --force")
+}
+
+func (c *Change) checkStop(ctx context.Context, o Options) error {
+	if !o.Restart || o.Force || o.ByInstaller || !c.Service.IsRunning(ctx) {
+		return nil
+	}
+	refusal, err := output(ctx, "/proc/self/exe", "facts", "stop-refusal", "member", "--data-dir", c.oldPaths.Data)
+	if err == nil && refusal != "" {
+		return fmt.Errorf("%s cannot restart now: %s. Correct that first, or add --force", c.Service.Name, refusal)
+	}
+	return err
+}

@@ -1,0 +1,171 @@
+package change
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"limpet/cluster"
+	"limpet/server"
+)
+
+const (
+	pollInterval = 500 * time.Millisecond
+	// shortWait is enough to find boards that run. longWait also covers a witness that delays its vote.
+	shortWait, longWait = 5 * time.Second, time.Minute
+	// startLimit is for a large database on a slow card.
+	startLimit = 10 * time.Minute
+)
+
+func hasSystemd() bool { return exists("/run/systemd/system") }
+
+// output runs a program, and returns its standard output.
+func output(ctx context.Context, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.WaitDelay = time.Second // a daemon may keep the pipes open
+	text, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(exit.Stderr))
+	} else if errors.Is(err, exec.ErrWaitDelay) {
+		err = nil
+	}
+	return strings.TrimSpace(string(text)), err
+}
+
+func command(name, verb string) []string {
+	if _, err := exec.LookPath("rc-service"); err == nil && !hasSystemd() {
+		return []string{"rc-service", name, verb}
+	}
+	return []string{"systemctl", verb, name}
+}
+
+// Control starts, stops or restarts any service, as verb says, and waits for the service manager.
+func Control(ctx context.Context, name, verb string) error {
+	_, err := output(ctx, command(name, verb)...)
+	return err
+}
+
+// Command returns the command line of Control, for messages.
+func (s *Service) Command(verb string) string { return strings.Join(command(s.Name, verb), " ") }
+
+func (s *Service) property(ctx context.Context, name string) string {
+	value, _ := output(ctx, "systemctl", "show", "--value", "--property", name, s.Name)
+	return value
+}
+
+// IsRunning reports whether the member serves, starts, or is started again and again. s may be nil.
+func (s *Service) IsRunning(ctx context.Context) bool {
+	if s == nil || s.isOpenRC {
+		return s != nil && Control(ctx, s.Name, "status") == nil
+	}
+	return slices.Contains([]string{"active", "activating", "reloading"}, s.property(ctx, "ActiveState"))
+}
+
+// Stop stops the service, if it runs.
+func (s *Service) Stop(ctx context.Context) error {
+	if !s.IsRunning(ctx) {
+		return nil
+	}
+	return Control(ctx, s.Name, "stop")
+}
+
+// Restart starts or restarts the service, and waits until the member serves.
+func (s *Service) Restart(ctx context.Context) error {
+	_, err := s.restart(ctx, false)
+	return err
+}
+
+// restart is Restart. With mayWait, it also accepts a member that waits for other boards, and returns for what.
+func (s *Service) restart(ctx context.Context, mayWait bool) (waiting string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, startLimit)
+	defer cancel()
+	begin := s.restartWithSystemd
+	if s.isOpenRC {
+		begin = s.restartWithOpenRC
+	}
+	poll := begin(ctx)
+	for since := time.Now(); ; time.Sleep(pollInterval) {
+		isServing, waiting, err := poll()
+		switch {
+		case isServing:
+			return "", nil
+		case ctx.Err() != nil:
+			return "", fmt.Errorf("%s has not begun to serve: %w", s.Name, context.Cause(ctx))
+		case err != nil:
+			return "", fmt.Errorf("%s does not start: %w", s.Name, err)
+		case waiting == "":
+			since = time.Now()
+		case mayWait && time.Since(since) > shortWait:
+			return waiting, nil
+		case time.Since(since) > longWait:
+			return "", fmt.Errorf("%s does not serve: it waits %s", s.Name, waiting)
+		}
+	}
+}
+
+// startState returns how far a start is. An error means that the process has ended.
+type startState func() (isServing bool, waiting string, err error)
+
+func (s *Service) restartWithSystemd(ctx context.Context) startState {
+	_ = Control(ctx, s.Name, "reset-failed") // systemd refuses more than five starts in ten seconds
+	since := fmt.Sprintf("--since=@%.6f", float64(time.Now().UnixMicro())/1e6)
+	ended := make(chan error, 1)
+	// Owner: restart. It ends with ctx, and systemd then goes on with the start.
+	go func() { ended <- Control(ctx, s.Name, "restart") }()
+	return func() (bool, string, error) {
+		if len(ended) == 0 {
+			_, waiting, _ := strings.Cut(s.property(ctx, "StatusText"), "waiting: ")
+			return false, waiting, nil
+		}
+		err := <-ended
+		if err != nil {
+			_, _ = output(ctx, "journalctl", "--sync")
+			log, _ := output(ctx, "journalctl", "--output=cat", "--unit="+s.Name, since)
+			err = cmp.Or(failureIn(log), err)
+		}
+		return err == nil, "", err
+	}
+}
+
+// restartWithOpenRC asks the member and its log: OpenRC calls a service started whose process ends again and again.
+func (s *Service) restartWithOpenRC(ctx context.Context) startState {
+	paths, file := s.Service, "/var/log/"+s.Name+".log"
+	err := cmp.Or(ReadServicePaths(&paths, ""), Control(ctx, s.Name, "restart"))
+	var before syscall.Stat_t
+	_ = syscall.Stat(file, &before) // a failure before this moment comes again in 5 seconds
+	return func() (bool, string, error) {
+		log, _ := output(ctx, "tail", "-c", fmt.Sprint("+", before.Size+1), file)
+		return err == nil && serves(ctx, paths.Data), report(ctx, paths.Data).Waiting, cmp.Or(err, failureIn(log))
+	}
+}
+
+// failureLine matches the last words of a process.
+var failureLine = regexp.MustCompile(`(?m)^(limpet|panic|fatal error): .*`)
+
+func failureIn(log string) error {
+	if line := failureLine.FindString(log); line != "" {
+		return errors.New(strings.TrimPrefix(line, "limpet: "))
+	}
+	return nil
+}
+
+// report returns the report of the member in a data directory; an empty one if it does not answer.
+func report(ctx context.Context, dir string) *cluster.Report {
+	ctx, cancel := context.WithTimeout(ctx, shortWait)
+	defer cancel()
+	r, _ := server.AdminOf(dir).Report(ctx)
+	return cmp.Or(r, new(cluster.Report))
+}
+
+func serves(ctx context.Context, dir string) bool {
+	r := report(ctx, dir)
+	return r.Leader != "" && r.Waiting == ""
+}

@@ -1,0 +1,140 @@
+package change
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"limpet/backup"
+	"limpet/internal/fileutil"
+	"limpet/safefile"
+	"limpet/server/datadir"
+)
+
+// newDataFolders returns the folders for data that the old settings do not name.
+func (c *Change) newDataFolders(o Options) []string {
+	return slices.DeleteFunc([]string{c.next.DataDir, c.next.WALDir}, func(dir string) bool {
+		return !c.isInstalled(o) || dir == "" || dir == c.old.DataDir || dir == c.old.WALDir
+	})
+}
+
+// backupFolders returns the folders for copies that the caller has named. The mounts of others may hang.
+func (c *Change) backupFolders(o Options) (dirs []string) {
+	for key, dir := range map[string]string{"backup": c.next.Backup.Place, "snapshot-dir": c.next.Snapshots.Dir} {
+		if c.isInstalled(o) && slices.Contains(c.named, key) && filepath.IsAbs(dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}
+
+// missingDisk returns the mount point above dir whose disk is missing, or "". That is one in /etc/fstab, or the parent
+// of dir if it is empty and on the system's disk. Unless anywhere is set, such a parent must be in /mnt or /media.
+func missingDisk(dir string, anywhere bool) string {
+	parent := filepath.Dir(dir)
+	entries, err := os.ReadDir(parent)
+	isLikely := anywhere || isWithin(parent, "/mnt") || isWithin(parent, "/media")
+	if isLikely && err == nil && len(entries) == 0 && isSameFileSystem(parent, "/") {
+		return parent
+	}
+	return fileutil.MissingMount("/", dir)
+}
+
+func isSameFileSystem(a, b string) bool {
+	var one, other syscall.Stat_t
+	return syscall.Stat(a, &one) == nil && syscall.Stat(b, &other) == nil && one.Dev == other.Dev
+}
+
+// makeDataFolder gives the service a new or empty folder. It leaves any other as it is.
+func (c *Change) makeDataFolder(dir string) error {
+	if !datadir.CanMoveTo(dir) {
+		return nil
+	}
+	defer syscall.Umask(syscall.Umask(0o022)) // the service must get through the parents
+	err := cmp.Or(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o700))
+	if err == nil && c.Owner != nil {
+		err = os.Chown(dir, c.Owner.UID, c.Owner.GID)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: the service needs a folder of its own, on a file system with owners such as ext4", err)
+	}
+	for top := dir; err == nil && top != "/" && isSameFileSystem(top, dir); top = filepath.Dir(top) {
+		err = safefile.SyncDir(top)
+	}
+	return err
+}
+
+// giveFolder is a script that lets the group $2 write to the folder $1, unless that has other things than backups and
+// snapshots. $3 is the user who gets the folder, or empty.
+const giveFolder = `names=$(ls "$1") &&
+	! printf %s "$names" | grep -qvx -e lost+found -e 'cluster-.*' -e '.*-[0-9a-f]\{16\}-[0-9].*' &&
+	chown "$3:$2" "$1" && { [ -n "$3" ] || chmod g+rwx "$1"; }`
+
+// makeBackupFolder lets the service write to dir. Its error continues the words "there is no backup until".
+// On NFS with root_squash, root may change nothing. But the owner of a folder can give it to one of its groups.
+func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
+	if point := missingDisk(dir, true); point != "" {
+		return fmt.Errorf("a disk is mounted at %s", point)
+	}
+	service := *cmp.Or(c.Owner, new(safefile.Owner))
+	uid, gid := strconv.Itoa(service.UID), strconv.Itoa(service.GID)
+	canWrite := func() bool { return runAs(ctx, service, `mkdir -m 700 "$1"; test -d "$1" -a -w "$1"`, dir) }
+	if !canWrite() {
+		isNew := os.Mkdir(dir, 0o700) == nil
+		id, _ := datadir.ReadIdentity(c.next.DataDir) // on a restored card, the user may have another ID than before
+		var stat syscall.Stat_t
+		mayGive := syscall.Stat(dir, &stat) == nil && (isNew || stat.Uid == 0 || id.Fresh)
+		if mayGive && !runAs(ctx, safefile.Owner{}, giveFolder, dir, gid, uid) {
+			runAs(ctx, safefile.Owner{UID: int(stat.Uid), GID: service.GID}, giveFolder, dir, gid, "")
+		}
+	}
+	if !canWrite() {
+		return fmt.Errorf("%s exists, and the service's user may write to it. Boards that share it need the same "+
+			"ID for that user. Mount its disk, and run here, or on the server for NFS with root_squash: "+
+			"install -d -o %s -m 700 FOLDER", dir, uid)
+	}
+	if dir == c.next.Backup.Place && backup.IsOnSameDisk(dir, c.next.DataDir) {
+		c.warn("%s is on the same disk as the data, and would be lost with it: use another disk", dir)
+	}
+	return nil
+}
+
+// runAs reports whether a script of sh succeeds for a user. All threads of this process have the same user, so it
+// cannot try that itself.
+func runAs(ctx context.Context, who safefile.Owner, script string, args ...string) bool {
+	ids := &syscall.Credential{Uid: uint32(who.UID), Gid: uint32(who.GID)}
+	groups, _ := output(ctx, "id", "-G", strconv.Itoa(who.UID))
+	for group := range strings.FieldsSeq(groups) {
+		if id, err := strconv.ParseUint(group, 10, 32); err == nil {
+			ids.Groups = append(ids.Groups, uint32(id))
+		}
+	}
+	cmd := exec.CommandContext(ctx, "/bin/sh", append([]string{"-c", script, "sh"}, args...)...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: ids}
+	return cmd.Run() == nil
+}
+
+// LookUpOwner returns the IDs of a user, or nil if the name is empty.
+func LookUpOwner(name string) (*safefile.Owner, error) {
+	if name == "" {
+		return nil, nil
+	}
+	u, err := user.Lookup(name)
+	if err != nil {
+		return nil, fmt.Errorf("--token-owner: %w", err)
+	}
+	uid, err := strconv.Atoi(u.Uid)
+	if err != nil {
+		return nil, fmt.Errorf("--token-owner: %w", err)
+	}
+	gid, err := strconv.Atoi(u.Gid)
+	return &safefile.Owner{UID: uid, GID: gid}, err
+}
