@@ -10,12 +10,12 @@ import (
 
 	"limpet/backup"
 	"limpet/cluster"
+	"limpet/internal/disks"
 	"limpet/internal/finding"
 	"limpet/internal/kubeservers"
 	"limpet/internal/memory"
 	"limpet/internal/settings"
 	"limpet/raftfsm"
-	"limpet/server/internal/card"
 	"limpet/server/internal/diskspace"
 	"limpet/server/internal/startrev"
 	"limpet/wear"
@@ -90,13 +90,22 @@ func (h *healthReader) readBoard() *cluster.Health {
 		if err != nil {
 			continue // a write will fail, and say why
 		}
-		disk := card.Describe(dir)
+		disk, worn := disks.Of(dir), 0
+		for _, d := range disk.Devices {
+			worn = max(worn, d.WornPercent)
+		}
 		out.Disks = append(out.Disks, cluster.DiskHealth{
 			Folder: dir, FreeBytes: space.Free, TotalBytes: space.Total, SpareBytes: diskspace.Needed(dir, space),
-			FileSystem: disk.FileSystem, NoFlush: disk.NoFlush, IsCard: disk.IsCard, WornPercent: disk.WornPercent,
+			FileSystem: disk.FileSystem, NoFlush: disk.NoFlush, IsCard: disk.IsCard(), WornPercent: worn,
 		})
 	}
 	return out
+}
+
+// showDisksToMeter lets each report of the wear look at the member's disks.
+func (p *peering) showDisksToMeter() {
+	logDir := p.dir.RaftLog()
+	p.wear.CheckMount(func() bool { return disks.Of(logDir).LacksLazytime })
 }
 
 func keepsSnapshotsElsewhere(c *settings.Start) bool {

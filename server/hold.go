@@ -4,15 +4,15 @@ import (
 	"time"
 
 	"limpet/cluster"
+	"limpet/internal/disks"
 	"limpet/internal/kubelease"
 	"limpet/internal/settings"
-	"limpet/server/internal/card"
 )
 
 // holdFor is ParseHold for a member whose raft log is in this folder. On a card, auto asks for the longest time.
 func holdFor(c *settings.Start, logDir string) time.Duration {
 	hold, _ := settings.ParseHold(&c.Config) // Config.Validate returns the error
-	if hold == cluster.AnyHold && card.Holds(logDir) {
+	if hold == cluster.AnyHold && disks.Of(logDir).IsCard() {
 		return kubelease.MaxHold
 	}
 	return hold

@@ -20,7 +20,6 @@ import (
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
-	"limpet/server/internal/card"
 	"limpet/server/internal/diskspace"
 	"limpet/server/internal/offline"
 	"limpet/sqlstore"
@@ -70,8 +69,7 @@ func openState(
 	observe.Failed, observe.Damage = disks.NoteChange, a.noteDamage
 	observe.WALWritten, observe.Checkpointed = a.wearOf(wear.Database), a.wearOf(wear.Checkpoints)
 	observe.Rewritten = a.wearOf(wear.Snapshots)
-	logDir := p.dir.RaftLog()
-	a.wear.CheckMount(func() bool { return card.LacksLazytime(logDir) })
+	p.showDisksToMeter()
 	a.store, err = sqlstore.Open(sqlstore.Config{
 		MemoryBytes: a.cfg.Plan().Store,
 		Path:        p.dir.Database(), Owner: self, JournalBytes: journalBytes(a.cfg.Backup),

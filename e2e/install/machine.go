@@ -28,7 +28,8 @@ const (
 
 // bootScript boots a machine in a mount namespace of its own. With these options, systemd-nspawn exits with
 // 133 if the machine is to reboot. It masks the generators of systemd that have nothing to do in a container,
-// because each boot and each reload would start them all.
+// because each boot and each reload would start them all. The tmpfs is larger than the memory, so that limpet takes
+// it for an unknown disk: it does outlast a reboot of the machine.
 const bootScript = `set -eu
 root=$1 groups=$2
 shift 2
@@ -37,7 +38,7 @@ exec unshare --mount --propagation private --pid --fork --kill-child --mount-pro
 set -eu
 root=$1
 shift
-mount -t tmpfs -o mode=0755 tmpfs /run
+mount -t tmpfs -o mode=0755,size=200% tmpfs /run
 mkdir -p /run/machine/upper /run/machine/work /run/machine/root
 mount -t overlay -o lowerdir="$root",upperdir=/run/machine/upper,workdir=/run/machine/work overlay /run/machine/root
 generators=/run/machine/root/etc/systemd/system-generators

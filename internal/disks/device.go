@@ -1,0 +1,51 @@
+package disks
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// sectorBytes is the unit of /sys for every device (Documentation/block/stat.rst).
+const sectorBytes = 512
+
+// Device is a whole disk. A zero value in a field means that it is not known.
+type Device struct {
+	Name         string `json:"name"`
+	Serial       string `json:"-"` // the number that its maker has given to it
+	SizeBytes    int64  `json:"size_bytes"`
+	WrittenBytes int64  `json:"written_bytes"` // by all programs, in Seconds
+	Seconds      int64  `json:"seconds"`       // since the machine has started
+	// WornPercent is how much of its life an eMMC has at least used. SD cards have no standard way to tell that.
+	WornPercent int `json:"worn_percent"`
+}
+
+// IsCard reports whether d is an SD card or eMMC. A card in a USB reader looks like any other disk.
+func (d Device) IsCard() bool { return strings.HasPrefix(d.Name, "mmcblk") }
+
+func readDevice(dir string) Device {
+	var sectors, written, other int64
+	_, _ = fmt.Sscan(read(dir, "size"), &sectors)
+	_, _ = fmt.Sscan(read(dir, "stat"), &other, &other, &other, &other, &other, &other, &written)
+	var info unix.Sysinfo_t
+	_ = unix.Sysinfo(&info)
+	// These are the files of SD, SCSI, NVMe and virtio.
+	serial := cmp.Or(read(dir, "device/cid"), read(dir, "device/wwid"), read(dir, "device/serial"), read(dir, "serial"))
+	return Device{
+		Name: filepath.Base(dir), Serial: serial, WornPercent: wornPercent(dir),
+		SizeBytes: sectors * sectorBytes, WrittenBytes: written * sectorBytes, Seconds: int64(info.Uptime),
+	}
+}
+
+// wornPercent returns the worst estimate of an eMMC, which Linux reads at its start. In both numbers of life_time, 1
+// means 0 to 10 %, 2 means 10 to 20 %, and so on. In pre_eol_info, 2 and 3 mean 80 and 90 % of the spare blocks.
+func wornPercent(dir string) int {
+	var a, b int
+	_, _ = fmt.Sscanf(read(dir, "device/life_time"), "0x%x 0x%x", &a, &b)
+	spare, _ := strconv.ParseInt(read(dir, "device/pre_eol_info"), 0, 0) // older kernels print no 0x
+	return max(10*(a-1), 10*(b-1), map[int64]int{2: 80, 3: 90}[spare])
+}
