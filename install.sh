@@ -33,7 +33,11 @@ limpet-linux-ARCH beside this script; in the folder of releases that this script
 
 Flags and LIMPET_* variables are written into /etc/limpet/config.yaml. A later run only changes
 the settings that you give it. The token goes into /etc/limpet/token, which only the
-service can read, and the URL of --notify-url into /etc/limpet/notify-url.
+service can read, and the URL of --notify-url into /etc/limpet/notify-url. If the member does
+not serve with new settings, it gets its old ones back. A new --data-dir moves the data.
+
+  --dry-run                     check the settings, print what would change, and change nothing
+  --force                       accept another token, or a --data-dir without this member's data
 
 After the loss of a card, --restore-from makes the new one the old board again: it restores the
 keys and the settings, and from an encrypted backup also the token and the included files. Other
@@ -246,7 +250,7 @@ set_up() {
 	LOCK=''
 	# Files are changed, and the service was not started from them yet: a run that is
 	# cut short tells the next one.
-	CHANGED=$RUN/$NAME.changed BEFORE='' PENDING=''
+	CHANGED=$RUN/$NAME.changed BEFORE='' PENDING='' AT_RESTART=''
 	trap 'rm -rf "$TMP"; [ -z "$LOCK" ] || [ ! -e "$BIN.new" ] || as_root rm -f "$BIN.new"; forget; unlock' EXIT
 	trap 'exit 129' HUP
 	trap 'exit 130' INT
@@ -431,6 +435,9 @@ restore_output() {
 	if has_facts; then cat; else sed '/^Start it as before/,/limpet token show/d'; fi <"$TMP/restore"
 }
 
+# can_apply reports whether limpet config set makes the folders and restarts the service.
+can_apply() { [ -z "$WITNESS" ] && supports config set --restart; }
+
 # --- settings -------------------------------------------------------------------
 
 # backup_owner prints the ID of the user who owns the folder $1, if this machine has no such user.
@@ -508,21 +515,59 @@ with_settings() {
 		*) set -- "$@" --data-dir "$DATA" ;;
 		esac
 	fi
-	with_variables "$@"
+	with_variables env INSTALL_LIMPET_STARTS=true "$@"
 }
 
 set_config() { with_settings "${NEW:-$BIN}" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"; }
+
+# apply_stored is set_config without the variables: they would override what flags have stored.
+apply_stored() {
+	as_root env -i "PATH=$PATH" INSTALL_LIMPET_STARTS=true "$BIN" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"
+}
+
+# check_settings prints what the flags in its arguments would change, and ends the run if limpet refuses them.
+check_settings() {
+	with_settings "${NEW:-$BIN}" config set --file "$CONFIG" --dry-run "$@" 2>"$TMP/said" && return 0
+	cat "$TMP/said" >&2
+	fatal "invalid settings; the service was not changed"
+}
+
+# end_dry_run ends a run with --dry-run. Its arguments are the flags of limpet server.
+end_dry_run() {
+	[ -n "$DRY_RUN" ] || return 0
+	refuse_downgrade >/dev/null
+	[ -z "$NEW" ] || info "would install limpet $(version_of "$NEW") to $BIN_DIR"
+	if [ -n "$WITNESS" ]; then
+		cat "$TMP/witness.env"
+	elif [ -n "$RESTORE_FROM" ]; then
+		info "would restore from $RESTORE_FROM"
+	else
+		make_token "$@" >/dev/null
+		check_settings "$@"
+		cat "$TMP/said" >&2
+	fi
+	! is_running || ! would_restart "$@" || info "would restart $NAME"
+	info "nothing was changed (--dry-run)"
+	exit 0
+}
 
 make_config_folder() {
 	as_root mkdir -p "/etc/$NAME"
 	as_root chmod 755 "/etc/$NAME"
 }
 
-# put_settings has limpet write what it was told into its configuration file.
+# put_settings has limpet write what it was told into its configuration file. For a member that runs,
+# it sets AT_RESTART instead: limpet then writes the settings when it restarts the member, and can undo them.
 put_settings() {
 	make_config_folder
 	same=''
 	! has_same_settings "$@" || same=true
+	if [ -z "$same$FIRST" ] && is_running && can_apply && service_file "$INIT" >/dev/null 2>&1 &&
+		! is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START; then
+		check_settings "$@" >/dev/null
+		AT_RESTART=true
+		return 0
+	fi
 	set_config "$@" >"$TMP/settings" || fatal "invalid settings; the service was not changed"
 	if [ -z "$same" ]; then
 		info "settings in $CONFIG:"
@@ -589,7 +634,8 @@ make_folders() {
 	for dir in "$DATA" "$(setting wal-dir)"; do
 		[ -n "$dir" ] || continue
 		if ! as_root test -d "$dir"; then
-			point=$(unmounted "$dir")
+			# The folder of an installed member was there before, so a disk may be missing anywhere.
+			point=$(unmounted "$dir" "$([ -n "$FIRST$WITNESS" ] || echo anywhere)")
 			[ -z "$point" ] || fatal "no disk is mounted at $point: mount it, or create $dir yourself, and run this command again"
 			as_root mkdir -p "$(dirname "$dir")"
 			as_root mkdir -m 0700 "$dir"
@@ -617,55 +663,14 @@ flag_value() {
 	printf %s "$value"
 }
 
-# as_service runs a command line of sh as the user of the service.
-as_service() { as_root su -s /bin/sh -c "$1" "$SERVICE_USER" </dev/null >/dev/null 2>&1; }
-
-service_can_write() { as_service "test -w $(quoted "$1")"; }
-
-# give_backup_folder lets the service write to the folder $1, unless that has other things than
-# backups and snapshots. With root_squash, root may change nothing on NFS, and its own folders belong
-# to nobody. But the owner of a folder can always give it to one of its groups.
-give_backup_folder() {
-	as_owner="setpriv --reuid $(as_root stat -L -c %u "$1") --regid $(id -g "$SERVICE_USER") --clear-groups"
-	# shellcheck disable=SC2086 # several words
-	if { as_root ls "$1" || as_root $as_owner ls "$1"; } 2>/dev/null | grep -q -v -x -e 'lost+found' -e 'cluster-.*' -e '.*-[0-9a-f]\{16\}-[0-9].*'; then
-		return 0
-	fi
-	# shellcheck disable=SC2086,SC2016 # several words; for the other shell
-	as_root chown "$SERVICE_USER:$SERVICE_USER" "$1" 2>/dev/null ||
-		as_root $as_owner sh -c 'chgrp "$2" "$1" && chmod g+rwx "$1"' sh "$1" "$SERVICE_USER" 2>/dev/null || true
-}
-
-# make_backup_folder prepares the folder of --backup. Only a run that names the folder may call it: at
-# an upgrade, its disk may not be mounted. The service starts without the folder, so failures are warnings.
+# make_backup_folder prepares the folder of --backup, unless limpet config set has done so.
 make_backup_folder() {
-	dir=$(setting backup) made=''
+	dir=$(setting backup)
 	case "$dir" in /*) ;; *) return 0 ;; esac # a bucket
-	again="run install.sh --backup $dir"
-	squash="On NFS with root_squash, do that on the server: install -d -o $(id -u "$SERVICE_USER") -m 700 FOLDER. Then $again"
-	point=$(unmounted "$dir" anywhere)
-	if [ -n "$point" ]; then
-		warn "there is no backup until a disk is mounted at $point: mount it, and $again"
-		return 0
-	elif ! as_root test -d "$(dirname "$dir")"; then
-		warn "there is no backup until $dir exists: mount its disk, and $again"
-		return 0
-	elif ! as_root test -d "$dir" && ! service_can_write "$dir"; then
-		if ! as_service "mkdir -m 0700 $(quoted "$dir")" && ! as_root mkdir -m 0700 "$dir"; then
-			warn "there is no backup until $dir exists, and belongs to the user $SERVICE_USER. $squash"
-			return 0
-		fi
-		made=true PENDING=true # a running service may see the new folder as read-only
-	fi
-	if ! service_can_write "$dir"; then
-		# On a new card, the user may have another ID than the one that wrote the backup.
-		if [ -n "$made$RESTORE_FROM" ] || [ "$(as_root stat -L -c %u "$dir")" = 0 ]; then
-			give_backup_folder "$dir"
-		fi
-		service_can_write "$dir" || warn "there is no backup until the user $SERVICE_USER may write to $dir. If other boards use that folder, the user needs the same ID on all. Otherwise give the folder to the user. $squash"
-	fi
-	if [ "$(device_of "$dir")" = "$(device_of "$DATA")" ]; then
-		warn "$dir is on the same disk as the data, and would be lost with it: mount another disk, and $again"
+	if can_apply; then
+		[ -z "$RESTORE_FROM" ] || apply_stored --backup "$dir" >/dev/null
+	elif [ -n "$(unmounted "$dir" anywhere)" ] || ! { as_root mkdir -m 0700 "$dir" && as_root chown "$SERVICE_USER" "$dir"; } 2>/dev/null; then
+		warn "check that the disk of $dir is mounted, and that the user $SERVICE_USER may write to that folder"
 	fi
 }
 
@@ -940,6 +945,7 @@ enable_service() {
 	fi
 }
 
+# start_service starts or restarts the service, if that is needed. Its arguments are the flags of limpet server.
 start_service() {
 	STARTED='' NOT_JOINED='' WAITING=''
 	if is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START; then
@@ -952,64 +958,48 @@ start_service() {
 		fi
 		return 0
 	fi
-	if [ -z "$PENDING" ] && [ "$BEFORE" = "$(state)" ] && is_running && ! is_true "${INSTALL_LIMPET_FORCE_RESTART:-}" INSTALL_LIMPET_FORCE_RESTART; then
+	if [ -z "$PENDING$AT_RESTART" ] && [ "$BEFORE" = "$(state)" ] && is_running && ! is_true "${INSTALL_LIMPET_FORCE_RESTART:-}" INSTALL_LIMPET_FORCE_RESTART; then
 		info "no change: $NAME runs as it is"
 		return 0
 	fi
 	if [ "$INIT" = systemd ]; then
 		[ -d /run/systemd/system ] || return 0 # an image that is made for later
 		as_root systemctl daemon-reload
+	fi
+	if [ -n "$AT_RESTART" ]; then
+		info "settings in $CONFIG:"
+		set_config --restart "$@" || fatal "the new settings are not in effect"
+		DATA=$(setting data-dir) AT_RESTART=''
+	elif can_apply; then
+		apply_stored --restart || fatal "$NAME does not serve: run limpet doctor as root"
+	else # a witness, or a release up to v0.3.0
 		info "starting $NAME"
-		# A member may wait for others, as long as they are away; this script does not.
-		as_root systemctl restart --no-block "$NAME"
-		await_service
-	elif [ "$INIT" = procd ]; then
-		info "starting $NAME"
-		restart_with_procd
-	else
-		info "starting $NAME"
-		as_root rc-service "$NAME" restart
-		await_supervised
+		"restart_with_$INIT"
 	fi
 	as_root rm -f "$CHANGED"
 	STARTED=true
+	[ -n "$WITNESS" ] || report_waiting
 }
 
-# await_service waits until systemd has said how the start went, or the member that
-# it waits for others.
-await_service() {
-	n=0
-	while [ $n -lt 60 ]; do
-		sleep 1
-		n=$((n + 1))
-		case "$(systemctl show -p ActiveState --value "$NAME")/$(systemctl show -p SubState --value "$NAME")" in
-		active/*)
-			[ -n "$WITNESS" ] || info "$NAME serves"
-			return 0
-			;;
-		failed/* | activating/auto-restart*) # the latter: systemd will try again, and again
-			as_root journalctl -u "$NAME" -n 5 --no-pager -o cat >&2 || true
-			fatal "$NAME does not start: see journalctl -u $NAME"
-			;;
-		esac
-		status=$(systemctl show -p StatusText --value "$NAME")
-		case "$status" in
-		waiting:*)
-			if [ $n -ge 5 ]; then
-				report_waiting "${status#waiting: }"
-				return 0
-			fi
-			;;
-		esac
-	done
-	warn "$NAME has not begun to serve yet: see systemctl status $NAME"
+# A member may wait for others, as long as they are away; this script does not.
+restart_with_systemd() {
+	if ! as_root timeout 40 systemctl restart "$NAME" 2>/dev/null && ! is_running; then
+		as_root journalctl -u "$NAME" -n 5 --no-pager -o cat >&2 || true
+		fatal "$NAME does not start: see journalctl -u $NAME"
+	fi
 }
 
-# report_waiting prints what the member waits for, which is $1. It warns if the board should have
-# joined a cluster by now, and then sets NOT_JOINED.
+# report_waiting sets WAITING to what the member waits for. It warns if the board should have joined
+# a cluster by now, and then sets NOT_JOINED.
 report_waiting() {
-	WAITING=$1
-	info "$NAME runs, but does not serve yet: it waits $1"
+	if [ "$INIT" = systemd ]; then
+		WAITING=$(systemctl show -p StatusText --value "$NAME" | sed -n 's/^waiting: //p')
+	else
+		WAITING=$(fact waiting "$DATA") || true
+	fi
+	state=${WAITING:+runs, but does not serve yet: it waits $WAITING}
+	can_apply || info "$NAME ${state:-serves}"
+	[ -n "$WAITING" ] || return 0
 	! is_fact in-cluster "$DATA" || return 0
 	! is_fact other-token "$DATA" || warn "all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again"
 	# A board that was only seen on the local network may belong to another cluster.
@@ -1019,9 +1009,10 @@ report_waiting() {
 	warn "this board has not joined a cluster yet, and keeps trying. Check that the other board runs, that --join has its address, and that LIMPET_TOKEN is what limpet token show prints there. To correct them, run install.sh again"
 }
 
-# await_supervised: OpenRC calls a service started whose process ends again and
+# restart_with_openrc: OpenRC calls a service started whose process ends again and
 # again. One that lasts for longer than the pause between two starts has begun.
-await_supervised() {
+restart_with_openrc() {
+	as_root rc-service "$NAME" restart
 	n=0 child=''
 	while [ $n -lt 8 ]; do
 		sleep 1
@@ -1033,9 +1024,6 @@ await_supervised() {
 			fatal "$NAME does not start: see /var/log/$NAME.log"
 		fi
 	done
-	[ -z "$WITNESS" ] || return 0
-	status=$(fact waiting "$DATA") || true
-	if [ -n "$status" ]; then report_waiting "$status"; else info "$NAME runs"; fi
 }
 
 # restart_with_procd restarts the service, and checks that the new process lasts. procd waits neither for the old
@@ -1351,6 +1339,7 @@ install_witness() {
 	read_witness_flags "$@"
 	check_witness
 	refuse_to_stop_cluster
+	end_dry_run
 	begin_changes
 	put_witness_settings
 	put_program
@@ -1390,6 +1379,7 @@ main() {
 			;;
 		esac
 	done
+	DRY_RUN=''
 	RESTORE_FROM='' RESTORE_FLAGS=''
 	INVITE=${LIMPET_WITNESS_INVITE:-}
 	# shellcheck disable=SC2031 # restore sets it later
@@ -1407,6 +1397,8 @@ main() {
 			continue
 		fi
 		case "$word" in
+		--dry-run | -dry-run) DRY_RUN=true ;;
+		--dry-run=* | -dry-run=*) ! is_true "${word#*=}" --dry-run || DRY_RUN=true ;;
 		--invite | --invite=*) fatal "install.sh takes an invite as --witness FILE" ;;
 		--witness=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
 		--witness | --restore-* | --recovery-key-file) flag=$word ;;
@@ -1429,6 +1421,7 @@ main() {
 	get_program
 	check_restore "$@"
 	refuse_to_stop_cluster "$@"
+	end_dry_run "$@"
 	begin_changes "$@"
 	if [ -n "$RESTORE_FROM" ]; then
 		put_program
@@ -1438,17 +1431,17 @@ main() {
 		put_settings "$@"
 		put_program
 	fi
-	make_folders
+	[ -n "$AT_RESTART" ] || make_folders
 	[ -z "$RESTORE_FROM$(flag_value backup "$@")${LIMPET_BACKUP:-}" ] || make_backup_folder
 	put_files
 	put_link
 	put_help
 	enable_service
 	as_root rm -f "/etc/$NAME/restoring"
-	warn_of_machine
 	JOINS=true
 	! is_fact in-cluster "$DATA" || JOINS=''
-	start_service
+	start_service "$@"
+	warn_of_machine
 	take_cluster_backup
 	warn_if_apart
 	[ -z "$FIRST" ] || next_steps

@@ -118,8 +118,7 @@ func TestBackupFilesWithPackage(t *testing.T) {
 	m, from := newMachineAndMirror(t)
 	flags, _ := m.prepareBackup(t)
 	m.Start("dpkg", "curl -sf -o /root/l.deb "+from.URL+programPath(older)+".deb && dpkg -i /root/l.deb").MustSucceed()
-	m.Must("install -d -o limpet " + backupFolder + " && limpet config set " + flags)
-	m.Must("/usr/lib/limpet/prepare && systemctl daemon-reload && systemctl restart limpet")
+	m.Start("set", "limpet config set --restart "+flags).MustSucceed()
 	m.waitBackedUp("1")
 }
 

@@ -161,6 +161,7 @@ func TestWitnessSettings(t *testing.T) {
 	id := regexp.MustCompile(`"id": *"\w+"`).FindString(m.Must(status + " -o json"))
 	m.Must("limpet-witness-uninstall.sh --keep-data")
 	checkSays(t, m.Install(from, "--max-log-bytes=", "INSTALL_LIMPET_SKIP_START=true").MustSucceed(), "was not started")
+	m.Must(`sed -i -e 's/=router/="router"/' -e '/^L/s/$/ # a comment/' /etc/limpet-witness/witness.env`)
 	m.Must("systemctl start " + witnessService)
 	checkSays(t, m.Must(status+" -o json"), id, `"router"`, "67108864")
 

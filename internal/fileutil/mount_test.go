@@ -1,0 +1,42 @@
+package fileutil
+
+import (
+	"errors"
+	"os"
+	"testing"
+)
+
+func missingWith(t *testing.T, fstab, mounts, dir string) string {
+	root := t.TempDir()
+	err := errors.Join(os.MkdirAll(root+"/proc/self", 0o700), os.Mkdir(root+"/etc", 0o700),
+		os.WriteFile(root+"/etc/fstab", []byte(fstab), 0o600),
+		os.WriteFile(root+"/proc/self/mountinfo", []byte("1 1 8:1 / /\n"+mounts), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return MissingMount(root, dir)
+}
+
+func TestMissingMount(t *testing.T) {
+	const fstab = "/dev/a / ext4\n#/dev/b /old ext4\n/dev/c /my\\040ssd/ ext4\r\n/dev/d none swap\n"
+	for _, c := range []struct{ mounts, dir, want string }{
+		{"", "/my ssd/limpet", "/my ssd"},
+		{"", "/my ssd2", ""},
+		{"", "/old/limpet", ""},
+		{`2 1 8:2 / /my\040ssd`, "/my ssd/limpet", ""},
+		{`2 1 8:1 /my\040ssd /my\040ssd`, "/my ssd", "/my ssd"}, // the sandbox of systemd
+	} {
+		if got := missingWith(t, fstab, c.mounts, c.dir); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func FuzzMissingMount(f *testing.F) {
+	f.Add("/dev/c /ssd ext4", "2 1 8:2 / /ssd")
+	f.Fuzz(func(t *testing.T, fstab, mounts string) {
+		if got := missingWith(t, fstab, mounts, "/ssd"); got != "" && got != "/ssd" {
+			t.Errorf("got %q", got)
+		}
+	})
+}
