@@ -82,7 +82,7 @@ func showStatus(c *cli.Context) error {
 		return err
 	}
 	switch {
-	case report != nil && report.Findings.Level() == finding.Critical:
+	case report != nil && !report.Findings.Works():
 		return cmdline.ExitCode(report.Findings.ExitStatus())
 	case failed > 0:
 		return fmt.Errorf("%d of %s returned no status", failed, plural.Count(len(rows), "member"))

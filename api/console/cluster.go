@@ -76,6 +76,9 @@ func (q *request) clusterPage() (*page, error) {
 	shown := min(len(all), shownEvents)
 	v.Events, v.OlderEvents = all[:shown], all[shown:]
 	title := stateTitles[r.Findings.Level()]
+	if r.Findings.Level() == finding.Critical && r.Findings.Works() {
+		title = "✕ Old data"
+	}
 	return &page{template: "cluster", Title: title, Section: "cluster", Live: true, Data: v}, nil
 }
 

@@ -17,7 +17,7 @@ func (m *Metrics) WatchFindings(latest func() *finding.List) {
 	m.Registry.MustRegister(&findingMetrics{
 		latest: latest,
 		verdict: prometheus.NewDesc("limpet_verdict", "The verdict of limpet doctor as this member sees it, at most a "+
-			"minute old: 0 healthy, 1 needs attention, 2 does not work; -1 just after the start.", nil, nil),
+			"minute old: 0 healthy, 1 needs attention, 2 critical; -1 just after the start.", nil, nil),
 		finding: prometheus.NewDesc("limpet_finding", "1 for each finding behind limpet_verdict. The level is ok, "+
 			"note, warning or critical; member is empty for the whole cluster.",
 			[]string{"id", "level", "member"}, nil),

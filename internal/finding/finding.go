@@ -23,7 +23,7 @@ const (
 	OK       Level = "ok"       // it was looked at, and is fine
 	Note     Level = "note"     // good to know, such as the risk of a setting that somebody has chosen
 	Warning  Level = "warning"  // the cluster works, but needs attention
-	Critical Level = "critical" // writes fail
+	Critical Level = "critical" // writes fail, or the data is older than its backup
 )
 
 // rank orders the levels. An unknown one, from a later release, counts as a warning.
@@ -101,7 +101,7 @@ func (l List) Problems() List {
 // Level returns the level of the verdict: OK, Warning or Critical. Notes do not change it.
 func (l List) Level() Level { return [...]Level{OK, Warning, Critical}[l.ExitStatus()] }
 
-// ExitStatus returns 0 if everything is fine, 1 if the cluster needs attention, and 2 if it does not work.
+// ExitStatus returns 0 if everything is fine, 1 if the cluster needs attention, and 2 if a finding is critical.
 func (l List) ExitStatus() int {
 	worst := Note.rank()
 	for _, f := range l {
@@ -110,10 +110,18 @@ func (l List) ExitStatus() int {
 	return worst - Note.rank()
 }
 
+// Works reports whether no finding says that writes fail.
+func (l List) Works() bool {
+	return !slices.ContainsFunc(l, func(f Finding) bool { return f.Level == Critical && !DataOlder.Matches(f) })
+}
+
 // Verdict returns one sentence, without a full stop.
 func (l List) Verdict() string {
 	switch l.Level() {
 	case Critical:
+		if l.Works() {
+			return "The cluster works, but its data is older than its backup"
+		}
 		return "The cluster does not work"
 	case Warning:
 		return "The cluster works, but needs attention"

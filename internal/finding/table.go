@@ -100,6 +100,9 @@ var (
 			Advise("Check both, or write less. This shows what is written:").Run("limpet wear")
 	VersionsDiffer = declare("versions-differ", Members, Note).
 			Advise("Upgrade the older ones, one at a time. Before each:").Run("limpet member can-stop")
+	MoreVoters = declare("more-voters", Members, Note).
+			Advise("If boards of another site have joined, remove them, and give each site its own --cluster-name. " +
+			"If the cluster has grown, raise --bootstrap-expect.")
 	SettingsDiffer = declare("settings-differ", Members, Warning).
 			Advise("Give all of them the same value, and restart them one at a time.")
 	ClockWrong = declare("clock-wrong", Members, Warning).Advise("Let NTP set the clocks of all boards:").
@@ -184,6 +187,12 @@ var (
 				Run("limpet backup status")
 	NoBackup = declare("no-backup", Backup, Note).
 			Advise("Give the members a folder on another disk, or a bucket, as --backup PLACE; see limpet help backup.")
+	DataOlder = declare("data-older", Backup, Critical).with(LoggedByOwner).
+			Advise("If this is meant, run limpet backup accept. Otherwise stop limpet, move the files of its data " +
+			"directory away, and restore before you start it again. Changes since its start are then undone:")
+	SecondWriter = declare("second-writer", Backup, Warning).with(LoggedByOwner).
+			Advise("Give each cluster its own --cluster-name, so that a restore can tell them apart. Then run:").
+			Run("limpet backup accept")
 	CannotRestore = declare("cannot-restore", Backup, Warning).with(LoggedByOwner).
 			Advise("Check the place and the recovery key:").Run("limpet backup verify")
 	SnapshotFailed = declare("snapshot-failed", Backup, Warning).follows(DiskError).

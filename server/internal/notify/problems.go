@@ -22,11 +22,12 @@ func Key(f finding.Finding) string { return string(f.Level) + " " + f.ID + " " +
 // severity returns finding.List.ExitStatus for the findings with these keys.
 func severity(keys ...string) int { return levelsOf(keys).ExitStatus() }
 
-// levelsOf returns a finding for each key, with only its level set.
+// levelsOf returns a finding for each key, with only its level and its ID set.
 func levelsOf(keys []string) (list finding.List) {
 	for _, key := range keys {
-		level, _, _ := strings.Cut(key, " ")
-		list = append(list, finding.Finding{Level: finding.Level(level)})
+		level, rest, _ := strings.Cut(key, " ")
+		id, _, _ := strings.Cut(rest, " ")
+		list = append(list, finding.Finding{ID: id, Level: finding.Level(level)})
 	}
 	return list
 }
