@@ -14,13 +14,14 @@ import (
 
 // printReport prints the state of the cluster, on one screen, without its findings.
 func printReport(w *strings.Builder, r *cluster.Report) {
+	title := printer.ClusterText(r.Cluster, r.ClusterName)
 	switch {
 	case r.Cluster == "":
 		fmt.Fprintf(w, "member %s, %s, is in no cluster yet\n", r.Member, r.Name)
 	case r.Leader == "":
-		fmt.Fprintf(w, "cluster %s has no leader, as seen from %s: nothing can be written\n", r.Cluster, r.Name)
+		fmt.Fprintf(w, "cluster %s has no leader, as seen from %s: nothing can be written\n", title, r.Name)
 	default:
-		fmt.Fprintf(w, "cluster %s, seen from %s\n", r.Cluster, r.Name)
+		fmt.Fprintf(w, "cluster %s, seen from %s\n", title, r.Name)
 	}
 	if r.Waiting != "" {
 		fmt.Fprintf(w, "waiting %s\n", r.Waiting)

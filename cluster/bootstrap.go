@@ -146,7 +146,7 @@ func (b *bootstrapper) bootstrapStatic(ctx context.Context) (*Start, error) {
 			}
 		}
 	}
-	seen := b.peers.describeAddresses(ctx, addrs)
+	seen := b.self.withOwnName(b.peers.describeAddresses(ctx, addrs))
 	if start := b.formation.startIfBegun(seen); start != nil {
 		return start, nil
 	}
@@ -248,12 +248,13 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 // findFounders asks the processes that gossip finds. Then it asks those that were heard of and have not answered, at
 // their other addresses.
 func (b *bootstrapper) findFounders(ctx context.Context) descriptions {
-	seen := b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx))
+	seen := b.self.withOwnName(b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx)))
 	if len(seen.settled) > 0 {
 		return seen
 	}
 	b.peers.remember(seen.empty)
 	more := b.peers.describeProcesses(ctx, slices.DeleteFunc(b.self.cfg.Roster.heardOf(), seen.has))
+	more = b.self.withOwnName(more)
 	b.peers.remember(more.empty)
 	seen.settled, seen.empty = more.settled, append(seen.empty, more.empty...)
 	return seen
@@ -270,7 +271,7 @@ func (b *bootstrapper) loopbackText() string {
 
 // discoverAndJoin searches for a cluster by gossip and asks to join it.
 func (b *bootstrapper) discoverAndJoin(ctx context.Context, where string) (*Start, error) {
-	seen := b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx))
+	seen := b.self.withOwnName(b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx)))
 	if len(seen.settled) == 0 {
 		b.self.setWaiting("for " + where + " to answer" + b.gossip.failureText(seen))
 		return nil, nil
@@ -314,7 +315,7 @@ func (b *bootstrapper) requestJoin(ctx context.Context, d *Description) (*joinRe
 	err := b.peers.ask(ctx, d, "Join", joinRequest{
 		ID: h.ID, Name: h.Name, PeerURLs: b.self.PeerURLs(), ClientURLs: b.self.clientURLs(), Format: b.self.cfg.Format, Follows: len(b.self.cfg.PeerURLs) == 0,
 		StockName: b.self.cfg.StockName, Board: b.self.cfg.Board, Replaces: b.self.Identity().Replaces,
-		KeyMemory: b.self.cfg.KeyMemory,
+		KeyMemory: b.self.cfg.KeyMemory, ClusterName: b.self.cfg.ClusterName,
 	}, reply)
 	return reply, err
 }

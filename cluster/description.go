@@ -46,6 +46,8 @@ type Description struct {
 	DiskError    string `json:"disk_error,omitempty"` // why it cannot write its data; empty if it can
 	StalledMs    int64  `json:"stalled_ms,omitempty"` // as in MemberReport
 
+	ClusterName string `json:"cluster_name,omitempty"` // see Config.ClusterName
+
 	Hold time.Duration `json:"hold_ns,omitempty"` // see Config.Hold
 
 	Backup        *BackupReport `json:"backup,omitempty"`
@@ -72,7 +74,7 @@ func (d *Description) Settled() bool { return d.Cluster != 0 && (!d.Forming || d
 // Description returns what this member says about itself.
 func (l *localMember) Description() *Description {
 	d := &Description{Hello: l.Hello(), Expect: l.cfg.Expect, Index: l.cfg.LastLogIndex, Hold: l.cfg.Hold}
-	d.Damage = l.cfg.Damage.Summary().Report()
+	d.Damage, d.ClusterName = l.cfg.Damage.Summary().Report(), l.cfg.ClusterName
 	d.HasLostWrites = l.cfg.HasLostWrites != nil && l.cfg.HasLostWrites()
 	l.mu.Lock()
 	d.Forming, d.Stage, d.InitialToken = l.id.Forming, l.stage, l.id.InitialToken

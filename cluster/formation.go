@@ -72,6 +72,8 @@ type formRequest struct {
 	Members []peer.Hello `json:"members"` // all founders, so that each learns the addresses of the others
 	// Early: an operator knows that the missing founders have no data.
 	Early bool `json:"early,omitempty"`
+	// ClusterName is that of the coordinator.
+	ClusterName string `json:"cluster_name,omitempty"`
 }
 
 // errNoneMissing means that FormEarly was called on a member that does not wait for founders.
@@ -150,7 +152,8 @@ func (f *formation) formWith(ctx context.Context, others []*Description) (*Start
 	if err != nil {
 		return nil, err
 	}
-	if name, err := f.collectAgreement(ctx, others, formRequest{f.self.Identity().Cluster, hellos, f.withoutMissing.Load()}); err != nil {
+	req := formRequest{f.self.Identity().Cluster, hellos, f.withoutMissing.Load(), f.self.cfg.ClusterName}
+	if name, err := f.collectAgreement(ctx, others, req); err != nil {
 		f.self.setStage(stageNone)
 		f.self.setWaiting("for " + name + " to take part in founding the cluster")
 		f.self.log.Debug("a member does not take part", "member", name, "error", err)
@@ -246,6 +249,8 @@ func (f *formation) checkForm(ctx context.Context, req *formRequest, coordinator
 		return fmt.Errorf("limpet: %s belongs to cluster %x", d.Name, d.Cluster)
 	case f.self.Identity().Rejoin:
 		return fmt.Errorf("limpet: %s is to join a cluster that exists", d.Name)
+	case req.ClusterName != d.ClusterName:
+		return f.self.checkClusterName("the coordinator", req.ClusterName)
 	case d.Cluster == req.Cluster:
 		return nil
 	case !f.expects(len(req.Members)) && !(req.Early && f.self.waitsForFounders()):

@@ -34,8 +34,9 @@ type joinRequest struct {
 	Board     string `json:"board,omitempty"`
 	// Replaces is as in Identity. An older leader ignores it, and goes by the peer URLs and the name.
 	Replaces uint64 `json:"replaces,omitempty"`
-	// KeyMemory is as in Config.
-	KeyMemory int64 `json:"key_memory,omitempty"`
+	// ClusterName and KeyMemory are as in Config.
+	ClusterName string `json:"cluster_name,omitempty"`
+	KeyMemory   int64  `json:"key_memory,omitempty"`
 }
 
 type joinReply struct {
@@ -65,8 +66,17 @@ func (j *joinServer) serveJoin(ctx context.Context, r *wrapperspb.BytesValue) (*
 	if n == nil {
 		return nil, status.Error(codes.Unavailable, "limpet: this member is in no cluster yet")
 	}
+	req := new(joinRequest)
+	if err := json.Unmarshal(r.Value, req); err != nil || req.ID == 0 {
+		return nil, status.Error(codes.InvalidArgument, "limpet: a request to join without a member")
+	}
+	caller, _ := peer.FromContext(ctx)
+	// Only the member that is asked first compares. While the cluster is renamed, the leader may have another name.
+	if err := j.self.checkClusterName(req.Name, req.ClusterName); err != nil && caller.Purpose != peer.Call {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
 	if !n.Leading() {
-		if caller, _ := peer.FromContext(ctx); caller.Purpose == peer.Call {
+		if caller.Purpose == peer.Call {
 			return nil, toWire(raftfsm.ErrNotLeader)
 		}
 		resp := new(wrapperspb.BytesValue)
@@ -74,10 +84,6 @@ func (j *joinServer) serveJoin(ctx context.Context, r *wrapperspb.BytesValue) (*
 			return nil, status.Errorf(codes.Unavailable, "%s", errorText(toWire(err)))
 		}
 		return resp, nil
-	}
-	req := new(joinRequest)
-	if err := json.Unmarshal(r.Value, req); err != nil || req.ID == 0 {
-		return nil, status.Error(codes.InvalidArgument, "limpet: a request to join without a member")
 	}
 	reply, err := j.addMember(ctx, n, req)
 	if err != nil {

@@ -60,6 +60,9 @@ type Config struct {
 	PeerListeners []string
 	Network       *localnet.Network // may be nil
 
+	// ClusterName must be equal for members to form a cluster, and for one to join through another; may be empty.
+	ClusterName string
+
 	// The ways into a cluster. The first one that is set is used: Static (with more than one
 	// member, or with Existing), Expect, Join, Discover. Without any of them the member forms a
 	// cluster alone.

@@ -31,11 +31,13 @@ func (c *otherClusterCheck) run(ctx context.Context) {
 	}
 	own := c.self.Description()
 	for _, other := range c.peers.describeAddresses(ctx, c.addresses(own.Cluster)).settled {
-		if other.Cluster == own.Cluster {
+		hasOtherName := other.ClusterName != own.ClusterName
+		isNeighbour := hasOtherName && (c.logged || len(c.self.cfg.Join) == 0) // with --join, it is a mistake
+		if other.Cluster == own.Cluster || isNeighbour {
 			continue
 		}
 		switch {
-		case !c.self.leavesCluster():
+		case hasOtherName, !c.self.leavesCluster():
 			c.logged = true
 			c.self.cfg.OnOtherCluster(other)
 		case !other.Leaves || own.Cluster > other.Cluster: // if both would, the higher cluster ID leaves

@@ -60,7 +60,7 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 	h := s.self.Hello()
 	r := &Report{Member: hex(h.ID), Name: h.Name, Waiting: s.self.WaitingFor(), CanFormEarly: s.self.checkFormEarly() == nil, Notices: s.peers.port.Notices(), Others: s.gossip.foreignProcesses(h)}
 	r.Damage = s.self.cfg.Damage.Summary().Report()
-	r.Events = s.self.cfg.Events.All()
+	r.Events, r.ClusterName = s.self.cfg.Events.All(), s.self.cfg.ClusterName
 	if h.Cluster != 0 {
 		r.Cluster = hex(h.Cluster)
 	}

@@ -38,6 +38,7 @@ type healthReader struct {
 func (h *healthReader) health() *cluster.Health {
 	out := h.recentBoard()
 	out.Settings, out.Findings = h.shared, append(h.log.Findings(), h.monitor.webhookFindings()...)
+	out.ExpectedBoards = h.cfg.BootstrapExpect
 	if h.cfg.NoFsync {
 		out.Findings = slices.Insert(out.Findings, 0, finding.NoFsync.Finding)
 	}

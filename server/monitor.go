@@ -89,6 +89,9 @@ func (m *monitor) run(ctx context.Context, local *cluster.Local) {
 		isSettled := m.logFindings(r)
 		m.noteVerdict(r.Findings)
 		look := notify.Look{ID: r.Member, Name: r.Name, Findings: r.Findings.Problems()}
+		if r.ClusterName != "" {
+			look.Name += " of " + r.ClusterName
+		}
 		look.Findings = slices.DeleteFunc(look.Findings, finding.NotPosted.AppliesTo)
 		if r.Cluster != "" {
 			look.Ask = func(ctx context.Context) map[string]*notify.View { return askViews(ctx, local, r) }

@@ -37,6 +37,9 @@ func (r *replica) onOtherCluster(other *cluster.Description) {
 	stay, giveUp := settings.StayAloneCommand(&r.cfg.Config), settings.GiveUpSteps(&r.cfg.Config, r.clusterID())
 	text := fmt.Sprintf("this member is a cluster of its own%s and so does not join the cluster of %s. To keep its data, leave out %s%s. To give it up and join, %s",
 		data, other.Name, flags, stay, giveUp)
+	if other.ClusterName != r.cfg.ClusterName {
+		text += fmt.Sprintf(". To join, it also needs --cluster-name %q", other.ClusterName)
+	}
 	r.log.Raise(finding.OwnCluster, text, "cluster", datadir.FormatID(r.clusterID()),
 		"other", datadir.FormatID(other.Cluster))
 	r.log.EndWhen(finding.OwnCluster, func() bool { return len(r.node.Membership().Members) > 1 })

@@ -127,7 +127,7 @@ func (p *peering) newLocal(
 		Expect: c.BootstrapExpect, Join: c.JoinAddresses(), Discover: c.Discover, AutoAdd: c.UsesGossip(),
 		WitnessAddress: witnessAddress, ExpectWitness: c.ExpectWitness || witnessAddress != "", Election: c.Election,
 		Gossip: p.gossip, Beacon: p.beacon, Roster: roster, Logger: p.log.Logger, OnBroken: p.life.fail,
-		PeerListeners: p.listenAddresses, Network: p.network,
+		PeerListeners: p.listenAddresses, Network: p.network, ClusterName: c.ClusterName,
 		Hold:          holdFor(c, cmp.Or(p.dir.Identity().RaftDir, c.DataDir)),
 		Damage:        p.damage,
 		Events:        p.events,
@@ -162,7 +162,10 @@ func (p *peering) setReplica(r *replica) {
 // saveClusterIdentity saves what package cluster has changed in the identity. Package cluster makes one call at a
 // time.
 func (p *peering) saveClusterIdentity(changed cluster.Identity) error {
-	id := p.dir.Identity()
+	return p.dir.Update(func(id *datadir.Identity) { setClusterIdentity(id, changed) })
+}
+
+func setClusterIdentity(id *datadir.Identity, changed cluster.Identity) {
 	id.MemberID, id.Forming, id.Removed, id.Rejoin = datadir.FormatID(changed.Member), changed.Forming, changed.Removed, changed.Rejoin
 	id.Advertised, id.InitialToken = changed.AdvertisedURLs, changed.InitialToken
 	if changed.FormerCluster == 0 {
@@ -171,7 +174,6 @@ func (p *peering) saveClusterIdentity(changed cluster.Identity) error {
 	if changed.Cluster != 0 {
 		id.ClusterID = datadir.FormatID(changed.Cluster)
 	}
-	return p.dir.Save(id)
 }
 
 // chooseLocalAddr returns the address from which this member connects to others; the zero value leaves that to the

@@ -48,3 +48,11 @@ func NewJSONBytes(b []byte) JSONBytes {
 	}
 	return JSONBytes{Base64: b}
 }
+
+// ClusterText returns the ID of a cluster, and its name if it has one.
+func ClusterText(id, name string) string {
+	if name == "" {
+		return id
+	}
+	return id + " (" + Printable(name) + ")"
+}

@@ -43,6 +43,7 @@ type Config struct {
 
 	Token           string   // the cluster's token; empty: none
 	TokenFile       string   // the file that has the token, instead of Token
+	ClusterName     string   // empty: it has none
 	Join            []string // gossip addresses of members, host or host:port
 	Discover        bool     // find members on the local network
 	BootstrapExpect int      // found the cluster together with so many members; 0 or 1: alone
@@ -255,6 +256,7 @@ func (c *Start) SharedSettings() map[string]string {
 			shared[f.Name], _, _ = strings.Cut(f.Text(), ",")
 		}
 	}
+	shared["cluster-name"] = cmp.Or(c.ClusterName, "(none)") // an empty value is not compared
 	return shared
 }
 

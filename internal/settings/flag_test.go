@@ -48,6 +48,7 @@ func TestSharedSettings(t *testing.T) {
 	want := map[string]string{
 		"quota-backend-bytes": "2147483648", "max-request-bytes": "1572864", "max-txn-ops": "128",
 		"auto-compaction-mode": "periodic", "auto-compaction-retention": "0", "auth-token": "jwt",
+		"cluster-name": "(none)",
 	}
 	if got := c.SharedSettings(); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

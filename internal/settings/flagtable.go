@@ -54,6 +54,8 @@ func FlagsOf(c *Config) Flags {
 		onEtcdCluster.flag("listen-peer-urls", &c.ListenPeerURLs, Public, "URLs for other members"),
 		onEtcdCluster.flag("initial-advertise-peer-urls", &c.AdvertisePeerURLs, Public|OfBoard,
 			"this member's peer URLs as told to other members"),
+		onLimpetCluster.flag("cluster-name", &c.ClusterName, Public|Shared, "name of the cluster, such as that of "+
+			"its site; a new member joins only members with the same one, and a restore finds the backup by it"),
 		onLimpetCluster.flag("token", &c.Token, Secret,
 			"the cluster's secret, 32 hexadecimal digits or more; encrypts all traffic between members; "+
 				"LIMPET_TOKEN and --token-file are safer (default: the one in the data directory, which the first "+

@@ -180,6 +180,8 @@ func (c *Config) checkJoining() error {
 		return fmt.Errorf("--bootstrap-expect is %d, want a number of members up to %d", c.BootstrapExpect, maxExpect)
 	case c.MaxLearners < 0:
 		return errors.New("--max-learners must not be negative")
+	case c.ClusterName != "" && backup.CheckName(c.ClusterName) != nil:
+		return fmt.Errorf("--cluster-name is %q, want a word of a-z, A-Z, 0-9 and ._-, such as shop-12", c.ClusterName)
 	case c.Token != "" && c.TokenFile != "":
 		return errors.New("--token and --token-file are both given; give one")
 	}

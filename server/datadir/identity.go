@@ -56,6 +56,16 @@ type Identity struct {
 	Advertised   string `json:"advertised,omitempty"`
 	InitialToken string `json:"initial_token,omitempty"`
 	Created      string `json:"created"`
+
+	Backup Lineage `json:"backup,omitzero"`
+}
+
+// Lineage is the stored form of archive.Lineage.
+type Lineage struct {
+	Line    string `json:"line,omitempty"`
+	From    string `json:"from,omitempty"`
+	Left    string `json:"left,omitempty"`
+	IsOlder bool   `json:"is_older,omitempty"`
 }
 
 func newIdentity() Identity {
@@ -125,11 +135,14 @@ func (d *Dir) Identity() Identity {
 	return d.id
 }
 
-// Save makes id durable, and then the present identity. Only one goroutine at a time may change the
-// identity.
+// Save makes id durable, and then the present identity. While the member runs, use Update.
 func (d *Dir) Save(id Identity) error {
 	d.saveMu.Lock()
 	defer d.saveMu.Unlock()
+	return d.saveLocked(id)
+}
+
+func (d *Dir) saveLocked(id Identity) error {
 	if d.lost != nil {
 		return d.lost
 	}
@@ -144,28 +157,30 @@ func (d *Dir) Save(id Identity) error {
 
 // SaveSecured notes that this member has a token.
 func (d *Dir) SaveSecured() error {
-	return d.update(func(id *Identity) { id.Secured = true })
+	return d.Update(func(id *Identity) { id.Secured = true })
 }
 
 // SaveHasLog notes that this member has a raft log.
 func (d *Dir) SaveHasLog() error {
-	return d.update(func(id *Identity) { id.HasLog = true })
+	return d.Update(func(id *Identity) { id.HasLog = true })
 }
 
 // SaveStarted notes that the first start after a restore has decided whether there is a token.
 func (d *Dir) SaveStarted() error {
-	return d.update(func(id *Identity) { id.Fresh = false })
+	return d.Update(func(id *Identity) { id.Fresh = false })
 }
 
-// update saves the identity if change makes it differ.
-func (d *Dir) update(change func(*Identity)) error {
+// Update saves the identity if change makes it differ. It may be called concurrently.
+func (d *Dir) Update(change func(*Identity)) error {
+	d.saveMu.Lock()
+	defer d.saveMu.Unlock()
 	before := d.Identity()
 	id := before
 	change(&id)
 	if id == before {
 		return nil
 	}
-	return d.Save(id)
+	return d.saveLocked(id)
 }
 
 func writeIdentity(path string, id Identity) error {

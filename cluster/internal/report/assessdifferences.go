@@ -1,6 +1,7 @@
 package report
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -37,6 +38,14 @@ func (r *Report) assessDifferences() {
 	}
 	if len(r.Findings) == before && len(known) == len(boards) && len(boards) > 1 {
 		r.add(finding.MembersAlike.New("All members have the same version, time and settings."))
+	}
+	expected := 0
+	for _, m := range known {
+		expected = max(expected, m.Health.ExpectedBoards)
+	}
+	voters := len(slices.DeleteFunc(boards, func(m MemberReport) bool { return !m.votes() }))
+	if expected > 1 && voters > expected {
+		r.add(finding.MoreVoters.New(fmt.Sprintf("%d boards vote, but --bootstrap-expect is %d.", voters, expected)))
 	}
 }
 

@@ -29,6 +29,8 @@ type Health struct {
 
 	// SnapshotsElsewhere: it takes scheduled snapshots, and keeps them in a bucket or on another disk.
 	SnapshotsElsewhere bool `json:"snapshots_elsewhere,omitempty"`
+	// ExpectedBoards is its --bootstrap-expect.
+	ExpectedBoards int `json:"expected_boards,omitempty"`
 	// Settings has the values of flags that should be the same on all members. None is a secret.
 	Settings map[string]string `json:"settings,omitempty"`
 	// Findings has what only the member itself can put into words. finding.ThisMember stands for its name. A finished

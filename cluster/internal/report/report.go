@@ -26,6 +26,7 @@ type Report struct {
 	Member       string           `json:"member"` // the member that made the report
 	Name         string           `json:"name"`
 	Cluster      string           `json:"cluster,omitempty"`
+	ClusterName  string           `json:"cluster_name,omitempty"` // as that member has it
 	Leader       string           `json:"leader,omitempty"`
 	Waiting      string           `json:"waiting,omitempty"`        // what that member waits for before it is in a cluster, or has a leader
 	CanFormEarly bool             `json:"can_form_early,omitempty"` // FormEarly would form the cluster without those missing
