@@ -80,7 +80,7 @@ var allowedImports = []importRule{
 	{"cli/internal/program", []string{"cli/printer", "cli/cmdline", "systemd"}},
 	{"cli/internal/revert", []string{"kubeobject", "internal/wait"}},
 	{"cli/internal/backupplace", []string{
-		"cli/connect", "cli/serverflags", "cli/cmdline", "server", "archive", "backup",
+		"cli/connect", "cli/printer", "cli/serverflags", "cli/cmdline", "server", "archive", "backup",
 	}},
 	{"cli/internal/recoverykey", []string{"cli/printer", "internal/encryption", "textfile"}},
 	{"cli/tcpproxy", []string{"internal/wait"}},

@@ -109,7 +109,7 @@ func (s *Shipper) shipBundle(ctx context.Context, sealed []byte, n bundleName) e
 	for st := s.State(); s.cfg.Alone() && st.Revision == 0 && st.Objects == 0 && st.Error == "" && !st.Shipping && ctx.Err() == nil; st = s.State() {
 		s.pause(ctx, 50*time.Millisecond)
 	}
-	line, err := s.newestLine(ctx)
+	line, err := s.ownLine(ctx)
 	if err != nil {
 		return err
 	}

@@ -32,8 +32,8 @@ func TestEncryption(t *testing.T) {
 	c.commit(command{compact: c.put("a", "2").rev})
 	c.ship()
 	for name, data := range c.place.objects {
-		if strings.Contains(name, "/checked_") {
-			continue // it has a fixed sentence
+		if strings.Contains(name, "/checked_") || name == labelPath(lineName{0xabc, 1}) {
+			continue // a fixed sentence; the name and IDs
 		}
 		if !bytes.HasPrefix(data, []byte("age-encryption.org/v1\n")) || bytes.Contains(data, []byte("secret")) {
 			t.Errorf("%s is not encrypted", name)

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"limpet/backup"
 )
@@ -19,8 +20,9 @@ import (
 //	cluster-ID/checked_* the mark of the last check
 //	cluster-ID/files/    the files of --backup-include
 //	cluster-ID/settings/ the settings of each member
-//	cluster-ID/replaces.json  the clusters that a restored one has replaced
-//	cluster-ID.2/        another history with the same ID: its data directory was replaced by an older copy
+//	cluster-ID/replaces.json  the lines from which this one was restored
+//	cluster-ID/label.json     the name of the cluster, and the process that ships
+//	cluster-ID.2/        another history with the same ID: that of a copy of the data directory
 
 // lineName names the line of a cluster.
 type lineName struct {
@@ -34,6 +36,13 @@ func (n lineName) String() string {
 		return fmt.Sprintf("%x.%d", n.cluster, n.history)
 	}
 	return fmt.Sprintf("%x", n.cluster)
+}
+
+// parseLine is the inverse of String. For an empty text, the cluster is 0.
+func parseLine(text string) lineName {
+	n := lineName{history: 1}
+	_, _ = fmt.Sscanf(text, "%x.%d", &n.cluster, &n.history) // the history may be missing
+	return n
 }
 
 func (n lineName) folder() string { return "cluster-" + n.String() }
@@ -52,9 +61,7 @@ func (n lineName) path(o *object) string { return n.folderOf(o) + "/" + o.name()
 func listLines(ctx context.Context, place backup.Objects) (all []lineName, _ error) {
 	entries, err := place.Entries(ctx, "")
 	for _, e := range entries {
-		n := lineName{history: 1}
-		_, _ = fmt.Sscanf(e.Name, "cluster-%x.%d", &n.cluster, &n.history) // the history may be missing
-		if n.folder() == e.Name {
+		if n := parseLine(strings.TrimPrefix(e.Name, "cluster-")); n.folder() == e.Name {
 			all = append(all, n)
 		}
 	}

@@ -34,6 +34,9 @@ type Line struct {
 	objects tree
 	damaged []*damageError // these are not in objects
 
+	label    label
+	replaced map[string]int64 // see replacedPath; nil: it has no such note
+
 	bundles        []bundleName // the newest first
 	damagedBundles []string
 	filesOf        uint64 // the member whose bundles come first; 0: none
@@ -66,6 +69,7 @@ func Lines(ctx context.Context, place backup.Objects, clusters ...string) (lines
 			return nil, err
 		}
 		if len(l.objects)+len(l.damaged) > 0 {
+			_ = l.readNotes(ctx) // the line can be restored without them
 			lines = append(lines, l)
 		}
 	}

@@ -45,6 +45,9 @@ type lineWriter struct {
 	looks       int // that had an answer
 	failedLooks int // in a row
 
+	hasPutLabel   bool // at the last list
+	looksWithList int  // so many of the next looks list the line
+
 	check         *checkRun // nil: none runs
 	lastCheck     checkMark // of this member, also if the place did not take the mark
 	checkFailedAt time.Time
@@ -61,7 +64,7 @@ func (w *lineWriter) stop() {
 	w.stopBase()
 	w.stopCheck()
 	w.pruning.stop()
-	for _, kind := range []warningKind{warnCheck, warnLook, warnHistory, warnPlace, warnPruning} {
+	for _, kind := range []warningKind{warnCheck, warnLook, warnLabel, warnHistory, warnPlace, warnPruning} {
 		w.warn(kind, "") // only the member that ships would see the cause end
 	}
 	w.failedLooks = 0

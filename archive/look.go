@@ -38,7 +38,7 @@ func (w *lineWriter) look(ctx context.Context) {
 		objects = []*object{w.baseSegment, w.head, w.baseLargest}
 	}
 	err := w.probe(ctx, objects[w.looks%len(objects)])
-	w.lookedAt, w.mustList = now, err != nil
+	w.lookedAt, w.mustList = now, err != nil || w.mayHaveOtherWriter(ctx)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		w.looks++
 		w.failedLooks = 0
@@ -109,7 +109,7 @@ func (w *lineWriter) checkSharedPlace(found tip, shipped int64) error {
 }
 
 // warnOfOtherClusters warns if a new cluster begins its line in a place that has the backup of another one. Its
-// member may have lost its data.
+// member may have lost its data, unless the names differ.
 func (w *lineWriter) warnOfOtherClusters(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
@@ -117,7 +117,10 @@ func (w *lineWriter) warnOfOtherClusters(ctx context.Context) {
 	if err != nil {
 		return // the next write reports a place that fails
 	}
-	i := slices.IndexFunc(lines, func(l lineName) bool { return l.cluster != w.line.cluster })
+	i := slices.IndexFunc(lines, func(l lineName) bool {
+		other, _ := readLabel(ctx, w.cfg.Place, l) // without a name, it may be this cluster's
+		return l.cluster != w.line.cluster && !namesDiffer(w.cfg.Name, other.Name)
+	})
 	if i < 0 {
 		w.warn(warnOtherCluster, "")
 		return

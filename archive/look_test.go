@@ -18,15 +18,16 @@ func (c *testCluster) rest() {
 	}
 }
 
-func TestOneRequestForEachLook(t *testing.T) {
+func TestTwoRequestsForEachLook(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.put("a", "1")
 	c.ship()
+	c.rest()   // the first looks list the line
 	c.commit() // an election
 	before := c.place.requests
 	c.ship()
 	c.rest()
-	if got, st := c.place.requests-before, c.members[0].State(); got != 3 || st.LagMs != 0 {
+	if got, st := c.place.requests-before, c.members[0].State(); got != 6 || st.LagMs != 0 {
 		t.Errorf("got %d requests for three looks, and the state %+v", got, st)
 	}
 }

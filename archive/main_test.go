@@ -119,6 +119,8 @@ type testCluster struct {
 	states  []modelState
 	members []*testMember
 	keys    RecoveryKeys
+
+	lineName string // that is restored; empty: the place must have only one
 }
 
 type testMember struct {
@@ -168,6 +170,7 @@ func (m *testMember) close() {
 
 func (m *testMember) restart() {
 	m.close()
+	m.cfg.Lineage = m.Lineage()
 	m.start(m.cfg)
 }
 
@@ -279,6 +282,7 @@ func (c *testCluster) ship() {
 func (c *testCluster) line() *Line {
 	c.Helper()
 	lines, err := Lines(c.Context(), c.place)
+	lines = slices.DeleteFunc(lines, func(l *Line) bool { return c.lineName != "" && l.Cluster() != c.lineName })
 	if err != nil || len(lines) != 1 {
 		c.Fatalf("got %d lines and %v, want one", len(lines), err)
 	}

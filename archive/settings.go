@@ -194,7 +194,7 @@ func (s Settings) encode(key PublicKey) (content []byte, version uint64, _ error
 
 // ship stores a version, unless it is this member's newest one in the place and was written recently. It returns its path.
 func (w *settingsWriter) ship(ctx context.Context, content []byte, version uint64) (path string, _ error) {
-	line, err := w.newestLine(ctx)
+	line, err := w.ownLine(ctx)
 	if err != nil {
 		return "", err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -46,6 +47,11 @@ type Config struct {
 	// NeedsKey reports whether the cluster encrypts what it ships to this place; may be nil.
 	NeedsKey func() bool
 
+	Name    string  // of the cluster; may be empty
+	Lineage Lineage // at the start
+	// SaveLineage is called after each change of Shipper.Lineage, maybe concurrently; may be nil.
+	SaveLineage func() error
+
 	Store   *sqlstore.Store // has a journal
 	Member  uint64
 	Cluster func() uint64
@@ -84,6 +90,7 @@ type State struct {
 	FromCluster bool   // as in Config
 	CheckedAtMs int64  // when the newest state was last read back and found whole, Unix ms; 0: never
 	OnDataDisk  bool   // as in Config
+	Line        string // as in Lineage
 }
 
 // hasPlaceOf reports whether two members ship to the same place.
@@ -97,12 +104,16 @@ type Shipper struct {
 	journal *sqlstore.Journal
 	chosen  chan struct{} // of capacity 1; it has become this member's turn
 	files   storedFiles
+	process uint64 // see label
+	// startRev is the revision with which a sole member has started. It is 0 once its cluster may have shipped more.
+	startRev atomic.Int64
 
 	settingsDue       chan struct{} // of capacity 1
 	settingsForgotten atomic.Bool   // the place may have lost the settings
 
 	mu       sync.Mutex // guards the fields below
 	state    State
+	lineage  Lineage
 	active   bool // it is this member's turn
 	stale    bool // another member may have shipped since the place was listed
 	failedAt time.Time
@@ -130,6 +141,7 @@ func NewShipper(cfg Config) *Shipper {
 			IntervalMs: cfg.Interval.Milliseconds(), GenerationMs: cfg.Generation.Milliseconds(),
 		},
 		safeAt: time.Now(), filesAt: time.Now(),
+		lineage: cfg.Lineage, process: rand.Uint64(),
 	}
 }
 
@@ -142,7 +154,7 @@ func (s *Shipper) State() State {
 	st := s.state
 	st.Leading, st.LagRevisions = leading, max(changed.Rev-st.Revision, 0)
 	st.OnDataDisk = s.cfg.OnDataDisk != nil && s.cfg.OnDataDisk()
-	st.Warning = joinWarnings(s.warnings)
+	st.Warning, st.Line = joinWarnings(s.warnings), s.lineage.Line
 	if !s.safe.Reaches(changed) {
 		st.LagMs = max(time.Since(s.safeAt).Milliseconds(), 1)
 	}
@@ -276,6 +288,7 @@ type warningKind int
 const (
 	warnOtherCluster warningKind = iota
 	warnLook
+	warnLabel
 	warnCheck
 	warnHistory
 	warnPruning

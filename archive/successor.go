@@ -1,11 +1,10 @@
 package archive
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -13,141 +12,128 @@ import (
 	"limpet/backup"
 )
 
-// A restored cluster ships beside the one that it replaces. So that a member can later choose among them without an
-// operator, the restored cluster notes which others the place had when it began, and how far each had come. It is
-// their successor as long as no other cluster has appeared, and none has gone on.
+// A restored cluster ships beside the one that it replaces. So that a restore can later choose among them without an
+// operator, the restored cluster notes which lines it comes from, and how far each had come. It is their successor as
+// long as none has gone on.
 //
-// Revisions and times cannot decide this. An unrelated cluster may have higher revisions, and clocks can be wrong.
-
-// maxReplacedBytes bounds the note. That is room for about 25,000 clusters.
-const maxReplacedBytes = 1 << 20
+// Nothing else can decide this. An unrelated cluster may have the same host names and higher revisions, and clocks can
+// be wrong.
 
 // ErrNoSuccessor means that a place has several clusters, and none of them has replaced all others.
 var ErrNoSuccessor = errors.New("none of them has replaced all others")
 
-// replacedPath returns the name of the note: a JSON object with the highest revision of each cluster, by its ID.
-func replacedPath(cluster uint64) string { return lineName{cluster, 1}.folder() + "/replaces.json" }
+// replacedPath returns the name of the note: a JSON object with the highest revision of each line, by its name.
+func replacedPath(line lineName) string { return line.folder() + "/replaces.json" }
 
-// NoteSuccessor notes that a cluster replaces all others in a place, unless it has done so before.
-func NoteSuccessor(ctx context.Context, place backup.Objects, cluster uint64) error {
-	_, err := place.Read(ctx, replacedPath(cluster), 1)
-	if !errors.Is(err, fs.ErrNotExist) {
+func (l *Line) readNotes(ctx context.Context) (err error) {
+	if l.label, err = readLabel(ctx, l.place, l.name); err != nil {
 		return err
 	}
-	reached, err := Reached(ctx, place)
-	if err != nil {
+	l.replaced, err = readNote[map[string]int64](ctx, l.place, replacedPath(l.name))
+	return err
+}
+
+// noteReplaced notes once that line replaces the line from, and all that this one has replaced. from may be empty.
+func noteReplaced(ctx context.Context, place backup.Objects, line lineName, from string) error {
+	if from == "" {
+		return nil
+	}
+	noted, err := readNote[map[string]int64](ctx, place, replacedPath(line))
+	if _, isNoted := noted[from]; isNoted || err != nil {
 		return err
 	}
-	replaced := map[string]int64{}
-	for other, rev := range reached {
-		if other != cluster {
-			replaced[lineName{other, 1}.String()] = rev
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	old := &Line{place: place, name: parseLine(from), objects: tree{}}
+	if err := cmp.Or(old.readNotes(ctx), old.list(ctx)); err != nil {
+		return err
+	}
+	noted = map[string]int64{from: old.newestRev()}
+	maps.Copy(noted, old.replaced)
+	return writeNote(ctx, place, line, replacedPath(line), noted)
+}
+
+// LinesNamed returns the lines of the cluster with this name, and those without a name that replace one of them. For an
+// empty name, it returns all lines. They may be damaged or empty. unnamed has the IDs of other lines without a name.
+func LinesNamed(ctx context.Context, place backup.Objects, name string) (lines []*Line, unnamed []string, _ error) {
+	names, err := listLines(ctx, place)
+	var all []*Line
+	for i := 0; i < len(names) && err == nil; i++ {
+		all = append(all, &Line{place: place, name: names[i], objects: tree{}})
+		err = all[i].readNotes(ctx)
+	}
+	for i := 0; i < len(all) && err == nil; i++ {
+		l := all[i]
+		inherits := l.label.Name == "" && slices.ContainsFunc(all, func(old *Line) bool {
+			return old.label.Name == name && l.replaced[old.Cluster()] > 0
+		})
+		if name == "" || l.label.Name == name || inherits {
+			lines, err = append(lines, l), l.list(ctx)
+		} else if l.label.Name == "" {
+			unnamed = append(unnamed, l.Cluster())
 		}
 	}
-	data, err := json.Marshal(replaced)
-	if err != nil {
-		return err
-	}
-	if err := place.MakeFolder(ctx, lineName{cluster, 1}.folder()); err != nil {
-		return err
-	}
-	return place.Write(ctx, replacedPath(cluster), data)
+	return lines, unnamed, err
 }
 
-// candidate is the newest history of a cluster, for Successor.
-type candidate struct {
-	line     *Line
-	replaced map[string]int64 // nil: it has no note
-	// hasSettings shows that the cluster has shipped, also if its objects are gone.
-	hasSettings bool
-}
-
-// Successor returns the line of the only cluster in a place, or of the one that has replaced all others. It returns nil
-// only if no cluster has ever used the place. The line may be damaged or empty.
+// Successor is SuccessorNamed for a cluster without a name.
 func Successor(ctx context.Context, place backup.Objects) (*Line, error) {
-	names, err := listLines(ctx, place)
-	if err != nil || len(names) == 0 {
+	return SuccessorNamed(ctx, place, "")
+}
+
+// SuccessorNamed returns the line that a member with this cluster name may restore without an operator. It returns nil
+// only if no line in the place can be that of its cluster. The line may be damaged or empty.
+func SuccessorNamed(ctx context.Context, place backup.Objects, name string) (*Line, error) {
+	lines, unnamed, err := LinesNamed(ctx, place, name)
+	if err != nil || len(lines)+len(unnamed) == 0 {
 		return nil, err
 	}
-	newest := map[uint64]lineName{}
-	for _, name := range names {
-		newest[name.cluster] = name
+	if len(lines) == 0 {
+		return nil, fmt.Errorf("%s has no cluster named %s, but some without a name (%s): restore yours with "+
+			"limpet restore --cluster ID; if none is yours, name them, or start once without --restore-if-empty",
+			place, name, strings.Join(unnamed, ", "))
 	}
-	var candidates []candidate
-	for _, cluster := range slices.Sorted(maps.Keys(newest)) {
-		c, err := readCandidate(ctx, place, newest[cluster])
+	last, err := Last(ctx, lines)
+	if err == nil && name == "" && last.label.Name != "" {
+		return nil, fmt.Errorf("%s has the backup of the cluster named %s: give this member its --cluster-name",
+			place, last.label.Name)
+	}
+	return last, err
+}
+
+// Last returns the only one of lines, or the one that has replaced all others. lines must not be empty.
+func Last(ctx context.Context, lines []*Line) (*Line, error) {
+	var used []*Line
+	var ids []string
+	place, origins := lines[0].place, 0
+	for _, l := range lines {
+		settings, err := listSettings(ctx, place, l.name)
 		if err != nil {
 			return nil, err
 		}
-		if err := checkOlderHistories(ctx, c.line); err != nil {
-			return nil, err
+		if !l.isUnused(len(settings) > 0) {
+			used, ids = append(used, l), append(ids, strings.TrimSpace(l.Cluster()+" "+l.label.Name))
 		}
-		if !c.isUnused() {
-			candidates = append(candidates, c)
+		if l.replaced == nil {
+			origins++
 		}
 	}
-	if len(candidates) == 0 {
+	if len(used) == 0 {
 		return nil, fmt.Errorf("%w a complete base in any folder of %s", ErrNotInBackup, place)
 	}
-	var successors []*Line
-	var ids []string
-	for _, c := range candidates {
-		ids = append(ids, c.line.Cluster())
-		if c.replacesAll(candidates) {
-			successors = append(successors, c.line)
-		}
+	last := slices.DeleteFunc(slices.Clone(used), func(l *Line) bool { return !l.replacesAll(used) })
+	// The notes of v0.3.0 have all clusters of the place, also unrelated ones. But a chain has one origin.
+	if len(last) != 1 || origins > 1 {
+		return nil, fmt.Errorf("%s has the backups of the clusters %s, and %w",
+			place, strings.Join(ids, ", "), ErrNoSuccessor)
 	}
-	if len(successors) != 1 {
-		return nil, fmt.Errorf("%s has the backups of the clusters %s, and %w", place, strings.Join(ids, ", "), ErrNoSuccessor)
-	}
-	return successors[0], nil
-}
-
-// checkOlderHistories returns ErrNoSuccessor if another history of the same cluster went on after this one began. Then
-// this one may be that of a copy of the data directory.
-func checkOlderHistories(ctx context.Context, l *Line) error {
-	var began int64 // Unix ms
-	if all := l.objects.sorted(); len(all) > 0 {
-		began = all[0].latest
-	}
-	for history := 1; history < l.name.history; history++ {
-		older := &Line{place: l.place, name: lineName{l.name.cluster, history}, objects: tree{}}
-		if err := older.list(ctx); err != nil {
-			return err
-		}
-		if slices.ContainsFunc(older.objects.sorted(), func(o *object) bool { return o.latest > began }) {
-			return fmt.Errorf("%s has the histories %s and %s of one cluster, and %w",
-				l.place, older.Cluster(), l.Cluster(), ErrNoSuccessor)
-		}
-	}
-	return nil
-}
-
-func readCandidate(ctx context.Context, place backup.Objects, name lineName) (candidate, error) {
-	c := candidate{line: &Line{place: place, name: name, objects: tree{}}}
-	if err := c.line.list(ctx); err != nil {
-		return c, err
-	}
-	settings, err := listSettings(ctx, place, name)
-	if err != nil {
-		return c, err
-	}
-	c.hasSettings = len(settings) > 0
-	data, err := place.Read(ctx, replacedPath(name.cluster), maxReplacedBytes)
-	if errors.Is(err, fs.ErrNotExist) {
-		return c, nil
-	}
-	if err == nil && json.Unmarshal(data, &c.replaced) != nil {
-		c.replaced = nil // a damaged note replaces no cluster
-	}
-	return c, err
+	return last[0], nil
 }
 
 // isUnused reports whether a restored cluster has ended before its first base was complete, and has shipped no
-// change. Then the cluster before it has the same data.
-func (c candidate) isUnused() bool {
-	l := c.line
-	if c.replaced == nil || len(l.objects.chains()) > 0 || len(l.problems()) > 0 {
+// change. Then the cluster before it has the same data. Settings show that it has shipped, even without objects.
+func (l *Line) isUnused(hasSettings bool) bool {
+	if l.replaced == nil || len(l.objects.chains()) > 0 || len(l.problems()) > 0 {
 		return false
 	}
 	revisions := map[int64]bool{}
@@ -159,15 +145,12 @@ func (c candidate) isUnused() bool {
 			revisions[o.end.Rev] = true
 		}
 	}
-	return len(revisions) == 1 || len(revisions) == 0 && !c.hasSettings
+	return len(revisions) == 1 || len(revisions) == 0 && !hasSettings
 }
 
-func (c candidate) replacesAll(all []candidate) bool {
-	for _, other := range all {
-		rev, replaced := c.replaced[lineName{other.line.name.cluster, 1}.String()]
-		if other.line != c.line && (!replaced || other.line.newestRev() > rev) {
-			return false
-		}
-	}
-	return true
+func (l *Line) replacesAll(all []*Line) bool {
+	return !slices.ContainsFunc(all, func(other *Line) bool {
+		rev, replaced := l.replaced[other.Cluster()]
+		return other != l && (!replaced || other.newestRev() > rev || namesDiffer(l.label.Name, other.label.Name))
+	})
 }

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 )
@@ -13,6 +14,12 @@ func TestCopyIsNoSuccessorWhileTheOriginalGoesOn(t *testing.T) {
 	c.ship()
 	copied.members[0].cfg.Place, copied.now = c.place, c.now.Add(time.Hour)
 	copied.ship()
+	if line, err := Successor(t.Context(), c.place); !errors.Is(err, ErrNoSuccessor) {
+		t.Fatalf("before the copy is accepted: got %v and %v, want a refusal", line, err)
+	}
+	check(t, copied.members[0].Accept())
+	copied.members[0].restart()
+	copied.ship()
 	if line, err := Successor(t.Context(), c.place); err != nil || line.Cluster() != "abc.2" {
 		t.Fatalf("after the original has ended: got %v and %v, want abc.2", line, err)
 	}
@@ -21,5 +28,48 @@ func TestCopyIsNoSuccessorWhileTheOriginalGoesOn(t *testing.T) {
 	c.ship()
 	if line, err := Successor(t.Context(), c.place); !errors.Is(err, ErrNoSuccessor) {
 		t.Errorf("after the original has gone on: got %v and %v, want a refusal", line, err)
+	}
+}
+
+func TestSuccessorFollowsOnlyARecordedChain(t *testing.T) {
+	// The clusters have the IDs 1, 2 and so on, and are written as NAME<FROM. "all" is the note of v0.3.0.
+	for _, row := range []struct{ clusters, name, want string }{
+		{"< <", "", "refusal"},
+		{"< <1 <2", "", "3"},
+		{"< <1 <1", "", "refusal"},
+		{"< < <1", "", "refusal"},
+		{"< <all <all <3", "", "4"},
+		{"< < <all", "", "refusal"},
+		{"berlin< paris< berlin<1", "berlin", "3"},
+		{"berlin< paris< <1", "berlin", "3"},
+		{"berlin< paris<1", "berlin", "1"},
+		{"berlin< berlin<", "berlin", "refusal"},
+		{"< berlin<1", "berlin", "2"},
+		{"paris<", "berlin", "none"},
+		{"paris<", "", "refusal"},
+		{"paris< <", "berlin", "refusal"},
+	} {
+		place := &memoryPlace{objects: map[string][]byte{}}
+		for i, text := range strings.Fields(row.clusters) {
+			c, id := newTestCluster(t, 1), uint64(i+1)
+			m := c.members[0]
+			m.cfg.Place, m.cfg.Cluster = place, func() uint64 { return id }
+			m.cfg.Name, m.lineage.From, _ = strings.Cut(text, "<")
+			if m.lineage.From == "all" {
+				m.lineage.From = ""
+				check(t, NoteSuccessor(t.Context(), place, id))
+			}
+			c.ship()
+		}
+		got := "none"
+		line, err := SuccessorNamed(t.Context(), place, row.name)
+		if err != nil {
+			got = "refusal"
+		} else if line != nil {
+			got = line.Cluster()
+		}
+		if got != row.want {
+			t.Errorf("%+v: got %s, %v", row, got, err)
+		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 // Summary describes a line by the names of its objects.
 type Summary struct {
 	Cluster   string `json:"cluster_id"`
+	Name      string `json:"cluster_name,omitempty"`
 	Encrypted bool   `json:"encrypted"` // its newest segment is
 	// Ranges has what can be restored. Within Gaps, only the keys are exact; all else is as of the gap's end.
 	Ranges      []Range      `json:"ranges"`
@@ -57,6 +58,7 @@ func (r *Range) extend(o *object) {
 func (l *Line) Summary() Summary {
 	all, chains := l.objects.sorted(), l.objects.chains()
 	s := Summary{Cluster: l.Cluster(), Objects: len(all), Bytes: totalBytes(all), Problems: l.problems(), Ranges: []Range{}}
+	s.Name = l.label.Name
 	slices.SortStableFunc(all, func(a, b *object) int { return cmp.Or(a.generation-b.generation, compareEnds(a, b)) })
 	for _, o := range all {
 		if n := len(s.Generations); n == 0 || s.Generations[n-1].Number != o.generation {
@@ -148,6 +150,6 @@ func (s Summary) MonthlyCost(now time.Time, generation time.Duration) *Cost {
 // AddLooks adds the requests with which a member looks at its place, at this interval of the backup.
 func (c *Cost) AddLooks(interval time.Duration) {
 	if interval > 0 {
-		c.Reads += int64(month / lookPause(interval))
+		c.Reads += int64(month/lookPause(interval)) * 2 // an object and the label
 	}
 }

@@ -24,6 +24,8 @@ type tip struct {
 	head       *object   // the segment to continue; nil: a new chain must begin
 	folder     folderUse // for the next segment
 	marks      []checkMark
+	label      label
+	labelErr   error // why the label could not be read
 
 	hasBase     bool            // a base of this generation leads to the head
 	baseNeeds   sqlstore.Cursor // it can be restored when the head has reached this
@@ -39,25 +41,13 @@ func (w *lineWriter) list(ctx context.Context) error {
 		return fmt.Errorf("the backup in %s is encrypted, but this member has no --backup-public-key: give it the key, "+
 			"or another place; to go on without encryption, see limpet backup end --help", w.cfg.Place)
 	}
-	var shipped int64 // must be known before the list begins
-	w.locked(func() { shipped = w.shippedByOthers })
-	found, t, older, err := w.findTip(ctx)
+	found, t, older, err := w.findOwnTip(ctx)
 	if err != nil {
 		return err
 	}
-	if err := w.checkSharedPlace(found, shipped); err != nil {
-		return err
-	}
+	w.startRev.Store(0)
 	if found.head != nil {
-		ours, err := w.isOwnHistory(ctx, found.head)
 		switch {
-		case err != nil:
-			return err
-		case found.head.key != 0 && w.cfg.Key.tag == 0:
-			return fmt.Errorf("the backup in %s is encrypted, but this member has no --backup-public-key: give it the key, or another place", w.cfg.Place)
-		case !ours:
-			found, older = tip{line: lineName{found.line.cluster, found.line.history + 1}}, nil
-			w.cfg.Logger.Warn("the backup has changes that this member lacks, as if its data were an older copy; that backup is kept, and another begins", "cluster", found.line.String())
 		case found.head.key != w.cfg.Key.tag, w.isDamaged, found.generation == w.fullGeneration:
 			found.head = nil
 		case w.sendRecords && w.cfg.Store.Floor() == found.head.end.Rev+1:
@@ -92,7 +82,31 @@ func (w *lineWriter) list(ctx context.Context) error {
 	if len(older) > keep && (w.hasBase || w.continues) {
 		w.startPruning(ctx, older[:len(older)-keep])
 	}
+	w.followLine(w.line)
+	w.updateLabel(ctx)
 	return nil
+}
+
+// findOwnTip is findTip with the label. If the member has to leave its line, the tip is that of a new one.
+func (w *lineWriter) findOwnTip(ctx context.Context) (found tip, t tree, older []int, err error) {
+	var shipped int64 // must be known before the list begins
+	w.locked(func() { shipped = w.shippedByOthers })
+	found, t, older, err = w.findTip(ctx)
+	if err = cmp.Or(err, w.checkSharedPlace(found, shipped)); err != nil {
+		return tip{}, nil, nil, err
+	}
+	found.label, found.labelErr = readLabel(ctx, w.cfg.Place, found.line)
+	if found.head == nil {
+		return found, t, older, nil
+	}
+	if found.head.key != 0 && w.cfg.Key.tag == 0 {
+		return tip{}, nil, nil, fmt.Errorf("the backup in %s is encrypted, but this member has no "+
+			"--backup-public-key: give it the key, or another place", w.cfg.Place)
+	}
+	if left, err := w.leaveIfForeign(ctx, found, t); left || err != nil {
+		return tip{line: parseLine(w.Lineage().Line)}, nil, nil, err
+	}
+	return found, t, older, nil
 }
 
 // hasOlderBase reports whether a base of the generation before leads to the head. t has the objects of the head's
@@ -116,11 +130,8 @@ func (w *lineWriter) findTip(ctx context.Context) (found tip, t tree, older []in
 	defer cancel()
 	short, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	if found.line, err = w.newestLine(short); err != nil {
+	if found.line, err = w.ownLine(short); err != nil {
 		return tip{}, nil, nil, err
-	}
-	if w.line.history > 0 && w.cfg.Alone() {
-		found.line = w.line // a newer one belongs to a board with a copy of this card
 	}
 	if older, found.marks, err = listGenerations(short, w.cfg.Place, found.line); err != nil {
 		return tip{}, nil, nil, err
@@ -144,7 +155,7 @@ func (w *lineWriter) findTip(ctx context.Context) (found tip, t tree, older []in
 	return found, nil, nil, nil
 }
 
-// newestLine returns the line of this cluster, which may not exist yet.
+// newestLine returns the last history of this cluster, which may not exist yet.
 func (s *Shipper) newestLine(ctx context.Context) (lineName, error) {
 	newest := lineName{s.cfg.Cluster(), 1}
 	lines, err := listLines(ctx, s.cfg.Place)

@@ -69,6 +69,12 @@ func (s *Shipper) choose(ctx context.Context) {
 	end, _ := s.journal.End()
 	others := s.cfg.Others(ctx)
 	self := s.State()
+	for _, st := range others {
+		s.startRev.Store(0)
+		if st.hasPlaceOf(self) {
+			s.followLine(parseLine(st.Line))
+		}
+	}
 	turn := isTurnOf(s.cfg.Member, self, others)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,6 +34,7 @@ const (
 	flushPath  = "/flush"
 	filesPath  = "/backup/files"
 	endPath    = "/backup/end"
+	acceptPath = "/backup/accept"
 
 	consolePath   = "/console"
 	settingsPath  = "/settings"
@@ -85,6 +86,7 @@ func (a *adminServer) serve(dir string) {
 	mux.HandleFunc("POST "+flushPath, a.action(a.flush))
 	mux.HandleFunc("POST "+filesPath, a.storeFiles)
 	mux.HandleFunc("POST "+endPath, a.action(a.endBackup))
+	mux.HandleFunc("POST "+acceptPath, a.action(a.acceptData))
 	mux.HandleFunc("POST "+consolePath, a.consoleAccess)
 	a.serveHTTP(l, crosssite.Guard{}.Wrap(mux)) // ssh can forward a port to a socket file
 }

@@ -96,6 +96,12 @@ func (a *Admin) EndBackup(ctx context.Context) error {
 	return err
 }
 
+// AcceptData ends the findings data-older and second-writer of the member.
+func (a *Admin) AcceptData(ctx context.Context) error {
+	_, err := a.send(ctx, http.MethodPost, acceptPath)
+	return err
+}
+
 func (a *Admin) send(ctx context.Context, method, path string) (*cluster.Report, error) {
 	r := new(cluster.Report)
 	if err := a.call(ctx, method, path, nil, r); err != nil {

@@ -91,11 +91,14 @@ func (b *continuousBackup) startShipper(ctx context.Context, o Backup, ready <-c
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
 		FullPlace: fullPlace, FromCluster: b.cfg.Backup.Place == "", NeedsKey: needsKey,
 		IsNew: !b.cfg.Identity.InCluster(), OnList: checkDisk, OnDataDisk: onDataDisk.Load,
-		Store: b.store, Member: b.self, Cluster: b.clusterID, Leading: b.node.Leading,
+		Name: b.cfg.ClusterName, Lineage: archive.Lineage(b.dir.Identity().Backup),
+		SaveLineage: func() error { return b.saveLineage(o) },
+		Store:       b.store, Member: b.self, Cluster: b.clusterID, Leading: b.node.Leading,
 		Alone:   func() bool { return len(b.node.Membership().Boards()) == 1 },
 		CatchUp: b.node.ReadIndex, Others: b.others, Settings: b.settings(o), Logger: b.log.Logger,
 	})
 	b.running.Store(&runningBackup{shipper, shipper.State})
+	b.reportLineage(o, shipper.Lineage())
 	checkDisk()
 	done := make(chan struct{})
 	// Owner: lifecycle; ends with ctx.

@@ -68,6 +68,7 @@ func (b *continuousBackup) shipForCluster(ctx context.Context, remembered *txn.B
 	if remembered == nil {
 		b.log.Info("the continuous backup was ended")
 		b.running.Store(nil)
+		b.reportLineage(Backup{}, archive.Lineage{})
 		return func() {}
 	}
 	b.log.Info("this member has no --backup, and uses the settings of its cluster; limpet backup end ends that",

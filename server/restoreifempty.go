@@ -24,7 +24,8 @@ import (
 )
 
 // Invariant: with --restore-if-empty, a member founds an empty cluster only after it has listed the place of its backup
-// and found no cluster there. After any doubt it does not start, and the next start tries again.
+// and found no cluster there, or only some of other names. After any doubt it does not start, and the next start tries
+// again.
 
 // restoreByHand is the advice when only an operator can decide.
 const restoreByHand = "restore it with limpet restore, into the data directory"
@@ -55,8 +56,7 @@ func (p *dirPreparer) restoreIfEmpty(ctx context.Context) error {
 	return nil
 }
 
-// prepareNextRestore marks a restored cluster as the successor of the others in the place, and warns of what would
-// stop the next restore. A member that has data starts in any case.
+// prepareNextRestore warns of what would stop the next restore. A member that has data starts in any case.
 func (p *dirPreparer) prepareNextRestore(ctx context.Context, place backup.Objects) {
 	err := p.checkNextRestore(ctx, place)
 	if err == nil {
@@ -79,7 +79,7 @@ func (p *dirPreparer) prepareNextRestore(ctx context.Context, place backup.Objec
 	})
 }
 
-// checkNextRestore does the work of prepareNextRestore, and returns what would stop the next restore.
+// checkNextRestore returns what would stop the next restore.
 func (p *dirPreparer) checkNextRestore(ctx context.Context, place backup.Objects) error {
 	keys, err := settings.RecoveryKeys(&p.cfg)
 	if err == nil && keys == nil && p.cfg.Backup.PublicKey != "" {
@@ -92,24 +92,23 @@ func (p *dirPreparer) checkNextRestore(ctx context.Context, place backup.Objects
 	ctx, cancel := context.WithTimeout(ctx, offline.PlaceTimeout)
 	defer cancel()
 	id, _ := datadir.ReadIdentity(p.cfg.DataDir) // a new cluster has none yet
-	if id.RestoredAs != "" && id.InCluster() {
+	if id.InCluster() {
 		_ = os.RemoveAll(restoreFolder(&p.cfg)) // a crash may have left it; it only takes space
-		err = errors.Join(err, archive.NoteSuccessor(ctx, place, id.Cluster()))
-	} else if id.InCluster() {
-		err = errors.Join(err, checkSuccessor(ctx, place))
+		err = errors.Join(err, checkSuccessor(ctx, place, p.cfg.ClusterName))
 	}
 	return err
 }
 
 // checkSuccessor returns an error if the place has clusters between which a restore could not choose.
-func checkSuccessor(ctx context.Context, place backup.Objects) error {
+func checkSuccessor(ctx context.Context, place backup.Objects, clusterName string) error {
 	entries, _ := place.Entries(ctx, "") // the shipper reports a place that fails
 	isOther := func(e backup.Entry) bool { return !strings.HasPrefix(e.Name, "cluster-") }
 	if len(slices.DeleteFunc(entries, isOther)) < 2 {
 		return nil // a list of all objects would delay the start
 	}
-	if _, err := archive.Successor(ctx, place); errors.Is(err, archive.ErrNoSuccessor) {
-		return fmt.Errorf("%w; move the folders cluster-ID of the wrong ones out of the place", err)
+	if _, err := archive.SuccessorNamed(ctx, place, clusterName); errors.Is(err, archive.ErrNoSuccessor) {
+		return fmt.Errorf("%w; give each cluster a --cluster-name, "+
+			"or move the folders cluster-ID of the wrong ones out of the place", err)
 	}
 	return nil
 }
@@ -125,7 +124,7 @@ func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (er
 	if _, err := place.Entries(first, ""); err != nil {
 		return err
 	}
-	line, err := archive.Successor(ctx, place)
+	line, err := archive.SuccessorNamed(ctx, place, p.cfg.ClusterName)
 	switch {
 	case errors.Is(err, archive.ErrNoSuccessor):
 		return fmt.Errorf("%w; move the folders cluster-ID of the wrong ones out of the place (see limpet backup list), "+
@@ -133,7 +132,8 @@ func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (er
 	case err != nil:
 		return err
 	case line == nil:
-		p.log.Info("the place of the backup has no cluster, so this member starts a new one", "place", place.String())
+		p.log.Info("the place of the backup has no cluster, so this member starts a new one",
+			"place", place.String(), "cluster-name", p.cfg.ClusterName)
 		return nil
 	}
 	if err := datadir.InspectForRestore(p.cfg.DataDir); err != nil {
@@ -196,6 +196,7 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 	restoring := Restoring{Database: database, IsBuilt: true, MarkCompacted: true, Earlier: &Earlier{
 		Auto: true, Members: []Config{cfg}, ReadSnapshot: offline.SnapshotReader(ctx, folder),
 	}}
+	restoring.From = line.Cluster()
 	if err := p.takeSecrets(ctx, line, &cfg, &restoring); err != nil {
 		return err
 	}

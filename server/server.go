@@ -86,6 +86,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		{"opening the ports for clients", s.openHTTP},        // HTTP can now tell what the member waits for
 		{"opening the database and the log", s.enterCluster},
 		{"waiting: for a leader, and to have caught up with it", s.awaitReady},
+		{"comparing the data with the backup", s.compareWithBackup},
 		{"beginning to serve", s.serve},
 	} {
 		setStage(cfg.Doing, stage.name, s.peering)

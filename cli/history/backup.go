@@ -100,6 +100,9 @@ func (h *historyClient) findBackup(ctx context.Context) (*pastBackup, error) {
 	for _, line := range place.Lines {
 		line.Keys = archive.RecoveryKeys(keys)
 	}
+	if m := report.ShippingMember(); m != nil && !h.onlyBackup() {
+		_ = place.Select(m.Backup.Line) // other histories may be those of clones; chooseLine reports a missing one
+	}
 	b, err := h.chooseLine(ctx, place, report.Cluster)
 	if err != nil {
 		place.Close()

@@ -17,6 +17,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/server"
 )
@@ -24,8 +25,9 @@ import (
 // Place is an open place.
 type Place struct {
 	backup.Objects
-	Name  string          // as a command can be given it again
-	Lines []*archive.Line // at least one
+	Name     string          // as a command can be given it again
+	Lines    []*archive.Line // at least one
+	isByName bool            // Lines has those of one cluster name
 }
 
 // InstalledConfig returns the settings of the installed member, or the defaults.
@@ -37,8 +39,8 @@ func InstalledConfig() (server.Config, error) {
 	return m.Config, nil
 }
 
-// Open lists the place from, or that of the installed member. If the place has lines of cluster, it leaves the others
-// out.
+// Open lists the place from, or that of the installed member. If the place has lines of cluster, which is an ID or a
+// name, it leaves the others out.
 func Open(c *cli.Context, from, cluster string) (*Place, error) {
 	cfg, err := InstalledConfig()
 	if err != nil {
@@ -62,6 +64,10 @@ func Open(c *cli.Context, from, cluster string) (*Place, error) {
 	}
 	if only, _, _ := strings.Cut(clusterID(cluster), "."); only != "" { // the folders of others may be unreadable
 		p.Lines, err = archive.Lines(c.Context, objects, only)
+	}
+	if err == nil && len(p.Lines) == 0 && cluster != "" {
+		p.Lines, _, err = archive.LinesNamed(c.Context, objects, cluster)
+		p.isByName = len(p.Lines) > 0
 	}
 	if err == nil && len(p.Lines) == 0 {
 		p.Lines, err = archive.Lines(c.Context, objects)
@@ -88,9 +94,9 @@ func IsOf(l *archive.Line, cluster string) bool {
 }
 
 // Select leaves only the line of cluster, unless that is empty. With a dot at its end, it selects the newest history
-// of that cluster.
+// of that cluster. A name that was given to Open may leave several lines.
 func (p *Place) Select(cluster string) error {
-	if cluster == "" {
+	if cluster == "" || p.isByName {
 		return nil
 	}
 	name, anyHistory := strings.CutSuffix(cluster, ".")
@@ -100,7 +106,8 @@ func (p *Place) Select(cluster string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s has no backup of cluster %s, but of:%s", p.Objects, name, LinesText(p.Lines))
+	return fmt.Errorf("%s has no backup of cluster %s, but of:%s\nchoose one with --cluster",
+		p.Objects, name, LinesText(p.Lines))
 }
 
 // BucketSettings returns the endpoint and the keys with which a command opens a place: the member's, changed by
@@ -124,11 +131,12 @@ func BucketSettings(c *cli.Context, member backup.S3, place string) (backup.S3, 
 func LinesText(lines []*archive.Line) (text string) {
 	for _, l := range lines {
 		s := l.Summary()
+		title := printer.ClusterText(s.Cluster, s.Name)
 		for _, r := range s.Ranges {
-			text += fmt.Sprintf("\n  %s  %s", s.Cluster, RangeText(r))
+			text += fmt.Sprintf("\n  %s  %s", title, RangeText(r))
 		}
 		if len(s.Ranges) == 0 {
-			text += fmt.Sprintf("\n  %s  nothing that can be restored", s.Cluster)
+			text += fmt.Sprintf("\n  %s  nothing that can be restored", title)
 		}
 	}
 	return text

@@ -59,6 +59,14 @@ func BackupCommand() *cli.Command {
 			Action: sendBackupFiles,
 		},
 		&cli.Command{
+			Name: "accept", Usage: "keep this member's data, although its backup had other changes",
+			Description: "A member that runs on an old image or a cloned card finds changes in its backup that are\n" +
+				"not its own. It begins another backup beside that one, and limpet doctor reports data-older\n" +
+				"or second-writer. If the member's data is what you want, run this command on its board,\n" +
+				"as root. It ends the finding, and deletes nothing.",
+			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: acceptData,
+		},
+		&cli.Command{
 			Name: "end", Usage: "make the cluster forget its continuous backup",
 			Description: "A cluster remembers its backup: it goes on with it, or warns that it has stopped. To end it,\n" +
 				"remove --backup from all members and restart them. Then run this command on one board,\n" +
@@ -174,6 +182,18 @@ func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err erro
 	}
 	result.Summary = l.Summary()
 	return result, nil
+}
+
+func acceptData(c *cli.Context) error {
+	admin, _, err := setup.AskLocalMember(c)
+	if err != nil {
+		return err
+	}
+	if err := admin.AcceptData(c.Context); err != nil {
+		return err
+	}
+	return program.PrintResult(c, map[string]bool{"accepted": true},
+		"the member's data is accepted; the place keeps the other backup, see limpet backup list\n")
 }
 
 func endBackup(c *cli.Context) error {

@@ -17,7 +17,8 @@ func backupPlaceFlags() []cli.Flag {
 	return slices.Concat([]cli.Flag{
 		&cli.StringFlag{Name: "from", Aliases: []string{"backup"}, TakesFile: true, EnvVars: []string{"LIMPET_BACKUP"},
 			Usage: "`PLACE` of the backup: a folder or s3://bucket/folder (default: that of the installed member)"},
-		&cli.StringFlag{Name: "cluster", Usage: "`ID` of the cluster, if the place has several"},
+		&cli.StringFlag{Name: "cluster", Aliases: []string{"cluster-name"},
+			Usage: "`ID` or name of the cluster, if the place has several"},
 	}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()})
 }
 

@@ -59,7 +59,8 @@ func showBackupStatus(c *cli.Context) error {
 	if c.IsSet("s3-endpoint") {
 		from = st.Place // this machine may reach the store at another address
 	}
-	err = withLines(c, cmp.Or(c.String("from"), from), report.Cluster+".", func(place string, lines []*archive.Line) error {
+	line := cmp.Or(st.Line, report.Cluster+".") // an earlier release ships to the last history
+	err = withLines(c, cmp.Or(c.String("from"), from), line, func(place string, lines []*archive.Line) error {
 		s := lines[0].Summary()
 		st.Contents, st.MonthlyCost = &s, s.MonthlyCost(time.Now(), time.Duration(st.GenerationMs)*time.Millisecond)
 		if st.MonthlyCost != nil {
@@ -120,7 +121,7 @@ func printSummary(w io.Writer, s archive.Summary) {
 		encryption = "encrypted"
 	}
 	printFact(w, "cluster", "%s: %s in %s, %s",
-		s.Cluster, printer.SizeText(s.Bytes), plural.Count(s.Objects, "object"), encryption)
+		printer.ClusterText(s.Cluster, s.Name), printer.SizeText(s.Bytes), plural.Count(s.Objects, "object"), encryption)
 	for _, r := range s.Ranges {
 		printFact(w, "restores", "%s", backupplace.RangeText(r))
 	}

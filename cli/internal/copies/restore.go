@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -76,7 +77,11 @@ func RestoreBackupCommand(version string) *cli.Command {
 			if err := r.readFlags(); err != nil {
 				return err
 			}
-			return withLines(c, c.String("from"), c.String("cluster"), r.run)
+			cluster := c.String("cluster")
+			if r.config != nil {
+				cluster = cmp.Or(cluster, r.config.doc.Value("cluster-name"))
+			}
+			return withLines(c, c.String("from"), cluster, r.run)
 		}),
 	}
 }
@@ -140,7 +145,7 @@ func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
 	var line *archive.Line
 	if len(lines) == 1 {
 		line = lines[0]
-	} else if r.config != nil {
+	} else if r.config != nil || r.c.IsSet("cluster") {
 		line = r.lastLine(lines)
 	}
 	if line == nil {
@@ -219,7 +224,7 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 		}
 	}
 	restoring := restoringOf(c, folder.database())
-	restoring.IsBuilt = true
+	restoring.IsBuilt, restoring.From = true, line.Cluster()
 	if r.old != nil {
 		restoring.AutoTLSSecret = r.old.AutoTLSSecret
 	}

@@ -113,10 +113,11 @@ func TestRestoreIfEmptyAfterAChoiceByHand(t *testing.T) {
 	dir := newDataDir(t)
 	m.wantNoStart(dir, "--cluster")
 	mustRun(t, "restore", "--from", m.place, "--cluster", ours, "--data-dir", dir)
-	at, stop := runMember(t, dir, m.changes...)
-	awaitShipped(t)(at)
-	stop()
-	at, _ = runMember(t, newDataDir(t), m.changes...)
+	useMember(t, dir, awaitShipped(t), m.changes...)
+	m.wantNoStart(newDataDir(t), "--cluster") // this may be the member of the other cluster
+	m.changes = append(m.changes, named("ours"))
+	m.run(dir, "v", "ours")
+	at, _ := runMember(t, newDataDir(t), m.changes...)
 	got, err := connectTo(t, at).Get(t.Context(), "k")
 	if err != nil || got.Count != 1 || string(got.Kvs[0].Value) != "ours" {
 		t.Errorf("got %v, %v", got, err)

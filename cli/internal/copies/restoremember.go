@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,50 +34,17 @@ func k3sConfigCommand(folder string) string {
 func (r *restoreResult) warn(text string) { r.SettingsWarnings = append(r.SettingsWarnings, text) }
 func (r *restoreResult) note(text string) { r.SettingsNotes = append(r.SettingsNotes, text) }
 
-// lastLine returns the cluster that this board had last, or nil if that is not clear. Each restore adds a cluster to the
-// place. The last one has both the highest revision and the latest change: a restore that was only tried has just the
-// first, and clocks alone may be wrong. A cluster without any change may be a trial, too, and so may one on another
-// board if this board had one.
+// lastLine returns the cluster that has replaced all others by restores, or nil. A cluster without any change does not
+// count, since its restore may have been a trial.
 func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
-	machine := describeThisMachine()
-	var own []*archive.Line
-	clustersWithName := map[string]int{}
-	onThisBoard := map[*archive.Line]bool{}
-	for _, l := range lines {
-		l.Keys = r.keys
-		members, _, _ := l.Settings(r.c.Context) // other clusters may have other keys
-		if machine.find(members) >= 0 {
-			own = append(own, l)
-		}
-		for _, s := range members {
-			clustersWithName[s.Name]++
-			if machine.board != "" && s.Board == machine.board {
-				onThisBoard[l] = true
-			}
-		}
+	last, err := archive.Last(r.c.Context, lines)
+	hasChange := func(held archive.Range) bool { return held.To > held.From }
+	if err != nil || !slices.ContainsFunc(last.Summary().Ranges, hasChange) {
+		return nil
 	}
-	// A new card may have another host name. Then all clusters must have had the same member.
-	if len(own) == 0 && slices.Contains(slices.Collect(maps.Values(clustersWithName)), len(lines)) {
-		own = lines
-	}
-	ends := map[*archive.Line]archive.Range{}
-	for _, l := range own {
-		if ranges := l.Summary().Ranges; len(ranges) > 0 {
-			ends[l] = ranges[len(ranges)-1]
-		}
-	}
-	for l, end := range ends {
-		isLast := end.To > end.From && (onThisBoard[l] || len(onThisBoard) == 0)
-		for other, otherEnd := range ends {
-			isLast = isLast && (other == l || end.To > otherEnd.To && end.ToTime.After(otherEnd.ToTime))
-		}
-		if isLast {
-			r.result.note(fmt.Sprintf("the place has %d clusters, and %s was this board's last; --cluster chooses another",
-				len(lines), l.Cluster()))
-			return l
-		}
-	}
-	return nil
+	r.result.note(fmt.Sprintf("of %d clusters, %s has replaced the others; --cluster chooses another",
+		len(lines), last.Cluster()))
+	return last
 }
 
 // restoreSettings chooses the member to restore, and takes its token. With --config-file it also merges and checks its

@@ -3,7 +3,11 @@ package copies
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -11,6 +15,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
+	"limpet/server"
 )
 
 // latestName is the argument that stands for the newest snapshot.
@@ -19,7 +24,8 @@ const latestName = "latest"
 // latestRule explains in the help which snapshot that is.
 const latestRule = "latest is the newest snapshot of the member whose snapshots are there. If there are\n" +
 	"snapshots of several members or names, it is the one with the highest revision or, in a\n" +
-	"bucket, the one that was uploaded last. The command prints which one it uses.\n"
+	"bucket, the one that was uploaded last. The command prints which one it uses. If a place\n" +
+	"outside the data directory has several clusters, a restore lists them and does not choose.\n"
 
 // withSnapshot finds a snapshot by its name, downloads it if it is in a bucket, checks all of it, and passes it
 // to do. A snapshot of etcd is imported first, so d is always a database of limpet.
@@ -123,11 +129,34 @@ func snapshotIn(c *cli.Context, from backup.Place, name string) (*foundSnapshot,
 // newestSnapshot returns the name of the newest snapshot in a place. If there was a choice, it prints which one
 // it is.
 func newestSnapshot(c *cli.Context, from backup.Place) (string, error) {
+	if err := checkOneCluster(c, from); err != nil {
+		return "", err
+	}
 	s, note, err := backup.NewestBy(c.Context, from, func(file string) (int64, error) { return revisionOf(c, file) })
 	if err == nil && note != "" {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", note)
 	}
 	return s.Name, err
+}
+
+// checkOneCluster returns an error if a restore would have to choose between clusters. Those in its own data directory
+// have followed each other on this board.
+func checkOneCluster(c *cli.Context, from backup.Place) error {
+	own := filepath.Join(c.String("data-dir"), server.SnapshotsName)
+	if c.Command.Name != restoreName || filepath.Clean(from.String()) == own {
+		return nil
+	}
+	all, err := from.List(c.Context)
+	newest := map[string]string{}
+	for _, s := range all {
+		newest[s.Cluster] = s.Name + "  " + cmdline.TimeText(s.Created)
+	}
+	delete(newest, "") // names without a cluster ID
+	if err != nil || len(newest) < 2 {
+		return err
+	}
+	return fmt.Errorf("%s has the snapshots of %d clusters; give a name in place of latest. The newest of each:\n  %s",
+		from, len(newest), strings.Join(slices.Sorted(maps.Values(newest)), "\n  "))
 }
 
 // revisionOf checks a snapshot of limpet or etcd, and returns its revision. It uses no recovery key: the error for

@@ -68,7 +68,7 @@ func restoreCommand(version string) *cli.Command {
 				}
 				restoring := restoringOf(c, d.Path)
 				searchSnapshotPlaces(c, restoring.Earlier, args[0], title, contents.Revision)
-				restoring.Tail = d.Tail
+				restoring.Tail, restoring.From = d.Tail, contents.Cluster
 				out, err := makeMember(c, cfg, restoring, "warn")
 				if err != nil {
 					return err

@@ -117,6 +117,7 @@ type BackupReport struct {
 	FromCluster  bool   `json:"from_cluster,omitempty"`
 	CheckedAtMs  int64  `json:"checked_at_ms,omitempty"`
 	OnDataDisk   bool   `json:"on_data_disk,omitempty"`
+	Line         string `json:"line,omitempty"`
 }
 
 // hasPlaceOf reports whether two members ship to the same place.

@@ -174,13 +174,17 @@ func (o *OwnCopies) lines(ctx context.Context) iter.Seq[*archive.Line] {
 		defer place.Close()
 		first, cancel := context.WithTimeout(ctx, PlaceTimeout)
 		defer cancel()
-		var line *archive.Line
+		var lines []*archive.Line
 		if _, err = place.Entries(first, ""); err == nil {
-			line, err = archive.CurrentLine(ctx, place, o.Cluster)
+			lines, err = archive.Lines(ctx, place, datadir.FormatID(o.Cluster))
+		}
+		if id, _ := datadir.ReadIdentity(o.Cfg.DataDir); id.Backup.Line != "" { // else the last history counts
+			lines = slices.DeleteFunc(lines, func(l *archive.Line) bool { return l.Cluster() != id.Backup.Line })
 		}
 		if err != nil {
 			o.skip(o.Backup, err)
-		} else if line != nil {
+		} else if len(lines) > 0 {
+			line := lines[len(lines)-1]
 			line.Keys = archive.RecoveryKeys(o.Keys)
 			yield(line)
 		}

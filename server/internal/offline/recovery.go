@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -257,6 +258,7 @@ func (r *Recovery) Run() (clusterID string, rev int64, err error) {
 	if err := startrev.WriteNote(r.cfg.DataDir, datadir.ParseID(id.Recovering), rev); err != nil {
 		r.Warnings = append(r.Warnings, "the revision could not be noted for a later restore: "+err.Error())
 	}
+	id.Backup = datadir.Lineage{From: cmp.Or(id.Backup.Line, id.ClusterID)}
 	id.ClusterID, id.Recovering, id.Forming = id.Recovering, "", false
 	if err := r.dir.Save(id); err != nil {
 		return "", 0, err

@@ -44,6 +44,8 @@ type Restoring struct {
 	Earlier *Earlier
 	// AutoTLSSecret, if set, is the secret from which a member without a token makes the certificates of --auto-tls.
 	AutoTLSSecret string
+	// From is the cluster that the new one replaces, as archive.Line.Cluster spells it; may be empty.
+	From string
 }
 
 // Restored describes the member that Restore has made.
@@ -124,7 +126,7 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 		return Restored{}, r.retryError(err)
 	}
 	id = r.dir.Identity()
-	id.ClusterID = datadir.FormatID(found.Cluster)
+	id.ClusterID, id.Backup.From = datadir.FormatID(found.Cluster), r.From
 	if r.cfg.Tokens != nil {
 		if err := r.cfg.Tokens.Save(r.dir.Path()); err != nil {
 			return Restored{}, err

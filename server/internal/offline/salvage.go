@@ -156,6 +156,7 @@ func (s *salvageRun) newIdentity() datadir.Identity {
 		Format: old.Format, MemberID: cmp.Or(known.MemberID, old.MemberID), RaftDir: known.RaftDir,
 		ClusterID: datadir.NewID(), RestoredAs: datadir.NewID(), Created: old.Created, OldRaftDir: old.OldRaftDir,
 		Secured: old.Secured, ObeysChosen: old.ObeysChosen, InitialToken: old.InitialToken,
+		Backup: datadir.Lineage{From: cmp.Or(old.Backup.Line, known.ClusterID)},
 	}
 }
 

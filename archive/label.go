@@ -1,0 +1,96 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+
+	"limpet/backup"
+)
+
+// maxNoteBytes bounds the JSON files of a line.
+const maxNoteBytes = 1 << 20
+
+// label says whose a line is. It is not encrypted, so that a list needs no key. Earlier releases ignore it.
+type label struct {
+	Name    string `json:"cluster_name,omitempty"`
+	Member  uint64 `json:"member_id"` // that has last begun to ship
+	Process uint64 `json:"process"`   // random; copies of a data directory differ only in this
+}
+
+func labelPath(line lineName) string { return line.folder() + "/label.json" }
+
+// readNote reads a JSON file. If that is missing or damaged, it returns the zero value.
+func readNote[T any](ctx context.Context, place backup.Objects, path string) (none T, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	data, err := place.Read(ctx, path, maxNoteBytes)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return none, err
+	}
+	var note T
+	if json.Unmarshal(data, &note) != nil {
+		return none, nil
+	}
+	return note, nil
+}
+
+// writeNote writes a JSON file into the folder of a line.
+func writeNote(ctx context.Context, place backup.Objects, line lineName, path string, note any) error {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	data, err := json.Marshal(note)
+	if err = cmp.Or(err, place.MakeFolder(ctx, line.folder())); err != nil {
+		return err
+	}
+	return place.Write(ctx, path, data)
+}
+
+func readLabel(ctx context.Context, place backup.Objects, line lineName) (label, error) {
+	l, err := readNote[label](ctx, place, labelPath(line))
+	if backup.CheckName(l.Name) != nil { // it is printed
+		l.Name = ""
+	}
+	return l, err
+}
+
+// namesDiffer reports whether two clusters have names, and not the same.
+func namesDiffer(a, b string) bool { return a != "" && b != "" && a != b }
+
+// updateLabel only warns of a failure, since the segments matter more. The next look tries again.
+func (w *lineWriter) updateLabel(ctx context.Context) {
+	warning := ""
+	if err := w.putLabel(ctx); err != nil {
+		warning = "the backup may lack the cluster's name, and a second writer may go unnoticed: " + err.Error()
+	}
+	w.hasPutLabel = warning == ""
+	w.warn(warnLabel, warning)
+}
+
+// putLabel names this process in the label of its line, and notes which line that replaces.
+func (w *lineWriter) putLabel(ctx context.Context) error {
+	if err := cmp.Or(w.labelErr, noteReplaced(ctx, w.cfg.Place, w.line, w.Lineage().From)); err != nil {
+		return err
+	}
+	own := label{Name: w.cfg.Name, Member: w.cfg.Member, Process: w.process}
+	if !w.cfg.Alone() { // the boards get the name one at a time
+		own.Name = cmp.Or(own.Name, w.label.Name)
+	}
+	if own == w.label {
+		return nil
+	}
+	w.looksWithList = 2 // another process may go on shipping until its own next look
+	return writeNote(ctx, w.cfg.Place, w.line, labelPath(w.line), own)
+}
+
+// mayHaveOtherWriter reports whether a look must list the line, since another process may have shipped to it.
+func (w *lineWriter) mayHaveOtherWriter(ctx context.Context) bool {
+	if w.looksWithList > 0 {
+		w.looksWithList--
+		return true
+	}
+	found, err := readLabel(ctx, w.cfg.Place, w.line)
+	return err == nil && (found.Process != w.process || !w.hasPutLabel)
+}
