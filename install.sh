@@ -20,6 +20,7 @@ Installs limpet as a service, or upgrades it. Run it as root, or as somebody who
   sh install.sh --bootstrap-expect 3      the first of three that begin together
   LIMPET_TOKEN=... sh install.sh --join board1      one more board
   sh install.sh --backup /mnt/nas/limpet            with a continuous backup
+  sh install.sh --image                   in an image for many cards: no start, no token, no IDs
   sh install.sh --bootstrap-expect 2 --expect-witness      the first of two boards with a witness
   sh install.sh --witness FILE            their witness, on a third machine
   sh install.sh --witness FILE --data-dir /mnt/usb/limpet      the same on a router with OpenWrt
@@ -48,7 +49,7 @@ the recovery key are not stored:
   --recovery-key-file FILE      key of an encrypted backup (default: the key in LIMPET_RECOVERY_KEY)
   --restore-at TIME             restore this time, such as '2026-12-18 14:03' (default: the newest)
   --restore-revision REVISION   restore this revision
-  --restore-cluster ID          the cluster to restore (default: the last one of this board)
+  --restore-cluster ID          the cluster to restore, by ID or name (default: that of --cluster-name)
   --restore-member NAME         the member whose settings to restore (default: that of this board)
 
 A witness needs no token, only the FILE that limpet witness invite writes on a board. Its service is
@@ -580,7 +581,7 @@ put_settings() {
 # to bring the token, and members with given peer URLs or certificates may do without. Its
 # arguments are the flags of limpet server.
 make_token() {
-	[ -n "$FIRST" ] || return 0
+	[ -n "$FIRST" ] && [ -z "$IMAGE" ] || return 0
 	words=" $* $(env | sed -n 's/^LIMPET_\([A-Z0-9_]*\)=..*/--\1/p' | tr 'A-Z_\n' 'a-z- ')"
 	case "$words" in *' --token'* | *' -token'* | *-peer-* | *-initial-* | *-discovery-*) return 0 ;; esac
 	case "$words" in *-bootstrap-expect*) ;; *' --join'* | *' -join'* | *' --discover'* | *' -discover'*) return 0 ;; esac
@@ -592,6 +593,20 @@ make_token() {
 	esac
 	LIMPET_TOKEN=$("${NEW:-$BIN}" token generate)
 	export LIMPET_TOKEN
+}
+
+# check_image refuses --image if all cards of the image would have the same token or IDs. Its arguments
+# are the flags of limpet server.
+check_image() {
+	[ -n "$IMAGE" ] || return 0
+	[ -z "$WITNESS$RESTORE_FROM${LIMPET_TOKEN:-}${LIMPET_TOKEN_FILE:-}$(flag_value token "$@")$(flag_value token-file "$@")" ] ||
+		fatal "--image takes no token, no witness and no restore: give these to each board later. Nothing was changed"
+	dir=$(flag_value data-dir "$@")
+	dir=${dir:-${LIMPET_DATA_DIR:-$(setting data-dir)}}
+	if [ -n "$(token)" ] || as_root test -e "${dir:-$DATA}/limpet.json"; then
+		fatal "this machine has a token or a member, which each card of the image would have: run $NAME-uninstall.sh first. Nothing was changed"
+	fi
+	INSTALL_LIMPET_SKIP_START=true
 }
 
 # mount_of prints the mount point and the type of the file system on which the folder $1 is, or would be.
@@ -1147,7 +1162,8 @@ next_board() {
 	fi
 	at=$(setting witness-address)
 	[ -z "$at" ] || flags="$flags --witness-address $(quoted "$at")"
-	flags=$flags$(backup_folder_flags)
+	site=$(setting cluster-name)
+	flags=$flags${site:+ --cluster-name $site}$(backup_folder_flags)
 	if [ -t 1 ]; then
 		info "The next board joins by this line. It holds the cluster's token: keep it secret."
 	else
@@ -1188,6 +1204,7 @@ next_steps() {
 	next_witness "$limpet"
 	if [ -z "$STARTED" ]; then
 		info "$NAME is installed, and was not started"
+		[ -z "$(token)" ] || info "It has a token. For an image of which several clusters are made, install with --image"
 		return 0
 	fi
 	if [ -n "$WAITING" ]; then
@@ -1381,6 +1398,7 @@ main() {
 	done
 	DRY_RUN=''
 	RESTORE_FROM='' RESTORE_FLAGS=''
+	IMAGE=''
 	INVITE=${LIMPET_WITNESS_INVITE:-}
 	# shellcheck disable=SC2031 # restore sets it later
 	RECOVERY_KEY=${LIMPET_RECOVERY_KEY:-}
@@ -1399,6 +1417,7 @@ main() {
 		case "$word" in
 		--dry-run | -dry-run) DRY_RUN=true ;;
 		--dry-run=* | -dry-run=*) ! is_true "${word#*=}" --dry-run || DRY_RUN=true ;;
+		--image) IMAGE=true ;;
 		--invite | --invite=*) fatal "install.sh takes an invite as --witness FILE" ;;
 		--witness=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
 		--witness | --restore-* | --recovery-key-file) flag=$word ;;
@@ -1414,6 +1433,7 @@ main() {
 	FIRST=''
 	as_root test -e "$CONFIG" || FIRST=true
 	check_dropped_variables "$@"
+	check_image "$@"
 	if [ -n "$WITNESS" ]; then
 		install_witness "$@"
 		return 0

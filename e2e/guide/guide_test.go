@@ -221,7 +221,10 @@ func takesArguments(reference, name string) bool {
 }
 
 // foreignFlags are flags of other programs that guides mention.
-var foreignFlags = []string{"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from", "restore-at", "restore-revision", "restore-cluster", "restore-member", "witness", "set"}
+var foreignFlags = []string{
+	"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from",
+	"restore-at", "restore-revision", "restore-cluster", "restore-member", "witness", "set", "image",
+}
 
 // TestFlagsAreInTheReference checks that every flag mentioned in a guide exists.
 func TestFlagsAreInTheReference(t *testing.T) {
