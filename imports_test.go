@@ -75,10 +75,11 @@ var allowedImports = []importRule{
 		"cli/internal/backupplace", "cli/internal/recoverykey", "kubeobject", "linediff", "cli/connect",
 		"cli/printer", "cli/serverflags", "cli/cmdline", "server", "api/keyhistory", "archive", "backup", "cluster",
 		"sqlstore", "internal/jsonyaml", "internal/memory", "cli/internal/revert", "internal/plural",
+		"internal/revtime",
 		"cli/internal/program",
 	}},
 	{"cli/internal/program", []string{"cli/printer", "cli/cmdline", "systemd"}},
-	{"cli/internal/revert", []string{"kubeobject", "internal/wait"}},
+	{"cli/internal/revert", []string{"kubeobject", "internal/wait", "internal/plural"}},
 	{"cli/internal/backupplace", []string{
 		"cli/connect", "cli/printer", "cli/serverflags", "cli/cmdline", "server", "archive", "backup",
 	}},
@@ -162,7 +163,7 @@ var allowedImports = []importRule{
 	{"internal/httpmemory", []string{"internal/memory"}},
 	{"archive", []string{
 		"backup", "internal/encryption", "txn", "sqlstore", "safefile", "internal/wait",
-		"internal/packed",
+		"internal/packed", "internal/revtime",
 	}},
 	{"backup", []string{
 		"internal/encryption", "txn", "sqlstore", "safefile", "textfile", "internal/fileutil", "internal/damage",
@@ -234,7 +235,7 @@ var allowedImports = []importRule{
 	{"certs/certtest", nil},
 	{"docs/doctest", nil},
 	{"sqlstore", []string{
-		"internal/memory",
+		"internal/memory", "internal/revtime",
 		"sqlstore/internal/pages", "safefile", "internal/fileutil", "internal/wait", "internal/invariants",
 		"internal/packed", "sqlstore/internal/sqlite", "sqlstore/internal/walindex", "internal/plural",
 		"sqlstore/internal/ask",
@@ -261,6 +262,7 @@ var allowedImports = []importRule{
 	{"internal/fileutil", nil},
 	{"internal/manual", nil},
 	{"internal/plural", nil},
+	{"internal/revtime", nil},
 	{"internal/othertoken", nil},
 	{"internal/proxyenv", nil},
 	{"internal/memory", []string{"internal/wait"}},

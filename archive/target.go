@@ -9,15 +9,12 @@ import (
 	"sort"
 	"time"
 
+	"limpet/internal/revtime"
 	"limpet/sqlstore"
 )
 
 // ErrNotInBackup means that a line cannot restore a target.
 var ErrNotInBackup = errors.New("the backup does not have")
-
-// maxSkewMs is by how much the clocks of members may differ. An update whose time is further behind that of an
-// earlier one was made with a wrong clock.
-const maxSkewMs = 60_000
 
 // Target is a moment to restore. The zero value is the newest one.
 type Target struct {
@@ -88,19 +85,17 @@ func planRevision(chains []*chain, rev int64) (best *plan, _ error) {
 	return best, nil
 }
 
-// timeSearch finds the last update that is not after a time. It skips those whose time is far behind: a board
-// without a battery for its clock may write "1970" after a power cut.
+// timeSearch finds the update that a time stands for.
 type timeSearch struct {
-	limit, closest int64 // Unix ms
+	revtime.Search
 
 	object *object // has the update; nil: none was found
 	count  int     // of the updates in object up to this one
-	rev    int64
 }
 
 func (s *timeSearch) offer(o *object, count int, rev, at int64) {
-	if at > 0 && at <= s.limit && (at > s.closest || at >= s.closest-maxSkewMs && rev >= s.rev) {
-		s.object, s.count, s.rev, s.closest = o, count, rev, max(s.closest, at)
+	if s.Offer(rev, at) {
+		s.object, s.count = o, count
 	}
 }
 
@@ -110,21 +105,21 @@ func (l *Line) planTime(ctx context.Context, chains []*chain, at time.Time) (*pl
 	if err != nil {
 		return nil, err
 	}
-	_, errNext := planRevision(chains, s.rev+1) // without the next revision, it is unknown until when this one held
-	p, err := planRevision(chains, s.rev)
-	if err != nil || errNext != nil && s.rev < l.newestRev() && s.limit-s.closest >= 1000 {
+	_, errNext := planRevision(chains, s.Rev+1) // without the next revision, it is unknown until when this one held
+	p, err := planRevision(chains, s.Rev)
+	if err != nil || errNext != nil && s.Rev < l.newestRev() && s.Limit-s.Closest >= 1000 {
 		return nil, fmt.Errorf("%w %s", ErrNotInBackup, at.Format("2006-01-02 15:04:05 MST"))
 	}
 	for _, c := range slices.Backward(chains) {
 		i := slices.Index(c.segments, s.object)
-		if s.rev < c.floor || i < 0 && !slices.Contains(c.base, s.object) {
+		if s.Rev < c.floor || i < 0 && !slices.Contains(c.base, s.object) {
 			continue
 		}
 		end, isGap := c.gapEnd(max(i, c.ready))
 		if i > c.ready && !isGap {
-			return &plan{chain: c, rev: s.rev, through: i - 1, more: s.count}, nil
+			return &plan{chain: c, rev: s.Rev, through: i - 1, more: s.count}, nil
 		}
-		if other := (&plan{chain: c, rev: s.rev, through: end}); other.recordsRev() <= p.recordsRev() {
+		if other := (&plan{chain: c, rev: s.Rev, through: end}); other.recordsRev() <= p.recordsRev() {
 			p = other
 		}
 	}
@@ -144,8 +139,10 @@ func (l *Line) searchTime(ctx context.Context, chains []*chain, limit int64) (*t
 			closest = max(closest, o.latest)
 		}
 	}
-	objects = slices.DeleteFunc(objects, func(o *object) bool { return o.earliest > limit || o.latest < closest-maxSkewMs })
-	s := &timeSearch{limit: limit}
+	objects = slices.DeleteFunc(objects, func(o *object) bool {
+		return o.earliest > limit || o.latest < closest-revtime.MaxSkewMs
+	})
+	s := &timeSearch{Search: revtime.Search{Limit: limit}}
 	var noKey error // of the object that may have the result
 	err := l.read(ctx, objects, func(i int, updates []sqlstore.Update, err error) error {
 		if errors.Is(err, ErrNoKey) { // it may be from before a change of the key

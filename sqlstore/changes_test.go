@@ -295,3 +295,25 @@ func TestAsOfAfterARestore(t *testing.T) {
 		}
 	}
 }
+
+// TestAsOfSkipsWritesWithoutClock has a board write "1970" after each hundred revisions.
+func TestAsOfSkipsWritesWithoutClock(t *testing.T) {
+	s := newStore(t, Config{})
+	const start = 1_800_000_000_000
+	var moments []Moment
+	for i := range int64(3 * blockRevs) {
+		commitAt(s, start+1000*i, func(w *Writer) { w.Put("a", nil, 0) })
+		moments = append(moments, Moment{s.Rev(), start + 1000*i})
+		if i%100 == 99 {
+			commitAt(s, 5000, func(w *Writer) { w.Put("a", nil, 0) })
+			flush(t, s)
+		}
+	}
+	compact(t, s, 50)
+	for _, want := range moments {
+		got, ok, err := s.View().AsOf(want.Time + 1)
+		if err != nil || ok != (want.Rev >= 50) || ok && got != want {
+			t.Fatalf("got %+v, %v, %v, want %+v unless that is compacted", got, ok, err, want)
+		}
+	}
+}

@@ -137,8 +137,9 @@ func copyBytes(key string) int64 { return max(int64(len(key))-1<<10, 0) }
 
 // bytes returns the memory of the index.
 func (x *keyIndex) bytes() int64 {
-	const itemBytes = 24 // of an idRun, and of a timeBlock
-	return x.entries.Bytes() + x.leased.Bytes() + x.copyBytes + itemBytes*int64(cap(x.ids.runs)+cap(x.times.blocks))
+	const runBytes, blockBytes = 24, 32 // of an idRun, and of a timeBlock
+	lists := runBytes*cap(x.ids.runs) + blockBytes*cap(x.times.blocks)
+	return x.entries.Bytes() + x.leased.Bytes() + x.copyBytes + int64(lists)
 }
 
 func (x *keyIndex) get(key string) (e entry) {

@@ -1,18 +1,22 @@
 package sqlstore
 
-import "math"
+import (
+	"math"
+	"slices"
+
+	"limpet/internal/revtime"
+)
 
 // blockRevs is how many revisions share an entry of timeIndex. With more, a search reads more rows
-// from disk. With fewer, the index takes more memory: an entry has 24 bytes.
+// from disk. With fewer, the index takes more memory: an entry has 32 bytes.
 const blockRevs = 256
 
 // unknownTime is the earliest time of a block if none of its revisions has a known time.
 const unknownTime = math.MaxInt64
 
 // timeIndex is used to find the revision of a time without reading the whole file. It has the
-// earliest time of each block of revisions. The times are in no order, since clocks jump, most of
-// all back after a power cut. So a binary search would be wrong, while the earliest time of a block
-// is correct for any order. memState.mu guards it.
+// earliest and the latest time of each block of revisions. The times are in no order, since clocks
+// jump, most of all back after a power cut. So a binary search would be wrong. memState.mu guards it.
 type timeIndex struct {
 	blocks []timeBlock // ascending by first
 	newest int64       // the revision that was added last
@@ -22,6 +26,7 @@ type timeBlock struct {
 	first    int64 // its first revision; the block ends before the first revision of the next one
 	revs     int   // number of revisions that have changes
 	earliest int64 // Unix ms; unknownTime if none is known
+	latest   int64
 }
 
 // add adds a revision and its time in Unix ms, 0 if that is unknown. Revisions must be added in
@@ -37,22 +42,8 @@ func (t *timeIndex) add(rev, unixMilli int64) {
 	b := &t.blocks[len(t.blocks)-1]
 	b.revs++
 	if unixMilli > 0 {
-		b.earliest = min(b.earliest, unixMilli)
+		b.earliest, b.latest = min(b.earliest, unixMilli), max(b.latest, unixMilli)
 	}
-}
-
-// candidate returns the newest block of revisions [lo, hi], with hi <= rev, in which a revision may
-// have a time that is not later than unixMilli.
-func (t *timeIndex) candidate(rev, unixMilli int64) (lo, hi int64, ok bool) {
-	end := int64(math.MaxInt64)
-	for i := len(t.blocks) - 1; i >= 0; i-- {
-		b := t.blocks[i]
-		if b.first <= rev && b.earliest <= unixMilli {
-			return b.first, min(end, rev), true
-		}
-		end = b.first - 1
-	}
-	return 0, 0, false
 }
 
 // dropBelow removes the blocks that have only revisions below floor.
@@ -72,7 +63,7 @@ type Moment struct {
 	Time int64 // clock of the member that proposed it, Unix ms; 0: unknown
 }
 
-// AsOf returns the newest revision whose time is not later than unixMilli. It looks at the
+// AsOf returns the revision that a time stands for, by the rule of package revtime. It looks at the
 // revisions from the compaction floor to the view's, and returns false if there is none.
 //
 // If no revision has such a time, but the store was already open at unixMilli, AsOf returns the
@@ -81,54 +72,69 @@ type Moment struct {
 // AsOf reads no values. It reads the times of about 256 revisions, and of 256 more for each block
 // that a wrong clock makes look older than it is.
 func (v View) AsOf(unixMilli int64) (Moment, bool, error) {
-	s := v.s
-	for rev := v.rev; ; {
-		s.mem.mu.RLock()
-		lo, hi, ok := s.mem.index.times.candidate(rev, unixMilli)
-		s.mem.mu.RUnlock()
-		lo = max(lo, s.mem.floor.Load())
-		if !ok || hi < lo {
-			// After a restore or an import, no revision has a time until the first write.
-			if at := s.openedAt; unixMilli >= at.Time && at.Rev <= v.rev && at.Rev >= s.Floor() {
-				return Moment{Rev: at.Rev}, true, nil
-			}
-			return Moment{}, false, nil
-		}
-		m, ok, err := s.searchTimes(lo, hi, unixMilli)
-		if ok || err != nil {
-			return m, ok, err
-		}
-		rev = lo - 1
+	s, floor := v.s, v.s.Floor()
+	found, err := s.searchTime(floor, v.rev, unixMilli)
+	if err != nil {
+		return Moment{}, false, err
 	}
-}
-
-// searchTimes returns the newest of the revisions [lo, hi] whose time is not later than unixMilli.
-func (s *Store) searchTimes(lo, hi, unixMilli int64) (m Moment, ok bool, err error) {
-	s.mem.mu.RLock()
-	for ; hi >= lo; hi-- {
-		c := s.mem.tail.commit(hi)
-		if c == nil {
-			break
+	if found.Rev == 0 {
+		// After a restore or an import, no revision has a time until the first write.
+		if at := s.openedAt; unixMilli >= at.Time && at.Rev <= v.rev && at.Rev >= floor {
+			return Moment{Rev: at.Rev}, true, nil
 		}
-		if c.Time > 0 && c.Time <= unixMilli {
-			s.mem.mu.RUnlock()
-			return Moment{hi, c.Time}, true, nil
-		}
-	}
-	s.mem.mu.RUnlock()
-	if hi < lo {
 		return Moment{}, false, nil
 	}
-	// Everything below the tail is flushed (I3), so it is in the file.
-	err = s.repairs.scanMended(func() error {
-		return s.scanRange(MakeID(lo, 0), MakeID(hi+1, 0), nil, func(row *storedRow) error {
-			if row.time > 0 && row.time <= unixMilli {
-				m, ok = Moment{row.ID.Rev(), row.time}, true
+	if floor > 0 && unixMilli-found.Closest > revtime.MaxSkewMs {
+		// If history begins after the time, a wrong clock has made the result, and the right one is compacted.
+		if oldest, err := s.FirstChange(floor); err != nil || oldest.Time > unixMilli {
+			return Moment{}, false, err
+		}
+	}
+	return Moment{found.Rev, found.Time}, true, nil
+}
+
+// searchTime searches the revisions [from, to]. A block that lies wholly before the time is read only if it has the
+// result.
+func (s *Store) searchTime(from, to, unixMilli int64) (*revtime.Search, error) {
+	s.mem.mu.RLock()
+	blocks := slices.Concat(s.mem.index.times.blocks, []timeBlock{{first: math.MaxInt64}})
+	s.mem.mu.RUnlock()
+	search := &revtime.Search{Limit: unixMilli}
+	var unreadEnd int64 // of the last block that was the result without being read
+	for i, b := range blocks[:len(blocks)-1] {
+		switch last := blocks[i+1].first - 1; {
+		case b.earliest > unixMilli:
+		case b.latest > unixMilli || b.first < from || last > to:
+			if err := s.offerTimes(search, max(b.first, from), min(last, to)); err != nil {
+				return nil, err
 			}
-			return nil
+		case search.Offer(b.first, b.latest):
+			unreadEnd = last
+		}
+	}
+	return search, s.offerTimes(search, max(search.Rev, Initial), unreadEnd)
+}
+
+// offerTimes offers the revisions [lo, hi] in their order.
+func (s *Store) offerTimes(search *revtime.Search, lo, hi int64) (err error) {
+	var inTail []Moment
+	s.mem.mu.RLock()
+	for ; hi >= lo && s.mem.tail.commit(hi) != nil; hi-- {
+		inTail = append(inTail, Moment{hi, s.mem.tail.commit(hi).Time})
+	}
+	s.mem.mu.RUnlock()
+	if hi >= lo { // everything below the tail is flushed (I3), so it is in the file
+		err = s.repairs.scanMended(func() error {
+			return s.scanRange(MakeID(lo, 0), MakeID(hi+1, 0), nil, func(row *storedRow) error {
+				search.Offer(row.ID.Rev(), row.time)
+				return nil
+			})
 		})
-	})
-	return m, ok, err
+	}
+	for _, m := range slices.Backward(inTail) {
+		search.Offer(m.Rev, m.Time)
+	}
+	return err
 }
 
 // FirstChange returns the oldest revision at or after rev that has changes, and its time. Rev is 0

@@ -8,6 +8,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"limpet/api/keyhistory"
+	"limpet/internal/revtime"
+	"limpet/sqlstore"
 )
 
 // keyRange is a range of keys in the form of etcd's requests: an empty end selects one key, and "\x00" all keys from
@@ -56,7 +58,27 @@ func (h *historyClient) stateAt(ctx context.Context, point historyPoint, scope k
 	if err != nil {
 		return nil, err
 	}
+	if h.backupIsCloser(ctx, point, m) {
+		return h.backupState(ctx, point, scope, nil)
+	}
 	return h.memberState(m, scope), nil
+}
+
+// backupIsCloser reports whether the member has found m for a time only because its clock was far behind, and it has
+// compacted the right revision.
+func (h *historyClient) backupIsCloser(ctx context.Context, point historyPoint, m keyhistory.Moment) bool {
+	if m.Time == 0 || point.at.UnixMilli()-m.Time <= revtime.MaxSkewMs {
+		return false
+	}
+	if _, err := h.resolve(ctx, historyPoint{rev: sqlstore.Initial}); err == nil {
+		return false // nothing is compacted
+	}
+	b, err := h.openBackup(ctx)
+	if err != nil {
+		return false
+	}
+	other, err := b.find(ctx, point)
+	return err == nil && other.Time-m.Time > revtime.MaxSkewMs
 }
 
 // stateAtRevision is stateAt without the time, so it needs only etcd's API. Revision 0 is the newest one.
