@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"time"
+	"unicode"
 
 	"github.com/urfave/cli/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -71,10 +72,15 @@ func runGet(c *cli.Context, h *historyClient, args []string) error {
 		return err
 	}
 	out := bufio.NewWriter(c.App.Writer)
-	p := keyPrinter{w: out, json: json.NewEncoder(out), asJSON: c.String("output") == "json", keysOnly: c.Bool("keys-only"), showKeys: c.Bool("prefix") || c.Bool("keys-only")}
-	file, isFile := c.App.Writer.(*os.File)
-	p.decodes = isFile && printer.IsTerminal(file)
-	manifests := manifestPrinter{w: out, many: c.Bool("prefix"), note: h.note}
+	var w io.Writer = out
+	if isTerminal(c.App.Writer) {
+		w = escapingWriter{out}
+	}
+	p := keyPrinter{
+		w: w, json: json.NewEncoder(w), asJSON: output == "json", keysOnly: c.Bool("keys-only"),
+		showKeys: c.Bool("prefix") || c.Bool("keys-only"), decodes: isTerminal(c.App.Writer),
+	}
+	manifests := manifestPrinter{w: w, many: c.Bool("prefix"), note: h.note}
 	count := 0
 	err = s.eachKey(c.Context, keys, !p.keysOnly, func(kv *mvccpb.KeyValue) error {
 		count++
@@ -92,6 +98,25 @@ func runGet(c *cli.Context, h *historyClient, args []string) error {
 		return fmt.Errorf("the output lacks %d of %s", manifests.skipped, plural.Count(count, "key"))
 	}
 	return err
+}
+
+func isTerminal(w io.Writer) bool {
+	file, isFile := w.(*os.File)
+	return isFile && printer.IsTerminal(file)
+}
+
+// escapingWriter writes the characters that a terminal would obey as in JSON. Each write must have whole characters.
+type escapingWriter struct{ w *bufio.Writer }
+
+func (e escapingWriter) Write(text []byte) (_ int, err error) {
+	for _, r := range string(text) {
+		if unicode.IsControl(r) && r != '\n' && r != '\t' {
+			_, err = fmt.Fprintf(e.w, `\u%04x`, r)
+		} else {
+			_, err = e.w.WriteRune(r)
+		}
+	}
+	return len(text), err // a bufio.Writer repeats its first error
 }
 
 // manifestPrinter prints objects of Kubernetes for kubectl apply.

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"bufio"
 	"regexp"
 	"strings"
 	"testing"
@@ -74,5 +75,15 @@ func TestBlobAdvice(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: got %q, want %q", condition, got, want)
 		}
+	}
+}
+
+func TestTerminalGetsNoEscapeCodes(t *testing.T) {
+	var got strings.Builder
+	out := bufio.NewWriter(&got)
+	_, _ = escapingWriter{out}.Write([]byte("ä\t\x1b[2J\r\u009b\x9b\n"))
+	_ = out.Flush()
+	if want := "ä\t\\u001b[2J\\u000d\\u009b\ufffd\n"; got.String() != want {
+		t.Errorf("got %q, want %q", &got, want)
 	}
 }
