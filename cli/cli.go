@@ -57,9 +57,8 @@ func newApp(version string, out io.Writer) *cli.App {
 			"    limpet get greeting\n\n" +
 			"Is everything fine? If not, this says why, and what to do:\n\n" +
 			"    limpet doctor\n\n" +
-			"Have you deleted or changed something by mistake? These show how to undo it:\n\n" +
-			"    limpet revert greeting\n" +
-			"    limpet revert --namespace NAME      (in Kubernetes)\n\n" +
+			"Have you deleted or changed something by mistake? This lists the changes, and undoes one:\n\n" +
+			"    limpet revert\n\n" +
 			"The manual is built in. This lists its pages:\n\n" +
 			"    limpet help topics\n\n" +
 			"If install.sh has installed limpet on this machine, the commands use that member. They\n" +

@@ -128,12 +128,15 @@ func TestRevertOptions(t *testing.T) {
 	putKey(t, c, "/app/b", "new")
 
 	for line, want := range map[string]string{
-		"revert":                        "say what to revert",
+		"revert --change 99999 a":       "--change replaces",
+		"revert --change 1":             "no change has the number",
+		"revert odd/a -n b":             "is not known",
+		"revert --at 1h":                "say what to revert",
 		"revert a --namespace b":        "replaces KEY",
 		"revert --namespace a/b":        "the name of a namespace",
 		"revert a --rev 1 --at 1h":      "cannot be combined",
 		"revert a --output xml":         "--output",
-		"revert nothing":                "no recent change",
+		"revert nothing":                "no change of nothing",
 		"revert nothing --rev 2":        "did not exist at revision 2",
 		"revert -n shop --rev 2":        "the namespace shop did not exist",
 		"revert /app/ --prefix --rev 1": "add --delete-all",
@@ -219,11 +222,11 @@ func TestRevertHints(t *testing.T) {
 	publicKey := regexp.MustCompile(`age1\w+`).FindString(mustRun(t, "backup", "key"))
 	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), publicKey)
 	m.write("a/1=1 a/1")
-	m.want("revert a/", "error: no recent change of a/ was found; check the name, add --prefix…")
+	m.want("revert a/", "error: no change of a/ was found since …, or add --prefix…")
 	m.awaitShipped()
 	m.compact(m.write("b=1"))
 	m.write("a/2=1")
-	m.want("revert a/ --prefix", "…changes before revision 4 are compacted…--recovery-key-file\nerror: …wrote a/2…")
+	m.want("revert a/ --prefix", "…wrote a/2…back to revision 4…are compacted…--recovery-key-file…")
 }
 
 // TestRevertNamesWhatItsUndoLeaves brings back an object that only Kubernetes may delete.
@@ -234,4 +237,31 @@ func TestRevertNamesWhatItsUndoLeaves(t *testing.T) {
 	m.write(key + `={"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a","finalizers":["f"]}} ` + key)
 	m.want("revert "+key+" --rev 2 --yes", "…To undo this:…That leaves 1 object, which only kubectl can delete.\n…")
 	m.want("revert "+key+" --rev 3 --delete-all --yes", "…It cannot revert 1 key…")
+}
+
+// TestRevertListsOldMistake finds a mistake in the backup, behind more heartbeats than one request for history returns.
+func TestRevertListsOldMistake(t *testing.T) {
+	cleanEnv(t)
+	t.Setenv("SUDO_USER", "pi")
+	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
+	const key = "/registry/configmaps/shop/a"
+	m.write(key + "=1 " + key + " node/plain=1")
+	var renewals []clientv3.Op
+	for i := range 100 {
+		renewals = append(renewals, clientv3.OpPut(fmt.Sprint("/registry/leases/shop/", i), ""))
+	}
+	for range 101 {
+		if _, err := m.client.Txn(t.Context()).Then(renewals...).Commit(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.awaitShipped()
+	m.compact(m.currentRevision())
+	m.want("revert", "ROW…wrote node/plain…deleted configmap/a -n shop  --change 3\n…back to revision 1.\n…")
+	m.want("revert -n shop", "…    sudo limpet revert --namespace shop --rev 2 …")
+	m.want("revert cm/a -n shop", "…limpet revert "+key+" --rev 2 …")
+	m.want("revert node/plain", "…limpet revert node/plain --rev 3 …")
+	m.want("revert --change 3 --yes", "…Reverted 1 key.…limpet revert --change 3 --rev 105 …")
+	m.want("revert --change 3 --rev 105 --yes", "…It will delete 1 key…")
+	m.want("get node/plain", "1\n")
 }

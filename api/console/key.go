@@ -71,11 +71,11 @@ func (v *keyView) RevertCommand() string {
 	case !isKubernetesKey(v.Key) || strings.Trim(v.Key, safeCharacters+"/:") != "" || len(v.Key) > maxKeyBytes:
 		return ""
 	case v.Shown.Tombstone():
-		rev--
+		return "sudo limpet revert " + v.Key // it finds out when the deletion began
 	case rev == v.Newest.Revision:
 		return ""
 	}
-	return fmt.Sprintf("limpet revert %s --rev %d", v.Key, rev)
+	return fmt.Sprintf("sudo limpet revert %s --rev %d", v.Key, rev)
 }
 
 // previous returns the version of a key before c; nil if there is none, or if the history no longer has it.

@@ -439,7 +439,7 @@ func testConsoleBringsObjectsBack(t *testing.T, network *sim.Network) {
 	m := membertest.Start(t, membertest.Config(t, network))
 	const key, odd = "/registry/example.com/whelks/shop/common", `/registry/x/a";$(b)`
 	const object = `{"apiVersion":"example.com/v1","kind":"Whelk","metadata":{"name":"common","uid":"1"},"status":{}}`
-	rev := m.Put(key, object)
+	m.Put(key, object)
 	m.Put(odd, object)
 	v := visit(t, m)
 	for key, file := range map[string]string{key: "common.yaml", odd: "object.yaml"} {
@@ -453,6 +453,6 @@ func testConsoleBringsObjectsBack(t *testing.T, network *sim.Network) {
 	all := &pb.DeleteRangeRequest{Key: []byte("/"), RangeEnd: []byte("0")}
 	membertest.Must(t, membertest.ErrorOf(m.KV.DeleteRange(t.Context(), all)))
 	v.open("/ui/deleted").want(200, "limpet revert").click(key)
-	v.want(200, fmt.Sprintf("limpet revert %s --rev %d<", key, rev+1))
+	v.want(200, "sudo limpet revert "+key+"<")
 	v.open("/ui/key?key="+url.QueryEscape(odd)).want(200, "was deleted", "!limpet revert /")
 }

@@ -21,6 +21,8 @@ type changeSearch struct {
 	limit int   // only the newest changes; 0: all
 	// toCreation ends the search in the backup at the creation of the key.
 	toCreation bool
+	// isSilent says that the caller prints nothing meanwhile, so the line of progress can stay.
+	isSilent bool
 
 	// The results:
 	head       keyhistory.Head // zero if the member was not asked
@@ -131,7 +133,9 @@ func (s *changeSearch) readBackup(
 	}
 	err := b.read(func() (err error) {
 		s.missing, err = b.Changes(ctx, search, func(u *sqlstore.Update) error {
-			b.endProgress()
+			if !s.isSilent {
+				b.endProgress()
+			}
 			return fn(changeOf(u))
 		})
 		return err

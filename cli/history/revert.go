@@ -2,18 +2,22 @@ package history
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"limpet/api/keyhistory"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/revert"
@@ -25,23 +29,26 @@ import (
 func RevertCommand() *cli.Command {
 	return historySubcommand(&cli.Command{
 		Name:      "revert",
-		Usage:     "undo a deletion or change: of a key, a prefix, or a namespace of Kubernetes",
-		ArgsUsage: "[KEY]",
-		Description: "Makes keys what they were, by ordinary writes to the running cluster. It shows what it\n" +
-			"will create, change and delete, and asks. Without --at or --rev, it writes nothing: it\n" +
-			"shows the last changes, and prints the command that undoes the newest.\n\n" +
-			"    limpet revert --namespace shop\n" +
+		Usage:     "undo a mistake: a run of kubectl or Helm, or the changes of a namespace or of keys",
+		ArgsUsage: "[KEY | KIND/NAME]",
+		Description: "Without arguments, it lists what people have changed, and lets you pick a row. With --at\n" +
+			"or --rev, it takes a namespace, an object or keys back to that point. It shows what it\n" +
+			"will create, change and delete, asks, and then writes to the running cluster.\n\n" +
+			"    limpet revert\n" +
+			"    limpet revert --change 4712\n" +
 			"    limpet revert --namespace shop --at 14:02\n" +
-			"    limpet revert /registry/configmaps/shop/settings --at 10m\n" +
+			"    limpet revert deployment/web -n shop --at 10m\n" +
 			"    limpet revert --prefix config/ --rev 4711 --keep-new --yes\n\n" +
-			"A key that changes in the meantime is not overwritten, and the exit code is then 1.\n" +
-			"After an interruption, repeat the command with the --rev that it has printed.\n\n" +
-			"In Kubernetes, it leaves out what controllers make again, such as their Pods. Data on\n" +
-			"a deleted volume does not come back.\n\n" + timeHelp,
+			"In Kubernetes, it writes only what is known to be safe, and names the rest. Data on a\n" +
+			"deleted volume does not come back. A key that changes in the meantime is not\n" +
+			"overwritten. If the result is not whole, the exit code is 1.\n\n" + timeHelp,
 		Flags: historyFlags(
+			&cli.Int64Flag{Name: "change", DefaultText: "none",
+				Usage: "in place of KEY: the change with this `NUMBER` in the list"},
+			&cli.BoolFlag{Name: "all", Usage: "list older changes, too"},
 			&cli.BoolFlag{Name: "prefix", Usage: "all keys that begin with KEY"},
 			&cli.StringFlag{Name: "namespace", Aliases: []string{"n"},
-				Usage: "in place of KEY: this namespace of Kubernetes, and all objects in it"},
+				Usage: "this namespace of Kubernetes with all its objects, or the namespace of KIND/NAME"},
 			&cli.StringFlag{Name: "at", Usage: "go back to this TIME"},
 			&cli.StringFlag{Name: "rev", Usage: "go back to this revision"},
 			&cli.BoolFlag{Name: "keep-new", Usage: "do not delete keys that were created since"},
@@ -60,6 +67,7 @@ type reverter struct {
 	then  *state
 	plan  *revert.Plan
 
+	isUnscoped   bool  // the user has named neither keys nor a namespace
 	undoRevision int64 // the one before the first write; 0: nothing was written
 	lastRevision int64 // of the last write
 	isUnanswered bool  // a further transaction may have been written
@@ -74,9 +82,23 @@ func runRevert(c *cli.Context, h *historyClient, args []string) error {
 	if err != nil {
 		return err
 	}
-	r := &reverter{c: c, h: h, scope: scope}
-	if point == (historyPoint{}) {
-		return r.suggestPoint()
+	r := &reverter{c: c, h: h, scope: scope, isUnscoped: len(args) == 0 && scope.Namespace == ""}
+	if err := r.resolveObject(); err != nil {
+		return err
+	}
+	if point == (historyPoint{}) || r.isUnscoped {
+		find := r.chooseEpisode
+		if c.IsSet("change") {
+			find = r.findEpisode
+		}
+		episode, err := find()
+		if episode == nil {
+			return err
+		}
+		if r.isUnscoped {
+			r.scope = revert.Scope{Episode: episode, KeepsLater: point == historyPoint{}}
+		}
+		point = cmp.Or(point, historyPoint{rev: episode.Revision - 1})
 	}
 	if err := r.makePlan(point); err != nil {
 		return err
@@ -99,10 +121,14 @@ var namespaceName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
 
 func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 	scope := revert.Scope{Key: strings.Join(args, ""), Prefix: c.Bool("prefix"), Namespace: c.String("namespace")}
+	isUnscoped := len(args) == 0 && !scope.Prefix && !c.IsSet("namespace")
 	switch {
-	case c.IsSet("namespace") && (len(args) > 0 || scope.Prefix):
-		return scope, errors.New("--namespace replaces KEY and --prefix; one object has a key such as " +
-			"/registry/configmaps/NAMESPACE/NAME")
+	case isUnscoped && (c.IsSet("change") || !c.IsSet("at") && !c.IsSet("rev")):
+		return revert.Scope{Prefix: true}, nil
+	case c.IsSet("change"):
+		return scope, errors.New("--change replaces KEY, --prefix and --namespace")
+	case c.IsSet("namespace") && (scope.Prefix || len(args) > 0 && strings.Count(scope.Key, "/") != 1):
+		return scope, errors.New("--namespace replaces KEY and --prefix; name one object as in deployment/web -n shop")
 	case c.IsSet("namespace") && !namespaceName.MatchString(scope.Namespace):
 		return scope, cmdline.InvalidValue("namespace", scope.Namespace, "the name of a namespace, such as default")
 	case scope.Namespace == "" && (len(args) == 0 || scope.Key == "" && !scope.Prefix):
@@ -111,15 +137,43 @@ func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 	return scope, nil
 }
 
+// resolveObject replaces KIND/NAME by the key of that object. Without --namespace, it may also be a plain key. It is
+// one if the member knows that key, or shows no keys of Kubernetes.
+func (r *reverter) resolveObject() error {
+	ctx, name, namespace := r.c.Context, r.scope.Key, r.scope.Namespace
+	if r.scope.Prefix || strings.Count(name, "/") != 1 || namespace == "" && r.isPlainKey(name) {
+		return nil
+	}
+	key, err := revert.ObjectKey(ctx, runningCluster{r.h}, name, namespace)
+	switch whole, isNamespace := strings.CutPrefix(key, revert.NamespaceKey("")); {
+	case isNamespace:
+		r.scope = revert.Scope{Namespace: whole}
+	case key != "":
+		r.scope = revert.Scope{Key: key}
+	case namespace != "" && err == nil:
+		return fmt.Errorf("the kind of %s is not known; give the object's key, or pick a change from limpet revert",
+			printer.Printable(name))
+	}
+	return err
+}
+
+func (r *reverter) isPlainKey(key string) (isKnown bool) {
+	objects, err := r.h.readRange(r.c.Context, revert.Registry, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	if err != nil || objects.Count == 0 {
+		return true
+	}
+	search := changeSearch{keys: keyRange{key: key}, limit: 1}
+	err = search.readMember(r.c.Context, r.h, 0, func(*keyhistory.Change) error {
+		isKnown = true
+		return nil
+	})
+	return isKnown || err != nil
+}
+
 // makePlan reads both states. It refuses a point that the user has probably not meant.
 func (r *reverter) makePlan(point historyPoint) (err error) {
 	ctx := r.c.Context
-	var read keyRange
-	read.key, read.end = r.scope.Range()
-	if strings.HasPrefix(r.scope.Key, revert.Registry) {
-		read = prefixRange(revert.Registry) // an object may need others
-	}
-	if r.then, err = r.h.stateAt(ctx, point, read); err != nil {
+	if r.then, err = r.h.stateAt(ctx, point, rangeOf(r.scope.Surroundings())); err != nil {
 		return err
 	}
 	r.plan, err = revert.NewPlan(ctx, r.scope, r.c.Bool("keep-new"), earlierKeys{r.then}, runningCluster{r.h})
@@ -130,7 +184,7 @@ func (r *reverter) makePlan(point historyPoint) (err error) {
 	switch {
 	case r.plan.BeingDeletedThen:
 		return fmt.Errorf("the deletion of %s had already begun at %s%s", r.scopeText(), r.pointText(), findPoint)
-	case r.plan.ExistedThen:
+	case r.plan.ExistedThen, r.scope.Episode != nil:
 	case !r.plan.ExistsNow || r.scope.Namespace != "":
 		return fmt.Errorf("%s did not exist at %s%s", r.scopeText(), r.pointText(), findPoint)
 	case !r.c.Bool("delete-all") && len(r.plan.Steps) > 0:
@@ -151,12 +205,17 @@ func (r *reverter) confirm() error {
 	if r.asJSON() {
 		r.printPlan(r.c.App.ErrWriter)
 	}
-	_, _ = fmt.Fprint(r.c.App.ErrWriter, "Write this? [y/N] ")
-	line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
-	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
+	if answer := r.ask("Write this? [y/N] "); answer != "y" && answer != "yes" {
 		return errors.New("nothing was written")
 	}
 	return nil
+}
+
+// ask returns the line that the user types on the terminal, in lower case.
+func (r *reverter) ask(question string) string {
+	_, _ = fmt.Fprint(r.c.App.ErrWriter, question)
+	line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
+	return strings.ToLower(strings.TrimSpace(line))
 }
 
 // apply writes the plan. A signal ends it with an error, so that the user learns how to go on.
@@ -178,6 +237,12 @@ func (r *reverter) apply() error {
 			_, _ = fmt.Fprintf(os.Stderr, "\rwriting: %d of %s", steps, plural.Count(len(r.plan.Steps), "key"))
 		}
 	})
+	if err == nil && slices.ContainsFunc(r.plan.Steps, (*revert.Step).IsWatched) {
+		if showsProgress {
+			_, _ = fmt.Fprintf(os.Stderr, "\r\x1b[Kwritten; watching for %s what Kubernetes does", revert.WatchTime)
+		}
+		err = r.plan.LookAfterwards(ctx)
+	}
 	if showsProgress {
 		_, _ = fmt.Fprint(os.Stderr, "\r\x1b[K")
 	}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"limpet/api/keyhistory"
 	"limpet/cli/internal/revert"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
@@ -20,6 +21,10 @@ const maxListedKeys = 30
 
 func (r *reverter) scopeText() string {
 	switch {
+	case r.scope.Episode != nil:
+		return `"` + printer.Sentences(r.scope.Episode.String()) + `"`
+	case r.isUnscoped:
+		return "the cluster"
 	case r.scope.Namespace != "":
 		return "the namespace " + r.scope.Namespace
 	case r.scope.Prefix:
@@ -28,11 +33,13 @@ func (r *reverter) scopeText() string {
 	return printer.Printable(r.scope.Key)
 }
 
-func (r *reverter) pointText() string {
-	if r.then.Time <= 0 {
-		return fmt.Sprintf("revision %d", r.then.Revision)
+func (r *reverter) pointText() string { return momentText(r.then.Moment) }
+
+func momentText(m keyhistory.Moment) string {
+	if m.Time <= 0 {
+		return fmt.Sprintf("revision %d", m.Revision)
 	}
-	return fmt.Sprintf("revision %d of %s", r.then.Revision, timeText(r.then.Time))
+	return fmt.Sprintf("revision %d of %s", m.Revision, timeText(m.Time))
 }
 
 func keysText(n int) string { return plural.Count(n, "key") }
@@ -45,6 +52,9 @@ func (r *reverter) printPlan(w io.Writer) {
 		r.list(&text, fmt.Sprintf("It will %s %s:", action, keysText(len(steps))), steps)
 	}
 	r.list(&text, fmt.Sprintf("It cannot revert %s:", keysText(len(r.plan.LeftOut))), r.plan.LeftOut)
+	if slices.ContainsFunc(r.plan.LeftOut, func(s *revert.Step) bool { return slices.Contains(s.Remedy, "yaml") }) {
+		text.WriteString("  Each limpet get prints a manifest. Read it, give it to kubectl, and revert again.\n")
+	}
 	if len(r.plan.Routine) > 0 {
 		text.WriteString("\nIt leaves out:\n")
 	}
@@ -67,7 +77,7 @@ func (r *reverter) list(text *strings.Builder, heading string, steps []*revert.S
 	fmt.Fprintf(text, "\n%s\n", heading)
 	notes, others := map[string]bool{"": true}, map[string]int{}
 	for i, s := range steps {
-		if i >= maxListedKeys && notes[s.Note] && !r.c.Bool("dry-run") {
+		if i >= maxListedKeys && notes[s.Note] && s.Action != revert.Leave && !r.c.Bool("dry-run") {
 			folder := s.Key[:strings.LastIndex(s.Key, "/")+1]
 			if others[folder] == 0 && len(others) >= maxListedKeys {
 				folder = ""
@@ -106,9 +116,10 @@ var failures = []struct {
 	{revert.TooLarge, "Not written, since they are larger than the member's --max-request-bytes:"},
 }
 
-// finish prints the result, and returns an error unless the revert is complete. stopped is the error of apply.
-func (r *reverter) finish(stopped error) error {
+// incomplete returns an error unless the revert is complete. stopped is the error of apply.
+func (r *reverter) incomplete(stopped error) error {
 	failed := len(r.stepsWith(func(s *revert.Step) bool { return s.Outcome.Failed() }))
+	undone := len(r.stepsWith(func(s *revert.Step) bool { return s.Afterwards != "" }))
 	again := "; to go on, run\n    " + r.commandFor(r.then.Revision)
 	var err error
 	switch {
@@ -120,7 +131,21 @@ func (r *reverter) finish(stopped error) error {
 		err = fmt.Errorf("more than %d keys differ, so this was only a part%s", revert.MaxSteps, again)
 	case len(r.plan.Steps) == 0 && len(r.plan.LeftOut) > 0:
 		err = errors.New("nothing was written, since no key that differs can be reverted")
+	case undone > 0:
+		err = fmt.Errorf("the revert is incomplete: Kubernetes or another program has undone it for %s%s",
+			keysText(undone), again)
+	case len(r.plan.LeftOut) > 0:
+		err = fmt.Errorf("the revert is incomplete: it cannot revert %s; the plan says why",
+			keysText(len(r.plan.LeftOut)))
+	case slices.ContainsFunc(r.plan.Steps, (*revert.Step).LacksData):
+		err = errors.New("the revert is incomplete: the data of a deleted volume does not come back")
 	}
+	return err
+}
+
+// finish prints the result, and returns the error of incomplete.
+func (r *reverter) finish(stopped error) error {
+	err := r.incomplete(stopped)
 	if r.asJSON() {
 		return errors.Join(err, printer.JSON(r.c.App.Writer, r.result(err == nil)))
 	}
@@ -149,20 +174,24 @@ func (r *reverter) resultText(complete bool) string {
 	for _, f := range failures {
 		r.list(&text, f.heading, r.stepsWith(func(s *revert.Step) bool { return s.Outcome == f.outcome }))
 	}
+	for _, what := range []string{"deleted", "changed", "created"} {
+		steps := r.stepsWith(func(s *revert.Step) bool { return s.Afterwards == what })
+		r.list(&text, fmt.Sprintf("Within %s, these were %s again:", revert.WatchTime, what), steps)
+	}
 	for _, s := range written {
 		if s.ReactivatesNamespace() {
 			name := strings.TrimPrefix(s.Key, revert.NamespaceKey(""))
 			fmt.Fprintf(&text, "Kubernetes does not retry Pods that it refused during the deletion. "+
-				"If some stay missing:\n    kubectl rollout restart deployments,daemonsets -n %s\n", shellWord(name))
+				"If some stay missing:\n    %s rollout restart deployments,daemonsets -n %s\n",
+				printer.ForUser("kubectl"), shellWord(name))
 		}
 	}
 	if undo := r.undoCommand(); undo != "" {
 		fmt.Fprintf(&text, "To undo this:\n    %s\n", undo)
-		isRevert := strings.HasPrefix(undo, "limpet")
-		if n := len(r.stepsWith((*revert.Step).SurvivesUndo)); isRevert && n > 0 {
+		if n := len(r.stepsWith((*revert.Step).SurvivesUndo)); n > 0 {
 			fmt.Fprintf(&text, "That leaves %s, which only kubectl can delete.\n", plural.Count(n, "object"))
 		}
-		if isRevert && r.lacksBackup() {
+		if r.lacksBackup() {
 			text.WriteString("The cluster has no backup, so that works only until the next compaction. " +
 				"Kubernetes compacts every five minutes.\n")
 		}
@@ -185,12 +214,13 @@ type revertResult struct {
 }
 
 type revertedKey struct {
-	Key       *string        `json:"key,omitempty"`
-	KeyBase64 []byte         `json:"key_base64,omitempty"`
-	Action    revert.Action  `json:"action"`
-	Outcome   revert.Outcome `json:"outcome,omitempty"`
-	Note      string         `json:"note,omitempty"`
-	Command   string         `json:"command,omitempty"`
+	Key        *string        `json:"key,omitempty"`
+	KeyBase64  []byte         `json:"key_base64,omitempty"`
+	Action     revert.Action  `json:"action"`
+	Outcome    revert.Outcome `json:"outcome,omitempty"`
+	Note       string         `json:"note,omitempty"`
+	Command    string         `json:"command,omitempty"`
+	Afterwards string         `json:"afterwards,omitempty"`
 }
 
 func (r *reverter) result(complete bool) revertResult {
@@ -201,7 +231,8 @@ func (r *reverter) result(complete bool) revertResult {
 	}
 	for _, s := range slices.Concat(r.plan.Steps, r.plan.LeftOut) {
 		key := printer.NewJSONBytes([]byte(s.Key))
-		result.Keys = append(result.Keys, revertedKey{key.Text, key.Base64, s.Action, s.Outcome, s.Note, r.remedy(s)})
+		result.Keys = append(result.Keys,
+			revertedKey{key.Text, key.Base64, s.Action, s.Outcome, s.Note, r.remedy(s), s.Afterwards})
 	}
 	return result
 }
@@ -218,7 +249,15 @@ var (
 
 // commandFor returns this command for a revision, which unlike a time such as 10m does not move.
 func (r *reverter) commandFor(rev int64) string {
-	words := r.scopeWords()
+	if r.scope.KeepsLater {
+		rev = 0 // the change implies it
+	}
+	return r.commandWith(r.scope, rev)
+}
+
+// commandWith returns this command for another scope.
+func (r *reverter) commandWith(scope revert.Scope, rev int64) string {
+	words := scopeWords(scope)
 	for _, name := range []string{"keep-new", "delete-all"} {
 		if r.c.Bool(name) {
 			words = append(words, "--"+name)
@@ -227,17 +266,17 @@ func (r *reverter) commandFor(rev int64) string {
 	return r.commandLine(words, rev, sourceFlags)
 }
 
-// undoCommand returns "" if nothing was written.
+// undoCommand returns "" if nothing was written, or if a namespace came back: its deletion would also delete volumes.
 func (r *reverter) undoCommand() string {
 	switch {
 	case r.undoRevision == 0:
 		return ""
-	case r.plan.ExistsNow:
-		return r.commandLine(r.scopeWords(), r.undoRevision, connectionFlags)
+	case r.plan.ExistsNow, r.scope.Episode != nil:
+		return r.commandLine(scopeWords(r.scope), r.undoRevision, connectionFlags)
 	case r.scope.Namespace != "":
-		return "kubectl delete namespace " + r.scope.Namespace
+		return ""
 	}
-	return r.commandLine(append(r.scopeWords(), "--delete-all"), r.undoRevision, connectionFlags)
+	return r.commandLine(append(scopeWords(r.scope), "--delete-all"), r.undoRevision, connectionFlags)
 }
 
 func (r *reverter) remedy(s *revert.Step) string {
@@ -247,32 +286,37 @@ func (r *reverter) remedy(s *revert.Step) string {
 	return r.commandLine(s.Remedy, r.then.Revision, sourceFlags)
 }
 
-func (r *reverter) scopeWords() []string {
+func scopeWords(scope revert.Scope) []string {
 	switch {
-	case r.scope.Namespace != "":
-		return []string{"revert", "--namespace", r.scope.Namespace}
-	case r.scope.Prefix:
-		return []string{"revert", r.scope.Key, "--prefix"}
+	case scope.Episode != nil:
+		return []string{"revert", "--change", strconv.FormatInt(scope.Episode.Revision, 10)}
+	case scope.Namespace != "":
+		return []string{"revert", "--namespace", scope.Namespace}
+	case scope.Prefix:
+		return []string{"revert", scope.Key, "--prefix"}
 	}
-	return []string{"revert", r.scope.Key}
+	return []string{"revert", scope.Key}
 }
 
 // commandLine returns a command for a shell. words has its name, its key or --namespace, and further flags. Those of
 // the flags that this command has got are added.
 func (r *reverter) commandLine(words []string, rev int64, flags []string) string {
-	words = slices.Concat(words, []string{"--rev", strconv.FormatInt(rev, 10)})
+	words = slices.Clone(words)
+	if rev > 0 {
+		words = append(words, "--rev", strconv.FormatInt(rev, 10))
+	}
 	for _, name := range flags {
 		if r.c.IsSet(name) {
 			words = append(words, "--"+name+"="+r.c.String(name))
 		}
 	}
-	if key := words[1]; strings.HasPrefix(key, "-") && r.scope.Namespace == "" {
+	if key := words[1]; strings.HasPrefix(key, "-") && key == r.scope.Key {
 		words = append(slices.Delete(words, 1, 2), "--", key)
 	}
 	for i := range words {
 		words[i] = shellWord(words[i])
 	}
-	return "limpet " + strings.Join(words, " ")
+	return printer.ForUser("limpet ") + strings.Join(words, " ")
 }
 
 var plainWord = regexp.MustCompile(`^[-a-zA-Z0-9_/.:,@=+]+$`)

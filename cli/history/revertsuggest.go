@@ -1,107 +1,101 @@
 package history
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
-	"slices"
+	"os"
+	"strconv"
 	"strings"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
-	"limpet/api/keyhistory"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/revert"
 	"limpet/cli/printer"
 )
 
-// maxEpisodes is the number of the last changes that a user can choose from.
-const maxEpisodes = 5
+// chooseEpisode shows the last changes, and returns the one that the user picks on a terminal; else nil.
+func (r *reverter) chooseEpisode() (*revert.Episode, error) {
+	list, err := r.lastEpisodes()
+	asks := printer.IsTerminal(os.Stdin) && isTerminal(r.c.App.Writer) && !r.c.Bool("yes") && !r.asJSON()
+	switch {
+	case err != nil:
+		return nil, err
+	case r.isUnscoped && r.asJSON():
+		return nil, printer.JSON(r.c.App.Writer, r.listResult(list))
+	case len(list.episodes) == 0:
+		return nil, r.noEpisode(list)
+	}
+	text := r.listText(list)
+	suggestion := "To undo the last one:\n    " + r.commandToUndo(list.episodes[0])
+	switch {
+	case !asks && r.isUnscoped:
+		_, err = fmt.Fprintln(r.c.App.Writer, text+suggestion)
+		return nil, err
+	case !asks:
+		return nil, cmdline.NewUsageError(fmt.Errorf("give --at TIME or --rev. The last changes of %s are:\n\n%s",
+			r.scopeText(), text+suggestion))
+	}
+	row, err := strconv.Atoi(r.ask(text + fmt.Sprintf("Undo which row? You see the plan first. [1-%d] ",
+		len(list.episodes))))
+	if err != nil || row < 1 || row > len(list.episodes) {
+		return nil, errors.New("no row was chosen, so nothing was written")
+	}
+	return list.episodes[row-1], nil
+}
 
-// suggestPoint returns the error for a revert without a point. It shows the last changes, and the command that undoes
-// the newest.
-func (r *reverter) suggestPoint() error {
-	episodes, err := r.lastEpisodes()
-	if err != nil {
-		return err
+func (r *reverter) noEpisode(list episodeList) error {
+	if list.whyNoOlder != nil {
+		return fmt.Errorf("%s has not changed since %s, and older changes are compacted; %w",
+			r.scopeText(), momentText(list.since), list.whyNoOlder)
 	}
-	if len(episodes) == 0 {
-		advice := "check the name, "
-		if !r.scope.Prefix && r.scope.Namespace == "" {
-			advice += "add --prefix for all keys that begin with it, "
-		}
-		return cmdline.NewUsageError(fmt.Errorf("no recent change of %s was found; %sor give a time with --at",
-			r.scopeText(), advice))
+	advice := ""
+	if !r.isUnscoped {
+		advice = "; check the name"
 	}
-	table := printer.Table{{"TIME", "WHAT", "UNDONE BY"}}
-	for _, e := range episodes {
-		what := printer.Printable(e.Key)
-		if e.Keys > 1 {
-			what += fmt.Sprintf(" and %d more", e.Keys-1)
+	if r.scope.IsOneKey() {
+		advice += ", or add --prefix for all keys that begin with it"
+	}
+	return cmdline.NewUsageError(fmt.Errorf("no change of %s was found since %s%s",
+		r.scopeText(), momentText(list.since), advice))
+}
+
+func (r *reverter) listText(list episodeList) string {
+	table := printer.Table{{"ROW", "TIME", "WHAT", "UNDONE BY"}}
+	for i, e := range list.episodes {
+		flag := fmt.Sprintf("--rev %d", e.Revision-1)
+		if r.isUnscoped {
+			flag = fmt.Sprintf("--change %d", e.Revision)
 		}
-		verb := "wrote "
-		if e.Deletion {
-			verb = "deleted "
-		}
-		table.Add(timeText(e.Time), verb+what, fmt.Sprintf("--rev %d", e.Revision-1))
+		table.Add(strconv.Itoa(i+1), timeText(e.Time), printer.Sentences(e.String()), flag)
 	}
 	var text strings.Builder
 	_ = table.Print(&text) // a Builder does not fail
-	return cmdline.NewUsageError(fmt.Errorf("give --at TIME or --rev. The last changes of %s are:\n\n%s\n"+
-		"To undo the last one:\n    %s", r.scopeText(), &text, r.commandFor(episodes[len(episodes)-1].Revision-1)))
-}
-
-// lastEpisodes returns the last changes of the scope. If those of a namespace end with its deletion, it returns only
-// that, since the deletions of its objects follow from it.
-func (r *reverter) lastEpisodes() ([]revert.Episode, error) {
-	if r.scope.Namespace != "" && !r.isActive(r.scope.Namespace) {
-		episodes, _ := r.episodesOf(revert.Scope{Key: revert.NamespaceKey(r.scope.Namespace)}) // an error comes again
-		if n := len(episodes); n > 0 && episodes[n-1].Deletion {
-			return episodes[n-1:], nil
-		}
+	older := ""
+	switch {
+	case list.hasOlder:
+		older = "; --all lists older changes"
+	case list.whyNoOlder != nil:
+		older = fmt.Sprintf(". Older changes are compacted; %v", list.whyNoOlder)
 	}
-	episodes, err := r.episodesOf(r.scope)
-	return episodes[max(len(episodes)-maxEpisodes, 0):], err
+	return fmt.Sprintf("%s\nThis list goes back to %s%s.\n", &text, momentText(list.since), older)
 }
 
-// isActive reports whether a namespace is known to exist, and not to be deleted. That saves a search in the backup.
-func (r *reverter) isActive(namespace string) bool {
-	resp, err := r.h.readRange(r.c.Context, revert.NamespaceKey(namespace))
-	return err == nil && len(resp.Kvs) > 0 && !revert.IsBeingDeleted(resp.Kvs[0])
-}
-
-// episodesOf returns the episodes that can be undone. For one key, it reads the backup only if the member lacks the
-// beginning of the last one, since the search may go through the whole backup.
-func (r *reverter) episodesOf(scope revert.Scope) (episodes []revert.Episode, err error) {
-	search := &changeSearch{limit: keyhistory.MaxChanges, toCreation: !scope.Prefix && scope.Namespace == ""}
-	search.keys.key, search.keys.end = scope.Range()
-	timeline := revert.Timeline{Scope: scope}
-	add := func(c *keyhistory.Change) error {
-		timeline.Add(&mvccpb.KeyValue{Key: c.Key, Value: c.Value, ModRevision: c.Revision, Version: c.Version}, c.Time)
-		return nil
+func (r *reverter) commandToUndo(e *revert.Episode) string {
+	if r.isUnscoped {
+		return r.commandWith(revert.Scope{Episode: e}, 0)
 	}
-	undoable := func() []revert.Episode {
-		return slices.DeleteFunc(timeline.Episodes, func(e revert.Episode) bool {
-			return !search.usedBackup && e.Revision <= search.head.Floor
+	return r.commandWith(r.scope, e.Revision-1)
+}
+
+// listResult returns what limpet revert without arguments prints as JSON.
+func (r *reverter) listResult(list episodeList) map[string]any {
+	changes := []map[string]any{}
+	for _, e := range list.episodes {
+		changes = append(changes, map[string]any{
+			"change": e.Revision, "time": timeJSON(e.Time), "what": e.String(), "keys": len(e.Keys),
+			"command": r.commandToUndo(e),
 		})
 	}
-	if search.toCreation && !r.h.onlyBackup() {
-		err = search.readMember(r.c.Context, r.h, 0, add)
-		if episodes = undoable(); len(episodes) > 0 || err != nil {
-			return episodes, err
-		}
-		timeline = revert.Timeline{Scope: scope}
+	return map[string]any{
+		"changes": changes, "since_revision": list.since.Revision, "since_time": timeJSON(list.since.Time),
 	}
-	err = search.run(r.c.Context, r.h, add)
-	episodes = undoable()
-	if search.more && len(episodes) == 1 && episodes[0].Keys == search.limit {
-		r.h.note("only the last %d changes were read, so this one may have begun earlier", search.limit)
-	}
-	if len(episodes) > 0 && search.backupErr != nil {
-		r.h.note("changes before revision %d are compacted; %v", search.head.Floor, search.backupErr)
-	}
-	if err == nil && len(episodes) == 0 && !search.usedBackup && search.head.Floor > 0 {
-		err = fmt.Errorf("%s has not changed since revision %d, and older changes are compacted; %w",
-			r.scopeText(), search.head.Floor, cmp.Or(search.backupErr, errNoBackup))
-	}
-	return episodes, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"limpet/api/keyhistory"
 	"limpet/archive"
+	"limpet/cli/internal/revert"
 	"limpet/cli/printer"
 	"limpet/sqlstore"
 )
@@ -33,8 +34,8 @@ func UndeleteCommand() *cli.Command {
 			"    limpet undelete config/region\n" +
 			"    limpet undelete config/region@4711 --force\n" +
 			"    limpet undelete odd@1 --rev 4711\n\n" +
-			"With --rev, the whole argument is the key. An object of Kubernetes is restored with\n" +
-			"its old uid. Objects that belonged to it may be gone or replaced.\n\n" + backupHelp,
+			"With --rev, the whole argument is the key. An object of Kubernetes must pass the checks\n" +
+			"of limpet revert. Only that command also brings back what the object has owned.\n\n" + backupHelp,
 		Flags: historyFlags(
 			&cli.StringFlag{Name: "rev", Usage: "the revision REV, for keys that end with @ and a number"},
 			&cli.BoolFlag{Name: "force", Usage: "replace the value if the key exists"},
@@ -76,18 +77,40 @@ func runUndelete(c *cli.Context, h *historyClient, args []string) error {
 			return err
 		}
 	}
-	old, err := h.valueAt(c.Context, key, rev)
+	old, rev, err := h.valueAt(c.Context, key, rev)
 	if err != nil {
 		return err
 	}
 	name := printer.NewJSONBytes([]byte(key))
 	done := undeleteResult{Key: name.Text, KeyBase64: name.Base64, From: old.ModRevision, Size: len(old.Value), LeaseBefore: old.Lease, DryRun: c.Bool("dry-run")}
-	if !done.DryRun {
-		if done.Revision, err = h.putIfUnchanged(c.Context, key, string(old.Value), unchanged); err != nil {
-			return err
-		}
+	switch {
+	case revert.IsKubernetes(old):
+		done.Revision, err = undeleteObject(c, h, key, rev)
+	case !done.DryRun:
+		done.Revision, err = h.putIfUnchanged(c.Context, key, string(old.Value), unchanged)
+	}
+	if err != nil {
+		return err
 	}
 	return printUndeleted(c, key, done)
+}
+
+// undeleteObject reverts one object of Kubernetes to rev, and returns the revision of its write; 0 if there was none.
+func undeleteObject(c *cli.Context, h *historyClient, key string, rev int64) (int64, error) {
+	r := &reverter{c: c, h: h, scope: revert.Scope{Key: key, Alone: true}}
+	if err := r.makePlan(historyPoint{rev: rev}); err != nil {
+		return 0, err
+	}
+	exists := r.plan.ExistsNow && !c.Bool("force")
+	if len(r.plan.LeftOut) > 0 || exists {
+		r.printPlan(c.App.ErrWriter)
+		return 0, fmt.Errorf("%s cannot be restored safely, so nothing was written", printer.Printable(key))
+	}
+	if c.Bool("dry-run") {
+		return 0, nil
+	}
+	err := r.incomplete(r.apply())
+	return r.lastRevision, err
 }
 
 // parseKeyAtRevision parses KEY[@REV]. The revision is 0 if there is none.
@@ -108,23 +131,24 @@ func parseKeyAtRevision(word, rev string) (key string, at int64, err error) {
 	return key, at, err
 }
 
-// valueAt returns key as it was at rev or, if it was deleted at rev, just before.
-func (h *historyClient) valueAt(ctx context.Context, key string, rev int64) (*mvccpb.KeyValue, error) {
+// valueAt returns key as it was at rev or, if it was deleted at rev, just before. It also returns that revision.
+func (h *historyClient) valueAt(ctx context.Context, key string, rev int64) (*mvccpb.KeyValue, int64, error) {
 	for _, at := range []int64{rev, rev - 1} {
 		if at < 1 {
 			break
 		}
 		s, err := h.stateAtRevision(ctx, at, keyRange{key: key})
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		values := valueIterator{state: s, rest: []string{key}}
 		kv, err := values.next(ctx)
 		if kv != nil || err != nil {
-			return kv, err
+			return kv, at, err
 		}
 	}
-	return nil, fmt.Errorf("%s did not exist at revision %d, nor just before; limpet history shows when it did", printer.Printable(key), rev)
+	return nil, 0, fmt.Errorf("%s did not exist at revision %d, nor just before; limpet history shows when it did",
+		printer.Printable(key), rev)
 }
 
 // newestDeletion returns the revision of the newest deletion of key, in the member's history or else in the backup.
@@ -223,6 +247,9 @@ func printUndeleted(c *cli.Context, key string, done undeleteResult) error {
 		return json.NewEncoder(c.App.Writer).Encode(done)
 	}
 	text := fmt.Sprintf("restored %s at revision %d, with the %d bytes of revision %d", printer.Printable(key), done.Revision, done.Size, done.From)
+	if done.Revision == 0 {
+		text = fmt.Sprintf("%s is already as in revision %d", printer.Printable(key), done.From)
+	}
 	if done.DryRun {
 		text = fmt.Sprintf("this would restore %s, with the %d bytes of revision %d", printer.Printable(key), done.Size, done.From)
 	}

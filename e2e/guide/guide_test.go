@@ -42,7 +42,7 @@ var notRun = map[string]string{
 	"snapshots.md sudo install -m 600 -o limpet /dev/stdin /etc/limpet/s3-secret": "" +
 		"there is no bucket; e2e/s3 does it with one",
 
-	"revert.md sudo limpet revert --namespace shop": "there is no Kubernetes; TestRevert in e2e/kube runs it",
+	"revert.md sudo limpet revert --namespace shop --at 14:02": "it needs Kubernetes: see e2e/kube",
 
 	"witness.md sudo chown 65532 invite": "" +
 		"there is no Docker; TestImageRuns in e2e/release starts a witness in the image",

@@ -87,7 +87,7 @@ func (s application) revert(scope string, wantInOutput ...string) string {
 	if command == nil {
 		s.t.Fatalf("no command is printed:\n%s", hint)
 	}
-	out := s.do(command[1] + " --yes")
+	out := s.do(command[1] + " --yes 2>&1 || true")
 	s.t.Logf("%s%s", hint, out)
 	for _, want := range wantInOutput {
 		if !strings.Contains(out, want) {
@@ -129,10 +129,12 @@ func TestRevert(t *testing.T) {
 
 	// A namespace is deleted, and two of its volumes.
 	s.do("kubectl delete namespace shop; kubectl delete pv shop-retained shop-deleted")
-	command := s.revert("--namespace shop", "/registry/ipaddresses/", "its volume shop-deleted is deleted",
-		"it had not finished at that time")
+	command := s.revert("--namespace shop", "its volume shop-deleted is deleted",
+		"it had not finished at that time", "the revert is incomplete")
 	s.await("2", "kubectl get pods -o name | wc -l")
 	s.do(rolledOut)
+	s.await("web", "kubectl get ipaddress $(kubectl get service web -o jsonpath={..clusterIP}) "+
+		"-o jsonpath={.spec.parentRef.name}")
 	s.await("Pending Bound Bound", phases)
 	s.await("1", "kubectl get endpointslices -o name | wc -l")
 	if after := s.do(identities); after != before {

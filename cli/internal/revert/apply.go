@@ -22,6 +22,7 @@ const (
 	maxAttempts = 10
 	// namespacePause gives kube-apiserver time to see that the deletion of a namespace has stopped. Until then it
 	// refuses new Pods, and the controllers of ReplicaSets and DaemonSets do not try such a Pod again.
+	// Likewise it must serve a definition before the garbage collector asks it for the owners of that kind.
 	namespacePause = 3 * time.Second
 )
 
@@ -68,7 +69,7 @@ func (p *Plan) Apply(ctx context.Context, committed func(rev int64, steps int)) 
 		if rev > 0 {
 			committed(rev, done)
 		}
-		pauses := done < len(p.Steps) && slices.ContainsFunc(batch, (*Step).ReactivatesNamespace)
+		pauses := done < len(p.Steps) && slices.ContainsFunc(batch, (*Step).needsPause)
 		if pauses && !wait.Sleep(ctx.Done(), namespacePause) {
 			return ctx.Err()
 		}
@@ -76,18 +77,22 @@ func (p *Plan) Apply(ctx context.Context, committed func(rev int64, steps int)) 
 	return nil
 }
 
+func (s *Step) needsPause() bool {
+	return s.ReactivatesNamespace() || s.Action == Create && s.path.resource == definitions
+}
+
 // nextBatch returns the first steps, as many as fit into a transaction. It divides only a family that fits into none.
-// A Namespace whose deletion stops shares no transaction with the objects in it.
+// A Namespace or definition that needs a pause shares no transaction with its objects.
 func nextBatch(steps []*Step, limit int) []*Step {
-	size, familyStart, reactivates := 0, 0, false
+	size, familyStart, pauses := 0, 0, false
 	for i, s := range steps {
 		if i > 0 && s.order.root != steps[i-1].order.root {
 			familyStart = i
 		}
-		if reactivates && s.path.namespace != "" {
+		if pauses && s.rank() > 0 {
 			return steps[:i]
 		}
-		reactivates = reactivates || s.ReactivatesNamespace()
+		pauses = pauses || s.needsPause()
 		size += 2 * len(s.Key) // in the comparison and in the write
 		if s.puts() {
 			size += s.then.size

@@ -1,7 +1,7 @@
 // Package revert answers: which writes make these keys what they were, and in which order?
 //
 // NewPlan compares the keys of a Scope at an earlier point with those of the running cluster, and returns a Step for
-// each key that differs. Plan.Apply writes the steps. Timeline finds the point for a user who has given none.
+// each key that differs. Plan.Apply writes the steps. Timeline divides history into what people did.
 //
 // Invariants:
 //
@@ -14,6 +14,8 @@
 //     ordinary update. References to an object that was made anew get its new UID.
 //  5. No object is deleted whose deletion needs Kubernetes: one with finalizers, a Namespace, a Node or a definition.
 //     Nor is the owner of a claim deleted.
+//  6. The writes bypass kube-apiserver's validation. So a living object changes only in the fields of kinds.txt, and
+//     only values are written that kube-apiserver can read. All else is refused, and then nothing beside it is deleted.
 //
-// The package does no input or output of its own. The rules for Kubernetes apply to all keys below /registry/.
+// The package does no input or output of its own. The rules for Kubernetes apply to its objects below /registry/.
 package revert

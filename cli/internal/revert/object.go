@@ -2,8 +2,12 @@ package revert
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -27,6 +31,8 @@ const (
 	volumes     = "persistentvolumes"
 	nodes       = "minions"
 )
+
+func isRegistry(key string) bool { return strings.HasPrefix(key, Registry) }
 
 // NamespaceKey returns the key of a Namespace.
 func NamespaceKey(name string) string { return Registry + namespaces + "/" + name }
@@ -57,7 +63,7 @@ func (p path) serviceKey() string { return Registry + services + "/" + p.namespa
 // definitionKey returns the key of the definition of a custom resource, or "" for other resources.
 func (p path) definitionKey() string {
 	group, plural, _ := strings.Cut(p.resource, "/")
-	if !strings.Contains(group, ".") || p.resource == definitions {
+	if _, isBuiltIn := builtIn()[p.resource]; isBuiltIn || !strings.Contains(group, ".") {
 		return ""
 	}
 	return Registry + definitions + "/" + plural + "." + group
@@ -65,14 +71,19 @@ func (p path) definitionKey() string {
 
 // version has what the rules need of one version of a key.
 type version struct {
-	modRevision, lease int64
-	size               int
+	createRevision, modRevision, lease int64
+	size                               int
 	// content is a hash of the value. For an object, it omits what Kubernetes maintains: see contentOf.
-	content [sha256.Size]byte
+	content contentHash
 	// object is empty unless the value is a readable object of Kubernetes.
 	*object
 	encryption string // names the key with which kube-apiserver has encrypted the value; else empty
+	isBinary   bool   // it begins as kube-apiserver's protobuf, CBOR or encrypted values do
+	// comparesVersions is true for a definition with a rule on how its objects may change.
+	comparesVersions bool
 }
+
+type contentHash [sha256.Size]byte
 
 // object has the fields of all kinds that the rules read.
 type object struct {
@@ -82,8 +93,19 @@ type object struct {
 		Generation             int64
 		Finalizers             []string
 		OwnerReferences        []ownerReference
+		ManagedFields          []manager
+		Labels                 struct {
+			Status      string // of a record of Helm
+			Automanaged string `json:"kube-aggregator.kubernetes.io/automanaged"`
+		}
+		Annotations struct {
+			ReleaseName      string `json:"meta.helm.sh/release-name"`
+			ReleaseNamespace string `json:"meta.helm.sh/release-namespace"`
+			Hook             string `json:"helm.sh/hook"`
+		}
 	}
-	Spec struct {
+	Immutable bool // ConfigMap, Secret
+	Spec      struct {
 		RestartPolicy                 string                   // Pod
 		Selector                      map[string]any           // Service
 		ClusterIPs                    []string                 // Service
@@ -92,12 +114,26 @@ type object struct {
 		VolumeName                    string                   // PersistentVolumeClaim
 		PersistentVolumeReclaimPolicy string                   // PersistentVolume
 		ClaimRef                      struct{ UID string }     // PersistentVolume
+		Type                          string                   // Service
+		PodCIDR                       string                   // Node
+		Replicas                      int                      // workloads
+
+		PersistentVolumeClaimRetentionPolicy struct{ WhenScaled string } // StatefulSet
+
+		Group, Scope string // CustomResourceDefinition, as is Names
+		Names        struct {
+			Plural, Singular string
+			ShortNames       []string
+		}
 	}
 	Status *struct {
-		Phase      string
-		Conditions []struct{ Type, Status string }
+		Phase          string
+		Conditions     []struct{ Type, Status string }
+		StoredVersions []string // CustomResourceDefinition
 	}
 }
+
+type manager struct{ Manager, Time, Subresource string }
 
 type ownerReference struct {
 	APIVersion, Kind, Name, UID string
@@ -107,8 +143,14 @@ type ownerReference struct {
 // noObject stands for every value that is not an object. It is never written.
 var noObject = new(object)
 
-// encryptionPrefix matches the provider, its version and the name of its key.
-var encryptionPrefix = regexp.MustCompile(`^k8s:enc:[^:]{1,32}:[^:]{1,8}:[^:]{1,253}:`)
+// encryptionPrefix matches the provider, its version and the name of its key. That name may have colons, as in k3s.
+// So the match may also have the first bytes of the encrypted data.
+var encryptionPrefix = regexp.MustCompile(`^k8s:enc:[ -~]+:`)
+
+// sharesKeyWith reports whether v is encrypted with the key of other, or neither is encrypted.
+func (v *version) sharesKeyWith(other *version) bool {
+	return strings.HasPrefix(v.encryption, other.encryption) && (v.encryption == "") == (other.encryption == "")
+}
 
 // readVersion returns nil if kv is nil.
 func readVersion(kv *mvccpb.KeyValue) *version {
@@ -116,14 +158,17 @@ func readVersion(kv *mvccpb.KeyValue) *version {
 		return nil
 	}
 	v := &version{modRevision: kv.ModRevision, lease: kv.Lease, size: len(kv.Value), object: noObject}
+	v.createRevision = kv.CreateRevision
 	content := kv.Value
 	if parsePath(string(kv.Key)) != (path{}) {
 		v.encryption = string(encryptionPrefix.Find(kv.Value))
+		v.isBinary = v.encryption != "" || isProtobuf(kv.Value) || bytes.HasPrefix(kv.Value, []byte("\xd9\xd9\xf7"))
 		if text, _, err := kubeobject.JSON(kv.Value); err == nil {
 			v.object = new(object)
 			// A custom resource may have one of these fields with another type. Unmarshal then skips only that.
 			_ = json.Unmarshal(text, v.object)
-			content = contentOf(text)
+			content = treeText(contentOf(text))
+			v.comparesVersions = bytes.Contains(text, []byte("oldSelf"))
 		}
 	}
 	v.content = sha256.Sum256(content)
@@ -132,6 +177,23 @@ func readVersion(kv *mvccpb.KeyValue) *version {
 
 func (v *version) isObject() bool { return v != nil && v.object != noObject }
 
+func (v *version) isKubernetes() bool { return v != nil && (v.isObject() || v.isBinary) }
+
+// IsKubernetes reports whether the rules for Kubernetes apply to a key with this value.
+func IsKubernetes(kv *mvccpb.KeyValue) bool {
+	return readVersion(kv).isKubernetes()
+}
+
+// hash returns the content, which is zero for a key that does not exist.
+func (v *version) hash() contentHash { return cmp.Or(v, &version{}).content }
+
+func (v *version) storedVersions() []string {
+	if v.Status == nil {
+		return nil
+	}
+	return v.Status.StoredVersions
+}
+
 func (v *version) isBeingDeleted() bool { return v != nil && v.Metadata.DeletionTimestamp != "" }
 
 func (v *version) hasController() bool {
@@ -139,9 +201,9 @@ func (v *version) hasController() bool {
 	return v != nil && slices.ContainsFunc(v.Metadata.OwnerReferences, isController)
 }
 
-// contentOf returns an object in JSON without its status, its identity and what counts its changes. If two versions
+// contentOf returns an object without its status, its identity and what counts its changes. If two versions
 // have the same content, there is nothing to revert.
-func contentOf(text []byte) []byte {
+func contentOf(text []byte) map[string]any {
 	tree := parseTree(text)
 	delete(tree, "status")
 	metadata := child(tree, "metadata")
@@ -149,13 +211,48 @@ func contentOf(text []byte) []byte {
 		delete(metadata, name)
 	}
 	delete(child(metadata, "annotations"), "deployment.kubernetes.io/revision")
+	delete(child(metadata, "annotations"), "deprecated.daemonset.template.generation")
+	delete(child(metadata, "annotations"), "kubectl.kubernetes.io/last-applied-configuration")
+	if tree["aggregationRule"] != nil { // a controller writes the rules of such a ClusterRole
+		delete(tree, "rules")
+	}
+	if tree["kind"] == "Node" { // these taints follow its status
+		taints, _ := child(tree, "spec")["taints"].([]any)
+		child(tree, "spec")["taints"] = slices.DeleteFunc(append([]any{}, taints...), func(taint any) bool {
+			return strings.Contains(fmt.Sprint(taint), "key:node.kubernetes.io/")
+		})
+	}
 	owners, _ := metadata["ownerReferences"].([]any)
 	for _, owner := range owners {
 		if fields, ok := owner.(map[string]any); ok {
 			delete(fields, "uid")
 		}
 	}
-	return treeText(tree)
+	return tree
+}
+
+// changedFields returns the fields in which the contents of two objects differ, with the names of kinds.txt.
+func changedFields(then, now []byte) []string {
+	earlier, current := fieldsOf(then), fieldsOf(now)
+	all := maps.Clone(earlier)
+	maps.Copy(all, current)
+	isSame := func(name string) bool { return reflect.DeepEqual(earlier[name], current[name]) }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), isSame)
+}
+
+// fieldsOf omits the marks of a deletion. value must be an object.
+func fieldsOf(value []byte) map[string]any {
+	text, _, _ := kubeobject.JSON(value)
+	fields := contentOf(text)
+	for _, parent := range []string{"metadata", "spec"} {
+		for name, field := range child(fields, parent) {
+			fields[parent+"."+name] = field
+		}
+		delete(fields, parent)
+	}
+	delete(fields, "metadata.deletionTimestamp")
+	delete(fields, "metadata.deletionGracePeriodSeconds")
+	return fields
 }
 
 // parseTree parses an object in JSON that kubeobject.JSON has accepted.

@@ -60,12 +60,8 @@ func (p *planner) keepOwnersOfClaims(ctx context.Context) error {
 	if !deletes {
 		return nil
 	}
-	return eachKey(ctx, p.now, Registry+claims+"/", func(key string) error {
-		kv, err := get(ctx, p.now, key)
-		if kv == nil {
-			return err
-		}
-		for references := readVersion(kv).Metadata.OwnerReferences; len(references) > 0; references = references[1:] {
+	return eachVersion(ctx, p.now, claims, func(key string, claim *version) bool {
+		for references := claim.Metadata.OwnerReferences; len(references) > 0; references = references[1:] {
 			s := byUID[references[0].UID]
 			if s == nil {
 				continue
@@ -73,11 +69,11 @@ func (p *planner) keepOwnersOfClaims(ctx context.Context) error {
 			delete(byUID, references[0].UID) // objects may own each other
 			if s.Action == Delete {
 				s.leave("it is newer, but Kubernetes would delete the claim " +
-					strings.TrimPrefix(key, Registry+claims+"/") + " and its data with it: delete it with kubectl")
+					strings.TrimPrefix(key, Registry+claims+"/") + " and its data with it")
 			}
 			references = append(references, s.now.Metadata.OwnerReferences...)
 		}
-		return nil
+		return true
 	})
 }
 

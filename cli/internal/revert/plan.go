@@ -40,6 +40,8 @@ type Step struct {
 	// Remedy is a command of limpet and its key, which help with Note when they are run for the earlier point.
 	Remedy  []string
 	Outcome Outcome
+	// Afterwards is "deleted", "changed" or "created" if another program did that soon after the write.
+	Afterwards string
 
 	path      path
 	then, now *version // nil: the key does not exist
@@ -47,11 +49,30 @@ type Step struct {
 	routine   bool     // it is left out for a reason that needs no attention
 	newUIDs   []string // pairs of a UID in the earlier value and its replacement
 	unbind    bool     // it is a claim whose volume is gone
+	fields    []string // in which two objects differ
+	isRefused bool
 	order     order
 }
 
 // leave leaves the key out, and names it to the user.
 func (s *Step) leave(why string, remedy ...string) { s.Action, s.Note, s.Remedy = Leave, why, remedy }
+
+// refuse leaves out an object whose write is not known to be safe. Newer objects then stay: see keepReplacements.
+func (s *Step) refuse(why string, remedy ...string) {
+	s.leave(why, remedy...)
+	s.isRefused = true
+}
+
+// manifest returns the remedy that prints the earlier object for kubectl; nil if it cannot be read.
+func (s *Step) manifest() []string {
+	if !s.then.isObject() {
+		return nil
+	}
+	return []string{"get", s.Key, "--output", "yaml"}
+}
+
+// LacksData reports whether the step brings back a claim whose volume is gone.
+func (s *Step) LacksData() bool { return s.unbind }
 
 // leaveQuietly leaves the key out, and only counts it. what names all such keys.
 func (s *Step) leaveQuietly(what string) { s.Action, s.Note, s.routine = Leave, what, true }
@@ -84,6 +105,7 @@ type planner struct {
 	scope     Scope
 	keepNew   bool
 	steps     []*Step
+	outside   []*Step // see addBelongings
 	byKey     map[string]*Step
 	heldBytes int
 	related   related
@@ -96,9 +118,16 @@ func NewPlan(ctx context.Context, scope Scope, keepNew bool, then State, now Clu
 	if err := p.compare(ctx); err != nil {
 		return nil, err
 	}
+	if !scope.Alone {
+		p.addBelongings()
+	}
+	if scope.KeepsLater {
+		p.keepLaterChanges()
+	}
 	if err := p.relateAll(ctx); err != nil {
 		return nil, err
 	}
+	p.keepReplacements()
 	for _, s := range p.steps {
 		switch {
 		case p.isOnlyCounted(s):
@@ -113,7 +142,9 @@ func NewPlan(ctx context.Context, scope Scope, keepNew bool, then State, now Clu
 	return plan, nil
 }
 
-func (p *planner) isOnlyCounted(s *Step) bool { return s.routine && !p.scope.isOneKey() }
+func (p *planner) isOnlyCounted(s *Step) bool {
+	return s.routine && (!p.scope.IsOneKey() || s.Key != p.scope.Key)
+}
 
 // compare adds a step for each key that differs.
 func (p *planner) compare(ctx context.Context) error {
@@ -125,12 +156,14 @@ func (p *planner) compare(ctx context.Context) error {
 		})
 	}
 	err := p.eachPair(ctx, func(key string, then, now *mvccpb.KeyValue) error {
-		if p.scope.Namespace == "" || key == NamespaceKey(p.scope.Namespace) {
+		isInside := p.scope.has(key)
+		if isInside && p.scope.Namespace == "" || key == NamespaceKey(p.scope.Namespace) {
 			p.ExistedThen, p.ExistsNow = p.ExistedThen || then != nil, p.ExistsNow || now != nil
 		}
 		switch what := neverReverted(key); {
 		case then != nil && now != nil && then.ModRevision == now.ModRevision:
-		case what != "" && !p.scope.isOneKey():
+		case !isInside && !p.mayBelong(key, now != nil):
+		case what != "" && !p.scope.IsOneKey():
 			p.Routine[what]++
 		case len(p.steps) >= MaxSteps:
 			p.Partial = true
@@ -150,9 +183,10 @@ func (p *planner) compare(ctx context.Context) error {
 	return addExisted()
 }
 
-// eachPair calls fn for each key of the scope, with its two versions without values. One of them may be nil.
+// eachPair calls fn for each key in and around the scope, with its two versions without values. One may be nil.
 func (p *planner) eachPair(ctx context.Context, fn func(key string, then, now *mvccpb.KeyValue) error) (err error) {
-	earlier, current := cursor{state: p.then, scope: p.scope}, cursor{state: p.now, scope: p.scope}
+	all := p.scope.Surroundings()
+	earlier, current := cursor{state: p.then, scope: all}, cursor{state: p.now, scope: all}
 	var then, now *mvccpb.KeyValue
 	for order := 0; err == nil; {
 		if order <= 0 {
@@ -192,12 +226,19 @@ func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, ex
 	if s.Action == Change && s.then.content == s.now.content {
 		return nil
 	}
+	if s.then.isObject() && s.now.isObject() {
+		s.fields = changedFields(then.Value, now.Value)
+	}
 	applyKubernetesRules(s)
-	if s.Action == Delete && p.keepNew {
+	if then == nil && p.keepNew && !s.routine {
 		s.leaveQuietly("keys that are newer (--keep-new)")
 	}
 	if err := p.applyLeaseRules(ctx, s); err != nil {
 		return err
+	}
+	if !p.scope.has(key) {
+		p.outside = append(p.outside, s)
+		return nil
 	}
 	if p.isOnlyCounted(s) {
 		p.Routine[s.Note]++
@@ -236,7 +277,7 @@ func (p *planner) applyLeaseRules(ctx context.Context, s *Step) error {
 	hadLease, hasLease := s.then != nil && s.then.lease != 0, s.now != nil && s.now.lease != 0
 	switch {
 	case s.Action == Leave:
-	case !p.scope.isOneKey() && (hadLease || hasLease):
+	case !p.scope.IsOneKey() && (hadLease || hasLease):
 		s.leaveQuietly("keys with a lease, which belong to running programs")
 	case hadLease:
 		alive, err := p.now.HasLease(ctx, s.then.lease)

@@ -178,10 +178,10 @@ func TestTimeline(t *testing.T) {
 		}, []int64{1, 2}},
 		"what controllers write": {Scope{Namespace: "shop"}, []change{
 			{0, web, kube("Deployment", "")}, {60, web, kube("Deployment", "", `"status":{"replicas":1}`)},
-			{120, "/registry/pods/shop/a", ""}, {180, "/registry/secrets/other/a", ""},
+			{120, "/registry/pods/shop/a", kube("Pod", ownedBy("Job", "j", 1))}, {180, "/registry/pods/shop/a", ""},
 		}, []int64{1}},
 	} {
-		timeline := Timeline{Scope: c.scope}
+		timeline := NewTimeline(c.scope)
 		for i, ch := range c.changes {
 			kv := &mvccpb.KeyValue{Key: []byte(ch.key), Value: []byte(ch.value), ModRevision: int64(i + 1)}
 			kv.Version = int64(len(ch.value))

@@ -3,7 +3,6 @@ package revert
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,14 +14,16 @@ import (
 type related struct {
 	then        map[string]*mvccpb.KeyValue // the keys of relatedKeys
 	now         map[string]*version         // those of them that were asked for
+	definitions map[string]*version         // those of then, decoded
 	owners      map[string][]owner          // by name
-	addresses   map[string]string           // the key of the Service that has an address or a node port now
+	addresses   map[string]string           // the key of the Service or Node that has an allocation now
 	unknownKeys map[string]bool             // by resource and key of encryption
 }
 
 // relateAll applies the rules that need other keys, and finds the order of the steps.
 func (p *planner) relateAll(ctx context.Context) error {
 	p.related = related{then: map[string]*mvccpb.KeyValue{}, now: map[string]*version{}, unknownKeys: map[string]bool{}}
+	p.related.definitions = map[string]*version{}
 	var keys []string
 	for _, s := range p.steps {
 		keys = append(keys, relatedKeys(s)...)
@@ -58,9 +59,6 @@ func relatedKeys(s *Step) (keys []string) {
 	if key := s.path.definitionKey(); key != "" {
 		keys = append(keys, key)
 	}
-	for _, ip := range s.then.Spec.ClusterIPs {
-		keys = append(keys, Registry+addresses+"/"+ip)
-	}
 	if name := s.then.Spec.VolumeName; name != "" {
 		keys = append(keys, Registry+volumes+"/"+name)
 	}
@@ -74,9 +72,10 @@ func (p *planner) relate(ctx context.Context, s *Step) error {
 	}
 	s.order.root = s
 	for _, rule := range []func(context.Context, *Step) error{
-		p.checkEndpoints, p.checkContainers, p.checkEncryption, p.checkOwners, p.checkAddresses, p.checkVolume,
+		p.checkEndpoints, p.checkContainers, p.checkDefinition, p.checkEncryption, p.checkOwners,
+		p.checkAddresses, p.checkVolume,
 	} {
-		if s.Action == Leave || s.path == (path{}) {
+		if s.Action == Leave || !cmp.Or(s.then, s.now).isKubernetes() {
 			break
 		}
 		if err := rule(ctx, s); err != nil {
@@ -140,93 +139,109 @@ func (p *planner) staysGone(ctx context.Context, key string) (bool, error) {
 	return p.related.then[key] != nil && (now == nil || now.isBeingDeleted()), err
 }
 
-// checkEncryption leaves out a value whose key of encryption seems to be retired: the resource has objects, and none
-// of them uses that key. One value that kube-apiserver cannot decrypt makes every list of its resource fail.
-func (p *planner) checkEncryption(ctx context.Context, s *Step) error {
-	if !s.puts() || s.then.encryption == "" {
+// checkDefinition refuses a custom resource that its definition, as it is after the revert, may not accept. One
+// object in a version that is no longer stored makes every list of its kind fail.
+func (p *planner) checkDefinition(ctx context.Context, s *Step) error {
+	key := s.path.definitionKey()
+	if !s.puts() || key == "" {
+		return nil
+	}
+	definition, err := p.readNow(ctx, key)
+	if step := p.byKey[key]; step != nil && step.puts() {
+		definition = step.then
+	}
+	if definition == nil {
+		return err
+	}
+	if p.related.definitions[key] == nil {
+		p.related.definitions[key] = readVersion(p.related.then[key])
+	}
+	isChanged := definition.content != p.related.definitions[key].hash()
+	name := strings.TrimPrefix(s.then.APIVersion, groupOf(s.then.APIVersion))
+	isStored := slices.Contains(definition.storedVersions(), name)
+	switch {
+	case !isStored && (isChanged || s.then.isObject() && definition.Status != nil):
+		s.refuse("its CustomResourceDefinition no longer stores its version", s.manifest()...)
+	case (isChanged || definition.comparesVersions) && slices.ContainsFunc(s.fields, isBeyondMetadata):
+		s.refuse("only kube-apiserver can check it against its CustomResourceDefinition", s.manifest()...)
+	}
+	return err
+}
+
+// checkEncryption refuses a value unless a living object of its resource is encrypted in the same way. One value that
+// kube-apiserver cannot decrypt makes every list of its resource fail.
+func (p *planner) checkEncryption(ctx context.Context, s *Step) (err error) {
+	if !s.puts() {
 		return nil
 	}
 	name := s.path.resource + " " + s.then.encryption
 	if _, known := p.related.unknownKeys[name]; !known {
-		var hasObjects, isUsed bool
-		err := eachKey(ctx, p.now, Registry+s.path.resource+"/", func(key string) error {
-			if isUsed {
-				return nil
-			}
-			kv, err := get(ctx, p.now, key)
-			hasObjects, isUsed = true, kv != nil && readVersion(kv).encryption == s.then.encryption
-			return err
+		isUnknown := s.then.encryption != ""
+		err = eachVersion(ctx, p.now, s.path.resource, func(_ string, living *version) bool {
+			isUnknown = !s.then.sharesKeyWith(living)
+			return isUnknown
 		})
-		if err != nil {
-			return err
-		}
-		p.related.unknownKeys[name] = hasObjects && !isUsed
+		p.related.unknownKeys[name] = isUnknown
 	}
 	if p.related.unknownKeys[name] {
-		s.leave("kube-apiserver has encrypted it with a key that it may no longer have"+undeleteAnyway,
-			"undelete", s.Key)
+		s.refuse("kube-apiserver may be unable to read it: no object of its kind has the same key of encryption now",
+			s.manifest()...)
 	}
-	return nil
+	return err
 }
 
-// checkAddresses leaves out a Service whose address or node port another one has taken. Else its IPAddresses come
-// along. Node ports, and addresses before Kubernetes 1.33, are in bitmaps that kube-apiserver repairs by itself.
+// checkAddresses refuses a Service or Node whose addresses or node port another one keeps. kube-apiserver repairs
+// its own records of them. It could take an old IPAddress for a leak, so none is written.
 func (p *planner) checkAddresses(ctx context.Context, s *Step) error {
-	if !s.puts() || s.path.resource != services {
+	if !s.puts() || s.path.resource != services && s.path.resource != nodes {
 		return nil
 	}
 	if err := p.findAddresses(ctx); err != nil {
 		return err
 	}
-	var missing []string
+	var replaced []*Step
 	for _, address := range s.then.allocations() {
-		switch holder := p.related.addresses[address]; holder {
-		case s.Key:
-		case "":
-			missing = append(missing, address)
+		switch holder := p.related.addresses[address]; {
+		case holder == s.Key, holder == "" && s.path.resource == nodes:
+		case holder == "":
+			s.Note = "kube-apiserver marks its " + address + " as used within three minutes"
+		case s.path.resource == nodes: // kube-apiserver would accept its manifest
+			s.refuse(objectName(holder) + " has taken its " + address + ": restart its kubelet, which registers it")
+			return nil
+		case p.byKey[holder] != nil && p.byKey[holder].Action == Delete && strings.HasPrefix(address, "node port"):
+			replaced = append(replaced, p.byKey[holder])
 		default:
-			at := parsePath(holder)
-			s.leave(fmt.Sprintf("the Service %s/%s has taken its %s: delete that one and revert again, "+
-				"or apply this one with kubectl", at.namespace, at.name, address), "get", s.Key, "--output", "yaml")
+			s.refuse(objectName(holder)+" has taken its "+address, s.manifest()...)
 			return nil
 		}
 	}
-	for _, address := range missing {
-		ip, isIP := strings.CutPrefix(address, "address ")
-		var along *Step
-		if isIP {
-			var err error
-			if along, err = p.bringAlong(ctx, s, Registry+addresses+"/"+ip); err != nil {
-				return err
-			}
-		}
-		if along == nil {
-			s.Note = "kube-apiserver marks its " + address + " as used within three minutes"
-		}
+	for _, holder := range replaced {
+		holder.order.root = holder
+		s.follow(holder)
 	}
 	return nil
 }
 
-// findAddresses reads the addresses and node ports of all current Services, unless that is done.
+// findAddresses reads the addresses and node ports of all current Services and Nodes, unless that is done.
 func (p *planner) findAddresses(ctx context.Context) error {
 	if p.related.addresses != nil {
 		return nil
 	}
 	p.related.addresses = map[string]string{}
-	return eachKey(ctx, p.now, Registry+services+"/", func(key string) error {
-		kv, err := get(ctx, p.now, key)
-		if kv == nil {
-			return err
-		}
-		for _, address := range readVersion(kv).allocations() {
+	add := func(key string, v *version) bool {
+		for _, address := range v.allocations() {
 			p.related.addresses[address] = key
 		}
-		return nil
-	})
+		return true
+	}
+	return cmp.Or(eachVersion(ctx, p.now, services, add), eachVersion(ctx, p.now, nodes, add))
 }
 
-// allocations returns the addresses and node ports of a Service, as text for the user.
+// allocations returns the addresses and node ports of a Service or Node, as text for the user.
 func (v *version) allocations() (all []string) {
+	if v.Spec.PodCIDR != "" {
+		return []string{"podCIDR " + v.Spec.PodCIDR}
+	}
 	for _, ip := range v.Spec.ClusterIPs {
 		if ip != "None" {
 			all = append(all, "address "+ip)
@@ -242,13 +257,13 @@ func (v *version) allocations() (all []string) {
 	return all
 }
 
-// bringAlong creates a key together with s, if it has existed and is missing. It returns the key's step, or nil.
-func (p *planner) bringAlong(ctx context.Context, s *Step, key string) (*Step, error) {
+// bringAlong creates a key together with s, if it has existed and is missing.
+func (p *planner) bringAlong(ctx context.Context, s *Step, key string) error {
 	along := p.byKey[key]
 	if along == nil {
 		then := p.related.then[key]
 		if now, err := p.readNow(ctx, key); then == nil || now != nil || err != nil {
-			return nil, err
+			return err
 		}
 		along = newStep(then, nil)
 		along.hold(then)
@@ -257,7 +272,7 @@ func (p *planner) bringAlong(ctx context.Context, s *Step, key string) (*Step, e
 	}
 	along.order = order{root: along}
 	along.follow(s)
-	return along, nil
+	return nil
 }
 
 // checkVolume decides how a claim comes back. The volume controller binds it again if its volume has no claim, or
@@ -273,7 +288,7 @@ func (p *planner) checkVolume(ctx context.Context, s *Step) error {
 	switch {
 	case err != nil:
 	case now == nil && then != nil && then.Spec.PersistentVolumeReclaimPolicy != "Delete" && !then.isBeingDeleted():
-		_, err = p.bringAlong(ctx, s, key)
+		err = p.bringAlong(ctx, s, key)
 	case now == nil:
 		s.unbind = true
 		s.Note = "the data of its volume " + name + " is deleted, and does not come back; it gets an empty volume"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // bookkeeping matches the keys in which kube-apiserver and k3s keep their own state.
@@ -11,10 +12,7 @@ var bookkeeping = regexp.MustCompile(`^(compact_rev_key$|/bootstrap/[0-9a-f]{12}
 	`/registry/(health$|(masterleases|peerserverleases|ranges)/)|` +
 	`/registry/(services/endpoints|endpointslices)/default/kubernetes$)`)
 
-const (
-	madeByControllers = "objects that controllers maintain, such as their Pods"
-	undeleteAnyway    = "; undelete writes it anyway"
-)
+const madeByControllers = "objects that controllers maintain, such as their Pods"
 
 // neverReverted returns the description of a key that is left out whatever its value, or "".
 func neverReverted(key string) string {
@@ -34,11 +32,13 @@ func applyKubernetesRules(s *Step) {
 	switch what := neverReverted(s.Key); {
 	case what != "":
 		s.leaveQuietly(what)
-	case s.path == path{}:
+	case !s.then.isKubernetes() && !s.now.isKubernetes():
 	case isMaintained(s):
 		s.leaveQuietly(madeByControllers)
 	case s.then.isBeingDeleted():
-		s.leave("its deletion had already begun at that time")
+		s.leave("its deletion had already begun at that time; limpet revert without a time shows when")
+	case s.path.isRecord() && s.then.runningCommand() != "":
+		s.refuse("Helm was running at that time; limpet revert without a time shows when it began")
 	case s.Action == Create:
 		applyCreateRules(s)
 	case s.Action == Change:
@@ -46,7 +46,7 @@ func applyKubernetesRules(s *Step) {
 	case s.now.isBeingDeleted():
 		s.leaveQuietly("newer objects that are being deleted")
 	case needsCleanup(s.path, s.now):
-		s.leave("it is newer, but Kubernetes must clean up after it: delete it with kubectl")
+		s.leave("it is newer, but only kubectl can delete it, with all that it holds")
 	}
 }
 
@@ -65,7 +65,8 @@ func (s *Step) SurvivesUndo() bool {
 
 // isMaintained reports whether a controller brings the key to the right state without a write.
 func isMaintained(s *Step) bool {
-	controlled := cmp.Or(s.now, s.then).hasController()
+	v := cmp.Or(s.now, s.then)
+	controlled := v.hasController() || s.Action == Change && v.Metadata.Annotations.Hook != "" // Helm runs hooks anew
 	switch s.path.resource {
 	case "pods", "endpointslices": // the Node controls a mirror Pod
 		return controlled
@@ -76,7 +77,7 @@ func isMaintained(s *Step) bool {
 	case "configmaps":
 		return s.path.name == rootCertificate && s.Action != Create
 	}
-	return false
+	return v.Metadata.Labels.Automanaged != ""
 }
 
 const rootCertificate = "kube-root-ca.crt"
@@ -90,13 +91,11 @@ func applyCreateRules(s *Step) {
 	runsOnce := s.path.resource == "jobs" || s.path.resource == "pods" && s.then.Spec.RestartPolicy != "Always"
 	switch {
 	case runsOnce && !s.then.hasFinished():
-		s.leave("it had not finished at that time, and would run again"+undeleteAnyway, "undelete", s.Key)
+		s.leave("it had not finished at that time, and would run again", s.manifest()...)
 	case s.path.resource == volumes && s.then.Spec.PersistentVolumeReclaimPolicy == "Delete":
 		s.leave("its data was deleted with it, and does not come back")
 	case s.path.resource == volumes:
 		s.Note = "the data is back only if it is still on the disk"
-	case s.path.resource == definitions:
-		s.Note = "this is only the definition; its objects have keys of their own"
 	}
 }
 
@@ -105,26 +104,58 @@ func (s *Step) ReactivatesNamespace() bool {
 	return s.Action == Change && s.path.resource == namespaces && s.now.isBeingDeleted()
 }
 
+// applyChangeRules refuses the change of a living object, unless it is known that kube-apiserver would accept it.
 func applyChangeRules(s *Step) {
 	resource, isSame := s.path.resource, s.then.Metadata.UID == s.now.Metadata.UID
 	isStorage := resource == claims || resource == volumes
+	forbidden := slices.DeleteFunc(slices.Clone(s.fields), s.mayChange)
 	switch {
-	case resource == "pods" || resource == "jobs":
-		s.leave("a Pod or Job cannot be changed back: delete it with kubectl, and revert again")
+	case !s.then.isObject() || !s.now.isObject():
+		if !s.path.allows("data") || s.then.createRevision != s.now.createRevision && !s.path.isRecord() {
+			s.refuse("limpet cannot read it, and so cannot check the change", s.manifest()...)
+		}
+	case s.deletesClaims():
+		s.refuse("Kubernetes would delete claims and their data, since it had whenScaled: Delete")
 	case isStorage && !isSame:
-		s.leave("it was made anew, and may have new data: delete it with kubectl, and revert again")
+		s.leave("it was made anew, and may have new data")
+	case isStorage && len(forbidden) > 0:
+		s.leave("a volume and its claim are not changed back, since they describe the disk as it is")
+	case !isSame && !s.path.allows("uid"):
+		s.refuse("it was made anew", s.manifest()...)
+	case s.now.isBeingDeleted() && (resource == "pods" || resource == "jobs" || resource == definitions):
+		s.leave("its deletion cannot be stopped: revert again when it is gone")
 	case s.ReactivatesNamespace():
 		s.Note = "this stops its deletion, but Kubernetes may still delete some objects: revert again in a minute"
+	case len(forbidden) > 0:
+		s.refuse("only kube-apiserver can check a change of "+strings.Join(forbidden, ", "), s.manifest()...)
 	case s.now.isBeingDeleted():
 		s.Note = "this stops its deletion"
-	case isStorage:
-		s.leave("a volume and its claim are not changed back, since they describe the disk as it is")
 	case !isSame:
 		s.Note = "it was made anew, and keeps its new UID"
 	}
-	if s.now.isObject() {
-		s.replaceUID(s.then.Metadata.UID, s.now.Metadata.UID)
+	s.replaceUID(s.then.Metadata.UID, s.now.Metadata.UID)
+}
+
+func isBeyondMetadata(field string) bool { return !strings.HasPrefix(field, "metadata.") }
+
+// mayChange reports whether kinds.txt has a field, and the state of the living object does not fix it.
+func (s *Step) mayChange(field string) bool {
+	isFixed := false
+	switch s.path.resource {
+	case "configmaps", "secrets":
+		isFixed = s.now.Immutable
+	case definitions:
+		isFixed = !slices.Equal(s.then.storedVersions(), s.now.storedVersions())
+	case services:
+		isFixed = field == "spec.type" && s.now.Spec.Type == "LoadBalancer" // its status would be invalid
 	}
+	return s.path.allows(field) && (!isFixed || !isBeyondMetadata(field))
+}
+
+// deletesClaims reports whether a StatefulSet would lose Pods, and their claims with them.
+func (s *Step) deletesClaims() bool {
+	losesPods := s.then.Spec.Replicas < s.now.Spec.Replicas || slices.Contains(s.fields, "spec.ordinals")
+	return losesPods && s.then.Spec.PersistentVolumeClaimRetentionPolicy.WhenScaled == "Delete"
 }
 
 // replaceUID notes that the earlier value must get another UID. The two have the same length unless they were made

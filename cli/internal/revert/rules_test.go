@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"limpet/kubeobject"
+	"limpet/testtime"
 )
 
 // kube returns an object in JSON. metadata has fields that each begin with a comma; fields are those beside metadata.
@@ -88,8 +89,8 @@ func TestKubernetesRules(t *testing.T) {
 			"services/specs/shop/web": service("10.0.0.9", 0), "services/endpoints/shop/web": thing,
 			"endpointslices/shop/web-1": kube("EndpointSlice", ownedBy("Service", "web", 3)),
 			"ipaddresses/10.0.0.9":      thing, "events/shop/a": thing, "leases/shop/a": thing,
-		}, nil, []string{
-			"create namespaces/shop:", "create serviceaccounts/", "create services/specs/", "create ipaddresses/",
+		}, keys{"secrets/other/a": "k8s:enc:aescbc:v1:one:…"}, []string{
+			"create namespaces/shop:", "create serviceaccounts/", "create services/specs/",
 			"create shore.example/whelks/", "create secrets/shop/a", "create deployments/", "create replicasets/",
 		}},
 		"what Kubernetes keeps for itself": {everything, keys{
@@ -139,11 +140,11 @@ func TestKubernetesRules(t *testing.T) {
 			claimKey:              kube("PersistentVolumeClaim", ownedBy("StatefulSet", "a", 3)),
 		}, []string{"leave statefulsets/shop/a: it is newer, but Kubernetes would delete the claim"}},
 		"a rollout": {shop, keys{
-			"deployments/shop/web":   kube("Deployment", uid(1), `"spec":{"image":1}`),
+			"deployments/shop/web":   kube("Deployment", uid(1), `"spec":{"template":1}`),
 			"replicasets/shop/web-0": kube("ReplicaSet", ownedBy("Deployment", "web", 1)),
 			"replicasets/shop/web-1": kube("ReplicaSet", ownedBy("Deployment", "web", 1), `"spec":{"replicas":3}`),
 		}, keys{
-			"deployments/shop/web":   kube("Deployment", uid(1), `"spec":{"image":2}`),
+			"deployments/shop/web":   kube("Deployment", uid(1), `"spec":{"template":2}`),
 			"replicasets/shop/web-1": kube("ReplicaSet", ownedBy("Deployment", "web", 1), `"spec":{"replicas":0}`),
 		}, []string{"change deployments/shop/web"}},
 		"an owner that is gone": {Scope{Key: Registry + "secrets/", Prefix: true}, keys{
@@ -163,7 +164,28 @@ func TestKubernetesRules(t *testing.T) {
 		"a retired key of encryption": {shop,
 			keys{"secrets/shop/a": "k8s:enc:aescbc:v1:one:…", "secrets/shop/b": "k8s:enc:aescbc:v1:two:…"},
 			keys{"secrets/other/a": "k8s:enc:aescbc:v1:two:…"},
-			[]string{"create secrets/shop/b", "leave secrets/shop/a: kube-apiserver has encrypted"}},
+			[]string{"create secrets/shop/b", "leave secrets/shop/a: kube-apiserver may be unable"}},
+		"names of keys with colons": {shop,
+			keys{"secrets/shop/a": "k8s:enc:aescbc:v1:14:01Z:…", "secrets/shop/b": "k8s:enc:aescbc:v1:14:02Z:x:…"},
+			keys{"secrets/shop/a": "k8s:enc:aescbc:v1:14:02Z:…"},
+			[]string{"create secrets/shop/b", "leave secrets/shop/a: kube-apiserver may be unable"}},
+		"no object shows the key": {shop, keys{"secrets/shop/a": "k8s:enc:aescbc:v1:one:…"}, nil,
+			[]string{"leave secrets/shop/a: kube-apiserver may be unable"}},
+		"an unknown kind, and what it may need": {shop, keys{"things/shop/a": thing},
+			keys{"things/shop/a": kube("Thing", "", `"spec":{"a":1}`), "secrets/shop/new": thing},
+			[]string{"leave secrets/shop/new: it stays until", "leave things/shop/a: only kube-apiserver"}},
+		"values of another program": {everything, keys{"pods/a/b": "1"}, keys{"pods/a/b": "2"}, []string{"change"}},
+		"a rule on changes": {shop,
+			keys{definition: kube("D", "", `"rule":"self >= oldSelf"`), "shore.example/whelks/shop/a": thing},
+			keys{
+				definition:                    kube("D", "", `"rule":"self >= oldSelf"`),
+				"shore.example/whelks/shop/a": kube("Thing", "", `"size":2`),
+			}, []string{"leave shore.example/whelks/shop/a: only kube-apiserver"}},
+		"a release outside its namespace": {Scope{Namespace: "n"},
+			keys{"clusterroles/a": kube("Role", ofShop), "clusterroles/b": thing}, nil,
+			[]string{"create clusterroles/a"}},
+		"the middle of a run of Helm": {everything, keys{runsOfHelm[1].key: runsOfHelm[1].value}, nil,
+			[]string{"leave " + runsOfHelm[1].key + ": Helm was running"}},
 		"addresses": {shop, keys{
 			"services/specs/shop/a": service("10.0.0.1", 0), "services/specs/shop/b": service("10.0.0.2", 30001),
 			"services/specs/shop/c": service("10.0.0.3", 0), "services/specs/shop/d": service("None", 0),
@@ -171,8 +193,8 @@ func TestKubernetesRules(t *testing.T) {
 			[]string{
 				"create services/specs/shop/c: kube-apiserver marks its address 10.0.0.3",
 				"create services/specs/shop/d",
-				"leave services/specs/shop/a: the Service other/a has taken its address 10.0.0.1",
-				"leave services/specs/shop/b: the Service other/a has taken its node port 30001",
+				"leave services/specs/shop/a: service/a -n other has taken its address 10.0.0.1",
+				"leave services/specs/shop/b: service/a -n other has taken its node port 30001",
 			}},
 		"a released volume": {shop, keys{claimKey: claim}, keys{volumeKey: volume("Retain", 1)},
 			[]string{"create " + claimKey + ": it gets its volume v again"}},
@@ -196,8 +218,9 @@ func TestKubernetesRules(t *testing.T) {
 			if !slices.EqualFunc(got, c.want, strings.HasPrefix) {
 				t.Fatalf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(c.want, "\n"))
 			}
-			mustApply(t, p)
-			if again := mustPlan(t, c.scope, then, now); len(again.Steps) > 0 || len(now.commits) > 1 {
+			testtime.Simulate(t, func(t *testing.T) { mustApply(t, p) })
+			pauses := slices.ContainsFunc(p.Steps, (*Step).needsPause)
+			if again := mustPlan(t, c.scope, then, now); len(again.Steps) > 0 || len(now.commits) > 1 && !pauses {
 				t.Errorf("%d steps remain after %d transactions", len(again.Steps), len(now.commits))
 			}
 		})
@@ -225,21 +248,21 @@ func TestNamespaceIsActiveBeforeItsWorkloads(t *testing.T) {
 
 // TestObjectKeepsItsIdentity changes an object back that was made anew, and whose status changes meanwhile.
 func TestObjectKeepsItsIdentity(t *testing.T) {
-	const key = Registry + "things/shop/t"
+	const key = Registry + "configmaps/shop/t"
 	then, now := states(keys{
-		key:              kube("Thing", uid(1)+`,"generation":9`, `"spec":"old"`, `"status":{"seen":9}`),
+		key:              kube("Thing", uid(1)+`,"generation":9`, `"data":"old"`, `"status":{"seen":9}`),
 		"secrets/shop/a": kube("Secret", ownedBy("Thing", "t", 1)),
-	}, keys{key: kube("Thing", uid(2)+`,"generation":2`, `"spec":"new"`, `"status":{"seen":1}`)})
+	}, keys{key: kube("Thing", uid(2)+`,"generation":2`, `"data":"new"`, `"status":{"seen":1}`)})
 	p := mustPlan(t, everything, then, now)
 	now.beforeCommit = func() error {
 		const created = `,"creationTimestamp":"now"`
-		now.put(key, kube("Thing", uid(2)+created+`,"generation":2`, `"spec":"new"`, `"status":{"seen":2}`))
+		now.put(key, kube("Thing", uid(2)+created+`,"generation":2`, `"data":"new"`, `"status":{"seen":2}`))
 		now.beforeCommit = nil
 		return nil
 	}
 	mustApply(t, p)
 	got := now.values()
-	for _, want := range []string{uid(2), `"generation":3`, `"spec":"old"`, `"status":{"seen":2}`, `stamp":"now"`} {
+	for _, want := range []string{uid(2), `"generation":3`, `"data":"old"`, `"status":{"seen":2}`, `stamp":"now"`} {
 		if !strings.Contains(got[key], want) {
 			t.Errorf("got %s, want %s in it", got[key], want)
 		}
@@ -247,6 +270,25 @@ func TestObjectKeepsItsIdentity(t *testing.T) {
 	if secret := got[Registry+"secrets/shop/a"]; !strings.Contains(secret, uid(2)) {
 		t.Errorf("got %s, want the owner's new UID in it", secret)
 	}
+}
+
+func TestLookAfterwards(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		thing := kube("Thing", "")
+		then, now := states(keys{"things/a": thing, "things/b": thing, "things/c": thing}, keys{"things/d": thing})
+		p := mustPlan(t, everything, then, now)
+		mustApply(t, p)
+		delete(now.keys, Registry+"things/a")
+		now.put(Registry+"things/b", kube("Thing", "", `"spec":1`))
+		now.put(Registry+"things/c", kube("Thing", "", `"status":{}`))
+		now.put(Registry+"things/d", thing)
+		err := p.LookAfterwards(t.Context())
+		for i, want := range []string{"deleted", "changed", "", "created"} {
+			if s := p.Steps[i]; s.Afterwards != want || err != nil {
+				t.Errorf("%s: got %q, %v, want %q", s.Key, s.Afterwards, err, want)
+			}
+		}
+	})
 }
 
 // TestRacesWithControllers makes objects between the plan and its transaction.
@@ -380,6 +422,9 @@ func FuzzEdits(f *testing.F) {
 		}
 		if read(value).isObject() {
 			withoutVolume(value)
+			if fields := changedFields(value, value); len(fields) > 0 {
+				t.Errorf("%q differs from itself in %v", value, fields)
+			}
 			if updated := asUpdateOf(value, value, 1, true); !read(updated).isObject() {
 				t.Errorf("%q became %q, which is not an object", value, updated)
 			}

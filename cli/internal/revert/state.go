@@ -47,13 +47,30 @@ type Write struct {
 // Scope selects the keys to revert.
 type Scope struct {
 	Key       string
-	Prefix    bool   // all keys that begin with Key
-	Namespace string // in place of Key: this Namespace of Kubernetes, and all objects in it
+	Prefix    bool     // all keys that begin with Key
+	Namespace string   // in place of Key: this Namespace of Kubernetes, and all objects in it
+	Episode   *Episode // in place of Key: its keys
+	// KeepsLater leaves out the keys of Episode that later episodes have changed.
+	KeepsLater bool
+	// Alone leaves out what an object has owned.
+	Alone bool
 }
 
-func (s Scope) isOneKey() bool { return !s.Prefix && s.Namespace == "" }
+// IsOneKey reports whether the user has named a single key.
+func (s Scope) IsOneKey() bool { return !s.Prefix && s.Namespace == "" && s.Episode == nil }
+
+// Surroundings returns the keys that a plan may read. An object of Kubernetes may need any other.
+func (s Scope) Surroundings() Scope {
+	if s.Namespace != "" || isRegistry(s.Key) {
+		return Scope{Key: Registry, Prefix: true}
+	}
+	return Scope{Key: s.Key, Prefix: !s.IsOneKey()}
+}
 
 func (s Scope) has(key string) bool {
+	if s.Episode != nil {
+		return s.Episode.Keys[key]
+	}
 	if s.Namespace != "" {
 		return key == NamespaceKey(s.Namespace) || parsePath(key).namespace == s.Namespace
 	}
@@ -65,7 +82,7 @@ func (s Scope) Range() (key, end string) {
 	switch {
 	case s.Namespace != "":
 		return Registry, clientv3.GetPrefixRangeEnd(Registry)
-	case !s.Prefix:
+	case s.IsOneKey():
 		return s.Key, ""
 	}
 	return max(s.Key, "\x00"), clientv3.GetPrefixRangeEnd(s.Key)
@@ -114,6 +131,19 @@ func eachKey(ctx context.Context, state State, prefix string, fn func(key string
 			return err
 		}
 	}
+}
+
+// eachVersion calls fn for the objects of a resource, until it returns false.
+func eachVersion(ctx context.Context, state State, resource string, fn func(key string, v *version) bool) error {
+	more := true
+	return eachKey(ctx, state, Registry+resource+"/", func(key string) error {
+		if !more {
+			return nil
+		}
+		kv, err := get(ctx, state, key)
+		more = kv == nil || fn(key, readVersion(kv))
+		return err
+	})
 }
 
 // get returns a key with its value, or nil if it does not exist.

@@ -1,95 +1,207 @@
 package revert
 
 import (
+	"cmp"
+	"fmt"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"limpet/kubeobject"
+	"limpet/internal/plural"
 )
 
-// episodeGap is the longest pause within an Episode.
-const episodeGap = 10 * time.Second
+const (
+	// keyGap and objectGap are the longest pauses within an Episode: of plain keys, and of objects of Kubernetes.
+	keyGap    = 10 * time.Second
+	objectGap = 3 * time.Second
+	// A program that writes an object again within heartbeatGap does so by itself.
+	heartbeatGap = 2 * time.Minute
+	// MaxEpisodes bounds the memory of a Timeline.
+	MaxEpisodes = 10_000
+)
 
-// Episode is a run of deletions, or of writes to different keys, that one action has probably caused. Reverting to
-// the revision before it undoes it.
+// Episode has the changes that one action has probably caused, such as one run of kubectl or Helm.
 type Episode struct {
 	Revision int64 // its first one
 	Time     int64 // of that revision, Unix ms; 0: unknown
-	Deletion bool
-	Key      string // its first one
-	Keys     int
+	Keys     map[string]bool
+
+	first      string // key
+	writer     string
+	isDeletion bool
+	// overwritten has, for each key that a later episode has changed, the content just before that.
+	overwritten       map[string]contentHash
+	lastRev, lastTime int64
+	helmRun
 }
 
-// Timeline divides the changes of a scope into episodes. It skips changes that a revert would leave out.
+// String describes the episode. It may have any bytes.
+func (e *Episode) String() string {
+	if e.command != "" {
+		count := plural.Count(len(e.Keys), "object")
+		return fmt.Sprintf("helm %s %s -n %s: %s", e.command, e.release.name, e.release.namespace, count)
+	}
+	what := objectName(e.first)
+	if len(e.Keys) > 1 {
+		what += fmt.Sprintf(" and %d more", len(e.Keys)-1)
+	}
+	if e.isDeletion {
+		return "deleted " + what
+	}
+	if command, ok := strings.CutPrefix(e.writer, "kubectl-"); ok {
+		return "kubectl " + strings.TrimPrefix(command, "client-side-") + " " + what
+	}
+	return strings.TrimPrefix(e.writer+" wrote ", " ") + what
+}
+
+// Touches reports whether the episode has changed a key of a scope.
+func (e *Episode) Touches(scope Scope) bool {
+	for key := range e.Keys {
+		if scope.has(key) {
+			return true
+		}
+	}
+	return false
+}
+
+// isRecent reports whether c has followed without a pause. e may be nil.
+func (e *Episode) isRecent(c *change) bool {
+	gap := objectGap
+	if c.path == (path{}) {
+		gap = keyGap
+	}
+	return e != nil && max(c.time-e.lastTime, e.lastTime-c.time) <= gap.Milliseconds()
+}
+
+// Timeline divides changes into episodes. Unless its scope is one key, it skips what programs do by themselves.
 type Timeline struct {
-	Scope    Scope
-	Episodes []Episode // the oldest first
+	Episodes []*Episode // the oldest first; beyond MaxEpisodes, the first one and the newest ones
 
-	lastTime int64
-	keys     map[string]lastChange
+	scope Scope
+	last  *Episode // has the last change
+	keys  map[string]keyState
+	runs  map[release]*Episode // the last of each release
+	// lastOf has the last episode of each program, so that a write of an operator divides no run of kubectl.
+	lastOf map[string]*Episode
+	// deletedBy has the episodes that have deleted objects, by the keys and by the UIDs of these.
+	deletedBy map[string]*Episode
 }
 
-type lastChange struct {
-	version *version // nil: the key was deleted
-	episode int      // the length of Episodes after its last change that counts
+// keyState is what a Timeline knows of a key.
+type keyState struct {
+	version *version
+	episode *Episode // the last one that has the key
+	writer  string   // of the last change
+	time    int64
+}
+
+// NewTimeline returns an empty timeline for the range of a scope.
+func NewTimeline(scope Scope) *Timeline {
+	return &Timeline{
+		scope: scope, keys: map[string]keyState{}, runs: map[release]*Episode{}, deletedBy: map[string]*Episode{},
+		lastOf: map[string]*Episode{},
+	}
+}
+
+// Seed adds a key as it was before the first change.
+func (t *Timeline) Seed(kv *mvccpb.KeyValue) {
+	if key := string(kv.Key); neverReverted(key) == "" {
+		t.keys[key] = keyState{version: readVersion(kv)}
+	}
 }
 
 // Add adds the next change, made at a time in Unix ms. A deletion has version 0.
 func (t *Timeline) Add(kv *mvccpb.KeyValue, at int64) {
 	key := string(kv.Key)
-	if !t.Scope.has(key) || !t.Scope.isOneKey() && isNoise(key) {
+	if !t.scope.IsOneKey() && neverReverted(key) != "" {
 		return
 	}
-	if t.keys == nil {
-		t.keys = map[string]lastChange{}
-	}
-	before, isKnown := t.keys[key]
-	change := lastChange{episode: before.episode}
+	state := t.keys[key]
+	c := &change{key: key, path: parsePath(key), rev: kv.ModRevision, time: at, before: state.version}
 	if kv.Version > 0 {
-		change.version = readVersion(kv)
+		c.after = readVersion(kv)
 	}
-	t.keys[key] = change
-	// The deletion of an object with finalizers begins with a write, and may take many more.
-	isDeletion := change.version == nil || change.version.isBeingDeleted()
-	if isDeletion && before.version.isBeingDeleted() {
-		return
+	if !c.isEmpty() {
+		c.writer = c.findWriter()
+		repeats := c.writer == state.writer && at-state.time <= heartbeatGap.Milliseconds()
+		isHeartbeat := repeats && c.program() != "" && t.runOfObject(c) == nil
+		if t.scope.IsOneKey() || c.path.isRecord() || !isHeartbeat && !c.isAutomatic() {
+			state.episode = t.record(c, state.episode)
+		}
+		state.writer, state.time = c.writer, at
 	}
-	if before.version != nil && change.version != nil && before.version.content == change.version.content {
-		return
+	state.version = c.after
+	t.keys[key] = state
+	if c.after == nil && state.episode == nil {
+		delete(t.keys, key)
 	}
-	if !isKnown && !isDeletion && kv.Version > 1 && isStatusUpdate(kv.Value) {
-		return
-	}
-	n := len(t.Episodes)
-	isSoon := n > 0 && at-t.lastTime <= episodeGap.Milliseconds()
-	isRepeated := isKnown && before.episode == n
-	if !isSoon || isRepeated || t.Episodes[n-1].Deletion != isDeletion {
-		t.Episodes = append(t.Episodes, Episode{Revision: kv.ModRevision, Time: at, Deletion: isDeletion, Key: key})
-	}
-	change.episode = len(t.Episodes)
-	t.Episodes[change.episode-1].Keys++
-	t.keys[key], t.lastTime = change, at
 }
 
-// IsBeingDeleted reports whether kv is an object of Kubernetes whose deletion has begun.
-func IsBeingDeleted(kv *mvccpb.KeyValue) bool { return readVersion(kv).isBeingDeleted() }
-
-// isStatusUpdate guesses from an object's managedFields whether its last write has only changed its status.
-func isStatusUpdate(value []byte) bool {
-	object := kubeobject.Read(value)
-	if object == nil {
-		return false
+// record adds c to its episode, and returns that. previous is the last episode with the key, or nil.
+func (t *Timeline) record(c *change, previous *Episode) *Episode {
+	e := t.episodeOf(c)
+	e.Keys[c.key], e.lastRev, e.lastTime = true, c.rev, c.time
+	t.last, t.lastOf[c.program()] = e, e
+	if previous != nil && previous != e {
+		previous.overwritten[c.key] = c.before.hash()
 	}
-	writer, _ := object.Writer(nil)
-	return writer.Subresource == "status"
+	uid := c.object().Metadata.UID
+	delete(t.deletedBy, c.key)
+	delete(t.deletedBy, uid)
+	if c.isDeletion() && uid != "" {
+		t.deletedBy[c.key], t.deletedBy[uid] = e, e
+	}
+	return e
 }
 
-// isNoise reports whether Kubernetes writes a key by itself, mostly as a result of another change.
-func isNoise(key string) bool {
-	switch parsePath(key).resource {
-	case "pods", "replicasets", "controllerrevisions", "jobs", "endpointslices", endpoints:
-		return true
+func (t *Timeline) episodeOf(c *change) *Episode {
+	last := t.lastOf[c.program()]
+	switch run := t.runOfObject(c); {
+	case t.last != nil && t.last.lastRev == c.rev:
+		t.last.writer, t.last.helmRun = "", helmRun{} // kube-apiserver writes one key at a time
+		return t.last
+	case t.causeOf(c) != nil:
+		return t.causeOf(c)
+	case c.path.isRecord():
+		return t.runOfRecord(c)
+	case run != nil:
+		return run
+	case !last.isRecent(c) || last.command != "" || isRegistry(last.first) != isRegistry(c.key):
+		return t.begin(c)
 	}
-	return neverReverted(key) != ""
+	// A write shows no writer if it only removes fields, or if the object is encrypted or has only a name.
+	isSameWriter := last.writer == c.writer || last.writer == "" || c.writer == ""
+	isAlike := isSameWriter && last.isDeletion == c.isDeletion()
+	isReplaced := last.isDeletion && c.writer == "kubectl-replace"
+	if isAlike && !last.Keys[c.key] || isReplaced {
+		last.writer = cmp.Or(last.writer, c.writer)
+		return last
+	}
+	return t.begin(c)
+}
+
+// causeOf returns the episode that has deleted the namespace, the definition or an owner of a deleted object, or nil.
+func (t *Timeline) causeOf(c *change) *Episode {
+	if !c.isDeletion() {
+		return nil
+	}
+	cause := cmp.Or(t.deletedBy[NamespaceKey(c.path.namespace)], t.deletedBy[c.path.definitionKey()])
+	for _, owner := range c.object().Metadata.OwnerReferences {
+		cause = cmp.Or(cause, t.deletedBy[owner.UID])
+	}
+	return cause
+}
+
+func (t *Timeline) begin(c *change) *Episode {
+	if len(t.Episodes) == MaxEpisodes {
+		t.Episodes[1] = t.Episodes[0]
+		t.Episodes = t.Episodes[1:]
+	}
+	e := &Episode{
+		Revision: c.rev, Time: c.time, Keys: map[string]bool{},
+		first: c.key, writer: c.writer, isDeletion: c.isDeletion(), overwritten: map[string]contentHash{},
+	}
+	t.Episodes = append(t.Episodes, e)
+	return e
 }

@@ -106,7 +106,7 @@ test("kubectl apply takes the download of a deleted object, whose page names lim
   await kubectl("delete", "configmap", "tides", "--namespace=shop");
   await open(page, ui("deleted", { find: "tides" }));
   await follow(page, "/registry/configmaps/shop/tides");
-  await see(page, "#revert", /limpet revert \/registry\/configmaps\/shop\/tides --rev \d+$/);
+  await see(page, "#revert", /limpet revert \/registry\/configmaps\/shop\/tides$/);
   await follow(page, "History", /created/, "Value");
   const [download] = await Promise.all([page.waitForEvent("download"), named(page, "Download for kubectl").click()]);
   assert.equal(download.suggestedFilename(), "tides.yaml");

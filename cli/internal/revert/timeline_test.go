@@ -1,0 +1,115 @@
+package revert
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+// event is a change of a key below /registry/. Without a value, it is a deletion.
+type event struct {
+	second     int64
+	key, value string
+}
+
+// by returns the event in which a program writes an object.
+func by(writer string, second int64, key, metadata string) event {
+	at := time.Unix(second, 0).UTC().Format(time.RFC3339)
+	metadata += fmt.Sprintf(`,"managedFields":[{"manager":%q,"time":%q}]`, writer, at)
+	return event{second, key, kube("Thing", metadata, fmt.Sprint(`"data":`, second))}
+}
+
+const ofShop = `,"annotations":{"meta.helm.sh/release-name":"shop","meta.helm.sh/release-namespace":"n"}`
+
+func record(second int64, number int, status string) event {
+	e := event{second: second, key: fmt.Sprint("secrets/n/sh.helm.release.v1.shop.v", number)}
+	if status != "" {
+		e.value = kube("Secret", `,"labels":{"status":"`+status+`"}`)
+	}
+	return e
+}
+
+// play returns the episodes of events, and the state at each revision.
+func play(events []event) (_ []*Episode, states []*store) {
+	timeline, s := NewTimeline(everything), newStore()
+	for _, e := range events {
+		states = append(states, s.snapshot())
+		s.put(Registry+e.key, e.value)
+		kv := &mvccpb.KeyValue{Key: []byte(Registry + e.key), Value: []byte(e.value), ModRevision: s.rev, Version: 1}
+		if e.value == "" {
+			kv.Version = 0
+			delete(s.keys, Registry+e.key)
+		}
+		timeline.Add(kv, e.second*1000)
+	}
+	return timeline.Episodes, append(states, s)
+}
+
+func wantRows(t *testing.T, events []event, want ...string) {
+	t.Helper()
+	episodes, _ := play(events)
+	if got := fmt.Sprintf("%q", episodes); got != fmt.Sprintf("%q", want) {
+		t.Errorf("got %s, want %q", got, want)
+	}
+}
+
+var runsOfHelm = []event{
+	by("helm", 0, "namespaces/n", ""), record(0, 1, "pending-install"), by("helm", 1, "configmaps/n/a", ofShop),
+	record(1, 1, "deployed"),
+	record(100, 2, "pending-upgrade"), by("kubectl-edit", 130, "configmaps/n/other", ""),
+	by("helm", 160, "configmaps/n/a", ofShop), by("helm", 160, "clusterroles/a", ofShop),
+	record(400, 1, "superseded"), record(400, 2, "deployed"),
+	record(500, 2, "uninstalling"), {560, "configmaps/n/a", ""}, {560, "clusterroles/a", ""},
+	record(600, 1, ""), record(600, 2, ""),
+}
+
+func TestRunOfHelmIsOneRow(t *testing.T) {
+	encrypted := slices.Clone(runsOfHelm)
+	for i, e := range encrypted {
+		if strings.HasPrefix(e.key, "secrets/") && e.value != "" {
+			encrypted[i].value = fmt.Sprint("k8s:enc:aescbc:v1:one:…", i)
+		}
+	}
+	for _, events := range [][]event{runsOfHelm, encrypted} {
+		wantRows(t, events, "helm install shop -n n: 3 objects", "helm upgrade shop -n n: 4 objects",
+			"kubectl edit configmap/other -n n", "helm uninstall shop -n n: 4 objects")
+	}
+}
+
+func TestRowsOmitWhatProgramsDo(t *testing.T) {
+	wantRows(t, []event{
+		by("kubectl-create", 0, "namespaces/n", uid(1)), by("k3s", 20, "configmaps/n/a", ""),
+		by("operator", 30, "configmaps/n/b", ""), by("operator", 60, "configmaps/n/b", ""), {70, "leases/n/a", "x"},
+		{100, "namespaces/n", kube("Namespace", uid(1)+deleting)}, {200, "configmaps/n/a", ""},
+		{300, "namespaces/n", ""},
+	}, "kubectl create namespace/n", "operator wrote configmap/b -n n", "deleted namespace/n and 1 more")
+}
+
+func TestOperatorDividesNoRun(t *testing.T) {
+	wantRows(t, []event{
+		by("kubectl-create", 0, "roles/n/a", ""), by("operator", 1, "roles/n/b", ""),
+		by("kubectl-create", 2, "roles/n/c", ""),
+	}, "kubectl create role/a -n n and 1 more", "operator wrote role/b -n n")
+}
+
+func TestLaterChangesAreKept(t *testing.T) {
+	episodes, states := play(runsOfHelm)
+	now := states[len(states)-1]
+	undo := func(e *Episode) *Plan {
+		p := mustPlan(t, Scope{Episode: e, KeepsLater: true}, states[e.Revision-1], now)
+		mustApply(t, p)
+		return p
+	}
+	upgrade, uninstall := episodes[1], episodes[3]
+	if p := undo(upgrade); len(p.Steps) > 0 || len(p.LeftOut) == 0 {
+		t.Errorf("an older run of Helm: got %d steps and %d named keys, want a refusal", len(p.Steps), len(p.LeftOut))
+	}
+	undo(uninstall)
+	if p := undo(upgrade); len(p.Steps) != 4 || now.keys[Registry+"configmaps/n/other"] == nil {
+		t.Errorf("the newest first: got %d steps and %v, want 4 steps and the other ConfigMap", len(p.Steps), now.keys)
+	}
+}
