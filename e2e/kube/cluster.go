@@ -54,6 +54,7 @@ type Cluster struct {
 
 	otherEndpoints []string      // client URLs of the members besides Store
 	compactEvery   time.Duration // 0: compactionInterval
+	encryption     string        // the file of an EncryptionConfiguration; empty: none
 }
 
 // StartCluster starts all programs, with data, keys and logs below dir.
@@ -111,6 +112,7 @@ func (c *Cluster) StartAPIServer(ctx context.Context) (err error) {
 		"--etcd-compaction-interval="+cmp.Or(c.compactEvery, compactionInterval).String(),
 		"--event-ttl="+eventTTL.String(),
 		"--feature-gates="+featureGates,
+		"--encryption-provider-config="+c.encryption,
 		"--bind-address=127.0.0.1",
 		fmt.Sprintf("--secure-port=%d", c.apiPort),
 		// This address is written into the endpoints of the Service kubernetes, which may not be loopback

@@ -29,6 +29,7 @@
 // Environment:
 //
 //	STORE=etcd             run on the real etcd, to find out whether limpet or the test is at fault
+//	E2E_LONG=1             more seeds in TestRevertIsJudged, and encrypted Secrets
 //	LIMPET_BIN             the limpet to test instead of one built from this repository
 //	LIMPET_E2E_BIN         where programs of other projects are kept after they are built (limpet-e2e/bin in the user's cache)
 //	LIMPET_E2E_RUN         keep data, keys and logs of the run here (else a temporary folder, kept on failure)

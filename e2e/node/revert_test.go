@@ -5,6 +5,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -18,13 +19,7 @@ import (
 // must bring its pods back from the backup, without a restart of anything.
 func TestRevertNamespace(t *testing.T) {
 	tools, backup := toolsFolder(t), t.TempDir()
-	withBackup := scenario.Program{
-		Kind: proc.Limpet,
-		Flags: func(m *scenario.Member, _ []*scenario.Member, _ bool) []string {
-			return append(memberFlags(m), "--backup="+backup, "--backup-interval=1s")
-		},
-	}
-	member := scenario.StartCluster(t, withBackup, scenario.Layout{Founders: 1}).Members()[0]
+	member := scenario.StartCluster(t, withBackup(backup), scenario.Layout{Founders: 1}).Members()[0]
 	b := startBoard(t, tools, member.Host)
 	b.initKubernetes(externalEtcd)
 	limpet := proc.Binary(t, proc.Limpet)
@@ -67,6 +62,52 @@ func TestRevertNamespace(t *testing.T) {
 	must(t, b.expect(objects, identities...))
 	if now := programs(); !slices.Equal(now, running) {
 		t.Errorf("the programs have the process IDs %v, and had %v", now, running)
+	}
+}
+
+// TestRevertHelm undoes a bad helm upgrade and a helm uninstall, each with the one command that limpet revert suggests.
+func TestRevertHelm(t *testing.T) {
+	tools, backup := toolsFolder(t), t.TempDir()
+	member := scenario.StartCluster(t, withBackup(backup), scenario.Layout{Founders: 1}).Members()[0]
+	b := startBoard(t, tools, member.Host)
+	b.initKubernetes(externalEtcd)
+	limpet, helm := proc.Binary(t, proc.Limpet), proc.Binary(t, "helm")
+	chart, err := filepath.Abs("../kube/testdata/shop")
+	must(t, err)
+	serves := func(word string) {
+		b.run("kubectl", "rollout", "status", "deployment/shop")
+		b.eventually("the shop answers with "+word, func() error { return b.checkPods("shop", word) })
+		b.run("kubectl", "get", "clusterrole/shop", "validatingwebhookconfiguration/shop", "crd/carts.shop.example")
+	}
+	b.run(helm, "install", "shop", chart)
+	serves("one")
+	history := b.run(helm, "history", "shop")
+	undo := func() {
+		list := b.run(limpet, "revert")
+		t.Log(list)
+		t.Log(b.run(limpet, "revert", "--yes", "--change", list[strings.LastIndex(list, " ")+1:]))
+		serves("one")
+		must(t, b.expect(history, helm, "history", "shop"))
+	}
+
+	_, err = b.try(helm, "upgrade", "shop", chart, "--set=word=bad,image=localhost/bad", "--wait", "--timeout=20s")
+	if err == nil {
+		t.Fatal("an upgrade to a missing image has succeeded")
+	}
+	undo()
+	b.run(helm, "uninstall", "shop")
+	b.waitForServers(0)
+	undo()
+	b.run(helm, "upgrade", "shop", chart, "--set=word=two")
+	serves("two")
+}
+
+func withBackup(folder string) scenario.Program {
+	return scenario.Program{
+		Kind: proc.Limpet,
+		Flags: func(m *scenario.Member, _ []*scenario.Member, _ bool) []string {
+			return append(memberFlags(m), "--backup="+folder, "--backup-interval=1s")
+		},
 	}
 }
 

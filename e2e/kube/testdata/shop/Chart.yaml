@@ -1,0 +1,4 @@
+# A chart with objects inside and outside its namespace, for the tests of limpet revert here and in e2e/node.
+apiVersion: v2
+name: shop
+version: 1.0.0

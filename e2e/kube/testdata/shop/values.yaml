@@ -1,0 +1,2 @@
+word: one
+image: localhost/busybox:1
