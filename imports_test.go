@@ -58,7 +58,7 @@ var allowedImports = []importRule{
 	}},
 	{"cli/internal/change", []string{
 		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/settings", "safefile",
-		"cluster", "server", "server/datadir", "systemd",
+		"cluster", "internal/disks", "server", "server/datadir", "systemd",
 	}},
 	{"cli/internal/doctor", []string{
 		"cli/internal/witnesscli", "cli/internal/k3s", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline",

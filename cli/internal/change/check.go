@@ -11,9 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"limpet/cli/serverflags"
+	"limpet/internal/disks"
 	"limpet/internal/settings"
 	"limpet/server"
 	"limpet/server/datadir"
@@ -92,7 +91,7 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 	switch {
 	case hasTarget && hasSource && !o.Force:
 		return fmt.Errorf("both %s and %s have the data of a member. To move the data, empty %[2]s. "+
-			"To use what is there, add --force", from, to)
+			"To use what is there, even if it is outdated, add --force", from, to)
 	case !hasSource && !hasTarget && !o.Force && isAway:
 		return fmt.Errorf("the data is not in %s, so it cannot move: mount its disk, or give the folder that has it. "+
 			"To go on without the data, add --force", from)
@@ -100,7 +99,7 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 		return datadir.Inspect(to)
 	case !datadir.CanMoveTo(to) || isWithin(to, from):
 		return fmt.Errorf("the data cannot move to %s: give a new or empty folder outside %s", to, from)
-	case isInMemory(to) && !o.Force:
+	case disks.Of(to).Memory != "" && !o.Force:
 		return fmt.Errorf("%s is in memory, so the data would be lost at the next boot: give a folder on a disk", to)
 	case !o.Restart && !o.DryRun && c.Service.IsRunning(ctx):
 		return errors.New("the data cannot move while the member runs: add --restart, or stop the service first")
@@ -112,14 +111,6 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 	}
 	c.moves, c.oldPaths.Data, c.paths.Data = true, from, to
 	return sourceErr
-}
-
-func isInMemory(dir string) bool {
-	var fs unix.Statfs_t
-	for unix.Statfs(dir, &fs) != nil && dir != filepath.Dir(dir) {
-		dir = filepath.Dir(dir)
-	}
-	return fs.Type == unix.TMPFS_MAGIC
 }
 
 // checkToken refuses a token that would cut the member off, and replaces one that a rotation has made outdated.

@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"limpet/backup"
+	"limpet/internal/disks"
 	"limpet/internal/fileutil"
 	"limpet/safefile"
 	"limpet/server/datadir"
@@ -42,15 +43,10 @@ func missingDisk(dir string, anywhere bool) string {
 	parent := filepath.Dir(dir)
 	entries, err := os.ReadDir(parent)
 	isLikely := anywhere || isWithin(parent, "/mnt") || isWithin(parent, "/media")
-	if isLikely && err == nil && len(entries) == 0 && isSameFileSystem(parent, "/") {
+	if isLikely && err == nil && len(entries) == 0 && backup.IsOnSameDisk(parent, "/") {
 		return parent
 	}
 	return fileutil.MissingMount("/", dir)
-}
-
-func isSameFileSystem(a, b string) bool {
-	var one, other syscall.Stat_t
-	return syscall.Stat(a, &one) == nil && syscall.Stat(b, &other) == nil && one.Dev == other.Dev
 }
 
 // makeDataFolder gives the service a new or empty folder. It leaves any other as it is.
@@ -66,7 +62,7 @@ func (c *Change) makeDataFolder(dir string) error {
 	if err != nil {
 		return fmt.Errorf("%w: the service needs a folder of its own, on a file system with owners such as ext4", err)
 	}
-	for top := dir; err == nil && top != "/" && isSameFileSystem(top, dir); top = filepath.Dir(top) {
+	for top := dir; err == nil && top != "/" && backup.IsOnSameDisk(top, dir); top = filepath.Dir(top) {
 		err = safefile.SyncDir(top)
 	}
 	return err
@@ -101,8 +97,11 @@ func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
 			"ID for that user. Mount its disk, and run here, or on the server for NFS with root_squash: "+
 			"install -d -o %s -m 700 FOLDER", dir, uid)
 	}
-	if dir == c.next.Backup.Place && backup.IsOnSameDisk(dir, c.next.DataDir) {
+	switch disks.Of(dir).Compare(disks.Of(c.next.DataDir)) {
+	case disks.SameDisk:
 		c.warn("%s is on the same disk as the data, and would be lost with it: use another disk", dir)
+	case disks.InMemory:
+		c.warn("%s is in memory, and would be lost at the next boot: use a disk", dir)
 	}
 	return nil
 }

@@ -71,7 +71,8 @@ func settingsInEffect(c *cli.Context, file string) ([]shownSetting, error) {
 	running, err := member.Settings(ctx)
 	if err != nil {
 		running.Flags = cfg.Given.Flags
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: these are the settings for the next start: %v\n", err)
+		const note = "limpet: these are the settings for the next start; only root can ask a member that runs"
+		_, _ = fmt.Fprintln(c.App.ErrWriter, note)
 	}
 	var ofCluster map[string]string
 	if _, hasOwn := running.Flags["backup"]; !hasOwn {
