@@ -36,7 +36,7 @@ var allowedImports = []importRule{
 		"cli/internal/witnesscli", "cli/internal/program", "cli/internal/canstop", "cli/internal/logging",
 		"cli/internal/doctor", "internal/events", "internal/finding", "cli/internal/k3s", "cli/history",
 		"cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "api/ops", "api",
-		"wear", "backup", "cluster", "witness", "trust", "textfile", "systemd", "internal/memory", "api/console",
+		"wear", "cluster", "witness", "trust", "textfile", "systemd", "internal/memory", "api/console",
 		"server/clientport", "internal/localnet", "internal/plural", "internal/manual", "cli/internal/copies",
 		"cli/internal/setup", "internal/settings", "internal/othertoken", "server/datadir",
 	}},

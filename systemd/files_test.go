@@ -20,7 +20,7 @@ func TestFiles(t *testing.T) {
 		},
 		OpenRC: {
 			`command="/opt/bin/limpet"`, `command_args="server --config-file /etc/limpet-b/config.yaml"`,
-			"checkpath -d -m 0700 -o limpet:limpet /mnt/card/limpet\n",
+			"The data directory is not created",
 		},
 		Uninstall:  {"name=limpet-b\n", "bin=/opt/bin/limpet\n", "data=/mnt/card/limpet\n", "unit_dir=/etc/systemd/system\n"},
 		FilesUnit:  {"LIMPET_CONFIG_FILE=/etc/limpet-b/config.yaml\n", "ExecStart=/opt/bin/limpet backup send-files\n"},

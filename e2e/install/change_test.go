@@ -64,10 +64,8 @@ func TestChangeSettings(t *testing.T) {
 	m.checkWrites("2")
 }
 
-// TestChangeKeepsCluster checks that a change neither cuts a board off nor stops the cluster.
-func TestChangeKeepsCluster(t *testing.T) {
-	t.Parallel()
-	_, all, from := installThree(t)
+// checkChangeKeepsCluster checks that a change neither cuts one of three boards off nor stops the cluster.
+func checkChangeKeepsCluster(t *testing.T, all []*Machine, from *Mirror) {
 	m := all[0]
 	m.checkUnchanged(func() { m.Install(from, "", "LIMPET_TOKEN="+strings.Repeat("ab", 16)).MustFail("cut it off") })
 	if os.Getenv("E2E_LONG") != "" { // the member waits for a minute

@@ -110,7 +110,7 @@ func (m *Machine) waitValue(key, want string) {
 // after one reboots, and after all reboot at the same time.
 func TestThreeMachines(t *testing.T) {
 	t.Parallel()
-	_, all, _ := installThree(t)
+	_, all, from := installThree(t)
 	for i, m := range all {
 		m.checkRunning("limpet", older)
 		m.Must(fmt.Sprintf("etcdctl put from%d %s", i, m.Name()))
@@ -130,6 +130,7 @@ func TestThreeMachines(t *testing.T) {
 		}
 		m.checkRunning("limpet", older)
 	}
+	checkChangeKeepsCluster(t, all, from)
 }
 
 // TestJoin starts a cluster with one machine; two more join it with its token. Then one is uninstalled with

@@ -24,6 +24,9 @@ import (
 func (c *Change) isInstalled(o Options) bool { return c.Service != nil || o.ByInstaller }
 
 func (c *Change) check(ctx context.Context, o Options) error {
+	if o.Restart && os.Geteuid() != 0 && c.Service != nil {
+		return errors.New("only root can restart the service: run the command with sudo")
+	}
 	if c.token != "" && c.Value("token-file") == "" {
 		c.Set("token-file", c.beside("token"))
 	}
