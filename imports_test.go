@@ -252,7 +252,7 @@ var allowedImports = []importRule{
 	{"internal/snapshotcall", nil},
 	{"internal/events", []string{"internal/damage", "internal/wait"}},
 	{"internal/finding", []string{"internal/wait"}},
-	{"internal/damage", []string{"safefile", "internal/wait"}},
+	{"internal/damage", []string{"internal/disks", "safefile", "internal/wait"}},
 	{"safefile", nil},
 	{"textfile", nil},
 	{"systemd", []string{"internal/wait"}},

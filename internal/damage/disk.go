@@ -1,11 +1,11 @@
 package damage
 
 import (
-	"fmt"
-	"os"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/disks"
 )
 
 // disk identifies the disk on which damage was last found, so that the warning ends when that is replaced. A copy of
@@ -16,8 +16,13 @@ type disk struct {
 	Serial  string `json:"serial,omitempty"`  // of the device that has Folder; empty if unknown
 }
 
-// blockDevices has a link for each block device, named by its numbers. Tests replace it.
-var blockDevices = "/sys/dev/block"
+// serialOf returns the number that the maker has given to the only device of a folder, or "". Tests replace it.
+var serialOf = func(folder string) string {
+	if devices := disks.Of(folder).Devices; len(devices) == 1 {
+		return strings.ToValidUTF8(devices[0].Serial, "?") // as JSON keeps it
+	}
+	return ""
+}
 
 func identifyDisk(dataDir, folder string) disk {
 	d := disk{Folder: folder, Serial: serialOf(folder)}
@@ -35,23 +40,4 @@ func (d disk) isReplaced(dataDir string) bool {
 	isCopy := d.Created != 0 && now.Created != 0 && d.Created != now.Created
 	isOtherDevice := d.Serial != "" && now.Serial != "" && d.Serial != now.Serial
 	return isCopy || isOtherDevice
-}
-
-// serialOf returns the number that the maker has given to the device of a folder; empty if the kernel has none.
-func serialOf(folder string) string {
-	var st unix.Stat_t
-	if unix.Stat(folder, &st) != nil {
-		return ""
-	}
-	device := fmt.Sprintf("%s/%d:%d/", blockDevices, unix.Major(uint64(st.Dev)), unix.Minor(uint64(st.Dev)))
-	if _, err := os.Stat(device + "partition"); err == nil {
-		device += "../" // the kernel follows the link first; filepath.Join would not
-	}
-	for _, name := range []string{"device/cid", "device/wwid", "device/serial", "serial"} { // SD, SCSI, NVMe, virtio
-		data, _ := os.ReadFile(device + name)
-		if serial := strings.TrimSpace(string(data)); serial != "" {
-			return strings.ToValidUTF8(serial, "?") // as JSON keeps it
-		}
-	}
-	return ""
 }

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"limpet/testlog"
 )
 
@@ -106,22 +104,15 @@ func TestCopiedDirectoryBeginsAnew(t *testing.T) {
 }
 
 func TestCopiedCardBeginsAnew(t *testing.T) {
-	dir, sys := t.TempDir(), t.TempDir()
-	var st unix.Stat_t
-	must(t, unix.Stat(dir, &st))
-	numbers := fmt.Sprintf("%d:%d", unix.Major(uint64(st.Dev)), unix.Minor(uint64(st.Dev)))
-	cid := sys + "/mmcblk0/device/cid"
-	must(t, os.MkdirAll(sys+"/mmcblk0/mmcblk0p2", 0o700), os.Mkdir(filepath.Dir(cid), 0o700))
-	must(t, os.WriteFile(sys+"/mmcblk0/mmcblk0p2/partition", nil, 0o600), os.WriteFile(cid, []byte("0353\n"), 0o600))
-	must(t, os.Symlink("mmcblk0/mmcblk0p2", filepath.Join(sys, numbers)))
-	defer func(old string) { blockDevices = old }(blockDevices)
-	blockDevices = sys
+	dir, serial, original := t.TempDir(), "0353", serialOf
+	defer func() { serialOf = original }()
+	serialOf = func(string) string { return serial }
 
 	OpenHistory(dir, quiet).Found(filepath.Join(dir, "a"), errChanged)
 	wantCounts(t, OpenHistory(dir, quiet), 1, 0, 1)
-	must(t, os.Remove(cid)) // as in a container without /sys
+	serial = "" // as in a container without /sys
 	wantCounts(t, OpenHistory(dir, quiet), 1, 0, 1)
-	must(t, os.WriteFile(cid, []byte("1b53\n"), 0o600))
+	serial = "1b53"
 	wantCounts(t, OpenHistory(dir, quiet), 0, 0, 1)
 }
 
