@@ -184,6 +184,7 @@ var allowedImports = []importRule{
 	}},
 	{"scrub", []string{"internal/wait"}},
 	{"witness", []string{
+		"internal/disks",
 		"internal/crosssite", "witness/link", "trust", "safefile", "textfile", "internal/wait", "internal/fileutil",
 		"internal/invariants", "internal/damage",
 	}},

@@ -55,6 +55,7 @@ func (l *witnessLink) report() WitnessReport {
 	resp := l.Newest()
 	return WitnessReport{
 		LogBytes: int64(resp.LogBytes), MaxLogBytes: int64(resp.MaxLogBytes), Overflowed: resp.Is(link.Overflowed),
+		IsVolatile: resp.Is(link.Volatile),
 	}
 }
 

@@ -98,6 +98,7 @@ func (h *healthReader) readBoard() *cluster.Health {
 		out.Disks = append(out.Disks, cluster.DiskHealth{
 			Folder: dir, FreeBytes: space.Free, TotalBytes: space.Total, SpareBytes: diskspace.Needed(dir, space),
 			FileSystem: disk.FileSystem, NoFlush: disk.NoFlush, IsCard: disk.IsCard(), WornPercent: worn,
+			Memory: disk.Memory, IsUnknown: disk.IsUnknown, MayBeMemory: disk.MayBeMemory,
 		})
 	}
 	return out

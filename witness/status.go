@@ -30,6 +30,7 @@ type Status struct {
 	MaxLogBytes int64  `json:"max_log_bytes"` // less than configured if the disk has less room
 	Overflowed  bool   `json:"overflowed"`
 	DiskError   string `json:"disk_error,omitempty"`
+	IsVolatile  bool   `json:"volatile,omitempty"` // see link.Volatile
 
 	Damage *damage.Report `json:"damage,omitempty"` // nil if its disk has changed nothing
 
@@ -52,7 +53,7 @@ func (w *Witness) Status() Status {
 	s := Status{
 		ID: strconv.FormatUint(own.ID, 16), Name: w.cfg.Name, Version: w.cfg.Version, Voter: w.info.Voter, Waiting: w.info.Waiting, Boards: []BoardStatus{},
 		Term: own.Term, BaseIndex: own.Base.Index, LastIndex: own.last.Index, LogBytes: own.logBytes, MaxLogBytes: own.maxLogBytes, Overflowed: own.Overflowed,
-		SentBytes: w.links.sent.Load(), ReceivedBytes: w.links.received.Load(),
+		SentBytes: w.links.sent.Load(), ReceivedBytes: w.links.received.Load(), IsVolatile: w.volatile,
 	}
 	refusal := w.refusal
 	w.mu.Unlock()

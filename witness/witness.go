@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"limpet/internal/damage"
+	"limpet/internal/disks"
 	"limpet/internal/fileutil"
 	"limpet/internal/point"
 	"limpet/internal/wait"
@@ -57,6 +58,7 @@ type Witness struct {
 	links    *links
 	damage   *damage.History
 	instance uint64
+	volatile bool // see link.Volatile
 
 	removed    chan struct{}
 	setRemoved func()
@@ -85,6 +87,10 @@ func Open(cfg Config) (_ *Witness, err error) {
 	}
 	if err != nil {
 		return nil, errors.Join(err, w.lock.Close())
+	}
+	if cfg.Machine == nil {
+		disk := disks.Of(cfg.Dir)
+		w.volatile = disk.Memory != "" || disk.MayBeMemory || disk.NoFlush != ""
 	}
 	w.links = newLinks(w.contacts, w.serve, cfg.Logger)
 	w.links.dialer = cmp.Or[dialer](cfg.Machine, new(net.Dialer))
@@ -176,6 +182,9 @@ func (w *Witness) answer(from *caller, req link.Request) link.Response {
 	resp, report := w.voter.handle(from, req), w.damage.Summary().Report()
 	if report != nil {
 		resp.Flags |= link.Damaged
+	}
+	if w.volatile {
+		resp.Flags |= link.Volatile
 	}
 	if asksDamage && !resp.Is(link.Failed) {
 		resp.Data, _ = json.Marshal(report) // its time was read from JSON, or from the clock

@@ -26,6 +26,7 @@ type Storage struct {
 	NoFlush       string   // the option of a mount with which a sync does not reach the disk
 	IsRemote      bool     // it is on another machine
 	IsUnknown     bool     // a layer could not be followed to a disk
+	MayBeMemory   bool     // the unknown layer is an overlay that would fit into the memory
 	LacksLazytime bool     // it is on ext4 without lazytime, so each write also changes a time in the journal
 
 	system system
@@ -107,7 +108,9 @@ func (s *Storage) followOverlay(m mount) {
 	case unix.Statfs(m.folder, &st) == nil && st.Blocks == st.Files:
 		s.Memory = "tmpfs"
 	default:
-		s.IsUnknown = true
+		var info unix.Sysinfo_t
+		_ = unix.Sysinfo(&info)
+		s.IsUnknown, s.MayBeMemory = true, st.Blocks*uint64(st.Bsize) <= uint64(info.Totalram)*uint64(info.Unit)
 	}
 	if s.Memory != "" {
 		s.Memory = "an overlay on " + s.Memory

@@ -144,6 +144,9 @@ func TestRealMounts(t *testing.T) {
 		}
 		return
 	}
+	if Of("disk").Memory != "" {
+		t.Skip("the temporary folder is in memory")
+	}
 	for want, folders := range map[Place]string{
 		SameDisk: "bind covered/below loop-disk over-disk volatile",
 		InMemory: "tmp ram link/new/folder loop-tmp over-tmp initramfs",
@@ -151,7 +154,8 @@ func TestRealMounts(t *testing.T) {
 	} {
 		for folder := range strings.FieldsSeq(folders) {
 			s := Of(folder)
-			if got := s.Compare(Of("disk")); got != want || folder == "volatile" && s.NoFlush == "" {
+			lacksRisk := folder == "volatile" && s.NoFlush == "" || folder == "sized" && !s.MayBeMemory
+			if got := s.Compare(Of("disk")); got != want || lacksRisk {
 				t.Errorf("%s: got %s, want %s: %+v", folder, got, want, s)
 			}
 		}

@@ -145,7 +145,11 @@ var (
 			Advise("Free some space. Old logs and container images are the usual causes:").
 			Run("sudo du -xh --max-depth=3 /var | sort -h | tail")
 	UnsafeMount = declare("unsafe-mount", Disk, Warning).
-			Advise("Put the data directory on ext4, xfs, btrfs or f2fs.")
+			Advise("Put the data directory on a disk with ext4, xfs, btrfs or f2fs.")
+	VolatileWitness = UnsafeMount.saying("The folder of the witness seems to be in memory, or is mounted without " +
+		"syncs. A power cut can take its vote, and acknowledged writes.")
+	DiskUnknown = declare("disk-unknown", Disk, Note).Unknown().
+			Advise("Check that it keeps its files after a restart. In a container, use a volume.")
 	CardWorn = declare("card-worn", Disk, Warning).
 			Advise("Move the data to another disk, or replace the board.")
 	NoFsync = declare("no-fsync", Disk, Note).with(LoggedByOwner).

@@ -83,6 +83,7 @@ const (
 	Overflowed                   // the witness has dropped entries that a board may still need
 	Damaged                      // its disk has changed or lost data; an older witness never says so
 	DelaysVote                   // it waits for another board before it votes for this one
+	Volatile                     // its folder is or may be in memory, or is mounted without syncs
 )
 
 // Response is the answer of the witness. It is encoded like a Request.

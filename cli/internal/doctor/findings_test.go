@@ -358,6 +358,13 @@ func TestFacts(t *testing.T) {
 		{func(_ *report, c *board) { c.Health.Disks[0].NoFlush = "nobarrier" }, []string{
 			attention, "[unsafe-mount]: The disk of c (/data) is mounted with nobarrier",
 		}},
+		{func(_ *report, c *board) { c.Health.Disks[0].Memory = "zram0" }, []string{attention, "is memory (zram0)"}},
+		{func(_ *report, c *board) { c.Health.Disks[0].MayBeMemory = true }, []string{attention, "unknown [unsafe-"}},
+		{func(_ *report, c *board) { c.Health.Disks[0].IsUnknown = true }, []string{healthy, "unknown [disk-unknown]"}},
+		{func(_ *report, c *board) {
+			asWitness(c, false)
+			c.Witness.IsVolatile = true
+		}, []string{attention, "[unsafe-mount]: The folder of the witness"}},
 		{func(_ *report, c *board) { c.Health.Disks[0].FileSystem = "nfs4" }, []string{"is on the network (nfs4)"}},
 		{func(_ *report, c *board) { c.Health.AvailableMemoryBytes = 20 << 20 }, []string{
 			attention, "[low-memory]: The machine of c has only 20.0 MiB",

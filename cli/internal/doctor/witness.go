@@ -44,6 +44,9 @@ func (e *examination) examineWitness() {
 			e.add(finding.WitnessMissesBoard, "The witness has no connection with "+board.Name+".")
 		}
 	}
+	if s.IsVolatile {
+		e.add(finding.VolatileWitness, finding.VolatileWitness.Text)
+	}
 	if s.Damage != nil {
 		e.add(finding.DataDamaged.At(finding.Warning).Advise(""), finding.Sentence(s.Damage.Text(s.Name), s.Name))
 	}

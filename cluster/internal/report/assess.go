@@ -58,6 +58,7 @@ func (r *Report) assess() {
 		r.assessMember(m)
 		r.assessDamage(m.label(), m.Damage)
 		r.assessDroppedWrites(m)
+		r.assessWitnessDisk(m)
 		r.assessHealth(m.label(), m.Health)
 	}
 	if len(r.Members) == 0 {

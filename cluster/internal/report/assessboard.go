@@ -54,6 +54,12 @@ func (r *Report) assessDroppedWrites(m *MemberReport) {
 		m.label(), m.DroppedWritesAt.Format(time.DateOnly))))
 }
 
+func (r *Report) assessWitnessDisk(m *MemberReport) {
+	if m.Witness != nil && m.Witness.IsVolatile {
+		r.add(finding.VolatileWitness.About(m.label(), finding.VolatileWitness.Text))
+	}
+}
+
 // assessHealth moves the findings of a board into the report, and adds those about its facts.
 func (r *Report) assessHealth(name string, h *Health) {
 	if h == nil {
@@ -123,9 +129,16 @@ func (d DiskHealth) findings(databaseBytes int64) (out finding.List) {
 			fileutil.SizeText(d.FreeBytes), fileutil.SizeText(d.SpareBytes))
 		add(finding.LowSpace, text)
 	}
+	switch {
+	case d.Memory != "", d.FileSystem == "tmpfs", d.FileSystem == "ramfs": // earlier releases do not set Memory
+		add(finding.UnsafeMount,
+			"is memory ("+cmp.Or(d.Memory, d.FileSystem)+"), so its data is lost when the board stops.")
+	case d.MayBeMemory:
+		add(finding.UnsafeMount.Unknown(), "is an overlay whose upper folder is out of sight, and may be in memory.")
+	case d.IsUnknown:
+		add(finding.DiskUnknown, "could not be followed to a device.")
+	}
 	switch d.FileSystem {
-	case "tmpfs", "ramfs":
-		add(finding.UnsafeMount, "is memory, so its data is lost when the board stops.")
 	case "vfat", "exfat", "ext2":
 		add(finding.UnsafeMount, "has "+d.FileSystem+", which a power cut can damage.")
 	case "nfs", "nfs4", "cifs", "smb3":

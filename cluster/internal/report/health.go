@@ -50,6 +50,10 @@ type DiskHealth struct {
 	FileSystem string `json:"file_system,omitempty"`
 	NoFlush    string `json:"no_flush,omitempty"` // the option of the mount that keeps syncs from reaching the disk
 	IsCard     bool   `json:"is_card,omitempty"`
+	// The next three fields are those of disks.Storage.
+	Memory      string `json:"memory,omitempty"`
+	IsUnknown   bool   `json:"unknown,omitempty"`
+	MayBeMemory bool   `json:"may_be_memory,omitempty"`
 	// WornPercent is how much of its life an eMMC has at least used, by its own estimate.
 	WornPercent int `json:"worn_percent,omitempty"`
 }

@@ -155,7 +155,8 @@ func (r *Report) RotationWaitsFor() []string {
 type WitnessReport struct {
 	LogBytes    int64 `json:"log_bytes"`
 	MaxLogBytes int64 `json:"max_log_bytes"`
-	Overflowed  bool  `json:"overflowed"` // it has dropped entries that a board lacks
+	Overflowed  bool  `json:"overflowed"`         // it has dropped entries that a board lacks
+	IsVolatile  bool  `json:"volatile,omitempty"` // see link.Volatile
 }
 
 // IsWitness reports whether the member is a witness, which has no data.
