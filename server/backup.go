@@ -2,12 +2,14 @@ package server
 
 import (
 	"context"
+	"os"
 	"sync"
 	"sync/atomic"
 
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/cluster"
+	"limpet/internal/disks"
 	"limpet/internal/finding"
 	"limpet/internal/invariants"
 	"limpet/internal/wait"
@@ -77,10 +79,11 @@ func (b *continuousBackup) startShipper(ctx context.Context, o Backup, ready <-c
 	}
 	b.store.Journal().Resize(archive.JournalBytes)
 	ctx, cancel := context.WithCancel(ctx)
-	onDataDisk := new(atomic.Bool) // at the last check, the place was on the disk of the data
+	disk := new(atomic.Value) // the disks.Place at the last check
+	onDataDisk := func() bool { return disk.Load() == disks.SameDisk }
 	checkDisk := func() {
 		// Owner: none; ends when the file system answers. Stop does not wait, since a mount may hang.
-		go b.checkDisk(ctx, o.Place, onDataDisk)
+		go b.checkDisk(ctx, o.Place, disk)
 	}
 	fullPlace := backup.FullPlace(o.Place, b.cfg.Snapshots.S3)
 	needsKey := func() bool {
@@ -90,7 +93,7 @@ func (b *continuousBackup) startShipper(ctx context.Context, o Backup, ready <-c
 	shipper := archive.NewShipper(archive.Config{
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
 		FullPlace: fullPlace, FromCluster: b.cfg.Backup.Place == "", NeedsKey: needsKey,
-		IsNew: !b.cfg.Identity.InCluster(), OnList: checkDisk, OnDataDisk: onDataDisk.Load,
+		IsNew: !b.cfg.Identity.InCluster(), OnList: checkDisk, OnDataDisk: onDataDisk,
 		Name: b.cfg.ClusterName, Lineage: archive.Lineage(b.dir.Identity().Backup),
 		SaveLineage: func() error { return b.saveLineage(o) },
 		Store:       b.store, Member: b.self, Cluster: b.clusterID, Leading: b.node.Leading,
@@ -116,21 +119,30 @@ func (b *continuousBackup) startShipper(ctx context.Context, o Backup, ready <-c
 	}, nil
 }
 
-// checkDisk updates onDataDisk. It warns while a folder for the backup is on the disk of the data, until ctx ends.
-func (b *continuousBackup) checkDisk(ctx context.Context, folder string, onDataDisk *atomic.Bool) {
-	update := func() (same, before bool) {
-		same = backup.IsOnSameDisk(folder, b.cfg.DataDir) && ctx.Err() == nil
-		return same, onDataDisk.Swap(same)
+// checkDisk updates last. It keeps a finding until the backup's folder is known to be on another disk, or ctx ends.
+func (b *continuousBackup) checkDisk(ctx context.Context, folder string, last *atomic.Value) {
+	locate := func() disks.Place {
+		if _, err := os.Stat(folder); err != nil || ctx.Err() != nil {
+			return disks.Elsewhere // it is a bucket, or the shipper reports the error
+		}
+		return disks.Of(folder).Compare(disks.Of(b.cfg.DataDir))
 	}
-	if same, before := update(); !same || before {
+	place := locate()
+	if last.Swap(place) == place || place == disks.Elsewhere {
 		return
 	}
-	b.log.Raise(finding.BackupOnDataDisk,
-		"the backup is on the same disk as the data, and would be lost with it: mount another disk there",
-		"folder", folder)
-	b.log.EndWhen(finding.BackupOnDataDisk, func() bool {
-		same, _ := update()
-		return !same
+	kind := finding.BackupOnDataDisk
+	text := "is on the same disk as the data, and would be lost with it: mount another disk there"
+	switch place {
+	case disks.InMemory:
+		kind, text = finding.BackupInMemory, "is in memory, and is lost when the board stops"
+	case disks.Unknown:
+		kind, text = unknownDiskKind(folder), unknownDiskText
+	}
+	b.log.Raise(kind, "the backup "+text, "folder", folder)
+	b.log.EndWhen(kind, func() bool {
+		b.checkDisk(ctx, folder, last)
+		return last.Load() != place
 	})
 }
 

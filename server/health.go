@@ -37,7 +37,7 @@ type healthReader struct {
 
 func (h *healthReader) health() *cluster.Health {
 	out := h.recentBoard()
-	out.Settings, out.Findings = h.shared, append(h.log.Findings(), h.monitor.webhookFindings()...)
+	out.Settings, out.Findings = h.shared, slices.Concat(h.log.Findings(), h.monitor.webhookFindings(), out.Findings)
 	out.ExpectedBoards = h.cfg.BootstrapExpect
 	if h.cfg.NoFsync {
 		out.Findings = slices.Insert(out.Findings, 0, finding.NoFsync.Finding)
@@ -75,7 +75,8 @@ func (h *healthReader) recentBoard() cluster.Health {
 // readBoard returns the facts for which it must ask the kernel.
 func (h *healthReader) readBoard() *cluster.Health {
 	written := h.wear.Report(nil)
-	out := &cluster.Health{WearSeconds: written.Seconds, SnapshotsElsewhere: keepsSnapshotsElsewhere(h.cfg)}
+	out := &cluster.Health{WearSeconds: written.Seconds}
+	out.SnapshotsElsewhere, out.Findings = keepsSnapshotsElsewhere(h.cfg)
 	if days := written.LifeDays(wear.DefaultEndurance); !math.IsInf(days, 0) {
 		out.CardDays, out.CardLife = days, written.LifeText(wear.DefaultEndurance)
 	}
@@ -110,12 +111,28 @@ func (p *peering) showDisksToMeter() {
 	p.wear.CheckMount(func() bool { return disks.Of(logDir).LacksLazytime })
 }
 
-func keepsSnapshotsElsewhere(c *settings.Start) bool {
+// keepsSnapshotsElsewhere also returns true if that cannot be checked, and then a finding that says so.
+func keepsSnapshotsElsewhere(c *settings.Start) (bool, finding.List) {
 	schedule, _ := backup.ParseSchedule(c.Snapshots.Schedule) // Config.Validate returns the error
-	if schedule == nil {
-		return false
+	if schedule == nil || c.Snapshots.S3.Given() || c.Snapshots.Dir == "" {
+		return schedule != nil && c.Snapshots.S3.Given(), nil
 	}
-	return c.Snapshots.S3.Given() || c.Snapshots.Dir != "" && !backup.IsOnSameDisk(c.Snapshots.Dir, c.DataDir)
+	place := disks.Of(c.Snapshots.Dir).Compare(disks.Of(c.DataDir))
+	if place == disks.Unknown {
+		text := "The snapshots of " + finding.ThisMember + " " + unknownDiskText + "."
+		return true, finding.List{unknownDiskKind(c.Snapshots.Dir).New(text)}
+	}
+	return place == disks.Elsewhere, nil
+}
+
+const unknownDiskText = "may share a disk with the data, since one of them could not be followed to a device"
+
+// unknownDiskKind is a warning for copies in a container's own files, or in a root that may be in memory.
+func unknownDiskKind(folder string) finding.Kind {
+	if disks.Of(folder).FileSystem == "overlay" {
+		return finding.BackupDiskUnknown.At(finding.Warning)
+	}
+	return finding.BackupDiskUnknown
 }
 
 // dataFacts is cluster.Config.Data. It reads the keys of Kubernetes only if they are current, and if the disk answers.

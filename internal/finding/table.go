@@ -189,6 +189,10 @@ var (
 			Run("limpet backup status")
 	BackupOnDataDisk = declare("backup-on-data-disk", Backup, Warning).with(derivedFromFacts).
 				Run("limpet backup status")
+	BackupInMemory = declare("backup-in-memory", Backup, Warning).with(LoggedByOwner).
+			Advise("Mount a disk there, or give --backup another place.")
+	BackupDiskUnknown = declare("backup-disk-unknown", Backup, Note).with(LoggedByOwner).Unknown().
+				Advise("Make sure that the folder is a mount of another disk.")
 	NoBackup = declare("no-backup", Backup, Note).
 			Advise("Give the members a folder on another disk, or a bucket, as --backup PLACE; see limpet help backup.")
 	DataOlder = declare("data-older", Backup, Critical).with(LoggedByOwner).
