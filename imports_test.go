@@ -78,7 +78,7 @@ var allowedImports = []importRule{
 		"internal/revtime",
 		"cli/internal/program",
 	}},
-	{"cli/internal/program", []string{"cli/printer", "cli/cmdline", "systemd"}},
+	{"cli/internal/program", []string{"internal/disks", "cli/printer", "cli/cmdline", "systemd"}},
 	{"cli/internal/revert", []string{"kubeobject", "internal/wait", "internal/plural"}},
 	{"cli/internal/backupplace", []string{
 		"cli/connect", "cli/printer", "cli/serverflags", "cli/cmdline", "server", "archive", "backup",

@@ -73,6 +73,7 @@ Variables of the script:
   INSTALL_LIMPET_SKIP_START     true: do not start it now; it still starts with the machine
   INSTALL_LIMPET_FORCE_RESTART  true: restart it although nothing has changed, or although the
                                 cluster then stops because another member is down
+  INSTALL_LIMPET_FORCE_MEMORY   true: accept a data directory that is in memory
   INSTALL_LIMPET_SYMLINK        skip: no link named etcdctl; force: also over another
 
 limpet-uninstall.sh removes a member, limpet-witness-uninstall.sh a witness.
@@ -617,6 +618,24 @@ mount_of() (
 		($2 == "/" || index(at, $2 "/") == 1) && length($2) >= length(point) { point = $2; type = $3 }
 		END { print point, type }' /proc/mounts
 )
+
+# refuse_memory refuses the folder $2 for the setting $1 if a restart of the machine would empty it.
+# An installed service keeps its folder, so that it can be upgraded.
+refuse_memory() {
+	[ -n "$2" ] || return 0
+	[ -n "$FIRST" ] || [ "$2" != "$(setting "$1")" ] || return 0
+	! is_true "${INSTALL_LIMPET_FORCE_MEMORY:-}" INSTALL_LIMPET_FORCE_MEMORY || return 0
+	layer=$(fact memory "$2") || return 0
+	[ -z "$layer" ] ||
+		fatal "$2 is in memory ($layer), and would be lost at each restart: give --$1 a folder on a disk, turn off the read-only mode of the system, or set INSTALL_LIMPET_FORCE_MEMORY=true. Nothing was changed"
+}
+
+check_member_disks() {
+	dir=$(flag_value data-dir "$@")
+	refuse_memory data-dir "${dir:-${LIMPET_DATA_DIR:-${FIRST:+$DATA}}}"
+	dir=$(flag_value wal-dir "$@")
+	refuse_memory wal-dir "${dir:-${LIMPET_WAL_DIR:-}}"
+}
 
 device_of() {
 	if command -v stat >/dev/null 2>&1; then as_root stat -L -c %d "$1" 2>/dev/null || true; else mount_of "$1"; fi
@@ -1298,6 +1317,7 @@ check_witness() {
 	"$program" service --witness --name "$NAME" --root-dir "$TMP" --config-file /witness.env systemd >/dev/null ||
 		fatal "invalid settings; nothing was changed"
 	[ "$INIT" != procd ] || check_router_disk
+	refuse_memory data-dir "$DATA"
 	[ "$DATA" != "$(setting data-dir)" ] || return 0
 	if ! as_root test -e "$DATA/witness.json" && as_root ls -A "$DATA" 2>/dev/null | grep -q -v -x 'lost+found'; then
 		fatal "$DATA has other files: give --data-dir a new or empty folder. Nothing was changed"
@@ -1440,6 +1460,7 @@ main() {
 	fi
 	get_program
 	check_restore "$@"
+	check_member_disks "$@"
 	refuse_to_stop_cluster "$@"
 	end_dry_run "$@"
 	begin_changes "$@"

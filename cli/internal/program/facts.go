@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/internal/disks"
 )
 
 // Fact answers one question of a script. subject is the word after the name of the fact, and flags are the rest.
@@ -21,6 +22,10 @@ func AddFacts(app *cli.App, more map[string]Fact) {
 	facts := map[string]Fact{
 		"version":      func(*cli.Context, string, []string) (any, error) { return app.Version, nil },
 		"stop-refusal": stopRefusal,
+		"memory":       func(_ *cli.Context, dir string, _ []string) (any, error) { return disks.Of(dir).Memory, nil },
+		"place": func(c *cli.Context, dir string, _ []string) (any, error) {
+			return disks.Of(dir).Compare(disks.Of(c.Args().Get(2))), nil
+		},
 	}
 	maps.Copy(facts, more)
 	app.Commands = append(app.Commands, &cli.Command{

@@ -1,0 +1,25 @@
+//go:build linux
+
+package install
+
+import "testing"
+
+// TestFoldersInMemory installs a member and a witness on an overlay in memory, as a read-only root has it.
+func TestFoldersInMemory(t *testing.T) {
+	t.Parallel()
+	const force, doctor = "INSTALL_LIMPET_FORCE_MEMORY=true", "limpet doctor"
+	m, from := newMachineAndMirror(t)
+	m.Install(from, "--wal-dir /run/wal").MustFail("/run/wal is in memory (tmpfs)")
+	m.Must(`mkdir /run/upper /run/work /mnt/ram; mount -t tmpfs none /mnt/ram
+		mount -t overlay -o lowerdir=/var/lib,upperdir=/run/upper,workdir=/run/work none /var/lib`)
+	m.Install(from, "").MustFail("/var/lib/limpet is in memory (an overlay on tmpfs)")
+	m.Must("test ! -e /etc/limpet && test ! -e /var/lib/limpet")
+
+	m.Install(from, "--snapshot-dir /mnt/ram/snapshots", force).MustSucceed()
+	m.waitDoctor(doctor, 1, "warning [unsafe-mount]", "warning [no-backup]")
+	m.Install(from, "--backup /mnt/ram/backup").MustSucceed()
+	m.waitDoctor(doctor, 1, "warning [backup-in-memory]")
+
+	m.Must("limpet witness invite >/root/invite")
+	m.Install(from, "--witness /root/invite").MustFail("/var/lib/limpet-witness is in memory")
+}
