@@ -175,6 +175,7 @@ var allowedImports = []importRule{
 		"internal/damage", "internal/wait", "internal/othertoken",
 	}},
 	{"cluster/internal/report", []string{
+		"internal/disks",
 		"internal/keymemory", "raftfsm", "txn", "internal/events", "internal/finding", "internal/damage",
 		"internal/fileutil", "internal/plural",
 	}},
@@ -215,7 +216,7 @@ var allowedImports = []importRule{
 	{"witness/link", []string{"internal/wait"}},
 	{"watch", []string{"sqlstore", "internal/wait", "internal/invariants"}},
 	{"internal/kubeservers", []string{"sqlstore"}},
-	{"wear", []string{"sqlstore", "internal/kubelease"}},
+	{"wear", []string{"internal/disks", "sqlstore", "internal/kubelease"}},
 	{"txn", []string{"auth", "sqlstore", "v2tree"}},
 	{"login", []string{"auth", "textfile"}},
 	{"auth", nil},

@@ -26,7 +26,7 @@ const minEndurance = 1e9
 func wearCommand() *cli.Command {
 	endurance := &cli.GenericFlag{
 		Name: "endurance", Usage: "bytes that the cells of the card can write in their life: its size times their write cycles",
-		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: fmt.Sprintf("%gTB", wear.DefaultEndurance/1e12),
+		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "by the size of the device, else 32TB",
 	}
 	return &cli.Command{
 		Name:  "wear",
@@ -50,6 +50,9 @@ func runWear(c *cli.Context) error {
 	var errs []error
 	for _, endpoint := range mc.Endpoints {
 		r, err := fetchWear(c.Context, mc, endpoint)
+		if err == nil && !c.IsSet("endurance") {
+			endurance, _ = r.LifeBasis()
+		}
 		switch {
 		case err != nil:
 			errs = append(errs, err)
@@ -113,7 +116,8 @@ type wearPrefixJSON struct {
 }
 
 func newWearJSON(endpoint string, r *wear.Report, endurance int64) wearJSON {
-	out := wearJSON{Endpoint: endpoint, Report: r, Prefixes: []wearPrefixJSON{}, Endurance: endurance, Assumptions: wear.LifeAssumptions}
+	out := wearJSON{Endpoint: endpoint, Report: r, Prefixes: []wearPrefixJSON{}, Endurance: endurance}
+	_, out.Assumptions = r.LifeBasis()
 	if days := r.LifeDays(endurance); !math.IsInf(days, 0) {
 		out.LifeDays = &days
 	}
@@ -153,6 +157,8 @@ func printWear(w io.Writer, endpoint string, r *wear.Report, endurance int64) er
 	for _, f := range r.Findings {
 		fmt.Fprintln(&text, printer.Printable(f))
 	}
-	fmt.Fprintf(&text, "A card with an endurance of %.6g TB lasts %s.\n%s\n", float64(endurance)/1e12, r.LifeText(endurance), wear.LifeAssumptions)
+	_, assumptions := r.LifeBasis()
+	fmt.Fprintf(&text, "A card with an endurance of %.6g TB lasts %s.\n%s\n",
+		float64(endurance)/1e12, r.LifeText(endurance), printer.Printable(assumptions))
 	return printer.Wrapped(w, text.String())
 }

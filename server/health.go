@@ -18,7 +18,6 @@ import (
 	"limpet/raftfsm"
 	"limpet/server/internal/diskspace"
 	"limpet/server/internal/startrev"
-	"limpet/wear"
 )
 
 // boardTimeout is how long a report waits for the facts about the disks. It must be well below the second for which
@@ -75,10 +74,11 @@ func (h *healthReader) recentBoard() cluster.Health {
 // readBoard returns the facts for which it must ask the kernel.
 func (h *healthReader) readBoard() *cluster.Health {
 	written := h.wear.Report(nil)
-	out := &cluster.Health{WearSeconds: written.Seconds}
+	out := &cluster.Health{WearSeconds: written.Seconds, Card: written.Device}
 	out.SnapshotsElsewhere, out.Findings = keepsSnapshotsElsewhere(h.cfg)
-	if days := written.LifeDays(wear.DefaultEndurance); !math.IsInf(days, 0) {
-		out.CardDays, out.CardLife = days, written.LifeText(wear.DefaultEndurance)
+	endurance, _ := written.LifeBasis()
+	if days := written.LifeDays(endurance); !math.IsInf(days, 0) {
+		out.CardDays, out.CardLife = days, written.LifeText(endurance)
 	}
 	spaceOf := h.cfg.SpaceReader()
 	if spaceOf == nil {
@@ -109,6 +109,9 @@ func (h *healthReader) readBoard() *cluster.Health {
 func (p *peering) showDisksToMeter() {
 	logDir := p.dir.RaftLog()
 	p.wear.CheckMount(func() bool { return disks.Of(logDir).LacksLazytime })
+	if p.cfg.Machine == nil {
+		p.wear.CheckDevice(func() *disks.Device { return disks.MostWritten(p.dir.Disks()) })
+	}
 }
 
 // keepsSnapshotsElsewhere also returns true if that cannot be checked, and then a finding that says so.

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"limpet/internal/disks"
 	"limpet/sqlstore"
 )
 
@@ -47,7 +48,8 @@ type Meter struct {
 	elapsed   func() time.Duration // since the start, by the monotonic clock
 	holdLimit atomic.Int64         // a time.Duration
 
-	lacksLazytime atomic.Pointer[func() bool] // see CheckMount
+	lacksLazytime atomic.Pointer[func() bool]          // see CheckMount
+	findDevice    atomic.Pointer[func() *disks.Device] // see CheckDevice
 
 	// mu guards the fields below.
 	mu        sync.Mutex
@@ -67,6 +69,9 @@ func NewMeter() *Meter {
 
 // CheckMount makes each report call lacksLazytime, and recommend that option if the raft log's mount lacks it.
 func (m *Meter) CheckMount(lacksLazytime func() bool) { m.lacksLazytime.Store(&lacksLazytime) }
+
+// CheckDevice makes each report call find for its Device.
+func (m *Meter) CheckDevice(find func() *disks.Device) { m.findDevice.Store(&find) }
 
 // Add counts what a layer has written.
 func (m *Meter) Add(layer LayerID, bytes, syncs int64) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/disks"
 	"limpet/sqlstore"
 )
 
@@ -212,6 +213,22 @@ func TestLazytimeIsRecommendedForSteadyWrites(t *testing.T) {
 		got := fmt.Sprint(m.Report(nil).Findings)
 		if strings.Contains(got, "Add lazytime") != c.want || strings.Contains(got, "nothing to do") == c.want {
 			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestLifeOfTheDevice(t *testing.T) {
+	const aDay = 86400
+	for want, d := range map[float64]*disks.Device{
+		32_000: nil,
+		400:    {SizeBytes: 8e9, WrittenBytes: 20e9, Seconds: 10 * aDay},
+		100:    {SizeBytes: 8e9, WrittenBytes: 40e9, Seconds: 10 * aDay, WornPercent: 50},
+		800:    {SizeBytes: 8e9, WrittenBytes: 1e9, Seconds: 600},        // an installation is not scaled up
+		8000:   {SizeBytes: 8e9, WrittenBytes: 1e9, Seconds: 100 * aDay}, // the member writes more than before
+	} {
+		r := &Report{Total: Rate{BytesPerDay: 1e8}, Device: d}
+		if endurance, text := r.LifeBasis(); r.LifeDays(endurance) != want {
+			t.Errorf("got %v days, want %v: %s", r.LifeDays(endurance), want, text)
 		}
 	}
 }

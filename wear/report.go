@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"limpet/internal/disks"
 )
 
 const (
@@ -46,6 +48,8 @@ type Report struct {
 	Prefixes []Prefix `json:"prefixes"` // largest first
 	Holding  Holding  `json:"hold_renewals"`
 	Findings []string `json:"findings"` // sentences: what causes most, and what to do
+	// Device is the disk below the member; nil if it is not known.
+	Device *disks.Device `json:"device,omitempty"`
 }
 
 // Report returns the rates. It names a prefix only if mayRead is true for it, which must mean that the caller may
@@ -65,6 +69,9 @@ func (m *Meter) Report(mayRead func(prefix []byte) bool) *Report {
 	}
 	r.Prefixes = r.divide(prefixes, perDay, mayRead)
 	r.Holding = m.holding(perDay)
+	if find := m.findDevice.Load(); find != nil {
+		r.Device = (*find)()
+	}
 	lacksLazytime := m.lacksLazytime.Load()
 	r.Findings = r.findings(lacksLazytime != nil && (*lacksLazytime)())
 	return r
@@ -121,16 +128,44 @@ const DefaultEndurance = 32_000_000_000_000
 // amplification is how much more a card is assumed to write than it gets. No card tells its own.
 const amplification = 10
 
-// LifeAssumptions tells users what LifeText assumes.
-const LifeAssumptions = "This is a rough guess: it assumes that nothing else writes to the card, and that the card writes 10 bytes " +
-	"to its cells for each byte that it gets. Cheap cards can be ten times worse, and SSDs are better."
+// cycles is how often the cells of a card are assumed to take a write.
+const cycles = 1000
+
+// LifeAssumptions tells users what LifeText assumes if the device is not known.
+const LifeAssumptions = "This is a rough guess: it assumes that nothing else writes to the card, and " + amplifies
+
+const amplifies = "that the card writes 10 bytes to its cells for each byte that it gets. " +
+	"Cheap cards can be ten times worse, and SSDs are better."
+
+// LifeBasis returns how many more bytes the cells of the device can write, and tells users what LifeText assumes.
+func (r *Report) LifeBasis() (enduranceBytes int64, assumptions string) {
+	d := r.Device
+	if d == nil {
+		return DefaultEndurance, "The size of the device and its other writes are unknown. " + LifeAssumptions
+	}
+	text := fmt.Sprintf("All programs together write %.2f GB a day to %s", r.deviceBytesPerDay()/1e9, d)
+	if !d.HasRunForADay() {
+		text += ", or more: the machine has run for less than a day"
+	}
+	left := d.SizeBytes / 100 * cycles * int64(max(100-d.WornPercent, 1))
+	return left, text + ". The life is a rough guess: it assumes " + amplifies
+}
+
+// deviceBytesPerDay is the average since the machine's start, or the member's own rate if that is higher. The first
+// day is not scaled up, since a start or an installation writes much.
+func (r *Report) deviceBytesPerDay() float64 {
+	if r.Device == nil {
+		return r.Total.BytesPerDay
+	}
+	return max(r.Total.BytesPerDay, float64(r.Device.WrittenBytes)/max(float64(r.Device.Seconds)/day.Seconds(), 1))
+}
 
 // LifeDays returns how many days a card lasts at this rate, or +Inf if nothing was written.
 func (r *Report) LifeDays(enduranceBytes int64) float64 {
-	if r.Total.BytesPerDay <= 0 {
+	if r.deviceBytesPerDay() <= 0 {
 		return math.Inf(1)
 	}
-	return float64(enduranceBytes) / (r.Total.BytesPerDay * amplification)
+	return float64(enduranceBytes) / (r.deviceBytesPerDay() * amplification)
 }
 
 // LifeText returns how long a card lasts at this rate, such as "about 12 years".
@@ -187,9 +222,13 @@ func (r *Report) findings(lacksLazytime bool) []string {
 		out = append(out, r.Holding.finding(r.Total))
 	}
 	total := r.Total.BytesPerDay
+	othersWriteMost := r.deviceBytesPerDay() > 4*max(total, littleBytes)
+	if othersWriteMost {
+		out = append(out, "Other programs write most of what the device gets. `sudo iotop -oa` names them.")
+	}
 	if lacksLazytime && r.Layers[Log].SyncsPerDay >= steadySyncs {
 		out = append(out, lazytimeAdvice)
-	} else if total < littleBytes {
+	} else if total < littleBytes && !othersWriteMost {
 		return append(out, "This member writes little. There is nothing to do.")
 	}
 	for i, p := range r.Prefixes {

@@ -64,18 +64,18 @@ func backupTile(r *cluster.Report) tile {
 
 // cardTile shows the board whose card wears out first.
 func cardTile(r *cluster.Report) tile {
-	t := tile{ID: "card", Title: "Life of the card", Value: "Not known", Detail: "nothing is measured yet"}
+	t := tile{ID: "card", Title: "Life of the card", Value: "Not known", Detail: "no device is measured"}
 	t.Level = levelOf(r, func(f finding.Finding) bool {
 		return finding.CardLife.Matches(f) || finding.CardWear.Matches(f) || finding.CardWorn.Matches(f)
 	})
 	var worst *cluster.Health
 	for _, m := range r.Members {
 		h := m.Health
-		if h == nil || h.CardDays == 0 || worst != nil && worst.CardDays <= h.CardDays {
+		if h == nil || h.Card == nil || worst != nil && worst.CardDays <= h.CardDays {
 			continue
 		}
-		worst, t.Value, t.Detail = h, h.CardLife, "32 GB in "+m.Name
-		if h.WearSeconds < time.Hour.Seconds() {
+		worst, t.Value, t.Detail = h, h.CardLife, h.Card.String()+" in "+m.Name
+		if h.WearSeconds < time.Hour.Seconds() || !h.Card.HasRunForADay() {
 			t.Detail += "; a first guess"
 		}
 	}

@@ -29,20 +29,21 @@ type wearRow struct {
 }
 
 func (q *request) wearPage() (*page, error) {
-	endurance := wear.DefaultEndurance / terabyte
+	r := q.cfg.Wear.Report(func(prefix []byte) bool { return q.mayReadAll(prefixSpan(string(prefix))) })
+	left, assumptions := r.LifeBasis()
+	endurance := math.Ceil(float64(left)/1e9) / 1e3
 	if text := strings.TrimSpace(q.text("endurance")); text != "" {
 		var err error
 		if endurance, err = strconv.ParseFloat(text, 64); err != nil || !(endurance >= 0.001 && endurance <= 1e6) {
 			return nil, refuse(http.StatusBadRequest, "The endurance must be a number of terabytes from 0.001 to 1000000.")
 		}
 	}
-	r := q.cfg.Wear.Report(func(prefix []byte) bool { return q.mayReadAll(prefixSpan(string(prefix))) })
 	row := func(name, detail, prefix string, rate wear.Rate) wearRow {
 		return wearRow{name, detail, prefix, bytesText(rate.BytesPerDay), numberText(rate.SyncsPerDay), math.Round(100 * rate.BytesPerDay / max(r.Total.BytesPerDay, 1))}
 	}
 	v := &wearView{
 		Measured: secondsText(math.Ceil(r.Seconds)), Endurance: strconv.FormatFloat(endurance, 'f', -1, 64), Life: r.LifeText(int64(endurance * terabyte)),
-		Assumptions: wear.LifeAssumptions, Total: row("", "", "", r.Total), Findings: r.Findings,
+		Assumptions: assumptions, Total: row("", "", "", r.Total), Findings: r.Findings,
 	}
 	for _, l := range r.Layers {
 		v.Layers = append(v.Layers, row(l.Name, l.Meaning, "", l.Rate))

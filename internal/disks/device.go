@@ -27,6 +27,26 @@ type Device struct {
 // IsCard reports whether d is an SD card or eMMC. A card in a USB reader looks like any other disk.
 func (d Device) IsCard() bool { return strings.HasPrefix(d.Name, "mmcblk") }
 
+// HasRunForADay reports whether WrittenBytes covers enough time for a daily rate.
+func (d Device) HasRunForADay() bool { return d.Seconds >= 24*60*60 }
+
+// String returns the name and the size, such as "mmcblk0 (32 GB)".
+func (d Device) String() string { return fmt.Sprintf("%s (%.0f GB)", d.Name, float64(d.SizeBytes)/1e9) }
+
+// MostWritten returns the disk of these folders that gets most writes for its size. It returns nil if the kernel
+// counts the writes of none.
+func MostWritten(folders []string) (found *Device) {
+	most := 0.0
+	for _, folder := range folders {
+		for _, d := range Of(folder).Devices {
+			if share := float64(d.WrittenBytes) / float64(d.SizeBytes); share > most && d.SizeBytes > 0 {
+				found, most = &d, share
+			}
+		}
+	}
+	return found
+}
+
 func readDevice(dir string) Device {
 	var sectors, written, other int64
 	_, _ = fmt.Sscan(read(dir, "size"), &sectors)

@@ -16,6 +16,7 @@ import (
 	"limpet/api/ops"
 	"limpet/archive"
 	"limpet/cluster"
+	"limpet/internal/disks"
 	"limpet/internal/fileutil"
 	"limpet/internal/keymemory"
 	"limpet/internal/testbed/membertest"
@@ -308,6 +309,7 @@ func healthyFacts() *cluster.Report {
 			Health: &cluster.Health{
 				Disks:       []cluster.DiskHealth{{Folder: "/data", FreeBytes: 1 << 30, TotalBytes: 1 << 32}},
 				WearSeconds: 7200, CardDays: 4000, CardLife: "about 11 years",
+				Card:        &disks.Device{Name: "mmcblk0", SizeBytes: 8e9, Seconds: 1e5},
 				MemoryBytes: 1 << 30, AvailableMemoryBytes: 1 << 29,
 			},
 		})
@@ -336,7 +338,7 @@ func TestFacts(t *testing.T) {
 		{func(*report, *board) {}, []string{
 			healthy, "ok: The backup in /nas is up to date, shipped by a. It was read back", "It is encrypted.",
 			"ok: No damaged file is known, a write takes up to 2.5 ms (p99), and 1.0 GiB or more are free.",
-			"a card of 32 GB lasts about 11 years.", "!note",
+			"mmcblk0 (8 GB) in a lasts about 11 years.", "!note",
 		}},
 		{func(_ *report, c *board) { c.Health.ClockOffsetMs = -3 * hour }, []string{
 			attention, "[clock-wrong]: The clock of c is 3 hours behind the others", "!clock of a",
@@ -345,14 +347,22 @@ func TestFacts(t *testing.T) {
 			[]string{"The clock of a is 9 s ahead of the others", "!clock of c"}},
 		{func(_ *report, c *board) { c.Health.ClockIsUnset = true }, []string{"The clock of c has not been set"}},
 		{func(_ *report, c *board) { c.Health.CardDays, c.Health.CardLife = 90, "about 3 months" }, []string{
-			healthy, "note [card-wear]: At the rate at which c writes, a card of 32 GB lasts about 3 months.",
+			healthy, "note [card-wear]: With the writes of all programs, mmcblk0 (8 GB) in c lasts about 3 months.",
 		}},
 		{func(_ *report, c *board) { c.Health.CardDays, c.Health.Disks[0].IsCard = 90, true }, []string{
 			"warning [card-wear]", "`limpet wear`",
 		}},
 		{func(_ *report, c *board) { c.Health.CardDays, c.Health.WearSeconds = 90, 60 }, []string{
-			"![card-wear]", "a guess from less than an hour",
+			"![card-wear]", "!in c lasts",
 		}},
+		{func(_ *report, c *board) { c.Health.CardDays, c.Health.Card = 90, nil }, []string{"a card of 32 GB lasts"}},
+		{func(_ *report, c *board) { c.Health.Card, c.Health.Disks[0].IsCard = nil, true }, []string{
+			healthy, "unknown [card-life]", "!11 years",
+		}},
+		{func(_ *report, c *board) { c.Health.Card.Seconds, c.Health.Disks[0].IsCard = 8000, true }, []string{
+			healthy, "unknown [card-life]", "!11 years",
+		}},
+		{func(_ *report, c *board) { c.Health.Disks[0].WornPercent = 80 }, []string{"!11 years"}},
 		{func(_ *report, c *board) { c.Health.Disks[0].WornPercent = 90 }, []string{attention, "[card-worn]", "90 %"}},
 		{func(_ *report, c *board) { c.Health.WastesJournal = true }, []string{healthy, "[no-lazytime]", "of c is"}},
 		{func(_ *report, c *board) { c.Health.Disks[0].NoFlush = "nobarrier" }, []string{

@@ -94,15 +94,30 @@ func (h *Health) roomFindings() (out finding.List) {
 	return out
 }
 
+// knowsLife reports whether CardDays rests on the size of the device, and on all its writes of a day or more.
+func (h *Health) knowsLife() bool {
+	return h.Card != nil && h.Card.HasRunForADay() && h.WearSeconds >= time.Hour.Seconds()
+}
+
+func (h *Health) lifeText() string {
+	if h.Card == nil {
+		return "At the rate at which " + finding.ThisMember + " writes, a card of 32 GB lasts " + h.CardLife + "."
+	}
+	return fmt.Sprintf("With the writes of all programs, %s in %s lasts %s.", h.Card, finding.ThisMember, h.CardLife)
+}
+
 func (h *Health) wearFindings() (out finding.List) {
+	isCard := slices.ContainsFunc(h.Disks, func(d DiskHealth) bool { return d.IsCard })
 	// The first minutes of a member, with its start and that of Kubernetes, say little about a whole day.
 	if h.WearSeconds >= time.Hour.Seconds() && h.CardDays > 0 && h.CardDays < shortLifeDays {
-		text := "At the rate at which " + finding.ThisMember + " writes, a card of 32 GB lasts " + h.CardLife + "."
-		f := finding.CardWear.New(text)
-		if slices.ContainsFunc(h.Disks, func(d DiskHealth) bool { return d.IsCard }) {
+		f := finding.CardWear.New(h.lifeText())
+		if isCard {
 			f.Level = finding.Warning
 		}
 		out = append(out, f)
+	} else if isCard && !h.knowsLife() {
+		out = append(out, finding.CardLife.Unknown().New("The life of the card in "+finding.ThisMember+
+			" is not known yet. That takes the writes of a day since the board's start, and an hour of limpet."))
 	}
 	if h.WastesJournal {
 		text := "The raft log of " + finding.ThisMember + " is on ext4 without lazytime, so ext4 writes its " +
@@ -158,7 +173,7 @@ func (d DiskHealth) findings(databaseBytes int64) (out finding.List) {
 func (r *Report) summarizeDisks() {
 	var slowest int64
 	var free []int64
-	var worn []*Health
+	var worn []MemberReport
 	for _, m := range r.boards() {
 		slowest = max(slowest, m.SyncMicro)
 		if m.Health == nil {
@@ -167,8 +182,8 @@ func (r *Report) summarizeDisks() {
 		for _, d := range m.Health.Disks {
 			free = append(free, d.FreeBytes)
 		}
-		if m.Health.CardDays > 0 {
-			worn = append(worn, m.Health)
+		if m.Health.knowsLife() {
+			worn = append(worn, m)
 		}
 	}
 	if len(free) > 0 && !r.hasWarning(finding.Disk) {
@@ -176,13 +191,12 @@ func (r *Report) summarizeDisks() {
 			float64(slowest)/1000, fileutil.SizeText(slices.Min(free)))
 		r.add(finding.DisksFine.New(text))
 	}
-	if len(worn) == 0 || slices.ContainsFunc(r.Findings, finding.CardWear.Matches) {
+	isDoubt := func(f finding.Finding) bool {
+		return finding.CardWear.Matches(f) || finding.CardWorn.Matches(f) || finding.CardLife.Matches(f)
+	}
+	if len(worn) == 0 || slices.ContainsFunc(r.Findings, isDoubt) {
 		return
 	}
-	h := slices.MinFunc(worn, func(a, b *Health) int { return cmp.Compare(a.CardDays, b.CardDays) })
-	text := "At this rate of writes, a card of 32 GB lasts " + h.CardLife + "."
-	if h.WearSeconds < time.Hour.Seconds() {
-		text += " That is a guess from less than an hour."
-	}
-	r.add(finding.CardLife.New(text))
+	m := slices.MinFunc(worn, func(a, b MemberReport) int { return cmp.Compare(a.Health.CardDays, b.Health.CardDays) })
+	r.add(finding.CardLife.About(m.label(), m.Health.lifeText()))
 }

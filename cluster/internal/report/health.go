@@ -2,6 +2,7 @@ package report
 
 import (
 	"limpet/internal/damage"
+	"limpet/internal/disks"
 	"limpet/internal/finding"
 )
 
@@ -17,10 +18,12 @@ type Health struct {
 	DatabaseBytes int64        `json:"db_size_bytes,omitempty"`
 	QuotaBytes    int64        `json:"quota_bytes,omitempty"`
 
-	// CardDays is how long a card of wear.DefaultEndurance lasts at the rate of the last WearSeconds.
-	CardDays    float64 `json:"card_life_days,omitempty"`
-	CardLife    string  `json:"card_life,omitempty"` // the same for people, such as "about 12 years"
-	WearSeconds float64 `json:"wear_seconds,omitempty"`
+	// Card is the disk that wears out first. CardDays is how long it lasts. Without Card, that is for a card of
+	// wear.DefaultEndurance which gets only the member's writes of the last WearSeconds.
+	Card        *disks.Device `json:"card,omitempty"`
+	CardDays    float64       `json:"card_life_days,omitempty"`
+	CardLife    string        `json:"card_life,omitempty"` // the same for people, such as "about 12 years"
+	WearSeconds float64       `json:"wear_seconds,omitempty"`
 	// WastesJournal: the mount of the raft log lacks lazytime, and the log is written often enough for that to matter.
 	WastesJournal bool `json:"wastes_journal,omitempty"`
 
