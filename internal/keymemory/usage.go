@@ -88,7 +88,7 @@ func (u Usage) Warning() string {
 
 func (u Usage) figures() string {
 	return fmt.Sprintf("the keys take %d %% of the %s of memory that member %s has for them",
-		100*u.Bytes/u.Limit, fileutil.SizeText(u.Limit), u.Name)
+		100*u.Bytes/max(u.Limit, 1), fileutil.SizeText(u.Limit), u.Name)
 }
 
 func (u Usage) refusal() error { return fmt.Errorf("%w: %s: %s", ErrFull, u.figures(), remedy) }
