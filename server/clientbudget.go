@@ -22,6 +22,9 @@ func (e *environment) newBudget() *memory.Budget {
 	b.OnRefused = func(reason string) {
 		count(reason)
 		if logged.Add(reason, "") {
+			if reason != memory.EndedStalled { // that is the fault of the client
+				e.log.RaiseBriefly(finding.ClientsRefused, refusalMessages[reason])
+			}
 			// Owner: the log; ends when it has taken the line. The caller must not wait for that.
 			go e.log.Warn(refusalMessages[reason], "remedy", "check the clients, or give the member more memory")
 		}

@@ -21,6 +21,8 @@ func (m *Metrics) WatchBudget(b *memory.Budget) (count func(reason string)) {
 		Help: "Connections and calls of clients that were refused or ended for lack of memory.",
 	}, []string{"reason"})
 	m.Registry.MustRegister(refusals)
-	refusals.WithLabelValues(memory.RefusedCall) // so that the metric exists from the start
+	for _, reason := range []string{memory.RefusedCall, memory.RefusedConnection, memory.ClosedIdle} {
+		refusals.WithLabelValues(reason) // so that an alert sees the first increase
+	}
 	return func(reason string) { refusals.WithLabelValues(reason).Inc() }
 }

@@ -197,6 +197,14 @@ groups:
             At 100 % the cluster raises the alarm NOSPACE and refuses writes. Compact, or give more with
             --quota-backend-bytes. limpet help schema has a query for what fills it.
 
+      - alert: LimpetClientsRefused
+        expr: |
+          sum by (job, instance) (increase(limpet_client_memory_refusals_total{job=~"limpet.*", reason!="stalled"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} refuses clients for lack of memory'
+          description: Give it more memory. Kubernetes needs a connection for each CRD. See limpet help memory.
+
       - alert: LimpetKeysNearMemory
         expr: |
           max by (job, smallest) (limpet_key_memory_bytes{job=~"limpet.*"} / limpet_key_memory_limit_bytes{job=~"limpet.*"}) >= 0.8 < 1

@@ -153,6 +153,9 @@ func (r *Report) assessKeyMemory() {
 	f := finding.KeyMemory.About(u.Name, text)
 	switch u.State {
 	case keymemory.OK:
+		if slices.ContainsFunc(r.Findings, finding.ClientsRefused.Matches) {
+			return
+		}
 		f = finding.MemoryRoom.New(text)
 	case keymemory.Warning:
 		f.Text += " At 100 %, new keys are refused."
