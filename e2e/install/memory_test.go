@@ -4,11 +4,12 @@ package install
 
 import "testing"
 
-// TestFoldersInMemory installs a member and a witness on an overlay in memory, as a read-only root has it.
+// TestFoldersInMemory installs a member on an overlay in memory, as a read-only root has it.
 func TestFoldersInMemory(t *testing.T) {
 	t.Parallel()
 	const force, doctor = "INSTALL_LIMPET_FORCE_MEMORY=true", "limpet doctor"
-	m, from := newMachineAndMirror(t)
+	n, all := newMachines(t, 2)
+	m, nas, from := all[0], all[1], newMirror(t, n)
 	m.Install(from, "--wal-dir /run/wal").MustFail("/run/wal is in memory (tmpfs)")
 	m.Must(`mkdir /run/upper /run/work /mnt/ram; mount -t tmpfs none /mnt/ram
 		mount -t overlay -o lowerdir=/var/lib,upperdir=/run/upper,workdir=/run/work none /var/lib`)
@@ -20,6 +21,8 @@ func TestFoldersInMemory(t *testing.T) {
 	m.Install(from, "--backup /mnt/ram/backup").MustSucceed()
 	m.waitDoctor(doctor, 1, "warning [backup-in-memory]")
 
-	m.Must("limpet witness invite >/root/invite")
-	m.Install(from, "--witness /root/invite").MustFail("/var/lib/limpet-witness is in memory")
+	const witness = "--witness /root/invite --data-dir /mnt/votes"
+	nas.Write("/root/invite", m.Must("limpet witness invite")+"\n", 0o600)
+	nas.Must("mount -t tmpfs none /mnt")
+	nas.Install(from, witness).MustFail("/mnt/votes is in memory")
 }
