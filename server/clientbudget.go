@@ -22,7 +22,7 @@ func (e *environment) newBudget() *memory.Budget {
 	b.OnRefused = func(reason string) {
 		count(reason)
 		if logged.Add(reason, "") {
-			if reason != memory.EndedStalled { // that is the fault of the client
+			if reason == memory.RefusedCall || reason == memory.RefusedConnection {
 				e.log.RaiseBriefly(finding.ClientsRefused, refusalMessages[reason])
 			}
 			// Owner: the log; ends when it has taken the line. The caller must not wait for that.

@@ -21,7 +21,7 @@ func (m *Metrics) WatchBudget(b *memory.Budget) (count func(reason string)) {
 		Help: "Connections and calls of clients that were refused or ended for lack of memory.",
 	}, []string{"reason"})
 	m.Registry.MustRegister(refusals)
-	for _, reason := range []string{memory.RefusedCall, memory.RefusedConnection, memory.ClosedIdle} {
+	for _, reason := range []string{memory.RefusedCall, memory.RefusedConnection} {
 		refusals.WithLabelValues(reason) // so that an alert sees the first increase
 	}
 	return func(reason string) { refusals.WithLabelValues(reason).Inc() }

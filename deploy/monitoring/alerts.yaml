@@ -199,7 +199,7 @@ groups:
 
       - alert: LimpetClientsRefused
         expr: |
-          sum by (job, instance) (increase(limpet_client_memory_refusals_total{job=~"limpet.*", reason!="stalled"}[15m])) > 0
+          sum by (job, instance) (increase(limpet_client_memory_refusals_total{job=~"limpet.*", reason=~"call|connection"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} refuses clients for lack of memory'

@@ -162,7 +162,7 @@ var (
 	MemoryRoom = declare("memory-room", Memory, OK)
 
 	ClientsRefused = declare("clients-refused", Memory, Warning).with(LoggedByOwner).
-			saying("In the last 15 minutes, " + ThisMember + " has refused or closed clients for lack of memory.").
+			saying("In the last 15 minutes, " + ThisMember + " has refused clients for lack of memory.").
 			Advise("Give it more memory; see limpet help memory. Kubernetes needs a connection for each CRD.")
 	LowMemory = declare("low-memory", Memory, Warning).Advise("Move or limit the largest programs:").
 			Run("ps -eo rss,comm --sort=-rss | head")

@@ -11,6 +11,8 @@ const (
 	// The loan is renewed after the first time while clients use some of it, else after the second.
 	usedLoanInterval   = 100 * time.Millisecond
 	unusedLoanInterval = 5 * time.Second
+	// manyConnections is enough for an API server of Kubernetes with 300 CRDs, each with a TLS connection and a watch.
+	manyConnections = 25 << 20
 )
 
 // Borrow lets connections and answers use most of the memory that the keys do not need yet, until ctx ends. spare
@@ -34,10 +36,13 @@ func (b *Budget) Borrow(ctx context.Context, spare func() int64) {
 	}
 }
 
+// setLoan lends half of spare to connections. A small member lends up to one and a half times spare: lasting calls
+// leave an eighth of the size unused, and the rest comes from the room for garbage. Answers borrow from what is left.
 func (b *Budget) setLoan(spare int64) {
-	b.size.Store(b.plan.Connections + spare/2)
+	b.size.Store(b.plan.Connections + max(spare/2, min(spare+spare/2, manyConnections-b.plan.Connections)))
 	if !b.HasFixedAnswers {
-		b.Answers.resize(b.plan.Answers + spare/3)
+		left := max(spare+b.plan.Connections-b.used.Load(), 0)
+		b.Answers.resize(b.plan.Answers + min(spare/3, left))
 	}
 	// Some bytes cannot be refused, so a small excess is normal.
 	limit := b.size.Load() + b.size.Load()/8
