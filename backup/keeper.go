@@ -224,6 +224,12 @@ func (k *Keeper) readState() seriesState {
 	return state
 }
 
+// HasSnapshot reports whether the folder has a snapshot of this member, and whether one was uploaded.
+func (k *Keeper) HasSnapshot() (inFolder, inBucket bool) {
+	state := k.readState()
+	return state.Snapshot.Name != "", k.cfg.Bucket != nil && state.Uploaded != ""
+}
+
 // writeState stores the state of a series.
 func (k *Keeper) writeState(state seriesState) error {
 	return damage.WriteSealed(k.stateFile(state.Snapshot.Series), state)
@@ -257,7 +263,10 @@ func (k *Keeper) takeIfChanged(ctx context.Context, series string, use keyUse) (
 	if err != nil {
 		return state, false, err
 	}
-	state = seriesState{Snapshot: s, Position: c.position(), Digest: c.Digest, Key: use.key.Tag(), Encrypted: c.Encrypted}
+	state = seriesState{
+		Snapshot: s, Position: c.position(), Digest: c.Digest, Key: use.key.Tag(), Encrypted: c.Encrypted,
+		Uploaded: state.Uploaded, UploadedBytes: state.UploadedBytes,
+	}
 	return state, true, k.writeState(state)
 }
 

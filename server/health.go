@@ -8,13 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"limpet/backup"
 	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/internal/finding"
 	"limpet/internal/kubeservers"
 	"limpet/internal/memory"
-	"limpet/internal/settings"
 	"limpet/raftfsm"
 	"limpet/server/internal/diskspace"
 	"limpet/server/internal/startrev"
@@ -75,7 +73,7 @@ func (h *healthReader) recentBoard() cluster.Health {
 func (h *healthReader) readBoard() *cluster.Health {
 	written := h.wear.Report(nil)
 	out := &cluster.Health{WearSeconds: written.Seconds, Card: written.Device}
-	out.SnapshotsElsewhere, out.Findings = keepsSnapshotsElsewhere(h.cfg)
+	out.SnapshotsElsewhere, out.Findings = h.hasSnapshotElsewhere()
 	endurance, _ := written.LifeBasis()
 	if days := written.LifeDays(endurance); !math.IsInf(days, 0) {
 		out.CardDays, out.CardLife = days, written.LifeText(endurance)
@@ -114,11 +112,15 @@ func (p *peering) showDisksToMeter() {
 	}
 }
 
-// keepsSnapshotsElsewhere also returns true if that cannot be checked, and then a finding that says so.
-func keepsSnapshotsElsewhere(c *settings.Start) (bool, finding.List) {
-	schedule, _ := backup.ParseSchedule(c.Snapshots.Schedule) // Config.Validate returns the error
-	if schedule == nil || c.Snapshots.S3.Given() || c.Snapshots.Dir == "" {
-		return schedule != nil && c.Snapshots.S3.Given(), nil
+// hasSnapshotElsewhere also returns true if the snapshot's disk is unknown, and then a finding that says so.
+func (h *healthReader) hasSnapshotElsewhere() (bool, finding.List) {
+	r, c := h.replica.Load(), h.cfg
+	if r == nil || r.snapshots.Load() == nil {
+		return false, nil
+	}
+	inFolder, inBucket := r.snapshots.Load().HasSnapshot()
+	if inBucket || !inFolder || c.Snapshots.Dir == "" {
+		return inBucket, nil
 	}
 	place := disks.Of(c.Snapshots.Dir).Compare(disks.Of(c.DataDir))
 	if place == disks.Unknown {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,6 +12,7 @@ import (
 
 	"limpet/api"
 	"limpet/auth"
+	"limpet/backup"
 	"limpet/cluster"
 	"limpet/internal/diskalarm"
 	"limpet/internal/keymemory"
@@ -181,6 +183,8 @@ type replica struct {
 	port *peer.Port
 
 	keyMemory *keymemory.Guard
+
+	snapshots atomic.Pointer[backup.Keeper] // nil without a schedule
 }
 
 // openReplica opens the raft log, which brings the database up to date.

@@ -19,6 +19,7 @@ const snapshotSyncs = 4
 // newSnapshotKeeper returns what takes the scheduled snapshots, and a function that closes its bucket. If there is no schedule,
 // the keeper is nil.
 func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func(), err error) {
+	defer func() { r.snapshots.Store(keeper) }()
 	o := r.cfg.Snapshots
 	schedule, err := backup.ParseSchedule(o.Schedule)
 	if err != nil || schedule == nil {

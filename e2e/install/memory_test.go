@@ -16,8 +16,8 @@ func TestFoldersInMemory(t *testing.T) {
 	m.Install(from, "").MustFail("/var/lib/limpet is in memory (an overlay on tmpfs)")
 	m.Must("test ! -e /etc/limpet && test ! -e /var/lib/limpet")
 
-	m.Install(from, "--snapshot-dir /mnt/ram/snapshots", force).MustSucceed()
-	m.waitDoctor(doctor, 1, "warning [unsafe-mount]", "warning [no-backup]")
+	m.Install(from, "", force).MustSucceed()
+	m.waitDoctor(doctor, 1, "warning [unsafe-mount]")
 	m.Install(from, "--backup /mnt/ram/backup").MustSucceed()
 	m.waitDoctor(doctor, 1, "warning [backup-in-memory]")
 

@@ -30,7 +30,7 @@ type Health struct {
 	MemoryBytes          int64 `json:"memory_bytes,omitempty"` // of the machine
 	AvailableMemoryBytes int64 `json:"available_memory_bytes,omitempty"`
 
-	// SnapshotsElsewhere: it takes scheduled snapshots, and keeps them in a bucket or on another disk.
+	// SnapshotsElsewhere: it has a scheduled snapshot in a bucket or on another disk.
 	SnapshotsElsewhere bool `json:"snapshots_elsewhere,omitempty"`
 	// ExpectedBoards is its --bootstrap-expect.
 	ExpectedBoards int `json:"expected_boards,omitempty"`
