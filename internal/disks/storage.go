@@ -50,7 +50,7 @@ func (s Storage) IsCard() bool { return slices.ContainsFunc(s.Devices, Device.Is
 // Place says whether a copy survives the loss of the original's disk.
 type Place string
 
-// The results of Compare. install.sh reads them.
+// The results of Compare.
 const (
 	Elsewhere Place = "elsewhere"
 	SameDisk  Place = "same-disk"

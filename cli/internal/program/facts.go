@@ -23,9 +23,6 @@ func AddFacts(app *cli.App, more map[string]Fact) {
 		"version":      func(*cli.Context, string, []string) (any, error) { return app.Version, nil },
 		"stop-refusal": stopRefusal,
 		"memory":       func(_ *cli.Context, dir string, _ []string) (any, error) { return disks.Of(dir).Memory, nil },
-		"place": func(c *cli.Context, dir string, _ []string) (any, error) {
-			return disks.Of(dir).Compare(disks.Of(c.Args().Get(2))), nil
-		},
 	}
 	maps.Copy(facts, more)
 	app.Commands = append(app.Commands, &cli.Command{
