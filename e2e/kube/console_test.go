@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -20,13 +21,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
+
+	"limpet/e2e/programs"
 )
 
 // shop is the namespace of browser/shop.yaml.
 const shop = "shop"
 
-// A cluster is healthy only with its data on a disk, and its backup on another file system.
-const diskFolder, memoryFolder = "/var/tmp", "/dev/shm"
+// A cluster is healthy only with its data on a disk, and its backup on another one or in a bucket.
+const diskFolder = "/var/tmp"
 
 // crashLine matches the lines after which .ci/run gives a test no second try.
 var crashLine = regexp.MustCompile(`^panic: |^fatal error: |DATA RACE|panic serving `)
@@ -121,12 +124,36 @@ func (b *consoleBoards) passCommand(t *testing.T, variable string, command ...st
 	b.env = append(b.env, variable+"="+string(text))
 }
 
+// startBucket starts an S3 store, and returns the flags for a backup in it.
+func (b *consoleBoards) startBucket(t *testing.T) []string {
+	t.Helper()
+	bin, err := programs.Path(t.Context(), "versitygw")
+	must(t, "build the S3 store", err)
+	ports, err := FreePorts(1)
+	must(t, "choose a port", err)
+	address, root := fmt.Sprint("127.0.0.1:", ports[0]), t.TempDir()
+	must(t, "make the bucket", os.Mkdir(filepath.Join(root, "nas"), 0o700))
+	store, err := StartProcess("versitygw", filepath.Join(b.dir, "s3.log"), nil, bin, "--quiet", "--access", "limpet",
+		"--secret", "not-a-secret", "--port", address, "posix", "--sidecar", t.TempDir(), root)
+	must(t, "start the S3 store", err)
+	t.Cleanup(store.Kill)
+	until(t, t.Context(), storeStartDeadline, "the S3 store listens", func(context.Context) error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	place := "s3://nas/limpet?endpoint=http://" + address
+	return []string{"--backup=" + place, "--s3-access-key=limpet", "--s3-secret-key=not-a-secret"}
+}
+
 func (b *consoleBoards) launchMembers(t *testing.T) {
 	t.Helper()
 	ports, err := FreePorts(len(b.members) + 1)
 	must(t, "choose ports", err)
 	b.Store.args = append(b.Store.args, fmt.Sprint("--ui-address=127.0.0.1:", ports[len(b.members)]))
-	backup := tempDirIn(t, memoryFolder)
+	backup := b.startBucket(t)
 	var peers []string
 	for name, s := range b.members {
 		peer := fmt.Sprintf("https://127.0.0.1:%d", ports[len(peers)])
@@ -136,7 +163,7 @@ func (b *consoleBoards) launchMembers(t *testing.T) {
 	for _, s := range b.members {
 		s.args = append(s.args, "--initial-cluster="+strings.Join(peers, ","), "--gossip-address=127.0.0.1:0",
 			"--token=0123456789abcdef0123456789abcdef", "--max-txn-ops=1000", "--bcrypt-cost=4", "--ui-hosts=rack.test")
-		s.args = append(s.args, "--backup="+backup)
+		s.args = append(s.args, backup...)
 		if os.Getenv("LIMPET_E2E_SCREENSHOTS") == "" { // a busy disk must cause no election and no warning
 			s.args = append(s.args, "--unsafe-no-fsync")
 		}
