@@ -30,7 +30,7 @@ type Budget struct {
 
 	plan       Plan
 	size       atomic.Int64  // for connections: the planned bytes and the loan
-	borrowing  chan struct{} // holds one: connections have begun to use the loan
+	borrowing  chan struct{} // holds one: connections have begun to use the loan, or may get more
 	delayed    atomic.Int64  // number of connections that Pace holds back
 	used       atomic.Int64
 	makingRoom atomic.Bool
@@ -38,6 +38,7 @@ type Budget struct {
 	// mu guards the fields below, and the close of each client.
 	mu        sync.Mutex
 	clients   map[*Client]struct{}
+	encrypted map[*Client]struct{} // the clients with TLS
 	evictions []eviction
 }
 
@@ -46,6 +47,7 @@ func NewBudget(p Plan) *Budget {
 	b := &Budget{
 		Requests: NewPool(p.Requests), Answers: NewPool(p.Answers), OnRefused: func(string) {},
 		plan: p, borrowing: make(chan struct{}, 1), clients: make(map[*Client]struct{}),
+		encrypted: make(map[*Client]struct{}),
 	}
 	b.size.Store(p.Connections)
 	return b
@@ -234,6 +236,7 @@ func (c *Client) remove() (closeConn func()) {
 	defer b.mu.Unlock()
 	b.used.Add(-max(c.held.Swap(-1), 0))
 	delete(b.clients, c)
+	delete(b.encrypted, c)
 	closeConn, c.close = c.close, nil
 	return closeConn
 }

@@ -13,6 +13,8 @@ const (
 	unusedLoanInterval = 5 * time.Second
 	// manyConnections is enough for an API server of Kubernetes with 300 CRDs, each with a TLS connection and a watch.
 	manyConnections = 25 << 20
+	// tlsLoan is what TLS adds to a connection, and some room for the handshake of the next one.
+	tlsLoan = 36 << 10
 )
 
 // Borrow lets connections and answers use most of the memory that the keys do not need yet, until ctx ends. spare
@@ -36,10 +38,26 @@ func (b *Budget) Borrow(ctx context.Context, spare func() int64) {
 	}
 }
 
-// setLoan lends half of spare to connections. A small member lends up to one and a half times spare: lasting calls
-// leave an eighth of the size unused, and the rest comes from the room for garbage. Answers borrow from what is left.
+// SetEncrypted says whether the connection has TLS, for which a small member lends more.
+func (c *Client) SetEncrypted(is bool) {
+	c.budget.mu.Lock()
+	defer c.budget.mu.Unlock()
+	delete(c.budget.encrypted, c)
+	if is && c.held.Load() >= 0 {
+		c.budget.encrypted[c] = struct{}{}
+		wait.Signal(c.budget.borrowing)
+	}
+}
+
+// setLoan lends half of spare to connections. A small member lends up to all of spare once more for TLS, at the cost
+// of the answers' loan and the room for garbage. It does not lend that for more connections, since each one that
+// stalls has buffers which are not counted.
 func (b *Budget) setLoan(spare int64) {
-	b.size.Store(b.plan.Connections + max(spare/2, min(spare+spare/2, manyConnections-b.plan.Connections)))
+	b.mu.Lock()
+	forTLS := int64(len(b.encrypted)) * tlsLoan
+	b.mu.Unlock()
+	size := b.plan.Connections + spare/2
+	b.size.Store(size + max(min(forTLS, spare, manyConnections-size), 0))
 	if !b.HasFixedAnswers {
 		left := max(spare+b.plan.Connections-b.used.Load(), 0)
 		b.Answers.resize(b.plan.Answers + min(spare/3, left))

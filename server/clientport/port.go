@@ -128,6 +128,7 @@ func (p *Port) admit(c net.Conn, l *Listener, host string) {
 		_ = c.Close()
 		return
 	}
+	client.SetEncrypted(l.tls)
 	p.mu.Lock() // so that Close does not begin to wait in between
 	defer p.mu.Unlock()
 	if wait.IsClosed(p.closing) { // Close closes c
@@ -158,6 +159,7 @@ func (p *Port) route(c net.Conn, l *Listener, client *memory.Client) {
 		client.Add(tlsBytes - handshakeBytes)
 	} else if l.tls {
 		client.Add(-handshakeBytes)
+		client.SetEncrypted(false)
 	}
 	p.addClientCert(c, state)
 	head := make([]byte, 0, len(http2Preface))
