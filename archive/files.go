@@ -174,10 +174,10 @@ func (l *Line) Files(ctx context.Context, rev int64, roots []string) (out Bundle
 	isOthers := func(n bundleName) bool { return n.member != l.filesOf }
 	names = append(slices.DeleteFunc(slices.Clone(names), isOthers), names...)
 	out, missing = Bundle{}, slices.Clone(roots)
-	for ; len(names) > 0 && len(missing) > 0; names = names[1:] {
-		b, err := l.readBundle(ctx, names[0])
+	for i := 0; i < len(names) && len(missing) > 0; i++ {
+		b, err := l.readBundle(ctx, names[i])
 		switch {
-		case errors.Is(err, ErrNoKey) && len(out) > 0: // from before a change of the key
+		case errors.Is(err, ErrNoKey) && i > 0: // from before a change of the key
 		case errors.Is(err, errDamagedBundle):
 			return nil, nil, fmt.Errorf("%w; remove it to use the version before", err)
 		case err != nil:

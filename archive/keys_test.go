@@ -47,6 +47,11 @@ func TestEncryption(t *testing.T) {
 	}
 	c.wantRestore(Target{Revision: old.rev}, old)
 	c.keys = second
+	l := c.line()
+	check(t, l.Verify(t.Context()))
+	if s := l.Summary(); len(s.Ranges) != 1 || s.Ranges[0].From <= old.rev || len(s.OtherKeyRanges) != 1 {
+		t.Errorf("the new key reads %v and not %v; want revision %d in the second", s.Ranges, s.OtherKeyRanges, old.rev)
+	}
 	c.wantRestore(Target{}, c.state())
 	c.wantRestore(Target{Time: c.now}, c.state())
 	if err := c.members[1].shipAll(); err == nil || !strings.Contains(err.Error(), "no --backup-public-key") {

@@ -37,6 +37,8 @@ type Line struct {
 	label    label
 	replaced map[string]int64 // see replacedPath; nil: it has no such note
 
+	otherKeys []uint32 // tags of the keys that Verify has missed among Keys
+
 	bundles        []bundleName // the newest first
 	damagedBundles []string
 	filesOf        uint64 // the member whose bundles come first; 0: none
@@ -209,7 +211,10 @@ func (l *Line) Verify(ctx context.Context) error {
 		return err
 	}
 	all := l.objects.sorted()
-	return l.read(ctx, all, func(_ int, _ []sqlstore.Update, err error) error {
+	return l.read(ctx, all, func(i int, _ []sqlstore.Update, err error) error {
+		if errors.Is(err, ErrNoKey) && len(l.Keys) > 0 && !slices.Contains(l.otherKeys, all[i].key) {
+			l.otherKeys = append(l.otherKeys, all[i].key)
+		}
 		if d, ok := errors.AsType[*damageError](err); ok && d.why == wasRemoved && d.object.generation < all[len(all)-1].generation {
 			// The retention is removing its generation.
 			if l.objects[d.object.id] != nil {

@@ -22,6 +22,8 @@ type Summary struct {
 	Problems    []string     `json:"problems,omitempty"`
 	// FilesRevision is the revision at which changed files were last handed over; 0: there are none.
 	FilesRevision int64 `json:"files_revision,omitempty"`
+	// OtherKeyRanges has what Verify could not read with the keys that it was given. Ranges then leaves that out.
+	OtherKeyRanges []Range `json:"other_key_ranges,omitempty"`
 }
 
 // Range is a part of the history, with both ends.
@@ -72,9 +74,15 @@ func (l *Line) Summary() Summary {
 			g.BaseObjects, g.BaseBytes = g.BaseObjects+1, g.BaseBytes+o.bytes
 		}
 	}
+	var otherKey Summary
 	for _, c := range longest(chains) {
-		s.addChain(c)
+		if slices.Contains(l.otherKeys, c.head().key) { // a new key begins a new chain
+			otherKey.addChain(c)
+		} else {
+			s.addChain(c)
+		}
 	}
+	s.OtherKeyRanges = otherKey.Ranges
 	if len(l.bundles) > 0 {
 		s.FilesRevision = l.bundles[0].rev
 	}

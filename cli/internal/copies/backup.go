@@ -14,13 +14,12 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
-	"limpet/internal/plural"
 	"limpet/server"
-	"limpet/sqlstore"
 )
 
 // BackupCommand returns limpet backup.
@@ -36,8 +35,9 @@ func BackupCommand() *cli.Command {
 		&cli.Command{
 			Name: "verify", Usage: "read a whole backup, and check it",
 			Description: "The command compares the hash of each object, and restores the newest moment into a\n" +
-				"temporary file. Of an encrypted backup without its recovery key, it checks the hashes\n" +
-				"only. It exits with 1 if something is damaged or missing.",
+				"temporary file. It names the included files, and the revisions that need another key.\n" +
+				"Of an encrypted backup without its recovery key, it checks the hashes only. It exits\n" +
+				"with 1 if something is damaged or missing.",
 			Flags: append(backupPlaceFlags(), recoverykey.Flag(), cmdline.TempFlag()), Action: verifyBackup,
 		},
 		&cli.Command{
@@ -89,7 +89,10 @@ type backupList struct {
 
 type backupCluster struct {
 	archive.Summary
-	Restored *archive.Moment `json:"restored,omitempty"` // by verify
+	Restored *archive.Moment `json:"restored,omitempty"` // by verify, as are the fields below
+	Files    []string        `json:"files,omitempty"`
+	// HasK3sToken says whether one of the files is the token for the restored data; nil if that is not k3s's.
+	HasK3sToken *bool `json:"has_k3s_token,omitempty"`
 }
 
 func listBackup(c *cli.Context) error {
@@ -125,63 +128,6 @@ func printGenerations(w io.Writer, all []archive.Generation) error {
 			g.From, g.To), base, fmt.Sprint(g.Segments), printer.SizeText(g.SegmentBytes))
 	}
 	return t.Print(w)
-}
-
-func verifyBackup(c *cli.Context) error {
-	keys, err := readRecoveryKeys(c)
-	if err != nil {
-		return err
-	}
-	return withLines(c, c.String("from"), c.String("cluster"), func(place string, lines []*archive.Line) (failed error) {
-		list := backupList{Place: place}
-		for _, l := range lines {
-			l.Keys = keys
-			result, err := verifyLine(c, l)
-			if err != nil {
-				return fmt.Errorf("cluster %s: %w", l.Cluster(), err)
-			}
-			if list.Clusters = append(list.Clusters, result); len(result.Problems) > 0 || len(result.Ranges) == 0 {
-				failed = errors.New("the backup is not whole; if its newest changes cannot be restored, the member that ships finds that within a generation, and ships all data again; to have it now, remove the damaged objects and restart that member. Older generations stay incomplete until the retention removes them")
-			}
-		}
-		if c.String("output") == "json" {
-			return errors.Join(printer.JSON(c.App.Writer, list), failed)
-		}
-		for _, s := range list.Clusters {
-			if printSummary(c.App.Writer, s.Summary); s.Restored != nil {
-				printFact(c.App.Writer, "checked", "all hashes, and a restore of revision %d with %s",
-					s.Restored.Revision, plural.Count(s.Restored.Keys, "key"))
-			} else if len(s.Ranges) > 0 {
-				printFact(c.App.Writer, "checked", "all hashes; to try a restore and check the files, give --recovery-key-file")
-			}
-		}
-		return failed
-	})
-}
-
-func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err error) {
-	folder, err := openImportFolder("", cmdline.TempDir(c), "")
-	if err != nil {
-		return result, err
-	}
-	defer func() { err = errors.Join(err, folder.close()) }()
-	progress := printer.NewProgressLine("reading")
-	defer progress.Clear()
-	l.Progress = progress.Update
-	if err := l.Verify(c.Context); err != nil {
-		return result, err
-	}
-	switch m, err := l.Restore(c.Context, archive.Target{}, folder.database()); {
-	case err == nil:
-		result.Restored = &m
-	case errors.Is(err, archive.ErrNoKey) && len(l.Keys) == 0:
-	case sqlstore.IsDiskFull(err):
-		return result, fmt.Errorf("%w; name a folder with space for the database with --temp-dir", err)
-	case !errors.Is(err, archive.ErrNotInBackup):
-		return result, err
-	}
-	result.Summary = l.Summary()
-	return result, nil
 }
 
 func acceptData(c *cli.Context) error {
@@ -241,7 +187,9 @@ func sendBackupFiles(c *cli.Context) error {
 	if errors.Is(err, os.ErrPermission) {
 		return fmt.Errorf("%w: run the command as root", err)
 	}
-	if err == nil && len(bundle) > 0 {
+	// A board without k3s sends an empty bundle. Otherwise its member would warn that nothing is handed over.
+	isComplete := len(cfg.Backup.Include) > 0 && len(k3s.Installed().OtherPaths(missing)) == 0
+	if err == nil && (len(bundle) > 0 || isComplete) {
 		err = sendBundle(c, bundle, cfg.Backup.PublicKey)
 	}
 	switch files := bundle.Files("/"); {
@@ -259,19 +207,11 @@ func sendBackupFiles(c *cli.Context) error {
 }
 
 func sendBundle(c *cli.Context, bundle archive.Bundle, publicKey string) error {
-	key, err := archive.ParsePublicKey(publicKey)
-	if err != nil {
-		return err
-	}
-	sealed, version, err := bundle.Seal(key)
-	if err != nil {
-		return err
-	}
 	dir, err := connect.DataDir(c)
 	if err != nil {
 		return err
 	}
-	return server.AdminOf(dir).BackUpFiles(c.Context, sealed, version)
+	return backupplace.SendFiles(c.Context, dir, bundle, publicKey)
 }
 
 func backupFlagsCommand() *cli.Command {

@@ -125,7 +125,10 @@ func printSummary(w io.Writer, s archive.Summary) {
 	for _, r := range s.Ranges {
 		printFact(w, "restores", "%s", backupplace.RangeText(r))
 	}
-	if len(s.Ranges) == 0 {
+	for _, r := range s.OtherKeyRanges {
+		printFact(w, "no key", "another recovery key is needed for %s", backupplace.RangeText(r))
+	}
+	if len(s.Ranges)+len(s.OtherKeyRanges) == 0 {
 		printFact(w, "restores", "nothing: no base is complete")
 	}
 	for _, r := range s.Gaps {

@@ -15,6 +15,7 @@ import (
 	"limpet/archive"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
@@ -223,6 +224,9 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 			return err
 		}
 	}
+	if text := k3s.Installed().RestoreWarning(folder.database()); text != "" {
+		r.result.warn(text)
+	}
 	restoring := restoringOf(c, folder.database())
 	restoring.IsBuilt, restoring.From = true, line.Cluster()
 	if r.old != nil {
@@ -242,14 +246,21 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 }
 
 func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
+	all, _, _ := line.Files(r.c.Context, rev, []string{"/"}) // the next call returns the error
 	if len(r.roots) == 0 {
-		all, _, _ := line.Files(r.c.Context, rev, []string{"/"}) // only for a hint
 		r.result.OtherFiles = all.Files("/")
 		return nil
 	}
-	files, missing, err := line.Files(r.c.Context, rev, r.roots)
+	// The variables of k3s must not come from another board, or from a file that was deleted.
+	roots := slices.DeleteFunc(slices.Clone(r.roots), func(path string) bool {
+		return !r.c.IsSet("files") && slices.Contains(k3s.EnvFiles, path) && all != nil && len(all.Files(path)) == 0
+	})
+	files, missing, err := line.Files(r.c.Context, rev, roots)
 	if err != nil {
 		return err
+	}
+	if !r.c.IsSet("files") {
+		missing = k3s.Installed().OtherPaths(missing) // if the data needs k3s's token, restoreMember says so
 	}
 	if r.config != nil {
 		for _, path := range r.config.ownFiles(r.old) {

@@ -14,6 +14,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/logging"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
@@ -72,6 +73,9 @@ func restoreCommand(version string) *cli.Command {
 				out, err := makeMember(c, cfg, restoring, "warn")
 				if err != nil {
 					return err
+				}
+				if text := k3s.Installed().RestoreWarning(d.Path); text != "" {
+					_, _ = fmt.Fprintln(c.App.ErrWriter, "warning:", text)
 				}
 				if c.String("output") == "json" {
 					return printer.JSON(c.App.Writer, out)

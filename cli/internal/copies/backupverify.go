@@ -1,0 +1,127 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/cli/cmdline"
+	"limpet/cli/internal/k3s"
+	"limpet/cli/printer"
+	"limpet/internal/plural"
+	"limpet/sqlstore"
+)
+
+var errNotWhole = errors.New("the backup is not whole; if its newest changes cannot be restored, the member that " +
+	"ships finds that within a generation, and ships all data again; to have it now, remove the damaged objects and " +
+	"restart that member. Older generations stay incomplete until the retention removes them")
+
+func verifyBackup(c *cli.Context) error {
+	keys, err := readRecoveryKeys(c)
+	if err != nil {
+		return err
+	}
+	return withLines(c, c.String("from"), c.String("cluster"), func(place string, lines []*archive.Line) (failed error) {
+		list := backupList{Place: place}
+		for _, l := range lines {
+			l.Keys = keys
+			result, err := verifyLine(c, l)
+			if err != nil {
+				failed = fmt.Errorf("cluster %s: %w", l.Cluster(), err)
+			}
+			if result.Cluster == "" {
+				return failed
+			}
+			list.Clusters = append(list.Clusters, result)
+		}
+		if c.String("output") == "json" {
+			return errors.Join(printer.JSON(c.App.Writer, list), failed)
+		}
+		for _, s := range list.Clusters {
+			printSummary(c.App.Writer, s.Summary)
+			for _, path := range s.Files {
+				printFact(c.App.Writer, "file", "%s", printer.Printable(path))
+			}
+			s.printChecks(c.App.Writer)
+		}
+		return failed
+	})
+}
+
+func (s backupCluster) printChecks(w io.Writer) {
+	if s.Restored != nil {
+		printFact(w, "checked", "all hashes, and a restore of revision %d with %s",
+			s.Restored.Revision, plural.Count(s.Restored.Keys, "key"))
+	} else if len(s.Ranges) > 0 {
+		printFact(w, "checked", "all hashes; to try a restore and check the files, give --recovery-key-file")
+	}
+	if s.HasK3sToken != nil && *s.HasK3sToken {
+		printFact(w, "k3s", "the backup has the token that this data needs")
+	} else if s.HasK3sToken != nil {
+		printFact(w, "warning", "the backup lacks the token with which k3s can read this data: "+
+			"run limpet backup enable on a server of k3s")
+	}
+}
+
+// verifyLine also returns a result with errNotWhole and with archive.ErrNoKey.
+func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err error) {
+	folder, err := openImportFolder("", cmdline.TempDir(c), "")
+	if err != nil {
+		return result, err
+	}
+	defer func() { err = errors.Join(err, folder.close()) }()
+	progress := printer.NewProgressLine("reading")
+	defer progress.Clear()
+	l.Progress = progress.Update
+	if err := l.Verify(c.Context); err != nil {
+		return result, err
+	}
+	m, err := l.Restore(c.Context, archive.Target{}, folder.database())
+	switch {
+	case err == nil:
+		result.Restored = &m
+		err = result.readFiles(c.Context, l, folder.database())
+	case errors.Is(err, archive.ErrNoKey) && len(l.Keys) == 0, errors.Is(err, archive.ErrNotInBackup):
+		err = nil
+	case sqlstore.IsDiskFull(err):
+		return result, fmt.Errorf("%w; name a folder with space for the database with --temp-dir", err)
+	case !errors.Is(err, archive.ErrNoKey):
+		return result, err
+	}
+	result.Summary = l.Summary()
+	if len(result.Problems) > 0 || len(result.Ranges)+len(result.OtherKeyRanges) == 0 {
+		err = errNotWhole
+	}
+	return result, err
+}
+
+// readFiles notes the newest files of each member, and whether k3s can read the restored database with one of them.
+func (s *backupCluster) readFiles(ctx context.Context, l *archive.Line, database string) error {
+	bootstrap, err := k3s.ReadBootstrap(database)
+	if err != nil {
+		return err
+	}
+	hasToken := false
+	members, _, _ := l.Settings(ctx) // an older release has shipped none
+	for _, member := range append(members, archive.Settings{}) {
+		l.PreferFilesOf(member.Member)
+		files, _, err := l.Files(ctx, 0, []string{"/"})
+		if err != nil && !errors.Is(err, archive.ErrNoKey) {
+			return err
+		}
+		for _, path := range files.Files("/") {
+			s.Files = append(s.Files, path)
+			hasToken = hasToken || bootstrap.Accepts(files[path].Data)
+		}
+	}
+	s.Files = slices.Compact(slices.Sorted(slices.Values(s.Files)))
+	if len(bootstrap) > 0 {
+		s.HasK3sToken = &hasToken
+	}
+	return nil
+}

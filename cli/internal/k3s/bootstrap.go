@@ -1,0 +1,119 @@
+package k3s
+
+import (
+	"bytes"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/pbkdf2"
+	"crypto/sha1"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"limpet/sqlstore"
+)
+
+// Bootstrap has the keys in which k3s keeps its authorities and encryption keys. The name of a key has a hash of the
+// token, and the token encrypts its value (pkg/cluster/encrypt.go of k3s 1.35).
+type Bootstrap map[string][]byte
+
+var (
+	bootstrapKey = regexp.MustCompile(`^/bootstrap/[0-9a-f]{12}$`)
+	// tokenPrefix matches what a token has before its password: a hash of the authority, and a user.
+	tokenPrefix = regexp.MustCompile(`^K10(\w*::)?[^:]*:`)
+)
+
+// rotatedFiles has the files that k3s's rotations change, by their names in a Bootstrap. The key of an authority
+// changes only with its certificate.
+var rotatedFiles = map[string]string{
+	"ServerCA": "tls/server-ca.crt", "ClientCA": "tls/client-ca.crt", "RequestHeaderCA": "tls/request-header-ca.crt",
+	"ETCDServerCA": "tls/etcd/server-ca.crt", "ETCDPeerCA": "tls/etcd/peer-ca.crt", "ServiceKey": "tls/service.key",
+	"EncryptionConfig": "cred/encryption-config.json", "EncryptionHash": "cred/encryption-state.json",
+	"PasswdFile": "cred/passwd",
+}
+
+// ReadBootstrap reads a database file. The result is empty if k3s has not used that database.
+func ReadBootstrap(database string) (Bootstrap, error) {
+	b := Bootstrap{}
+	return b, sqlstore.ReadFile(database, func(row *sqlstore.Row) error {
+		if row.Tombstone() {
+			delete(b, row.Key)
+		} else if bootstrapKey.MatchString(row.Key) {
+			b[row.Key] = bytes.Clone(row.Value)
+		}
+		return nil
+	})
+}
+
+func passwordOf(token []byte) []byte { return tokenPrefix.ReplaceAll(bytes.TrimSpace(token), nil) }
+
+func keyOf(token []byte) string {
+	return fmt.Sprintf("/bootstrap/%.6x", sha256.Sum256(passwordOf(token)))
+}
+
+// Accepts reports whether k3s can start on this data with the content of a token file.
+func (b Bootstrap) Accepts(token []byte) bool {
+	_, found := b[keyOf(token)]
+	return found || len(b) == 0
+}
+
+type bootstrapFile struct {
+	Timestamp time.Time
+	Content   []byte
+}
+
+// files returns nothing if the value has another format. It ignores errors, since each one makes the next step fail.
+func (b Bootstrap) files(token []byte) (files map[string]bootstrapFile) {
+	salt, text, _ := strings.Cut(string(b[keyOf(token)]), ":")
+	key, _ := pbkdf2.Key(sha1.New, string(passwordOf(token)), []byte(salt), 4096, 32)
+	block, _ := aes.NewCipher(key)
+	if gcm, err := cipher.NewGCMWithRandomNonce(block); err == nil {
+		sealed, _ := base64.StdEncoding.DecodeString(text)
+		plain, _ := gcm.Open(nil, nil, sealed, nil)
+		_ = json.Unmarshal(plain, &files)
+	}
+	return files
+}
+
+// RestoreWarning says why k3s would not start on a database, and what to do; "" if it finds no reason.
+//
+// k3s exits if one of its files differs from the data and is newer. If the folder cred is missing, it replaces all
+// these files instead (ReconcileBootstrapData in pkg/cluster/bootstrap.go).
+func (d Datastore) RestoreWarning(database string) string {
+	b, err := ReadBootstrap(database)
+	if err != nil {
+		return "it is not known whether k3s can start on this data: " + err.Error()
+	}
+	const guide = "; see limpet help backup"
+	folder := filepath.Dir(d.TokenFile())
+	token, err := os.ReadFile(d.TokenFile())
+	switch {
+	case b.Accepts(token):
+	case err != nil:
+		return "k3s cannot read this data without its old token. Before k3s starts, put that token into " +
+			d.TokenFile() + guide
+	default:
+		return fmt.Sprintf("k3s will not start: this data needs another token, as after k3s token rotate. On each "+
+			"server, put the token of that time into %s/token and into k3s's settings, and move %[1]s/cred away",
+			folder) + guide
+	}
+	cred, _ := os.ReadDir(folder + "/cred")
+	for name, stored := range b.files(token) {
+		path := filepath.Join(folder, rotatedFiles[name]) // for other names, reading the folder fails
+		content, readErr := os.ReadFile(path)
+		info, err := os.Stat(path)
+		isNewer := err == nil && readErr == nil && info.ModTime().After(stored.Timestamp)
+		if len(cred) > 0 && isNewer && !bytes.Equal(content, stored.Content) {
+			return "k3s will not start: its keys are newer than this data, as after k3s secrets-encrypt rotate-keys " +
+				"or k3s certificate rotate-ca. On each server, stop k3s and move " + folder + "/cred away. " +
+				"k3s then takes the old keys from the data" + guide
+		}
+	}
+	return ""
+}
