@@ -35,10 +35,11 @@ func Read(c *cli.Context) (keys encryption.RecoveryKeys, err error) {
 	switch {
 	case strings.HasPrefix(strings.ToUpper(file), "AGE-SECRET-KEY-"):
 		err = errors.New("give the name of a file, or the key itself in " + recoveryKeyVariable)
+	case file == "-" && printer.IsTerminal(os.Stdin):
+		var text string
+		text, err = Ask(c.Context, "Paste the recovery key, and press Enter. It is not shown.")
+		data = []byte(text)
 	case file == "-":
-		if printer.IsTerminal(os.Stdin) {
-			fmt.Fprintln(os.Stderr, "Enter the recovery key, then press Enter and Ctrl-D:")
-		}
 		data, err = io.ReadAll(io.LimitReader(os.Stdin, maxKeyInput))
 	case file != "":
 		data, err = textfile.Read(file)

@@ -1,0 +1,42 @@
+package recoverykey
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// pastePauseMs is the pause after a line that ends the input. A pasted text may have several lines, and the shell
+// must not get the later ones.
+const pastePauseMs = 300
+
+// Ask reads a secret from the terminal on the standard input, which does not show it.
+func Ask(ctx context.Context, prompt string) (string, error) {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, unix.SIGTERM) // the echo must come back after Ctrl-C
+	defer stop()
+	before, err := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS)
+	if err != nil {
+		return "", err
+	}
+	hidden := *before
+	hidden.Lflag &^= unix.ECHO
+	if err := unix.IoctlSetTermios(unix.Stdin, unix.TCSETS, &hidden); err != nil {
+		return "", err
+	}
+	defer func() { _ = unix.IoctlSetTermios(unix.Stdin, unix.TCSETSF, before) }() // also drops an unfinished line
+	fmt.Fprintln(os.Stderr, prompt)
+	text, line := "", make([]byte, 4096)
+	for isDone := false; !isDone && ctx.Err() == nil; {
+		ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(unix.Stdin), Events: unix.POLLIN}}, pastePauseMs)
+		isDone = ready == 0 && text != ""
+		if ready > 0 {
+			n, err := os.Stdin.Read(line)
+			text, isDone = text+string(line[:n]), err != nil
+		}
+	}
+	return strings.TrimSpace(text), context.Cause(ctx)
+}
