@@ -61,6 +61,7 @@ var allowedImports = []importRule{
 		"cluster", "internal/disks", "server", "server/datadir", "systemd",
 	}},
 	{"cli/internal/doctor", []string{
+		"archive", "cli/internal/backupplace",
 		"cli/internal/witnesscli", "cli/internal/k3s", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline",
 		"server", "server/datadir", "cluster", "internal/bugreport", "internal/damage", "internal/fileutil",
 		"internal/finding", "internal/settings",
@@ -86,6 +87,7 @@ var allowedImports = []importRule{
 	{"cli/internal/recoverykey", []string{"cli/printer", "internal/encryption", "textfile"}},
 	{"cli/tcpproxy", []string{"internal/wait"}},
 	{"cli/internal/k3s", []string{
+		"sqlstore",
 		"server", "server/clientport", "server/datadir", "internal/kubeservers", "trust", "certs", "safefile",
 		"textfile", "internal/finding",
 	}},

@@ -174,6 +174,7 @@ var (
 // The findings about the backup and snapshots.
 var (
 	BackupCurrent  = declare("backup-current", Backup, OK)
+	BackupHasFiles = declare("backup-has-files", Backup, OK)
 	SnapshotBucket = declare("snapshot-bucket", Backup, Note).with(LoggedByOwner)
 
 	BackupStopped = declare("backup-stopped", Backup, Warning).follows(BackupError).
@@ -204,6 +205,9 @@ var (
 	SecondWriter = declare("second-writer", Backup, Warning).with(LoggedByOwner).
 			Advise("Give each cluster its own --cluster-name, so that a restore can tell them apart. Then run:").
 			Run("limpet backup accept")
+	BackupLacksToken = declare("backup-lacks-token", Backup, Warning).Advise("Include k3s's files, encrypted:")
+	BackupLacksFiles = declare("backup-lacks-files", Backup, Warning).follows(BackupStopped, BackupError).
+				Advise("Correct that, and try again:").Run("limpet backup send-files")
 	CannotRestore = declare("cannot-restore", Backup, Warning).with(LoggedByOwner).
 			Advise("Check the place and the recovery key:").Run("limpet backup verify")
 	SnapshotFailed = declare("snapshot-failed", Backup, Warning).follows(DiskError).

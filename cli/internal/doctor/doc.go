@@ -5,6 +5,7 @@
 //
 // Invariants:
 //
-//  1. It changes nothing. It takes no lock and opens no port, since that could keep a member from starting.
+//  1. It changes no key and no setting. It only sends the included files to the backup, as their timer does.
+//     It takes no lock and opens no port, since that could keep a member from starting.
 //  2. It ends, also if a disk hangs: each step has a time limit.
 package doctor

@@ -1,0 +1,94 @@
+package doctor
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"limpet/archive"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/k3s"
+	"limpet/internal/finding"
+)
+
+// checkBackupFiles finds out whether the backup has the present files of this board, and k3s's token among them.
+func (e *examination) checkBackupFiles() {
+	tokenFile, remembered := k3s.Installed().TokenFile(), e.report.Backup
+	token, err := os.Stat(tokenFile)
+	isToken := func(path string) bool {
+		info, _ := os.Stat(path)
+		return os.SameFile(info, token)
+	}
+	// Other boards have the data, or the user is already warned that nothing has it.
+	needsNoToken := slices.ContainsFunc(e.findings, func(f finding.Finding) bool {
+		return finding.NoBackup.Matches(f) && (len(e.report.Members) > 1 || f.Level == finding.Warning)
+	})
+	files, ok := e.sendBackupFiles()
+	switch {
+	case !ok || needsNoToken || len(e.report.Members) == 0:
+	case e.config == nil && remembered != nil && len(remembered.Include) > 0:
+		e.add(finding.BackupHasFiles.Unknown(), "Without a configuration file, the included files were not checked.")
+	case err != nil && slices.ContainsFunc(e.findings, finding.K3sConnects.Matches):
+		e.add(finding.BackupHasFiles.Unknown().Advise("If k3s has already run, add its token to --backup-include."),
+			"The token of k3s was not found at "+tokenFile+".")
+	case err != nil:
+	case slices.ContainsFunc(files, isToken):
+		e.add(finding.BackupHasFiles, "The backup has the present token of k3s.")
+	default:
+		place := "PLACE"
+		if remembered != nil {
+			place = "'" + strings.ReplaceAll(remembered.Place, "'", `'\''`) + "'"
+		}
+		e.add(finding.BackupLacksToken.Run("limpet backup enable "+place),
+			"This board does not back up "+tokenFile+". Without that token, k3s cannot read restored data.")
+	}
+}
+
+// sendBackupFiles does what the timer does, and returns the files that the backup has then. It cannot compare instead:
+// the board cannot read its backup, and k3s writes its files anew at each start.
+//
+// The paths and the key must come from the configuration file. The member may not choose what root reads.
+func (e *examination) sendBackupFiles() (files []string, ok bool) {
+	if e.config == nil || len(e.config.Backup.Include) == 0 {
+		return nil, true
+	}
+	e.checkFilesTimer()
+	ctx, cancel := e.withTimeout("handing the included files to the member")
+	defer cancel()
+	bundle, missing, err := archive.ReadBundle(e.config.Backup.Include)
+	for _, path := range k3s.Installed().OtherPaths(missing) {
+		kind := finding.BackupLacksFiles.Advise("Correct the list:").Run("limpet config set --backup-include PATHS")
+		e.add(kind, "--backup-include names "+path+", which does not exist.")
+	}
+	if err == nil {
+		err = backupplace.SendFiles(ctx, e.dir, bundle, e.config.Backup.PublicKey)
+	}
+	if err != nil {
+		e.add(finding.BackupLacksFiles, finding.Sentence("The included files cannot be backed up: "+err.Error()))
+	}
+	return bundle.Files("/"), err == nil
+}
+
+// checkFilesTimer finds out whether later changes of the included files will reach the backup.
+func (e *examination) checkFilesTimer() {
+	if e.service == nil {
+		e.add(finding.BackupHasFiles.Unknown(), "No service was found that runs limpet backup send-files regularly.")
+		return
+	}
+	ctx, cancel := e.withTimeout("asking the service manager")
+	defer cancel()
+	name := e.service.name + "-backup-files"
+	timer, _ := output(ctx, "systemctl", "is-active", name+".timer")
+	lastRun, _ := output(ctx, "systemctl", "is-active", name+".service")
+	pid, _ := os.ReadFile(filepath.Join(root, "run", name+".pid")) // of the loop under OpenRC
+	_, loopErr := os.Stat("/proc/" + cmp.Or(strings.TrimSpace(string(pid)), "0"))
+	if timer != "active" && loopErr != nil {
+		e.add(finding.BackupLacksFiles.Advise("Update and restart the service:").Run("limpet config set --restart"),
+			"No timer runs limpet backup send-files, so changes of the included files are not backed up.")
+	} else if lastRun == "failed" {
+		e.add(finding.BackupLacksFiles.Advise("See journalctl -u "+name+", and try again:").Run("systemctl start "+name),
+			"The last run of limpet backup send-files by its timer has failed.")
+	}
+}
