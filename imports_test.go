@@ -45,6 +45,7 @@ var allowedImports = []importRule{
 		"testtime",
 	}},
 	{"cli/internal/copies", []string{
+		"cli/internal/change", "internal/finding", "internal/wait",
 		"cli/internal/change",
 		"archive", "backup", "cli/cmdline", "cli/connect", "cli/internal/backupplace", "cli/internal/k3s",
 		"cli/internal/logging", "cli/internal/program", "cli/internal/recoverykey", "cli/internal/setup", "cli/printer",

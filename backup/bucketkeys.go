@@ -39,6 +39,16 @@ func newKeyChain(o S3) (*keyChain, error) {
 	return k, err
 }
 
+// WithFoundKeys returns the settings with the keys that a request would use now, in place of the files that have them.
+// AccessKey is empty if there are none.
+func (o S3) WithFoundKeys() (S3, error) {
+	chain, _ := newKeyChain(o) // Retrieve returns the error again
+	keys, err := chain.Retrieve()
+	o.AccessKey, o.SecretKey, o.SessionToken = keys.AccessKeyID, keys.SecretAccessKey, keys.SessionToken
+	o.SecretKeyFile, o.CredentialsFile = "", ""
+	return o, err
+}
+
 // roleKeys returns the keys of a pod, a container or a virtual machine in a cloud, or nil unless a variable asks
 // for them. A board has no such service, and would wait for it at each request.
 func roleKeys() *credentials.Credentials {

@@ -103,14 +103,20 @@ func ParseRecoveryKeys(text string) (keys RecoveryKeys, _ error) {
 	return keys, nil
 }
 
+// PublicKeys returns the public key of each recovery key, as text.
+func (k RecoveryKeys) PublicKeys() (texts []string) {
+	for _, id := range k {
+		if x, ok := id.(*age.X25519Identity); ok {
+			texts = append(texts, x.Recipient().String())
+		}
+	}
+	return texts
+}
+
 // PublicKey returns the public key with this tag that belongs to one of the keys, or else the zero value.
 func (k RecoveryKeys) PublicKey(tag uint32) PublicKey {
-	for _, id := range k {
-		x, ok := id.(*age.X25519Identity)
-		if !ok {
-			continue
-		}
-		if key, err := ParsePublicKey(x.Recipient().String()); err == nil && key.tag == tag {
+	for _, text := range k.PublicKeys() {
+		if key, err := ParsePublicKey(text); err == nil && key.tag == tag {
 			return key
 		}
 	}

@@ -183,8 +183,8 @@ var (
 			Advise("Check its place, and the line to it:").Run("limpet backup status")
 	BackupUnproven = declare("backup-unproven", Backup, Warning).follows(BackupStopped, BackupWarning).
 			Advise("Find out whether it still restores:").Run("limpet backup verify")
-	BackupUnencrypted = declare("backup-unencrypted", Backup, Note).Advise("Make a key for --backup-public-key:").
-				Run("limpet backup key --help")
+	BackupUnencrypted = declare("backup-unencrypted", Backup, Note).Advise("Give it a key:").
+				Run("limpet backup enable PLACE")
 	BackupDiffers = declare("backup-differs", Backup, Warning).
 			Advise("Give it the same --backup as the others, which this shows:").Run("limpet backup status")
 	BackupError = declare("backup-error", Backup, Warning).Advise("Check the place from that board:").
@@ -198,7 +198,8 @@ var (
 	BackupDiskUnknown = declare("backup-disk-unknown", Backup, Note).with(LoggedByOwner).Unknown().
 				Advise("Make sure that the folder is a mount of another disk.")
 	NoBackup = declare("no-backup", Backup, Note).
-			Advise("Give the members a folder on another disk, or a bucket, as --backup PLACE; see limpet help backup.")
+			Advise("Choose a folder on another disk, or a bucket; see limpet help backup.").
+			Run("limpet backup enable PLACE")
 	DataOlder = declare("data-older", Backup, Critical).with(LoggedByOwner).
 			Advise("If this is meant, run limpet backup accept. Otherwise stop limpet, move the files of its data " +
 			"directory away, and restore before you start it again. Changes since its start are then undone:")

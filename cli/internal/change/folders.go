@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/user"
@@ -66,6 +67,20 @@ func (c *Change) makeDataFolder(dir string) error {
 		err = safefile.SyncDir(top)
 	}
 	return err
+}
+
+// TryBackup returns an error if Apply would refuse the change, or if the service could not write to the folder of the
+// backup. It makes that folder, and leaves all warnings to Apply.
+func (c *Change) TryBackup(ctx context.Context, o Options) error {
+	quiet := *c
+	quiet.warnings = io.Discard
+	if err := quiet.check(ctx, o); err != nil || backup.IsBucket(quiet.next.Backup.Place) {
+		return err
+	}
+	if err := quiet.makeBackupFolder(ctx, quiet.next.Backup.Place); err != nil {
+		return fmt.Errorf("there is no backup until %w. Then run this command again", err)
+	}
+	return nil
 }
 
 // giveFolder is a script that lets the group $2 write to the folder $1, unless that has other things than backups and

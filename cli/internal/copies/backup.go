@@ -25,6 +25,7 @@ import (
 // BackupCommand returns limpet backup.
 func BackupCommand() *cli.Command {
 	commands := cmdline.AllCancelOnSignal(
+		backupEnableCommand(),
 		backupStatusCommand(),
 		backupFlagsCommand(),
 		&cli.Command{
@@ -75,8 +76,8 @@ func BackupCommand() *cli.Command {
 		},
 	)
 	return &cli.Command{
-		Name: "backup", Usage: "show and check the continuous backup", Subcommands: commands,
-		Description: "With limpet server --backup PLACE, a cluster ships each change to a folder or a bucket\n" +
+		Name: "backup", Usage: "set up, show and check the continuous backup", Subcommands: commands,
+		Description: "After limpet backup enable PLACE, a cluster ships each change to a folder or a bucket\n" +
 			"within seconds. limpet restore brings back any moment of it.",
 	}
 }

@@ -52,7 +52,7 @@ func showBackupStatus(c *cli.Context) error {
 	}
 	if m == nil {
 		return errors.New("no member that answers has a continuous backup: " +
-			"start them with --backup PLACE; see limpet help backup")
+			"run limpet backup enable PLACE, or start them with --backup PLACE; see limpet help backup")
 	}
 	st := backupStatus{Member: m.Name, BackupReport: m.Backup}
 	from := cmp.Or(st.FullPlace, st.Place)

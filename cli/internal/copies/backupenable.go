@@ -1,0 +1,216 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/program"
+	"limpet/cli/internal/recoverykey"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/cluster"
+	"limpet/internal/finding"
+	"limpet/internal/wait"
+	"limpet/server"
+)
+
+// placeTimeout limits the trial of a place, and the wait for a member that ships nothing.
+const placeTimeout = time.Minute
+
+func backupEnableCommand() *cli.Command {
+	return &cli.Command{
+		Name: "enable", Usage: "set up an encrypted backup with k3s's files, and try a restore", ArgsUsage: "PLACE",
+		Description: "The command tries the place, prints a new recovery key, restarts the installed member\n" +
+			"with the backup, and restores that into a temporary file. Run it on each board in turn.\n" +
+			"If the cluster has a key, the command uses that one, so you can also repeat it.\n\n" +
+			"    sudo limpet backup enable /mnt/nas/limpet\n" +
+			"    sudo limpet backup enable 's3://boards/kitchen?endpoint=https://s3.example.org'\n\n" +
+			"It stores the keys of a bucket for the service. They come from the flags, from AWS_\n" +
+			"variables or root's ~/.aws/credentials, or the command asks for them.",
+		Flags: append([]cli.Flag{
+			&cli.StringFlag{Name: "key-out", TakesFile: true,
+				Usage: "write a new recovery key to this `FILE` instead of printing it; a key in the file is used"},
+			recoverykey.Flag(),
+			&cli.StringFlag{Name: "backup-public-key", Usage: "use this key from limpet backup key; no restore is tried"},
+			&cli.StringFlag{Name: "backup-include", Usage: "more files and folders to take along, comma-separated"},
+			&cli.BoolFlag{Name: "force", Usage: "restart the member even if the cluster stops meanwhile"},
+			cmdline.TempFlag(), printer.OutputFlag(),
+		}, serverflags.S3KeyFlags()...),
+		Action: program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
+			if args[0] == "" {
+				return errors.New("PLACE is empty: give a folder, or s3://bucket/folder")
+			}
+			e := &backupEnabler{c: c, out: c.App.Writer, place: args[0]}
+			if c.String("output") == "json" {
+				e.out = c.App.ErrWriter
+			}
+			return e.run()
+		}),
+	}
+}
+
+// backupEnabler is a run of limpet backup enable.
+//
+// Invariant: the user has a new recovery key before any setting names its public key, and only a key that the user
+// names replaces the one in use. So no failure leaves a backup that nobody can read.
+type backupEnabler struct {
+	c      *cli.Context
+	out    io.Writer
+	change *change.Change
+	old    server.Config   // of the installed member
+	report *cluster.Report // the latest one
+
+	place   string
+	objects backup.Objects
+	files   archive.Bundle
+
+	publicKey string
+	keys      archive.RecoveryKeys // nil: the user has given none, and none was made
+	newKey    string               // the recovery key, if this run has made it
+}
+
+func (e *backupEnabler) run() error {
+	defer func() {
+		if e.objects != nil {
+			e.objects.Close()
+		}
+	}()
+	options := change.Options{Restart: true, Force: e.c.Bool("force")}
+	check := func() error { return e.change.TryBackup(e.c.Context, options) }
+	apply := func() error { return e.change.Apply(e.c.Context, options) }
+	for _, step := range []func() error{e.begin, e.chooseKey, e.includeFiles, e.openPlace, check, e.handOutKey, apply} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	proof, err := e.prove()
+	if err != nil {
+		return fmt.Errorf("the backup is set up, but not proven: %w. Keep the recovery key, "+
+			"and run this command again with --recovery-key-file", err)
+	}
+	printFact(e.out, "files", "%d from this board", len(e.files.Files("/")))
+	proof.printChecks(e.out)
+	for _, f := range e.report.Findings.Problems() {
+		if f.Topic == finding.Backup && f.Level == finding.Warning {
+			printFact(e.out, "warning", "%s", printer.Printable(f.Text))
+		}
+	}
+	for _, m := range e.report.Members {
+		if !m.IsWitness() && (m.Backup == nil || m.Backup.FromCluster || m.Backup.FullPlace != e.place) {
+			printFact(e.out, "next", "run this command on %s, too", printer.Printable(m.Name))
+		}
+	}
+	return program.PrintResult(e.c, backupList{e.place, []backupCluster{proof}}, "backup in %s: enabled\n", e.place)
+}
+
+// begin reads the settings, and asks the cluster for those that it remembers.
+func (e *backupEnabler) begin() (err error) {
+	file := cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)
+	if change.FindService(file) == nil || os.Geteuid() != 0 {
+		return errors.New("this command changes an installed service: run it with sudo on a board. " +
+			"Without a service, give limpet server --backup PLACE; see limpet help backup")
+	}
+	if e.change, err = change.Begin(file, e.out, e.c.App.ErrWriter); err != nil {
+		return err
+	}
+	if e.old, err = backupplace.InstalledConfig(); err != nil {
+		return err
+	}
+	if e.report, err = server.AdminOf(e.old.DataDir).Report(e.c.Context); err != nil || e.report.Leader == "" {
+		return errors.New("the member does not serve, so it is not known whether its cluster has a key: run limpet doctor")
+	}
+	// A board with a shorter retention would remove what the others keep.
+	for _, name := range []string{"backup-interval", "backup-generation", "backup-retention"} {
+		if value := server.ClusterBackupFlags(e.report)[name]; value != "" && e.change.Value(name) == "" {
+			e.change.Set(name, value)
+		}
+	}
+	return nil
+}
+
+func (e *backupEnabler) includeFiles() error {
+	more, err := absolutePaths(e.c.String("backup-include"))
+	if err != nil {
+		return err
+	}
+	paths := slices.Concat(e.old.Backup.Include, k3s.Installed().BackupPaths(), more)
+	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
+	e.change.Set("backup-include", strings.Join(paths, ","))
+	files, missing, err := archive.ReadBundle(paths)
+	for _, path := range k3s.Installed().OtherPaths(missing) {
+		if slices.Contains(more, path) {
+			return fmt.Errorf("--backup-include names %s, which does not exist", path)
+		}
+		printFact(e.out, "warning", "%s does not exist; limpet config set --backup-include corrects the list", path)
+	}
+	e.files = files
+	return err
+}
+
+// prove sends the files, and reads the backup from this board.
+func (e *backupEnabler) prove() (proof backupCluster, _ error) {
+	if err := e.awaitBase(); err != nil {
+		return proof, err
+	}
+	if err := backupplace.SendFiles(e.c.Context, e.old.DataDir, e.files, e.publicKey); err != nil {
+		return proof, err
+	}
+	lines, err := archive.Lines(e.c.Context, e.objects, strings.TrimLeft(e.report.Cluster, "0"))
+	if len(lines) == 0 {
+		return proof, cmp.Or(err, errors.New("this board does not see it; mount the same disk on all boards"))
+	}
+	line := lines[len(lines)-1]
+	line.Keys = e.keys
+	proof, err = verifyLine(e.c, line)
+	if errors.Is(err, archive.ErrNoKey) || err == nil && !proof.Encrypted {
+		err = errors.New("another board still ships without this key; run this command there with " +
+			"--backup-public-key " + e.publicKey)
+	}
+	return proof, err
+}
+
+// awaitBase waits until a member has shipped all data to the place, for as long as that makes progress.
+func (e *backupEnabler) awaitBase() error {
+	progress := printer.NewProgressLine("shipping")
+	defer progress.Clear()
+	shipped, reason := int64(0), "no member ships it; see limpet doctor"
+	for since := time.Now(); time.Since(since) < placeTimeout; {
+		if !wait.Sleep(e.c.Done(), 250*time.Millisecond) {
+			return context.Cause(e.c.Context)
+		}
+		report, err := server.AdminOf(e.old.DataDir).Report(e.c.Context)
+		if err != nil {
+			return err
+		}
+		e.report = report
+		for _, m := range report.Members {
+			switch b := m.Backup; {
+			case b == nil || b.FullPlace != e.place:
+			case b.Shipping && b.Revision > 0 && !b.SendsBase:
+				return nil
+			case b.Error != "":
+				reason = m.Name + ": " + b.Error
+			case b.SendsBase:
+				shipped, since = b.Bytes, time.Now()
+			}
+		}
+		progress.Update(shipped, 0)
+	}
+	return errors.New(reason)
+}

@@ -1,0 +1,81 @@
+package copies
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"limpet/archive"
+	"limpet/cli/internal/recoverykey"
+	"limpet/cli/printer"
+	"limpet/internal/encryption"
+	"limpet/safefile"
+	"limpet/server"
+)
+
+// chooseKey takes the key that the user names, else the one in use, else a new one.
+func (e *backupEnabler) chooseKey() (err error) {
+	if _, err := os.Lstat(e.c.String("key-out")); err == nil && e.c.String("recovery-key-file") == "" {
+		_ = e.c.Set("recovery-key-file", e.c.String("key-out")) // an earlier run has written it
+	}
+	if e.keys, err = readRecoveryKeys(e.c); err != nil {
+		return err
+	}
+	given, named := encryption.RecoveryKeys(e.keys).PublicKeys(), e.c.String("backup-public-key")
+	own, remembered := e.old.Backup.PublicKey, server.ClusterBackupFlags(e.report)["backup-public-key"]
+	inUse := cmp.Or(remembered, own)
+	switch {
+	case named != "" && given != nil && !slices.Contains(given, named):
+		return errors.New("--backup-public-key does not belong to the recovery key; give only one of them")
+	case named != "":
+		e.publicKey = named
+	case given != nil && !slices.Contains(given, inUse):
+		e.publicKey = given[len(given)-1]
+	case given == nil && own != "" && own != inUse:
+		return fmt.Errorf("this board has the key %s, but its cluster has %s: "+
+			"choose one with --backup-public-key or --recovery-key-file", own, remembered)
+	case inUse != "":
+		e.publicKey = inUse
+		printFact(e.out, "key", "the cluster has one already, so keep its recovery key")
+	default:
+		if e.newKey, e.publicKey, err = archive.NewKey(); err == nil {
+			e.keys, err = archive.ParseRecoveryKeys(e.newKey)
+		}
+	}
+	if inUse != "" && inUse != e.publicKey {
+		printFact(e.out, "key", "it changes. Give it to all boards, and keep the old recovery key for older copies")
+	}
+	e.change.Set("backup-public-key", e.publicKey)
+	return err
+}
+
+// handOutKey returns nil only if the user has the new recovery key, or none was made.
+func (e *backupEnabler) handOutKey() error {
+	text := fmt.Sprintf("# The recovery key for %s. Nothing can be restored without it.\n"+
+		"# Keep it away from this board, such as in a password manager. It is not shown again.\n%s\n", e.place, e.newKey)
+	stdout, _ := os.Stdout.Stat()
+	null, _ := os.Stat(os.DevNull)
+	switch file := e.c.String("key-out"); {
+	case e.newKey == "":
+		return nil
+	case file != "":
+		owner := new(safefile.Owner) // the user of sudo must be able to copy the file; without sudo, root
+		_, _ = fmt.Sscan(os.Getenv("SUDO_UID")+" "+os.Getenv("SUDO_GID"), &owner.UID, &owner.GID)
+		if err := safefile.Write(file, []byte(text)); err != nil {
+			return fmt.Errorf("--key-out: %w", err)
+		}
+		_ = os.Lchown(file, owner.UID, owner.GID) // FAT has no owners
+		printFact(e.out, "key", "the recovery key is in %s: move that file off this board", file)
+		return nil
+	case e.c.String("output") == "json" || os.SameFile(stdout, null):
+		return errors.New("the new recovery key cannot be shown in this output: give --key-out FILE")
+	}
+	_, err := fmt.Fprintln(e.out, text)
+	_ = os.Stdout.Sync() // it may be a file
+	if err == nil && printer.IsTerminal(os.Stdin) && printer.IsTerminal(os.Stdout) {
+		_, err = recoverykey.Ask(e.c.Context, "Press Enter when you have stored the key.")
+	}
+	return err
+}

@@ -1,0 +1,119 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"strings"
+
+	"limpet/backup"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/recoverykey"
+	"limpet/cli/printer"
+)
+
+// openPlace puts the place into the settings, and tries a bucket. A folder must be tried as the user of the service,
+// which package change does.
+func (e *backupEnabler) openPlace() error {
+	member := e.old.Snapshots.S3
+	store, err := e.bucketSettings(member)
+	if err != nil {
+		return err
+	}
+	if e.objects, err = backup.OpenObjects(e.place, store); err != nil {
+		return err
+	}
+	e.place = backup.FullPlace(e.place, store)
+	e.change.Set("backup", e.place)
+	isBucket := backup.IsBucket(e.place)
+	if isBucket && member.Given() && !member.SameStore(store) {
+		return errors.New("the member's snapshots go to another store, and it has keys for only one: use that store")
+	}
+	for name := range e.change.Flags() {
+		if strings.HasPrefix(name, "s3-") && !member.Given() && (!isBucket || !member.SameStore(store)) {
+			e.change.Unset(name) // it was for the place before
+		}
+	}
+	if !isBucket {
+		return nil
+	}
+	return cmp.Or(e.tryBucket(), e.storeBucketSettings(store))
+}
+
+// bucketSettings returns the store of the place. Its keys come from flags, variables, the member, root's files or the
+// terminal, in this order.
+func (e *backupEnabler) bucketSettings(member backup.S3) (store backup.S3, err error) {
+	if !backup.IsBucket(e.place) {
+		return store, nil
+	}
+	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	if endpoint != "" && !e.c.IsSet("s3-endpoint") && !strings.Contains(e.place, "endpoint=") {
+		_ = e.c.Set("s3-endpoint", endpoint) // the flag takes any text
+	}
+	if os.Getenv("AWS_ACCESS_KEY_ID") != "" {
+		member.AccessKey, member.SecretKeyFile, member.CredentialsFile = "", "", ""
+	}
+	store, err = backupplace.BucketSettings(e.c, member, e.place)
+	if err = cmp.Or(err, backup.CheckPlace(e.place, store)); err != nil {
+		return store, err
+	}
+	store = store.At(e.place)
+	if store.CredentialsFile != "" && store.CredentialsFile == member.CredentialsFile {
+		return store, nil // another program may renew that file
+	}
+	store, err = store.WithFoundKeys()
+	if err == nil && store.AccessKey == "" && printer.IsTerminal(os.Stdin) {
+		if store.AccessKey, err = recoverykey.Ask(e.c.Context, "The bucket's access key ID (not shown):"); err == nil {
+			store.SecretKey, err = recoverykey.Ask(e.c.Context, "Its secret key (not shown):")
+		}
+	}
+	switch {
+	case err != nil:
+	case store.AccessKey == "":
+		err = errors.New("the bucket's keys are missing: give --s3-credentials-file FILE. sudo drops variables, " +
+			"unless you write sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY")
+	case store.SessionToken != "":
+		err = errors.New("these keys are temporary, so the backup would stop: give keys without a session token")
+	}
+	return store, err
+}
+
+func (e *backupEnabler) tryBucket() error {
+	ctx, cancel := context.WithTimeout(e.c.Context, placeTimeout)
+	defer cancel()
+	name := "trial-" + e.report.Member
+	if err := e.objects.Write(ctx, name, []byte("limpet backup enable has tried this place.\n")); err != nil {
+		return err
+	}
+	_, readErr := e.objects.Read(ctx, name, 1)
+	_, listErr := e.objects.Entries(ctx, "")
+	if err := e.objects.Remove(ctx, name); err != nil {
+		printFact(e.out, "warning", "old generations cannot be removed: %v", err)
+	}
+	return cmp.Or(readErr, listErr)
+}
+
+// storeBucketSettings copies the keys and the authority, since the service cannot read the files of a user.
+func (e *backupEnabler) storeBucketSettings(store backup.S3) error {
+	if store.CredentialsFile == "" {
+		e.change.Unset("s3-credentials-file")
+		e.change.Set("s3-access-key", store.AccessKey)
+		e.change.SetSecret("s3-secret-key-file", "s3-secret-key", store.SecretKey+"\n")
+	}
+	if e.c.IsSet("s3-timeout") {
+		e.change.Set("s3-timeout", store.Timeout.String())
+	}
+	if store.SkipVerify {
+		e.change.Unset("s3-endpoint-ca")
+		e.change.Set("s3-skip-ssl-verify", "true")
+		return nil
+	}
+	e.change.Unset("s3-skip-ssl-verify")
+	if store.CAFile == "" || store.CAFile == e.change.Value("s3-endpoint-ca") {
+		return nil
+	}
+	authority, err := os.ReadFile(store.CAFile)
+	e.change.SetSecret("s3-endpoint-ca", "s3-ca.crt", string(authority))
+	return err
+}
