@@ -1,0 +1,160 @@
+//go:build linux
+
+package install
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"limpet/e2e/proc"
+	"limpet/e2e/programs"
+)
+
+var recoveryKeyPattern = regexp.MustCompile(`AGE-SECRET-KEY-\w+`)
+
+// newBoardsForBackup returns machines with a shared disk, and with a user who has install.sh and the program.
+func newBoardsForBackup(t *testing.T, count int, binds ...string) []*Machine {
+	t.Helper()
+	disk := t.TempDir()
+	script, err := filepath.Abs(repository + "/install.sh")
+	if err != nil || os.Chmod(disk, 0o755) != nil {
+		t.Fatal("the disk or install.sh cannot be shared:", err)
+	}
+	_, all := newMachines(t, count, append(binds, "--bind="+disk+":/run/nas", "--bind-ro="+script+":/opt/install.sh",
+		"--bind-ro="+proc.Binary(t, proc.Limpet)+":/opt/limpet")...)
+	for _, m := range all {
+		m.addSudoUser()
+		m.Must("mkdir /mnt/nas; cp /opt/install.sh /opt/limpet " + userHome)
+	}
+	return all
+}
+
+// answerOnTerminal runs a command on a terminal. dialog has prompts, each followed by what is typed then.
+func (m *Machine) answerOnTerminal(command string, dialog ...string) *Script {
+	m.t.Helper()
+	m.Must("rm -f /run/keyboard /run/screen; mkfifo /run/keyboard")
+	m.Write("/run/command", command, 0o644)
+	s := m.Start("a terminal", "script -qfec 'exec sh /run/command' /run/screen <>/run/keyboard")
+	for ; len(dialog) > 0; dialog = dialog[2:] {
+		m.waitOutput("cat /run/screen", dialog[0])
+		m.Write("/run/keyboard", dialog[1], 0o600)
+	}
+	return s
+}
+
+func TestBackupEnableWithFolder(t *testing.T) {
+	t.Parallel()
+	const enable = "sudo limpet backup enable " + backupFolder
+	all, from := newBoardsForBackup(t, 2), new(Mirror)
+	a, b := all[0], all[1]
+	makesNoKey := func(said string) string {
+		t.Helper()
+		t.Log(said)
+		if recoveryKeyPattern.MatchString(said) {
+			t.Error("the command has shown a recovery key")
+		}
+		return said
+	}
+	a.AsUser(from, tokenOption+" sh install.sh --backup-retention 30").MustSucceed()
+	b.AsUser(from, tokenOption+" sh install.sh --join "+a.Addr(2382)).MustSucceed()
+	a.waitMembers(2)
+	a.Write(includedFile, "K10ab::server:old:pw\n", 0o600)
+	a.Write("/etc/default/k3s", "K3S_NODE_NAME=a\n", 0o600)
+	a.Must("etcdctl put /bootstrap/e74fb32f9631 sealed") // k3s's key for that token
+
+	before := a.Read("/etc/limpet/config.yaml")
+	makesNoKey(a.AsUser(from, enable).MustFail("until a disk is mounted at /mnt/nas"))
+	a.Must(mountNAS)
+	b.Must(mountNAS)
+	for command, why := range map[string]string{
+		"limpet backup enable /mnt/nas/limpet":   "with sudo",
+		"sudo limpet backup enable nas:/limpet":  "mount a share",
+		enable + " --backup-include /etc/ranger": "does not exist",
+		enable + " >/dev/null":                   "--key-out",
+		enable + " >/dev/full":                   "no space",
+		enable + " --output json":                "--key-out",
+		enable + " --key-out /no/key":            "--key-out",
+		enable + " --key-out install.sh":         "no recovery key",
+	} {
+		makesNoKey(a.AsUser(from, command).MustFail(why))
+	}
+	a.answerOnTerminal("exec "+enable, "Press Enter", "\x03").MustFail("interrupt")
+	if got := a.Read("/etc/limpet/config.yaml"); got != before {
+		t.Fatalf("a refused command has changed the settings:\n%s", got)
+	}
+
+	// This run fails after the restart, so the backup needs the key that it has shown.
+	key := recoveryKeyPattern.FindString(a.AsUser(from, enable+" --temp-dir /proc/x").MustFail("not proven"))
+	again := a.answerOnTerminal(enable+" --recovery-key-file -", "Paste", "# mine\n"+key+"\n# end\n")
+	checkSays(t, makesNoKey(again.MustSucceed()), "a restore of revision", "has the token", "command on "+b.Name())
+	checkSays(t, makesNoKey(b.AsUser(from, enable).MustSucceed()), "all hashes", ": enabled")
+	b.checkSettings("backup-retention: 30")
+	for _, m := range all {
+		m.waitOutput("limpet doctor | grep -c '^warning .backup'", "^0")
+	}
+	checkSays(t, a.Run("limpet doctor").Stdout, "present token of k3s")
+	if got := a.Run("grep -rlsF -D skip " + key + " /etc /var /tmp /run /root /home").Stdout; got != "" {
+		t.Errorf("the recovery key is stored in %s", got)
+	}
+	a.Must("systemctl stop limpet-backup-files.timer")
+	checkSays(t, a.Run("limpet doctor").Stdout, "No timer")
+
+	b.Poweroff()
+	a.Must("limpet-uninstall.sh --force --delete-snapshots; rm -r /var/lib/rancher /etc/default/k3s")
+	said := a.AsUser(from, "LIMPET_RECOVERY_KEY="+key+" sh install.sh --restore-from "+backupFolder).MustSucceed()
+	checkSays(t, said, "restored "+includedFile, "restored /etc/default/k3s")
+	if strings.Contains(said, "does not have") || strings.Contains(said, "warning: k3s") {
+		t.Errorf("the restore misses files:\n%s", said)
+	}
+}
+
+func TestBackupEnableWithBucket(t *testing.T) {
+	t.Parallel()
+	const (
+		enable   = " limpet backup enable 's3://boards/kitchen?endpoint=http://127.0.0.1:9000'"
+		keys     = "AWS_ACCESS_KEY_ID=board AWS_SECRET_ACCESS_KEY=hidden-secret "
+		withKeys = "sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY"
+	)
+	store, err := programs.Path(t.Context(), "versitygw")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, from := newBoardsForBackup(t, 1, "--bind-ro="+store+":/opt/versitygw")[0], new(Mirror)
+	m.Must("mkdir -p /run/s3/boards /run/meta; systemd-run /opt/versitygw --quiet --access board " +
+		"--secret hidden-secret --port 127.0.0.1:9000 posix --sidecar /run/meta /run/s3")
+	m.AsUser(from, "sh install.sh").MustSucceed()
+	m.waitOutput("curl -s 127.0.0.1:9000", "Error")
+	m.AsUser(from, keys+"sudo"+enable).MustFail(withKeys)
+	m.AsUser(from, "sudo AWS_SESSION_TOKEN=x "+keys+enable).MustFail("temporary")
+	m.AsUser(from, keys+withKeys+strings.Replace(enable, "boards", "bords", 1)).MustFail("bords")
+
+	said := m.answerOnTerminal(enable, "key ID", "board\n", "secret key", "hidden-secret\n", "Press Enter", "\n").
+		MustSucceed()
+	t.Log(said)
+	checkSays(t, said, "a restore of revision")
+	if strings.Contains(said+m.Read("/etc/limpet/config.yaml"), "hidden-secret") {
+		t.Error("the secret is on the screen or in the settings")
+	}
+	checkSays(t, m.Must("stat -c '%a %U' /etc/limpet/s3-secret-key"), "600 limpet")
+	m.AsUser(from, keys+"AWS_SECRET_ACCESS_KEY=wrong "+withKeys+enable).MustFail("refuses the keys")
+	checkSays(t, m.Must(enable+" --output json"), `"encrypted": true`)
+
+	// The key changes, then the place, and then the bucket's keys are needed again.
+	m.Must(mountNAS + "; limpet backup key >/run/key")
+	checkSays(t, m.Must(enable+" --recovery-key-file /run/key"), "it changes", "a restore of revision")
+	checkSays(t, m.Must("limpet backup verify --recovery-key-file /run/key"), "another recovery key is needed")
+	m.Must("limpet backup enable " + backupFolder)
+	m.AsUser(from, keys+withKeys+enable).MustSucceed()
+	m.Must("limpet backup status")
+
+	m.Must("limpet-uninstall.sh --force --delete-snapshots")
+	if m.Exists("/etc/limpet/s3-secret-key") {
+		t.Error("the bucket's secret is left after uninstalling")
+	}
+	m.Write(userHome+"/keys", "[default]\naws_access_key_id=board\naws_secret_access_key=hidden-secret\n", 0o600)
+	toFile := "sudo" + enable + " --s3-credentials-file keys --key-out key\n"
+	m.AsUser(from, "sh install.sh\n"+toFile+"cp key first\n"+toFile+"cmp key first").MustSucceed()
+}
