@@ -45,9 +45,9 @@ func TestNewCard(t *testing.T) {
 	old.addSudoUser()
 	old.Must("useradd --system one && useradd --system two") // the new card would give the service another ID
 	old.AsUser(from, install+"\n"+k3sWithTLS).MustSucceed()
-	checkSays(t, old.AsUser(from, setUp).MustSucceed(), "no backup until a disk is mounted at /mnt/nas")
+	old.AsUser(from, setUp).MustFail("no backup until a disk is mounted at /mnt/nas")
 	if old.Exists(backupFolder) {
-		t.Fatal("install.sh has made a folder below an empty mount point")
+		t.Fatal("the command has made a folder below an empty mount point")
 	}
 	old.Must(mountNAS)
 	t.Log("on the old card:\n", old.AsUser(from, setUp).MustSucceed())
