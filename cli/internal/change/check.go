@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"limpet/backup"
 	"limpet/cli/serverflags"
 	"limpet/internal/disks"
 	"limpet/internal/settings"
@@ -56,6 +57,11 @@ func (c *Change) check(ctx context.Context, o Options) error {
 	}
 	if !c.isInstalled(o) {
 		return nil
+	}
+	keys := next.Snapshots.S3
+	isNewBucket := backup.IsBucket(next.Backup.Place) && slices.Contains(c.named, "backup")
+	if isNewBucket && keys.AccessKey+keys.CredentialsFile == "" {
+		c.warn("the service does not get your AWS_ variables; limpet backup enable stores the keys of a bucket")
 	}
 	if err := cmp.Or(c.checkFolders(o), c.checkMove(ctx, o), c.checkToken(ctx, o), c.checkStop(ctx, o)); err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
