@@ -165,13 +165,15 @@ func (e *backupEnabler) includeFiles() error {
 
 // prove sends the files, and reads the backup from this board.
 func (e *backupEnabler) prove() (proof backupCluster, _ error) {
-	if err := e.awaitBase(); err != nil {
+	name, err := e.awaitBase()
+	if err != nil {
 		return proof, err
 	}
 	if err := backupplace.SendFiles(e.c.Context, e.old.DataDir, e.files, e.publicKey); err != nil {
 		return proof, err
 	}
 	lines, err := archive.Lines(e.c.Context, e.objects, strings.TrimLeft(e.report.Cluster, "0"))
+	lines = slices.DeleteFunc(lines, func(l *archive.Line) bool { return name != "" && l.Cluster() != name })
 	if len(lines) == 0 {
 		return proof, cmp.Or(err, errors.New("this board does not see it; mount the same disk on all boards"))
 	}
@@ -186,24 +188,25 @@ func (e *backupEnabler) prove() (proof backupCluster, _ error) {
 }
 
 // awaitBase waits until a member has shipped all data to the place, for as long as that makes progress.
-func (e *backupEnabler) awaitBase() error {
+// It returns the member's line, which an earlier release does not report.
+func (e *backupEnabler) awaitBase() (line string, _ error) {
 	progress := printer.NewProgressLine("shipping")
 	defer progress.Clear()
 	shipped, reason := int64(0), "no member ships it; see limpet doctor"
 	for since := time.Now(); time.Since(since) < placeTimeout; {
 		if !wait.Sleep(e.c.Done(), 250*time.Millisecond) {
-			return context.Cause(e.c.Context)
+			return "", context.Cause(e.c.Context)
 		}
 		report, err := server.AdminOf(e.old.DataDir).Report(e.c.Context)
 		if err != nil {
-			return err
+			return "", err
 		}
 		e.report = report
 		for _, m := range report.Members {
 			switch b := m.Backup; {
 			case b == nil || b.FullPlace != e.place:
 			case b.Shipping && b.Revision > 0 && !b.SendsBase:
-				return nil
+				return b.Line, nil
 			case b.Error != "":
 				reason = m.Name + ": " + b.Error
 			case b.SendsBase:
@@ -212,5 +215,5 @@ func (e *backupEnabler) awaitBase() error {
 		}
 		progress.Update(shipped, 0)
 	}
-	return errors.New(reason)
+	return "", errors.New(reason)
 }
