@@ -62,7 +62,7 @@ var allowedImports = []importRule{
 		"cluster", "internal/disks", "server", "server/datadir", "systemd",
 	}},
 	{"cli/internal/doctor", []string{
-		"archive", "cli/internal/backupplace",
+		"archive", "backup", "cli/internal/backupplace",
 		"cli/internal/witnesscli", "cli/internal/k3s", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline",
 		"server", "server/datadir", "cluster", "internal/bugreport", "internal/damage", "internal/fileutil",
 		"internal/finding", "internal/settings",

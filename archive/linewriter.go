@@ -104,6 +104,7 @@ func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 		w.locked(func() { w.safe, w.state.Revision = sqlstore.Cursor{}, 0 })
 	case w.continues, w.hasBase && w.head.end.Reaches(w.baseNeeds):
 		w.locked(func() { w.safe, w.safeAt, w.state.Revision = w.head.end, w.sentAt, w.head.end.Rev })
+		w.noteNeededObjects()
 	default:
 		w.locked(func() { w.safe = sqlstore.Cursor{} })
 	}

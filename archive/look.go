@@ -51,6 +51,15 @@ func (w *lineWriter) look(ctx context.Context) {
 	}
 }
 
+// noteNeededObjects puts two names into the state, with which limpet doctor looks at the place itself.
+func (w *lineWriter) noteNeededObjects() {
+	head, base := w.line.path(w.head), ""
+	if w.hasBase {
+		base = w.line.path(w.baseLargest)
+	}
+	w.locked(func() { w.state.HeadObject, w.state.BaseObject = head, base })
+}
+
 // isUnreadable reports whether the place keeps refusing to return an object that it may well list.
 func (w *lineWriter) isUnreadable() bool { return w.failedLooks >= 2 }
 

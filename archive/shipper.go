@@ -91,6 +91,8 @@ type State struct {
 	CheckedAtMs int64  // when the newest state was last read back and found whole, Unix ms; 0: never
 	OnDataDisk  bool   // as in Config
 	Line        string // as in Lineage
+	// HeadObject and BaseObject name two objects that a restore of Revision needs. Both may be empty.
+	HeadObject, BaseObject string
 }
 
 // hasPlaceOf reports whether two members ship to the same place.

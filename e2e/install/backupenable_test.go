@@ -102,6 +102,8 @@ func TestBackupEnableWithFolder(t *testing.T) {
 	a.Must("systemctl stop limpet-backup-files.timer")
 	checkSays(t, a.Run("limpet doctor").Stdout, "No timer")
 
+	b.Must("umount /mnt/nas")
+	checkSays(t, b.Run("limpet doctor").Stdout, "[backup-error]")
 	b.Poweroff()
 	a.Must("limpet-uninstall.sh --force --delete-snapshots; rm -r /var/lib/rancher /etc/default/k3s")
 	said := a.AsUser(from, "LIMPET_RECOVERY_KEY="+key+" sh install.sh --restore-from "+backupFolder).MustSucceed()

@@ -84,6 +84,7 @@ func (e *examination) run() error {
 		e.addNoAnswer(failures)
 	case !e.c.IsSet("endpoints"):
 		e.checkK3s()
+		e.checkBackupPlace()
 		e.checkBackupFiles()
 	}
 	return nil
@@ -169,6 +170,7 @@ func (e *examination) examineMember() {
 		e.checkRestartPending()
 		e.checkRunningService()
 		e.checkK3s()
+		e.checkBackupPlace()
 		e.checkBackupFiles()
 	}
 }

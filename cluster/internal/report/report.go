@@ -118,6 +118,8 @@ type BackupReport struct {
 	CheckedAtMs  int64  `json:"checked_at_ms,omitempty"`
 	OnDataDisk   bool   `json:"on_data_disk,omitempty"`
 	Line         string `json:"line,omitempty"`
+	HeadObject   string `json:"head_object,omitempty"`
+	BaseObject   string `json:"base_object,omitempty"`
 }
 
 // hasPlaceOf reports whether two members ship to the same place.
