@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"cmp"
+	"context"
+
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/connect"
@@ -19,10 +22,15 @@ func memberVotes(r *cluster.Report) (v canstop.Votes) {
 		}
 		v.Total++
 		canWrite := m.DiskError == "" && m.StalledMs == 0
-		if m.ID == r.Member {
+		switch {
+		case m.ID == r.Member:
 			hasVote = canWrite
-		} else if !m.Answers || !canWrite {
+		case !m.Answers || !canWrite:
 			v.Missing = append(v.Missing, m.Name)
+		case r.TestWrite == "missing" || m.TestWrite == "missing":
+			v.Failed = append(v.Failed, m.Name)
+		case m.TestWrite == "":
+			v.Untested = append(v.Untested, m.Name)
 		}
 	}
 	if !hasVote {
@@ -31,10 +39,20 @@ func memberVotes(r *cluster.Report) (v canstop.Votes) {
 	return v
 }
 
+// testedReport makes a test write if the verdict depends on one, and if the member can.
+func testedReport(ctx context.Context, admin *server.Admin) (*cluster.Report, error) {
+	r, err := admin.Report(ctx)
+	if err != nil || len(memberVotes(r).Verdict().Untested) == 0 {
+		return r, err
+	}
+	tested, _ := admin.TestWrite(ctx) // without it, the verdict says what is unknown
+	return cmp.Or(tested, r), nil
+}
+
 func memberCanStopCommand() *cli.Command {
 	return &cli.Command{
 		Name: "can-stop", Usage: "check that the cluster goes on while the member on this machine is stopped",
-		Description: canstop.Description + " Run it as root.",
+		Description: canstop.Description + "\nThe other voters prove their disks by a test write. Run it as root.",
 		Flags:       []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()},
 		Action: func(c *cli.Context) error {
 			dir, err := connect.DataDir(c)
@@ -42,7 +60,10 @@ func memberCanStopCommand() *cli.Command {
 				return err
 			}
 			// The admin socket needs neither certificates nor a password.
-			return canstop.Report(c, server.AdminOf(dir).Report, memberVotes)
+			fetch := func(ctx context.Context) (*cluster.Report, error) {
+				return testedReport(ctx, server.AdminOf(dir))
+			}
+			return canstop.Report(c, fetch, memberVotes)
 		},
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 func TestCanStop(t *testing.T) {
 	// The first member is to stop. A member with - does not answer, one with ! cannot write, and the disk of one
-	// with ~ stalls.
+	// with ~ stalls. One with ? has not stored the test write.
 	for members, want := range map[string]bool{
 		"leader":                            true,
 		"leader voter":                      true,
@@ -20,6 +20,10 @@ func TestCanStop(t *testing.T) {
 		"voter voter voter-":                false, // during an election
 		"voter leader voter!":               false,
 		"voter leader voter~":               false,
+		"leader voter witness?":             false,
+		"leader voter? voter?":              false,
+		"voter? leader voter":               true,
+		"leader voter?":                     true,
 		"voter~ leader voter":               true,
 		"voter! leader voter-":              true,
 		"voter voter- voter-":               true,
@@ -36,13 +40,16 @@ func TestCanStop(t *testing.T) {
 		r := &cluster.Report{Member: "a"}
 		for i, m := range strings.Fields(members) {
 			id := string(rune('a' + i))
-			member := cluster.MemberReport{ID: id, Name: id, Role: strings.TrimRight(m, "-!~")}
+			member := cluster.MemberReport{ID: id, Name: id, Role: strings.TrimRight(m, "-!~?")}
 			member.Answers = !strings.HasSuffix(m, "-")
 			if strings.HasSuffix(m, "!") {
 				member.DiskError = "full"
 			}
 			if strings.HasSuffix(m, "~") {
 				member.StalledMs = 5000
+			}
+			if strings.HasSuffix(m, "?") {
+				member.TestWrite = "missing"
 			}
 			r.Members = append(r.Members, member)
 		}

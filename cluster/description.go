@@ -347,5 +347,9 @@ func (l *localMember) health() *Health {
 	if l.cfg.Health == nil {
 		return nil
 	}
-	return l.cfg.Health()
+	h := l.cfg.Health()
+	if n := l.node.Load(); n != nil && h != nil && n.Membership().Witness() != nil {
+		h.MissesWitness = l.witnesses.ofMember(n) == nil
+	}
+	return h
 }

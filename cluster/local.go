@@ -153,6 +153,7 @@ func New(cfg Config) *Local {
 		id: cfg.Identity, name: cfg.Name,
 	}
 	witnesses := &witnessLinks{self: self, byID: make(map[uint64]*witnessLink), failures: make(map[string]string)}
+	self.witnesses = witnesses
 	peers := &peerClient{self: self, witnesses: witnesses, portReady: make(chan struct{}), membersChanged: make(chan struct{}, 1)}
 	gossip := &gossipView{self: self, loggedClusters: make(map[uint64]bool)}
 	rotation := &tokenRotation{self: self, peers: peers}

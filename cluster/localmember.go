@@ -51,6 +51,8 @@ type localMember struct {
 
 	atStart atomic.Pointer[raftfsm.Status] // of node; set before it
 
+	witnesses *witnessLinks
+
 	identityMu point.Mutex // held while the identity is changed and written; locked before mu
 
 	mu               sync.Mutex // guards the fields below

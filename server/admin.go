@@ -77,6 +77,7 @@ func (a *adminServer) serve(dir string) {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+reportPath, a.report)
+	mux.HandleFunc("POST "+reportPath, serveTestWrite(a.local))
 	mux.HandleFunc("GET "+settingsPath, a.settings)
 	mux.HandleFunc("GET "+bugReportPath, a.bugReport)
 	mux.HandleFunc("POST "+rotatePath, a.action(rotate))

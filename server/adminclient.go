@@ -60,6 +60,11 @@ func (a *Admin) Report(ctx context.Context) (*cluster.Report, error) {
 	return a.send(ctx, http.MethodGet, reportPath)
 }
 
+// TestWrite is Report after a write that changes no revision. An older member returns an error.
+func (a *Admin) TestWrite(ctx context.Context) (*cluster.Report, error) {
+	return a.send(ctx, http.MethodPost, reportPath)
+}
+
 // Settings returns the settings with which the member has started. An older member returns an error.
 func (a *Admin) Settings(ctx context.Context) (running RunningSettings, err error) {
 	err = a.call(ctx, http.MethodGet, settingsPath, nil, &running)

@@ -32,7 +32,7 @@ func (s *services) newPages(health *ops.Health) http.Handler {
 	h = keyhistory.New(keyhistory.Config{
 		Store: s.state.store, Ready: s.waitReadable, MayRead: s.api.MayReadHTTP, Known: s.api.KnownHTTP,
 	}).WithFallback(h)
-	h = s.withWear(h)
+	h = s.withTestWrite(s.withWear(h))
 	if s.console != nil {
 		h = s.console.WithFallback(h)
 	}

@@ -113,6 +113,7 @@ func (w *Witness) Handler() http.Handler {
 		}
 		writeJSON(out, code, map[string]string{"health": strconv.FormatBool(s.Trouble() == ""), "reason": s.Trouble()}) // as a member
 	})
+	mux.HandleFunc("POST /status", w.serveTestWrite)
 	mux.HandleFunc("GET /metrics", w.serveMetrics)
 	return crosssite.Guard{Hosts: crosssite.MachineNames()}.Wrap(mux)
 }

@@ -103,6 +103,9 @@ func (v *voter) handle(from *caller, req link.Request) link.Response {
 	case ok:
 		resp.Flags = link.OK
 	}
+	if err == nil && testsDisk(req) {
+		resp.Flags |= link.DiskTested
+	}
 	if s.Overflowed {
 		resp.Flags |= link.Overflowed
 	}
@@ -111,6 +114,8 @@ func (v *voter) handle(from *caller, req link.Request) link.Response {
 	}
 	return resp
 }
+
+func testsDisk(req link.Request) bool { return req.Op == link.Ping && req.Has(link.TestsDisk) }
 
 func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Response) (ok bool, err error) {
 	if err := v.checkLocked(from); err != nil {
@@ -121,7 +126,10 @@ func (v *voter) dispatchLocked(from *caller, req link.Request, resp *link.Respon
 	}
 	switch req.Op {
 	case link.Ping, link.Inform:
-		return !v.hasOtherLeaderLocked(from), nil
+		if testsDisk(req) {
+			err = v.testDiskLocked()
+		}
+		return !v.hasOtherLeaderLocked(from), err
 	case link.PreVote, link.Vote, link.ForcedVote:
 		return v.voteLocked(from, req)
 	case link.Heartbeat, link.SetBase, link.Piece:
@@ -172,6 +180,16 @@ func (v *voter) reloadLocked() error {
 		v.log.Info("the disk works again")
 	}
 	return v.diskErr
+}
+
+// testDisk writes, unless the disk is known to fail or the voter is closed. The summary has the result.
+func (v *voter) testDisk() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.diskErr == nil {
+		_ = v.testDiskLocked()
+		v.publishLocked()
+	}
 }
 
 func (v *voter) testDiskLocked() error {

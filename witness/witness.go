@@ -66,6 +66,8 @@ type Witness struct {
 	mu      sync.Mutex // guards the fields below
 	refusal string     // why a board has closed its link; empty if one has accepted a link since
 	info    link.Info  // the newest one
+
+	testWrite chan struct{} // see startTestWrite; nil if none runs
 }
 
 // Open starts a witness. It connects to the boards in the background.

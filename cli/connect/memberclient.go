@@ -299,7 +299,7 @@ func (mc *Client) Explain(endpoint string, err error) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), explainTimeout)
 	defer cancel()
-	report, why := fetchReportFrom(ctx, mc, endpoint)
+	report, why := fetchReportFrom(ctx, mc, http.MethodGet, endpoint)
 	if why == nil && report.Leader == "" {
 		return fmt.Errorf("%w: the cluster has no leader; see limpet status", err)
 	}
@@ -330,7 +330,7 @@ func ExplainHTTPError(why error) error {
 func FetchReport(ctx context.Context, mc *Client) (*cluster.Report, error) {
 	var errs []error
 	for _, ep := range mc.Endpoints {
-		r, err := fetchReportFrom(ctx, mc, ep)
+		r, err := fetchReportFrom(ctx, mc, http.MethodGet, ep)
 		if err == nil {
 			addAlarmOfEarlierRelease(ctx, mc, ep, r)
 			return r, nil
@@ -340,13 +340,19 @@ func FetchReport(ctx context.Context, mc *Client) (*cluster.Report, error) {
 	return nil, errors.Join(errs...)
 }
 
-func fetchReportFrom(ctx context.Context, mc *Client, endpoint string) (*cluster.Report, error) {
+// TestWrite is server.Admin.TestWrite at the first endpoint.
+func (mc *Client) TestWrite(ctx context.Context) (*cluster.Report, error) {
+	return fetchReportFrom(ctx, mc, http.MethodPost, mc.Endpoints[0])
+}
+
+func fetchReportFrom(ctx context.Context, mc *Client, method, endpoint string) (*cluster.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
 	defer cancel()
 	client, req, err := mc.HTTPRequest(ctx, endpoint, ops.ReportPath)
 	if err != nil {
 		return nil, err
 	}
+	req.Method = method
 	if err := mc.LogIn(ctx, endpoint, req); err != nil {
 		return nil, err
 	}

@@ -124,6 +124,9 @@ func (l List) Verdict() string {
 		}
 		return "The cluster does not work"
 	case Warning:
+		if slices.ContainsFunc(l, WritesUnknown.Matches) {
+			return "The cluster needs attention, and may not work"
+		}
 		return "The cluster works, but needs attention"
 	}
 	return "The cluster is healthy"

@@ -61,12 +61,20 @@ var (
 
 // The findings about the quorum.
 var (
+	WritesWork         = declare("writes-work", Quorum, OK)
 	SurvivesLoss       = declare("survives-loss", Quorum, OK)
 	NeedlessWitness    = declare("needless-witness", Quorum, Note).Advise("You can remove it:")
 	WitnessWaits       = declare("witness-waits", Quorum, Warning)
 	WitnessUnreachable = declare("witness-unreachable", Quorum, Warning)
 	WitnessMissing     = declare("witness-missing", Quorum, Warning)
 
+	WritesUnknown = declare("writes-unknown", Quorum, Warning).Unknown().
+			Advise("Run sudo limpet doctor on another board, too.")
+	WriteFails = declare("write-fails", Quorum, Critical).
+			Advise("Run limpet doctor on the other boards, too. If they work, only this one is cut off: " +
+			"check its network and the MTU.")
+	VoteUnproven = declare("vote-unproven", Quorum, Warning).
+			Advise("Unless it is just catching up, run limpet doctor there, and check its network and the MTU.")
 	NoWritableDisks = declare("no-writable-disks", Quorum, Critical).
 			Advise("Mend what the findings about these members say.")
 	NoCluster = declare("no-cluster", Quorum, Critical).with(LoggedByOwner).
@@ -74,7 +82,7 @@ var (
 	NoLeader = declare("no-leader", Quorum, Critical).
 			Advise("A start or an election takes seconds. If this lasts, look at the other members.")
 	NextLoss = declare("next-loss", Quorum, Warning).
-			follows(MemberAway, DiskError, DiskStalled, WitnessMissing, WitnessWaits)
+			follows(MemberAway, DiskError, DiskStalled, WitnessMissing, WitnessWaits, VoteUnproven)
 	OneMember = declare("one-member", Quorum, Note).
 			Advise("To survive the loss of a board, add two boards, or a board and a witness; " +
 			"see limpet help clustering.")

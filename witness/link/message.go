@@ -60,6 +60,7 @@ type Hint byte
 const (
 	Bypassed  Hint = 1 << iota // with Heartbeat and SetBase: the boards may commit without the witness
 	Restarted                  // with votes: the candidate has seen no leader since its start
+	TestsDisk                  // with Ping: the witness writes and syncs before it answers
 )
 
 // With returns the request with h as its only hint, if that applies.
@@ -84,6 +85,7 @@ const (
 	Damaged                      // its disk has changed or lost data; an older witness never says so
 	DelaysVote                   // it waits for another board before it votes for this one
 	Volatile                     // its folder is or may be in memory, or is mounted without syncs
+	DiskTested                   // it has followed the hint TestsDisk
 )
 
 // Response is the answer of the witness. It is encoded like a Request.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,49 +16,59 @@ import (
 	"limpet/internal/plural"
 )
 
-// retries is how often the votes are counted again, a second apart, before can-stop refuses. A member that
+// retryTime is for how long the votes are counted again, a second apart, before can-stop refuses. A member that
 // was restarted just before may not be connected yet.
-const retries = 4
+const retryTime = 4 * time.Second
 
 // Description is the help of the commands.
 const Description = "The command fails if the cluster works now, but would stop without this vote because\n" +
-	"another one is missing. install.sh and the packages run it before a restart."
+	"another one is missing or cannot write. install.sh and the packages run it before a restart."
 
 // Votes describes the voting members of a cluster, as one of them sees it.
 type Votes struct {
-	Total   int      // with its own; 0: it has no vote, or does not run
-	Missing []string // names of the others that cannot vote now
+	Total    int      // with its own; 0: it has no vote, or does not run
+	Missing  []string // names of the others that cannot vote now
+	Failed   []string // of those that answer, but have not stored a test write
+	Untested []string // of those that answer, and could not be asked to write
 }
 
 // Verdict is the JSON form of can-stop.
 type Verdict struct {
 	CanStop bool   `json:"can_stop"`
 	Reason  string `json:"reason"`
+	// Untested has the remaining voters of which it is unknown whether they can write.
+	Untested []string `json:"untested,omitempty"`
 }
 
 // Verdict refuses only if waiting helps. A cluster of one or two stops at each restart, whenever that is.
 func (v Votes) Verdict() Verdict {
 	working, needed := v.Total-len(v.Missing), v.Total/2+1
+	goesOn := working-len(v.Failed) > needed
 	switch {
 	case v.Total == 0:
-		return Verdict{true, "it does not vote now"}
-	case working > needed:
-		return Verdict{true, "the cluster goes on without it"}
-	case working < needed:
-		return Verdict{true, "the cluster has no quorum anyway"}
-	case len(v.Missing) == 0:
-		return Verdict{true, "a cluster with fewer than three votes always pauses while one is away"}
+		return Verdict{CanStop: true, Reason: "it does not vote now"}
+	case goesOn && len(v.Untested) > 0:
+		names := printer.Printable(strings.Join(v.Untested, " and "))
+		return Verdict{true, "enough voters answer, but it is unknown whether " + names + " can write", v.Untested}
+	case goesOn:
+		return Verdict{CanStop: true, Reason: "the cluster goes on without it"}
+	case working < needed: // a failed test does not prove that: the cluster may only be slow
+		return Verdict{CanStop: true, Reason: "the cluster has no quorum anyway"}
+	case v.Total < 3:
+		return Verdict{CanStop: true, Reason: "a cluster with fewer than three votes always pauses while one is away"}
 	}
+	lacking := slices.Concat(v.Missing, v.Failed)
 	reason := fmt.Sprintf("the cluster would stop: it needs %d of its %s, and already lacks that of %s",
-		needed, plural.Count(v.Total, "vote"), printer.Printable(strings.Join(v.Missing, " and ")))
-	return Verdict{false, reason}
+		needed, plural.Count(v.Total, "vote"), printer.Printable(strings.Join(lacking, " and ")))
+	return Verdict{Reason: reason}
 }
 
 // Report returns an error if the cluster would stop. A process that does not answer may be stopped: a restart
 // is the usual remedy for it.
 func Report[S any](c *cli.Context, fetchState func(context.Context) (S, error), count func(S) Votes) error {
 	var verdict Verdict
-	for attempt := 0; attempt <= retries && !verdict.CanStop; attempt++ {
+	began := time.Now()
+	for attempt := 0; time.Since(began) < retryTime && !verdict.CanStop; attempt++ {
 		if attempt > 0 {
 			time.Sleep(time.Second)
 		}
@@ -66,7 +77,7 @@ func Report[S any](c *cli.Context, fetchState func(context.Context) (S, error), 
 		case errors.Is(err, os.ErrPermission):
 			return err
 		case err != nil:
-			verdict = Verdict{true, err.Error()}
+			verdict = Verdict{CanStop: true, Reason: err.Error()}
 		default:
 			verdict = count(state).Verdict()
 		}

@@ -21,7 +21,8 @@ func Command(version string) *cli.Command {
 		Usage: "say whether everything is fine, and if not, why and what to do",
 		Description: "Looks at the quorum, the disks, the memory, the backup and the settings of all members,\n" +
 			"and at the service and k3s on this machine. If the member does not run, it says why.\n" +
-			"It changes nothing. As root on a board, it needs no flags and no password:\n\n" +
+			"It makes each voter write to its disk once, but changes no key and no revision.\n" +
+			"As root on a board, it needs no flags and no password:\n\n" +
 			"    sudo limpet doctor\n\n" +
 			"The exit status is 0 if all is fine, 1 for \"needs attention\", and 2 for \"does not work\".\n\n" +
 			"For a bug report, collect versions, settings, logs and metrics from all members. The file\n" +

@@ -50,8 +50,11 @@ func examine(c *cli.Context, version string) (*examination, error) {
 	done := make(chan error, 1)
 	// Owner: this call. If a step hangs in the kernel, the goroutine ends with the process.
 	go func() { done <- e.run() }()
-	limit := c.Duration("timeout") + stepMargin
 	for step := "starting"; ; {
+		limit := c.Duration("timeout") + stepMargin
+		if step == testWriteStep {
+			limit += testWriteTime
+		}
 		select {
 		case step = <-e.steps:
 		case err := <-done:
@@ -156,7 +159,7 @@ func (e *examination) examineMember() {
 	hasNoSocket := holder.isServer() && errors.Is(err, os.ErrNotExist)
 	if err == nil {
 		e.usesSocket = true
-		e.useReport(e.withAlarms(report))
+		e.useReport(e.withTestWrite(e.withAlarms(report), server.AdminOf(e.dir).TestWrite))
 	} else if e.config != nil && (!hasRights || hasNoSocket) {
 		_, _ = e.askEndpoints() // the findings below say more than its errors
 	}
@@ -217,7 +220,8 @@ func (e *examination) askEndpoints() (failures []error, err error) {
 		report, err := connect.FetchReport(e.c.Context, &one)
 		switch {
 		case err == nil && report.Leader != "":
-			e.useReport(report)
+			one.Timeout = testWriteTime
+			e.useReport(e.withTestWrite(report, one.TestWrite))
 			return failures, nil
 		case err == nil:
 			leaderless = cmp.Or(leaderless, report)

@@ -73,7 +73,7 @@ func testLossOfMembers(t *testing.T, network *sim.Network) {
 	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	for _, m := range members {
 		await(t, m, healthy, "ok: The cluster survives the loss of any one member.", "note [no-backup]",
-			"ok: All members have the same version, time and settings.", "ok: The keys take 0 %",
+			"ok: All boards have the same version, time and settings.", "ok: The keys take 0 %",
 			"[plain-peers]: The peer port of every member", "[plain-clients]: Other machines reach every member")
 	}
 	members[2].Stop()
@@ -118,7 +118,7 @@ func TestPair(t *testing.T) {
 		await(t, membertest.StartAll(t, cfgs...)[0], attention, "[next-loss]: A cluster of two stops",
 			"limpet witness invite", "note [versions-differ]", "v1 on m1, v2 on m2",
 			"warning [settings-differ]: The members differ in --max-txn-ops: 1000 on m1, 128 on m2.",
-			"[no-fsync]: With --unsafe-no-fsync, a power cut of m2", "!All members have the same")
+			"[no-fsync]: With --unsafe-no-fsync, a power cut of m2", "!All boards have the same")
 	})
 }
 
@@ -393,7 +393,10 @@ func TestFacts(t *testing.T) {
 			broken, "[no-writable-disks]", "without b and c",
 		}},
 		// With a leader, members that were too slow for the report do not mean that writes fail.
-		{func(r *report, c *board) { r.Members[1].Answers, c.Answers = false, false }, []string{attention}},
+		{func(r *report, c *board) { r.Members[1].Answers, c.Answers = false, false }, []string{
+			"may not work", "unknown [writes-unknown]", "!member remove",
+		}},
+		{func(_ *report, c *board) { c.Health.Disks[0].SpareBytes = 1 << 50 }, []string{"Without c,", "!survives"}},
 		{func(r *report, _ *board) { r.Members[0].Backup.CheckedAtMs -= 72 * hour }, []string{
 			attention, "[backup-unproven]: The backup was last read back 3 days ago.",
 		}},

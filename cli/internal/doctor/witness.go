@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"errors"
+	"net/http"
 	"os"
 
 	"limpet/cli/internal/witnesscli"
@@ -19,8 +20,12 @@ func lacksMember(dir string) bool {
 func (e *examination) examineWitness() {
 	e.subject = "The witness on this machine"
 	e.findService(witnesscli.ServiceName)
-	e.steps <- "asking the witness"
-	s, err := witnesscli.LocalStatus()
+	e.steps <- testWriteStep
+	s, err := witnesscli.LocalStatus(http.MethodPost)
+	isTested := err == nil
+	if !isTested {
+		s, err = witnesscli.LocalStatus(http.MethodGet)
+	}
 	switch {
 	case errors.Is(err, witnesscli.ErrStatusOff) && (e.service == nil || e.service.isActive):
 		e.subject = ""
@@ -35,9 +40,12 @@ func (e *examination) examineWitness() {
 		return
 	case s.Trouble() != "":
 		e.add(finding.WitnessCannotVote, finding.Sentence("The witness cannot vote: "+s.Trouble()))
+	case !isTested:
+		e.add(finding.WitnessVotes.Unknown().Advise("That needs a running witness of v0.4.0 or later."),
+			"The witness has its vote, but has not tested its disk.")
 	default:
-		e.add(finding.WitnessVotes,
-			"The witness has its vote. For the state of the cluster, run limpet doctor on a board.")
+		e.add(finding.WitnessVotes, "The witness has its vote, and has just written to its disk. "+
+			"For the state of the cluster, run limpet doctor on a board.")
 	}
 	for _, board := range s.Boards {
 		if !board.Connected && s.Trouble() == "" {

@@ -2,6 +2,7 @@ package witnesscli
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/urfave/cli/v2"
 
@@ -17,6 +18,8 @@ func witnessVotes(s *witness.Status) (v canstop.Votes) {
 	for _, board := range s.Boards {
 		if !board.Connected {
 			v.Missing = append(v.Missing, board.Name)
+		} else {
+			v.Untested = append(v.Untested, board.Name) // a witness sends no requests
 		}
 	}
 	return v
@@ -28,7 +31,9 @@ func witnessCanStopCommand() *cli.Command {
 		Description: canstop.Description,
 		Flags:       witnessStatusCommand().Flags,
 		Action: func(c *cli.Context) error {
-			fetch := func(context.Context) (*witness.Status, error) { return fetchWitnessStatus(c.String("address")) }
+			fetch := func(context.Context) (*witness.Status, error) {
+				return fetchWitnessStatus(http.MethodGet, c.String("address"))
+			}
 			return canstop.Report(c, fetch, witnessVotes)
 		},
 	}

@@ -3,6 +3,7 @@ package witnesscli
 import (
 	"cmp"
 	"errors"
+	"net/http"
 	"os"
 	"strings"
 
@@ -26,17 +27,17 @@ func IsInstalled() bool {
 
 // Runs reports whether a witness answers on this machine.
 func Runs() bool {
-	_, err := LocalStatus()
+	_, err := LocalStatus(http.MethodGet)
 	return err == nil
 }
 
-// LocalStatus returns the state of the witness on this machine.
-func LocalStatus() (*witness.Status, error) {
+// LocalStatus returns the state of the witness on this machine. With the method POST, it first tests its disk.
+func LocalStatus(method string) (*witness.Status, error) {
 	const flag = "listen-status-address"
 	stored, _ := readSettings(InstalledFile) // without them, the default is used
 	address := cmp.Or(os.Getenv(witnessVariable(flag)[0]), stored.get(flag), ":"+witnessStatusPort)
 	if strings.EqualFold(address, "off") {
 		return nil, ErrStatusOff
 	}
-	return fetchWitnessStatus(address)
+	return fetchWitnessStatus(method, address)
 }

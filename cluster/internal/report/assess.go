@@ -69,6 +69,9 @@ func (r *Report) assess() {
 	r.assessDifferences()
 	r.assessSecurity()
 	r.summarizeDisks()
+	if r.TestWrite == WriteStored && r.Findings.Level() != finding.Critical { // a test write passes an alarm
+		r.add(finding.WritesWork.New("A test write has just been committed."))
+	}
 	r.nameMembers()
 	r.Findings.Sort()
 }

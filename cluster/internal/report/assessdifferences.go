@@ -37,7 +37,7 @@ func (r *Report) assessDifferences() {
 		}
 	}
 	if len(r.Findings) == before && len(known) == len(boards) && len(boards) > 1 {
-		r.add(finding.MembersAlike.New("All members have the same version, time and settings."))
+		r.add(finding.MembersAlike.New("All boards have the same version, time and settings."))
 	}
 	expected := 0
 	for _, m := range known {

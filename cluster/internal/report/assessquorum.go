@@ -27,6 +27,17 @@ type AlarmReport struct {
 // cannotWrite reports whether the member answers, but its disk takes no writes.
 func (m *MemberReport) cannotWrite() bool { return m.DiskError != "" || m.StalledMs > 0 }
 
+// isLost reports whether a quorum cannot count on the member.
+func (m *MemberReport) isLost() bool {
+	return !m.Answers || m.cannotWrite() || m.TestWrite == WriteMissing
+}
+
+// mayAdviseRemoval reports whether a majority works. Else the fault may lie with the member that has asked the others.
+func (r *Report) mayAdviseRemoval() bool {
+	hasMajority := 2*len(r.votersWhere((*MemberReport).isLost)) < len(r.votersWhere((*MemberReport).votes))
+	return r.Leader != "" && r.TestWrite != WriteMissing && hasMajority
+}
+
 // votersWhere returns the names of the voters for which is returns true.
 func (r *Report) votersWhere(is func(*MemberReport) bool) (names []string) {
 	for i := range r.Members {
@@ -42,7 +53,6 @@ func (r *Report) assessQuorum() {
 	voters := len(r.votersWhere((*MemberReport).votes))
 	tolerated := (voters - 1) / 2
 	lost := r.votersWhere(func(m *MemberReport) bool { return !m.Answers || m.cannotWrite() })
-	// A leader steps down without a majority, so members that were only too slow for this report do not stop writes.
 	broken := r.votersWhere((*MemberReport).cannotWrite)
 	switch {
 	case r.Cluster == "":
@@ -52,7 +62,15 @@ func (r *Report) assessQuorum() {
 	case len(broken) > 0 && len(lost) > tolerated:
 		text := "Nothing can be written: too few voters work without " + strings.Join(lost, " and ") + "."
 		r.add(finding.NoWritableDisks.New(text))
+	case r.TestWrite == WriteMissing:
+		r.addFailedWrite(broken)
+	case r.TestWrite == "" && len(lost) > tolerated:
+		text := r.Name + " has a leader, but no answer from " + strings.Join(lost, " and ") + ", so writes may fail."
+		r.add(finding.WritesUnknown.New(text))
 	default:
+		lost = r.votersWhere(func(m *MemberReport) bool {
+			return m.isLost() || m.Health.hasFullDisk() // a quorum that needs a full disk raises the alarm NOSPACE
+		})
 		r.Spare = max(tolerated-len(lost), 0)
 		r.assessNextLoss(voters, lost)
 	}
@@ -107,9 +125,9 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 		f.Text = "Without " + strings.Join(lost, " and ") + ", the next loss stops the cluster."
 		f.Remedy = "Do not restart or upgrade another member until all work again."
 	case r.Spare == 1:
-		f = finding.SurvivesLoss.New("The cluster survives the loss of any one member.")
+		f = r.survivesLoss("The cluster survives the loss of any one member.")
 	default:
-		f = finding.SurvivesLoss.New(fmt.Sprintf("The cluster survives the loss of any %d members.", r.Spare))
+		f = r.survivesLoss(fmt.Sprintf("The cluster survives the loss of any %d members.", r.Spare))
 	}
 	if overflowed {
 		r.Spare = 0
@@ -117,7 +135,7 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 			"hold a complete copy of the data."
 		r.add(finding.WitnessOverflow.About(r.Members[witness].Name, text))
 	}
-	if !overflowed || f.Level != finding.OK {
+	if !overflowed || !finding.SurvivesLoss.Matches(f) {
 		r.add(f)
 	}
 	if witness >= 0 && len(lost) == 0 && voters > 2 && voters%2 == 0 {
@@ -138,7 +156,7 @@ func (r *Report) assessMember(m *MemberReport) {
 		if m.ContactMs >= time.Minute.Milliseconds() {
 			f.Text = name + " has not answered for " + durationText(m.ContactMs) + "."
 		}
-		if r.Leader != "" { // else no member can be removed
+		if r.mayAdviseRemoval() && m.ID != r.Leader {
 			f.Remedy += " If it is gone for good, replace it, or:"
 			f.Command = remove
 		}
@@ -150,6 +168,8 @@ func (r *Report) assessMember(m *MemberReport) {
 	case m.StuckMs >= stuckLagMillis:
 		text := name + " is not catching up: its line or its disk is slower than the writes."
 		r.add(finding.NotCatchingUp.About(name, text))
+	case LacksTestWrite(*m):
+		r.addMissingWrite(m)
 	case m.SyncMicro >= raftfsm.SlowSync.Microseconds():
 		text := fmt.Sprintf("%s has a slow disk: one write in a hundred takes %d ms or more.", name, m.SyncMicro/1000)
 		r.add(finding.SlowDisk.About(name, text))

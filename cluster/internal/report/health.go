@@ -30,6 +30,8 @@ type Health struct {
 	MemoryBytes          int64 `json:"memory_bytes,omitempty"` // of the machine
 	AvailableMemoryBytes int64 `json:"available_memory_bytes,omitempty"`
 
+	// MissesWitness: the cluster has a witness, which does not answer this board.
+	MissesWitness bool `json:"misses_witness,omitempty"`
 	// SnapshotsElsewhere: it has a scheduled snapshot in a bucket or on another disk.
 	SnapshotsElsewhere bool `json:"snapshots_elsewhere,omitempty"`
 	// ExpectedBoards is its --bootstrap-expect.

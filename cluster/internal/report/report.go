@@ -49,6 +49,8 @@ type Report struct {
 
 	Revision int64         `json:"revision,omitempty"` // the newest one of the member that made the report
 	Alarms   []AlarmReport `json:"alarms,omitempty"`
+	// TestWrite is "stored" if a test write was committed for this report, and "missing" if that has failed.
+	TestWrite WriteResult `json:"test_write,omitempty"`
 	// Spare is how many more voters may fail before writes stop.
 	Spare int `json:"spare_voters"`
 	// Findings has what follows from all other fields, the worst first. See Assess for reports of earlier releases.
@@ -90,6 +92,9 @@ type MemberReport struct {
 	Witness *WitnessReport `json:"witness,omitempty"` // only for a witness that answers
 	Damage  *DamageReport  `json:"damage,omitempty"`  // nil if its disk has changed nothing
 	Health  *Health        `json:"health,omitempty"`  // nil for a witness, an earlier release, or without an answer
+
+	// TestWrite is "stored" or "missing" after a committed test write; empty for a witness of an earlier release.
+	TestWrite WriteResult `json:"test_write,omitempty"`
 
 	HasLostWrites bool `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
 	// DroppedWritesAt is when another member found that this one had started without entries that it had confirmed.

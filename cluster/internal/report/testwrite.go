@@ -1,0 +1,75 @@
+package report
+
+import (
+	"slices"
+	"strings"
+
+	"limpet/internal/finding"
+)
+
+// WriteResult says what has become of a test write. It is empty if none was made.
+type WriteResult = string
+
+// The results.
+const (
+	WriteStored  WriteResult = "stored"
+	WriteMissing WriteResult = "missing"
+)
+
+// NoteTestWrite sets the results for a test write that was committed at or before the index target. It keeps the
+// first answer of each board in firstIndex: a board that lags under load passes as soon as its log grows.
+func NoteTestWrite(r *Report, target uint64, firstIndex map[string]uint64, ofWitness WriteResult) {
+	r.TestWrite = WriteStored
+	for i := range r.Members {
+		m := &r.Members[i]
+		first, hasAnswered := firstIndex[m.ID]
+		m.TestWrite = WriteMissing
+		switch {
+		case !m.Answers:
+		case m.IsWitness() && len(r.votersWhere((*MemberReport).missesWitness)) > 0: // it could not help that board
+		case m.IsWitness():
+			m.TestWrite = ofWitness
+		case m.Index >= target, hasAnswered && m.Index > first: // Index counts only synced entries
+			m.TestWrite = WriteStored
+		case !hasAnswered:
+			firstIndex[m.ID] = m.Index
+		}
+	}
+}
+
+func (m *MemberReport) missesWitness() bool { return m.Health != nil && m.Health.MissesWitness }
+
+// LacksTestWrite reports whether a voter has not stored the test write, although it answers and names no fault.
+func LacksTestWrite(m MemberReport) bool {
+	return m.votes() && m.TestWrite == WriteMissing && m.Answers && !m.cannotWrite()
+}
+
+// addFailedWrite is for a test write that was not committed. broken has the voters whose disks take no writes.
+func (r *Report) addFailedWrite(broken []string) {
+	if slices.Contains(broken, r.Name) {
+		r.add(finding.WritesUnknown.New(r.Name + " could not test a write, since its own disk takes none."))
+		return
+	}
+	r.add(finding.WriteFails.New("A test write through " + r.Name + " was not committed, although it has a leader."))
+}
+
+func (r *Report) addMissingWrite(m *MemberReport) {
+	text := m.label() + " answers, but has not stored a test write."
+	if boards := r.votersWhere((*MemberReport).missesWitness); m.IsWitness() && len(boards) > 0 {
+		text = m.label() + " has no connection with " + strings.Join(boards, " and ") + "."
+	}
+	r.add(finding.VoteUnproven.About(m.label(), text))
+}
+
+// survivesLoss returns the finding with this text, and with its evidence.
+func (r *Report) survivesLoss(text string) finding.Finding {
+	untested := r.votersWhere(func(m *MemberReport) bool { return m.TestWrite == "" })
+	switch {
+	case r.TestWrite == "":
+		return finding.SurvivesLoss.New(text + " Enough voters answer; their disks were not tested.")
+	case len(untested) > 0:
+		kind := finding.SurvivesLoss.Unknown().Advise("Upgrade limpet there.")
+		return kind.New(text + " But the release on " + untested[0] + " cannot test its disk.")
+	}
+	return finding.SurvivesLoss.New(text + " Enough voters have just written to their disks.")
+}
