@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/cluster/internal/report"
 	"limpet/internal/localnet"
 	"limpet/internal/othertoken"
 	"limpet/peer"
@@ -54,6 +55,8 @@ type Description struct {
 	Damage        *DamageReport `json:"damage,omitempty"`
 	HasLostWrites bool          `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
 	Health        *Health       `json:"health,omitempty"`          // only if it was asked for
+
+	DamagedLog *report.LogEnd `json:"damaged_log,omitempty"` // see SetDamagedLog
 
 	// StartIndex is the last index of its log when its process began; 0 if it had no log, or does not say.
 	StartIndex uint64 `json:"start_index,omitempty"`
@@ -103,6 +106,8 @@ func (l *localMember) Description() *Description {
 				d.DiskError = strings.ReplaceAll(strings.TrimPrefix(err.Error(), "raftfsm: "), "\n", "; ")
 			}
 		}
+	} else {
+		d.DamagedLog = l.damagedLog.Load()
 	}
 	return d
 }

@@ -308,7 +308,9 @@ func (l *Local) Receive(ctx context.Context, member uint64, method string, req p
 // Report returns the state of the cluster and its members. It asks the leader or, if there is none,
 // the members themselves.
 func (l *Local) Report(ctx context.Context) *Report {
-	return report.Finish(l.status.gatherFacts(ctx), l.self.health)
+	r := l.status.gatherFacts(ctx)
+	l.status.compareDamagedLogs(ctx, r)
+	return report.Finish(r, l.self.health)
 }
 
 // DescribeOthers returns the descriptions of the other boards that answer, by their IDs. It needs SetNode.

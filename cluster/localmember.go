@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"limpet/cluster/internal/report"
 	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/peer"
@@ -51,7 +52,8 @@ type localMember struct {
 
 	atStart atomic.Pointer[raftfsm.Status] // of node; set before it
 
-	witnesses *witnessLinks
+	witnesses  *witnessLinks
+	damagedLog atomic.Pointer[report.LogEnd] // see SetDamagedLog
 
 	identityMu point.Mutex // held while the identity is changed and written; locked before mu
 

@@ -12,6 +12,7 @@ import (
 	"limpet/internal/finding"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
+	"limpet/server/internal/offline"
 )
 
 // askBoardsEvery is the pause between two searches for another board.
@@ -22,7 +23,7 @@ const askBoardsEvery = 500 * time.Millisecond
 // keys. If the member knows no other board, awaitBoardWithLog returns refusal.
 func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough func(term, index uint64) bool) error {
 	const stage = "waiting: for another board that has what this member's damaged raft log has lost. " +
-		"Start all others. If that elects no leader, run limpet recover on one whose log is whole"
+		"Start all others. If that elects no leader, limpet doctor names the board to salvage"
 	hasLog := func(d *cluster.Description) bool {
 		hasLeader := d.Leader != 0 && d.Leader != p.dir.Identity().Member()
 		return len(d.Members) > 0 && (hasLeader || isEnough(d.LastTerm, d.Index))
@@ -43,6 +44,18 @@ func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough
 		return struct{}{}, nil
 	})
 	return err
+}
+
+// noteDamagedLog finds out how far a salvage would get: from the database's index to the first lost entry.
+func (p *peering) noteDamagedLog(index uint64) {
+	var term uint64
+	_, _ = raftfsm.ReadLog(p.dir.RaftLog(), func(e raftfsm.LogEntry) error { // after an error, the rest counts as lost
+		if e.Index == index || e.Index == index+1 {
+			term, index = e.Term, e.Index
+		}
+		return nil
+	})
+	p.local.SetDamagedLog(term, index, offline.SalvageCommand(p.cfg.DataDir))
 }
 
 // warnOfOtherHistory warns as long as the data directory has a database whose writes the cluster has lost.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"limpet/internal/finding"
+	"limpet/internal/testbed/sim"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 )
@@ -57,7 +58,7 @@ func testOtherHistoryIsShown(t *testing.T) {
 	members := startAll(t, cfgs...)
 	findings := members[1].local.Report(t.Context()).Findings
 	if !slices.ContainsFunc(findings, func(f finding.Finding) bool { return f.ID == "lost-writes" }) {
-		t.Errorf("the other member: got the findings %q, want one about the lost writes", findings)
+		t.Errorf("the other member: got the findings %v, want one about the lost writes", findings)
 	}
 	notices := members[0].local.Report(t.Context()).Notices
 	if !strings.Contains(fmt.Sprint(notices), "the cluster has lost acknowledged writes") {
@@ -116,4 +117,53 @@ func testMemberWithoutItsFilesDoesNotVote(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+// TestDamagedLogsNameTheBestBoard checks that all members agree, also one whose log is whole.
+func TestDamagedLogsNameTheBestBoard(t *testing.T) {
+	for name, lostFrom := range map[string][]string{
+		"all": {"value-0", "value-2", "value-1"},
+		"two": {"value-0", "", "value-1"},
+	} {
+		runSimulated(t, name, func(t *testing.T) {
+			cfgs := configsToCompare(t, 3)
+			members := startAll(t, cfgs...)
+			for i := range 3 {
+				members[0].put("k", fmt.Sprint("value-", i))
+			}
+			for i, m := range members { // a copy is as after a power cut: the database lacks the entries
+				m.wantValue("k", "value-2")
+				cfgs[i].DataDir = sim.TempDir(t)
+				if err := os.CopyFS(cfgs[i].DataDir, os.DirFS(m.cfg.DataDir)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for _, m := range members {
+				m.stop()
+			}
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			for i, cfg := range cfgs {
+				segments, _ := filepath.Glob(filepath.Join(cfg.DataDir, "raft", "*.wal"))
+				changeFile(t, segments[0], func(data []byte) []byte {
+					if at := bytes.Index(data, []byte(lostFrom[i])); at > 0 {
+						copy(data[at:], bytes.Repeat([]byte{0xff}, 16<<10))
+					}
+					return data
+				})
+				// Owner: the test.
+				wg.Go(func() { _ = failedStart(t, cfg, 20*time.Second) })
+			}
+			time.Sleep(10 * time.Second)
+			for _, cfg := range cfgs {
+				r, err := (&Admin{cfg.DataDir, cfg.Machine}).Report(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				if f := r.Findings[0]; !finding.LogsDamaged.Matches(f) || f.Member != cfgs[1].Name {
+					t.Errorf("%s: got %v, want logs-damaged about %s", cfg.Name, r.Findings, cfgs[1].Name)
+				}
+			}
+		})
+	}
 }

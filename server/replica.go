@@ -205,6 +205,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		OnCommit: a.hub.Notify, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
 		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.onBroken, Damage: a.damage,
 		BeforeLoss: func(refusal error, isEnough func(term, index uint64) bool) error {
+			p.noteDamagedLog(a.store.Applied())
 			return p.awaitBoardWithLog(ctx, refusal, isEnough)
 		},
 		V2EventBytes:   keymemory.V2EventBytes(c.Plan().Keys),

@@ -61,6 +61,7 @@ var (
 
 // The findings about the quorum.
 var (
+	LogsDamaged        = declare("logs-damaged", Quorum, Critical)
 	WritesWork         = declare("writes-work", Quorum, OK)
 	SurvivesLoss       = declare("survives-loss", Quorum, OK)
 	NeedlessWitness    = declare("needless-witness", Quorum, Note).Advise("You can remove it:")

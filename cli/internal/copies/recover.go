@@ -77,7 +77,8 @@ func recoverMember(c *cli.Context, r *server.Recovery) error {
 	}
 	switch {
 	case survey.Quorum() && !r.Unfinished(): // A second recovery is refused, too, since members that have not joined the first new cluster would be left behind.
-		return errors.New("this member and those that answer are a quorum, so nothing is lost: just start this member")
+		return errors.New("this member and those that answer are a quorum, so nothing is lost: " +
+			"just start this member. If it finds no leader, limpet doctor says what to do")
 	case c.Bool("dry-run"):
 		return nil
 	case !best.Here && !c.Bool("here"):

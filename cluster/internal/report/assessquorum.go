@@ -57,6 +57,7 @@ func (r *Report) assessQuorum() {
 	switch {
 	case r.Cluster == "":
 		r.addNoCluster()
+	case slices.ContainsFunc(r.Findings, finding.LogsDamaged.Matches): // it says why there is no leader
 	case r.Leader == "":
 		r.addNoLeader(voters, lost)
 	case len(broken) > 0 && len(lost) > tolerated:

@@ -279,7 +279,7 @@ func (c *checker) advise(ofMember int) {
 		advise("Start the witness, or leave it running. It repairs its files by itself.")
 	case c.Members > 1:
 		advise(begin + " It repairs itself from the other members when it meets the damage, " +
-			"at the latest in its weekly scrub. Do not salvage it.")
+			"at the latest in its weekly scrub. Do not salvage it, unless limpet doctor then says so.")
 	case c.Members == 0:
 		advise(begin + " If its cluster has other members, it repairs itself from them.")
 		advise("If it is the only member and does not start, run: " + salvage)

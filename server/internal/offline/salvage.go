@@ -140,10 +140,11 @@ func (s *salvageRun) checkAlone(members []*txn.Member, mayBeIncomplete bool) err
 		return nil
 	}
 	s.mayLeaveOther = s.confirm("This member belongs to a cluster of several. If you start it, it repairs itself " +
-		"from the others.\nA salvage makes a new cluster of it alone. Do that only if all others are lost for good.")
+		"from the others.\nA salvage makes a new cluster of it alone. Do that only if all others are lost for good,\n" +
+		"or if limpet doctor names this board in the finding logs-damaged.")
 	if !s.mayLeaveOther {
 		return errors.New("this member belongs to a cluster of several, and needs no salvage: " +
-			"start it, and it repairs itself from the others")
+			"start it, and it repairs itself from the others. If it cannot, limpet doctor names the board to salvage")
 	}
 	return nil
 }
