@@ -387,6 +387,14 @@ func TestFacts(t *testing.T) {
 		{func(_ *report, c *board) {
 			c.Damage = &cluster.DamageReport{Found: 1, Repaired: 1, LastFound: time.Now().AddDate(0, -2, 0)}
 		}, []string{healthy, "note [disk-damage]"}},
+		{func(r *report, c *board) {
+			r.Members[1].PeerURLs, c.PeerURLs = []string{"https://10.0.0.2:2380"}, []string{"https://10.0.0.2:2390"}
+		}, []string{attention, "[next-loss]: b and c share the address 10.0.0.2", "!survives"}},
+		{func(r *report, _ *board) {
+			for i := range r.Members {
+				r.Members[i].PeerURLs = []string{"https://10.0.0.2:2380"}
+			}
+		}, []string{healthy, "It stops with their common machine."}},
 		{func(_ *report, c *board) { c.StuckMs = 90_000 }, []string{attention, "[not-catching-up]: c is not"}},
 		{func(_ *report, c *board) { c.HasLostWrites, c.Health = true, nil }, []string{attention, "[lost-writes]"}},
 		{func(r *report, c *board) { r.Members[1].StalledMs, c.Answers = 6000, false }, []string{

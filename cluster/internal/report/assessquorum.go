@@ -1,7 +1,10 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
+	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -112,6 +115,7 @@ func (r *Report) addNoLeader(voters int, lost []string) {
 func (r *Report) assessNextLoss(voters int, lost []string) {
 	witness := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.Role == RoleWitness })
 	overflowed := witness >= 0 && r.Members[witness].Witness != nil && r.Members[witness].Witness.Overflowed
+	host, together := r.busiestHost()
 	f := finding.NextLoss.Finding
 	switch {
 	case voters <= 1:
@@ -125,6 +129,13 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 	case r.Spare == 0:
 		f.Text = "Without " + strings.Join(lost, " and ") + ", the next loss stops the cluster."
 		f.Remedy = "Do not restart or upgrade another member until all work again."
+	case len(together) == voters: // a trial
+		f = r.survivesLoss("The cluster survives the loss of any one member. It stops with their common machine.")
+	case len(together) > r.Spare && !net.ParseIP(host).IsLoopback(): // loopback beside other addresses is a tunnel
+		r.Spare = 0
+		f.Text = strings.Join(together, " and ") + " share the address " + host +
+			", so the loss of that one machine stops the cluster."
+		f.Remedy = "Give each voter a machine of its own."
 	case r.Spare == 1:
 		f = r.survivesLoss("The cluster survives the loss of any one member.")
 	default:
@@ -143,6 +154,23 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 		text := fmt.Sprintf("%d boards survive as many losses without a witness.", voters-1)
 		r.add(finding.NeedlessWitness.Run("limpet member remove " + r.Members[witness].ID).New(text))
 	}
+}
+
+// busiestHost returns the host at which most working voters are reached, and their names.
+func (r *Report) busiestHost() (host string, names []string) {
+	byHost := map[string][]string{}
+	for _, m := range r.Members {
+		u, err := url.Parse(cmp.Or(m.PeerURLs...))
+		if err != nil || u.Hostname() == "" || !m.votes() || m.isLost() || m.CallsIn && !m.IsWitness() {
+			continue // behind NAT, different machines may advertise the same address
+		}
+		at := u.Hostname()
+		byHost[at] = append(byHost[at], m.label())
+		if len(byHost[at]) > len(names) {
+			host, names = at, byHost[at]
+		}
+	}
+	return host, names
 }
 
 // assessMember says what keeps a member from doing its part.
