@@ -90,7 +90,9 @@ func (j judge) undo(arguments string, leftOut ...string) {
 		}
 	}
 	if updates != "" {
-		j.do("{\n" + updates + "} >updates.yaml; kubectl replace --validate=false --dry-run=server -f updates.yaml")
+		j.do("{\n" + updates + "} >updates.yaml")
+		// It is repeated, since a new status makes it fail with a conflict.
+		j.await("", "kubectl replace --validate=false --dry-run=server -f updates.yaml >/dev/null")
 	}
 	out, err := j.try(j.ctx, "limpet revert --yes "+arguments)
 	j.t.Log(out)
