@@ -55,6 +55,12 @@ var (
 			Run("free -m")
 	WitnessCannotVote = declare("witness-cannot-vote", Quorum, Critical).Advise("Run limpet doctor on a board, too.").
 				Run("limpet witness status")
+	K3sBeginsEmpty = declare("k3s-begins-empty", Clients, Warning).
+			Advise("Move the data before k3s restarts:").Run("limpet k3s setup")
+	K3sSetupUnfinished = declare("k3s-setup-unfinished", Clients, Warning).
+				Advise("Run it again:").Run("limpet k3s setup")
+	KubernetesOpen = declare("kubernetes-open", Clients, Warning).
+			Advise("Close the port as limpet help security says. For k3s, this does it:").Run("limpet k3s setup")
 	K3sWastesWrites = declare("k3s-wastes-writes", Clients, Note).
 			Advise("If it will never have a second server, turn them off and restart k3s; see limpet help k3s.")
 )

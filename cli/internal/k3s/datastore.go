@@ -49,7 +49,12 @@ func configFile() string { return cmp.Or(os.Getenv("K3S_CONFIG_FILE"), defaultCo
 // Installed returns the settings of the k3s on this machine. They are empty if it has none, or if this user may not
 // read them. As in k3s (pkg/configfilearg), the files in config.yaml.d follow config.yaml in the order of their names,
 // and the last value of a key counts.
-func Installed() Datastore {
+func Installed() Datastore { return readSettings("") }
+
+// WithoutOwnFile returns the settings that k3s would have without OwnFile.
+func WithoutOwnFile() Datastore { return readSettings(OwnFile()) }
+
+func readSettings(except string) Datastore {
 	files := []string{configFile()}
 	entries, _ := os.ReadDir(configFile() + ".d") // the folder is optional
 	for _, entry := range entries {
@@ -60,7 +65,7 @@ func Installed() Datastore {
 	d := Datastore{dataDir: "/var/lib/rancher/k3s", elections: map[string]election{}}
 	for _, file := range files {
 		data, err := textfile.Read(file)
-		if errors.Is(err, os.ErrNotExist) {
+		if errors.Is(err, os.ErrNotExist) || file == except {
 			continue
 		}
 		if err != nil {

@@ -47,7 +47,7 @@ func (d Datastore) Problems(ctx context.Context, m Member) []string {
 	case d.invalid != nil:
 		return []string{fmt.Sprintf("k3s cannot read its settings: %v; correct that file", d.invalid)}
 	case len(all) == 0: // the value is not shown, since that of a database has a password
-		file := cmp.Or(d.file, d.ownFile())
+		file := cmp.Or(d.file, OwnFile())
 		return []string{fmt.Sprintf("k3s does not use limpet: %s has no datastore-endpoint with a URL of limpet; %s",
 			file, "correct or remove that setting, and restart k3s")}
 	case d.ownEtcd() != "":
@@ -125,7 +125,8 @@ func (m Member) leadsElsewhere(ctx context.Context, e endpoint) bool {
 	return true
 }
 
-func (d Datastore) ownFile() string { return filepath.Join(configFile()+".d", ownFileName) }
+// OwnFile returns the file for the settings with which k3s uses limpet.
+func OwnFile() string { return filepath.Join(configFile()+".d", ownFileName) }
 
 // remedy returns how to give k3s settings that work.
 func (d Datastore) remedy(m Member) string {
@@ -139,8 +140,8 @@ func (d Datastore) remedy(m Member) string {
 	if d.SingleServer() {
 		flags += " --single-server"
 	}
-	advice := fmt.Sprintf("run limpet k3s-config %s --out %s, and restart k3s", flags, d.ownFile())
-	if d.file != d.ownFile() { // that file has other settings of k3s, which --out would replace
+	advice := fmt.Sprintf("run limpet k3s-config %s --out %s, and restart k3s", flags, OwnFile())
+	if d.file != OwnFile() { // that file has other settings of k3s, which --out would replace
 		return fmt.Sprintf("remove the datastore settings from %s, %s", d.file, advice)
 	}
 	return advice

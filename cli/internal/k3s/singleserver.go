@@ -45,13 +45,7 @@ func SingleServerYAML() (text string) {
 // CheckSingleServer returns an error if several API servers use the store. It returns a warning if that is not known,
 // or if the only one may be on another machine.
 func (d Datastore) CheckSingleServer(ctx context.Context) (warnings []string, err error) {
-	var running []string
-	for _, e := range parseEndpoints(strings.Split(d.Endpoint, ",")) {
-		running, err = d.apiServers(ctx, e)
-		if err == nil {
-			break
-		}
-	}
+	running, err := d.apiServers(ctx)
 	switch {
 	case err != nil:
 		return []string{"could not check that only one API server uses the store: " + rpctypes.ErrorDesc(err)}, nil
@@ -66,23 +60,11 @@ func (d Datastore) CheckSingleServer(ctx context.Context) (warnings []string, er
 }
 
 // apiServers connects as k3s does, and returns the addresses of the API servers that run.
-func (d Datastore) apiServers(ctx context.Context, e endpoint) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-	defer cancel()
-	client, err := d.tlsConfig()
-	if err != nil {
-		return nil, err
-	}
-	client.ServerName = e.serverName()
-	conn, err := dial(e, client)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = conn.Close() }()
+func (d Datastore) apiServers(ctx context.Context) ([]string, error) {
 	request := &pb.RangeRequest{Key: []byte(kubeservers.Prefix), RangeEnd: []byte(kubeservers.PrefixEnd)}
-	resp, err := pb.NewKVClient(conn).Range(ctx, request)
+	found, err := d.read(ctx, request)
 	var keys []kubeservers.Key
-	for _, kv := range resp.GetKvs() {
+	for _, kv := range found {
 		keys = append(keys, kubeservers.Key{Name: string(kv.Key), Create: kv.CreateRevision, Mod: kv.ModRevision})
 	}
 	return kubeservers.Running(keys), err

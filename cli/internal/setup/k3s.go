@@ -23,7 +23,8 @@ func K3sCommand() *cli.Command {
 		Name:  "k3s-config",
 		Usage: "make the settings with which k3s uses limpet, and for TLS its certificates",
 		Description: "Prints lines for /etc/rancher/k3s/config.yaml. With --out, it writes them to a file,\n" +
-			"such as /etc/rancher/k3s/config.yaml.d/limpet.yaml.\n\n" +
+			"such as /etc/rancher/k3s/config.yaml.d/limpet.yaml. Without --force, it refuses if k3s\n" +
+			"has data that limpet lacks. limpet k3s setup also moves the data, and closes the port.\n\n" +
 			"For an endpoint with TLS, it always writes three files into the folder --certs, also\n" +
 			"without --out: limpet-ca.crt, limpet-client.crt and limpet-client.key. It writes none\n" +
 			"if --datastore-cafile, --datastore-certfile or --datastore-keyfile name other files.\n\n" +
@@ -52,6 +53,9 @@ func K3sCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
+			if err := checkK3sKeepsData(c, snippet); err != nil {
+				return err
+			}
 			if err := checkK3sVersion(c.Context, snippet.Endpoint); err != nil {
 				_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v\n", err)
 			}
@@ -62,6 +66,27 @@ func K3sCommand() *cli.Command {
 			return nil
 		},
 	}
+}
+
+// checkK3sKeepsData refuses settings that would lead the k3s on this machine from its data to an empty store. It only
+// warns with --force, and if k3s does not read the output.
+func checkK3sKeepsData(c *cli.Context, snippet *k3sDatastore) error {
+	err := k3s.CheckService()
+	if old := k3s.Installed().Source(k3s.Member{Config: memberConfig(installedConfigFile())}); old.Kind != "" {
+		err = fmt.Errorf("k3s has its data in %v, and would begin empty with these settings; "+
+			"move the data with limpet k3s setup", old)
+	}
+	if err == nil {
+		return nil
+	}
+	if has, _ := snippet.settings().HasObjects(c.Context); has {
+		return nil
+	}
+	if !c.Bool("force") && k3s.ReadsFile(c.String("out")) {
+		return fmt.Errorf("%w, or add --force", err)
+	}
+	printK3sProblems(c.App.ErrWriter, []string{err.Error()})
+	return nil
 }
 
 // writeK3sConfig prints or writes the settings. If they are for the k3s on this machine, it also makes the environment
