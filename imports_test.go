@@ -39,6 +39,7 @@ var allowedImports = []importRule{
 		"wear", "cluster", "witness", "trust", "textfile", "systemd", "internal/memory", "api/console",
 		"server/clientport", "internal/localnet", "internal/plural", "internal/manual", "cli/internal/copies",
 		"cli/internal/setup", "internal/settings", "internal/othertoken", "server/datadir",
+		"cli/internal/k3smove",
 	}},
 	{"cli/internal/clitest", []string{
 		"cli/cmdline", "cli/connect", "cli/serverflags", "internal/testbed/sim", "server", "server/servertest",
@@ -57,15 +58,20 @@ var allowedImports = []importRule{
 		"cli/cmdline", "cli/connect", "cli/internal/k3s", "cli/internal/program", "cli/printer", "cli/serverflags",
 		"cluster", "safefile", "server", "trust",
 	}},
-	{"cli/internal/change", []string{
-		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/settings", "safefile",
-		"cluster", "internal/disks", "server", "server/datadir", "systemd",
-	}},
 	{"cli/internal/doctor", []string{
 		"archive", "backup", "cli/internal/backupplace",
+		"cli/internal/k3smove",
 		"cli/internal/witnesscli", "cli/internal/k3s", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline",
 		"server", "server/datadir", "cluster", "internal/bugreport", "internal/damage", "internal/fileutil",
 		"internal/finding", "internal/settings",
+	}},
+	{"cli/internal/k3smove", []string{
+		"cli/cmdline", "cli/connect", "cli/internal/change", "cli/internal/k3s", "cli/internal/program",
+		"cli/printer", "cluster", "internal/fileutil", "safefile", "server", "server/datadir",
+	}},
+	{"cli/internal/change", []string{
+		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/settings", "safefile",
+		"cluster", "internal/disks", "server", "server/datadir", "systemd",
 	}},
 	{"cli/internal/witnesscli", []string{
 		"cli/internal/program", "cli/internal/canstop", "cli/internal/logging", "cli/printer", "cli/cmdline",
@@ -295,7 +301,7 @@ var restrictedImports = []struct {
 	{"github.com/urfave/cli", []string{
 		"cli", "cli/internal/recoverykey", "cli/history", "cli/connect", "cli/serverflags", "cli/printer",
 		"cli/cmdline", "cli/limpet-witness", "cli/internal/witnesscli", "cli/internal/program", "cli/internal/canstop",
-		"cli/internal/backupplace", "cli/internal/change",
+		"cli/internal/backupplace", "cli/internal/change", "cli/internal/k3smove",
 		"cli/internal/doctor", "cli/internal/copies", "cli/internal/setup", "cli/internal/clitest",
 	}},
 	{"github.com/coreos/go-systemd", []string{"systemd"}},

@@ -14,6 +14,7 @@ import (
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/copies"
 	"limpet/cli/internal/doctor"
+	"limpet/cli/internal/k3smove"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
 	"limpet/cli/internal/witnesscli"
@@ -85,7 +86,7 @@ func newApp(version string, out io.Writer) *cli.App {
 			copies.RecoverCommand(version), copies.CheckCommand(),
 		}},
 		{"Connect clients, and move data", []*cli.Command{
-			setup.K3sCommand(), setup.CertCommand(), gatewayCommand(), grpcProxyCommand(),
+			k3smove.Command(), setup.K3sCommand(), setup.CertCommand(), gatewayCommand(), grpcProxyCommand(),
 			copies.ImportCommand(version), copies.ExportCommand(),
 		}},
 		{"About this program", []*cli.Command{completionCommand(), manCommand(version)}},

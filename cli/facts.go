@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -28,6 +29,7 @@ var memberFacts = map[string]program.Fact{
 	"waiting":       reportFact(func(r *cluster.Report) any { return r.Waiting }),
 	"other-token":   waitsBecause(othertoken.Nearby, othertoken.Peer),
 	"token-refused": waitsBecause(othertoken.Refusals...),
+	"k3s-has-data":  k3sHasData,
 	"own-cluster":   reportFact(ownClusterText),
 }
 
@@ -38,6 +40,11 @@ func sameSettings(c *cli.Context, file string, flags []string) (any, error) {
 	untouched, _ := serverflags.ReadDocument(file, nil) // an empty document is valid
 	_ = untouched.PrintChanges(&none, "")
 	return changes == none.String(), err
+}
+
+// k3sHasData reports whether the k3s on this machine has a datastore other than limpet.
+func k3sHasData(*cli.Context, string, []string) (any, error) {
+	return k3s.Installed().Source(k3s.Member{}).Kind != "", nil
 }
 
 func identityFact(holds func(datadir.Identity) bool) program.Fact {

@@ -16,6 +16,7 @@ import (
 
 	"limpet/cli/connect"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/k3smove"
 	"limpet/cli/internal/witnesscli"
 	"limpet/cli/serverflags"
 	"limpet/cluster"
@@ -307,6 +308,9 @@ func (e *examination) checkRestartPending() {
 func (e *examination) checkK3s() {
 	ctx, cancel := e.withTimeout("checking the settings of k3s")
 	defer cancel()
+	if e.file != "" && k3smove.IsUnfinished(e.file) {
+		e.add(finding.K3sSetupUnfinished, "The set-up of k3s has not finished, so limpet may have only an old copy.")
+	}
 	member := k3s.Member{Config: e.config, Running: true}
 	e.findings = append(e.findings, k3s.Installed().Findings(ctx, member)...)
 }

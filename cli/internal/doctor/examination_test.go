@@ -69,6 +69,21 @@ func TestK3s(t *testing.T) {
 	m.want(works, "![k3s-wastes-writes]")
 }
 
+func TestK3sDataIsMovedAndClosed(t *testing.T) {
+	m := newMachine(t, "")
+	member := m.start()
+	m.write("k3s.yaml.d/limpet.yaml", "datastore-endpoint: http://"+m.client)
+	m.write("k3s/server/db/state.db", "rows")
+	for _, old := range []string{"data-dir: " + root + "/k3s", "datastore-endpoint: postgres://u:hunter2@db/k3s"} {
+		m.write("k3s.yaml", old)
+		m.want(1, "warning [k3s-begins-empty]", "`limpet k3s setup`", "!k3s fit", "!hunter2", "![kubernetes-open]")
+	}
+	member.Put("/registry/secrets/shop/key", "")
+	m.want(1, "warning [kubernetes-open]", "`limpet k3s setup`", "![k3s-begins-empty]")
+	m.write("k3s-setup.json", "{}")
+	m.want(1, "warning [k3s-setup-unfinished]")
+}
+
 func TestWhySystemdHasNoMember(t *testing.T) {
 	m := newMachine(t, "")
 	m.want(2, "The member on this machine does not work.\n", "[member-stopped]", "[data-dir-empty]")

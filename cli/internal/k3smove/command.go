@@ -1,0 +1,125 @@
+package k3smove
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/internal/program"
+	"limpet/cli/printer"
+	"limpet/internal/fileutil"
+)
+
+const description = `Finds where k3s has its data, shows a plan, and asks. Then it stops k3s, copies the
+data, closes limpet's client port with TLS and certificates, and starts k3s on limpet.
+Pods go on running. If k3s does not become ready, the command puts everything back.
+After a power cut, run it again. On a new board, run it before you install k3s.
+
+    sudo limpet k3s setup
+    sudo limpet k3s setup --undo
+
+Run it on each board. limpet help k3s-move has the steps for several servers of k3s.`
+
+// Command returns limpet k3s.
+func Command() *cli.Command {
+	const usage = "make this board's member the datastore of k3s, and close its port"
+	return &cli.Command{Name: "k3s", Usage: usage, Subcommands: []*cli.Command{{
+		Name: "setup", Usage: usage, Description: description,
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
+			&cli.BoolFlag{Name: "undo", Usage: "go back to the datastore and the settings from before"},
+			&cli.BoolFlag{Name: "no-import", Usage: "limpet has the data already, from limpet import or another board"},
+			&cli.DurationFlag{Name: "timeout", Usage: "how long k3s may take to become ready", Value: 5 * time.Minute},
+			printer.OutputFlag(),
+		},
+		Action: program.WithArguments(0, 0, run),
+	}}}
+}
+
+// step is one line of a plan.
+type step struct {
+	Text string `json:"text"`
+	do   func(context.Context) error
+}
+
+// plan is also what the command prints as JSON.
+type plan struct {
+	Found string   `json:"found"`
+	Steps []step   `json:"steps,omitempty"`
+	Next  []string `json:"next,omitempty"` // what is left to the user
+	Done  bool     `json:"done"`
+}
+
+func (p *plan) addIf(isNeeded bool, text string, do func(context.Context) error) {
+	if isNeeded {
+		p.Steps = append(p.Steps, step{text, do})
+	}
+}
+
+func run(c *cli.Context, _ []string) error {
+	if os.Geteuid() != 0 {
+		return errors.New("only root may change limpet and k3s: run the command with sudo")
+	}
+	lock, err := os.OpenFile("/run/limpet-k3s-setup.lock", os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Close() }()
+	if fileutil.TryLock(lock) != nil {
+		return errors.New("another limpet k3s setup runs: wait until it has ended")
+	}
+	b, err := examine(c)
+	if err != nil {
+		return err
+	}
+	makePlan, apply := b.planSetup, b.setUp
+	if c.Bool("undo") {
+		makePlan, apply = b.planUndo, b.follow
+	}
+	p, err := makePlan(c.Context)
+	if err != nil {
+		return fmt.Errorf("%w. Nothing was changed", err)
+	}
+	b.say("%s", p.Found)
+	for i, s := range p.Steps {
+		b.say("  %d. %s", i+1, s.Text)
+	}
+	switch {
+	case len(p.Steps) == 0:
+		p.Done = true
+	case c.Bool("dry-run"):
+		b.say("Nothing was changed (--dry-run).")
+	case !c.Bool("yes") && !program.Confirm(c.App.ErrWriter, "Type yes to continue: "):
+		return errors.New("nothing was changed; type yes, or add --yes")
+	default:
+		if err := cmdline.CancelOnSignal(func(c *cli.Context) error { return apply(c.Context, p) })(c); err != nil {
+			return err
+		}
+		p.Done = true
+		for _, text := range p.Next {
+			b.say("%s", text)
+		}
+	}
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, p)
+	}
+	return nil
+}
+
+func (b *board) say(format string, args ...any) { _, _ = fmt.Fprintf(b.out, format+"\n", args...) }
+
+func (b *board) follow(ctx context.Context, p plan) error {
+	for i, s := range p.Steps {
+		b.say("[%d/%d] %s", i+1, len(p.Steps), s.Text)
+		if err := s.do(ctx); err != nil {
+			return fmt.Errorf("could not %s: %w", s.Text, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,200 @@
+package k3smove
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
+	"limpet/safefile"
+	"limpet/server/datadir"
+)
+
+// movedSuffix is added to the folder of k3s's own etcd, which k3s uses as long as it finds it.
+const movedSuffix = ".before-limpet"
+
+func stopK3s(ctx context.Context) error { return change.Control(ctx, "k3s", "stop") }
+
+func (b *board) importData(ctx context.Context) error {
+	if err := b.restoreK3sSettings(ctx); err != nil { // they may lead to the empty member
+		return err
+	}
+	if err := b.emptyMember(ctx); err != nil {
+		return err
+	}
+	b.isUnused = true
+	cfg, from, old := b.member.Config, b.before.From, b.oldStore()
+	source := map[string][]string{
+		k3s.SQLite:   {"kine", from.Path},
+		k3s.OwnEtcd:  {"etcd", from.Path + "/member/snap/db"},
+		k3s.External: {"etcd", "--endpoints", old.Endpoint, "--cacert", old.CA, "--cert", old.Cert, "--key", old.Key},
+	}[from.Kind]
+	args := []string{
+		"import", source[0], "--data-dir", cfg.DataDir, "--wal-dir", cfg.WALDir, "--token-file", cfg.TokenFile,
+		"--name", cfg.Name,
+	}
+	var summary strings.Builder
+	err := b.limpet(ctx, &summary, append(args, source[1:]...)...)
+	for line := range strings.Lines(summary.String()) {
+		if !strings.Contains(line, "limpet server") { // the next step starts it
+			_, _ = io.WriteString(b.out, line)
+		}
+	}
+	return err
+}
+
+// stopMember also keeps the member from starting at boot, when it could take the ports of k3s's etcd.
+func (b *board) stopMember(ctx context.Context) error {
+	return errors.Join(startAtBoot(ctx, b.service.Name, false), b.service.Stop(ctx))
+}
+
+// emptyMember stops the member, and moves its files among its snapshots: that folder is on the same disk, and both an
+// import and an uninstallation leave it alone.
+func (b *board) emptyMember(ctx context.Context) error {
+	if err := b.stopMember(ctx); err != nil {
+		return err
+	}
+	dir := b.member.Config.DataDir
+	snapshots := filepath.Join(dir, datadir.SnapshotsFolder)
+	owner, err := change.LookUpOwner(b.service.User)
+	if err != nil {
+		return err
+	}
+	aside := filepath.Join(snapshots, "k3s-setup-"+datadir.NewID())
+	for _, folder := range []string{dir, snapshots, aside} {
+		if err := os.Mkdir(folder, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+			return err
+		}
+		if err := os.Lchown(folder, owner.UID, owner.GID); err != nil {
+			return err
+		}
+	}
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		if name := entry.Name(); name != datadir.SnapshotsFolder && name != "lost+found" {
+			err = errors.Join(err, os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)))
+		}
+	}
+	if b.isUnused {
+		_, _ = datadir.Erase(aside) // what stays is named below
+	}
+	if err := os.Remove(aside); err != nil && !errors.Is(err, os.ErrNotExist) {
+		b.say("limpet's files are kept in %s; delete them when you do not need them.", aside)
+	}
+	return errors.Join(err, safefile.SyncDir(dir))
+}
+
+// configure changes the member's settings. An empty value means the default.
+func (b *board) configure(ctx context.Context, settings map[string]string, restart bool) error {
+	ch, err := change.Begin(b.file, b.out, b.c.App.ErrWriter)
+	if err != nil {
+		return err
+	}
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		if settings[key] == "" {
+			ch.Unset(key)
+		} else {
+			ch.Set(key, settings[key])
+		}
+	}
+	return ch.Apply(ctx, change.Options{Restart: restart})
+}
+
+func (b *board) startMember(ctx context.Context, settings map[string]string) error {
+	if err := b.configure(ctx, settings, true); err != nil {
+		return err
+	}
+	return startAtBoot(ctx, b.service.Name, true)
+}
+
+// switchK3s makes k3s use the member from its next start on.
+func (b *board) switchK3s(ctx context.Context, single bool) error {
+	from := b.before.From
+	found, err := b.firstKey(ctx, k3s.SystemNamespace, 0)
+	switch {
+	case err != nil:
+		return err
+	case len(found.Kvs) > 0:
+		b.namespace = found.Kvs[0].Value
+	case from.Kind != "":
+		return errors.New("limpet lacks the namespace kube-system, so k3s would begin empty")
+	}
+	if from.Kind != "" && k3sRuns(ctx) {
+		return errors.New("something has started k3s meanwhile, so the copy may be old")
+	}
+	b.revision, b.isUnused = found.Header.Revision, false
+	args := []string{"k3s-config", "--force", fmt.Sprint("--single-server=", single), "--out", k3s.OwnFile()}
+	if from.Kind == k3s.OwnEtcd {
+		_, err = output(ctx, thisProgram, args...) // without its warning of the folder, which is renamed next
+	} else {
+		err = b.limpet(ctx, b.out, args...)
+	}
+	if err == nil {
+		err = syncDisk(k3s.OwnFile()) // with its new folders
+	}
+	if err != nil || from.Kind != k3s.OwnEtcd {
+		return err
+	}
+	return errors.Join(os.Rename(from.Path, from.Path+movedSuffix), syncDisk(filepath.Dir(from.Path)))
+}
+
+func (b *board) startOnMember(ctx context.Context) error {
+	if err := b.startK3s(ctx, b.checkObjects); err != nil {
+		return err
+	}
+	return startAtBoot(ctx, "k3s", true)
+}
+
+// startK3s starts k3s, and waits until check succeeds.
+func (b *board) startK3s(ctx context.Context, check func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, b.c.Duration("timeout"))
+	defer cancel()
+	reason := change.Control(ctx, "k3s", "start") // after a failure, the service manager tries again
+	for ctx.Err() == nil {
+		err := check(ctx)
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() == nil {
+			reason = err
+			time.Sleep(time.Second)
+		}
+	}
+	return fmt.Errorf("k3s is not ready after %v (--timeout): %w; see journalctl -u k3s, or /var/log/k3s.log",
+		b.c.Duration("timeout"), cmp.Or(reason, ctx.Err()))
+}
+
+func (b *board) checkReady(ctx context.Context) error {
+	_, err := b.kubectl(ctx, "get", "--raw=/readyz")
+	return err
+}
+
+// checkObjects returns nil if the API server is ready, serves the same cluster as before, and writes to the member.
+func (b *board) checkObjects(ctx context.Context) error {
+	if err := b.checkReady(ctx); err != nil {
+		return err
+	}
+	uid, err := b.kubectl(ctx, "get", "namespace", "kube-system", "--output=jsonpath={.metadata.uid}")
+	if err != nil {
+		return err
+	}
+	isReadable := b.namespace != nil && !bytes.HasPrefix(b.namespace, []byte("k8s:enc:"))
+	if isReadable && !bytes.Contains(b.namespace, []byte(uid)) {
+		return errors.New("its API server has the objects of another cluster")
+	}
+	written, err := b.firstKey(ctx, k3s.Objects, b.revision+1)
+	if err == nil && len(written.Kvs) == 0 {
+		return errors.New("its API server does not write to limpet")
+	}
+	return err
+}

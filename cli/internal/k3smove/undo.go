@@ -1,0 +1,199 @@
+package k3smove
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
+	"limpet/safefile"
+)
+
+// record is the state of the board before a set-up. It is stored before the first change.
+type record struct {
+	From      k3s.Source        `json:"from"`
+	Imported  bool              `json:"imported"`
+	Settings  map[string]string `json:"settings"` // the member's, as far as they are changed; empty: not set
+	K3sFile   string            `json:"k3s_file"` // the content of k3s.OwnFile; empty: there was none
+	MemberRan bool              `json:"member_ran"`
+	Done      bool              `json:"done"`
+}
+
+func (b *board) recordFile() string { return filepath.Join(filepath.Dir(b.file), "k3s-setup.json") }
+
+func (b *board) readRecord() error {
+	data, err := os.ReadFile(b.recordFile())
+	if err == nil {
+		err = json.Unmarshal(data, &b.stored)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("%s cannot be read: %w; delete it, and do without --undo", b.recordFile(), err)
+	}
+	return nil
+}
+
+// IsUnfinished reports whether a set-up of the member with this configuration file has begun, and has not ended.
+func IsUnfinished(configFile string) bool {
+	b := board{file: configFile}
+	return b.readRecord() == nil && b.isResumed()
+}
+
+// writeRecord removes the file if r is nil.
+func (b *board) writeRecord(r *record) error {
+	if r == nil {
+		return os.Remove(b.recordFile())
+	}
+	data, _ := json.Marshal(r) // it has only strings and booleans
+	return safefile.Write(b.recordFile(), data)
+}
+
+// remember sets b.before. It sets b.stored to nil unless that record stays the one for --undo.
+func (b *board) remember(from k3s.Source, imports bool, settings map[string]string) error {
+	if b.isResumed() && b.stored.From == from {
+		if b.stored.Imported && !imports {
+			return errors.New("limpet's copy is from an interrupted run, and may be old; leave out --no-import")
+		}
+		b.before, b.stored = *b.stored, nil
+		b.before.Imported = imports
+		return nil
+	}
+	b.before = record{From: from, Imported: imports, Settings: map[string]string{}, MemberRan: b.member.Running}
+	if from.Kind != "" {
+		b.stored = nil
+	}
+	ch, err := change.Begin(b.file, io.Discard, io.Discard)
+	if err != nil {
+		return err
+	}
+	for key := range settings {
+		b.before.Settings[key] = ch.Value(key)
+	}
+	leadsToEmpty := from.Kind != "" && b.store.Uses(b.member)
+	if leadsToEmpty || !exists(k3s.OwnFile()) {
+		return nil
+	}
+	text, err := os.ReadFile(k3s.OwnFile())
+	b.before.K3sFile = string(text)
+	return err
+}
+
+// setUp follows the plan, and goes back if a step fails.
+func (b *board) setUp(ctx context.Context, p plan) error {
+	if b.isUnused { // a client may have written while the user read the plan
+		if err := b.checkReplaceable(ctx); err != nil {
+			return err
+		}
+	}
+	forUndo := *cmp.Or(b.stored, &b.before)
+	forUndo.Done = false
+	if err := b.writeRecord(&forUndo); err != nil {
+		return err
+	}
+	failure := b.follow(ctx, p)
+	if failure == nil {
+		forUndo.Done = true
+		return b.writeRecord(&forUndo)
+	}
+	if b.wouldBeginEmpty(context.WithoutCancel(ctx)) {
+		return fmt.Errorf("%w. k3s stays set to use limpet; correct the cause, and run the command again", failure)
+	}
+	b.say("That has failed. Going back:")
+	if err := b.follow(context.WithoutCancel(ctx), b.wayBack(b.stored)); err != nil {
+		return fmt.Errorf("%w. On the way back, limpet %w", failure, err)
+	}
+	return fmt.Errorf("%w. k3s has its datastore and its settings from before this run", failure)
+}
+
+// wouldBeginEmpty reports whether k3s has data in the member, and had no datastore before.
+func (b *board) wouldBeginEmpty(ctx context.Context) bool {
+	if b.before.From.Kind != "" || b.before.K3sFile != "" || k3s.WithoutOwnFile().Uses(b.member) {
+		return false
+	}
+	return b.hasK3s && !b.lacksObjects(ctx)
+}
+
+func (b *board) planUndo(ctx context.Context) (p plan, err error) {
+	if b.stored == nil {
+		return p, errors.New("limpet k3s setup has changed nothing on this board")
+	}
+	b.before = *b.stored
+	from := b.before.From
+	isGone := !exists(from.Path) && !exists(from.Path+movedSuffix)
+	if from.Kind == k3s.External && b.before.K3sFile == "" {
+		isGone = k3s.WithoutOwnFile().Endpoint == ""
+	}
+	switch {
+	case from.Kind != "" && isGone:
+		return p, fmt.Errorf("%v no longer exists, so k3s would begin empty", from)
+	case b.wouldBeginEmpty(ctx):
+		return p, errors.New("k3s has had no other datastore, and would begin empty; see limpet help k3s-move/go-back")
+	case b.before.Imported && !b.isAlone():
+		return p, errors.New("other boards have joined since; first uninstall k3s and limpet there")
+	}
+	p = b.wayBack(nil)
+	if from.Kind != "" {
+		p.Found = fmt.Sprintf("k3s goes back to %v. All changes in Kubernetes since the move are lost.", from)
+		p.Next = []string{"Now reboot all nodes: their programs remember newer resource versions."}
+		return p, nil
+	}
+	p.Found = "No data is lost. If limpet's port was open before, every user of the board can read all Secrets again."
+	return p, b.limpet(ctx, io.Discard, "member", "can-stop")
+}
+
+// wayBack returns the steps that lead to b.before, and leave an earlier record. Each can be repeated.
+func (b *board) wayBack(earlier *record) (p plan) {
+	p.addIf(b.hasK3s, "stop k3s (pods go on running)", stopK3s)
+	p.addIf(true, "put the settings of k3s back", b.restoreK3sSettings)
+	p.addIf(true, "put limpet back", func(ctx context.Context) error {
+		if err := b.restoreMember(ctx); err != nil {
+			return errors.Join(err, b.startK3s(ctx, b.checkReady)) // k3s may not need the member
+		}
+		return b.writeRecord(earlier)
+	})
+	p.addIf(b.hasK3s, "start k3s", func(ctx context.Context) error { return b.startK3s(ctx, b.checkReady) })
+	return p
+}
+
+// restoreK3sSettings brings the folder of k3s's etcd back first: without it and the settings, k3s would begin empty.
+func (b *board) restoreK3sSettings(context.Context) (err error) {
+	if from := b.before.From; from.Kind == k3s.OwnEtcd && !exists(from.Path+"/member") {
+		_ = os.Remove(from.Path + "/name") // k3s writes it at each start (setName in pkg/etcd/etcd.go)
+		if err := errors.Join(syscall.Rename(from.Path+movedSuffix, from.Path), syncDisk(from.Path)); err != nil {
+			return fmt.Errorf("rename %s to %s: %w", from.Path+movedSuffix, from.Path, err)
+		}
+	}
+	if b.before.K3sFile != "" {
+		err = safefile.Write(k3s.OwnFile(), []byte(b.before.K3sFile))
+	} else if exists(k3s.OwnFile()) {
+		err = errors.Join(os.Remove(k3s.OwnFile()), syncDisk(filepath.Dir(k3s.OwnFile())))
+	}
+	if err == nil {
+		_, err = k3s.SetLeaseVariables(k3s.Installed().SingleServer())
+	}
+	return err
+}
+
+// restoreMember never opens the port of a member that has got Secrets by the move.
+func (b *board) restoreMember(ctx context.Context) error {
+	switch r := b.before; {
+	case r.Imported:
+		if err := b.emptyMember(ctx); err != nil {
+			return err
+		}
+	case r.From.Kind == k3s.OwnEtcd:
+		return b.stopMember(ctx)
+	case r.From.Kind != "", len(r.Settings) == 0:
+		return nil
+	}
+	if b.before.Imported && (!b.before.MemberRan || b.before.From.Kind == k3s.OwnEtcd) {
+		return b.configure(ctx, b.before.Settings, false)
+	}
+	return b.startMember(ctx, b.before.Settings)
+}
