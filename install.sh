@@ -17,6 +17,7 @@ Installs limpet as a service, or upgrades it. Run it as root, or as somebody who
   sh install.sh [flags of limpet server]
 
   sh install.sh                           one board, or the first of several
+  sh install.sh --k3s                     the same, and then limpet k3s setup; asks on a terminal
   sh install.sh --bootstrap-expect 3      the first of three that begin together
   LIMPET_TOKEN=... sh install.sh --join board1      one more board
   sh install.sh --backup /mnt/nas/limpet            with a continuous backup
@@ -1108,6 +1109,31 @@ with_config() { as_root env "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" "$@"; }
 
 member_command() { with_config "$@" 2>/dev/null || true; }
 
+# --- k3s ------------------------------------------------------------------------
+
+# prepare_k3s leaves the first start to limpet k3s setup if that has data to import: the member would
+# begin empty, and take the ports of k3s's etcd.
+prepare_k3s() {
+	supports k3s setup || fatal "--k3s needs a newer limpet. Nothing was changed"
+	! is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START ||
+		fatal "--k3s starts the service: leave it out, and run limpet k3s setup later. Nothing was changed"
+	if ! is_running && is_fact k3s-has-data; then
+		INSTALL_LIMPET_SKIP_ENABLE=true INSTALL_LIMPET_SKIP_START=true
+	fi
+}
+
+set_up_k3s() {
+	if [ -n "$WAITING" ]; then
+		warn "k3s is not set up yet. When $NAME serves, run here: sudo limpet k3s setup"
+		return 0
+	fi
+	# The standard input may be this script.
+	if [ -t 1 ]; then with_config k3s setup </dev/tty; else with_config k3s setup --yes </dev/null; fi ||
+		fatal "$NAME is installed, but k3s was not set up. To try again: sudo limpet k3s setup"
+	as_root rm -f "$CHANGED"
+	STARTED=true
+}
+
 # --- what may surprise ----------------------------------------------------------
 
 warn_of_machine() {
@@ -1182,7 +1208,7 @@ next_board() {
 	at=$(setting witness-address)
 	[ -z "$at" ] || flags="$flags --witness-address $(quoted "$at")"
 	site=$(setting cluster-name)
-	flags=$flags${site:+ --cluster-name $site}$(backup_folder_flags)
+	flags=$flags${site:+ --cluster-name $site}$(backup_folder_flags)${WITH_K3S:+ --k3s}
 	if [ -t 1 ]; then
 		info "The next board joins by this line. It holds the cluster's token: keep it secret."
 	else
@@ -1267,6 +1293,7 @@ refuse_for_witness() {
 # read_witness_flags writes the new settings to $TMP/witness.env: the stored ones, changed by variables,
 # and then by the flags in its arguments.
 read_witness_flags() {
+	[ -z "$WITH_K3S" ] || refuse_for_witness --k3s
 	[ -z "$RESTORE_FROM" ] || refuse_for_witness --restore-from
 	for var in LIMPET_TOKEN LIMPET_TOKEN_FILE LIMPET_JOIN LIMPET_DISCOVER LIMPET_BOOTSTRAP_EXPECT; do
 		eval "[ -z \"\${$var:-}\" ]" || refuse_for_witness "the variable $var"
@@ -1420,6 +1447,7 @@ main() {
 	RESTORE_FROM='' RESTORE_FLAGS=''
 	IMAGE=''
 	INVITE=${LIMPET_WITNESS_INVITE:-}
+	WITH_K3S=''
 	# shellcheck disable=SC2031 # restore sets it later
 	RECOVERY_KEY=${LIMPET_RECOVERY_KEY:-}
 	unset LIMPET_RECOVERY_KEY # only limpet restore gets it
@@ -1441,6 +1469,7 @@ main() {
 		--invite | --invite=*) fatal "install.sh takes an invite as --witness FILE" ;;
 		--witness=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
 		--witness | --restore-* | --recovery-key-file) flag=$word ;;
+		--k3s) WITH_K3S=true ;;
 		*) set -- "$@" "$word" ;;
 		esac
 	done
@@ -1461,6 +1490,7 @@ main() {
 	get_program
 	check_restore "$@"
 	check_member_disks "$@"
+	[ -z "$WITH_K3S" ] || prepare_k3s
 	refuse_to_stop_cluster "$@"
 	end_dry_run "$@"
 	begin_changes "$@"
@@ -1485,6 +1515,7 @@ main() {
 	warn_of_machine
 	take_cluster_backup
 	warn_if_apart
+	[ -z "$WITH_K3S" ] || set_up_k3s
 	[ -z "$FIRST" ] || next_steps
 }
 
