@@ -61,7 +61,7 @@ var notRun = map[string]string{
 var testedElsewhere = map[string]string{
 	"embedding.md": "TestEmbeddingGuide",
 
-	"k3s-move.md":   "TestK3sMoves in e2e/install",
+	"k3s-move.md":   "TestK3sMovesFromEtcd in e2e/install",
 	"tutorial.md":   "TestTutorial in e2e/install",
 	"kubernetes.md": "TestGuide in e2e/kube",
 	"operations.md": "TestOperations in e2e/install",

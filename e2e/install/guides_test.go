@@ -69,7 +69,7 @@ func TestGuides(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range others {
-		// TestK3sMoves runs those about k3s, and TestPackage those in the second half of install.md.
+		// k3smoves_test.go runs those about k3s, and TestPackage those in the second half of install.md.
 		// TestWitnessOnOpenWrt and TestWitnessPackage run those in witness.md.
 		known := []string{"install.md", "k3s.md", "witness.md", "tutorial.md", "k3s-move.md"}
 		if doc := filepath.Base(path); !slices.Contains(known, doc) && len(blockTexts(t, doc)) > 0 {

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -27,138 +27,182 @@ const (
 	k3sConfig = "/etc/rancher/k3s/config.yaml"
 	k3sStore  = "127.0.0.1:2399" // address of the fake k3s's own datastore
 	limpetURL = "http://127.0.0.1:2379"
+	limpetTLS = "https://127.0.0.1:2379"
 	loopback  = "--endpoints " + limpetURL
 	etcdKeys  = "/etc/etcd/"
 	etcdTLS   = "--endpoints https://10.0.0.1:2379 --cacert " + etcdKeys + "ca.crt --cert " + etcdKeys + "client.crt --key " + etcdKeys + "client.key"
 )
 
-// fakeK3s replaces k3s. It chooses a datastore as k3s does (assignManagedDriver in pkg/cluster/managed.go of
-// k3s): its own etcd, if that has data; the configured endpoint; a new etcd, for cluster-init; or kine with a file.
-// Its etcd also takes the ports that it has in k3s. It writes a key to a configured endpoint before it reports that it
-// is ready.
-const fakeK3s = `#!/bin/sh
-set -eu
-if [ "${1-}" = --version ]; then
-	echo "k3s version v1.33.4+k3s1 (148243c4)"
-	exit
-fi
-db=/var/lib/rancher/k3s/server/db
-setting() { cat ` + k3sConfig + ` ` + k3sConfig + `.d/*.yaml 2>/dev/null | sed -n "s/^$1: //p"; }
-mkdir -p $db
-endpoint=$(setting datastore-endpoint)
-if [ -d $db/etcd/member/wal ] || { [ -z "$endpoint" ] && [ -n "$(setting cluster-init)" ]; }; then
-	exec /opt/k3s/etcd --name k3s --data-dir $db/etcd --advertise-client-urls http://` + k3sStore + ` \
-		--listen-client-urls http://` + k3sStore + `,http://127.0.0.1:2379 --listen-client-http-urls http://127.0.0.1:2382
-fi
-if [ -n "$endpoint" ]; then
-	ca=$(setting datastore-cafile) cert=$(setting datastore-certfile) key=$(setting datastore-keyfile)
-	limpet etcdctl --endpoints "$endpoint" ${ca:+--cacert $ca} ${cert:+--cert $cert} ${key:+--key $key} put /k3s "$endpoint"
-	systemd-notify --ready
-	exec sleep infinity
-fi
-systemd-notify --ready
-exec /opt/k3s/kine "--endpoint=sqlite://$db/state.db?_journal=WAL&cache=shared&_busy_timeout=30000&_txlock=immediate" --listen-address=tcp://` + k3sStore + ` --metrics-bind-address=0
-`
+const (
+	systemNamespace = "/registry/namespaces/kube-system"
+	k3sSetup        = "limpet k3s setup --yes"
+	limpetYAML      = k3sConfig + ".d/limpet.yaml"
+	ownStore        = "--endpoints http://" + k3sStore
+	moveGuide       = "k3s-move.md"
+	k3sStandIns     = "testdata/k3s/"
+)
 
-// etcdUnit is the etcd service that docs/k3s-move.md mentions.
-const etcdUnit = "[Service]\nType=notify\nExecStart=/opt/k3s/etcd --data-dir /var/lib/etcd\n[Install]\nWantedBy=multi-user.target\n"
-
-// TestK3sMoves types the commands in docs/k3s-move.md as a user with sudo: from kine and back, from kine
-// through limpet to an etcd, and from a running etcd, an etcd snapshot and k3s's own etcd and back. Kubernetes'
-// objects must be the same after each move, also if the machine reboots between the steps.
-func TestK3sMoves(t *testing.T) {
-	t.Parallel()
-	blocks := slices.Concat(installedBlocks(t, "k3s.md"), installedBlocks(t, "k3s-move.md"))
-	if len(blocks) != 11 {
-		t.Fatalf("k3s.md and k3s-move.md have %d blocks for installed machines, want 11", len(blocks))
+// k3sBinds returns the options that give a machine the programs of the stand-in for k3s, and limpet's installer.
+func k3sBinds(t *testing.T, more ...string) []string {
+	t.Helper()
+	script, err := filepath.Abs(repository + "/install.sh")
+	if err != nil {
+		t.Fatal(err)
 	}
-	onLoopback, overSocket, overTLS, empty := installedBlocks(t, "install.md")[0], blocks[0], blocks[1], blocks[2]
-	install, kine, live, own := blocks[3], blocks[4], blocks[5], blocks[6]
-	start, back, backToEtcd, export := blocks[7], blocks[8], blocks[9], blocks[10]
-	snapshot := live
-	snapshot.Text = regexp.MustCompile(`(?s)--endpoints.*client.key`).ReplaceAllString(live.Text, "snapshot.db")
-	_, all := newMachines(t, 1, "--bind-ro="+proc.Binary(t, proc.Kine)+":/opt/k3s/kine", "--bind-ro="+proc.Binary(t, proc.Etcd)+":/opt/k3s/etcd",
-		"--bind-ro="+proc.Binary(t, proc.Etcdutl)+":/usr/local/bin/etcdutl")
-	m := all[0]
-	m.copyInstaller()
+	limpet := proc.Binary(t, proc.Limpet)
+	return append(more, "--bind-ro="+proc.Binary(t, proc.Kine)+":/opt/k3s/kine",
+		"--bind-ro="+proc.Binary(t, proc.Etcd)+":/opt/k3s/etcd", "--bind-ro="+limpet+":/opt/k3s/etcdctl",
+		"--bind-ro="+limpet+":/root/here/limpet", "--bind-ro="+script+":/root/here/install.sh")
+}
+
+// newK3sBoard returns a machine with a user, install.sh, and a unit k3s that is not started yet.
+func newK3sBoard(t *testing.T, binds ...string) *Machine {
+	t.Helper()
+	_, all := newMachines(t, 1, k3sBinds(t, binds...)...)
+	all[0].installK3s(t)
+	return all[0]
+}
+
+func (m *Machine) installK3s(t *testing.T) {
+	t.Helper()
 	m.addSudoUser()
-	m.Must("chmod 711 /root")
-
-	m.runBlock(onLoopback)
-	m.Must("limpet etcdctl " + loopback + " put installed 'on localhost'")
-	m.runBlock(overSocket)
-	m.Must("limpet etcdctl --endpoints unix:///run/limpet/limpet.sock put installed 'with a socket file'")
-	m.runBlock(overTLS)
-	m.Eventually("limpet serves with TLS", func() error {
-		if got := m.Run("limpet status --endpoints https://127.0.0.1:2379 --data-dir /var/lib/limpet"); got.Code != 0 {
-			return fmt.Errorf("%s%s", got.Stdout, got.Stderr)
+	for name, folder := range map[string]string{"k3s": "/usr/local/bin/", "k3s.service": "/etc/systemd/system/"} {
+		text, err := os.ReadFile(k3sStandIns + name)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		m.Write(folder+name, string(text), 0o755)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the journal:\n%s", lastLines(m.Must("journalctl --no-pager -u k3s -u limpet -u etcd1"), 40))
+		}
 	})
-	m.Start("uninstall", "limpet-uninstall.sh --force --delete-snapshots").MustSucceed()
+	m.Must("chmod 711 /root && systemctl enable k3s")
+}
 
-	m.installFakeK3s()
+// fillK3s starts k3s on its own datastore, and returns the objects that it has written there.
+func (m *Machine) fillK3s() []string {
+	m.t.Helper()
 	m.Must("systemctl start k3s")
 	m.writeObjects()
-	m.runBlock(install)
-	before := m.objects("--endpoints http://" + k3sStore)
-	m.runBlock(kine)
-	m.runBlock(start)
-	m.checkMoved("limpet", loopback, limpetURL, before)
-	m.runBlock(back)
-	m.Eventually("kine serves again", func() error {
-		if got := m.Run("limpet etcdctl --endpoints http://" + k3sStore + " get --prefix /k3s"); got.Code != 0 || got.Stdout != "" {
-			return fmt.Errorf("%s%s", got.Stdout, got.Stderr)
+	return m.objects(ownStore)
+}
+
+func (m *Machine) setUpK3s(flags string) *Script {
+	m.t.Helper()
+	return m.Start("k3s setup", k3sSetup+" "+flags)
+}
+
+// TestK3sMovesFromSQLite begins with a limpet that runs. It has refusals, a move that fails, and the way back.
+func TestK3sMovesFromSQLite(t *testing.T) {
+	t.Parallel()
+	m := newK3sBoard(t)
+	before := m.fillK3s()
+	m.runBlock(installedBlocks(t, "install.md")[0])
+	const state = "cat /etc/limpet/config.yaml; ls /etc/limpet " + limpetYAML + "; grep . /etc/default/k3s; " +
+		"systemctl is-active k3s limpet; systemctl is-enabled k3s limpet; limpet etcdctl get --prefix /"
+	original := m.Must(state)
+	checkUnchanged := func(after string) {
+		t.Helper()
+		checkObjects(t, after, m.objects(ownStore), before)
+		if diff := diffLines(original, m.Must(state)); len(diff) > 0 {
+			t.Fatalf("after %s, the board differs: %q", after, diff)
 		}
-		return nil
-	})
-	checkObjects(t, "kine again", m.objects("--endpoints http://"+k3sStore), before)
-
-	m.Must("systemctl stop k3s")
-	m.runBlock(start)
-	m.Write("/etc/systemd/system/etcd.service", etcdUnit, 0o644)
-	m.Must("systemctl daemon-reload")
-	m.runBlock(export)
-	checkObjects(t, "etcd in place of limpet", m.objects(loopback), before)
-	if got := m.Must("systemctl is-active k3s etcd limpet; limpet etcdctl " + loopback + " get --print-value-only /k3s"); got != "active\nactive\ninactive\n"+limpetURL {
-		t.Errorf("k3s, etcd and limpet, and what k3s has written:\n%s", got)
 	}
-	m.Must("systemctl stop k3s && systemctl disable --now etcd")
+	m.Start("no rights", "su - pi -c '"+k3sSetup+"'").MustFail("with sudo")
+	m.Start("no answer", "limpet k3s setup </dev/null").MustFail("add --yes")
+	m.Start("only settings", "limpet k3s-config --out "+limpetYAML).MustFail("would begin empty")
+	checkSays(t, m.setUpK3s("--dry-run --output json").MustSucceed(), "state.db", `"done": false`)
+	m.setUpK3s("--no-import").MustFail("k3s would begin empty")
+	m.Must("limpet put mine 1")
+	m.setUpK3s("").MustFail("limpet has data already")
+	m.Must("limpet del mine")
+	checkUnchanged("the refusals")
 
-	m.startEtcd()
-	exported := m.objects(etcdTLS)
-	m.Must("limpet etcdctl " + etcdTLS + " snapshot save /root/here/snapshot.db")
-	for _, block := range []guide.Block{live, snapshot} {
-		m.reset()
-		m.runBlock(install)
-		m.runBlock(block)
-		m.runBlock(start)
-		m.checkMoved(block.Name(), loopback, limpetURL, exported)
+	m.Must("touch /run/refuse-limpet")
+	t.Log(m.setUpK3s("--timeout 2s").MustFail("k3s is not ready"))
+	m.Must("rm /run/refuse-limpet && systemctl start k3s")
+	checkUnchanged("a failed move")
+
+	m.Must("limpet k3s-config --force --out " + limpetYAML)
+	m.Start("doctor", "limpet doctor").MustFail("k3s-begins-empty")
+	m.Start("the guide", "echo yes | "+blockWith(t, "k3s.md", "k3s setup").Text).MustSucceed()
+	m.checkMoved("SQLite", before)
+	checkSays(t, m.setUpK3s("").MustSucceed(), "nothing to do")
+	m.Must("cd /var/lib/rancher/k3s/server && mv db gone")
+	m.setUpK3s("--undo").MustFail("no longer exists")
+	m.Must("cd /var/lib/rancher/k3s/server && mv gone db")
+	checkSays(t, m.setUpK3s("--undo").MustSucceed(), "since the move are lost", "files are kept in")
+	checkUnchanged("--undo")
+}
+
+// TestK3sOnOpenPort closes the port of a limpet that k3s uses. Then it types the other ways of docs/k3s.md.
+func TestK3sOnOpenPort(t *testing.T) {
+	t.Parallel()
+	m := newK3sBoard(t)
+	m.runBlock(installedBlocks(t, "install.md")[0])
+	m.Must("limpet k3s-config --out " + limpetYAML + " && limpet put " + systemNamespace + " uid")
+	m.Must("systemctl start k3s")
+	m.Start("doctor", "limpet doctor").MustFail("kubernetes-open")
+	m.setUpK3s("").MustSucceed()
+	m.checkClosed()
+	checkSays(t, m.setUpK3s("--undo").MustSucceed(), "No data is lost")
+	m.Must("limpet etcdctl " + loopback + " get /")
+	m.setUpK3s("").MustSucceed()
+
+	m.Must("for u in root k3s; do etcdctl user add $u --no-password && etcdctl user grant-role $u root; done")
+	m.Must("etcdctl auth enable")
+	for _, command := range []string{
+		"put a 1", "put a 2", "get a", "history a", "del a", "undelete a", "status", "wear", "member list",
+		"sql 'select 1'", "snapshot save /root/s.db", "export --format etcd-snapshot /root/e.db", "k3s setup",
+		"revert a --rev 2 --delete-all --yes", "snapshot list", "token show", "member can-stop",
+	} {
+		m.Must("limpet " + command)
 	}
-	m.Must("limpet etcdctl put /bootstrap/0123456789ab data")
-	m.runBlock(empty)
-	if got := m.Must("limpet etcdctl get --prefix --keys-only /"); got != "/k3s" {
+	m.Must("etcdctl auth disable")
+	checkSays(t, m.Must("limpet console"), "http://localhost:2384/ui/login#")
+	checkSays(t, m.Must("curl -sSL -w '%{url_effective}' http://localhost:2384/ui/"), "/ui/login")
+
+	for block, url := range map[string]string{"unix://": "unix:///run/limpet/limpet.sock", "--auto-tls": limpetTLS} {
+		m.runBlock(blockWith(t, "k3s.md", block))
+		m.setUpK3s("").MustSucceed()
+		checkSays(t, m.Must("limpet get /registry/k3s"), url)
+	}
+	m.Must("limpet put /bootstrap/0123456789ab data")
+	m.runBlock(blockWith(t, "k3s.md", "del --prefix"))
+	if got := m.Must("limpet etcdctl get --prefix --keys-only /"); got != "" {
 		t.Errorf("keys after those of k3s were deleted: %q", got)
 	}
+}
 
-	m.reset()
+// TestK3sMovesFromEtcd types docs/k3s-move.md for k3s's own etcd, for its snapshot, and for an etcd with TLS.
+func TestK3sMovesFromEtcd(t *testing.T) {
+	t.Parallel()
+	m := newK3sBoard(t)
 	m.Write(k3sConfig, "cluster-init: true\n", 0o600)
-	m.Must("systemctl enable --now k3s")
-	m.writeObjects()
-	m.runBlock(install)
-	before = m.objects("--endpoints http://" + k3sStore)
-	m.runBlock(own)
-	reboot(m)
-	if got := m.Run("systemctl is-active k3s limpet").Stdout; got != "inactive\ninactive\n" {
-		t.Fatalf("k3s and limpet after a reboot in the middle of the move:\n%s", got)
+	before := m.fillK3s()
+	m.Write("/run/nodes", "node/a\nnode/b\n", 0o644)
+	m.Start("two servers", "sh /root/here/install.sh --k3s").MustFail("must move together")
+	m.Must("rm /run/nodes && limpet etcdctl " + ownStore + " snapshot save /root/here/snapshot.db")
+	for _, block := range installedBlocks(t, moveGuide) {
+		m.runBlock(block)
+		m.checkMoved(block.Name(), before)
+		m.setUpK3s("--undo").MustSucceed()
+		checkObjects(t, "k3s's own etcd again", m.objects(ownStore), before)
+		checkSays(t, m.Run("systemctl is-enabled k3s limpet").Stdout, "enabled\ndisabled\n")
 	}
-	m.runBlock(start)
-	m.checkMoved("k3s's own etcd", loopback, limpetURL, before)
-	m.runBlock(backToEtcd)
-	checkObjects(t, "k3s's own etcd again", m.objects("--endpoints http://"+k3sStore), before)
-	if got := m.Run("systemctl is-enabled k3s limpet").Stdout; got != "enabled\ndisabled\n" {
-		t.Errorf("k3s and limpet after the move back:\n%s", got)
-	}
+
+	m.Must("systemctl stop k3s && mv /var/lib/rancher/k3s/server/db/etcd /var/lib/etcd")
+	m.startEtcd()
+	m.Write(k3sConfig, fmt.Sprintf("datastore-endpoint: https://10.0.0.1:2379\ndatastore-cafile: %sca.crt\n"+
+		"datastore-certfile: %[1]sclient.crt\ndatastore-keyfile: %[1]sclient.key\n", etcdKeys), 0o600)
+	m.Must("systemctl start k3s && limpet etcdctl " + etcdTLS + " put /registry/masterleases/10.0.0.2 ''")
+	m.setUpK3s("").MustFail("another API server")
+	m.Must("limpet etcdctl " + etcdTLS + " del /registry/masterleases/10.0.0.2")
+	m.Must("limpet member erase --yes --data-dir /var/lib/limpet")
+	m.setUpK3s("").MustSucceed()
+	m.checkMoved("an etcd with TLS", before)
 }
 
 // runBlock runs a block of a guide in the folder with install.sh and the program. Each command must do what
@@ -181,20 +225,6 @@ func (m *Machine) runBlock(b guide.Block) {
 			m.t.Fatalf("%s:%d, on %s:\n$ %s\n%s%s", b.File, s.Line, m.Name(), s.Command, o.Log.Text(), wrong)
 		}
 	}
-}
-
-// installFakeK3s installs the fake k3s as a service.
-func (m *Machine) installFakeK3s() {
-	m.t.Helper()
-	m.Write("/usr/local/bin/k3s", fakeK3s, 0o755)
-	const unit = "[Service]\nType=notify\nNotifyAccess=all\nExecStart=/usr/local/bin/k3s\n[Install]\nWantedBy=multi-user.target\n"
-	m.Write("/etc/systemd/system/k3s.service", unit, 0o644)
-	m.t.Cleanup(func() {
-		if m.t.Failed() {
-			m.t.Logf("the journal:\n%s", lastLines(m.Must("journalctl --no-pager -u k3s -u limpet -u etcd -u etcd1"), 60))
-		}
-	})
-	m.Must("systemctl daemon-reload")
 }
 
 // writeObjects writes some objects to the fake k3s's own datastore, in the only kind of transaction that
@@ -230,6 +260,7 @@ func (m *Machine) writeObjects() {
 		}
 		return got.Header.Revision
 	}
+	write(0, systemNamespace, clientv3.OpPut(systemNamespace, "uid"))
 	for i := range 20 {
 		key := fmt.Sprintf("/registry/things/%02d", i)
 		rev := write(0, key, clientv3.OpPut(key, fmt.Sprint("created ", i)))
@@ -246,7 +277,7 @@ func (m *Machine) writeObjects() {
 // keys, because kine does not count them.
 func (m *Machine) objects(flags string) (all []string) {
 	m.t.Helper()
-	text := m.Must("limpet etcdctl " + flags + " get --prefix /registry/things/ --write-out json")
+	text := m.Must("/opt/k3s/etcdctl " + flags + " get --prefix /registry/things/ --write-out json")
 	var got struct {
 		Kvs []struct {
 			Key, Value []byte
@@ -273,15 +304,32 @@ func checkObjects(t testing.TB, what string, got, want []string) {
 	}
 }
 
-// checkMoved checks that a store has these objects, that k3s has written to it through the endpoint, and that
-// all data belongs to the service's user, although root imported it.
-func (m *Machine) checkMoved(what, flags, endpoint string, want []string) {
+// checkClosed checks that k3s can use the member, and that a user without rights cannot.
+func (m *Machine) checkClosed() {
 	m.t.Helper()
-	checkObjects(m.t, what, m.objects(flags), want)
-	if got := m.Must("limpet etcdctl " + flags + " get --print-value-only /k3s"); got != endpoint {
-		m.t.Errorf("%s: k3s has written %q, want %q", what, got, endpoint)
+	for _, command := range []string{
+		"limpet get " + systemNamespace, "cat /etc/rancher/k3s/limpet-client.key",
+		"curl -sf " + limpetURL + "/version", "curl -sfk " + limpetTLS + "/version",
+	} {
+		if got := m.Run("su pi -c '" + command + "'"); got.Code == 0 {
+			m.t.Errorf("a user without rights can run %s: %s", command, got.Stdout)
+		}
 	}
-	m.checkRunning("limpet", older)
+	if got := m.Run("limpet doctor").Stdout; strings.Contains(got, "[kubernetes-open]") ||
+		!strings.Contains(got, "settings of k3s fit") {
+		m.t.Errorf("doctor says:\n%s", got)
+	}
+}
+
+// checkMoved checks that the closed member has these objects, that k3s has written to it, and that all data belongs
+// to the service's user, although root imported it.
+func (m *Machine) checkMoved(what string, want []string) {
+	m.t.Helper()
+	checkObjects(m.t, what, m.objects(""), want)
+	if got := m.Must("limpet etcdctl get --print-value-only /registry/k3s"); got != limpetTLS {
+		m.t.Errorf("%s: k3s has written %q, want %q", what, got, limpetTLS)
+	}
+	m.checkClosed()
 	if got := m.Must("find /var/lib/limpet* ! -user limpet -o ! -group limpet; ls -d /var/lib/limpet*"); got != "/var/lib/limpet" {
 		m.t.Errorf("%s: files of another user, or left over:\n%s", what, got)
 	}
@@ -307,12 +355,4 @@ func (m *Machine) startEtcd() {
 		" --listen-client-urls https://10.0.0.1:2379 --advertise-client-urls https://etcd1:2379" +
 		" --listen-peer-urls http://127.0.0.1:12380" +
 		" --client-cert-auth --trusted-ca-file " + etcdKeys + "ca.crt --cert-file " + etcdKeys + "server.crt --key-file " + etcdKeys + "server.key")
-}
-
-// reset uninstalls limpet, and removes k3s's configuration and data.
-func (m *Machine) reset() {
-	m.t.Helper()
-	m.Must("systemctl stop k3s")
-	m.Start("uninstall", "limpet-uninstall.sh --force --delete-snapshots").MustSucceed()
-	m.Must("rm -rf /etc/rancher /var/lib/rancher")
 }
