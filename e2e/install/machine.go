@@ -26,6 +26,9 @@ const (
 	pollInterval = 100 * time.Millisecond // between two checks of a condition
 )
 
+// readOnlyRootFile makes a machine boot with an overlay in memory over its root, which each reboot empties.
+const readOnlyRootFile = "/etc/read-only-root"
+
 // bootScript boots a machine in a mount namespace of its own. With these options, systemd-nspawn exits with
 // 133 if the machine is to reboot. It masks the generators of systemd that have nothing to do in a container,
 // because each boot and each reload would start them all. The tmpfs is larger than the memory, so that limpet takes
@@ -49,7 +52,9 @@ done
 code=133
 while [ "$code" = 133 ]; do
 	code=0
-	"$@" || code=$?
+	volatile=no
+	[ ! -e /run/machine/root` + readOnlyRootFile + ` ] || volatile=overlay
+	"$@" --volatile=$volatile || code=$?
 done
 exit "$code"' power "$root" "$@"`
 

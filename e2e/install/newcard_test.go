@@ -3,7 +3,6 @@
 package install
 
 import (
-	"os"
 	"strings"
 	"testing"
 )
@@ -23,10 +22,7 @@ sudo sh -c 'umask 077; cd /var/lib/rancher/k3s/server; echo K10secret >token; ec
 // newMachinesWithNAS returns machines that can all mount the same disk, with mountNAS.
 func newMachinesWithNAS(t *testing.T, count int) ([]*Machine, *Mirror) {
 	t.Helper()
-	disk := t.TempDir()
-	if err := os.Chmod(disk, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	disk := openTempDir(t)
 	n, all := newMachines(t, count, "--bind="+disk+":/run/nas")
 	for _, m := range all {
 		m.Must("mkdir /mnt/nas")
