@@ -13,7 +13,7 @@ import (
 	"limpet/e2e/programs"
 )
 
-var recoveryKeyPattern = regexp.MustCompile(`AGE-SECRET-KEY-\w+`)
+var recoveryKeyPattern = regexp.MustCompile(`AGE-SECRET-KEY-\w{59}`)
 
 // newBoardsForBackup returns machines with a shared disk, and with a user who has install.sh and the program.
 func newBoardsForBackup(t *testing.T, count int, binds ...string) []*Machine {
@@ -150,7 +150,7 @@ func TestBackupEnableWithBucket(t *testing.T) {
 	checkSays(t, m.Must("limpet backup verify --recovery-key-file /run/key"), "another recovery key is needed")
 	m.Must("limpet backup enable " + backupFolder)
 	m.AsUser(from, keys+withKeys+enable).MustSucceed()
-	m.Must("limpet backup status")
+	m.waitOutput("limpet doctor", "ok: The backup in s3:")
 
 	m.Must("limpet-uninstall.sh --force --delete-snapshots")
 	if m.Exists("/etc/limpet/s3-secret-key") {
