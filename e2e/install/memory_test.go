@@ -25,4 +25,7 @@ func TestFoldersInMemory(t *testing.T) {
 	nas.Write("/root/invite", m.Must("limpet witness invite")+"\n", 0o600)
 	nas.Must("mount -t tmpfs none /mnt")
 	nas.Install(from, witness).MustFail("/mnt/votes is in memory")
+	nas.Install(from, witness, force, "INSTALL_LIMPET_SKIP_START=true").MustSucceed()
+	nas.Must("systemctl start limpet-witness")
+	nas.waitDoctor(doctor, 2, "warning [unsafe-mount]: The folder of the witness")
 }

@@ -435,3 +435,24 @@ func TestFacts(t *testing.T) {
 		}
 	}
 }
+
+func TestSnapshotsAsTheOnlyCopy(t *testing.T) {
+	if disks.Of(sim.TempDir(t)).Memory == "" || len(disks.Of(t.TempDir()).Devices) == 0 {
+		t.Skip("this test needs one temporary folder in memory, and one on a disk")
+	}
+	for name, c := range map[string]struct{ data, snapshots, level string }{
+		"elsewhere": {sim.TempDir(t), t.TempDir(), "note"},
+		"in memory": {t.TempDir(), sim.TempDir(t), "warning"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				cfg := membertest.Founders(t, network, 1)[0]
+				cfg.DataDir, cfg.Snapshots.Dir, cfg.Snapshots.Schedule = c.data+"/data", c.snapshots, "@daily"
+				m := membertest.Start(t, cfg)
+				await(t, m, "warning [no-backup]")
+				time.Sleep(3 * time.Minute)
+				await(t, m, c.level+" [no-backup]")
+			})
+		})
+	}
+}
