@@ -25,8 +25,9 @@ const minEndurance = 1e9
 
 func wearCommand() *cli.Command {
 	endurance := &cli.GenericFlag{
-		Name: "endurance", Usage: "bytes that the cells of the card can write in their life: its size times their write cycles",
-		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "by the size of the device, else 32TB",
+		Name:  "endurance",
+		Usage: "bytes that the cells of the card can still write; unless given, the size of a known device decides",
+		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "32TB",
 	}
 	return &cli.Command{
 		Name:  "wear",
