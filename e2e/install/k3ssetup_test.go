@@ -150,3 +150,29 @@ func TestK3sSetupWithOpenRC(t *testing.T) {
 	m.setUpK3s("--undo").MustSucceed()
 	checkObjects(t, "kine again", m.objects(ownStore), before)
 }
+
+// TestK3sSetupSurvivesTheCard types the two commands of the README, and restores on a new card, which must be closed.
+func TestK3sSetupSurvivesTheCard(t *testing.T) {
+	t.Parallel()
+	disk := t.TempDir()
+	if err := os.Chmod(disk, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	_, all := newMachines(t, 2, k3sBinds(t, "--bind="+disk+":/mnt/nas")...)
+	old, card := all[0], all[1]
+	old.installK3s(t)
+	before := old.fillK3s()
+	const onTerminal = "echo yes | script -qec 'sh /root/here/install.sh --k3s' /dev/null"
+	checkSays(t, old.Start("the move", onTerminal).MustSucceed(), "Type yes", "k3s runs on limpet")
+	said := old.Start("the backup", "limpet backup enable "+backupFolder).MustSucceed()
+	old.waitOutput("limpet doctor", "The cluster is healthy")
+	old.Must("systemctl start limpet-backup-files.service")
+	old.Poweroff()
+
+	key := "LIMPET_RECOVERY_KEY=" + regexp.MustCompile(`AGE-SECRET-KEY-\w+`).FindString(said)
+	card.Start("the restore", "sh /root/here/install.sh --restore-from "+backupFolder, key).MustSucceed()
+	card.installK3s(t)
+	card.Must("limpet del /registry/k3s && systemctl start k3s")
+	card.checkMoved("the new card", before)
+	checkSays(t, card.setUpK3s("").MustSucceed(), "nothing to do")
+}

@@ -44,7 +44,7 @@ func TestTutorial(t *testing.T) {
 		}
 	}
 
-	key, boards := u.recoveryKey(), u.machines["boards"]
+	key, boards := u.onScreen(`AGE-SECRET-KEY-\w+`), u.machines["boards"]
 	for _, m := range append(boards, u.machines["the NAS"]...) {
 		if got := m.Run("grep -rlsF -D skip " + key + " /etc /var /tmp /home /srv").Stdout; got != "" {
 			t.Errorf("%s has the recovery key in %s", m.Name(), got)
@@ -161,7 +161,7 @@ func (u *tutorial) note(s guide.Step, output, wrong string) {
 	u.screen += output
 }
 
-// paste returns a command with what the reader copies from the screen, or from the laptop.
+// paste returns a command with what the reader copies from the screen.
 func (u *tutorial) paste(command string) string {
 	u.t.Helper()
 	switch {
@@ -171,8 +171,6 @@ func (u *tutorial) paste(command string) string {
 		return strings.Replace(line, "=TOKEN", "="+token, 1)
 	case strings.Contains(command, "K3S_TOKEN=…"):
 		return strings.Replace(command, "…", u.onScreen(`K10\S+`), 1)
-	case strings.HasSuffix(command, "--recovery-key-file -"):
-		return command + " <<'END'\n" + u.read(u.laptop+"/limpet-recovery-key") + "END\n"
 	}
 	return command
 }
@@ -184,11 +182,6 @@ func (u *tutorial) onScreen(pattern string) string {
 		u.t.Fatalf("no command has printed %s", pattern)
 	}
 	return found
-}
-
-func (u *tutorial) recoveryKey() string {
-	u.t.Helper()
-	return regexp.MustCompile(`AGE-SECRET-KEY-\w+`).FindString(u.read(u.laptop + "/limpet-recovery-key"))
 }
 
 func (u *tutorial) read(path string) string {
