@@ -288,6 +288,8 @@ func failureReason(err error) string {
 		dns  *net.DNSError
 	)
 	switch {
+	case errors.Is(err, peer.ErrEtcd):
+		return peer.ErrEtcd.Error()
 	case errors.Is(err, peer.ErrOtherToken):
 		return othertoken.Peer
 	case errors.As(err, &host):

@@ -242,12 +242,18 @@ var (
 	// ErrOtherToken instead.
 	ErrCertificate = errors.New("peer: the two sides do not accept each other's certificates")
 	errPlain       = errors.New("peer: it speaks without TLS")
+	// ErrEtcd means that the other side speaks HTTP, as members of etcd do.
+	ErrEtcd = errors.New("that is an etcd: import it (limpet import etcd --help), since limpet cannot join it; " +
+		"if it is another kind of server, correct the address")
 	// ErrSilent means that the other side has closed the connection instead of answering. It is
 	// stopping, or only one side has a token and the TLS alert that says so was lost.
 	ErrSilent = errors.New("peer: the connection was closed without an answer: the other side is stopping, or one of the two has a token and the other has none")
 )
 
-// asTrustError wraps an error of TLS in ErrOtherToken, ErrCertificate or errPlain if it has one of these
+// tlsOtherProtocol is the alert of a server that speaks none of the offered protocols (RFC 7301, section 3.2).
+const tlsOtherProtocol = tls.AlertError(120)
+
+// asTrustError wraps an error of TLS in ErrOtherToken, ErrCertificate, ErrEtcd or errPlain if it has one of these
 // causes. It returns other errors as they are.
 func (g *greeter) asTrustError(err error) error {
 	var plain tls.RecordHeaderError
@@ -256,6 +262,9 @@ func (g *greeter) asTrustError(err error) error {
 	switch {
 	case errors.Is(err, ErrOtherToken):
 		return err
+	case errors.As(err, &plain) && string(plain.RecordHeader[:]) == "HTTP/",
+		errors.As(err, &op) && op.Op == "remote error" && op.Err.Error() == tlsOtherProtocol.Error():
+		return ErrEtcd
 	case hasCerts && errors.As(err, &plain):
 		return fmt.Errorf("%w (%w)", errPlain, err)
 	case hasCerts && errors.Is(err, errPlain):

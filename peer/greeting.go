@@ -15,7 +15,7 @@ import (
 //	port     4 bytes  length
 //	port              Answer as JSON
 //
-// Unknown fields are ignored: newer versions may add some.
+// The JSON may end with a newline. Unknown fields are ignored: newer versions may add some.
 const (
 	magic        = "limpet\x00\x01"
 	maxGreeting  = 4096
@@ -121,6 +121,7 @@ func writeJSON(w io.Writer, prefix string, v any) error {
 	if err != nil {
 		return err
 	}
+	data = append(data, '\n') // so that a server of HTTP answers, and does not wait for the end of the line
 	if len(data) > maxGreeting {
 		return fmt.Errorf("peer: a greeting of %d bytes, want at most %d", len(data), maxGreeting)
 	}
@@ -137,6 +138,9 @@ func readJSON(r io.Reader, v any) error {
 	}
 	if head[0] == tlsAlert && head[1] == tlsMajor {
 		return fmt.Errorf("%w: it speaks TLS, and this member has no token", ErrOtherToken)
+	}
+	if string(head[:]) == "HTTP" {
+		return ErrEtcd
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n > maxGreeting {
@@ -160,6 +164,9 @@ func readHello(r io.Reader) (h Hello, err error) {
 	}
 	if got[0] == tlsHandshake && got[1] == tlsMajor {
 		return h, errToken
+	}
+	if string(got) == "GET /raf" || string(got) == "POST /ra" {
+		return h, ErrEtcd
 	}
 	if string(got) != magic {
 		return h, fmt.Errorf("peer: not a limpet: it began with %q", got)

@@ -20,7 +20,7 @@ func TestGreetingBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	const json = `{"protocol":[1,2],"id":161,"instance":162,"cluster":163,"name":"one","version":"0.1","address":"10.0.0.1:2380","purpose":"call","to":177}`
-	want := "limpet\x00\x01" + "\x00\x00\x00\x89" + json
+	want := "limpet\x00\x01" + "\x00\x00\x00\x8a" + json + "\n"
 	if b.String() != want {
 		t.Errorf("hello:\n got %q\nwant %q", b.String(), want)
 	}
@@ -34,7 +34,8 @@ func TestGreetingBytes(t *testing.T) {
 	if err := writeJSON(&b, "", answer); err != nil {
 		t.Fatal(err)
 	}
-	want = "\x00\x00\x00\x94" + `{"protocol":[0,0],"id":177,"instance":0,"cluster":0,"name":"","version":"","address":"","refused":{"code":"removed","text":"member a1 was removed"}}`
+	want = "\x00\x00\x00\x95" + `{"protocol":[0,0],"id":177,"instance":0,"cluster":0,"name":"","version":"",` +
+		`"address":"","refused":{"code":"removed","text":"member a1 was removed"}}` + "\n"
 	if b.String() != want {
 		t.Errorf("answer:\n got %q\nwant %q", b.String(), want)
 	}
