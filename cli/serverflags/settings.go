@@ -2,7 +2,9 @@ package serverflags
 
 import (
 	"fmt"
+	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +22,20 @@ import (
 // EnvVars returns the variables of a flag.
 func EnvVars(flag string) []string {
 	n := strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+	if flag == "token" && hasForeignToken() {
+		return []string{"LIMPET_" + n}
+	}
 	return []string{"LIMPET_" + n, "ETCD_" + n}
+}
+
+// tokenDigits is in every token, also in one with a typing mistake, which must stay an error.
+var tokenDigits = regexp.MustCompile(`[[:xdigit:]]{16}`)
+
+// hasForeignToken reports whether ETCD_TOKEN is not meant for limpet. etcd does not read that variable, so scripts use
+// it for their --initial-cluster-token.
+func hasForeignToken() bool {
+	text := os.Getenv("ETCD_TOKEN")
+	return text != "" && !tokenDigits.MatchString(text)
 }
 
 // Setting is a flag of limpet server.

@@ -105,6 +105,11 @@ func (r *Reader) buildConfig(c *cli.Context, all []Setting) error {
 	if q := r.Config.QuotaBytes; q > 0 && q < minQuota {
 		r.warn("--quota-backend-bytes is smaller than an empty database, so nothing can be written; give a unit, such as 4GB", "quota-backend-bytes", q)
 	}
+	if given := r.Config.MaxRequestBytes; given > settings.LargestRequest {
+		r.Config.MaxRequestBytes = settings.LargestRequest
+		r.warn("--max-request-bytes is above what one log entry holds; larger requests are refused",
+			"given", given, "used", settings.LargestRequest)
+	}
 	return resolvePlaces(&r.Config)
 }
 
@@ -159,6 +164,10 @@ func lookUpVariable(flag string) (name, text string) {
 // readVariables sets flags from the environment, unless the command line sets them.
 func (r *Reader) readVariables(c *cli.Context, flags []cli.Flag) error {
 	known := map[string]bool{"ETCD_VERSION": true, "ETCD_UNSUPPORTED_ARCH": true, RecoveryKeyVariable: true}
+	if hasForeignToken() {
+		known["ETCD_TOKEN"] = true
+		r.warn("ETCD_TOKEN is ignored, since it is not a token of limpet; limpet token generate makes one")
+	}
 	for _, f := range flags {
 		flag := f.Names()[0]
 		if flag == "version" {

@@ -25,11 +25,14 @@ import (
 const (
 	// minLogBytes is the smallest limit for the raft log. Only tests want one as small.
 	minLogBytes = 1 << 20
-	// maxRequestBytes is half of what earlier releases store as one entry of the log.
-	maxRequestBytes = 32 << 20
+	// LargestRequest is half of what earlier releases store as one entry of the log.
+	LargestRequest = 32 << 20
 	// maxExpect is how many members can found a cluster together.
 	maxExpect = 9
 )
+
+// NearlyFull returns the size above which a database has hardly any room left within its quota.
+func NearlyFull(quota int64) int64 { return quota - quota/10 }
 
 // Validate fills in settings that are empty, and returns an error if a member could not start with
 // them. The error names the setting and the remedy. What is valid can depend on the data directory, and
@@ -100,8 +103,9 @@ func (c *Config) checkLimits() error {
 		return fmt.Errorf("--max-log-bytes is %d, want at least %d", c.MaxLogBytes, int64(minLogBytes))
 	case c.MaxTxnOps <= 0 || c.MaxRequestBytes <= 0:
 		return errors.New("--max-txn-ops and --max-request-bytes must be above 0")
-	case c.MaxRequestBytes > maxRequestBytes:
-		return fmt.Errorf("--max-request-bytes is %d, want at most %d: one log entry must hold a request", c.MaxRequestBytes, maxRequestBytes)
+	case c.MaxRequestBytes > LargestRequest:
+		return fmt.Errorf("--max-request-bytes is %d, want at most %d: one log entry must hold a request",
+			c.MaxRequestBytes, LargestRequest)
 	case min(c.KeepaliveMinTime, c.KeepaliveInterval, c.KeepaliveTimeout, c.ProgressEvery) < 0:
 		return errors.New("--grpc-keepalive-… and --watch-progress-notify-interval must not be negative")
 	}
