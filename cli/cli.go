@@ -83,7 +83,7 @@ func newApp(version string, out io.Writer) *cli.App {
 		}},
 		{"Back up and recover", []*cli.Command{
 			copies.BackupCommand(), copies.RestoreBackupCommand(version), copies.SnapshotCommand(version),
-			copies.RecoverCommand(version), copies.CheckCommand(),
+			copies.RecoverCommand(version), copies.CheckCommand(), compactCommand(),
 		}},
 		{"Connect clients, and move data", []*cli.Command{
 			k3smove.Command(), setup.K3sCommand(), setup.CertCommand(), gatewayCommand(), grpcProxyCommand(),

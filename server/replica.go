@@ -16,6 +16,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/diskalarm"
 	"limpet/internal/keymemory"
+	"limpet/internal/settings"
 	"limpet/internal/wait"
 	"limpet/lease"
 	"limpet/login"
@@ -76,6 +77,7 @@ func openState(
 		MemoryBytes: a.cfg.Plan().Store,
 		Path:        p.dir.Database(), Owner: self, JournalBytes: journalBytes(a.cfg.Backup),
 		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.BeforeWrite(), Sources: p.goodCopies,
+		ShrinkAbove:  settings.NearlyFull(a.cfg.QuotaBytes),
 		Heartbeats:   kubernetesHeartbeats(),
 		OtherMembers: p.otherBoards, IsAlone: p.isSoleMember,
 	})

@@ -82,6 +82,9 @@ func (d *diskWriter) finishCompaction() error {
 	if err := d.checkpointIfDue(); err != nil {
 		return err
 	}
+	if limit := d.s.cfg.ShrinkAbove; limit > 0 && d.fileBytes.Load() > limit {
+		return d.vacuum(d.freeBytes())
+	}
 	if free := d.freeBytes(); free > minFreeBytes && free*4 > d.fileBytes.Load() {
 		return d.vacuum(free / 2)
 	}

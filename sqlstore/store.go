@@ -34,6 +34,8 @@ type Config struct {
 	TailBytes   int64         // bytes of flushed commits kept in memory; 2 MiB, negative: none
 	CacheBytes  int64         // bytes of rows read from disk that are kept in memory; 16 MiB
 	ReaderConns int           // number of SQLite connections for reading; 2
+	// ShrinkAbove is the size of the file above which a compaction gives back all free pages; 0 or less: none.
+	ShrinkAbove int64
 	// JournalBytes bounds the memory of the Journal; 0: there is none.
 	JournalBytes int64
 	// Heartbeats says which changes are not flushed after FlushAge.

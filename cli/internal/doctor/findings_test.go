@@ -168,8 +168,7 @@ func testAlarms(t *testing.T, network *sim.Network) {
 	}
 	await(t, m, broken, "[alarm-nospace]", "the database of m1 has reached its quota",
 		"run there, this shrinks",
-		// The compaction fails if it has been made already.
-		fmt.Sprint("limpet etcdctl compact --physical ", m.Status().Header.Revision, "; limpet etcdctl defrag"))
+		"limpet compact")
 	corrupt := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: m.ID(), Alarm: pb.AlarmType_CORRUPT}
 	membertest.Must(t, membertest.ErrorOf(pb.NewMaintenanceClient(m.Conn).Alarm(t.Context(), corrupt)))
 	await(t, m, "[alarm-corrupt]: Alarm CORRUPT: the data of m1 differ")

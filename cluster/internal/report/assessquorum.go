@@ -243,11 +243,8 @@ func (r *Report) assessAlarms() {
 		case health != nil && health.isNearQuota():
 			f.Text += "the database of " + name + " has reached its quota."
 			f.Remedy = "Raise --quota-backend-bytes, or delete keys. " +
-				"The command below removes all history, and ends the alarm. " +
-				"In a cluster, also run limpet etcdctl defrag on each other board:"
-			// The compaction fails if it has been made already.
-			f.Command = fmt.Sprintf("limpet etcdctl compact --physical %d; limpet etcdctl defrag --cluster && %s",
-				r.Revision, f.Command)
+				"The command below removes all history, and ends the alarm:"
+			f.Command = "limpet compact"
 		default:
 			f.Text += "the disk or the quota of " + name + " was full."
 		}
