@@ -139,6 +139,9 @@ func hashRows(ctx context.Context, step string, rows func(context.Context, func(
 
 // summarize returns the summary of a source whose rows have the hash t.
 func summarize(src Source, t *historyHash) (*Summary, error) {
+	if err := checkKeys(src, t.keys); err != nil {
+		return nil, cmp.Or(src.CheckUnchanged(), err)
+	}
 	s := &Summary{Source: src.Kind(), Keys: t.keys, Rows: t.rows, Hash: t.hash(), Notes: src.Notes()}
 	s.Revision, s.Compacted = src.Extent()
 	leases, err := src.Leases()

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 
@@ -40,18 +42,23 @@ const (
 // A compaction removes rows that were replaced by a newer one at or below its revision, and all deletions up
 // to there, as in etcd.
 type kineSource struct {
-	path    string
-	db      *sql.DB
-	tx      *sql.Tx // all reads use this transaction, so that they see the same state
-	stamp   string  // fileStamp when the file was opened
-	hasWAL  bool    // SQLite also reads the files -wal and -journal
-	rev     int64
-	floor   int64
-	history *kineHistory // of the last call of Rows; nil before it
+	path        string
+	db          *sql.DB
+	tx          *sql.Tx // all reads use this transaction, so that they see the same state
+	stamp       string  // fileStamp when the file was opened
+	hasWAL      bool    // SQLite also reads the files -wal and -journal
+	hasBadIndex bool
+	rev         int64
+	floor       int64
+	history     *kineHistory // of the last call of Rows; nil before it
 }
 
 // OpenKine opens a database of kine. k3s must not be running: otherwise the error is ErrInUse.
 func OpenKine(path string) (Source, error) {
+	path, err := filepath.EvalSymlinks(path) // SQLite keeps the WAL beside the target of a link
+	if err != nil {
+		return nil, err
+	}
 	k := &kineSource{path: path}
 	if err := k.open(); err != nil {
 		return nil, errors.Join(err, k.Close())
@@ -186,17 +193,56 @@ func (k *kineSource) checkTable() error {
 	return errors.Join(rows.Err(), rows.Close())
 }
 
-// checkPages reads every page, so that a damaged file is refused before anything is imported.
+// faultyPage matches the first page that a message of quick_check names: the root of a tree, or the page itself.
+var faultyPage = regexp.MustCompile(`(?:Tree|page) (\d+)`)
+
+// checkPages reads every page of the table, so that damaged rows are refused before anything is imported. Rows reads
+// no index, so these may be damaged. SQLite checks a table before its indexes, so the first fault decides.
 func (k *kineSource) checkPages() error {
 	if err := k.checkSize(); err != nil {
 		return err
 	}
 	var text string
-	if err := k.tx.QueryRow("PRAGMA quick_check(1)").Scan(&text); err != nil {
+	if err := k.tx.QueryRow("PRAGMA quick_check(kine)").Scan(&text); err != nil {
 		return k.explain(err)
 	}
-	if text != "ok" {
-		return k.explain(fmt.Errorf("database disk image is malformed: %s", strings.ReplaceAll(text, "\n", " ")))
+	if text == "ok" {
+		return nil
+	}
+	text, _, _ = strings.Cut(strings.TrimPrefix(text, "*** in database main ***\n"), "\n")
+	isOfIndex := "SELECT false"
+	if page := faultyPage.FindStringSubmatch(text); page != nil {
+		isOfIndex = "SELECT count(*) = 0 FROM dbstat WHERE name = 'kine' AND pageno = " + page[1]
+	} else if strings.Contains(text, "entries in index") { // if all indexes differ from the table, that has lost rows
+		isOfIndex = "SELECT count(*) < (SELECT count(*) FROM pragma_index_list('kine')) FROM pragma_quick_check('kine')"
+	}
+	if err := k.tx.QueryRow(isOfIndex).Scan(&k.hasBadIndex); err != nil || !k.hasBadIndex {
+		return k.explain(fmt.Errorf("database disk image is malformed: %s", text))
+	}
+	return nil
+}
+
+// checkKeys implements keyChecker. It asks SQLite where the WAL is, and lets it count the keys as kine does.
+func (k *kineSource) checkKeys(n int64) error {
+	var file string
+	if err := k.tx.QueryRow("SELECT file FROM pragma_database_list WHERE name = 'main'").Scan(&file); err != nil {
+		return k.explain(err)
+	}
+	if info, err := os.Stat(file + "-wal"); err == nil && info.Size() > 0 && !k.hasWAL {
+		return fmt.Errorf("%w: %s-wal has changes that were not read: stop k3s, and import again", ErrInUse, file)
+	}
+	const query = "SELECT count(*) FROM kine NOT INDEXED WHERE id IN (SELECT max(id) FROM kine %s GROUP BY name) " +
+		"AND deleted IS NOT TRUE AND name != '" + kineCompactKey + "'"
+	var count int64
+	if err := k.tx.QueryRow(fmt.Sprintf(query, "")).Scan(&count); err == nil && count == n {
+		return nil
+	}
+	k.hasBadIndex = true // unless the table gives the same count
+	if err := k.tx.QueryRow(fmt.Sprintf(query, "NOT INDEXED")).Scan(&count); err != nil {
+		return k.explain(err)
+	}
+	if count != n {
+		return k.explain(fmt.Errorf("the table is malformed: SQLite counts %d keys, but %d were read", count, n))
 	}
 	return nil
 }
@@ -215,16 +261,15 @@ func (k *kineSource) checkSize() error {
 	return err
 }
 
-// readExtent reads the newest revision and that of the last compaction. Ids are never used again
+// readExtent reads the newest revision. Ids are never used again
 // (AUTOINCREMENT), so the last used id counts even if its row was deleted.
 func (k *kineSource) readExtent() error {
-	var newest, lastUsed, compacted sql.NullInt64
+	var newest, lastUsed sql.NullInt64
 	for _, q := range []struct {
 		sql string
 		to  *sql.NullInt64
 	}{
-		{"SELECT MAX(id) FROM kine", &newest},
-		{"SELECT MAX(prev_revision) FROM kine WHERE name = '" + kineCompactKey + "'", &compacted},
+		{"SELECT MAX(id) FROM kine NOT INDEXED", &newest},
 		{"SELECT seq FROM sqlite_sequence WHERE name = 'kine'", &lastUsed},
 	} {
 		err := k.tx.QueryRow(q.sql).Scan(q.to)
@@ -233,14 +278,8 @@ func (k *kineSource) readExtent() error {
 		}
 	}
 	k.rev, k.floor = max(newest.Int64, lastUsed.Int64, sqlstore.Initial), -1
-	if compacted.Int64 > 0 {
-		k.floor = compacted.Int64
-	}
 	if k.rev > sqlstore.MaxRevision {
 		return fmt.Errorf("%w: %s has revision %d, which no kine reaches; the highest that can be imported is %d", ErrDamaged, k.path, k.rev, int64(sqlstore.MaxRevision))
-	}
-	if k.floor > k.rev {
-		return fmt.Errorf("%w: %s is compacted at revision %d, but its newest revision is %d", ErrDamaged, k.path, k.floor, k.rev)
 	}
 	return nil
 }
@@ -261,6 +300,9 @@ func (k *kineSource) Rows(ctx context.Context, fn func(*sqlstore.Row) error) (er
 			return fmt.Errorf("%w: %s: the row after id %d has a value of the wrong type: %w", ErrDamaged, k.path, k.history.last, err)
 		}
 		r.value = value
+		if string(r.name) == kineCompactKey && r.prev.Int64 > 0 {
+			k.floor = max(k.floor, r.prev.Int64)
+		}
 		row, err := k.history.convert(&r)
 		if err != nil {
 			return fmt.Errorf("%w: %s: %w", ErrDamaged, k.path, err)
@@ -275,6 +317,9 @@ func (k *kineSource) Rows(ctx context.Context, fn func(*sqlstore.Row) error) (er
 	if err := rows.Err(); err != nil {
 		return k.explain(err)
 	}
+	if k.floor > k.rev {
+		return fmt.Errorf("%w: %s is compacted at revision %d, but its newest revision is %d", ErrDamaged, k.path, k.floor, k.rev)
+	}
 	return nil
 }
 
@@ -284,6 +329,9 @@ func (k *kineSource) Rules() (*auth.Rules, error) { return nil, nil }
 
 func (k *kineSource) Notes() []string {
 	var notes []string
+	if k.hasBadIndex {
+		notes = append(notes, "an index of the file is damaged; all rows were read without it; the disk may be failing")
+	}
 	if n := k.history.gaps; n > 0 {
 		notes = append(notes, fmt.Sprintf("left out %s with which kine fills unused revisions", plural.Count(n, "row")))
 	}

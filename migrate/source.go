@@ -43,6 +43,19 @@ type Source interface {
 	Close() error
 }
 
+// keyChecker is a source that can count its keys without Rows. A second call of Rows would repeat its mistakes.
+type keyChecker interface {
+	// checkKeys returns an error unless n keys exist.
+	checkKeys(n int64) error
+}
+
+func checkKeys(src Source, n int64) error {
+	if checker, ok := src.(keyChecker); ok {
+		return checker.checkKeys(n)
+	}
+	return nil
+}
+
 // fileStamp returns the size and time of the last change of a file, and of the files with these suffixes.
 func fileStamp(path string, beside ...string) (string, error) {
 	var stamp strings.Builder
