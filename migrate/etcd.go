@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"syscall"
@@ -230,19 +231,38 @@ func (e *etcdFile) readExtent() (err error) {
 // checkLog returns an error if the log of the stopped member has entries after index, since a killed member
 // leaves such a log. Without a log, this cannot be known, and a note says so.
 func (e *etcdFile) checkLog(index uint64) error {
-	if e.kind != "etcd database" {
+	minor := math.MaxInt // of etcd 3
+	err := e.forEach("cluster", func(k, v []byte) error {
+		if string(k) == "clusterVersion" {
+			_, _ = fmt.Sscanf(string(v), "3.%d", &minor)
+		}
 		return nil
+	})
+	if err != nil {
+		return err
 	}
-	last, dir, err := lastLogEntry(e.path)
-	switch {
-	case err != nil:
+	log, isSnapshot, hasV2 := new(etcdLog), e.kind != "etcd database", minor < 6
+	if !isSnapshot {
+		log, err = readEtcdLog(e.path, hasV2)
+	}
+	if err == nil && hasV2 {
+		e.notes, err = log.v2Notes()
+	}
+	if err != nil {
 		return fmt.Errorf("the log beside %s may have newer data, but cannot be read: %w; save a snapshot with etcdctl snapshot save instead", e.path, err)
-	case dir == "":
+	}
+	switch last := max(log.last, log.commit); {
+	case isSnapshot:
+	case log.dir == "":
 		e.notes = append(e.notes, "the newest changes may be missing: they may only be in the log of the member, and there is no log beside this file; a snapshot (etcdctl snapshot save) has all changes")
-	case last > index:
+	case minor < 5 && log.lastWrite > index: // it stores the index only with a change
+		return fmt.Errorf("%w: the last write in the log in %s is missing from %s, or has changed nothing, which "+
+			"etcd 3.%d does not record: start that etcd, and import from its --endpoints",
+			ErrInUse, log.dir, e.path, minor)
+	case minor >= 5 && last > index:
 		return fmt.Errorf("%w: the log in %s has %s missing from %s, since etcd was not stopped cleanly: start that "+
 			"etcd, then save a snapshot with etcdctl snapshot save, or stop it cleanly",
-			ErrInUse, dir, plural.Count(last-index, "entry"), e.path)
+			ErrInUse, log.dir, plural.Count(last-index, "entry"), e.path)
 	}
 	return nil
 }

@@ -20,34 +20,74 @@ const (
 	maxLogRecord = 512 << 20
 )
 
-// lastLogEntry returns the index of the last entry in the log beside a member's database, member/snap/db. dir
-// is empty if there is no log. This entry may not be committed, since the log only records that with the next
-// one.
-func lastLogEntry(db string) (last uint64, dir string, err error) {
-	abs, err := filepath.Abs(db)
-	if err != nil {
-		return 0, "", err
-	}
-	dir = filepath.Join(filepath.Dir(filepath.Dir(abs)), "wal")
-	files, _ := filepath.Glob(filepath.Join(dir, "*.wal")) // only fails if the pattern is invalid
-	if len(files) == 0 {
-		return 0, "", nil
-	}
-	slices.Sort(files) // by sequence
-	newest := files[len(files)-1]
-	last, err = lastEntryOfFile(newest)
-	// If the file has no entries yet, its name has the index of the first one to come.
-	var sequence, first uint64
-	if _, scanErr := fmt.Sscanf(filepath.Base(newest), "%016x-%016x.wal", &sequence, &first); scanErr == nil && first > 0 {
-		last = max(last, first-1)
-	}
-	if err != nil {
-		err = fmt.Errorf("%s: %w", newest, err)
-	}
-	return last, dir, err
+// etcdLog describes the log beside a member's database, member/snap/db.
+type etcdLog struct {
+	dir string // empty: there is no log
+	// last is the index of the last entry. It may not be committed: the log only records that with the next one.
+	last, commit uint64
+	lastWrite    uint64 // no later entry changes keys of the v3 API, users or roles
+	v2Names      map[string]bool
 }
 
-// lastEntryOfFile returns the index of the last entry in one file of the log. The file is a sequence of
+// harmlessRequests are the fields of etcdserverpb.InternalRaftRequest that an import does not need: v2, a range,
+// compactions, leases without their keys, alarms, logins, and reads of users and roles.
+var harmlessRequests = []protowire.Number{2, 3, 7, 8, 9, 10, 11, 1012, 1102, 1106, 1107, 1202}
+
+// readEtcdLog reads the newest file of the log, or all files. If db is a link, the log may be beside its target.
+func readEtcdLog(db string, all bool) (*etcdLog, error) {
+	l := &etcdLog{v2Names: make(map[string]bool)}
+	abs, err := filepath.Abs(db)
+	if err != nil {
+		return nil, err
+	}
+	target, err := filepath.EvalSymlinks(abs)
+	if err != nil {
+		return nil, err
+	}
+	files, _ := filepath.Glob(filepath.Join(abs, "../../wal/*.wal")) // sorted, which is by sequence
+	if len(files) == 0 {
+		files, _ = filepath.Glob(filepath.Join(target, "../../wal/*.wal"))
+	}
+	if !all && len(files) > 0 {
+		files = files[len(files)-1:]
+	}
+	for _, file := range files {
+		l.dir = filepath.Dir(file)
+		// If the file has no entries yet, its name has the index of the first one to come.
+		var sequence, first uint64
+		if _, err := fmt.Sscanf(filepath.Base(file), "%016x-%016x.wal", &sequence, &first); err == nil && first > 0 {
+			l.last = first - 1
+		}
+		if err := l.readFile(file); err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+	}
+	return l, nil
+}
+
+// addRecord takes a raftpb.Entry (1 type, 2 term, 3 index, 4 data) or a raftpb.HardState (1 term, 2 vote, 3 commit).
+func (l *etcdLog) addRecord(kind uint64, record []byte) {
+	numbers, data, err := parseFields(record)
+	if err == nil && kind == etcdStateRecord {
+		l.commit = numbers[3]
+	}
+	if err != nil || kind != etcdEntryRecord {
+		return
+	}
+	l.last = numbers[3]
+	if numbers[1] != 0 || len(data[4]) == 0 {
+		return // a change of the members, or a new leader
+	}
+	_, request, _ := parseFields(data[4])
+	if !slices.ContainsFunc(harmlessRequests, func(n protowire.Number) bool { return request[n] != nil }) {
+		l.lastWrite = l.last
+	}
+	if method := string(request[2]); method == "PUT" || method == "POST" { // etcdserverpb.Request: 2 method, 3 path
+		l.addV2Names(request[3])
+	}
+}
+
+// readFile reads one file of the log. The file is a sequence of
 //
 //	8 bytes  length, little-endian: bits 55..0 bytes of the record; if bit 63 is
 //	         set, bits 58..56 bytes of padding after it
@@ -55,17 +95,16 @@ func lastLogEntry(db string) (last uint64, dir string, err error) {
 //
 // and ends with zeroes, or with an incomplete record after a crash. An entry replaces all earlier ones with
 // its index or a higher one.
-func lastEntryOfFile(file string) (last uint64, err error) {
+func (l *etcdLog) readFile(file string) (err error) {
 	f, err := os.Open(file)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	commit := uint64(0)
 	for at := int64(0); ; {
 		var head [8]byte
 		if _, err := f.ReadAt(head[:], at); err != nil {
-			return max(last, commit), ignoreEOF(err)
+			return ignoreEOF(err)
 		}
 		n := int64(binary.LittleEndian.Uint64(head[:]))
 		size, pad := n&(1<<56-1), int64(0)
@@ -73,25 +112,17 @@ func lastEntryOfFile(file string) (last uint64, err error) {
 			pad = n >> 56 & 7
 		}
 		if size == 0 || size > maxLogRecord {
-			return max(last, commit), nil
+			return nil
 		}
 		record := make([]byte, size)
 		if _, err := f.ReadAt(record, at+8); err != nil {
-			return max(last, commit), ignoreEOF(err)
+			return ignoreEOF(err)
 		}
 		fields, data, err := parseFields(record)
 		if err != nil {
-			return max(last, commit), nil // incomplete: no client got an answer for it
+			return nil // incomplete: no client got an answer for it
 		}
-		// raftpb.Entry: 1 type, 2 term, 3 index; raftpb.HardState: 1 term, 2 vote, 3 commit
-		if inner, _, err := parseFields(data); err == nil {
-			switch fields[1] {
-			case etcdEntryRecord:
-				last = inner[3]
-			case etcdStateRecord:
-				commit = inner[3]
-			}
-		}
+		l.addRecord(fields[1], data[3])
 		at += 8 + size + pad
 	}
 }
@@ -104,9 +135,9 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-// parseFields returns the numbers in a protobuf message by their fields, and field 3 if it has bytes.
-func parseFields(b []byte) (numbers map[protowire.Number]uint64, data []byte, err error) {
-	numbers = make(map[protowire.Number]uint64)
+// parseFields returns the numbers and the bytes in a protobuf message by their fields.
+func parseFields(b []byte) (numbers map[protowire.Number]uint64, data map[protowire.Number][]byte, err error) {
+	numbers, data = make(map[protowire.Number]uint64), make(map[protowire.Number][]byte)
 	for len(b) > 0 {
 		num, typ, n := protowire.ConsumeTag(b)
 		if n < 0 {
@@ -116,8 +147,8 @@ func parseFields(b []byte) (numbers map[protowire.Number]uint64, data []byte, er
 		switch {
 		case typ == protowire.VarintType:
 			numbers[num], n = protowire.ConsumeVarint(b)
-		case typ == protowire.BytesType && num == 3:
-			data, n = protowire.ConsumeBytes(b)
+		case typ == protowire.BytesType:
+			data[num], n = protowire.ConsumeBytes(b)
 		default:
 			n = protowire.ConsumeFieldValue(num, typ, b)
 		}
