@@ -5,6 +5,9 @@
 // keys of a running limpet to an etcd, and Dump writes them to a file. WriteEtcd makes a snapshot from a limpet
 // database, with its history, from which an etcd can be restored.
 //
+// FitQuota leaves out the old history of a source that is too large. ListKeys makes a source of the current keys
+// of a server without snapshots.
+//
 // Invariants:
 //
 //	M1  A source is never written to.

@@ -338,3 +338,76 @@ func TestKineDamaged(t *testing.T) {
 		t.Errorf("only %d databases with a torn page were refused", refused)
 	}
 }
+
+// TestKineLink imports a link to a database whose newest key is in the WAL.
+func TestKineLink(t *testing.T) {
+	path := kineDB(t, row(2, "/a", 1, 0, 0, 0, 0, "in the file"))
+	db := openSQL(t, path)
+	if _, err := db.Exec(row(3, "/b", 1, 0, 0, 0, 0, "in the WAL")); err != nil {
+		t.Fatal(err)
+	}
+	dir, link := sim.TempDir(t), filepath.Join(sim.TempDir(t), "link.db")
+	err := errors.Join(os.CopyFS(dir, os.DirFS(filepath.Dir(path))), db.Close(), os.Symlink(dir+"/state.db", link))
+	if err != nil {
+		t.Fatal(err)
+	}
+	blind := &kineSource{path: link}
+	wantRefused(t, "a reader that misses the WAL", blind, blind.open(), ErrInUse, "were not read")
+	src, err := OpenKine(link)
+	if sum, _, _ := imported(t, src, err); sum.Keys != 2 {
+		t.Errorf("summary %+v, want 2 keys", sum)
+	}
+	src, err = OpenKine(link)
+	wantRefused(t, "a reader that drops a row", &recentHistory{Source: src, floor: 3}, err, ErrDamaged, "counts 2 keys")
+}
+
+// TestKineBadPage damages each page in several ways. No damage to an index may change the result, and damage to the
+// structure of the table must be refused.
+func TestKineBadPage(t *testing.T) {
+	all := []string{"UPDATE kine SET prev_revision = 7"}
+	for i := range 60 {
+		all = append(all, row(i+2, fmt.Sprintf("/%0100d", i%50), 0, i/55, 2, i, 0, "v"))
+	}
+	path := kineDB(t, strings.Join(all, ";"))
+	inspect := func(path string) (*Summary, error) {
+		src, err := OpenKine(path)
+		if err != nil {
+			return nil, err
+		}
+		sum, err := Inspect(t.Context(), src, nil)
+		return sum, errors.Join(err, src.Close())
+	}
+	want, err := inspect(path)
+	whole, readErr := os.ReadFile(path)
+	if err != nil || readErr != nil {
+		t.Fatal(err, readErr)
+	}
+	db, file := openSQL(t, path), filepath.Join(sim.TempDir(t), "bad.db")
+	defer func() { _ = db.Close() }()
+	for page := range len(whole) / 4096 {
+		var owner string
+		if err := db.QueryRow("SELECT name FROM dbstat WHERE pageno = ?", page+1).Scan(&owner); err != nil {
+			t.Fatal(err)
+		}
+		for name, damage := range map[string]func([]byte){
+			"zeroes":      func(b []byte) { clear(b) },
+			"torn":        func(b []byte) { clear(b[2048:]) },
+			"fewer cells": func(b []byte) { b[4]-- },
+			"free bytes":  func(b []byte) { b[7]++ },
+			"content":     func(b []byte) { b[4060] ^= 0x40 },
+		} {
+			data := append([]byte{}, whole...)
+			damage(data[page*4096:][:4096])
+			if err := os.WriteFile(file, data, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			got, err := inspect(file)
+			if strings.HasSuffix(owner, "index") && (err != nil || got.Hash != want.Hash || got.Compacted != 7) {
+				t.Errorf("page %d of %s, %s: got %+v, %v; want %+v", page+1, owner, name, got, err, want)
+			}
+			if owner == "kine" && name != "content" && !errors.Is(err, ErrDamaged) {
+				t.Errorf("page %d of the table, %s: got %v, want it refused", page+1, name, err)
+			}
+		}
+	}
+}
