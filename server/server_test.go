@@ -427,7 +427,7 @@ func TestMemberRefusesAForeignFolder(t *testing.T) { simulate(t, testMemberRefus
 func testMemberRefusesAForeignFolder(t *testing.T) {
 	const goodIdentity = `{"format": 1, "member_id": "8e9e05c52164694d", "cluster_id": "cdf818194e3a8c32", "created": "2026-01-02T03:04:05Z"}`
 	for _, holds := range []servertest.Files{
-		{"photo.jpg": "x"},
+		{"photos/": ""},
 		{"member/": ""},
 		{identityFile: "{}"},
 		{identityFile: strings.Replace(goodIdentity, "1", "9", 1)},

@@ -56,7 +56,7 @@ type Dir struct {
 }
 
 // Inspect returns an error if the directory belongs to another program, cannot be read, or has lost its data to a
-// move or a missing mount. Any other missing or empty directory is fine. Inspect changes nothing.
+// move or a missing mount. Any other missing or empty directory is fine, and so are StrayFiles. Inspect changes nothing.
 func Inspect(path string) error {
 	if err := checkNotMoved(path); err != nil {
 		return err
@@ -90,7 +90,8 @@ func Inspect(path string) error {
 			// They can be there without an identity: a crash may have come before the identity was
 			// written, an operator may have put the token there, and snapshots outlive a member.
 		default:
-			if e.Name() != walMountFolder || !isEmptyFolder(filepath.Join(path, e.Name())) {
+			isMountPoint := e.Name() == walMountFolder && isEmptyFolder(filepath.Join(path, e.Name()))
+			if !isMountPoint && !isStray(e) {
 				foreign = e.Name()
 			}
 		}
@@ -101,9 +102,38 @@ func Inspect(path string) error {
 	case len(identityIn(path).Examine()) > 0: // only the copy is there
 		return nil
 	case foreign == "member":
-		return fmt.Errorf("the data directory %s belongs to etcd (it holds %q); give an empty one with --data-dir", path, foreign)
+		return fmt.Errorf("the data directory %s belongs to etcd (it holds %q); give an empty one with --data-dir, "+
+			"and see limpet import etcd --help", path, foreign)
 	}
+	return foreignError(path, foreign)
+}
+
+func foreignError(path, foreign string) error {
 	return fmt.Errorf("the data directory %s belongs to another program (it holds %q and no %s); give an empty one with --data-dir", path, foreign, identityFile)
+}
+
+// StrayFiles returns the names of files such as README or .keep in a directory that has no member.
+func StrayFiles(path string) (names []string) {
+	if HasMember(path) == nil {
+		return nil
+	}
+	entries, _ := os.ReadDir(path) // Inspect returns the error
+	for _, e := range entries {
+		if isStray(e) {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}
+
+// isStray reports whether a member may begin beside e. A visible folder or a database may have the data that the
+// operator expects to be served.
+func isStray(e os.DirEntry) bool {
+	name := e.Name()
+	if isLimpetFile(name) || name == "db" || filepath.Ext(name) == ".db" {
+		return false
+	}
+	return e.Type().IsRegular() || strings.HasPrefix(name, ".")
 }
 
 // mainName returns the name of the file to which a temporary file, a copy or a damaged version belongs.

@@ -29,8 +29,8 @@ func TestForeignFolders(t *testing.T) {
 		want  string // with DIR for the folder
 	}{
 		{
-			"another program's", servertest.Files{"photo.jpg": "x"},
-			`the data directory DIR belongs to another program (it holds "photo.jpg" and no limpet.json); give an empty one with --data-dir`,
+			"another program's", servertest.Files{"state.db": "x"},
+			`the data directory DIR belongs to another program (it holds "state.db" and no limpet.json); give an empty one with --data-dir`,
 		},
 		{
 			"another program's folder", servertest.Files{"db/": ""},
@@ -38,14 +38,15 @@ func TestForeignFolders(t *testing.T) {
 		},
 		{
 			"etcd's", servertest.Files{"member/": "", "member/snap/": ""},
-			`the data directory DIR belongs to etcd (it holds "member"); give an empty one with --data-dir`,
+			`the data directory DIR belongs to etcd (it holds "member"); give an empty one with --data-dir, ` +
+				"and see limpet import etcd --help",
 		},
 		{
 			"the database without the identity", servertest.Files{DatabaseFile: "x", lockFile: ""},
 			`the data directory DIR belongs to another program (it holds "limpet.db" and no limpet.json); give an empty one with --data-dir`,
 		},
 		{
-			"another program's beside our leftovers", servertest.Files{identityFile + ".tmp": "{", lockFile: "", "x": ""},
+			"another program's beside our leftovers", servertest.Files{identityFile + ".tmp": "{", lockFile: "", "x/": ""},
 			`the data directory DIR belongs to another program (it holds "x" and no limpet.json); give an empty one with --data-dir`,
 		},
 	} {

@@ -7,7 +7,7 @@
 //
 //  1. A directory belongs to one process at a time, which holds its lock.
 //  2. The identity is written first of all and removed last. A directory without it, but with other
-//     files, belongs to another program and is never changed.
+//     folders or databases, belongs to another program and is never changed.
 //  3. What follows from a file is done only after the file is durable.
 //  4. Each small file is checked before it is used. Those that must not be lost have a copy (damage.CopiedFile).
 package datadir

@@ -25,6 +25,9 @@ func Erase(path string) (left []string, err error) {
 	if err := Inspect(path); err != nil {
 		return nil, err
 	}
+	if stray := StrayFiles(path); len(stray) > 0 { // its token or snapshots may not be limpet's either
+		return nil, foreignError(path, stray[0])
+	}
 	lock, err := lockDir(path)
 	if err != nil {
 		return nil, err
