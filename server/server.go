@@ -85,6 +85,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		{"opening the ports for other members", s.openPeers}, // the member can now ask others, and answer them
 		{"opening the ports for clients", s.openHTTP},        // HTTP can now tell what the member waits for
 		{"opening the database and the log", s.enterCluster},
+		{"counting the members", s.awaitOthersAfterImport}, // before awaitReady, which may begin to serve
 		{"waiting: for a leader, and to have caught up with it", s.awaitReady},
 		{"comparing the data with the backup", s.compareWithBackup},
 		{"beginning to serve", s.serve},
@@ -102,6 +103,10 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 func (s *Server) listen(context.Context) (err error) {
 	if err := datadir.Inspect(s.cfg.DataDir); err != nil {
 		return err
+	}
+	if stray := datadir.StrayFiles(s.cfg.DataDir); len(stray) > 0 {
+		s.log.Warn("the new data directory has files that are not limpet's; they are left alone: check --data-dir",
+			"folder", s.cfg.DataDir, "file", stray[0], "files", len(stray))
 	}
 	s.cfg = settings.Inspect(s.cfg.Config) // forceNewCluster may have changed the directory
 	if err := s.cfg.ReadTokens(s.log.Logger); err != nil {

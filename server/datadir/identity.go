@@ -45,6 +45,8 @@ type Identity struct {
 	// Fresh: the member was restored and has not started yet. Its first start decides whether it
 	// gets a token, as that of a new cluster does.
 	Fresh bool `json:"fresh,omitempty"`
+	// Imported: limpet import has made the member, and it has not served clients yet.
+	Imported bool `json:"imported,omitempty"`
 	// HasLog: the member has opened its raft log. If that is missing later, it has lost its term and its vote.
 	HasLog bool `json:"has_log,omitempty"`
 	// Secured: the member has had a token, and does not start without one.

@@ -33,8 +33,11 @@ type Restoring struct {
 	// IsBuilt says that this process has just built the database, which has checked it, and does not need it any more.
 	// It is then moved if possible, and not checked again.
 	IsBuilt bool
-	Tail    int64 // bytes in the file after the database
-	Bump    int64 // by how much revisions are raised; 0: not at all
+	// IsImported says that the data is from another store. If the settings of the first start name other members,
+	// the member serves only after they have joined.
+	IsImported bool
+	Tail       int64 // bytes in the file after the database
+	Bump       int64 // by how much revisions are raised; 0: not at all
 	// MarkCompacted marks all revisions before the first new one as compacted. A client that watches from one of them then has
 	// to list the keys again.
 	MarkCompacted bool
@@ -127,6 +130,7 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 	}
 	id = r.dir.Identity()
 	id.ClusterID, id.Backup.From = datadir.FormatID(found.Cluster), r.From
+	id.Imported = r.IsImported
 	if r.cfg.Tokens != nil {
 		if err := r.cfg.Tokens.Save(r.dir.Path()); err != nil {
 			return Restored{}, err
