@@ -60,6 +60,8 @@ need buildah buildah
 # proxies before a member: e2e/hosts/proxies
 need caddy caddy
 need haproxy haproxy
+# kine on PostgreSQL, only in the long tests: e2e/move
+[ -z "${E2E_LONG:-}" ] || need /usr/lib/postgresql postgresql
 # the guides: e2e/guide
 need curl curl
 # other processors: e2e/release

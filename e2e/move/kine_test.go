@@ -20,12 +20,14 @@ type kine struct {
 	client  *clientv3.Client
 }
 
-func startKine(t *testing.T) *kine {
+func startKine(t *testing.T, flags ...string) *kine {
 	t.Helper()
 	k := &kine{process: proc.NewProcess(t, "kine", proc.Binary(t, proc.Kine)), file: filepath.Join(t.TempDir(), "state.db")}
 	addr := proc.FreeAddr(t)
-	k.process.Launch("--endpoint=sqlite://"+k.file+"?_journal=WAL&cache=shared&_busy_timeout=30000&_txlock=immediate",
-		"--listen-address=tcp://"+addr, "--metrics-bind-address=0", "--compact-interval=0", "--compact-min-retain=5")
+	k.process.Launch(append([]string{
+		"--endpoint=sqlite://" + k.file + "?_journal=WAL&cache=shared&_busy_timeout=30000&_txlock=immediate",
+		"--listen-address=tcp://" + addr, "--metrics-bind-address=0", "--compact-interval=0", "--compact-min-retain=5",
+	}, flags...)...)
 	k.client = newClient(t, "http://"+addr)
 	ctx := timeout(t)
 	err := proc.Eventually(ctx, 100*time.Millisecond, func() error {

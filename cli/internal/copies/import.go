@@ -7,18 +7,23 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/plural"
+	"limpet/internal/settings"
 	"limpet/migrate"
 	"limpet/server"
 )
@@ -27,10 +32,12 @@ import (
 func ImportCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name:  "import",
-		Usage: "make a data directory from k3s's SQLite file or from an etcd",
+		Usage: "make a data directory from k3s's SQLite file, an etcd or a kine",
 		Description: "Revisions stay the same, so Kubernetes can continue where it was. The source is only\n" +
 			"read. The command reads the written data again and compares it with the source. limpet\n" +
-			"server cannot start with the data directory before all data is complete and on disk.",
+			"server cannot start with the data directory before all data is complete and on disk.\n\n" +
+			"If the data is above half of the quota, only the current keys and the recent history\n" +
+			"are taken. Import on one member only: the others join it with empty data directories.",
 		Subcommands: cmdline.AllCancelOnSignal(importKineCommand(version), importEtcdCommand(version)),
 	}
 }
@@ -61,7 +68,7 @@ func importKineCommand(version string) *cli.Command {
 func importEtcdCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name:      "etcd",
-		Usage:     "import a snapshot, the file of a stopped member, or a running etcd",
+		Usage:     "import a snapshot, the file of a stopped member, or a running etcd or kine",
 		ArgsUsage: "[SNAPSHOT.DB]",
 		Description: "From a running etcd, the command takes all data as it is at one moment: keys with\n" +
 			"their history, leases, users and roles. Later changes are not imported. If\n" +
@@ -70,7 +77,11 @@ func importEtcdCommand(version string) *cli.Command {
 			"    etcdctl snapshot save snapshot.db; limpet import etcd --data-dir /var/lib/limpet snapshot.db\n\n" +
 			"From a stopped member, import the file member/snap/db in its data directory. The\n" +
 			"member must have been stopped normally. If it was killed, its log has more data, and\n" +
-			"the file is refused.",
+			"the file is refused. Keys of the v2 API are not imported.\n\n" +
+			"A server without snapshots, such as kine or k8s-dqlite, gives its current keys with\n" +
+			"their revisions. For k3s on PostgreSQL or MySQL, stop k3s, and run kine in its place:\n\n" +
+			"    kine --endpoint postgres://USER:PASSWORD@HOST/DATABASE --listen-address unix:///run/kine.sock &\n" +
+			"    limpet import etcd --data-dir /var/lib/limpet --endpoints unix:///run/kine.sock",
 		Flags: slices.Concat(importFlags(), connect.RemoteFlags("endpoints", "", "client URLs of a running etcd, instead of a file; comma-separated"), []cli.Flag{
 			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for an answer, and for an etcd that stops to answer during the import", Value: 10 * time.Second},
 		}),
@@ -101,6 +112,11 @@ func importFlags() []cli.Flag {
 		&cli.StringFlag{Name: "wal-dir", Usage: "folder for the raft log, the same as for limpet server", EnvVars: serverflags.EnvVars("wal-dir")},
 		&cli.StringFlag{Name: "token", Usage: "the new cluster's secret (default: a new one)", EnvVars: serverflags.EnvVars("token")},
 		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
+		&cli.GenericFlag{
+			Name: "quota-backend-bytes", Value: new(cmdline.Amount),
+			EnvVars: serverflags.EnvVars("quota-backend-bytes"),
+			Usage:   "quota of the new member; -1 takes all history", DefaultText: "the installed member's, or 2GiB",
+		},
 		bumpFlag(bumpValue{}),
 		&cli.BoolFlag{Name: "mark-compacted", Usage: "mark all imported revisions as compacted, so that clients that watch must list again"},
 		&cli.StringFlag{Name: "temp-dir", Usage: "folder for temporary files, with space for the database (default: beside the data directory; with --dry-run, the system's)"},
@@ -124,9 +140,16 @@ type importReport struct {
 	RevisionWarnings []string `json:"revision_warnings,omitempty"`
 }
 
+// sqlAddress matches the values of k3s's datastore-endpoint for which k3s runs a kine on another server.
+var sqlAddress = regexp.MustCompile(`^(postgres|postgresql|mysql|nats)://`)
+
 // runImport builds the database in a folder beside the data directory, and then makes a member with it. file is
 // the path of the source, or "" if the source is a server.
 func runImport(c *cli.Context, version, file string, open func(*importFolder) (migrate.Source, error)) (err error) {
+	if sqlAddress.MatchString(file + c.String("endpoints")) {
+		return errors.New("limpet does not read that database itself: run kine on it, and import from kine; " +
+			"limpet import etcd --help has the commands")
+	}
 	if err := checkLocalPath("the file to import", file); err != nil {
 		return err
 	}
@@ -157,18 +180,14 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 		return err
 	}
 	report := importReport{DryRun: dry}
-	if report.DryRun {
-		report.Summary, err = migrate.Inspect(c.Context, src, progress)
-	} else {
-		report.Summary, err = migrate.Import(c.Context, src, folder.database(), progress)
-	}
+	report.Summary, err = copySource(c, src, folder.database(), progress)
 	if err := errors.Join(err, src.Close()); err != nil {
 		return err
 	}
 	done()
 	if !report.DryRun {
 		restoring := restoringOf(c, folder.database())
-		restoring.IsBuilt = true
+		restoring.IsBuilt, restoring.IsImported = true, true
 		made, err := makeMember(c, newMemberConfig(c, version), restoring, "error")
 		if err != nil {
 			return fmt.Errorf("make a member from the imported data: %w", err)
@@ -177,6 +196,33 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 		report.RevisionNotes, report.RevisionWarnings = made.Notes, made.Warnings
 	}
 	return printImport(c.App.Writer, report, c.String("output"))
+}
+
+// copySource builds a database with as much of src as the quota allows. With --dry-run, it only reads.
+func copySource(c *cli.Context, src migrate.Source, file string, progress migrate.Progress) (*migrate.Summary, error) {
+	quota := c.Generic("quota-backend-bytes").(*cmdline.Amount).Count
+	if m, _ := connect.FindInstalledMember(); m != nil { // restoringOf warns of an error
+		quota = cmp.Or(quota, m.Config.QuotaBytes)
+	}
+	quota = cmp.Or(quota, server.DefaultConfig().QuotaBytes)
+	src, err := migrate.FitQuota(c.Context, src, quota, progress)
+	if err != nil {
+		return nil, err
+	}
+	if c.Bool("dry-run") {
+		return migrate.Inspect(c.Context, src, progress)
+	}
+	s, err := migrate.Import(c.Context, src, file, progress)
+	if err != nil {
+		return nil, err
+	}
+	info, err := os.Stat(file)
+	if err == nil && quota > 0 && info.Size() > settings.NearlyFull(quota) {
+		s.Notes = append(s.Notes, fmt.Sprintf("the database has %s, and limpet refuses writes at its quota of %s: "+
+			"start it with --quota-backend-bytes %d",
+			printer.SizeText(info.Size()), printer.SizeText(quota), 2*info.Size()))
+	}
+	return s, err
 }
 
 func newMemberConfig(c *cli.Context, version string) server.Config {
@@ -198,6 +244,7 @@ func printImport(w io.Writer, r importReport, output string) error {
 	}
 	_, _ = fmt.Fprintf(w, "both sides were compared and are the same: SHA-256 %s\n", r.Hash)
 	_, err := fmt.Fprintf(w, "%s is cluster %s of one member, at revision %d; start it with limpet server --data-dir %s\n", r.DataDir, r.ClusterID, r.MemberRevision, r.DataDir)
+	_, _ = fmt.Fprintln(w, "Do not import on other members: they join this one with empty data directories.")
 	printRevisionNotes(w, r.RevisionNotes, r.RevisionWarnings)
 	if err == nil && r.MemberRevision > r.Revision {
 		_, err = io.WriteString(w, restartClientsText)
@@ -224,21 +271,26 @@ func summaryText(s *migrate.Summary) string {
 	return text
 }
 
-// fetchSnapshot downloads a snapshot of a running etcd into folder, and opens it.
+// fetchSnapshot downloads a snapshot of a running etcd into folder, and opens it. If the server has no snapshots,
+// it lists its keys.
 func fetchSnapshot(c *cli.Context, mc *connect.Client, folder *importFolder) (migrate.Source, error) {
 	client, err := openClient(c.Context, mc)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = client.Close() }()
-	if err := folder.checkSpace(estimateSnapshotSize(c.Context, client, mc)); err != nil {
-		return nil, err
-	}
 	progress, done := showProgress(os.Stderr)
 	defer done()
 	who := strings.Join(mc.Endpoints, ",")
 	there, stop := mc.WhileConnected(c.Context, client, who)
 	defer stop()
+	if lacksSnapshots(there, client) {
+		src, err := migrate.ListKeys(there, client, folder.snapshot(), progress)
+		return src, connect.WithConnectionLoss(there, err)
+	}
+	if err := folder.checkSpace(estimateSnapshotSize(c.Context, client, mc)); err != nil {
+		return nil, err
+	}
 	if err := connect.WithConnectionLoss(there, migrate.Fetch(there, client, folder.snapshot(), progress)); err != nil {
 		if connect.IsUnavailable(err) {
 			err = fmt.Errorf("%s %w: %w", who, connect.ErrConnectionLost, err)
@@ -249,6 +301,18 @@ func fetchSnapshot(c *cli.Context, mc *connect.Client, folder *importFolder) (mi
 		return nil, explainSnapshotError(err)
 	}
 	return migrate.OpenEtcd(folder.snapshot())
+}
+
+// lacksSnapshots reports whether the server answers that it has no snapshots.
+func lacksSnapshots(ctx context.Context, client *clientv3.Client) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := pb.NewMaintenanceClient(client.ActiveConnection()).Snapshot(ctx, new(pb.SnapshotRequest))
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	answer := status.Convert(err)
+	return answer.Code() == codes.Unimplemented || strings.Contains(answer.Message(), "not supported")
 }
 
 // estimateSnapshotSize returns about how many bytes a snapshot of the server has, or 0 if that is not known.
