@@ -54,6 +54,10 @@ func TestImportOnEachMember(t *testing.T) {
 		s.Launch()
 		awaitLog(t, s, "the others need empty data directories")
 	}
+	doctor := proc.Command{Path: proc.Binary(t, proc.Limpet), Args: []string{"doctor", "--data-dir", all[0].DataDir}}
+	if text := doctor.Run(t).Stdout; !strings.Contains(text, "critical [import-waits]") {
+		t.Errorf("doctor: %s", text)
+	}
 	all[0].Kill()
 	all[0].Launch()
 	for _, s := range all {

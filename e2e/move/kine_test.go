@@ -148,3 +148,18 @@ func TestImportIsKilled(t *testing.T) {
 	}
 	t.Logf("%d of 12 imports had finished, and %d had only created the data directory", whole, half-whole)
 }
+
+// TestKineAboveQuota imports a kine with more history than the quota, and then with more current keys.
+func TestKineAboveQuota(t *testing.T) {
+	t.Parallel()
+	k := startKine(t)
+	writeHistory(t, k.client, 400, true)
+	k.process.Kill()
+	for quota, isFull := range map[string]bool{"300kB": false, "30kB": true} {
+		text := mustRun(t, proc.Binary(t, proc.Limpet),
+			"import", "kine", "--data-dir", newDir(t), "--quota-backend-bytes", quota, k.file)
+		if !strings.Contains(text, "took all current keys") || strings.Contains(text, "refuses writes") != isFull {
+			t.Errorf("with a quota of %s: %s", quota, text)
+		}
+	}
+}
