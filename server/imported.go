@@ -25,10 +25,8 @@ func (s *Server) awaitOthersAfterImport(ctx context.Context) error {
 	r := s.built.Load().replica
 	hasMajority := func() bool { return len(r.node.Membership().Members) > expected/2 }
 	if !hasMajority() {
-		text := fmt.Sprintf("waiting: for other members to join the imported data. Only one member may have an "+
-			"import; the others need empty data directories. If another member has the import, %s. To run alone, "+
-			"leave out the settings that name other members%s",
-			settings.GiveUpSteps(&s.cfg.Config, r.clusterID()), settings.StayAloneCommand(&s.cfg.Config))
+		text := "waiting: the imported data is a cluster of one member, but the settings name others. " +
+			stepsAfterImport(s.cfg, r.clusterID())
 		s.log.Raise(finding.ImportWaits, text)
 		defer s.log.End(finding.ImportWaits)
 		setStage(s.cfg.Doing, text, nil)
@@ -42,4 +40,16 @@ func (s *Server) awaitOthersAfterImport(ctx context.Context) error {
 		return struct{}{}, s.dir.Update(func(id *datadir.Identity) { id.Imported = false })
 	})
 	return err
+}
+
+// stepsAfterImport says how the members become one cluster.
+func stepsAfterImport(c *settings.Start, clusterID uint64) string {
+	if c.Tokens == nil { // members cannot join by themselves
+		return "On each member, stop limpet, move its data directory away, and run limpet snapshot restore with one " +
+			"snapshot of etcd and the member's --name, --data-dir and --initial-cluster. Or keep the import on only " +
+			"one member, start it without the others in its settings, and add them with limpet member add"
+	}
+	return fmt.Sprintf("Keep the import on only one member: the others join it with empty data directories. If "+
+		"another member keeps it, %s. To run alone, leave out the settings that name other members%s",
+		settings.GiveUpSteps(&c.Config, clusterID), settings.StayAloneCommand(&c.Config))
 }

@@ -47,12 +47,31 @@ func TestImportOnEachMember(t *testing.T) {
 	t.Parallel()
 	etcd := proc.Start(t, proc.Etcd)
 	writeHistory(t, newClient(t, etcd.ClientURL()), 1, true)
-	all := newThree(t)
+	snapshot := filepath.Join(t.TempDir(), "snapshot.db")
+	saveSnapshot(t, newClient(t, etcd.ClientURL()), snapshot)
+	importOnEach(t, snapshot, newThree(t), func(_ int, s *proc.Server) {
+		s.DataDir = newDir(t)
+		limpet(t, new(any), "snapshot", "restore", "-o", "json", "--name", s.Name, "--data-dir", s.DataDir,
+			"--initial-cluster", s.Initial, snapshot)
+	})
+	withToken := newThree(t, proc.Env("LIMPET_TOKEN="+strings.Repeat("5a", 16)))
+	for _, s := range withToken {
+		s.Initial = strings.ReplaceAll(s.Initial, "http:", "https:")
+		proc.Flags("--gossip-address=127.0.0.1:0",
+			"--listen-peer-urls=https://"+s.Peer, "--initial-advertise-peer-urls=https://"+s.Peer)(s)
+	}
+	importOnEach(t, snapshot, withToken, func(i int, s *proc.Server) {
+		if i > 0 {
+			s.DataDir = newDir(t)
+		}
+	})
+}
+
+func importOnEach(t *testing.T, snapshot string, all []*proc.Server, mend func(int, *proc.Server)) {
 	for _, s := range all {
-		limpet(t, new(importSummary), "import", "etcd", "--data-dir", s.DataDir, "--endpoints", etcd.ClientURL(),
-			"-o", "json")
+		limpet(t, new(importSummary), "import", "etcd", "--data-dir", s.DataDir, "-o", "json", snapshot)
 		s.Launch()
-		awaitLog(t, s, "the others need empty data directories")
+		awaitLog(t, s, "but the settings name others")
 	}
 	doctor := proc.Command{Path: proc.Binary(t, proc.Limpet), Args: []string{"doctor", "--data-dir", all[0].DataDir}}
 	if text := doctor.Run(t).Stdout; !strings.Contains(text, "critical [import-waits]") {
@@ -67,12 +86,12 @@ func TestImportOnEachMember(t *testing.T) {
 		}
 		cancel()
 	}
-	for _, s := range all[1:] {
+	for i, s := range all {
 		s.Kill()
-		s.DataDir = newDir(t)
+		mend(i, s)
 	}
-	for _, s := range all[1:] {
-		s.Run()
+	for _, s := range all {
+		s.Launch()
 	}
 	for _, s := range all {
 		if _, got := listKeys(t, newClient(t, s.ClientURL()), 0); len(got) != 1 {

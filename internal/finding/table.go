@@ -86,9 +86,8 @@ var (
 			Advise("Mend what the findings about these members say.")
 	NoCluster = declare("no-cluster", Quorum, Critical).with(LoggedByOwner).
 			Advise("Start the other members with the same token, and let them reach each other.")
-	ImportWaits = declare("import-waits", Quorum, Critical).with(LoggedByOwner).
-			Advise("Start the other members with empty data directories; see limpet help import.")
-	NoLeader = declare("no-leader", Quorum, Critical).
+	ImportWaits = declare("import-waits", Quorum, Critical).with(LoggedByOwner).Advise("See limpet help import.")
+	NoLeader    = declare("no-leader", Quorum, Critical).
 			Advise("A start or an election takes seconds. If this lasts, look at the other members.")
 	NextLoss = declare("next-loss", Quorum, Warning).
 			follows(MemberAway, DiskError, DiskStalled, WitnessMissing, WitnessWaits, VoteUnproven)
