@@ -56,7 +56,7 @@ func TestOutputIsChecked(t *testing.T) {
 		t.Errorf("diff --exit-code: got %v, want an error with exit code 2", err)
 	}
 	slices.Sort(refusing)
-	const want = "config show," +
+	const want = "compact,config show," +
 		"console,del,diff,doctor,get,history,k3s setup,put,revert,sql,status,undelete,version,wear,witness status"
 	if got := strings.Join(refusing, ","); got != want {
 		t.Errorf("these commands refuse an unknown value:\n got %s\nwant %s", got, want)

@@ -48,12 +48,12 @@ func TestImportAndExportRefuse(t *testing.T) {
 	}
 }
 
-// TestImportRefusesAUsedDataDirectory checks that a data directory with files in it is refused before the
+// TestImportRefusesAUsedDataDirectory checks that a data directory with a database in it is refused before the
 // source is opened.
 func TestImportRefusesAUsedDataDirectory(t *testing.T) {
 	cleanEnv(t)
 	dir := sim.TempDir(t)
-	if err := os.WriteFile(filepath.Join(dir, "precious"), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "precious.db"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	_, err := limpet("import", "kine", "--data-dir", dir, filepath.Join(dir, "no source"))
