@@ -48,8 +48,8 @@ func (b *continuousBackup) reportLineage(o Backup, l archive.Lineage) {
 			restore += " --recovery-key-file FILE"
 		}
 		b.log.Raise(finding.DataOlder.Run(restore), fmt.Sprintf("the backup %s has changes that this member lacks. "+
-			"Its card is an old image or a clone, or forgets writes. That backup is kept, and new changes go to %s",
-			l.Left, l.Line))
+			"Its card is an old image or a clone, or forgets writes. That backup is kept, and new changes go to %s; "+
+			"limpet backup list shows whether there are newer ones", l.Left, l.Line))
 	default:
 		b.log.Raise(finding.SecondWriter, fmt.Sprintf("another board with the same IDs has written to the backup %s, "+
 			"as happens with cloned cards. This cluster now has a backup of its own, %s", l.Left, l.Line))

@@ -42,7 +42,7 @@ func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 	if err != nil || !slices.ContainsFunc(last.Summary().Ranges, hasChange) {
 		return nil
 	}
-	r.result.note(fmt.Sprintf("of %d clusters, %s has replaced the others; --cluster chooses another",
+	r.result.note(fmt.Sprintf("the place has %d clusters, and %s has replaced the others; --cluster chooses another",
 		len(lines), last.Cluster()))
 	return last
 }
