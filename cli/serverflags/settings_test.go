@@ -73,6 +73,7 @@ var forms = []struct {
 	{"join", "a,b:1", func(c server.Config) any { return c.Join }, []string{"a", "b:1"}},
 	{"discover", "true", func(c server.Config) any { return c.Discover }, true},
 	{"expect-witness", "true", func(c server.Config) any { return c.ExpectWitness }, true},
+	{"cluster-name", "shop-1", func(c server.Config) any { return c.ClusterName }, "shop-1"},
 	{"witness-address", "nas:2390", func(c server.Config) any { return c.WitnessAddress }, "nas:2390"},
 	{"bootstrap-expect", "3", func(c server.Config) any { return c.BootstrapExpect }, 3},
 	{"peer-interface", "eth1,wg0", func(c server.Config) any { return c.PeerInterfaces }, []string{"eth1", "wg0"}},

@@ -121,7 +121,8 @@ func printSummary(w io.Writer, s archive.Summary) {
 		encryption = "encrypted"
 	}
 	printFact(w, "cluster", "%s: %s in %s, %s",
-		printer.ClusterText(s.Cluster, s.Name), printer.SizeText(s.Bytes), plural.Count(s.Objects, "object"), encryption)
+		printer.ClusterText(s.Cluster, s.Name),
+		printer.SizeText(s.Bytes), plural.Count(s.Objects, "object"), encryption)
 	for _, r := range s.Ranges {
 		printFact(w, "restores", "%s", backupplace.RangeText(r))
 	}

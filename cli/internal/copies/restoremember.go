@@ -42,8 +42,8 @@ func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 	if err != nil || !slices.ContainsFunc(last.Summary().Ranges, hasChange) {
 		return nil
 	}
-	r.result.note(fmt.Sprintf("the place has %d clusters, and %s has replaced the others; --cluster chooses another",
-		len(lines), last.Cluster()))
+	r.result.note(fmt.Sprintf("the place has %d clusters, and %s has replaced the others; "+
+		"--cluster chooses another", len(lines), last.Cluster()))
 	return last
 }
 
