@@ -46,6 +46,9 @@ func (m *Machine) answerOnTerminal(command string, dialog ...string) *Script {
 }
 
 func TestBackupEnableWithFolder(t *testing.T) {
+	if os.Getenv("E2E_LONG") == "" {
+		t.Skip("E2E_LONG=1 tries two boards and each failure; TestNewCard has one board with a folder")
+	}
 	t.Parallel()
 	const enable = "sudo limpet backup enable " + backupFolder
 	all, from := newBoardsForBackup(t, 2), new(Mirror)
