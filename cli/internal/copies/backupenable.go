@@ -47,7 +47,7 @@ func backupEnableCommand() *cli.Command {
 			&cli.StringFlag{Name: "key-out", TakesFile: true,
 				Usage: "write a new recovery key to this `FILE` instead of printing it; a key in the file is used"},
 			recoverykey.Flag(),
-			&cli.StringFlag{Name: "backup-public-key", Usage: "use this key from limpet backup key; no restore is tried"},
+			&cli.StringFlag{Name: "backup-public-key", Usage: "use this key of limpet backup key; no restore is tried"},
 			&cli.StringFlag{Name: "backup-include", Usage: "more files and folders to take along, comma-separated"},
 			&cli.BoolFlag{Name: "force", Usage: "restart the member even if the cluster stops meanwhile"},
 			cmdline.TempFlag(), printer.OutputFlag(),
@@ -133,7 +133,7 @@ func (e *backupEnabler) begin() (err error) {
 		return err
 	}
 	if e.report, err = server.AdminOf(e.old.DataDir).Report(e.c.Context); err != nil || e.report.Leader == "" {
-		return errors.New("the member does not serve, so it is not known whether its cluster has a key: run limpet doctor")
+		return errors.New("the member does not serve, so its cluster's key is not known: run limpet doctor")
 	}
 	// A board with a shorter retention would remove what the others keep.
 	for _, name := range []string{"backup-interval", "backup-generation", "backup-retention"} {

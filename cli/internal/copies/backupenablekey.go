@@ -54,7 +54,8 @@ func (e *backupEnabler) chooseKey() (err error) {
 // handOutKey returns nil only if the user has the new recovery key, or none was made.
 func (e *backupEnabler) handOutKey() error {
 	text := fmt.Sprintf("# The NEW recovery key for %s. Nothing can be restored without it.\n"+
-		"# Keep it away from this board, such as in a password manager. It is not shown again.\n%s\n", e.place, e.newKey)
+		"# Keep it away from this board, such as in a password manager. It is not shown again.\n%s\n",
+		e.place, e.newKey)
 	stdout, _ := os.Stdout.Stat()
 	null, _ := os.Stat(os.DevNull)
 	switch file := e.c.String("key-out"); {

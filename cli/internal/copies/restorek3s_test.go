@@ -52,12 +52,14 @@ func TestRestoreAcrossRotationsOfK3s(t *testing.T) {
 			app := newApp("v1", &out)
 			app.ErrWriter = &out
 			membertest.Must(t, cmdline.Execute(app, strings.Fields("limpet "+command+" --data-dir "+sim.TempDir(t))))
-			if got := out.String(); !strings.Contains(got, text) || text == "" && strings.Contains(got, "warning: k3s") {
+			got := out.String()
+			if !strings.Contains(got, text) || text == "" && strings.Contains(got, "warning: k3s") {
 				t.Errorf("%s: want the warning %q, got\n%s", command, text, got)
 			}
 		}
 	}
-	send := []string{"backup", "send-files", "--data-dir", dir, "--backup-include", k3sDir, "--backup-public-key", public}
+	send := []string{"backup", "send-files", "--data-dir", dir, "--backup-include", k3sDir,
+		"--backup-public-key", public}
 
 	want("without its old token")
 	write("token", "K10abc::server:new\n")

@@ -88,7 +88,7 @@ func (e *examination) checkFilesTimer() {
 		e.add(finding.BackupLacksFiles.Advise("Update and restart the service:").Run("limpet config set --restart"),
 			"No timer runs limpet backup send-files, so changes of the included files are not backed up.")
 	} else if lastRun == "failed" {
-		e.add(finding.BackupLacksFiles.Advise("See journalctl -u "+name+", and try again:").Run("systemctl start "+name),
+		e.add(finding.BackupLacksFiles.Advise("See journalctl -u "+name+", and retry:").Run("systemctl start "+name),
 			"The last run of limpet backup send-files by its timer has failed.")
 	}
 }
