@@ -103,6 +103,8 @@ func shrinkDatabase(ctx context.Context, client *clientv3.Client) (before, after
 	}()
 	progress := printer.NewProgressLine("removing history")
 	defer progress.Clear()
+	shrinking := printer.NewProgressLine("shrinking the file")
+	defer shrinking.Clear()
 	for {
 		select {
 		case err := <-done:
@@ -111,7 +113,11 @@ func shrinkDatabase(ctx context.Context, client *clientv3.Client) (before, after
 			}
 			return before, after, err
 		case <-time.After(sizePollInterval):
-			if now, err := client.Status(ctx, endpoint); err == nil {
+			switch now, err := client.Status(ctx, endpoint); {
+			case err != nil: // the other call returns it, if it lasts
+			case now.DbSize < before.DbSize:
+				shrinking.Update(before.DbSize-now.DbSize, before.DbSize-now.DbSizeInUse)
+			default:
 				progress.Update(max(before.DbSizeInUse-now.DbSizeInUse, 0), before.DbSizeInUse)
 			}
 		}

@@ -400,6 +400,9 @@ func (d *diskWriter) vacuum(bytes int64) error {
 			return err
 		}
 		d.observeCommit()
+		if err := d.updateSizes(); err != nil { // limpet compact shows them
+			return err
+		}
 	}
 	if err := d.checkpoint(); err != nil {
 		return err
