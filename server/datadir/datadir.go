@@ -56,7 +56,7 @@ type Dir struct {
 }
 
 // Inspect returns an error if the directory belongs to another program, cannot be read, or has lost its data to a
-// move or a missing mount. Any other missing or empty directory is fine, and so are StrayFiles. Inspect changes nothing.
+// move or a missing mount. Any other missing or empty directory is fine, and so are StrayFiles. It changes nothing.
 func Inspect(path string) error {
 	if err := checkNotMoved(path); err != nil {
 		return err

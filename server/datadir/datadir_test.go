@@ -30,7 +30,8 @@ func TestForeignFolders(t *testing.T) {
 	}{
 		{
 			"another program's", servertest.Files{"state.db": "x"},
-			`the data directory DIR belongs to another program (it holds "state.db" and no limpet.json); give an empty one with --data-dir`,
+			`the data directory DIR belongs to another program (it holds "state.db" and no limpet.json); ` +
+				"give an empty one with --data-dir",
 		},
 		{
 			"another program's folder", servertest.Files{"db/": ""},
@@ -46,7 +47,8 @@ func TestForeignFolders(t *testing.T) {
 			`the data directory DIR belongs to another program (it holds "limpet.db" and no limpet.json); give an empty one with --data-dir`,
 		},
 		{
-			"another program's beside our leftovers", servertest.Files{identityFile + ".tmp": "{", lockFile: "", "x/": ""},
+			"another program's beside our leftovers",
+			servertest.Files{identityFile + ".tmp": "{", lockFile: "", "x/": ""},
 			`the data directory DIR belongs to another program (it holds "x" and no limpet.json); give an empty one with --data-dir`,
 		},
 	} {
