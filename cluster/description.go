@@ -57,6 +57,7 @@ type Description struct {
 	Health        *Health       `json:"health,omitempty"`          // only if it was asked for
 
 	DamagedLog *report.LogEnd `json:"damaged_log,omitempty"` // see SetDamagedLog
+	Unreached  []string       `json:"unreached,omitempty"`   // see unreachedRequest
 
 	// StartIndex is the last index of its log when its process began; 0 if it had no log, or does not say.
 	StartIndex uint64 `json:"start_index,omitempty"`
@@ -216,7 +217,7 @@ func (c *peerClient) describeMember(ctx context.Context, id uint64) (*Descriptio
 	return c.askDescription(ctx, id, "")
 }
 
-// askDescription is describeMember with a request, which is empty or healthRequest.
+// askDescription is describeMember with a request, such as healthRequest.
 func (c *peerClient) askDescription(ctx context.Context, id uint64, request string) (*Description, error) {
 	out, asked := new(wrapperspb.BytesValue), time.Now()
 	if err := c.port.Invoke(ctx, id, askPath+"Describe", wrapperspb.Bytes([]byte(request)), out); err != nil {
@@ -241,7 +242,11 @@ func (c *peerClient) describeMembers(ctx context.Context, ms *raftfsm.Membership
 func (c *peerClient) askDescriptions(
 	ctx context.Context, ms *raftfsm.Membership, request string,
 ) map[uint64]*Description {
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	timeout := reportTimeout
+	if request == unreachedRequest {
+		timeout *= 2 // the members ask each other first
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	selfID := c.self.Identity().Member
 	results := make(chan *Description, len(ms.Members))
@@ -250,7 +255,7 @@ func (c *peerClient) askDescriptions(
 		go func() {
 			switch {
 			case m.ID == selfID:
-				results <- c.self.describeFor(request)
+				results <- c.describeSelf(ctx, request)
 			case m.Witness:
 				results <- c.witnesses.describe(ctx, m.ID)
 			default:
@@ -340,11 +345,20 @@ func (d *descriptions) failureAt(addr string) string {
 // healthRequest in a call of Describe asks for Description.Health, too. A member of an earlier release ignores it.
 const healthRequest = "health"
 
-// describeFor is Description for a call of Describe with this request.
-func (l *localMember) describeFor(request string) *Description {
-	d := l.Description()
-	if request == healthRequest {
-		d.Health = l.health()
+func (c *peerClient) serveDescribe(ctx context.Context, r *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
+	d := c.describeSelf(ctx, string(r.Value))
+	d.Hints = c.self.cfg.Roster.hints()
+	return jsonReply(d)
+}
+
+// describeSelf is Description for a call of Describe with this request.
+func (c *peerClient) describeSelf(ctx context.Context, request string) *Description {
+	d := c.self.Description()
+	switch request {
+	case healthRequest:
+		d.Health = c.self.health()
+	case unreachedRequest:
+		d.Unreached = c.unreachedBoards(ctx)
 	}
 	return d
 }

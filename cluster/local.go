@@ -174,7 +174,7 @@ func New(cfg Config) *Local {
 func (l *Local) Services(methods []grpc.MethodDesc, streams ...grpc.StreamDesc) func(grpc.ServiceRegistrar) {
 	return func(r grpc.ServiceRegistrar) {
 		r.RegisterService(&grpc.ServiceDesc{ServiceName: askService, HandlerType: (*any)(nil), Methods: []grpc.MethodDesc{
-			peer.Unary(askService, "Describe", l.server.serveDescribe),
+			peer.Unary(askService, "Describe", l.peers.serveDescribe),
 			peer.Unary(askService, "Join", l.joinServer.serveJoin),
 			peer.Unary(askService, "Form", l.formation.serveForm),
 		}}, l)

@@ -18,12 +18,6 @@ import (
 // localMember. All methods may be called concurrently.
 type peerServer struct{ self *localMember }
 
-func (s *peerServer) serveDescribe(_ context.Context, r *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
-	d := s.self.describeFor(string(r.Value))
-	d.Hints = s.self.cfg.Roster.hints()
-	return jsonReply(d)
-}
-
 func (s *peerServer) servePing(context.Context, *emptypb.Empty) (*emptypb.Empty, error) {
 	if s.self.node.Load() == nil {
 		return nil, toWire(raftfsm.ErrStopped)

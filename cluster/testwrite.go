@@ -20,6 +20,8 @@ const (
 	testWriteBytes = 1600
 	// testWritePause is the time between two attempts, and between two questions to the voters.
 	testWritePause = 200 * time.Millisecond
+	// unreachedRequest in a call of Describe asks for the result of unreachedBoards. An earlier release ignores it.
+	unreachedRequest = "unreached"
 )
 
 // TestWrite is Report with evidence: it first makes every voter write and sync, without a new revision. That wears
@@ -30,7 +32,7 @@ func (l *Local) TestWrite(ctx context.Context) *Report {
 		return l.Report(ctx)
 	}
 	// By then, a disk that hangs reports itself as stalled, and its leader has handed over.
-	limited, cancel := context.WithTimeout(ctx, raftfsm.StalledSync+min(2*l.self.cfg.Election, 10*time.Second))
+	limited, cancel := context.WithTimeout(ctx, raftfsm.StalledSync+min(2*l.self.cfg.Election, 8*time.Second))
 	defer cancel()
 	err := commitTestEntry(limited, n)
 	target := n.Status().Applied
@@ -46,10 +48,34 @@ func (l *Local) TestWrite(ctx context.Context) *Report {
 			return report.Finish(r, l.self.health)
 		}
 		report.NoteTestWrite(r, target, firstIndex, ofWitness)
+		if ms := n.Membership(); len(ms.Boards()) > 2 {
+			unreached := map[string][]string{}
+			for id, d := range l.peers.askDescriptions(ctx, ms, unreachedRequest) {
+				unreached[hex(id)] = d.Unreached
+			}
+			report.NoteUnreached(r, unreached)
+		}
 		if !slices.ContainsFunc(r.Members, report.LacksTestWrite) || !wait.Sleep(limited.Done(), testWritePause) {
 			return report.Finish(r, l.self.health)
 		}
 	}
+}
+
+// unreachedBoards returns the IDs of the boards that do not answer a request of testWriteBytes. A commit proves only
+// the connections of the leader, but the followers need each other when it is lost.
+func (c *peerClient) unreachedBoards(ctx context.Context) (ids []string) {
+	n := c.self.node.Load()
+	if n == nil {
+		return nil
+	}
+	ms := n.Membership()
+	answers := c.askDescriptions(ctx, ms, string(make([]byte, testWriteBytes)))
+	for _, m := range ms.Boards() {
+		if answers[m.ID] == nil {
+			ids = append(ids, hex(m.ID))
+		}
+	}
+	return ids
 }
 
 // commitTestEntry commits a request for the list of alarms. Every release applies that as nothing, without a user, and

@@ -105,3 +105,13 @@ func TestTestWriteDuringAlarm(t *testing.T) {
 		wantAfterTestWrite(t, m, "", broken, "[alarm-nospace]", "![write-fails]", "!"+committed)
 	})
 }
+
+func TestFollowersThatCannotCallEachOther(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		members := startIdle(t, network)
+		network.Cut(members[1].Host, members[2].Host)
+		for _, m := range members {
+			wantAfterTestWrite(t, m, "", attention, committed, "has no connection with", "!survives", "!member remove")
+		}
+	})
+}

@@ -95,6 +95,8 @@ type MemberReport struct {
 
 	// TestWrite is "stored" or "missing" after a committed test write; empty for a witness of an earlier release.
 	TestWrite WriteResult `json:"test_write,omitempty"`
+	// Unreached names a working voter that this one cannot call. TestWrite is "missing" then.
+	Unreached string `json:"unreached,omitempty"`
 
 	HasLostWrites bool `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
 	// DroppedWritesAt is when another member found that this one had started without entries that it had confirmed.

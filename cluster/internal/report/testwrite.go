@@ -37,6 +37,20 @@ func NoteTestWrite(r *Report, target uint64, firstIndex map[string]uint64, ofWit
 	}
 }
 
+// NoteUnreached counts only one of two followers that cannot call each other. unreached has the IDs of the boards that
+// each board cannot call. The member that has made r can stop without harm, so only its own list counts for it.
+func NoteUnreached(r *Report, unreached map[string][]string) {
+	follows := func(m MemberReport) bool { return m.votes() && !m.isLost() && m.ID != r.Leader }
+	for i := range r.Members {
+		m := &r.Members[i]
+		for _, other := range r.Members {
+			if follows(*m) && follows(other) && other.ID != r.Member && slices.Contains(unreached[m.ID], other.ID) {
+				m.TestWrite, m.Unreached = WriteMissing, other.label()
+			}
+		}
+	}
+}
+
 func (m *MemberReport) missesWitness() bool { return m.Health != nil && m.Health.MissesWitness }
 
 // LacksTestWrite reports whether a voter has not stored the test write, although it answers and names no fault.
@@ -57,6 +71,8 @@ func (r *Report) addMissingWrite(m *MemberReport) {
 	text := m.label() + " answers, but has not stored a test write."
 	if boards := r.votersWhere((*MemberReport).missesWitness); m.IsWitness() && len(boards) > 0 {
 		text = m.label() + " has no connection with " + strings.Join(boards, " and ") + "."
+	} else if m.Unreached != "" {
+		text = m.label() + " has no connection with " + m.Unreached + ", which it needs if the leader is lost."
 	}
 	r.add(finding.VoteUnproven.About(m.label(), text))
 }
