@@ -18,6 +18,8 @@ type label struct {
 	Name    string `json:"cluster_name,omitempty"`
 	Member  uint64 `json:"member_id"` // that has last begun to ship
 	Process uint64 `json:"process"`   // random; copies of a data directory differ only in this
+	// OlderThan is Lineage.Left while Lineage.IsOlder. A restore of that line replaces this one, too.
+	OlderThan string `json:"older_than,omitempty"`
 }
 
 func labelPath(line lineName) string { return line.folder() + "/label.json" }
@@ -77,6 +79,9 @@ func (w *lineWriter) putLabel(ctx context.Context) error {
 	own := label{Name: w.cfg.Name, Member: w.cfg.Member, Process: w.process}
 	if !w.cfg.Alone() { // the boards get the name one at a time
 		own.Name = cmp.Or(own.Name, w.label.Name)
+	}
+	if l := w.Lineage(); l.IsOlder {
+		own.OlderThan = l.Left
 	}
 	if own == w.label {
 		return nil

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -14,7 +15,7 @@ import (
 type Lineage struct {
 	Line string // empty: not known yet
 	From string // the line that it replaces, such as by a restore; may be empty
-	Left string // the line that the member had to leave; empty after Accept
+	Left string // the line that the member had to leave, or its successor; empty after Accept
 	// IsOlder means that Left had changes that the member lacks. Otherwise it had a second writer.
 	IsOlder bool
 }
@@ -85,7 +86,7 @@ func (s *Shipper) Accept() error {
 }
 
 // leaveIfForeign moves this member to a new line if a copy has shipped to that of found, whose generation has the
-// objects t.
+// objects t, or if a restore has replaced it.
 func (w *lineWriter) leaveIfForeign(ctx context.Context, found tip, t tree) (left bool, _ error) {
 	isForeign, err := w.hasForeignBranch(ctx, t)
 	if rev := w.startRev.Load(); rev != 0 && rev < found.head.end.Rev {
@@ -95,7 +96,11 @@ func (w *lineWriter) leaveIfForeign(ctx context.Context, found tip, t tree) (lef
 	// The label was written before the head, so this is not an older copy of the place.
 	lostLabel := hasShipped && w.hasPutLabel && found.label.Process != w.process
 	hasTwin := lostLabel && w.cfg.Alone() && found.label.Member == w.cfg.Member
-	if err != nil || !isForeign && !hasTwin {
+	successor := ""
+	if w.head == nil && (isForeign || w.cfg.Alone()) { // once after a start
+		successor = w.findSuccessor(ctx, found)
+	}
+	if err != nil || !isForeign && !hasTwin && successor == "" {
 		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
@@ -111,8 +116,27 @@ func (w *lineWriter) leaveIfForeign(ctx context.Context, found tip, t tree) (lef
 		if !l.IsOlder { // else the missing changes are in the line that was left first
 			l.Left, l.IsOlder = found.line.String(), !hasShipped && !namesDiffer(w.cfg.Name, found.label.Name)
 		}
+		l.Left = cmp.Or(successor, l.Left)
 	})
 	return true, nil
+}
+
+// findSuccessor returns the last cluster that has replaced the line of found at its present end; empty if it finds
+// none. Errors are ignored, since the folders of other clusters must not stop this backup.
+func (w *lineWriter) findSuccessor(ctx context.Context, found tip) (successor string) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	lines, _ := readableLines(ctx, w.cfg.Place)
+	mostReplaced := 0
+	for _, l := range lines {
+		replaces := l.name.cluster != found.line.cluster && l.replaced[found.line.String()] >= found.head.end.Rev
+		hasOwnName := l.label.Name == "" || l.label.Name == w.cfg.Name
+		isLater := len(l.replaced) > mostReplaced && l.label.OlderThan == ""
+		if replaces && hasOwnName && isLater && l.list(ctx) == nil && l.HasChanges() {
+			successor, mostReplaced = l.Cluster(), len(l.replaced)
+		}
+	}
+	return successor
 }
 
 // hasForeignBranch reports whether a branch in t ends with a change that this member does not have.

@@ -153,3 +153,58 @@ func TestMemberFollowsTheLineOfItsCluster(t *testing.T) {
 		}
 	}
 }
+
+// restoredAs returns a cluster that has begun to ship as the replacement of the line from.
+func (c *testCluster) restoredAs(id uint64, from string) *testCluster {
+	restored := newTestCluster(c.T, 1)
+	m := restored.members[0]
+	m.cfg.Place, m.cfg.Cluster, m.lineage.From = c.place, func() uint64 { return id }, from
+	restored.ship()
+	return restored
+}
+
+// TestCardThatForgetsEachRestore follows the advice of the finding data-older after each boot.
+func TestCardThatForgetsEachRestore(t *testing.T) {
+	clones := newClones(t, 4, 1)
+	clones[0].put("a", "newer")
+	clones[0].ship()
+	newest := "abc"
+	for i, c := range clones[1:] {
+		c.ship()
+		if got := c.members[0].Lineage(); got.Left != newest || !got.IsOlder {
+			t.Fatalf("got %+v, want the advice to restore %s", got, newest)
+		}
+		restored := c.restoredAs(uint64(i+1), newest)
+		restored.put("a", "newest")
+		restored.ship()
+		newest = fmt.Sprint(i + 1)
+		if line, err := Successor(t.Context(), c.place); err != nil || line.Cluster() != newest {
+			t.Fatalf("got %v and %v, want %s", line, err, newest)
+		}
+	}
+}
+
+func TestCardComesBackAfterARestore(t *testing.T) {
+	for story, want := range map[string]string{"replaced": "1", "trial": "", "other name": "", "has gone on": ""} {
+		c := newClones(t, 1, 1)[0]
+		c.ship()
+		restored := c.restoredAs(1, "abc")
+		if story == "other name" {
+			restored.members[0].cfg.Name = "paris"
+			restored.members[0].restart()
+		}
+		if story != "trial" {
+			restored.put("a", "restored")
+			restored.ship()
+		}
+		if story == "has gone on" {
+			c.put("a", "original")
+			c.ship()
+		}
+		c.members[0].restart()
+		c.ship()
+		if got := c.members[0].Lineage(); got.Left != want || got.IsOlder != (want != "") {
+			t.Errorf("%s: got %+v, want it older than %q", story, got, want)
+		}
+	}
+}

@@ -33,7 +33,26 @@ func (l *Line) readNotes(ctx context.Context) (err error) {
 	return err
 }
 
-// noteReplaced notes once that line replaces the line from, and all that this one has replaced. from may be empty.
+// readableLines returns the lines whose notes can be read, without their objects. The folders of other clusters may
+// be closed to this member.
+func readableLines(ctx context.Context, place backup.Objects) (lines []*Line, _ error) {
+	names, err := listLines(ctx, place)
+	for _, name := range names {
+		if l := (&Line{place: place, name: name, objects: tree{}}); l.readNotes(ctx) == nil {
+			lines = append(lines, l)
+		}
+	}
+	return lines, err
+}
+
+// HasChanges reports whether the line has more than the state that it began with. If a restored cluster has none, the
+// restore may have been a trial.
+func (l *Line) HasChanges() bool {
+	return slices.ContainsFunc(l.Summary().Ranges, func(held Range) bool { return held.To > held.From })
+}
+
+// noteReplaced notes once that line replaces the line from, all that this one has replaced, and their older copies.
+// from may be empty.
 func noteReplaced(ctx context.Context, place backup.Objects, line lineName, from string) error {
 	if from == "" {
 		return nil
@@ -50,6 +69,16 @@ func noteReplaced(ctx context.Context, place backup.Objects, line lineName, from
 	}
 	noted = map[string]int64{from: old.newestRev()}
 	maps.Copy(noted, old.replaced)
+	others, err := readableLines(ctx, place)
+	for _, l := range others {
+		if _, isOlderCopy := noted[l.label.OlderThan]; isOlderCopy && l.name != line {
+			err = cmp.Or(err, l.list(ctx))
+			noted[l.Cluster()] = cmp.Or(noted[l.Cluster()], l.newestRev()) // if it has gone on, it is in use
+		}
+	}
+	if err != nil {
+		return err
+	}
 	return writeNote(ctx, place, line, replacedPath(line), noted)
 }
 
@@ -114,7 +143,7 @@ func Last(ctx context.Context, lines []*Line) (*Line, error) {
 		if !l.isUnused(len(settings) > 0) {
 			used, ids = append(used, l), append(ids, strings.TrimSpace(l.Cluster()+" "+l.label.Name))
 		}
-		if l.replaced == nil {
+		if l.replaced == nil && l.label.OlderThan == "" {
 			origins++
 		}
 	}

@@ -38,8 +38,7 @@ func (r *restoreResult) note(text string) { r.SettingsNotes = append(r.SettingsN
 // count, since its restore may have been a trial.
 func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 	last, err := archive.Last(r.c.Context, lines)
-	hasChange := func(held archive.Range) bool { return held.To > held.From }
-	if err != nil || !slices.ContainsFunc(last.Summary().Ranges, hasChange) {
+	if err != nil || !last.HasChanges() {
 		return nil
 	}
 	r.result.note(fmt.Sprintf("the place has %d clusters, and %s has replaced the others; "+
