@@ -142,3 +142,22 @@ func TestDamagedFilesAndSettingsAreReplaced(t *testing.T) {
 		t.Errorf("got the files %v, the settings %+v, %q and %v", files, members, problems, err)
 	}
 }
+
+func TestHandoverReplacesLostFiles(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.keys = c.encrypt()
+	m := c.members[0]
+	c.ship()
+	sealed, version, err := Bundle{"/token": {Data: []byte("K10")}}.Seal(m.cfg.Key)
+	check(t, err)
+	check(t, m.StoreFiles(t.Context(), sealed, version))
+	remove := func(name string) { delete(c.place.objects, name) }
+	empty := func(name string) { c.place.objects[name] = []byte{} }
+	for _, lose := range []func(string){remove, empty} {
+		lose(c.line().bundles[0].path(m.line))
+		check(t, m.StoreFiles(t.Context(), sealed, version))
+		if files, _, err := c.line().Files(t.Context(), 0, []string{"/"}); string(files["/token"].Data) != "K10" {
+			t.Fatalf("got %v and %v, want the token", files, err)
+		}
+	}
+}

@@ -56,15 +56,14 @@ func listBundles(ctx context.Context, place backup.Objects, line lineName) (all 
 	return all, err
 }
 
-// storedFiles remembers the bundle that the place has of this member, so that handing it over again needs no
-// request.
+// storedFiles remembers the bundle that the place has of this member, so that handing it over again needs only
+// one small read.
 type storedFiles struct {
 	forgotten atomic.Bool // the place may have lost the bundle
 
 	mu        point.Mutex // held during StoreFiles, before Shipper.mu
 	version   uint64
-	rev       int64
-	at        time.Time
+	path      string    // empty: the next handover lists the place
 	writtenAt time.Time // when this process last wrote a bundle
 }
 
@@ -91,14 +90,17 @@ func (s *Shipper) StoreFiles(ctx context.Context, sealed []byte, version uint64)
 	f, rev := &s.files, s.cfg.Store.Rev()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.forgotten.Swap(false) || s.isRewriteDue(f.writtenAt) {
-		f.at = time.Time{}
+	if f.path != "" && s.probePath(ctx, f.path) != nil { // limpet doctor takes success as evidence
+		f.writtenAt = time.Time{}
 	}
-	if f.at.IsZero() || f.version != version || f.rev != rev && time.Since(f.at) >= listEvery {
+	if f.forgotten.Swap(false) || s.isRewriteDue(f.writtenAt) || f.version != version {
+		f.path = ""
+	}
+	if f.path == "" {
 		if err := s.shipBundle(ctx, sealed, bundleName{1, rev, s.cfg.Member, version}); err != nil {
 			return err
 		}
-		f.version, f.rev, f.at = version, rev, time.Now()
+		f.version = version
 	}
 	s.locked(func() { s.filesAt = time.Now() })
 	return nil
@@ -123,6 +125,7 @@ func (s *Shipper) shipBundle(ctx context.Context, sealed []byte, n bundleName) e
 	own := slices.DeleteFunc(all, func(o bundleName) bool { return o.member != n.member })
 	if len(own) > 0 && own[0].version == n.version {
 		if !s.isRewriteDue(s.files.writtenAt) {
+			s.files.path = own[0].path(line)
 			return nil
 		}
 		n, own = own[0], own[1:]
@@ -133,7 +136,7 @@ func (s *Shipper) shipBundle(ctx context.Context, sealed []byte, n bundleName) e
 	if err := s.write(ctx, n.path(line), sealed); err != nil {
 		return err
 	}
-	s.files.writtenAt = s.cfg.Now()
+	s.files.path, s.files.writtenAt = n.path(line), s.cfg.Now()
 	for _, old := range own[min(len(own), keptBundles-1):] {
 		_ = s.cfg.Place.Remove(ctx, old.path(line)) // the pruning of generations reports a place that refuses this
 	}

@@ -65,9 +65,13 @@ func (w *lineWriter) isUnreadable() bool { return w.failedLooks >= 2 }
 
 // probe reads the first byte of an object.
 func (w *lineWriter) probe(ctx context.Context, o *object) error {
+	return w.probePath(ctx, w.line.path(o))
+}
+
+func (s *Shipper) probePath(ctx context.Context, path string) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	data, err := w.cfg.Place.Read(ctx, w.line.path(o), 1)
+	data, err := s.cfg.Place.Read(ctx, path, 1)
 	if err == nil && len(data) == 0 {
 		return fs.ErrNotExist
 	}
