@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -29,6 +30,8 @@ func memberVotes(r *cluster.Report) (v canstop.Votes) {
 			v.Missing = append(v.Missing, m.Name)
 		case r.TestWrite == "missing" || m.TestWrite == "missing":
 			v.Failed = append(v.Failed, m.Name)
+		case len(r.Alarms) == 0 && m.Health != nil && slices.ContainsFunc(m.Health.Disks, cluster.DiskHealth.IsFull):
+			v.Failed = append(v.Failed, m.Name) // a quorum that needs this disk raises the alarm NOSPACE
 		case m.TestWrite == "":
 			v.Untested = append(v.Untested, m.Name)
 		}

@@ -9,7 +9,7 @@ import (
 
 func TestCanStop(t *testing.T) {
 	// The first member is to stop. A member with - does not answer, one with ! cannot write, and the disk of one
-	// with ~ stalls. One with ? has not stored the test write.
+	// with ~ stalls. One with ? has not stored the test write, and one with # has a full disk.
 	for members, want := range map[string]bool{
 		"leader":                            true,
 		"leader voter":                      true,
@@ -23,6 +23,8 @@ func TestCanStop(t *testing.T) {
 		"leader voter witness?":             false,
 		"leader voter? voter?":              false,
 		"voter? leader voter":               true,
+		"leader voter voter#":               false,
+		"voter# leader voter":               true,
 		"leader voter?":                     true,
 		"voter~ leader voter":               true,
 		"voter! leader voter-":              true,
@@ -40,7 +42,7 @@ func TestCanStop(t *testing.T) {
 		r := &cluster.Report{Member: "a"}
 		for i, m := range strings.Fields(members) {
 			id := string(rune('a' + i))
-			member := cluster.MemberReport{ID: id, Name: id, Role: strings.TrimRight(m, "-!~?")}
+			member := cluster.MemberReport{ID: id, Name: id, Role: strings.TrimRight(m, "-!~?#")}
 			member.Answers = !strings.HasSuffix(m, "-")
 			if strings.HasSuffix(m, "!") {
 				member.DiskError = "full"
@@ -50,6 +52,9 @@ func TestCanStop(t *testing.T) {
 			}
 			if strings.HasSuffix(m, "?") {
 				member.TestWrite = "missing"
+			}
+			if strings.HasSuffix(m, "#") {
+				member.Health = &cluster.Health{Disks: []cluster.DiskHealth{{TotalBytes: 9, SpareBytes: 1}}}
 			}
 			r.Members = append(r.Members, member)
 		}

@@ -28,7 +28,7 @@ const Description = "The command fails if the cluster works now, but would stop 
 type Votes struct {
 	Total    int      // with its own; 0: it has no vote, or does not run
 	Missing  []string // names of the others that cannot vote now
-	Failed   []string // of those that answer, but have not stored a test write
+	Failed   []string // of those that answer, but have not stored a test write, or have a full disk
 	Untested []string // of those that answer, and could not be asked to write
 }
 

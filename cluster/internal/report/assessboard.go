@@ -128,10 +128,11 @@ func (h *Health) wearFindings() (out finding.List) {
 }
 
 func (h *Health) hasFullDisk() bool {
-	return h != nil && slices.ContainsFunc(h.Disks, DiskHealth.isFull)
+	return h != nil && slices.ContainsFunc(h.Disks, DiskHealth.IsFull)
 }
 
-func (d DiskHealth) isFull() bool { return d.TotalBytes > 0 && d.FreeBytes < d.SpareBytes }
+// IsFull reports whether writes stop if the cluster needs this disk.
+func (d DiskHealth) IsFull() bool { return d.TotalBytes > 0 && d.FreeBytes < d.SpareBytes }
 
 // findings returns what is wrong with the disk of a member whose database has this size.
 func (d DiskHealth) findings(databaseBytes int64) (out finding.List) {
