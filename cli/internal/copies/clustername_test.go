@@ -1,6 +1,8 @@
 package copies
 
 import (
+	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -75,4 +77,24 @@ func TestOldImage(t *testing.T) {
 		}
 	}, m.changes...)
 	m.run(newDataDir(t), "v", "next")
+}
+
+func TestRecoveryWarnsOfANewerBackup(t *testing.T) {
+	m := newSelfRestoring(t)
+	dir, lagging := newDataDir(t), newDataDir(t)
+	m.run(dir, "", "old")
+	m.must(os.CopyFS(lagging, os.DirFS(dir)))
+	m.run(dir, "old", "new")
+	for _, survivor := range []string{lagging, dir} {
+		cfg := server.DefaultConfig()
+		cfg.DataDir, cfg.Backup.Place = survivor, m.place
+		r, err := server.OpenRecovery(cfg, slog.New(slog.DiscardHandler))
+		m.must(err)
+		r.Earlier.Members = []server.Config{cfg}
+		_, _, err = r.Run()
+		m.must(errors.Join(err, r.Close()))
+		if warns := strings.Contains(strings.Join(r.Warnings, ""), "data ends at"); warns != (survivor == lagging) {
+			t.Errorf("lagging is %t: got the warnings %q", survivor == lagging, r.Warnings)
+		}
+	}
 }

@@ -255,6 +255,12 @@ func (r *Recovery) Run() (clusterID string, rev int64, err error) {
 	if err = errors.Join(err, store.Close()); err != nil {
 		return "", 0, err
 	}
+	newest := choice.search.Highest(func(t startrev.Trace) bool { return t.Cluster == id.Cluster() })
+	if had := max(choice.rev, rev-choice.bump); newest.Revision > had {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("this member's data ends at revision %d, but %s has revision %d. "+
+			"To keep those changes, restore that copy instead of starting this member",
+			had, newest.Where, newest.Revision))
+	}
 	if err := startrev.WriteNote(r.cfg.DataDir, datadir.ParseID(id.Recovering), rev); err != nil {
 		r.Warnings = append(r.Warnings, "the revision could not be noted for a later restore: "+err.Error())
 	}
