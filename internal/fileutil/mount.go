@@ -3,30 +3,33 @@ package fileutil
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
+
+// The columns of mountinfo; see proc(5).
+const mountID, parentID, mountDevice, mountSource, mountPoint = 0, 1, 2, 3, 4
 
 // MissingMount returns a mount point that /etc/fstab has at or above dir, and at which nothing is mounted; "" if there
 // is none. It reads the system's files below root.
 func MissingMount(root, dir string) string {
 	mounts := readColumns(filepath.Join(root, "proc/self/mountinfo"), 5)
-	rootDevice := ""
-	for _, m := range mounts {
-		if m[4] == "/" {
-			rootDevice = m[2]
-		}
-	}
-	isMounted := map[string]bool{"/": true}
+	isMounted := map[string]bool{}
 	for _, m := range mounts {
 		// systemd mounts each writable folder of a service on itself, also while the folder's disk is missing.
-		if device, source, point := m[2], m[3], m[4]; device != rootDevice || source != point {
-			isMounted[point] = true
+		isOnItself := slices.ContainsFunc(mounts, func(parent []string) bool {
+			hidden := filepath.Join(parent[mountSource], strings.TrimPrefix(m[mountPoint], parent[mountPoint]))
+			return parent[mountID] == m[parentID] && parent[mountDevice] == m[mountDevice] && hidden == m[mountSource]
+		})
+		if !isOnItself || m[mountPoint] == "/" {
+			isMounted[m[mountPoint]] = true
 		}
 	}
 	dir, _ = filepath.Abs(dir)
 	for _, entry := range readColumns(filepath.Join(root, "etc/fstab"), 2) {
 		point := resolveLinks(filepath.Clean(entry[1]), dir)
-		if rootDevice != "" && strings.HasPrefix(resolveLinks(dir, dir)+"/", point+"/") && !isMounted[point] {
+		isMissing := isMounted["/"] && !isMounted[point] && entry[0] != entry[1] // a chroot does not list its root
+		if isMissing && strings.HasPrefix(resolveLinks(dir, dir)+"/", point+"/") {
 			return point
 		}
 	}

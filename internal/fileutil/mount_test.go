@@ -32,6 +32,21 @@ func TestMissingMount(t *testing.T) {
 	}
 }
 
+func TestMissingMountOnSameDevice(t *testing.T) {
+	const subvolume, partition = "2 1 0:30 /root /\n", "2 1 8:2 / /a\n"
+	for name, c := range map[string]struct{ fstab, mounts, want string }{
+		"subvolumes as on Fedora":    {"/dev/a /a btrfs", subvolume + "3 2 0:30 /a /a", ""},
+		"sandbox on a subvolume":     {"/dev/b /a ext4", subvolume + "3 2 0:30 /root/a /a", "/a"},
+		"sandbox on a partition":     {"/dev/b /a/b ext4", partition + "3 2 8:2 /b /a/b", "/a/b"},
+		"sandbox on the disk":        {"/dev/b /a ext4", partition + "3 2 8:2 / /a", ""},
+		"fstab binds it onto itself": {"/a /a none bind,nodev", "2 1 8:1 /a /a", ""},
+	} {
+		if got := missingWith(t, c.fstab, c.mounts, "/a/b"); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
 func FuzzMissingMount(f *testing.F) {
 	f.Add("/dev/c /ssd ext4", "2 1 8:2 / /ssd")
 	f.Fuzz(func(t *testing.T, fstab, mounts string) {
