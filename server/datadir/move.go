@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"limpet/internal/fileutil"
 	"limpet/internal/point"
@@ -27,7 +28,8 @@ func checkNotMoved(path string) error {
 		return nil
 	}
 	return fmt.Errorf("after a change of --data-dir, the data is in %s, and not in %s. Use that folder; "+
-		"or, to begin without that data, empty %[2]s", bytes.TrimSpace(actual), path)
+		"or, to begin without that data, empty %[2]s. If you have moved the data back yourself, remove only %[2]s/%s",
+		bytes.TrimSpace(actual), path, movedFile)
 }
 
 // CanMoveTo reports whether a folder is missing, is empty, or has only what an earlier Move has left.
@@ -109,6 +111,8 @@ func walkFiles(path string, visit func(name string, isDir bool, f *os.File) erro
 			return fs.SkipDir
 		case isOther || name == AdminSocket:
 			return nil
+		case e.IsDir() && deviceOf(filepath.Join(path, name)) != deviceOf(path):
+			return fmt.Errorf("another disk is mounted at %s/%s: unmount it first", path, name)
 		case !e.IsDir() && !e.Type().IsRegular():
 			return fmt.Errorf("%s/%s is a link or a special file: move the data yourself", path, name)
 		}
@@ -118,6 +122,12 @@ func walkFiles(path string, visit func(name string, isDir bool, f *os.File) erro
 		}
 		return errors.Join(visit(name, e.IsDir(), f), f.Close())
 	})
+}
+
+func deviceOf(path string) uint64 {
+	var stat syscall.Stat_t
+	_ = syscall.Stat(path, &stat) // the caller opens the folder, and reports the error
+	return uint64(stat.Dev)
 }
 
 func hashFiles(ctx context.Context, path string) (sum []byte, size int64, err error) {
