@@ -629,6 +629,11 @@ refuse_memory() {
 	layer=$(fact memory "$2") || return 0
 	[ -z "$layer" ] ||
 		fatal "$2 is in memory ($layer), and would be lost at each restart: give --$1 a folder on a disk, turn off the read-only mode of the system, or set INSTALL_LIMPET_FORCE_MEMORY=true. Nothing was changed"
+	case "$INIT $(readlink -m "$2" 2>/dev/null)/" in
+	'systemd /tmp/'* | 'systemd /var/tmp/'*)
+		fatal "$2 is temporary, and is lost when the service stops: give --$1 another folder. Nothing was changed"
+		;;
+	esac
 }
 
 check_member_disks() {
@@ -661,6 +666,16 @@ unmounted() {
 	fi
 }
 
+# refuse_empty_start ends the run if an installed member would get the new, empty folder $1 while its data
+# may be elsewhere: on a disk that is missing, or in the default folder after an edit of the settings.
+refuse_empty_start() {
+	[ -z "$FIRST" ] && [ "$1" != "/var/lib/$NAME" ] && [ -e "$BIN_DIR/$NAME-uninstall.sh" ] && can_apply || return 0
+	! as_root test -e "$DATA/limpet.json" || return 0
+	[ "$(mount_of "$1")" = "$(mount_of /)" ] || as_root test -e "/var/lib/$NAME/limpet.json" || return 0
+	fatal "the member's data is not in $1: mount its disk, or give --data-dir the folder that has it." \
+		"To begin without the data, first run as root: install -d -m 700 -o $SERVICE_USER -g $SERVICE_USER $1"
+}
+
 # make_folders: systemd makes those that it knows; others the service could not. One
 # that is there is given to the service if it is root's and empty.
 make_folders() {
@@ -669,6 +684,7 @@ make_folders() {
 	for dir in "$DATA" "$(setting wal-dir)"; do
 		[ -n "$dir" ] || continue
 		if ! as_root test -d "$dir"; then
+			refuse_empty_start "$dir"
 			# The folder of an installed member was there before, so a disk may be missing anywhere.
 			point=$(unmounted "$dir" "$([ -n "$FIRST$WITNESS" ] || echo anywhere)")
 			[ -z "$point" ] || fatal "no disk is mounted at $point: mount it, or create $dir yourself, and run this command again"
@@ -677,6 +693,7 @@ make_folders() {
 		elif [ "$(as_root ls -ndL "$dir" | awk '{ print $3 }')" != 0 ] || as_root ls -A "$dir" | grep -q -v -x -e 'lost+found' -e snapshots; then
 			continue
 		fi
+		refuse_empty_start "$dir"
 		as_root chmod 700 "$dir"
 		as_root chown "$SERVICE_USER:$SERVICE_USER" "$dir" || fatal "$dir cannot be given to the user $SERVICE_USER: use a file system with owners, such as ext4"
 		# An uninstallation leaves the snapshots of an earlier member.
