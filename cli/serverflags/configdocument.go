@@ -29,6 +29,7 @@ type Document struct {
 	file    string
 	root    yaml.Node
 	changes []string // what was changed, for the user
+	leftOut []string // the flags that were given, and are not stored
 
 	notifyURL string // the content for the file of notify-url-file; empty if it stays
 }
@@ -90,7 +91,8 @@ func (d *Document) SetFromFlags(c *cli.Context, all []Setting) (token string, er
 			} else if !settings.Ignored.AppliesTo(name) {
 				return "", fmt.Errorf("--%s is a secret, and all users can read %s: leave it out", name, d.file)
 			}
-			continue // it would have no effect
+			d.leftOut = append(d.leftOut, name)
+			continue
 		}
 		if p, ok := f.(*cli.StringFlag); ok && p.TakesFile && value != "" && !backup.IsURL(value) {
 			// Absolute, since a member may start in any folder.
@@ -228,6 +230,9 @@ func (d *Document) Check(w io.Writer, all []Setting) error {
 	}
 	if err := r.checkUnknownKeys(all); err != nil {
 		return err
+	}
+	for _, name := range d.leftOut {
+		_, _ = fmt.Fprintf(w, "limpet: --%s is not stored, since it is a secret and has no effect\n", name)
 	}
 	for _, n := range r.Messages {
 		_, _ = fmt.Fprintln(w, "limpet:", strings.TrimSpace(n.Text+" "+strings.TrimSuffix(fmt.Sprintln(n.Attrs...), "\n")))

@@ -110,3 +110,31 @@ func TestMoveData(t *testing.T) {
 		})
 	}
 }
+
+// TestChangesThatWouldLoseData tries folders that are temporary, missing, or have other disks in them.
+func TestChangesThatWouldLoseData(t *testing.T) {
+	t.Parallel()
+	m, from := newMachineAndMirror(t)
+	set := func(flags string) *Script { return m.Start("set", configSet+flags) }
+	m.Install(from, "--data-dir /var/tmp/limpet").MustFail("temporary")
+	m.Install(from, "--backup /var/tmp/limpet").MustFail("temporary")
+	m.Install(from, "--wal-dir /srv/wal").MustSucceed()
+	m.checkWrites("1")
+	set("--unset wal-dir").MustFail("must be /srv/wal")
+	m.Must("echo Alias=mine.service >>/etc/systemd/system/limpet.service")
+	checkSays(t, set("--discovery-password hush").MustSucceed(), "is not stored", "without the line Alias=")
+
+	const snapshots, toDisk = " /var/lib/limpet/snapshots", "--restart --data-dir /srv/ssd/data/limpet"
+	m.Must("mkdir -p /disk /srv/ssd" + snapshots + " && mount --bind /disk /srv/ssd") // not in fstab
+	m.Must("mount -t tmpfs nas" + snapshots + " && touch" + snapshots + "/dear")
+	set(toDisk).MustFail("unmount it first")
+	m.Must("rm" + snapshots + "/dear && umount" + snapshots)
+	set(toDisk).MustSucceed()
+
+	m.Must("systemctl stop limpet && umount /srv/ssd")
+	m.Install(from, "").MustFail("mount its disk")
+	set("--data-dir /srv/other").MustFail("mount its disk")
+	m.Must("mount --bind /disk /srv/ssd")
+	m.Install(from, "").MustSucceed()
+	m.checkWrites("2")
+}

@@ -52,6 +52,9 @@ func (c *Change) check(ctx context.Context, o Options) error {
 		if _, err := c.oldPaths.File(systemd.Unit); err != nil {
 			c.oldPaths = c.paths // the change repairs the file
 		}
+		if !o.ByInstaller { // during an upgrade, the files are those of the earlier release
+			c.warnOfLocalLines()
+		}
 	} else if o.Restart {
 		return fmt.Errorf("no service is installed for %s, so none can be restarted", c.file)
 	}
@@ -75,12 +78,34 @@ func (c *Change) checkFolders(o Options) error {
 			return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder than %s", point, dir)
 		}
 	}
-	for _, dir := range c.paths.Writes {
-		if (isWithin(dir, "/tmp") || isWithin(dir, "/var/tmp")) && !slices.Contains(c.oldPaths.Writes, dir) {
+	for _, dir := range slices.Concat(c.paths.Writes, c.backupFolders(o)) {
+		isTemporary := isWithin(dir, "/tmp") || isWithin(dir, "/var/tmp")
+		if isTemporary && !o.Force && !slices.Contains(c.oldPaths.Writes, dir) {
 			return fmt.Errorf("the service cannot keep files in %s, which is temporary: give another folder", dir)
 		}
 	}
+	id, err := datadir.ReadIdentity(c.old.DataDir)
+	if err != nil || c.next.WALDir == c.old.WALDir || filepath.Dir(id.RaftDir) == c.next.WALDir {
+		return nil
+	}
+	if id.RaftDir != "" && !o.Force { // the unit would no longer let the member write there
+		return fmt.Errorf("the raft log cannot move, so --wal-dir must be %s", filepath.Dir(id.RaftDir))
+	}
+	c.warn("the raft log stays where it is, since --wal-dir counts only at a member's first start")
 	return nil
+}
+
+// warnOfLocalLines names the lines that somebody has added to a file which Service.update writes anew.
+func (c *Change) warnOfLocalLines() {
+	for kind, path := range c.Service.files() {
+		had, _ := os.ReadFile(path)
+		written, _ := c.oldPaths.File(kind)
+		for line := range strings.Lines(string(had)) {
+			if kind != systemd.Uninstall && !strings.Contains(written, line) {
+				c.warn("a change or --restart writes %s anew, without the line %s", path, strings.TrimSpace(line))
+			}
+		}
+	}
 }
 
 func isWithin(path, dir string) bool { return strings.HasPrefix(path+"/", filepath.Clean(dir)+"/") }
@@ -96,7 +121,10 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 	sourceErr := datadir.Inspect(from)
 	hasSource := datadir.HasFiles(from) == nil && !datadir.CanMoveTo(from)
 	hasTarget := datadir.HasFiles(to) == nil && !datadir.CanMoveTo(to)
-	isAway := missingDisk(from, true) != "" || sourceErr != nil && datadir.CanMoveTo(from)
+	isPrepared := source != nil && source.Mode().Perm() == 0o700 // unlike a bare mount point
+	isGone := c.Service != nil && !isPrepared && from != "/var/lib/"+c.Service.Name
+	isRefused := sourceErr != nil && datadir.CanMoveTo(from)
+	isAway := isGone || isRefused || missingDisk(from, true) != ""
 	switch {
 	case hasTarget && hasSource && !o.Force:
 		return fmt.Errorf("both %s and %s have the data of a member. To move the data, empty %[2]s. "+
@@ -109,7 +137,7 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 	case !datadir.CanMoveTo(to) || isWithin(to, from):
 		return fmt.Errorf("the data cannot move to %s: give a new or empty folder outside %s", to, from)
 	case disks.Of(to).Memory != "" && !o.Force:
-		return fmt.Errorf("%s is in memory, so the data would be lost at the next boot: give a folder on a disk", to)
+		return fmt.Errorf("%s is in memory, and is lost at the next boot: give a folder on a disk, or add --force", to)
 	case !o.Restart && !o.DryRun && c.Service.IsRunning(ctx):
 		return errors.New("the data cannot move while the member runs: add --restart, or stop the service first")
 	}

@@ -42,7 +42,8 @@ func (r *run) apply(ctx context.Context) error {
 		}
 	}
 	if err == nil && r.differs && r.wasRunning && !r.Restart && !r.ByInstaller {
-		_, _ = fmt.Fprintln(r.warnings, "limpet: the member keeps its old settings until a restart; see --restart")
+		_, _ = fmt.Fprintln(r.warnings, "limpet: the member keeps its old settings until a restart. "+
+			"Only a change that is made with --restart is undone if the member does not serve")
 	}
 	return err
 }
