@@ -47,6 +47,9 @@ func (c *change) isEmpty() bool {
 
 // findWriter returns the manager whose entry in managedFields is new. The removal of a field leaves no such entry.
 func (c *change) findWriter() (writer string) {
+	if c.isDeletion() && c.object().Metadata.Annotations.Hook != "" {
+		return "helm"
+	}
 	if c.isDeletion() {
 		return ""
 	}

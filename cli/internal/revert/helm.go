@@ -39,12 +39,13 @@ func (v *version) runningCommand() string {
 type helmRun struct {
 	release    release
 	command    string // empty before the mark
-	record     string // the key with the mark; empty when the run has ended
+	record     string // the key with the mark
 	superseded bool
+	isPending  bool // the run has not ended
 }
 
 func (e *Episode) isRunning(c *change) bool {
-	return e != nil && e.record != "" && c.time-e.lastTime <= helmTimeout.Milliseconds()
+	return e != nil && e.isPending && c.time-e.lastTime <= helmTimeout.Milliseconds()
 }
 
 // runOfRecord returns the run that has changed a record. It may begin or end that run.
@@ -53,8 +54,9 @@ func (t *Timeline) runOfRecord(c *change) *Episode {
 	e := t.runs[name]
 	goesOn := e.isRunning(c) || e.isRecent(c) && (c.after != nil || e.command == "uninstall")
 	command := c.beginsCommand(goesOn)
-	if command != "" || !goesOn {
-		// Before the mark, Helm creates definitions and the namespace, and deletes its oldest records.
+	rollsBack := command == "rollback" && e.isRecent(c) && e.command == "upgrade" // --rollback-on-failure
+	if !rollsBack && (command != "" || !goesOn) {
+		// Before the mark, Helm creates definitions and the namespace, and deletes its oldest records and a hook.
 		if e = t.lastOf[""]; !e.isRecent(c) || e.writer != "helm" || e.command != "" {
 			e = t.begin(c)
 		}
@@ -62,12 +64,12 @@ func (t *Timeline) runOfRecord(c *change) *Episode {
 	}
 	switch {
 	case command != "":
-		e.command, e.record = command, c.key
+		e.helmRun = helmRun{release: name, command: cmp.Or(e.command, command), record: c.key, isPending: true}
 	case c.key != e.record:
 		e.superseded = true
 	case c.after == nil, c.after.isObject() && c.after.runningCommand() == "", e.superseded,
 		c.after.encryption != "" && e.command == "install":
-		e.record = ""
+		e.isPending = false
 	}
 	return e
 }
@@ -96,7 +98,9 @@ func (t *Timeline) runOfObject(c *change) (found *Episode) {
 	for name, e := range t.runs {
 		belongs := name == v.release() || isUnnamed && cmp.Or(c.path.namespace, name.namespace) == name.namespace
 		isNewest := found == nil || e.Revision > found.Revision
-		if belongs && isNewest && e.isRunning(c) && !strings.HasPrefix(c.writer, "kubectl") {
+		// Helm also writes the record before each hook. If it is encrypted, that looks like the end of an install.
+		resumes := e.command == "install" && c.writer == "helm" && !c.isDeletion() && e.isRecent(c)
+		if belongs && isNewest && (e.isRunning(c) || resumes) && !strings.HasPrefix(c.writer, "kubectl") {
 			found = e
 		}
 	}

@@ -166,6 +166,7 @@ func (t *Timeline) episodeOf(c *change) *Episode {
 	case c.path.isRecord():
 		return t.runOfRecord(c)
 	case run != nil:
+		run.isPending = true
 		return run
 	case !last.isRecent(c) || last.command != "" || isRegistry(last.first) != isRegistry(c.key):
 		return t.begin(c)

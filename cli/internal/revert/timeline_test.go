@@ -28,7 +28,7 @@ const ofShop = `,"annotations":{"meta.helm.sh/release-name":"shop","meta.helm.sh
 func record(second int64, number int, status string) event {
 	e := event{second: second, key: fmt.Sprint("secrets/n/sh.helm.release.v1.shop.v", number)}
 	if status != "" {
-		e.value = kube("Secret", `,"labels":{"status":"`+status+`"}`)
+		e.value = kube("Secret", `,"labels":{"status":"`+status+`"}`, fmt.Sprint(`"data":`, second))
 	}
 	return e
 }
@@ -67,17 +67,49 @@ var runsOfHelm = []event{
 	record(600, 1, ""), record(600, 2, ""),
 }
 
-func TestRunOfHelmIsOneRow(t *testing.T) {
-	encrypted := slices.Clone(runsOfHelm)
+func plainAndEncrypted(events []event) [][]event {
+	encrypted := slices.Clone(events)
 	for i, e := range encrypted {
 		if strings.HasPrefix(e.key, "secrets/") && e.value != "" {
 			encrypted[i].value = fmt.Sprint("k8s:enc:aescbc:v1:one:…", i)
 		}
 	}
-	for _, events := range [][]event{runsOfHelm, encrypted} {
+	return [][]event{events, encrypted}
+}
+
+func TestRunOfHelmIsOneRow(t *testing.T) {
+	for _, events := range plainAndEncrypted(runsOfHelm) {
 		wantRows(t, events, "helm install shop -n n: 3 objects", "helm upgrade shop -n n: 4 objects",
 			"kubectl edit configmap/other -n n", "helm uninstall shop -n n: 4 objects")
 	}
+}
+
+const asHook = `,"annotations":{"helm.sh/hook":"pre-install,pre-upgrade,pre-delete"}`
+
+// The order is that of Helm 4.3. The upgrade first deletes a record, as each one does beyond --history-max.
+func TestHooksDivideNoRun(t *testing.T) {
+	const hook, object = "jobs/n/hook", "configmaps/n/a"
+	for _, events := range plainAndEncrypted([]event{
+		record(0, 1, "pending-install"), record(1, 1, "pending-install"), by("helm", 1, hook, asHook),
+		by("helm", 30, object, ofShop), record(60, 1, "deployed"),
+		record(100, 2, "pending-upgrade"), record(101, 1, "superseded"), record(101, 2, "deployed"),
+		record(200, 1, ""), record(200, 3, "pending-upgrade"), {200, hook, ""}, record(201, 3, "pending-upgrade"),
+		by("helm", 201, hook, asHook), by("helm", 230, object, ofShop),
+		record(260, 2, "superseded"), record(260, 3, "deployed"),
+		{300, hook, ""}, record(301, 3, "uninstalling"), by("helm", 301, hook, asHook), {330, object, ""},
+		record(330, 2, ""), record(330, 3, ""),
+	}) {
+		wantRows(t, events, "helm install shop -n n: 3 objects", "helm upgrade shop -n n: 2 objects",
+			"helm upgrade shop -n n: 5 objects", "helm uninstall shop -n n: 4 objects")
+	}
+}
+
+func TestRollbackOnFailureBelongsToItsUpgrade(t *testing.T) {
+	wantRows(t, []event{
+		record(0, 2, "pending-upgrade"), by("helm", 0, "roles/n/a", ofShop), record(60, 2, "failed"),
+		record(60, 3, "pending-rollback"), by("helm", 70, "roles/n/a", ofShop), record(90, 3, "deployed"),
+		record(200, 4, "pending-rollback"),
+	}, "helm upgrade shop -n n: 3 objects", "helm rollback shop -n n: 1 object")
 }
 
 func TestRowsOmitWhatProgramsDo(t *testing.T) {
