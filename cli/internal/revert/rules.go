@@ -66,7 +66,7 @@ func (s *Step) SurvivesUndo() bool {
 // isMaintained reports whether a controller brings the key to the right state without a write.
 func isMaintained(s *Step) bool {
 	v := cmp.Or(s.now, s.then)
-	controlled := v.hasController() || s.Action == Change && v.Metadata.Annotations.Hook != "" // Helm runs hooks anew
+	controlled := v.hasController()
 	switch s.path.resource {
 	case "pods", "endpointslices": // the Node controls a mirror Pod
 		return controlled
@@ -120,6 +120,8 @@ func applyChangeRules(s *Step) {
 		s.leave("it was made anew, and may have new data")
 	case isStorage && len(forbidden) > 0:
 		s.leave("a volume and its claim are not changed back, since they describe the disk as it is")
+	case !isSame && !s.path.allows("uid") && s.now.Metadata.Annotations.Hook != "":
+		s.leaveQuietly("hooks, which Helm makes anew for each run")
 	case !isSame && !s.path.allows("uid"):
 		s.refuse("it was made anew", s.manifest()...)
 	case s.now.isBeingDeleted() && (resource == "pods" || resource == "jobs" || resource == definitions):

@@ -104,6 +104,15 @@ func TestHooksDivideNoRun(t *testing.T) {
 	}
 }
 
+func TestHookThatWasMadeAnewStopsNoRevert(t *testing.T) {
+	old, anew := kube("Thing", uid(1)+asHook), kube("Thing", uid(2)+asHook+`,"labels":{"chart":"2"}`)
+	then, now := states(keys{"roles/n/hook": old, "jobs/n/hook": old, "configmaps/n/hook": old},
+		keys{"roles/n/hook": anew, "jobs/n/hook": anew, "configmaps/n/hook": anew, "roles/n/new": kube("Role", "")})
+	if p := mustPlan(t, everything, then, now); len(p.Steps) != 2 || len(p.LeftOut) > 0 {
+		t.Errorf("got %d steps and %d named keys, want the ConfigMap and the new Role", len(p.Steps), len(p.LeftOut))
+	}
+}
+
 func TestRollbackOnFailureBelongsToItsUpgrade(t *testing.T) {
 	wantRows(t, []event{
 		record(0, 2, "pending-upgrade"), by("helm", 0, "roles/n/a", ofShop), record(60, 2, "failed"),
