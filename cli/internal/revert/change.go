@@ -1,6 +1,7 @@
 package revert
 
 import (
+	"bytes"
 	"cmp"
 	"regexp"
 	"slices"
@@ -73,6 +74,17 @@ func (c *change) findWriter() (writer string) {
 	return cmp.Or(writer, justBefore)
 }
 
+// controlledResources are never listed if they have a controller.
+var controlledResources = []string{"pods", "replicasets", "controllerrevisions", "jobs", "endpointslices"}
+
+// staysControlled reports whether the new value of such an object still names its controller. Most writes are of
+// this kind, and need not be decoded.
+func (c *change) staysControlled(value []byte) bool {
+	isNamed := func(o ownerReference) bool { return o.Controller && bytes.Contains(value, []byte(o.UID)) }
+	return slices.Contains(controlledResources, c.path.resource) &&
+		slices.ContainsFunc(c.object().Metadata.OwnerReferences, isNamed)
+}
+
 // isAutomatic reports whether Kubernetes or an operator has made the change by itself.
 func (c *change) isAutomatic() bool {
 	v, isProgram := c.object(), c.program() != ""
@@ -80,9 +92,10 @@ func (c *change) isAutomatic() bool {
 	if isOperator || partOfKubernetes.MatchString(c.writer) || v.lease != 0 || v.Metadata.Labels.Automanaged != "" {
 		return true
 	}
-	switch c.path.resource {
-	case "pods", "replicasets", "controllerrevisions", "jobs", "endpointslices":
+	if slices.Contains(controlledResources, c.path.resource) {
 		return v.hasController()
+	}
+	switch c.path.resource {
 	case endpoints:
 		return slices.ContainsFunc(v.Metadata.ManagedFields, manager.isKubernetes)
 	case "serviceaccounts":

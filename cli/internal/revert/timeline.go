@@ -119,6 +119,9 @@ func (t *Timeline) Add(kv *mvccpb.KeyValue, at int64) {
 	}
 	state := t.keys[key]
 	c := &change{key: key, path: parsePath(key), rev: kv.ModRevision, time: at, before: state.version}
+	if !t.scope.IsOneKey() && c.staysControlled(kv.Value) {
+		return
+	}
 	if kv.Version > 0 {
 		c.after = readVersion(kv)
 	}

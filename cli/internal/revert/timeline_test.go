@@ -130,6 +130,14 @@ func TestRowsOmitWhatProgramsDo(t *testing.T) {
 	}, "kubectl create namespace/n", "operator wrote configmap/b -n n", "deleted namespace/n and 1 more")
 }
 
+func TestPodIsListedOnlyWithoutItsController(t *testing.T) {
+	owner := ownedBy("ReplicaSet", "web", 1)
+	wantRows(t, []event{
+		by("k3s", 0, "pods/n/a", owner), by("kubectl-label", 10, "pods/n/a", owner),
+		by("k3s", 20, "pods/n/a", ""), {30, "pods/n/a", ""},
+	}, "deleted pod/a -n n")
+}
+
 func TestOperatorDividesNoRun(t *testing.T) {
 	wantRows(t, []event{
 		by("kubectl-create", 0, "roles/n/a", ""), by("operator", 1, "roles/n/b", ""),
