@@ -114,6 +114,16 @@ func TestRevertAfterCompaction(t *testing.T) {
 	m.want("revert a --rev 4 --yes", "error: revision 4 is compacted…")
 }
 
+func TestRevertOfKeyThatLooksLikeAnObject(t *testing.T) {
+	cleanEnv(t)
+	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
+	m.awaitShipped()
+	rev := m.write("/registry/secrets/default/db=1 secret/db=1 secret/db /registry/secrets/default/db=2 a=1")
+	m.awaitShipped()
+	m.compact(rev)
+	m.want("revert secret/db --rev 3 --yes", "Reverting secret/db …Reverted 1 key.…")
+}
+
 func TestRevertOptions(t *testing.T) {
 	cleanEnv(t)
 	at, _ := runMember(t, sim.TempDir(t))
@@ -131,6 +141,7 @@ func TestRevertOptions(t *testing.T) {
 		"revert --change 99999 a":       "--change replaces",
 		"revert --change 1":             "no change has the number",
 		"revert odd/a -n b":             "is not known",
+		"revert --yes":                  "say what to revert",
 		"revert --at 1h":                "say what to revert",
 		"revert a --namespace b":        "replaces KEY",
 		"revert --namespace a/b":        "the name of a namespace",

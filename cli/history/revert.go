@@ -83,7 +83,7 @@ func runRevert(c *cli.Context, h *historyClient, args []string) error {
 		return err
 	}
 	r := &reverter{c: c, h: h, scope: scope, isUnscoped: len(args) == 0 && scope.Namespace == ""}
-	if err := r.resolveObject(); err != nil {
+	if err := r.resolveObject(point); err != nil {
 		return err
 	}
 	if point == (historyPoint{}) || r.isUnscoped {
@@ -122,8 +122,9 @@ var namespaceName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
 func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 	scope := revert.Scope{Key: strings.Join(args, ""), Prefix: c.Bool("prefix"), Namespace: c.String("namespace")}
 	isUnscoped := len(args) == 0 && !scope.Prefix && !c.IsSet("namespace")
+	wantsList := !c.IsSet("at") && !c.IsSet("rev") && !c.Bool("yes")
 	switch {
-	case isUnscoped && (c.IsSet("change") || !c.IsSet("at") && !c.IsSet("rev")):
+	case isUnscoped && (c.IsSet("change") || wantsList):
 		return revert.Scope{Prefix: true}, nil
 	case c.IsSet("change"):
 		return scope, errors.New("--change replaces KEY, --prefix and --namespace")
@@ -138,10 +139,10 @@ func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 }
 
 // resolveObject replaces KIND/NAME by the key of that object. Without --namespace, it may also be a plain key. It is
-// one if the member knows that key, or shows no keys of Kubernetes.
-func (r *reverter) resolveObject() error {
+// one if the member knows that key or shows no keys of Kubernetes, or if the key existed at point.
+func (r *reverter) resolveObject(point historyPoint) error {
 	ctx, name, namespace := r.c.Context, r.scope.Key, r.scope.Namespace
-	if r.scope.Prefix || strings.Count(name, "/") != 1 || namespace == "" && r.isPlainKey(name) {
+	if r.scope.Prefix || strings.Count(name, "/") != 1 || namespace == "" && r.isPlainKey(name, point) {
 		return nil
 	}
 	key, err := revert.ObjectKey(ctx, runningCluster{r.h}, name, namespace)
@@ -157,7 +158,7 @@ func (r *reverter) resolveObject() error {
 	return err
 }
 
-func (r *reverter) isPlainKey(key string) (isKnown bool) {
+func (r *reverter) isPlainKey(key string, point historyPoint) (isKnown bool) {
 	objects, err := r.h.readRange(r.c.Context, revert.Registry, clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil || objects.Count == 0 {
 		return true
@@ -167,7 +168,15 @@ func (r *reverter) isPlainKey(key string) (isKnown bool) {
 		isKnown = true
 		return nil
 	})
-	return isKnown || err != nil
+	if isKnown || err != nil {
+		return true
+	}
+	then, err := r.h.stateAt(r.c.Context, point, search.keys)
+	if err != nil {
+		return false // makePlan reports it
+	}
+	found, _, err := earlierKeys{then}.Keys(r.c.Context, key, "")
+	return len(found) > 0 || err != nil
 }
 
 // makePlan reads both states. It refuses a point that the user has probably not meant.

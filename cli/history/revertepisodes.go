@@ -48,7 +48,7 @@ func (r *reverter) lastEpisodes() (list episodeList, err error) {
 	}
 	for _, revisions := range []int64{recentRevisions, math.MaxInt64} {
 		if list.hasOlder || r.scope.IsOneKey() && len(list.episodes) > 0 && !r.c.Bool("all") {
-			list.hasOlder = true
+			list.hasOlder = list.since.Revision > sqlstore.Initial
 			break
 		}
 		longer, err := r.extend(list, revisions)
