@@ -196,13 +196,8 @@ func (d *diskWriter) step() time.Duration {
 		return wait
 	}
 	d.deferHeartbeats()
-	due := d.flushDueIn()
-	if due <= 0 || d.flushNow.Swap(false) {
-		if err := d.flush(); err != nil {
-			d.handleFailure(fmt.Errorf("write to %s: %w", d.s.cfg.Path, err))
-			return retryAfter
-		}
-		due = d.flushDueIn()
+	if !d.flushIfDue() {
+		return retryAfter
 	}
 	if d.compactedFloor.Load() < d.s.mem.removableFloor() && !d.s.cfg.RecordsOnly {
 		if err := d.compactSlice(); err != nil {
@@ -212,7 +207,19 @@ func (d *diskWriter) step() time.Duration {
 		return 0
 	}
 	d.err.Store(nil)
-	return min(due, d.restIfDue())
+	return min(d.flushDueIn(), d.restIfDue())
+}
+
+// flushIfDue returns false after a failure, which it has handled.
+func (d *diskWriter) flushIfDue() bool {
+	if d.flushDueIn() > 0 && !d.flushNow.Swap(false) {
+		return true
+	}
+	err := d.flush()
+	if err != nil {
+		d.handleFailure(fmt.Errorf("write to %s: %w", d.s.cfg.Path, err))
+	}
+	return err == nil
 }
 
 // handleFailure sets the error that Err returns, logs it if it is a new one, and schedules the next
@@ -389,6 +396,7 @@ func (d *diskWriter) freeBytes() int64 { return d.fileBytes.Load() - d.usedBytes
 // since there may be no space for the WAL to grow.
 func (d *diskWriter) vacuum(bytes int64) error {
 	vacuumPages := vacuumBytes / d.conn.pageSize
+	mayFlush := true
 	for n := bytes / d.conn.pageSize; n > 0; n -= vacuumPages {
 		if err := d.checkpoint(); err != nil {
 			return err
@@ -403,6 +411,8 @@ func (d *diskWriter) vacuum(bytes int64) error {
 		if err := d.updateSizes(); err != nil { // limpet compact shows them
 			return err
 		}
+		// A large file takes minutes, for which writes must not wait. On a full disk, the vacuum has to end first.
+		mayFlush = mayFlush && d.flushIfDue()
 	}
 	if err := d.checkpoint(); err != nil {
 		return err

@@ -252,6 +252,32 @@ func TestDefragment(t *testing.T) {
 	}
 }
 
+// TestFlushDuringDefragment checks that a change reaches the file while that shrinks, which can take minutes.
+func TestFlushDuringDefragment(t *testing.T) {
+	var s *Store
+	var isArmed, isFlushed bool // only the disk writer uses them while it works
+	s = newStore(t, Config{TailBytes: -1, Observe: Observer{
+		Checkpointed: func(int64, int64) {
+			if isArmed {
+				isArmed = false
+				put(s, "meanwhile", "v")
+				s.diskWriter.wakeToFlush()
+			}
+		},
+		Defragment: func(time.Duration) { isFlushed = !isArmed && s.diskWriter.at.rev == s.Rev() },
+	}})
+	for range 800 {
+		put(s, "k", strings.Repeat("x", 4000))
+	}
+	flush(t, s)
+	compact(t, s, s.Rev())
+	waitCompacted(t, s)
+	onDiskWriter(t, s, func() { isArmed = true })
+	if err := s.Defragment(t.Context()); err != nil || !isFlushed {
+		t.Errorf("Defragment: %v; flushed before its end: %v", err, isFlushed)
+	}
+}
+
 // TestClosed checks that the methods of a closed store return ErrClosed, and that Close can be
 // called again.
 func TestClosed(t *testing.T) {
