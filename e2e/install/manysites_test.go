@@ -77,7 +77,8 @@ func TestManySites(t *testing.T) {
 	paris.waitDoctor("limpet doctor", 0, "is healthy")
 
 	restore := section("Restore a site")
-	checkSays(t, spare.AsUser(from, strings.ReplaceAll(restore, "--cluster-name berlin", "")).MustFail("berlin"), "paris")
+	unnamed := strings.ReplaceAll(restore, "--cluster-name berlin", "")
+	checkSays(t, spare.AsUser(from, unnamed).MustFail("berlin"), "paris")
 	spare.AsUser(from, restore).MustSucceed()
 	spare.waitValue("site", "berlin")
 	spare.waitValue("root", "read-only")
