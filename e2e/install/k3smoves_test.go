@@ -138,6 +138,9 @@ func TestK3sMovesFromSQLite(t *testing.T) {
 	m.Must("cd /var/lib/rancher/k3s/server && mv gone db")
 	checkSays(t, m.setUpK3s("--undo").MustSucceed(), "since the move are lost", "files are kept in")
 	checkUnchanged("--undo")
+
+	m.Start("the output is closed", k3sSetup+" | sed '/^.1.5/q'").MustSucceed()
+	m.checkMoved("without output", before)
 }
 
 // TestK3sOnOpenPort closes the port of a limpet that k3s uses. Then it types the other ways of docs/k3s.md.

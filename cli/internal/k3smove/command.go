@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -98,6 +100,7 @@ func run(c *cli.Context, _ []string) error {
 	case !c.Bool("yes") && !program.Confirm(c.App.ErrWriter, "Type yes to continue: "):
 		return errors.New("nothing was changed; type yes, or add --yes")
 	default:
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a lost ssh connection must not leave k3s stopped
 		if err := cmdline.CancelOnSignal(func(c *cli.Context) error { return apply(c.Context, p) })(c); err != nil {
 			return err
 		}
