@@ -143,6 +143,18 @@ func TestK3sMovesFromSQLite(t *testing.T) {
 	m.checkMoved("without output", before)
 }
 
+// TestK3sCopyStaysClosed starts the member by hand after a move that was killed at the end of the import.
+func TestK3sCopyStaysClosed(t *testing.T) {
+	t.Parallel()
+	m := newK3sBoard(t)
+	before := m.fillK3s()
+	m.Start("install", installOnly).MustSucceed()
+	m.killSetup("", 3)
+	m.Must("systemctl start limpet && ! curl -sf " + limpetURL + "/version")
+	m.setUpK3s("").MustSucceed()
+	m.checkMoved("the second run", before)
+}
+
 // TestK3sOnOpenPort closes the port of a limpet that k3s uses. Then it types the other ways of docs/k3s.md.
 func TestK3sOnOpenPort(t *testing.T) {
 	t.Parallel()

@@ -112,7 +112,8 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	}
 
 	p.addIf(b.hasK3s, "stop k3s (pods go on running)", stopK3s)
-	p.addIf(imports, "copy the data into limpet, and compare both sides", b.importData)
+	p.addIf(imports, "copy the data into limpet, and compare both sides",
+		func(ctx context.Context) error { return b.importData(ctx, settings) })
 	restarts := closes || imports || b.isResumed() || !b.member.Running
 	p.addIf(restarts, "start limpet with a port that only root and k3s can use",
 		func(ctx context.Context) error { return b.startMember(ctx, settings) })

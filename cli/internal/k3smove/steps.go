@@ -25,7 +25,8 @@ const movedSuffix = ".before-limpet"
 
 func stopK3s(ctx context.Context) error { return change.Control(ctx, "k3s", "stop") }
 
-func (b *board) importData(ctx context.Context) error {
+// importData stores the settings that close the port first: after a power cut, a user may start the member by hand.
+func (b *board) importData(ctx context.Context, settings map[string]string) error {
 	if err := b.restoreK3sSettings(ctx); err != nil { // they may lead to the empty member
 		return err
 	}
@@ -33,6 +34,9 @@ func (b *board) importData(ctx context.Context) error {
 		return err
 	}
 	b.isUnused = true
+	if err := b.configure(ctx, settings, false); err != nil {
+		return err
+	}
 	cfg, from, old := b.member.Config, b.before.From, b.oldStore()
 	source := map[string][]string{
 		k3s.SQLite:   {"kine", from.Path},
