@@ -141,6 +141,7 @@ func TestK3sMovesFromSQLite(t *testing.T) {
 
 	m.Start("the output is closed", k3sSetup+" | sed '/^.1.5/q'").MustSucceed()
 	m.checkMoved("without output", before)
+	m.Start("k3s loses its settings", "rm "+limpetYAML+"; limpet doctor").MustFail("k3s-setup-unfinished")
 }
 
 // TestK3sCopyStaysClosed starts the member by hand after a move that was killed at the end of the import.
@@ -150,6 +151,7 @@ func TestK3sCopyStaysClosed(t *testing.T) {
 	before := m.fillK3s()
 	m.Start("install", installOnly).MustSucceed()
 	m.killSetup("", 3)
+	m.Start("doctor", "limpet doctor").MustFail("k3s-setup-unfinished")
 	m.Must("systemctl start limpet && ! curl -sf " + limpetURL + "/version")
 	m.setUpK3s("").MustSucceed()
 	m.checkMoved("the second run", before)

@@ -169,6 +169,7 @@ func (e *examination) examineMember() {
 		e.addNoRights()
 	case e.report == nil:
 		e.explainSilence(holder)
+		e.checkK3sSetup()
 	default:
 		e.checkConfig(finding.Warning)
 		e.checkRestartPending()
@@ -305,12 +306,17 @@ func (e *examination) checkRestartPending() {
 	}
 }
 
+func (e *examination) checkK3sSetup() {
+	if k3smove.IsUnfinished(e.file, k3s.Member{Config: e.config}) {
+		e.add(finding.K3sSetupUnfinished,
+			"The set-up of k3s has not finished, or k3s has lost its settings. limpet and k3s may have different data.")
+	}
+}
+
 func (e *examination) checkK3s() {
 	ctx, cancel := e.withTimeout("checking the settings of k3s")
 	defer cancel()
-	if e.file != "" && k3smove.IsUnfinished(e.file) {
-		e.add(finding.K3sSetupUnfinished, "The set-up of k3s has not finished, so limpet may have only an old copy.")
-	}
+	e.checkK3sSetup()
 	member := k3s.Member{Config: e.config, Running: true}
 	e.findings = append(e.findings, k3s.Installed().Findings(ctx, member)...)
 }

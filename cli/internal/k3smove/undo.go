@@ -40,9 +40,13 @@ func (b *board) readRecord() error {
 }
 
 // IsUnfinished reports whether a set-up of the member with this configuration file has begun, and has not ended.
-func IsUnfinished(configFile string) bool {
+// It also counts if k3s has another datastore again, as after an interrupted --undo or the loss of its settings.
+func IsUnfinished(configFile string, m k3s.Member) bool {
 	b := board{file: configFile}
-	return b.readRecord() == nil && b.isResumed()
+	if configFile == "" || b.readRecord() != nil || b.stored == nil {
+		return false
+	}
+	return b.isResumed() || k3s.Installed().Source(m).Kind != ""
 }
 
 // writeRecord removes the file if r is nil.
