@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/connect"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/server"
@@ -103,14 +104,23 @@ func rotateCommand() *cli.Command {
 			defer cancel()
 			admin := server.AdminOf(dir)
 			if c.Bool("finish") {
+				warnOfK3sCertificate(c.App.ErrWriter, dir)
 				if _, err := admin.FinishRotation(ctx); err != nil {
 					return err
 				}
 				_, err := fmt.Fprintln(c.App.Writer, "the old token is no longer trusted")
 				return err
 			}
+			defer warnOfK3sCertificate(c.App.ErrWriter, dir)
 			return rotate(ctx, c.App.Writer, admin)
 		},
+	}
+}
+
+func warnOfK3sCertificate(w io.Writer, dataDir string) {
+	if k3s.Installed().HasOldCertificate(dataDir) {
+		_, _ = fmt.Fprintln(w, "limpet: warning: k3s has a certificate from the old token, and loses access with "+
+			"--finish; run sudo limpet k3s setup on each board")
 	}
 }
 

@@ -171,6 +171,12 @@ func TestK3sOnOpenPort(t *testing.T) {
 	m.Must("limpet etcdctl " + loopback + " get /")
 	m.setUpK3s("").MustSucceed()
 
+	checkSays(t, m.Must("limpet token rotate 2>&1"), "run sudo limpet k3s setup")
+	m.setUpK3s("").MustSucceed()
+	checkSays(t, m.setUpK3s("").MustSucceed(), "nothing to do")
+	m.Must("limpet token rotate --finish")
+	m.checkClosed()
+
 	m.Must("for u in root k3s; do etcdctl user add $u --no-password && etcdctl user grant-role $u root; done")
 	m.Must("etcdctl auth enable")
 	for _, command := range []string{

@@ -81,6 +81,21 @@ func memberCerts(member *server.Config, name string) (*certs.Guard, error) {
 	return certs.Open(cfg)
 }
 
+// HasOldCertificate reports whether k3s's certificate is from the token that a rotation of this member replaces.
+func (d Datastore) HasOldCertificate(dataDir string) bool {
+	ring, ringErr := storedKeyring(dataDir)
+	pair, err := certs.ReadPair(d.Cert, d.Key)
+	if ringErr != nil || err != nil {
+		return false
+	}
+	isFrom := func(roots *x509.CertPool) bool {
+		_, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: pair.Leaf.ExtKeyUsage})
+		return err == nil
+	}
+	next, err := trust.NewKeyring(ring.InUse())
+	return err == nil && isFrom(ring.CAs()) && !isFrom(next.CAs())
+}
+
 // storedKeyring returns the authorities of --auto-tls. While the token is rotated, there are two.
 func storedKeyring(dataDir string) (*trust.Keyring, error) {
 	if tokens, err := datadir.ReadTokens(dataDir); err == nil {

@@ -86,7 +86,8 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	isServer := b.hasK3s || !k3s.HasService("k3s-agent")
 	isNew := !moves && !uses && !b.c.Bool("no-import")
 	single := b.isAlone() && (isNew || from.Kind == k3s.SQLite || b.store.SingleServer())
-	fits := uses && single == b.store.SingleServer() && len(b.store.Problems(ctx, b.member)) == 0
+	fits := uses && single == b.store.SingleServer() && len(b.store.Problems(ctx, b.member)) == 0 &&
+		!b.store.HasOldCertificate(b.member.Config.DataDir)
 	switch {
 	case moves:
 		p.Found = fmt.Sprintf("k3s has its data in %v.", from)
