@@ -142,6 +142,7 @@ func TestK3sMovesFromSQLite(t *testing.T) {
 	m.Start("the output is closed", k3sSetup+" | sed '/^.1.5/q'").MustSucceed()
 	m.checkMoved("without output", before)
 	m.Start("k3s loses its settings", "rm "+limpetYAML+"; limpet doctor").MustFail("k3s-setup-unfinished")
+	checkSays(t, m.Start("a backup", "limpet backup enable /var/backup").MustSucceed(), "lacks k3s's data")
 }
 
 // TestK3sCopyStaysClosed starts the member by hand after a move that was killed at the end of the import.

@@ -106,6 +106,9 @@ func (e *backupEnabler) run() error {
 	}
 	printFact(e.out, "files", "%d from this board", len(e.files.Files("/")))
 	proof.printChecks(e.out)
+	if from := k3s.Installed().Source(k3s.Member{Config: &e.old}); from.Kind != "" {
+		printFact(e.out, "warning", "this backup lacks k3s's data, which is in %v; limpet k3s setup moves it", from)
+	}
 	for _, f := range e.report.Findings.Problems() {
 		if f.Topic == finding.Backup && f.Level == finding.Warning {
 			printFact(e.out, "warning", "%s", printer.Printable(f.Text))
