@@ -550,6 +550,7 @@ end_dry_run() {
 		cat "$TMP/said" >&2
 	fi
 	! is_running || ! would_restart "$@" || info "would restart $NAME"
+	[ -z "$WITH_K3S" ] || info "would run limpet k3s setup, which stops k3s, moves its data, and closes the client port"
 	info "nothing was changed (--dry-run)"
 	exit 0
 }
@@ -1144,9 +1145,13 @@ set_up_k3s() {
 		warn "k3s is not set up yet. When $NAME serves, run here: sudo limpet k3s setup"
 		return 0
 	fi
-	# The standard input may be this script.
-	if [ -t 1 ]; then with_config k3s setup </dev/tty; else with_config k3s setup --yes </dev/null; fi ||
-		fatal "$NAME is installed, but k3s was not set up. To try again: sudo limpet k3s setup"
+	if [ -t 0 ]; then
+		with_config k3s setup
+	elif [ -t 1 ] || [ -t 2 ]; then # the standard input may be this script
+		with_config k3s setup </dev/tty
+	else
+		with_config k3s setup --yes </dev/null
+	fi || fatal "$NAME is installed, but k3s was not set up. To try again: sudo limpet k3s setup"
 	as_root rm -f "$CHANGED"
 	STARTED=true
 }

@@ -112,6 +112,8 @@ func TestK3sMovesFromSQLite(t *testing.T) {
 	}
 	m.Start("no rights", "su - pi -c '"+k3sSetup+"'").MustFail("with sudo")
 	m.Start("no answer", "limpet k3s setup </dev/null").MustFail("add --yes")
+	m.Start("a log", onTerminal("sh /root/here/install.sh --k3s >/run/log.txt", "no")).MustFail("Type yes")
+	checkSays(t, m.Must("sh /root/here/install.sh --k3s --dry-run"), "would run limpet k3s setup")
 	m.Start("only settings", "limpet k3s-config --out "+limpetYAML).MustFail("would begin empty")
 	checkSays(t, m.setUpK3s("--dry-run --output json").MustSucceed(), "state.db", `"done": false`)
 	m.setUpK3s("--no-import").MustFail("k3s would begin empty")
