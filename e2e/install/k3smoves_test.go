@@ -153,11 +153,13 @@ func TestK3sCopyStaysClosed(t *testing.T) {
 	m := newK3sBoard(t)
 	before := m.fillK3s()
 	m.Start("install", installOnly).MustSucceed()
+	m.Must("install -o limpet -g limpet /dev/null /var/lib/limpet/notes.txt")
 	m.killSetup("", 3)
 	m.Start("doctor", "limpet doctor").MustFail("k3s-setup-unfinished")
 	m.Must("systemctl start limpet && ! curl -sf " + limpetURL + "/version")
 	m.setUpK3s("").MustSucceed()
 	m.checkMoved("the second run", before)
+	m.Must("test -e /var/lib/limpet/notes.txt")
 }
 
 // TestK3sOnOpenPort closes the port of a limpet that k3s uses. Then it types the other ways of docs/k3s.md.

@@ -91,7 +91,7 @@ func Inspect(path string) error {
 			// written, an operator may have put the token there, and snapshots outlive a member.
 		default:
 			isMountPoint := e.Name() == walMountFolder && isEmptyFolder(filepath.Join(path, e.Name()))
-			if !isMountPoint && !isStray(e) {
+			if !isMountPoint && !IsStray(e) {
 				foreign = e.Name()
 			}
 		}
@@ -119,16 +119,16 @@ func StrayFiles(path string) (names []string) {
 	}
 	entries, _ := os.ReadDir(path) // Inspect returns the error
 	for _, e := range entries {
-		if isStray(e) {
+		if IsStray(e) {
 			names = append(names, e.Name())
 		}
 	}
 	return names
 }
 
-// isStray reports whether a member may begin beside e. A visible folder or a database may have the data that the
+// IsStray reports whether a member may begin beside e. A visible folder or a database may have the data that the
 // operator expects to be served.
-func isStray(e os.DirEntry) bool {
+func IsStray(e os.DirEntry) bool {
 	name := e.Name()
 	if isLimpetFile(name) || name == "db" || filepath.Ext(name) == ".db" {
 		return false

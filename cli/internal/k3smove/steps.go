@@ -85,7 +85,7 @@ func (b *board) emptyMember(ctx context.Context) error {
 	}
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
-		if name := entry.Name(); name != datadir.SnapshotsFolder && name != "lost+found" {
+		if name := entry.Name(); name != datadir.SnapshotsFolder && name != "lost+found" && !datadir.IsStray(entry) {
 			err = errors.Join(err, os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)))
 		}
 	}
@@ -93,7 +93,7 @@ func (b *board) emptyMember(ctx context.Context) error {
 		_, _ = datadir.Erase(aside) // what stays is named below
 	}
 	if err := os.Remove(aside); err != nil && !errors.Is(err, os.ErrNotExist) {
-		b.say("limpet's files are kept in %s; delete them when you do not need them.", aside)
+		b.say("The data directory's old files are kept in %s; look at them before you delete them.", aside)
 	}
 	return errors.Join(err, safefile.SyncDir(dir))
 }
