@@ -276,3 +276,14 @@ func TestRevertListsOldMistake(t *testing.T) {
 	m.want("revert --change 3 --rev 105 --yes", "…It will delete 1 key…")
 	m.want("get node/plain", "1\n")
 }
+
+func TestRevertKeepsCopy(t *testing.T) {
+	cleanEnv(t)
+	m := startPastMember(t, sim.TempDir(t), "", "")
+	const old = `={"apiVersion":"v1","kind":"Role","metadata":{"creationTimestamp":"2001-01-01T00:00:00Z"}}`
+	m.write("/registry/roles/n/a=1 a=1 b=1 /registry/roles/n/b" + old + " /registry/roles/n/a=2")
+	m.want("revert --change 3 --yes", "error: this would delete 2 keys…")
+	m.want("revert --change 5 --yes", "error: this would delete 1 key…")
+	m.want("revert -n n", "…copied in…--rev 4 --keep-new…limpet revert --namespace n --keep-new --rev 4 …")
+	m.want("revert --change 3 --yes --delete-all", "…Reverted 2 keys.…")
+}

@@ -2,7 +2,6 @@ package history
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +65,7 @@ type reverter struct {
 	scope revert.Scope
 	then  *state
 	plan  *revert.Plan
+	row   *revert.Episode // gives the point; nil if the user has given one
 
 	isUnscoped   bool  // the user has named neither keys nor a namespace
 	undoRevision int64 // the one before the first write; 0: nothing was written
@@ -98,7 +98,9 @@ func runRevert(c *cli.Context, h *historyClient, args []string) error {
 		if r.isUnscoped {
 			r.scope = revert.Scope{Episode: episode, KeepsLater: point == historyPoint{}}
 		}
-		point = cmp.Or(point, historyPoint{rev: episode.Revision - 1})
+		if point == (historyPoint{}) {
+			r.row, point = episode, historyPoint{rev: episode.Revision - 1}
+		}
 	}
 	if err := r.makePlan(point); err != nil {
 		return err
@@ -189,10 +191,14 @@ func (r *reverter) makePlan(point historyPoint) (err error) {
 	if err != nil {
 		return err
 	}
+	deleted := len(r.stepsWith(func(s *revert.Step) bool { return s.Action == revert.Delete }))
 	const findPoint = "; without --at and --rev, this command shows the last changes"
 	switch {
 	case r.plan.BeingDeletedThen:
 		return fmt.Errorf("the deletion of %s had already begun at %s%s", r.scopeText(), r.pointText(), findPoint)
+	case r.row != nil && (r.row.MayBeCopy() || !r.plan.ExistedThen) && deleted > 0 && !r.c.Bool("delete-all"):
+		return fmt.Errorf("this would delete %s, which an import or a copy may have written; "+
+			"if you mean that, add --delete-all, and read the plan", keysText(deleted))
 	case r.plan.ExistedThen, r.scope.Episode != nil:
 	case !r.plan.ExistsNow || r.scope.Namespace != "":
 		return fmt.Errorf("%s did not exist at %s%s", r.scopeText(), r.pointText(), findPoint)

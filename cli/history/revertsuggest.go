@@ -62,6 +62,9 @@ func (r *reverter) listText(list episodeList) string {
 	table := printer.Table{{"ROW", "TIME", "WHAT", "UNDONE BY"}}
 	for i, e := range list.episodes {
 		flag := fmt.Sprintf("--rev %d", e.Revision-1)
+		if e.MayBeCopy() {
+			flag += " --keep-new"
+		}
 		if r.isUnscoped {
 			flag = fmt.Sprintf("--change %d", e.Revision)
 		}
@@ -82,6 +85,9 @@ func (r *reverter) listText(list episodeList) string {
 func (r *reverter) commandToUndo(e *revert.Episode) string {
 	if r.isUnscoped {
 		return r.commandWith(revert.Scope{Episode: e}, 0)
+	}
+	if e.MayBeCopy() {
+		return r.commandLine(append(scopeWords(r.scope), "--keep-new"), e.Revision-1, sourceFlags)
 	}
 	return r.commandWith(r.scope, e.Revision-1)
 }

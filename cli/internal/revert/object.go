@@ -90,6 +90,7 @@ type object struct {
 	APIVersion, Kind string
 	Metadata         struct {
 		UID, DeletionTimestamp string
+		CreationTimestamp      string
 		Generation             int64
 		Finalizers             []string
 		OwnerReferences        []ownerReference

@@ -30,6 +30,7 @@ type Episode struct {
 	first      string // key
 	writer     string
 	isDeletion bool
+	isCopy     bool
 	// overwritten has, for each key that a later episode has changed, the content just before that.
 	overwritten       map[string]contentHash
 	lastRev, lastTime int64
@@ -46,6 +47,9 @@ func (e *Episode) String() string {
 	if len(e.Keys) > 1 {
 		what += fmt.Sprintf(" and %d more", len(e.Keys)-1)
 	}
+	if e.isCopy {
+		return "copied in or brought back " + what
+	}
 	if e.isDeletion {
 		return "deleted " + what
 	}
@@ -54,6 +58,9 @@ func (e *Episode) String() string {
 	}
 	return strings.TrimPrefix(e.writer+" wrote ", " ") + what
 }
+
+// MayBeCopy reports whether the keys may have come from another store. Imported changes have no time.
+func (e *Episode) MayBeCopy() bool { return e.isCopy || e.Time <= 0 }
 
 // Touches reports whether the episode has changed a key of a scope.
 func (e *Episode) Touches(scope Scope) bool {
@@ -144,6 +151,7 @@ func (t *Timeline) Add(kv *mvccpb.KeyValue, at int64) {
 // record adds c to its episode, and returns that. previous is the last episode with the key, or nil.
 func (t *Timeline) record(c *change, previous *Episode) *Episode {
 	e := t.episodeOf(c)
+	e.isCopy = e.isCopy || t.isCopy(c)
 	e.Keys[c.key], e.lastRev, e.lastTime = true, c.rev, c.time
 	t.last, t.lastOf[c.program()] = e, e
 	if previous != nil && previous != e {
@@ -164,6 +172,11 @@ func (t *Timeline) episodeOf(c *change) *Episode {
 	case t.last != nil && t.last.lastRev == c.rev:
 		t.last.writer, t.last.helmRun = "", helmRun{} // kube-apiserver writes one key at a time
 		return t.last
+	case t.isCopy(c):
+		if t.last.isRecent(c) && t.last.isCopy {
+			return t.last
+		}
+		return t.begin(c)
 	case t.causeOf(c) != nil:
 		return t.causeOf(c)
 	case c.path.isRecord():
@@ -183,6 +196,18 @@ func (t *Timeline) episodeOf(c *change) *Episode {
 		return last
 	}
 	return t.begin(c)
+}
+
+// isCopy reports whether c creates the key of an old object, or of an encrypted one right after that.
+func (t *Timeline) isCopy(c *change) bool {
+	if c.before != nil {
+		return false
+	}
+	if c.object().encryption != "" {
+		return t.last.isRecent(c) && t.last.isCopy
+	}
+	created, err := time.Parse(time.RFC3339, c.object().Metadata.CreationTimestamp)
+	return err == nil && time.UnixMilli(c.time).Sub(created) > time.Minute
 }
 
 // causeOf returns the episode that has deleted the namespace, the definition or an owner of a deleted object, or nil.

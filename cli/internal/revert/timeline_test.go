@@ -162,3 +162,14 @@ func TestLaterChangesAreKept(t *testing.T) {
 		t.Errorf("the newest first: got %d steps and %v, want 4 steps and the other ConfigMap", len(p.Steps), now.keys)
 	}
 }
+
+func TestCopyIsOneRow(t *testing.T) {
+	old := kube("Thing", `,"creationTimestamp":"1970-01-01T00:00:00Z"`)
+	wantRows(t, []event{
+		{1, "roles/n/new", old}, {100, "roles/n/a", old}, {100, record(0, 2, "").key, "k8s:enc:aescbc:v1:one:…"},
+		{101, "things/n/a", old},
+	}, "wrote role/new -n n", "copied in or brought back role/a -n n and 2 more")
+	if rows, _ := play(runsOfHelm); !rows[0].MayBeCopy() || rows[1].MayBeCopy() {
+		t.Error("only the row without a time may be a copy")
+	}
+}
