@@ -135,6 +135,7 @@ func NewPlan(ctx context.Context, scope Scope, keepNew bool, then State, now Clu
 		case s.Action == Leave:
 			p.LeftOut = append(p.LeftOut, s)
 		default:
+			p.noteUnlisted(s)
 			p.Steps = append(p.Steps, s)
 		}
 	}

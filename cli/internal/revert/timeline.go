@@ -33,6 +33,7 @@ type Episode struct {
 	isCopy     bool
 	// overwritten has, for each key that a later episode has changed, the content just before that.
 	overwritten       map[string]contentHash
+	unlisted          map[string]bool // the keys with a later change that is in no episode
 	lastRev, lastTime int64
 	helmRun
 }
@@ -138,6 +139,8 @@ func (t *Timeline) Add(kv *mvccpb.KeyValue, at int64) {
 		isHeartbeat := repeats && c.program() != "" && t.runOfObject(c) == nil
 		if t.scope.IsOneKey() || c.path.isRecord() || !isHeartbeat && !c.isAutomatic() {
 			state.episode = t.record(c, state.episode)
+		} else if state.episode != nil {
+			state.episode.unlisted[key] = true
 		}
 		state.writer, state.time = c.writer, at
 	}
@@ -228,7 +231,7 @@ func (t *Timeline) begin(c *change) *Episode {
 		t.Episodes = t.Episodes[1:]
 	}
 	e := &Episode{
-		Revision: c.rev, Time: c.time, Keys: map[string]bool{},
+		Revision: c.rev, Time: c.time, Keys: map[string]bool{}, unlisted: map[string]bool{},
 		first: c.key, writer: c.writer, isDeletion: c.isDeletion(), overwritten: map[string]contentHash{},
 	}
 	t.Episodes = append(t.Episodes, e)

@@ -173,3 +173,14 @@ func TestCopyIsOneRow(t *testing.T) {
 		t.Error("only the row without a time may be a copy")
 	}
 }
+
+func TestPlanNamesUnlistedChanges(t *testing.T) {
+	const a, b = "configmaps/n/a", "configmaps/n/b"
+	rows, states := play([]event{
+		by("k3s", 0, a, ""), by("k3s", 0, b, ""), by("k9s", 10, a, ""), by("k9s", 11, b, ""), by("k9s", 60, a, ""),
+	})
+	p := mustPlan(t, Scope{Episode: rows[0], KeepsLater: true}, states[2], states[5])
+	if !strings.HasPrefix(p.Steps[0].Note, "this also undoes later changes") || p.Steps[1].Note != "" {
+		t.Errorf("got the notes %q and %q, want only the first", p.Steps[0].Note, p.Steps[1].Note)
+	}
+}

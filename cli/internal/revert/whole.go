@@ -3,6 +3,7 @@ package revert
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // mayBelong reports whether a key outside the scope may belong to objects in it.
@@ -48,6 +49,14 @@ func (p *planner) keepLaterChanges() {
 		if s.Action != Leave && (helmHasRun || isOverwritten(s)) {
 			s.refuse("a later change would be lost: undo that first")
 		}
+	}
+}
+
+// noteUnlisted warns of later changes without a row. What looks like a heartbeat may be a person's second edit.
+func (p *planner) noteUnlisted(s *Step) {
+	if p.scope.KeepsLater && p.scope.Episode.unlisted[s.Key] {
+		const note = "this also undoes later changes; limpet revert with this key lists them"
+		s.Note = strings.TrimPrefix(s.Note+"; "+note, "; ")
 	}
 }
 
