@@ -69,7 +69,7 @@ func (p *planner) keepOwnersOfClaims(ctx context.Context) error {
 			delete(byUID, references[0].UID) // objects may own each other
 			if s.Action == Delete {
 				s.leave("it is newer, but Kubernetes would delete the claim " +
-					strings.TrimPrefix(key, Registry+claims+"/") + " and its data with it")
+					strings.TrimPrefix(key, Registry+claims+"/") + " and its data with it; save that, then use kubectl")
 			}
 			references = append(references, s.now.Metadata.OwnerReferences...)
 		}

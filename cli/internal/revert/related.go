@@ -161,7 +161,7 @@ func (p *planner) checkDefinition(ctx context.Context, s *Step) error {
 	isStored := slices.Contains(definition.storedVersions(), name)
 	switch {
 	case !isStored && (isChanged || s.then.isObject() && definition.Status != nil):
-		s.refuse("its CustomResourceDefinition no longer stores its version", s.manifest()...)
+		s.refuse("its CustomResourceDefinition no longer stores its version"+applyAgain, s.manifest()...)
 	case (isChanged || definition.comparesVersions) && slices.ContainsFunc(s.fields, isBeyondMetadata):
 		s.refuse("only kube-apiserver can check it against its CustomResourceDefinition", s.manifest()...)
 	}
@@ -184,8 +184,8 @@ func (p *planner) checkEncryption(ctx context.Context, s *Step) (err error) {
 		p.related.unknownKeys[name] = isUnknown
 	}
 	if p.related.unknownKeys[name] {
-		s.refuse("kube-apiserver may be unable to read it: no object of its kind has the same key of encryption now",
-			s.manifest()...)
+		s.refuse("kube-apiserver may be unable to read it: no object of its kind has the same key of encryption now"+
+			applyAgain, s.manifest()...)
 	}
 	return err
 }
@@ -293,7 +293,7 @@ func (p *planner) checkVolume(ctx context.Context, s *Step) error {
 		s.unbind = true
 		s.Note = "the data of its volume " + name + " is deleted, and does not come back; it gets an empty volume"
 	case now.Spec.ClaimRef.UID != "" && now.Spec.ClaimRef.UID != s.then.Metadata.UID:
-		s.leave("another claim has its volume " + name + " now")
+		s.leave("another claim has its volume " + name + " now: use that claim, or create a new one with kubectl")
 	case now.Spec.PersistentVolumeReclaimPolicy == "Delete" || now.isBeingDeleted():
 		s.Note = "Kubernetes is deleting its volume " + name + "; data that it has deleted does not come back"
 	default:

@@ -93,7 +93,7 @@ func applyCreateRules(s *Step) {
 	case runsOnce && !s.then.hasFinished():
 		s.leave("it had not finished at that time, and would run again", s.manifest()...)
 	case s.path.resource == volumes && s.then.Spec.PersistentVolumeReclaimPolicy == "Delete":
-		s.leave("its data was deleted with it, and does not come back")
+		s.leave("its data was deleted with it, and does not come back: restore your own copy of the files")
 	case s.path.resource == volumes:
 		s.Note = "the data is back only if it is still on the disk"
 	}
@@ -104,6 +104,9 @@ func (s *Step) ReactivatesNamespace() bool {
 	return s.Action == Change && s.path.resource == namespaces && s.now.isBeingDeleted()
 }
 
+// applyAgain ends the note of an object for which limpet may have no manifest.
+const applyAgain = "; apply it again with kubectl or Helm"
+
 // applyChangeRules refuses the change of a living object, unless it is known that kube-apiserver would accept it.
 func applyChangeRules(s *Step) {
 	resource, isSame := s.path.resource, s.then.Metadata.UID == s.now.Metadata.UID
@@ -111,15 +114,21 @@ func applyChangeRules(s *Step) {
 	forbidden := slices.DeleteFunc(slices.Clone(s.fields), s.mayChange)
 	switch {
 	case !s.then.isObject() || !s.now.isObject():
-		if !s.path.allows("data") || s.then.createRevision != s.now.createRevision && !s.path.isRecord() {
-			s.refuse("limpet cannot read it, and so cannot check the change", s.manifest()...)
+		isAnew := s.then.createRevision != s.now.createRevision && !s.path.isRecord()
+		if isAnew && s.path.allows("uid") && s.then.sharesKeyWith(s.now) { // it needs no newer object
+			s.leave("it was made anew, and limpet cannot read it. A hook of Helm can stay; "+
+				"otherwise save it and delete it with kubectl, and then run", "revert", s.Key)
+		} else if isAnew || !s.path.allows("data") {
+			s.refuse("limpet cannot read it, and so cannot check the change"+applyAgain, s.manifest()...)
 		}
 	case s.deletesClaims():
-		s.refuse("Kubernetes would delete claims and their data, since it had whenScaled: Delete")
+		s.refuse("Kubernetes would delete claims and their data, since it had whenScaled: Delete; " +
+			"set that to Retain with kubectl, and then scale it")
 	case isStorage && !isSame:
-		s.leave("it was made anew, and may have new data")
+		s.leave("it was made anew, and may have new data: keep it, and copy the old files into it")
 	case isStorage && len(forbidden) > 0:
-		s.leave("a volume and its claim are not changed back, since they describe the disk as it is")
+		s.leave("a volume and its claim are not changed back, since they describe the disk as it is; " +
+			"kubectl edit accepts what can be changed")
 	case !isSame && !s.path.allows("uid") && s.now.Metadata.Annotations.Hook != "":
 		s.leaveQuietly("hooks, which Helm makes anew for each run")
 	case !isSame && !s.path.allows("uid"):

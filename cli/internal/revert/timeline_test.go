@@ -184,3 +184,17 @@ func TestPlanNamesUnlistedChanges(t *testing.T) {
 		t.Errorf("got the notes %q and %q, want only the first", p.Steps[0].Note, p.Steps[1].Note)
 	}
 }
+
+func TestEncryptedHookStopsNoRevert(t *testing.T) {
+	const hook, value = Registry + "secrets/n/hook", "k8s:enc:aescbc:v1:one:…"
+	then, now := states(keys{hook: value}, keys{hook: value + "2", record(0, 2, "").key: value, "secrets/o/a": value})
+	now.keys[hook].CreateRevision = now.rev
+	p := mustPlan(t, Scope{Namespace: "n"}, then, now)
+	if len(p.Steps) != 1 || len(p.LeftOut) != 1 || !slices.Equal(p.LeftOut[0].Remedy, []string{"revert", hook}) {
+		t.Fatalf("got %d steps and %d named keys, want the record and a remedy", len(p.Steps), len(p.LeftOut))
+	}
+	delete(now.keys, hook)
+	if p := mustPlan(t, Scope{Key: hook}, then, now); len(p.Steps) != 1 {
+		t.Error("the remedy does not bring the Secret back")
+	}
+}
