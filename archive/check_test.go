@@ -161,3 +161,38 @@ func TestHandoverReplacesLostFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestConfirmHeadFindsALostSegment(t *testing.T) {
+	c := newTestCluster(t, 1)
+	for i := range 4 {
+		c.put("a", fmt.Sprint(i))
+		c.ship()
+	}
+	head := c.members[0].State().HeadObject
+	check(t, ConfirmHead(t.Context(), c.place, head))
+	delete(c.place.objects, c.place.names(kindChanges)[1])
+	if ConfirmHead(t.Context(), c.place, head) == nil {
+		t.Error("a chain without a middle segment is confirmed")
+	}
+	c.members[0].restart()
+	c.ship()
+	check(t, ConfirmHead(t.Context(), c.place, head))
+}
+
+func TestConfirmHeadBetweenGenerations(t *testing.T) {
+	for _, isPruned := range []bool{false, true} {
+		c := newTestCluster(t, 1)
+		c.ship()
+		oldHead := c.members[0].State().HeadObject
+		c.now = c.now.Add(25 * time.Hour)
+		c.put("a", "1")
+		c.ship()
+		if isPruned {
+			check(t, c.members[0].removeGeneration(t.Context(), c.members[0].line, 1))
+		} else {
+			delete(c.place.objects, c.members[0].State().BaseObject) // as if it were on its way
+		}
+		check(t, ConfirmHead(t.Context(), c.place, oldHead))
+		check(t, ConfirmHead(t.Context(), c.place, c.members[0].State().HeadObject))
+	}
+}

@@ -6,8 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"slices"
+	"strings"
 	"time"
+
+	"limpet/backup"
 )
 
 // A place can lose objects, or be another one than a moment ago: a disk is mounted or exchanged, or a lifecycle rule
@@ -58,6 +62,31 @@ func (w *lineWriter) noteNeededObjects() {
 		base = w.line.path(w.baseLargest)
 	}
 	w.locked(func() { w.state.HeadObject, w.state.BaseObject = head, base })
+}
+
+// ConfirmHead returns nil if the place lists all objects for a restore up to State.HeadObject, or beyond, with their
+// right sizes. It reads none, and usually lists one generation.
+func ConfirmHead(ctx context.Context, place backup.Objects, headObject string) error {
+	line, rest, _ := strings.Cut(strings.TrimPrefix(headObject, "cluster-"), "/")
+	head, own := parseObject(path.Base(rest)), 0
+	if _, err := fmt.Sscanf(rest, "%d/", &own); err != nil || head == nil {
+		return fmt.Errorf("this limpet does not know the object %q: upgrade it", headObject)
+	}
+	t := tree{}
+	// Until its base is shipped, a generation needs the one before. Either may be pruned meanwhile, but only after the
+	// next one has its base.
+	for _, generation := range []int{own, own - 1, own, own + 1} {
+		found, err := listObjects(ctx, place, parseLine(line), generation)
+		if err != nil {
+			return err
+		}
+		t.add(found.objects)
+		if slices.ContainsFunc(t.chains(), func(c *chain) bool { return c.head().end.Reaches(head.end) }) {
+			return nil
+		}
+	}
+	return fmt.Errorf("revision %d cannot be restored, since an object is missing or has a wrong size. "+
+		"After a restart, the member ships what the place lacks", head.end.Rev)
 }
 
 // isUnreadable reports whether the place keeps refusing to return an object that it may well list.

@@ -1,13 +1,20 @@
 package doctor
 
 import (
+	"context"
+	"errors"
+	"io/fs"
 	"slices"
 
+	"limpet/archive"
 	"limpet/backup"
 	"limpet/internal/finding"
 )
 
-// checkBackupPlace asks the place for the base and the newest segment. An idle member does that only every few minutes.
+// listStep gets as much time as testWriteStep, since a bucket returns a generation in up to 20 pages.
+const listStep = "listing the backup"
+
+// checkBackupPlace asks the place whether the newest revision can be restored. A member notices a loss only later.
 func (e *examination) checkBackupPlace() {
 	shipper := e.report.ShippingMember()
 	if shipper == nil || !slices.ContainsFunc(e.findings, finding.BackupCurrent.Matches) {
@@ -31,8 +38,16 @@ func (e *examination) checkBackupPlace() {
 	}
 	for _, name := range []string{b.HeadObject, b.BaseObject} {
 		if err == nil && name != "" {
-			_, err = place.Read(ctx, name, 1)
+			if _, err = place.Read(ctx, name, 1); errors.Is(err, fs.ErrNotExist) {
+				err = nil // it may have been pruned, so the list decides
+			}
 		}
+	}
+	if err == nil {
+		e.steps <- listStep
+		ctx, cancel = context.WithTimeout(e.c.Context, e.c.Duration("timeout")+testWriteTime)
+		defer cancel()
+		err = archive.ConfirmHead(ctx, place, b.HeadObject)
 	}
 	if err == nil {
 		return

@@ -19,7 +19,7 @@ func TestPlaceOfIdleMember(t *testing.T) {
 	m.write("nas/other", "")
 	m.configure("backup: " + root + "/nas")
 	m.start()
-	e := &examination{config: new(m.config()), steps: make(chan string, 2)}
+	e := &examination{config: new(m.config()), steps: make(chan string, 4)}
 	testtime.Until(t, "the base is shipped", func() bool {
 		e.report, _ = server.AdminOf(m.dir).Report(t.Context())
 		return e.report != nil && e.report.ShippingMember().Backup.BaseObject != ""

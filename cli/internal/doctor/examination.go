@@ -53,7 +53,7 @@ func examine(c *cli.Context, version string) (*examination, error) {
 	go func() { done <- e.run() }()
 	for step := "starting"; ; {
 		limit := c.Duration("timeout") + stepMargin
-		if step == testWriteStep {
+		if step == testWriteStep || step == listStep {
 			limit += testWriteTime
 		}
 		select {
