@@ -119,6 +119,9 @@ func (r *replica) newAPI() *api.Server {
 // healthRead reads a key for the health endpoints.
 func (s *services) healthRead(ctx context.Context, serializable bool) error {
 	if !serializable {
+		if !wait.IsClosed(s.env.life.serving) && s.replica.dir.Identity().Imported {
+			return errImportWaits
+		}
 		if err := s.api.LinearizableRead(ctx); err != nil {
 			return err
 		}

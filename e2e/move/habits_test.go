@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -76,6 +77,16 @@ func importOnEach(t *testing.T, snapshot string, all []*proc.Server, mend func(i
 	doctor := proc.Command{Path: proc.Binary(t, proc.Limpet), Args: []string{"doctor", "--data-dir", all[0].DataDir}}
 	if text := doctor.Run(t).Stdout; !strings.Contains(text, "critical [import-waits]") {
 		t.Errorf("doctor: %s", text)
+	}
+	for path, want := range map[string]int{"/health": 503, "/readyz": 503, "/livez": 200} {
+		resp, err := http.Get(all[0].WebURL() + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		if resp.StatusCode != want {
+			t.Errorf("%s: got %s, want %d", path, resp.Status, want)
+		}
 	}
 	all[0].Kill()
 	all[0].Launch()
