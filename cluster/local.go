@@ -158,7 +158,7 @@ func New(cfg Config) *Local {
 	gossip := &gossipView{self: self, loggedClusters: make(map[uint64]bool)}
 	rotation := &tokenRotation{self: self, peers: peers}
 	formation := &formation{self: self, peers: peers, formLock: make(chan struct{}, 1)}
-	return &Local{
+	l := &Local{
 		self: self, peers: peers, server: &peerServer{self: self}, gossip: gossip, formation: formation,
 		admission:    &admission{self: self, peers: peers},
 		bootstrapper: &bootstrapper{self: self, peers: peers, gossip: gossip, formation: formation},
@@ -167,6 +167,8 @@ func New(cfg Config) *Local {
 		rotation:     rotation,
 		status:       &statusReporter{self: self, peers: peers, gossip: gossip},
 	}
+	witnesses.testCluster = l.TestWrite
+	return l
 }
 
 // Services returns a function that registers the gRPC services of the peer port: the methods of

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"time"
@@ -110,6 +111,15 @@ func (w *witnessLinks) testWrite(ctx context.Context, n *raftfsm.Node) report.Wr
 		return "" // an earlier release
 	}
 	return report.WriteStored
+}
+
+// testBoards makes the test write that a witness wants, and tells it the results.
+func (w *witnessLinks) testBoards(ctx context.Context, l *witnessLink) {
+	if _, err := l.Call(ctx, link.Request{Op: link.TestBoards}); err != nil {
+		return
+	}
+	data, _ := json.Marshal(report.BoardResults(w.testCluster(ctx)))  // strings cannot fail
+	_, _ = l.Call(ctx, link.Request{Op: link.TestBoards, Data: data}) // the witness has a timeout
 }
 
 // ofMember returns the link with the cluster's witness; nil if there is none, or if it does not answer.

@@ -40,7 +40,8 @@ type WitnessKeys interface {
 // witnessLinks has this member's links with witnesses, whether they are members or not. It keeps each one informed
 // about the cluster. All methods may be called concurrently.
 type witnessLinks struct {
-	self *localMember
+	self        *localMember
+	testCluster func(context.Context) *Report // Local.TestWrite
 
 	mu   sync.Mutex // guards the fields below, and witnessLink.token
 	byID map[uint64]*witnessLink
@@ -101,7 +102,10 @@ func (w *witnessLinks) serve(conn peer.WitnessConn, dialed string) error {
 	if n == nil || w.self.Identity().Forming {
 		return errors.New("this member is in no cluster yet")
 	}
-	c, err := link.Greet(conn, link.Hello{ID: h.ID, Instance: h.Instance, Cluster: h.Cluster, Name: h.Name, Version: h.Version, ElectionMs: w.self.cfg.Election.Milliseconds()})
+	c, err := link.Greet(conn, link.Hello{
+		ID: h.ID, Instance: h.Instance, Cluster: h.Cluster, Name: h.Name, Version: h.Version,
+		ElectionMs: w.self.cfg.Election.Milliseconds(), CanTest: true,
+	})
 	if err != nil {
 		return err
 	}
@@ -195,6 +199,9 @@ func (w *witnessLinks) keepInformed(ctx context.Context, n *raftfsm.Node, l *wit
 			} else {
 				wait.Sleep(ctx.Done(), witnessRefusalPause)
 			}
+		}
+		if info.Voter && l.Newest().Is(link.WantsTest) && n.Leader() != 0 {
+			w.testBoards(ctx, l)
 		}
 		wait.Sleep(ctx.Done(), witnessPause)
 	}

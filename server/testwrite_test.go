@@ -42,6 +42,17 @@ func testIdleWitnessIsTested(t *testing.T, network *sim.Network) {
 	p.awaitVote(w)
 	time.Sleep(20 * time.Second)
 	p.a.wantAfterTestWrite(1, finding.SurvivesLoss)
+	wantBoards := func(stored int) {
+		t.Helper()
+		req, out := httptest.NewRequest(http.MethodPost, "http://localhost/status?boards", nil), httptest.NewRecorder()
+		req.RemoteAddr = "127.0.0.1:1"
+		w.Handler().ServeHTTP(out, req)
+		got := out.Body.String()
+		if strings.Count(got, `"stored"`) != stored || strings.Count(got, `"missing"`) != 2-stored {
+			t.Errorf("got %s, want that %d of 2 boards have stored a test write", got, stored)
+		}
+	}
+	wantBoards(2)
 	withoutDisk := func(check func()) {
 		if err := os.Rename(cfg.Dir, cfg.Dir+".gone"); err != nil {
 			t.Fatal(err)
@@ -72,4 +83,8 @@ func testIdleWitnessIsTested(t *testing.T, network *sim.Network) {
 	network.Cut(cfg.Machine.(*sim.Host), follower.cfg.Machine.(*sim.Host))
 	time.Sleep(15 * time.Second)
 	leader.wantAfterTestWrite(0, finding.VoteUnproven)
+	wantBoards(2)
+	network.Cut(leader.cfg.Machine.(*sim.Host), follower.cfg.Machine.(*sim.Host))
+	time.Sleep(15 * time.Second)
+	wantBoards(1)
 }

@@ -23,6 +23,8 @@ type Status struct {
 	Waiting string        `json:"waiting,omitempty"` // why it cannot vote
 	Boards  []BoardStatus `json:"boards"`
 
+	TestWrite link.TestResults `json:"test_write,omitempty"` // only if the boards were tested for this status
+
 	Term        uint64 `json:"term"`
 	BaseIndex   uint64 `json:"base_index"` // it has the entries after this one
 	LastIndex   uint64 `json:"last_index"`

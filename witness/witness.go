@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"limpet/internal/damage"
@@ -68,6 +69,8 @@ type Witness struct {
 	info    link.Info  // the newest one
 
 	testWrite chan struct{} // see startTestWrite; nil if none runs
+
+	boardTest atomic.Pointer[boardTest] // nil if nobody waits for one
 }
 
 // Open starts a witness. It connects to the boards in the background.
@@ -165,13 +168,26 @@ func (w *Witness) serve(s *link.Session) error {
 		}
 	}
 	from := &caller{s.Board, own.ID}
+	var begun *boardTest // by this board
 	return s.Serve(hello, func(req link.Request) link.Response {
 		if req.Op == link.Inform {
 			if err := w.inform(from, req.Data); err != nil {
 				return link.Response{Flags: link.Failed, Data: []byte(err.Error())}
 			}
 		}
-		return w.answer(from, req)
+		if req.Op == link.TestBoards {
+			if len(req.Data) == 0 {
+				begun = w.boardTest.Load()
+			} else {
+				w.endBoardTest(begun, req.Data)
+			}
+			req = link.Request{Op: link.Ping}
+		}
+		resp := w.answer(from, req)
+		if wanted := w.boardTest.Load(); wanted != nil && wanted != begun {
+			resp.Flags |= link.WantsTest
+		}
+		return resp
 	})
 }
 

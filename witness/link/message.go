@@ -37,6 +37,7 @@ const (
 	Campaign                 // the witness becomes a candidate in a term above Term; the response has an Outline
 	Read                     // the response has batches from At.Index on, if the witness is still in Term
 	AskDamage                // the response has a damage.Report as JSON; only for a witness that has said Damaged
+	TestBoards               // after WantsTest. Without Data, the test begins; then Data has TestResults
 )
 
 // Request is a message of a board. On the wire, the numbers are uvarints in this order. Data is the rest.
@@ -86,7 +87,11 @@ const (
 	DelaysVote                   // it waits for another board before it votes for this one
 	Volatile                     // its folder is or may be in memory, or is mounted without syncs
 	DiskTested                   // it has followed the hint TestsDisk
+	WantsTest                    // it asks the board for a test write; see TestBoards
 )
+
+// TestResults has "stored" or "missing" for each board, by its ID in hex. It is sent as JSON.
+type TestResults map[string]string
 
 // Response is the answer of the witness. It is encoded like a Request.
 type Response struct {
@@ -139,6 +144,7 @@ type Hello struct {
 	Version  string `json:"version"`
 
 	ElectionMs int64 `json:"election_ms,omitempty"` // of a board: its election timeout
+	CanTest    bool  `json:"can_test,omitempty"`    // of a board: it follows WantsTest
 
 	Port int `json:"port,omitempty"` // of a witness: where it listens; 0: nowhere
 }

@@ -1,6 +1,7 @@
 package witnesscli
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -16,13 +17,26 @@ func witnessVotes(s *witness.Status) (v canstop.Votes) {
 	}
 	v.Total = len(s.Boards) + 1
 	for _, board := range s.Boards {
-		if !board.Connected {
+		switch {
+		case !board.Connected:
 			v.Missing = append(v.Missing, board.Name)
-		} else {
-			v.Untested = append(v.Untested, board.Name) // a witness sends no requests
+		case s.TestWrite[board.ID] == "missing":
+			v.Failed = append(v.Failed, board.Name)
+		case s.TestWrite[board.ID] != "stored":
+			v.Untested = append(v.Untested, board.Name)
 		}
 	}
 	return v
+}
+
+// testedStatus has the boards make a test write if the verdict depends on one, and if they can.
+func testedStatus(address string) (*witness.Status, error) {
+	s, err := fetchWitnessStatus(http.MethodGet, address, "")
+	if err != nil || len(witnessVotes(s).Verdict().Untested) == 0 {
+		return s, err
+	}
+	tested, _ := fetchWitnessStatus(http.MethodPost, address, "boards") // without it, the verdict says what is unknown
+	return cmp.Or(tested, s), nil
 }
 
 func witnessCanStopCommand() *cli.Command {
@@ -32,7 +46,7 @@ func witnessCanStopCommand() *cli.Command {
 		Flags:       witnessStatusCommand().Flags,
 		Action: func(c *cli.Context) error {
 			fetch := func(context.Context) (*witness.Status, error) {
-				return fetchWitnessStatus(http.MethodGet, c.String("address"))
+				return testedStatus(c.String("address"))
 			}
 			return canstop.Report(c, fetch, witnessVotes)
 		},

@@ -39,5 +39,5 @@ func LocalStatus(method string) (*witness.Status, error) {
 	if strings.EqualFold(address, "off") {
 		return nil, ErrStatusOff
 	}
-	return fetchWitnessStatus(method, address)
+	return fetchWitnessStatus(method, address, "")
 }

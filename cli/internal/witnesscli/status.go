@@ -29,7 +29,7 @@ func witnessStatusCommand() *cli.Command {
 			printer.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			s, err := fetchWitnessStatus(http.MethodGet, c.String("address"))
+			s, err := fetchWitnessStatus(http.MethodGet, c.String("address"), "")
 			if err != nil {
 				return err
 			}
@@ -41,7 +41,7 @@ func witnessStatusCommand() *cli.Command {
 	}
 }
 
-func fetchWitnessStatus(method, address string) (*witness.Status, error) {
+func fetchWitnessStatus(method, address, query string) (*witness.Status, error) {
 	if strings.LastIndex(address, ":") == 0 {
 		address = "127.0.0.1" + address
 	}
@@ -53,7 +53,11 @@ func fetchWitnessStatus(method, address string) (*witness.Status, error) {
 	if method == http.MethodPost {
 		client.Timeout *= 2 // the witness waits for its disk
 	}
-	resp, err := client.Do(&http.Request{Method: method, URL: &url.URL{Scheme: "http", Host: address, Path: "/status"}})
+	if query != "" {
+		client.Timeout *= 4 // and for the boards
+	}
+	page := &url.URL{Scheme: "http", Host: address, Path: "/status", RawQuery: query}
+	resp, err := client.Do(&http.Request{Method: method, URL: page})
 	if err != nil {
 		return nil, fmt.Errorf("no witness answers (%w): start it, or give its --listen-status-address as --address. On a board, use limpet status", errors.Unwrap(err))
 	}

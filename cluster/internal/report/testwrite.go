@@ -51,6 +51,23 @@ func NoteUnreached(r *Report, unreached map[string][]string) {
 	}
 }
 
+// BoardResults says, by their IDs, which boards have proved that they can write. A full disk does not count: a quorum
+// that needs it raises the alarm NOSPACE.
+func BoardResults(r *Report) map[string]WriteResult {
+	results := map[string]WriteResult{}
+	for _, m := range r.Members {
+		isFull := len(r.Alarms) == 0 && m.Health != nil && slices.ContainsFunc(m.Health.Disks, DiskHealth.IsFull)
+		switch {
+		case m.IsWitness():
+		case m.isLost() || isFull || m.TestWrite != WriteStored:
+			results[m.ID] = WriteMissing
+		default:
+			results[m.ID] = WriteStored
+		}
+	}
+	return results
+}
+
 func (m *MemberReport) missesWitness() bool { return m.Health != nil && m.Health.MissesWitness }
 
 // LacksTestWrite reports whether a voter has not stored the test write, although it answers and names no fault.
