@@ -60,18 +60,19 @@ func TestBackupCommands(t *testing.T) {
 		t.Errorf("got %v, %v and the token %q", got, err, data)
 	}
 	await(at, "up to date")
-	await(at, "read back and found whole") // a later check would repair the damage below
+	await(at, "read back and found whole")
 	wantRefusal(t, "backups of 2 clusters", "restore", "--from", place, "--data-dir", sim.TempDir(t))
 	if out := mustRun(t, "backup", "verify", "--from", place, "--recovery-key-file", keyFile); strings.Count(out, "a restore of revision") != 2 {
 		t.Errorf("got %s", out)
 	}
-	bases, _ := filepath.Glob(place + "/*/*/*_base_*")
-	for _, base := range bases {
-		if err := os.Truncate(base, 1); err != nil {
-			t.Fatal(err)
+	testtime.Until(t, "a status before the member has repaired the damage", func() bool {
+		bases, _ := filepath.Glob(place + "/*/*/*_base_*")
+		for _, base := range bases {
+			_ = os.Truncate(base, 1) // the member may have removed it
 		}
-	}
-	wantRefusal(t, "has lost objects", "backup", "status", "--endpoints", at)
+		_, err := limpet("backup", "status", "--endpoints", at)
+		return err != nil && strings.Contains(err.Error(), "has lost objects")
+	})
 	wantRefusal(t, "not whole", "backup", "verify", "--from", place)
 }
 
