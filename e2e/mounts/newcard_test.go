@@ -28,7 +28,7 @@ func install(t *testing.T, flags string, want ...string) {
 	script, err := filepath.Abs("../../install.sh")
 	must(t, err)
 	sh(t, "export INSTALL_LIMPET_SKIP_DOWNLOAD=true INSTALL_LIMPET_SKIP_START=true INSTALL_LIMPET_SKIP_ENABLE=true\n"+
-		"export INSTALL_LIMPET_BIN_DIR=/run/bin\n"+
+		"export INSTALL_LIMPET_BIN_DIR=/run/bin INSTALL_LIMPET_FORCE_MEMORY=true\n"+
 		"sh -s -- "+flags+" <"+script, want...)
 }
 
