@@ -19,7 +19,7 @@ import (
 func awaitLog(t *testing.T, s *proc.Server, text string) {
 	t.Helper()
 	err := proc.Eventually(timeout(t), 50*time.Millisecond, func() error {
-		if log := s.Log.Tail(100); !strings.Contains(log, text) {
+		if log := s.Log.Text(); !strings.Contains(log, text) {
 			return fmt.Errorf("the log lacks %q:\n%s", text, log)
 		}
 		return nil
