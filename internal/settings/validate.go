@@ -31,8 +31,12 @@ const (
 	maxExpect = 9
 )
 
-// NearlyFull returns the size above which a database has hardly any room left within its quota.
-func NearlyFull(quota int64) int64 { return quota - quota/10 }
+// NearlyFull returns the size above which a database has hardly any room left within its quota. With a small quota,
+// one large write needs more than a tenth.
+func NearlyFull(quota int64) int64 {
+	const largeWrite = 2 << 20
+	return quota - max(quota/10, min(largeWrite, quota/2))
+}
 
 // Validate fills in settings that are empty, and returns an error if a member could not start with
 // them. The error names the setting and the remedy. What is valid can depend on the data directory, and
