@@ -23,7 +23,7 @@ import (
 
 const seeServers = "see limpet help k3s-move/several-servers"
 
-// board is what one run knows about this machine.
+// board holds the state of limpet and k3s on this machine during one run.
 type board struct {
 	c   *cli.Context
 	out io.Writer
@@ -153,6 +153,9 @@ func (b *board) findSource(ctx context.Context) (k3s.Source, error) {
 		objects, err := b.firstKey(ctx, k3s.Objects, 0)
 		switch {
 		case b.isResumed() && b.stored.From.Kind == "": // the member may still run with its old settings
+		case err != nil && b.report.Leader != "":
+			return from, fmt.Errorf("limpet runs, but its keys cannot be read: %w. If it asks for a password, "+
+				"give k3s a certificate, as limpet help security says; else run limpet doctor", err)
 		case err != nil, !b.member.Running && !b.isResumed():
 			return from, errors.New("k3s is set to use limpet's port, but limpet does not answer there; " +
 				"wait, or run limpet doctor. If an etcd has that port, see limpet help k3s-move/other-datastores")
