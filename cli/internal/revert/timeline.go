@@ -96,7 +96,7 @@ type Timeline struct {
 	deletedBy map[string]*Episode
 }
 
-// keyState is what a Timeline knows of a key.
+// keyState holds the facts that a Timeline keeps for a key.
 type keyState struct {
 	version *version
 	episode *Episode // the last one that has the key
