@@ -16,8 +16,9 @@ type rowRequest struct {
 	pos int
 }
 
-// denseRatio decides how rows are read. If there are at most so many revisions for each requested
-// row, one scan is faster than a search for each row.
+// denseRatio decides how rows are read. If there are at most so many rows for each requested one, a scan is faster
+// than a search for each. Only the revisions between two rows are known beforehand, and one of them may have many rows.
+// So a scan also ends when it has passed that many rows.
 const denseRatio = 2
 
 // fetchChunkRows is how many rows are read together at most. It bounds how long their transaction takes.
@@ -101,15 +102,16 @@ func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64)
 	}
 	first, last := want[0].id, want[len(want)-1].id
 	if len(want) > 8 && last.Rev()-first.Rev() < denseRatio*int64(len(want)) {
-		i := 0
+		i, left := 0, denseRatio*len(want)
 		// After an error the rest is read row by row. The damage may be in a row that was not requested.
 		_ = r.scanRows.scan(func(cols []column) error {
 			id := cols[0].Int
 			for i < len(want) && want[i].id < ID(id) {
 				i++
 			}
+			left--
 			switch {
-			case room <= 0 || i == len(want):
+			case room <= 0 || left < 0 || i == len(want):
 				return errStop
 			case want[i].id == ID(id):
 				return addRow(i, cols[headCols-numberCols:])
