@@ -59,7 +59,7 @@ var Categories = settings.Categories()
 
 // Settings returns the flags of limpet server, except those for the process, such as --log-level.
 func Settings() (all []Setting) {
-	for _, f := range settings.FlagsOf(new(settings.DefaultConfig())) {
+	for _, f := range settings.DefaultFlags() {
 		if f.Is(settings.OfProcess) {
 			continue
 		}
@@ -74,7 +74,7 @@ func Settings() (all []Setting) {
 
 // Flags returns all flags of limpet server.
 func Flags(all []Setting) (flags []cli.Flag) {
-	for _, f := range settings.FlagsOf(new(settings.Config)) {
+	for _, f := range settings.DefaultFlags() {
 		if f.Is(settings.OfProcess) {
 			flags = append(flags, newFlag(f))
 		}

@@ -20,8 +20,13 @@ func s3FlagsOf(cfg *server.Config) settings.Flags {
 }
 
 // S3Flags returns the flags for a bucket in other commands than limpet server.
-func S3Flags() (out []cli.Flag) {
-	for _, f := range s3FlagsOf(new(server.DefaultConfig())) {
+func S3Flags() []cli.Flag { return s3FlagsExcept() }
+
+func s3FlagsExcept(names ...string) (out []cli.Flag) {
+	for _, f := range settings.DefaultFlags() {
+		if !strings.HasPrefix(f.Name, "s3-") || slices.Contains(names, f.Name) {
+			continue
+		}
 		f.Category = ""
 		if f.Name == "s3-bucket" {
 			f.Usage = "bucket of an S3-compatible store, instead of a folder"
@@ -43,9 +48,7 @@ func S3FromFlags(c *cli.Context) (backup.S3, error) {
 }
 
 // S3KeyFlags returns S3Flags without the bucket and the folder.
-func S3KeyFlags() []cli.Flag {
-	return slices.DeleteFunc(S3Flags(), func(f cli.Flag) bool { return f.Names()[0] == "s3-bucket" || f.Names()[0] == "s3-folder" })
-}
+func S3KeyFlags() []cli.Flag { return s3FlagsExcept("s3-bucket", "s3-folder") }
 
 // S3Over returns the settings of a member, changed by those of S3KeyFlags that are given. The member's keys are not
 // used for another endpoint.

@@ -76,7 +76,7 @@ func BackupFlags(b Backup) map[string]string {
 	c, flags := DefaultConfig(), map[string]string{}
 	c.Backup = b
 	for i, f := range FlagsOf(&c) {
-		if f.Text() != defaultFlags()[i].Text() {
+		if f.Text() != DefaultFlags()[i].Text() {
 			flags[f.Name] = f.Text()
 		}
 	}

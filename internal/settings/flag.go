@@ -40,11 +40,11 @@ const (
 	Common    // --help shows the flag; only --help-all shows the others
 )
 
-// defaultFlags is only read.
-var defaultFlags = sync.OnceValue(func() Flags { return FlagsOf(new(DefaultConfig())) })
+// DefaultFlags returns the table with the default values. All callers share it, so they must not change it.
+var DefaultFlags = sync.OnceValue(func() Flags { return FlagsOf(new(DefaultConfig())) })
 
 // AppliesTo reports whether the flag with this name has one of the traits in t. An unknown flag has none.
-func (t Trait) AppliesTo(name string) bool { return defaultFlags().Find(name).Is(t) }
+func (t Trait) AppliesTo(name string) bool { return DefaultFlags().Find(name).Is(t) }
 
 // IsSecret reports whether this value of a flag is a secret, or has one.
 func IsSecret(name, value string) bool {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestEachFlagHasOneClass(t *testing.T) {
-	for _, f := range defaultFlags() {
+	for _, f := range DefaultFlags() {
 		if bits.OnesCount(uint(f.traits&(Public|Private|Secret))) != 1 {
 			t.Errorf("--%s must be exactly one of Public, Private and Secret", f.Name)
 		}
@@ -25,7 +25,7 @@ func TestEachFlagHasOneClass(t *testing.T) {
 
 func TestEachFlagIsDeclaredOnce(t *testing.T) {
 	seen := map[any]bool{}
-	for _, f := range defaultFlags() {
+	for _, f := range DefaultFlags() {
 		if seen[f.Name] || seen[f.Value] {
 			t.Errorf("--%s has the name or the field of another flag", f.Name)
 		}
