@@ -96,9 +96,11 @@ is_true() {
 	esac
 }
 
+OWN_UID=$(id -u)
+
 # as_root runs a command as root.
 as_root() {
-	if [ "$(id -u)" -eq 0 ]; then
+	if [ "$OWN_UID" -eq 0 ]; then
 		"$@"
 	else
 		sudo "$@"
@@ -408,7 +410,7 @@ version_of() { { "$1" facts version || "$1" version | sed -n 's/^limpet Version:
 
 # fact prints the value of the fact $1 about $2. It may fail if there is no answer.
 fact() {
-	if has_facts; then with_config facts "$@"; else older_fact "$@"; fi 2>/dev/null
+	{ with_config facts "$@" || { ! has_facts && older_fact "$@"; }; } 2>/dev/null
 }
 
 is_fact() { [ "$(fact "$@")" = true ]; }
@@ -913,14 +915,23 @@ put_help() {
 		mkdir -p "$TMP/share/${file%/*}"
 		"$BIN" completion "${file%%[-/]*}" >"$TMP/share/$file" # each path begins with the name of its shell
 	done
-	for file in $(cd "$TMP/share" && find . -type f); do
-		path=/usr/local/share/${file#./}
-		! cmp -s "$TMP/share/$file" "$path" || continue
-		if ! as_root mkdir -p "${path%/*}" || ! as_root cp "$TMP/share/$file" "$path"; then
-			warn "manual pages and shell completions could not be installed"
+	for folder in man/man1 bash-completion/completions zsh/site-functions fish/vendor_completions.d; do
+		if ! copy_changed "$TMP/share/$folder" "/usr/local/share/$folder" 2>"$TMP/said"; then
+			warn "manual pages and shell completions could not be installed: $(head -n 1 "$TMP/said")"
 			return 0
 		fi
 	done
+}
+
+# copy_changed copies the files of the folder $1 that differ in the folder $2. It uses one cp, since
+# each sudo takes time on a board, and writes to its log.
+copy_changed() {
+	made=$1 path=$2
+	set --
+	for file in $(cd "$made" && find . -type f); do
+		{ [ -e "$path/$file" ] && cmp -s "$made/$file" "$path/$file"; } || set -- "$@" "$made/$file"
+	done
+	[ $# -eq 0 ] || { as_root mkdir -p "$path" && as_root cp "$@" "$path"; }
 }
 
 # state is what the running service was started from. It does not hash the program, which is slow on a board.
@@ -1262,7 +1273,7 @@ next_witness() {
 	[ -z "$NOT_JOINED" ] && [ -n "$(token)" ] || return 0
 	[ "$(setting expect-witness)" = true ] || [ "$(setting bootstrap-expect)" = 2 ] || return 0
 	info "The cluster needs a witness to survive the loss of half of its boards. When all boards run, make an invite on one:"
-	printf '\n    %s\n\n' "(umask 077; $([ "$(id -u)" -eq 0 ] || echo 'sudo ')$1 witness invite >invite)"
+	printf '\n    %s\n\n' "(umask 077; $([ "$OWN_UID" -eq 0 ] || echo 'sudo ')$1 witness invite >invite)"
 	info "Keep that file secret. Move it to a machine that is not one of the boards, and run there:"
 	printf '\n    %s\n\n' "$(install_line '' '--witness invite')"
 }

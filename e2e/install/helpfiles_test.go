@@ -2,7 +2,10 @@
 
 package install
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // TestHelpFiles checks that install.sh installs manual pages and shell completions. A package that takes over
 // must remove them, because they would hide its own.
@@ -31,7 +34,9 @@ func TestHelpFiles(t *testing.T) {
 func TestHelpFilesAreOptional(t *testing.T) {
 	t.Parallel()
 	m, from := newMachineAndMirror(t)
-	m.Must("mount -t tmpfs -o ro tmpfs /usr/local/share")
-	m.Install(from, "").MustSucceed()
+	m.Must("cd /usr/local; mount -t tmpfs tmpfs share && mkdir -p share/man/man1 && mount -o remount,ro share")
+	if said := m.Install(from, "").MustSucceed(); strings.Count(said, "Read-only file system") != 1 {
+		t.Errorf("want the cause once in:\n%s", said)
+	}
 	m.checkRunning("limpet", older)
 }
