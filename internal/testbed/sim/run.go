@@ -88,7 +88,7 @@ func ownBubble() string {
 
 // stacksOf returns the stacks of the goroutines of a bubble.
 func stacksOf(bubble string) []string {
-	all := make([]byte, 256<<10)
+	all := make([]byte, runtime.NumGoroutine()<<11) // most stacks are shorter, and each try prints them all
 	for runtime.Stack(all, true) == len(all) {
 		all = make([]byte, 4*len(all))
 	}
