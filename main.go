@@ -12,8 +12,7 @@ import (
 // version is set by the linker when make builds the program.
 var version string
 
-// pages has the manual for limpet help. It leaves out the reference and the pages for developers, to keep the binary
-// below its limit.
+// pages has the manual for limpet help. It leaves out the reference and the pages for developers.
 //
 //go:embed docs/backup.md docs/board-died.md docs/card-died.md docs/clustering.md docs/console.md
 //go:embed docs/continuous-backup.md docs/disk-full.md docs/doctor.md docs/encryption.md docs/getting-started.md
