@@ -32,6 +32,7 @@ FUZZTIME ?= 30s
 export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
+.PHONY: compile-race
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -57,13 +58,22 @@ run: build ## a member on localhost:2379 with its data in ./default.limpet
 
 test: test-race test-tools ## unit tests with the race detector, the long ones too
 
-# SQLite's translated C code is built without the detector, which makes tests of databases three times as slow. Its
-# memory is outside Go's heap, where the detector sees nothing. Its driver and its libc are checked. bcrypt's cipher
-# shares no memory, and is left out too. With the threshold, the detector clears its records of a large allocation in
-# place; mapping them anew costs a fault for each page.
+# These packages are built without the detector, which makes them several times as slow and can find nothing in them.
+# The memory of SQLite's translated C code is outside Go's heap; its driver and its libc are checked. The arithmetic of
+# ciphers and the model of the witness change no memory that goroutines share.
+NO_RACE := modernc.org/sqlite/lib golang.org/x/crypto/blowfish crypto/ecdh crypto/internal/fips140/edwards25519/... \
+	crypto/internal/fips140/mlkem limpet/raftfsm/witnessmodel
+RACE    := -race $(foreach p,$(NO_RACE),-gcflags=$(p)=-race=false)
+
+# With the threshold, the detector clears its records of a large allocation in place; mapping them anew costs a fault
+# for each page. The detector also makes pools drop their items, so there is much more garbage to collect. With GOGC,
+# members do not tune the collector; the tests of memtune unset it.
 test-race:
-	CGO_ENABLED=1 LIMPET_LONG_TESTS=1 GORACE="clear_shadow_mmap_threshold=16777216 $$GORACE" $(GO) test -race \
-		-gcflags=modernc.org/sqlite/lib=-race=false -gcflags=golang.org/x/crypto/blowfish=-race=false -timeout 30m ./...
+	CGO_ENABLED=1 LIMPET_LONG_TESTS=1 GORACE="clear_shadow_mmap_threshold=16777216 $$GORACE" \
+		$(GO) test $(RACE) -exec 'env GOGC=400' -timeout 40m ./...
+
+compile-race:
+	CGO_ENABLED=1 $(GO) list -export -deps -test $(RACE) ./... >/dev/null
 
 test-tools:
 	cd tools && $(GO) test -count=1 ./... # the cache would miss changes outside the module, such as in .ci
