@@ -9,6 +9,7 @@ import (
 
 	"limpet/cli/internal/program"
 	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 func askFact(args ...string) (string, error) {
@@ -34,7 +35,10 @@ func TestFacts(t *testing.T) {
 
 	dir, folder := sim.TempDir(t), sim.TempDir(t)
 	at, _ := runMember(t, dir)
-	want("true", "in-cluster", dir)
+	testtime.Until(t, "the fact in-cluster", func() bool { // a founder may serve before it has written that down
+		got, err := askFact("in-cluster", dir)
+		return err == nil && got == "true\n"
+	})
 	for _, name := range []string{"fresh", "restoring", "other-token", "token-refused"} {
 		want("false", name, dir)
 	}
