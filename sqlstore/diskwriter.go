@@ -197,6 +197,9 @@ func (d *diskWriter) step() time.Duration {
 		d.err.Store(&d.reopenErr)
 		return time.Hour
 	}
+	if err := d.conn.writeErr; err != nil { // of a task
+		d.handleFailure(fmt.Errorf("write to %s: %w", d.s.cfg.Path, err))
+	}
 	if wait := time.Until(d.retryAt); wait > 0 {
 		return wait
 	}
@@ -246,10 +249,10 @@ func (d *diskWriter) handleFailure(err error) {
 	// If the disk is full, the next attempt has more room once SQLite's WAL is copied into the
 	// database. That must wait until the WAL is on disk, since it is needed if a power cut
 	// interrupts the checkpoint.
-	dropPageCache(d.s.cfg.Path)
-	if !d.walUnsynced && d.checkpoint() != nil {
-		dropPageCache(d.s.cfg.Path)
+	if !d.walUnsynced {
+		_ = d.checkpoint()
 	}
+	d.conn.writeErr = nil
 }
 
 // flushDueIn returns after how long the oldest change must be flushed.
@@ -423,10 +426,10 @@ func (d *diskWriter) vacuum(bytes int64) error {
 	return d.updateSizes()
 }
 
-// checkpoint copies SQLite's WAL into the database file, as far as no reader needs the older pages.
+// checkpoint copies SQLite's WAL into the database file, unless a reader needs the older pages.
 func (d *diskWriter) checkpoint() error { return d.checkpointInMode("FULL", checkpointWait) }
 
-// checkpointInMode runs a checkpoint in one of SQLite's modes. After wait, it copies only what it can without waiting.
+// checkpointInMode runs a checkpoint in one of SQLite's modes. It gives up on readers after wait.
 func (d *diskWriter) checkpointInMode(mode string, wait time.Duration) error {
 	if err := point.At(d.s.cfg.Path, "checkpoint"); err != nil {
 		return err
@@ -441,9 +444,7 @@ func (d *diskWriter) checkpointInMode(mode string, wait time.Duration) error {
 
 // shrinkWAL empties SQLite's WAL. It gives up after a short time if a reader still needs the WAL.
 func (d *diskWriter) shrinkWAL() {
-	if d.checkpointInMode("TRUNCATE", 100*time.Millisecond) != nil {
-		dropPageCache(d.s.cfg.Path)
-	}
+	_ = d.checkpointInMode("TRUNCATE", 100*time.Millisecond) // the next step handles a failed write
 }
 
 // updateSizes reads the sizes that Stats returns.

@@ -364,6 +364,7 @@ func TestEmptyKey(t *testing.T) {
 func TestFailureIsLoggedOnce(t *testing.T) {
 	var out bytes.Buffer
 	k := &diskWriter{s: &Store{log: slog.New(slog.NewTextHandler(&out, nil))}, walUnsynced: true}
+	k.conn = new(conn)
 	for _, err := range []error{syscall.EROFS, syscall.EROFS, syscall.EROFS, syscall.ENOSPC, syscall.ENOSPC} {
 		k.handleFailure(err)
 	}

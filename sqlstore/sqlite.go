@@ -31,17 +31,23 @@ type conn struct {
 	db    *sqlite.Conn
 	stmts []stmt // closed by close; SQLite keeps a connection open as long as it has open statements
 
+	writeErr error // of the last write that has failed; the disk writer clears it
+
 	// checkSchema sets these.
 	hasChecksums bool  // the file has schema 2
 	pageSize     int64 // of the file, in bytes
 }
 
-// openConn opens the database and runs the pragmas in their order. name is a path, or from walindex.URI.
+// openConn opens the database and runs the pragmas in their order. name is a path. For a connection that only
+// reads, it may be from walindex.URI.
+//
+// Invariant: when a write fails, its pages leave the page cache before the caller gets the error.
 func openConn(name string, pragmas []string) (*conn, error) {
+	uri := name
 	if !strings.HasPrefix(name, "file:") {
-		name = walindex.URI(name, "")
+		uri = walindex.URI(name, "")
 	}
-	db, err := sqlite.Open(name)
+	db, err := sqlite.Open(uri)
 	// Opening only reads the header of the file. SQLite's extended codes are turned on after that.
 	if e, ok := errors.AsType[*sqlite.Error](err); ok && e.Code() == sqlite3.SQLITE_IOERR {
 		return nil, &Damage{Err: err}
@@ -50,6 +56,10 @@ func openConn(name string, pragmas []string) (*conn, error) {
 		return nil, err
 	}
 	c := &conn{db: db}
+	db.OnWriteError = func(err error) {
+		c.writeErr = err
+		dropPageCache(name)
+	}
 	// On macOS, a plain fsync leaves the data in the disk's cache. Linux ignores this pragma.
 	if err := c.setPragmas(append([]string{"fullfsync = 1"}, pragmas...)); err != nil {
 		return nil, errors.Join(err, db.Close())

@@ -31,6 +31,9 @@ func (e *Error) Code() int { return int(e.code) }
 
 // Conn is a connection. Only one goroutine at a time may use it and its statements.
 type Conn struct {
+	// OnWriteError, if set, gets each error of a write or a sync before the call returns it.
+	OnWriteError func(error)
+
 	tls      *libc.TLS
 	db       uintptr       // 0 after Close
 	database *bufferedFile // nil without Buffer
@@ -126,7 +129,7 @@ func hasEnded(_ *libc.TLS, db uintptr) int32 {
 	return libc.Bool32(ctx.(context.Context).Err() != nil)
 }
 
-// errorOf returns the error for the result of the last call, or nil.
+// errorOf returns the error for the result of the last call, or nil. Each result of SQLite passes here.
 func (c *Conn) errorOf(code int32) error {
 	if code == sqlite3.SQLITE_OK {
 		return nil
@@ -140,7 +143,14 @@ func (c *Conn) errorOf(code int32) error {
 	if code == sqlite3.SQLITE_BUSY {
 		text += " (SQLITE_BUSY)"
 	}
-	return &Error{code: code, text: text}
+	err := &Error{code: code, text: text}
+	switch code {
+	case sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_TRUNCATE:
+		if c.OnWriteError != nil {
+			c.OnWriteError(err)
+		}
+	}
+	return err
 }
 
 // cast returns a pointer of C as the Go pointer or function that it is.
