@@ -38,6 +38,7 @@ type bufferedFile struct {
 	offset, size       int64 // the part of the file that is in data
 	dirtyFrom, dirtyTo int64 // the part of data that is not written yet; none if dirtyTo is 0
 	writesThrough      bool
+	refusesWrites      bool  // a checkpoint runs that would copy only a part of the WAL
 	failure            int32 // of a delayed write; it fails all calls until the transaction has ended
 	written            int64 // bytes since the last call of Conn.DatabaseBytesWritten
 	isPaced            bool
@@ -121,6 +122,9 @@ func (f *bufferedFile) empty(tls *libc.TLS) int32 {
 // written, since a power cut could tear the others.
 func write(tls *libc.TLS, file, from uintptr, size int32, offset int64) int32 {
 	f := bufferOf(file)
+	if f.refusesWrites {
+		return sqlite3.SQLITE_BUSY
+	}
 	f.written += int64(size)
 	at := offset - f.offset
 	leavesGap := f.wal != 0 && at != f.dirtyTo
@@ -207,26 +211,23 @@ func lock(tls *libc.TLS, file uintptr, first, count, flags int32) int32 {
 	return cast[lockMethod](database.real.FxShmLock)(tls, file, first, count, flags)
 }
 
-// fileControl notices checkpoints. SQLite truncates and syncs the database only after one that has copied the whole
-// WAL (walCheckpoint in wal.c). After any other, the error of a delayed write would be lost, and with it the page.
+// fileControl notices checkpoints. SQLite syncs the database only after one that has copied the whole WAL
+// (walCheckpoint in wal.c). It takes the pages of any other for copied, too, and does not copy them again if the disk
+// fails to write them. So a checkpoint that a reader limits copies nothing, and ends as busy.
 func fileControl(tls *libc.TLS, file uintptr, control int32, arg uintptr) int32 {
 	f := bufferOf(file)
-	if control == sqlite3.SQLITE_FCNTL_CKPT_START {
+	switch control {
+	case sqlite3.SQLITE_FCNTL_CKPT_START:
+		const writeLock = 1
 		f.empty(tls)
-		f.writesThrough = !copiesWholeWAL(file)
+		shared := cast[*sqlite3.TunixShm](cast[*sqlite3.TunixFile](file).FpShm)
+		// Without this lock, another program may add a frame. Then no sync would report the error of a delayed write.
+		f.writesThrough = shared == nil || shared.FexclMask&writeLock == 0
+		f.refusesWrites = !f.writesThrough && indexWord(file, lastFrameAt) != indexWord(file, lastCopiedAt)
+	case sqlite3.SQLITE_FCNTL_CKPT_DONE:
+		f.refusesWrites = false
 	}
 	return cast[func(*libc.TLS, uintptr, int32, uintptr) int32](f.real.FxFileControl)(tls, file, control, arg)
-}
-
-// copiesWholeWAL reports whether the checkpoint that begins includes the last frame, and has the lock without which
-// no frame can be added.
-func copiesWholeWAL(file uintptr) bool {
-	const writeLock = 1
-	shared := cast[*sqlite3.TunixShm](cast[*sqlite3.TunixFile](file).FpShm)
-	if shared == nil || shared.FexclMask&writeLock == 0 {
-		return false
-	}
-	return indexWord(file, lastFrameAt) == indexWord(file, lastCopiedAt)
 }
 
 // The offsets of mxFrame and nBackfillAttempted in the index of the WAL (https://www.sqlite.org/walformat.html).

@@ -101,15 +101,31 @@ func TestBuffersChangeNothing(t *testing.T) {
 	}
 }
 
-func TestACheckpointOfAPartOfTheWALReportsAFailedWrite(t *testing.T) {
+// TestAFailedSyncLosesNoEarlierCheckpoint lets a reader limit a checkpoint to a part of the WAL, as a snapshot does.
+// Then the disk loses all pages that were not synced, and reports that at the next sync.
+func TestAFailedSyncLosesNoEarlierCheckpoint(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	writer, reader := open(t, path, true), open(t, path, false)
 	must(t, writer.Exec("PRAGMA wal_checkpoint(TRUNCATE);"+put(1, 10, 'a')))
+	want := content(t, writer)
+	synced, err := os.ReadFile(path)
+	must(t, err)
 	must(t, reader.Exec("BEGIN; SELECT count(*) FROM t"))
-	must(t, writer.Exec("PRAGMA user_version = 1"))
-	defer failWrites(t, writer.database)()
+	must(t, writer.Exec("PRAGMA user_version = 1; PRAGMA wal_checkpoint(FULL)"))
+	must(t, reader.Exec("COMMIT"))
+
+	realSync := writer.database.real.FxSync
+	writer.database.real.FxSync = addressOf(trialSync)
+	onSync = func(uintptr) int32 { return sqlite3.SQLITE_IOERR_FSYNC }
 	if writer.Exec("PRAGMA wal_checkpoint(FULL)") == nil {
-		t.Error("got no error, so SQLite takes the page for copied")
+		t.Fatal("the sync has not failed")
+	}
+	must(t, os.WriteFile(path, synced, 0o600))
+	writer.database.real.FxSync = realSync
+
+	must(t, writer.Exec("PRAGMA wal_checkpoint(TRUNCATE)"))
+	if got := content(t, open(t, path, false)); got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
