@@ -161,7 +161,7 @@ func initSchema(c *conn, path string) error {
 	switch {
 	case tables > 0 && app != ApplicationID:
 		return c.headerError(fmt.Errorf("%s is a SQLite database of another program (application_id %#x)", path, app))
-	case version > schemaVersion:
+	case tables > 0 && version > schemaVersion: // each limpet writes both in one transaction
 		const text = "%s was written by a newer limpet (schema %d, this program knows %d): upgrade this program"
 		return c.headerError(fmt.Errorf(text, path, version, schemaVersion))
 	}
@@ -170,6 +170,10 @@ func initSchema(c *conn, path string) error {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		return c.setPragmas(writerPragmas)
+	}
+	// Until its first checkpoint, a database has only a header. So this may be one whose WAL is lost.
+	if err := checkFirstPage(c); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
 	}
 	if err := c.setPragmas(slices.Concat(newFilePragmas, writerPragmas)); err != nil {
 		return err
@@ -236,9 +240,10 @@ func (c *conn) tablesText() (string, error) {
 }
 
 // headerError returns err, which says that the header names another program or schema. If the tables are those of
-// schema 2, the header is damaged. So each later schema must change the text of a table.
+// a known schema, the header is damaged. So each later schema must change the text of a table.
 func (c *conn) headerError(err error) error {
-	if text, _ := c.tablesText(); text == schema {
+	first, _ := schemaOf(false)
+	if text, _ := c.tablesText(); text == schema || text == first {
 		return damagef("its header does not fit its tables, and says: %w", err)
 	}
 	return err

@@ -98,6 +98,48 @@ func TestRefusedFiles(t *testing.T) {
 	}
 }
 
+// TestChangedHeaderIsDamage changes each byte of the header. The store must work, or report damage, which a member
+// repairs. Before the first checkpoint, only the WAL has the tables; here it is lost, too.
+func TestChangedHeaderIsDamage(t *testing.T) {
+	const headerBytes = 100
+	s := newStore(t, Config{})
+	for _, state := range []struct {
+		name  string
+		reach func()
+	}{
+		{"before the first checkpoint", func() {}},
+		{"schema 1", func() { setChecksums(t, s, false) }},
+		{"schema 2", func() { setChecksums(t, s, true) }},
+	} {
+		state.reach()
+		whole, err := os.ReadFile(s.cfg.Path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for at := range headerBytes {
+			data := slices.Clone(whole)
+			data[at] ^= 0x80
+			if err := openAndWrite(t, data); err != nil && !errors.Is(err, ErrUnreadable) {
+				t.Errorf("%s, byte %d: got %v, want no error or damage", state.name, at, err)
+			}
+		}
+	}
+}
+
+// openAndWrite opens a store whose file has this content, and writes a key to the file.
+func openAndWrite(t *testing.T, content []byte) error {
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
+	if err := os.WriteFile(path, content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, err := Open(Config{Path: path, FlushAge: never})
+	if err != nil {
+		return err
+	}
+	put(s, "a", "1")
+	return s.Close()
+}
+
 // TestPragmas checks that the settings that durability depends on are in effect.
 func TestPragmas(t *testing.T) {
 	s := newStore(t, Config{})
