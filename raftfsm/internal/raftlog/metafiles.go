@@ -270,10 +270,14 @@ func (f *metaFile) writeAt(data []byte, offset int64) error {
 		_ = file.Chmod(0o600) // bbolt made it readable for all users; some file systems have no modes
 		f.file = file
 	}
-	if _, err := point.WriteAt(f.file, data, offset); err != nil {
-		return err
+	_, err := point.WriteAt(f.file, data, offset)
+	if err == nil {
+		err = point.Sync(f.file)
 	}
-	return point.Sync(f.file)
+	if err != nil {
+		safefile.DropPageCache(f.path) // the file may have grown, and the write is repeated
+	}
+	return err
 }
 
 func (m *metaFiles) close() (err error) {
