@@ -52,7 +52,7 @@ func readMark(path string, witness uint64, seg segment) (int64, error) {
 // writeMark notes that all records of seg are synced. It ignores errors, since the mark may be behind.
 func (s *store) writeMark(seg segment) {
 	if s.mark == nil {
-		s.mark, _ = point.OpenFile(s.path(markName), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+		s.mark, _ = damage.OpenMark(s.path(markName), markBytes)
 	}
 	_, _ = point.WriteAt(s.mark, encodeMark(s.ID, seg), 0)
 }

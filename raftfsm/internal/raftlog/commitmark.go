@@ -58,7 +58,7 @@ const (
 
 // OpenCommitMark opens the mark next to the log in dir.
 func OpenCommitMark(dir string) (*CommitMark, error) {
-	f, err := point.OpenFile(filepath.Join(dir, commitMarkName), os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := damage.OpenMark(filepath.Join(dir, commitMarkName), commitMarkBytes)
 	return &CommitMark{file: f}, err
 }
 
