@@ -39,6 +39,8 @@ type Survey struct {
 	lost     []indexRange            // sorted
 	segments map[uint64]*segmentScan // by ID; only damaged ones have their data
 	end      *tailEnd                // nil if the last segment does not exist
+	// entriesInRest counts the entries of the interrupted record, if that may as well be a damaged one.
+	entriesInRest uint64
 }
 
 // indexRange is the entries from first to last.
@@ -205,13 +207,15 @@ func (s *Survey) readTail(path string, info segmentInfo) (*segmentScan, error) {
 	case written == 0:
 	case s.Closed:
 		scan.noteDamage("the unused part after offset %d has changed", scan.end)
-	case s.files.hasSum && scan.restLooksComplete(written): // older programs leave the rest of a failed write there
+	case !s.files.hasSum || !scan.restLooksComplete(written): // older programs leave the rest of a failed write there
+		s.Interrupted = written
+	case scan.mayHaveOldBytes(scan.end + written):
+		s.Interrupted, s.entriesInRest = written, scan.entriesInRest(written)
+	default:
 		scan.noteDamage("the last record, at offset %d, was written completely, but its checksum is wrong", scan.end)
 		entries := scan.entriesInRest(written)
 		s.Last, s.OpenEnd = s.Last+entries, entries == 0
 		scan.info.MaxIndex = s.Last
-	default:
-		s.Interrupted = written
 	}
 	s.OpenEnd = s.OpenEnd && !s.Closed
 	s.end = &tailEnd{info, int64(scan.lastRecord), bytes.Clone(scan.data[scan.lastRecord:scan.end]), int64(written)}
@@ -248,11 +252,14 @@ func (s *Survey) Expect(index uint64, why string) {
 	if !slices.ContainsFunc(s.Findings, func(d *Damage) bool { return d.File == path }) {
 		s.addFinding(path, fmt.Errorf("the raft log ends at index %d, but %s index %d", s.Last, why, index), 0)
 	}
-	s.lost = append(s.lost, indexRange{s.Last + 1, index})
+	// If the last record has the entry, that record was complete, and the log ends with it.
+	s.OpenEnd = index > s.Last+s.entriesInRest
+	last := max(index, s.Last+s.entriesInRest)
+	s.lost = append(s.lost, indexRange{s.Last + 1, last})
 	// A log that was closed before it had the entry is an older copy, and so are its term and its vote. If there is no
 	// log, they are gone.
 	s.VoteLost = s.VoteLost || len(list) == 0 || s.Closed && s.Last > 0
-	s.Last, s.OpenEnd, s.Closed, s.Interrupted = index, true, false, 0
+	s.Last, s.Closed, s.Interrupted, s.entriesInRest = last, false, 0, 0
 }
 
 // ExpectVote adds a finding if the files with the term and the vote are missing.
