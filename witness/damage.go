@@ -83,7 +83,7 @@ func (s *store) scanTail(witness uint64, seg *segment) (torn int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	torn, err = seg.scan(content)
+	torn, err = seg.scan(content, s.segmentBytes())
 	if err == nil && seg.Bytes < acknowledged {
 		err = errors.New("acknowledged records are missing at its end")
 	}
@@ -255,7 +255,7 @@ func (v *voter) scrub(ctx context.Context) error {
 
 // Check returns the damage in the data directory of a witness. It changes nothing, and the witness may run.
 func Check(dir string) []damage.Finding {
-	s := newStore(dir, 0)
+	s := newStore(dir, DefaultMaxLogBytes)
 	findings := s.examine()
 	if len(findings) == 0 {
 		return nil

@@ -113,6 +113,37 @@ func testEndOfTheLogAfterACrash(t *testing.T) {
 	}
 }
 
+func TestOldBytesInNewBlocks(t *testing.T) { testtime.Simulate(t, testOldBytesInNewBlocks) }
+
+// testOldBytesInNewBlocks interrupts the write that makes a segment grow. The old bytes are earlier records.
+func testOldBytesInNewBlocks(t *testing.T) {
+	for _, recordHasArrived := range []bool{false, true} {
+		v := newTestVoter(t, MinLogBytes)
+		v.fill(0, 1, 0)
+		seg := v.store.Segments[0]
+		oldFrom := seg.Bytes + seg.Zeros
+		for ; seg.Bytes <= oldFrom; seg = v.store.Segments[0] {
+			v.fill(seg.Last, seg.Last+1, 0)
+		}
+		want := seg.Last - 1
+		if recordHasArrived {
+			oldFrom, want = seg.Bytes, seg.Last
+		}
+		changeFile(t, v.store.path(markName), zeroFrom(0))
+		changeFile(t, v.store.path(seg.fileName()), func(b []byte) []byte {
+			copy(b[oldFrom:], b)
+			return b
+		})
+		found := Check(v.store.dir)
+		v.restart()
+		if len(found) > 0 || v.store.last().Index != want || !v.wouldVote(2, at(want, 1)) {
+			t.Errorf("got %v, the end %v and the loss %+v; want a whole log up to entry %d",
+				found, v.store.last(), v.store.Lost, want)
+		}
+		v.wantCounts("after the start", 0, 0)
+	}
+}
+
 func TestEndOfTheLogIsKnownAfterAStop(t *testing.T) {
 	testtime.Simulate(t, testEndOfTheLogIsKnownAfterAStop)
 }

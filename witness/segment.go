@@ -62,30 +62,46 @@ func firstRecord(b []byte) (batch []byte, h link.Head, ok bool) {
 	return batch, h, err == nil && binary.BigEndian.Uint32(b[8:]) == crc32.Checksum(batch, castagnoli)
 }
 
+// addRecord counts the record of a batch in a segment of at most maxBytes. It reports whether the file must grow, by
+// the rest of the record and by new zeros.
+func (s *segment) addRecord(h link.Head, batch []byte, maxBytes int64) (grows bool) {
+	size := int64(recordHeadBytes + len(batch))
+	grows = size > s.Zeros
+	s.Last, s.Bytes, s.Zeros = h.Last.Index, s.Bytes+size, s.Zeros-size
+	if grows {
+		s.Zeros = max(0, min(maxBytes/16, maxBytes-s.Bytes))
+	}
+	return grows
+}
+
 // scan adds to s the records that were appended after s was noted. content is the whole file. Only the last record
 // may be incomplete, since each one is synced before the next is written. scan returns the size of such a rest, and an
 // error for any other rest.
-func (s *segment) scan(content []byte) (torn int, err error) {
+//
+// If the last write has made the file grow, the new blocks may have the disk's old bytes, even records of a deleted
+// segment. Then only a record with later entries shows damage.
+func (s *segment) scan(content []byte, maxBytes int64) (torn int, err error) {
 	if int64(len(content)) < s.Bytes {
 		return 0, errBadRecord
 	}
+	hasGrown := false
 	for {
 		batch, h, ok := firstRecord(content[s.Bytes:])
-		if !ok {
+		if !ok || h.Prev != (link.Position{Index: s.Last, Term: s.Term}) || h.Last.Term != s.Term {
 			break
 		}
-		if h.Prev != (link.Position{Index: s.Last, Term: s.Term}) || h.Last.Term != s.Term {
-			return 0, errBadRecord
-		}
-		s.Last, s.Bytes = h.Last.Index, s.Bytes+int64(recordHeadBytes+len(batch))
+		hasGrown = s.addRecord(h, batch, maxBytes)
 	}
+	hasGrown = hasGrown || int64(len(content)) > s.Bytes+s.Zeros
 	s.Zeros = int64(len(content)) - s.Bytes
 	for rest := content[s.Bytes:]; len(rest) > 0; rest = rest[1:] {
-		if _, _, ok := firstRecord(rest); ok {
+		_, h, ok := firstRecord(rest)
+		isLater := h.Last.Term == s.Term && h.Prev.Index > s.Last
+		if ok && (isLater || !hasGrown) {
 			return 0, errBadRecord
 		}
 	}
-	if !isTorn(content, int(s.Bytes)) {
+	if !hasGrown && !isTorn(content, int(s.Bytes)) {
 		return 0, errors.New("its last record is complete, but has a wrong checksum")
 	}
 	return len(bytes.TrimRight(content[s.Bytes:], "\x00")), nil

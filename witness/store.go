@@ -315,11 +315,9 @@ func (s *store) beginSegment(sender uint64, h link.Head, batch []byte, commit ui
 // writeRecord appends a batch to seg, whose file is tail. The file grows in steps that are filled with zeros. So most
 // syncs change no metadata, and the file system writes no journal.
 func (s *store) writeRecord(seg *segment, h link.Head, batch []byte) error {
-	size := int64(recordHeadBytes + len(batch))
-	parts, zeros := [][]byte{recordHead(batch), batch}, seg.Zeros-size
-	if zeros < 0 {
-		zeros = max(0, min(s.segmentBytes()/16, s.segmentBytes()-seg.Bytes-size))
-		parts = append(parts, make([]byte, zeros))
+	parts, next := [][]byte{recordHead(batch), batch}, *seg
+	if grows := next.addRecord(h, batch, s.segmentBytes()); grows {
+		parts = append(parts, make([]byte, next.Zeros))
 	}
 	if err := point.At(s.tail.Name(), "write"); err != nil {
 		return err
@@ -333,7 +331,7 @@ func (s *store) writeRecord(seg *segment, h link.Head, batch []byte) error {
 	if err := s.sync(s.tail); err != nil {
 		return err
 	}
-	seg.Last, seg.Bytes, seg.Zeros = h.Last.Index, seg.Bytes+size, zeros
+	*seg = next
 	return nil
 }
 

@@ -287,7 +287,7 @@ func FuzzSegment(f *testing.F) {
 	f.Add(append(recordHead(batch), batch...))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		s := segment{Run: link.Run{First: 2, Last: 1, Term: 1}}
-		if _, err := s.scan(content); err != nil || s.Last < s.First {
+		if _, err := s.scan(content, maxSegmentBytes); err != nil || s.Last < s.First {
 			return
 		}
 		if _, last, err := s.batchesFrom(bytes.Clone(content), s.First, len(content)); err != nil || last != s.Last {
