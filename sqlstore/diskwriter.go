@@ -135,7 +135,7 @@ func openForWriting(path string) (writeConn, error) {
 		return writeConn{}, errors.Join(fmt.Errorf("%s: %w", path, err), c.close())
 	}
 	c.db.Buffer()
-	c.db.WriteGently()
+	c.db.WriteGently(schemaTables)
 	return w, nil
 }
 

@@ -44,6 +44,9 @@ CREATE TABLE meta (
 ) WITHOUT ROWID;
 `
 
+// schemaTables is the number of tables in each schema.
+const schemaTables = 3
+
 // schemaOf returns the statements that create the tables, and the version of that schema.
 func schemaOf(checksums bool) (tables string, version int) {
 	if checksums {

@@ -2,6 +2,7 @@ package sqlstore
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -85,6 +86,36 @@ func TestWALStaysSmall(t *testing.T) {
 	}
 	if info, err := os.Stat(path + "-wal"); err != nil || info.Size() > 2*checkpointBytes {
 		t.Errorf("after 12 MiB in 12 lives the WAL has %d bytes (%v), want at most %d", info.Size(), err, 2*checkpointBytes)
+	}
+}
+
+// TestWALHasAllPagesBesideAnotherTable acts as litestream does: it adds a table, copies the file once, and from then on
+// only the WAL. Without the table, new pages bypass the WAL.
+func TestWALHasAllPagesBesideAnotherTable(t *testing.T) {
+	for _, sql := range []string{"", "CREATE TABLE _litestream_seq(id INTEGER PRIMARY KEY, seq INTEGER)"} {
+		s := newStore(t, Config{})
+		other, err := openConn(s.cfg.Path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(other.exec(sql), other.close()); err != nil {
+			t.Fatal(err)
+		}
+		onDiskWriter(t, s, s.diskWriter.shrinkWAL)
+		base := copyDatabase(t, s.cfg.Path, sim.TempDir(t))
+		put(s, "a", strings.Repeat("x", 1<<20))
+		flush(t, s)
+		replica := copyDatabase(t, s.cfg.Path, sim.TempDir(t))
+		if err := os.Rename(base, replica); err != nil {
+			t.Fatal(err)
+		}
+		restored, err := Open(Config{Path: replica})
+		if err == nil {
+			err = errors.Join(restored.Check(t.Context()), restored.Close())
+		}
+		if isWhole := err == nil && restored.Rev() == s.Rev(); isWhole != (sql != "") {
+			t.Errorf("after %q: the replica is whole: %t (%v)", sql, isWhole, err)
+		}
 	}
 }
 

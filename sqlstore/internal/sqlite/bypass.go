@@ -12,6 +12,9 @@ import (
 )
 
 const (
+	// testedVersion is the only version of SQLite that gets a bypass. Before you change it, read the changes of
+	// pager.c, pcache.c and wal.c. Afterwards, TestABypassChangesNothing must pass with E2E_LONG=1.
+	testedVersion = "3.54.1"
 	// minBypassPages is the size of a transaction from which the pages that it saves are worth a second sync.
 	minBypassPages = 24
 	// maxTrunks is how many pages of the free list are read. Each names a thousand pages, and SQLite takes those first.
@@ -31,6 +34,7 @@ type bypass struct {
 	btree  *sqlite3.TBtShared
 	pager  *sqlite3.TPager
 	stress func(tls *libc.TLS, pager, page uintptr) int32 // SQLite's own
+	tables int64                                          // see WriteGently
 
 	free   map[uint32]bool // the spare pages up to end
 	end    uint32          // all pages after it are spare
@@ -47,16 +51,25 @@ type bypass struct {
 var bypasses sync.Map
 
 // WriteGently makes Transaction write pages only once where that is safe, and paces all writes of the connection.
-// Call it once, after Buffer.
-func (c *Conn) WriteGently() {
-	database := cast[*sqlite3.TDb](cast[*sqlite3.Tsqlite3](c.db).FaDb)
-	btree := cast[*sqlite3.TBtShared](cast[*sqlite3.TBtree](database.FpBt).FpBt)
-	b := &bypass{file: c.database, btree: btree, pager: cast[*sqlite3.TPager](btree.FpPager)}
-	if b.file == nil || b.file.wal == 0 || b.pager.FpWal == 0 {
+// Call it once, after Buffer. While the database has more than so many tables, all pages go through the WAL: another
+// program has added its own, and may copy the WAL, as litestream does.
+func (c *Conn) WriteGently(tables int64) { c.writeGently(tables, sqlite3.SQLITE_VERSION) }
+
+func (c *Conn) writeGently(tables int64, version string) {
+	if c.database == nil || c.database.wal == 0 {
 		return
 	}
-	b.file.isPaced = true
-	cast[*bufferedFile](b.file.wal).isPaced = true
+	c.database.isPaced = true
+	cast[*bufferedFile](c.database.wal).isPaced = true
+	if version != testedVersion {
+		return
+	}
+	database := cast[*sqlite3.TDb](cast[*sqlite3.Tsqlite3](c.db).FaDb)
+	btree := cast[*sqlite3.TBtShared](cast[*sqlite3.TBtree](database.FpBt).FpBt)
+	b := &bypass{file: c.database, btree: btree, pager: cast[*sqlite3.TPager](btree.FpPager), tables: tables}
+	if b.pager.FpWal == 0 {
+		return
+	}
 	b.forget()
 	b.stress = cast[func(*libc.TLS, uintptr, uintptr) int32](b.cache().FxStress)
 	b.cache().FxStress = addressOf(spill)
@@ -93,11 +106,15 @@ func (b *bypass) forget() { b.free, b.end = nil, math.MaxUint32 }
 
 // commit calls fn and commits, in a transaction that has just begun.
 func (b *bypass) commit(c *Conn, fn func() error) error {
-	b.begin(c.tls)
+	tables, err := c.countTables()
+	if err != nil {
+		return err
+	}
+	b.begin(c.tls, tables <= b.tables)
 	defer b.unlock(c.tls)
 	before := b.wal().FaCksum
-	err := fn()
-	if err == nil {
+	err = fn()
+	if err == nil && b.isActive {
 		err = c.errorOf(b.writeChanged(c.tls))
 	}
 	pages := b.pager.FdbSize
@@ -117,11 +134,24 @@ func (b *bypass) commit(c *Conn, fn func() error) error {
 	return nil
 }
 
+func (c *Conn) countTables() (int64, error) {
+	s, err := c.Prepare("SELECT count(*) FROM sqlite_schema WHERE type = 'table'")
+	if err != nil {
+		return 0, err
+	}
+	defer s.Close()
+	row, err := s.Step()
+	if err != nil {
+		return 0, err
+	}
+	return row[0].Int, nil
+}
+
 // begin takes the lock for checkpoints, since one in another process would cut off the pages beyond the end.
-func (b *bypass) begin(tls *libc.TLS) {
+func (b *bypass) begin(tls *libc.TLS, isAllowed bool) {
 	b.hasWritten = false
 	commitMovesPages := b.btree.FautoVacuum != 0 && b.btree.FincrVacuum == 0 // in a file from elsewhere
-	b.isActive = !commitMovesPages && b.lockCheckpoints(tls, sqlite3.SQLITE_SHM_LOCK) == sqlite3.SQLITE_OK
+	b.isActive = isAllowed && !commitMovesPages && b.lockCheckpoints(tls, sqlite3.SQLITE_SHM_LOCK) == sqlite3.SQLITE_OK
 	// A checkpoint may have left pages unsynced. Their error must reach the next checkpoint, and no sync of ours.
 	if !b.isActive || b.header != b.wal().FaCksum || indexWord(b.file.file, lastCopiedAt) != 0 {
 		b.forget()

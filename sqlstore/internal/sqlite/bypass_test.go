@@ -31,7 +31,7 @@ type bypassTrial struct {
 	bypassed, cuts, failedSyncs int
 }
 
-func newBypassTrial(t *testing.T, seed uint64) *bypassTrial {
+func newBypassTrial(t *testing.T, seed uint64, version string) *bypassTrial {
 	dir := t.TempDir()
 	x := &bypassTrial{T: t, r: rand.New(rand.NewPCG(seed, 1)), synced: map[string][]byte{}}
 	x.path, x.copyPath = filepath.Join(dir, "db"), filepath.Join(dir, "copy")
@@ -41,7 +41,7 @@ func newBypassTrial(t *testing.T, seed uint64) *bypassTrial {
 	must(t, c.Close())
 	x.model, x.other, x.slow = open(t, ":memory:", false), open(t, x.path, true), open(t, x.path, true)
 	x.writer = open(t, x.path, true)
-	x.writer.WriteGently()
+	x.writer.writeGently(1, version)
 	suffixes := make(map[uintptr]string)
 	for _, c := range []*Conn{x.writer, x.other} {
 		for suffix, f := range map[string]*bufferedFile{"": c.database, "-wal": cast[*bufferedFile](c.database.wal)} {
@@ -109,6 +109,7 @@ func (x *bypassTrial) transaction() {
 		x.failingSync = file.file
 		defer func() { x.failingSync = 0 }()
 	}
+	x.writer.DatabaseBytesWritten()
 	err := x.writer.Transaction(func() error {
 		err := x.writer.Exec(sql)
 		if len(x.mayFind) == 1 && x.r.IntN(3) == 0 {
@@ -128,7 +129,7 @@ func (x *bypassTrial) transaction() {
 	}
 	must(x.T, errors.Join(err, x.model.Exec("COMMIT")))
 	x.mayFind = []string{content(x.T, x.model)}
-	if x.writer.bypass.hasWritten {
+	if x.writer.DatabaseBytesWritten() > 0 {
 		x.bypassed++
 	}
 }
@@ -167,7 +168,7 @@ func TestABypassChangesNothing(t *testing.T) {
 	bypassed, failedSyncs := 0, 0
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			x := newBypassTrial(t, seed)
+			x := newBypassTrial(t, seed, testedVersion)
 			for range 150 {
 				x.step()
 			}
@@ -176,5 +177,38 @@ func TestABypassChangesNothing(t *testing.T) {
 	}
 	if bypassed == 0 || failedSyncs == 0 {
 		t.Errorf("%d transactions have bypassed the WAL, and %d syncs have failed; want both", bypassed, failedSyncs)
+	}
+}
+
+func TestSQLiteIsTheTestedVersion(t *testing.T) {
+	if got := answer(t, open(t, ":memory:", false), "SELECT sqlite_version()"); got != "["+testedVersion+"]" {
+		t.Errorf("go.mod has SQLite %s, so the bypass for %s is off; see testedVersion", got, testedVersion)
+	}
+}
+
+func TestNoBypassInAnotherVersion(t *testing.T) {
+	x := newBypassTrial(t, 0, "3.0.0")
+	for range 150 {
+		x.step()
+	}
+	if x.bypassed > 0 || x.writer.bypass != nil {
+		t.Errorf("got a bypass, and %d transactions have used it", x.bypassed)
+	}
+}
+
+func TestNoBypassBesideAnotherTable(t *testing.T) {
+	x := newBypassTrial(t, 0, testedVersion)
+	for _, phase := range []struct {
+		sql      string
+		bypasses bool
+	}{{"", true}, {"CREATE TABLE _litestream_seq(id)", false}, {"DROP TABLE _litestream_seq", true}} {
+		must(t, x.other.Exec(phase.sql))
+		x.bypassed = 0
+		for range 80 {
+			x.step()
+		}
+		if (x.bypassed > 0) != phase.bypasses {
+			t.Errorf("after %q, %d transactions have bypassed the WAL", phase.sql, x.bypassed)
+		}
 	}
 }
