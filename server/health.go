@@ -83,6 +83,10 @@ func (h *healthReader) readBoard() *cluster.Health {
 		return out // a simulated board has nothing in common with this one
 	}
 	out.WastesJournal = written.WastesJournal() && written.Seconds >= time.Minute.Seconds()
+	if written.BtrfsWritesMuch() && written.Seconds >= time.Minute.Seconds() {
+		out.Findings = append(out.Findings, finding.Btrfs.New("The raft log of "+finding.ThisMember+
+			" is on btrfs, where a small write costs the disk about ten times as many bytes as on ext4."))
+	}
 	out.ClockIsUnset = !startrev.UsesClock(time.Now())
 	out.MemoryBytes, out.AvailableMemoryBytes = memory.OfMachine(os.DirFS("/"))
 	for _, dir := range h.dir.Disks() {
@@ -108,6 +112,7 @@ func (p *peering) showDisksToMeter() {
 	logDir := p.dir.RaftLog()
 	p.wear.CheckMount(func() bool { return disks.Of(logDir).LacksLazytime })
 	if p.cfg.Machine == nil {
+		p.wear.SetFileSystem(disks.Of(logDir).FileSystem)
 		p.wear.CheckDevice(func() *disks.Device { return disks.MostWritten(p.dir.Disks()) })
 	}
 }

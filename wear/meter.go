@@ -49,6 +49,7 @@ type Meter struct {
 	holdLimit atomic.Int64         // a time.Duration
 
 	lacksLazytime atomic.Pointer[func() bool]          // see CheckMount
+	isOnBtrfs     atomic.Bool                          // see SetFileSystem
 	findDevice    atomic.Pointer[func() *disks.Device] // see CheckDevice
 
 	// mu guards the fields below.
@@ -69,6 +70,9 @@ func NewMeter() *Meter {
 
 // CheckMount makes each report call lacksLazytime, and recommend that option if the raft log's mount lacks it.
 func (m *Meter) CheckMount(lacksLazytime func() bool) { m.lacksLazytime.Store(&lacksLazytime) }
+
+// SetFileSystem names the file system of the raft log, such as "ext4". For btrfs, reports add what that writes itself.
+func (m *Meter) SetFileSystem(kind string) { m.isOnBtrfs.Store(kind == "btrfs") }
 
 // CheckDevice makes each report call find for its Device.
 func (m *Meter) CheckDevice(find func() *disks.Device) { m.findDevice.Store(&find) }

@@ -217,6 +217,24 @@ func TestLazytimeIsRecommendedForSteadyWrites(t *testing.T) {
 	}
 }
 
+func TestBtrfsIsCountedAndNamed(t *testing.T) {
+	for _, c := range []struct {
+		fileSystem       string
+		syncs, syncBytes int64
+		isNamed          bool
+	}{{"btrfs", 40_000, 74 << 10, true}, {"btrfs", 100, 74 << 10, false}, {"ext4", 40_000, 4 << 10, false}} {
+		m := NewMeter()
+		m.elapsed = func() time.Duration { return day }
+		m.SetFileSystem(c.fileSystem)
+		m.Add(Log, c.syncs*blockBytes, c.syncs)
+		r := m.Report(nil)
+		isNamed := strings.Contains(fmt.Sprint(r.Findings), "btrfs")
+		if r.Total.BytesPerDay != float64(c.syncs*c.syncBytes) || isNamed != c.isNamed {
+			t.Errorf("%+v: got %+v", c, r)
+		}
+	}
+}
+
 func TestLifeOfTheDevice(t *testing.T) {
 	const aDay = 86400
 	for want, d := range map[float64]*disks.Device{

@@ -67,6 +67,9 @@ func (m *Meter) Report(mayRead func(prefix []byte) bool) *Report {
 		r.Total.BytesPerDay += r.Layers[id].BytesPerDay
 		r.Total.SyncsPerDay += r.Layers[id].SyncsPerDay
 	}
+	if m.isOnBtrfs.Load() {
+		r.addBtrfs()
+	}
 	r.Prefixes = r.divide(prefixes, perDay, mayRead)
 	r.Holding = m.holding(perDay)
 	if find := m.findDevice.Load(); find != nil {
@@ -91,7 +94,7 @@ func (r *Report) divide(t prefixTable, perDay float64, mayRead func([]byte) bool
 		all = all.plus(l)
 	}
 	t.fold(all.logBytes() * minShare)
-	byBatches := Rate{r.roundingBytes(), r.Total.SyncsPerDay - r.Layers[Snapshots].SyncsPerDay}
+	byBatches := Rate{r.roundingBytes() + r.btrfsBytes(), r.Total.SyncsPerDay - r.Layers[Snapshots].SyncsPerDay}
 	bySize := r.Total.BytesPerDay - r.Layers[Snapshots].BytesPerDay - byBatches.BytesPerDay
 	named := []Prefix{}
 	for p, l := range t {
@@ -226,6 +229,9 @@ func (r *Report) findings(lacksLazytime bool) []string {
 	othersWriteMost := r.deviceBytesPerDay() > 4*max(total, littleBytes)
 	if othersWriteMost {
 		out = append(out, "Other programs write most of what the device gets. `sudo iotop -oa` names them.")
+	}
+	if r.BtrfsWritesMuch() {
+		out = append(out, btrfsAdvice)
 	}
 	if lacksLazytime && r.Layers[Log].SyncsPerDay >= steadySyncs {
 		out = append(out, lazytimeAdvice)

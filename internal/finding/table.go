@@ -158,11 +158,13 @@ var (
 			Advise("This shows which keys cause it, and how to write less:").Run("limpet wear")
 	NoLazytime = declare("no-lazytime", Disk, Note).
 			Advise("Add lazytime to the options of that mount in /etc/fstab.")
+	Btrfs = declare("btrfs", Disk, Note).
+		Advise("On an SD card or eMMC, use ext4 or xfs instead. This shows how much is written:").Run("limpet wear")
 	LowSpace = declare("low-space", Disk, Warning).
 			Advise("Free some space. Old logs and container images are the usual causes:").
 			Run("sudo du -xh --max-depth=3 /var | sort -h | tail")
 	UnsafeMount = declare("unsafe-mount", Disk, Warning).
-			Advise("Put the data directory on a disk with ext4, xfs, btrfs or f2fs.")
+			Advise("Put the data directory on a disk with ext4, xfs or f2fs.")
 	VolatileWitness = UnsafeMount.saying("The folder of the witness seems to be in memory, or is mounted without " +
 		"syncs. A power cut can take its vote, and acknowledged writes.")
 	DiskUnknown = declare("disk-unknown", Disk, Note).Unknown().
