@@ -199,7 +199,17 @@ func (c *conn) resetAtLocked() time.Time {
 	if !c.other.closed || c.closed {
 		return time.Time{}
 	}
-	return c.in.segments[len(c.in.segments)-1].arrives
+	// The close must not overtake delayed data. Writes would fail while reads wait, and gRPC would retry without end.
+	var latest time.Time
+	for _, s := range c.in.segments {
+		if s.arrives.IsZero() {
+			return time.Time{}
+		}
+		if s.arrives.After(latest) {
+			latest = s.arrives
+		}
+	}
+	return latest
 }
 
 // CloseWrite is like that of net.TCPConn.

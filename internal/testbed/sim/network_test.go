@@ -90,6 +90,25 @@ func TestCutHoldsOneDirection(t *testing.T) {
 	})
 }
 
+func TestCloseDoesNotOvertakeData(t *testing.T) {
+	Run(t, func(t *testing.T, network *Network) {
+		a, b := network.Host("10.0.0.1"), network.Host("10.0.0.2")
+		client, server := connect(t, a, b)
+		network.SetLine(b, a, Line{Delay: time.Minute})
+		write(t, server, "late")
+		network.SetLine(b, a, Line{Delay: time.Millisecond})
+		_ = server.Close()
+		time.Sleep(time.Second)
+		write(t, client, "still open")
+		if got, err := read(client); got != "late" {
+			t.Errorf("got %q, %v, want late", got, err)
+		}
+		if _, err := io.WriteString(client, "closed"); !errors.Is(err, syscall.EPIPE) {
+			t.Errorf("after the data has arrived: got %v, want EPIPE", err)
+		}
+	})
+}
+
 func TestSlowLine(t *testing.T) {
 	Run(t, func(t *testing.T, network *Network) {
 		a, b := network.Host("10.0.0.1"), network.Host("10.0.0.2")
