@@ -20,6 +20,7 @@ var releases = []string{
 	"babf9ea",
 	withWitnessAndBackup,
 	withChecksums,
+	withCompression,
 }
 
 // withWitnessAndBackup is the first release that has witnesses and the continuous backup.
@@ -28,6 +29,9 @@ const withWitnessAndBackup = "4c69d43"
 // withChecksums is the first release that has schema 2, sealed small files, subfolders in the backup and encrypted
 // snapshots.
 const withChecksums = "37384db3"
+
+// withCompression is the first release that compresses its raft log, and labels its backups.
+const withCompression = "8f221bcd"
 
 const (
 	waitTimeout  = 60 * time.Second // for one request, or for a state that members reach by themselves

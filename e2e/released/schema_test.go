@@ -3,6 +3,7 @@ package released
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -52,7 +53,7 @@ func TestImagesDuringUpgrade(t *testing.T) {
 		passImage(t, old, upgraded, members)
 		upgrade(t, old)
 		passImage(t, old, last, members)
-		if release != releasedProgram(t, withChecksums) {
+		if slices.Index(releases, filepath.Base(t.Name())) < slices.Index(releases, withChecksums) {
 			waitSchema(t, firstSchema, members...)
 		}
 

@@ -29,7 +29,9 @@ type release struct {
 //go:embed lost-babf9ea.txt
 var lostSinceFirst string
 
-var releases = []release{{commit: "37384db3"}, {commit: "4c69d43"}, {commit: "babf9ea", lost: lostSinceFirst}}
+var releases = []release{
+	{commit: "8f221bcd"}, {commit: "37384db3"}, {commit: "4c69d43"}, {commit: "babf9ea", lost: lostSinceFirst},
+}
 
 func main() {
 	log.SetFlags(0)
