@@ -65,6 +65,9 @@ func (r *Rules) guestMay(key, end []byte, of func(*grants) spans) error {
 }
 
 // prefixEnd returns the end of the range with all keys that begin with prefix.
+//
+// The range is too large if prefix ends in U+FFFD or invalid UTF-8, because TrimRight compares runes. Do not change
+// that: a log entry must have the same effect in every release. The v2 API refuses to grant such patterns.
 func prefixEnd(prefix []byte) []byte {
 	end := bytes.TrimRight(prefix, "\xff")
 	if len(end) == 0 {

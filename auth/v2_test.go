@@ -258,3 +258,19 @@ func FuzzPatterns(f *testing.F) {
 		}
 	})
 }
+
+// TestPrefixEndIsTooLargeOnlyForRuneError checks that the v2 API refuses all patterns that it must, and that log
+// entries with them keep their effect. Patterns come from JSON, so they are valid UTF-8.
+func TestPrefixEndIsTooLargeOnlyForRuneError(t *testing.T) {
+	for r := range rune(utf8.MaxRune + 1) {
+		prefix := "/a" + string(r)
+		want := []byte(prefix)
+		want[len(want)-1]++
+		if prefix == "/a\ufffd" {
+			want = []byte("/b")
+		}
+		if got := prefixEnd([]byte(prefix)); !slices.Equal(got, want) {
+			t.Fatalf("prefixEnd(%q) = %q, want %q", prefix, got, want)
+		}
+	}
+}

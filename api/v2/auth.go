@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	slashpath "path"
+	"slices"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -172,6 +173,11 @@ func (h *Handler) putRole(w http.ResponseWriter, r *http.Request, c auth.Caller,
 		writeMessage(w, http.StatusBadRequest, "Role JSON contains both permissions and grant/revoke")
 		return
 	}
+	if slices.ContainsFunc(slices.Concat(q.Perms.Read, q.Perms.Write, q.Grant.Read, q.Grant.Write), grantsTooMuch) {
+		writeMessage(w, http.StatusBadRequest, "auth: A pattern cannot have U+FFFD or invalid UTF-8 directly before "+
+			"its star. Grant this prefix through the v3 API.")
+		return
+	}
 	change, err := h.changeRules(r, c, &auth.V2Change{Role: q})
 	switch {
 	case err != nil:
@@ -184,6 +190,10 @@ func (h *Handler) putRole(w http.ResponseWriter, r *http.Request, c auth.Caller,
 		writeJSON(w, http.StatusCreated, in)
 	}
 }
+
+// grantsTooMuch reports whether a pattern would be stored as a range that is too large: see auth.prefixEnd. The JSON
+// decoder has replaced invalid UTF-8 with U+FFFD.
+func grantsTooMuch(pattern string) bool { return strings.HasSuffix(pattern, "\ufffd*") }
 
 // users serves usersPath and the paths below.
 func (h *Handler) users(w http.ResponseWriter, r *http.Request) {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/certs"
@@ -94,6 +95,40 @@ func testV2Auth(t *testing.T, network *sim.Network) {
 	if err != nil || len(resp.Perm) != 2 || string(resp.Perm[0].Key) != "/app/" || string(resp.Perm[0].RangeEnd) != "/app0" || string(resp.Perm[1].Key) != "/foo" {
 		t.Errorf("the role rkv in the v3 API: got %v, %v, want the keys /app/* and /foo", resp, err)
 	}
+}
+
+// TestV2RefusesPatternsThatGrantTooMuch checks each way in which JSON can put U+FFFD before the star.
+func TestV2RefusesPatternsThatGrantTooMuch(t *testing.T) {
+	sim.Run(t, testV2RefusesPatternsThatGrantTooMuch)
+}
+
+func testV2RefusesPatternsThatGrantTooMuch(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	f := newV2API(t, m)
+	put := func(field, side, pattern string, want int) {
+		t.Helper()
+		body := fmt.Sprintf(`{"role":"r",%q:{"kv":{%q:["%s"]}}}`, field, side, pattern)
+		if w := f.ask("PUT", "/v2/auth/roles/r", "", body); w.Code != want {
+			t.Fatalf("%q: got %d %s, want %d", body, w.Code, w.Body, want)
+		}
+	}
+	wantRefusals := func(field string) {
+		for _, pattern := range []string{"/a\ufffd*", `/a\ufffd*`, `/a\ud800*`, "/a\xff*", "/caf\xe9*", "\ufffd*"} {
+			put(field, "read", pattern, 400)
+			put(field, "write", pattern, 400)
+		}
+	}
+	wantRefusals("permissions")
+	put("permissions", "read", "/a\ufffd/*", 201)
+	wantRefusals("grant")
+	put("grant", "read", "/a\ufffd", 200)
+
+	// Earlier releases have stored this range for the pattern.
+	stored := &authpb.Permission{Key: []byte("/a\ufffd"), RangeEnd: []byte("/b")}
+	grant := &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: stored}
+	_, err := pb.NewAuthClient(m.Conn).RoleGrantPermission(t.Context(), grant)
+	membertest.Must(t, err)
+	put("revoke", "read", "/a\ufffd*", 200)
 }
 
 // TestV2AuthIsForRoot checks that with authentication on, only root can see and change users, roles and
