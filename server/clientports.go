@@ -2,13 +2,11 @@ package server
 
 import (
 	"context"
-	"crypto/x509"
 	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
-	"slices"
 	"syscall"
 
 	"limpet/api/ops"
@@ -101,15 +99,8 @@ func (p *clientPorts) closeUntrustedClients() {
 	if p.cfg.ClientTLS.Cert != "" || p.cfg.ClientTLS.TrustedCA != "" {
 		return // the certificates of clients do not come from the token
 	}
-	pools := []*x509.CertPool{p.cfg.Keyring.CAs(), p.cfg.Keyring.BrowserCAs()}
-	trusted := func(c *x509.Certificate) bool {
-		return slices.ContainsFunc(pools, func(roots *x509.CertPool) bool {
-			_, err := c.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
-			return err == nil
-		})
-	}
 	for _, port := range p.all {
-		port.CloseUntrusted(trusted)
+		port.CloseUntrusted(p.cfg.Keyring.TrustsClient)
 	}
 }
 

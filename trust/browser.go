@@ -1,10 +1,7 @@
 package trust
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/x509"
-	"fmt"
 	"strings"
 )
 
@@ -17,24 +14,12 @@ func IsForBrowser(cert *x509.Certificate) bool {
 }
 
 // browserAuthority returns the authority for browsers, which do not support Ed25519. The cluster's authority does
-// not certify it, so no peer port accepts its certificates.
+// not certify it, so no peer port accepts its certificates. A member cannot tell a browser from a program without
+// Ed25519, so both get a server certificate of this authority.
 //
 // Its name has the fingerprint, since browsers refuse two certificates with the same issuer and serial number.
 func (t Token) browserAuthority() (*authority, error) {
-	for try := 0; ; try++ { // one in 2³² numbers is too large for a key
-		key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), t.derive(fmt.Sprint("limpet browser ca 1 ", try)))
-		if err == nil {
-			return newAuthority(key, browserName+t.Fingerprint())
-		}
-	}
-}
-
-// Issuer returns the cluster's authority, or the one for browsers.
-func (t Token) Issuer(browser bool) Issuer {
-	if browser {
-		return Issuer{t.browserAuthority}
-	}
-	return Issuer{t.authority}
+	return newAuthority(t.deriveP256("limpet browser ca 1"), browserName+t.Fingerprint())
 }
 
 // BrowserCAs is like CAs, for the authorities for browsers.

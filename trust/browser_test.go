@@ -5,16 +5,25 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 )
 
-// TestAuthoritiesDoNotChange checks that every member and every release derives the certificates that clients
+// TestAuthoritiesDoNotChange checks that every member and every release derives the names and keys that clients
 // have stored.
 func TestAuthoritiesDoNotChange(t *testing.T) {
-	for browser, want := range map[bool]string{false: "7945f5ea3aacb1ca", true: "a705ba678702a3d4"} {
-		ca, err := parse(t, "000102030405060708090a0b0c0d0e0f").Issuer(browser).CAPEM()
-		if got := fmt.Sprintf("%.8x", sha256.Sum256(ca)); err != nil || got != want {
-			t.Errorf("browser %v: got hash %s, %v, want %s", browser, got, err, want)
+	for want, derive := range map[string]func(Token) (*authority, error){
+		"60e2cadcd02c9618": Token.authority,
+		"cb88dc3cbff2aef8": Token.browserAuthority,
+		"bea7c09ec6b8ef34": Token.clientAuthority,
+	} {
+		ca, err := derive(parse(t, tokenText))
+		if err != nil {
+			t.Fatal(err)
+		}
+		identity := slices.Concat(ca.cert.RawSubject, ca.cert.RawSubjectPublicKeyInfo, ca.cert.SubjectKeyId)
+		if got := fmt.Sprintf("%.8x", sha256.Sum256(identity)); got != want {
+			t.Errorf("%s: got hash %s, want %s", ca.cert.Subject, got, want)
 		}
 	}
 }

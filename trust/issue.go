@@ -8,9 +8,11 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"math/big"
 	"net"
+	"slices"
 )
 
 // Labels of PEM blocks (RFC 7468).
@@ -32,22 +34,63 @@ func (t Token) IssueServer(cn string, names []string) (cert, key []byte, err err
 	return t.Issuer(false).IssueServer(cn, names)
 }
 
-// Issuer makes certificates for clients and servers with one authority of a token.
-type Issuer struct{ authority func() (*authority, error) }
+// Issuer makes certificates from a token, either for programs or for browsers.
+type Issuer struct {
+	token   Token
+	browser bool
+}
 
-// CAPEM returns the certificate of the authority. With it, clients can check the certificates of servers.
+// Issuer returns the cluster's Issuer, which is for programs, or the one for browsers.
+func (t Token) Issuer(browser bool) Issuer { return Issuer{t, browser} }
+
+// authority returns the authority with which all certificates of the Issuer can be verified.
+func (i Issuer) authority() (*authority, error) {
+	if i.browser {
+		return i.token.browserAuthority()
+	}
+	return i.token.authority()
+}
+
+// CAPEM returns the content of a CA file. For browsers, that is their authority. Programs get the cluster's authority,
+// then the one for browsers, which is valid only for servers here, and then the one for clients.
 func (i Issuer) CAPEM() ([]byte, error) {
 	ca, err := i.authority()
 	if err != nil {
 		return nil, err
 	}
-	return pem.EncodeToMemory(&pem.Block{Type: pemCertificate, Bytes: ca.cert.Raw}), nil
+	if i.browser {
+		return certPEM(ca.cert.Raw), nil
+	}
+	browsers, browsersErr := i.token.browserAuthority()
+	clients, clientsErr := i.token.clientAuthority()
+	if err := errors.Join(browsersErr, clientsErr); err != nil {
+		return nil, err
+	}
+	// A proxy may verify its clients with this file, and must not accept a browser's certificate then.
+	forServers, err := browsers.certify(browsers, x509.ExtKeyUsageServerAuth)
+	return slices.Concat(certPEM(ca.cert.Raw), certPEM(forServers), certPEM(clients.cert.Raw)), err
 }
 
 // IssueClient makes a certificate and a key for a client, both as PEM. If authentication is enabled, cn is
 // the user. names are host names and addresses, as for a server.
+//
+// For a program, cert also has an intermediate certificate. Servers need it if they know only the cluster's authority,
+// as members of earlier releases do.
 func (i Issuer) IssueClient(cn string, names []string) (cert, key []byte, err error) {
-	return i.issue(cn, names, x509.ExtKeyUsageClientAuth)
+	if i.browser {
+		return i.issue(cn, names, x509.ExtKeyUsageClientAuth)
+	}
+	cluster, clusterErr := i.authority()
+	clients, clientsErr := i.token.clientAuthority()
+	if err := errors.Join(clusterErr, clientsErr); err != nil {
+		return nil, nil, err
+	}
+	intermediate, err := cluster.certify(clients, x509.ExtKeyUsageClientAuth)
+	if err != nil {
+		return nil, nil, err
+	}
+	cert, key, err = clients.issue(cn, names, x509.ExtKeyUsageClientAuth)
+	return append(cert, certPEM(intermediate)...), key, err
 }
 
 // IssueServer makes a certificate and a key for a server, both as PEM. names are the host names and addresses
@@ -90,8 +133,11 @@ func (a *authority) issue(cn string, names []string, use x509.ExtKeyUsage) (cert
 	if err != nil {
 		return nil, nil, err
 	}
-	return pem.EncodeToMemory(&pem.Block{Type: pemCertificate, Bytes: der}),
-		pem.EncodeToMemory(&pem.Block{Type: pemKey, Bytes: secret}), nil
+	return certPEM(der), pem.EncodeToMemory(&pem.Block{Type: pemKey, Bytes: secret}), nil
+}
+
+func certPEM(der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: pemCertificate, Bytes: der})
 }
 
 // generateKey returns a new key of the same type as the authority's.

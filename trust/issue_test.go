@@ -47,6 +47,9 @@ func TestIssuedCertificates(t *testing.T) {
 	if cn := client.Leaf.Subject.CommonName; cn != "alice" {
 		t.Errorf("the client's common name is %q, want alice", cn)
 	}
+	if c := client.Leaf; c.PublicKeyAlgorithm != x509.ECDSA || c.SignatureAlgorithm != x509.ECDSAWithSHA256 {
+		t.Errorf("the client has key %v and signature %v, want ECDSA", c.PublicKeyAlgorithm, c.SignatureAlgorithm)
+	}
 	year := func(y int) time.Time { return time.Date(y, 1, 1, 0, 0, 0, 0, time.UTC) }
 	for _, c := range []struct {
 		name  string

@@ -19,8 +19,8 @@ type Keyring struct{ state atomic.Pointer[keyringState] }
 
 // keyringState is an immutable state of a Keyring.
 type keyringState struct {
-	tokens            []Token // the one in use first
-	cluster, browsers *authoritySet
+	tokens                     []Token // the one in use first
+	cluster, browsers, clients *authoritySet
 }
 
 // authoritySet has one authority of each token.
@@ -41,15 +41,13 @@ func NewKeyring(inUse Token, others ...Token) (*Keyring, error) {
 // Set replaces the tokens. On error it changes nothing.
 func (k *Keyring) Set(inUse Token, others ...Token) error {
 	tokens := append([]Token{inUse}, others...)
-	cluster, err := newAuthoritySet(tokens, Token.authority)
-	if err != nil {
+	cluster, clusterErr := newAuthoritySet(tokens, Token.authority)
+	browsers, browsersErr := newAuthoritySet(tokens, Token.browserAuthority)
+	clients, clientsErr := newAuthoritySet(tokens, Token.clientAuthority)
+	if err := errors.Join(clusterErr, browsersErr, clientsErr); err != nil {
 		return err
 	}
-	browsers, err := newAuthoritySet(tokens, Token.browserAuthority)
-	if err != nil {
-		return err
-	}
-	k.state.Store(&keyringState{tokens, cluster, browsers})
+	k.state.Store(&keyringState{tokens, cluster, browsers, clients})
 	return nil
 }
 
@@ -88,8 +86,8 @@ func (k *Keyring) Fingerprints() []string {
 	return out
 }
 
-// CAs returns a new pool with the authorities of all tokens.
-func (k *Keyring) CAs() *x509.CertPool { return k.state.Load().cluster.roots.Clone() }
+// CAs returns a new pool with the cluster's authority and the one for clients, of all tokens.
+func (k *Keyring) CAs() *x509.CertPool { return k.ClientCAs(false) }
 
 // Chain returns the certificates to send after one of the token in use, as DER. With them, machines that know
 // only another one of the tokens accept it, too.

@@ -74,12 +74,12 @@ func (a *authority) memberCertificate(id uint64) (*tls.Certificate, error) {
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
 
-// certify makes a certificate for the authority of another token. Whoever trusts only a then also trusts
-// certificates of the other one. It is deterministic, too.
-func (a *authority) certify(other *authority) ([]byte, error) {
+// certify makes a certificate for another authority. Whoever trusts only a then also trusts certificates of the other
+// one: for the given uses, or for all if none is given. It is deterministic, too.
+func (a *authority) certify(other *authority, uses ...x509.ExtKeyUsage) ([]byte, error) {
 	sum := sha256.Sum256(slices.Concat(a.cert.SubjectKeyId, other.cert.SubjectKeyId))
 	tmpl := &x509.Certificate{
-		SerialNumber: new(big.Int).SetBytes(sum[:15]), Subject: other.cert.Subject,
+		SerialNumber: new(big.Int).SetBytes(sum[:15]), Subject: other.cert.Subject, ExtKeyUsage: uses,
 		NotBefore: validFrom, NotAfter: validUntil,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		// Issuer and subject can have the same name. Without this, x509 would take the certificate for self-signed.

@@ -1,6 +1,8 @@
 package trust
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
 	"crypto/hkdf"
 	"crypto/rand"
 	"crypto/sha256"
@@ -65,4 +67,14 @@ func (t Token) derive(use string) []byte {
 		panic(err) // only lengths can be wrong, and they are constants
 	}
 	return key
+}
+
+// deriveP256 is like derive, for a P-256 key.
+func (t Token) deriveP256(use string) *ecdsa.PrivateKey {
+	for try := 0; ; try++ { // one in 2³² numbers is too large for a key
+		key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), t.derive(fmt.Sprint(use, " ", try)))
+		if err == nil {
+			return key
+		}
+	}
 }

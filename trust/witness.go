@@ -4,7 +4,6 @@ import (
 	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,8 +34,11 @@ func (t Token) IssueWitness() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	clusterCA, err := t.CAPEM()
-	return slices.Concat(cert, pem.EncodeToMemory(&pem.Block{Type: pemCertificate, Bytes: ca.cert.Raw}), clusterCA, key), err
+	cluster, err := t.authority()
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(cert, certPEM(ca.cert.Raw), certPEM(cluster.cert.Raw), key), nil
 }
 
 // WitnessTLS returns the TLS configuration of a witness, for both sides. It accepts the members of its cluster.

@@ -48,15 +48,21 @@ func firstToken(t *testing.T) trust.Token {
 }
 
 // visitTLS returns a visitor without Ed25519 that trusts the authority for browsers of one token, and has a
-// certificate from another. It connects through openssl, since crypto/tls always offers Ed25519.
+// certificate from another.
 func visitTLS(t *testing.T, address string, trusted, issuer trust.Token, user string) *visitor {
+	t.Helper()
+	return visitWithoutEd25519(t, address, trusted.Issuer(true), issuer.Issuer(true), user)
+}
+
+// visitWithoutEd25519 connects through openssl, since crypto/tls always offers Ed25519.
+func visitWithoutEd25519(t *testing.T, address string, trusted, issuer trust.Issuer, user string) *visitor {
 	t.Helper()
 	linuxtest.Need(t, "OpenSSL instead of LibreSSL")
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("openssl is not installed")
 	}
-	ca, caErr := trusted.Issuer(true).CAPEM()
-	cert, key, err := issuer.Issuer(true).IssueClient(user, nil)
+	ca, caErr := trusted.CAPEM()
+	cert, key, err := issuer.IssueClient(user, nil)
 	caFile, certFile := filepath.Join(t.TempDir(), "ca"), filepath.Join(t.TempDir(), "cert")
 	if err := errors.Join(caErr, err, os.WriteFile(caFile, ca, 0o600), os.WriteFile(certFile, append(cert, key...), 0o600)); err != nil {
 		t.Fatal(err)
@@ -91,6 +97,14 @@ func TestConsoleLoginByCertificate(t *testing.T) {
 	v.open("/ui/delete?key=k").submit("/ui/delete", "step", "apply").want(200, "was deleted")
 }
 
+func TestProgramWithoutEd25519UsesTheAPI(t *testing.T) {
+	m, address := startAutoTLS(t, true)
+	m.EnableAuth()
+	issuer := firstToken(t).Issuer(false)
+	visitWithoutEd25519(t, address, issuer, issuer, "root").open("/v2/auth/users").want(200, "root")
+	visitWithoutEd25519(t, address, issuer, issuer, "stranger").open("/v2/auth/users").want(401)
+}
+
 // TestConsoleIsWritableWithACertificate checks a port beyond loopback without authentication. TLS alone is not enough.
 func TestConsoleIsWritableWithACertificate(t *testing.T) {
 	token := firstToken(t)
@@ -103,14 +117,21 @@ func TestConsoleIsWritableWithACertificate(t *testing.T) {
 	remove(false).want(403, "read only")
 }
 
-func TestBrowsersDuringARotation(t *testing.T) {
+func TestBrowsersDuringARotation(t *testing.T) { testRotationWithoutEd25519(t, true) }
+
+func TestProgramsWithoutEd25519DuringARotation(t *testing.T) { testRotationWithoutEd25519(t, false) }
+
+func testRotationWithoutEd25519(t *testing.T, browser bool) {
 	m, address := startAutoTLS(t, true)
 	old, admin := firstToken(t), server.AdminOf(m.Config.DataDir)
+	visit := func(trusted, issuer trust.Token) *visitor {
+		return visitWithoutEd25519(t, address, trusted.Issuer(browser), issuer.Issuer(browser), "ann")
+	}
 	refused := func(v *visitor) bool {
 		resp, err := v.client.Head(v.base + "/version")
 		return err != nil || resp.Body.Close() != nil
 	}
-	before := visitTLS(t, address, old, old, "ann").open("/ui/").want(200)
+	before := visit(old, old).open("/ui/").want(200)
 	before.client.Transport.(*http.Transport).DialTLSContext = nil // without openssl, only the open connection works
 	if _, err := admin.RotateToken(t.Context()); err != nil {
 		t.Fatal(err)
@@ -120,22 +141,22 @@ func TestBrowsersDuringARotation(t *testing.T) {
 		var err error
 		fresh, err = datadir.StoredToken(m.Config.DataDir)
 		membertest.Must(t, err)
-		return fresh.Fingerprint() != old.Fingerprint() && !refused(visitTLS(t, address, fresh, fresh, "ann"))
+		return fresh.Fingerprint() != old.Fingerprint() && !refused(visit(fresh, fresh))
 	})
 	before.open("/ui/").want(200)
-	visitTLS(t, address, old, old, "ann").open("/ui/").want(200)
-	visitTLS(t, address, fresh, fresh, "ann").open("/ui/").want(200)
+	visit(old, old).open("/ui/").want(200)
+	visit(fresh, fresh).open("/ui/").want(200)
 
 	testtime.Until(t, "FinishRotation to succeed", func() bool { _, err := admin.FinishRotation(t.Context()); return err == nil })
 	testtime.Until(t, "the connection with the old certificate to end", func() bool { return refused(before) })
-	if !refused(visitTLS(t, address, fresh, old, "ann")) {
+	if !refused(visit(fresh, old)) {
 		t.Error("after the rotation, a certificate from the old token is accepted")
 	}
-	visitTLS(t, address, fresh, fresh, "ann").open("/ui/").want(200)
+	visit(fresh, fresh).open("/ui/").want(200)
 }
 
-// TestOtherClientsSeeOnlyTheClusterAuthority checks the handshake of a client that supports Ed25519.
-func TestOtherClientsSeeOnlyTheClusterAuthority(t *testing.T) {
+// TestOtherClientsSeeNoBrowserAuthority checks the handshake of a client that supports Ed25519.
+func TestOtherClientsSeeNoBrowserAuthority(t *testing.T) {
 	_, address := startAutoTLS(t, true)
 	authority, err := firstToken(t).CAPEM()
 	membertest.Must(t, err)
@@ -151,7 +172,11 @@ func TestOtherClientsSeeOnlyTheClusterAuthority(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	if shown := conn.ConnectionState().PeerCertificates; len(shown) != 1 || shown[0].PublicKeyAlgorithm != x509.Ed25519 || len(accepted) != 1 {
-		t.Errorf("got %d certificates, %v, and the authorities %q; want one of each, and Ed25519", len(shown), shown[0].PublicKeyAlgorithm, accepted)
+	shown := conn.ConnectionState().PeerCertificates
+	if len(shown) != 1 || shown[0].PublicKeyAlgorithm != x509.Ed25519 {
+		t.Errorf("got %d certificates, %v; want one with Ed25519", len(shown), shown[0].PublicKeyAlgorithm)
+	}
+	if len(accepted) != 2 {
+		t.Errorf("the member accepts the authorities %q, want those of the cluster and for clients", accepted)
 	}
 }

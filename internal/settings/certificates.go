@@ -35,7 +35,7 @@ func (c *Start) OpenClientCerts(log *slog.Logger) (*certs.Guard, error) {
 		Logger: log,
 	}
 	if c.ClientTLS.Cert == "" {
-		cfg.Issued, cfg.Authority = c.issuedCert(), c.clientCAs
+		cfg.Issued, cfg.Authority = c.issuedCert(), c.Authority.ClientCAs
 	}
 	g, err := certs.Open(cfg)
 	if err != nil {
@@ -54,14 +54,6 @@ func (c *Start) issuedCert() func(net.Addr, bool) (*tls.Certificate, error) {
 		}
 		return others.Certificate(local)
 	}
-}
-
-// clientCAs returns the authorities whose client certificates are accepted with --auto-tls.
-func (c *Start) clientCAs(browser bool) *x509.CertPool {
-	if browser {
-		return c.Authority.BrowserCAs()
-	}
-	return c.Authority.CAs()
 }
 
 // ServerNames returns the names and addresses by which clients may reach this member. CertIssuer adds those of

@@ -78,7 +78,7 @@ func memberCerts(member *server.Config, name string) (*certs.Guard, error) {
 	}
 	pair.Certificate = append(pair.Certificate, ring.Chain()...)
 	cfg.Issued = func(net.Addr, bool) (*tls.Certificate, error) { return &pair, nil }
-	cfg.Authority = func(bool) *x509.CertPool { return ring.CAs() }
+	cfg.Authority = ring.ClientCAs
 	return certs.Open(cfg)
 }
 
@@ -89,12 +89,8 @@ func (d Datastore) HasOldCertificate(dataDir string) bool {
 	if ringErr != nil || err != nil {
 		return false
 	}
-	isFrom := func(roots *x509.CertPool) bool {
-		_, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: pair.Leaf.ExtKeyUsage})
-		return err == nil
-	}
 	next, err := trust.NewKeyring(ring.InUse())
-	return err == nil && isFrom(ring.CAs()) && !isFrom(next.CAs())
+	return err == nil && ring.TrustsClient(pair.Leaf) && !next.TrustsClient(pair.Leaf)
 }
 
 // storedKeyring returns the authorities of --auto-tls. While the token is rotated, there are two.

@@ -52,7 +52,7 @@ func CertCommand() *cli.Command {
 }
 
 func browserFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "browser", Usage: "use the authority for browsers, which need P-256 instead of Ed25519"}
+	return &cli.BoolFlag{Name: "browser", Usage: "use the authority for browsers, which open the console"}
 }
 
 func forceFlag() cli.Flag {

@@ -3,7 +3,6 @@ package setup
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -48,13 +47,8 @@ func TestCertIsPrinted(t *testing.T) {
 func TestCert(t *testing.T) {
 	cleanEnv(t)
 	dir, out := tokenDir(t), filepath.Join(sim.TempDir(t), "pair")
-	block, _ := pem.Decode([]byte(mustRun(t, "cert", "ca", "--data-dir", dir)))
-	ca, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		t.Fatal(err)
-	}
 	roots := x509.NewCertPool()
-	roots.AddCert(ca)
+	roots.AppendCertsFromPEM([]byte(mustRun(t, "cert", "ca", "--data-dir", dir)))
 	for _, c := range []struct {
 		kind, cn string
 		names    []string
