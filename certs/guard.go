@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"time"
 )
 
 var (
@@ -38,7 +39,9 @@ type Config struct {
 	Issued func(local net.Addr, browser bool) (*tls.Certificate, error)
 	// Authority, if set, returns the accepted CAs when there is no Files.TrustedCA.
 	Authority func(browser bool) *x509.CertPool
-	Logger    *slog.Logger
+	// AuthorityTime, if set, replaces the clock when a client is verified with Authority.
+	AuthorityTime func() time.Time
+	Logger        *slog.Logger
 }
 
 // Guard makes TLS configurations from files that may change. All methods may be called concurrently.
@@ -128,6 +131,9 @@ func (g *Guard) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	cfg.SessionTicketsDisabled = true // so that every connection is fully verified
 	if g.cfg.Members || g.cfg.ClientAuth || g.trustedCAs != nil {
 		cfg.ClientAuth, cfg.ClientCAs = tls.RequireAndVerifyClientCert, g.roots(browser)
+	}
+	if g.trustedCAs == nil {
+		cfg.Time = g.cfg.AuthorityTime
 	}
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
 		err := g.verify(s)

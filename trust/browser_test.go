@@ -28,6 +28,16 @@ func TestAuthoritiesDoNotChange(t *testing.T) {
 	}
 }
 
+// TestCAFilesDoNotChange fails if an authority's certificate changes. It then needs a new serial number.
+func TestCAFilesDoNotChange(t *testing.T) {
+	for browser, want := range map[bool]string{false: "4f65a94406450c7e", true: "b2fcb8c34fc58766"} {
+		ca, err := parse(t, tokenText).Issuer(browser).CAPEM()
+		if got := fmt.Sprintf("%.8x", sha256.Sum256(ca)); err != nil || got != want {
+			t.Errorf("browser %v: got hash %s, %v, want %s", browser, got, err, want)
+		}
+	}
+}
+
 // TestBrowserAuthorityIsNotForPeers checks that the peer port refuses even a certificate that names a member.
 func TestBrowserAuthorityIsNotForPeers(t *testing.T) {
 	ca, err := parse(t, tokenText).browserAuthority()

@@ -27,6 +27,7 @@ func (k *Keyring) ClientCAs(browser bool) *x509.CertPool {
 
 // TrustsClient reports whether the certificate of a program or a browser comes from one of the tokens.
 func (k *Keyring) TrustsClient(cert *x509.Certificate) bool {
-	_, err := cert.Verify(x509.VerifyOptions{Roots: k.ClientCAs(true), KeyUsages: cert.ExtKeyUsage})
+	options := x509.VerifyOptions{Roots: k.ClientCAs(true), KeyUsages: cert.ExtKeyUsage, CurrentTime: ValidTime()}
+	_, err := cert.Verify(options)
 	return err == nil
 }

@@ -63,7 +63,7 @@ func TestIssuedCertificates(t *testing.T) {
 		{"a name", server.Leaf, tokenText, "board.local", x509.ExtKeyUsageServerAuth, year(2026), true},
 		{"an address", server.Leaf, tokenText, "10.0.0.1", x509.ExtKeyUsageServerAuth, year(2026), true},
 		{"an IPv6 address", server.Leaf, tokenText, "fd00::1", x509.ExtKeyUsageServerAuth, year(2026), true},
-		{"a board without a clock", server.Leaf, tokenText, "board.local", x509.ExtKeyUsageServerAuth, year(2001), true},
+		{"no clock", server.Leaf, tokenText, "board.local", x509.ExtKeyUsageServerAuth, year(1970), true},
 		{"a clock far ahead", server.Leaf, tokenText, "board.local", x509.ExtKeyUsageServerAuth, year(2900), true},
 		{"another name", server.Leaf, tokenText, "other.local", x509.ExtKeyUsageServerAuth, year(2026), false},
 		{"another token", server.Leaf, tokenText + "ff", "board.local", x509.ExtKeyUsageServerAuth, year(2026), false},

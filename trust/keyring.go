@@ -174,7 +174,10 @@ func (r *authoritySet) verify(shown []*x509.Certificate) error {
 		between.AddCert(c)
 	}
 	leaf := shown[0]
-	_, err := leaf.Verify(x509.VerifyOptions{Roots: r.roots, Intermediates: between, CurrentTime: validNow, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	_, err := leaf.Verify(x509.VerifyOptions{
+		Roots: r.roots, Intermediates: between, CurrentTime: ValidTime(),
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	})
 	if err != nil {
 		return ErrNotMember
 	}

@@ -15,15 +15,16 @@ import (
 	"time"
 )
 
-// Certificates are valid from before any clock of a board without one, to
-// beyond its life: what must be kept out lacks the token, whatever the date.
+// Certificates are valid on boards without a clock, and for longer than any board lives. Linux has no time before
+// 1970, and some TLS libraries cannot read an earlier date.
 var (
-	// Certificates are valid on boards without a clock, and for longer than any board lives. Whether a
-	// machine has the token does not depend on the date.
-	validFrom  = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+	validFrom  = time.Date(1970, 1, 1, 0, 0, 0, 0, time.UTC)
 	validUntil = time.Date(2999, 1, 1, 0, 0, 0, 0, time.UTC)
-	validNow   = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 )
+
+// ValidTime returns a time at which all certificates from a token are valid, also those of earlier releases, which
+// begin in 2000. Verify them at this time: whether a machine has the token does not depend on the date.
+func ValidTime() time.Time { return time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) }
 
 // memberScheme is the scheme of the URI in the certificate of a member.
 const memberScheme = "limpet-member"
@@ -43,7 +44,8 @@ func (t Token) authority() (*authority, error) {
 // if it gets no random source (RFC 6979).
 func newAuthority(key crypto.Signer, name string) (*authority, error) {
 	tmpl := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
+		// Raise the number with each change: browsers refuse two certificates with the same issuer and serial number.
+		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: name},
 		NotBefore: validFrom, NotAfter: validUntil,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
@@ -77,7 +79,7 @@ func (a *authority) memberCertificate(id uint64) (*tls.Certificate, error) {
 // certify makes a certificate for another authority. Whoever trusts only a then also trusts certificates of the other
 // one: for the given uses, or for all if none is given. It is deterministic, too.
 func (a *authority) certify(other *authority, uses ...x509.ExtKeyUsage) ([]byte, error) {
-	sum := sha256.Sum256(slices.Concat(a.cert.SubjectKeyId, other.cert.SubjectKeyId))
+	sum := sha256.Sum256(slices.Concat(a.cert.Raw, other.cert.Raw))
 	tmpl := &x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(sum[:15]), Subject: other.cert.Subject, ExtKeyUsage: uses,
 		NotBefore: validFrom, NotAfter: validUntil,

@@ -35,7 +35,7 @@ func (c *Start) OpenClientCerts(log *slog.Logger) (*certs.Guard, error) {
 		Logger: log,
 	}
 	if c.ClientTLS.Cert == "" {
-		cfg.Issued, cfg.Authority = c.issuedCert(), c.Authority.ClientCAs
+		cfg.Issued, cfg.Authority, cfg.AuthorityTime = c.issuedCert(), c.Authority.ClientCAs, trust.ValidTime
 	}
 	g, err := certs.Open(cfg)
 	if err != nil {

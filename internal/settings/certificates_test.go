@@ -122,3 +122,23 @@ func TestBrowserCertificateIsNotForPrograms(t *testing.T) {
 		}
 	}
 }
+
+func TestAutoTLSWithoutAClock(t *testing.T) {
+	zero := func() time.Time { return time.Unix(0, 0) }
+	for name, call := range map[string]autoTLSCall{
+		"new":                  {client: newFiles(false), clientClock: zero},
+		"new, without Ed25519": {client: newFiles(false), clientClock: zero, noEd25519: true},
+		"new browser":          {client: newFiles(true), clientClock: zero, noEd25519: true},
+		"released":             {client: releasedFiles("client")},
+		"released browser":     {client: releasedFiles("browser"), noEd25519: true},
+	} {
+		call.memberClock = zero
+		if err := call.handshake(t); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	released := releasedFiles("client")
+	if (autoTLSCall{client: released, trustedCA: released.ca, memberClock: zero}).handshake(t) == nil {
+		t.Error("with --trusted-ca-file, a certificate is accepted before its first day")
+	}
+}

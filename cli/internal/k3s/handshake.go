@@ -78,7 +78,7 @@ func memberCerts(member *server.Config, name string) (*certs.Guard, error) {
 	}
 	pair.Certificate = append(pair.Certificate, ring.Chain()...)
 	cfg.Issued = func(net.Addr, bool) (*tls.Certificate, error) { return &pair, nil }
-	cfg.Authority = ring.ClientCAs
+	cfg.Authority, cfg.AuthorityTime = ring.ClientCAs, trust.ValidTime
 	return certs.Open(cfg)
 }
 
