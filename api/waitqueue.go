@@ -135,7 +135,7 @@ func (p *waiter) leaveTxn() *pb.TxnRequest {
 	}
 }
 
-// watch calls each with the events of span from revision start on, and the store's revision, until each
+// watch calls each with the events of span from revision start on, and the Rev of their response, until each
 // returns true. It also returns nil if it cannot get all events because of a compaction. Then the caller has
 // to read again.
 func (l waitQueue) watch(ctx context.Context, span sqlstore.Span, start int64, each func(rev int64, e *mvccpb.Event) (done bool, err error)) error {

@@ -11,6 +11,6 @@
 // Invariants:
 //
 //	I8  A watcher of some keys from revision S on gets every event of these keys from S on, once and in order,
-//	    or one compaction error. All events of a revision are in one Response, which can have several pieces. A
-//	    progress response never comes before an event at or below its revision.
+//	    or one compaction error. All events of a revision are in one Response, which can have several pieces. No
+//	    event comes at or below the Rev of the watcher's earlier events, or of an earlier progress response.
 package watch

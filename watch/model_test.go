@@ -14,15 +14,15 @@ import (
 
 // watcherRecord has what one watcher requested and received, to check I8.
 type watcherRecord struct {
-	req      Request
-	from     int64 // first revision whose events it must get
-	lastRev  int64 // revision of the newest event it got
-	events   []sqlstore.ID
-	ended    bool // canceled by a compaction or by the client
-	leaving  bool // the client cancels it at some time, so a progress response may come when it is already canceled
-	created  bool
-	floor    int64 // compaction floor, if a compaction canceled it
-	progress int64 // revision of the newest progress response
+	req     Request
+	from    int64 // first revision whose events it must get
+	lastRev int64 // revision of the newest event it got
+	events  []sqlstore.ID
+	ended   bool // canceled by a compaction or by the client
+	leaving bool // the client cancels it at some time, so a progress response may come when it is already canceled
+	created bool
+	floor   int64 // compaction floor, if a compaction canceled it
+	covered int64 // the highest Rev of its responses with events or progress
 }
 
 // model has the list of all changes, and a record of each watcher.
@@ -84,9 +84,10 @@ func (b *model) check(r Response) error {
 	case len(r.Events) == 0:
 		return b.checkUpTo(r.ID, l, r.Rev)
 	}
-	if first := r.Events[0].Row.ID.Rev(); first <= l.lastRev {
-		return fmt.Errorf("watcher %d got revision %d in a later response than revision %d", r.ID, first, l.lastRev)
+	if first := r.Events[0].Row.ID.Rev(); first <= l.covered {
+		return fmt.Errorf("watcher %d got revision %d after a response at revision %d", r.ID, first, l.covered)
 	}
+	l.covered = r.Rev
 	for _, e := range r.Events {
 		if e.Row.ID.Rev() > r.Rev {
 			return fmt.Errorf("watcher %d got revision %d in a response at revision %d", r.ID, e.Row.ID.Rev(), r.Rev)
@@ -102,7 +103,7 @@ func (b *model) checkUpTo(id int64, l *watcherRecord, rev int64) error {
 	if l.ended || l.leaving || !l.created {
 		return nil
 	}
-	l.progress = max(l.progress, rev)
+	l.covered = max(l.covered, rev)
 	if want := b.expected(l, rev); len(l.events) < len(want) {
 		return fmt.Errorf("watcher %d got %d of its %d events up to revision %d", id, len(l.events), len(want), rev)
 	}

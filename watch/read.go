@@ -230,6 +230,6 @@ func (s *Stream) finish(r *Response) bool {
 	}
 	w.sentEvents = true
 	w.next = max(w.next, r.last+1)
-	r.Rev = max(r.last, s.hub.notified.Load())
+	r.Rev = r.last // not the newest revision: clients resume after Rev, and would skip the events in between
 	return true
 }

@@ -59,6 +59,7 @@ func TestPieces(t *testing.T) {
 // readInPieces returns the events that can be sent at once.
 func readInPieces(t *testing.T, s *Stream) (all []sqlstore.ID) {
 	t.Helper()
+	var covered int64 // the Rev of the last response with events
 	for {
 		r, err := s.Next(endedContext(), nil)
 		if err != nil {
@@ -66,6 +67,12 @@ func readInPieces(t *testing.T, s *Stream) (all []sqlstore.ID) {
 		}
 		if len(r.Events) > 0 && len(all) > 0 && all[len(all)-1].Rev() == r.Events[0].Row.ID.Rev() {
 			t.Errorf("revision %d is in two responses", r.Events[0].Row.ID.Rev())
+		}
+		if len(r.Events) > 0 {
+			if first := r.Events[0].Row.ID.Rev(); first <= covered {
+				t.Errorf("got revision %d after a response at revision %d", first, covered)
+			}
+			covered = r.Rev
 		}
 		for len(r.Events) > 0 {
 			piece, bytes := eventIDs(r.Events), 0

@@ -207,7 +207,26 @@ func drain(t testing.TB, s *Stream) []Response {
 		if err != nil {
 			t.Fatalf("Next: %v", err)
 		}
+		checkNotCovered(t, out, r)
 		out = append(out, r)
+	}
+}
+
+// checkNotCovered checks that the events of r are above the Rev of its watcher's last events or progress (I8).
+func checkNotCovered(t testing.TB, earlier []Response, r Response) {
+	t.Helper()
+	if len(r.Events) == 0 {
+		return
+	}
+	for _, before := range slices.Backward(earlier) {
+		isProgressOfAll := before.ID == -1 && !before.Canceled
+		if before.ID != r.ID && !isProgressOfAll {
+			continue
+		}
+		if first := r.Events[0].Row.ID.Rev(); !before.Created && first <= before.Rev {
+			t.Errorf("watcher %d got revision %d after a response at revision %d", r.ID, first, before.Rev)
+		}
+		return
 	}
 }
 

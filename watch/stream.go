@@ -28,7 +28,7 @@ const (
 // Response is what to send next on a stream.
 type Response struct {
 	ID    int64 // of the watcher; -1 if it is about the stream
-	Rev   int64 // a revision of the store that is not below any event
+	Rev   int64 // with events or progress: the watcher now has all its events up to this revision
 	Floor int64 // the compaction floor, if the watcher was Canceled because of it; else 0
 
 	Created  bool
