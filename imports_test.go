@@ -104,7 +104,7 @@ var allowedImports = []importRule{
 	{"cli/printer", []string{"internal/fileutil"}},
 	{"cli/cmdline", []string{"internal/fileutil", "internal/plural"}},
 	{"internal/testbed/membertest", []string{
-		"internal/testbed/sim", "server", "server/servertest", "login", "testtime",
+		"internal/testbed/sim", "internal/testbed/watchtest", "server", "server/servertest", "login", "testtime",
 	}},
 	{"server", []string{
 		"internal/bugreport", "internal/events", "server/internal/notify", "internal/diskalarm", "internal/keymemory",
@@ -221,6 +221,7 @@ var allowedImports = []importRule{
 	{"internal/testbed/brokenbuild", nil},
 	{"internal/testbed/damagetest", []string{"internal/testbed/linuxtest"}},
 	{"internal/testbed/linuxtest", nil},
+	{"internal/testbed/watchtest", nil},
 	{"internal/testbed/sim", []string{"witness/link", "internal/localnet", "testtime"}},
 	{"witness/link", []string{"internal/wait"}},
 	{"watch", []string{"sqlstore", "internal/wait", "internal/invariants"}},

@@ -16,6 +16,7 @@ import (
 	"limpet/api/recipepb"
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
+	"limpet/internal/testbed/watchtest"
 	"limpet/server"
 )
 
@@ -35,6 +36,7 @@ func watchOn(t *testing.T, conn *grpc.ClientConn, create *pb.WatchCreateRequest)
 	t.Helper()
 	stream, err := pb.NewWatchClient(conn).Watch(t.Context(), anySize)
 	membertest.Must(t, err)
+	stream = watchtest.Checked(t, stream)
 	membertest.Must(t, stream.Send(createRequest(create)))
 	membertest.Must(t, membertest.ErrorOf(stream.Recv()))
 	return stream

@@ -24,6 +24,7 @@ import (
 
 	"limpet/internal/settings"
 	"limpet/internal/testbed/sim"
+	"limpet/internal/testbed/watchtest"
 	"limpet/login"
 	"limpet/server/clientport"
 	"limpet/server/datadir"
@@ -155,6 +156,7 @@ func (m *member) watch(create *pb.WatchCreateRequest, opts ...grpc.CallOption) p
 	if err != nil {
 		m.t.Fatal(err)
 	}
+	ws = watchtest.Checked(m.t, ws)
 	if err := ws.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
 		m.t.Fatal(err)
 	}

@@ -15,6 +15,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"limpet/internal/testbed/watchtest"
 )
 
 // allKeys is the key and the end of a range with all keys.
@@ -114,6 +116,7 @@ func watch(ctx context.Context, m *machine, from, to int64) (events []*mvccpb.Ke
 	if err != nil {
 		return nil, err
 	}
+	headers := watchtest.Headers{}
 	for len(events) == 0 || events[len(events)-1].ModRevision < to {
 		resp, err := stream.Recv()
 		if err != nil {
@@ -124,6 +127,9 @@ func watch(ctx context.Context, m *machine, from, to int64) (events []*mvccpb.Ke
 		}
 		if resp.Canceled {
 			return events, fmt.Errorf("canceled: %s (floor %d)", resp.CancelReason, resp.CompactRevision)
+		}
+		if err := headers.Check(resp); err != nil {
+			return events, wrongf("%v", err)
 		}
 		for _, e := range resp.Events {
 			events = append(events, e.Kv)

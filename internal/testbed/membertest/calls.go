@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"limpet/internal/testbed/watchtest"
 	"limpet/testtime"
 )
 
@@ -46,6 +47,7 @@ func (m *Member) Watch(create *pb.WatchCreateRequest, opts ...grpc.CallOption) p
 	m.t.Helper()
 	stream, err := pb.NewWatchClient(m.Conn).Watch(m.t.Context(), opts...)
 	Must(m.t, err)
+	stream = watchtest.Checked(m.t, stream)
 	Must(m.t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}))
 	resp, err := stream.Recv()
 	if err != nil || !resp.Created {

@@ -33,6 +33,10 @@ var brokenBuilds = []brokenbuild.Build{
 		Old: "rev <= w.lastNoted {", New: "w.lastNoted != 0 {",
 	},
 	{
+		Name: "the header of a watch runs ahead of its events", File: "watch/read.go",
+		Old: "r.Rev = r.last ", New: "r.Rev = max(r.last, s.hub.notified.Load()) ",
+	},
+	{
 		Name: "the witness votes for a board that is behind", File: "witness/voter.go",
 		Old: "upToDate := v.store.isCoveredBy(from.ID, req.At)", New: "upToDate := true",
 	},

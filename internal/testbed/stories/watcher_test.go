@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/internal/testbed/watchtest"
 )
 
 // watcher has the changes of the keys, the oldest first.
@@ -20,7 +22,7 @@ type watcher struct {
 // watch fills w at a board until ctx ends. If the stream breaks, it resumes after the last change that it has.
 func (s *story) watch(ctx context.Context, b *board, w *watcher) {
 	for ok := true; ok; ok = sleep(ctx, maxPause) {
-		floor := w.follow(ctx, b)
+		floor := s.follow(ctx, b, w)
 		w.isOpen.Store(false)
 		if floor > s.compacted.newest() {
 			s.violation("%s has compacted up to revision %d, which no client has asked for", b.name, floor)
@@ -30,7 +32,7 @@ func (s *story) watch(ctx context.Context, b *board, w *watcher) {
 }
 
 // follow returns when the stream ends. If a compaction has ended it, the result is the revision of that.
-func (w *watcher) follow(ctx context.Context, b *board) (floor int64) {
+func (s *story) follow(ctx context.Context, b *board, w *watcher) (floor int64) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := pb.NewWatchClient(b.conn).Watch(ctx)
@@ -39,10 +41,17 @@ func (w *watcher) follow(ctx context.Context, b *board) (floor int64) {
 	}
 	create := &pb.WatchCreateRequest{Key: firstKey, RangeEnd: keysEnd, StartRevision: w.newest() + 1}
 	err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+	headers := watchtest.Headers{}
 	var resp *pb.WatchResponse
 	for err == nil && !resp.GetCanceled() {
 		resp, err = stream.Recv()
 		w.isOpen.Store(err == nil)
+		if err != nil {
+			return 0
+		}
+		if err := headers.Check(resp); err != nil {
+			s.violation("%s: %v", b.name, err)
+		}
 		w.mu.Lock()
 		for _, e := range resp.GetEvents() {
 			w.changes = append(w.changes, versionOf(e.Kv))
