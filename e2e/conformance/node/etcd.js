@@ -4,6 +4,7 @@
 const assert = require('node:assert/strict');
 const { once } = require('node:events');
 const { Etcd3, EtcdLeaseInvalidError } = require('etcd3');
+const { startProxy } = require('./proxy');
 const { test } = require('./runner');
 
 const { ADDRESS } = process.env;
@@ -50,6 +51,30 @@ withClient('watch', async (client) => {
   assert.equal(put.value.toString(), 'new');
   await Promise.all([once(watcher, 'delete'), client.delete().key('watched').exec()]);
   await watcher.cancel();
+});
+
+// etcd3 resumes a watch after the revision in the last header, not after the last event.
+withClient('a watch loses its connection in a burst', async (client) => {
+  const keys = Array.from({ length: 201 }, (_, i) => `burst/${i}`);
+  const value = Buffer.alloc(10_000);
+  const proxy = await startProxy(ADDRESS);
+  const proxied = new Etcd3({ hosts: `http://${proxy.address}` });
+  const watcher = await proxied.watch().prefix('burst/').create();
+  /** @type {string[]} */
+  const got = [];
+  watcher.on('put', (kv) => got.push(kv.key.toString()));
+
+  proxy.pause();
+  for (const key of keys) await client.put(key).value(value);
+  proxy.cutAfter((keys.length * value.length) / 2);
+  await once(watcher, 'connected');
+  await Promise.all([once(watcher, 'delete'), client.delete().key(keys[0]).exec()]); // marks the end
+
+  assert.equal(got.length, keys.length);
+  assert.deepEqual(got, keys);
+  await watcher.cancel();
+  proxied.close();
+  proxy.close();
 });
 
 withClient('lease', async (client) => {
