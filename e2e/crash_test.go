@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"limpet/e2e/crash"
+	"limpet/e2e/internal/watchheader"
 	"limpet/e2e/proc"
 )
 
@@ -103,7 +104,7 @@ func newCrashLoop(t *testing.T, seed uint64) *crashLoop {
 	c.client = client
 	t.Cleanup(func() { client.Close(); c.conn.Close() })
 	for _, every := range []int{0, 0, 7, 50} {
-		f := crash.Follow(client, every)
+		f := crash.Follow(client, c.server.Kind, every)
 		c.followers = append(c.followers, f)
 	}
 	return c
@@ -285,7 +286,11 @@ func (c *crashLoop) finish() {
 	if c.compacted == 0 {
 		whole = crash.NewHistory(2)
 	}
+	headers := watchheader.For(c.server.Kind)
 	for resp := range c.client.Watch(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithRev(whole.Last()+1), clientv3.WithFragment()) {
+		if err := headers.CheckClient(resp); err != nil {
+			c.t.Error(err)
+		}
 		whole.Add(resp.Events)
 		if resp.Err() != nil || whole.Last() >= top {
 			break

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"limpet/e2e/crash"
+	"limpet/e2e/internal/watchheader"
 	"limpet/e2e/proc"
 	"limpet/e2e/side"
 )
@@ -240,10 +241,14 @@ func openSeparateWatch(t *testing.T, target *side.Target) pb.Watch_WatchClient {
 
 // readEvents reads n events. Their versions must rise by one each.
 func readEvents(w pb.Watch_WatchClient, n int) error {
+	var headers watchheader.Rule // etcd keeps it too, with so few events
 	for version := int64(0); n > 0; {
 		resp, err := w.Recv()
 		if err != nil {
 			return fmt.Errorf("%d events missing: %w", n, err)
+		}
+		if err := headers.Check(resp); err != nil {
+			return err
 		}
 		for _, e := range resp.Events {
 			if version != 0 && e.Kv.Version != version+1 {

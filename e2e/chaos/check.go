@@ -13,11 +13,13 @@ import (
 	"go.uber.org/zap"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 	"go.etcd.io/etcd/tests/v3/robustness/validate"
 
 	"limpet/e2e/chaos/verdict"
 	"limpet/e2e/hosts/scenario"
+	"limpet/e2e/internal/watchheader"
 )
 
 // checkTimeout limits the search for a linearization after a run. The search takes milliseconds, except for
@@ -27,6 +29,13 @@ const checkTimeout = 30 * time.Second
 // checkRecords returns an error for the first promise that the records contradict. It returns
 // verdict.ErrUndecided if the search takes longer than timeout, or if a write is not known.
 func checkRecords(log *zap.Logger, traffic report.TrafficDetail, reports []report.ClientReport, timeout time.Duration) error {
+	for _, r := range reports {
+		for _, watch := range r.Watch {
+			if err := checkHeaders(watch); err != nil {
+				return fmt.Errorf("%w: a watch of client %d: %w", verdict.ErrViolation, r.ClientID, err)
+			}
+		}
+	}
 	requests, err := persistedRequests(reports)
 	if errors.Is(err, verdict.ErrUndecided) {
 		return err
@@ -42,6 +51,22 @@ func checkRecords(log *zap.Logger, traffic report.TrafficDetail, reports []repor
 	}
 	if err := result.Error(); err != nil {
 		return fmt.Errorf("%w: %w", verdict.ErrViolation, err)
+	}
+	return nil
+}
+
+// checkHeaders returns an error if a header has run ahead of the events. etcd's checks ignore the headers of events.
+func checkHeaders(watch model.WatchOperation) error {
+	var headers watchheader.Rule
+	for _, response := range watch.Responses {
+		switch {
+		case response.IsProgressNotify:
+			headers.Progress(response.Revision)
+		case len(response.Events) > 0:
+			if err := headers.Events(response.Revision, response.Events[0].Revision); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

@@ -6,6 +6,9 @@ import (
 	"sync"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"limpet/e2e/internal/watchheader"
+	"limpet/e2e/proc"
 )
 
 // Follower records the events of all keys from revision 2 on, across crashes.
@@ -17,11 +20,12 @@ type Follower struct {
 
 	mu      sync.Mutex // guards the fields below
 	history *History
+	headers watchheader.Rule
 	updated chan struct{}
 }
 
 // Follow starts a Follower. If resumeEvery is 0, only the client library resumes the watch.
-func Follow(client *clientv3.Client, resumeEvery int) *Follower {
+func Follow(client *clientv3.Client, kind proc.Kind, resumeEvery int) *Follower {
 	ctx, cancel := context.WithCancel(context.Background())
 	f := &Follower{
 		client:      client,
@@ -29,6 +33,7 @@ func Follow(client *clientv3.Client, resumeEvery int) *Follower {
 		cancel:      cancel,
 		done:        make(chan struct{}),
 		history:     NewHistory(2),
+		headers:     watchheader.For(kind),
 		updated:     make(chan struct{}),
 	}
 	// Owned by the Follower; ends when Stop cancels ctx.
@@ -66,6 +71,9 @@ func (f *Follower) add(resp clientv3.WatchResponse) {
 	defer f.mu.Unlock()
 	if resp.CompactRevision != 0 {
 		f.history.wrong = append(f.history.wrong, fmt.Sprintf("compacted at %d with %d seen", resp.CompactRevision, f.history.last))
+	}
+	if err := f.headers.CheckClient(resp); err != nil {
+		f.history.wrong = append(f.history.wrong, err.Error())
 	}
 	f.history.Add(resp.Events)
 	close(f.updated)

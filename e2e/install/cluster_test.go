@@ -18,6 +18,7 @@ import (
 
 	"limpet/e2e/hosts"
 	"limpet/e2e/hosts/witness"
+	"limpet/e2e/proc"
 )
 
 const (
@@ -248,7 +249,7 @@ func TestUpgrade(t *testing.T) {
 		if to == 0 {
 			to = resp.Header.Revision
 		}
-		h, wrong, err := witness.ReadHistory(ctx, conns[i], 1, to)
+		h, wrong, err := witness.ReadHistory(ctx, conns[i], proc.Limpet, 1, to)
 		if err != nil {
 			t.Fatalf("history of %s: %v", m.Name(), err)
 		}

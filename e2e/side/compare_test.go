@@ -97,6 +97,10 @@ func TestWatchStreamViolations(t *testing.T) {
 		{"one revision in two fragments", []*pb.WatchResponse{created(1), fragment(events(2, 2)), events(2, 2)}, 0},
 		{"progress between fragments", []*pb.WatchResponse{created(1), fragment(events(2, 2)), progress(1)}, 1},
 		{"events after their progress response", []*pb.WatchResponse{created(1), progress(3), events(3, 3)}, 1},
+		{"events after their progress notification", []*pb.WatchResponse{created(1), events(3), events(3, 3)}, 1},
+		{"header ahead of unsent events", []*pb.WatchResponse{created(1), events(3, 2), events(3, 3)}, 1},
+		{"header far ahead of unsent events", []*pb.WatchResponse{created(1), events(5000, 2), events(5000, 3)}, 1},
+		{"events from before the creation", []*pb.WatchResponse{created(3), events(2, 2), events(3, 3)}, 0},
 		{"header below its events", []*pb.WatchResponse{created(1), events(2, 3)}, 1},
 	}
 	for _, test := range tests {

@@ -8,6 +8,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"limpet/e2e/internal/watchheader"
+	"limpet/e2e/proc"
 )
 
 // watchStream reads one watch stream of one server and sorts the responses by watcher.
@@ -15,6 +18,7 @@ type watchStream struct {
 	client pb.Watch_WatchClient
 	cancel context.CancelFunc
 	names  *Names
+	kind   proc.Kind
 	done   chan struct{} // closed when read has returned
 
 	mu               sync.Mutex // guards all fields below
@@ -45,8 +49,8 @@ type watcherLog struct {
 	lastRev           int64   // the revision of the last event
 	inFragment        bool    // the last response was a fragment, and another one follows
 
-	progressRevision int64 // all events up to this revision must have been sent
-	requestsBefore   int   // number of progress requests sent on the stream before the watcher was created
+	headers        watchheader.Rule
+	requestsBefore int // number of progress requests sent on the stream before the watcher was created
 }
 
 // openWatch opens a stream with the metadata of caller, a step's context. The stream stays open when caller
@@ -62,6 +66,7 @@ func openWatch(caller context.Context, t *Target) (*watchStream, error) {
 		client:   client,
 		cancel:   cancel,
 		names:    t.Names,
+		kind:     t.Server.Kind,
 		done:     make(chan struct{}),
 		changed:  make(chan struct{}),
 		watchers: map[int64]*watcherLog{},
@@ -130,7 +135,7 @@ func (s *watchStream) addWatcher(resp *pb.WatchResponse) {
 	if old := s.watchers[name.ID]; old != nil {
 		name.Generation = old.name.Generation + 1
 	}
-	log := &watcherLog{name: name, created: resp, requestsBefore: s.progressRequests}
+	log := &watcherLog{name: name, created: resp, requestsBefore: s.progressRequests, headers: watchheader.For(s.kind)}
 	s.watchers[name.ID], s.logs[name] = log, log
 }
 
@@ -142,7 +147,7 @@ func (s *watchStream) recordProgress(resp *pb.WatchResponse) {
 			s.addViolation("progress between two fragments for watcher %d", log.name.ID)
 		}
 		if len(s.progressAnswers) > log.requestsBefore {
-			log.progressRevision = max(log.progressRevision, resp.Header.GetRevision())
+			log.headers.Progress(resp.Header.GetRevision())
 		}
 	}
 }
@@ -153,6 +158,7 @@ func (s *watchStream) addEvents(resp *pb.WatchResponse) {
 		s.addViolation("response for watcher %d before its creation", resp.WatchId)
 		return
 	}
+	headerErr := log.headers.Check(resp)
 	if len(resp.Events) == 0 {
 		log.notifiedRevisions = append(log.notifiedRevisions, resp.Header.GetRevision())
 		return
@@ -164,8 +170,8 @@ func (s *watchStream) addEvents(resp *pb.WatchResponse) {
 			s.addViolation("watcher %d: event at revision %d after one at %d", resp.WatchId, rev, log.lastRev)
 		case rev == log.lastRev && i == 0 && !log.inFragment:
 			s.addViolation("watcher %d: revision %d came in two responses, not marked as fragments", resp.WatchId, rev)
-		case rev <= log.progressRevision:
-			s.addViolation("watcher %d: event at revision %d after progress to %d", resp.WatchId, rev, log.progressRevision)
+		case i == 0 && headerErr != nil:
+			s.addViolation("watcher %d: %v", resp.WatchId, headerErr)
 		case rev > resp.Header.GetRevision():
 			s.addViolation("watcher %d: event at revision %d under header revision %d", resp.WatchId, rev, resp.Header.GetRevision())
 		}

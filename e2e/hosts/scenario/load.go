@@ -57,7 +57,8 @@ func startLoadAfter(t *testing.T, c *Cluster, from int64) *loadTest {
 		s.watch(m, true)
 	}
 	// This watcher gets a part of the keys. The client library resumes it at another member when one fails.
-	s.watchers = append(s.watchers, watcher{witness.NewWatcher("at any member", c.Client(), loadPrefix+"03", from, false), nil})
+	anywhere := witness.NewWatcher("at any member", c.Client(), c.Program.Kind, loadPrefix+"03", from, false)
+	s.watchers = append(s.watchers, watcher{anywhere, nil})
 	t.Cleanup(func() {
 		for _, w := range s.watchers {
 			w.Stop()
@@ -74,7 +75,8 @@ func startLoadAfter(t *testing.T, c *Cluster, from int64) *loadTest {
 func (s *loadTest) watch(m *Member, requireLeader bool) {
 	s.t.Helper()
 	name := fmt.Sprintf("at %s (leader required: %v)", m.Name, requireLeader)
-	s.watchers = append(s.watchers, watcher{witness.NewWatcher(name, s.Client(m), loadPrefix, s.afterRevision, requireLeader), m})
+	w := witness.NewWatcher(name, s.Client(m), s.Program.Kind, loadPrefix, s.afterRevision, requireLeader)
+	s.watchers = append(s.watchers, watcher{w, m})
 }
 
 // waitSomeWrites waits until someWrites further writes were acknowledged.
@@ -138,7 +140,7 @@ func (s *loadTest) stopAndCheck() {
 // revision.
 func (s *loadTest) readHistory(ctx context.Context, m *Member, to int64) *witness.History {
 	s.t.Helper()
-	h, wrong, err := witness.ReadHistory(ctx, m.Conn, s.afterRevision, to)
+	h, wrong, err := witness.ReadHistory(ctx, m.Conn, s.Program.Kind, s.afterRevision, to)
 	if err != nil {
 		s.t.Fatalf("history of %s: %v", m.Name, err)
 	}

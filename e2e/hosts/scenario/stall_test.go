@@ -15,6 +15,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"limpet/e2e/internal/watchheader"
 )
 
 // stallKind is a way in which a disk stalls.
@@ -224,10 +226,14 @@ func (s *stallTest) checkOldValues() {
 // checkEvents checks the values of the next events. A value may come again, since a put may have been repeated.
 func (s *stallTest) checkEvents(watch clientv3.WatchChan, want ...string) {
 	s.t.Helper()
+	var headers watchheader.Rule
 	for last := ""; len(want) > 0; {
 		resp, ok := <-watch
 		if !ok || resp.Err() != nil {
 			s.t.Fatalf("the watch has ended before %.20q: %v", want[0], errors.Join(resp.Err(), s.ctx.Err()))
+		}
+		if err := headers.CheckClient(resp); err != nil {
+			s.t.Error(err)
 		}
 		for _, event := range resp.Events {
 			switch got := string(event.Kv.Value); {

@@ -11,6 +11,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"limpet/e2e/internal/watchheader"
+	"limpet/e2e/proc"
 )
 
 // History is the sequence of all events up to a revision. ReadHistory returns it complete; it is not changed
@@ -33,7 +36,9 @@ func newHistory(from int64, kvs []*mvccpb.KeyValue) *History {
 // ReadHistory reads the state at revision from, and all events after that up to revision to, from the member
 // behind conn. The member must have reached revision to. wrong has a message for each event that does not
 // follow from those before it.
-func ReadHistory(ctx context.Context, conn *grpc.ClientConn, from, to int64) (h *History, wrong []string, err error) {
+func ReadHistory(
+	ctx context.Context, conn *grpc.ClientConn, kind proc.Kind, from, to int64,
+) (h *History, wrong []string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	first, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: from})
@@ -49,6 +54,7 @@ func ReadHistory(ctx context.Context, conn *grpc.ClientConn, from, to int64) (h 
 		return nil, nil, err
 	}
 	h = newHistory(from, first.Kvs)
+	headers := watchheader.For(kind)
 	for h.To < to {
 		resp, err := stream.Recv()
 		if err != nil {
@@ -56,6 +62,9 @@ func ReadHistory(ctx context.Context, conn *grpc.ClientConn, from, to int64) (h 
 		}
 		if resp.Canceled {
 			return nil, nil, fmt.Errorf("history ends at revision %d of %d: %s (compacted at %d)", h.To, to, resp.CancelReason, resp.CompactRevision)
+		}
+		if err := headers.Check(resp); err != nil {
+			wrong = append(wrong, err.Error())
 		}
 		for _, e := range resp.Events {
 			// A response may also have events after revision to.

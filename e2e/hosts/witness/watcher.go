@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
+
+	"limpet/e2e/internal/watchheader"
+	"limpet/e2e/proc"
 )
 
 // watchInterval is the shortest time between the starts of two watches. Without it, a Watcher would flood a
@@ -29,12 +33,16 @@ type Watcher struct {
 	mu      sync.Mutex // guards the fields below
 	events  []*mvccpb.Event
 	last    int64
+	headers watchheader.Rule
+	wrong   error         // the first violation of that rule
 	updated chan struct{} // closed and replaced with every response
 }
 
 // NewWatcher starts a Watcher of the events after a revision. If requireLeader is set, the member ends the
 // watch while it has no leader.
-func NewWatcher(name string, client *clientv3.Client, prefix string, after int64, requireLeader bool) *Watcher {
+func NewWatcher(
+	name string, client *clientv3.Client, kind proc.Kind, prefix string, after int64, requireLeader bool,
+) *Watcher {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Watcher{
 		name:          name,
@@ -42,6 +50,7 @@ func NewWatcher(name string, client *clientv3.Client, prefix string, after int64
 		prefix:        prefix,
 		requireLeader: requireLeader,
 		last:          after,
+		headers:       watchheader.For(kind),
 		cancel:        cancel,
 		done:          make(chan struct{}),
 		updated:       make(chan struct{}),
@@ -74,14 +83,15 @@ func (w *Watcher) watch(ctx context.Context) {
 	next := w.last + 1
 	w.mu.Unlock()
 	for resp := range w.client.Watch(ctx, w.prefix, clientv3.WithPrefix(), clientv3.WithRev(next), clientv3.WithPrevKV()) {
-		w.add(resp.Events)
+		w.add(resp)
 	}
 }
 
-func (w *Watcher) add(events []*clientv3.Event) {
+func (w *Watcher) add(resp clientv3.WatchResponse) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, e := range events {
+	w.wrong = cmp.Or(w.wrong, w.headers.CheckClient(resp))
+	for _, e := range resp.Events {
 		w.events = append(w.events, (*mvccpb.Event)(e))
 		w.last = max(w.last, e.Kv.ModRevision)
 	}
@@ -96,7 +106,7 @@ func (w *Watcher) Stop() {
 }
 
 // Finish waits until the Watcher has all events of its range in h, ends it, and returns a message if its
-// events differ from those in h.
+// events differ from those in h, or if a header ran ahead of them.
 func (w *Watcher) Finish(ctx context.Context, h *History) []string {
 	defer w.Stop()
 	want := h.eventsWithPrefix(w.prefix, 1)
@@ -107,6 +117,9 @@ func (w *Watcher) Finish(ctx context.Context, h *History) []string {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.wrong != nil {
+		return []string{fmt.Sprintf("watcher %s: %v", w.name, w.wrong)}
+	}
 	got := slices.DeleteFunc(slices.Clone(w.events), func(e *mvccpb.Event) bool { return e.Kv.ModRevision > h.To })
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || !proto.Equal(got[i], want[i]) {
