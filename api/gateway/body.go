@@ -10,6 +10,7 @@ import (
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 )
 
 // jsonPerByte bounds the JSON of a message: bytes are written in base64, whose
@@ -46,11 +47,20 @@ func (m *jsonMarshaler) Marshal(v any) ([]byte, error) {
 		return nil, err
 	}
 	var plain bytes.Buffer
+	plain.Grow(len(data) + 1)
 	if err := json.Compact(&plain, data); err != nil {
 		return nil, err
 	}
+	switch v.(type) {
+	case map[string]any, map[string]proto.Message: // a result or the error of a stream
+		plain.WriteByte('\n')
+	}
 	return plain.Bytes(), nil
 }
+
+// Delimiter implements runtime.Delimited. It is empty, because Marshal ends each message of a stream with a newline. A
+// separate newline after more than 2 KiB would be an HTTP chunk of its own, and some clients decode each chunk as JSON.
+func (m *jsonMarshaler) Delimiter() []byte { return nil }
 
 // NewDecoder implements runtime.Marshaler.
 func (m *jsonMarshaler) NewDecoder(r io.Reader) runtime.Decoder {

@@ -15,7 +15,7 @@ func TestJSONHasNoSpaces(t *testing.T) {
 	for _, row := range []struct {
 		v    any
 		want string
-	}{{resp, want}, {map[string]any{"result": resp}, `{"result":` + want + `}`}} {
+	}{{resp, want}, {map[string]any{"result": resp}, `{"result":` + want + "}\n"}} {
 		if got, err := newJSON(1).Marshal(row.v); err != nil || string(got) != row.want {
 			t.Errorf("got %s, %v; want %s", got, err, row.want)
 		}

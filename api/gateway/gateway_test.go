@@ -246,6 +246,34 @@ func sendRaw(t *testing.T, m *membertest.Member, text string) (net.Conn, *bufio.
 
 func chunk(text string) string { return fmt.Sprintf("%x\r\n%s\r\n", len(text), text) }
 
+// TestOneChunkForEachMessage checks that each HTTP chunk of a watch is one line of JSON, whatever its size.
+func TestOneChunkForEachMessage(t *testing.T) { sim.Run(t, testOneChunkForEachMessage) }
+
+func testOneChunkForEachMessage(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	const head = "POST /v3/watch HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
+	_, in := sendRaw(t, m, head+chunk(`{"create_request":{"key":"Zm9v"}}`)+chunk(""))
+	membertest.Must(t, membertest.ErrorOf(http.ReadResponse(in, nil))) // leaves the chunks unread
+	wantChunk := func(want string) {
+		t.Helper()
+		var size int
+		membertest.Must(t, membertest.ErrorOf(fmt.Fscanf(in, "%x\n", &size)))
+		data := make([]byte, size+len("\r\n"))
+		membertest.Must(t, membertest.ErrorOf(io.ReadFull(in, data)))
+		got := string(data[:size])
+		if !json.Valid(data) || !strings.HasSuffix(got, "}\n") || !strings.Contains(got, want) {
+			t.Fatalf("got a chunk of %d bytes, %.60q; want one whole line with %s", size, got, want)
+		}
+	}
+	wantChunk(`"created"`)
+	for _, size := range []int{1, 3000, 100_000, 1} {
+		m.Put("foo", strings.Repeat("v", size))
+		wantChunk(`"events"`)
+	}
+	m.Stop()
+	wantChunk(`"error"`)
+}
+
 // TestGatewayLongRequest checks that a client can send more requests on a watch that is open, and that the
 // watch ends if the client disconnects before the end of its request.
 func TestGatewayLongRequest(t *testing.T) { sim.Run(t, testGatewayLongRequest) }
