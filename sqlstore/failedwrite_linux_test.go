@@ -51,6 +51,8 @@ func failWrites(t *testing.T, path string) (undo func()) {
 // reports the failure, whoever has asked for the write.
 func TestEachFailedWriteHasTheSamePath(t *testing.T) {
 	anySize := func(int64) error { return nil }
+	snapshot := func(s *Store) error { return s.Image(t.Context(), anySize, io.Discard) }
+	forMember := func(s *Store) error { return s.ImageForMember(t.Context(), anySize, io.Discard) }
 	defragment := func(s *Store) error { return s.Defragment(t.Context()) }
 	rewrite := func(s *Store) error { return s.SetChecksums(t.Context(), false) }
 	var drops atomic.Int64
@@ -60,8 +62,8 @@ func TestEachFailedWriteHasTheSamePath(t *testing.T) {
 		name, suffix string
 		write        func(*Store) error
 	}{
-		{"flush of a snapshot", "-wal", func(s *Store) error { return s.Image(t.Context(), anySize, io.Discard) }},
-		{"flush for a member", "-wal", func(s *Store) error { return s.ImageForMember(t.Context(), anySize, io.Discard) }},
+		{"flush of a snapshot", "-wal", snapshot},
+		{"flush for a member", "-wal", forMember},
 		{"flush of a defrag", "-wal", defragment},
 		{"checkpoint of a defrag", "", defragment},
 		{"flush of a rewrite", "-wal", rewrite},
