@@ -21,7 +21,7 @@ func killedLog(t *testing.T, sizes ...int) (path string, whole *segmentScan) {
 	l, _ := writeLog(t)
 	for i, size := range sizes {
 		e := textEntry(uint64(i+1), size)
-		e.AppendedAt = time.Unix(2e9, 0)
+		e.AppendedAt = time.Unix(2e9-int64(i), 0) // a leader's clock may go back
 		check(t, l.StoreLog(e))
 	}
 	info, path := tailOf(l)
@@ -31,41 +31,25 @@ func killedLog(t *testing.T, sizes ...int) (path string, whole *segmentScan) {
 	return path, whole
 }
 
-// blockOfAnEarlierLog returns good records whose indexes could follow those of a killedLog.
-func blockOfAnEarlierLog() []byte {
-	r := &record{end: segmentHeader}
-	for index := uint64(6); r.end < 2*blockBytes; index++ {
-		e := textEntry(index, 100)
-		e.AppendedAt = time.Unix(1e9, 0)
-		must(r.addEntry(e))
-		r.commit()
-	}
-	return bytes.Join(r.pieces, nil)[:blockBytes]
-}
-
 func TestOldBytesInNewBlocksAreNoDamage(t *testing.T) {
 	const blocks = 4
 	text := bytes.Repeat([]byte("old "), blockBytes/4)
-	for name, c := range map[string]struct {
-		before []int
-		old    []byte
-	}{
-		"the first record": {fillsSegment, text},
-		"a later record":   {slices.Concat(fillsSegment, []int{100}), text},
-		"an earlier log":   {slices.Concat(fillsSegment, []int{100}), blockOfAnEarlierLog()},
+	for name, before := range map[string][]int{
+		"the first record": fillsSegment,
+		"a later record":   slices.Concat(fillsSegment, []int{100}),
 	} {
-		path, whole := killedLog(t, slices.Concat(c.before, []int{blocks * blockBytes})...)
+		path, whole := killedLog(t, slices.Concat(before, []int{blocks * blockBytes})...)
 		firstNew := (whole.lastRecord + blockBytes - 1) / blockBytes
 		for unwritten := 1; unwritten < 1<<blocks; unwritten++ {
 			data := slices.Clone(whole.data)
 			for i := range blocks {
 				if unwritten&(1<<i) != 0 {
-					copy(data[(firstNew+i)*blockBytes:], c.old)
+					copy(data[(firstNew+i)*blockBytes:], text)
 				}
 			}
 			check(t, os.WriteFile(path, data, 0o600))
 			s := examine(t, filepath.Dir(path))
-			if len(s.Findings) > 0 || s.Last != uint64(len(c.before)) || s.Interrupted == 0 {
+			if len(s.Findings) > 0 || s.Last != uint64(len(before)) || s.Interrupted == 0 {
 				t.Errorf("%s, blocks %04b unwritten: got %v and %d entries, want an interrupted write",
 					name, unwritten, s.Findings, s.Last)
 			}

@@ -147,32 +147,12 @@ func (s *segmentScan) addRecord(start int) bool {
 func (s *segmentScan) addRecordAfterDamage() bool {
 	bad := s.end
 	for pos := max(bad, segmentHeader) + frameHeader; pos+2*frameHeader <= len(s.data); pos += frameHeader {
-		isFrame := s.data[pos] == frameEntry || s.data[pos] == frameIndex
-		if isFrame && !s.isOfDeletedSegment(pos) && s.addRecord(pos) {
+		if kind := s.data[pos]; (kind == frameEntry || kind == frameIndex) && s.addRecord(pos) {
 			s.noteDamage("the records from offset %d to %d are damaged", bad, pos)
 			return true
 		}
 	}
 	return false
-}
-
-// mayHaveOldBytes reports whether an interrupted write may have left other bytes than zeros before offset end. Where
-// the file grows, f2fs and ext4 without a journal can store its new size before the content of its new blocks.
-func (s *segmentScan) mayHaveOldBytes(end int) bool {
-	return s.info.SealTime.IsZero() && int64(end) > int64(s.info.SizeLimit)
-}
-
-// isOfDeletedSegment reports whether such old bytes explain a good record at start. The indexes of an earlier log on
-// the same disk may fit, but its entries were appended before the last good one.
-func (s *segmentScan) isOfDeletedSegment(start int) bool {
-	b, ok := readBatch(s.data, start)
-	if !ok || !s.mayHaveOldBytes(b.end) || len(s.places) == 0 {
-		return false
-	}
-	var found, lastGood raft.Log
-	_ = decodeEntry(payloadAt(s.data, start), &found) // what is no entry has no time
-	_ = decodeEntry(payloadAt(s.data, int(s.places[len(s.places)-1].offset)), &lastGood)
-	return found.AppendedAt.Before(lastGood.AppendedAt)
 }
 
 // addMendedRecord adds the next record if one flipped bit explains why it is bad. The bit may be in a length, so the

@@ -209,7 +209,8 @@ func (s *Survey) readTail(path string, info segmentInfo) (*segmentScan, error) {
 		scan.noteDamage("the unused part after offset %d has changed", scan.end)
 	case !s.files.hasSum || !scan.restLooksComplete(written): // older programs leave the rest of a failed write there
 		s.Interrupted = written
-	case scan.mayHaveOldBytes(scan.end + written):
+	case int64(scan.end+written) > int64(info.SizeLimit):
+		// The file has grown. On f2fs, and on ext4 without a journal, an unwritten block then has the disk's old bytes.
 		s.Interrupted, s.entriesInRest = written, scan.entriesInRest(written)
 	default:
 		scan.noteDamage("the last record, at offset %d, was written completely, but its checksum is wrong", scan.end)
