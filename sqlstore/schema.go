@@ -162,11 +162,12 @@ func initSchema(c *conn, path string) error {
 		return err
 	}
 	switch {
+	case c.hasKnownTables(): // checkSchema reports a wrong header as damage
 	case tables > 0 && app != ApplicationID:
-		return c.headerError(fmt.Errorf("%s is a SQLite database of another program (application_id %#x)", path, app))
+		return fmt.Errorf("%s is a SQLite database of another program (application_id %#x)", path, app)
 	case tables > 0 && version > schemaVersion: // each limpet writes both in one transaction
 		const text = "%s was written by a newer limpet (schema %d, this program knows %d): upgrade this program"
-		return c.headerError(fmt.Errorf(text, path, version, schemaVersion))
+		return fmt.Errorf(text, path, version, schemaVersion)
 	}
 	if tables > 0 || app == ApplicationID {
 		if err := cmp.Or(c.checkSchema(), checkFirstPage(c)); err != nil {
@@ -242,11 +243,17 @@ func (c *conn) tablesText() (string, error) {
 	return text, err
 }
 
+// hasKnownTables reports whether c's file has the tables of schema 1 or 2.
+func (c *conn) hasKnownTables() bool {
+	first, _ := schemaOf(false)
+	text, _ := c.tablesText()
+	return text == schema || text == first
+}
+
 // headerError returns err, which says that the header names another program or schema. If the tables are those of
 // a known schema, the header is damaged. So each later schema must change the text of a table.
 func (c *conn) headerError(err error) error {
-	first, _ := schemaOf(false)
-	if text, _ := c.tablesText(); text == schema || text == first {
+	if c.hasKnownTables() {
 		return damagef("its header does not fit its tables, and says: %w", err)
 	}
 	return err

@@ -51,7 +51,8 @@ func TestRefusedFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(c.exec(fmt.Sprintf("PRAGMA user_version = %d", schemaVersion+1)), c.close()); err != nil {
+		sql := fmt.Sprintf("ALTER TABLE meta ADD COLUMN newer; PRAGMA user_version = %d", schemaVersion+1)
+		if err := errors.Join(c.exec(sql), c.close()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -119,7 +120,9 @@ func TestChangedHeaderIsDamage(t *testing.T) {
 		for at := range headerBytes {
 			data := slices.Clone(whole)
 			data[at] ^= 0x80
-			if err := openAndWrite(t, data); err != nil && !errors.Is(err, ErrUnreadable) {
+			err := openAndWrite(t, data)
+			isDamage := errors.Is(err, ErrUnreadable) && !strings.Contains(err.Error(), "upgrade")
+			if err != nil && !isDamage {
 				t.Errorf("%s, byte %d: got %v, want no error or damage", state.name, at, err)
 			}
 		}
