@@ -138,7 +138,7 @@ func checkAccepted(t *testing.T, release string, words []string, c commandHelp) 
 		switch {
 		case !o.hasValue, name == "--version", o.isAlias: // two names of one flag cannot be given together
 			continue
-		case strings.ContainsAny(o.byDefault, " '") || o.byDefault == "":
+		case strings.ContainsAny(o.byDefault, " '") || o.byDefault == "" || o.byDefault == "none":
 			values[name] = "1"
 		default:
 			values[name] = o.byDefault

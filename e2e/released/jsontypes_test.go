@@ -68,6 +68,9 @@ func (s jsonTypes) checkCompatible(t *testing.T, name string, release jsonTypes)
 	}
 }
 
+// notCompared has the commands that print JSON only on an installed board, or on a cloned card.
+var notCompared = []string{"backup enable", "k3s setup", "backup accept"}
+
 // TestJSON runs every command with JSON output, of a release and of the current program, each on its own
 // member. Every key of the release must still exist, with the same type.
 func TestJSON(t *testing.T) {
@@ -88,7 +91,7 @@ func TestJSON(t *testing.T) {
 			jsonTypesOf(now[name]).checkCompatible(t, name, want)
 		}
 		eachJSONCommand(t, release, nil, func(name string) {
-			if then[name] == "" {
+			if then[name] == "" && !slices.Contains(notCompared, name) {
 				t.Errorf("%s can print JSON, and no line of this test uses it", name)
 			}
 		})
@@ -236,6 +239,12 @@ func checksumsJSONOutputs(t *testing.T, path string) map[string]string {
 	add("member can-stop", dataDir)
 	add("console", dataDir)
 	add("backup flags", dataDir)
+	if slices.Contains(helpOf(t, path).subcommands, "compact") { // since withCompression
+		file := "--file=" + filepath.Join(t.TempDir(), "config.yaml")
+		add("config set", file, "--name=a")
+		add("config show", file)
+		add("compact", endpoints, "--force")
+	}
 	// Its exit code depends on the machine.
 	out["doctor"] = proc.Command{Path: path, Args: []string{"doctor", "--output=json", endpoints}}.Run(t).Stdout
 	s.Terminate(waitTimeout)
