@@ -1,6 +1,7 @@
 package systemd
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -58,6 +59,28 @@ func TestWitnessFiles(t *testing.T) {
 	// In an empty mount point, the witness would begin anew.
 	if text, _ := s.File(OpenRC); strings.Contains(text, s.Data) {
 		t.Errorf("OpenRC creates the data directory on another disk:\n%s", text)
+	}
+}
+
+// limpet ignores the errors of these calls. A filter that refuses them silently switches off the pacing of writes, or
+// the dropping of pages that the disk has failed to write.
+func TestFiltersAllowCallsOfOtherProcessors(t *testing.T) {
+	for _, kind := range []string{Unit, FilesUnit} {
+		text, err := someService().File(kind)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var allowed []string
+		for line := range strings.Lines(text) {
+			if calls, ok := strings.CutPrefix(line, "SystemCallFilter="); ok && !strings.HasPrefix(calls, "~") {
+				allowed = append(allowed, strings.Fields(calls)...)
+			}
+		}
+		for _, call := range []string{"arm_fadvise64_64", "arm_sync_file_range", "sync_file_range2"} {
+			if !slices.Contains(allowed, call) {
+				t.Errorf("%s allows %q, want also %s", kind, allowed, call)
+			}
+		}
 	}
 }
 
