@@ -32,7 +32,7 @@ FUZZTIME ?= 30s
 export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
-.PHONY: compile-race
+.PHONY: compile-race e2e-board
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -151,6 +151,13 @@ e2e-kube: ## kube-apiserver and kube-controller-manager on limpet
 e2e-node: ## kubeadm, a real kubelet and pods on limpet, as root; fetches them with micromamba and apt-get; RUN=Frozen for one test
 	e2e/node/fetch.sh "$(CACHE)/node"
 	cd e2e && E2E_NODE_TOOLS="$(CACHE)/node" $(GO) test -count=1 -timeout 90m -v -run '$(RUN)' ./node
+
+e2e-board: ## write errors, power cuts and install.sh on emulated ARM boards, as root: CUTS=N, SEED=N, RUN=PowerCuts/armv7/f2fs for some, AT=COMMIT for another limpet
+	bash .ci/packages.sh board
+	e2e/internal/board/fetch.sh "$(CACHE)/board"
+	GO="$(GO)" e2e/internal/board/build.sh "$(CACHE)/board" "$(AT)"
+	cd e2e && E2E_BOARD_FILES="$(CACHE)/board" E2E_CUTS="$(CUTS)" E2E_SEED="$(SEED)" \
+		$(GO) test -count=1 -timeout 24h -v -run '$(RUN)' ./internal/board
 
 e2e-failover: ## keepalived and Patroni on two boards and a witness, as root: RUN=Address or RUN=Patroni for one
 	bash .ci/packages.sh machines

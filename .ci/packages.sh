@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# packages.sh [base|machines] installs the Debian packages that the tests need and this machine lacks.
+# packages.sh [base|machines|board] installs the Debian packages that the tests need and this machine lacks.
 # Without root, it names the first missing one and fails. base leaves out those that only make e2e needs.
-# machines is base and those that boot a Debian.
+# machines is base and those that boot a Debian. board is only those of make e2e-board; no other choice has its emulator.
 set -euo pipefail
 case ${1:-} in
-'' | base | machines) ;;
-*) echo "usage: $0 [base|machines]" >&2; exit 2 ;;
+'' | base | machines | board) ;;
+*) echo "usage: $0 [base|machines|board]" >&2; exit 2 ;;
 esac
 
 need() { # command-or-folder package...
@@ -20,6 +20,16 @@ need() { # command-or-folder package...
 		exit 1
 	fi
 }
+
+if [ "${1:-}" = board ]; then
+	need qemu-system-arm qemu-system-arm
+	need mkfs.ext4 e2fsprogs
+	need mkfs.f2fs f2fs-tools
+	need modprobe kmod
+	need cpio cpio
+	need xz xz-utils
+	exit 0
+fi
 
 need make make
 need gcc gcc libc6-dev # the race detector is built with it
