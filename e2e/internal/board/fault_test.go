@@ -74,6 +74,7 @@ func (m *member) awaitRecovery() {
 		if output, err := m.board.try("mkdir /card/probe; rmdir /card/probe"); err != nil {
 			m.t.Logf("the file system has stopped: %s", output)
 			m.powerCycle(m.board.card.PlanCut(1, 0))
+			m.forgetReports() // its files could not be read, so the member was right to blame the card
 			m.startAndVerify()
 		}
 		if isClosed(m.exited) && !m.tryStart() {

@@ -20,18 +20,28 @@ type fileSystem struct {
 	name, mountType string
 	mkfs            string
 	fsck            string // runs before each mount; empty if the kernel recovers the file system
+	afterMount      string // a command for the board
 	// atomicBytes is the size of the writes that the file system itself needs to be whole after a power cut.
 	atomicBytes int64
 }
 
-const mkfsExt4 = "mkfs.ext4 -q -F -b 4096 -N 8192 -E nodiscard,lazy_itable_init=0,lazy_journal_init=0"
+const (
+	mkfsF2FS = "mkfs.f2fs -q -f -t 0"
+	mkfsExt4 = "mkfs.ext4 -q -F -b 4096 -N 8192 -E nodiscard,lazy_itable_init=0,lazy_journal_init=0"
+)
 
 var (
 	ext4 = fileSystem{name: "ext4", mountType: "ext4", mkfs: mkfsExt4, atomicBytes: 512}
+	// Up to 16 GiB, f2fs overwrites all blocks in place. On a larger card it has this policy, and moves most of them.
+	largeF2FS = fileSystem{
+		name: "large-f2fs", mountType: "f2fs", mkfs: mkfsF2FS, atomicBytes: 4096,
+		afterMount: "echo 16 >/sys/fs/f2fs/vda/ipu_policy",
+	}
 
 	fileSystems = []fileSystem{
 		ext4,
-		{name: "f2fs", mountType: "f2fs", mkfs: "mkfs.f2fs -q -f -t 0", atomicBytes: 4096},
+		{name: "f2fs", mountType: "f2fs", mkfs: mkfsF2FS, atomicBytes: 4096},
+		largeF2FS,
 		{
 			name: "nojournal", mountType: "ext4", mkfs: mkfsExt4 + " -O ^has_journal", fsck: "e2fsck -f -y",
 			atomicBytes: 4096,

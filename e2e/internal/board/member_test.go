@@ -3,6 +3,7 @@
 package board
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -31,6 +32,8 @@ type member struct {
 	random   *rand.Rand
 	evidence *evidence
 	exited   chan struct{} // closed when the current process has ended
+	// hasLostManifest is set until the next verified start. Without a journal, a cut within a rename loses the file.
+	hasLostManifest bool
 }
 
 // newMember formats the card, and starts a member. At the end of the test, the board is free for the next member.
@@ -50,6 +53,7 @@ func newMember(t *testing.T, b *board, fs fileSystem) *member {
 
 func (m *member) mount() {
 	m.board.run(m.t, "mount -o noatime -t "+m.fs.mountType+" /dev/vda /card")
+	m.board.run(m.t, m.fs.afterMount)
 }
 
 // launch starts a process, and does not wait until it serves.
@@ -126,6 +130,7 @@ func (m *member) powerCycle(cut *card.Cut) (cached, lost int) {
 	cached, lost = m.powerOff(cut)
 	m.evidence.copyCard()
 	m.evidence.fsckOutput = m.fs.repair(m.t, m.board.image)
+	m.hasLostManifest = m.hasLostManifest || bytes.Contains(m.evidence.fsckOutput, []byte("Entry 'manifest.json' "))
 	m.mount()
 	return cached, lost
 }
@@ -137,10 +142,23 @@ func (m *member) startAndVerify() {
 	if err := m.compareWithLedger(); err != nil {
 		m.t.Fatalf("acknowledged writes are lost: %v", err)
 	}
+	if m.hasLostManifest {
+		m.t.Log("e2fsck has removed the manifest, so the member may report that")
+		m.board.run(m.t, "! grep 'replace this card' "+logFile+" | grep -v manifest.json")
+		m.stop()
+		m.forgetReports()
+		m.start()
+		m.hasLostManifest = false
+	}
 	const findReports = "grep -E 'replace this card|^panic|^fatal error' %s || :; cat %s/damage.json 2>/dev/null || :"
 	if reports := m.board.run(m.t, fmt.Sprintf(findReports, logFile, dataDir)); reports != "" {
 		m.t.Fatalf("the member reports damage, or has crashed:\n%s", reports)
 	}
+}
+
+// forgetReports removes the log and the count of damage. The member must not run.
+func (m *member) forgetReports() {
+	m.board.run(m.t, fmt.Sprintf(": >%s; rm -f %s/damage.json; sync", logFile, dataDir))
 }
 
 // checkFiles ends the test if limpet check finds damage. That also reads the history.
