@@ -8,13 +8,14 @@ import (
 	"os"
 	"syscall"
 
+	"limpet/internal/platform"
 	"limpet/internal/point"
 	"limpet/safefile"
 	"limpet/sqlstore/internal/walindex"
 )
 
-// syncWAL syncs SQLite's WAL. Tests replace it to make it fail.
-var syncWAL = (*os.File).Sync
+// syncWAL syncs SQLite's WAL. With fsync, f2fs would move its blocks, and a power cut could lose them. Tests replace it.
+var syncWAL = platform.SyncData
 
 // dropPageCache makes the kernel drop its cached pages of the database at path. It is called after
 // an error, since these pages may differ from the disk (see safefile.DropPageCache). Whatever SQLite

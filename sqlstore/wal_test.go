@@ -37,6 +37,8 @@ func TestWALIsWrittenAgain(t *testing.T) {
 
 	var failed atomic.Int64
 	var works, written atomic.Bool
+	original := syncWAL
+	t.Cleanup(func() { syncWAL = original })
 	syncWAL = func(f *os.File) error {
 		info, err := f.Stat()
 		written.Store(err == nil && info.ModTime().After(old))
@@ -46,7 +48,6 @@ func TestWALIsWrittenAgain(t *testing.T) {
 		}
 		return f.Sync()
 	}
-	t.Cleanup(func() { syncWAL = (*os.File).Sync })
 
 	bad, err := Open(Config{Path: path, FlushAge: never})
 	if err != nil {

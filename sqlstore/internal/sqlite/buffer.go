@@ -32,6 +32,7 @@ const (
 type bufferedFile struct {
 	methods sqlite3.Tsqlite3_io_methods // must be first
 	real    sqlite3.Tsqlite3_io_methods
+	fsync   uintptr // the method that syncData replaces in real
 	file    uintptr
 	wal     uintptr // the bufferedFile of the WAL, if this is the database; the WAL has no locks of its own
 
@@ -43,6 +44,7 @@ type bufferedFile struct {
 	written            int64 // bytes since the last call of Conn.DatabaseBytesWritten
 	isPaced            bool
 	unsent             int64 // bytes since the last writeBack or sync
+	pacedFrom          int64 // in the WAL, the end of the page with the first unsynced write; see syncData
 	keepsSize          bool  // a commit that has failed may be on disk, and need the pages beyond the end
 
 	runStart, runEnd int64 // of the latest reads that have followed each other
@@ -91,6 +93,9 @@ func (c *Conn) bufferFile(control int32) *bufferedFile {
 	}
 	clear(bytesAt(uintptr(unsafe.Pointer(f)), int(unsafe.Offsetof(f.data)))) // data takes no memory until it is used
 	f.file, f.real = file, *cast[*sqlite3.Tsqlite3_io_methods](*methods)
+	if control == sqlite3.SQLITE_FCNTL_JOURNAL_POINTER {
+		f.fsync, f.real.FxSync = f.real.FxSync, addressOf(syncData)
+	}
 	f.methods, f.dirtyFrom = f.real, bufferBytes
 	f.methods.FxRead, f.methods.FxWrite = addressOf(read), addressOf(write)
 	f.methods.FxSync, f.methods.FxTruncate = addressOf(syncFile), addressOf(truncate)
@@ -125,6 +130,10 @@ func write(tls *libc.TLS, file, from uintptr, size int32, offset int64) int32 {
 	if f.refusesWrites {
 		return sqlite3.SQLITE_BUSY
 	}
+	if f.wal == 0 && f.pacedFrom == 0 {
+		page := int64(unix.Getpagesize())
+		f.pacedFrom = (offset/page + 1) * page
+	}
 	f.written += int64(size)
 	at := offset - f.offset
 	leavesGap := f.wal != 0 && at != f.dirtyTo
@@ -137,7 +146,8 @@ func write(tls *libc.TLS, file, from uintptr, size int32, offset int64) int32 {
 		}
 		if f.isPaced && f.unsent >= paceBytes {
 			f.unsent = 0
-			if f.failure = writeBack(int(cast[*sqlite3.TunixFile](file).Fh)); f.failure != sqlite3.SQLITE_OK {
+			f.failure = writeBack(int(cast[*sqlite3.TunixFile](file).Fh), f.pacedFrom)
+			if f.failure != sqlite3.SQLITE_OK {
 				return f.failure
 			}
 		}
@@ -173,8 +183,9 @@ func read(tls *libc.TLS, file, to uintptr, size int32, offset int64) int32 {
 }
 
 func syncFile(tls *libc.TLS, file uintptr, flags int32) int32 {
-	bufferOf(file).unsent = 0
-	return callEmpty(tls, file, bufferOf(file).real.FxSync, flags)
+	f := bufferOf(file)
+	f.unsent, f.pacedFrom = 0, 0
+	return callEmpty(tls, file, f.real.FxSync, flags)
 }
 
 func truncate(tls *libc.TLS, file uintptr, size int64) int32 {

@@ -1,6 +1,14 @@
 package sqlite
 
-import sqlite3 "modernc.org/sqlite/lib"
+import (
+	"modernc.org/libc"
+	sqlite3 "modernc.org/sqlite/lib"
+)
 
 // writeBack does nothing: only Linux sends pages to the disk without a sync.
-func writeBack(int) int32 { return sqlite3.SQLITE_OK }
+func writeBack(int, int64) int32 { return sqlite3.SQLITE_OK }
+
+// syncData is SQLite's own sync, which also empties the cache of the disk.
+func syncData(tls *libc.TLS, file uintptr, flags int32) int32 {
+	return callEmpty(tls, file, bufferOf(file).fsync, flags)
+}
