@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -74,6 +75,10 @@ func (fs fileSystem) format(t *testing.T, image *os.File, random *rand.Rand, fla
 	}
 }
 
+// removesSyncedData matches the removal of an extent, or of a file that was being replaced. Without a journal, ext4
+// changes neither atomically.
+var removesSyncedData = regexp.MustCompile(`(?m)^(Entry '\S+\.json' .*)?Clear\? yes`)
+
 // repair does what a board does with this file system while it boots, and returns the output.
 func (fs fileSystem) repair(t *testing.T, image *os.File) []byte {
 	if fs.fsck == "" {
@@ -84,6 +89,9 @@ func (fs fileSystem) repair(t *testing.T, image *os.File) []byte {
 	isRepaired := hasRun && exit.ExitCode() == 1
 	if err != nil && !isRepaired {
 		t.Fatalf("%s: %v\n%s", fs.fsck, err, output)
+	}
+	if removesSyncedData.Match(output) {
+		t.Skipf("the file system itself has lost data, so the test ends here:\n%s", output)
 	}
 	return output
 }

@@ -3,7 +3,6 @@
 package board
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -32,8 +31,6 @@ type member struct {
 	random   *rand.Rand
 	evidence *evidence
 	exited   chan struct{} // closed when the current process has ended
-	// hasLostManifest is set until the next verified start. Without a journal, a cut within a rename loses the file.
-	hasLostManifest bool
 }
 
 // newMember formats the card, and starts a member. At the end of the test, the board is free for the next member.
@@ -130,7 +127,6 @@ func (m *member) powerCycle(cut *card.Cut) (cached, lost int) {
 	cached, lost = m.powerOff(cut)
 	m.evidence.copyCard()
 	m.evidence.fsckOutput = m.fs.repair(m.t, m.board.image)
-	m.hasLostManifest = m.hasLostManifest || bytes.Contains(m.evidence.fsckOutput, []byte("Entry 'manifest.json' "))
 	m.mount()
 	return cached, lost
 }
@@ -141,14 +137,6 @@ func (m *member) startAndVerify() {
 	m.start()
 	if err := m.compareWithLedger(); err != nil {
 		m.t.Fatalf("acknowledged writes are lost: %v", err)
-	}
-	if m.hasLostManifest {
-		m.t.Log("e2fsck has removed the manifest, so the member may report that")
-		m.board.run(m.t, "! grep 'replace this card' "+logFile+" | grep -v manifest.json")
-		m.stop()
-		m.forgetReports()
-		m.start()
-		m.hasLostManifest = false
 	}
 	const findReports = "grep -E 'replace this card|^panic|^fatal error' %s || :; cat %s/damage.json 2>/dev/null || :"
 	if reports := m.board.run(m.t, fmt.Sprintf(findReports, logFile, dataDir)); reports != "" {

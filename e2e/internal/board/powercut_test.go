@@ -36,7 +36,7 @@ var (
 
 func TestPowerCuts(t *testing.T) {
 	boards := len(processors) * len(fileSystems)
-	cuts := (numberFromEnv(t, "E2E_CUTS", 200) + boards - 1) / boards
+	cuts := (numberFromEnv(t, "E2E_CUTS", 280) + boards - 1) / boards
 	onEachBoard(t, func(t *testing.T, b *board, fs fileSystem) {
 		m := newMember(t, b, fs)
 		for i := 1; i <= cuts; i++ {
