@@ -14,7 +14,7 @@ import (
 	"limpet/sqlstore/internal/walindex"
 )
 
-// syncWAL syncs SQLite's WAL. With fsync, f2fs would move its blocks, and a power cut could lose them. Tests replace it.
+// syncWAL syncs the WAL. With fsync, f2fs would move its blocks, and a power cut could lose them. Tests replace it.
 var syncWAL = platform.SyncData
 
 // dropPageCache makes the kernel drop its cached pages of the database at path. It is called after
