@@ -220,11 +220,12 @@ func (j judge) definitions() {
 	j.do("kubectl get crab/a configmap/shell")
 
 	j.do("kubectl delete crab/a")
+	// The garbage collector can look for the owner only while its version is served.
+	j.await("", "kubectl get configmap shell --ignore-not-found")
 	j.apply(fmt.Sprintf(definition, fmt.Sprintf(version+version, 1, false, 2, true)))
 	j.do(`kubectl patch crd crabs.rock.example --subresource=status -p '{"status":{"storedVersions":["v2"]}}'`)
 	j.apply(fmt.Sprintf(definition, fmt.Sprintf(version, 2, true)))
 	j.apply("{apiVersion: rock.example/v2, kind: Crab, metadata: {name: b}}")
-	j.await("", "kubectl get configmap shell --ignore-not-found")
 	j.undo("crd/crabs.rock.example"+at, "crabs.rock.example")
 	j.undo("crab/a"+at, "crabs/default/a", "shell")
 }
