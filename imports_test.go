@@ -38,7 +38,7 @@ var allowedImports = []importRule{
 		"cli/tcpproxy", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline", "server", "api/ops", "api",
 		"wear", "cluster", "witness", "trust", "textfile", "systemd", "internal/memory", "api/console",
 		"server/clientport", "internal/localnet", "internal/plural", "internal/manual", "cli/internal/copies",
-		"cli/internal/setup", "internal/settings", "internal/othertoken", "server/datadir",
+		"cli/internal/setup", "internal/member/settings", "internal/othertoken", "server/datadir",
 		"cli/internal/k3smove",
 	}},
 	{"cli/internal/clitest", []string{
@@ -50,10 +50,10 @@ var allowedImports = []importRule{
 		"archive", "backup", "cli/cmdline", "cli/connect", "cli/internal/backupplace", "cli/internal/k3s",
 		"cli/internal/logging", "cli/internal/program", "cli/internal/recoverykey", "cli/internal/setup", "cli/printer",
 		"cli/serverflags", "cluster", "internal/encryption", "internal/fileutil", "internal/plural",
-		"internal/snapshotcall", "migrate", "safefile", "server", "sqlstore", "trust", "internal/settings",
+		"internal/snapshotcall", "migrate", "safefile", "server", "sqlstore", "trust", "internal/member/settings",
 	}},
 	{"cli/internal/setup", []string{
-		"cli/internal/change", "internal/settings",
+		"cli/internal/change", "internal/member/settings",
 		"cli/cmdline", "cli/connect", "cli/internal/k3s", "cli/internal/program", "cli/printer", "cli/serverflags",
 		"cluster", "safefile", "server", "trust",
 	}},
@@ -62,15 +62,15 @@ var allowedImports = []importRule{
 		"cli/internal/change", "cli/internal/k3smove",
 		"cli/internal/witnesscli", "cli/internal/k3s", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline",
 		"server", "server/datadir", "cluster", "internal/bugreport", "internal/damage", "internal/fileutil",
-		"internal/finding", "internal/settings",
+		"internal/finding", "internal/member/settings",
 	}},
 	{"cli/internal/k3smove", []string{
 		"cli/cmdline", "cli/connect", "cli/internal/change", "cli/internal/k3s", "cli/internal/program",
 		"cli/printer", "cluster", "internal/fileutil", "safefile", "server", "server/datadir",
 	}},
 	{"cli/internal/change", []string{
-		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/settings", "safefile",
-		"cluster", "internal/disks", "server", "server/datadir", "systemd",
+		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/member/settings",
+		"safefile", "cluster", "internal/disks", "server", "server/datadir", "systemd",
 	}},
 	{"cli/internal/witnesscli", []string{
 		"cli/internal/program", "cli/internal/canstop", "cli/internal/logging", "cli/printer", "cli/cmdline",
@@ -94,36 +94,36 @@ var allowedImports = []importRule{
 	{"cli/tcpproxy", []string{"internal/wait"}},
 	{"cli/internal/k3s", []string{
 		"sqlstore",
-		"server", "server/clientport", "server/datadir", "internal/kubeservers", "trust", "certs", "safefile",
+		"server", "server/clientport", "server/datadir", "internal/member/kubeservers", "trust", "certs", "safefile",
 		"textfile", "internal/finding",
 	}},
 	{"cli/connect", []string{
 		"cli/serverflags", "cli/cmdline", "server", "api/ops", "cluster", "certs", "textfile", "internal/proxyenv",
 	}},
-	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile", "internal/settings"}},
+	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile", "internal/member/settings"}},
 	{"cli/printer", []string{"internal/fileutil"}},
 	{"cli/cmdline", []string{"internal/fileutil", "internal/plural"}},
 	{"internal/testbed/membertest", []string{
 		"internal/testbed/sim", "internal/testbed/watchtest", "server", "server/servertest", "login", "testtime",
 	}},
 	{"server", []string{
-		"internal/bugreport", "internal/events", "server/internal/notify", "internal/diskalarm", "internal/keymemory",
-		"safefile", "internal/kubeservers", "server/internal/startrev", "internal/crosssite", "server/clientport",
-		"server/datadir", "server/memtune", "api/console", "api/ops", "api/gateway", "api/keyhistory", "api/v2", "api",
-		"archive", "internal/encryption", "backup", "cluster", "scrub", "raftfsm", "watch", "txn", "login", "auth",
-		"lease", "sqlstore", "wear", "discovery", "peer", "wire", "trust", "certs", "textfile", "migrate",
-		"internal/autocompact", "server/internal/diskspace", "server/internal/liveness", "internal/fileutil",
-		"internal/invariants", "internal/wait", "internal/damage", "internal/kubelease", "internal/disks",
-		"internal/memory", "internal/httpmemory", "internal/localnet", "internal/finding", "internal/settings",
-		"server/internal/offline",
+		"internal/bugreport", "internal/events", "server/internal/notify", "internal/member/diskalarm",
+		"internal/member/keymemory", "safefile", "internal/member/kubeservers", "server/internal/startrev",
+		"internal/crosssite", "server/clientport", "server/datadir", "server/memtune", "api/console", "api/ops",
+		"api/gateway", "api/keyhistory", "api/v2", "api", "archive", "internal/encryption", "backup", "cluster",
+		"scrub", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wear", "discovery", "peer", "wire",
+		"trust", "certs", "textfile", "migrate", "internal/autocompact", "server/internal/diskspace",
+		"server/internal/liveness", "internal/fileutil", "internal/invariants", "internal/wait", "internal/damage",
+		"internal/kubelease", "internal/disks", "internal/memory", "internal/httpmemory", "internal/localnet",
+		"internal/finding", "internal/member/settings", "server/internal/offline",
 	}},
 	{"server/internal/offline", []string{
 		"archive", "backup", "cluster", "internal/damage", "internal/encryption", "internal/fileutil",
-		"internal/settings", "internal/wait", "migrate", "peer", "raftfsm", "safefile", "server/datadir",
+		"internal/member/settings", "internal/wait", "migrate", "peer", "raftfsm", "safefile", "server/datadir",
 		"server/internal/salvage", "server/internal/startrev", "sqlstore", "trust", "txn", "witness", "witness/link",
 	}},
 	{"internal/bugreport", nil},
-	{"internal/settings", []string{
+	{"internal/member/settings", []string{
 		"api", "archive", "backup", "certs", "cluster", "discovery", "internal/autocompact", "internal/damage",
 		"internal/fileutil", "internal/kubelease", "internal/localnet", "internal/memory", "login", "server/clientport",
 		"server/datadir", "textfile", "trust", "txn", "witness/link",
@@ -152,20 +152,20 @@ var allowedImports = []importRule{
 	{"api/keyhistory", []string{"auth", "sqlstore", "internal/httpmemory"}},
 	{"api/v2", []string{
 		"internal/localnet",
-		"api", "raftfsm", "txn", "login", "auth", "v2tree", "internal/wait", "internal/keymemory",
+		"api", "raftfsm", "txn", "login", "auth", "v2tree", "internal/wait", "internal/member/keymemory",
 		"internal/httpmemory",
 	}},
 	{"api/ops", []string{
 		"internal/localnet",
 		"internal/finding",
-		"internal/keymemory",
+		"internal/member/keymemory",
 		"internal/crosssite", "api", "archive", "raftfsm", "watch", "wear", "txn", "sqlstore", "peer",
 		"internal/damage", "internal/memory", "internal/httpmemory",
 	}},
 	{"api", []string{
-		"internal/localnet",
-		"api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire", "internal/memory",
-		"internal/snapshotcall", "internal/wait", "internal/invariants", "internal/keymemory", "internal/diskalarm",
+		"internal/localnet", "api/recipepb", "raftfsm", "watch", "txn", "login", "auth", "lease", "sqlstore", "wire",
+		"internal/memory", "internal/snapshotcall", "internal/wait", "internal/invariants", "internal/member/keymemory",
+		"internal/member/diskalarm",
 	}},
 	{"api/recipepb", nil},
 	{"internal/httpmemory", []string{"internal/memory"}},
@@ -178,17 +178,17 @@ var allowedImports = []importRule{
 		"internal/proxyenv",
 	}},
 	{"cluster", []string{
-		"cluster/internal/report", "internal/finding", "internal/events", "internal/keymemory", "internal/localnet",
-		"internal/diskalarm", "cluster/plan", "raftfsm", "witness/link", "txn", "discovery", "peer",
-		"internal/damage", "internal/wait", "internal/othertoken",
+		"cluster/internal/report", "internal/finding", "internal/events", "internal/member/keymemory",
+		"internal/localnet", "internal/member/diskalarm", "cluster/plan", "raftfsm", "witness/link", "txn", "discovery",
+		"peer", "internal/damage", "internal/wait", "internal/othertoken",
 	}},
 	{"cluster/internal/report", []string{
 		"internal/disks",
-		"internal/keymemory", "raftfsm", "txn", "internal/events", "internal/finding", "internal/damage",
+		"internal/member/keymemory", "raftfsm", "txn", "internal/events", "internal/finding", "internal/damage",
 		"internal/fileutil", "internal/plural",
 	}},
-	{"internal/diskalarm", []string{"raftfsm", "txn"}},
-	{"internal/keymemory", []string{
+	{"internal/member/diskalarm", []string{"raftfsm", "txn"}},
+	{"internal/member/keymemory", []string{
 		"raftfsm", "txn", "auth", "v2tree", "sqlstore", "internal/fileutil", "internal/wait",
 	}},
 	{"scrub", []string{"internal/wait"}},
@@ -225,7 +225,7 @@ var allowedImports = []importRule{
 	{"internal/testbed/sim", []string{"witness/link", "internal/localnet", "testtime"}},
 	{"witness/link", []string{"internal/wait"}},
 	{"watch", []string{"sqlstore", "internal/wait", "internal/invariants"}},
-	{"internal/kubeservers", []string{"sqlstore"}},
+	{"internal/member/kubeservers", []string{"sqlstore"}},
 	{"wear", []string{"internal/disks", "sqlstore", "internal/kubelease"}},
 	{"txn", []string{"auth", "sqlstore", "v2tree"}},
 	{"login", []string{"auth", "textfile"}},
@@ -540,6 +540,18 @@ func TestImportsOfTheProductHaveNoTestCode(t *testing.T) {
 		for name, file := range inProject(imports) {
 			if isForTests(name) && !isForTests(pkg) {
 				t.Errorf("%s: package %s imports limpet/%s, which is only for tests", file, pkg, name)
+			}
+		}
+	}
+}
+
+// TestImportsOfInternalStayLow checks that every package can use the packages that are directly in internal/.
+func TestImportsOfInternalStayLow(t *testing.T) {
+	for pkg, imports := range projectImports(t) {
+		for name, file := range inProject(imports) {
+			isLow := path.Dir(name) == "internal" || name == "safefile" || name == "textfile"
+			if path.Dir(pkg) == "internal" && !isLow {
+				t.Errorf("%s: package %s imports limpet/%s: move the package to internal/member", file, pkg, name)
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"limpet/auth"
-	"limpet/internal/keymemory"
+	"limpet/internal/member/keymemory"
 	"limpet/lease"
 	"limpet/login"
 	"limpet/raftfsm"

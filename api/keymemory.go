@@ -7,8 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"limpet/internal/diskalarm"
-	"limpet/internal/keymemory"
+	"limpet/internal/member/diskalarm"
+	"limpet/internal/member/keymemory"
 	"limpet/txn"
 )
 

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"limpet/internal/diskalarm"
+	"limpet/internal/member/diskalarm"
 	"limpet/internal/snapshotcall"
 	"limpet/raftfsm"
 	"limpet/txn"

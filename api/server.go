@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/api/recipepb"
-	"limpet/internal/keymemory"
+	"limpet/internal/member/keymemory"
 	"limpet/internal/memory"
 	"limpet/lease"
 	"limpet/login"

@@ -15,7 +15,7 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 )
 
 // sizePollInterval is how often limpet compact asks for the sizes of databases.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unsafe"
 
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/trust"
 )
 

@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/cluster/internal/report"
-	"limpet/internal/diskalarm"
+	"limpet/internal/member/diskalarm"
 )
 
 // UpdateDiskAlarms raises the alarm NOSPACE if this member's disk is nearly full and no quorum has room. It ends the

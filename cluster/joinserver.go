@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"limpet/internal/keymemory"
+	"limpet/internal/member/keymemory"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/cluster/internal/report"
-	"limpet/internal/diskalarm"
 	"limpet/internal/finding"
+	"limpet/internal/member/diskalarm"
 	"limpet/raftfsm"
 	"limpet/txn"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 	"weak"
 
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 )
 
 // A member that is far behind must never have two key indexes that exceed its memory for keys.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/sim"
 )
 

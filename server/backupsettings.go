@@ -6,7 +6,7 @@ import (
 
 	"limpet/archive"
 	"limpet/cluster"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 )
 

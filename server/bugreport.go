@@ -14,7 +14,7 @@ import (
 
 	"limpet/cluster"
 	"limpet/internal/bugreport"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 )
 

@@ -12,7 +12,7 @@ import (
 	"limpet/api/ops"
 	"limpet/cluster"
 	"limpet/internal/finding"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/clientport"
 	"limpet/wire"
 )

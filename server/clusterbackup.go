@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"limpet/archive"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/txn"
 )

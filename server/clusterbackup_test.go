@@ -11,7 +11,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )

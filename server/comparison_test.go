@@ -15,7 +15,7 @@ import (
 
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/scrub"
 	"limpet/server/datadir"
 	"limpet/sqlstore"

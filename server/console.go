@@ -17,7 +17,7 @@ import (
 	"limpet/backup"
 	"limpet/cluster"
 	"limpet/internal/crosssite"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/clientport"
 	"limpet/trust"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/servertest"
 )
 

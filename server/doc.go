@@ -13,6 +13,6 @@
 //
 // The settings and the tools for a stopped member are aliases here. These commands show their fields and methods:
 //
-//	go doc limpet/internal/settings Config
+//	go doc limpet/internal/member/settings Config
 //	go doc limpet/server/internal/offline Restoring
 package server

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"limpet/internal/fileutil"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/testtime"

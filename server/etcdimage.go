@@ -10,7 +10,7 @@ import (
 
 	"limpet/api"
 	"limpet/backup"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/migrate"
 )
 

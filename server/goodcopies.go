@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/internal/encryption"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
 	"limpet/sqlstore"

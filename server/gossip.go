@@ -12,7 +12,7 @@ import (
 	"limpet/cluster"
 	"limpet/discovery"
 	"limpet/internal/localnet"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 )
 

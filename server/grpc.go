@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"limpet/api"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/server/clientport"
 	"limpet/wire"

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"limpet/internal/fileutil"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 	"limpet/testtime"

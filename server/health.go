@@ -11,7 +11,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/internal/finding"
-	"limpet/internal/kubeservers"
+	"limpet/internal/member/kubeservers"
 	"limpet/internal/memory"
 	"limpet/raftfsm"
 	"limpet/server/internal/diskspace"

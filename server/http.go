@@ -20,8 +20,8 @@ import (
 	v2 "limpet/api/v2"
 	"limpet/internal/crosssite"
 	"limpet/internal/httpmemory"
+	"limpet/internal/member/settings"
 	"limpet/internal/memory"
-	"limpet/internal/settings"
 	"limpet/server/clientport"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"limpet/certs/certtest"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 )
 
 // withClientTLS makes the client URL of cfg use TLS, and returns the configuration of a client with a certificate.

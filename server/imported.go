@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"limpet/internal/finding"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/server/datadir"
 )

@@ -6,7 +6,7 @@ import (
 
 	"limpet/cluster"
 	"limpet/internal/finding"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 )
 

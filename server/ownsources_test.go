@@ -12,7 +12,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"

@@ -22,7 +22,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sys/unix"
 
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/linuxtest"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"

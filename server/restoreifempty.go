@@ -15,7 +15,7 @@ import (
 	"limpet/internal/encryption"
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
 	"limpet/server/internal/startrev"

@@ -15,7 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/archive"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/testtime"

@@ -8,7 +8,7 @@ import (
 
 	"limpet/backup"
 	"limpet/internal/damage"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/server/datadir"
 )

@@ -17,8 +17,8 @@ import (
 
 	"limpet/api/ops"
 	"limpet/cluster"
+	"limpet/internal/member/settings"
 	"limpet/internal/platform"
-	"limpet/internal/settings"
 	"limpet/internal/testbed/linuxtest"
 	"limpet/testlog"
 	"limpet/testtime"

@@ -1,12 +1,12 @@
 package server
 
-import "limpet/internal/settings"
+import "limpet/internal/member/settings"
 
 // Backup has the settings of the continuous backup. A bucket has the endpoint and the keys of Snapshots.S3.
 type Backup = settings.Backup
 
 // Config has the settings of a member. DefaultConfig returns the defaults, and Validate checks them.
-// "go doc limpet/internal/settings Config" describes the fields.
+// "go doc limpet/internal/member/settings Config" describes the fields.
 type Config = settings.Config
 
 // SideTLS has the settings of TLS for one side: clients, or other members.

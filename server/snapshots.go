@@ -5,7 +5,7 @@ import (
 
 	"limpet/backup"
 	"limpet/internal/finding"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 	"limpet/wear"
 )

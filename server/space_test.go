@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/internal/fileutil"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/linuxtest"
 	"limpet/server/datadir"
 	"limpet/testtime"

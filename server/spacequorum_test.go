@@ -13,7 +13,7 @@ import (
 
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/testtime"
 )
 

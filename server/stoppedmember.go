@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"limpet/cluster"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/peer"
 	"limpet/server/datadir"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"limpet/internal/finding"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/login"
 	"limpet/server/clientport"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"limpet/internal/finding"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/safefile"
 	"limpet/server/internal/notify"
 	"limpet/textfile"

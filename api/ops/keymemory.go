@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"limpet/internal/keymemory"
+	"limpet/internal/member/keymemory"
 )
 
 // keyMemoryMetrics has the memory of the keys and its limit. Their label is the name of the smallest member.

@@ -12,8 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/auth"
-	"limpet/internal/keymemory"
 	"limpet/internal/localnet"
+	"limpet/internal/member/keymemory"
 	"limpet/login"
 	"limpet/txn"
 )

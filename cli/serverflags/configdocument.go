@@ -17,7 +17,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/safefile"
 	"limpet/server"
 	"limpet/trust"

@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 )
 
 // The flags of limpet server have etcd's names and defaults. Each can also be set by the variable LIMPET_NAME

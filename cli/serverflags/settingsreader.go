@@ -14,7 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server"
 )
 

@@ -14,7 +14,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/serverflags"
 	"limpet/internal/disks"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server"
 	"limpet/server/datadir"
 	"limpet/systemd"

@@ -22,8 +22,8 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/member/settings"
 	"limpet/internal/plural"
-	"limpet/internal/settings"
 	"limpet/migrate"
 	"limpet/server"
 )

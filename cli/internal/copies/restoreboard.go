@@ -24,7 +24,7 @@ import (
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/internal/fileutil"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server"
 	"limpet/server/datadir"
 )

@@ -14,7 +14,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/printer"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server"
 )
 

@@ -18,7 +18,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/internal/fileutil"
-	"limpet/internal/keymemory"
+	"limpet/internal/member/keymemory"
 	"limpet/internal/testbed/linuxtest"
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"

@@ -11,7 +11,7 @@ import (
 
 	"limpet/cli/printer"
 	"limpet/internal/bugreport"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server"
 )
 

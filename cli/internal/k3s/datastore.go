@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"limpet/certs"
-	"limpet/internal/kubeservers"
+	"limpet/internal/member/kubeservers"
 	"limpet/textfile"
 )
 

@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"limpet/internal/kubeservers"
+	"limpet/internal/member/kubeservers"
 	"limpet/safefile"
 )
 

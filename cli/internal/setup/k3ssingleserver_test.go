@@ -142,7 +142,7 @@ func TestSingleServerLooksAtTheStore(t *testing.T) {
 		t.Errorf("the refused command has written %q", got)
 	}
 
-	m.Put("/registry/minions/board1", textOf(t, "../../../internal/kubeservers/testdata/node.pb"))
+	m.Put("/registry/minions/board1", textOf(t, "../../../internal/member/kubeservers/testdata/node.pb"))
 	for _, output := range []string{"text", "json"} {
 		got := mustRun(t, "status", "--endpoints", m.URL(""), "--output", output)
 		if !strings.Contains(strings.Join(strings.Fields(got), " "), "leader elections are off on board1") {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"limpet/internal/finding"
-	"limpet/internal/keymemory"
+	"limpet/internal/member/keymemory"
 )
 
 // The files assess*.go have the rules that turn the facts of a Report into findings. The rules are pure.

@@ -10,7 +10,7 @@ import (
 
 	"limpet/internal/events"
 	"limpet/internal/finding"
-	"limpet/internal/keymemory"
+	"limpet/internal/member/keymemory"
 	"limpet/txn"
 )
 

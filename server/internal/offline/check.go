@@ -11,7 +11,7 @@ import (
 
 	"limpet/backup"
 	"limpet/internal/damage"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/raftfsm"
 	"limpet/safefile"
 	"limpet/server/datadir"

@@ -14,7 +14,7 @@ import (
 	"limpet/backup"
 	"limpet/internal/damage"
 	"limpet/internal/encryption"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/salvage"

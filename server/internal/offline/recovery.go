@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"limpet/cluster"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"

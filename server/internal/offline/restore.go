@@ -14,7 +14,7 @@ import (
 	"sort"
 
 	"limpet/internal/fileutil"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/internal/fileutil"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 )

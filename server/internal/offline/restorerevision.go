@@ -12,7 +12,7 @@ import (
 
 	"limpet/backup"
 	"limpet/internal/fileutil"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/migrate"
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"

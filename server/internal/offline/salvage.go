@@ -18,7 +18,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/damage"
 	"limpet/internal/encryption"
-	"limpet/internal/settings"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/server/datadir"

@@ -21,7 +21,7 @@ import (
 	"limpet/api/ops"
 	"limpet/api/recipepb"
 	"limpet/cluster"
-	"limpet/internal/keymemory"
+	"limpet/internal/member/keymemory"
 	. "limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
 	"limpet/server"

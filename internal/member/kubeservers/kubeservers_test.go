@@ -12,7 +12,7 @@ import (
 
 	"limpet/api/ops"
 	"limpet/cluster"
-	"limpet/internal/kubeservers"
+	"limpet/internal/member/kubeservers"
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
 )
