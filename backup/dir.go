@@ -19,8 +19,8 @@ type Dir struct{ Path string }
 
 // Create creates the folder if it does not exist. It returns an error if the folder's disk is not mounted.
 func (d Dir) Create() error {
-	if err := checkMounted(d.Path); err != nil {
-		return err
+	if at, sign := fileutil.MissingMount("/", d.Path); sign >= fileutil.EmptyMountPoint {
+		return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder than %s", at, d.Path)
 	}
 	return asOwnerIfRefused(d.Path, func() error {
 		if _, err := os.Stat(d.Path); err == nil {

@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"limpet/internal/testbed/linuxtest"
 	"limpet/testtime"
 )
 
@@ -94,23 +93,5 @@ func TestWriteThatHangsFreesTheSource(t *testing.T) {
 	err := g.write(ctx, nil, hanging)
 	if err == nil || !strings.Contains(err.Error(), "does not answer") || !errors.Is(context.Cause(ctx), err) {
 		t.Errorf("got %v, and the run ends with %v", err, context.Cause(ctx))
-	}
-}
-
-func TestNoFolderBelowAMissingDisk(t *testing.T) {
-	linuxtest.Need(t, "/etc/fstab")
-	defer func(fstab, mounts string) { fstabFile, mountsFile = fstab, mounts }(fstabFile, mountsFile)
-	top := t.TempDir()
-	line := "nas:/volume " + top + `/my\040nas nfs nofail 0 0` + "\n"
-	fstabFile = writeText(t, top+"/fstab", "#/dev/sdb1 "+top+" ext4 defaults\n"+line)
-	mountsFile = writeText(t, top+"/mounts", "/dev/root / ext4 rw 0 0\n")
-	writeText(t, top+"/my nas/NOT-MOUNTED", "")
-	d := Dir{top + "/my nas/limpet/snapshots"}
-	if err := d.Create(); err == nil || !strings.Contains(err.Error(), "no disk is mounted at "+top+"/my nas") {
-		t.Errorf("got %v", err)
-	}
-	writeText(t, mountsFile, line)
-	if err := errors.Join(d.Create(), Dir{top + "/other/snapshots"}.Create()); err != nil {
-		t.Error(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"limpet/certs"
 	"limpet/internal/bugreport"
 	"limpet/internal/damage"
+	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
 	"limpet/internal/memory"
@@ -103,6 +104,10 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 func (s *Server) listen(context.Context) (err error) {
 	if err := datadir.Inspect(s.cfg.DataDir); err != nil {
 		return err
+	}
+	if at, _ := fileutil.MissingMount("/", s.cfg.DataDir); at != "" {
+		s.log.Warn("no disk is mounted at "+at+", so the data directory is on the system's disk: check --data-dir",
+			"folder", s.cfg.DataDir)
 	}
 	if stray := datadir.StrayFiles(s.cfg.DataDir); len(stray) > 0 {
 		s.log.Warn("the new data directory has files that are not limpet's; they are left alone: check --data-dir",

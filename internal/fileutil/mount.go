@@ -1,6 +1,7 @@
 package fileutil
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,9 +11,60 @@ import (
 // The columns of mountinfo; see proc(5).
 const mountID, parentID, mountDevice, mountSource, mountPoint = 0, 1, 2, 3, 4
 
-// MissingMount returns a mount point that /etc/fstab has at or above dir, and at which nothing is mounted; "" if there
-// is none. It reads the system's files below root.
-func MissingMount(root, dir string) string {
+// MountSign is the evidence that a directory's disk is not mounted. A greater sign is more certain.
+type MountSign int
+
+// The signs, from the weakest to the strongest.
+const (
+	NoSign          MountSign = iota
+	NoMountPoint              // the directory would be created on the system's disk, directly in /mnt or /media
+	EmptyMountPoint           // it would be created on the system's disk, below an empty directory in /mnt or /media
+	InFstab                   // /etc/fstab has a mount point at or above it, and nothing is mounted there
+)
+
+// MissingMount returns the mount point of the disk on which dir should be, if that disk seems to be missing. Files in
+// dir would then fill the system's disk, and be hidden when their own is mounted. It reads the system's files below
+// root. This is the only rule for that question; a caller only chooses from which sign on it refuses.
+func MissingMount(root, dir string) (point string, sign MountSign) {
+	isMounted := mountPoints(root)
+	if !isMounted["/"] { // a chroot does not list its root
+		return "", NoSign
+	}
+	dir, _ = filepath.Abs(dir)
+	resolved := resolveLinks(dir, dir)
+	for _, entry := range readColumns(filepath.Join(root, "etc/fstab"), 2) {
+		point := resolveLinks(filepath.Clean(entry[1]), dir)
+		if !isMounted[point] && entry[0] != entry[1] && strings.HasPrefix(resolved+"/", point+"/") {
+			return point, InFstab
+		}
+	}
+	for at := resolved; at != "/" && !isMounted[at]; at = filepath.Dir(at) {
+		if at == "/mnt" || at == "/media" {
+			return unlistedMount(root, at, resolved)
+		}
+	}
+	return "", NoSign
+}
+
+// unlistedMount judges a directory on the system's disk, within top. An existing directory is never suspected, so an
+// operator can overrule these signs by creating it.
+func unlistedMount(root, top, dir string) (point string, sign MountSign) {
+	for at := dir; at != top; at = filepath.Dir(at) {
+		entries, err := os.ReadDir(filepath.Join(root, at))
+		switch {
+		case errors.Is(err, os.ErrNotExist):
+			point, sign = at, NoMountPoint
+		case err == nil && len(entries) == 0 && at != dir:
+			return at, EmptyMountPoint
+		default:
+			return "", NoSign
+		}
+	}
+	return point, sign
+}
+
+// mountPoints returns the set of paths at which something is mounted.
+func mountPoints(root string) map[string]bool {
 	mounts := readColumns(filepath.Join(root, "proc/self/mountinfo"), 5)
 	isMounted := map[string]bool{}
 	for _, m := range mounts {
@@ -25,15 +77,7 @@ func MissingMount(root, dir string) string {
 			isMounted[m[mountPoint]] = true
 		}
 	}
-	dir, _ = filepath.Abs(dir)
-	for _, entry := range readColumns(filepath.Join(root, "etc/fstab"), 2) {
-		point := resolveLinks(filepath.Clean(entry[1]), dir)
-		isMissing := isMounted["/"] && !isMounted[point] && entry[0] != entry[1] // a chroot does not list its root
-		if isMissing && strings.HasPrefix(resolveLinks(dir, dir)+"/", point+"/") {
-			return point
-		}
-	}
-	return ""
+	return isMounted
 }
 
 // resolveLinks follows the symbolic links in the part of path that exists. It touches only a path at or above dir,
@@ -42,8 +86,12 @@ func resolveLinks(path, dir string) string {
 	if path == "/" || !strings.HasPrefix(dir+"/", path+"/") {
 		return path
 	}
-	if target, err := filepath.EvalSymlinks(path); err == nil {
+	target, err := filepath.EvalSymlinks(path)
+	if err == nil {
 		return target
+	}
+	if link, _ := os.Readlink(path); filepath.IsAbs(link) && errors.Is(err, os.ErrNotExist) {
+		return filepath.Clean(link) // its target may be on the missing disk
 	}
 	return filepath.Join(resolveLinks(filepath.Dir(path), dir), filepath.Base(path))
 }

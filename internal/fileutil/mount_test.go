@@ -7,6 +7,11 @@ import (
 )
 
 func missingWith(t *testing.T, fstab, mounts, dir string) string {
+	point, _ := MissingMount(rootWith(t, fstab, mounts), dir)
+	return point
+}
+
+func rootWith(t *testing.T, fstab, mounts string) string {
 	root := t.TempDir()
 	err := errors.Join(os.MkdirAll(root+"/proc/self", 0o700), os.Mkdir(root+"/etc", 0o700),
 		os.WriteFile(root+"/etc/fstab", []byte(fstab), 0o600),
@@ -14,7 +19,40 @@ func missingWith(t *testing.T, fstab, mounts, dir string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return MissingMount(root, dir)
+	return root
+}
+
+func TestMountSigns(t *testing.T) {
+	root := rootWith(t, "/dev/b /srv/listed ext4", "2 1 8:2 / /mnt/mounted")
+	link := root + "/link"
+	err := os.Symlink("/srv/listed/limpet", link)
+	for _, dir := range []string{"/mnt/empty", "/mnt/mounted/empty", "/mnt/used/other", "/media/pi", "/srv/empty"} {
+		err = errors.Join(err, os.MkdirAll(root+dir, 0o700))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		dir, point string
+		sign       MountSign
+	}{
+		{"/srv/listed/limpet", "/srv/listed", InFstab},
+		{link + "/snapshots", "/srv/listed", InFstab},
+		{"/mnt/empty/limpet", "/mnt/empty", EmptyMountPoint},
+		{"/mnt/empty/a/b/", "/mnt/empty", EmptyMountPoint},
+		{"/media/pi/STICK/limpet", "/media/pi", EmptyMountPoint},
+		{"/mnt/absent/limpet", "/mnt/absent", NoMountPoint},
+		{"/mnt/absent", "/mnt/absent", NoMountPoint},
+		{"/mnt", "", NoSign},
+		{"/mnt/empty", "", NoSign},
+		{"/mnt/used/limpet", "", NoSign},
+		{"/mnt/mounted/empty/limpet", "", NoSign},
+		{"/srv/empty/limpet", "", NoSign},
+	} {
+		if point, sign := MissingMount(root, c.dir); point != c.point || sign != c.sign {
+			t.Errorf("%+v: got %q, %d", c, point, sign)
+		}
+	}
 }
 
 func TestMissingMount(t *testing.T) {

@@ -64,9 +64,9 @@ func Inspect(path string) error {
 		return err
 	}
 	if HasFiles(path) != nil {
-		if point := fileutil.MissingMount("/", path); point != "" {
+		if at, sign := fileutil.MissingMount("/", path); sign == fileutil.InFstab {
 			return fmt.Errorf("no disk is mounted at %s, so the data directory %s would begin empty: "+
-				"mount the disk, or remove it from /etc/fstab", point, path)
+				"mount the disk, or remove it from /etc/fstab", at, path)
 		}
 	}
 	info, err := os.Stat(path)

@@ -149,7 +149,8 @@ func (c *Change) describeFiles(o Options) (text string) {
 		}
 	}
 	for _, dir := range c.backupFolders(o) {
-		if !exists(dir) && exists(filepath.Dir(dir)) && missingDisk(dir, true) == "" {
+		_, sign := fileutil.MissingMount("/", dir)
+		if !exists(dir) && exists(filepath.Dir(dir)) && sign < fileutil.EmptyMountPoint {
 			text += "a new folder: " + dir + "\n" // a running service would see it as read-only
 		}
 	}

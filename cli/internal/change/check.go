@@ -14,6 +14,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/serverflags"
 	"limpet/internal/disks"
+	"limpet/internal/fileutil"
 	"limpet/internal/member/settings"
 	"limpet/server"
 	"limpet/server/datadir"
@@ -74,7 +75,10 @@ func (c *Change) check(ctx context.Context, o Options) error {
 
 func (c *Change) checkFolders(o Options) error {
 	for _, dir := range c.newDataFolders(o) {
-		if point := missingDisk(dir, false); point != "" && datadir.HasFiles(dir) != nil {
+		switch point, sign := fileutil.MissingMount("/", dir); {
+		case sign == fileutil.NoMountPoint:
+			c.warn("no disk is mounted at %s, so %s will be on the system's disk", point, dir)
+		case sign >= fileutil.EmptyMountPoint && datadir.HasFiles(dir) != nil:
 			return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder than %s", point, dir)
 		}
 	}
@@ -124,7 +128,8 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 	isPrepared := source != nil && source.Mode().Perm() == 0o700 // unlike a bare mount point
 	isGone := c.Service != nil && !isPrepared && from != "/var/lib/"+c.Service.Name
 	isRefused := sourceErr != nil && datadir.CanMoveTo(from)
-	isAway := isGone || isRefused || missingDisk(from, true) != ""
+	_, sign := fileutil.MissingMount("/", from)
+	isAway := isGone || isRefused || sign != fileutil.NoSign
 	switch {
 	case hasTarget && hasSource && !o.Force:
 		return fmt.Errorf("both %s and %s have the data of a member. To move the data, empty %[2]s. "+

@@ -38,18 +38,6 @@ func (c *Change) backupFolders(o Options) (dirs []string) {
 	return dirs
 }
 
-// missingDisk returns the mount point above dir whose disk is missing, or "". That is one in /etc/fstab, or the parent
-// of dir if it is empty and on the system's disk. Unless anywhere is set, such a parent must be in /mnt or /media.
-func missingDisk(dir string, anywhere bool) string {
-	parent := filepath.Dir(dir)
-	entries, err := os.ReadDir(parent)
-	isLikely := anywhere || isWithin(parent, "/mnt") || isWithin(parent, "/media")
-	if isLikely && err == nil && len(entries) == 0 && backup.IsOnSameDisk(parent, "/") {
-		return parent
-	}
-	return fileutil.MissingMount("/", dir)
-}
-
 // makeDataFolder gives the service a new or empty folder. It leaves any other as it is.
 func (c *Change) makeDataFolder(dir string) error {
 	if !datadir.CanMoveTo(dir) {
@@ -92,7 +80,7 @@ const giveFolder = `names=$(ls "$1") &&
 // makeBackupFolder lets the service write to dir. Its error continues the words "there is no backup until".
 // On NFS with root_squash, root may change nothing. But the owner of a folder can give it to one of its groups.
 func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
-	if point := missingDisk(dir, true); point != "" {
+	if point, sign := fileutil.MissingMount("/", dir); sign >= fileutil.EmptyMountPoint {
 		return fmt.Errorf("a disk is mounted at %s", point)
 	}
 	service := *cmp.Or(c.Owner, new(safefile.Owner))

@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
-	"golang.org/x/sys/unix"
 
 	"limpet/archive"
 	"limpet/backup"
@@ -21,6 +20,7 @@ import (
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/fileutil"
 	"limpet/safefile"
 	"limpet/server"
 	"limpet/trust"
@@ -204,7 +204,14 @@ func (r *configRestore) merge(old *archive.Settings, replaces bool, from, public
 	if r.doc.Value("data-dir") == "" {
 		return errors.New("limpet restore needs --data-dir, the folder of the new member")
 	}
-	return errors.Join(r.checkMounted("data-dir"), r.checkMounted("wal-dir"))
+	for _, flag := range []string{"data-dir", "wal-dir"} {
+		dir := r.restored[flag]
+		if at, _ := fileutil.MissingMount("/", dir); dir != "" && at != "" {
+			return fmt.Errorf("the old board had --%s %s, but no disk is mounted at %s: mount it, or give --%[1]s",
+				flag, dir, at)
+		}
+	}
+	return nil
 }
 
 // beside returns the path of a file in the folder of the configuration file.
@@ -229,22 +236,6 @@ func (r *configRestore) chooseToken(old *archive.Settings) {
 	if r.token != "" {
 		r.doc.Set("token-file", serverflags.TextNode(file))
 	}
-}
-
-// checkMounted returns an error if the backup puts a folder below /mnt or /media, and no disk is mounted there.
-func (r *configRestore) checkMounted(flag string) error {
-	dir := r.restored[flag]
-	if !strings.HasPrefix(dir, "/mnt/") && !strings.HasPrefix(dir, "/media/") {
-		return nil
-	}
-	var st, root unix.Stat_t
-	for at := dir; unix.Stat(at, &st) != nil && at != "/"; {
-		at = filepath.Dir(at)
-	}
-	if unix.Stat("/", &root) != nil || st.Dev != root.Dev {
-		return nil
-	}
-	return fmt.Errorf("the old board had --%s %s, but no disk is mounted there: mount it, or give --%s", flag, dir, flag)
 }
 
 // writeKeyFiles writes the keys and certificates that the settings name. It never replaces a file. old may be nil.
