@@ -23,11 +23,13 @@ func TestCompactionNeverPassesTheFlush(t *testing.T) {
 	var crashed string
 	dir := sim.TempDir(t)
 	flushes, slices := 0, 0
+	writerFree := make(chan struct{}) // only one goroutine at a time may use the Writer
 	s = newStore(t, Config{Observe: Observer{
 		Flush: func(time.Duration, int) {
 			if flushes++; flushes == 1 {
 				// While the compaction to 2 flushes, a put and a further
 				// compaction are published.
+				<-writerFree
 				put(s, "a", "2")
 				compact(t, s, 3)
 			}
@@ -40,6 +42,7 @@ func TestCompactionNeverPassesTheFlush(t *testing.T) {
 	}})
 	put(s, "a", "1")
 	compact(t, s, 2)
+	close(writerFree)
 	if err := s.WaitCompacted(t.Context(), 3); err != nil {
 		t.Fatal(err)
 	}
