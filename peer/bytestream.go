@@ -17,6 +17,7 @@ const chunkBytes = 64 << 10
 // Receive calls a method of member id that was made with ByteStream, and writes the bytes of the answer to
 // w. If it returns nil, the answer was complete.
 func (p *Port) Receive(ctx context.Context, id uint64, method string, req proto.Message, w io.Writer) error {
+	p.clients.endBackoff(id) // a caller that needs data may have no second attempt
 	k, err := p.clients.acquire(id)
 	if err != nil {
 		return err

@@ -45,6 +45,22 @@ func testReceive(t *testing.T, w *network) {
 	}
 }
 
+func TestReceiveFromAMemberThatHasJustReturned(t *testing.T) {
+	simulate(t, func(t *testing.T, w *network) {
+		a := w.open(0xa)
+		receive := func() error {
+			return a.Receive(t.Context(), 0xb, bytesMethod, wrapperspb.UInt64(2), new(bytes.Buffer))
+		}
+		if receive() == nil {
+			t.Fatal("got an answer from a member that does not run")
+		}
+		w.open(0xb)
+		if err := receive(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // failingWriter is a writer that always returns err.
 type failingWriter struct{ err error }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 )
 
 // clientPool keeps one gRPC client for each member that is called.
@@ -74,6 +75,17 @@ func (p *clientPool) retire(id uint64) *memberConn {
 		_ = k.conn.Close()
 	}
 	return k
+}
+
+// endBackoff makes the next call dial the member. After a failed dial, gRPC fails all calls with that error until
+// its next dial has succeeded.
+func (p *clientPool) endBackoff(id uint64) {
+	p.mu.Lock()
+	k := p.byMember[id]
+	p.mu.Unlock()
+	if k != nil && k.conn.GetState() == connectivity.TransientFailure {
+		p.retire(id)
+	}
 }
 
 // members returns the IDs of the members that have a client.

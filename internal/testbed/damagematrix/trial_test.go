@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"limpet/internal/testbed/damagetest"
@@ -196,8 +197,7 @@ func (r *trial) damageWhileRunning(c cell) {
 	}
 	r.startAfterDamage(meeting >= byStraggler && r.random.IntN(2) == 0)
 	if meeting >= byStraggler {
-		// The leader of two may have no good copy to ask for until it dials the straggler again, after up to 1.2 s.
-		time.Sleep(2 * restartPause)
+		synctest.Wait() // until the straggler listens; the leader of two has no other good copy
 	}
 }
 
