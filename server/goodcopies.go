@@ -71,6 +71,18 @@ func (p *peering) isSoleMember() bool {
 	return r != nil && r.node.ReadsLocally() && len(r.node.Membership().Members) == 1
 }
 
+// lastReturn returns the last time at which a board without any connection to this member got one.
+func (p *peering) lastReturn() (last time.Time) {
+	if r := p.replica.Load(); r != nil {
+		for _, m := range r.node.Membership().Boards() {
+			if since := p.port.MemberStats(m.ID).Since; since.After(last) {
+				last = since
+			}
+		}
+	}
+	return last
+}
+
 // answeringBoards returns the other boards that are likely to answer.
 func (p *peering) answeringBoards(ctx context.Context) (members []uint64) {
 	if r := p.replica.Load(); r != nil {

@@ -79,7 +79,7 @@ func openState(
 		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.BeforeWrite(), Sources: p.goodCopies,
 		ShrinkAbove:  settings.NearlyFull(a.cfg.QuotaBytes),
 		Heartbeats:   kubernetesHeartbeats(),
-		OtherMembers: p.otherBoards, IsAlone: p.isSoleMember,
+		OtherMembers: p.otherBoards, IsAlone: p.isSoleMember, LastReturn: p.lastReturn,
 	})
 	if err != nil {
 		return nil, err

@@ -310,3 +310,38 @@ func testAdoptionWaitsForMend(t *testing.T) {
 		t.Errorf("Get: %v, %v, want the value of the image", row, err)
 	}
 }
+
+func TestReadAsksASourceThatHasReturned(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		cfg := cardConfig(filepath.Join(sim.TempDir(t), "limpet.db"))
+		s, good := newStore(t, cfg), newStore(t, cardConfig(cfg.Path+".good"))
+		put(s, "key", "the value")
+		put(good, "key", "the value")
+		flush(t, good)
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		data, _ := os.ReadFile(cfg.Path)
+		writeCard(t, cfg.Path, bytes.ReplaceAll(data, []byte("the value"), []byte("the valve")))
+
+		var reachable []Source
+		var returned time.Time
+		asked := 0
+		cfg.LastReturn = func() time.Time { return returned }
+		cfg.Sources = func(context.Context) iter.Seq[Source] {
+			asked++
+			time.Sleep(time.Second)
+			return slices.Values(reachable)
+		}
+		s = newStore(t, cfg)
+		for range 2 {
+			if _, err := s.View().Get("key"); !errors.Is(err, ErrUnreadable) || asked != 1 {
+				t.Fatalf("got %v after %d searches, want ErrUnreadable after one", err, asked)
+			}
+		}
+		reachable, returned = []Source{good.Source()}, time.Now()
+		if row, err := s.View().Get("key"); err != nil || string(row.Value) != "the value" {
+			t.Errorf("got %v, %v, want the good copy", row, err)
+		}
+	})
+}

@@ -31,6 +31,7 @@ type repairs struct {
 
 	mu          sync.Mutex       // guards the fields below
 	pausedUntil map[ID]time.Time // rows that no source had; reads do not ask again before that time
+	lastReturn  time.Time        // of Config.LastReturn; a later one ends all pauses
 	lost        map[ID]bool      // rows that the last Mend could not repair
 	mendFailed  bool             // the last Mend has returned an error
 	mendEnded   chan struct{}    // closed and replaced when Mend returns
@@ -70,6 +71,21 @@ func (r *repairs) isLost(id ID) bool {
 	return r.lost[id]
 }
 
+// isPaused reports whether the sources have lacked a row a moment ago, and none has returned since.
+func (r *repairs) isPaused(id ID) bool {
+	var returned time.Time
+	if r.cfg.LastReturn != nil {
+		returned = r.cfg.LastReturn()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if returned.After(r.lastReturn) {
+		r.lastReturn = returned
+		clear(r.pausedUntil)
+	}
+	return time.Now().Before(r.pausedUntil[id])
+}
+
 // scanMended calls scan. If that finds damage that Mend may repair, it waits for Mend and calls scan again.
 func (r *repairs) scanMended(scan func() error) error {
 	r.mu.Lock()
@@ -105,10 +121,7 @@ func (s *Store) refetch(err error) (*storedRow, error) {
 	case <-ctx.Done():
 		return nil, err
 	}
-	r.mu.Lock()
-	isPaused := time.Now().Before(r.pausedUntil[d.ID])
-	r.mu.Unlock()
-	if isPaused {
+	if r.isPaused(d.ID) {
 		return nil, err
 	}
 	var missing, found *storedRow

@@ -45,6 +45,8 @@ type Config struct {
 	// Sources may have good copies of damaged rows; nil: there are none. If it is set, the caller must answer
 	// Observer.Damage with a call of Mend, since some reads wait for that.
 	Sources Sources
+	// LastReturn, if set, returns the last time at which one of Sources became reachable.
+	LastReturn func() time.Time
 	// OtherMembers are asked for rows while the disk does not answer a read; nil: reads wait for it.
 	OtherMembers Sources
 	// IsAlone, if set, reports whether OtherMembers certainly has none now. That makes reads faster.
