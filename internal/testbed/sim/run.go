@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,12 +19,8 @@ import (
 	"limpet/witness/link"
 )
 
-const (
-	// settleTime is how long the timers of libraries get after a test, to end their goroutines.
-	settleTime = time.Minute
-	// watchEvery is the real time between two checks whether a bubble is stuck.
-	watchEvery = 5 * time.Second
-)
+// settleTime is how long the timers of libraries get after a test, to end their goroutines.
+const settleTime = time.Minute
 
 // Run runs a test in simulated time, with a new network. The clock begins at the real time, so that the times of
 // files fit. The test fails if goroutines are left after its cleanups. It must not call t.Run or t.Parallel.
@@ -34,8 +31,13 @@ func Run(t *testing.T, test func(t *testing.T, network *Network)) {
 	began := time.Now()
 	bubbles, done := make(chan string, 1), make(chan struct{})
 	defer close(done)
+	var ticks atomic.Int64
 	// Owner: this call; ends with it.
-	go watchBubble(t.Name(), bubbles, done)
+	go func() {
+		if cause := watchBubble(bubbles, &ticks, done, watchEvery); cause != "" {
+			panic(t.Name() + ": the simulated clock stands still, since " + cause)
+		}
+	}()
 
 	leftChecked := false
 	defer func() {
@@ -49,6 +51,7 @@ func Run(t *testing.T, test func(t *testing.T, network *Network)) {
 		time.Sleep(time.Until(began))
 		bubble := ownBubble()
 		bubbles <- bubble
+		countTicks(&ticks, began)
 		t.Cleanup(func() {
 			time.Sleep(settleTime)
 			synctest.Wait()
@@ -108,51 +111,6 @@ func leftGoroutines(bubble string) []string {
 	return slices.DeleteFunc(stacksOf(bubble), func(stack string) bool {
 		return strings.Contains(stack, "testing/synctest.") || strings.Contains(stack, "sim.leftGoroutines")
 	})
-}
-
-// watchBubble ends the program if the clock of a bubble cannot advance any more. Without that, the test would hang
-// until the timeout of go test. It runs outside the bubble, until done is closed.
-func watchBubble(test string, bubbles <-chan string, done <-chan struct{}) {
-	ticker := time.NewTicker(watchEvery)
-	defer ticker.Stop()
-	bubble, before, checks := "", "", 0
-	for {
-		select {
-		case <-done:
-			return
-		case bubble = <-bubbles:
-			continue
-		case <-ticker.C:
-		}
-		// A mutex may also be held by a goroutine outside the bubble, but not during several checks.
-		now := strings.Join(clockBlockers(stacksOf(bubble)), "\n\n")
-		if bubble == "" || now == "" || now != before {
-			before, checks = now, 0
-			continue
-		}
-		checks++
-		if checks == 2 {
-			panic(fmt.Sprintf("%s: the simulated clock stands still, since these goroutines wait for a mutex or "+
-				"a real socket:\n\n%s\n\nAll goroutines of the test:\n\n%s",
-				test, now, strings.Join(stacksOf(bubble), "\n\n")))
-		}
-	}
-}
-
-// clockBlockers returns the stacks that wait for a mutex or a real socket. It returns nil if any goroutine can
-// still run, however slowly.
-func clockBlockers(stacks []string) []string {
-	var blockers []string
-	for _, stack := range stacks {
-		switch state := firstLine(stack); {
-		case strings.Contains(state, "(durable)"):
-		case strings.Contains(state, "Mutex."), strings.Contains(state, "IO wait"):
-			blockers = append(blockers, stack)
-		default:
-			return nil
-		}
-	}
-	return blockers
 }
 
 // TempDir is like t.TempDir, but in memory if the machine has room there. A sync of a real disk takes no simulated

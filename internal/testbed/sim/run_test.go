@@ -1,10 +1,13 @@
 package sim
 
 import (
+	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"limpet/testtime"
 )
@@ -40,4 +43,30 @@ func TestWaitForAMutexIsFound(t *testing.T) {
 		defer mu.Unlock()
 	})
 	outside.Wait()
+}
+
+func spinUntilSet(cause *atomic.Pointer[string]) {
+	for cause.Load() == nil {
+		runtime.Gosched()
+	}
+}
+
+func TestEndlessRetryIsFound(t *testing.T) {
+	bubbles := make(chan string, 1)
+	var ticks atomic.Int64
+	var cause atomic.Pointer[string]
+	go func() { cause.Store(new(watchBubble(bubbles, &ticks, nil, time.Millisecond))) }()
+	Run(t, func(*testing.T, *Network) {
+		countTicks(&ticks, time.Now())
+		go spinUntilSet(&cause)
+		bubbles <- ownBubble()
+		time.Sleep(time.Second)
+	})
+	holders, _, _ := strings.Cut(*cause.Load(), "All goroutines")
+	if !strings.Contains(holders, "never wait") || !strings.Contains(holders, "TestEndlessRetryIsFound") {
+		t.Errorf("got %s, want the goroutine that spins", holders)
+	}
+	if ticks.Load() < 2 {
+		t.Error("no tick was counted when the clock advanced")
+	}
 }
