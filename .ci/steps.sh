@@ -103,21 +103,19 @@ failures() {
 		END { exit unexplained || n || !found }' "$1"
 }
 
-# may_try_again PACKAGE TEST succeeds for an end-to-end test that .ci/second-tries.txt names.
+# may_try_again PACKAGE TEST succeeds for an end-to-end test that .ci/second-tries.txt names, with a cause.
 may_try_again() {
-	local folder patterns pattern
-	while read -r -a patterns; do
-		folder=${patterns[0]:-}
-		[[ $folder == e2e* && $1 == "limpet/$folder" ]] || continue
-		for pattern in "${patterns[@]:1}"; do
-			# shellcheck disable=SC2053 # it is a pattern
-			[[ $2 == Test$pattern ]] && return 0
-		done
-	done <.ci/second-tries.txt
-	return 1
+	[[ $1 == limpet/e2e* ]] && grep -q "^${1#limpet/} $2: ." .ci/second-tries.txt
+}
+
+# stop_if_red ends the run if a step has failed.
+stop_if_red() {
+	# shellcheck disable=SC2119 # no further step is expected
+	[ ! -e "$logs/red" ] || finish || exit
 }
 
 # finish NAME... prints the table, and fails if a step has failed or one of the named steps has no result.
+# shellcheck disable=SC2120 # .ci/run gives the names
 finish() {
 	local name log
 	for name; do
@@ -129,7 +127,8 @@ finish() {
 	[ -e "$logs/red" ] || return 0
 	sort -u "$logs/red" | while read -r log; do
 		echo "== ${log##*/}:"
-		said "$log" | grep -E '^(panic|fatal error|WARNING|SIG[A-Z]+|signal|ThreadSanitizer): |^ *--- FAIL|^FAIL|^running tests|^\s+Test\S+ \(|\.go:[0-9]+|Error ' | head -n 60 || true
+		said "$log" | grep -E '^(panic|fatal error|WARNING|SIG[A-Z]+|signal|ThreadSanitizer): |^ *--- FAIL|^FAIL|^running tests|^\s+Test\S+ \(|\.go:[0-9]+|Error ' |
+			grep -v '"caller":' | head -n 60 || true
 		grep '^FAIL: ' "$log" || true
 	done
 	return 1

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -33,6 +34,29 @@ func TestLostWrite(t *testing.T) { once(t) }
 func TestPasses(t *testing.T) {}
 `
 
+const secondTries = `# comment
+
+e2e TestA: a cause
+e2e TestB: a cause
+e2e TestC: a cause
+e2e TestD: a cause
+e2e TestLostWrite
+unit TestA: a cause
+`
+
+func TestSecondTriesAreFewAndHaveCauses(t *testing.T) {
+	entries := regexp.MustCompile(`(?m)^[^#\n].*`).FindAllString(readFromRoot(t, ".ci/second-tries.txt"), -1)
+	if len(entries) > 15 {
+		t.Errorf("got %d tests, want at most 15", len(entries))
+	}
+	withCause := regexp.MustCompile(`^e2e[/\w]* Test\w+: \w`)
+	for _, entry := range entries {
+		if !withCause.MatchString(entry) {
+			t.Errorf("got %q, want a folder, one test and its cause", entry)
+		}
+	}
+}
+
 func TestSteps(t *testing.T) {
 	script, err := os.ReadFile("../../../.ci/steps.sh")
 	if err != nil {
@@ -49,6 +73,8 @@ func TestSteps(t *testing.T) {
 		{"missing step", "", "true", false, 0},
 		{"no go test", "", "tests s false", false, 0},
 		{"timeout", "timeout", one, true, 1},
+		{"goes on after green", "timeout", "must q true; stop_if_red; " + one, true, 1},
+		{"stops after red", "timeout", "must q false; stop_if_red; " + one, false, 0},
 		{"three", "timeout", "tests s go test -run 'Test[ABC]' ./e2e", true, 3},
 		{"four", "timeout", "tests s go test -run 'Test[A-D]' ./e2e", false, 0},
 		{"four in two steps", "timeout", one + "; tests u go test -run 'Test[BCD]' ./e2e", false, 1},
@@ -71,7 +97,7 @@ func TestSteps(t *testing.T) {
 			historytest.Write(t, root, map[string]string{
 				"go.mod":               "module limpet\ngo 1.26\n",
 				".ci/steps.sh":         string(script),
-				".ci/second-tries.txt": "# comment\n\ne2e A [BCD]\nunit *\n",
+				".ci/second-tries.txt": secondTries,
 				"e2e/s_test.go":        suite,
 				"unit/s_test.go":       suite,
 				"e2e/broken/s_test.go": "package broken\nvar _ int = \"\"\n",
