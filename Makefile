@@ -1,4 +1,4 @@
-# Targets: run build release test check e2e bench fuzz clean. Each works on a fresh clone.
+# Targets: run build release quick test check e2e bench fuzz clean. Each works on a fresh clone.
 
 GO      ?= go
 RELEASE := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' cli/internal/program/version.go)
@@ -32,7 +32,7 @@ FUZZTIME ?= 30s
 export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
-.PHONY: compile-race e2e-board
+.PHONY: compile-race e2e-board quick rules test-plain test-32 stories golden
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -56,6 +56,22 @@ release-smoke: ## all architectures: reproducible, run under qemu-user, in an im
 run: build ## a member on localhost:2379 with its data in ./default.limpet
 	./limpet server
 
+quick: rules ## before each commit: the rules, go vet in every module, and the unit tests, which check the docs
+	for file in $$(git ls-files '*go.mod'); do \
+		module=$$(dirname $$file); \
+		[ -z "$$(git ls-files "$$module/*.go")" ] || $(GO) vet -C $$module ./... || exit 1; \
+	done
+	$(MAKE) test-plain
+
+test-plain: ## the README's test command; some tests run only without the race detector
+	$(GO) test ./...
+
+test-32: ## the unit tests with 32 bits, on amd64
+	GOARCH=386 $(GO) test -timeout 30m ./...
+
+stories: ## 200 seeded stories, and each scenario of the sweep; go test ./... has a sample
+	LIMPET_LONG_TESTS=1 $(GO) test -timeout 30m ./internal/testbed/stories
+
 test: test-race test-tools ## unit tests with the race detector, the long ones too
 
 # These packages are built without the detector, which makes them several times as slow and can find nothing in them.
@@ -78,11 +94,13 @@ compile-race:
 test-tools:
 	cd tools && $(GO) test -count=1 ./... # the cache would miss changes outside the module, such as in .ci
 
-check: ## format, vet, staticcheck, shellcheck, actionlint, tsc, oxlint, mypy, pyflakes, new lines, apidiff, SIZE.txt, import table
+rules: ## format, new lines, SIZE.txt
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
 	cd tools && $(GO) run ./internal/linecheck
-	cd tools && $(GO) run ./internal/apicheck
 	cd tools && $(GO) run ./internal/sizecheck
+
+check: rules ## also vet, staticcheck, shellcheck, actionlint, tsc, oxlint, mypy, pyflakes, apidiff, import table
+	cd tools && $(GO) run ./internal/apicheck
 	GO="$(GO)" sh tools/lint.sh
 	GOARCH=arm GOARM=6 $(GO) build -o /dev/null . # constants must fit into 32 bits
 	$(MAKE) check-darwin

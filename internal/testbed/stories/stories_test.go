@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 var (
@@ -15,12 +16,12 @@ var (
 	firstSeed = flag.Uint64("first-seed", 1, "seed of the first story")
 )
 
-// defaultSeeds returns fewer with the race detector, which makes a story ten times as slow.
+// defaultSeeds returns a sample unless long tests are on. The race detector makes a story ten times as slow.
 func defaultSeeds() uint64 {
 	if hasRaceDetector() {
 		return 20
 	}
-	return 200
+	return testtime.Size[uint64](10, 200)
 }
 
 func TestStories(all *testing.T) {

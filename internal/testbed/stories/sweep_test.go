@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 var (
@@ -47,10 +48,11 @@ type sweepCounts struct {
 // each point and each fault.
 func TestSweep(all *testing.T) {
 	counts := &sweepCounts{places: make(map[string]bool)}
+	isSample := *oneIn == 0 && testtime.Size(true, hasRaceDetector())
 	for _, sc := range scenarios {
 		for _, sh := range sweepShapes {
 			name := sc.name + "-on-" + sh.name
-			isLeftOut := *oneIn == 0 && hasRaceDetector() && seedOf(name)%10 != 0
+			isLeftOut := isSample && seedOf(name)%10 != 0
 			if sc.fits(sh) && !isLeftOut {
 				all.Run(name, func(t *testing.T) { sweep(t, sc, sh, counts) })
 			}
