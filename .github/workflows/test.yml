@@ -4,6 +4,7 @@ name: test
 on:
   push:
     branches: [main]
+    tags: ['v*']
   pull_request:
   schedule:
     - cron: '17 1 * * *'
@@ -27,6 +28,9 @@ jobs:
         target:
           - check
           - test
+          - test-plain
+          - test-32
+          - stories
     steps: &steps
       - uses: actions/checkout@v6
         with:
@@ -49,9 +53,33 @@ jobs:
       matrix:
         target:
           - fuzz MINUTES=180
+          - sweep SEED=${{ github.run_number }}
           - sim-broken
           - damage-broken
           - chaos-broken
           - chaos MINUTES=120 SEED=${{ github.run_number }}000 # other seeds each night
           - vuln
     steps: *steps
+
+  release:
+    if: github.event_name == 'push' && github.ref_type == 'tag'
+    needs: quick
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # the version comes from the tag
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: '1.26'
+          check-latest: true
+          cache: false
+      - run: make release
+        env:
+          MIRROR: ${{ vars.MIRROR }} # the address at which dist will be served
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: dist

@@ -10,7 +10,7 @@ import (
 var (
 	workflowStep = regexp.MustCompile(`(?m)^[ -]*(run|uses): (.*)$`)
 	makeCommand  = regexp.MustCompile(`^(?:sudo (?:env(?: "\w+=\$\w+")+ )?)?make ([^;&|]+)$`)
-	setupAction  = regexp.MustCompile(`^actions/(checkout|setup-go)@`)
+	setupAction  = regexp.MustCompile(`^actions/(checkout|setup-go|upload-artifact)@`)
 	matrixList   = regexp.MustCompile(`(?m)^ +target:\n((?: +- .*\n)+)`)
 	matrixItem   = regexp.MustCompile(`(?m)^ +- (.*)$`)
 	makeVariable = regexp.MustCompile(`\b([A-Z]+)=`)
@@ -27,7 +27,7 @@ func readFromRoot(t *testing.T, name string) string {
 }
 
 // makeCalls returns the arguments of each call of make in a workflow. Any other step fails the test, unless it checks
-// out the source or sets up Go.
+// out the source, sets up Go or keeps a result.
 func makeCalls(t *testing.T, workflow string) []string {
 	t.Helper()
 	var calls []string
