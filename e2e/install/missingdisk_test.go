@@ -1,0 +1,84 @@
+//go:build linux
+
+package install
+
+import (
+	"strings"
+	"testing"
+)
+
+// The signs of a missing disk, as in package fileutil.
+const (
+	noSign = iota
+	noMountPoint
+	emptyMountPoint
+	inFstab
+)
+
+// diskTools removes the last layout, and defines "serve CONDITION FLAGS". That function runs a second member until the
+// condition holds, and returns the member's exit code.
+const diskTools = `
+	umount -q /mnt/ssd; rm -rf /mnt/* /media/* /srv/* /root/new; : >/etc/fstab; mkdir /root/new
+	serve() {
+		condition=$1 url=http://127.0.0.1:3379; shift; : >/root/log
+		limpet server --listen-client-urls $url --advertise-client-urls $url \
+			--listen-peer-urls http://127.0.0.1:3380 --initial-advertise-peer-urls http://127.0.0.1:3380 \
+			"$@" 2>>/root/log &
+		while [ -e /proc/$!/exe ] && ! eval "$condition" >/dev/null 2>&1; do sleep 0.1; done
+		kill $!; cat /root/log; wait $!
+	}
+	ready='grep "ready to serve" /root/log'
+`
+
+// TestMissingDisk runs each command that may create a directory on each layout of mounts.
+func TestMissingDisk(t *testing.T) {
+	t.Parallel()
+	const listed = "mkdir -p /srv/ssd/limpet; echo '/dev/none /srv/ssd ext4 noauto 0 0' >/etc/fstab"
+	layouts := []struct {
+		dir, script, point string
+		sign               int
+	}{
+		{"/srv/ssd/limpet", listed, "/srv/ssd", inFstab},
+		{"/srv/link/limpet", listed + "; ln -s ssd /srv/link", "/srv/ssd", inFstab},
+		{"/mnt/ssd/limpet", "mkdir /mnt/ssd", "/mnt/ssd", emptyMountPoint},
+		{"/media/pi/SSD/limpet", "mkdir /media/pi", "/media/pi", emptyMountPoint},
+		{"/mnt/ssd/limpet", "mkdir /mnt/nas", "/mnt/ssd", noMountPoint},
+		{"/mnt/ssd/limpet", "mkdir /mnt/ssd /srv/disk; mount --bind /srv/disk /mnt/ssd", "", noSign},
+		{"/mnt/ssd/limpet", "mkdir -p /mnt/ssd/limpet", "", noSign},
+		{"/srv/new/limpet", "mkdir /srv/new", "", noSign},
+	}
+	// A command names the mount point from the sign "says" on, and fails from the sign "fails" on.
+	callers := []struct {
+		script      string
+		says, fails int
+	}{
+		{`serve "$ready" --data-dir $D`, noMountPoint, inFstab},
+		{`mkdir -p $D; serve "$ready" --data-dir /root/new --restore-if-empty --backup $D`, inFstab, inFstab},
+		{"limpet snapshot save --dir $D", emptyMountPoint, emptyMountPoint},
+		{"limpet config set --dry-run --data-dir $D", noMountPoint, emptyMountPoint},
+		{"INSTALL_LIMPET_SKIP_DOWNLOAD=true sh /root/install.sh --dry-run --data-dir $D",
+			noMountPoint, emptyMountPoint},
+		{"limpet restore --from /root/backup --config-file /root/new/config.yaml", noMountPoint, noMountPoint},
+		{`export LIMPET_CONFIG_FILE=/root/new/config.yaml url=http://127.0.0.1:3379
+			echo "{data-dir: $D, listen-client-urls: '$url', advertise-client-urls: '$url'}" >$LIMPET_CONFIG_FILE
+			limpet doctor --timeout 1s`, emptyMountPoint, noSign},
+	}
+	m, from := newMachineAndMirror(t)
+	m.Install(from, "").MustSucceed()
+	m.Must("curl -sSf -o /root/install.sh " + from.URL + "/install.sh")
+	for _, layout := range layouts {
+		run := func(script string) *Script { return m.Start("caller", diskTools+script, "D="+layout.dir) }
+		run(`rm -rf /root/backup; mkdir /root/backup
+			serve 'ls /root/backup/*/settings/* && limpet backup verify --from /root/backup' \
+				--data-dir $D --backup /root/backup --backup-interval 100ms`).MustSucceed()
+		for _, caller := range callers {
+			script := run(layout.script + "\n" + caller.script)
+			failed, out := script.ExitCode() != 0, script.Log.Text()
+			said := strings.Contains(out, "no disk is mounted at "+layout.point) ||
+				strings.Contains(out, layout.point+", which is not mounted")
+			if failed != (layout.sign >= caller.fails) || said != (layout.sign >= caller.says) {
+				t.Errorf("%+v\n%+v\nfailed: %t, named the mount point: %t\n%s", layout, caller, failed, said, out)
+			}
+		}
+	}
+}
