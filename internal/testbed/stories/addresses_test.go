@@ -16,6 +16,7 @@ import (
 	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/datadir"
+	"limpet/testtime"
 )
 
 // layout is a way to connect boards. Its functions get the number of a board, from 1, and the last byte of its
@@ -91,6 +92,9 @@ func TestAddresses(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(2 * len(layouts)) {
 		l, isFounded := layouts[seed/2], seed%2 == 0
+		if seed%testtime.Size[uint64](3, 1) != 0 {
+			continue
+		}
 		t.Run(fmt.Sprintf("%s/founded=%t", l.name, isFounded), func(t *testing.T) {
 			t.Parallel()
 			sim.Run(t, func(t *testing.T, network *sim.Network) {

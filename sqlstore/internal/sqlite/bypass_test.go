@@ -11,6 +11,9 @@ import (
 
 	"modernc.org/libc"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 // onSync stands in for the syncs of the bypassTrial that runs.
@@ -32,7 +35,7 @@ type bypassTrial struct {
 }
 
 func newBypassTrial(t *testing.T, seed uint64, version string) *bypassTrial {
-	dir := t.TempDir()
+	dir := sim.TempDir(t)
 	x := &bypassTrial{T: t, r: rand.New(rand.NewPCG(seed, 1)), synced: map[string][]byte{}}
 	x.path, x.copyPath = filepath.Join(dir, "db"), filepath.Join(dir, "copy")
 	c, err := Open(x.path)
@@ -161,7 +164,7 @@ func (x *bypassTrial) step() {
 }
 
 func TestABypassChangesNothing(t *testing.T) {
-	seeds := uint64(12)
+	seeds := testtime.Size[uint64](3, 12)
 	if os.Getenv("E2E_LONG") != "" {
 		seeds = 100
 	}
