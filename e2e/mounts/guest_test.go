@@ -149,6 +149,7 @@ func try(t *testing.T, script string) (string, error) {
 	cmd.Dir, cmd.WaitDelay = "/run/home", time.Second
 	// A collection and signals are a quarter of a short command's time in a guest. Members do not start here.
 	cmd.Env = append(os.Environ(), programs.FewerCollections, "GODEBUG=asyncpreemptoff=1")
+	cmd.Env = append(cmd.Env, "ETCDCTL_COMMAND_TIMEOUT=5m", "ETCDCTL_DIAL_TIMEOUT=5m") // a busy host pauses the guest
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

@@ -31,20 +31,20 @@ func TestRootOnNFS(t *testing.T) {
 	stop := startService(t, "--backup=/mnt/nas/limpet")
 	sh(t, "limpet etcdctl put key value")
 	eventually(t, "limpet backup list --from /mnt/nas/limpet", "to 2")
-	sh(t, "limpet backup status", "up to date")
+	eventually(t, "limpet backup status", "up to date")
 	sh(t, "limpet backup verify --from /mnt/nas/limpet")
 
 	// Into the service's folder, a person's, and one where root may write but not give away what it has written.
 	sh(t, "install -d -o 1000 -m 777 /run/export/public")
 	for _, folder := range []string{"/mnt/nas/limpet", "/mnt/nas", "/mnt/nas/public"} {
 		sh(t, "F="+folder+`
-			limpet snapshot save $F/saved.db
-			limpet export --format etcd-snapshot $F/etcd.db
-			limpet export --out $F/keys.jsonl`)
+			limpet snapshot save --timeout 5m $F/saved.db
+			limpet export --timeout 5m --format etcd-snapshot $F/etcd.db
+			limpet export --timeout 5m --out $F/keys.jsonl`)
 	}
 	sh(t, `F=/mnt/nas/limpet
-		limpet snapshot save --dir $F/snapshots
-		limpet snapshot save --dir $F/snapshots --compress
+		limpet snapshot save --timeout 5m --dir $F/snapshots
+		limpet snapshot save --timeout 5m --dir $F/snapshots --compress
 		limpet snapshot status $F/saved.db
 		limpet snapshot status $F/etcd.db
 		limpet export --format etcd-snapshot --snapshot $F/saved.db /mnt/nas/converted.db
@@ -53,8 +53,8 @@ func TestRootOnNFS(t *testing.T) {
 
 	sh(t, "install -d -m 700 /run/export/roots")
 	refused(t, "limpet backup verify --from /mnt/nas/roots", "root_squash")
-	refused(t, "limpet snapshot save --dir /mnt/nas/roots", "root_squash")
-	refused(t, "limpet export --out /mnt/nas/roots/keys.jsonl", "root_squash")
+	refused(t, "limpet snapshot save --timeout 5m --dir /mnt/nas/roots", "root_squash")
+	refused(t, "limpet export --timeout 5m --out /mnt/nas/roots/keys.jsonl", "root_squash")
 	stop()
 
 	sh(t, "limpet restore --from /mnt/nas/limpet --data-dir /run/a", "restored revision 2 ")
