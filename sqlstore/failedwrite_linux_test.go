@@ -48,7 +48,7 @@ func failWrites(t *testing.T, path string) (undo func()) {
 }
 
 // TestEachFailedWriteHasTheSamePath checks that the pages of a failed write leave the page cache, and that the store
-// reports the failure, whoever has asked for the write.
+// reports the failure, for each task that writes.
 func TestEachFailedWriteHasTheSamePath(t *testing.T) {
 	anySize := func(int64) error { return nil }
 	snapshot := func(s *Store) error { return s.Image(t.Context(), anySize, io.Discard) }

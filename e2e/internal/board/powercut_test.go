@@ -12,7 +12,7 @@ import (
 	"limpet/e2e/internal/board/card"
 )
 
-// load is what clients do until the power fails.
+// load describes the writes of clients until the power fails.
 type load struct {
 	name               string
 	keys               int // of each writer
