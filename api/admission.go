@@ -30,7 +30,7 @@ type admission struct {
 //
 // The services and InPlace both call it twice: when a call arrives, and when its request and its caller are known.
 // So a new rule belongs here. A rule in a service alone would not hold for ordinary calls.
-func (s *Server) admit(a admission) error {
+func (s *member) admit(a admission) error {
 	switch {
 	case a.needsVoter && s.refusesRequests():
 		return rpctypes.ErrGRPCNotSupportedForLearner

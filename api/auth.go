@@ -15,7 +15,7 @@ import (
 
 type authServer struct {
 	pb.UnsafeAuthServer
-	s *Server
+	s *proposer
 }
 
 // newestRules returns the rules after all changes before the call, and the caller.

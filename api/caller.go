@@ -15,6 +15,7 @@ import (
 	"limpet/auth"
 	"limpet/internal/localnet"
 	"limpet/sqlstore"
+	"limpet/txn"
 )
 
 // gatewayMark is metadata that a JSON gateway adds to its calls.
@@ -26,11 +27,14 @@ const gatewayNetwork = "pipe"
 // RemoteKey is the metadata with the address of the gateway's client. The last value counts.
 const RemoteKey = "limpet-remote"
 
-func (s *Server) rules() *auth.Rules { return s.cfg.Node.Rules() }
+// callers finds the user of a request, and checks that user's permissions.
+type callers struct{ *member }
+
+func (s *member) rules() *auth.Rules { return s.cfg.Node.Rules() }
 
 // caller returns the user of a request, from its token or its certificate. It returns the zero Caller if
 // there is neither, or authentication is disabled. An invalid token is an error.
-func (s *Server) caller(ctx context.Context) (auth.Caller, error) {
+func (s callers) caller(ctx context.Context) (auth.Caller, error) {
 	rules := s.rules()
 	if !rules.Enabled() {
 		return auth.Caller{}, nil
@@ -55,7 +59,7 @@ func (s *Server) caller(ctx context.Context) (auth.Caller, error) {
 }
 
 // tokenCaller returns the user that the token belongs to.
-func (s *Server) tokenCaller(ctx context.Context, token string, rules *auth.Rules) (auth.Caller, error) {
+func (s callers) tokenCaller(ctx context.Context, token string, rules *auth.Rules) (auth.Caller, error) {
 	// The log entry of the token may not be applied here yet. A wrong token can have one that never exists.
 	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout())
 	defer cancel()
@@ -63,7 +67,7 @@ func (s *Server) tokenCaller(ctx context.Context, token string, rules *auth.Rule
 }
 
 // certCaller returns the user in the certificate of the client.
-func (s *Server) certCaller(state *tls.ConnectionState, rules *auth.Rules) auth.Caller {
+func (s callers) certCaller(state *tls.ConnectionState, rules *auth.Rules) auth.Caller {
 	if state == nil || !s.cfg.CertUsers {
 		return auth.Caller{}
 	}
@@ -76,7 +80,7 @@ func (s *Server) certCaller(state *tls.ConnectionState, rules *auth.Rules) auth.
 }
 
 // httpCaller returns the user of an HTTP request. The header Authorization can have a token.
-func (s *Server) httpCaller(r *http.Request, rules *auth.Rules) (auth.Caller, error) {
+func (s callers) httpCaller(r *http.Request, rules *auth.Rules) (auth.Caller, error) {
 	if token := r.Header.Get("Authorization"); token != "" {
 		return s.tokenCaller(r.Context(), token, rules)
 	}
@@ -87,7 +91,7 @@ func (s *Server) httpCaller(r *http.Request, rules *auth.Rules) (auth.Caller, er
 // Authorization, or from the client's certificate. It returns the zero Caller if there is neither, or
 // authentication is disabled. If the password is wrong, the error is one of package auth, or
 // login.ErrTooManyLogins.
-func (s *Server) BasicCaller(r *http.Request) (auth.Caller, error) {
+func (s callers) BasicCaller(r *http.Request) (auth.Caller, error) {
 	rules := s.rules()
 	if !rules.Enabled() {
 		return auth.Caller{}, nil
@@ -116,24 +120,24 @@ func (s *Server) BasicCaller(r *http.Request) (auth.Caller, error) {
 
 // logFailedLogin logs a login with a wrong password. It leaves out names without a user, since they may be
 // passwords.
-func (s *Server) logFailedLogin(err error, rules *auth.Rules, name, from string) {
+func (s callers) logFailedLogin(err error, rules *auth.Rules, name, from string) {
 	if !errors.Is(err, auth.ErrFailed) {
 		return
 	}
 	if rules.User(name) == nil {
 		name = "(nobody's name)"
 	}
-	s.log.Warn("a login failed", "user", name, "remote", from)
+	s.cfg.Logger.Warn("a login failed", "user", name, "remote", from)
 }
 
 // CertUserHTTP reports whether gRPC would take a user from the certificate of the request's client.
-func (s *Server) CertUserHTTP(r *http.Request) bool {
+func (s callers) CertUserHTTP(r *http.Request) bool {
 	rules := s.rules()
 	return rules.Enabled() && s.certCaller(r.TLS, rules).User != ""
 }
 
 // KnownHTTP reports whether a request has a user, or authentication is disabled.
-func (s *Server) KnownHTTP(r *http.Request) bool {
+func (s callers) KnownHTTP(r *http.Request) bool {
 	rules := s.rules()
 	if !rules.Enabled() {
 		return true
@@ -144,7 +148,7 @@ func (s *Server) KnownHTTP(r *http.Request) bool {
 
 // MayReadHTTP returns an error of package auth or login unless the user of r may read the keys from key up to
 // end. still returns an error once the permissions have changed.
-func (s *Server) MayReadHTTP(r *http.Request, key, end []byte) (still func() error, err error) {
+func (s callers) MayReadHTTP(r *http.Request, key, end []byte) (still func() error, err error) {
 	var c auth.Caller
 	rules := s.rules()
 	if rules.Enabled() {
@@ -162,7 +166,7 @@ func (s *Server) MayReadHTTP(r *http.Request, key, end []byte) (still func() err
 }
 
 // RootHTTP reports whether the user of r has the role root. It returns false if authentication is disabled.
-func (s *Server) RootHTTP(r *http.Request) bool {
+func (s callers) RootHTTP(r *http.Request) bool {
 	rules := s.rules()
 	if !rules.Enabled() {
 		return false
@@ -172,17 +176,17 @@ func (s *Server) RootHTTP(r *http.Request) bool {
 }
 
 // checkKnown returns an error unless the request has a user, or authentication is disabled.
-func (s *Server) checkKnown(ctx context.Context) error {
+func (s callers) checkKnown(ctx context.Context) error {
 	return s.checkCaller(ctx, (*auth.Rules).Known)
 }
 
 // checkAdmin returns an error unless the caller has the role root, or authentication is disabled.
-func (s *Server) checkAdmin(ctx context.Context) error {
+func (s callers) checkAdmin(ctx context.Context) error {
 	return s.checkCaller(ctx, (*auth.Rules).Admin)
 }
 
 // checkCaller returns an error for the client unless may accepts the caller under the current rules.
-func (s *Server) checkCaller(ctx context.Context, may func(*auth.Rules, auth.Caller) error) error {
+func (s callers) checkCaller(ctx context.Context, may func(*auth.Rules, auth.Caller) error) error {
 	c, err := s.caller(ctx)
 	if err == nil {
 		err = may(s.rules(), c)
@@ -193,32 +197,37 @@ func (s *Server) checkCaller(ctx context.Context, may func(*auth.Rules, auth.Cal
 // readGuarded calls read with the newest view, if admit accepts the request with the permissions of that view. If
 // they change meanwhile, it returns an error, since the caller may have lost the permission.
 func readGuarded[Resp any](
-	ctx context.Context, s *Server, request any, read func(sqlstore.View) (Resp, error),
+	ctx context.Context, s callers, request any, read func(sqlstore.View) (Resp, error),
 ) (Resp, error) {
 	var none Resp
 	c, err := s.caller(ctx)
 	if err != nil {
 		return none, err
 	}
-	var refusal error
-	resp, err := newest(s, func(v sqlstore.View) (Resp, error) {
-		if refusal = s.admit(admission{request: request, caller: c}); refusal != nil {
-			return none, refusal
+	for {
+		v := s.cfg.Store.View()
+		if err := s.admit(admission{request: request, caller: c}); err != nil {
+			return none, err
 		}
-		return read(v)
-	})
-	if refusal == nil && c.Revision != 0 && c.Revision != s.rules().Revision() {
-		if a, ok := any(resp).(*wireResponse); ok && err == nil {
-			a.discard()
+		resp, err := read(v)
+		if errors.Is(err, txn.ErrCompacted) && v.Rev() < s.cfg.Store.Floor() {
+			continue // a compaction has overtaken the view, and the client has not asked for an old revision
 		}
-		return none, auth.ErrOldRevision
+		if c.Revision != 0 && c.Revision != s.rules().Revision() {
+			if a, ok := any(resp).(*wireResponse); ok && err == nil {
+				a.discard()
+			}
+			return none, auth.ErrOldRevision
+		}
+		return resp, err
 	}
-	return resp, err
 }
 
 // checkLeaseKeys returns an error unless the caller may do something with all keys of a lease. may checks
 // that.
-func checkLeaseKeys(ctx context.Context, s *Server, lease int64, may func(*auth.Rules, auth.Caller, []string) error) error {
+func (s callers) checkLeaseKeys(
+	ctx context.Context, lease int64, may func(*auth.Rules, auth.Caller, []string) error,
+) error {
 	rules := s.rules()
 	if !rules.Enabled() {
 		return nil

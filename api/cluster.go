@@ -40,8 +40,11 @@ const (
 // clusterServer implements etcd's Cluster service. As in etcd, its headers have no revision.
 type clusterServer struct {
 	pb.UnsafeClusterServer
-	s *Server
+	s reconfig
 }
+
+// reconfig changes the members and protects the quorum, for the Cluster service, the v2 API and other members.
+type reconfig struct{ *proposer }
 
 // MemberList implements pb.ClusterServer.
 func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
@@ -68,7 +71,7 @@ func (c *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 }
 
 // AddMember does what MemberAdd does, for a caller whose permission was checked.
-func (s *Server) AddMember(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
+func (s reconfig) AddMember(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	urls, err := PeerURLs(r.PeerURLs)
 	if err != nil {
 		return nil, rpctypes.ErrGRPCMemberBadURLs
@@ -77,7 +80,7 @@ func (s *Server) AddMember(ctx context.Context, r *pb.MemberAddRequest) (*pb.Mem
 		return nil, rpctypes.ErrGRPCUnhealthy
 	}
 	r = &pb.MemberAddRequest{PeerURLs: urls, IsLearner: r.IsLearner}
-	return changeMembers(ctx, s, "MemberAdd", r, s.LeadMemberAdd)
+	return changeMembers(ctx, s.member, "MemberAdd", r, s.LeadMemberAdd)
 }
 
 // MemberRemove implements pb.ClusterServer.
@@ -89,12 +92,12 @@ func (c *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequ
 }
 
 // RemoveMember does what MemberRemove does, for a caller whose permission was checked.
-func (s *Server) RemoveMember(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
+func (s reconfig) RemoveMember(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
 	if r.ID == s.cfg.MemberID && s.isCutOff(ctx) {
 		return nil, rpctypes.ErrGRPCUnhealthy
 	}
 	gone := s.cfg.Node.Membership().WasRemoved(r.ID)
-	resp, err := changeMembers(ctx, s, "MemberRemove", r, s.LeadMemberRemove)
+	resp, err := changeMembers(ctx, s.member, "MemberRemove", r, s.LeadMemberRemove)
 	if now := s.cfg.Node.Membership(); err != nil && !gone && now.WasRemoved(r.ID) {
 		// A leader that removes itself may stop before it has answered.
 		resp = &pb.MemberRemoveResponse{Header: s.fillIDs(&pb.ResponseHeader{}), Members: wireMembers(now.Members)}
@@ -106,7 +109,7 @@ func (s *Server) RemoveMember(ctx context.Context, r *pb.MemberRemoveRequest) (*
 
 // awaitVote returns when raft has given a member its vote, or has taken it away. raft follows the membership a moment
 // later. Until then, switching a board off may end the quorum for good.
-func (s *Server) awaitVote(ctx context.Context, id uint64, want bool) error {
+func (s reconfig) awaitVote(ctx context.Context, id uint64, want bool) error {
 	tctx, cancel := context.WithTimeout(ctx, s.RequestTimeout())
 	defer cancel()
 	for {
@@ -133,8 +136,8 @@ func (c *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 }
 
 // UpdateMember does what MemberUpdate does, for a caller whose permission was checked.
-func (s *Server) UpdateMember(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
-	return changeMembers(ctx, s, "MemberUpdate", r, s.LeadMemberUpdate)
+func (s reconfig) UpdateMember(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
+	return changeMembers(ctx, s.member, "MemberUpdate", r, s.LeadMemberUpdate)
 }
 
 // MemberPromote implements pb.ClusterServer.
@@ -142,19 +145,23 @@ func (c *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRe
 	if err := c.s.checkAdmin(ctx); err != nil {
 		return nil, err
 	}
-	resp, err := changeMembers(ctx, c.s, "MemberPromote", r, c.s.LeadMemberPromote)
+	resp, err := changeMembers(ctx, c.s.member, "MemberPromote", r, c.s.LeadMemberPromote)
 	if err != nil {
 		return nil, err
 	}
 	return resp, c.s.awaitVote(ctx, r.ID, true)
 }
 
-// changeMembers makes the leader change the members, and returns when this member has applied the change.
-func changeMembers[Req proto.Message, Resp any, PResp interface {
+// responsePointer lets a generic function allocate a response.
+type responsePointer[Resp any] interface {
 	*Resp
-	proto.Message
-	GetHeader() *pb.ResponseHeader
-}](ctx context.Context, s *Server, method string, req Req, local func(context.Context, Req) (PResp, error)) (PResp, error) {
+	response
+}
+
+// changeMembers makes the leader change the members, and returns when this member has applied the change.
+func changeMembers[Req proto.Message, Resp any, PResp responsePointer[Resp]](
+	ctx context.Context, s *member, method string, req Req, local func(context.Context, Req) (PResp, error),
+) (PResp, error) {
 	resp, err := callLeader(ctx, s, method, req, local)
 	if errors.Is(err, raftfsm.ErrNoLeader) && method != "MemberPromote" {
 		// etcd forwards only promotions. Its raft proposes other changes once there is a leader, and only the
@@ -173,7 +180,7 @@ func changeMembers[Req proto.Message, Resp any, PResp interface {
 
 // isCutOff reports whether this member has had no leader for a while. Then it has no quorum, which every
 // member of etcd checks for itself.
-func (s *Server) isCutOff(ctx context.Context) bool {
+func (s reconfig) isCutOff(ctx context.Context) bool {
 	if s.cfg.RelaxedReconfig {
 		return false
 	}
@@ -228,10 +235,9 @@ func PeerURLs(list []string) ([]string, error) {
 
 // callLeader runs local if this member leads, else it makes the leader do the call. If it finds no leader in
 // time, the error is raftfsm.ErrNoLeader.
-func callLeader[Req proto.Message, Resp any, PResp interface {
-	*Resp
-	proto.Message
-}](ctx context.Context, s *Server, method string, req Req, local func(context.Context, Req) (PResp, error)) (PResp, error) {
+func callLeader[Req proto.Message, Resp any, PResp responsePointer[Resp]](
+	ctx context.Context, s *member, method string, req Req, local func(context.Context, Req) (PResp, error),
+) (PResp, error) {
 	tctx, cancel := context.WithTimeout(ctx, s.RequestTimeout())
 	defer cancel()
 	for {
@@ -264,10 +270,9 @@ func mayRepeat(req proto.Message, err error) bool {
 	return errors.Is(err, raftfsm.ErrNoLeader) || errors.Is(err, raftfsm.ErrNotLeader)
 }
 
-func callLeaderOnce[Req proto.Message, Resp any, PResp interface {
-	*Resp
-	proto.Message
-}](ctx context.Context, s *Server, method string, req Req, local func(context.Context, Req) (PResp, error)) (PResp, error) {
+func callLeaderOnce[Req proto.Message, Resp any, PResp responsePointer[Resp]](
+	ctx context.Context, s *member, method string, req Req, local func(context.Context, Req) (PResp, error),
+) (PResp, error) {
 	if s.cfg.Node.Leading() {
 		return local(ctx, req)
 	}
@@ -279,7 +284,7 @@ func callLeaderOnce[Req proto.Message, Resp any, PResp interface {
 }
 
 // LeadMemberAdd handles MemberAdd on the leader.
-func (s *Server) LeadMemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
+func (s reconfig) LeadMemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	if err := s.mayAdd(r.IsLearner); err != nil {
 		return nil, err
 	}
@@ -287,7 +292,7 @@ func (s *Server) LeadMemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb
 	for m.ID == 0 {
 		m.ID = rand.Uint64()
 	}
-	all, err := write[txn.Membership](ctx, s, &txn.MemberAdd{Member: m, MaxLearners: s.cfg.MaxLearners})
+	all, err := write[txn.Membership](ctx, s.proposer, &txn.MemberAdd{Member: m, MaxLearners: s.cfg.MaxLearners})
 	if err != nil {
 		return nil, err
 	}
@@ -295,11 +300,11 @@ func (s *Server) LeadMemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb
 }
 
 // LeadMemberRemove handles MemberRemove on the leader.
-func (s *Server) LeadMemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
+func (s reconfig) LeadMemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
 	if err := s.mayRemove(r.ID); err != nil {
 		return nil, err
 	}
-	all, err := write[txn.Membership](ctx, s, &txn.MemberRemove{ID: r.ID})
+	all, err := write[txn.Membership](ctx, s.proposer, &txn.MemberRemove{ID: r.ID})
 	if err != nil {
 		return nil, err
 	}
@@ -308,11 +313,11 @@ func (s *Server) LeadMemberRemove(ctx context.Context, r *pb.MemberRemoveRequest
 
 // LeadMemberUpdate handles MemberUpdate on the leader. It refuses URLs that MemberAdd refuses. Members of
 // etcd panic on them.
-func (s *Server) LeadMemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
+func (s reconfig) LeadMemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
 	if _, err := PeerURLs(r.PeerURLs); err != nil && s.cfg.Node.Membership().Member(r.ID) != nil {
 		return nil, rpctypes.ErrGRPCMemberBadURLs
 	}
-	all, err := write[txn.Membership](ctx, s, &txn.MemberUpdate{ID: r.ID, PeerURLs: r.PeerURLs})
+	all, err := write[txn.Membership](ctx, s.proposer, &txn.MemberUpdate{ID: r.ID, PeerURLs: r.PeerURLs})
 	if err != nil {
 		return nil, err
 	}
@@ -320,19 +325,16 @@ func (s *Server) LeadMemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest
 }
 
 // LeadMemberPromote handles MemberPromote on the leader.
-func (s *Server) LeadMemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
-	resp, err := s.promote(ctx, r)
+func (s reconfig) LeadMemberPromote(
+	ctx context.Context, r *pb.MemberPromoteRequest,
+) (_ *pb.MemberPromoteResponse, err error) {
 	if s.cfg.Metrics != nil {
-		s.cfg.Metrics.countPromotion(err)
+		defer func() { s.cfg.Metrics.countPromotion(err) }()
 	}
-	return resp, err
-}
-
-func (s *Server) promote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
 	if err := s.mayPromote(r.ID); err != nil {
 		return nil, err
 	}
-	all, err := write[txn.Membership](ctx, s, &txn.MemberPromote{ID: r.ID})
+	all, err := write[txn.Membership](ctx, s.proposer, &txn.MemberPromote{ID: r.ID})
 	if err != nil {
 		return nil, err
 	}
@@ -340,7 +342,7 @@ func (s *Server) promote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.M
 }
 
 // voters returns the number of voters without except, and how many of them have started.
-func (s *Server) voters(except uint64) (all, started int) {
+func (s reconfig) voters(except uint64) (all, started int) {
 	for _, m := range s.cfg.Node.Membership().Members {
 		if m.Learner || m.ID == except {
 			continue
@@ -355,21 +357,19 @@ func (s *Server) voters(except uint64) (all, started int) {
 
 // connected returns how many voters are active and have been connected since then, including this member. As
 // in etcd, it does not matter how long this member has led.
-func (s *Server) connected(since time.Time) int {
+func (s reconfig) connected(since time.Time) int {
 	n := 1
 	progress := s.cfg.Node.Progress()
 	for _, m := range s.cfg.Node.Membership().Members {
 		i := slices.IndexFunc(progress, func(p raftfsm.Progress) bool { return p.ID == m.ID })
-		if !m.Learner && i >= 0 && active(progress[i]) && s.connectedSince(m.ID, since) {
+		if m.Learner || i < 0 || !active(progress[i]) {
+			continue
+		}
+		if began := s.cfg.Connected(m.ID); !began.IsZero() && began.Before(since) {
 			n++
 		}
 	}
 	return n
-}
-
-func (s *Server) connectedSince(member uint64, since time.Time) bool {
-	began := s.cfg.Connected(member)
-	return !began.IsZero() && began.Before(since)
 }
 
 func active(p raftfsm.Progress) bool {
@@ -379,7 +379,7 @@ func active(p raftfsm.Progress) bool {
 func quorum(n int) int { return n/2 + 1 }
 
 // mayAdd returns an error if a new member would endanger the quorum (etcd mayAddMember).
-func (s *Server) mayAdd(learner bool) error {
+func (s reconfig) mayAdd(learner bool) error {
 	if s.cfg.RelaxedReconfig {
 		return nil
 	}
@@ -394,7 +394,7 @@ func (s *Server) mayAdd(learner bool) error {
 }
 
 // mayRemove returns an error if the removal would endanger the quorum (etcd mayRemoveMember).
-func (s *Server) mayRemove(id uint64) error {
+func (s reconfig) mayRemove(id uint64) error {
 	m := s.cfg.Node.Membership().Member(id)
 	if s.cfg.RelaxedReconfig || m != nil && m.Learner {
 		return nil
@@ -414,7 +414,7 @@ func (s *Server) mayRemove(id uint64) error {
 
 // mayPromote returns an error if the learner is not ready, or its promotion would endanger the quorum. As in
 // etcd, it checks the learner first.
-func (s *Server) mayPromote(id uint64) error {
+func (s reconfig) mayPromote(id uint64) error {
 	switch m := s.cfg.Node.Membership().Member(id); {
 	case m == nil:
 		return rpctypes.ErrGRPCMemberNotFound

@@ -27,7 +27,7 @@ type deferredResponse struct {
 }
 
 // readDeferred returns a *deferredResponse if that can be sent, and else a *wireResponse.
-func (s *Server) readDeferred(ctx context.Context, d *txn.Deferred, mayStream bool) (resp any, err error) {
+func (s *answerMemory) readDeferred(ctx context.Context, d *txn.Deferred, mayStream bool) (resp any, err error) {
 	r := &deferredResponse{Deferred: d, rowBytes: make(map[proto.Message]int64)}
 	err = s.withMemory(ctx, r.measure)
 	if err == nil && mayStream {

@@ -17,7 +17,7 @@ type directUser struct{}
 
 // CheckPassword returns nil if Authenticate would accept the password under these rules. It issues no token, and needs
 // no leader.
-func (s *Server) CheckPassword(r *http.Request, rules *auth.Rules, name, password string) error {
+func (s callers) CheckPassword(r *http.Request, rules *auth.Rules, name, password string) error {
 	if s.cfg.Login.NoTokens {
 		return auth.ErrFailed
 	}
@@ -30,20 +30,21 @@ func (s *Server) CheckPassword(r *http.Request, rules *auth.Rules, name, passwor
 }
 
 // CertUser returns the user that the client's certificate names; empty if there is none.
-func (s *Server) CertUser(r *http.Request) string { return s.certCaller(r.TLS, s.rules()).User }
+func (s callers) CertUser(r *http.Request) string { return s.certCaller(r.TLS, s.rules()).User }
 
 // TxnAs executes a transaction for a user who has logged in. Without authentication, user is empty.
 func (s *Server) TxnAs(ctx context.Context, user string, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if err := s.admit(admission{needsVoter: true}); err != nil {
 		return nil, err
 	}
-	return (&kvServer{s: s}).Txn(context.WithValue(ctx, directUser{}, user), r)
+	return (&kvServer{s: s.proposer}).Txn(context.WithValue(ctx, directUser{}, user), r)
 }
 
 // TimeToLiveAs does the same for LeaseTimeToLive.
 func (s *Server) TimeToLiveAs(ctx context.Context, user string, lease int64) (*pb.LeaseTimeToLiveResponse, error) {
-	return (&leaseServer{s: s}).LeaseTimeToLive(context.WithValue(ctx, directUser{}, user), &pb.LeaseTimeToLiveRequest{ID: lease})
+	ctx = context.WithValue(ctx, directUser{}, user)
+	return (&leaseServer{s: s.proposer}).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: lease})
 }
 
 // QuotaBytes returns the limit of the database's size; negative: there is none.
-func (s *Server) QuotaBytes() int64 { return s.cfg.QuotaBytes }
+func (s *member) QuotaBytes() int64 { return s.cfg.QuotaBytes }

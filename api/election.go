@@ -96,7 +96,7 @@ func (e *electionServer) Leader(ctx context.Context, r *recipepb.LeaderRequest) 
 // client closes the stream. It can miss values that were replaced soon. As in etcd, the stream ends without
 // an error if the value cannot be read.
 func (e *electionServer) Observe(r *recipepb.LeaderRequest, out recipepb.Election_ObserveServer) error {
-	ctx, o := out.Context(), &observer{s: e.queue.s, out: out}
+	ctx, o := out.Context(), &observer{s: e.queue.s.answerMemory, out: out}
 	o.hold, _ = o.s.messageMemory(ctx, 0)
 	defer o.release()
 	for {
@@ -132,7 +132,7 @@ func (e *electionServer) followLeader(ctx context.Context, name []byte, o *obser
 
 // observer sends the responses of Observe within the memory for answers.
 type observer struct {
-	s      *Server
+	s      *answerMemory
 	out    recipepb.Election_ObserveServer
 	hold   *memory.Hold
 	needed int64 // bytes for the last response

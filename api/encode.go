@@ -91,7 +91,7 @@ type header struct {
 	rev                   int64
 }
 
-func (s *Server) header(rev int64) header {
+func (s *member) header(rev int64) header {
 	return header{cluster: s.cfg.ClusterID(), member: s.cfg.MemberID, term: s.cfg.Node.Term(), rev: rev}
 }
 

@@ -61,12 +61,12 @@ func (r *gatewayRequests) find(ids []string) *gatewayRequest {
 
 // GatewayMetadata returns the metadata that the gateway adds to its calls for r: the client's address, and
 // the number of the request.
-func (s *Server) GatewayMetadata(r *http.Request) metadata.MD {
+func (s *answerMemory) GatewayMetadata(r *http.Request) metadata.MD {
 	return metadata.Pairs(RemoteKey, r.RemoteAddr, requestKey, s.requests.add(r.Context()))
 }
 
 // GatewayWritten must be called each time the gateway has written a message of a stream. ctx is that of its call.
-func (s *Server) GatewayWritten(ctx context.Context) {
+func (s *answerMemory) GatewayWritten(ctx context.Context) {
 	md, _ := metadata.FromOutgoingContext(ctx)
 	if request := s.requests.find(md.Get(requestKey)); request != nil {
 		wait.Signal(request.written)

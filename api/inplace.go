@@ -15,7 +15,7 @@ import (
 )
 
 // InPlace handles the most frequent calls without a goroutine each: writes with small responses, and reads of
-// one key. It only takes valid requests that Server.admit accepts. The others go to the services, which
+// one key. It only takes valid requests that member.admit accepts. The others go to the services, which
 // return the errors.
 type InPlace struct {
 	s      *Server
@@ -35,7 +35,7 @@ func NewInPlace(s *Server, g *wire.Server, calls *CallMetrics) *InPlace {
 	} {
 		m := &placedMethod{s: s, info: grpc.UnaryServerInfo{FullMethod: name}, metrics: calls.methods[name]}
 		g.HandleInPlace(name, func(call *wire.Call, request []byte) bool {
-			c := placedCall{call, m, s.metadataOf(call), time.Now()}
+			c := placedCall{call, m, p.metadataOf(call), time.Now()}
 			// A signature takes longer to check than many calls, which would wait for it.
 			hasJWT := s.cfg.Login.JWT != nil && s.rules().Enabled()
 			return !hasJWT && s.admit(c.metadata.admission) == nil && handle(c, request)
@@ -57,7 +57,7 @@ type callMetadata struct {
 	ended     context.Context // has the metadata and is canceled, so that nothing waits with it
 }
 
-func (s *Server) metadataOf(call *wire.Call) *callMetadata {
+func (p *InPlace) metadataOf(call *wire.Call) *callMetadata {
 	if m, ok := (*call.Memo()).(*callMetadata); ok {
 		return m
 	}
@@ -66,7 +66,7 @@ func (s *Server) metadataOf(call *wire.Call) *callMetadata {
 	a, version := readMetadata(ctx, true)
 	m := &callMetadata{admission: a, ended: ctx}
 	if !a.badMetadata {
-		m.requests = s.cfg.Metrics.requestCounter("unary", version)
+		m.requests = p.s.cfg.Metrics.requestCounter("unary", version)
 	}
 	*call.Memo() = m
 	return m

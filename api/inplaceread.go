@@ -93,7 +93,7 @@ func (g *placedGet) answerOnGoroutine(upToDate bool) {
 			err = wireError(g.s.waitUpToDateSince(ctx, g.began))
 		}
 		if err == nil {
-			resp, err = (&kvServer{s: g.s}).readRange(ctx, &g.request, g.began, (*wireResponse).appendRange)
+			resp, err = (&kvServer{s: g.s.proposer}).readRange(ctx, &g.request, g.began, (*wireResponse).appendRange)
 		}
 		g.countEnd(&g.request, resp, err)
 		return resp, err

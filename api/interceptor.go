@@ -34,15 +34,9 @@ func (s *Server) UnaryInterceptor(ctx context.Context, req any, info *grpc.Unary
 // refusesRequests reports whether this member refuses most requests, as etcd's learners do. A learner that
 // joined by itself serves all requests like a voter, with the help of the leader, so that a new board can be
 // used at once.
-func (s *Server) refusesRequests() bool {
+func (s *member) refusesRequests() bool {
 	self := s.cfg.Node.Membership().Self
 	return self != nil && self.Learner && !self.Auto
-}
-
-// isLearner reports whether this member has no vote.
-func (s *Server) isLearner() bool {
-	self := s.cfg.Node.Membership().Self
-	return self != nil && self.Learner
 }
 
 // learnersAccept reports whether a learner accepts a request: one that needs neither a quorum nor current
@@ -59,7 +53,7 @@ func learnersAccept(req any) bool {
 
 // admitArrival admits a call that has arrived for a service. As in etcd, it counts the call also if the leader is
 // missing. requireLeader is true if the client wants an error when there is no leader.
-func (s *Server) admitArrival(ctx context.Context, kind string, needsVoter bool) (requireLeader bool, err error) {
+func (s *member) admitArrival(ctx context.Context, kind string, needsVoter bool) (requireLeader bool, err error) {
 	a, version := readMetadata(ctx, needsVoter)
 	err = s.admit(a)
 	counts := err == nil || errors.Is(err, rpctypes.ErrGRPCNoLeader)

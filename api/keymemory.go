@@ -14,7 +14,7 @@ import (
 
 // ReserveKeyMemory returns an error if the smallest member has no memory for what cmd adds. Otherwise the caller must
 // call release when its proposal has ended.
-func (s *Server) ReserveKeyMemory(ctx context.Context, cmd txn.Command) (release func(), err error) {
+func (s *proposer) ReserveKeyMemory(ctx context.Context, cmd txn.Command) (release func(), err error) {
 	guard := s.cfg.KeyMemory
 	reserved, ok := guard.TryAdmit(cmd)
 	if !ok {
@@ -23,7 +23,7 @@ func (s *Server) ReserveKeyMemory(ctx context.Context, cmd txn.Command) (release
 	return func() { guard.Release(reserved) }, err
 }
 
-func (s *Server) awaitKeyMemory(client context.Context, cmd txn.Command) (reserved int64, err error) {
+func (s *proposer) awaitKeyMemory(client context.Context, cmd txn.Command) (reserved int64, err error) {
 	ctx, cancel := context.WithTimeout(client, s.RequestTimeout())
 	defer cancel()
 	reserved, err = s.cfg.KeyMemory.Admit(ctx, cmd)
@@ -38,8 +38,8 @@ func (s *Server) awaitKeyMemory(client context.Context, cmd txn.Command) (reserv
 
 // listedAlarms returns the alarms of the log, and NOSPACE for a member whose memory is full. etcd's API has no other
 // type for that.
-func (s *Server) listedAlarms() []txn.Alarm {
-	alarms, u := diskalarm.Listed(s.cfg.Node), s.cfg.KeyMemory.Usage()
+func (m *maintenanceServer) listedAlarms() []txn.Alarm {
+	alarms, u := diskalarm.Listed(m.s.cfg.Node), m.s.cfg.KeyMemory.Usage()
 	if full := (txn.Alarm{Member: u.ID, Type: pb.AlarmType_NOSPACE}); u.HasAlarm() && !slices.Contains(alarms, full) {
 		return append(alarms, full)
 	}

@@ -13,16 +13,20 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
+	"limpet/internal/memory"
 	"limpet/raftfsm"
 	"limpet/sqlstore"
 	"limpet/txn"
 	"limpet/wire"
 )
 
+// kvServer implements etcd's KV service.
 type kvServer struct {
-	pb.UnsafeKVServer
-	s               *Server
-	streamsMessages bool // the gRPC server can send a wire.Streamed
+	pb.UnimplementedKVServer // for Put: kvService calls answerPut instead
+
+	s               *proposer
+	txnOps          *memory.Pool // see reserveOps; nil for callers within the process, which decode nothing
+	streamsMessages bool         // the gRPC server can send a wire.Streamed
 }
 
 // Range implements pb.KVServer, for callers within the process.
@@ -76,7 +80,7 @@ func (k *kvServer) readRange(ctx context.Context, r *pb.RangeRequest, began time
 func (k *kvServer) read(
 	ctx context.Context, request any, fill func(*wireResponse, sqlstore.View) error,
 ) (*wireResponse, error) {
-	a, err := readGuarded(ctx, k.s, request, func(v sqlstore.View) (a *wireResponse, err error) {
+	a, err := readGuarded(ctx, k.s.callers, request, func(v sqlstore.View) (a *wireResponse, err error) {
 		err = k.s.withMemory(ctx, func(c *reservation) error {
 			a = &wireResponse{reservation: c}
 			err := fill(a, v)
@@ -88,18 +92,6 @@ func (k *kvServer) read(
 		return a, err
 	})
 	return a, wireError(err)
-}
-
-// newest reads from the newest view. If a compaction overtakes the view while it is read, newest reads again,
-// since the client has not asked for an old revision.
-func newest[Resp any](s *Server, read func(sqlstore.View) (Resp, error)) (Resp, error) {
-	for {
-		v := s.cfg.Store.View()
-		resp, err := read(v)
-		if !errors.Is(err, txn.ErrCompacted) || v.Rev() >= s.cfg.Store.Floor() {
-			return resp, err
-		}
-	}
 }
 
 // RangeStream implements pb.KVServer. It sends a range in parts, and never has all of it in memory.
@@ -121,7 +113,7 @@ func (k *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		return wireError(err)
 	}
 	defer release()
-	_, err = readGuarded(out.Context(), k.s, r, func(v sqlstore.View) (struct{}, error) {
+	_, err = readGuarded(out.Context(), k.s.callers, r, func(v sqlstore.View) (struct{}, error) {
 		return struct{}{}, k.stream(v, r, out)
 	})
 	return wireError(err)
@@ -176,16 +168,7 @@ func (k *kvServer) stream(v sqlstore.View, r *pb.RangeRequest, out pb.KV_RangeSt
 	return send(resp)
 }
 
-// Put implements pb.KVServer. An ordinary put never reaches it: InPlace answers that. It gets the puts that InPlace
-// leaves to the services, and all puts with --grpc-server=classic.
-func (k *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
-	if err := checkPut(r); err != nil {
-		return nil, err
-	}
-	return execute[*pb.PutResponse](ctx, k.s, r)
-}
-
-// DeleteRange implements pb.KVServer. An ordinary deletion never reaches it, see Put.
+// DeleteRange implements pb.KVServer, for callers within the process.
 func (k *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	if err := checkDeleteRange(r); err != nil {
 		return nil, err
@@ -193,7 +176,7 @@ func (k *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	return execute[*pb.DeleteRangeResponse](ctx, k.s, r)
 }
 
-// Txn implements pb.KVServer. An ordinary transaction that writes never reaches it, see Put.
+// Txn implements pb.KVServer, for callers within the process.
 func (k *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if err := checkTxn(r, k.s.cfg.MaxTxnOps); err != nil {
 		return nil, err
@@ -266,8 +249,15 @@ type response interface {
 	GetHeader() *pb.ResponseHeader
 }
 
+// proposer passes the writes of all services to the raft log. It checks the caller before, and builds the response.
+type proposer struct {
+	*member
+	callers
+	*answerMemory
+}
+
 // execute calls write, and returns the complete response as a message.
-func execute[Resp response](ctx context.Context, s *Server, cmd txn.Command) (resp Resp, err error) {
+func execute[Resp response](ctx context.Context, s *proposer, cmd txn.Command) (resp Resp, err error) {
 	result, err := write[any](ctx, s, cmd)
 	if err != nil {
 		return resp, err
@@ -281,7 +271,7 @@ func execute[Resp response](ctx context.Context, s *Server, cmd txn.Command) (re
 }
 
 // answerResult returns the response for the result of a write. See readDeferred.
-func (s *Server) answerResult(ctx context.Context, result any, mayStream bool) (any, error) {
+func (s *answerMemory) answerResult(ctx context.Context, result any, mayStream bool) (any, error) {
 	if d, ok := result.(*txn.Deferred); ok {
 		s.fillHeader(d.Response.(response).GetHeader())
 		return s.readDeferred(ctx, d, mayStream)
@@ -291,7 +281,7 @@ func (s *Server) answerResult(ctx context.Context, result any, mayStream bool) (
 }
 
 // write proposes cmd for the caller, if the quota and the memory for keys allow it.
-func write[Resp any](ctx context.Context, s *Server, cmd txn.Command) (Resp, error) {
+func write[Resp any](ctx context.Context, s *proposer, cmd txn.Command) (Resp, error) {
 	c, err := s.mayPropose(ctx, cmd)
 	if errors.Is(err, errOverQuota) {
 		err = s.CheckQuota(ctx, cmd)
@@ -313,7 +303,7 @@ func write[Resp any](ctx context.Context, s *Server, cmd txn.Command) (Resp, err
 
 // mayPropose returns the caller, and an error if admit refuses cmd. Commands that would be refused
 // anyway must not use the disks. The permission is checked again when cmd is applied, and that counts.
-func (s *Server) mayPropose(ctx context.Context, cmd txn.Command) (auth.Caller, error) {
+func (s *proposer) mayPropose(ctx context.Context, cmd txn.Command) (auth.Caller, error) {
 	for fresh := false; ; fresh = true {
 		c, err := s.caller(ctx)
 		if err != nil {
@@ -334,7 +324,7 @@ func (s *Server) mayPropose(ctx context.Context, cmd txn.Command) (auth.Caller, 
 }
 
 // earlierError returns the error that etcd would return before it checks the permission.
-func (s *Server) earlierError(cmd txn.Command) error {
+func (s *proposer) earlierError(cmd txn.Command) error {
 	if m, ok := cmd.(proto.Message); ok && proto.Size(m)+raftfsm.WireOverhead > s.cfg.MaxRequestBytes {
 		return raftfsm.ErrTooLarge
 	}
@@ -345,7 +335,7 @@ func (s *Server) earlierError(cmd txn.Command) error {
 }
 
 // propose proposes cmd, and translates the error.
-func propose[Resp any](ctx context.Context, s *Server, cmd txn.Command) (Resp, error) {
+func propose[Resp any](ctx context.Context, s *proposer, cmd txn.Command) (Resp, error) {
 	var none Resp
 	resp, err := s.cfg.Node.Propose(ctx, cmd)
 	if err != nil {
@@ -355,7 +345,7 @@ func propose[Resp any](ctx context.Context, s *Server, cmd txn.Command) (Resp, e
 }
 
 // proposalError translates the error of a proposal, and counts proposals without a result.
-func (s *Server) proposalError(err error) error {
+func (s *proposer) proposalError(err error) error {
 	err = wireError(err)
 	code := status.Code(err)
 	hasNoResult := code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Canceled
@@ -366,7 +356,7 @@ func (s *Server) proposalError(err error) error {
 }
 
 // overQuota reports whether the database would exceed the quota after cmd.
-func (s *Server) overQuota(cmd txn.Command) bool {
+func (s *member) overQuota(cmd txn.Command) bool {
 	if s.cfg.QuotaBytes < 0 {
 		return false
 	}
@@ -376,7 +366,7 @@ func (s *Server) overQuota(cmd txn.Command) bool {
 
 // CheckQuota returns an error if the database would exceed the quota after cmd. Then it also raises the alarm
 // that makes every member refuse such commands.
-func (s *Server) CheckQuota(ctx context.Context, cmd txn.Command) error {
+func (s *proposer) CheckQuota(ctx context.Context, cmd txn.Command) error {
 	if !s.overQuota(cmd) {
 		return nil
 	}

@@ -58,7 +58,7 @@ func handleTxn(srv any, ctx context.Context, receive func(any) error, i grpc.Una
 		err := receive(raw)
 		request := raw.ProtoReflect().GetUnknown()
 		if err == nil && !hasFewOps(request) {
-			err = srv.(*kvServer).s.reserveOps(ctx, request)
+			err = srv.(*kvServer).reserveOps(ctx, request)
 		}
 		if err == nil && !decodeTxn(request, r.(*pb.TxnRequest)) {
 			cause := proto.Unmarshal(request, new(pb.TxnRequest))
@@ -69,7 +69,7 @@ func handleTxn(srv any, ctx context.Context, receive func(any) error, i grpc.Una
 	return handler(pb.KV_Txn_FullMethodName, (*kvServer).answerTxn)(srv, ctx, decode, i)
 }
 
-// answerRange answers a Range. An ordinary read of one key never reaches it, see Put.
+// answerRange answers a Range. An ordinary read of one key never reaches it, see answerPut.
 func (k *kvServer) answerRange(ctx context.Context, r *pb.RangeRequest) (any, error) {
 	// The gateway needs the whole response in memory anyway, and its reservation must know that.
 	if !k.streamsMessages || !txn.IsPlainList(r) || isFromGateway(ctx) {
@@ -82,6 +82,8 @@ func (k *kvServer) answerRange(ctx context.Context, r *pb.RangeRequest) (any, er
 	return a, err
 }
 
+// answerPut answers the puts that InPlace leaves to the services, and all puts with --grpc-server=classic. An ordinary
+// put never reaches it. The same holds for answerTxn and answerDelete.
 func (k *kvServer) answerPut(ctx context.Context, r *pb.PutRequest) (any, error) {
 	if err := checkPut(r); err != nil {
 		return nil, err
@@ -162,7 +164,7 @@ func (k *kvServer) answerWrite(ctx context.Context, cmd txn.Command, reads []*pb
 
 // checkRowsFit returns an error unless there is memory for a response with the rows of reads, as they are now. So a
 // write whose response cannot be sent is refused before it takes effect. It ignores the errors that the write returns.
-func (s *Server) checkRowsFit(ctx context.Context, reads []*pb.RangeRequest, mayStream bool) error {
+func (s *answerMemory) checkRowsFit(ctx context.Context, reads []*pb.RangeRequest, mayStream bool) error {
 	return s.withMemory(ctx, func(c *reservation) (full error) {
 		defer c.hold.Close()
 		take := func(n int) error {

@@ -26,10 +26,16 @@ const (
 	leaseEndPause = 10 * time.Millisecond
 )
 
+// leaseServer implements etcd's Lease service.
 type leaseServer struct {
 	pb.UnsafeLeaseServer
-	s *Server
+	s *proposer
 }
+
+// leaseLeader is the part of the Lease service that needs the leader's deadlines. It checks no permissions.
+type leaseLeader struct{ *member }
+
+func (l *leaseServer) leader() leaseLeader { return leaseLeader{l.s.member} }
 
 // LeaseGrant implements pb.LeaseServer. It chooses the ID and the effective TTL before it proposes the lease,
 // since all members must have the same.
@@ -37,7 +43,9 @@ func (l *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	if err := l.s.checkKnown(ctx); err != nil {
 		return nil, err
 	}
-	grant := &pb.LeaseGrantRequest{ID: r.ID, TTL: max(r.TTL, l.s.minLeaseTTL())}
+	// A lease lasts at least one and a half election timeouts, so that it survives a change of the leader.
+	minTTL := int64((3*l.s.cfg.ElectionTimeout/2 + time.Second - 1) / time.Second)
+	grant := &pb.LeaseGrantRequest{ID: r.ID, TTL: max(r.TTL, minTTL)}
 	for grant.ID == 0 {
 		grant.ID = rand.Int64()
 	}
@@ -54,7 +62,7 @@ func (l *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 
 // RevokeExpired removes a lease that has expired. It returns no error if the lease does not exist. Package
 // lease calls it on the leader.
-func (s *Server) RevokeExpired(ctx context.Context, id int64) error {
+func (s leaseLeader) RevokeExpired(ctx context.Context, id int64) error {
 	// Only the leader that has measured the time may do it. If it was paused, clients may have renewed their
 	// leases at the next leader (etcd#15247).
 	root := auth.Caller{User: auth.Root}
@@ -96,10 +104,10 @@ func (l *leaseServer) keepAlive(g pb.Lease_LeaseKeepAliveServer) error {
 		// The header needs the revision before the renewal: a lease that was revoked at revision 4 must not
 		// appear to be alive at revision 4.
 		resp := &pb.LeaseKeepAliveResponse{ID: r.ID, Header: l.s.fillHeader(&pb.ResponseHeader{})}
-		if err := checkLeaseKeys(g.Context(), l.s, r.ID, (*auth.Rules).Lease); err != nil {
+		if err := l.s.checkLeaseKeys(g.Context(), r.ID, (*auth.Rules).Lease); err != nil {
 			return err
 		}
-		renewed, err := renew(g.Context(), l.s, r)
+		renewed, err := l.leader().renew(g.Context(), r)
 		if err != nil {
 			return err
 		}
@@ -111,17 +119,19 @@ func (l *leaseServer) keepAlive(g pb.Lease_LeaseKeepAliveServer) error {
 }
 
 // renew makes the leader renew a lease. Only the leader has the deadlines.
-func renew(ctx context.Context, s *Server, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
+func (s leaseLeader) renew(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
 	if s.cfg.Node.Leading() {
 		if resp, err := s.LeadKeepAlive(ctx, r); !errors.Is(err, raftfsm.ErrNotLeader) {
 			return resp, err
 		}
 	}
-	return callLeader(ctx, s, "LeaseKeepAlive", r, s.LeadKeepAlive)
+	return callLeader(ctx, s.member, "LeaseKeepAlive", r, s.LeadKeepAlive)
 }
 
 // LeadKeepAlive renews a lease on the leader. For an unknown lease, the TTL is 0.
-func (s *Server) LeadKeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
+func (s leaseLeader) LeadKeepAlive(
+	ctx context.Context, r *pb.LeaseKeepAliveRequest,
+) (*pb.LeaseKeepAliveResponse, error) {
 	if err := s.cfg.Node.StillLeads(ctx); err != nil {
 		return nil, err
 	}
@@ -150,7 +160,7 @@ func (s *Server) LeadKeepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest)
 //
 //   - The grant may be committed and not applied here yet, while a follower has already answered it.
 //   - An expired lease must be revoked first. Until then, a new leader would give it its full time again.
-func (s *Server) confirmUnknown(ctx context.Context, id int64) error {
+func (s leaseLeader) confirmUnknown(ctx context.Context, id int64) error {
 	committed := s.cfg.Node.Committed()
 	ids := []int64{id}
 	if id == allLeases {
@@ -170,10 +180,8 @@ func (s *Server) confirmUnknown(ctx context.Context, id int64) error {
 	return nil
 }
 
-func (s *Server) hasNoKeys(id int64) bool { return !s.cfg.Store.LeaseHasKeys(id) }
-
 // LeadTimeToLive returns the remaining time of a lease on the leader. For an unknown lease, it is -1.
-func (s *Server) LeadTimeToLive(
+func (s leaseLeader) LeadTimeToLive(
 	ctx context.Context, r *pb.LeaseTimeToLiveRequest,
 ) (*pb.LeaseTimeToLiveResponse, error) {
 	resp := &pb.LeaseTimeToLiveResponse{ID: r.ID}
@@ -201,7 +209,7 @@ func (s *Server) LeadTimeToLive(
 func (l *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
 	may := l.s.checkKnown
 	if r.Keys {
-		may = func(ctx context.Context) error { return checkLeaseKeys(ctx, l.s, r.ID, (*auth.Rules).ReadLease) }
+		may = func(ctx context.Context) error { return l.s.checkLeaseKeys(ctx, r.ID, (*auth.Rules).ReadLease) }
 	}
 	if err := may(ctx); err != nil {
 		return nil, err
@@ -211,13 +219,13 @@ func (l *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	} else if err != nil {
 		return nil, wireError(err)
 	}
-	resp, err := callLeader(ctx, l.s, "LeaseTimeToLive", r, l.s.LeadTimeToLive)
+	resp, err := callLeader(ctx, l.s.member, "LeaseTimeToLive", r, l.leader().LeadTimeToLive)
 	if err != nil {
 		return nil, wireError(err)
 	}
 	resp.Header = l.s.fillHeader(&pb.ResponseHeader{})
 	if r.Keys && resp.TTL >= 0 {
-		if resp.Keys, err = l.s.leaseKeys(ctx, r.ID); err != nil {
+		if resp.Keys, err = l.leaseKeys(ctx, r.ID); err != nil {
 			return nil, wireError(err)
 		}
 		if err := may(ctx); err != nil { // the lease may have got another key
@@ -228,9 +236,9 @@ func (l *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 }
 
 // leaseKeys returns the keys of a lease for a response. They count as memory for answers until ctx ends.
-func (s *Server) leaseKeys(ctx context.Context, lease int64) (all [][]byte, err error) {
-	err = s.withMemory(ctx, func(c *reservation) error {
-		for keys := range s.cfg.Store.LeaseKeyPieces(lease) {
+func (l *leaseServer) leaseKeys(ctx context.Context, lease int64) (all [][]byte, err error) {
+	err = l.s.withMemory(ctx, func(c *reservation) error {
+		for keys := range l.s.cfg.Store.LeaseKeyPieces(lease) {
 			size := 0
 			for _, key := range keys {
 				all = append(all, []byte(key))
@@ -253,7 +261,7 @@ func (l *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	if err := l.s.checkKnown(ctx); err != nil {
 		return nil, err
 	}
-	l.s.dropExpiredLeases(ctx)
+	l.leader().dropExpiredLeases(ctx)
 	const leaseBytes = 96 // as an ID, as a message, and encoded
 	release, err := l.s.Hold(ctx, leaseBytes*int64(len(l.s.cfg.Lease.Leases())))
 	if err != nil {
@@ -262,7 +270,7 @@ func (l *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	context.AfterFunc(ctx, release)
 	resp := &pb.LeaseLeasesResponse{Header: l.s.fillHeader(&pb.ResponseHeader{})}
 	for _, id := range l.s.cfg.Lease.Leases() {
-		if err := checkLeaseKeys(ctx, l.s, id, (*auth.Rules).ReadLease); err != nil {
+		if err := l.s.checkLeaseKeys(ctx, id, (*auth.Rules).ReadLease); err != nil {
 			return nil, err
 		}
 		resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: id})
@@ -272,14 +280,15 @@ func (l *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 
 // dropExpiredLeases has the leader revoke the expired leases that wait for the next write, and waits until this member
 // has applied that. If there is no leader or it does not answer soon, the local state stays as it is.
-func (s *Server) dropExpiredLeases(ctx context.Context) {
-	if s.cfg.Node.Leader() == 0 || !slices.ContainsFunc(s.cfg.Lease.Leases(), s.hasNoKeys) {
+func (s leaseLeader) dropExpiredLeases(ctx context.Context) {
+	hasNoKeys := func(id int64) bool { return !s.cfg.Store.LeaseHasKeys(id) }
+	if s.cfg.Node.Leader() == 0 || !slices.ContainsFunc(s.cfg.Lease.Leases(), hasNoKeys) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ElectionTimeout)
 	defer cancel()
 	all := &pb.LeaseTimeToLiveRequest{ID: allLeases}
-	if _, err := callLeaderOnce(ctx, s, "LeaseTimeToLive", all, s.LeadTimeToLive); err == nil {
+	if _, err := callLeaderOnce(ctx, s.member, "LeaseTimeToLive", all, s.LeadTimeToLive); err == nil {
 		_ = s.waitUpToDate(ctx)
 	}
 }

@@ -24,7 +24,7 @@ import (
 
 type maintenanceServer struct {
 	pb.UnsafeMaintenanceServer
-	s *Server
+	s *proposer
 }
 
 // Alarm implements pb.MaintenanceServer.
@@ -44,7 +44,7 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 			return nil, wireError(err)
 		}
 		resp := &pb.AlarmResponse{Header: m.s.fillHeader(&pb.ResponseHeader{})}
-		for _, a := range m.s.listedAlarms() {
+		for _, a := range m.listedAlarms() {
 			if r.Alarm == pb.AlarmType_NONE || r.Alarm == a.Type {
 				resp.Alarms = append(resp.Alarms, wireAlarm(a))
 			}
@@ -73,19 +73,20 @@ func (m *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	if s.cfg.BackupPublicKey != nil {
 		snapshotcall.AnswerKey(ctx, s.cfg.BackupPublicKey)
 	}
+	self := s.cfg.Node.Membership().Self
 	st, size := s.cfg.Node.Status(), s.cfg.Store.Stats()
 	resp := &pb.StatusResponse{
 		Header:  s.fillHeader(&pb.ResponseHeader{}),
 		Version: Version, StorageVersion: ClusterVersion,
 		Leader: st.Leader, RaftIndex: st.Committed, RaftAppliedIndex: st.Applied, RaftTerm: st.Term,
 		DbSize: size.Size, DbSizeInUse: size.SizeInUse, DbSizeQuota: s.cfg.QuotaBytes,
-		IsLearner:     s.isLearner(),
+		IsLearner:     self != nil && self.Learner,
 		DowngradeInfo: &pb.DowngradeInfo{},
 	}
 	if st.Leader == 0 {
 		resp.Errors = append(resp.Errors, rpctypes.ErrNoLeader.Error())
 	}
-	for _, a := range s.listedAlarms() {
+	for _, a := range m.listedAlarms() {
 		resp.Errors = append(resp.Errors, wireAlarm(a).String())
 	}
 	if text := s.cfg.KeyMemory.Usage().Warning(); text != "" {
@@ -111,14 +112,11 @@ func (m *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 
 // Hash implements pb.MaintenanceServer.
 func (m *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
-	if err := m.s.checkAdmin(ctx); err != nil {
+	newest, err := m.HashKV(ctx, &pb.HashKVRequest{})
+	if err != nil {
 		return nil, err
 	}
-	h, err := m.s.cfg.Store.HashKV(ctx, 0)
-	if err != nil {
-		return nil, wireError(err)
-	}
-	return &pb.HashResponse{Header: m.s.fillHeader(&pb.ResponseHeader{}), Hash: h.Sum}, nil
+	return &pb.HashResponse{Header: newest.Header, Hash: newest.Hash}, nil
 }
 
 // HashKV implements pb.MaintenanceServer. The hash is the same as etcd's.
@@ -221,7 +219,7 @@ func (m *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 	tctx, cancel := context.WithTimeout(ctx, m.s.RequestTimeout())
 	defer cancel()
 	if err := m.s.cfg.Node.HandOver(tctx, r.TargetID); err != nil {
-		m.s.log.Warn("leadership could not be handed over", "to", fmt.Sprintf("%x", r.TargetID), "error", err)
+		m.s.cfg.Logger.Warn("leadership could not be handed over", "to", fmt.Sprintf("%x", r.TargetID), "error", err)
 		return nil, status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")
 	}
 	return &pb.MoveLeaderResponse{}, nil

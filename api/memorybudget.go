@@ -98,10 +98,16 @@ func (c *reservation) tooLarge() error {
 var errMemoryTimeout = status.Error(codes.ResourceExhausted,
 	"limpet: clients have yet to read other large answers, which hold this member's memory for them; try again, ask for pages (etcdctl get --limit, clientv3 WithLimit with WithRange), or use RangeStream")
 
+// answerMemory reserves the memory for responses, and charges it to the client's connection or HTTP request.
+type answerMemory struct {
+	*member
+	requests gatewayRequests
+}
+
 // withMemory runs build, which reserves memory for a response. If other responses use it up, build must
 // release what it has. It runs again when twice as much is free as it has got to, so no response waits while it
 // holds memory.
-func (s *Server) withMemory(ctx context.Context, build func(*reservation) error) error {
+func (s *answerMemory) withMemory(ctx context.Context, build func(*reservation) error) error {
 	c := s.newReservation(ctx)
 	err := build(c)
 	c.finish(err)
@@ -123,7 +129,7 @@ func (s *Server) withMemory(ctx context.Context, build func(*reservation) error)
 	return err
 }
 
-func (s *Server) newReservation(ctx context.Context) *reservation {
+func (s *answerMemory) newReservation(ctx context.Context) *reservation {
 	holder, isJSON := s.holderOf(ctx)
 	c := &reservation{hold: s.cfg.Memory.Answers.HoldFor(holder)}
 	if isJSON {
@@ -133,7 +139,7 @@ func (s *Server) newReservation(ctx context.Context) *reservation {
 }
 
 // Hold reserves n bytes for a response that is not sent by gRPC, until release is called.
-func (s *Server) Hold(ctx context.Context, n int64) (release func(), err error) {
+func (s *answerMemory) Hold(ctx context.Context, n int64) (release func(), err error) {
 	err = s.withMemory(ctx, func(c *reservation) error {
 		release = c.hold.Close
 		return c.reserve(n)
@@ -143,16 +149,16 @@ func (s *Server) Hold(ctx context.Context, n int64) (release func(), err error) 
 
 // reserveOps waits for the memory of the operations of an encoded transaction, and keeps it until ctx ends. Every
 // member must decode them, so the smallest one limits their number. A transaction that is not nested always fits.
-func (s *Server) reserveOps(ctx context.Context, request []byte) error {
+func (k *kvServer) reserveOps(ctx context.Context, request []byte) error {
 	const opBytes = 1 << 10 // decoded, and with its response; in the request it may have two bytes
-	room := cmp.Or(s.cfg.KeyMemory.Usage().Limit, s.cfg.AnswerBytes) / 2
-	limit := max(int(min(room/opBytes, 1<<30)), 3*min(s.cfg.MaxTxnOps, len(request)))
+	room := cmp.Or(k.s.cfg.KeyMemory.Usage().Limit, k.s.cfg.AnswerBytes) / 2
+	limit := max(int(min(room/opBytes, 1<<30)), 3*min(k.s.cfg.MaxTxnOps, len(request)))
 	n := countOps(request, limit)
 	if n > limit {
 		return rpctypes.ErrGRPCTooManyOps
 	}
-	hold := s.txnOps.HoldFor(ctx)
-	err := hold.Await(ctx, min(int64(n)*opBytes, s.txnOps.Largest()))
+	hold := k.txnOps.HoldFor(ctx)
+	err := hold.Await(ctx, min(int64(n)*opBytes, k.txnOps.Largest()))
 	context.AfterFunc(ctx, hold.Close)
 	return wireError(err)
 }

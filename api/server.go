@@ -88,17 +88,30 @@ const (
 	MessageOverhead = 512 << 10
 )
 
-// Server implements etcd's v3 services. All methods may be called concurrently.
+// Server provides etcd's v3 services. All methods may be called concurrently.
 type Server struct {
-	cfg Config
-	log *slog.Logger
+	// The parts are embedded because their exported methods are those of Server. No service refers to the Server.
+	*member
+	*proposer
+	reconfig
+	leaseLeader
+
+	// All gRPC servers that Register is called with share these.
+	events *eventMemory
+	txnOps *memory.Pool // see reserveOps. Its holders may wait for Memory.Answers, so it is a pool of its own.
+	slow   *slowLog
+}
+
+// member has what every service needs: response headers, timeouts, linearizable reads and the admission of calls.
+type member struct{ cfg Config }
+
+// eventMemory has the memory that all streams of the Watch service share.
+type eventMemory struct {
+	*answerMemory
+	pieces *pieceCache
 	// classicEvents takes the place of pieces with grpc-go's server. Its stalled clients cannot be ended, so they
 	// must not have the memory for answers.
 	classicEvents *memory.Pool
-	txnOps        *memory.Pool // see reserveOps. Its holders may wait for Memory.Answers, so it is a pool of its own.
-	pieces        *pieceCache
-	slow          *slowLog
-	requests      gatewayRequests
 }
 
 // New returns a Server. It fills in defaults.
@@ -116,29 +129,32 @@ func New(cfg Config) *Server {
 		plan.Answers = cfg.AnswerBytes
 		cfg.Memory = memory.NewBudget(plan)
 	}
+	m := &member{cfg: cfg}
+	p := &proposer{member: m, callers: callers{m}, answerMemory: &answerMemory{member: m}}
+	eventBytes := cfg.AnswerBytes / pieceShare
 	return &Server{
-		cfg: cfg, log: cfg.Logger, pieces: newPieceCache(cfg.AnswerBytes / pieceShare),
-		classicEvents: memory.NewPool(cfg.AnswerBytes / pieceShare),
-		txnOps:        memory.NewPool(cfg.AnswerBytes / 2),
-		slow:          newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest),
+		member: m, proposer: p, reconfig: reconfig{p}, leaseLeader: leaseLeader{m},
+		events: &eventMemory{p.answerMemory, newPieceCache(eventBytes), memory.NewPool(eventBytes)},
+		txnOps: memory.NewPool(cfg.AnswerBytes / 2),
+		slow:   newSlowLog(cfg.Logger, cfg.SlowRead, cfg.SlowRequest),
 	}
 }
 
 // Register adds the services to g, whose codec must be Codec.
 func (s *Server) Register(g grpc.ServiceRegistrar) {
 	_, isWire := g.(*wire.Server)
-	g.RegisterService(kvService(), &kvServer{s: s, streamsMessages: isWire})
-	pb.RegisterWatchServer(g, &watchServer{s: s, streamsMessages: isWire})
-	pb.RegisterLeaseServer(g, &leaseServer{s: s})
-	pb.RegisterClusterServer(g, &clusterServer{s: s})
-	pb.RegisterMaintenanceServer(g, &maintenanceServer{s: s})
-	pb.RegisterAuthServer(g, &authServer{s: s})
-	recipepb.RegisterLockServer(g, &lockServer{queue: waitQueue{s}})
-	recipepb.RegisterElectionServer(g, &electionServer{queue: waitQueue{s}})
+	g.RegisterService(kvService(), &kvServer{s: s.proposer, txnOps: s.txnOps, streamsMessages: isWire})
+	pb.RegisterWatchServer(g, &watchServer{s: s.events, callers: s.callers, streamsMessages: isWire})
+	pb.RegisterLeaseServer(g, &leaseServer{s: s.proposer})
+	pb.RegisterClusterServer(g, &clusterServer{s: s.reconfig})
+	pb.RegisterMaintenanceServer(g, &maintenanceServer{s: s.proposer})
+	pb.RegisterAuthServer(g, &authServer{s: s.proposer})
+	recipepb.RegisterLockServer(g, &lockServer{queue: waitQueue{s.proposer}})
+	recipepb.RegisterElectionServer(g, &electionServer{queue: waitQueue{s.proposer}})
 }
 
 // fillHeader sets the IDs in a response header and, if the header has none, the present revision.
-func (s *Server) fillHeader(h *pb.ResponseHeader) *pb.ResponseHeader {
+func (s *member) fillHeader(h *pb.ResponseHeader) *pb.ResponseHeader {
 	if h.Revision == 0 {
 		h.Revision = s.cfg.Store.Rev()
 	}
@@ -146,7 +162,7 @@ func (s *Server) fillHeader(h *pb.ResponseHeader) *pb.ResponseHeader {
 }
 
 // fillIDs sets the IDs of the cluster and the member, and the term.
-func (s *Server) fillIDs(h *pb.ResponseHeader) *pb.ResponseHeader {
+func (s *member) fillIDs(h *pb.ResponseHeader) *pb.ResponseHeader {
 	h.ClusterId, h.MemberId, h.RaftTerm = s.cfg.ClusterID(), s.cfg.MemberID, s.cfg.Node.Term()
 	return h
 }
@@ -155,16 +171,10 @@ func (s *Server) fillIDs(h *pb.ResponseHeader) *pb.ResponseHeader {
 func RequestTimeout(election time.Duration) time.Duration { return 5*time.Second + 2*election }
 
 // RequestTimeout returns how long a request to this server may take.
-func (s *Server) RequestTimeout() time.Duration { return RequestTimeout(s.cfg.ElectionTimeout) }
-
-// minLeaseTTL returns the shortest TTL of a lease in seconds. It is one and a half election timeouts, so that
-// a lease survives a change of the leader.
-func (s *Server) minLeaseTTL() int64 {
-	return int64((3*s.cfg.ElectionTimeout/2 + time.Second - 1) / time.Second)
-}
+func (s *member) RequestTimeout() time.Duration { return RequestTimeout(s.cfg.ElectionTimeout) }
 
 // waitUpToDate returns when the local state has everything that was acknowledged before the call.
-func (s *Server) waitUpToDate(ctx context.Context) error {
+func (s *member) waitUpToDate(ctx context.Context) error {
 	if s.cfg.Node.ReadsLocally() {
 		return ctx.Err()
 	}
@@ -172,14 +182,14 @@ func (s *Server) waitUpToDate(ctx context.Context) error {
 }
 
 // waitUpToDateSince is waitUpToDate for a request whose timeout runs since began.
-func (s *Server) waitUpToDateSince(ctx context.Context, began time.Time) error {
+func (s *member) waitUpToDateSince(ctx context.Context, began time.Time) error {
 	tctx, cancel := context.WithDeadline(ctx, began.Add(s.RequestTimeout()))
 	defer cancel()
 	return s.ownTimeout(ctx, s.cfg.Node.ReadIndex(tctx))
 }
 
 // ownTimeout returns errTimeout if the server's deadline has passed, and not the client's.
-func (s *Server) ownTimeout(client context.Context, err error) error {
+func (s *member) ownTimeout(client context.Context, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) && client.Err() == nil {
 		return errTimeout
 	}
@@ -187,4 +197,4 @@ func (s *Server) ownTimeout(client context.Context, err error) error {
 }
 
 // LinearizableRead returns nil if the member can now answer a linearizable read.
-func (s *Server) LinearizableRead(ctx context.Context) error { return wireError(s.waitUpToDate(ctx)) }
+func (s *member) LinearizableRead(ctx context.Context) error { return wireError(s.waitUpToDate(ctx)) }

@@ -12,7 +12,7 @@ import (
 const freeMessageBytes = 4 << 10
 
 // holderOf returns the context that has the memory.Holder of a call: for the gateway, that of the HTTP request.
-func (s *Server) holderOf(call context.Context) (_ context.Context, isJSON bool) {
+func (s *answerMemory) holderOf(call context.Context) (_ context.Context, isJSON bool) {
 	if request := s.requests.of(call); request != nil {
 		return request.ctx, true
 	}
@@ -20,7 +20,7 @@ func (s *Server) holderOf(call context.Context) (_ context.Context, isJSON bool)
 }
 
 // messageMemory returns an empty hold for a message, and how many bytes it needs.
-func (s *Server) messageMemory(call context.Context, size int64) (hold *memory.Hold, cost int64) {
+func (s *answerMemory) messageMemory(call context.Context, size int64) (hold *memory.Hold, cost int64) {
 	holder, isJSON := s.holderOf(call)
 	hold = s.cfg.Memory.Answers.HoldFor(holder)
 	switch {
@@ -56,7 +56,7 @@ type watcherMemory struct {
 	client *memory.Client
 }
 
-func (s *Server) watcherMemory(call context.Context) watcherMemory {
+func (s *answerMemory) watcherMemory(call context.Context) watcherMemory {
 	holder, _ := s.holderOf(call)
 	m := watcherMemory{s.cfg.Memory, s.cfg.Memory.Answers.HoldFor(holder).Client}
 	if m.client == nil {

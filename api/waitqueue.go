@@ -30,7 +30,7 @@ const waiterTTL = 60
 //
 // Every read and write has the permissions of the caller, and goes through the same services as those of
 // clients.
-type waitQueue struct{ s *Server }
+type waitQueue struct{ s *proposer }
 
 // waiter is a key in the queue.
 type waiter struct {
@@ -123,7 +123,8 @@ func (l waitQueue) leave(ctx context.Context, p *waiter) {
 	defer cancel()
 	root := auth.Caller{User: auth.Root, Revision: math.MaxUint64} // valid with all later permissions
 	if _, err := l.s.cfg.Node.Propose(ctx, &txn.As{Caller: root, Command: p.leaveTxn()}); err != nil {
-		l.s.log.Debug("a place in a line was not given up: it lasts as long as its lease", "lease", p.lease, "error", err)
+		l.s.cfg.Logger.Debug("a place in a line was not given up: it lasts as long as its lease",
+			"lease", p.lease, "error", err)
 	}
 }
 

@@ -18,7 +18,8 @@ import (
 
 type watchServer struct {
 	pb.UnsafeWatchServer
-	s               *Server
+	s               *eventMemory
+	callers         callers
 	streamsMessages bool // the gRPC server is package wire
 }
 
@@ -83,7 +84,7 @@ func (ws *watchServer) create(ctx context.Context, r *pb.WatchCreateRequest, str
 	}
 	// As in etcd, the permission is only checked at the start of a watch.
 	mayRead := func(rules *auth.Rules, c auth.Caller) error { return rules.Read(c, key, r.RangeEnd) }
-	if err := ws.s.checkCaller(ctx, mayRead); err != nil {
+	if err := ws.callers.checkCaller(ctx, mayRead); err != nil {
 		return stream.Reject(ctx, err)
 	}
 	end, single := sqlstore.End(key, r.RangeEnd)

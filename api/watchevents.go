@@ -30,7 +30,7 @@ var (
 // between two reads can only make them smaller. Then the message stays incomplete, and no client decodes it.
 type eventSender struct {
 	ctx     context.Context // of the call
-	s       *Server
+	s       *eventMemory
 	out     grpc.ServerStream
 	stream  *watch.Stream
 	resumes bool // out can send a wire.Resumable
@@ -50,7 +50,7 @@ type eventSender struct {
 // noEnd is above the ID of every event.
 const noEnd = math.MaxInt64
 
-func newEventSender(ctx context.Context, s *Server, out grpc.ServerStream, stream *watch.Stream) *eventSender {
+func newEventSender(ctx context.Context, s *eventMemory, out grpc.ServerStream, stream *watch.Stream) *eventSender {
 	e := &eventSender{ctx: ctx, s: s, out: out, stream: stream}
 	e.message.Offer = func(write func([]byte) int) error {
 		err := e.offer(write)
