@@ -11,8 +11,5 @@
 // The first three answer long before the services exist, and find them in builtServices. Each part tells the
 // lifecycle how it is closed; stopStep has the order, and its reasons.
 //
-// The settings and the tools for a stopped member are aliases here. These commands show their fields and methods:
-//
-//	go doc limpet/internal/member/settings Config
-//	go doc limpet/server/internal/offline Restoring
+// The settings and the tools for a stopped member are aliases here. Their comments show their fields and methods.
 package server

@@ -73,15 +73,6 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 	return true
 }
 
-// Checking has the options of Check.
-type Checking = offline.Checking
-
-// CheckFinding is one damage in a data directory.
-type CheckFinding = offline.CheckFinding
-
-// Checked is the result of Check.
-type Checked = offline.Checked
-
 // Check reads all files in the data directory of a member or a witness, which may run, and the snapshots in the
 // member's folder. It reads them from the disk and not from the page cache, and writes nothing. While it runs, a
 // stopped member cannot start. It uses DataDir, WALDir and the folder of snapshots of cfg.
@@ -91,15 +82,6 @@ func Check(ctx context.Context, cfg Config, o Checking) (Checked, error) {
 	return offline.Check(ctx, cfg, o)
 }
 
-// Survivor is a member of a cluster that has lost its quorum.
-type Survivor = offline.Survivor
-
-// Survey says what is left of a cluster.
-type Survey = offline.Survey
-
-// Recovery turns a stopped member into a cluster of its own.
-type Recovery = offline.Recovery
-
 // OpenRecovery opens the data directory of a stopped member.
 func OpenRecovery(cfg Config, log *slog.Logger) (*Recovery, error) {
 	return offline.OpenRecovery(cfg, log)
@@ -108,12 +90,6 @@ func OpenRecovery(cfg Config, log *slog.Logger) (*Recovery, error) {
 // RestoreBump is the margin for revisions that a cluster has given out after its snapshot. Members that are restored
 // separately add it by default.
 const RestoreBump = offline.RestoreBump
-
-// Restoring says what Restore makes a member of.
-type Restoring = offline.Restoring
-
-// Restored describes the member that Restore has made.
-type Restored = offline.Restored
 
 // Restore makes a data directory from a database. Its next start is a member of a new cluster with all keys, leases, users,
 // roles and the keys of the v2 API. The members, tokens and alarms of the old cluster are left out.
@@ -136,16 +112,6 @@ func MayRestore(cfg Config, bump int64) error { return offline.MayRestore(cfg, b
 
 // MayMake returns an error if this process cannot write a data directory at path, or make it there.
 func MayMake(path string) error { return offline.MayMake(path) }
-
-// Earlier says where to look for revisions that clients may have seen. The data directory, and those beside it, are
-// always searched.
-type Earlier = offline.Earlier
-
-// Salvaging has the options of Salvage.
-type Salvaging = offline.Salvaging
-
-// Salvaged is the result of Salvage.
-type Salvaged = offline.Salvaged
 
 // Salvage replaces the data of a stopped member by what is good in its database, its log, its backup and its
 // snapshots. The member becomes a new cluster of its own with higher revisions, as after a restore, and keeps its ID
