@@ -68,8 +68,9 @@ func (s jsonTypes) checkCompatible(t *testing.T, name string, release jsonTypes)
 	}
 }
 
-// notCompared has the commands that print JSON only on an installed board, or on a cloned card.
-var notCompared = []string{"backup enable", "k3s setup", "backup accept"}
+// notCompared has the commands that print JSON only on an installed board. TestReleasedJSON in their packages has
+// their released fields.
+var notCompared = []string{"backup enable", "k3s setup"}
 
 // TestJSON runs every command with JSON output, of a release and of the current program, each on its own
 // member. Every key of the release must still exist, with the same type.
@@ -244,6 +245,7 @@ func checksumsJSONOutputs(t *testing.T, path string) map[string]string {
 		add("config set", file, "--name=a")
 		add("config show", file)
 		add("compact", endpoints, "--force")
+		out["backup accept"] = acceptJSONOutput(t, path)
 	}
 	// Its exit code depends on the machine.
 	out["doctor"] = proc.Command{Path: path, Args: []string{"doctor", "--output=json", endpoints}}.Run(t).Stdout
