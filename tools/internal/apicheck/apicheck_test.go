@@ -22,6 +22,8 @@ var released = map[string]string{
 	"b/b.go":               "package b\nimport \"m/a\"\nfunc G(a.T) {}\n",
 	"c/c.go":               "package c\nimport \"m/internal/hidden\"\ntype T = hidden.T\n",
 	"internal/hidden/t.go": "package hidden\n" + declareT,
+	"d/d.go":               "package d\nimport \"m/internal/part\"\nvar V part.T\n",
+	"internal/part/t.go":   "package part\n" + declareT,
 	"internal/hidden/f.go": "package hidden\nfunc F() {}\n",
 }
 
@@ -41,6 +43,15 @@ func TestChanges(t *testing.T) {
 		{name: "lost earlier", changes: files{"a/f.go": ""}, lost: "# comment\na.F\n"},
 		{name: "back again", lost: "a.F\n", want: []string{"a.F is back: remove it from the list"}},
 		{name: "moved", changes: files{"a/t.go": aliasT, "internal/moved/u.go": moved}},
+		{name: "moved internal package", changes: files{
+			"d/d.go":               "package d\nimport \"m/internal/x/part\"\nvar V part.T\n",
+			"internal/x/part/t.go": "package part\n" + declareT,
+		}},
+		{
+			name:    "another internal type",
+			changes: files{"d/d.go": "package d\nimport \"m/internal/hidden\"\nvar V hidden.T\n"},
+			want:    []string{"d.V: changed from internal/part.T to m/c.T"},
+		},
 		{
 			name:    "moved and changed",
 			changes: files{"a/t.go": aliasT, "internal/moved/u.go": "package moved\ntype U struct{ N int; s []int }\n"},

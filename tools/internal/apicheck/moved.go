@@ -49,6 +49,23 @@ func undoMoves(old, current *apidiff.Module) {
 		rename(oldType, was)
 		rename(newType, is)
 	}
+	forgetInternalPaths(old)
+	forgetInternalPaths(current)
+}
+
+// forgetInternalPaths identifies the types of internal packages by the package's name alone. A program can use such a
+// type through an exported field or function, but cannot import its path. So that package may move.
+func forgetInternalPaths(m *apidiff.Module) {
+	for _, p := range m.Packages {
+		for _, imported := range p.Imports() {
+			pathless := types.NewPackage("internal/"+imported.Name(), imported.Name())
+			for _, name := range imported.Scope().Names() {
+				if t, ok := imported.Scope().Lookup(name).(*types.TypeName); ok && isInternal(t.Pkg()) {
+					*t = *types.NewTypeName(t.Pos(), pathless, name, t.Type())
+				}
+			}
+		}
+	}
 }
 
 // declaration returns the declaration of the type that name stands for, or nil if that type has none.
