@@ -245,7 +245,8 @@ var allowedImports = []importRule{
 	{"trust", nil},
 	{"certs", []string{"textfile", "internal/wait"}},
 	{"certs/certtest", nil},
-	{"docs/doctest", nil},
+	{"docs/doctest", []string{"internal/testbed/golden"}},
+	{"internal/testbed/golden", nil},
 	{"sqlstore", []string{
 		"internal/memory", "internal/revtime",
 		"sqlstore/internal/pages", "safefile", "internal/fileutil", "internal/wait", "internal/invariants",

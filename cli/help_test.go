@@ -141,7 +141,7 @@ func TestHelpAllRunsNothing(t *testing.T) {
 	}
 }
 
-// TestReferenceOfVisibleNames keeps the list that tools/internal/sizecheck counts. With -rewrite, it writes it.
+// TestReferenceOfVisibleNames keeps the list that tools/internal/sizecheck counts.
 func TestReferenceOfVisibleNames(t *testing.T) {
 	cleanEnv(t)
 	var lines []string

@@ -15,8 +15,7 @@ import (
 	"limpet/docs/doctest"
 )
 
-// TestReferenceOfFlags checks that docs/reference.md has the commands and flags of the code. With -rewrite,
-// it writes them.
+// TestReferenceOfFlags checks that docs/reference.md has the commands and flags of the code.
 func TestReferenceOfFlags(t *testing.T) {
 	var b strings.Builder
 	for _, c := range newApp("", new(bytes.Buffer)).Commands {

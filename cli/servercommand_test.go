@@ -4,19 +4,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/cockroachdb/datadriven"
+	"limpet/internal/testbed/golden"
 )
 
-// TestServerHelp checks that testdata has the present help. go test ./cli -rewrite writes it.
+// TestServerHelp checks that testdata has the present help.
 func TestServerHelp(t *testing.T) {
-	for _, file := range []string{"testdata/server-help.txt", "testdata/server-help-all.txt"} {
-		datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
-			out, err := limpet("server", "--"+d.Cmd)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return out
-		})
+	for _, flag := range []string{"help", "help-all"} {
+		golden.File(t, "testdata/server-"+flag+".txt", mustRun(t, "server", "--"+flag))
 	}
 }
 

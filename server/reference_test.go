@@ -10,8 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	_ "github.com/cockroachdb/datadriven" // its flag -rewrite
-
 	"limpet/docs/doctest"
 )
 
@@ -79,8 +77,7 @@ var groups = []struct{ title, prefix string }{
 	{"The process and Go", ""},
 }
 
-// TestReferenceOfMetrics checks that the tables of metrics in docs/reference.md match the code. With -rewrite
-// it writes them.
+// TestReferenceOfMetrics checks that the tables of metrics in docs/reference.md match the code.
 func TestReferenceOfMetrics(t *testing.T) { simulate(t, testReferenceOfMetrics) }
 
 func testReferenceOfMetrics(t *testing.T) {
