@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"os/user"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -39,7 +40,7 @@ func TestMemberThatRuns(t *testing.T) {
 	m.wantWith([]string{"--endpoints", servertest.FreeAddr(t) + "," + m.client}, works, "note [one-member]", "!service")
 
 	m.unit("ActiveState=active,UnitFileState=disabled", "limpet.service: A process has been killed by the OOM killer.")
-	m.want(1, "works, but needs attention", "warning [service-disabled]", "`systemctl enable limpet`",
+	m.want(1, attention, "warning [service-disabled]", "`systemctl enable limpet`",
 		"warning [killed-for-memory]")
 	m.unit("ActiveState=active", "")
 	m.configure("log-level: debug\nmax-txn-ops: 7")
@@ -48,7 +49,7 @@ func TestMemberThatRuns(t *testing.T) {
 	m.want(1, "warning [settings-invalid]", `--metrics is "all"`, "![restart-pending]")
 	m.unit(fmt.Sprint("ActiveState=active,MainPID=", os.Getpid()), "")
 	m.configure("name: [") // only the process tells its data directory
-	m.want(1, "works, but needs attention", "warning [settings-invalid]")
+	m.want(1, attention, "warning [settings-invalid]")
 }
 
 func TestK3s(t *testing.T) {
@@ -103,6 +104,10 @@ func TestWhySystemdHasNoMember(t *testing.T) {
 	m := newMachine(t, "")
 	m.want(2, "The member on this machine does not work.\n", "[member-stopped]", "[data-dir-empty]")
 	m.start().Stop()
+	otherUser := "nobody" // neither root nor the owner of the files
+	if u, err := user.Lookup(otherUser); err == nil && u.Uid == fmt.Sprint(os.Geteuid()) {
+		otherUser = "daemon"
+	}
 	const failed = "ActiveState=activating,MainPID=0,Result="
 	for _, c := range []struct {
 		unit, journal string
@@ -118,7 +123,9 @@ func TestWhySystemdHasNoMember(t *testing.T) {
 		{failed + "oom-kill", "", []string{"critical [killed-for-memory]"}},
 		{failed + "exit-code", "limpet: damaged: run limpet check --salvage", []string{"[data-damaged]"}},
 		{"ActiveState=activating,MainPID=-1,StatusText=restoring", "", []string{"[member-starting]", "restoring"}},
-		{"ActiveState=failed,User=nobody", "", []string{"[data-dir-owner]", "`chown -R nobody: " + m.dir}},
+		{"ActiveState=failed,User=" + otherUser, "", []string{
+			"[data-dir-owner]", "`chown -R " + otherUser + ": " + m.dir,
+		}},
 	} {
 		m.unit(c.unit, c.journal)
 		m.want(2, c.want...)
@@ -251,7 +258,7 @@ func TestFromElsewhere(t *testing.T) {
 	at := []string{"--endpoints", s.URL}
 	m.wantWith(at, 1, "is not known", "[no-rights]", "--user USER:PASSWORD")
 	answer.Store(new(any(cluster.Report{Name: "old", Cluster: "c"}))) // an earlier release sends no findings
-	m.wantWith(at, 2, "The cluster does not work.", "[no-leader]")
+	m.wantWith(at, 2, broken, "[no-leader]")
 	s.Close()
 	m.wantWith(at, 2, "[no-answer]", "nothing listens at "+s.URL)
 }
@@ -266,7 +273,7 @@ func TestAlarmOfEarlierRelease(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(cluster.Report{Name: "old", Cluster: "c", Leader: "1"})
 	}))
 	defer s.Close()
-	newMachine(t, "").wantWith([]string{"--endpoints", s.URL}, 2, "The cluster does not work.", "[alarm-nospace]")
+	newMachine(t, "").wantWith([]string{"--endpoints", s.URL}, 2, broken, "[alarm-nospace]")
 }
 
 // TestFirstEndpointIsCutOff checks that the verdict is that of the majority, whatever the order of the endpoints.

@@ -18,7 +18,9 @@ import (
 	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/internal/fileutil"
+	"limpet/internal/finding"
 	"limpet/internal/member/keymemory"
+	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/linuxtest"
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
@@ -29,15 +31,24 @@ import (
 
 // The tests of this file provoke the findings that members make, and read them as doctor prints them.
 
-// lacks returns which of the texts is not in what doctor prints for a report; empty if all are there. A text that
-// begins with ! must not be there.
-func lacks(t *testing.T, r *cluster.Report, texts ...string) string {
+// diagnose returns what doctor prints for a report, and its findings.
+func diagnose(t *testing.T, r *cluster.Report) (string, finding.List) {
 	t.Helper()
 	e := new(examination)
 	e.useReport(r)
 	var printed strings.Builder
 	membertest.Must(t, e.result().Print(&printed))
-	out := strings.ReplaceAll(printed.String(), "sudo limpet", "limpet") // the test itself may run with sudo
+	return strings.ReplaceAll(printed.String(), "sudo limpet", "limpet"), e.findings // the test may run with sudo
+}
+
+// lacks returns which of the texts is not in what doctor prints for a report; empty if all are there. A text that
+// begins with ! must not be there. Doctor prints no ID for what is fine; "ok [ID]" matches such a finding.
+func lacks(t *testing.T, r *cluster.Report, texts ...string) string {
+	t.Helper()
+	out, findings := diagnose(t, r)
+	for _, f := range findings[len(findings.Problems()):] {
+		out += "ok [" + f.ID + "]\n"
+	}
 	for _, text := range append(texts, "!"+cluster.MemberPlaceholder) {
 		if plain, unwanted := strings.CutPrefix(text, "!"); strings.Contains(out, plain) == unwanted {
 			return fmt.Sprintf("want %q, got\n%s", text, out)
@@ -47,7 +58,8 @@ func lacks(t *testing.T, r *cluster.Report, texts ...string) string {
 }
 
 // await waits for up to three minutes of simulated time until doctor prints the texts about a member's report.
-func await(t *testing.T, m *membertest.Member, texts ...string) {
+// It returns the findings of that report.
+func await(t *testing.T, m *membertest.Member, texts ...string) finding.List {
 	t.Helper()
 	var problem string
 	for range 180 {
@@ -55,32 +67,49 @@ func await(t *testing.T, m *membertest.Member, texts ...string) {
 		_, body := m.Get(ops.ReportPath)
 		membertest.Must(t, json.Unmarshal([]byte(body), &r))
 		if problem = lacks(t, &r, texts...); problem == "" {
-			return
+			_, findings := diagnose(t, &r)
+			return findings
 		}
 		time.Sleep(time.Second)
 	}
 	t.Fatalf("%s: %s", m.Config.Name, problem)
+	return nil
 }
 
-const (
-	healthy   = "The cluster is healthy."
-	attention = "The cluster works, but needs attention."
-	broken    = "The cluster does not work."
+// wantWording compares the texts of the findings that have these IDs with the test's golden file.
+func wantWording(t *testing.T, findings finding.List, ids ...string) {
+	t.Helper()
+	texts := map[string]string{}
+	for _, f := range findings {
+		if slices.Contains(ids, f.ID) {
+			texts[f.ID] += f.Text + "\n"
+		}
+	}
+	golden.Cases(t, texts)
+}
+
+// The golden file of TestFacts has the wording of these verdicts.
+var (
+	healthy   = finding.List{}.Verdict() + "."
+	attention = finding.List{{Level: finding.Warning}}.Verdict() + "."
+	broken    = finding.List{{Level: finding.Critical}}.Verdict() + "."
 )
+
+const survives = "[survives-loss]"
 
 func TestLossOfMembers(t *testing.T) { sim.Run(t, testLossOfMembers) }
 
 func testLossOfMembers(t *testing.T, network *sim.Network) {
 	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	for _, m := range members {
-		await(t, m, healthy, "ok: The cluster survives the loss of any one member.", "note [no-backup]",
-			"ok: All boards have the same version, time and settings.", "ok: The keys take 0 %",
-			"[plain-peers]: The peer port of every member", "[plain-clients]: Other machines reach every member")
+		found := await(t, m, healthy, "ok "+survives, "note [no-backup]", "ok [members-alike]", "ok [memory-room]",
+			" 0 %", "[plain-peers]", "[plain-clients]")
+		wantWording(t, found, "survives-loss", "members-alike", "plain-peers", "plain-clients")
 	}
 	members[2].Stop()
 	await(t, members[0], attention+"\n\nwarning [member-away]: m3 does not answer.", "limpet member remove ",
 		"limpet help board-died/replace-a-board",
-		"[next-loss]: Without m3, the next loss stops the cluster.", "!survives")
+		"[next-loss]: Without m3, the next loss stops the cluster.", "!"+survives)
 	await(t, members[0], "m3 has not answered for 2 minutes.")
 	members[1].Stop()
 	await(t, members[0], broken, "[no-leader]: m1 has no leader", "It reaches 1 of 3 voters, and needs 2.",
@@ -117,10 +146,9 @@ func TestPair(t *testing.T) {
 		cfgs := membertest.Founders(t, network, 2)
 		cfgs[0].Version, cfgs[1].Version = "v1", "v2"
 		cfgs[0].MaxTxnOps, cfgs[1].NoFsync = 1000, true
-		await(t, membertest.StartAll(t, cfgs...)[0], attention, "[next-loss]: A cluster of two stops",
-			"limpet witness invite", "note [versions-differ]", "v1 on m1, v2 on m2",
-			"warning [settings-differ]: The members differ in --max-txn-ops: 1000 on m1, 128 on m2.",
-			"[no-fsync]: With --unsafe-no-fsync, a power cut of m2", "!All boards have the same")
+		found := await(t, membertest.StartAll(t, cfgs...)[0], attention, "[next-loss]", "limpet witness invite",
+			"note [versions-differ]", "warning [settings-differ]", "[no-fsync]", "![members-alike]")
+		wantWording(t, found, "next-loss", "versions-differ", "settings-differ", "no-fsync")
 	})
 }
 
@@ -145,7 +173,7 @@ func testBadDisks(t *testing.T, network *sim.Network) {
 func TestSoleMemberWhoseDiskFails(t *testing.T) {
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		m := membertest.Start(t, membertest.Founders(t, network, 1)[0])
-		await(t, m, attention, "warning [no-backup]: There is no backup on another disk.", "note [one-member]")
+		wantWording(t, await(t, m, attention, "warning [no-backup]", "note [one-member]"), "no-backup", "one-member")
 		m.Host.FailDisk(syscall.EIO)
 		_, _ = m.KV.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
 		await(t, m, broken, "[disk-error]: m1 cannot write to its disk", "input/output error")
@@ -172,7 +200,7 @@ func testAlarms(t *testing.T, network *sim.Network) {
 		"limpet compact")
 	corrupt := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: m.ID(), Alarm: pb.AlarmType_CORRUPT}
 	membertest.Must(t, membertest.ErrorOf(pb.NewMaintenanceClient(m.Conn).Alarm(t.Context(), corrupt)))
-	await(t, m, "[alarm-corrupt]: Alarm CORRUPT: the data of m1 differ")
+	wantWording(t, await(t, m, "[alarm-corrupt]"), "alarm-corrupt")
 }
 
 func TestBackups(t *testing.T) { sim.Run(t, testBackups) }
@@ -319,11 +347,17 @@ func healthyFacts() *cluster.Report {
 
 // TestFacts is for what takes a real card, a wrong clock or days. The reports are made up.
 func TestFacts(t *testing.T) {
+	t.Setenv("SUDO_USER", "")
+	testtime.Simulate(t, testFacts)
+}
+
+func testFacts(t *testing.T) {
 	type (
 		report = cluster.Report
 		board  = cluster.MemberReport
 	)
 	const hour = 3_600_000
+	now := time.Now().UTC()
 	asWitness := func(c *board, overflowed bool) {
 		*c = board{ID: "3", Name: "nas", Role: "witness", Answers: true}
 		c.Witness = &cluster.WitnessReport{Overflowed: overflowed}
@@ -331,109 +365,158 @@ func TestFacts(t *testing.T) {
 	keys := func(r *report, bytes int64, state keymemory.State) {
 		r.KeyMemory = &keymemory.Usage{Member: keymemory.Member{Name: "c", Limit: 100}, Bytes: bytes, State: state}
 	}
-	for _, c := range []struct {
+	_, usual := diagnose(t, healthyFacts())
+	printed := map[string]string{}
+	for name, c := range map[string]struct {
 		change func(r *report, c *board)
 		want   []string
 	}{
-		{func(*report, *board) {}, []string{
-			healthy, "ok: The backup in /nas is up to date, shipped by a. It was read back", "It is encrypted.",
-			"ok: No damaged file is known, a write takes up to 2.5 ms (p99), and 1.0 GiB or more are free.",
-			"mmcblk0 (8 GB) in a lasts about 11 years.", "!note",
+		"nothing wrong": {func(*report, *board) {}, []string{
+			healthy, "ok [backup-current]", "ok [disks-fine]", "ok [card-life]", "!note",
 		}},
-		{func(_ *report, c *board) { c.Health.ClockOffsetMs = -3 * hour }, []string{
-			attention, "[clock-wrong]: The clock of c is 3 hours behind the others", "!clock of a",
-		}},
-		{func(r *report, c *board) { r.Members[1].Health.ClockOffsetMs, c.Health.ClockOffsetMs = -9000, -9000 },
-			[]string{"The clock of a is 9 s ahead of the others", "!clock of c"}},
-		{func(_ *report, c *board) { c.Health.ClockIsUnset = true }, []string{"The clock of c has not been set"}},
-		{func(_ *report, c *board) { c.Health.CardDays, c.Health.CardLife = 90, "about 3 months" }, []string{
-			healthy, "note [card-wear]: With the writes of all programs, mmcblk0 (8 GB) in c lasts about 3 months.",
-		}},
-		{func(_ *report, c *board) { c.Health.CardDays, c.Health.Disks[0].IsCard = 90, true }, []string{
-			"warning [card-wear]", "`limpet wear`",
-		}},
-		{func(_ *report, c *board) { c.Health.CardDays, c.Health.WearSeconds = 90, 60 }, []string{
-			"![card-wear]", "!in c lasts",
-		}},
-		{func(_ *report, c *board) { c.Health.CardDays, c.Health.Card = 90, nil }, []string{"a card of 32 GB lasts"}},
-		{func(_ *report, c *board) { c.Health.Card, c.Health.Disks[0].IsCard = nil, true }, []string{
-			healthy, "unknown [card-life]", "!11 years",
-		}},
-		{func(_ *report, c *board) { c.Health.Card.Seconds, c.Health.Disks[0].IsCard = 8000, true }, []string{
-			healthy, "unknown [card-life]", "!11 years",
-		}},
-		{func(_ *report, c *board) { c.Health.Disks[0].WornPercent = 80 }, []string{"!11 years"}},
-		{func(_ *report, c *board) { c.Health.Disks[0].WornPercent = 90 }, []string{attention, "[card-worn]", "90 %"}},
-		{func(_ *report, c *board) { c.Health.WastesJournal = true }, []string{healthy, "[no-lazytime]", "of c is"}},
-		{func(_ *report, c *board) { c.Health.Disks[0].NoFlush = "nobarrier" }, []string{
-			attention, "[unsafe-mount]: The disk of c (/data) is mounted with nobarrier",
-		}},
-		{func(_ *report, c *board) { c.Health.Disks[0].Memory = "zram0" }, []string{attention, "is memory (zram0)"}},
-		{func(_ *report, c *board) { c.Health.Disks[0].MayBeMemory = true }, []string{attention, "unknown [unsafe-"}},
-		{func(_ *report, c *board) { c.Health.Disks[0].IsUnknown = true }, []string{healthy, "unknown [disk-unknown]"}},
-		{func(_ *report, c *board) {
+		"clock behind": {func(_ *report, c *board) {
+			c.Health.ClockOffsetMs = -3 * hour
+		}, []string{attention, "[clock-wrong]"}},
+		"clock of the asked member ahead": {func(r *report, c *board) {
+			r.Members[1].Health.ClockOffsetMs, c.Health.ClockOffsetMs = -9000, -9000
+		}, []string{"[clock-wrong]"}},
+		"clock unset": {func(_ *report, c *board) {
+			c.Health.ClockIsUnset = true
+		}, []string{"[clock-wrong]"}},
+		"wear of another disk": {func(_ *report, c *board) {
+			c.Health.CardDays, c.Health.CardLife = 90, "about 3 months"
+		}, []string{healthy, "note [card-wear]"}},
+		"wear of the card": {func(_ *report, c *board) {
+			c.Health.CardDays, c.Health.Disks[0].IsCard = 90, true
+		}, []string{"warning [card-wear]", "`limpet wear`"}},
+		"wear after one minute": {func(_ *report, c *board) {
+			c.Health.CardDays, c.Health.WearSeconds = 90, 60
+		}, []string{"![card-wear]"}},
+		"wear without a device": {func(_ *report, c *board) {
+			c.Health.CardDays, c.Health.Card = 90, nil
+		}, []string{"[card-wear]"}},
+		"card without a device": {func(_ *report, c *board) {
+			c.Health.Card, c.Health.Disks[0].IsCard = nil, true
+		}, []string{healthy, "unknown [card-life]", "!11 years"}},
+		"card soon after boot": {func(_ *report, c *board) {
+			c.Health.Card.Seconds, c.Health.Disks[0].IsCard = 8000, true
+		}, []string{healthy, "unknown [card-life]", "!11 years"}},
+		"card 80 % worn": {func(_ *report, c *board) {
+			c.Health.Disks[0].WornPercent = 80
+		}, []string{"!11 years"}},
+		"card 90 % worn": {func(_ *report, c *board) {
+			c.Health.Disks[0].WornPercent = 90
+		}, []string{attention, "[card-worn]", "90 %"}},
+		"no lazytime": {func(_ *report, c *board) {
+			c.Health.WastesJournal = true
+		}, []string{healthy, "[no-lazytime]"}},
+		"nobarrier": {func(_ *report, c *board) {
+			c.Health.Disks[0].NoFlush = "nobarrier"
+		}, []string{attention, "[unsafe-mount]"}},
+		"zram": {func(_ *report, c *board) {
+			c.Health.Disks[0].Memory = "zram0"
+		}, []string{attention, "[unsafe-mount]"}},
+		"perhaps memory": {func(_ *report, c *board) {
+			c.Health.Disks[0].MayBeMemory = true
+		}, []string{attention, "unknown [unsafe-"}},
+		"unknown disk": {func(_ *report, c *board) {
+			c.Health.Disks[0].IsUnknown = true
+		}, []string{healthy, "unknown [disk-unknown]"}},
+		"witness in memory": {func(_ *report, c *board) {
 			asWitness(c, false)
 			c.Witness.IsVolatile = true
-		}, []string{attention, "[unsafe-mount]: The folder of the witness"}},
-		{func(_ *report, c *board) { c.Health.Disks[0].FileSystem = "nfs4" }, []string{"is on the network (nfs4)"}},
-		{func(_ *report, c *board) { c.Health.AvailableMemoryBytes = 20 << 20 }, []string{
-			attention, "[low-memory]: The machine of c has only 20.0 MiB",
-		}},
-		{func(r *report, _ *board) { keys(r, 85, keymemory.Warning) }, []string{attention, "[key-memory]", "85 %"}},
-		{func(r *report, _ *board) { keys(r, 101, keymemory.NoNewKeys) }, []string{broken, "New keys are refused"}},
-		{func(_ *report, c *board) {
-			c.Damage = &cluster.DamageReport{Found: 2, Repaired: 1, Files: []string{"db"}, LastFound: time.Now()}
-		}, []string{attention, "[disk-damage]", "2 found, 1 repaired", "Not repaired yet: db.", "`limpet check`"}},
-		{func(_ *report, c *board) {
-			c.Damage = &cluster.DamageReport{Found: 1, Repaired: 1, LastFound: time.Now().AddDate(0, -2, 0)}
+		}, []string{attention, "[unsafe-mount]"}},
+		"NFS": {func(_ *report, c *board) {
+			c.Health.Disks[0].FileSystem = "nfs4"
+		}, []string{"[unsafe-mount]"}},
+		"little memory": {func(_ *report, c *board) {
+			c.Health.AvailableMemoryBytes = 20 << 20
+		}, []string{attention, "[low-memory]"}},
+		"keys near the limit": {func(r *report, _ *board) {
+			keys(r, 85, keymemory.Warning)
+		}, []string{attention, "[key-memory]", "85 %"}},
+		"keys over the limit": {func(r *report, _ *board) {
+			keys(r, 101, keymemory.NoNewKeys)
+		}, []string{broken, "[key-memory]"}},
+		"recent damage": {func(_ *report, c *board) {
+			c.Damage = &cluster.DamageReport{Found: 2, Repaired: 1, Files: []string{"db"}, LastFound: now}
+		}, []string{attention, "[disk-damage]", "`limpet check`"}},
+		"old damage": {func(_ *report, c *board) {
+			c.Damage = &cluster.DamageReport{Found: 1, Repaired: 1, LastFound: now.AddDate(0, -2, 0)}
 		}, []string{healthy, "note [disk-damage]"}},
-		{func(r *report, c *board) {
+		"two on one machine": {func(r *report, c *board) {
 			r.Members[1].PeerURLs, c.PeerURLs = []string{"https://10.0.0.2:2380"}, []string{"https://10.0.0.2:2390"}
-		}, []string{attention, "[next-loss]: b and c share the address 10.0.0.2", "!survives"}},
-		{func(r *report, _ *board) {
+		}, []string{attention, "[next-loss]", "!" + survives}},
+		"all on one machine": {func(r *report, _ *board) {
 			for i := range r.Members {
 				r.Members[i].PeerURLs = []string{"https://10.0.0.2:2380"}
 			}
-		}, []string{healthy, "It stops with their common machine."}},
-		{func(_ *report, c *board) { c.StuckMs = 90_000 }, []string{attention, "[not-catching-up]: c is not"}},
-		{func(_ *report, c *board) { c.HasLostWrites, c.Health = true, nil }, []string{attention, "[lost-writes]"}},
-		{func(r *report, c *board) { r.Members[1].StalledMs, c.Answers = 6000, false }, []string{
-			broken, "[no-writable-disks]", "without b and c",
-		}},
+		}, []string{healthy, survives}},
+		"stuck member": {func(_ *report, c *board) {
+			c.StuckMs = 90_000
+		}, []string{attention, "[not-catching-up]"}},
+		"lost writes": {func(_ *report, c *board) {
+			c.HasLostWrites, c.Health = true, nil
+		}, []string{attention, "[lost-writes]"}},
+		"one stalled, one away": {func(r *report, c *board) {
+			r.Members[1].StalledMs, c.Answers = 6000, false
+		}, []string{broken, "[no-writable-disks]"}},
 		// With a leader, members that were too slow for the report do not mean that writes fail.
-		{func(r *report, c *board) { r.Members[1].Answers, c.Answers = false, false }, []string{
-			"may not work", "unknown [writes-unknown]", "!member remove",
-		}},
-		{func(_ *report, c *board) { c.Health.Disks[0].SpareBytes = 1 << 50 }, []string{"Without c,", "!survives"}},
-		{func(r *report, _ *board) { r.Members[0].Backup.CheckedAtMs -= 72 * hour }, []string{
-			attention, "[backup-unproven]: The backup was last read back 3 days ago.",
-		}},
-		{func(_ *report, c *board) { c.Backup.Place = "/other" }, []string{attention, "[backup-differs]: c cannot"}},
-		{func(_ *report, c *board) { c.Backup.Warning = "a part is lost" }, []string{"[backup-warning]: On c: a part"}},
-		{func(_ *report, c *board) { asWitness(c, false) }, []string{healthy, "survives the loss of any one"}},
-		{func(_ *report, c *board) { asWitness(c, true) }, []string{attention, "[witness-overflow]", "!survives"}},
-		{func(r *report, _ *board) {
+		"two away": {func(r *report, c *board) {
+			r.Members[1].Answers, c.Answers = false, false
+		}, []string{"unknown [writes-unknown]", "!member remove"}},
+		"no spare room": {func(_ *report, c *board) {
+			c.Health.Disks[0].SpareBytes = 1 << 50
+		}, []string{"[next-loss]", "!" + survives}},
+		"backup not read back": {func(r *report, _ *board) {
+			r.Members[0].Backup.CheckedAtMs -= 72 * hour
+		}, []string{attention, "[backup-unproven]"}},
+		"backup elsewhere": {func(_ *report, c *board) {
+			c.Backup.Place = "/other"
+		}, []string{attention, "[backup-differs]"}},
+		"backup with a warning": {func(_ *report, c *board) {
+			c.Backup.Warning = "a part is lost"
+		}, []string{"[backup-warning]"}},
+		"witness": {func(_ *report, c *board) {
+			asWitness(c, false)
+		}, []string{healthy, survives}},
+		"witness overflowed": {func(_ *report, c *board) {
+			asWitness(c, true)
+		}, []string{attention, "[witness-overflow]", "!" + survives}},
+		"needless witness": {func(r *report, _ *board) {
 			r.Members = append(r.Members, board{})
 			asWitness(&r.Members[3], false)
-		}, []string{healthy, "[needless-witness]: 3 boards"}},
-		{func(r *report, _ *board) { r.Plain = []string{"c"} }, []string{attention, "[peers-without-tls]"}},
-		{func(r *report, _ *board) { r.Rotation = &cluster.RotationReport{To: "new"} }, []string{
-			healthy, "[token-rotation]", "waits for a, b, c",
-		}},
-		{func(r *report, _ *board) { r.Others = []string{"pi9"} }, []string{healthy, "[other-process]", "pi9"}},
-		{func(r *report, _ *board) { r.Warnings = []string{"a has a problem; mend it"} }, []string{
-			attention, "[warning]: a has a problem.\n  Mend it.",
-		}},
-		{func(r *report, _ *board) { *r = report{Name: "a", Waiting: "for 2 members", CanFormEarly: true} }, []string{
-			broken, "[no-cluster]", "It waits for 2 members.", "`limpet member found`",
-		}},
+		}, []string{healthy, "[needless-witness]"}},
+		"peer without TLS": {func(r *report, _ *board) {
+			r.Plain = []string{"c"}
+		}, []string{attention, "[peers-without-tls]"}},
+		"token rotation": {func(r *report, _ *board) {
+			r.Rotation = &cluster.RotationReport{To: "new"}
+		}, []string{healthy, "[token-rotation]"}},
+		"other process": {func(r *report, _ *board) {
+			r.Others = []string{"pi9"}
+		}, []string{healthy, "[other-process]", "pi9"}},
+		"warning without an ID": {func(r *report, _ *board) {
+			r.Warnings = []string{"a has a problem; mend it"}
+		}, []string{attention, "[warning]"}},
+		"no cluster": {func(r *report, _ *board) {
+			*r = report{Name: "a", Waiting: "for 2 members", CanFormEarly: true}
+		}, []string{broken, "[no-cluster]", "`limpet member found`"}},
 	} {
 		r := healthyFacts()
 		c.change(r, &r.Members[2])
 		if problem := lacks(t, r, c.want...); problem != "" {
-			t.Error(problem)
+			t.Errorf("%s: %s", name, problem)
 		}
+		printed[name], _ = diagnose(t, r)
+		if name != "nothing wrong" { // the file has each usual sentence only once
+			for _, f := range usual {
+				printed[name] = strings.Replace(printed[name], "ok: "+f.Text+"\n", "ok ["+f.ID+"]\n", 1)
+			}
+		}
+		printed[name] = strings.ReplaceAll(printed[name], now.Local().Format(time.DateTime+" MST"), "NOW")
 	}
+	golden.Cases(t, printed)
 }
 
 func TestSnapshotsAsTheOnlyCopy(t *testing.T) {

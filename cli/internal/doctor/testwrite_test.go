@@ -14,7 +14,7 @@ import (
 	"limpet/internal/testbed/sim"
 )
 
-const committed = "ok: A test write has just been committed."
+const committed = "ok [writes-work]"
 
 // postTestWrite returns nil if the member refuses.
 func postTestWrite(t *testing.T, m *membertest.Member, token string) (r *cluster.Report) {
@@ -57,10 +57,10 @@ func TestIdleDisksAreTested(t *testing.T) {
 		want  []string
 	}{
 		"all are slow":    {slow, []int{0, 1, 2}, []string{healthy, committed, "have just written"}},
-		"leader stalls":   {stall, []int{0}, []string{attention, committed, "[disk-stalled]", "!survives"}},
-		"own stalls":      {stall, []int{1}, []string{attention, committed, "[disk-stalled]", "!survives"}},
-		"follower fails":  {fail, []int{2}, []string{attention, committed, "[disk-error]", "!survives"}},
-		"own fails":       {fail, []int{1}, []string{"[writes-unknown]", "[disk-error]", "!survives"}},
+		"leader stalls":   {stall, []int{0}, []string{attention, committed, "[disk-stalled]", "!" + survives}},
+		"own stalls":      {stall, []int{1}, []string{attention, committed, "[disk-stalled]", "!" + survives}},
+		"follower fails":  {fail, []int{2}, []string{attention, committed, "[disk-error]", "!" + survives}},
+		"own fails":       {fail, []int{1}, []string{"[writes-unknown]", "[disk-error]", "!" + survives}},
 		"majority stalls": {stall, []int{0, 2}, []string{broken, "!" + committed, "!member remove"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestFollowersThatCannotCallEachOther(t *testing.T) {
 		members := startIdle(t, network)
 		network.Cut(members[1].Host, members[2].Host)
 		for _, m := range members {
-			wantAfterTestWrite(t, m, "", attention, committed, "has no connection with", "!survives", "!member remove")
+			wantAfterTestWrite(t, m, "", attention, committed, "has no connection with", "!"+survives, "!member remove")
 		}
 	})
 }
