@@ -1,0 +1,51 @@
+package k3smove
+
+import (
+	"testing"
+
+	"limpet/cli/internal/k3s"
+	"limpet/cluster"
+	"limpet/server"
+)
+
+func TestIsAlone(t *testing.T) {
+	one, two := make([]cluster.MemberReport, 1), make([]cluster.MemberReport, 2)
+	for name, c := range map[string]struct {
+		config server.Config
+		report cluster.Report
+		want   bool
+	}{
+		"stopped":              {want: true},
+		"will join":            {config: server.Config{Join: []string{"board2"}}},
+		"will discover":        {config: server.Config{Discover: true}},
+		"expects others":       {config: server.Config{BootstrapExpect: 3}},
+		"two with a leader":    {report: cluster.Report{Leader: "1", Members: two}},
+		"two without a leader": {report: cluster.Report{Members: two}},
+		"the others have left": {server.Config{BootstrapExpect: 3}, cluster.Report{Leader: "1", Members: one}, true},
+	} {
+		b := board{member: k3s.Member{Config: &c.config}, report: &c.report}
+		if got := b.isAlone(); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+// TestClosedSettings checks that the plan closes a port only if no other machine can be using it.
+func TestClosedSettings(t *testing.T) {
+	for _, c := range []struct {
+		urls []string
+		want string // the new URL; empty if the plan is refused
+	}{
+		{[]string{"http://localhost:2379"}, "https://127.0.0.1:2379"},
+		{[]string{"http://127.0.0.1:4001"}, "https://127.0.0.1:4001"},
+		{[]string{"http://0.0.0.0:2379"}, ""},
+		{[]string{"http://127.0.0.1:2379", "http://192.0.2.1:2379"}, ""},
+	} {
+		b := board{member: k3s.Member{Config: &server.Config{ListenClientURLs: c.urls}}}
+		got, err := b.closedSettings()
+		closes, needsCert := c.want != "", got["client-cert-auth"] == "true"
+		if (err == nil) != closes || got["listen-client-urls"] != c.want || needsCert != closes {
+			t.Errorf("%v: got %v, %v, want %q", c.urls, got, err, c.want)
+		}
+	}
+}
