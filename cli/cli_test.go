@@ -9,6 +9,7 @@ import (
 
 	"limpet/api"
 	"limpet/cli/serverflags"
+	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/servertest"
@@ -16,34 +17,31 @@ import (
 
 func TestCommandLine(t *testing.T) {
 	cleanEnv(t)
-	for _, c := range []struct {
-		args string
-		want string // the error, or its beginning with … at the end
-	}{
-		{"nosuch", `there is no command "nosuch"; see limpet --help`},
-		{"nosuch --flag", `there is no command "nosuch"; see limpet --help`},
-		{"statsu", `there is no command "statsu"; did you mean limpet status?`},
-		{"hist", `there is no command "hist"; did you mean limpet history?`},
-		{"watch a", `there is no command "watch"; did you mean limpet etcdctl watch?`},
-		{"member lst", `there is no command "member lst"; did you mean limpet member list?`},
-		{"help statsu", `there is no command or topic "statsu"; did you mean limpet help status?`},
-		{"status --endpoint a:1", "there is no flag --endpoint; did you mean --endpoints?"},
-		{"status board2", `limpet status takes no arguments, got "board2"; see limpet status --help`},
-		{"version -o xml", `--output is "xml", want text or json`},
-		{"--nosuch", "there is no flag --nosuch; see limpet --help"},
-		{"version --nosuch", "there is no flag --nosuch; see limpet version --help"},
-		{"status --nosuch", "there is no flag --nosuch; see limpet status --help"},
-		{"status --output=xml", `--output is "xml", want text or json`},
-		{"status --timeout=5", `--timeout is "5", want a duration such as 500ms, 10s or 1h30m; see limpet status --help`},
+	refusals := map[string]string{}
+	for _, args := range []string{
+		"nosuch",
+		"nosuch --flag",
+		"statsu",
+		"hist",
+		"watch a",
+		"member lst",
+		"help statsu",
+		"status --endpoint a:1",
+		"status board2",
+		"version -o xml",
+		"--nosuch",
+		"version --nosuch",
+		"status --nosuch",
+		"status --output=xml",
+		"status --timeout=5",
 	} {
-		t.Run(c.args, func(t *testing.T) {
-			out, err := limpet(strings.Fields(c.args)...)
-			wantError(t, err, c.want)
-			if out != "" {
-				t.Errorf("output besides the error: got %q, want none", out)
-			}
-		})
+		out, err := limpet(strings.Fields(args)...)
+		if err == nil || strings.Contains(err.Error(), "\n") || out != "" {
+			t.Fatalf("%s: got %q, %v, want only an error of one line", args, out, err)
+		}
+		refusals[args] = err.Error()
 	}
+	golden.Cases(t, refusals)
 }
 
 func TestExitCodes(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"limpet/internal/manual"
+	"limpet/internal/testbed/golden"
 )
 
 func TestHelpPrintsTheManual(t *testing.T) {
@@ -29,15 +30,15 @@ func TestHelpPrintsTheManual(t *testing.T) {
 	if got := mustRun(t, "help", "topics"); !strings.Contains(got, "\nboard-died ") {
 		t.Errorf("limpet help topics lacks board-died:\n%s", got)
 	}
-	for word, want := range map[string]string{
-		"memroy":    `there is no command or topic "memroy"; did you mean limpet help memory?`,
-		"trouble":   `there is no command or topic "trouble"; did you mean limpet help troubleshooting?`,
-		"nosuch":    `there is no command or topic "nosuch"; see limpet help topics, or limpet --help`,
-		"memory/no": `the page memory has no section "no"; limpet help memory prints the whole page`,
-	} {
+	refusals := map[string]string{}
+	for _, word := range []string{"memroy", "trouble", "nosuch", "memory/no"} {
 		_, err := limpet("help", word)
-		wantError(t, err, want)
+		if err == nil {
+			t.Fatalf("limpet help %s: got no error", word)
+		}
+		refusals[word] = err.Error()
 	}
+	golden.Cases(t, refusals)
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip("there is no bash here")
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/internal/testbed/golden"
 	"limpet/server"
 	"limpet/testtime"
 )
@@ -234,26 +235,25 @@ func TestBadConfigFiles(t *testing.T) {
 	cleanEnv(t)
 	gone := filepath.Join(t.TempDir(), "gone.yml")
 	_, _, err := readServerFlags(t, "--config-file", gone)
-	wantError(t, err, "--config-file: open "+gone+": no such file or directory")
+	refusals := map[string]string{"no file": strings.ReplaceAll(refusal(t, gone, err), gone, "FILE")}
 
-	for _, c := range []struct{ text, want string }{
-		{"max-txn-ops: many\n", `--config-file FILE: max-txn-ops is "many": …`},
-		{"grpc-keepalive-timeout: soon\n", `--config-file FILE: grpc-keepalive-timeout is "soon": …`},
-		{"enable-pprof: perhaps\n", `--config-file FILE: enable-pprof is "perhaps": …`},
-		{"a list\n", "--config-file FILE is not valid YAML: …"},
-		{"name: [", "--config-file FILE is not valid YAML: …"},
-		{"name: {a: b}\n", "--config-file FILE: name is …"},
-		{"client-transport-security: {cert_file: /c}\n", "--config-file FILE: client-transport-security has no key cert_file; did you mean cert-file?"},
-		{"peer-transport-security: /c\n", `--config-file FILE: peer-transport-security is "/c", want a mapping`},
-		{"peer-transport-security: {auto-tls: perhaps}\n", `--config-file FILE: peer-auto-tls is "perhaps": …`},
+	for _, text := range []string{
+		"max-txn-ops: many\n",
+		"grpc-keepalive-timeout: soon\n",
+		"enable-pprof: perhaps\n",
+		"a list\n",
+		"name: [",
+		"name: {a: b}\n",
+		"client-transport-security: {cert_file: /c}\n",
+		"peer-transport-security: /c\n",
+		"peer-transport-security: {auto-tls: perhaps}\n",
 	} {
-		t.Run(c.text, func(t *testing.T) {
-			file := writeFile(t, "bad.yml", c.text)
-			_, _, err := readServerFlags(t, "--config-file", file)
-			if err != nil {
-				err = fmt.Errorf("%s", strings.ReplaceAll(err.Error(), "\n", " ")) // yaml's errors have lines
-			}
-			wantError(t, err, strings.ReplaceAll(c.want, "FILE", file))
-		})
+		file := writeFile(t, "bad.yml", text)
+		_, _, err := readServerFlags(t, "--config-file", file)
+		if err == nil {
+			t.Fatalf("%q: got no error", text)
+		}
+		refusals[strings.TrimSpace(text)] = strings.ReplaceAll(err.Error(), file, "FILE")
 	}
+	golden.Cases(t, refusals)
 }

@@ -86,16 +86,11 @@ func writeFile(t *testing.T, name, content string) string {
 	return file
 }
 
-// wantError compares an error with want. If want ends with …, only its beginning must match.
-func wantError(t *testing.T, err error, want string) {
+// refusal returns the text of the error for an input. There must be an error, and it must have one line.
+func refusal(t *testing.T, input string, err error) string {
 	t.Helper()
-	begin, open := strings.CutSuffix(want, "…")
-	switch {
-	case err == nil:
-		t.Errorf("got no error, want %s", want)
-	case open && !strings.HasPrefix(err.Error(), begin), !open && err.Error() != want:
-		t.Errorf("\n got %s\nwant %s", err, want)
-	case strings.Contains(err.Error(), "\n"):
-		t.Errorf("got more than one sentence: %s", err)
+	if err == nil || strings.Contains(err.Error(), "\n") {
+		t.Fatalf("%s: got %v, want an error of one line", input, err)
 	}
+	return err.Error()
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"limpet/cli/serverflags"
+	"limpet/internal/testbed/golden"
 	"limpet/server"
 	"limpet/testtime"
 )
@@ -229,49 +230,59 @@ func TestValuesAreTestedForAllFlags(t *testing.T) {
 }
 
 func TestBadFlags(t *testing.T) {
-	for _, c := range []struct {
-		args []string
-		want string // the error, or its beginning with … at the end
-	}{
-		{[]string{"--nosuch"}, "there is no flag --nosuch; see limpet server --help"},
-		{[]string{"--data-dri", "x"}, "there is no flag --data-dri; did you mean --data-dir?"},
-		{[]string{"--listen_client_urls=x"}, "there is no flag --listen_client_urls; did you mean --listen-client-urls?"},
-		{[]string{"--quota=4GB"}, "there is no flag --quota; did you mean --quota-backend-bytes?"},
-		{[]string{"--max-wals=-1"}, `--max-wals is "-1", want a whole number from 0 on; …`},
-		{[]string{"--corrupt-check-time=5"}, `--corrupt-check-time is "5", want a duration such as …`},
-		{[]string{"--pre-vote=perhaps"}, `--pre-vote is "perhaps", want true or false; …`},
-		{[]string{"--quota-backend-bytes=4X"}, `--quota-backend-bytes is "4X", want a whole number of bytes, or a size such as 512MiB or 4GB; …`},
-		{[]string{"--quota-backend-bytes=0.5"}, `--quota-backend-bytes is "0.5", want a whole number of bytes, …`},
-		{[]string{"--heartbeat-interval=-100"}, `--heartbeat-interval is "-100", want a whole number of milliseconds from 0 on, or a duration such as 200ms or 2s; …`},
-		{[]string{"--election-timeout=10h"}, `--election-timeout[36000000ms] is too long, …`},
-		{[]string{"--auth-token-ttl=100ms"}, `--auth-token-ttl is "100ms", want a whole number of seconds from 0 on, or a duration such as 90s or 10m; …`},
-		{[]string{"--v2-deprecation=never"}, `--v2-deprecation is "never", want one of not-yet, write-only, …`},
-		{[]string{"--proxy=on"}, `--proxy is "on", want one of off`},
-		{[]string{"--logger=syslog"}, `--logger is "syslog", want one of zap, …`},
-		{[]string{"--feature-gates=Nonsense=true"}, "unrecognized feature gate: Nonsense; …"},
-		{[]string{"--feature-gates=InitialCorruptCheck"}, "missing bool value for InitialCorruptCheck; …"},
-		{[]string{"--feature-gates=InitialCorruptCheck=perhaps"}, "invalid value of InitialCorruptCheck=perhaps, err: …"},
-		{[]string{"--feature-gates=LeaseCheckpointPersist=true"}, "enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint"},
-		{[]string{"--nosuch=1"}, "there is no flag --nosuch; see limpet server --help"},
-		{[]string{"-n"}, "there is no flag --n; see limpet server --help"},
-		{[]string{"--max-txn-ops=many"}, `--max-txn-ops is "many", want a whole number; …`},
-		{[]string{"--max-txn-ops", "99999999999999999999"}, `--max-txn-ops is "99999999999999999999", want a whole number; …`},
-		{[]string{"--grpc-keepalive-timeout=5"}, `--grpc-keepalive-timeout is "5", want a duration such as …`},
-		{[]string{"--enable-pprof=perhaps"}, `--enable-pprof is "perhaps", want true or false; …`},
-		{[]string{"--name"}, "--name needs a value; see limpet server --help"},
+	cleanEnv(t)
+	refusals := map[string]string{}
+	for _, args := range []string{
+		"--nosuch",
+		"--data-dri x",
+		"--listen_client_urls=x",
+		"--quota=4GB",
+		"--max-wals=-1",
+		"--corrupt-check-time=5",
+		"--pre-vote=perhaps",
+		"--quota-backend-bytes=4X",
+		"--quota-backend-bytes=0.5",
+		"--heartbeat-interval=-100",
+		"--election-timeout=10h",
+		"--auth-token-ttl=100ms",
+		"--v2-deprecation=never",
+		"--proxy=on",
+		"--logger=syslog",
+		"--feature-gates=Nonsense=true",
+		"--feature-gates=InitialCorruptCheck",
+		"--feature-gates=InitialCorruptCheck=perhaps",
+		"--feature-gates=LeaseCheckpointPersist=true",
+		"--nosuch=1",
+		"-n",
+		"--max-txn-ops=many",
+		"--max-txn-ops 99999999999999999999",
+		"--grpc-keepalive-timeout=5",
+		"--enable-pprof=perhaps",
+		"--name",
 		// Numbers out of range are refused, as by etcd, and not wrapped around.
-		{[]string{"--snapshot-count=-1"}, `--snapshot-count is "-1", want a number in the allowed range; …`},
-		{[]string{"--max-concurrent-streams=-1"}, `--max-concurrent-streams is "-1", want a number in the allowed range; …`},
-		{[]string{"--max-concurrent-streams=4294967296"}, `--max-concurrent-streams is "4294967296", want a number in the allowed range; …`},
+		"--snapshot-count=-1",
+		"--max-concurrent-streams=-1",
+		"--max-concurrent-streams=4294967296",
 	} {
-		t.Run(strings.Join(c.args, " "), func(t *testing.T) {
-			cleanEnv(t)
-			cfg, _, err := readServerFlags(t, c.args...)
-			if err == nil {
-				err = cfg.Validate() // some errors are only found here
-			}
-			wantError(t, err, c.want)
-		})
+		cfg, _, err := readServerFlags(t, strings.Fields(args)...)
+		if err == nil {
+			err = cfg.Validate() // some errors are only found here
+		}
+		refusals[args] = refusal(t, args, err)
+	}
+	golden.Cases(t, refusals)
+
+	// These are etcd's words, which must not change with the golden file.
+	for args, want := range map[string]string{
+		"--election-timeout=10h":                      "--election-timeout[36000000ms] is too long",
+		"--feature-gates=Nonsense=true":               "unrecognized feature gate: Nonsense",
+		"--feature-gates=InitialCorruptCheck":         "missing bool value for InitialCorruptCheck",
+		"--feature-gates=InitialCorruptCheck=perhaps": "invalid value of InitialCorruptCheck=perhaps, err: ",
+		"--feature-gates=LeaseCheckpointPersist=true": "enabling feature gate LeaseCheckpointPersist requires",
+	} {
+		if !strings.HasPrefix(refusals[args], want) {
+			t.Errorf("%s: got %q, want it to begin with %q", args, refusals[args], want)
+		}
 	}
 }
 
@@ -279,5 +290,5 @@ func TestBadVariable(t *testing.T) {
 	cleanEnv(t)
 	t.Setenv("ETCD_QUOTA_BACKEND_BYTES", "much")
 	_, _, err := readServerFlags(t)
-	wantError(t, err, `invalid value "much" for ETCD_QUOTA_BACKEND_BYTES: want a whole number of bytes, or a size such as 512MiB or 4GB`)
+	golden.Cases(t, map[string]string{"much": refusal(t, "much", err)})
 }

@@ -14,6 +14,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/serverflags"
+	"limpet/internal/testbed/golden"
 	"limpet/server"
 	"limpet/testtime"
 )
@@ -157,7 +158,7 @@ func TestMisspeltKeys(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	file := writeFile(t, "f", "data-dir: "+dir+"\nquota-backend-byte: 4GB\nsome-day: 7\n")
 	_, _, err := readServerFlags(t, "--config-file", file)
-	wantError(t, err, "--config-file "+file+": there is no key quota-backend-byte; did you mean quota-backend-bytes?")
+	golden.Cases(t, map[string]string{"a new member": strings.ReplaceAll(refusal(t, file, err), file, "FILE")})
 	writeMember(t, dir)
 	_, notes, err := readServerFlags(t, "--config-file", file)
 	const unknown = "unknown key in the configuration file; it has no effect key "

@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"limpet/internal/testbed/golden"
 	"limpet/kubeobject"
 	"limpet/testtime"
 )
@@ -74,6 +75,7 @@ func TestKubernetesRules(t *testing.T) {
 		definition          = definitions + "/whelks.shore.example"
 		finished            = `"status":{"conditions":[{"type":"Complete","status":"True"}]}`
 	)
+	plans := map[string]string{}
 	for name, c := range map[string]struct {
 		scope     Scope
 		then, now keys
@@ -108,7 +110,7 @@ func TestKubernetesRules(t *testing.T) {
 			"pods/shop/task":   kube("Pod", "", `"spec":{"restartPolicy":"OnFailure"}`),
 		}, keys{"jobs/shop/kept": kube("Job", "", finished)}, []string{
 			"create jobs/shop/done", "create pods/shop/server",
-			"leave jobs/shop/busy: it had not finished", "leave pods/shop/task: it had not finished",
+			"leave jobs/shop/busy:", "leave pods/shop/task:",
 		}},
 		"being deleted then and now": {shop, keys{
 			"namespaces/shop": namespace, "secrets/shop/a": kube("Secret", deleting), claimKey: claim,
@@ -116,11 +118,11 @@ func TestKubernetesRules(t *testing.T) {
 			"namespaces/shop": namespace,
 			claimKey:          kube("PersistentVolumeClaim", uid(1)+deleting, `"spec":{"volumeName":"v"}`),
 		}, []string{
-			"change " + claimKey + ": this stops its deletion", "leave secrets/shop/a: its deletion had already begun",
+			"change " + claimKey + ":", "leave secrets/shop/a:",
 		}},
 		"a namespace that is being deleted": {
 			shop, keys{"namespaces/shop": namespace}, keys{"namespaces/shop": kube("Namespace", deleting)},
-			[]string{"change namespaces/shop: this stops its deletion"},
+			[]string{"change namespaces/shop:"},
 		},
 		"newer objects": {everything, nil, keys{
 			"secrets/shop/a": thing, "secrets/shop/b": kube("Secret", `,"finalizers":["f"]`), "minions/a": thing,
@@ -132,13 +134,13 @@ func TestKubernetesRules(t *testing.T) {
 			claimKey:              kube("PersistentVolumeClaim", ownedBy("StatefulSet", "a", 3)),
 		}, []string{
 			"delete shore.example/bases/shop/b", "leave " + claimKey,
-			"leave shore.example/bases/shop/a: it is newer, but Kubernetes would delete the claim shop/c",
-			"leave statefulsets/shop/a: it is newer, but Kubernetes would delete the claim shop/c",
+			"leave shore.example/bases/shop/a:",
+			"leave statefulsets/shop/a:",
 		}},
 		"a newer owner of a claim outside the scope": {Scope{Key: Registry + "statefulsets/shop/a"}, nil, keys{
 			"statefulsets/shop/a": kube("StatefulSet", uid(3)),
 			claimKey:              kube("PersistentVolumeClaim", ownedBy("StatefulSet", "a", 3)),
-		}, []string{"leave statefulsets/shop/a: it is newer, but Kubernetes would delete the claim"}},
+		}, []string{"leave statefulsets/shop/a:"}},
 		"a rollout": {shop, keys{
 			"deployments/shop/web":   kube("Deployment", uid(1), `"spec":{"template":1}`),
 			"replicasets/shop/web-0": kube("ReplicaSet", ownedBy("Deployment", "web", 1)),
@@ -152,69 +154,71 @@ func TestKubernetesRules(t *testing.T) {
 			"secrets/shop/b": kube("Secret", ownedBy("Secret", "a", 2)),
 			"secrets/shop/c": kube("Secret", ownedBy("Thing", "u", 3)),
 		}, keys{"things/other/t": thing, "others/shop/t": kube("Other", ""), "things/u": thing}, []string{
-			"create secrets/shop/c", "leave secrets/shop/a: its owner, the Thing t", "leave secrets/shop/b: its owner",
+			"create secrets/shop/c", "leave secrets/shop/a:", "leave secrets/shop/b:",
 		}},
 		"a namespace that is gone": {Scope{Key: Registry + "secrets/shop/a"},
 			keys{"namespaces/shop": namespace, "secrets/shop/a": thing}, nil,
-			[]string{"leave secrets/shop/a: its namespace is deleted"}},
+			[]string{"leave secrets/shop/a:"}},
 		"a definition that is gone": {shop, keys{definition: thing, "shore.example/whelks/shop/a": thing}, nil,
-			[]string{"leave shore.example/whelks/shop/a: its CustomResourceDefinition"}},
+			[]string{"leave shore.example/whelks/shop/a:"}},
 		"a definition that comes back": {everything, keys{definition: thing, "shore.example/whelks/shop/a": thing}, nil,
 			[]string{"create " + definition, "create shore.example/whelks/shop/a"}},
 		"a retired key of encryption": {shop,
 			keys{"secrets/shop/a": "k8s:enc:aescbc:v1:one:…", "secrets/shop/b": "k8s:enc:aescbc:v1:two:…"},
 			keys{"secrets/other/a": "k8s:enc:aescbc:v1:two:…"},
-			[]string{"create secrets/shop/b", "leave secrets/shop/a: kube-apiserver may be unable"}},
+			[]string{"create secrets/shop/b", "leave secrets/shop/a:"}},
 		"names of keys with colons": {shop,
 			keys{"secrets/shop/a": "k8s:enc:aescbc:v1:14:01Z:…", "secrets/shop/b": "k8s:enc:aescbc:v1:14:02Z:x:…"},
 			keys{"secrets/shop/a": "k8s:enc:aescbc:v1:14:02Z:…"},
-			[]string{"create secrets/shop/b", "leave secrets/shop/a: kube-apiserver may be unable"}},
+			[]string{"create secrets/shop/b", "leave secrets/shop/a:"}},
 		"no object shows the key": {shop, keys{"secrets/shop/a": "k8s:enc:aescbc:v1:one:…"}, nil,
-			[]string{"leave secrets/shop/a: kube-apiserver may be unable"}},
+			[]string{"leave secrets/shop/a:"}},
 		"an unknown kind, and what it may need": {shop, keys{"things/shop/a": thing},
 			keys{"things/shop/a": kube("Thing", "", `"spec":{"a":1}`), "secrets/shop/new": thing},
-			[]string{"leave secrets/shop/new: it stays until", "leave things/shop/a: only kube-apiserver"}},
+			[]string{"leave secrets/shop/new:", "leave things/shop/a:"}},
 		"values of another program": {everything, keys{"pods/a/b": "1"}, keys{"pods/a/b": "2"}, []string{"change"}},
 		"a rule on changes": {shop,
 			keys{definition: kube("D", "", `"rule":"self >= oldSelf"`), "shore.example/whelks/shop/a": thing},
 			keys{
 				definition:                    kube("D", "", `"rule":"self >= oldSelf"`),
 				"shore.example/whelks/shop/a": kube("Thing", "", `"size":2`),
-			}, []string{"leave shore.example/whelks/shop/a: only kube-apiserver"}},
+			}, []string{"leave shore.example/whelks/shop/a:"}},
 		"a release outside its namespace": {Scope{Namespace: "n"},
 			keys{"clusterroles/a": kube("Role", ofShop), "clusterroles/b": thing}, nil,
 			[]string{"create clusterroles/a"}},
 		"the middle of a run of Helm": {everything, keys{runsOfHelm[1].key: runsOfHelm[1].value}, nil,
-			[]string{"leave " + runsOfHelm[1].key + ": Helm was running"}},
+			[]string{"leave " + runsOfHelm[1].key + ":"}},
 		"addresses": {shop, keys{
 			"services/specs/shop/a": service("10.0.0.1", 0), "services/specs/shop/b": service("10.0.0.2", 30001),
 			"services/specs/shop/c": service("10.0.0.3", 0), "services/specs/shop/d": service("None", 0),
 		}, keys{"services/specs/other/a": service("10.0.0.1", 30001), "services/specs/other/b": service("None", 0)},
 			[]string{
-				"create services/specs/shop/c: kube-apiserver marks its address 10.0.0.3",
+				"create services/specs/shop/c:",
 				"create services/specs/shop/d",
-				"leave services/specs/shop/a: service/a -n other has taken its address 10.0.0.1",
-				"leave services/specs/shop/b: service/a -n other has taken its node port 30001",
+				"leave services/specs/shop/a:",
+				"leave services/specs/shop/b:",
 			}},
 		"a released volume": {shop, keys{claimKey: claim}, keys{volumeKey: volume("Retain", 1)},
-			[]string{"create " + claimKey + ": it gets its volume v again"}},
+			[]string{"create " + claimKey + ":"}},
 		"a volume that was retained": {shop, keys{claimKey: claim, volumeKey: volume("Retain", 1)}, nil,
-			[]string{"create " + claimKey, "create " + volumeKey + ": the data is back only if"}},
+			[]string{"create " + claimKey, "create " + volumeKey + ":"}},
 		"a deleted volume": {everything, keys{claimKey: claim, volumeKey: volume("Delete", 1)}, nil,
-			[]string{"create " + claimKey + ": the data of its volume v is deleted", "leave " + volumeKey}},
+			[]string{"create " + claimKey + ":", "leave " + volumeKey}},
 		"the volume of another claim": {shop, keys{claimKey: claim}, keys{volumeKey: volume("Retain", 2)},
-			[]string{"leave " + claimKey + ": another claim has its volume"}},
+			[]string{"leave " + claimKey + ":"}},
 		"a claim that was made anew": {shop, keys{claimKey: claim},
 			keys{claimKey: kube("PersistentVolumeClaim", uid(2))},
-			[]string{"leave " + claimKey + ": it was made anew"}},
+			[]string{"leave " + claimKey + ":"}},
 	} {
+		then, now := states(c.then, c.now)
+		p := mustPlan(t, c.scope, then, now)
+		var got []string
+		for _, s := range slices.Concat(p.Steps, p.LeftOut) {
+			line := fmt.Sprintf("%s %s: %s", s.Action, strings.TrimPrefix(s.Key, Registry), s.Note)
+			got = append(got, strings.TrimSpace(line))
+		}
+		plans[name] = strings.Join(got, "\n")
 		t.Run(name, func(t *testing.T) {
-			then, now := states(c.then, c.now)
-			p := mustPlan(t, c.scope, then, now)
-			var got []string
-			for _, s := range slices.Concat(p.Steps, p.LeftOut) {
-				got = append(got, fmt.Sprintf("%s %s: %s", s.Action, strings.TrimPrefix(s.Key, Registry), s.Note))
-			}
 			if !slices.EqualFunc(got, c.want, strings.HasPrefix) {
 				t.Fatalf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(c.want, "\n"))
 			}
@@ -225,6 +229,7 @@ func TestKubernetesRules(t *testing.T) {
 			}
 		})
 	}
+	golden.Cases(t, plans)
 }
 
 // TestNamespaceIsActiveBeforeItsWorkloads checks that kube-apiserver gets time to see that a deletion has stopped.
