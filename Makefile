@@ -66,6 +66,11 @@ quick: rules ## before each commit: the rules, go vet in every module, and the u
 test-plain: ## the README's test command; some tests run only without the race detector
 	$(GO) test ./...
 
+golden: ## rewrites the golden files and the generated docs; read the diff afterwards
+	LIMPET_UPDATE_GOLDEN=1 $(GO) test -count=1 $(sort $(addprefix ./,$(dir \
+		$(shell git grep -l --untracked '"limpet/internal/testbed/golden"' -- '*_test.go'))))
+	$(GO) generate ./docs/doctest
+
 test-32: ## the unit tests with 32 bits, on amd64
 	GOARCH=386 $(GO) test -timeout 30m ./...
 
