@@ -26,6 +26,17 @@ func Remove(path string) error {
 	return os.Remove(path)
 }
 
+// RemoveAll is os.RemoveAll with a point, unless there is nothing to remove.
+func RemoveAll(path string) error {
+	if _, err := os.Lstat(path); os.IsNotExist(err) {
+		return nil
+	}
+	if err := At(path, "remove"); err != nil {
+		return err
+	}
+	return os.RemoveAll(path)
+}
+
 // Write is f.Write with a point.
 func Write(f *os.File, data []byte) (int, error) {
 	if err := atFile(f, "write"); err != nil {

@@ -44,6 +44,22 @@ const (
 	walMountFolder = "wal"
 )
 
+// Each name that limpet makes in a data directory is in one of these lists, or matches oldDataName.
+var (
+	// filesWithoutMember can be there without an identity: a crash may have come before the identity was written, an
+	// operator may have put the token there, and snapshots outlive a member.
+	filesWithoutMember = []string{
+		lockFile, identityFile, tokenFile, tokenFile + replacedSuffix, damage.FileName, SnapshotsFolder, StagedFolder,
+		EventsFile, ConsoleCertFile,
+	}
+	// filesOfMember has patterns for the other files.
+	filesOfMember = []string{
+		DatabaseFile, DatabaseFile + "-*", DatabaseFile + ".*", raftFolder, autoTLSFile, PeersFile, AdminSocket,
+		restoredFile, damagedFolder, salvageNew, salvageReady, BeforeSalvage, LossesFile, RootPasswordFile,
+		ReplayFolder,
+	}
+)
+
 // Dir is an open data directory. Its methods may be called concurrently, except those that say
 // otherwise.
 type Dir struct {
@@ -86,17 +102,11 @@ func Inspect(path string) error {
 	hasIdentity, foreign := false, ""
 	for _, e := range entries {
 		hasIdentity = hasIdentity || e.Name() == identityFile
-		switch mainName(e.Name()) {
-		case lockFile, identityFile, tokenFile, tokenFile + replacedSuffix, damage.FileName, "lost+found",
-			SnapshotsFolder, StagedFolder, EventsFile, ConsoleCertFile:
-			// They can be there without an identity: a crash may have come before the identity was
-			// written, an operator may have put the token there, and snapshots outlive a member.
-		default:
-			mayBeEmpty := e.Name() == walMountFolder || oldDataName.MatchString(e.Name()) // see UseStaged
-			isEmpty := mayBeEmpty && isEmptyFolder(filepath.Join(path, e.Name()))
-			if !isEmpty && !IsStray(e) {
-				foreign = e.Name()
-			}
+		mayBeEmpty := e.Name() == walMountFolder || oldDataName.MatchString(e.Name()) // see UseStaged
+		isEmpty := mayBeEmpty && isEmptyFolder(filepath.Join(path, e.Name()))
+		isAllowed := e.Name() == "lost+found" || slices.Contains(filesWithoutMember, mainName(e.Name()))
+		if !isAllowed && !isEmpty && !IsStray(e) {
+			foreign = e.Name()
 		}
 	}
 	switch {
@@ -165,8 +175,7 @@ func Open(path string) (*Dir, error) {
 		return nil, err
 	}
 	d := &Dir{path: path, lock: lock}
-	_ = os.RemoveAll(d.File(salvageNew)) // of an interrupted salvage; it only takes space
-	_ = os.RemoveAll(d.File(ReplayFolder))
+	_ = removeAll(d.File(salvageNew), d.File(ReplayFolder)) // of an interrupted repair; they only take space
 	d.id, err = ReadIdentity(path)
 	if errors.Is(err, os.ErrNotExist) {
 		err = d.Save(newIdentity())
@@ -175,7 +184,7 @@ func Open(path string) (*Dir, error) {
 		err = fmt.Errorf("limpet snapshot restore, or limpet import, did not finish on %s: run it again", path)
 	}
 	if err == nil {
-		err = cmp.Or(d.moveOldData(), d.moveStagedIn())
+		err = d.finishSwitch()
 	}
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())

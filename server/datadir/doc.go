@@ -10,4 +10,5 @@
 //     folders or databases, belongs to another program and is never changed.
 //  3. What follows from a file is done only after the file is durable.
 //  4. Each small file is checked before it is used. Those that must not be lost have a copy (damage.CopiedFile).
+//  5. A restore, a salvage and a rejoin replace the data in the same way (dataSwitch), and keep the old files.
 package datadir

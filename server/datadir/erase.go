@@ -6,10 +6,9 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"syscall"
 
-	"limpet/internal/damage"
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -42,10 +41,8 @@ func Erase(path string) (left []string, err error) {
 		if err := writeIdentity(path, id); err != nil {
 			return nil, err
 		}
-		if err := errors.Join(os.RemoveAll(id.RaftDir), os.RemoveAll(id.OldRaftDir)); err != nil {
-			return nil, err
-		}
-		if err := removeSalvagedLogs(id); err != nil {
+		newLog, oldLog := besideLog(id.RaftDir, salvageNew), besideLog(id.RaftDir, BeforeSalvage)
+		if err := removeAll(id.RaftDir, id.OldRaftDir, newLog, oldLog); err != nil {
 			return nil, err
 		}
 	}
@@ -53,7 +50,7 @@ func Erase(path string) (left []string, err error) {
 	if err != nil || len(left) > 0 {
 		return left, err
 	}
-	err = os.Remove(path)
+	err = point.Remove(path)
 	if errors.Is(err, syscall.EBUSY) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOTEMPTY) {
 		return nil, nil // a mount point, or a folder in one that belongs to somebody else
 	}
@@ -72,7 +69,7 @@ func removeLimpetFiles(path string) (left []string, err error) {
 		switch {
 		case slices.Contains(last, name):
 		case isLimpetFile(name):
-			if err := os.RemoveAll(filepath.Join(path, name)); err != nil {
+			if err := point.RemoveAll(filepath.Join(path, name)); err != nil {
 				return nil, err
 			}
 		default:
@@ -83,7 +80,7 @@ func removeLimpetFiles(path string) (left []string, err error) {
 		return nil, err
 	}
 	for _, name := range last {
-		if err := os.Remove(filepath.Join(path, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := point.Remove(filepath.Join(path, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}
 	}
@@ -95,12 +92,14 @@ var oldDataName = regexp.MustCompile(`^old-[0-9a-f]+-[0-9]{8}T[0-9]{6}$`)
 
 // isLimpetFile reports whether limpet makes files of this name in a data directory.
 func isLimpetFile(name string) bool {
-	switch mainName(name) {
-	case identityFile, lockFile, tokenFile, tokenFile + replacedSuffix, autoTLSFile, PeersFile, raftFolder, AdminSocket, SnapshotsFolder, restoredFile:
-		return true
-	case damage.FileName, damagedFolder, salvageNew, salvageReady, BeforeSalvage, LossesFile, RootPasswordFile,
-		StagedFolder, EventsFile, ConsoleCertFile:
-		return true
+	known := slices.Concat(filesWithoutMember, filesOfMember)
+	return matchesAny(known, name) || slices.Contains(known, mainName(name)) || oldDataName.MatchString(name)
+}
+
+// removeAll removes files and directories. It skips paths that are empty or missing.
+func removeAll(paths ...string) (err error) {
+	for _, path := range paths {
+		err = errors.Join(err, point.RemoveAll(path))
 	}
-	return name == DatabaseFile || strings.HasPrefix(name, DatabaseFile+"-") || strings.HasPrefix(name, DatabaseFile+".") || oldDataName.MatchString(name)
+	return err
 }

@@ -4,9 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -208,25 +206,6 @@ func (d *Dir) SetOldDataAside() (folder string, err error) {
 
 func oldDataFolder(old Identity) string {
 	return fmt.Sprintf("old-%x-%s", old.Cluster(), time.Now().UTC().Format("20060102T150405"))
-}
-
-// moveOldData moves the data of the identity before the present one into its folder. If a crash
-// interrupts it, the next Open continues. The present identity has no data before it is in a cluster.
-func (d *Dir) moveOldData() error {
-	if d.id.OldData == "" || d.id.ClusterID != "" {
-		return nil
-	}
-	folder := d.File(d.id.OldData)
-	if err := os.MkdirAll(folder, 0o700); err != nil {
-		return err
-	}
-	for _, name := range []string{DatabaseFile, DatabaseFile + "-wal", DatabaseFile + "-shm", raftFolder} {
-		err := os.Rename(d.File(name), filepath.Join(folder, name))
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("set the old data aside: %w", err)
-		}
-	}
-	return nil
 }
 
 // NewID returns a random ID in the form that an identity has. It is never 0, which means "none".

@@ -1,9 +1,7 @@
 package datadir
 
 import (
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -39,7 +37,7 @@ func (d *Dir) LostIdentity() error { return d.lost }
 func (d *Dir) ReplaceMember(cluster uint64, h *damage.History) (folder string, err error) {
 	old, id := d.Identity(), newIdentity()
 	folder = d.File(damagedFolder)
-	if err := errors.Join(os.RemoveAll(folder), os.RemoveAll(old.OldRaftDir)); err != nil {
+	if err := removeAll(folder, old.OldRaftDir); err != nil {
 		return "", fmt.Errorf("remove the data that was set aside earlier: %w", err)
 	}
 	id.ObeysChosen, id.Secured, id.Rejoin = old.ObeysChosen, old.Secured, true

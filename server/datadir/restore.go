@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -53,7 +54,7 @@ func (d *Dir) beginRestore() error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	if err := os.RemoveAll(before.RaftDir); err != nil { // does nothing for an empty path
+	if err := point.RemoveAll(before.RaftDir); err != nil { // does nothing for an empty path
 		return err
 	}
 	id := newIdentity()
@@ -64,10 +65,8 @@ func (d *Dir) beginRestore() error {
 	if err := safefile.SyncDir(filepath.Dir(filepath.Clean(d.path))); err != nil {
 		return err
 	}
-	for _, file := range unfinishedFiles(d.path) {
-		if err := os.RemoveAll(file); err != nil {
-			return fmt.Errorf("the files of an earlier restore cannot be removed: %w", err)
-		}
+	if err := removeAll(unfinishedFiles(d.path)...); err != nil {
+		return fmt.Errorf("the files of an earlier restore cannot be removed: %w", err)
 	}
 	return nil
 }

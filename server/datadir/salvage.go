@@ -6,22 +6,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
-// A salvage replaces the database, the raft log and the identity of a directory. After a crash it can be repeated:
-//
-//	the directory has               the old files are    the next salvage    a member
-//	salvage.new                     in their places      begins again        removes it, and starts as before
-//	salvage.ready with a database   being moved aside    goes on             does not start
-//	salvage.ready without one       aside                goes on             does not start
-//
-// A raft log on another disk stays there. The names of the new and the old one end as those of the folders do.
+// A salvage is a dataSwitch that keeps the ID of the member. It builds in salvage.new, which Open removes, and commits
+// by renaming that to salvage.ready. From then on no member starts until a salvage has finished the switch, so that the
+// operator sees the losses before clients get the data.
 const (
 	salvageNew   = "salvage.new"
 	salvageReady = "salvage.ready"
@@ -94,6 +88,9 @@ func OpenForSalvage(path string) (*Dir, error) {
 	if IsLost(err) {
 		d.id, d.lost, err = newIdentity(), err, nil
 	}
+	if err == nil && CheckNoSalvage(path) == nil {
+		err = d.finishSwitch() // otherwise the files may belong to two members
+	}
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -107,7 +104,7 @@ func IsLost(err error) bool { return damage.IsLost(err) || errors.Is(err, os.Err
 // done so. The next start makes another.
 func (d *Dir) DropLostAutoTLSSecret() bool {
 	_, err := tokensIn(d.path, autoTLSFile).Read()
-	return IsLost(err) && os.Remove(d.File(autoTLSFile)) == nil
+	return IsLost(err) && point.Remove(d.File(autoTLSFile)) == nil
 }
 
 // RaftLogOf returns the folder of the raft log of a member in a data directory.
@@ -127,26 +124,16 @@ func GuessRaftDir(path, walDir string, member uint64) string {
 
 // newRaftLog returns the folder of the new raft log. work is the folder of the other new files.
 func newRaftLog(work string, id Identity) string {
-	if id.RaftDir == "" {
-		return filepath.Join(work, raftFolder)
-	}
-	return id.RaftDir + "." + salvageNew
+	return cmp.Or(besideLog(id.RaftDir, salvageNew), filepath.Join(work, raftFolder))
 }
 
-// oldRaftLog returns the folder to which the old raft log is moved.
-func (d *Dir) oldRaftLog(id Identity) string {
-	if id.RaftDir == "" {
-		return filepath.Join(d.File(BeforeSalvage), raftFolder)
+// besideLog returns the path for the new or the old raft log of a salvage, on the disk of --wal-dir. The path is empty
+// if raftDir is empty.
+func besideLog(raftDir, suffix string) string {
+	if raftDir == "" {
+		return ""
 	}
-	return id.RaftDir + "." + BeforeSalvage
-}
-
-// removeSalvagedLogs removes the folders that a salvage has made beside a raft log on another disk.
-func removeSalvagedLogs(id Identity) error {
-	if id.RaftDir == "" {
-		return nil
-	}
-	return errors.Join(os.RemoveAll(id.RaftDir+"."+salvageNew), os.RemoveAll(id.RaftDir+"."+BeforeSalvage))
+	return raftDir + "." + suffix
 }
 
 // BeginSalvage returns where the caller must build the new database and raft log of the member id. The folder of the
@@ -165,7 +152,7 @@ func (d *Dir) AbandonSalvage(id Identity) error {
 		return nil
 	}
 	work := d.File(salvageNew)
-	return errors.Join(os.RemoveAll(newRaftLog(work, id)), os.RemoveAll(work))
+	return removeAll(newRaftLog(work, id), work)
 }
 
 // CommitSalvage decides that the new files, which must be closed, replace the old ones. It removes those that an
@@ -183,7 +170,7 @@ func (d *Dir) CommitSalvage(id Identity, texts map[string]string) error {
 	if err := writeIdentity(work, id); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(d.oldRaftLog(id)), os.RemoveAll(d.File(BeforeSalvage))); err != nil {
+	if err := removeAll(besideLog(id.RaftDir, BeforeSalvage), d.File(BeforeSalvage)); err != nil {
 		return err
 	}
 	log := newRaftLog(work, id)
@@ -198,90 +185,24 @@ func (d *Dir) FinishSalvage() error {
 	work := d.File(salvageReady)
 	id, err := ReadIdentity(work)
 	if errors.Is(err, os.ErrNotExist) { // only the folder was left to remove
-		return os.RemoveAll(work)
+		return point.RemoveAll(work)
 	}
 	if err != nil {
 		return err
 	}
-	if isPresent(filepath.Join(work, DatabaseFile)) {
-		if err := d.moveAside(id); err != nil {
-			return err
-		}
-	}
-	for _, name := range []string{DatabaseFile, LossesFile, RootPasswordFile} {
-		if err := move(filepath.Join(work, name), d.File(name)); err != nil {
-			return err
-		}
-	}
-	if err := move(newRaftLog(work, id), RaftLogOf(d.path, id)); err != nil {
-		return err
+	aside := d.File(BeforeSalvage)
+	if old, err := os.ReadFile(d.File(identityFile)); err == nil && d.id != id {
+		_ = os.Mkdir(aside, 0o700)
+		_ = safefile.Write(filepath.Join(aside, identityFile), old) // it is only for people
 	}
 	d.lost = nil
+	// The commit must be durable before the identity is. An earlier process may have ended before its sync.
+	if err := safefile.SyncDir(d.path); err != nil {
+		return err
+	}
 	if err := d.Save(id); err != nil {
 		return err
 	}
-	if err := d.giveToService(); err != nil {
-		return err
-	}
-	return errors.Join(os.RemoveAll(work), safefile.SyncDir(d.path))
-}
-
-// moveAside moves the old database, with all files that belong to it, and the old raft log.
-func (d *Dir) moveAside(id Identity) error {
-	aside := d.File(BeforeSalvage)
-	if err := d.moveDatabase(aside); err != nil {
-		return err
-	}
-	if old, err := os.ReadFile(d.File(identityFile)); err == nil {
-		_ = safefile.Write(filepath.Join(aside, identityFile), old) // it is only for people
-	}
-	return move(RaftLogOf(d.path, id), d.oldRaftLog(id))
-}
-
-// moveDatabase moves the files of the database, and those named in others, into the folder aside.
-func (d *Dir) moveDatabase(aside string, others ...string) error {
-	if err := errors.Join(os.MkdirAll(aside, 0o700), safefile.SyncDir(d.path)); err != nil {
-		return err
-	}
-	entries, err := os.ReadDir(d.path)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		isReserve := strings.HasSuffix(e.Name(), ".reserve") // of disk space; the member goes on using it
-		isWanted := strings.HasPrefix(e.Name(), DatabaseFile) || slices.Contains(others, e.Name())
-		if !isWanted || isReserve {
-			continue
-		}
-		if err := move(d.File(e.Name()), filepath.Join(aside, e.Name())); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// move renames a file or folder durably. It does nothing if there is none.
-func move(from, to string) error {
-	if !isPresent(from) {
-		return nil
-	}
-	if err := beforeMove(); err != nil {
-		return err
-	}
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	return syncFolders(filepath.Dir(to), filepath.Dir(from))
-}
-
-// beforeMove lets tests interrupt a salvage.
-var beforeMove = func() error { return nil }
-
-func syncFolders(paths ...string) error {
-	for _, path := range paths {
-		if err := safefile.SyncDir(path); err != nil {
-			return err
-		}
-	}
-	return nil
+	old := []string{DatabaseFile + "*", raftFolder}
+	return d.switchData(dataSwitch{staged: work, aside: aside, old: old, sharedLog: id.RaftDir})
 }

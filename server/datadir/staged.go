@@ -8,22 +8,21 @@ import (
 	"path/filepath"
 
 	"limpet/internal/damage"
+	"limpet/internal/point"
 )
 
 // StagedFolder is a data directory inside the data directory. A restore makes a member there while the old one runs.
-// One write of the identity decides between them, so a crash leaves the old member or the new one:
-//
-//	the identity is   the folder has   Open
-//	the old one       anything         ignores the folder
-//	the new one       its database     sets the old files aside, and moves the new ones in
-//	the new one       no database      moves the rest in
+// One write of the identity decides between them, so a crash leaves the old member or the new one. See dataSwitch.
 const StagedFolder = "restore.new"
 
 // ClearStaged removes StagedFolder. If its member has already replaced the old one, its files are moved in first.
 func ClearStaged(path string) error {
 	if id, _ := ReadIdentity(path); !isStaged(path, id) {
-		_, _ = Erase(filepath.Join(path, StagedFolder)) // for a raft log on another disk
-		return os.RemoveAll(filepath.Join(path, StagedFolder))
+		folder := filepath.Join(path, StagedFolder)
+		if staged, _ := ReadIdentity(folder); staged.RaftDir != id.RaftDir {
+			_, _ = Erase(folder) // for its own raft log on another disk
+		}
+		return point.RemoveAll(folder)
 	}
 	d, err := Open(path)
 	if err != nil {
@@ -32,9 +31,10 @@ func ClearStaged(path string) error {
 	return d.Close()
 }
 
+// isStaged reports whether id is the identity in StagedFolder. Two restores may make members of the same ID.
 func isStaged(path string, id Identity) bool {
 	staged, err := ReadIdentity(filepath.Join(path, StagedFolder))
-	return err == nil && staged.MemberID == id.MemberID
+	return err == nil && staged.MemberID == id.MemberID && staged.RestoredAs == id.RestoredAs
 }
 
 // UseStaged replaces the member of a directory, which may be damaged or missing, by the one in StagedFolder. Tokens
@@ -49,6 +49,11 @@ func UseStaged(path string) (folder string, err error) {
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	old, oldErr := ReadIdentity(path)
+	if oldErr == nil && old.ClusterID == "" { // an interrupted rejoin may have moved the database without its WAL
+		if err := (&Dir{path: path, id: old}).finishSwitch(); err != nil {
+			return "", err
+		}
+	}
 	d.id.OldData, d.id.OldRaftDir = oldDataFolder(old), old.RaftDir
 	folder = d.File(d.id.OldData)
 	err = os.MkdirAll(folder, 0o700)
@@ -62,27 +67,13 @@ func UseStaged(path string) (folder string, err error) {
 	if err := d.Save(d.id); err != nil {
 		return "", err
 	}
-	return folder, d.moveStagedIn()
+	return folder, d.finishSwitch()
 }
 
-// moveStagedIn finishes UseStaged, if that has written the identity.
-func (d *Dir) moveStagedIn() error {
-	if !isStaged(d.path, d.id) {
-		return nil
-	}
-	staged := d.File(StagedFolder)
-	if isPresent(filepath.Join(staged, DatabaseFile)) {
-		if err := d.moveDatabase(d.File(d.id.OldData), raftFolder, PeersFile); err != nil {
-			return err
-		}
-	}
-	for _, name := range []string{DatabaseFile, raftFolder} {
-		if err := move(filepath.Join(staged, name), d.File(name)); err != nil {
-			return err
-		}
-	}
+func (d *Dir) finishRestoreSwitch() error {
 	h := damage.OpenHistory(d.path, slog.New(slog.DiscardHandler))
 	d.markRepaired(h, cmp.Or(d.id.OldRaftDir, d.File(raftFolder)), "limpet restore")
 	h.Save()
-	return os.RemoveAll(staged)
+	old := []string{DatabaseFile + "*", raftFolder, PeersFile}
+	return d.switchData(dataSwitch{staged: d.File(StagedFolder), aside: d.File(d.id.OldData), old: old})
 }
