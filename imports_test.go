@@ -70,7 +70,7 @@ var allowedImports = []importRule{
 	}},
 	{"cli/internal/change", []string{
 		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/member/settings",
-		"safefile", "cluster", "internal/disks", "server", "server/datadir", "systemd",
+		"safefile", "cluster", "internal/disks", "server", "server/datadir", "systemd", "cli/internal/program", "trust",
 	}},
 	{"cli/internal/witnesscli", []string{
 		"cli/internal/program", "cli/internal/canstop", "cli/internal/logging", "cli/printer", "cli/cmdline",
@@ -85,7 +85,7 @@ var allowedImports = []importRule{
 		"internal/revtime",
 		"cli/internal/program",
 	}},
-	{"cli/internal/program", []string{"internal/disks", "cli/printer", "cli/cmdline", "systemd"}},
+	{"cli/internal/program", []string{"internal/disks", "internal/fileutil", "cli/printer", "cli/cmdline", "systemd"}},
 	{"cli/internal/revert", []string{"kubeobject", "internal/wait", "internal/plural"}},
 	{"cli/internal/backupplace", []string{
 		"cli/connect", "cli/printer", "cli/serverflags", "cli/cmdline", "server", "archive", "backup",

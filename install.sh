@@ -96,6 +96,9 @@ is_true() {
 	esac
 }
 
+# switch prints true if the variable INSTALL_LIMPET_$1 is true, and nothing if it is false.
+switch() { ! eval "is_true \"\${INSTALL_LIMPET_$1:-}\" INSTALL_LIMPET_$1" || echo true; }
+
 OWN_UID=$(id -u)
 
 # as_root runs a command as root.
@@ -164,11 +167,7 @@ find_build() {
 # binary beside it. Through a pipe it lies nowhere.
 find_source() {
 	CHECKOUT='' BESIDE=''
-	case "$0" in
-	*install.sh) ;;
-	*) return 0 ;;
-	esac
-	[ -f "$0" ] || return 0
+	[ "${0%install.sh}" != "$0" ] && [ -f "$0" ] || return 0
 	here=$(cd "$(dirname "$0")" && pwd)
 	! grep -q -s '^module limpet$' "$here/go.mod" || CHECKOUT=$here
 	if [ -f "$here/limpet" ]; then
@@ -196,17 +195,13 @@ find_role() {
 }
 
 # check_dropped_variables names the variables that stood before sudo, which does not pass them on.
-# Its arguments are the flags of limpet server.
 check_dropped_variables() {
 	[ "$(cat "/proc/$PPID/comm" 2>/dev/null)" = sudo ] || return 0
-	advice='Leave out sudo: this script calls it itself'
 	for var in $(tr '\0' '\n' 2>/dev/null <"/proc/$PPID/environ" | sed -n -E 's/^((INSTALL_)?LIMPET_[A-Z0-9_]*)=.+/\1/p'); do
 		eval "[ -z \"\${$var:-}\" ]" || continue
 		[ "$var" != LIMPET_RECOVERY_KEY ] || [ -z "$RECOVERY_KEY" ] || continue
-		if [ "$var" = LIMPET_TOKEN ] && [ -n "$FIRST" ] && [ -z "$WITNESS$(flag_value token-file "$@")$(flag_value token "$@")" ]; then
-			fatal "sudo has dropped LIMPET_TOKEN, so this board would not get the cluster's token. $advice. Nothing was changed"
-		fi
-		warn "sudo has dropped $var, which therefore has no effect. $advice"
+		[ "$var" != LIMPET_TOKEN ] || DROPPED_TOKEN=true
+		warn "sudo has dropped $var, which therefore has no effect. Leave out sudo: this script calls it itself"
 	done
 }
 
@@ -249,6 +244,8 @@ set_up() {
 	case "$BIN_DIR" in /*) ;; *) fatal "INSTALL_LIMPET_BIN_DIR is \"$BIN_DIR\", want a whole path" ;; esac
 	case "$UNIT_DIR" in /*) ;; *) fatal "INSTALL_LIMPET_SYSTEMD_DIR is \"$UNIT_DIR\", want a whole path" ;; esac
 	BIN=$BIN_DIR/limpet
+	SERVICE_FILE=/etc/init.d/$NAME SERVICE_MODE=755
+	[ "$INIT" != systemd ] || SERVICE_FILE=$UNIT_DIR/$NAME.service SERVICE_MODE=644
 	case "${INSTALL_LIMPET_SYMLINK:-}" in '' | skip | force) ;; *) fatal "INSTALL_LIMPET_SYMLINK is \"$INSTALL_LIMPET_SYMLINK\", want skip or force" ;; esac
 	# In a folder of its own, so that nothing half-made has a name that counts.
 	TMP=$(mktemp -d "${TMPDIR:-/tmp}/limpet-install.XXXXXXXXXX")
@@ -256,7 +253,7 @@ set_up() {
 	# Files are changed, and the service was not started from them yet: a run that is
 	# cut short tells the next one.
 	CHANGED=$RUN/$NAME.changed BEFORE='' REPLACED='' PENDING='' AT_RESTART=''
-	trap 'rm -rf "$TMP"; [ -z "$LOCK" ] || [ ! -e "$BIN.new" ] || as_root rm -f "$BIN.new"; forget; unlock' EXIT
+	trap clean_up EXIT
 	trap 'exit 129' HUP
 	trap 'exit 130' INT
 	trap 'exit 143' TERM
@@ -283,7 +280,14 @@ lock() {
 	as_root sh -c "echo $$ >$other/pid"
 }
 
-unlock() { [ -z "$LOCK" ] || as_root rm -rf "$LOCK"; }
+# clean_up also removes the mark of changes if there are none.
+clean_up() {
+	rm -rf "$TMP"
+	[ -n "$LOCK" ] || return 0
+	[ ! -e "$BIN.new" ] || as_root rm -f "$BIN.new"
+	[ -n "$PENDING" ] || [ ! -e "$CHANGED" ] || [ "$BEFORE" != "$(state)" ] || as_root rm -f "$CHANGED"
+	as_root rm -rf "$LOCK"
+}
 
 # --- the program ----------------------------------------------------------------
 
@@ -329,7 +333,7 @@ download() {
 }
 
 get_program() {
-	NEW=''
+	NEW='' version=''
 	if is_true "${INSTALL_LIMPET_SKIP_DOWNLOAD:-}" INSTALL_LIMPET_SKIP_DOWNLOAD; then
 		[ -x "$BIN" ] || fatal "INSTALL_LIMPET_SKIP_DOWNLOAD is given, but $BIN is not there"
 		return 0
@@ -371,6 +375,22 @@ refuse_downgrade() {
 	info "upgrading limpet ${have:-?} to ${get:-?}"
 }
 
+# hand_over replaces this script by that of the program's release, since the program lacks the steps that this one
+# calls. The other script gets the arguments, and the same $0, so it finds the same program.
+hand_over() {
+	refuse_downgrade >/dev/null
+	release=${version:-v$(version_of "${NEW:-$BIN}" | sed 's/-dev.*//')} # -dev marks a build from a checkout
+	[ -n "$MIRROR" ] || fatal "limpet $release needs the install.sh of its own release: run that one. Nothing was changed"
+	info "limpet $release needs the install.sh of its own release: fetching it"
+	fetch "$MIRROR/$release/install.sh" "$TMP/script"
+	[ -z "$DRY_RUN" ] || grep -q DRY_RUN "$TMP/script" || fatal "the install.sh of $release has no --dry-run. Nothing was changed"
+	[ -z "$version" ] || export INSTALL_LIMPET_MIRROR="$MIRROR" INSTALL_LIMPET_VERSION="$version"
+	script=$(cat "$TMP/script")
+	clean_up
+	[ -z "$RECOVERY_KEY" ] || export LIMPET_RECOVERY_KEY="$RECOVERY_KEY"
+	exec sh -c "$script" "$0" "$@"
+}
+
 # durable: a file that gets its name must be whole after a power cut.
 durable() { as_root sync "$1" 2>/dev/null || as_root sync; }
 
@@ -381,9 +401,7 @@ put_program() {
 	REPLACED=true
 	as_root mv -f "$NEW" "$BIN"
 	NEW=''
-	if command -v restorecon >/dev/null 2>&1; then
-		as_root restorecon "$BIN" >/dev/null 2>&1 || true
-	fi
+	as_root restorecon "$BIN" >/dev/null 2>&1 || true # only a system with SELinux has it
 }
 
 put_link() {
@@ -398,51 +416,17 @@ put_link() {
 
 # --- facts ----------------------------------------------------------------------
 
-# The texts of limpet may change, so this script asks limpet facts. Releases up to v0.3.0 lack that
-# command. Only this section reads their texts, which no longer change.
-has_facts() { "${NEW:-$BIN}" facts version >/dev/null 2>&1; }
-
-# supports reports whether the program has the command or flag in the arguments.
-supports() { "${NEW:-$BIN}" "$@" --help >/dev/null 2>&1; }
-
-# version_of prints the version of the program $1, without v in front.
+# version_of prints the version of the program $1, without v in front. Releases up to v0.3.0 lack limpet facts.
 version_of() { { "$1" facts version || "$1" version | sed -n 's/^limpet Version: //p'; } 2>/dev/null | sed 's/^v//'; }
 
-# fact prints the value of the fact $1 about $2. It may fail if there is no answer.
-fact() {
-	{ with_config facts "$@" || { ! has_facts && older_fact "$@"; }; } 2>/dev/null
-}
+# fact prints the value of the fact $1 about $2. It may fail if there is no answer. The texts of limpet may change, so
+# this script does not read them.
+fact() { with_config facts "$@" 2>/dev/null; }
 
 is_fact() { [ "$(fact "$@")" = true ]; }
 
-older_fact() {
-	case "$1" in
-	fresh | restoring) as_root grep -q "\"$1\":" "$2/limpet.json" && echo true ;;
-	in-cluster) as_root grep -q '"cluster_id": *"[0-9a-f]' "$2/limpet.json" && echo true ;;
-	waiting) member_command status --timeout 1s | sed -n 's/^waiting //p' ;;
-	other-token) case "$WAITING" in *'another token'*) echo true ;; esac ;;
-	token-refused) case "${WAITING%; limpet runs with another token at *}" in *' token'*) echo true ;; esac ;;
-	own-cluster) member_command status | sed -n 's/^.*[Tt]\(his member is a cluster of its own.*\)/t\1/p' ;;
-	stop-refusal) ! supports "$2" can-stop || said=$(with_config "$2" can-stop ${3:+"$3"} 2>&1) || echo "${said#limpet: }" ;;
-	esac
-}
-
 # has_same_settings reports whether the flags in its arguments, and the variables, change nothing.
-has_same_settings() {
-	if has_facts; then
-		[ "$(with_settings "${NEW:-$BIN}" facts same-settings "$CONFIG" "$@")" = true ]
-	else
-		set_config --dry-run "$@" | grep -q ': no change$'
-	fi 2>/dev/null
-}
-
-# restore_output prints what limpet restore has said, without the advice on how to start the member.
-restore_output() {
-	if has_facts; then cat; else sed '/^Start it as before/,/limpet token show/d'; fi <"$TMP/restore"
-}
-
-# can_apply reports whether limpet config set makes the folders and restarts the service.
-can_apply() { [ -z "$WITNESS" ] && supports config set --restart; }
+has_same_settings() { [ "$(in_step set facts same-settings "$CONFIG" "$@" 2>/dev/null)" = true ]; }
 
 # --- settings -------------------------------------------------------------------
 
@@ -506,36 +490,26 @@ setting() {
 	fi
 }
 
-# with_variables runs a command as root, with the variables of limpet. They go through a pipe: sudo
-# drops them, a command line would show the token, and a file could stay.
-with_variables() {
+# in_step runs limpet as root, for the step $1 of the installation; see cli/internal/change/install.go. The variables
+# of limpet go through a pipe: sudo drops them, a command line would show the token, and a file could stay.
+in_step() {
+	step=$1
+	shift
 	# shellcheck disable=SC2016 # for the other shell
-	variables | as_root sh -c 'eval "$(cat)"; exec "$@"' sh "$@"
+	variables | as_root sh -c 'eval "$(cat)"; exec env "$@"' sh INSTALL_LIMPET_STARTS=true "INSTALL_LIMPET_STEP=$step" \
+		"INSTALL_LIMPET_INIT=$INIT" "INSTALL_LIMPET_IMAGE=$IMAGE" "INSTALL_LIMPET_RESTORE_FROM=$TO_RESTORE" \
+		"INSTALL_LIMPET_SUDO_USER=${SUDO_USER:-}" "INSTALL_LIMPET_DROPPED_TOKEN=$DROPPED_TOKEN" \
+		"INSTALL_LIMPET_FORCE_MEMORY=$FORCE_MEMORY" "${NEW:-$BIN}" "$@"
 }
 
-# with_settings runs a command that takes settings, with the variables and the default data directory.
-with_settings() {
-	if [ -z "$(setting data-dir)" ]; then
-		case " $* ${LIMPET_DATA_DIR:+--data-dir}" in
-		*' --data-dir'* | *' -data-dir'*) ;;
-		*) set -- "$@" --data-dir "$DATA" ;;
-		esac
-	fi
-	with_variables env INSTALL_LIMPET_STARTS=true "$@"
-}
+set_config() { in_step set config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"; }
 
-set_config() { with_settings "${NEW:-$BIN}" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"; }
-
-# apply_stored is set_config without the variables: they would override what flags have stored.
+# apply_stored is set_config for the step $1, without the variables: they would override what flags have stored.
 apply_stored() {
-	as_root env -i "PATH=$PATH" INSTALL_LIMPET_STARTS=true "$BIN" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"
-}
-
-# check_settings prints what the flags in its arguments would change, and ends the run if limpet refuses them.
-check_settings() {
-	with_settings "${NEW:-$BIN}" config set --file "$CONFIG" --dry-run "$@" 2>"$TMP/said" && return 0
-	cat "$TMP/said" >&2
-	fatal "invalid settings; the service was not changed"
+	step=$1
+	shift
+	as_root env -i "PATH=$PATH" INSTALL_LIMPET_STARTS=true "INSTALL_LIMPET_STEP=$step" "INSTALL_LIMPET_SYSTEMD_DIR=$UNIT_DIR" \
+		"$BIN" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"
 }
 
 # end_dry_run ends a run with --dry-run. Its arguments are the flags of limpet server.
@@ -548,9 +522,7 @@ end_dry_run() {
 	elif [ -n "$RESTORE_FROM" ]; then
 		info "would restore from $RESTORE_FROM"
 	else
-		make_token "$@" >/dev/null
-		check_settings "$@"
-		cat "$TMP/said" >&2
+		in_step set config set --file "$CONFIG" --dry-run "$@" || fatal "invalid settings; the service was not changed"
 	fi
 	! is_running || ! would_restart "$@" || info "would restart $NAME"
 	[ -z "$WITH_K3S" ] || info "would run limpet k3s setup, which stops k3s, moves its data, and closes the client port"
@@ -558,20 +530,13 @@ end_dry_run() {
 	exit 0
 }
 
-make_config_folder() {
-	as_root mkdir -p "/etc/$NAME"
-	as_root chmod 755 "/etc/$NAME"
-}
-
 # put_settings has limpet write what it was told into its configuration file. For a member that runs,
 # it sets AT_RESTART instead: limpet then writes the settings when it restarts the member, and can undo them.
 put_settings() {
-	make_config_folder
 	same=''
 	! has_same_settings "$@" || same=true
-	if [ -z "$same$FIRST" ] && is_running && can_apply && service_file "$INIT" >/dev/null 2>&1 &&
-		! is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START; then
-		check_settings "$@" >/dev/null
+	if [ -z "$same$FIRST$SKIP_START" ] && is_running && service_file "$INIT" >/dev/null 2>&1; then
+		said=$(set_config --dry-run "$@" 2>&1 >/dev/null) || fatal "invalid settings; the service was not changed: ${said#limpet: }"
 		AT_RESTART=true
 		return 0
 	fi
@@ -582,153 +547,7 @@ put_settings() {
 	fi
 }
 
-# make_token makes the cluster's token on the first board, so that it is in /etc/limpet on each, and
-# boards that expect each other have it before any of them has begun. Whoever joins a cluster has
-# to bring the token, and members with given peer URLs or certificates may do without. Its
-# arguments are the flags of limpet server.
-make_token() {
-	[ -n "$FIRST" ] && [ -z "$IMAGE" ] || return 0
-	words=" $* $(env | sed -n 's/^LIMPET_\([A-Z0-9_]*\)=..*/--\1/p' | tr 'A-Z_\n' 'a-z- ')"
-	case "$words" in *' --token'* | *' -token'* | *-peer-* | *-initial-* | *-discovery-*) return 0 ;; esac
-	case "$words" in *-bootstrap-expect*) ;; *' --join'* | *' -join'* | *' --discover'* | *' -discover'*) return 0 ;; esac
-	dir=$(printf %s "$*" | sed -n 's/.*-data-dir[= ]\([^ ]*\).*/\1/p')
-	! as_root test -e "${dir:-${LIMPET_DATA_DIR:-$DATA}}/limpet.json" || return 0 # a member that was here before
-	info "making the cluster's token"
-	case "${SUDO_USER:+sudo}$words" in
-	sudo*-bootstrap-expect*) warn "no LIMPET_TOKEN has arrived, and sudo drops variables. That is right on the first board only" ;;
-	esac
-	LIMPET_TOKEN=$("${NEW:-$BIN}" token generate)
-	export LIMPET_TOKEN
-}
-
-# check_image refuses --image if all cards of the image would have the same token or IDs. Its arguments
-# are the flags of limpet server.
-check_image() {
-	[ -n "$IMAGE" ] || return 0
-	[ -z "$WITNESS$RESTORE_FROM${LIMPET_TOKEN:-}${LIMPET_TOKEN_FILE:-}$(flag_value token "$@")$(flag_value token-file "$@")" ] ||
-		fatal "--image takes no token, no witness and no restore: give these to each board later. Nothing was changed"
-	dir=$(flag_value data-dir "$@")
-	dir=${dir:-${LIMPET_DATA_DIR:-$(setting data-dir)}}
-	if [ -n "$(token)" ] || as_root test -e "${dir:-$DATA}/limpet.json"; then
-		fatal "this machine has a token or a member, which each card of the image would have: run $NAME-uninstall.sh first. Nothing was changed"
-	fi
-	INSTALL_LIMPET_SKIP_START=true
-}
-
-# mount_of prints the mount point and the type of the file system on which the folder $1 is, or would be.
-mount_of() (
-	at=$1
-	while [ ! -d "$at" ] && [ "$at" != / ]; do at=$(dirname "$at"); done
-	awk -v at="$(readlink -f "$at")/" '
-		($2 == "/" || index(at, $2 "/") == 1) && length($2) >= length(point) { point = $2; type = $3 }
-		END { print point, type }' /proc/mounts
-)
-
-# refuse_memory refuses the folder $2 for the setting $1 if a restart of the machine would empty it.
-# An installed service keeps its folder, so that it can be upgraded.
-refuse_memory() {
-	[ -n "$2" ] || return 0
-	[ -n "$FIRST" ] || [ "$2" != "$(setting "$1")" ] || return 0
-	! is_true "${INSTALL_LIMPET_FORCE_MEMORY:-}" INSTALL_LIMPET_FORCE_MEMORY || return 0
-	layer=$(fact memory "$2") || return 0
-	[ -z "$layer" ] ||
-		fatal "$2 is in memory ($layer), and would be lost at each restart: give --$1 a folder on a disk, turn off the read-only mode of the system, or set INSTALL_LIMPET_FORCE_MEMORY=true. Nothing was changed"
-	case "$INIT $(readlink -m "$2" 2>/dev/null)/" in
-	'systemd /tmp/'* | 'systemd /var/tmp/'*)
-		fatal "$2 is temporary, and is lost when the service stops: give --$1 another folder. Nothing was changed"
-		;;
-	esac
-}
-
-check_member_disks() {
-	dir=$(flag_value data-dir "$@")
-	refuse_memory data-dir "${dir:-${LIMPET_DATA_DIR:-${FIRST:+$DATA}}}"
-	dir=$(flag_value wal-dir "$@")
-	refuse_memory wal-dir "${dir:-${LIMPET_WAL_DIR:-}}"
-}
-
-device_of() {
-	if command -v stat >/dev/null 2>&1; then as_root stat -L -c %d "$1" 2>/dev/null || true; else mount_of "$1"; fi
-}
-
-# unmounted prints the mount point at or above the folder $1 whose disk is missing: one that
-# /etc/fstab names, or the folder above, if it is empty and on the system's disk. What is written
-# there would be hidden later. Without $2, only an empty folder in /mnt or /media counts.
-unmounted() {
-	case "$1" in /*) ;; *) return 0 ;; esac
-	for point in $(awk '$1 !~ /^#/ && $2 ~ /^\/./ { sub(/\/+$/, "", $2); print $2 }' /etc/fstab 2>/dev/null || true); do
-		case "$1/" in "$point"/*) ;; *) continue ;; esac
-		if ! cut -d ' ' -f 2 /proc/mounts | grep -q -F -x "$(readlink -f "$point" || echo "$point")"; then
-			echo "$point"
-			return 0
-		fi
-	done
-	point=$(dirname "$1")
-	case "$point" in /mnt | /mnt/* | /media | /media/*) ;; *) [ -n "${2:-}" ] || return 0 ;; esac
-	if said=$(as_root ls -A "$point" 2>/dev/null) && [ -z "$said" ] && [ "$(device_of "$point")" = "$(device_of /)" ]; then
-		echo "$point"
-	fi
-}
-
-# refuse_empty_start ends the run if an installed member would get the new, empty folder $1 while its data
-# may be elsewhere: on a disk that is missing, or in the default folder after an edit of the settings.
-refuse_empty_start() {
-	[ -z "$FIRST" ] && [ "$1" != "/var/lib/$NAME" ] && [ -e "$BIN_DIR/$NAME-uninstall.sh" ] && can_apply || return 0
-	! as_root test -e "$DATA/limpet.json" || return 0
-	[ "$(mount_of "$1")" = "$(mount_of /)" ] || as_root test -e "/var/lib/$NAME/limpet.json" || return 0
-	fatal "the member's data is not in $1: mount its disk, or give --data-dir the folder that has it." \
-		"To begin without the data, first run as root: install -d -m 700 -o $SERVICE_USER -g $SERVICE_USER $1"
-}
-
-# make_folders: systemd makes those that it knows; others the service could not. One
-# that is there is given to the service if it is root's and empty.
-make_folders() {
-	dir=$(setting data-dir)
-	DATA=${dir:-$DATA}
-	for dir in "$DATA" "$(setting wal-dir)"; do
-		[ -n "$dir" ] || continue
-		if ! as_root test -d "$dir"; then
-			refuse_empty_start "$dir"
-			# The folder of an installed member was there before, so a disk may be missing anywhere.
-			point=$(unmounted "$dir" "$([ -n "$FIRST$WITNESS" ] || echo anywhere)")
-			[ -z "$point" ] || fatal "no disk is mounted at $point: mount it, or create $dir yourself, and run this command again"
-			as_root mkdir -p "$(dirname "$dir")"
-			as_root mkdir -m 0700 "$dir"
-		elif [ "$(as_root ls -ndL "$dir" | awk '{ print $3 }')" != 0 ] || as_root ls -A "$dir" | grep -q -v -x -e 'lost+found' -e snapshots; then
-			continue
-		fi
-		refuse_empty_start "$dir"
-		as_root chmod 700 "$dir"
-		as_root chown "$SERVICE_USER:$SERVICE_USER" "$dir" || fatal "$dir cannot be given to the user $SERVICE_USER: use a file system with owners, such as ext4"
-		# An uninstallation leaves the snapshots of an earlier member.
-		! as_root test -d "$dir/snapshots" || as_root chown -R "$SERVICE_USER:$SERVICE_USER" "$dir/snapshots"
-	done
-}
-
 # --- backup and restore ---------------------------------------------------------
-
-# flag_value prints the value of the flag $1 among the other arguments; nothing if it is not there.
-flag_value() {
-	flag=$1 value=''
-	while shift && [ $# -gt 0 ]; do
-		case "$1" in
-		"--$flag" | "-$flag") value=${2:-} ;;
-		"--$flag="* | "-$flag="*) value=${1#*=} ;;
-		esac
-	done
-	printf %s "$value"
-}
-
-# make_backup_folder prepares the folder of --backup, unless limpet config set has done so.
-make_backup_folder() {
-	dir=$(setting backup)
-	case "$dir" in /*) ;; *) return 0 ;; esac # a bucket
-	if can_apply; then
-		[ -z "$RESTORE_FROM" ] || apply_stored --backup "$dir" >/dev/null
-	elif [ -n "$(unmounted "$dir" anywhere)" ] || ! { as_root mkdir -m 0700 "$dir" && as_root chown "$SERVICE_USER" "$dir"; } 2>/dev/null; then
-		warn "check that the disk of $dir is mounted, and that the user $SERVICE_USER may write to that folder"
-	fi
-}
 
 # take_cluster_backup gives a board that has just joined the backup of its cluster, unless it has its
 # own. The member cannot do that alone: its unit must allow the folder, and root reads the files.
@@ -755,8 +574,6 @@ take_cluster_backup() {
 	case "$(setting backup) $(setting s3-access-key)$(setting s3-credentials-file)" in
 	[!/]*' ') warn "the cluster does not pass on the keys of its bucket: run install.sh --s3-access-key ID --s3-secret-key-file FILE" ;;
 	esac
-	make_backup_folder
-	put_files
 	if as_root "$BIN" member can-stop --data-dir "$DATA" >/dev/null; then
 		start_service
 	else
@@ -791,25 +608,6 @@ is_restored() {
 		is_fact fresh "$(setting data-dir)"
 }
 
-# check_restore refuses a restore that cannot work, or that would replace data: in the data directory of
-# the installed member, or in the one that this run names. Its arguments are the flags of limpet server.
-check_restore() {
-	[ -n "$RESTORE_FROM" ] && ! is_restored || return 0
-	supports restore --config-file= ||
-		fatal "limpet $(version_of "${NEW:-$BIN}") cannot restore settings: use a newer version, or the install.sh of that one. Nothing was changed"
-	# The user is made before the restore, with the ID that owns the backup.
-	point=$(unmounted "$RESTORE_FROM" anywhere)
-	[ -z "$point" ] || fatal "$RESTORE_FROM does not exist: mount its disk at $point, and run this command again. Nothing was changed"
-	installed=$(setting data-dir) named=$(flag_value data-dir "$@")
-	named=${named:-${LIMPET_DATA_DIR:-${installed:-$DATA}}}
-	for dir in "${installed:-$named}" "$named"; do
-		! is_fact restoring "$dir" || continue # an interrupted restore can be repeated
-		if as_root test -e "$dir/limpet.json" || as_root test -e "$dir/limpet.db"; then
-			fatal "$dir has the data of a member; nothing was changed. To keep the data, leave out --restore-from. To replace it, run $NAME-uninstall.sh first"
-		fi
-	done
-}
-
 # remove_service removes a service that was installed earlier and has no data. After a failed or
 # interrupted restore, it would start an empty cluster.
 remove_service() {
@@ -829,10 +627,9 @@ remove_service() {
 # flags of limpet server.
 restore() {
 	FIRST=true # also if a failed attempt has left its settings
-	! is_restored || return 0
+	[ -n "$TO_RESTORE" ] || return 0
 	remove_service
 	put_file uninstall "$BIN_DIR/$NAME-uninstall.sh" 755
-	make_config_folder
 	printf '%s\n' "$RESTORE_FROM$RESTORE_FLAGS" >"$TMP/restoring"
 	copy_file "$TMP/restoring" "/etc/$NAME/restoring" 644
 	eval "set -- $RESTORE_FLAGS -- \"\$@\""
@@ -843,12 +640,12 @@ restore() {
 	if ! (
 		export LIMPET_RECOVERY_KEY="$RECOVERY_KEY"
 		[ ! -e "$CONFIG" ] || export LIMPET_CONFIG_FILE="$CONFIG"
-		with_variables env INSTALL_LIMPET_STARTS=true "$BIN" restore --from "$RESTORE_FROM" --config-file "$CONFIG" --owner "$SERVICE_USER" "$@"
+		in_step restore restore --from "$RESTORE_FROM" --config-file "$CONFIG" --owner "$SERVICE_USER" "$@"
 	) >"$TMP/restore" 2>&1; then
 		sed -E -e "$own_flags" -e 's/limpet (restore|config set) --help/install.sh --help/' "$TMP/restore" >&2
 		fatal "the restore has failed, so the service was not installed. Correct the cause, and run this command again"
 	fi
-	restore_output | sed -E -e "/^note:/$own_flags" -e 's/^/          /'
+	sed -E -e "/^note:/$own_flags" -e 's/^/          /' "$TMP/restore"
 }
 
 # --- the service ----------------------------------------------------------------
@@ -869,11 +666,9 @@ put_file() {
 # its owner, if that is not root.
 copy_file() {
 	path=$2 mode=$3
-	if as_root cmp -s "$1" "$path"; then
-		return 0
-	fi
+	! as_root cmp -s "$1" "$path" || return 0
 	as_root mkdir -p "${path%/*}"
-	as_root cp "$1" "$path.new"
+	as_root cp "$1" "$path.new" || return
 	[ -z "${4:-}" ] || as_root chown "$4:$4" "$path.new"
 	as_root chmod "$mode" "$path.new"
 	durable "$path.new"
@@ -883,91 +678,53 @@ copy_file() {
 put_files() {
 	put_file uninstall "$BIN_DIR/$NAME-uninstall.sh" 755
 	put_file killall "$BIN_DIR/limpet-killall.sh" 755
-	if [ "$INIT" = systemd ]; then
-		put_file systemd "$UNIT_DIR/$NAME.service" 644
-		if [ -n "$(setting backup-include)" ]; then
-			put_file files-unit "$UNIT_DIR/$NAME-backup-files.service" 644
-			put_file files-timer "$UNIT_DIR/$NAME-backup-files.timer" 644
-			# systemd may not search UNIT_DIR. If it does, this changes nothing.
-			as_root systemctl link "$UNIT_DIR/$NAME-backup-files.service" "$UNIT_DIR/$NAME-backup-files.timer" >/dev/null 2>&1 || true
-		elif [ -e "$UNIT_DIR/$NAME-backup-files.timer" ]; then
-			as_root systemctl stop "$NAME-backup-files.timer" >/dev/null 2>&1 || true
-			as_root systemctl disable "$NAME-backup-files.service" "$NAME-backup-files.timer" >/dev/null 2>&1 || true
-			as_root rm -f "$UNIT_DIR/$NAME-backup-files.service" "$UNIT_DIR/$NAME-backup-files.timer"
-		fi
-	elif [ "$INIT" = procd ]; then
-		put_file procd "/etc/init.d/$NAME" 755
+	put_file "$INIT" "$SERVICE_FILE" "$SERVICE_MODE"
+	if [ "$INIT" = procd ]; then
 		printf '%s\n' "/etc/$NAME/" "/etc/init.d/$NAME" >"$TMP/keep"
 		copy_file "$TMP/keep" "/lib/upgrade/keep.d/$NAME" 644 # what sysupgrade keeps
-	else
-		put_file openrc "/etc/init.d/$NAME" 755
-		[ ! -d /etc/logrotate.d ] || put_file logrotate "/etc/logrotate.d/$NAME" 644
+	elif [ "$INIT" = openrc ] && [ -d /etc/logrotate.d ]; then
+		put_file logrotate "/etc/logrotate.d/$NAME" 644
 	fi
 }
 
 # put_help installs manual pages and shell completions. man and the shells search /usr/local/share,
-# so a program in another folder gets none. The service does not need them: a failure is a warning.
+# so a program in another folder gets none, and the small build has none.
+# The service does not need them: a failure is a warning.
 put_help() {
-	[ "$BIN_DIR" = /usr/local/bin ] || return 0
-	mkdir -p "$TMP/share/man/man1"
-	"$BIN" man --dir "$TMP/share/man/man1" >/dev/null 2>&1 || return 0 # an older version has no such command
-	for file in bash-completion/completions/limpet zsh/site-functions/_limpet fish/vendor_completions.d/limpet.fish; do
-		mkdir -p "$TMP/share/${file%/*}"
-		"$BIN" completion "${file%%[-/]*}" >"$TMP/share/$file" # each path begins with the name of its shell
-	done
-	for folder in man/man1 bash-completion/completions zsh/site-functions fish/vendor_completions.d; do
-		if ! copy_changed "$TMP/share/$folder" "/usr/local/share/$folder" 2>"$TMP/said"; then
-			warn "manual pages and shell completions could not be installed: $(head -n 1 "$TMP/said")"
-			return 0
-		fi
-	done
+	[ "$BIN_DIR" = /usr/local/bin ] && [ "$TARGET" = build ] || return 0
+	copy_help 2>"$TMP/said" || warn "manual pages and shell completions could not be installed: $(head -n 1 "$TMP/said")"
 }
 
-# copy_changed copies the files of the folder $1 that differ in the folder $2. It uses one cp, since
-# each sudo takes time on a board, and writes to its log.
-copy_changed() {
-	made=$1 path=$2
-	set --
-	for file in $(cd "$made" && find . -type f); do
-		{ [ -e "$path/$file" ] && cmp -s "$made/$file" "$path/$file"; } || set -- "$@" "$made/$file"
+copy_help() {
+	as_root mkdir -p /usr/local/share/man/man1 || return
+	as_root "$BIN" man --dir /usr/local/share/man/man1 >/dev/null || return
+	for file in bash-completion/completions/limpet zsh/site-functions/_limpet fish/vendor_completions.d/limpet.fish; do
+		"$BIN" completion "${file%%[-/]*}" >"$TMP/completion" # each path begins with the name of its shell
+		copy_file "$TMP/completion" "/usr/local/share/$file" 644 || return
 	done
-	[ $# -eq 0 ] || { as_root mkdir -p "$path" && as_root cp "$@" "$path"; }
 }
 
 # state is what the running service was started from. It does not hash the program, which is slow on a board.
 state() {
 	echo "$REPLACED"
-	for file in "$CONFIG" "/etc/$NAME/token" "/etc/$NAME/notify-url" "/etc/$NAME/invite" \
-		"$UNIT_DIR/$NAME.service" "/etc/init.d/$NAME"; do
-		as_root sha256sum "$file" 2>/dev/null || true
-	done
+	as_root sha256sum "$CONFIG" "/etc/$NAME/token" "/etc/$NAME/notify-url" "/etc/$NAME/invite" "$SERVICE_FILE" 2>/dev/null || true
 }
 
-# forget removes the mark of changes when there are none.
-forget() {
-	if [ -z "$PENDING" ] && [ -e "$CHANGED" ] && [ "$BEFORE" = "$(state)" ]; then
-		as_root rm -f "$CHANGED"
-	fi
-}
-
-# procd_pid prints the process of the service if it runs. procd keeps the file while it waits to start the next one.
-procd_pid() {
-	pid=$(cat "$RUN/$NAME.pid" 2>/dev/null || true)
+# service_pid prints the process that procd or OpenRC runs for the service, if there is one. Both keep their file
+# while they wait to start the next process.
+service_pid() {
+	pid=$(cat "$RUN/supervise-$NAME.pid" "$RUN/$NAME.pid" 2>/dev/null | head -n 1)
+	[ "$INIT" = procd ] || pid=$(as_root cat "/proc/$pid/task/$pid/children" 2>/dev/null | tr -d ' ')
 	[ ! -d "/proc/${pid:-none}" ] || echo "$pid"
 }
 
 is_running() {
-	if [ "$INIT" = systemd ]; then
-		# One that waits for other boards runs; one that systemd starts again and again does not.
-		case "$(systemctl show -p ActiveState --value "$NAME" 2>/dev/null)/$(systemctl show -p SubState --value "$NAME" 2>/dev/null)" in
-		active/* | activating/start) return 0 ;;
-		esac
-		return 1
-	elif [ "$INIT" = procd ]; then
-		[ -n "$(procd_pid)" ]
-	else
-		as_root rc-service "$NAME" status >/dev/null 2>&1
-	fi
+	case "$INIT" in
+	# A member that waits for other boards runs; one that systemd starts again and again does not.
+	systemd) systemctl show "$NAME" -p ActiveState,SubState 2>/dev/null | grep -q -x -e ActiveState=active -e SubState=start ;;
+	procd) [ -n "$(service_pid)" ] ;;
+	*) as_root rc-service "$NAME" status >/dev/null 2>&1 ;;
+	esac
 }
 
 # would_restart reports whether this run will restart the service. Its arguments are the flags of
@@ -980,17 +737,13 @@ would_restart() {
 	else
 		has_same_settings "$@" || return 0
 	fi
-	file=/etc/init.d/$NAME
-	[ "$INIT" != systemd ] || file=$UNIT_DIR/$NAME.service
-	! service_file "$INIT" | cmp -s - "$file"
+	! service_file "$INIT" | cmp -s - "$SERVICE_FILE"
 }
 
 # refuse_to_stop_cluster ends the run if its restart would stop the cluster, because another member
 # is down. Its arguments are the flags of limpet server.
 refuse_to_stop_cluster() {
-	[ -z "$FIRST" ] && is_running || return 0
-	! is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START || return 0
-	! is_true "${INSTALL_LIMPET_FORCE_RESTART:-}" INSTALL_LIMPET_FORCE_RESTART || return 0
+	[ -z "$FIRST$SKIP_START$FORCE_RESTART" ] && is_running || return 0
 	role=member at=$(setting listen-status-address)
 	[ -z "$WITNESS" ] || role=witness
 	said=$(fact stop-refusal $role ${at:+"--address=$at"}) || said='limpet cannot tell whether the cluster goes on'
@@ -1000,9 +753,7 @@ refuse_to_stop_cluster() {
 }
 
 enable_service() {
-	if is_true "${INSTALL_LIMPET_SKIP_ENABLE:-}" INSTALL_LIMPET_SKIP_ENABLE; then
-		return 0
-	fi
+	[ -z "$SKIP_ENABLE" ] || return 0
 	if [ "$INIT" = systemd ]; then
 		as_root systemctl enable "$UNIT_DIR/$NAME.service" >/dev/null 2>&1 || fatal "systemd cannot enable $NAME"
 		[ ! -d /run/systemd/system ] || as_root systemctl daemon-reload
@@ -1016,7 +767,7 @@ enable_service() {
 # start_service starts or restarts the service, if that is needed. Its arguments are the flags of limpet server.
 start_service() {
 	STARTED='' NOT_JOINED='' WAITING=''
-	if is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START; then
+	if [ -n "$SKIP_START" ]; then
 		if [ -e "/etc/runlevels/default/$NAME" ]; then
 			info "$NAME will start at the next boot. To prevent that, run as root: rc-update delete $NAME default"
 		elif [ "$INIT" = procd ] && "/etc/init.d/$NAME" enabled; then
@@ -1026,7 +777,7 @@ start_service() {
 		fi
 		return 0
 	fi
-	if [ -z "$PENDING$AT_RESTART" ] && [ "$BEFORE" = "$(state)" ] && is_running && ! is_true "${INSTALL_LIMPET_FORCE_RESTART:-}" INSTALL_LIMPET_FORCE_RESTART; then
+	if [ -z "$PENDING$AT_RESTART$FORCE_RESTART" ] && [ "$BEFORE" = "$(state)" ] && is_running; then
 		info "no change: $NAME runs as it is"
 		return 0
 	fi
@@ -1038,35 +789,21 @@ start_service() {
 		info "settings in $CONFIG:"
 		set_config --restart "$@" || fatal "the new settings are not in effect"
 		DATA=$(setting data-dir) AT_RESTART=''
-	elif can_apply; then
-		apply_stored --restart || fatal "$NAME does not serve: run limpet doctor as root"
-	else # a witness, or a release up to v0.3.0
+	elif [ -z "$WITNESS" ]; then
+		apply_stored set --restart || fatal "$NAME does not serve: run limpet doctor as root"
+	else
 		info "starting $NAME"
-		"restart_with_$INIT"
+		restart_witness || fail_witness
 	fi
 	as_root rm -f "$CHANGED"
 	STARTED=true
 	[ -n "$WITNESS" ] || report_waiting
 }
 
-# A member may wait for others, as long as they are away; this script does not.
-restart_with_systemd() {
-	if ! as_root timeout 40 systemctl restart "$NAME" 2>/dev/null && ! is_running; then
-		as_root journalctl -u "$NAME" -n 5 --no-pager -o cat >&2 || true
-		fatal "$NAME does not start: see journalctl -u $NAME"
-	fi
-}
-
 # report_waiting sets WAITING to what the member waits for. It warns if the board should have joined
 # a cluster by now, and then sets NOT_JOINED.
 report_waiting() {
-	if [ "$INIT" = systemd ]; then
-		WAITING=$(systemctl show -p StatusText --value "$NAME" | sed -n 's/^waiting: //p')
-	else
-		WAITING=$(fact waiting "$DATA") || true
-	fi
-	state=${WAITING:+runs, but does not serve yet: it waits $WAITING}
-	can_apply || info "$NAME ${state:-serves}"
+	WAITING=$(fact waiting "$DATA") || true
 	[ -n "$WAITING" ] || return 0
 	! is_fact in-cluster "$DATA" || return 0
 	! is_fact other-token "$DATA" || warn "all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again"
@@ -1077,44 +814,33 @@ report_waiting() {
 	warn "this board has not joined a cluster yet, and keeps trying. Check that the other board runs, that --join has its address, and that LIMPET_TOKEN is what limpet token show prints there. To correct them, run install.sh again"
 }
 
-# restart_with_openrc: OpenRC calls a service started whose process ends again and
-# again. One that lasts for longer than the pause between two starts has begun.
-restart_with_openrc() {
-	as_root rc-service "$NAME" restart
-	n=0 child=''
-	while [ $n -lt 8 ]; do
-		sleep 1
-		n=$((n + 1))
-		now=$(children "$(cat "/run/supervise-$NAME.pid" "/run/$NAME.pid" 2>/dev/null | head -n 1)")
-		child=${child:-$now}
-		if [ -n "$child" ] && [ "$now" != "$child" ]; then
-			as_root tail -n 5 "/var/log/$NAME.log" >&2 || true
-			fatal "$NAME does not start: see /var/log/$NAME.log"
-		fi
-	done
-}
-
-# restart_with_procd restarts the service, and checks that the new process lasts. procd waits neither for the old
-# process nor for the new one.
-restart_with_procd() {
-	as_root "/etc/init.d/$NAME" stop 2>/dev/null || true # it complains of a service that it does not know
-	n=0
-	while is_running && [ $n -lt 35 ]; do
-		sleep 1
-		n=$((n + 1))
-	done
-	as_root "/etc/init.d/$NAME" start
-	sleep 1
-	started=$(procd_pid)
-	sleep 3
-	if [ -z "$started" ] || [ "$started" != "$(procd_pid)" ]; then
-		logread -e limpet 2>/dev/null | tail -n 5 >&2
-		fatal "$NAME does not start: see logread -e limpet"
+# restart_witness fails unless the new process lasts. OpenRC and procd call a service started whose process ends again
+# and again, and procd does not wait for the end of the old process.
+restart_witness() {
+	if [ "$INIT" = systemd ]; then
+		as_root timeout 40 systemctl restart "$NAME" 2>/dev/null || is_running
+		return
 	fi
+	as_root "/etc/init.d/$NAME" stop 2>/dev/null || true # procd complains of a service that it does not know
+	n=0
+	while is_running && [ $((n += 1)) -le 35 ]; do sleep 1; done
+	as_root "/etc/init.d/$NAME" start || return
+	sleep 1
+	started=$(service_pid)
+	sleep 3
+	# Some kernels do not list the children of a process, so with OpenRC there may be no answer.
+	is_running && { [ -z "$started" ] || [ "$started" = "$(service_pid)" ]; }
 }
 
-# children are the processes that one has started.
-children() { [ -z "$1" ] || as_root cat "/proc/$1/task/$1/children" 2>/dev/null | tr -d ' ' || true; }
+fail_witness() {
+	case "$INIT" in
+	systemd) set -- journalctl -u "$NAME" -n 20 -o cat ;;
+	procd) set -- logread -e limpet ;;
+	*) set -- tail "/var/log/$NAME.log" ;;
+	esac
+	as_root "$@" | tail -n 5 >&2
+	fatal "$NAME does not start: see $*"
+}
 
 # expects_others reports whether the settings make the member search for other boards.
 expects_others() {
@@ -1147,11 +873,9 @@ member_command() { with_config "$@" 2>/dev/null || true; }
 # prepare_k3s leaves the first start to limpet k3s setup if that has data to import: the member would
 # begin empty, and take the ports of k3s's etcd.
 prepare_k3s() {
-	supports k3s setup || fatal "--k3s needs a newer limpet. Nothing was changed"
-	! is_true "${INSTALL_LIMPET_SKIP_START:-}" INSTALL_LIMPET_SKIP_START ||
-		fatal "--k3s starts the service: leave it out, and run limpet k3s setup later. Nothing was changed"
+	[ -z "$SKIP_START" ] || fatal "--k3s starts the service: leave it out, and run limpet k3s setup later. Nothing was changed"
 	if ! is_running && is_fact k3s-has-data; then
-		INSTALL_LIMPET_SKIP_ENABLE=true INSTALL_LIMPET_SKIP_START=true
+		SKIP_ENABLE=true SKIP_START=true
 	fi
 }
 
@@ -1179,16 +903,12 @@ warn_of_machine() {
 		warn "this machine has $((memory / 1024)) MiB of memory; limpet wants 256 or more"
 	fi
 	# The disk of the data: a card, by the name of its device.
-	at=$DATA
-	while [ ! -d "$at" ] && [ "$at" != / ]; do at=$(dirname "$at"); done
-	device=$(df -P "$at" 2>/dev/null | sed -n '2s/ .*//p')
+	device=$(df -P "$DATA" 2>/dev/null | sed -n '2s/ .*//p')
 	case "$device" in
 	/dev/mmcblk*) warn "$DATA is on an SD card or eMMC ($device): think of a disk for it. On a member, see limpet help slow/sd-cards" ;;
 	esac
-	if [ "$INIT" = systemd ] && command -v timedatectl >/dev/null 2>&1 && [ -d /run/systemd/system ]; then
-		if [ "$(timedatectl show -p NTPSynchronized --value 2>/dev/null)" = no ]; then
-			warn "this machine's clock is not synchronised: limpet does without, but what its logs and history say of times will be wrong"
-		fi
+	if [ "$(timedatectl show -p NTPSynchronized --value 2>/dev/null)" = no ]; then
+		warn "this machine's clock is not synchronised: limpet does without, but what its logs and history say of times will be wrong"
 	fi
 }
 
@@ -1314,7 +1034,7 @@ witness_setting() { "${NEW:-$BIN}" witness config get --file "$1" "$2" 2>/dev/nu
 set_witness_config() {
 	said=$("${NEW:-$BIN}" witness config set --file "$TMP/witness.env" "$@" 2>&1) && return 0
 	for word; do
-		case "$word" in --?* | -[a-z]*) supports witness config set "${word%%=*}=" || refuse_for_witness "${word%%=*}" ;; esac
+		case "$word" in --?* | -[a-z]*) "${NEW:-$BIN}" witness config set "${word%%=*}=" --help >/dev/null 2>&1 || refuse_for_witness "${word%%=*}" ;; esac
 	done
 	echo "$said" >&2
 	fatal "invalid settings; nothing was changed"
@@ -1330,14 +1050,13 @@ refuse_for_witness() {
 # read_witness_flags writes the new settings to $TMP/witness.env: the stored ones, changed by variables,
 # and then by the flags in its arguments.
 read_witness_flags() {
+	[ -z "$IMAGE" ] || refuse_for_witness --image
 	[ -z "$WITH_K3S" ] || refuse_for_witness --k3s
 	[ -z "$RESTORE_FROM" ] || refuse_for_witness --restore-from
 	for var in LIMPET_TOKEN LIMPET_TOKEN_FILE LIMPET_JOIN LIMPET_DISCOVER LIMPET_BOOTSTRAP_EXPECT; do
 		eval "[ -z \"\${$var:-}\" ]" || refuse_for_witness "the variable $var"
 	done
 	case " $*" in *' --file'* | *' -file'*) refuse_for_witness --file ;; esac
-	supports witness config ||
-		fatal "limpet $(version_of "${NEW:-$BIN}") is too old for a witness with this script: use a newer version, or the install.sh of that one. Nothing was changed"
 	[ -n "$FIRST" ] || cp "$CONFIG" "$TMP/witness.env"
 	set_witness_config "$@"
 	dir=$(witness_setting "$TMP/witness.env" data-dir)
@@ -1346,15 +1065,6 @@ read_witness_flags() {
 	fi
 	DATA=${dir:-$DATA}
 	set_witness_config "$@" --invite "/etc/$NAME/invite" --data-dir "$DATA"
-}
-
-# check_router_disk refuses a data directory that a restart of the router would empty, or whose disk is missing.
-check_router_disk() {
-	case "$(mount_of "$DATA") $DATA" in
-	*' tmpfs '* | *' ramfs '*) fatal "$DATA is in memory, and would be lost at each restart: give --data-dir a folder on a USB disk. Nothing was changed" ;;
-	'/ '*' /mnt/'* | '/ '*' /media/'*) fatal "no disk is mounted for $DATA: mount it, and run this command again. Nothing was changed" ;;
-	'/ '*) warn "$DATA is on the router's own storage. While a board is away, the witness writes to it all the time, which wears out flash: use a USB disk" ;;
-	esac
 }
 
 # read_invite copies the invite to $TMP/invite. It reads it once, since it may be a pipe.
@@ -1380,16 +1090,7 @@ check_witness() {
 	fi
 	"$program" service --witness --name "$NAME" --root-dir "$TMP" --config-file /witness.env systemd >/dev/null ||
 		fatal "invalid settings; nothing was changed"
-	[ "$INIT" != procd ] || check_router_disk
-	refuse_memory data-dir "$DATA"
-	[ "$DATA" != "$(setting data-dir)" ] || return 0
-	if ! as_root test -e "$DATA/witness.json" && as_root ls -A "$DATA" 2>/dev/null | grep -q -v -x 'lost+found'; then
-		fatal "$DATA has other files: give --data-dir a new or empty folder. Nothing was changed"
-	fi
-	# Even if $DATA has a copy: that may lack votes and writes.
-	if [ -z "$FIRST" ] && as_root test -e "$(setting data-dir)/witness.json"; then
-		fatal "the witness has its log in $(setting data-dir): stop $NAME, move that folder to $DATA, and run this command again. Nothing was changed"
-	fi
+	NEW_DIR=$(in_step check facts new-witness-dir "$DATA" "$(setting data-dir)") || fatal "invalid settings; nothing was changed"
 }
 
 put_witness_settings() {
@@ -1436,15 +1137,18 @@ report_witness() {
 # install_witness installs or upgrades a witness. Its arguments are the flags of limpet witness.
 install_witness() {
 	read_invite
-	get_program
 	read_witness_flags "$@"
 	check_witness
 	refuse_to_stop_cluster
 	end_dry_run
-	begin_changes
+	begin_changes ''
 	put_witness_settings
 	put_program
-	make_folders
+	if [ "$NEW_DIR" = true ]; then
+		as_root mkdir -p "$DATA"
+		as_root chmod 700 "$DATA"
+		as_root chown "$SERVICE_USER:$SERVICE_USER" "$DATA" || fatal "$DATA cannot be given to the user $SERVICE_USER: use a file system with owners, such as ext4"
+	fi
 	put_files
 	put_help
 	enable_service
@@ -1458,8 +1162,8 @@ install_witness() {
 
 # --- the run --------------------------------------------------------------------
 
-# begin_changes refuses a downgrade, records the state before this run, and makes the user. Its
-# arguments are the flags of limpet server.
+# begin_changes refuses a downgrade, records the state before this run, and makes the user and the directory of the
+# settings. $1 is the backup destination, or empty.
 begin_changes() {
 	refuse_downgrade
 	BEFORE=$(state)
@@ -1467,11 +1171,13 @@ begin_changes() {
 	if [ -n "$NEW" ] && [ ! -e "$BIN" ]; then
 		info "installing limpet $(version_of "$NEW") to $BIN_DIR"
 	fi
-	place=$(flag_value backup "$@")
-	make_user "${RESTORE_FROM:-${place:-${LIMPET_BACKUP:-}}}"
+	make_user "$1"
+	as_root mkdir -p "/etc/$NAME"
+	as_root chmod 755 "/etc/$NAME"
 }
 
 main() {
+	ARGUMENTS='' # for hand_over
 	for word; do
 		case "$word" in
 		-h | --help | --help-all)
@@ -1479,12 +1185,15 @@ main() {
 			return 0
 			;;
 		esac
+		ARGUMENTS="$ARGUMENTS $(quoted "$word")"
 	done
-	DRY_RUN=''
-	RESTORE_FROM='' RESTORE_FLAGS=''
-	IMAGE=''
+	DRY_RUN='' IMAGE='' WITH_K3S='' DROPPED_TOKEN=''
+	RESTORE_FROM='' RESTORE_FLAGS='' TO_RESTORE=''
+	SKIP_ENABLE=$(switch SKIP_ENABLE)
+	SKIP_START=$(switch SKIP_START)
+	FORCE_RESTART=$(switch FORCE_RESTART)
+	FORCE_MEMORY=$(switch FORCE_MEMORY)
 	INVITE=${LIMPET_WITNESS_INVITE:-}
-	WITH_K3S=''
 	# shellcheck disable=SC2031 # restore sets it later
 	RECOVERY_KEY=${LIMPET_RECOVERY_KEY:-}
 	unset LIMPET_RECOVERY_KEY # only limpet restore gets it
@@ -1502,7 +1211,7 @@ main() {
 		case "$word" in
 		--dry-run | -dry-run) DRY_RUN=true ;;
 		--dry-run=* | -dry-run=*) ! is_true "${word#*=}" --dry-run || DRY_RUN=true ;;
-		--image) IMAGE=true ;;
+		--image) IMAGE=true SKIP_START=true ;;
 		--invite | --invite=*) fatal "install.sh takes an invite as --witness FILE" ;;
 		--witness=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
 		--witness | --restore-* | --recovery-key-file) flag=$word ;;
@@ -1518,30 +1227,31 @@ main() {
 	set_up
 	FIRST=''
 	as_root test -e "$CONFIG" || FIRST=true
-	check_dropped_variables "$@"
-	check_image "$@"
+	get_program
+	[ "$(fact installer)" = 1 ] || eval "hand_over $ARGUMENTS"
+	check_dropped_variables
 	if [ -n "$WITNESS" ]; then
 		install_witness "$@"
 		return 0
 	fi
-	get_program
-	check_restore "$@"
-	check_member_disks "$@"
+	[ -z "$RESTORE_FROM" ] || is_restored || TO_RESTORE=$RESTORE_FROM
+	backup=$(in_step check config set --file "$CONFIG" "$@") || fatal "invalid settings; the service was not changed. See install.sh --help"
 	[ -z "$WITH_K3S" ] || prepare_k3s
 	refuse_to_stop_cluster "$@"
 	end_dry_run "$@"
-	begin_changes "$@"
+	begin_changes "${RESTORE_FROM:-$backup}"
 	if [ -n "$RESTORE_FROM" ]; then
 		put_program
 		restore "$@"
+		case "$(setting backup)" in /*) apply_stored set --backup "$(setting backup)" >/dev/null ;; esac # makes its directory
 	else
-		make_token "$@"
 		put_settings "$@"
 		put_program
 	fi
-	[ -n "$AT_RESTART" ] || make_folders
-	[ -z "$RESTORE_FROM$(flag_value backup "$@")${LIMPET_BACKUP:-}" ] || make_backup_folder
+	dir=$(setting data-dir)
+	DATA=${dir:-$DATA}
 	put_files
+	[ -n "$AT_RESTART" ] || apply_stored finish
 	put_link
 	put_help
 	enable_service

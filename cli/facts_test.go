@@ -60,7 +60,7 @@ func TestFacts(t *testing.T) {
 // TestScriptsAskForKnownFacts matters because install.sh takes an error for "no".
 func TestScriptsAskForKnownFacts(t *testing.T) {
 	_, known := askFact()
-	question := regexp.MustCompile(`(?:\$\(fact|is_fact|" facts) ([a-z0-9-]+)`)
+	question := regexp.MustCompile(`(?:\$\(fact|is_fact| facts) ([a-z0-9-]+)`)
 	for _, file := range []string{"../install.sh", "../deploy/packages/prepare.sh"} {
 		script, err := os.ReadFile(file)
 		if err != nil {

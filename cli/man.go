@@ -58,6 +58,9 @@ func writeManPages(dir string, app *cli.App, version string) error {
 		pages["limpet-"+c.Name+".1"] = commandManPage(c, version)
 	}
 	for name, text := range pages {
+		if had, _ := os.ReadFile(filepath.Join(dir, name)); string(had) == text {
+			continue // install.sh calls this at each run
+		}
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return err
 		}

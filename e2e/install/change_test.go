@@ -32,7 +32,10 @@ func (m *Machine) checkUnchanged(do func()) {
 func TestChangeSettings(t *testing.T) {
 	t.Parallel()
 	m, from := newMachineAndMirror(t)
-	m.checkUnchanged(func() { m.Install(from, "--dry-run --bootstrap-expect 3").MustSucceed() })
+	m.checkUnchanged(func() {
+		said := m.Install(from, "--dry-run --bootstrap-expect 3 --peer-interface eth1").MustSucceed()
+		checkSays(t, said, "token-file: ")
+	})
 	m.Install(from, "", tokenOption).MustSucceed()
 	m.checkWrites("1")
 	m.checkUnchanged(func() {

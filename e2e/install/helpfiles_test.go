@@ -35,7 +35,7 @@ func TestHelpFilesAreOptional(t *testing.T) {
 	t.Parallel()
 	m, from := newMachineAndMirror(t)
 	m.Must("cd /usr/local; mount -t tmpfs tmpfs share && mkdir -p share/man/man1 && mount -o remount,ro share")
-	if said := m.Install(from, "").MustSucceed(); strings.Count(said, "Read-only file system") != 1 {
+	if said := m.Install(from, "").MustSucceed(); strings.Count(said, "read-only file system") != 1 {
 		t.Errorf("want the cause once in:\n%s", said)
 	}
 	m.checkRunning("limpet", older)

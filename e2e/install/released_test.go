@@ -4,16 +4,29 @@ package install
 
 import (
 	"os"
+	"os/exec"
+	"runtime"
 	"testing"
 
 	"limpet/e2e/programs"
 )
 
-// TestReleaseWithoutFacts installs v0.3.0, the last release without the command facts, and upgrades it.
-func TestReleaseWithoutFacts(t *testing.T) {
+// releasedInstaller returns the install.sh of a commit.
+func releasedInstaller(t *testing.T, commit string) string {
+	t.Helper()
+	script, err := exec.CommandContext(t.Context(), "git", "show", commit+":install.sh").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(script)
+}
+
+// TestOlderRelease installs v0.3.0, for which install.sh hands over to the script of that release, and upgrades it.
+func TestOlderRelease(t *testing.T) {
 	t.Parallel()
+	const commit, folder = "37384db3", "/root/releases/v0.3.0"
 	m, from := newMachineAndMirror(t)
-	path, err := programs.Released(t.Context(), "37384db3")
+	path, err := programs.Released(t.Context(), commit)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,10 +36,34 @@ func TestReleaseWithoutFacts(t *testing.T) {
 	}
 	m.copyInstaller()
 	m.Write("/root/here/limpet", string(program), 0o755)
-	const install = "sh /root/here/install.sh"
-	checkSays(t, m.Start("install", install).MustSucceed(), "installing limpet 0.3.0", "settings in", "limpet serves")
-	m.Must("limpet put a b")
-	m.Must(install + " >/root/said && grep 'runs as it is' /root/said && ! grep 'settings in' /root/said")
+	released := folder + "/limpet-linux-" + runtime.GOARCH
+	m.Must("install -D /root/here/limpet " + released + " && sha256sum " + released + " >" + released + ".sha256")
+	m.Write(folder+"/install.sh", releasedInstaller(t, commit), 0o644)
+
+	const beside = "sh /root/here/install.sh"
+	const byVersion = "cat /root/here/install.sh | INSTALL_LIMPET_MIRROR=file:///root/releases " +
+		"INSTALL_LIMPET_VERSION=v0.3.0 sh -s - --max-txn-ops 200"
+	m.Start("without a mirror", beside).MustFail("install.sh of its own release")
+	m.Start("dry run", byVersion+" --dry-run").MustFail("has no --dry-run")
+	m.Must("test ! -e /usr/local/bin/limpet")
+	m.Start("by version", byVersion).MustSucceed()
+	m.Must("limpet put a b && limpet version | grep 0.3.0 && grep 'max-txn-ops: 200' /etc/limpet/config.yaml")
+
+	m.Must("rm " + released + "*; sed -i '/^MIRROR=/s|:-|:-file:///root/releases|' /root/here/install.sh")
+	for _, install := range []string{beside, "INSTALL_LIMPET_SKIP_DOWNLOAD=true " + beside} {
+		checkSays(t, m.Start("without a download", install).MustSucceed(), "runs as it is")
+	}
 	checkSays(t, m.Install(from, "").MustSucceed(), "upgrading limpet 0.3.0")
 	m.waitValue("a", "b")
+}
+
+// TestReleasedInstaller installs today's program with the install.sh of v0.4.0, which decides on the token itself.
+func TestReleasedInstaller(t *testing.T) {
+	t.Parallel()
+	m, _ := newMachineAndMirror(t)
+	m.copyInstaller()
+	m.Write("/root/here/install.sh", releasedInstaller(t, "8f221bcd"), 0o644)
+	m.Must("sh /root/here/install.sh --image && test ! -e /etc/limpet/token")
+	m.Start("install", "sh /root/here/install.sh --max-txn-ops 200").MustSucceed()
+	m.checkRunning("limpet", older)
 }

@@ -63,6 +63,21 @@ func unlistedMount(root, top, dir string) (point string, sign MountSign) {
 	return point, sign
 }
 
+// IsOnRootMount reports whether nothing is mounted at dir, or between dir and /. root is as for MissingMount.
+func IsOnRootMount(root, dir string) bool {
+	isMounted, at := mountPoints(root), Resolve(dir)
+	for at != filepath.Dir(at) && !isMounted[at] {
+		at = filepath.Dir(at)
+	}
+	return at == "/"
+}
+
+// Resolve returns the absolute path of dir, which may be missing, without symbolic links.
+func Resolve(dir string) string {
+	dir, _ = filepath.Abs(dir)
+	return resolveLinks(dir, dir)
+}
+
 // mountPoints returns the set of paths at which something is mounted.
 func mountPoints(root string) map[string]bool {
 	mounts := readColumns(filepath.Join(root, "proc/self/mountinfo"), 5)

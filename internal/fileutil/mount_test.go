@@ -93,3 +93,12 @@ func FuzzMissingMount(f *testing.F) {
 		}
 	})
 }
+
+func TestIsOnRootMount(t *testing.T) {
+	root := rootWith(t, "", "2 1 8:2 / /srv/ssd")
+	for dir, want := range map[string]bool{"/": true, "/srv/ssd2/a": true, "/srv/ssd": false, "/srv/ssd/a/b": false} {
+		if got := IsOnRootMount(root, dir); got != want {
+			t.Errorf("%s: got %v, want %v", dir, got, want)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -65,7 +66,7 @@ func Begin(file string, out, warnings io.Writer) (*Change, error) {
 	_, c.old, _ = c.Read() // the change may be a repair
 	c.old.DataDir = c.Value("data-dir")
 	c.Service = FindService(file)
-	if c.Service != nil {
+	if c.Service != nil && installer("STEP") != "check" { // install.sh makes a missing user after that step
 		c.Owner, err = LookUpOwner(c.Service.User)
 	}
 	return c, err
@@ -85,6 +86,11 @@ func (c *Change) SetSecret(key, fileName, content string) {
 
 // SetFlags sets the keys for which a command has flags of limpet server, or variables.
 func (c *Change) SetFlags(flags *cli.Context, all []serverflags.Setting) (err error) {
+	if installer("STEP") == "check" { // a restore may follow, which takes secrets that a file must not have
+		all = slices.DeleteFunc(slices.Clone(all), func(s serverflags.Setting) bool {
+			return strings.HasPrefix(s.Name, "s3-")
+		})
+	}
 	c.token, err = c.SetFromFlags(flags, all)
 	c.named = append(c.named, flags.LocalFlagNames()...)
 	return err

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"limpet/backup"
+	"limpet/cli/internal/program"
 	"limpet/cli/serverflags"
 	"limpet/internal/disks"
 	"limpet/internal/fileutil"
@@ -32,8 +33,9 @@ func (c *Change) check(ctx context.Context, o Options) error {
 	if c.token != "" && c.Value("token-file") == "" {
 		c.Set("token-file", c.beside("token"))
 	}
-	if c.isInstalled(o) && c.old.DataDir != "" && c.Value("data-dir") == "" {
-		c.Set("data-dir", "/var/lib/"+filepath.Base(c.beside(".")))
+	needsDataDir := o.ByInstaller || (c.Service != nil && c.old.DataDir != "")
+	if needsDataDir && c.Value("data-dir") == "" {
+		c.Set("data-dir", c.defaultDataDir())
 	}
 	if err := c.Check(c.warnings, serverflags.Settings()); err != nil {
 		return err
@@ -75,11 +77,8 @@ func (c *Change) check(ctx context.Context, o Options) error {
 
 func (c *Change) checkFolders(o Options) error {
 	for _, dir := range c.newDataFolders(o) {
-		switch point, sign := fileutil.MissingMount("/", dir); {
-		case sign == fileutil.NoMountPoint:
-			c.warn("no disk is mounted at %s, so %s will be on the system's disk", point, dir)
-		case sign >= fileutil.EmptyMountPoint && datadir.HasFiles(dir) != nil:
-			return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder than %s", point, dir)
+		if err := program.CheckMount(dir, fileutil.EmptyMountPoint, c.warnings); err != nil && !hasMember(dir) {
+			return err
 		}
 	}
 	for _, dir := range slices.Concat(c.paths.Writes, c.backupFolders(o)) {
@@ -123,8 +122,8 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 		return nil
 	}
 	sourceErr := datadir.Inspect(from)
-	hasSource := datadir.HasFiles(from) == nil && !datadir.CanMoveTo(from)
-	hasTarget := datadir.HasFiles(to) == nil && !datadir.CanMoveTo(to)
+	hasSource := hasMember(from) && !datadir.CanMoveTo(from)
+	hasTarget := hasMember(to) && !datadir.CanMoveTo(to)
 	isPrepared := source != nil && source.Mode().Perm() == 0o700 // unlike a bare mount point
 	isGone := c.Service != nil && !isPrepared && from != "/var/lib/"+c.Service.Name
 	isRefused := sourceErr != nil && datadir.CanMoveTo(from)

@@ -39,14 +39,17 @@ func (c *Change) backupFolders(o Options) (dirs []string) {
 }
 
 // makeDataFolder gives the service a new or empty folder. It leaves any other as it is.
-func (c *Change) makeDataFolder(dir string) error {
-	if !datadir.CanMoveTo(dir) {
+func (c *Change) makeDataFolder(ctx context.Context, dir string) error {
+	if !datadir.CanMoveTo(dir) && !isUnprepared(dir) {
 		return nil
 	}
 	defer syscall.Umask(syscall.Umask(0o022)) // the service must get through the parents
 	err := cmp.Or(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o700))
 	if err == nil && c.Owner != nil {
 		err = os.Chown(dir, c.Owner.UID, c.Owner.GID)
+		if left := filepath.Join(dir, "snapshots"); err == nil && exists(left) { // an uninstallation leaves them
+			_, err = Output(ctx, "chown", "-R", fmt.Sprintf("%d:%d", c.Owner.UID, c.Owner.GID), left)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("%w: the service needs a folder of its own, on a file system with owners such as ext4", err)

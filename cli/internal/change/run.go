@@ -93,7 +93,7 @@ func (r *run) undo(ctx context.Context, putBack func() error) error {
 // prepare makes all that the next settings need, and takes away nothing that the old ones need.
 func (r *run) prepare(ctx context.Context) error {
 	for _, dir := range r.newDataFolders(r.Options) {
-		if err := r.makeDataFolder(dir); err != nil {
+		if err := r.makeDataFolder(ctx, dir); err != nil {
 			return err
 		}
 	}

@@ -35,11 +35,14 @@ var (
 
 // FindService returns the service that runs a member with a configuration file, or nil. It only reads files, so it also
 // works in an image that is not booted.
-func FindService(configFile string) *Service {
+func FindService(configFile string) *Service { return findServiceIn(localUnits, configFile) }
+
+// findServiceIn is FindService with another directory for the units of an administrator.
+func findServiceIn(unitDir, configFile string) *Service {
 	configFile, _ = filepath.Abs(configFile)
 	name := filepath.Base(filepath.Dir(configFile))
 	for _, pattern := range []string{
-		localUnits + "/%s.service", "/run/systemd/system/%s.service", "/usr/local/lib/systemd/system/%s.service",
+		unitDir + "/%s.service", "/run/systemd/system/%s.service", "/usr/local/lib/systemd/system/%s.service",
 		"/usr/lib/systemd/system/%s.service", "/lib/systemd/system/%s.service", "/etc/init.d/%s",
 	} {
 		path, _ := filepath.EvalSymlinks(fmt.Sprintf(pattern, name))

@@ -16,13 +16,17 @@ import (
 type Fact func(c *cli.Context, subject string, flags []string) (any, error)
 
 // AddFacts adds the hidden command "limpet facts NAME [SUBJECT [FLAGS]]", with which install.sh and the packages ask
-// for what they would else have to find in sentences. It prints only the value, so a shell parses nothing. A later
+// for what they would else have to find in sentences. It prints only the value, so a shell parses nothing. An earlier
 // install.sh also installs this release, so a fact keeps its name and its meaning.
 func AddFacts(app *cli.App, more map[string]Fact) {
 	facts := map[string]Fact{
 		"version":      func(*cli.Context, string, []string) (any, error) { return app.Version, nil },
 		"stop-refusal": stopRefusal,
 		"memory":       func(_ *cli.Context, dir string, _ []string) (any, error) { return disks.Of(dir).Memory, nil },
+
+		// install.sh hands a program with another number over to the script of that program's release.
+		"installer":       func(*cli.Context, string, []string) (any, error) { return 1, nil },
+		"new-witness-dir": isNewWitnessDir,
 	}
 	maps.Copy(facts, more)
 	app.Commands = append(app.Commands, &cli.Command{

@@ -166,6 +166,9 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 		DryRun: c.Bool("dry-run"), Restart: c.Bool("restart"), Force: c.Bool("force"), MayWait: true,
 		ByInstaller: os.Getenv("INSTALL_LIMPET_STARTS") != "",
 	}
+	if isDone, err := change.InstallStep(c.Context, ch, o); isDone {
+		return err
+	}
 	// A lost terminal must not leave the member stopped. Other signals undo the change.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGPIPE)
 	ctx, stop := signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM)

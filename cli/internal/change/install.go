@@ -1,0 +1,151 @@
+package change
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"limpet/cli/internal/program"
+	"limpet/internal/fileutil"
+	"limpet/server/datadir"
+	"limpet/trust"
+)
+
+// installer returns a variable that in_step of install.sh passes. They are private between a script and the program of
+// the same release. If their meaning changes, raise the fact installer.
+func installer(name string) string { return os.Getenv("INSTALL_LIMPET_" + name) }
+
+// installation is a Change that install.sh has asked for.
+type installation struct{ *Change }
+
+// InstallStep does the step for which install.sh has called limpet config set. Unless isDone is set, the caller goes on
+// with Apply. The scripts up to v0.4.0 name no step, since they make these decisions themselves.
+func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, err error) {
+	c := installation{change}
+	switch installer("STEP") {
+	case "check":
+		c.say("%s", c.Value("backup")) // the service's user gets the ID that owns this directory
+		return true, cmp.Or(c.checkIdentity(), c.checkRestore(), c.checkDisk("data-dir", c.dataDir(), c.old.DataDir),
+			c.checkDisk("wal-dir", c.Value("wal-dir"), c.old.WALDir))
+	case "set":
+		c.makeToken(o)
+	case "finish":
+		return true, c.finishInstall(ctx)
+	}
+	return false, nil
+}
+
+func (c *Change) defaultDataDir() string { return "/var/lib/" + filepath.Base(c.beside(".")) }
+
+func (c installation) dataDir() string { return cmp.Or(c.Value("data-dir"), c.defaultDataDir()) }
+
+func hasMember(dir string) bool { return datadir.HasFiles(dir) == nil }
+
+// peerKeys are the settings with which members find or trust each other as in etcd. Such members may have no token.
+var peerKeys = []string{
+	"listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster", "initial-cluster-state", "discovery",
+	"discovery-srv", "discovery-endpoints", "peer-cert-file", "peer-auto-tls",
+}
+
+// makeToken makes the cluster's token on its first machine, so that members that expect each other have it before any
+// of them starts. A member that joins must be given the token.
+func (c installation) makeToken(o Options) {
+	_, next, _ := c.Read() // Apply reports the error
+	flags := c.Flags()
+	hasPeers := slices.ContainsFunc(peerKeys, func(key string) bool { return cmp.Or(flags[key], "false") != "false" })
+	joins := next.BootstrapExpect == 0 && (len(next.Join) > 0 || next.Discover)
+	isNew := c.before == nil && c.token == "" && next.TokenFile == "" && !hasMember(c.dataDir())
+	if !isNew || joins || hasPeers || installer("IMAGE") != "" {
+		return
+	}
+	c.token = trust.GenerateToken()
+	if !o.DryRun {
+		c.say("making the cluster's token")
+	}
+	if next.BootstrapExpect > 1 && installer("SUDO_USER") != "" {
+		c.warn("no LIMPET_TOKEN has arrived, and sudo drops variables. That is right on the first board only")
+	}
+}
+
+// checkIdentity refuses an image whose copies would share a token or IDs, and a new member whose token was lost.
+func (c installation) checkIdentity() error {
+	isGiven := c.token != "" || slices.Contains(c.named, "token-file")
+	switch {
+	case installer("DROPPED_TOKEN") != "" && c.before == nil && !isGiven:
+		return errors.New("without LIMPET_TOKEN, this board would not get the cluster's token")
+	case installer("IMAGE") == "":
+	case isGiven || installer("RESTORE_FROM") != "":
+		return errors.New("--image takes no token and no restore: give these to each board later")
+	case exists(c.old.TokenFile) || hasMember(c.old.DataDir) || hasMember(c.dataDir()):
+		return errors.New("this machine has a token or a member, which each card of the image would have: " +
+			"uninstall limpet first")
+	}
+	return nil
+}
+
+// checkRestore refuses a restore whose disk is missing, or that would replace data. An interrupted one can be repeated.
+func (c installation) checkRestore() error {
+	from := installer("RESTORE_FROM")
+	if point, _ := fileutil.MissingMount("/", from); filepath.IsAbs(from) && point != "" {
+		return fmt.Errorf("no disk is mounted at %s, so %s cannot be read: mount its disk", point, from)
+	}
+	for _, dir := range []string{c.old.DataDir, c.dataDir()} {
+		if id, _ := datadir.ReadIdentity(dir); from != "" && hasMember(dir) && !id.Restoring {
+			return fmt.Errorf("%s has the data of a member. To keep the data, leave out --restore-from. "+
+				"To replace it, run %s-uninstall.sh first", dir, filepath.Base(c.beside(".")))
+		}
+	}
+	return nil
+}
+
+// checkDisk checks the directory that key names, and that was old before. An installed member may keep one in memory,
+// so that it can be upgraded. But it must not begin empty while its data may be on a missing disk, or still in the
+// default directory after an edit of the settings.
+func (c installation) checkDisk(key, dir, old string) error {
+	if err := program.CheckMount(dir, fileutil.EmptyMountPoint, io.Discard); err != nil && isUnprepared(dir) {
+		return err // Apply gives the warning
+	}
+	if dir != "" && dir != old {
+		return program.CheckLasting(key, dir)
+	}
+	hasLostData := c.Service != nil && !hasMember(c.old.DataDir) && installer("RESTORE_FROM") == ""
+	mayBeElsewhere := fileutil.IsOnRootMount("/", dir) || hasMember(c.defaultDataDir())
+	if hasLostData && isUnprepared(dir) && mayBeElsewhere && dir != c.defaultDataDir() {
+		return fmt.Errorf("the member's data is not in %s: mount its disk, or give --data-dir the folder that has it. "+
+			"To begin without the data, first run as root: install -d -m 700 -o %s -g %[2]s %[1]s", dir, c.Service.User)
+	}
+	return nil
+}
+
+// isUnprepared reports whether dir is missing, or is root's and has only what an uninstallation leaves.
+func isUnprepared(dir string) bool {
+	var stat syscall.Stat_t
+	_ = syscall.Stat(dir, &stat) // if dir is missing, the owner stays 0
+	return dir != "" && stat.Uid == 0 && program.HasOnly(dir, "lost+found", "snapshots")
+}
+
+// finishInstall gives the service, whose main file install.sh has written, its directories and its other files.
+func (c installation) finishInstall(ctx context.Context) error {
+	for _, dir := range []string{c.dataDir(), c.old.WALDir} {
+		if isUnprepared(dir) {
+			if err := c.makeDataFolder(ctx, dir); err != nil {
+				return err
+			}
+		}
+	}
+	service := findServiceIn(installer("SYSTEMD_DIR"), c.file)
+	if service == nil {
+		return fmt.Errorf("no service is installed for %s", c.file)
+	}
+	paths := service.Service
+	if err := ReadServicePaths(&paths, ""); err != nil {
+		return err
+	}
+	return service.update(ctx, paths)
+}
