@@ -277,7 +277,8 @@ func TestKineRefuses(t *testing.T) {
 		{"NULL name", row(2, "/a", 1, 0, 0, 0, 0, "x") + "; UPDATE kine SET name = NULL WHERE id = 2", ErrDamaged, "has no name"},
 		{"text for a number", row(2, "/a", 1, 0, 0, 0, 0, "x") + "; UPDATE kine SET lease = 'soon' WHERE id = 2", ErrDamaged, "wrong type"},
 		{"an id before the first", row(-4, "/a", 1, 0, 0, 0, 0, "x"), ErrDamaged, "row -4"},
-		{"an id that is too high", row(1<<42, "/a", 1, 0, 0, 0, 0, "x"), ErrDamaged, "which no kine reaches"},
+		{"an id that is too high", row(2, "/a", 1, 0, 0, 0, 0, "x") + "; UPDATE kine SET id = 1 << 42 WHERE id = 2",
+			ErrDamaged, "which no kine reaches"},
 		{"a counter that is too high", "UPDATE sqlite_sequence SET seq = 1 << 45", ErrDamaged, "which no kine reaches"},
 	} {
 		src, err := OpenKine(kineDB(t, c.sql))
