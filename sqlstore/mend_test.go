@@ -333,15 +333,27 @@ func TestReadAsksASourceThatHasReturned(t *testing.T) {
 			time.Sleep(time.Second)
 			return slices.Values(reachable)
 		}
+		isReported := false
+		cfg.Observe.Damage = func(*Damage) { isReported = true }
 		s = newStore(t, cfg)
+		if lost, err := s.Mend(t.Context()); err != nil || len(lost) != 1 {
+			t.Fatalf("Mend: got %v, %v, want one lost row", lost, err)
+		}
+		asked, isReported = 0, false
 		for range 2 {
 			if _, err := s.View().Get("key"); !errors.Is(err, ErrUnreadable) || asked != 1 {
 				t.Fatalf("got %v after %d searches, want ErrUnreadable after one", err, asked)
 			}
 		}
+		if isReported {
+			t.Error("a lost row was reported again, though no source has returned")
+		}
 		reachable, returned = []Source{good.Source()}, time.Now()
 		if row, err := s.View().Get("key"); err != nil || string(row.Value) != "the value" {
 			t.Errorf("got %v, %v, want the good copy", row, err)
+		}
+		if !isReported {
+			t.Error("no repair was requested, so watches would still fail")
 		}
 	})
 }

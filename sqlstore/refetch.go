@@ -33,6 +33,7 @@ type repairs struct {
 	pausedUntil map[ID]time.Time // rows that no source had; reads do not ask again before that time
 	lastReturn  time.Time        // of Config.LastReturn; a later one ends all pauses
 	lost        map[ID]bool      // rows that the last Mend could not repair
+	mendBegan   time.Time        // of the last Mend that has ended
 	mendFailed  bool             // the last Mend has returned an error
 	mendEnded   chan struct{}    // closed and replaced when Mend returns
 }
@@ -47,10 +48,10 @@ func newRepairs(cfg Config) *repairs {
 }
 
 // endMend notes the result of Mend, and wakes the scans that wait for it.
-func (r *repairs) endMend(lost []*Damage, err error) {
+func (r *repairs) endMend(began time.Time, lost []*Damage, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lost, r.mendFailed = make(map[ID]bool), err != nil
+	r.lost, r.mendBegan, r.mendFailed = make(map[ID]bool), began, err != nil
 	for _, d := range lost {
 		r.lost[d.ID] = true
 	}
@@ -65,10 +66,12 @@ func (r *repairs) hasLost() bool {
 	return len(r.lost) > 0
 }
 
+// isLost reports whether the last Mend has not found a row, and no source has returned since it began.
 func (r *repairs) isLost(id ID) bool {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.lost[id]
+	isLost, began := r.lost[id], r.mendBegan
+	r.mu.Unlock()
+	return isLost && (r.cfg.LastReturn == nil || !r.cfg.LastReturn().After(began))
 }
 
 // isPaused reports whether the sources have lacked a row a moment ago, and none has returned since.
