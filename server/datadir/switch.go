@@ -50,9 +50,11 @@ func (d *Dir) switchData(s dataSwitch) error {
 	}
 	// An earlier process may have ended between a rename and its sync.
 	folders := []string{s.aside, d.path, cmp.Or(s.staged, d.path)}
+	hasOldFiles := isPresent(filepath.Join(s.staged, DatabaseFile))
 	if s.sharedLog != "" {
-		if !isPresent(s.sharedLog) && !isPresent(besideLog(s.sharedLog, salvageNew)) {
-			return fmt.Errorf("the raft log %s is missing: mount its disk", s.sharedLog)
+		if !isPresent(besideLog(s.sharedLog, salvageNew)) && (hasOldFiles || !isPresent(s.sharedLog)) {
+			return fmt.Errorf("the new raft log for %s is missing: mount its disk. "+
+				"If that is lost, restore a backup or join the cluster with an empty data directory", s.sharedLog)
 		}
 		folders = append(folders, filepath.Dir(s.sharedLog))
 	}
@@ -62,7 +64,7 @@ func (d *Dir) switchData(s dataSwitch) error {
 	if s.staged == "" {
 		return d.moveAside(s)
 	}
-	if isPresent(filepath.Join(s.staged, DatabaseFile)) {
+	if hasOldFiles {
 		if err := d.moveAside(s); err != nil {
 			return err
 		}

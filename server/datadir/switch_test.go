@@ -274,6 +274,14 @@ func TestSalvageOfReleaseIsFinishedOnlyWithItsLogDisk(t *testing.T) {
 	}
 }
 
+func TestSalvageKeepsOldLogIfNewOneIsMissing(t *testing.T) {
+	d := halfSalvaged(t, 0)
+	noError(t, os.RemoveAll(besideLog(d.RaftLog(), salvageNew)), os.Chown(d.path, os.Getuid(), os.Getgid()))
+	if err, got := salvage(d.path), readState(d.Database(), d.RaftLog()); err == nil || got != "old old" {
+		t.Errorf("got %v and %q, want an error and the old files", err, got)
+	}
+}
+
 func TestCommandsFinishInterruptedRestoreFirst(t *testing.T) {
 	for name, command := range map[string]func(string) error{"restore": ClearStaged, "salvage": salvage} {
 		t.Run(name, func(t *testing.T) {
