@@ -19,7 +19,7 @@ type Dir struct{ Path string }
 
 // Create creates the folder if it does not exist. It returns an error if the folder's disk is not mounted.
 func (d Dir) Create() error {
-	if at, sign := fileutil.MissingMount("/", d.Path); sign >= fileutil.EmptyMountPoint {
+	if at := fileutil.MissingMount("/", d.Path, fileutil.EmptyInMnt); at != "" {
 		return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder than %s", at, d.Path)
 	}
 	return asOwnerIfRefused(d.Path, func() error {

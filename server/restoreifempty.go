@@ -132,7 +132,8 @@ func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (er
 	case err != nil:
 		return err
 	case line == nil:
-		if at, _ := fileutil.MissingMount("/", p.cfg.Backup.Place); at != "" && !backup.IsBucket(p.cfg.Backup.Place) {
+		at := fileutil.MissingMount("/", p.cfg.Backup.Place, fileutil.NewInMnt)
+		if at != "" && !backup.IsBucket(p.cfg.Backup.Place) {
 			return fmt.Errorf("no disk is mounted at %s, so the backup cannot be read: mount it", at)
 		}
 		p.log.Info("the place of the backup has no cluster, so this member starts a new one",

@@ -105,7 +105,7 @@ func (s *Server) listen(context.Context) (err error) {
 	if err := datadir.Inspect(s.cfg.DataDir); err != nil {
 		return err
 	}
-	if at, _ := fileutil.MissingMount("/", s.cfg.DataDir); at != "" {
+	if at := fileutil.MissingMount("/", s.cfg.DataDir, fileutil.NewInMnt); at != "" {
 		s.log.Warn("no disk is mounted at "+at+", so the data directory is on the system's disk: check --data-dir",
 			"folder", s.cfg.DataDir)
 	}

@@ -9,10 +9,13 @@ import (
 
 // The signs of a missing disk, as in package fileutil.
 const (
-	noSign = iota
-	noMountPoint
-	emptyMountPoint
-	inFstab
+	inFstab = 1 << iota
+	emptyInMnt
+	emptyParent
+	newInMnt
+	inMnt
+	always
+	allSigns = always - 1
 )
 
 // diskTools removes the last layout, and defines "serve CONDITION FLAGS". That function runs a second member until the
@@ -36,32 +39,37 @@ func TestMissingDisk(t *testing.T) {
 	const listed = "mkdir -p /srv/ssd/limpet; echo '/dev/none /srv/ssd ext4 noauto 0 0' >/etc/fstab"
 	layouts := []struct {
 		dir, script, point string
-		sign               int
+		signs              int
 	}{
-		{"/srv/ssd/limpet", listed, "/srv/ssd", inFstab},
-		{"/srv/link/limpet", listed + "; ln -s ssd /srv/link", "/srv/ssd", inFstab},
-		{"/mnt/ssd/limpet", "mkdir /mnt/ssd", "/mnt/ssd", emptyMountPoint},
-		{"/media/pi/SSD/limpet", "mkdir /media/pi", "/media/pi", emptyMountPoint},
-		{"/mnt/ssd/limpet", "mkdir /mnt/nas", "/mnt/ssd", noMountPoint},
-		{"/mnt/ssd/limpet", "mkdir /mnt/ssd /srv/disk; mount --bind /srv/disk /mnt/ssd", "", noSign},
-		{"/mnt/ssd/limpet", "mkdir -p /mnt/ssd/limpet", "", noSign},
-		{"/srv/new/limpet", "mkdir /srv/new", "", noSign},
+		{"/srv/ssd/limpet", listed, "/srv/ssd", allSigns},
+		{"/srv/link/limpet", listed + "; ln -s ssd /srv/link", "/srv/ssd", allSigns},
+		{"/mnt/ssd/limpet", "mkdir /mnt/ssd", "/mnt/ssd", allSigns &^ inFstab},
+		{"/media/pi/SSD/limpet", "mkdir /media/pi", "/media/pi", allSigns &^ inFstab},
+		{"/mnt/ssd/limpet", "mkdir /mnt/nas", "/mnt/ssd", newInMnt | inMnt},
+		{"/mnt/ssd/limpet", "mkdir /mnt/ssd /srv/disk; mount --bind /srv/disk /mnt/ssd", "", 0},
+		{"/mnt/ssd/limpet", "mkdir -p /mnt/ssd/limpet", "/mnt/ssd", inMnt},
+		{"/mnt/ssd", "mkdir /mnt/ssd", "/mnt/ssd", inMnt},
+		{"/srv/new/limpet", "mkdir /srv/new", "/srv/new", emptyParent},
 	}
-	// A command names the mount point from the sign "says" on, and fails from the sign "fails" on.
+	// A command names the mount point at the sign "says", and fails at the sign "fails".
 	callers := []struct {
 		script      string
 		says, fails int
 	}{
-		{`serve "$ready" --data-dir $D`, noMountPoint, inFstab},
+		{`serve "$ready" --data-dir $D`, newInMnt, inFstab},
 		{`mkdir -p $D; serve "$ready" --data-dir /root/new --restore-if-empty --backup $D`, inFstab, inFstab},
-		{"limpet snapshot save --dir $D", emptyMountPoint, emptyMountPoint},
-		{"limpet config set --dry-run --data-dir $D", noMountPoint, emptyMountPoint},
+		{"limpet snapshot save --dir $D", emptyInMnt, emptyInMnt},
+		{"limpet config set --dry-run --data-dir $D", newInMnt, emptyInMnt},
 		{"INSTALL_LIMPET_SKIP_DOWNLOAD=true sh /root/install.sh --dry-run --data-dir $D",
-			noMountPoint, emptyMountPoint},
-		{"limpet restore --from /root/backup --config-file /root/new/config.yaml", noMountPoint, noMountPoint},
+			newInMnt, emptyInMnt},
+		{"limpet restore --from /root/backup --config-file /root/new/config.yaml", inMnt, inMnt},
+		{"INSTALL_LIMPET_SKIP_DOWNLOAD=true sh /root/install.sh --restore-from $D", emptyParent, always},
+		{`cp /etc/limpet/config.yaml /root/new; trap 'cat /root/new/config.yaml >/etc/limpet/config.yaml' EXIT
+			echo "wal-dir: $D" >>/etc/limpet/config.yaml
+			INSTALL_LIMPET_SKIP_DOWNLOAD=true sh /root/install.sh --dry-run`, emptyParent, emptyParent},
 		{`export LIMPET_CONFIG_FILE=/root/new/config.yaml url=http://127.0.0.1:3379
 			echo "{data-dir: $D, listen-client-urls: '$url', advertise-client-urls: '$url'}" >$LIMPET_CONFIG_FILE
-			limpet doctor --timeout 1s`, emptyMountPoint, noSign},
+			limpet doctor --timeout 1s`, emptyInMnt, always},
 	}
 	m, from := newMachineAndMirror(t)
 	m.Install(from, "").MustSucceed()
@@ -76,7 +84,7 @@ func TestMissingDisk(t *testing.T) {
 			failed, out := script.ExitCode() != 0, script.Log.Text()
 			said := strings.Contains(out, "no disk is mounted at "+layout.point) ||
 				strings.Contains(out, layout.point+", which is not mounted")
-			if failed != (layout.sign >= caller.fails) || said != (layout.sign >= caller.says) {
+			if failed != ((layout.signs|always)&caller.fails != 0) || said != (layout.signs&caller.says != 0) {
 				t.Errorf("%+v\n%+v\nfailed: %t, named the mount point: %t\n%s", layout, caller, failed, said, out)
 			}
 		}

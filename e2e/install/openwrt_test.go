@@ -56,6 +56,7 @@ func TestWitnessOnOpenWrt(t *testing.T) {
 		"--witness invite":                       "needs --data-dir",
 		"--witness invite --data-dir /var/votes": "is in memory",
 		"--witness invite --data-dir /mnt/usb/limpet": "no disk is mounted",
+		"--witness invite --data-dir /mnt/usb":        "no disk is mounted",
 		"--witness invite --data-dir /mnt/sda1/w":     "no disk is mounted",
 	} {
 		r.shell(installer + flags).MustFail(why)

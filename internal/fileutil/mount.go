@@ -11,65 +11,70 @@ import (
 // The columns of mountinfo; see proc(5).
 const mountID, parentID, mountDevice, mountSource, mountPoint = 0, 1, 2, 3, 4
 
-// MountSign is the evidence that a directory's disk is not mounted. A greater sign is more certain.
+// MountSign is evidence that a directory's disk is not mounted. All but InFstab concern the root mount only.
 type MountSign int
 
-// The signs, from the weakest to the strongest.
+// The signs. Each includes InFstab, and each of the last three includes EmptyInMnt.
 const (
-	NoSign          MountSign = iota
-	NoMountPoint              // the directory would be created on the system's disk, directly in /mnt or /media
-	EmptyMountPoint           // it would be created on the system's disk, below an empty directory in /mnt or /media
-	InFstab                   // /etc/fstab has a mount point at or above it, and nothing is mounted there
+	InFstab     MountSign = iota // /etc/fstab has a mount point at or above the directory, and nothing is mounted there
+	EmptyInMnt                   // the directory would be created below an empty one in /mnt or /media
+	EmptyParent                  // it would be created in any empty directory
+	NewInMnt                     // it would be created directly in /mnt or /media
+	InMnt                        // it is anywhere in /mnt or /media, even if it exists
 )
 
-// MissingMount returns the mount point of the disk on which dir should be, if that disk seems to be missing. Files in
-// dir would then fill the system's disk, and be hidden when their own is mounted. It reads the system's files below
-// root. This is the only rule for that question; a caller only chooses from which sign on it refuses.
-func MissingMount(root, dir string) (point string, sign MountSign) {
+// MissingMount returns the mount point of the disk on which dir should be, if sign shows that this disk is missing.
+// Files in dir would then fill the system's disk, and be hidden when their own is mounted. It reads the system's files
+// below root. This is the only rule for that question; a caller only chooses the sign.
+func MissingMount(root, dir string, sign MountSign) string {
 	isMounted := mountPoints(root)
 	if !isMounted["/"] { // a chroot does not list its root
-		return "", NoSign
+		return ""
 	}
 	dir, _ = filepath.Abs(dir)
 	resolved := resolveLinks(dir, dir)
+	mount := nearestMount(isMounted, resolved)
 	for _, entry := range readColumns(filepath.Join(root, "etc/fstab"), 2) {
 		point := resolveLinks(filepath.Clean(entry[1]), dir)
-		if !isMounted[point] && entry[0] != entry[1] && strings.HasPrefix(resolved+"/", point+"/") {
-			return point, InFstab
+		if len(point) > len(mount) && entry[0] != entry[1] && strings.HasPrefix(resolved+"/", point+"/") {
+			return point
 		}
 	}
-	for at := resolved; at != "/" && !isMounted[at]; at = filepath.Dir(at) {
-		if at == "/mnt" || at == "/media" {
-			return unlistedMount(root, at, resolved)
-		}
+	if sign == InFstab || mount != "/" {
+		return ""
 	}
-	return "", NoSign
+	return unlistedMount(root, resolved, sign)
 }
 
-// unlistedMount judges a directory on the system's disk, within top. An existing directory is never suspected, so an
-// operator can overrule these signs by creating it.
-func unlistedMount(root, top, dir string) (point string, sign MountSign) {
-	for at := dir; at != top; at = filepath.Dir(at) {
-		entries, err := os.ReadDir(filepath.Join(root, at))
-		switch {
-		case errors.Is(err, os.ErrNotExist):
-			point, sign = at, NoMountPoint
-		case err == nil && len(entries) == 0 && at != dir:
-			return at, EmptyMountPoint
-		default:
-			return "", NoSign
-		}
+// unlistedMount is MissingMount for a directory on the root mount.
+func unlistedMount(root, dir string, sign MountSign) string {
+	isInMnt := func(path string) bool { return strings.HasPrefix(path, "/mnt/") || strings.HasPrefix(path, "/media/") }
+	existing, firstNew := dir, dir
+	entries, err := os.ReadDir(filepath.Join(root, existing))
+	for errors.Is(err, os.ErrNotExist) && existing != "/" {
+		existing, firstNew = filepath.Dir(existing), existing
+		entries, err = os.ReadDir(filepath.Join(root, existing))
 	}
-	return point, sign
+	isBelowEmpty := existing != dir && err == nil && len(entries) == 0
+	switch {
+	case isBelowEmpty && isInMnt(existing), isBelowEmpty && sign == EmptyParent && firstNew == dir:
+		return existing
+	case isInMnt(dir) && sign == InMnt, isInMnt(dir) && sign == NewInMnt && !isInMnt(existing):
+		return firstNew
+	}
+	return ""
 }
 
 // IsOnRootMount reports whether nothing is mounted at dir, or between dir and /. root is as for MissingMount.
 func IsOnRootMount(root, dir string) bool {
-	isMounted, at := mountPoints(root), Resolve(dir)
-	for at != filepath.Dir(at) && !isMounted[at] {
-		at = filepath.Dir(at)
+	return nearestMount(mountPoints(root), Resolve(dir)) == "/"
+}
+
+func nearestMount(isMounted map[string]bool, dir string) string {
+	for dir != filepath.Dir(dir) && !isMounted[dir] {
+		dir = filepath.Dir(dir)
 	}
-	return at == "/"
+	return dir
 }
 
 // Resolve returns the absolute path of dir, which may be missing, without symbolic links.

@@ -3,12 +3,12 @@ package fileutil
 import (
 	"errors"
 	"os"
+	"slices"
 	"testing"
 )
 
 func missingWith(t *testing.T, fstab, mounts, dir string) string {
-	point, _ := MissingMount(rootWith(t, fstab, mounts), dir)
-	return point
+	return MissingMount(rootWith(t, fstab, mounts), dir, InFstab)
 }
 
 func rootWith(t *testing.T, fstab, mounts string) string {
@@ -23,7 +23,7 @@ func rootWith(t *testing.T, fstab, mounts string) string {
 }
 
 func TestMountSigns(t *testing.T) {
-	root := rootWith(t, "/dev/b /srv/listed ext4", "2 1 8:2 / /mnt/mounted")
+	root := rootWith(t, "/dev/b /srv/listed ext4", "2 1 8:2 / /mnt/mounted\n3 1 8:3 / /srv/listed/inner")
 	link := root + "/link"
 	err := os.Symlink("/srv/listed/limpet", link)
 	for _, dir := range []string{"/mnt/empty", "/mnt/mounted/empty", "/mnt/used/other", "/media/pi", "/srv/empty"} {
@@ -32,25 +32,34 @@ func TestMountSigns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	all := []MountSign{InFstab, EmptyInMnt, EmptyParent, NewInMnt, InMnt}
 	for _, c := range []struct {
 		dir, point string
-		sign       MountSign
+		signs      []MountSign
 	}{
-		{"/srv/listed/limpet", "/srv/listed", InFstab},
-		{link + "/snapshots", "/srv/listed", InFstab},
-		{"/mnt/empty/limpet", "/mnt/empty", EmptyMountPoint},
-		{"/mnt/empty/a/b/", "/mnt/empty", EmptyMountPoint},
-		{"/media/pi/STICK/limpet", "/media/pi", EmptyMountPoint},
-		{"/mnt/absent/limpet", "/mnt/absent", NoMountPoint},
-		{"/mnt/absent", "/mnt/absent", NoMountPoint},
-		{"/mnt", "", NoSign},
-		{"/mnt/empty", "", NoSign},
-		{"/mnt/used/limpet", "", NoSign},
-		{"/mnt/mounted/empty/limpet", "", NoSign},
-		{"/srv/empty/limpet", "", NoSign},
+		{"/srv/listed/limpet", "/srv/listed", all},
+		{link + "/snapshots", "/srv/listed", all},
+		{"/srv/listed/inner/limpet", "", nil},
+		{"/mnt/empty/limpet", "/mnt/empty", all[1:]},
+		{"/mnt/empty/a/b/", "/mnt/empty", all[1:]},
+		{"/media/pi/STICK/limpet", "/media/pi", all[1:]},
+		{"/mnt/absent/limpet", "/mnt/absent", []MountSign{NewInMnt, InMnt}},
+		{"/mnt/absent", "/mnt/absent", []MountSign{NewInMnt, InMnt}},
+		{"/mnt", "", nil},
+		{"/mnt/empty", "/mnt/empty", []MountSign{InMnt}},
+		{"/mnt/used/limpet", "/mnt/used/limpet", []MountSign{InMnt}},
+		{"/mnt/mounted/empty/limpet", "", nil},
+		{"/srv/empty/limpet", "/srv/empty", []MountSign{EmptyParent}},
+		{"/srv/empty/a/b", "", nil},
 	} {
-		if point, sign := MissingMount(root, c.dir); point != c.point || sign != c.sign {
-			t.Errorf("%+v: got %q, %d", c, point, sign)
+		for _, sign := range all {
+			want := ""
+			if slices.Contains(c.signs, sign) {
+				want = c.point
+			}
+			if got := MissingMount(root, c.dir, sign); got != want {
+				t.Errorf("%s with sign %d: got %q, want %q", c.dir, sign, got, want)
+			}
 		}
 	}
 }

@@ -80,7 +80,7 @@ func Inspect(path string) error {
 		return err
 	}
 	if HasFiles(path) != nil {
-		if at, sign := fileutil.MissingMount("/", path); sign == fileutil.InFstab {
+		if at := fileutil.MissingMount("/", path, fileutil.InFstab); at != "" {
 			return fmt.Errorf("no disk is mounted at %s, so the data directory %s would begin empty: "+
 				"mount the disk, or remove it from /etc/fstab", at, path)
 		}

@@ -155,8 +155,7 @@ func (c *Change) describeFiles(o Options) (text string) {
 		}
 	}
 	for _, dir := range c.backupFolders(o) {
-		_, sign := fileutil.MissingMount("/", dir)
-		if !exists(dir) && exists(filepath.Dir(dir)) && sign < fileutil.EmptyMountPoint {
+		if !exists(dir) && exists(filepath.Dir(dir)) && fileutil.MissingMount("/", dir, fileutil.EmptyParent) == "" {
 			text += "a new folder: " + dir + "\n" // a running service would see it as read-only
 		}
 	}

@@ -77,7 +77,7 @@ func (c *Change) check(ctx context.Context, o Options) error {
 
 func (c *Change) checkFolders(o Options) error {
 	for _, dir := range c.newDataFolders(o) {
-		if err := program.CheckMount(dir, fileutil.EmptyMountPoint, c.warnings); err != nil && !hasMember(dir) {
+		if err := program.CheckMount(dir, fileutil.EmptyInMnt, c.warnings); err != nil && !hasMember(dir) {
 			return err
 		}
 	}
@@ -127,8 +127,7 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 	isPrepared := source != nil && source.Mode().Perm() == 0o700 // unlike a bare mount point
 	isGone := c.Service != nil && !isPrepared && from != "/var/lib/"+c.Service.Name
 	isRefused := sourceErr != nil && datadir.CanMoveTo(from)
-	_, sign := fileutil.MissingMount("/", from)
-	isAway := isGone || isRefused || sign != fileutil.NoSign
+	isAway := isGone || isRefused || fileutil.MissingMount("/", from, fileutil.EmptyParent) != ""
 	switch {
 	case hasTarget && hasSource && !o.Force:
 		return fmt.Errorf("both %s and %s have the data of a member. To move the data, empty %[2]s. "+

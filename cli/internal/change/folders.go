@@ -83,7 +83,7 @@ const giveFolder = `names=$(ls "$1") &&
 // makeBackupFolder lets the service write to dir. Its error continues the words "there is no backup until".
 // On NFS with root_squash, root may change nothing. But the owner of a folder can give it to one of its groups.
 func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
-	if point, sign := fileutil.MissingMount("/", dir); sign >= fileutil.EmptyMountPoint {
+	if point := fileutil.MissingMount("/", dir, fileutil.EmptyParent); point != "" {
 		return fmt.Errorf("a disk is mounted at %s", point)
 	}
 	service := *cmp.Or(c.Owner, new(safefile.Owner))

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -92,7 +91,7 @@ func (c installation) checkIdentity() error {
 // checkRestore refuses a restore whose disk is missing, or that would replace data. An interrupted one can be repeated.
 func (c installation) checkRestore() error {
 	from := installer("RESTORE_FROM")
-	if point, _ := fileutil.MissingMount("/", from); filepath.IsAbs(from) && point != "" {
+	if point := fileutil.MissingMount("/", from, fileutil.EmptyParent); filepath.IsAbs(from) && point != "" {
 		return fmt.Errorf("no disk is mounted at %s, so %s cannot be read: mount its disk", point, from)
 	}
 	for _, dir := range []string{c.old.DataDir, c.dataDir()} {
@@ -108,10 +107,17 @@ func (c installation) checkRestore() error {
 // so that it can be upgraded. But it must not begin empty while its data may be on a missing disk, or still in the
 // default directory after an edit of the settings.
 func (c installation) checkDisk(key, dir, old string) error {
-	if err := program.CheckMount(dir, fileutil.EmptyMountPoint, io.Discard); err != nil && isUnprepared(dir) {
-		return err // Apply gives the warning
+	if dir == "" {
+		return nil
 	}
-	if dir != "" && dir != old {
+	sign := fileutil.EmptyParent // the directory was there before, so its disk may have been mounted anywhere
+	if dir != old {
+		sign = fileutil.EmptyInMnt
+	}
+	if at := fileutil.MissingMount("/", dir, sign); at != "" && isUnprepared(dir) {
+		return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder, or create %s yourself", at, dir)
+	}
+	if dir != old {
 		return program.CheckLasting(key, dir)
 	}
 	hasLostData := c.Service != nil && !hasMember(c.old.DataDir) && installer("RESTORE_FROM") == ""
@@ -139,13 +145,12 @@ func (c installation) finishInstall(ctx context.Context) error {
 			}
 		}
 	}
-	service := findServiceIn(installer("SYSTEMD_DIR"), c.file)
-	if service == nil {
+	if c.Service == nil {
 		return fmt.Errorf("no service is installed for %s", c.file)
 	}
-	paths := service.Service
+	paths := c.Service.Service
 	if err := ReadServicePaths(&paths, ""); err != nil {
 		return err
 	}
-	return service.update(ctx, paths)
+	return c.Service.update(ctx, paths)
 }

@@ -35,10 +35,8 @@ var (
 
 // FindService returns the service that runs a member with a configuration file, or nil. It only reads files, so it also
 // works in an image that is not booted.
-func FindService(configFile string) *Service { return findServiceIn(localUnits, configFile) }
-
-// findServiceIn is FindService with another directory for the units of an administrator.
-func findServiceIn(unitDir, configFile string) *Service {
+func FindService(configFile string) *Service {
+	unitDir := cmp.Or(installer("SYSTEMD_DIR"), localUnits)
 	configFile, _ = filepath.Abs(configFile)
 	name := filepath.Base(filepath.Dir(configFile))
 	for _, pattern := range []string{

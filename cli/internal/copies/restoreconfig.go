@@ -206,7 +206,7 @@ func (r *configRestore) merge(old *archive.Settings, replaces bool, from, public
 	}
 	for _, flag := range []string{"data-dir", "wal-dir"} {
 		dir := r.restored[flag]
-		if at, _ := fileutil.MissingMount("/", dir); dir != "" && at != "" {
+		if at := fileutil.MissingMount("/", dir, fileutil.InMnt); dir != "" && at != "" {
 			return fmt.Errorf("the old board had --%s %s, but no disk is mounted at %s: mount it, or give --%[1]s",
 				flag, dir, at)
 		}

@@ -65,7 +65,7 @@ func (e *examination) explainHolder(holder process) {
 // checkDataDir adds what keeps a member from using its data directory.
 func (e *examination) checkDataDir() {
 	problem := func(kind finding.Kind, text string) { e.add(kind, finding.Sentence(text)) }
-	if mount, sign := fileutil.MissingMount(root, e.dir); sign >= fileutil.EmptyMountPoint {
+	if mount := fileutil.MissingMount(root, e.dir, fileutil.EmptyInMnt); mount != "" {
 		problem(finding.DiskNotMounted.Run("mount "+mount),
 			"The data directory "+e.dir+" is on "+mount+", which is not mounted")
 		return

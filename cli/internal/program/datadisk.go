@@ -15,14 +15,12 @@ import (
 	"limpet/internal/fileutil"
 )
 
-// CheckMount returns an error if the disk of dir is missing by the sign refuseFrom or a stronger one. It warns of a
-// weaker sign.
-func CheckMount(dir string, refuseFrom fileutil.MountSign, warnings io.Writer) error {
-	point, sign := fileutil.MissingMount("/", dir)
-	if sign >= refuseFrom {
+// CheckMount returns an error if sign shows that the disk of dir is missing. It warns of fileutil.NewInMnt.
+func CheckMount(dir string, sign fileutil.MountSign, warnings io.Writer) error {
+	if point := fileutil.MissingMount("/", dir, sign); point != "" {
 		return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder than %s", point, dir)
 	}
-	if sign != fileutil.NoSign {
+	if point := fileutil.MissingMount("/", dir, fileutil.NewInMnt); point != "" {
 		_, _ = fmt.Fprintf(warnings, "limpet: warning: no disk is mounted at %s, so %s will be on the system's disk\n",
 			point, dir)
 	}
@@ -55,13 +53,13 @@ func HasOnly(dir string, names ...string) bool {
 // isNewWitnessDir is a Fact: whether install.sh must create dir for a witness. It returns an error if the witness
 // cannot use dir. installed has the data directory of the installed witness, if there is one.
 func isNewWitnessDir(c *cli.Context, dir string, installed []string) (any, error) {
-	old, isEmpty, refuseFrom := cmp.Or(installed...), HasOnly(dir, "lost+found"), fileutil.EmptyMountPoint
+	old, isEmpty, sign := cmp.Or(installed...), HasOnly(dir, "lost+found"), fileutil.EmptyInMnt
 	if os.Getenv("INSTALL_LIMPET_INIT") == "procd" && fileutil.IsOnRootMount("/", dir) {
-		refuseFrom = fileutil.NoMountPoint
+		sign = fileutil.InMnt
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: %s is on the router's own storage. While a board is "+
 			"away, the witness writes to it all the time, which wears out flash: use a USB disk\n", dir)
 	}
-	if err := CheckMount(dir, refuseFrom, c.App.ErrWriter); err != nil && !hasWitness(dir) {
+	if err := CheckMount(dir, sign, c.App.ErrWriter); err != nil && !hasWitness(dir) {
 		return nil, err
 	}
 	switch {
