@@ -1,7 +1,6 @@
 package server
 
 import (
-	"flag"
 	"fmt"
 	"go/ast"
 	"go/build"
@@ -11,12 +10,13 @@ import (
 	"go/printer"
 	"go/token"
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"limpet/internal/testbed/golden"
 )
 
 // aliases has the types that aliases.go makes public, by the import path of their package.
@@ -30,21 +30,14 @@ var aliases = map[string][]string{
 	},
 }
 
-// TestReferenceOfAliases checks aliases.go, or writes it with -rewrite. go doc shows neither the fields nor the methods
+// TestReferenceOfAliases checks aliases.go, which make golden writes. go doc shows neither the fields nor the methods
 // of an alias, so the comment of each alias repeats them.
 func TestReferenceOfAliases(t *testing.T) {
 	want, err := format.Source([]byte(aliasesSource(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if flag.Lookup("rewrite").Value.String() == "true" {
-		if err := os.WriteFile("aliases.go", want, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got, err := os.ReadFile("aliases.go"); err != nil || string(got) != string(want) {
-		t.Errorf("aliases.go is out of date (read error: %v); run go generate ./docs/doctest", err)
-	}
+	golden.File(t, "aliases.go", string(want))
 	for _, typ := range readDocs(t, "limpet/server").Types {
 		isAlias := typ.Decl.Specs[0].(*ast.TypeSpec).Assign.IsValid()
 		if isAlias && !strings.Contains(typ.Doc, "\ttype "+typ.Name+" ") {
