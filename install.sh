@@ -380,6 +380,7 @@ refuse_downgrade() {
 hand_over() {
 	refuse_downgrade >/dev/null
 	release=${version:-v$(version_of "${NEW:-$BIN}" | sed 's/-dev.*//')} # -dev marks a build from a checkout
+	[ -z "${HANDED_OVER:-}" ] || fatal "the mirror's install.sh for $release does not fit this program: check the mirror. Nothing was changed"
 	[ -n "$MIRROR" ] || fatal "limpet $release needs the install.sh of its own release: run that one. Nothing was changed"
 	info "limpet $release needs the install.sh of its own release: fetching it"
 	fetch "$MIRROR/$release/install.sh" "$TMP/script"
@@ -388,7 +389,7 @@ hand_over() {
 	script=$(cat "$TMP/script")
 	clean_up
 	[ -z "$RECOVERY_KEY" ] || export LIMPET_RECOVERY_KEY="$RECOVERY_KEY"
-	exec sh -c "$script" "$0" "$@"
+	exec env HANDED_OVER=true sh -c "$script" "$0" "$@"
 }
 
 # durable: a file that gets its name must be whole after a power cut.

@@ -38,11 +38,13 @@ func TestOlderRelease(t *testing.T) {
 	m.Write("/root/here/limpet", string(program), 0o755)
 	released := folder + "/limpet-linux-" + runtime.GOARCH
 	m.Must("install -D /root/here/limpet " + released + " && sha256sum " + released + " >" + released + ".sha256")
-	m.Write(folder+"/install.sh", releasedInstaller(t, commit), 0o644)
 
 	const beside = "sh /root/here/install.sh"
 	const byVersion = "cat /root/here/install.sh | INSTALL_LIMPET_MIRROR=file:///root/releases " +
 		"INSTALL_LIMPET_VERSION=v0.3.0 sh -s - --max-txn-ops 200"
+	m.Must("cp /root/here/install.sh " + folder)
+	m.Start("wrong script in the mirror", "timeout 60 sh -c '"+byVersion+"'").MustFail("does not fit")
+	m.Write(folder+"/install.sh", releasedInstaller(t, commit), 0o644)
 	m.Start("without a mirror", beside).MustFail("install.sh of its own release")
 	m.Start("dry run", byVersion+" --dry-run").MustFail("has no --dry-run")
 	m.Must("test ! -e /usr/local/bin/limpet")
