@@ -230,12 +230,12 @@ func sameRecord(a, b *txn.Member) bool {
 		slices.Equal(a.PeerURLs, b.PeerURLs) && slices.Equal(a.ClientURLs, b.ClientURLs)
 }
 
-// waitReported returns once the cluster's record of this member is up to date, or ErrRemoved if the
+// waitReported returns once the cluster's record of this member and its identity are up to date, or ErrRemoved if the
 // member was removed.
 func (r *reconciler) waitReported(ctx context.Context) error {
 	n := r.self.node.Load()
 	for {
-		if n.Membership().Self != nil && r.pendingReport(n) == nil {
+		if n.Membership().Self != nil && r.pendingReport(n) == nil && !r.self.Identity().Forming {
 			return nil
 		}
 		if r.self.Identity().Removed {
