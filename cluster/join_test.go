@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"limpet/peer"
 	"limpet/testtime"
@@ -106,22 +107,20 @@ func testWiped(t *simT) {
 	})
 }
 
-// TestWipedTwice checks that a member whose disk is wiped again, before it has replaced the old one, is
+// TestWipedTwice checks that a member whose disk is wiped again, at any step of replacing the old one, is
 // replaced by the next new member without an operator.
 func TestWipedTwice(t *testing.T) { simulate(t, testWipedTwice) }
 
 func testWipedTwice(t *simT) {
 	bs := runningCluster(t, 3)
-	old := bs[2].identity().Member
-	for _, id := range []uint64{0xb1, 0xb2, 0xb3} {
-		bs[2].wipe(id)
+	for i := range uint64(12) {
+		bs[2].wipe(0xb1 + i)
 		bs[2].start()
 		awaitMember(t, bs...)
+		time.Sleep(time.Duration(i*i*i) * 300 * time.Microsecond) // through all steps of the replacement
 	}
-	ms := leader(t, bs...).running().Membership()
-	if m := ms.Member(0xb3); m == nil || m.Replaces != old || len(ms.Members) != 4 {
-		t.Errorf("got members %+v, want b3 to replace %x", ms.Members, old)
-	}
+	testtime.Until(t, "three members", func() bool { return len(bs[0].running().Membership().Members) == 3 })
+	wantOneCluster(t, bs...)
 }
 
 // TestTwoWiped checks that two wiped members wait for the third, which has the data, and do not form a new

@@ -162,7 +162,9 @@ func (j *joinServer) removeUnfinishedReplacements(ctx context.Context, n *raftfs
 		samePlace := !req.Follows && slices.ContainsFunc(req.PeerURLs, func(u string) bool { return slices.Contains(m.PeerURLs, u) }) ||
 			(m.Name == req.Name || j.promisedNames[m.ID] == req.Name) && j.sameBoard(m.ID, req.Board)
 		samePlace = samePlace || m.ID == req.Replaces
-		if m.ID == req.ID || !m.Auto || !m.Learner || m.Replaces == 0 || !samePlace || hasVote(n, m.ID) || !j.peers.unreachable(ctx, m.ID) {
+		hasPredecessor := m.Learner && m.Replaces != 0 || ms.Member(m.Replaces) != nil
+		isUnfinished := m.Auto && hasPredecessor && !hasVote(n, m.ID)
+		if m.ID == req.ID || !isUnfinished || !samePlace || !j.peers.unreachable(ctx, m.ID) {
 			continue
 		}
 		if _, err := n.Propose(ctx, &txn.MemberRemove{ID: m.ID}); err != nil {

@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
-	"limpet/internal/wait"
 	"limpet/server/datadir"
 )
 
@@ -34,15 +32,10 @@ func (s *Server) awaitOthersAfterImport(ctx context.Context) error {
 		defer s.log.End(finding.ImportWaits)
 		setStage(s.cfg.Doing, text, nil)
 	}
-	_, err := runUntilFailure(ctx, s.life, func(ctx context.Context) (struct{}, error) {
-		for !hasMajority() {
-			if !wait.Sleep(ctx.Done(), 200*time.Millisecond) {
-				return struct{}{}, fmt.Errorf("stopped before the member was ready: %w", ctx.Err())
-			}
-		}
-		return struct{}{}, s.dir.Update(func(id *datadir.Identity) { id.Imported = false })
-	})
-	return err
+	if err := s.life.awaitStage(ctx, hasMajority); err != nil {
+		return err
+	}
+	return s.dir.Update(func(id *datadir.Identity) { id.Imported = false })
 }
 
 // stepsAfterImport says how the members become one cluster.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"limpet/cluster"
 	"limpet/internal/invariants"
@@ -131,4 +132,22 @@ func runUntilFailure[T any](ctx context.Context, l *lifecycle, stage func(contex
 		err = cause
 	}
 	return v, err
+}
+
+// runStage is runUntilFailure for a stage without a result.
+func (l *lifecycle) runStage(ctx context.Context, stage func(context.Context) error) error {
+	_, err := runUntilFailure(ctx, l, func(ctx context.Context) (struct{}, error) { return struct{}{}, stage(ctx) })
+	return err
+}
+
+// awaitStage is runStage for a stage that only waits until isDone returns true.
+func (l *lifecycle) awaitStage(ctx context.Context, isDone func() bool) error {
+	return l.runStage(ctx, func(ctx context.Context) error {
+		for !isDone() {
+			if !wait.Sleep(ctx.Done(), 50*time.Millisecond) {
+				return fmt.Errorf("stopped before the member was ready: %w", ctx.Err())
+			}
+		}
+		return nil
+	})
 }

@@ -247,6 +247,19 @@ func (r *replica) handOver() {
 	}
 }
 
+// isReplacing reports whether this member is to replace a voter, and the cluster could not yet lose another member.
+// That takes its vote, and the removal of the old member from raft.
+func (r *replica) isReplacing() bool {
+	ms := r.node.Membership()
+	if ms.Self == nil || ms.Self.Replaces == 0 {
+		return false
+	}
+	votes := func(id uint64) bool {
+		return slices.ContainsFunc(r.node.Servers(), func(s raftfsm.Server) bool { return s.Voter && s.ID == id })
+	}
+	return votes(ms.Self.Replaces) || !ms.Self.Learner && !votes(r.self)
+}
+
 func (r *replica) isRemoved() bool { return r.dir.Identity().Removed }
 
 // lingerIfRemoved lets a call that has removed this member get its answer. etcd waits a second for that.

@@ -88,6 +88,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		{"opening the database and the log", s.enterCluster},
 		{"counting the members", s.awaitOthersAfterImport}, // before awaitReady, which may begin to serve
 		{"waiting: for a leader, and to have caught up with it", s.awaitReady},
+		{"taking the place of the member that it replaces", s.awaitPlace},
 		{"comparing the data with the backup", s.compareWithBackup},
 		{"beginning to serve", s.serve},
 	} {
@@ -264,16 +265,21 @@ func (s *Server) enterCluster(ctx context.Context) error {
 // awaitReady waits until this member has caught up with the leader, and the cluster knows its present name and
 // addresses.
 func (s *Server) awaitReady(ctx context.Context) error {
-	_, err := runUntilFailure(ctx, s.life, func(ctx context.Context) (struct{}, error) {
+	return s.life.runStage(ctx, func(ctx context.Context) error {
 		if err := s.built.Load().awaitLeader(ctx); err != nil {
-			return struct{}{}, err
+			return err
 		}
 		if err := s.peering.local.WaitReported(ctx); err != nil {
-			return struct{}{}, fmt.Errorf("stopped before the member was ready: %w", err)
+			return fmt.Errorf("stopped before the member was ready: %w", err)
 		}
-		return struct{}{}, nil
+		return nil
 	})
-	return err
+}
+
+// awaitPlace waits until a member that replaces a voter has taken its place. Operators replace the next member as soon
+// as this one answers.
+func (s *Server) awaitPlace(ctx context.Context) error {
+	return s.life.awaitStage(ctx, func() bool { return !s.built.Load().replica.isReplacing() })
 }
 
 // serve starts to serve all requests.

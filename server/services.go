@@ -122,6 +122,9 @@ func (s *services) healthRead(ctx context.Context, serializable bool) error {
 		if !wait.IsClosed(s.env.life.serving) && s.replica.dir.Identity().Imported {
 			return errImportWaits
 		}
+		if !wait.IsClosed(s.env.life.serving) && s.replica.isReplacing() {
+			return errNotServing
+		}
 		if err := s.api.LinearizableRead(ctx); err != nil {
 			return err
 		}
@@ -210,6 +213,7 @@ func leaderTimeout(election time.Duration) time.Duration { return time.Second + 
 func (s *services) serveWithoutLeader(logged bool) bool {
 	st, applied := s.replica.node.Status(), s.state.store.Applied()
 	switch {
+	case s.replica.isReplacing(), s.replica.node.Membership().Self == nil && st.Leader != 0: // see awaitPlace
 	case applied > 0:
 		if s.serveGRPC() {
 			s.env.log.Warn("no leader: this member only serves serializable reads, "+

@@ -16,6 +16,10 @@ const (
 	DefaultMaxVoters    = 7
 )
 
+// replacedAfter is how long a member must be absent before one that has joined in its place takes that. A new leader
+// has heard from no member yet.
+const replacedAfter = time.Second
+
 // View is the cluster as its leader sees it.
 type View struct {
 	Self      uint64 // ID of the leader
@@ -111,18 +115,20 @@ type Step struct {
 //	R4  Promote a learner that joined by itself when it has caught up and has been
 //	    present for Stabilization, if there are fewer than MaxVoters voters, not
 //	    counting those that are being replaced. Operators promote the learners
-//	    that they have added. A witness is promoted without R5 and MaxVoters.
-//	R5  If the learner was to replace a member that is away, or if a voter has been
+//	    that they have added. A learner that has joined in the place of an absent
+//	    member does not wait for Stabilization. A witness is promoted without R5 and MaxVoters.
+//	R5  If the learner was to replace a member that is absent, or if a voter has been
 //	    absent for ReplaceAfter, the promotion says that it replaces that one.
 //	    If the number of voters is odd and one of them is absent, but not for so
 //	    long, keep as many learners as voters are absent. Their votes would not let
 //	    more members fail, and no learner would be left to replace the voter.
 //	R6  Remove from raft who was removed from the membership and still has a vote,
 //	    the leader last.
-//	R7  When a member that replaces another one has its vote, remove the other one
-//	    from the membership if it is still away (then R1 applies). If it is back, it
-//	    stays, and Release the one that was to replace it. A learner is replaced as
-//	    soon as the other one has caught up.
+//	R7  When a member that replaces another one is promoted, remove the other one
+//	    from the membership if it is still absent (then R1 applies). This comes
+//	    before R2: with both votes, the loss of the new member could end the
+//	    quorum. If the other one is back, it stays, and Release the one that was to
+//	    replace it. A learner is replaced as soon as the other one has caught up.
 //	    Remove no other member: boards get switched off.
 //
 // Invariant: if the present voters are a quorum of raft's configuration before a Step, they are one after it.
@@ -132,7 +138,7 @@ func Next(v View) Step {
 		return step
 	}
 	for _, rule := range []func() (Step, bool){
-		p.removeIdle, p.addVoter, p.addNonvoter, p.promote, p.removeVoting, p.release, p.removeReplaced, p.removeSelf,
+		p.removeIdle, p.removeReplaced, p.addVoter, p.addNonvoter, p.promote, p.removeVoting, p.release, p.removeSelf,
 	} {
 		if step, ok := rule(); ok {
 			return step
@@ -190,7 +196,19 @@ func (p *planner) hasCaughtUp(m *Member) bool {
 
 // isReady reports whether the state of a learner allows its promotion.
 func (p *planner) isReady(m *Member) bool {
-	return m.InState && m.Learner && m.Auto && m.InRaft && !m.Voter && p.isStable(m)
+	isInPlace := p.hasCaughtUp(m) && p.predecessor(m) != nil
+	return m.InState && m.Learner && m.Auto && m.InRaft && !m.Voter && (isInPlace || p.isStable(m))
+}
+
+// predecessor returns the member that m is to replace, if that is absent; else nil. Operators replace one member after
+// the other, so m does not wait for Stabilization.
+func (p *planner) predecessor(m *Member) *Member {
+	old := p.byID[m.Replaces]
+	isMember := old != nil && old != m && old.InState && old.Started
+	if !isMember || !p.absentFor(old, min(replacedAfter, p.Stabilization)) {
+		return nil
+	}
+	return old
 }
 
 // isStable reports whether the member has caught up, and has been present for Stabilization.
@@ -304,7 +322,7 @@ func (p *planner) promote() (Step, bool) {
 // findPlace returns the member that m would replace if it were promoted now: the one that it was to replace,
 // else the first lost voter without a successor. It returns nil if there is none.
 func (p *planner) findPlace(m *Member) *Member {
-	if old := p.byID[m.Replaces]; old != nil && old.ID != m.ID && old.InState && p.isAway(old) && old.Started {
+	if old := p.predecessor(m); old != nil {
 		return old
 	}
 	for _, lost := range p.sorted {
@@ -315,11 +333,10 @@ func (p *planner) findPlace(m *Member) *Member {
 	return nil
 }
 
-// mayReturn reports whether the member that m is to replace is absent, but not away yet: it may only be
-// restarting.
+// mayReturn reports whether the member that m is to replace has only just become absent.
 func (p *planner) mayReturn(m *Member) bool {
 	old := p.byID[m.Replaces]
-	return old != nil && old.ID != m.ID && old.InState && old.Started && !old.Present && !p.isAway(old)
+	return old != nil && old.ID != m.ID && old.InState && old.Started && !old.Present && p.predecessor(m) == nil
 }
 
 // standBy reports whether R5 keeps learners that would replace nobody.
@@ -347,7 +364,7 @@ func (p *planner) countVoters(gone *Member) int {
 		if !m.isVoter() || m == gone {
 			continue
 		}
-		if h := p.successor(m); h != nil && h.isVoter() && p.isAway(m) {
+		if h := p.successor(m); h != nil && h.isVoter() && p.predecessor(h) != nil {
 			continue
 		}
 		n++
@@ -370,20 +387,17 @@ func (p *planner) release() (Step, bool) {
 	})
 }
 
-// removeReplaced applies R7 to members that are still away.
+// removeReplaced applies R7 to members that are still absent.
 func (p *planner) removeReplaced() (Step, bool) {
 	return p.first(RemoveMember, "is away, and its place is taken", func(m *Member) bool {
-		if !m.InState || !m.Started || !p.isAway(m) || !p.hasQuorumWithout(m) {
-			return false
-		}
 		h := p.successor(m)
-		if h == nil || !h.Present || !h.InRaft {
+		if h == nil || p.predecessor(h) == nil || !h.Present || !h.InRaft || !p.hasQuorumWithout(m) {
 			return false
 		}
-		if m.isVoter() {
-			return h.isVoter() && h.Voter
+		if h.isVoter() {
+			return h.Voter || h.Started && p.hasCaughtUp(h)
 		}
-		return p.isStable(h)
+		return !m.isVoter() && p.isStable(h)
 	})
 }
 

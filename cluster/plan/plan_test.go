@@ -123,8 +123,11 @@ var nextTable = []struct {
 		members: []Member{voter(1), voter(2), voter(3).with(away(time.Minute)), auto(4).with(replaces(3))},
 		want:    Step{Kind: Promote, ID: 4, Replaces: 3}},
 	{name: "R5: a member that is absent for a moment is not replaced",
-		members: []Member{voter(1), voter(2), voter(3).with(away(time.Second)), auto(4).with(replaces(3))},
+		members: []Member{voter(1), voter(2), voter(3).with(away(time.Millisecond)), auto(4).with(replaces(3))},
 		want:    Step{ID: 4}, why: "waits to see whether member 3 comes back"},
+	{name: "R5: a replacement need not be present for long",
+		members: []Member{voter(1), voter(2), voter(3).with(away(time.Second)), auto(4).with(replaces(3), justStarted)},
+		want:    Step{Kind: Promote, ID: 4, Replaces: 3}},
 	{name: "R5: a member that is back is not replaced",
 		members: []Member{voter(1), voter(2), voter(3), auto(4).with(replaces(3))}, want: Step{Kind: Promote, ID: 4}},
 	{name: "R5: a voter that is absent for long is replaced",
@@ -173,14 +176,17 @@ var nextTable = []struct {
 
 	{name: "R7: a replaced member is removed",
 		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), voter(4).with(replaces(3))}, want: Step{Kind: RemoveMember, ID: 3}},
-	{name: "R7: it is not removed before its replacement has a vote",
-		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), voter(4).with(replaces(3), noVote)}, want: Step{Kind: AddVoter, ID: 4}},
+	{name: "R7: it is removed before its replacement gets its vote",
+		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), voter(4).with(replaces(3), noVote)},
+		want:    Step{Kind: RemoveMember, ID: 3}},
+	{name: "R7: it is not removed while its replacement is behind",
+		members: []Member{voter(1), voter(2), voter(3).with(away(day)), voter(4).with(replaces(3), noVote, behind)}},
 	{name: "R7: it is not removed while its replacement is absent",
 		members: append(voters(4), voter(5).with(away(time.Hour)), voter(6).with(replaces(5), away(time.Second)))},
 	{name: "R7: a replaced member that is back for long stays",
 		members: []Member{voter(1), voter(2), voter(3), voter(4).with(replaces(3))}, want: Step{Kind: Release, ID: 4}},
 	{name: "R7: a replaced member that was absent for a moment stays",
-		members: []Member{voter(1), voter(2), voter(3).with(away(time.Second)), voter(4).with(replaces(3))}},
+		members: []Member{voter(1), voter(2), voter(3).with(away(time.Millisecond)), voter(4).with(replaces(3))}},
 	{name: "R7: a replaced learner is removed",
 		members: append(voters(3), auto(4).with(away(time.Hour)), auto(5).with(replaces(4))), max: 3,
 		want: Step{Kind: RemoveMember, ID: 4}},
@@ -340,7 +346,7 @@ func (s *simulation) check(step Step) {
 	switch step.Kind {
 	case RemoveMember:
 		taken := slices.ContainsFunc(s.view.Members, func(h Member) bool {
-			return h.Replaces == m.ID && h.Present && h.InRaft && (h.Voter || m.Learner)
+			return h.Replaces == m.ID && h.Present && h.InRaft && (!h.Learner || m.Learner)
 		})
 		if m.Present || !taken || m.ID == s.view.Self {
 			s.fail("removed a member that is present, or has no replacement")
