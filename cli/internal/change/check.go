@@ -62,7 +62,7 @@ func (c *Change) check(ctx context.Context, o Options) error {
 		return fmt.Errorf("no service is installed for %s, so none can be restarted", c.file)
 	}
 	if !c.isInstalled(o) {
-		return nil
+		return c.checkDataStays(o)
 	}
 	keys := next.Snapshots.S3
 	isNewBucket := backup.IsBucket(next.Backup.Place) && slices.Contains(c.named, "backup")
@@ -73,6 +73,18 @@ func (c *Change) check(ctx context.Context, o Options) error {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	return nil
+}
+
+// checkDataStays refuses to give a member that is started by hand an empty data directory in place of its own. A file
+// that gets another name, too, is a copy for another member.
+func (c *Change) checkDataStays(o Options) error {
+	from, to := cmp.Or(c.old.DataDir, c.old.Name+".limpet"), cmp.Or(c.next.DataDir, c.next.Name+".limpet")
+	if o.Force || c.before == nil || c.old.Name != c.next.Name || !hasMember(from) || hasMember(to) {
+		return nil
+	}
+	return fmt.Errorf("the member's data is in %s, so it would begin empty in %s. Stop it, and move that directory "+
+		"first; limpet moves it only for an installed service. To begin empty, add --force. Nothing was changed",
+		from, to)
 }
 
 func (c *Change) checkFolders(o Options) error {
