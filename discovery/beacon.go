@@ -40,6 +40,8 @@ const (
 // 2.7). Its last bytes spell "lmpt".
 var beaconGroup = netip.MustParseAddr("ff12::6c6d:7074")
 
+var allHosts = netip.MustParseAddr("255.255.255.255")
+
 // BeaconConfig configures a Beacon.
 type BeaconConfig struct {
 	// Port is the UDP port, here and on other machines. 0 means BeaconPort.
@@ -55,6 +57,11 @@ type BeaconConfig struct {
 	Logger *slog.Logger
 	// Network, if set, limits the links on which the beacon asks and answers.
 	Network *localnet.Network
+	// AnyPort makes the beacon ask from any port, so that a member on this machine keeps Port. It is for a command. A
+	// firewall may then drop the answers.
+	AnyPort bool
+	// Machine, if set, has the socket instead of the kernel.
+	Machine localnet.Broadcaster
 
 	bind    netip.Addr              // for tests: the address to listen on, with any port if Port is 0
 	targets func() []netip.AddrPort // for tests: the addresses to ask
@@ -74,7 +81,7 @@ type Beacon struct {
 	cfg     BeaconConfig
 	log     *slog.Logger
 	sealers atomic.Pointer[[]sealer] // one for each key, the one in use first
-	conns   []*net.UDPConn           // IPv4, IPv6, or both
+	conns   []localnet.PacketConn    // IPv4, IPv6, or both
 	port    uint16
 
 	dropped   atomic.Int64
@@ -144,13 +151,23 @@ func (b *Beacon) SetKeys(key []byte, more ...[]byte) error {
 
 // listen opens a socket for each IP version that the machine has.
 func (b *Beacon) listen() error {
+	port := b.cfg.Port
+	if b.cfg.AnyPort {
+		port = 0
+	}
+	if b.cfg.Machine != nil {
+		c, err := b.cfg.Machine.ListenPacket(port)
+		b.conns = []localnet.PacketConn{c}
+		b.cfg.targets = func() []netip.AddrPort { return []netip.AddrPort{netip.AddrPortFrom(allHosts, b.port)} }
+		return err
+	}
 	hosts := [][2]string{{"udp4", "0.0.0.0"}, {"udp6", "::"}}
 	if b.cfg.bind.IsValid() {
 		hosts = [][2]string{{"udp4", b.cfg.bind.String()}}
 	}
 	var errs []error
 	for _, h := range hosts {
-		pc, err := net.ListenPacket(h[0], net.JoinHostPort(h[1], strconv.Itoa(b.cfg.Port)))
+		pc, err := net.ListenPacket(h[0], net.JoinHostPort(h[1], strconv.Itoa(port)))
 		switch {
 		case err == nil:
 			b.conns = append(b.conns, pc.(*net.UDPConn))
@@ -171,9 +188,9 @@ func (b *Beacon) listen() error {
 	return nil
 }
 
-func localAddr(c *net.UDPConn) netip.AddrPort { return c.LocalAddr().(*net.UDPAddr).AddrPort() }
+func localAddr(c localnet.PacketConn) netip.AddrPort { return c.LocalAddr().(*net.UDPAddr).AddrPort() }
 
-func isIPv6(c *net.UDPConn) bool { return localAddr(c).Addr().Is6() }
+func isIPv6(c localnet.PacketConn) bool { return localAddr(c).Addr().Is6() }
 
 // Close closes the port and waits for all goroutines. It may be called twice.
 func (b *Beacon) Close() error {
@@ -261,7 +278,7 @@ func (b *Beacon) ask(p packet) (sent bool, err error) {
 	}
 	errs := []error{}
 	for _, to := range targets {
-		i := slices.IndexFunc(b.conns, func(c *net.UDPConn) bool { return isIPv6(c) == to.Addr().Is6() })
+		i := slices.IndexFunc(b.conns, func(c localnet.PacketConn) bool { return isIPv6(c) == to.Addr().Is6() })
 		if i < 0 || !b.cfg.Network.Allows(to.Addr()) {
 			continue // the machine does not have this IP version, or must not use the link
 		}
@@ -344,7 +361,7 @@ func (b *Beacon) joinGroups() {
 	if i < 0 {
 		return
 	}
-	raw, err := b.conns[i].SyscallConn()
+	raw, err := b.conns[i].(*net.UDPConn).SyscallConn() // a Machine has no IPv6
 	if err != nil {
 		b.log.Debug("beacon: IPv6 group", "error", err)
 		return
@@ -367,7 +384,7 @@ func (b *Beacon) joinGroups() {
 }
 
 // receive handles the packets of one socket.
-func (b *Beacon) receive(c *net.UDPConn) {
+func (b *Beacon) receive(c localnet.PacketConn) {
 	buf := make([]byte, packetBytes+1) // one more, to notice packets that are too long
 	for {
 		n, from, err := c.ReadFromUDPAddrPort(buf)
@@ -413,7 +430,7 @@ func (b *Beacon) open(data []byte) (p packet, s sealer, err error) {
 }
 
 // answer sends our gossip addresses to who has asked, unless that was this process.
-func (b *Beacon) answer(c *net.UDPConn, s sealer, nonce uint64, to netip.AddrPort) {
+func (b *Beacon) answer(c localnet.PacketConn, s sealer, nonce uint64, to netip.AddrPort) {
 	b.mu.Lock()
 	own := b.finds[nonce] != nil
 	allowed := own || b.answerLimit.allow(time.Now(), maxAnswers)

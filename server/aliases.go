@@ -173,7 +173,7 @@ type Doing = settings.Doing
 type Given = settings.Given
 
 // Machine has the sockets of a member instead of the kernel, and decides how long its writes take. A member on a
-// Machine has no beacon, and keeps no reserve of disk space.
+// Machine keeps no reserve of disk space. It has a beacon only if that Machine has broadcasts.
 //
 //	type Machine interface {
 //	    discovery.Machine

@@ -56,7 +56,7 @@ func (p *peering) openGossip(roster *cluster.Roster) (err error) {
 		return err
 	}
 	p.life.closeAt(stepDisconnect, p.gossip.Close)
-	if key != nil && p.cfg.Machine == nil && !settings.IsLoopback(bind) {
+	if key != nil && (p.cfg.Machine == nil || p.cfg.BroadcastMachine() != nil) && !settings.IsLoopback(bind) {
 		p.openBeacon()
 	}
 	return nil
@@ -89,7 +89,7 @@ func (p *peering) openBeacon() {
 	beacon, err := discovery.OpenBeacon(discovery.BeaconConfig{
 		Key: key, MoreKeys: more,
 		Self:   p.announcedAddresses,
-		Logger: p.log.Logger, Network: p.network,
+		Logger: p.log.Logger, Network: p.network, Machine: p.cfg.BroadcastMachine(),
 	})
 	if err != nil {
 		const text = "members on the local network cannot be found without help"

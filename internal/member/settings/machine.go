@@ -12,7 +12,7 @@ import (
 )
 
 // Machine has the sockets of a member instead of the kernel, and decides how long its writes take. A member on a
-// Machine has no beacon, and keeps no reserve of disk space.
+// Machine keeps no reserve of disk space. It has a beacon only if that Machine has broadcasts.
 type Machine interface {
 	discovery.Machine
 	Listen(network, address string) (net.Listener, error)
@@ -33,6 +33,12 @@ func (c *Start) PeerNetwork() *localnet.Network {
 	limit, _ := localnet.ParseLimit(c.PeerInterfaces) // Validate returns the error
 	machine, _ := c.Machine.(localnet.Machine)
 	return localnet.New(machine, limit)
+}
+
+// BroadcastMachine returns Machine if that has broadcasts, else nil.
+func (c *Start) BroadcastMachine() localnet.Broadcaster {
+	machine, _ := c.Machine.(localnet.Broadcaster)
+	return machine
 }
 
 // BeforeWrite returns the hook for writes to the disk; nil if there is none.

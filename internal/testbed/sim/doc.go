@@ -26,8 +26,8 @@
 //   - All hosts have the same clock.
 //   - Files are real, and take no simulated time. There are no power cuts: e2e/chaos has those, on real disks.
 //   - SQLite has a point for each read, commit and checkpoint, but not for the system calls within them.
-//   - There are no broadcasts, no DNS and no TCP keepalive. A connection that is cut stays open until one side
-//     closes it.
+//   - Only a LANHost has broadcasts. There is no DNS and no TCP keepalive. A connection that is cut stays open until
+//     one side closes it.
 //
 // The product does not import this package.
 package sim

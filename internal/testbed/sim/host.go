@@ -40,6 +40,8 @@ type Host struct {
 	disk      disk
 	faults    []Fault
 	mends     int // number of calls of Mend
+
+	packetConns map[uint16]*packetConn
 }
 
 func newHost(n *Network, ip netip.Addr) *Host {
@@ -49,6 +51,8 @@ func newHost(n *Network, ip netip.Addr) *Host {
 		gossip:    make(map[uint16]*gossipSockets),
 		conns:     make(map[*conn]struct{}),
 		disk:      disk{changed: sync.NewCond(&n.mu)},
+
+		packetConns: make(map[uint16]*packetConn),
 	}
 }
 
