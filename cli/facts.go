@@ -76,8 +76,8 @@ func waitsBecause(reasons ...string) program.Fact {
 // ownClusterText returns why the member stays alone although it was told to join others, or "".
 func ownClusterText(r *cluster.Report) any {
 	for _, f := range r.Findings {
-		if finding.OwnCluster.Matches(f) {
-			return printer.Sentences(strings.TrimSpace(f.Text + " " + f.Remedy))
+		if finding.OwnCluster.Matches(f) || finding.SplitBrain.Matches(f) {
+			return printer.Sentences(strings.TrimSpace(f.Text + " " + f.Remedy + " " + f.Command))
 		}
 	}
 	return ""

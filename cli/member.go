@@ -42,6 +42,8 @@ func memberCommand() *cli.Command {
 			memberSubcommand("remove", "MEMBER", "remove a member for good; it stops", memberRemove),
 			memberSubcommand("promote", "MEMBER", "give a learner a vote", memberPromote),
 			leaveCommand(),
+			rejoinCommand(),
+			keepCommand(),
 			memberCanStopCommand(),
 			foundCommand(),
 			eraseCommand(),
@@ -292,7 +294,8 @@ func foundCommand() *cli.Command {
 		Description: "A member that waits for others to start a new cluster starts it with those that it has\n" +
 			"found. They must be more than half of the expected members. The missing ones join when\n" +
 			"they start. Run the command on the member's machine, as root or as the user that\n" +
-			"limpet runs as.\n\n" +
+			"limpet runs as. It also lets an emptied member begin alone, which waits for its former\n" +
+			"cluster.\n\n" +
 			"Do this only if no missing member has data: the new cluster is empty.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),

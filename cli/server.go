@@ -149,7 +149,7 @@ func (r *memberRunner) run() error {
 				// As with etcd, this is not a failure: starting again would not help.
 				r.log.Warn("the member has been permanently removed from the cluster; stopping")
 				return s.Stop()
-			case errors.Is(err, cluster.ErrJoinOther):
+			case errors.Is(err, cluster.ErrJoinOther), errors.Is(err, server.ErrRejoin):
 				r.log.Info(err.Error())
 			case errors.Is(err, server.ErrRebuilt):
 				r.log.Info("starting again with the data of another member")

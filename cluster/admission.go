@@ -22,12 +22,26 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 		return nil
 	}
 	id := a.self.Identity()
-	if h.ID == id.Member && h.Instance != a.self.instance {
+	isOutside := h.Cluster != id.Cluster || id.Cluster == 0
+	isTwin := h.ID == id.Member && h.Instance != a.self.instance
+	isLook := h.Purpose == peer.Ask && h.Looks && (isTwin || isOutside && h.Cluster != 0)
+	if isOutside || isTwin {
+		a.self.lastStranger.Store(time.Now().UnixNano())
+	}
+	if isTwin && !isLook {
 		return &peer.Refusal{Code: peer.Copy, Text: fmt.Sprintf("member %x runs here, as another process: one of the two data directories is a copy", h.ID)}
 	}
 	// A removed member that is still in raft's configuration may be needed for a quorum.
-	if n := a.self.node.Load(); n != nil && n.Membership().WasRemoved(h.ID) && !inRaft(n, h.ID) {
+	// A member keeps its ID in a recovery, and its removal from the old cluster must not stop the new one.
+	mayBeRemoved := !isLook || !isOutside || a.recoveredFrom(h.Cluster)
+	if n := a.self.node.Load(); n != nil && mayBeRemoved && n.Membership().WasRemoved(h.ID) && !inRaft(n, h.ID) {
 		return &peer.Refusal{Code: peer.Removed, Text: fmt.Sprintf("member %x was removed from the cluster", h.ID)}
+	}
+	if isLook {
+		if !isTwin && a.self.cfg.Roster.lookup(h.ID).Address == "" {
+			a.self.cfg.Roster.noteHello(h)
+		}
+		return nil
 	}
 	// A founder lends a connection before it has a cluster. The greeting that is sent over it later is checked.
 	isForMembers := h.Purpose != peer.Ask && h.Purpose != peer.Spare
@@ -37,7 +51,9 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 	case h.Purpose != peer.Spare && a.recoveredFrom(h.Cluster):
 		return &peer.Refusal{Code: peer.Recovered, Text: fmt.Sprintf("cluster %x lost its quorum and was recovered as cluster %x", h.Cluster, id.Cluster)}
 	case isForMembers && h.Cluster != id.Cluster:
-		return &peer.Refusal{Code: peer.OtherCluster, Text: fmt.Sprintf("the caller belongs to cluster %x, this member to cluster %x: two clusters never become one; to move a member, start it with an empty data directory", h.Cluster, id.Cluster)}
+		const text = "the caller belongs to cluster %x, this member to cluster %x: two clusters never become one; " +
+			"see limpet member rejoin --help"
+		return &peer.Refusal{Code: peer.OtherCluster, Text: fmt.Sprintf(text, h.Cluster, id.Cluster)}
 	}
 	if r := a.checkRestore(h); r != nil && isForMembers {
 		return r
@@ -100,6 +116,8 @@ func (a *admission) handleRefusal(r *peer.Refusal) {
 	case peer.Recovered:
 		a.self.setRecoveredAs(r.Text)
 	case peer.Copy:
-		a.self.cfg.OnBroken(fmt.Errorf("%w (%s)", ErrCopy, r.Text))
+		if !a.self.hasSite() || !a.self.isSole() { // for a sole member, SiteCheck decides
+			a.self.cfg.OnBroken(fmt.Errorf("%w (%s)", ErrCopy, r.Text))
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"limpet/internal/site"
 	"limpet/peer"
 )
 
@@ -35,6 +36,7 @@ type bootstrapper struct {
 	peers     *peerClient
 	gossip    *gossipView
 	formation *formation
+	site      *SiteCheck
 }
 
 // enter returns once this member belongs to a cluster. It tries again until ctx ends. If it returns
@@ -79,7 +81,10 @@ func (b *bootstrapper) checkKnownMembers(ctx context.Context) error {
 		go func() {
 			qctx, cancel := context.WithTimeout(ctx, askTimeout)
 			defer cancel()
-			_, err := b.peers.port.Greet(qctx, addr)
+			answer, err := b.peers.port.Greet(qctx, addr)
+			if err == nil && answer.Cluster != b.self.Identity().Cluster {
+				b.site.hasMetStranger.Store(true)
+			}
 			results <- err
 		}()
 	}
@@ -123,6 +128,8 @@ func (b *bootstrapper) attempt(ctx context.Context) (*Start, error) {
 		return nil, errNoGossip
 	case b.self.Identity().Rejoin:
 		return b.discoverAndJoin(ctx, "a member of the recovered cluster")
+	case b.self.wasOneOfMore() && !b.self.Identity().Forming:
+		return b.joinSite(ctx)
 	case len(b.self.cfg.Static) > 1 || b.self.cfg.Existing:
 		return b.bootstrapStatic(ctx)
 	case b.self.cfg.Expect > 1:
@@ -131,6 +138,8 @@ func (b *bootstrapper) attempt(ctx context.Context) (*Start, error) {
 		return b.discoverAndJoin(ctx, "a member at "+strings.Join(b.self.cfg.Join, ", "))
 	case b.self.cfg.Discover:
 		return b.discoverAndJoin(ctx, "a member on the local network")
+	case b.self.hasSite() && !b.self.cfg.Site.HasNewToken:
+		return b.joinSite(ctx)
 	}
 	return b.formation.createCluster([]uint64{b.self.Identity().Member})
 }
@@ -215,8 +224,8 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 	if start := b.formation.startIfBegun(seen); start != nil {
 		return start, nil
 	}
-	if len(seen.settled) > 0 {
-		return b.joinCluster(ctx, seen.settled)
+	if joinable := b.joinable(seen.settled); len(joinable) > 0 {
+		return b.joinCluster(ctx, joinable)
 	}
 	expectsOther := func(d *Description) bool { return d.Expect != b.self.cfg.Expect }
 	founders := slices.DeleteFunc(slices.Clone(seen.empty), expectsOther)
@@ -249,7 +258,7 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 // their other addresses.
 func (b *bootstrapper) findFounders(ctx context.Context) descriptions {
 	seen := b.self.withOwnName(b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx)))
-	if len(seen.settled) > 0 {
+	if len(b.joinable(seen.settled)) > 0 {
 		return seen
 	}
 	b.peers.remember(seen.empty)
@@ -272,16 +281,18 @@ func (b *bootstrapper) loopbackText() string {
 // discoverAndJoin searches for a cluster by gossip and asks to join it.
 func (b *bootstrapper) discoverAndJoin(ctx context.Context, where string) (*Start, error) {
 	seen := b.self.withOwnName(b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx)))
-	if len(seen.settled) == 0 {
+	joinable := b.joinable(seen.settled)
+	if len(joinable) == 0 {
 		b.self.setWaiting("for " + where + " to answer" + b.gossip.failureText(seen))
 		return nil, nil
 	}
-	return b.joinCluster(ctx, seen.settled)
+	return b.joinCluster(ctx, joinable)
 }
 
 // joinCluster asks the members in settled, one after the other, to let this one join. It asks none
 // if they belong to more than one cluster: it cannot know which one is meant.
 func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) (*Start, error) {
+	settled = prefer(settled, (*Description).takesPart)
 	asFound := slices.Clone(settled) // that of --join first
 	slices.SortFunc(settled, compareIDs)
 	for _, d := range settled {
@@ -299,7 +310,7 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 		if err == nil {
 			b.self.setMembersFromPeers(d.Members)
 			b.self.cfg.Roster.addKeyMemory(reply.KeyMemory)
-			return b.saveJoin(reply, d.InitialToken)
+			return b.saveJoin(reply, d)
 		}
 		lastErr = err
 	}
@@ -320,10 +331,12 @@ func (b *bootstrapper) requestJoin(ctx context.Context, d *Description) (*joinRe
 	return reply, err
 }
 
-// saveJoin writes down the ID and the cluster that the leader has assigned, and takes the name.
-func (b *bootstrapper) saveJoin(r *joinReply, initialToken string) (*Start, error) {
+// saveJoin writes down the ID and the cluster that the leader has assigned, and takes the name. via
+// describes the member that was asked.
+func (b *bootstrapper) saveJoin(r *joinReply, via *Description) (*Start, error) {
 	err := b.self.changeIdentity(func(id *Identity) error {
-		id.Member, id.Cluster, id.Forming, id.Rejoin, id.InitialToken = r.ID, r.Cluster, false, false, initialToken
+		id.Member, id.Cluster, id.Forming, id.Rejoin, id.InitialToken = r.ID, r.Cluster, false, false, via.InitialToken
+		id.Site = site.State{Origin: via.Site.Origin}
 		id.FormerCluster, id.Replaces = 0, 0
 		return nil
 	})

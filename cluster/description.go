@@ -18,6 +18,7 @@ import (
 	"limpet/cluster/internal/report"
 	"limpet/internal/localnet"
 	"limpet/internal/othertoken"
+	"limpet/internal/site"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -64,6 +65,8 @@ type Description struct {
 	// DroppedWrites has the DroppedWritesAt of MemberReport for other members, by ID, as this member has found it.
 	DroppedWrites map[uint64]time.Time `json:"dropped_writes,omitempty"`
 
+	Site site.Member `json:"site,omitzero"`
+
 	// Hints has addresses of the processes that it knows, by their IDs.
 	Hints map[uint64][]string `json:"hints,omitempty"`
 
@@ -86,6 +89,7 @@ func (l *localMember) Description() *Description {
 		d.InitialToken = l.cfg.InitialToken
 	}
 	l.mu.Unlock()
+	d.Site = l.siteMember(d)
 	if l.cfg.Tokens != nil {
 		d.Tokens = l.cfg.Tokens.Fingerprints()
 	}
@@ -117,11 +121,14 @@ func (l *localMember) Description() *Description {
 type descriptions struct {
 	settled  []*Description
 	empty    []*Description
+	twins    []*Description // other processes with this member's ID; not in all
 	failures []addressFailure
 }
 
 // addressFailure is an address at which no member answered, and the reason in words.
 type addressFailure struct{ addr, reason string }
+
+func compareFailures(a, b addressFailure) int { return strings.Compare(a.addr, b.addr) }
 
 // all returns the descriptions of the processes that have answered.
 func (d *descriptions) all() []*Description { return slices.Concat(d.settled, d.empty) }
@@ -164,6 +171,11 @@ func (c *peerClient) describeTargets(ctx context.Context, targets []target) desc
 		}
 	}
 	selfID := c.self.Identity().Member
+	for _, d := range found {
+		if d != nil && d.ID == selfID && d.Instance != c.self.instance {
+			seen.twins = append(seen.twins, d)
+		}
+	}
 	found = slices.DeleteFunc(found, func(d *Description) bool { return d == nil || d.ID == selfID })
 	// Of several addresses of one process, the first one counts, unless an operator has chosen another.
 	chosen := slices.DeleteFunc(slices.Clone(found), func(d *Description) bool {

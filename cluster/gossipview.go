@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"limpet/discovery"
 	"limpet/internal/othertoken"
@@ -18,9 +19,8 @@ import (
 // gossipView has what gossip and the local network show of other processes, and publishes what this
 // member is.
 type gossipView struct {
-	self           *localMember
-	loggedClusters map[uint64]bool // other clusters that were logged; only for the goroutine of Run
-	joinWorks      atomic.Bool     // gossip has once answered at an address of --join
+	self      *localMember
+	joinWorks atomic.Bool // gossip has once answered at an address of --join
 }
 
 // advertiseRemedy ends messages about a member that cannot be called at the address that it advertises.
@@ -70,7 +70,11 @@ func (g *gossipView) search(ctx context.Context) []string {
 	}
 	targets := slices.Concat(g.self.cfg.Join, g.self.cfg.Roster.gossipAddresses())
 	if g.self.cfg.Beacon != nil {
-		bctx, cancel := context.WithTimeout(ctx, beaconTimeout)
+		timeout := beaconTimeout
+		if end, hasEnd := ctx.Deadline(); hasEnd {
+			timeout = min(timeout, time.Until(end)*4/5) // the rest is for gossip
+		}
+		bctx, cancel := context.WithTimeout(ctx, timeout)
 		fromBeacon, err := g.self.cfg.Beacon.Find(bctx)
 		cancel()
 		if err != nil {
@@ -84,7 +88,7 @@ func (g *gossipView) search(ctx context.Context) []string {
 
 // join reports whether gossip has reached a process at one of the addresses.
 func (g *gossipView) join(ctx context.Context, addrs []string) bool {
-	if len(addrs) == 0 {
+	if len(addrs) == 0 || g.self.cfg.Gossip == nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -186,27 +190,12 @@ func (g *gossipView) foreignProcesses(own peer.Hello) []string {
 			continue
 		}
 		where := "no cluster yet"
-		switch {
-		case p.Recovered != 0 && p.Recovered == own.Cluster:
-			where = "cluster " + hex(p.Cluster) + ", which was recovered from this one by mistake if this one has a leader: then stop its members, and start them with empty data directories"
-		case p.Cluster != 0:
+		if p.Cluster != 0 {
 			where = "cluster " + hex(p.Cluster)
 		}
 		out = append(out, fmt.Sprintf("%s at %s: %s", p.Name, p.Gossip, where))
 	}
 	return out
-}
-
-// logOtherClusters logs each other cluster that gossip sees, once.
-func (g *gossipView) logOtherClusters() {
-	h := g.self.Hello()
-	for _, p := range g.self.gossipPeers(discovery.Alive) {
-		if p.Cluster != 0 && h.Cluster != 0 && p.Cluster != h.Cluster && !g.loggedClusters[p.Cluster] {
-			g.loggedClusters[p.Cluster] = true
-			g.self.log.Warn("another cluster with the same token is in sight; two clusters never become one: to move its members here, start them with empty data directories",
-				"cluster", hex(p.Cluster), "member", p.Name, "at", p.Gossip)
-		}
-	}
 }
 
 // gossipPeers returns the processes that gossip shows with one of the given states, or nil if gossip is off.

@@ -18,6 +18,7 @@ import (
 	"limpet/internal/events"
 	"limpet/internal/localnet"
 	"limpet/internal/member/keymemory"
+	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -26,9 +27,13 @@ import (
 
 var (
 	// ErrRemoved means that this member was removed from its cluster. This is final.
-	ErrRemoved = errors.New("this member was removed from its cluster; to join again as a new member, start with an empty data directory")
+	ErrRemoved = errors.New("this member was removed from its cluster; " +
+		"to join again as a new member, run limpet member rejoin, or start with an empty data directory")
 	// ErrRecovered means that the cluster was recovered as a new one, without this member.
 	ErrRecovered = errors.New("the cluster lost its quorum and was recovered as a new one, without this member")
+	// ErrSuperseded means that this member has no leader, and another cluster of its site has taken the place of its
+	// own. When it starts again, it waits for an operator.
+	ErrSuperseded = errors.New("another cluster has taken the place of this member's cluster")
 	// ErrCopy means that another process runs with a copy of this data directory.
 	ErrCopy = errors.New("another limpet runs with a copy of this data directory; stop it, or start here with an empty one")
 )
@@ -62,6 +67,9 @@ type Config struct {
 
 	// ClusterName must be equal for members to form a cluster, and for one to join through another; may be empty.
 	ClusterName string
+
+	// Site has the inputs of the rules that keep a site from becoming two clusters.
+	Site site.Settings
 
 	// The ways into a cluster. The first one that is set is used: Static (with more than one
 	// member, or with Existing), Expect, Join, Discover. Without any of them the member forms a
@@ -124,7 +132,7 @@ type Config struct {
 	Beacon *discovery.Beacon // nil if the local network is not searched
 	Roster *Roster
 	Logger *slog.Logger
-	// OnBroken is called when this member must stop: with ErrRemoved, ErrRecovered, ErrCopy or
+	// OnBroken is called when this member must stop: with ErrRemoved, ErrRecovered, ErrSuperseded, ErrCopy or
 	// ErrJoinOther. It may be called more than once.
 	OnBroken func(error)
 }
@@ -139,6 +147,7 @@ type Local struct {
 	admission    *admission      // which members may connect
 	formation    *formation      // forming a new cluster
 	bootstrapper *bootstrapper   // getting into a cluster
+	site         *SiteCheck      // the other clusters of the site
 	joinServer   *joinServer     // adding new members, on the leader
 	reconciler   *reconciler     // the loop that keeps record and membership up to date
 	rotation     *tokenRotation  // replacing the cluster's token
@@ -155,17 +164,20 @@ func New(cfg Config) *Local {
 	witnesses := &witnessLinks{self: self, byID: make(map[uint64]*witnessLink), failures: make(map[string]string)}
 	self.witnesses = witnesses
 	peers := &peerClient{self: self, witnesses: witnesses, portReady: make(chan struct{}), membersChanged: make(chan struct{}, 1)}
-	gossip := &gossipView{self: self, loggedClusters: make(map[uint64]bool)}
+	gossip := &gossipView{self: self}
+	siteCheck := &SiteCheck{self: self, peers: peers, gossip: gossip}
+	self.note.Store(new(site.ReadNote(cfg.Site.NoteFile)))
 	rotation := &tokenRotation{self: self, peers: peers}
 	formation := &formation{self: self, peers: peers, formLock: make(chan struct{}, 1)}
 	l := &Local{
 		self: self, peers: peers, server: &peerServer{self: self}, gossip: gossip, formation: formation,
 		admission:    &admission{self: self, peers: peers},
-		bootstrapper: &bootstrapper{self: self, peers: peers, gossip: gossip, formation: formation},
+		bootstrapper: &bootstrapper{self: self, peers: peers, gossip: gossip, formation: formation, site: siteCheck},
+		site:         siteCheck,
 		joinServer:   &joinServer{self: self, peers: peers, joinLock: make(chan struct{}, 1), promisedNames: make(map[uint64]string), rejections: make(map[uint64]string)},
 		reconciler:   &reconciler{self: self, peers: peers, gossip: gossip, autopilot: &autopilot{self: self, peers: peers}, rotation: rotation, otherCluster: &otherClusterCheck{self: self, peers: peers}},
 		rotation:     rotation,
-		status:       &statusReporter{self: self, peers: peers, gossip: gossip},
+		status:       &statusReporter{self: self, peers: peers, gossip: gossip, site: siteCheck},
 	}
 	witnesses.testCluster = l.TestWrite
 	return l
@@ -208,6 +220,9 @@ func (l *Local) Enter(ctx context.Context) (*Start, error) { return l.bootstrapp
 // who knows that the missing ones have no data asks for it. It returns an error if none is missing,
 // or if at most half of them are here.
 func (l *Local) FormEarly() error { return l.formation.formEarly() }
+
+// Site returns the part that looks for the other clusters of this member's site.
+func (l *Local) Site() *SiteCheck { return l.site }
 
 // WaitForAll takes back a FormEarly. It has no effect on a cluster that has been formed.
 func (l *Local) WaitForAll() { l.formation.withoutMissing.Store(false) }

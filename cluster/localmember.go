@@ -10,6 +10,7 @@ import (
 
 	"limpet/cluster/internal/report"
 	"limpet/internal/point"
+	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -39,6 +40,8 @@ type Identity struct {
 	AdvertisedURLs string
 	// InitialToken is the --initial-cluster-token of the member's cluster; empty if unknown.
 	InitialToken string
+	// Site says where the cluster comes from, and whether this member has yielded to another one.
+	Site site.State
 }
 
 // localMember has this member's identity and state, and derives from them what it tells others. All
@@ -51,6 +54,9 @@ type localMember struct {
 	wake     chan struct{}                // holds one element if bootstrapper or reconciler is to run now
 
 	atStart atomic.Pointer[raftfsm.Status] // of node; set before it
+
+	note         atomic.Pointer[site.Note] // as last read or written
+	lastStranger atomic.Int64              // when a process outside the cluster last asked, in Unix nanoseconds
 
 	witnesses  *witnessLinks
 	damagedLog atomic.Pointer[report.LogEnd] // see SetDamagedLog
@@ -180,6 +186,7 @@ func (l *localMember) Hello() peer.Hello {
 		Protocol: peer.Protocol, ID: id.Member, Instance: l.instance, Cluster: id.Cluster,
 		Name: name, Version: l.cfg.Version, Address: addressOf(l.PeerURLs()), Restored: id.Restored, Board: l.cfg.Board,
 		KeyMemory: l.cfg.KeyMemory, Addresses: strings.Join(ordinary, ","), Overlays: strings.Join(overlays, ","),
+		Looks: l.hasSite(),
 	}
 }
 

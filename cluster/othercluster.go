@@ -37,6 +37,9 @@ func (c *otherClusterCheck) run(ctx context.Context) {
 			continue
 		}
 		switch {
+		case !hasOtherName && !c.self.leavesCluster() && c.self.hasSite(): // SiteCheck reports it
+		case other.Site.IsRehearsal, other.Site.YieldsTo != 0:
+			continue
 		case hasOtherName, !c.self.leavesCluster():
 			c.logged = true
 			c.self.cfg.OnOtherCluster(other)

@@ -248,12 +248,14 @@ func (c *peerClient) fetchMembers(ctx context.Context) {
 	}
 }
 
-// knownAddresses returns the peer addresses of other processes that the roster, the configuration and gossip have.
+// knownAddresses returns the peer addresses of other processes that the roster, the configuration and gossip have. It
+// leaves out those that gossip shows in another cluster.
 func (c *peerClient) knownAddresses() []string {
 	self := c.self.Identity()
 	addrs := append(c.self.cfg.Roster.Addresses(self.Member), c.self.founderAddresses()...)
 	for _, p := range c.self.gossipPeers(discovery.Alive) {
-		if p.ID != self.Member && !slices.Contains(addrs, p.Peer) {
+		isForeign := self.Cluster != 0 && p.Cluster != 0 && p.Cluster != self.Cluster
+		if p.ID != self.Member && !isForeign && !slices.Contains(addrs, p.Peer) {
 			addrs = append(addrs, p.Peer)
 		}
 	}

@@ -27,8 +27,7 @@ const (
 	// fetchMembersAfter is how long a new member waits for a leader before it asks others who the
 	// members of its cluster are.
 	fetchMembersAfter = 2 * time.Second
-	// idleDiscoveryInterval is how often to search the local network, or to ask the members of
-	// --initial-cluster, though no member is missing: there may be another cluster.
+	// idleDiscoveryInterval is how often a member that is alone asks the members of --initial-cluster.
 	idleDiscoveryInterval = time.Minute
 	// selfReportTimeout bounds one report of this member about itself.
 	selfReportTimeout = 5 * time.Second
@@ -48,7 +47,6 @@ type reconciler struct {
 	removalPendingSince time.Time // since when this member is removed; zero if it is not removed
 	removedCount        int       // how many of Membership.Removed were forgotten here
 	leaderLastSeen      time.Time // when this member last had a leader
-	recoveryLogged      bool      // whether the warning about a recovery by mistake was logged
 	identityError       string    // why the identity could not be written, as last logged; empty if it was written
 	savedAt             time.Time // when checkConfirmed last saved the roster
 	savedCommit         uint64    // the commit index at savedAt
@@ -57,7 +55,7 @@ type reconciler struct {
 // run reconciles every stepInterval, and whenever the member is woken, until ctx ends.
 func (r *reconciler) run(ctx context.Context) {
 	n := r.self.node.Load()
-	lastDiscovery, lastSearch := time.Now(), time.Now()
+	lastDiscovery := time.Now()
 	r.leaderLastSeen = time.Now()
 	r.self.cfg.Roster.preferNetworkOf(r.self.cfg.Join...)
 	for {
@@ -77,13 +75,10 @@ func (r *reconciler) run(ctx context.Context) {
 		}
 		r.reportSelf(ctx, n)
 		r.checkConfirmed(ctx, n)
+		r.self.updateNote(n.Membership())
 		if time.Since(lastDiscovery) > discoveryInterval {
-			if r.self.cfg.Gossip != nil {
-				if r.gossip.missesMember(n) || r.self.isAlone() || time.Since(lastSearch) > idleDiscoveryInterval {
-					r.peers.searched.Store(new(r.gossip.peerAddresses(ctx)))
-					lastSearch = time.Now()
-				}
-				r.gossip.logOtherClusters()
+			if r.self.cfg.Gossip != nil && (r.gossip.missesMember(n) || r.self.isAlone()) {
+				r.peers.searched.Store(new(r.gossip.peerAddresses(ctx)))
 			}
 			r.otherCluster.run(ctx)
 			if time.Since(r.leaderLastSeen) > discoveryInterval {
@@ -108,10 +103,6 @@ func (r *reconciler) stopIfRecovered(n *raftfsm.Node) {
 	switch {
 	case n.Leader() != 0:
 		r.leaderLastSeen = time.Now()
-		if recoveredAs != "" && !r.recoveryLogged {
-			r.recoveryLogged = true
-			r.self.log.Warn("this cluster was recovered as another one although it has a leader: stop the members of the other one, and start them with empty data directories", "recovered", recoveredAs)
-		}
 	case recoveredAs != "" && time.Since(r.leaderLastSeen) > recoveredTimeout:
 		r.self.cfg.OnBroken(fmt.Errorf("%w (%s)", ErrRecovered, recoveredAs))
 	}

@@ -41,7 +41,7 @@ func (l *Local) AwaitLeaderOfOthers(ctx context.Context, why string) (cluster ui
 
 // describeKnown asks at the addresses of the roster, of the configuration and of gossip.
 func (b *bootstrapper) describeKnown(ctx context.Context) descriptions {
-	addrs := b.peers.knownAddresses()
+	addrs := append(b.peers.knownAddresses(), b.self.formerAddresses()...)
 	if b.self.cfg.Gossip != nil {
 		addrs = append(addrs, b.gossip.peerAddresses(ctx)...)
 	}
@@ -78,6 +78,7 @@ func (b *bootstrapper) joinFormerCluster(ctx context.Context) (*Start, error) {
 	former := b.self.Identity().FormerCluster
 	seen := b.describeKnown(ctx)
 	boards := slices.DeleteFunc(seen.settled, func(d *Description) bool { return !d.isOrFollows(former) })
+	boards = prefer(boards, func(d *Description) bool { return d.Cluster == former && d.Leader != 0 })
 	if len(boards) == 0 {
 		b.self.setWaiting(fmt.Sprintf("for a member of cluster %x to answer", former) + seen.failureText())
 		return nil, nil

@@ -53,6 +53,7 @@ type statusReporter struct {
 	self   *localMember
 	peers  *peerClient
 	gossip *gossipView
+	site   *SiteCheck
 }
 
 // gatherFacts gets the members from the leader or, without one, asks them itself.
@@ -64,6 +65,7 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 	if h.Cluster != 0 {
 		r.Cluster = hex(h.Cluster)
 	}
+	report.AddSite(r, s.site.newest(), s.self.cfg.Site.CommandFlag)
 	n := s.self.node.Load()
 	if n == nil {
 		return r

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -216,6 +217,9 @@ func (w *witnessLinks) tokenOf(l *witnessLink) string {
 func (w *witnessLinks) infoFor(n *raftfsm.Node, l *witnessLink) link.Info {
 	ms, id := n.Membership(), l.Witness.ID
 	info := link.Info{Voter: hasVote(n, id), Removed: ms.WasRemoved(id) && !inRaft(n, id), Recovered: ms.Recovered}
+	if from := w.self.Identity().Site; len(ms.Boards()) > 1 && !from.IsTrial { // one board alone may be a mistake
+		info.Recovered = cmp.Or(info.Recovered, uint64(from.From))
+	}
 	if !info.Voter {
 		info.Waiting, _ = w.waitingFor(n, l)
 	}

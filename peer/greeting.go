@@ -67,6 +67,9 @@ type Hello struct {
 	Addresses string `json:"addresses,omitempty"`
 	Overlays  string `json:"overlays,omitempty"`
 
+	// Looks means that the member looks for the other clusters of its site, so it needs no refusal to learn of them.
+	Looks bool `json:"looks,omitempty"`
+
 	// Only a caller sets these.
 	Purpose Purpose `json:"purpose,omitempty"`
 	To      uint64  `json:"to,omitempty"` // the ID of the member that it wants to reach; 0: any

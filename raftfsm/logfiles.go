@@ -48,14 +48,21 @@ func ReadLog(dir string, visit func(LogEntry) error) (LogEnd, error) {
 // LogIndex returns the last index in the log of a member that does not run. It returns 0 if the log is empty or
 // missing, and at least 1 if its end is unknown because of damage.
 func LogIndex(dir string) (uint64, error) {
+	last, _, err := LogIndexAndServers(dir)
+	return last, err
+}
+
+// LogIndexAndServers is LogIndex, and also returns the number of servers in the newest configuration; 0: unknown.
+func LogIndexAndServers(dir string) (last uint64, servers int, err error) {
 	s, err := raftlog.Examine(context.Background(), dir, raftlog.Scope{From: math.MaxUint64})
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
+	last = s.Last
 	if s.VoteLost || s.OpenEnd {
-		return max(s.Last, 1), nil
+		last = max(last, 1)
 	}
-	return s.Last, nil
+	return last, len(s.Configuration().Servers), nil
 }
 
 // AdoptFile completes the replacement of the database at path if a crash has interrupted it, or if

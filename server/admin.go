@@ -31,6 +31,9 @@ const (
 	finishPath = "/token/finish"
 	leavePath  = "/member/leave"
 	formPath   = "/member/found"
+	keepPath   = "/member/keep"
+	rejoinPath = "/member/rejoin"
+	sitePath   = "/site"
 	reportPath = "/cluster"
 	flushPath  = "/flush"
 	filesPath  = "/backup/files"
@@ -85,6 +88,9 @@ func (a *adminServer) serve(dir string) {
 	mux.HandleFunc("POST "+finishPath, a.action(finish))
 	mux.HandleFunc("POST "+leavePath, a.action(a.leaveCluster))
 	mux.HandleFunc("POST "+formPath, a.action(a.formEarly))
+	mux.HandleFunc("POST "+keepPath, a.action(func(context.Context) error { return a.local.Site().Keep() }))
+	mux.HandleFunc("POST "+rejoinPath, a.rejoin)
+	mux.HandleFunc("GET "+sitePath, a.look)
 	mux.HandleFunc("POST "+flushPath, a.action(a.flush))
 	mux.HandleFunc("POST "+filesPath, a.storeFiles)
 	mux.HandleFunc("POST "+endPath, a.action(a.endBackup))

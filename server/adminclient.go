@@ -55,6 +55,12 @@ func (a *Admin) Found(ctx context.Context) (*cluster.Report, error) {
 	return a.send(ctx, http.MethodPost, formPath)
 }
 
+// Keep lets a member serve that has yielded to another cluster of its site.
+func (a *Admin) Keep(ctx context.Context) error {
+	_, err := a.send(ctx, http.MethodPost, keepPath)
+	return err
+}
+
 // Report returns the state of the cluster as the member sees it.
 func (a *Admin) Report(ctx context.Context) (*cluster.Report, error) {
 	return a.send(ctx, http.MethodGet, reportPath)

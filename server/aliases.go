@@ -327,7 +327,53 @@ type Restored = offline.Restored
 //	    AutoTLSSecret string
 //	    // From is the cluster that the new one replaces, as archive.Line.Cluster spells it; may be empty.
 //	    From string
+//	    // Site has what the caller knows about the origin of the new cluster. Restore adds what the database says.
+//	    Site site.Origin
 //	}
+//
+// Origin says how a restore, an import, a recovery or a salvage has begun a cluster. It is zero if the cluster began
+// empty, or with a release up to v0.4.0. A member that joins copies it. Its lists are strings, since it is a part of
+// identities, which must be comparable.
+//
+//	type Origin struct {
+//	    FirstRevision int64 `json:"first_revision,omitempty"`
+//	    // From is the cluster that this one replaces. They share their history up to FromRevision; 0: unknown.
+//	    From         ID    `json:"from,omitempty"`
+//	    FromRevision int64 `json:"from_revision,omitempty"`
+//	    Peers        Peers `json:"peers,omitempty"`    // the members of From
+//	    IsTrial      bool  `json:"is_trial,omitempty"` // the operator has asked for a rehearsal
+//	    // Overruled has the IDs of the clusters to which the operator has forbidden to yield, separated by spaces.
+//	    Overruled string `json:"overruled,omitempty"`
+//	}
+//
+//	// Overrule adds a cluster to Overruled.
+//	func (o *Origin) Overrule(id ID)
+//
+// ID is the ID of a cluster; 0: none. As text it is hexadecimal.
+//
+//	type ID uint64
+//
+//	// MarshalText implements encoding.TextMarshaler.
+//	func (id ID) MarshalText() ([]byte, error)
+//
+//	// String implements fmt.Stringer.
+//	func (id ID) String() string
+//
+//	// UnmarshalText implements encoding.TextUnmarshaler.
+//	func (id *ID) UnmarshalText(text []byte) error
+//
+// Peers has a line "NAME=HOST:PORT" for each peer address of some members. Either side of a line may be empty.
+//
+//	type Peers string
+//
+//	// Addresses returns the addresses, each once.
+//	func (p Peers) Addresses() []string
+//
+//	// Names returns the names, each once.
+//	func (p Peers) Names() []string
+//
+//	// With returns p with one more line. The lines are sorted, and no two are equal.
+//	func (p Peers) With(name, address string) Peers
 type Restoring = offline.Restoring
 
 // Salvaged is the result of Salvage.

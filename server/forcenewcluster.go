@@ -3,15 +3,17 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 
+	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
 )
 
 // forceNewCluster does what etcd's --force-new-cluster says: a member that has others becomes a cluster of its own, with all its
-// data. Unlike limpet recover, it does not ask the others. A member that is new or alone stays as it is, so the flag can remain
-// in a manifest.
+// data. Only a member with a token first asks whether the others have a leader. A member that is new or alone stays as
+// it is, so the flag can remain in a manifest.
 func (p *dirPreparer) forceNewCluster(ctx context.Context) error {
 	if !p.cfg.ForceNewCluster {
 		return nil
@@ -37,6 +39,16 @@ func (p *dirPreparer) recoverAlone(ctx context.Context, r *Recovery) error {
 	}
 	if len(seen.Membership.Members) == 1 && !r.Unfinished() {
 		return nil
+	}
+	if settings.Inspect(p.cfg).HasTokenFile && !r.Unfinished() {
+		sight, err := offline.Look(ctx, p.cfg, "")
+		if err != nil {
+			return err
+		}
+		if sight.Own.HasLeader {
+			return fmt.Errorf("--force-new-cluster would split the cluster, which has a leader and runs on %s: "+
+				"leave out the flag, or stop those members first", sight.Own.Names())
+		}
 	}
 	// A container may have no other folder than the data directory to write to.
 	r.Earlier = Earlier{Members: []Config{p.cfg}, ReadSnapshot: offline.SnapshotReader(ctx, p.cfg.DataDir)}

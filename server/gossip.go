@@ -154,7 +154,8 @@ func (p *peering) onDuplicateID(id uint64, here, there string) {
 	if id != p.dir.Identity().Member() {
 		return
 	}
-	if !wait.IsClosed(p.life.serving) { // else the other process stops
+	isSole := p.tokens != nil && !p.local.KnowsOtherBoards() // then cluster.SiteCheck decides
+	if !wait.IsClosed(p.life.serving) && !isSole {           // else the other process stops
 		p.life.fail(fmt.Errorf("%w (it runs at %s)", cluster.ErrCopy, there))
 	}
 }

@@ -27,7 +27,7 @@ func (s *Server) awaitOthersAfterImport(ctx context.Context) error {
 	hasMajority := func() bool { return len(r.node.Membership().Members) > expected/2 }
 	if !hasMajority() {
 		text := "waiting: the imported data is a cluster of one member, but the settings name others. " +
-			stepsAfterImport(s.cfg, r.clusterID())
+			stepsAfterImport(s.cfg)
 		s.log.Raise(finding.ImportWaits, text)
 		defer s.log.End(finding.ImportWaits)
 		setStage(s.cfg.Doing, text, nil)
@@ -39,13 +39,13 @@ func (s *Server) awaitOthersAfterImport(ctx context.Context) error {
 }
 
 // stepsAfterImport says how the members become one cluster.
-func stepsAfterImport(c *settings.Start, clusterID uint64) string {
+func stepsAfterImport(c *settings.Start) string {
 	if c.Tokens == nil { // members cannot join by themselves
 		return "On each member, stop limpet, move its data directory away, and run limpet snapshot restore with one " +
 			"snapshot of etcd and the member's --name, --data-dir and --initial-cluster. Or keep the import on only " +
 			"one member, start it without the others in its settings, and add them with limpet member add"
 	}
-	return fmt.Sprintf("Keep the import on only one member: the others join it with empty data directories. If "+
-		"another member keeps it, %s. To run alone, leave out the settings that name other members%s",
-		settings.GiveUpSteps(&c.Config, clusterID), settings.StayAloneCommand(&c.Config))
+	return fmt.Sprintf("Keep the import on only one member: the others join it with empty data directories, or by "+
+		"limpet member rejoin. To run alone, leave out the settings that name other members%s",
+		settings.StayAloneCommand(&c.Config))
 }

@@ -34,11 +34,12 @@ func (r *replica) onOtherCluster(other *cluster.Description) {
 	if r.isUnwritten() { // --initial-cluster and --bootstrap-expect do not make a member leave its cluster
 		data = ""
 	}
-	stay, giveUp := settings.StayAloneCommand(&r.cfg.Config), settings.GiveUpSteps(&r.cfg.Config, r.clusterID())
+	stay := settings.StayAloneCommand(&r.cfg.Config)
+	giveUp := "run `limpet member rejoin" + settings.DataDirFlag(&r.cfg.Config) + "`"
 	text := fmt.Sprintf("this member is a cluster of its own%s and so does not join the cluster of %s. To keep its data, leave out %s%s. To give it up and join, %s",
 		data, other.Name, flags, stay, giveUp)
 	if other.ClusterName != r.cfg.ClusterName {
-		text += fmt.Sprintf(". To join, it also needs --cluster-name %q", other.ClusterName)
+		text += fmt.Sprintf(". To join, it first needs --cluster-name %q", other.ClusterName)
 	}
 	r.log.Raise(finding.OwnCluster, text, "cluster", datadir.FormatID(r.clusterID()),
 		"other", datadir.FormatID(other.Cluster))

@@ -42,9 +42,10 @@ type peering struct {
 	listenAddresses []string // see cluster.Config.PeerListeners
 	local           *cluster.Local
 	port            *peer.Port
-	replica         atomic.Pointer[replica] // nil until setReplica
-	hasOtherHistory atomic.Bool             // see warnOfOtherHistory
-	replaying       chan struct{}           // of capacity 1; full while a logReplay runs
+	store           atomic.Pointer[sqlstore.Store] // nil until it is open
+	replica         atomic.Pointer[replica]        // nil until setReplica
+	hasOtherHistory atomic.Bool                    // see warnOfOtherHistory
+	replaying       chan struct{}                  // of capacity 1; full while a logReplay runs
 	// ownRows has what this member gives others of its database: the open store, or the remains of a damaged file.
 	ownRows atomic.Pointer[sqlstore.Source]
 }
@@ -109,7 +110,7 @@ func openPeering(
 func (p *peering) newLocal(
 	scheme string, addr net.Addr, roster *cluster.Roster, built *builtServices,
 ) (*cluster.Local, error) {
-	last, err := raftfsm.LogIndex(p.dir.RaftLog())
+	last, servers, err := raftfsm.LogIndexAndServers(p.dir.RaftLog())
 	if err != nil {
 		return nil, err
 	}
@@ -147,10 +148,20 @@ func (p *peering) newLocal(
 			return nil
 		},
 	}
+	cfg.Site = c.SiteSettings()
+	cfg.Site.WasSole, cfg.Site.Revision = servers == 1, p.revision
 	if p.tokens != nil { // else the interfaces must be nil
 		cfg.Tokens, cfg.WitnessKeys = p.tokens, c.Keyring
 	}
 	return cluster.New(cfg), nil
+}
+
+// revision returns that of the database, or 0 until it is open.
+func (p *peering) revision() int64 {
+	if store := p.store.Load(); store != nil {
+		return store.Rev()
+	}
+	return 0
 }
 
 // setReplica lets the other members use the raft log of this one, and tells them its state.
@@ -167,7 +178,7 @@ func (p *peering) saveClusterIdentity(changed cluster.Identity) error {
 
 func setClusterIdentity(id *datadir.Identity, changed cluster.Identity) {
 	id.MemberID, id.Forming, id.Removed, id.Rejoin = datadir.FormatID(changed.Member), changed.Forming, changed.Removed, changed.Rejoin
-	id.Advertised, id.InitialToken = changed.AdvertisedURLs, changed.InitialToken
+	id.Advertised, id.InitialToken, id.Site = changed.AdvertisedURLs, changed.InitialToken, changed.Site
 	if changed.FormerCluster == 0 {
 		id.FormerCluster, id.Replaces = "", ""
 	}

@@ -85,6 +85,7 @@ func openState(
 		return nil, err
 	}
 	p.ownRows.Store(new(a.store.Source()))
+	p.store.Store(a.store)
 	a.life.callAt(stepEndWork, a.store.Interrupt)
 	a.life.closeAt(stepCloseFiles, a.store.Close)
 	disks.NoteChange() // there may be no reserve yet

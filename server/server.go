@@ -242,6 +242,11 @@ func (s *Server) enterCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if start.WasMember {
+		if err := s.life.runStage(ctx, s.peering.local.Site().AwaitTurn); err != nil {
+			return err
+		}
+	}
 	r, err := openReplica(ctx, state, s.peering, start)
 	if errors.Is(err, sqlstore.ErrUnreadable) {
 		return s.peering.healAtStart(ctx, err, true, s.disks)

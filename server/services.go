@@ -161,6 +161,7 @@ func (s *services) runBackground(p *peering) error {
 	run(func(ctx context.Context) { s.env.budget.Borrow(ctx, s.replica.spareKeyBytes) })
 	run(s.state.local.Run)
 	run(s.state.local.Probe)
+	run(s.state.local.Site().Watch)
 	run(s.state.local.TrackContacts)
 	run(func(ctx context.Context) { s.state.local.AgreeOnHold(ctx, s.replica.setHoldLimit) })
 	run(s.state.local.CallWitness)

@@ -48,6 +48,12 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 	if errors.Is(err, raftfsm.ErrRepairAtStart) || errors.Is(err, ErrAdoptAtStart) {
 		return true
 	}
+	if asked, ok := errors.AsType[*rejoinError](err); ok {
+		return asked.prepare(cfg.DataDir, log)
+	}
+	if errors.Is(err, cluster.ErrSuperseded) {
+		return true
+	}
 	if asEmpty, ok := errors.AsType[*joinAsEmptyError](err); ok {
 		return asEmpty.prepare(cfg.DataDir, log)
 	}

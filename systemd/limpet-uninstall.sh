@@ -193,7 +193,7 @@ erase_member() {
 if [ -z "$keep" ]; then
 	say "removing settings and data"
 	if [ "$witness" = true ]; then erase_witness; else erase_member; fi
-	rm -rf "${config%/*}"
+	rm -rf "${config%/*}" "/var/lib/$name.site"
 	rm -f "/var/log/$name.log"*
 	[ -e "/var/lib/$name/limpet.json" ] || rm -f "/var/lib/$name/moved" # it says where the data went
 	rmdir "/var/lib/$name" 2>/dev/null # systemd always creates it, even if the data is elsewhere

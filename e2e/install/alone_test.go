@@ -2,20 +2,14 @@
 
 package install
 
-import (
-	"strings"
-	"testing"
-)
+import "testing"
 
 // TestAloneThenToldOfOthers installs two machines alone. Then one gets a flag with which it searches the
-// local network. It stays in its own cluster, and install.sh must say so and name the flag.
+// local network. It stays in its own cluster, and install.sh must say so.
 // The commands that it prints must work.
 func TestAloneThenToldOfOthers(t *testing.T) {
 	t.Parallel()
-	for flags, want := range map[string]string{
-		"--bootstrap-expect 3": "leave out --bootstrap-expect",
-		"--discover":           "leave out --join and --discover",
-	} {
+	for _, flags := range []string{"--bootstrap-expect 3", "--discover"} {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
 			n, all := newMachines(t, 2)
@@ -25,22 +19,18 @@ func TestAloneThenToldOfOthers(t *testing.T) {
 			m.Install(from, "").MustSucceed()
 			m.Must("etcdctl put its own")
 			text := m.Install(from, flags, tokenOption).MustSucceed()
-			if !strings.Contains(text, "this member is a cluster of its own") || !strings.Contains(text, want) {
-				t.Errorf("install.sh did not say that the board stays alone, and %q:\n%s", want, text)
-			}
+			join := printedCommand(t, text, "limpet member rejoin --cluster [0-9a-f]+")
 			m.waitValue("its", "own")
-
-			parts := strings.Split(text, "`")
-			if len(parts) != 5 {
-				t.Fatalf("install.sh did not print two commands:\n%s", text)
-			}
-			if keep, join := parts[1], parts[3]; flags == "--discover" {
-				m.Must(join)
+			if flags == "--discover" {
+				m.Must(join + " --yes")
 				m.waitMembers(2)
-			} else {
-				m.Must(keep)
-				m.Must("! limpet config get bootstrap-expect")
-				m.waitValue("its", "own")
+				return
+			}
+			checkSays(t, text, "--cluster-name")
+			m.Must("limpet config set --cluster-name apart --unset bootstrap-expect --restart")
+			m.waitValue("its", "own")
+			for _, m := range all {
+				m.waitDoctor("limpet doctor -o json | grep -c split-brain", 1, "0")
 			}
 		})
 	}

@@ -186,14 +186,10 @@ func TestJoin(t *testing.T) {
 		t.Error("data or settings of the member that left are still there")
 	}
 
-	// It starts a new cluster, and is told to join only later: it keeps its data, and install.sh says so.
+	// With the token alone, it finds the cluster.
 	c.Install(from, c.remoteClientFlags(), tokenOption).MustSucceed()
-	c.Must("etcdctl put its own")
-	text = c.Install(from, "", "LIMPET_JOIN="+a.IP().String()).MustSucceed()
-	if !strings.Contains(text, "this member is a cluster of its own, with data") {
-		t.Errorf("install.sh did not say that the board stays alone:\n%s", text)
-	}
-	c.waitMembers(1)
+	c.waitValue("after", "leaving")
+	c.waitMembers(3)
 }
 
 // TestUpgrade upgrades three machines one by one, with the command that installed them, while clients write

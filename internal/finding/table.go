@@ -74,6 +74,8 @@ var (
 	WitnessWaits       = declare("witness-waits", Quorum, Warning)
 	WitnessUnreachable = declare("witness-unreachable", Quorum, Warning)
 	WitnessMissing     = declare("witness-missing", Quorum, Warning)
+	SplitBrain         = declare("split-brain", Quorum, Critical)
+	Superseded         = declare("superseded", Quorum, Critical)
 
 	WritesUnknown = declare("writes-unknown", Quorum, Warning).Unknown().
 			Advise("Run sudo limpet doctor on another board, too.")
@@ -112,6 +114,10 @@ var (
 
 	MemberAway = declare("member-away", Members, Warning).with(LoggedByAll).follows(NoPeerAddress).
 			Advise("Check its power and its network, and run limpet doctor there.")
+	StrayMember = declare("stray-member", Members, Warning).
+			Advise("To set that data aside and join this cluster, run this there:")
+	Rehearsal = declare("rehearsal", Members, Note).
+			Advise("To use it for real, give it a backup:").Run("limpet backup enable PLACE")
 	NotCatchingUp = declare("not-catching-up", Members, Warning).
 			Advise("Check both, or write less. This shows what is written:").Run("limpet wear")
 	VersionsDiffer = declare("versions-differ", Members, Note).

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"limpet/internal/point"
+	"limpet/internal/site"
 	"limpet/safefile"
 )
 
@@ -46,6 +47,7 @@ func Erase(path string) (left []string, err error) {
 			return nil, err
 		}
 	}
+	_ = site.Note{}.Save(site.NoteFile(path)) // if it stays, a new member waits, and says why
 	left, err = removeLimpetFiles(path)
 	if err != nil || len(left) > 0 {
 		return left, err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"limpet/internal/damage"
+	"limpet/internal/site"
 	"limpet/safefile"
 )
 
@@ -57,7 +58,8 @@ type Identity struct {
 	InitialToken string `json:"initial_token,omitempty"`
 	Created      string `json:"created"`
 
-	Backup Lineage `json:"backup,omitzero"`
+	Backup Lineage    `json:"backup,omitzero"`
+	Site   site.State `json:"site,omitzero"`
 }
 
 // Lineage is the stored form of archive.Lineage.
@@ -202,6 +204,15 @@ func (d *Dir) SetOldDataAside() (folder string, err error) {
 	id.ObeysChosen, id.Rejoin, id.OldRaftDir = old.ObeysChosen, true, old.OldRaftDir
 	id.OldData = oldDataFolder(old)
 	return d.File(id.OldData), d.Save(id)
+}
+
+// Rejoin is SetOldDataAside for a member that is to join the cluster target, and no other.
+func (d *Dir) Rejoin(target site.Cluster) (folder string, err error) {
+	old, id := d.Identity(), newIdentity()
+	id.ObeysChosen, id.Secured, id.Rejoin, id.OldRaftDir = old.ObeysChosen, old.Secured, true, old.OldRaftDir
+	id.OldData, id.FormerCluster = oldDataFolder(old), target.ID.String()
+	id.Site.Left, id.Site.Peers = site.ID(old.Cluster()), target.Members
+	return d.File(id.OldData), d.replaceIdentity(id, &old)
 }
 
 func oldDataFolder(old Identity) string {

@@ -55,19 +55,28 @@ func UseStaged(path string) (folder string, err error) {
 		}
 	}
 	d.id.OldData, d.id.OldRaftDir = oldDataFolder(old), old.RaftDir
-	folder = d.File(d.id.OldData)
-	err = os.MkdirAll(folder, 0o700)
-	if err == nil && oldErr == nil {
-		err = writeIdentity(folder, old) // if the old member has crashed, only its start recovers its last writes
+	kept := &old
+	if oldErr != nil {
+		kept = nil
+	}
+	if err := d.replaceIdentity(d.id, kept); err != nil {
+		return "", err
+	}
+	return d.File(d.id.OldData), d.finishSwitch()
+}
+
+// replaceIdentity saves id. First it makes the directory id.OldData, with the identity old unless that is nil.
+func (d *Dir) replaceIdentity(id Identity, old *Identity) error {
+	folder := d.File(id.OldData)
+	err := os.MkdirAll(folder, 0o700)
+	if err == nil && old != nil {
+		err = writeIdentity(folder, *old) // if the old member has crashed, only its start recovers its last writes
 	}
 	// After a crash, the service's user must be able to move the files.
-	if err := cmp.Or(err, d.giveToService(), syncFolders(folder, path)); err != nil {
-		return "", err
+	if err := cmp.Or(err, d.giveToService(), syncFolders(folder, d.path)); err != nil {
+		return err
 	}
-	if err := d.Save(d.id); err != nil {
-		return "", err
-	}
-	return folder, d.finishSwitch()
+	return d.Save(id)
 }
 
 func (d *Dir) finishRestoreSwitch() error {

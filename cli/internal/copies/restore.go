@@ -51,9 +51,10 @@ func RestoreBackupCommand(version string) *cli.Command {
 			"    limpet restore s3://boards/kitchen --data-dir copy\n\n" +
 			"On an installed board, the command checks the source, and asks. Then it stops limpet and\n" +
 			"k3s, sets the old data aside, and starts both again. With --data-dir, it only fills that\n" +
-			"folder. The result is the only member of a new cluster. To undo one mistake, use limpet\n" +
-			"revert. For a new card, see limpet help card-died. To undo a restore, restore the\n" +
-			"limpet.db that it has set aside, with --skip-hash-check.\n\n" +
+			"folder. The result is the only member of a new cluster; on the other members, run limpet\n" +
+			"member rejoin. To undo one mistake, use limpet revert. For a new card, see limpet help\n" +
+			"card-died. To undo a restore, restore the limpet.db that it has set aside, with\n" +
+			"--skip-hash-check.\n\n" +
 			cmdline.TimeHelp + "\n\n" +
 			"With --config-file it is the old member again: the command also restores its settings\n" +
 			"and, from an encrypted backup, its keys and the included files. It replaces no file with\n" +
@@ -70,6 +71,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; without --data-dir, only these"},
 			recoverykey.Flag(),
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "replace the data of this board without asking"},
+			&cli.BoolFlag{Name: "force", Usage: "restore although the cluster still runs on other machines"},
 			&cli.StringFlag{Name: "config-file", TakesFile: true, Usage: "also restore the member's settings into this `FILE`, and its keys and included files"},
 			&cli.StringFlag{Name: "owner", Usage: "with --config-file: the `USER` who gets the data, the token and the keys"},
 			&cli.StringFlag{Name: "member", Usage: "`NAME` of the member whose settings and files are restored (default: the one of this machine, else the one that has changed its settings last)"},
@@ -258,6 +260,12 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	if n := r.board.revisionsAfter(c.Context, line, moment.Newest); n > 0 && moment.Revision == moment.Newest {
 		r.result.warn("the backup is behind this board: the restore drops the last " + plural.Count(n, "revision"))
 	}
+	restoring := restoringOf(c, folder.database())
+	if r.config != nil {
+		if err := r.config.checkSite(c, r.cfg, &restoring); err != nil {
+			return err
+		}
+	}
 	filesRev := moment.Revision
 	if r.target == (archive.Target{}) {
 		filesRev = 0 // files may be ahead of the segments
@@ -273,7 +281,6 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	if text := k3s.Installed().RestoreWarning(folder.database()); text != "" {
 		r.result.warn(text)
 	}
-	restoring := restoringOf(c, folder.database())
 	restoring.IsBuilt, restoring.From = true, line.Cluster()
 	if r.old != nil {
 		restoring.AutoTLSSecret = r.old.AutoTLSSecret

@@ -6,12 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -25,16 +22,12 @@ import (
 	"limpet/cluster"
 	"limpet/internal/fileutil"
 	"limpet/internal/member/settings"
+	"limpet/internal/site"
 	"limpet/server"
 	"limpet/server/datadir"
 )
 
-const (
-	peerTimeout     = 2 * time.Second
-	reportTimeout   = 10 * time.Second
-	k3sStartTimeout = 5 * time.Minute
-	otherBoardsHelp = "see limpet help snapshots/restore-several-boards"
-)
+const reportTimeout = 10 * time.Second
 
 // board is the installed member whose data limpet restore replaces.
 type board struct {
@@ -42,6 +35,7 @@ type board struct {
 	service *change.Service
 	cluster string   // its ID; empty if the identity is lost
 	peers   []string // addresses of the other members
+	origin  site.Origin
 }
 
 // findBoard returns nil if no service is installed, or if the flags name another target. Otherwise it sets the flags
@@ -63,14 +57,14 @@ func findBoard(c *cli.Context) (*board, error) {
 		return nil, errors.New("this board keeps its name, token and --wal-dir: omit these flags, or give --data-dir")
 	}
 	b, dir := &board{cfg: m.Config, service: service}, m.Config.DataDir
+	b.cfg.Service.Name = service.Name
 	old, _ := datadir.ReadIdentity(dir) // it may be missing or damaged
 	b.cluster = old.ClusterID
 	b.peers = cluster.OpenRoster(filepath.Join(dir, datadir.PeersFile)).Addresses(old.Member())
-	for _, address := range b.peers {
-		if conn, err := net.DialTimeout("tcp", address, peerTimeout); err == nil {
-			_ = conn.Close()
-			return nil, fmt.Errorf("another member runs at %s, so a restore would split the cluster. "+
-				"If only this board is broken, run limpet doctor. To restore all, %s", address, otherBoardsHelp)
+	b.origin = site.Origin{From: site.ID(old.Cluster()), IsTrial: old.Site.IsTrial}
+	if !b.origin.IsTrial {
+		if err := checkSite(c, b.cfg, "", &b.origin); err != nil {
+			return nil, err
 		}
 	}
 	return b, cmp.Or(datadir.Inspect(dir), datadir.CheckNoSalvage(dir),
@@ -139,7 +133,7 @@ func (b *board) makeMember(
 		return made, err
 	}
 	defer func() { err = errors.Join(err, datadir.ClearStaged(b.cfg.DataDir)) }()
-	cfg.DataDir = filepath.Join(b.cfg.DataDir, datadir.StagedFolder)
+	cfg.DataDir, r.Site = filepath.Join(b.cfg.DataDir, datadir.StagedFolder), b.origin
 	if made, err = makeMember(c, cfg, r, "warn"); err != nil {
 		return made, err
 	}
@@ -151,7 +145,7 @@ func (b *board) makeMember(
 	_, _ = fmt.Fprintf(c.App.ErrWriter, "%sThis replaces all data of this board. limpet stops, sets its data aside, "+
 		"and starts as the only member\nof a new cluster. If k3s runs, it stops meanwhile; its pods go on.\n", source)
 	if len(b.peers) > 0 {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "The other members must not start with their data; %s\n", otherBoardsHelp)
+		_, _ = fmt.Fprintln(c.App.ErrWriter, "Afterwards, run this on each other member: sudo limpet member rejoin")
 	}
 	answer := make(chan bool, 1)
 	// Owner: this call. After a signal, it ends with the process.
@@ -159,27 +153,16 @@ func (b *board) makeMember(
 	select {
 	case agrees := <-answer:
 		if agrees {
-			return made, b.switchData(context.WithoutCancel(c.Context), c.App.ErrWriter)
+			ctx, w := context.WithoutCancel(c.Context), c.App.ErrWriter
+			return made, change.WithoutK3s(ctx, w, func() error { return b.switchData(ctx, w) })
 		}
 	case <-c.Context.Done():
 	}
 	return made, errors.New("nothing was changed; type yes, or add --yes")
 }
 
-// switchData also starts the services after a failure, with the data that the directory has then.
-func (b *board) switchData(ctx context.Context, w io.Writer) (err error) {
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a lost ssh connection must not leave them stopped
-	if change.IsRunning(ctx, "k3s") {
-		defer func() {
-			ctx, cancel := context.WithTimeout(ctx, k3sStartTimeout)
-			defer cancel()
-			_, _ = fmt.Fprintln(w, "starting k3s")
-			err = errors.Join(err, change.Control(ctx, "k3s", "start"))
-		}()
-		if err := change.Control(ctx, "k3s", "stop"); err != nil { // its controllers remember the newer data
-			return err
-		}
-	}
+// switchData also starts the service after a failure, with the data that the directory has then.
+func (b *board) switchData(ctx context.Context, w io.Writer) error {
 	if err := b.service.Stop(ctx); err != nil {
 		return errors.Join(err, b.service.Restart(ctx))
 	}

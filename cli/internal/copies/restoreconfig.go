@@ -95,7 +95,7 @@ func (r *configRestore) takeFlags(c, given *cli.Context) (err error) {
 		}
 	}
 	// The configuration file does not get these. The recovery key and temporary keys are for the restore only.
-	secrets := []string{"s3-secret-key", "s3-session-token", "recovery-key-file"}
+	secrets := []string{"s3-secret-key", "s3-session-token", "recovery-key-file", "force"}
 	if given.String("s3-session-token") == "" {
 		r.s3Secret = given.String("s3-secret-key")
 	} else {
@@ -299,6 +299,21 @@ func (r *configRestore) apply(cfg *server.Config) {
 	cfg.DataDir, cfg.WALDir, cfg.Name = flags["data-dir"], flags["wal-dir"], cmp.Or(flags["name"], cfg.Name)
 	cfg.AdvertisePeerURLs = cmdline.SplitList(flags["initial-advertise-peer-urls"])
 	cfg.Token, cfg.TokenFile = r.token, ""
+}
+
+// checkSite is the function checkSite for a member with the merged settings. A rehearsal needs no check.
+func (r *configRestore) checkSite(c *cli.Context, cfg server.Config, restoring *server.Restoring) error {
+	if restoring.Site.IsTrial = r.isTrial(); restoring.Site.IsTrial {
+		return nil
+	}
+	flags := r.doc.Flags()
+	cfg.ClusterName, cfg.PeerInterfaces = flags["cluster-name"], cmdline.SplitList(flags["peer-interface"])
+	if urls := flags["listen-peer-urls"]; urls != "" {
+		cfg.ListenPeerURLs = cmdline.SplitList(urls)
+	}
+	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
+	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
+	return checkSite(c, cfg, restoring.Database, &restoring.Site)
 }
 
 // includes returns the paths of the included files: those of the new settings, or else those of old, which may be nil.

@@ -279,8 +279,12 @@ func testSecondStart(t *testing.T, network *sim.Network) {
 	m.Stop()
 	cfg := cfgs[0]
 	cfg.Token, cfg.Join = strings.Replace(token, "0f", "0e", 1), []string{"10.0.0.2"}
-	await(t, membertest.Start(t, cfg), "warning [damaged-token]: On m1: the token given seems damaged",
-		"warning [own-cluster]: On m1: this member is a cluster of its own, with data")
+	m = membertest.Start(t, cfg)
+	await(t, m, "warning [damaged-token]: On m1: the token given seems damaged", "critical [split-brain]")
+	m.Stop()
+	cfg.ClusterName = "other"
+	await(t, membertest.Start(t, cfg), "warning [own-cluster]: On m1: this member is a cluster of its own, with data",
+		"![split-brain]")
 }
 
 func TestElectionsAreOff(t *testing.T) {

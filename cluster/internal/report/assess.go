@@ -8,6 +8,7 @@ import (
 
 	"limpet/internal/finding"
 	"limpet/internal/member/keymemory"
+	"limpet/internal/site"
 )
 
 // The files assess*.go have the rules that turn the facts of a Report into findings. The rules are pure.
@@ -182,7 +183,11 @@ func (r *Report) assessSecurity() {
 		kind := finding.TokenRotation.Advise("When all clients have the new one:").Run("limpet token rotate --finish")
 		r.add(kind.New("The token is being replaced, and the old one is still trusted."))
 	}
-	for _, text := range r.Others[:min(len(r.Others), maxForeignNotes)] {
+	others := slices.DeleteFunc(slices.Clone(r.Others), func(text string) bool {
+		hasFinding := func(c site.Cluster) bool { return strings.HasSuffix(text, " cluster "+c.ID.String()) }
+		return slices.ContainsFunc(r.OtherClusters, hasFinding)
+	})
+	for _, text := range others[:min(len(others), maxForeignNotes)] {
 		r.add(finding.OtherProcess.New("Found on the network, but not in this cluster: " + text + "."))
 	}
 }

@@ -61,6 +61,7 @@ func (r *Report) assessQuorum() {
 	case r.Cluster == "":
 		r.addNoCluster()
 	case slices.ContainsFunc(r.Findings, finding.LogsDamaged.Matches): // it says why there is no leader
+	case slices.ContainsFunc(r.Findings, finding.Superseded.Matches):
 	case r.Leader == "":
 		r.addNoLeader(voters, lost)
 	case len(broken) > 0 && len(lost) > tolerated:
@@ -180,6 +181,7 @@ func (r *Report) assessMember(m *MemberReport) {
 	switch {
 	case m.Role == RoleNotStarted:
 		r.add(finding.NotStarted.Run(remove).About(name, "Member "+name+" was added, but has never started."))
+	case !m.Answers && r.isInOtherCluster(name): // see AddSite
 	case !m.Answers:
 		f := finding.MemberAway.About(name, name+" does not answer.")
 		if m.ContactMs >= time.Minute.Milliseconds() {

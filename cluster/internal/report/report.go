@@ -11,6 +11,7 @@ import (
 	"limpet/internal/events"
 	"limpet/internal/finding"
 	"limpet/internal/member/keymemory"
+	"limpet/internal/site"
 	"limpet/txn"
 )
 
@@ -35,6 +36,8 @@ type Report struct {
 	// Rotation is nil if the token is not being replaced.
 	Rotation *RotationReport `json:"rotation,omitempty"`
 	Others   []string        `json:"others,omitempty"` // processes of no or another cluster that gossip sees
+	// OtherClusters has the clusters with the same token and name, as last seen by the member that made the report.
+	OtherClusters []site.Cluster `json:"other_clusters,omitempty"`
 	// Plain has the names of the members without TLS, if others have it.
 	Plain []string `json:"without_tls,omitempty"`
 	// Warnings are about the witness, about what the next loss would do, about Kubernetes without elections,

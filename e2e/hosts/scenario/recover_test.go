@@ -141,8 +141,8 @@ func recoverByMistake(t *testing.T, c *Cluster) {
 	rest[0].put("kept", "by the quorum")
 	c.Net.HealAll()
 	for _, m := range rest {
-		m.waitLog("was recovered as another one although it has a leader")
-		m.waitStatus("which was recovered from this one by mistake if this one has a leader")
+		m.waitLog("split-brain")
+		m.waitStatus("Split brain")
 		m.waitValue("kept", "by the quorum", false)
 		if got := m.clusterID(); got != id {
 			t.Errorf("%s is in cluster %s now, want %s", m.Name, got, id)

@@ -71,7 +71,7 @@ func startTwoClusters(c *Cluster) (a, b []*Member) {
 // waitOtherCluster waits until members report the other cluster in their status and in their logs.
 func waitOtherCluster(members []*Member, other string) {
 	for _, m := range members {
-		m.waitStatus("not in this cluster", "cluster "+other)
+		m.waitStatus("Split brain", "cluster "+other)
 		m.waitLog(other)
 	}
 }
@@ -123,9 +123,11 @@ func aloneJoinsLater(t *testing.T, c *Cluster) {
 	b := c.startThree()
 	ours := b[0].clusterID()
 	late := c.spares[0]
+	c.Net.Partition(hostsOf(b), hostsOf([]*Member{late}))
 	late.startWithToken()
 	theirs := late.clusterID()
 	late.Stop()
+	c.Net.HealAll()
 	late.startWithToken(joinFlag(b[0]))
 	c.Eventually(late.Name+" joins", func(context.Context) error {
 		if now := late.clusterID(); now != ours {
@@ -145,19 +147,21 @@ func directoryOfAnother(t *testing.T, c *Cluster) {
 	ours := b[0].clusterID()
 	s := startLoad(t, c)
 	stranger := c.spares[0]
+	c.Net.Partition(hostsOf(b), hostsOf([]*Member{stranger}))
 	stranger.startWithToken()
 	stranger.put("kept", "by the stranger")
 	theirs := stranger.clusterID()
 	stranger.Stop()
+	c.Net.HealAll()
 	stranger.startWithToken(joinFlag(b[0]))
 	stranger.waitStatus("cluster "+theirs, "cluster "+ours)
 	stranger.waitLog(ours)
-	stranger.waitLog("does not join the cluster of")
+	stranger.waitLog("split-brain")
 	stranger.waitValue("kept", "by the stranger", false)
 	if now := stranger.clusterID(); now != theirs {
 		t.Errorf("the stranger belongs to cluster %s now, want %s", now, theirs)
 	}
-	b[0].waitStatus("not in this cluster", "cluster "+theirs)
+	b[0].waitStatus("Split brain", "cluster "+theirs)
 	b[0].waitLog(theirs)
 	checkUnharmed(t, s, before)
 }

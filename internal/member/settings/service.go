@@ -2,8 +2,11 @@ package settings
 
 import (
 	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
 
-	"limpet/server/datadir"
+	"limpet/internal/site"
 )
 
 // Service is the installed service that runs a member. Messages use it to name commands.
@@ -45,11 +48,31 @@ func StayAloneCommand(c *Config) string {
 	return fmt.Sprintf(": `%s && %s`", set, c.Service.command("restart"))
 }
 
-// GiveUpSteps returns how to set the data of a cluster aside. It returns a command only for the service's own
-// data directory: another one may be a mount point, and the service may not be allowed to create it again.
-func GiveUpSteps(c *Config, clusterID uint64) string {
-	if c.Service.Name == "" || c.DataDir != "/var/lib/"+c.Service.Name {
-		return fmt.Sprintf("stop limpet, move %s away, and start limpet again", c.DataDir)
-	}
-	return fmt.Sprintf("run `%s && mv %s %s.%.6s && %s`", c.Service.command("stop"), c.DataDir, c.DataDir, datadir.FormatID(clusterID), c.Service.command("start"))
+// SiteSettings returns what follows from the settings and the token for the rules of package site.
+func (c *Start) SiteSettings() site.Settings {
+	s := site.Settings{HasBackup: c.Backup.Place != "", IsInstalled: c.Service.Name != "", HasNewToken: c.NewToken}
+	s.NoteFile, s.CommandFlag = NoteFile(&c.Config), DataDirFlag(&c.Config)
+	return s
 }
+
+// NoteFile returns the file of the member's site.Note. That of a service does not depend on --data-dir.
+func NoteFile(c *Config) string {
+	if c.Service.Name != "" {
+		return site.NoteFile("/var/lib/" + c.Service.Name)
+	}
+	return site.NoteFile(c.DataDir)
+}
+
+// DataDirFlag returns a space and the flag by which a command finds the member, or "" if it needs none.
+func DataDirFlag(c *Config) string {
+	if c.Service.Name == "limpet" {
+		return ""
+	}
+	dir, _ := filepath.Abs(c.DataDir) // it fails only without a working directory
+	if needsQuotes.MatchString(dir) {
+		dir = "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
+	}
+	return " --data-dir " + dir
+}
+
+var needsQuotes = regexp.MustCompile(`[^\w/.@:+-]`)

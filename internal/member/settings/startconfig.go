@@ -223,7 +223,7 @@ func ClusterIdentity(id datadir.Identity) cluster.Identity {
 	return cluster.Identity{
 		Member: id.Member(), Cluster: id.Cluster(), Forming: id.Forming, Removed: id.Removed, Rejoin: id.Rejoin,
 		Restored: datadir.ParseID(id.RestoredAs), AdvertisedURLs: id.Advertised, InitialToken: id.InitialToken,
-		FormerCluster: datadir.ParseID(id.FormerCluster), Replaces: datadir.ParseID(id.Replaces),
+		FormerCluster: datadir.ParseID(id.FormerCluster), Replaces: datadir.ParseID(id.Replaces), Site: id.Site,
 	}
 }
 

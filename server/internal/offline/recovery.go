@@ -3,18 +3,16 @@ package offline
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"limpet/cluster"
 	"limpet/internal/member/settings"
-	"limpet/peer"
+	"limpet/internal/site"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"
@@ -92,14 +90,8 @@ type recoveryRevision struct {
 // OpenRecovery opens the data directory of a stopped member.
 func OpenRecovery(cfg settings.Config, log *slog.Logger) (*Recovery, error) {
 	c := settings.Inspect(cfg)
-	if err := c.ReadTokens(log); err != nil {
+	if err := readPeerSecrets(c, log); err != nil {
 		return nil, err
-	}
-	if cfg.PeerTLS.Cert != "" {
-		var err error
-		if c.PeerCerts, err = c.ReadPeerCerts(log); err != nil {
-			return nil, err
-		}
 	}
 	dir, err := datadir.OpenExisting(cfg.DataDir)
 	if err != nil {
@@ -175,36 +167,10 @@ func (r *Recovery) Survey(ctx context.Context) (*Survey, error) {
 
 // openPeerPort opens what is needed to ask other members as this one.
 func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err error) {
-	id := r.dir.Identity()
-	secure, err := r.cfg.ChoosePeerTLS(id.Member(), r.cfg.PeerAutoTLS)
-	if err != nil {
-		return nil, nil, err
-	}
-	listen := net.Listen
-	if r.cfg.Machine != nil {
-		listen = r.cfg.Machine.Listen
-	}
-	l, err := listen("tcp", "127.0.0.1:0") // a peer.Port needs a listener; no member connects to it
-	if err != nil {
-		return nil, nil, err
-	}
-	local = cluster.New(cluster.Config{
-		Identity: settings.ClusterIdentity(id), SaveIdentity: func(cluster.Identity) error { return nil },
-		Name:    r.cfg.MemberName(),
-		Version: r.cfg.Version, Roster: cluster.OpenRoster(r.dir.File(datadir.PeersFile)), Logger: r.log, OnBroken: func(error) {},
+	return openCaller(r.cfg, r.log, cluster.Config{
+		Identity: settings.ClusterIdentity(r.dir.Identity()),
+		Roster:   cluster.OpenRoster(r.dir.File(datadir.PeersFile)),
 	})
-	var witnessTLS *tls.Config
-	if r.cfg.Keyring != nil {
-		witnessTLS = r.cfg.Keyring.TLSForWitness(id.Member())
-	}
-	port := peer.Open(peer.Config{
-		Listeners: []net.Listener{l}, TLS: secure.Accept, CallTLS: secure.Call,
-		Self: local.Hello, Admit: local.Admit, Addresses: local.Addresses,
-		Services: local.Services(nil), WitnessTLS: witnessTLS, ServeWitness: local.ServeWitness, Logger: r.log,
-		Machine: r.cfg.Machine, Network: r.cfg.PeerNetwork(),
-	})
-	local.SetPort(port)
-	return local, func() { _ = port.Close() }, nil
 }
 
 // checkMembers returns an error if the other members would not answer although they run. A recovery would then split a
@@ -264,6 +230,7 @@ func (r *Recovery) Run() (clusterID string, rev int64, err error) {
 	if err := startrev.WriteNote(r.cfg.DataDir, datadir.ParseID(id.Recovering), rev); err != nil {
 		r.Warnings = append(r.Warnings, "the revision could not be noted for a later restore: "+err.Error())
 	}
+	id.Site = newSite(site.Origin{From: site.ID(id.Cluster()), IsTrial: id.Site.IsTrial}, rev-choice.bump, rev)
 	id.Backup = datadir.Lineage{From: cmp.Or(id.Backup.Line, id.ClusterID)}
 	id.ClusterID, id.Recovering, id.Forming = id.Recovering, "", false
 	if err := r.dir.Save(id); err != nil {

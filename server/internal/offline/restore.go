@@ -15,6 +15,7 @@ import (
 
 	"limpet/internal/fileutil"
 	"limpet/internal/member/settings"
+	"limpet/internal/site"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/startrev"
@@ -49,6 +50,8 @@ type Restoring struct {
 	AutoTLSSecret string
 	// From is the cluster that the new one replaces, as archive.Line.Cluster spells it; may be empty.
 	From string
+	// Site has what the caller knows about the origin of the new cluster. Restore adds what the database says.
+	Site site.Origin
 }
 
 // Restored describes the member that Restore has made.
@@ -115,6 +118,10 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 	if err != nil {
 		return Restored{}, r.retryError(fmt.Errorf("the snapshot could not be copied to %s: %w", r.dir.Path(), err))
 	}
+	source, err := ReadOrigin(r.dir.RestoredDatabase())
+	if err != nil {
+		return Restored{}, r.retryError(err)
+	}
 	found, self := r.newCluster(hash)
 	id := r.dir.Identity()
 	id.MemberID = datadir.FormatID(self)
@@ -130,7 +137,7 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 	}
 	id = r.dir.Identity()
 	id.ClusterID, id.Backup.From = datadir.FormatID(found.Cluster), r.From
-	id.Imported = r.IsImported
+	id.Imported, id.Site = r.IsImported, restoredSite(r.Site, source, rev)
 	if r.cfg.Tokens != nil {
 		if err := r.cfg.Tokens.Save(r.dir.Path()); err != nil {
 			return Restored{}, err

@@ -19,6 +19,7 @@ import (
 	"limpet/internal/damage"
 	"limpet/internal/encryption"
 	"limpet/internal/member/settings"
+	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -195,6 +196,8 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 		s.addLossf("the user root is lost, and was made again; its password is in %s: change it, and remove the file",
 			s.dir.File(datadir.RootPasswordFile))
 	}
+	old := s.checked.identity
+	id.Site = newSite(site.Origin{From: site.ID(old.Cluster()), IsTrial: old.Site.IsTrial}, 0, s.out.Revision)
 	texts[datadir.LossesFile] = s.lossesText()
 	if err := startrev.WriteNote(s.dir.Path(), id.Cluster(), s.out.Revision); err != nil {
 		s.out.Warnings = append(s.out.Warnings, "the revision could not be noted for a later restore: "+err.Error())

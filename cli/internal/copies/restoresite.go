@@ -1,0 +1,73 @@
+package copies
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/internal/site"
+	"limpet/server"
+)
+
+// checkSite refuses a restore on a machine whose site still has a cluster, unless --force is given. It then adds to
+// origin that the restored member does not yield to that cluster. database is as for server.LookAtSite.
+func checkSite(c *cli.Context, cfg server.Config, database string, origin *site.Origin) error {
+	sight, _, err := server.LookAtSite(c.Context, cfg, database)
+	if err != nil {
+		return err
+	}
+	var running []site.Cluster
+	for _, found := range append(sight.Others, sight.Own) {
+		origin.Peers += found.Members
+		if found.Members != "" && found.YieldsTo == 0 && !found.IsRehearsal {
+			running = append(running, found)
+		}
+	}
+	if c.Bool("force") {
+		for _, found := range running {
+			origin.Overrule(found.ID)
+			_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: cluster %s runs on %s until you run there: "+
+				"sudo limpet member rejoin\n", found.ID, found.Names())
+		}
+		return nil
+	}
+	const force = "To replace the data of the whole site instead, add --force, and then run limpet member rejoin " +
+		"on the other machines"
+	isNewCard := database != ""
+	switch {
+	case len(running) > 0 && running[0].HasLeader:
+		return fmt.Errorf("no restore is needed: the cluster runs on %s, and a restore would split it. %s. %s",
+			running[0].Names(), joinAdvice(&running[0], cfg.ClusterName, isNewCard), force)
+	case len(running) > 0:
+		return fmt.Errorf("the cluster has no leader, but its data is still on %s, and may be newer than the backup: "+
+			"see limpet help board-died. %s", running[0].Names(), force)
+	case len(sight.Untrusted) > 0:
+		return fmt.Errorf("a limpet with another token runs at %s, where a member of this cluster was. If the cluster "+
+			"still runs, no restore is needed: see limpet help board-died/replace-a-board. %s",
+			sight.Untrusted[0], force)
+	}
+	return nil
+}
+
+// joinAdvice says how this machine gets the data of a cluster that runs.
+func joinAdvice(c *site.Cluster, clusterName string, isNewCard bool) string {
+	if !isNewCard {
+		return "If only this member is broken, stop it, and run: limpet member rejoin"
+	}
+	host, _, _ := net.SplitHostPort(c.Members.Addresses()[0])
+	command := "limpet server"
+	if os.Getenv("INSTALL_LIMPET_STARTS") != "" {
+		command = "sh install.sh"
+	}
+	flags := " --join " + host
+	if clusterName != "" {
+		flags += " --cluster-name " + clusterName
+	}
+	return strings.Join([]string{
+		"To join it, take TOKEN from limpet token show there, and run: LIMPET_TOKEN=TOKEN " + command + flags,
+		"To rehearse a restore, add --backup=",
+	}, ". ")
+}

@@ -1,0 +1,176 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"limpet/discovery"
+	"limpet/internal/events"
+	"limpet/internal/site"
+	"limpet/internal/wait"
+)
+
+const (
+	// lookInterval is how often a member looks for other clusters while all is well. Both sides of a partition then
+	// report each other within a minute after it has healed.
+	lookInterval = 30 * time.Second
+	// maxLookPause is the longest pause between two looks of a member that waits.
+	maxLookPause = 5 * time.Second
+)
+
+// SiteCheck looks for the other clusters of this member's site, and acts on the rules of package site.
+type SiteCheck struct {
+	self   *localMember
+	peers  *peerClient
+	gossip *gossipView
+
+	hasMetStranger atomic.Bool // a process outside the cluster has answered at a member's address
+	awaitsTurn     atomic.Bool
+	sight          atomic.Pointer[site.Sight] // of the last look; nil before the first
+}
+
+// AwaitTurn returns when this member may serve its history. Call it last before raft starts, for a member that was in
+// its cluster before. It returns ErrRecovered if the member is to join the cluster that was recovered from its own.
+func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
+	if !s.self.hasSite() || s.self.isRehearsal() {
+		return nil
+	}
+	s.awaitsTurn.Store(true)
+	defer s.awaitsTurn.Store(false)
+	defer s.self.setWaiting("")
+	s.gossip.publish()
+	describe := s.describeAll
+	if state := s.self.Identity().Site; !state.IsNew && state.YieldsTo == 0 && !s.hasMetStranger.Load() {
+		describe = s.describeQuickly
+	}
+	var pausedSince time.Time
+	for pause := retryPause; ; pause, describe = min(pause+retryPause, maxLookPause), s.describeAll {
+		sight := s.sightOf(describe(ctx))
+		verdict, rival := sight.Decide()
+		if verdict != site.Pause {
+			pausedSince = time.Time{}
+		} else if pausedSince.IsZero() {
+			pausedSince = time.Now()
+		} else if time.Since(pausedSince) > time.Second+4*s.self.cfg.Election { // two elections
+			verdict = site.Proceed
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("stopped while the member looked for other clusters: %w", ctx.Err())
+		}
+		if verdict == site.Yield && rival.Recovered == sight.Own.ID && !sight.Own.IsNew {
+			return fmt.Errorf("%w (as cluster %s, by %s)", ErrRecovered, rival.ID, rival.Names())
+		}
+		if err := s.act(&sight, verdict, &rival); err != nil || verdict == site.Proceed {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+		case <-s.self.wake:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// act stores the verdict, and shows it.
+func (s *SiteCheck) act(sight *site.Sight, verdict site.Verdict, rival *site.Cluster) error {
+	err := s.self.changeIdentity(func(id *Identity) error {
+		id.Site.IsNew, id.Site.YieldsTo = id.Site.IsNew && verdict != site.Proceed, 0
+		if verdict == site.Yield {
+			id.Site.YieldsTo = rival.ID
+		}
+		return nil
+	})
+	s.sight.Store(sight)
+	if verdict == site.Yield {
+		const text = "for an operator: cluster %s has taken the place of this member's data. To set that data aside " +
+			"and join, run %s%s. limpet doctor shows the other choice"
+		s.self.setWaiting(fmt.Sprintf(text, rival.ID, rival.RejoinCommand(), s.self.cfg.Site.CommandFlag))
+	}
+	return err
+}
+
+// Keep lets a member that has yielded serve its own data, also while the other cluster runs.
+func (s *SiteCheck) Keep() error {
+	defer s.self.Wake()
+	return s.self.changeIdentity(func(id *Identity) error {
+		if id.Site.YieldsTo == 0 {
+			return errors.New("this member does not wait because of another cluster")
+		}
+		id.Site.Overrule(id.Site.YieldsTo)
+		return nil
+	})
+}
+
+// Watch looks for other clusters until ctx ends. Call it once, after SetNode. It stops this member if that has no
+// leader and must yield: a member that returns could otherwise give the old cluster a quorum again.
+func (s *SiteCheck) Watch(ctx context.Context) {
+	if !s.self.hasSite() {
+		return
+	}
+	n, lastLook := s.self.node.Load(), time.Now()
+	var neighbours []uint64 // the instances of the processes that have another cluster name
+	for hadLeader := true; wait.Sleep(ctx.Done(), wait.UntilTick(discoveryInterval)); hadLeader = n.Leader() != 0 {
+		last := s.newest()
+		isQuiet := len(last.Others) == 0 && n.Leader() != 0 && s.self.lastStranger.Load() < lastLook.UnixNano()
+		if last.Own.IsRehearsal || isQuiet && time.Since(lastLook) < lookInterval-discoveryInterval/2 {
+			continue
+		}
+		lastLook = time.Now()
+		alive := s.self.gossipPeers(discovery.Alive)
+		skip := slices.DeleteFunc(alive, func(p discovery.Peer) bool {
+			isOwn := site.ID(p.Cluster) == last.Own.ID && n.Leader() != 0 && n.Membership().Member(p.ID) != nil
+			return !isOwn && !slices.Contains(neighbours, p.Instance)
+		})
+		seen := s.describe(ctx, ctx, skip)
+		neighbours = s.neighboursAmong(skip, seen)
+		sight := s.sightOf(seen)
+		s.report(&sight, last)
+		verdict, rival := sight.Decide()
+		if verdict != site.Yield || hadLeader || rival.Recovered == sight.Own.ID { // see stopIfRecovered
+			verdict = site.Proceed
+		}
+		if err := s.act(&sight, verdict, &rival); err == nil && verdict == site.Yield {
+			s.self.cfg.OnBroken(fmt.Errorf("%w (cluster %s, on %s)", ErrSuperseded, rival.ID, rival.Names()))
+			return
+		}
+	}
+}
+
+// neighboursAmong returns the instances of the processes outside this cluster that were skipped, or that have answered
+// with another cluster name. A process keeps its name, so it is asked only once.
+func (s *SiteCheck) neighboursAmong(skipped []discovery.Peer, seen descriptions) (instances []uint64) {
+	for _, p := range skipped {
+		if p.Cluster != s.self.Identity().Cluster {
+			instances = append(instances, p.Instance)
+		}
+	}
+	for _, d := range seen.all() {
+		if d.ClusterName != s.self.cfg.ClusterName && d.Cluster != s.self.Identity().Cluster {
+			instances = append(instances, d.Instance)
+		}
+	}
+	return instances
+}
+
+// report adds an event when the first other cluster appears, or the last one goes. The findings follow from it.
+func (s *SiteCheck) report(now, before *site.Sight) {
+	switch {
+	case len(now.Others) > 0 && len(before.Others) == 0:
+		s.self.cfg.Events.Add(events.Membership, true, "found another cluster of this site, on "+now.Others[0].Names())
+	case len(now.Others) == 0 && len(before.Others) > 0:
+		s.self.cfg.Events.Add(events.Membership, false, "the other cluster of this site is gone")
+	}
+}
+
+// newest returns the other clusters of the last look, and the present state of this member.
+func (s *SiteCheck) newest() *site.Sight {
+	sight := site.Sight{Own: clusterOf(s.self.Description())}
+	if last := s.sight.Load(); last != nil {
+		sight.Others, sight.Own.Members = last.Others, last.Own.Members
+	}
+	return &sight
+}

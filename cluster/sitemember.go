@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"slices"
+
+	"limpet/internal/site"
+	"limpet/raftfsm"
+)
+
+// hasSite reports whether the rules of package site apply. They trust only holders of the token.
+func (l *localMember) hasSite() bool { return l.cfg.Tokens != nil }
+
+// isSole reports whether this member is the only one of its cluster.
+func (l *localMember) isSole() bool {
+	if n := l.node.Load(); n != nil {
+		return len(n.Servers()) == 1
+	}
+	return l.cfg.Site.WasSole
+}
+
+// isRehearsal reports whether this member only tests a restore. The operator may have said so. Otherwise the member
+// must have been started by hand, alone, and in the place of no member of the cluster that it comes from.
+func (l *localMember) isRehearsal() bool {
+	s, given := l.Identity().Site, l.cfg.Site
+	hasJoiners := l.node.Load() != nil && !l.isSole()
+	isSpare := s.IsNew && s.Peers != "" && !given.IsInstalled && !slices.Contains(s.Peers.Names(), l.cfg.Name)
+	return !given.HasBackup && (s.IsTrial || isSpare && l.founders() == 1 && !hasJoiners)
+}
+
+// founders returns with how many members the settings begin a cluster; 0 if this member only joins.
+func (l *localMember) founders() int {
+	switch c := l.cfg; {
+	case c.Existing:
+		return 0
+	case len(c.Static) > 1:
+		return len(c.Static)
+	case c.Expect > 1:
+		return c.Expect
+	case len(c.Join) > 0 || c.Discover:
+		return 0
+	}
+	return 1
+}
+
+// siteMember returns the Site of d, whose Index and Forming must be set.
+func (l *localMember) siteMember(d *Description) site.Member {
+	id := l.Identity()
+	m := site.Member{State: id.Site, IsRehearsal: l.isRehearsal(), Joins: site.ID(id.FormerCluster)}
+	isEmpty := !d.Settled() && !id.Rejoin
+	m.WouldFound = isEmpty && l.founders() == 1 && !l.wasOneOfMore()
+	if l.cfg.Site.Revision != nil {
+		m.Revision = l.cfg.Site.Revision()
+	}
+	return m
+}
+
+// wasOneOfMore reports whether this machine has been in a larger cluster than its settings would begin.
+func (l *localMember) wasOneOfMore() bool {
+	return l.hasSite() && l.founders() > 0 && l.note.Load().Boards > l.founders()
+}
+
+// formerAddresses returns the peer addresses of the clusters that this member comes from.
+func (l *localMember) formerAddresses() []string {
+	return union(l.Identity().Site.Peers.Addresses(), l.note.Load().Peers.Addresses())
+}
+
+// updateNote keeps a site.Note for as long as the settings would begin a smaller cluster than this one.
+func (l *localMember) updateNote(ms *raftfsm.Membership) {
+	if !l.hasSite() || ms.Self == nil {
+		return
+	}
+	n := site.Note{Cluster: site.ID(ms.Cluster), Boards: len(ms.Boards())}
+	for _, m := range ms.Boards() {
+		if m.ID != ms.Self.ID {
+			n.Peers = n.Peers.With(m.Name, addressOf(m.PeerURLs))
+		}
+	}
+	if l.founders() == 0 || n.Boards <= l.founders() {
+		n = site.Note{}
+	}
+	l.saveNote(n)
+}
+
+// saveNote tries once for each value. A container may have no place for the file.
+func (l *localMember) saveNote(n site.Note) {
+	if *l.note.Swap(&n) == n || l.cfg.Site.NoteFile == "" {
+		return
+	}
+	if err := n.Save(l.cfg.Site.NoteFile); err != nil {
+		l.log.Info("this machine cannot remember its cluster outside the data directory: give it --join, "+
+			"so that it does not begin alone if that directory is lost", "error", err)
+	}
+}

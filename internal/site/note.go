@@ -1,0 +1,48 @@
+package site
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"limpet/internal/damage"
+	"limpet/internal/point"
+)
+
+// Note says that a machine has been one of several members. It is stored outside the data directory, so it outlasts
+// an operator who empties or moves that. The zero Note says nothing.
+type Note struct {
+	Cluster ID    `json:"cluster"`
+	Peers   Peers `json:"peers"`
+	Boards  int   `json:"boards"` // number of members, without a witness
+}
+
+// NoteFile returns the file for the Note beside a data directory. It has a directory of its own, since the user of a
+// service may not write to the parent.
+func NoteFile(dataDir string) string {
+	dataDir, _ = filepath.Abs(dataDir) // it fails only without a working directory
+	return filepath.Join(dataDir+".site", "cluster.json")
+}
+
+// ReadNote returns the zero Note if the file is missing or damaged.
+func ReadNote(file string) (n Note) {
+	if damage.ReadSealed(file, &n) != nil {
+		return Note{}
+	}
+	return n
+}
+
+// Save replaces the file. For the zero Note, it removes the file.
+func (n Note) Save(file string) error {
+	if n == (Note{}) {
+		if err := point.Remove(file); !errors.Is(err, os.ErrNotExist) {
+			_ = os.Remove(filepath.Dir(file)) // it stays if it belongs to a service
+			return err
+		}
+		return nil
+	}
+	if err := os.Mkdir(filepath.Dir(file), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	return damage.WriteSealed(file, n)
+}

@@ -1,0 +1,106 @@
+package site
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// ID is the ID of a cluster; 0: none. As text it is hexadecimal.
+type ID uint64
+
+// String implements fmt.Stringer.
+func (id ID) String() string { return strconv.FormatUint(uint64(id), 16) }
+
+// MarshalText implements encoding.TextMarshaler.
+func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (id *ID) UnmarshalText(text []byte) error {
+	n, err := strconv.ParseUint(string(text), 16, 64)
+	*id = ID(n)
+	return err
+}
+
+// Origin says how a restore, an import, a recovery or a salvage has begun a cluster. It is zero if the cluster began
+// empty, or with a release up to v0.4.0. A member that joins copies it. Its lists are strings, since it is a part of
+// identities, which must be comparable.
+type Origin struct {
+	FirstRevision int64 `json:"first_revision,omitempty"`
+	// From is the cluster that this one replaces. They share their history up to FromRevision; 0: unknown.
+	From         ID    `json:"from,omitempty"`
+	FromRevision int64 `json:"from_revision,omitempty"`
+	Peers        Peers `json:"peers,omitempty"`    // the members of From
+	IsTrial      bool  `json:"is_trial,omitempty"` // the operator has asked for a rehearsal
+	// Overruled has the IDs of the clusters to which the operator has forbidden to yield, separated by spaces.
+	Overruled string `json:"overruled,omitempty"`
+}
+
+// Overrule adds a cluster to Overruled.
+func (o *Origin) Overrule(id ID) {
+	if !o.overrules(id) {
+		o.Overruled = strings.TrimSpace(o.Overruled + " " + id.String())
+	}
+}
+
+func (o *Origin) overrules(id ID) bool {
+	return slices.Contains(strings.Fields(o.Overruled), id.String())
+}
+
+// State is what a member stores about its site.
+type State struct {
+	Origin
+	// IsNew is set from the beginning of a cluster on this member until its first look has found no obstacle.
+	IsNew    bool `json:"is_new,omitempty"`
+	YieldsTo ID   `json:"yields_to,omitempty"` // the cluster because of which the member serves nothing
+	Left     ID   `json:"left,omitempty"`      // the cluster that the member has left, until it has joined another one
+}
+
+// Member is what a member tells others about its site. It is zero for a release up to v0.4.0.
+type Member struct {
+	State
+	IsRehearsal bool  `json:"is_rehearsal,omitempty"`
+	WouldFound  bool  `json:"would_found,omitempty"` // it is empty, and begins a cluster alone unless it finds one
+	Joins       ID    `json:"joins,omitempty"`       // the cluster for which it has left State.Left
+	Revision    int64 `json:"revision,omitempty"`    // 0 until it has opened its database
+}
+
+// Settings has what the rules need to know of a member's settings and files.
+type Settings struct {
+	NoteFile    string // empty: the member keeps no Note
+	HasBackup   bool
+	IsInstalled bool   // it runs as a service
+	HasNewToken bool   // this start has made the token, so no other member has it
+	WasSole     bool   // its log names no other member
+	CommandFlag string // what a command on this machine needs to find the member, with a space before it; may be empty
+	Itself      uint64 // for a command that looks on behalf of a member: the ID of that member
+	// Revision returns that of the database, or 0 until that is open. It may be nil.
+	Revision func() int64
+}
+
+// Peers has a line "NAME=HOST:PORT" for each peer address of some members. Either side of a line may be empty.
+type Peers string
+
+// With returns p with one more line. The lines are sorted, and no two are equal.
+func (p Peers) With(name, address string) Peers {
+	lines := append(slices.Collect(strings.Lines(string(p))), name+"="+address+"\n")
+	slices.Sort(lines)
+	return Peers(strings.Join(slices.Compact(lines), ""))
+}
+
+// Names returns the names, each once.
+func (p Peers) Names() []string { return p.column(0) }
+
+// Addresses returns the addresses, each once.
+func (p Peers) Addresses() []string { return p.column(1) }
+
+func (p Peers) column(number int) (values []string) {
+	for line := range strings.SplitSeq(string(p), "\n") {
+		i := strings.LastIndex(line, "=") // a name may have this character, too
+		value := [...]string{line[:max(i, 0)], line[i+1:]}[number]
+		if value != "" && !slices.Contains(values, value) {
+			values = append(values, value)
+		}
+	}
+	return values
+}

@@ -1,0 +1,35 @@
+package site
+
+import (
+	"fmt"
+	"strings"
+
+	"limpet/internal/plural"
+)
+
+// RejoinCommand returns the command that makes a member join c.
+func (c *Cluster) RejoinCommand() string { return "limpet member rejoin --cluster " + c.ID.String() }
+
+// Names returns the names of the members that have answered, for a sentence.
+func (c *Cluster) Names() string { return strings.Join(c.Members.Names(), " and ") }
+
+// Compare returns a sentence that says what the two clusters have written, or "" if that is unknown.
+func (c *Cluster) Compare(other *Cluster) string {
+	switch {
+	case c.Revision == 0 || other.Revision == 0:
+		return ""
+	case c.ID == other.ID:
+		return fmt.Sprintf("One is a copy of the other. This member is at revision %d, and the other at %d.",
+			c.Revision, other.Revision)
+	}
+	return fmt.Sprintf("Since they parted, cluster %s has had %s, and cluster %s has had %s.",
+		c.ID, c.writesText(other), other.ID, other.writesText(c))
+}
+
+func (c *Cluster) writesText(other *Cluster) string {
+	text := plural.Count(c.WritesSince(other), "write")
+	if c.YieldsTo != 0 && !c.IsNew { // its members have not applied their logs
+		return "at least " + text
+	}
+	return text
+}
