@@ -37,6 +37,8 @@ type board struct {
 	id      uint64          // of the member; 0 until it is known
 	seen    *watcher        // at this member
 
+	isOnLAN bool // its broadcasts reach the other boards
+
 	process  *process     // nil: none runs
 	starts   atomic.Int64 // of its member
 	diskDown bool         // its disk stalls or fails
@@ -92,7 +94,7 @@ func (s *story) start(b *board) {
 func (b *board) runMember(ctx context.Context, host *sim.Host) error {
 	b.starts.Add(1)
 	cfg := *b.member
-	cfg.Machine = host
+	cfg.Machine = b.machineOf(host)
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
@@ -105,6 +107,13 @@ func (b *board) runMember(ctx context.Context, host *sim.Host) error {
 	case <-ctx.Done():
 	}
 	return errors.Join(err, member.Stop())
+}
+
+func (b *board) machineOf(host *sim.Host) server.Machine {
+	if b.isOnLAN {
+		return sim.LANHost{Host: host}
+	}
+	return host
 }
 
 // runWitness runs a witness until ctx ends.

@@ -27,6 +27,22 @@
 //	make sim SEED=17 RUNS=200 # one seed, again and again
 //	make sim-broken           # each build that is broken on purpose must fail a story
 //
+// # An owner who errs
+//
+// These stories have a site with a token, a spare machine, and an owner who does things in any order: empty a data
+// directory, restore, recover, put in an old, a cloned or a new card, remove a member, switch off and on, and pull a
+// cable. Each second, a client writes on each board, and reads on the others. A story fails if
+//
+//   - two histories take writes at the same time, unless a cable or a card has hidden one of them (owner_test.go);
+//
+//   - such histories do not both report the other within a minute;
+//
+//   - an emptied board begins a cluster;
+//
+//   - the commands that the findings name do not lead to one cluster.
+//
+//     make sim-owner SEEDS=500
+//
 // # The sweep
 //
 // The sweep runs each short procedure of scenarios_test.go on one member, two, two with a witness, three and five.

@@ -1,0 +1,97 @@
+package stories
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
+)
+
+// tellCase runs a fixed story of an owner.
+func tellCase(t *testing.T, shape siteShape, tell func(s *ownerStory)) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		s := newOwnerStory(t, network, shape, 1)
+		defer s.end()
+		tell(s)
+	})
+}
+
+// TestRestoreBesideLivingCluster also checks that the refused restore does not win after a power cut, when it starts
+// first.
+func TestRestoreBesideLivingCluster(t *testing.T) {
+	tellCase(t, founded, func(s *ownerStory) {
+		s.restore(s.site[0])
+		s.observe(30 * time.Second)
+		s.awaitServing(s.site[1:]...)
+		s.switchOffAll()
+		s.switchOn(s.site[0])
+		s.observe(30 * time.Second)
+		s.awaitServing()
+		s.cutPower()
+		s.awaitServing(s.site[1:]...)
+	})
+}
+
+func TestEmptiedFirstBoardJoins(t *testing.T) {
+	tellCase(t, grown, func(s *ownerStory) {
+		s.empty(s.site[0])
+		s.awaitServing(s.site...)
+		s.putInNewCard(s.site[0])
+		s.awaitServing(s.site...)
+	})
+}
+
+func TestEmptiedBoardWaitsForTheOthers(t *testing.T) {
+	tellCase(t, grown, func(s *ownerStory) {
+		s.switchOffAll()
+		s.empty(s.site[0])
+		s.observe(time.Minute)
+		s.awaitServing()
+		s.cutPower()
+		s.awaitServing(s.site...)
+	})
+}
+
+// TestOldMembersFindTheirSuccessor also checks that they remember it while it is off.
+func TestOldMembersFindTheirSuccessor(t *testing.T) {
+	tellCase(t, founded, func(s *ownerStory) {
+		s.switchOffAll()
+		s.restore(s.site[0])
+		s.awaitServing(s.site[0])
+		s.switchOn(s.site[1])
+		s.switchOn(s.site[2])
+		s.observe(30 * time.Second)
+		s.switchOffAll()
+		s.switchOn(s.site[1])
+		s.switchOn(s.site[2])
+		s.observe(30 * time.Second)
+		s.awaitServing()
+	})
+}
+
+// TestReplaceOneAfterTheOther replaces each member as soon as the last one answers etcdctl endpoint health.
+func TestReplaceOneAfterTheOther(t *testing.T) {
+	tellCase(t, founded, func(s *ownerStory) {
+		for i := range 2 * len(s.site) {
+			b := s.site[i%len(s.site)]
+			s.switchOff(b)
+			card := filepath.Dir(b.member.DataDir)
+			membertest.Must(s.t, os.RemoveAll(card), os.Mkdir(card, 0o700))
+			s.switchOn(b)
+			s.await(returnLimit, b.name+" to be healthy", func() bool {
+				ctx, cancel := context.WithTimeout(s.clientsCtx, time.Second)
+				defer cancel()
+				_, err := pb.NewKVClient(b.conn).Range(ctx, &pb.RangeRequest{Key: []byte("health")})
+				return err == nil
+			})
+		}
+		s.awaitServing(s.site...)
+	})
+}
