@@ -26,7 +26,7 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 	isTwin := h.ID == id.Member && h.Instance != a.self.instance
 	isLook := h.Purpose == peer.Ask && h.Looks && (isTwin || isOutside && h.Cluster != 0)
 	if isOutside || isTwin {
-		a.self.lastStranger.Store(time.Now().UnixNano())
+		a.self.strangerCalls.Add(1)
 	}
 	if isTwin && !isLook {
 		return &peer.Refusal{Code: peer.Copy, Text: fmt.Sprintf("member %x runs here, as another process: one of the two data directories is a copy", h.ID)}

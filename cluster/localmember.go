@@ -55,8 +55,8 @@ type localMember struct {
 
 	atStart atomic.Pointer[raftfsm.Status] // of node; set before it
 
-	note         atomic.Pointer[site.Note] // as last read or written
-	lastStranger atomic.Int64              // when a process outside the cluster last asked, in Unix nanoseconds
+	note          atomic.Pointer[site.Note] // as last read or written
+	strangerCalls atomic.Uint64             // counts the calls of processes outside the cluster
 
 	witnesses  *witnessLinks
 	damagedLog atomic.Pointer[report.LogEnd] // see SetDamagedLog

@@ -111,15 +111,15 @@ func (s *SiteCheck) Watch(ctx context.Context) {
 	if !s.self.hasSite() {
 		return
 	}
-	n, lastLook := s.self.node.Load(), time.Now()
+	n, lastLook, calls := s.self.node.Load(), time.Now(), s.self.strangerCalls.Load()
 	var neighbours []uint64 // the instances of the processes that have another cluster name
 	for hadLeader := true; wait.Sleep(ctx.Done(), wait.UntilTick(discoveryInterval)); hadLeader = n.Leader() != 0 {
 		last := s.newest()
-		isQuiet := len(last.Others) == 0 && n.Leader() != 0 && s.self.lastStranger.Load() < lastLook.UnixNano()
+		isQuiet := len(last.Others) == 0 && n.Leader() != 0 && s.self.strangerCalls.Load() == calls
 		if last.Own.IsRehearsal || isQuiet && time.Since(lastLook) < lookInterval-discoveryInterval/2 {
 			continue
 		}
-		lastLook = time.Now()
+		lastLook, calls = time.Now(), s.self.strangerCalls.Load()
 		alive := s.self.gossipPeers(discovery.Alive)
 		skip := slices.DeleteFunc(alive, func(p discovery.Peer) bool {
 			isOwn := site.ID(p.Cluster) == last.Own.ID && n.Leader() != 0 && n.Membership().Member(p.ID) != nil
@@ -133,7 +133,8 @@ func (s *SiteCheck) Watch(ctx context.Context) {
 		if verdict != site.Yield || hadLeader || rival.Recovered == sight.Own.ID { // see stopIfRecovered
 			verdict = site.Proceed
 		}
-		if err := s.act(&sight, verdict, &rival); err == nil && verdict == site.Yield {
+		_ = s.act(&sight, verdict, &rival) // if the identity cannot be written, the next look tries again
+		if verdict == site.Yield {
 			s.self.cfg.OnBroken(fmt.Errorf("%w (cluster %s, on %s)", ErrSuperseded, rival.ID, rival.Names()))
 			return
 		}

@@ -21,9 +21,9 @@ func (s *SiteCheck) Look(ctx context.Context) site.Sight { return s.sightOf(s.de
 // describeAll asks every process that the member knows of, or finds. If a stranger has called meanwhile, it asks once
 // more: of two members that look at the same time, one may have missed the other, but not both.
 func (s *SiteCheck) describeAll(ctx context.Context) descriptions {
-	began := time.Now().UnixNano()
+	calls := s.self.strangerCalls.Load()
 	seen := s.describe(ctx, ctx, nil)
-	if s.self.lastStranger.Load() > began && s.self.node.Load() == nil {
+	if s.self.strangerCalls.Load() > calls && s.self.node.Load() == nil {
 		seen = s.describe(ctx, ctx, nil)
 	}
 	return seen
@@ -57,7 +57,9 @@ func (s *SiteCheck) describe(ctx, search context.Context, skip []discovery.Peer)
 		if slices.ContainsFunc(skip, isSkipped) || slices.Contains(asked, to.addrs[0]) {
 			return
 		}
-		asked = append(asked, to.addrs[0])
+		if to.id == 0 { // otherwise another process at that address would not answer
+			asked = append(asked, to.addrs[0])
+		}
 		// Owner: this call; ends with the answer or its deadline.
 		wg.Go(func() {
 			seen := s.peers.describeTargets(ctx, []target{to})
