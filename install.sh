@@ -767,7 +767,7 @@ enable_service() {
 
 # start_service starts or restarts the service, if that is needed. Its arguments are the flags of limpet server.
 start_service() {
-	STARTED='' NOT_JOINED='' WAITING=''
+	STARTED='' WAITING=''
 	if [ -n "$SKIP_START" ]; then
 		if [ -e "/etc/runlevels/default/$NAME" ]; then
 			info "$NAME will start at the next boot. To prevent that, run as root: rc-update delete $NAME default"
@@ -798,21 +798,7 @@ start_service() {
 	fi
 	as_root rm -f "$CHANGED"
 	STARTED=true
-	[ -n "$WITNESS" ] || report_waiting
-}
-
-# report_waiting sets WAITING to what the member waits for. It warns if the board should have joined
-# a cluster by now, and then sets NOT_JOINED.
-report_waiting() {
-	WAITING=$(fact waiting "$DATA") || true
-	[ -n "$WAITING" ] || return 0
-	! is_fact in-cluster "$DATA" || return 0
-	! is_fact other-token "$DATA" || warn "all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again"
-	# A board that was only seen on the local network may belong to another cluster.
-	! is_fact token-refused "$DATA" || NOT_JOINED=true
-	case "$(setting bootstrap-expect)" in '' | 0 | 1) ! expects_others || NOT_JOINED=true ;; esac
-	[ -n "$NOT_JOINED" ] || return 0
-	warn "this board has not joined a cluster yet, and keeps trying. Check that the other board runs, that --join has its address, and that LIMPET_TOKEN is what limpet token show prints there. To correct them, run install.sh again"
+	[ -n "$WITNESS" ] || WAITING=$(fact waiting "$DATA") || true
 }
 
 # restart_witness fails unless the new process lasts. OpenRC and procd call a service started whose process ends again
@@ -896,134 +882,25 @@ set_up_k3s() {
 	STARTED=true
 }
 
-# --- what may surprise ----------------------------------------------------------
+# --- advice ---------------------------------------------------------------------
 
-warn_of_machine() {
-	memory=$(sed -n 's/^MemTotal: *\([0-9]*\) kB$/\1/p' /proc/meminfo 2>/dev/null)
-	if [ -n "$memory" ] && [ "$memory" -lt 262144 ]; then
-		warn "this machine has $((memory / 1024)) MiB of memory; limpet wants 256 or more"
-	fi
-	# The disk of the data: a card, by the name of its device.
-	device=$(df -P "$DATA" 2>/dev/null | sed -n '2s/ .*//p')
-	case "$device" in
-	/dev/mmcblk*) warn "$DATA is on an SD card or eMMC ($device): think of a disk for it. On a member, see limpet help slow/sd-cards" ;;
-	esac
-	if [ "$(timedatectl show -p NTPSynchronized --value 2>/dev/null)" = no ]; then
-		warn "this machine's clock is not synchronised: limpet does without, but what its logs and history say of times will be wrong"
-	fi
-}
-
-# --- what comes next --------------------------------------------------------------
-
-# address is how other boards reach this one. No packet is sent for the question.
-address() {
-	at=$(ip -4 route get 192.0.2.1 2>/dev/null | sed -n 's/.* src \([0-9.]*\).*/\1/p')
-	[ -n "$at" ] || at=$(ip -4 -o addr show scope global 2>/dev/null | sed -n 's/.* inet \([0-9.]*\).*/\1/p' | head -n 1)
-	[ -n "$at" ] || at=$(uname -n)
-	gossip=$(setting gossip-address)
-	case "$gossip" in *:2382 | '') echo "$at" ;; *) echo "$at:${gossip##*:}" ;; esac
-}
-
-# token prints the cluster's token; nothing if there is none.
-token() {
-	file=$(setting token-file)
-	as_root head -n 1 "${file:-$DATA/token}" 2>/dev/null || true
-}
-
-# backup_folder_flags prints the settings of a backup in a folder, as flags. The next board needs them
-# before it joins: only then does its user get the ID that owns the folder.
-backup_folder_flags() {
-	case "$(setting backup)" in /*) ;; *) return 0 ;; esac
-	for flag in backup backup-public-key backup-include backup-interval backup-generation backup-retention; do
-		value=$(setting $flag)
-		[ -z "$value" ] || printf ' --%s %s' $flag "$(quoted "$value")"
-	done
-}
-
-# next_board prints the line by which another board joins, unless this board has failed to
-# join, or the cluster is complete. The token is shown on a terminal only: other outputs are kept.
-next_board() {
-	secret=$(token)
-	[ -n "$secret" ] && [ -z "$NOT_JOINED" ] || return 0
-	expect=$(setting bootstrap-expect)
-	[ -z "$RESTORE_FROM" ] || expect=1 # the cluster exists already
-	case "$expect" in
-	'' | 0 | 1) flags="--join $(address)" boards=3 ;;
-	*)
-		flags="--bootstrap-expect $expect" boards=$expect
-		join=$(setting join)
-		[ -z "$join" ] || flags="$flags --join $join"
-		[ "$(setting expect-witness)" != true ] || flags="$flags --expect-witness"
-		;;
-	esac
-	if [ -n "$STARTED" ] && [ -z "$WAITING" ] && expects_others; then
-		members=$(member_command etcdctl member list | wc -l)
-		if [ "$members" -ge "$boards" ]; then
-			info "The cluster has $members members, and needs no further board."
-			return 0
-		fi
-	fi
-	at=$(setting witness-address)
-	[ -z "$at" ] || flags="$flags --witness-address $(quoted "$at")"
-	site=$(setting cluster-name)
-	flags=$flags${site:+ --cluster-name $site}$(backup_folder_flags)${WITH_K3S:+ --k3s}
-	if [ -t 1 ]; then
-		info "The next board joins by this line. It holds the cluster's token: keep it secret."
-	else
-		secret=TOKEN
-		info "The next board joins by this line, with what limpet token show prints here for TOKEN:"
-	fi
-	printf '\n    %s\n\n' "$(install_line "LIMPET_TOKEN=$secret " "$flags")"
-}
-
-# install_line prints the command that runs this script on another machine, with the variables $1
-# and the flags $2.
-install_line() {
-	case "$0" in
-	*install.sh) echo "${1}sh install.sh $2" ;;
-	*)
-		get='curl -sSfL'
-		command -v curl >/dev/null 2>&1 || get='wget -q -O -'
-		echo "$get $MIRROR/install.sh | ${INSTALL_LIMPET_MIRROR:+INSTALL_LIMPET_MIRROR=$MIRROR }${1}sh -s - $2"
-		;;
-	esac
-}
-
-# next_witness prints how to add a witness, if the cluster needs one. $1 is the command limpet.
-next_witness() {
-	[ -z "$NOT_JOINED" ] && [ -n "$(token)" ] || return 0
-	[ "$(setting expect-witness)" = true ] || [ "$(setting bootstrap-expect)" = 2 ] || return 0
-	info "The cluster needs a witness to survive the loss of half of its boards. When all boards run, make an invite on one:"
-	printf '\n    %s\n\n' "(umask 077; $([ "$OWN_UID" -eq 0 ] || echo 'sudo ')$1 witness invite >invite)"
-	info "Keep that file secret. Move it to a machine that is not one of the boards, and run there:"
-	printf '\n    %s\n\n' "$(install_line '' '--witness invite')"
-}
-
-next_steps() {
-	limpet=limpet
+# advise has limpet print the warnings or the next steps, as $1 says; see cli/internal/change/advice.go. It passes what
+# only this script knows: how the user has called it, and how the user calls limpet.
+advise() {
+	limpet=limpet sudo='' terminal='' pipe='' script='sh install.sh'
 	[ "$(command -v limpet 2>/dev/null)" = "$BIN" ] || limpet=$BIN
 	[ "$NAME" = limpet ] || limpet="LIMPET_CONFIG_FILE=$CONFIG $limpet"
-	next_board
-	next_witness "$limpet"
-	if [ -z "$STARTED" ]; then
-		info "$NAME is installed, and was not started"
-		[ -z "$(token)" ] || info "It has a token. For an image of which several clusters are made, install with --image"
-		return 0
+	[ "$OWN_UID" -eq 0 ] || sudo='sudo '
+	[ ! -t 1 ] || terminal=true
+	if [ "${0%install.sh}" = "$0" ]; then
+		get='curl -sSfL' script='sh -s -'
+		command -v curl >/dev/null 2>&1 || get='wget -q -O -'
+		pipe="$get $MIRROR/install.sh | ${INSTALL_LIMPET_MIRROR:+INSTALL_LIMPET_MIRROR=$MIRROR }"
 	fi
-	if [ -n "$WAITING" ]; then
-		info "To see whether $NAME still waits, and why, run as root: $limpet doctor"
-		return 0
-	fi
-	info "Next steps, as root:"
-	cat <<EOT
-    $limpet doctor                          whether everything is fine, and if not, what to do
-    $limpet status                          how the members are
-    $limpet console                         how to see them in a browser
-    $limpet put greeting hello              write a key
-    $limpet get greeting                    read it
-    $limpet snapshot list                   snapshots are taken by themselves
-EOT
-	[ -z "$(setting backup)" ] || echo "    $limpet backup status                   how far behind the backup is"
+	as_root env -i "PATH=$PATH" "INSTALL_LIMPET_STEP=$1" "INSTALL_LIMPET_STARTED=$STARTED" "INSTALL_LIMPET_K3S=$WITH_K3S" \
+		"INSTALL_LIMPET_RESTORE_FROM=$RESTORE_FROM" "INSTALL_LIMPET_COMMAND=$limpet" "INSTALL_LIMPET_SUDO=$sudo" \
+		"INSTALL_LIMPET_TERMINAL=$terminal" "INSTALL_LIMPET_PIPE=$pipe" "INSTALL_LIMPET_SCRIPT=$script" \
+		"$BIN" config set --file "$CONFIG"
 }
 
 # --- a witness ------------------------------------------------------------------
@@ -1260,11 +1137,11 @@ main() {
 	JOINS=true
 	! is_fact in-cluster "$DATA" || JOINS=''
 	start_service "$@"
-	warn_of_machine
+	advise warn
 	take_cluster_backup
 	warn_if_apart
 	[ -z "$WITH_K3S" ] || set_up_k3s
-	[ -z "$FIRST" ] || next_steps
+	[ -z "$FIRST" ] || advise next
 }
 
 # The last line: a script that came half does nothing.

@@ -71,12 +71,7 @@ func findSSHLogin() sshLogin {
 			return login
 		}
 	}
-	login.host, _ = os.Hostname() // remains if the machine has no network
-	network := localnet.New(nil, localnet.Limit{})
-	all, _ := network.Addresses()
-	if best, err := network.Choose(all, localnet.Address{}, nil); err == nil && best.IsOrdinary() {
-		login.host = best.IP.String()
-	}
+	login.host = localnet.New(nil, localnet.Limit{}).OwnHost()
 	return login
 }
 

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -68,9 +67,7 @@ func reportFact(value func(*cluster.Report) any) program.Fact {
 }
 
 func waitsBecause(reasons ...string) program.Fact {
-	return reportFact(func(r *cluster.Report) any {
-		return slices.ContainsFunc(reasons, func(reason string) bool { return strings.Contains(r.Waiting, reason) })
-	})
+	return reportFact(func(r *cluster.Report) any { return othertoken.IsIn(r.Waiting, reasons...) })
 }
 
 // ownClusterText returns why the member stays alone although it was told to join others, or "".

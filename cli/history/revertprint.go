@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"limpet/api/keyhistory"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/revert"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
@@ -28,7 +28,7 @@ func (r *reverter) scopeText() string {
 	case r.scope.Namespace != "":
 		return "the namespace " + r.scope.Namespace
 	case r.scope.Prefix:
-		return "the prefix " + shellWord(r.scope.Key)
+		return "the prefix " + program.ShellWord(r.scope.Key)
 	}
 	return printer.Printable(r.scope.Key)
 }
@@ -183,7 +183,7 @@ func (r *reverter) resultText(complete bool) string {
 			name := strings.TrimPrefix(s.Key, revert.NamespaceKey(""))
 			fmt.Fprintf(&text, "Kubernetes does not retry Pods that it refused during the deletion. "+
 				"If some stay missing:\n    %s rollout restart deployments,daemonsets -n %s\n",
-				printer.ForUser("kubectl"), shellWord(name))
+				printer.ForUser("kubectl"), program.ShellWord(name))
 		}
 	}
 	if undo := r.undoCommand(); undo != "" {
@@ -314,24 +314,7 @@ func (r *reverter) commandLine(words []string, rev int64, flags []string) string
 		words = append(slices.Delete(words, 1, 2), "--", key)
 	}
 	for i := range words {
-		words[i] = shellWord(words[i])
+		words[i] = program.ShellWord(words[i])
 	}
 	return printer.ForUser("limpet ") + strings.Join(words, " ")
-}
-
-var plainWord = regexp.MustCompile(`^[-a-zA-Z0-9_/.:,@=+]+$`)
-
-// shellWord returns text as one word for a shell, in one line and without characters that a terminal would obey.
-func shellWord(text string) string {
-	switch {
-	case plainWord.MatchString(text):
-		return text
-	case printer.Printable(text) == text:
-		return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-	}
-	word := "$'"
-	for _, b := range []byte(text) {
-		word += fmt.Sprintf(`\x%02x`, b)
-	}
-	return word + "'"
 }

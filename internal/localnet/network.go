@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -87,6 +88,15 @@ func (n *Network) Choose(local []Address, present Address, targets []netip.Addr)
 		return present, errors.New("this machine has no address that others could dial")
 	}
 	return present, nil
+}
+
+// OwnHost returns how a user on another machine names this one: by its best ordinary address, or else by its hostname.
+func (n *Network) OwnHost() string {
+	if best, err := n.Choose(n.recentAddresses(), Address{}, nil); err == nil && best.IsOrdinary() {
+		return best.IP.String()
+	}
+	name, _ := os.Hostname()
+	return name
 }
 
 // InterfaceTo returns the ordinary interface whose own network has another address. That is its subnet, or what a route

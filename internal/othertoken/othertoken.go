@@ -2,6 +2,11 @@
 // has no field for that, so the code that writes a phrase and the code that looks for it share these constants.
 package othertoken
 
+import (
+	"slices"
+	"strings"
+)
+
 // The phrases. Do not reword them: during an upgrade, a newer program asks the running member.
 const (
 	Nearby = "limpet runs with another token at " // a host that was only seen on the local network
@@ -16,3 +21,8 @@ const (
 
 // Refusals has the phrases about a process with which the member has tried to talk.
 var Refusals = []string{Peer, SilentPeer, Gossip, PlainGossip, EncryptedGossip}
+
+// IsIn reports whether text has one of the phrases.
+func IsIn(text string, phrases ...string) bool {
+	return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(text, phrase) })
+}

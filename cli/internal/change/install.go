@@ -12,11 +12,12 @@ import (
 
 	"limpet/cli/internal/program"
 	"limpet/internal/fileutil"
+	"limpet/server"
 	"limpet/server/datadir"
 	"limpet/trust"
 )
 
-// installer returns a variable that in_step of install.sh passes. They are private between a script and the program of
+// installer returns a variable that install.sh passes for a step. They are private between a script and the program of
 // the same release. If their meaning changes, raise the fact installer.
 func installer(name string) string { return os.Getenv("INSTALL_LIMPET_" + name) }
 
@@ -36,15 +37,27 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 		c.makeToken(o)
 	case "finish":
 		return true, c.finishInstall(ctx)
+	case "warn":
+		c.warnOfWaiting(report(ctx, c.dataDir()))
+		c.warnOfMachine(ctx)
+		return true, nil
+	case "next":
+		c.printNextSteps(report(ctx, c.dataDir()))
+		return true, nil
 	}
 	return false, nil
 }
 
-func (c *Change) defaultDataDir() string { return "/var/lib/" + filepath.Base(c.beside(".")) }
+func (c *Change) serviceName() string { return filepath.Base(c.beside(".")) }
+
+func (c *Change) defaultDataDir() string { return "/var/lib/" + c.serviceName() }
 
 func (c installation) dataDir() string { return cmp.Or(c.Value("data-dir"), c.defaultDataDir()) }
 
 func hasMember(dir string) bool { return datadir.HasFiles(dir) == nil }
+
+// searches reports whether a member with these settings looks for a cluster to join.
+func searches(cfg server.Config) bool { return len(cfg.Join) > 0 || cfg.Discover }
 
 // peerKeys are the settings with which members find or trust each other as in etcd. Such members may have no token.
 var peerKeys = []string{
@@ -58,9 +71,9 @@ func (c installation) makeToken(o Options) {
 	_, next, _ := c.Read() // Apply reports the error
 	flags := c.Flags()
 	hasPeers := slices.ContainsFunc(peerKeys, func(key string) bool { return cmp.Or(flags[key], "false") != "false" })
-	joins := next.BootstrapExpect == 0 && (len(next.Join) > 0 || next.Discover)
 	isNew := c.before == nil && c.token == "" && next.TokenFile == "" && !hasMember(c.dataDir())
-	if !isNew || joins || hasPeers || installer("IMAGE") != "" {
+	needsGivenToken := next.BootstrapExpect == 0 && searches(next)
+	if !isNew || needsGivenToken || hasPeers || installer("IMAGE") != "" {
 		return
 	}
 	c.token = trust.GenerateToken()
@@ -97,7 +110,7 @@ func (c installation) checkRestore() error {
 	for _, dir := range []string{c.old.DataDir, c.dataDir()} {
 		if id, _ := datadir.ReadIdentity(dir); from != "" && hasMember(dir) && !id.Restoring {
 			return fmt.Errorf("%s has the data of a member. To keep the data, leave out --restore-from. "+
-				"To replace it, run %s-uninstall.sh first", dir, filepath.Base(c.beside(".")))
+				"To replace it, run %s-uninstall.sh first", dir, c.serviceName())
 		}
 	}
 	return nil

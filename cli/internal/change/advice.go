@@ -1,0 +1,165 @@
+package change
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"limpet/cli/internal/program"
+	"limpet/cluster"
+	"limpet/internal/disks"
+	"limpet/internal/localnet"
+	"limpet/internal/member/settings"
+	"limpet/internal/othertoken"
+	"limpet/internal/platform"
+	"limpet/server/datadir"
+)
+
+// The two functions below print as those of install.sh do, since their lines stand among the script's.
+
+func (c installation) info(format string, args ...any) { c.say("[INFO]  "+format, args...) }
+
+func (c installation) alert(format string, args ...any) {
+	_, _ = fmt.Fprintf(c.warnings, "[WARN]  "+format+"\n", args...)
+}
+
+func (c installation) warnOfMachine(ctx context.Context) {
+	if memory := platform.MemoryBytes() >> 20; memory > 0 && memory < 256 {
+		c.alert("this machine has %d MiB of memory; limpet wants 256 or more", memory)
+	}
+	if slices.ContainsFunc(disks.Of(c.dataDir()).Devices, disks.Device.IsCard) {
+		c.alert("%s is on an SD card or eMMC: think of a disk for it. See limpet help slow/sd-cards", c.dataDir())
+	}
+	if isSynced, _ := Output(ctx, "timedatectl", "show", "-p", "NTPSynchronized", "--value"); isSynced == "no" {
+		c.alert("this machine's clock is not synchronised: limpet works, but its logs and history get wrong times")
+	}
+}
+
+// waitsToJoin reports whether the member with the report r waits, and has never been in a cluster.
+func (c installation) waitsToJoin(r *cluster.Report) bool {
+	id, _ := datadir.ReadIdentity(c.dataDir())
+	return r.Waiting != "" && !id.InCluster()
+}
+
+// hasFailedToJoin reports whether the member should have joined by now. Founders wait for each other, and a board that
+// they have only seen on the local network may belong to another cluster.
+func (c installation) hasFailedToJoin(r *cluster.Report) bool {
+	shouldJoin := c.old.BootstrapExpect <= 1 && searches(c.old)
+	return c.waitsToJoin(r) && (shouldJoin || othertoken.IsIn(r.Waiting, othertoken.Refusals...))
+}
+
+func (c installation) warnOfWaiting(r *cluster.Report) {
+	if c.waitsToJoin(r) && othertoken.IsIn(r.Waiting, othertoken.Nearby, othertoken.Peer) {
+		c.alert("all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again")
+	}
+	if c.hasFailedToJoin(r) {
+		c.alert("this board has not joined a cluster yet, and keeps trying. Check that the other board runs, that " +
+			"--join has its address, and that LIMPET_TOKEN is what limpet token show prints there. " +
+			"To correct them, run install.sh again")
+	}
+}
+
+const firstCommands = `Next steps, as root:
+    %[1]s doctor                          whether everything is fine, and if not, what to do
+    %[1]s status                          how the members are
+    %[1]s console                         how to see them in a browser
+    %[1]s put greeting hello              write a key
+    %[1]s get greeting                    read it
+    %[1]s snapshot list                   snapshots are taken by themselves`
+
+// printNextSteps ends the first installation on a machine. r is empty if the member was not started.
+func (c installation) printNextSteps(r *cluster.Report) {
+	name, limpet := c.serviceName(), installer("COMMAND")
+	text, _ := os.ReadFile(cmp.Or(c.old.TokenFile, filepath.Join(c.dataDir(), "token")))
+	token, _, _ := strings.Cut(string(text), "\n")
+	if token != "" && !c.hasFailedToJoin(r) {
+		c.printNextBoard(r, token)
+		c.printNextWitness()
+	}
+	switch {
+	case installer("STARTED") == "":
+		c.info("%s is installed, and was not started", name)
+		if token != "" {
+			c.info("It has a token. For an image of which several clusters are made, install with --image")
+		}
+	case r.Waiting != "":
+		c.info("To see whether %s still waits, and why, run as root: %s doctor", name, limpet)
+	default:
+		c.info(firstCommands, limpet)
+		if c.old.Backup.Place != "" {
+			c.say("    %s backup status                   how far behind the backup is", limpet)
+		}
+	}
+}
+
+// printNextBoard prints the command with which another board joins, unless the cluster is complete. It shows the token
+// only on a terminal, since other outputs are stored.
+func (c installation) printNextBoard(r *cluster.Report, token string) {
+	flags, boards := c.nextBoardFlags()
+	expectsOthers := c.old.BootstrapExpect > 1 || searches(c.old)
+	switch {
+	case expectsOthers && r.Waiting == "" && len(r.Members) >= boards:
+		c.info("The cluster has %d members, and needs no further board.", len(r.Members))
+		return
+	case installer("TERMINAL") != "":
+		c.info("The next board joins by this line. It holds the cluster's token: keep it secret.")
+	default:
+		token = "TOKEN"
+		c.info("The next board joins by this line, with what limpet token show prints here for TOKEN:")
+	}
+	c.say("\n    %sLIMPET_TOKEN=%s %s %s\n", installer("PIPE"), token, installer("SCRIPT"), flags)
+}
+
+// nextBoardFlags returns the flags of install.sh for the next board, and how many boards the cluster should have.
+func (c installation) nextBoardFlags() (flags string, boards int) {
+	flags, boards = "--join "+program.ShellWord(c.joinAddress()), 3
+	keys := []string{"witness-address", "cluster-name"}
+	if c.old.BootstrapExpect > 1 && installer("RESTORE_FROM") == "" { // after a restore, the cluster exists already
+		flags, boards = "--bootstrap-expect "+strconv.Itoa(c.old.BootstrapExpect), c.old.BootstrapExpect
+		keys = append(keys, "join")
+		if c.old.ExpectWitness {
+			flags += " --expect-witness"
+		}
+	}
+	if filepath.IsAbs(c.old.Backup.Place) { // only then does the next board's user get the ID that owns the directory
+		keys = append(keys, "backup", "backup-public-key", "backup-include", "backup-interval", "backup-generation",
+			"backup-retention")
+	}
+	stored := c.Flags()
+	for _, key := range keys {
+		if stored[key] != "" {
+			flags += " --" + key + " " + program.ShellWord(stored[key])
+		}
+	}
+	if installer("K3S") != "" {
+		flags += " --k3s"
+	}
+	return flags, boards
+}
+
+// joinAddress returns the address at which other boards reach this one.
+func (c installation) joinAddress() string {
+	limit, _ := localnet.ParseLimit(c.old.PeerInterfaces) // the settings were checked
+	host := localnet.New(nil, limit).OwnHost()
+	if _, port, _ := net.SplitHostPort(c.old.GossipAddress); port != "" && port != settings.GossipPort {
+		return net.JoinHostPort(host, port)
+	}
+	return host
+}
+
+func (c installation) printNextWitness() {
+	if !c.old.ExpectWitness && c.old.BootstrapExpect != 2 {
+		return
+	}
+	c.info("The cluster needs a witness to survive the loss of half of its boards. When all boards run, "+
+		"make an invite on one:\n\n    (umask 077; %s%s witness invite >invite)\n",
+		installer("SUDO"), installer("COMMAND"))
+	c.info("Keep that file secret. Move it to a machine that is not one of the boards, and run there:\n\n"+
+		"    %s%s --witness invite\n", installer("PIPE"), installer("SCRIPT"))
+}

@@ -1,0 +1,132 @@
+package change
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"limpet/cluster"
+	"limpet/internal/localnet"
+	"limpet/internal/othertoken"
+	"limpet/internal/testbed/golden"
+)
+
+// installed returns an installation with these settings, a line each, and with the token SECRET. Lines with = are
+// variables of install.sh. The builder gets the output and the warnings.
+func installed(t *testing.T, lines ...string) (installation, *strings.Builder) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "limpet")
+	for _, name := range []string{"K3S", "RESTORE_FROM", "SUDO", "TERMINAL", "PIPE"} {
+		t.Setenv("INSTALL_LIMPET_"+name, "")
+	}
+	config := "data-dir: " + dir + "\n"
+	for _, line := range append([]string{"STARTED=true", "COMMAND=limpet", "SCRIPT=sh install.sh"}, lines...) {
+		if name, value, ok := strings.Cut(line, "="); ok {
+			t.Setenv("INSTALL_LIMPET_"+name, value)
+		} else {
+			config += line + "\n"
+		}
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range map[string]string{"config.yaml": config, "token": "SECRET\nsecond line\n"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	out := new(strings.Builder)
+	c, err := Begin(filepath.Join(dir, "config.yaml"), out, out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return installation{c}, out
+}
+
+// withoutHost replaces this machine's address, which follows --join, by HOST.
+func withoutHost(text string) string {
+	host := localnet.New(nil, localnet.Limit{}).OwnHost()
+	text = strings.ReplaceAll(text, "--join '["+host+"]:3382'", "--join HOST:3382") // with IPv6
+	return strings.ReplaceAll(text, "--join "+host, "--join HOST")
+}
+
+func TestNextBoardFlags(t *testing.T) {
+	for lines, want := range map[string]string{
+		"name: a":                                     "--join HOST",
+		"join: b; K3S=true":                           "--join HOST --k3s",
+		"gossip-address: 0.0.0.0:2382":                "--join HOST",
+		"gossip-address: 0.0.0.0:3382":                "--join HOST:3382",
+		"bootstrap-expect: 1":                         "--join HOST",
+		"bootstrap-expect: 3; join: [a, b]":           "--bootstrap-expect 3 --join a,b",
+		"bootstrap-expect: 3; RESTORE_FROM=/mnt/nas":  "--join HOST",
+		"bootstrap-expect: 2; expect-witness: true":   "--bootstrap-expect 2 --expect-witness",
+		"bootstrap-expect: 2; expect-witness: false":  "--bootstrap-expect 2",
+		"cluster-name: berlin; witness-address: w":    "--join HOST --witness-address w --cluster-name berlin",
+		"backup: /mnt/my nas; backup-interval: 5s":    "--join HOST --backup '/mnt/my nas' --backup-interval 5s",
+		"backup: s3://bucket/a; backup-interval: 10s": "--join HOST",
+	} {
+		c, _ := installed(t, strings.Split(lines, "; ")...)
+		if got, _ := c.nextBoardFlags(); withoutHost(got) != want {
+			t.Errorf("%s: got %q, want %q", lines, got, want)
+		}
+	}
+}
+
+// A board that may use none of its present interfaces must not name the address of another one.
+func TestJoinAddressObeysPeerInterface(t *testing.T) {
+	c, _ := installed(t, "peer-interface: missing0")
+	if want, _ := os.Hostname(); c.joinAddress() != want {
+		t.Errorf("got %q, want the hostname %q", c.joinAddress(), want)
+	}
+}
+
+func TestHasFailedToJoin(t *testing.T) {
+	for _, test := range []struct {
+		lines, waiting string
+		want           bool
+	}{
+		{"join: a", "", false},
+		{"join: a", "for a", true},
+		{"discover: true", "for a cluster", true},
+		{"discover: false", "for a leader", false},
+		{"bootstrap-expect: 3; join: a", "for a", false},
+		{"bootstrap-expect: 3", othertoken.Nearby + "a", false},
+		{"bootstrap-expect: 3", "for a: " + othertoken.Gossip, true},
+	} {
+		c, _ := installed(t, strings.Split(test.lines, "; ")...)
+		if got := c.hasFailedToJoin(&cluster.Report{Waiting: test.waiting}); got != test.want {
+			t.Errorf("%+v: got %v", test, got)
+		}
+	}
+}
+
+func TestAdvice(t *testing.T) {
+	texts := map[string]string{}
+	for name, test := range map[string]struct {
+		lines, waiting string
+		members        int
+	}{
+		"first board":       {"name: a", "", 1},
+		"on a terminal":     {"TERMINAL=true; PIPE=curl URL | ; SCRIPT=sh -s -", "", 1},
+		"not started":       {"STARTED=", "", 0},
+		"without a token":   {"STARTED=; token-file: /limpet-missing/token", "", 0},
+		"with a backup":     {"backup: /mnt/nas; COMMAND=/opt/bin/limpet", "", 1},
+		"second board":      {"join: a", "", 2},
+		"third board":       {"join: a", "", 3},
+		"first of two":      {"bootstrap-expect: 2; SUDO=sudo ", "for 1 member", 0},
+		"second of two":     {"bootstrap-expect: 2", "", 2},
+		"stranger nearby":   {"bootstrap-expect: 3", othertoken.Nearby + "a", 0},
+		"token was refused": {"join: a; expect-witness: true", othertoken.Peer, 0},
+	} {
+		c, out := installed(t, strings.Split(test.lines, "; ")...)
+		r := &cluster.Report{Waiting: test.waiting, Members: make([]cluster.MemberReport, test.members)}
+		c.warnOfWaiting(r)
+		c.printNextSteps(r)
+		texts[name] = withoutHost(out.String())
+		if shows := strings.Contains(out.String(), "SECRET"); shows != (name == "on a terminal") {
+			t.Errorf("%s: shows the token: %v", name, shows)
+		}
+	}
+	golden.Cases(t, texts)
+}
