@@ -87,6 +87,10 @@ func TestMissingDisk(t *testing.T) {
 			if failed != ((layout.signs|always)&caller.fails != 0) || said != (layout.signs&caller.says != 0) {
 				t.Errorf("%+v\n%+v\nfailed: %t, named the mount point: %t\n%s", layout, caller, failed, said, out)
 			}
+			isOverruled := layout.signs&inFstab == 0 && strings.Contains(caller.script, "install.sh --dry-run")
+			if advises := strings.Contains(out, "create "+layout.dir+" yourself"); advises != (failed && isOverruled) {
+				t.Errorf("%+v\n%+v\nadvises creating the directory: %t\n%s", layout, caller, advises, out)
+			}
 		}
 	}
 }

@@ -128,7 +128,11 @@ func (c installation) checkDisk(key, dir, old string) error {
 		sign = fileutil.EmptyInMnt
 	}
 	if at := fileutil.MissingMount("/", dir, sign); at != "" && isUnprepared(dir) {
-		return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder, or create %s yourself", at, dir)
+		remedy := "mount it, or give another folder"
+		if fileutil.MissingMount("/", dir, fileutil.InFstab) == "" { // a new directory does not overrule fstab
+			remedy += ", or create " + dir + " yourself"
+		}
+		return fmt.Errorf("no disk is mounted at %s: %s", at, remedy)
 	}
 	if dir != old {
 		return program.CheckLasting(key, dir)
