@@ -375,6 +375,16 @@ refuse_downgrade() {
 	info "upgrading limpet ${have:-?} to ${get:-?}"
 }
 
+# verify_script compares $TMP/script with the hash in the release directory $1. A copy of that directory may lack it.
+verify_script() {
+	want=$( (fetch "$1/sha256sums.txt" "$TMP/sums") 2>/dev/null && sed -n 's/  install\.sh$//p' "$TMP/sums") || true
+	case "$want" in
+	'') warn "found no hash of install.sh in $1/sha256sums.txt, so that script is not verified" ;;
+	"$(hash_of "$TMP/script")") ;;
+	*) fatal "$1/install.sh does not have the SHA-256 that sha256sums.txt lists: check the mirror. Nothing was changed" ;;
+	esac
+}
+
 # hand_over replaces this script by that of the program's release, since the program lacks the steps that this one
 # calls. The other script gets the arguments, and the same $0, so it finds the same program.
 hand_over() {
@@ -384,6 +394,7 @@ hand_over() {
 	[ -n "$MIRROR" ] || fatal "limpet $release needs the install.sh of its own release: run that one. Nothing was changed"
 	info "limpet $release needs the install.sh of its own release: fetching it"
 	fetch "$MIRROR/$release/install.sh" "$TMP/script"
+	verify_script "$MIRROR/$release"
 	[ -z "$DRY_RUN" ] || grep -q DRY_RUN "$TMP/script" || fatal "the install.sh of $release has no --dry-run. Nothing was changed"
 	[ -z "$version" ] || export INSTALL_LIMPET_MIRROR="$MIRROR" INSTALL_LIMPET_VERSION="$version"
 	script=$(cat "$TMP/script")

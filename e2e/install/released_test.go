@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strings"
 	"testing"
 
 	"limpet/e2e/programs"
@@ -46,9 +47,15 @@ func TestOlderRelease(t *testing.T) {
 	m.Start("wrong script in the mirror", "timeout 60 sh -c '"+byVersion+"'").MustFail("does not fit")
 	m.Write(folder+"/install.sh", releasedInstaller(t, commit), 0o644)
 	m.Start("without a mirror", beside).MustFail("install.sh of its own release")
-	m.Start("dry run", byVersion+" --dry-run").MustFail("has no --dry-run")
+	checkSays(t, m.Start("dry run", byVersion+" --dry-run").MustFail("has no --dry-run"), "is not verified")
+	m.Must("cd " + folder + "; sha256sum * >sha256sums.txt")
+	m.Must("cd " + folder + "; cp install.sh /root; sed -i '1a touch /root/ran' install.sh")
+	m.Start("changed script", byVersion).MustFail("SHA-256")
+	m.Must("test ! -e /root/ran && cp /root/install.sh " + folder)
 	m.Must("test ! -e /usr/local/bin/limpet")
-	m.Start("by version", byVersion).MustSucceed()
+	if text := m.Start("by version", byVersion).MustSucceed(); strings.Contains(text, "is not verified") {
+		t.Errorf("install.sh did not find the hash:\n%s", text)
+	}
 	m.Must("limpet put a b && limpet version | grep 0.3.0 && grep 'max-txn-ops: 200' /etc/limpet/config.yaml")
 
 	m.Must("rm " + released + "*; sed -i '/^MIRROR=/s|:-|:-file:///root/releases|' /root/here/install.sh")
