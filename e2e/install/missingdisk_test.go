@@ -94,3 +94,19 @@ func TestMissingDisk(t *testing.T) {
 		}
 	}
 }
+
+// TestLostDataWithOwnUnitDirectory checks that install.sh does not let a member begin empty whose unit is in
+// INSTALL_LIMPET_SYSTEMD_DIR. The unit is not enabled, so no link in systemd's own directories leads to it.
+func TestLostDataWithOwnUnitDirectory(t *testing.T) {
+	t.Parallel()
+	env := []string{
+		"INSTALL_LIMPET_SYSTEMD_DIR=/opt/units", "INSTALL_LIMPET_SKIP_ENABLE=true", "INSTALL_LIMPET_SKIP_START=true",
+	}
+	m, from := newMachineAndMirror(t)
+	m.Install(from, "--data-dir /srv/limpet", env...).MustSucceed()
+	m.Must("test -e /opt/units/limpet.service && test ! -L /etc/systemd/system/limpet.service")
+	m.Must("mv /srv/limpet /srv/away")
+	m.Install(from, "", env...).MustFail("data is not in /srv/limpet")
+	m.Must("test ! -e /srv/limpet && install -d -m 700 -o limpet -g limpet /srv/limpet")
+	m.Install(from, "", env...).MustSucceed()
+}
