@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/servertest"
@@ -24,6 +25,14 @@ func tokenDir(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return dir
+}
+
+// addRefusals runs a command with each line of further arguments, and records the errors.
+func addRefusals(s *golden.Transcript, command string, lines ...string) {
+	for _, line := range lines {
+		_, err := limpet(strings.Fields(command + " " + line)...)
+		s.AddRefusal(command+" "+line, err)
+	}
 }
 
 // TestCertIsPrinted checks that --out - prints the certificate and its key as one text, for programs that
@@ -103,21 +112,17 @@ func TestCertForBrowsers(t *testing.T) {
 
 func TestCertRefuses(t *testing.T) {
 	cleanEnv(t)
-	dir, folder := tokenDir(t), sim.TempDir(t)
+	s := golden.NewTranscript(t)
+	dir, folder := s.Hide("DATA", tokenDir(t)), s.Hide("DIR", sim.TempDir(t))
 	there := filepath.Join(folder, "there")
 	if err := os.WriteFile(there+".key", []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	empty := sim.TempDir(t)
-	for _, c := range []struct{ args, want string }{
-		{"cert ca --data-dir " + empty, "there is no token in " + empty + ": give the data directory of a member that has one with --data-dir"},
-		{"cert client --data-dir " + dir + " --out x", "--cn is missing (common name); see limpet cert client --help"},
-		{"cert client --data-dir " + dir + " --cn a --out " + there, there + ".key exists: choose another name, or replace it with --force"},
-		{"cert server --data-dir " + dir + " --cn a --out " + folder + "/none/x", "no file can be written to the folder of " + folder + "/none/x.key: …"},
-	} {
-		_, err := limpet(strings.Fields(c.args)...)
-		wantError(t, err, c.want)
-	}
+	addRefusals(s, "cert",
+		"ca --data-dir "+s.Hide("EMPTY", sim.TempDir(t)),
+		"client --data-dir "+dir+" --out x",
+		"client --data-dir "+dir+" --cn a --out "+there,
+		"server --data-dir "+dir+" --cn a --out "+folder+"/none/x")
 	if data, err := os.ReadFile(there + ".key"); err != nil || string(data) != "mine" {
 		t.Errorf("the existing key: got %q, %v; want it unchanged", data, err)
 	}
@@ -128,7 +133,8 @@ func TestCertRefuses(t *testing.T) {
 
 func TestK3sConfig(t *testing.T) {
 	cleanEnv(t)
-	dir, certs := tokenDir(t), filepath.Join(sim.TempDir(t), "certs")
+	s := golden.NewTranscript(t)
+	dir, certs := tokenDir(t), s.Hide("CERTS", filepath.Join(sim.TempDir(t), "certs"))
 	plain := "datastore-endpoint: unix:///run/limpet.sock\n"
 	if out := mustRun(t, "k3s-config", "--endpoint", "unix:///run/limpet.sock"); out != plain {
 		t.Errorf("a socket file: got %q, want %q", out, plain)
@@ -147,8 +153,8 @@ func TestK3sConfig(t *testing.T) {
 		t.Errorf("the authority: got %q, %v, want %q", ca, err, want)
 	}
 	_, err = limpet(args...)
-	wantError(t, err, certs+"/limpet-ca.crt exists: choose another name, or replace it with --force")
-	file := filepath.Join(sim.TempDir(t), "limpet.yaml")
+	s.AddRefusal("the certificates exist", err)
+	file := s.Hide("FILE", filepath.Join(sim.TempDir(t), "limpet.yaml"))
 	mustRun(t, append(args, "--force", "--out", file)...)
 	if data, err := os.ReadFile(file); err != nil || string(data) != secure {
 		t.Errorf("the file: got %q, %v, want %q", data, err, secure)
@@ -157,17 +163,13 @@ func TestK3sConfig(t *testing.T) {
 	if want := "datastore-endpoint: https://a:1\ndatastore-cafile: /ca\ndatastore-certfile: /c\ndatastore-keyfile: /k\n"; named != want {
 		t.Errorf("given files: got\n%s\nwant\n%s", named, want)
 	}
-	for _, c := range []struct{ args, want string }{
-		{"--endpoint=a:1", `--endpoint has "a:1", want a URL such as https://127.0.0.1:2379 or unix:///run/limpet.sock`},
-		{"--endpoint=etcd://a:1", `--endpoint has "etcd://a:1": k3s uses limpet over http, https, unix or unixs`},
-		{"--endpoint=http://a:1,https://b:1", `--endpoint has "https://b:1" and "http://a:1": k3s needs the same scheme in all`},
-		{"--endpoint=https://a:1 --datastore-certfile=/c", "--datastore-certfile and --datastore-keyfile belong together; give both"},
-		{"--endpoint=http://a:1 --datastore-cafile=/c", "--endpoint http://a:1 does not use TLS, but there are flags for certificates; write https"},
-		{"--endpoint=http://a:1 --out " + file, file + " exists: choose another name, or replace it with --force"},
-	} {
-		_, err := limpet(append([]string{"k3s-config"}, strings.Fields(c.args)...)...)
-		wantError(t, err, c.want)
-	}
+	addRefusals(s, "k3s-config",
+		"--endpoint=a:1",
+		"--endpoint=etcd://a:1",
+		"--endpoint=http://a:1,https://b:1",
+		"--endpoint=https://a:1 --datastore-certfile=/c",
+		"--endpoint=http://a:1 --datastore-cafile=/c",
+		"--endpoint=http://a:1 --out "+file)
 }
 
 // TestTLSOfMemberClient checks that commands connect to a member over https, with certificate files or the
@@ -244,14 +246,11 @@ func TestTLSOfMemberClient(t *testing.T) {
 		}
 	}
 	refused.Wait()
-	for _, c := range []struct{ args, want string }{
-		{"--cert=/c", "--cert and --key belong together; give both"},
-		{"--data-dir=" + dir + " --cacert=/c", "--data-dir replaces --cacert, --cert and --key; give only one of them"},
-		{"--endpoints=", "--endpoints is empty; give a client URL such as https://127.0.0.1:2379"},
-		{"--cacert=/none", "--cacert: open /none: no such file or directory"},
-		{"--cacert=" + pair + ".key", "--cacert: " + pair + ".key holds no certificate in PEM"},
-	} {
-		_, err := limpet(append([]string{"status"}, strings.Fields(c.args)...)...)
-		wantError(t, err, c.want)
-	}
+	refusals := golden.NewTranscript(t)
+	addRefusals(refusals, "status",
+		"--cert=/c",
+		"--data-dir="+refusals.Hide("DATA", dir)+" --cacert=/c",
+		"--endpoints=",
+		"--cacert=/none",
+		"--cacert="+refusals.Hide("PAIR", pair)+".key")
 }

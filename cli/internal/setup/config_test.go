@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"limpet/cli/connect"
+	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/sim"
 )
 
@@ -115,25 +116,23 @@ some-day: 7
 // TestConfigSetRefuses checks that settings with which no member could start are refused, and change nothing.
 func TestConfigSetRefuses(t *testing.T) {
 	cleanEnv(t)
+	s := golden.NewTranscript(t)
 	for _, c := range []struct {
 		before string
 		args   []string
-		want   string
 	}{
-		{"", []string{"--election-timeout=100"}, "--election-timeout[100ms] should be at least as 5 times as --heartbeat-interval[100ms]"},
-		{"", []string{"--token=short"}, "the token is not hexadecimal, want at least 32 of the digits 0-9 and a-f; make one with: limpet token generate"},
-		{"", []string{"stray"}, `limpet config set takes no arguments, got "stray"; see limpet config set --help`},
-		{"name: [a", nil, "is not valid YAML"},
-		{"- name\n", nil, "must be a mapping with names of flags as keys"},
-		{"nmae: a\n", nil, "there is no key nmae; did you mean name?"},
-		{"name: {a: b}\n", nil, "name is a mapping, want one value"},
-		{"", []string{"--token-owner=nobody-of-this-name"}, "--token-owner: user: unknown user nobody-of-this-name"},
+		{"", []string{"--election-timeout=100"}},
+		{"", []string{"--token=short"}},
+		{"", []string{"stray"}},
+		{"name: [a", nil},
+		{"- name\n", nil},
+		{"nmae: a\n", nil},
+		{"name: {a: b}\n", nil},
+		{"", []string{"--token-owner=nobody-of-this-name"}},
 	} {
-		file := writeFile(t, "config.yaml", c.before)
+		file := s.Hide("FILE", writeFile(t, "config.yaml", c.before))
 		_, err := limpet(append([]string{"config", "set", "--file", file}, c.args...)...)
-		if err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%q: got %v, want %q", c.args, err, c.want)
-		}
+		s.AddRefusal(strings.TrimSpace(c.before)+strings.Join(c.args, " "), err)
 		if left, err := os.ReadDir(filepath.Dir(file)); err != nil || len(left) != 1 || fileContent(t, file) != c.before {
 			t.Errorf("%q: afterwards got files %v and content %q, want the old content %q", c.args, left, fileContent(t, file), c.before)
 		}
@@ -190,10 +189,9 @@ func TestConfigSetRepairsTheTokenFile(t *testing.T) {
 // TestConfigOfInstalledMember checks which file the commands use without --file.
 func TestConfigOfInstalledMember(t *testing.T) {
 	cleanEnv(t)
-	for _, line := range []string{"config get name", "config set --name a"} {
-		_, err := limpet(strings.Fields(line)...)
-		wantError(t, err, "--file is missing…")
-	}
+	s := golden.NewTranscript(t)
+	s.Hide("INSTALLED", connect.InstalledConfigFile)
+	addRefusals(s, "config", "get name", "set --name a")
 	connect.InstalledConfigFile = writeFile(t, "config.yaml", "election-timeout: soon\n") // set must be able to repair it
 	mustRun(t, "config", "set", "--name", "installed", "--unset", "election-timeout")
 	got := mustRun(t, "config", "get", "name")
@@ -209,10 +207,9 @@ func TestConfigOfInstalledMember(t *testing.T) {
 func TestConfigMisspeltKey(t *testing.T) {
 	cleanEnv(t)
 	file := writeFile(t, "config.yaml", "join: a\n")
-	for _, line := range []string{"config set --unset join --unset jion", "config get jion"} {
-		_, err := limpet(append(strings.Fields(line), "--file", file)...)
-		wantError(t, err, "there is no key jion; did you mean join?")
-	}
+	s := golden.NewTranscript(t)
+	s.Hide("FILE", file)
+	addRefusals(s, "config", "set --unset join --unset jion --file "+file, "get jion --file "+file)
 	if got := fileContent(t, file); got != "join: a\n" {
 		t.Errorf("a refused command has changed the file to %q", got)
 	}

@@ -41,7 +41,7 @@ func TestSingleServerKeepsTheUsersEnvironment(t *testing.T) {
 		name, before string
 		otherFile    string // gets own
 		edit         [2]string
-		adds, warns  bool
+		adds         bool
 		after        string // a part of the file after the way back; empty: as before
 	}{
 		{name: "no file", adds: true},
@@ -49,8 +49,8 @@ func TestSingleServerKeepsTheUsersEnvironment(t *testing.T) {
 		{name: "no end of line", before: "A=1", adds: true, after: "A=1\n"},
 		{name: "saved on Windows afterwards", edit: [2]string{"\n", " \r\n"}, adds: true},
 		{name: "a line edited afterwards", edit: [2]string{"4m", "4m30s"}, adds: true, after: "DURATION=5m\n"},
-		{name: "own settings", before: own, warns: true},
-		{name: "own settings elsewhere", otherFile: "/etc/systemd/system/k3s.service.env", warns: true},
+		{name: "own settings", before: own},
+		{name: "own settings elsewhere", otherFile: "/etc/systemd/system/k3s.service.env"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			root := k3sRoot(t)
@@ -63,12 +63,10 @@ func TestSingleServerKeepsTheUsersEnvironment(t *testing.T) {
 			}
 			args := []string{"k3s-config", "--endpoint=unix://" + root + "/no", "--force",
 				"--out", k3sFile(t, "limpet.yaml")}
-			warning := "could not check that only one API server"
-			if c.warns {
-				warning = "has settings of your own"
-			}
-			for range 2 {
-				wantK3sWarning(t, warning, append(args, "--single-server")...)
+			s := newK3sTranscript(t)
+			s.Hide("ROOT", root)
+			for _, run := range []string{"first run", "second run"} {
+				s.says(run, warningsOf(t, append(args, "--single-server")...))
 				got := textOf(t, file)
 				if !strings.HasPrefix(got, c.before) || (strings.Count(got, retry) == 1) != c.adds {
 					t.Fatalf("got %q; want the variables once: %v", got, c.adds)
@@ -77,7 +75,7 @@ func TestSingleServerKeepsTheUsersEnvironment(t *testing.T) {
 			if c.edit[0] != "" {
 				writeBelow(t, file, strings.ReplaceAll(textOf(t, file), c.edit[0], c.edit[1]))
 			}
-			wantK3sWarning(t, "k3s has leader elections after its next restart", args...)
+			s.says("way back", warningsOf(t, args...))
 			if got := textOf(t, file); c.after == "" && got != c.before || !strings.Contains(got, c.after) {
 				t.Errorf("after the way back: got %q", got)
 			}
@@ -95,7 +93,9 @@ func TestSingleServerWithOpenRC(t *testing.T) {
 	writeBelow(t, root+"/etc/conf.d/real", "A=1\n")
 	membertest.Must(t, os.Symlink("real", root+"/etc/conf.d/k3s"), os.Chmod(root+"/etc/conf.d/real", 0o640))
 	args := []string{"k3s-config", "--single-server", "--endpoint=unix://" + root + "/no"}
-	wantK3sWarning(t, "unless its environment has CATTLE_ELECTION_LEASE_DURATION=5m", args...)
+	s := newK3sTranscript(t)
+	s.Hide("ROOT", root)
+	s.says("without --out", warningsOf(t, args...))
 	if got := textOf(t, root+"/etc/conf.d/real"); got != "A=1\n" {
 		t.Errorf("without --out: got %q, want no change", got)
 	}
@@ -128,16 +128,16 @@ func TestSingleServerLooksAtTheStore(t *testing.T) {
 	out := k3sFile(t, "limpet.yaml")
 	args := []string{"k3s-config", "--single-server", "--force", "--endpoint", m.URL(""), "--out", out}
 	m.Put("/registry/masterleases/192.0.2.1", "")
-	wantK3sWarning(t, "an API server with the address 192.0.2.1 uses the store", args...)
+	s := newK3sTranscript(t)
+	s.Hide("ROOT", root)
+	s.says("another API server", warningsOf(t, args...))
 	m.Put("/registry/masterleases/127.0.0.1", "") // the same server with a new address
-	wantK3sWarning(t, "", args...)
+	wantNothingOfK3s(t, warningsOf(t, args...))
 
 	membertest.Must(t, os.Remove(out), os.Remove(root+"/etc/default/k3s"))
 	m.Put("/registry/masterleases/192.0.2.1", "")
 	_, err := limpet(args...)
-	if err == nil || !strings.Contains(err.Error(), "2 API servers use the store (127.0.0.1, 192.0.2.1)") {
-		t.Errorf("with two API servers: got %v, want a refusal", err)
-	}
+	s.AddRefusal("two API servers", err)
 	if got := textOf(t, out) + textOf(t, root+"/etc/default/k3s"); got != "" {
 		t.Errorf("the refused command has written %q", got)
 	}

@@ -11,6 +11,7 @@ import (
 	"limpet/certs/certtest"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/sim"
 	"limpet/server/servertest"
 )
@@ -32,16 +33,8 @@ func writeK3sFile(t *testing.T, name, text string) {
 	}
 }
 
-// wantK3sText checks that a text has want, or says nothing about k3s if want is empty.
-func wantK3sText(t *testing.T, what, got, want string) {
-	t.Helper()
-	if want == "" && strings.Contains(got, "k3s") || !strings.Contains(got, want) {
-		t.Errorf("%s: got %q, want %q", what, got, want)
-	}
-}
-
-// wantK3sWarning runs a command, which must succeed, and checks its standard error.
-func wantK3sWarning(t *testing.T, want string, args ...string) {
+// warningsOf runs a command, which must succeed, and returns its standard error.
+func warningsOf(t *testing.T, args ...string) string {
 	t.Helper()
 	var warnings bytes.Buffer
 	app := newApp("v1", new(bytes.Buffer))
@@ -49,121 +42,168 @@ func wantK3sWarning(t *testing.T, want string, args ...string) {
 	if err := cmdline.Execute(app, append([]string{"limpet"}, args...)); err != nil {
 		t.Fatalf("%q: %v", args, err)
 	}
-	wantK3sText(t, strings.Join(args, " "), warnings.String(), want)
+	return warnings.String()
 }
 
-// wantK3sStatus checks the problems of k3s in both forms of limpet status.
-func wantK3sStatus(t *testing.T, want string, flags ...string) {
+// k3sProblems returns the problems of k3s in the JSON of limpet status, a line each. Its text must have them, too.
+func k3sProblems(t *testing.T, flags ...string) string {
 	t.Helper()
 	var status struct {
 		K3s []string `json:"k3s_problems"`
 	}
-	if err := json.Unmarshal([]byte(mustRun(t, append([]string{"status", "-o", "json"}, flags...)...)), &status); err != nil {
+	asJSON := mustRun(t, append([]string{"status", "-o", "json"}, flags...)...)
+	if err := json.Unmarshal([]byte(asJSON), &status); err != nil {
 		t.Fatal(err)
 	}
-	wantK3sText(t, "status", strings.Join(status.K3s, "\n"), want)
 	text := strings.ToLower(mustRun(t, append([]string{"status"}, flags...)...))
-	if !strings.Contains(text, strings.ToLower(strings.Replace(want, "; ", ". ", 1))) { // as two sentences
-		t.Errorf("status: got %q, want %q", text, want)
+	for _, problem := range status.K3s {
+		if !strings.Contains(text, strings.ToLower(strings.Replace(problem, "; ", ". ", 1))) { // as two sentences
+			t.Errorf("status: got %q, want %q", text, problem)
+		}
 	}
+	return strings.Join(status.K3s, "\n")
 }
 
-func wantAuthEnableWarning(t *testing.T, want string) {
-	t.Helper()
+func authEnableWarnings(t *testing.T) string {
 	var warnings bytes.Buffer
 	warnOfAuthEnable(t.Context(), &warnings, []string{"--debug", "auth", "enable"})
-	wantK3sText(t, "auth enable", warnings.String(), want)
+	return warnings.String()
+}
+
+// k3sTranscript records what the commands say about k3s.
+type k3sTranscript struct {
+	*golden.Transcript
+	t *testing.T
+}
+
+// newK3sTranscript must follow cleanEnv, which names the files of k3s.
+func newK3sTranscript(t *testing.T) k3sTranscript {
+	s := k3sTranscript{golden.NewTranscript(t), t}
+	s.Hide("K3S", filepath.Dir(os.Getenv("K3S_CONFIG_FILE")))
+	return s
+}
+
+// says records a text, which must not be empty.
+func (s k3sTranscript) says(name, text string) {
+	s.t.Helper()
+	if text == "" {
+		s.t.Errorf("%s: got no text", name)
+	}
+	s.Add(name, text)
+}
+
+func wantNothingOfK3s(t *testing.T, text string) {
+	t.Helper()
+	if strings.Contains(text, "k3s") {
+		t.Errorf("got %q, want nothing about k3s", text)
+	}
 }
 
 func TestK3sWarningsWithoutTLS(t *testing.T) {
 	at, closed := servertest.FreeAddr(t), servertest.FreeAddr(t)
 	writeInstalledConfig(t, "listen-client-urls: http://"+at+"\n")
-	wantK3sStatus(t, "") // there is no k3s
-	onlyHTTP := "the member's settings have only http://" + at
-	for settings, want := range map[string]string{
-		"http://" + at: "",
-		"http://" + strings.Replace(at, "127.0.0.1", "localhost", 1): "",
-		"http://board2.invalid:2379,http://" + at:                    "",
-		"https://" + at:                            onlyHTTP,
-		"http://" + closed:                         onlyHTTP + "; run limpet k3s-config --force --out " + k3sFile(t, "limpet.yaml"),
-		"unix://" + sim.TempDir(t) + "/s":          onlyHTTP,
-		"http://" + at + "\ndatastore-cafile: /no": "datastore-cafile: open /no",
-		"[":                            "k3s cannot read its settings",
-		"postgres://k3s:secret@db/k3s": "has no datastore-endpoint with a URL of limpet",
+	s := newK3sTranscript(t)
+	s.Hide("MEMBER", at)
+	s.Hide("CLOSED", closed)
+	wantNothingOfK3s(t, k3sProblems(t)) // there is no k3s
+	setEndpoint := func(text string) { writeK3sFile(t, "limpet.yaml", "\ufeffdatastore-endpoint: "+text+"\r\n") }
+	for _, endpoint := range []string{
+		at, strings.Replace(at, "127.0.0.1", "localhost", 1), "board2.invalid:2379,http://" + at,
 	} {
-		writeK3sFile(t, "limpet.yaml", "\ufeffdatastore-endpoint: "+settings+"\r\n")
-		wantK3sStatus(t, want)
-		wantK3sWarning(t, want, "config", "set")
+		setEndpoint("http://" + endpoint)
+		wantNothingOfK3s(t, k3sProblems(t)+warningsOf(t, "config", "set"))
 	}
-	wantK3sWarning(t, onlyHTTP, "k3s-config", "--endpoint", "http://"+closed)
-	wantK3sWarning(t, "run limpet k3s-config --force --single-server --out", "k3s-config", "--single-server",
-		"--endpoint", "http://"+closed, "--force", "--out", k3sFile(t, "limpet.yaml"))
-	wantK3sWarning(t, "has leader elections", "k3s-config", "--force", "--out", k3sFile(t, "limpet.yaml"))
-	wantK3sWarning(t, "", "k3s-config", "--force", "--out", k3sFile(t, "limpet.yaml"))
-	wantAuthEnableWarning(t, "k3s needs TLS")
+	for name, settings := range map[string]string{
+		"https":        "https://" + at,
+		"another port": "http://" + closed,
+		"socket file":  "unix://" + s.Hide("DIR", sim.TempDir(t)) + "/s",
+		"missing file": "http://" + at + "\ndatastore-cafile: /no",
+		"invalid YAML": "[",
+		"PostgreSQL":   "postgres://k3s:secret@db/k3s",
+	} {
+		setEndpoint(settings)
+		s.says(name+": status", k3sProblems(t))
+		s.says(name+": config set", warningsOf(t, "config", "set"))
+	}
+	setEndpoint("http://" + at)
+	write := []string{"k3s-config", "--force", "--out", k3sFile(t, "limpet.yaml")}
+	s.says("k3s-config for another port", warningsOf(t, "k3s-config", "--endpoint", "http://"+closed))
+	s.says("k3s-config for a single server at another port",
+		warningsOf(t, append(write, "--single-server", "--endpoint", "http://"+closed)...))
+	s.says("k3s-config after a single server", warningsOf(t, write...))
+	wantNothingOfK3s(t, warningsOf(t, write...))
+	s.says("auth enable", authEnableWarnings(t))
 
 	writeK3sFile(t, "z.YML", "datastore-endpoint: http://"+closed+"\n")
-	wantK3sWarning(t, "remove the datastore settings from "+k3sFile(t, "z.YML"), "k3s-config", "--force", "--out", k3sFile(t, "limpet.yaml"))
-	dataDir := sim.TempDir(t)
+	s.says("k3s-config with a later file", warningsOf(t, write...))
+	dataDir := s.Hide("DATA", sim.TempDir(t))
 	if err := os.MkdirAll(dataDir+"/server/db/etcd/member/wal", 0o700); err != nil {
 		t.Fatal(err)
 	}
 	writeK3sFile(t, "z.YML", "data-dir: "+dataDir+"\n")
-	wantK3sStatus(t, "starts its own etcd as long as "+dataDir+"/server/db/etcd exists")
+	s.says("embedded etcd: status", k3sProblems(t))
 	writeK3sFile(t, "z.YML", "")
 
 	toTLS := []string{"config", "set", "--auto-tls", "--listen-client-urls", "https://" + at}
-	wantK3sWarning(t, "", append(toTLS, "--file", filepath.Join(sim.TempDir(t), "other.yaml"))...)
-	wantK3sWarning(t, "k3s cannot use http://"+at+": the member's settings have only https://", toTLS...)
+	wantNothingOfK3s(t, warningsOf(t, append(toTLS, "--file", filepath.Join(sim.TempDir(t), "other.yaml"))...))
+	s.says("change to TLS", warningsOf(t, toTLS...))
 }
 
 // TestK3sOfAnotherDatastore checks that settings outside limpet.yaml are judged only if they name the member's port.
 func TestK3sOfAnotherDatastore(t *testing.T) {
 	at := servertest.FreeAddr(t)
 	writeInstalledConfig(t, "listen-client-urls: http://"+at+"\n")
-	for endpoint, want := range map[string]string{
-		"mysql://db/k3s": "", "http://" + servertest.FreeAddr(t): "", "https://" + at: "k3s cannot use https://" + at,
-	} {
+	s := newK3sTranscript(t)
+	for _, endpoint := range []string{"mysql://db/k3s", "http://" + servertest.FreeAddr(t)} {
 		writeK3sFile(t, "datastore.yaml", "datastore-endpoint: "+endpoint+"\n")
-		wantK3sStatus(t, want)
+		wantNothingOfK3s(t, k3sProblems(t))
 	}
+	writeK3sFile(t, "datastore.yaml", "datastore-endpoint: https://"+s.Hide("MEMBER", at)+"\n")
+	s.says("https", k3sProblems(t))
 }
 
 // TestK3sWarningsWithoutInstalledMember checks that status tries the endpoint if the member's settings are not known.
 func TestK3sWarningsWithoutInstalledMember(t *testing.T) {
 	at := servertest.FreeAddr(t)
 	writeInstalledConfig(t, "listen-client-urls: http://"+at+"\n")
+	s := newK3sTranscript(t)
 	connect.InstalledConfigFile += ".none"
-	for endpoint, want := range map[string]string{
-		"http://" + at: "", "https://" + at: "the connection fails", "http://" + servertest.FreeAddr(t): "connection refused",
-	} {
+	problemsWith := func(endpoint string) string {
 		writeK3sFile(t, "limpet.yaml", "datastore-endpoint: "+endpoint+"\n")
-		wantK3sStatus(t, want, "--endpoints", at)
+		return k3sProblems(t, "--endpoints", at)
 	}
+	wantNothingOfK3s(t, problemsWith("http://"+at))
+	s.says("https", problemsWith("https://"+s.Hide("MEMBER", at)))
+	s.says("another port", problemsWith("http://"+s.Hide("CLOSED", servertest.FreeAddr(t))))
 }
 
 func TestK3sWarningsWithTLS(t *testing.T) {
 	at := "https://" + servertest.FreeAddr(t)
 	writeInstalledConfig(t, "auto-tls: true\nclient-cert-auth: true\nlisten-client-urls: "+at+"\n")
-	folder := sim.TempDir(t)
+	s := newK3sTranscript(t)
+	s.Hide("MEMBER", strings.TrimPrefix(at, "https://"))
+	s.HideMatches(`x509: [^)]*`) // it can have times
+	folder := s.Hide("CERTS", sim.TempDir(t))
 	write := []string{"k3s-config", "--force", "--certs", folder, "--out", k3sFile(t, "limpet.yaml")}
-	wantK3sWarning(t, "", write...)
-	wantK3sWarning(t, "wrote limpet-ca.crt, limpet-client.crt and limpet-client.key to "+folder+"\n", write...)
-	wantK3sStatus(t, "")
+	wantNothingOfK3s(t, warningsOf(t, write...))
+	s.says("k3s-config", warningsOf(t, write...))
+	wantNothingOfK3s(t, k3sProblems(t))
 
 	foreign := certtest.NewCA(t, "other").Issue(certtest.Leaf{CN: "k3s", Usages: certtest.Client})
+	foreignCert := "--datastore-certfile=" + s.Hide("FOREIGN.crt", foreign.CertFile)
+	foreignKey := "--datastore-keyfile=" + s.Hide("FOREIGN.key", foreign.KeyFile)
 	ownCA := "--datastore-cafile=" + folder + "/limpet-ca.crt"
-	for want, flags := range map[string][]string{
-		"k3s has no datastore-certfile":            {ownCA},
-		"does not accept k3s's datastore-certfile": {ownCA, "--datastore-certfile", foreign.CertFile, "--datastore-keyfile", foreign.KeyFile},
-		"are not a certificate and its key":        {ownCA, "--datastore-certfile", folder + "/limpet-client.crt", "--datastore-keyfile", foreign.KeyFile},
+	for name, flags := range map[string][]string{
+		"no certificate":      {ownCA},
+		"foreign certificate": {ownCA, foreignCert, foreignKey},
+		"foreign key":         {ownCA, "--datastore-certfile", folder + "/limpet-client.crt", foreignKey},
 	} {
-		wantK3sWarning(t, want, append(write, flags...)...)
-		wantK3sStatus(t, want)
+		s.says(name+": k3s-config", warningsOf(t, append(write, flags...)...))
+		s.says(name+": status", k3sProblems(t))
 	}
-	mustRun(t, append(write, "--data-dir", tokenDir(t))...) // certificates from before a new token
-	wantK3sStatus(t, "k3s does not trust the member's certificate")
-	wantK3sWarning(t, "", write...)
+	mustRun(t, append(write, "--data-dir", tokenDir(t))...)
+	s.says("certificates of an earlier token", k3sProblems(t))
+	wantNothingOfK3s(t, warningsOf(t, write...))
 
 	m, err := connect.FindInstalledMember()
 	if err != nil {
@@ -190,13 +230,12 @@ func TestK3sWarningsWithTLS(t *testing.T) {
 	}
 	must(root.UserAdd(t.Context(), "root", "secret"))
 	must(root.UserGrantRole(t.Context(), "root", "root"))
-	wantAuthEnableWarning(t, "user add k3s --no-password")
+	s.says("without the user: auth enable", authEnableWarnings(t))
 	must(root.AuthEnable(t.Context()))
-	wantK3sStatus(t, "user add k3s --no-password")
+	s.says("without the user: status", k3sProblems(t))
 	must(root.UserAdd(t.Context(), "k3s", "secret"))
-	wantK3sWarning(t, "its user k3s needs the role root", write...)
+	s.says("without the role", warningsOf(t, write...))
 	must(root.UserGrantRole(t.Context(), "k3s", "root"))
-	wantK3sStatus(t, "")
-	wantAuthEnableWarning(t, "")
-	wantK3sWarning(t, "a member with --client-cert-auth", "config", "set", "--unset", "client-cert-auth")
+	wantNothingOfK3s(t, k3sProblems(t)+authEnableWarnings(t))
+	s.says("without client-cert-auth", warningsOf(t, "config", "set", "--unset", "client-cert-auth"))
 }
