@@ -6,31 +6,33 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"limpet/internal/testbed/golden"
 )
 
 func TestHistoryCommandsRefuse(t *testing.T) {
 	cleanEnv(t)
-	for line, want := range map[string]string{
-		"get":                           "wants KEY",
-		"get a b":                       "wants KEY",
-		"get a --rev 0":                 "--rev",
-		"get a --rev 1 --at 1h":         "cannot be combined",
-		"get a --output xml":            "--output",
-		"history a --limit -1":          "--limit",
-		"history a --limit 10001":       "--limit",
-		"history a --since tomorrow":    "--since",
-		"diff 1":                        "wants FROM TO",
-		"diff x now":                    `"x" is not a time`,
-		"undelete a@0":                  "is not a revision",
-		"sql":                           "wants 'SELECT",
-		"sql a --file x --data-dir y":   "cannot be combined",
-		"sql a --output xml":            "--output",
-		"sql a --timeout -1s":           "--timeout",
-		"sql a --data-dir /nonexistent": "no data directory of limpet",
+	refusals := golden.NewTranscript(t)
+	for _, line := range []string{
+		"get",
+		"get a b",
+		"get a --rev 0",
+		"get a --rev 1 --at 1h",
+		"get a --output xml",
+		"history a --limit -1",
+		"history a --limit 10001",
+		"history a --since tomorrow",
+		"diff 1",
+		"diff x now",
+		"undelete a@0",
+		"sql",
+		"sql a --file x --data-dir y",
+		"sql a --output xml",
+		"sql a --timeout -1s",
+		"sql a --data-dir /nonexistent",
 	} {
-		if out, err := limpet(strings.Fields(line)...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("limpet %s: got %q, %v, want an error with %q", line, out, err, want)
-		}
+		_, err := limpet(strings.Fields(line)...)
+		refusals.AddRefusal(line, err)
 	}
 }
 

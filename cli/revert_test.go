@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
@@ -137,23 +138,26 @@ func TestRevertOptions(t *testing.T) {
 	putKey(t, c, "/app/a", "new")
 	putKey(t, c, "/app/b", "new")
 
-	for line, want := range map[string]string{
-		"revert --change 99999 a":       "--change replaces",
-		"revert --change 1":             "no change has the number",
-		"revert odd/a -n b":             "is not known",
-		"revert --yes":                  "say what to revert",
-		"revert --at 1h":                "say what to revert",
-		"revert a --namespace b":        "replaces KEY",
-		"revert --namespace a/b":        "the name of a namespace",
-		"revert a --rev 1 --at 1h":      "cannot be combined",
-		"revert a --output xml":         "--output",
-		"revert nothing":                "no change of nothing",
-		"revert nothing --rev 2":        "did not exist at revision 2",
-		"revert -n shop --rev 2":        "the namespace shop did not exist",
-		"revert /app/ --prefix --rev 1": "add --delete-all",
-		"revert /app/a --rev 1000":      "does not exist yet",
+	refusals := golden.NewTranscript(t)
+	refusals.HideMatches(`\d{4}-\d\d-\d\d [^;]*`)
+	for _, line := range []string{
+		"revert --change 99999 a",
+		"revert --change 1",
+		"revert odd/a -n b",
+		"revert --yes",
+		"revert --at 1h",
+		"revert a --namespace b",
+		"revert --namespace a/b",
+		"revert a --rev 1 --at 1h",
+		"revert a --output xml",
+		"revert nothing",
+		"revert nothing --rev 2",
+		"revert -n shop --rev 2",
+		"revert /app/ --prefix --rev 1",
+		"revert /app/a --rev 1000",
 	} {
-		wantRefusal(t, want, strings.Fields(line)...)
+		_, err := limpet(strings.Fields(line)...)
+		refusals.AddRefusal(line, err)
 	}
 	wantTexts(t, mustRun(t, "revert", "--rev", rev, "--dry-run", "--", "-it's"), ` -- '-it'\''s'`)
 	if out := mustRun(t, "revert", "--rev", rev, "--dry-run", "/app/\x1b[2J"); strings.Contains(out, "\x1b") {

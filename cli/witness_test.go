@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/sim"
 	"limpet/server/servertest"
 	"limpet/testtime"
@@ -29,21 +30,21 @@ func writeInvite(t *testing.T) string {
 
 func TestWitnessRefusesBadSettings(t *testing.T) {
 	invite, dir := writeInvite(t), filepath.Join(sim.TempDir(t), "new")
-	for want, flags := range map[string][]string{
-		"needs --invite":             {"--invite", ""},
-		"cannot be read":             {"--invite", invite + "x"},
-		"is not a valid invite":      {"--invite", writeFile(t, "empty", "")},
-		"--data-dir is missing":      {"--data-dir", ""},
-		"data directory of a member": {"--data-dir", filepath.Dir(writeFile(t, "limpet.json", "{}"))},
-		"at least 1MiB":              {"--max-log-bytes", "64"},
-		"cannot be the name":         {"--name", "a,b"},
-		"HOST:PORT, :PORT or off":    {"--listen-peer-address", "2390"},
-		"did you mean":               {"invte"},
+	refusals := golden.NewTranscript(t)
+	refusals.Hide("DIR", dir)
+	for _, flags := range [][]string{
+		{"--invite", ""},
+		{"--invite", refusals.Hide("MISSING", invite+"x")},
+		{"--invite", refusals.Hide("EMPTY", writeFile(t, "empty", ""))},
+		{"--data-dir", ""},
+		{"--data-dir", refusals.Hide("MEMBER", filepath.Dir(writeFile(t, "limpet.json", "{}")))},
+		{"--max-log-bytes", "64"},
+		{"--name", "a,b"},
+		{"--listen-peer-address", "2390"},
+		{"invte"},
 	} {
 		_, err := limpet(append([]string{"witness", "--data-dir", dir, "--invite", invite, "--listen-peer-address", "off", "--listen-status-address", "off"}, flags...)...)
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: got %v, want an error with %q", flags, err, want)
-		}
+		refusals.AddRefusal(strings.Join(flags, "="), err)
 		if _, err := os.Stat(dir); err == nil {
 			t.Fatalf("%q: the data directory was made", flags)
 		}
