@@ -13,7 +13,8 @@ func (l *localMember) hasSite() bool { return l.cfg.Tokens != nil }
 // isSole reports whether this member is the only one of its cluster.
 func (l *localMember) isSole() bool {
 	if n := l.node.Load(); n != nil {
-		return len(n.Servers()) == 1
+		servers := n.Servers()
+		return len(servers) == 1 && servers[0].ID == l.Identity().Member
 	}
 	return l.cfg.Site.WasSole
 }

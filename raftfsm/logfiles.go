@@ -48,12 +48,13 @@ func ReadLog(dir string, visit func(LogEntry) error) (LogEnd, error) {
 // LogIndex returns the last index in the log of a member that does not run. It returns 0 if the log is empty or
 // missing, and at least 1 if its end is unknown because of damage.
 func LogIndex(dir string) (uint64, error) {
-	last, _, err := LogIndexAndServers(dir)
+	last, _, err := LogIndexAndSole(dir)
 	return last, err
 }
 
-// LogIndexAndServers is LogIndex, and also returns the number of servers in the newest configuration; 0: unknown.
-func LogIndexAndServers(dir string) (last uint64, servers int, err error) {
+// LogIndexAndSole is LogIndex. It also returns the ID of the only server in the newest configuration, or else 0. In the
+// log of a member that has not caught up, that may be another member.
+func LogIndexAndSole(dir string) (last, sole uint64, err error) {
 	s, err := raftlog.Examine(context.Background(), dir, raftlog.Scope{From: math.MaxUint64})
 	if err != nil {
 		return 0, 0, err
@@ -62,7 +63,10 @@ func LogIndexAndServers(dir string) (last uint64, servers int, err error) {
 	if s.VoteLost || s.OpenEnd {
 		last = max(last, 1)
 	}
-	return last, len(s.Configuration().Servers), nil
+	if servers := s.Configuration().Servers; len(servers) == 1 {
+		sole = memberID(servers[0].ID)
+	}
+	return last, sole, nil
 }
 
 // AdoptFile completes the replacement of the database at path if a crash has interrupted it, or if

@@ -110,7 +110,7 @@ func openPeering(
 func (p *peering) newLocal(
 	scheme string, addr net.Addr, roster *cluster.Roster, built *builtServices,
 ) (*cluster.Local, error) {
-	last, servers, err := raftfsm.LogIndexAndServers(p.dir.RaftLog())
+	last, sole, err := raftfsm.LogIndexAndSole(p.dir.RaftLog())
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (p *peering) newLocal(
 		},
 	}
 	cfg.Site = c.SiteSettings()
-	cfg.Site.WasSole, cfg.Site.Revision = servers == 1, p.revision
+	cfg.Site.WasSole, cfg.Site.Revision = sole == cfg.Identity.Member, p.revision
 	if p.tokens != nil { // else the interfaces must be nil
 		cfg.Tokens, cfg.WitnessKeys = p.tokens, c.Keyring
 	}
