@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 
+	"limpet/internal/member/settings"
 	"limpet/internal/site"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
@@ -26,6 +28,10 @@ func LookAtSite(ctx context.Context, cfg Config, database string) (sight site.Si
 		source, err = offline.ReadOrigin(database)
 	} else if admin.call(ctx, http.MethodGet, sitePath, nil, &sight) == nil {
 		return sight, true, nil
+	}
+	isSpare := cfg.Service.Name != "" && !slices.Contains(source.Peers.Names(), settings.Inspect(cfg).MemberName())
+	if isSpare { // an installed member with a token of its own may rehearse the restore of another site
+		source.Peers = ""
 	}
 	if err == nil {
 		sight, err = offline.Look(ctx, cfg, source.Peers)

@@ -61,12 +61,7 @@ func findBoard(c *cli.Context) (*board, error) {
 	old, _ := datadir.ReadIdentity(dir) // it may be missing or damaged
 	b.cluster = old.ClusterID
 	b.peers = cluster.OpenRoster(filepath.Join(dir, datadir.PeersFile)).Addresses(old.Member())
-	b.origin = site.Origin{From: site.ID(old.Cluster()), IsTrial: old.Site.IsTrial}
-	if !b.origin.IsTrial {
-		if err := checkSite(c, b.cfg, "", &b.origin); err != nil {
-			return nil, err
-		}
-	}
+	b.origin = site.Origin{From: site.ID(old.Cluster()), IsTrial: old.Site.IsTrial && b.cfg.Backup.Place == ""}
 	return b, cmp.Or(datadir.Inspect(dir), datadir.CheckNoSalvage(dir),
 		c.Set("data-dir", dir), c.Set("name", b.cfg.Name), c.Set("wal-dir", b.cfg.WALDir))
 }
@@ -116,6 +111,10 @@ func (b *board) makeMember(
 	if b == nil {
 		return makeMember(c, cfg, r, "warn")
 	}
+	r.Site = b.origin
+	if err := checkSite(c, b.cfg, &r); err != nil {
+		return made, err
+	}
 	if _, err := os.Stat(b.cfg.DataDir); err != nil {
 		if err := b.service.MakeFolder(b.cfg.DataDir); err != nil {
 			return made, err
@@ -133,7 +132,7 @@ func (b *board) makeMember(
 		return made, err
 	}
 	defer func() { err = errors.Join(err, datadir.ClearStaged(b.cfg.DataDir)) }()
-	cfg.DataDir, r.Site = filepath.Join(b.cfg.DataDir, datadir.StagedFolder), b.origin
+	cfg.DataDir = filepath.Join(b.cfg.DataDir, datadir.StagedFolder)
 	if made, err = makeMember(c, cfg, r, "warn"); err != nil {
 		return made, err
 	}

@@ -301,11 +301,9 @@ func (r *configRestore) apply(cfg *server.Config) {
 	cfg.Token, cfg.TokenFile = r.token, ""
 }
 
-// checkSite is the function checkSite for a member with the merged settings. A rehearsal needs no check.
+// checkSite is the function checkSite for a member with the merged settings.
 func (r *configRestore) checkSite(c *cli.Context, cfg server.Config, restoring *server.Restoring) error {
-	if restoring.Site.IsTrial = r.isTrial(); restoring.Site.IsTrial {
-		return nil
-	}
+	restoring.Site.IsTrial = r.isTrial()
 	flags := r.doc.Flags()
 	cfg.ClusterName, cfg.PeerInterfaces = flags["cluster-name"], cmdline.SplitList(flags["peer-interface"])
 	if urls := flags["listen-peer-urls"]; urls != "" {
@@ -313,7 +311,7 @@ func (r *configRestore) checkSite(c *cli.Context, cfg server.Config, restoring *
 	}
 	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
 	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
-	return checkSite(c, cfg, restoring.Database, &restoring.Site)
+	return checkSite(c, cfg, restoring)
 }
 
 // includes returns the paths of the included files: those of the new settings, or else those of old, which may be nil.

@@ -13,9 +13,13 @@ import (
 )
 
 // checkSite refuses a restore on a machine whose site still has a cluster, unless --force is given. It then adds to
-// origin that the restored member does not yield to that cluster. database is as for server.LookAtSite.
-func checkSite(c *cli.Context, cfg server.Config, database string, origin *site.Origin) error {
-	sight, _, err := server.LookAtSite(c.Context, cfg, database)
+// r.Site that the restored member does not yield to that cluster. A rehearsal needs no check.
+func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
+	origin := &r.Site
+	if origin.IsTrial {
+		return nil
+	}
+	sight, _, err := server.LookAtSite(c.Context, cfg, r.Database)
 	if err != nil {
 		return err
 	}
@@ -36,7 +40,7 @@ func checkSite(c *cli.Context, cfg server.Config, database string, origin *site.
 	}
 	const force = "To replace the data of the whole site instead, add --force, and then run limpet member rejoin " +
 		"on the other machines"
-	isNewCard := database != ""
+	isNewCard := cfg.Service.Name == ""
 	switch {
 	case len(running) > 0 && running[0].HasLeader:
 		return fmt.Errorf("no restore is needed: the cluster runs on %s, and a restore would split it. %s. %s",
