@@ -224,7 +224,7 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 	if start := b.formation.startIfBegun(seen); start != nil {
 		return start, nil
 	}
-	if joinable := b.joinable(seen.settled); len(joinable) > 0 {
+	if joinable := b.joinable(&seen); len(joinable) > 0 {
 		return b.joinCluster(ctx, joinable)
 	}
 	expectsOther := func(d *Description) bool { return d.Expect != b.self.cfg.Expect }
@@ -258,14 +258,14 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 // their other addresses.
 func (b *bootstrapper) findFounders(ctx context.Context) descriptions {
 	seen := b.self.withOwnName(b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx)))
-	if len(b.joinable(seen.settled)) > 0 {
+	if slices.ContainsFunc(seen.settled, func(d *Description) bool { return !d.Site.IsRehearsal }) {
 		return seen
 	}
 	b.peers.remember(seen.empty)
 	more := b.peers.describeProcesses(ctx, slices.DeleteFunc(b.self.cfg.Roster.heardOf(), seen.has))
 	more = b.self.withOwnName(more)
 	b.peers.remember(more.empty)
-	seen.settled, seen.empty = more.settled, append(seen.empty, more.empty...)
+	seen.settled, seen.empty = append(seen.settled, more.settled...), append(seen.empty, more.empty...)
 	return seen
 }
 
@@ -281,7 +281,7 @@ func (b *bootstrapper) loopbackText() string {
 // discoverAndJoin searches for a cluster by gossip and asks to join it.
 func (b *bootstrapper) discoverAndJoin(ctx context.Context, where string) (*Start, error) {
 	seen := b.self.withOwnName(b.peers.describeAddresses(ctx, b.gossip.peerAddresses(ctx)))
-	joinable := b.joinable(seen.settled)
+	joinable := b.joinable(&seen)
 	if len(joinable) == 0 {
 		b.self.setWaiting("for " + where + " to answer" + b.gossip.failureText(seen))
 		return nil, nil

@@ -75,7 +75,7 @@ func (r *reconciler) run(ctx context.Context) {
 		}
 		r.reportSelf(ctx, n)
 		r.checkConfirmed(ctx, n)
-		r.self.updateNote(n.Membership())
+		r.self.updateNote(n)
 		if time.Since(lastDiscovery) > discoveryInterval {
 			if r.self.cfg.Gossip != nil && (r.gossip.missesMember(n) || r.self.isAlone()) {
 				r.peers.searched.Store(new(r.gossip.peerAddresses(ctx)))
@@ -103,6 +103,7 @@ func (r *reconciler) stopIfRecovered(n *raftfsm.Node) {
 	switch {
 	case n.Leader() != 0:
 		r.leaderLastSeen = time.Now()
+	case r.self.Identity().Site.Outlived != 0: // SiteCheck decides
 	case recoveredAs != "" && time.Since(r.leaderLastSeen) > recoveredTimeout:
 		r.self.cfg.OnBroken(fmt.Errorf("%w (%s)", ErrRecovered, recoveredAs))
 	}

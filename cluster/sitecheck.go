@@ -36,8 +36,14 @@ type SiteCheck struct {
 // AwaitTurn returns when this member may serve its history. Call it last before raft starts, for a member that was in
 // its cluster before. It returns ErrRecovered if the member is to join the cluster that was recovered from its own.
 func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
-	if !s.self.hasSite() || s.self.isRehearsal() {
+	if !s.self.hasSite() {
 		return nil
+	}
+	if s.self.isRehearsal() { // members that join it are a rehearsal, too
+		return s.self.changeIdentity(func(id *Identity) error {
+			id.Site.IsTrial = true
+			return nil
+		})
 	}
 	s.awaitsTurn.Store(true)
 	defer s.awaitsTurn.Store(false)
@@ -61,7 +67,7 @@ func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("stopped while the member looked for other clusters: %w", ctx.Err())
 		}
-		if verdict == site.Yield && rival.Recovered == sight.Own.ID && !sight.Own.IsNew {
+		if verdict == site.Yield && sight.Own.FollowsByItself(&rival) {
 			return fmt.Errorf("%w (as cluster %s, by %s)", ErrRecovered, rival.ID, rival.Names())
 		}
 		if err := s.act(&sight, verdict, &rival); err != nil || verdict == site.Proceed {
@@ -78,10 +84,7 @@ func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
 // act stores the verdict, and shows it.
 func (s *SiteCheck) act(sight *site.Sight, verdict site.Verdict, rival *site.Cluster) error {
 	err := s.self.changeIdentity(func(id *Identity) error {
-		id.Site.IsNew, id.Site.YieldsTo = id.Site.IsNew && verdict != site.Proceed, 0
-		if verdict == site.Yield {
-			id.Site.YieldsTo = rival.ID
-		}
+		id.Site.Record(sight, verdict, rival, s.self.cfg.ClusterName)
 		return nil
 	})
 	s.sight.Store(sight)
@@ -130,7 +133,7 @@ func (s *SiteCheck) Watch(ctx context.Context) {
 		sight := s.sightOf(seen)
 		s.report(&sight, last)
 		verdict, rival := sight.Decide()
-		if verdict != site.Yield || hadLeader || rival.Recovered == sight.Own.ID { // see stopIfRecovered
+		if verdict != site.Yield || hadLeader || sight.Own.FollowsByItself(&rival) { // see stopIfRecovered
 			verdict = site.Proceed
 		}
 		_ = s.act(&sight, verdict, &rival) // if the identity cannot be written, the next look tries again

@@ -15,7 +15,7 @@ import (
 func (b *bootstrapper) joinSite(ctx context.Context) (*Start, error) {
 	self, note := b.self.Identity(), *b.self.note.Load()
 	seen := b.self.withOwnName(b.site.describeAll(ctx))
-	found := slices.DeleteFunc(seen.settled, func(d *Description) bool { return d.Site.IsRehearsal })
+	found := b.joinable(&seen)
 	goesFirst := func(d *Description) bool {
 		hasBegun := d.Cluster != 0 && self.Cluster == 0
 		return d.Site.WouldFound && (hasBegun || d.ID < self.Member)
@@ -44,9 +44,10 @@ func (b *bootstrapper) joinSite(ctx context.Context) (*Start, error) {
 }
 
 // joinable returns those of the members that gossip has found which this one may join. If --join names some, it keeps
-// only their clusters. A rehearsal that the operator has declared is joined in no other way.
-func (b *bootstrapper) joinable(settled []*Description) []*Description {
-	settled = prefer(settled, (*Description).takesPart)
+// only their clusters. A rehearsal is joined in no other way, except by its own former member; it is added to the
+// failures of seen.
+func (b *bootstrapper) joinable(seen *descriptions) []*Description {
+	settled := prefer(seen.settled, (*Description).takesPart)
 	var named []uint64
 	for _, d := range settled {
 		hosts := []string{localnet.HostOf(d.route.Address), localnet.HostOf(d.Address), d.Name}
@@ -58,8 +59,14 @@ func (b *bootstrapper) joinable(settled []*Description) []*Description {
 	if len(named) > 0 {
 		return prefer(settled, func(d *Description) bool { return slices.Contains(named, d.Cluster) })
 	}
-	settled = slices.DeleteFunc(settled, func(d *Description) bool { return d.Site.IsRehearsal && d.Site.IsTrial })
-	return prefer(settled, func(d *Description) bool { return !d.Site.IsRehearsal })
+	return slices.DeleteFunc(settled, func(d *Description) bool {
+		isForeign := d.Site.IsRehearsal && site.ID(d.Cluster) != b.self.note.Load().Cluster
+		if isForeign {
+			const reason = "it is a rehearsal of a restore, which is joined only if --join names it"
+			seen.failures = append(seen.failures, addressFailure{d.route.Address, reason})
+		}
+		return isForeign
+	})
 }
 
 // takesPart reports whether the member may be of use to one that joins.

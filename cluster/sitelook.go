@@ -113,6 +113,13 @@ func (s *SiteCheck) isApart(own, d *Description) bool {
 func (s *SiteCheck) sightOf(seen descriptions) site.Sight {
 	own := s.self.Description()
 	sight := site.Sight{Own: clusterOf(own)}
+	if sight.Own.YieldedAs != own.ClusterName { // it belongs to another site now
+		sight.Gone = append(sight.Gone, sight.Own.YieldsTo)
+	}
+	note := s.self.note.Load()
+	if s.awaitsTurn.Load() && s.self.isSole() && note.Cluster == sight.Own.ID && note.Index > own.Index {
+		sight.Own.YieldsTo = sight.Own.ID // its data is from before the cluster grew
+	}
 	for _, d := range slices.Concat(seen.all(), seen.twins) {
 		switch {
 		case d.Site.Left != 0 && d.Site.Joins == sight.Own.ID:

@@ -23,9 +23,8 @@ func (l *localMember) isSole() bool {
 // must have been started by hand, alone, and in the place of no member of the cluster that it comes from.
 func (l *localMember) isRehearsal() bool {
 	s, given := l.Identity().Site, l.cfg.Site
-	hasJoiners := l.node.Load() != nil && !l.isSole()
 	isSpare := s.IsNew && s.Peers != "" && !given.IsInstalled && !slices.Contains(s.Peers.Names(), l.cfg.Name)
-	return !given.HasBackup && (s.IsTrial || isSpare && l.founders() == 1 && !hasJoiners)
+	return !given.HasBackup && (s.IsTrial || isSpare && l.founders() == 1)
 }
 
 // founders returns with how many members the settings begin a cluster; 0 if this member only joins.
@@ -66,18 +65,22 @@ func (l *localMember) formerAddresses() []string {
 }
 
 // updateNote keeps a site.Note for as long as the settings would begin a smaller cluster than this one.
-func (l *localMember) updateNote(ms *raftfsm.Membership) {
+func (l *localMember) updateNote(node *raftfsm.Node) {
+	ms := node.Membership()
 	if !l.hasSite() || ms.Self == nil {
 		return
 	}
-	n := site.Note{Cluster: site.ID(ms.Cluster), Boards: len(ms.Boards())}
+	old := *l.note.Load()
+	n := site.Note{Cluster: site.ID(ms.Cluster), Boards: 1, Index: old.Index}
 	for _, m := range ms.Boards() {
-		if m.ID != ms.Self.ID {
-			n.Peers = n.Peers.With(m.Name, addressOf(m.PeerURLs))
+		if m.ID != ms.Self.ID && inRaft(node, m.ID) {
+			n.Peers, n.Boards = n.Peers.With(m.Name, addressOf(m.PeerURLs)), n.Boards+1
 		}
 	}
 	if l.founders() == 0 || n.Boards <= l.founders() {
 		n = site.Note{}
+	} else if n != old {
+		n.Index = node.Status().Applied
 	}
 	l.saveNote(n)
 }

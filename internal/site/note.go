@@ -15,6 +15,8 @@ type Note struct {
 	Cluster ID    `json:"cluster"`
 	Peers   Peers `json:"peers"`
 	Boards  int   `json:"boards"` // number of members, without a witness
+	// Index is a raft index that the member had applied when it wrote the note.
+	Index uint64 `json:"index,omitempty"`
 }
 
 // NoteFile returns the file for the Note beside a data directory. It has a directory of its own, since the user of a

@@ -31,7 +31,7 @@ type Origin struct {
 	From         ID    `json:"from,omitempty"`
 	FromRevision int64 `json:"from_revision,omitempty"`
 	Peers        Peers `json:"peers,omitempty"`    // the members of From
-	IsTrial      bool  `json:"is_trial,omitempty"` // the operator has asked for a rehearsal
+	IsTrial      bool  `json:"is_trial,omitempty"` // it is a rehearsal, until it gets a backup
 	// Overruled has the IDs of the clusters to which the operator has forbidden to yield, separated by spaces.
 	Overruled string `json:"overruled,omitempty"`
 }
@@ -53,7 +53,11 @@ type State struct {
 	// IsNew is set from the beginning of a cluster on this member until its first look has found no obstacle.
 	IsNew    bool `json:"is_new,omitempty"`
 	YieldsTo ID   `json:"yields_to,omitempty"` // the cluster because of which the member serves nothing
-	Left     ID   `json:"left,omitempty"`      // the cluster that the member has left, until it has joined another one
+	// YieldedAs is the cluster name that the member had then.
+	YieldedAs string `json:"yielded_as,omitempty"`
+	// Outlived is a cluster that was recovered from this one, and beside which this one has had a leader.
+	Outlived ID `json:"outlived,omitempty"`
+	Left     ID `json:"left,omitempty"` // the cluster that the member has left, until it has joined another one
 }
 
 // Member is what a member tells others about its site. It is zero for a release up to v0.4.0.

@@ -68,6 +68,28 @@ func (s *Sight) Decide() (verdict Verdict, rival Cluster) {
 	return Yield, Cluster{ID: own.YieldsTo}
 }
 
+// Record stores in s the result of a look and of Decide. The member must not be a rehearsal.
+func (s *State) Record(sight *Sight, verdict Verdict, rival *Cluster, clusterName string) {
+	s.YieldsTo, s.YieldedAs = 0, ""
+	switch verdict {
+	case Proceed:
+		s.IsNew, s.IsTrial = false, false
+	case Yield:
+		s.YieldsTo, s.YieldedAs = rival.ID, clusterName
+	}
+	for _, other := range sight.Others {
+		if sight.Own.HasLeader && other.Recovered == sight.Own.ID {
+			s.Outlived = other.ID
+		}
+	}
+}
+
+// FollowsByItself reports whether the members of c join other without an operator. They do if other was recovered from
+// c, unless c has gone on since.
+func (c *Cluster) FollowsByItself(other *Cluster) bool {
+	return other.Recovered == c.ID && c.Outlived != other.ID && !c.IsNew
+}
+
 func (c *Cluster) decide(other *Cluster) Verdict {
 	// A cluster that began empty claims nothing: it must not keep the one with the data from starting.
 	isRelated := c.IsNew || other.FirstRevision != 0 || other.ID == c.From || other.ID == c.ID

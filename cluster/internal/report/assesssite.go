@@ -48,8 +48,9 @@ func (r *Report) addSuperseded(sight *site.Sight, flag string) {
 	text := fmt.Sprintf("%s serves nothing, since this site has gone on with cluster %s, %s. %s",
 		r.Name, rival.ID, where, own.Compare(rival))
 	f := finding.Superseded.Run(rival.RejoinCommand()+flag).About(r.Name, strings.TrimSpace(text))
-	f.Remedy = fmt.Sprintf("To keep the data of %s instead, run %s on each board of that cluster; if they are gone, "+
-		"run limpet member keep%s here. To set the data aside and join:", r.Name, own.RejoinCommand(), flag)
+	f.Remedy = fmt.Sprintf("If both clusters are meant, give each its own --cluster-name. To keep only the data of "+
+		"%s, run %s on each board of that cluster; if they are gone, run limpet member keep%s here. "+
+		"To set the data aside and join:", r.Name, own.RejoinCommand(), flag)
 	r.add(f)
 }
 

@@ -1,15 +1,22 @@
 package stories
 
 import (
+	"crypto/rand"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"limpet/internal/finding"
 	"limpet/internal/site"
 	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
+	"limpet/raftfsm"
 	"limpet/server"
 	"limpet/server/datadir"
 	"limpet/testtime"
@@ -126,7 +133,13 @@ func TestRehearsalIsHarmless(t *testing.T) {
 				s.clusters[s.clusterOf(s.spare)] = true
 				s.switchOn(s.spare)
 				both := func() bool { return len(slices.Concat(s.histories()...)) == 4 }
-				for _, step := range []func(){func() {}, s.cutPower, func() { s.putInNewCard(s.site[1]) }} {
+				emptyStartsFirst := func() {
+					s.switchOffAll()
+					s.empty(s.site[2])
+					time.Sleep(20 * time.Second)
+					s.cutPower()
+				}
+				for _, step := range []func(){func() {}, emptyStartsFirst, func() { s.putInNewCard(s.site[1]) }} {
 					step()
 					s.await(returnLimit, "the rehearsal and the real cluster to serve", both)
 					time.Sleep(time.Minute)
@@ -215,5 +228,75 @@ func TestRestartIsQuick(t *testing.T) {
 		if more := took(withBeacon) - took(without); more > time.Second {
 			s.violation("the look has delayed a restart by %v", more)
 		}
+	})
+}
+
+// TestJoinerLosesItsPower cuts off a joiner whose log names only the first member so far.
+func TestJoinerLosesItsPower(t *testing.T) {
+	tellCase(t, sole, func(s *ownerStory) {
+		for range 200 {
+			value := make([]byte, 1000)
+			_, _ = rand.Read(value) // it never fails
+			_, err := pb.NewKVClient(s.site[0].conn).Put(s.clientsCtx, &pb.PutRequest{Key: value[:1], Value: value})
+			membertest.Must(s.t, err)
+		}
+		s.network.SetLine(s.site[0].host, s.spare.host, sim.Line{BytesPerSecond: 50_000})
+		s.switchOn(s.spare)
+		s.await(time.Minute, "a part of the log", func() bool {
+			_, sole, _ := raftfsm.LogIndexAndSole(filepath.Join(s.spare.member.DataDir, "raft"))
+			return sole != 0
+		})
+		s.switchOff(s.spare)
+		s.switchOn(s.spare)
+		s.awaitServing(s.site[0], s.spare)
+	})
+}
+
+// TestDataFromBeforeTheSiteGrew puts back only the data directory, while the others are off.
+func TestDataFromBeforeTheSiteGrew(t *testing.T) {
+	tellCase(t, grown, func(s *ownerStory) {
+		first := s.site[0]
+		s.switchOffAll()
+		s.change(first, "put back the first data directory", func(string) {
+			old := os.DirFS(filepath.Join(s.cards[first][0], "data"))
+			membertest.Must(s.t, os.RemoveAll(first.member.DataDir), os.CopyFS(first.member.DataDir, old))
+		})
+		f := s.wantFinding(first, finding.Superseded)
+		s.cutPower()
+		s.awaitServing(s.site[1:]...)
+		s.rejoin(first, f.Command)
+		s.awaitServing(s.site...)
+	})
+}
+
+// TestRebootDoesNotChoose checks that members which have gone on beside a recovered one do not join it by themselves.
+func TestRebootDoesNotChoose(t *testing.T) {
+	tellCase(t, founded, func(s *ownerStory) {
+		old := s.clusterOf(s.site[1])
+		s.toggleCable(s.site[0])
+		s.recover(s.site[0])
+		time.Sleep(15 * time.Second)
+		s.toggleCable(nil)
+		for _, b := range s.site[1:] {
+			s.wantFinding(b, finding.SplitBrain)
+		}
+		s.cutPower()
+		time.Sleep(30 * time.Second)
+		for _, b := range s.site[1:] {
+			if s.clusterOf(b) != old {
+				s.violation("%s has given up its data unasked", b.name)
+			}
+		}
+	})
+}
+
+func TestAnotherNameEndsTheWait(t *testing.T) {
+	tellCase(t, sole, func(s *ownerStory) {
+		s.spare.member.Name = s.site[0].name
+		s.restore(s.spare)
+		s.wantFinding(s.spare, finding.Superseded)
+		s.switchOff(s.site[0])
+		s.change(s.spare, "rename the cluster", func(string) { s.spare.member.ClusterName = "other" })
+		s.awaitServing(s.spare)
 	})
 }
