@@ -341,7 +341,7 @@ type Restored = offline.Restored
 //	    From         ID    `json:"from,omitempty"`
 //	    FromRevision int64 `json:"from_revision,omitempty"`
 //	    Peers        Peers `json:"peers,omitempty"`    // the members of From
-//	    IsTrial      bool  `json:"is_trial,omitempty"` // the operator has asked for a rehearsal
+//	    IsTrial      bool  `json:"is_trial,omitempty"` // it is a rehearsal, until it gets a backup
 //	    // Overruled has the IDs of the clusters to which the operator has forbidden to yield, separated by spaces.
 //	    Overruled string `json:"overruled,omitempty"`
 //	}
