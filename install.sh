@@ -39,7 +39,8 @@ service can read, and the URL of --notify-url into /etc/limpet/notify-url. If th
 not serve with new settings, it gets its old ones back. A new --data-dir moves the data.
 
   --dry-run                     check the settings, print what would change, and change nothing
-  --force                       accept another token, or a --data-dir without this member's data
+  --force                       accept another token, a --data-dir without this member's data, or
+                                --restore-from while the cluster runs on other machines
 
 After the loss of a card, --restore-from makes the new one the old board again: it restores the
 keys and the settings, and from an encrypted backup also the token and the included files. Other
