@@ -227,7 +227,8 @@ func (s *loadTest) recoverMember(m *Member, old string) *loadTest {
 	m.Start()
 	m.WaitReady()
 	m.waitStatus("cluster "+said[1], "leader")
-	if s.waitVoters(m); m.clusterID() != said[1] || said[1] == old {
+	// It may not be the only member any more: one of the old cluster that runs joins at once.
+	if m.clusterID() != said[1] || said[1] == old {
 		s.t.Errorf("%s is in cluster %s; limpet recover printed %s, and the old cluster was %s", m.Name, m.clusterID(), said[1], old)
 	}
 	from := s.checkAcknowledged(m)
