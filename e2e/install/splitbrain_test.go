@@ -38,7 +38,7 @@ func TestOwnerErrs(t *testing.T) {
 	restore, withKey := "--restore-from "+backupFolder, "LIMPET_RECOVERY_KEY="+key
 
 	// A rehearsal runs beside the site until the end of the test.
-	spare.Install(from, restore+" --backup= --member "+first.Name(), withKey).MustSucceed()
+	spare.Install(from, restore+" --backup= --restore-member "+first.Name(), withKey).MustSucceed()
 	spare.waitValue("a", "1")
 	spare.Must("etcdctl put a rehearsed")
 
