@@ -361,7 +361,8 @@ func (m *Machine) checkMoved(what string, want []string) {
 		m.t.Errorf("%s: k3s has written %q, want %q", what, got, limpetTLS)
 	}
 	m.checkClosed()
-	if got := m.Must("find /var/lib/limpet* ! -user limpet -o ! -group limpet; ls -d /var/lib/limpet*"); got != "/var/lib/limpet" {
+	got := m.Must("find /var/lib/limpet* ! -user limpet -o ! -group limpet; ls -d /var/lib/limpet*")
+	if got != "/var/lib/limpet\n/var/lib/limpet.site" {
 		m.t.Errorf("%s: files of another user, or left over:\n%s", what, got)
 	}
 }
