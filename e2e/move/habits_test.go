@@ -50,7 +50,7 @@ func TestImportOnEachMember(t *testing.T) {
 	writeHistory(t, newClient(t, etcd.ClientURL()), 1, true)
 	snapshot := filepath.Join(t.TempDir(), "snapshot.db")
 	saveSnapshot(t, newClient(t, etcd.ClientURL()), snapshot)
-	importOnEach(t, snapshot, newThree(t), func(_ int, s *proc.Server) {
+	importOnEach(t, snapshot, newThree(t), importWaits, func(_ int, s *proc.Server) {
 		s.DataDir = newDir(t)
 		limpet(t, new(any), "snapshot", "restore", "-o", "json", "--name", s.Name, "--data-dir", s.DataDir,
 			"--initial-cluster", s.Initial, snapshot)
@@ -61,18 +61,24 @@ func TestImportOnEachMember(t *testing.T) {
 		proc.Flags("--gossip-address=127.0.0.1:0",
 			"--listen-peer-urls=https://"+s.Peer, "--initial-advertise-peer-urls=https://"+s.Peer)(s)
 	}
-	importOnEach(t, snapshot, withToken, func(i int, s *proc.Server) {
+	// With a token, the later members find the import of the first.
+	importOnEach(t, snapshot, withToken, "limpet member rejoin", func(i int, s *proc.Server) {
 		if i > 0 {
 			s.DataDir = newDir(t)
 		}
 	})
 }
 
-func importOnEach(t *testing.T, snapshot string, all []*proc.Server, mend func(int, *proc.Server)) {
+const importWaits = "but the settings name others"
+
+// importOnEach imports on all members. The first must log importWaits, and the others laterSay.
+func importOnEach(t *testing.T, snapshot string, all []*proc.Server, laterSay string, mend func(int, *proc.Server)) {
+	says := importWaits
 	for _, s := range all {
 		limpet(t, new(importSummary), "import", "etcd", "--data-dir", s.DataDir, "-o", "json", snapshot)
 		s.Launch()
-		awaitLog(t, s, "but the settings name others")
+		awaitLog(t, s, says)
+		says = laterSay
 	}
 	doctor := proc.Command{Path: proc.Binary(t, proc.Limpet), Args: []string{"doctor", "--data-dir", all[0].DataDir}}
 	if text := doctor.Run(t).Stdout; !strings.Contains(text, "critical [import-waits]") {
