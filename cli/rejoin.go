@@ -187,7 +187,7 @@ func (r *rejoining) run(old datadir.Identity) error {
 	return program.PrintResult(r.c, map[string]any{"cluster_id": r.target.ID, "joined": hasJoined}, "%s\n", text)
 }
 
-// awaitJoin returns when the new member has caught up. Once that is in the cluster, there is no limit of time.
+// awaitJoin returns when the new member has caught up. The wait has no time limit while the member has a leader.
 func (r *rejoining) awaitJoin(old datadir.Identity) error {
 	_, _ = fmt.Fprintln(r.c.App.ErrWriter, "joining")
 	for since := time.Now(); wait.Sleep(r.c.Context.Done(), 250*time.Millisecond); {
