@@ -58,6 +58,7 @@ var allowedImports = []importRule{
 		"cluster", "safefile", "server", "trust",
 	}},
 	{"cli/internal/doctor", []string{
+		"internal/member/sharedbackup",
 		"archive", "backup", "cli/internal/backupplace",
 		"cli/internal/change", "cli/internal/k3smove",
 		"cli/internal/witnesscli", "cli/internal/k3s", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline",
@@ -99,6 +100,7 @@ var allowedImports = []importRule{
 		"textfile", "internal/finding",
 	}},
 	{"cli/connect", []string{
+		"internal/member/sharedbackup",
 		"cli/serverflags", "cli/cmdline", "server", "api/ops", "cluster", "certs", "textfile", "internal/proxyenv",
 	}},
 	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile", "internal/member/settings"}},
@@ -108,6 +110,7 @@ var allowedImports = []importRule{
 		"internal/testbed/sim", "internal/testbed/watchtest", "server", "server/servertest", "login", "testtime",
 	}},
 	{"server", []string{
+		"internal/member/sharedbackup",
 		"internal/bugreport", "internal/events", "server/internal/notify", "internal/member/diskalarm",
 		"internal/member/keymemory", "safefile", "internal/member/kubeservers", "server/internal/startrev",
 		"internal/crosssite", "server/clientport", "server/datadir", "server/memtune", "api/console", "api/ops",
@@ -117,6 +120,9 @@ var allowedImports = []importRule{
 		"server/internal/liveness", "internal/fileutil", "internal/invariants", "internal/wait", "internal/damage",
 		"internal/kubelease", "internal/disks", "internal/memory", "internal/httpmemory", "internal/localnet",
 		"internal/finding", "internal/member/settings", "server/internal/offline", "internal/site",
+	}},
+	{"internal/member/sharedbackup", []string{
+		"backup", "internal/damage", "internal/member/settings", "internal/site", "safefile", "textfile", "txn",
 	}},
 	{"server/internal/offline", []string{
 		"archive", "backup", "cluster", "internal/damage", "internal/encryption", "internal/fileutil",

@@ -562,39 +562,6 @@ put_settings() {
 
 # --- backup and restore ---------------------------------------------------------
 
-# take_cluster_backup gives a board that has just joined the backup of its cluster, unless it has its
-# own. The member cannot do that alone: its unit must allow the folder, and root reads the files.
-take_cluster_backup() {
-	[ -n "$STARTED" ] && [ -z "$WAITING" ] || return 0
-	! as_root "$BIN" config get --file "$CONFIG" backup >/dev/null 2>&1 || return 0
-	member_command backup flags >"$TMP/flags"
-	set --
-	while IFS='=' read -r flag value; do
-		case "$flag" in --backup | --backup-*) ;; *) continue ;; esac
-		[ -n "$(setting "${flag#--}")" ] || set -- "$@" "$flag=$value"
-	done <"$TMP/flags"
-	[ $# -gt 0 ] || return 0
-	if [ -z "$JOINS" ]; then
-		info "the cluster has a backup. For this board to take part, run install.sh $*"
-		return 0
-	fi
-	info "taking over the backup of the cluster"
-	if ! set_config "$@" >"$TMP/settings"; then
-		warn "this board cannot ship the backup of its cluster: correct that, and run install.sh $*"
-		return 0
-	fi
-	sed 's/^/          /' "$TMP/settings"
-	case "$(setting backup) $(setting s3-access-key)$(setting s3-credentials-file)" in
-	[!/]*' ') warn "the cluster does not pass on the keys of its bucket: run install.sh --s3-access-key ID --s3-secret-key-file FILE" ;;
-	esac
-	if as_root "$BIN" member can-stop --data-dir "$DATA" >/dev/null; then
-		start_service
-	else
-		warn "$NAME needs a restart for these settings: when all members are back, run install.sh again"
-		as_root touch "$CHANGED"
-	fi
-}
-
 # set_own_flag stores the value $2 of the flag $1, which belongs to this script.
 set_own_flag() {
 	case "$2" in '' | --*) fatal "$1 needs a value; see install.sh --help" ;; esac
@@ -1146,11 +1113,8 @@ main() {
 	put_help
 	enable_service
 	as_root rm -f "/etc/$NAME/restoring"
-	JOINS=true
-	! is_fact in-cluster "$DATA" || JOINS=''
 	start_service "$@"
 	advise warn
-	take_cluster_backup
 	warn_if_apart
 	[ -z "$WITH_K3S" ] || set_up_k3s
 	[ -z "$FIRST" ] || advise next

@@ -101,6 +101,12 @@ func (a *Admin) BackUpFiles(ctx context.Context, sealed []byte, version uint64) 
 	return a.call(ctx, http.MethodPost, fmt.Sprintf("%s?version=%d", filesPath, version), sealed, new(cluster.Report))
 }
 
+// ShareBackup makes all members use the backup settings of this one, with the keys of its bucket.
+func (a *Admin) ShareBackup(ctx context.Context) error {
+	_, err := a.send(ctx, http.MethodPost, sharePath)
+	return err
+}
+
 // EndBackup makes the cluster forget its continuous backup. It fails while a member has --backup.
 func (a *Admin) EndBackup(ctx context.Context) error {
 	_, err := a.send(ctx, http.MethodPost, endPath)

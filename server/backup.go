@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"os"
-	"sync"
 	"sync/atomic"
 
 	"limpet/archive"
@@ -12,6 +11,8 @@ import (
 	"limpet/internal/disks"
 	"limpet/internal/finding"
 	"limpet/internal/invariants"
+	"limpet/internal/member/sharedbackup"
+	"limpet/internal/point"
 	"limpet/internal/wait"
 )
 
@@ -28,12 +29,17 @@ func journalBytes(b Backup) int64 {
 type continuousBackup struct {
 	*replica
 	running atomic.Pointer[runningBackup] // nil: there is no backup
+	own     sharedbackup.Settings
+
+	sharedMu point.Mutex // held while the replica's shared settings change; guards isSaved
+	isSaved  bool
 }
 
 // runningBackup is the backup with one set of settings.
 type runningBackup struct {
 	shipper *archive.Shipper // nil: the settings of the cluster do not work on this member
 	state   func() archive.State
+	plan    backupPlan
 }
 
 // state returns the zero value if there is no backup.
@@ -45,22 +51,26 @@ func (b *continuousBackup) state() archive.State {
 }
 
 // start ships the backup of this member or of its cluster, from when the member serves until ctx ends.
-func (b *continuousBackup) start(ctx context.Context) error {
+func (b *continuousBackup) start(ctx context.Context) (err error) {
 	b.metrics.WatchBackup(b.state)
-	if b.cfg.Backup.Place == "" {
-		// Owner: lifecycle; ends when Stop cancels ctx.
-		b.life.wg.Go(func() { b.followCluster(ctx) })
-		return nil
+	stored := sharedbackup.Load(&b.cfg.Config)
+	b.own, b.isSaved = sharedbackup.OwnSettings(&b.cfg.Config), true
+	if stored.Number == 0 {
+		stored.Own = b.own
+		_ = stored.Save(&b.cfg.Config) // Load ignores a file that stays
 	}
-	// The report comes first. During the first base, it would make the revisions up to the next segment a gap.
-	reported := make(chan struct{})
-	if _, err := b.startShipper(ctx, b.cfg.Backup, reported); err != nil {
+	b.shared.Store(&stored)
+	var stop func()
+	used, ready := b.plan(), make(chan struct{})
+	if used.Place == "" || backup.FullPlace(used.Place, used.keys) != b.own.Place {
+		stop = b.shipOrReport(ctx, used, ready)
+	} else if stop, err = b.startShipper(ctx, used, ready); err != nil {
 		return err
 	}
 	// Owner: lifecycle; ends when Stop cancels ctx.
 	b.life.wg.Go(func() {
 		if wait.For(ctx.Done(), b.life.serving) {
-			b.reportSettings(ctx, sync.OnceFunc(func() { close(reported) }))
+			b.follow(ctx, used, stop, ready)
 		}
 	})
 	return nil
@@ -68,12 +78,14 @@ func (b *continuousBackup) start(ctx context.Context) error {
 
 // startShipper ships with these settings from when ready is closed, until ctx ends or stop is called. stop waits for
 // the end. ready must not be closed before the member serves: until then, the cluster's ID may change.
-func (b *continuousBackup) startShipper(ctx context.Context, o Backup, ready <-chan struct{}) (stop func(), _ error) {
+func (b *continuousBackup) startShipper(
+	ctx context.Context, o backupPlan, ready <-chan struct{},
+) (stop func(), _ error) {
 	key, err := archive.ParsePublicKey(o.PublicKey)
 	if err != nil {
 		return nil, err
 	}
-	place, err := backup.OpenObjects(o.Place, b.cfg.Snapshots.S3)
+	place, err := backup.OpenObjects(o.Place, o.keys)
 	if err != nil {
 		return nil, err
 	}
@@ -85,23 +97,24 @@ func (b *continuousBackup) startShipper(ctx context.Context, o Backup, ready <-c
 		// Owner: none; ends when the file system answers. Stop does not wait, since a mount may hang.
 		go b.checkDisk(ctx, o.Place, disk)
 	}
-	fullPlace := backup.FullPlace(o.Place, b.cfg.Snapshots.S3)
+	fullPlace := backup.FullPlace(o.Place, o.keys)
 	needsKey := func() bool {
 		known := b.node.Membership().Backup
 		return known != nil && known.Place == fullPlace && known.PublicKey != ""
 	}
 	shipper := archive.NewShipper(archive.Config{
-		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention, WantsFiles: len(o.Include) > 0,
-		FullPlace: fullPlace, FromCluster: b.cfg.Backup.Place == "", NeedsKey: needsKey,
+		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention,
+		WantsFiles: len(b.cfg.Backup.Include) > 0,
+		FullPlace:  fullPlace, FromCluster: o.fromCluster, NeedsKey: needsKey,
 		IsNew: !b.cfg.Identity.InCluster(), OnList: checkDisk, OnDataDisk: onDataDisk,
 		Name: b.cfg.ClusterName, Lineage: archive.Lineage(b.dir.Identity().Backup),
-		SaveLineage: func() error { return b.saveLineage(o) },
+		SaveLineage: func() error { return b.saveLineage(o.Backup) },
 		Store:       b.store, Member: b.self, Cluster: b.clusterID, Leading: b.node.Leading,
 		Alone:   func() bool { return len(b.node.Membership().Boards()) == 1 },
 		CatchUp: b.node.ReadIndex, Others: b.others, Settings: b.settings(o), Logger: b.log.Logger,
 	})
-	b.running.Store(&runningBackup{shipper, shipper.State})
-	b.reportLineage(o, shipper.Lineage())
+	b.running.Store(&runningBackup{shipper, shipper.State, o})
+	b.reportLineage(o.Backup, shipper.Lineage())
 	checkDisk()
 	done := make(chan struct{})
 	// Owner: lifecycle; ends with ctx.

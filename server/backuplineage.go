@@ -18,12 +18,14 @@ const backupAnswerTimeout = 3 * time.Second
 // compareWithBackup gives a sole member with old data its finding before it serves.
 func (s *Server) compareWithBackup(ctx context.Context) error {
 	b := s.built.Load().backup
-	if s.cfg.Backup.Place == "" || !s.cfg.Identity.InCluster() || len(b.node.Membership().Boards()) > 1 {
+	running := b.running.Load()
+	uploads := running != nil && running.shipper != nil && !running.plan.fromCluster
+	if !uploads || !s.cfg.Identity.InCluster() || len(b.node.Membership().Boards()) > 1 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, backupAnswerTimeout)
 	defer cancel()
-	if err := b.running.Load().shipper.Compare(ctx); err != nil {
+	if err := running.shipper.Compare(ctx); err != nil {
 		s.log.Info("the data will be compared with the backup when its place answers", "error", err)
 	}
 	return nil

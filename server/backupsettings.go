@@ -3,6 +3,7 @@ package server
 import (
 	"maps"
 	"os"
+	"strings"
 
 	"limpet/archive"
 	"limpet/cluster"
@@ -23,15 +24,22 @@ func ClusterBackupFlags(r *cluster.Report) map[string]string {
 
 // settings returns the function with which the shipper of o reads the settings of this member. o may have
 // come from the cluster.
-func (b *continuousBackup) settings(o Backup) func() archive.Settings {
+func (b *continuousBackup) settings(o backupPlan) func() archive.Settings {
 	flags := map[string]string{}
 	maps.Copy(flags, b.cfg.Given.Flags)
-	if b.cfg.Backup.Place == "" {
-		maps.Copy(flags, settings.BackupFlags(o))
+	if o.isRemembered || b.shared.Load().Number != 0 {
+		o.Include = b.cfg.Backup.Include
+		maps.DeleteFunc(flags, func(name, _ string) bool { return strings.HasPrefix(name, "backup") })
+		maps.Copy(flags, settings.BackupFlags(o.Backup))
+	}
+	secret := b.cfg.Snapshots.S3.SecretKey
+	if o.keys != b.cfg.Snapshots.S3 && !b.cfg.Snapshots.S3.Given() {
+		maps.DeleteFunc(flags, func(name, _ string) bool { return strings.HasPrefix(name, "s3-") })
+		flags["s3-access-key"], secret = o.keys.AccessKey, o.keys.SecretKey
 	}
 	fixed := archive.Settings{
 		Name: b.cfg.MemberName(), Board: BoardID(), Flags: flags,
-		HasToken: b.cfg.Keyring != nil, S3SecretKey: b.cfg.Snapshots.S3.SecretKey,
+		HasToken: b.cfg.Keyring != nil, S3SecretKey: secret,
 	}
 	if !fixed.HasToken {
 		if secret, err := datadir.ReadAutoTLSSecret(b.cfg.DataDir); err == nil {

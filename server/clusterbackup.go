@@ -7,84 +7,113 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"sync"
 	"time"
 
 	"limpet/archive"
+	"limpet/backup"
 	"limpet/internal/member/settings"
+	"limpet/internal/member/sharedbackup"
 	"limpet/internal/wait"
+	"limpet/server/datadir"
 	"limpet/txn"
 )
 
 // The cluster remembers the settings of its backup, so that the backup does not end silently with the last member
-// that has --backup. Members with that setting report it; all others use what the cluster remembers. A member with
-// --backup always ships, whatever the cluster remembers.
+// that has --backup. Members with that flag, or with shared settings, report them, and always upload. All others use
+// what the cluster remembers.
 
-// rememberRetry is the pause after the cluster has not taken the settings of the backup.
-const rememberRetry = time.Second
+const (
+	// rememberRetry is the pause after the cluster has not taken the settings of the backup.
+	rememberRetry = time.Second
+	// askSharedEvery is for a member that has missed new shared settings. Usually their report makes it ask at once.
+	askSharedEvery = time.Minute
+)
 
-// reportSettings makes the cluster remember this member's settings, until ctx ends. It replaces other settings only
-// once after the start, so that members with different ones do not take turns. It never drops the key of a place.
-// It calls tried after each attempt.
-func (b *continuousBackup) reportSettings(ctx context.Context, tried func()) {
-	own := settings.RecordOfBackup(b.cfg.Backup, b.cfg.Snapshots.S3)
-	for mayReplace := true; ctx.Err() == nil; {
-		known := b.node.Membership().Backup
-		dropsKey := known != nil && known.Place == own.Place && known.PublicKey != "" && own.PublicKey == ""
-		replaces := mayReplace && !dropsKey && !reflect.DeepEqual(known, own)
-		var err error
-		if known == nil || replaces {
-			_, err = b.node.Propose(ctx, own)
+// backupPlan has the settings with which a member uploads. Without a place, there is no backup.
+type backupPlan struct {
+	Backup
+	keys         backup.S3
+	isRemembered bool // it is only what the cluster remembers
+	fromCluster  bool // see archive.Config
+}
+
+func (b *continuousBackup) plan() (p backupPlan) {
+	shared, members := b.shared.Load().Edit(b.own), b.node.Membership()
+	p.Backup, p.keys = shared.Resolve(&b.cfg.Config)
+	p.fromCluster = shared.Place != "" && shared.Place != b.own.Place && len(members.Boards()) > 1
+	if p.Place == "" && members.Backup != nil {
+		p.Backup, p.isRemembered, p.fromCluster = settings.BackupOfRecord(members.Backup), true, true
+		p.PublicKey = cmp.Or(b.cfg.Backup.PublicKey, p.PublicKey) // a member with a key ships nothing in clear
+	}
+	return p
+}
+
+// follow keeps the backup running with the current settings, until ctx ends. stop ends the uploads with those in
+// used. They begin when follow closes ready, after the first report: during the first base, a report would make the
+// revisions up to the next segment a gap.
+func (b *continuousBackup) follow(ctx context.Context, used backupPlan, stop func(), ready chan struct{}) {
+	begin := sync.OnceFunc(func() { close(ready) })
+	mayReplace, reported := true, b.shared.Load().Number
+	for ctx.Err() == nil {
+		if err := b.updateShared(ctx, nil); err != nil && b.log.Notices.Add("shared-backup", err.Error()) {
+			b.log.Warn(err.Error())
 		}
-		tried()
-		var retry <-chan time.Time
-		if err == nil {
-			mayReplace = false
+		number, next, pause := b.shared.Load().Number, b.plan(), wait.UntilTick(askSharedEvery)
+		if b.reportSettings(ctx, next, mayReplace, number != reported) == nil {
+			mayReplace, reported = false, number
 		} else {
-			retry = time.After(rememberRetry)
+			pause = rememberRetry
 		}
+		if !reflect.DeepEqual(next, used) {
+			stop()
+			used, stop = next, b.shipOrReport(ctx, next, ready)
+		}
+		begin()
 		select {
 		case <-ctx.Done():
-		case <-retry:
+		case <-time.After(pause):
 		case <-b.membersChanged:
 		}
 	}
 }
 
-// followCluster ships with the settings that the cluster remembers, until ctx ends.
-func (b *continuousBackup) followCluster(ctx context.Context) {
-	var used *txn.Backup
-	stop := func() {}
-	for ctx.Err() == nil {
-		if known := b.node.Membership().Backup; !reflect.DeepEqual(known, used) {
-			stop()
-			used, stop = known, b.shipForCluster(ctx, known)
-		}
-		wait.For(ctx.Done(), b.membersChanged)
+// reportSettings makes the cluster remember p. mayReplace is set only once after the start, so that members with
+// different flags do not take turns. It never drops the key of a place. New shared settings are reported also if only
+// their secret has changed, so that the others ask for them.
+func (b *continuousBackup) reportSettings(ctx context.Context, p backupPlan, mayReplace, isNew bool) (err error) {
+	if p.Place == "" || p.isRemembered {
+		return nil
 	}
+	own, known := settings.RecordOfBackup(p.Backup, p.keys), b.node.Membership().Backup
+	dropsKey := known != nil && known.Place == own.Place && known.PublicKey != "" && own.PublicKey == ""
+	replaces := mayReplace && !dropsKey && !reflect.DeepEqual(known, own)
+	if known == nil || replaces || isNew {
+		_, err = b.node.Propose(ctx, own)
+	}
+	return err
 }
 
-// shipForCluster starts to ship with the settings of the cluster, which may be nil. stop waits for the end.
-func (b *continuousBackup) shipForCluster(ctx context.Context, remembered *txn.Backup) (stop func()) {
-	if remembered == nil {
-		b.log.Info("the continuous backup was ended")
-		b.running.Store(nil)
+// shipOrReport is startShipper for settings that may not work on this member. Its state then has the error.
+func (b *continuousBackup) shipOrReport(ctx context.Context, p backupPlan, ready <-chan struct{}) (stop func()) {
+	if p.Place == "" {
+		if b.running.Swap(nil) != nil {
+			b.log.Info("the continuous backup was ended")
+		}
 		b.reportLineage(Backup{}, archive.Lineage{})
 		return func() {}
 	}
-	b.log.Info("this member has no --backup, and uses the settings of its cluster; limpet backup end ends that",
-		"place", remembered.Place)
-	o := settings.BackupOfRecord(remembered)
-	o.PublicKey = cmp.Or(b.cfg.Backup.PublicKey, o.PublicKey) // a member with a key ships nothing in clear
-	stop, err := b.startShipper(ctx, o, b.life.serving)
+	b.log.Info("this member uses the backup settings of its cluster", "place", p.Place)
+	stop, err := b.startShipper(ctx, p, ready)
 	if err == nil {
 		return stop
 	}
 	b.log.Error("this member cannot ship the backup of its cluster", "error", err)
 	since := time.Now()
-	b.running.Store(&runningBackup{state: func() archive.State {
+	b.running.Store(&runningBackup{plan: p, state: func() archive.State {
 		return archive.State{
-			Place: remembered.Place, FullPlace: remembered.Place, FromCluster: true, Error: err.Error(),
-			IntervalMs: remembered.IntervalMs, GenerationMs: remembered.GenerationMs,
+			Place: p.Place, FullPlace: p.Place, FromCluster: true, Error: err.Error(),
+			IntervalMs: p.Interval.Milliseconds(), GenerationMs: p.Generation.Milliseconds(),
 			LagMs: max(time.Since(since).Milliseconds(), 1), Isolated: true,
 		}
 	}})
@@ -100,7 +129,8 @@ func (b *continuousBackup) end(ctx context.Context) error {
 	}
 	var owners []string
 	for _, m := range b.local.Report(ctx).Members {
-		if m.Backup != nil && !m.Backup.FromCluster {
+		lacksFlag := datadir.ParseID(m.ID) == b.self && b.own.Place == ""
+		if m.Backup != nil && !m.Backup.FromCluster && !lacksFlag {
 			owners = append(owners, m.Name)
 		}
 	}
@@ -111,6 +141,11 @@ func (b *continuousBackup) end(ctx context.Context) error {
 	}
 	if b.node.Membership().Backup == nil {
 		return errors.New("this cluster has no continuous backup")
+	}
+	if b.shared.Load().Number != 0 {
+		if err := b.updateShared(ctx, new(sharedbackup.Settings)); err != nil {
+			return err
+		}
 	}
 	_, err := b.node.Propose(ctx, &txn.Backup{})
 	return err

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"maps"
 	"math"
 	"os"
 	"slices"
@@ -25,6 +26,7 @@ const boardTimeout = 200 * time.Millisecond
 // healthReader finds the facts about this member for cluster.Config.Health.
 type healthReader struct {
 	*peering
+	built  *builtServices
 	shared map[string]string // the Shared flags; only read
 
 	mu      sync.Mutex      // guards the fields below
@@ -43,7 +45,24 @@ func (h *healthReader) health() *cluster.Health {
 	if r := h.replica.Load(); r != nil {
 		out.DatabaseBytes = r.store.Stats().Size
 	}
+	if s := h.built.Load(); s != nil {
+		s.backup.addHealth(&out)
+	}
 	return &out
+}
+
+// addHealth lets a report compare the backup settings of the members.
+func (b *continuousBackup) addHealth(h *cluster.Health) {
+	running := b.running.Load()
+	if running == nil {
+		return
+	}
+	p := running.plan
+	h.Settings = maps.Clone(h.Settings)
+	h.Settings["backup-public-key"] = "(none)"
+	if p.PublicKey != "" { // with the whole key, a backup can be forged
+		h.Settings["backup-public-key"] = "age1…" + p.PublicKey[max(0, len(p.PublicKey)-8):]
+	}
 }
 
 // recentBoard returns the result of readBoard. If a disk hangs, it returns the one before.

@@ -164,28 +164,36 @@ func (m *monitor) serveView(context.Context, *wrapperspb.BytesValue) (*wrappersp
 
 // askViews returns the views of the other boards of r that answer, by their IDs. Earlier releases have none.
 func askViews(ctx context.Context, local *cluster.Local, r *cluster.Report) map[string]*notify.View {
+	var others []string
+	for _, other := range r.Members {
+		if other.ID != r.Member && !other.IsWitness() {
+			others = append(others, other.ID)
+		}
+	}
+	return askBoards[notify.View](ctx, local, others, viewMethod)
+}
+
+// askBoards calls a method of the peer port that returns JSON. It returns the answers that arrive, by member ID.
+func askBoards[T any](ctx context.Context, local *cluster.Local, ids []string, method string) map[string]*T {
 	ctx, cancel := context.WithTimeout(ctx, notify.AskTimeout)
 	defer cancel()
 	var (
-		wg    sync.WaitGroup
-		mu    sync.Mutex // guards views
-		views = make(map[string]*notify.View)
+		wg      sync.WaitGroup
+		mu      sync.Mutex // guards results
+		results = make(map[string]*T)
 	)
-	for _, other := range r.Members {
-		if other.ID == r.Member || other.IsWitness() {
-			continue
-		}
+	for _, id := range ids {
 		// Owner: this call; ends with the answer or its deadline.
 		wg.Go(func() {
-			answer, view := new(wrapperspb.BytesValue), new(notify.View)
-			err := local.Call(ctx, datadir.ParseID(other.ID), viewMethod, wrapperspb.Bytes(nil), answer)
-			if err == nil && json.Unmarshal(answer.Value, view) == nil {
+			answer, result := new(wrapperspb.BytesValue), new(T)
+			err := local.Call(ctx, datadir.ParseID(id), method, wrapperspb.Bytes(nil), answer)
+			if err == nil && json.Unmarshal(answer.Value, result) == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				views[other.ID] = view
+				results[id] = result
 			}
 		})
 	}
 	wg.Wait()
-	return views
+	return results
 }

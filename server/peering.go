@@ -86,6 +86,7 @@ func openPeering(
 	}
 	methods := append(peerMethods(built), cluster.Method(bugReportMethod, p.serveBugReport))
 	methods = append(methods, cluster.Method(viewMethod, p.monitor.serveView))
+	methods = append(methods, cluster.Method(sharedBackupMethod, built.serveSharedBackup))
 	p.port = peer.Open(peer.Config{
 		Listeners: listeners, TLS: secure.Accept, CallTLS: secure.Call, IsPlain: p.local.Plain,
 		LocalAddr: chooseLocalAddr(p.cfg, p.log), Machine: p.cfg.Machine,
@@ -134,7 +135,7 @@ func (p *peering) newLocal(
 		Events:        p.events,
 		HasLostWrites: p.hasOtherHistory.Load,
 		KeyMemory:     c.Plan().Keys,
-		Health:        (&healthReader{peering: p, shared: c.SharedSettings()}).health,
+		Health:        (&healthReader{peering: p, built: built, shared: c.SharedSettings()}).health,
 		// Package cluster calls these only after setReplica.
 		KeyGuard:       func() *keymemory.Guard { return p.replica.Load().keyMemory },
 		DiskErr:        func() error { return p.replica.Load().diskErr() },

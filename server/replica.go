@@ -17,6 +17,7 @@ import (
 	"limpet/internal/member/diskalarm"
 	"limpet/internal/member/keymemory"
 	"limpet/internal/member/settings"
+	"limpet/internal/member/sharedbackup"
 	"limpet/internal/wait"
 	"limpet/lease"
 	"limpet/login"
@@ -188,6 +189,8 @@ type replica struct {
 	keyMemory *keymemory.Guard
 
 	snapshots atomic.Pointer[backup.Keeper] // nil without a schedule
+
+	shared atomic.Pointer[sharedbackup.State] // nil until the backup has started
 }
 
 // openReplica opens the raft log, which brings the database up to date.

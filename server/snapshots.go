@@ -69,6 +69,9 @@ func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func()
 
 // backupPublicKey returns the public key of the backup, or "" if there is none. It may change while the member runs.
 func (r *replica) backupPublicKey() string {
+	if shared := r.shared.Load(); shared != nil && shared.PublicKey != "" {
+		return shared.PublicKey
+	}
 	if known := r.node.Membership().Backup; known != nil && r.cfg.Backup.PublicKey == "" {
 		return known.PublicKey
 	}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/cli/serverflags"
+	"limpet/internal/member/sharedbackup"
 	"limpet/server"
 )
 
@@ -52,6 +53,7 @@ func FindInstalledMember() (*InstalledMember, error) {
 	}
 	m.Config, m.clientCert, m.clientKey = cfg, c.String("client-cert-file"), c.String("client-key-file")
 	m.Config.DataDir = cmp.Or(m.Config.DataDir, "/var/lib/limpet")
+	sharedbackup.Apply(&m.Config, m.file)
 	m.Endpoint = m.localURL(cfg.ListenClientURLs)
 	m.httpEndpoint = m.localURL(cfg.ListenClientHTTPURLs)
 	return m, nil

@@ -146,3 +146,9 @@ func Sentence(text string, names ...string) string {
 	}
 	return strings.TrimSuffix(text, ".") + "."
 }
+
+// EnableBackup returns the command that enables the backup in a place.
+func EnableBackup(place string) string { return "limpet backup enable " + Quote(place) }
+
+// Quote returns a text as one word of a Command.
+func Quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

@@ -26,6 +26,9 @@ func NoteFile(dataDir string) string {
 	return filepath.Join(dataDir+".site", "cluster.json")
 }
 
+// BackupFolder is the directory beside the Note that has the shared settings of the backup.
+const BackupFolder = "backup"
+
 // ReadNote returns the zero Note if the file is missing or damaged.
 func ReadNote(file string) (n Note) {
 	if damage.ReadSealed(file, &n) != nil {

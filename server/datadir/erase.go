@@ -47,6 +47,9 @@ func Erase(path string) (left []string, err error) {
 			return nil, err
 		}
 	}
+	if err := os.RemoveAll(filepath.Join(filepath.Dir(site.NoteFile(path)), site.BackupFolder)); err != nil {
+		return nil, err
+	}
 	_ = site.Note{}.Save(site.NoteFile(path)) // if it stays, a new member waits, and says why
 	left, err = removeLimpetFiles(path)
 	if err != nil || len(left) > 0 {

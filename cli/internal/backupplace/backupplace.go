@@ -4,6 +4,7 @@ package backupplace
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -39,6 +40,18 @@ func InstalledConfig() (server.Config, error) {
 	return m.Config, nil
 }
 
+// InUse returns the backup of a member. If its settings have none, it asks the member what its cluster remembers.
+func InUse(ctx context.Context, cfg *server.Config) server.Backup {
+	b := cfg.Backup
+	if b.Place != "" || cfg.DataDir == "" {
+		return b
+	}
+	if r, err := server.AdminOf(cfg.DataDir).Report(ctx); err == nil && r.Backup != nil {
+		b.Place, b.PublicKey = r.Backup.Place, cmp.Or(b.PublicKey, r.Backup.PublicKey)
+	}
+	return b
+}
+
 // Open lists the place from, or that of the installed member. If the place has lines of cluster, which is an ID or a
 // name, it leaves the others out.
 func Open(c *cli.Context, from, cluster string) (*Place, error) {
@@ -46,7 +59,10 @@ func Open(c *cli.Context, from, cluster string) (*Place, error) {
 	if err != nil {
 		return nil, err
 	}
-	if from = cmp.Or(from, cfg.Backup.Place); from == "" {
+	if from == "" {
+		from = InUse(c.Context, &cfg).Place
+	}
+	if from == "" {
 		return nil, errors.New("--place is missing: " +
 			"give the folder or s3://bucket/folder that the members have as --backup")
 	}

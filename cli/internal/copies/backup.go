@@ -219,8 +219,7 @@ func backupFlagsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "flags", Usage: "print the flags of the backup that the cluster remembers",
 		Description: "The command asks the member on this machine, and prints one flag on each line, or\n" +
-			"nothing if the cluster has no backup. A service can use these settings only after root\n" +
-			"has given them to install.sh or to limpet config set.",
+			"nothing if the cluster has no backup.",
 		Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: printBackupFlags,
 	}
 }

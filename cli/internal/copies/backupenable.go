@@ -26,6 +26,7 @@ import (
 	"limpet/cli/serverflags"
 	"limpet/cluster"
 	"limpet/internal/finding"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/server"
 )
@@ -37,7 +38,8 @@ func backupEnableCommand() *cli.Command {
 	return &cli.Command{
 		Name: "enable", Usage: "set up an encrypted backup with k3s's files, and try a restore", ArgsUsage: "PLACE",
 		Description: "The command tries the place, prints a new recovery key, restarts the installed member\n" +
-			"with the backup, and restores that into a temporary file. Run it on each board in turn.\n" +
+			"with the backup, and restores that into a temporary file. Run it once, on any board:\n" +
+			"the other members, and those that join later, get the same settings.\n" +
 			"If the cluster has a key, the command uses that one, so you can also repeat it.\n\n" +
 			"    sudo limpet backup enable /mnt/nas/limpet\n" +
 			"    sudo limpet backup enable 's3://boards/kitchen?endpoint=https://s3.example.org'\n\n" +
@@ -116,8 +118,9 @@ func (e *backupEnabler) run() error {
 		}
 	}
 	for _, m := range e.report.Members {
-		if !m.IsWitness() && (m.Backup == nil || m.Backup.FromCluster || m.Backup.FullPlace != e.place) {
-			printFact(e.out, "next", "run this command on %s, too", printer.Printable(m.Name))
+		if m.Answers && !m.IsWitness() && m.Version != e.c.App.Version {
+			printFact(e.out, "next", "%s runs another version; up to v0.4.0, run this command there, too, with "+
+				"--backup-public-key %s", printer.Printable(m.Name), e.publicKey)
 		}
 	}
 	return program.PrintResult(e.c, backupList{e.place, []backupCluster{proof}}, "backup in %s: enabled\n", e.place)
@@ -139,8 +142,13 @@ func (e *backupEnabler) begin() (err error) {
 	if e.report, err = server.AdminOf(e.old.DataDir).Report(e.c.Context); err != nil || e.report.Leader == "" {
 		return errors.New("the member does not serve, so its cluster's key is not known: run limpet doctor")
 	}
+	_, inFile, _ := e.change.Read() // InstalledConfig has returned the error
 	// A board with a shorter retention would remove what the others keep.
 	for _, name := range []string{"backup-interval", "backup-generation", "backup-retention"} {
+		// A value in the file that the member does not use has been replaced by the cluster's.
+		if inUse := settings.BackupFlags(e.old.Backup)[name]; inUse != settings.BackupFlags(inFile.Backup)[name] {
+			e.change.Unset(name)
+		}
 		if value := server.ClusterBackupFlags(e.report)[name]; value != "" && e.change.Value(name) == "" {
 			e.change.Set(name, value)
 		}
@@ -169,6 +177,9 @@ func (e *backupEnabler) includeFiles() error {
 
 // prove sends the files, and reads the backup from this board.
 func (e *backupEnabler) prove() (proof backupCluster, _ error) {
+	if err := server.AdminOf(e.old.DataDir).ShareBackup(e.c.Context); err != nil {
+		return proof, err
+	}
 	name, err := e.awaitBase()
 	if err != nil {
 		return proof, err

@@ -45,7 +45,7 @@ func (e *backupEnabler) chooseKey() (err error) {
 		}
 	}
 	if inUse != "" && inUse != e.publicKey {
-		printFact(e.out, "key", "it changes. Give it to all boards, and keep the old recovery key for older copies")
+		printFact(e.out, "key", "it changes for all members. Keep the old recovery key for older copies")
 	}
 	e.change.Set("backup-public-key", e.publicKey)
 	return err

@@ -21,6 +21,7 @@ import (
 	"limpet/cli/serverflags"
 	"limpet/cluster"
 	"limpet/internal/finding"
+	"limpet/internal/member/sharedbackup"
 	"limpet/server"
 )
 
@@ -174,6 +175,9 @@ func (e *examination) examineMember() {
 		e.checkConfig(finding.Warning)
 		e.checkRestartPending()
 		e.checkRunningService()
+		if e.config != nil {
+			sharedbackup.Apply(e.config, e.file)
+		}
 		e.checkK3s()
 		e.checkBackupPlace()
 		e.checkBackupFiles()

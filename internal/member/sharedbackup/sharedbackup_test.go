@@ -1,0 +1,57 @@
+package sharedbackup
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"limpet/internal/member/settings"
+	"limpet/txn"
+)
+
+func TestFollow(t *testing.T) {
+	backup := Settings{Backup: txn.Backup{Place: "/nas"}}
+	for name, c := range map[string]struct {
+		own, other Shared
+		follows    bool
+	}{
+		"the first settings":        {Shared{}, Shared{backup, 1, 5}, true},
+		"newer":                     {Shared{backup, 1, 4}, Shared{backup, 1, 5}, true},
+		"older":                     {Shared{backup, 1, 6}, Shared{backup, 1, 5}, false},
+		"this member has joined":    {Shared{backup, 2, 6}, Shared{backup, 1, 5}, true},
+		"the other one has joined":  {Shared{backup, 1, 4}, Shared{backup, 2, 5}, false},
+		"the end":                   {Shared{backup, 1, 4}, Shared{Settings{}, 1, 5}, true},
+		"an end before this joined": {Shared{}, Shared{Settings{}, 1, 5}, false},
+	} {
+		if got := (State{Shared: c.own}).Follow(c.other, 1); (got.Number == 5) != c.follows {
+			t.Errorf("%s: got %+v, want it to follow: %v", name, got, c.follows)
+		}
+	}
+}
+
+// TestBucketReachesCommands passes the keys of a bucket to a member without any, whose included files must stay.
+func TestBucketReachesCommands(t *testing.T) {
+	dir, first, second := t.TempDir(), settings.DefaultConfig(), settings.DefaultConfig()
+	second.DataDir = filepath.Join(dir, "data")
+	first.Backup.Place, first.Backup.Include = "s3://boards/a?endpoint=https://127.0.0.1:9", []string{"/etc/shadow"}
+	keys := &first.Snapshots.S3
+	keys.AccessKey, keys.SecretKeyFile, keys.CAFile = "id", dir+"/secret", dir+"/secret"
+	if err := os.WriteFile(keys.SecretKeyFile, []byte("hunter2\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := (State{Own: OwnSettings(&second)}).With(OwnSettings(&first)).Save(&second); err != nil {
+		t.Fatal(err)
+	}
+	Apply(&second, "config.yaml")
+	got := second.Snapshots.S3.At(second.Backup.Place)
+	ca, _ := os.ReadFile(got.CAFile)
+	if got.Bucket != "boards" || got.SecretKey != "hunter2" || len(ca) == 0 || len(second.Backup.Include) > 0 {
+		t.Errorf("got %+v and %+v, want the bucket with its keys, and no files", second.Backup, got)
+	}
+	if other := second.Snapshots.S3.At("s3://boards?endpoint=https://127.0.0.2:9"); other.SecretKey != "" {
+		t.Error("the secret would be used for another store")
+	}
+	if info, err := os.Stat(file(&second, "settings-1.json")); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("got %v, %v, want a file with the mode 0600", info, err)
+	}
+}

@@ -1,0 +1,94 @@
+package server
+
+import (
+	"slices"
+	"testing"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/internal/finding"
+	"limpet/internal/member/settings"
+	"limpet/internal/testbed/sim"
+	"limpet/testtime"
+)
+
+// withNewBackup gives a member a place and a new key, and returns the recovery key.
+func withNewBackup(t *testing.T, cfg *Config, place string) archive.RecoveryKeys {
+	t.Helper()
+	recovery, public, err := archive.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.Backup.Place, cfg.Backup.PublicKey, cfg.Backup.Interval = place, public, settings.MinBackupInterval
+	keys, _ := archive.ParseRecoveryKeys(recovery)
+	return keys
+}
+
+// wantBackup checks that all members come to use a place and a key, and that the key restores a new write.
+func wantBackup(t *testing.T, members []*member, want Backup, keys archive.RecoveryKeys) {
+	t.Helper()
+	for _, m := range members {
+		testtime.Until(t, m.cfg.Name+" to follow", func() bool {
+			r := m.backup.running.Load()
+			return r != nil && r.plan.Place == want.Place && r.plan.PublicKey == want.PublicKey &&
+				m.backupPublicKey() == want.PublicKey && !r.plan.isRemembered
+		})
+	}
+	members[0].putAfterElection("a", "1")
+	objects, err := backup.OpenObjects(want.Place, backup.S3{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	testtime.Until(t, "the key to restore the write", func() bool {
+		lines, _ := archive.Lines(t.Context(), objects)
+		if len(lines) != 1 {
+			return false
+		}
+		lines[0].Keys = keys
+		moment, err := lines[0].Restore(t.Context(), archive.Target{}, sim.TempDir(t)+"/db")
+		return err == nil && moment.Revision == members[0].store.Rev()
+	})
+}
+
+func TestBackupIsSetOnce(t *testing.T) { simulate(t, testBackupIsSetOnce) }
+
+func testBackupIsSetOnce(t *testing.T) {
+	place, cfgs := sim.TempDir(t), threeFounders(t)
+	keys := withNewBackup(t, &cfgs[0], place)
+	withNewBackup(t, &cfgs[1], place)
+	members := startAll(t, cfgs...)
+	differs := func() bool {
+		return slices.ContainsFunc(members[2].local.Report(t.Context()).Findings, finding.SettingsDiffer.Matches)
+	}
+	restart := func(i int) {
+		members[i].stop()
+		members[i] = start(t, cfgs[i])
+	}
+	testtime.Until(t, "a finding about the two keys", differs)
+	if err := adminOf(t, cfgs[0].DataDir).ShareBackup(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	wantBackup(t, members, cfgs[0].Backup, keys)
+	restart(1) // its own key must not come back
+	wantBackup(t, members, cfgs[0].Backup, keys)
+
+	// A change of one member's flags reaches a member that was away, and whose retention was changed meanwhile.
+	members[0].stop()
+	keys = withNewBackup(t, &cfgs[2], sim.TempDir(t))
+	restart(2)
+	wantBackup(t, members[1:], cfgs[2].Backup, keys)
+	cfgs[0].Backup.Retention = 30
+	members[0] = start(t, cfgs[0])
+	testtime.Until(t, "the new retention", func() bool { return members[1].backup.plan().Retention == 30 })
+	wantBackup(t, members, cfgs[2].Backup, keys)
+	if differs() {
+		t.Error("the settings still differ")
+	}
+
+	cfgs[2].Backup.Place = ""
+	restart(2)
+	testtime.Until(t, "the end", func() bool { return adminOf(t, cfgs[1].DataDir).EndBackup(t.Context()) == nil })
+	for _, m := range members {
+		testtime.Until(t, m.cfg.Name+" to end its backup", func() bool { return m.backup.report() == nil })
+	}
+}
