@@ -46,6 +46,7 @@ var allowedImports = []importRule{
 		"testtime",
 	}},
 	{"cli/internal/copies", []string{
+		"internal/member/kubeservers",
 		"cli/internal/change", "internal/finding", "internal/wait", "server/datadir", "internal/site",
 		"archive", "backup", "cli/cmdline", "cli/connect", "cli/internal/backupplace", "cli/internal/k3s",
 		"cli/internal/logging", "cli/internal/program", "cli/internal/recoverykey", "cli/internal/setup", "cli/printer",
@@ -66,10 +67,12 @@ var allowedImports = []importRule{
 		"internal/finding", "internal/member/settings",
 	}},
 	{"cli/internal/k3smove", []string{
+		"internal/finding", "migrate", "textfile",
 		"cli/cmdline", "cli/connect", "cli/internal/change", "cli/internal/k3s", "cli/internal/program",
 		"cli/printer", "cluster", "internal/fileutil", "safefile", "server", "server/datadir",
 	}},
 	{"cli/internal/change", []string{
+		"cli/internal/k3s", "internal/finding",
 		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/member/settings",
 		"safefile", "cluster", "internal/disks", "server", "server/datadir", "systemd", "cli/internal/program", "trust",
 		"internal/localnet", "internal/othertoken",
@@ -87,18 +90,20 @@ var allowedImports = []importRule{
 		"internal/revtime",
 		"cli/internal/program",
 	}},
-	{"cli/internal/program", []string{"internal/disks", "internal/fileutil", "cli/printer", "cli/cmdline", "systemd"}},
 	{"cli/internal/revert", []string{"kubeobject", "internal/wait", "internal/plural"}},
 	{"cli/internal/backupplace", []string{
+		"cli/internal/k3s",
 		"cli/connect", "cli/printer", "cli/serverflags", "cli/cmdline", "server", "archive", "backup",
 	}},
 	{"cli/internal/recoverykey", []string{"cli/printer", "internal/encryption", "textfile"}},
 	{"cli/tcpproxy", []string{"internal/wait"}},
 	{"cli/internal/k3s", []string{
+		"cli/internal/program", "internal/member/settings", "kubeobject",
 		"sqlstore",
 		"server", "server/clientport", "server/datadir", "internal/member/kubeservers", "trust", "certs", "safefile",
 		"textfile", "internal/finding",
 	}},
+	{"cli/internal/program", []string{"internal/disks", "internal/fileutil", "cli/printer", "cli/cmdline", "systemd"}},
 	{"cli/connect", []string{
 		"internal/member/sharedbackup",
 		"cli/serverflags", "cli/cmdline", "server", "api/ops", "cluster", "certs", "textfile", "internal/proxyenv",
@@ -132,6 +137,7 @@ var allowedImports = []importRule{
 	}},
 	{"internal/bugreport", nil},
 	{"internal/member/settings", []string{
+		"internal/finding",
 		"api", "archive", "backup", "certs", "cluster", "discovery", "internal/autocompact", "internal/damage",
 		"internal/fileutil", "internal/kubelease", "internal/localnet", "internal/memory", "login", "server/clientport",
 		"server/datadir", "textfile", "trust", "txn", "witness/link", "internal/site",

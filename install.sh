@@ -18,7 +18,7 @@ Installs limpet as a service, or upgrades it. Run it as root, or as somebody who
 
   sh install.sh                           one board, or the first of several
   sh install.sh --k3s                     the same, and then limpet k3s setup; asks on a terminal
-  sh install.sh --bootstrap-expect 3      the first of three that begin together
+  sh install.sh --bootstrap-expect 3      the first of three that begin together; add --k3s for k3s
   LIMPET_TOKEN=... sh install.sh --join board1      one more board
   sh install.sh --backup /mnt/nas/limpet            with a continuous backup
   sh install.sh --image                   in an image for many cards: no start, no token, no IDs
@@ -511,7 +511,7 @@ in_step() {
 	# shellcheck disable=SC2016 # for the other shell
 	variables | as_root sh -c 'eval "$(cat)"; exec env "$@"' sh INSTALL_LIMPET_STARTS=true "INSTALL_LIMPET_STEP=$step" \
 		"INSTALL_LIMPET_INIT=$INIT" "INSTALL_LIMPET_IMAGE=$IMAGE" "INSTALL_LIMPET_RESTORE_FROM=$TO_RESTORE" \
-		"INSTALL_LIMPET_SUDO_USER=${SUDO_USER:-}" "INSTALL_LIMPET_DROPPED_TOKEN=$DROPPED_TOKEN" \
+		"INSTALL_LIMPET_SUDO_USER=${SUDO_USER:-}" "INSTALL_LIMPET_DROPPED_TOKEN=$DROPPED_TOKEN" "INSTALL_LIMPET_K3S=$WITH_K3S" \
 		"INSTALL_LIMPET_FORCE_MEMORY=$FORCE_MEMORY" "INSTALL_LIMPET_SYSTEMD_DIR=$UNIT_DIR" "${NEW:-$BIN}" "$@"
 }
 
@@ -746,7 +746,7 @@ enable_service() {
 
 # start_service starts or restarts the service, if that is needed. Its arguments are the flags of limpet server.
 start_service() {
-	STARTED='' WAITING=''
+	STARTED=''
 	if [ -n "$SKIP_START" ]; then
 		if [ -e "/etc/runlevels/default/$NAME" ]; then
 			info "$NAME will start at the next boot. To prevent that, run as root: rc-update delete $NAME default"
@@ -777,7 +777,6 @@ start_service() {
 	fi
 	as_root rm -f "$CHANGED"
 	STARTED=true
-	[ -n "$WITNESS" ] || WAITING=$(fact waiting "$DATA") || true
 }
 
 # restart_witness fails unless the new process lasts. OpenRC and procd call a service started whose process ends again
@@ -845,17 +844,18 @@ prepare_k3s() {
 	fi
 }
 
+# set_up_k3s passes K3S_TOKEN in a file in memory: sudo drops variables, and the standard input is for the question.
 set_up_k3s() {
-	if [ -n "$WAITING" ]; then
-		warn "k3s is not set up yet. When $NAME serves, run here: sudo limpet k3s setup"
-		return 0
-	fi
-	if [ -t 0 ]; then
-		with_config k3s setup
+	printf %s "${K3S_TOKEN:-}" | as_root sh -c "umask 077; cat >$LOCK/k3s-token"
+	set -- as_root env "LIMPET_CONFIG_FILE=$CONFIG" "K3S_TOKEN_FILE=${K3S_TOKEN_FILE:-$LOCK/k3s-token}" "$BIN" k3s setup
+	if [ -z "$WITH_K3S" ]; then
+		"$@" --yes </dev/null || warn "k3s was not set up. To try again: sudo limpet k3s setup"
+	elif [ -t 0 ]; then
+		"$@"
 	elif [ -t 1 ] || [ -t 2 ]; then # the standard input may be this script
-		with_config k3s setup </dev/tty
+		"$@" </dev/tty
 	else
-		with_config k3s setup --yes </dev/null
+		"$@" --yes </dev/null
 	fi || fatal "$NAME is installed, but k3s was not set up. To try again: sudo limpet k3s setup"
 	as_root rm -f "$CHANGED"
 	STARTED=true
@@ -1116,7 +1116,7 @@ main() {
 	start_service "$@"
 	advise warn
 	warn_if_apart
-	[ -z "$WITH_K3S" ] || set_up_k3s
+	if [ -n "$WITH_K3S" ] || { [ -n "$FIRST" ] && is_fact k3s-follows "$DATA"; }; then set_up_k3s; fi
 	[ -z "$FIRST" ] || advise next
 }
 

@@ -2,11 +2,13 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/connect"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
@@ -29,6 +31,8 @@ var memberFacts = map[string]program.Fact{
 	"other-token":   waitsBecause(othertoken.Nearby, othertoken.Peer),
 	"token-refused": waitsBecause(othertoken.Refusals...),
 	"k3s-has-data":  k3sHasData,
+	"k3s-uses":      k3sUses,
+	"k3s-follows":   reportFact(k3sFollows),
 	"own-cluster":   reportFact(ownClusterText),
 }
 
@@ -44,6 +48,23 @@ func sameSettings(c *cli.Context, file string, flags []string) (any, error) {
 // k3sHasData reports whether the k3s on this machine has a datastore other than limpet.
 func k3sHasData(*cli.Context, string, []string) (any, error) {
 	return k3s.Installed().Source(k3s.Member{}).Kind != "", nil
+}
+
+// k3sUses reports whether a k3s server on this machine needs the installed member.
+func k3sUses(*cli.Context, string, []string) (any, error) {
+	m, err := connect.FindInstalledMember()
+	d := k3s.Installed()
+	d.ForLimpet = false // the machine may have a second member
+	return m != nil && d.HasServer() && d.Uses(k3s.Member{Config: &m.Config}), err
+}
+
+// k3sFollows reports whether a new member needs limpet k3s setup without being told: to join a k3s cluster, or to
+// install k3s after a restore. The setup then stops no k3s, and closes no port that a client has used.
+func k3sFollows(r *cluster.Report) any {
+	isRestored := slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool {
+		return len(r.Members) == 1 && m.Health != nil && m.Health.ServesK3s && len(m.Health.OpenURLs) == 0
+	})
+	return !k3s.Installed().HasServer() && (isRestored || strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort))
 }
 
 func identityFact(holds func(datadir.Identity) bool) program.Fact {

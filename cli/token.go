@@ -120,7 +120,8 @@ func rotateCommand() *cli.Command {
 func warnOfK3sCertificate(w io.Writer, dataDir string) {
 	if k3s.Installed().HasOldCertificate(dataDir) {
 		_, _ = fmt.Fprintln(w, "limpet: warning: k3s has a certificate from the old token, and loses access with "+
-			"--finish; run sudo limpet k3s setup on each board")
+			"--finish; run sudo limpet k3s setup on each board. "+
+			"If the old token has leaked, also run k3s token rotate")
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"limpet/internal/finding"
 	"limpet/internal/site"
 	"limpet/peer"
 )
@@ -300,6 +301,11 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 			b.self.setWaiting(fmt.Sprintf("for there to be one cluster: %s belongs to cluster %x, %s to cluster %x; "+
 				"name only members of one of them in --join or --initial-cluster, and leave out --discover and --bootstrap-expect; or stop the other cluster",
 				settled[0].Name, settled[0].Cluster, d.Name, d.Cluster))
+			return nil, nil
+		}
+		if open := b.self.cfg.OpenClientURLs; d.NeedsClosedPort && len(open) > 0 {
+			b.self.setWaiting(finding.WaitsForClosedPort + ": the cluster serves k3s, and every user could read its " +
+				"Secrets at " + open[0] + ". Run limpet k3s setup, or use https with --auto-tls --client-cert-auth")
 			return nil, nil
 		}
 	}

@@ -67,6 +67,10 @@ type Config struct {
 
 	// ClusterName must be equal for members to form a cluster, and for one to join through another; may be empty.
 	ClusterName string
+	// OpenClientURLs need no certificate. With one of them, this member does not join a member that has ServesK3s
+	// and no such URL.
+	OpenClientURLs []string
+	ServesK3s      bool
 
 	// Site has the inputs of the rules that keep a site from becoming two clusters.
 	Site site.Settings

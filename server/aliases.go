@@ -34,6 +34,7 @@ import (
 //
 //	    Token           string   // the cluster's token; empty: none
 //	    TokenFile       string   // the file that has the token, instead of Token
+//	    K3s             bool     // the member is set up for k3s
 //	    ClusterName     string   // empty: it has none
 //	    Join            []string // gossip addresses of members, host or host:port
 //	    Discover        bool     // find members on the local network

@@ -28,8 +28,9 @@ func journalBytes(b Backup) int64 {
 // continuousBackup ships the changes of a replica.
 type continuousBackup struct {
 	*replica
-	running atomic.Pointer[runningBackup] // nil: there is no backup
-	own     sharedbackup.Settings
+	running      atomic.Pointer[runningBackup] // nil: there is no backup
+	own          sharedbackup.Settings
+	lacksAnswers atomic.Bool // a member has not told its shared settings
 
 	sharedMu point.Mutex // held while the replica's shared settings change; guards isSaved
 	isSaved  bool
@@ -104,7 +105,7 @@ func (b *continuousBackup) startShipper(
 	}
 	shipper := archive.NewShipper(archive.Config{
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention,
-		WantsFiles: len(b.cfg.Backup.Include) > 0,
+		WantsFiles: len(b.cfg.Backup.Include) > 0 || b.cfg.K3s && o.PublicKey != "",
 		FullPlace:  fullPlace, FromCluster: o.fromCluster, NeedsKey: needsKey,
 		IsNew: !b.cfg.Identity.InCluster(), OnList: checkDisk, OnDataDisk: onDataDisk,
 		Name: b.cfg.ClusterName, Lineage: archive.Lineage(b.dir.Identity().Backup),

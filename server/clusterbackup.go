@@ -55,11 +55,14 @@ func (b *continuousBackup) plan() (p backupPlan) {
 func (b *continuousBackup) follow(ctx context.Context, used backupPlan, stop func(), ready chan struct{}) {
 	begin := sync.OnceFunc(func() { close(ready) })
 	mayReplace, reported := true, b.shared.Load().Number
-	for ctx.Err() == nil {
+	for retry := rememberRetry; ctx.Err() == nil; retry = min(2*retry, askSharedEvery) {
 		if err := b.updateShared(ctx, nil); err != nil && b.log.Notices.Add("shared-backup", err.Error()) {
 			b.log.Warn(err.Error())
 		}
 		number, next, pause := b.shared.Load().Number, b.plan(), wait.UntilTick(askSharedEvery)
+		if b.lacksAnswers.Load() {
+			pause = min(pause, retry)
+		}
 		if b.reportSettings(ctx, next, mayReplace, number != reported) == nil {
 			mayReplace, reported = false, number
 		} else {
@@ -74,6 +77,7 @@ func (b *continuousBackup) follow(ctx context.Context, used backupPlan, stop fun
 		case <-ctx.Done():
 		case <-time.After(pause):
 		case <-b.membersChanged:
+			retry = rememberRetry
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"limpet/internal/disks"
 	"limpet/internal/finding"
 	"limpet/internal/member/kubeservers"
+	"limpet/internal/member/settings"
 	"limpet/internal/memory"
 	"limpet/raftfsm"
 	"limpet/server/internal/diskspace"
@@ -44,6 +46,11 @@ func (h *healthReader) health() *cluster.Health {
 	out.ClockMs, out.QuotaBytes = time.Now().UnixMilli(), h.cfg.QuotaBytes
 	if r := h.replica.Load(); r != nil {
 		out.DatabaseBytes = r.store.Stats().Size
+		out.HasKubernetes, out.ServesK3s = kubeservers.Users(r.store.View())
+		out.ServesK3s = out.ServesK3s || h.cfg.K3s
+		if !r.node.Rules().Enabled() {
+			out.OpenURLs = settings.OpenClientURLs(&h.cfg.Config)
+		}
 	}
 	if s := h.built.Load(); s != nil {
 		s.backup.addHealth(&out)
@@ -58,6 +65,13 @@ func (b *continuousBackup) addHealth(h *cluster.Health) {
 		return
 	}
 	p := running.plan
+	own := slices.Concat(b.cfg.Backup.Include, kubeservers.K3sFiles)
+	missing := slices.DeleteFunc(slices.Clone(p.Include), func(path string) bool { return slices.Contains(own, path) })
+	if list := strings.Join(missing, ","); list != "" {
+		kind := finding.BackupLacksFiles.At(finding.Note).Advise("If that machine has such files, too, include them:")
+		kind = kind.Run(finding.EnableBackup(p.Place) + " --backup-include " + finding.Quote(list))
+		h.Findings = append(h.Findings, kind.New("The backup does not get "+list+" from "+finding.ThisMember+"."))
+	}
 	h.Settings = maps.Clone(h.Settings)
 	h.Settings["backup-public-key"] = "(none)"
 	if p.PublicKey != "" { // with the whole key, a backup can be forged

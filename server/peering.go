@@ -130,6 +130,7 @@ func (p *peering) newLocal(
 		WitnessAddress: witnessAddress, ExpectWitness: c.ExpectWitness || witnessAddress != "", Election: c.Election,
 		Gossip: p.gossip, Beacon: p.beacon, Roster: roster, Logger: p.log.Logger, OnBroken: p.life.fail,
 		PeerListeners: p.listenAddresses, Network: p.network, ClusterName: c.ClusterName,
+		ServesK3s: c.K3s, OpenClientURLs: settings.OpenClientURLs(&c.Config),
 		Hold:          holdFor(c, cmp.Or(p.dir.Identity().RaftDir, c.DataDir)),
 		Damage:        p.damage,
 		Events:        p.events,

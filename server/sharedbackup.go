@@ -52,7 +52,11 @@ func (b *continuousBackup) updateShared(ctx context.Context, replacement *shared
 	for _, other := range answers {
 		next = next.Follow(*other, cluster)
 	}
-	next = next.Edit(b.own)
+	// Without an answer, a changed flag could bring outdated values of the other settings back.
+	if len(answers) > 0 || len(others) == 0 || replacement != nil {
+		next = next.Edit(b.own)
+	}
+	b.lacksAnswers.Store(len(answers) < len(others))
 	if replacement != nil {
 		next = next.With(*replacement)
 	}

@@ -54,7 +54,7 @@ type Service struct {
 	Writes  []string // other folders to which the member writes
 	Reads   []string // files that the member reads
 
-	SendsFiles bool // backup-include is set
+	SendsFiles bool // backup-include or k3s is set
 	Witness    bool // the service runs a witness; Config has its variables
 }
 

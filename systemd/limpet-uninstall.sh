@@ -29,7 +29,7 @@ fatal() {
 usage() {
 	echo "usage: $0 [--keep-data] [--force] [--delete-snapshots]
   --keep-data         keep settings and data, and remain a member
-  --force             continue even if the member cannot leave its cluster, or is the last one
+  --force             continue even if the member cannot leave its cluster, is the last one, or serves k3s
   --delete-snapshots  also remove the snapshots in its data directory"
 }
 
@@ -134,6 +134,11 @@ check_witness() {
 		fatal "a board does not answer, so the cluster may need the vote and the log of this witness. Bring the board back first, or use --keep-data, or --force. Nothing was changed"
 	fi
 }
+
+if [ "$(LIMPET_CONFIG_FILE=$config "$bin" facts k3s-uses 2>/dev/null)" = true ]; then
+	[ -n "$force$keep" ] || fatal "k3s on this machine uses $name. First run k3s-uninstall.sh or limpet k3s setup --undo, or use --force. Nothing was changed"
+	warn "k3s on this machine does not work without $name"
+fi
 
 member=''
 if [ -z "$keep" ]; then

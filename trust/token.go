@@ -50,6 +50,9 @@ func (t Token) GossipKey() []byte { return t.derive("limpet gossip 1") }
 // BeaconKey returns the key of the beacon, with 32 bytes.
 func (t Token) BeaconKey() []byte { return t.derive("limpet beacon 1") }
 
+// K3sToken returns the token for a new k3s on this cluster, so that each board knows it before k3s has started.
+func (t Token) K3sToken() string { return hex.EncodeToString(t.derive("limpet k3s token 1")) }
+
 // Fingerprint returns 16 hexadecimal digits that identify the token and do not reveal it. They may be shown,
 // logged and replicated.
 func (t Token) Fingerprint() string {

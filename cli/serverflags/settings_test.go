@@ -72,6 +72,7 @@ var forms = []struct {
 	{"token", aToken, func(c server.Config) any { return c.Token }, aToken},
 	{"token-file", "/t", func(c server.Config) any { return c.TokenFile }, "/t"},
 	{"join", "a,b:1", func(c server.Config) any { return c.Join }, []string{"a", "b:1"}},
+	{"k3s", "true", func(c server.Config) any { return c.K3s }, true},
 	{"discover", "true", func(c server.Config) any { return c.Discover }, true},
 	{"expect-witness", "true", func(c server.Config) any { return c.ExpectWitness }, true},
 	{"cluster-name", "shop-1", func(c server.Config) any { return c.ClusterName }, "shop-1"},

@@ -124,11 +124,43 @@ func endsOff(args []string) bool { return slices.Index(args, off) > slices.Index
 
 func writeFile(t *testing.T, file, text string) {
 	t.Helper()
-	config := os.Getenv("K3S_CONFIG_FILE")
-	if err := os.MkdirAll(config+".d", 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// TestDataDirIsThatOfK3s gives each combination of sources to k3s's parser, and expects limpet to find the same data.
+func TestDataDirIsThatOfK3s(t *testing.T) {
+	limpet, err := programs.Path(t.Context(), programs.Limpet)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for sources := range 16 {
+		root := t.TempDir()
+		config := root + "/etc/rancher/k3s/config.yaml"
+		t.Setenv("K3S_CONFIG_FILE", config)
+		t.Setenv("K3S_DATA_DIR", root+"/variable")
+		t.Setenv("LIMPET_CONFIG_FILE", os.DevNull)
+		for bit, file := range []string{config, config + ".d/a.yaml", config + ".d/b.yml"} {
+			if sources>>bit&1 == 1 {
+				writeFile(t, file, "data-dir: "+root+"/"+filepath.Base(file))
+			}
+		}
+		var flags []string
+		if sources >= 8 {
+			flags = []string{"--secrets-encryption", "--data-dir", root + "/flag"}
+		}
+		writeFile(t, root+"/etc/systemd/system/k3s.service", "[Service]\nEnvironment=K3S_DATA_DIR="+root+
+			"/variable\nExecStart=k3s server "+strings.Join(flags, " "))
+		lists(t, flags...)
+		want := cmds.ServerConfig.DataDir + "/server/db/state.db"
+		writeFile(t, want, "rows")
+		out, _ := exec.Command(limpet, "k3s-config", "--endpoint=unix://"+root+"/none").CombinedOutput()
+		if !strings.Contains(string(out), want) {
+			t.Errorf("sources %04b: got %s, want a warning about %s", sources, out, want)
+		}
 	}
 }

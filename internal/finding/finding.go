@@ -8,6 +8,7 @@
 package finding
 
 import (
+	"regexp"
 	"slices"
 	"sort"
 	"strings"
@@ -151,4 +152,20 @@ func Sentence(text string, names ...string) string {
 func EnableBackup(place string) string { return "limpet backup enable " + Quote(place) }
 
 // Quote returns a text as one word of a Command.
-func Quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
+func Quote(text string) string {
+	if !needsQuotes.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+var needsQuotes = regexp.MustCompile(`[^\w/.@:+-]|^$`)
+
+// WaitsForClosedPort begins the reason of a member that does not join a k3s cluster. install.sh acts on it.
+const WaitsForClosedPort = "for its client port to be closed"
+
+// OpenPort returns the finding that a member gives the data of Kubernetes to everyone.
+func OpenPort(member, url string) Finding {
+	return KubernetesOpen.About(member,
+		"Every user who reaches "+url+" on "+member+" can read and change all Kubernetes data, also Secrets.")
+}

@@ -28,6 +28,7 @@ var (
 	WitnessMissesBoard = declare("witness-misses-board", Quorum, Warning).Advise("Run limpet doctor on that board.")
 	K3sCutOff          = declare("k3s-cut-off", Clients, Warning)
 	K3sConnects        = declare("k3s-connects", Clients, OK)
+	K3sRuns            = declare("k3s-runs", Clients, OK)
 
 	MemberHangs = declare("member-hangs", Members, Critical).
 			Advise("It may be starting or stopping. If this lasts, restart it.")
@@ -49,7 +50,8 @@ var (
 	DataDirFull = declare("data-dir-full", Disk, Critical).
 			Advise("Remove other files from it, but none of the data directory.")
 	PortTaken = declare("port-taken", Members, Critical).
-			Advise("It may be an etcd, also that of k3s. Stop it, or give limpet another port. This names it:")
+			Advise("If it is the embedded etcd of k3s, run limpet k3s setup. " +
+			"Otherwise stop it, or give limpet another port. This names it:")
 	KilledForMemory = declare("killed-for-memory", Memory, Critical).
 			Advise("Free some memory on this machine, or raise the limit of the service; see limpet help memory.").
 			Run("free -m")
@@ -59,8 +61,15 @@ var (
 			Advise("Move the data before k3s restarts:").Run("limpet k3s setup")
 	K3sSetupUnfinished = declare("k3s-setup-unfinished", Clients, Warning).
 				Advise("Run it again:").Run("limpet k3s setup")
-	KubernetesOpen = declare("kubernetes-open", Clients, Warning).
-			Advise("Close the port as limpet help security says. For k3s, this does it:").Run("limpet k3s setup")
+	K3sElsewhere    = declare("k3s-elsewhere", Clients, Warning).Advise("Move k3s to limpet:").Run("limpet k3s setup")
+	K3sNotInstalled = declare("k3s-not-installed", Clients, Note).
+			Advise("This prints the command that installs it:").Run("limpet k3s setup")
+	K3sWrongToken = declare("k3s-wrong-token", Clients, Warning).
+			Advise("Give it the cluster's token and keys:").Run("limpet k3s setup")
+	K3sStopped = declare("k3s-stopped", Clients, Warning).
+			Advise("If that is intended, disable the service. Otherwise start it:")
+	K3sDown = declare("k3s-down", Clients, Warning).
+		Advise("A start can take minutes. If this lasts, read the log of k3s, and restart it:")
 	K3sWastesWrites = declare("k3s-wastes-writes", Clients, Note).
 			Advise("If it will never have a second server, turn them off and restart k3s; see limpet help k3s.")
 )
@@ -242,8 +251,11 @@ var (
 
 // The findings about clients.
 var (
-	ElectionsOff = declare("elections-off", Clients, Warning)
+	ElectionsOff = declare("elections-off", Clients, Warning).Run("limpet k3s setup")
 
+	KubernetesOpen = declare("kubernetes-open", Clients, Warning).
+			Advise("Require client certificates there; see limpet help security. For k3s, this does it:").
+			Run("limpet k3s setup")
 	ConsolePort = declare("console-port", Clients, Warning).
 			Advise("Change --ui-address, or free the port. Then restart the member.")
 )

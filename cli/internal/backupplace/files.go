@@ -4,8 +4,19 @@ import (
 	"context"
 
 	"limpet/archive"
+	"limpet/cli/internal/k3s"
 	"limpet/server"
 )
+
+// WithFiles is InUse with the paths that this board sends. Only files of root decide about those.
+func WithFiles(ctx context.Context, cfg *server.Config) server.Backup {
+	b := InUse(ctx, cfg)
+	b.Include = k3s.Installed().WithBackupPaths(b.Include, cfg.K3s)
+	if b.Place == "" || b.PublicKey == "" {
+		b.Include = nil
+	}
+	return b
+}
 
 // SendFiles encrypts files, and returns when the member in dir has them in its place.
 func SendFiles(ctx context.Context, dir string, bundle archive.Bundle, publicKey string) error {

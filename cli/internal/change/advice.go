@@ -11,13 +11,16 @@ import (
 	"strconv"
 	"strings"
 
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cluster"
 	"limpet/internal/disks"
+	"limpet/internal/finding"
 	"limpet/internal/localnet"
 	"limpet/internal/member/settings"
 	"limpet/internal/othertoken"
 	"limpet/internal/platform"
+	"limpet/server"
 	"limpet/server/datadir"
 )
 
@@ -58,7 +61,7 @@ func (c installation) warnOfWaiting(r *cluster.Report) {
 	if c.waitsToJoin(r) && othertoken.IsIn(r.Waiting, othertoken.Nearby, othertoken.Peer) {
 		c.alert("all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again")
 	}
-	if c.hasFailedToJoin(r) {
+	if c.hasFailedToJoin(r) && !strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort) {
 		c.alert("this board has not joined a cluster yet, and keeps trying. Check that the other board runs, that " +
 			"--join has its address, and that LIMPET_TOKEN is what limpet token show prints there. " +
 			"To correct them, run install.sh again")
@@ -119,7 +122,7 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 // nextBoardFlags returns the flags of install.sh for the next board, and how many boards the cluster should have.
 func (c installation) nextBoardFlags() (flags string, boards int) {
 	flags, boards = "--join "+program.ShellWord(c.joinAddress()), 3
-	keys := []string{"witness-address", "cluster-name"}
+	keys := []string{"witness-address", "cluster-name", "quota-backend-bytes"}
 	if c.old.BootstrapExpect > 1 && installer("RESTORE_FROM") == "" { // after a restore, the cluster exists already
 		flags, boards = "--bootstrap-expect "+strconv.Itoa(c.old.BootstrapExpect), c.old.BootstrapExpect
 		keys = append(keys, "join")
@@ -127,26 +130,41 @@ func (c installation) nextBoardFlags() (flags string, boards int) {
 			flags += " --expect-witness"
 		}
 	}
-	if filepath.IsAbs(c.old.Backup.Place) { // only then does the next board's user get the ID that owns the directory
+	if filepath.IsAbs(c.Value("backup")) { // only then does the next board's user get the ID that owns the directory
 		keys = append(keys, "backup", "backup-public-key", "backup-include", "backup-interval", "backup-generation",
 			"backup-retention")
 	}
 	stored := c.Flags()
+	if c.old.K3s { // that board finds the files of its own k3s, and must not read what only the cluster names
+		stored["backup-include"] = strings.Join(k3s.Installed().OtherPaths(c.old.Backup.Include), ",")
+	}
 	for _, key := range keys {
 		if stored[key] != "" {
 			flags += " --" + key + " " + program.ShellWord(stored[key])
 		}
 	}
-	if installer("K3S") != "" {
+	if installer("K3S") != "" || c.old.K3s {
 		flags += " --k3s"
 	}
 	return flags, boards
 }
 
-// joinAddress returns the address at which other boards reach this one.
-func (c installation) joinAddress() string {
+// JoinFlags returns the flags of install.sh for a board that joins the running k3s cluster with the report r.
+func (c *Change) JoinFlags(r *cluster.Report) string {
+	c.old.BootstrapExpect, c.old.K3s = 0, true
+	c.SetAll(server.ClusterBackupFlags(r))
+	flags, _ := installation{c}.nextBoardFlags()
+	return flags
+}
+
+// OwnHost returns the address at which other boards reach this one.
+func (c *Change) OwnHost() string {
 	limit, _ := localnet.ParseLimit(c.old.PeerInterfaces) // the settings were checked
-	host := localnet.New(nil, limit).OwnHost()
+	return localnet.New(nil, limit).OwnHost()
+}
+
+func (c installation) joinAddress() string {
+	host := c.OwnHost()
 	if _, port, _ := net.SplitHostPort(c.old.GossipAddress); port != "" && port != settings.GossipPort {
 		return net.JoinHostPort(host, port)
 	}

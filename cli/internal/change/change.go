@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -76,6 +77,17 @@ func Begin(file string, out, warnings io.Writer) (*Change, error) {
 func (c *Change) Set(key, value string) {
 	c.Document.Set(key, serverflags.PlainNode(value))
 	c.named = append(c.named, key)
+}
+
+// SetAll sets several keys. An empty value means the default.
+func (c *Change) SetAll(settings map[string]string) {
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		if settings[key] == "" {
+			c.Unset(key)
+		} else {
+			c.Set(key, settings[key])
+		}
+	}
 }
 
 // SetSecret makes key name a file beside the configuration file, which only Owner can read.

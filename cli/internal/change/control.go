@@ -59,6 +59,14 @@ func Control(ctx context.Context, name, verb string) error {
 // Command returns the command line of Control, for messages.
 func (s *Service) Command(verb string) string { return strings.Join(command(s.Name, verb), " ") }
 
+// DisableCommand returns the command line that stops any service for good. The caller puts sudo before it.
+func DisableCommand(name string) string {
+	if hasSystemd() {
+		return "systemctl disable --now " + name
+	}
+	return "rc-update delete " + name + " && sudo rc-service " + name + " stop"
+}
+
 func property(ctx context.Context, unit, name string) string {
 	value, _ := Output(ctx, "systemctl", "show", "--value", "--property", name, unit)
 	return value
@@ -75,11 +83,21 @@ func IsRunning(ctx context.Context, name string) bool {
 // IsRunning is the function IsRunning for the member. s may be nil.
 func (s *Service) IsRunning(ctx context.Context) bool { return s != nil && IsRunning(ctx, s.Name) }
 
+func bootLink(name string) string {
+	if hasSystemd() {
+		return localUnits + "/multi-user.target.wants/" + name + ".service"
+	}
+	return "/etc/runlevels/default/" + name
+}
+
+// StartsAtBoot reports whether any service starts at boot.
+func StartsAtBoot(name string) bool { return exists(bootLink(name)) }
+
 // StartAtBoot sets whether any service starts at boot.
 func StartAtBoot(ctx context.Context, name string, starts bool) error {
-	link, enable := "/etc/runlevels/default/"+name, []string{"rc-update", "add", name, "default"}
+	link, enable := bootLink(name), []string{"rc-update", "add", name, "default"}
 	if hasSystemd() {
-		link, enable = localUnits+"/multi-user.target.wants/"+name+".service", command(name, "enable")
+		enable = command(name, "enable")
 	}
 	if !starts {
 		return os.RemoveAll(link) // systemctl disable would also remove the link to a unit in another folder

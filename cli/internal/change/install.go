@@ -10,6 +10,7 @@ import (
 	"slices"
 	"syscall"
 
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/internal/fileutil"
 	"limpet/server"
@@ -35,6 +36,8 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 			c.checkDisk("wal-dir", c.Value("wal-dir"), c.old.WALDir))
 	case "set":
 		c.makeToken(o)
+		err = c.closePort()
+		return err != nil, err
 	case "finish":
 		return true, c.finishInstall(ctx)
 	case "warn":
@@ -83,6 +86,18 @@ func (c installation) makeToken(o Options) {
 	if next.BootstrapExpect > 1 && installer("SUDO_USER") != "" {
 		c.warn("no LIMPET_TOKEN has arrived, and sudo drops variables. That is right on the first board only")
 	}
+}
+
+// closePort gives a new member for k3s its settings before its first start. If k3s has data, limpet k3s setup does
+// that, and can undo it.
+func (c installation) closePort() error {
+	if installer("K3S") == "" || c.before != nil || k3s.Installed().Source(k3s.Member{}).Kind != "" {
+		return nil
+	}
+	_, next, _ := c.Read() // Apply reports the error
+	settings, err := k3s.MemberSettings(&next)
+	c.SetAll(settings)
+	return err
 }
 
 // checkIdentity refuses an image whose copies would share a token or IDs, and a new member whose token was lost.

@@ -56,10 +56,10 @@ func setPaths(s *systemd.Service, c *cli.Context, cfg server.Config) {
 	if place := cfg.Backup.Place; place != "" && !backup.IsBucket(place) {
 		writes = append(writes, writableForBackup(place))
 	}
-	if searches(cfg) || cfg.BootstrapExpect > 1 { // another member may enable the backup
+	if cfg.K3s || searches(cfg) || cfg.BootstrapExpect > 1 { // another member may enable the backup
 		writes = append(writes, "/mnt", "/media")
 	}
-	s.SendsFiles = len(cfg.Backup.Include) > 0
+	s.SendsFiles = len(cfg.Backup.Include) > 0 || cfg.K3s
 	for _, text := range slices.Concat(cfg.ListenClientURLs, cfg.ListenClientHTTPURLs, cfg.ListenMetricsURLs) {
 		if u, err := url.Parse(text); err == nil && strings.HasPrefix(u.Scheme, "unix") {
 			writes = append(writes, filepath.Dir(u.Host+u.Path))

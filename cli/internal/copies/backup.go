@@ -176,6 +176,9 @@ func sendBackupFiles(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	if cfg.K3s || len(cfg.Backup.Include) > 0 {
+		cfg.Backup = backupplace.WithFiles(c.Context, &cfg)
+	}
 	if c.IsSet("backup-include") {
 		if cfg.Backup.Include, err = absolutePaths(c.String("backup-include")); err != nil {
 			return err

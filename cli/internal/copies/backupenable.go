@@ -26,6 +26,7 @@ import (
 	"limpet/cli/serverflags"
 	"limpet/cluster"
 	"limpet/internal/finding"
+	"limpet/internal/member/kubeservers"
 	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/server"
@@ -161,10 +162,10 @@ func (e *backupEnabler) includeFiles() error {
 	if err != nil {
 		return err
 	}
-	paths := slices.Concat(e.old.Backup.Include, k3s.Installed().BackupPaths(), more)
+	paths := slices.Concat(e.old.Backup.Include, kubeservers.K3sFiles, more)
 	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
 	e.change.Set("backup-include", strings.Join(paths, ","))
-	files, missing, err := archive.ReadBundle(paths)
+	files, missing, err := archive.ReadBundle(k3s.Installed().WithBackupPaths(paths, true))
 	for _, path := range k3s.Installed().OtherPaths(missing) {
 		if slices.Contains(more, path) {
 			return fmt.Errorf("--backup-include names %s, which does not exist", path)

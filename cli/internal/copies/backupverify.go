@@ -31,6 +31,9 @@ func verifyBackup(c *cli.Context) error {
 		for _, l := range lines {
 			l.Keys = keys
 			result, err := verifyLine(c, l)
+			if err == nil && result.FilesRevision > 0 && result.HasK3sToken != nil && !*result.HasK3sToken {
+				err = errors.New("its files lack the k3s token: run limpet doctor on a k3s server")
+			}
 			if err != nil {
 				failed = fmt.Errorf("cluster %s: %w", l.Cluster(), err)
 			}

@@ -117,6 +117,7 @@ func importFlags() []cli.Flag {
 			EnvVars: serverflags.EnvVars("quota-backend-bytes"),
 			Usage:   "quota of the new member; -1 takes all history", DefaultText: "the installed member's, or 2GiB",
 		},
+		&cli.StringFlag{Name: "replaces", Usage: "`ID` of the cluster in the backup that the new one replaces"},
 		bumpFlag(bumpValue{}),
 		&cli.BoolFlag{Name: "mark-compacted", Usage: "mark all imported revisions as compacted, so that clients that watch must list again"},
 		&cli.StringFlag{Name: "temp-dir", Usage: "folder for temporary files, with space for the database (default: beside the data directory; with --dry-run, the system's)"},
@@ -187,7 +188,7 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 	done()
 	if !report.DryRun {
 		restoring := restoringOf(c, folder.database())
-		restoring.IsBuilt, restoring.IsImported = true, true
+		restoring.IsBuilt, restoring.IsImported, restoring.From = true, true, c.String("replaces")
 		made, err := makeMember(c, newMemberConfig(c, version), restoring, "error")
 		if err != nil {
 			return fmt.Errorf("make a member from the imported data: %w", err)

@@ -310,9 +310,29 @@ func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
 		})
 		return nil
 	}
-	// The variables of k3s must not come from another board, or from a file that was deleted.
-	roots := slices.DeleteFunc(slices.Clone(r.roots), func(path string) bool {
-		return !r.c.IsSet("files") && slices.Contains(k3s.EnvFiles, path) && all != nil && len(all.Files(path)) == 0
+	// k3s's service names its configuration file, and that names its data directory.
+	for done := []string{}; ; {
+		roots := r.roots
+		if !r.c.IsSet("files") {
+			roots = k3s.Installed().WithBackupPaths(roots, false)
+		}
+		roots = slices.DeleteFunc(slices.Clone(roots), func(path string) bool { return slices.Contains(done, path) })
+		if len(roots) == 0 {
+			return nil
+		}
+		done = append(done, roots...)
+		if err := r.restoreRoots(line, rev, roots, all); err != nil {
+			return err
+		}
+	}
+}
+
+// restoreRoots writes the files at or below roots. all has the last files of the restored member.
+func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []string, all archive.Bundle) error {
+	// The flags and variables of k3s must not come from another board, or from a file that was deleted.
+	ofService := k3s.Installed().ServicePaths()
+	roots = slices.DeleteFunc(roots, func(path string) bool {
+		return !r.c.IsSet("files") && slices.Contains(ofService, path) && all != nil && len(all.Files(path)) == 0
 	})
 	files, missing, err := line.Files(r.c.Context, rev, roots)
 	if err != nil {
@@ -329,7 +349,8 @@ func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
 	if err := files.CheckFree(); err != nil {
 		return err
 	}
-	r.result.Files, r.result.MissingFiles = append(r.result.Files, files.Files("/")...), missing
+	r.result.Files = append(r.result.Files, files.Files("/")...)
+	r.result.MissingFiles = append(r.result.MissingFiles, missing...)
 	return files.WriteFiles()
 }
 

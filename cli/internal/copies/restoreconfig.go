@@ -21,6 +21,7 @@ import (
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/fileutil"
+	"limpet/internal/member/kubeservers"
 	"limpet/safefile"
 	"limpet/server"
 	"limpet/trust"
@@ -319,6 +320,9 @@ func (r *configRestore) includes(old *archive.Settings) []string {
 	list := r.doc.Flags()["backup-include"]
 	if old != nil && r.doc.Value("backup") == "" {
 		list = old.Flags["backup-include"]
+	}
+	if old != nil && old.Encrypted && old.Flags["k3s"] == "true" {
+		return append(cmdline.SplitList(list), kubeservers.K3sSettingsFolder)
 	}
 	return cmdline.SplitList(list)
 }

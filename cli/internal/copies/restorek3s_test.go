@@ -65,7 +65,11 @@ func TestRestoreAcrossRotationsOfK3s(t *testing.T) {
 	write("token", "K10abc::server:new\n")
 	want("k3s token rotate")
 	mustRun(t, send...)
-	wantTexts(t, mustRun(t, "backup", "verify", "--from", place), k3sDir+"/server/token", "lacks the token")
+	out, err := limpet("backup", "verify", "--from", place)
+	if err == nil {
+		t.Error("verify accepts files without the token")
+	}
+	wantTexts(t, out, k3sDir+"/server/token", "lacks the token")
 	write("token", "K10abc::server:old:pw\n")
 	mustRun(t, send...)
 	wantTexts(t, mustRun(t, "backup", "verify", "--from", place), "has the token")

@@ -18,6 +18,7 @@ import (
 func (e *examination) checkBackupFiles() {
 	tokenFile, remembered := k3s.Installed().TokenFile(), e.report.Backup
 	token, err := os.Stat(tokenFile)
+	content, _ := os.ReadFile(tokenFile) // if that fails, it opens no data
 	isToken := func(path string) bool {
 		info, _ := os.Stat(path)
 		return os.SameFile(info, token)
@@ -35,14 +36,19 @@ func (e *examination) checkBackupFiles() {
 		e.add(finding.BackupHasFiles.Unknown().Advise("If k3s has already run, add its token to --backup-include."),
 			"The token of k3s was not found at "+tokenFile+".")
 	case err != nil:
+	case slices.ContainsFunc(e.findings, finding.K3sElsewhere.Matches), k3s.Installed().IsAgent():
+	case slices.ContainsFunc(e.findings, finding.K3sWrongToken.Matches):
+	case !e.k3sKeys.Accepts(content):
+		e.add(finding.BackupLacksToken.Advise("Restart k3s, which writes that file anew."),
+			"The token in "+tokenFile+" does not open the data of k3s.")
 	case slices.ContainsFunc(files, isToken):
 		e.add(finding.BackupHasFiles, "The backup has the present token of k3s.")
 	default:
 		place := "PLACE"
 		if remembered != nil {
-			place = "'" + strings.ReplaceAll(remembered.Place, "'", `'\''`) + "'"
+			place = remembered.Place
 		}
-		e.add(finding.BackupLacksToken.Run("limpet backup enable "+place),
+		e.add(finding.BackupLacksToken.Run(finding.EnableBackup(place)),
 			"This board does not back up "+tokenFile+". Without that token, k3s cannot read restored data.")
 	}
 }
@@ -50,21 +56,25 @@ func (e *examination) checkBackupFiles() {
 // sendBackupFiles does what the timer does, and returns the files that the backup has then. It cannot compare instead:
 // the board cannot read its backup, and k3s writes its files anew at each start.
 //
-// The paths and the key must come from the configuration file. The member may not choose what root reads.
+// The paths must come from root's files. The member may not choose what root reads.
 func (e *examination) sendBackupFiles() (files []string, ok bool) {
-	if e.config == nil || len(e.config.Backup.Include) == 0 {
+	if e.config == nil {
 		return nil, true
 	}
-	e.checkFilesTimer()
 	ctx, cancel := e.withTimeout("handing the included files to the member")
 	defer cancel()
-	bundle, missing, err := archive.ReadBundle(e.config.Backup.Include)
+	b := backupplace.WithFiles(ctx, e.config)
+	if len(b.Include) == 0 {
+		return nil, true
+	}
+	defer e.checkFilesTimer()
+	bundle, missing, err := archive.ReadBundle(b.Include)
 	for _, path := range k3s.Installed().OtherPaths(missing) {
 		kind := finding.BackupLacksFiles.Advise("Correct the list:").Run("limpet config set --backup-include PATHS")
 		e.add(kind, "--backup-include names "+path+", which does not exist.")
 	}
 	if err == nil {
-		err = backupplace.SendFiles(ctx, e.dir, bundle, e.config.Backup.PublicKey)
+		err = backupplace.SendFiles(ctx, e.dir, bundle, b.PublicKey)
 	}
 	if err != nil {
 		e.add(finding.BackupLacksFiles, finding.Sentence("The included files cannot be backed up: "+err.Error()))

@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/connect"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/k3smove"
 	"limpet/cli/internal/witnesscli"
@@ -44,6 +45,7 @@ type examination struct {
 	usesSocket bool            // the report has come from the admin socket
 	subject    string          // what the verdict is about if there is no report
 	findings   finding.List
+	k3sKeys    k3s.Bootstrap // empty if they were not read
 }
 
 // examine makes the findings. It returns an error only for wrong flags.
@@ -322,5 +324,23 @@ func (e *examination) checkK3s() {
 	defer cancel()
 	e.checkK3sSetup()
 	member := k3s.Member{Config: e.config, Running: true}
-	e.findings = append(e.findings, k3s.Installed().Findings(ctx, member)...)
+	backsUpNothing := e.report.Backup != nil && e.report.Revision <= 1
+	member.ExpectsK3s = backsUpNothing || e.config != nil && e.config.K3s
+	list, data := k3s.Installed().Findings(ctx, member, k3sState(ctx))
+	e.findings, e.k3sKeys = append(e.findings, list...), data.Bootstrap
+	for _, m := range e.report.Members { // the report has this finding only for k3s
+		isOpen := m.ID == e.report.Member && m.Health != nil && m.Health.HasKubernetes && len(m.Health.OpenURLs) > 0
+		if isOpen && !slices.ContainsFunc(e.findings, finding.KubernetesOpen.Matches) {
+			e.findings = append(e.findings, finding.OpenPort(m.Name, m.Health.OpenURLs[0]))
+		}
+	}
+}
+
+func k3sState(ctx context.Context) k3s.State {
+	if !k3s.Installed().HasServer() {
+		return k3s.State{}
+	}
+	return k3s.State{
+		Runs: change.IsRunning(ctx, "k3s"), StartsAtBoot: change.StartsAtBoot("k3s"), IsRoot: os.Geteuid() == 0,
+	}
 }

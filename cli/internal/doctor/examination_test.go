@@ -76,7 +76,8 @@ func TestK3sServerThatIsOffNeedsElections(t *testing.T) {
 	m := newMachine(t, "")
 	member := m.start()
 	m.write("k3s.yaml.d/limpet.yaml", "datastore-endpoint: http://"+m.client)
-	const server = "node-role.kubernetes.io/control-plane\x12\x04true"
+	const server = `{"apiVersion":"v1","kind":"Node",` +
+		`"metadata":{"labels":{"node-role.kubernetes.io/control-plane":"true"}}}`
 	member.Put("/registry/masterleases/127.0.0.1", "")
 	member.Put("/registry/minions/board1", server)
 	member.Put("/registry/minions/agent", "")

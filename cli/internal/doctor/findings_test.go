@@ -295,7 +295,7 @@ func TestElectionsAreOff(t *testing.T) {
 			m.Put("/registry/masterleases/10.0.0.1", "")
 			m.Put("/registry/masterleases/10.0.0.2", "")
 		}
-		await(t, m, "warning [elections-off]: 2 API servers use this store", "  There, run limpet k3s-config")
+		await(t, m, "warning [elections-off]: 2 API servers use this store", "  `limpet k3s setup`")
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 
+	"limpet/cli/internal/k3s"
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
@@ -28,6 +29,10 @@ func (e *examination) explainSilence(holder process) {
 	if holder.id != "" && !isStarting {
 		e.explainHolder(holder)
 		return
+	}
+	if e.service != nil && k3s.Installed().Source(k3s.Member{}).Kind == k3s.OwnEtcd && lacksMember(e.dir) {
+		e.add(finding.K3sElsewhere.At(finding.Critical), "limpet has not started, since k3s uses its embedded etcd.")
+		return // that etcd has the ports, and must not be stopped for them
 	}
 	e.checkConfig(finding.Critical)
 	if e.config != nil || e.c.IsSet("data-dir") || e.file == "" { // else the folder is only a guess

@@ -3,23 +3,44 @@ package k3s
 import (
 	"path/filepath"
 	"slices"
+	"strings"
+
+	"limpet/internal/member/kubeservers"
 )
 
-// EnvFiles are the files from which k3s's unit takes variables. Most boards have only one of them.
-var EnvFiles = []string{"/etc/default/k3s", "/etc/sysconfig/k3s", "/etc/systemd/system/k3s.service.env"}
+// TokenFile returns the file in which k3s keeps the token that decrypts its data.
+func (d Datastore) TokenFile() string { return d.ServerFile("token") }
 
-// TokenFile returns the file with the token that decrypts k3s's data.
-func (d Datastore) TokenFile() string { return filepath.Join(d.dataDir, "server", "token") }
+// ServicePaths returns the files with the flags and variables of this machine's k3s. Most of them do not exist.
+func (d Datastore) ServicePaths() []string {
+	const unit = "/etc/systemd/system/k3s.service"
+	return slices.Concat([]string{unit, unit + ".d", "/etc/init.d/k3s"}, kubeservers.K3sEnvFiles, d.service.envFiles)
+}
 
 // BackupPaths returns what k3s needs on a new card besides its data. The paths may not exist yet. The folder cred is
 // left out on purpose: without it, k3s takes its keys from the restored data, and so starts at any restored moment.
 func (d Datastore) BackupPaths() []string {
-	return append([]string{d.TokenFile(), filepath.Join(d.dataDir, "server", "tls"), "/etc/rancher"}, EnvFiles...)
+	paths := append(d.ServicePaths(), d.TokenFile(), d.ServerFile("tls"), kubeservers.K3sSettingsFolder,
+		d.Value("token-file"), d.Value("agent-token-file"), d.Value("vpn-auth-file"),
+		d.configFile, d.configFile+".d")
+	return slices.DeleteFunc(paths, func(path string) bool {
+		return !filepath.IsAbs(path) || strings.HasPrefix(path, kubeservers.K3sSettingsFolder+"/")
+	})
 }
 
-// OtherPaths returns the paths that are not among BackupPaths.
+// WithBackupPaths returns the paths that a board backs up. include has those of its settings. The others follow from
+// the present settings of k3s, if the board is set up for k3s or includes its files.
+func (d Datastore) WithBackupPaths(include []string, servesK3s bool) []string {
+	if !servesK3s && !slices.Contains(include, kubeservers.K3sSettingsFolder) {
+		return include
+	}
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(include, d.BackupPaths()))))
+}
+
+// OtherPaths returns the paths that do not belong to k3s.
 func (d Datastore) OtherPaths(paths []string) []string {
+	own := slices.Concat(d.BackupPaths(), kubeservers.K3sFiles)
 	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
-		return slices.Contains(d.BackupPaths(), filepath.Clean(path))
+		return slices.Contains(own, filepath.Clean(path))
 	})
 }

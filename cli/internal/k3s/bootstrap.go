@@ -2,6 +2,7 @@ package k3s
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/pbkdf2"
@@ -16,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"limpet/internal/member/kubeservers"
 	"limpet/sqlstore"
 )
 
@@ -23,11 +25,8 @@ import (
 // token, and the token encrypts its value (pkg/cluster/encrypt.go of k3s 1.35).
 type Bootstrap map[string][]byte
 
-var (
-	bootstrapKey = regexp.MustCompile(`^/bootstrap/[0-9a-f]{12}$`)
-	// tokenPrefix matches what a token has before its password: a hash of the authority, and a user.
-	tokenPrefix = regexp.MustCompile(`^K10(\w*::)?[^:]*:`)
-)
+// tokenPrefix matches what a token has before its password: a hash of the authority, and a user.
+var tokenPrefix = regexp.MustCompile(`^K10(\w*::)?[^:]*:`)
 
 // rotatedFiles has the files that k3s's rotations change, by their names in a Bootstrap. The key of an authority
 // changes only with its certificate.
@@ -44,7 +43,7 @@ func ReadBootstrap(database string) (Bootstrap, error) {
 	return b, sqlstore.ReadFile(database, func(row *sqlstore.Row) error {
 		if row.Tombstone() {
 			delete(b, row.Key)
-		} else if bootstrapKey.MatchString(row.Key) {
+		} else if kubeservers.BootstrapKey.MatchString(row.Key) {
 			b[row.Key] = bytes.Clone(row.Value)
 		}
 		return nil
@@ -82,9 +81,6 @@ func (b Bootstrap) files(token []byte) (files map[string]bootstrapFile) {
 }
 
 // RestoreWarning says why k3s would not start on a database, and what to do; "" if it finds no reason.
-//
-// k3s exits if one of its files differs from the data and is newer. If the folder cred is missing, it replaces all
-// these files instead (ReconcileBootstrapData in pkg/cluster/bootstrap.go).
 func (d Datastore) RestoreWarning(database string) string {
 	b, err := ReadBootstrap(database)
 	if err != nil {
@@ -103,17 +99,51 @@ func (d Datastore) RestoreWarning(database string) string {
 			"server, put the token of that time into %s/token and into k3s's settings, and move %[1]s/cred away",
 			folder) + guide
 	}
-	cred, _ := os.ReadDir(folder + "/cred")
+	if d.HasNewerKeys(b, token) {
+		return "k3s will not start: its keys are newer than this data, as after k3s secrets-encrypt rotate-keys " +
+			"or k3s certificate rotate-ca. On each server, stop k3s and move " + folder + "/cred away. " +
+			"k3s then takes the old keys from the data" + guide
+	}
+	return ""
+}
+
+// HasNewerKeys reports whether one of k3s's files differs from the data and is newer, so that k3s exits. If the folder
+// cred is missing, k3s replaces all these files instead (ReconcileBootstrapData in pkg/cluster/bootstrap.go).
+func (d Datastore) HasNewerKeys(b Bootstrap, token []byte) bool {
+	cred, _ := os.ReadDir(d.ServerFile("cred"))
 	for name, stored := range b.files(token) {
-		path := filepath.Join(folder, rotatedFiles[name]) // for other names, reading the folder fails
+		path := d.ServerFile(rotatedFiles[name]) // for other names, reading the folder fails
 		content, readErr := os.ReadFile(path)
 		info, err := os.Stat(path)
 		isNewer := err == nil && readErr == nil && info.ModTime().After(stored.Timestamp)
 		if len(cred) > 0 && isNewer && !bytes.Equal(content, stored.Content) {
-			return "k3s will not start: its keys are newer than this data, as after k3s secrets-encrypt rotate-keys " +
-				"or k3s certificate rotate-ca. On each server, stop k3s and move " + folder + "/cred away. " +
-				"k3s then takes the old keys from the data" + guide
+			return true
 		}
 	}
-	return ""
+	return false
+}
+
+// Token returns the token with which k3s starts (pkg/cli/server and pkg/cluster/storage.go). It may be empty.
+func (d Datastore) Token() []byte {
+	if d.Value("token") != "" && d.Value("token-file") == "" {
+		return []byte(d.Value("token"))
+	}
+	token, _ := os.ReadFile(cmp.Or(d.Value("token-file"), d.TokenFile()))
+	return token
+}
+
+// IsLockedOut reports whether k3s cannot start on the data with its token and keys. A server that was once started
+// without the token has made keys of its own.
+func (d Datastore) IsLockedOut(data Data) bool {
+	if !data.Bootstrap.Accepts(d.Token()) {
+		return true
+	}
+	return !d.IsAlive(data) && d.HasNewerKeys(data.Bootstrap, d.Token())
+}
+
+// BelongsTo reports whether this server has the token and the certificate authority of the data. Separate clusters
+// may share a token.
+func (d Datastore) BelongsTo(b Bootstrap) bool {
+	own, err := os.ReadFile(d.ServerFile(rotatedFiles["ServerCA"]))
+	return err == nil && bytes.Equal(own, b.files(d.Token())["ServerCA"].Content)
 }

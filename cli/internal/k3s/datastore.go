@@ -7,14 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"limpet/certs"
-	"limpet/internal/member/kubeservers"
 	"limpet/textfile"
 )
 
@@ -23,60 +24,81 @@ const ownFileName = "limpet.yaml"
 
 const defaultConfigFile = "/etc/rancher/k3s/config.yaml"
 
-// Datastore has the settings of k3s for its datastore.
+// Datastore has the settings of k3s, above all those for its datastore.
 type Datastore struct {
 	Endpoint      string // URLs, comma-separated
 	CA, Cert, Key string // files; may be empty
 	ForLimpet     bool   // the settings are meant for limpet; otherwise Endpoint may be another datastore
 
-	files   []string // all that were read
-	file    string   // the file that has Endpoint
-	dataDir string   // of k3s
-	invalid error    // a file is not valid YAML
-
-	elections map[string]election // by the keys in electionLists
+	service    service
+	hasAgent   bool // the service k3s-agent is installed
+	configFile string
+	files      []string             // the configuration files that were read
+	values     map[string][]setting // by name; the last one counts, unless the flag takes a list
+	file       string               // the file that has Endpoint
+	dataDir    string
+	invalid    error // a file is not valid YAML
 }
 
-// election says whether a leader election is off, and which file has decided that.
-type election struct {
-	file string
-	off  bool
-}
-
-// configFile returns the main file of k3s's configuration.
-func configFile() string { return cmp.Or(os.Getenv("K3S_CONFIG_FILE"), defaultConfigFile) }
+// setting is a value of a flag or a variable, and the file that has it.
+type setting struct{ name, value, file string }
 
 // Installed returns the settings of the k3s on this machine. They are empty if it has none, or if this user may not
-// read them. As in k3s (pkg/configfilearg), the files in config.yaml.d follow config.yaml in the order of their names,
-// and the last value of a key counts.
-func Installed() Datastore { return readSettings("") }
+// read them.
+//
+// The order is that of k3s (pkg/configfilearg). The service's variable, or else its flag, names config.yaml. The files
+// in config.yaml.d follow that in the order of their names, and then the command line. Other variables are defaults.
+func Installed() Datastore { return readSettings(true) }
 
 // WithoutOwnFile returns the settings that k3s would have without OwnFile.
-func WithoutOwnFile() Datastore { return readSettings(OwnFile()) }
+func WithoutOwnFile() Datastore { return readSettings(false) }
 
-func readSettings(except string) Datastore {
-	files := []string{configFile()}
-	entries, _ := os.ReadDir(configFile() + ".d") // the folder is optional
+// OwnFile returns the file for the settings with which k3s uses limpet.
+func OwnFile() string { return Installed().ownFile() }
+
+func (d Datastore) ownFile() string { return filepath.Join(d.configFile+".d", ownFileName) }
+
+// systemRoot returns false if the caller's K3S_CONFIG_FILE names a k3s that is not the service's.
+func systemRoot() (root string, ok bool) {
+	named := cmp.Or(os.Getenv("K3S_CONFIG_FILE"), defaultConfigFile)
+	if root, ok = strings.CutSuffix(named, defaultConfigFile); ok {
+		return root, true
+	}
+	s := readService("", "k3s")
+	return "", s.configFile() == named
+}
+
+func readSettings(withOwnFile bool) Datastore {
+	d := Datastore{configFile: os.Getenv("K3S_CONFIG_FILE"), values: map[string][]setting{}}
+	if root, ok := systemRoot(); ok {
+		d.service, d.hasAgent = readService(root, "k3s"), readService(root, "k3s-agent").file != ""
+		d.configFile = cmp.Or(d.service.configFile(), root+defaultConfigFile)
+	}
+	files := []string{d.configFile}
+	entries, _ := os.ReadDir(d.configFile + ".d") // the folder is optional
 	for _, entry := range entries {
-		if ext := strings.ToLower(filepath.Ext(entry.Name())); !entry.IsDir() && (ext == ".yaml" || ext == ".yml") {
-			files = append(files, filepath.Join(configFile()+".d", entry.Name()))
+		ext, isWanted := strings.ToLower(filepath.Ext(entry.Name())), withOwnFile || entry.Name() != ownFileName
+		if isWanted && !entry.IsDir() && (ext == ".yaml" || ext == ".yml") {
+			files = append(files, filepath.Join(d.configFile+".d", entry.Name()))
 		}
 	}
-	d := Datastore{dataDir: "/var/lib/rancher/k3s", elections: map[string]election{}}
 	for _, file := range files {
-		data, err := textfile.Read(file)
-		if errors.Is(err, os.ErrNotExist) || file == except {
-			continue
+		if data, err := textfile.Read(file); err == nil {
+			d.merge(file, data)
+		} else if !errors.Is(err, os.ErrNotExist) {
+			return Datastore{configFile: d.configFile}
 		}
-		if err != nil {
-			return Datastore{}
-		}
-		d.merge(file, data)
 	}
+	for _, flag := range d.service.flags {
+		d.values[flag.name] = append(d.values[flag.name], flag)
+	}
+	d.Endpoint, d.file = d.Value("datastore-endpoint"), d.lookUp("datastore-endpoint").file
+	d.CA, d.Cert, d.Key = d.Value("datastore-cafile"), d.Value("datastore-certfile"), d.Value("datastore-keyfile")
+	d.dataDir = filepath.Join("/", cmp.Or(d.Value("data-dir"), "/var/lib/rancher/k3s")) // a service starts in /
 	return d
 }
 
-// merge takes the keys that a file has.
+// merge takes the keys that a file has. With a plus, a key appends its values; else it replaces the earlier ones.
 func (d *Datastore) merge(file string, data []byte) {
 	d.files = append(d.files, file)
 	d.ForLimpet = d.ForLimpet || filepath.Base(file) == ownFileName
@@ -88,39 +110,68 @@ func (d *Datastore) merge(file string, data []byte) {
 	if len(document.Content) == 0 {
 		return
 	}
-	fields := map[string]*string{
-		"datastore-endpoint": &d.Endpoint, "datastore-cafile": &d.CA, "datastore-certfile": &d.Cert,
-		"datastore-keyfile": &d.Key, "data-dir": &d.dataDir,
-	}
 	pairs := document.Content[0].Content
 	for i := 0; i+1 < len(pairs); i += 2 {
-		d.mergeElection(file, pairs[i].Value, pairs[i+1])
-		field := fields[pairs[i].Value]
-		if field == nil {
-			continue
+		name, appends := strings.CutSuffix(pairs[i].Value, "+")
+		name = cmp.Or(shortFlags[name], name)
+		var values []string
+		if pairs[i+1].Decode(&values) != nil || len(values) == 0 {
+			values = []string{""}
+			_ = pairs[i+1].Decode(&values[0]) // a map counts as an empty value
 		}
-		*field = ""
-		_ = pairs[i+1].Decode(field) // a list or a map counts as no value
-		if field == &d.Endpoint {
-			d.file = file
+		if !appends {
+			delete(d.values, name)
+		}
+		for _, value := range values {
+			d.values[name] = append(d.values[name], setting{name, value, file})
 		}
 	}
 }
 
-// mergeElection takes a key if it is one of electionLists. With a plus, its value is appended; else it replaces.
-func (d *Datastore) mergeElection(file, key string, value *yaml.Node) {
-	list, appends := strings.CutSuffix(key, "+")
-	if !slices.Contains(electionLists, list) && !slices.Contains(olderElectionLists, list) {
-		return
-	}
-	var args []string
-	if value.Decode(&args) != nil {
-		args = []string{value.Value}
-	}
-	if off, isSet := kubeservers.ElectionOff(args); isSet || !appends {
-		d.elections[list] = election{file, off}
-	}
+var notInVariable = regexp.MustCompile(`\W`)
+
+// variableOf returns the name of a flag's variable. k3s reads one for each flag about its data, tokens and name.
+func variableOf(flag string) string {
+	return "K3S_" + strings.ToUpper(notInVariable.ReplaceAllString(flag, "_"))
 }
+
+func (d Datastore) lookUp(flag string) setting {
+	if all := d.values[flag]; len(all) > 0 {
+		return all[len(all)-1]
+	}
+	return d.service.env[variableOf(flag)]
+}
+
+// Value returns the value that k3s has for a flag, or "" for the default.
+func (d Datastore) Value(flag string) string { return d.lookUp(flag).value }
+
+// list returns all values of a flag.
+func (d Datastore) list(flag string) (values []string) {
+	for _, s := range d.values[flag] {
+		values = append(values, s.value)
+	}
+	return values
+}
+
+func (d Datastore) apiServerArg(flag string) (value string) {
+	for _, arg := range d.list("kube-apiserver-arg") {
+		if rest, ok := strings.CutPrefix(strings.TrimPrefix(arg, "--"), flag+"="); ok {
+			value = rest
+		}
+	}
+	return value
+}
+
+// Prefix returns what the keys of Kubernetes begin with. It ends with a slash.
+func (d Datastore) Prefix() string {
+	return strings.TrimSuffix(path.Join("/", cmp.Or(d.apiServerArg("etcd-prefix"), "registry")), "/") + "/"
+}
+
+// HasServer reports whether the service k3s is installed, and runs a server.
+func (d Datastore) HasServer() bool { return d.service.isInstalled() && !d.service.isAgent }
+
+// IsAgent reports whether this machine is only an agent.
+func (d Datastore) IsAgent() bool { return !d.HasServer() && (d.hasAgent || d.service.isAgent) }
 
 // HasFile reports whether the settings were read from a file, among others.
 func (d Datastore) HasFile(file string) bool {

@@ -1,7 +1,8 @@
-// Package k3s finds out whether the k3s on this machine can use limpet with the settings that it has.
+// Package k3s answers: how is the k3s on this machine set up, and does it work with limpet?
 //
-// Installed reads those settings as k3s does, and Datastore.Problems judges them. It connects only to endpoints on
-// this machine. Of the flags and variables in k3s's unit, CheckService only notices that they exist.
+// Installed is the only reader of k3s's settings: its service, environment and configuration files. Data has what the
+// store says about k3s. Datastore.Problems and Datastore.Findings judge both, and connect only to endpoints on this
+// machine. Datastore.InstallLine makes the command that installs k3s.
 //
-// singleserver.go has the settings for a k3s with one server, and their checks. Only SetLeaseVariables changes a file.
+// Only envfile.go changes a file.
 package k3s

@@ -49,10 +49,12 @@ func (e endpoint) serverName() string {
 }
 
 // isLocal reports whether e is on this machine. It does not ask DNS.
-func (e endpoint) isLocal() bool {
-	host, ip := e.Hostname(), net.ParseIP(e.Hostname())
+func (e endpoint) isLocal() bool { return e.isSocket() || isLocalHost(e.Hostname()) }
+
+func isLocalHost(host string) bool {
+	ip := net.ParseIP(host)
 	machine, _ := os.Hostname() // without it, the name counts as another machine's
-	if e.isSocket() || ip.IsLoopback() || host == "localhost" || strings.EqualFold(host, machine) {
+	if ip.IsLoopback() || host == "localhost" || strings.EqualFold(host, machine) {
 		return true
 	}
 	own, _ := net.InterfaceAddrs() // the same for addresses

@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"slices"
@@ -14,48 +15,101 @@ func AsFindings(problems []string) (list finding.List) {
 	for _, problem := range problems {
 		text, remedy, _ := strings.Cut(problem, "; ")
 		command := regexp.MustCompile(`limpet k3s-config --force[^,]*`).FindString(remedy)
+		if command != "" && strings.HasPrefix(remedy, "run ") && Installed().HasServer() {
+			command += " && " + Installed().command("restart")
+		}
 		kind := finding.K3sCutOff.Advise(finding.Sentence(remedy)).Run(command)
 		list = append(list, kind.New(finding.Sentence(text, "k3s")))
 	}
 	return list
 }
 
-// Findings says whether anybody can read Kubernetes' data in the member. Unless k3s uses another datastore, it also
-// says whether k3s can use the member, and whether its settings waste writes.
-func (d Datastore) Findings(ctx context.Context, m Member) (list finding.List) {
-	if url := m.exposedURL(ctx); url != "" {
-		text := "Every user who reaches " + url + " can read and change all of Kubernetes' data, also its Secrets."
-		list = append(list, finding.KubernetesOpen.New(text))
-	}
-	return append(list, d.settingsFindings(ctx, m)...)
+// State is what the service manager says about the service k3s.
+type State struct {
+	Runs, StartsAtBoot bool
+	IsRoot             bool // the caller may read the files of k3s
 }
 
-func (d Datastore) settingsFindings(ctx context.Context, m Member) finding.List {
+// Findings says whether the k3s on this machine works with the member. It also returns what it has read of the store.
+func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.List, Data) {
 	if problems := d.Problems(ctx, m); len(problems) > 0 {
-		return AsFindings(problems)
+		return AsFindings(problems), Data{}
 	}
 	local := d.endpointsOf(m)
-	if len(local) == 0 {
-		return nil
+	if len(local) == 0 || d.IsAgent() {
+		return d.elsewhereFindings(m, s), Data{}
 	}
 	d.Endpoint = local[0].String()
 	if old := WithoutOwnFile().LeftBehind(m); old.Kind != "" {
 		if has, err := d.HasObjects(ctx); err == nil && !has {
 			text := "k3s has its data in " + old.String() + ", but is set to use limpet, where it would begin empty."
-			return finding.List{finding.K3sBeginsEmpty.New(text)}
+			return finding.List{finding.K3sBeginsEmpty.New(text)}, Data{}
 		}
 	}
 	list := finding.List{finding.K3sConnects.New("The settings of k3s fit this member.")}
-	if !slices.ContainsFunc(electionLists, func(name string) bool { return !d.elections[name].off }) {
-		return list
+	data, err := d.ReadData(ctx, d.listKeys)
+	if err != nil {
+		return append(list, finding.K3sRuns.Unknown().New("The data of k3s could not be read.")), Data{}
 	}
-	if d.hasOneServer(ctx) {
+	health := d.health(data, s)
+	if finding.K3sWrongToken.Matches(health) {
+		return finding.List{health}, data
+	}
+	elects := slices.ContainsFunc(electionLists, func(name string) bool { return !d.election(name).off })
+	if elects && len(data.Alive) == 1 && len(data.Servers) < 2 {
 		text := "k3s has one server, but holds leader elections. They are most of what an idle k3s writes."
 		waste := finding.K3sWastesWrites.New(text)
-		if d.file == OwnFile() { // another file has other settings, which --out would replace
+		if d.file == d.ownFile() { // another file has other settings, which --out would replace
 			waste.Command = "limpet k3s-config --force --single-server --out " + d.file
 		}
 		list = append(list, waste)
 	}
-	return list
+	return append(list, health), data
+}
+
+// health judges a k3s whose settings lead to the member.
+func (d Datastore) health(data Data, s State) finding.Finding {
+	switch isAlive := d.IsAlive(data); {
+	case !d.HasServer() && !isAlive && len(data.Alive) == 0 && len(data.Bootstrap) > 0:
+		return finding.K3sNotInstalled.At(finding.Warning).New("No k3s server runs on this cluster's data.")
+	case !d.HasServer() && !isAlive:
+		return finding.K3sNotInstalled.New("This machine is set up for k3s, but has no k3s server.")
+	case d.isOffOnPurpose(s):
+		return finding.K3sStopped.At(finding.Note).Advise("").New("The k3s service is disabled.")
+	case d.HasServer() && s.IsRoot && d.IsLockedOut(data):
+		return finding.K3sWrongToken.New("k3s cannot start here: its token or its keys do not fit the cluster's data.")
+	case d.HasServer() && !s.Runs:
+		return finding.K3sStopped.Run(d.command("start")).New("The k3s service is stopped.")
+	case cmp.Or(d.apiServerArg("endpoint-reconciler-type"), "lease") != "lease":
+		return finding.K3sRuns.Unknown().New("With this endpoint-reconciler-type, the API server cannot be checked.")
+	case !isAlive:
+		return finding.K3sDown.Run(d.command("restart")).New("k3s runs, but its API server does not write to limpet.")
+	}
+	return finding.K3sRuns.New("The API server of k3s on this machine is alive.")
+}
+
+func (d Datastore) isOffOnPurpose(s State) bool { return d.HasServer() && !s.Runs && !s.StartsAtBoot }
+
+func (d Datastore) command(verb string) string {
+	if strings.Contains(d.service.file, "/init.d/") {
+		return "rc-service k3s " + verb
+	}
+	return "systemctl " + verb + " k3s"
+}
+
+// elsewhereFindings has a finding if k3s has another datastore than limpet, or is gone.
+func (d Datastore) elsewhereFindings(m Member, s State) finding.List {
+	from, kind := d.Source(m), finding.K3sElsewhere
+	if from.Kind == "" && m.Config != nil && m.Config.K3s && !d.HasServer() && !d.IsAgent() {
+		kind = finding.K3sNotInstalled.At(finding.Warning).
+			Advise("If that is intended, run limpet config set --restart --unset k3s. To install it again:")
+		return finding.List{kind.New("k3s was uninstalled from this machine.")}
+	}
+	if from.Kind == "" || from.Kind == External && d.ForLimpet {
+		return nil
+	}
+	if !m.ExpectsK3s || d.isOffOnPurpose(s) {
+		kind = kind.At(finding.Note)
+	}
+	return finding.List{kind.New("k3s has its data in " + from.String() + ", so limpet and its backup lack it.")}
 }

@@ -4,23 +4,18 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"math"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
 )
 
-// Keys of Kubernetes.
-const (
-	Objects         = "/registry/"
-	SystemNamespace = Objects + "namespaces/kube-system"
-)
-
-// firstKey returns the request for one key with a prefix. It needs no leader.
-func firstKey(prefix string) *pb.RangeRequest {
-	return &pb.RangeRequest{
-		Key: []byte(prefix), RangeEnd: []byte(prefix + "\xff"), Limit: 1, KeysOnly: true, Serializable: true,
-	}
+// withPrefix returns a request that needs no leader.
+func withPrefix(prefix string, keysOnly bool) *pb.RangeRequest {
+	end := []byte(prefix + "\xff")
+	return &pb.RangeRequest{Key: []byte(prefix), RangeEnd: end, KeysOnly: keysOnly, Serializable: true}
 }
 
 func readKeys(ctx context.Context, e endpoint, client *tls.Config, r *pb.RangeRequest) ([]*mvccpb.KeyValue, error) {
@@ -32,7 +27,7 @@ func readKeys(ctx context.Context, e endpoint, client *tls.Config, r *pb.RangeRe
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
-	resp, err := pb.NewKVClient(conn).Range(ctx, r)
+	resp, err := pb.NewKVClient(conn).Range(ctx, r, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	return resp.GetKvs(), err
 }
 
@@ -53,30 +48,18 @@ func (d Datastore) read(ctx context.Context, r *pb.RangeRequest) (keys []*mvccpb
 
 // HasObjects reports whether the endpoint has objects of Kubernetes.
 func (d Datastore) HasObjects(ctx context.Context) (bool, error) {
-	keys, err := d.read(ctx, firstKey(Objects))
+	request := withPrefix(d.Prefix(), true)
+	request.Limit = 1
+	keys, err := d.read(ctx, request)
 	return len(keys) > 0, err
 }
 
-// OpenURLs returns the client URLs at which the member's settings ask for no certificate.
-func (m Member) OpenURLs() (urls []string) {
-	for _, e := range m.listeners() {
-		needsCert := e.usesTLS() && (m.Config.ClientTLS.ClientAuth || m.Config.ClientTLS.TrustedCA != "")
-		if !e.isSocket() && !needsCert {
-			urls = append(urls, e.String())
-		}
-	}
-	return urls
+// listKeys is the Lister of the endpoint.
+func (d Datastore) listKeys(ctx context.Context, prefix string, keysOnly bool) ([]*mvccpb.KeyValue, error) {
+	return d.read(ctx, withPrefix(prefix, keysOnly))
 }
 
-// exposedURL returns a URL at which a client without certificate and password can read Kubernetes' data, or "".
-func (m Member) exposedURL(ctx context.Context) string {
-	for _, e := range parseEndpoints(m.OpenURLs()) {
-		for _, prefix := range []string{SystemNamespace, Objects + "secrets/"} {
-			anybody := &tls.Config{InsecureSkipVerify: true} // it sends no secret
-			if keys, _ := readKeys(ctx, e, anybody, firstKey(prefix)); len(keys) > 0 {
-				return e.String()
-			}
-		}
-	}
-	return ""
+// At returns the settings with another endpoint and its files, which are meant for limpet.
+func (d Datastore) At(endpoint, ca, cert, key string) Datastore {
+	return Datastore{Endpoint: endpoint, CA: ca, Cert: cert, Key: key, ForLimpet: true, values: d.values}
 }

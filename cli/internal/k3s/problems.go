@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -35,6 +34,8 @@ type Member struct {
 	Running bool
 	// EnablesAuth means that authentication is about to be enabled.
 	EnablesAuth bool
+	// ExpectsK3s means that its owner wants it to have the data of this machine's k3s.
+	ExpectsK3s bool
 }
 
 // Problems returns the reasons why k3s cannot use the member, each with its remedy. It returns nothing if k3s uses
@@ -124,9 +125,6 @@ func (m Member) leadsElsewhere(ctx context.Context, e endpoint) bool {
 	_ = conn.Close()
 	return true
 }
-
-// OwnFile returns the file for the settings with which k3s uses limpet.
-func OwnFile() string { return filepath.Join(configFile()+".d", ownFileName) }
 
 // remedy returns how to give k3s settings that work.
 func (d Datastore) remedy(m Member) string {

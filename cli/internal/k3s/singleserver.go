@@ -2,22 +2,14 @@ package k3s
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
-	"net/url"
-	"os"
-	"path/filepath"
-	"regexp"
+	"path"
 	"slices"
 	"strings"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"limpet/internal/member/kubeservers"
-	"limpet/safefile"
 )
 
 // electionLists are the keys of k3s's configuration that have the flags of components with a leader election.
@@ -53,7 +45,7 @@ func (d Datastore) CheckSingleServer(ctx context.Context) (warnings []string, er
 	case len(running) > 1:
 		return nil, fmt.Errorf("%d API servers use the store (%s), and they need leader elections; leave out "+
 			"--single-server, or stop all but one and wait 15 s", len(running), strings.Join(running, ", "))
-	case len(running) == 1 && !(endpoint{&url.URL{Host: net.JoinHostPort(running[0], "1")}}).isLocal():
+	case len(running) == 1 && !d.IsAlive(Data{Alive: running}):
 		return []string{"an API server with the address " + running[0] + " uses the store; " +
 			"use --single-server only if these settings are for that server"}, nil
 	}
@@ -62,32 +54,41 @@ func (d Datastore) CheckSingleServer(ctx context.Context) (warnings []string, er
 
 // apiServers connects as k3s does, and returns the addresses of the API servers that run.
 func (d Datastore) apiServers(ctx context.Context) ([]string, error) {
-	request := &pb.RangeRequest{Key: []byte(kubeservers.Prefix), RangeEnd: []byte(kubeservers.PrefixEnd)}
+	request := withPrefix(d.Prefix()+"masterleases/", true)
+	request.Serializable = false
 	found, err := d.read(ctx, request)
 	var keys []kubeservers.Key
 	for _, kv := range found {
-		keys = append(keys, kubeservers.Key{Name: string(kv.Key), Create: kv.CreateRevision, Mod: kv.ModRevision})
+		address := path.Base(string(kv.Key))
+		keys = append(keys, kubeservers.Key{Name: address, Create: kv.CreateRevision, Mod: kv.ModRevision})
 	}
 	return kubeservers.Running(keys), err
 }
 
-// hasOneServer reports whether k3s is known to have only one server. A server that is off still has its Node.
-func (d Datastore) hasOneServer(ctx context.Context) bool {
-	if running, err := d.apiServers(ctx); err != nil || len(running) != 1 {
-		return false
+// election says whether a leader election is off, and which file has decided that.
+type election struct {
+	file string
+	off  bool
+}
+
+func (d Datastore) election(list string) (e election) {
+	for i, s := range d.values[list] {
+		if off, isSet := kubeservers.ElectionOff([]string{s.value}); isSet || i == 0 {
+			e = election{s.file, off}
+		}
 	}
-	request := &pb.RangeRequest{Key: []byte("/registry/minions/"), RangeEnd: []byte("/registry/minions0")}
-	nodes, err := d.read(ctx, request)
-	servers := slices.DeleteFunc(nodes, func(node *mvccpb.KeyValue) bool {
-		return !strings.Contains(string(node.Value), "node-role.kubernetes.io/control-plane")
-	})
-	return err == nil && len(servers) < 2
+	return e
+}
+
+func (s setting) turnsElectionOff() bool {
+	off, _ := kubeservers.ElectionOff([]string{s.value})
+	return off
 }
 
 // ElectionWarnings returns the lists that other files keep from being as wanted.
 func (d Datastore) ElectionWarnings(wantOff bool) (warnings []string) {
 	for _, list := range slices.Concat(electionLists, olderElectionLists) {
-		switch e := d.elections[list]; {
+		switch e := d.election(list); {
 		case wantOff && !e.off && slices.Contains(electionLists, list):
 			warnings = append(warnings, fmt.Sprintf("an election stays on, since %s is read later and sets %s; "+
 				"there, write %[2]s+ as the key, and leave out leader-elect", e.file, list))
@@ -101,7 +102,7 @@ func (d Datastore) ElectionWarnings(wantOff bool) (warnings []string) {
 
 // SingleServer reports whether the file with the endpoint turns elections off.
 func (d Datastore) SingleServer() bool {
-	return d.elections[electionLists[0]] == election{file: d.file, off: true}
+	return d.election(electionLists[0]) == election{file: d.file, off: true}
 }
 
 // LeaseAdvice tells how to do by hand what SetLeaseVariables does.
@@ -112,65 +113,4 @@ func LeaseAdvice(add bool) []string {
 	_, lines, _ := strings.Cut(leaseVariables, "\n")
 	variables := strings.Join(strings.Fields(lines), " ")
 	return []string{"k3s still renews one Lease every 2 s, unless its environment has " + variables}
-}
-
-// SetLeaseVariables adds leaseVariables to the environment of k3s's service, or removes them. It does not use the
-// file k3s.service.env, which k3s's installer overwrites. If the user has set or changed one of the variables, it
-// changes none, since the result could keep k3s from starting.
-func SetLeaseVariables(add bool) (warnings []string, err error) {
-	root, isUsual := strings.CutSuffix(configFile(), defaultConfigFile)
-	if !isUsual {
-		return LeaseAdvice(add), nil
-	}
-	file, block := root+"/etc/default/k3s", leaseVariables
-	if _, err := os.Stat(root + "/sbin/openrc-run"); err == nil { // as k3s's installer decides
-		file, block = root+"/etc/conf.d/k3s", strings.ReplaceAll(block, "\nCATTLE", "\nexport CATTLE")
-	}
-	old, err := os.ReadFile(file)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, err
-	}
-	own := regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(block), "\n", `[ \t]*(\r?\n|$)`))
-	text := own.ReplaceAllString(string(old), "")
-	if other := fileWithLeaseVariables(root, file, text); other != "" {
-		warnings = []string{other + " has settings of your own for CATTLE_ELECTION_; they were left as they are. " +
-			"With several servers, a long lease delays the takeover by another one"}
-	} else if add && text != "" {
-		text = strings.TrimSuffix(text, "\n") + "\n" + block
-	} else if add {
-		text = block
-	}
-	if text == string(old) {
-		return warnings, nil
-	}
-	return warnings, replaceKeepingMode(file, text)
-}
-
-// fileWithLeaseVariables returns the first file of k3s's environment that sets such a variable, or "". text stands
-// for the content of file.
-func fileWithLeaseVariables(root, file, text string) string {
-	variable := regexp.MustCompile(`(?m)^[^#\n]*CATTLE_ELECTION_`)
-	if variable.MatchString(text) {
-		return file
-	}
-	for _, name := range []string{"sysconfig/k3s", "systemd/system/k3s.service.env", "rancher/k3s/k3s.env"} {
-		if data, _ := os.ReadFile(root + "/etc/" + name); variable.Match(data) { // each is optional
-			return root + "/etc/" + name
-		}
-	}
-	return ""
-}
-
-func replaceKeepingMode(file, text string) error {
-	if target, err := filepath.EvalSymlinks(file); err == nil {
-		file = target
-	}
-	mode := os.FileMode(0o644)
-	if info, err := os.Stat(file); err == nil {
-		mode = info.Mode().Perm()
-	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		return err
-	}
-	return safefile.WriteFor(file, []byte(text), mode, nil)
 }

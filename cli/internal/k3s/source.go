@@ -4,11 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
-
-	"limpet/textfile"
 )
 
 // The kinds of Source.
@@ -37,6 +33,7 @@ func (d Datastore) Source(m Member) Source {
 	state := d.ServerFile("db/state.db")
 	info, err := os.Stat(state)
 	switch {
+	case d.IsAgent():
 	case d.ownEtcd() != "":
 		return Source{OwnEtcd, d.ownEtcd()}
 	case d.Uses(m):
@@ -66,45 +63,22 @@ func (d Datastore) ServerFile(name string) string { return filepath.Join(d.dataD
 // ReadsFile reports whether k3s would read a file if it existed.
 func ReadsFile(file string) bool {
 	file, err := filepath.Abs(file)
-	return err == nil && (file == configFile() || filepath.Dir(file) == configFile()+".d")
+	config := Installed().configFile
+	return err == nil && (file == config || filepath.Dir(file) == config+".d")
 }
 
-// serviceFiles are the patterns of the files with the command line and the environment of the service k3s.
-var serviceFiles = []string{
-	"/etc/systemd/system/k3s.service", "/usr/lib/systemd/system/k3s.service", "/etc/init.d/k3s",
-	"/etc/systemd/system/k3s.service.d/*.conf", "/etc/systemd/system/k3s.service.env", "/etc/default/k3s",
-	"/etc/sysconfig/k3s", "/etc/conf.d/k3s", "/etc/rancher/k3s/k3s.env",
-}
-
-// HasService reports whether k3s's installer, or a package, has made a service whose name matches a pattern.
-func HasService(pattern string) bool {
-	return slices.ContainsFunc(serviceFiles[:3], func(file string) bool {
-		found, _ := filepath.Glob(strings.Replace(file, "k3s", pattern, 1))
-		return len(found) > 0
-	})
-}
-
-// CheckService returns an error if the service has a flag or variable that decides where k3s has its data. A
-// Datastore may then be wrong.
-func CheckService() error {
-	root, isUsual := strings.CutSuffix(configFile(), defaultConfigFile)
-	if !isUsual {
-		return nil
-	}
-	// k3s's installer puts each argument in quotes. A -c without them belongs to sh.
-	setting := regexp.MustCompile(`(?m)^[^#\n]*?(--datastore-\w+|--data-dir|--config\b|'-[cd]'|` +
-		`K3S_DATASTORE_\w+|K3S_DATA_DIR|K3S_CONFIG_FILE)`)
-	for _, pattern := range serviceFiles {
-		files, _ := filepath.Glob(root + pattern)
-		for _, file := range files {
-			data, _ := textfile.Read(file) // only root may read some of them
-			if found := setting.FindSubmatch(data); found != nil {
-				return fmt.Errorf("%s has %s, so limpet cannot tell where k3s has its data; move that setting into %s",
-					file, found[1], configFile())
-			}
+// CheckService returns an error if the flags of k3s are not known, or if they would override OwnFile.
+func (d Datastore) CheckService() error {
+	for _, flag := range d.service.flags {
+		if strings.HasPrefix(flag.name, "datastore-") {
+			return fmt.Errorf("%s has --%s, which wins over limpet's settings; move that setting into %s",
+				flag.file, flag.name, d.configFile)
 		}
 	}
-	return nil
+	if !filepath.IsAbs(d.configFile) && d.service.file != "" {
+		return fmt.Errorf("%s gives k3s a configuration file that is not an absolute path", d.service.file)
+	}
+	return d.service.err
 }
 
 // CheckOwnFileCounts returns an error unless an endpoint in OwnFile would be the one that k3s uses.
@@ -112,9 +86,14 @@ func (d Datastore) CheckOwnFileCounts() error {
 	if d.invalid != nil {
 		return fmt.Errorf("k3s cannot read its settings: %w; correct that file", d.invalid)
 	}
-	if d.file > OwnFile() {
+	if d.HasFile(d.file) && d.file > d.ownFile() {
 		return fmt.Errorf("k3s reads %s after %s; move its datastore settings into %s",
-			d.file, ownFileName, configFile())
+			d.file, ownFileName, d.configFile)
 	}
-	return CheckService()
+	for _, flag := range []string{"disable-etcd", "disable-apiserver"} {
+		if s := d.lookUp(flag); s.value == "true" {
+			return fmt.Errorf("k3s refuses %s with an external datastore; remove it from %s", flag, s.file)
+		}
+	}
+	return d.CheckService()
 }

@@ -8,14 +8,17 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"limpet/cli/internal/change"
 	"limpet/internal/platform"
+	"limpet/safefile"
 )
 
 const thisProgram = "/proc/self/exe"
@@ -59,8 +62,18 @@ func (b *board) limpet(ctx context.Context, out io.Writer, args ...string) error
 
 // firstKey asks the member, with its present settings, for one key with a prefix that was written at minRev or later.
 func (b *board) firstKey(ctx context.Context, prefix string, minRev int64) (*pb.RangeResponse, error) {
-	text, err := output(ctx, thisProgram, "etcdctl", "get", prefix, "--prefix", "--limit=1", "--write-out=json",
-		fmt.Sprint("--min-mod-rev=", minRev), fmt.Sprint("--keys-only=", minRev > 0))
+	return get(ctx, prefix, "--limit=1", fmt.Sprint("--min-mod-rev=", minRev), fmt.Sprint("--keys-only=", minRev > 0))
+}
+
+// listKeys is the k3s.Lister of the member.
+func listKeys(ctx context.Context, prefix string, keysOnly bool) ([]*mvccpb.KeyValue, error) {
+	found, err := get(ctx, prefix, fmt.Sprint("--keys-only=", keysOnly))
+	return found.GetKvs(), err
+}
+
+func get(ctx context.Context, prefix string, flags ...string) (*pb.RangeResponse, error) {
+	args := append([]string{"etcdctl", "get", prefix, "--prefix", "--write-out=json"}, flags...)
+	text, err := output(ctx, thisProgram, args...)
 	if err != nil {
 		return nil, err
 	}
@@ -87,6 +100,17 @@ func startAtBoot(ctx context.Context, name string, starts bool) error {
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
+}
+
+// moveIfExists renames a file or a folder durably. What is at the new path gets another name, and is not deleted.
+func moveIfExists(from, to string) error {
+	if !exists(from) {
+		return nil
+	}
+	if err := moveIfExists(to, to+".old"); err != nil {
+		return err
+	}
+	return errors.Join(os.Rename(from, to), safefile.SyncDir(filepath.Dir(to)))
 }
 
 // syncDisk makes all changes on the file system of a path durable.

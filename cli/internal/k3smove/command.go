@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -20,12 +21,14 @@ import (
 const description = `Finds where k3s has its data, shows a plan, and asks. Then it stops k3s, copies the
 data, closes limpet's client port with TLS and certificates, and starts k3s on limpet.
 Pods go on running. If k3s does not become ready, the command puts everything back.
-After a power cut, run it again. On a new board, run it before you install k3s.
+After a power cut, run it again. On a new board, run it before you install k3s: it
+prints that command, with the cluster's token, version and flags. If it cannot find the
+k3s token, give it in K3S_TOKEN or K3S_TOKEN_FILE.
 
     sudo limpet k3s setup
     sudo limpet k3s setup --undo
 
-Run it on each board. limpet help k3s-move has the steps for several servers of k3s.`
+install.sh --k3s runs it. limpet help k3s-move has the steps for several k3s servers.`
 
 // Command returns limpet k3s.
 func Command() *cli.Command {
@@ -41,7 +44,7 @@ func Command() *cli.Command {
 			printer.OutputFlag(),
 		},
 		Action: program.WithArguments(0, 0, run),
-	}}}
+	}, addNodeCommand()}}
 }
 
 // step is one line of a plan.
@@ -64,9 +67,11 @@ func (p *plan) addIf(isNeeded bool, text string, do func(context.Context) error)
 	}
 }
 
+var errNotRoot = errors.New("only root may change limpet and k3s: run the command with sudo")
+
 func run(c *cli.Context, _ []string) error {
 	if os.Geteuid() != 0 {
-		return errors.New("only root may change limpet and k3s: run the command with sudo")
+		return errNotRoot
 	}
 	lock, err := os.OpenFile("/run/limpet-k3s-setup.lock", os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -105,9 +110,17 @@ func run(c *cli.Context, _ []string) error {
 			return err
 		}
 		p.Done = true
-		for _, text := range p.Next {
-			b.say("%s", text)
+	}
+	if !c.Bool("undo") && !c.Bool("dry-run") {
+		c.Context = context.WithoutCancel(c.Context) // CancelOnSignal has ended it
+		next, err := b.nextCommands(c.Context)
+		if err != nil {
+			return err
 		}
+		p.Next = append(p.Next, next...)
+	}
+	if p.Done && len(p.Next) > 0 {
+		b.say("%s", strings.Join(p.Next, "\n"))
 	}
 	if c.String("output") == "json" {
 		return printer.JSON(c.App.Writer, p)

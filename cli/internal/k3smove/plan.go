@@ -1,146 +1,148 @@
 package k3smove
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"regexp"
-	"slices"
-	"strings"
 
-	"github.com/urfave/cli/v2"
-
-	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
-	"limpet/cluster"
-	"limpet/server"
 	"limpet/server/datadir"
 )
 
 const seeServers = "see limpet help k3s-move/several-servers"
 
-// board holds the state of limpet and k3s on this machine during one run.
-type board struct {
-	c   *cli.Context
-	out io.Writer
-
-	file    string // the member's configuration
-	member  k3s.Member
-	service *change.Service
-	report  *cluster.Report // empty unless the member runs
-	store   k3s.Datastore
-	hasK3s  bool
-
-	stored    *record // of an earlier run; nil: none
-	before    record  // to which a failure of this run goes back
-	isUnused  bool    // the member's data is empty, or a copy on which k3s has not run
-	namespace []byte  // kube-system, as the member had it before k3s started
-	revision  int64   // of the member at that time
+// task says what a set-up has to do.
+type task struct {
+	from     k3s.Source
+	settings map[string]string // of the member
+	imports  bool
+	follows  bool // another server of the same embedded etcd has imported
+	single   bool // k3s gets no leader elections
+	unlocks  bool // k3s may need another token and other keys
 }
-
-func examine(c *cli.Context) (*board, error) {
-	b := &board{c: c, out: c.App.Writer, store: k3s.Installed(), hasK3s: k3s.HasService("k3s")}
-	if c.String("output") == "json" {
-		b.out = c.App.ErrWriter
-	}
-	b.file = cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)
-	installed, err := connect.FindInstalledMember()
-	b.service = change.FindService(b.file)
-	if installed == nil || b.service == nil {
-		return nil, cmp.Or(err, errors.New("limpet is not installed as a service: run sh install.sh --k3s"))
-	}
-	ctx, cancel := context.WithTimeout(c.Context, callTimeout)
-	defer cancel()
-	report, err := server.AdminOf(installed.Config.DataDir).Report(ctx)
-	b.member = k3s.Member{Config: &installed.Config, Running: err == nil}
-	b.report = cmp.Or(report, new(cluster.Report))
-	return b, b.readRecord()
-}
-
-func (b *board) isAlone() bool {
-	cfg := b.member.Config
-	if b.report.Leader != "" {
-		return len(b.report.Members) == 1
-	}
-	return len(b.report.Members) <= 1 && len(cfg.Join) == 0 && !cfg.Discover && cfg.BootstrapExpect <= 1
-}
-
-func (b *board) isResumed() bool { return b.stored != nil && !b.stored.Done }
 
 func (b *board) planSetup(ctx context.Context) (p plan, err error) {
-	from, err := b.findSource(ctx)
-	if err != nil {
+	t, found, err := b.findTask(ctx)
+	p.Found = found
+	if t == nil || err != nil {
 		return p, err
 	}
-	settings, err := b.closedSettings()
-	if err != nil {
+	if err := b.checkTask(ctx, t); err != nil {
 		return p, err
 	}
-	moves, closes, uses := from.Kind != "", len(settings) > 0, b.store.Uses(b.member)
-	imports := moves && !b.c.Bool("no-import")
-	// An agent reads the same files as a server, and does not start with a server's settings.
-	isServer := b.hasK3s || !k3s.HasService("k3s-agent")
-	isNew := !moves && !uses && !b.c.Bool("no-import")
-	single := b.isAlone() && (isNew || from.Kind == k3s.SQLite || b.store.SingleServer())
-	fits := uses && single == b.store.SingleServer() && len(b.store.Problems(ctx, b.member)) == 0 &&
-		!b.store.HasOldCertificate(b.member.Config.DataDir)
-	switch {
-	case moves:
-		p.Found = fmt.Sprintf("k3s has its data in %v.", from)
-	case !closes && !b.isResumed() && (fits || !isServer):
-		return plan{Found: "limpet is set up for k3s, and its port is closed. There is nothing to do."}, nil
-	case uses:
-		p.Found = "k3s is set to use limpet."
-	case isNew && b.hasK3s && (change.IsRunning(ctx, "k3s") || exists(b.store.TokenFile())):
-		return p, fmt.Errorf("k3s has run on this board, but %s has no data; mount its disk, or set data-dir in "+
-			"k3s's config.yaml. To go on without that data, add --no-import", b.store.ServerFile("db"))
-	default:
-		p.Found = "No server of k3s has data on this board."
-	}
-	if imports {
-		err = errors.Join(b.checkOnlyServer(ctx, from), b.checkReplaceable(ctx))
-	} else if moves && b.lacksObjects(ctx) {
-		err = errors.New("limpet has no objects of Kubernetes, so k3s would begin empty; leave out --no-import")
-	} else if closes || b.isResumed() {
-		err = b.limpet(ctx, io.Discard, "member", "can-stop")
-	}
-	if err != nil {
-		return p, err
-	}
-
+	p.addIf(len(b.otherEtcds) > 0, "let another server lead the embedded etcd", b.handOverEtcd)
 	p.addIf(b.hasK3s, "stop k3s (pods go on running)", stopK3s)
-	p.addIf(imports, "copy the data into limpet, and compare both sides",
-		func(ctx context.Context) error { return b.importData(ctx, settings) })
-	restarts := closes || imports || b.isResumed() || !b.member.Running
+	p.addIf(t.imports, "copy the data into limpet, and compare both sides",
+		func(ctx context.Context) error { return b.importData(ctx, t.settings) })
+	restarts := len(t.settings) > 0 || t.imports || b.isResumed() || !b.member.Running
 	p.addIf(restarts, "start limpet with a port that only root and k3s can use",
-		func(ctx context.Context) error { return b.startMember(ctx, settings) })
+		func(ctx context.Context) error { return b.startMember(ctx, t.settings) })
+	p.addIf(t.follows, "confirm that limpet has all data of this server", b.checkMovedData)
 	text := "write " + k3s.OwnFile()
-	if single {
+	if t.single {
 		text += ", for one server without leader elections"
 	}
-	p.addIf(isServer, text, func(ctx context.Context) error { return b.switchK3s(ctx, single) })
-	p.addIf(b.hasK3s, "start k3s and find its objects", b.startOnMember)
-	p.Next = b.advice(from, isServer)
-	return p, b.remember(from, imports, settings)
+	// An agent reads the same files as a server, and does not start with a server's settings.
+	p.addIf(!b.store.IsAgent(), text, func(ctx context.Context) error { return b.switchK3s(ctx, t.single) })
+	p.addIf(t.unlocks, "give k3s the cluster's token and keys, if it has others", b.unlockK3s)
+	starts := b.hasK3s && (t.from.Kind != "" || !b.waitsForFounders())
+	p.addIf(starts, "start k3s and find its objects", b.startOnMember)
+	p.addIf(t.from.Kind == k3s.OwnEtcd && !t.follows, "remove the etcd role from the nodes", b.releaseNodes)
+	switch {
+	case starts && b.report.Backup == nil && b.member.Config.Backup.Place == "" && !t.follows:
+		p.Next = []string{"k3s runs on limpet. Next, make a backup: sudo limpet backup enable PLACE"}
+	case starts:
+		p.Next = []string{"k3s runs on limpet."}
+	case b.hasK3s:
+		p.Next = []string{"When limpet runs on all boards, start the service k3s."}
+	}
+	return p, b.remember(ctx, t)
 }
 
-func (b *board) advice(from k3s.Source, isServer bool) (lines []string) {
-	if b.hasK3s {
-		lines = append(lines, "k3s runs on limpet. Next, make a backup: sudo limpet backup enable PLACE")
-	} else if isServer {
-		lines = append(lines, "Now install k3s: curl -sSfL https://get.k3s.io | sh -s - server")
+// findTask returns nil if there is nothing to do. found describes the board.
+func (b *board) findTask(ctx context.Context) (t *task, found string, err error) {
+	t = new(task)
+	if t.from, err = b.findSource(ctx); err != nil {
+		return nil, "", err
 	}
-	if from.Kind == k3s.OwnEtcd {
-		lines = append(lines, "Remove what k3s's etcd has left on the nodes: see limpet help k3s-move")
+	cfg, keeps := b.member.Config, b.c.Bool("no-import")
+	if t.settings, err = k3s.MemberSettings(cfg); err != nil {
+		return nil, "", err
 	}
-	if !b.isAlone() {
-		return append(lines, "Each board has a port of its own. Run this on the others, too: sudo limpet k3s setup")
+	moves, uses := t.from.Kind != "", b.store.Uses(b.member)
+	isNew := !moves && !uses && !keeps
+	t.single = b.isAlone() && (isNew || t.from.Kind == k3s.SQLite || b.store.SingleServer())
+	if moves && !keeps && b.waitsForFounders() && len(cfg.Join) == 0 {
+		// Founders begin empty. So this one begins alone, and the others join it.
+		t.settings["bootstrap-expect"], t.settings["expect-witness"], cfg.BootstrapExpect = "", "", 0
 	}
-	return append(lines, "When another board has joined, run sudo limpet k3s setup on both.")
+	t.follows = t.from.Kind == k3s.OwnEtcd && !keeps && !b.isAlone()
+	t.imports = moves && !keeps && !t.follows
+	if moves {
+		t.unlocks = keeps
+		return t, fmt.Sprintf("k3s has its data in %v.%s", t.from, b.whatEnds(t.from)), nil
+	}
+	var data k3s.Data
+	if b.hasK3s && b.report.Leader != "" {
+		data, _ = b.store.ReadData(ctx, listKeys) // a later step returns the error
+	}
+	isLockedOut := b.store.IsLockedOut(data)
+	mayNeedToken := b.hasK3s && !b.isAlone() && len(data.Bootstrap) == 0
+	t.unlocks = isLockedOut || mayNeedToken
+	hasRun := b.hasK3s && (exists(b.store.TokenFile()) || !uses && change.IsRunning(ctx, "k3s"))
+	switch isSetUp := len(t.settings) == 0 && !b.isResumed(); {
+	case isLockedOut && b.findToken(data) == "":
+		return nil, "", errNoToken
+	case isSetUp && !isLockedOut && (b.store.IsAgent() || uses && b.settingsFit(ctx, t.single)):
+		return nil, "limpet is set up for k3s, and its port is closed. The setup has nothing to do.", nil
+	case hasRun && !keeps && len(data.Bootstrap) == 0 && (!uses || !b.isWaiting() && b.lacksObjects(ctx)):
+		return nil, "", fmt.Errorf("k3s has run on this board, but neither %s nor limpet has its data; mount its "+
+			"disk, or see limpet restore --help. To go on without that data, add --no-import", b.store.ServerFile("db"))
+	case uses:
+		return t, "k3s is set to use limpet.", nil
+	}
+	return t, "Found no existing k3s data on this machine.", nil
+}
+
+// settingsFit reports whether switchK3s would change nothing.
+func (b *board) settingsFit(ctx context.Context, single bool) bool {
+	return single == b.store.SingleServer() && len(b.store.Problems(ctx, b.member)) == 0 &&
+		!b.store.HasOldCertificate(b.member.Config.DataDir) && !b.hasOldSQLite()
+}
+
+// whatEnds names the backups that the owner may have relied on.
+func (b *board) whatEnds(from k3s.Source) string {
+	switch {
+	case from.Kind == k3s.SQLite:
+		return " That file gets the suffix " + movedSuffix + ": end any job that copies it."
+	case from.Kind == k3s.OwnEtcd && b.store.Value("etcd-s3") == "true":
+		return " Its etcd snapshots end, also those of etcd-s3: limpet backup enable s3://BUCKET/FOLDER replaces them."
+	case from.Kind == k3s.OwnEtcd:
+		return " Its etcd snapshots end."
+	}
+	return ""
+}
+
+func (b *board) checkTask(ctx context.Context, t *task) error {
+	isEmpty := t.from.Kind != "" && !b.isWaiting() && b.member.Running && b.lacksObjects(ctx)
+	switch {
+	case isEmpty && !b.isAlone():
+		return errors.New("you can only import into a single-member cluster, and this one has no k3s data yet. " +
+			"To keep this k3s, run limpet-uninstall.sh on the other members, and limpet k3s setup here; " +
+			"then let them join. To begin empty, run k3s-uninstall.sh and limpet k3s setup")
+	case t.imports && !b.isAlone():
+		return fmt.Errorf("k3s has data of its own in %v, and you can only import into a single-member cluster. "+
+			"To use the data in limpet's cluster instead, run limpet k3s setup --no-import", t.from)
+	case t.imports:
+		return errors.Join(b.checkOnlyServer(ctx, t.from), b.checkReplaceable(ctx))
+	case isEmpty:
+		return errors.New("limpet has no objects of Kubernetes, so k3s would begin empty; leave out --no-import")
+	case (len(t.settings) > 0 || b.isResumed()) && !b.isWaiting():
+		return b.limpet(ctx, io.Discard, "member", "can-stop")
+	}
+	return nil
 }
 
 // findSource returns where k3s has its data, unless that is the member. It returns an error if that is not certain.
@@ -149,8 +151,8 @@ func (b *board) findSource(ctx context.Context) (k3s.Source, error) {
 	if err := b.store.CheckOwnFileCounts(); err != nil {
 		return from, err
 	}
-	if b.store.Uses(b.member) {
-		objects, err := b.firstKey(ctx, k3s.Objects, 0)
+	if b.store.Uses(b.member) && !b.isWaiting() {
+		objects, err := b.firstKey(ctx, b.store.Prefix(), 0)
 		switch {
 		case b.isResumed() && b.stored.From.Kind == "": // the member may still run with its old settings
 		case err != nil && b.report.Leader != "":
@@ -176,25 +178,6 @@ func (b *board) findSource(ctx context.Context) (k3s.Source, error) {
 	return from, nil
 }
 
-// closedSettings returns the settings that close the client port; none if it is closed.
-func (b *board) closedSettings() (map[string]string, error) {
-	cfg, open := b.member.Config, b.member.OpenURLs()
-	if len(open) == 0 {
-		return nil, nil
-	}
-	local := regexp.MustCompile(`^https?://(?:localhost|127\.0\.0\.1)(:\d+)$`).FindStringSubmatch(open[0])
-	all := slices.Concat(cfg.ListenClientURLs, cfg.ListenClientHTTPURLs)
-	if local == nil || len(all) > 1 || cfg.ClientTLS.Cert != "" {
-		return nil, fmt.Errorf("you have set limpet up for clients at %s, which would lose access; "+
-			"first give them certificates, as limpet help security says", strings.Join(all, ", "))
-	}
-	url := "https://127.0.0.1" + local[1]
-	return map[string]string{
-		"listen-client-urls": url, "advertise-client-urls": url, "auto-tls": "true", "client-cert-auth": "true",
-		"ui-address": cmp.Or(cfg.UIAddress, "http://127.0.0.1:2384"), // a browser has no certificate
-	}, nil
-}
-
 // checkOnlyServer returns an error if another server could write to the old datastore after the copy.
 func (b *board) checkOnlyServer(ctx context.Context, from k3s.Source) error {
 	if from.Kind == k3s.External {
@@ -208,19 +191,21 @@ func (b *board) checkOnlyServer(ctx context.Context, from k3s.Source) error {
 	if from.Kind != k3s.OwnEtcd {
 		return nil
 	}
-	nodes, err := b.kubectl(ctx, "get", "nodes", "--selector=node-role.kubernetes.io/etcd", "--output=name")
-	if err != nil && !b.isResumed() {
-		return fmt.Errorf("k3s must run, to tell how many members its etcd has: %w; start it, or %s", err, seeServers)
+	nodes, err := b.etcdNodes(ctx)
+	if err != nil && (!b.isResumed() || b.stored.HasOthers) {
+		return fmt.Errorf("k3s must run here and on most of the servers, to tell the members of its etcd: %w. "+
+			"If another server has moved already, run the line that limpet k3s add-node prints there", err)
 	}
-	if names := strings.Fields(nodes); len(names) > 1 {
-		return fmt.Errorf("k3s's etcd runs on %s, which must move together; %s", strings.Join(names, ", "), seeServers)
+	// A server without an agent has no Node. So the Nodes decide only if etcd does not answer.
+	if err := b.findOtherEtcds(ctx); len(nodes) > 1 || !errors.Is(err, errEtcdSilent) {
+		return err
 	}
 	return nil
 }
 
 // lacksObjects reports whether the member is known to have no objects of Kubernetes.
 func (b *board) lacksObjects(ctx context.Context) bool {
-	objects, err := b.firstKey(ctx, k3s.Objects, 0)
+	objects, err := b.firstKey(ctx, b.store.Prefix(), 0)
 	return err == nil && len(objects.Kvs) == 0
 }
 
@@ -236,10 +221,8 @@ func (b *board) oldStore() k3s.Datastore {
 func (b *board) checkReplaceable(ctx context.Context) error {
 	const orKeep = "If limpet has the present data of this k3s, add --no-import"
 	dir := b.member.Config.DataDir
-	switch {
-	case !b.isAlone():
-		return fmt.Errorf("an import needs a limpet of one board, which others join later; %s. %s", seeServers, orKeep)
-	case datadir.InspectForRestore(dir) == nil, b.isResumed() && b.stored.Imported:
+	isFounder := b.member.Running && b.report.Cluster == "" && b.report.Waiting != ""
+	if isFounder || datadir.InspectForRestore(dir) == nil || b.isResumed() && b.stored.Imported {
 		return nil
 	}
 	keys, err := b.firstKey(ctx, "", 0)

@@ -41,8 +41,7 @@ func TestClosedSettings(t *testing.T) {
 		{[]string{"http://0.0.0.0:2379"}, ""},
 		{[]string{"http://127.0.0.1:2379", "http://192.0.2.1:2379"}, ""},
 	} {
-		b := board{member: k3s.Member{Config: &server.Config{ListenClientURLs: c.urls}}}
-		got, err := b.closedSettings()
+		got, err := k3s.MemberSettings(&server.Config{ListenClientURLs: c.urls})
 		closes, needsCert := c.want != "", got["client-cert-auth"] == "true"
 		if (err == nil) != closes || got["listen-client-urls"] != c.want || needsCert != closes {
 			t.Errorf("%v: got %v, %v, want %q", c.urls, got, err, c.want)

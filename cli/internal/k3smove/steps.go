@@ -7,10 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,13 +18,28 @@ import (
 	"limpet/server/datadir"
 )
 
-// movedSuffix is added to the folder of k3s's own etcd, which k3s uses as long as it finds it.
+// movedSuffix is added to the old datastore. k3s uses its etcd as long as it finds it. A SQLite file that kept its
+// name would be taken for the current data, by a backup job or a later import.
 const movedSuffix = ".before-limpet"
 
 func stopK3s(ctx context.Context) error { return change.Control(ctx, "k3s", "stop") }
 
 // importData stores the settings that close the port first: after a power cut, a user may start the member by hand.
 func (b *board) importData(ctx context.Context, settings map[string]string) error {
+	cfg, from, old := b.member.Config, b.before.From, b.oldStore()
+	source := []string{"kine", from.Path}
+	switch from.Kind {
+	case k3s.OwnEtcd:
+		temp := b.store.ServerFile("db/limpet-snapshot")
+		defer func() { _ = os.Remove(temp) }()
+		file, err := b.etcdFile(ctx, temp)
+		if err != nil {
+			return err
+		}
+		source = []string{"etcd", file}
+	case k3s.External:
+		source = []string{"etcd", "--endpoints", old.Endpoint, "--cacert", old.CA, "--cert", old.Cert, "--key", old.Key}
+	}
 	if err := b.restoreK3sSettings(ctx); err != nil { // they may lead to the empty member
 		return err
 	}
@@ -37,15 +50,9 @@ func (b *board) importData(ctx context.Context, settings map[string]string) erro
 	if err := b.configure(ctx, settings, false); err != nil {
 		return err
 	}
-	cfg, from, old := b.member.Config, b.before.From, b.oldStore()
-	source := map[string][]string{
-		k3s.SQLite:   {"kine", from.Path},
-		k3s.OwnEtcd:  {"etcd", from.Path + "/member/snap/db"},
-		k3s.External: {"etcd", "--endpoints", old.Endpoint, "--cacert", old.CA, "--cert", old.Cert, "--key", old.Key},
-	}[from.Kind]
 	args := []string{
 		"import", source[0], "--data-dir", cfg.DataDir, "--wal-dir", cfg.WALDir, "--token-file", cfg.TokenFile,
-		"--name", cfg.Name,
+		"--name", cfg.Name, "--replaces", b.before.Backup,
 	}
 	var summary strings.Builder
 	err := b.limpet(ctx, &summary, append(args, source[1:]...)...)
@@ -54,7 +61,7 @@ func (b *board) importData(ctx context.Context, settings map[string]string) erro
 			_, _ = io.WriteString(b.out, line)
 		}
 	}
-	return err
+	return cmp.Or(err, b.checkEtcdStands(ctx))
 }
 
 // stopMember also keeps the member from starting at boot, when it could take the ports of k3s's etcd.
@@ -97,14 +104,9 @@ func (b *board) configure(ctx context.Context, settings map[string]string, resta
 	if err != nil {
 		return err
 	}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		if settings[key] == "" {
-			ch.Unset(key)
-		} else {
-			ch.Set(key, settings[key])
-		}
-	}
-	return ch.Apply(ctx, change.Options{Restart: restart})
+	ch.SetAll(settings)
+	mayWait := b.before.From.Kind == "" && b.waitsForFounders()
+	return ch.Apply(ctx, change.Options{Restart: restart, MayWait: mayWait})
 }
 
 func (b *board) startMember(ctx context.Context, settings map[string]string) error {
@@ -114,10 +116,13 @@ func (b *board) startMember(ctx context.Context, settings map[string]string) err
 	return startAtBoot(ctx, b.service.Name, true)
 }
 
-// switchK3s makes k3s use the member from its next start on.
-func (b *board) switchK3s(ctx context.Context, single bool) error {
+// readMember notes what checkObjects compares. It returns an error if k3s must not switch.
+func (b *board) readMember(ctx context.Context) error {
+	if b.isWaiting() && b.before.From.Kind == "" {
+		return nil
+	}
 	from := b.before.From
-	found, err := b.firstKey(ctx, k3s.SystemNamespace, 0)
+	found, err := b.firstKey(ctx, b.store.Prefix()+k3s.SystemNamespace, 0)
 	switch {
 	case err != nil:
 		return err
@@ -130,6 +135,15 @@ func (b *board) switchK3s(ctx context.Context, single bool) error {
 		return errors.New("something has started k3s meanwhile, so the copy may be old")
 	}
 	b.revision, b.isUnused = found.Header.Revision, false
+	return nil
+}
+
+// switchK3s makes k3s use the member from its next start on.
+func (b *board) switchK3s(ctx context.Context, single bool) error {
+	from, err := b.before.From, b.readMember(ctx)
+	if err != nil {
+		return err
+	}
 	args := []string{"k3s-config", "--force", fmt.Sprint("--single-server=", single), "--out", k3s.OwnFile()}
 	if from.Kind == k3s.OwnEtcd {
 		_, err = output(ctx, thisProgram, args...) // without its warning of the folder, which is renamed next
@@ -139,10 +153,32 @@ func (b *board) switchK3s(ctx context.Context, single bool) error {
 	if err == nil {
 		err = syncDisk(k3s.OwnFile()) // with its new folders
 	}
+	if err == nil && b.hasOldSQLite() {
+		state := b.store.ServerFile("db/state.db")
+		err = moveSQLite(state, state+movedSuffix)
+	}
 	if err != nil || from.Kind != k3s.OwnEtcd {
 		return err
 	}
 	return errors.Join(os.Rename(from.Path, from.Path+movedSuffix), syncDisk(filepath.Dir(from.Path)))
+}
+
+func (b *board) hasOldSQLite() bool {
+	info, err := os.Stat(b.store.ServerFile("db/state.db"))
+	return b.hasK3s && err == nil && info.Size() > 0
+}
+
+// moveSQLite renames the database last, so that a repeated call finishes the work. k3s must be set to use the member.
+func moveSQLite(from, to string) (err error) {
+	if exists(from) && exists(to) {
+		err = moveSQLite(to, to+".old")
+	}
+	for _, suffix := range []string{"-shm", "-wal", ""} {
+		if err == nil {
+			err = moveIfExists(from+suffix, to+suffix)
+		}
+	}
+	return err
 }
 
 func (b *board) startOnMember(ctx context.Context) error {
@@ -189,7 +225,7 @@ func (b *board) checkObjects(ctx context.Context) error {
 	if isReadable && !bytes.Contains(b.namespace, []byte(uid)) {
 		return errors.New("its API server has the objects of another cluster")
 	}
-	written, err := b.firstKey(ctx, k3s.Objects, b.revision+1)
+	written, err := b.firstKey(ctx, b.store.Prefix(), b.revision+1)
 	if err == nil && len(written.Kvs) == 0 {
 		return errors.New("its API server does not write to limpet")
 	}

@@ -10,11 +10,17 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/safefile"
+	"limpet/server"
+	"limpet/server/datadir"
 )
+
+// startPatience is enough for the service manager to take a request.
+const startPatience = 5 * time.Second
 
 // record is the state of the board before a set-up. It is stored before the first change.
 type record struct {
@@ -24,6 +30,12 @@ type record struct {
 	K3sFile   string            `json:"k3s_file"` // the content of k3s.OwnFile; empty: there was none
 	MemberRan bool              `json:"member_ran"`
 	Done      bool              `json:"done"`
+
+	HasOthers bool   `json:"has_others,omitempty"` // the embedded etcd has other members
+	Joins     bool   `json:"joins,omitempty"`      // the member was in no cluster
+	K3sRan    bool   `json:"k3s_ran,omitempty"`
+	Keys      string `json:"keys,omitempty"`   // the folder into which unlockK3s moves files
+	Backup    string `json:"backup,omitempty"` // the member's line in its backup, which the import replaces
 }
 
 func (b *board) recordFile() string { return filepath.Join(filepath.Dir(b.file), "k3s-setup.json") }
@@ -46,7 +58,8 @@ func IsUnfinished(configFile string, m k3s.Member) bool {
 	if configFile == "" || b.readRecord() != nil || b.stored == nil {
 		return false
 	}
-	return b.isResumed() || k3s.Installed().Source(m).Kind != ""
+	d := k3s.Installed()
+	return b.isResumed() || d.Source(m).Kind != "" || d.HasServer() && d.Endpoint == ""
 }
 
 // writeRecord removes the file if r is nil.
@@ -59,16 +72,22 @@ func (b *board) writeRecord(r *record) error {
 }
 
 // remember sets b.before. It sets b.stored to nil unless that record stays the one for --undo.
-func (b *board) remember(from k3s.Source, imports bool, settings map[string]string) error {
+func (b *board) remember(ctx context.Context, t *task) error {
+	from, imports := t.from, t.imports
+	keys := b.store.ServerFile("keys" + movedSuffix + "-" + datadir.NewID())
 	if b.isResumed() && b.stored.From == from {
 		if b.stored.Imported && !imports {
 			return errors.New("limpet's copy is from an interrupted run, and may be old; leave out --no-import")
 		}
 		b.before, b.stored = *b.stored, nil
-		b.before.Imported = imports
+		b.before.Imported, b.before.Keys = imports, cmp.Or(b.before.Keys, keys)
 		return nil
 	}
 	b.before = record{From: from, Imported: imports, Settings: map[string]string{}, MemberRan: b.member.Running}
+	id, _ := datadir.ReadIdentity(b.member.Config.DataDir) // a new member has none
+	b.before.Keys, b.before.Backup = keys, id.Backup.Line
+	b.before.HasOthers = from.Kind == k3s.OwnEtcd && (len(b.otherEtcds) > 0 || !b.isAlone())
+	b.before.Joins, b.before.K3sRan = b.isWaiting(), change.IsRunning(ctx, "k3s")
 	if from.Kind != "" {
 		b.stored = nil
 	}
@@ -76,7 +95,7 @@ func (b *board) remember(from k3s.Source, imports bool, settings map[string]stri
 	if err != nil {
 		return err
 	}
-	for key := range settings {
+	for key := range t.settings {
 		b.before.Settings[key] = ch.Value(key)
 	}
 	leadsToEmpty := from.Kind != "" && b.store.Uses(b.member)
@@ -139,12 +158,17 @@ func (b *board) planUndo(ctx context.Context) (p plan, err error) {
 	case b.wouldBeginEmpty(ctx):
 		return p, errors.New("k3s has had no other datastore, and would begin empty; see limpet help k3s-move/go-back")
 	case b.before.Imported && !b.isAlone():
-		return p, errors.New("other boards have joined since; first uninstall k3s and limpet there")
+		return p, errors.New("other boards have joined since; first run limpet k3s setup --undo on those that " +
+			"were moved, and uninstall k3s and limpet on the others")
 	}
 	p = b.wayBack(nil)
 	if from.Kind != "" {
 		p.Found = fmt.Sprintf("k3s goes back to %v. All changes in Kubernetes since the move are lost.", from)
 		p.Next = []string{"Now reboot all nodes: their programs remember newer resource versions."}
+		if b.before.HasOthers {
+			p.Next = append([]string{"k3s gets ready when most servers are back on the embedded etcd. " +
+				"Run this command on each moved server, and enable k3s on the others."}, p.Next...)
+		}
 		return p, nil
 	}
 	p.Found = "No data is lost. If limpet's port was open before, every user of the board can read all Secrets again."
@@ -157,12 +181,43 @@ func (b *board) wayBack(earlier *record) (p plan) {
 	p.addIf(true, "put the settings of k3s back", b.restoreK3sSettings)
 	p.addIf(true, "put limpet back", func(ctx context.Context) error {
 		if err := b.restoreMember(ctx); err != nil {
-			return errors.Join(err, b.startK3s(ctx, b.checkReady)) // k3s may not need the member
+			return errors.Join(err, b.startAsBefore(ctx)) // k3s may not need the member
 		}
 		return b.writeRecord(earlier)
 	})
-	p.addIf(b.hasK3s, "start k3s", func(ctx context.Context) error { return b.startK3s(ctx, b.checkReady) })
+	p.addIf(b.hasK3s, "start k3s", b.startAsBefore)
 	return p
+}
+
+// startAsBefore does not wait for an etcd that needs other servers. After a failure, a server of such an etcd stays
+// off if it was: it could give the etcd a quorum beside limpet.
+func (b *board) startAsBefore(ctx context.Context) error {
+	if !b.before.HasOthers {
+		return b.startK3s(ctx, b.checkReady)
+	}
+	if !b.before.K3sRan && !b.c.Bool("undo") {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, startPatience)
+	defer cancel()
+	err := change.Control(ctx, "k3s", "start")
+	if ctx.Err() == nil {
+		return err
+	}
+	return nil // the service manager goes on with the start
+}
+
+// leaveCluster keeps the other members from counting on a member that must give its ports back to etcd.
+func (b *board) leaveCluster(ctx context.Context) (err error) {
+	dir := b.member.Config.DataDir
+	for range 5 { // the cluster makes one change at a time
+		if id, _ := datadir.ReadIdentity(dir); !id.InCluster() || id.Removed {
+			return b.emptyMember(ctx)
+		}
+		err = server.AdminOf(dir).Leave(ctx)
+		time.Sleep(2 * time.Second)
+	}
+	return cmp.Or(err, errors.New("the member has not left its cluster yet"))
 }
 
 // restoreK3sSettings brings the folder of k3s's etcd back first: without it and the settings, k3s would begin empty.
@@ -173,8 +228,15 @@ func (b *board) restoreK3sSettings(context.Context) (err error) {
 			return fmt.Errorf("rename %s to %s: %w", from.Path+movedSuffix, from.Path, err)
 		}
 	}
+	from := b.before.From // if both names have a database, the one with the suffix is from an earlier move
+	if from.Kind == k3s.SQLite && (!b.hasOldSQLite() || !exists(from.Path+movedSuffix)) {
+		err = moveSQLite(from.Path+movedSuffix, from.Path)
+	}
+	if err := cmp.Or(err, b.restoreKeys()); err != nil {
+		return err
+	}
 	if b.before.K3sFile != "" {
-		err = safefile.Write(k3s.OwnFile(), []byte(b.before.K3sFile))
+		err = safefile.WriteFor(k3s.OwnFile(), []byte(b.before.K3sFile), 0o644, nil)
 	} else if exists(k3s.OwnFile()) {
 		err = errors.Join(os.Remove(k3s.OwnFile()), syncDisk(filepath.Dir(k3s.OwnFile())))
 	}
@@ -191,9 +253,11 @@ func (b *board) restoreMember(ctx context.Context) error {
 		if err := b.emptyMember(ctx); err != nil {
 			return err
 		}
+	case r.From.Kind == k3s.OwnEtcd && r.Joins:
+		return b.leaveCluster(ctx)
 	case r.From.Kind == k3s.OwnEtcd:
 		return b.stopMember(ctx)
-	case r.From.Kind != "", len(r.Settings) == 0:
+	case r.From.Kind != "", len(r.Settings) == 0, r.Joins:
 		return nil
 	}
 	if b.before.Imported && (!b.before.MemberRan || b.before.From.Kind == k3s.OwnEtcd) {

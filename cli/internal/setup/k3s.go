@@ -14,7 +14,6 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
-	"limpet/safefile"
 )
 
 // K3sCommand returns limpet k3s-config.
@@ -71,7 +70,7 @@ func K3sCommand() *cli.Command {
 // checkK3sKeepsData refuses settings that would lead the k3s on this machine from its data to an empty store. It only
 // warns with --force, and if k3s does not read the output.
 func checkK3sKeepsData(c *cli.Context, snippet *k3sDatastore) error {
-	err := k3s.CheckService()
+	err := k3s.Installed().CheckService()
 	if old := k3s.Installed().Source(k3s.Member{Config: memberConfig(installedConfigFile())}); old.Kind != "" {
 		err = fmt.Errorf("k3s has its data in %v, and would begin empty with these settings; "+
 			"move the data with limpet k3s setup", old)
@@ -106,7 +105,7 @@ func writeK3sConfig(c *cli.Context, snippet *k3sDatastore) error {
 		text = append(text, k3s.SingleServerYAML()...)
 	}
 	if out != "" {
-		err = safefile.Write(out, text)
+		err = writePublicFile(out, text) // kubectl reads it, and it has no secret
 	} else {
 		_, err = c.App.Writer.Write(text)
 	}
@@ -135,7 +134,7 @@ type k3sDatastore struct {
 }
 
 func (s *k3sDatastore) settings() k3s.Datastore {
-	return k3s.Datastore{Endpoint: s.Endpoint, CA: s.CA, Cert: s.Cert, Key: s.Key, ForLimpet: true}
+	return k3s.Installed().At(s.Endpoint, s.CA, s.Cert, s.Key)
 }
 
 // makeK3sDatastore returns the keys for k3s. If k3s needs certificates and no flag names them, it writes new
@@ -181,7 +180,7 @@ func makeK3sDatastore(c *cli.Context) (*k3sDatastore, error) {
 // makeK3sFolder creates the folder of a file in config.yaml.d, which neither k3s nor its installer creates.
 func makeK3sFolder(file string) error {
 	folder := filepath.Dir(file)
-	if filepath.Base(folder) != "config.yaml.d" {
+	if filepath.Base(folder) != "config.yaml.d" && file != k3s.OwnFile() {
 		return nil
 	}
 	return os.MkdirAll(folder, 0o755)
@@ -215,7 +214,7 @@ func (s *k3sDatastore) issueCertificates(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
 	}
 	prefix := filepath.Join(folder, "limpet-client")

@@ -10,10 +10,12 @@ func TestK3sConfigRefusesToLeaveDataBehind(t *testing.T) {
 		"/k3s/server/db/state.db":                "rows",
 		"/etc/rancher/k3s/config.yaml.d/db.yaml": "datastore-endpoint: postgres://u:hunter2@db/k3s",
 		"/etc/systemd/system/k3s.service.env":    "K3S_DATASTORE_ENDPOINT='postgres://u:hunter2@db/k3s'",
-		"/etc/systemd/system/k3s.service":        "ExecStart=k3s \\\n\t'-d' \\\n\t'/ssd'",
+		"/etc/systemd/system/k3s.service":        "[Service]\nExecStart=/opt/start-k3s\n",
 	} {
 		root := k3sRoot(t)
 		writeBelow(t, root+"/etc/rancher/k3s/config.yaml", "data-dir: "+root+"/k3s")
+		writeBelow(t, root+"/etc/systemd/system/k3s.service",
+			"[Service]\nEnvironmentFile=-/etc/systemd/system/%n.env\nExecStart=k3s server\n")
 		writeBelow(t, root+file, text)
 		out := k3sFile(t, "limpet.yaml")
 		args := []string{"k3s-config", "--endpoint=unix://" + root + "/no", "--out", out}

@@ -171,7 +171,16 @@ func (r *Report) assessKeyMemory() {
 	r.add(f)
 }
 
+func (r *Report) servesK3s() bool {
+	return slices.ContainsFunc(r.Members, func(m MemberReport) bool { return m.Health != nil && m.Health.ServesK3s })
+}
+
 func (r *Report) assessSecurity() {
+	for _, m := range r.Members {
+		if m.Health != nil && len(m.Health.OpenURLs) > 0 && r.servesK3s() {
+			r.add(finding.OpenPort(m.Name, m.Health.OpenURLs[0]))
+		}
+	}
 	if len(r.Plain) > 0 {
 		r.add(finding.PeersWithoutTLS.New("The connections to " + strings.Join(r.Plain, ", ") +
 			" have no TLS, so others can read and change the data on the way."))

@@ -192,6 +192,8 @@ func (r *Report) assessMember(m *MemberReport) {
 			f.Command = "limpet help board-died/replace-a-board"
 			if m.IsWitness() {
 				f.Command = "limpet help witness/replace-or-remove"
+			} else if r.servesK3s() {
+				f.Command = "limpet k3s add-node --replace " + finding.Quote(name)
 			}
 		}
 		r.add(f)

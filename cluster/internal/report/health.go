@@ -34,6 +34,11 @@ type Health struct {
 	MissesWitness bool `json:"misses_witness,omitempty"`
 	// SnapshotsElsewhere: it has a scheduled snapshot in a bucket or on another disk.
 	SnapshotsElsewhere bool `json:"snapshots_elsewhere,omitempty"`
+	// OpenURLs has the client URLs that need neither a certificate nor a password.
+	OpenURLs []string `json:"open_urls,omitempty"`
+	// HasKubernetes: its store has objects of Kubernetes. ServesK3s: it has the data of k3s, or --k3s.
+	HasKubernetes bool `json:"has_kubernetes,omitempty"`
+	ServesK3s     bool `json:"serves_k3s,omitempty"`
 	// ExpectedBoards is its --bootstrap-expect.
 	ExpectedBoards int `json:"expected_boards,omitempty"`
 	// Settings has the values of flags that should be the same on all members. None is a secret.

@@ -71,8 +71,8 @@ func Warnings(v sqlstore.View) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("%d API servers use this store (%s), but leader elections are off on %s, so "+
-		"controllers may run twice; there, run limpet k3s-config again without --single-server, or remove "+
-		"leader-elect=false, and restart k3s", len(running), strings.Join(running, ", "), where)}
+		"controllers may run twice; there, remove leader-elect=false and restart k3s, "+
+		"or run limpet k3s setup", len(running), strings.Join(running, ", "), where)}
 }
 
 // noElectionSince reports whether a controller manager has run, and neither it nor a scheduler has renewed its Lease

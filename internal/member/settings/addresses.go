@@ -154,3 +154,11 @@ func WitnessAddress(c *Config) (string, error) {
 	}
 	return address, nil
 }
+
+// OpenClientURLs returns the URLs at which clients need no certificate. Socket files are only for their owner.
+func OpenClientURLs(c *Config) []string {
+	wantsCert := c.ClientTLS.ClientAuth || c.ClientTLS.TrustedCA != ""
+	return slices.DeleteFunc(slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), func(url string) bool {
+		return strings.HasPrefix(url, "unix") || wantsCert && strings.HasPrefix(url, "https:")
+	})
+}

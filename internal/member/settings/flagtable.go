@@ -59,6 +59,8 @@ func FlagsOf(c *Config) Flags {
 		onLimpetCluster.flag("cluster-name", &c.ClusterName, Public|Shared|Common,
 			"name of the cluster, such as that of "+
 				"its site; a new member joins only members with the same one, and a restore finds the backup by it"),
+		onLimpetCluster.flag("k3s", &c.K3s, Public, "the cluster serves k3s: new members need a closed client port, "+
+			"and this machine backs up the files of its k3s; limpet k3s setup sets this"),
 		onLimpetCluster.flag("token", &c.Token, Secret,
 			"the cluster's secret, 32 hexadecimal digits or more; encrypts all traffic between members; "+
 				"LIMPET_TOKEN and --token-file are safer (default: the one in the data directory, which the first "+

@@ -3,9 +3,8 @@ package settings
 import (
 	"fmt"
 	"path/filepath"
-	"regexp"
-	"strings"
 
+	"limpet/internal/finding"
 	"limpet/internal/site"
 )
 
@@ -69,10 +68,5 @@ func DataDirFlag(c *Config) string {
 		return ""
 	}
 	dir, _ := filepath.Abs(c.DataDir) // it fails only without a working directory
-	if needsQuotes.MatchString(dir) {
-		dir = "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
-	}
-	return " --data-dir " + dir
+	return " --data-dir " + finding.Quote(dir)
 }
-
-var needsQuotes = regexp.MustCompile(`[^\w/.@:+-]`)

@@ -1,0 +1,109 @@
+package k3s
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"limpet/internal/member/kubeservers"
+	"limpet/kubeobject"
+)
+
+// SystemNamespace follows Datastore.Prefix in the key of the namespace kube-system.
+const SystemNamespace = "namespaces/kube-system"
+
+// Lister returns the keys with a prefix.
+type Lister func(ctx context.Context, prefix string, keysOnly bool) ([]*mvccpb.KeyValue, error)
+
+// Data has what a store says about its k3s.
+type Data struct {
+	Bootstrap Bootstrap
+	Servers   []Server // also those that are off; the one whose Node was written last comes first
+	Alive     []string // the addresses of the API servers that have renewed their key in the last 15 s
+}
+
+// Server has what a k3s server writes into its Node at each start (k3s, pkg/nodeconfig). Its flags include those from
+// configuration files. Secrets are replaced by maskedValue.
+type Server struct {
+	Name, Version string
+	flags         []setting
+	env           map[string]string
+}
+
+const maskedValue = "********"
+
+// ReadData reads a store. A machine without k3s cannot know the cluster's etcd-prefix, so there it searches for that.
+func (d Datastore) ReadData(ctx context.Context, list Lister) (data Data, err error) {
+	read := func(prefix string, keysOnly bool) (found []*mvccpb.KeyValue) {
+		if err == nil {
+			found, err = list(ctx, prefix, keysOnly)
+		}
+		return found
+	}
+	data.Bootstrap = Bootstrap{}
+	for _, kv := range read("/bootstrap/", false) {
+		if kubeservers.BootstrapKey.Match(kv.Key) {
+			data.Bootstrap[string(kv.Key)] = kv.Value
+		}
+	}
+	prefix := d.Prefix()
+	if len(data.Bootstrap) > 0 && !d.HasServer() && len(read(prefix+SystemNamespace, true)) == 0 {
+		for _, kv := range read("/", true) {
+			if other, ok := strings.CutSuffix(string(kv.Key), "/"+SystemNamespace); ok {
+				prefix = other + "/"
+			}
+		}
+	}
+	for _, kv := range read(prefix+"masterleases/", true) {
+		data.Alive = append(data.Alive, path.Base(string(kv.Key)))
+	}
+	nodes := read(prefix+"minions/", false)
+	slices.SortFunc(nodes, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(b.ModRevision, a.ModRevision) })
+	for _, kv := range nodes {
+		if s, ok := parseServer(kv.Value); ok {
+			s.Name = path.Base(string(kv.Key))
+			data.Servers = append(data.Servers, s)
+		}
+	}
+	return data, err
+}
+
+// parseServer goes by a label that Kubernetes does not let an agent give to itself.
+func parseServer(value []byte) (s Server, ok bool) {
+	var node struct {
+		Metadata struct{ Labels, Annotations map[string]string }
+		Status   struct {
+			NodeInfo struct{ KubeletVersion string }
+		}
+	}
+	var args []string
+	text, _, _ := kubeobject.JSON(value) // after any of these errors, the result lacks that part
+	_ = json.Unmarshal(text, &node)
+	_ = json.Unmarshal([]byte(node.Metadata.Annotations["k3s.io/node-args"]), &args)
+	_ = json.Unmarshal([]byte(node.Metadata.Annotations["k3s.io/node-env"]), &s.env)
+	s.Version, s.flags = node.Status.NodeInfo.KubeletVersion, parseFlags(args[slices.Index(args, "server")+1:], "")
+	_, ok = node.Metadata.Labels["node-role.kubernetes.io/control-plane"]
+	return s, ok
+}
+
+// IsSingle reports whether the server has started without leader elections.
+func (s Server) IsSingle() bool { return slices.ContainsFunc(s.flags, setting.turnsElectionOff) }
+
+// NodeName returns the name of this machine's Node.
+func (d Datastore) NodeName() string {
+	host, _ := os.Hostname() // without it, no Node matches
+	return strings.ToLower(cmp.Or(d.Value("node-name"), host))
+}
+
+// IsAlive reports whether the API server of this machine uses the store.
+func (d Datastore) IsAlive(data Data) bool {
+	own := slices.Concat(d.list("advertise-address"), d.list("node-ip"), d.list("node-external-ip"))
+	own = strings.Split(strings.Join(append(own, d.apiServerArg("advertise-address")), ","), ",")
+	return slices.ContainsFunc(data.Alive, func(at string) bool { return isLocalHost(at) || slices.Contains(own, at) })
+}

@@ -1,0 +1,215 @@
+package k3s
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"limpet/textfile"
+)
+
+// unitFolders are searched by systemd in this order.
+var unitFolders = []string{
+	"/etc/systemd/system", "/run/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system",
+	"/lib/systemd/system",
+}
+
+// service describes how systemd or OpenRC starts k3s. The zero value means that there is no such service.
+type service struct {
+	file     string // it has the command line
+	program  string
+	isAgent  bool
+	flags    []setting
+	env      map[string]setting
+	envFiles []string // those that it reads if they exist
+	err      error    // the command line is not understood
+}
+
+// readService reads files only, so it also works for a service that is restored and was never loaded.
+func readService(root, name string) service {
+	s := service{env: map[string]setting{}}
+	args := s.readUnit(root, name)
+	if s.file == "" {
+		args = s.readScript(root, name)
+	}
+	if len(args) == 3 && strings.HasSuffix(args[0], "sh") { // sh -c COMMAND
+		args = splitWords(os.Expand(args[2], s.variable))
+	}
+	if i := slices.IndexFunc(args, func(arg string) bool { return arg == "server" || arg == "agent" }); i > 0 {
+		s.program, s.isAgent, s.flags = args[0], args[i] == "agent", parseFlags(args[i+1:], s.file)
+	} else if s.file != "" {
+		s.err = fmt.Errorf("the flags of k3s are not known: let %s run k3s server directly", s.file)
+	}
+	return s
+}
+
+// isInstalled is false for a service that was restored without its program.
+func (s *service) isInstalled() bool {
+	_, err := exec.LookPath(s.program)
+	return s.file != "" && (err == nil || !filepath.IsAbs(s.program))
+}
+
+// configFile returns "" for the default. Unlike with other flags, the variable wins, and then the first value.
+func (s *service) configFile() string {
+	file := s.variable("K3S_CONFIG_FILE")
+	for _, flag := range s.flags {
+		if flag.name == "config" {
+			file = cmp.Or(file, flag.value)
+		}
+	}
+	return file
+}
+
+func (s *service) variable(name string) string { return s.env[name].value }
+
+// unitFiles returns a unit and its drop-ins, in the order in which systemd applies them.
+func unitFiles(root, name string) (files []string) {
+	dropIns := map[string]string{}
+	for _, folder := range slices.Backward(unitFolders) {
+		file := root + folder + "/" + name + ".service"
+		if _, err := os.Stat(file); err == nil {
+			files = []string{file}
+		}
+		found, _ := filepath.Glob(file + ".d/*.conf")
+		for _, dropIn := range found {
+			dropIns[filepath.Base(dropIn)] = dropIn
+		}
+	}
+	if files == nil {
+		return nil
+	}
+	for _, base := range slices.Sorted(maps.Keys(dropIns)) {
+		files = append(files, dropIns[base])
+	}
+	return files
+}
+
+var (
+	wordVariable  = regexp.MustCompile(`^\$\w+$`)
+	innerVariable = regexp.MustCompile(`\$\{\w+\}`)
+	commentLine   = regexp.MustCompile(`(?m)^[ \t]*[#;].*\n?`)
+	assignment    = regexp.MustCompile(`(?m)^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=((?:\\\r?\n|.)*)\n?`)
+)
+
+// readUnit returns the command line (systemd.service(5)). Files of variables win over Environment (systemd.exec(5)).
+// go-systemd's parser does not fit: it misreads comments and CRLF within continued lines.
+func (s *service) readUnit(root, name string) (args []string) {
+	var command string
+	for _, file := range unitFiles(root, name) {
+		data, _ := textfile.Read(file) // only root may read some of them
+		for _, option := range assignment.FindAllStringSubmatch(commentLine.ReplaceAllString(string(data), ""), -1) {
+			key, value := option[1], strings.TrimRight(strings.TrimSpace(option[2]), `\`)
+			switch {
+			case key == "ExecStart":
+				s.file, command = file, strings.TrimLeft(value, "-+!")
+			case key == "Environment":
+				s.assign(file, splitWords(value))
+			case key == "EnvironmentFile" && value == "":
+				s.envFiles = nil
+			case key == "EnvironmentFile":
+				names := strings.NewReplacer("%N", name, "%p", name, "%n", name+".service")
+				s.envFiles = append(s.envFiles, names.Replace(strings.TrimPrefix(value, "-")))
+			}
+		}
+	}
+	s.readVariables(root)
+	for _, word := range splitWords(command) {
+		if wordVariable.MatchString(word) {
+			args = append(args, splitWords(s.variable(word[1:]))...)
+			continue
+		}
+		expand := func(text string) string { return os.Expand(text, s.variable) }
+		args = append(args, innerVariable.ReplaceAllStringFunc(word, expand))
+	}
+	return args
+}
+
+// readScript returns the command line of an OpenRC service, as k3s's installer and Alpine write it.
+func (s *service) readScript(root, name string) []string {
+	file := root + "/etc/init.d/" + name
+	data, err := textfile.Read(file)
+	if err != nil {
+		return nil
+	}
+	s.file, s.envFiles = file, []string{"/etc/conf.d/" + name, "/etc/rancher/k3s/" + name + ".env"}
+	s.assign(file, splitWords(string(data)))
+	s.readVariables(root)
+	args := splitWords(os.Expand(s.variable("command")+" "+s.variable("command_args"), s.variable))
+	return slices.DeleteFunc(args, func(arg string) bool { return strings.HasPrefix(arg, ">") || arg == "2>&1" })
+}
+
+func (s *service) readVariables(root string) {
+	for _, file := range s.envFiles {
+		data, _ := textfile.Read(root + file) // each is optional
+		for _, found := range assignment.FindAllStringSubmatch(string(data), -1) {
+			s.assign(root+file, []string{found[1] + "=" + strings.Join(splitWords(found[2]), " ")})
+		}
+	}
+}
+
+func (s *service) assign(file string, words []string) {
+	for _, word := range words {
+		if name, value, ok := strings.Cut(word, "="); ok {
+			s.env[name] = setting{name, value, file}
+		}
+	}
+}
+
+var (
+	wordPart = regexp.MustCompile(`(?s)'[^']*'|"(?:\\.|[^"\\])*"|\\.`)
+	word     = regexp.MustCompile(`(?s)#[^\n]*|(?:` + wordPart.String() + `|\S)+`)
+	escape   = regexp.MustCompile(`\\(["\\$])`)
+)
+
+// splitWords removes quotes, comments and escaped line ends, as far as systemd and sh agree on them.
+func splitWords(text string) (words []string) {
+	unquote := func(part string) string {
+		switch part[0] {
+		case '\'':
+			return part[1 : len(part)-1]
+		case '"':
+			return escape.ReplaceAllString(part[1:len(part)-1], "$1")
+		}
+		return part[1:]
+	}
+	for _, found := range word.FindAllString(strings.NewReplacer("\\\n", " ", "\\\r\n", " ").Replace(text), -1) {
+		if found[0] != '#' {
+			words = append(words, wordPart.ReplaceAllStringFunc(found, unquote))
+		}
+	}
+	return words
+}
+
+var shortFlags = map[string]string{
+	"c": "config", "d": "data-dir", "i": "node-ip", "o": "write-kubeconfig", "s": "server", "t": "token",
+}
+
+// parseFlags needs no list of k3s's flags, since k3s server takes no other arguments. A flag without a value gets
+// "true". In a Node's list of arguments, k3s splits --kubelet-arg --a=b into three words.
+func parseFlags(args []string, file string) (flags []setting) {
+	lacksValue, needsValue := false, false
+	for _, arg := range args {
+		isFlag := strings.HasPrefix(arg, "-") && !needsValue
+		switch {
+		case isFlag:
+			name, value, hasValue := strings.Cut(strings.TrimLeft(arg, "-"), "=")
+			name = cmp.Or(shortFlags[name], name)
+			if !hasValue {
+				value = "true"
+			}
+			flags, lacksValue = append(flags, setting{name, value, file}), !hasValue
+			needsValue = lacksValue && (strings.HasSuffix(name, "-arg") || strings.HasSuffix(name, "token"))
+		case lacksValue:
+			flags[len(flags)-1].value, lacksValue, needsValue = arg, false, false
+		case len(flags) > 0:
+			flags[len(flags)-1].value += "=" + arg
+		}
+	}
+	return flags
+}

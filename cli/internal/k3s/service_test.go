@@ -1,0 +1,85 @@
+package k3s
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const (
+	unitFile = "/etc/systemd/system/k3s.service"
+	start    = "[Service]\nEnvironmentFile=-/etc/systemd/system/%N.service.env\nExecStart=k3s \\\n    server "
+)
+
+type files map[string]string
+
+// machine returns the settings of a machine with these files. ROOT in their text stands for its root.
+func machine(t *testing.T, all files) Datastore {
+	t.Helper()
+	root := t.TempDir()
+	t.Setenv("K3S_CONFIG_FILE", root+defaultConfigFile)
+	for name, text := range all {
+		_ = os.MkdirAll(filepath.Dir(root+name), 0o700)
+		if err := os.WriteFile(root+name, []byte(strings.ReplaceAll(text, "ROOT", root)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return Installed()
+}
+
+func TestDataDirOfService(t *testing.T) {
+	const env, dropIn = unitFile + ".env", unitFile + ".d/a.conf"
+	for name, all := range map[string]files{
+		"k3s's installer": {unitFile: start + "\\\n\t'--debug' \\\n\t'-d' \\\n\t'/my ssd' \\\n\n"},
+		"Ansible":         {unitFile: start + `--data-dir="/my ssd" --disable traefik`},
+		"Windows":         {unitFile: "\ufeff" + strings.ReplaceAll(start+"-d '/my ssd'\n", "\n", "\r\n")},
+		"a package":       {"/usr/lib/systemd/system/k3s.service": start + "-d '/my ssd'"},
+		"a drop-in":       {unitFile: start + "-d /old", dropIn: "[Service]\nExecStart=\n" + start + "-d '/my ssd'"},
+		"a comment":       {unitFile: start + "\\\n# -d /old \\\n -d '/my ssd'\n#ExecStart=k3s server -d /old"},
+		"a variable":      {unitFile: start + "\nEnvironment=K3S_DATA_DIR=/old", env: "K3S_DATA_DIR='/my ssd'\r\n"},
+		"expanded words":  {unitFile: start + "$ARGS", env: `ARGS="-d '/my ssd'"`},
+		"an expanded one": {unitFile: start + "-d=${DIR}\nEnvironment=A=1 \"DIR=/my ssd\""},
+		"a shell":         {unitFile: "[Service]\nExecStart=/bin/sh -c 'exec k3s server -d \"/my ssd\"'"},
+		"--config":        {unitFile: start + "--config ROOT/a -c ROOT/b", "/a.d/x.yaml": "data-dir: /my ssd"},
+		"K3S_CONFIG_FILE": {unitFile: start + "-c ROOT/a", env: "K3S_CONFIG_FILE=ROOT/b", "/b": "d: /my ssd"},
+		"OpenRC": {"/etc/init.d/k3s": "# it's k3s\ncommand=\"k3s\"\n" +
+			"command_args=\"server \\\n\t'-d' \\\n\t'/my ssd' \\\n    >>/var/log/k3s.log 2>&1\"\n"},
+		"Alpine": {
+			"/etc/init.d/k3s": "command=k3s\ncommand_args=\"${K3S_EXEC} ${K3S_OPTS} >>${LOG} 2>&1\"",
+			"/etc/conf.d/k3s": "K3S_EXEC=\"server\"\nexport K3S_OPTS=\"-d '/my ssd'\"",
+		},
+	} {
+		d := machine(t, all)
+		hasToken := slices.Contains(d.BackupPaths(), "/my ssd/server/token")
+		if err := d.CheckService(); err != nil || !d.HasServer() || !hasToken {
+			t.Errorf("%s: got %s, error %v, want a server with /my ssd", name, d.dataDir, err)
+		}
+	}
+}
+
+func TestServiceThatCannotMove(t *testing.T) {
+	for _, text := range []string{
+		start + "--datastore-endpoint=postgres://u:hunter2@db", start + "--config https://127.0.0.1/a",
+		start + "--disable-etcd", "[Service]\nExecStart=/opt/wrapper",
+	} {
+		err := machine(t, files{unitFile: text}).CheckOwnFileCounts()
+		if err == nil || !strings.Contains(err.Error(), unitFile) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: got %v, want an error with the unit and no password", text, err)
+		}
+	}
+}
+
+// FuzzCommandLine checks that any word survives the quoting of k3s's installer.
+func FuzzCommandLine(f *testing.F) {
+	f.Add(`-d "a\"b" 'c' \# --kubelet-arg --a b`)
+	f.Fuzz(func(t *testing.T, text string) {
+		parseFlags(splitWords(text), "")
+		parseServer([]byte(text))
+		got := splitWords("'" + strings.ReplaceAll(text, "'", `'\''`) + "'")
+		if !strings.Contains(text, "\n") && !slices.Equal(got, []string{text}) {
+			t.Errorf("got %q, want %q", got, text)
+		}
+	})
+}

@@ -1,0 +1,99 @@
+package k3smove
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/program"
+	"limpet/cli/printer"
+	"limpet/cluster"
+	"limpet/server"
+)
+
+func addNodeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "add-node", Usage: "print the command that adds a k3s server or agent",
+		Description: "Run it on a k3s server, and its output on the new machine. The output has secret tokens.\n" +
+			"A new server then prints the command that installs k3s, with the cluster's version and flags.\n\n" +
+			"    sudo limpet k3s add-node\n" +
+			"    sudo limpet k3s add-node --replace board2",
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "agent", Usage: "the new machine only runs pods, and gets no limpet"},
+			&cli.StringFlag{Name: "replace",
+				Usage: "delete the Node of the lost member `NAME`, so that k3s accepts that hostname again"},
+			printer.OutputFlag(),
+		},
+		Action: program.WithArguments(0, 0, addNode),
+	}
+}
+
+func addNode(c *cli.Context, _ []string) error {
+	if os.Geteuid() != 0 {
+		return errNotRoot
+	}
+	b, err := examine(c)
+	if err != nil {
+		return err
+	}
+	data, err := b.store.ReadData(c.Context, listKeys)
+	if err != nil {
+		return fmt.Errorf("limpet does not answer: %w; run limpet doctor", err)
+	}
+	token := b.findToken(data)
+	if token == "" || !b.hasK3s || len(data.Bootstrap) == 0 {
+		return errors.New("no k3s server on this machine has the cluster's token: run the command on one that works")
+	}
+	ch, err := change.Begin(b.file, io.Discard, io.Discard)
+	if err != nil {
+		return err
+	}
+	line, err := b.joinLine(ch, true)
+	line = strings.Replace(line, " ", " K3S_TOKEN="+program.ShellWord(token)+" ", 1)
+	if c.Bool("agent") {
+		own, _ := os.ReadFile(b.store.ServerFile("agent-token")) // an older k3s has no such file
+		token, err = cmp.Or(strings.TrimSpace(string(own)), token), nil
+		line, _ = b.store.InstallLine(data, k3s.Install{AgentOf: ch.OwnHost(), Token: token, ShowsSecrets: true})
+	}
+	where := "the new machine"
+	if err == nil && c.IsSet("replace") {
+		name := c.String("replace")
+		where, err = "a new machine with the hostname "+name, b.deleteNode(name)
+	}
+	if err != nil {
+		return err
+	}
+	return program.PrintResult(c, map[string]string{"command": line},
+		"Run this on %s, and keep it secret:\n%s\n", where, indented(line))
+}
+
+// joinLine returns the command that installs a further member.
+func (b *board) joinLine(ch *change.Change, showsToken bool) (string, error) {
+	token, err := server.StoredToken(b.member.Config.DataDir)
+	text := "TOKEN"
+	if showsToken {
+		text = token.Reveal()
+	}
+	return "LIMPET_TOKEN=" + text + " sh install.sh " + ch.JoinFlags(b.report), err
+}
+
+// deleteNode also removes the node's password, for which k3s would refuse the new machine.
+func (b *board) deleteNode(name string) error {
+	isLost := func(m cluster.MemberReport) bool { return m.Name == name && !m.Answers }
+	if b.c.Bool("agent") || !slices.ContainsFunc(b.report.Members, isLost) {
+		return fmt.Errorf("--replace is for a server whose member does not answer, and %q is none; "+
+			"see limpet status. Nothing was changed", name)
+	}
+	name = strings.ToLower(name)
+	_ = b.releaseNode(b.c.Context, "node/"+name) // for a move by an earlier release; the Node may be gone
+	_, err := b.kubectl(b.c.Context, "delete", "node", name, "--ignore-not-found")
+	return err
+}

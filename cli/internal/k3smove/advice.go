@@ -1,0 +1,74 @@
+package k3smove
+
+import (
+	"context"
+	"io"
+	"os"
+
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
+	"limpet/cli/printer"
+	"limpet/internal/finding"
+)
+
+// nextCommands looks at the board again after a set-up, and returns what the user has to run next.
+func (b *board) nextCommands(ctx context.Context) (lines []string, err error) {
+	now, err := examine(b.c)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range now.report.Findings {
+		if finding.KubernetesOpen.Matches(f) {
+			lines = append(lines, "The port of "+printer.Printable(f.Member)+" is open. Run there: sudo "+f.Command)
+		}
+	}
+	if len(b.otherEtcds) > 0 {
+		ch, err := change.Begin(b.file, io.Discard, io.Discard)
+		if err != nil {
+			return nil, err
+		}
+		line, err := now.joinLine(ch, printer.IsTerminal(os.Stdout))
+		return append(lines, "Move each other server with this line; limpet token show prints its secret token:",
+			indented(line)), err
+	}
+	if b.hasK3s || b.store.IsAgent() {
+		return lines, nil
+	}
+	install, err := now.prepareInstall(ctx)
+	return append(lines, install...), err
+}
+
+// prepareInstall writes what k3s's installer needs, and returns the lines that tell the user how to run it.
+func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) {
+	data, err := b.readData(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if b.isWaiting() && !b.waitsForFounders() {
+		return []string{"When limpet has joined, this prints how to install k3s: sudo limpet k3s setup"}, nil
+	}
+	install := k3s.Install{Token: b.findToken(data), ShowsSecrets: printer.IsTerminal(os.Stdout)}
+	line, lines := b.store.InstallLine(data, install)
+	if install.Token == "" {
+		lines = append(lines, whereTokenIs)
+	} else if err := writeToken(install.Token); err != nil {
+		return nil, err
+	}
+	file, err := k3s.KeepVariables()
+	if file != "" {
+		lines = append(lines, "The variables of k3s are now in "+file+", which its installer does not overwrite.")
+	}
+	for _, s := range data.Servers {
+		if s.IsSingle() && s.Name != b.store.NodeName() && !b.isAlone() {
+			name := printer.Printable(s.Name)
+			lines = append(lines, "First turn on leader elections on "+name+": sudo limpet k3s setup")
+		}
+	}
+	title := "Now install k3s:"
+	if b.isWaiting() {
+		title = "When limpet runs on all boards, install k3s on each, with the same flags:"
+	}
+	return append(lines, title, indented(line)), err
+}
+
+func indented(command string) string { return "\n    " + command + "\n" }

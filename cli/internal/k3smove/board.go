@@ -1,0 +1,78 @@
+package k3smove
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/connect"
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
+	"limpet/cluster"
+	"limpet/server"
+	"limpet/server/datadir"
+)
+
+// board holds the state of limpet and k3s on this machine during one run.
+type board struct {
+	c   *cli.Context
+	out io.Writer
+
+	file    string // the member's configuration
+	member  k3s.Member
+	service *change.Service
+	report  *cluster.Report // empty unless the member runs
+	store   k3s.Datastore
+	hasK3s  bool
+
+	otherEtcds []etcdMember // see findOtherEtcds
+
+	stored    *record // of an earlier run; nil: none
+	before    record  // to which a failure of this run goes back
+	isUnused  bool    // the member's data is empty, or a copy on which k3s has not run
+	namespace []byte  // kube-system, as the member had it before k3s started
+	revision  int64   // of the member at that time
+}
+
+func examine(c *cli.Context) (*board, error) {
+	b := &board{c: c, out: c.App.Writer, store: k3s.Installed()}
+	b.hasK3s = b.store.HasServer()
+	if c.String("output") == "json" {
+		b.out = c.App.ErrWriter
+	}
+	b.file = cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)
+	installed, err := connect.FindInstalledMember()
+	b.service = change.FindService(b.file)
+	if installed == nil || b.service == nil {
+		return nil, cmp.Or(err, errors.New("limpet is not installed as a service: run sh install.sh --k3s"))
+	}
+	ctx, cancel := context.WithTimeout(c.Context, callTimeout)
+	defer cancel()
+	report, err := server.AdminOf(installed.Config.DataDir).Report(ctx)
+	b.member = k3s.Member{Config: &installed.Config, Running: err == nil}
+	b.report = cmp.Or(report, new(cluster.Report))
+	return b, b.readRecord()
+}
+
+func (b *board) isAlone() bool {
+	cfg := b.member.Config
+	if b.report.Leader != "" {
+		return len(b.report.Members) == 1
+	}
+	return len(b.report.Members) <= 1 && len(cfg.Join) == 0 && !cfg.Discover && cfg.BootstrapExpect <= 1
+}
+
+func (b *board) isResumed() bool { return b.stored != nil && !b.stored.Done }
+
+// isWaiting reports whether the member has no cluster yet, and needs other members for one.
+func (b *board) isWaiting() bool {
+	id, _ := datadir.ReadIdentity(b.member.Config.DataDir) // a new member has none
+	return !id.InCluster() && !b.isAlone()
+}
+
+// waitsForFounders reports whether the set-up must do without a member that serves.
+func (b *board) waitsForFounders() bool { return b.isWaiting() && b.member.Config.BootstrapExpect > 1 }

@@ -1,0 +1,192 @@
+package k3smove
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/cli/internal/change"
+	"limpet/migrate"
+	"limpet/server/datadir"
+)
+
+// Several servers move from their embedded etcd without losing an acknowledged write:
+//
+//  1. The user stops servers until the others have no quorum without the first one.
+//  2. Another member leads, and the first one catches up. From then on, each commit needs its log.
+//  3. The first server stops, which ends all writes. If its database has its whole log, that is copied. Otherwise the
+//     leader's is, since a leader knows of every commit.
+//  4. Each other server joins only if its etcd has no newer revision than the copy.
+//
+// Stopping all others first would not do: the first one might lack the last commits.
+
+const localEtcd = "https://127.0.0.1:2379"
+
+var errEtcdSilent = errors.New("the embedded etcd does not answer")
+
+// memberSuffix is what k3s adds to a node's name for its member.
+var memberSuffix = regexp.MustCompile(`-[0-9a-f]{8}$`)
+
+// etcdMember is another member of the embedded etcd, which answers.
+type etcdMember struct {
+	name, url string
+	status    *pb.StatusResponse
+}
+
+func (b *board) etcdFlags(url string) []string {
+	tls := b.store.ServerFile("tls/etcd")
+	return []string{
+		"--endpoints", url, "--cacert", tls + "/server-ca.crt",
+		"--cert", tls + "/client.crt", "--key", tls + "/client.key",
+	}
+}
+
+// askEtcd decodes the answer into result, unless that is nil.
+func (b *board) askEtcd(ctx context.Context, url string, result any, args ...string) error {
+	args = slices.Concat([]string{"etcdctl", "--write-out=json", "--command-timeout=3s"}, b.etcdFlags(url), args)
+	text, err := output(ctx, thisProgram, args...)
+	if err != nil || result == nil {
+		return err
+	}
+	return json.Unmarshal([]byte(text), result)
+}
+
+// etcdStatus returns nil if the member does not answer.
+func (b *board) etcdStatus(ctx context.Context, url string) *pb.StatusResponse {
+	var answers []struct{ Status *pb.StatusResponse }
+	if b.askEtcd(ctx, url, &answers, "endpoint", "status") != nil || len(answers) == 0 {
+		return nil
+	}
+	return answers[0].Status
+}
+
+// findOtherEtcds returns an error if the other members could go on without this one.
+func (b *board) findOtherEtcds(ctx context.Context) error {
+	var list pb.MemberListResponse
+	if err := b.askEtcd(ctx, localEtcd, &list, "member", "list"); err != nil {
+		return fmt.Errorf("%w: %w; start k3s here and on most of the servers", errEtcdSilent, err)
+	}
+	b.otherEtcds = nil
+	voters := slices.DeleteFunc(list.Members, (*pb.Member).GetIsLearner)
+	var surplus []string
+	for _, m := range voters {
+		if m.ID == list.Header.MemberId || len(m.ClientURLs) == 0 {
+			continue
+		}
+		url := m.ClientURLs[0]
+		other := etcdMember{memberSuffix.ReplaceAllString(m.Name, ""), url, b.etcdStatus(ctx, url)}
+		if other.status != nil {
+			b.otherEtcds = append(b.otherEtcds, other)
+			surplus = append(surplus, other.name)
+		}
+	}
+	slices.Sort(surplus)
+	if spare := len(voters) / 2; len(surplus) > spare {
+		return fmt.Errorf("the embedded etcd would take writes after the copy. First run this only on %s:\n\n"+
+			"    sudo %s\n\nThen run sudo limpet k3s setup here", strings.Join(surplus[spare:], " and "),
+			change.DisableCommand("k3s"))
+	}
+	return nil
+}
+
+// handOverEtcd is step 2.
+func (b *board) handOverEtcd(ctx context.Context) error {
+	if own := b.etcdStatus(ctx, localEtcd); own != nil && own.Leader == own.Header.MemberId {
+		id := fmt.Sprintf("%x", b.otherEtcds[0].status.Header.MemberId)
+		if err := b.askEtcd(ctx, localEtcd, nil, "move-leader", id); err != nil {
+			return err
+		}
+	}
+	if err := b.findOtherEtcds(ctx); err != nil { // the user may have read the plan for a long time
+		return err
+	}
+	return b.askEtcd(ctx, localEtcd, nil, "get", "health")
+}
+
+// etcdFile returns the file to import in step 3. It may write the file temp. The local database comes first, since the
+// other k3s exits about 10 s after it has lost its quorum.
+func (b *board) etcdFile(ctx context.Context, temp string) (string, error) {
+	file := b.before.From.Path + "/member/snap/db"
+	if source, err := migrate.OpenEtcd(file); err == nil {
+		return file, source.Close()
+	}
+	for _, m := range b.otherEtcds {
+		now, led := b.etcdStatus(ctx, m.url), m.status.Leader == m.status.Header.MemberId
+		if led && now != nil && now.RaftTerm == m.status.RaftTerm && now.RaftAppliedIndex == now.RaftIndex {
+			save := append([]string{"etcdctl", "snapshot", "save", temp}, b.etcdFlags(m.url)...)
+			if command(ctx, thisProgram, save...).Run() != nil {
+				return "", fmt.Errorf("%s did not send its last writes; try again when k3s is idle", m.name)
+			}
+			return temp, nil
+		}
+	}
+	return file, nil // the import says why it refuses that
+}
+
+// checkEtcdStands notices a member that has been started meanwhile, or that only this machine cannot reach.
+func (b *board) checkEtcdStands(ctx context.Context) error {
+	if len(b.otherEtcds) > 0 && b.askEtcd(ctx, b.otherEtcds[0].url, nil, "get", "health") == nil {
+		return errors.New("the other servers still have a quorum, so the copy may be old")
+	}
+	return nil
+}
+
+// checkMovedData is step 4.
+func (b *board) checkMovedData(ctx context.Context) error {
+	const orLose = "To give up the data of this server, run limpet k3s setup --no-import"
+	data, err := b.store.ReadData(ctx, listKeys)
+	if err != nil {
+		return err
+	}
+	if !b.store.BelongsTo(data.Bootstrap) {
+		return errors.New("limpet does not have the k3s cluster of this server: move its first server without " +
+			"--join. " + orLose)
+	}
+	// Under this name, the file is read without the log, whose last entries have had no quorum.
+	link := b.store.ServerFile("db/limpet-check")
+	_ = os.Remove(link)
+	defer func() { _ = os.Remove(link) }()
+	if err := os.Link(b.before.From.Path+"/member/snap/db", link); err != nil {
+		return err
+	}
+	own, err := migrate.EtcdRevision(ctx, link)
+	id, _ := datadir.ReadIdentity(b.member.Config.DataDir) // without it, every revision is newer
+	if err == nil && own > id.Site.FirstRevision {
+		return fmt.Errorf("the embedded etcd has revision %d, but limpet's copy is of revision %d. To keep the newer "+
+			"writes, run limpet k3s setup --undo on the moved servers, and begin again. %s",
+			own, id.Site.FirstRevision, orLose)
+	}
+	return err
+}
+
+func (b *board) etcdNodes(ctx context.Context) ([]string, error) {
+	nodes, err := b.kubectl(ctx, "get", "nodes", "--selector=node-role.kubernetes.io/etcd", "--output=name")
+	return strings.Fields(nodes), err
+}
+
+// releaseNode removes the etcd role, and a finalizer that would block the deletion of the Node for ever.
+func (b *board) releaseNode(ctx context.Context, node string) error {
+	const patch = `{"metadata":{"$deleteFromPrimitiveList/finalizers":["wrangler.cattle.io/managed-etcd-controller"]}}`
+	_, patchErr := b.kubectl(ctx, "patch", node, "-p", patch)
+	_, err := b.kubectl(ctx, "label", node, "node-role.kubernetes.io/etcd-")
+	return errors.Join(patchErr, err)
+}
+
+// releaseNodes only warns, since k3s works either way.
+func (b *board) releaseNodes(ctx context.Context) error {
+	nodes, err := b.etcdNodes(ctx)
+	for _, node := range nodes {
+		err = errors.Join(err, b.releaseNode(ctx, node))
+	}
+	if err != nil {
+		b.say("warning: the nodes keep their etcd role: %v", err)
+	}
+	return nil
+}

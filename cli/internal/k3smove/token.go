@@ -1,0 +1,98 @@
+package k3smove
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"limpet/cli/internal/k3s"
+	"limpet/safefile"
+	"limpet/server"
+	"limpet/textfile"
+)
+
+const whereTokenIs = "sudo limpet k3s add-node prints the k3s token on a server that works. " +
+	"An encrypted backup has it, too: see limpet help k3s/uninstall-k3s"
+
+// keyFiles are those of a server that follow from its token and its data.
+var keyFiles = []string{"token", "cred", "tls"}
+
+// tokenSettings returns the configuration file that overrides a wrong token. In k3s, token-file wins over token.
+func tokenSettings() string { return filepath.Join(filepath.Dir(k3s.OwnFile()), "limpet-token.yaml") }
+
+// readData returns no data while the member has no cluster.
+func (b *board) readData(ctx context.Context) (k3s.Data, error) {
+	if b.isWaiting() {
+		return k3s.Data{}, nil
+	}
+	return b.store.ReadData(ctx, listKeys)
+}
+
+// findToken returns the first known k3s token that opens the data, or "".
+func (b *board) findToken(data k3s.Data) string {
+	read := func(file string) []byte {
+		token, _ := textfile.Read(file) // each is optional
+		return token
+	}
+	known := [][]byte{
+		[]byte(os.Getenv("K3S_TOKEN")), read(os.Getenv("K3S_TOKEN_FILE")),
+		b.store.Token(), read(b.store.TokenFile()), read(k3s.InstallTokenFile),
+	}
+	if own, err := server.StoredAuthority(b.member.Config.DataDir); err == nil {
+		known = append(known, []byte(own.K3sToken()))
+	}
+	for _, token := range known {
+		if token = bytes.TrimSpace(token); len(token) > 0 && data.Bootstrap.Accepts(token) {
+			return string(token)
+		}
+	}
+	return ""
+}
+
+func writeToken(token string) error {
+	err := os.MkdirAll(filepath.Dir(k3s.InstallTokenFile), 0o755)
+	return cmp.Or(err, safefile.Write(k3s.InstallTokenFile, []byte(token+"\n")))
+}
+
+var errNoToken = errors.New("this server lacks the cluster's k3s token: run sudo K3S_TOKEN=TOKEN limpet k3s setup. " +
+	whereTokenIs)
+
+// unlockK3s gives a stopped server the cluster's token if it needs that. It sets the server's own keys aside, so that
+// k3s takes those in the data.
+func (b *board) unlockK3s(ctx context.Context) error {
+	data, err := b.readData(ctx)
+	data.Alive = nil                     // its key has not expired yet
+	hasToken := len(b.store.Token()) > 0 // otherwise each new server would make its own
+	if err != nil || hasToken && !b.store.IsLockedOut(data) {
+		return err
+	}
+	token := b.findToken(data)
+	if token == "" {
+		return errNoToken
+	}
+	if err := cmp.Or(writeToken(token), os.MkdirAll(b.before.Keys, 0o700)); err != nil {
+		return err
+	}
+	for _, name := range keyFiles {
+		err = cmp.Or(err, moveIfExists(b.store.ServerFile(name), filepath.Join(b.before.Keys, name)))
+	}
+	if os.Remove(b.before.Keys) != nil {
+		b.say("The server's own keys are kept in %s.", b.before.Keys)
+	}
+	return cmp.Or(err, safefile.WriteFor(tokenSettings(), []byte("token-file: "+k3s.InstallTokenFile+"\n"), 0o644, nil))
+}
+
+// restoreKeys undoes unlockK3s for a server that goes back to data of its own.
+func (b *board) restoreKeys() error {
+	if b.before.From.Kind == "" || !exists(b.before.Keys) {
+		return nil
+	}
+	err := os.RemoveAll(tokenSettings())
+	for _, name := range keyFiles {
+		err = cmp.Or(err, moveIfExists(filepath.Join(b.before.Keys, name), b.store.ServerFile(name)))
+	}
+	return err
+}

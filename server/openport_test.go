@@ -1,0 +1,47 @@
+package server
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"limpet/internal/finding"
+	"limpet/testtime"
+)
+
+// TestOpenPortInK3sCluster sets one member up for k3s. The others keep serving, but an empty one gets no data.
+func TestOpenPortInK3sCluster(t *testing.T) { simulate(t, testOpenPortInK3sCluster) }
+
+func testOpenPortInK3sCluster(t *testing.T) {
+	cfgs := threeFounders(t)
+	members := startAll(t, cfgs...)
+	wantOpen := func(want ...string) {
+		t.Helper()
+		testtime.Until(t, "open ports on "+strings.Join(want, ", "), func() bool {
+			var got []string
+			for _, f := range members[2].local.Report(t.Context()).Findings {
+				if finding.KubernetesOpen.Matches(f) {
+					got = append(got, f.Member)
+				}
+			}
+			return slices.Equal(slices.Sorted(slices.Values(got)), want)
+		})
+	}
+	wantOpen()
+	members[0].put("/bootstrap/0123456789ab", "sealed")
+	wantOpen("m1", "m2", "m3")
+
+	cfgs[1].ListenClientHTTPURLs = newConfig(t).ListenClientURLs
+	for i := range 2 {
+		c := &cfgs[i]
+		c.K3s, c.AutoTLS, c.ClientTLS.ClientAuth = true, true, true
+		c.ListenClientURLs = []string{strings.Replace(c.ListenClientURLs[0], "http:", "https:", 1)}
+		members[i].stop()
+		members[i] = start(t, *c)
+	}
+	wantOpen("m2", "m3")
+
+	members[2].stop()
+	cfgs[2].DataDir = newConfig(t).DataDir
+	wantWaiting(t, finding.WaitsForClosedPort, cfgs[2])
+}
