@@ -92,7 +92,7 @@ func TestBackupEnableWithFolder(t *testing.T) {
 	// This run fails after the restart, so the backup needs the key that it has shown.
 	key := recoveryKeyPattern.FindString(a.AsUser(from, enable+" --temp-dir /proc/x").MustFail("not proven"))
 	again := a.answerOnTerminal(enable+" --recovery-key-file -", "Paste", "# mine\n"+key+"\n# end\n")
-	checkSays(t, makesNoKey(again.MustSucceed()), "a restore of revision", "has the token", "command on "+b.Name())
+	checkSays(t, makesNoKey(again.MustSucceed()), "a restore of revision", "has the token")
 	checkSays(t, makesNoKey(b.AsUser(from, enable).MustSucceed()), "all hashes", ": enabled")
 	b.checkSettings("backup-retention: 30")
 	for _, m := range all {
@@ -116,25 +116,36 @@ func TestBackupEnableWithFolder(t *testing.T) {
 	}
 }
 
-func TestBackupEnableWithBucket(t *testing.T) {
-	t.Parallel()
-	const (
-		enable   = " limpet backup enable 's3://boards/kitchen?endpoint=http://127.0.0.1:9000'"
-		keys     = "AWS_ACCESS_KEY_ID=board AWS_SECRET_ACCESS_KEY=hidden-secret "
-		withKeys = "sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY"
-	)
+const bucketKeys = "AWS_ACCESS_KEY_ID=board AWS_SECRET_ACCESS_KEY=hidden-secret "
+
+// bucketBind returns the option that startBucket needs.
+func bucketBind(t *testing.T) string {
+	t.Helper()
 	store, err := programs.Path(t.Context(), "versitygw")
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, from := newBoardsForBackup(t, 1, "--bind-ro="+store+":/opt/versitygw")[0], new(Mirror)
+	return bindReadOnly(t, store, "/opt/versitygw")
+}
+
+// startBucket starts an S3 store that accepts the bucketKeys. It returns a backup destination, quoted for the shell.
+func (m *Machine) startBucket(address string) string {
+	m.t.Helper()
 	m.Must("mkdir -p /run/s3/boards /run/meta; systemd-run /opt/versitygw --quiet --access board " +
-		"--secret hidden-secret --port 127.0.0.1:9000 posix --sidecar /run/meta /run/s3")
+		"--secret hidden-secret --port " + address + " posix --sidecar /run/meta /run/s3")
+	m.waitOutput("curl -s "+address, "Error")
+	return "'s3://boards/kitchen?endpoint=http://" + address + "'"
+}
+
+func TestBackupEnableWithBucket(t *testing.T) {
+	t.Parallel()
+	const withKeys = "sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY"
+	m, from := newBoardsForBackup(t, 1, bucketBind(t))[0], new(Mirror)
+	enable := " limpet backup enable " + m.startBucket("127.0.0.1:9000")
 	m.AsUser(from, "sh install.sh").MustSucceed()
-	m.waitOutput("curl -s 127.0.0.1:9000", "Error")
-	m.AsUser(from, keys+"sudo"+enable).MustFail(withKeys)
-	m.AsUser(from, "sudo AWS_SESSION_TOKEN=x "+keys+enable).MustFail("temporary")
-	m.AsUser(from, keys+withKeys+strings.Replace(enable, "boards", "bords", 1)).MustFail("bords")
+	m.AsUser(from, bucketKeys+"sudo"+enable).MustFail(withKeys)
+	m.AsUser(from, "sudo AWS_SESSION_TOKEN=x "+bucketKeys+enable).MustFail("temporary")
+	m.AsUser(from, bucketKeys+withKeys+strings.Replace(enable, "boards", "bords", 1)).MustFail("bords")
 
 	said := m.answerOnTerminal(enable, "key ID", "board\n", "secret key", "hidden-secret\n", "Press Enter", "\n").
 		MustSucceed()
@@ -144,7 +155,7 @@ func TestBackupEnableWithBucket(t *testing.T) {
 		t.Error("the secret is on the screen or in the settings")
 	}
 	checkSays(t, m.Must("stat -c '%a %U' /etc/limpet/s3-secret-key"), "600 limpet")
-	m.AsUser(from, keys+"AWS_SECRET_ACCESS_KEY=wrong "+withKeys+enable).MustFail("refuses the keys")
+	m.AsUser(from, bucketKeys+"AWS_SECRET_ACCESS_KEY=wrong "+withKeys+enable).MustFail("refuses the keys")
 	checkSays(t, m.Must(enable+" --output json"), `"encrypted": true`)
 
 	// The key changes, then the place, and then the bucket's keys are needed again.
@@ -152,7 +163,7 @@ func TestBackupEnableWithBucket(t *testing.T) {
 	checkSays(t, m.Must(enable+" --recovery-key-file /run/key"), "it changes", "a restore of revision")
 	checkSays(t, m.Must("limpet backup verify --recovery-key-file /run/key"), "another recovery key is needed")
 	m.Must("limpet backup enable " + backupFolder)
-	m.AsUser(from, keys+withKeys+enable).MustSucceed()
+	m.AsUser(from, bucketKeys+withKeys+enable).MustSucceed()
 	m.waitOutput("limpet doctor", "ok: The backup in s3:")
 
 	m.Must("limpet-uninstall.sh --force --delete-snapshots")

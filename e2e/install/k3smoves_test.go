@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +19,6 @@ import (
 
 	"limpet/e2e/guide"
 	"limpet/e2e/pki"
-	"limpet/e2e/proc"
 )
 
 const (
@@ -39,47 +37,8 @@ const (
 	limpetYAML      = k3sConfig + ".d/limpet.yaml"
 	ownStore        = "--endpoints http://" + k3sStore
 	moveGuide       = "k3s-move.md"
-	k3sStandIns     = "testdata/k3s/"
+	stateDB         = "/var/lib/rancher/k3s/server/db/state.db"
 )
-
-// k3sBinds returns the options that give a machine the programs of the stand-in for k3s, and limpet's installer.
-func k3sBinds(t *testing.T, more ...string) []string {
-	t.Helper()
-	script, err := filepath.Abs(repository + "/install.sh")
-	if err != nil {
-		t.Fatal(err)
-	}
-	limpet := proc.Binary(t, proc.Limpet)
-	return append(more, "--bind-ro="+proc.Binary(t, proc.Kine)+":/opt/k3s/kine",
-		"--bind-ro="+proc.Binary(t, proc.Etcd)+":/opt/k3s/etcd", "--bind-ro="+limpet+":/opt/k3s/etcdctl",
-		"--bind-ro="+limpet+":/root/here/limpet", "--bind-ro="+script+":/root/here/install.sh")
-}
-
-// newK3sBoard returns a machine with a user, install.sh, and a unit k3s that is not started yet.
-func newK3sBoard(t *testing.T, binds ...string) *Machine {
-	t.Helper()
-	_, all := newMachines(t, 1, k3sBinds(t, binds...)...)
-	all[0].installK3s(t)
-	return all[0]
-}
-
-func (m *Machine) installK3s(t *testing.T) {
-	t.Helper()
-	m.addSudoUser()
-	for name, folder := range map[string]string{"k3s": "/usr/local/bin/", "k3s.service": "/etc/systemd/system/"} {
-		text, err := os.ReadFile(k3sStandIns + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		m.Write(folder+name, string(text), 0o755)
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("the journal:\n%s", lastLines(m.Must("journalctl --no-pager -u k3s -u limpet -u etcd1"), 40))
-		}
-	})
-	m.Must("chmod 711 /root && systemctl enable k3s")
-}
 
 // fillK3s starts k3s on its own datastore, and returns the objects that it has written there.
 func (m *Machine) fillK3s() []string {
@@ -131,10 +90,11 @@ func TestK3sMovesFromSQLite(t *testing.T) {
 	checkUnchanged("a failed move")
 
 	m.Must("limpet k3s-config --force --out " + limpetYAML)
-	m.Start("doctor", "limpet doctor").MustFail("k3s-begins-empty")
-	m.Start("the guide", "echo yes | "+blockWith(t, "k3s.md", "k3s setup").Text).MustSucceed()
+	m.followDoctor("k3s-begins-empty")
 	m.checkMoved("SQLite", before)
-	checkSays(t, m.setUpK3s("").MustSucceed(), "nothing to do")
+	m.Must("test ! -e " + stateDB + " && test -s " + stateDB + ".before-limpet")
+	checkSays(t, m.Must("stat -c %a "+limpetYAML), "644")
+	checkSays(t, m.typeLine(blockWith(t, "k3s.md", "k3s setup").Text), "nothing to do")
 	m.Must("cd /var/lib/rancher/k3s/server && mv db gone")
 	m.setUpK3s("--undo").MustFail("no longer exists")
 	m.Must("cd /var/lib/rancher/k3s/server && mv gone db")
@@ -144,6 +104,7 @@ func TestK3sMovesFromSQLite(t *testing.T) {
 	m.Start("the output is closed", k3sSetup+" | sed '/^.1.5/q'").MustSucceed()
 	m.checkMoved("without output", before)
 	m.Start("k3s loses its settings", "rm "+limpetYAML+"; limpet doctor").MustFail("k3s-setup-unfinished")
+	m.Must("systemctl restart k3s") // on a new SQLite file
 	checkSays(t, m.Start("a backup", "limpet backup enable /var/backup").MustSucceed(), "lacks k3s's data")
 }
 
@@ -155,9 +116,9 @@ func TestK3sCopyStaysClosed(t *testing.T) {
 	m.Start("install", installOnly).MustSucceed()
 	m.Must("install -o limpet -g limpet /dev/null /var/lib/limpet/notes.txt")
 	m.killSetup("", 3)
-	m.Start("doctor", "limpet doctor").MustFail("k3s-setup-unfinished")
+	m.waitWarning("k3s-setup-unfinished")
 	m.Must("systemctl start limpet && ! curl -sf " + limpetURL + "/version")
-	m.setUpK3s("").MustSucceed()
+	m.followDoctor("k3s-setup-unfinished")
 	m.checkMoved("the second run", before)
 	m.Must("test -e /var/lib/limpet/notes.txt")
 }
@@ -167,10 +128,9 @@ func TestK3sOnOpenPort(t *testing.T) {
 	t.Parallel()
 	m := newK3sBoard(t)
 	m.runBlock(installedBlocks(t, "install.md")[0])
-	m.Must("limpet k3s-config --out " + limpetYAML + " && limpet put " + systemNamespace + " uid")
+	m.Must("limpet k3s-config --out " + limpetYAML)
 	m.Must("systemctl start k3s")
-	m.Start("doctor", "limpet doctor").MustFail("kubernetes-open")
-	m.setUpK3s("").MustSucceed()
+	m.followDoctor("kubernetes-open")
 	m.checkClosed()
 	checkSays(t, m.setUpK3s("--undo").MustSucceed(), "No data is lost")
 	m.Must("limpet etcdctl " + loopback + " get /")
@@ -200,7 +160,7 @@ func TestK3sOnOpenPort(t *testing.T) {
 		m.setUpK3s("").MustSucceed()
 		checkSays(t, m.Must("limpet get /registry/k3s"), url)
 	}
-	m.Must("limpet put /bootstrap/0123456789ab data")
+	m.Must("k3s-uninstall.sh")
 	m.runBlock(blockWith(t, "k3s.md", "del --prefix"))
 	if got := m.Must("limpet etcdctl get --prefix --keys-only /"); got != "" {
 		t.Errorf("keys after those of k3s were deleted: %q", got)
@@ -211,11 +171,11 @@ func TestK3sOnOpenPort(t *testing.T) {
 func TestK3sMovesFromEtcd(t *testing.T) {
 	t.Parallel()
 	m := newK3sBoard(t)
-	m.Write(k3sConfig, "cluster-init: true\n", 0o600)
+	m.Write(k3sConfig, "cluster-init: true\netcd-s3: true\n", 0o600)
 	before := m.fillK3s()
-	m.Write("/run/nodes", "node/a\nnode/b\n", 0o644)
-	m.Start("two servers", "sh /root/here/install.sh --k3s").MustFail("must move together")
-	m.Must("rm /run/nodes && limpet etcdctl " + ownStore + " snapshot save /root/here/snapshot.db")
+	m.Must("/opt/k3s/etcdctl " + ownStore + " snapshot save /root/here/snapshot.db")
+	m.Start("install", installOnly).MustSucceed()
+	checkSays(t, m.setUpK3s("--dry-run").MustSucceed(), "etcd-s3")
 	for _, block := range installedBlocks(t, moveGuide) {
 		m.runBlock(block)
 		m.checkMoved(block.Name(), before)
@@ -258,12 +218,9 @@ func (m *Machine) runBlock(b guide.Block) {
 	}
 }
 
-// writeObjects writes some objects to the fake k3s's own datastore, in the only kind of transaction that
-// Kubernetes sends and kine accepts.
-func (m *Machine) writeObjects() {
+// ownStoreClient returns a client of the kine or the embedded etcd of the stand-in. The caller must close it.
+func (m *Machine) ownStoreClient() *clientv3.Client {
 	m.t.Helper()
-	ctx, cancel := context.WithTimeout(m.t.Context(), waitTimeout)
-	defer cancel()
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"http://" + k3sStore}, Logger: zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
@@ -273,6 +230,16 @@ func (m *Machine) writeObjects() {
 	if err != nil {
 		m.t.Fatal(err)
 	}
+	return c
+}
+
+// writeObjects writes some objects to the fake k3s's own datastore, in the only kind of transaction that
+// Kubernetes sends and kine accepts.
+func (m *Machine) writeObjects() {
+	m.t.Helper()
+	ctx, cancel := context.WithTimeout(m.t.Context(), waitTimeout)
+	defer cancel()
+	c := m.ownStoreClient()
 	defer c.Close()
 	m.Eventually("the datastore answers", func() error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -291,7 +258,6 @@ func (m *Machine) writeObjects() {
 		}
 		return got.Header.Revision
 	}
-	write(0, systemNamespace, clientv3.OpPut(systemNamespace, "uid"))
 	for i := range 20 {
 		key := fmt.Sprintf("/registry/things/%02d", i)
 		rev := write(0, key, clientv3.OpPut(key, fmt.Sprint("created ", i)))
@@ -346,10 +312,7 @@ func (m *Machine) checkClosed() {
 			m.t.Errorf("a user without rights can run %s: %s", command, got.Stdout)
 		}
 	}
-	if got := m.Run("limpet doctor").Stdout; strings.Contains(got, "[kubernetes-open]") ||
-		!strings.Contains(got, "settings of k3s fit") {
-		m.t.Errorf("doctor says:\n%s", got)
-	}
+	m.waitDiagnosis("closed", func(d diagnosis) bool { return d.has("k3s-connects") && !d.has("kubernetes-open") })
 }
 
 // checkMoved checks that the closed member has these objects, that k3s has written to it, and that all data belongs

@@ -5,32 +5,11 @@ package install
 import (
 	"fmt"
 	"os"
-	"regexp"
-	"strings"
+	"path"
 	"testing"
 
 	"limpet/e2e/hosts"
-	"limpet/e2e/proc"
 )
-
-// adminKubeconfig is the file that k3s writes for itself.
-const adminKubeconfig = `current-context: c
-contexts: [{name: c, context: {cluster: c, user: c}}]
-clusters: [{name: c, cluster: {server: "https://127.0.0.1:6444", certificate-authority: ../tls/server-ca.crt}}]
-users: [{name: c, user: {client-certificate: ../tls/client-admin.crt, client-key: ../tls/client-admin.key}}]
-`
-
-// startAPIServer starts the unit k3s with the real API server.
-func (m *Machine) startAPIServer(t *testing.T) {
-	t.Helper()
-	m.writeKubernetesKeys(t)
-	m.Write("/var/lib/rancher/k3s/server/cred/admin.kubeconfig", adminKubeconfig, 0o600)
-	m.Write("/opt/k3s/apiserver", "exec "+m.apiServerCommand(map[string]string{
-		"datastore-endpoint": "$endpoint", "datastore-cafile": "$ca", "datastore-certfile": "$cert",
-		"datastore-keyfile": "$key",
-	}), 0o644)
-	m.Start("k3s", "systemctl start k3s").MustSucceed()
-}
 
 // killSetup kills limpet k3s setup when it begins a step, and reboots.
 func (m *Machine) killSetup(flags string, step int) {
@@ -49,9 +28,9 @@ const installOnly = "INSTALL_LIMPET_SKIP_START=true INSTALL_LIMPET_SKIP_ENABLE=t
 // with their UIDs and resource versions, and gets one more. Without E2E_LONG=1, the only kill is after the import.
 func TestK3sSetupKeepsObjects(t *testing.T) {
 	t.Parallel()
-	m := newK3sBoard(t, "--bind-ro="+proc.Binary(t, proc.KubeAPIServer)+":"+kubernetes+"/kube-apiserver",
-		"--bind-ro="+proc.Binary(t, proc.Kubectl)+":"+kubernetes+"/kubectl")
-	m.startAPIServer(t)
+	m := newK3sBoard(t, kubernetesBinds(t)...)
+	m.useRealAPIServer()
+	m.Start("k3s", "systemctl start k3s").MustSucceed()
 	const list = "get secrets --output custom-columns=N:.metadata.name,U:.metadata.uid,V:.metadata.resourceVersion"
 	want := ""
 	check := func(name string) {
@@ -100,32 +79,6 @@ func TestK3sSetupIsKilledOnEtcd(t *testing.T) {
 	}
 }
 
-// TestK3sSetupOnTwoBoards begins without k3s, and adds a board by the printed line.
-func TestK3sSetupOnTwoBoards(t *testing.T) {
-	t.Parallel()
-	_, all := newMachines(t, 2, k3sBinds(t)...)
-	a, b := all[0], all[1]
-	said := a.Start("the first board", "sh /root/here/install.sh --k3s").MustSucceed()
-	checkSays(t, said, "Now install k3s", "without leader elections")
-	a.installK3s(t)
-	a.Must("systemctl start k3s")
-	a.setUpK3s("--undo").MustFail("would begin empty")
-	join := regexp.MustCompile(`sh install.sh --join .*`).FindString(said)
-	said = b.Start("the second", "cd /root/here; "+join, "LIMPET_TOKEN="+a.Must("limpet token show")).MustSucceed()
-	checkSays(t, said, "Run this on the others")
-	b.installK3s(t)
-	a.setUpK3s("").MustSucceed()
-	for _, m := range all {
-		m.Must("! grep leader-elect " + limpetYAML)
-		m.checkClosed()
-	}
-
-	// A further server that still has its old datastore.
-	b.Must("rm " + limpetYAML + " && limpet put " + systemNamespace + " uid && systemctl start k3s")
-	b.setUpK3s("").MustFail("needs a limpet of one board")
-	b.setUpK3s("--no-import").MustSucceed()
-}
-
 // TestK3sSetupWithOpenRC moves from kine and back.
 func TestK3sSetupWithOpenRC(t *testing.T) {
 	if os.Getenv("E2E_LONG") == "" {
@@ -133,15 +86,8 @@ func TestK3sSetupWithOpenRC(t *testing.T) {
 	}
 	t.Parallel()
 	m := bootMachines(t, withOpenRC, hosts.New(t, 1).Hosts(), k3sBinds(t)...)[0]
-	script, err := os.ReadFile(k3sStandIns + "k3s")
-	if err != nil {
-		t.Fatal(err)
-	}
-	withoutSystemd := strings.NewReplacer("systemd-notify", "true", "systemctl is-active k3s", "pgrep -f 'p infinity'")
-	m.Write("/usr/local/bin/k3s", withoutSystemd.Replace(string(script)), 0o755)
-	m.Write("/etc/init.d/k3s", "#!/sbin/openrc-run\nsupervisor=supervise-daemon\ncommand=/usr/local/bin/k3s\n"+
-		"command_args=server\n", 0o755)
-	m.Must("useradd pi && rc-update add k3s default && rc-service k3s start")
+	m.Must("useradd pi && " + getK3s + "sh -s - server")
+	m.waitOutput("k3s kubectl get --raw=/readyz", "ok")
 	m.writeObjects()
 	before := m.objects(ownStore)
 	m.Start("the move", "sh /root/here/install.sh --k3s").MustSucceed()
@@ -151,28 +97,70 @@ func TestK3sSetupWithOpenRC(t *testing.T) {
 	checkObjects(t, "kine again", m.objects(ownStore), before)
 }
 
-// TestK3sSetupSurvivesTheCard types the two commands of the README, and restores on a new card, which must be closed.
+// TestK3sSetupSurvivesTheCard enables the backup, moves k3s, and restores on a new card as soon as doctor says
+// "healthy". The printed line must install k3s with its old version, flags and variables.
 func TestK3sSetupSurvivesTheCard(t *testing.T) {
 	t.Parallel()
-	disk := t.TempDir()
-	if err := os.Chmod(disk, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	_, all := newMachines(t, 2, k3sBinds(t, "--bind="+disk+":/mnt/nas")...)
+	all := newBoardsForK3s(t, 2)
 	old, card := all[0], all[1]
-	old.installK3s(t)
+	old.typeLine(getK3s + "K3S_TOKEN=chosen-by-the-owner K3S_KUBECONFIG_MODE=640 NO_PROXY=10.0.0.0/8 " +
+		"sh -s - server --secrets-encryption --kubelet-arg 'eviction-hard=memory.available<100Mi'")
 	before := old.fillK3s()
-	const onTerminal = "echo yes | script -qec 'sh /root/here/install.sh --k3s' /dev/null"
-	checkSays(t, old.Start("the move", onTerminal).MustSucceed(), "Type yes", "k3s runs on limpet")
-	said := old.Start("the backup", "limpet backup enable "+backupFolder).MustSucceed()
-	old.waitOutput("limpet doctor", "The cluster is healthy")
-	old.Must("systemctl start limpet-backup-files.service")
+	old.typeLine("sh install.sh")
+	key := recoveryKeyPattern.FindString(old.typeLine(enableBackup))
+	old.typeLine(installWithK3s)
+	old.waitHealthyK3s()
+	old.checkTokenIsHidden()
+	const describe = `k3s --version; cd /proc/$(systemctl show --value -p MainPID k3s)
+		tr '\0=' '\n' <cmdline; tr '\0' '\n' <environ | grep -E '^(K3S_KUBE|NO_PROXY|CATTLE)' | sort`
+	want := old.Must(describe)
+	old.Must("systemctl kill --signal KILL limpet")
 	old.Poweroff()
 
-	key := "LIMPET_RECOVERY_KEY=" + regexp.MustCompile(`AGE-SECRET-KEY-\w+`).FindString(said)
-	card.Start("the restore", "sh /root/here/install.sh --restore-from "+backupFolder, key).MustSucceed()
-	card.installK3s(t)
-	card.Must("limpet del /registry/k3s && systemctl start k3s")
+	card.takeHostname(old)
+	card.Must(raiseNewestK3s)
+	screen := card.typeLine("LIMPET_RECOVERY_KEY=" + key + " sh install.sh --restore-from " + backupFolder)
+	card.Must("limpet etcdctl del /registry/k3s")
+	card.typeLine(printedLine(t, screen, getK3s))
 	card.checkMoved("the new card", before)
+	if diff := diffLines(want, card.Must(describe)); len(diff) > 0 {
+		t.Errorf("k3s differs on the new card: %q", diff)
+	}
+	card.waitHealthyK3s()
 	checkSays(t, card.setUpK3s("").MustSucceed(), "nothing to do")
+}
+
+// TestK3sSetupReadsTheUnit moves servers whose flags say where the data is. The default directory has an older cluster,
+// which must not be moved. The backup must have the right token.
+func TestK3sSetupReadsTheUnit(t *testing.T) {
+	t.Parallel()
+	m := newBoardsForK3s(t, 1)[0]
+	m.Write("/etc/k3s/main.yaml", "data-dir: /srv/config\n", 0o600)
+	for _, c := range []struct{ flags, dataDir, prefix string }{
+		{"--data-dir /var/lib/rancher/k3s --config " + k3sConfig, "/var/lib/rancher/k3s", "/registry"},
+		{"-d /srv/short --kube-apiserver-arg etcd-prefix=/other", "/srv/short", "/other"},
+		{"--config=/etc/k3s/main.yaml", "/srv/config", "/registry"},
+	} {
+		name, tokenFile := path.Base(c.dataDir), c.dataDir+"/server/token"
+		m.typeLine(getK3s + "sh -s - server " + c.flags)
+		m.Must("k3s kubectl create configmap " + name)
+		m.typeLine(installWithK3s)
+		m.Must("limpet get " + c.prefix + "/configmaps/default/" + name)
+		destination := backupFolder + "-" + name
+		key := recoveryKeyPattern.FindString(m.typeLine("sudo limpet backup enable " + destination))
+		m.waitHealthyK3s()
+		withKey := "LIMPET_RECOVERY_KEY=" + key + " limpet "
+		m.Must(withKey + "backup verify")
+		m.Must(fmt.Sprintf("mv %s /run/token && %s restore --from %s --data-dir /root/%s --files %[1]s",
+			tokenFile, withKey, destination, name))
+		m.Must("cmp /run/token " + tokenFile)
+
+		// Now the data needs a token that the backup lacks.
+		m.Must("limpet etcdctl del --prefix /bootstrap/ && limpet put /bootstrap/0123456789ab sealed")
+		m.waitOutput(withKey+"backup verify >&2; echo $?", "^1\n")
+
+		m.setUpK3s("--undo").MustSucceed()
+		m.waitOutput(listConfigMaps, "configmap/"+name)
+		m.Must("limpet-uninstall.sh --force --delete-snapshots")
+	}
 }

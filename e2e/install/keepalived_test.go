@@ -72,24 +72,12 @@ func TestFailoverOfAddress(t *testing.T) {
 	})
 }
 
-// useRealKubernetes makes the stand-ins for k3s and kubectl run the real programs. As in k3s, the boards share their
-// authorities.
+// useRealKubernetes makes the stand-ins for k3s and kubectl run the real programs.
 func (u *tutorial) useRealKubernetes() {
 	u.t.Helper()
 	u.kubectl = proc.Binary(u.t, proc.Kubectl)
-	first := u.machines["board1"][0]
-	first.writeKubernetesKeys(u.t)
-	first.Write(k3sTLSFolder+"admin.kubeconfig", strings.Replace(adminKubeconfig, "6444", "6443", 1), 0o600)
-	first.Must("cd " + k3sTLSFolder +
-		" && openssl req -x509 -noenc -subj /CN=ca -keyout server-ca.key -out server-ca.crt")
-	first.Must("mv " + k3sTLSFolder + " /run/nas && rm -r /var/lib/rancher")
 	for _, m := range u.machines["boards"] {
-		command := m.apiServerCommand(map[string]string{
-			"datastore-endpoint": "$endpoint", "datastore-cafile": "$ca", "datastore-certfile": "$cert",
-			"datastore-keyfile": "$key",
-		})
-		m.Write("/opt/k3s/apiserver", "exec "+command+" --bind-address=0.0.0.0 --secure-port=6443", 0o644)
-		m.Must("cp -r /run/nas/tls /opt/k3s")
+		m.useRealAPIServer()
 	}
 }
 

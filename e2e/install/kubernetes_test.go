@@ -65,7 +65,7 @@ func (m *Machine) writeKubernetesKeys(t *testing.T) {
 
 // apiServerCommand returns the command with which k3s starts its API server, for a datastore as in k3s's
 // configuration (pkg/daemons/control/server.go of k3s). It lacks --advertise-port, which only k3s's own build
-// has.
+// has, and listens on the port at which k3s has a proxy.
 func (m *Machine) apiServerCommand(datastore map[string]string) string {
 	flags := map[string]string{
 		"storage-backend": "etcd3",
@@ -75,7 +75,7 @@ func (m *Machine) apiServerCommand(datastore map[string]string) string {
 		"allow-privileged": "true", "authorization-mode": "Node,RBAC", "anonymous-auth": "false", "profiling": "false",
 		"enable-admission-plugins": "NodeRestriction", "enable-aggregator-routing": "true", "enable-bootstrap-token-auth": "true",
 		"service-cluster-ip-range": "10.43.0.0/16", "service-node-port-range": "30000-32767",
-		"advertise-address": m.IP().String(), "secure-port": "6444", "bind-address": "127.0.0.1",
+		"advertise-address": m.IP().String(), "secure-port": "6443", "bind-address": "127.0.0.1",
 		"tls-cert-file": k3sTLSFolder + "serving-kube-apiserver.crt", "tls-private-key-file": k3sTLSFolder + "serving-kube-apiserver.key",
 		"service-account-key-file": k3sTLSFolder + "service.key", "service-account-signing-key-file": k3sTLSFolder + "service.key",
 		"service-account-issuer":        "https://kubernetes.default.svc.cluster.local",
@@ -97,7 +97,8 @@ func (m *Machine) apiServerCommand(datastore map[string]string) string {
 }
 
 // kubectl is the start of every kubectl command of the machine's administrator.
-const kubectl = kubernetes + "/kubectl --server https://127.0.0.1:6444 --certificate-authority " + k3sTLSFolder + "server-ca.crt" +
+const kubectl = kubernetes + "/kubectl --server https://127.0.0.1:6443" +
+	" --certificate-authority " + k3sTLSFolder + "server-ca.crt" +
 	" --client-certificate " + k3sTLSFolder + "client-admin.crt --client-key " + k3sTLSFolder + "client-admin.key "
 
 // waitKubectl repeats kubectl until it succeeds, and returns its output. "AlreadyExists" counts as success,

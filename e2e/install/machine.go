@@ -65,6 +65,7 @@ type Machine struct {
 	t           testing.TB
 	container   *hosts.Process
 	scriptCount int
+	typedCount  int // commands that a test has typed as the user
 }
 
 // bootMachines boots a Debian on each host, with these bind options of systemd-nspawn. The machines end with

@@ -78,7 +78,8 @@ func TestNewCard(t *testing.T) {
 	card.AsUser(from, restore).MustFail("has the data of a member")
 }
 
-// TestJoinTakesBackup joins a board without flags for a backup. It must ship, also the files that only root can read.
+// TestJoinTakesBackup joins a board without flags for a backup. It must follow the cluster's backup. Root must read a
+// file only when the board's own settings name it.
 func TestJoinTakesBackup(t *testing.T) {
 	t.Parallel()
 	all, from := newMachinesWithNAS(t, 2)
@@ -88,9 +89,10 @@ func TestJoinTakesBackup(t *testing.T) {
 	flags, _ := a.prepareBackup(t)
 	a.Install(from, flags+" --backup-retention 30", tokenOption).MustSucceed()
 	a.waitBackedUp("")
-	checkSays(t, b.Install(from, "--join "+a.Addr(2382), tokenOption).MustSucceed(), "taking over the backup", includedFile)
-	b.checkSettings("backup: "+backupFolder, "backup-include: "+includedFile, "backup-retention: 30")
+	b.Install(from, "--join "+a.Addr(2382), tokenOption).MustSucceed()
 	b.waitOutput("limpet backup status", "up to date, shipped by")
+	b.Must("! grep ^backup /etc/limpet/config.yaml")
+	b.Install(from, flags+" --backup-retention 30").MustSucceed()
 	b.waitOutput("ls "+backupFolder+"/*/files | cut -d - -f 3 | sort -u | wc -l", "^2\n")
 	b.waitOutput("ls "+backupFolder+"/*/settings | cut -d - -f 2 | sort -u | wc -l", "^2\n")
 	checkSays(t, b.Install(from, "").MustSucceed(), "no change")

@@ -38,6 +38,7 @@ const (
 func TestFailoverOfPatroni(t *testing.T) {
 	skipUnlessFailover(t)
 	u := newTutorialWith(t, []string{"patroni", "postgresql", "python3-etcd"})
+	u.leftOut = " --k3s"
 	u.follow("tutorial.md", "1", "4", "5")
 	u.follow("patroni.md")
 	u.checkFailover(0, func(m *Machine) { u.unplug(m, "patroni") }, u.plugIn)

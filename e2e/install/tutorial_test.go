@@ -17,7 +17,7 @@ import (
 	"limpet/e2e/proc"
 )
 
-// standIns has the programs that take the place of k3s, NFS, apt-get, make, ssh and kubectl.
+// standIns has the programs that take the place of NFS, apt-get, make, ssh and kubectl.
 const standIns = "testdata/tutorial"
 
 // tutorial is the hardware of docs/tutorial.md. The laptop is a host of the network, and a folder of the test.
@@ -29,6 +29,8 @@ type tutorial struct {
 	home     string // on the laptop
 	kubectl  string // path of the laptop's kubectl; empty for the stand-in
 	screen   string // all that the commands have printed
+	leftOut  string // a flag that the reader does not type
+	typed    int    // commands so far; one that is typed on both boards counts twice
 }
 
 // TestTutorial types docs/tutorial.md as a user with sudo. Then it restores k3s's token from the backup.
@@ -36,7 +38,13 @@ type tutorial struct {
 func TestTutorial(t *testing.T) {
 	t.Parallel()
 	u := newTutorial(t)
-	u.follow("tutorial.md", "1", "2", "3", "4", "5", "6", "7", "9")
+	u.follow("tutorial.md", "1", "2", "3")
+	u.typed = 0
+	u.follow("tutorial.md", "4", "5", "6", "7")
+	if u.typed != 9 {
+		t.Errorf("steps 4 to 7 took %d commands, want 9", u.typed)
+	}
+	u.follow("tutorial.md", "9")
 
 	key, boards := u.onScreen(`AGE-SECRET-KEY-\w+`), u.machines["boards"]
 	for _, m := range append(boards, u.machines["the NAS"]...) {
@@ -67,6 +75,7 @@ func newTutorial(t *testing.T, binds ...string) *tutorial {
 		t.Fatal(err)
 	}
 	binds = append(binds, "--bind="+disk+":/run/nas", "--bind-ro="+folder+":/usr/local/lib/stand-ins")
+	binds = append(binds, standInBinds(t)...)
 	network := hosts.New(t, 4)
 	all := bootMachines(t, withSystemd, network.Hosts()[:3], binds...)
 	for i, name := range []string{"nas", "board1", "board2"} {
@@ -74,7 +83,7 @@ func newTutorial(t *testing.T, binds ...string) *tutorial {
 		m.Readdress(netip.AddrFrom4([4]byte{192, 168, 1, byte(10 + i)}))
 		m.addSudoUser()
 		m.Must(fmt.Sprintf("hostname %s && echo %[1]s >/etc/hostname && echo 127.0.1.1 %[1]s >>/etc/hosts", name))
-		m.Must("cd /usr/local/lib/stand-ins && cp apt-get curl /usr/local/bin")
+		m.Must("cd /usr/local/lib/stand-ins && cp apt-get /usr/local/bin")
 		m.Write("/boot/firmware/cmdline.txt", "console=tty1 rootwait\n", 0o644)
 	}
 	all[0].Must("ln -s /run/nas /srv/backup")
@@ -171,6 +180,7 @@ func (u *tutorial) runOnLaptop(s guide.Step) {
 // succeed at once.
 func (u *tutorial) repeat(s guide.Step, where string, try func() (output string, code int)) {
 	u.t.Helper()
+	u.typed++
 	what := fmt.Sprintf("line %d, on %s", s.Line, where)
 	u.machines["the NAS"][0].Eventually(what, func() error {
 		output, code := try()
@@ -190,13 +200,14 @@ func (u *tutorial) repeat(s guide.Step, where string, try func() (output string,
 // paste returns a command with what the reader copies from the screen.
 func (u *tutorial) paste(command string) string {
 	u.t.Helper()
+	command = strings.TrimSuffix(command, u.leftOut)
 	switch {
 	case strings.HasPrefix(command, "LIMPET_TOKEN=…"):
 		line := u.onScreen(strings.ReplaceAll(regexp.QuoteMeta(command), "…", ".+"))
 		token := u.machines["board1"][0].Must("cat /etc/limpet/token") // install.sh shows it on a terminal only
 		return strings.Replace(line, "=TOKEN", "="+token, 1)
-	case strings.Contains(command, "K3S_TOKEN=…"):
-		return strings.Replace(command, "…", u.onScreen(`K10\S+`), 1)
+	case strings.HasPrefix(command, getK3s):
+		return u.onScreen(strings.ReplaceAll(regexp.QuoteMeta(command), "…", ".+"))
 	}
 	return command
 }

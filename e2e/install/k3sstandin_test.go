@@ -1,0 +1,120 @@
+//go:build linux
+
+package install
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+
+	"limpet/e2e/proc"
+)
+
+// getK3s is the beginning of each command that installs k3s.
+const getK3s = "curl -sSfL https://get.k3s.io | "
+
+// buildStandIn builds the command internal/k3s once, and returns its path.
+var buildStandIn = sync.OnceValues(func() (string, error) {
+	path, err := filepath.Abs(repository + "/.cache/bin/k3s-stand-in")
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), buildDeadline)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", path, "./internal/k3s")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("%s: %w\n%s", cmd, err, out)
+	}
+	return path, nil
+})
+
+// bindReadOnly returns the option that shows a file of the test on a machine.
+func bindReadOnly(t *testing.T, from, to string) string {
+	t.Helper()
+	from, err := filepath.Abs(from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return "--bind-ro=" + from + ":" + to
+}
+
+// standInBinds returns the options with which a machine can install the stand-in for k3s.
+func standInBinds(t *testing.T) []string {
+	t.Helper()
+	program, err := buildStandIn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return []string{
+		bindReadOnly(t, program, "/opt/k3s/k3s"), bindReadOnly(t, "testdata/k3s", "/opt/k3s/scripts"),
+		bindReadOnly(t, "testdata/k3s/curl", "/usr/local/bin/curl"),
+	}
+}
+
+// k3sBinds adds the datastores of k3s and limpet's installer to the standInBinds.
+func k3sBinds(t *testing.T, more ...string) []string {
+	t.Helper()
+	limpet := proc.Binary(t, proc.Limpet)
+	return slices.Concat(more, standInBinds(t), []string{
+		bindReadOnly(t, proc.Binary(t, proc.Kine), "/opt/k3s/kine"),
+		bindReadOnly(t, proc.Binary(t, proc.Etcd), "/opt/k3s/etcd"),
+		bindReadOnly(t, limpet, "/opt/k3s/etcdctl"), bindReadOnly(t, limpet, "/root/here/limpet"),
+		bindReadOnly(t, repository+"/install.sh", "/root/here/install.sh"),
+	})
+}
+
+// kubernetesBinds returns the options that useRealAPIServer needs.
+func kubernetesBinds(t *testing.T) []string {
+	t.Helper()
+	return []string{
+		bindReadOnly(t, proc.Binary(t, proc.KubeAPIServer), kubernetes+"/kube-apiserver"),
+		bindReadOnly(t, proc.Binary(t, proc.Kubectl), kubernetes+"/kubectl"),
+	}
+}
+
+// newBoardsForK3s returns machines with a user, install.sh and a shared /mnt/nas. They have neither limpet nor k3s.
+func newBoardsForK3s(t *testing.T, count int, binds ...string) []*Machine {
+	t.Helper()
+	_, all := newMachines(t, count, append(k3sBinds(t, binds...), "--bind="+openTempDir(t)+":/mnt/nas")...)
+	for _, m := range all {
+		m.addSudoUser()
+		m.Must("chmod 711 /root")
+		t.Cleanup(func() {
+			if _, err := m.initPID(); err == nil && t.Failed() {
+				journal := m.Must("journalctl --no-pager -u k3s -u 'limpet*' -u etcd1")
+				t.Logf("the journal of %s:\n%s", m.Name(), lastLines(journal, 40))
+			}
+		})
+	}
+	return all
+}
+
+// newK3sBoard returns one such machine, with a k3s server that is installed but not started.
+func newK3sBoard(t *testing.T, binds ...string) *Machine {
+	t.Helper()
+	m := newBoardsForK3s(t, 1, binds...)[0]
+	m.Must(getK3s + "INSTALL_K3S_SKIP_START=true sh -s - server")
+	return m
+}
+
+// useRealAPIServer makes the stand-in run the real kube-apiserver and kubectl.
+func (m *Machine) useRealAPIServer() {
+	m.t.Helper()
+	command := m.apiServerCommand(map[string]string{
+		"datastore-endpoint": "$endpoint", "datastore-cafile": "$ca", "datastore-certfile": "$cert",
+		"datastore-keyfile": "$key",
+	})
+	m.Write("/opt/k3s/apiserver", "exec "+command+" --bind-address=0.0.0.0", 0o644)
+}
+
+// k3sPassword returns the secret part of the token that the k3s server uses.
+func (m *Machine) k3sPassword() string {
+	m.t.Helper()
+	return m.Must("cut -d : -f 4- " + includedFile)
+}
