@@ -94,7 +94,7 @@ func (a *adminServer) serve(dir string) {
 	mux.HandleFunc("GET "+sitePath, a.look)
 	mux.HandleFunc("POST "+flushPath, a.action(a.flush))
 	mux.HandleFunc("POST "+filesPath, a.storeFiles)
-	mux.HandleFunc("POST "+sharePath, a.action(a.shareBackup))
+	mux.HandleFunc("POST "+sharePath, a.shareBackup)
 	mux.HandleFunc("POST "+endPath, a.action(a.endBackup))
 	mux.HandleFunc("POST "+acceptPath, a.action(a.acceptData))
 	mux.HandleFunc("POST "+consolePath, a.consoleAccess)

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -101,9 +102,10 @@ func (a *Admin) BackUpFiles(ctx context.Context, sealed []byte, version uint64) 
 	return a.call(ctx, http.MethodPost, fmt.Sprintf("%s?version=%d", filesPath, version), sealed, new(cluster.Report))
 }
 
-// ShareBackup makes all members use the backup settings of this one, with the keys of its bucket.
-func (a *Admin) ShareBackup(ctx context.Context) error {
-	_, err := a.send(ctx, http.MethodPost, sharePath)
+// ShareBackup makes all members use the backup settings of this one, with the keys of its bucket. With the names of
+// flags, it changes only those, and only if the cluster shares its settings already.
+func (a *Admin) ShareBackup(ctx context.Context, flags ...string) error {
+	_, err := a.send(ctx, http.MethodPost, sharePath+"?"+url.Values{"flag": flags}.Encode())
 	return err
 }
 

@@ -44,7 +44,7 @@ func (b *continuousBackup) plan() (p backupPlan) {
 	p.fromCluster = shared.Place != "" && shared.Place != b.own.Place && len(members.Boards()) > 1
 	if p.Place == "" && members.Backup != nil {
 		p.Backup, p.isRemembered, p.fromCluster = settings.BackupOfRecord(members.Backup), true, true
-		p.PublicKey = cmp.Or(b.cfg.Backup.PublicKey, p.PublicKey) // a member with a key ships nothing in clear
+		p.PublicKey = cmp.Or(shared.Key(b.own.PublicKey), p.PublicKey) // a member with a key ships nothing in clear
 	}
 	return p
 }
@@ -147,7 +147,8 @@ func (b *continuousBackup) end(ctx context.Context) error {
 		return errors.New("this cluster has no continuous backup")
 	}
 	if b.shared.Load().Number != 0 {
-		if err := b.updateShared(ctx, new(sharedbackup.Settings)); err != nil {
+		end := func(s sharedbackup.State) sharedbackup.State { return s.With(s.Ended()) }
+		if err := b.updateShared(ctx, end); err != nil {
 			return err
 		}
 	}

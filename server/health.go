@@ -2,11 +2,9 @@ package server
 
 import (
 	"context"
-	"maps"
 	"math"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -56,27 +54,6 @@ func (h *healthReader) health() *cluster.Health {
 		s.backup.addHealth(&out)
 	}
 	return &out
-}
-
-// addHealth lets a report compare the backup settings of the members.
-func (b *continuousBackup) addHealth(h *cluster.Health) {
-	running := b.running.Load()
-	if running == nil {
-		return
-	}
-	p := running.plan
-	own := slices.Concat(b.cfg.Backup.Include, kubeservers.K3sFiles)
-	missing := slices.DeleteFunc(slices.Clone(p.Include), func(path string) bool { return slices.Contains(own, path) })
-	if list := strings.Join(missing, ","); list != "" {
-		kind := finding.BackupLacksFiles.At(finding.Note).Advise("If that machine has such files, too, include them:")
-		kind = kind.Run(finding.EnableBackup(p.Place) + " --backup-include " + finding.Quote(list))
-		h.Findings = append(h.Findings, kind.New("The backup does not get "+list+" from "+finding.ThisMember+"."))
-	}
-	h.Settings = maps.Clone(h.Settings)
-	h.Settings["backup-public-key"] = "(none)"
-	if p.PublicKey != "" { // with the whole key, a backup can be forged
-		h.Settings["backup-public-key"] = "age1…" + p.PublicKey[max(0, len(p.PublicKey)-8):]
-	}
 }
 
 // recentBoard returns the result of readBoard. If a disk hangs, it returns the one before.

@@ -1,14 +1,22 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"net/http"
 	"reflect"
+	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/cluster"
+	"limpet/internal/finding"
+	"limpet/internal/member/kubeservers"
 	"limpet/internal/member/sharedbackup"
 	"limpet/internal/site"
 	"limpet/internal/wait"
@@ -35,9 +43,9 @@ func (b *builtServices) serveSharedBackup(context.Context, *wrapperspb.BytesValu
 	return wrapperspb.Bytes(data), err
 }
 
-// updateShared takes newer settings from the other members, and then the changes in this member's flags. If
-// replacement is not nil, it replaces the result.
-func (b *continuousBackup) updateShared(ctx context.Context, replacement *sharedbackup.Settings) error {
+// updateShared takes newer settings from the other members, and then the changes in this member's flags. Then it
+// calls change, unless that is nil.
+func (b *continuousBackup) updateShared(ctx context.Context, change func(sharedbackup.State) sharedbackup.State) error {
 	var others []string
 	for _, m := range b.node.Membership().Boards() {
 		if m.ID != b.self {
@@ -47,21 +55,27 @@ func (b *continuousBackup) updateShared(ctx context.Context, replacement *shared
 	answers := askBoards[sharedbackup.Shared](ctx, b.local, others, sharedBackupMethod)
 	b.sharedMu.Lock()
 	defer b.sharedMu.Unlock()
-	old, cluster := *b.shared.Load(), site.ID(b.clusterID())
+	old, id := *b.shared.Load(), site.ID(b.clusterID())
 	next := old
 	for _, other := range answers {
-		next = next.Follow(*other, cluster)
+		next = next.Follow(*other, id)
 	}
 	// Without an answer, a changed flag could bring outdated values of the other settings back.
-	if len(answers) > 0 || len(others) == 0 || replacement != nil {
+	if len(answers) > 0 || len(others) == 0 || change != nil {
 		next = next.Edit(b.own)
 	}
 	b.lacksAnswers.Store(len(answers) < len(others))
-	if replacement != nil {
-		next = next.With(*replacement)
+	if change != nil {
+		next = change(next)
 	}
-	if replacement != nil || len(others) == 0 { // a restored member keeps its backup; one that joins follows
-		next.Cluster = cluster
+	// A new card has only the flags of limpet backup enable.
+	wasEnabled := b.cfg.K3s || slices.Contains(b.own.Include, kubeservers.K3sSettingsFolder)
+	isRestored := len(others) == 0 && b.cfg.Identity.Fresh
+	if next.Number == 0 && b.own.Place != "" && wasEnabled && isRestored {
+		next = next.With(b.own)
+	}
+	if change != nil || len(others) == 0 { // a restored member keeps its backup; one that joins follows
+		next.Cluster = id
 	}
 	if next.Number == 0 || b.isSaved && reflect.DeepEqual(next, old) {
 		return nil
@@ -75,12 +89,51 @@ func (b *continuousBackup) updateShared(ctx context.Context, replacement *shared
 	return nil
 }
 
-// shareBackup makes this member's flags the backup settings of all members.
-func (a *adminServer) shareBackup(ctx context.Context) error {
-	s := a.built.caughtUp()
-	if s == nil || s.backup.own.Place == "" {
-		return errors.New("the member does not serve, or runs without --backup")
+// shareBackup implements Admin.ShareBackup.
+func (a *adminServer) shareBackup(w http.ResponseWriter, r *http.Request) {
+	a.action(func(ctx context.Context) error {
+		s, flags := a.built.caughtUp(), r.URL.Query()["flag"]
+		if s == nil || s.backup.own.Place == "" && flags == nil {
+			return errors.New("the member does not serve, or runs without --backup")
+		}
+		defer wait.Signal(s.backup.membersChanged)
+		return s.backup.updateShared(ctx, func(state sharedbackup.State) sharedbackup.State {
+			if flags == nil {
+				return state.With(s.backup.own)
+			}
+			return state.Forget(flags).Edit(s.backup.own)
+		})
+	})(w, r)
+}
+
+// addHealth lets a report compare the backup settings of the members.
+func (b *continuousBackup) addHealth(h *cluster.Health) {
+	running := b.running.Load()
+	if running == nil {
+		return
 	}
-	defer wait.Signal(s.backup.membersChanged)
-	return s.backup.updateShared(ctx, &s.backup.own)
+	p := running.plan
+	own := slices.Concat(b.cfg.Backup.Include, kubeservers.K3sFiles)
+	missing := slices.DeleteFunc(slices.Clone(p.Include), func(path string) bool { return slices.Contains(own, path) })
+	if list := strings.Join(missing, ","); list != "" {
+		kind := finding.BackupLacksFiles.At(finding.Note).Advise("If that machine has such files, too, include them:")
+		kind = kind.Run(finding.EnableBackup(p.Place) + " --backup-include " + finding.Quote(list))
+		h.Findings = append(h.Findings, kind.New("The backup does not get "+list+" from "+finding.ThisMember+"."))
+	}
+	shared, known := b.shared.Load(), b.node.Membership().Backup
+	hasOtherFlags := cmp.Or(b.own.Place, p.Place) != p.Place || cmp.Or(b.own.PublicKey, p.PublicKey) != p.PublicKey
+	if shared.Place != "" && hasOtherFlags {
+		h.Findings = append(h.Findings, finding.BackupFlagsUnused.Run(finding.EnableBackup(p.Place)).Finding)
+	}
+	// A member up to v0.4.0 does not answer, and shows its key only by what the cluster remembers.
+	if b.lacksAnswers.Load() && shared.Place != "" && known != nil && known.PublicKey != p.PublicKey {
+		text := "Another member has started with a different backup key than " + finding.ThisMember + "."
+		kind := finding.SettingsDiffer.Advise("Upgrade it; it then takes this member's key.")
+		h.Findings = append(h.Findings, kind.New(text))
+	}
+	h.Settings = maps.Clone(h.Settings)
+	h.Settings["backup-public-key"] = "(none)"
+	if p.PublicKey != "" { // with the whole key, a backup can be forged
+		h.Settings["backup-public-key"] = "age1…" + p.PublicKey[max(0, len(p.PublicKey)-8):]
+	}
 }

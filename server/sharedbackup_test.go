@@ -90,5 +90,8 @@ func testBackupIsSetOnce(t *testing.T) {
 	testtime.Until(t, "the end", func() bool { return adminOf(t, cfgs[1].DataDir).EndBackup(t.Context()) == nil })
 	for _, m := range members {
 		testtime.Until(t, m.cfg.Name+" to end its backup", func() bool { return m.backup.report() == nil })
+		if got := m.backupPublicKey(); got != cfgs[2].Backup.PublicKey {
+			t.Errorf("%s encrypts its snapshots with the retired key %q", m.cfg.Name, got)
+		}
 	}
 }

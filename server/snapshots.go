@@ -69,13 +69,14 @@ func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func()
 
 // backupPublicKey returns the public key of the backup, or "" if there is none. It may change while the member runs.
 func (r *replica) backupPublicKey() string {
-	if shared := r.shared.Load(); shared != nil && shared.PublicKey != "" {
-		return shared.PublicKey
+	key := r.cfg.Backup.PublicKey
+	if shared := r.shared.Load(); shared != nil {
+		key = shared.Key(key)
 	}
-	if known := r.node.Membership().Backup; known != nil && r.cfg.Backup.PublicKey == "" {
+	if known := r.node.Membership().Backup; known != nil && key == "" {
 		return known.PublicKey
 	}
-	return r.cfg.Backup.PublicKey
+	return key
 }
 
 // removeSnapshotLeftovers removes the temporary files that a crash during a snapshot has left in the data directory.

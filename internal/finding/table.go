@@ -240,6 +240,9 @@ var (
 	SecondWriter = declare("second-writer", Backup, Warning).with(LoggedByOwner).
 			Advise("Give each cluster its own --cluster-name, so that a restore can tell them apart. Then run:").
 			Run("limpet backup accept")
+	BackupFlagsUnused = declare("backup-flags-unused", Backup, Note).
+				saying("The settings of " + ThisMember + " name another backup destination or key than the cluster uses.").
+				Advise("They have no effect. This replaces them there:")
 	BackupLacksToken = declare("backup-lacks-token", Backup, Warning).Advise("Include k3s's files, encrypted:")
 	BackupLacksFiles = declare("backup-lacks-files", Backup, Warning).follows(BackupStopped, BackupError).
 				Advise("Correct that, and try again:").Run("limpet backup send-files")

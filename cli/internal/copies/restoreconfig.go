@@ -162,13 +162,14 @@ func (r *configRestore) leaveOutPlaces(flags *oldFlags) {
 	}
 }
 
-// merge adds the settings of a member to the document. old is nil if the backup has none; then publicKey is that of the
-// backup, or empty. from is its place.
+// merge adds the settings of a member to the document. old is nil if the backup has none. publicKey is the newest of
+// the backup, or empty. from is its place.
 func (r *configRestore) merge(old *archive.Settings, replaces bool, from, publicKey string) error {
 	flags := &oldFlags{values: map[string]string{}}
 	if old != nil {
 		flags = describeThisMachine().adaptFlags(*old, replaces, r.isGiven)
-	} else if publicKey != "" && !r.isGiven("backup-public-key") {
+	}
+	if publicKey != "" && !r.isGiven("backup-public-key") { // the member may have been off when the key was changed
 		flags.values["backup-public-key"] = publicKey
 	}
 	if !backup.IsBucket(from) {

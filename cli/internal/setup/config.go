@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
@@ -16,6 +17,7 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/server"
 )
 
 // ConfigCommand returns limpet config.
@@ -175,6 +177,12 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	defer stop()
 	if err := ch.Apply(ctx, o); err != nil {
 		return err
+	}
+	named := append(c.LocalFlagNames(), c.StringSlice("unset")...)
+	isAboutBackup := slices.ContainsFunc(named, func(name string) bool { return strings.HasPrefix(name, "backup") })
+	if cfg := memberConfig(file); cfg != nil && isAboutBackup && o.Restart && !o.DryRun && !o.ByInstaller {
+		// The cluster may have another value, although the file has not changed. A member that waits has no cluster.
+		_ = server.AdminOf(cfg.DataDir).ShareBackup(ctx, named...)
 	}
 	if !o.DryRun {
 		WarnOfMemberSettings(c, file)

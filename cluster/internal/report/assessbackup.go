@@ -63,7 +63,7 @@ func (r *Report) assessShippers(cluster *BackupReport) {
 			r.add(finding.BackupDiffers.About(m.Name, m.Name+" cannot take over the backup."))
 		case b.FromCluster && b.Error+b.Warning != "" && cluster.Shipping && cluster != b:
 			text := m.Name + " could not write the backup: " + cmp.Or(b.Error, b.Warning)
-			kind := finding.BackupError.Advise("If its disk is mounted there, this gives the service access:")
+			kind := finding.BackupError.Advise("If that machine reaches the destination, give its service access:")
 			r.add(kind.Run(finding.EnableBackup(b.FullPlace)).About(m.Name, r.sentence(text)))
 		case b.Error != "":
 			r.add(finding.BackupError.About(m.Name, r.sentence(m.Name+" could not write the backup: "+b.Error)))

@@ -57,10 +57,13 @@ type State struct {
 // OwnSettings returns what the flags of a member say.
 func OwnSettings(c *settings.Config) Settings {
 	own := Settings{Backup: *settings.RecordOfBackup(c.Backup, c.Snapshots.S3)}
-	if !backup.IsBucket(own.Place) {
+	keys := c.Snapshots.S3
+	if backup.IsBucket(own.Place) {
+		keys = keys.At(own.Place)
+	} else if own.Place != "" || keys.Given() { // the keys are for snapshots
 		return own
 	}
-	if keys := c.Snapshots.S3.At(own.Place); keys.AccessKey != "" && keys.SessionToken == "" {
+	if keys.AccessKey != "" && keys.SessionToken == "" {
 		keys, _ = keys.WithFoundKeys() // opening the bucket returns both errors
 		ca, _ := textfile.Read(keys.CAFile)
 		own.Bucket = Bucket{keys.AccessKey, keys.SecretKey, string(ca), keys.SkipVerify}
@@ -72,15 +75,23 @@ func file(c *settings.Config, name string) string {
 	return filepath.Join(filepath.Dir(settings.NoteFile(c)), site.BackupFolder, name)
 }
 
-// Load returns the zero State if the file is missing or damaged, or if --backup was removed. The member then copies
-// the settings from the others, if it has any.
+// Load returns no backup if the file is missing or damaged, or if --backup was removed. The member then copies the
+// settings from the others, if it has any.
 func Load(c *settings.Config) (s State) {
 	err := damage.ReadSealed(file(c, "settings-1.json"), &s)
-	if err != nil || s.Own.Place != "" && c.Backup.Place == "" {
+	isRemoved := s.Own.Place != "" && c.Backup.Place == ""
+	switch {
+	case err != nil, isRemoved && s.PublicKey == s.Own.PublicKey:
 		return State{}
+	case isRemoved:
+		s.Shared, s.Own = Shared{Settings: s.Ended(), Number: 1}, OwnSettings(c)
 	}
 	return s
 }
+
+// Ended returns the settings after the end of the backup. They keep the key, so that a retired one in a member's flags
+// does not come back.
+func (s Settings) Ended() Settings { return Settings{Backup: txn.Backup{PublicKey: s.PublicKey}} }
 
 // Save stores s, readable only for the member's user. If nothing is shared, it removes the files.
 func (s State) Save(c *settings.Config) error {
@@ -115,19 +126,47 @@ func (s State) Follow(other Shared, cluster site.ID) State {
 	return s
 }
 
-// Edit returns s with the flags that have changed since s.Own. It never removes a key.
+// Forget returns s so that Edit takes these flags as changed, even if the member has had their values before.
+func (s State) Forget(flags []string) State {
+	for _, flag := range flags {
+		switch flag {
+		case "backup":
+			s.Own.Place = ""
+		case "backup-public-key":
+			s.Own.PublicKey = ""
+		case "backup-interval":
+			s.Own.IntervalMs = 0
+		case "backup-generation":
+			s.Own.GenerationMs = 0
+		case "backup-retention":
+			s.Own.Retention = 0
+		}
+	}
+	return s
+}
+
+// Edit returns s with the flags that have changed since s.Own. It never removes the key of a place.
 func (s State) Edit(own Settings) State {
 	old, next := s.Own, s.Settings
 	s.Own = own
+	hasNewPlace := own.Place != old.Place && own.Place != s.Place
+	hasNewKeys := own.Bucket != old.Bucket && own.Bucket != Bucket{}
 	switch {
 	case s.Number == 0 || reflect.DeepEqual(old, own):
 		return s
-	case s.Place == "": // the backup was ended
-		return s.With(own)
-	case own.Place != old.Place, own.Place == s.Place && own.Bucket != old.Bucket:
+	case s.Place == "" && hasNewPlace:
+		next = own
+	case hasNewPlace && isSameStore(own.Place, s.Place) && !hasNewKeys:
+		next.Place = own.Place
+	case hasNewPlace, own.Place == s.Place && own.Bucket != old.Bucket:
 		next.Place, next.Bucket = own.Place, own.Bucket
+	case hasNewKeys && isSameStore(cmp.Or(own.Place, s.Place), s.Place):
+		next.Bucket = own.Bucket
 	}
-	next.PublicKey = edited(next.PublicKey, old.PublicKey, own.PublicKey)
+	next.PublicKey = edited(s.PublicKey, old.PublicKey, own.PublicKey)
+	if hasNewPlace && own.PublicKey != old.PublicKey {
+		next.PublicKey = own.PublicKey
+	}
 	next.IntervalMs = edited(next.IntervalMs, old.IntervalMs, own.IntervalMs)
 	next.GenerationMs = edited(next.GenerationMs, old.GenerationMs, own.GenerationMs)
 	next.Retention = edited(next.Retention, old.Retention, own.Retention)
@@ -135,6 +174,18 @@ func (s State) Edit(own Settings) State {
 		next.Include = own.Include
 	}
 	return s.With(next)
+}
+
+func isSameStore(a, b string) bool {
+	return backup.IsBucket(a) && backup.IsBucket(b) && backup.S3{}.At(a).SameStore(backup.S3{}.At(b))
+}
+
+// Key returns the public key of a member whose flag has the value own.
+func (s Settings) Key(own string) string {
+	if s.Place == "" && own == "" {
+		return ""
+	}
+	return cmp.Or(s.PublicKey, own)
 }
 
 func edited[T comparable](shared, old, own T) T {
@@ -151,8 +202,8 @@ func (s State) Resolve(c *settings.Config) (settings.Backup, backup.S3) {
 		b.Place = ""
 	} else if s.Number != 0 {
 		b = settings.BackupOfRecord(&s.Backup)
-		b.PublicKey = cmp.Or(b.PublicKey, c.Backup.PublicKey)
 	}
+	b.PublicKey = s.Key(c.Backup.PublicKey)
 	if s.Bucket.AccessKey != "" && s.Bucket != s.Own.Bucket {
 		keys = backup.DefaultS3().WithStoreOf(s.Place)
 		keys.AccessKey, keys.SecretKey, keys.SkipVerify = s.Bucket.AccessKey, s.Bucket.SecretKey, s.Bucket.SkipVerify

@@ -3,6 +3,7 @@ package sharedbackup
 import (
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"limpet/internal/member/settings"
@@ -53,5 +54,30 @@ func TestBucketReachesCommands(t *testing.T) {
 	}
 	if info, err := os.Stat(file(&second, "settings-1.json")); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("got %v, %v, want a file with the mode 0600", info, err)
+	}
+}
+
+func TestEdit(t *testing.T) {
+	const one, two, elsewhere = "s3://a?endpoint=https://x", "s3://b?endpoint=https://x", "s3://a?endpoint=https://y"
+	with := func(place, key, id string) Settings {
+		return Settings{txn.Backup{Place: place, PublicKey: key}, Bucket{AccessKey: id}}
+	}
+	shared, none, stale := with(one, "new", "id"), Settings{}, with("/nas", "old", "")
+	for name, c := range map[string]struct {
+		shared, old, own, want Settings
+		named                  string
+	}{
+		"no change":            {shared, stale, stale, shared, ""},
+		"its old place, named": {shared, stale, stale, with("/nas", "new", ""), "backup"},
+		"the same store":       {shared, none, with(two, "", ""), with(two, "new", "id"), ""},
+		"another store":        {shared, none, with(elsewhere, "", ""), with(elsewhere, "new", ""), ""},
+		"other bucket keys":    {shared, none, with("", "", "id2"), with(one, "new", "id2"), ""},
+		"a removed key":        {shared, shared, with(one, "", "id"), shared, "backup-public-key"},
+		"after the end":        {shared.Ended(), with("", "old", ""), stale, with("/nas", "new", ""), ""},
+	} {
+		s := State{Shared{Settings: c.shared, Number: 1}, c.old}
+		if got := s.Forget([]string{c.named}).Edit(c.own).Settings; !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
 	}
 }
