@@ -473,6 +473,8 @@ make_user() {
 	fi
 	uid=$(backup_owner "$1")
 	info "making the user $SERVICE_USER${uid:+ with the ID $uid, which owns $1}"
+	# Boards with the same ID can share the folder of a later backup.
+	[ -z "$WITH_K3S" ] || cut -d : -f 3 /etc/passwd | grep -q -x 800 || uid=${uid:-800}
 	if command -v useradd >/dev/null 2>&1; then
 		# shellcheck disable=SC2086 # one word, or two
 		as_root useradd --system $group ${uid:+-u "$uid"} --comment 'limpet service' --no-create-home --home-dir "$DATA" --shell /usr/sbin/nologin "$SERVICE_USER"

@@ -241,7 +241,7 @@ var (
 			Advise("Give each cluster its own --cluster-name, so that a restore can tell them apart. Then run:").
 			Run("limpet backup accept")
 	BackupFlagsUnused = declare("backup-flags-unused", Backup, Note).
-				saying("The settings of " + ThisMember + " name another backup destination or key than the cluster uses.").
+				saying("The settings of " + ThisMember + " name a backup destination or key that was replaced.").
 				Advise("They have no effect. This replaces them there:")
 	BackupLacksToken = declare("backup-lacks-token", Backup, Warning).Advise("Include k3s's files, encrypted:")
 	BackupLacksFiles = declare("backup-lacks-files", Backup, Warning).follows(BackupStopped, BackupError).

@@ -98,6 +98,11 @@ func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
 			runAs(ctx, safefile.Owner{UID: int(stat.Uid), GID: service.GID}, giveFolder, dir, gid, "")
 		}
 	}
+	used, _ := filepath.Glob(filepath.Join(dir, "cluster-*"))
+	if owner, _ := safefile.OwnerOf(dir); len(used) > 0 && owner != nil && owner.UID != service.UID && !canWrite() {
+		return fmt.Errorf("the service's user has the ID %d, with which other boards write to %s. Stop limpet, change "+
+			"the ID with usermod -u, and give that user its files in /etc/limpet and /var/lib/limpet*", owner.UID, dir)
+	}
 	if !canWrite() {
 		return fmt.Errorf("%s exists, and the service's user may write to it. Boards that share it need the same "+
 			"ID for that user. Mount its disk, and run here, or on the server for NFS with root_squash: "+

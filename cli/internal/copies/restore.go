@@ -346,6 +346,11 @@ func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []stri
 			delete(files, path)
 		}
 	}
+	for _, path := range k3s.Installed().NamedFiles() {
+		if _, err := os.Stat(path); err == nil && !r.c.IsSet("files") {
+			delete(files, path) // such as the system's certificate authorities
+		}
+	}
 	if err := files.CheckFree(); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package k3s
 
 import (
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,12 +18,30 @@ func (d Datastore) ServicePaths() []string {
 	return slices.Concat([]string{unit, unit + ".d", "/etc/init.d/k3s"}, kubeservers.K3sEnvFiles, d.service.envFiles)
 }
 
+// namedFile matches a flag of k3s or of a component, with the path of a file that it reads.
+var namedFile = regexp.MustCompile(`(?:[=-]config|(?:config|policy|ca|cert|key|auth)-file|` +
+	`^flannel.*-conf|^private-registry)=(/.*)$`)
+
+// NamedFiles returns the files without which k3s would not start with its flags, such as the keys of
+// encryption-provider-config. Some may belong to the operating system.
+func (d Datastore) NamedFiles() (paths []string) {
+	for flag, all := range d.values {
+		for _, s := range all {
+			found := namedFile.FindStringSubmatch(flag + "=" + s.value)
+			if found != nil && !strings.HasPrefix(found[1], d.ServerFile("cred")) {
+				paths = append(paths, filepath.Clean(found[1]))
+			}
+		}
+	}
+	return paths
+}
+
 // BackupPaths returns what k3s needs on a new card besides its data. The paths may not exist yet. The folder cred is
 // left out on purpose: without it, k3s takes its keys from the restored data, and so starts at any restored moment.
 func (d Datastore) BackupPaths() []string {
 	paths := append(d.ServicePaths(), d.TokenFile(), d.ServerFile("tls"), kubeservers.K3sSettingsFolder,
-		d.Value("token-file"), d.Value("agent-token-file"), d.Value("vpn-auth-file"),
-		d.configFile, d.configFile+".d")
+		d.configFile, d.configFile+".d", d.Value("token-file"), d.Value("agent-token-file"))
+	paths = append(paths, d.NamedFiles()...)
 	return slices.DeleteFunc(paths, func(path string) bool {
 		return !filepath.IsAbs(path) || strings.HasPrefix(path, kubeservers.K3sSettingsFolder+"/")
 	})

@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -43,10 +44,18 @@ func readService(root, name string) service {
 	}
 	if i := slices.IndexFunc(args, func(arg string) bool { return arg == "server" || arg == "agent" }); i > 0 {
 		s.program, s.isAgent, s.flags = args[0], args[i] == "agent", parseFlags(args[i+1:], s.file)
-	} else if s.file != "" {
+	} else if slices.ContainsFunc(args, func(arg string) bool { return movesData(root + arg) }) {
 		s.err = fmt.Errorf("the flags of k3s are not known: let %s run k3s server directly", s.file)
 	}
 	return s
+}
+
+var dataSetting = regexp.MustCompile(`--data-dir|--config\b|--datastore-|K3S_(DATA|CONFIG)|server.*\s-[cd]\b`)
+
+// movesData reports whether a file is a script that may decide where k3s has its data.
+func movesData(file string) bool {
+	text, _ := textfile.Read(file)
+	return bytes.HasPrefix(text, []byte("#!")) && dataSetting.Match(text)
 }
 
 // isInstalled is false for a service that was restored without its program.

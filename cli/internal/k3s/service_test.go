@@ -64,7 +64,7 @@ func TestServiceThatCannotMove(t *testing.T) {
 		start + "--datastore-endpoint=postgres://u:hunter2@db", start + "--config https://127.0.0.1/a",
 		start + "--disable-etcd", "[Service]\nExecStart=/opt/wrapper",
 	} {
-		err := machine(t, files{unitFile: text}).CheckOwnFileCounts()
+		err := machine(t, files{unitFile: text, "/opt/wrapper": "#!/bin/sh\nk3s server -d /a"}).CheckOwnFileCounts()
 		if err == nil || !strings.Contains(err.Error(), unitFile) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: got %v, want an error with the unit and no password", text, err)
 		}
@@ -82,4 +82,15 @@ func FuzzCommandLine(f *testing.F) {
 			t.Errorf("got %q, want %q", got, text)
 		}
 	})
+}
+
+func TestNamedFiles(t *testing.T) {
+	d := machine(t, files{
+		unitFile: start + "--kube-apiserver-arg=encryption-provider-config=/a --kubelet-arg config=/b " +
+			"--write-kubeconfig /no --resolv-conf /no --kubelet-arg log-file=/no",
+		defaultConfigFile: "kube-apiserver-arg: [audit-policy-file=/c, audit-log-path=/no]",
+	})
+	if got := slices.Sorted(slices.Values(d.NamedFiles())); !slices.Equal(got, []string{"/a", "/b", "/c"}) {
+		t.Errorf("got %q, want /a, /b and /c", got)
+	}
 }

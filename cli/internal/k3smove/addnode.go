@@ -66,7 +66,7 @@ func addNode(c *cli.Context, _ []string) error {
 	where := "the new machine"
 	if err == nil && c.IsSet("replace") {
 		name := c.String("replace")
-		where, err = "a new machine with the hostname "+name, b.deleteNode(name)
+		where, err = "a new machine with the hostname "+name, b.deleteNode(data, name)
 	}
 	if err != nil {
 		return err
@@ -86,11 +86,18 @@ func (b *board) joinLine(ch *change.Change, showsToken bool) (string, error) {
 }
 
 // deleteNode also removes the node's password, for which k3s would refuse the new machine.
-func (b *board) deleteNode(name string) error {
-	isLost := func(m cluster.MemberReport) bool { return m.Name == name && !m.Answers }
-	if b.c.Bool("agent") || !slices.ContainsFunc(b.report.Members, isLost) {
-		return fmt.Errorf("--replace is for a server whose member does not answer, and %q is none; "+
-			"see limpet status. Nothing was changed", name)
+// After a restore or a recovery, only the Node is left of the server.
+func (b *board) deleteNode(data k3s.Data, name string) error {
+	hasName := func(m cluster.MemberReport) bool { return strings.EqualFold(m.Name, name) }
+	i := slices.IndexFunc(b.report.Members, hasName)
+	isServer := slices.ContainsFunc(data.Servers, func(s k3s.Server) bool { return strings.EqualFold(s.Name, name) })
+	switch {
+	case i >= 0 && b.report.Members[i].Answers, name == b.store.NodeName():
+		return fmt.Errorf("%s still runs: switch it off first. Nothing was changed", name)
+	case i < 0 && !isServer:
+		return fmt.Errorf("no member and no k3s server is named %q: see limpet status. Nothing was changed", name)
+	case printer.IsTerminal(os.Stdin) && !program.Confirm(b.c.App.ErrWriter, "Type yes to delete its Node: "):
+		return errors.New("nothing was changed")
 	}
 	name = strings.ToLower(name)
 	_ = b.releaseNode(b.c.Context, "node/"+name) // for a move by an earlier release; the Node may be gone

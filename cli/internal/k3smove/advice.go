@@ -7,6 +7,7 @@ import (
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/internal/finding"
 )
@@ -59,6 +60,10 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 		lines = append(lines, "The variables of k3s are now in "+file+", which its installer does not overwrite.")
 	}
 	for _, s := range data.Servers {
+		if s.Name == b.store.NodeName() && !exists("/etc/rancher/node/password") && !b.isAlone() {
+			lines = append(lines, "k3s refuses a new machine with an old name. First run on another server:",
+				indented("sudo k3s kubectl delete node "+program.ShellWord(s.Name)))
+		}
 		if s.IsSingle() && s.Name != b.store.NodeName() && !b.isAlone() {
 			name := printer.Printable(s.Name)
 			lines = append(lines, "First turn on leader elections on "+name+": sudo limpet k3s setup")

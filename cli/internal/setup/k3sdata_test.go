@@ -10,7 +10,7 @@ func TestK3sConfigRefusesToLeaveDataBehind(t *testing.T) {
 		"/k3s/server/db/state.db":                "rows",
 		"/etc/rancher/k3s/config.yaml.d/db.yaml": "datastore-endpoint: postgres://u:hunter2@db/k3s",
 		"/etc/systemd/system/k3s.service.env":    "K3S_DATASTORE_ENDPOINT='postgres://u:hunter2@db/k3s'",
-		"/etc/systemd/system/k3s.service":        "[Service]\nExecStart=/opt/start-k3s\n",
+		"/etc/systemd/system/k3s.service":        "[Service]\nExecStart=k3s server --datastore-cafile=/a\n",
 	} {
 		root := k3sRoot(t)
 		writeBelow(t, root+"/etc/rancher/k3s/config.yaml", "data-dir: "+root+"/k3s")
