@@ -11,7 +11,11 @@ import (
 // WithFiles is InUse with the paths that this board sends. Only files of root decide about those.
 func WithFiles(ctx context.Context, cfg *server.Config) server.Backup {
 	b := InUse(ctx, cfg)
-	b.Include = k3s.Installed().WithBackupPaths(b.Include, cfg.K3s)
+	d := k3s.Installed()
+	b.Include = d.WithBackupPaths(b.Include, cfg.K3s)
+	if cfg.K3s && d.IsElsewhere(k3s.Member{Config: cfg}) { // its token must not replace the one that opens the data
+		b.Include = d.OtherPaths(b.Include)
+	}
 	if b.Place == "" || b.PublicKey == "" {
 		b.Include = nil
 	}

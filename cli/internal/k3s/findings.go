@@ -99,17 +99,18 @@ func (d Datastore) command(verb string) string {
 
 // elsewhereFindings has a finding if k3s has another datastore than limpet, or is gone.
 func (d Datastore) elsewhereFindings(m Member, s State) finding.List {
-	from, kind := d.Source(m), finding.K3sElsewhere
-	if from.Kind == "" && m.Config != nil && m.Config.K3s && !d.HasServer() && !d.IsAgent() {
-		kind = finding.K3sNotInstalled.At(finding.Warning).
-			Advise("If that is intended, run limpet config set --restart --unset k3s. To install it again:")
-		return finding.List{kind.New("k3s was uninstalled from this machine.")}
-	}
-	if from.Kind == "" || from.Kind == External && d.ForLimpet {
+	kind, text := finding.K3sElsewhere, "k3s is not set to use limpet."
+	switch {
+	case d.IsElsewhere(m):
+		text = "k3s has its data in " + d.Source(m).String() + ", so limpet and its backup lack it."
+	case m.Config == nil || !m.Config.K3s || d.IsAgent() || d.ForLimpet:
 		return nil
+	case !d.HasServer():
+		kind, text = finding.K3sNotInstalled.At(finding.Warning), "This machine has neither k3s nor its settings."
+		kind = kind.Advise("If that is intended, run limpet config set --restart --unset k3s. To install it:")
 	}
 	if !m.ExpectsK3s || d.isOffOnPurpose(s) {
 		kind = kind.At(finding.Note)
 	}
-	return finding.List{kind.New("k3s has its data in " + from.String() + ", so limpet and its backup lack it.")}
+	return finding.List{kind.New(text)}
 }

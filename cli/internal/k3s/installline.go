@@ -84,6 +84,9 @@ func (d Datastore) InstallLine(data Data, i Install) (line string, notes []strin
 	}
 	words = append(words, "sh -s - server")
 	for _, s := range flags {
+		if addressFlag.MatchString(s.name) && !isLocalHost(strings.Split(s.value, ",")[0]) {
+			notes = append(notes, "Check --"+s.name+": this machine does not have that address.")
+		}
 		words = append(words, program.ShellWord("--"+s.name))
 		if s.value != "true" {
 			words[len(words)-1] += "=" + value(s)

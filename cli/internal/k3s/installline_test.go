@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"limpet/server"
 )
 
 func node(label, args, env string) string {
@@ -92,6 +94,30 @@ func TestHealth(t *testing.T) {
 		f := machine(t, all).health(Data{Bootstrap: keys, Alive: strings.Fields(c.alive)}, c.state)
 		if got := string(f.Level) + " " + f.ID; got != c.want {
 			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestK3sDoesNotUseTheMember(t *testing.T) {
+	onSQLite := files{unitFile: start + "-d ROOT", "/server/db/state.db": "rows"}
+	for name, c := range map[string]struct {
+		files  files
+		forK3s bool
+		want   string
+	}{
+		"on SQLite":            {onSQLite, true, "warning k3s-elsewhere"},
+		"limpet is for others": {onSQLite, false, "note k3s-elsewhere"},
+		"it has never started": {files{unitFile: start + "-d ROOT"}, true, "warning k3s-elsewhere"},
+		"uninstalled":          {files{defaultConfigFile: "d: ROOT"}, true, "warning k3s-not-installed"},
+		"an agent":             {files{unitFile: "ExecStart=k3s agent -d ROOT", "/server/db/state.db": "a"}, true, ""},
+	} {
+		m, got := Member{Config: &server.Config{K3s: c.forK3s}, ExpectsK3s: c.forK3s}, ""
+		list, _ := machine(t, c.files).Findings(t.Context(), m, State{Runs: true})
+		for _, f := range list {
+			got += string(f.Level) + " " + f.ID
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }

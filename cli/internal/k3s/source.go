@@ -46,6 +46,12 @@ func (d Datastore) Source(m Member) Source {
 	return Source{}
 }
 
+// IsElsewhere reports whether k3s has its data neither in this member nor in those of other machines.
+func (d Datastore) IsElsewhere(m Member) bool {
+	kind := d.Source(m).Kind
+	return kind != "" && (kind != External || !d.ForLimpet)
+}
+
 // LeftBehind is like Source, but ignores an endpoint that is meant for the member.
 func (d Datastore) LeftBehind(m Member) Source {
 	if d.Uses(m) {

@@ -96,6 +96,9 @@ func (b *board) deleteNode(data k3s.Data, name string) error {
 		return fmt.Errorf("%s still runs: switch it off first. Nothing was changed", name)
 	case i < 0 && !isServer:
 		return fmt.Errorf("no member and no k3s server is named %q: see limpet status. Nothing was changed", name)
+	case !isServer:
+		b.say("k3s has no Node %s. If that server had a --node-name, repeat this command with that name.", name)
+		return nil
 	case printer.IsTerminal(os.Stdin) && !program.Confirm(b.c.App.ErrWriter, "Type yes to delete its Node: "):
 		return errors.New("nothing was changed")
 	}

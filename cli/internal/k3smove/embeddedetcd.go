@@ -141,6 +141,9 @@ func (b *board) checkEtcdStands(ctx context.Context) error {
 // checkMovedData is step 4.
 func (b *board) checkMovedData(ctx context.Context) error {
 	const orLose = "To give up the data of this server, run limpet k3s setup --no-import"
+	if err := b.awaitMember(ctx); err != nil {
+		return err
+	}
 	data, err := b.store.ReadData(ctx, listKeys)
 	if err != nil {
 		return err

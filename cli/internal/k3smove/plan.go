@@ -80,10 +80,6 @@ func (b *board) findTask(ctx context.Context) (t *task, found string, err error)
 	}
 	t.follows = t.from.Kind == k3s.OwnEtcd && !keeps && !b.isAlone()
 	t.imports = moves && !keeps && !t.follows
-	if moves {
-		t.unlocks = keeps
-		return t, fmt.Sprintf("k3s has its data in %v.%s", t.from, b.whatEnds(t.from)), nil
-	}
 	var data k3s.Data
 	if b.hasK3s && b.report.Leader != "" {
 		data, _ = b.store.ReadData(ctx, listKeys) // a later step returns the error
@@ -91,10 +87,15 @@ func (b *board) findTask(ctx context.Context) (t *task, found string, err error)
 	isLockedOut := b.store.IsLockedOut(data)
 	mayNeedToken := b.hasK3s && !b.isAlone() && len(data.Bootstrap) == 0
 	t.unlocks = isLockedOut || mayNeedToken
+	if moves {
+		t.unlocks = keeps
+	}
 	hasRun := b.hasK3s && (exists(b.store.TokenFile()) || !uses && change.IsRunning(ctx, "k3s"))
 	switch isSetUp := len(t.settings) == 0 && !b.isResumed(); {
-	case isLockedOut && b.findToken(data) == "":
+	case t.unlocks && isLockedOut && b.findToken(data) == "":
 		return nil, "", errNoToken
+	case moves:
+		return t, fmt.Sprintf("k3s has its data in %v.%s", t.from, b.whatEnds(t.from)), nil
 	case isSetUp && !isLockedOut && (b.store.IsAgent() || uses && b.settingsFit(ctx, t.single)):
 		return nil, "limpet is set up for k3s, and its port is closed. The setup has nothing to do.", nil
 	case hasRun && !keeps && len(data.Bootstrap) == 0 && (!uses || !b.isWaiting() && b.lacksObjects(ctx)):
@@ -219,7 +220,6 @@ func (b *board) oldStore() k3s.Datastore {
 
 // checkReplaceable returns an error unless an import may replace the member's data.
 func (b *board) checkReplaceable(ctx context.Context) error {
-	const orKeep = "If limpet has the present data of this k3s, add --no-import"
 	dir := b.member.Config.DataDir
 	isFounder := b.member.Running && b.report.Cluster == "" && b.report.Waiting != ""
 	if isFounder || datadir.InspectForRestore(dir) == nil || b.isResumed() && b.stored.Imported {
@@ -227,8 +227,8 @@ func (b *board) checkReplaceable(ctx context.Context) error {
 	}
 	keys, err := b.firstKey(ctx, "", 0)
 	if err != nil || !b.member.Running || len(keys.Kvs) > 0 {
-		return fmt.Errorf("limpet has data already, which the import would replace; if you do not need it, run %s && "+
-			"limpet member erase --data-dir %s. %s", b.service.Command("stop"), dir, orKeep)
+		return fmt.Errorf("limpet has data already. To run k3s on that data, add --no-import. To delete it, and "+
+			"import that of k3s, first run %s && limpet member erase --data-dir %s", b.service.Command("stop"), dir)
 	}
 	b.isUnused = keys.Header.Revision <= 1
 	return nil

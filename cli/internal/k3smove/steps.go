@@ -9,12 +9,16 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/cluster"
 	"limpet/safefile"
+	"limpet/server"
 	"limpet/server/datadir"
 )
 
@@ -105,8 +109,7 @@ func (b *board) configure(ctx context.Context, settings map[string]string, resta
 		return err
 	}
 	ch.SetAll(settings)
-	mayWait := b.before.From.Kind == "" && b.waitsForFounders()
-	return ch.Apply(ctx, change.Options{Restart: restart, MayWait: mayWait})
+	return ch.Apply(ctx, change.Options{Restart: restart, MayWait: b.isWaiting()})
 }
 
 func (b *board) startMember(ctx context.Context, settings map[string]string) error {
@@ -116,10 +119,34 @@ func (b *board) startMember(ctx context.Context, settings map[string]string) err
 	return startAtBoot(ctx, b.service.Name, true)
 }
 
+// awaitMember waits until the member answers. There is no limit while it gets the data from a leader.
+func (b *board) awaitMember(ctx context.Context) error {
+	explain := sync.OnceFunc(func() { b.say("waiting for limpet to get the cluster's data") })
+	for since := time.Now(); ; time.Sleep(time.Second) {
+		_, err := b.firstKey(ctx, b.store.Prefix(), 0)
+		r, _ := server.AdminOf(b.member.Config.DataDir).Report(ctx)
+		if err == nil || r == nil {
+			return err
+		}
+		votes := func(m cluster.MemberReport) bool { return m.ID == r.Member && m.Role == "voter" }
+		if r.Leader != "" && r.Leader != r.Member && !slices.ContainsFunc(r.Members, votes) {
+			since = time.Now()
+		}
+		if time.Since(since) > time.Minute {
+			return fmt.Errorf("limpet does not serve: %s; run limpet doctor", cmp.Or(r.Waiting, err.Error()))
+		}
+		explain()
+	}
+}
+
 // readMember notes what checkObjects compares. It returns an error if k3s must not switch.
 func (b *board) readMember(ctx context.Context) error {
-	if b.isWaiting() && b.before.From.Kind == "" {
+	needsNoData := b.waitsForFounders() || b.isWaiting() && !b.hasK3s
+	if needsNoData && b.before.From.Kind == "" {
 		return nil
+	}
+	if err := b.awaitMember(ctx); err != nil {
+		return err
 	}
 	from := b.before.From
 	found, err := b.firstKey(ctx, b.store.Prefix()+k3s.SystemNamespace, 0)

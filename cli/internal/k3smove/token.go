@@ -28,6 +28,9 @@ func (b *board) readData(ctx context.Context) (k3s.Data, error) {
 	if b.isWaiting() {
 		return k3s.Data{}, nil
 	}
+	if err := b.awaitMember(ctx); err != nil {
+		return k3s.Data{}, err
+	}
 	return b.store.ReadData(ctx, listKeys)
 }
 
@@ -39,7 +42,7 @@ func (b *board) findToken(data k3s.Data) string {
 	}
 	known := [][]byte{
 		[]byte(os.Getenv("K3S_TOKEN")), read(os.Getenv("K3S_TOKEN_FILE")),
-		b.store.Token(), read(b.store.TokenFile()), read(k3s.InstallTokenFile),
+		b.store.Token(), read(b.store.TokenFile()), read(k3s.InstallTokenFile), []byte(b.store.Value("token")),
 	}
 	if own, err := server.StoredAuthority(b.member.Config.DataDir); err == nil {
 		known = append(known, []byte(own.K3sToken()))
@@ -57,8 +60,8 @@ func writeToken(token string) error {
 	return cmp.Or(err, safefile.Write(k3s.InstallTokenFile, []byte(token+"\n")))
 }
 
-var errNoToken = errors.New("this server lacks the cluster's k3s token: run sudo K3S_TOKEN=TOKEN limpet k3s setup. " +
-	whereTokenIs)
+var errNoToken = errors.New("this server lacks the cluster's k3s token: repeat the command with K3S_TOKEN=TOKEN " +
+	"after sudo. " + whereTokenIs)
 
 // unlockK3s gives a stopped server the cluster's token if it needs that. It sets the server's own keys aside, so that
 // k3s takes those in the data.

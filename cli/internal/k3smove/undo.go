@@ -114,6 +114,9 @@ func (b *board) setUp(ctx context.Context, p plan) error {
 			return err
 		}
 	}
+	if !b.isAlone() && !b.hasK3s && !b.store.IsAgent() && !exists(k3s.InstallTokenFile) {
+		_ = writeToken(b.findToken(k3s.Data{})) // for a later run, if this one fails; prepareInstall checks it
+	}
 	forUndo := *cmp.Or(b.stored, &b.before)
 	forUndo.Done = false
 	if err := b.writeRecord(&forUndo); err != nil {
