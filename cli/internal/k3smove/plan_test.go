@@ -1,11 +1,15 @@
 package k3smove
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"testing"
 
 	"limpet/cli/internal/k3s"
 	"limpet/cluster"
 	"limpet/server"
+	"limpet/server/datadir"
+	"limpet/trust"
 )
 
 func TestIsAlone(t *testing.T) {
@@ -45,6 +49,26 @@ func TestClosedSettings(t *testing.T) {
 		closes, needsCert := c.want != "", got["client-cert-auth"] == "true"
 		if (err == nil) != closes || got["listen-client-urls"] != c.want || needsCert != closes {
 			t.Errorf("%v: got %v, %v, want %q", c.urls, got, err, c.want)
+		}
+	}
+}
+
+// TestFindToken begins with a token from an installation with the wrong LIMPET_TOKEN.
+func TestFindToken(t *testing.T) {
+	dir, stale := t.TempDir(), derivedMark+"00"
+	own, _ := trust.ParseToken(trust.GenerateToken())
+	if err := datadir.SaveAutoTLSSecret(dir, own); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("K3S_TOKEN", stale)
+	b, derived := board{member: k3s.Member{Config: &server.Config{DataDir: dir}}}, derivedMark+own.K3sToken()
+	for used, want := range map[string]string{"": derived, derived: derived, stale: stale, "unknown": ""} {
+		data := k3s.Data{Bootstrap: k3s.Bootstrap{}}
+		if used != "" {
+			data.Bootstrap[fmt.Sprintf("/bootstrap/%.6x", sha256.Sum256([]byte(used)))] = nil
+		}
+		if got := b.findToken(data); got != want {
+			t.Errorf("k3s has used %q: got %q, want %q", used, got, want)
 		}
 	}
 }

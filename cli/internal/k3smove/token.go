@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"limpet/cli/internal/k3s"
 	"limpet/safefile"
@@ -16,6 +17,9 @@ import (
 
 const whereTokenIs = "sudo limpet k3s add-node prints the k3s token on a server that works. " +
 	"An encrypted backup has it, too: see limpet help k3s/uninstall-k3s"
+
+// derivedMark begins a k3s token that follows from limpet's.
+const derivedMark = "fromlimpet"
 
 // keyFiles are those of a server that follow from its token and its data.
 var keyFiles = []string{"token", "cred", "tls"}
@@ -45,7 +49,11 @@ func (b *board) findToken(data k3s.Data) string {
 		b.store.Token(), read(b.store.TokenFile()), read(k3s.InstallTokenFile), []byte(b.store.Value("token")),
 	}
 	if own, err := server.StoredAuthority(b.member.Config.DataDir); err == nil {
-		known = append(known, []byte(own.K3sToken()))
+		// Until k3s has used it, a derived token follows limpet's, which the user may have corrected.
+		known = slices.DeleteFunc(known, func(token []byte) bool {
+			return len(data.Bootstrap) == 0 && bytes.HasPrefix(token, []byte(derivedMark))
+		})
+		known = append(known, []byte(derivedMark+own.K3sToken()))
 	}
 	for _, token := range known {
 		if token = bytes.TrimSpace(token); len(token) > 0 && data.Bootstrap.Accepts(token) {
