@@ -16,7 +16,7 @@ func TestK3sFindings(t *testing.T) {
 	m.Must("k3s kubectl create configmap before")
 	m.typeLine("sh install.sh --backup " + backupFolder)
 	m.followDoctor("k3s-elsewhere")
-	m.followDoctor("backup-lacks-token")
+	key := recoveryKeyPattern.FindString(m.typeRemedy(m.waitWarning("backup-lacks-token")))
 	m.waitHealthyK3s()
 
 	m.Must("systemctl disable --now k3s")
@@ -30,6 +30,9 @@ func TestK3sFindings(t *testing.T) {
 
 	m.Must("rm /etc/rancher/k3s/limpet-client.key")
 	m.followDoctor("k3s-cut-off")
+
+	m.Must("limpet k3s-config --force --out " + limpetYAML)
+	m.endFinding("k3s-wastes-writes", "")
 
 	m.typeRefused("sudo limpet-uninstall.sh")
 	m.waitHealthyK3s()
@@ -48,6 +51,17 @@ func TestK3sFindings(t *testing.T) {
 		m.Must("k3s-uninstall.sh")
 		m.typeLine(printedLine(t, m.typeLine(fmt.Sprintf(setUp, token)), getK3s))
 		m.checkServes([]*Machine{m})
+	}
+
+	// Without the setup, k3s begins another cluster. Its token must not replace the one that limpet's data needs.
+	m.Must("k3s-uninstall.sh && " + getK3s + "sh -s - server")
+	m.waitWarning("k3s-elsewhere")
+	m.Run("systemctl start limpet-backup-files") // it may refuse
+	m.Must("k3s-uninstall.sh && systemctl stop limpet")
+	m.Must(fmt.Sprintf("LIMPET_RECOVERY_KEY=%s limpet restore --from %s --files %s "+
+		"--data-dir /root/proof --config-file /root/proof.yaml", key, backupFolder, includedFile))
+	if got := m.k3sPassword(); got != token {
+		t.Errorf("the backup has the k3s token %s, want %s", got, token)
 	}
 }
 

@@ -155,6 +155,60 @@ func TestK3sOnThreeRealAPIServers(t *testing.T) {
 	replaceServer(t, all[:3], all[3])
 }
 
+// TestK3sRestoresServers loses three servers. It restores the one that was off when the backup got a new key, and
+// replaces another one by the printed lines.
+func TestK3sRestoresServers(t *testing.T) {
+	if os.Getenv("E2E_LONG") == "" {
+		t.Skip("needs E2E_LONG=1")
+	}
+	t.Parallel()
+	all := newBoardsForK3s(t, 5)
+	servers, card, next := all[:3], all[3], all[4]
+	first, off := servers[0], servers[2]
+	oldKey := installThreeServers(t, servers)
+	off.Poweroff()
+	newKey := recoveryKeyPattern.FindString(first.Must("limpet backup key | tee /run/key"))
+	first.typeLine(enableBackup + " --recovery-key-file /run/key --force")
+	publicKey := first.Must("limpet config get backup-public-key")
+	first.Poweroff()
+	servers[1].Poweroff()
+
+	card.takeHostname(off)
+	card.Write("/run/keys", oldKey+"\n"+newKey+"\n", 0o644)
+	screen := card.typeLine("sh install.sh --restore-from " + backupFolder + " --recovery-key-file /run/keys")
+	card.checkSettings("backup-public-key: " + publicKey)
+	card.typeLine(printedLine(t, screen, getK3s))
+
+	next.takeHostname(first)
+	screen = card.typeLine("sudo limpet k3s add-node --replace " + first.Name())
+	screen = next.typeLine(printedLine(t, screen, joinText))
+	next.typeLine(printedLine(t, screen, getK3s))
+	for _, m := range []*Machine{card, next} {
+		m.waitEnd("elections-off")
+		m.checkServes([]*Machine{first, off})
+		m.Must("LIMPET_RECOVERY_KEY=" + newKey + " limpet backup verify")
+	}
+}
+
+// TestK3sJoinsLargeCluster adds a server that must first receive 250 MB. install.sh must still print the line for k3s.
+func TestK3sJoinsLargeCluster(t *testing.T) {
+	if os.Getenv("E2E_LONG") == "" {
+		t.Skip("needs E2E_LONG=1")
+	}
+	t.Parallel()
+	all := newBoardsForK3s(t, 2)
+	first, next := all[0], all[1]
+	first.typeLine(getK3s + "sh -s - server --secrets-encryption")
+	first.Must("k3s kubectl create configmap before")
+	first.typeLine(installWithK3s)
+	for i := range 200 {
+		first.Must(fmt.Sprint("head -c 1250000 /dev/urandom | limpet etcdctl put /registry/large/", i))
+	}
+	screen := next.typeLine(printedLine(t, first.typeLine("sudo limpet k3s add-node"), joinText))
+	next.typeLine(printedLine(t, screen, getK3s))
+	next.checkServes(all)
+}
+
 const writesPrefix = "/registry/writes/"
 
 // startWriter writes one new key after the other to the embedded etcd, so that a write is nearly always in flight.
