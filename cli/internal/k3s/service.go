@@ -50,7 +50,8 @@ func readService(root, name string) service {
 	return s
 }
 
-var dataSetting = regexp.MustCompile(`--data-dir|--config\b|--datastore-|K3S_(DATA|CONFIG)|server.*\s-[cd]\b`)
+var dataSetting = regexp.MustCompile(`--data-dir|--config\b|--datastore-|server.*\s-[cd]\b|` +
+	`K3S_(DATA_DIR|DATASTORE_ENDPOINT|CONFIG_FILE)`)
 
 // movesData reports whether a file is a script that may decide where k3s has its data.
 func movesData(file string) bool {
