@@ -262,7 +262,10 @@ func TestUpgrade(t *testing.T) {
 	m := all[0]
 	pid, before := m.pid("limpet"), m.fileDetails()
 	m.Install(from, "", "INSTALL_LIMPET_VERSION="+older).MustFail(older[1:] + " is older")
-	if diff := diffLines(before, m.fileDetails()); len(diff) > 0 || m.pid("limpet") != pid {
+	diff := slices.DeleteFunc(diffLines(before, m.fileDetails()), func(line string) bool {
+		return strings.Contains(line, "/var/lib/limpet/") // the running member may take a scheduled snapshot
+	})
+	if len(diff) > 0 || m.pid("limpet") != pid {
 		t.Errorf("a refused downgrade changed what runs (process %s, was %s), or files: %s", m.pid("limpet"), pid, strings.Join(diff, "\n"))
 	}
 }
