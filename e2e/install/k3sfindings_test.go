@@ -57,9 +57,8 @@ func TestK3sFindings(t *testing.T) {
 	m.Must("k3s-uninstall.sh && " + getK3s + "sh -s - server")
 	m.waitWarning("k3s-elsewhere")
 	m.Run("systemctl start limpet-backup-files") // it may refuse
-	m.Must("k3s-uninstall.sh && systemctl stop limpet")
-	m.Must(fmt.Sprintf("LIMPET_RECOVERY_KEY=%s limpet restore --from %s --files %s "+
-		"--data-dir /root/proof --config-file /root/proof.yaml", key, backupFolder, includedFile))
+	m.Must("k3s-uninstall.sh")
+	m.Must("echo " + key + " | limpet restore --files " + includedFile + " --recovery-key-file -") // as in docs/k3s.md
 	if got := m.k3sPassword(); got != token {
 		t.Errorf("the backup has the k3s token %s, want %s", got, token)
 	}

@@ -181,9 +181,13 @@ func absolutePaths(list string) (paths []string, err error) {
 
 func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
 	var line *archive.Line
+	// A backup from before limpet k3s setup has never had a key.
+	withKeys := slices.DeleteFunc(slices.Clone(lines), func(l *archive.Line) bool {
+		return !slices.ContainsFunc(l.Summary().Ranges, func(held archive.Range) bool { return held.To > 1 })
+	})
 	if len(lines) == 1 {
 		line = lines[0]
-	} else if r.config != nil || r.board != nil || r.c.IsSet("cluster") {
+	} else if r.config != nil || r.board != nil || r.c.IsSet("cluster") || len(withKeys) == 1 {
 		line = r.lastLine(lines)
 	}
 	if err := r.board.checkOwn(r.c, line, lines); err != nil {
