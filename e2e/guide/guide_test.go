@@ -30,12 +30,8 @@ var notRun = map[string]string{
 	"getting-started.md scp token board2: && scp token board3:": "there is no sshd; the test copies the file",
 	"getting-started.md make build && PATH=$PWD:$PATH":          "the program is on the PATH already",
 
-	"k3s.md curl -sSfL https://get.k3s.io | sh -s - server": "" +
-		"k3s is fetched from the network; e2e/kube runs a kube-apiserver on limpet with what k3s passes",
-
-	`k3s-move.md kubectl patch $(kubectl get nodes -o name) -p '{"metadata":` +
-		`{"$deleteFromPrimitiveList/finalizers":["wrangler.cattle.io/managed-etcd-controller"]}}'`: "" +
-		"TestNodesAfterMove in e2e/kube runs it",
+	"k3s.md curl -sSfL https://get.k3s.io | K3S_TOKEN_FILE=/etc/rancher/k3s/limpet-token sh -s - server": "" +
+		"TestK3sSetupOnTwoBoards in e2e/install types the printed line, with a stand-in for k3s",
 
 	"peer-tls.md scp token board2: && scp token board3:": "there is no sshd; the test copies the file",
 
@@ -227,6 +223,7 @@ func takesArguments(reference, name string) bool {
 var foreignFlags = []string{
 	"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from",
 	"restore-at", "restore-revision", "restore-cluster", "restore-member", "witness", "set", "image",
+	"disable-agent", "datastore-",
 }
 
 // TestFlagsAreInTheReference checks that every flag mentioned in a guide exists.
