@@ -56,12 +56,13 @@ release-smoke: ## all architectures: reproducible, run under qemu-user, in an im
 run: build ## a member on localhost:2379 with its data in ./default.limpet
 	./limpet server
 
-quick: rules ## before each commit: the rules, go vet in every module, and the unit tests, which check the docs
+quick: rules ## before each commit: the rules, go vet in every module, the unit tests, and the checks of the docs
 	for file in $$(git ls-files '*go.mod'); do \
 		module=$$(dirname $$file); \
 		[ -z "$$(git ls-files "$$module/*.go")" ] || $(GO) vet -C $$module ./... || exit 1; \
 	done
 	$(MAKE) test-plain
+	$(GO) test -C e2e -run 'TestEveryCommandIsTested|AreInTheReference' ./guide
 
 test-plain: ## the README's test command; some tests run only without the race detector
 	$(GO) test ./...
