@@ -24,10 +24,10 @@ step() {
 	[ "$result" = passed ]
 }
 
-# said prints a log without what tests said that passed.
+# said prints a log without what tests and subtests said that passed.
 said() {
-	awk 'NR == FNR { if (/^--- FAIL/) failed[$3]; next }
-		/^=== / { split($3, test, "/"); hide = !(test[1] in failed); next }
+	awk 'NR == FNR { if (/^ *--- FAIL/) failed[$3]; next }
+		/^=== / { hide = !($3 in failed); next }
 		/^(--- FAIL|FAIL|ok|panic:|fatal error:|WARNING: DATA RACE|SIG[A-Z]+: |signal: |ThreadSanitizer)/ { hide = 0 }
 		!hide && !/^ *--- PASS/' "$1" "$1"
 }

@@ -32,6 +32,10 @@ func TestC(t *testing.T) { once(t) }
 func TestD(t *testing.T) { once(t) }
 func TestLostWrite(t *testing.T) { once(t) }
 func TestPasses(t *testing.T) {}
+func TestParts(t *testing.T) {
+	t.Run("good", func(t *testing.T) { t.Log("noise") })
+	t.Run("bad", func(t *testing.T) { t.Error("the cause") })
+}
 `
 
 const secondTries = `# comment
@@ -89,6 +93,7 @@ func TestSteps(t *testing.T) {
 		{"race", "WARNING: DATA RACE", one, false, 0},
 		{"panic of a member", "m1 has crashed: panic: boom", one, false, 0},
 		{"fatal error of a member", "m1 has crashed: fatal error: concurrent map writes", one, false, 0},
+		{"subtest", "", "tests s go test -run TestParts ./e2e", false, 0},
 		{"verdict", "violation: not linearizable", one, false, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -114,6 +119,10 @@ func TestSteps(t *testing.T) {
 			}
 			if c.how == "crash" && !strings.Contains(string(out), "SIGSEGV") {
 				t.Errorf("the output does not say why the step has failed:\n%s", out)
+			}
+			hasOnlyCause := strings.Contains(string(out), "the cause") && !strings.Contains(string(out), "noise")
+			if c.name == "subtest" && !hasOnlyCause {
+				t.Errorf("want only the output of the subtest that has failed:\n%s", out)
 			}
 		})
 	}
