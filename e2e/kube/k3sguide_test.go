@@ -3,25 +3,21 @@ package kube
 import (
 	"context"
 	"os"
-	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TestNodesAfterMove runs the commands with which docs/k3s-move.md removes what k3s's own etcd has left on the nodes.
+// TestNodesAfterMove runs the commands with which limpet k3s setup removes what the embedded etcd has left on a Node.
 // They must keep other finalizers, and work on a node that has none.
 func TestNodesAfterMove(t *testing.T) {
 	t.Parallel()
 	const ofEtcd, ofK3s = "wrangler.cattle.io/managed-etcd-controller", "wrangler.cattle.io/node"
-	text, err := os.ReadFile("../../docs/k3s-move.md")
-	must(t, "read the guide", err)
-	block := regexp.MustCompile("```sh shown\n(kubectl patch [^`]*)```").FindSubmatch(text)
-	if block == nil {
-		t.Fatal("docs/k3s-move.md has no block that begins with kubectl patch")
-	}
+	script, err := os.ReadFile("../../cli/internal/k3smove/testdata/release-node.txt")
+	must(t, "read the commands", err)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	m := newMigration(t, ctx, Etcd) // a cluster of its own, since the commands change all nodes
@@ -38,7 +34,12 @@ func TestNodesAfterMove(t *testing.T) {
 	}
 	m.must(nodes.Delete(ctx, "deleted", metav1.DeleteOptions{}))
 
-	newKubectl(t, m.Cluster, "default").run(ctx, string(block[1]))
+	k := newKubectl(t, m.Cluster, "default")
+	for _, name := range []string{"server", "new"} {
+		k.run(ctx, strings.NewReplacer("sudo k3s ", "", "NAME", name).Replace(string(script)))
+	}
+	// The first command lets the deletion end, so the second one finds no Node.
+	_, _ = k.try(ctx, strings.NewReplacer("sudo k3s ", "", "NAME", "deleted").Replace(string(script)))
 	left, err := nodes.List(ctx, metav1.ListOptions{})
 	m.must(err)
 	if len(left.Items) != 2 {

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/program"
 	"limpet/migrate"
 	"limpet/server/datadir"
 )
@@ -174,12 +175,30 @@ func (b *board) etcdNodes(ctx context.Context) ([]string, error) {
 	return strings.Fields(nodes), err
 }
 
-// releaseNode removes the etcd role, and a finalizer that would block the deletion of the Node for ever.
-func (b *board) releaseNode(ctx context.Context, node string) error {
+// releaseCommands returns the arguments of kubectl that remove the etcd role of a Node, and a finalizer that would
+// block its deletion for ever.
+func releaseCommands(node string) [][]string {
 	const patch = `{"metadata":{"$deleteFromPrimitiveList/finalizers":["wrangler.cattle.io/managed-etcd-controller"]}}`
-	_, patchErr := b.kubectl(ctx, "patch", node, "-p", patch)
-	_, err := b.kubectl(ctx, "label", node, "node-role.kubernetes.io/etcd-")
-	return errors.Join(patchErr, err)
+	return [][]string{{"patch", node, "-p", patch}, {"label", node, "node-role.kubernetes.io/etcd-"}}
+}
+
+// releaseScript returns the releaseCommands as a user types them.
+func releaseScript() (script string) {
+	for _, args := range releaseCommands("node/NAME") {
+		script += "\n    sudo k3s kubectl"
+		for _, arg := range args {
+			script += " " + program.ShellWord(arg)
+		}
+	}
+	return script
+}
+
+func (b *board) releaseNode(ctx context.Context, node string) (err error) {
+	for _, args := range releaseCommands(node) {
+		_, failure := b.kubectl(ctx, args...)
+		err = errors.Join(err, failure)
+	}
+	return err
 }
 
 // releaseNodes only warns, since k3s works either way.
@@ -189,7 +208,7 @@ func (b *board) releaseNodes(ctx context.Context) error {
 		err = errors.Join(err, b.releaseNode(ctx, node))
 	}
 	if err != nil {
-		b.say("warning: the nodes keep their etcd role: %v", err)
+		b.say("warning: the nodes keep their etcd role: %v. Run this for each server:\n%s\n", err, releaseScript())
 	}
 	return nil
 }
