@@ -2,9 +2,11 @@ package k3s
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"limpet/safefile"
@@ -24,13 +26,12 @@ func envFiles(root string) (overwritten, kept, export string) {
 // them: some are secrets, and the installer drops most names. It returns the file if it has changed one.
 func KeepVariables() (file string, err error) {
 	root, _ := systemRoot()
-	overwritten, file, export := envFiles(root)
-	restored, _ := textfile.Read(overwritten) // usually there is none
+	_, file, export := envFiles(root)
 	old, err := os.ReadFile(file)
 	added := ""
-	for _, found := range assignment.FindAllStringSubmatch(string(restored), -1) {
-		line := export + found[1] + "=" + found[2] + "\n"
-		if !strings.HasPrefix(found[1], "K3S_TOKEN") && !strings.Contains(string(old), "\n"+line) {
+	for _, variable := range replacedVariables(root) {
+		line := export + variable + "\n"
+		if !strings.HasPrefix(variable, "K3S_TOKEN") && !strings.Contains(string(old), "\n"+line) {
 			added += line
 		}
 	}
@@ -41,6 +42,36 @@ func KeepVariables() (file string, err error) {
 		return "", err
 	}
 	return file, replaceKeepingMode(file, string(old)+"\n"+added, 0o600)
+}
+
+// inQuotes escapes what systemd and sh treat specially between double quotes.
+var inQuotes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`")
+
+// replacedVariables returns the assignments that k3s would lose when its installer writes the service anew: those in
+// the unit, and in the files that only the old unit reads.
+func replacedVariables(root string) (assignments []string) {
+	s := readService(root, "k3s")
+	for _, name := range slices.Sorted(maps.Keys(s.env)) {
+		if v := s.env[name]; strings.HasSuffix(v.file, ".service") {
+			assignments = append(assignments, name+`="`+inQuotes.Replace(v.value)+`"`)
+		}
+	}
+	overwritten, kept, _ := envFiles(root)
+	files := []string{overwritten} // a backup up to v0.4.0 has this file, but no unit
+	for _, file := range s.envFiles {
+		if file = root + file; file != overwritten && file != kept && file != root+"/etc/sysconfig/k3s" {
+			files = append(files, file)
+		}
+	}
+	for _, file := range files {
+		text, _ := textfile.Read(file) // each is optional
+		for _, found := range assignment.FindAllStringSubmatch(string(text), -1) {
+			if used, ok := s.env[found[1]]; !ok || used.file == file {
+				assignments = append(assignments, found[1]+"="+found[2])
+			}
+		}
+	}
+	return assignments
 }
 
 // SetLeaseVariables adds leaseVariables to the environment of k3s's service, or removes them. It does not use the

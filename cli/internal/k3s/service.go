@@ -174,7 +174,7 @@ func (s *service) assign(file string, words []string) {
 var (
 	wordPart = regexp.MustCompile(`(?s)'[^']*'|"(?:\\.|[^"\\])*"|\\.`)
 	word     = regexp.MustCompile(`(?s)#[^\n]*|(?:` + wordPart.String() + `|\S)+`)
-	escape   = regexp.MustCompile(`\\(["\\$])`)
+	escape   = regexp.MustCompile("\\\\([\"\\\\$`])")
 )
 
 // splitWords removes quotes, comments and escaped line ends, as far as systemd and sh agree on them.
