@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"limpet/e2e/hosts"
 	"limpet/e2e/proc"
 )
 
@@ -81,7 +82,14 @@ func kubernetesBinds(t *testing.T) []string {
 // newBoardsForK3s returns machines with a user, install.sh and a shared /mnt/nas. They have neither limpet nor k3s.
 func newBoardsForK3s(t *testing.T, count int, binds ...string) []*Machine {
 	t.Helper()
-	_, all := newMachines(t, count, append(k3sBinds(t, binds...), "--bind="+openTempDir(t)+":/mnt/nas")...)
+	_, all := newNetForK3s(t, count, binds...)
+	return all
+}
+
+// newNetForK3s is like newBoardsForK3s, but also returns the network.
+func newNetForK3s(t *testing.T, count int, binds ...string) (*hosts.Net, []*Machine) {
+	t.Helper()
+	n, all := newMachines(t, count, append(k3sBinds(t, binds...), "--bind="+openTempDir(t)+":/mnt/nas")...)
 	for _, m := range all {
 		m.addSudoUser()
 		m.Must("chmod 711 /root")
@@ -92,7 +100,7 @@ func newBoardsForK3s(t *testing.T, count int, binds ...string) []*Machine {
 			}
 		})
 	}
-	return all
+	return n, all
 }
 
 // newK3sBoard returns one such machine, with a k3s server that is installed but not started.

@@ -3,8 +3,11 @@
 package install
 
 import (
+	"errors"
 	"strings"
 	"testing"
+
+	"limpet/e2e/hosts"
 )
 
 // overwriteKey writes a value of 100 kB, which only adds history.
@@ -74,4 +77,72 @@ func TestRemediesOfTwoMembers(t *testing.T) {
 	a.endFinding("no-backup", "/srv/nas/limpet")
 	b.endFinding("backup-error", "")
 	b.waitFinding("backup-current")
+	a.typeLine("sudo limpet backup enable " + backupFolder)
+	b.endFinding("backup-flags-unused", "")
+}
+
+// TestRemediesOfASite has the findings about other clusters of a site, and about a witness that is not needed.
+func TestRemediesOfASite(t *testing.T) {
+	t.Parallel()
+	n, all := newNetForK3s(t, 4)
+	a, b, c, spare := all[0], all[1], all[2], all[3]
+	install := tokenOption + " sh install.sh"
+
+	// Two boards begin alone, since they cannot reach each other.
+	n.Partition([]*hosts.Host{a.Host}, []*hosts.Host{b.Host})
+	a.typeLine(install)
+	b.typeLine(install)
+	a.Must("limpet put a kept")
+	n.HealAll()
+	b.endFinding("split-brain", "")
+	b.waitValue("a", "kept")
+	a.waitMembers(2)
+
+	// One board is restored while the other one is off.
+	a.Must("limpet snapshot save /root/all.db")
+	b.Must("systemctl stop limpet")
+	a.Must("limpet restore /root/all.db --yes")
+	b.Must("systemctl start --no-block limpet")
+	b.typeRemedy(a.waitWarning("stray-member"))
+	a.waitDiagnosis("the end of stray-member", func(d diagnosis) bool { return !d.has("stray-member") })
+	a.waitMembers(2)
+
+	spare.Write("/run/invite", a.Must("limpet witness invite"), 0o644)
+	spare.typeLine("sh install.sh --witness /run/invite")
+	c.typeLine(install + " --join " + a.IP().String())
+	a.endFinding("needless-witness", "")
+	a.waitMembers(3)
+}
+
+// TestRemediesOfCopies has the findings about the rehearsal of a restore, and about a cloned card.
+func TestRemediesOfCopies(t *testing.T) {
+	t.Parallel()
+	n, all := newNetForK3s(t, 2)
+	a, b := all[0], all[1]
+	n.Partition([]*hosts.Host{a.Host}, []*hosts.Host{b.Host})
+	a.typeLine("sh install.sh --backup " + backupFolder + " --backup-interval 200ms")
+	a.Must("limpet put a 1")
+	a.waitOutput("limpet backup status", "up to date")
+	b.typeLine("sh install.sh --restore-from " + backupFolder + " --backup=")
+	b.endFinding("rehearsal", backupFolder+"-2")
+	b.Must("limpet-uninstall.sh --force --delete-snapshots")
+
+	a.Must("systemctl stop limpet && tar -cf /mnt/nas/card.tar /etc/limpet /var/lib/limpet*")
+	b.takeHostname(a)
+	b.typeLine("INSTALL_LIMPET_SKIP_START=true sh install.sh --backup " + backupFolder)
+	b.Must("tar -xf /mnt/nas/card.tar -C /")
+	for _, m := range all {
+		m.Must("systemctl start limpet")
+	}
+	var second *Machine
+	a.Eventually("second-writer on either board", func() error {
+		for _, second = range all {
+			second.Must("limpet put a " + second.IP().String())
+			if strings.Contains(second.Run("limpet doctor").Stdout, "[second-writer]") {
+				return nil
+			}
+		}
+		return errors.New("doctor does not report it")
+	})
+	second.endFinding("second-writer", "")
 }
