@@ -2,6 +2,7 @@ package k3smove
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 
@@ -60,11 +61,13 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 		lines = append(lines, "The variables of k3s are now in "+file+", which its installer does not overwrite.")
 	}
 	for _, s := range data.Servers {
-		if s.Name == b.store.NodeName() && !exists("/etc/rancher/node/password") && !b.isAlone() {
+		switch isOwn := s.Name == b.store.NodeName(); {
+		case isOwn && b.isAlone():
+			err = errors.Join(err, b.forgetNodePassword(ctx))
+		case isOwn && !exists("/etc/rancher/node/password"):
 			lines = append(lines, "k3s refuses a new machine with an old name. First run on another server:",
 				indented("sudo k3s kubectl delete node "+program.ShellWord(s.Name)))
-		}
-		if s.IsSingle() && s.Name != b.store.NodeName() && !b.isAlone() {
+		case !isOwn && s.IsSingle() && !b.isAlone():
 			name := printer.Printable(s.Name)
 			lines = append(lines, "First turn on leader elections on "+name+": sudo limpet k3s setup")
 		}
@@ -74,6 +77,14 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 		title = "When limpet runs on all boards, install k3s on each, with the same flags:"
 	}
 	return append(lines, title, indented(line)), err
+}
+
+// forgetNodePassword lets k3s accept this machine under its old name. A restore may have brought no password, or that
+// of another server, and no API server runs that could delete the Node. k3s creates the Secret anew (pkg/nodepassword).
+func (b *board) forgetNodePassword(ctx context.Context) error {
+	secret := b.store.Prefix() + "secrets/kube-system/" + b.store.NodeName() + ".node-password.k3s"
+	_, err := output(ctx, thisProgram, "etcdctl", "del", secret)
+	return err
 }
 
 func indented(command string) string { return "\n    " + command + "\n" }

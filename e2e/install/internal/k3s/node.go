@@ -19,6 +19,7 @@ const (
 	etcdFinalizer    = "wrangler.cattle.io/managed-etcd-controller"
 	nodePasswordFile = "/etc/rancher/node/password"
 	// passwordAnnotation has the hash of the node password. k3s keeps it in a Secret, which it deletes with the Node.
+	// So the password counts only while both objects exist.
 	passwordAnnotation = "stand-in/node-password"
 	hiddenValue        = "********"
 )
@@ -85,9 +86,18 @@ func (s *server) register(ctx context.Context, node Object) error {
 	if err != nil {
 		return err
 	}
+	secret := Object{Name: node.Name + ".node-password.k3s"}
+	secretKey := s.prefix() + "secrets/kube-system/" + secret.Name
+	_, secretRevision, err := s.store.get(ctx, secretKey)
+	if err == nil && secretRevision == 0 {
+		err = s.store.put(ctx, secretKey, secret.encode("Secret"))
+	}
+	if err != nil {
+		return err
+	}
 	if revision > 0 {
 		old := decode(value)
-		if old.Annotations[passwordAnnotation] != node.Annotations[passwordAnnotation] {
+		if secretRevision > 0 && old.Annotations[passwordAnnotation] != node.Annotations[passwordAnnotation] {
 			return fmt.Errorf("node password rejected: another machine has registered the name %s", node.Name)
 		}
 		maps.Copy(node.Labels, old.Labels)
