@@ -116,6 +116,11 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 		token = "TOKEN"
 		c.info("The next board joins by this line, with what limpet token show prints here for TOKEN:")
 	}
+	if chosen := k3s.Installed().ChosenToken(); c.old.K3s && chosen != "" && installer("TERMINAL") != "" {
+		token += " K3S_TOKEN=" + program.ShellWord(chosen)
+	} else if c.old.K3s && chosen != "" {
+		token += ` K3S_TOKEN="${K3S_TOKEN:?}"`
+	}
 	c.say("\n    %sLIMPET_TOKEN=%s %s %s\n", installer("PIPE"), token, installer("SCRIPT"), flags)
 }
 

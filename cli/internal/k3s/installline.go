@@ -10,11 +10,25 @@ import (
 	"strings"
 
 	"limpet/cli/internal/program"
+	"limpet/textfile"
 )
 
 // InstallTokenFile has the k3s token for the install line, which therefore needs no secret. k3s's uninstaller
 // deletes it.
 const InstallTokenFile = "/etc/rancher/k3s/limpet-token"
+
+// DerivedMark begins a k3s token that follows from limpet's.
+const DerivedMark = "fromlimpet"
+
+// ChosenToken returns the k3s token of this machine, or "" if another board can derive it from limpet's.
+func (d Datastore) ChosenToken() string {
+	prepared, _ := textfile.Read(InstallTokenFile) // it is optional
+	token := strings.TrimSpace(cmp.Or(string(d.Token()), string(prepared)))
+	if strings.Contains(token, DerivedMark) {
+		return ""
+	}
+	return token
+}
 
 // Install says what an install line is for.
 type Install struct {

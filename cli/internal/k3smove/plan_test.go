@@ -55,13 +55,13 @@ func TestClosedSettings(t *testing.T) {
 
 // TestFindToken begins with a token from an installation with the wrong LIMPET_TOKEN.
 func TestFindToken(t *testing.T) {
-	dir, stale := t.TempDir(), derivedMark+"00"
+	dir, stale := t.TempDir(), k3s.DerivedMark+"00"
 	own, _ := trust.ParseToken(trust.GenerateToken())
 	if err := datadir.SaveAutoTLSSecret(dir, own); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("K3S_TOKEN", stale)
-	b, derived := board{member: k3s.Member{Config: &server.Config{DataDir: dir}}}, derivedMark+own.K3sToken()
+	b, derived := board{member: k3s.Member{Config: &server.Config{DataDir: dir}}}, k3s.DerivedMark+own.K3sToken()
 	for used, want := range map[string]string{"": derived, derived: derived, stale: stale, "unknown": ""} {
 		data := k3s.Data{Bootstrap: k3s.Bootstrap{}}
 		if used != "" {

@@ -18,9 +18,6 @@ import (
 const whereTokenIs = "sudo limpet k3s add-node prints the k3s token on a server that works. " +
 	"An encrypted backup has it, too: see limpet help k3s/uninstall-k3s"
 
-// derivedMark begins a k3s token that follows from limpet's.
-const derivedMark = "fromlimpet"
-
 // keyFiles are those of a server that follow from its token and its data.
 var keyFiles = []string{"token", "cred", "tls"}
 
@@ -51,9 +48,9 @@ func (b *board) findToken(data k3s.Data) string {
 	if own, err := server.StoredAuthority(b.member.Config.DataDir); err == nil {
 		// Until k3s has used it, a derived token follows limpet's, which the user may have corrected.
 		known = slices.DeleteFunc(known, func(token []byte) bool {
-			return len(data.Bootstrap) == 0 && bytes.HasPrefix(token, []byte(derivedMark))
+			return len(data.Bootstrap) == 0 && bytes.HasPrefix(token, []byte(k3s.DerivedMark))
 		})
-		known = append(known, []byte(derivedMark+own.K3sToken()))
+		known = append(known, []byte(k3s.DerivedMark+own.K3sToken()))
 	}
 	for _, token := range known {
 		if token = bytes.TrimSpace(token); len(token) > 0 && data.Bootstrap.Accepts(token) {
@@ -68,8 +65,9 @@ func writeToken(token string) error {
 	return cmp.Or(err, safefile.Write(k3s.InstallTokenFile, []byte(token+"\n")))
 }
 
-var errNoToken = errors.New("this server lacks the cluster's k3s token: repeat the command with K3S_TOKEN=TOKEN " +
-	"after sudo. " + whereTokenIs)
+// errNoToken does not advise sudo K3S_TOKEN=…, since sudo logs its variables.
+var errNoToken = errors.New("this server lacks the cluster's k3s token: write it into " + k3s.InstallTokenFile +
+	", readable only for root, and repeat the command. " + whereTokenIs)
 
 // unlockK3s gives a stopped server the cluster's token if it needs that. It sets the server's own keys aside, so that
 // k3s takes those in the data.
