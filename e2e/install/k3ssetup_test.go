@@ -97,17 +97,23 @@ func TestK3sSetupWithOpenRC(t *testing.T) {
 	checkObjects(t, "kine again", m.objects(ownStore), before)
 }
 
-// TestK3sSetupSurvivesTheCard enables the backup, moves k3s, and restores on a new card as soon as doctor says
-// "healthy". The printed line must install k3s with its old version, flags and variables.
+// TestK3sSetupSurvivesTheCard enables the backup, moves k3s in a second try, and restores on a new card as soon as
+// doctor says "healthy". The printed line must install k3s with its old version, flags and variables.
 func TestK3sSetupSurvivesTheCard(t *testing.T) {
 	t.Parallel()
 	all := newBoardsForK3s(t, 2)
 	old, card := all[0], all[1]
 	old.typeLine(getK3s + "K3S_TOKEN=chosen-by-the-owner K3S_KUBECONFIG_MODE=640 NO_PROXY=10.0.0.0/8 " +
 		"sh -s - server --secrets-encryption --kubelet-arg 'eviction-hard=memory.available<100Mi'")
+	old.Must("sed -i '/^Type=/a Environment=K3S_KUBECONFIG_GROUP=pi' /etc/systemd/system/k3s.service && " +
+		"systemctl daemon-reload")
 	before := old.fillK3s()
 	old.typeLine("sh install.sh")
 	key := recoveryKeyPattern.FindString(old.typeLine(enableBackup))
+	old.Must("touch /run/refuse-limpet")
+	old.setUpK3s("--timeout 5s").MustFail("k3s is not ready")
+	old.Must("rm /run/refuse-limpet && systemctl start k3s")
+	old.waitFinding("backup-current")
 	old.typeLine(installWithK3s)
 	old.waitHealthyK3s()
 	old.checkTokenIsHidden()

@@ -85,7 +85,7 @@ func (b *board) remember(ctx context.Context, t *task) error {
 	}
 	b.before = record{From: from, Imported: imports, Settings: map[string]string{}, MemberRan: b.member.Running}
 	id, _ := datadir.ReadIdentity(b.member.Config.DataDir) // a new member has none
-	b.before.Keys, b.before.Backup = keys, id.Backup.Line
+	b.before.Keys, b.before.Backup = keys, cmp.Or(id.Backup.Line, id.Backup.From)
 	b.before.HasOthers = from.Kind == k3s.OwnEtcd && (len(b.otherEtcds) > 0 || !b.isAlone())
 	b.before.Joins, b.before.K3sRan = b.isWaiting(), change.IsRunning(ctx, "k3s")
 	if from.Kind != "" {
@@ -249,11 +249,27 @@ func (b *board) restoreK3sSettings(context.Context) (err error) {
 	return err
 }
 
+// dropImport empties the member. Its next cluster replaces the imported one in the backup, so that a restore still
+// finds one chain of clusters there.
+func (b *board) dropImport(ctx context.Context) error {
+	old, _ := datadir.ReadIdentity(b.member.Config.DataDir) // the import may not have begun
+	from := cmp.Or(old.Backup.Line, old.Backup.From, b.before.Backup)
+	if err := b.emptyMember(ctx); err != nil || from == "" {
+		return err
+	}
+	dir, err := datadir.Open(b.member.Config.DataDir)
+	if err != nil {
+		return err
+	}
+	err = dir.Update(func(id *datadir.Identity) { id.Backup.From = from })
+	return errors.Join(err, dir.Close())
+}
+
 // restoreMember never opens the port of a member that has got Secrets by the move.
 func (b *board) restoreMember(ctx context.Context) error {
 	switch r := b.before; {
 	case r.Imported:
-		if err := b.emptyMember(ctx); err != nil {
+		if err := b.dropImport(ctx); err != nil {
 			return err
 		}
 	case r.From.Kind == k3s.OwnEtcd && r.Joins:
