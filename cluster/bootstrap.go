@@ -228,8 +228,13 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 	if joinable := b.joinable(&seen); len(joinable) > 0 {
 		return b.joinCluster(ctx, joinable)
 	}
-	expectsOther := func(d *Description) bool { return d.Expect != b.self.cfg.Expect }
-	founders := slices.DeleteFunc(slices.Clone(seen.empty), expectsOther)
+	needsClosedPort := b.self.Description().NeedsClosedPort
+	founders := slices.DeleteFunc(slices.Clone(seen.empty), func(d *Description) bool {
+		return d.Expect != b.self.cfg.Expect || needsClosedPort && d.HasOpenPort
+	})
+	if b.waitsForClosedPort(founders) {
+		return nil, nil
+	}
 	slices.SortFunc(founders, compareIDs)
 	if len(founders)+1 < b.self.cfg.Expect {
 		if b.formation.withoutMissing.Load() {
@@ -303,11 +308,9 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 				settled[0].Name, settled[0].Cluster, d.Name, d.Cluster))
 			return nil, nil
 		}
-		if open := b.self.cfg.OpenClientURLs; d.NeedsClosedPort && len(open) > 0 {
-			b.self.setWaiting(finding.WaitsForClosedPort + ": the cluster serves k3s, and every user could read its " +
-				"Secrets at " + open[0] + ". Run limpet k3s setup, or use https with --auto-tls --client-cert-auth")
-			return nil, nil
-		}
+	}
+	if b.waitsForClosedPort(settled) {
+		return nil, nil
 	}
 	b.peers.remember(asFound)
 	var lastErr error
@@ -322,6 +325,17 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 	}
 	b.self.setWaiting("to be taken into the cluster: " + errorText(lastErr))
 	return nil, nil
+}
+
+// waitsForClosedPort reports whether one of the others serves k3s, while this member has an open client port.
+func (b *bootstrapper) waitsForClosedPort(others []*Description) bool {
+	open := b.self.cfg.OpenClientURLs
+	if len(open) == 0 || !slices.ContainsFunc(others, func(d *Description) bool { return d.NeedsClosedPort }) {
+		return false
+	}
+	b.self.setWaiting(finding.WaitsForClosedPort + ": the cluster serves k3s, and every user could read its " +
+		"Secrets at " + open[0] + ". Run limpet k3s setup, or use https with --auto-tls --client-cert-auth")
+	return true
 }
 
 // requestJoin asks the member that d describes to let this one join.

@@ -49,8 +49,9 @@ type Description struct {
 	StalledMs    int64  `json:"stalled_ms,omitempty"` // as in MemberReport
 
 	ClusterName string `json:"cluster_name,omitempty"` // see Config.ClusterName
-	// NeedsClosedPort: see Config.OpenClientURLs.
+	// NeedsClosedPort and HasOpenPort: see Config.OpenClientURLs.
 	NeedsClosedPort bool `json:"needs_closed_port,omitempty"`
+	HasOpenPort     bool `json:"has_open_port,omitempty"`
 
 	Hold time.Duration `json:"hold_ns,omitempty"` // see Config.Hold
 
@@ -84,7 +85,8 @@ func (d *Description) Settled() bool { return d.Cluster != 0 && (!d.Forming || d
 func (l *localMember) Description() *Description {
 	d := &Description{Hello: l.Hello(), Expect: l.cfg.Expect, Index: l.cfg.LastLogIndex, Hold: l.cfg.Hold}
 	d.Damage, d.ClusterName = l.cfg.Damage.Summary().Report(), l.cfg.ClusterName
-	d.NeedsClosedPort = l.cfg.ServesK3s && len(l.cfg.OpenClientURLs) == 0
+	d.HasOpenPort = len(l.cfg.OpenClientURLs) > 0
+	d.NeedsClosedPort = l.cfg.ServesK3s && !d.HasOpenPort
 	d.HasLostWrites = l.cfg.HasLostWrites != nil && l.cfg.HasLostWrites()
 	l.mu.Lock()
 	d.Forming, d.Stage, d.InitialToken = l.id.Forming, l.stage, l.id.InitialToken

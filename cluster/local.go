@@ -67,8 +67,8 @@ type Config struct {
 
 	// ClusterName must be equal for members to form a cluster, and for one to join through another; may be empty.
 	ClusterName string
-	// OpenClientURLs need no certificate. With one of them, this member does not join a member that has ServesK3s
-	// and no such URL.
+	// OpenClientURLs need no certificate. With one of them, this member neither joins nor founds a cluster with a
+	// member that has ServesK3s and no such URL.
 	OpenClientURLs []string
 	ServesK3s      bool
 
