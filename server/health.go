@@ -41,7 +41,7 @@ func (h *healthReader) health() *cluster.Health {
 	if h.cfg.NoFsync {
 		out.Findings = slices.Insert(out.Findings, 0, finding.NoFsync.Finding)
 	}
-	out.ClockMs, out.QuotaBytes = time.Now().UnixMilli(), h.cfg.QuotaBytes
+	out.ClockMs, out.QuotaBytes, out.HasK3sFlag = time.Now().UnixMilli(), h.cfg.QuotaBytes, h.cfg.K3s
 	if r := h.replica.Load(); r != nil {
 		out.DatabaseBytes = r.store.Stats().Size
 		out.HasKubernetes, out.ServesK3s = kubeservers.Users(r.store.View())

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,6 +36,11 @@ func (e *examination) checkBackupFiles() {
 	case err != nil && slices.ContainsFunc(e.findings, finding.K3sConnects.Matches):
 		e.add(finding.BackupHasFiles.Unknown().Advise("If k3s has already run, add its token to --backup-include."),
 			"The token of k3s was not found at "+tokenFile+".")
+	case errors.Is(err, os.ErrNotExist) && e.config != nil && e.lacksK3sServers():
+		kind := finding.BackupLacksToken.Advise("If a member has a k3s server, run limpet k3s setup there. " +
+			"Otherwise copy " + tokenFile + " from a server to the same path here, and run:")
+		e.add(kind.Run(finding.EnableBackup(remembered.Place)),
+			"No member is known to back up the k3s token. Without it, k3s cannot read restored data.")
 	case err != nil:
 	case slices.ContainsFunc(e.findings, finding.K3sElsewhere.Matches), k3s.Installed().IsAgent():
 	case slices.ContainsFunc(e.findings, finding.K3sWrongToken.Matches):
@@ -51,6 +57,18 @@ func (e *examination) checkBackupFiles() {
 		e.add(finding.BackupLacksToken.Run(finding.EnableBackup(place)),
 			"This board does not back up "+tokenFile+". Without that token, k3s cannot read restored data.")
 	}
+}
+
+// lacksK3sServers reports whether the backup has the data of k3s, although no member is set up for k3s.
+func (e *examination) lacksK3sServers() bool {
+	hasData := false
+	for _, m := range e.report.Members {
+		if !m.IsWitness() && (m.Health == nil || m.Health.HasK3sFlag) {
+			return false
+		}
+		hasData = hasData || m.Health != nil && m.Health.ServesK3s
+	}
+	return hasData && e.report.Backup != nil
 }
 
 // sendBackupFiles does what the timer does, and returns the files that the backup has then. It cannot compare instead:

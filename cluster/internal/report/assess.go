@@ -175,6 +175,8 @@ func (r *Report) servesK3s() bool {
 	return slices.ContainsFunc(r.Members, func(m MemberReport) bool { return m.Health != nil && m.Health.ServesK3s })
 }
 
+func hasK3sFlag(m MemberReport) bool { return m.Health != nil && m.Health.HasK3sFlag }
+
 func (r *Report) assessSecurity() {
 	for _, m := range r.Members {
 		if m.Health != nil && len(m.Health.OpenURLs) > 0 && r.servesK3s() {

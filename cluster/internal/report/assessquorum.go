@@ -192,7 +192,7 @@ func (r *Report) assessMember(m *MemberReport) {
 			f.Command = "limpet help board-died/replace-a-board"
 			if m.IsWitness() {
 				f.Command = "limpet help witness/replace-or-remove"
-			} else if r.servesK3s() {
+			} else if slices.ContainsFunc(r.Members, hasK3sFlag) {
 				f.Command = "limpet k3s add-node --replace " + finding.Quote(name)
 			}
 		}

@@ -39,6 +39,8 @@ type Health struct {
 	// HasKubernetes: its store has objects of Kubernetes. ServesK3s: it has the data of k3s, or --k3s.
 	HasKubernetes bool `json:"has_kubernetes,omitempty"`
 	ServesK3s     bool `json:"serves_k3s,omitempty"`
+	// HasK3sFlag: it has --k3s, so its own machine is set up for k3s.
+	HasK3sFlag bool `json:"has_k3s_flag,omitempty"`
 	// ExpectedBoards is its --bootstrap-expect.
 	ExpectedBoards int `json:"expected_boards,omitempty"`
 	// Settings has the values of flags that should be the same on all members. None is a secret.
