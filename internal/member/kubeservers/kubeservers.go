@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,18 +20,14 @@ import (
 )
 
 const (
-	// Prefix is followed by the address of an API server. The server creates that key when it starts, and renews it
-	// every 10 s. The key expires after 15 s (Kubernetes, pkg/controlplane/reconcilers/lease.go).
-	Prefix = "/registry/masterleases/"
-	// PrefixEnd is the end of the range of these keys.
-	PrefixEnd = "/registry/masterleases0"
-	// settledVersion is the version of such a key after a minute. By then, an election has had a winner.
+	// settledVersion is the version of a Key after a minute. By then, an election has had a winner.
 	settledVersion = 7
 	// maxServers bounds the keys that are read for each report.
 	maxServers = 100
 )
 
-// Key is the key of one API server.
+// Key is the key masterleases/ADDRESS of one API server. The server creates it when it starts, and renews it every
+// 10 s. The key expires after 15 s (Kubernetes, pkg/controlplane/reconcilers/lease.go).
 type Key struct {
 	Name                 string
 	Create, Mod, Version int64
@@ -41,7 +38,7 @@ type Key struct {
 func Running(keys []Key) (addresses []string) {
 	for _, key := range keys {
 		if key.Mod >= youngest(keys).Create {
-			addresses = append(addresses, strings.TrimPrefix(key.Name, Prefix))
+			addresses = append(addresses, path.Base(key.Name))
 		}
 	}
 	return addresses
@@ -54,7 +51,8 @@ func youngest(keys []Key) Key {
 // Warnings returns a warning if several API servers run and leader elections are off. It returns nothing about keys
 // that cannot be read.
 func Warnings(v sqlstore.View) []string {
-	found, _ := v.Range(Prefix, PrefixEnd, sqlstore.RangeOptions{KeysOnly: true, Limit: maxServers})
+	root, options := rootOf(v), sqlstore.RangeOptions{KeysOnly: true, Limit: maxServers}
+	found, _ := v.Range(root+"masterleases/", root+"masterleases0", options)
 	var keys []Key
 	for _, row := range found.Rows {
 		keys = append(keys, Key{row.Key, row.Create, row.ID.Rev(), row.Version})
@@ -63,8 +61,8 @@ func Warnings(v sqlstore.View) []string {
 	if len(running) < 2 {
 		return nil
 	}
-	where := strings.Join(nodesWithoutElection(v), ", ")
-	if where == "" && noElectionSince(v, youngest(keys)) {
+	where := strings.Join(nodesWithoutElection(v, root), ", ")
+	if where == "" && noElectionSince(v, root, youngest(keys)) {
 		where = "every server"
 	}
 	if where == "" {
@@ -75,11 +73,35 @@ func Warnings(v sqlstore.View) []string {
 		"or run limpet k3s setup", len(running), strings.Join(running, ", "), where)}
 }
 
+// rootOf returns the etcd-prefix of the API servers, with a slash at its end. It reads one key of each of the first
+// top-level directories, and looks for the namespace kube-system along its path.
+func rootOf(v sqlstore.View) string {
+	const usual, maxDirectories = "/registry/", 16
+	isRoot := func(dir string) bool {
+		row, _ := v.Meta(dir + "namespaces/kube-system")
+		return row != nil
+	}
+	for from, n := "/", 0; n < maxDirectories && !isRoot(usual); n++ {
+		found, _ := v.Range(from, "0", sqlstore.RangeOptions{KeysOnly: true, Limit: 1, NoCount: true})
+		if len(found.Rows) == 0 {
+			break
+		}
+		parts := strings.SplitAfterN(found.Rows[0].Key, "/", maxDirectories)
+		for i := 1; i < len(parts); i++ {
+			if dir := strings.Join(parts[:i], ""); isRoot(dir) {
+				return dir
+			}
+		}
+		from = "/" + strings.TrimSuffix(parts[1], "/") + "0" // "0" follows "/"
+	}
+	return usual
+}
+
 // noElectionSince reports whether a controller manager has run, and neither it nor a scheduler has renewed its Lease
 // since the key was created. It cannot notice one server without elections beside another one that has them.
-func noElectionSince(v sqlstore.View, key Key) bool {
+func noElectionSince(v sqlstore.View, root string, key Key) bool {
 	writtenAfter := func(name string, rev int64) bool {
-		row, _ := v.Meta("/registry/" + name)
+		row, _ := v.Meta(root + name)
 		return row != nil && row.ID.Rev() > rev
 	}
 	hasControllers := writtenAfter("serviceaccounts/default/default", 0) // the controller manager creates it
@@ -90,8 +112,8 @@ func noElectionSince(v sqlstore.View, key Key) bool {
 
 // nodesWithoutElection returns the names of the k3s servers that have started with an election turned off. It leaves
 // out those that Kubernetes has marked as gone.
-func nodesWithoutElection(v sqlstore.View) (names []string) {
-	const nodes, end = "/registry/minions/", "/registry/minions0"
+func nodesWithoutElection(v sqlstore.View, root string) (names []string) {
+	nodes, end := root+"minions/", root+"minions0"
 	_, _ = v.Each(nodes, end, sqlstore.RangeOptions{}, func(row *sqlstore.Row) error {
 		if turnsElectionOff(row.Value) && !bytes.Contains(row.Value, []byte("node.kubernetes.io/unreachable")) {
 			names = append(names, strings.TrimPrefix(row.Key, nodes))

@@ -12,7 +12,6 @@ import (
 
 	"limpet/api/ops"
 	"limpet/cluster"
-	"limpet/internal/member/kubeservers"
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
 )
@@ -29,8 +28,10 @@ func TestWarnings(t *testing.T) {
 	membertest.Must(t, err)
 	const scheduler = "--kube-scheduler-arg"
 	steps := map[string][2]string{
-		"a":           {kubeservers.Prefix + "10.0.0.1"},
-		"b":           {kubeservers.Prefix + "10.0.0.2"},
+		"a":           {"/registry/masterleases/10.0.0.1"},
+		"b":           {"/registry/masterleases/10.0.0.2"},
+		"bootstrap":   {"/bootstrap/0123456789ab"},
+		"namespace":   {"/registry/namespaces/kube-system"},
 		"controllers": {"/registry/serviceaccounts/default/default"},
 		"lease":       {"/registry/leases/kube-system/kube-scheduler"},
 		"manager":     {"/registry/leases/kube-system/kube-controller-manager"},
@@ -55,12 +56,17 @@ func TestWarnings(t *testing.T) {
 		{"the election may still come", "controllers a b a b", ""},
 		{"no scheduler", "controllers" + minute + " manager", ""},
 		{"only API servers", minute, ""},
+		{"etcd-prefix", "bootstrap namespace single a b a", "off on board1,"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T, network *sim.Network) {
 				members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 				for step := range strings.FieldsSeq(c.story) {
-					put := &pb.PutRequest{Key: []byte(steps[step][0]), Value: []byte(steps[step][1])}
+					key := steps[step][0]
+					if c.name == "etcd-prefix" {
+						key = strings.Replace(key, "/registry/", "/site/one/", 1)
+					}
+					put := &pb.PutRequest{Key: []byte(key), Value: []byte(steps[step][1])}
 					membertest.Must(t, membertest.ErrorOf(members[0].KV.Put(t.Context(), put)))
 				}
 				time.Sleep(time.Second) // until all have applied
