@@ -190,6 +190,50 @@ func TestK3sRestoresServers(t *testing.T) {
 	}
 }
 
+// TestK3sFoundersErr gives the first founder a k3s token of the owner, and leaves out --k3s on the last one. After the
+// loss of all servers, one is restored whose files have never reached the backup.
+func TestK3sFoundersErr(t *testing.T) {
+	t.Parallel()
+	all := newBoardsForK3s(t, 4)
+	servers, card := all[:3], all[3]
+	screen := servers[0].typeLine("K3S_TOKEN=chosen sh install.sh --bootstrap-expect 3 --k3s")
+	join := printedLine(t, screen, joinText)
+	install := printedLine(t, servers[1].typeLine(join), getK3s)
+	servers[2].typeLine(strings.Replace(join, " --k3s", "", 1))
+	servers[2].Must("! limpet etcdctl --endpoints " + limpetURL + " --command-timeout 1s put open 1")
+	servers[2].Must("K3S_TOKEN=chosen " + k3sSetup) // install.sh has run it, unless it saw the others too late
+	for _, m := range servers {
+		m.typeLine(install)
+		m.checkClosed()
+	}
+	servers[0].waitOutput("k3s kubectl create configmap before", "created")
+
+	servers[0].Must("systemctl stop limpet-backup-files.timer")
+	key := recoveryKeyPattern.FindString(servers[1].typeLine(enableBackup))
+	servers[0].waitOutput("ls /mnt/nas/limpet/*/settings | wc -l", "^2") // the third user has another ID
+	for _, m := range servers {
+		m.Poweroff()
+	}
+	card.takeHostname(servers[0])
+	screen = card.typeLine("LIMPET_RECOVERY_KEY=" + key + " sh install.sh --restore-from " + backupFolder)
+	card.typeLine(printedLine(t, screen, getK3s))
+	card.checkServes(servers)
+}
+
+// TestK3sOnOtherMachines has the data of k3s on a member without k3s. Doctor must ask for the k3s token.
+func TestK3sOnOtherMachines(t *testing.T) {
+	t.Parallel()
+	m := newBoardsForK3s(t, 1)[0]
+	m.typeLine("sh install.sh")
+	m.Must("limpet put /bootstrap/$(printf secret | sha256sum | cut -c -12) sealed")
+	key := recoveryKeyPattern.FindString(m.typeLine(enableBackup))
+	f := m.waitWarning("backup-lacks-token")
+	m.Write(includedFile, "secret\n", 0o600)
+	m.typeRemedy(f)
+	m.waitDiagnosis("the token", func(d diagnosis) bool { return d.has("backup-has-files") && !d.has(f.ID) })
+	m.Must("LIMPET_RECOVERY_KEY=" + key + " limpet backup verify")
+}
+
 // TestK3sJoinsLargeCluster adds a server that must first receive 250 MB. install.sh must still print the line for k3s.
 func TestK3sJoinsLargeCluster(t *testing.T) {
 	if os.Getenv("E2E_LONG") == "" {
