@@ -73,6 +73,9 @@ func (d Datastore) InstallLine(data Data, i Install) (line string, notes []strin
 			return program.ShellWord(s.value)
 		}
 		notes = append(notes, fmt.Sprintf("First set the variable %s to the cluster's value.", variableOf(s.name)))
+		if s.name == "agent-token" {
+			notes = append(notes, "Another server has it in "+d.ServerFile(s.name)+".")
+		}
 		return `"${` + variableOf(s.name) + `:?}"`
 	}
 	if i.Token != "" && i.AgentOf == "" {
