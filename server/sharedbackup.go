@@ -120,17 +120,12 @@ func (b *continuousBackup) addHealth(h *cluster.Health) {
 		kind = kind.Run(finding.EnableBackup(p.Place) + " --backup-include " + finding.Quote(list))
 		h.Findings = append(h.Findings, kind.New("The backup does not get "+list+" from "+finding.ThisMember+"."))
 	}
-	shared, known := b.shared.Load(), b.node.Membership().Backup
+	shared := b.shared.Load()
 	hasOtherFlags := cmp.Or(b.own.Place, p.Place) != p.Place || cmp.Or(b.own.PublicKey, p.PublicKey) != p.PublicKey
 	if shared.Place != "" && hasOtherFlags {
 		h.Findings = append(h.Findings, finding.BackupFlagsUnused.Run(finding.EnableBackup(p.Place)).Finding)
 	}
-	// A member up to v0.4.0 does not answer, and shows its key only by what the cluster remembers.
-	if b.lacksAnswers.Load() && shared.Place != "" && known != nil && known.PublicKey != p.PublicKey {
-		text := "Another member has started with a different backup key than " + finding.ThisMember + "."
-		kind := finding.SettingsDiffer.Advise("Upgrade it; it then takes this member's key.")
-		h.Findings = append(h.Findings, kind.New(text))
-	}
+	h.SharesBackup = shared.Place != ""
 	h.Settings = maps.Clone(h.Settings)
 	h.Settings["backup-public-key"] = "(none)"
 	if p.PublicKey != "" { // with the whole key, a backup can be forged

@@ -69,6 +69,7 @@ func (r *Report) assess() {
 	r.assessBackup()
 	r.assessDifferences()
 	r.assessSecurity()
+	r.assessOlder()
 	r.summarizeDisks()
 	if r.TestWrite == WriteStored && r.Findings.Level() != finding.Critical { // a test write passes an alarm
 		r.add(finding.WritesWork.New("A test write has just been committed."))

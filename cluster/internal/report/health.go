@@ -41,6 +41,8 @@ type Health struct {
 	ServesK3s     bool `json:"serves_k3s,omitempty"`
 	// HasK3sFlag: it has --k3s, so its own machine is set up for k3s.
 	HasK3sFlag bool `json:"has_k3s_flag,omitempty"`
+	// SharesBackup: it uses the settings of limpet backup enable, which all members should follow.
+	SharesBackup bool `json:"shares_backup,omitempty"`
 	// ExpectedBoards is its --bootstrap-expect.
 	ExpectedBoards int `json:"expected_boards,omitempty"`
 	// Settings has the values of flags that should be the same on all members. None is a secret.
