@@ -86,7 +86,7 @@ func (s *server) register(ctx context.Context, node Object) error {
 	if err != nil {
 		return err
 	}
-	secret := Object{Name: node.Name + ".node-password.k3s"}
+	secret := Object{Name: node.Name + ".node-password.k3s", Namespace: "kube-system"}
 	secretKey := s.prefix() + "secrets/kube-system/" + secret.Name
 	_, secretRevision, err := s.store.get(ctx, secretKey)
 	if err == nil && secretRevision == 0 {

@@ -15,6 +15,7 @@ const protobufMagic = "k8s\x00"
 // Field numbers of ObjectMeta.
 const (
 	nameField        = 1
+	namespaceField   = 3
 	uidField         = 5
 	labelsField      = 11
 	annotationsField = 12
@@ -24,6 +25,7 @@ const (
 // Object is a Kubernetes object of the API version v1.
 type Object struct {
 	Name, UID           string
+	Namespace           string // only encoded; a real API server needs it for a Secret
 	Labels, Annotations map[string]string
 	Finalizers          []string
 	Body                string // the encoded fields after the metadata
@@ -31,7 +33,7 @@ type Object struct {
 
 // encode returns the value that an API server would store.
 func (o Object) encode(kind string) string {
-	meta := field(nameField, o.Name) + field(uidField, o.UID) +
+	meta := field(nameField, o.Name) + field(namespaceField, o.Namespace) + field(uidField, o.UID) +
 		encodeMap(labelsField, o.Labels) + encodeMap(annotationsField, o.Annotations)
 	for _, name := range o.Finalizers {
 		meta += field(finalizersField, name)
