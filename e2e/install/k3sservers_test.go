@@ -331,6 +331,7 @@ func TestK3sMovesThreeServers(t *testing.T) {
 	running.waitOutput("k3s kubectl create configmap late", "created")
 	running.typeRefused(join)
 	running.waitOutput(listConfigMaps, "configmap/late")
+	first.waitOutput("cat "+backupFolder+"/*/replaces.json", "[0-9a-f]+") // the second move replaces the first one
 }
 
 // stopNamedServer tries to move the first of three servers. It types the command of the refusal on the server that

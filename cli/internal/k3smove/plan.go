@@ -225,10 +225,6 @@ func (b *board) checkReplaceable(ctx context.Context) error {
 	if isFounder || datadir.InspectForRestore(dir) == nil || b.isResumed() && b.stored.Imported {
 		return nil
 	}
-	if id, _ := datadir.ReadIdentity(dir); id.ClusterID == "" && id.Backup.From != "" { // see dropImport
-		b.isUnused = true
-		return nil
-	}
 	keys, err := b.firstKey(ctx, "", 0)
 	if err != nil || !b.member.Running || len(keys.Kvs) > 0 {
 		return fmt.Errorf("limpet has data already. To run k3s on that data, add --no-import. To delete it, and "+

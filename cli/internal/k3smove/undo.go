@@ -40,6 +40,9 @@ type record struct {
 
 func (b *board) recordFile() string { return filepath.Join(filepath.Dir(b.file), "k3s-setup.json") }
 
+// droppedFile has the backup line of an import that was undone, for a member that then stayed without data.
+func (b *board) droppedFile() string { return filepath.Join(filepath.Dir(b.file), "k3s-setup.dropped") }
+
 func (b *board) readRecord() error {
 	data, err := os.ReadFile(b.recordFile())
 	if err == nil {
@@ -85,7 +88,8 @@ func (b *board) remember(ctx context.Context, t *task) error {
 	}
 	b.before = record{From: from, Imported: imports, Settings: map[string]string{}, MemberRan: b.member.Running}
 	id, _ := datadir.ReadIdentity(b.member.Config.DataDir) // a new member has none
-	b.before.Keys, b.before.Backup = keys, cmp.Or(id.Backup.Line, id.Backup.From)
+	dropped, _ := os.ReadFile(b.droppedFile())             // usually there is none
+	b.before.Keys, b.before.Backup = keys, cmp.Or(id.Backup.Line, id.Backup.From, string(dropped))
 	b.before.HasOthers = from.Kind == k3s.OwnEtcd && (len(b.otherEtcds) > 0 || !b.isAlone())
 	b.before.Joins, b.before.K3sRan = b.isWaiting(), change.IsRunning(ctx, "k3s")
 	if from.Kind != "" {
@@ -251,11 +255,14 @@ func (b *board) restoreK3sSettings(context.Context) (err error) {
 
 // dropImport empties the member. Its next cluster replaces the imported one in the backup, so that a restore still
 // finds one chain of clusters there.
-func (b *board) dropImport(ctx context.Context) error {
+func (b *board) dropImport(ctx context.Context, staysStopped bool) error {
 	old, _ := datadir.ReadIdentity(b.member.Config.DataDir) // the import may not have begun
 	from := cmp.Or(old.Backup.Line, old.Backup.From, b.before.Backup)
 	if err := b.emptyMember(ctx); err != nil || from == "" {
 		return err
+	}
+	if staysStopped { // with an identity, an import or a restore by hand would refuse the directory
+		return safefile.Write(b.droppedFile(), []byte(from))
 	}
 	dir, err := datadir.Open(b.member.Config.DataDir)
 	if err != nil {
@@ -267,9 +274,10 @@ func (b *board) dropImport(ctx context.Context) error {
 
 // restoreMember never opens the port of a member that has got Secrets by the move.
 func (b *board) restoreMember(ctx context.Context) error {
+	staysStopped := b.before.Imported && (!b.before.MemberRan || b.before.From.Kind == k3s.OwnEtcd)
 	switch r := b.before; {
 	case r.Imported:
-		if err := b.dropImport(ctx); err != nil {
+		if err := b.dropImport(ctx, staysStopped); err != nil {
 			return err
 		}
 	case r.From.Kind == k3s.OwnEtcd && r.Joins:
@@ -279,7 +287,7 @@ func (b *board) restoreMember(ctx context.Context) error {
 	case r.From.Kind != "", len(r.Settings) == 0, r.Joins:
 		return nil
 	}
-	if b.before.Imported && (!b.before.MemberRan || b.before.From.Kind == k3s.OwnEtcd) {
+	if staysStopped {
 		return b.configure(ctx, b.before.Settings, false)
 	}
 	return b.startMember(ctx, b.before.Settings)
