@@ -135,12 +135,15 @@ func TestRaftWALContinuesAGrowingSegment(t *testing.T) {
 // TestAppendAfterAFailedRotation checks that the log goes on without a new start, as when a full disk gets room.
 func TestAppendAfterAFailedRotation(t *testing.T) {
 	l, _ := writeLog(t, 100, 100, 100, 100)
-	blocked := filepath.Join(l.dir, segmentInfo{ID: 1, BaseIndex: 6}.fileName(), "folder")
-	check(t, os.MkdirAll(blocked, 0o700), l.StoreLog(textEntry(5, int(SegmentBytes))))
+	// Each try takes a new ID. The rotation in the background and the next append may try in either order.
+	first := filepath.Join(l.dir, segmentInfo{ID: 1, BaseIndex: 6}.fileName())
+	second := filepath.Join(l.dir, segmentInfo{ID: 2, BaseIndex: 6}.fileName())
+	check(t, os.MkdirAll(first+"/folder", 0o700), os.MkdirAll(second+"/folder", 0o700))
+	check(t, l.StoreLog(textEntry(5, int(SegmentBytes))))
 	if err := l.StoreLog(textEntry(6, 100)); err == nil {
 		t.Fatal("the next segment was created")
 	}
-	check(t, os.RemoveAll(filepath.Dir(blocked)), l.StoreLog(textEntry(6, 100)))
+	check(t, os.RemoveAll(first), os.RemoveAll(second), l.StoreLog(textEntry(6, 100)))
 	kill(t, l)
 	if s := examine(t, l.dir); len(s.Findings) > 0 || s.First != 1 || s.Last != 6 {
 		t.Errorf("got %+v, want 6 entries", s)
