@@ -36,6 +36,9 @@ const (
 	diskMiB       = 512
 )
 
+// maxAnswerBytes has room for all keys after a long load. gRPC's default is 4 MiB.
+const maxAnswerBytes = 256 << 20
+
 // Program is a kind of server that a Cluster can run.
 type Program struct {
 	Kind proc.Kind
@@ -132,7 +135,8 @@ func (c *Cluster) newMember(h *hosts.Host, layout Layout) *Member {
 	m.DataDir = filepath.Join(dir, "data")
 	m.Process = h.NewProcess(fmt.Sprintf("%s %s", c.Program.Kind, m.Name), proc.Binary(c.t, c.Program.Kind))
 	conn, err := grpc.NewClient("passthrough:///"+m.endpoint(), append(c.dialOptions(),
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableRetry())...)
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableRetry(),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswerBytes)))...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
