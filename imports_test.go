@@ -111,6 +111,7 @@ var allowedImports = []importRule{
 	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile", "internal/member/settings"}},
 	{"cli/printer", []string{"internal/fileutil"}},
 	{"cli/cmdline", []string{"internal/fileutil", "internal/plural"}},
+	{"internal/testbed/backuptest", []string{"internal/testbed/sim", "archive", "backup", "sqlstore", "txn"}},
 	{"internal/testbed/membertest", []string{
 		"internal/testbed/sim", "internal/testbed/watchtest", "server", "server/servertest", "login", "testtime",
 	}},
