@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -54,6 +55,12 @@ func (b bucketObjects) Read(ctx context.Context, name string, limit int64) (data
 		if err == nil {
 			data, err = readAndClose(in, limit)
 		}
+		// A key that may list only one folder gets 403 for a missing object. A list tells that from a refusal.
+		if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden {
+			if found, err := b.list(ctx, name, 1); err == nil && len(found) == 0 {
+				return minio.ErrorResponse{Code: minio.NoSuchKey}
+			}
+		}
 		return err
 	})
 	return data, err
@@ -65,14 +72,30 @@ func readAndClose(in io.ReadCloser, limit int64) ([]byte, error) {
 }
 
 // Entries implements Objects.
-func (b bucketObjects) Entries(ctx context.Context, folder string) (out []Entry, err error) {
-	prefix := b.prefix + strings.TrimPrefix(folder+"/", "/")
+func (b bucketObjects) Entries(ctx context.Context, folder string) ([]Entry, error) {
+	return FirstEntries(ctx, b, folder, 0)
+}
+
+// FirstEntries is like place.Entries, but a bucket returns only the first limit names; 0: all.
+func FirstEntries(ctx context.Context, place Objects, folder string, limit int) ([]Entry, error) {
+	if b, ok := place.(bucketObjects); ok {
+		return b.list(ctx, strings.TrimPrefix(folder+"/", "/"), limit)
+	}
+	return place.Entries(ctx, folder)
+}
+
+// list returns the rest of the first limit names that begin with prefix; 0: of all.
+func (b bucketObjects) list(ctx context.Context, prefix string, limit int) (out []Entry, err error) {
+	opts := minio.ListObjectsOptions{Prefix: b.prefix + prefix, MaxKeys: limit}
 	err = b.request(ctx, func(ctx context.Context) error {
-		for o := range b.client.ListObjectsIter(ctx, b.opts.Bucket, minio.ListObjectsOptions{Prefix: prefix}) {
+		for o := range b.client.ListObjectsIter(ctx, b.opts.Bucket, opts) {
 			if o.Err != nil {
 				return o.Err
 			}
-			out = append(out, Entry{strings.TrimSuffix(strings.TrimPrefix(o.Key, prefix), "/"), o.Size})
+			out = append(out, Entry{strings.TrimSuffix(strings.TrimPrefix(o.Key, opts.Prefix), "/"), o.Size})
+			if len(out) == limit {
+				break
+			}
 		}
 		return ctx.Err() // the list ends silently with ctx
 	})

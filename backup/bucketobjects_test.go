@@ -1,0 +1,101 @@
+package backup_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/internal/testbed/backuptest"
+	"limpet/internal/testbed/sim"
+)
+
+// remoteBucket is a bucket behind a simulated network link.
+type remoteBucket struct {
+	*backuptest.Bucket
+	place          backup.Objects
+	board, store   *sim.Host
+	sent, received atomic.Int64 // by the board, with TLS
+}
+
+type countingConn struct {
+	net.Conn
+	bucket *remoteBucket
+}
+
+func (c countingConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.bucket.received.Add(int64(n))
+	return n, err
+}
+
+func (c countingConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	c.bucket.sent.Add(int64(n))
+	return n, err
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newRemoteBucket(t *testing.T, network *sim.Network) *remoteBucket {
+	b := &remoteBucket{Bucket: new(backuptest.Bucket), board: network.Host("10.0.0.1"), store: network.Host("10.0.0.2")}
+	listener, err := b.store.Listen("tcp", "10.0.0.2:443")
+	must(t, err)
+	quiet := log.New(io.Discard, "", 0)
+	server := httptest.Server{Listener: listener, Config: &http.Server{Handler: b, ErrorLog: quiet}}
+	server.StartTLS()
+	t.Cleanup(func() {
+		_ = server.Config.Close()
+		time.Sleep(time.Minute) // the server waits before it closes a connection with unread data
+	})
+	keys := backup.DefaultS3()
+	keys.Endpoint, keys.Region, keys.AccessKey, keys.SecretKey, keys.SkipVerify = "10.0.0.2:443", "r", "a", "s", true
+	b.place, err = backup.OpenObjects("s3://sites", keys)
+	must(t, err)
+	t.Cleanup(b.place.Close)
+	backup.DialWith(b.place, func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := b.board.DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return countingConn{conn, b}, nil
+	})
+	return b
+}
+
+func TestKeyThatGets403ForMissingObjects(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		b := newRemoteBucket(t, network)
+		b.Refuse(func(method, name string, _ int64) int {
+			if method == http.MethodGet && (b.Objects()[name] == nil || name == "closed") {
+				return http.StatusForbidden
+			}
+			return 0
+		})
+		site := backuptest.StartSite(t, 0xabc, archive.Config{Place: b.place, Name: "berlin", Generation: time.Hour})
+		time.Sleep(time.Minute)
+		label := string(b.Objects()["cluster-abc/label.json"])
+		if st := site.State(); !strings.Contains(label, `"berlin"`) || st.Warning != "" {
+			t.Errorf("got the label %q and the state %+v", label, st)
+		}
+		must(t, b.Write(t.Context(), "closed", []byte("1")))
+		if _, err := b.place.Read(t.Context(), "closed", 10); err == nil || errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("an object that the key may not read: got %v, want the refusal", err)
+		}
+	})
+}
