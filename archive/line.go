@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"syscall"
@@ -22,9 +23,16 @@ const (
 	readAheadBytes = 4 << 20
 	// readAttempts is how often an object is read before an error counts.
 	readAttempts = 3
+	// minListedSegments is how many segments a list covers at least; by default, those of three hours. A member that
+	// was cut off may have shipped the newest change to an older generation, but only for minutes.
+	minListedSegments = 1000
+	// sampledNames is how many names ReachedFrom lists of another cluster.
+	sampledNames = 20
 )
 
 // Line is the backup of one cluster, as it was listed. Only one goroutine may use it.
+//
+// Older generations may be unlisted. The methods that take a context list those that they need.
 type Line struct {
 	Keys     RecoveryKeys
 	Progress backup.Progress // of the bytes that are read
@@ -33,6 +41,8 @@ type Line struct {
 	name    lineName
 	objects tree
 	damaged []*damageError // these are not in objects
+
+	unlisted []int // generations, the oldest first
 
 	label    label
 	replaced map[string]int64 // see replacedPath; nil: it has no such note
@@ -57,7 +67,18 @@ type damageError struct {
 func (e *damageError) Error() string { return e.path + " is damaged: " + e.why }
 
 // Lines lists the backups in a place. If clusters are given, it leaves others out.
-func Lines(ctx context.Context, place backup.Objects, clusters ...string) (lines []*Line, _ error) {
+func Lines(ctx context.Context, place backup.Objects, clusters ...string) ([]*Line, error) {
+	lines, err := RecentLines(ctx, place, clusters...)
+	for _, l := range lines {
+		if err := l.ListFrom(ctx, 0); err != nil {
+			return nil, err
+		}
+	}
+	return lines, err
+}
+
+// RecentLines is like Lines, but lists only the generations that the newest state of each line needs.
+func RecentLines(ctx context.Context, place backup.Objects, clusters ...string) (lines []*Line, _ error) {
 	names, err := listLines(ctx, place)
 	if err != nil {
 		return nil, err
@@ -78,22 +99,42 @@ func Lines(ctx context.Context, place backup.Objects, clusters ...string) (lines
 	return lines, nil
 }
 
+// list lists the included files, and the generations that the newest state needs.
 func (l *Line) list(ctx context.Context) (err error) {
 	if l.bundles, err = listBundles(ctx, l.place, l.name); err != nil {
 		return err
 	}
-	generations, _, err := listGenerations(ctx, l.place, l.name)
-	for _, generation := range generations {
-		found, err := listObjects(ctx, l.place, l.name, generation)
+	if l.unlisted, _, err = listGenerations(ctx, l.place, l.name); err != nil {
+		return err
+	}
+	return l.ListFrom(ctx, math.MaxInt64)
+}
+
+// ListFrom lists the older generations that the revisions from rev on need. For 0, it lists all.
+func (l *Line) ListFrom(ctx context.Context, rev int64) error {
+	return l.listUntil(ctx, func(o *object) bool { return o.end.Rev < rev })
+}
+
+// listUntil lists generations, the newest first, until a chain leads to the newest revision from a segment that
+// isOldEnough accepts.
+func (l *Line) listUntil(ctx context.Context, isOldEnough func(*object) bool) error {
+	isEnough := func(c *chain) bool {
+		return len(c.segments) >= minListedSegments && c.head().end.Rev >= l.newestRev() &&
+			slices.ContainsFunc(c.segments[c.ready:], isOldEnough)
+	}
+	for len(l.unlisted) > 0 && !slices.ContainsFunc(l.objects.chains(), isEnough) {
+		last := len(l.unlisted) - 1
+		found, err := listObjects(ctx, l.place, l.name, l.unlisted[last])
 		if err != nil {
 			return err
 		}
+		l.unlisted = l.unlisted[:last]
 		l.objects.add(found.objects)
 		for _, o := range found.damaged {
 			l.damaged = append(l.damaged, l.damage(o, "its size is wrong"))
 		}
 	}
-	return err
+	return nil
 }
 
 // Cluster returns the ID of the cluster. If that has had several histories, a dot and a number follow.
@@ -207,7 +248,7 @@ func (l *Line) readOverlapped(ctx context.Context, objects []*object, fn func(in
 // Verify reads all objects. If it lacks the key of one, it only compares the hash. Afterwards,
 // Summary has the damaged ones.
 func (l *Line) Verify(ctx context.Context) error {
-	if err := l.verifyBundles(ctx); err != nil {
+	if err := cmp.Or(l.ListFrom(ctx, 0), l.verifyBundles(ctx)); err != nil {
 		return err
 	}
 	all := l.objects.sorted()
@@ -250,17 +291,47 @@ func totalBytes(objects []*object) (n int64) {
 	return n
 }
 
-// Reached returns, by cluster ID, the highest revision in the names of a place. It counts objects that cannot be
-// restored, too. If some lines cannot be listed, it returns the others and an error.
+// Reached is ReachedFrom for a restore whose source is unknown.
 func Reached(ctx context.Context, place backup.Objects) (map[uint64]int64, error) {
+	return ReachedFrom(ctx, place, "")
+}
+
+// ReachedFrom returns, by cluster ID, the highest revision in the names of a place. It counts objects that cannot be
+// restored, too. If some lines cannot be listed, it returns the others and an error.
+//
+// from is the line that a restore replaces; it may be empty. For a cluster that is neither its own nor known to have
+// replaced it, the result may be as old as the beginning of the newest generation.
+func ReachedFrom(ctx context.Context, place backup.Objects, from string) (map[uint64]int64, error) {
 	names, err := listLines(ctx, place)
-	reached := make(map[uint64]int64)
+	reached, source := make(map[uint64]int64), parseLine(from)
 	for _, name := range names {
 		l := &Line{place: place, name: name, objects: tree{}}
-		err = errors.Join(err, l.list(ctx))
+		list := l.list
+		if source.cluster != 0 && name.cluster != source.cluster {
+			replaced, _ := readNote[map[string]int64](ctx, place, replacedPath(name)) // the list reports a failure
+			if _, isSuccessor := replaced[source.String()]; !isSuccessor {
+				list = l.listSample
+			}
+		}
+		err = errors.Join(err, list(ctx))
 		reached[name.cluster] = max(reached[name.cluster], l.newestRev())
 	}
 	return reached, err
+}
+
+// listSample lists the first objects of the newest generation that has a segment.
+func (l *Line) listSample(ctx context.Context) error {
+	generations, _, err := listGenerations(ctx, l.place, l.name)
+	for i := len(generations) - 1; i >= 0 && err == nil && l.newestRev() == 0; i-- {
+		var entries []backup.Entry
+		entries, err = backup.FirstEntries(ctx, l.place, l.name.generationFolder(generations[i]), sampledNames)
+		for _, e := range entries {
+			if o := parseObject(e.Name); o != nil {
+				l.objects[o.id] = o
+			}
+		}
+	}
+	return err
 }
 
 // Place returns the place that has the line.

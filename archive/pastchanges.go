@@ -54,7 +54,7 @@ func (l *Line) Changes(ctx context.Context, s Search, fn func(*sqlstore.Update) 
 	}
 	from := next.Rev()
 	for again := true; again; again = l.dropDamaged(err) {
-		err = nil
+		err = l.ListFrom(ctx, next.Rev())
 		all, _ := l.stretches(next.Rev(), s.To)
 		for i := 0; i < len(all) && err == nil; i++ {
 			part := all[i]
@@ -81,9 +81,13 @@ func (s stretch) has(u *sqlstore.Update, span sqlstore.Span) bool {
 func (l *Line) findOldest(ctx context.Context, s Search) (oldest sqlstore.ID, empty map[*object]bool, err error) {
 	empty = make(map[*object]bool)
 	below, found := sqlstore.MakeID(s.To+1, 0), false
-	for again := true; again; again = l.dropDamaged(err) {
-		err = nil
-		all, _ := l.stretches(s.From, (below - 1).Rev())
+	for again := true; again; {
+		err = l.ListFrom(ctx, (below - 1).Rev())
+		from := s.From
+		if err == nil && len(l.unlisted) > 0 { // a base lacks changes that an unlisted generation has
+			from = max(from, l.objects.chains()[0].segments[0].end.Rev+1)
+		}
+		all, _ := l.stretches(from, (below - 1).Rev())
 		for i := len(all) - 1; i >= 0 && err == nil && !found; i-- {
 			part := all[i]
 			objects := part.objectsWith(part.from, part.to)
@@ -100,9 +104,10 @@ func (l *Line) findOldest(ctx context.Context, s Search) (oldest sqlstore.ID, em
 				return nil
 			})
 		}
-	}
-	if !found {
-		below = sqlstore.MakeID(s.From, 0)
+		again = l.dropDamaged(err)
+		if err == nil && !found {
+			below, again = sqlstore.MakeID(from, 0), from > s.From
+		}
 	}
 	return below, empty, err
 }

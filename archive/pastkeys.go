@@ -61,8 +61,11 @@ func (l *Line) eachRow(
 
 // withChainAt calls fn with the chain that has a revision and the newest base. If fn meets a damaged object, it is
 // called again with another chain.
-func (l *Line) withChainAt(rev int64, fn func(*chain) error) (err error) {
+func (l *Line) withChainAt(ctx context.Context, rev int64, fn func(*chain) error) (err error) {
 	for again := true; again; again = l.dropDamaged(err) {
+		if err := l.ListFrom(ctx, rev); err != nil {
+			return err
+		}
 		err = fmt.Errorf("%w revision %d", ErrNotInBackup, rev)
 		for _, c := range slices.Backward(l.objects.chains()) {
 			if rev >= max(c.floor, sqlstore.Initial) && rev <= c.head().end.Rev {
@@ -107,7 +110,7 @@ type PastKeys struct {
 
 // KeysAt reads the keys of a span at a revision.
 func (l *Line) KeysAt(ctx context.Context, rev int64, span sqlstore.Span) (k *PastKeys, _ error) {
-	err := l.withChainAt(rev, func(c *chain) error {
+	err := l.withChainAt(ctx, rev, func(c *chain) error {
 		k = &PastKeys{line: l, objects: c.objectsWith(0, rev), index: packed.New(nil)}
 		// The search for one key goes backward, and ends at its newest row. For more keys, that would have to
 		// remember all that were deleted.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 
@@ -26,8 +27,11 @@ func (l *Line) Source() sqlstore.Source { return sqlstore.Source{Rows: l.rows, R
 
 // withNewestChain calls fn with the newest chain, if there is one. If fn meets a damaged object, it is called again,
 // with the newest chain that is left.
-func (l *Line) withNewestChain(fn func(*chain) error) (err error) {
+func (l *Line) withNewestChain(ctx context.Context, fn func(*chain) error) (err error) {
 	for again := true; again; again = l.dropDamaged(err) {
+		if err := l.ListFrom(ctx, math.MaxInt64); err != nil {
+			return err
+		}
 		chains := l.objects.chains()
 		if len(chains) == 0 {
 			return err
@@ -38,7 +42,7 @@ func (l *Line) withNewestChain(fn func(*chain) error) (err error) {
 }
 
 func (l *Line) rows(ctx context.Context, from, to sqlstore.ID, fn func(*sqlstore.Row, int64) error) error {
-	return l.withNewestChain(func(c *chain) error {
+	return l.withNewestChain(ctx, func(c *chain) error {
 		objects, err := l.baseObjectsWith(ctx, c, from, to)
 		if err != nil {
 			return err
@@ -84,7 +88,7 @@ func (l *Line) baseObjectsWith(ctx context.Context, c *chain, from, to sqlstore.
 }
 
 func (l *Line) records(ctx context.Context, fn func(sqlstore.Record) error) error {
-	return l.withNewestChain(func(c *chain) error {
+	return l.withNewestChain(ctx, func(c *chain) error {
 		objects := slices.DeleteFunc(slices.Clone(c.base), func(o *object) bool { return o.kind != kindRecords })
 		return l.read(ctx, append(objects, c.segments[1:]...), func(_ int, updates []sqlstore.Update, err error) error {
 			for n := 0; n < len(updates) && err == nil; n++ {

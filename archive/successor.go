@@ -84,6 +84,7 @@ func noteReplaced(ctx context.Context, place backup.Objects, line lineName, from
 
 // LinesNamed returns the lines of the cluster with this name, and those without a name that replace one of them. For an
 // empty name, it returns all lines. They may be damaged or empty. unnamed has the IDs of other lines without a name.
+// The lines are listed as by RecentLines.
 func LinesNamed(ctx context.Context, place backup.Objects, name string) (lines []*Line, unnamed []string, _ error) {
 	names, err := listLines(ctx, place)
 	var all []*Line

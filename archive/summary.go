@@ -24,6 +24,8 @@ type Summary struct {
 	FilesRevision int64 `json:"files_revision,omitempty"`
 	// OtherKeyRanges has what Verify could not read with the keys that it was given. Ranges then leaves that out.
 	OtherKeyRanges []Range `json:"other_key_ranges,omitempty"`
+	// Unlisted is the number of older generations that all other fields leave out. See Line.ListFrom.
+	Unlisted int `json:"-"`
 }
 
 // Range is a part of the history, with both ends.
@@ -60,7 +62,7 @@ func (r *Range) extend(o *object) {
 func (l *Line) Summary() Summary {
 	all, chains := l.objects.sorted(), l.objects.chains()
 	s := Summary{Cluster: l.Cluster(), Objects: len(all), Bytes: totalBytes(all), Problems: l.problems(), Ranges: []Range{}}
-	s.Name = l.label.Name
+	s.Name, s.Unlisted = l.label.Name, len(l.unlisted)
 	slices.SortStableFunc(all, func(a, b *object) int { return cmp.Or(a.generation-b.generation, compareEnds(a, b)) })
 	for _, o := range all {
 		if n := len(s.Generations); n == 0 || s.Generations[n-1].Number != o.generation {

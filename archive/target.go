@@ -22,6 +22,16 @@ type Target struct {
 	Time     time.Time
 }
 
+// isAfter reports whether the target needs no older generation than that of a segment. A time counts only if it is
+// near, since the segment may be from a wrong clock.
+func (t Target) isAfter(segment *object) bool {
+	if t.Time.IsZero() {
+		return t.Revision == 0 || segment.end.Rev < t.Revision
+	}
+	age := t.Time.Sub(time.UnixMilli(segment.latest))
+	return age > 0 && age < time.Hour
+}
+
 // plan says what a restore reads. It takes the rows up to rev.
 type plan struct {
 	*chain
@@ -35,8 +45,11 @@ type plan struct {
 func (p *plan) recordsRev() int64 { return max(p.rev, p.segments[p.through].end.Rev) }
 
 func (l *Line) plan(ctx context.Context, target Target) (*plan, error) {
+	err := l.listUntil(ctx, target.isAfter)
 	chains := l.objects.chains()
 	switch {
+	case err != nil:
+		return nil, err
 	case len(chains) == 0:
 		return nil, fmt.Errorf("%w a complete base: if the cluster runs, see limpet backup status", ErrNotInBackup)
 	case !target.Time.IsZero():

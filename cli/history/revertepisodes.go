@@ -71,6 +71,12 @@ func (r *reverter) extend(list episodeList, revisions int64) (episodeList, error
 		return list, err
 	}
 	ranges := b.Summary().Ranges
+	if len(ranges) > 0 {
+		if err := b.ListFrom(r.c.Context, ranges[len(ranges)-1].To-revisions); err != nil {
+			return list, err
+		}
+		ranges = b.Summary().Ranges
+	}
 	for _, has := range ranges {
 		rev := max(ranges[len(ranges)-1].To-revisions, has.From, sqlstore.Initial)
 		if rev <= has.To && (rev < list.since.Revision || list.since.Revision == 0) {

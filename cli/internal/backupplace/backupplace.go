@@ -53,7 +53,7 @@ func InUse(ctx context.Context, cfg *server.Config) server.Backup {
 }
 
 // Open lists the place from, or that of the installed member. If the place has lines of cluster, which is an ID or a
-// name, it leaves the others out.
+// name, it leaves the others out. Older generations may be unlisted.
 func Open(c *cli.Context, from, cluster string) (*Place, error) {
 	cfg, err := InstalledConfig()
 	if err != nil {
@@ -79,14 +79,14 @@ func Open(c *cli.Context, from, cluster string) (*Place, error) {
 		p.Name = from // with its endpoint
 	}
 	if only, _, _ := strings.Cut(clusterID(cluster), "."); only != "" { // the folders of others may be unreadable
-		p.Lines, err = archive.Lines(c.Context, objects, only)
+		p.Lines, err = archive.RecentLines(c.Context, objects, only)
 	}
 	if err == nil && len(p.Lines) == 0 && cluster != "" {
 		p.Lines, _, err = archive.LinesNamed(c.Context, objects, cluster)
 		p.isByName = len(p.Lines) > 0
 	}
 	if err == nil && len(p.Lines) == 0 {
-		p.Lines, err = archive.Lines(c.Context, objects)
+		p.Lines, err = archive.RecentLines(c.Context, objects)
 	}
 	if err == nil && len(p.Lines) == 0 {
 		err = fmt.Errorf("%s has no continuous backup: give the place that has the folders cluster-ID; "+
@@ -148,6 +148,9 @@ func LinesText(lines []*archive.Line) (text string) {
 	for _, l := range lines {
 		s := l.Summary()
 		title := printer.ClusterText(s.Cluster, s.Name)
+		if s.Unlisted > 0 {
+			text += fmt.Sprintf("\n  %s  older generations, which limpet backup list shows", title)
+		}
 		for _, r := range s.Ranges {
 			text += fmt.Sprintf("\n  %s  %s", title, RangeText(r))
 		}

@@ -100,6 +100,9 @@ func listBackup(c *cli.Context) error {
 	return withLines(c, c.String("from"), c.String("cluster"), func(place string, lines []*archive.Line) error {
 		list := backupList{Place: place}
 		for _, l := range lines {
+			if err := l.ListFrom(c.Context, 0); err != nil {
+				return err
+			}
 			list.Clusters = append(list.Clusters, backupCluster{Summary: l.Summary()})
 		}
 		if c.String("output") == "json" {

@@ -31,8 +31,9 @@ func backupStatusCommand() *cli.Command {
 	flags := slices.DeleteFunc(backupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
 	return &cli.Command{
 		Name: "status", Usage: "show how far behind the backup is, how far back it goes, and what it costs",
-		Description: "The command asks a member, and lists its place. It exits with 1 if no member can ship, or\n" +
-			"the place lacks what was shipped. Without a member, use limpet backup list.",
+		Description: "The command asks a member, and lists the newest generations; with -o json, it lists all.\n" +
+			"It exits with 1 if no member can ship, or the place lacks what was shipped. Without a\n" +
+			"member, use limpet backup list.",
 		Flags: append(connect.ClientFlags(5*time.Second), flags...), Action: showBackupStatus,
 	}
 }
@@ -61,6 +62,11 @@ func showBackupStatus(c *cli.Context) error {
 	}
 	line := cmp.Or(st.Line, report.Cluster+".") // an earlier release ships to the last history
 	err = withLines(c, cmp.Or(c.String("from"), from), line, func(place string, lines []*archive.Line) error {
+		if c.String("output") == "json" { // its contents have all generations
+			if err := lines[0].ListFrom(c.Context, 0); err != nil {
+				return err
+			}
+		}
 		s := lines[0].Summary()
 		st.Contents, st.MonthlyCost = &s, s.MonthlyCost(time.Now(), time.Duration(st.GenerationMs)*time.Millisecond)
 		if st.MonthlyCost != nil {
@@ -88,6 +94,12 @@ func showBackupStatus(c *cli.Context) error {
 	}
 	if st.Contents != nil {
 		printSummary(&text, *st.Contents)
+		if n := st.Contents.Unlisted; n > 0 {
+			printFact(&text, "older", "%s more; limpet backup list shows all", plural.Count(n, "generation"))
+		}
+		if st.Contents.Unlisted > 0 && st.OldestMs > 0 {
+			printFact(&text, "", "the oldest moment is %s", backupplace.MomentText(time.UnixMilli(st.OldestMs)))
+		}
 		printMonthlyCost(&text, st.MonthlyCost)
 	}
 	return errors.Join(printer.Wrapped(c.App.Writer, text.String()), err)

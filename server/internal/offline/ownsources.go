@@ -176,7 +176,7 @@ func (o *OwnCopies) lines(ctx context.Context) iter.Seq[*archive.Line] {
 		defer cancel()
 		var lines []*archive.Line
 		if _, err = place.Entries(first, ""); err == nil {
-			lines, err = archive.Lines(ctx, place, datadir.FormatID(o.Cluster))
+			lines, err = archive.RecentLines(ctx, place, datadir.FormatID(o.Cluster))
 		}
 		if id, _ := datadir.ReadIdentity(o.Cfg.DataDir); id.Backup.Line != "" { // else the last history counts
 			lines = slices.DeleteFunc(lines, func(l *archive.Line) bool { return l.Cluster() != id.Backup.Line })

@@ -206,7 +206,8 @@ func (r *Recovery) Run() (clusterID string, rev int64, err error) {
 	if err != nil {
 		return "", 0, err
 	}
-	choice := newRevisionChooser(store.Rev(), r.Earlier.search(context.Background(), r.cfg.DataDir), time.Now())
+	search := r.Earlier.search(context.Background(), r.cfg.DataDir, id.ClusterID)
+	choice := newRevisionChooser(store.Rev(), search, time.Now())
 	if err := choice.auto(); err != nil {
 		return "", 0, errors.Join(err, store.Close())
 	}

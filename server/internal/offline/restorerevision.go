@@ -33,9 +33,9 @@ type Earlier struct {
 	ReadSnapshot func(backup.Place, backup.Snapshot) (int64, error)
 }
 
-// search looks into each place once.
-func (e Earlier) search(ctx context.Context, dataDir string) *startrev.Search {
-	s := &startrev.Search{}
+// search looks into each place once. from is as in Restoring.
+func (e Earlier) search(ctx context.Context, dataDir, from string) *startrev.Search {
+	s := &startrev.Search{From: from}
 	s.DataDirs(dataDir)
 	backups := slices.Clone(e.Backups)
 	own := backup.Dir{Path: filepath.Join(dataDir, datadir.SnapshotsFolder)}
@@ -216,7 +216,7 @@ func (r *restoreRun) chooseRevision(ctx context.Context, rev int64) (*revisionCh
 	if r.Earlier == nil {
 		return &revisionChooser{bump: r.Bump}, nil
 	}
-	c := newRevisionChooser(rev, r.Earlier.search(ctx, r.cfg.DataDir), time.Now())
+	c := newRevisionChooser(rev, r.Earlier.search(ctx, r.cfg.DataDir, r.From), time.Now())
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}

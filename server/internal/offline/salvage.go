@@ -286,7 +286,7 @@ func (s *salvageRun) foundCluster(
 		self.Name, self.PeerURLs, self.Format = members[i].Name, members[i].PeerURLs, members[i].Format
 	}
 	earlier := Earlier{Members: []settings.Config{*s.cfg}, ReadSnapshot: SnapshotReader(ctx, spool)}
-	search := earlier.search(ctx, s.dir.Path())
+	search := earlier.search(ctx, s.dir.Path(), id.Backup.From)
 	search.Errors = slices.DeleteFunc(search.Errors, func(err error) bool { // the damaged database has been read
 		return strings.HasPrefix(err.Error(), s.dir.Database())
 	})

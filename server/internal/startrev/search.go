@@ -32,6 +32,7 @@ type Trace struct {
 
 // Search collects traces. It changes nothing, and goes on after errors.
 type Search struct {
+	From   string // the line of the backup that the new cluster replaces; may be empty
 	Traces []Trace
 	Errors []error // of what could not be read, and may have had a higher revision
 }
@@ -60,7 +61,7 @@ func (s *Search) Backups(ctx context.Context, place backup.Objects) bool {
 		s.Failed(place.String(), err)
 		return false
 	}
-	reached, err := archive.Reached(ctx, place)
+	reached, err := archive.ReachedFrom(ctx, place, s.From)
 	if err != nil {
 		s.Failed(place.String(), err)
 	}
