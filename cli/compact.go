@@ -102,10 +102,8 @@ func shrinkDatabase(ctx context.Context, client *clientv3.Client) (before, after
 		done <- err
 	}()
 	progress := printer.NewProgressLine("removing history")
-	defer progress.Clear()
-	shrinking := printer.NewProgressLine("shrinking the file")
-	defer shrinking.Clear()
-	for {
+	defer func() { progress.Clear() }()
+	for shrinks := false; ; {
 		select {
 		case err := <-done:
 			if err == nil {
@@ -115,8 +113,11 @@ func shrinkDatabase(ctx context.Context, client *clientv3.Client) (before, after
 		case <-time.After(sizePollInterval):
 			switch now, err := client.Status(ctx, endpoint); {
 			case err != nil: // the other call returns it, if it lasts
+			case shrinks:
+				progress.Update(max(before.DbSize-now.DbSize, 0), before.DbSize-now.DbSizeInUse)
 			case now.DbSize < before.DbSize:
-				shrinking.Update(before.DbSize-now.DbSize, before.DbSize-now.DbSizeInUse)
+				progress.Clear()
+				progress, shrinks = printer.NewProgressLine("shrinking the file"), true
 			default:
 				progress.Update(max(before.DbSizeInUse-now.DbSizeInUse, 0), before.DbSizeInUse)
 			}

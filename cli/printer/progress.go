@@ -4,48 +4,82 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"time"
 )
 
-// progressInterval is the shortest time between two updates of a ProgressLine.
-const progressInterval = 200 * time.Millisecond
+const (
+	// progressInterval is the shortest time between two updates of a ProgressLine.
+	progressInterval = 200 * time.Millisecond
+	// quietTime is how long a ProgressLine waits for an update before it shows the age of its step.
+	quietTime = 2 * time.Second
+)
 
-// ProgressLine shows on a terminal how far a step is, in a line that it overwrites.
+// ProgressLine shows on a terminal how far a step is, in a line that it overwrites. While a part of the step counts no
+// bytes, such as the check of a database, the line shows the time since the step began. The caller must call Clear.
 type ProgressLine struct {
 	w     io.Writer // nil: stderr is not a terminal
 	step  string
 	began time.Time
-	last  time.Time
-	now   func() time.Time
+
+	mu    sync.Mutex  // guards the fields below, and keeps two writes to w apart
+	last  time.Time   // of the last write; zero while nothing is shown
+	quiet *time.Timer // nil after Clear
 }
 
 // NewProgressLine returns the line for a step. It shows nothing if stderr is not a terminal.
 func NewProgressLine(what string) *ProgressLine {
-	p := &ProgressLine{step: what, began: time.Now(), now: time.Now}
-	if IsTerminal(os.Stderr) {
-		p.w = os.Stderr
+	if !IsTerminal(os.Stderr) {
+		return new(ProgressLine)
 	}
+	return newProgressLine(os.Stderr, what)
+}
+
+func newProgressLine(w io.Writer, step string) *ProgressLine {
+	p := &ProgressLine{w: w, step: step, began: time.Now()}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.quiet = time.AfterFunc(quietTime, p.showAge)
 	return p
 }
 
 // Update shows the progress. It is a backup.Progress.
 func (p *ProgressLine) Update(done, total int64) {
-	now := p.now()
-	if p.w == nil || now.Sub(p.last) < progressInterval {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.w == nil || time.Since(p.last) < progressInterval {
 		return
 	}
-	p.last = now
 	of := ""
 	if total > 0 {
 		of = " of " + SizeText(total)
 	}
-	rate := int64(float64(done) / max(now.Sub(p.began).Seconds(), 0.001))
-	_, _ = fmt.Fprintf(p.w, "\r%s: %s%s, %s/s \x1b[K", p.step, SizeText(done), of, SizeText(rate))
+	rate := int64(float64(done) / max(time.Since(p.began).Seconds(), 0.001))
+	p.showLocked(fmt.Sprintf("%s%s, %s/s", SizeText(done), of, SizeText(rate)))
 }
 
-// Clear removes the line.
+func (p *ProgressLine) showAge() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.quiet != nil {
+		p.showLocked(fmt.Sprint("still working after ", time.Since(p.began).Round(time.Second)))
+	}
+}
+
+func (p *ProgressLine) showLocked(text string) {
+	_, _ = fmt.Fprintf(p.w, "\r%s: %s \x1b[K", p.step, text)
+	p.last = time.Now()
+	if p.quiet != nil {
+		p.quiet.Reset(quietTime)
+	}
+}
+
+// Clear removes the line. After that, only Update shows it again.
 func (p *ProgressLine) Clear() {
-	if p.w != nil && !p.last.IsZero() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.last.IsZero() {
 		_, _ = fmt.Fprint(p.w, "\r\x1b[K")
 	}
+	p.last, p.quiet = time.Time{}, nil // the timer fires once more, without an effect
 }
