@@ -142,6 +142,9 @@ func TestOpenRC(t *testing.T) {
 	if got := m.Must("ps -o user= -p " + pid); got != "limpet" {
 		t.Errorf("the service runs as %s, want limpet", got)
 	}
+	if got := m.Must("cat /run/openrc/options/limpet/child_pid"); got != pid { // a restart watches that process
+		t.Errorf("OpenRC names the process %s, want %s", got, pid)
+	}
 	for path, want := range map[string]string{
 		"/etc/init.d/limpet":      "-rwxr-xr-x root:root",
 		"/etc/limpet/config.yaml": "-rw-r--r-- root:root",

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/server"
 )
@@ -22,8 +23,11 @@ const (
 	pollInterval = 500 * time.Millisecond
 	// shortWait is enough to find boards that run. longWait also covers a witness that delays its vote.
 	shortWait, longWait = 5 * time.Second, time.Minute
-	// startLimit is for a large database on a slow card.
+	// startLimit is how long a member may neither serve nor work on its data.
 	startLimit = 10 * time.Minute
+	// minWorkBytes is read or written between two polls by a member that works on its data, also with a slow card or
+	// network. One that only waits for others moves a small part of that.
+	minWorkBytes = 32 << 10
 )
 
 func hasSystemd() bool { return exists("/run/systemd/system") }
@@ -122,15 +126,27 @@ func (s *Service) Restart(ctx context.Context) error {
 
 // restart is Restart. With mayWait, it also accepts a member that waits for other boards, and returns for what.
 func (s *Service) restart(ctx context.Context, mayWait bool) (waiting string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, startLimit)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	begin := s.restartWithSystemd
 	if s.isOpenRC {
 		begin = s.restartWithOpenRC
 	}
-	poll := begin(ctx)
-	for since := time.Now(); ; time.Sleep(pollInterval) {
+	return s.awaitStart(ctx, begin(ctx), func() int64 { return s.movedBytes(ctx) }, mayWait)
+}
+
+// awaitStart has no time limit while the member works: to read its database, or to get the leader's, takes as long as
+// the size demands.
+func (s *Service) awaitStart(
+	ctx context.Context, poll startState, movedBytes func() int64, mayWait bool,
+) (waiting string, err error) {
+	progress := printer.NewProgressLine("starting")
+	defer progress.Clear()
+	since, workedAt := time.Now(), time.Now()
+	for moved, total := movedBytes(), int64(0); ; time.Sleep(pollInterval) {
 		isServing, waiting, err := poll()
+		before := moved
+		moved = movedBytes()
 		switch {
 		case isServing:
 			return "", nil
@@ -138,6 +154,12 @@ func (s *Service) restart(ctx context.Context, mayWait bool) (waiting string, er
 			return "", fmt.Errorf("%s has not begun to serve: %w", s.Name, context.Cause(ctx))
 		case err != nil:
 			return "", fmt.Errorf("%s does not start: %w", s.Name, err)
+		case moved-before >= minWorkBytes:
+			since, workedAt = time.Now(), time.Now()
+			total += moved - before
+			progress.Update(total, 0)
+		case time.Since(workedAt) > startLimit:
+			return "", fmt.Errorf("%s has not begun to serve, and has done nothing for %v", s.Name, startLimit)
 		case waiting == "":
 			since = time.Now()
 		case mayWait && time.Since(since) > shortWait:
@@ -146,6 +168,22 @@ func (s *Service) restart(ctx context.Context, mayWait bool) (waiting string, er
 			return "", fmt.Errorf("%s does not serve: it waits %s", s.Name, waiting)
 		}
 	}
+}
+
+// movedBytes returns how much the service's process has read and written, in files and sockets; 0 if that is unknown.
+func (s *Service) movedBytes(ctx context.Context) int64 {
+	pid, _ := os.ReadFile("/run/openrc/options/" + s.Name + "/child_pid")
+	if !s.isOpenRC {
+		pid = []byte(property(ctx, s.Name, "MainPID"))
+	}
+	return movedBytesOf(string(bytes.TrimSpace(pid)))
+}
+
+func movedBytesOf(pid string) int64 {
+	var read, written int64
+	counters, _ := os.ReadFile("/proc/" + pid + "/io")
+	_, _ = fmt.Sscanf(string(counters), "rchar: %d\nwchar: %d", &read, &written)
+	return read + written
 }
 
 // startState returns how far a start is. An error means that the process has ended.
