@@ -97,7 +97,7 @@ func rejoin(c *cli.Context) (err error) {
 	var stop context.CancelFunc // a signal must not leave k3s stopped
 	c.Context, stop = signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	return change.WithoutK3s(c.Context, c.App.ErrWriter, func() error { return r.run(old) })
+	return change.WithoutK3s(c.Context, c.App.ErrWriter, r.cfg.DataDir, func() error { return r.run(old) })
 }
 
 // localMember returns the settings of the member that a command means, and its service if it has one.
@@ -190,6 +190,7 @@ func (r *rejoining) run(old datadir.Identity) error {
 // awaitJoin returns when the new member has caught up. The wait has no time limit while the member has a leader.
 func (r *rejoining) awaitJoin(old datadir.Identity) error {
 	_, _ = fmt.Fprintln(r.c.App.ErrWriter, "joining")
+	defer printer.NewProgressLine("copying the cluster's data").Clear()
 	for since := time.Now(); wait.Sleep(r.c.Context.Done(), 250*time.Millisecond); {
 		report, err := server.AdminOf(r.cfg.DataDir).Report(r.c.Context)
 		isIn := err == nil && report.Member != old.MemberID && report.Leader != ""

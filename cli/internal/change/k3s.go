@@ -7,22 +7,35 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 	"time"
+
+	"limpet/cli/printer"
+	"limpet/server/datadir"
 )
 
-const k3sStartTimeout = 5 * time.Minute
+// K3sStartTime returns how long k3s may take to become ready. Its API server first reads all objects, and k3s does not
+// say how far it is. So each MB of the database in dataDir adds a second.
+func K3sStartTime(dataDir string) time.Duration {
+	limit := 5 * time.Minute
+	if info, err := os.Stat(filepath.Join(dataDir, datadir.DatabaseFile)); err == nil {
+		limit += time.Duration(info.Size()/1e6) * time.Second
+	}
+	return limit
+}
 
 // WithoutK3s calls replaceData. If k3s runs, it is stopped meanwhile, since its controllers remember the old data. It
 // is started again also after a failure.
-func WithoutK3s(ctx context.Context, w io.Writer, replaceData func() error) (err error) {
+func WithoutK3s(ctx context.Context, w io.Writer, dataDir string, replaceData func() error) (err error) {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a lost ssh connection must not leave services stopped
 	ctx = context.WithoutCancel(ctx)
 	if IsRunning(ctx, "k3s") {
 		defer func() {
-			ctx, cancel := context.WithTimeout(ctx, k3sStartTimeout)
+			ctx, cancel := context.WithTimeout(ctx, K3sStartTime(dataDir))
 			defer cancel()
 			_, _ = fmt.Fprintln(w, "starting k3s")
+			defer printer.NewProgressLine("k3s").Clear()
 			err = errors.Join(err, Control(ctx, "k3s", "start"))
 		}()
 		if err := Control(ctx, "k3s", "stop"); err != nil {

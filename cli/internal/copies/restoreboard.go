@@ -153,7 +153,7 @@ func (b *board) makeMember(
 	case agrees := <-answer:
 		if agrees {
 			ctx, w := context.WithoutCancel(c.Context), c.App.ErrWriter
-			return made, change.WithoutK3s(ctx, w, func() error { return b.switchData(ctx, w) })
+			return made, change.WithoutK3s(ctx, w, b.cfg.DataDir, func() error { return b.switchData(ctx, w) })
 		}
 	case <-c.Context.Done():
 	}

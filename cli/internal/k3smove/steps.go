@@ -16,6 +16,7 @@ import (
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/safefile"
 	"limpet/server"
@@ -217,8 +218,10 @@ func (b *board) startOnMember(ctx context.Context) error {
 
 // startK3s starts k3s, and waits until check succeeds.
 func (b *board) startK3s(ctx context.Context, check func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, b.c.Duration("timeout"))
+	limit := cmp.Or(b.c.Duration("timeout"), change.K3sStartTime(b.member.Config.DataDir))
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	defer printer.NewProgressLine("k3s").Clear()
 	reason := change.Control(ctx, "k3s", "start") // after a failure, the service manager tries again
 	for ctx.Err() == nil {
 		err := check(ctx)
@@ -231,7 +234,7 @@ func (b *board) startK3s(ctx context.Context, check func(context.Context) error)
 		}
 	}
 	return fmt.Errorf("k3s is not ready after %v (--timeout): %w; see journalctl -u k3s, or /var/log/k3s.log",
-		b.c.Duration("timeout"), cmp.Or(reason, ctx.Err()))
+		limit, cmp.Or(reason, ctx.Err()))
 }
 
 func (b *board) checkReady(ctx context.Context) error {
