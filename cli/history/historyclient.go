@@ -152,6 +152,7 @@ func (h *historyClient) readChanges(ctx context.Context, query url.Values, fn fu
 	}
 	defer func() { _ = resp.Body.Close() }()
 	for dec := json.NewDecoder(resp.Body); ; {
+		patience.Reset(h.Timeout)
 		var line keyhistory.Line
 		if err := dec.Decode(&line); err != nil {
 			if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -159,7 +160,7 @@ func (h *historyClient) readChanges(ctx context.Context, query url.Values, fn fu
 			}
 			return head, false, cmp.Or(context.Cause(ctx), err)
 		}
-		patience.Reset(h.Timeout)
+		patience.Stop() // fn may wait for a pager
 		switch {
 		case line.Error != "":
 			return head, false, errors.New(line.Error)

@@ -174,7 +174,8 @@ func (member *sourceMember) snapshotSource(patience time.Duration) backup.Source
 			return errors.Join(context.Cause(ctx), err)
 		}
 		_, err = io.Copy(writerFunc(func(p []byte) (int, error) {
-			stalled.Reset(patience)
+			stalled.Stop() // a slow disk of this machine is not the member's silence
+			defer stalled.Reset(patience)
 			return w.Write(p)
 		}), resp.Snapshot)
 		if cause := context.Cause(ctx); err != nil && cause != nil {
