@@ -77,6 +77,22 @@ func (g *controlGroup) limitWrites(device string, iops int) error {
 	return g.write("io.max", fmt.Sprintf("%s wiops=%s", device, limit))
 }
 
+// Speed has the limits of a device, each for one second. All must be above 0.
+type Speed struct{ ReadBytes, Reads, WriteBytes, Writes int }
+
+// limitSpeed sets all limits of a device.
+func (g *controlGroup) limitSpeed(device string, s Speed) error {
+	if g.v2 {
+		return g.write("io.max",
+			fmt.Sprintf("%s rbps=%d riops=%d wbps=%d wiops=%d", device, s.ReadBytes, s.Reads, s.WriteBytes, s.Writes))
+	}
+	set := func(name string, limit int) error {
+		return g.write("blkio.throttle."+name+"_device", fmt.Sprintf("%s %d", device, limit))
+	}
+	return errors.Join(set("read_bps", s.ReadBytes), set("read_iops", s.Reads),
+		set("write_bps", s.WriteBytes), set("write_iops", s.Writes))
+}
+
 // setHanging limits the reads and writes of a device to two bytes a second, or removes that limit. A request then
 // waits for hours.
 func (g *controlGroup) setHanging(device string, hangs bool) error {

@@ -159,6 +159,31 @@ func (d *Disk) Throttle(iops int) {
 
 func (d *Disk) throttle() error { return d.group.limitWrites(d.device, d.iops) }
 
+// SlowDown limits the host's programs to a speed. It also sets Linux's default read-ahead, of which a loop device may
+// have twenty times as much. With control groups of version 1, the kernel's own writeback is not limited.
+func (d *Disk) SlowDown(s Speed) {
+	t := d.host.net.t
+	t.Helper()
+	readAhead := "/sys/dev/block/" + d.device + "/queue/read_ahead_kb"
+	old, err := os.ReadFile(readAhead)
+	if err == nil {
+		t.Cleanup(func() { os.WriteFile(readAhead, old, 0) }) // the setting would stay for the next user of the device
+		err = errors.Join(os.WriteFile(readAhead, []byte("128"), 0), d.group.limitSpeed(d.device, s))
+	}
+	if err != nil {
+		t.Fatalf("slow the disk of %s down to %+v: %v", d.host.name, s, err)
+	}
+}
+
+// DropCaches syncs the disk and drops its files from the page cache. Its image gives the free blocks back.
+func (d *Disk) DropCaches() {
+	d.host.net.t.Helper()
+	err := errors.Join(command("sync", "-f", d.Dir()), command("fstrim", d.Dir()))
+	if err := errors.Join(err, filepath.WalkDir(d.Dir(), dropFromCache)); err != nil {
+		d.host.net.t.Fatalf("drop the caches of the disk of %s: %v", d.host.name, err)
+	}
+}
+
 // Hang makes the reads and syncs of the host's programs hang until Resume, like a card that does not answer. It also
 // drops the disk's files from the page cache. Unlike Freeze, it does not write what was not synced.
 func (d *Disk) Hang() {

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"limpet/e2e/internal/memorycap"
 	"limpet/e2e/proc"
 )
 
@@ -41,19 +42,20 @@ type member struct {
 
 // newMember returns a member that is not started. It logs its peak of memory when the test ends.
 func newMember(t *testing.T, s size, name string, flags ...string) *member {
-	group := newMemoryCap(t, s.capMiB*mib) // first, so that it is removed after its processes have ended
+	group := memorycap.New(t, s.capMiB*mib) // first, so that it is removed after its processes have ended
 	keep := os.Getenv("E2E_KEEP")
 	if keep != "" {
 		flags = append(flags, "--enable-pprof")
 	}
-	m := &member{t: t, program: group.install(t), Server: proc.New(t, proc.Limpet, proc.Flags(flags...))}
+	program := group.Install(t, proc.Binary(t, proc.Limpet))
+	m := &member{t: t, program: program, Server: proc.New(t, proc.Limpet, proc.Flags(flags...))}
 	m.Name = name
 	m.Use(m.program)
 	peak, profiledAt := 0, s.capMiB*mib*6/10
 	var wg sync.WaitGroup
 	wg.Go(func() { // ends with the test
 		for ; t.Context().Err() == nil; time.Sleep(20 * time.Millisecond) {
-			peak = max(peak, group.anonymousBytes())
+			peak = max(peak, group.AnonymousBytes())
 			if keep != "" && peak > profiledAt {
 				profiledAt = peak + s.capMiB*mib/10
 				wg.Go(func() { m.saveHeapProfile(keep) }) // ends with its request
