@@ -233,6 +233,7 @@ var allowedImports = []importRule{
 	}},
 	{"raftfsm/internal/entry/entrytest", []string{"raftfsm/internal/entry", "txn", "v2tree"}},
 	{"raftfsm/internal/entry", []string{"txn"}},
+	{"internal/testbed/agedsite", nil},
 	{"internal/testbed/stories", nil},
 	{"internal/testbed/damagematrix", nil},
 	{"internal/testbed/brokenbuild", nil},

@@ -26,9 +26,14 @@ const settleTime = time.Minute
 // files fit. The test fails if goroutines are left after its cleanups. It must not call t.Run or t.Parallel.
 func Run(t *testing.T, test func(t *testing.T, network *Network)) {
 	t.Helper()
+	RunFrom(t, time.Now(), test)
+}
+
+// RunFrom is Run with a clock that begins at another time, after the year 2000.
+func RunFrom(t *testing.T, began time.Time, test func(t *testing.T, network *Network)) {
+	t.Helper()
 	makeCompressors()
 	collectLess()
-	began := time.Now()
 	bubbles, done := make(chan string, 1), make(chan struct{})
 	defer close(done)
 	var ticks atomic.Int64
