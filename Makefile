@@ -32,7 +32,7 @@ FUZZTIME ?= 30s
 export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
-.PHONY: compile-race e2e-board quick rules test-plain test-32 stories golden sim-owner
+.PHONY: aged compile-race e2e-board quick rules test-plain test-32 stories golden sim-owner
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -217,6 +217,9 @@ e2e-s3: ## snapshots in a bucket of versitygw, which takes some minutes to build
 e2e-memory: ## much data and greedy clients under memory caps, as root: RUN=ManyKeys/64MiB for some; E2E_LONG= for each test once
 	cd e2e && E2E_LONG=$(E2E_LONG) $(GO) test -count=1 -timeout 3h -v -run '$(RUN)' ./memory
 e2e-memory: E2E_LONG ?= 1
+
+aged: ## the jobs of the manual on old, large data and slow cards, with their times, as root: MB=2000 for more data, RUN=Cluster for some
+	cd e2e/aged && $(GO) test -count=1 -parallel 5 -timeout 24h -v -run '$(RUN)' -mb=$(or $(MB),200) -segments=$(or $(SEGMENTS),56000)
 
 etcd-suites: ## etcd's own end-to-end tests, with limpet as etcd: RUN=common/TestKV for some, else all of common and e2e
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 24h -v -run 'TestEtcds/$(RUN)' ./suites
