@@ -74,6 +74,7 @@ func Open(c *cli.Context, from, cluster string) (*Place, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer printer.NewProgressLine("listing the backup").Clear()
 	p := &Place{Objects: objects, Name: objects.String()}
 	if backup.IsBucket(from) && strings.Contains(from, "?") {
 		p.Name = from // with its endpoint
