@@ -159,7 +159,8 @@ func askSourceMember(ctx context.Context, mc *connect.Client, endpoint string) (
 }
 
 // snapshotSource returns a source that streams a snapshot of the member. It fails if no data arrives for the
-// time of patience.
+// time of patience. Before its last bytes, the member finishes a check of its whole database, and sends nothing. So
+// near the end, each MB adds a second.
 func (member *sourceMember) snapshotSource(patience time.Duration) backup.Source {
 	return func(ctx context.Context, size func(int64) error, w io.Writer) error {
 		if err := size(member.databaseBytes); err != nil {
@@ -167,7 +168,10 @@ func (member *sourceMember) snapshotSource(patience time.Duration) backup.Source
 		}
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		stalled := time.AfterFunc(patience, func() { cancel(fmt.Errorf("the member sent nothing for %v", patience)) })
+		var received int64
+		stalled := time.AfterFunc(patience, func() {
+			cancel(fmt.Errorf("the member sent nothing for %v or longer (--timeout)", patience))
+		})
 		defer stalled.Stop()
 		resp, err := member.client.SnapshotWithVersion(snapshotcall.AskForOwnFormat(ctx))
 		if err != nil {
@@ -175,7 +179,12 @@ func (member *sourceMember) snapshotSource(patience time.Duration) backup.Source
 		}
 		_, err = io.Copy(writerFunc(func(p []byte) (int, error) {
 			stalled.Stop() // a slow disk of this machine is not the member's silence
-			defer stalled.Reset(patience)
+			received += int64(len(p))
+			limit := patience
+			if received > member.databaseBytes/10*9 {
+				limit += time.Duration(member.databaseBytes/1e6) * time.Second
+			}
+			defer stalled.Reset(limit)
 			return w.Write(p)
 		}), resp.Snapshot)
 		if cause := context.Cause(ctx); err != nil && cause != nil {

@@ -8,50 +8,55 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"limpet/internal/wait"
 	"limpet/testtime"
 )
 
-// pausingMember sends a snapshot of three bytes, each after a pause.
+// snapshotParts is the number of MB that a pausingMember sends.
+const snapshotParts = 100
+
+// pausingMember makes one pause in its snapshot.
 type pausingMember struct {
 	clientv3.Maintenance
-	pause time.Duration
+	beforePart int
+	pause      time.Duration
 }
 
 func (m pausingMember) SnapshotWithVersion(ctx context.Context) (*clientv3.SnapshotResponse, error) {
 	r, w := io.Pipe()
-	// Owner: the reader; ends with the last byte, or with ctx.
+	// Owner: the reader; ends with the last part, or with ctx.
 	go func() {
-		for i := 0; i < 3 && ctx.Err() == nil; i++ {
-			select {
-			case <-ctx.Done():
-			case <-time.After(m.pause):
-				_, _ = w.Write([]byte{0})
-			}
+		part := make([]byte, 1e6)
+		for i := 0; i < snapshotParts && (i != m.beforePart || wait.Sleep(ctx.Done(), m.pause)); i++ {
+			_, _ = w.Write(part)
 		}
 		_ = w.CloseWithError(ctx.Err())
 	}()
 	return &clientv3.SnapshotResponse{Snapshot: r}, nil
 }
 
-func TestSnapshotTimeoutCountsOnlyTheMembersSilence(t *testing.T) {
-	const patience = 10 * time.Second
-	for _, c := range []struct {
-		member, disk time.Duration
-		fails        bool
+func TestSnapshotTimeout(t *testing.T) {
+	const patience, last = 10 * time.Second, snapshotParts - 1
+	for name, c := range map[string]struct {
+		member    pausingMember
+		eachWrite time.Duration
+		fails     bool
 	}{
-		{member: patience * 9 / 10},
-		{member: time.Second, disk: time.Minute},
-		{member: patience * 11 / 10, fails: true},
+		"a short pause":                 {member: pausingMember{beforePart: 50, pause: 9 * time.Second}},
+		"a long pause":                  {member: pausingMember{beforePart: 50, pause: 11 * time.Second}, fails: true},
+		"this machine has a slow disk":  {eachWrite: time.Minute},
+		"the member finishes its check": {member: pausingMember{beforePart: last, pause: time.Minute}},
+		"the member hangs at the end":   {member: pausingMember{beforePart: last, pause: time.Hour}, fails: true},
 	} {
 		testtime.Simulate(t, func(t *testing.T) {
-			member := &sourceMember{client: &clientv3.Client{Maintenance: pausingMember{pause: c.member}}}
+			member := &sourceMember{client: &clientv3.Client{Maintenance: c.member}, databaseBytes: snapshotParts * 1e6}
 			disk := writerFunc(func(p []byte) (int, error) {
-				time.Sleep(c.disk)
+				time.Sleep(c.eachWrite)
 				return len(p), nil
 			})
 			err := member.snapshotSource(patience)(t.Context(), func(int64) error { return nil }, disk)
 			if (err != nil) != c.fails {
-				t.Errorf("pauses %+v: got the error %v", c, err)
+				t.Errorf("%s: got the error %v", name, err)
 			}
 		})
 	}
