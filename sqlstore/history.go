@@ -178,7 +178,7 @@ func (s *Store) historyWith(
 	}
 	// Everything below the tail is flushed (I3), so it is in the file.
 	var part *historyPart
-	err = s.repairs.scanMended(func() (err error) {
+	err = s.scanMended(func() (err error) {
 		part, err = read(span, from, min(to, first-1))
 		return err
 	})

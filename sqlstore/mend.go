@@ -26,14 +26,14 @@ const (
 // pointers when it frees pages. Room and concurrency are as for SetChecksums.
 //
 // lost has the rows that no source has. They stay without a value, so only the reads that need one of them fail, and
-// they end with their compaction. Observer.Damage is not called for them again until a source returns.
+// they end with their compaction. Observer.Damage is not called for them again until a read finds them in a source.
 // After an error the file is unchanged.
 func (s *Store) Mend(ctx context.Context) (lost []*Damage, err error) { return s.mend(ctx, false) }
 
 // mend copies a file of which only values are damaged if it finds one of them, or if markLost is set and they are not
 // yet marked as lost.
 func (s *Store) mend(ctx context.Context, markLost bool) (lost []*Damage, err error) {
-	defer func(began time.Time) { s.repairs.endMend(began, lost, err) }(time.Now())
+	defer func() { s.repairs.endMend(lost, err) }()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.repairs.stopping, cancel)()

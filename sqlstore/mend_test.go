@@ -345,8 +345,12 @@ func TestReadAsksASourceThatHasReturned(t *testing.T) {
 				t.Fatalf("got %v after %d searches, want ErrUnreadable after one", err, asked)
 			}
 		}
+		returned = time.Now() // a line that flaps must not start one Mend after the other
+		if _, err := s.View().Get("key"); !errors.Is(err, ErrUnreadable) || asked != 2 {
+			t.Fatalf("got %v after %d searches, want ErrUnreadable after two", err, asked)
+		}
 		if isReported {
-			t.Error("a lost row was reported again, though no source has returned")
+			t.Error("a lost row was reported again, though no source has it")
 		}
 		reachable, returned = []Source{good.Source()}, time.Now()
 		if row, err := s.View().Get("key"); err != nil || string(row.Value) != "the value" {

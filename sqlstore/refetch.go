@@ -32,8 +32,7 @@ type repairs struct {
 	mu          sync.Mutex       // guards the fields below
 	pausedUntil map[ID]time.Time // rows that no source had; reads do not ask again before that time
 	lastReturn  time.Time        // of Config.LastReturn; a later one ends all pauses
-	lost        map[ID]bool      // rows that the last Mend could not repair
-	mendBegan   time.Time        // of the last Mend that has ended
+	lost        map[ID]bool      // rows that the last Mend could not repair; false once a read has found one
 	mendFailed  bool             // the last Mend has returned an error
 	mendEnded   chan struct{}    // closed and replaced when Mend returns
 }
@@ -48,10 +47,10 @@ func newRepairs(cfg Config) *repairs {
 }
 
 // endMend notes the result of Mend, and wakes the scans that wait for it.
-func (r *repairs) endMend(began time.Time, lost []*Damage, err error) {
+func (r *repairs) endMend(lost []*Damage, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lost, r.mendBegan, r.mendFailed = make(map[ID]bool), began, err != nil
+	r.lost, r.mendFailed = make(map[ID]bool), err != nil
 	for _, d := range lost {
 		r.lost[d.ID] = true
 	}
@@ -66,12 +65,11 @@ func (r *repairs) hasLost() bool {
 	return len(r.lost) > 0
 }
 
-// isLost reports whether the last Mend has not found a row, and no source has returned since it began.
+// isLost reports whether the last Mend has not found a row, and no read has found it since.
 func (r *repairs) isLost(id ID) bool {
 	r.mu.Lock()
-	isLost, began := r.lost[id], r.mendBegan
-	r.mu.Unlock()
-	return isLost && (r.cfg.LastReturn == nil || !r.cfg.LastReturn().After(began))
+	defer r.mu.Unlock()
+	return r.lost[id]
 }
 
 // isPaused reports whether the sources have lacked a row a moment ago, and none has returned since.
@@ -90,12 +88,16 @@ func (r *repairs) isPaused(id ID) bool {
 }
 
 // scanMended calls scan. If that finds damage that Mend may repair, it waits for Mend and calls scan again.
-func (r *repairs) scanMended(scan func() error) error {
+func (s *Store) scanMended(scan func() error) error {
+	r := s.repairs
 	r.mu.Lock()
 	mendEnded, mendFailed := r.mendEnded, r.mendFailed
 	r.mu.Unlock()
 	err := scan()
 	d, isDamage := errors.AsType[*Damage](err)
+	if isDamage && r.isLost(d.ID) {
+		_, _ = s.refetch(err) // a source may have returned
+	}
 	if !isDamage || r.cfg.Sources == nil || mendFailed || r.isLost(d.ID) {
 		return err
 	}
@@ -139,6 +141,12 @@ func (s *Store) refetch(err error) (*storedRow, error) {
 		found = row
 		return nil
 	})
+	if found != nil && r.isLost(d.ID) { // only now is another Mend worth its cost
+		r.mu.Lock()
+		r.lost[d.ID] = false
+		r.mu.Unlock()
+		_ = r.noteDamage(err)
+	}
 	if found != nil {
 		return found, nil
 	}

@@ -124,7 +124,7 @@ func (s *Store) offerTimes(search *revtime.Search, lo, hi int64) (err error) {
 	}
 	s.mem.mu.RUnlock()
 	if hi >= lo { // everything below the tail is flushed (I3), so it is in the file
-		err = s.repairs.scanMended(func() error {
+		err = s.scanMended(func() error {
 			return s.scanRange(MakeID(lo, 0), MakeID(hi+1, 0), nil, func(row *storedRow) error {
 				search.Offer(row.ID.Rev(), row.time)
 				return nil
@@ -152,7 +152,7 @@ func (s *Store) FirstChange(rev int64) (Moment, error) {
 		return inTail, nil
 	}
 	m := inTail
-	err := s.repairs.scanMended(func() error {
+	err := s.scanMended(func() error {
 		return s.scanRange(MakeID(rev, 0), MakeID(first, 0), nil, func(row *storedRow) error {
 			m = Moment{row.ID.Rev(), row.time}
 			return errStop
