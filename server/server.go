@@ -13,6 +13,7 @@ import (
 	"limpet/certs"
 	"limpet/internal/bugreport"
 	"limpet/internal/damage"
+	"limpet/internal/events"
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
@@ -65,7 +66,7 @@ type dirPreparer struct {
 // everything is closed again.
 func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 	recentLog := new(bugreport.RecentLog)
-	log = recentLog.Tee(log)
+	log = events.LimitRepeats(recentLog.Tee(log))
 	s := &Server{environment: &environment{
 		recentLog: recentLog,
 		cfg:       &settings.Start{Config: cfg}, log: &finding.Log{Logger: log}, life: newLifecycle(),
