@@ -36,7 +36,7 @@ const (
 
 	// maxTurnWait is how long a member leaves a post to another one that says Due and does not post.
 	maxTurnWait = 2 * time.Minute
-	// firstRetryPause doubles with each failure, up to maxRetryPause.
+	// firstRetryPause doubles with each failure, up to maxRetryPause. A webhook's return ends the pause.
 	firstRetryPause = time.Minute
 	maxRetryPause   = time.Hour
 )
@@ -149,6 +149,9 @@ func (n *Notifier) Update(ctx context.Context, look Look) (looksSoon bool) {
 	view := &View{Findings: slices.DeleteFunc(slices.Clone(look.Findings), func(f finding.Finding) bool {
 		return severity(Key(f)) == 0
 	})}
+	if n.Failure() != nil && n.cfg.Webhook.hasReturned(ctx) {
+		n.retryAt = time.Time{}
+	}
 	if n.cfg.Webhook != nil && look.Ask != nil {
 		hasWaited := time.Since(n.dueSince) >= Pause // before the others are asked
 		others := look.Ask(ctx)
@@ -165,7 +168,8 @@ func (n *Notifier) Update(ctx context.Context, look Look) (looksSoon bool) {
 	}
 	// An old View would make a short problem seem longer to the others.
 	_, changing := n.problems.current(n.Told.Keys)
-	return view.Due || len(changing) > 0
+	isUnreached := n.Failure() != nil && n.cfg.Webhook.unreached.Load() != nil
+	return view.Due || len(changing) > 0 || isUnreached
 }
 
 // learn takes in the findings of this member and the views of the others. It returns View.Keys.
@@ -233,8 +237,10 @@ func (n *Notifier) mayPost() bool { return n.posts.Wait() == 0 && !time.Now().Be
 
 // post reports whether the webhook has taken the text.
 func (n *Notifier) post(ctx context.Context, text string, isUrgent bool) bool {
-	n.posts.Spend()
 	err := n.cfg.Webhook.post(ctx, text, isUrgent)
+	if n.cfg.Webhook.unreached.Load() == nil {
+		n.posts.Spend()
+	}
 	n.failure.Store(&err)
 	if err != nil {
 		n.retryPause = min(max(2*n.retryPause, firstRetryPause), maxRetryPause)

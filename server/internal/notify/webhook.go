@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,20 +31,48 @@ type Webhook struct {
 	url       string
 	usesProxy bool // if the environment names one
 	client    *http.Client
+	dial      func(ctx context.Context, network, address string) (net.Conn, error)
+	unreached atomic.Pointer[string] // the address to which the last post got no connection; nil if it got one
 }
 
 // NewWebhook returns a webhook for a valid URL of http or https. If dial is nil, it uses the machine's network and the
 // proxy that the environment names.
 func NewWebhook(address string, dial func(ctx context.Context, network, address string) (net.Conn, error)) *Webhook {
-	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSHandshakeTimeout: postTimeout}
+	w := &Webhook{url: address, usesProxy: dial == nil, dial: dial}
+	transport := &http.Transport{DialContext: w.connect, DisableKeepAlives: true, TLSHandshakeTimeout: postTimeout}
 	if dial == nil {
-		transport.Proxy = http.ProxyFromEnvironment
+		w.dial, transport.Proxy = new(net.Dialer).DialContext, http.ProxyFromEnvironment
 	}
-	return &Webhook{address, dial == nil, &http.Client{
+	w.client = &http.Client{
 		Transport: transport, Timeout: postTimeout,
 		// A redirect would show the URL to another host, as the Referer.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	}
+	return w
+}
+
+func (w *Webhook) connect(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, postTimeout)
+	defer cancel()
+	w.unreached.Store(&address)
+	conn, err := w.dial(ctx, network, address)
+	if err == nil {
+		w.unreached.Store(nil)
+	}
+	return conn, err
+}
+
+// hasReturned reports whether the webhook can be reached again. It only opens a connection, and only if the last
+// attempt got none.
+func (w *Webhook) hasReturned(ctx context.Context) bool {
+	address := w.unreached.Load()
+	if address == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
+	defer cancel()
+	conn, err := w.connect(ctx, "tcp", *address)
+	return err == nil && conn.Close() == nil
 }
 
 // fingerprint tells webhooks apart. It is too short to confirm a guess among many.
