@@ -51,6 +51,9 @@ type Config struct {
 	// this member's, OnBroken gets sqlstore.ErrAdoptAtStart.
 	KeyBytes int64
 
+	// CheckRoom, if set, returns an error unless a second database of so many bytes fits on this member's disks.
+	CheckRoom func(bytes int64) error
+
 	// DeferRows makes a *txn.Deferred the result of each proposal whose response is large.
 	DeferRows bool
 
@@ -96,6 +99,9 @@ func (c Config) withDefaults() Config {
 	if c.OnEffects == nil {
 		c.OnEffects = func(txn.Effects) {}
 	}
+	if c.CheckRoom == nil {
+		c.CheckRoom = func(int64) error { return nil }
+	}
 	if c.OnBroken == nil {
 		c.OnBroken = func(error) {}
 	}
@@ -127,7 +133,7 @@ func (c Config) openDir() (*logdir.Dir, error) {
 	return logdir.Open(logdir.Config{
 		Dir: c.Dir, MemberID: c.MemberID, Store: c.Store, MaxLogBytes: c.MaxLogBytes, Logger: c.Logger,
 		Damage: c.Damage, NoSync: c.NoSync, WasMember: c.WasMember, MayHaveVoted: c.MayHaveVoted,
-		BeforeLoss: c.BeforeLoss, SalvageCommand: c.SalvageCommand,
+		CheckRoom: c.CheckRoom, BeforeLoss: c.BeforeLoss, SalvageCommand: c.SalvageCommand,
 	})
 }
 

@@ -72,18 +72,14 @@ func puts(t *testing.T, term, from, upTo uint64, value string) (out []*raft.Log)
 // install sends the database of another member as the snapshot at index.
 func (f *follower) install(term uint64, from *member, at entryPosition) {
 	f.t.Helper()
-	metas, err := from.fsm.snaps.List()
-	if err != nil || len(metas) != 1 {
-		f.t.Fatal(metas, err)
-	}
-	meta, image, err := from.fsm.snaps.Open(metas[0].ID)
+	size, image, err := from.fsm.snaps.OpenImage(f.t.Context(), false)
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	defer func() { _ = image.Close() }()
 	resp := new(raft.InstallSnapshotResponse)
 	if err := f.to.InstallSnapshot("abc", "abc", &raft.InstallSnapshotRequest{
-		RPCHeader: headerOf("2"), SnapshotVersion: raft.SnapshotVersionMax, Term: term, Size: meta.Size,
+		RPCHeader: headerOf("2"), SnapshotVersion: raft.SnapshotVersionMax, Term: term, Size: size,
 		LastLogIndex: at.index, LastLogTerm: at.term,
 		Configuration: raft.EncodeConfiguration(logdir.AllVoting([]uint64{2, 3, 0xabc})), ConfigurationIndex: 1,
 	}, resp, io.NopCloser(image)); err != nil || !resp.Success {

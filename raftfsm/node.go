@@ -132,7 +132,7 @@ func (n *Node) openAll() error {
 		Self: serverID(n.cfg.MemberID), Logger: n.log, HasResigned: n.role.hasResigned, IsFollower: n.role.isFollower,
 		Applied: n.cfg.Store.Applied, Answer: n.elector.answer, LeadsIn: n.role.leadsIn,
 		Followers: n.role.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
-		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), ReceiveImage: snaps.Receive,
+		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), Images: snaps,
 		Screen: n.screen,
 	})
 	n.witness = newWitnessTransport(n, snaps)

@@ -15,13 +15,14 @@ import (
 )
 
 // repeatedMessages are the warnings and errors that raft repeats while a member is unreachable.
-// Package cluster logs such an event once.
+// Package cluster, or the transport, logs such an event once.
 var repeatedMessages = map[string]bool{
 	"failed to appendEntries to": true, "failed to heartbeat to": true, "failed to contact": true,
 	"failed to make requestVote RPC": true, "failed to make requestPreVote RPC": true,
 	"appendEntries rejected, sending older logs": true, "failed to contact quorum of nodes, stepping down": false,
 	"Election timeout reached, restarting election": true, "no known peers, aborting election": true,
 	"failed to get log": true, "failed to get previous log": true, "previous log term mis-match": true,
+	"failed to install snapshot": true, "failed to send snapshot to": true,
 }
 
 // expectedMessages are warnings and errors that raft logs at each planned change of leader, and

@@ -18,7 +18,7 @@ func (n *Node) SendImage(ctx context.Context, index uint64, w io.Writer) error {
 	if err := n.cfg.Store.WaitApplied(ctx, index); err != nil {
 		return err
 	}
-	return logdir.SendImage(ctx, n.cfg.Store, func(int64) {}, w)
+	return logdir.SendImage(ctx, n.cfg.Store, w)
 }
 
 // Rebuild prepares the replacement of this member's database, which is damaged, by that of another

@@ -36,6 +36,9 @@ type countingTransport struct {
 
 // InstallSnapshot implements raft.Transport.
 func (t countingTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	if req.Size == 0 { // only an offer
+		return t.NetworkTransport.InstallSnapshot(id, address, req, resp, data)
+	}
 	member, err := strconv.ParseUint(string(id), 16, 64)
 	if err != nil {
 		return fmt.Errorf("send an image to %q: %w", id, err)

@@ -3,11 +3,14 @@ package sqlstore
 import (
 	"context"
 	"errors"
+
+	"limpet/internal/point"
 )
 
 // Check reads the whole database, as it is in the file now, and returns a Damage if anything is wrong. Reads and
 // writes go on meanwhile, but SQLite's WAL grows. Without checksums it finds only damage of the structure.
 func (s *Store) Check(ctx context.Context) error {
+	point.Step(s.cfg.Path, "check the database")
 	return s.inSnapshot(ctx, func(c *conn, at position) error { return checkEverything(ctx, c, at, withValues) })
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"limpet/internal/point"
 )
 
 // ErrStalled means that the reader of an image has stopped reading.
@@ -15,12 +17,12 @@ const (
 	imagePagesAhead = 64
 	// imageStallTimeout is how long an image waits for its reader. While an image is read, SQLite's
 	// WAL cannot start again from the beginning, and grows with each write.
-	imageStallTimeout = 10 * time.Second
+	imageStallTimeout = time.Minute
 )
 
 // Image writes the whole database, as it is when the call begins, to w as one SQLite file. It has
 // everything that is published. Before the first byte, Image calls size with the exact size, which
-// is a multiple of 512. If w accepts no data for ten seconds while there are more pages to read,
+// is a multiple of 512. If w accepts no data for a minute while there are more pages to read,
 // Image returns ErrStalled.
 //
 // The database is checked meanwhile. If Image returns an error, such as a Damage, what w has got must
@@ -33,14 +35,33 @@ func (s *Store) Image(ctx context.Context, size func(bytes int64) error, w io.Wr
 // too. Otherwise one such value could keep a cluster from its quorum, which it needs to overwrite the key.
 // If the database cannot be written, the image has what is durable; the member gets the rest from the log.
 func (s *Store) ImageForMember(ctx context.Context, size func(bytes int64) error, w io.Writer) error {
+	if err := s.PrepareImage(ctx, false); err != nil {
+		return err
+	}
 	if s.repairs.hasLost() {
-		// The sources are asked once more: the image may replace the last good copy.
-		if _, err := s.mend(ctx, true); err != nil {
-			return err
-		}
 		return s.image(ctx, withKeptValues, false, size, w)
 	}
 	return s.image(ctx, withValues, false, size, w)
+}
+
+// PrepareImage asks the sources once more for lost values, since an image may replace the last good copy. With
+// mustCheck, it reads the whole database in any case, and returns new damage.
+func (s *Store) PrepareImage(ctx context.Context, mustCheck bool) (err error) {
+	s.mem.mu.RLock()
+	hasAdoptedLost := s.mem.index.hasLostValues
+	s.mem.mu.RUnlock()
+	if hasAdoptedLost || s.repairs.hasLost() {
+		_, err = s.mend(ctx, true)
+	} else if mustCheck {
+		err = s.Check(ctx)
+	}
+	return err
+}
+
+// UncheckedImage is ImageForMember for a member that checks the image, as Adopt does. It only reads the file once, from
+// beginning to end. Call PrepareImage before.
+func (s *Store) UncheckedImage(ctx context.Context, size func(bytes int64) error, w io.Writer) error {
+	return s.image(ctx, unchecked, false, size, w)
 }
 
 func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(bytes int64) error, w io.Writer) error {
@@ -53,7 +74,7 @@ func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(by
 		if err := s.diskWriter.flush(); err != nil && mustFlush {
 			return err
 		}
-		if c, at, err = s.diskWriter.openSnapshot(); err != nil {
+		if c, at, err = s.diskWriter.openSnapshot(); err != nil || d == unchecked {
 			return err
 		}
 		if checker, _, err = s.diskWriter.openSnapshot(); err != nil {
@@ -69,6 +90,11 @@ func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(by
 	checked := make(chan error, 1)
 	// Owner: this call; ends with the check, or with cancel.
 	go func() {
+		defer close(checked)
+		if d == unchecked {
+			return
+		}
+		point.Step(s.cfg.Path, "check the database")
 		err := s.repairs.noteDamage(errors.Join(checkEverything(ctx, checker, at, d), checker.close()))
 		if errors.Is(err, ErrUnreadable) {
 			cancel(err)
@@ -85,7 +111,7 @@ func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(by
 	// Owner: this call; ends with the last page, the stall timeout, or cancel.
 	// It has the read transaction, since the calling goroutine may block in w.Write.
 	go func() {
-		result <- readPages(ctx, c, pages)
+		result <- s.repairs.noteDamage(readPages(ctx, c, pages))
 		close(pages)
 	}()
 	if err := size(bytes); err != nil {

@@ -32,6 +32,7 @@ func scanIndex(c *conn, at position, d depth, room int64) (*keyIndex, error) {
 	err = scanInBatches(c, at, d, func(b *headBatch) error {
 		keys := stringOf(b.keys)
 		for _, h := range b.heads {
+			x.hasLostValues = x.hasLostValues || h.isLost
 			x.times.add(h.id.Rev(), h.time)
 			if h.id.Rev() >= at.floor {
 				x.ids.add(h.id)
@@ -66,6 +67,7 @@ type batchedHead struct {
 	version
 	time   int64
 	keyLen int
+	isLost bool
 }
 
 // scanInBatches is like scanAllRows, but calls fn on another goroutine while it reads the next rows. Building the
@@ -87,7 +89,7 @@ func scanInBatches(c *conn, at position, d depth, fn func(*headBatch) error) (er
 	}()
 	b := new(headBatch)
 	err = scanAllRows(context.Background(), c, at, d, func(r *storedRow) error {
-		b.heads = append(b.heads, batchedHead{versionOf(&r.Row), r.time, len(r.Key)})
+		b.heads = append(b.heads, batchedHead{versionOf(&r.Row), r.time, len(r.Key), r.isMarkedLost})
 		b.keys = append(b.keys, r.Key...)
 		if len(b.heads) == maxRows || len(b.keys) >= maxKeyBytes {
 			filled <- b

@@ -127,6 +127,8 @@ type keyIndex struct {
 	head   [64]byte // room for appendHead
 
 	copyBytes int64 // sum of copyBytes for all entries
+
+	hasLostValues bool // it was built from an image with values that its member had lost
 }
 
 func newKeyIndex() *keyIndex {

@@ -14,7 +14,7 @@ type storedRow struct {
 	time     int64
 	checksum int64
 
-	isMarkedLost bool // the file has it without its value; only checkAllButValues sets this
+	isMarkedLost bool // the file has it without its value; only checks of the whole file set this
 }
 
 // Invariant (I10): rows and records leave the file only through decodeNumbers, decodeValue and decodeRecord. Their
@@ -98,6 +98,7 @@ const (
 	headsOnly depth = iota
 	withValues
 	withKeptValues // as withValues, but a row that was written without its lost value is no error
+	unchecked      // there is no scan
 )
 
 // scanAllRows calls fn for each row of a file at a position, in the order of the IDs. fn may be nil. It must
@@ -111,8 +112,10 @@ func scanAllRows(ctx context.Context, c *conn, at position, d depth, fn func(*st
 	row, sum := new(storedRow), int64(0)
 	err := c.scan(ctx, c.adapt(sql), func(cols []column) error {
 		previous := row.ID
-		switch err := c.decodeRow(cols, row); {
-		case err != nil && (d != withKeptValues || !errors.Is(err, errValueLost)):
+		err := c.decodeRow(cols, row)
+		row.isMarkedLost = err != nil && d == withKeptValues && errors.Is(err, errValueLost)
+		switch {
+		case err != nil && !row.isMarkedLost:
 			return err
 		case row.ID.Rev() > at.rev:
 			return damagef("a row of revision %d in a file of revision %d", row.ID.Rev(), at.rev)

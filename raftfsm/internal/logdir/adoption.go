@@ -21,7 +21,24 @@ func (c *pieceCounter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Receive implements transport.Config.ReceiveImage. If raft takes the image, manifestSink.Close renames it.
+// CanReceive implements transport.Images. It stores an image of one byte.
+func (d *Dir) CanReceive(bytes int64) error {
+	if err := d.cfg.CheckRoom(bytes); err != nil {
+		return err
+	}
+	err := receiveImage(filepath.Join(d.cfg.Dir, partialImageName), func(w io.Writer) error {
+		return withChecksum(w, func(w io.Writer) error {
+			_, err := w.Write([]byte{0})
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return removeFiles(d.cfg.Dir, partialImageName)
+}
+
+// Receive implements transport.Images. If raft takes the image, manifestSink.Close renames it.
 func (d *Dir) Receive(data io.Reader, install func()) error {
 	err := receiveImage(filepath.Join(d.cfg.Dir, partialImageName), func(w io.Writer) error {
 		_, err := io.Copy(io.MultiWriter(&d.Received, w), data)

@@ -27,6 +27,7 @@ type Config struct {
 
 	NoSync, WasMember, MayHaveVoted bool
 
+	CheckRoom      func(bytes int64) error
 	BeforeLoss     func(refusal error, isEnough func(term, index uint64) bool) error
 	SalvageCommand string
 }
@@ -34,7 +35,7 @@ type Config struct {
 // Dir is the folder of an open log.
 //
 // It is also a raft.SnapshotStore. Its only snapshot is a manifest of a few hundred bytes;
-// the data is the database itself. A reader of the snapshot gets the live database as a stream.
+// the data is the database itself. A member that needs the snapshot gets the live database as a stream.
 // This may be newer than the manifest says, which is harmless because applied entries are skipped
 // (I6).
 //

@@ -9,25 +9,57 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	"limpet/internal/point"
 	"limpet/raftfsm/internal/transport"
 	"limpet/sqlstore"
 )
 
-// SendImage writes the live database to w, followed by a checksum, since SQLite's pages have none.
-// Before that, it calls size with the number of all bytes.
-func SendImage(ctx context.Context, store *sqlstore.Store, size func(int64), w io.Writer) error {
+// SendImage writes the live database to w, followed by a checksum, since SQLite's pages have none. It checks the
+// database meanwhile.
+func SendImage(ctx context.Context, store *sqlstore.Store, w io.Writer) error {
+	return withChecksum(w, func(w io.Writer) error {
+		return store.ImageForMember(ctx, func(int64) error { return nil }, w)
+	})
+}
+
+func withChecksum(w io.Writer, write func(io.Writer) error) error {
 	sum := sha256.New()
-	withSum := func(n int64) error {
-		size(n + sha256.Size)
-		return nil
-	}
-	err := store.ImageForMember(ctx, withSum, io.MultiWriter(w, sum))
+	err := write(io.MultiWriter(w, sum))
 	if err == nil {
 		_, err = w.Write(sum.Sum(nil))
 	}
 	return err
+}
+
+// Bytes implements transport.Images.
+func (d *Dir) Bytes() int64 { return max(d.cfg.Store.Stats().Size, 1) }
+
+// OpenImage implements transport.Images. The image has the form of SendImage.
+func (d *Dir) OpenImage(ctx context.Context, mustCheck bool) (int64, io.ReadCloser, error) {
+	mustCheck = mustCheck || len(d.cfg.Damage.Summary().Unrepaired) > 0
+	if err := d.cfg.Store.PrepareImage(ctx, mustCheck); err != nil {
+		return 0, nil, err
+	}
+	d.Opening.CompareAndSwap(nil, new(time.Now()))
+	defer d.Opening.Store(nil)
+	pr, pw := io.Pipe()
+	size := make(chan int64, 1)
+	// Owner: the reader of the pipe; ends when it has read everything or closed the pipe.
+	go func() {
+		err := withChecksum(pw, func(w io.Writer) error {
+			return d.cfg.Store.UncheckedImage(ctx, func(n int64) error { size <- n; return nil }, w)
+		})
+		close(size)
+		_ = pw.CloseWithError(err)
+	}()
+	n, ok := <-size
+	if !ok {
+		_, err := pr.Read(make([]byte, 1))
+		return 0, nil, err
+	}
+	return n + sha256.Size, pr, nil
 }
 
 // imageFile is a file that receives the output of SendImage.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -128,34 +127,17 @@ func writeManifest(file string, man *Manifest) error {
 	return damage.WriteSealed(file, man)
 }
 
-// Open implements raft.SnapshotStore. An image that was just received has no bytes here: Restore takes its file.
-// Otherwise another member needs the data of this one, and it returns the live database as a
-// stream, whose exact size is in the metadata.
+// Open implements raft.SnapshotStore. No snapshot has bytes here: Restore takes the file of an image that was just
+// received, and the transport calls OpenImage when it sends one.
 func (d *Dir) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	if in, err := readManifest(filepath.Join(d.cfg.Dir, IncomingName)); err == nil && in.ID == id {
-		return &in.SnapshotMeta, io.NopCloser(strings.NewReader("")), nil
-	}
 	meta := d.Newest().SnapshotMeta
+	if in, err := readManifest(filepath.Join(d.cfg.Dir, IncomingName)); err == nil && in.ID == id {
+		meta = in.SnapshotMeta
+	}
 	if meta.ID != id {
 		return nil, nil, fmt.Errorf("raftfsm: snapshot %s does not exist", id)
 	}
-	d.Opening.CompareAndSwap(nil, new(time.Now()))
-	defer d.Opening.Store(nil)
-	pr, pw := io.Pipe()
-	size := make(chan int64, 1)
-	// Owner: the reader of the pipe; ends when it has read everything or closed the pipe.
-	go func() {
-		err := SendImage(context.Background(), d.cfg.Store, func(n int64) { size <- n }, pw)
-		close(size)
-		_ = pw.CloseWithError(err)
-	}()
-	n, ok := <-size
-	if !ok {
-		_, err := pr.Read(make([]byte, 1))
-		return nil, nil, err
-	}
-	meta.Size = n
-	return &meta, pr, nil
+	return &meta, io.NopCloser(strings.NewReader("")), nil
 }
 
 // manifestSink writes a manifest. For the image of another member, raft writes one byte to it: the transport has

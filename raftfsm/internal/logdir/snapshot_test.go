@@ -54,13 +54,13 @@ func TestManifest(t *testing.T) {
 		t.Errorf("the manifest: %v, %v; want some bytes", info, err)
 	}
 	putAt(t, store, 9)
-	meta, stream, err := d.Open("2-4")
+	size, stream, err := d.OpenImage(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	image, err := io.ReadAll(stream)
-	if err != nil || int64(len(image)) != meta.Size {
-		t.Fatalf("an image of %d bytes, %v; want the %d announced", len(image), err, meta.Size)
+	if err != nil || int64(len(image)) != size {
+		t.Fatalf("an image of %d bytes, %v; want the %d announced", len(image), err, size)
 	}
 	if err := stream.Close(); err != nil {
 		t.Fatal(err)
@@ -88,7 +88,7 @@ func TestImageNotRead(t *testing.T) {
 	if err := sink.Close(); err != nil {
 		t.Fatal(err)
 	}
-	_, stream, err := d.Open(sink.ID())
+	_, stream, err := d.OpenImage(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func TestManifestRefuses(t *testing.T) {
 	if err := sink.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := d.Open(sink.ID()); err == nil {
+	if _, _, err := d.OpenImage(t.Context(), false); err == nil {
 		t.Error("an image of a closed database can be opened")
 	}
 }

@@ -26,8 +26,8 @@ type imageReceiver struct {
 	newest   *io.PipeWriter // of the newest image; only passRPCs uses it
 }
 
-// beginImage starts to receive an image, unless it is not needed. It ends the one before, whose sender has given up
-// or has ceased to lead.
+// beginImage starts to receive an image or its offer, unless it is not needed. It ends the image before, whose sender
+// has given up or has ceased to lead.
 func (t *Transport) beginImage(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	from, to := io.Pipe()
 	answer := make(chan raft.RPCResponse, 1)
@@ -41,9 +41,9 @@ func (t *Transport) beginImage(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 		_ = from.Close()
 		return
 	}
-	if refusal := t.refuseImage(req); refusal != nil {
+	if refusal := t.refuseImage(req, time.After(maxOfferTime)); refusal != nil {
 		_ = from.Close()
-		answer <- raft.RPCResponse{Response: refusal}
+		answer <- *refusal
 		return
 	}
 	t.images.endNewest(errImageReplaced)
@@ -75,7 +75,7 @@ func forwardUnlessSilent(to *io.PipeWriter, from io.Reader) {
 	}
 }
 
-// receiveImage stores an image, and returns raft's answer to it.
+// receiveImage stores an image, and returns raft's answer to it. For an offer, it only asks the disk.
 func (t *Transport) receiveImage(req *raft.InstallSnapshotRequest, data io.Reader) (answer raft.RPCResponse) {
 	select {
 	case t.images.turn <- struct{}{}:
@@ -83,7 +83,11 @@ func (t *Transport) receiveImage(req *raft.InstallSnapshotRequest, data io.Reade
 	case <-time.After(maxOfferTime):
 		return raft.RPCResponse{Error: errDiskStalled}
 	}
-	err := t.cfg.ReceiveImage(data, func() {
+	if bytes, isOffer := offeredBytes(req); isOffer {
+		wanted := &raft.InstallSnapshotResponse{RPCHeader: t.header(), Term: req.Term}
+		return raft.RPCResponse{Response: wanted, Error: t.cfg.Images.CanReceive(bytes)}
+	}
+	err := t.cfg.Images.Receive(data, func() {
 		answered := make(chan raft.RPCResponse, 1)
 		select {
 		case t.images.complete <- raft.RPC{Command: req, RespChan: answered}:
@@ -104,8 +108,8 @@ func (t *Transport) receiveImage(req *raft.InstallSnapshotRequest, data io.Reade
 // Other calls are refused meanwhile. An append that waited behind the image could have entries which the image
 // contains. raft would write them into the emptied log, and could never append to that again.
 func (t *Transport) installImage(req raft.InstallSnapshotRequest) raft.RPCResponse {
-	if refusal := t.refuseImage(&req); refusal != nil { // the log may have grown since the image began
-		return raft.RPCResponse{Response: refusal}
+	if refusal := t.refuseImage(&req, nil); refusal != nil { // the log may have grown since the image began
+		return *refusal
 	}
 	req.Size = 1
 	answered := make(chan raft.RPCResponse, 1)
@@ -125,16 +129,16 @@ func (t *Transport) installImage(req raft.InstallSnapshotRequest) raft.RPCRespon
 // refuseImage returns the answer to an image that is not needed, else nil. It is not needed if its sender has ceased
 // to lead, or if the log of this member has the last entry that the image contains.
 //
-// A leader sends its database if this member's disk has refused entries for a while. raft would
+// A leader may send its database although this member has the entries, if the answers were lost. raft would
 // then remove the whole log, also the entries after the image, which may have been acknowledged.
 // They must stay (Raft paper, figure 13, step 6). Only a log that cannot be read is replaced.
-func (t *Transport) refuseImage(req *raft.InstallSnapshotRequest) *raft.InstallSnapshotResponse {
-	resp := t.AppendToSelf(&raft.AppendEntriesRequest{
+func (t *Transport) refuseImage(req *raft.InstallSnapshotRequest, timeout <-chan time.Time) *raft.RPCResponse {
+	resp, _ := t.callSelfUntil(timeout, &raft.AppendEntriesRequest{
 		RPCHeader: req.RPCHeader, Term: req.Term, PrevLogEntry: req.LastLogIndex, PrevLogTerm: req.LastLogTerm,
-	})
+	}).(*raft.AppendEntriesResponse)
 	switch {
-	case resp == nil: // this member stops
-		return new(raft.InstallSnapshotResponse)
+	case resp == nil: // raft waits for the disk, or this member stops
+		return &raft.RPCResponse{Error: errDiskStalled}
 	case resp.Success:
 		// ErrLogNotFound means that the log was trimmed meanwhile.
 		if err := t.cfg.CheckReadable(req.LastLogIndex); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
@@ -143,7 +147,8 @@ func (t *Transport) refuseImage(req *raft.InstallSnapshotRequest) *raft.InstallS
 	case resp.Term <= req.Term:
 		return nil
 	}
-	return &raft.InstallSnapshotResponse{RPCHeader: resp.RPCHeader, Term: resp.Term, Success: resp.Success}
+	refusal := &raft.InstallSnapshotResponse{RPCHeader: resp.RPCHeader, Term: resp.Term, Success: resp.Success}
+	return &raft.RPCResponse{Response: refusal}
 }
 
 // refuse answers a call with err. It first reads the rest of an image, which raft would take for further calls.

@@ -103,7 +103,10 @@ func (t *Transport) AppendToSelf(req *raft.AppendEntriesRequest) *raft.AppendEnt
 
 // CallSelf gives raft a request as if another member had sent it. It returns the response, or nil if
 // raft does not answer.
-func (t *Transport) CallSelf(req any) any {
+func (t *Transport) CallSelf(req any) any { return t.callSelfUntil(nil, req) }
+
+// callSelfUntil is CallSelf with a time limit; nil means none.
+func (t *Transport) callSelfUntil(timeout <-chan time.Time, req any) any {
 	answer := make(chan raft.RPCResponse, 1)
 	rpc := raft.RPC{RespChan: answer, Command: req}
 	if t.screen(&rpc, true) {
@@ -114,16 +117,23 @@ func (t *Transport) CallSelf(req any) any {
 	}
 	select {
 	case t.rpcs <- rpc:
+	case <-timeout:
+		return nil
 	case <-t.quit:
 		return nil
 	}
 	select {
 	case a := <-answer:
 		return a.Response
+	case <-timeout:
+		return nil
 	case <-t.quit:
 		return nil
 	}
 }
+
+// tooShortText is in the error of all releases for an image that is too short.
+const tooShortText = "want more than its checksum"
 
 // checkRPC returns an error for calls that raft does not check. A nil entry would end the process.
 func checkRPC(call any) error {
@@ -136,8 +146,8 @@ func checkRPC(call any) error {
 			return fmt.Errorf("%w: an entry has an unknown type", entry.ErrMalformed)
 		}
 	case *raft.InstallSnapshotRequest:
-		if req.Size <= sha256.Size {
-			return fmt.Errorf("%w: it has %d bytes, want more than its checksum", ErrImageDamaged, req.Size)
+		if _, isOffer := offeredBytes(req); req.Size <= sha256.Size && !isOffer {
+			return fmt.Errorf("%w: it has %d bytes, %s", ErrImageDamaged, req.Size, tooShortText)
 		}
 	}
 	return nil

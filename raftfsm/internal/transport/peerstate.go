@@ -12,7 +12,7 @@ import (
 	"limpet/internal/wait"
 )
 
-// maxHoldTime is how long the log is kept for a member that was sent a database.
+// maxHoldTime is how long the log is kept for a member that has adopted a database, and then takes no entries.
 const maxHoldTime = 10 * time.Minute
 
 // Peer is what a leader knows of another member, and what it has to send to it.
@@ -21,8 +21,9 @@ type Peer struct {
 	// a mutex, since a simulated clock stands still while a goroutine waits for one.
 	calling    chan struct{}
 	senderOnce sync.Once
-	callBytes  atomic.Int64  // of the entries in the current call
-	openImages atomic.Int32  // images on their way to the member
+	callBytes  atomic.Int64 // of the entries in the current call
+	openImages atomic.Int32 // images on their way to the member
+	images     atomic.Pointer[imageSender]
 	probing    atomic.Bool   // a question of the kind CanFollow is on its way
 	sendSignal chan struct{} // of capacity 1; a value makes sendDue look for something to send
 
@@ -43,16 +44,19 @@ type Peer struct {
 	writeTime    time.Duration // duration of the last call with entries, including the round trip
 	// Time of the first failed call since its last answer; zero if the last call was answered.
 	silentSince time.Time
-	logHold     *logHold
-	resets      uint64 // number of calls of reset
-	interrupted bool   // raft ends, so nothing may wait for the member
-	removed     bool   // it was removed from raft's configuration
-	appendStats AppendStats
+	// Since when its disk has refused all entries, and until when it gets none; zero if it has stored the last ones.
+	refusedSince, refusalPause time.Time
+	logHold                    *logHold
+	resets                     uint64 // number of calls of reset
+	interrupted                bool   // raft ends, so nothing may wait for the member
+	removed                    bool   // it was removed from raft's configuration
+	appendStats                AppendStats
 }
 
 func newPeerState() *Peer {
 	p := &Peer{calling: make(chan struct{}, 1), sendSignal: make(chan struct{}, 1)}
 	p.changed = sync.NewCond(&p.mu)
+	p.images.Store(newImageSender())
 	return p
 }
 
@@ -64,7 +68,12 @@ func (p *Peer) reset(interrupted bool) {
 	p.interrupted = interrupted
 	p.match, p.toldCommit, p.newestCommit, p.logHold = 0, 0, commitHint{}, nil
 	p.lag, p.lagShrunk = 0, time.Time{}
+	p.refusedSince, p.refusalPause = time.Time{}, time.Time{}
 	p.stopEarlyLocked()
+	p.images.Load().cancel()
+	if !interrupted {
+		p.images.Store(newImageSender())
+	}
 }
 
 // unreachableAfter is how long a member must not have answered before raft's calls wait for it.
@@ -186,6 +195,9 @@ func (p *Peer) noteAppend(req *raft.AppendEntriesRequest, resp *raft.AppendEntri
 		p.stopEarlyLocked()
 		return
 	}
+	if resp.LastLog < LastIndexOf(req) { // LastLog is from before the call
+		p.refusedSince, p.refusalPause = time.Time{}, time.Time{}
+	}
 	if req.Term != p.matchTerm {
 		p.match, p.matchTerm = 0, req.Term
 	}
@@ -198,11 +210,35 @@ func (p *Peer) noteAppend(req *raft.AppendEntriesRequest, resp *raft.AppendEntri
 	p.changed.Broadcast()
 	p.toldCommit = max(p.toldCommit, min(req.LeaderCommitIndex, p.match))
 	if p.logHold != nil && p.match > p.logHold.index {
-		p.logHold.index = p.match
+		p.logHold = &logHold{p.match, time.Now().Add(maxHoldTime)}
+	}
+	if p.logHold != nil && p.lagLocked() == 0 {
+		p.logHold = nil
+		p.images.Load().noteCaughtUp()
 	}
 	if p.commitDueLocked() || p.early != nil && len(p.early.queue) > 0 {
 		wait.Signal(p.sendSignal)
 	}
+}
+
+// noteRefusal records that the member's disk has refused a call of so many bytes. Once that has lasted a minute, the
+// pause between two calls grows with their size.
+func (p *Peer) noteRefusal(bytes int64) {
+	const bytesPerSecond, maxPause = 4 << 10, 40 * time.Second
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.refusedSince.IsZero() {
+		p.refusedSince = time.Now()
+	}
+	if time.Since(p.refusedSince) > time.Minute {
+		p.refusalPause = time.Now().Add(min(time.Duration(bytes/bytesPerSecond)*time.Second, maxPause))
+	}
+}
+
+func (p *Peer) isRefusalPaused() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Now().Before(p.refusalPause)
 }
 
 // noteCommit records a commit that is to be sent to the member.
@@ -242,7 +278,7 @@ func (p *Peer) noteWriteTime(took time.Duration) {
 	p.writeTime = took
 }
 
-// holdLog keeps the log above index until the member has it, for maxHoldTime at most.
+// holdLog keeps the log above index until the member has caught up, or makes no progress.
 func (p *Peer) holdLog(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -261,7 +297,7 @@ func (p *Peer) releaseLog() {
 func (p *Peer) heldAbove() (index uint64, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.logHold == nil || time.Now().After(p.logHold.until) {
+	if p.logHold == nil || p.openImages.Load() == 0 && time.Now().After(p.logHold.until) {
 		return 0, false
 	}
 	return p.logHold.index, true
@@ -279,6 +315,8 @@ func (p *Peer) Progress(id uint64) Progress {
 	if p.lagLocked() > 0 {
 		out.Stuck = time.Since(p.lagShrunk)
 	}
+	images := p.images.Load()
+	images.update(func() { out.Transfer = images.transfer })
 	return out
 }
 
@@ -301,8 +339,9 @@ type Progress struct {
 	// Start of the current time without failed calls; zero if the last call failed.
 	AnsweringSince time.Time
 	// Time since the member last came closer to the commit index; 0 if it has everything.
-	Stuck   time.Duration
-	Appends AppendStats // calls since the Node was opened
+	Stuck    time.Duration
+	Transfer Transfer
+	Appends  AppendStats // calls since the Node was opened
 }
 
 // AppendStats counts the calls with entries to a member, and has the durations in milliseconds of

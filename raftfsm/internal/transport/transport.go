@@ -2,6 +2,7 @@
 package transport
 
 import (
+	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -21,6 +22,7 @@ var (
 	// ErrImageDamaged: a database that another member has sent is incomplete or was changed.
 	ErrImageDamaged   = errors.New("raftfsm: the image was damaged on the way")
 	errReceivingImage = errors.New("raftfsm: this member is receiving a database")
+	errNotStored      = errors.New("raftfsm: the member could not store the entries")
 	errNoPreVote      = errors.New("raftfsm: the transport does not support pre-votes")
 	errMissingEntry   = errors.New("raftfsm: the log of this member ends before an entry that is to be sent")
 )
@@ -37,8 +39,7 @@ type Config struct {
 	// Returns the index of this member's newest snapshot, 0 if it has none.
 	SnapshotIndex func() uint64
 	CheckReadable func(index uint64) error // returns an error if an entry above index cannot be read
-	// ReceiveImage writes a leader's database to the disk. If that succeeds, it calls install while the file exists.
-	ReceiveImage func(data io.Reader, install func()) error
+	Images        Images
 	// Answer returns this member's answer to the Ask of another one.
 	Answer func(from raft.ServerID, q Question) bool
 	// Load, if set, returns the first of raft's entries with their data, which raft does not have.
@@ -49,6 +50,18 @@ type Config struct {
 	// Screen, if set, gets each call before raft, except heartbeats. It may change the call, and returns true if it has
 	// answered it. isOwn is set for calls that this member makes to itself.
 	Screen func(rpc *raft.RPC, isOwn bool) bool
+}
+
+// Images reads this member's database, and stores that of a leader.
+type Images interface {
+	// Bytes returns about how large an image is.
+	Bytes() int64
+	// OpenImage returns an image. With mustCheck, it first checks the whole database.
+	OpenImage(ctx context.Context, mustCheck bool) (size int64, _ io.ReadCloser, _ error)
+	// CanReceive returns an error unless the disk can be written, and has room for an image.
+	CanReceive(bytes int64) error
+	// Receive writes an image to the disk. If that succeeds, it calls install while the file exists.
+	Receive(data io.Reader, install func()) error
 }
 
 // Transport wraps raft's transport and adds what hashicorp/raft does not do:
@@ -63,7 +76,7 @@ type Config struct {
 //   - Members that were unreachable get their entries as soon as they answer.
 //   - A leader that has resigned sends nothing, so that the others elect another one. raft's
 //     heartbeats do not wait for the disk (raft#503).
-//   - A leader's database is received beside raft.
+//   - A leader's database is offered before it is sent, and is received beside raft.
 //   - This member can start an election at once.
 type Transport struct {
 	raft.Transport
@@ -164,6 +177,9 @@ func (t *Transport) AppendEntries(
 		*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, LastLog: req.PrevLogEntry + uint64(len(req.Entries)), Success: true}
 		return nil
 	}
+	if p.isRefusalPaused() {
+		return errNotStored
+	}
 	for {
 		if last, err := t.sendPart(id, at, p, req, resp); last || err != nil {
 			return err
@@ -214,6 +230,12 @@ func (t *Transport) sendAppend(
 		return err
 	}
 	p.noteAppend(req, resp)
+	// After a refusal raft would go back, entry by entry, until a call succeeds, and then retry without its pauses.
+	isOwnFault := !resp.Success && !resp.NoRetryBackoff && resp.Term == req.Term
+	if isOwnFault && resp.LastLog >= req.PrevLogEntry && resp.LastLog < LastIndexOf(req) {
+		p.noteRefusal(p.callBytes.Load())
+		return errNotStored
+	}
 	if len(req.Entries) > 0 {
 		p.noteWriteTime(time.Since(began))
 	}
@@ -224,26 +246,6 @@ func (t *Transport) sendAppend(
 // short connections, and have hung for others (raft#612).
 func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
-}
-
-// InstallSnapshot implements raft.Transport. The entries after the image stay in the log until the
-// member has them.
-func (t *Transport) InstallSnapshot(
-	id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
-	data io.Reader,
-) error {
-	p := t.Peer(id)
-	p.openImages.Add(1)
-	defer p.openImages.Add(-1)
-	p.holdLog(req.LastLogIndex)
-	t.cfg.Logger.Info("sending the whole database to a member: the log no longer has all entries that it needs",
-		"member", string(id), "bytes", req.Size)
-	err := t.Transport.InstallSnapshot(id, at, req, resp, data)
-	t.NoteCall(id, time.Time{}, false, err)
-	if err != nil || !resp.Success {
-		p.releaseLog()
-	}
-	return err
 }
 
 // RequestPreVote implements raft.WithPreVote.
@@ -264,7 +266,7 @@ func (t *Transport) Peer(id raft.ServerID) *Peer {
 	p := t.peers[id]
 	if p == nil {
 		p = newPeerState()
-		p.interrupted = t.interrupted
+		p.reset(t.interrupted)
 		t.peers[id] = p
 	}
 	return p

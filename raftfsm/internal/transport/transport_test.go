@@ -27,12 +27,17 @@ func newTestTransport(under raft.Transport) *Transport {
 		HasResigned: func() bool { return false },
 		Applied:     func() uint64 { return 0 }, Answer: func(raft.ServerID, Question) bool { return true },
 		IsFollower: func(uint64) bool { return true }, SnapshotIndex: func() uint64 { return 0 },
-		ReceiveImage: func(data io.Reader, install func()) error {
-			_, err := io.Copy(io.Discard, data)
-			install()
-			return err
-		},
+		Images: discardedImages{},
 	})
+}
+
+// discardedImages takes each image.
+type discardedImages struct{ Images }
+
+func (discardedImages) Receive(data io.Reader, install func()) error {
+	_, err := io.Copy(io.Discard, data)
+	install()
+	return err
 }
 
 func newIncomingTransport() *incomingTransport { return &incomingTransport{rpcs: make(chan raft.RPC)} }

@@ -3,6 +3,7 @@ package diskspace
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -67,6 +68,16 @@ func (m *Monitor) NearlyFull(bytes int64) (dir string, free, spare int64) {
 		}
 	}
 	return "", 0, 0
+}
+
+// CheckRoom returns an error if a disk would be nearly full with a second database of so many bytes.
+func (m *Monitor) CheckRoom(bytes int64) error {
+	dir, free, spare := m.NearlyFull(bytes)
+	if dir == "" {
+		return nil
+	}
+	return fmt.Errorf("the disk of %s has %s free, and needs %s for another copy of the database",
+		dir, fileutil.SizeText(free), fileutil.SizeText(bytes+spare))
 }
 
 // Needed returns with how few free bytes the disk of dir counts as nearly full.

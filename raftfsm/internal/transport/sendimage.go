@@ -1,0 +1,200 @@
+package transport
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// imageBytesPerPause is how many bytes of an image add a second to the pause after it.
+	imageBytesPerPause = 10 << 20
+	maxImagePause      = time.Hour
+)
+
+var (
+	errImagePaused = errors.New("raftfsm: the member has just been sent a database")
+	errOwnImage    = errors.New("cannot read its database")
+)
+
+// quoted matches the names of keys and users in an error. Findings must not have them, since people publish those.
+var quoted = regexp.MustCompile(`"(\\.|[^"\\])*"`)
+
+// Transfer is the state of a leader's database on its way to a member.
+type Transfer struct {
+	Sent, Bytes int64  // Bytes is 0 while no database is being sent
+	Error       string // why the last attempt has failed; empty after a success
+	IsOwnError  bool   // the leader had the error, not the member
+}
+
+// imageSender has what a leader knows of the images for one member, in one term.
+type imageSender struct {
+	ctx    context.Context // ends with the term
+	cancel context.CancelFunc
+
+	mu          sync.Mutex // guards the fields below
+	transfer    Transfer
+	count       int // images since the member last had all committed entries
+	pausedUntil time.Time
+	isSuspect   bool // the last image was sent whole, and not adopted
+}
+
+func newImageSender() *imageSender {
+	s := new(imageSender)
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	return s
+}
+
+// update calls f with the lock held.
+func (s *imageSender) update(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+// noteCaughtUp is called when the member has all committed entries.
+func (s *imageSender) noteCaughtUp() {
+	s.update(func() { s.transfer, s.count, s.pausedUntil = Transfer{}, 0, time.Time{} })
+}
+
+// noteResult records the end of an attempt, and reports whether its error is a new one. The pause doubles with each
+// image, also after a success: a member that is slower than the writes needs one image after the other.
+func (s *imageSender) noteResult(err error) (isNew bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last := s.transfer
+	s.transfer = Transfer{}
+	if err != nil {
+		_, isNetwork := errors.AsType[net.Error](err)
+		s.transfer.Error = quoted.ReplaceAllString(strings.TrimPrefix(err.Error(), "raftfsm: "), `"..."`)
+		s.transfer.IsOwnError = isNetwork || errors.Is(err, io.EOF) || errors.Is(err, errOwnImage)
+	}
+	if last.Bytes == 0 {
+		return err != nil && last.Error == ""
+	}
+	seconds := (1<<min(s.count, 12) - 1) * (1 + last.Sent/imageBytesPerPause)
+	s.pausedUntil = time.Now().Add(min(time.Duration(seconds)*time.Second, maxImagePause))
+	if last.Sent > 0 { // else the check has failed, or the flush
+		s.isSuspect = err != nil && last.Sent == last.Bytes
+	}
+	s.count++
+	return err != nil
+}
+
+// InstallSnapshot implements raft.Transport. It first offers the database, which costs next to nothing, and reads it
+// only if the member can take it. raft repeats a failed call within ten seconds. The entries after the image stay in
+// the log until the member has them.
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
+	_ io.Reader,
+) error {
+	p := t.Peer(id)
+	s := p.images.Load()
+	isPaused := false
+	s.update(func() { isPaused = time.Now().Before(s.pausedUntil) })
+	if isPaused {
+		return errImagePaused
+	}
+	p.openImages.Add(1)
+	defer p.openImages.Add(-1)
+	p.holdLog(req.LastLogIndex)
+
+	err := t.callWithImage(s.ctx, id, at, offerOf(*req, t.cfg.Images.Bytes()), resp, strings.NewReader(""))
+	isOlderRelease := err != nil && strings.Contains(err.Error(), tooShortText)
+	if isOlderRelease || err == nil && !resp.Success && resp.Term == req.Term {
+		err = t.sendImage(s, id, at, *req, resp)
+	}
+	if err != nil || !resp.Success {
+		p.releaseLog()
+	} else {
+		p.holdLog(req.LastLogIndex) // its time begins now
+	}
+	if s.noteResult(err) && s.ctx.Err() == nil {
+		t.cfg.Logger.Warn("a member needs the whole database, and has not got it; trying again",
+			"member", string(id), "error", err)
+	}
+	return err
+}
+
+// offerOf returns the offer of an image of about so many bytes. That is an image without bytes, which each earlier
+// release refuses with tooShortText. Peers, which raft no longer reads, has the size as 8 bytes, big-endian.
+//
+// The member answers with an error if it cannot take the image, with success if it does not need it, and else with
+// the term of the offer.
+func offerOf(req raft.InstallSnapshotRequest, bytes int64) *raft.InstallSnapshotRequest {
+	req.Size, req.Peers = 0, binary.BigEndian.AppendUint64(nil, uint64(bytes))
+	return &req
+}
+
+// offeredBytes returns the size in an offer. isOffer is false for an image.
+func offeredBytes(req *raft.InstallSnapshotRequest) (bytes int64, isOffer bool) {
+	if req.Size != 0 || len(req.Peers) != 8 {
+		return 0, false
+	}
+	return int64(binary.BigEndian.Uint64(req.Peers)), true
+}
+
+// sendImage sends the database. The member checks all of it, so this one does that only after a refusal, and while
+// no member waits for bytes: on a card, a check takes longer than the sending.
+func (t *Transport) sendImage(
+	s *imageSender, id raft.ServerID, at raft.ServerAddress, req raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse,
+) error {
+	isSuspect := false
+	s.update(func() { isSuspect, s.transfer.Bytes = s.isSuspect, t.cfg.Images.Bytes() })
+	size, image, err := t.cfg.Images.OpenImage(s.ctx, isSuspect)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errOwnImage, err)
+	}
+	defer func() { _ = image.Close() }() // it was only read
+	req.Size = size
+	s.update(func() { s.transfer.Bytes = size })
+	t.cfg.Logger.Info("sending the whole database to a member: the log no longer has all entries that it needs",
+		"member", string(id), "bytes", size)
+	err = t.callWithImage(s.ctx, id, at, &req, resp, countingImage{image, s})
+	t.NoteCall(id, time.Time{}, false, err)
+	return err
+}
+
+// callWithImage makes the call. It returns when ctx ends, since the answer can take minutes, and raft waits for this
+// call when it shuts down.
+func (t *Transport) callWithImage(
+	ctx context.Context, id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	answer, result := new(raft.InstallSnapshotResponse), make(chan error, 1)
+	// Owner: the transport below; ends with the answer, with data, or with its connection.
+	go func() { result <- t.Transport.InstallSnapshot(id, at, req, answer, data) }()
+	select {
+	case err := <-result:
+		*resp = *answer
+		return err
+	case <-ctx.Done():
+		return ErrDeposed
+	}
+}
+
+// countingImage counts the bytes that were read from an image.
+type countingImage struct {
+	image  io.Reader
+	sender *imageSender
+}
+
+// Read implements io.Reader.
+func (c countingImage) Read(b []byte) (int, error) {
+	n, err := c.image.Read(b)
+	c.sender.update(func() { c.sender.transfer.Sent += int64(n) })
+	if err != nil && err != io.EOF {
+		err = fmt.Errorf("%w: %w", errOwnImage, err)
+	}
+	return n, err
+}

@@ -1,0 +1,71 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// olderMember answers as earlier releases do, and takes an hour for an image.
+type olderMember struct {
+	*incomingTransport
+	received string
+}
+
+func (m *olderMember) InstallSnapshot(
+	_ raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
+	if req.Size == 0 {
+		return errors.New("raftfsm: the image was damaged on the way: it has 0 bytes, want more than its checksum")
+	}
+	all, err := io.ReadAll(data)
+	time.Sleep(time.Hour)
+	m.received, *resp = string(all), raft.InstallSnapshotResponse{Term: req.Term, Success: true}
+	return err
+}
+
+const testImage = "an image"
+
+func (discardedImages) Bytes() int64 { return int64(len(testImage)) }
+
+func (d discardedImages) OpenImage(context.Context, bool) (int64, io.ReadCloser, error) {
+	return d.Bytes(), io.NopCloser(strings.NewReader(testImage)), nil
+}
+
+// The log must stay for a transfer of any duration, and while the member makes progress afterwards. Otherwise it needs
+// the next image at once.
+func TestLongImageToAnOlderRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		member := &olderMember{incomingTransport: newIncomingTransport()}
+		k := newTestTransport(member)
+		defer k.Stop()
+		wantHold := func(want uint64) {
+			t.Helper()
+			if got, _ := k.NeededAbove(); got != want {
+				t.Errorf("the log stays above %d, want %d", got, want)
+			}
+		}
+		time.AfterFunc(59*time.Minute, func() { wantHold(7) })
+		req, resp := &raft.InstallSnapshotRequest{Term: 3, LastLogIndex: 7}, new(raft.InstallSnapshotResponse)
+		err := k.InstallSnapshot("b", "b", req, resp, nil)
+		if err != nil || !resp.Success || member.received != testImage {
+			t.Fatalf("got %+v, %v and %q, want the image sent", resp, err, member.received)
+		}
+		k.Peer("b").noteCommit(commitHint{index: 100})
+		for last := uint64(7); last < 10; last++ {
+			time.Sleep(maxHoldTime - time.Second)
+			wantHold(last)
+			stored := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: last, Entries: entries(3, last+1, last+1)}
+			k.Peer("b").noteAppend(stored, &raft.AppendEntriesResponse{Success: true})
+		}
+		time.Sleep(maxHoldTime + time.Second)
+		wantHold(0)
+	})
+}
