@@ -52,7 +52,7 @@ type Members interface {
 type Scrubber struct {
 	Members    Members
 	Interval   time.Duration // between two comparisons; the first one comes after a part of it
-	RetryAfter time.Duration // pause after a comparison that could not finish
+	RetryAfter time.Duration // first pause after a comparison that could not finish; it doubles
 	Logger     *slog.Logger
 
 	waitedRounds int // successive rounds that have waited for absent members
@@ -60,6 +60,7 @@ type Scrubber struct {
 
 // Run compares the members regularly until ctx ends.
 func (s *Scrubber) Run(ctx context.Context) {
+	retryAfter := s.RetryAfter
 	for next := s.Interval / 24; wait.Sleep(ctx.Done(), next); {
 		next = s.Interval
 		if !s.Members.Leading() {
@@ -70,8 +71,12 @@ func (s *Scrubber) Run(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			s.Logger.Warn("the members could not be compared; trying again soon", "error", err)
 		}
+		if done || s.waitedRounds > 0 {
+			retryAfter = s.RetryAfter
+		}
 		if !done {
-			next = min(s.RetryAfter, s.Interval)
+			next = min(retryAfter, s.Interval)
+			retryAfter = 2 * next // after a difference, each member reads its whole database
 		}
 	}
 }

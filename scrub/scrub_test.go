@@ -154,3 +154,27 @@ func TestAbsentMemberMayDecide(t *testing.T) {
 		}
 	})
 }
+
+// stuckMembers is a cluster whose wrong member cannot take the data of another one.
+type stuckMembers struct{ *fakeMembers }
+
+func (w stuckMembers) Rebuild(context.Context, uint64, uint64) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.rebuilds = append(w.rebuilds, "in vain")
+	return nil
+}
+
+// Each comparison that finds a difference makes all members read their whole databases.
+func TestLastingDifferenceIsComparedLessOften(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		w := &fakeMembers{order: []uint64{1, 2, 3}, data: map[uint64]string{1: "a", 2: "x", 3: "a"}}
+		ctx, cancel := context.WithTimeout(t.Context(), 48*time.Hour)
+		defer cancel()
+		log := slog.New(slog.DiscardHandler)
+		(&Scrubber{Members: stuckMembers{w}, Interval: 24 * time.Hour, RetryAfter: time.Minute, Logger: log}).Run(ctx)
+		if got := len(w.rebuilds); got < 2 || got > 13 {
+			t.Errorf("got %d comparisons in two days, want 2 to 13", got)
+		}
+	})
+}
