@@ -25,8 +25,8 @@ var ErrRebuilt = errors.New("this member had other data than most, or could not 
 const (
 	// compareTimeout limits how long another member may take to hash one part of its data.
 	compareTimeout = time.Minute
-	// checkTimeout limits how long it may take to check its whole database.
-	checkTimeout = 30 * time.Minute
+	// checkTimeout limits how long it may take to check its whole database, besides a second for each checkBytes.
+	checkTimeout, checkBytes = 30 * time.Minute, 256 << 10
 	// compareRetry is the pause after a comparison that failed.
 	compareRetry = time.Minute
 )
@@ -71,7 +71,7 @@ func (c *comparison) Ask(ctx context.Context, member uint64, q scrub.Question) (
 	}
 	timeout := compareTimeout
 	if q.Check {
-		timeout = checkTimeout
+		timeout = checkTimeout + time.Duration(c.store.Stats().FileBytes/checkBytes)*time.Second
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -163,11 +163,15 @@ func (c *comparison) runRebuilds(ctx context.Context) {
 			return
 		case from = <-c.rebuildFrom:
 		}
-		need := c.store.Stats().FileBytes
-		if dir, free, _ := c.disks.NearlyFull(need); dir != "" {
+		checkRoom := func() error { return c.disks.CheckRoom(c.store.Stats().FileBytes) }
+		if err := checkRoom(); err != nil {
 			c.log.Error("this member has other data than most, or cannot read its own, and no space for theirs: "+
-				"make room", "folder", dir, "free", free, "need", need)
-			continue
+				"make room", "error", err)
+		}
+		for checkRoom() != nil {
+			if !wait.Sleep(ctx.Done(), lookAgainPause) {
+				return
+			}
 		}
 		c.log.Error("this member has other data than most, or cannot read its own: getting theirs",
 			"from", fmt.Sprintf("%x", from))

@@ -18,7 +18,7 @@ import (
 	"limpet/sqlstore"
 )
 
-// copiesTimeout limits one call of another member for rows or records.
+// copiesTimeout limits how long another member may take for the next row or record.
 const copiesTimeout = time.Minute
 
 // copiesRequest asks another member for its records, or for the rows with IDs in [From, To).
@@ -125,8 +125,10 @@ func (p *peering) receiveCopies(ctx context.Context, member uint64, q copiesRequ
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline)/2) // if this member hangs, the next one is still asked
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	silence := time.AfterFunc(timeout, cancel)
+	defer silence.Stop()
 	request, err := json.Marshal(q)
 	if err != nil {
 		return err
@@ -139,7 +141,9 @@ func (p *peering) receiveCopies(ctx context.Context, member uint64, q copiesRequ
 		item := new(copiedItem)
 		err = decoder.Decode(item)
 		if err == nil {
+			silence.Stop()
 			err = fn(item)
+			silence.Reset(timeout)
 		}
 	}
 	if errors.Is(err, io.EOF) {

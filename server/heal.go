@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/internal/damage"
-	"limpet/internal/fileutil"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/server/internal/diskspace"
@@ -26,6 +25,9 @@ const (
 	maxStartPause   = 30 * time.Second
 	maxRunningPause = time.Hour
 )
+
+// lookAgainPause is the pause between two cheap looks at whether a repair has become possible.
+const lookAgainPause = 10 * time.Second
 
 // maxImagesForValues is how often a member asks for an image because of values that no source has.
 const maxImagesForValues = 3
@@ -115,7 +117,8 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 	p.damage.Found(file, cause)
 	setStage(p.cfg.Doing, "waiting: for a good copy of the damaged database", nil)
 	_, err := runUntilFailure(ctx, p.life, func(ctx context.Context) (struct{}, error) {
-		for pause := firstHealPause; ; pause = min(2*pause, maxStartPause) {
+		for pause := firstHealPause; ; pause *= 2 {
+			began, before := time.Now(), p.prospects(ctx, disks)
 			err := p.replaceDatabase(ctx, isOpen, disks)
 			if err == nil {
 				return struct{}{}, nil
@@ -127,7 +130,11 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 			p.log.Warn("waiting for a good copy of the database from another member. "+
 				"If none will come back, stop this one and run the command",
 				"command", offline.SalvageCommand(p.dir.Path()), "file", file, "error", err)
-			if !wait.Sleep(ctx.Done(), pause) {
+			pause = min(pause, max(maxStartPause, 100*time.Since(began)), maxRunningPause)
+			for left := pause; left > 0 && p.prospects(ctx, disks) == before; left -= lookAgainPause {
+				wait.Sleep(ctx.Done(), min(left, lookAgainPause))
+			}
+			if !wait.Sleep(ctx.Done(), firstHealPause/10) {
 				return struct{}{}, fmt.Errorf("stopped before the database was repaired: %w", ctx.Err())
 			}
 		}
@@ -137,6 +144,18 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 	}
 	p.log.Warn("this member has got a good copy of its database, and starts again", "file", file)
 	return errStartAgain
+}
+
+// prospects returns a text that changes when another attempt to repair the database may have another result: when
+// boards come or go, open their databases or get a leader, and when the disk gets room.
+func (p *peering) prospects(ctx context.Context, disks *diskspace.Monitor) string {
+	var facts []string
+	for _, board := range p.local.FindOtherBoards(ctx) {
+		facts = append(facts, fmt.Sprint(board.ID, len(board.Members) > 0, board.Leader != 0))
+	}
+	slices.Sort(facts)
+	info, err := os.Stat(p.dir.Database())
+	return fmt.Sprint(facts, err == nil && disks.CheckRoom(info.Size()) == nil)
 }
 
 // offerRemains gives other members also the rows that SQLite cannot reach. They may need one before they can send an
@@ -198,13 +217,8 @@ func (p *peering) makeRoomForImage(disks *diskspace.Monitor, mayRemove bool, rec
 	if err != nil {
 		return nil // it takes no room
 	}
-	dir, free, _ := disks.NearlyFull(info.Size())
-	if dir == "" {
-		return nil
-	}
-	if !mayRemove {
-		return fmt.Errorf("the disk of %s has %s free, and a second database needs %s: make room",
-			dir, fileutil.SizeText(free), fileutil.SizeText(info.Size()))
+	if err := disks.CheckRoom(info.Size()); err == nil || !mayRemove {
+		return err
 	}
 	if err := receive(io.Discard); err != nil {
 		return err

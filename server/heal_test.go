@@ -3,8 +3,10 @@ package server
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,8 +21,10 @@ import (
 
 	"limpet/internal/fileutil"
 	"limpet/internal/member/settings"
+	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
+	"limpet/testlog"
 	"limpet/testtime"
 )
 
@@ -320,6 +324,43 @@ func testNoRoomForASecondDatabase(t *testing.T) {
 	start(t, cfgs[0]).wantHealed()
 	if info, err := os.Stat(file + sqlstore.ReplacedSuffix); err == nil && info.Size() > 0 {
 		t.Errorf("the damaged database still takes %d bytes", info.Size())
+	}
+}
+
+// slowMachine makes an attempt to repair a database take time. Files take none here, so its connections do.
+type slowMachine struct{ *sim.Host }
+
+func (m slowMachine) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	time.Sleep(500 * time.Millisecond)
+	return m.Host.DialContext(ctx, network, address)
+}
+
+// Each attempt reads the whole database, and may write a copy of it.
+func TestLongWaitForAGoodDatabase(t *testing.T) { simulate(t, testLongWaitForAGoodDatabase) }
+
+func testLongWaitForAGoodDatabase(t *testing.T) {
+	cfgs := stoppedWithData(t, 3)
+	editDatabase(t, cfgs[0], zeroFirstBlock)
+	cfgs[0].Machine = slowMachine{cfgs[0].Machine.(*sim.Host)}
+	logs, ended := new(testlog.Buffer), make(chan error, 1)
+	log := slog.New(slog.NewTextHandler(logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	// Owner: the test; ends with the repair.
+	go func() {
+		_, err := Start(t.Context(), cfgs[0], log)
+		ended <- err
+	}()
+	time.Sleep(time.Hour)
+	if got := strings.Count(logs.String(), "waiting for a good copy of the database"); got == 0 || got > 40 {
+		t.Errorf("got %d attempts in an hour, want 1 to 40", got)
+	}
+	startAll(t, cfgs[1:]...)
+	select {
+	case err := <-ended:
+		if !errors.Is(err, errStartAgain) {
+			t.Errorf("got %v, want a repair", err)
+		}
+	case <-time.After(time.Minute):
+		t.Error("no repair within a minute after the others have returned")
 	}
 }
 
