@@ -29,6 +29,7 @@ type (
 	BackupReport   = report.BackupReport
 	DamageReport   = report.DamageReport
 	RotationReport = report.RotationReport
+	TransferReport = report.TransferReport
 	WitnessReport  = report.WitnessReport
 	Health         = report.Health
 	DiskHealth     = report.DiskHealth
@@ -169,6 +170,9 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 				p.SinceAnswer = s.peers.lastAnswers.silence(m.ID, p.SinceAnswer)
 			}
 			r.ContactMs, r.StuckMs = max(p.SinceAnswer.Milliseconds(), -1), p.Stuck.Milliseconds()
+			if t := report.TransferReport(p.Transfer); t != (report.TransferReport{}) {
+				r.Transfer = &t
+			}
 		}
 		for _, d := range answers {
 			if at := d.DroppedWrites[m.ID]; at.After(r.DroppedWritesAt) {

@@ -129,6 +129,9 @@ var (
 			Advise("To use it for real, give it a backup:").Run("limpet backup enable PLACE")
 	NotCatchingUp = declare("not-catching-up", Members, Warning).
 			Advise("Check both, or write less. This shows what is written:").Run("limpet wear")
+	TransferFails = declare("transfer-fails", Members, Warning).follows(DiskError, LowSpace).
+			Advise("Fix that error. The leader retries by itself.")
+	CatchingUp     = declare("catching-up", Members, Note).Advise("Wait until it has stored and checked all of it.")
 	VersionsDiffer = declare("versions-differ", Members, Note).
 			Advise("Upgrade the older ones, one at a time. Before each:").Run("limpet member can-stop")
 	MoreVoters = declare("more-voters", Members, Note).
@@ -141,7 +144,7 @@ var (
 		// After an outage of the line, a post about WebhookFails would only be noise.
 	WebhookFails = declare("webhook-fails", Members, Warning).with(NotPosted).
 			Advise("Check --notify-url, and whether this board can reach it. " +
-			"The member reads the URL at its start, and repeats a failed post within an hour.")
+			"The member reads the URL at its start, and repeats a refused post within an hour.")
 )
 
 // The findings about disks.

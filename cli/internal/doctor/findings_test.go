@@ -459,6 +459,15 @@ func testFacts(t *testing.T) {
 		"stuck member": {func(_ *report, c *board) {
 			c.StuckMs = 90_000
 		}, []string{attention, "[not-catching-up]"}},
+		"member that receives the database": {func(_ *report, c *board) {
+			c.StuckMs, c.Transfer = 90_000, &cluster.TransferReport{Sent: 300 << 20, Bytes: 2 << 30}
+		}, []string{attention, "[catching-up]", "[next-loss]", "![not-catching-up]"}},
+		"member that cannot take the database": {func(_ *report, c *board) {
+			c.StuckMs, c.Transfer = 90_000, &cluster.TransferReport{Error: "open image.tmp: read-only file system"}
+		}, []string{attention, "[transfer-fails]", "![not-catching-up]"}},
+		"leader that cannot send the database": {func(_ *report, c *board) {
+			c.Transfer = &cluster.TransferReport{Error: "cannot read its database: I/O error", IsOwnError: true}
+		}, []string{attention, "[transfer-fails]"}},
 		"lost writes": {func(_ *report, c *board) {
 			c.HasLostWrites, c.Health = true, nil
 		}, []string{attention, "[lost-writes]"}},

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/raftfsm"
 )
@@ -32,7 +33,7 @@ func (m *MemberReport) cannotWrite() bool { return m.DiskError != "" || m.Stalle
 
 // isLost reports whether a quorum cannot count on the member.
 func (m *MemberReport) isLost() bool {
-	return !m.Answers || m.cannotWrite() || m.TestWrite == WriteMissing
+	return !m.Answers || m.cannotWrite() || m.TestWrite == WriteMissing || m.Transfer != nil
 }
 
 // mayAdviseRemoval reports whether a majority works. Else the fault may lie with the member that has asked the others.
@@ -197,10 +198,11 @@ func (r *Report) assessMember(m *MemberReport) {
 			}
 		}
 		r.add(f)
-	case m.DiskError != "":
+	case m.DiskError != "" && (m.Transfer == nil || m.Transfer.Error != ""): // else the error is out of date
 		r.add(finding.DiskError.About(name, finding.Sentence(name+" cannot write to its disk: "+m.DiskError, name)))
 	case m.StalledMs > 0:
 		r.add(finding.DiskStalled.About(name, "The disk of "+name+" has stalled for "+durationText(m.StalledMs)+"."))
+	case m.Transfer != nil:
 	case m.StuckMs >= stuckLagMillis:
 		text := name + " is not catching up: its line or its disk is slower than the writes."
 		r.add(finding.NotCatchingUp.About(name, text))
@@ -210,10 +212,30 @@ func (r *Report) assessMember(m *MemberReport) {
 		text := fmt.Sprintf("%s has a slow disk: one write in a hundred takes %d ms or more.", name, m.SyncMicro/1000)
 		r.add(finding.SlowDisk.About(name, text))
 	}
+	if m.Answers && m.Transfer != nil {
+		r.add(transferFinding(name, m.Transfer))
+	}
 	if m.HasLostWrites && m.Health == nil { // else it has a finding with the details
 		kind := finding.LostWrites.Advise("This says where they are, when it is run there:").Run("limpet status")
 		r.add(kind.About(name, "The cluster has lost acknowledged writes, which "+name+" still has."))
 	}
+}
+
+// transferFinding is for a member that needs the leader's whole database.
+func transferFinding(name string, t *TransferReport) finding.Finding {
+	f := finding.CatchingUp.About(name, name+" needs a copy of the leader's database.")
+	if t.Error != "" {
+		machine := name
+		if t.IsOwnError {
+			machine = "the leader"
+		}
+		text := f.Text + " The last attempt failed on " + machine + ": " + t.Error + "."
+		f = finding.TransferFails.About(name, text)
+	}
+	if t.Bytes > 0 {
+		f.Text += " It has received " + fileutil.SizeText(t.Sent) + " of " + fileutil.SizeText(t.Bytes) + "."
+	}
+	return f
 }
 
 // durationText returns milliseconds for people, in one unit.

@@ -96,6 +96,8 @@ type MemberReport struct {
 	Damage  *DamageReport  `json:"damage,omitempty"`  // nil if its disk has changed nothing
 	Health  *Health        `json:"health,omitempty"`  // nil for a witness, an earlier release, or without an answer
 
+	Transfer *TransferReport `json:"transfer,omitempty"` // nil unless it needs the leader's whole database
+
 	// TestWrite is "stored" or "missing" after a committed test write; empty for a witness of an earlier release.
 	TestWrite WriteResult `json:"test_write,omitempty"`
 	// Unreached names a working voter that this one cannot call. TestWrite is "missing" then.
@@ -104,6 +106,14 @@ type MemberReport struct {
 	HasLostWrites bool `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
 	// DroppedWritesAt is when another member found that this one had started without entries that it had confirmed.
 	DroppedWritesAt time.Time `json:"dropped_writes_at,omitzero"`
+}
+
+// TransferReport is the state of the leader's database on its way to a member.
+type TransferReport struct {
+	Sent       int64  `json:"sent_bytes"`
+	Bytes      int64  `json:"bytes"`                     // 0 between two attempts
+	Error      string `json:"error,omitempty"`           // why the last attempt has failed
+	IsOwnError bool   `json:"error_on_leader,omitempty"` // else the member had the error
 }
 
 // BackupReport has the state of the continuous backup on one member. archive.State explains the fields.

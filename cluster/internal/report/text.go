@@ -23,6 +23,7 @@ const (
 	StateDamaged   = "damaged"
 	StateSlowDisk  = "slow disk"
 	StateStuck     = "not catching up"
+	stateReceiving = "catching up"
 )
 
 // State returns the worst that is known of the member.
@@ -30,6 +31,8 @@ func (m *MemberReport) State() string {
 	switch {
 	case !m.Answers:
 		return StateAway
+	case m.Transfer != nil && m.Transfer.Error == "":
+		return stateReceiving
 	case m.DiskError != "":
 		return StateDiskError
 	case m.StalledMs > 0:
@@ -38,7 +41,7 @@ func (m *MemberReport) State() string {
 		return StateDamaged
 	case m.SyncMicro >= raftfsm.SlowSync.Microseconds():
 		return StateSlowDisk
-	case m.StuckMs >= stuckLagMillis:
+	case m.StuckMs >= stuckLagMillis, m.Transfer != nil:
 		return StateStuck
 	}
 	return StateOK
