@@ -32,7 +32,7 @@ FUZZTIME ?= 30s
 export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
-.PHONY: aged compile-race e2e-board quick rules test-plain test-32 stories golden sim-owner
+.PHONY: aged compile-race e2e-board quick rules test-plain test-32 stories golden sim-owner sim-day
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -145,6 +145,9 @@ sim: ## seeded stories on whole members in simulated time: SEEDS=N of them, or S
 sim-owner: ## the same for the stories of an owner who errs
 	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run TestOwnerErrs ./internal/testbed/stories \
 		-first-seed=$(or $(SEED),1) -seeds=$(or $(SEEDS),$(if $(SEED),1,1000))
+
+sim-day: ## each lasting trouble for a simulated day: RUN=dead_member for some
+	$(GO) test -count=1 -timeout 24h -v -run 'TestLastingTrouble/$(RUN)' ./internal/testbed/stories -trouble-time=24h
 
 sim-broken: ## the stories must find the fault of each build that is broken on purpose
 	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/testbed/stories -broken

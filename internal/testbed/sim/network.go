@@ -38,6 +38,7 @@ type line struct {
 	Line
 	cut       bool
 	busyUntil time.Time // when the last byte will have been sent
+	sent      int64     // bytes
 }
 
 func newNetwork() *Network {
@@ -120,6 +121,16 @@ func (n *Network) SetBuffers(bytes int) {
 	n.bufferBytes = bytes
 }
 
+// SentBytes returns how many bytes all hosts have sent, without those that a cut has dropped.
+func (n *Network) SentBytes() (bytes int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, l := range n.lines {
+		bytes += l.sent
+	}
+	return bytes
+}
+
 func (n *Network) lineLocked(r route) *line {
 	if n.lines[r] == nil {
 		n.lines[r] = new(line)
@@ -134,6 +145,7 @@ func (l *line) send(bytes int) time.Time {
 		sent = sent.Add(time.Duration(bytes) * time.Second / time.Duration(l.BytesPerSecond))
 	}
 	l.busyUntil = sent
+	l.sent += int64(bytes)
 	return sent.Add(l.delay())
 }
 

@@ -20,7 +20,7 @@ import (
 )
 
 // ask sends a request to the admin socket of a board. It returns nil if that fails.
-func (s *ownerStory) ask(b *board, method, path string) *cluster.Report {
+func (s *story) ask(b *board, method, path string) *cluster.Report {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return b.host.DialContext(ctx, "unix", filepath.Join(b.member.DataDir, datadir.AdminSocket))
 	}
@@ -40,7 +40,7 @@ func (s *ownerStory) ask(b *board, method, path string) *cluster.Report {
 }
 
 // findingOf returns the finding of a kind that a board has; nil if it has none, or does not answer.
-func (s *ownerStory) findingOf(b *board, kind finding.Kind) *finding.Finding {
+func (s *story) findingOf(b *board, kind finding.Kind) *finding.Finding {
 	if r := s.ask(b, http.MethodGet, "/cluster"); r != nil {
 		if i := slices.IndexFunc(r.Findings, kind.Matches); i >= 0 {
 			return &r.Findings[i]

@@ -72,6 +72,7 @@ type story struct {
 
 	backup      server.Backup // of all members
 	memoryBytes int64         // of each member; 0: that of the process
+	configure   func(*board)  // if set, it changes the settings of each new member
 
 	recorder
 	records        *records
@@ -218,6 +219,9 @@ func (s *story) addMember() *board {
 	}
 	cfg.Backup, cfg.MemoryBytes = s.backup, s.memoryBytes
 	b.member = &cfg
+	if s.configure != nil {
+		s.configure(b)
+	}
 	b.web = &http.Transport{DialContext: s.clientHost.DialContext, DisableCompression: true}
 
 	var err error
