@@ -145,7 +145,7 @@ var allowedImports = []importRule{
 	}},
 	{"server/internal/notify", []string{"internal/events", "internal/finding", "internal/proxyenv"}},
 	{"server/internal/salvage", []string{"raftfsm", "txn", "login", "auth", "v2tree", "sqlstore"}},
-	{"internal/autocompact", []string{"internal/wait"}},
+	{"internal/autocompact", []string{"internal/damage", "internal/wait"}},
 	{"server/internal/diskspace", []string{"server/datadir", "internal/fileutil", "internal/wait"}},
 	{"server/internal/liveness", []string{"raftfsm"}},
 	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore"}},
@@ -192,7 +192,7 @@ var allowedImports = []importRule{
 	}},
 	{"backup", []string{
 		"internal/encryption", "txn", "sqlstore", "safefile", "textfile", "internal/fileutil", "internal/damage",
-		"internal/proxyenv",
+		"internal/proxyenv", "internal/wait",
 	}},
 	{"cluster", []string{
 		"cluster/internal/report", "internal/finding", "internal/events", "internal/member/keymemory",

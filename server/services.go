@@ -149,6 +149,7 @@ func (s *services) runBackground(p *peering) error {
 	compactor := &autocompact.Compactor{
 		Retention: retention, Revision: s.state.store.Rev, IsLeading: s.replica.node.Leading,
 		Compact: s.replica.compact, Logger: s.env.log.Logger,
+		File: s.replica.dir.Database() + autocompact.FileSuffix, Cluster: s.replica.clusterID(),
 	}
 	run(s.state.lessor.Run)
 	run(s.streams.Run)

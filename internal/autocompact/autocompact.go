@@ -6,11 +6,17 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
+	"limpet/internal/damage"
 	"limpet/internal/wait"
 )
+
+// FileSuffix follows the path of the database in that of Compactor.File. Earlier releases know such a name as
+// limpet's, so they can still erase the data directory.
+const FileSuffix = ".compaction"
 
 // Retention says how much history is kept: that of a period, or a number of revisions. The zero value keeps all.
 type Retention struct {
@@ -51,8 +57,12 @@ func ParseRetention(mode, s string) (Retention, error) {
 // Compactor proposes compactions while this member leads, by etcd's rules. In mode periodic it notes the revision ten
 // times per period (per hour, if the period is longer), and compacts to the revision of one period ago. In mode
 // revision it compacts every five minutes, and keeps the given number of revisions.
+//
+// A period is time for which this member has run, also before a restart. So no wrong clock can shorten it.
 type Compactor struct {
 	Retention Retention
+	File      string // keeps the samples across restarts
+	Cluster   uint64
 	Revision  func() int64
 	IsLeading func() bool
 	Compact   func(ctx context.Context, rev int64) error
@@ -62,7 +72,18 @@ type Compactor struct {
 const (
 	revisionInterval = 5 * time.Minute
 	samplesPerPeriod = 10
+	// maxSamples bounds the size of the file. A period of more than ten days gets its samples less often.
+	maxSamples = 2400
+	// savePause is the time between two writes of the file. A power cut delays compaction by about that much.
+	savePause = 15 * time.Minute
 )
+
+// samples is the content of Compactor.File.
+type samples struct {
+	Cluster  uint64        `json:"cluster"`     // after a restore, the same revisions may be younger
+	Interval time.Duration `json:"interval_ns"` // the member has run at least this long between two samples
+	Revs     []int64       `json:"revisions"`   // the oldest first
+}
 
 // Run compacts until ctx ends.
 func (c *Compactor) Run(ctx context.Context) {
@@ -75,18 +96,30 @@ func (c *Compactor) Run(ctx context.Context) {
 }
 
 func (c *Compactor) runPeriodic(ctx context.Context) {
-	interval := max(min(c.Retention.period, time.Hour)/samplesPerPeriod, time.Millisecond)
-	retained := int(c.Retention.period/interval) + 1
-	samples := []int64{c.Revision()}
-	last, since, pause := int64(0), time.Now(), c.Retention.period
-	for wait.Sleep(ctx.Done(), interval) {
-		// samples[0] is the revision of one period ago.
-		if rev := samples[0]; time.Since(since) >= pause && rev != last && c.compactTo(ctx, rev) {
-			last, since, pause = rev, time.Now(), min(c.Retention.period, time.Hour)
+	period := c.Retention.period
+	interval := max(min(period, time.Hour)/samplesPerPeriod, period/maxSamples, time.Millisecond)
+	retained := int((period-1)/interval) + 2
+	var s samples
+	if damage.ReadSealed(c.File, &s) != nil || s.Cluster != c.Cluster || s.Interval != interval {
+		s = samples{c.Cluster, interval, []int64{c.Revision()}}
+	}
+	saved, savedAt := s.Revs, time.Now()
+	save := func() {
+		if !slices.Equal(s.Revs, saved) { // an idle member stops writing after a period
+			saved, savedAt = s.Revs, time.Now()
+			_ = damage.WriteSealed(c.File, s) // a failure only delays compaction after the next start
 		}
-		samples = append(samples, c.Revision())
-		if len(samples) > retained {
-			samples = samples[1:]
+	}
+	defer save()
+	last, next := int64(0), time.Now()
+	for wait.Sleep(ctx.Done(), interval) {
+		s.Revs = append(s.Revs[max(len(s.Revs)+1-retained, 0):], c.Revision())
+		isDue := len(s.Revs) == retained && !time.Now().Before(next)
+		if rev := s.Revs[0]; isDue && rev != last && c.compactTo(ctx, rev) { // rev is one period old
+			last, next = rev, time.Now().Add(min(period, time.Hour))
+		}
+		if time.Since(savedAt) >= savePause {
+			save()
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"reflect"
 	"sync"
 	"testing"
@@ -53,6 +54,7 @@ func (c *compactionRecorder) run(t *testing.T, keep Retention, for_ time.Duratio
 		go func() {
 			defer close(done)
 			(&Compactor{
+				File:      filepath.Join(t.TempDir(), "samples"),
 				Retention: keep, Revision: func() int64 { return c.minute() + 1 }, IsLeading: c.leads,
 				Compact: c.compact, Logger: slog.New(slog.DiscardHandler),
 			}).Run(ctx)
@@ -138,6 +140,7 @@ func TestPeriodicWithoutChangesCompactsOnce(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		(&Compactor{
+			File:      filepath.Join(t.TempDir(), "samples"),
 			Retention: Retention{period: time.Minute}, Revision: func() int64 { return 5 },
 			IsLeading: func() bool { return true },
 			Compact:   func(context.Context, int64) error { asked++; return nil },
@@ -197,6 +200,7 @@ func TestFailedCompactionIsNotForgotten(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
 			(&Compactor{
+				File:      filepath.Join(t.TempDir(), "samples"),
 				Retention: keep, Revision: func() int64 { return 5 },
 				IsLeading: func() bool { return true },
 				Compact: func(_ context.Context, rev int64) error {
@@ -236,6 +240,7 @@ func TestPeriodicWithATinyPeriod(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
 		defer cancel()
 		(&Compactor{
+			File:      filepath.Join(t.TempDir(), "samples"),
 			Retention: keep, Revision: func() int64 { return 5 },
 			IsLeading: func() bool { return true },
 			Compact:   func(context.Context, int64) error { return nil },
