@@ -157,7 +157,8 @@ func TestChartMatchesOverlays(t *testing.T) {
 // another image.
 func TestValues(t *testing.T) {
 	got := render(t, "token.value=0123", "s3.bucket=boards", "s3.folder=kitchen", "s3.port=9000",
-		"resources.limits.memory=2Gi", "replicas=2", "image=registry.example/limpet:v1", "storage.size=20Gi")
+		"resources.limits.memory=2Gi", "replicas=2", "image=registry.example/limpet:v1", "storage.size=20Gi",
+		"historyRetention=0")
 	secret := got["Secret limpet-token"]
 	if secret == nil || secret["stringData"].(map[string]any)["token"] != "0123" {
 		t.Errorf("secret: got %v, want the token", secret)
@@ -167,6 +168,7 @@ func TestValues(t *testing.T) {
 	for name, want := range map[string]string{
 		"LIMPET_S3_BUCKET": "boards", "LIMPET_S3_FOLDER": "kitchen", "LIMPET_S3_ENDPOINT": "s3.amazonaws.com",
 		"LIMPET_S3_SECRET_KEY": "limpet-s3", "LIMPET_S3_ENDPOINT_CA": "/etc/limpet/s3/ca.crt", "LIMPET_BOOTSTRAP_EXPECT": "2",
+		"LIMPET_AUTO_COMPACTION_RETENTION": "0",
 	} {
 		if !strings.Contains(fmt.Sprint(env[name]), want) {
 			t.Errorf("%s: got %v, want %s", name, env[name], want)

@@ -11,6 +11,9 @@ storage:
   # StorageClass of the volumes; empty: the cluster's default. It cannot be changed later.
   className: ""
 
+# How long old versions of keys are kept; 0: until a client compacts, or the quota is full.
+historyRetention: 24h
+
 token:
   # Secret that has the cluster's token under the key token.
   secret: limpet-token

@@ -65,6 +65,9 @@ spec:
         # So many found the cluster, when there is none; all others join it.
         - name: LIMPET_BOOTSTRAP_EXPECT
           value: "3"
+        # Without it, old versions of keys stay until they fill the quota. "0" keeps all.
+        - name: LIMPET_AUTO_COMPACTION_RETENTION
+          value: 24h
         - name: LIMPET_JOIN
           value: limpet.$(NAMESPACE).svc
         # A name, as addresses come and go with pods: another pod may have that of a

@@ -20,6 +20,9 @@
 {{- include "limpet.patch" (dict "container" $container "file" (.root.Files.Get "manifests/overlays/witness/kustomization.yaml")) }}
 {{- include "limpet.variables" (dict "container" $container "env" (list (dict "name" "LIMPET_BOOTSTRAP_EXPECT" "value" (toString $replicas)))) }}
 {{- end }}
+{{- if not (kindIs "invalid" $values.historyRetention) }}
+{{- include "limpet.variables" (dict "container" $container "env" (list (dict "name" "LIMPET_AUTO_COMPACTION_RETENTION" "value" (toString $values.historyRetention)))) }}
+{{- end }}
 {{- if $values.tls }}
 {{- include "limpet.patch" (dict "container" $container "file" (.root.Files.Get "manifests/components/tls/kustomization.yaml")) }}
 {{- end }}
