@@ -96,7 +96,7 @@ func (d Dir) list() ([]Snapshot, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.Bytes, s.Location = info.Size(), d.File(e.Name())
+		s.Bytes, s.Modified, s.Location = info.Size(), info.ModTime(), d.File(e.Name())
 		out = append(out, s)
 	}
 	return sortByTime(out), nil

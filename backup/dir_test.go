@@ -99,7 +99,11 @@ func TestTake(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantFiles(t, d.Path, s.Name)
-		if all, err := d.List(t.Context()); err != nil || fmt.Sprint(all) != fmt.Sprint([]Snapshot{s}) || s.Compressed != compress {
+		all, err := d.List(t.Context())
+		if len(all) == 1 {
+			s.Modified = all[0].Modified
+		}
+		if err != nil || fmt.Sprint(all) != fmt.Sprint([]Snapshot{s}) || s.Compressed != compress {
 			t.Errorf("listed %+v, %v; want %+v", all, err, s)
 		}
 		c, db, err := Open(t.Context(), s.Location, t.TempDir(), nil)

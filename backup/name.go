@@ -27,7 +27,7 @@ type Snapshot struct {
 	Created    time.Time `json:"created"`
 	Bytes      int64     `json:"bytes"` // size of the file or object
 	Location   string    `json:"location"`
-	Modified   time.Time `json:"-"` // when it was stored, by the store's clock; only set in a bucket
+	Modified   time.Time `json:"-"` // when it was stored, by the store's clock; only set by List
 	Compressed bool      `json:"compressed"`
 	etag       string    // the store's hash of an object that Put has uploaded
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"limpet/internal/fileutil"
 )
@@ -43,11 +44,17 @@ type Place interface {
 // nil.
 type Progress func(done, total int64)
 
-// sortByTime sorts snapshots by their time, the oldest first.
+// sortByTime sorts snapshots by the times in their names, the oldest first. After a clock was ahead, names stay ahead
+// to keep that order. Such a snapshot then gets the time at which it was stored.
 func sortByTime(all []Snapshot) []Snapshot {
 	slices.SortFunc(all, func(a, b Snapshot) int {
 		return cmp.Or(a.Created.Compare(b.Created), strings.Compare(a.Name, b.Name))
 	})
+	for i, s := range all {
+		if time.Until(s.Created) > time.Hour && s.Modified.Unix() > 0 && s.Modified.Before(s.Created) {
+			all[i].Created = s.Modified.UTC().Truncate(time.Second)
+		}
+	}
 	return all
 }
 

@@ -42,8 +42,8 @@ func (t *Taken) Path() string { return t.file.Name() }
 // the clock is wrong.
 func (t *Taken) NameIn(all []Snapshot, series string, now time.Time) string {
 	for _, s := range all {
-		if s.Series == series && now.Unix() <= s.Created.Unix() {
-			now = s.Created.Add(time.Second)
+		if named, _ := parseName(s.Name); s.Series == series && now.Unix() <= named.Created.Unix() {
+			now = named.Created.Add(time.Second)
 		}
 	}
 	return fileName(series, now, t.Contents.Compressed != "" && !t.Contents.Encrypted)

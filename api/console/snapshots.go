@@ -49,7 +49,7 @@ func (s *snapshotList) read(l *listing) {
 	if _, err := os.Stat(s.dir.Path); !errors.Is(err, os.ErrNotExist) { // the first snapshot makes it
 		l.snapshots, l.err = s.dir.List(context.Background())
 	}
-	slices.SortFunc(l.snapshots, func(a, b backup.Snapshot) int { return b.Created.Compare(a.Created) })
+	slices.Reverse(l.snapshots) // the newest first
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.current = nil
