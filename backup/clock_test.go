@@ -1,15 +1,11 @@
 package backup
 
 import (
-	"context"
 	"crypto/x509"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
-
-	"limpet/testtime"
 )
 
 // TestWrongClock checks that the error blames the clock, and not the keys, if a store refuses requests
@@ -59,34 +55,12 @@ func TestCertificateOutOfTime(t *testing.T) {
 func TestRetryWhenClockIsSetBack(t *testing.T) {
 	k := newTestKeeper(t, "0 0 1 1 *") // once a year
 	k.lead, k.bucket.out = true, true
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	// Owner: this test; ends with cancel.
-	wg.Go(func() { k.Run(ctx) })
-	sleep := func() time.Duration {
-		t.Helper()
-		select {
-		case d := <-k.slept:
-			return d
-		case <-time.After(testtime.Limit()):
-			t.Fatal("Run does not sleep")
-			return 0
+	runs := k.runFor(time.Hour, func(elapsed time.Duration) {
+		if elapsed == overdueDelay+probePause {
+			k.advance(-1000 * day)
 		}
-	}
-	pass := func(set time.Duration) {
-		t.Helper()
-		k.advance(sleep() + set)
-		k.wake <- time.Time{}
-	}
-	pass(0)                      // the first run follows, and fails
-	pass(-1000 * 24 * time.Hour) // the clock is set right
-	for range 3 {
-		pass(0)
-	}
-	sleep()
-	cancel()
-	wg.Wait()
-	if len(k.outcomes) < 2 {
-		t.Errorf("%d runs an hour after the first one failed, want another", len(k.outcomes))
+	})
+	if len(runs) < 2 {
+		t.Errorf("%d runs an hour after the first one failed, want another", len(runs))
 	}
 }

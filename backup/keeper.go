@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"limpet/internal/damage"
+	"limpet/internal/wait"
 )
 
 // KeeperConfig has the settings of a Keeper, and its connections to the member.
@@ -63,6 +64,7 @@ type Outcome struct {
 type Keeper struct {
 	cfg          KeeperConfig
 	sawOtherDisk atomic.Bool // the folder was on another disk than the data directory
+	onlyUpload   bool        // see once; only set in the Keeper of one run
 }
 
 // NewKeeper returns a keeper. It does not check cfg.
@@ -83,74 +85,123 @@ const (
 	// maxSleep limits the time between two checks of the clock. A board without a battery-backed clock may
 	// correct its time by years after the start.
 	maxSleep = 15 * time.Minute
-	// retryDelay is the time from a failed snapshot to the next attempt.
-	retryDelay = 30 * time.Minute
+	// probePause is the time between two probes after a failure. With probeTimeout, it is a minute.
+	probePause   = 45 * time.Second
+	probeTimeout = 15 * time.Second
+	// maxRetryPause limits the time between two attempts, if the probe does not show why they fail.
+	maxRetryPause = 3 * time.Hour
 )
 
 // Run takes snapshots until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
-	due := func() time.Time { return k.firstRun(ctx) }
-	at := due()
-	for {
-		now := k.cfg.Now()
-		if !now.Before(at) {
-			err := k.Once(ctx)
-			due = func() time.Time { return k.nextRun(err) }
-			at = due()
-			continue
+	now := k.cfg.Now()
+	pause := min(overdueDelay, k.cfg.Schedule.Next(now).Sub(now))
+	var last time.Time
+	var r retry
+	for isFirst := true; wait.For(ctx.Done(), k.cfg.Sleep(pause)); isFirst = false {
+		now, r.waited = k.cfg.Now(), r.waited+pause
+		if isFirst {
+			last = k.lastRun(ctx, now.Add(-pause)) // NTP has probably set the clock by now
+		} else if now.Before(last) {
+			last = now // the clock was set back
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-k.cfg.Sleep(min(at.Sub(now), maxSleep)):
+		if !now.Before(k.cfg.Schedule.Next(last)) {
+			r = k.attempt(ctx, r, false)
+			last = k.cfg.Now()
+		} else if r.Err != nil && k.isRetryDue(ctx, r) {
+			r = k.attempt(ctx, r, r.Snapshot.Name != "")
 		}
-		if next := due(); next.Before(at) {
-			at = next // the clock was set back
+		pause = min(k.cfg.Schedule.Next(last).Sub(k.cfg.Now()), maxSleep)
+		if r.Err != nil {
+			pause = min(pause, probePause)
 		}
 	}
 }
 
-// firstRun returns when the first run is due: by the schedule, or after overdueDelay if a run was missed
-// since the newest snapshot.
-func (k *Keeper) firstRun(ctx context.Context) time.Time {
-	now := k.cfg.Now()
-	at := k.cfg.Schedule.Next(now)
-	due := now.Add(overdueDelay)
-	ctx, cancel := context.WithTimeout(ctx, folderTimeout)
+// lastRun returns when the newest snapshot was taken. It returns the zero time if that snapshot still needs its
+// upload, or if it seems to be from after the start: then one of the two clocks was wrong.
+func (k *Keeper) lastRun(ctx context.Context, start time.Time) time.Time {
+	state, _ := inTime(ctx, k.cfg.Dir, func() (seriesState, error) { return k.readState(), nil })
+	taken := cmp.Or(state.Taken, state.Snapshot.Created)
+	if taken.After(start) || k.uploads() && state.Uploaded != state.uploadName() {
+		return time.Time{}
+	}
+	return taken
+}
+
+func (k *Keeper) uploads() bool { return k.cfg.Bucket != nil && k.cfg.Leading() }
+
+// retry is the state of the attempts after a failure.
+type retry struct {
+	Outcome       // of the last attempt
+	pause, waited time.Duration
+	isBlocked     bool // the probe shows the cause
+}
+
+// attempt makes a run, and returns the state that follows r.
+func (k *Keeper) attempt(ctx context.Context, r retry, onlyUpload bool) retry {
+	o := k.once(ctx, onlyUpload)
+	if o.Err == nil || ctx.Err() != nil {
+		return retry{}
+	}
+	pause := min(max(4*r.pause, probePause), maxRetryPause)
+	return retry{Outcome: o, pause: pause, isBlocked: k.probe(ctx, o) != nil}
+}
+
+// isRetryDue reports whether a cause that the probe has shown has ended, or else whether the pause has.
+func (k *Keeper) isRetryDue(ctx context.Context, r retry) bool {
+	if r.isBlocked {
+		return k.probe(ctx, r.Outcome) == nil
+	}
+	return r.waited >= r.pause
+}
+
+// probe returns an error if a run would fail like the last one. It reads no data, and writes at most an empty file.
+func (k *Keeper) probe(ctx context.Context, last Outcome) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	isFresh := func(s Snapshot) bool { return s.Series == k.cfg.Series() && k.cfg.Schedule.Next(s.Created).After(now) }
-	if all, err := k.cfg.Dir.List(ctx); err == nil && slices.ContainsFunc(all, isFresh) {
-		return at
+	full, isFull := errors.AsType[*noRoomError](last.Err)
+	if bucket, ok := k.cfg.Bucket.(*Bucket); ok && !isFull && last.Snapshot.Name != "" && k.uploads() {
+		objects, name := bucketObjects{bucket}, ".probe-"+last.Snapshot.Series
+		err := objects.Write(ctx, name, nil)
+		if err == nil {
+			_ = objects.Remove(ctx, name) // the key may lack the right; the next probe has the same name
+		}
+		return err
 	}
-	if due.Before(at) {
-		return due
-	}
-	return at
-}
-
-// nextRun returns when the next run is due after one that ended with err.
-func (k *Keeper) nextRun(err error) time.Time {
-	now := k.cfg.Now()
-	at := k.cfg.Schedule.Next(now)
-	if retry := now.Add(retryDelay); err != nil && retry.Before(at) {
-		return retry
-	}
-	return at
+	_, err := inTime(ctx, k.cfg.Dir, func() (any, error) {
+		if isFull {
+			return nil, checkSpace(full.dir, full.bytes)
+		}
+		if err := k.createFolder(); err != nil {
+			return nil, err
+		}
+		p, err := newPart(k.cfg.Dir.Path)
+		if err != nil {
+			return nil, err
+		}
+		return nil, p.remove()
+	})
+	return err
 }
 
 // Once takes a snapshot now if something has changed, and removes snapshots beyond the retention. It logs
 // errors.
-func (k *Keeper) Once(ctx context.Context) error {
-	o := k.runGuarded(ctx)
+func (k *Keeper) Once(ctx context.Context) error { return k.once(ctx, false).Err }
+
+// once is Once. With onlyUpload, it takes no snapshot if the folder has a good one: each retry of an upload would
+// otherwise push an older snapshot out of the retention.
+func (k *Keeper) once(ctx context.Context, onlyUpload bool) Outcome {
+	o := k.runGuarded(ctx, onlyUpload)
 	if ctx.Err() != nil {
-		return ctx.Err() // the member is stopping
+		return Outcome{Err: ctx.Err()} // the member is stopping
 	}
 	if k.cfg.Done != nil {
 		k.cfg.Done(o)
 	}
 	switch {
 	case o.Err != nil:
-		k.cfg.Logger.Error("the scheduled snapshot failed; older snapshots are kept; trying again later", "error", o.Err, "again", k.nextRun(o.Err).UTC().Format(time.RFC3339))
+		k.cfg.Logger.Error("the scheduled snapshot failed; older snapshots are kept; trying again", "error", o.Err)
 	case o.Taken:
 		k.cfg.Logger.Info("took a snapshot", "file", o.Snapshot.Location, "bytes", o.Snapshot.Bytes)
 	default:
@@ -159,7 +210,7 @@ func (k *Keeper) Once(ctx context.Context) error {
 	if o.Cleanup != nil {
 		k.cfg.Logger.Warn(CleanupFailed, "error", o.Cleanup)
 	}
-	return o.Err
+	return o
 }
 
 // CleanupFailed is the message for Outcome.Cleanup in the log and in limpet status.
@@ -179,7 +230,7 @@ func (k *Keeper) run(ctx context.Context, series string, o Outcome) Outcome {
 	if o.Taken {
 		o.Cleanup = errors.Join(o.Cleanup, k.prune(ctx, k.cfg.Dir, series))
 	}
-	if k.cfg.Bucket == nil || !k.cfg.Leading() {
+	if !k.uploads() {
 		return o
 	}
 	var uploaded bool
@@ -208,6 +259,9 @@ type seriesState struct {
 	UploadedBytes int64  `json:"uploaded_bytes,omitempty"` // its size in the bucket; 0: as in the folder
 	Key           uint32 `json:"key,omitempty"`            // tag of the public key when Snapshot was taken
 	Encrypted     bool   `json:"encrypted,omitempty"`      // Snapshot is encrypted in the folder
+
+	// Taken is the time of the clock when Snapshot was taken. Its name has a later one if the clock was once ahead.
+	Taken time.Time `json:"taken,omitzero"`
 }
 
 // readState returns the stored state, or the zero value if there is none, it is damaged, or the folder no longer
@@ -246,7 +300,7 @@ func (k *Keeper) takeIfChanged(ctx context.Context, series string, use keyUse) (
 		state = seriesState{} // otherwise a member without changes would keep no good snapshot of its data
 	}
 	at := k.cfg.Position()
-	if state.Snapshot.Name != "" && state.Position == at {
+	if state.Snapshot.Name != "" && (state.Position == at || k.onlyUpload) {
 		return state, false, nil
 	}
 	// The raft index also grows with entries that change no data, such as those of elections.
@@ -265,7 +319,7 @@ func (k *Keeper) takeIfChanged(ctx context.Context, series string, use keyUse) (
 	}
 	state = seriesState{
 		Snapshot: s, Position: c.position(), Digest: c.Digest, Key: use.key.Tag(), Encrypted: c.Encrypted,
-		Uploaded: state.Uploaded, UploadedBytes: state.UploadedBytes,
+		Uploaded: state.Uploaded, UploadedBytes: state.UploadedBytes, Taken: k.cfg.Now(),
 	}
 	return state, true, k.writeState(state)
 }

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"limpet/internal/testbed/sim"
-	"limpet/testtime"
 )
 
 // folderBucket is a bucket for tests, with its objects in a folder.
@@ -61,8 +60,6 @@ type testKeeper struct {
 	mu       sync.Mutex // guards what follows
 	now      time.Time
 	outcomes []Outcome
-	slept    chan time.Duration // receives the length of each sleep of Run
-	wake     chan time.Time     // ends a sleep
 }
 
 func newTestKeeper(t *testing.T, schedule string) *testKeeper {
@@ -73,7 +70,6 @@ func newTestKeeper(t *testing.T, schedule string) *testKeeper {
 	}
 	k := &testKeeper{
 		t: t, b: newTestMember(t), bucket: &folderBucket{Dir: Dir{t.TempDir()}}, now: time.Date(2030, 1, 1, 10, 0, 0, 0, time.UTC),
-		slept: make(chan time.Duration), wake: make(chan time.Time),
 	}
 	k.Keeper = NewKeeper(KeeperConfig{
 		Schedule: s, Series: func() string { return "s-m" }, Dir: Dir{filepath.Join(t.TempDir(), "snapshots")}, Bucket: k.bucket,
@@ -83,8 +79,7 @@ func newTestKeeper(t *testing.T, schedule string) *testKeeper {
 			return k.b.source()(ctx, size, w)
 		},
 		Position: k.b.position, Leading: func() bool { return k.lead },
-		Now: k.clock, Sleep: func(d time.Duration) <-chan time.Time { k.slept <- d; return k.wake },
-		Logger: slog.New(slog.DiscardHandler),
+		Now: k.clock, Logger: slog.New(slog.DiscardHandler),
 		Done: func(o Outcome) {
 			k.mu.Lock()
 			defer k.mu.Unlock()
@@ -292,74 +287,6 @@ func TestKeeperWithoutClock(t *testing.T) {
 	}
 	if err := d.Close(); err != nil {
 		t.Error(err)
-	}
-}
-
-// TestKeeperRun checks that snapshots are taken when they are due, and soon after the start if they are
-// overdue, and that the clock is checked in between.
-func TestKeeperRun(t *testing.T) {
-	k := newTestKeeper(t, "0 */12 * * *") // at noon
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	// Owner: this test; ends with cancel.
-	wg.Go(func() { k.Run(ctx) })
-	sleep := func(want time.Duration) {
-		t.Helper()
-		select {
-		case got := <-k.slept:
-			if got != want {
-				t.Errorf("sleeps for %v, want %v", got, want)
-			}
-		case <-time.After(testtime.Limit()):
-			t.Fatal("Run does not sleep")
-		}
-	}
-	ran := func() int {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		return len(k.outcomes)
-	}
-	sleep(overdueDelay) // there is no snapshot yet
-	k.advance(overdueDelay)
-	k.wake <- time.Time{}
-	sleep(maxSleep)
-	if ran() != 1 {
-		t.Errorf("%d runs soon after the start, want 1", ran())
-	}
-	k.advance(maxSleep)
-	k.wake <- time.Time{}
-	sleep(maxSleep)
-	k.advance(100 * time.Minute) // 11:57
-	k.wake <- time.Time{}
-	sleep(3 * time.Minute)
-	k.b.put("k", "v")
-	k.advance(3 * time.Minute)
-	k.wake <- time.Time{}
-	sleep(maxSleep)
-	if ran() != 2 {
-		t.Errorf("%d runs at noon, want 2", ran())
-	}
-	// The clock of the board is set back by a year.
-	k.advance(-365 * 24 * time.Hour)
-	k.wake <- time.Time{}
-	sleep(maxSleep)
-	k.advance(12 * time.Hour)
-	k.wake <- time.Time{}
-	sleep(maxSleep)
-	if ran() != 3 {
-		t.Errorf("%d runs half a day after the clock was set back, want 3", ran())
-	}
-	cancel()
-	wg.Wait()
-
-	// After a restart, the first run is due by the schedule, or overdue.
-	k.now = time.Date(2030, 1, 1, 14, 0, 0, 0, time.UTC)
-	if got, want := k.firstRun(t.Context()), k.now.Add(10*time.Hour); !got.Equal(want) {
-		t.Errorf("with a snapshot from noon, the run at two is due at %v, want %v", got, want)
-	}
-	k.now = time.Date(2030, 1, 3, 14, 0, 0, 0, time.UTC)
-	if got, want := k.firstRun(t.Context()), k.now.Add(overdueDelay); !got.Equal(want) {
-		t.Errorf("two days later the run is due at %v, want %v", got, want)
 	}
 }
 

@@ -25,7 +25,7 @@ func inTime[T any](ctx context.Context, d Dir, do func() (T, error)) (T, error) 
 
 // runGuarded does the same as run, but returns when ctx ends or the folder stops answering. The run may then stay
 // behind in a call of the file system, but it does not use the member's data any more.
-func (k *Keeper) runGuarded(ctx context.Context) Outcome {
+func (k *Keeper) runGuarded(ctx context.Context, onlyUpload bool) Outcome {
 	series := k.cfg.Series()
 	ready, err := inTime(ctx, k.cfg.Dir, func() (o Outcome, err error) {
 		if err := k.createFolder(); err != nil {
@@ -41,7 +41,7 @@ func (k *Keeper) runGuarded(ctx context.Context) Outcome {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	source := &guardedSource{source: k.cfg.Source, dir: k.cfg.Dir, fail: cancel}
-	run := &Keeper{cfg: k.cfg}
+	run := &Keeper{cfg: k.cfg, onlyUpload: onlyUpload}
 	run.cfg.Source = source.write
 	waiting, stopWaiting := context.WithCancel(context.Background())
 	defer stopWaiting()

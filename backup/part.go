@@ -172,8 +172,16 @@ func checkSpace(dir string, bytes int64) error {
 	if err == nil && free < bytes+reserved {
 		err = fmt.Errorf("the disk of %s has %s free, but a snapshot needs %s: make room, or give another folder",
 			dir, fileutil.WholeSizeText(free), fileutil.WholeSizeText(bytes+reserved))
+		return &noRoomError{err, dir, bytes}
 	}
 	return err
+}
+
+// noRoomError is the error of checkSpace, with its arguments.
+type noRoomError struct {
+	error
+	dir   string
+	bytes int64
 }
 
 // diskSpace returns how much space is free on the disk of dir, and how much of it is reserved for other

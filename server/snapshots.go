@@ -40,7 +40,7 @@ func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func()
 				r.wear.Add(wear.Snapshots, out.Snapshot.Bytes, snapshotSyncs)
 			}
 			if out.Err != nil {
-				r.log.RaiseBriefly(finding.SnapshotFailed, "the scheduled snapshot failed", "error", out.Err)
+				r.log.Keep(finding.SnapshotFailed, "the scheduled snapshot failed", "error", out.Err)
 			} else {
 				r.log.End(finding.SnapshotFailed)
 			}

@@ -20,8 +20,13 @@ func (k Kind) key() string { return k.ID + " " + k.subject }
 // Raise logs a warning, and keeps it as a finding. If its cause can end while the member runs, the caller must call
 // End or EndWhen.
 func (l *Log) Raise(k Kind, msg string, args ...any) {
-	l.Notices.addPermanent(k, k.key(), noticeText(msg, args))
+	l.Keep(k, msg, args...)
 	l.Warn(msg, args...)
+}
+
+// Keep is Raise without the line in the log.
+func (l *Log) Keep(k Kind, msg string, args ...any) {
+	l.Notices.addPermanent(k, k.key(), noticeText(msg, args))
 }
 
 // RaiseBriefly keeps a finding for noticeTTL, and logs nothing.
