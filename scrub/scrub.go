@@ -64,7 +64,7 @@ func (s *Scrubber) Run(ctx context.Context) {
 	for next := s.Interval / 24; wait.Sleep(ctx.Done(), next); {
 		next = s.Interval
 		if !s.Members.Leading() {
-			s.waitedRounds = 0
+			s.waitedRounds, next = 0, s.Interval/24 // a new leader does not know when the last comparison was
 			continue
 		}
 		done, err := s.compare(ctx)

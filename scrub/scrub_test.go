@@ -178,3 +178,25 @@ func TestLastingDifferenceIsComparedLessOften(t *testing.T) {
 		}
 	})
 }
+
+// TestNewLeaderCompares checks that a member that begins to lead does not wait a day, which a board that is off each
+// night never has.
+func TestNewLeaderCompares(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		w := &fakeMembers{order: []uint64{1}, data: map[uint64]string{1: "a"}}
+		ctx, cancel := context.WithTimeout(t.Context(), 12*time.Hour)
+		defer cancel()
+		members := lateLeader{w, time.Now().Add(90 * time.Minute)}
+		(&Scrubber{Members: members, Interval: 24 * time.Hour, Logger: slog.New(slog.DiscardHandler)}).Run(ctx)
+		if w.asked != 1 {
+			t.Errorf("got %d comparisons, want 1", w.asked)
+		}
+	})
+}
+
+type lateLeader struct {
+	*fakeMembers
+	from time.Time
+}
+
+func (l lateLeader) Leading() bool { return time.Now().After(l.from) }
