@@ -67,7 +67,7 @@ func (r *Roster) losses() map[uint64]time.Time {
 	defer r.mu.Unlock()
 	out := make(map[uint64]time.Time)
 	for id, c := range r.confirmed {
-		if !c.LostAt.IsZero() && time.Since(c.LostAt) < report.RecentDamage {
+		if !c.LostAt.IsZero() && time.Since(c.LostAt).Abs() < report.RecentDamage {
 			out[id] = c.LostAt
 		}
 	}

@@ -448,6 +448,9 @@ func testFacts(t *testing.T) {
 		"old damage": {func(_ *report, c *board) {
 			c.Damage = &cluster.DamageReport{Found: 1, Repaired: 1, LastFound: now.AddDate(0, -2, 0)}
 		}, []string{healthy, "note [disk-damage]"}},
+		"damage while the clock was ahead": {func(_ *report, c *board) {
+			c.Damage = &cluster.DamageReport{Found: 1, Repaired: 1, LastFound: now.AddDate(10, 0, 0)}
+		}, []string{healthy, "note [disk-damage]"}},
 		"two on one machine": {func(r *report, c *board) {
 			r.Members[1].PeerURLs, c.PeerURLs = []string{"https://10.0.0.2:2380"}, []string{"https://10.0.0.2:2390"}
 		}, []string{attention, "[next-loss]", "!" + survives}},

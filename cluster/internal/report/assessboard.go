@@ -40,7 +40,7 @@ func (r *Report) assessDamage(name string, d *DamageReport) {
 	case len(d.Files) > 0:
 		f.Text += " Not repaired yet: " + strings.Join(d.Files, ", ") + "."
 		f.Remedy, f.Command = strings.TrimSpace(f.Remedy+" If it is not repaired soon, run there:"), "limpet check"
-	case time.Since(d.LastFound) > RecentDamage:
+	case time.Since(d.LastFound).Abs() > RecentDamage: // a wrong clock may have put it into the future
 		f.Level = finding.Note
 	}
 	r.add(f)
