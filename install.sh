@@ -730,7 +730,7 @@ refuse_to_stop_cluster() {
 	[ -z "$WITNESS" ] || role=witness
 	said=$(fact stop-refusal $role ${at:+"--address=$at"}) || said='limpet cannot tell whether the cluster goes on'
 	if [ -n "$said" ] && would_restart "$@"; then
-		fatal "this run would restart $NAME, and $said. Bring the missing member back first, or set INSTALL_LIMPET_FORCE_RESTART=true. Nothing was changed"
+		fatal "this run would restart $NAME, and $said. Fix that first, or set INSTALL_LIMPET_FORCE_RESTART=true. Nothing was changed"
 	fi
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
 
 	"limpet/textfile"
 )
@@ -35,13 +36,19 @@ func ReadPair(certFile, keyFile string) (*tls.Certificate, error) {
 	return &pair, nil
 }
 
+// bundle has the certificates of at least one CA.
+type bundle struct {
+	certs []*x509.Certificate
+	pool  *x509.CertPool // the same
+}
+
 // readBundle reads the certificates of CAs from a PEM file.
-func readBundle(file string) (*x509.CertPool, error) {
+func readBundle(file string) (*bundle, error) {
 	rest, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}
-	pool, found := x509.NewCertPool(), false
+	b := &bundle{pool: x509.NewCertPool()}
 	for {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
@@ -51,13 +58,13 @@ func readBundle(file string) (*x509.CertPool, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
-		pool.AddCert(cert)
-		found = true
+		b.pool.AddCert(cert)
+		b.certs = append(b.certs, cert)
 	}
-	if !found {
+	if len(b.certs) == 0 {
 		return nil, fmt.Errorf("%s holds no certificate in PEM", file)
 	}
-	return pool, nil
+	return b, nil
 }
 
 // readCRL returns the revoked serial numbers. As in etcd (transport.checkCRL), the issuer and the dates of
@@ -89,10 +96,6 @@ func allowsBothUsages(c *x509.Certificate) bool {
 	if len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0 {
 		return true
 	}
-	server, client := false, false
-	for _, u := range c.ExtKeyUsage {
-		server = server || u == x509.ExtKeyUsageServerAuth || u == x509.ExtKeyUsageAny
-		client = client || u == x509.ExtKeyUsageClientAuth || u == x509.ExtKeyUsageAny
-	}
-	return server && client
+	has := func(u x509.ExtKeyUsage) bool { return slices.Contains(c.ExtKeyUsage, u) }
+	return has(x509.ExtKeyUsageAny) || has(x509.ExtKeyUsageServerAuth) && has(x509.ExtKeyUsageClientAuth)
 }

@@ -49,7 +49,7 @@ type Guard struct {
 	cfg        Config
 	serverCert *watchedFiles[*tls.Certificate] // nil: Config.Issued
 	clientCert *watchedFiles[*tls.Certificate]
-	trustedCAs *watchedFiles[*x509.CertPool] // nil: Config.Authority, or the CAs of the system
+	trustedCAs *watchedFiles[*bundle] // nil: Config.Authority, or the CAs of the system
 	revoked    *watchedFiles[map[string]bool]
 }
 
@@ -67,7 +67,8 @@ func Open(cfg Config) (*Guard, error) {
 		g.clientCert, errs[1] = g.watchPair(f.CallerCert, f.CallerKey)
 	}
 	if f.TrustedCA != "" {
-		g.trustedCAs, errs[2] = watchFiles(cfg.Logger, func() (*x509.CertPool, error) { return readBundle(f.TrustedCA) }, f.TrustedCA)
+		read := func() (*bundle, error) { return readBundle(f.TrustedCA) }
+		g.trustedCAs, errs[2] = watchFiles(cfg.Logger, read, f.TrustedCA)
 	}
 	if f.CRL != "" {
 		g.revoked, errs[3] = watchFiles(cfg.Logger, func() (map[string]bool, error) { return readCRL(f.CRL) }, f.CRL)
@@ -81,18 +82,9 @@ func Open(cfg Config) (*Guard, error) {
 // Reread reads all files now, even if they have not changed. Otherwise, changed files are read at the next
 // handshake. If a file cannot be read, its last good content stays in use, and the error names the file.
 func (g *Guard) Reread() error {
-	var errs []error
-	if g.serverCert != nil {
-		errs = append(errs, g.serverCert.reread())
-	}
+	errs := []error{g.serverCert.reread(), g.trustedCAs.reread(), g.revoked.reread()}
 	if g.clientCert != g.serverCert {
 		errs = append(errs, g.clientCert.reread())
-	}
-	if g.trustedCAs != nil {
-		errs = append(errs, g.trustedCAs.reread())
-	}
-	if g.revoked != nil {
-		errs = append(errs, g.revoked.reread())
 	}
 	return errors.Join(errs...)
 }
@@ -177,7 +169,7 @@ func (g *Guard) tlsConfig(pair *tls.Certificate) *tls.Config {
 func (g *Guard) roots(browser bool) *x509.CertPool {
 	switch {
 	case g.trustedCAs != nil:
-		return g.trustedCAs.get()
+		return g.trustedCAs.get().pool
 	case g.cfg.Authority != nil:
 		return g.cfg.Authority(browser)
 	}

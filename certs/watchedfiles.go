@@ -55,8 +55,11 @@ func (w *watchedFiles[T]) refresh() {
 }
 
 // reread reads the files even if they have not changed. If that fails, it returns the error and keeps the old
-// content.
+// content. It does nothing on nil.
 func (w *watchedFiles[T]) reread() error {
+	if w == nil {
+		return nil
+	}
 	was := w.current.Load()
 	now := &fileContent[T]{infos: w.stat()}
 	if now.value, now.err = w.read(); now.err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -11,11 +12,16 @@ import (
 	"limpet/cli/internal/canstop"
 	"limpet/cli/printer"
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/server"
 )
 
 // memberVotes needs only fields that the reports of older releases have: it runs before an upgrade.
 func memberVotes(r *cluster.Report) (v canstop.Votes) {
+	// Open connections outlive a certificate. New ones fail if the certificate of either side is unusable.
+	if i := slices.IndexFunc(r.Findings, finding.CertificateUnusable.Matches); i >= 0 {
+		return canstop.Votes{Obstacle: strings.TrimSuffix(r.Findings[i].Text, ".")}
+	}
 	hasVote := false
 	for _, m := range r.Members {
 		if m.Role != "leader" && m.Role != "voter" && m.Role != "witness" {
@@ -55,8 +61,9 @@ func testedReport(ctx context.Context, admin *server.Admin) (*cluster.Report, er
 func memberCanStopCommand() *cli.Command {
 	return &cli.Command{
 		Name: "can-stop", Usage: "check that the cluster goes on while the member on this machine is stopped",
-		Description: canstop.Description + "\nThe other voters prove their disks by a test write. Run it as root.",
-		Flags:       []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()},
+		Description: canstop.Description + "\nThe other voters prove their disks by a test write. Run it as root.\n" +
+			"It also fails while a certificate of a member has expired.",
+		Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()},
 		Action: func(c *cli.Context) error {
 			dir, err := connect.DataDir(c)
 			if err != nil {

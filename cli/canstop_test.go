@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"limpet/cluster"
+	"limpet/internal/finding"
 )
 
 func TestCanStop(t *testing.T) {
@@ -60,6 +61,21 @@ func TestCanStop(t *testing.T) {
 		}
 		if got := memberVotes(r).Verdict(); got.CanStop != want {
 			t.Errorf("%s: got %+v, want %v", members, got, want)
+		}
+	}
+}
+
+func TestCanStopWithCertificates(t *testing.T) {
+	canStop := map[finding.Kind]bool{finding.CertificateExpires: true, finding.CertificateUnusable: false}
+	for kind, want := range canStop {
+		for _, owner := range []string{"a", "b"} {
+			r := &cluster.Report{Member: "a", Findings: finding.List{kind.About(owner, "It ends.")}}
+			for _, id := range []string{"a", "b", "c"} {
+				r.Members = append(r.Members, cluster.MemberReport{ID: id, Role: "voter", Answers: true})
+			}
+			if got := memberVotes(r).Verdict(); got.CanStop != want {
+				t.Errorf("%s on %s: got %+v, want %v", kind.ID, owner, got, want)
+			}
 		}
 	}
 }

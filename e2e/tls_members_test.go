@@ -277,3 +277,36 @@ func (k *kubeadmCluster) add() {
 		k.t.Errorf("want four voters, got\n%s", out)
 	}
 }
+
+// TestExpiredCertificate checks that every member reports the expired certificate of one, until it is renewed.
+func TestExpiredCertificate(t *testing.T) {
+	k := newKubeadm(t, 3)
+	k.checkReplication("before")
+	wantEverywhere := func(isExpired bool) {
+		t.Helper()
+		for _, m := range k.members {
+			run := func(args ...string) proc.Result {
+				args = append(args, "--data-dir", m.DataDir, "--output", "json")
+				return proc.Command{Path: proc.Binary(t, proc.Limpet), Args: args}.Run(t)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+			defer cancel()
+			err := proc.Eventually(ctx, 100*time.Millisecond, func() error {
+				doctor, stop := run("doctor"), run("member", "can-stop")
+				isReported := doctor.Code == 1 && strings.Contains(doctor.Stdout, `"certificate-unusable"`)
+				if isReported != isExpired || (stop.Code != 0) != isExpired {
+					return fmt.Errorf("%s: got %s and %s", m.Name, doctor.Stdout, stop.Stdout)
+				}
+				return nil
+			})
+			if err != nil {
+				t.Fatalf("expired %v: %v", isExpired, err)
+			}
+		}
+	}
+	k.ca.Issue(pki.Leaf{CN: "m3", Names: loopbackNames, Until: time.Now().Add(-time.Minute)}).Copy(t, k.peers[2])
+	wantEverywhere(true)
+	k.ca.Issue(pki.Leaf{CN: "m3", Names: loopbackNames}).Copy(t, k.peers[2])
+	wantEverywhere(false)
+	k.checkReplication("after")
+}

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"math"
 	"os"
 	"slices"
@@ -84,6 +86,7 @@ func (h *healthReader) readBoard() *cluster.Health {
 	written := h.wear.Report(nil)
 	out := &cluster.Health{WearSeconds: written.Seconds, Card: written.Device}
 	out.SnapshotsElsewhere, out.Findings = h.hasSnapshotElsewhere()
+	out.Findings = append(out.Findings, h.checkCertificates()...)
 	endurance, _ := written.LifeBasis()
 	if days := written.LifeDays(endurance); !math.IsInf(days, 0) {
 		out.CardDays, out.CardLife = days, written.LifeText(endurance)
@@ -115,6 +118,19 @@ func (h *healthReader) readBoard() *cluster.Health {
 		})
 	}
 	return out
+}
+
+// checkCertificates returns the findings about the certificate files in use, and sets their metric.
+func (h *healthReader) checkCertificates() (found finding.List) {
+	var end int64
+	visit := func(file string, c *x509.Certificate, err error) {
+		end = min(cmp.Or(end, math.MaxInt64), c.NotAfter.Unix())
+		found = append(found, finding.OfCertificate(finding.ThisMember, file, c, err)...)
+	}
+	h.cfg.ClientCerts.VisitExpiries(visit)
+	h.cfg.PeerCerts.VisitExpiries(visit)
+	h.monitor.certificatesEnd.Set(float64(end))
+	return found
 }
 
 // showDisksToMeter lets each report of the wear look at the member's disks.

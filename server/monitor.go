@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/cluster"
@@ -45,6 +46,8 @@ type monitor struct {
 	urlErr   error                        // why the URL of the webhook could not be read
 	latest   atomic.Pointer[finding.List] // nil before the first look
 
+	certificatesEnd prometheus.Gauge
+
 	// The fields below are only for the goroutine of run.
 	verdict  *events.Damper
 	findings map[string]*loggedFinding // by notify.Key; those that have ended stay, for their dampers
@@ -68,6 +71,11 @@ func newMonitor(env *environment, all *events.Log) *monitor {
 	}
 	m.verdict = events.NewDamper(strings.TrimSpace(last), findingSettle)
 	env.metrics.WatchFindings(m.latest.Load)
+	m.certificatesEnd = prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "limpet_certificate_expiry_timestamp_seconds",
+		Help: "Unix time at which the first of this member's certificate files expires, at most a minute old; 0: none.",
+	})
+	env.metrics.Registry.MustRegister(m.certificatesEnd)
 	return m
 }
 

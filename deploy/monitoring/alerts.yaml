@@ -57,7 +57,8 @@ groups:
           summary: '{{ $labels.instance }} has no witness that works'
           description: >-
             The witness has not joined, is off or cut off, or cannot write to its disk. With two boards, the next loss
-            stops the cluster. See limpet status on the board, and limpet witness status on the witness.
+            stops the cluster. See limpet status on the board, and limpet witness status on the witness. If you have
+            removed the witness for good, turn --expect-witness off.
 
       - alert: LimpetWitnessDiskChangesData
         expr: max by (job) (limpet_witness_damaged{job=~"limpet.*"}) == 1
@@ -263,6 +264,22 @@ groups:
           summary: 'The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} wrong'
           description: limpet does not mind, but certificates and logs do, and Kubernetes. Is there a time server that it reaches?
 
+      # If a program renews certificates that last 90 days or less, lower the 30 days.
+      - alert: LimpetCertificateExpires
+        expr: (limpet_certificate_expiry_timestamp_seconds{job=~"limpet.*"} > 0) - time() < 30 * 86400 > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
+          description: limpet doctor names the file. Renew it, and replace the file; the member needs no restart.
+
+      - alert: LimpetCertificateExpired
+        expr: (limpet_certificate_expiry_timestamp_seconds{job=~"limpet.*"} > 0) <= time()
+        labels: {severity: critical}
+        annotations:
+          summary: 'A certificate of {{ $labels.instance }} has expired'
+          description: Open connections go on, but new ones fail. limpet doctor names the file. Restart no member until it is replaced.
+
       - alert: LimpetFilesRunOut
         expr: os_fd_used{job=~"limpet.*"} / os_fd_limit{job=~"limpet.*"} > 0.8
         for: 10m
@@ -282,12 +299,12 @@ groups:
             time; etcd_mvcc_put_total says how often. See limpet help slow/sd-cards.
 
       - alert: LimpetSnapshotsFail
-        expr: increase(limpet_snapshot_failures_total{job=~"limpet.*"}[6h]) > 3
-        for: 10m
+        expr: max by (job) (limpet_finding{job=~"limpet.*",id="snapshot-failed"})
+        for: 1h
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} could not take or upload {{ $value | humanize }} snapshots in six hours'
-          description: What was written since the last one is in no backup. The log has the reason; often it is a full disk, or a bucket out of reach. See limpet help snapshots.
+          summary: 'A member of {{ $labels.job }} has not been able to take or upload its snapshot for an hour'
+          description: What was written since the last one is in no backup. limpet doctor has the reason; often it is a full disk, or a bucket out of reach. See limpet help snapshots.
 
       # Only the member that ships knows exactly how far the backup is, so the smallest lag counts.
       - alert: LimpetBackupBehind

@@ -60,6 +60,7 @@ func scrapeThreeMembers(t *testing.T) *scrapedMetrics {
 	for _, c := range clients {
 		waitPage(t, "http://"+c+"/readyz", "")
 		waitPage(t, "http://"+c+"/metrics", `(?ms)^etcd_network_active_peers\S+ 1$.*^etcd_network_active_peers\S+ 1$`)
+		waitPage(t, "http://"+c+"/metrics", `(?m)^limpet_finding\{`)
 	}
 	l := &scrapedMetrics{series: memoryStorage{}, labels: map[string]map[string]bool{}}
 	for i := range scrapeCount {

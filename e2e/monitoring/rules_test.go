@@ -116,6 +116,9 @@ func alertCases(t *testing.T) []*alertCase {
 					if l.Get(model.MetricNameLabel) == "limpet_clock_seconds" { // the file has the clock's error
 						value += float64(at.Unix())
 					}
+					if l.Get(model.MetricNameLabel) == "limpet_certificate_expiry_timestamp_seconds" && value != 0 {
+						value += float64(at.Unix())
+					}
 					last.series.add(l, at, value)
 					if at.After(last.end) {
 						last.end = at

@@ -272,6 +272,10 @@ var (
 	OpenDataDir   = declare("open-data-dir", Security, Warning).with(LoggedByOwner)
 	DamagedToken  = declare("damaged-token", Security, Warning).with(LoggedByOwner)
 
+	CertificateExpires = declare("certificate-expires", Security, Warning).
+				Advise("Renew it, and replace the file. A member needs no restart for that.")
+	CertificateUnusable = declare("certificate-unusable", Security, Warning).follows(ClockWrong).
+				Advise("Check the clock, and replace the file by a valid one. Until then, restart no member.")
 	PeersWithoutTLS = declare("peers-without-tls", Security, Warning).
 			Advise("Finish the change to TLS, as limpet help peer-tls describes.")
 	PlainClients = declare("plain-clients", Security, Note).with(LoggedByOwner).

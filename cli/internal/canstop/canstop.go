@@ -30,6 +30,8 @@ type Votes struct {
 	Missing  []string // names of the others that cannot vote now
 	Failed   []string // of those that answer, but have not stored a test write, or have a full disk
 	Untested []string // of those that answer, and could not be asked to write
+	// Obstacle says why it could not come back after a stop; empty if nothing is known against that.
+	Obstacle string
 }
 
 // Verdict is the JSON form of can-stop.
@@ -45,6 +47,8 @@ func (v Votes) Verdict() Verdict {
 	working, needed := v.Total-len(v.Missing), v.Total/2+1
 	goesOn := working-len(v.Failed) > needed
 	switch {
+	case v.Obstacle != "":
+		return Verdict{Reason: "its connections might not come back: " + printer.Printable(v.Obstacle)}
 	case v.Total == 0:
 		return Verdict{CanStop: true, Reason: "it does not vote now"}
 	case goesOn && len(v.Untested) > 0:

@@ -3,10 +3,12 @@ package k3s
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"regexp"
 	"slices"
 	"strings"
 
+	"limpet/certs"
 	"limpet/internal/finding"
 )
 
@@ -47,6 +49,11 @@ func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.Lis
 		}
 	}
 	list := finding.List{finding.K3sConnects.New("The settings of k3s fit this member.")}
+	// This is nil if k3s has no certificate. Problems has reported files that cannot be read.
+	files, _ := certs.Open(certs.Config{Files: certs.Files{Cert: d.Cert, Key: d.Key, TrustedCA: d.CA}})
+	files.VisitExpiries(func(file string, c *x509.Certificate, err error) {
+		list = append(list, finding.OfCertificate("k3s", file, c, err)...)
+	})
 	data, err := d.ReadData(ctx, d.listKeys)
 	if err != nil {
 		return append(list, finding.K3sRuns.Unknown().New("The data of k3s could not be read.")), Data{}

@@ -4,11 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"limpet/certs/certtest"
+	"limpet/internal/finding"
 	"limpet/server"
 )
 
@@ -119,5 +123,19 @@ func TestK3sDoesNotUseTheMember(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestCertificateOfK3sEndsSoon(t *testing.T) {
+	leaf := certtest.Leaf{From: time.Now().AddDate(-1, 0, 0), Until: time.Now().AddDate(0, 0, 20)}
+	pair := certtest.NewCA(t, "ours").Issue(leaf)
+	flags := fmt.Sprintf("-d ROOT --datastore-endpoint unix://ROOT/none --datastore-certfile %s --datastore-keyfile %s",
+		pair.CertFile, pair.KeyFile)
+	d := machine(t, files{unitFile: start + flags})
+	d.ForLimpet = true
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // no member runs
+	if list, _ := d.Findings(ctx, Member{}, State{}); !slices.ContainsFunc(list, finding.CertificateExpires.Matches) {
+		t.Errorf("got %v, want %s among them", list, finding.CertificateExpires.ID)
 	}
 }
