@@ -40,6 +40,20 @@ func TestDrain(t *testing.T) {
 	})
 }
 
+// TestLastStreamID checks that the last call of a connection is served, and that IDs cannot begin again.
+func TestLastStreamID(t *testing.T) {
+	const last = 1<<31 - 1
+	scenario(t, Config{}, func(t *testing.T, s *testServer, c *client) {
+		c.expectUsable(last - 2)
+		call := c.later(s, last)
+		call.ReplyEncoded([]byte("last"))
+		call.Flush()
+		c.expectAnswer(last, "last")
+		c.open(1, "Echo")
+		c.expect("GOAWAY 2147483647 PROTOCOL_ERROR *", "EOF")
+	})
+}
+
 func TestDrainOfSilentClient(t *testing.T) {
 	scenario(t, Config{}, func(t *testing.T, s *testServer, c *client) {
 		stopped := stopGracefully(s)
