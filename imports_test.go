@@ -75,7 +75,7 @@ var allowedImports = []importRule{
 		"cli/internal/k3s", "internal/finding",
 		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/member/settings",
 		"safefile", "cluster", "internal/disks", "server", "server/datadir", "systemd", "cli/internal/program", "trust",
-		"internal/localnet", "internal/othertoken",
+		"internal/localnet", "internal/othertoken", "internal/wait",
 	}},
 	{"cli/internal/witnesscli", []string{
 		"cli/internal/program", "cli/internal/canstop", "cli/internal/logging", "cli/printer", "cli/cmdline",

@@ -809,31 +809,7 @@ fail_witness() {
 	fatal "$NAME does not start: see $*"
 }
 
-# expects_others reports whether the settings make the member search for other boards.
-expects_others() {
-	case "$(setting bootstrap-expect)" in [2-9]) return 0 ;; esac
-	[ -n "$(setting join)" ] || [ "$(setting discover)" = true ]
-}
-
-# warn_if_apart tells of a board that has run alone, has data, and was now told to join others: it stays alone. It takes
-# some seconds until it has seen them.
-warn_if_apart() {
-	[ -z "$FIRST" ] && [ -n "$STARTED" ] && expects_others || return 0
-	n=0
-	while [ $n -lt 20 ] && [ "$(member_command etcdctl member list | wc -l)" = 1 ]; do
-		said=$(fact own-cluster "$DATA") || true
-		if [ -n "$said" ]; then
-			warn "$said"
-			return 0
-		fi
-		sleep 1
-		n=$((n + 1))
-	done
-}
-
 with_config() { as_root env "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" "$@"; }
-
-member_command() { with_config "$@" 2>/dev/null || true; }
 
 # --- k3s ------------------------------------------------------------------------
 
@@ -881,7 +857,7 @@ advise() {
 	as_root env -i "PATH=$PATH" "INSTALL_LIMPET_STEP=$1" "INSTALL_LIMPET_STARTED=$STARTED" "INSTALL_LIMPET_K3S=$WITH_K3S" \
 		"INSTALL_LIMPET_RESTORE_FROM=$RESTORE_FROM" "INSTALL_LIMPET_COMMAND=$limpet" "INSTALL_LIMPET_SUDO=$sudo" \
 		"INSTALL_LIMPET_TERMINAL=$terminal" "INSTALL_LIMPET_PIPE=$pipe" "INSTALL_LIMPET_SCRIPT=$script" \
-		"$BIN" config set --file "$CONFIG"
+		"INSTALL_LIMPET_FIRST=$FIRST" "$BIN" config set --file "$CONFIG"
 }
 
 # --- a witness ------------------------------------------------------------------
@@ -1117,7 +1093,6 @@ main() {
 	as_root rm -f "/etc/$NAME/restoring"
 	start_service "$@"
 	advise warn
-	warn_if_apart
 	if [ -n "$WITH_K3S" ] || { [ -n "$FIRST" ] && is_fact k3s-follows "$DATA"; }; then set_up_k3s; fi
 	[ -z "$FIRST" ] || advise next
 }

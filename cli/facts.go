@@ -9,9 +9,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/connect"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
-	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/cluster"
 	"limpet/internal/finding"
@@ -33,7 +33,7 @@ var memberFacts = map[string]program.Fact{
 	"k3s-has-data":  k3sHasData,
 	"k3s-uses":      k3sUses,
 	"k3s-follows":   reportFact(k3sFollows),
-	"own-cluster":   reportFact(ownClusterText),
+	"own-cluster":   reportFact(func(r *cluster.Report) any { return change.WhyApart(r) }),
 }
 
 // sameSettings reports whether limpet config set would change nothing with these flags.
@@ -89,14 +89,4 @@ func reportFact(value func(*cluster.Report) any) program.Fact {
 
 func waitsBecause(reasons ...string) program.Fact {
 	return reportFact(func(r *cluster.Report) any { return othertoken.IsIn(r.Waiting, reasons...) })
-}
-
-// ownClusterText returns why the member stays alone although it was told to join others, or "".
-func ownClusterText(r *cluster.Report) any {
-	for _, f := range r.Findings {
-		if finding.OwnCluster.Matches(f) || finding.SplitBrain.Matches(f) {
-			return printer.Sentences(strings.TrimSpace(f.Text + " " + f.Remedy + " " + f.Command))
-		}
-	}
-	return ""
 }

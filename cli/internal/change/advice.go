@@ -10,9 +10,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
+	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/internal/finding"
@@ -20,6 +22,7 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/internal/othertoken"
 	"limpet/internal/platform"
+	"limpet/internal/wait"
 	"limpet/server"
 	"limpet/server/datadir"
 )
@@ -68,6 +71,36 @@ func (c installation) warnOfWaiting(r *cluster.Report) {
 	}
 }
 
+func (c installation) expectsOthers() bool { return c.old.BootstrapExpect > 1 || searches(c.old) }
+
+// warnIfApart is for a member that has run alone, has data, and was now told to join others: it stays alone. It takes
+// some seconds until it has seen them.
+func (c installation) warnIfApart(ctx context.Context, report func() *cluster.Report) {
+	if installer("FIRST") != "" || installer("STARTED") == "" || !c.expectsOthers() {
+		return
+	}
+	for range 20 {
+		r := report()
+		if len(r.Members) == 1 && WhyApart(r) != "" {
+			c.alert("%s", WhyApart(r))
+			return
+		}
+		if len(r.Members) != 1 || !wait.Sleep(ctx.Done(), time.Second) {
+			return
+		}
+	}
+}
+
+// WhyApart returns why a member stays alone although it was told to join others, or "".
+func WhyApart(r *cluster.Report) string {
+	for _, f := range r.Findings {
+		if finding.OwnCluster.Matches(f) || finding.SplitBrain.Matches(f) {
+			return printer.Sentences(strings.TrimSpace(f.Text + " " + f.Remedy + " " + f.Command))
+		}
+	}
+	return ""
+}
+
 const firstCommands = `Next steps, as root:
     %[1]s doctor                          whether everything is fine, and if not, what to do
     %[1]s status                          how the members are
@@ -105,7 +138,7 @@ func (c installation) printNextSteps(r *cluster.Report) {
 // only on a terminal, since other outputs are stored.
 func (c installation) printNextBoard(r *cluster.Report, token string) {
 	flags, boards := c.nextBoardFlags()
-	expectsOthers := c.old.BootstrapExpect > 1 || searches(c.old)
+	expectsOthers := c.expectsOthers()
 	switch {
 	case expectsOthers && r.Waiting == "" && len(r.Members) >= boards:
 		c.info("The cluster has %d members, and needs no further board.", len(r.Members))

@@ -5,8 +5,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/internal/localnet"
 	"limpet/internal/othertoken"
 	"limpet/internal/testbed/golden"
@@ -17,7 +20,7 @@ import (
 func installed(t *testing.T, lines ...string) (installation, *strings.Builder) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "limpet")
-	for _, name := range []string{"K3S", "RESTORE_FROM", "SUDO", "TERMINAL", "PIPE"} {
+	for _, name := range []string{"K3S", "RESTORE_FROM", "SUDO", "TERMINAL", "PIPE", "FIRST"} {
 		t.Setenv("INSTALL_LIMPET_"+name, "")
 	}
 	config := "data-dir: " + dir + "\n"
@@ -97,6 +100,27 @@ func TestHasFailedToJoin(t *testing.T) {
 		c, _ := installed(t, strings.Split(test.lines, "; ")...)
 		if got := c.hasFailedToJoin(&cluster.Report{Waiting: test.waiting}); got != test.want {
 			t.Errorf("%+v: got %v", test, got)
+		}
+	}
+}
+
+func TestWarnIfApart(t *testing.T) {
+	for lines, want := range map[string]bool{
+		"join: a": true, "discover: true": true, "bootstrap-expect: 3": true,
+		"name: a": false, "bootstrap-expect: 1": false, "join: a; FIRST=true": false, "join: a; STARTED=": false,
+	} {
+		c, out := installed(t, strings.Split(lines, "; ")...)
+		synctest.Test(t, func(t *testing.T) {
+			r, began := &cluster.Report{Members: make([]cluster.MemberReport, 1)}, time.Now()
+			c.warnIfApart(t.Context(), func() *cluster.Report {
+				if time.Since(began) > 5*time.Second { // it has seen the others
+					r.Findings = finding.List{finding.OwnCluster.New("Apart.")}
+				}
+				return r
+			})
+		})
+		if got := strings.Contains(out.String(), "Apart."); got != want {
+			t.Errorf("%s: got %q, want a warning: %t", lines, out, want)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
+	"limpet/cluster"
 	"limpet/internal/fileutil"
 	"limpet/server"
 	"limpet/server/datadir"
@@ -43,6 +44,7 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 	case "warn":
 		c.warnOfWaiting(report(ctx, c.dataDir()))
 		c.warnOfMachine(ctx)
+		c.warnIfApart(ctx, func() *cluster.Report { return report(ctx, c.dataDir()) })
 		return true, nil
 	case "next":
 		c.printNextSteps(report(ctx, c.dataDir()))
