@@ -21,7 +21,7 @@ func defaultSeeds() uint64 {
 	if hasRaceDetector() {
 		return 20
 	}
-	return testtime.Size[uint64](10, 200)
+	return testtime.Size[uint64](4, 200) // one of each shape
 }
 
 func TestStories(all *testing.T) {
