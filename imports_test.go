@@ -148,7 +148,7 @@ var allowedImports = []importRule{
 	{"internal/autocompact", []string{"internal/damage", "internal/wait"}},
 	{"server/internal/diskspace", []string{"server/datadir", "internal/fileutil", "internal/wait"}},
 	{"server/internal/liveness", []string{"raftfsm"}},
-	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore"}},
+	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore", "internal/wait"}},
 	{"server/clientport", []string{"wire", "safefile", "internal/wait", "internal/memory", "internal/httpmemory"}},
 	{"server/datadir", []string{
 		"trust", "safefile", "textfile", "internal/fileutil", "internal/damage", "internal/site",

@@ -155,7 +155,7 @@ func (c *checkRun) run(ctx context.Context, j *job) error {
 // list returns the objects that a restore of the head needs. If the base is checked for the first time, earlier has
 // the segments that lead to it: most of them were written after the check before.
 func (c *checkRun) list(ctx context.Context, line *Line) (needed, earlier []*object, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, listTimeout)
 	defer cancel()
 	isFirst := !slices.ContainsFunc(c.tip.marks, func(m checkMark) bool { return m.base == c.mark.base })
 	generations := []int{c.tip.generation}
@@ -202,7 +202,7 @@ func (c *checkRun) read(ctx context.Context, j *job, line *Line, o *object) erro
 }
 
 func (c *checkRun) readOnce(ctx context.Context, line *Line, o *object) error {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout(o.bytes))
+	ctx, cancel := wait.WhileProgress(ctx, transferTimeout(o.bytes))
 	defer cancel()
 	content, err := line.download(ctx, o)
 	if err == nil && o.key == 0 {
@@ -218,7 +218,7 @@ func (c *checkRun) storeMark(ctx context.Context) {
 	if c.write(ctx, c.mark.path(c.tip.line), []byte(text)) != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
 	for _, old := range c.tip.marks {
 		if old != c.mark {

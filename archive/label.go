@@ -8,6 +8,7 @@ import (
 	"io/fs"
 
 	"limpet/backup"
+	"limpet/internal/wait"
 )
 
 // maxNoteBytes bounds the JSON files of a line.
@@ -26,7 +27,7 @@ func labelPath(line lineName) string { return line.folder() + "/label.json" }
 
 // readNote reads a JSON file. If that is missing or damaged, it returns the zero value.
 func readNote[T any](ctx context.Context, place backup.Objects, path string) (none T, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
 	data, err := place.Read(ctx, path, maxNoteBytes)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -41,7 +42,7 @@ func readNote[T any](ctx context.Context, place backup.Objects, path string) (no
 
 // writeNote writes a JSON file into the folder of a line.
 func writeNote(ctx context.Context, place backup.Objects, line lineName, path string, note any) error {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
 	data, err := json.Marshal(note)
 	if err = cmp.Or(err, place.MakeFolder(ctx, line.folder())); err != nil {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"maps"
+
+	"limpet/internal/wait"
 )
 
 // Copies of a data directory have the same IDs. A member that finds the work of a copy in its line leaves that line as
@@ -103,7 +105,7 @@ func (w *lineWriter) leaveIfForeign(ctx context.Context, found tip, t tree) (lef
 	if err != nil || !isForeign && !hasTwin && successor == "" {
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
 	next, err := w.newestLine(ctx)
 	if err != nil {
@@ -124,7 +126,7 @@ func (w *lineWriter) leaveIfForeign(ctx context.Context, found tip, t tree) (lef
 // findSuccessor returns the last cluster that has replaced the line of found at its present end; empty if it finds
 // none. Errors are ignored, since the folders of other clusters must not stop this backup.
 func (w *lineWriter) findSuccessor(ctx context.Context, found tip) (successor string) {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
 	lines, _ := readableLines(ctx, w.cfg.Place)
 	mostReplaced := 0

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"limpet/backup"
+	"limpet/internal/wait"
 )
 
 // A place can lose objects, or be another one than a moment ago: a disk is mounted or exchanged, or a lifecycle rule
@@ -98,7 +99,7 @@ func (w *lineWriter) probe(ctx context.Context, o *object) error {
 }
 
 func (s *Shipper) probePath(ctx context.Context, path string) error {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
 	data, err := s.cfg.Place.Read(ctx, path, 1)
 	if err == nil && len(data) == 0 {
@@ -153,7 +154,7 @@ func (w *lineWriter) checkSharedPlace(found tip, shipped int64) error {
 // warnOfOtherClusters warns if a new cluster begins its line in a place that has the backup of another one. Its
 // member may have lost its data, unless the names differ.
 func (w *lineWriter) warnOfOtherClusters(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
 	lines, err := listLines(ctx, w.cfg.Place)
 	if err != nil {

@@ -1,12 +1,16 @@
 package archive
 
-import "context"
+import (
+	"context"
+
+	"limpet/internal/wait"
+)
 
 // noteOldest puts the time of the oldest whole base into the state. older has the generations that the retention
 // keeps before the newest one, whose objects are t. It lists an older one only if the known base has gone, which is
 // usually once a generation. If that list fails, the state stays.
 func (w *lineWriter) noteOldest(ctx context.Context, older []int, t tree) {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout) // segments wait meanwhile
+	ctx, cancel := wait.WhileProgress(ctx, writeTimeout) // segments wait meanwhile
 	defer cancel()
 	isKept := w.oldest != nil && len(older) > 0 && w.oldest.generation >= older[0]
 	if isKept && w.probe(ctx, w.oldest) == nil {

@@ -146,7 +146,7 @@ func (s *Shipper) noteSettingsResult(err error) {
 
 // step uses the place only if the settings have changed, or if it is time to look for them.
 func (w *settingsWriter) step(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 4*writeTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, 4*writeTimeout)
 	defer cancel()
 	content, version, err := w.cfg.Settings().encode(w.cfg.Key)
 	if err != nil {

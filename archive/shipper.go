@@ -22,7 +22,8 @@ const JournalBytes = 4 << 20
 const (
 	// stopTimeout limits the last segment of a member that stops.
 	stopTimeout = 2 * time.Second
-	// A write may take writeTimeout, and a second more for each slowestLine bytes.
+	// A request may be without progress for writeTimeout. An upload gets a second more for each slowestLine bytes,
+	// since the bytes in the buffers of the kernel show no progress.
 	writeTimeout = 15 * time.Second
 	slowestLine  = 8 << 10
 	// maxRetryPause bounds the pause after failures, which grows with each one.
@@ -272,7 +273,7 @@ func transferTimeout(bytes int64) time.Duration {
 
 // write stores an object, and counts it.
 func (s *Shipper) write(ctx context.Context, name string, content []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout(int64(len(content))))
+	ctx, cancel := wait.WhileProgress(ctx, transferTimeout(int64(len(content))))
 	defer cancel()
 	if err := s.cfg.Place.Write(ctx, name, content); err != nil {
 		return err
@@ -282,7 +283,7 @@ func (s *Shipper) write(ctx context.Context, name string, content []byte) error 
 }
 
 func (s *Shipper) makeFolder(ctx context.Context, folder string) error {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
 	return s.cfg.Place.MakeFolder(ctx, folder)
 }

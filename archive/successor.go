@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"limpet/backup"
+	"limpet/internal/wait"
 )
 
 // A restored cluster ships beside the one that it replaces. So that a restore can later choose among them without an
@@ -61,7 +62,7 @@ func noteReplaced(ctx context.Context, place backup.Objects, line lineName, from
 	if _, isNoted := noted[from]; isNoted || err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, listTimeout)
 	defer cancel()
 	old := &Line{place: place, name: parseLine(from), objects: tree{}}
 	if err := cmp.Or(old.readNotes(ctx), old.list(ctx)); err != nil {

@@ -8,11 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"limpet/internal/wait"
 	"limpet/sqlstore"
 )
 
-// listTimeout limits the list of a generation.
-const listTimeout = 5 * time.Minute
+// listTimeout is how long the list of a generation may be without progress.
+const listTimeout = 30 * time.Second
 
 // tip describes the end of a line. It is read from the place, and never stored on the member's disk.
 type tip struct {
@@ -117,7 +118,7 @@ func (w *lineWriter) hasOlderBase(ctx context.Context, found tip, t tree, older 
 	if len(older) == 0 {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, listTimeout)
 	defer cancel()
 	before, err := listObjects(ctx, w.cfg.Place, found.line, older[len(older)-1])
 	both := newTree(before.objects)
@@ -128,9 +129,9 @@ func (w *lineWriter) hasOlderBase(ctx context.Context, found tip, t tree, older 
 
 // findTip returns the tip without its base, the objects of its generation, and the generations before.
 func (w *lineWriter) findTip(ctx context.Context) (found tip, t tree, older []int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, listTimeout)
 	defer cancel()
-	short, cancel := context.WithTimeout(ctx, writeTimeout)
+	short, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
 	if found.line, err = w.ownLine(short); err != nil {
 		return tip{}, nil, nil, err

@@ -21,6 +21,7 @@ import (
 
 	"limpet/internal/fileutil"
 	"limpet/internal/proxyenv"
+	"limpet/internal/wait"
 	"limpet/textfile"
 )
 
@@ -34,10 +35,10 @@ type S3 struct {
 	SecretKey     string
 	SecretKeyFile string // file with the secret key, instead of SecretKey
 	SessionToken  string
-	CAFile        string // PEM file with the CAs that the endpoint's certificate is checked against; empty: those of the system
-	SkipVerify    bool   // accept any certificate
-	Insecure      bool   // use http instead of https
-	Timeout       time.Duration
+	CAFile        string        // PEM file with the CAs that the endpoint's certificate is checked against; empty: those of the system
+	SkipVerify    bool          // accept any certificate
+	Insecure      bool          // use http instead of https
+	Timeout       time.Duration // how long a transfer may be without progress
 
 	CredentialsFile string // file in the format of ~/.aws/credentials, instead of AccessKey
 	Lookup          string // where a request has the bucket's name: a key of lookupTypes
@@ -131,12 +132,13 @@ func OpenBucket(o S3) (*Bucket, error) {
 		return nil, err
 	}
 	transport.Proxy = http.ProxyFromEnvironment
+	transport.ResponseHeaderTimeout = 0 // on a slow link, it would run while the kernel still sends an upload
 	if secure {
 		if transport.TLSClientConfig, err = o.tls(); err != nil {
 			return nil, err
 		}
 	}
-	clock := &clockCheck{transport: transport}
+	clock := &clockCheck{transport: &bucketTransport{inner: transport}}
 	client, err := minio.New(endpoint, &minio.Options{
 		Creds: credentials.New(keys), Secure: secure, Region: o.Region, BucketLookup: lookupTypes[o.Lookup],
 		Transport: clock, MaxRetries: maxAttempts,
@@ -221,7 +223,7 @@ func (b *Bucket) stat(ctx context.Context, name string) (minio.ObjectInfo, error
 
 // requestContext returns a context with the timeout of a request that does not transfer a snapshot.
 func (b *Bucket) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, min(b.opts.Timeout, time.Minute))
+	return wait.WhileProgress(ctx, min(b.opts.Timeout, time.Minute))
 }
 
 // explain adds to an error of the store what the operator can do about it.
@@ -254,7 +256,8 @@ func (b *Bucket) explain(err error) error {
 		err = proxyenv.Explain(err, endpoint.Scheme, endpoint.Host)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%s: the store takes longer than --s3-timeout allows: %v for an upload or a download, and at most a minute for other requests (%w)", at, b.opts.Timeout, err)
+		return fmt.Errorf("%s: the store is silent for longer than --s3-timeout allows: %v in an upload or a download, "+
+			"and at most a minute in other requests (%w)", at, b.opts.Timeout, err)
 	}
 	if unknown := new(x509.UnknownAuthorityError); errors.As(err, unknown) {
 		return fmt.Errorf("%s: the store's certificate is from an unknown CA: give the CA with --s3-endpoint-ca (%w)", at, err)
@@ -310,7 +313,7 @@ func (b *Bucket) Put(ctx context.Context, file, name string, progress Progress) 
 		return s, err
 	}
 	defer func() { _ = in.Close() }() // it was only read
-	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
+	ctx, cancel := wait.WhileProgress(ctx, b.opts.Timeout)
 	defer cancel()
 	if _, err := b.client.StatObject(ctx, b.opts.Bucket, b.prefix+name, minio.StatObjectOptions{}); err == nil {
 		return s, fmt.Errorf("%s has %s already", b, name)
@@ -356,6 +359,8 @@ func (b *Bucket) putObject(ctx context.Context, in *os.File, size int64, name st
 // Withdraw implements Place. It compares the store's hash of the object with that of the object that Put has
 // stored.
 func (b *Bucket) Withdraw(ctx context.Context, s Snapshot) error {
+	ctx, cancel := b.requestContext(ctx)
+	defer cancel()
 	info, err := b.client.StatObject(ctx, b.opts.Bucket, b.prefix+s.Name, minio.StatObjectOptions{})
 	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
 		return nil
@@ -381,7 +386,7 @@ func (b *Bucket) Fetch(ctx context.Context, name string, size func(bytes int64) 
 	if !validName(name) {
 		return noSuchName(name)
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.opts.Timeout)
+	ctx, cancel := wait.WhileProgress(ctx, b.opts.Timeout)
 	defer cancel()
 	info, err := b.stat(ctx, name)
 	if err != nil {

@@ -9,16 +9,19 @@ import (
 	"io/fs"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"limpet/internal/wait"
 )
 
 // bucketObjects implements Objects with a bucket.
 type bucketObjects struct{ *Bucket }
 
-// request limits a request by --s3-timeout, and explains its error.
-func (b bucketObjects) request(ctx context.Context, do func(context.Context) error) error {
-	limited, cancel := context.WithTimeout(ctx, b.opts.Timeout)
+// request ends a request that is without progress for limit or --s3-timeout, and explains its error.
+func (b bucketObjects) request(ctx context.Context, limit time.Duration, do func(context.Context) error) error {
+	limited, cancel := wait.WhileProgress(ctx, min(limit, b.opts.Timeout))
 	defer cancel()
 	err := do(limited)
 	switch code := minio.ToErrorResponse(err).Code; {
@@ -37,7 +40,7 @@ func (bucketObjects) MakeFolder(context.Context, string) error { return nil }
 
 // Write implements Objects. The store compares the object with its MD5.
 func (b bucketObjects) Write(ctx context.Context, name string, data []byte) error {
-	return b.request(ctx, func(ctx context.Context) error {
+	return b.request(ctx, b.opts.Timeout, func(ctx context.Context) error {
 		_, err := b.client.PutObject(ctx, b.opts.Bucket, b.prefix+name, bytes.NewReader(data), int64(len(data)),
 			minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: true, DisableMultipart: true})
 		return err
@@ -46,7 +49,7 @@ func (b bucketObjects) Write(ctx context.Context, name string, data []byte) erro
 
 // Read implements Objects.
 func (b bucketObjects) Read(ctx context.Context, name string, limit int64) (data []byte, err error) {
-	err = b.request(ctx, func(ctx context.Context) error {
+	err = b.request(ctx, time.Minute, func(ctx context.Context) error {
 		var opts minio.GetObjectOptions
 		if limit == 1 { // the caller only asks whether the object is there
 			_ = opts.SetRange(0, 0) // the range is valid
@@ -87,7 +90,7 @@ func FirstEntries(ctx context.Context, place Objects, folder string, limit int) 
 // list returns the rest of the first limit names that begin with prefix; 0: of all.
 func (b bucketObjects) list(ctx context.Context, prefix string, limit int) (out []Entry, err error) {
 	opts := minio.ListObjectsOptions{Prefix: b.prefix + prefix, MaxKeys: limit}
-	err = b.request(ctx, func(ctx context.Context) error {
+	err = b.request(ctx, time.Minute, func(ctx context.Context) error {
 		for o := range b.client.ListObjectsIter(ctx, b.opts.Bucket, opts) {
 			if o.Err != nil {
 				return o.Err
@@ -104,7 +107,7 @@ func (b bucketObjects) list(ctx context.Context, prefix string, limit int) (out 
 
 // Remove implements Objects.
 func (b bucketObjects) Remove(ctx context.Context, name string) error {
-	err := b.request(ctx, func(ctx context.Context) error {
+	err := b.request(ctx, time.Minute, func(ctx context.Context) error {
 		return b.client.RemoveObject(ctx, b.opts.Bucket, b.prefix+name, minio.RemoveObjectOptions{})
 	})
 	if errors.Is(err, fs.ErrNotExist) {

@@ -3,12 +3,16 @@ package backup_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"log"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -97,5 +101,37 @@ func TestKeyThatGets403ForMissingObjects(t *testing.T) {
 		if _, err := b.place.Read(t.Context(), "closed", 10); err == nil || errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("an object that the key may not read: got %v, want the refusal", err)
 		}
+	})
+}
+
+// incompressible returns n bytes that depend on seed.
+func incompressible(seed byte, n int) []byte {
+	data := make([]byte, n)
+	_, _ = rand.NewChaCha8([32]byte{seed}).Read(data)
+	return data
+}
+
+// TestSlowLink has transfers that each take far longer than any timeout.
+func TestSlowLink(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		network.SetBuffers(16 << 10)
+		b := newRemoteBucket(t, network)
+		network.SetLine(b.board, b.store, sim.Line{BytesPerSecond: 3000})
+		network.SetLine(b.store, b.board, sim.Line{BytesPerSecond: 3000})
+		for i := range 6000 { // these make the list of the generation long
+			must(t, b.Write(t.Context(), fmt.Sprintf("cluster-abc/000001/%0120d", i), nil))
+		}
+		site := backuptest.StartSite(t, 0xabc, archive.Config{Place: b.place, Generation: 24 * time.Hour})
+		site.Put("a", incompressible(1, 1<<20))
+		time.Sleep(90 * time.Minute)
+		if st := site.State(); st.Failures > 0 || st.LagMs > 0 || st.CheckedAtMs == 0 || st.Warning != "" {
+			t.Errorf("got %+v, want a backup that was read back, and no failure", st)
+		}
+		site.Stop()
+
+		file := filepath.Join(sim.TempDir(t), "snapshot")
+		must(t, os.WriteFile(file, incompressible(2, 1<<20), 0o600))
+		_, err := backup.Upload(t.Context(), backup.BucketOf(b.place), file, "s-m-1", nil) // it also downloads
+		must(t, err)
 	})
 }

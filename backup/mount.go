@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/wait"
 )
 
 // maxFolderCalls bounds the goroutines and the memory that a mount holds while it hangs.
@@ -35,6 +37,7 @@ func onMount[T any](ctx context.Context, root string, do func() (T, error)) (non
 	}
 	select {
 	case err := <-done:
+		wait.Progress(ctx)
 		if errors.Is(err, unix.ESTALE) {
 			err = fmt.Errorf("%w: the NFS server no longer has the folder that was mounted: mount it again", err)
 		}

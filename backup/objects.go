@@ -11,6 +11,7 @@ import (
 
 	"limpet/internal/platform"
 	"limpet/internal/point"
+	"limpet/internal/wait"
 	"limpet/safefile"
 )
 
@@ -165,6 +166,7 @@ func (f *folderObjects) Entries(ctx context.Context, folder string) ([]Entry, er
 			return nil, nil
 		}
 		for _, e := range all {
+			wait.Progress(ctx)
 			if info, err := e.Info(); err == nil {
 				out = append(out, Entry{e.Name(), info.Size()})
 			} else if !errors.Is(err, fs.ErrNotExist) {

@@ -216,7 +216,7 @@ func FlagsOf(c *Config) Flags {
 		onSnapshots.flag("s3-skip-ssl-verify", &s3.SkipVerify, Private, "do not check the certificate of the store"),
 		onSnapshots.flag("s3-insecure", &s3.Insecure, Private, "use http for the store"),
 		onSnapshots.flag("s3-timeout", &s3.Timeout, Private,
-			"maximum time for one upload or download; HTTPS_PROXY and NO_PROXY are used"),
+			"how long an upload or download may stall; HTTPS_PROXY and NO_PROXY are used"),
 
 		onBackup.flag("backup", &c.Backup.Place, Public|Path|Common,
 			"ship all changes to this place: a folder on another disk, which must exist, or s3://bucket/folder "+

@@ -14,11 +14,12 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/internal/wait"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 )
 
-// answerTimeout is how long a Search waits for the first answer of a place. The place may have died with the cluster.
+// answerTimeout is how long a place may be silent during the first list. The place may have died with the cluster.
 const answerTimeout = 15 * time.Second
 
 // Trace is a revision that a cluster has reached.
@@ -54,7 +55,7 @@ func (s *Search) Failed(where string, err error) {
 
 // Backups adds the continuous backups in a place. It reads only names. It reports whether the place has answered.
 func (s *Search) Backups(ctx context.Context, place backup.Objects) bool {
-	first, cancel := context.WithTimeout(ctx, answerTimeout)
+	first, cancel := wait.WhileProgress(ctx, answerTimeout)
 	defer cancel()
 	_, err := place.Entries(first, "")
 	if err != nil {
@@ -98,9 +99,9 @@ func (s *Search) Snapshots(ctx context.Context, place backup.Place, read func(ba
 	}
 }
 
-// listSnapshots returns after answerTimeout at the latest, also if a mount hangs.
+// listSnapshots returns after answerTimeout without progress, also if a mount hangs.
 func listSnapshots(ctx context.Context, place backup.Place) ([]backup.Snapshot, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := wait.WhileProgress(ctx, answerTimeout)
 	defer cancel()
 	var all []backup.Snapshot
 	done := make(chan error, 1)
