@@ -196,7 +196,7 @@ func (c *checkRun) read(ctx context.Context, j *job, line *Line, o *object) erro
 			c.pause(ctx, time.Duration(share*float64(min(c.cfg.Interval, checkPeriod))))
 			return nil
 		}
-		c.pause(ctx, lookPause(c.cfg.Interval))
+		c.pause(ctx, min(lookPause(c.cfg.Interval), 2*maxRetryPause))
 	}
 	return ctx.Err()
 }

@@ -107,7 +107,7 @@ func (w *lineWriter) checkBase() error {
 	if done && err == nil {
 		w.unlisted, w.unlistedAt = w.unlisted+1, time.Now()
 	}
-	w.mustList = w.mustList || done || err != nil
+	w.mustList = w.mustList || done || err != nil && needsList(err)
 	return err
 }
 

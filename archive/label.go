@@ -74,8 +74,8 @@ func (w *lineWriter) updateLabel(ctx context.Context) {
 
 // putLabel names this process in the label of its line, and notes which line that replaces.
 func (w *lineWriter) putLabel(ctx context.Context) error {
-	if err := cmp.Or(w.labelErr, noteReplaced(ctx, w.cfg.Place, w.line, w.Lineage().From)); err != nil {
-		return err
+	if w.labelErr != nil {
+		return w.labelErr
 	}
 	own := label{Name: w.cfg.Name, Member: w.cfg.Member, Process: w.process}
 	if !w.cfg.Alone() { // the boards get the name one at a time
@@ -84,19 +84,27 @@ func (w *lineWriter) putLabel(ctx context.Context) error {
 	if l := w.Lineage(); l.IsOlder {
 		own.OlderThan = l.Left
 	}
-	if own == w.label {
-		return nil
+	if own != w.label {
+		if err := writeNote(ctx, w.cfg.Place, w.line, labelPath(w.line), own); err != nil {
+			return err
+		}
+		w.label, w.looksWithList = own, 2 // another process may go on shipping until its own next look
 	}
-	w.looksWithList = 2 // another process may go on shipping until its own next look
-	return writeNote(ctx, w.cfg.Place, w.line, labelPath(w.line), own)
+	return noteReplaced(ctx, w.cfg.Place, w.line, w.Lineage().From) // it comes last, since it lists that line
 }
 
-// mayHaveOtherWriter reports whether a look must list the line, since another process may have shipped to it.
+// mayHaveOtherWriter reports whether a look must list the line, since another process may have shipped to it. It also
+// repeats a write of the label that has failed.
 func (w *lineWriter) mayHaveOtherWriter(ctx context.Context) bool {
 	if w.looksWithList > 0 {
 		w.looksWithList--
 		return true
 	}
 	found, err := readLabel(ctx, w.cfg.Place, w.line)
-	return err == nil && (found.Process != w.process || !w.hasPutLabel)
+	if err == nil && found == w.label && !w.hasPutLabel {
+		w.labelErr = nil
+		w.updateLabel(ctx)
+		return false
+	}
+	return err == nil && found != w.label
 }

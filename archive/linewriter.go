@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"time"
 
 	"limpet/backup"
@@ -28,6 +29,7 @@ type lineWriter struct {
 	tip
 	segment  objectWriter
 	mustList bool
+	retries  bool // the last call of ship has failed
 	listedAt time.Time
 	sentAt   time.Time // the head has all that the store had then
 	// A sole member may have been started with a copy of its data directory, whose records differ from those of
@@ -84,12 +86,14 @@ func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 	w.noteFullFolder(baseErr)
 	w.advanceCheck(ctx)
 	w.look(ctx)
-	now := time.Now()
-	if _, changed := w.journal.End(); !w.mustList && w.head.end.Reaches(changed) {
+	now, isDue := time.Now(), w.mustList || w.retries
+	if _, changed := w.journal.End(); !isDue && w.head.end.Reaches(changed) {
 		w.sentAt = now
-	} else if w.mustList || now.Sub(w.sentAt) >= maxAge {
-		if err := w.ship(ctx); err != nil {
-			w.mustList = true
+	} else if isDue || now.Sub(w.sentAt) >= maxAge {
+		err := w.ship(ctx)
+		w.retries = err != nil
+		if err != nil {
+			w.mustList = w.mustList || needsList(err)
 			w.noteFullFolder(err)
 			w.locked(func() { w.safe = sqlstore.Cursor{} }) // the place may have lost what it had
 			return err
@@ -112,6 +116,13 @@ func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 	return baseErr
 }
 
+// needsList reports whether an error leaves it in doubt what the place has. A refused write does not: it is repeated
+// without a list, which may cost megabytes.
+func needsList(err error) bool {
+	isRefused := errors.As(err, new(writeError))
+	return !isRefused || errors.Is(err, backup.ErrFolderFull) || errors.Is(err, fs.ErrNotExist)
+}
+
 // noteFullFolder makes the next list end the generation, if err says that its folder takes no more names.
 func (w *lineWriter) noteFullFolder(err error) {
 	if errors.Is(err, backup.ErrFolderFull) {
@@ -121,8 +132,9 @@ func (w *lineWriter) noteFullFolder(err error) {
 
 // ship brings the segments up to date.
 func (w *lineWriter) ship(ctx context.Context) error {
-	isStale := w.mustList || time.Since(w.listedAt) >= listEvery || w.began.After(w.cfg.Now())
-	if isStale || w.isGenerationOver() || w.folderLacks(ctx, w.head) {
+	isListDue := time.Since(w.listedAt) >= listEvery && w.base == nil // a list follows the base
+	isStale := isListDue || w.began.After(w.cfg.Now()) || w.isGenerationOver()
+	if w.mustList || isStale && !w.retries || w.folderLacks(ctx, w.head) {
 		if err := w.list(ctx); err != nil {
 			return err
 		}
@@ -130,6 +142,9 @@ func (w *lineWriter) ship(ctx context.Context) error {
 	now, before := time.Now(), w.head
 	err := sqlstore.ErrCompacted
 	if w.head != nil {
+		if err := w.tryPlace(ctx, w.line.folder()); err != nil { // before rows are read and compressed
+			return err
+		}
 		err = w.shipChanges(ctx)
 	}
 	switch {
@@ -272,12 +287,14 @@ func (w *lineWriter) begin(ctx context.Context, generation int, before objectID,
 	if err := w.makeFolder(ctx, w.line.generationFolder(generation)); err != nil {
 		return err
 	}
+	folder := w.folder
 	if generation != w.generation {
 		w.folder = folderUse{}
 	}
 	w.startSegment(ctx, &object{generation: generation, number: w.number, id: before})
 	w.segment.next.earliest, w.segment.next.latest = now.UnixMilli(), now.UnixMilli()
 	if err := w.endSegment(kindBegin, end); err != nil {
+		w.folder = folder
 		return err
 	}
 	if generation != w.generation {

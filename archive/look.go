@@ -34,8 +34,11 @@ func lookPause(interval time.Duration) time.Duration {
 // for old objects remove the first one of the chain first, and move large ones to cold storage. An older copy of the
 // place lacks only the head.
 func (w *lineWriter) look(ctx context.Context) {
-	now := w.cfg.Now()
-	if w.mustList || now.Sub(w.lookedAt).Abs() < lookPause(w.cfg.Interval) {
+	now, pause := w.cfg.Now(), lookPause(w.cfg.Interval)
+	if w.isUnreadable() {
+		pause = min(pause, maxRetryPause)
+	}
+	if w.mustList || w.head == nil || now.Sub(w.lookedAt).Abs() < pause {
 		return
 	}
 	objects := []*object{w.head}
@@ -43,14 +46,16 @@ func (w *lineWriter) look(ctx context.Context) {
 		objects = []*object{w.baseSegment, w.head, w.baseLargest}
 	}
 	err := w.probe(ctx, objects[w.looks%len(objects)])
-	w.lookedAt, w.mustList = now, err != nil || w.mayHaveOtherWriter(ctx)
+	w.lookedAt = now
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		w.mustList = err != nil || w.mayHaveOtherWriter(ctx)
 		w.looks++
 		w.failedLooks = 0
 		w.warn(warnLook, "")
 		return
 	}
-	w.failedLooks++ // the next look asks for the same object
+	w.mustList = w.failedLooks == 0 // further lists would show the same
+	w.failedLooks++                 // the next look asks for the same object
 	if w.isUnreadable() {
 		w.warn(warnLook, "the backup cannot be read, so it may not restore: "+err.Error())
 	}

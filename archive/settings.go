@@ -114,13 +114,16 @@ func (s *Shipper) shipSettingsUntilDone(ctx context.Context) {
 	w := &settingsWriter{Shipper: s}
 	for ctx.Err() == nil {
 		pause := min(s.cfg.Interval/10, time.Second)
-		// Until a member has shipped, it is open which line the cluster has.
-		if st := s.State(); st.Shipping || st.Revision > 0 {
+		// Until a member has shipped, it is open which line the cluster has. While segments fail, so would settings.
+		if st := s.State(); st.Shipping || st.Revision > 0 && st.Error == "" {
 			err := w.step(ctx)
 			if ctx.Err() == nil {
 				s.noteSettingsResult(err)
 			}
 			pause = min(s.cfg.Interval, maxRetryPause)
+			if err != nil {
+				pause = min(6*s.cfg.Interval, 2*maxRetryPause)
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -225,7 +228,7 @@ func (w *settingsWriter) ship(ctx context.Context, content []byte, version uint6
 	if err := w.makeFolder(ctx, settingsFolder(line)); err != nil {
 		return "", err
 	}
-	if err := w.cfg.Place.Write(ctx, n.path(line), sealed.Bytes()); err != nil {
+	if err := w.upload(ctx, n.path(line), sealed.Bytes()); err != nil {
 		return "", err
 	}
 	w.writtenAt = w.cfg.Now()

@@ -27,7 +27,9 @@ const (
 	writeTimeout = 15 * time.Second
 	slowestLine  = 8 << 10
 	// maxRetryPause bounds the pause after failures, which grows with each one.
-	maxRetryPause = 30 * time.Second
+	maxRetryPause = 20 * time.Second
+	// smallObject is the size up to which an upload costs about as much as an empty one.
+	smallObject = 1 << 10
 )
 
 // Config has the settings of a Shipper, and its connections to the member.
@@ -113,6 +115,8 @@ type Shipper struct {
 	process uint64 // see label
 	// startRev is the revision with which a sole member has started. It is 0 once its cluster may have shipped more.
 	startRev atomic.Int64
+	// isRefused means that the last upload has failed.
+	isRefused atomic.Bool
 
 	settingsDue       chan struct{} // of capacity 1
 	settingsForgotten atomic.Bool   // the place may have lost the settings
@@ -271,11 +275,39 @@ func transferTimeout(bytes int64) time.Duration {
 	return writeTimeout + time.Duration(bytes/slowestLine)*time.Second
 }
 
-// write stores an object, and counts it.
-func (s *Shipper) write(ctx context.Context, name string, content []byte) error {
+// writeError means that the place has not taken an object or a folder.
+type writeError struct{ error }
+
+func (e writeError) Unwrap() error { return e.error }
+
+// tryPlace writes an empty object into the folder of a line, if the last upload has failed.
+func (s *Shipper) tryPlace(ctx context.Context, lineFolder string) error {
+	if !s.isRefused.Load() {
+		return nil
+	}
+	return s.upload(ctx, lineFolder+"/probe", nil)
+}
+
+// upload stores an object, and notes whether that has failed.
+func (s *Shipper) upload(ctx context.Context, name string, content []byte) error {
+	if lineFolder, _, _ := strings.Cut(name, "/"); len(content) > smallObject {
+		if err := s.tryPlace(ctx, lineFolder); err != nil {
+			return err
+		}
+	}
 	ctx, cancel := wait.WhileProgress(ctx, transferTimeout(int64(len(content))))
 	defer cancel()
-	if err := s.cfg.Place.Write(ctx, name, content); err != nil {
+	err := s.cfg.Place.Write(ctx, name, content)
+	s.isRefused.Store(err != nil)
+	if err != nil {
+		return writeError{err}
+	}
+	return nil
+}
+
+// write stores an object, and counts it.
+func (s *Shipper) write(ctx context.Context, name string, content []byte) error {
+	if err := s.upload(ctx, name, content); err != nil {
 		return err
 	}
 	s.locked(func() { s.state.Objects, s.state.Bytes = s.state.Objects+1, s.state.Bytes+int64(len(content)) })
@@ -285,7 +317,10 @@ func (s *Shipper) write(ctx context.Context, name string, content []byte) error 
 func (s *Shipper) makeFolder(ctx context.Context, folder string) error {
 	ctx, cancel := wait.WhileProgress(ctx, writeTimeout)
 	defer cancel()
-	return s.cfg.Place.MakeFolder(ctx, folder)
+	if err := s.cfg.Place.MakeFolder(ctx, folder); err != nil {
+		return writeError{err}
+	}
+	return nil
 }
 
 // warningKind is a source of State.Warning. Each has at most one warning at a time.

@@ -1,0 +1,132 @@
+package backup_test
+
+import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/internal/testbed/backuptest"
+	"limpet/internal/testbed/sim"
+	"limpet/testtime"
+)
+
+type countingWriter struct{ atomic.Int64 }
+
+func (w *countingWriter) Write(p []byte) (int, error) {
+	w.Add(int64(len(p)))
+	return len(p), nil
+}
+
+// directory makes a bucket in memory count as a directory.
+type directory struct{ *backuptest.Bucket }
+
+func (directory) String() string { return "/mnt/nas" }
+
+// refuseWrites refuses the objects of at least this size.
+func refuseWrites(status int, from int64) backuptest.Refusal {
+	return func(method, _ string, bytes int64) int {
+		if method == http.MethodPut && bytes >= from {
+			return status
+		}
+		return 0
+	}
+}
+
+// TestTroubleForADay compares the last hour of a trouble with a healthy one, and then ends the trouble.
+func TestTroubleForADay(t *testing.T) {
+	testtime.OneThing(t)
+	refuseAll := func(string, string, int64) int { return http.StatusForbidden }
+	for name, c := range map[string]struct {
+		refuse      backuptest.Refusal // nil: the store is dead
+		isDirectory bool
+		compacts    bool
+	}{
+		"full bucket":         {refuse: refuseWrites(http.StatusInsufficientStorage, 0), compacts: true},
+		"nearly full bucket":  {refuse: refuseWrites(http.StatusInsufficientStorage, 10<<10), compacts: true},
+		"read-only bucket":    {refuse: refuseWrites(http.StatusForbidden, 0)},
+		"dead bucket":         {},
+		"refused key":         {refuse: refuseAll},
+		"full directory":      {refuse: refuseWrites(http.StatusInsufficientStorage, 10<<10), isDirectory: true},
+		"read-only directory": {refuse: refuseWrites(http.StatusForbidden, 0), isDirectory: true, compacts: true},
+		"dead directory":      {refuse: refuseAll, isDirectory: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				b := newRemoteBucket(t, network)
+				place := b.place
+				if c.isDirectory {
+					place = directory{b.Bucket}
+				}
+				site := startBusySite(t, b, place, c.compacts)
+				site.work(90 * time.Minute)
+				healthy := site.work(time.Hour)
+				b.Refuse(c.refuse)
+				if c.refuse == nil {
+					network.Isolate(b.store)
+				}
+				site.work(23 * time.Hour)
+				troubled := site.work(time.Hour)
+				t.Logf("a healthy hour: %v; the last hour: %v", healthy, troubled)
+				for what, n := range troubled {
+					if n > 2*healthy[what] {
+						t.Errorf("%s: %d in the last hour, %d in a healthy one", what, n, healthy[what])
+					}
+				}
+				if st := site.State(); st.Error == "" || st.LagMs == 0 {
+					t.Errorf("during the trouble: got %+v, want an error and a lag", st)
+				}
+				b.Refuse(nil)
+				network.Heal()
+				time.Sleep(time.Minute)
+				st := site.State()
+				if st.Error+st.Warning != "" || st.LagMs > 0 || st.Revision != site.Store.Rev() {
+					t.Fatalf("a minute later: got %+v, want revision %d", st, site.Store.Rev())
+				}
+				must(t, archive.ConfirmHead(t.Context(), b.Bucket, st.HeadObject))
+			})
+		})
+	}
+}
+
+// busySite changes a key every ten seconds, as Kubernetes does.
+type busySite struct {
+	*backuptest.Site
+	t        *testing.T
+	bucket   *remoteBucket
+	logged   countingWriter
+	compacts bool
+}
+
+func startBusySite(t *testing.T, b *remoteBucket, place backup.Objects, compacts bool) *busySite {
+	s := &busySite{t: t, bucket: b, compacts: compacts}
+	s.Site = backuptest.StartSite(t, 0xabc, archive.Config{
+		Place: place, Generation: 12 * time.Hour, Logger: slog.New(slog.NewTextHandler(&s.logged, nil)),
+		Settings: func() archive.Settings { return archive.Settings{Name: "board"} },
+	})
+	s.Put("large", incompressible(0, 100<<10))
+	return s
+}
+
+// work returns what the backup has cost in that time.
+func (s *busySite) work(d time.Duration) map[string]int64 {
+	written := s.State().Bytes
+	for i := range int(d / (10 * time.Second)) {
+		s.Put(fmt.Sprint(i%60), incompressible(byte(i), 500))
+		if s.compacts && i%180 == 0 {
+			w := s.Store.Writer()
+			must(s.t, w.Compact(s.Store.Rev()))
+			w.Publish(s.Store.Applied() + 1)
+		}
+		time.Sleep(10 * time.Second)
+	}
+	return map[string]int64{
+		"written": s.State().Bytes - written, "logged": s.logged.Swap(0),
+		"sent": s.bucket.sent.Swap(0), "received": s.bucket.received.Swap(0),
+		"names listed": int64(s.bucket.TakeListed()["cluster-abc"]),
+	}
+}
