@@ -242,3 +242,43 @@ func TestGenerationEndsAfterTheClockWasSetBack(t *testing.T) {
 		t.Errorf("got %+v, want two", got)
 	}
 }
+
+// TestLowerRetentionMakesRoomForABase has a disk that was full for longer than a compaction.
+func TestLowerRetentionMakesRoomForABase(t *testing.T) {
+	for _, keptHaveBases := range []bool{true, false} {
+		c := newTestCluster(t, 1)
+		m := c.members[0]
+		for i := range 6 {
+			c.now = c.now.Add(25 * time.Hour)
+			c.put("a", fmt.Sprint(i))
+			c.ship()
+		}
+		for _, name := range c.place.names(kindBase)[3:] {
+			if !keptHaveBases {
+				delete(c.place.objects, name)
+			}
+		}
+		c.put("a", "lost")
+		c.put("a", "lost, too")
+		c.commit(command{compact: c.put("a", "new").rev})
+		c.place.onWrite = func(name string, data []byte) ([]byte, error) {
+			if strings.Contains(name, "_base_") {
+				return nil, errPlace
+			}
+			return data, nil
+		}
+		m.restart()
+		check(t, m.step(t.Context(), 0)) // a chain begins that follows no other
+		m.cfg.Retention = 2
+		m.restart()
+		check(t, m.step(t.Context(), 0))
+		if m.pruning != nil {
+			<-m.pruning.done
+		}
+		m.stop()
+		want := map[bool]int{true: 4, false: 1}[keptHaveBases]
+		if got := c.line().Summary().Generations[0].Number; got != want {
+			t.Errorf("with bases %t: the oldest generation is %d, want %d", keptHaveBases, got, want)
+		}
+	}
+}

@@ -80,11 +80,13 @@ func (w *lineWriter) list(ctx context.Context) error {
 	if w.hasBase && w.head.kind.isWhole() && w.head.end.Reaches(w.baseNeeds) {
 		keep--
 	}
-	if len(older) > keep && (w.hasBase || w.continues) {
-		w.startPruning(ctx, older[:len(older)-keep])
-		older = older[len(older)-keep:]
+	excess := max(len(older)-keep, 0)
+	w.noteOldest(ctx, older[excess:], t)
+	// A base that the disk has no room for must not keep the older generations from making room.
+	keepsBase := w.oldest != nil && slices.Contains(older[excess:], w.oldest.generation)
+	if excess > 0 && (w.hasBase || w.continues || keepsBase) {
+		w.startPruning(ctx, older[:excess])
 	}
-	w.noteOldest(ctx, older, t)
 	w.followLine(w.line)
 	w.updateLabel(ctx)
 	return nil
