@@ -175,7 +175,8 @@ func (w *lineWriter) last(ctx context.Context) error {
 	return err
 }
 
-// isGenerationOver reports whether the next generation is due. A step of the clock ends at most one early.
+// isGenerationOver reports whether the next generation is due. A step of the clock ends at most one early, and
+// a step by years ends none (see beginningOf).
 func (w *lineWriter) isGenerationOver() bool {
 	return w.hasBase && w.head.end.Reaches(w.baseNeeds) &&
 		(w.segments >= maxSegments || w.cfg.Now().Sub(w.began) >= w.cfg.Generation)

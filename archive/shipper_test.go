@@ -16,7 +16,7 @@ func TestRetention(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.members[0].cfg.Retention = 2
 	for i := range 4 {
-		c.now = c.now.AddDate(20, 0, 0) // no step of the clock costs more than a generation
+		c.now = c.now.AddDate(0, 6, 0) // no step of the clock costs more than a generation
 		c.put("a", fmt.Sprint(i))
 		c.ship()
 	}
@@ -279,6 +279,34 @@ func TestLowerRetentionMakesRoomForABase(t *testing.T) {
 		want := map[bool]int{true: 4, false: 1}[keptHaveBases]
 		if got := c.line().Summary().Generations[0].Number; got != want {
 			t.Errorf("with bases %t: the oldest generation is %d, want %d", keptHaveBases, got, want)
+		}
+	}
+}
+
+// TestWrongClockMovesNoGeneration has a clock that is wrong for an hour. The member restarts each hour.
+func TestWrongClockMovesNoGeneration(t *testing.T) {
+	for _, years := range []int{10, -56} {
+		for _, wrongHour := range []int{0, 5, 25} {
+			c := newTestCluster(t, 1)
+			start := c.now
+			for hour := range 42 {
+				c.now = start.Add(time.Duration(hour) * time.Hour)
+				if hour == wrongHour {
+					c.now = c.now.AddDate(years, 0, 0)
+				}
+				c.members[0].restart()
+				c.put("a", fmt.Sprint(hour))
+				c.ship()
+				// A generation may last longer by the two steps of the clock.
+				got := c.members[0].generation
+				if hour < 24 && got != 1 || hour > 27 && got != 2 {
+					t.Fatalf("%d years in hour %d: got generation %d in hour %d", years, wrongHour, got, hour)
+				}
+			}
+			if at := time.UnixMilli(c.members[0].State().CheckedAtMs); at.Before(start) || at.After(c.now) {
+				t.Errorf("%d years in hour %d: the last check is of %v", years, wrongHour, at)
+			}
+			c.wantRestore(Target{}, c.state())
 		}
 	}
 }

@@ -12,8 +12,12 @@ import (
 	"limpet/sqlstore"
 )
 
-// listTimeout is how long the list of a generation may be without progress.
-const listTimeout = 30 * time.Second
+const (
+	// listTimeout is how long the list of a generation may be without progress.
+	listTimeout = 30 * time.Second
+	// maxClockStep is longer than a board is usually off.
+	maxClockStep = 365 * 24 * time.Hour
+)
 
 // tip describes the end of a line. It is read from the place, and never stored on the member's disk.
 type tip struct {
@@ -148,7 +152,9 @@ func (w *lineWriter) findTip(ctx context.Context) (found tip, t tree, older []in
 		}
 		t = newTree(all.objects)
 		if found.findHead(t); found.head != nil { // a crash may have left an empty folder
-			if now := w.cfg.Now(); found.began.After(now) { // the clock was wrong then, or is now
+			now := w.cfg.Now()
+			found.began = beginningOf(t, now, w.cfg.Generation+maxClockStep)
+			if found.began.After(now) { // the clock was wrong then, or is now
 				if found.began = now; found.generation == w.generation && w.began.Before(now) {
 					found.began = w.began
 				}
@@ -177,13 +183,29 @@ func (p *tip) findHead(t tree) {
 		if o.kind.isSegment() {
 			p.segments, p.number = p.segments+1, o.number
 		}
-		if o.kind == kindBegin && p.began.IsZero() {
-			p.began = time.UnixMilli(o.latest)
-		}
 		if o.kind.canContinue() && (p.head == nil || compareEnds(o, p.head) > 0) {
 			p.head, p.generation = o, o.generation
 		}
 	}
+}
+
+// beginningOf returns when the generation with the objects t began, by a clock that now shows now. A step of more than
+// maxStep between its segments, or after the last one, counts as a change of the clock, and not as time that has passed.
+func beginningOf(t tree, now time.Time, maxStep time.Duration) (began time.Time) {
+	var last time.Time
+	advance := func(at time.Time) {
+		if at.Sub(last).Abs() > maxStep { // also for the first segment
+			began = at.Add(began.Sub(last))
+		}
+		last = at
+	}
+	for _, o := range t.sorted() {
+		if o.kind.isSegment() && o.latest > 0 {
+			advance(time.UnixMilli(o.latest))
+		}
+	}
+	advance(now)
+	return began
 }
 
 // findBase returns the head and the segments that lead to it.
