@@ -196,7 +196,7 @@ func (c *checkRun) read(ctx context.Context, j *job, line *Line, o *object) erro
 			c.pause(ctx, time.Duration(share*float64(min(c.cfg.Interval, checkPeriod))))
 			return nil
 		}
-		c.pause(ctx, min(lookPause(c.cfg.Interval), 2*maxRetryPause))
+		c.pause(ctx, c.slowRetry())
 	}
 	return ctx.Err()
 }

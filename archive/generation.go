@@ -115,11 +115,13 @@ func (w *lineWriter) checkBase() error {
 // base also gets over a line that often fails.
 func (s *Shipper) shipBase(ctx context.Context, j *job, line lineName, segment *object, use folderUse) error {
 	w := &objectWriter{key: s.cfg.Key, store: func(o *object, content []byte) error {
-		for pause := min(s.cfg.Interval/10, maxRetryPause); ; pause = s.pause(ctx, pause) {
+		for pause := s.cfg.Interval / 10; ; pause *= 2 {
 			err := s.storeObject(ctx, line, &use, o, content)
 			if j.err.Store(&err); err == nil || ctx.Err() != nil {
 				return err
 			}
+			pause = min(pause, s.slowRetry())
+			wait.Sleep(ctx.Done(), pause)
 		}
 	}}
 	w.start(segment)

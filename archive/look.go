@@ -18,7 +18,7 @@ import (
 // A place can lose objects, or be another one than a moment ago: a disk is mounted or exchanged, or a lifecycle rule
 // empties a bucket. The member notices that by asking for an object that it knows. Each name has a hash of the chain
 // before it, so no other history has that object. If the answer is not a clear yes, the member lists the place, and
-// goes on from what is there.
+// goes on from what is there. While the place keeps refusing the object, further lists would show the same.
 
 const (
 	// lookIntervals is after how many intervals the member asks for an object: two minutes by default.
@@ -54,8 +54,8 @@ func (w *lineWriter) look(ctx context.Context) {
 		w.warn(warnLook, "")
 		return
 	}
-	w.mustList = w.failedLooks == 0 // further lists would show the same
-	w.failedLooks++                 // the next look asks for the same object
+	w.mustList = w.failedLooks == 0
+	w.failedLooks++ // the next look asks for the same object
 	if w.isUnreadable() {
 		w.warn(warnLook, "the backup cannot be read, so it may not restore: "+err.Error())
 	}

@@ -122,7 +122,7 @@ func (s *Shipper) shipSettingsUntilDone(ctx context.Context) {
 			}
 			pause = min(s.cfg.Interval, maxRetryPause)
 			if err != nil {
-				pause = min(6*s.cfg.Interval, 2*maxRetryPause)
+				pause = s.slowRetry()
 			}
 		}
 		select {

@@ -228,6 +228,9 @@ func (s *Shipper) pause(ctx context.Context, d time.Duration) time.Duration {
 	return min(2*d, 3*s.cfg.Interval, maxRetryPause)
 }
 
+// slowRetry is the longest pause of the work beside the segments. Together with maxRetryPause, it is below a minute.
+func (s *Shipper) slowRetry() time.Duration { return min(4*s.cfg.Interval, 35*time.Second) }
+
 // attempt ships what is due, if it is this member's turn.
 func (s *Shipper) attempt(ctx context.Context, w *lineWriter, maxAge time.Duration) error {
 	var active, stale bool
