@@ -206,7 +206,10 @@ func TestMonthlyCost(t *testing.T) {
 	now := time.Now()
 	day := Generation{Range: Range{FromTime: now.Add(-24 * time.Hour)}, HasBase: true, BaseObjects: 10, BaseBytes: 500, Segments: 7990, SegmentBytes: 1500}
 	got := Summary{Generations: []Generation{day}}.MonthlyCost(now, 24*time.Hour)
-	if want := (Cost{Writes: 240000, Lists: 810 * 7, Deletes: 240000, Bytes: 60000, Reads: 240000, ReadBytes: 60000}); *got != want {
+	want := Cost{
+		Writes: 240000, Lists: 6360, Deletes: 240000, Bytes: 60000, Reads: 240000, ReadBytes: 60000, ListBytes: 1536e6,
+	}
+	if *got != want {
 		t.Errorf("got %+v, want %+v", *got, want)
 	}
 }

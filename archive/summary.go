@@ -115,7 +115,11 @@ func (s *Summary) addChain(c *chain) {
 	s.Ranges = append(s.Ranges, r)
 }
 
-const month = 30 * 24 * time.Hour
+const (
+	month = 30 * 24 * time.Hour
+	// listedNameBytes is about what S3 sends for each name in a list.
+	listedNameBytes = 400
+)
 
 // Cost has the requests and bytes of a line in 30 days.
 type Cost struct {
@@ -126,6 +130,8 @@ type Cost struct {
 	// Reads and ReadBytes are those of the member that ships, for its checks.
 	Reads     int64 `json:"reads"`
 	ReadBytes int64 `json:"read_bytes"`
+	// ListBytes is the size of the answers to Lists.
+	ListBytes int64 `json:"list_bytes"`
 }
 
 // MonthlyCost estimates the cost from the segments of the two newest generations and the newest base. It returns
@@ -146,10 +152,13 @@ func (s Summary) MonthlyCost(now time.Time, generation time.Duration) *Cost {
 	}
 	bases := max(min(float64(month)/float64(generation), segments), segments/maxSegments, 1)
 	writes := segments + bases*float64(base.BaseObjects)
-	// A list takes a request for each of three folders, and one more for each thousand objects. A generation has
-	// half of its objects on average, and is listed at its start, its end and its removal.
-	lists := (min(float64(month/listEvery), segments) + 3*bases) * (3 + writes/bases/2/1000)
+	// An hourly list finds half of a generation on average. A whole one is listed at its end, for its check, when it
+	// becomes the oldest, and for its removal. A list takes three requests, and one more for each thousand names.
+	hourly := min(float64(month/listEvery), segments)
+	names := (hourly/2 + 4*bases) * writes / bases
+	lists := 3*(hourly+4*bases) + names/1000
 	cost := &Cost{Writes: int64(writes), Lists: int64(lists), Deletes: int64(writes), Bytes: int64(bytes + bases*float64(base.BaseBytes))}
+	cost.ListBytes = int64(names * listedNameBytes)
 	// The checks read each segment once, and a base also if nothing has changed.
 	checks := max(float64(month)/float64(generation), bases)
 	cost.Reads = int64(segments + checks*float64(base.BaseObjects))

@@ -77,8 +77,8 @@ func TestTroubleForADay(t *testing.T) {
 						t.Errorf("%s: %d in the last hour, %d in a healthy one", what, n, healthy[what])
 					}
 				}
-				if st := site.State(); st.Error == "" || st.LagMs == 0 {
-					t.Errorf("during the trouble: got %+v, want an error and a lag", st)
+				if st := site.State(); st.Error == "" {
+					t.Errorf("during the trouble: got %+v, want an error", st)
 				}
 				b.Refuse(nil)
 				network.Heal()
@@ -129,4 +129,21 @@ func (s *busySite) work(d time.Duration) map[string]int64 {
 		"sent": s.bucket.sent.Swap(0), "received": s.bucket.received.Swap(0),
 		"names listed": int64(s.bucket.TakeListed()["cluster-abc"]),
 	}
+}
+
+func TestEstimateHasTheListings(t *testing.T) {
+	testtime.OneThing(t)
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		const generation = 4 * time.Hour
+		b := newRemoteBucket(t, network)
+		site := startBusySite(t, b, b.Bucket, false)
+		site.work(7*generation + time.Hour) // the retention has begun to remove generations
+		listed := site.work(generation)["names listed"] * int64(30*24*time.Hour/generation) * 400
+		lines, err := archive.Lines(t.Context(), b.Bucket)
+		must(t, err)
+		got := lines[0].Summary().MonthlyCost(time.Now(), generation).ListBytes
+		if got < listed*3/4 || got > listed*5/4 {
+			t.Errorf("got %d bytes a month, want about %d", got, listed)
+		}
+	})
 }

@@ -113,8 +113,8 @@ func printMonthlyCost(w io.Writer, cost *archive.Cost) {
 	printFact(w, "a month", "about %s shipped, %s, %s, %s",
 		printer.SizeText(cost.Bytes), plural.Count(cost.Writes, "write"), plural.Count(cost.Lists, "list"),
 		plural.Count(cost.Deletes, "delete"))
-	printFact(w, "", "for checks, about %s read back, %s",
-		printer.SizeText(cost.ReadBytes), plural.Count(cost.Reads, "read"))
+	printFact(w, "", "for checks, about %s read back, %s, and %s of listings",
+		printer.SizeText(cost.ReadBytes), plural.Count(cost.Reads, "read"), printer.SizeText(cost.ListBytes))
 }
 
 // PrintBackupLines prints where the backup of a member is, these words for how far it is, and its last check.
