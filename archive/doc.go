@@ -8,7 +8,7 @@
 //
 //	A1  An object has only committed updates, and its name has the hash of its content and of the object before it.
 //	A2  No object is ever changed. So members that ship at the same time make branches, each of which is right.
-//	A3  A generation is removed only when enough newer ones can be restored, and its base after its segments.
+//	A3  A generation is removed only when enough newer ones exist, and one of them has a base. Its base goes last.
 //	A4  Shipping holds no lock, no transaction and no compaction back, and writes only Lineage to the member's disk.
 //	A5  State reports no lag only while the member has last seen a base, and the segments up to its end, in the place.
 //
