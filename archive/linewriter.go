@@ -91,6 +91,9 @@ func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 		w.sentAt = now
 	} else if isDue || now.Sub(w.sentAt) >= maxAge {
 		err := w.ship(ctx)
+		if err == nil && w.retries && w.pruning != nil && w.pruning.lastError() != nil {
+			w.mustList = true // it has probably failed for the same reason, and a list starts it again
+		}
 		w.retries = err != nil
 		if err != nil {
 			w.mustList = w.mustList || needsList(err)
@@ -152,7 +155,7 @@ func (w *lineWriter) ship(ctx context.Context) error {
 		err = fmt.Errorf("the disk at %s was exchanged during a write", w.cfg.Place)
 	case errors.Is(err, sqlstore.ErrCompacted):
 		err = w.beginAnew(ctx)
-	case err == nil && w.head.end != before.end && w.isGenerationOver():
+	case err == nil && w.head.end != before.end && w.isGenerationOver() && !w.retries: // a list must confirm that
 		if err = w.begin(ctx, w.generation+1, w.head.id, w.head.end); err == nil {
 			w.continues = true
 		}

@@ -35,7 +35,7 @@ func lookPause(interval time.Duration) time.Duration {
 // place lacks only the head.
 func (w *lineWriter) look(ctx context.Context) {
 	now, pause := w.cfg.Now(), lookPause(w.cfg.Interval)
-	if w.isUnreadable() {
+	if w.isUnreadable() || !w.hasPutLabel && !w.retries {
 		pause = min(pause, maxRetryPause)
 	}
 	if w.mustList || w.head == nil || now.Sub(w.lookedAt).Abs() < pause {

@@ -293,7 +293,8 @@ func (s *Shipper) tryPlace(ctx context.Context, lineFolder string) error {
 
 // upload stores an object, and notes whether that has failed.
 func (s *Shipper) upload(ctx context.Context, name string, content []byte) error {
-	if lineFolder, _, _ := strings.Cut(name, "/"); len(content) > smallObject {
+	if len(content) > smallObject {
+		lineFolder, _, _ := strings.Cut(name, "/")
 		if err := s.tryPlace(ctx, lineFolder); err != nil {
 			return err
 		}

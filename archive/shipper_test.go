@@ -313,3 +313,30 @@ func TestWrongClockMovesNoGeneration(t *testing.T) {
 		}
 	}
 }
+
+// keepingPlace refuses to remove objects.
+type keepingPlace struct{ *memoryPlace }
+
+func (keepingPlace) Remove(context.Context, string) error { return errPlace }
+
+func TestRemovalGoesOnAfterAnOutage(t *testing.T) {
+	c := newTestCluster(t, 1)
+	m := c.members[0]
+	m.cfg.Retention, m.cfg.Place = 1, keepingPlace{c.place}
+	for i := range 3 {
+		c.now = c.now.Add(25 * time.Hour)
+		c.put("a", fmt.Sprint(i))
+		c.ship()
+	}
+	c.place.onWrite = func(string, []byte) ([]byte, error) { return nil, errPlace }
+	c.put("a", "new")
+	if m.shipAll() == nil || m.State().Warning == "" {
+		t.Fatalf("got %+v, want an error and a warning", m.State())
+	}
+	c.place.onWrite, m.cfg.Place = nil, c.place
+	c.ship()
+	c.ship()
+	if got := c.line().Summary().Generations; len(got) != 1 || m.State().Warning != "" {
+		t.Errorf("got %+v and the warning %q, want one generation", got, m.State().Warning)
+	}
+}

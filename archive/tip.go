@@ -190,7 +190,7 @@ func (p *tip) findHead(t tree) {
 }
 
 // beginningOf returns when the generation with the objects t began, by a clock that now shows now. A step of more than
-// maxStep between its segments, or after the last one, counts as a change of the clock, and not as time that has passed.
+// maxStep between its segments, or after the last one, counts as a change of the clock, not as time.
 func beginningOf(t tree, now time.Time, maxStep time.Duration) (began time.Time) {
 	var last time.Time
 	advance := func(at time.Time) {

@@ -256,8 +256,8 @@ func (b *Bucket) explain(err error) error {
 		err = proxyenv.Explain(err, endpoint.Scheme, endpoint.Host)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%s: the store is silent for longer than --s3-timeout allows: %v in an upload or a download, "+
-			"and at most a minute in other requests (%w)", at, b.opts.Timeout, err)
+		return fmt.Errorf("%s: the store is silent for longer than --s3-timeout allows: "+
+			"%v in an upload or a download, and at most a minute in other requests (%w)", at, b.opts.Timeout, err)
 	}
 	if unknown := new(x509.UnknownAuthorityError); errors.As(err, unknown) {
 		return fmt.Errorf("%s: the store's certificate is from an unknown CA: give the CA with --s3-endpoint-ca (%w)", at, err)

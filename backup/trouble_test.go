@@ -147,3 +147,22 @@ func TestEstimateHasTheListings(t *testing.T) {
 		}
 	})
 }
+
+// TestStartWithAReadOnlyBucket has a member that can write neither its label nor its first object.
+func TestStartWithAReadOnlyBucket(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		b := newRemoteBucket(t, network)
+		b.Refuse(refuseWrites(http.StatusForbidden, 0))
+		site := startBusySite(t, b, b.place, false)
+		site.work(time.Minute)
+		if names := site.work(time.Hour)["names listed"]; names > 0 || site.State().Error == "" {
+			t.Errorf("got %d listed names and %+v, want none, and an error", names, site.State())
+		}
+		b.Refuse(nil)
+		time.Sleep(time.Minute)
+		st := site.State()
+		if st.Error+st.Warning != "" || st.LagMs > 0 || b.Objects()["cluster-abc/label.json"] == nil {
+			t.Errorf("a minute later: got %+v, want no trouble, and a label", st)
+		}
+	})
+}
