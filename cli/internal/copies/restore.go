@@ -282,7 +282,7 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 			return err
 		}
 	}
-	if text := k3s.Installed().RestoreWarning(folder.database()); text != "" {
+	if text := k3sRestoreWarning(folder.database()); text != "" {
 		r.result.warn(text)
 	}
 	restoring.IsBuilt, restoring.From = true, line.Cluster()

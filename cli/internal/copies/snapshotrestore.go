@@ -79,7 +79,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 			return fmt.Errorf("%s has no hash, so it cannot be checked: give a snapshot of limpet or etcdctl snapshot "+
 				"save; if you trust the file, such as the limpet.db of a stopped member, add --skip-hash-check", title)
 		}
-		if text := k3s.Installed().RestoreWarning(d.Path); text != "" {
+		if text := k3sRestoreWarning(d.Path); text != "" {
 			_, _ = fmt.Fprintln(c.App.ErrWriter, "warning:", text)
 		}
 		restoring := restoringOf(c, d.Path)
@@ -94,6 +94,12 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 		}
 		return printRestored(c.App.Writer, cfg, out, b != nil)
 	})
+}
+
+// k3sRestoreWarning reads all rows of a database, and so shows its progress.
+func k3sRestoreWarning(database string) string {
+	defer printer.NewProgressLine("looking for k3s's data").Clear()
+	return k3s.Installed().RestoreWarning(database)
 }
 
 // searchSnapshotPlaces adds the place that a snapshot comes from to earlier. arg is the argument that names the
