@@ -69,12 +69,17 @@ func (e *damageError) Error() string { return e.path + " is damaged: " + e.why }
 // Lines lists the backups in a place. If clusters are given, it leaves others out.
 func Lines(ctx context.Context, place backup.Objects, clusters ...string) ([]*Line, error) {
 	lines, err := RecentLines(ctx, place, clusters...)
-	for _, l := range lines {
-		if err := l.ListFrom(ctx, 0); err != nil {
-			return nil, err
-		}
+	if err := cmp.Or(err, listWhole(ctx, lines...)); err != nil {
+		return nil, err
 	}
-	return lines, err
+	return lines, nil
+}
+
+func listWhole(ctx context.Context, lines ...*Line) (err error) {
+	for i := 0; i < len(lines) && err == nil; i++ {
+		err = lines[i].ListFrom(ctx, 0)
+	}
+	return err
 }
 
 // RecentLines is like Lines, but lists only the generations that the newest state of each line needs.

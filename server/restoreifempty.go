@@ -106,7 +106,7 @@ func checkSuccessor(ctx context.Context, place backup.Objects, clusterName strin
 	if len(slices.DeleteFunc(entries, isOther)) < 2 {
 		return nil // a list of all objects would delay the start
 	}
-	if _, err := archive.SuccessorNamed(ctx, place, clusterName); errors.Is(err, archive.ErrNoSuccessor) {
+	if _, err := archive.RecentSuccessor(ctx, place, clusterName); errors.Is(err, archive.ErrNoSuccessor) {
 		return fmt.Errorf("%w; give each cluster a --cluster-name, "+
 			"or move the folders cluster-ID of the wrong ones out of the place", err)
 	}
@@ -124,7 +124,7 @@ func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (er
 	if _, err := place.Entries(first, ""); err != nil {
 		return err
 	}
-	line, err := archive.SuccessorNamed(ctx, place, p.cfg.ClusterName)
+	line, err := archive.RecentSuccessor(ctx, place, p.cfg.ClusterName)
 	switch {
 	case errors.Is(err, archive.ErrNoSuccessor):
 		return fmt.Errorf("%w; move the folders cluster-ID of the wrong ones out of the place (see limpet backup list), "+

@@ -83,7 +83,7 @@ func Open(c *cli.Context, from, cluster string) (*Place, error) {
 		p.Lines, err = archive.RecentLines(c.Context, objects, only)
 	}
 	if err == nil && len(p.Lines) == 0 && cluster != "" {
-		p.Lines, _, err = archive.LinesNamed(c.Context, objects, cluster)
+		p.Lines, _, err = archive.RecentLinesNamed(c.Context, objects, cluster)
 		p.isByName = len(p.Lines) > 0
 	}
 	if err == nil && len(p.Lines) == 0 {

@@ -35,6 +35,7 @@ func uploadWeek(t *testing.T, bucket *backuptest.Bucket, cluster uint64) {
 // TestCommandsListWhatTheyNeed has a week of one site in a bucket, and then of ten.
 func TestCommandsListWhatTheyNeed(t *testing.T) {
 	testtime.OneThing(t)
+	testtime.Long(t) // make stories runs it
 	cleanEnv(t)
 	at, _ := runMember(t, newDataDir(t), func(c *server.Config) { c.Backup.Place = t.TempDir() })
 	awaitShipped(t)(at)
@@ -65,6 +66,12 @@ func TestCommandsListWhatTheyNeed(t *testing.T) {
 		return out, all, others
 	}
 	_, alone, _ := run("restore --data-dir " + newDataDir(t))
+	if lines, _, err := archive.LinesNamed(t.Context(), bucket, "berlin"); err != nil || lines[0].Summary().Unlisted > 0 {
+		t.Errorf("LinesNamed: got %v, or a part of the line; earlier releases list all of it", err)
+	}
+	if line, err := archive.SuccessorNamed(t.Context(), bucket, "berlin"); err != nil || line.Summary().Unlisted > 0 {
+		t.Errorf("SuccessorNamed: got %v, or a part of the line; earlier releases list all of it", err)
+	}
 	for site := 1; site < 10; site++ {
 		for name, data := range week {
 			if !strings.HasSuffix(name, "label.json") {
