@@ -75,8 +75,9 @@ golden: ## rewrites the golden files and the generated docs; read the diff after
 test-32: ## the unit tests with 32 bits, on amd64
 	GOARCH=386 $(GO) test -timeout 30m ./...
 
-stories: ## 200 seeded stories, and each scenario of the sweep; go test ./... has a sample
+stories: ## 200 seeded stories, each scenario of the sweep, and lasting troubles; go test ./... has a sample
 	LIMPET_LONG_TESTS=1 $(GO) test -timeout 30m ./internal/testbed/stories
+	LIMPET_LONG_TESTS=1 $(GO) test -run 'TroubleForADay|HasTheListings|ListWhatTheyNeed' ./backup ./cli/internal/copies
 
 test: test-race test-tools ## unit tests with the race detector, the long ones too
 

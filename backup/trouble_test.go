@@ -56,6 +56,9 @@ func TestTroubleForADay(t *testing.T) {
 		"dead directory":      {refuse: refuseAll, isDirectory: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "full bucket" {
+				testtime.Long(t) // make stories runs it
+			}
 			sim.Run(t, func(t *testing.T, network *sim.Network) {
 				b := newRemoteBucket(t, network)
 				place := b.place
@@ -133,6 +136,7 @@ func (s *busySite) work(d time.Duration) map[string]int64 {
 
 func TestEstimateHasTheListings(t *testing.T) {
 	testtime.OneThing(t)
+	testtime.Long(t) // make stories runs it
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		const generation = 4 * time.Hour
 		b := newRemoteBucket(t, network)
