@@ -146,6 +146,24 @@ func TestFailedImagesBecomeRare(t *testing.T) {
 	})
 }
 
+// More is written during the transfer than the usual bound of the log allows.
+func TestOneImageIsEnoughUnderLoad(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		leader, lag := needImage(t, network, nil)
+		isLastStep := func(p sim.Point) bool { return p.Operation == "rename" && p.File == "image.tmp" }
+		network.Host(ipOf(lag.id)).Inject(sim.Fault{At: isLastStep, Once: true, Delay: time.Minute})
+		lag.start()
+		time.Sleep(20 * time.Second)
+		leader.fillLog(70)
+		time.Sleep(2 * time.Minute)
+		if lag.jumps.Load() != 1 || lag.store.Rev() != leader.store.Rev() {
+			t.Errorf("got revision %d of %d after %d images, want all after one",
+				lag.store.Rev(), leader.store.Rev(), lag.jumps.Load())
+		}
+	})
+}
+
 func TestLeaderStopsWhileItSendsAnImage(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {

@@ -60,3 +60,10 @@ func (t *trimmer) neededAbove() (index uint64, ok bool) {
 	}
 	return t.transport.NeededAbove()
 }
+
+// mayKeep implements raftlog.Hooks.MayKeep. The larger a database is, the more is written during its transfer. So the
+// log stays while it is cheaper to send than another database, and the disk has room.
+func (t *trimmer) mayKeep(bytes int64) bool {
+	_, isTransfer := t.transport.NeededAbove()
+	return isTransfer && bytes < t.cfg.Store.Stats().Size && t.cfg.CheckRoom(t.cfg.MaxLogBytes) == nil
+}

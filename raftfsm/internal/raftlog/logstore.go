@@ -39,7 +39,7 @@ const shortSegmentDivisor = 4
 const writeTimesKept = 128
 
 // maxKeepFactor bounds the log that is kept for a member that was sent a database, as a multiple of
-// keepBytes. If the log grows beyond that, the member needs another database.
+// keepBytes. If the log grows beyond that and Hooks.MayKeep refuses, the member needs another database.
 const maxKeepFactor = 16
 
 // Log stores raft's entries, its term and its vote. It knows the size of the log in bytes, which the bound needs; it
@@ -79,6 +79,7 @@ type Hooks struct {
 	MayCompress   func() bool                    // reports whether earlier releases need not read the log any more
 	OnBroken      func(error)                    // the member cannot go on
 	NeededAbove   func() (index uint64, ok bool) // returns the index above which a member needs the log
+	MayKeep       func(bytes int64) bool         // reports whether so large a log may stay for that member
 
 	AfterStoring func(_ []*raft.Log, took time.Duration, bytes int) // entries were written and synced
 }
@@ -373,6 +374,8 @@ func (l *Log) noteCut() {
 // trimPoint returns the highest index, up to upTo, that can be removed while keepBytes stay; 0 if
 // there is none. It removes the samples below.
 func (l *Log) trimPoint(upTo uint64) uint64 {
+	size := l.BytesSinceTrim()
+	mayKeep := size < maxKeepFactor*l.keepBytes || l.Hooks.MayKeep != nil && l.Hooks.MayKeep(size)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	total := l.bytesWritten.Load()
@@ -383,7 +386,7 @@ func (l *Log) trimPoint(upTo uint64) uint64 {
 		}
 	}
 	to := min(upTo, newest)
-	if l.Hooks.NeededAbove != nil && l.BytesSinceTrim() < maxKeepFactor*l.keepBytes {
+	if l.Hooks.NeededAbove != nil && mayKeep {
 		if index, ok := l.Hooks.NeededAbove(); ok {
 			to = min(to, index)
 		}

@@ -300,7 +300,7 @@ func (p *Peer) heldAbove() (index uint64, ok bool) {
 	if p.logHold == nil || p.openImages.Load() == 0 && time.Now().After(p.logHold.until) {
 		return 0, false
 	}
-	return p.logHold.index, true
+	return max(p.logHold.index, 1) - 1, true // raft reads the term of the entry before those that it sends
 }
 
 // Progress returns the exported part of the state.

@@ -52,7 +52,7 @@ func TestLongImageToAnOlderRelease(t *testing.T) {
 				t.Errorf("the log stays above %d, want %d", got, want)
 			}
 		}
-		time.AfterFunc(59*time.Minute, func() { wantHold(7) })
+		time.AfterFunc(59*time.Minute, func() { wantHold(6) })
 		req, resp := &raft.InstallSnapshotRequest{Term: 3, LastLogIndex: 7}, new(raft.InstallSnapshotResponse)
 		err := k.InstallSnapshot("b", "b", req, resp, nil)
 		if err != nil || !resp.Success || member.received != testImage {
@@ -61,7 +61,7 @@ func TestLongImageToAnOlderRelease(t *testing.T) {
 		k.Peer("b").noteCommit(commitHint{index: 100})
 		for last := uint64(7); last < 10; last++ {
 			time.Sleep(maxHoldTime - time.Second)
-			wantHold(last)
+			wantHold(last - 1)
 			stored := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: last, Entries: entries(3, last+1, last+1)}
 			k.Peer("b").noteAppend(stored, &raft.AppendEntriesResponse{Success: true})
 		}
