@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -39,8 +40,8 @@ func Command() *cli.Command {
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
 			&cli.BoolFlag{Name: "undo", Usage: "go back to the datastore and the settings from before"},
 			&cli.BoolFlag{Name: "no-import", Usage: "limpet has the data already, from limpet import or another board"},
-			&cli.DurationFlag{Name: "timeout", Usage: "how long k3s may take to become ready",
-				DefaultText: "5m, plus 1s per MB of data"},
+			&cli.DurationFlag{Name: "timeout", Value: 5 * time.Minute,
+				Usage: "how long k3s may take to become ready; each MB of data adds a second to the default"},
 			printer.OutputFlag(),
 		},
 		Action: program.WithArguments(0, 0, run),

@@ -218,7 +218,10 @@ func (b *board) startOnMember(ctx context.Context) error {
 
 // startK3s starts k3s, and waits until check succeeds.
 func (b *board) startK3s(ctx context.Context, check func(context.Context) error) error {
-	limit := cmp.Or(b.c.Duration("timeout"), change.K3sStartTime(b.member.Config.DataDir))
+	limit := change.K3sStartTime(b.member.Config.DataDir)
+	if b.c.IsSet("timeout") {
+		limit = b.c.Duration("timeout")
+	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	defer printer.NewProgressLine("k3s").Clear()
