@@ -12,9 +12,6 @@ import (
 // writesBeyondLog is a number of writes after which a short log has dropped all entries from before them.
 const writesBeyondLog = 1500
 
-// maxPartitions is how often followerOvertaken tries to make a follower need the leader's database.
-const maxPartitions = 8
-
 // followerOutdated starts a follower again after the others' logs have dropped entries that it needs.
 func followerOutdated(t *testing.T, c *Cluster) {
 	s := startLoad(t, c)
@@ -34,20 +31,10 @@ func followerOvertaken(t *testing.T, c *Cluster) {
 	s := startLoad(t, c)
 	lost := c.Others(c.Leader(c.Members()...))[0]
 	s.watch(lost, false)
-	// After a partition of a few seconds, the follower sometimes catches up without the leader's database.
-	for range maxPartitions {
-		c.Net.Partition([]*hosts.Host{lost.Host}, hostsOf(c.Others(lost)))
-		s.waitWrites(writesBeyondLog)
-		c.Net.HealAll()
-		lost.WaitReady()
-		ctx, cancel := context.WithTimeout(t.Context(), callTimeout) // the line may follow the first answer
-		err := lost.Process.Log.Wait(ctx, s.Program.SnapshotMessage)
-		cancel()
-		if err == nil {
-			break
-		}
-		t.Logf("%s has caught up without the leader's database", lost.Name)
-	}
+	c.Net.Partition([]*hosts.Host{lost.Host}, hostsOf(c.Others(lost)))
+	// A leader of limpet also has up to 8 MiB of entries in memory for a member whose call has not yet timed out.
+	s.waitWrites(2 * writesBeyondLog)
+	c.Net.HealAll()
 	s.waitSnapshot(lost)
 	s.waitSomeWrites()
 	s.stopAndCheck()
