@@ -173,6 +173,10 @@ func TestV2Adoption(t *testing.T) {
 			t.Errorf("got %v and %v for a key from before the adoption", n, err)
 		}
 
+		testtime.Until(t, "the leader to release its log", func() bool {
+			_, isHeld := c.leader().transport.NeededAbove()
+			return !isHeld
+		})
 		gone := lag.watchV2("/gone", false, 0)
 		defer gone.Close()
 		c.isolate(lag.id)
