@@ -18,7 +18,7 @@ const silenceDeadline = time.Minute
 // progressText matches what a command has shown in a line that it overwrites.
 var progressText = regexp.MustCompile(`\r[^\r\n]*\x1b\[K`)
 
-// outcome is what a command has done.
+// outcome holds the results of a command that has ended.
 type outcome struct {
 	code           int
 	stdout, screen string

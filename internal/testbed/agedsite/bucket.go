@@ -135,7 +135,7 @@ func (b *Bucket) put(w http.ResponseWriter, r *http.Request, name string) {
 func readChunks(body io.Reader) ([]byte, error) {
 	var content bytes.Buffer
 	for in := bufio.NewReader(body); ; _, _ = in.Discard(len("\r\n")) {
-		line, _ := in.ReadString('\n') // after an error, there is no size or no content
+		line, _ := in.ReadString('\n') // an error leaves the size or the content empty
 		digits, _, _ := strings.Cut(strings.TrimSpace(line), ";")
 		size, err := strconv.ParseInt(digits, 16, 64)
 		if err == nil {

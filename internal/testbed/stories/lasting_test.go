@@ -248,7 +248,7 @@ func (s *lastingStory) startLoad() {
 	})
 }
 
-// cost is what all machines together have done, in bytes.
+// cost counts the bytes that all machines together have written, sent and logged.
 type cost struct{ written, sent, logged int64 }
 
 // measure returns the cost of the next time span.
