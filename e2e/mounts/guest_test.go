@@ -26,6 +26,9 @@ const (
 	waitTimeout   = 10 * time.Minute // for each command or condition; a guest starts processes slowly
 	endpoint      = "127.0.0.1:2379"
 	serviceUser   = 970
+	// etcdctl has long timeouts, because a busy host pauses the guest. ETCDCTL_COMMAND_TIMEOUT would have no effect:
+	// put and get set their deadline before they read the variables.
+	etcdctl = "limpet etcdctl --command-timeout=5m --dial-timeout=5m"
 )
 
 // initScript is the first process of the guest. Its arguments are the value of E2E_LONG, the folder with the
@@ -149,7 +152,6 @@ func try(t *testing.T, script string) (string, error) {
 	cmd.Dir, cmd.WaitDelay = "/run/home", time.Second
 	// A collection and signals are a quarter of a short command's time in a guest. Members do not start here.
 	cmd.Env = append(os.Environ(), programs.FewerCollections, "GODEBUG=asyncpreemptoff=1")
-	cmd.Env = append(cmd.Env, "ETCDCTL_COMMAND_TIMEOUT=5m", "ETCDCTL_DIAL_TIMEOUT=5m") // a busy host pauses the guest
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

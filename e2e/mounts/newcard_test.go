@@ -55,7 +55,7 @@ func TestNewCardOnNFS(t *testing.T) {
 	install(t, "--backup /mnt/nas/limpet --backup-interval 100ms "+
 		"--backup-public-key $(cat public-key recovery-key | grep -o 'age1[0-9a-z]*' | head -n 1)")
 	oldUser, stop := startInstalled(t)
-	sh(t, "limpet etcdctl put key old")
+	sh(t, etcdctl+" put key old")
 	eventually(t, "limpet backup list", "to 2")
 	sh(t, "limpet backup verify --recovery-key-file recovery-key")
 	stop()
@@ -68,7 +68,7 @@ func TestNewCardOnNFS(t *testing.T) {
 	if newUser == oldUser {
 		t.Fatalf("the service has the ID %d on both cards", newUser)
 	}
-	sh(t, "limpet etcdctl get key; limpet etcdctl put key new", "old")
+	sh(t, etcdctl+" get key; "+etcdctl+" put key new", "old")
 	eventually(t, "limpet backup status", "up to date")
 	stop()
 	// The folders of the two clusters belong to different users.

@@ -29,7 +29,7 @@ func TestRootOnNFS(t *testing.T) {
 	mountShare(t)
 	sh(t, fmt.Sprintf("install -d -o %d -g %[1]d -m 700 /run/export/limpet", serviceUser))
 	stop := startService(t, "--backup=/mnt/nas/limpet")
-	sh(t, "limpet etcdctl put key value")
+	sh(t, etcdctl+" put key value")
 	eventually(t, "limpet backup list --from /mnt/nas/limpet", "to 2")
 	eventually(t, "limpet backup status", "up to date")
 	sh(t, "limpet backup verify --from /mnt/nas/limpet")
@@ -74,6 +74,6 @@ func TestSnapshotDirOnNFSThatHangs(t *testing.T) {
 	sh(t, "rpc.nfsd 0")
 	refused(t, "timeout -s KILL 1 ls /mnt/nas/snapshots 2>&1 || { echo status $?; false; }", "status 137")
 	stop := startService(t, "--snapshot-dir=/mnt/nas/snapshots", "--backup=/mnt/nas/limpet")
-	sh(t, "limpet etcdctl put key value")
+	sh(t, etcdctl+" put key value")
 	stop()
 }

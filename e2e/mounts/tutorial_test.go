@@ -38,7 +38,7 @@ func TestShareOfTutorial(t *testing.T) {
 
 	sh(t, "install -d -o 800 -m 700 /run/data")
 	stop := startMember(t, 800, 990, "--data-dir=/run/data", "--backup=/mnt/nas/limpet", "--backup-interval=100ms")
-	sh(t, "limpet etcdctl put key value")
+	sh(t, etcdctl+" put key value")
 	eventually(t, "limpet backup verify --from /mnt/nas/limpet", "all hashes")
 	stop()
 }
