@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -78,7 +80,7 @@ type version struct {
 	// object is empty unless the value is a readable object of Kubernetes.
 	*object
 	encryption string // names the key with which kube-apiserver has encrypted the value; else empty
-	isBinary   bool   // it begins as kube-apiserver's protobuf, CBOR or encrypted values do
+	isUnknown  bool   // it is binary, and neither encrypted nor a readable object
 	// comparesVersions is true for a definition with a rule on how its objects may change.
 	comparesVersions bool
 }
@@ -163,7 +165,6 @@ func readVersion(kv *mvccpb.KeyValue) *version {
 	content := kv.Value
 	if parsePath(string(kv.Key)) != (path{}) {
 		v.encryption = string(encryptionPrefix.Find(kv.Value))
-		v.isBinary = v.encryption != "" || isProtobuf(kv.Value) || bytes.HasPrefix(kv.Value, []byte("\xd9\xd9\xf7"))
 		if text, _, err := kubeobject.JSON(kv.Value); err == nil {
 			v.object = new(object)
 			// A custom resource may have one of these fields with another type. Unmarshal then skips only that.
@@ -171,14 +172,22 @@ func readVersion(kv *mvccpb.KeyValue) *version {
 			content = treeText(contentOf(text))
 			v.comparesVersions = bytes.Contains(text, []byte("oldSelf"))
 		}
+		v.isUnknown = !v.isObject() && v.encryption == "" && isBinary(kv.Value)
 	}
 	v.content = sha256.Sum256(content)
 	return v
 }
 
+func isBinary(value []byte) bool {
+	isControl := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
+	return !utf8.Valid(value) || bytes.ContainsFunc(value, isControl)
+}
+
 func (v *version) isObject() bool { return v != nil && v.object != noObject }
 
-func (v *version) isKubernetes() bool { return v != nil && (v.isObject() || v.isBinary) }
+func (v *version) isKubernetes() bool {
+	return v != nil && (v.isObject() || v.encryption != "" || v.isUnknown)
+}
 
 // IsKubernetes reports whether the rules for Kubernetes apply to a key with this value.
 func IsKubernetes(kv *mvccpb.KeyValue) bool {

@@ -267,7 +267,7 @@ func (p *planner) bringAlong(ctx context.Context, s *Step, key string) error {
 		}
 		along = newStep(then, nil)
 		along.hold(then)
-		applyCreateRules(along)
+		applyKubernetesRules(along)
 		p.insert(along)
 	}
 	along.order = order{root: along}

@@ -35,6 +35,8 @@ func applyKubernetesRules(s *Step) {
 	case !s.then.isKubernetes() && !s.now.isKubernetes():
 	case isMaintained(s):
 		s.leaveQuietly(madeByControllers)
+	case s.then != nil && s.then.isUnknown, s.now != nil && s.now.isUnknown:
+		s.refuse("limpet does not know the form of its value, and so cannot check it; use kubectl or Helm")
 	case s.then.isBeingDeleted():
 		s.leave("its deletion had already begun at that time; limpet revert without a time shows when")
 	case s.path.isRecord() && s.then.runningCommand() != "":
