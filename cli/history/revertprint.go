@@ -310,7 +310,9 @@ func (r *reverter) commandLine(words []string, rev int64, flags []string) string
 			words = append(words, "--"+name+"="+r.c.String(name))
 		}
 	}
-	if key := words[1]; strings.HasPrefix(key, "-") && key == r.scope.Key {
+	key := words[1]
+	isFlag := key != r.scope.Key && (key == "--change" || key == "--namespace")
+	if strings.HasPrefix(key, "-") && !isFlag {
 		words = append(slices.Delete(words, 1, 2), "--", key)
 	}
 	for i := range words {

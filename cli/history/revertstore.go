@@ -15,7 +15,7 @@ import (
 	"limpet/cli/internal/revert"
 )
 
-// earlierKeys makes a state a revert.State.
+// earlierKeys makes a state a revert.Past.
 type earlierKeys struct{ *state }
 
 func (s earlierKeys) Keys(ctx context.Context, key, end string) ([]*mvccpb.KeyValue, bool, error) {
@@ -29,6 +29,11 @@ func (s earlierKeys) Keys(ctx context.Context, key, end string) ([]*mvccpb.KeyVa
 		}
 	}
 	return keys.page, !keys.isLastPage, nil
+}
+
+func (s earlierKeys) Version(ctx context.Context, key string, rev int64) (*mvccpb.KeyValue, error) {
+	kv, _, err := s.h.valueAt(ctx, key, rev)
+	return kv, err
 }
 
 // runningCluster is the revert.Cluster of the endpoints.

@@ -97,7 +97,7 @@ func (r *reverter) listResult(list episodeList) map[string]any {
 	changes := []map[string]any{}
 	for _, e := range list.episodes {
 		changes = append(changes, map[string]any{
-			"change": e.Revision, "time": timeJSON(e.Time), "what": e.String(), "keys": len(e.Keys),
+			"change": e.Revision, "time": timeJSON(e.Time), "what": e.String(), "keys": e.KeyCount(),
 			"command": r.commandToUndo(e),
 		})
 	}

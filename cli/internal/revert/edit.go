@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"limpet/kubeobject"
 )
 
 const protobufPrefix = "k8s\x00"
@@ -34,10 +36,7 @@ var bindingAnnotations = []string{"pv.kubernetes.io/bind-completed", "pv.kuberne
 // An earlier generation would equal an earlier status.observedGeneration, or one that controllers have already seen.
 // They would skip the change, or report a rollout as complete that has not begun.
 func asUpdateOf(earlier, current []byte, generation int64, keepStatus bool) []byte {
-	switch {
-	case isProtobuf(earlier) != isProtobuf(current):
-		return earlier
-	case isProtobuf(earlier):
+	if isProtobuf(earlier) && isProtobuf(current) {
 		object, from := protobufObject(earlier), protobufObject(current)
 		metadata := object.field(objectMetadata)
 		metadata = metadata.with(metadataCreation, from.field(objectMetadata).field(metadataCreation))
@@ -51,7 +50,12 @@ func asUpdateOf(earlier, current []byte, generation int64, keepStatus bool) []by
 		}
 		return withProtobufObject(earlier, object.with(objectMetadata, metadata))
 	}
-	tree, from := parseTree(earlier), parseTree(current)
+	earlierText, isComplete, _ := kubeobject.JSON(earlier)
+	if !isComplete {
+		return earlier
+	}
+	currentText, _, _ := kubeobject.JSON(current)
+	tree, from := parseTree(earlierText), parseTree(currentText)
 	child(tree, "metadata")["creationTimestamp"] = child(from, "metadata")["creationTimestamp"]
 	if generation > 0 {
 		child(tree, "metadata")["generation"] = generation + 1

@@ -50,6 +50,7 @@ type Step struct {
 	newUIDs   []string // pairs of a UID in the earlier value and its replacement
 	unbind    bool     // it is a claim whose volume is gone
 	fields    []string // in which two objects differ
+	conflict  string   // why the later changes of the key cannot be kept
 	isRefused bool
 	order     order
 }
@@ -95,7 +96,7 @@ type Plan struct {
 	// BeingDeletedThen is true if the scope is a namespace whose deletion had begun at the earlier point.
 	BeingDeletedThen bool
 
-	then State
+	then Past
 	now  Cluster
 }
 
@@ -112,7 +113,7 @@ type planner struct {
 }
 
 // NewPlan returns the steps that make the keys of scope in now what they are in then. With keepNew, it deletes none.
-func NewPlan(ctx context.Context, scope Scope, keepNew bool, then State, now Cluster) (*Plan, error) {
+func NewPlan(ctx context.Context, scope Scope, keepNew bool, then Past, now Cluster) (*Plan, error) {
 	plan := &Plan{Routine: map[string]int{}, then: then, now: now}
 	p := &planner{Plan: plan, scope: scope, keepNew: keepNew, byKey: map[string]*Step{}}
 	if err := p.compare(ctx); err != nil {
@@ -121,9 +122,7 @@ func NewPlan(ctx context.Context, scope Scope, keepNew bool, then State, now Clu
 	if !scope.Alone {
 		p.addBelongings()
 	}
-	if scope.KeepsLater {
-		p.keepLaterChanges()
-	}
+	p.leaveOutConflicts()
 	if err := p.relateAll(ctx); err != nil {
 		return nil, err
 	}
@@ -135,7 +134,6 @@ func NewPlan(ctx context.Context, scope Scope, keepNew bool, then State, now Clu
 		case s.Action == Leave:
 			p.LeftOut = append(p.LeftOut, s)
 		default:
-			p.noteUnlisted(s)
 			p.Steps = append(p.Steps, s)
 		}
 	}
@@ -223,6 +221,19 @@ func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, ex
 	if p.scope.Namespace != "" && key == NamespaceKey(p.scope.Namespace) {
 		p.BeingDeletedThen = s.then.isBeingDeleted()
 		p.ExistsNow = s.now != nil && !s.now.isBeingDeleted()
+	}
+	var merged []byte
+	if p.scope.KeepsLater && p.scope.has(key) && s.then.hash() != s.now.hash() {
+		if p.scope.Episode.keys[key].content == s.then.hash() {
+			return nil // only later changes differ
+		}
+		if merged, err = p.keepLaterChanges(ctx, s, then, now); err != nil {
+			return err
+		}
+	}
+	if merged != nil {
+		then = &mvccpb.KeyValue{Key: now.Key, Value: merged, CreateRevision: now.CreateRevision, Lease: now.Lease}
+		s.then, s.value, s.Note = readVersion(then), merged, "its later changes stay"
 	}
 	if s.Action == Change && s.then.content == s.now.content {
 		return nil

@@ -26,6 +26,14 @@ type State interface {
 	EachValue(ctx context.Context, keys []string, fn func(*mvccpb.KeyValue) error) error
 }
 
+// Past is the earlier state. It also finds single keys at other revisions.
+type Past interface {
+	State
+	// Version returns a key as it was at a revision or, if that has deleted it, just before. It returns an error if it
+	// finds none.
+	Version(ctx context.Context, key string, rev int64) (*mvccpb.KeyValue, error)
+}
+
 // Cluster is the running cluster. Each call reads its newest keys.
 type Cluster interface {
 	State
@@ -50,7 +58,7 @@ type Scope struct {
 	Prefix    bool     // all keys that begin with Key
 	Namespace string   // in place of Key: this Namespace of Kubernetes, and all objects in it
 	Episode   *Episode // in place of Key: its keys
-	// KeepsLater leaves out the keys of Episode that later episodes have changed.
+	// KeepsLater undoes only what Episode has changed in its keys. Their later changes stay.
 	KeepsLater bool
 	// Alone leaves out what an object has owned.
 	Alone bool
@@ -69,7 +77,7 @@ func (s Scope) Surroundings() Scope {
 
 func (s Scope) has(key string) bool {
 	if s.Episode != nil {
-		return s.Episode.Keys[key]
+		return s.Episode.has(key)
 	}
 	if s.Namespace != "" {
 		return key == NamespaceKey(s.Namespace) || parsePath(key).namespace == s.Namespace

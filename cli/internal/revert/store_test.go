@@ -22,12 +22,16 @@ type store struct {
 	// beforeCommit and afterCommit may be nil. Commit returns their errors.
 	beforeCommit, afterCommit func() error
 
-	commits    [][]string // the keys of each transaction
-	valueReads int        // calls of EachValue
+	versions   map[string][]*mvccpb.KeyValue // of each key, the oldest first; snapshots share the map
+	commits    [][]string                    // the keys of each transaction
+	valueReads int                           // calls of EachValue
 }
 
 func newStore() *store {
-	return &store{keys: map[string]*mvccpb.KeyValue{}, maxWrites: maxWrites, maxBytes: 1536 << 10}
+	return &store{
+		keys: map[string]*mvccpb.KeyValue{}, versions: map[string][]*mvccpb.KeyValue{},
+		maxWrites: maxWrites, maxBytes: 1536 << 10,
+	}
 }
 
 func (s *store) put(key, value string) { s.putLeased(key, value, 0) }
@@ -35,10 +39,13 @@ func (s *store) put(key, value string) { s.putLeased(key, value, 0) }
 func (s *store) putLeased(key, value string, lease int64) {
 	s.rev++
 	s.keys[key] = &mvccpb.KeyValue{Key: []byte(key), Value: []byte(value), ModRevision: s.rev, Lease: lease}
+	if value != "" {
+		s.versions[key] = append(s.versions[key], s.keys[key])
+	}
 }
 
 // snapshot returns the state as it is now.
-func (s *store) snapshot() *store { return &store{keys: maps.Clone(s.keys)} }
+func (s *store) snapshot() *store { return &store{keys: maps.Clone(s.keys), versions: s.versions} }
 
 func (s *store) values() map[string]string {
 	values := map[string]string{}
@@ -68,6 +75,15 @@ func (s *store) EachValue(_ context.Context, keys []string, fn func(*mvccpb.KeyV
 		}
 	}
 	return nil
+}
+
+func (s *store) Version(_ context.Context, key string, rev int64) (*mvccpb.KeyValue, error) {
+	for _, kv := range slices.Backward(s.versions[key]) {
+		if kv.ModRevision <= rev || rev == 0 {
+			return kv, nil
+		}
+	}
+	return nil, errors.New("it was never deleted")
 }
 
 func (s *store) HasLease(_ context.Context, id int64) (bool, error) { return s.leases[id], nil }

@@ -25,28 +25,38 @@ const (
 type Episode struct {
 	Revision int64 // its first one
 	Time     int64 // of that revision, Unix ms; 0: unknown
-	Keys     map[string]bool
 
-	first      string // key
-	writer     string
-	isDeletion bool
-	isCopy     bool
-	// overwritten has, for each key that a later episode has changed, the content just before that.
-	overwritten       map[string]contentHash
-	unlisted          map[string]bool // the keys with a later change that is in no episode
+	keys              map[string]lastWrite
+	first             string // key
+	writer            string
+	isDeletion        bool
+	isCopy            bool
 	lastRev, lastTime int64
 	helmRun
 }
 
+// lastWrite is the last change of a key within an episode.
+type lastWrite struct {
+	rev     int64
+	content contentHash // zero for a deletion, and for its beginning
+}
+
+func (w lastWrite) isDeletion() bool { return w.content == contentHash{} }
+
+// KeyCount returns how many keys the episode has changed.
+func (e *Episode) KeyCount() int { return len(e.keys) }
+
+func (e *Episode) has(key string) bool { return e.keys[key].rev > 0 }
+
 // String describes the episode. It may have any bytes.
 func (e *Episode) String() string {
 	if e.command != "" {
-		count := plural.Count(len(e.Keys), "object")
+		count := plural.Count(len(e.keys), "object")
 		return fmt.Sprintf("helm %s %s -n %s: %s", e.command, e.release.name, e.release.namespace, count)
 	}
 	what := objectName(e.first)
-	if len(e.Keys) > 1 {
-		what += fmt.Sprintf(" and %d more", len(e.Keys)-1)
+	if len(e.keys) > 1 {
+		what += fmt.Sprintf(" and %d more", len(e.keys)-1)
 	}
 	if e.isCopy {
 		return "copied in or brought back " + what
@@ -65,7 +75,7 @@ func (e *Episode) MayBeCopy() bool { return e.isCopy || e.Time <= 0 }
 
 // Touches reports whether the episode has changed a key of a scope.
 func (e *Episode) Touches(scope Scope) bool {
-	for key := range e.Keys {
+	for key := range e.keys {
 		if scope.has(key) {
 			return true
 		}
@@ -99,8 +109,7 @@ type Timeline struct {
 // keyState holds the facts that a Timeline keeps for a key.
 type keyState struct {
 	version *version
-	episode *Episode // the last one that has the key
-	writer  string   // of the last change
+	writer  string // of the last change
 	time    int64
 }
 
@@ -138,35 +147,33 @@ func (t *Timeline) Add(kv *mvccpb.KeyValue, at int64) {
 		repeats := c.writer == state.writer && at-state.time <= heartbeatGap.Milliseconds()
 		isHeartbeat := repeats && c.program() != "" && t.runOfObject(c) == nil
 		if t.scope.IsOneKey() || c.path.isRecord() || !isHeartbeat && !c.isAutomatic() {
-			state.episode = t.record(c, state.episode)
-		} else if state.episode != nil {
-			state.episode.unlisted[key] = true
+			t.record(c)
 		}
 		state.writer, state.time = c.writer, at
 	}
 	state.version = c.after
 	t.keys[key] = state
-	if c.after == nil && state.episode == nil {
+	if c.after == nil {
 		delete(t.keys, key)
 	}
 }
 
-// record adds c to its episode, and returns that. previous is the last episode with the key, or nil.
-func (t *Timeline) record(c *change, previous *Episode) *Episode {
+// record adds c to its episode.
+func (t *Timeline) record(c *change) {
 	e := t.episodeOf(c)
 	e.isCopy = e.isCopy || t.isCopy(c)
-	e.Keys[c.key], e.lastRev, e.lastTime = true, c.rev, c.time
-	t.last, t.lastOf[c.program()] = e, e
-	if previous != nil && previous != e {
-		previous.overwritten[c.key] = c.before.hash()
+	write := lastWrite{rev: c.rev}
+	if !c.isDeletion() {
+		write.content = c.after.content
 	}
+	e.keys[c.key], e.lastRev, e.lastTime = write, c.rev, c.time
+	t.last, t.lastOf[c.program()] = e, e
 	uid := c.object().Metadata.UID
 	delete(t.deletedBy, c.key)
 	delete(t.deletedBy, uid)
 	if c.isDeletion() && uid != "" {
 		t.deletedBy[c.key], t.deletedBy[uid] = e, e
 	}
-	return e
 }
 
 func (t *Timeline) episodeOf(c *change) *Episode {
@@ -194,7 +201,7 @@ func (t *Timeline) episodeOf(c *change) *Episode {
 	isSameWriter := last.writer == c.writer || last.writer == "" || c.writer == ""
 	isAlike := isSameWriter && last.isDeletion == c.isDeletion()
 	isReplaced := last.isDeletion && c.writer == "kubectl-replace"
-	if isAlike && !last.Keys[c.key] || isReplaced {
+	if isAlike && !last.has(c.key) || isReplaced {
 		last.writer = cmp.Or(last.writer, c.writer)
 		return last
 	}
@@ -231,8 +238,8 @@ func (t *Timeline) begin(c *change) *Episode {
 		t.Episodes = t.Episodes[1:]
 	}
 	e := &Episode{
-		Revision: c.rev, Time: c.time, Keys: map[string]bool{}, unlisted: map[string]bool{},
-		first: c.key, writer: c.writer, isDeletion: c.isDeletion(), overwritten: map[string]contentHash{},
+		Revision: c.rev, Time: c.time, keys: map[string]lastWrite{},
+		first: c.key, writer: c.writer, isDeletion: c.isDeletion(),
 	}
 	t.Episodes = append(t.Episodes, e)
 	return e

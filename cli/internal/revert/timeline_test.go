@@ -174,17 +174,6 @@ func TestCopyIsOneRow(t *testing.T) {
 	}
 }
 
-func TestPlanNamesUnlistedChanges(t *testing.T) {
-	const a, b = "configmaps/n/a", "configmaps/n/b"
-	rows, states := play([]event{
-		by("k3s", 0, a, ""), by("k3s", 0, b, ""), by("k9s", 10, a, ""), by("k9s", 11, b, ""), by("k9s", 60, a, ""),
-	})
-	p := mustPlan(t, Scope{Episode: rows[0], KeepsLater: true}, states[2], states[5])
-	if !strings.HasPrefix(p.Steps[0].Note, "this also undoes later changes") || p.Steps[1].Note != "" {
-		t.Errorf("got the notes %q and %q, want only the first", p.Steps[0].Note, p.Steps[1].Note)
-	}
-}
-
 func TestEncryptedHookStopsNoRevert(t *testing.T) {
 	const hook, value = Registry + "secrets/n/hook", "k8s:enc:aescbc:v1:one:…"
 	then, now := states(keys{hook: value}, keys{hook: value + "2", record(0, 2, "").key: value, "secrets/o/a": value})

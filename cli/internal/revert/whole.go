@@ -3,7 +3,6 @@ package revert
 import (
 	"cmp"
 	"slices"
-	"strings"
 )
 
 // mayBelong reports whether a key outside the scope may belong to objects in it.
@@ -34,29 +33,6 @@ func (p *planner) addBelongings() {
 				p.insert(s)
 			}
 		}
-	}
-}
-
-// keepLaterChanges leaves out the keys of an episode that somebody has changed since. After a further run of Helm, it
-// leaves out all keys.
-func (p *planner) keepLaterChanges() {
-	isOverwritten := func(s *Step) bool {
-		content, ok := p.scope.Episode.overwritten[s.Key]
-		return ok && content != s.now.hash()
-	}
-	helmHasRun := slices.ContainsFunc(p.steps, func(s *Step) bool { return s.path.isRecord() && isOverwritten(s) })
-	for _, s := range p.steps {
-		if s.Action != Leave && (helmHasRun || isOverwritten(s)) {
-			s.refuse("a later change would be lost: undo that first")
-		}
-	}
-}
-
-// noteUnlisted warns of later changes without a row. What looks like a heartbeat may be a person's second edit.
-func (p *planner) noteUnlisted(s *Step) {
-	if p.scope.KeepsLater && p.scope.Episode.unlisted[s.Key] {
-		const note = "this also undoes later changes; limpet revert with this key lists them"
-		s.Note = strings.TrimPrefix(s.Note+"; "+note, "; ")
 	}
 }
 

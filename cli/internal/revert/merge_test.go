@@ -1,0 +1,125 @@
+package revert
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"limpet/kubeobject"
+)
+
+// undoSecond writes values to a key a minute apart, and undoes the second write. An empty value is a deletion. It
+// returns the key's value afterwards, and the note of its step.
+func undoSecond(t *testing.T, key string, values ...string) (value, note string) {
+	t.Helper()
+	var events []event
+	for i, value := range values {
+		events = append(events, event{int64(60 * (i + 1)), key, value})
+	}
+	episodes, states := play(events)
+	now := states[len(states)-1]
+	for _, e := range episodes {
+		if e.Revision != 2 {
+			continue
+		}
+		scope := Scope{Episode: e, KeepsLater: true}
+		p := mustPlan(t, scope, states[1], now)
+		mustApply(t, p)
+		if again := mustPlan(t, scope, states[1], now); len(again.Steps) > 0 || len(again.LeftOut) != len(p.LeftOut) {
+			t.Errorf("a second plan has %d steps and %d named keys", len(again.Steps), len(again.LeftOut))
+		}
+		for _, s := range p.LeftOut {
+			note = s.Note
+		}
+		return now.values()[Registry+key], note
+	}
+	t.Fatalf("no episode begins with the second write: %v", episodes)
+	return "", ""
+}
+
+func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
+	node := func(address, spec string) string {
+		return kube("Node", `,"annotations":{"address":"`+address+`"}`, `"spec":{`+spec+`}`)
+	}
+	const cordoned, tainted = `"unschedulable":true`, `"taints":[{"key":"node.kubernetes.io/unschedulable"}]`
+	data := func(fields string) string { return kube("ConfigMap", "", `"data":{`+fields+`}`) }
+	labels := func(fields string) string { return kube("ConfigMap", `,"labels":{`+fields+`}`) }
+	web := func(replicas int, container string) string {
+		const spec = `"spec":{"replicas":%d,"template":{"spec":{"containers":[{"name":"c",%s}]}}}`
+		return kube("Deployment", "", fmt.Sprintf(spec, replicas, container))
+	}
+	managed := func(data, managers string) string {
+		return kube("ConfigMap", `,"managedFields":[{"manager":"kubectl-create"}`+managers+`]`, `"data":`+data)
+	}
+	const configMap, deployment = "configmaps/n/a", "deployments/n/web"
+	for name, c := range map[string]struct {
+		key              string
+		then, after, now string
+		want, conflict   string // with a conflict, the key must stay as it is
+	}{
+		"a cordon, and a new address": {key: "minions/a",
+			then: node("old", ""), after: node("old", cordoned), now: node("new", cordoned+","+tainted),
+			want: node("new", tainted)},
+		"other entries": {key: configMap,
+			then: data(`"a":"1","b":"1"`), after: data(`"a":"2","c":"2"`), now: data(`"a":"2","c":"2","d":"3"`),
+			want: data(`"a":"1","b":"1","d":"3"`)},
+		"the first label": {key: configMap,
+			then: kube("ConfigMap", ""), after: labels(`"a":"1"`), now: labels(`"a":"1","b":"2"`), want: labels(`"b":"2"`)},
+		"the same entry": {key: configMap,
+			then: data(`"a":"1","b":"1"`), after: data(`"a":"2","b":"2"`), now: data(`"a":"3","b":"2"`), conflict: "data.a:"},
+		"an image, and then replicas and arguments": {key: deployment,
+			then: web(1, `"image":"good"`), after: web(1, `"image":"bad"`), now: web(5, `"image":"bad","args":["-v"]`),
+			want: web(5, `"image":"good","args":["-v"]`)},
+		"the image again": {key: deployment,
+			then: web(1, `"image":"1"`), after: web(1, `"image":"2"`), now: web(1, `"image":"3"`),
+			conflict: "spec.template.spec.containers[c].image:"},
+		"two fields of a Pod": {key: deployment,
+			then: web(1, `"image":"1"`), after: web(1, `"image":"1","command":["a"]`),
+			now: web(1, `"image":"1","command":["a"],"args":["-v"]`), conflict: "spec.template.spec:"},
+		"a value that is no object": {key: configMap, then: "1", after: "2", now: "3", conflict: changedLater},
+		"deleted later":             {key: configMap, then: data(""), after: data(`"a":"1"`), conflict: "deleted later"},
+		"created again":             {key: configMap, then: data(""), now: data(`"a":"1"`), conflict: "created again"},
+		"made anew": {key: configMap,
+			then: kube("ConfigMap", uid(1)), after: kube("ConfigMap", uid(1), `"data":1`),
+			now: kube("ConfigMap", uid(2), `"data":1,"binaryData":1`), conflict: changedLater},
+		"created, and completed by Kubernetes": {key: configMap,
+			after: managed("1", ""), now: managed("2", `,{"manager":"k3s"}`)},
+		"created, and edited": {key: configMap,
+			after: managed("1", ""), now: managed("2", `,{"manager":"k9s"}`), conflict: changedLater},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if c.conflict != "" {
+				c.want = c.now
+			}
+			got, note := undoSecond(t, c.key, c.then, c.after, c.now)
+			content := func(value string) contentHash {
+				return readVersion(&mvccpb.KeyValue{Key: []byte(Registry + c.key), Value: []byte(value)}).content
+			}
+			if content(got) != content(c.want) || !strings.Contains(note, c.conflict) || (note == "") != (c.conflict == "") {
+				t.Errorf("got %s and the conflict %q, want %s and %q", got, note, c.want, c.conflict)
+			}
+		})
+	}
+}
+
+func TestUndoMergesProtobuf(t *testing.T) {
+	// Fields with numbers: metadata.generation, spec.replicas, spec.minReadySeconds, status.observedGeneration.
+	deployment := func(generation, replicas, seconds byte, unknown ...byte) string {
+		spec := append(message{1 << 3, replicas, 5 << 3, seconds}, unknown...)
+		return string(inProtobuf("apps/v1", "Deployment", message{7 << 3, generation}, spec, message{1 << 3, generation}))
+	}
+	const key = "deployments/n/web"
+	got, _ := undoSecond(t, key, deployment(1, 3, 1), deployment(2, 0, 1), deployment(3, 0, 9))
+	text, _, _ := kubeobject.JSON([]byte(got))
+	for _, want := range []string{`"replicas":3`, `"minReadySeconds":9`, `"generation":4`, `"observedGeneration":3`} {
+		if !strings.Contains(string(text), want) {
+			t.Errorf("got %s, want %s in it", text, want)
+		}
+	}
+	newer := deployment(3, 0, 9, 15<<3, 1)
+	if got, note := undoSecond(t, key, deployment(1, 3, 1), deployment(2, 0, 1), newer); got != newer || note == "" {
+		t.Errorf("with an unknown field: got %q and the note %q, want a refusal", got, note)
+	}
+}
