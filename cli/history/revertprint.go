@@ -112,7 +112,7 @@ var failures = []struct {
 	heading string
 }{
 	{revert.Conflict, "Not written, since they have changed in the meantime:"},
-	{revert.OwnerMissing, "Not written, since their owners were not:"},
+	{revert.OwnerMissing, "Not written, since their owners or what they need were not:"},
 	{revert.TooLarge, "Not written, since they are larger than the member's --max-request-bytes:"},
 }
 

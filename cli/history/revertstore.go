@@ -31,7 +31,12 @@ func (s earlierKeys) Keys(ctx context.Context, key, end string) ([]*mvccpb.KeyVa
 	return keys.page, !keys.isLastPage, nil
 }
 
-func (s earlierKeys) Version(ctx context.Context, key string, rev int64) (*mvccpb.KeyValue, error) {
+func (s earlierKeys) Version(ctx context.Context, key string, rev int64) (_ *mvccpb.KeyValue, err error) {
+	if rev == 0 {
+		if rev, err = s.h.newestDeletion(ctx, key, false); err != nil {
+			return nil, err
+		}
+	}
 	kv, _, err := s.h.valueAt(ctx, key, rev)
 	return kv, err
 }

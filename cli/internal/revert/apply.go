@@ -34,7 +34,7 @@ const (
 	Written      Outcome = "written"
 	DoneByOthers Outcome = "done-by-others" // a controller or another program has made the same write
 	Conflict     Outcome = "conflict"       // the key has changed since the plan was made
-	OwnerMissing Outcome = "owner-missing"  // its owner was not written
+	OwnerMissing Outcome = "owner-missing"  // its owner, or an object that it needs, was not written
 	TooLarge     Outcome = "too-large"      // for the member's limit of a request
 )
 

@@ -7,9 +7,9 @@
 //
 //  1. Each write compares the key's mod revision. A key that has changed since the plan was made is not written. The
 //     only exception is the status of a Kubernetes object, which the write keeps.
-//  2. A plan depends only on the two states. So after an interruption, a new plan has the remaining steps.
+//  2. A plan depends only on history and the current state. So after an interruption, a new plan has the remaining steps.
 //  3. An owner is written before what it owns, and in the same transaction if both fit. What pods need is written
-//     before the workloads.
+//     before the workloads. No workload returns without the claims, Secrets and ConfigMaps that it requires.
 //  4. A Kubernetes object that exists keeps its UID and its status, and its generation grows. Controllers see an
 //     ordinary update. References to an object that was made anew get its new UID.
 //  5. No object is deleted whose deletion needs Kubernetes: one with finalizers, a Namespace, a Node or a definition.

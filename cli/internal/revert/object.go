@@ -83,6 +83,8 @@ type version struct {
 	isUnknown  bool   // it is binary, and neither encrypted nor a readable object
 	// comparesVersions is true for a definition with a rule on how its objects may change.
 	comparesVersions bool
+	// needs has the keys that the Pods of a workload refer to, and whether they cannot start without.
+	needs map[string]bool
 }
 
 type contentHash [sha256.Size]byte
@@ -121,7 +123,9 @@ type object struct {
 		PodCIDR                       string                   // Node
 		Replicas                      int                      // workloads
 
-		PersistentVolumeClaimRetentionPolicy struct{ WhenScaled string } // StatefulSet
+		PersistentVolumeClaimRetentionPolicy struct{ WhenScaled string } // StatefulSet, as are the next two
+		Ordinals                             struct{ Start int }
+		VolumeClaimTemplates                 []struct{ Metadata struct{ Name string } }
 
 		Group, Scope string // CustomResourceDefinition, as is Names
 		Names        struct {
@@ -131,6 +135,7 @@ type object struct {
 	}
 	Status *struct {
 		Phase          string
+		Replicas       int
 		Conditions     []struct{ Type, Status string }
 		StoredVersions []string // CustomResourceDefinition
 	}
@@ -163,13 +168,17 @@ func readVersion(kv *mvccpb.KeyValue) *version {
 	v := &version{modRevision: kv.ModRevision, lease: kv.Lease, size: len(kv.Value), object: noObject}
 	v.createRevision = kv.CreateRevision
 	content := kv.Value
-	if parsePath(string(kv.Key)) != (path{}) {
+	if at := parsePath(string(kv.Key)); at != (path{}) {
 		v.encryption = string(encryptionPrefix.Find(kv.Value))
 		if text, _, err := kubeobject.JSON(kv.Value); err == nil {
 			v.object = new(object)
 			// A custom resource may have one of these fields with another type. Unmarshal then skips only that.
 			_ = json.Unmarshal(text, v.object)
-			content = treeText(contentOf(text))
+			tree := contentOf(text)
+			content = treeText(tree)
+			if slices.Contains(workloads, at.resource) {
+				v.findNeeds(at, tree["spec"])
+			}
 			v.comparesVersions = bytes.Contains(text, []byte("oldSelf"))
 		}
 		v.isUnknown = !v.isObject() && v.encryption == "" && isBinary(kv.Value)

@@ -3,6 +3,7 @@ package revert
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 )
 
@@ -167,13 +168,11 @@ func (s *Step) rank() int {
 	if s.Action == Delete {
 		return 6
 	}
-	switch s.path.resource {
-	case namespaces, definitions:
-		return 0
-	case "deployments", "statefulsets", "daemonsets", "replicasets", "controllers", "cronjobs", "jobs", "pods":
-		return 5
-	}
 	switch {
+	case s.path.resource == namespaces || s.path.resource == definitions:
+		return 0
+	case slices.Contains(workloads, s.path.resource):
+		return 5
 	case s.path.resource == "serviceaccounts" || s.path.name == rootCertificate:
 		return 1
 	case s.path.definitionKey() != "": // an operator may start Pods for it

@@ -51,6 +51,8 @@ type Step struct {
 	unbind    bool     // it is a claim whose volume is gone
 	fields    []string // in which two objects differ
 	conflict  string   // why the later changes of the key cannot be kept
+	needs     []*Step  // for the deleted objects without which its Pods do not start
+	isNeeded  bool     // only a workload has brought it into the plan
 	isRefused bool
 	order     order
 }
@@ -123,9 +125,13 @@ func NewPlan(ctx context.Context, scope Scope, keepNew bool, then Past, now Clus
 		p.addBelongings()
 	}
 	p.leaveOutConflicts()
+	if err := p.addNeeds(ctx); err != nil {
+		return nil, err
+	}
 	if err := p.relateAll(ctx); err != nil {
 		return nil, err
 	}
+	p.leaveOutDependents()
 	p.keepReplacements()
 	for _, s := range p.steps {
 		switch {
@@ -238,9 +244,7 @@ func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, ex
 	if s.Action == Change && s.then.content == s.now.content {
 		return nil
 	}
-	if s.then.isObject() && s.now.isObject() {
-		s.fields = changedFields(then.Value, now.Value)
-	}
+	s.compareFields(then, now)
 	applyKubernetesRules(s)
 	if then == nil && p.keepNew && !s.routine {
 		s.leaveQuietly("keys that are newer (--keep-new)")
@@ -276,6 +280,12 @@ func newStep(then, now *mvccpb.KeyValue) *Step {
 	}
 	s.path = parsePath(s.Key)
 	return s
+}
+
+func (s *Step) compareFields(then, now *mvccpb.KeyValue) {
+	if s.then.isObject() && s.now.isObject() {
+		s.fields = changedFields(then.Value, now.Value)
+	}
 }
 
 func (p *planner) insert(s *Step) {

@@ -29,8 +29,8 @@ type State interface {
 // Past is the earlier state. It also finds single keys at other revisions.
 type Past interface {
 	State
-	// Version returns a key as it was at a revision or, if that has deleted it, just before. It returns an error if it
-	// finds none.
+	// Version returns a key as it was at a revision or, if that has deleted it, just before. Revision 0 stands for
+	// its newest deletion. Version returns an error if it finds nothing.
 	Version(ctx context.Context, key string, rev int64) (*mvccpb.KeyValue, error)
 }
 
@@ -60,7 +60,7 @@ type Scope struct {
 	Episode   *Episode // in place of Key: its keys
 	// KeepsLater undoes only what Episode has changed in its keys. Their later changes stay.
 	KeepsLater bool
-	// Alone leaves out what an object has owned.
+	// Alone leaves out what an object has owned, and what it needs.
 	Alone bool
 }
 

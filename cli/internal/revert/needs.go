@@ -1,0 +1,163 @@
+package revert
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// workloads has the resources that are Pods, or that make Pods.
+var workloads = []string{
+	"deployments", "statefulsets", "daemonsets", "replicasets", "controllers", "cronjobs", "jobs", "pods",
+}
+
+// referenceFields has the fields of a Pod that name another object, with the resource of that object.
+var referenceFields = map[string]string{
+	"configMap": "configmaps", "configMapRef": "configmaps", "configMapKeyRef": "configmaps",
+	"secret": "secrets", "secretRef": "secrets", "secretKeyRef": "secrets", "imagePullSecrets": "secrets",
+	"persistentVolumeClaim": claims, "serviceAccountName": "serviceaccounts",
+}
+
+// findNeeds sets v.needs for a workload with this spec.
+func (v *version) findNeeds(at path, spec any) {
+	v.needs = map[string]bool{}
+	add := func(resource, name string, isRequired bool) {
+		isBuiltIn := name == rootCertificate || resource == "serviceaccounts" && name == "default"
+		if key := Registry + resource + "/" + at.namespace + "/" + name; name != "" && !isBuiltIn {
+			v.needs[key] = v.needs[key] || isRequired
+		}
+	}
+	walk("", spec, func(field string, value any) {
+		if resource := referenceFields[field]; resource != "" {
+			fields, _ := value.(map[string]any)
+			for _, candidate := range []any{value, fields["name"], fields["secretName"], fields["claimName"]} {
+				name, _ := candidate.(string)
+				add(resource, name, fields["optional"] != true && field != "imagePullSecrets")
+			}
+		}
+	})
+	// A StatefulSet makes each claim with its Pod, so the Pods that it has not made yet have none.
+	pods := min(v.Spec.Replicas, MaxSteps)
+	if v.Status != nil {
+		pods = min(pods, max(v.Status.Replicas, 1))
+	}
+	for _, template := range v.Spec.VolumeClaimTemplates {
+		for i := range pods {
+			add(claims, fmt.Sprintf("%s-%s-%d", template.Metadata.Name, at.name, v.Spec.Ordinals.Start+i), true)
+		}
+	}
+}
+
+// walk calls fn for each value in a tree of JSON, with the name of its field. Items have the name of their list.
+func walk(field string, value any, fn func(field string, value any)) {
+	fn(field, value)
+	switch value := value.(type) {
+	case []any:
+		for _, item := range value {
+			walk(field, item, fn)
+		}
+	case map[string]any:
+		for name, item := range value {
+			if name != "metadata" && name != "selector" && name != "nodeSelector" { // users choose the names in these
+				walk(name, item, fn)
+			}
+		}
+	}
+}
+
+// addNeeds adds steps for the deleted objects that returning workloads refer to. Without its claim, a StatefulSet
+// would start on an empty volume.
+func (p *planner) addNeeds(ctx context.Context) error {
+	for _, s := range p.steps {
+		if !s.puts() || s.isRollout() || s.then.hasFinished() {
+			continue
+		}
+		for _, key := range slices.Sorted(maps.Keys(s.then.needs)) {
+			if s.now != nil && s.now.refersTo(key) {
+				continue // it is no better off now
+			}
+			needed, err := p.stepForNeed(ctx, key, s.then.needs[key])
+			if err != nil {
+				return err
+			}
+			if needed != nil && s.then.needs[key] {
+				s.needs = append(s.needs, needed)
+			}
+		}
+	}
+	return nil
+}
+
+func (v *version) refersTo(key string) bool {
+	_, refers := v.needs[key]
+	return refers
+}
+
+// stepForNeed returns the step that brings a key back, or that says why it cannot. It returns nil if none is needed.
+// A required object comes from before its deletion, also if that was before the earlier point.
+func (p *planner) stepForNeed(ctx context.Context, key string, isRequired bool) (*Step, error) {
+	now, err := get(ctx, p.now, key)
+	if err != nil || now != nil && !readVersion(now).isBeingDeleted() {
+		return nil, err
+	}
+	s := p.byKey[key]
+	if s != nil && (s.isNeeded || s.then != nil && !s.then.isBeingDeleted()) {
+		return s, nil
+	}
+	then, err := get(ctx, p.then, key)
+	if then = cmp.Or(then, now); err != nil || then == nil && !isRequired {
+		return nil, err
+	}
+	if s == nil {
+		s = &Step{Key: key, path: parsePath(key)}
+		p.insert(s)
+	}
+	if then == nil {
+		then, err = p.then.Version(ctx, key, 0)
+	}
+	for err == nil && readVersion(then).isBeingDeleted() {
+		then, err = p.then.Version(ctx, key, then.ModRevision-1)
+	}
+	if err != nil {
+		s.then = &version{object: noObject}
+		s.leave("a workload needs it, but no earlier version was found: " + err.Error())
+	} else {
+		*s = *newStep(then, now)
+		s.hold(then)
+		s.compareFields(then, now)
+		applyKubernetesRules(s)
+	}
+	if p.scope.Alone && s.puts() {
+		s.leave("a workload needs it; this brings back both:", "revert", p.scope.Key)
+	}
+	s.isNeeded = true
+	return s, ctx.Err()
+}
+
+// leaveOutDependents leaves out each step that must follow, or that needs, a step which is left out.
+func (p *planner) leaveOutDependents() {
+	for _, s := range p.steps {
+		s.order.after = append(s.order.after, s.needs...) // by their ranks, they are written first
+		if s.isNeeded && s.puts() {
+			s.Note = strings.TrimSuffix("a workload needs it; "+s.Note, "; ")
+		}
+	}
+	for again := true; again; {
+		again = false
+		for _, s := range p.steps {
+			i := slices.IndexFunc(s.order.after, func(first *Step) bool { return first.Action == Leave })
+			switch {
+			case i < 0 || !s.puts():
+				continue
+			case s.isRollout():
+				s.leaveQuietly(madeByControllers)
+			default:
+				s.refuse("it needs "+objectName(s.order.after[i].Key)+", which does not come back", s.manifest()...)
+			}
+			again = true
+		}
+	}
+}
