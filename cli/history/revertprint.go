@@ -178,14 +178,6 @@ func (r *reverter) resultText(complete bool) string {
 		steps := r.stepsWith(func(s *revert.Step) bool { return s.Afterwards == what })
 		r.list(&text, fmt.Sprintf("Within %s, these were %s again:", revert.WatchTime, what), steps)
 	}
-	for _, s := range written {
-		if s.ReactivatesNamespace() {
-			name := strings.TrimPrefix(s.Key, revert.NamespaceKey(""))
-			fmt.Fprintf(&text, "Kubernetes does not retry Pods that it refused during the deletion. "+
-				"If some stay missing:\n    %s rollout restart deployments,daemonsets -n %s\n",
-				printer.ForUser("kubectl"), program.ShellWord(name))
-		}
-	}
 	if undo := r.undoCommand(); undo != "" {
 		fmt.Fprintf(&text, "To undo this:\n    %s\n", undo)
 		if n := len(r.stepsWith((*revert.Step).SurvivesUndo)); n > 0 {
@@ -196,7 +188,24 @@ func (r *reverter) resultText(complete bool) string {
 				"Kubernetes compacts every five minutes.\n")
 		}
 	}
+	commands := map[string]string{} // by their reason
+	for _, s := range written {
+		for _, advice := range s.Advice {
+			commands[advice.Why] += "    " + kubectlCommand(advice) + "\n"
+		}
+	}
+	for _, why := range slices.Sorted(maps.Keys(commands)) {
+		fmt.Fprintf(&text, "\n%s\n%s", why, commands[why])
+	}
 	return text.String()
+}
+
+func kubectlCommand(advice revert.Advice) string {
+	command := printer.ForUser("kubectl")
+	for _, word := range advice.Command {
+		command += " " + program.ShellWord(word)
+	}
+	return command
 }
 
 // revertResult is what limpet revert prints as JSON.
@@ -221,6 +230,7 @@ type revertedKey struct {
 	Note       string         `json:"note,omitempty"`
 	Command    string         `json:"command,omitempty"`
 	Afterwards string         `json:"afterwards,omitempty"`
+	Kubectl    []string       `json:"kubectl_commands,omitempty"` // without these, Pods do not follow the write
 }
 
 func (r *reverter) result(complete bool) revertResult {
@@ -231,8 +241,12 @@ func (r *reverter) result(complete bool) revertResult {
 	}
 	for _, s := range slices.Concat(r.plan.Steps, r.plan.LeftOut) {
 		key := printer.NewJSONBytes([]byte(s.Key))
+		var kubectl []string
+		for _, advice := range s.Advice {
+			kubectl = append(kubectl, kubectlCommand(advice))
+		}
 		result.Keys = append(result.Keys,
-			revertedKey{key.Text, key.Base64, s.Action, s.Outcome, s.Note, r.remedy(s), s.Afterwards})
+			revertedKey{key.Text, key.Base64, s.Action, s.Outcome, s.Note, r.remedy(s), s.Afterwards, kubectl})
 	}
 	return result
 }

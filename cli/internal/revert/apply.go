@@ -78,7 +78,7 @@ func (p *Plan) Apply(ctx context.Context, committed func(rev int64, steps int)) 
 }
 
 func (s *Step) needsPause() bool {
-	return s.ReactivatesNamespace() || s.Action == Create && s.path.resource == definitions
+	return s.reactivatesNamespace() || s.Action == Create && s.path.resource == definitions
 }
 
 // nextBatch returns the first steps, as many as fit into a transaction. It divides only a family that fits into none.

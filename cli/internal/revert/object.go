@@ -111,17 +111,19 @@ type object struct {
 	}
 	Immutable bool // ConfigMap, Secret
 	Spec      struct {
-		RestartPolicy                 string                   // Pod
-		Selector                      map[string]any           // Service
-		ClusterIPs                    []string                 // Service
-		Ports                         []struct{ NodePort int } // Service
-		HealthCheckNodePort           int                      // Service
-		VolumeName                    string                   // PersistentVolumeClaim
-		PersistentVolumeReclaimPolicy string                   // PersistentVolume
-		ClaimRef                      struct{ UID string }     // PersistentVolume
-		Type                          string                   // Service
-		PodCIDR                       string                   // Node
-		Replicas                      int                      // workloads
+		RestartPolicy                 string                      // Pod
+		Selector                      map[string]any              // Service
+		ClusterIPs                    []string                    // Service
+		Ports                         []struct{ NodePort int }    // Service
+		HealthCheckNodePort           int                         // Service
+		VolumeName                    string                      // PersistentVolumeClaim
+		PersistentVolumeReclaimPolicy string                      // PersistentVolume
+		ClaimRef                      struct{ UID string }        // PersistentVolume
+		Type                          string                      // Service
+		PodCIDR                       string                      // Node
+		Replicas                      int                         // workloads
+		UpdateStrategy                struct{ Type string }       // StatefulSet, DaemonSet
+		ScaleTargetRef                struct{ Kind, Name string } // HorizontalPodAutoscaler
 
 		PersistentVolumeClaimRetentionPolicy struct{ WhenScaled string } // StatefulSet, as are the next two
 		Ordinals                             struct{ Start int }
@@ -136,10 +138,12 @@ type object struct {
 	Status *struct {
 		Phase          string
 		Replicas       int
-		Conditions     []struct{ Type, Status string }
+		Conditions     []condition
 		StoredVersions []string // CustomResourceDefinition
 	}
 }
+
+type condition struct{ Type, Status string }
 
 type manager struct{ Manager, Time, Subresource string }
 

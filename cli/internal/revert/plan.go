@@ -39,6 +39,7 @@ type Step struct {
 	Note string
 	// Remedy is a command of limpet and its key, which help with Note when they are run for the earlier point.
 	Remedy  []string
+	Advice  []Advice // for the time after the write
 	Outcome Outcome
 	// Afterwards is "deleted", "changed" or "created" if another program did that soon after the write.
 	Afterwards string
@@ -144,7 +145,7 @@ func NewPlan(ctx context.Context, scope Scope, keepNew bool, then Past, now Clus
 		}
 	}
 	slices.SortFunc(p.Steps, compareOrder)
-	return plan, nil
+	return plan, p.addAdvice(ctx)
 }
 
 func (p *planner) isOnlyCounted(s *Step) bool {

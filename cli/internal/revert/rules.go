@@ -101,8 +101,8 @@ func applyCreateRules(s *Step) {
 	}
 }
 
-// ReactivatesNamespace reports whether the step stops the deletion of a Namespace.
-func (s *Step) ReactivatesNamespace() bool {
+// reactivatesNamespace reports whether the step stops the deletion of a Namespace.
+func (s *Step) reactivatesNamespace() bool {
 	return s.Action == Change && s.path.resource == namespaces && s.now.isBeingDeleted()
 }
 
@@ -137,7 +137,7 @@ func applyChangeRules(s *Step) {
 		s.refuse("it was made anew", s.manifest()...)
 	case s.now.isBeingDeleted() && (resource == "pods" || resource == "jobs" || resource == definitions):
 		s.leave("its deletion cannot be stopped: revert again when it is gone")
-	case s.ReactivatesNamespace():
+	case s.reactivatesNamespace():
 		s.Note = "this stops its deletion, but Kubernetes may still delete some objects: revert again in a minute"
 	case len(forbidden) > 0:
 		s.refuse("only kube-apiserver can check a change of "+strings.Join(forbidden, ", "), s.manifest()...)
@@ -182,13 +182,10 @@ func (s *Step) replaceUID(old, current string) {
 
 // hasFinished reports whether a Pod or a Job has ended.
 func (v *version) hasFinished() bool {
-	if v.Status == nil {
-		return false
-	}
-	for _, c := range v.Status.Conditions {
-		if (c.Type == "Complete" || c.Type == "Failed") && c.Status == "True" {
-			return true
-		}
-	}
-	return v.Status.Phase == "Succeeded" || v.Status.Phase == "Failed"
+	hasEnded := v.Status != nil && (v.Status.Phase == "Succeeded" || v.Status.Phase == "Failed")
+	return hasEnded || v.hasCondition("Complete") || v.hasCondition("Failed")
+}
+
+func (v *version) hasCondition(name string) bool {
+	return v.Status != nil && slices.Contains(v.Status.Conditions, condition{name, "True"})
 }

@@ -1,0 +1,109 @@
+package revert
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Advice is a command of kubectl without which Pods do not follow a write.
+type Advice struct {
+	Why     string
+	Command []string // the arguments
+}
+
+func (s *Step) advise(why string, command ...string) {
+	s.Advice = append(s.Advice, Advice{why, command})
+}
+
+// addAdvice finds the writes after which Pods stay as they are.
+func (p *planner) addAdvice(ctx context.Context) error {
+	settings, templates := map[string]*Step{}, map[string]*Step{} // by their keys, and by their UIDs
+	for _, s := range p.Steps {
+		switch resource := s.path.resource; {
+		case s.reactivatesNamespace():
+			s.advise("Kubernetes does not retry Pods that it refused during the deletion. If some stay missing:",
+				"rollout", "restart", "deployments,daemonsets", "-n", s.path.name)
+		case s.Action == Delete && resource == "horizontalpodautoscalers":
+			if err := p.adviseToScale(ctx, s); err != nil {
+				return err
+			}
+		case s.Action != Change:
+		case resource == "configmaps" || resource == "secrets":
+			if !s.then.isObject() || slices.ContainsFunc(s.fields, isBeyondMetadata) {
+				settings[s.Key] = s
+			}
+		case (resource == "statefulsets" || resource == "daemonsets") && s.rollsOut():
+			templates[s.now.Metadata.UID] = s
+		}
+	}
+	if err := p.adviseToRestart(ctx, settings); err != nil {
+		return err
+	}
+	return p.adviseToReplace(ctx, templates)
+}
+
+func (s *Step) rollsOut() bool { return s.puts() && slices.Contains(s.fields, "spec.template") }
+
+// adviseToScale handles the deletion of an autoscaler, which leaves its workload at the last size.
+func (p *planner) adviseToScale(ctx context.Context, s *Step) error {
+	target := s.now.Spec.ScaleTargetRef
+	kind := strings.ToLower(target.Kind)
+	key := Registry + kind + "s/" + s.path.namespace + "/" + target.Name
+	earlier, err := get(ctx, p.then, key)
+	if earlier == nil || p.byKey[key] != nil {
+		return err
+	}
+	now, err := p.readNow(ctx, key)
+	if then := readVersion(earlier); now.isObject() && then.isObject() && now.Spec.Replicas != then.Spec.Replicas {
+		s.advise("The replicas stay as the autoscaler has set them. To get the earlier number:",
+			"scale", kind+"/"+target.Name, fmt.Sprint("--replicas=", then.Spec.Replicas), "-n", s.path.namespace)
+	}
+	return err
+}
+
+// adviseToRestart names the workloads that use changed ConfigMaps or Secrets, unless the plan replaces their Pods.
+func (p *planner) adviseToRestart(ctx context.Context, settings map[string]*Step) (err error) {
+	for _, kind := range []string{"deployment", "statefulset", "daemonset"} {
+		if len(settings) == 0 || err != nil {
+			break
+		}
+		err = eachVersion(ctx, p.now, kind+"s", func(key string, v *version) bool {
+			own, at := p.byKey[key], parsePath(key)
+			isReplaced := own != nil && (own.rollsOut() || own.Action == Delete)
+			for _, needed := range slices.Sorted(maps.Keys(v.needs)) {
+				if s := settings[needed]; s != nil && !isReplaced {
+					s.advise("Running Pods keep the settings that they have read. To restart them:",
+						"rollout", "restart", kind+"/"+at.name, "-n", at.namespace)
+					break
+				}
+			}
+			return true
+		})
+	}
+	return err
+}
+
+// adviseToReplace names the Pods that do not get the earlier template. A StatefulSet waits for a Pod that is not
+// ready, and does not replace it: see "Forced rollback" in the documentation of Kubernetes.
+func (p *planner) adviseToReplace(ctx context.Context, templates map[string]*Step) error {
+	if len(templates) == 0 {
+		return nil
+	}
+	return eachVersion(ctx, p.now, "pods", func(key string, pod *version) bool {
+		for _, owner := range pod.Metadata.OwnerReferences {
+			s := templates[owner.UID]
+			if s == nil || pod.isBeingDeleted() {
+				continue
+			}
+			isStuck := s.path.resource == "statefulsets" && !pod.hasCondition("Ready")
+			if at := parsePath(key); isStuck || s.then.Spec.UpdateStrategy.Type == "OnDelete" {
+				s.advise("Kubernetes does not replace these Pods by itself. To get new ones:",
+					"delete", "pod/"+at.name, "-n", at.namespace)
+			}
+		}
+		return true
+	})
+}
