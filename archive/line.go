@@ -36,6 +36,8 @@ const (
 type Line struct {
 	Keys     RecoveryKeys
 	Progress backup.Progress // of the bytes that are read
+	// CacheBytes is how much of the objects that were read last stays in memory, and is not downloaded again.
+	CacheBytes int64
 
 	place   backup.Objects
 	name    lineName
@@ -43,6 +45,7 @@ type Line struct {
 	damaged []*damageError // these are not in objects
 
 	unlisted []int // generations, the oldest first
+	cache    objectCache
 
 	label    label
 	replaced map[string]int64 // see replacedPath; nil: it has no such note
@@ -198,6 +201,10 @@ func (l *Line) read(ctx context.Context, objects []*object, fn func(int, []sqlst
 			}
 			results := make(chan result, 1)
 			started = append(started, results)
+			if content := l.cache.contents[o]; content != nil {
+				results <- result{content, nil}
+				continue
+			}
 			// Owner: this call; ends with the download or with ctx.
 			wg.Go(func() {
 				content, err := l.download(ctx, o)
@@ -210,6 +217,7 @@ func (l *Line) read(ctx context.Context, objects []*object, fn func(int, []sqlst
 		}
 		var updates []sqlstore.Update
 		if r.err == nil {
+			l.cache.add(o, r.content, l.CacheBytes)
 			updates, r.err = l.updates(o, r.content)
 		}
 		if err := fn(i, updates, r.err); err != nil {

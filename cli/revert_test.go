@@ -150,6 +150,8 @@ func TestRevertOptions(t *testing.T) {
 		"revert --namespace a/b",
 		"revert a --rev 1 --at 1h",
 		"revert a --output xml",
+		"revert --since 1h --all",
+		"revert --since soon",
 		"revert nothing",
 		"revert nothing --rev 2",
 		"revert -n shop --rev 2",
@@ -241,7 +243,8 @@ func TestRevertHints(t *testing.T) {
 	m.awaitShipped()
 	m.compact(m.write("b=1"))
 	m.write("a/2=1")
-	m.want("revert a/ --prefix", "…wrote a/2…back to revision 4…are compacted…--recovery-key-file…")
+	m.want("revert a/ --prefix", "…wrote a/2…back to revision 4…--all lists older changes…")
+	m.want("revert a/ --prefix --all", "…wrote a/2…back to revision 4…cannot be read…--recovery-key-file…")
 }
 
 // TestRevertNamesWhatItsUndoLeaves brings back an object that only Kubernetes may delete.
@@ -290,4 +293,43 @@ func TestRevertKeepsCopy(t *testing.T) {
 	m.want("revert --change 5 --yes", "error: this would delete 1 key…")
 	m.want("revert -n n", "…copied in…--rev 4 --keep-new…limpet revert --namespace n --keep-new --rev 4 …")
 	m.want("revert --change 3 --yes --delete-all", "…Reverted 2 keys.…")
+}
+
+// listedChanges returns the numbers in the list of limpet revert, and whether it has older ones.
+func (m *pastMember) listedChanges(flags ...string) (numbers []int64, hasOlder bool) {
+	m.Helper()
+	var list struct {
+		Changes  []struct{ Change int64 }
+		HasOlder bool `json:"has_older"`
+	}
+	out := mustRun(m.T, append([]string{"revert", "--output=json", "--endpoints", m.at}, flags...)...)
+	if err := json.Unmarshal([]byte(out), &list); err != nil {
+		m.Fatal(err)
+	}
+	for _, c := range list.Changes {
+		numbers = append(numbers, c.Change)
+	}
+	return numbers, list.HasOlder
+}
+
+// TestRevertReadsBackupOnlyWhenAsked checks that a recent mistake is listed without the backup, which may take minutes.
+func TestRevertReadsBackupOnlyWhenAsked(t *testing.T) {
+	cleanEnv(t)
+	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
+	m.awaitShipped()
+	m.write("a=1 a=2 a=3")
+	m.awaitShipped()
+	m.compact(m.write("/registry/leases/n/a=1"))
+	m.write("a")
+	m.awaitShipped()
+	m.want("revert", "ROW…deleted a…Row 1 may be only the end of an older change.…--change 6 --endpoints="+m.at+"\n")
+	for flags, want := range map[string]string{
+		"": "[6] true", "--since=4": "[6 4] true", "--since=1h": "[6 4 3 2] false", "--all": "[6 4 3 2] false",
+		"--since=7": "[] true",
+	} {
+		if got := fmt.Sprint(m.listedChanges(strings.Fields(flags)...)); got != want {
+			t.Errorf("limpet revert %s: got %s, want %s", flags, got, want)
+		}
+	}
+	m.want("revert --change 3 --yes", "…it was deleted later…limpet revert a --rev 2 …")
 }

@@ -46,6 +46,7 @@ type pastBackup struct {
 	place     *backupplace.Place
 	isForeign bool // it is not known to be the member's own
 	progress  *printer.ProgressLine
+	step      string // begins the line of progress; may be empty
 }
 
 // onlyBackup reports whether the past must not be read from the member.
@@ -98,7 +99,7 @@ func (h *historyClient) findBackup(ctx context.Context) (*pastBackup, error) {
 		return nil, h.explainRights(from, err)
 	}
 	for _, line := range place.Lines {
-		line.Keys = archive.RecoveryKeys(keys)
+		line.Keys, line.CacheBytes = archive.RecoveryKeys(keys), h.cacheBytes
 	}
 	if m := report.ShippingMember(); m != nil && !h.onlyBackup() {
 		_ = place.Select(m.Backup.Line) // other histories may be those of clones; chooseLine reports a missing one
@@ -178,8 +179,11 @@ const readGCPercent = 30
 
 // read calls do with a line of progress, and adds to its error what the backup has.
 func (b *pastBackup) read(do func() error) error {
+	if b.Progress != nil { // an outer call shows it
+		return do()
+	}
 	defer debug.SetGCPercent(debug.SetGCPercent(readGCPercent))
-	b.progress = printer.NewProgressLine("reading the backup")
+	b.progress = printer.NewProgressLine(cmp.Or(b.step, "reading the backup"))
 	b.Progress = b.progress.Update
 	err := do()
 	b.endProgress()

@@ -25,11 +25,12 @@ type changeSearch struct {
 	isSilent bool
 
 	// The results:
-	head       keyhistory.Head // zero if the member was not asked
-	more       bool            // the limit has left changes out
-	usedBackup bool
-	missing    []archive.Range // revisions that neither has
-	backupErr  error           // why only the member's changes are given
+	head        keyhistory.Head // zero if the member was not asked
+	more        bool            // the limit has left changes out
+	usedBackup  bool
+	isOvertaken bool            // a compaction may have removed changes while the backup was read
+	missing     []archive.Range // revisions that neither has
+	backupErr   error           // why only the member's changes are given
 }
 
 // query returns the parameters of keyhistory.HistoryPath.
@@ -83,7 +84,8 @@ func (s *changeSearch) run(ctx context.Context, h *historyClient, fn func(*keyhi
 	}
 	// If the backup ends before the seam, the member may still have the last versions of keys from in between.
 	err = s.readMember(ctx, h, from, fn)
-	if err == nil && s.usedBackup && s.head.Floor > floor {
+	s.isOvertaken = s.usedBackup && s.head.Floor > floor
+	if err == nil && s.isOvertaken {
 		h.note("a compaction came meanwhile, so changes of the revisions %d to %d may be missing; "+
 			"run the command again", floor, s.head.Floor)
 	}

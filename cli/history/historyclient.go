@@ -32,10 +32,11 @@ type historyClient struct {
 	answeredBy  string           // the endpoint that has answered; "": none yet
 	loginTokens map[string]string
 
-	flags     *cli.Context
-	backup    *pastBackup // nil until it is needed
-	backupErr error       // why it could not be opened
-	noClient  error       // why no member can be asked; only with --place
+	flags      *cli.Context
+	backup     *pastBackup // nil until it is needed
+	backupErr  error       // why it could not be opened
+	noClient   error       // why no member can be asked; only with --place
+	cacheBytes int64       // see archive.Line
 	// needsNoMember says that the command neither writes to the member nor compares with it. Then --place may have the
 	// backup of any cluster.
 	needsNoMember bool

@@ -21,7 +21,9 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/revert"
 	"limpet/cli/printer"
+	"limpet/internal/memory"
 	"limpet/internal/plural"
+	"limpet/sqlstore"
 )
 
 // RevertCommand returns limpet revert.
@@ -34,6 +36,7 @@ func RevertCommand() *cli.Command {
 			"or --rev, it takes a namespace, an object or keys back to that point. It shows what it\n" +
 			"will create, change and delete, asks, and then writes to the running cluster.\n\n" +
 			"    limpet revert\n" +
+			"    limpet revert --since 24h\n" +
 			"    limpet revert --change 4712\n" +
 			"    limpet revert --namespace shop --at 14:02\n" +
 			"    limpet revert deployment/web -n shop --at 10m\n" +
@@ -44,7 +47,8 @@ func RevertCommand() *cli.Command {
 		Flags: historyFlags(
 			&cli.Int64Flag{Name: "change", DefaultText: "none",
 				Usage: "in place of KEY: the change with this `NUMBER` in the list"},
-			&cli.BoolFlag{Name: "all", Usage: "list older changes, too"},
+			&cli.StringFlag{Name: "since", Usage: "list the changes from this revision on, or after this TIME"},
+			&cli.BoolFlag{Name: "all", Usage: "list all changes; this reads the whole backup"},
 			&cli.BoolFlag{Name: "prefix", Usage: "all keys that begin with KEY"},
 			&cli.StringFlag{Name: "namespace", Aliases: []string{"n"},
 				Usage: "this namespace of Kubernetes with all its objects, or the namespace of KIND/NAME"},
@@ -63,6 +67,7 @@ type reverter struct {
 	c     *cli.Context
 	h     *historyClient
 	scope revert.Scope
+	since historyPoint // of the list; zero: its first rows
 	then  *state
 	plan  *revert.Plan
 	row   *revert.Episode // gives the point; nil if the user has given one
@@ -83,6 +88,11 @@ func runRevert(c *cli.Context, h *historyClient, args []string) error {
 		return err
 	}
 	r := &reverter{c: c, h: h, scope: scope, isUnscoped: len(args) == 0 && scope.Namespace == ""}
+	if r.since, err = parseSince(c); err != nil {
+		return cmdline.NewUsageError(err)
+	}
+	// The list, the plan and the values are in the same objects. An idle Kubernetes uploads about 7 MiB a day.
+	h.cacheBytes = min(memory.Limit()/8, 64<<20)
 	if err := r.resolveObject(point); err != nil {
 		return err
 	}
@@ -140,6 +150,22 @@ func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 	return scope, nil
 }
 
+func parseSince(c *cli.Context) (historyPoint, error) {
+	switch {
+	case !c.IsSet("since") && c.Bool("all"):
+		return historyPoint{rev: sqlstore.Initial}, nil
+	case !c.IsSet("since"):
+		return historyPoint{}, nil
+	case c.Bool("all") || c.IsSet("at") || c.IsSet("rev") || c.IsSet("change"):
+		return historyPoint{}, errors.New("--since only lists changes, so it excludes --all, --at, --rev and --change")
+	}
+	point, err := parseHistoryPoint(c.String("since"), time.Now())
+	if err != nil {
+		return point, fmt.Errorf("--since: %w", err)
+	}
+	return point, nil
+}
+
 // resolveObject replaces KIND/NAME by the key of that object. Without --namespace, it may also be a plain key. It is
 // one if the member knows that key or shows no keys of Kubernetes, or if the key existed at point.
 func (r *reverter) resolveObject(point historyPoint) error {
@@ -184,8 +210,10 @@ func (r *reverter) isPlainKey(key string, point historyPoint) (isKnown bool) {
 // makePlan reads both states. It refuses a point that the user has probably not meant.
 func (r *reverter) makePlan(point historyPoint) (err error) {
 	ctx := r.c.Context
-	if r.then, err = r.h.stateAt(ctx, point, rangeOf(r.scope.Surroundings())); err != nil {
-		return err
+	if r.then == nil || r.then.Revision != point.rev { // findEpisode may have read it
+		if r.then, err = r.h.stateAt(ctx, point, rangeOf(r.scope.Surroundings())); err != nil {
+			return err
+		}
 	}
 	r.plan, err = revert.NewPlan(ctx, r.scope, r.c.Bool("keep-new"), earlierKeys{r.then}, runningCluster{r.h})
 	if err != nil {

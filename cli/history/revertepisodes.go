@@ -2,148 +2,260 @@ package history
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"limpet/api/keyhistory"
+	"limpet/archive"
 	"limpet/cli/internal/revert"
 	"limpet/sqlstore"
 )
 
 const (
-	// listedEpisodes is the length of the list without --all.
+	// listedEpisodes is the length of the list, until the user asks for more.
 	listedEpisodes = 15
-	// recentRevisions are read before the whole backup is. An idle Kubernetes makes them in about half a day.
-	recentRevisions = 100_000
+	// firstRevisions are read from the member first; each further period is as long as all before it. An idle
+	// Kubernetes makes them in about a quarter of an hour.
+	firstRevisions = 2000
 )
 
-// episodeList has the last changes of a scope.
+var (
+	errPeriodEnded = errors.New("the period has ended")
+	errOvertaken   = errors.New("a compaction came meanwhile; run the command again")
+	errListIsFull  = errors.New("one list cannot have more changes; name a key or a --prefix")
+)
+
+// episodeList has the last changes of a scope. It reads history backward, a period at a time.
 type episodeList struct {
-	episodes   []*revert.Episode // the newest first
-	since      keyhistory.Moment // the list has all changes after it
-	hasOlder   bool              // --all may list more
-	whyNoOlder error             // why the backup was not read
+	changes  revert.List
+	episodes []*revert.Episode // the newest first
+	since    keyhistory.Moment // the list has all changes after it
+	shown    int               // the most rows that are shown
+
+	newest     int64 // revision
+	inMember   bool  // the member has older changes
+	isWhole    bool  // neither the member nor the backup has any
+	whyNoOlder error // why older changes cannot be read
 }
 
-// lastEpisodes reads the member's history, the end of the backup, and then the whole backup, until the list is full.
-// For one key, one change is enough.
-func (r *reverter) lastEpisodes() (list episodeList, err error) {
-	if !r.h.onlyBackup() {
-		found, err := r.h.findRevision(r.c.Context, historyPoint{})
-		if err != nil {
-			return list, err
-		}
-		oldest := found.Oldest.Revision
-		if _, err := r.h.resolve(r.c.Context, historyPoint{rev: sqlstore.Initial}); err == nil {
-			oldest = sqlstore.Initial // nothing is compacted, so the first change can be undone, too
-		}
-		list, err = r.listSince(oldest)
-		if err != nil || oldest == sqlstore.Initial {
-			return list, err
-		}
+func (l *episodeList) rows() []*revert.Episode { return l.episodes[:min(len(l.episodes), l.shown)] }
+
+func (l *episodeList) canReadOn() bool { return !l.isWhole && l.whyNoOlder == nil }
+
+func (l *episodeList) hasOlder() bool { return len(l.episodes) > l.shown || l.canReadOn() }
+
+// start returns the moment from which the rows have all changes.
+func (l *episodeList) start() keyhistory.Moment {
+	if rows := l.rows(); len(rows) > 0 && (len(rows) < len(l.episodes) || l.changes.IsFull) {
+		return keyhistory.Moment{Revision: rows[len(rows)-1].Revision, Time: rows[len(rows)-1].Time}
 	}
-	for _, revisions := range []int64{recentRevisions, math.MaxInt64} {
-		if list.hasOlder || r.scope.IsOneKey() && len(list.episodes) > 0 && !r.c.Bool("all") {
-			list.hasOlder = list.since.Revision > sqlstore.Initial
-			break
-		}
-		longer, err := r.extend(list, revisions)
-		if err != nil && list.since.Revision == 0 {
-			return list, err
-		}
-		if err != nil {
-			list.whyNoOlder = err
-			break
-		}
-		list = longer
-	}
-	return list, nil
+	return l.since
 }
 
-// extend returns a list that also has so many of the backup's last revisions.
-func (r *reverter) extend(list episodeList, revisions int64) (episodeList, error) {
-	b, err := r.h.openBackup(r.c.Context)
-	if err != nil {
-		return list, err
+// lastEpisodes returns the list that --since or --all asks for, or else the first rows.
+func (r *reverter) lastEpisodes() (*episodeList, error) {
+	list := &episodeList{changes: revert.List{Scope: r.scope}}
+	r.readOn(list)
+	if list.since.Revision == 0 {
+		return nil, list.whyNoOlder
 	}
-	ranges := b.Summary().Ranges
-	if len(ranges) > 0 {
-		if err := b.ListFrom(r.c.Context, ranges[len(ranges)-1].To-revisions); err != nil {
-			return list, err
-		}
-		ranges = b.Summary().Ranges
+	if r.since == (historyPoint{}) {
+		r.showMore(list, 0)
+		return list, nil
 	}
-	for _, has := range ranges {
-		rev := max(ranges[len(ranges)-1].To-revisions, has.From, sqlstore.Initial)
-		if rev <= has.To && (rev < list.since.Revision || list.since.Revision == 0) {
-			return r.listSince(rev)
+	isWanted := func(rev, unixMilli int64) bool {
+		return rev >= r.since.rev && (unixMilli <= 0 || unixMilli > r.since.at.UnixMilli())
+	}
+	for list.canReadOn() && isWanted(list.since.Revision, list.since.Time) {
+		r.readOn(list)
+	}
+	for _, e := range list.episodes {
+		if isWanted(e.Revision, e.Time) {
+			list.shown++
 		}
 	}
 	return list, nil
 }
 
-func (r *reverter) listSince(rev int64) (list episodeList, err error) {
-	list.episodes, list.since, err = r.episodesSince(rev)
-	startAt := func(i int) {
-		e := list.episodes[i]
-		list.episodes, list.since = list.episodes[i:], keyhistory.Moment{Revision: e.Revision, Time: e.Time}
+// showMore adds rows to a list that has so many. The backup is slow, so it is read only until it gives one.
+func (r *reverter) showMore(list *episodeList, rows int) {
+	list.shown = rows + listedEpisodes
+	for list.canReadOn() && (len(list.episodes) <= rows || list.inMember && len(list.episodes) <= list.shown) {
+		r.readOn(list)
 	}
-	if len(list.episodes) == revert.MaxEpisodes {
-		startAt(1)
-	}
-	list.episodes = slices.DeleteFunc(list.episodes, func(e *revert.Episode) bool { return !e.Touches(r.scope) })
-	list.hasOlder = len(list.episodes) > listedEpisodes && !r.c.Bool("all")
-	if list.hasOlder {
-		startAt(len(list.episodes) - listedEpisodes)
-	}
-	slices.Reverse(list.episodes)
-	return list, err
 }
 
-// episodesSince returns the episodes in the range of the scope after a revision, the oldest first.
-func (r *reverter) episodesSince(rev int64) (_ []*revert.Episode, since keyhistory.Moment, _ error) {
-	ctx, timeline := r.c.Context, revert.NewTimeline(r.scope)
-	search := changeSearch{keys: rangeOf(r.scope), from: rev + 1, isSilent: true}
-	objects := search.keys
-	if objects.span().Contains(revert.Registry) {
-		objects = prefixRange(revert.Registry)
+// readOn adds the next older period to the list, or notes why it cannot.
+func (r *reverter) readOn(list *episodeList) {
+	ctx, read := r.c.Context, r.readBackupPeriod
+	if !r.h.onlyBackup() && (list.inMember || list.newest == 0) {
+		read = r.readMemberPeriod
 	}
-	before, err := r.h.stateAt(ctx, historyPoint{rev: rev}, objects)
-	if err == nil && strings.HasPrefix(objects.key, revert.Registry) {
-		err = before.eachKey(ctx, objects, true, func(kv *mvccpb.KeyValue) error {
-			timeline.Seed(kv)
-			return nil
-		})
+	err := read(ctx, list)
+	if errors.Is(err, errOvertaken) {
+		err = read(ctx, list)
 	}
 	if err != nil {
-		return nil, since, err
+		list.whyNoOlder = err
+		return
 	}
-	err = search.run(ctx, r.h, func(c *keyhistory.Change) error {
-		kv := &mvccpb.KeyValue{Key: c.Key, Value: c.Value, ModRevision: c.Revision, Version: c.Version, Lease: c.Lease}
-		timeline.Add(kv, c.Time)
-		return nil
+	list.episodes = slices.DeleteFunc(list.changes.Episodes(), func(e *revert.Episode) bool {
+		return !e.Touches(r.scope)
 	})
+	slices.Reverse(list.episodes)
+	list.isWhole = list.isWhole || list.since.Revision <= sqlstore.Initial
+	if list.changes.IsFull {
+		list.isWhole, list.whyNoOlder = false, errListIsFull
+	}
+}
+
+// readMemberPeriod adds changes that the member has.
+func (r *reverter) readMemberPeriod(ctx context.Context, list *episodeList) error {
+	found, err := r.h.findRevision(ctx, historyPoint{})
+	if err != nil {
+		return err
+	}
+	oldest := found.Oldest.Revision
+	if _, err := r.h.resolve(ctx, historyPoint{rev: sqlstore.Initial}); err == nil {
+		oldest = sqlstore.Initial // nothing is compacted, so the first change can be undone, too
+	}
+	newest, to := cmp.Or(list.newest, found.Newest.Revision), cmp.Or(list.since.Revision, found.Newest.Revision)
+	rev := max(oldest, to-max(newest-to, firstRevisions))
+	if rev <= to { // else a compaction has taken the period, and the backup is next
+		start, err := r.h.resolve(ctx, historyPoint{rev: rev})
+		if _, isCompacted := errors.AsType[*tooOldError](err); isCompacted {
+			return errOvertaken
+		}
+		if err != nil {
+			return err
+		}
+		search := &changeSearch{keys: rangeOf(r.scope)}
+		period := newPeriod(r.h.memberState(start, search.keys), to, func(fn func(*keyhistory.Change) error) error {
+			err := search.readMember(ctx, r.h, rev+1, fn)
+			if search.head.Floor > rev {
+				return errOvertaken
+			}
+			return err
+		})
+		if err := list.changes.Prepend(ctx, period); err != nil {
+			return err
+		}
+		list.since = start
+	}
+	list.newest, list.inMember = newest, rev > oldest
+	if !list.inMember && oldest > sqlstore.Initial && r.lacksBackup() {
+		list.whyNoOlder = fmt.Errorf("they are compacted, and %w", errNoBackup)
+	}
+	return nil
+}
+
+// readBackupPeriod adds the changes since the newest base before the list. Each older version of a key is in that base
+// or among these changes, so no object is needed twice.
+func (r *reverter) readBackupPeriod(ctx context.Context, list *episodeList) error {
+	b, err := r.h.openBackup(ctx)
+	if err != nil {
+		return err
+	}
+	to := list.since.Revision
+	if to == 0 {
+		newest, err := b.find(ctx, historyPoint{})
+		if err != nil {
+			return err
+		}
+		to, list.since = newest.Revision, newest
+	}
+	if err := b.ListFrom(ctx, to); err != nil {
+		return err
+	}
+	rev := baseBefore(b.Summary(), to)
+	if rev == 0 {
+		list.isWhole = true
+		return nil
+	}
+	search := &changeSearch{keys: rangeOf(r.scope), from: rev + 1, isSilent: true}
+	before, err := r.h.backupState(ctx, historyPoint{rev: rev}, search.keys, nil)
+	if err != nil {
+		return err
+	}
+	b.step = "reading the backup since " + momentText(before.Moment)
+	defer func() { b.step = "" }()
+	err = list.changes.Prepend(ctx, newPeriod(before, to, func(fn func(*keyhistory.Change) error) error {
+		return search.readBackup(ctx, b, to, 0, fn)
+	}))
+	r.noteMissing(search)
+	if err == nil {
+		list.since = before.Moment
+	}
+	return err
+}
+
+// baseBefore returns the revision of the newest base below rev, or else the oldest one that can be read; 0 if there
+// is none.
+func baseBefore(s archive.Summary, rev int64) (found int64) {
+	for _, has := range s.Ranges {
+		if has.From < rev {
+			found = has.From
+		}
+		for _, g := range s.Generations {
+			if g.HasBase && g.From > found && g.From >= has.From && g.From <= min(has.To, rev-1) {
+				found = g.From
+			}
+		}
+	}
+	return found
+}
+
+// newPeriod returns the changes that each gives, up to a revision.
+func newPeriod(before *state, to int64, each func(func(*keyhistory.Change) error) error) revert.Period {
+	return revert.Period{Before: earlierKeys{before}, Each: func(fn func(*mvccpb.KeyValue, int64) error) error {
+		err := each(func(c *keyhistory.Change) error {
+			if c.Revision > to {
+				return errPeriodEnded
+			}
+			kv := &mvccpb.KeyValue{Key: c.Key, Value: c.Value, ModRevision: c.Revision, Version: c.Version, Lease: c.Lease}
+			return fn(kv, c.Time)
+		})
+		if errors.Is(err, errPeriodEnded) {
+			return nil
+		}
+		return err
+	}}
+}
+
+func (r *reverter) noteMissing(search *changeSearch) {
 	for _, missing := range search.missing {
 		r.h.note("%s", r.h.backup.missingText(missing))
 	}
-	return timeline.Episodes, before.Moment, cmp.Or(err, search.backupErr)
 }
 
 // findEpisode returns the episode of --change.
-func (r *reverter) findEpisode() (*revert.Episode, error) {
-	rev := r.c.Int64("change")
-	episodes, _, err := r.episodesSince(max(rev-1, sqlstore.Initial))
+func (r *reverter) findEpisode() (_ *revert.Episode, err error) {
+	ctx, rev := r.c.Context, r.c.Int64("change")
+	search := &changeSearch{keys: rangeOf(r.scope), from: max(rev, sqlstore.Initial+1), isSilent: true}
+	if r.then, err = r.h.stateAt(ctx, historyPoint{rev: search.from - 1}, search.keys); err != nil {
+		return nil, err
+	}
+	period := newPeriod(r.then, math.MaxInt64, func(fn func(*keyhistory.Change) error) error {
+		err := search.run(ctx, r.h, fn)
+		r.noteMissing(search)
+		if err == nil && search.isOvertaken {
+			return errOvertaken
+		}
+		return cmp.Or(err, search.backupErr)
+	})
+	episode, err := revert.FirstEpisode(ctx, r.scope, period)
 	if err != nil {
 		return nil, err
 	}
-	if len(episodes) == 0 || episodes[0].Revision != rev {
+	if episode == nil || episode.Revision != rev {
 		return nil, fmt.Errorf("no change has the number %d; limpet revert lists the changes", rev)
 	}
-	return episodes[0], nil
+	return episode, nil
 }
 
 func rangeOf(scope revert.Scope) (r keyRange) {

@@ -21,7 +21,7 @@ func (r *reverter) chooseEpisode() (*revert.Episode, error) {
 		return nil, err
 	case r.isUnscoped && r.asJSON():
 		return nil, printer.JSON(r.c.App.Writer, r.listResult(list))
-	case len(list.episodes) == 0:
+	case len(list.rows()) == 0:
 		return nil, r.noEpisode(list)
 	}
 	text := r.listText(list)
@@ -34,18 +34,36 @@ func (r *reverter) chooseEpisode() (*revert.Episode, error) {
 		return nil, cmdline.NewUsageError(fmt.Errorf("give --at TIME or --rev. The last changes of %s are:\n\n%s",
 			r.scopeText(), text+suggestion))
 	}
-	row, err := strconv.Atoi(r.ask(text + fmt.Sprintf("Undo which row? You see the plan first. [1-%d] ",
-		len(list.episodes))))
-	if err != nil || row < 1 || row > len(list.episodes) {
-		return nil, errors.New("no row was chosen, so nothing was written")
-	}
-	return list.episodes[row-1], nil
+	return r.askForRow(list)
 }
 
-func (r *reverter) noEpisode(list episodeList) error {
-	if list.whyNoOlder != nil {
-		return fmt.Errorf("%s has not changed since %s, and older changes are compacted; %w",
-			r.scopeText(), momentText(list.since), list.whyNoOlder)
+// askForRow shows the list, and reads on as long as the user asks for more.
+func (r *reverter) askForRow(list *episodeList) (*revert.Episode, error) {
+	for {
+		rows, more := list.rows(), ""
+		if list.hasOlder() {
+			more = ", or m for more"
+		}
+		answer := r.ask(fmt.Sprintf("%sUndo which row? You see the plan first. [1-%d%s] ", r.listText(list), len(rows), more))
+		if row, err := strconv.Atoi(answer); err == nil && row >= 1 && row <= len(rows) {
+			return rows[row-1], nil
+		}
+		if more == "" || answer != "m" && answer != "more" {
+			return nil, errors.New("no row was chosen, so nothing was written")
+		}
+		r.showMore(list, len(rows))
+	}
+}
+
+func (r *reverter) noEpisode(list *episodeList) error {
+	since := momentText(list.since)
+	switch {
+	case list.whyNoOlder != nil && len(list.episodes) == 0:
+		return fmt.Errorf("%s has not changed since %s, and older changes cannot be read: %w",
+			r.scopeText(), since, list.whyNoOlder)
+	case list.hasOlder():
+		return fmt.Errorf("no change of %s was found since %s; without --since, this command finds the last one",
+			r.scopeText(), printer.Printable(r.c.String("since")))
 	}
 	advice := ""
 	if !r.isUnscoped {
@@ -55,12 +73,12 @@ func (r *reverter) noEpisode(list episodeList) error {
 		advice += ", or add --prefix for all keys that begin with it"
 	}
 	return cmdline.NewUsageError(fmt.Errorf("no change of %s was found since %s%s",
-		r.scopeText(), momentText(list.since), advice))
+		r.scopeText(), since, advice))
 }
 
-func (r *reverter) listText(list episodeList) string {
+func (r *reverter) listText(list *episodeList) string {
 	table := printer.Table{{"ROW", "TIME", "WHAT", "UNDONE BY"}}
-	for i, e := range list.episodes {
+	for i, e := range list.rows() {
 		flag := fmt.Sprintf("--rev %d", e.Revision-1)
 		if e.MayBeCopy() {
 			flag += " --keep-new"
@@ -72,14 +90,19 @@ func (r *reverter) listText(list episodeList) string {
 	}
 	var text strings.Builder
 	_ = table.Print(&text) // a Builder does not fail
-	older := ""
+	fmt.Fprintf(&text, "\nThis list goes back to %s", momentText(list.start()))
 	switch {
-	case list.hasOlder:
-		older = "; --all lists older changes"
+	case list.hasOlder():
+		text.WriteString("; --since TIME or --all lists older changes")
 	case list.whyNoOlder != nil:
-		older = fmt.Sprintf(". Older changes are compacted; %v", list.whyNoOlder)
+		fmt.Fprintf(&text, ". Older changes cannot be read: %v", list.whyNoOlder)
 	}
-	return fmt.Sprintf("%s\nThis list goes back to %s%s.\n", &text, momentText(list.since), older)
+	text.WriteString(".\n")
+	last := len(list.episodes)
+	if last <= list.shown && list.canReadOn() && !r.scope.IsOneKey() && list.episodes[last-1].MayBeEnd(list.since.Time) {
+		fmt.Fprintf(&text, "Row %d may be only the end of an older change.\n", last)
+	}
+	return text.String()
 }
 
 func (r *reverter) commandToUndo(e *revert.Episode) string {
@@ -93,15 +116,16 @@ func (r *reverter) commandToUndo(e *revert.Episode) string {
 }
 
 // listResult returns what limpet revert without arguments prints as JSON.
-func (r *reverter) listResult(list episodeList) map[string]any {
+func (r *reverter) listResult(list *episodeList) map[string]any {
 	changes := []map[string]any{}
-	for _, e := range list.episodes {
+	for _, e := range list.rows() {
 		changes = append(changes, map[string]any{
 			"change": e.Revision, "time": timeJSON(e.Time), "what": e.String(), "keys": e.KeyCount(),
 			"command": r.commandToUndo(e),
 		})
 	}
 	return map[string]any{
-		"changes": changes, "since_revision": list.since.Revision, "since_time": timeJSON(list.since.Time),
+		"changes": changes, "since_revision": list.start().Revision, "since_time": timeJSON(list.start().Time),
+		"has_older": list.hasOlder(),
 	}
 }

@@ -74,6 +74,15 @@ func (c *change) findWriter() (writer string) {
 	return cmp.Or(writer, justBefore)
 }
 
+// isHeartbeat reports whether a program has written the object again after a short time.
+func (c *change) isHeartbeat() bool {
+	isRecent := func(m manager) bool {
+		at, _ := time.Parse(time.RFC3339, m.Time)
+		return m.Manager == c.writer && m.Subresource != "status" && time.UnixMilli(c.time).Sub(at) <= heartbeatGap
+	}
+	return c.program() != "" && c.before != nil && slices.ContainsFunc(c.before.Metadata.ManagedFields, isRecent)
+}
+
 // controlledResources are never listed if they have a controller.
 var controlledResources = []string{"pods", "replicasets", "controllerrevisions", "jobs", "endpointslices"}
 

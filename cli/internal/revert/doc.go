@@ -1,7 +1,7 @@
 // Package revert answers: which writes make these keys what they were, and in which order?
 //
 // NewPlan compares the keys of a Scope at an earlier point with those of the running cluster, and returns a Step for
-// each key that differs. Plan.Apply writes the steps. Timeline divides history into what people did.
+// each key that differs. Plan.Apply writes the steps. List divides history into what people did.
 //
 // Invariants:
 //

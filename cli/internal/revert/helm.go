@@ -4,11 +4,7 @@ import (
 	"cmp"
 	"regexp"
 	"strings"
-	"time"
 )
-
-// helmTimeout is the longest pause within a run of Helm, which may wait for hooks and Pods.
-const helmTimeout = 30 * time.Minute
 
 // release names a release of Helm.
 type release struct{ namespace, name string }
@@ -45,11 +41,11 @@ type helmRun struct {
 }
 
 func (e *Episode) isRunning(c *change) bool {
-	return e != nil && e.isPending && c.time-e.lastTime <= helmTimeout.Milliseconds()
+	return e != nil && e.isPending && !e.hasEndedAt(c.time)
 }
 
 // runOfRecord returns the run that has changed a record. It may begin or end that run.
-func (t *Timeline) runOfRecord(c *change) *Episode {
+func (t *timeline) runOfRecord(c *change) *Episode {
 	name := release{c.path.namespace, recordName.FindStringSubmatch(c.path.name)[1]}
 	e := t.runs[name]
 	goesOn := e.isRunning(c) || e.isRecent(c) && (c.after != nil || e.command == "uninstall")
@@ -91,7 +87,7 @@ func (c *change) beginsCommand(mayGoOn bool) string {
 }
 
 // runOfObject returns the run of Helm that has changed an object, or nil.
-func (t *Timeline) runOfObject(c *change) (found *Episode) {
+func (t *timeline) runOfObject(c *change) (found *Episode) {
 	v := c.object()
 	// Hooks do not name their release, and encrypted objects cannot.
 	isUnnamed := v.Metadata.Annotations.Hook != "" || v.encryption != ""

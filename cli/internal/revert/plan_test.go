@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 var everything = Scope{Prefix: true}
@@ -158,37 +156,27 @@ func TestLeases(t *testing.T) {
 }
 
 func TestTimeline(t *testing.T) {
-	type change struct {
-		second     int64
-		key, value string // no value: a deletion
-	}
 	const shop, web = "/registry/namespaces/shop", "/registry/deployments/shop/web"
 	for name, c := range map[string]struct {
 		scope   Scope
-		changes []change
+		changes []event
 		want    []int64 // the first revisions; the changes have 1, 2 and so on
 	}{
-		"one key": {Scope{Key: "a"}, []change{{0, "a", "1"}, {0, "a", "2"}, {0, "a", ""}}, []int64{1, 2, 3}},
-		"runs and pauses": {everything, []change{
+		"one key": {Scope{Key: "a"}, []event{{0, "a", "1"}, {0, "a", "2"}, {0, "a", ""}}, []int64{1, 2, 3}},
+		"runs and pauses": {everything, []event{
 			{0, "a", "1"}, {1, "b", "1"}, {60, "c", "1"}, {61, "a", ""}, {65, "b", ""}, {200, "c", ""},
 		}, []int64{1, 3, 4, 6}},
-		"a slow deletion": {Scope{Key: shop}, []change{
+		"a slow deletion": {Scope{Key: shop}, []event{
 			{0, shop, kube("Namespace", "")}, {5, shop, kube("Namespace", deleting)},
 			{100, shop, kube("Namespace", deleting+`,"labels":{"a":"b"}`)}, {200, shop, ""},
 		}, []int64{1, 2}},
-		"what controllers write": {Scope{Namespace: "shop"}, []change{
+		"what controllers write": {Scope{Namespace: "shop"}, []event{
 			{0, web, kube("Deployment", "")}, {60, web, kube("Deployment", "", `"status":{"replicas":1}`)},
 			{120, "/registry/pods/shop/a", kube("Pod", ownedBy("Job", "j", 1))}, {180, "/registry/pods/shop/a", ""},
 		}, []int64{1}},
 	} {
-		timeline := NewTimeline(c.scope)
-		for i, ch := range c.changes {
-			kv := &mvccpb.KeyValue{Key: []byte(ch.key), Value: []byte(ch.value), ModRevision: int64(i + 1)}
-			kv.Version = int64(len(ch.value))
-			timeline.Add(kv, ch.second*1000)
-		}
 		var got []int64
-		for _, e := range timeline.Episodes {
+		for _, e := range writeHistory("", c.changes).episodes(c.scope, len(c.changes)) {
 			got = append(got, e.Revision)
 		}
 		if !slices.Equal(got, c.want) {

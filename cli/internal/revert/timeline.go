@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"limpet/internal/plural"
 )
 
@@ -17,8 +15,8 @@ const (
 	objectGap = 3 * time.Second
 	// A program that writes an object again within heartbeatGap does so by itself.
 	heartbeatGap = 2 * time.Minute
-	// MaxEpisodes bounds the memory of a Timeline.
-	MaxEpisodes = 10_000
+	// longestPause holds for a run of Helm, which may wait for hooks and Pods, and for a deletion that goes on.
+	longestPause = 30 * time.Minute
 )
 
 // Episode has the changes that one action has probably caused, such as one run of kubectl or Helm.
@@ -92,13 +90,25 @@ func (e *Episode) isRecent(c *change) bool {
 	return e != nil && max(c.time-e.lastTime, e.lastTime-c.time) <= gap.Milliseconds()
 }
 
-// Timeline divides changes into episodes. Unless its scope is one key, it skips what programs do by themselves.
-type Timeline struct {
-	Episodes []*Episode // the oldest first; beyond MaxEpisodes, the first one and the newest ones
+func (e *Episode) hasEndedAt(unixMilli int64) bool {
+	return unixMilli-e.lastTime > longestPause.Milliseconds()
+}
+
+// MayBeEnd reports whether the episode may be the end of one that has begun before a time in Unix ms.
+func (e *Episode) MayBeEnd(unixMilli int64) bool {
+	gap := keyGap
+	if e.writer == "helm" && e.command == "" {
+		gap = longestPause
+	}
+	return unixMilli > 0 && e.Time-unixMilli <= gap.Milliseconds()
+}
+
+// timeline divides the changes of a sieve into episodes.
+type timeline struct {
+	episodes []*Episode // the oldest first
 
 	scope Scope
-	last  *Episode // has the last change
-	keys  map[string]keyState
+	last  *Episode             // has the last change
 	runs  map[release]*Episode // the last of each release
 	// lastOf has the last episode of each program, so that a write of an operator divides no run of kubectl.
 	lastOf map[string]*Episode
@@ -106,67 +116,24 @@ type Timeline struct {
 	deletedBy map[string]*Episode
 }
 
-// keyState holds the facts that a Timeline keeps for a key.
-type keyState struct {
-	version *version
-	writer  string // of the last change
-	time    int64
-}
-
-// NewTimeline returns an empty timeline for the range of a scope.
-func NewTimeline(scope Scope) *Timeline {
-	return &Timeline{
-		scope: scope, keys: map[string]keyState{}, runs: map[release]*Episode{}, deletedBy: map[string]*Episode{},
-		lastOf: map[string]*Episode{},
+func newTimeline(scope Scope) *timeline {
+	return &timeline{
+		scope: scope, runs: map[release]*Episode{}, deletedBy: map[string]*Episode{}, lastOf: map[string]*Episode{},
 	}
 }
 
-// Seed adds a key as it was before the first change.
-func (t *Timeline) Seed(kv *mvccpb.KeyValue) {
-	if key := string(kv.Key); neverReverted(key) == "" {
-		t.keys[key] = keyState{version: readVersion(kv)}
-	}
-}
-
-// Add adds the next change, made at a time in Unix ms. A deletion has version 0.
-func (t *Timeline) Add(kv *mvccpb.KeyValue, at int64) {
-	key := string(kv.Key)
-	if !t.scope.IsOneKey() && neverReverted(key) != "" {
+// add adds the next change to its episode.
+func (t *timeline) add(c *change) {
+	if !t.scope.IsOneKey() && !c.path.isRecord() && c.isHeartbeat() && t.runOfObject(c) == nil {
 		return
 	}
-	state := t.keys[key]
-	c := &change{key: key, path: parsePath(key), rev: kv.ModRevision, time: at, before: state.version}
-	if !t.scope.IsOneKey() && c.staysControlled(kv.Value) {
-		return
-	}
-	if kv.Version > 0 {
-		c.after = readVersion(kv)
-	}
-	if !c.isEmpty() {
-		c.writer = c.findWriter()
-		repeats := c.writer == state.writer && at-state.time <= heartbeatGap.Milliseconds()
-		isHeartbeat := repeats && c.program() != "" && t.runOfObject(c) == nil
-		if t.scope.IsOneKey() || c.path.isRecord() || !isHeartbeat && !c.isAutomatic() {
-			t.record(c)
-		}
-		state.writer, state.time = c.writer, at
-	}
-	state.version = c.after
-	t.keys[key] = state
-	if c.after == nil {
-		delete(t.keys, key)
-	}
-}
-
-// record adds c to its episode.
-func (t *Timeline) record(c *change) {
 	e := t.episodeOf(c)
 	e.isCopy = e.isCopy || t.isCopy(c)
-	write := lastWrite{rev: c.rev}
+	last := lastWrite{rev: c.rev}
 	if !c.isDeletion() {
-		write.content = c.after.content
+		last.content = c.after.content
 	}
-	e.keys[c.key], e.lastRev, e.lastTime = write, c.rev, c.time
+	e.keys[c.key], e.lastRev, e.lastTime = last, c.rev, c.time
 	t.last, t.lastOf[c.program()] = e, e
 	uid := c.object().Metadata.UID
 	delete(t.deletedBy, c.key)
@@ -176,7 +143,7 @@ func (t *Timeline) record(c *change) {
 	}
 }
 
-func (t *Timeline) episodeOf(c *change) *Episode {
+func (t *timeline) episodeOf(c *change) *Episode {
 	last := t.lastOf[c.program()]
 	switch run := t.runOfObject(c); {
 	case t.last != nil && t.last.lastRev == c.rev:
@@ -209,7 +176,7 @@ func (t *Timeline) episodeOf(c *change) *Episode {
 }
 
 // isCopy reports whether c creates the key of an old object, or of an encrypted one right after that.
-func (t *Timeline) isCopy(c *change) bool {
+func (t *timeline) isCopy(c *change) bool {
 	if c.before != nil {
 		return false
 	}
@@ -221,7 +188,7 @@ func (t *Timeline) isCopy(c *change) bool {
 }
 
 // causeOf returns the episode that has deleted the namespace, the definition or an owner of a deleted object, or nil.
-func (t *Timeline) causeOf(c *change) *Episode {
+func (t *timeline) causeOf(c *change) *Episode {
 	if !c.isDeletion() {
 		return nil
 	}
@@ -229,18 +196,17 @@ func (t *Timeline) causeOf(c *change) *Episode {
 	for _, owner := range c.object().Metadata.OwnerReferences {
 		cause = cmp.Or(cause, t.deletedBy[owner.UID])
 	}
+	if cause != nil && cause.hasEndedAt(c.time) {
+		return nil
+	}
 	return cause
 }
 
-func (t *Timeline) begin(c *change) *Episode {
-	if len(t.Episodes) == MaxEpisodes {
-		t.Episodes[1] = t.Episodes[0]
-		t.Episodes = t.Episodes[1:]
-	}
+func (t *timeline) begin(c *change) *Episode {
 	e := &Episode{
 		Revision: c.rev, Time: c.time, keys: map[string]lastWrite{},
 		first: c.key, writer: c.writer, isDeletion: c.isDeletion(),
 	}
-	t.Episodes = append(t.Episodes, e)
+	t.episodes = append(t.episodes, e)
 	return e
 }

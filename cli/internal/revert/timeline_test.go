@@ -1,6 +1,7 @@
 package revert
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,20 +34,56 @@ func record(second int64, number int, status string) event {
 	return e
 }
 
+// history has changes with their times.
+type history struct {
+	changes []*mvccpb.KeyValue
+	times   []int64
+	states  []*store // at each revision, from 0 on
+}
+
+// writeHistory makes a revision of each event. prefix begins each key.
+func writeHistory(prefix string, events []event) (h history) {
+	s, versions := newStore(), map[string]int64{}
+	for _, e := range events {
+		h.states = append(h.states, s.snapshot())
+		key := prefix + e.key
+		s.put(key, e.value)
+		if versions[key]++; e.value == "" {
+			versions[key] = 0
+			delete(s.keys, key)
+		}
+		kv := &mvccpb.KeyValue{Key: []byte(key), Value: []byte(e.value), ModRevision: s.rev, Version: versions[key]}
+		h.changes, h.times = append(h.changes, kv), append(h.times, e.second*1000)
+	}
+	h.states = append(h.states, s)
+	return h
+}
+
+// period returns the changes after one revision, up to another.
+func (h history) period(after, to int) Period {
+	return Period{Before: h.states[after], Each: func(fn func(*mvccpb.KeyValue, int64) error) (err error) {
+		for i := after; i < to && err == nil; i++ {
+			err = fn(h.changes[i], h.times[i])
+		}
+		return err
+	}}
+}
+
+// episodes reads the history backward, in periods of so many revisions.
+func (h history) episodes(scope Scope, revisions int) []*Episode {
+	list := List{Scope: scope}
+	for to := len(h.changes); to > 0; to -= revisions {
+		if err := list.Prepend(context.Background(), h.period(max(to-revisions, 0), to)); err != nil {
+			panic(err) // a store has no errors
+		}
+	}
+	return list.Episodes()
+}
+
 // play returns the episodes of events, and the state at each revision.
 func play(events []event) (_ []*Episode, states []*store) {
-	timeline, s := NewTimeline(everything), newStore()
-	for _, e := range events {
-		states = append(states, s.snapshot())
-		s.put(Registry+e.key, e.value)
-		kv := &mvccpb.KeyValue{Key: []byte(Registry + e.key), Value: []byte(e.value), ModRevision: s.rev, Version: 1}
-		if e.value == "" {
-			kv.Version = 0
-			delete(s.keys, Registry+e.key)
-		}
-		timeline.Add(kv, e.second*1000)
-	}
-	return timeline.Episodes, append(states, s)
+	h := writeHistory(Registry, events)
+	return h.episodes(everything, len(events)), h.states
 }
 
 func wantRows(t *testing.T, events []event, want ...string) {

@@ -38,11 +38,12 @@ type Bucket struct {
 	mu      sync.Mutex // guards the fields below
 	objects map[string][]byte
 	names   []string // sorted
+	reads   map[string]int
 }
 
 // NewBucket returns an empty bucket that answers each request after a delay.
 func NewBucket(delay time.Duration) *Bucket {
-	return &Bucket{delay: delay, objects: make(map[string][]byte)}
+	return &Bucket{delay: delay, objects: make(map[string][]byte), reads: make(map[string]int)}
 }
 
 // Bucket returns a bucket in which this many sites have a week of backup. One is SiteName. The others have the same
@@ -66,6 +67,13 @@ func (w *Week) Bucket(sites int, delay time.Duration) *Bucket {
 
 // ListedBytes returns the size of all listings that the bucket has sent.
 func (b *Bucket) ListedBytes() int64 { return b.listed.Load() }
+
+// Reads returns how often each object was asked for.
+func (b *Bucket) Reads() map[string]int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return maps.Clone(b.reads)
+}
 
 // ServeHTTP implements http.Handler, for requests that have the bucket's name in their path.
 func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -100,6 +108,7 @@ func refuse(w http.ResponseWriter, status int, code string) {
 func (b *Bucket) get(w http.ResponseWriter, r *http.Request, name string) {
 	b.mu.Lock()
 	content, exists := b.objects[name]
+	b.reads[name]++
 	b.mu.Unlock()
 	if !exists {
 		refuse(w, http.StatusNotFound, "NoSuchKey")
