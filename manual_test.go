@@ -83,15 +83,24 @@ func TestAddressesOfReleases(t *testing.T) {
 		"docs/encryption.md",
 		"docs/kubernetes.md#scale-down",
 		"docs/kubernetes.md#two-members-and-a-witness",
-		"docs/operations.md#a-full-disk",
-		"docs/operations.md#alarms-and-quota",
-		"docs/operations.md#members-with-different-data",
-		"docs/operations.md#recover-from-a-lost-quorum",
-		"docs/operations.md#sd-cards",
+		"docs/operations.md",
 		"docs/schema.md",
 	} {
 		if _, err := manual.Text(address); err != nil {
 			t.Errorf("a release names %s: %v", address, err)
+		}
+	}
+}
+
+// TestTitlesOfReleases checks that docs/operations.md links to each section that has moved to another page. v0.1.0 and
+// v0.2.0 name these by title, as in: See "A full disk" in docs/operations.md.
+func TestTitlesOfReleases(t *testing.T) {
+	page := strings.ToLower(readText(t, "docs/operations.md"))
+	for _, title := range []string{
+		"A full disk", "Alarms and quota", "Members with different data", "Recover from a lost quorum", "SD cards",
+	} {
+		if !strings.Contains(page, "["+strings.ToLower(title)+"](") {
+			t.Errorf("a release names %q in docs/operations.md, which has no link with that text", title)
 		}
 	}
 }
