@@ -104,3 +104,47 @@ func TestTitlesOfReleases(t *testing.T) {
 		}
 	}
 }
+
+// TestSearchFindsThePage searches the manual for what an operator of k3s would type, as grep -i does. The page with the
+// answer must be among those with the most matches.
+func TestSearchFindsThePage(t *testing.T) {
+	const maxRank = 3
+	files, err := filepath.Glob("docs/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	texts := map[string]string{}
+	for _, file := range files {
+		texts[manual.PageOf(file)] = strings.ToLower(readText(t, file))
+	}
+	for _, c := range []struct{ question, query, page string }{
+		{"How many nodes do I need?", "high availability", "clustering"},
+		{"How do I replace k3s's datastore?", "embedded etcd", "k3s-move"},
+		{"How do I set up a new k3s?", "external datastore", "k3s"},
+		{"Can two clusters both accept writes?", "split brain", "split-brain"},
+		{"Can I restore yesterday's state?", "point-in-time recovery", "backup"},
+		{"What if all disks are lost?", "disaster recovery", "card-died"},
+		{"What if two of three nodes are lost?", "lost quorum", "board-died"},
+		{"How do I undo an upgrade?", "rollback", "upgrade"},
+		{"Why are writes slow?", "latency", "slow"},
+		{"How do I require client certificates?", "mutual TLS", "security"},
+		{"How does kubectl reach a server that works?", "virtual IP", "tutorial"},
+		{"Which ports must I open?", "firewall", "clustering"},
+		{"Why was the process killed?", "out of memory", "memory"},
+		{"What if the SD card returns wrong data?", "data corruption", "card-died"},
+		{"Why does kubectl apply fail?", "database space exceeded", "disk-full"},
+	} {
+		query := strings.ToLower(c.query)
+		matches := strings.Count(texts[c.page], query)
+		rank := 1
+		for _, text := range texts {
+			if strings.Count(text, query) > matches {
+				rank++
+			}
+		}
+		if matches == 0 || rank > maxRank {
+			t.Errorf("%s %q has %d matches in docs/%s.md, which ranks %d; want a match, and a rank of at most %d",
+				c.question, c.query, matches, c.page, rank, maxRank)
+		}
+	}
+}
