@@ -293,6 +293,10 @@ func TestRevertKeepsCopy(t *testing.T) {
 	m.want("revert --change 5 --yes", "error: this would delete 1 key…")
 	m.want("revert -n n", "…copied in…--rev 4 --keep-new…limpet revert --namespace n --keep-new --rev 4 …")
 	m.want("revert --change 3 --yes --delete-all", "…Reverted 2 keys.…")
+
+	const byKubectl = `={"apiVersion":"v1","kind":"Role","metadata":{"managedFields":[{"manager":"kubectl","time":%q}]}}`
+	rev := m.write("/registry/roles/n/c" + fmt.Sprintf(byKubectl, time.Now().UTC().Format(time.RFC3339)))
+	m.want(fmt.Sprint("revert --dry-run --change ", rev), "…It will delete 1 key…")
 }
 
 // listedChanges returns the numbers in the list of limpet revert, and whether it has older ones.

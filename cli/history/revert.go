@@ -220,11 +220,12 @@ func (r *reverter) makePlan(point historyPoint) (err error) {
 		return err
 	}
 	deleted := len(r.stepsWith(func(s *revert.Step) bool { return s.Action == revert.Delete }))
+	mayBeCopy := r.row != nil && (r.row.MayBeCopy() || !r.plan.ExistedThen && !r.row.NamesWriter())
 	const findPoint = "; without --at and --rev, this command shows the last changes"
 	switch {
 	case r.plan.BeingDeletedThen:
 		return fmt.Errorf("the deletion of %s had already begun at %s%s", r.scopeText(), r.pointText(), findPoint)
-	case r.row != nil && (r.row.MayBeCopy() || !r.plan.ExistedThen) && deleted > 0 && !r.c.Bool("delete-all"):
+	case mayBeCopy && deleted > 0 && !r.c.Bool("delete-all"):
 		return fmt.Errorf("this would delete %s, which an import or a copy may have written; "+
 			"if you mean that, add --delete-all, and read the plan", keysText(deleted))
 	case r.plan.ExistedThen, r.scope.Episode != nil:

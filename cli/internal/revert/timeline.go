@@ -71,6 +71,9 @@ func (e *Episode) String() string {
 // MayBeCopy reports whether the keys may have come from another store. Imported changes have no time.
 func (e *Episode) MayBeCopy() bool { return e.isCopy || e.Time <= 0 }
 
+// NamesWriter reports whether the objects show which program has written them at that time.
+func (e *Episode) NamesWriter() bool { return e.writer != "" }
+
 // Touches reports whether the episode has changed a key of a scope.
 func (e *Episode) Touches(scope Scope) bool {
 	for key := range e.keys {
