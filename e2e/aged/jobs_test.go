@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -178,6 +179,57 @@ func TestWeek(t *testing.T) {
 		t.Errorf("a restore lists %d bytes among ten sites and %d alone, want at most twice as much", among, alone)
 	}
 	run("week: backup verify", shared, "backup", "verify")
+}
+
+// TestRevert lists and undoes a deletion of a moment ago. It then looks for a change of yesterday in a week of backup.
+func TestRevert(t *testing.T) {
+	t.Parallel()
+	network := hosts.New(t, 1)
+	b := newAgedBoard(t, network)
+	b.start()
+	revert := func(job string, args ...string) (list struct{ Changes []struct{ Change int64 } }) {
+		began := time.Now()
+		o := b.run(append([]string{"revert", "--output=json"}, args...)...)
+		if err := json.Unmarshal([]byte(o.stdout), &list); err != nil || o.silence > silenceDeadline {
+			t.Fatalf("%s: %v: %+v", job, err, o)
+		}
+		record(t, job, began, "")
+		return list
+	}
+	const configMap = 2
+	deleted, err := pb.NewKVClient(b.dial()).DeleteRange(t.Context(),
+		&pb.DeleteRangeRequest{Key: workload().Put(configMap, 0).Key})
+	must(t, err)
+	if list := revert("revert: list"); len(list.Changes) != 1 || list.Changes[0].Change != deleted.Header.Revision {
+		t.Fatalf("got the list %v, want the change %d", list, deleted.Header.Revision)
+	}
+	revert("revert: undo", "--yes", fmt.Sprint("--change=", deleted.Header.Revision))
+	b.checkData()
+
+	week, err := agedsite.LoadWeek(t.Context(), repository, *segments)
+	must(t, err)
+	day := *segments / 7
+	fromWeek := func(job string, args ...string) (oldest int64) {
+		bucket := week.Bucket(1, roundTrip)
+		place, keys := serve(t, network, bucket)
+		list := revert(job, slices.Concat(args, []string{"--place=" + place, "--cluster=" + agedsite.SiteName}, keys)...)
+		reads := bucket.Reads()
+		t.Logf("%s has read %d objects", job, len(reads))
+		if len(reads) > 2*day+day/2 { // a day lies in one or two generations
+			t.Errorf("%s has read %d objects, but a day has %d", job, len(reads), day)
+		}
+		for name, n := range reads {
+			if n > 1 && !strings.HasSuffix(name, "/label.json") {
+				t.Errorf("%s has read %s %d times", job, name, n)
+			}
+		}
+		for _, c := range list.Changes {
+			oldest = c.Change
+		}
+		return oldest
+	}
+	yesterday := fromWeek("week: revert, list a day", fmt.Sprint("--since=", week.Revision-int64(day)))
+	fromWeek("week: revert, plan for yesterday", "--dry-run", fmt.Sprint("--change=", yesterday))
 }
 
 // serve offers a bucket to the hosts until the test ends. It returns its address, and the flags with its keys.
