@@ -67,7 +67,31 @@ func (s *Step) mergeObject(then, after, now *mvccpb.KeyValue) (merged []byte, co
 	if len(m.conflicts) > 0 {
 		return nil, "a later change has also changed " + strings.Join(slices.Sorted(slices.Values(m.conflicts)), ", ")
 	}
+	for i, unit := range unitsOf(tree) {
+		isNew := unit != unitsOf(trees[0])[i] && unit != unitsOf(trees[2])[i]
+		s.isNewCombination = s.isNewCombination || isNew
+	}
+	if s.isNewCombination && s.path.definitionKey() == "" { // checkDefinition decides on the others
+		return nil, "a later change has changed related fields, and only kube-apiserver can check the combination"
+	}
 	return treeText(tree), "" // kube-apiserver reads JSON for each kind
+}
+
+// unitsOf returns the parts of an object within which fields depend on each other, as a mount does on its volume: its
+// Pod template, and the rest. They omit the fields that are valid beside any others.
+func unitsOf(object any) [2]string {
+	tree, _ := object.(map[string]any)
+	rest := contentOf(treeText(tree))
+	spec := child(rest, "spec")
+	pod := child(child(spec, "template"), "spec")
+	for _, name := range []string{"metadata", "data", "binaryData"} {
+		delete(rest, name)
+	}
+	for _, name := range []string{"template", "replicas", "paused", "suspend", "unschedulable", "taints"} {
+		delete(spec, name)
+	}
+	withoutImages := func(tree map[string]any) string { return imageField.ReplaceAllString(string(treeText(tree)), "") }
+	return [2]string{withoutImages(pod), withoutImages(rest)}
 }
 
 var (
@@ -97,11 +121,7 @@ func (m *merger) merge(path string, then, after, now any) any {
 	afterMap, _ := after.(map[string]any)
 	nowMap, _ := now.(map[string]any)
 	areMaps := thenMap != nil && afterMap != nil && nowMap != nil
-	// The other fields of a Pod depend on each other, as a mount does on its volume. Nothing would check the result.
-	isEntangled := strings.HasSuffix(path, ".template.spec") &&
-		differBeyondImages(thenMap, afterMap) && differBeyondImages(afterMap, nowMap)
 	switch names := namesIn(now); {
-	case isEntangled:
 	case areMaps, optionalMap.MatchString(path) && !slices.ContainsFunc([]any{then, after, now}, isOtherThanMap):
 		return m.mergeMaps(path, thenMap, afterMap, nowMap)
 	case names != nil && slices.Equal(namesIn(then), names) && slices.Equal(namesIn(after), names):
@@ -138,10 +158,6 @@ func (m *merger) mergeMaps(path string, then, after, now map[string]any) any {
 func isOtherThanMap(v any) bool {
 	_, isMap := v.(map[string]any)
 	return v != nil && !isMap
-}
-
-func differBeyondImages(a, b map[string]any) bool {
-	return !slices.Equal(imageField.ReplaceAll(treeText(a), nil), imageField.ReplaceAll(treeText(b), nil))
 }
 
 // namesIn returns the names of the items of a list, such as containers; nil unless each item has one.

@@ -2,6 +2,7 @@ package revert
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,6 +54,9 @@ func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
 	managed := func(data, managers string) string {
 		return kube("ConfigMap", `,"managedFields":[{"manager":"kubectl-create"}`+managers+`]`, `"data":`+data)
 	}
+	bounds := func(least, most int) string {
+		return kube("Thing", "", fmt.Sprintf(`"spec":{"minReplicas":%d,"maxReplicas":%d}`, least, most))
+	}
 	const configMap, deployment = "configmaps/n/a", "deployments/n/web"
 	for name, c := range map[string]struct {
 		key              string
@@ -77,7 +81,14 @@ func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
 			conflict: "spec.template.spec.containers[c].image:"},
 		"two fields of a Pod": {key: deployment,
 			then: web(1, `"image":"1"`), after: web(1, `"image":"1","command":["a"]`),
-			now: web(1, `"image":"1","command":["a"],"args":["-v"]`), conflict: "spec.template.spec:"},
+			now: web(1, `"image":"1","command":["a"],"args":["-v"]`), conflict: "related fields"},
+		"two bounds": {key: "horizontalpodautoscalers/n/a",
+			then: bounds(1, 3), after: bounds(1, 10), now: bounds(5, 10), conflict: "related fields"},
+		"a custom resource without rules": {key: "shore.example/whelks/n/a",
+			then: bounds(1, 3), after: bounds(1, 10), now: bounds(2, 10), want: bounds(2, 3)},
+		"arguments, and then an image": {key: deployment,
+			then: web(1, `"image":"1"`), after: web(1, `"image":"1","args":["-v"]`), now: web(1, `"image":"2","args":["-v"]`),
+			want: web(1, `"image":"2"`)},
 		"a value that is no object": {key: configMap, then: "1", after: "2", now: "3", conflict: changedLater},
 		"deleted later":             {key: configMap, then: data(""), after: data(`"a":"1"`), conflict: "deleted later"},
 		"created again":             {key: configMap, then: data(""), now: data(`"a":"1"`), conflict: "created again"},
@@ -122,4 +133,22 @@ func TestUndoMergesProtobuf(t *testing.T) {
 	if got, note := undoSecond(t, key, deployment(1, 3, 1), deployment(2, 0, 1), newer); got != newer || note == "" {
 		t.Errorf("with an unknown field: got %q and the note %q, want a refusal", got, note)
 	}
+}
+
+// undoFirstRow plans to undo the first episode that begins at a second or later.
+func undoFirstRow(t *testing.T, second int64, events ...event) (*Plan, *store) {
+	t.Helper()
+	episodes, states := play(events)
+	row := episodes[slices.IndexFunc(episodes, func(e *Episode) bool { return e.Time >= second*1000 })]
+	now := states[len(states)-1]
+	return mustPlan(t, Scope{Episode: row, KeepsLater: true}, states[row.Revision-1], now), now
+}
+
+func TestMergeObeysRulesOfDefinition(t *testing.T) {
+	const key = "shore.example/whelks/n/a"
+	definition := kube("D", "", `"x-kubernetes-validations":[{"rule":"self.a < self.b"}]`)
+	whelk := func(spec string) string { return kube("Whelk", "", `"spec":{`+spec+`}`) }
+	p, _ := undoFirstRow(t, 60, event{1, definitions + "/whelks.shore.example", definition},
+		event{1, key, whelk(`"a":1,"b":2`)}, event{60, key, whelk(`"a":1,"b":9`)}, event{120, key, whelk(`"a":5,"b":9`)})
+	wantSteps(t, p, "leave "+key)
 }

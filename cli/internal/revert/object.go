@@ -83,6 +83,7 @@ type version struct {
 	isUnknown  bool   // it is binary, and neither encrypted nor a readable object
 	// comparesVersions is true for a definition with a rule on how its objects may change.
 	comparesVersions bool
+	relatesFields    bool // it is a definition with a rule that may be about several fields
 	// needs has the keys that the Pods of a workload refer to, and whether they cannot start without.
 	needs map[string]bool
 }
@@ -159,6 +160,8 @@ var noObject = new(object)
 // So the match may also have the first bytes of the encrypted data.
 var encryptionPrefix = regexp.MustCompile(`^k8s:enc:[ -~]+:`)
 
+var schemaRule = regexp.MustCompile(`"(x-kubernetes-validations|oneOf|not)":`)
+
 // sharesKeyWith reports whether v is encrypted with the key of other, or neither is encrypted.
 func (v *version) sharesKeyWith(other *version) bool {
 	return strings.HasPrefix(v.encryption, other.encryption) && (v.encryption == "") == (other.encryption == "")
@@ -184,6 +187,7 @@ func readVersion(kv *mvccpb.KeyValue) *version {
 				v.findNeeds(at, tree["spec"])
 			}
 			v.comparesVersions = bytes.Contains(text, []byte("oldSelf"))
+			v.relatesFields = at.resource == definitions && schemaRule.Match(text)
 		}
 		v.isUnknown = !v.isObject() && v.encryption == "" && isBinary(kv.Value)
 	}

@@ -55,7 +55,9 @@ type Step struct {
 	needs     []*Step  // for the deleted objects without which its Pods do not start
 	isNeeded  bool     // only a workload has brought it into the plan
 	isRefused bool
-	order     order
+	// isNewCombination is true if a merge has given fields that may depend on each other, and never stood together.
+	isNewCombination bool
+	order            order
 }
 
 // leave leaves the key out, and names it to the user.

@@ -162,7 +162,8 @@ func (p *planner) checkDefinition(ctx context.Context, s *Step) error {
 	switch {
 	case !isStored && (isChanged || s.then.isObject() && definition.Status != nil):
 		s.refuse("its CustomResourceDefinition no longer stores its version"+applyAgain, s.manifest()...)
-	case (isChanged || definition.comparesVersions) && slices.ContainsFunc(s.fields, isBeyondMetadata):
+	case (isChanged || definition.comparesVersions) && slices.ContainsFunc(s.fields, isBeyondMetadata),
+		s.isNewCombination && definition.relatesFields:
 		s.refuse("only kube-apiserver can check it against its CustomResourceDefinition", s.manifest()...)
 	}
 	return err
