@@ -14,10 +14,32 @@ import (
 	"limpet/kubeobject"
 )
 
+// addInterleaved adds the steps for the keys that others have written between the beginning of the episode and its
+// own write. The earlier state lacks these writes, which must stay.
+func (p *planner) addInterleaved(ctx context.Context) error {
+	if !p.scope.KeepsLater {
+		return nil
+	}
+	for _, key := range slices.Sorted(maps.Keys(p.scope.Episode.keys)) {
+		base := p.scope.changeOf(key).base
+		if base == 0 {
+			continue
+		}
+		then, err := p.then.Version(ctx, key, base)
+		if err == nil {
+			err = p.add(ctx, key, then, true)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // keepLaterChanges decides how s undoes only what the episode has changed. If later changes must be kept, it returns
 // the value that has them. If they cannot be kept, it sets s.conflict.
 func (p *planner) keepLaterChanges(ctx context.Context, s *Step, then, now *mvccpb.KeyValue) (merged []byte, _ error) {
-	last := p.scope.Episode.keys[s.Key]
+	last := p.scope.changeOf(s.Key)
 	switch {
 	case last.content == s.now.hash(), last.isDeletion() && s.now.isBeingDeleted():
 	case last.isDeletion():

@@ -152,3 +152,21 @@ func TestMergeObeysRulesOfDefinition(t *testing.T) {
 		event{1, key, whelk(`"a":1,"b":2`)}, event{60, key, whelk(`"a":1,"b":9`)}, event{120, key, whelk(`"a":5,"b":9`)})
 	wantSteps(t, p, "leave "+key)
 }
+
+func TestWritesOfOthersDuringARowStay(t *testing.T) {
+	const a, b, secret = "configmaps/n/a", "configmaps/n/b", "secrets/n/c"
+	write := func(second int64, key, manager, labels, data string) event {
+		entry := fmt.Sprintf(`,"managedFields":[{"manager":%q,"time":"1970-01-01T00:01:0%dZ"}]`, manager, second-60)
+		return event{second, key, kube("Thing", entry+labels, `"data":`+data)}
+	}
+	const label = `,"labels":{"x":"1"}`
+	p, now := undoFirstRow(t, 60, by("k3s", 1, a, ""), by("k3s", 1, b, ""),
+		write(60, a, "kubectl-label", label, "1"), write(61, b, "k3s", "", "2"), write(61, secret, "operator", "", "3"),
+		write(62, b, "kubectl-label", label, "2"), write(62, secret, "kubectl-label", label, "3"))
+	mustApply(t, p)
+	for key, data := range map[string]string{a: `"data":1`, b: `"data":2`, secret: `"data":3`} {
+		if got := now.values()[Registry+key]; !strings.Contains(got, data) || strings.Contains(got, label) {
+			t.Errorf("%s: got %q, want %s without the label", key, got, data)
+		}
+	}
+}

@@ -170,13 +170,14 @@ func (p *planner) compare(ctx context.Context) error {
 		}
 		switch what := neverReverted(key); {
 		case then != nil && now != nil && then.ModRevision == now.ModRevision:
+		case p.scope.changeOf(key).base > 0: // see addInterleaved
 		case !isInside && !p.mayBelong(key, now != nil):
 		case what != "" && !p.scope.IsOneKey():
 			p.Routine[what]++
 		case len(p.steps) >= MaxSteps:
 			p.Partial = true
-		case then == nil:
-			return p.add(ctx, key, nil, true)
+		case then == nil || p.scope.changeOf(key).isCreation:
+			return p.add(ctx, key, nil, now != nil)
 		default:
 			existed[key] = now != nil
 		}
@@ -185,6 +186,9 @@ func (p *planner) compare(ctx context.Context) error {
 		}
 		return addExisted()
 	})
+	if err == nil {
+		err = p.addInterleaved(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -232,8 +236,9 @@ func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, ex
 		p.ExistsNow = s.now != nil && !s.now.isBeingDeleted()
 	}
 	var merged []byte
-	if p.scope.KeepsLater && p.scope.has(key) && s.then.hash() != s.now.hash() {
-		if p.scope.Episode.keys[key].content == s.then.hash() {
+	change := p.scope.changeOf(key)
+	if change.rev > 0 && s.then.hash() != s.now.hash() {
+		if change.content == s.then.hash() {
 			return nil // only later changes differ
 		}
 		if merged, err = p.keepLaterChanges(ctx, s, then, now); err != nil {
@@ -263,7 +268,7 @@ func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, ex
 		p.Routine[s.Note]++
 		return nil
 	}
-	if s.puts() && p.heldBytes+len(then.Value) <= maxHeldBytes {
+	if s.puts() && (change.base > 0 || p.heldBytes+len(then.Value) <= maxHeldBytes) {
 		s.hold(then)
 		p.heldBytes += len(s.value)
 	}

@@ -85,6 +85,14 @@ func (s Scope) has(key string) bool {
 	return key == s.Key || s.Prefix && strings.HasPrefix(key, s.Key)
 }
 
+// changeOf returns the change of a key that is to be undone by itself; zero if the key is to be as at the earlier point.
+func (s Scope) changeOf(key string) keyChange {
+	if !s.KeepsLater {
+		return keyChange{}
+	}
+	return s.Episode.keys[key]
+}
+
 // Range returns a range in the form of etcd's requests that has all keys of the scope.
 func (s Scope) Range() (key, end string) {
 	switch {

@@ -24,7 +24,7 @@ type Episode struct {
 	Revision int64 // its first one
 	Time     int64 // of that revision, Unix ms; 0: unknown
 
-	keys              map[string]lastWrite
+	keys              map[string]keyChange
 	first             string // key
 	writer            string
 	isDeletion        bool
@@ -33,13 +33,16 @@ type Episode struct {
 	helmRun
 }
 
-// lastWrite is the last change of a key within an episode.
-type lastWrite struct {
-	rev     int64
-	content contentHash // zero for a deletion, and for its beginning
+// keyChange is what an episode has done to a key.
+type keyChange struct {
+	rev     int64       // of the last write
+	content contentHash // after that; zero for a deletion, and for its beginning
+	// base is the revision of the version before the first write, if another writer made that during the episode.
+	base       int64
+	isCreation bool // the first write has created an object
 }
 
-func (w lastWrite) isDeletion() bool { return w.content == contentHash{} }
+func (w keyChange) isDeletion() bool { return w.content == contentHash{} }
 
 // KeyCount returns how many keys the episode has changed.
 func (e *Episode) KeyCount() int { return len(e.keys) }
@@ -132,7 +135,12 @@ func (t *timeline) add(c *change) {
 	}
 	e := t.episodeOf(c)
 	e.isCopy = e.isCopy || t.isCopy(c)
-	last := lastWrite{rev: c.rev}
+	last, isKnown := e.keys[c.key]
+	if !isKnown && c.before != nil && c.before.modRevision >= e.Revision {
+		last.base = c.before.modRevision
+	}
+	last.isCreation = last.isCreation || !isKnown && c.before == nil && isRegistry(c.key)
+	last.rev, last.content = c.rev, contentHash{}
 	if !c.isDeletion() {
 		last.content = c.after.content
 	}
@@ -207,7 +215,7 @@ func (t *timeline) causeOf(c *change) *Episode {
 
 func (t *timeline) begin(c *change) *Episode {
 	e := &Episode{
-		Revision: c.rev, Time: c.time, keys: map[string]lastWrite{},
+		Revision: c.rev, Time: c.time, keys: map[string]keyChange{},
 		first: c.key, writer: c.writer, isDeletion: c.isDeletion(),
 	}
 	t.episodes = append(t.episodes, e)
