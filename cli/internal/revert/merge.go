@@ -41,10 +41,10 @@ func (p *planner) addInterleaved(ctx context.Context) error {
 func (p *planner) keepLaterChanges(ctx context.Context, s *Step, then, now *mvccpb.KeyValue) (merged []byte, _ error) {
 	last := p.scope.changeOf(s.Key)
 	switch {
-	case last.content == s.now.hash(), last.isDeletion() && s.now.isBeingDeleted():
-	case last.isDeletion():
+	case last.content == s.now.hash():
+	case last.isDeletion() && !s.now.isBeingDeleted():
 		s.conflict = "it was created again later"
-	case now == nil || s.now.isBeingDeleted():
+	case now == nil || s.now.isBeingDeleted() && !last.isDeletion():
 		s.conflict = "it was deleted later"
 	case !s.now.isObject() || s.path.isRecord() || then != nil && !s.then.isObject():
 		s.conflict = changedLater
@@ -53,7 +53,12 @@ func (p *planner) keepLaterChanges(ctx context.Context, s *Step, then, now *mvcc
 		if err != nil {
 			return nil, err
 		}
-		merged, s.conflict = s.mergeObject(then, after, now)
+		isEdit := func(field string) bool { return !strings.HasSuffix(field, ".finalizers") }
+		if !last.isDeletion() {
+			merged, s.conflict = s.mergeObject(then, after, now)
+		} else if !readVersion(after).isObject() || slices.ContainsFunc(changedFields(after.Value, now.Value), isEdit) {
+			s.conflict = changedLater
+		}
 	}
 	return merged, nil
 }
