@@ -123,7 +123,7 @@ func unitsOf(object any) [2]string {
 
 var (
 	// maintainedField matches the fields that follow each write. They have no conflicts.
-	maintainedField = regexp.MustCompile(`^\.(status|metadata\.(generation|managedFields|annotations\.(` +
+	maintainedField = regexp.MustCompile(`^\.(status|metadata\.(generation|annotations\.(` +
 		`kubectl\.kubernetes\.io/last-applied-configuration|deployment\.kubernetes\.io/revision|` +
 		`deprecated\.daemonset\.template\.generation)))$`)
 	// optionalMap matches the maps that are left out if they are empty.
@@ -141,6 +141,8 @@ func (m *merger) merge(path string, then, after, now any) any {
 		return now
 	case reflect.DeepEqual(after, now):
 		return then
+	case path == ".metadata.managedFields":
+		return mergeManagers(then, after, now)
 	case maintainedField.MatchString(path):
 		return now
 	}
@@ -180,6 +182,20 @@ func (m *merger) mergeMaps(path string, then, after, now map[string]any) any {
 		return nil
 	}
 	return merged
+}
+
+// mergeManagers gives fields back to their earlier owners. Otherwise their next server-side apply would have a conflict.
+func mergeManagers(then, after, now any) any {
+	thenList, _ := then.([]any)
+	afterList, _ := after.([]any)
+	nowList, _ := now.([]any)
+	isIn := func(list []any, entry any) bool {
+		return slices.ContainsFunc(list, func(other any) bool { return reflect.DeepEqual(entry, other) })
+	}
+	// Of two entries of one manager, kube-apiserver takes the last.
+	return slices.Concat(
+		slices.DeleteFunc(slices.Clone(thenList), func(e any) bool { return isIn(afterList, e) || isIn(nowList, e) }),
+		slices.DeleteFunc(slices.Clone(nowList), func(e any) bool { return isIn(afterList, e) && !isIn(thenList, e) }))
 }
 
 func isOtherThanMap(v any) bool {

@@ -173,3 +173,16 @@ func TestWritesOfOthersDuringARowStay(t *testing.T) {
 		}
 	}
 }
+
+func TestFieldsGoBackToTheirManagers(t *testing.T) {
+	object := func(data, managers string) string {
+		return kube("ConfigMap", `,"managedFields":[`+managers+`]`, `"data":{`+data+`}`)
+	}
+	const owner, loser = `{"fieldsV1":"a","manager":"kubectl"}`, `{"manager":"kubectl"}`
+	const set, label = `{"manager":"kubectl-set"}`, `{"manager":"kubectl-label"}`
+	got, _ := undoSecond(t, "configmaps/n/a", object(`"a":"1"`, owner), object(`"a":"2"`, loser+","+set),
+		object(`"a":"2","b":"3"`, loser+","+set+","+label))
+	if want := "[" + owner + "," + label + "]"; !strings.Contains(got, want) {
+		t.Errorf("got %s, want the managers %s", got, want)
+	}
+}
