@@ -35,6 +35,8 @@ func (p *Plan) LookAfterwards(ctx context.Context) error {
 			s.Afterwards = "created"
 		case now == nil || now.isBeingDeleted():
 			s.Afterwards = "deleted"
+		case len(s.fields) > 0 && now.isObject() && hashOfFields(kv.Value, s.fields) == s.fieldsHash:
+			// Only other fields have changed.
 		case s.isRollout(), s.Action == Create && slices.Contains([]string{claims, volumes, nodes}, s.path.resource):
 			// Kubernetes scales, binds or annotates these when they are back.
 		default:

@@ -267,6 +267,12 @@ func changedFields(then, now []byte) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), isSame)
 }
 
+func hashOfFields(value []byte, names []string) contentHash {
+	fields := fieldsOf(value)
+	maps.DeleteFunc(fields, func(name string, _ any) bool { return !slices.Contains(names, name) })
+	return sha256.Sum256(treeText(fields))
+}
+
 // fieldsOf omits the marks of a deletion. value must be an object.
 func fieldsOf(value []byte) map[string]any {
 	text, _, _ := kubeobject.JSON(value)

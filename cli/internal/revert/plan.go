@@ -44,17 +44,18 @@ type Step struct {
 	// Afterwards is "deleted", "changed" or "created" if another program did that soon after the write.
 	Afterwards string
 
-	path      path
-	then, now *version // nil: the key does not exist
-	value     []byte   // the earlier value; nil if it is not held
-	routine   bool     // it is left out for a reason that needs no attention
-	newUIDs   []string // pairs of a UID in the earlier value and its replacement
-	unbind    bool     // it is a claim whose volume is gone
-	fields    []string // in which two objects differ
-	conflict  string   // why the later changes of the key cannot be kept
-	needs     []*Step  // for the deleted objects without which its Pods do not start
-	isNeeded  bool     // only a workload has brought it into the plan
-	isRefused bool
+	path       path
+	then, now  *version    // nil: the key does not exist
+	value      []byte      // the earlier value; nil if it is not held
+	routine    bool        // it is left out for a reason that needs no attention
+	newUIDs    []string    // pairs of a UID in the earlier value and its replacement
+	unbind     bool        // it is a claim whose volume is gone
+	fields     []string    // in which two objects differ
+	fieldsHash contentHash // of their earlier values
+	conflict   string      // why the later changes of the key cannot be kept
+	needs      []*Step     // for the deleted objects without which its Pods do not start
+	isNeeded   bool        // only a workload has brought it into the plan
+	isRefused  bool
 	// isNewCombination is true if a merge has given fields that may depend on each other, and never stood together.
 	isNewCombination bool
 	order            order
@@ -293,6 +294,7 @@ func newStep(then, now *mvccpb.KeyValue) *Step {
 func (s *Step) compareFields(then, now *mvccpb.KeyValue) {
 	if s.then.isObject() && s.now.isObject() {
 		s.fields = changedFields(then.Value, now.Value)
+		s.fieldsHash = hashOfFields(then.Value, s.fields)
 	}
 }
 

@@ -300,6 +300,19 @@ func TestLookAfterwards(t *testing.T) {
 	})
 }
 
+func TestLookAfterwardsIgnoresOtherFields(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		const key = "minions/a"
+		then, now := states(keys{key: kube("Node", "")}, keys{key: kube("Node", "", `"spec":{"unschedulable":true}`)})
+		p := mustPlan(t, everything, then, now)
+		mustApply(t, p)
+		now.put(Registry+key, kube("Node", `,"annotations":{"address":"new"}`))
+		if err := p.LookAfterwards(t.Context()); err != nil || p.Steps[0].Afterwards != "" {
+			t.Errorf("got %q, %v, want the revert to count as lasting", p.Steps[0].Afterwards, err)
+		}
+	})
+}
+
 // TestRacesWithControllers makes objects between the plan and its transaction.
 func TestRacesWithControllers(t *testing.T) {
 	then, now := states(keys{
