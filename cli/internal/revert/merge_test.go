@@ -45,6 +45,7 @@ func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
 		return kube("Node", `,"annotations":{"address":"`+address+`"}`, `"spec":{`+spec+`}`)
 	}
 	const cordoned, tainted = `"unschedulable":true`, `"taints":[{"key":"node.kubernetes.io/unschedulable"}]`
+	const outOfService = `"taints":[{"key":"node.kubernetes.io/out-of-service"}]`
 	data := func(fields string) string { return kube("ConfigMap", "", `"data":{`+fields+`}`) }
 	labels := func(fields string) string { return kube("ConfigMap", `,"labels":{`+fields+`}`) }
 	web := func(replicas int, container string) string {
@@ -66,6 +67,8 @@ func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
 		"a cordon, and a new address": {key: "minions/a",
 			then: node("old", ""), after: node("old", cordoned), now: node("new", cordoned+","+tainted),
 			want: node("new", tainted)},
+		"out of service": {key: "minions/a",
+			then: node("old", ""), after: node("old", outOfService), now: node("new", outOfService), want: node("new", "")},
 		"other entries": {key: configMap,
 			then: data(`"a":"1","b":"1"`), after: data(`"a":"2","c":"2"`), now: data(`"a":"2","c":"2","d":"3"`),
 			want: data(`"a":"1","b":"1","d":"3"`)},

@@ -243,10 +243,11 @@ func contentOf(text []byte) map[string]any {
 	if tree["aggregationRule"] != nil { // a controller writes the rules of such a ClusterRole
 		delete(tree, "rules")
 	}
-	if tree["kind"] == "Node" { // these taints follow its status
+	if tree["kind"] == "Node" { // these taints follow its status; people set out-of-service
 		taints, _ := child(tree, "spec")["taints"].([]any)
 		child(tree, "spec")["taints"] = slices.DeleteFunc(append([]any{}, taints...), func(taint any) bool {
-			return strings.Contains(fmt.Sprint(taint), "key:node.kubernetes.io/")
+			text := fmt.Sprint(taint)
+			return strings.Contains(text, "key:node.kubernetes.io/") && !strings.Contains(text, "/out-of-service")
 		})
 	}
 	owners, _ := metadata["ownerReferences"].([]any)
