@@ -337,3 +337,22 @@ func TestRevertReadsBackupOnlyWhenAsked(t *testing.T) {
 	}
 	m.want("revert --change 3 --yes", "…it was deleted later…limpet revert a --rev 2 …")
 }
+
+// TestRevertFindsWhatWorkloadNeeds brings back a Secret whose deletion only the backup has.
+func TestRevertFindsWhatWorkloadNeeds(t *testing.T) {
+	cleanEnv(t)
+	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
+	m.awaitShipped()
+	const secret = "/registry/secrets/n/tls"
+	deployment := func(name string) string {
+		return "/registry/deployments/n/" + name + `={"apiVersion":"apps/v1","kind":"Deployment",` +
+			`"spec":{"template":{"spec":{"volumes":[{"secret":{"secretName":"` + name + `"}}]}}}} `
+	}
+	m.write(deployment("tls") + deployment("never") + secret + `={"apiVersion":"v1","kind":"Secret"} ` + secret)
+	rev := m.write("a=1 a=2")
+	m.awaitShipped()
+	m.compact(rev)
+	m.write("/registry/deployments/n/tls /registry/deployments/n/never")
+	m.want(fmt.Sprint("revert --dry-run --change ", rev+1),
+		"…It will create 2 keys:\n  "+secret+"\n…/n/tls\n\nIt cannot revert 2 keys:…/n/never\n…no recent deletion…")
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -33,12 +34,40 @@ func (s earlierKeys) Keys(ctx context.Context, key, end string) ([]*mvccpb.KeyVa
 
 func (s earlierKeys) Version(ctx context.Context, key string, rev int64) (_ *mvccpb.KeyValue, err error) {
 	if rev == 0 {
-		if rev, err = s.h.newestDeletion(ctx, key, false); err != nil {
+		if rev, err = s.recentDeletion(ctx, key); err != nil {
 			return nil, err
 		}
 	}
 	kv, _, err := s.h.valueAt(ctx, key, rev)
 	return kv, err
+}
+
+// recentDeletion returns the revision at which a key was deleted. It searches only the last hour before the state, and
+// the time since: a key that never existed would cost the whole backup.
+func (s earlierKeys) recentDeletion(ctx context.Context, key string) (rev int64, _ error) {
+	search := changeSearch{keys: keyRange{key: key}, limit: 1, isSilent: true}
+	find := func() error {
+		return search.run(ctx, s.h, func(c *keyhistory.Change) error {
+			if c.Version == 0 {
+				rev = c.Revision
+			}
+			return nil
+		})
+	}
+	search.from = s.Revision // this may need no backup
+	err := find()
+	if err == nil && rev == 0 {
+		search.from = 0
+		hourBefore := historyPoint{at: time.UnixMilli(s.Time).Add(-time.Hour)}
+		if older, err := s.h.stateAt(ctx, hourBefore, search.keys); err == nil { // else history is shorter
+			search.from = older.Revision
+		}
+		err = find()
+	}
+	if err == nil && rev == 0 {
+		err = withBackupError(errors.New("no recent deletion of it was found"), search.backupErr)
+	}
+	return rev, err
 }
 
 // runningCluster is the revert.Cluster of the endpoints.

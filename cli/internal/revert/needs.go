@@ -1,12 +1,13 @@
 package revert
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 // workloads has the resources that are Pods, or that make Pods.
@@ -97,44 +98,58 @@ func (v *version) refersTo(key string) bool {
 }
 
 // stepForNeed returns the step that brings a key back, or that says why it cannot. It returns nil if none is needed.
-// A required object comes from before its deletion, also if that was before the earlier point.
 func (p *planner) stepForNeed(ctx context.Context, key string, isRequired bool) (*Step, error) {
-	now, err := get(ctx, p.now, key)
-	if err != nil || now != nil && !readVersion(now).isBeingDeleted() {
-		return nil, err
-	}
 	s := p.byKey[key]
-	if s != nil && (s.isNeeded || s.then != nil && !s.then.isBeingDeleted()) {
+	if s != nil && (s.isNeeded || s.puts()) {
 		return s, nil
 	}
-	then, err := get(ctx, p.then, key)
-	if then = cmp.Or(then, now); err != nil || then == nil && !isRequired {
+	now, err := get(ctx, p.now, key)
+	isAlive := now != nil && !readVersion(now).isBeingDeleted()
+	if err != nil || isAlive && parsePath(key).resource != claims {
 		return nil, err
 	}
-	if s == nil {
-		s = &Step{Key: key, path: parsePath(key)}
-		p.insert(s)
+	then, err := get(ctx, p.then, key)
+	if err != nil || isAlive && (then == nil || readVersion(then).Metadata.UID == readVersion(now).Metadata.UID) {
+		return nil, err
 	}
-	if then == nil {
-		then, err = p.then.Version(ctx, key, 0)
-	}
-	for err == nil && readVersion(then).isBeingDeleted() {
-		then, err = p.then.Version(ctx, key, then.ModRevision-1)
-	}
-	if err != nil {
-		s.then = &version{object: noObject}
-		s.leave("a workload needs it, but no earlier version was found: " + err.Error())
+	needed := &Step{Key: key, path: parsePath(key), then: &version{object: noObject}}
+	if isAlive {
+		needed.leave("a workload needs it, but it was made anew, and may lack the old data")
+	} else if last, err := p.lastAlive(ctx, key, then, now); err == nil {
+		needed = newStep(last, now)
+		needed.hold(last)
+		needed.compareFields(last, now)
+		applyKubernetesRules(needed)
+	} else if isRequired {
+		needed.leave("a workload needs it, but " + err.Error())
 	} else {
-		*s = *newStep(then, now)
-		s.hold(then)
-		s.compareFields(then, now)
-		applyKubernetesRules(s)
+		return nil, ctx.Err()
 	}
-	if p.scope.Alone && s.puts() {
-		s.leave("a workload needs it; this brings back both:", "revert", p.scope.Key)
+	if p.scope.Alone && needed.puts() {
+		needed.leave("a workload needs it; this brings back both:", "revert", p.scope.Key)
 	}
-	s.isNeeded = true
-	return s, ctx.Err()
+	needed.isNeeded = true
+	if s == nil {
+		p.insert(needed)
+	} else {
+		*s = *needed
+	}
+	return p.byKey[key], ctx.Err()
+}
+
+// lastAlive returns an object as it was before its newest deletion began, which may be before the earlier point. then
+// and now may be nil.
+func (p *planner) lastAlive(ctx context.Context, key string, then, now *mvccpb.KeyValue) (kv *mvccpb.KeyValue, err error) {
+	if kv = now; kv == nil {
+		kv, err = p.then.Version(ctx, key, 0)
+	}
+	for err == nil && readVersion(kv).isBeingDeleted() {
+		kv, err = p.then.Version(ctx, key, kv.ModRevision-1)
+	}
+	if err != nil && then != nil && !readVersion(then).isBeingDeleted() {
+		return then, nil
+	}
+	return kv, err
 }
 
 // leaveOutDependents leaves out each step that must follow, or that needs, a step which is left out.

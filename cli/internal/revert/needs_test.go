@@ -24,6 +24,7 @@ func TestClaimComesAlong(t *testing.T) {
 	claimWith := func(metadata string) string {
 		return kube("PersistentVolumeClaim", uid(1)+metadata, `"spec":{"volumeName":"v"}`)
 	}
+	deletedVolume := strings.Replace(volume("Retain", 1), `"name":"x"`, `"name":"x"`+deleting, 1)
 	owned := ownedBy("StatefulSet", "db", 2)
 	database := kube("StatefulSet", uid(2), `"status":{"replicas":1}`,
 		`"spec":{"replicas":3,"volumeClaimTemplates":[{"metadata":{"name":"data"}}]}`)
@@ -37,6 +38,10 @@ func TestClaimComesAlong(t *testing.T) {
 		"it was gone":         {"", []event{{100, claim, claimWith(deleting)}, {101, claim, ""}}, nil, both},
 		"it is still held": {"", []event{{100, claim, claimWith(deleting)}}, nil,
 			[]string{"change " + claim, "create " + set}},
+		"its volume was deleted, too": {"",
+			[]event{{100, claim, claimWith(deleting)}, {150, pv, deletedVolume}}, []event{{201, claim, ""}, {202, pv, ""}},
+			[]string{"create " + claim, "create " + pv, "create " + set}},
+		"it was made anew":             {"", nil, []event{{250, claim, ""}, {300, claim, kube("PersistentVolumeClaim", uid(7))}}, neither},
 		"it was not deleted":           {"", nil, nil, []string{"create " + set}},
 		"another claim has its volume": {"", []event{{100, claim, ""}}, []event{{300, pv, volume("Retain", 9)}}, neither},
 		"the StatefulSet owns it":      {owned, []event{{100, claim, ""}}, nil, []string{"create " + set, "create " + claim}},
@@ -90,4 +95,17 @@ func TestWorkloadReturnsWithWhatItRefersTo(t *testing.T) {
 	wantSteps(t, mustPlan(t, one, then, now), "create secrets/n/old", "change "+web)
 	then, now = states(keys{web: secret("unknown")}, nil)
 	wantSteps(t, mustPlan(t, one, then, now), "leave "+web, "leave secrets/n/unknown")
+}
+
+func TestNeededObjectsComeFromJustBeforeTheirDeletion(t *testing.T) {
+	const web, secret, pull = "deployments/n/web", "secrets/n/tls", "secrets/n/pull"
+	deployment := kube("Deployment", "", `"spec":{"template":{"spec":{"imagePullSecrets":[{"name":"pull"}],
+		"volumes":[{"secret":{"secretName":"tls"}}]}}}`)
+	old, rotated := kube("Secret", "", `"data":"old"`), kube("Secret", "", `"data":"rotated"`)
+	p, now := undoFirstRow(t, 100, event{1, web, deployment}, event{1, secret, old}, event{1, pull, old},
+		event{50, pull, ""}, event{100, web, ""}, event{150, secret, rotated}, event{200, secret, ""})
+	mustApply(t, p)
+	if got := now.values(); got[Registry+secret] != rotated || got[Registry+pull] != old || got[Registry+web] == "" {
+		t.Errorf("got %v, want the Deployment, its pull secret and the rotated Secret", got)
+	}
 }

@@ -284,8 +284,11 @@ func (p *planner) checkVolume(ctx context.Context, s *Step) error {
 	}
 	name := s.then.Spec.VolumeName
 	key := Registry + volumes + "/" + name
-	then := readVersion(p.related.then[key])
 	now, err := p.readNow(ctx, key)
+	if now == nil && s.isNeeded { // like the claim, it may have been deleted before the earlier point
+		p.related.then[key], _ = p.lastAlive(ctx, key, p.related.then[key], nil)
+	}
+	then := readVersion(p.related.then[key])
 	switch {
 	case err != nil:
 	case now == nil && then != nil && then.Spec.PersistentVolumeReclaimPolicy != "Delete" && !then.isBeingDeleted():

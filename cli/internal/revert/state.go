@@ -30,7 +30,7 @@ type State interface {
 type Past interface {
 	State
 	// Version returns a key as it was at a revision or, if that has deleted it, just before. Revision 0 stands for
-	// its newest deletion. Version returns an error if it finds nothing.
+	// its newest deletion, unless that was long before the earlier point. Version returns an error if it finds nothing.
 	Version(ctx context.Context, key string, rev int64) (*mvccpb.KeyValue, error)
 }
 
