@@ -30,9 +30,8 @@ func (p *planner) addAdvice(ctx context.Context) error {
 			if err := p.adviseToScale(ctx, s); err != nil {
 				return err
 			}
-		case s.Action != Change:
 		case resource == "configmaps" || resource == "secrets":
-			if !s.then.isObject() || slices.ContainsFunc(s.fields, isBeyondMetadata) {
+			if !s.then.isObject() || !s.now.isObject() || slices.ContainsFunc(s.fields, isBeyondMetadata) {
 				settings[s.Key] = s
 			}
 		case (resource == "statefulsets" || resource == "daemonsets") && s.rollsOut():
@@ -53,10 +52,13 @@ func (p *planner) adviseToScale(ctx context.Context, s *Step) error {
 	kind := strings.ToLower(target.Kind)
 	key := Registry + kind + "s/" + s.path.namespace + "/" + target.Name
 	earlier, err := get(ctx, p.then, key)
-	if earlier == nil || p.byKey[key] != nil {
+	if earlier == nil {
 		return err
 	}
 	now, err := p.readNow(ctx, key)
+	if own := p.byKey[key]; own != nil && own.Action != Leave {
+		now = own.then
+	}
 	if then := readVersion(earlier); now.isObject() && then.isObject() && now.Spec.Replicas != then.Spec.Replicas {
 		s.advise("The replicas stay as the autoscaler has set them. To get the earlier number:",
 			"scale", kind+"/"+target.Name, fmt.Sprint("--replicas=", then.Spec.Replicas), "-n", s.path.namespace)
@@ -74,10 +76,14 @@ func (p *planner) adviseToRestart(ctx context.Context, settings map[string]*Step
 			own, at := p.byKey[key], parsePath(key)
 			isReplaced := own != nil && (own.rollsOut() || own.Action == Delete)
 			for _, needed := range slices.Sorted(maps.Keys(v.needs)) {
-				if s := settings[needed]; s != nil && !isReplaced {
-					s.advise("Running Pods keep the settings that they have read. To restart them:",
+				switch s := settings[needed]; {
+				case s == nil || isReplaced:
+				case s.Action == Delete && v.needs[needed]:
+					s.Note = objectName(key) + " needs it, and can start no Pods without it"
+				default:
+					s.advise("Running Pods keep the settings that they have read. If these are wrong, restart them:",
 						"rollout", "restart", kind+"/"+at.name, "-n", at.namespace)
-					break
+					isReplaced = true
 				}
 			}
 			return true

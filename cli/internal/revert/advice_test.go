@@ -35,6 +35,8 @@ func TestAdvice(t *testing.T) {
 			keys{settings: bad, web: workload(1, "good", "")}, []string{"rollout restart deployment/web -n n"}},
 		"settings and a rollout": {everything, keys{settings: good, web: workload(1, "good", "")},
 			keys{settings: bad, web: workload(1, "bad", "")}, nil},
+		"deleted settings": {everything, keys{settings: good, web: workload(1, "good", "")},
+			keys{web: workload(1, "good", "")}, []string{"rollout restart deployment/web -n n"}},
 		"an autoscaler": {Scope{Key: Registry + autoscalerKey}, keys{web: workload(2, "good", "")},
 			keys{web: workload(4, "good", ""), autoscalerKey: autoscaler},
 			[]string{"scale deployment/web --replicas=2 -n n"}},
@@ -52,5 +54,19 @@ func TestAdvice(t *testing.T) {
 		if !slices.Equal(got, c.want) || len(p.Steps) == 0 {
 			t.Errorf("%s: got %q for %d steps, want %q", name, got, len(p.Steps), c.want)
 		}
+	}
+}
+
+func TestAdviceAfterMergeThatKeepsReplicas(t *testing.T) {
+	const web = "deployments/n/web"
+	deployment := func(replicas int, image string) string {
+		const spec = `"spec":{"replicas":%d,"template":{"spec":{"containers":[{"name":"c","image":%q}]}}}`
+		return kube("Deployment", "", fmt.Sprintf(spec, replicas, image))
+	}
+	autoscaler := kube("Autoscaler", "", `"spec":{"scaleTargetRef":{"kind":"Deployment","name":"web"}}`)
+	p, _ := undoFirstRow(t, 60, event{1, web, deployment(2, "good")}, event{60, web, deployment(2, "bad")},
+		event{60, "horizontalpodautoscalers/n/web", autoscaler}, event{90, web, deployment(4, "bad")})
+	if got := fmt.Sprint(p.Steps[len(p.Steps)-1].Advice); !strings.Contains(got, "--replicas=2") {
+		t.Errorf("got the advice %s, want the earlier number of replicas", got)
 	}
 }
