@@ -141,7 +141,7 @@ func TestRevertOptions(t *testing.T) {
 	refusals := golden.NewTranscript(t)
 	refusals.HideMatches(`\d{4}-\d\d-\d\d [^;]*`)
 	for _, line := range []string{
-		"revert --change 99999 a",
+		"revert --change 99999 -n a",
 		"revert --change 1",
 		"revert odd/a -n b",
 		"revert --yes",
@@ -291,7 +291,7 @@ func TestRevertKeepsCopy(t *testing.T) {
 	m.write("/registry/roles/n/a=1 a=1 b=1 /registry/roles/n/b" + old + " /registry/roles/n/a=2")
 	m.want("revert --change 3 --yes", "error: this would delete 2 keys…")
 	m.want("revert --change 5 --yes", "error: this would delete 1 key…")
-	m.want("revert -n n", "…copied in…--rev 4 --keep-new…limpet revert --namespace n --keep-new --rev 4 …")
+	m.want("revert -n n", "…copied in…--change 5…limpet revert --namespace n --keep-new --rev 4 …")
 	m.want("revert --change 3 --yes --delete-all", "…Reverted 2 keys.…")
 
 	const byKubectl = `={"apiVersion":"v1","kind":"Role","metadata":{"managedFields":[{"manager":"kubectl","time":%q}]}}`
@@ -355,4 +355,18 @@ func TestRevertFindsWhatWorkloadNeeds(t *testing.T) {
 	m.write("/registry/deployments/n/tls /registry/deployments/n/never")
 	m.want(fmt.Sprint("revert --dry-run --change ", rev+1),
 		"…It will create 2 keys:\n  "+secret+"\n…/n/tls\n\nIt cannot revert 2 keys:…/n/never\n…no recent deletion…")
+}
+
+// TestRevertRowOfOneObject undoes a row in the list of one object, whose later change must stay.
+func TestRevertRowOfOneObject(t *testing.T) {
+	cleanEnv(t)
+	m := startPastMember(t, sim.TempDir(t), "", "")
+	node := func(address string, isCordoned bool) string {
+		return fmt.Sprintf(`/registry/minions/pi2={"apiVersion":"v1","kind":"Node",`+
+			`"metadata":{"annotations":{"address":%q}},"spec":{"unschedulable":%v}} `, address, isCordoned)
+	}
+	m.write(node("old", false) + node("old", true) + node("new", true))
+	m.want("revert node/pi2", "…--change 3\n…limpet revert /registry/minions/pi2 --change 4 …--rev 3 …")
+	m.want("revert node/pi2 --change 3 --yes", "…Reverted 1 key.…/registry/minions/pi2 --change 3 --rev 4 …")
+	m.want("get /registry/minions/pi2", `…"address":…"new"…"unschedulable":…false…`)
 }

@@ -46,7 +46,7 @@ func RevertCommand() *cli.Command {
 			"overwritten. If the result is not whole, the exit code is 1.\n\n" + timeHelp,
 		Flags: historyFlags(
 			&cli.Int64Flag{Name: "change", DefaultText: "none",
-				Usage: "in place of KEY: the change with this `NUMBER` in the list"},
+				Usage: "undo only the change with this `NUMBER` in the list"},
 			&cli.StringFlag{Name: "since", Usage: "list the changes from this revision on, or after this TIME"},
 			&cli.BoolFlag{Name: "all", Usage: "list all changes; this reads the whole backup"},
 			&cli.BoolFlag{Name: "prefix", Usage: "all keys that begin with KEY"},
@@ -96,7 +96,7 @@ func runRevert(c *cli.Context, h *historyClient, args []string) error {
 	if err := r.resolveObject(point); err != nil {
 		return err
 	}
-	if point == (historyPoint{}) || r.isUnscoped {
+	if point == (historyPoint{}) || c.IsSet("change") {
 		find := r.chooseEpisode
 		if c.IsSet("change") {
 			find = r.findEpisode
@@ -105,9 +105,8 @@ func runRevert(c *cli.Context, h *historyClient, args []string) error {
 		if episode == nil {
 			return err
 		}
-		if r.isUnscoped {
-			r.scope = revert.Scope{Episode: episode, KeepsLater: point == historyPoint{}}
-		}
+		r.scope = r.scopeOfRow(episode)
+		r.scope.KeepsLater = point == historyPoint{}
 		if point == (historyPoint{}) {
 			r.row, point = episode, historyPoint{rev: episode.Revision - 1}
 		}
@@ -127,6 +126,11 @@ func runRevert(c *cli.Context, h *historyClient, args []string) error {
 	return r.finish(err)
 }
 
+// scopeOfRow returns the keys of a row in the list of r.scope. A row that has changed a namespace is taken whole.
+func (r *reverter) scopeOfRow(e *revert.Episode) revert.Scope {
+	return revert.Scope{Key: r.scope.Key, Prefix: r.scope.Prefix, Episode: e}
+}
+
 func (r *reverter) asJSON() bool { return r.c.String("output") == "json" }
 
 var namespaceName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
@@ -138,8 +142,8 @@ func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 	switch {
 	case isUnscoped && (c.IsSet("change") || wantsList):
 		return revert.Scope{Prefix: true}, nil
-	case c.IsSet("change"):
-		return scope, errors.New("--change replaces KEY, --prefix and --namespace")
+	case c.IsSet("change") && len(args) == 0:
+		return scope, errors.New("--change replaces --namespace, unless you also name an object")
 	case c.IsSet("namespace") && (scope.Prefix || len(args) > 0 && strings.Count(scope.Key, "/") != 1):
 		return scope, errors.New("--namespace replaces KEY and --prefix; name one object as in deployment/web -n shop")
 	case c.IsSet("namespace") && !namespaceName.MatchString(scope.Namespace):

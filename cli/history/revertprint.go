@@ -302,8 +302,11 @@ func (r *reverter) remedy(s *revert.Step) string {
 
 func scopeWords(scope revert.Scope) []string {
 	switch {
-	case scope.Episode != nil:
+	case scope.Episode != nil && scope.Key == "":
 		return []string{"revert", "--change", strconv.FormatInt(scope.Episode.Revision, 10)}
+	case scope.Episode != nil:
+		words := scopeWords(revert.Scope{Key: scope.Key, Prefix: scope.Prefix})
+		return append(words, "--change", strconv.FormatInt(scope.Episode.Revision, 10))
 	case scope.Namespace != "":
 		return []string{"revert", "--namespace", scope.Namespace}
 	case scope.Prefix:

@@ -26,12 +26,15 @@ func (r *reverter) chooseEpisode() (*revert.Episode, error) {
 	}
 	text := r.listText(list)
 	suggestion := "To undo the last one:\n    " + r.commandToUndo(list.episodes[0])
+	if !r.isUnscoped {
+		suggestion += "\nTo go back to the whole state before it:\n    " + r.commandToGoBack(list.episodes[0])
+	}
 	switch {
 	case !asks && r.isUnscoped:
 		_, err = fmt.Fprintln(r.c.App.Writer, text+suggestion)
 		return nil, err
 	case !asks:
-		return nil, cmdline.NewUsageError(fmt.Errorf("give --at TIME or --rev. The last changes of %s are:\n\n%s",
+		return nil, cmdline.NewUsageError(fmt.Errorf("give --change, --at TIME or --rev. The last changes of %s are:\n\n%s",
 			r.scopeText(), text+suggestion))
 	}
 	return r.askForRow(list)
@@ -79,13 +82,7 @@ func (r *reverter) noEpisode(list *episodeList) error {
 func (r *reverter) listText(list *episodeList) string {
 	table := printer.Table{{"ROW", "TIME", "WHAT", "UNDONE BY"}}
 	for i, e := range list.rows() {
-		flag := fmt.Sprintf("--rev %d", e.Revision-1)
-		if e.MayBeCopy() {
-			flag += " --keep-new"
-		}
-		if r.isUnscoped {
-			flag = fmt.Sprintf("--change %d", e.Revision)
-		}
+		flag := fmt.Sprintf("--change %d", e.Revision)
 		table.Add(strconv.Itoa(i+1), timeText(e.Time), printer.Sentences(e.String()), flag)
 	}
 	var text strings.Builder
@@ -106,9 +103,10 @@ func (r *reverter) listText(list *episodeList) string {
 }
 
 func (r *reverter) commandToUndo(e *revert.Episode) string {
-	if r.isUnscoped {
-		return r.commandWith(revert.Scope{Episode: e}, 0)
-	}
+	return r.commandWith(r.scopeOfRow(e), 0)
+}
+
+func (r *reverter) commandToGoBack(e *revert.Episode) string {
 	if e.MayBeCopy() {
 		return r.commandLine(append(scopeWords(r.scope), "--keep-new"), e.Revision-1, sourceFlags)
 	}

@@ -77,9 +77,10 @@ func (s application) await(want, script string) {
 	})
 }
 
-var printedRevert = regexp.MustCompile(`(?m)^    (limpet revert .*)$`)
+var printedRevert = regexp.MustCompile(`(?m)^    (limpet revert .* --rev .*)$`)
 
-// revert runs limpet revert without a time, and then the command that this prints. It returns that command.
+// revert runs limpet revert without a time, and then the printed command that goes back to a revision.
+// It returns that command.
 func (s application) revert(scope string, wantInOutput ...string) string {
 	s.t.Helper()
 	hint := s.do("! limpet revert " + scope + " 2>&1")

@@ -57,7 +57,7 @@ type Scope struct {
 	Key       string
 	Prefix    bool     // all keys that begin with Key
 	Namespace string   // in place of Key: this Namespace of Kubernetes, and all objects in it
-	Episode   *Episode // in place of Key: its keys
+	Episode   *Episode // only its keys; it is from the list of Key, or of all keys if that is empty
 	// KeepsLater undoes only what Episode has changed in its keys. Their later changes stay.
 	KeepsLater bool
 	// Alone leaves out what an object has owned, and what it needs.
@@ -65,7 +65,7 @@ type Scope struct {
 }
 
 // IsOneKey reports whether the user has named a single key.
-func (s Scope) IsOneKey() bool { return !s.Prefix && s.Namespace == "" && s.Episode == nil }
+func (s Scope) IsOneKey() bool { return !s.Prefix && s.Namespace == "" && s.Key != "" }
 
 // Surroundings returns the keys that a plan may read. An object of Kubernetes may need any other.
 func (s Scope) Surroundings() Scope {
