@@ -245,6 +245,7 @@ func TestRevertHints(t *testing.T) {
 	m.write("a/2=1")
 	m.want("revert a/ --prefix", "…wrote a/2…back to revision 4…--all lists older changes…")
 	m.want("revert a/ --prefix --all", "…wrote a/2…back to revision 4…cannot be read…--recovery-key-file…")
+	m.want("revert --all --output json", `…"why_no_older"…--recovery-key-file…`)
 }
 
 // TestRevertNamesWhatItsUndoLeaves brings back an object that only Kubernetes may delete.

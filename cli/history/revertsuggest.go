@@ -48,13 +48,15 @@ func (r *reverter) askForRow(list *episodeList) (*revert.Episode, error) {
 			more = ", or m for more"
 		}
 		answer := r.ask(fmt.Sprintf("%sUndo which row? You see the plan first. [1-%d%s] ", r.listText(list), len(rows), more))
-		if row, err := strconv.Atoi(answer); err == nil && row >= 1 && row <= len(rows) {
+		switch row, err := strconv.Atoi(answer); {
+		case err == nil && row >= 1 && row <= len(rows):
 			return rows[row-1], nil
-		}
-		if more == "" || answer != "m" && answer != "more" {
+		case err == nil: // a mistyped number must not discard what was read
+		case more != "" && (answer == "m" || answer == "more"):
+			r.showMore(list, len(rows))
+		default:
 			return nil, errors.New("no row was chosen, so nothing was written")
 		}
-		r.showMore(list, len(rows))
 	}
 }
 
@@ -96,7 +98,7 @@ func (r *reverter) listText(list *episodeList) string {
 	}
 	text.WriteString(".\n")
 	last := len(list.episodes)
-	if last <= list.shown && list.canReadOn() && !r.scope.IsOneKey() && list.episodes[last-1].MayBeEnd(list.since.Time) {
+	if last <= list.shown && !list.isWhole && !r.scope.IsOneKey() && list.episodes[last-1].MayBeEnd(list.since.Time) {
 		fmt.Fprintf(&text, "Row %d may be only the end of an older change.\n", last)
 	}
 	return text.String()
@@ -122,8 +124,12 @@ func (r *reverter) listResult(list *episodeList) map[string]any {
 			"command": r.commandToUndo(e),
 		})
 	}
-	return map[string]any{
+	result := map[string]any{
 		"changes": changes, "since_revision": list.start().Revision, "since_time": timeJSON(list.start().Time),
 		"has_older": list.hasOlder(),
 	}
+	if list.whyNoOlder != nil {
+		result["why_no_older"] = list.whyNoOlder.Error()
+	}
+	return result
 }
