@@ -18,7 +18,7 @@ import (
 //	cluster-ID/000001/   the objects of a generation; on a file system, those beyond the first thousand are in
 //	                     its subfolders NUMBER_more.v2
 //	cluster-ID/checked_* the mark of the last check
-//	cluster-ID/probe     an empty object, with which a member tries the place after a failed upload
+//	cluster-ID/probe     one byte, with which a member tries the place after a failed upload
 //	cluster-ID/files/    the files of --backup-include
 //	cluster-ID/settings/ the settings of each member
 //	cluster-ID/replaces.json  the lines from which this one was restored

@@ -115,8 +115,8 @@ type Shipper struct {
 	process uint64 // see label
 	// startRev is the revision with which a sole member has started. It is 0 once its cluster may have shipped more.
 	startRev atomic.Int64
-	// isRefused means that the last upload has failed.
-	isRefused atomic.Bool
+	// refusedAt is when the last upload has failed; nil if it, or a probe after it, has succeeded.
+	refusedAt atomic.Pointer[time.Time]
 
 	settingsDue       chan struct{} // of capacity 1
 	settingsForgotten atomic.Bool   // the place may have lost the settings
@@ -283,12 +283,17 @@ type writeError struct{ error }
 
 func (e writeError) Unwrap() error { return e.error }
 
-// tryPlace writes an empty object into the folder of a line, if the last upload has failed.
+// maxProbingTime is how long only probes follow a failed upload. A store may refuse them and take other objects, as
+// it does if the key may not overwrite.
+const maxProbingTime = 10 * time.Minute
+
+// tryPlace writes one byte into the folder of a line, if the last upload has failed. Some stores refuse empty objects.
 func (s *Shipper) tryPlace(ctx context.Context, lineFolder string) error {
-	if !s.isRefused.Load() {
+	refusedAt := s.refusedAt.Load()
+	if refusedAt == nil || time.Since(*refusedAt) > maxProbingTime {
 		return nil
 	}
-	return s.upload(ctx, lineFolder+"/probe", nil)
+	return s.writeObject(ctx, lineFolder+"/probe", []byte{0})
 }
 
 // upload stores an object, and notes whether that has failed.
@@ -299,13 +304,20 @@ func (s *Shipper) upload(ctx context.Context, name string, content []byte) error
 			return err
 		}
 	}
+	err := s.writeObject(ctx, name, content)
+	if err != nil {
+		s.refusedAt.Store(new(time.Now()))
+	}
+	return err
+}
+
+func (s *Shipper) writeObject(ctx context.Context, name string, content []byte) error {
 	ctx, cancel := wait.WhileProgress(ctx, transferTimeout(int64(len(content))))
 	defer cancel()
-	err := s.cfg.Place.Write(ctx, name, content)
-	s.isRefused.Store(err != nil)
-	if err != nil {
+	if err := s.cfg.Place.Write(ctx, name, content); err != nil {
 		return writeError{err}
 	}
+	s.refusedAt.Store(nil)
 	return nil
 }
 

@@ -150,20 +150,20 @@ func (k *Keeper) attempt(ctx context.Context, r retry, onlyUpload bool) retry {
 
 // isRetryDue reports whether a cause that the probe has shown has ended, or else whether the pause has.
 func (k *Keeper) isRetryDue(ctx context.Context, r retry) bool {
-	if r.isBlocked {
+	if r.isBlocked && r.waited < maxRetryPause { // a store may refuse only the probe
 		return k.probe(ctx, r.Outcome) == nil
 	}
 	return r.waited >= r.pause
 }
 
-// probe returns an error if a run would fail like the last one. It reads no data, and writes at most an empty file.
+// probe returns an error if a run would fail like the last one. It reads no data, and writes at most one byte.
 func (k *Keeper) probe(ctx context.Context, last Outcome) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	full, isFull := errors.AsType[*noRoomError](last.Err)
 	if bucket, ok := k.cfg.Bucket.(*Bucket); ok && !isFull && last.Snapshot.Name != "" && k.uploads() {
 		objects, name := bucketObjects{bucket}, ".probe-"+last.Snapshot.Series
-		err := objects.Write(ctx, name, nil)
+		err := objects.Write(ctx, name, []byte{0}) // some stores refuse empty objects
 		if err == nil {
 			_ = objects.Remove(ctx, name) // the key may lack the right; the next probe has the same name
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"path"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -169,4 +170,35 @@ func TestStartWithAReadOnlyBucket(t *testing.T) {
 			t.Errorf("a minute later: got %+v, want no trouble, and a label", st)
 		}
 	})
+}
+
+// TestStoreThatRefusesTheProbe has a store that takes all real objects again after an outage.
+func TestStoreThatRefusesTheProbe(t *testing.T) {
+	for name, c := range map[string]struct {
+		isRefused func(name string, bytes int64) bool
+		resumesIn time.Duration
+	}{
+		"no empty objects": {func(_ string, bytes int64) bool { return bytes == 0 }, time.Minute},
+		"no overwriting":   {func(name string, _ int64) bool { return path.Base(name) == "probe" }, 11 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				b := newRemoteBucket(t, network)
+				site := startBusySite(t, b, b.Bucket, false)
+				site.work(time.Minute)
+				b.Refuse(refuseWrites(http.StatusServiceUnavailable, 0))
+				site.work(time.Minute)
+				b.Refuse(func(method, name string, bytes int64) int {
+					if method == http.MethodPut && c.isRefused(name, bytes) {
+						return http.StatusForbidden
+					}
+					return 0
+				})
+				time.Sleep(c.resumesIn)
+				if st := site.State(); st.Error != "" || st.Revision != site.Store.Rev() {
+					t.Errorf("after %v: got %+v, want revision %d", c.resumesIn, st, site.Store.Rev())
+				}
+			})
+		})
+	}
 }
