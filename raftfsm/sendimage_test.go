@@ -164,6 +164,31 @@ func TestOneImageIsEnoughUnderLoad(t *testing.T) {
 	})
 }
 
+// The keys of the image do not fit beside the old ones, so the member adopts it at its next start. Meanwhile the leader
+// takes newer snapshots.
+func TestImageThatIsAdoptedAtTheNextStartIsEnough(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		keyBytes := int64(1)
+		leader, lag := needImage(t, network, func(cfg *Config) { cfg.KeyBytes = keyBytes })
+		lag.start()
+		time.Sleep(20 * time.Second)
+		if got := leader.transferTo(lag); got.Error == "" || lag.jumps.Load() != 0 {
+			t.Fatalf("got %+v, want an error, and no adoption yet", got)
+		}
+		leader.fillLog(70)
+		lag.halt()
+		network.Host(ipOf(lag.id)).Mount(lag.file("raft"))
+		keyBytes = 0
+		lag.start()
+		time.Sleep(time.Minute)
+		if pieces := lag.LocalProgress().Received; pieces > 0 || lag.store.Rev() != leader.store.Rev() {
+			t.Errorf("got revision %d of %d and %d pieces of a second image, want all from the log",
+				lag.store.Rev(), leader.store.Rev(), pieces)
+		}
+	})
+}
+
 func TestLeaderStopsWhileItSendsAnImage(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {

@@ -46,6 +46,8 @@ type imageSender struct {
 	count       int // images since the member last had all committed entries
 	pausedUntil time.Time
 	isSuspect   bool // the last image was sent whole, and not adopted
+	// unconfirmed is the request of that image. The member may have it, and adopt it at its next start.
+	unconfirmed *raft.InstallSnapshotRequest
 }
 
 func newImageSender() *imageSender {
@@ -63,7 +65,7 @@ func (s *imageSender) update(f func()) {
 
 // noteCaughtUp is called when the member has all committed entries.
 func (s *imageSender) noteCaughtUp() {
-	s.update(func() { s.transfer, s.count, s.pausedUntil = Transfer{}, 0, time.Time{} })
+	s.update(func() { s.transfer, s.count, s.pausedUntil, s.unconfirmed = Transfer{}, 0, time.Time{}, nil })
 }
 
 // noteResult records the end of an attempt, and reports whether its error is a new one. The pause doubles with each
@@ -99,6 +101,9 @@ func (t *Transport) InstallSnapshot(
 ) error {
 	p := t.Peer(id)
 	s := p.images.Load()
+	if isSettled, err := t.askForLastImage(p, id, at, resp); isSettled {
+		return err
+	}
 	isPaused := false
 	s.update(func() { isPaused = time.Now().Before(s.pausedUntil) })
 	if isPaused {
@@ -113,16 +118,50 @@ func (t *Transport) InstallSnapshot(
 	if isOlderRelease || err == nil && !resp.Success && resp.Term == req.Term {
 		err = t.sendImage(s, id, at, *req, resp)
 	}
-	if err != nil || !resp.Success {
-		p.releaseLog()
-	} else {
+	isUnconfirmed := false
+	s.update(func() {
+		isUnconfirmed = err != nil && s.transfer.Sent > 0 && s.transfer.Sent == s.transfer.Bytes
+		if isUnconfirmed {
+			s.unconfirmed = new(*req)
+		}
+	})
+	if err == nil && resp.Success || isUnconfirmed {
 		p.holdLog(req.LastLogIndex) // its time begins now
+	} else {
+		p.releaseLog()
 	}
 	if s.noteResult(err) && s.ctx.Err() == nil {
 		t.cfg.Logger.Warn("a member needs the whole database, and has not got it; trying again",
 			"member", string(id), "error", err)
 	}
 	return err
+}
+
+// askForLastImage finds out whether the member has adopted an image whose answer was an error, or was lost. If so, it
+// reports success, although raft asks about a newer snapshot. That is safe, since all entries of a snapshot are
+// committed. The member refuses raft's next call, and raft goes back to the end of the member's log.
+func (t *Transport) askForLastImage(
+	p *Peer, id raft.ServerID, at raft.ServerAddress, resp *raft.InstallSnapshotResponse,
+) (isSettled bool, _ error) {
+	var last *raft.InstallSnapshotRequest
+	s := p.images.Load()
+	s.update(func() { last = s.unconfirmed })
+	if last == nil {
+		return false, nil
+	}
+	err := t.callWithImage(s.ctx, id, at, offerOf(*last, t.cfg.Images.Bytes()), resp, strings.NewReader(""))
+	if err != nil && !strings.Contains(err.Error(), tooShortText) {
+		s.noteResult(err)
+		return true, err
+	}
+	s.update(func() { s.unconfirmed = nil })
+	if err != nil || !resp.Success {
+		p.releaseLog()
+		return false, nil
+	}
+	s.update(func() { s.transfer, s.isSuspect = Transfer{}, false })
+	p.holdLog(last.LastLogIndex)
+	return true, nil
 }
 
 // offerOf returns the offer of an image of about so many bytes. That is an image without bytes, which each earlier
