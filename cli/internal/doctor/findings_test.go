@@ -468,6 +468,12 @@ func testFacts(t *testing.T) {
 		"member that cannot take the database": {func(_ *report, c *board) {
 			c.StuckMs, c.Transfer = 90_000, &cluster.TransferReport{Error: "open image.tmp: read-only file system"}
 		}, []string{attention, "[transfer-fails]", "![not-catching-up]"}},
+		"asked member that receives the database": {func(r *report, c *board) {
+			r.Member, r.TestWrite, c.Transfer = c.ID, "missing", &cluster.TransferReport{Bytes: 2 << 30}
+		}, []string{"[writes-unknown]", "[catching-up]", "![write-fails]"}},
+		"pause between transfers": {func(_ *report, c *board) {
+			c.Transfer = &cluster.TransferReport{Error: "connection reset by peer", PauseMs: hour / 6}
+		}, []string{"[transfer-fails]", "10 minutes"}},
 		"leader that cannot send the database": {func(_ *report, c *board) {
 			c.Transfer = &cluster.TransferReport{Error: "cannot read its database: I/O error", IsOwnError: true}
 		}, []string{attention, "[transfer-fails]"}},

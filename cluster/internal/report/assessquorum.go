@@ -232,6 +232,9 @@ func transferFinding(name string, t *TransferReport) finding.Finding {
 		text := f.Text + " The last attempt failed on " + machine + ": " + t.Error + "."
 		f = finding.TransferFails.About(name, text)
 	}
+	if t.PauseMs >= time.Minute.Milliseconds() {
+		f.Text += " The next attempt is in " + durationText(t.PauseMs) + ", or after a change of the leader."
+	}
 	if t.Bytes > 0 {
 		f.Text += " It has received " + fileutil.SizeText(t.Sent) + " of " + fileutil.SizeText(t.Bytes) + "."
 	}

@@ -113,7 +113,8 @@ type TransferReport struct {
 	Sent       int64  `json:"sent_bytes"`
 	Bytes      int64  `json:"bytes"`                     // 0 between two attempts
 	Error      string `json:"error,omitempty"`           // why the last attempt has failed
-	IsOwnError bool   `json:"error_on_leader,omitempty"` // else the member had the error
+	IsOwnError bool   `json:"error_on_leader,omitempty"` // else the member or the connection had the error
+	PauseMs    int64  `json:"pause_ms,omitempty"`        // until the next attempt
 }
 
 // BackupReport has the state of the continuous backup on one member. archive.State explains the fields.

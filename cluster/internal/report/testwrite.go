@@ -81,6 +81,10 @@ func (r *Report) addFailedWrite(broken []string) {
 		r.add(finding.WritesUnknown.New(r.Name + " could not test a write, since its own disk takes none."))
 		return
 	}
+	if slices.ContainsFunc(r.Members, func(m MemberReport) bool { return m.ID == r.Member && m.Transfer != nil }) {
+		r.add(finding.WritesUnknown.New(r.Name + " could not test a write, since it waits for the leader's database."))
+		return
+	}
 	r.add(finding.WriteFails.New("A test write through " + r.Name + " was not committed, although it has a leader."))
 }
 

@@ -316,7 +316,12 @@ func (p *Peer) Progress(id uint64) Progress {
 		out.Stuck = time.Since(p.lagShrunk)
 	}
 	images := p.images.Load()
-	images.update(func() { out.Transfer = images.transfer })
+	images.update(func() {
+		out.Transfer = images.transfer
+		if out.Transfer.Error != "" {
+			out.Transfer.PauseMs = max(time.Until(images.pausedUntil).Milliseconds(), 0)
+		}
+	})
 	return out
 }
 

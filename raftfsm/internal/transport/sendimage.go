@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"regexp"
 	"strings"
 	"sync"
@@ -33,7 +32,8 @@ var quoted = regexp.MustCompile(`"(\\.|[^"\\])*"`)
 type Transfer struct {
 	Sent, Bytes int64  // Bytes is 0 while no database is being sent
 	Error       string // why the last attempt has failed; empty after a success
-	IsOwnError  bool   // the leader had the error, not the member
+	IsOwnError  bool   // the leader could not read its database
+	PauseMs     int64  // until the next image may be sent
 }
 
 // imageSender has what a leader knows of the images for one member, in one term.
@@ -76,9 +76,8 @@ func (s *imageSender) noteResult(err error) (isNew bool) {
 	last := s.transfer
 	s.transfer = Transfer{}
 	if err != nil {
-		_, isNetwork := errors.AsType[net.Error](err)
 		s.transfer.Error = quoted.ReplaceAllString(strings.TrimPrefix(err.Error(), "raftfsm: "), `"..."`)
-		s.transfer.IsOwnError = isNetwork || errors.Is(err, io.EOF) || errors.Is(err, errOwnImage)
+		s.transfer.IsOwnError = errors.Is(err, errOwnImage)
 	}
 	if last.Bytes == 0 {
 		return err != nil && last.Error == ""
