@@ -6,9 +6,19 @@ import (
 	"slices"
 )
 
-// VisitExpiries calls visit for each file of certificates, with the certificate that ends its use. err is set if the
-// file has changed and cannot be read; the certificate is then from its last good content. It does nothing on nil.
-func (g *Guard) VisitExpiries(visit func(file string, c *x509.Certificate, err error)) {
+// Expiry is a certificate that ends the use of its file.
+type Expiry struct {
+	File        string
+	Certificate *x509.Certificate
+	// MayBeUnused is true for a CA in a chain that others may verify without it, as for a cross-signed root.
+	MayBeUnused bool
+	// Err is set if the file has changed and cannot be read. Certificate is then from its last good content.
+	Err error
+}
+
+// VisitExpiries calls visit for each file of certificates, and again if a CA that may be unused ends earlier. It does
+// nothing on nil.
+func (g *Guard) VisitExpiries(visit func(Expiry)) {
 	if g == nil {
 		return
 	}
@@ -19,7 +29,12 @@ func (g *Guard) VisitExpiries(visit func(file string, c *x509.Certificate, err e
 			pair := w.get()
 			chain, _ := x509.ParseCertificates(slices.Concat(pair.Certificate[1:]...)) // handshakes report an error
 			chain = append(chain, pair.Leaf)
-			visit(w.files[0], slices.MinFunc(chain, byEnd), w.current.Load().err)
+			first := slices.MinFunc(chain, byEnd)
+			if first != pair.Leaf && !g.needsChain(pair.Leaf, chain, first) {
+				visit(Expiry{File: w.files[0], Certificate: first, MayBeUnused: true})
+				first = pair.Leaf
+			}
+			visit(Expiry{File: w.files[0], Certificate: first, Err: w.current.Load().err})
 			own = append(own, chain...)
 		}
 	}
@@ -33,6 +48,24 @@ func (g *Guard) VisitExpiries(visit func(file string, c *x509.Certificate, err e
 		if len(issuers) == 0 {
 			issuers = all
 		}
-		visit(w.files[0], slices.MaxFunc(issuers, byEnd), w.current.Load().err)
+		visit(Expiry{File: w.files[0], Certificate: slices.MaxFunc(issuers, byEnd), Err: w.current.Load().err})
 	}
+}
+
+// needsChain reports whether the trusted CAs are known to refuse leaf once the certificate first has ended.
+func (g *Guard) needsChain(leaf *x509.Certificate, chain []*x509.Certificate, first *x509.Certificate) bool {
+	if g.trustedCAs == nil {
+		return false
+	}
+	options := x509.VerifyOptions{
+		Roots: g.trustedCAs.get().pool, Intermediates: x509.NewCertPool(),
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	}
+	for _, c := range chain {
+		if c != first {
+			options.Intermediates.AddCert(c)
+		}
+	}
+	_, err := leaf.Verify(options)
+	return err != nil
 }

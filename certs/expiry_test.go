@@ -1,7 +1,6 @@
 package certs_test
 
 import (
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -38,8 +37,8 @@ func want(t *testing.T, what string, files certs.Files, findings ...string) {
 func wantOf(t *testing.T, what string, g *certs.Guard, findings ...string) {
 	t.Helper()
 	var got []string
-	g.VisitExpiries(func(file string, c *x509.Certificate, err error) {
-		for _, f := range finding.OfCertificate("m1", file, c, err) {
+	g.VisitExpiries(func(e certs.Expiry) {
+		for _, f := range finding.OfCertificate("m1", e.File, e.Certificate, e.MayBeUnused, e.Err) {
 			got = append(got, fmt.Sprint(f.ID, " ", f.Level))
 		}
 	})
@@ -106,7 +105,12 @@ func TestBundlesAndChains(t *testing.T) {
 		third := certtest.NewCA(t, "third").Issue(long)
 		ofThird := certs.Files{Cert: third.CertFile, Key: third.KeyFile, TrustedCA: both}
 		want(t, "one of their CAs has ended", ofThird, note)
-		want(t, "the chain has ended", certs.Files{Cert: join(t, cert, old.File), Key: key}, unusable)
+		withOld := certs.Files{Cert: join(t, cert, old.File), Key: key}
+		want(t, "clients may not need the ended CA of the chain", withOld, warning)
+		withOld.TrustedCA = ca.File
+		want(t, "the trusted CA does not need it", withOld, warning, note)
+		withOld.TrustedCA = certtest.NewCA(t, "other").File
+		want(t, "the trusted CA may need it", withOld, unusable, note)
 
 		g, err := certs.Open(certs.Config{Files: certs.Files{Cert: cert, Key: key}})
 		if err := errors.Join(err, os.Rename(third.CertFile, cert)); err != nil {

@@ -3,13 +3,13 @@ package server
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"math"
 	"os"
 	"slices"
 	"sync"
 	"time"
 
+	"limpet/certs"
 	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/internal/finding"
@@ -123,9 +123,11 @@ func (h *healthReader) readBoard() *cluster.Health {
 // checkCertificates returns the findings about the certificate files in use, and sets their metric.
 func (h *healthReader) checkCertificates() (found finding.List) {
 	var end int64
-	visit := func(file string, c *x509.Certificate, err error) {
-		end = min(cmp.Or(end, math.MaxInt64), c.NotAfter.Unix())
-		found = append(found, finding.OfCertificate(finding.ThisMember, file, c, err)...)
+	visit := func(e certs.Expiry) {
+		if !e.MayBeUnused {
+			end = min(cmp.Or(end, math.MaxInt64), e.Certificate.NotAfter.Unix())
+		}
+		found = append(found, finding.OfCertificate(finding.ThisMember, e.File, e.Certificate, e.MayBeUnused, e.Err)...)
 	}
 	h.cfg.ClientCerts.VisitExpiries(visit)
 	h.cfg.PeerCerts.VisitExpiries(visit)

@@ -14,13 +14,18 @@ const (
 )
 
 // OfCertificate returns the finding about a certificate of owner, if there is one. err is that of reading its file.
-func OfCertificate(owner, file string, c *x509.Certificate, err error) List {
+// A certificate that may be unused is never called unusable.
+func OfCertificate(owner, file string, c *x509.Certificate, mayBeUnused bool, err error) List {
 	kind, from, until := CertificateExpires, c.NotBefore.UTC(), c.NotAfter.UTC()
 	text := fmt.Sprintf("The certificate %s of %s is valid only from %s until %s UTC.",
 		file, owner, from.Format(time.DateTime), until.Format(time.DateTime))
 	switch left := time.Until(until); {
 	case err != nil:
 		kind, text = CertificateUnusable, fmt.Sprintf("A certificate of %s cannot be read: %v.", owner, err)
+	case mayBeUnused && left <= certificateNotice:
+		text += " That is a CA of its chain: renew it, or remove it if no client needs it."
+	case mayBeUnused:
+		return nil
 	case left < restartTime || time.Now().Before(from):
 		kind, text = CertificateUnusable, text+" Outside that time, new connections fail."
 	case left > certificateNotice:

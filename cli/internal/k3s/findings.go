@@ -3,7 +3,6 @@ package k3s
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"regexp"
 	"slices"
 	"strings"
@@ -51,8 +50,8 @@ func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.Lis
 	list := finding.List{finding.K3sConnects.New("The settings of k3s fit this member.")}
 	// This is nil if k3s has no certificate. Problems has reported files that cannot be read.
 	files, _ := certs.Open(certs.Config{Files: certs.Files{Cert: d.Cert, Key: d.Key, TrustedCA: d.CA}})
-	files.VisitExpiries(func(file string, c *x509.Certificate, err error) {
-		list = append(list, finding.OfCertificate("k3s", file, c, err)...)
+	files.VisitExpiries(func(e certs.Expiry) {
+		list = append(list, finding.OfCertificate("k3s", e.File, e.Certificate, e.MayBeUnused, e.Err)...)
 	})
 	data, err := d.ReadData(ctx, d.listKeys)
 	if err != nil {
