@@ -72,7 +72,7 @@ var allowedImports = []importRule{
 		"cli/printer", "cluster", "internal/fileutil", "safefile", "server", "server/datadir",
 	}},
 	{"cli/internal/change", []string{
-		"cli/internal/k3s", "internal/finding",
+		"cli/internal/canstop", "cli/internal/k3s", "internal/finding",
 		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/member/settings",
 		"safefile", "cluster", "internal/disks", "server", "server/datadir", "systemd", "cli/internal/program", "trust",
 		"internal/localnet", "internal/othertoken", "internal/wait",

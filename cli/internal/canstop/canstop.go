@@ -24,6 +24,9 @@ const retryTime = 4 * time.Second
 const Description = "The command fails if the cluster works now, but would stop without this vote because\n" +
 	"another one is missing or cannot write. install.sh and the packages run it before a restart."
 
+// ObstacleText begins the reason of a refusal for Votes.Obstacle.
+const ObstacleText = "its connections might not come back: "
+
 // Votes describes the voting members of a cluster, as one of them sees it.
 type Votes struct {
 	Total    int      // with its own; 0: it has no vote, or does not run
@@ -48,7 +51,7 @@ func (v Votes) Verdict() Verdict {
 	goesOn := working-len(v.Failed) > needed
 	switch {
 	case v.Obstacle != "":
-		return Verdict{Reason: "its connections might not come back: " + printer.Printable(v.Obstacle)}
+		return Verdict{Reason: ObstacleText + printer.Printable(v.Obstacle)}
 	case v.Total == 0:
 		return Verdict{CanStop: true, Reason: "it does not vote now"}
 	case goesOn && len(v.Untested) > 0:

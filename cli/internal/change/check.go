@@ -8,10 +8,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"limpet/backup"
+	"limpet/cli/internal/canstop"
 	"limpet/cli/internal/program"
 	"limpet/cli/serverflags"
 	"limpet/internal/disks"
@@ -202,8 +204,15 @@ func (c *Change) checkStop(ctx context.Context, o Options) error {
 		return nil
 	}
 	refusal, err := Output(ctx, "/proc/self/exe", "facts", "stop-refusal", "member", "--data-dir", c.oldPaths.Data)
-	if err == nil && refusal != "" {
+	if err == nil && refusal != "" && !c.mayRemove(refusal) {
 		return fmt.Errorf("%s cannot restart now: %s. Correct that first, or add --force", c.Service.Name, refusal)
 	}
 	return err
+}
+
+var certificateKey = regexp.MustCompile(`(cert-file|trusted-ca-file|auto-tls)$`)
+
+// mayRemove reports whether a refusal to stop is about a certificate, and the change sets one.
+func (c *Change) mayRemove(refusal string) bool {
+	return strings.HasPrefix(refusal, canstop.ObstacleText) && slices.ContainsFunc(c.named, certificateKey.MatchString)
 }
