@@ -295,7 +295,8 @@ func TestRevertKeepsCopy(t *testing.T) {
 	m.want("revert -n n", "…copied in…--change 5…limpet revert --namespace n --keep-new --rev 4 …")
 	m.want("revert --change 3 --yes --delete-all", "…Reverted 2 keys.…")
 
-	const byKubectl = `={"apiVersion":"v1","kind":"Role","metadata":{"managedFields":[{"manager":"kubectl","time":%q}]}}`
+	const byKubectl = `={"apiVersion":"v1","kind":"Role",` +
+		`"metadata":{"managedFields":[{"manager":"kubectl","time":%q}]}}`
 	rev := m.write("/registry/roles/n/c" + fmt.Sprintf(byKubectl, time.Now().UTC().Format(time.RFC3339)))
 	m.want(fmt.Sprint("revert --dry-run --change ", rev), "…It will delete 1 key…")
 }

@@ -217,7 +217,9 @@ func newPeriod(before *state, to int64, each func(func(*keyhistory.Change) error
 			if c.Revision > to {
 				return errPeriodEnded
 			}
-			kv := &mvccpb.KeyValue{Key: c.Key, Value: c.Value, ModRevision: c.Revision, Version: c.Version, Lease: c.Lease}
+			kv := &mvccpb.KeyValue{
+				Key: c.Key, Value: c.Value, ModRevision: c.Revision, Version: c.Version, Lease: c.Lease,
+			}
 			return fn(kv, c.Time)
 		})
 		if errors.Is(err, errPeriodEnded) {

@@ -34,8 +34,8 @@ func (r *reverter) chooseEpisode() (*revert.Episode, error) {
 		_, err = fmt.Fprintln(r.c.App.Writer, text+suggestion)
 		return nil, err
 	case !asks:
-		return nil, cmdline.NewUsageError(fmt.Errorf("give --change, --at TIME or --rev. The last changes of %s are:\n\n%s",
-			r.scopeText(), text+suggestion))
+		const format = "give --change, --at TIME or --rev. The last changes of %s are:\n\n%s"
+		return nil, cmdline.NewUsageError(fmt.Errorf(format, r.scopeText(), text+suggestion))
 	}
 	return r.askForRow(list)
 }
@@ -47,7 +47,8 @@ func (r *reverter) askForRow(list *episodeList) (*revert.Episode, error) {
 		if list.hasOlder() {
 			more = ", or m for more"
 		}
-		answer := r.ask(fmt.Sprintf("%sUndo which row? You see the plan first. [1-%d%s] ", r.listText(list), len(rows), more))
+		question := fmt.Sprintf("Undo which row? You see the plan first. [1-%d%s] ", len(rows), more)
+		answer := r.ask(r.listText(list) + question)
 		switch row, err := strconv.Atoi(answer); {
 		case err == nil && row >= 1 && row <= len(rows):
 			return rows[row-1], nil

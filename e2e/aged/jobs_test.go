@@ -212,7 +212,8 @@ func TestRevert(t *testing.T) {
 	fromWeek := func(job string, args ...string) (oldest int64) {
 		bucket := week.Bucket(1, roundTrip)
 		place, keys := serve(t, network, bucket)
-		list := revert(job, slices.Concat(args, []string{"--place=" + place, "--cluster=" + agedsite.SiteName}, keys)...)
+		site := []string{"--place=" + place, "--cluster=" + agedsite.SiteName}
+		list := revert(job, slices.Concat(args, site, keys)...)
 		reads := bucket.Reads()
 		t.Logf("%s has read %d objects", job, len(reads))
 		if len(reads) > 2*day+day/2 { // a day lies in one or two generations

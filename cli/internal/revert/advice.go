@@ -99,13 +99,14 @@ func (p *planner) adviseToReplace(ctx context.Context, templates map[string]*Ste
 		return nil
 	}
 	return eachVersion(ctx, p.now, "pods", func(key string, pod *version) bool {
+		at := parsePath(key)
 		for _, owner := range pod.Metadata.OwnerReferences {
 			s := templates[owner.UID]
 			if s == nil || pod.isBeingDeleted() {
 				continue
 			}
 			isStuck := s.path.resource == "statefulsets" && !pod.hasCondition("Ready")
-			if at := parsePath(key); isStuck || s.then.Spec.UpdateStrategy.Type == "OnDelete" {
+			if isStuck || s.then.Spec.UpdateStrategy.Type == "OnDelete" {
 				s.advise("Kubernetes does not replace these Pods by itself. To get new ones:",
 					"delete", "pod/"+at.name, "-n", at.namespace)
 			}

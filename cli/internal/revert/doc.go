@@ -1,13 +1,15 @@
 // Package revert answers: which writes make these keys what they were, and in which order?
 //
 // NewPlan compares the keys of a Scope at an earlier point with those of the running cluster, and returns a Step for
-// each key that differs. Plan.Apply writes the steps. List divides history into what people did.
+// each key that differs. Plan.Apply writes the steps. List divides history into episodes: what people did. To undo an
+// episode, a plan merges the reverse of its changes into the living objects.
 //
 // Invariants:
 //
 //  1. Each write compares the key's mod revision. A key that has changed since the plan was made is not written. The
 //     only exception is the status of a Kubernetes object, which the write keeps.
-//  2. A plan depends only on history and the current state. So after an interruption, a new plan has the remaining steps.
+//  2. A plan depends only on history and the current state. So after an interruption, a new plan has the remaining
+//     steps.
 //  3. An owner is written before what it owns, and in the same transaction if both fit. What pods need is written
 //     before the workloads. No workload returns without the claims, Secrets and ConfigMaps that it requires.
 //  4. A Kubernetes object that exists keeps its UID and its status, and its generation grows. Controllers see an

@@ -184,7 +184,7 @@ func (m *merger) mergeMaps(path string, then, after, now map[string]any) any {
 	return merged
 }
 
-// mergeManagers gives fields back to their earlier owners. Otherwise their next server-side apply would have a conflict.
+// mergeManagers gives fields back to their earlier owners. Otherwise their next server-side apply would fail.
 func mergeManagers(then, after, now any) any {
 	thenList, _ := then.([]any)
 	afterList, _ := after.([]any)

@@ -68,14 +68,17 @@ func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
 			then: node("old", ""), after: node("old", cordoned), now: node("new", cordoned+","+tainted),
 			want: node("new", tainted)},
 		"out of service": {key: "minions/a",
-			then: node("old", ""), after: node("old", outOfService), now: node("new", outOfService), want: node("new", "")},
+			then: node("old", ""), after: node("old", outOfService), now: node("new", outOfService),
+			want: node("new", "")},
 		"other entries": {key: configMap,
 			then: data(`"a":"1","b":"1"`), after: data(`"a":"2","c":"2"`), now: data(`"a":"2","c":"2","d":"3"`),
 			want: data(`"a":"1","b":"1","d":"3"`)},
 		"the first label": {key: configMap,
-			then: kube("ConfigMap", ""), after: labels(`"a":"1"`), now: labels(`"a":"1","b":"2"`), want: labels(`"b":"2"`)},
+			then: kube("ConfigMap", ""), after: labels(`"a":"1"`), now: labels(`"a":"1","b":"2"`),
+			want: labels(`"b":"2"`)},
 		"the same entry": {key: configMap,
-			then: data(`"a":"1","b":"1"`), after: data(`"a":"2","b":"2"`), now: data(`"a":"3","b":"2"`), conflict: "data.a:"},
+			then: data(`"a":"1","b":"1"`), after: data(`"a":"2","b":"2"`), now: data(`"a":"3","b":"2"`),
+			conflict: "data.a:"},
 		"an image, and then replicas and arguments": {key: deployment,
 			then: web(1, `"image":"good"`), after: web(1, `"image":"bad"`), now: web(5, `"image":"bad","args":["-v"]`),
 			want: web(5, `"image":"good","args":["-v"]`)},
@@ -90,14 +93,15 @@ func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
 		"a custom resource without rules": {key: "shore.example/whelks/n/a",
 			then: bounds(1, 3), after: bounds(1, 10), now: bounds(2, 10), want: bounds(2, 3)},
 		"arguments, and then an image": {key: deployment,
-			then: web(1, `"image":"1"`), after: web(1, `"image":"1","args":["-v"]`), now: web(1, `"image":"2","args":["-v"]`),
-			want: web(1, `"image":"2"`)},
+			then: web(1, `"image":"1"`), after: web(1, `"image":"1","args":["-v"]`),
+			now: web(1, `"image":"2","args":["-v"]`), want: web(1, `"image":"2"`)},
 		"a value that is no object": {key: configMap, then: "1", after: "2", now: "3", conflict: changedLater},
-		"deleted later":             {key: configMap, then: data(""), after: data(`"a":"1"`), conflict: "deleted later"},
-		"created again":             {key: configMap, then: data(""), now: data(`"a":"1"`), conflict: "created again"},
+		"deleted later": {key: configMap,
+			then: data(""), after: data(`"a":"1"`), conflict: "deleted later"},
+		"created again": {key: configMap, then: data(""), now: data(`"a":"1"`), conflict: "created again"},
 		"edited while it is being deleted": {key: configMap, then: data(`"a":"1"`),
-			after: kube("ConfigMap", deleting, `"data":{"a":"1"}`), now: kube("ConfigMap", deleting, `"data":{"a":"2"}`),
-			conflict: changedLater},
+			after: kube("ConfigMap", deleting, `"data":{"a":"1"}`),
+			now:   kube("ConfigMap", deleting, `"data":{"a":"2"}`), conflict: changedLater},
 		"made anew": {key: configMap,
 			then: kube("ConfigMap", uid(1)), after: kube("ConfigMap", uid(1), `"data":1`),
 			now: kube("ConfigMap", uid(2), `"data":1,"binaryData":1`), conflict: changedLater},
@@ -114,7 +118,8 @@ func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
 			content := func(value string) contentHash {
 				return readVersion(&mvccpb.KeyValue{Key: []byte(Registry + c.key), Value: []byte(value)}).content
 			}
-			if content(got) != content(c.want) || !strings.Contains(note, c.conflict) || (note == "") != (c.conflict == "") {
+			isNamed := strings.Contains(note, c.conflict) && (note == "") == (c.conflict == "")
+			if content(got) != content(c.want) || !isNamed {
 				t.Errorf("got %s and the conflict %q, want %s and %q", got, note, c.want, c.conflict)
 			}
 		})
@@ -125,7 +130,8 @@ func TestUndoMergesProtobuf(t *testing.T) {
 	// Fields with numbers: metadata.generation, spec.replicas, spec.minReadySeconds, status.observedGeneration.
 	deployment := func(generation, replicas, seconds byte, unknown ...byte) string {
 		spec := append(message{1 << 3, replicas, 5 << 3, seconds}, unknown...)
-		return string(inProtobuf("apps/v1", "Deployment", message{7 << 3, generation}, spec, message{1 << 3, generation}))
+		metadata, status := message{7 << 3, generation}, message{1 << 3, generation}
+		return string(inProtobuf("apps/v1", "Deployment", metadata, spec, status))
 	}
 	const key = "deployments/n/web"
 	got, _ := undoSecond(t, key, deployment(1, 3, 1), deployment(2, 0, 1), deployment(3, 0, 9))
@@ -155,7 +161,8 @@ func TestMergeObeysRulesOfDefinition(t *testing.T) {
 	definition := kube("D", "", `"x-kubernetes-validations":[{"rule":"self.a < self.b"}]`)
 	whelk := func(spec string) string { return kube("Whelk", "", `"spec":{`+spec+`}`) }
 	p, _ := undoFirstRow(t, 60, event{1, definitions + "/whelks.shore.example", definition},
-		event{1, key, whelk(`"a":1,"b":2`)}, event{60, key, whelk(`"a":1,"b":9`)}, event{120, key, whelk(`"a":5,"b":9`)})
+		event{1, key, whelk(`"a":1,"b":2`)}, event{60, key, whelk(`"a":1,"b":9`)},
+		event{120, key, whelk(`"a":5,"b":9`)})
 	wantSteps(t, p, "leave "+key)
 }
 

@@ -27,7 +27,8 @@ func (v *version) findNeeds(at path, spec any) {
 	v.needs = map[string]bool{}
 	add := func(resource, name string, isRequired bool) {
 		isBuiltIn := name == rootCertificate || resource == "serviceaccounts" && name == "default"
-		if key := Registry + resource + "/" + at.namespace + "/" + name; name != "" && !isBuiltIn {
+		if name != "" && !isBuiltIn {
+			key := Registry + resource + "/" + at.namespace + "/" + name
 			v.needs[key] = v.needs[key] || isRequired
 		}
 	}
@@ -139,8 +140,10 @@ func (p *planner) stepForNeed(ctx context.Context, key string, isRequired bool) 
 
 // lastAlive returns an object as it was before its newest deletion began, which may be before the earlier point. then
 // and now may be nil.
-func (p *planner) lastAlive(ctx context.Context, key string, then, now *mvccpb.KeyValue) (kv *mvccpb.KeyValue, err error) {
-	if kv = now; kv == nil {
+func (p *planner) lastAlive(ctx context.Context, key string, then, now *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
+	var err error
+	kv := now
+	if kv == nil {
 		kv, err = p.then.Version(ctx, key, 0)
 	}
 	for err == nil && readVersion(kv).isBeingDeleted() {

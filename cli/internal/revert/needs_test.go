@@ -28,6 +28,7 @@ func TestClaimComesAlong(t *testing.T) {
 	owned := ownedBy("StatefulSet", "db", 2)
 	database := kube("StatefulSet", uid(2), `"status":{"replicas":1}`,
 		`"spec":{"replicas":3,"volumeClaimTemplates":[{"metadata":{"name":"data"}}]}`)
+	gone, taken := []event{{100, claim, ""}}, []event{{300, pv, volume("Retain", 9)}}
 	both, neither := []string{"create " + claim, "create " + set}, []string{"leave " + set, "leave " + claim}
 	for name, c := range map[string]struct {
 		metadata      string
@@ -39,14 +40,15 @@ func TestClaimComesAlong(t *testing.T) {
 		"it is still held": {"", []event{{100, claim, claimWith(deleting)}}, nil,
 			[]string{"change " + claim, "create " + set}},
 		"its volume was deleted, too": {"",
-			[]event{{100, claim, claimWith(deleting)}, {150, pv, deletedVolume}}, []event{{201, claim, ""}, {202, pv, ""}},
+			[]event{{100, claim, claimWith(deleting)}, {150, pv, deletedVolume}},
+			[]event{{201, claim, ""}, {202, pv, ""}},
 			[]string{"create " + claim, "create " + pv, "create " + set}},
-		"it was made anew":             {"", nil, []event{{250, claim, ""}, {300, claim, kube("PersistentVolumeClaim", uid(7))}}, neither},
-		"it was not deleted":           {"", nil, nil, []string{"create " + set}},
-		"another claim has its volume": {"", []event{{100, claim, ""}}, []event{{300, pv, volume("Retain", 9)}}, neither},
-		"the StatefulSet owns it":      {owned, []event{{100, claim, ""}}, nil, []string{"create " + set, "create " + claim}},
-		"it is owned, and its volume is taken": {owned, []event{{100, claim, ""}}, []event{{300, pv, volume("Retain", 9)}},
-			neither},
+		"it was made anew": {"", nil,
+			[]event{{250, claim, ""}, {300, claim, kube("PersistentVolumeClaim", uid(7))}}, neither},
+		"it was not deleted":                   {"", nil, nil, []string{"create " + set}},
+		"another claim has its volume":         {"", gone, taken, neither},
+		"the StatefulSet owns it":              {owned, gone, nil, []string{"create " + set, "create " + claim}},
+		"it is owned, and its volume is taken": {owned, gone, taken, neither},
 	} {
 		t.Run(name, func(t *testing.T) {
 			start := []event{{1, pv, volume("Retain", 1)}, {1, set, database}, {1, claim, claimWith(c.metadata)}}

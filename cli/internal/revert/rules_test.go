@@ -177,7 +177,10 @@ func TestKubernetesRules(t *testing.T) {
 			keys{"things/shop/a": kube("Thing", "", `"spec":{"a":1}`), "secrets/shop/new": thing},
 			[]string{"leave secrets/shop/new:", "leave things/shop/a:"}},
 		"values in an unknown form": {shop,
-			keys{"configmaps/shop/changed": thing, "secrets/shop/deleted": "k8s:zstd:\x28\xb5", "roles/shop/a": "k8s\x00"},
+			keys{
+				"configmaps/shop/changed": thing, "secrets/shop/deleted": "k8s:zstd:\x28\xb5",
+				"roles/shop/a": "k8s\x00",
+			},
 			keys{"configmaps/shop/changed": "\x1f\x8b", "statefulsets/shop/new": "\xd9\xd9\xf7"},
 			[]string{"leave statefulsets/", "leave configmaps/", "leave roles/", "leave secrets/"}},
 		"values of another program": {everything, keys{"pods/a/b": "1"}, keys{"pods/a/b": "2"}, []string{"change"}},

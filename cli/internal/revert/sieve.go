@@ -30,7 +30,9 @@ type sieve struct {
 }
 
 func newSieve(scope Scope, before State, pass func(*change)) *sieve {
-	return &sieve{scope: scope, before: before, pass: pass, versions: map[string]*version{}, unknown: map[string]*change{}}
+	return &sieve{
+		scope: scope, before: before, pass: pass, versions: map[string]*version{}, unknown: map[string]*change{},
+	}
 }
 
 // add takes the next change. The caller must call flush after the last one.

@@ -85,7 +85,7 @@ func (s Scope) has(key string) bool {
 	return key == s.Key || s.Prefix && strings.HasPrefix(key, s.Key)
 }
 
-// changeOf returns the change of a key that is to be undone by itself; zero if the key is to be as at the earlier point.
+// changeOf returns the change of a key that is to be undone; zero if the whole key goes back to the earlier point.
 func (s Scope) changeOf(key string) keyChange {
 	if !s.KeepsLater {
 		return keyChange{}

@@ -48,7 +48,8 @@ func writeHistory(prefix string, events []event) (h history) {
 		h.states = append(h.states, s.snapshot())
 		key := prefix + e.key
 		s.put(key, e.value)
-		if versions[key]++; e.value == "" {
+		versions[key]++
+		if e.value == "" {
 			versions[key] = 0
 			delete(s.keys, key)
 		}
