@@ -18,6 +18,7 @@ import (
 	"limpet/internal/testbed/sim"
 	"limpet/internal/testbed/watchtest"
 	"limpet/server"
+	"limpet/testtime"
 )
 
 // startSmall starts a member with the plan for 64 MiB.
@@ -78,6 +79,7 @@ func wantLargeValues(t *testing.T, stream pb.Watch_WatchClient, from, to int64) 
 // TestStalledWatchersCostTheirPosition lets each watcher stall within another event of a megabyte. In the end all get
 // their events.
 func TestStalledWatchersCostTheirPosition(t *testing.T) {
+	testtime.Long(t)
 	sim.Run(t, testStalledWatchersCostTheirPosition)
 }
 

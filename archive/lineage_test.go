@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"limpet/testtime"
 )
 
 // newClones returns clusters with the same IDs, data and place. The first one has shipped.
@@ -35,7 +37,7 @@ func (m *testMember) wantOwnLine() {
 
 // TestClonesKeepLinesOfTheirOwn lets three clones write, restart and look in a random order.
 func TestClonesKeepLinesOfTheirOwn(t *testing.T) {
-	for seed := range 16 {
+	for seed := range testtime.Size(4, 16) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random, members := rand.New(rand.NewPCG(uint64(seed), 0)), 1+seed%2
 			clones := newClones(t, 3, members)

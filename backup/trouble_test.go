@@ -41,6 +41,7 @@ func refuseWrites(status int, from int64) backuptest.Refusal {
 // TestTroubleForADay compares the last hour of a trouble with a healthy one, and then ends the trouble.
 func TestTroubleForADay(t *testing.T) {
 	testtime.OneThing(t)
+	testtime.Long(t) // make stories runs it
 	refuseAll := func(string, string, int64) int { return http.StatusForbidden }
 	for name, c := range map[string]struct {
 		refuse      backuptest.Refusal // nil: the store is dead
@@ -57,9 +58,6 @@ func TestTroubleForADay(t *testing.T) {
 		"dead directory":      {refuse: refuseAll, isDirectory: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name != "full bucket" {
-				testtime.Long(t) // make stories runs it
-			}
 			sim.Run(t, func(t *testing.T, network *sim.Network) {
 				b := newRemoteBucket(t, network)
 				place := b.place

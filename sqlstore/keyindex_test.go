@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"limpet/testtime"
 )
 
 // indexModel has all versions of each key.
@@ -174,6 +176,7 @@ func heapStats() (stats runtime.MemStats) {
 
 // Other members, and the next start, may get the same keys in another order.
 func TestKeyBytesHoldInAnyOrder(t *testing.T) {
+	testtime.Long(t)
 	const n = 50_000
 	for shape, maxPerKey := range map[string]int64{"pods": 20, "random": 70, "long": 330} {
 		shuffled := shuffledKeys(shape, n)

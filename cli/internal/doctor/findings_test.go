@@ -128,7 +128,7 @@ func testLossOfMembers(t *testing.T, network *sim.Network) {
 func TestLossOfLeader(t *testing.T) {
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
-		for range 4 {
+		for range testtime.Size(1, 4) {
 			await(t, members[0], healthy)
 			time.Sleep(5 * time.Minute)
 			leader := members[0].Status().Leader

@@ -279,6 +279,7 @@ func TestChosenAddressCountsFirst(t *testing.T) {
 
 // TestTrafficReturnsToItsNetwork restarts the switch of a private network. Meanwhile no board has an address there.
 func TestTrafficReturnsToItsNetwork(t *testing.T) {
+	testtime.Long(t)
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		s := newAddressStory(t, network, layouts[2], 1)
@@ -303,6 +304,7 @@ func TestTrafficReturnsToItsNetwork(t *testing.T) {
 
 // TestLateNetworkIsTold has a VPN that comes up after the members have connected, and a LAN that fails later.
 func TestLateNetworkIsTold(t *testing.T) {
+	testtime.Long(t)
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		s := newAddressStory(t, network, layouts[0], 1)

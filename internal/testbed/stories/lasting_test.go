@@ -106,9 +106,9 @@ var troubles = func() []trouble {
 // the written bytes of the whole process.
 func TestLastingTrouble(all *testing.T) {
 	linuxtest.Need(all, "/proc/self/io")
-	for i, tr := range troubles {
+	for _, tr := range troubles {
 		all.Run(tr.name, func(t *testing.T) {
-			if hasRaceDetector() || testtime.Size(i != 2, false) && *troubleTime < time.Hour {
+			if hasRaceDetector() || testtime.Size(true, false) && *troubleTime < time.Hour {
 				t.Skip("make stories runs all troubles")
 			}
 			sim.Run(t, func(t *testing.T, network *sim.Network) { lastingTrouble(t, network, tr) })

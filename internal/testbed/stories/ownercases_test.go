@@ -11,10 +11,12 @@ import (
 
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 // tellCase runs a fixed story of an owner.
 func tellCase(t *testing.T, shape siteShape, tell func(s *ownerStory)) {
+	testtime.Long(t)
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		s := newOwnerStory(t, network, shape, 1)

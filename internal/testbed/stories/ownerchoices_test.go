@@ -19,7 +19,6 @@ import (
 	"limpet/raftfsm"
 	"limpet/server"
 	"limpet/server/datadir"
-	"limpet/testtime"
 )
 
 func (s *ownerStory) wantFinding(b *board, kind finding.Kind) *finding.Finding {
@@ -41,7 +40,6 @@ func (s *ownerStory) wantNoProblem(boards ...*board) {
 
 // TestEitherChoiceEndsASplitBrain restores a board whose cable is pulled. Neither side may stop when it is back.
 func TestEitherChoiceEndsASplitBrain(t *testing.T) {
-	testtime.Long(t)
 	for name, leaving := range map[string][]int{"keep the old cluster": {0}, "keep the restored one": {1, 2}} {
 		t.Run(name, func(t *testing.T) {
 			tellCase(t, founded, func(s *ownerStory) {
@@ -118,7 +116,6 @@ func TestWitnessFollowsARestore(t *testing.T) {
 
 // TestRehearsalIsHarmless lets a spare machine serve a restore while the real cluster loses its power and a card.
 func TestRehearsalIsHarmless(t *testing.T) {
-	testtime.Long(t)
 	for name, origin := range map[string]site.Origin{"by hand": {}, "declared": {IsTrial: true}} {
 		t.Run(name, func(t *testing.T) {
 			tellCase(t, founded, func(s *ownerStory) {
