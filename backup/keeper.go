@@ -150,7 +150,7 @@ func (k *Keeper) attempt(ctx context.Context, r retry, onlyUpload bool) retry {
 
 // isRetryDue reports whether a cause that the probe has shown has ended, or else whether the pause has.
 func (k *Keeper) isRetryDue(ctx context.Context, r retry) bool {
-	if r.isBlocked && r.waited < maxRetryPause { // a store may refuse only the probe
+	if r.isBlocked {
 		return k.probe(ctx, r.Outcome) == nil
 	}
 	return r.waited >= r.pause

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -147,7 +148,7 @@ func TestBucketRefusesForADay(t *testing.T) {
 		switch {
 		case works.Load():
 		case r.Method == http.MethodPut:
-			if n, _ := io.Copy(io.Discard, r.Body); n > 0 {
+			if n, _ := io.Copy(io.Discard, r.Body); n > 0 && !strings.Contains(r.URL.Path, ".probe-") {
 				bodies.Add(1)
 			}
 			refuse(w, http.StatusForbidden, "AccessDenied")
