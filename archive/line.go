@@ -195,7 +195,8 @@ func (l *Line) read(ctx context.Context, objects []*object, fn func(int, []sqlst
 	var started []chan result
 	done, total := int64(0), totalBytes(objects)
 	for i, o := range objects {
-		for _, o := range objects[i+len(started) : min(i+readAhead, len(objects))] {
+		ahead := min(i+1, readAhead) // many searches end in their first object
+		for _, o := range objects[i+len(started) : min(i+ahead, len(objects))] {
 			if totalBytes(objects[i:i+len(started)]) >= readAheadBytes {
 				break
 			}
