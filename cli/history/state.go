@@ -212,9 +212,10 @@ func (it *valueIterator) next(ctx context.Context) (*mvccpb.KeyValue, error) {
 	return takeFirst(&it.page), nil
 }
 
-// How many keys are read from a member at once. A value may have a megabyte or more.
+// How many keys are read from a member at once. A value may have a megabyte or more. For each page, the member counts
+// the rest of the range, so small pages are slow in a large store.
 const (
-	keysPerPage   = 500
+	keysPerPage   = 5000
 	valuesPerPage = 64
 )
 
