@@ -95,7 +95,7 @@ func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
 		"arguments, and then an image": {key: deployment,
 			then: web(1, `"image":"1"`), after: web(1, `"image":"1","args":["-v"]`),
 			now: web(1, `"image":"2","args":["-v"]`), want: web(1, `"image":"2"`)},
-		"a value that is no object": {key: configMap, then: "1", after: "2", now: "3", conflict: changedLater},
+		"a plain value": {key: configMap, then: "1", after: "2", now: "3", conflict: changedLater},
 		"deleted later": {key: configMap,
 			then: data(""), after: data(`"a":"1"`), conflict: "deleted later"},
 		"created again": {key: configMap, then: data(""), now: data(`"a":"1"`), conflict: "created again"},

@@ -79,7 +79,7 @@ func (p *planner) addNeeds(ctx context.Context) error {
 		}
 		for _, key := range slices.Sorted(maps.Keys(s.then.needs)) {
 			if s.now != nil && s.now.refersTo(key) {
-				continue // it is no better off now
+				continue // the living workload has the same reference
 			}
 			needed, err := p.stepForNeed(ctx, key, s.then.needs[key])
 			if err != nil {

@@ -33,7 +33,7 @@ type Episode struct {
 	helmRun
 }
 
-// keyChange is what an episode has done to a key.
+// keyChange summarises the writes of one episode to one key.
 type keyChange struct {
 	rev     int64       // of the last write
 	content contentHash // after that; zero for a deletion, and for its beginning
