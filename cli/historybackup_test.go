@@ -31,6 +31,9 @@ func startPastMember(t *testing.T, dir, place, publicKey string) *pastMember {
 		c.Backup.Place, c.Backup.PublicKey, c.Backup.Interval = place, publicKey, c.Heartbeat
 	})
 	m.client = connectTo(t, m.at)
+	if place != "" {
+		m.awaitShipped() // otherwise the first base may contain the test's first writes
+	}
 	return m
 }
 
@@ -100,7 +103,6 @@ func TestCommandsReadBackup(t *testing.T) {
 	cleanEnv(t)
 	place, shown := sim.TempDir(t), mustRun(t, "backup", "key")
 	m := startPastMember(t, sim.TempDir(t), place, regexp.MustCompile(`age1\w+`).FindString(shown))
-	m.awaitShipped()
 	m.write("a=1 b=1 a=2 gone=1 gone=2 gone a=3 b b=2 a=4") // revisions 2 to 11
 	m.awaitShipped()
 	m.compact(9)
@@ -139,7 +141,6 @@ func TestCommandsReadBackup(t *testing.T) {
 func TestHistoryJoinsAtEachFloor(t *testing.T) {
 	cleanEnv(t)
 	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
-	m.awaitShipped()
 	last := m.write("k1=1 k2=1 k1=22 k3=1 k2 k1 k1=333 k2=1 k3=22 k3")
 	m.awaitShipped()
 	before := map[string]string{}
@@ -164,7 +165,6 @@ func TestBackupWithHole(t *testing.T) {
 	cleanEnv(t)
 	dir, place := sim.TempDir(t), sim.TempDir(t)
 	m := startPastMember(t, dir, place, "")
-	m.awaitShipped()
 	m.write("a=1 a a=2 b=1") // revisions 2 to 5
 	m.awaitShipped()
 	m.stop()
@@ -175,7 +175,6 @@ func TestBackupWithHole(t *testing.T) {
 	m.stop()
 
 	m = startPastMember(t, dir, place, "")
-	m.awaitShipped()
 	const hole = "the backup lacks the changes of the revisions 6 to 8"
 	m.want("get a --rev 4", "2\n"+readsBackup)
 	m.want("get a --rev 6", readsBackup+"error: …does not have revision 6…revisions 1 to 5…revisions 9 to 9…")

@@ -118,7 +118,6 @@ func TestRevertAfterCompaction(t *testing.T) {
 func TestRevertOfKeyThatLooksLikeAnObject(t *testing.T) {
 	cleanEnv(t)
 	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
-	m.awaitShipped()
 	rev := m.write("/registry/secrets/default/db=1 secret/db=1 secret/db /registry/secrets/default/db=2 a=1")
 	m.awaitShipped()
 	m.compact(rev)
@@ -322,7 +321,6 @@ func (m *pastMember) listedChanges(flags ...string) (numbers []int64, hasOlder b
 func TestRevertReadsBackupOnlyWhenAsked(t *testing.T) {
 	cleanEnv(t)
 	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
-	m.awaitShipped()
 	m.write("a=1 a=2 a=3")
 	m.awaitShipped()
 	m.compact(m.write("/registry/leases/n/a=1"))
@@ -344,7 +342,6 @@ func TestRevertReadsBackupOnlyWhenAsked(t *testing.T) {
 func TestRevertFindsWhatWorkloadNeeds(t *testing.T) {
 	cleanEnv(t)
 	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
-	m.awaitShipped()
 	const secret = "/registry/secrets/n/tls"
 	deployment := func(name string) string {
 		return "/registry/deployments/n/" + name + `={"apiVersion":"apps/v1","kind":"Deployment",` +
