@@ -1,15 +1,7 @@
 # Alert rules for Prometheus: what somebody should look at on small boards.
 #
-# The scrape job's name must begin with "limpet", one job for each cluster:
-#
-#   scrape_configs:
-#     - job_name: limpet
-#       scrape_interval: 15s
-#       static_configs:
-#         - targets: [board1:2379, board2:2379, board3:2379]
-#
-# List only the boards: they report the state of a witness. If you also scrape the witness, use a job whose
-# name does not begin with "limpet", or its vote is counted twice.
+# Use one scrape job for each cluster, with a name that begins with "limpet", and list only the members in it.
+# limpet help monitoring has an example.
 #
 # critical: writes fail or soon will, or data is at risk; go now. warning: within a day. info: in time.
 groups:

@@ -41,7 +41,8 @@ var (
 
 var (
 	// boardLine is the line above a block that names the board for its commands.
-	boardLine = regexp.MustCompile(`^\*\*On (board[1-3]|each board|the laptop|the NAS)(?:, [^*]+)?:\*\*$`)
+	boardLine = regexp.MustCompile(`^\*\*On (board[1-3]|board2 and board3|each board|` +
+		`the (?:laptop|NAS|agent|spare machine))(?:, [^*]+)?:\*\*$`)
 	// hiddenLine marks the place of a hidden section in a document.
 	hiddenLine = regexp.MustCompile(`^<!-- test: (.+) -->$`)
 )

@@ -5,7 +5,7 @@
 //
 //	**On board2:**                      one of board1 to board3; more words may follow after a comma
 //	**On each board:**                  all three
-//	**On the laptop:**, **On the NAS:** in the tutorial only
+//	**On the laptop:**, **On the NAS:** in the tutorials only, like the other names in boardLine
 //
 // The word after the language says how tests run them:
 //

@@ -73,6 +73,10 @@ var testedElsewhere = map[string]string{
 	"snapshots.md":  "TestSnapshots in e2e/install",
 	"install.md":    "TestGuides and TestPackage in e2e/install",
 	"witness.md":    "TestWitnessOnOpenWrt and TestWitnessPackage in e2e/install",
+
+	"three-servers.md": "TestThreeServersTutorial in e2e/install",
+	"monitoring.md":    "TestThreeServersTutorial in e2e/install",
+	"rehearsal.md":     "TestThreeServersTutorial in e2e/install",
 }
 
 // blocksNameBoard are the guides in which each block must name its board.

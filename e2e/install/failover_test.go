@@ -32,19 +32,32 @@ func skipUnlessFailover(t *testing.T) {
 	}
 }
 
+// downloadPackages downloads what apt-get install needs for these arguments. It returns the option with which a
+// machine can call offerPackages.
+func downloadPackages(t *testing.T, args ...string) (bind string) {
+	t.Helper()
+	download := exec.Command("sh", "-ec", downloadScript, "sh", debianRoot(t, withSystemd), strings.Join(args, " "))
+	download.Dir = openTempDir(t)
+	if out, err := download.CombinedOutput(); err != nil {
+		t.Fatalf("download %s: %v\n%s", args, err, out)
+	}
+	return "--bind-ro=" + download.Dir + ":/opt/apt"
+}
+
+// offerPackages lets the real apt-get install what downloadPackages has downloaded.
+func (m *Machine) offerPackages() {
+	m.t.Helper()
+	m.Must("rm -r /var/lib/apt/lists && cp -a /opt/apt/lists /var/lib/apt")
+	m.Must("cp -rs /opt/apt/archives /var/cache/apt && rm /var/cache/apt/archives/lock")
+}
+
 // newTutorialWith returns a tutorial whose boards can install these packages with the real apt-get. If the test fails,
 // it logs the journal of the first package's service.
 func newTutorialWith(t *testing.T, packages []string, binds ...string) *tutorial {
 	t.Helper()
-	download := exec.Command("sh", "-ec", downloadScript, "sh", debianRoot(t, withSystemd), strings.Join(packages, " "))
-	download.Dir = openTempDir(t)
-	if out, err := download.CombinedOutput(); err != nil {
-		t.Fatalf("download %s: %v\n%s", packages, err, out)
-	}
-	u := newTutorial(t, append(binds, "--bind-ro="+download.Dir+":/opt/apt")...)
+	u := newTutorial(t, append(binds, downloadPackages(t, packages...))...)
 	for _, m := range u.machines["boards"] {
-		m.Must("rm -r /var/lib/apt/lists && cp -a /opt/apt/lists /var/lib/apt")
-		m.Must("cp -rs /opt/apt/archives /var/cache/apt && rm /var/cache/apt/archives/lock")
+		m.offerPackages()
 		t.Cleanup(func() {
 			if t.Failed() {
 				t.Logf("%s on %s:\n%s", packages[0], m.Name(), lastLines(m.Journal(packages[0]), 60))

@@ -71,7 +71,10 @@ func TestGuides(t *testing.T) {
 	for _, path := range others {
 		// k3smoves_test.go runs those about k3s, and TestPackage those in the second half of install.md.
 		// TestWitnessOnOpenWrt and TestWitnessPackage run those in witness.md.
-		known := []string{"install.md", "k3s.md", "witness.md", "tutorial.md", "k3s-move.md", "patroni.md"}
+		known := []string{
+			"install.md", "k3s.md", "witness.md", "tutorial.md", "k3s-move.md", "patroni.md", "three-servers.md",
+			"monitoring.md", "rehearsal.md",
+		}
 		if doc := filepath.Base(path); !slices.Contains(known, doc) && len(blockTexts(t, doc)) > 0 {
 			t.Errorf("%s has blocks for installed machines, which no test runs: %q", doc, blockTexts(t, doc))
 		}

@@ -31,6 +31,8 @@ type tutorial struct {
 	screen   string // all that the commands have printed
 	leftOut  string // a flag that the reader does not type
 	typed    int    // commands so far; one that is typed on both boards counts twice
+
+	adapt *strings.Replacer // what the reader changes in the commands; may be nil
 }
 
 // TestTutorial types docs/tutorial.md as a user with sudo. Then it restores k3s's token from the backup.
@@ -66,6 +68,12 @@ func TestTutorial(t *testing.T) {
 
 func newTutorial(t *testing.T, binds ...string) *tutorial {
 	t.Helper()
+	return newTutorialOn(t, nil, binds...)
+}
+
+// newTutorialOn is like newTutorial, with further machines. u.machines has these by their hostnames.
+func newTutorialOn(t *testing.T, more []string, binds ...string) *tutorial {
+	t.Helper()
 	disk := t.TempDir()
 	if err := os.Chmod(disk, 0o755); err != nil {
 		t.Fatal(err)
@@ -76,10 +84,13 @@ func newTutorial(t *testing.T, binds ...string) *tutorial {
 	}
 	binds = append(binds, "--bind="+disk+":/run/nas", "--bind-ro="+folder+":/usr/local/lib/stand-ins")
 	binds = append(binds, standInBinds(t)...)
-	network := hosts.New(t, 4)
-	all := bootMachines(t, withSystemd, network.Hosts()[:3], binds...)
-	for i, name := range []string{"nas", "board1", "board2"} {
+	names := append([]string{"nas", "board1", "board2"}, more...)
+	network := hosts.New(t, len(names)+1)
+	all := bootMachines(t, withSystemd, network.Hosts()[:len(names)], binds...)
+	machines := map[string][]*Machine{"the NAS": all[:1], "boards": all[1:3]}
+	for i, name := range names {
 		m := all[i]
+		machines[name] = []*Machine{m}
 		m.Readdress(netip.AddrFrom4([4]byte{192, 168, 1, byte(10 + i)}))
 		m.addSudoUser()
 		m.Must(fmt.Sprintf("hostname %s && echo %[1]s >/etc/hostname && echo 127.0.1.1 %[1]s >>/etc/hosts", name))
@@ -87,9 +98,8 @@ func newTutorial(t *testing.T, binds ...string) *tutorial {
 		m.Write("/boot/firmware/cmdline.txt", "console=tty1 rootwait\n", 0o644)
 	}
 	all[0].Must("ln -s /run/nas /srv/backup")
-	u := &tutorial{t: t, network: network, laptop: network.Host(4), home: t.TempDir()}
+	u := &tutorial{t: t, network: network, machines: machines, laptop: network.Host(len(names) + 1), home: t.TempDir()}
 	u.laptop.Readdress(netip.MustParseAddr("192.168.1.100"))
-	u.machines = map[string][]*Machine{"the NAS": all[:1], "board1": all[1:2], "board2": all[2:], "boards": all[1:]}
 	if err := os.WriteFile(u.home+"/install.sh", []byte(u.read(repository+"/install.sh")), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -113,6 +123,9 @@ func (u *tutorial) follow(page string, numbers ...string) {
 			u.t.Fatal(err)
 		}
 		for _, s := range steps {
+			if u.adapt != nil {
+				s.Command = u.adapt.Replace(s.Command)
+			}
 			u.run(b, s)
 		}
 	}
@@ -163,8 +176,11 @@ func (u *tutorial) runOnLaptop(s guide.Step) {
 	}
 	args := []string{"--chdir", u.home, "HOME=" + u.home, "PATH=" + programs + ":" + os.Getenv("PATH")}
 	args = append(args, "PROGRAM="+proc.Binary(u.t, proc.Limpet), "KUBECTL="+u.kubectl)
-	for host, name := range map[string]string{"board1": "board1", "board2": "board2", "nas": "the NAS"} {
-		pid, err := u.machines[name][0].initPID()
+	for _, host := range []string{"board1", "board2", "board3", "nas"} {
+		if u.machines[host] == nil {
+			continue
+		}
+		pid, err := u.machines[host][0].initPID()
 		if err != nil {
 			u.t.Fatal(err)
 		}
