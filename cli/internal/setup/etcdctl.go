@@ -134,11 +134,17 @@ func addDefaultPorts(args []string) ([]string, error) {
 	return args, nil
 }
 
-// etcdctlCanParse reports whether etcdctl can parse args. The error names a flag that does not exist.
+// etcdctlCanParse reports whether etcdctl can parse args. The error names a flag that does not exist, or the
+// replacement of a command that etcdctl no longer has.
 func etcdctlCanParse(args []string) (bool, error) {
 	cmd, rest, err := etcdctlTree().Find(args)
 	if err != nil {
 		return false, nil
+	}
+	for _, word := range rest { // for these, etcdctl would print its help and exit with 0
+		if cmd.Name() == "snapshot" && (word == "status" || word == "restore") {
+			return false, fmt.Errorf("etcdctl no longer has snapshot %s: run limpet snapshot %[1]s instead", word)
+		}
 	}
 	err = cmd.ParseFlags(rest)
 	var unknown *pflag.NotExistError

@@ -45,6 +45,29 @@ func TestEtcdctlMisspelt(t *testing.T) {
 	}
 }
 
+// TestEtcdctlRemovedSnapshotCommands guards against etcdctl's answer to them, which is its help and exit code 0.
+func TestEtcdctlRemovedSnapshotCommands(t *testing.T) {
+	cleanEnv(t)
+	at, _ := runMember(t, sim.TempDir(t))
+	t.Setenv("ETCDCTL_ENDPOINTS", at)
+	for line, want := range map[string]string{
+		"snapshot status cut.db":               "limpet snapshot status",
+		"-w table snapshot status cut.db":      "limpet snapshot status",
+		"snapshot -w table status restore":     "limpet snapshot status",
+		"snapshot restore cut.db":              "limpet snapshot restore",
+		"snapshot restore --data-dir d cut.db": "limpet snapshot restore",
+	} {
+		if _, err := addMemberFlags(strings.Fields(line)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error that names %s", line, err, want)
+		}
+	}
+	for _, line := range []string{"snapshot save status", "snapshot --help", "get snapshot restore"} {
+		if _, err := addMemberFlags(strings.Fields(line)); err != nil {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
+
 // TestEtcdctlGlobalFlags checks that the list of global flags is the same as that of etcdctl.
 func TestEtcdctlGlobalFlags(t *testing.T) {
 	cleanEnv(t)
