@@ -194,7 +194,7 @@ func TestNewCardWithSecrets(t *testing.T) {
 			c.must("backup", "send-files")
 			c.must("etcdctl", "put", "a", "2")
 			c.die(p, 3)
-			wantResult(t, c.restore(nil, from...), true, "the place has 2 clusters")
+			wantResult(t, c.restore(nil, from...), true, "the destination has 2 clusters")
 		}
 	}
 

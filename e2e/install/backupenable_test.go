@@ -90,7 +90,7 @@ func TestBackupEnableWithFolder(t *testing.T) {
 	}
 
 	// This run fails after the restart, so the backup needs the key that it has shown.
-	key := recoveryKeyPattern.FindString(a.AsUser(from, enable+" --temp-dir /proc/x").MustFail("not proven"))
+	key := recoveryKeyPattern.FindString(a.AsUser(from, enable+" --temp-dir /proc/x").MustFail("not verified"))
 	again := a.answerOnTerminal(enable+" --recovery-key-file -", "Paste", "# mine\n"+key+"\n# end\n")
 	checkSays(t, makesNoKey(again.MustSucceed()), "a restore of revision", "has the token")
 	checkSays(t, makesNoKey(b.AsUser(from, enable).MustSucceed()), "all hashes", ": enabled")
@@ -160,7 +160,7 @@ func TestBackupEnableWithBucket(t *testing.T) {
 
 	// The key changes, then the place, and then the bucket's keys are needed again.
 	m.Must(mountNAS + "; limpet backup key >/run/key")
-	checkSays(t, m.Must(enable+" --recovery-key-file /run/key"), "it changes", "a restore of revision")
+	checkSays(t, m.Must(enable+" --recovery-key-file /run/key"), "the key changes", "a restore of revision")
 	checkSays(t, m.Must("limpet backup verify --recovery-key-file /run/key"), "another recovery key is needed")
 	m.Must("limpet backup enable " + backupFolder)
 	m.AsUser(from, bucketKeys+withKeys+enable).MustSucceed()

@@ -63,8 +63,8 @@ func Open(c *cli.Context, from, cluster string) (*Place, error) {
 		from = InUse(c.Context, &cfg).Place
 	}
 	if from == "" {
-		return nil, errors.New("--place is missing: " +
-			"give the folder or s3://bucket/folder that the members have as --backup")
+		return nil, errors.New("--place is missing: give the backup destination (the members' --backup), " +
+			"a directory or s3://bucket/prefix")
 	}
 	keys, err := BucketSettings(c, cfg.Snapshots.S3, from)
 	if err != nil {
@@ -90,8 +90,8 @@ func Open(c *cli.Context, from, cluster string) (*Place, error) {
 		p.Lines, err = archive.RecentLines(c.Context, objects)
 	}
 	if err == nil && len(p.Lines) == 0 {
-		err = fmt.Errorf("%s has no continuous backup: give the place that has the folders cluster-ID; "+
-			"for its newest snapshot, run limpet restore PLACE/latest", objects)
+		err = fmt.Errorf("%s has no continuous backup: give the destination that contains the cluster-ID "+
+			"directories; for the newest snapshot, run limpet restore PLACE/latest", objects)
 	}
 	if err != nil {
 		objects.Close()
@@ -123,7 +123,7 @@ func (p *Place) Select(cluster string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s has no backup of cluster %s, but of:%s\nchoose one with --cluster",
+	return fmt.Errorf("%s has no backup of cluster %s, only of:%s\nchoose one with --cluster",
 		p.Objects, name, LinesText(p.Lines))
 }
 

@@ -35,50 +35,51 @@ func BackupCommand() *cli.Command {
 		},
 		&cli.Command{
 			Name: "verify", Usage: "read a whole backup, and check it",
-			Description: "The command compares the hash of each object, and restores the newest moment into a\n" +
-				"temporary file. It names the included files, and the revisions that need another key.\n" +
-				"Of an encrypted backup without its recovery key, it checks the hashes only. It exits\n" +
-				"with 1 if something is damaged or missing.",
+			Description: "Checks the hash of each object, and restores the newest state into a temporary file. It\n" +
+				"lists the included files, and the revisions that need another key. If the recovery key is\n" +
+				"not given, it checks only the hashes of an encrypted backup. It exits with 1 if anything\n" +
+				"is corrupt or missing.",
 			Flags: append(backupPlaceFlags(), recoverykey.Flag(), cmdline.TempFlag()), Action: verifyBackup,
 		},
 		&cli.Command{
-			Name: "key", Usage: "make the keys for an encrypted backup",
-			Description: "The command prints a recovery key, which reads the backup, and a public key, which the\n" +
-				"members need to write it. It stores neither. Keys of age-keygen work, too.",
+			Name: "key", Usage: "generate the keys for an encrypted backup",
+			Description: "The command prints a recovery key, which decrypts the backup, and a public key, which the\n" +
+				"members need to write it. It stores neither. Keys from age-keygen also work.",
 			Flags: []cli.Flag{printer.OutputFlag()}, Action: printBackupKey,
 		},
 		&cli.Command{
-			Name: "send-files", Usage: "hand the files of --backup-include to the member",
-			Description: "The member may not read these files. The command runs as root, encrypts them, and has\n" +
-				"the member ship them if they have changed. An installed service runs it regularly.",
+			Name: "send-files", Usage: "send the --backup-include files to the member for upload",
+			Description: "The member has no permission to read these files. This command runs as root, encrypts\n" +
+				"them, and has the member upload any changes. An installed service runs it regularly.",
 			Flags: []cli.Flag{
 				connect.DataDirFlag(),
-				&cli.StringFlag{Name: "backup-include", EnvVars: []string{"LIMPET_BACKUP_INCLUDE"}, Usage: "files and folders, comma-separated (default: those of the installed member)"},
+				&cli.StringFlag{Name: "backup-include", EnvVars: []string{"LIMPET_BACKUP_INCLUDE"},
+					Usage: "files and directories, comma-separated (default: the installed member's)"},
 				&cli.StringFlag{Name: "backup-public-key", EnvVars: []string{"LIMPET_BACKUP_PUBLIC_KEY"}, Usage: "public key of the backup (default: that of the installed member)"},
 				printer.OutputFlag(),
 			},
 			Action: sendBackupFiles,
 		},
 		&cli.Command{
-			Name: "accept", Usage: "keep this member's data, although its backup had other changes",
-			Description: "A member that runs on an old image or a cloned card finds changes in its backup that are\n" +
-				"not its own. It begins another backup beside that one, and limpet doctor reports data-older\n" +
-				"or second-writer. If the member's data is what you want, run this command on its board,\n" +
-				"as root. It ends the finding, and deletes nothing.",
+			Name: "accept", Usage: "keep this member's data, even though its backup has different changes",
+			Description: "A member that runs from an old image or a cloned disk finds changes in its backup that\n" +
+				"it did not make. It then starts a second backup, and limpet doctor reports data-older or\n" +
+				"second-writer. To keep the member's data, run this command on its node, as root. It clears\n" +
+				"the finding, and deletes nothing.",
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: acceptData,
 		},
 		&cli.Command{
 			Name: "end", Usage: "make the cluster forget its continuous backup",
-			Description: "A cluster remembers its backup: it goes on with it, or warns that it has stopped. To end it,\n" +
-				"remove --backup from all members and restart them. Then run this command on one board,\n" +
-				"as root. The place keeps what it has.",
+			Description: "A cluster remembers its backup settings: it continues the backup, or warns that it has\n" +
+				"stopped. To end the backup, remove --backup from all members and restart them. Then run this\n" +
+				"command on one node, as root. Nothing is deleted from the backup destination.",
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: endBackup,
 		},
 	)
 	return &cli.Command{
 		Name: "backup", Usage: "set up, show and check the continuous backup", Subcommands: commands,
-		Description: "After limpet backup enable PLACE, a cluster ships each change to a folder or a bucket\n" +
-			"within seconds. limpet restore brings back any moment of it.",
+		Description: "After limpet backup enable PLACE, a cluster uploads each change to a directory or a bucket\n" +
+			"within seconds. limpet restore provides point-in-time recovery from that backup.",
 	}
 }
 
@@ -143,7 +144,7 @@ func acceptData(c *cli.Context) error {
 		return err
 	}
 	return program.PrintResult(c, map[string]bool{"accepted": true},
-		"the member's data is accepted; the place keeps the other backup, see limpet backup list\n")
+		"the member's data is accepted; the other backup is kept, see limpet backup list\n")
 }
 
 func endBackup(c *cli.Context) error {
@@ -155,11 +156,11 @@ func endBackup(c *cli.Context) error {
 		return err
 	}
 	if b := before.Backup; b != nil && b.PublicKey != "" {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the cluster has forgotten its public key, too. A member goes on "+
-			"encrypting its snapshots only with --backup-public-key %s\n", printer.Printable(b.PublicKey))
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the cluster has also forgotten its public key. "+
+			"To keep encrypting snapshots, give each member --backup-public-key %s\n", printer.Printable(b.PublicKey))
 	}
 	return program.PrintResult(c, map[string]bool{"ended": true},
-		"the continuous backup has ended; its place keeps what it has\n")
+		"the continuous backup has ended; nothing was deleted from its destination\n")
 }
 
 func printBackupKey(c *cli.Context) error {
@@ -168,9 +169,9 @@ func printBackupKey(c *cli.Context) error {
 		return err
 	}
 	return program.PrintResult(c, map[string]string{"recovery_key": recovery, "public_key": public},
-		"# Keep this recovery key somewhere else than on this machine, such as in a password manager.\n"+
-			"# It is stored nowhere, and the backup cannot be read without it.\n%s\n"+
-			"# Then give all members this setting, with which encryption begins:\n# --backup-public-key %s\n",
+		"# Store this recovery key off this machine, for example in a password manager.\n"+
+			"# limpet keeps no copy, and the backup cannot be read without it.\n%s\n"+
+			"# Then give all members this setting to enable encryption:\n# --backup-public-key %s\n",
 		recovery, public)
 }
 
@@ -223,7 +224,7 @@ func sendBundle(c *cli.Context, bundle archive.Bundle, publicKey string) error {
 
 func backupFlagsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "flags", Usage: "print the flags of the backup that the cluster remembers",
+		Name: "flags", Usage: "print the backup flags that the cluster remembers",
 		Description: "The command asks the member on this machine, and prints one flag on each line, or\n" +
 			"nothing if the cluster has no backup.",
 		Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: printBackupFlags,

@@ -73,7 +73,7 @@ func TestBackupCommands(t *testing.T) {
 		_, err := limpet("backup", "status", "--endpoints", at)
 		return err != nil && strings.Contains(err.Error(), "has lost objects")
 	})
-	wantRefusal(t, "not whole", "backup", "verify", "--from", place)
+	wantRefusal(t, "is incomplete", "backup", "verify", "--from", place)
 }
 
 func TestBadBackupSettings(t *testing.T) {

@@ -37,28 +37,29 @@ const placeTimeout = time.Minute
 
 func backupEnableCommand() *cli.Command {
 	return &cli.Command{
-		Name: "enable", Usage: "set up an encrypted backup with k3s's files, and try a restore", ArgsUsage: "PLACE",
-		Description: "The command tries the place, prints a new recovery key, restarts the installed member\n" +
-			"with the backup, and restores that into a temporary file. Run it once, on any board:\n" +
-			"the other members, and those that join later, get the same settings.\n" +
-			"If the cluster has a key, the command uses that one, so you can also repeat it.\n\n" +
+		Name: "enable", Usage: "set up an encrypted backup with k3s's files, and test a restore", ArgsUsage: "PLACE",
+		Description: "PLACE is the backup destination: a directory or a bucket. The command tests it, prints a new\n" +
+			"recovery key, restarts the installed member, and tests a restore into a temporary file. Run\n" +
+			"it once, on any node: all members, including those that join later, get the same settings.\n" +
+			"If the cluster already has a key, the command keeps it, so it is safe to repeat.\n\n" +
 			"    sudo limpet backup enable /mnt/nas/limpet\n" +
 			"    sudo limpet backup enable 's3://boards/kitchen?endpoint=https://s3.example.org'\n\n" +
-			"It stores the keys of a bucket for the service. They come from the flags, from AWS_\n" +
-			"variables or root's ~/.aws/credentials, or the command asks for them.",
+			"The command stores a bucket's credentials for the service. It takes them from the flags,\n" +
+			"AWS_ variables or root's ~/.aws/credentials, or else asks for them.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "place", Usage: "the `PLACE`, instead of the argument"},
 			&cli.StringFlag{Name: "out", Aliases: []string{"key-out"}, TakesFile: true,
-				Usage: "write a new recovery key to this `FILE` instead of printing it; a key in the file is used"},
+				Usage: "write a new recovery key to this `FILE` instead of printing it; a key in it is reused"},
 			recoverykey.Flag(),
-			&cli.StringFlag{Name: "backup-public-key", Usage: "use this key of limpet backup key; no restore is tried"},
-			&cli.StringFlag{Name: "backup-include", Usage: "more files and folders to take along, comma-separated"},
-			&cli.BoolFlag{Name: "force", Usage: "restart the member even if the cluster stops meanwhile"},
+			&cli.StringFlag{Name: "backup-public-key",
+				Usage: "use this key from limpet backup key; skips the test restore"},
+			&cli.StringFlag{Name: "backup-include", Usage: "extra files and directories to back up, comma-separated"},
+			&cli.BoolFlag{Name: "force", Usage: "restart the member even if that makes the cluster unavailable"},
 			cmdline.TempFlag(), printer.OutputFlag(),
 		}, serverflags.S3KeyFlags()...),
 		Action: withArgumentOrFlag("place", 1, func(c *cli.Context, args []string) error {
 			if args[0] == "" {
-				return errors.New("PLACE is empty: give a folder, or s3://bucket/folder")
+				return errors.New("PLACE is empty: give a directory, or s3://bucket/prefix")
 			}
 			e := &backupEnabler{c: c, out: c.App.Writer, place: args[0]}
 			if c.String("output") == "json" {
@@ -105,13 +106,13 @@ func (e *backupEnabler) run() error {
 	}
 	proof, err := e.prove()
 	if err != nil {
-		return fmt.Errorf("the backup is set up, but not proven: %w. Keep the recovery key, "+
+		return fmt.Errorf("the backup is set up, but not verified: %w. Keep the recovery key, "+
 			"and run this command again with --recovery-key-file", err)
 	}
-	printFact(e.out, "files", "%d from this board", len(e.files.Files("/")))
+	printFact(e.out, "files", "%d from this node", len(e.files.Files("/")))
 	proof.printChecks(e.out)
 	if from := k3s.Installed().Source(k3s.Member{Config: &e.old}); from.Kind != "" {
-		printFact(e.out, "warning", "this backup lacks k3s's data, which is in %v; limpet k3s setup moves it", from)
+		printFact(e.out, "warning", "this backup lacks k3s's data, which is in %v; limpet k3s setup migrates it", from)
 	}
 	for _, f := range e.report.Findings.Problems() {
 		if f.Topic == finding.Backup && f.Level == finding.Warning {
@@ -120,8 +121,8 @@ func (e *backupEnabler) run() error {
 	}
 	for _, m := range e.report.Members {
 		if m.Answers && !m.IsWitness() && m.Version != e.c.App.Version {
-			printFact(e.out, "next", "%s runs another version; up to v0.4.0, run this command there, too, with "+
-				"--backup-public-key %s", printer.Printable(m.Name), e.publicKey)
+			printFact(e.out, "next", "%s runs another version; if that is v0.4.0 or older, "+
+				"also run this command there with --backup-public-key %s", printer.Printable(m.Name), e.publicKey)
 		}
 	}
 	return program.PrintResult(e.c, backupList{e.place, []backupCluster{proof}}, "backup in %s: enabled\n", e.place)
@@ -131,8 +132,8 @@ func (e *backupEnabler) run() error {
 func (e *backupEnabler) begin() (err error) {
 	file := cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)
 	if change.FindService(file) == nil || os.Geteuid() != 0 {
-		return errors.New("this command changes an installed service: run it with sudo on a board. " +
-			"Without a service, give limpet server --backup PLACE; see limpet help backup")
+		return errors.New("this command changes an installed service: run it with sudo on a node. Without a service, " +
+			"run limpet server --backup PLACE; see limpet help backup")
 	}
 	if e.change, err = change.Begin(file, e.out, e.c.App.ErrWriter); err != nil {
 		return err
@@ -141,7 +142,7 @@ func (e *backupEnabler) begin() (err error) {
 		return err
 	}
 	if e.report, err = server.AdminOf(e.old.DataDir).Report(e.c.Context); err != nil || e.report.Leader == "" {
-		return errors.New("the member does not serve, so its cluster's key is not known: run limpet doctor")
+		return errors.New("the member is not serving, so the cluster's backup key is unknown: run limpet doctor")
 	}
 	_, inFile, _ := e.change.Read() // InstalledConfig has returned the error
 	// A board with a shorter retention would remove what the others keep.
@@ -191,14 +192,14 @@ func (e *backupEnabler) prove() (proof backupCluster, _ error) {
 	lines, err := archive.Lines(e.c.Context, e.objects, strings.TrimLeft(e.report.Cluster, "0"))
 	lines = slices.DeleteFunc(lines, func(l *archive.Line) bool { return name != "" && l.Cluster() != name })
 	if len(lines) == 0 {
-		return proof, cmp.Or(err, errors.New("this board does not see it; mount the same disk on all boards"))
+		return proof, cmp.Or(err, errors.New("this node cannot see the backup; mount the same disk on all nodes"))
 	}
 	line := lines[len(lines)-1]
 	line.Keys = e.keys
 	proof, err = verifyLine(e.c, line)
 	if errors.Is(err, archive.ErrNoKey) || err == nil && !proof.Encrypted {
-		err = errors.New("another board still ships without this key; run this command there with " +
-			"--backup-public-key " + e.publicKey)
+		err = errors.New("another node still uploads without this key; " +
+			"run this command there with --backup-public-key " + e.publicKey)
 	}
 	return proof, err
 }
@@ -206,9 +207,9 @@ func (e *backupEnabler) prove() (proof backupCluster, _ error) {
 // awaitBase waits until a member has shipped all data to the place, for as long as that makes progress.
 // It returns the member's line, which an earlier release does not report.
 func (e *backupEnabler) awaitBase() (line string, _ error) {
-	progress := printer.NewProgressLine("shipping")
+	progress := printer.NewProgressLine("uploading")
 	defer progress.Clear()
-	shipped, reason := int64(0), "no member ships it; see limpet doctor"
+	shipped, reason := int64(0), "no member uploads it; see limpet doctor"
 	for since := time.Now(); time.Since(since) < placeTimeout; {
 		if !wait.Sleep(e.c.Done(), 250*time.Millisecond) {
 			return "", context.Cause(e.c.Context)

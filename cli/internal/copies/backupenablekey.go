@@ -34,18 +34,18 @@ func (e *backupEnabler) chooseKey() (err error) {
 	case given != nil && !slices.Contains(given, inUse):
 		e.publicKey = given[len(given)-1]
 	case given == nil && own != "" && own != inUse:
-		return fmt.Errorf("this board has the key %s, but its cluster has %s: "+
+		return fmt.Errorf("this node has the key %s, but its cluster has %s: "+
 			"choose one with --backup-public-key or --recovery-key-file", own, remembered)
 	case inUse != "":
 		e.publicKey = inUse
-		printFact(e.out, "key", "the cluster has one already, so keep its recovery key")
+		printFact(e.out, "key", "the cluster already has a key; keep its recovery key")
 	default:
 		if e.newKey, e.publicKey, err = archive.NewKey(); err == nil {
 			e.keys, err = archive.ParseRecoveryKeys(e.newKey)
 		}
 	}
 	if inUse != "" && inUse != e.publicKey {
-		printFact(e.out, "key", "it changes for all members. Keep the old recovery key for older copies")
+		printFact(e.out, "key", "the key changes for all members. Keep the old recovery key for older backups")
 	}
 	e.change.Set("backup-public-key", e.publicKey)
 	return err
@@ -54,7 +54,7 @@ func (e *backupEnabler) chooseKey() (err error) {
 // handOutKey returns nil only if the user has the new recovery key, or none was made.
 func (e *backupEnabler) handOutKey() error {
 	text := fmt.Sprintf("# The NEW recovery key for %s. Nothing can be restored without it.\n"+
-		"# Keep it away from this board, such as in a password manager. It is not shown again.\n%s\n",
+		"# Store it off this node, for example in a password manager. It is not shown again.\n%s\n",
 		e.place, e.newKey)
 	stdout, _ := os.Stdout.Stat()
 	null, _ := os.Stat(os.DevNull)
@@ -68,7 +68,7 @@ func (e *backupEnabler) handOutKey() error {
 			return fmt.Errorf("--out: %w", err)
 		}
 		_ = os.Lchown(file, owner.UID, owner.GID) // FAT has no owners
-		printFact(e.out, "key", "the recovery key is in %s: move that file off this board", file)
+		printFact(e.out, "key", "the recovery key is in %s: move that file off this node", file)
 		return nil
 	case e.c.String("output") == "json" || os.SameFile(stdout, null):
 		return errors.New("the new recovery key cannot be shown in this output: give --out FILE")

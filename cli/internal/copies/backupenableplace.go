@@ -28,7 +28,7 @@ func (e *backupEnabler) openPlace() error {
 	e.change.Set("backup", e.place)
 	isBucket := backup.IsBucket(e.place)
 	if isBucket && member.Given() && !member.SameStore(store) {
-		return errors.New("the member's snapshots go to another store, and it has keys for only one: use that store")
+		return errors.New("the member's snapshots go to another S3 endpoint, and it supports only one: use that one")
 	}
 	for name := range e.change.Flags() {
 		if strings.HasPrefix(name, "s3-") && !member.Given() && (!isBucket || !member.SameStore(store)) {
@@ -71,10 +71,10 @@ func (e *backupEnabler) bucketSettings(member backup.S3) (store backup.S3, err e
 	switch {
 	case err != nil:
 	case store.AccessKey == "":
-		err = errors.New("the bucket's keys are missing: give --s3-credentials-file FILE. sudo drops variables, " +
-			"unless you write sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY")
+		err = errors.New("the bucket's credentials are missing: give --s3-credentials-file FILE. " +
+			"sudo drops variables, unless you write sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY")
 	case store.SessionToken != "":
-		err = errors.New("these keys are temporary, so the backup would stop: give keys without a session token")
+		err = errors.New("temporary credentials would expire and stop the backup: omit the session token")
 	}
 	return store, err
 }
@@ -83,7 +83,7 @@ func (e *backupEnabler) tryBucket() error {
 	ctx, cancel := context.WithTimeout(e.c.Context, placeTimeout)
 	defer cancel()
 	name := "trial-" + e.report.Member
-	if err := e.objects.Write(ctx, name, []byte("limpet backup enable has tried this place.\n")); err != nil {
+	if err := e.objects.Write(ctx, name, []byte("limpet backup enable has tested this destination.\n")); err != nil {
 		return err
 	}
 	_, readErr := e.objects.Read(ctx, name, 1)

@@ -17,9 +17,9 @@ func backupPlaceFlags() []cli.Flag {
 	return slices.Concat([]cli.Flag{
 		&cli.StringFlag{Name: "place", Aliases: []string{"from", "backup"}, TakesFile: true,
 			EnvVars: []string{"LIMPET_BACKUP"},
-			Usage:   "`PLACE` of the backup: a folder or s3://bucket/folder (default: that of the installed member)"},
+			Usage:   "`PLACE` of the backup: a directory or s3://bucket/prefix (default: the installed member's)"},
 		&cli.StringFlag{Name: "cluster", Aliases: []string{"cluster-name"},
-			Usage: "`ID` or name of the cluster, if the place has several"},
+			Usage: "`ID` or name of the cluster, if the destination has several"},
 	}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()})
 }
 

@@ -31,9 +31,9 @@ func backupStatusCommand() *cli.Command {
 	flags := slices.DeleteFunc(backupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
 	return &cli.Command{
 		Name: "status", Usage: "show how far behind the backup is, how far back it goes, and what it costs",
-		Description: "The command asks a member, and lists the newest generations; with -o json, it lists all.\n" +
-			"It exits with 1 if no member can ship, or the place lacks what was shipped. Without a\n" +
-			"member, use limpet backup list.",
+		Description: "The command asks a member, and lists the newest generations; with -o json, it lists all. It\n" +
+			"exits with 1 if no member can upload, or if uploaded data is missing from the destination.\n" +
+			"Without a member, use limpet backup list.",
 		Flags: append(connect.ClientFlags(5*time.Second), flags...), Action: showBackupStatus,
 	}
 }
@@ -49,11 +49,12 @@ func showBackupStatus(c *cli.Context) error {
 	}
 	m := report.ShippingMember()
 	if m == nil && report.Backup != nil {
-		return fmt.Errorf("the backup in %s has stopped: no member that answers ships it; see limpet status", report.Backup.Place)
+		return fmt.Errorf("the backup in %s has stopped: no reachable member uploads it; see limpet status",
+			report.Backup.Place)
 	}
 	if m == nil {
-		return errors.New("no member that answers has a continuous backup: " +
-			"run limpet backup enable PLACE, or start them with --backup PLACE; see limpet help backup")
+		return errors.New("no reachable member has a continuous backup: run limpet backup enable PLACE, " +
+			"or start the members with --backup PLACE; see limpet help backup")
 	}
 	st := backupStatus{Member: m.Name, BackupReport: m.Backup}
 	from := cmp.Or(st.FullPlace, st.Place)
@@ -73,16 +74,17 @@ func showBackupStatus(c *cli.Context) error {
 			st.MonthlyCost.AddLooks(time.Duration(st.IntervalMs) * time.Millisecond)
 		}
 		if n := len(s.Ranges); st.Revision > 0 && (n == 0 || s.Ranges[n-1].To < st.Revision) {
-			return fmt.Errorf("%s has lost objects, and cannot restore revision %d: if this lasts for ten minutes, restart %s, which then ships what is missing", place, st.Revision, st.Member)
+			return fmt.Errorf("%s has lost objects, and cannot restore revision %d: if this lasts for ten minutes, "+
+				"restart %s, which then uploads the missing data", place, st.Revision, st.Member)
 		}
 		return nil
 	})
 	state := m.BackupState()
 	if err != nil && st.LagMs == 0 {
-		state = "the member has shipped everything, but the place does not confirm that"
+		state = "the member has uploaded everything, but the destination does not confirm it"
 	}
 	if err == nil && st.Error != "" {
-		err = errors.New("no member can ship the backup")
+		err = errors.New("no member can upload the backup")
 	}
 	if c.String("output") == "json" {
 		return errors.Join(printer.JSON(c.App.Writer, st), err)
@@ -98,7 +100,7 @@ func showBackupStatus(c *cli.Context) error {
 			printFact(&text, "older", "%s more; limpet backup list shows all", plural.Count(n, "generation"))
 		}
 		if st.Contents.Unlisted > 0 && st.OldestMs > 0 {
-			printFact(&text, "", "the oldest moment is %s", backupplace.MomentText(time.UnixMilli(st.OldestMs)))
+			printFact(&text, "", "the oldest restore point is %s", backupplace.MomentText(time.UnixMilli(st.OldestMs)))
 		}
 		printMonthlyCost(&text, st.MonthlyCost)
 	}
@@ -110,7 +112,7 @@ func printMonthlyCost(w io.Writer, cost *archive.Cost) {
 		printFact(w, "a month", "the cost is known after a minute")
 		return
 	}
-	printFact(w, "a month", "about %s shipped, %s, %s, %s",
+	printFact(w, "a month", "about %s uploaded, %s, %s, %s",
 		printer.SizeText(cost.Bytes), plural.Count(cost.Writes, "write"), plural.Count(cost.Lists, "list"),
 		plural.Count(cost.Deletes, "delete"))
 	printFact(w, "", "for checks, about %s read back, %s, and %s of listings",
@@ -142,13 +144,13 @@ func printSummary(w io.Writer, s archive.Summary) {
 		printFact(w, "no key", "another recovery key is needed for %s", backupplace.RangeText(r))
 	}
 	if len(s.Ranges)+len(s.OtherKeyRanges) == 0 {
-		printFact(w, "restores", "nothing: no base is complete")
+		printFact(w, "restores", "nothing: no full backup is complete")
 	}
 	for _, r := range s.Gaps {
 		printFact(w, "gap", "%s", backupplace.RangeText(r))
 	}
 	if len(s.Gaps) > 0 {
-		printFact(w, "", "in a gap, keys are exact; leases, users, alarms and v2 keys are as of its end")
+		printFact(w, "", "in a gap, keys are exact; leases, users, alarms and v2 keys are as of the end of the gap")
 	}
 	if s.FilesRevision > 0 {
 		printFact(w, "files", "last changed at revision %d", s.FilesRevision)

@@ -17,9 +17,9 @@ import (
 	"limpet/sqlstore"
 )
 
-var errNotWhole = errors.New("the backup is not whole; if its newest changes cannot be restored, the member that " +
-	"ships finds that within a generation, and ships all data again; to have it now, remove the damaged objects and " +
-	"restart that member. Older generations stay incomplete until the retention removes them")
+var errNotWhole = errors.New("the backup is incomplete. If its newest changes cannot be restored, the uploading " +
+	"member notices that within a generation, and uploads all data again. To force that now, " +
+	"remove the corrupt objects and restart that member. Older generations stay incomplete until they expire")
 
 func verifyBackup(c *cli.Context) error {
 	keys, err := readRecoveryKeys(c)
@@ -32,7 +32,7 @@ func verifyBackup(c *cli.Context) error {
 			l.Keys = keys
 			result, err := verifyLine(c, l)
 			if err == nil && result.FilesRevision > 0 && result.HasK3sToken != nil && !*result.HasK3sToken {
-				err = errors.New("its files lack the k3s token: run limpet doctor on a k3s server")
+				err = errors.New("the included files lack the k3s token: run limpet doctor on a k3s server")
 			}
 			if err != nil {
 				failed = fmt.Errorf("cluster %s: %w", l.Cluster(), err)
@@ -61,13 +61,13 @@ func (s backupCluster) printChecks(w io.Writer) {
 		printFact(w, "checked", "all hashes, and a restore of revision %d with %s",
 			s.Restored.Revision, plural.Count(s.Restored.Keys, "key"))
 	} else if len(s.Ranges) > 0 {
-		printFact(w, "checked", "all hashes; to try a restore and check the files, give --recovery-key-file")
+		printFact(w, "checked", "all hashes; to test a restore and check the files, give --recovery-key-file")
 	}
 	if s.HasK3sToken != nil && *s.HasK3sToken {
 		printFact(w, "k3s", "the backup has the token that this data needs")
 	} else if s.HasK3sToken != nil {
-		printFact(w, "warning", "the backup lacks the token with which k3s can read this data: "+
-			"run limpet backup enable on a server of k3s")
+		printFact(w, "warning", "the backup lacks the token that k3s needs to read this data: "+
+			"run limpet backup enable on a k3s server")
 	}
 }
 
@@ -92,7 +92,7 @@ func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err erro
 	case errors.Is(err, archive.ErrNoKey) && len(l.Keys) == 0, errors.Is(err, archive.ErrNotInBackup):
 		err = nil
 	case sqlstore.IsDiskFull(err):
-		return result, fmt.Errorf("%w; name a folder with space for the database with --temp-dir", err)
+		return result, fmt.Errorf("%w; set --temp-dir to a directory with space for the database", err)
 	case !errors.Is(err, archive.ErrNoKey):
 		return result, err
 	}

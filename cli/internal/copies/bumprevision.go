@@ -51,8 +51,8 @@ func (b *bumpValue) String() string {
 func bumpFlag(byDefault bumpValue) cli.Flag {
 	return &cli.GenericFlag{
 		Name: "bump-revision", Value: &byDefault,
-		Usage: "add this to revisions, and more if clients are known to have seen the result; " +
-			"auto: begin above all that they can have seen; 0: keep the revisions",
+		Usage: "raise revisions by this number, or more if clients are known to have seen the resulting ones; " +
+			"auto: start above any revision that clients can have seen; 0: keep the revisions",
 	}
 }
 
@@ -76,8 +76,8 @@ func restoringOf(c *cli.Context, database string) server.Restoring {
 func installedMembers(c *cli.Context) []server.Config {
 	m, err := connect.FindInstalledMember()
 	if err != nil {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: the member's places are not searched for later revisions, "+
-			"since its settings cannot be read: %v\n", errors.Unwrap(err))
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: cannot search the member's backups and snapshots for "+
+			"later revisions, since its settings cannot be read: %v\n", errors.Unwrap(err))
 	}
 	if m == nil {
 		return nil

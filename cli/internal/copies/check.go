@@ -32,21 +32,21 @@ const maxListed = 20
 func CheckCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "check",
-		Usage: "find damage in a data directory, and save what is good if the member does not start",
-		Description: "Reads the database, the log, the small files and the kept snapshots of a member, or the\n" +
-			"files of a witness, from the disk. It lists what is damaged, and says what to do. It writes\n" +
-			"nothing, and the member may run:\n\n" +
+		Usage: "find corruption in a data directory, and salvage a member that does not start",
+		Description: "Reads a member's database, log, small files and local snapshots from the disk, or the files\n" +
+			"of a witness. It lists what is corrupt, and says what to do. It writes nothing, so the\n" +
+			"member can keep running:\n\n" +
 			"    sudo limpet check\n\n" +
-			"The exit status is 0 if all is whole, 4 if there is damage, and 1 if the check has failed.\n\n" +
-			"A member of a cluster repairs itself from the others. If a sole member does not start, run:\n\n" +
+			"The exit status is 0 if everything is intact, 4 if it finds corruption, and 1 if it fails.\n\n" +
+			"A member of a cluster repairs itself from the others. If a standalone member does not start:\n\n" +
 			"    sudo limpet check --salvage\n\n" +
-			"That builds new data from what is good in the database, the log, the backup and the\n" +
-			"snapshots, and lists what is lost, also in lost.txt. The damaged files are kept in the folder\n" +
-			"before-salvage. Revisions go on higher and the history is dropped, as after a restore.\n" +
-			"Then start the member as before. If the command is interrupted, run it again.",
+			"That builds a new database from the intact parts of the database, the log, the backup and\n" +
+			"the snapshots. It lists the losses, and saves the list as lost.txt. The corrupt files are\n" +
+			"kept in the directory before-salvage. As after a restore, revisions are raised and the\n" +
+			"history is dropped. Then start the member as before. If the salvage is interrupted, repeat it.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
-			&cli.BoolFlag{Name: "salvage", Usage: "replace the data of a stopped, sole member by what is good in it"},
+			&cli.BoolFlag{Name: "salvage", Usage: "rebuild a stopped, standalone member from its intact data"},
 			recoverykey.Flag(),
 			printer.OutputFlag(),
 		},
@@ -188,13 +188,13 @@ func printSalvaged(w io.Writer, s server.Salvaged) error {
 	}
 	printRevisionNotes(w, s.Notes, s.Warnings)
 	if s.Resumed {
-		printList(w, "finished an interrupted salvage, which has noted", s.Losses, s.LossesFile)
+		printList(w, "finished an interrupted salvage, which reported", s.Losses, s.LossesFile)
 	} else {
 		printLosses(w, s)
 		_, _ = fmt.Fprintf(w, "salvaged %s; the member is now cluster %s, at revision %d\n",
 			plural.Count(s.Keys, "key"), s.ClusterID, s.Revision)
 	}
-	_, err := fmt.Fprintf(w, "the damaged files are in %s; remove that folder when all works\n"+
+	_, err := fmt.Fprintf(w, "the damaged files are in %s; delete that directory once everything works\n"+
 		"start the member as before, and replace the card or disk\n%s", s.OldFiles, restartClientsText)
 	return err
 }

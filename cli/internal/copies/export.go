@@ -33,23 +33,21 @@ func ExportCommand() *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "copy the data to an etcd, or into a file", ArgsUsage: "[FILE]",
 		Description: "There are three ways to export.\n\n" +
-			"--format etcd-snapshot writes a snapshot from which etcdutl can restore an etcd, 3.6\n" +
-			"or later. It has all keys with their revisions and history, leases, users and roles.\n" +
-			"So clients that remember revisions, like the components of Kubernetes, can continue.\n" +
-			"Keys of the v2 API are not exported.\n\n" +
+			"--format etcd-snapshot writes a snapshot that etcdutl can restore for etcd 3.6 or later. It\n" +
+			"contains all keys with their revisions and history, leases, users and roles. So clients that\n" +
+			"remember revisions, like the components of Kubernetes, can continue. Keys of the v2 API are\n" +
+			"not exported.\n\n" +
 			"    limpet export --format etcd-snapshot --out etcd.db\n" +
 			"    limpet export --format etcd-snapshot --snapshot backup.db --out etcd.db\n" +
 			"    etcdutl snapshot restore etcd.db --data-dir /var/lib/etcd\n\n" +
-			"The first command reads from a running member, the second one from a snapshot that\n" +
-			"limpet snapshot save has written. The disk of FILE needs space for twice the data. A\n" +
-			"copy of limpet's database is part of that. It is removed at the end, and --temp-dir\n" +
-			"puts it on another disk.\n\n" +
-			"--to copies the keys of a running limpet, as they are at one revision, to a running\n" +
-			"etcd. Leases keep their remaining time. Then the command compares both sides key by\n" +
-			"key. The etcd assigns new revisions, so clients that remember revisions, like the\n" +
-			"components of Kubernetes, must be restarted. Users and roles are not copied. To\n" +
-			"continue an interrupted copy, add --force: it skips keys that are the same on both\n" +
-			"sides.\n\n" +
+			"The first command reads from a running member, the second from a file written by\n" +
+			"limpet snapshot save. The disk of FILE needs space for twice the data, including a temporary\n" +
+			"copy of limpet's database. --temp-dir puts that copy on another disk.\n\n" +
+			"--to copies the keys of a running limpet, as they are at one revision, to a running etcd.\n" +
+			"Leases keep their remaining time. Then the command compares both sides key by key. etcd\n" +
+			"assigns new revisions, so clients that remember revisions, like the components of\n" +
+			"Kubernetes, must be restarted. Users and roles are not copied. To continue an interrupted\n" +
+			"copy, add --force: it skips keys that are the same on both sides.\n\n" +
 			"    limpet export --to http://127.0.0.1:12379\n" +
 			"    limpet export --to https://etcd1:2379 --to-cacert ca.crt --to-cert c.crt --to-key c.key --prefix /registry/\n\n" +
 			"--out without --format writes the keys as JSON, one per line.\n\n" +
@@ -59,9 +57,11 @@ func ExportCommand() *cli.Command {
 			&cli.StringFlag{Name: "prefix", Usage: "only keys that begin with this"},
 			&cli.StringFlag{Name: "out", Usage: "`FILE` to write, instead of --to; - prints the keys as JSON"},
 			&cli.StringFlag{Name: "format", Usage: "etcd-snapshot: write a snapshot for etcd into FILE"},
-			&cli.StringFlag{Name: "snapshot", Usage: "with --format: read this snapshot of limpet, a file or s3://bucket/folder/NAME, instead of a running member"},
+			&cli.StringFlag{Name: "snapshot", Usage: "with --format: read this limpet snapshot, " +
+				"a file or s3://bucket/prefix/NAME, instead of a running member"},
 			recoverykey.Flag(),
-			&cli.StringFlag{Name: "temp-dir", Usage: "with --format: folder for a temporary copy of the database (default: that of FILE)"},
+			&cli.StringFlag{Name: "temp-dir",
+				Usage: "with --format: directory for a temporary copy of the database (default: that of FILE)"},
 			&cli.BoolFlag{Name: "force", Usage: "write even if the target has keys with the prefix, or if the file exists"},
 		}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()}),
 		Action: cmdline.CancelOnSignal(func(c *cli.Context) error {
@@ -116,7 +116,7 @@ func exportKeys(c *cli.Context) error {
 		err = copyToEtcd(there, c, from, target)
 	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
-		err = fmt.Errorf("%w; the user needs the right to read all keys of --prefix, and to write them at the target", err)
+		err = fmt.Errorf("%w; the user must be able to read all keys of --prefix, and write them at the target", err)
 	}
 	return connect.WithConnectionLoss(there, err)
 }

@@ -39,7 +39,8 @@ func TestExportOfAPrefix(t *testing.T) {
 	for _, args := range [][]string{
 		{"--out", "-"}, {"--prefix", "/a", "--out", "-"}, {"--to", to, "--to-user", "root:r", "--force"},
 	} {
-		if _, err := limpet(append(alice, args...)...); err == nil || !strings.Contains(err.Error(), "permission denied; the user needs the right to read all keys of --prefix") {
+		_, err := limpet(append(alice, args...)...)
+		if err == nil || !strings.Contains(err.Error(), "permission denied; the user must be able to read all keys") {
 			t.Errorf("export %q: got %v, want it refused", args, err)
 		}
 	}

@@ -92,7 +92,7 @@ func checkSnapshotFile(c *cli.Context, args []string) (string, error) {
 		return "", fmt.Errorf("FILE: %w", err)
 	}
 	if info, err := os.Stat(file); err == nil && info.IsDir() {
-		return "", fmt.Errorf("%s is a folder; give a file in it", file)
+		return "", fmt.Errorf("%s is a directory; give a file in it", file)
 	}
 	if err := backup.CheckFile(file); err != nil {
 		return "", err
@@ -119,10 +119,12 @@ func exportFromSnapshot(c *cli.Context, from, spool, file string) (err error) {
 		return err
 	}
 	if contents.Etcd {
-		return errors.Join(fmt.Errorf("%s is a snapshot of etcd already; --snapshot converts one of limpet", from), db.Close())
+		return errors.Join(fmt.Errorf("%s is already an etcd snapshot; --snapshot needs a limpet snapshot", from),
+			db.Close())
 	}
 	if !contents.Hashed {
-		return errors.Join(fmt.Errorf("%s has no hash, so it cannot be checked: give a snapshot of limpet snapshot save, or start the member and export from it", from), db.Close())
+		return errors.Join(fmt.Errorf("%s has no hash, so it cannot be checked: "+
+			"give a file from limpet snapshot save, or start the member and export from it", from), db.Close())
 	}
 	return errors.Join(writeEtcdSnapshot(c, db.Path, contents, file), db.Close())
 }
@@ -140,7 +142,8 @@ func writeEtcdSnapshot(c *cli.Context, database string, contents *backup.Content
 	case errors.Is(err, syscall.ENOSPC):
 		err = fmt.Errorf("the disk of %s is full: free some space, or give a FILE on another disk (%w)", filepath.Dir(file), err)
 	case errors.Is(err, syscall.ENOMEM):
-		err = fmt.Errorf("%w: the file is too large for a machine with 32 bits; run the command on one with 64 bits, with --endpoints or --snapshot", err)
+		err = fmt.Errorf("%w: the file is too large for a 32-bit machine; run the command on a 64-bit one, "+
+			"with --endpoints or --snapshot", err)
 	}
 	if err != nil {
 		return errors.Join(err, draft.Drop())

@@ -57,7 +57,7 @@ func TestExportForEtcd(t *testing.T) {
 		{"name the file to write", live},
 		{"name the file to write", append(live, "a", "b")},
 		{"exists: choose another name", append(live, file)},
-		{"is a folder", append(live, dir)},
+		{"is a directory", append(live, dir)},
 		{"standard output", append(live, "-")},
 		{"omit either --prefix", append(live, "--prefix", "/a", text+".new")},
 		{"--out and FILE are both given", append(live, "--out", "x", text+".new")},
@@ -67,7 +67,8 @@ func TestExportForEtcd(t *testing.T) {
 		{"only work with --format", []string{"export", "--snapshot", backup, "--out", text + ".new"}},
 		{"takes an argument only with --format", []string{"export", text + ".new"}},
 		{"the snapshot is damaged", []string{"export", "--format", "etcd-snapshot", "--snapshot", text, text + ".new"}},
-		{"is a snapshot of etcd already", []string{"export", "--format", "etcd-snapshot", "--snapshot", file, text + ".new"}},
+		{"is already an etcd snapshot",
+			[]string{"export", "--format", "etcd-snapshot", "--snapshot", file, text + ".new"}},
 		{"is also the snapshot to read", []string{"export", "--format", "etcd-snapshot", "--snapshot", backup, "--force", backup}},
 	} {
 		if _, err := limpet(c.args...); err == nil || !strings.Contains(err.Error(), c.want) {

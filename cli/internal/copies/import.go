@@ -32,12 +32,12 @@ import (
 func ImportCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name:  "import",
-		Usage: "make a data directory from k3s's SQLite file, an etcd or a kine",
-		Description: "Revisions stay the same, so Kubernetes can continue where it was. The source is only\n" +
-			"read. The command reads the written data again and compares it with the source. limpet\n" +
-			"server cannot start with the data directory before all data is complete and on disk.\n\n" +
-			"If the data is above half of the quota, only the current keys and the recent history\n" +
-			"are taken. Import on one member only: the others join it with empty data directories.",
+		Usage: "create a data directory from k3s's SQLite file, from etcd or from kine",
+		Description: "Revisions stay the same, so Kubernetes can continue where it was. The source is only read.\n" +
+			"The command reads the written data again and compares it with the source. limpet server\n" +
+			"cannot start with the data directory until all data is complete and on disk.\n\n" +
+			"If the data exceeds half of the quota, only the current keys and the recent history are\n" +
+			"imported. Import on one member only: the others join it with empty data directories.",
 		Subcommands: cmdline.AllCancelOnSignal(importKineCommand(version), importEtcdCommand(version)),
 	}
 }
@@ -45,15 +45,15 @@ func ImportCommand(version string) *cli.Command {
 func importKineCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name:      "kine",
-		Usage:     "import k3s's own datastore, while k3s is stopped",
+		Usage:     "import k3s's SQLite datastore, while k3s is stopped",
 		ArgsUsage: "STATE.DB",
 		Description: "Stop k3s first. The command refuses a file that k3s has open.\n\n" +
 			"    systemctl stop k3s\n" +
 			"    limpet import kine --data-dir /var/lib/limpet /var/lib/rancher/k3s/server/db/state.db\n" +
 			"    limpet server --data-dir /var/lib/limpet\n\n" +
-			"kine does not store the versions of keys. They are counted in the history that it has\n" +
-			"kept. For keys that expire, kine stores how long they live, but not since when. Their\n" +
-			"time begins again when limpet starts.",
+			"kine does not store the versions of keys. The import counts them in the history that kine\n" +
+			"has kept. For keys that expire, kine stores the TTL, but not its start. So the TTL restarts\n" +
+			"when limpet starts.",
 		Flags: importFlags(),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
@@ -70,20 +70,21 @@ func importEtcdCommand(version string) *cli.Command {
 		Name:      "etcd",
 		Usage:     "import a snapshot, the file of a stopped member, or a running etcd or kine",
 		ArgsUsage: "[SNAPSHOT.DB]",
-		Description: "From a running etcd, the command takes all data as it is at one moment: keys with\n" +
-			"their history, leases, users and roles. Later changes are not imported. If\n" +
-			"authentication is enabled, only root may do this.\n\n" +
+		Description: "From a running etcd, the command imports all data as of one moment: keys with their history,\n" +
+			"leases, users and roles. Later changes are not imported. If authentication is enabled, only\n" +
+			"root may do this.\n\n" +
 			"    limpet import etcd --data-dir /var/lib/limpet --endpoints https://10.0.0.1:2379 --cacert ca.crt --cert c.crt --key c.key\n" +
 			"    etcdctl snapshot save snapshot.db; limpet import etcd --data-dir /var/lib/limpet snapshot.db\n\n" +
 			"From a stopped member, import the file member/snap/db in its data directory. The\n" +
 			"member must have been stopped normally. If it was killed, its log has more data, and\n" +
 			"the file is refused. Keys of the v2 API are not imported.\n\n" +
-			"A server without snapshots, such as kine or k8s-dqlite, gives its current keys with\n" +
-			"their revisions. For k3s on PostgreSQL or MySQL, stop k3s, and run kine in its place:\n\n" +
+			"From a server without snapshots, such as kine or k8s-dqlite, the command imports the current\n" +
+			"keys with their revisions. For k3s on PostgreSQL or MySQL, stop k3s, and run kine instead:\n\n" +
 			"    kine --endpoint postgres://USER:PASSWORD@HOST/DATABASE --listen-address unix:///run/kine.sock &\n" +
 			"    limpet import etcd --data-dir /var/lib/limpet --endpoints unix:///run/kine.sock",
 		Flags: slices.Concat(importFlags(), connect.RemoteFlags("endpoints", "", "client URLs of a running etcd, instead of a file; comma-separated"), []cli.Flag{
-			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for an answer, and for an etcd that stops to answer during the import", Value: 10 * time.Second},
+			&cli.DurationFlag{Name: "timeout",
+				Usage: "how long to wait for an answer, at the start and during the import", Value: 10 * time.Second},
 		}),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
@@ -109,18 +110,21 @@ func importFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "data-dir", Usage: "data directory to make; must be empty or not exist", EnvVars: serverflags.EnvVars("data-dir")},
 		&cli.StringFlag{Name: "name", Usage: "name of the new member (default: the machine's name)"},
-		&cli.StringFlag{Name: "wal-dir", Usage: "folder for the raft log, the same as for limpet server", EnvVars: serverflags.EnvVars("wal-dir")},
+		&cli.StringFlag{Name: "wal-dir", Usage: "directory for the raft log, as for limpet server",
+			EnvVars: serverflags.EnvVars("wal-dir")},
 		&cli.StringFlag{Name: "token", Usage: "the new cluster's secret (default: a new one)", EnvVars: serverflags.EnvVars("token")},
 		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
 		&cli.GenericFlag{
 			Name: "quota-backend-bytes", Value: new(cmdline.Amount),
 			EnvVars: serverflags.EnvVars("quota-backend-bytes"),
-			Usage:   "quota of the new member; -1 takes all history", DefaultText: "the installed member's, or 2GiB",
+			Usage:   "quota of the new member; -1 imports all history", DefaultText: "the installed member's, or 2GiB",
 		},
 		&cli.StringFlag{Name: "replaces", Usage: "`ID` of the cluster in the backup that the new one replaces"},
 		bumpFlag(bumpValue{}),
-		&cli.BoolFlag{Name: "mark-compacted", Usage: "mark all imported revisions as compacted, so that clients that watch must list again"},
-		&cli.StringFlag{Name: "temp-dir", Usage: "folder for temporary files, with space for the database (default: beside the data directory; with --dry-run, the system's)"},
+		&cli.BoolFlag{Name: "mark-compacted",
+			Usage: "mark all imported revisions as compacted, so that watchers must list again"},
+		&cli.StringFlag{Name: "temp-dir", Usage: "directory for temporary files, " +
+			"with space for the database (default: next to the data directory; with --dry-run, the system's)"},
 		&cli.BoolFlag{Name: "dry-run", Usage: "only read the source and print a summary"},
 		printer.OutputFlag(),
 	}
@@ -148,7 +152,7 @@ var sqlAddress = regexp.MustCompile(`^(postgres|postgresql|mysql|nats)://`)
 // the path of the source, or "" if the source is a server.
 func runImport(c *cli.Context, version, file string, open func(*importFolder) (migrate.Source, error)) (err error) {
 	if sqlAddress.MatchString(file + c.String("endpoints")) {
-		return errors.New("limpet does not read that database itself: run kine on it, and import from kine; " +
+		return errors.New("limpet cannot read that database directly: run kine on it, and import from kine; " +
 			"limpet import etcd --help has the commands")
 	}
 	if err := checkLocalPath("the file to import", file); err != nil {
@@ -156,7 +160,7 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 	}
 	dir, temp, dry := c.String("data-dir"), c.String("temp-dir"), c.Bool("dry-run")
 	if dir == "" {
-		return errors.New("--data-dir is missing: give the folder of the new member")
+		return errors.New("--data-dir is missing: give the new member's data directory")
 	}
 	if err := server.MayRestore(newMemberConfig(c, version), bumpOf(c).by); err != nil {
 		return err
@@ -222,8 +226,8 @@ func copySource(c *cli.Context, src migrate.Source, file string, progress migrat
 	}
 	info, err := os.Stat(file)
 	if err == nil && quota > 0 && info.Size() > settings.NearlyFull(quota) {
-		s.Notes = append(s.Notes, fmt.Sprintf("the database has %s, and limpet refuses writes at its quota of %s: "+
-			"start it with --quota-backend-bytes %d",
+		s.Notes = append(s.Notes, fmt.Sprintf("the database size is %s, "+
+			"and limpet refuses writes at its quota of %s: start it with --quota-backend-bytes %d",
 			printer.SizeText(info.Size()), printer.SizeText(quota), 2*info.Size()))
 	}
 	return s, err

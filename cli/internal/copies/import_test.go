@@ -35,7 +35,8 @@ func TestImportAndExportRefuse(t *testing.T) {
 		{"token is not hexadecimal", []string{"import", "etcd", text, "--data-dir", dir, "--token", "none"}},
 		{"name one target", []string{"export"}},
 		{"name one target", []string{"export", "--to", "http://127.0.0.1:1", "--out", "-"}},
-		{"--to-cert and --to-key belong together", []string{"export", "--endpoints", "http://127.0.0.1:1", "--timeout", "10ms", "--to", "x", "--to-cert", "y"}},
+		{"--to-cert and --to-key must be given together", []string{"export", "--endpoints", "http://127.0.0.1:1",
+			"--timeout", "10ms", "--to", "x", "--to-cert", "y"}},
 	} {
 		_, err := limpet(c.args...)
 		if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -139,22 +140,22 @@ func TestImportKeepsFilesOfOthers(t *testing.T) {
 		{"a folder of somebody's", func(dir string) (string, string) {
 			write(dir + ".import/limpet.db")
 			return dir + ".import/limpet.db", dir + ".not"
-		}, "which it did not make"},
+		}, "did not create it"},
 		{"the source in it", func(dir string) (string, string) {
 			write(dir + ".import/snapshot.db")
 			return dir + ".import/snapshot.db", dir + ".import/snapshot.db"
-		}, "move it to another folder"},
+		}, "move it elsewhere"},
 		{"what an import has left as a source", func(dir string) (string, string) {
 			leaveInterruptedImport(t, dir)
 			return dir + ".import/snapshot.db", dir + ".import/snapshot.db"
-		}, "move it to another folder"},
+		}, "move it elsewhere"},
 		{"by another name", func(dir string) (string, string) {
 			leaveInterruptedImport(t, dir)
 			if err := os.Symlink(dir+".import/snapshot.db", dir+".link"); err != nil {
 				t.Fatal(err)
 			}
 			return dir + ".import/snapshot.db", dir + ".link"
-		}, "move it to another folder"},
+		}, "move it elsewhere"},
 		{"somebody's file beside", func(dir string) (string, string) {
 			leaveInterruptedImport(t, dir)
 			write(dir + ".import/limpet.db.mine")
@@ -168,7 +169,7 @@ func TestImportKeepsFilesOfOthers(t *testing.T) {
 				t.Fatal(err)
 			}
 			return elsewhere + "/snapshot.db", dir + ".not"
-		}, "cannot be created"},
+		}, "cannot create the temporary directory"},
 	} {
 		dir := filepath.Join(sim.TempDir(t), "limpet")
 		file, source := c.make(dir)

@@ -50,7 +50,8 @@ func openImportFolder(dataDir, temp, source string) (*importFolder, error) {
 
 func (folder *importFolder) createBesideDataDir(source string) error {
 	if source != "" && folder.contains(source) {
-		return fmt.Errorf("%s is in %s, where limpet import removes old files: move it to another folder first", source, folder.path)
+		return fmt.Errorf("%s is in %s, where limpet import removes old files: move it elsewhere first",
+			source, folder.path)
 	}
 	if err := os.MkdirAll(filepath.Dir(folder.path), 0o700); err != nil {
 		return folder.explainCreateError(err)
@@ -64,9 +65,10 @@ func (folder *importFolder) createBesideDataDir(source string) error {
 // explainCreateError adds what to do if the folder cannot be created.
 func (folder *importFolder) explainCreateError(err error) error {
 	if errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.EROFS) {
-		return fmt.Errorf("limpet import needs a folder beside the data directory, and cannot create it: %w; name another folder with --temp-dir, or run the command as root: the owner of the data directory will own the files", err)
+		return fmt.Errorf("cannot create a temporary directory next to the data directory: %w; give --temp-dir, "+
+			"or run the command as root: the owner of the data directory will own the files", err)
 	}
-	return fmt.Errorf("the folder for temporary files cannot be created: %w", err)
+	return fmt.Errorf("cannot create the temporary directory: %w", err)
 }
 
 func (folder *importFolder) lockAndCheck() error {
@@ -81,11 +83,13 @@ func (folder *importFolder) lockAndCheck() error {
 		return folder.writeMarker()
 	}
 	if !slices.ContainsFunc(there, func(e os.DirEntry) bool { return e.Name() == importMarkerName }) {
-		return fmt.Errorf("limpet import needs the folder %s, which it did not make: it has %s; move the folder away, or give another --data-dir", folder.path, there[0].Name())
+		return fmt.Errorf("limpet import needs the directory %s, but did not create it, and it contains %s; "+
+			"move it away, or give another --data-dir", folder.path, there[0].Name())
 	}
 	for _, e := range there {
 		if e.Name() != importMarkerName && !slices.Contains(folder.files(), filepath.Join(folder.path, e.Name())) {
-			return fmt.Errorf("limpet import needs the folder %s, but did not write %s there: move that file away", folder.path, e.Name())
+			return fmt.Errorf("limpet import needs the directory %s, but did not write %s there: move that file away",
+				folder.path, e.Name())
 		}
 	}
 	return folder.removeFiles() // the files of an interrupted import
@@ -110,8 +114,8 @@ func (folder *importFolder) checkSpace(bytes int64) error {
 	if err != nil || space.Free >= bytes {
 		return nil // a full disk is reported when the file is written
 	}
-	return fmt.Errorf("the disk of %s has %s free, and the snapshot alone needs %s: "+
-		"free some space, or name another folder with --temp-dir",
+	return fmt.Errorf("the disk of %s has %s free, and the snapshot alone needs %s: free some space, "+
+		"or name another directory with --temp-dir",
 		folder.path, fileutil.SizeText(space.Free), fileutil.SizeText(bytes))
 }
 

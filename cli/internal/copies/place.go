@@ -42,7 +42,7 @@ func openBucketOfFlags(c *cli.Context) (backup.Place, error) {
 	if backup.IsURL(bucket) {
 		if c.String("s3-folder") != "" {
 			return nil, errors.New("--s3-folder needs only the name of a bucket in --s3-bucket; " +
-				"or give --place s3://bucket/folder")
+				"or give --place s3://bucket/prefix")
 		}
 		return openSnapshotPlace(c, bucket)
 	}
@@ -89,7 +89,7 @@ func snapshotPlace(c *cli.Context) (backup.Place, error) {
 	case bucket:
 		return openBucketOfFlags(c)
 	case dir && backup.IsBucket(c.String("dir")) && cmdline.IsOnCommandLine(c, "s3-folder"):
-		return nil, errors.New("--place names the folder in the bucket, too: omit --s3-folder")
+		return nil, errors.New("--place already includes the prefix in the bucket: omit --s3-folder")
 	case dir: // even if the environment has keys for a bucket
 		place, err := openSnapshotPlace(c, c.String("dir"))
 		if err != nil && !backup.IsBucket(c.String("dir")) {
@@ -118,7 +118,7 @@ func locateSnapshot(c *cli.Context, argument string) (_ backup.Place, name strin
 	case backup.IsURL(argument) && !backup.IsBucket(argument):
 		err = backup.CheckPlace(argument, backup.S3{})
 	case place != "" && name == "":
-		err = errors.New("this is a folder or a bucket: add /NAME or /" + latestName + " to its path")
+		err = errors.New("this is a directory or a bucket: add /NAME or /" + latestName + " to its path")
 	case place != "":
 		p, err = openSnapshotPlace(c, place)
 	default:

@@ -21,24 +21,25 @@ import (
 func RecoverCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name:  "recover",
-		Usage: "make a new cluster of one remaining member, if the quorum is lost for good",
-		Description: "Run it on a stopped member while the other remaining members run. It asks them how\n" +
-			"much data they have, and names the member that has most. On that member, it makes a\n" +
-			"new cluster of this member alone, with all its data, a new ID and higher revisions, so\n" +
-			"that clients notice the change. Then start the member as before.\n\n" +
-			"Members with the token join the new cluster by themselves, and keep their old data in\n" +
-			"a separate folder. Add other members with limpet member add, and start them with an\n" +
-			"empty data directory.",
+		Usage: "form a new cluster from one surviving member after a permanent loss of quorum",
+		Description: "Run it on a stopped member while the other surviving members run. It compares their data,\n" +
+			"and names the member with the newest data. On that member, it creates a new single-member\n" +
+			"cluster with all its data. The cluster gets a new ID and higher revisions, so that clients\n" +
+			"notice the change. Then start the member as before.\n\n" +
+			"Members with the token join the new cluster automatically, and keep their old data in a\n" +
+			"separate directory. Add other members with limpet member add, and start them with an empty\n" +
+			"data directory.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of the stopped member", EnvVars: serverflags.EnvVars("data-dir"), Required: true},
 			&cli.StringFlag{Name: "token", Usage: "the cluster's secret", EnvVars: serverflags.EnvVars("token")},
 			&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
 			&cli.StringFlag{Name: "peer-cert-file", Usage: "certificate of this member, if members have their own certificates", EnvVars: serverflags.EnvVars("peer-cert-file")},
 			&cli.StringFlag{Name: "peer-key-file", Usage: "key of --peer-cert-file", EnvVars: serverflags.EnvVars("peer-key-file")},
-			&cli.StringFlag{Name: "peer-trusted-ca-file", Usage: "authorities of members", EnvVars: serverflags.EnvVars("peer-trusted-ca-file")},
+			&cli.StringFlag{Name: "peer-trusted-ca-file", Usage: "CAs of the members",
+				EnvVars: serverflags.EnvVars("peer-trusted-ca-file")},
 			&cli.BoolFlag{Name: "peer-auto-tls", Usage: "members were started with --peer-auto-tls, and have no token", EnvVars: serverflags.EnvVars("peer-auto-tls")},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show which members are left"},
-			&cli.BoolFlag{Name: "here", Usage: "recover this member even if another one has more data"},
+			&cli.BoolFlag{Name: "here", Usage: "recover this member even if another one has newer data"},
 			&cli.BoolFlag{Name: "yes-i-lost-quorum", Usage: "do not ask"},
 			printer.OutputFlag(),
 		},
@@ -77,15 +78,16 @@ func recoverMember(c *cli.Context, r *server.Recovery) error {
 	}
 	switch {
 	case survey.Quorum() && !r.Unfinished(): // A second recovery is refused, too, since members that have not joined the first new cluster would be left behind.
-		return errors.New("this member and those that answer are a quorum, so nothing is lost: " +
+		return errors.New("this member and the reachable ones form a quorum, so nothing is lost: " +
 			"just start this member. If it finds no leader, limpet doctor says what to do")
 	case c.Bool("dry-run"):
 		return nil
 	case !best.Here && !c.Bool("here"):
-		return fmt.Errorf("member %s, %s, has more data than this one: recover that member, or give --here to lose what only it has", best.ID, best.Name)
+		return fmt.Errorf("member %s, %s, has newer data than this one: recover that member, "+
+			"or give --here to discard its newer writes", best.ID, best.Name)
 	case !c.Bool("yes-i-lost-quorum") && !program.Confirm(c.App.Writer,
 		"The members that do not answer must never run again with their data.\n"+
-			"Data that only they had is lost. Type yes to make a new cluster of this member: "):
+			"Data that only they had is lost. Type yes to form a new cluster from this member: "):
 		return errors.New("nothing was changed")
 	}
 	r.Earlier.Members = installedMembers(c)
@@ -112,7 +114,7 @@ func printSurvey(w io.Writer, s *server.Survey, output string) error {
 			notes = append(notes, "this member")
 		}
 		if m.ID == best.ID {
-			notes = append(notes, "has most")
+			notes = append(notes, "newest data")
 		}
 		if m.Witness {
 			notes = append(notes, "witness")
@@ -127,8 +129,8 @@ func printSurvey(w io.Writer, s *server.Survey, output string) error {
 		_, _ = fmt.Fprintf(tw, "%s\t%s\t%d\t%d\t%s\n", m.Name, m.ID, m.Term, m.Index, strings.Join(notes, ", "))
 	}
 	if slices.ContainsFunc(s.Members, func(m server.Survivor) bool { return m.Witness && !m.Answers }) {
-		_, _ = fmt.Fprintln(tw, "The witness may run although it cannot be called, and have writes that a recovery deletes.\n"+
-			"If it runs, first start this member: it fetches them, or limpet status says why not.")
+		_, _ = fmt.Fprintln(tw, "The witness is unreachable, but may have writes that a recovery would delete.\n"+
+			"If it still runs, first start this member: it fetches those writes, or limpet status says why not.")
 	}
 	return tw.Flush()
 }

@@ -42,40 +42,44 @@ type restoreResult struct {
 func RestoreBackupCommand(version string) *cli.Command {
 	ofMember := []string{"name", "wal-dir", "token", "token-file", "bump-revision", "mark-compacted", "skip-hash-check"}
 	return &cli.Command{
-		Name: "restore", Usage: "replace all data from a backup, a snapshot, or a file of etcd or k3s",
+		Name: "restore", Usage: "replace all data from a backup, a snapshot, or an etcd or k3s database file",
 		ArgsUsage: "[SOURCE]",
-		Description: "SOURCE is the place of a backup, a snapshot of limpet or etcd, or the state.db of k3s.\n" +
-			"It is only read. The default is the newest whole moment of this board's backup.\n\n" +
+		Description: "SOURCE is a backup destination, a limpet or etcd snapshot, or k3s's state.db. It is not\n" +
+			"modified. The default is the newest intact state in this node's backup.\n\n" +
 			"    sudo limpet restore --at '2026-12-18 14:03 CET' --recovery-key-file key\n" +
 			"    sudo limpet restore latest      (the newest snapshot; or PLACE/latest, or a file)\n" +
 			"    limpet restore s3://boards/kitchen --data-dir copy\n\n" +
-			"On an installed board, the command checks the source, and asks. Then it stops limpet and\n" +
-			"k3s, sets the old data aside, and starts both again. With --data-dir, it only fills that\n" +
-			"folder. The result is the only member of a new cluster; on the other members, run limpet\n" +
-			"member rejoin. To undo one mistake, use limpet revert. For a new card, see limpet help\n" +
-			"card-died. To undo a restore, restore the limpet.db that it has set aside, with\n" +
+			"On a node with an installed member, the command checks the source, and asks. Then it stops\n" +
+			"limpet and k3s, moves the old data aside, and starts both again. With --data-dir, it only\n" +
+			"fills that directory. The restored member forms a new cluster; on the other members, run\n" +
+			"limpet member rejoin. To undo one mistake, use limpet revert. For a new disk, see\n" +
+			"limpet help card-died. To undo a restore, restore the limpet.db that it moved aside, with\n" +
 			"--skip-hash-check.\n\n" +
 			cmdline.TimeHelp + "\n\n" +
-			"With --config-file it is the old member again: the command also restores its settings\n" +
-			"and, from an encrypted backup, its keys and the included files. It replaces no file with\n" +
-			"another content. Keys that the configuration file has already win over the backup. So do\n" +
+			"With --config-file, the command also restores the member's settings and, from an encrypted\n" +
+			"backup, its keys and the included files. It never overwrites a file that has different\n" +
+			"content. Settings that are already in the configuration file override the backup. So do\n" +
 			"LIMPET_ variables, and flags of limpet config set after --:\n\n" +
 			"    limpet restore --place /mnt/nas/limpet --recovery-key-file key \\\n" +
 			"      --config-file /etc/limpet/config.yaml --owner limpet -- --backup-retention 14\n\n" +
-			"limpet backup list shows what a place has, and limpet snapshot list the snapshots.",
+			"To see what you can restore, run limpet backup list or limpet snapshot list.",
 		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "data-dir", EnvVars: []string{"LIMPET_DATA_DIR"}, Usage: "folder of the new member, which must be empty or not exist"},
+			&cli.StringFlag{Name: "data-dir", EnvVars: []string{"LIMPET_DATA_DIR"},
+				Usage: "the new data directory; must be empty or not exist"},
 			&cli.StringFlag{Name: "at", Usage: "restore this `TIME`, such as '2006-01-02 15:04 CET', 15:04 or 10m"},
 			&cli.Int64Flag{Name: "rev", Aliases: []string{"revision"}, Usage: "restore this revision",
 				DefaultText: "the newest"},
 			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; without --data-dir, only these"},
 			recoverykey.Flag(),
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "replace the data of this board without asking"},
-			&cli.BoolFlag{Name: "force", Usage: "restore although the cluster still runs on other machines"},
+			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "replace this node's data without asking"},
+			&cli.BoolFlag{Name: "force", Usage: "restore even if the cluster still runs on other machines"},
 			&cli.StringFlag{Name: "config-file", TakesFile: true, Usage: "also restore the member's settings into this `FILE`, and its keys and included files"},
-			&cli.StringFlag{Name: "owner", Usage: "with --config-file: the `USER` who gets the data, the token and the keys"},
-			&cli.StringFlag{Name: "member", Usage: "`NAME` of the member whose settings and files are restored (default: the one of this machine, else the one that has changed its settings last)"},
-			&cli.StringFlag{Name: "temp-dir", Usage: "folder in which the database is put together (default: one beside the data directory)"},
+			&cli.StringFlag{Name: "owner",
+				Usage: "with --config-file: the `USER` to own the data, the token and the keys"},
+			&cli.StringFlag{Name: "member", Usage: "`NAME` of the member whose settings and files are restored " +
+				"(default: this machine's, or else the one whose settings changed last)"},
+			&cli.StringFlag{Name: "temp-dir",
+				Usage: "directory in which to build the database (default: next to the data directory)"},
 			&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: chosen at its first start)"},
 		}, slices.DeleteFunc(restoreFlags(), func(f cli.Flag) bool { return !slices.Contains(ofMember, f.Names()[0]) }), backupPlaceFlags()),
 		Action: cmdline.CancelOnSignal(func(c *cli.Context) error { return restore(c, version) }),
@@ -104,7 +108,7 @@ func restore(c *cli.Context, version string) (err error) {
 	if isFileSource(source, source != c.String("from")) {
 		for _, name := range []string{"at", "rev", "files", "cluster", "member", "config-file"} {
 			if c.IsSet(name) {
-				return fmt.Errorf("--%s needs the place of a continuous backup, but %s is one file", name, source)
+				return fmt.Errorf("--%s needs a continuous backup, but %s is a single file", name, source)
 			}
 		}
 		return restoreFile(c, r.cfg, r.board.snapshotPath(source), r.board)
@@ -167,7 +171,7 @@ func (r *backupRestore) checkDataDir() error {
 }
 
 func noDataDirError(c *cli.Context) error {
-	return fmt.Errorf("%s needs --data-dir, the folder of the new member; for a new card, see limpet help card-died",
+	return fmt.Errorf("%s needs --data-dir, the new data directory; for a new disk, see limpet help card-died",
 		cmdline.CommandPath(c))
 }
 
@@ -262,7 +266,7 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 		return err
 	}
 	if n := r.board.revisionsAfter(c.Context, line, moment.Newest); n > 0 && moment.Revision == moment.Newest {
-		r.result.warn("the backup is behind this board: the restore drops the last " + plural.Count(n, "revision"))
+		r.result.warn("the backup is behind this node: the restore drops the last " + plural.Count(n, "revision"))
 	}
 	restoring := restoringOf(c, folder.database())
 	if r.config != nil {
@@ -371,13 +375,15 @@ func (r *backupRestore) print(w io.Writer, verb string) {
 			_, _ = fmt.Fprintf(w, "warning: this is the newest state: the backup has no change after %s\n", cmdline.TimeText(at))
 		}
 		if m.InGap {
-			_, _ = fmt.Fprintf(w, "this is in a gap of the backup: leases, users and v2 keys are not exact, but of revision %d\n", m.RecordsRevision)
+			_, _ = fmt.Fprintf(w, "this point is in a gap of the backup: "+
+				"leases, users and v2 keys are from revision %d\n", m.RecordsRevision)
 		}
 		for _, p := range m.Problems {
 			_, _ = fmt.Fprintf(w, "warning: %s\n", p)
 		}
 		if r.target == (archive.Target{}) && m.Newest > m.Revision {
-			_, _ = fmt.Fprintf(w, "warning: the cluster had reached revision %d, but the backup is not whole up to there\n", m.Newest)
+			_, _ = fmt.Fprintf(w, "warning: the cluster had reached revision %d, but the backup is incomplete\n",
+				m.Newest)
 		}
 	}
 	for _, path := range r.result.Files {

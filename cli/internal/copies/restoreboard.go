@@ -48,13 +48,13 @@ func findBoard(c *cli.Context) (*board, error) {
 	m, err := connect.FindInstalledMember()
 	switch {
 	case os.Geteuid() != 0:
-		return nil, errors.New("limpet restore needs --data-dir, or sudo to replace the data of this board")
+		return nil, errors.New("limpet restore needs --data-dir, or sudo to replace this node's data")
 	case m == nil:
 		return nil, err
 	case !c.Bool("yes") && !printer.IsTerminal(os.Stdin):
-		return nil, errors.New("limpet restore needs --data-dir, or --yes to replace the data of this board")
+		return nil, errors.New("limpet restore needs --data-dir, or --yes to replace this node's data")
 	case slices.ContainsFunc([]string{"name", "wal-dir", "token", "token-file"}, c.IsSet):
-		return nil, errors.New("this board keeps its name, token and --wal-dir: omit these flags, or give --data-dir")
+		return nil, errors.New("this node keeps its name, token and --wal-dir: omit these flags, or give --data-dir")
 	}
 	b, dir := &board{cfg: m.Config, service: service}, m.Config.DataDir
 	b.cfg.Service.Name = service.Name
@@ -84,7 +84,7 @@ func (b *board) checkOwn(c *cli.Context, line *archive.Line, all []*archive.Line
 	if line != nil && backupplace.IsOf(line, b.cluster) {
 		return nil
 	}
-	return fmt.Errorf("this board is in cluster %s, and its place has backups of other clusters; "+
+	return fmt.Errorf("this node is in cluster %s, and its backup destination has backups of other clusters; "+
 		"choose one with --cluster:%s", b.cluster, backupplace.LinesText(all))
 }
 
@@ -141,8 +141,9 @@ func (b *board) makeMember(
 	if b.cfg.Backup.Place != "" {
 		made.OldBackup = nil
 	}
-	_, _ = fmt.Fprintf(c.App.ErrWriter, "%sThis replaces all data of this board. limpet stops, sets its data aside, "+
-		"and starts as the only member\nof a new cluster. If k3s runs, it stops meanwhile; its pods go on.\n", source)
+	_, _ = fmt.Fprintf(c.App.ErrWriter, "%sThis replaces all data on this node. limpet stops, moves its data aside, "+
+		"and starts as the only member\n"+
+		"of a new cluster. If k3s is running, it is stopped meanwhile; its pods keep running.\n", source)
 	if len(b.peers) > 0 {
 		_, _ = fmt.Fprintln(c.App.ErrWriter, "Afterwards, run this on each other member: sudo limpet member rejoin")
 	}
@@ -167,7 +168,7 @@ func (b *board) switchData(ctx context.Context, w io.Writer) error {
 	}
 	folder, err := datadir.UseStaged(b.cfg.DataDir)
 	if err == nil {
-		_, _ = fmt.Fprintf(w, "the old data is in %s; delete it when all is well\nstarting limpet\n", folder)
+		_, _ = fmt.Fprintf(w, "the old data is in %s; delete it once everything works\nstarting limpet\n", folder)
 	}
 	return errors.Join(err, b.service.Restart(ctx))
 }

@@ -204,12 +204,12 @@ func (r *configRestore) merge(old *archive.Settings, replaces bool, from, public
 	}
 	r.chooseToken(old)
 	if r.doc.Value("data-dir") == "" {
-		return errors.New("limpet restore needs --data-dir, the folder of the new member")
+		return errors.New("limpet restore needs --data-dir, the new data directory")
 	}
 	for _, flag := range []string{"data-dir", "wal-dir"} {
 		dir := r.restored[flag]
 		if at := fileutil.MissingMount("/", dir, fileutil.InMnt); dir != "" && at != "" {
-			return fmt.Errorf("the old board had --%s %s, but no disk is mounted at %s: mount it, or give --%[1]s",
+			return fmt.Errorf("the old node had --%s %s, but no disk is mounted at %s: mount it, or give --%[1]s",
 				flag, dir, at)
 		}
 	}
@@ -231,8 +231,8 @@ func (r *configRestore) chooseToken(old *archive.Settings) {
 	}
 	if r.token == "" && (needsToken || r.doc.Value("token-file") != "") {
 		r.token = cmp.Or(inFile, trust.GenerateToken())
-		r.result.warn("the backup does not have the cluster's token, so this board has another one. Boards that join " +
-			"need it (limpet token show), and so do certificates that limpet has made: for k3s over TLS, run " +
+		r.result.warn("the backup does not have the cluster's token, so this node has a different one. " +
+			"Joining nodes need it (limpet token show), and clients need new certificates: for k3s over TLS, run " +
 			k3sConfigCommand("/etc/rancher/k3s") + ". To keep the old token, give it to the restore as LIMPET_TOKEN")
 	}
 	if r.token != "" {
@@ -277,13 +277,14 @@ func (r *configRestore) writeKeyFiles(old *archive.Settings) error {
 		r.result.warn("the backup does not have " + strings.Join(missing, ", "))
 		return nil
 	}
-	return fmt.Errorf("the backup is not encrypted, so it does not have these files: %s. Put them there, readable for "+
-		"the user of limpet, or give other values for these flags, and run this command again", strings.Join(missing, ", "))
+	return fmt.Errorf("the backup is not encrypted, so it does not have these files: %s. Put them there, readable by "+
+		"limpet's user, or give other values for these flags, and run this command again", strings.Join(missing, ", "))
 }
 
 func (r *configRestore) writeKeyFile(path string, content []byte) error {
 	if strings.HasPrefix(path, r.doc.Value("data-dir")+"/") {
-		return fmt.Errorf("the old board had %s in its data directory, which must be empty now: give another --data-dir", path)
+		return fmt.Errorf("the old node had %s in its data directory, which must be empty now: give another --data-dir",
+			path)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -356,7 +357,7 @@ func (r *configRestore) write() error {
 	flags := r.doc.Flags()
 	hasKeys := flags["s3-access-key"]+flags["s3-credentials-file"] != ""
 	if !hasKeys && (backup.IsBucket(flags["backup"]) || flags["s3-bucket"] != "") {
-		r.result.warn("the settings have no keys for the bucket. Unless the service gets them in another way, " +
+		r.result.warn("the settings have no credentials for the bucket. Unless the service gets them in another way, " +
 			"give it --s3-access-key and --s3-secret-key-file")
 	}
 	return nil

@@ -41,7 +41,7 @@ func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 	if err != nil || !last.HasChanges() {
 		return nil
 	}
-	r.result.note(fmt.Sprintf("the place has %d clusters, and %s has replaced the others; "+
+	r.result.note(fmt.Sprintf("the destination has %d clusters, and %s has replaced the others; "+
 		"--cluster chooses another", len(lines), last.Cluster()))
 	return last
 }
@@ -69,7 +69,7 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 		line.PreferFilesOf(r.old.Member)
 		r.result.Member = r.old.Name
 	case r.c.IsSet("member"):
-		return errors.New("--member is given, but the backup has no settings of members")
+		return errors.New("--member is given, but the backup has no member settings")
 	}
 	if r.config == nil {
 		r.takeToken()
@@ -102,14 +102,14 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 func (r *backupRestore) explainSettings(members []archive.Settings) {
 	switch {
 	case r.old == nil:
-		r.result.warn("the backup has no settings, as with an older limpet: give the flags of the old board again. " +
-			"Without --backup-include, files are no longer shipped")
+		r.result.warn("the backup has no settings, as with an older limpet: give the old node's flags again. " +
+			"Without --backup-include, files are no longer backed up")
 	case !r.old.Encrypted:
 		r.result.warn("the backup is not encrypted, so it has no secrets and no files. If you run k3s, put its token " +
 			"back before you start it: /var/lib/rancher/k3s/server/token")
 	}
 	if len(members) > 1 && !r.c.IsSet("member") {
-		r.result.note(fmt.Sprintf("the backup has the settings of %s; --member chooses other ones than those of %s",
+		r.result.note(fmt.Sprintf("the backup has the settings of %s; using those of %s (--member chooses others)",
 			memberNames(members), printer.Printable(r.old.Name)))
 	}
 }
@@ -119,7 +119,7 @@ func (r *backupRestore) takeToken() {
 	if r.old == nil || r.cfg.DataDir == "" || r.board != nil {
 		return
 	}
-	r.result.note("the backup has the settings of the member, too; --config-file restores them")
+	r.result.note("the backup also has the member's settings; --config-file restores them")
 	_, err := server.StoredToken(r.cfg.DataDir)
 	isPlain := func(u string) bool { return strings.HasPrefix(u, "http:") }
 	if r.cfg.Token+r.cfg.TokenFile != "" || err == nil || slices.ContainsFunc(r.cfg.AdvertisePeerURLs, isPlain) {
@@ -144,8 +144,8 @@ func (r *backupRestore) checkK3sCertificates() {
 		}
 		restored, err := os.ReadFile(path)
 		if err == nil && !bytes.Equal(certificateKey(restored), certificateKey(own)) {
-			r.result.warn("the restored certificates of k3s belong to another token than this member's. " +
-				"When the member runs, make new ones: " + k3sConfigCommand(printer.Printable(filepath.Dir(path))))
+			r.result.warn("the restored k3s certificates do not match this member's token. Once the member runs, " +
+				"create new ones: " + k3sConfigCommand(printer.Printable(filepath.Dir(path))))
 		}
 	}
 }

@@ -100,7 +100,7 @@ func (m thisMachine) adaptFlags(s archive.Settings, replaces bool, isGiven func(
 	maps.DeleteFunc(f.values, func(flag, _ string) bool { return isGiven(flag) })
 	f.leaveOut("they belong to the old cluster", settings.FormsCluster.AppliesTo)
 	if !replaces {
-		f.leaveOut("they belong to another board", settings.OfBoard.AppliesTo)
+		f.leaveOut("they belong to another node", settings.OfBoard.AppliesTo)
 	}
 	for _, flag := range slices.Sorted(maps.Keys(f.values)) {
 		if strings.HasSuffix(flag, "-urls") || flag == "gossip-address" {
@@ -162,6 +162,6 @@ func (f *oldFlags) continueBackup(from string, encrypted bool) {
 	}
 	f.values["backup"] = from
 	if old != "" && old != from {
-		f.notef("the backup goes on in %s; before, it was in %s", from, old)
+		f.notef("the backup continues in %s; before, it was in %s", from, old)
 	}
 }

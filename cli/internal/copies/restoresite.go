@@ -33,7 +33,7 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 	if c.Bool("force") {
 		for _, found := range running {
 			origin.Overrule(found.ID)
-			_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: cluster %s runs on %s until you run there: "+
+			_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: cluster %s keeps running on %s until you run this there: "+
 				"sudo limpet member rejoin\n", found.ID, found.Names())
 		}
 		return nil

@@ -30,7 +30,7 @@ func TestRestoreTakesAnySource(t *testing.T) {
 	wantRefusal(t, "help card-died", "restore", place)
 	wantRefusal(t, "help card-died", "restore", file)
 	for args, want := range map[string]string{
-		file + " --at 1m":           "is one file",
+		file + " --at 1m":           "is a single file",
 		file + " " + file:           "one source",
 		file + " --from " + place:   "one source",
 		file + ".db":                "there is no file",

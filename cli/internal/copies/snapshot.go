@@ -27,10 +27,10 @@ func SnapshotCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name:  "snapshot",
 		Usage: "save all data to a file or bucket, check snapshots, and restore them",
-		Description: "Members take snapshots by themselves, see --snapshot-schedule of limpet server. A\n" +
-			"snapshot has the format of etcdctl snapshot save: the database, followed by its hash.\n" +
-			"It has all keys, users and leases, but not the token. Keep the token elsewhere, and\n" +
-			"keep snapshots where only you can read them.",
+		Description: "Members take snapshots automatically; see --snapshot-schedule of limpet server. A snapshot\n" +
+			"has the format of etcdctl snapshot save: the database, followed by its hash. It has all\n" +
+			"keys, users and leases, but not the token. Keep the token elsewhere, and keep snapshots\n" +
+			"where only you can read them.",
 		Subcommands: cmdline.AllCancelOnSignal(
 			saveCommand(), snapshotStatusCommand(), restoreCommand(version), snapshotListCommand(), snapshotDeleteCommand(), snapshotPruneCommand(),
 		),
@@ -42,7 +42,7 @@ const onDemandName = "on-demand"
 
 func dirFlag() cli.Flag {
 	return &cli.StringFlag{Name: "place", Aliases: []string{"dir"},
-		Usage:   "`PLACE` of snapshots: a folder or s3://bucket/folder (default: snapshots in --data-dir)",
+		Usage:   "`PLACE` of snapshots: a directory or s3://bucket/prefix (default: snapshots in --data-dir)",
 		EnvVars: serverflags.EnvVars("snapshot-dir")[:1]}
 }
 
@@ -53,17 +53,16 @@ func nameFlag(usage string) cli.Flag {
 const saveName = "save"
 
 func saveCommand() *cli.Command {
-	flags := append(connect.ClientFlags(10*time.Second), dirFlag(), nameFlag("what the name begins with, in a folder or bucket"),
+	flags := append(connect.ClientFlags(10*time.Second), dirFlag(), nameFlag("name prefix in a directory or bucket"),
 		&cli.BoolFlag{Name: "compress", Usage: "compress it with zstd, if that saves space; etcdctl cannot read the result"}, cmdline.TempFlag(),
 		publicKeyFlag(), &cli.StringFlag{Name: "out", Usage: "the `FILE`, instead of the argument"})
 	return &cli.Command{
 		Name: saveName, Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",
-		Description: "Asks the member at the first endpoint that answers. The snapshot is written to FILE,\n" +
-			"or gets its own name in a folder or bucket. The command checks the whole snapshot\n" +
-			"before it gives it its name. If it fails, it leaves no file, and existing files stay\n" +
-			"as they are.\n\n" +
-			"If the member has a --backup-public-key, the snapshot is encrypted with it, except in\n" +
-			"the data directory, and as a FILE on the disk of the data directory.\n\n" +
+		Description: "Takes the snapshot from the first endpoint that answers. It is written to FILE, or under a\n" +
+			"generated name to a directory or bucket. The command verifies the whole snapshot before it\n" +
+			"gives it that name. If it fails, it leaves no file, and changes no existing one.\n\n" +
+			"If the member has a --backup-public-key, the snapshot is encrypted with that key, unless it\n" +
+			"is saved in the data directory, or as a FILE on the same disk as the data directory.\n\n" +
 			"    limpet snapshot save backup.db\n" +
 			"    limpet snapshot save --compress --place /mnt/usb\n" +
 			"    limpet snapshot save --data-dir /var/lib/limpet --endpoints https://board1:2379\n" +
@@ -85,7 +84,7 @@ func saveCommand() *cli.Command {
 					return errors.New("limpet snapshot save cannot write to standard output, since it reads the snapshot again to check it: give a FILE, or ./- for a file of that name")
 				}
 				if backup.IsBucket(args[0]) {
-					return errors.New("a snapshot in a bucket gets its own name: give the bucket with --place")
+					return errors.New("a snapshot in a bucket gets a generated name: give the bucket with --place")
 				}
 				if err := backup.CheckPath(args[0]); err != nil {
 					return fmt.Errorf("FILE: %w", err)
@@ -286,12 +285,12 @@ func removeLeftovers(c *cli.Context, p backup.Place, series string) {
 
 func snapshotStatusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", Usage: "check a snapshot, and show what it has", ArgsUsage: "FILE|NAME|latest",
-		Description: "Reads snapshots of limpet snapshot save and etcdctl snapshot save, also if they are\n" +
-			"compressed with gzip or zip, and the limpet.db of a stopped member. NAME is a snapshot\n" +
-			"in the folder or bucket that the flags name. The command fails if the snapshot is\n" +
-			"damaged. Without its recovery key, it checks only the hash of an encrypted snapshot.\n" +
-			"FILE may be a location that limpet snapshot list prints, also in a bucket.\n\n" + latestRule,
+		Name: "status", Usage: "check a snapshot, and show what it contains", ArgsUsage: "FILE|NAME|latest",
+		Description: "Reads files from limpet snapshot save and etcdctl snapshot save, even if compressed with\n" +
+			"gzip or zip, and the limpet.db of a stopped member. NAME is a snapshot in the directory or\n" +
+			"bucket that the flags name. The command fails if the snapshot is corrupt. Without the\n" +
+			"recovery key, it checks only the hash of an encrypted snapshot. FILE can be any location\n" +
+			"that limpet snapshot list prints, including one in a bucket.\n\n" + latestRule,
 		Flags: slices.Concat([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoverykey.Flag()},
 			serverflags.S3Flags(), []cli.Flag{printer.OutputFlag()}),
 		Action: program.WithArguments(1, 1, showSnapshot),
@@ -299,5 +298,6 @@ func snapshotStatusCommand() *cli.Command {
 }
 
 func dataDirFolderFlag() cli.Flag {
-	return &cli.StringFlag{Name: "data-dir", Usage: "data directory of a member on this machine, which has its snapshots", EnvVars: serverflags.EnvVars("data-dir")[:1]}
+	return &cli.StringFlag{Name: "data-dir", Usage: "use the snapshots in this data directory",
+		EnvVars: serverflags.EnvVars("data-dir")[:1]}
 }

@@ -42,7 +42,7 @@ func withImported(
 	if err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s is a snapshot of etcd: read %s, revision %d\n",
+	_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s is an etcd snapshot: read %s, revision %d\n",
 		title, plural.Count(summary.Keys, "key"), summary.Revision)
 	for _, note := range summary.Notes {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", note)
@@ -100,7 +100,7 @@ func openEtcdFile(c *cli.Context, file string, folder *importFolder) (migrate.So
 		}
 		return unpackedSource{src, d}, nil
 	}
-	notEtcd := fmt.Errorf("%s is a snapshot of limpet, not of etcd: run limpet restore", file)
+	notEtcd := fmt.Errorf("%s is a limpet snapshot, not an etcd snapshot: run limpet restore", file)
 	if err == nil {
 		return nil, errors.Join(notEtcd, d.Close())
 	}

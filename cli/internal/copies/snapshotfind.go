@@ -22,10 +22,10 @@ import (
 const latestName = "latest"
 
 // latestRule explains in the help which snapshot that is.
-const latestRule = "latest is the newest snapshot of the member whose snapshots are there. If there are\n" +
-	"snapshots of several members or names, it is the one with the highest revision or, in a\n" +
-	"bucket, the one that was uploaded last. The command prints which one it uses. If a place\n" +
-	"outside the data directory has several clusters, a restore lists them and does not choose.\n"
+const latestRule = "latest is the newest snapshot. Among snapshots of several members or names, it is the one\n" +
+	"with the highest revision or, in a bucket, the one uploaded last. The command prints which\n" +
+	"one it uses. If a destination outside the data directory has snapshots of several clusters,\n" +
+	"a restore lists them and does not choose.\n"
 
 // withSnapshot finds a snapshot by its name, downloads it if it is in a bucket, checks all of it, and passes it
 // to do. A snapshot of etcd is imported first, so d is always a database of limpet.
@@ -99,8 +99,8 @@ func findSnapshot(c *cli.Context, name string) (*foundSnapshot, error) {
 		return &foundSnapshot{file: given, title: given}, nil // root may be able to open it as its owner
 	}
 	if from == nil || isPath {
-		return nil, fmt.Errorf("there is no file %s; for a snapshot in a folder or bucket, "+
-			"add --place, --data-dir or --s3-bucket", given)
+		return nil, fmt.Errorf("there is no file %s; for a snapshot in a directory or bucket, add --place, "+
+			"--data-dir or --s3-bucket", given)
 	}
 	if name == latestName {
 		if name, err = newestSnapshot(c, from); err != nil {
@@ -156,7 +156,7 @@ func checkOneCluster(c *cli.Context, from backup.Place) error {
 	if err != nil || len(newest) < 2 {
 		return err
 	}
-	return fmt.Errorf("%s has the snapshots of %d clusters; give a name in place of latest. The newest of each:\n  %s",
+	return fmt.Errorf("%s has the snapshots of %d clusters; give a name instead of latest. The newest of each:\n  %s",
 		from, len(newest), strings.Join(slices.Sorted(maps.Values(newest)), "\n  "))
 }
 

@@ -22,7 +22,7 @@ const publicKeyName = "backup-public-key"
 func publicKeyFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: publicKeyName, EnvVars: []string{"LIMPET_BACKUP_PUBLIC_KEY"},
-		Usage: "encrypt with this key, wherever the snapshot is saved; '' saves it in clear " +
+		Usage: "encrypt with this key, wherever the snapshot is saved; '' saves it unencrypted " +
 			"(default: the member's key)",
 	}
 }

@@ -94,7 +94,7 @@ func TestEncryptedSnapshots(t *testing.T) {
 	restored, exported := filepath.Join(dir, "restored"), filepath.Join(dir, "etcd.db")
 	wantRefusal(t, "is encrypted: give its recovery key", "snapshot", "restore", "--data-dir", restored, "--dir", stick, "latest")
 	wantRefusal(t, "is encrypted: give its recovery key", "sql", "--file", file, "SELECT 1")
-	wantRefusal(t, "is a snapshot of limpet", "import", "etcd", "--data-dir", restored, file)
+	wantRefusal(t, "is a limpet snapshot", "import", "etcd", "--data-dir", restored, file)
 	other, _, _ := archive.NewKey()
 	t.Setenv("LIMPET_RECOVERY_KEY", other)
 	wantRefusal(t, "another recovery key", "snapshot", "status", file)

@@ -25,14 +25,14 @@ func placeFlags(more ...cli.Flag) []cli.Flag {
 func requiredPlace(c *cli.Context) (backup.Place, error) {
 	p, err := snapshotPlace(c)
 	if err == nil && p == nil {
-		err = fmt.Errorf("%s needs a place: give --data-dir, --place or --s3-bucket", c.Command.HelpName)
+		err = fmt.Errorf("%s needs a location: give --data-dir, --place or --s3-bucket", c.Command.HelpName)
 	}
 	return p, err
 }
 
 func snapshotListCommand() *cli.Command {
 	return &cli.Command{
-		Name: "list", Aliases: []string{"ls"}, Usage: "show the snapshots in a folder or a bucket, the newest last",
+		Name: "list", Aliases: []string{"ls"}, Usage: "show the snapshots in a directory or bucket, newest last",
 		Flags: placeFlags(printer.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			p, err := requiredPlace(c)
@@ -41,7 +41,7 @@ func snapshotListCommand() *cli.Command {
 			}
 			if d, ok := p.(backup.Dir); ok {
 				if _, err := os.Stat(filepath.Dir(filepath.Clean(d.Path))); errors.Is(err, fs.ErrNotExist) {
-					return fmt.Errorf("there is no folder %s; give another one with --place or --data-dir", d.Path)
+					return fmt.Errorf("there is no directory %s; give another one with --place or --data-dir", d.Path)
 				}
 			}
 			all, err := p.List(c.Context)
@@ -67,7 +67,7 @@ func snapshotListCommand() *cli.Command {
 
 func snapshotDeleteCommand() *cli.Command {
 	return &cli.Command{
-		Name: "delete", Aliases: []string{"rm"}, Usage: "remove snapshots for good", ArgsUsage: "NAME…",
+		Name: "delete", Aliases: []string{"rm"}, Usage: "delete snapshots permanently", ArgsUsage: "NAME…",
 		Description: "Give the names or the locations that limpet snapshot list prints.",
 		Flags:       placeFlags(),
 		Action: func(c *cli.Context) error {
@@ -98,10 +98,9 @@ func snapshotDeleteCommand() *cli.Command {
 func snapshotPruneCommand() *cli.Command {
 	return &cli.Command{
 		Name: "prune", Usage: "remove all but the newest snapshots of each member",
-		Description: "Keeps the newest complete snapshots of each member and cluster. In a folder, it reads\n" +
-			"the snapshots to see which are complete. Snapshots with other names than\n" +
-			"--snapshot-name stay. Damaged ones that are newer than the oldest that it keeps stay,\n" +
-			"too, and are listed.",
+		Description: "Keeps the newest complete snapshots of each member and cluster. In a directory, it reads the\n" +
+			"snapshots to check that they are complete. It keeps snapshots with another --snapshot-name.\n" +
+			"It also keeps, and lists, corrupt ones that are newer than the oldest one kept.",
 		Flags: placeFlags(
 			nameFlag("the --snapshot-name with which they were taken"),
 			&cli.Int64Flag{Name: "snapshot-retention", Usage: "how many to keep of each member", Value: 5, EnvVars: serverflags.EnvVars("snapshot-retention")[:1]}),

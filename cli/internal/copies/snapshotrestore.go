@@ -28,18 +28,21 @@ const restoreName = "restore"
 func restoreFlags() []cli.Flag {
 	def := server.DefaultConfig()
 	flags := []cli.Flag{
-		&cli.StringFlag{Name: "data-dir", Usage: "folder of the new member, which must be empty or not exist; required", EnvVars: serverflags.EnvVars("data-dir")},
+		&cli.StringFlag{Name: "data-dir", Usage: "the new data directory; must be empty or not exist; required",
+			EnvVars: serverflags.EnvVars("data-dir")},
 		dirFlag(), cmdline.TempFlag(), recoverykey.Flag(),
 		&cli.StringFlag{Name: "name", EnvVars: serverflags.EnvVars("name"),
 			Usage: "name of the member (default: as for limpet server, usually the hostname)"},
-		&cli.StringFlag{Name: "wal-dir", Usage: "folder for the raft log, the same as for limpet server", EnvVars: serverflags.EnvVars("wal-dir")},
+		&cli.StringFlag{Name: "wal-dir", Usage: "directory for the raft log, as for limpet server",
+			EnvVars: serverflags.EnvVars("wal-dir")},
 		&cli.StringFlag{Name: "initial-cluster", Usage: "all members that are restored from this snapshot, as name=url (default: only this one)", EnvVars: serverflags.EnvVars("initial-cluster")},
 		&cli.StringFlag{Name: "initial-cluster-token", Usage: "name of the cluster, the same for all members", Value: def.InitialClusterToken, EnvVars: serverflags.EnvVars("initial-cluster-token")},
 		&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: those in --initial-cluster)", EnvVars: serverflags.EnvVars("initial-advertise-peer-urls")},
 		&cli.StringFlag{Name: "token", Usage: "the cluster's secret; LIMPET_TOKEN and --token-file are safer (default: set at the first start, as for a new cluster)", EnvVars: serverflags.EnvVars("token")},
 		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
 		bumpFlag(bumpValue{auto: true}),
-		&cli.BoolFlag{Name: "mark-compacted", Usage: "make clients that watch from older revisions list again; off keeps the history", Value: true},
+		&cli.BoolFlag{Name: "mark-compacted",
+			Usage: "make clients that watch from older revisions list again; false keeps the history", Value: true},
 		&cli.BoolFlag{Name: "skip-hash-check", Usage: "accept a file without a hash, such as limpet.db of a stopped member; if there is a hash, it is still checked"},
 	}
 	return append(append(flags, serverflags.S3Flags()...), printer.OutputFlag())
@@ -48,14 +51,14 @@ func restoreFlags() []cli.Flag {
 func restoreCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name: restoreName, Usage: "make the data directory of a new cluster from a snapshot", ArgsUsage: "FILE|NAME|latest",
-		Description: "The member must not run. The command restores keys, users, roles, leases and the keys\n" +
-			"of the v2 API. It does not restore members, tokens and alarms. The cluster is a new\n" +
-			"one: members of the old one must not run again with their data.\n\n" +
+		Description: "The member must be stopped. The command restores keys, users, roles, leases and the keys of\n" +
+			"the v2 API. It does not restore members, tokens or alarms. The result is a new cluster:\n" +
+			"members of the old one must not run again with their data.\n\n" +
 			"If you restore one member, it starts the cluster, and others join it with empty data\n" +
 			"directories. You can also restore the same snapshot on each member, with the same\n" +
 			"--initial-cluster, as with etcd. Once they run, do not restore one of them again: the\n" +
 			"others would refuse it. Start it with an empty data directory, and it joins them.\n\n" +
-			"A snapshot of etcd is imported, also one that k3s has compressed as a zip file.\n\n" + latestRule + "\n" +
+			"The command also imports etcd snapshots, including k3s's zip files.\n\n" + latestRule + "\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet backup.db\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet --place /mnt/usb latest",
 		Flags: restoreFlags(),
@@ -76,7 +79,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 	}
 	return with(c, name, func(title string, contents *backup.Contents, d *backup.Database) error {
 		if !contents.Hashed && !c.Bool("skip-hash-check") {
-			return fmt.Errorf("%s has no hash, so it cannot be checked: give a snapshot of limpet or etcdctl snapshot "+
+			return fmt.Errorf("%s has no hash, so it cannot be checked: give a file from limpet or etcdctl snapshot "+
 				"save; if you trust the file, such as the limpet.db of a stopped member, add --skip-hash-check", title)
 		}
 		if text := k3sRestoreWarning(d.Path); text != "" {
@@ -161,8 +164,10 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored, isStarted 
 	_, _ = io.WriteString(w, restartClientsText)
 	if len(r.Members) > 1 {
 		others := slices.DeleteFunc(slices.Clone(r.Members), func(name string) bool { return name == cfg.Name })
-		_, err := fmt.Fprintf(w, "Restore the same snapshot with the same --initial-cluster and --initial-cluster-token on %s,\n"+
-			"then start all of them as before. Each must say cluster %s.\n", strings.Join(others, " and "), r.ClusterID)
+		_, err := fmt.Fprintf(w, "Restore the same snapshot with the same --initial-cluster and "+
+			"--initial-cluster-token on %s,\n"+
+			"then start all of them as before. Each must report cluster %s.\n",
+			strings.Join(others, " and "), r.ClusterID)
 		return err
 	}
 	if os.Getenv("INSTALL_LIMPET_STARTS") != "" { // install.sh starts the member, and says how others join

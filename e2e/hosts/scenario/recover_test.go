@@ -55,7 +55,8 @@ func recoverOne(t *testing.T, c *Cluster) {
 	checkRecoverWithoutDirectory(survivor)
 	checkRecoverWithoutToken(survivor)
 	looked := survivor.runRecover("--dry-run")
-	if err := checkContains(looked.Stdout, []string{"cluster " + old, "this member, has most"}); looked.Code != 0 || err != nil {
+	shown := []string{"cluster " + old, "this member, newest data"}
+	if err := checkContains(looked.Stdout, shown); looked.Code != 0 || err != nil {
 		t.Errorf("limpet recover --dry-run ended with %d: %v", looked.Code, err)
 	}
 	if gone := strings.Count(looked.Stdout, "does not answer at"); gone != len(lost) {
@@ -89,8 +90,8 @@ func recoverBest(t *testing.T, c *Cluster) {
 
 	behind.Stop()
 	id := before[slices.Index(b, best)]
-	r := behind.checkRecoverRefused(fmt.Sprintf("member %x, %s, has more data than this one: recover that member", id, best.Name), lostQuorumFlag)
-	if err := checkContains(r.Stdout, []string{"has most", "this member"}); err != nil {
+	r := behind.checkRecoverRefused(fmt.Sprintf("member %x, %s, has newer data", id, best.Name), lostQuorumFlag)
+	if err := checkContains(r.Stdout, []string{"newest data", "this member"}); err != nil {
 		t.Error(err)
 	}
 	behind.Start()
@@ -115,7 +116,7 @@ func recoverWithQuorum(t *testing.T, c *Cluster) {
 	c.Leader(rest...)
 	rest[0].Stop()
 	rest[1].waitWithoutQuorum(rest[1].clusterID())
-	rest[0].checkRecoverRefused("are a quorum", lostQuorumFlag)
+	rest[0].checkRecoverRefused("form a quorum", lostQuorumFlag)
 	rest[0].Start()
 	rest[0].WaitReady()
 	lost.Start()
