@@ -175,7 +175,7 @@ func TestBackupWithHole(t *testing.T) {
 	m.stop()
 
 	m = startPastMember(t, dir, place, "")
-	const hole = "the backup lacks the changes of the revisions 6 to 8"
+	const hole = "the backup lacks the changes in revisions 6 to 8"
 	m.want("get a --rev 4", "2\n"+readsBackup)
 	m.want("get a --rev 6", readsBackup+"error: …does not have revision 6…revisions 1 to 5…revisions 9 to 9…")
 	m.want("history a", ",4 create,"+readsBackup+"limpet: "+hole+"\n")

@@ -196,7 +196,7 @@ func TestRefusedRevertHasNoUndo(t *testing.T) {
 	if _, err := pb.NewMaintenanceClient(m.client.ActiveConnection()).Alarm(t.Context(), alarm); err != nil {
 		t.Fatal(err)
 	}
-	m.want("revert a --rev 2 --yes", "…Reverted 0 keys.\nerror: …space exceeded; to go on…")
+	m.want("revert a --rev 2 --yes", "…Reverted 0 keys.\nerror: …space exceeded; to continue…")
 }
 
 // TestRevertFromBackupThatEndsEarlier checks that the end of a backup does not stand for a later time. The revert
@@ -291,7 +291,7 @@ func TestRevertKeepsCopy(t *testing.T) {
 	m.write("/registry/roles/n/a=1 a=1 b=1 /registry/roles/n/b" + old + " /registry/roles/n/a=2")
 	m.want("revert --change 3 --yes", "error: this would delete 2 keys…")
 	m.want("revert --change 5 --yes", "error: this would delete 1 key…")
-	m.want("revert -n n", "…copied in…--change 5…limpet revert --namespace n --keep-new --rev 4 …")
+	m.want("revert -n n", "…imported or…--change 5…limpet revert --namespace n --keep-new --rev 4 …")
 	m.want("revert --change 3 --yes --delete-all", "…Reverted 2 keys.…")
 
 	const byKubectl = `={"apiVersion":"v1","kind":"Role",` +

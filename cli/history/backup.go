@@ -23,15 +23,15 @@ import (
 )
 
 // backupHelp explains in the help when the backup is read.
-const backupHelp = "For what the member has compacted, the command reads its continuous backup. With --place,\n" +
-	"it reads the past only from a backup. It writes no copy of the data."
+const backupHelp = "For history that the member has compacted, the command reads the continuous backup. With\n" +
+	"--place, it reads history only from that backup. It writes no copy of the data."
 
 func backupFlags() []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{Name: "place", Aliases: []string{"from"}, TakesFile: true,
-			Usage: "read the past only from the backup in this `PLACE`: a folder or s3://bucket/folder"},
+			Usage: "read history only from the backup in this `PLACE`: a directory or s3://bucket/prefix"},
 		&cli.StringFlag{Name: "cluster",
-			Usage: "read the past only from the backup of this cluster `ID`, such as the one before a restore"},
+			Usage: "read history only from the backup of this cluster `ID`, such as the one before a restore"},
 		recoverykey.Flag(),
 	}, serverflags.S3KeyFlags()...)
 }
@@ -130,7 +130,7 @@ func (h *historyClient) placeOf(report *cluster.Report) string {
 func (h *historyClient) explainRights(place string, err error) error {
 	needsMembersKeys := backup.IsBucket(place) && !h.flags.IsSet("s3-access-key")
 	if os.Geteuid() != 0 && (errors.Is(err, fs.ErrPermission) || needsMembersKeys) {
-		return fmt.Errorf("%w; run the command with sudo on a board", err)
+		return fmt.Errorf("%w; run the command with sudo on a node", err)
 	}
 	return err
 }

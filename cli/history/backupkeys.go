@@ -47,7 +47,7 @@ func (h *historyClient) backupState(
 			return nil, fmt.Errorf("%s; see limpet backup status", end)
 		case tooOld != nil:
 		case !h.needsNoMember && !b.isForeign && h.hasLaterRevision(ctx, point, m.Revision):
-			return nil, fmt.Errorf("%s, and keys were changed between then and that time; "+
+			return nil, fmt.Errorf("%s, and keys were changed between that revision and the requested time; "+
 				"give --rev %d if you mean that state, or omit --place and --cluster", end, m.Revision)
 		default:
 			h.note("%s", end)

@@ -86,8 +86,8 @@ func (s *changeSearch) run(ctx context.Context, h *historyClient, fn func(*keyhi
 	err = s.readMember(ctx, h, from, fn)
 	s.isOvertaken = s.usedBackup && s.head.Floor > floor
 	if err == nil && s.isOvertaken {
-		h.note("a compaction came meanwhile, so changes of the revisions %d to %d may be missing; "+
-			"run the command again", floor, s.head.Floor)
+		h.note("a compaction ran meanwhile, so changes in revisions %d to %d may be missing; run the command again",
+			floor, s.head.Floor)
 	}
 	return err
 }
@@ -186,5 +186,5 @@ func (b *pastBackup) missingText(r archive.Range) string {
 	if isBeginning(r) {
 		return fmt.Sprintf("the backup lacks the changes before revision %d%s", r.To+1, b.problemText())
 	}
-	return fmt.Sprintf("the backup lacks the changes of the revisions %d to %d%s", r.From, r.To, b.problemText())
+	return fmt.Sprintf("the backup lacks the changes in revisions %d to %d%s", r.From, r.To, b.problemText())
 }

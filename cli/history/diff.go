@@ -25,11 +25,11 @@ func DiffCommand() *cli.Command {
 		Name:      "diff",
 		Usage:     "compare the keys at two points in history",
 		ArgsUsage: "FROM TO [PREFIX]",
-		Description: "FROM and TO are revisions, TIMEs, or now. The command prints + for keys that were\n" +
-			"added, - for removed keys and ~ for changed ones, with the sizes of their values. With\n" +
-			"--values, it also prints the lines that differ, if both values are text. It indents\n" +
-			"JSON for that, and decodes objects of Kubernetes, without the values of Secrets. Keys\n" +
-			"that were written again with the same value count as changed.\n\n" +
+		Description: "FROM and TO are revisions, TIMEs, or now. The command prints + for keys that were added, -\n" +
+			"for removed keys and ~ for changed ones, with the sizes of their values. With --values, it\n" +
+			"also prints the lines that differ, if both values are text. It indents JSON, decodes\n" +
+			"Kubernetes objects, and hides the values of Secrets. Keys that were written again with the\n" +
+			"same value count as changed.\n\n" +
 			"    limpet diff 4711 now\n" +
 			"    limpet diff 2h 10m config/ --values\n" +
 			"    limpet diff 10m now /registry/secrets/ --exit-code || echo secrets have changed\n\n" +

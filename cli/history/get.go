@@ -23,13 +23,14 @@ import (
 func GetCommand() *cli.Command {
 	return historySubcommand(&cli.Command{
 		Name:      "get",
-		Usage:     "show a key as it is, or as it was at a revision or time",
+		Usage:     "show a key's current value, or its value at a revision or time",
 		ArgsUsage: "KEY",
 		Description: "Prints the value of KEY. With --prefix, it prints all keys that begin with KEY, each\n" +
 			"followed by its value on the next line. JSON output has one object per line. The\n" +
 			"command fails if KEY does not exist.\n\n" +
-			"A terminal shows objects of Kubernetes decoded, without the values of Secrets; a pipe\n" +
-			"gets the stored bytes. --output yaml prints what kubectl apply takes, with those values.\n\n" +
+			"On a terminal, Kubernetes objects are decoded, and the values of Secrets are hidden. A pipe\n" +
+			"gets the stored bytes. --output yaml prints a manifest for kubectl apply, including the\n" +
+			"values of Secrets.\n\n" +
 			"    limpet get config/region\n" +
 			"    limpet get config/region --at 10m\n" +
 			"    limpet get config/ --prefix --rev 4711 --output json\n" +
@@ -138,7 +139,7 @@ func (p *manifestPrinter) print(kv *mvccpb.KeyValue) error {
 	}
 	remedy := "--output text or json prints the stored bytes"
 	if errors.Is(err, kubeobject.ErrEncrypted) || errors.Is(err, kubeobject.ErrUnknownKind) {
-		remedy = "limpet revert can put it back as it is stored"
+		remedy = "limpet revert can restore the stored value"
 	}
 	err = fmt.Errorf("%s: %w; %s", printer.OneLine(kv.Key), err, remedy)
 	if !p.many {

@@ -27,10 +27,10 @@ func HistoryCommand() *cli.Command {
 		Name:      "history",
 		Usage:     "show what happened to a key, and when",
 		ArgsUsage: "KEY",
-		Description: "Prints one line for each change, the newest last. For objects of Kubernetes, it shows\n" +
-			"who wrote them: the manager, the operation and the subresource, if there is one. These\n" +
-			"come from the newest entry of managedFields that the previous version did not have.\n" +
-			"In the backup, it follows one key back to its creation; --limit or --since go further.\n\n" +
+		Description: "Prints one line for each change, the newest last. For Kubernetes objects, it shows who wrote\n" +
+			"them: the manager, the operation and the subresource, if there is one. These come from the\n" +
+			"newest entry of managedFields that the previous version did not have. In the backup, the\n" +
+			"search for a single key stops at its creation, unless you give --limit or --since.\n\n" +
 			"    limpet history config/region\n" +
 			"    limpet history config/ --prefix --since 2h\n" +
 			"    limpet history /registry/deployments/default/web --limit 5 --output json\n\n" +
@@ -38,9 +38,9 @@ func HistoryCommand() *cli.Command {
 			"after that time.\n\n" + timeHelp,
 		Flags: historyFlags(
 			&cli.BoolFlag{Name: "prefix", Usage: "show changes of all keys that begin with KEY"},
-			&cli.Int64Flag{Name: "limit", Usage: "number of changes to show, the newest ones; 0 for all", Value: 20},
+			&cli.Int64Flag{Name: "limit", Usage: "how many of the newest changes to show; 0 for all", Value: 20},
 			&cli.StringFlag{Name: "since", Usage: "only changes from this revision on, or after this TIME"},
-			&cli.BoolFlag{Name: "values", Usage: "also print values; of objects in protobuf, the lines that change"},
+			&cli.BoolFlag{Name: "values", Usage: "also print values; for protobuf objects, only the changed lines"},
 			printer.OutputFlag()),
 	}, 1, 1, runHistory)
 }

@@ -44,7 +44,8 @@ type historyClient struct {
 
 // historyFlags returns the given flags and those that all commands on history have.
 func historyFlags(flags ...cli.Flag) []cli.Flag {
-	flags = append(flags, &cli.BoolFlag{Name: "local", Usage: "show the data of the member that is asked; without a confirmation by the leader, it may be old"})
+	flags = append(flags, &cli.BoolFlag{Name: "local",
+		Usage: "read the member's local data without asking the leader; it may be stale"})
 	return slices.Concat(flags, connect.ClientFlags(10*time.Second), backupFlags())
 }
 

@@ -18,9 +18,9 @@ type historyPoint struct {
 
 // timeHelp explains in the help how times are written, and which revision belongs to a time.
 const timeHelp = cmdline.TimeHelp + "\n" +
-	"It stands for the newest revision that is not later. The time of a revision\n" +
-	"comes from the clock of the member that received the request. Clocks can be wrong, and\n" +
-	"can jump, so check limpet history if the exact revision matters.\n\n" + backupHelp
+	"A TIME selects the newest revision at or before that time. The time of a revision comes from\n" +
+	"the clock of the member that received the request. Clocks can be wrong, and can jump, so\n" +
+	"check limpet history if the exact revision matters.\n\n" + backupHelp
 
 // parseHistoryPoint parses a revision, a TIME, or the word now.
 func parseHistoryPoint(text string, now time.Time) (historyPoint, error) {
@@ -38,7 +38,7 @@ func parseHistoryPoint(text string, now time.Time) (historyPoint, error) {
 func parseRevision(text string) (int64, error) {
 	rev, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || rev < 1 {
-		return 0, fmt.Errorf("%q is not a revision; revisions are numbers from 1 on, see limpet history and limpet status", text)
+		return 0, fmt.Errorf("%q is not a revision; revisions start at 1, see limpet history and limpet status", text)
 	}
 	return rev, nil
 }

@@ -30,20 +30,20 @@ import (
 func RevertCommand() *cli.Command {
 	return historySubcommand(&cli.Command{
 		Name:      "revert",
-		Usage:     "undo a mistake: a run of kubectl or Helm, or the changes of a namespace or of keys",
+		Usage:     "undo a mistake: a kubectl or Helm command, or changes to a namespace or keys",
 		ArgsUsage: "[KEY | KIND/NAME]",
-		Description: "Without arguments, it lists what people have changed, and lets you pick a row. With --at\n" +
-			"or --rev, it takes a namespace, an object or keys back to that point. It shows what it\n" +
-			"will create, change and delete, asks, and then writes to the running cluster.\n\n" +
+		Description: "Without arguments, it lists what people have changed, and lets you pick a row. With --at or\n" +
+			"--rev, it rolls a namespace, an object or keys back to that point. It shows what it will\n" +
+			"create, change and delete, asks, and then writes to the running cluster.\n\n" +
 			"    limpet revert\n" +
 			"    limpet revert --since 24h\n" +
 			"    limpet revert --change 4712\n" +
 			"    limpet revert --namespace shop --at 14:02\n" +
 			"    limpet revert deployment/web -n shop --at 10m\n" +
 			"    limpet revert --prefix config/ --rev 4711 --keep-new --yes\n\n" +
-			"In Kubernetes, it writes only what is known to be safe, and names the rest. Data on a\n" +
-			"deleted volume does not come back. A key that changes in the meantime is not\n" +
-			"overwritten. If the result is not whole, the exit code is 1.\n\n" + timeHelp,
+			"In Kubernetes, it writes only what is known to be safe, and lists what it leaves out. Data\n" +
+			"on a deleted volume does not come back. A key that changes in the meantime is not\n" +
+			"overwritten. If the result is incomplete, the exit code is 1.\n\n" + timeHelp,
 		Flags: historyFlags(
 			&cli.Int64Flag{Name: "change", DefaultText: "none",
 				Usage: "undo only the change with this `NUMBER` in the list"},
@@ -51,11 +51,11 @@ func RevertCommand() *cli.Command {
 			&cli.BoolFlag{Name: "all", Usage: "list all changes; this reads the whole backup"},
 			&cli.BoolFlag{Name: "prefix", Usage: "all keys that begin with KEY"},
 			&cli.StringFlag{Name: "namespace", Aliases: []string{"n"},
-				Usage: "this namespace of Kubernetes with all its objects, or the namespace of KIND/NAME"},
-			&cli.StringFlag{Name: "at", Usage: "go back to this TIME"},
-			&cli.StringFlag{Name: "rev", Usage: "go back to this revision"},
+				Usage: "this Kubernetes namespace with all its objects, or the namespace of KIND/NAME"},
+			&cli.StringFlag{Name: "at", Usage: "roll back to this TIME"},
+			&cli.StringFlag{Name: "rev", Usage: "roll back to this revision"},
 			&cli.BoolFlag{Name: "keep-new", Usage: "do not delete keys that were created since"},
-			&cli.BoolFlag{Name: "delete-all", Usage: "go on if none of the keys existed then, so that all are deleted"},
+			&cli.BoolFlag{Name: "delete-all", Usage: "proceed if no key existed then, which deletes them all"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show what would be written, with every key"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
 			printer.OutputFlag()),
@@ -248,7 +248,7 @@ func (r *reverter) confirm() error {
 		return nil
 	}
 	if !printer.IsTerminal(os.Stdin) {
-		return errors.New("nothing was written, since there is no terminal to ask; add --yes")
+		return errors.New("nothing was written, since there is no terminal for a confirmation; add --yes")
 	}
 	if r.asJSON() {
 		r.printPlan(r.c.App.ErrWriter)
@@ -287,7 +287,7 @@ func (r *reverter) apply() error {
 	})
 	if err == nil && slices.ContainsFunc(r.plan.Steps, (*revert.Step).IsWatched) {
 		if showsProgress {
-			_, _ = fmt.Fprintf(os.Stderr, "\r\x1b[Kwritten; watching for %s what Kubernetes does", revert.WatchTime)
+			_, _ = fmt.Fprintf(os.Stderr, "\r\x1b[Kwritten; watching for %s how Kubernetes reacts", revert.WatchTime)
 		}
 		err = r.plan.LookAfterwards(ctx)
 	}

@@ -26,8 +26,8 @@ const (
 
 var (
 	errPeriodEnded = errors.New("the period has ended")
-	errOvertaken   = errors.New("a compaction came meanwhile; run the command again")
-	errListIsFull  = errors.New("one list cannot have more changes; name a key or a --prefix")
+	errOvertaken   = errors.New("a compaction ran meanwhile; run the command again")
+	errListIsFull  = errors.New("too many changes for one list; name a key or a --prefix")
 )
 
 // episodeList has the last changes of a scope. It reads history backward, a period at a time.

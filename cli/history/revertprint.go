@@ -112,7 +112,7 @@ var failures = []struct {
 	heading string
 }{
 	{revert.Conflict, "Not written, since they have changed in the meantime:"},
-	{revert.OwnerMissing, "Not written, since their owners or what they need were not:"},
+	{revert.OwnerMissing, "Not written, since their owners or dependencies were not written:"},
 	{revert.TooLarge, "Not written, since they are larger than the member's --max-request-bytes:"},
 }
 
@@ -120,7 +120,7 @@ var failures = []struct {
 func (r *reverter) incomplete(stopped error) error {
 	failed := len(r.stepsWith(func(s *revert.Step) bool { return s.Outcome.Failed() }))
 	undone := len(r.stepsWith(func(s *revert.Step) bool { return s.Afterwards != "" }))
-	again := "; to go on, run\n    " + r.commandFor(r.then.Revision)
+	again := "; to continue, run\n    " + r.commandFor(r.then.Revision)
 	var err error
 	switch {
 	case stopped != nil:
@@ -128,7 +128,7 @@ func (r *reverter) incomplete(stopped error) error {
 	case failed > 0:
 		err = fmt.Errorf("%s could not be written%s", keysText(failed), again)
 	case r.plan.Partial:
-		err = fmt.Errorf("more than %d keys differ, so this was only a part%s", revert.MaxSteps, again)
+		err = fmt.Errorf("more than %d keys differ, so only some were reverted%s", revert.MaxSteps, again)
 	case len(r.plan.Steps) == 0 && len(r.plan.LeftOut) > 0:
 		err = errors.New("nothing was written, since no key that differs can be reverted")
 	case undone > 0:

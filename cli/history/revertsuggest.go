@@ -27,7 +27,7 @@ func (r *reverter) chooseEpisode() (*revert.Episode, error) {
 	text := r.listText(list)
 	suggestion := "To undo the last one:\n    " + r.commandToUndo(list.episodes[0])
 	if !r.isUnscoped {
-		suggestion += "\nTo go back to the whole state before it:\n    " + r.commandToGoBack(list.episodes[0])
+		suggestion += "\nTo roll back to the whole state before it:\n    " + r.commandToGoBack(list.episodes[0])
 	}
 	switch {
 	case !asks && r.isUnscoped:

@@ -33,11 +33,10 @@ func SQLCommand() *cli.Command {
 		Name:      "sql",
 		Usage:     "query a member's database with SQL",
 		ArgsUsage: "'SELECT …'",
-		Description: "Runs one statement in SQLite's SQL that only reads, on a member of this machine, or on\n" +
-			"a snapshot. The member may be stopped. If it runs, it first writes the changes that it\n" +
-			"has in memory, so the result is up to date. The tables are revisions, records and\n" +
-			"meta; limpet help schema describes them. Run the command as root, or as the user\n" +
-			"that limpet runs as.\n\n" +
+		Description: "Runs one read-only SQLite statement on a member on this machine, or on a snapshot. The\n" +
+			"member may be stopped. If it runs, it first writes the changes that it has in memory, so the\n" +
+			"result is up to date. The tables are revisions, records and meta; limpet help schema\n" +
+			"describes them. Run the command as root, or as the user that limpet runs as.\n\n" +
 			"    limpet sql 'SELECT revision, key, value FROM revisions ORDER BY id DESC LIMIT 5'\n" +
 			"    limpet sql \"SELECT revision FROM revisions WHERE CAST(key AS TEXT) = 'config/region'\"\n" +
 			"    limpet sql --file snapshot.db --output csv 'SELECT * FROM meta'\n\n" +

@@ -21,7 +21,7 @@ func withSQLTempDir(c *cli.Context, query func() error) (err error) {
 		err = query()
 	}
 	if errors.Is(err, sqlstore.ErrNoTempSpace) {
-		return fmt.Errorf("%w; name a writable folder with free space with --temp-dir", err)
+		return fmt.Errorf("%w; set --temp-dir to a writable directory with free space", err)
 	}
 	return err
 }

@@ -34,8 +34,8 @@ func UndeleteCommand() *cli.Command {
 			"    limpet undelete config/region\n" +
 			"    limpet undelete config/region@4711 --force\n" +
 			"    limpet undelete odd@1 --rev 4711\n\n" +
-			"With --rev, the whole argument is the key. An object of Kubernetes must pass the checks\n" +
-			"of limpet revert. Only that command also brings back what the object has owned.\n\n" + backupHelp,
+			"With --rev, the whole argument is the key. A Kubernetes object must pass the checks of\n" +
+			"limpet revert. Only that command also restores the objects that it owned.\n\n" + backupHelp,
 		Flags: historyFlags(
 			&cli.StringFlag{Name: "rev", Usage: "the revision REV, for keys that end with @ and a number"},
 			&cli.BoolFlag{Name: "force", Usage: "replace the value if the key exists"},
@@ -68,7 +68,8 @@ func runUndelete(c *cli.Context, h *historyClient, args []string) error {
 	if len(now.Kvs) > 0 {
 		there := now.Kvs[0]
 		if !c.Bool("force") {
-			return fmt.Errorf("%s exists since revision %d; --force replaces it by the earlier value", printer.Printable(key), there.CreateRevision)
+			return fmt.Errorf("%s has existed since revision %d; --force replaces it with the earlier value",
+				printer.Printable(key), there.CreateRevision)
 		}
 		unchanged = clientv3.Compare(clientv3.ModRevision(key), "=", there.ModRevision)
 	}

@@ -60,7 +60,7 @@ func (p *planner) adviseToScale(ctx context.Context, s *Step) error {
 		now = own.then
 	}
 	if then := readVersion(earlier); now.isObject() && then.isObject() && now.Spec.Replicas != then.Spec.Replicas {
-		s.advise("The replicas stay as the autoscaler has set them. To get the earlier number:",
+		s.advise("The replica count stays as the autoscaler set it. To restore the earlier count:",
 			"scale", kind+"/"+target.Name, fmt.Sprint("--replicas=", then.Spec.Replicas), "-n", s.path.namespace)
 	}
 	return err
@@ -79,7 +79,7 @@ func (p *planner) adviseToRestart(ctx context.Context, settings map[string]*Step
 				switch s := settings[needed]; {
 				case s == nil || isReplaced:
 				case s.Action == Delete && v.needs[needed]:
-					s.Note = objectName(key) + " needs it, and can start no Pods without it"
+					s.Note = objectName(key) + " needs it, and cannot start Pods without it"
 				default:
 					s.advise("Running Pods keep the settings that they have read. If these are wrong, restart them:",
 						"rollout", "restart", kind+"/"+at.name, "-n", at.namespace)

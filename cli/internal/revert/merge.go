@@ -227,7 +227,7 @@ func (p *planner) leaveOutConflicts() {
 		case helmHasRun:
 			s.refuse("Helm has run again later: undo that first")
 		case s.conflict != "":
-			s.refuse(s.conflict+": undo that first, or take the whole key back with", "revert", s.Key)
+			s.refuse(s.conflict+": undo that first, or roll back the whole key with", "revert", s.Key)
 		}
 	}
 }

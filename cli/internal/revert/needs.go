@@ -115,7 +115,7 @@ func (p *planner) stepForNeed(ctx context.Context, key string, isRequired bool) 
 	}
 	needed := &Step{Key: key, path: parsePath(key), then: &version{object: noObject}}
 	if isAlive {
-		needed.leave("a workload needs it, but it was made anew, and may lack the old data")
+		needed.leave("a workload needs it, but it was recreated, and may lack the old data")
 	} else if last, err := p.lastAlive(ctx, key, then, now); err == nil {
 		needed = newStep(last, now)
 		needed.hold(last)

@@ -43,7 +43,7 @@ func TestClaimComesAlong(t *testing.T) {
 			[]event{{100, claim, claimWith(deleting)}, {150, pv, deletedVolume}},
 			[]event{{201, claim, ""}, {202, pv, ""}},
 			[]string{"create " + claim, "create " + pv, "create " + set}},
-		"it was made anew": {"", nil,
+		"it was recreated": {"", nil,
 			[]event{{250, claim, ""}, {300, claim, kube("PersistentVolumeClaim", uid(7))}}, neither},
 		"it was not deleted":                   {"", nil, nil, []string{"create " + set}},
 		"another claim has its volume":         {"", gone, taken, neither},

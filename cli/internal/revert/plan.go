@@ -314,7 +314,7 @@ func (p *planner) applyLeaseRules(ctx context.Context, s *Step) error {
 	case hadLease:
 		alive, err := p.now.HasLease(ctx, s.then.lease)
 		if !alive {
-			s.leave("its lease has ended; undelete writes it without one", "undelete", s.Key)
+			s.leave("its lease has expired; undelete writes it without one", "undelete", s.Key)
 		}
 		return err
 	}

@@ -185,7 +185,7 @@ func (p *planner) checkEncryption(ctx context.Context, s *Step) (err error) {
 		p.related.unknownKeys[name] = isUnknown
 	}
 	if p.related.unknownKeys[name] {
-		s.refuse("kube-apiserver may be unable to read it: no object of its kind has the same key of encryption now"+
+		s.refuse("kube-apiserver may be unable to read it: no object of its kind uses the same encryption key now"+
 			applyAgain, s.manifest()...)
 	}
 	return err

@@ -36,7 +36,7 @@ func applyKubernetesRules(s *Step) {
 	case isMaintained(s):
 		s.leaveQuietly(madeByControllers)
 	case s.then != nil && s.then.isUnknown, s.now != nil && s.now.isUnknown:
-		s.refuse("limpet does not know the form of its value, and so cannot check it; use kubectl or Helm")
+		s.refuse("limpet does not know the format of its value, and so cannot check it; use kubectl or Helm")
 	case s.then.isBeingDeleted():
 		s.leave("its deletion had already begun at that time; limpet revert without a time shows when")
 	case s.path.isRecord() && s.then.runningCommand() != "":
@@ -48,7 +48,7 @@ func applyKubernetesRules(s *Step) {
 	case s.now.isBeingDeleted():
 		s.leaveQuietly("newer objects that are being deleted")
 	case needsCleanup(s.path, s.now):
-		s.leave("it is newer, but only kubectl can delete it, with all that it holds")
+		s.leave("it is newer, but only kubectl can delete it and its contents")
 	}
 }
 
@@ -118,7 +118,7 @@ func applyChangeRules(s *Step) {
 	case !s.then.isObject() || !s.now.isObject():
 		isAnew := s.then.createRevision != s.now.createRevision && !s.path.isRecord()
 		if isAnew && s.path.allows("uid") && s.then.sharesKeyWith(s.now) { // it needs no newer object
-			s.leave("it was made anew, and limpet cannot read it. A hook of Helm can stay; "+
+			s.leave("it was recreated, and limpet cannot read it. A Helm hook can stay; "+
 				"otherwise save it and delete it with kubectl, and then run", "revert", s.Key)
 		} else if isAnew || !s.path.allows("data") {
 			s.refuse("limpet cannot read it, and so cannot check the change"+applyAgain, s.manifest()...)
@@ -127,14 +127,14 @@ func applyChangeRules(s *Step) {
 		s.refuse("Kubernetes would delete claims and their data, since it had whenScaled: Delete; " +
 			"set that to Retain with kubectl, and then scale it")
 	case isStorage && !isSame:
-		s.leave("it was made anew, and may have new data: keep it, and copy the old files into it")
+		s.leave("it was recreated, and may have new data: keep it, and copy the old files into it")
 	case isStorage && len(forbidden) > 0:
-		s.leave("a volume and its claim are not changed back, since they describe the disk as it is; " +
+		s.leave("a volume and its claim are not reverted, since they describe the disk's current state; " +
 			"kubectl edit accepts what can be changed")
 	case !isSame && !s.path.allows("uid") && s.now.Metadata.Annotations.Hook != "":
-		s.leaveQuietly("hooks, which Helm makes anew for each run")
+		s.leaveQuietly("hooks, which Helm recreates for each run")
 	case !isSame && !s.path.allows("uid"):
-		s.refuse("it was made anew", s.manifest()...)
+		s.refuse("it was recreated", s.manifest()...)
 	case s.now.isBeingDeleted() && (resource == "pods" || resource == "jobs" || resource == definitions):
 		s.leave("its deletion cannot be stopped: revert again when it is gone")
 	case s.reactivatesNamespace():
@@ -144,7 +144,7 @@ func applyChangeRules(s *Step) {
 	case s.now.isBeingDeleted():
 		s.Note = "this stops its deletion"
 	case !isSame:
-		s.Note = "it was made anew, and keeps its new UID"
+		s.Note = "it was recreated, and keeps its new UID"
 	}
 	s.replaceUID(s.then.Metadata.UID, s.now.Metadata.UID)
 }

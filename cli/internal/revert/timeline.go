@@ -60,7 +60,7 @@ func (e *Episode) String() string {
 		what += fmt.Sprintf(" and %d more", len(e.keys)-1)
 	}
 	if e.isCopy {
-		return "copied in or brought back " + what
+		return "imported or restored " + what
 	}
 	if e.isDeletion {
 		return "deleted " + what

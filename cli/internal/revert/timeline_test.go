@@ -206,7 +206,7 @@ func TestCopyIsOneRow(t *testing.T) {
 	wantRows(t, []event{
 		{1, "roles/n/new", old}, {100, "roles/n/a", old}, {100, record(0, 2, "").key, "k8s:enc:aescbc:v1:one:…"},
 		{101, "things/n/a", old},
-	}, "wrote role/new -n n", "copied in or brought back role/a -n n and 2 more")
+	}, "wrote role/new -n n", "imported or restored role/a -n n and 2 more")
 	if rows, _ := play(runsOfHelm); !rows[0].MayBeCopy() || rows[1].MayBeCopy() {
 		t.Error("only the row without a time may be a copy")
 	}

@@ -49,7 +49,7 @@ func (p *planner) keepReplacements() {
 	for _, s := range p.steps {
 		removes := s.Action == Delete && !s.order.isFollowed || s.Action == Change && s.path.isRecord()
 		if key := refused[s.path.namespace]; key != "" && removes && s.now.isKubernetes() {
-			s.leave("it stays until " + objectName(key) + " is reverted, which may need it; or use kubectl or Helm")
+			s.leave("it is kept, since " + objectName(key) + " is not reverted and may need it; use kubectl or Helm")
 		}
 	}
 }
