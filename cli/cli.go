@@ -60,7 +60,7 @@ func newApp(version string, out io.Writer) *cli.App {
 			witnesscli.Command(version, witnessInviteCommand()), tokenCommand(),
 			program.ServiceCommand(change.ReadServicePaths, witnesscli.ReadServicePaths),
 		}},
-		{"See whether all is well", []*cli.Command{
+		{"Check the cluster's health", []*cli.Command{
 			doctor.Command(version), statusCommand(), consoleCommand(), wearCommand(),
 		}},
 		{"Read and write keys", []*cli.Command{
@@ -73,7 +73,7 @@ func newApp(version string, out io.Writer) *cli.App {
 			copies.BackupCommand(), copies.RestoreBackupCommand(version), copies.SnapshotCommand(version),
 			copies.RecoverCommand(version), copies.CheckCommand(), compactCommand(),
 		}},
-		{"Connect clients, and move data", []*cli.Command{
+		{"Connect clients and migrate data", []*cli.Command{
 			k3smove.Command(), setup.K3sCommand(), setup.CertCommand(), gatewayCommand(), grpcProxyCommand(),
 			copies.ImportCommand(version), copies.ExportCommand(),
 		}},

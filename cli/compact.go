@@ -24,14 +24,14 @@ const sizePollInterval = 500 * time.Millisecond
 func compactCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "compact",
-		Usage: "remove all history, to make room in a database that has reached its quota",
-		Description: "Removes all old versions of all keys, shrinks the database on every member, and ends the\n" +
-			"alarm NOSPACE. Current keys stay, but limpet revert can no longer undo earlier changes\n" +
-			"without a backup. Run it on one member. It waits as long as that takes; if it is\n" +
-			"interrupted, run it again.\n\n" +
+		Usage: "remove all history, to free space in a database that has reached its quota",
+		Description: "Removes all old versions of all keys, shrinks the database on every member, and clears the\n" +
+			"NOSPACE alarm. Current keys stay, but limpet revert can no longer undo earlier changes\n" +
+			"without a backup. Run it on one member. The command has no time limit. If it is interrupted,\n" +
+			"run it again.\n\n" +
 			"    limpet compact",
 		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: "force", Usage: "also without the alarm NOSPACE"}, printer.OutputFlag(),
+			&cli.BoolFlag{Name: "force", Usage: "compact even if there is no NOSPACE alarm"}, printer.OutputFlag(),
 		}, connect.ClientFlags(10*time.Second)...),
 		Action: program.WithArguments(0, 0, func(c *cli.Context, _ []string) error {
 			mc, err := connect.NewClient(c)
@@ -56,7 +56,7 @@ func runCompact(ctx context.Context, c *cli.Context, mc *connect.Client, client 
 		return err
 	}
 	if len(noSpaceAlarms(list)) == 0 && !c.Bool("force") {
-		return errors.New("there is no alarm NOSPACE, so nothing was changed; to remove all history, add --force")
+		return errors.New("there is no NOSPACE alarm, so nothing was changed; to remove all history, add --force")
 	}
 	began := time.Now()
 	before, after, err := shrinkDatabase(ctx, client)
@@ -74,11 +74,11 @@ func runCompact(ctx context.Context, c *cli.Context, mc *connect.Client, client 
 		}
 	}
 	if stillFull != nil {
-		return fmt.Errorf("the history is removed, but %w", stillFull)
+		return fmt.Errorf("the history was removed, but %w", stillFull)
 	}
 	rev := before.Header.Revision
 	result := map[string]int64{"compacted_at": rev, "bytes_before": before.DbSize, "bytes": after.DbSize}
-	return program.PrintResult(c, result, "removed the history before revision %d; the database had %s, and has %s\n",
+	return program.PrintResult(c, result, "removed the history before revision %d; database size: %s before, %s now\n",
 		rev, printer.SizeText(before.DbSize), printer.SizeText(after.DbSize))
 }
 
@@ -130,12 +130,12 @@ func awaitRoom(ctx context.Context, mc *connect.Client, deadline time.Time) erro
 	for ; ; time.Sleep(sizePollInterval) {
 		report, err := connect.FetchReport(ctx, mc)
 		if err != nil {
-			return fmt.Errorf("the sizes of the databases are not known: %w", err)
+			return fmt.Errorf("cannot get the database sizes: %w", err)
 		}
 		for _, m := range report.Members {
 			if h := m.Health; h != nil && h.QuotaBytes > 0 && h.DatabaseBytes > settings.NearlyFull(h.QuotaBytes) {
-				err = fmt.Errorf("the database of %s still has %s of its quota of %s: delete keys, and run limpet "+
-					"compact --force there; or raise --quota-backend-bytes",
+				err = fmt.Errorf("the database of %s still uses %s of its %s quota: delete keys, "+
+					"and run limpet compact --force there; or raise --quota-backend-bytes",
 					m.Name, printer.SizeText(h.DatabaseBytes), printer.SizeText(h.QuotaBytes))
 			}
 		}

@@ -33,7 +33,7 @@ var completionWriters = map[string]func(io.Writer, []commandCompletion){
 func completionCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "completion",
-		Usage:     "print a script that completes limpet's commands in a shell",
+		Usage:     "print a shell completion script",
 		ArgsUsage: "bash|zsh|fish",
 		Description: "install.sh and the packages install these scripts. Otherwise:\n\n" +
 			"    source <(limpet completion bash)    # in ~/.bashrc\n" +

@@ -27,9 +27,9 @@ func consoleCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "console",
 		Usage: "print how to open the console from a laptop or a phone",
-		Description: "The console shows the cluster's state and its keys in a browser. Run this command on a\n" +
-			"board, as root. If the member has --ui-address, it prints a link for one login with all\n" +
-			"rights. Otherwise it prints the ssh command for a tunnel.",
+		Description: "The console shows the cluster's state and its keys in a browser. Run this command on a node,\n" +
+			"as root. If the member has --ui-address, it prints a one-time login link with full access.\n" +
+			"Otherwise it prints the ssh command for a tunnel.",
 		Flags:  []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()},
 		Action: runConsole,
 	}
@@ -136,9 +136,9 @@ func (l sshLogin) tunnel(forward string) string {
 }
 
 const consolePhoneHint = `
-For a phone, give the console a port of its own, with TLS and a login. The client
+To use a phone, give the console its own port, with TLS and a login. The client
 port stays as it is. Add --ui-address :2384 to the member's settings, restart it, and
-run limpet console again. If install.sh has installed it, as root:
+run limpet console again. If you used install.sh, run as root:
 
     limpet config set --ui-address :2384 && systemctl restart limpet
 `
@@ -160,11 +160,11 @@ func (way *consoleWay) print(w io.Writer) error {
 			console.CodeLife.Minutes())
 	}
 	if way.Fingerprint != "" {
-		text.WriteString("\nThe browser warns that it does not know the certificate. Go on if its SHA-256 is:\n\n")
+		text.WriteString("\nThe browser will warn about an unknown certificate. Continue if its SHA-256 is:\n\n")
 		half := len(way.Fingerprint) / 2
 		fmt.Fprintf(&text, "    %s\n   %s\n", way.Fingerprint[:half], way.Fingerprint[half:])
 	} else if way.Tunnel == "" && strings.HasPrefix(way.URL, "http:") {
-		text.WriteString("\nThis port has no TLS: others on the network can read the code and all that you see.\n")
+		text.WriteString("\nThis port has no TLS: others on the network can read the code and everything you see.\n")
 	}
 	_, err := io.WriteString(w, text.String())
 	return err

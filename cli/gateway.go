@@ -43,12 +43,12 @@ func gatewayCommand() *cli.Command {
 func gatewayStartCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "start",
-		Usage: "pass connections on to members that answer",
-		Description: "For clients that can use only one address. The gateway listens on this machine, and\n" +
-			"passes each connection on to a member that answers. It decrypts nothing: clients use\n" +
-			"TLS, certificates and users as if they were connected with the member. So the member's\n" +
-			"certificate must have the address that clients use, such as localhost. The command is\n" +
-			"etcd's gateway, with the same flags. limpet server does not need it.\n\n" +
+		Usage: "forward client connections to reachable members",
+		Description: "Use the gateway for clients that accept only one address. It listens on this machine, and\n" +
+			"forwards each connection to a reachable member. It decrypts nothing: TLS, certificates and\n" +
+			"users work as with a direct connection. So the member's certificate must include the address\n" +
+			"that clients use, such as localhost. The flags are the same as for etcd's gateway.\n" +
+			"limpet server does not need a gateway.\n\n" +
 			"    limpet gateway start --endpoints board1:2379,board2:2379,board3:2379\n" +
 			"    limpet etcdctl --endpoints 127.0.0.1:23790 get greeting\n\n" +
 			"With --discovery-srv, the DNS records _etcd-client-ssl._tcp.DOMAIN and\n" +
@@ -58,10 +58,11 @@ func gatewayStartCommand() *cli.Command {
 			&cli.StringFlag{Name: "listen-addr", Usage: "host:port to listen on for clients", Value: "127.0.0.1:23790"},
 			&cli.StringSliceFlag{Name: "endpoints", Usage: "client addresses of members, as host:port or URLs; comma-separated (default: " + gatewayEndpoint + ")"},
 			&cli.StringFlag{Name: "discovery-srv", Usage: "domain whose DNS records name the members; without such records, --endpoints are used"},
-			&cli.StringFlag{Name: "discovery-srv-name", Usage: "suffix of the names of these records: _etcd-client-ssl-NAME"},
-			&cli.BoolFlag{Name: "insecure-discovery", Usage: "also use members from the DNS that have no certificate for the domain, or no TLS"},
-			&cli.StringFlag{Name: "trusted-ca-file", Usage: "authorities of these certificates, PEM (default: the system's)"},
-			&cli.DurationFlag{Name: "retry-delay", Usage: "pause before a member that did not answer is tried again", Value: time.Minute},
+			&cli.StringFlag{Name: "discovery-srv-name", Usage: "suffix of the SRV record names: _etcd-client-ssl-NAME"},
+			&cli.BoolFlag{Name: "insecure-discovery",
+				Usage: "also use discovered members that have no TLS, or no certificate for the domain"},
+			&cli.StringFlag{Name: "trusted-ca-file", Usage: "CAs of discovered members, PEM (default: the system's)"},
+			&cli.DurationFlag{Name: "retry-delay", Usage: "delay before retrying a failed member", Value: time.Minute},
 		},
 		Action: startGateway,
 	}

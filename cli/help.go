@@ -12,16 +12,16 @@ import (
 // commonTasks begins the help of limpet. It names only commonCommands.
 const commonTasks = `What do you want to do?
 
-    try it, on localhost:2379           limpet server
-    move the k3s of this board in       sudo limpet k3s setup
+    try it on localhost:2379            limpet server
+    migrate this node's k3s to limpet   sudo limpet k3s setup
     enable a backup                     sudo limpet backup enable PLACE
-    see whether all is well             sudo limpet doctor
+    check the cluster's health          sudo limpet doctor
     undo a deletion or a change         sudo limpet revert
-    restore after a card has died       limpet help card-died
-    replace a board                     limpet help board-died
+    restore after a disk failure        limpet help card-died
+    replace a failed node               limpet help board-died
     list the pages of the manual        limpet help topics
 
-A PLACE is a folder on another disk, or s3://bucket/folder. Commands use the member of
+PLACE is a directory on another disk, or s3://bucket/prefix. Commands use the member in
 /etc/limpet/config.yaml or LIMPET_CONFIG_FILE, unless flags or variables name another.`
 
 // commonCommands has the commands that limpet --help lists. A new one must replace another.
@@ -50,7 +50,7 @@ func addGroups(app *cli.App, groups []commandGroup) {
 	for _, name := range commonCommands {
 		short += fmt.Sprintf("{{with .Command %q}}%s{{end}}", name, line)
 	}
-	short += "\n\n   limpet --help-all has the rest: keys and their history, snapshots, certificates, repairs."
+	short += "\n\n   limpet --help-all lists the rest: keys and their history, snapshots, certificates, repairs."
 	app.CustomAppHelpTemplate = strings.Replace(cli.AppHelpTemplate, ungrouped, short, 1)
 	app.Before = func(c *cli.Context) error {
 		if c.Bool(serverflags.HelpAllFlag) {

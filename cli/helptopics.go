@@ -74,7 +74,7 @@ func printTopics(w io.Writer) error {
 		return err
 	}
 	_, err := fmt.Fprint(w, "\nRead a page: limpet help TOPIC | less\n"+
-		"Only the folder docs in limpet's source has these pages: reference,\n"+
+		"These pages are only in the docs directory of limpet's source: reference,\n"+
 		"compatibility, robustness, threat-model and embedding.\n")
 	return err
 }

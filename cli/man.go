@@ -28,7 +28,7 @@ func manCommand(version string) *cli.Command {
 		Description: "install.sh and the packages install all pages. Otherwise:\n\n" +
 			"    limpet man server | man -l -\n" +
 			"    limpet man --dir /usr/local/share/man/man1",
-		Flags: []cli.Flag{&cli.StringFlag{Name: "dir", Usage: "write all pages into this folder, which must exist, instead of printing one"}},
+		Flags: []cli.Flag{&cli.StringFlag{Name: "dir", Usage: "write all pages into this existing directory"}},
 		Action: func(c *cli.Context) error {
 			dir, name := c.String("dir"), c.Args().First()
 			if c.NArg() > 1 || dir != "" && name != "" {
@@ -131,8 +131,8 @@ func mainManPage(app *cli.App, version string) string {
 		pages = append(pages, fmt.Sprintf(".BR limpet\\-%s (1)", roffEscaper.Replace(c.Name)))
 	}
 	r.WriteString(".SH FILES\n")
-	r.item("/etc/limpet/config.yaml", "Settings of the service limpet. The keys are the flags of limpet server.")
-	r.item("/var/lib/limpet", "Its data.")
+	r.item("/etc/limpet/config.yaml", "Settings of the limpet service. The keys are the flags of limpet server.")
+	r.item("/var/lib/limpet", "The service's data directory.")
 	r.WriteString(".SH SEE ALSO\n" + strings.Join(pages, ",\n") + "\n")
 	return r.String()
 }
@@ -145,9 +145,9 @@ func commandManPage(c *cli.Command, version string) string {
 	r.synopsis("limpet", c)
 	r.WriteString(".SH DESCRIPTION\n")
 	if c.Name == "server" {
-		r.line("Every flag can also be set by the variable LIMPET_NAME or ETCD_NAME, for example --data-dir by LIMPET_DATA_DIR. " +
-			"A flag wins over its variables, and LIMPET_NAME over ETCD_NAME. --config-file names a file with the flags' names as keys. " +
-			"With such a file, all other flags and variables are ignored.")
+		r.line("Every flag can also be set by the variable LIMPET_NAME or ETCD_NAME, for example --data-dir by " +
+			"LIMPET_DATA_DIR. A flag overrides its variables, and LIMPET_NAME overrides ETCD_NAME. --config-file " +
+			"names a file whose keys are the flag names. With such a file, all other flags and variables are ignored.")
 	}
 	r.command("limpet", c, "SH")
 	r.WriteString(".SH SEE ALSO\n.BR limpet (1)\n")

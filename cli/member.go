@@ -31,16 +31,16 @@ func memberCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "member",
 		Usage: "show and change the members of the cluster",
-		Description: "New members usually add themselves: start them with the token and --join. A member\n" +
-			"that is switched off remains a member. Only remove and leave take a member out of the\n" +
-			"cluster. To replace a board, you need neither: see limpet help board-died.",
+		Description: "New members usually add themselves: start them with the token and --join. A member that is\n" +
+			"switched off remains a member. Only remove and leave take a member out of the cluster. You\n" +
+			"need neither to replace a node: see limpet help board-died.",
 		Subcommands: []*cli.Command{
 			memberSubcommand("list", "", "show the members", memberList, printer.OutputFlag()),
 			memberSubcommand("add", "NAME", "add a member that you then start with etcd's flags", memberAdd,
-				&cli.StringFlag{Name: "peer-urls", Usage: "URLs at which the others reach it; comma-separated", Required: true},
+				&cli.StringFlag{Name: "peer-urls", Usage: "its peer URLs; comma-separated", Required: true},
 				&cli.BoolFlag{Name: "learner", Usage: "add it without a vote, until it is promoted"}),
-			memberSubcommand("remove", "MEMBER", "remove a member for good; it stops", memberRemove),
-			memberSubcommand("promote", "MEMBER", "give a learner a vote", memberPromote),
+			memberSubcommand("remove", "MEMBER", "remove a member permanently; the member stops", memberRemove),
+			memberSubcommand("promote", "MEMBER", "promote a learner to a voter", memberPromote),
 			leaveCommand(),
 			rejoinCommand(),
 			keepCommand(),
@@ -59,8 +59,8 @@ func memberSubcommand(name, args, usage string, do func(context.Context, *cli.Co
 		Flags: append(connect.ClientFlags(10*time.Second), flags...),
 		Action: func(c *cli.Context) error {
 			if want := len(strings.Fields(args)); c.NArg() != want {
-				return fmt.Errorf("limpet member %s wants %s, got %s; see limpet member %s --help",
-					name, args, plural.Count(c.NArg(), "word"), name)
+				return fmt.Errorf("limpet member %s expects %s, got %s; see limpet member %s --help",
+					name, args, plural.Count(c.NArg(), "argument"), name)
 			}
 			mc, err := connect.NewClient(c)
 			if err != nil {
@@ -85,7 +85,8 @@ func memberList(ctx context.Context, c *cli.Context, client *clientv3.Client) er
 	if errors.Is(err, context.DeadlineExceeded) {
 		// Without a leader, this list is not confirmed, but operators need it then.
 		if resp, err = client.MemberList(ctx, clientv3.WithSerializable()); err == nil {
-			_, _ = fmt.Fprintln(c.App.ErrWriter, "limpet: no leader has confirmed this list, so it may be old; it is from the first endpoint that answers")
+			_, _ = fmt.Fprintln(c.App.ErrWriter, "limpet: this list may be stale, since no leader confirmed it; "+
+				"it is from the first endpoint that answered")
 		}
 	}
 	if err != nil {
@@ -165,7 +166,7 @@ func memberRemove(ctx context.Context, c *cli.Context, client *clientv3.Client) 
 	if _, err := client.MemberRemove(ctx, m.ID); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "member %x, %s, was removed for good\n", m.ID, m.Name)
+	_, err = fmt.Fprintf(c.App.Writer, "member %x, %s, was removed permanently\n", m.ID, m.Name)
 	return err
 }
 
@@ -177,18 +178,18 @@ func memberPromote(ctx context.Context, c *cli.Context, client *clientv3.Client)
 	if _, err := client.MemberPromote(ctx, m.ID); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "member %x, %s, has a vote now\n", m.ID, m.Name)
+	_, err = fmt.Fprintf(c.App.Writer, "member %x, %s, is now a voter\n", m.ID, m.Name)
 	return err
 }
 
 // leaveCommand asks the member itself, through the socket in its data directory, which needs no port, user or
 // certificate. With --endpoints it asks the member there.
 func leaveCommand() *cli.Command {
-	cmd := memberSubcommand("leave", "", "remove the member that is asked from the cluster, for good", memberLeave,
+	cmd := memberSubcommand("leave", "", "make a member leave the cluster permanently", memberLeave,
 		&cli.BoolFlag{Name: "unless-only", Usage: "do nothing if there is no other member"})
-	cmd.Description = "Asks the member that runs with --data-dir on this machine. Run the command as root, or\n" +
-		"as the user that limpet runs as. Without --data-dir, it asks the installed member. If\n" +
-		"there is none, or with --endpoints, it asks the member at the first endpoint."
+	cmd.Description = "Removes the member that uses --data-dir on this machine; by default, the installed member.\n" +
+		"Run the command as root, or as the user that limpet runs as. With --endpoints, or if no\n" +
+		"member is installed, it removes the member at the first endpoint."
 	remote := cmd.Action
 	cmd.Action = func(c *cli.Context) error {
 		dir := c.String("data-dir")
@@ -209,7 +210,7 @@ func leaveCommand() *cli.Command {
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintln(c.App.Writer, "the member has left the cluster for good; it stops, and its data directory can be removed")
+		_, err = fmt.Fprintln(c.App.Writer, "the member has left the cluster and stops; you can delete its data")
 		return err
 	}
 	return cmd
@@ -220,10 +221,10 @@ func eraseCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "erase",
 		Usage: "remove the data of a stopped member from this machine",
-		Description: "Removes all files that limpet has made in the data directory, with the snapshots\n" +
-			"there, and the raft log, also if --wal-dir has put it elsewhere. Other files stay. The\n" +
-			"cluster is not informed: unless you remove the whole cluster, first run limpet member\n" +
-			"leave or limpet member remove.",
+		Description: "Removes all files that limpet created in the data directory, including snapshots. It also\n" +
+			"removes the raft log, even from a separate --wal-dir. Other files stay. The cluster is not\n" +
+			"informed: unless you remove the whole cluster, first run limpet member leave or\n" +
+			"limpet member remove.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of the stopped member", Required: true},
 			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
@@ -236,7 +237,7 @@ func eraseCommand() *cli.Command {
 			}
 			left, err := server.EraseDataDir(dir)
 			if len(left) > 0 {
-				_, _ = fmt.Fprintf(c.App.Writer, "files that limpet did not make stay in %s: %s\n", dir, strings.Join(left, ", "))
+				_, _ = fmt.Fprintf(c.App.Writer, "kept other files in %s: %s\n", dir, strings.Join(left, ", "))
 			}
 			return err
 		},
@@ -262,7 +263,8 @@ func memberLeave(ctx context.Context, c *cli.Context, client *clientv3.Client) e
 	if _, err := client.MemberRemove(ctx, st.Header.MemberId); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "member %x has left the cluster for good; it stops, and its data directory can be removed\n", st.Header.MemberId)
+	_, err = fmt.Fprintf(c.App.Writer, "member %x has left the cluster and stops; you can delete its data\n",
+		st.Header.MemberId)
 	return err
 }
 
@@ -291,10 +293,10 @@ func foundCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "found",
 		Usage: "start the new cluster without the missing members",
-		Description: "A member that waits for others to start a new cluster starts it with those that it has\n" +
-			"found. They must be more than half of the expected members. The missing ones join when\n" +
-			"they start. Run the command on the member's machine, as root or as the user that\n" +
-			"limpet runs as. It also lets an emptied member begin alone, which waits for its former\n" +
+		Description: "Makes a waiting member start a new cluster with the members that it has found. They must be\n" +
+			"more than half of the expected members. The missing ones join when they start. Run the\n" +
+			"command on the member's machine, as root or as the user that limpet runs as. It also lets a\n" +
+			"member with an emptied data directory start alone, instead of waiting for its former\n" +
 			"cluster.\n\n" +
 			"Do this only if no missing member has data: the new cluster is empty.",
 		Flags: []cli.Flag{

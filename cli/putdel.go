@@ -70,7 +70,7 @@ func readValue(in io.Reader) (string, error) {
 	case len(value) == 0:
 		return "", errors.New("VALUE is missing, and standard input is empty; for an empty value, give '' after KEY")
 	case len(value) > maxValueBytes:
-		return "", errors.New("the value has more than 2 MiB, so nothing was written; split it into several keys")
+		return "", errors.New("the value is larger than 2 MiB, so nothing was written; split it into several keys")
 	}
 	return string(value), nil
 }
@@ -81,7 +81,7 @@ func delCommand() *cli.Command {
 		Usage:     "delete a key, or all keys with a prefix",
 		ArgsUsage: "KEY",
 		Description: "Deletes KEY. With --prefix, it deletes all keys that begin with KEY, in one step. It\n" +
-			"succeeds also if there is no such key. To see the keys first, run\n" +
+			"succeeds even if the key does not exist. To see the keys first, run\n" +
 			"limpet get KEY --prefix --keys-only. limpet revert undoes a deletion.\n\n" +
 			"    limpet del config/region\n" +
 			"    limpet del config/ --prefix",

@@ -34,11 +34,11 @@ const rejoinPatience = time.Minute
 func rejoinCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "rejoin",
-		Usage: "set this member's data aside, and join the cluster that runs on the other machines",
+		Usage: "move this member's data aside, and join the cluster on the other machines",
 		Description: "Run it on the other members after a restore, on one side of a split brain, or on a member\n" +
 			"that was removed. It looks for a cluster with this member's token and cluster name, shows\n" +
 			"what each side has written, and asks. The member then joins as a new one, and copies all\n" +
-			"data. If k3s runs here, it stops meanwhile; its pods go on.\n\n" +
+			"data. k3s on this node is stopped meanwhile; its pods keep running.\n\n" +
 			"Nothing is deleted: the old data moves to a directory old-ID-TIME in the data directory.\n" +
 			"Settings, token and snapshots stay.",
 		Flags: []cli.Flag{
@@ -73,7 +73,8 @@ func rejoin(c *cli.Context) (err error) {
 	if errors.Is(err, os.ErrPermission) {
 		return fmt.Errorf("%s cannot be read: run the command with sudo", r.cfg.DataDir)
 	} else if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s has no member: start limpet, which joins by itself; or give --data-dir", r.cfg.DataDir)
+		return fmt.Errorf("%s has no member: start limpet, which joins automatically, or give --data-dir",
+			r.cfg.DataDir)
 	} else if err != nil {
 		return err
 	}
@@ -85,7 +86,7 @@ func rejoin(c *cli.Context) (err error) {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	r.runs, r.waitsForOthers = runs, !r.target.HasLeader && sight.Own.Members != ""
-	text := fmt.Sprintf("This member sets its data aside, and joins cluster %s on %s.\n%s",
+	text := fmt.Sprintf("This member will move its data aside and join cluster %s on %s.\n%s",
 		r.target.ID, r.target.Names(), sight.Own.Compare(&r.target))
 	_, _ = fmt.Fprintln(c.App.ErrWriter, strings.TrimSpace(text))
 	if !c.Bool("yes") && !program.Confirm(c.App.ErrWriter, "Type yes to continue: ") {
@@ -149,8 +150,8 @@ func chooseTarget(sight *site.Sight, wanted string, runs bool) (site.Cluster, er
 	case wanted != "" && id == sight.Own.ID && runs:
 		return site.Cluster{}, fmt.Errorf("this member is in cluster %s already: run this on the other machines", id)
 	}
-	return site.Cluster{}, errors.New("found no cluster to join: it must run, and have a leader, this member's token " +
-		"and its --cluster-name" + found)
+	return site.Cluster{}, errors.New("found no cluster to join: it must have a leader, " +
+		"and the same token and --cluster-name as this member" + found)
 }
 
 // run switches the member, whose identity is old.
@@ -183,7 +184,8 @@ func (r *rejoining) run(old datadir.Identity) error {
 			text += "; restart clients that have used it, such as k3s"
 		}
 	}
-	text += fmt.Sprintf("\nits old data is in %s/old-%x-*; delete that when all is well", r.cfg.DataDir, old.Cluster())
+	text += fmt.Sprintf("\nits old data is in %s/old-%x-*; delete it once everything works",
+		r.cfg.DataDir, old.Cluster())
 	return program.PrintResult(r.c, map[string]any{"cluster_id": r.target.ID, "joined": hasJoined}, "%s\n", text)
 }
 
@@ -210,11 +212,11 @@ func (r *rejoining) awaitJoin(old datadir.Identity) error {
 func keepCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "keep",
-		Usage: "serve this member's data, although another cluster has taken its place",
-		Description: "A member serves nothing after it has found that its site has gone on with another cluster,\n" +
-			"such as a restored one. If that cluster is gone for good, run this command on each member\n" +
-			"that waits. If it still runs, use limpet member rejoin on its members instead: otherwise\n" +
-			"both clusters take writes.",
+		Usage: "serve this member's data, even though another cluster has replaced it",
+		Description: "A member stops serving when it finds that another cluster, such as a restored one, has\n" +
+			"replaced its own. If that cluster is permanently lost, run this command on each waiting\n" +
+			"member. If it still runs, use limpet member rejoin on its members instead, or you get a\n" +
+			"split brain.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
@@ -224,7 +226,7 @@ func keepCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			const question = "If the other cluster still runs, both will take writes. Type yes to continue: "
+			const question = "If the other cluster still runs, you get a split brain. Type yes to continue: "
 			if !c.Bool("yes") && !program.Confirm(c.App.ErrWriter, question) {
 				return errors.New("nothing was changed; type yes, or add --yes")
 			}

@@ -34,7 +34,7 @@ func printReport(w *strings.Builder, r *cluster.Report) {
 		copies.PrintBackupLines(w, best, best.BackupState())
 	}
 	if r.Rotation != nil {
-		fmt.Fprintf(w, "the token is being replaced: %s\n", rotationText(r))
+		fmt.Fprintf(w, "the token is being rotated: %s\n", rotationText(r))
 	}
 	fmt.Fprintln(w)
 }
@@ -42,7 +42,7 @@ func printReport(w *strings.Builder, r *cluster.Report) {
 func printWitnessReport(w *strings.Builder, r *cluster.Report) {
 	for _, m := range r.Members {
 		if log := m.Witness; log != nil && log.LogBytes > 0 {
-			fmt.Fprintf(w, "witness %s keeps %s of the log, of at most %s\n",
+			fmt.Fprintf(w, "witness %s stores %s of log; its limit is %s\n",
 				m.Name, printer.SizeText(log.LogBytes), printer.SizeText(log.MaxLogBytes))
 		}
 	}

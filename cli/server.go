@@ -32,7 +32,8 @@ import (
 
 func serverCommand(version string) *cli.Command {
 	all := serverflags.Settings()
-	flags := append(serverflags.Flags(all), &cli.BoolFlag{Name: serverflags.HelpAllFlag, Usage: "show all flags, with those that have no effect", Category: serverflags.CategoryMember})
+	flags := append(serverflags.Flags(all), &cli.BoolFlag{Name: serverflags.HelpAllFlag,
+		Usage: "show all flags, even those without effect", Category: serverflags.CategoryMember})
 	return &cli.Command{
 		Name:               "server",
 		Usage:              "run a member",

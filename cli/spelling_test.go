@@ -14,7 +14,7 @@ import (
 func TestOneSpelling(t *testing.T) {
 	meanings := map[string]*regexp.Regexp{
 		"--rev":   regexp.MustCompile(`--revision |this revision$|\bREV\b`),
-		"--place": regexp.MustCompile(`--from |PLACE|folder or s3://`),
+		"--place": regexp.MustCompile(`--from |PLACE|directory or s3://`),
 		"--out":   regexp.MustCompile(`-out |(?i:write.* to this .?file|new file)|^\[FILE\]$`),
 	}
 	for name, c := range allCommands() {

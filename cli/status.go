@@ -46,8 +46,8 @@ func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "status",
 		Usage: "show the state of the cluster and its members",
-		Description: "The first line is the verdict; limpet doctor looks further. The exit status is 2 if nothing\n" +
-			"can be written, 1 if a member that was asked does not answer, and else 0.",
+		Description: "The first line is a summary; limpet doctor checks more. The exit status is 2 if the cluster\n" +
+			"cannot accept writes, 1 if a queried member does not answer, and 0 otherwise.",
 		Flags:  append(connect.ClientFlags(5*time.Second), printer.OutputFlag()),
 		Action: showStatus,
 	}
@@ -63,7 +63,7 @@ func showStatus(c *cli.Context) error {
 		mc.Remedy += "; limpet doctor says why it does not run"
 		if witnesscli.IsInstalled() || witnesscli.Runs() {
 			mc.Remedy = "this machine has a witness; run limpet doctor or limpet witness status here, " +
-				"or limpet status on a board"
+				"or limpet status on a node"
 		}
 	}
 	rows, failed := fetchAllStatus(c.Context, mc)

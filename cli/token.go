@@ -22,8 +22,8 @@ import (
 func tokenCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "token",
-		Usage: "show, make and replace the secret that members of a cluster share",
-		Description: "The first member of a cluster makes the token, and every member keeps it in its data\n" +
+		Usage: "show, generate and rotate the cluster's shared secret",
+		Description: "The first member of a cluster generates the token, and every member keeps it in its data\n" +
 			"directory. Anyone who has it can join the cluster and read everything.",
 		Subcommands: []*cli.Command{
 			{
@@ -83,13 +83,13 @@ func installedToken(err error) (trust.Token, error) {
 func rotateCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "rotate",
-		Usage: "replace the cluster's token while it runs",
-		Description: "Run it on one member, as the user that limpet runs as. The members send each other a\n" +
-			"new token, and use it when all of them have it. They trust the old one until you run\n" +
-			"the command with --finish. Before that, give the new token (limpet token show) and the\n" +
-			"new authority (limpet cert ca) to everyone who uses the old ones. The rotation waits\n" +
-			"for members that are switched off. Remove members that will not come back with limpet\n" +
-			"member remove.",
+		Usage: "replace the token of a running cluster",
+		Description: "Run it on one member, as the user that limpet runs as. The members send each other a new\n" +
+			"token, and use it when all of them have it. They trust the old one until you run the command\n" +
+			"with --finish. Before that, give the new token (limpet token show) and the new CA\n" +
+			"certificate (limpet cert ca) to everything that uses the old ones. The rotation waits for\n" +
+			"members that are switched off. Remove members that will not come back with\n" +
+			"limpet member remove.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.BoolFlag{Name: "finish", Usage: "stop trusting the old token"},
@@ -120,8 +120,7 @@ func rotateCommand() *cli.Command {
 func warnOfK3sCertificate(w io.Writer, dataDir string) {
 	if k3s.Installed().HasOldCertificate(dataDir) {
 		_, _ = fmt.Fprintln(w, "limpet: warning: k3s has a certificate from the old token, and loses access with "+
-			"--finish; run sudo limpet k3s setup on each board. "+
-			"If the old token has leaked, also run k3s token rotate")
+			"--finish; run sudo limpet k3s setup on each node. If the old token has leaked, also run k3s token rotate")
 	}
 }
 
@@ -134,7 +133,7 @@ func rotate(ctx context.Context, w io.Writer, admin *server.Admin) error {
 	for err == nil && (report.Rotation == nil || !report.Rotation.Switched || len(report.RotationWaitsFor()) > 0) {
 		select {
 		case <-ctx.Done():
-			_, err := fmt.Fprintf(w, "the token is being replaced; %s\n", rotationText(report))
+			_, err := fmt.Fprintf(w, "the token is being rotated; %s\n", rotationText(report))
 			return err
 		case <-time.After(reportInterval):
 		}
@@ -149,7 +148,8 @@ func rotate(ctx context.Context, w io.Writer, admin *server.Admin) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(w, "all members use the new token (limpet token show); the old one is trusted until: limpet token rotate --finish")
+	_, err = fmt.Fprintln(w, "all members use the new token (limpet token show); "+
+		"the old one is trusted until you run limpet token rotate --finish")
 	return err
 }
 
@@ -158,15 +158,15 @@ func rotationText(r *cluster.Report) string {
 	who := strings.Join(r.RotationWaitsFor(), ", ")
 	switch {
 	case r.Rotation == nil:
-		return "this member has not received the new one yet"
+		return "this member has not received the new token yet"
 	case who != "" && !r.Rotation.Switched:
-		return "all use the old one until these have the new one: " + who
+		return "all members use the old token until these have the new one: " + who
 	case who != "":
-		return "these do not use the new one yet: " + who
+		return "these members do not use the new token yet: " + who
 	case !r.Rotation.Switched:
-		return "all have the new one, and will use it in a moment"
+		return "all members have the new token, and will use it shortly"
 	}
-	return "all use the new one; the old one is trusted until: limpet token rotate --finish"
+	return "all members use the new token; the old one is trusted until you run limpet token rotate --finish"
 }
 
 // showToken prints the token of a new cluster once, if w is a terminal. Otherwise the output may be stored, in

@@ -26,14 +26,14 @@ const minEndurance = 1e9
 func wearCommand() *cli.Command {
 	endurance := &cli.GenericFlag{
 		Name:  "endurance",
-		Usage: "bytes that the cells of the card can still write; unless given, the size of a known device decides",
+		Usage: "remaining write endurance of the card, in bytes; estimated from the device's size if that is known",
 		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "32TB",
 	}
 	return &cli.Command{
 		Name:  "wear",
-		Usage: "show what a member writes to its disk, and how long a card lasts",
+		Usage: "show what a member writes to its disk, and how long an SD card will last",
 		Description: "Shows bytes and syncs a day, by layer and by key prefix, for the first endpoint that\n" +
-			"answers. They are measured over the last day, or since the member has started.",
+			"answers. The figures cover the last day, or the time since the member started.",
 		Flags:  append([]cli.Flag{endurance, printer.OutputFlag()}, connect.ClientFlags(10*time.Second)...),
 		Action: runWear,
 	}
@@ -86,7 +86,7 @@ func fetchWear(ctx context.Context, mc *connect.Client, endpoint string) (*wear.
 	case http.StatusUnauthorized:
 		return nil, fmt.Errorf("%s: authentication is enabled; give --user USER:PASSWORD, or set LIMPET_USER", endpoint)
 	case http.StatusNotFound:
-		return nil, fmt.Errorf("%s does not count its wear: it is an older limpet, or not limpet", endpoint)
+		return nil, fmt.Errorf("%s does not report wear: it is an older limpet, or not limpet", endpoint)
 	default:
 		body, _ := io.ReadAll(io.LimitReader(resp.Body, 512))
 		reason := strings.TrimPrefix(strings.TrimSpace(string(body)), "limpet: ")

@@ -22,18 +22,19 @@ import (
 func witnessInviteCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "invite",
-		Usage: "print the file with which a witness joins this cluster",
-		Description: "Run it on a board, as root or as the user that limpet runs as:\n\n" +
+		Usage: "print the invite file that a witness needs to join this cluster",
+		Description: "Run it on a node, as root or as the user that limpet runs as:\n\n" +
 			"    limpet witness invite >witness.invite\n\n" +
 			"Then give the file to install.sh --witness, or to limpet witness --invite, on a third\n" +
-			"machine. It has the boards' addresses and a certificate for the role of a witness, but\n" +
-			"not the token. Keep it secret. It is valid until the token is replaced.\n\n" +
-			"If the witness cannot reach the boards, start these with --witness-address.",
+			"machine. It contains the nodes' addresses and a witness certificate, but not the token. Keep\n" +
+			"it secret. It is valid until the token is rotated.\n\n" +
+			"If the witness cannot reach the nodes, start their members with --witness-address.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
-			&cli.StringFlag{Name: "boards", Usage: "where the witness reaches the boards' peer ports, " +
+			&cli.StringFlag{Name: "boards", Usage: "where the witness reaches the nodes' peer ports, " +
 				"as HOST or HOST:PORT; comma-separated (default: their addresses)"},
-			&cli.StringFlag{Name: "token-file", Usage: "file with the cluster's token; with this and --boards, no member need run"},
+			&cli.StringFlag{Name: "token-file",
+				Usage: "file with the cluster's token; with --boards, no running member is needed"},
 			&cli.StringFlag{Name: "check", Usage: "only check that this file is an invite"},
 		},
 		Action: func(c *cli.Context) error {
@@ -59,7 +60,7 @@ func witnessInviteCommand() *cli.Command {
 func newInvite(c *cli.Context) (*witness.Invite, error) {
 	token, err := inviteToken(c)
 	if err != nil {
-		return nil, fmt.Errorf("an invite is made from the cluster's token: %w", err)
+		return nil, fmt.Errorf("an invite needs the cluster's token: %w", err)
 	}
 	boards := cmdline.SplitList(c.String("boards"))
 	if len(boards) == 0 {
@@ -75,7 +76,7 @@ func inviteToken(c *cli.Context) (trust.Token, error) {
 		return localToken(c)
 	}
 	if isToken(c.String("token-file")) {
-		return trust.Token{}, errors.New("--token-file wants the name of a file, and got a token")
+		return trust.Token{}, errors.New("--token-file expects a file name, but got a token")
 	}
 	text, err := textfile.Read(c.String("token-file"))
 	if err != nil {
@@ -93,7 +94,7 @@ func boardAddresses(c *cli.Context) (addresses []string, err error) {
 	}
 	addresses = invitedAddresses(report.Members)
 	if len(addresses) == 0 {
-		return nil, errors.New("this member knows no boards yet: wait until limpet status lists them")
+		return nil, errors.New("this member has not found any nodes yet: wait until limpet status lists them")
 	}
 	return addresses, nil
 }

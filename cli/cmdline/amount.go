@@ -72,9 +72,9 @@ func (a *Amount) AllowedValues() string {
 	case 0:
 		return "a whole number of bytes, or a size such as 512MiB or 4GB"
 	case time.Millisecond:
-		return "a whole number of milliseconds from 0 on, or a duration such as 200ms or 2s"
+		return "a whole number of milliseconds (0 or more), or a duration such as 200ms or 2s"
 	}
-	return "a whole number of seconds from 0 on, or a duration such as 90s or 10m"
+	return "a whole number of seconds (0 or more), or a duration such as 90s or 10m"
 }
 
 // String implements flag.Value. It returns a plain number, which etcd and older releases can read, too.

@@ -119,8 +119,8 @@ func findFlagBelow(commands []*cli.Command, name string) cli.Flag {
 func Arguments(c *cli.Context, minArgs, maxArgs int) ([]string, error) {
 	args := c.Args().Slice()
 	if len(args) < minArgs || len(args) > maxArgs {
-		return nil, UsageError{fmt.Errorf("%s wants %s, got %s; see %s --help",
-			CommandPath(c), c.Command.ArgsUsage, plural.Count(len(args), "word"), CommandPath(c))}
+		return nil, UsageError{fmt.Errorf("%s expects %s, got %s; see %s --help",
+			CommandPath(c), c.Command.ArgsUsage, plural.Count(len(args), "argument"), CommandPath(c))}
 	}
 	return args, nil
 }

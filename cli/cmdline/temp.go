@@ -12,7 +12,7 @@ import (
 
 // TempFlag returns the flag for the folder of temporary files.
 func TempFlag() cli.Flag {
-	return &cli.StringFlag{Name: "temp-dir", Usage: "folder for temporary files, with space for the database " +
+	return &cli.StringFlag{Name: "temp-dir", Usage: "directory for temporary files, with space for the database " +
 		"(default: TMPDIR, or the first writable one of /tmp, /var/tmp and /dev/shm)"}
 }
 
@@ -25,5 +25,5 @@ func ExplainTempError(c *cli.Context, err error) error {
 	if !ok || findFlag(c.Command.Flags, "temp-dir") == nil || refused.Dir != TempDir(c) {
 		return err
 	}
-	return fmt.Errorf("%w; the command needs temporary files: name a writable folder with --temp-dir", err)
+	return fmt.Errorf("%w; the command needs temporary files: name a writable directory with --temp-dir", err)
 }

@@ -11,9 +11,9 @@ import (
 )
 
 // TimeHelp says in the help how times are written.
-const TimeHelp = "A TIME is written as limpet, LC_ALL=C date or a database prints it, such as 2006-01-02 15:04:05 CET\n" +
+const TimeHelp = "Write a TIME as limpet, LC_ALL=C date or a database prints it, such as 2006-01-02 15:04 CET\n" +
 	"or 2006-01-02T15:04:05+01:00; as 15:04 for today; or as a duration before now: 10m, 2h, 3d.\n" +
-	"Without a zone, it is in that of this machine, or of TZ. A time in the future is refused."
+	"The default time zone is TZ, or this machine's. A time in the future is refused."
 
 // maxTimeBytes is more than any spelling of a time needs.
 const maxTimeBytes = 200
@@ -63,7 +63,7 @@ func ParsePastTime(text string, now, newest time.Time) (time.Time, error) {
 	case at.UnixMilli() <= 0:
 		return at, fmt.Errorf("%q is before 1970; give a time after 1970", text)
 	case newest.Sub(now) > time.Minute && dependsOnNow(text, now):
-		return at, fmt.Errorf("%q depends on this machine's clock, which shows %s, but there is data of %s: "+
+		return at, fmt.Errorf("%q depends on this machine's clock, which shows %s, but there is data from %s: "+
 			"give the date and the time", text, TimeText(now), TimeText(newest))
 	case at.After(now) && at.After(newest):
 		return at, fmt.Errorf("%q is in the future: it means %s, and this machine's clock shows %s; "+

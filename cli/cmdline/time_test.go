@@ -75,7 +75,7 @@ func TestTimesThatAreRefused(t *testing.T) {
 		"12/11/2026 10:00": "not a time", "Monday 14:02": "not a time", "14:02 CET EST": "not a time", "14:023": "not a time",
 		"2026-12-25 14": "not a time", "1969-12-31": "after 1970",
 		"21:01": "in the future", "2026-12-25 20:01 UTC": "in the future", "Dec 26 10:00": "in the future",
-		"14:02 CST": "does not name one zone", "14:02 Europe/Bonn": "there is no zone",
+		"14:02 CST": "unknown or ambiguous", "14:02 Europe/Bonn": "there is no zone",
 		"2026-03-29 02:30": "skipped", "2026-10-25 02:30": "add +02:00 for the first time, or +01:00",
 	} {
 		got, err := ParsePastTime(text, nowIn(t, "Europe/Berlin"), time.Time{})

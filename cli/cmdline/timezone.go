@@ -64,8 +64,8 @@ func findZone(words []string, now time.Time) (*time.Location, error) {
 	}
 	minutes, known := zoneMinutes[word]
 	if !known {
-		return nil, fmt.Errorf("%s does not name one zone; "+
-			"give an offset such as +01:00, or a name such as Europe/Berlin", word)
+		return nil, fmt.Errorf("the zone %s is unknown or ambiguous; give an offset such as +01:00, "+
+			"or a name such as Europe/Berlin", word)
 	}
 	return time.FixedZone(word, minutes*60), nil
 }
@@ -97,6 +97,6 @@ func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	case 1:
 		return found[0], nil
 	}
-	return time.Time{}, fmt.Errorf("clocks have shown it twice; add %s for the first time, or %s for the second",
+	return time.Time{}, fmt.Errorf("a clock change repeated it; add %s for the first time, or %s for the second",
 		found[0].Format("-07:00"), found[1].Format("-07:00"))
 }

@@ -50,7 +50,7 @@ func allowedValues(f cli.Flag, why string) string {
 	case *cli.Int64Flag:
 		return "a whole number"
 	case *cli.Uint64Flag:
-		return "a whole number from 0 on"
+		return "a whole number (0 or more)"
 	case *cli.GenericFlag:
 		if a, ok := f.Value.(interface{ AllowedValues() string }); ok {
 			return a.AllowedValues()

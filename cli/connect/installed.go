@@ -200,7 +200,8 @@ func DataDir(c *cli.Context) (string, error) {
 		return dir, err
 	}
 	if _, err := os.Stat(filepath.Join(dir, "limpet.json")); dir != "" && err == nil {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: using the installed member, in %s; for the member in this folder, give --data-dir %s\n", m.Config.DataDir, dir)
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: using the installed member, in %s; "+
+			"for the member in this directory, give --data-dir %s\n", m.Config.DataDir, dir)
 	}
 	return m.Config.DataDir, nil
 }

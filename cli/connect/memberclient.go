@@ -57,7 +57,7 @@ func ClientFlags(timeout time.Duration) []cli.Flag {
 	}
 	return []cli.Flag{
 		&cli.StringFlag{Name: "endpoints", Usage: "client URLs of members; comma-separated; without this flag, the member in /etc/limpet/config.yaml is used", Value: "127.0.0.1:2379", EnvVars: ctl("endpoints")},
-		&cli.StringFlag{Name: "cacert", Usage: "authorities of the members' certificates, PEM", EnvVars: ctl("cacert")},
+		&cli.StringFlag{Name: "cacert", Usage: "CAs of the members' certificates, PEM", EnvVars: ctl("cacert")},
 		&cli.StringFlag{Name: "cert", Usage: "client certificate, PEM", EnvVars: ctl("cert")},
 		&cli.StringFlag{Name: "key", Usage: "key of --cert", EnvVars: ctl("key")},
 		&cli.StringFlag{Name: "user", Usage: "USER:PASSWORD; the variable LIMPET_USER is safer, since other users cannot see it", EnvVars: ctl("user")},
@@ -140,10 +140,11 @@ func (mc *Client) usePlainMember(ctx context.Context, dir string) bool {
 func RemoteFlags(endpoints, prefix, usage string) []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: endpoints, Usage: usage},
-		&cli.StringFlag{Name: prefix + "cacert", Usage: "authorities of its certificate, PEM"},
-		&cli.StringFlag{Name: prefix + "cert", Usage: "client certificate for it, PEM"},
+		&cli.StringFlag{Name: prefix + "cacert", Usage: "CAs of that server's certificate, PEM"},
+		&cli.StringFlag{Name: prefix + "cert", Usage: "client certificate for that server, PEM"},
 		&cli.StringFlag{Name: prefix + "key", Usage: "key of --" + prefix + "cert"},
-		&cli.StringFlag{Name: prefix + "user", Usage: "USER:PASSWORD there", EnvVars: []string{"LIMPET_" + strings.ToUpper(strings.ReplaceAll(prefix, "-", "_")) + "USER"}},
+		&cli.StringFlag{Name: prefix + "user", Usage: "USER:PASSWORD for that server",
+			EnvVars: []string{"LIMPET_" + strings.ToUpper(strings.ReplaceAll(prefix, "-", "_")) + "USER"}},
 	}
 }
 
@@ -165,12 +166,12 @@ func NewRemoteClient(c *cli.Context, endpoints, prefix string) (*Client, error) 
 		return nil, cmdline.InvalidValue("timeout", mc.Timeout.String(), "a duration such as 5s")
 	}
 	if (cert == "") != (key == "") {
-		return nil, fmt.Errorf("--%[1]scert and --%[1]skey belong together; give both", prefix)
+		return nil, fmt.Errorf("--%[1]scert and --%[1]skey must be given together", prefix)
 	}
 	if user := c.String(prefix + "user"); user != "" {
 		var ok bool
 		if mc.User, mc.password, ok = strings.Cut(user, ":"); !ok || mc.User == "" {
-			return nil, fmt.Errorf("--%suser wants USER:PASSWORD", prefix)
+			return nil, fmt.Errorf("--%suser expects USER:PASSWORD", prefix)
 		}
 	}
 	if ca+cert == "" {

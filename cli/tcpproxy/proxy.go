@@ -150,7 +150,7 @@ func (p *proxy) choose(tried []*endpointState) *endpointState {
 	candidates := slices.DeleteFunc(slices.Clone(p.endpoints), func(e *endpointState) bool { return slices.Contains(tried, e) })
 	if len(candidates) == 0 {
 		if !p.noneReachable {
-			p.log.Warn("no endpoint can be reached; connections of clients are closed")
+			p.log.Warn("no endpoint can be reached; closing client connections")
 		}
 		p.noneReachable = true
 		return nil

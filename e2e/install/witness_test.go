@@ -154,7 +154,7 @@ func TestWitnessSettings(t *testing.T) {
 		"--join board1":         "To make it a member, run limpet-witness-uninstall.sh",
 		"--log-level loud":      "invalid settings",
 		"--witness half":        "not a valid invite",
-		"--data-dir /srv/other": "move that folder",
+		"--data-dir /srv/other": "move that directory",
 	})
 
 	// After --keep-data, a run without --witness installs the same witness again.

@@ -21,8 +21,8 @@ import (
 const retryTime = 4 * time.Second
 
 // Description is the help of the commands.
-const Description = "The command fails if the cluster works now, but would stop without this vote because\n" +
-	"another one is missing or cannot write. install.sh and the packages run it before a restart."
+const Description = "The command fails if the cluster works now, but would lose its quorum without this vote,\n" +
+	"as another voter is down or cannot write. install.sh and the packages run it before a restart."
 
 // ObstacleText begins the reason of a refusal for Votes.Obstacle.
 const ObstacleText = "its connections might not come back: "
@@ -58,14 +58,14 @@ func (v Votes) Verdict() Verdict {
 		names := printer.Printable(strings.Join(v.Untested, " and "))
 		return Verdict{true, "enough voters answer, but it is unknown whether " + names + " can write", v.Untested}
 	case goesOn:
-		return Verdict{CanStop: true, Reason: "the cluster goes on without it"}
+		return Verdict{CanStop: true, Reason: "the cluster stays available without it"}
 	case working < needed: // a failed test does not prove that: the cluster may only be slow
 		return Verdict{CanStop: true, Reason: "the cluster has no quorum anyway"}
 	case v.Total < 3:
-		return Verdict{CanStop: true, Reason: "a cluster with fewer than three votes always pauses while one is away"}
+		return Verdict{CanStop: true, Reason: "a cluster with fewer than three votes always pauses while one is down"}
 	}
 	lacking := slices.Concat(v.Missing, v.Failed)
-	reason := fmt.Sprintf("the cluster would stop: it needs %d of its %s, and already lacks that of %s",
+	reason := fmt.Sprintf("the cluster would stop: it needs %d of its %s, and already cannot count on %s",
 		needed, plural.Count(v.Total, "vote"), printer.Printable(strings.Join(lacking, " and ")))
 	return Verdict{Reason: reason}
 }

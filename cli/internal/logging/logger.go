@@ -32,7 +32,7 @@ func Open(level, format, outputs string) (*Logger, error) {
 		return nil, err
 	}
 	w := &logQueue{out: out, onDropped: func(lines int) {
-		log.Error("lines of this log were dropped, since its output had stalled", "lines", lines)
+		log.Error("log lines were dropped because the log output stalled", "lines", lines)
 	}}
 	log.close = func() {
 		w.flush()

@@ -18,10 +18,10 @@ import (
 // CheckMount returns an error if sign shows that the disk of dir is missing. It warns of fileutil.NewInMnt.
 func CheckMount(dir string, sign fileutil.MountSign, warnings io.Writer) error {
 	if point := fileutil.MissingMount("/", dir, sign); point != "" {
-		return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder than %s", point, dir)
+		return fmt.Errorf("no disk is mounted at %s: mount it, or give a directory other than %s", point, dir)
 	}
 	if point := fileutil.MissingMount("/", dir, fileutil.NewInMnt); point != "" {
-		_, _ = fmt.Fprintf(warnings, "limpet: warning: no disk is mounted at %s, so %s will be on the system's disk\n",
+		_, _ = fmt.Fprintf(warnings, "limpet: warning: no disk is mounted at %s, so %s will be on the system disk\n",
 			point, dir)
 	}
 	return nil
@@ -33,13 +33,13 @@ func CheckLasting(flag, dir string) error {
 		return nil
 	}
 	if layer := disks.Of(dir).Memory; layer != "" {
-		return fmt.Errorf("%s is in memory (%s), and would be lost at each restart: give --%s a folder on a disk, "+
-			"turn off the read-only mode of the system, or set INSTALL_LIMPET_FORCE_MEMORY=true", dir, layer, flag)
+		return fmt.Errorf("%s is in memory (%s), and would be lost at each restart: give --%s a directory on a disk, "+
+			"turn off the system's read-only mode, or set INSTALL_LIMPET_FORCE_MEMORY=true", dir, layer, flag)
 	}
 	path := fileutil.Resolve(dir) + "/"
 	isTemporary := strings.HasPrefix(path, "/tmp/") || strings.HasPrefix(path, "/var/tmp/")
 	if isTemporary && os.Getenv("INSTALL_LIMPET_INIT") == "systemd" { // the unit has PrivateTmp
-		return fmt.Errorf("%s is temporary, and is lost when the service stops: give --%s another folder", dir, flag)
+		return fmt.Errorf("%s is temporary, and is lost when the service stops: give --%s another directory", dir, flag)
 	}
 	return nil
 }
@@ -56,8 +56,8 @@ func isNewWitnessDir(c *cli.Context, dir string, installed []string) (any, error
 	old, isEmpty, sign := cmp.Or(installed...), HasOnly(dir, "lost+found"), fileutil.EmptyInMnt
 	if os.Getenv("INSTALL_LIMPET_INIT") == "procd" && fileutil.IsOnRootMount("/", dir) {
 		sign = fileutil.InMnt
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: %s is on the router's own storage. While a board is "+
-			"away, the witness writes to it all the time, which wears out flash: use a USB disk\n", dir)
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: %s is on the router's own storage. "+
+			"While a node is down, the witness writes to it constantly, which wears out flash: use a USB disk\n", dir)
 	}
 	if err := CheckMount(dir, sign, c.App.ErrWriter); err != nil && !hasWitness(dir) {
 		return nil, err
@@ -66,9 +66,9 @@ func isNewWitnessDir(c *cli.Context, dir string, installed []string) (any, error
 	case dir == old:
 		return isEmpty, nil
 	case !isEmpty && !hasWitness(dir):
-		return nil, fmt.Errorf("%s has other files: give --data-dir a new or empty folder", dir)
+		return nil, fmt.Errorf("%s has other files: give --data-dir a new or empty directory", dir)
 	case old != "" && hasWitness(old): // even if dir has a copy, which may lack votes and writes
-		return nil, fmt.Errorf("the witness has its log in %s: first stop it, and move that folder to %s", old, dir)
+		return nil, fmt.Errorf("the witness has its log in %s: first stop it, and move that directory to %s", old, dir)
 	}
 	return isEmpty, CheckLasting("data-dir", dir)
 }

@@ -17,23 +17,24 @@ type PathReader func(s *systemd.Service, root string) error
 func ServiceCommand(ofMember, ofWitness PathReader) *cli.Command {
 	return &cli.Command{
 		Name:      "service",
-		Usage:     "print the files with which a service manager runs a member or a witness",
+		Usage:     "print the service files for a member or a witness",
 		ArgsUsage: strings.Join(systemd.Kinds(), "|"),
-		Description: "Prints a unit of systemd, a script of OpenRC or procd, or the scripts that stop or uninstall\n" +
+		Description: "Prints a systemd unit, an OpenRC or procd script, or the scripts that stop or uninstall\n" +
 			"limpet. install.sh writes these files. You can also write them yourself:\n\n" +
 			"    limpet service systemd > /etc/systemd/system/limpet.service\n\n" +
-			"With this unit, limpet can write only to the folders that its configuration file\n" +
-			"names. If you change them and the unit comes from a package, add the new folders with:\n\n" +
+			"With this unit, limpet can write only to the directories that its configuration file names.\n" +
+			"If you change them and the unit comes from a package, add the new ones with:\n\n" +
 			"    limpet service access > /etc/systemd/system/limpet.service.d/access.conf\n\n" +
-			"With backup-include, the unit needs two more: files-unit as limpet-backup-files.service,\n" +
-			"and files-timer as limpet-backup-files.timer.",
+			"With backup-include, you need two more units: files-unit as limpet-backup-files.service, and\n" +
+			"files-timer as limpet-backup-files.timer.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "name", Usage: "name of the service", Value: "limpet"},
 			&cli.StringFlag{Name: "bin", Usage: "absolute path of the program", Value: "/usr/local/bin/limpet"},
 			&cli.StringFlag{Name: "config-file", Usage: "its configuration file (default: /etc/NAME/config.yaml)"},
 			&cli.StringFlag{Name: "user", Usage: "user that runs the service", Value: "limpet"},
-			&cli.StringFlag{Name: "systemd-dir", Usage: "folder of systemd's units", Value: "/etc/systemd/system"},
-			&cli.StringFlag{Name: "root-dir", Usage: "root folder of another machine's files, from which the configuration file is read"},
+			&cli.StringFlag{Name: "systemd-dir", Usage: "directory for systemd units", Value: "/etc/systemd/system"},
+			&cli.StringFlag{Name: "root-dir",
+				Usage: "read the configuration file below this root directory, such as another machine's"},
 			&cli.BoolFlag{Name: "witness", Usage: "the service runs a witness; its configuration file has LIMPET_WITNESS_* variables (default: /etc/NAME/witness.env)"},
 		},
 		Action: func(c *cli.Context) error {

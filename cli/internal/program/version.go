@@ -22,7 +22,7 @@ func Version(linked string) string { return cmp.Or(linked, Release+"-"+undatedBu
 func versionCommand(version, etcdVersion string) *cli.Command {
 	return &cli.Command{
 		Name:  "version",
-		Usage: "print the versions of limpet and of the etcd whose API it has",
+		Usage: "print the versions of limpet and of its etcd API",
 		Flags: []cli.Flag{printer.OutputFlag(), &cli.StringFlag{Name: "newer-than", Usage: "only print whether limpet is newer than this version: newer, or not newer"}},
 		Action: func(c *cli.Context) error {
 			if other := c.String("newer-than"); other != "" {

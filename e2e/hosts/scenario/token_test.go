@@ -21,8 +21,8 @@ var tokenScenarios = []limpetScenario{
 }
 
 const (
-	newTokenUsed         = "all use the new one"
-	waitingForMembers    = "all use the old one until these have the new one: "
+	newTokenUsed         = "all members use the new token"
+	waitingForMembers    = "all members use the old token until these have the new one: "
 	replacedTokenMessage = "the token given was replaced by limpet token rotate"
 )
 
