@@ -27,7 +27,8 @@ const (
 )
 
 // ErrFilesNeedKey refuses files in a backup that is not encrypted.
-var ErrFilesNeedKey = errors.New("--backup-include needs --backup-public-key, since such files are secrets: limpet backup key makes one")
+var ErrFilesNeedKey = errors.New("--backup-include needs --backup-public-key, since such files are secrets: limpet " +
+	"backup key creates one")
 
 // Bundle has files and the folders above them, by their absolute paths. It is stored as JSON, encrypted with age.
 type Bundle map[string]bundledFile
@@ -74,7 +75,8 @@ func (b Bundle) add(path string, left *int64) error {
 		return err
 	}
 	if *left -= info.Size() + fileOverhead + int64(len(path)); *left < 0 {
-		return fmt.Errorf("with %s, the files of --backup-include have more than %d MiB: name only tokens, keys and settings", path, maxFileBytes>>20)
+		return fmt.Errorf("with %s, the --backup-include files exceed %d MiB: include only tokens, keys and settings",
+			path, maxFileBytes>>20)
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {

@@ -100,7 +100,8 @@ func (w *lineWriter) advanceCheck(ctx context.Context) {
 	case !done:
 		w.warn(warnCheck, "the backup cannot be read back: "+err.Error())
 	case isDamage:
-		w.warn(warnCheck, fmt.Sprintf("%v; shipping all data again. If this happens again, replace the disk", damage))
+		w.warn(warnCheck, fmt.Sprintf("%v; uploading a new full backup. If this happens again, replace the disk",
+			damage))
 		w.check, w.isDamaged, w.mustList = nil, true, true
 		w.damagedBases++
 		w.locked(func() { w.state.Revision = 0 })
@@ -141,7 +142,8 @@ func (c *checkRun) run(ctx context.Context, j *job) error {
 			return err
 		}
 		if isDamage && damage.why != wasRemoved {
-			history = fmt.Sprintf("%v; the newest state is whole, but some earlier ones are not: see limpet backup verify", damage)
+			history = fmt.Sprintf("%v; the newest state is intact, but some older ones are not: "+
+				"see limpet backup verify", damage)
 		}
 	}
 	c.warn(warnHistory, history)

@@ -182,7 +182,7 @@ func (l *Line) Files(ctx context.Context, rev int64, roots []string) (out Bundle
 		switch {
 		case errors.Is(err, ErrNoKey) && i > 0: // from before a change of the key
 		case errors.Is(err, errDamagedBundle):
-			return nil, nil, fmt.Errorf("%w; remove it to use the version before", err)
+			return nil, nil, fmt.Errorf("%w; remove it to use the previous version", err)
 		case err != nil:
 			return nil, nil, err
 		}

@@ -115,7 +115,7 @@ func (l *listing) addFolder(ctx context.Context, place backup.Objects, line line
 		case subfolder == "" && subfolderName.MatchString(e.Name):
 			l.subfolders = append(l.subfolders, e.Name)
 		case newerFormat.MatchString(e.Name):
-			return fmt.Errorf("a newer limpet has written the backup in %s: upgrade this one", place)
+			return fmt.Errorf("a newer limpet has written the backup in %s: upgrade limpet on this machine", place)
 		}
 	}
 	return err

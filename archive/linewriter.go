@@ -20,8 +20,8 @@ const (
 	maxSegments = 20000
 )
 
-var errNoOwnSettings = errors.New("a sole member ships only with --backup of its own: " +
-	"give it the flags that limpet backup flags prints, or run limpet backup end")
+var errNoOwnSettings = errors.New("a standalone member needs its own --backup setting to upload the backup: give it " +
+	"the flags that limpet backup flags prints, or run limpet backup end")
 
 // lineWriter adds to the line of a cluster. Only the goroutine of Shipper.Run uses it.
 type lineWriter struct {
@@ -152,7 +152,7 @@ func (w *lineWriter) ship(ctx context.Context) error {
 	}
 	switch {
 	case err == nil && w.head != before && w.folderLacks(ctx, before):
-		err = fmt.Errorf("the disk at %s was exchanged during a write", w.cfg.Place)
+		err = fmt.Errorf("the disk at %s was replaced during a write", w.cfg.Place)
 	case errors.Is(err, sqlstore.ErrCompacted):
 		err = w.beginAnew(ctx)
 	case err == nil && w.head.end != before.end && w.isGenerationOver() && !w.retries: // a list must confirm that
@@ -278,7 +278,8 @@ func (w *lineWriter) beginAnew(ctx context.Context) error {
 	end, _ := w.journal.End()
 	err := w.begin(ctx, generation, objectID{}, end)
 	if err == nil && before != nil {
-		w.cfg.Logger.Warn("revisions were compacted before they were in the backup, and cannot be restored; shipping all data again",
+		w.cfg.Logger.Warn("revisions were compacted before they were in the backup, and cannot be restored; "+
+			"uploading a new full backup",
 			"from", before.end.Rev+1, "to", w.cfg.Store.Floor()-1)
 	}
 	return err

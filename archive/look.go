@@ -57,7 +57,7 @@ func (w *lineWriter) look(ctx context.Context) {
 	w.mustList = w.failedLooks == 0
 	w.failedLooks++ // the next look asks for the same object
 	if w.isUnreadable() {
-		w.warn(warnLook, "the backup cannot be read, so it may not restore: "+err.Error())
+		w.warn(warnLook, "the backup cannot be read, so a restore may fail: "+err.Error())
 	}
 }
 
@@ -91,8 +91,8 @@ func ConfirmHead(ctx context.Context, place backup.Objects, headObject string) e
 			return nil
 		}
 	}
-	return fmt.Errorf("revision %d cannot be restored, since an object is missing or has a wrong size. "+
-		"After a restart, the member ships what the place lacks", head.end.Rev)
+	return fmt.Errorf("revision %d cannot be restored, since an object is missing or has a wrong size. After a "+
+		"restart, the member uploads what is missing", head.end.Rev)
 }
 
 // isUnreadable reports whether the place keeps refusing to return an object that it may well list.
@@ -134,7 +134,7 @@ func (w *lineWriter) noteLosses(found tip, t tree) {
 	if t[w.head.id] != nil && !lostBase {
 		return
 	}
-	w.cfg.Logger.Warn("the place of the backup has lost objects, or is another disk now; shipping what it lacks",
+	w.cfg.Logger.Warn("the backup destination has lost objects, or is now another disk; uploading what is missing",
 		"place", w.cfg.Place.String())
 	w.stopCheck()
 	w.forgetFiles()
@@ -146,13 +146,13 @@ func (w *lineWriter) noteLosses(found tip, t tree) {
 // the settings of its cluster begins no line in a folder: the path may mean another disk on its board.
 func (w *lineWriter) checkSharedPlace(found tip, shipped int64) error {
 	if found.head == nil && w.cfg.FromCluster && !w.isBucket() {
-		return fmt.Errorf("%s does not have the backup of this cluster: mount the same disk on all boards, "+
-			"or give this member --backup to begin anew there", w.cfg.Place)
+		return fmt.Errorf("%s does not have this cluster's backup: mount the same disk on all nodes, or set --backup "+
+			"on this member to start a new backup there", w.cfg.Place)
 	}
 	if shipped == 0 || found.head != nil && found.head.end.Rev >= shipped {
 		return nil
 	}
-	return fmt.Errorf("%s does not have what another member has shipped there: mount the same disk on all boards",
+	return fmt.Errorf("%s does not have what another member has uploaded there: mount the same disk on all nodes",
 		w.cfg.Place)
 }
 
@@ -173,7 +173,8 @@ func (w *lineWriter) warnOfOtherClusters(ctx context.Context) {
 		w.warn(warnOtherCluster, "")
 		return
 	}
-	w.warn(warnOtherCluster, fmt.Sprintf("this cluster is new, but %s has the backup of cluster %s. If you expected that "+
-		"data, stop limpet, move its data directory and %s of the place away, and restore (limpet restore --help; "+
-		"in a container, --restore-if-empty). Otherwise, a restart ends this warning", w.cfg.Place, lines[i], w.line.folder()))
+	w.warn(warnOtherCluster, fmt.Sprintf("this cluster is new, but %s has the backup of cluster %s. If you expected "+
+		"that data, stop limpet, move away its data directory and %s in the backup destination, and restore (limpet "+
+		"restore --help; in a container, --restore-if-empty). Otherwise, a restart ends this warning",
+		w.cfg.Place, lines[i], w.line.folder()))
 }

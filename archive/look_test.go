@@ -143,7 +143,7 @@ func TestBackupStaysOnTheRealDisk(t *testing.T) {
 	c.ship()
 	first, second := c.members[0], c.members[1]
 	second.cfg.Place, second.cfg.FromCluster = &memoryPlace{objects: map[string][]byte{}}, true
-	if err := second.shipAll(); err == nil || !strings.Contains(err.Error(), "does not have the backup of this cluster") {
+	if err := second.shipAll(); err == nil || !strings.Contains(err.Error(), "does not have this cluster's backup") {
 		t.Errorf("with the settings of the cluster: got %v, want a refusal", err)
 	}
 	for _, shipping := range []State{{FromCluster: true}, {OnDataDisk: true}} {

@@ -188,7 +188,7 @@ func (s Settings) encode(key PublicKey) (content []byte, version uint64, _ error
 		return nil, 0, err
 	}
 	if len(content) > maxFileBytes {
-		return nil, 0, fmt.Errorf("with the files that they name, they have more than %d MiB", maxFileBytes>>20)
+		return nil, 0, fmt.Errorf("together with the files that they refer to, they exceed %d MiB", maxFileBytes>>20)
 	}
 	sum := hmac.New(sha256.New, []byte(key.key.Text()))
 	sum.Write(content)

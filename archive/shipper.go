@@ -172,7 +172,7 @@ func (s *Shipper) State() State {
 		st.Warning = s.settingsWarning
 	}
 	if s.cfg.WantsFiles && time.Since(s.filesAt) > filesDue {
-		st.Warning = "the files of --backup-include are not handed over: run limpet backup send-files as root to see why"
+		st.Warning = "the --backup-include files have not arrived: run limpet backup send-files as root to see why"
 	}
 	return st
 }
@@ -217,7 +217,8 @@ func (s *Shipper) Run(ctx context.Context) {
 	defer cancel()
 	if s.State().Shipping {
 		if err := w.last(stopping); err != nil {
-			s.cfg.Logger.Warn("the newest changes are not in the backup yet; another member or the next start ships them", "error", err)
+			s.cfg.Logger.Warn("the newest changes are not in the backup yet; another member or the "+
+				"next start uploads them", "error", err)
 		}
 	}
 }
@@ -270,7 +271,8 @@ func (s *Shipper) noteSuccess() {
 	s.locked(func() { begins, s.state.Shipping, s.state.Error = s.active && !s.state.Shipping, s.active, "" })
 	if begins {
 		s.wakeSettings()
-		s.cfg.Logger.Info("this member ships the backup", "place", s.cfg.Place.String(), "encrypted", s.cfg.Key.tag != 0)
+		s.cfg.Logger.Info("this member uploads the "+
+			"backup", "place", s.cfg.Place.String(), "encrypted", s.cfg.Key.tag != 0)
 	}
 }
 

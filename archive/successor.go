@@ -21,7 +21,7 @@ import (
 // be wrong.
 
 // ErrNoSuccessor means that a place has several clusters, and none of them has replaced all others.
-var ErrNoSuccessor = errors.New("none of them has replaced all others")
+var ErrNoSuccessor = errors.New("none of them is the successor of all the others")
 
 // replacedPath returns the name of the note: a JSON object with the highest revision of each line, by its name.
 func replacedPath(line lineName) string { return line.folder() + "/replaces.json" }
@@ -142,7 +142,7 @@ func RecentSuccessor(ctx context.Context, place backup.Objects, name string) (*L
 	}
 	last, err := Last(ctx, lines)
 	if err == nil && name == "" && last.label.Name != "" {
-		return nil, fmt.Errorf("%s has the backup of the cluster named %s: give this member its --cluster-name",
+		return nil, fmt.Errorf("%s has the backup of the cluster named %s: set --cluster-name to that name",
 			place, last.label.Name)
 	}
 	return last, err
@@ -166,7 +166,7 @@ func Last(ctx context.Context, lines []*Line) (*Line, error) {
 		}
 	}
 	if len(used) == 0 {
-		return nil, fmt.Errorf("%w a complete base in any folder of %s", ErrNotInBackup, place)
+		return nil, fmt.Errorf("%w a complete base in any directory of %s", ErrNotInBackup, place)
 	}
 	last := slices.DeleteFunc(slices.Clone(used), func(l *Line) bool { return !l.replacesAll(used) })
 	// The notes of v0.3.0 have all clusters of the place, also unrelated ones. But a chain has one origin.

@@ -62,7 +62,7 @@ func IsURL(place string) bool {
 }
 
 // localPathHint ends the errors for an address of another machine.
-const localPathHint = "mount a share first, and give its path; begin a local name that has a colon with ./"
+const localPathHint = "mount the share first, and give its path; if a local name contains a colon, put ./ before it"
 
 // CheckPath returns an error if the name of a file or folder looks like an address of another machine.
 func CheckPath(name string) error {
@@ -76,8 +76,8 @@ func CheckPath(name string) error {
 func CheckPlace(place string, keys S3) error {
 	if !IsBucket(place) {
 		if IsURL(place) {
-			return errors.New("give a folder, such as /mnt/nas/limpet, or s3://bucket/folder?endpoint=HOST, " +
-				"where --s3-endpoint can stand for the end; " + localPathHint)
+			return errors.New("give a directory, such as /mnt/nas/limpet, or s3://bucket/prefix?endpoint=HOST (or " +
+				"use --s3-endpoint); for a remote directory, " + localPathHint)
 		}
 		return nil
 	}
@@ -89,7 +89,7 @@ func CheckPlace(place string, keys S3) error {
 		return err
 	}
 	if a.endpoint != "" && !validEndpoint.MatchString(a.endpoint) {
-		return errors.New("endpoint= of the bucket is invalid, want host:port, https://host:port or http://host:port")
+		return errors.New("the bucket's endpoint= is invalid, want host:port, https://host:port or http://host:port")
 	}
 	return nil
 }
@@ -111,9 +111,9 @@ func parseBucket(place string) (a bucketAddress, err error) {
 	place, a.options = cutOptions(place[len(bucketScheme):])
 	a.bucket, a.folder, _ = strings.Cut(place, "/")
 	if a.bucket == "" || strings.ContainsAny(a.bucket, ":@?") {
-		return a, errors.New("s3:// must be followed by the name of a bucket; give the store's address as in " +
-			"s3://bucket/folder?endpoint=HOST or with --s3-endpoint, " +
-			"and the keys with --s3-access-key and --s3-secret-key-file")
+		return a, errors.New("s3:// must be followed by a bucket name; give the store's address as in " +
+			"s3://bucket/prefix?endpoint=HOST or with --s3-endpoint, and the keys with --s3-access-key " +
+			"and --s3-secret-key-file")
 	}
 	if a.options == "" {
 		return a, nil
@@ -125,12 +125,12 @@ func parseBucket(place string) (a bucketAddress, err error) {
 		field := fields[name]
 		switch {
 		case field == nil:
-			return a, errors.New("after the ? a bucket takes endpoint=, region= and lookup=, joined by &; " +
-				"give the keys with --s3-access-key and --s3-secret-key-file")
+			return a, errors.New("a bucket URL accepts only endpoint=, region= and lookup=, joined by &; give the " +
+				"keys with --s3-access-key and --s3-secret-key-file")
 		case *field != "":
-			return a, fmt.Errorf("the bucket has %s= twice; give one", name)
+			return a, fmt.Errorf("the bucket URL has %s= twice; give one", name)
 		case err != nil || value == "":
-			return a, fmt.Errorf("%s= of the bucket needs a value", name)
+			return a, fmt.Errorf("%s= in the bucket URL needs a value", name)
 		}
 		*field = value
 	}

@@ -74,13 +74,15 @@ func (o S3) Check() error {
 	case o.Endpoint == "":
 		return errors.New("--s3-endpoint is empty; give host:port of the store, such as s3.amazonaws.com")
 	case !knownLookup:
-		return fmt.Errorf("--s3-bucket-lookup-type, or lookup= of the bucket, is %q, want auto, dns or path", o.Lookup)
+		return fmt.Errorf("--s3-bucket-lookup-type, or lookup= in the bucket URL, is %q, want auto, dns or path",
+			o.Lookup)
 	case hasKeys && o.CredentialsFile != "":
 		return errors.New("--s3-credentials-file has the keys: omit --s3-access-key and its secret")
 	case o.SecretKey != "" && o.SecretKeyFile != "":
 		return errors.New("--s3-secret-key and --s3-secret-key-file are both given; give one")
 	case (o.AccessKey == "") != (o.SecretKey == "" && o.SecretKeyFile == ""):
-		return errors.New("--s3-access-key and --s3-secret-key belong together; give both, or neither to use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+		return errors.New("--s3-access-key and --s3-secret-key must be given together; omit both to use " +
+			"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	case o.CAFile != "" && o.SkipVerify:
 		return errors.New("--s3-endpoint-ca and --s3-skip-ssl-verify contradict each other; give one")
 	case o.Timeout <= 0:
@@ -180,7 +182,7 @@ func (o S3) tls() (*tls.Config, error) {
 		return nil, fmt.Errorf("--s3-endpoint-ca: %w", err)
 	}
 	if cfg.RootCAs = x509.NewCertPool(); !cfg.RootCAs.AppendCertsFromPEM(data) {
-		return nil, fmt.Errorf("--s3-endpoint-ca: %s holds no certificate in PEM", o.CAFile)
+		return nil, fmt.Errorf("--s3-endpoint-ca: %s contains no PEM certificate", o.CAFile)
 	}
 	return cfg, nil
 }
@@ -239,8 +241,8 @@ func (b *Bucket) explain(err error) error {
 	case "AuthorizationHeaderMalformed", "PermanentRedirect":
 		return fmt.Errorf("%s: the bucket is in another region: give it with --s3-region (%s)", at, r.Message)
 	case "InvalidObjectState":
-		return fmt.Errorf("%s: the object is in cold storage (%s): restore it with the tools of the store, "+
-			"and let no lifecycle rule move this folder to such a storage class", at, r.Message)
+		return fmt.Errorf("%s: the object is in cold storage (%s): restore it with the store's tools, and exclude "+
+			"this prefix from lifecycle rules that move objects to cold storage", at, r.Message)
 	case "ExpiredToken", "TokenRefreshRequired":
 		return fmt.Errorf("%s: the temporary keys have expired: renew them; "+
 			"limpet reads new ones from --s3-credentials-file without a restart", at)
@@ -256,8 +258,8 @@ func (b *Bucket) explain(err error) error {
 		err = proxyenv.Explain(err, endpoint.Scheme, endpoint.Host)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%s: the store is silent for longer than --s3-timeout allows: "+
-			"%v in an upload or a download, and at most a minute in other requests (%w)", at, b.opts.Timeout, err)
+		return fmt.Errorf("%s: the store did not answer in time: --s3-timeout allows %v for an upload or a download, "+
+			"and at most a minute for other requests (%w)", at, b.opts.Timeout, err)
 	}
 	if unknown := new(x509.UnknownAuthorityError); errors.As(err, unknown) {
 		return fmt.Errorf("%s: the store's certificate is from an unknown CA: give the CA with --s3-endpoint-ca (%w)", at, err)
@@ -306,7 +308,7 @@ func (b *Bucket) listBelow(ctx context.Context, prefix string) ([]Snapshot, erro
 func (b *Bucket) Put(ctx context.Context, file, name string, progress Progress) (s Snapshot, err error) {
 	s, ok := parseName(name)
 	if !ok {
-		return s, fmt.Errorf("%q is not a name of a snapshot", name)
+		return s, fmt.Errorf("%q is not a snapshot name", name)
 	}
 	in, fileBytes, err := openWithSize(file)
 	if err != nil {
@@ -316,7 +318,7 @@ func (b *Bucket) Put(ctx context.Context, file, name string, progress Progress) 
 	ctx, cancel := wait.WhileProgress(ctx, b.opts.Timeout)
 	defer cancel()
 	if _, err := b.client.StatObject(ctx, b.opts.Bucket, b.prefix+name, minio.StatObjectOptions{}); err == nil {
-		return s, fmt.Errorf("%s has %s already", b, name)
+		return s, fmt.Errorf("%s already has %s", b, name)
 	}
 	s.Bytes, s.Location = fileBytes, b.Location(name)
 	up, err := b.putObject(ctx, in, fileBytes, name, progress, true)
@@ -324,7 +326,7 @@ func (b *Bucket) Put(ctx context.Context, file, name string, progress Progress) 
 		up, err = b.putObject(ctx, in, fileBytes, name, progress, false)
 	}
 	if minio.ToErrorResponse(err).StatusCode == http.StatusPreconditionFailed {
-		return s, fmt.Errorf("%s has %s already", b, name)
+		return s, fmt.Errorf("%s already has %s", b, name)
 	}
 	if err != nil {
 		b.abortUpload(name)
@@ -369,7 +371,7 @@ func (b *Bucket) Withdraw(ctx context.Context, s Snapshot) error {
 		return b.explain(err)
 	}
 	if s.etag == "" || info.ETag != s.etag {
-		return fmt.Errorf("%s has been replaced since it was put there", s.Location)
+		return fmt.Errorf("%s has been replaced since it was uploaded", s.Location)
 	}
 	return b.explain(b.client.RemoveObject(ctx, b.opts.Bucket, b.prefix+s.Name, minio.RemoveObjectOptions{}))
 }

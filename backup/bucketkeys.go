@@ -86,7 +86,7 @@ func (k *keyChain) sources() []keySource {
 		{"MinIO's variables", new(credentials.EnvMinio).RetrieveWithCredContext},
 		{"AWS's credentials file", k.fromAWSFile},
 		{"the configuration of MinIO's client", fromMinioFile},
-		{"the role that the AWS_ variables name", k.role.GetWithContext}, // which takes nil
+		{"the role from the AWS_ variables", k.role.GetWithContext}, // which takes nil
 	}
 }
 

@@ -106,7 +106,8 @@ func (c *Contents) unpack(ctx context.Context, in *os.File, size int64, out io.W
 	w := &tailWriter{out: out, sum: sha256.New()}
 	if err := fileutil.Copy(ctx, w, sourceReader{z}, 0, nil); err != nil {
 		if sourceErr := new(sourceError); errors.As(err, sourceErr) && counted.err == nil {
-			return damagedf("the %s stream ends early or is wrong near byte %d of %d, after %d bytes of the database: %v", c.Compressed, counted.done, size, w.written, sourceErr.error)
+			return damagedf("the %s stream is truncated or corrupt near byte %d of %d, after %d bytes of data: %v",
+				c.Compressed, counted.done, size, w.written, sourceErr.error)
 		}
 		return err
 	}
@@ -128,7 +129,7 @@ func (c *Contents) finishUnpack(w *tailWriter, out io.Writer) error {
 		c.Bytes = total
 		return errors.Join(err, c.checkHash(nil, w.sum))
 	}
-	return damagedf("it has %d bytes when unpacked, which are neither whole pages nor whole pages and a hash", total)
+	return damagedf("it has %d bytes when unpacked, which is not a valid snapshot size", total)
 }
 
 // countingReader reports how much was read, and remembers a read error of the disk.

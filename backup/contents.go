@@ -160,7 +160,8 @@ func (o Opening) openClear(ctx context.Context, in *os.File, size int64) (*Conte
 		d.Tail = hashBytes
 	}
 	if isDiskFull(err) {
-		err = fmt.Errorf("the disk of %s has no room for the unpacked snapshot and the space that must stay free: make room, or give another folder with --temp-dir (%w)", o.Spool, err)
+		err = fmt.Errorf("the disk of %s is too full to unpack the snapshot and keep a reserve: free some space, or "+
+			"choose another directory with --temp-dir (%w)", o.Spool, err)
 	}
 	c.Etcd = o.Etcd && isBolt(d.Path)
 	switch {
@@ -217,7 +218,8 @@ type etcdFileError struct{}
 
 // Error implements error.
 func (etcdFileError) Error() string {
-	return "it is a snapshot or database of etcd, not of limpet; to make a data directory from it, run limpet import etcd FILE --data-dir DIR"
+	return "it is an etcd snapshot or database, not a limpet snapshot; to create a data directory from it, run " +
+		"limpet import etcd FILE --data-dir DIR"
 }
 
 // Unwrap returns ErrDamaged.
@@ -238,7 +240,7 @@ func (c *Contents) copyDatabase(ctx context.Context, in io.Reader, size int64, o
 	case 0:
 		c.Bytes = size
 	default:
-		return damagedf("%d bytes are neither whole pages nor whole pages and a hash: it was cut short, or is something else", size)
+		return damagedf("%d bytes is not a valid snapshot size: the file is truncated, or is not a snapshot", size)
 	}
 	sum := sha256.New()
 	if err := fileutil.Copy(ctx, io.MultiWriter(sum, out), io.LimitReader(in, c.Bytes), size, progress); err != nil {

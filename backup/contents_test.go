@@ -109,18 +109,18 @@ func TestOpenDamaged(t *testing.T) {
 		"another program's":                {edit(bare, 68, 1, 2, 3, 4), "another program"},
 		"a newer schema":                   {edit(bare, 63, 99), "its schema is 99"},
 		"cut short between pages":          {bare[:len(bare)-4096], fmt.Sprintf("it has %d bytes, and its header speaks of %d", len(bare)-4096, len(bare))},
-		"cut short within a page":          {sealed[:len(sealed)-1000], "it was cut short"},
-		"cut short in the hash":            {sealed[:len(sealed)-1], "it was cut short"},
-		"something after it":               {append(bytes.Clone(sealed), 1), "it was cut short, or is something else"},
+		"cut short within a page":          {sealed[:len(sealed)-1000], "is truncated"},
+		"cut short in the hash":            {sealed[:len(sealed)-1], "is truncated"},
+		"something after it":               {append(bytes.Clone(sealed), 1), "is truncated, or is not a snapshot"},
 		"nothing":                          {nil, "0 bytes"},
 		"text":                             {bytes.Repeat([]byte("x"), 512), "does not begin as a SQLite database"},
 		"etcd's":                           {bolt, "limpet import etcd"},
 		"etcd's, without a hash":           {append(bytes.Clone(bolt), bolt[:32]...), "limpet import etcd"},
 		"compressed, a bit":                {flip(small, len(small)/2), "zstd stream"},
-		"compressed, cut short":            {small[:len(small)/2], "zstd stream ends early"},
+		"compressed, cut short":            {small[:len(small)/2], "zstd stream is truncated"},
 		"compressed, the last byte":        {small[:len(small)-1], "zstd stream"},
 		"compressed, of something damaged": {compressZstd(t, flip(sealed, inValue)), "its hash is"},
-		"compressed, of something short":   {compressZstd(t, sealed[:len(sealed)-7]), "neither whole pages"},
+		"compressed, of something short":   {compressZstd(t, sealed[:len(sealed)-7]), "not a valid snapshot size"},
 		"compressed, of nothing":           {compressZstd(t, nil), "0 bytes"},
 		"gzip, cut short":                  {compressGzip(t, sealed)[:1000], "gzip stream"},
 		"gzip, its header":                 {[]byte(gzipMagic + "garbage"), "gzip header"},
@@ -172,7 +172,7 @@ func wantOnce(t *testing.T, what string, err error, spool string) {
 	text := fmt.Sprint(err)
 	says := ErrDamaged.Error()
 	if errors.Is(err, etcdFileError{}) {
-		says = "database of etcd"
+		says = "etcd snapshot or database"
 	}
 	if strings.Count(text, says) != 1 || strings.Contains(text, "\n") || strings.Contains(text, "sqlstore") || strings.Contains(text, spool) {
 		t.Errorf("%s: %q, want it once, and without internals", what, text)

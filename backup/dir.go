@@ -20,14 +20,14 @@ type Dir struct{ Path string }
 // Create creates the folder if it does not exist. It returns an error if the folder's disk is not mounted.
 func (d Dir) Create() error {
 	if at := fileutil.MissingMount("/", d.Path, fileutil.EmptyInMnt); at != "" {
-		return fmt.Errorf("no disk is mounted at %s: mount it, or give another folder than %s", at, d.Path)
+		return fmt.Errorf("no disk is mounted at %s: mount it, or use a directory other than %s", at, d.Path)
 	}
 	return asOwnerIfRefused(d.Path, func() error {
 		if _, err := os.Stat(d.Path); err == nil {
 			return nil
 		}
 		if err := createFolder(filepath.Clean(d.Path)); err != nil {
-			return fmt.Errorf("the folder for snapshots %s cannot be created: %w", d.Path, safefile.WithoutPath(err))
+			return fmt.Errorf("the snapshot directory %s cannot be created: %w", d.Path, safefile.WithoutPath(err))
 		}
 		return nil
 	})
@@ -81,7 +81,7 @@ func (d Dir) list() ([]Snapshot, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the folder for snapshots %s cannot be read: %w", d.Path, safefile.WithoutPath(err))
+		return nil, fmt.Errorf("the snapshot directory %s cannot be read: %w", d.Path, safefile.WithoutPath(err))
 	}
 	var out []Snapshot
 	for _, e := range entries {
@@ -106,7 +106,7 @@ func (d Dir) list() ([]Snapshot, error) {
 func (d Dir) Put(ctx context.Context, file, name string, progress Progress) (s Snapshot, err error) {
 	s, ok := parseName(name)
 	if !ok {
-		return s, fmt.Errorf("%q is not a name of a snapshot", name)
+		return s, fmt.Errorf("%q is not a snapshot name", name)
 	}
 	in, fileBytes, err := openWithSize(file)
 	if err != nil {

@@ -198,7 +198,8 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	bomb := write(t, compressZstd(t, make([]byte, 20<<20)))
-	if _, _, err := Open(t.Context(), bomb, dir, nil); err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "no room for the unpacked snapshot") {
+	if _, _, err := Open(t.Context(), bomb, dir, nil); err == nil || errors.Is(err, ErrDamaged) ||
+		!strings.Contains(err.Error(), "too full to unpack the snapshot") {
 		t.Errorf("unpacking far more than there is room: %v", err)
 	}
 	wantFiles(t, dir, "fill")
@@ -400,9 +401,10 @@ func TestNewest(t *testing.T) {
 	high := ahead.take(d, "scheduled-a", time.Unix(200, 0), true)
 	want(high.Name)
 	low := behind.take(d, "scheduled-b", time.Unix(5000, 0), false) // its clock is ahead
-	want(high.Name, "took "+high.Name, fmt.Sprint("revision ", ahead.Rev()), low.Name+" is newer by its member's clock")
+	want(high.Name, "chose "+high.Name, fmt.Sprint("revision ", ahead.Rev()),
+		low.Name+" is newer by its member's clock")
 	if err := os.WriteFile(d.File(high.Name), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want(low.Name, "took "+low.Name, high.Name+" is damaged and was skipped")
+	want(low.Name, "chose "+low.Name, high.Name+" is damaged and was skipped")
 }

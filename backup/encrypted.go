@@ -121,8 +121,8 @@ func isEncrypted(in io.ReaderAt) bool {
 // readLabel checks the hash of an encrypted snapshot of size bytes, and returns its label.
 func readLabel(ctx context.Context, in io.ReaderAt, size int64, progress Progress) (l label, err error) {
 	if size < pageBytes || size%pageBytes != hashBytes {
-		return l, damagedf("it is encrypted, and has no hash at its end: it was cut short; " +
-			"if you have encrypted it with age yourself, decrypt it first")
+		return l, damagedf("it is encrypted, and has no hash at its end: it is truncated; if you have encrypted it " +
+			"with age yourself, decrypt it first")
 	}
 	whole := io.NewSectionReader(in, 0, size)
 	if err := new(Contents).copyDatabase(ctx, whole, size, io.Discard, progress); err != nil {
@@ -138,7 +138,7 @@ func readLabel(ctx context.Context, in io.ReaderAt, size int64, progress Progres
 	}
 	validCluster := strings.Trim(l.Cluster, "0123456789abcdef") == ""
 	if err != nil || l.AgeBytes <= 0 || l.AgeBytes > at || !validCluster {
-		return l, damagedf("it is encrypted, and its last page does not describe it")
+		return l, damagedf("it is encrypted, and its last page has no valid metadata")
 	}
 	return l, nil
 }

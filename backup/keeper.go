@@ -343,7 +343,8 @@ func KeepIn(ctx context.Context, d Dir, t *Taken, series string, now time.Time) 
 func (k *Keeper) prune(ctx context.Context, p Place, series string) error {
 	removed, damaged, err := Prune(ctx, p, series, k.cfg.Retention)
 	for _, s := range damaged {
-		k.cfg.Logger.Error("a snapshot is damaged that was good when it was taken; the disk may be failing: check the snapshot with limpet snapshot status, then delete it", "file", s.Location)
+		k.cfg.Logger.Error("a snapshot has become corrupt since it was taken; the disk may be failing: check the "+
+			"snapshot with limpet snapshot status, then delete it", "file", s.Location)
 	}
 	if len(removed) > 0 {
 		k.cfg.Logger.Debug("removed older snapshots", "number", len(removed), "place", p.String())

@@ -293,7 +293,7 @@ func TestKeeperWithoutClock(t *testing.T) {
 func TestParseSchedule(t *testing.T) {
 	for text, says := range map[string]string{
 		"0 */12 * * *": "", "@daily": "", "@every 6h": "", "@every 1m": "", "@every 1s": "at most once a minute", "@every 59s": "at most once a minute", "30 3 * * 1-5": "", "": "none", "off": "none", " ": "none",
-		"hourly": "want minute", "61 * * * *": "want minute", "0 0 30 2 *": "never comes", "* * * *": "want minute",
+		"hourly": "want minute", "61 * * * *": "want minute", "0 0 30 2 *": "never occurs", "* * * *": "want minute",
 	} {
 		s, err := ParseSchedule(text)
 		switch {

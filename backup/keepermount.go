@@ -60,7 +60,7 @@ func (k *Keeper) runGuarded(ctx context.Context, onlyUpload bool) Outcome {
 func (k *Keeper) createFolder() error {
 	var st unix.Stat_t
 	if k.sawOtherDisk.Load() && unix.Stat(k.cfg.Dir.Path, &st) != nil {
-		return fmt.Errorf("the folder %s does not exist any more: mount its disk, or create it", k.cfg.Dir)
+		return fmt.Errorf("the directory %s no longer exists: mount its disk, or create it", k.cfg.Dir)
 	}
 	if err := k.cfg.Dir.Create(); err != nil {
 		return err

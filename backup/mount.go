@@ -39,7 +39,7 @@ func onMount[T any](ctx context.Context, root string, do func() (T, error)) (non
 	case err := <-done:
 		wait.Progress(ctx)
 		if errors.Is(err, unix.ESTALE) {
-			err = fmt.Errorf("%w: the NFS server no longer has the folder that was mounted: mount it again", err)
+			err = fmt.Errorf("%w: the NFS server no longer has the directory that was mounted: mount it again", err)
 		}
 		return result, err
 	case <-ctx.Done():

@@ -87,13 +87,14 @@ func validName(name string) bool {
 
 // noSuchName returns the error for a name that no snapshot can have.
 func noSuchName(name string) error {
-	return fmt.Errorf("%w: %q is not a name of a snapshot; see limpet snapshot list", ErrNoSnapshot, name)
+	return fmt.Errorf("%w: %q is not a snapshot name; see limpet snapshot list", ErrNoSnapshot, name)
 }
 
 // CheckName returns an error if name cannot be used unchanged in the names of snapshots.
 func CheckName(name string) error {
 	if !validName(name) {
-		return fmt.Errorf("names of snapshots cannot begin with %q: use letters, digits, dots, dashes and underscores", name)
+		return fmt.Errorf("snapshot names cannot begin with %q: use letters, digits, dots, dashes and underscores",
+			name)
 	}
 	return nil
 }

@@ -52,7 +52,8 @@ func NewestBy(ctx context.Context, p Place, revisionOf RevisionFunc) (s Snapshot
 		return newestByRevision(ctx, d, newest, revisionOf)
 	}
 	s = slices.MaxFunc(newest, func(a, b Snapshot) int { return cmp.Or(a.Modified.Compare(b.Modified), a.Created.Compare(b.Created)) })
-	return s, fmt.Sprintf("took %s: of the snapshots from %s, it was stored last", s.Name, describeChoice(newest)), nil
+	return s, fmt.Sprintf("chose %s: it was stored last among the snapshots from %s",
+		s.Name, describeChoice(newest)), nil
 }
 
 // describeChoice describes how many members and clusters there were to choose from. newest has one snapshot
@@ -96,7 +97,7 @@ func newestByRevision(
 	if highest < 0 {
 		return newest[0], "the newest snapshots of all members and names are damaged", nil
 	}
-	note = fmt.Sprintf("took %s: revision %d is the highest of %s", best.Name, highest, describeChoice(newest))
+	note = fmt.Sprintf("chose %s: revision %d is the highest of %s", best.Name, highest, describeChoice(newest))
 	if best.Name != newest[0].Name && damaged == "" {
 		note += fmt.Sprintf(", although %s is newer by its member's clock", newest[0].Name)
 	}

@@ -17,7 +17,7 @@ import (
 
 // ErrFolderFull means that a file system takes no more names in a folder, although its disk has room. On FAT32,
 // that happens after some thousand long names.
-var ErrFolderFull = errors.New("the file system takes no more names in this folder")
+var ErrFolderFull = errors.New("the file system allows no more files in this directory")
 
 // Objects is a folder or a bucket with objects that fit into memory. Names have slashes between their
 // folders. All methods may be called concurrently, and return when ctx ends.
@@ -82,9 +82,10 @@ func (f *folderObjects) checkRoot() error {
 	info, err := os.Stat(f.root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("the folder %s does not exist: mount its disk, or create it", f.root)
+		return fmt.Errorf("the directory %s does not exist: mount its disk, or create it", f.root)
 	case err == nil && !info.IsDir():
-		return fmt.Errorf("%s is a file, but a backup is a folder; for snapshots, see limpet snapshot --help", f.root)
+		return fmt.Errorf("%s is a file, but a backup is a directory; for snapshots, see limpet snapshot --help",
+			f.root)
 	}
 	return err
 }
@@ -96,10 +97,11 @@ func (f *folderObjects) change(ctx context.Context, name string, do func(path st
 	case errors.Is(err, ErrFolderFull):
 		return err
 	case isDiskFull(err):
-		return fmt.Errorf("the disk of %s is full: make room, or lower --backup-retention", f.root)
+		return fmt.Errorf("the disk of %s is full: free some space, or lower --backup-retention", f.root)
 	case errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0, errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("%w: the user of limpet must be able to write to %s; for a service, run install.sh with --backup; "+
-			"on NFS with root_squash, give the folder to the user ID %d on the server", err, f.root, os.Geteuid())
+		return fmt.Errorf("%w: limpet's user must be able to write to %s; for a service, run install.sh with "+
+			"--backup; on NFS with root_squash, chown the directory to user ID %d on the NFS server",
+			err, f.root, os.Geteuid())
 	}
 	return err
 }

@@ -47,9 +47,9 @@ func asOwner(path string, do func() error) error {
 		owner := becomeOwnerOf(path)
 		err := do()
 		if errors.Is(err, fs.ErrPermission) {
-			err = fmt.Errorf("%w: root is refused, as on NFS with root_squash, and so is the owner (user ID %d); "+
-				"on the server, give the folder with all its files to one user other than root "+
-				"(chown -R ID FOLDER; chmod -R u+rwX FOLDER), or export it with no_root_squash", err, owner.UID)
+			err = fmt.Errorf("%w: access is denied to root, as on NFS with root_squash, and to the owner (user ID "+
+				"%d); on the NFS server, give the directory and its files to one user other than root (chown -R ID "+
+				"DIR; chmod -R u+rwX DIR), or export it with no_root_squash", err, owner.UID)
 		}
 		done <- err
 	}()

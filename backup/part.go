@@ -137,7 +137,7 @@ func CheckFile(path string) error {
 	case err != nil:
 		return fmt.Errorf("%s cannot be checked: %w", path, safefile.WithoutPath(err))
 	case info.IsDir():
-		return fmt.Errorf("%s is a folder; give a file in it, or the folder with --place", path)
+		return fmt.Errorf("%s is a directory; give a file in it, or pass the directory with --place", path)
 	case info.Mode()&fs.ModeSymlink != 0:
 		return fmt.Errorf("%s is a symbolic link; give the file itself", path)
 	case !info.Mode().IsRegular():
@@ -170,7 +170,7 @@ func removeStaleParts(dir, pattern string) error {
 func checkSpace(dir string, bytes int64) error {
 	free, reserved, err := diskSpace(dir)
 	if err == nil && free < bytes+reserved {
-		err = fmt.Errorf("the disk of %s has %s free, but a snapshot needs %s: make room, or give another folder",
+		err = fmt.Errorf("the disk of %s has %s free, but a snapshot needs %s: make room, or use another directory",
 			dir, fileutil.WholeSizeText(free), fileutil.WholeSizeText(bytes+reserved))
 		return &noRoomError{err, dir, bytes}
 	}

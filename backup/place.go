@@ -131,7 +131,8 @@ func compareWithFile(ctx context.Context, p Place, file string, s Snapshot) erro
 		return fmt.Errorf("the uploaded snapshot could not be read back: %w", err)
 	}
 	if !bytes.Equal(want.Sum(nil), got.Sum(nil)) {
-		return damagedf("%s was uploaded with the hash %x, but read back with %x: the store or the network changes data", s.Location, want.Sum(nil), got.Sum(nil))
+		return damagedf("%s was uploaded with the hash %x, but read back with %x: the store or network corrupts data",
+			s.Location, want.Sum(nil), got.Sum(nil))
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func ParseSchedule(text string) (Schedule, error) {
 		spec.Location = zone
 	}
 	if now := time.Now(); s.Next(now).IsZero() {
-		return nil, fmt.Errorf("--snapshot-schedule is %q, a date that never comes", text)
+		return nil, fmt.Errorf("--snapshot-schedule is %q, a date that never occurs", text)
 	}
 	if every, ok := s.(cron.ConstantDelaySchedule); ok && every.Delay < minInterval { // all other schedules have a resolution of a minute
 		return nil, fmt.Errorf("--snapshot-schedule is %q, but at most once a minute is allowed: each snapshot reads and writes all data, so every few hours is usual", text)

@@ -97,7 +97,7 @@ func Take(ctx context.Context, t Taking) (*Taken, error) {
 // explain adds to the error of a full disk which disk it is.
 func (t *Taking) explain(err error) error {
 	if isDiskFull(err) {
-		return fmt.Errorf("the disk of %s is full: make room, or give another folder (%w)", t.Spool, err)
+		return fmt.Errorf("the disk of %s is full: free some space, or use another directory (%w)", t.Spool, err)
 	}
 	return err
 }
@@ -123,7 +123,7 @@ func (t *Taking) receive(ctx context.Context, raw *part) (*Contents, error) {
 	case err != nil:
 		return nil, err
 	case !c.Hashed:
-		return nil, errors.Join(errors.New("the member sent a snapshot without a hash: it was cut short"), d.Close())
+		return nil, errors.Join(errors.New("the member sent a snapshot without a hash: it is truncated"), d.Close())
 	}
 	return c, d.Close()
 }
@@ -187,7 +187,7 @@ func hashDatabase(ctx context.Context, in *os.File) (string, error) {
 		err = c.unpack(ctx, in, info.Size(), io.Discard, nil)
 	}
 	if err == nil && !c.Hashed {
-		err = damagedf("it has no hash after its pages: it was cut short")
+		err = damagedf("it has no hash after its pages: it is truncated")
 	}
 	return c.SHA256, err
 }

@@ -169,7 +169,8 @@ func TestUploadRace(t *testing.T) {
 
 	s := newTestStore(t)
 	s.before = func(string) { s.put(name, others) } // after Put has checked that the name is free
-	if _, err := Upload(t.Context(), s, file, name, nil); err == nil || !strings.Contains(err.Error(), "has s-m-1 already") {
+	if _, err := Upload(t.Context(), s, file, name, nil); err == nil ||
+		!strings.Contains(err.Error(), "already has s-m-1") {
 		t.Errorf("another comes first: %v", err)
 	}
 	if got := s.dataOf(name); got != others || s.conditions == 0 {
@@ -240,7 +241,7 @@ func TestStall(t *testing.T) {
 	_, errList := s.List(t.Context())
 	_, errFetch := FetchTo(t.Context(), s, "s-m-1", sim.TempDir(t), nil)
 	for what, err := range map[string]error{"list": errList, "fetch": errFetch} {
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "longer than --s3-timeout allows: 100ms") {
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "--s3-timeout allows 100ms") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

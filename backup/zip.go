@@ -27,12 +27,12 @@ func openZip(in io.ReaderAt, size int64) (io.ReadCloser, error) {
 	bounded := &boundedReaderAt{in, maxZipListBytes}
 	archive, err := zip.NewReader(bounded, size)
 	if err != nil && !errors.Is(err, zip.ErrInsecurePath) {
-		return nil, damagedf("the zip file was cut short, or is something else: %v", err)
+		return nil, damagedf("the zip file is truncated or invalid: %v", err)
 	}
 	bounded.left = math.MaxInt64
 	if len(archive.File) != 1 {
-		return nil, damagedf("the zip file has %d files, but a snapshot of k3s has one; "+
-			"unpack it, and give the snapshot itself", len(archive.File))
+		return nil, damagedf("the zip file has %d files, but a k3s snapshot has one; unpack it, and "+
+			"give the snapshot itself", len(archive.File))
 	}
 	entry, err := archive.File[0].Open()
 	if err != nil {
@@ -41,7 +41,7 @@ func openZip(in io.ReaderAt, size int64) (io.ReadCloser, error) {
 	head := make([]byte, headBytes)
 	_, err = io.ReadFull(entry, head)
 	if err == nil && !isBoltHead(head) && !bytes.HasPrefix(head, []byte(sqliteMagic)) {
-		err = damagedf("the file in the zip file is not a snapshot of etcd or limpet")
+		err = damagedf("the file in the zip file is not an etcd or limpet snapshot")
 	}
 	if err != nil {
 		return nil, errors.Join(err, entry.Close())

@@ -42,12 +42,12 @@ func TestZip(t *testing.T) {
 	changed := slices.Clone(whole)
 	changed[len(changed)/2] ^= 1
 	for want, data := range map[string][]byte{
-		"cut short":         whole[:len(whole)-30],
-		"is damaged":        changed,
-		"has 2 files":       zipped(t, snapshot, snapshot),
-		"is not a snapshot": zipped(t, make([]byte, 1<<20)),
-		"list of files":     zipped(t, make([][]byte, 10_000)...),
-		"invalid zip":       zipped(t, nil),
+		"is truncated":                      whole[:len(whole)-30],
+		"is damaged":                        changed,
+		"has 2 files":                       zipped(t, snapshot, snapshot),
+		"is not an etcd or limpet snapshot": zipped(t, make([]byte, 1<<20)),
+		"list of files":                     zipped(t, make([][]byte, 10_000)...),
+		"invalid zip":                       zipped(t, nil),
 	} {
 		if _, err := openWith(t, write(t, data), nil); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

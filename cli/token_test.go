@@ -173,7 +173,8 @@ func TestSecretOfBucket(t *testing.T) {
 	}
 	t.Setenv("LIMPET_S3_BUCKET", "boards")
 	t.Setenv("LIMPET_S3_SECRET_KEY", "hush")
-	if _, err := limpet("snapshot", "list"); err == nil || !strings.Contains(err.Error(), "belong together") || strings.Contains(err.Error(), "hush") {
+	if _, err := limpet("snapshot", "list"); err == nil ||
+		!strings.Contains(err.Error(), "must be given together") || strings.Contains(err.Error(), "hush") {
 		t.Errorf("by variables, without a key: %v", err)
 	}
 }

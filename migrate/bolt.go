@@ -66,7 +66,8 @@ func openBolt(r io.ReaderAt, size int64) (*boltFile, error) {
 		return nil, errors.New("neither of its first two pages is valid")
 	}
 	if existing := uint64(size / newest.pageSize); newest.pageCount > existing {
-		return nil, fmt.Errorf("it has only %d of its %d pages: it was cut short; copy or save it again", existing, newest.pageCount)
+		return nil, fmt.Errorf("it has only %d of its %d pages: it is truncated; copy or save it again",
+			existing, newest.pageCount)
 	}
 	return newest, nil
 }

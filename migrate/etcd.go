@@ -127,7 +127,8 @@ func (e *etcdFile) asDamaged(err error) error {
 func (e *etcdFile) lock() error {
 	err := fileutil.TryLockShared(e.file)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return fmt.Errorf("%w: an etcd is using %s: take a snapshot of it with etcdctl snapshot save, or import from its --endpoints", ErrInUse, e.path)
+		return fmt.Errorf("%w: etcd is using %s: take a snapshot of it with etcdctl snapshot save, or "+
+			"import from its --endpoints", ErrInUse, e.path)
 	}
 	if err != nil {
 		return fmt.Errorf("lock %s: %w", e.path, err)
@@ -160,7 +161,8 @@ func (e *etcdFile) checkFile(f *os.File) (size int64, err error) {
 		size = info.Size() - sha256.Size
 		return size, e.checkHash(f, size)
 	}
-	return 0, fmt.Errorf("%w: %s has %d bytes, which are neither whole pages nor whole pages and a hash: it was cut short; copy or save it again", ErrDamaged, e.path, info.Size())
+	return 0, fmt.Errorf("%w: %s has %d bytes, which is not a valid size: it is truncated; copy or save it again",
+		ErrDamaged, e.path, info.Size())
 }
 
 // checkHeader returns an error if the header is not one of an etcd file. For files that are often confused
@@ -168,10 +170,11 @@ func (e *etcdFile) checkFile(f *os.File) (size int64, err error) {
 func checkHeader(path string, header []byte) error {
 	switch {
 	case bytes.HasPrefix(header, []byte("SQLite format 3\x00")):
-		return fmt.Errorf("%w: %s is a SQLite database, not one of etcd: if it is a snapshot of limpet, "+
-			"run limpet restore; if it is the state.db of k3s, run limpet import kine", ErrForeign, path)
+		return fmt.Errorf("%w: %s is a SQLite database, not an etcd file: if it is a limpet snapshot, run limpet "+
+			"restore; if it is k3s's state.db, run limpet import kine", ErrForeign, path)
 	case binary.LittleEndian.Uint32(header[boltHeaderBytes:]) != boltMagic && binary.BigEndian.Uint32(header[boltHeaderBytes:]) != boltMagic:
-		return fmt.Errorf("%w: %s does not begin like a file of etcd: give a snapshot, or member/snap/db of a stopped member", ErrForeign, path)
+		return fmt.Errorf("%w: %s is not an etcd file: give a snapshot, or member/snap/db of a stopped member",
+			ErrForeign, path)
 	}
 	return nil
 }
@@ -250,15 +253,17 @@ func (e *etcdFile) checkLog(index uint64) error {
 		e.notes, err = log.v2Notes()
 	}
 	if err != nil {
-		return fmt.Errorf("the log beside %s may have newer data, but cannot be read: %w; save a snapshot with etcdctl snapshot save instead", e.path, err)
+		return fmt.Errorf("the log next to %s may have newer data, but cannot be read: %w; save a snapshot with "+
+			"etcdctl snapshot save instead", e.path, err)
 	}
 	switch last := max(log.last, log.commit); {
 	case isSnapshot:
 	case log.dir == "":
-		e.notes = append(e.notes, "the newest changes may be missing: they may only be in the log of the member, and there is no log beside this file; a snapshot (etcdctl snapshot save) has all changes")
+		e.notes = append(e.notes, "the newest changes may be missing: they may be only in the member's log, and "+
+			"there is no log next to this file; a snapshot (etcdctl snapshot save) has all changes")
 	case minor < 5 && log.lastWrite > index: // it stores the index only with a change
-		return fmt.Errorf("%w: the last write in the log in %s is missing from %s, or has changed nothing, which "+
-			"etcd 3.%d does not record: start that etcd, and import from its --endpoints",
+		return fmt.Errorf("%w: the last write in the log in %s is either missing from %s or changed nothing, and "+
+			"etcd 3.%d does not record which: start that etcd, and import from its --endpoints",
 			ErrInUse, log.dir, e.path, minor)
 	case minor >= 5 && last > index:
 		return fmt.Errorf("%w: the log in %s has %s missing from %s, since etcd was not stopped cleanly: start that "+
@@ -275,7 +280,7 @@ func parseRevision(b []byte) (id sqlstore.ID, tombstone bool, err error) {
 	}
 	rev, sub := binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[9:])
 	if rev > sqlstore.MaxRevision || sub > sqlstore.MaxChanges {
-		return 0, false, fmt.Errorf("revision %d.%d is above the highest one of limpet", rev, sub)
+		return 0, false, fmt.Errorf("revision %d.%d is above limpet's maximum", rev, sub)
 	}
 	return sqlstore.MakeID(int64(rev), int(sub)), len(b) == etcdTombstoneBytes, nil
 }
@@ -404,8 +409,8 @@ func (e *etcdFile) Notes() []string {
 	if e.emptyRows == 0 {
 		return e.notes
 	}
-	return append(slices.Clone(e.notes), fmt.Sprintf("left out %s without a key, with which etcdutl raised the "+
-		"revision; the raised revision is kept", plural.Count(e.emptyRows, "row")))
+	return append(slices.Clone(e.notes), fmt.Sprintf("skipped %s without a key, which etcdutl added to bump the "+
+		"revision; the bumped revision is kept", plural.Count(e.emptyRows, "row")))
 }
 
 func (e *etcdFile) CheckUnchanged() error { return checkStamp(e.path, e.stamp) }

@@ -273,7 +273,7 @@ func TestEtcdInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	src, err := OpenEtcd(path)
-	wantRefused(t, "open", src, err, ErrInUse, "an etcd is using")
+	wantRefused(t, "open", src, err, ErrInUse, "etcd is using")
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -292,7 +292,8 @@ func TestEtcdRefuses(t *testing.T) {
 		{"another revision inside", func(f etcdFixture) {
 			f["key"][string(revBytes(3, 0))] = marshal(&mvccpb.KeyValue{Key: []byte("a"), ModRevision: 4, Version: 1})
 		}, ErrDamaged, "mod_revision 4"},
-		{"a revision that is too high", func(f etcdFixture) { f.put(1<<50, 0, "a", "", 1, 1, 0) }, ErrDamaged, "above the highest one of limpet"},
+		{"a revision that is too high", func(f etcdFixture) { f.put(1<<50, 0, "a", "", 1, 1, 0) }, ErrDamaged,
+			"above limpet's maximum"},
 		{"no key", func(f etcdFixture) { f.put(3, 0, "", "", 3, 1, 0) }, ErrDamaged, "an empty key"},
 		{"created later", func(f etcdFixture) { f.put(3, 0, "a", "", 4, 1, 0) }, ErrDamaged, "create_revision 4"},
 		{"an invalid compaction", func(f etcdFixture) { f["meta"]["finishedCompactRev"] = []byte("x") }, ErrDamaged, "finishedCompactRev"},

@@ -333,7 +333,8 @@ func verifySnapshot(ctx context.Context, src *limpetFile, read *historyHash, out
 	if err := e.openDatabase(size); err != nil {
 		return err
 	}
-	wrote, err := hashRows(ctx, "reading what was written", e.Rows, read.seed, progress, func(*sqlstore.Row) error { return nil })
+	wrote, err := hashRows(ctx, "verifying the "+
+		"copy", e.Rows, read.seed, progress, func(*sqlstore.Row) error { return nil })
 	if err != nil {
 		return err
 	}

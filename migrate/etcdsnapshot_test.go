@@ -162,7 +162,7 @@ func TestWriteEtcd(t *testing.T) {
 	if got.Keys != 1 || got.Rows != 4 || got.Revision != 6 || got.Compacted != 3 || got.Leases != 1 || got.Users != 2 || got.Roles != 1 || !got.Auth || got.V2Keys != 1 {
 		t.Errorf("got %+v, %+v", got, got.Summary)
 	}
-	if !strings.Contains(fmt.Sprint(got.Notes), "left out 1 key of the v2 API") {
+	if !strings.Contains(fmt.Sprint(got.Notes), "skipped 1 key of the v2 API") {
 		t.Errorf("notes %q", got.Notes)
 	}
 	data, err := os.ReadFile(out.Name())

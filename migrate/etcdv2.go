@@ -17,8 +17,8 @@ var v2Name = regexp.MustCompile(`(?:^|"Path":")/1(/[^/"]+)`)
 const maxV2Names = 10
 
 // v2Remedy says how to copy keys of the v2 API.
-const v2Remedy = "list them in etcd with ETCDCTL_API=2 etcdctl ls --recursive, and set them in a limpet that has " +
-	"--enable-v2"
+const v2Remedy = "list them in etcd with ETCDCTL_API=2 etcdctl ls --recursive, and set them in a limpet " +
+	"member with --enable-v2"
 
 // addV2Names remembers the names that v2Name finds in text.
 func (l *etcdLog) addV2Names(text []byte) {
@@ -31,8 +31,8 @@ func (l *etcdLog) addV2Names(text []byte) {
 // only in its log and its files *.snap.
 func (l *etcdLog) v2Notes() ([]string, error) {
 	if l.dir == "" {
-		return []string{"keys of the v2 API are not in a snapshot, and are not imported; Kubernetes has none, but if " +
-			"other clients have, " + v2Remedy}, nil
+		return []string{"v2 API keys are not in a snapshot, and are not imported; Kubernetes has none, but if " +
+			"other clients have some, " + v2Remedy}, nil
 	}
 	if files, _ := filepath.Glob(filepath.Join(l.dir, "..", "snap", "*.snap")); len(files) > 0 {
 		text, err := os.ReadFile(slices.Max(files))
@@ -45,6 +45,6 @@ func (l *etcdLog) v2Notes() ([]string, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
-	return []string{fmt.Sprintf("left out the keys of the v2 API, which clients have written to paths such as "+
-		"%.100q: %s", names[:min(len(names), maxV2Names)], v2Remedy)}, nil
+	return []string{fmt.Sprintf("skipped the v2 API keys, which clients have written to paths such as %.100q: %s",
+		names[:min(len(names), maxV2Names)], v2Remedy)}, nil
 }

@@ -211,7 +211,7 @@ func (e *Export) writeBatch(ctx context.Context, b *batch, out *Exported) error 
 			*b = batch{}
 			return nil
 		case !errors.Is(err, rpctypes.ErrLeaseNotFound) || try == exportAttempts:
-			return fmt.Errorf("write %s from %s on to the target: %w",
+			return fmt.Errorf("write %s starting at %s to the target: %w",
 				plural.Count(len(b.ops), "key"), quoteKey(b.ops[0].KeyBytes()), err)
 		}
 		// A lease has expired at the target before it was used.
@@ -291,7 +291,9 @@ func (e *Export) verify(ctx context.Context, out *Exported) error {
 			source.advance()
 			continue
 		case !bytes.Equal(got.Value, want.Value) || got.Lease != want.Lease:
-			return fmt.Errorf("the key %s has another value or lease at the target than at revision %d of the source: another client writes to the target; stop it, and run the command again with --force", quoteKey(want.Key), out.Revision)
+			return fmt.Errorf("the key %s has a different value or lease at the target than at revision %d of the "+
+				"source: another client writes to the target; stop it, and run the command again with --force",
+				quoteKey(want.Key), out.Revision)
 		}
 		sum.Write(binary.BigEndian.AppendUint64(nil, uint64(len(want.Key))))
 		sum.Write(want.Key)

@@ -96,7 +96,8 @@ func verifyDatabase(ctx context.Context, src Source, b *sqlstore.Builder, read *
 	if err := src.CheckUnchanged(); err != nil {
 		return err
 	}
-	wrote, err := hashRows(ctx, "reading what was written", func(_ context.Context, fn func(*sqlstore.Row) error) error { return b.Rows(fn) },
+	wrote, err := hashRows(ctx, "verifying the "+
+		"copy", func(_ context.Context, fn func(*sqlstore.Row) error) error { return b.Rows(fn) },
 		read.seed, progress, nothing)
 	if err != nil {
 		return err

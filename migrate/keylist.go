@@ -50,8 +50,8 @@ func ListKeys(ctx context.Context, client *clientv3.Client, file string, progres
 	if err != nil {
 		return nil, err
 	}
-	l := &keyList{file: f, ttls: make(map[int64]int64), notes: []string{"the server has no snapshots: took the keys " +
-		"that it lists, without history, users and roles; keys with a TTL get their full time again"}}
+	l := &keyList{file: f, ttls: make(map[int64]int64), notes: []string{"the server does not support snapshots: " +
+		"imported the keys that it lists, without history, users and roles; TTLs restart at their full length"}}
 	if err := l.fetch(ctx, client, progress); err != nil {
 		return nil, errors.Join(fmt.Errorf("list the keys: %w", err), l.Close())
 	}
@@ -77,7 +77,7 @@ func (l *keyList) fetch(ctx context.Context, client *clientv3.Client, progress P
 	}
 	now, _, err := widestRange(ctx, client)
 	if err == nil && now.rev > l.rev {
-		l.notes = append(l.notes, fmt.Sprintf("the server is at revision %d by now: those changes are not imported; "+
+		l.notes = append(l.notes, fmt.Sprintf("the server is now at revision %d: the newer changes are not imported; "+
 			"if a client still writes, stop it, and import again", now.rev))
 	}
 	return err
@@ -174,7 +174,7 @@ func (l *keyList) Rows(_ context.Context, fn func(*sqlstore.Row) error) error {
 			return err
 		}
 		if crc32.ChecksumIEEE(data) != e.crc || proto.Unmarshal(data, kv) != nil {
-			return fmt.Errorf("%w: the disk has changed %s", ErrDamaged, l.file.Name())
+			return fmt.Errorf("%w: %s was corrupted on disk", ErrDamaged, l.file.Name())
 		}
 		if string(kv.Key) == kineCompactKey && len(kv.Value) == 0 {
 			continue // kine's own; Kubernetes' key of that name has a value

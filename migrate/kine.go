@@ -150,7 +150,7 @@ func (k *kineSource) checkUnused() (err error) {
 func (k *kineSource) CheckUnchanged() error {
 	now, err := fileStamp(k.path, "-wal", "-journal")
 	if err == nil && now != k.stamp {
-		err = fmt.Errorf("%w: %s was changed meanwhile: stop k3s, and import again", ErrInUse, k.path)
+		err = fmt.Errorf("%w: %s changed while it was being read: stop k3s, and import again", ErrInUse, k.path)
 	}
 	return errors.Join(err, k.checkUnused())
 }
@@ -160,11 +160,13 @@ func (k *kineSource) explain(err error) error {
 	text := err.Error()
 	switch {
 	case strings.Contains(text, "not a database"):
-		return fmt.Errorf("%w: %s is not a SQLite database, or is damaged; the database of k3s is /var/lib/rancher/k3s/server/db/state.db (%w)", ErrForeign, k.path, err)
+		return fmt.Errorf("%w: %s is not a SQLite database, or is damaged; the k3s database is "+
+			"/var/lib/rancher/k3s/server/db/state.db (%w)", ErrForeign, k.path, err)
 	case strings.Contains(text, "malformed"), strings.Contains(text, "corrupt"):
 		return fmt.Errorf("%w: %s: %w; take a backup of the file, or try sqlite3's .recover on a copy", ErrDamaged, k.path, err)
 	case strings.Contains(text, "unable to open"), strings.Contains(text, "readonly"):
-		return fmt.Errorf("%s was not closed cleanly, and the files beside it (-wal, -journal) can only be read with permission to write to their folder: run the command as root, or start and stop k3s once (%w)", k.path, err)
+		return fmt.Errorf("%s was not closed cleanly, and reading its -wal and -journal files needs write access to "+
+			"their directory: run the command as root, or start and stop k3s once (%w)", k.path, err)
 	}
 	return fmt.Errorf("read %s: %w", k.path, err)
 }
@@ -176,20 +178,21 @@ func (k *kineSource) checkTable() error {
 		return k.explain(err)
 	}
 	if app == sqlstore.ApplicationID {
-		return fmt.Errorf("%w: %s is a database of limpet: start limpet with its data directory, "+
-			"or restore a snapshot with limpet restore", ErrForeign, k.path)
+		return fmt.Errorf("%w: %s is a limpet database: start limpet with its data directory, or restore a "+
+			"snapshot with limpet restore", ErrForeign, k.path)
 	}
 	var n int
 	if err := k.tx.QueryRow("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'kine'").Scan(&n); err != nil {
 		return k.explain(err)
 	}
 	if n == 0 {
-		return fmt.Errorf("%w: %s has no table kine, so it is not the database of k3s, which is /var/lib/rancher/k3s/server/db/state.db", ErrForeign, k.path)
+		return fmt.Errorf("%w: %s has no table kine, so it is not the k3s database, which is "+
+			"/var/lib/rancher/k3s/server/db/state.db", ErrForeign, k.path)
 	}
 	// The names are not quoted, since SQLite takes the quoted name of a missing column for a string.
 	rows, err := k.tx.Query("SELECT " + kineColumns + " FROM kine LIMIT 0")
 	if err != nil {
-		return fmt.Errorf("%w: the table kine in %s does not have the columns of kine: %w", ErrForeign, k.path, err)
+		return fmt.Errorf("%w: the table kine in %s does not have kine's columns: %w", ErrForeign, k.path, err)
 	}
 	return errors.Join(rows.Err(), rows.Close())
 }
@@ -257,7 +260,8 @@ func (k *kineSource) checkSize() error {
 	}
 	info, err := os.Stat(k.path)
 	if err == nil && info.Size()%page != 0 && !k.hasWAL {
-		err = fmt.Errorf("%w: %s has %d bytes, which are not whole pages of %d bytes: it was cut short; copy it again", ErrDamaged, k.path, info.Size(), page)
+		err = fmt.Errorf("%w: %s has %d bytes, not a multiple of the page size %d: it is truncated; copy it again",
+			ErrDamaged, k.path, info.Size(), page)
 	}
 	return err
 }
@@ -280,7 +284,8 @@ func (k *kineSource) readExtent() error {
 	}
 	k.rev, k.floor = max(newest.Int64, lastUsed.Int64, sqlstore.Initial), -1
 	if k.rev > sqlstore.MaxRevision {
-		return fmt.Errorf("%w: %s has revision %d, which no kine reaches; the highest that can be imported is %d", ErrDamaged, k.path, k.rev, int64(sqlstore.MaxRevision))
+		return fmt.Errorf("%w: %s has revision %d, which is implausibly high; the highest that can be imported is %d",
+			ErrDamaged, k.path, k.rev, int64(sqlstore.MaxRevision))
 	}
 	return nil
 }
@@ -334,10 +339,12 @@ func (k *kineSource) Notes() []string {
 		notes = append(notes, "an index of the file is damaged; all rows were read without it; the disk may be failing")
 	}
 	if n := k.history.gaps; n > 0 {
-		notes = append(notes, fmt.Sprintf("left out %s with which kine fills unused revisions", plural.Count(n, "row")))
+		notes = append(notes, fmt.Sprintf("skipped %s that kine added to fill unused revisions",
+			plural.Count(n, "row")))
 	}
 	if n := len(k.history.leases()); n > 0 {
-		notes = append(notes, "kine stores the TTL of a key, but not when it began: keys with a TTL get their full time again when limpet starts")
+		notes = append(notes, "kine stores a key's TTL, but not when it began: TTLs restart at their full "+
+			"length when limpet starts")
 	}
 	return notes
 }

@@ -255,7 +255,7 @@ func TestKineInUse(t *testing.T) {
 	if _, err := db.Exec(row(3, "/b", 1, 0, 0, 0, 0, "1")); err != nil {
 		t.Fatal(err)
 	}
-	wantRefused(t, "written to meanwhile", src, nil, ErrInUse, "was changed meanwhile")
+	wantRefused(t, "written to meanwhile", src, nil, ErrInUse, "changed while it was being read")
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +268,8 @@ func TestKineRefuses(t *testing.T) {
 		text      string
 	}{
 		{"no table", "DROP TABLE kine", ErrForeign, "has no table kine"},
-		{"another table", "DROP TABLE kine; CREATE TABLE kine (id INTEGER PRIMARY KEY, name TEXT)", ErrForeign, "does not have the columns of kine"},
+		{"another table", "DROP TABLE kine; CREATE TABLE kine (id INTEGER PRIMARY KEY, name TEXT)", ErrForeign,
+			"does not have kine's columns"},
 		{"limpet's", fmt.Sprintf("PRAGMA application_id = %d", sqlstore.ApplicationID), ErrForeign, "limpet restore"},
 		{"compacted in the future", "UPDATE kine SET prev_revision = 99 WHERE name = 'compact_rev_key'", ErrDamaged, "compacted at revision 99"},
 		{"created in the future", row(2, "/a", 0, 0, 3, 1, 0, "x"), ErrDamaged, "create_revision 3"},
@@ -278,8 +279,8 @@ func TestKineRefuses(t *testing.T) {
 		{"text for a number", row(2, "/a", 1, 0, 0, 0, 0, "x") + "; UPDATE kine SET lease = 'soon' WHERE id = 2", ErrDamaged, "wrong type"},
 		{"an id before the first", row(-4, "/a", 1, 0, 0, 0, 0, "x"), ErrDamaged, "row -4"},
 		{"an id that is too high", row(2, "/a", 1, 0, 0, 0, 0, "x") + "; UPDATE kine SET id = 1 << 42 WHERE id = 2",
-			ErrDamaged, "which no kine reaches"},
-		{"a counter that is too high", "UPDATE sqlite_sequence SET seq = 1 << 45", ErrDamaged, "which no kine reaches"},
+			ErrDamaged, "implausibly high"},
+		{"a counter that is too high", "UPDATE sqlite_sequence SET seq = 1 << 45", ErrDamaged, "implausibly high"},
 	} {
 		src, err := OpenKine(kineDB(t, c.sql))
 		wantRefused(t, c.name, src, err, c.is, c.text)

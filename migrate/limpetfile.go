@@ -67,7 +67,7 @@ func (l *limpetFile) Notes() []string {
 	if l.v2Keys == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("left out %s of the v2 API: etcd has had no v2 API since 3.6",
+	return []string{fmt.Sprintf("skipped %s of the v2 API: etcd has had no v2 API since 3.6",
 		plural.Count(l.v2Keys, "key"))}
 }
 

@@ -53,8 +53,8 @@ func FitQuota(ctx context.Context, src Source, quota int64, progress Progress) (
 	if err != nil || w.total <= quota/2 || w.floor == 0 {
 		return src, err
 	}
-	note := fmt.Sprintf("with its history, the data has %s, more than half of the quota of %s: took all current "+
-		"keys, and the history from revision %d on; to take more, give a higher --quota-backend-bytes",
+	note := fmt.Sprintf("with its history, the data takes %s, more than half of the %s quota: imported all current "+
+		"keys, and the history from revision %d on; to import more, raise --quota-backend-bytes",
 		fileutil.SizeText(w.total), fileutil.SizeText(quota), w.floor)
 	return &recentHistory{src, w.floor, w.ids(), note}, nil
 }

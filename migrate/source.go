@@ -18,7 +18,7 @@ var (
 	// ErrDamaged means that the source breaks the rules of its format.
 	ErrDamaged = errors.New("the data is damaged")
 	// ErrForeign means that the source has another format than expected.
-	ErrForeign = errors.New("the data has another format")
+	ErrForeign = errors.New("the data has the wrong format")
 )
 
 // Source is the history in another store. It must only be used by one goroutine.
@@ -76,7 +76,7 @@ func fileStamp(path string, beside ...string) (string, error) {
 func checkStamp(path, stamp string) error {
 	now, err := fileStamp(path)
 	if err == nil && now != stamp {
-		err = fmt.Errorf("%w: %s was changed meanwhile", ErrInUse, path)
+		err = fmt.Errorf("%w: %s changed while it was being read", ErrInUse, path)
 	}
 	return err
 }

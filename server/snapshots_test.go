@@ -94,7 +94,7 @@ func TestSnapshotsRefused(t *testing.T) {
 		"retention":  {func(s *Snapshots) { s.Retention = 0 }, "--snapshot-retention"},
 		"name":       {func(s *Snapshots) { s.Name = "a/b" }, "--snapshot-name"},
 		"no bucket":  {func(s *Snapshots) { s.S3.AccessKey = "x" }, "--s3-bucket is missing"},
-		"half a key": {func(s *Snapshots) { s.S3.Bucket, s.S3.AccessKey = "b", "x" }, "belong together"},
+		"half a key": {func(s *Snapshots) { s.S3.Bucket, s.S3.AccessKey = "b", "x" }, "must be given together"},
 		"two secrets": {func(s *Snapshots) {
 			s.S3.Bucket, s.S3.AccessKey, s.S3.SecretKey, s.S3.SecretKeyFile = "b", "x", "y", "z"
 		}, "give one"},

@@ -74,7 +74,7 @@ func TestBackupEnableWithFolder(t *testing.T) {
 	b.Must(mountNAS)
 	for command, why := range map[string]string{
 		"limpet backup enable /mnt/nas/limpet":   "with sudo",
-		"sudo limpet backup enable nas:/limpet":  "mount a share",
+		"sudo limpet backup enable nas:/limpet":  "mount the share",
 		enable + " --backup-include /etc/ranger": "does not exist",
 		enable + " >/dev/null":                   "--out",
 		enable + " >/dev/full":                   "no space",

@@ -78,7 +78,7 @@ func TestEtcd(t *testing.T) {
 	}
 	limpet(t, &sum, "import", "etcd", "--data-dir", file, "-o", "json", snapshot)
 	db := filepath.Join(etcd.DataDir, "member", "snap", "db")
-	if text := mustFail(t, "import", "etcd", "--data-dir", stopped, db); !strings.Contains(text, "an etcd is using") {
+	if text := mustFail(t, "import", "etcd", "--data-dir", stopped, db); !strings.Contains(text, "etcd is using") {
 		t.Errorf("while etcd runs: %s", text)
 	}
 	if exit := etcd.Terminate(waitTimeout); !exit.Clean(proc.Etcd) {

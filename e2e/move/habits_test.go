@@ -161,7 +161,7 @@ func TestScriptForEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Run()
-	for _, warning := range []string{"ETCD_TOKEN is ignored", "--max-request-bytes is above", "README"} {
+	for _, warning := range []string{"ETCD_TOKEN is ignored", "--max-request-bytes is larger", "README"} {
 		awaitLog(t, s, warning)
 	}
 }
@@ -205,7 +205,7 @@ func TestEtcdWithV2(t *testing.T) {
 	writeHistory(t, c, 1, true)
 	program := proc.Binary(t, proc.Limpet)
 	text := mustRun(t, program, "import", "etcd", "--data-dir", newDir(t), "--endpoints", etcd.ClientURL())
-	if !strings.Contains(text, "keys of the v2 API are not in a snapshot") {
+	if !strings.Contains(text, "v2 API keys are not in a snapshot") {
 		t.Errorf("from the running etcd: %s", text)
 	}
 	if _, err := c.Grant(timeout(t), 600); err != nil {

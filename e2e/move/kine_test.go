@@ -158,7 +158,7 @@ func TestKineAboveQuota(t *testing.T) {
 	for quota, isFull := range map[string]bool{"300kB": false, "30kB": true} {
 		text := mustRun(t, proc.Binary(t, proc.Limpet),
 			"import", "kine", "--data-dir", newDir(t), "--quota-backend-bytes", quota, k.file)
-		if !strings.Contains(text, "took all current keys") || strings.Contains(text, "refuses writes") != isFull {
+		if !strings.Contains(text, "imported all current keys") || strings.Contains(text, "refuses writes") != isFull {
 			t.Errorf("with a quota of %s: %s", quota, text)
 		}
 	}

@@ -79,8 +79,8 @@ func TestBackupCommands(t *testing.T) {
 func TestBadBackupSettings(t *testing.T) {
 	cleanEnv(t)
 	for flags, want := range map[string]string{
-		"--backup s3://":                                   "name of a bucket",
-		"--backup s3:/boards":                              "s3://bucket/folder",
+		"--backup s3://":                                   "a bucket name",
+		"--backup s3:/boards":                              "s3://bucket/prefix",
 		"--backup /b --backup-interval 0s":                 "--backup-interval",
 		"--backup /b --backup-retention 0":                 "--backup-retention",
 		"--backup /b --backup-include /token":              "needs --backup-public-key",

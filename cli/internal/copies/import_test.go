@@ -29,7 +29,7 @@ func TestImportAndExportRefuse(t *testing.T) {
 		{"--name needs a value", []string{"import", "kine", text, "--name"}},
 		{"name a snapshot, or give --endpoints", []string{"import", "etcd", "--data-dir", dir}},
 		{"not both", []string{"import", "etcd", "--data-dir", dir, "--endpoints", "http://127.0.0.1:1", text}},
-		{"does not begin like a file of etcd", []string{"import", "etcd", text, "--data-dir=" + dir}},
+		{"is not an etcd file", []string{"import", "etcd", text, "--data-dir=" + dir}},
 		{"holds no certificate", []string{"import", "etcd", "--data-dir", dir, "--endpoints", "https://127.0.0.1:1", "--cacert", text}},
 		{"must not be negative", []string{"import", "etcd", text, "--data-dir", dir, "--bump-revision=-1"}},
 		{"token is not hexadecimal", []string{"import", "etcd", text, "--data-dir", dir, "--token", "none"}},

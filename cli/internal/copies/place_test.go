@@ -29,7 +29,7 @@ func TestRemoteAddressIsNeverAPath(t *testing.T) {
 			"config set --file config.yaml --backup %s",
 		} {
 			line = strings.Replace(fmt.Sprintf(line, address), "AT", at, 1)
-			wantRefusal(t, "mount a share first", strings.Fields(line)...)
+			wantRefusal(t, "mount the share first", strings.Fields(line)...)
 		}
 	}
 	if left, _ := os.ReadDir("."); len(left) > 0 {
@@ -111,7 +111,7 @@ func TestSnapshotDirInABucket(t *testing.T) {
 		"--snapshot-dir s3://a --s3-bucket b":              "both name a bucket",
 		"--snapshot-dir s3://a --s3-folder f":              "omit --s3-folder",
 		"--snapshot-dir s3://a?endpoint=x --s3-endpoint y": "different stores",
-		"--snapshot-dir s3://":                             "name of a bucket",
+		"--snapshot-dir s3://":                             "a bucket name",
 	} {
 		if _, _, err := readServerFlags(t, strings.Fields(flags)...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", flags, err, want)

@@ -289,7 +289,7 @@ func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
 	before := modes()
 	for path, says := range map[string]string{
 		"-":      "to standard output",
-		"folder": "is a folder; give a file in it, or the folder with --place",
+		"folder": "is a directory; give a file in it, or pass the directory with --place",
 		"pipe":   "is a device, a pipe or another special file",
 		"link":   "is a symbolic link", "dangling": "is a symbolic link", "to-folder": "is a symbolic link", "elsewhere/x": "cannot be checked",
 	} {

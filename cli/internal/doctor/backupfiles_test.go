@@ -60,5 +60,5 @@ func TestBackupFiles(t *testing.T) {
 		t.Errorf("the backup has the token %q, %v; want the present one", files[token].Data, err)
 	}
 	m.write("k3s/large", strings.Repeat("x", 5<<20))
-	m.want(1, "[backup-lacks-files]", "more than 4 MiB", "!present token")
+	m.want(1, "[backup-lacks-files]", "exceed 4 MiB", "!present token")
 }
