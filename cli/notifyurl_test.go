@@ -34,7 +34,7 @@ func TestNotifyURLStaysSecret(t *testing.T) {
 			t.Errorf("%q was accepted", args)
 		}
 	}
-	for _, c := range []struct{ url, want string }{{url + "1", "a new one"}, {url, "a new one"}, {url, "no change"}} {
+	for _, c := range []struct{ url, want string }{{url + "1", "a new URL"}, {url, "a new URL"}, {url, "no change"}} {
 		if out, err := run("set", "--notify-url", c.url); err != nil || !strings.Contains(out, c.want) {
 			t.Errorf("got %q, %v, want %q", out, err, c.want)
 		}

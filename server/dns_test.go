@@ -67,10 +67,12 @@ func TestDiscoverySRVRefuses(t *testing.T) {
 		zone servertest.Zone
 		want []string // parts of the error message
 	}{
-		{"nothing", servertest.Zone{}, []string{"--discovery-srv example.com names no members: ", "_etcd-server-ssl", "_etcd-server:", "no such host"}},
+		{"nothing", servertest.Zone{}, []string{"--discovery-srv example.com lists no members: ",
+			"_etcd-server-ssl", "_etcd-server:", "no such host"}},
 		{
 			"others only", servertest.Zone{"_etcd-server._tcp.example.com": servertest.OnThisMachine(port - 1)},
-			[]string{`cannot find local etcd member "default" in SRV records: none of those of example.com leads to ` + cfg.AdvertisePeerURLs[0]},
+			[]string{`cannot find local etcd member "default" in SRV records: ` +
+				"no record of example.com resolves to " + cfg.AdvertisePeerURLs[0]},
 		},
 		{
 			"another scheme", servertest.Zone{"_etcd-server-ssl._tcp.example.com": servertest.OnThisMachine(port)},
@@ -103,7 +105,8 @@ func testDiscoveryServicesAreRefused(t *testing.T) {
 		c := cfg
 		want(&c)
 		_, err := Start(t.Context(), c, slog.New(slog.DiscardHandler))
-		wantError(t, "a new member", err, set+"limpet asks no discovery service; give --join or --discover and the token, --discovery-srv, or name the members with --initial-cluster")
+		wantError(t, "a new member", err, set+"limpet does not use discovery services; "+
+			"use --join or --discover with the token, --discovery-srv, or --initial-cluster")
 	}
 	start(t, cfg).stop()
 	cfg.DiscoveryURL = "https://discovery.etcd.io/x"

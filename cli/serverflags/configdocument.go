@@ -173,7 +173,7 @@ func (d *Document) CheckSpelling(all []Setting, keys ...string) error {
 			continue
 		}
 		if near := cmdline.Nearest(key, known); near != "" {
-			return fmt.Errorf("there is no key %s; did you mean %s?", key, near)
+			return fmt.Errorf("unknown key %s; did you mean %s?", key, near)
 		}
 	}
 	return nil
@@ -190,7 +190,7 @@ func (d *Document) Unset(key string) {
 func (d *Document) removeKey(key string) {
 	if in, i := d.Find(key); i >= 0 {
 		in.Content = slices.Delete(in.Content, i, i+2)
-		d.changes = append(d.changes, key+": set back to its default")
+		d.changes = append(d.changes, key+": reset to its default")
 	}
 }
 
@@ -288,7 +288,7 @@ func (d *Document) PrintChanges(w io.Writer, token string) error {
 	changes := slices.Clone(d.changes)
 	if token != "" {
 		if had, _ := os.ReadFile(d.Value("token-file")); string(had) != token+"\n" {
-			changes = append(changes, "the token: differs from that in "+d.Value("token-file"))
+			changes = append(changes, "the token: differs from the one in "+d.Value("token-file"))
 		}
 	}
 	if len(changes) == 0 {

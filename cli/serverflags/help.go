@@ -22,11 +22,11 @@ func Help(flags []cli.Flag, all bool) string {
 	b.WriteString("limpet server: run a member\n\n" +
 		"  limpet server [flags]\n\n" +
 		"Without flags, a member listens on localhost:2379, as etcd does, and keeps its data in\n" +
-		"the folder default.limpet. Every flag can also be set by the variable LIMPET_NAME or\n" +
-		"ETCD_NAME, for example --data-dir by LIMPET_DATA_DIR. A flag wins over its variables,\n" +
-		"and LIMPET_NAME over ETCD_NAME. --config-file names a file with the flags' names as\n" +
-		"keys. With such a file, all other flags and variables are ignored.\n" +
-		"If a link named etcd starts this program, it runs limpet server.\n")
+		"the directory default.limpet. Every flag can also be set by the variable LIMPET_NAME or\n" +
+		"ETCD_NAME, for example --data-dir by LIMPET_DATA_DIR. A flag overrides its variables,\n" +
+		"and LIMPET_NAME overrides ETCD_NAME. --config-file names a file whose keys are flag\n" +
+		"names. With such a file, all other flags and variables are ignored.\n" +
+		"If this program is started through a link named etcd, it runs limpet server.\n")
 	for _, category := range Categories {
 		heading := "\n" + category + ":\n"
 		for _, f := range flags {
@@ -42,9 +42,10 @@ func Help(flags []cli.Flag, all bool) string {
 		}
 	}
 	if !all {
-		b.WriteString("\nTLS: --auto-tls, or --cert-file and more; see limpet help security\n" +
-			"S3: --s3-endpoint and more; see limpet help places\n\n" +
-			"limpet server --help-all shows all flags, with those of etcd.\n")
+		b.WriteString("\n" +
+			"TLS: --auto-tls, or --cert-file and related flags; see limpet help security\n" +
+			"S3: --s3-endpoint and related flags; see limpet help places\n\n" +
+			"limpet server --help-all shows all flags, including etcd's.\n")
 	}
 	return strings.ReplaceAll(b.String(), "{{", "{ {")
 }

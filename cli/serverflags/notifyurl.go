@@ -17,8 +17,8 @@ const (
 )
 
 // ErrNotifyURLIsSecret refuses to print the URL.
-var ErrNotifyURLIsSecret = errors.New("notify-url is a secret, and is not printed; " +
-	"limpet config get notify-url-file names the file into which limpet config set has written it")
+var ErrNotifyURLIsSecret = errors.New("notify-url is a secret, and is not printed; limpet config get notify-url-file " +
+	"shows the file that holds it")
 
 // setNotifyURL names a file beside the document for url, which WriteNotifyURL writes. An empty url removes the webhook.
 func (d *Document) setNotifyURL(url string) error {
@@ -37,7 +37,7 @@ func (d *Document) setNotifyURL(url string) error {
 	d.Set(NotifyURLFileFlag, TextNode(file))
 	d.notifyURL = url + "\n"
 	if had, _ := os.ReadFile(file); string(had) != d.notifyURL {
-		d.changes = append(d.changes, "notify-url: a new one, kept in "+file)
+		d.changes = append(d.changes, "notify-url: a new URL, stored in "+file)
 	}
 	return nil
 }

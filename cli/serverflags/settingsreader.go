@@ -58,7 +58,8 @@ func Read(c *cli.Context, all []Setting) (*Reader, error) {
 	if file != "" {
 		if ignored := slices.DeleteFunc(c.LocalFlagNames(), func(name string) bool { return name == "config-file" }); len(ignored) > 0 {
 			slices.Sort(ignored)
-			r.warn("the configuration file has all settings, so these flags are ignored", "file", file, "flags", "--"+strings.Join(ignored, ", --"))
+			r.warn("these flags are ignored, because a configuration file is used",
+				"file", file, "flags", "--"+strings.Join(ignored, ", --"))
 		}
 		read = func() error { return r.readFile(c, file) }
 	}
@@ -107,7 +108,7 @@ func (r *Reader) buildConfig(c *cli.Context, all []Setting) error {
 	}
 	if given := r.Config.MaxRequestBytes; given > settings.LargestRequest {
 		r.Config.MaxRequestBytes = settings.LargestRequest
-		r.warn("--max-request-bytes is above what one log entry holds; larger requests are refused",
+		r.warn("--max-request-bytes is larger than the maximum log entry; larger requests are refused",
 			"given", given, "used", settings.LargestRequest)
 	}
 	return resolvePlaces(&r.Config)
@@ -124,7 +125,7 @@ func (r *Reader) checkUnknownKeys(all []Setting) error {
 	for _, key := range r.unknownKeys {
 		near := cmdline.Nearest(key, known)
 		if near != "" && !mayHaveData(r.Config) {
-			return fmt.Errorf("--config-file %s: there is no key %s; did you mean %s?", r.ConfigFile, key, near)
+			return fmt.Errorf("--config-file %s: unknown key %s; did you mean %s?", r.ConfigFile, key, near)
 		}
 		with := []any{"key", key}
 		if near != "" {
@@ -166,7 +167,7 @@ func (r *Reader) readVariables(c *cli.Context, flags []cli.Flag) error {
 	known := map[string]bool{"ETCD_VERSION": true, "ETCD_UNSUPPORTED_ARCH": true, RecoveryKeyVariable: true}
 	if hasForeignToken() {
 		known["ETCD_TOKEN"] = true
-		r.warn("ETCD_TOKEN is ignored, since it is not a token of limpet; limpet token generate makes one")
+		r.warn("ETCD_TOKEN is ignored, since it is not a limpet token; limpet token generate creates one")
 	}
 	for _, f := range flags {
 		flag := f.Names()[0]
@@ -264,7 +265,7 @@ func (r *Reader) readContent(c *cli.Context, file string, data []byte) error {
 			if (settings.Path | settings.KeyFile).AppliesTo(name + "-file") {
 				remedy += ", or use " + name + "-file instead"
 			}
-			r.warn("the configuration file has the "+name+", and other users of this machine can read it: "+remedy,
+			r.warn("the configuration file contains the "+name+", and other users of this machine can read it: "+remedy,
 				"file", file)
 		}
 	}

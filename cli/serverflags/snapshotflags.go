@@ -29,7 +29,7 @@ func s3FlagsExcept(names ...string) (out []cli.Flag) {
 		}
 		f.Category = ""
 		if f.Name == "s3-bucket" {
-			f.Usage = "bucket of an S3-compatible store, instead of a folder"
+			f.Usage = "bucket in an S3-compatible store, instead of a directory"
 		}
 		out = append(out, newFlag(f, EnvVars(f.Name)[0]))
 	}
@@ -106,7 +106,7 @@ func resolvePlaces(cfg *server.Config) error {
 	bucket := s.S3.At(place)
 	switch {
 	case s.S3.Folder != "":
-		return fmt.Errorf("%s names the folder in the bucket, too: omit --s3-folder", flag)
+		return fmt.Errorf("%s already includes the prefix in the bucket: omit --s3-folder", flag)
 	case !bucket.SameStore(s.S3):
 		return fmt.Errorf("%s and --s3-endpoint name different stores; give one", flag)
 	}
@@ -115,4 +115,5 @@ func resolvePlaces(cfg *server.Config) error {
 }
 
 // errSecretInFile refuses a secret in the configuration file, which all users can read.
-var errSecretInFile = errors.New("all users of this machine can read a configuration file: write the secret into another file that only limpet can read, and name that with --s3-secret-key-file")
+var errSecretInFile = errors.New("all users of this machine can read the configuration file: put the secret into a " +
+	"file that only limpet can read, and pass that as --s3-secret-key-file")

@@ -109,7 +109,7 @@ func (c *Config) checkRestoreIfEmpty() error {
 		return nil
 	}
 	if c.Backup.Place == "" {
-		return errors.New("--restore-if-empty needs --backup, the place to restore from")
+		return errors.New("--restore-if-empty needs --backup, the backup to restore from")
 	}
 	members, _ := parseInitialCluster(c.InitialCluster) // checkInitialCluster returns the error
 	for _, setting := range []struct {
@@ -126,8 +126,8 @@ func (c *Config) checkRestoreIfEmpty() error {
 		{"--initial-cluster-state existing", c.InitialClusterState == "existing"},
 	} {
 		if setting.isSet {
-			return fmt.Errorf("--restore-if-empty is for a sole member, and cannot be combined with %s: "+
-				"one of several members gets its data from the others; leave out one of the two", setting.name)
+			return fmt.Errorf("--restore-if-empty is for a standalone member, and cannot be combined with %s: a "+
+				"member of a larger cluster gets its data from the others; omit one of the two flags", setting.name)
 		}
 	}
 	return nil
@@ -137,7 +137,7 @@ func (c *Config) checkRestoreIfEmpty() error {
 func RecoveryKeys(c *Config) (archive.RecoveryKeys, error) {
 	text := c.RecoveryKey
 	if strings.HasPrefix(strings.ToUpper(c.RecoveryKeyFile), "AGE-SECRET-KEY-") {
-		return nil, errors.New("--recovery-key-file wants the name of a file; give the key itself in LIMPET_RECOVERY_KEY")
+		return nil, errors.New("--recovery-key-file needs a file name; pass the key itself in LIMPET_RECOVERY_KEY")
 	}
 	if c.RecoveryKeyFile != "" {
 		data, err := textfile.Read(c.RecoveryKeyFile)

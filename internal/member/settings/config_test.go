@@ -116,7 +116,8 @@ func TestValidate(t *testing.T) {
 		},
 		{
 			"a socket with TLS for peers", func(c *Config) { c.ListenPeerURLs = []string{"unixs:///run/limpet.sock"} },
-			`--listen-peer-urls: "unixs:///run/limpet.sock": members speak TLS on a socket file if they have a token: write unix`,
+			`--listen-peer-urls: "unixs:///run/limpet.sock": write unix; ` +
+				"members that have a token use TLS on a Unix socket automatically",
 		},
 		{
 			"the second of two", func(c *Config) { c.ListenClientURLs = []string{"http://127.0.0.1:1", "unixs:///run/x"} },
@@ -136,7 +137,8 @@ func TestValidate(t *testing.T) {
 		},
 		{
 			"a name to listen on", func(c *Config) { c.ListenClientURLs = []string{"http://board.local:2379"} },
-			"--listen-client-urls: expected IP in URL for binding (http://board.local:2379); localhost, 0.0.0.0 and [::] will do, too",
+			"--listen-client-urls: expected IP in URL for binding (http://board.local:2379); " +
+				"localhost, 0.0.0.0 and [::] also work",
 		},
 		{
 			"a control character", func(c *Config) { c.ListenClientURLs = []string{"http://127.0.0.1:2379\n"} },
@@ -155,7 +157,8 @@ func TestValidate(t *testing.T) {
 		},
 		{
 			"a pair for calls alone", func(c *Config) { c.PeerTLS.CallerCert, c.PeerTLS.CallerKey = "c", "k" },
-			"--peer-client-cert-file is for calls, and --peer-cert-file for being called: give both, or the second alone",
+			"--peer-client-cert-file is only for outgoing connections: " +
+				"also set --peer-cert-file, or use that flag alone",
 		},
 		{
 			"two limits on clients", func(c *Config) { c.ClientTLS.AllowedCNs, c.ClientTLS.AllowedHostnames = []string{"a"}, []string{"b"} },
@@ -182,7 +185,8 @@ func TestValidate(t *testing.T) {
 				c.ListenPeerURLs, c.AdvertisePeerURLs = []string{"https://127.0.0.1:2380"}, []string{"https://localhost:2380"}
 				c.InitialCluster = "default=https://localhost:2380,other=https://localhost:2390"
 			},
-			"--listen-peer-urls has https://127.0.0.1:2380, but without a token or certificates members cannot speak TLS: give --token-file, or --peer-cert-file and --peer-key-file, or write http",
+			"--listen-peer-urls has https://127.0.0.1:2380, but TLS between members needs a token or certificates: " +
+				"set --token-file, or --peer-cert-file and --peer-key-file, or write http",
 		},
 		{
 			"members that would let everybody in", func(c *Config) {
@@ -195,7 +199,8 @@ func TestValidate(t *testing.T) {
 			"members with and without TLS", func(c *Config) {
 				c.ListenPeerURLs, c.PeerTLS.Cert, c.PeerTLS.Key = []string{"https://127.0.0.1:2380"}, "c", "k"
 			},
-			"--listen-peer-urls and --initial-advertise-peer-urls have https://127.0.0.1:2380 and http://localhost:2380: members speak TLS or do not; write https everywhere",
+			"--listen-peer-urls and --initial-advertise-peer-urls have https://127.0.0.1:2380 and " +
+				"http://localhost:2380: http and https cannot be mixed; write https everywhere",
 		},
 		// Advertised URLs. They may point to a proxy.
 		{"a name to advertise", func(c *Config) { c.AdvertiseClientURLs = []string{"https://board.local:443"} }, ok},
@@ -258,7 +263,8 @@ func TestValidate(t *testing.T) {
 		{"join here", func(c *Config) { c.Join = []string{"127.0.0.2", "localhost:1", "[::1]:2"} }, ok},
 		{
 			"join there without a token", func(c *Config) { c.Join = []string{"127.0.0.2", "10.0.0.1:2382"} },
-			"--join 10.0.0.1:2382 needs the cluster's token: give --token-file, or LIMPET_TOKEN (sudo drops variables); without one members meet on their own machine only",
+			"--join 10.0.0.1:2382 needs the cluster's token: set --token-file or LIMPET_TOKEN " +
+				"(sudo drops variables); without a token, you can only join members on this machine",
 		},
 		{
 			"join a URL", func(c *Config) { c.Join, c.Token = []string{"board1", "http://127.0.0.1:2382"}, "t" },
@@ -270,11 +276,11 @@ func TestValidate(t *testing.T) {
 		},
 		{
 			"join at no port", func(c *Config) { c.Join, c.Token = []string{"board1:name"}, "t" },
-			`--join has "board1:name", want host or host:port: "name" is no port`,
+			`--join has "board1:name", want host or host:port: "name" is not a port`,
 		},
 		{
 			"join two hosts in one", func(c *Config) { c.Join, c.Token = []string{"board1 board2"}, "t" },
-			`--join has "board1 board2", want host or host:port, and commas between several`,
+			`--join has "board1 board2", want host or host:port; separate several addresses with commas`,
 		},
 		{
 			"gossip at a URL", func(c *Config) { c.GossipAddress = "http://127.0.0.1:2382" },
@@ -284,17 +290,18 @@ func TestValidate(t *testing.T) {
 		{"gossip there with a token", func(c *Config) { c.GossipAddress, c.Token = "0.0.0.0", "t" }, ok},
 		{
 			"gossip there without a token", func(c *Config) { c.GossipAddress, c.BootstrapExpect = "0.0.0.0:2382", 3 },
-			"--gossip-address 0.0.0.0:2382 needs the cluster's token: give --token-file, or LIMPET_TOKEN; without one gossip stays on this machine",
+			"--gossip-address 0.0.0.0:2382 needs the cluster's token: set --token-file or LIMPET_TOKEN; " +
+				"without a token, gossip works only on this machine",
 		},
 		{"expect with a hint", func(c *Config) { c.BootstrapExpect, c.Join, c.Token = 3, []string{"a"}, "t" }, ok},
 		{"expect none", func(c *Config) { c.BootstrapExpect = -1 }, "--bootstrap-expect is -1, want a number of members up to 9"},
 		{
 			"two ways", func(c *Config) { c.InitialClusterState, c.Join = "existing", []string{"a"} },
-			"--initial-cluster and --join name different ways into a cluster; give one",
+			"--initial-cluster and --join are different ways to join or start a cluster; use only one",
 		},
 		{
 			"discover without a token", func(c *Config) { c.Discover = true },
-			"--discover needs the cluster's token: give --token-file, or LIMPET_TOKEN; limpet token generate makes one",
+			"--discover needs the cluster's token: set --token-file or LIMPET_TOKEN; limpet token generate creates one",
 		},
 		{"by the DNS", func(c *Config) { c.SRVDomain = "example.com" }, ok},
 		{
@@ -303,7 +310,7 @@ func TestValidate(t *testing.T) {
 		},
 		{
 			"by the DNS and by gossip", func(c *Config) { c.SRVDomain, c.Join = "example.com", []string{"a"} },
-			"--discovery-srv and --join name different ways into a cluster; give one",
+			"--discovery-srv and --join are different ways to join or start a cluster; use only one",
 		},
 		{"half of etcd's discovery", func(c *Config) { c.DiscoveryToken = "t" }, "both --discovery-token and --discovery-endpoints must be set"},
 		{"two tokens", func(c *Config) { c.Token, c.TokenFile = "a", "b" }, "--token and --token-file are both given; give one"},

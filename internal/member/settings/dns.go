@@ -24,11 +24,12 @@ func (c *Start) FindInitialMembers(ctx context.Context, log *slog.Logger) error 
 	found, err := c.lookUpMembers(ctx)
 	switch {
 	case len(found) == 0:
-		return fmt.Errorf("--discovery-srv %s names no members: %w", c.SRVDomain, err)
+		return fmt.Errorf("--discovery-srv %s lists no members: %w", c.SRVDomain, err)
 	case !slices.ContainsFunc(found, func(m cluster.Founder) bool { return m.Name == c.Name }):
-		return fmt.Errorf("cannot find local etcd member %q in SRV records: none of those of %s leads to %s", c.Name, c.SRVDomain, strings.Join(c.AdvertisePeerURLs, ","))
+		return fmt.Errorf("cannot find local etcd member %q in SRV records: no record of %s resolves to %s",
+			c.Name, c.SRVDomain, strings.Join(c.AdvertisePeerURLs, ","))
 	}
-	log.Info("the DNS names the members to begin with", "domain", c.SRVDomain, "members", len(found))
+	log.Info("found the initial members in DNS", "domain", c.SRVDomain, "members", len(found))
 	c.InitialMembers = found
 	return nil
 }
@@ -45,7 +46,8 @@ func (c *Config) refuseDiscoveryService() error {
 	default:
 		return nil
 	}
-	return errors.New(flag + ": limpet asks no discovery service; give --join or --discover and the token, --discovery-srv, or name the members with --initial-cluster")
+	return errors.New(flag + ": limpet does not use discovery services; use --join or --discover with the token, " +
+		"--discovery-srv, or --initial-cluster")
 }
 
 // lookUpMembers reads the SRV records for https and for http, as etcd's embed.GetDNSClusterNames does. The error

@@ -102,8 +102,8 @@ type category string
 
 const (
 	onMember        category = "Member"
-	onEtcdCluster   category = "Clustering as etcd does it"
-	onLimpetCluster category = "Clustering as limpet does it"
+	onEtcdCluster   category = "Clustering with etcd's flags"
+	onLimpetCluster category = "Clustering with limpet's flags"
 	onClients       category = "Clients"
 	onTLS           category = "Security"
 	onUsers         category = "Users"
@@ -135,7 +135,7 @@ func (c category) flag(name string, value any, traits Trait, usage string) Flag 
 // olderName returns a flag that etcd has renamed. It still works, so that an old manifest lets in the same clients
 // and members as before. meaning is the newer name, which a value may follow.
 func olderName[T any](name, meaning, etcdVersion string, def T) Flag {
-	f := onIgnored.flag(name, &def, Private, "as --"+meaning+" (etcd "+etcdVersion+")")
+	f := onIgnored.flag(name, &def, Private, "same as --"+meaning+" (etcd "+etcdVersion+")")
 	f.NewerName, _, _ = strings.Cut(meaning, " ")
 	return f
 }

@@ -22,13 +22,13 @@ const (
 	reasonBbolt         = "limpet's database is SQLite, not bbolt"
 	reasonLogFiles      = "--max-log-bytes limits the raft log, and old files are removed automatically"
 	reasonPreVote       = "members always do a pre-vote before an election"
-	reasonNoOwnCalls    = "limpet does not call itself over the network"
+	reasonNoOwnCalls    = "limpet does not connect to itself over the network"
 	reasonNoTraces      = "limpet sends no traces; /metrics with --metrics=extensive has latencies"
 	reasonCorruptCheck  = "--corrupt-check-time compares all data, also before a compaction"
 	reasonSmallSteps    = "compaction runs in steps that are too short to delay clients"
-	reasonPeerDeadlines = "connections between members have their own deadlines"
+	reasonPeerDeadlines = "connections between members have their own timeouts"
 	reasonNoProxy       = "a member is not a proxy: use limpet gateway start"
-	reasonNoRotation    = "limpet does not rotate logs: journald or logrotate (copytruncate) do"
+	reasonNoRotation    = "limpet does not rotate logs: use journald or logrotate (copytruncate)"
 	ReasonNoFeature     = "limpet does not have this feature"
 	reasonNoDiscovery   = "limpet does not use discovery services"
 	reasonOld           = "it has had no effect since etcd 2"
@@ -44,7 +44,7 @@ func ignoredFlags() Flags {
 		ignored("backend-bbolt-freelist-type", "map", reasonBbolt),
 		ignored("backend-batch-interval", time.Duration(0), reasonBbolt), ignored("backend-batch-limit", 0, reasonBbolt),
 		ignored("bootstrap-defrag-threshold-megabytes", uint(0), "the database returns free pages while it runs"),
-		ignored("socket-reuse-address", false, "all listeners do this"),
+		ignored("socket-reuse-address", false, "all listeners already reuse addresses"),
 		ignored("raft-read-timeout", 5*time.Second, reasonPeerDeadlines), ignored("raft-write-timeout", 5*time.Second, reasonPeerDeadlines),
 		ignored("pre-vote", true, reasonPreVote),
 		// The member ignores these two, but commands on its machine use them.
@@ -58,7 +58,7 @@ func ignoredFlags() Flags {
 		ignored("enable-distributed-tracing", false, reasonNoTraces), ignored("distributed-tracing-address", "localhost:4317", reasonNoTraces),
 		ignored("distributed-tracing-service-name", "etcd", reasonNoTraces), ignored("distributed-tracing-instance-id", "", reasonNoTraces),
 		ignored("distributed-tracing-sampling-rate", 0, reasonNoTraces),
-		ignoredChoice("logger", "zap", "limpet has one logger, with the format of zap", "zap", "capnslog", "default"),
+		ignoredChoice("logger", "zap", "limpet has one logger, which uses zap's format", "zap", "capnslog", "default"),
 		ignored("log-package-levels", "", "--log-level applies to all packages"),
 		ignored("enable-log-rotation", false, reasonNoRotation),
 		ignored("log-rotation-config-json", `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`, reasonNoRotation),

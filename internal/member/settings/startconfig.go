@@ -156,13 +156,16 @@ func (c *Start) checkNeedsToken() error {
 	case c.hasToken():
 		return nil
 	case c.Discover:
-		return errors.New("--discover needs the cluster's token: give --token-file, or LIMPET_TOKEN; limpet token generate makes one")
+		return errors.New("--discover needs the cluster's token: set --token-file or LIMPET_TOKEN; limpet " +
+			"token generate creates one")
 	case c.GossipAddress != "" && !IsLoopback(c.GossipAddress):
-		return fmt.Errorf("--gossip-address %s needs the cluster's token: give --token-file, or LIMPET_TOKEN; without one gossip stays on this machine", c.GossipAddress)
+		return fmt.Errorf("--gossip-address %s needs the cluster's token: set --token-file or LIMPET_TOKEN; without "+
+			"a token, gossip works only on this machine", c.GossipAddress)
 	}
 	for _, a := range c.Join {
 		if !IsLoopback(a) {
-			return fmt.Errorf("--join %s needs the cluster's token: give --token-file, or LIMPET_TOKEN (sudo drops variables); without one members meet on their own machine only", a)
+			return fmt.Errorf("--join %s needs the cluster's token: set --token-file or LIMPET_TOKEN (sudo drops "+
+				"variables); without a token, you can only join members on this machine", a)
 		}
 	}
 	return nil
@@ -184,9 +187,11 @@ func (c *Start) checkPeerSchemes() error {
 			switch https := strings.HasPrefix(u, "https:"); {
 			case strings.HasPrefix(u, "unix:"): // can be with TLS and without
 			case hasToken && !https && !slices.Equal(f.urls, f.def): // PeerURLs changes defaults to https
-				return fmt.Errorf("--%s has %s, but with a token (given, or stored in %s) members speak TLS: write https", f.flag, u, c.DataDir)
+				return fmt.Errorf("--%s has %s, but members with a token (given, or stored in %s) use TLS: write https",
+					f.flag, u, c.DataDir)
 			case !hasToken && https && c.PeerTLS.Cert == "" && !c.PeerAutoTLS:
-				return fmt.Errorf("--%s has %s, but without a token or certificates members cannot speak TLS: give --token-file, or --peer-cert-file and --peer-key-file, or write http", f.flag, u)
+				return fmt.Errorf("--%s has %s, but TLS between members needs a token or certificates: set "+
+					"--token-file, or --peer-cert-file and --peer-key-file, or write http", f.flag, u)
 			case https:
 				secure = u
 			default:
@@ -195,7 +200,8 @@ func (c *Start) checkPeerSchemes() error {
 		}
 	}
 	if !hasToken && secure != "" && plain != "" {
-		return fmt.Errorf("--listen-peer-urls and --initial-advertise-peer-urls have %s and %s: members speak TLS or do not; write https everywhere", secure, plain)
+		return fmt.Errorf("--listen-peer-urls and --initial-advertise-peer-urls have %s and %s: http and https "+
+			"cannot be mixed; write https everywhere", secure, plain)
 	}
 	return nil
 }
@@ -261,7 +267,8 @@ func InspectForRestore(c Config) (*Start, error) {
 // CheckWitness returns an error if the settings ask for a witness that could not join. It needs ReadTokens.
 func (c *Start) CheckWitness() error {
 	if (c.ExpectWitness || c.WitnessAddress != "") && c.Tokens == nil {
-		return errors.New("a cluster with a witness needs a token: make one with limpet token generate, and give it to all boards as LIMPET_TOKEN or with --token-file")
+		return errors.New("a cluster with a witness needs a token: create one with limpet token generate, and pass " +
+			"it to all nodes in LIMPET_TOKEN or --token-file")
 	}
 	return nil
 }

@@ -67,7 +67,8 @@ func (c *Start) ReadTokens(log *slog.Logger) error {
 		}
 		c.Tokens, c.NewToken = datadir.NewTokens(token), true
 	case c.IdentityErr == nil && c.Identity.Secured:
-		return fmt.Errorf("the token of this member is gone: %s is missing. Give the cluster's token, from another member (limpet token show), with --token-file or LIMPET_TOKEN", datadir.TokenFile(c.DataDir))
+		return fmt.Errorf("this member's token is lost: %s is missing. Run limpet token show on another member, and "+
+			"pass the token in --token-file or LIMPET_TOKEN", datadir.TokenFile(c.DataDir))
 	}
 	if c.Tokens != nil {
 		c.Keyring, err = c.Tokens.Keyring()
@@ -102,7 +103,7 @@ func GivenToken(c *Config, log *slog.Logger) (*trust.Token, error) {
 	text := c.Token
 	if c.TokenFile != "" {
 		if _, err := trust.ParseToken(c.TokenFile); err == nil {
-			return nil, errors.New("--token-file wants the name of a file, and got a token: give that with LIMPET_TOKEN")
+			return nil, errors.New("--token-file needs a file name, but got a token: pass the token in LIMPET_TOKEN")
 		}
 		data, err := textfile.Read(c.TokenFile)
 		if err != nil {
@@ -112,7 +113,7 @@ func GivenToken(c *Config, log *slog.Logger) (*trust.Token, error) {
 		// It can be the token file of another data directory, whose first line is the token in use.
 		text, _, _ = strings.Cut(strings.TrimSpace(string(data)), "\n")
 		if text == "" {
-			err := fmt.Errorf("--token-file: %s is empty; limpet token generate makes a token", c.TokenFile)
+			err := fmt.Errorf("--token-file: %s is empty; limpet token generate creates a token", c.TokenFile)
 			return nil, invalidTokenFileError{err}
 		}
 	}
@@ -128,7 +129,8 @@ func GivenToken(c *Config, log *slog.Logger) (*trust.Token, error) {
 
 func warnOfReadableToken(file string, log *slog.Logger) {
 	if info, err := os.Stat(file); err == nil && info.Mode().Perm()&0o077 != 0 {
-		log.Warn("the file with the token can be read by other users of this machine: chmod 600 it", "file", file, "mode", info.Mode().Perm().String())
+		log.Warn("the token file can be read by other users of this machine: run chmod 600 on it",
+			"file", file, "mode", info.Mode().Perm().String())
 	}
 }
 

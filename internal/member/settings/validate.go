@@ -108,7 +108,7 @@ func (c *Config) checkLimits() error {
 	case c.MaxTxnOps <= 0 || c.MaxRequestBytes <= 0:
 		return errors.New("--max-txn-ops and --max-request-bytes must be above 0")
 	case c.MaxRequestBytes > LargestRequest:
-		return fmt.Errorf("--max-request-bytes is %d, want at most %d: one log entry must hold a request",
+		return fmt.Errorf("--max-request-bytes is %d, want at most %d: a request must fit into one log entry",
 			c.MaxRequestBytes, LargestRequest)
 	case min(c.KeepaliveMinTime, c.KeepaliveInterval, c.KeepaliveTimeout, c.ProgressEvery) < 0:
 		return errors.New("--grpc-keepalive-… and --watch-progress-notify-interval must not be negative")
@@ -183,7 +183,7 @@ func (c *Config) checkJoining() error {
 	}
 	switch {
 	case len(ways) > 1 && !slices.Equal(ways, []string{"--join", "--discover"}):
-		return fmt.Errorf("%s name different ways into a cluster; give one", strings.Join(ways, " and "))
+		return fmt.Errorf("%s are different ways to join or start a cluster; use only one", strings.Join(ways, " and "))
 	case c.BootstrapExpect < 0 || c.BootstrapExpect > maxExpect:
 		return fmt.Errorf("--bootstrap-expect is %d, want a number of members up to %d", c.BootstrapExpect, maxExpect)
 	case c.MaxLearners < 0:
@@ -210,11 +210,11 @@ func checkGossipHosts(flag string, addresses []string) error {
 		}
 		if _, port, err := net.SplitHostPort(a); err == nil {
 			if _, err := strconv.ParseUint(port, 10, 16); err != nil {
-				return fmt.Errorf("--%s has %q, want host or host:port: %q is no port", flag, a, port)
+				return fmt.Errorf("--%s has %q, want host or host:port: %q is not a port", flag, a, port)
 			}
 		}
 		if strings.ContainsFunc(a, unicode.IsSpace) {
-			return fmt.Errorf("--%s has %q, want host or host:port, and commas between several", flag, a)
+			return fmt.Errorf("--%s has %q, want host or host:port; separate several addresses with commas", flag, a)
 		}
 	}
 	return nil
@@ -270,7 +270,8 @@ func (c *Config) checkTLS() error {
 	case len(c.PeerTLS.AllowedCNs) > 0 && len(c.PeerTLS.AllowedHostnames) > 0:
 		return errors.New("--peer-cert-allowed-cn and --peer-cert-allowed-hostname are both given; give one")
 	case c.PeerTLS.CallerCert != "" && c.PeerTLS.Cert == "":
-		return errors.New("--peer-client-cert-file is for calls, and --peer-cert-file for being called: give both, or the second alone")
+		return errors.New("--peer-client-cert-file is only for outgoing connections: also set --peer-cert-file, " +
+			"or use that flag alone")
 	case c.ClientTLS.Cert != "" || c.AutoTLS:
 		return nil
 	}
@@ -346,7 +347,7 @@ func checkURL(s string, purpose urlPurpose) error {
 	}
 	switch {
 	case u.Scheme == "unixs" && purpose == toListenForPeers:
-		return fmt.Errorf("%q: members speak TLS on a socket file if they have a token: write unix", s)
+		return fmt.Errorf("%q: write unix; members that have a token use TLS on a Unix socket automatically", s)
 	case clientport.IsSocket(u) && clientport.SocketPath(u) == "":
 		return fmt.Errorf("%q names no file; write unix:///run/limpet.sock", s)
 	case clientport.IsSocket(u):
@@ -362,7 +363,7 @@ func checkURL(s string, purpose urlPurpose) error {
 		return fmt.Errorf("%q: URL address must have the form host:port", s)
 	}
 	if purpose != toAdvertise && host != "localhost" && host != "" && net.ParseIP(host) == nil {
-		return fmt.Errorf("expected IP in URL for binding (%s); localhost, 0.0.0.0 and [::] will do, too", s)
+		return fmt.Errorf("expected IP in URL for binding (%s); localhost, 0.0.0.0 and [::] also work", s)
 	}
 	return nil
 }
