@@ -11,72 +11,72 @@ MIRROR=${INSTALL_LIMPET_MIRROR:-}
 
 usage() {
 	cat <<'EOT'
-Installs limpet as a service, or upgrades it. Run it as root, or as somebody who may use sudo.
+Installs limpet as a service, or upgrades it. Run it as root, or as a user with sudo.
 
   curl -sSfL ADDRESS/install.sh | sh -s - [flags of limpet server]
   sh install.sh [flags of limpet server]
 
-  sh install.sh                           one board, or the first of several
-  sh install.sh --k3s                     the same, and then limpet k3s setup; asks on a terminal
-  sh install.sh --bootstrap-expect 3      the first of three that begin together; add --k3s for k3s
-  LIMPET_TOKEN=... sh install.sh --join board1      one more board
+  sh install.sh                           one node, or the first of several
+  sh install.sh --k3s                     the same, then limpet k3s setup (asks first on a terminal)
+  sh install.sh --bootstrap-expect 3      the first of three that start together; add --k3s for k3s
+  LIMPET_TOKEN=... sh install.sh --join board1      one more node
   sh install.sh --backup /mnt/nas/limpet            with a continuous backup
-  sh install.sh --image                   in an image for many cards: no start, no token, no IDs
-  sh install.sh --bootstrap-expect 2 --expect-witness      the first of two boards with a witness
+  sh install.sh --image                   for a disk image: does not start, creates no token or IDs
+  sh install.sh --bootstrap-expect 2 --expect-witness      the first of two nodes with a witness
   sh install.sh --witness FILE            their witness, on a third machine
   sh install.sh --witness FILE --data-dir /mnt/usb/limpet      the same on a router with OpenWrt
 
-The first board creates the cluster's token, and prints the command for the next one. If you have
-a token already, give it to each board as LIMPET_TOKEN.
+The first node creates the cluster's token, and prints the command for the next one. If you have
+a token already, pass it to each node in LIMPET_TOKEN.
 
-The script looks for the program in this order: in BIN_DIR, if INSTALL_LIMPET_SKIP_DOWNLOAD is
+The script looks for the binary in this order: in BIN_DIR, if INSTALL_LIMPET_SKIP_DOWNLOAD is
 true; in the checkout that has this script, which it builds with Go; in a file named limpet or
-limpet-linux-ARCH beside this script; in the folder of releases that this script belongs to.
+limpet-linux-ARCH next to this script; on the release mirror that this script came from.
 
 Flags and LIMPET_* variables are written into /etc/limpet/config.yaml. A later run only changes
 the settings that you give it. The token goes into /etc/limpet/token, which only the
 service can read, and the URL of --notify-url into /etc/limpet/notify-url. If the member does
-not serve with new settings, it gets its old ones back. A new --data-dir moves the data.
+not become ready with new settings, they are rolled back. A new --data-dir moves the data.
 
   --dry-run                     check the settings, print what would change, and change nothing
   --force                       accept another token, a --data-dir without this member's data, or
                                 --restore-from while the cluster runs on other machines
 
-After the loss of a card, --restore-from makes the new one the old board again: it restores the
-keys and the settings, and from an encrypted backup also the token and the included files. Other
-flags win over the restored settings. The script refuses a board that has data. These flags and
+For disaster recovery, --restore-from rebuilds a node on a new disk. It restores the data and
+the settings, and from an encrypted backup also the token and the included files. Other flags
+override the restored settings. The script refuses a node that has data. These flags and
 the recovery key are not stored:
 
-  --restore-from PLACE          folder or s3://bucket/folder of a continuous backup
+  --restore-from PLACE          the continuous backup: a directory or s3://bucket/prefix
   --recovery-key-file FILE      key of an encrypted backup (default: the key in LIMPET_RECOVERY_KEY)
-  --restore-at TIME             restore this time, such as '2026-12-18 14:03' (default: the newest)
+  --restore-at TIME             point in time, such as '2026-12-18 14:03' (default: the newest)
   --restore-revision REVISION   restore this revision
-  --restore-cluster ID          the cluster to restore, by ID or name (default: that of --cluster-name)
-  --restore-member NAME         the member whose settings to restore (default: that of this board)
+  --restore-cluster ID          the cluster to restore, by ID or name (default: --cluster-name)
+  --restore-member NAME         the member whose settings to restore (default: this node's)
 
-A witness needs no token, only the FILE that limpet witness invite writes on a board. Its service is
+A witness needs no token, only the FILE that limpet witness invite writes on a member. Its service is
 limpet-witness. It takes the flags of limpet witness and their LIMPET_WITNESS_* variables, which are
 written into /etc/limpet-witness/witness.env: --name, --data-dir, --max-log-bytes, --log-level,
 --log-format, --listen-peer-address, --listen-status-address. Later runs need no --witness.
 OpenWrt, MIPS and ARM without floating point get the small build, which can only be a witness.
 
-Variables of the script:
+Environment variables:
 
-  INSTALL_LIMPET_VERSION        version to install (default: the newest of the channel)
-  INSTALL_LIMPET_CHANNEL        stable, or another one that the releases have
-  INSTALL_LIMPET_MIRROR         address of another folder of releases, made by make release
-  INSTALL_LIMPET_ARCH           the processor, such as armv6 or mipsle (default: that of this machine)
+  INSTALL_LIMPET_VERSION        version to install (default: the newest in the channel)
+  INSTALL_LIMPET_CHANNEL        release channel (default: stable)
+  INSTALL_LIMPET_MIRROR         URL of another release mirror, built by make release
+  INSTALL_LIMPET_ARCH           CPU architecture, such as armv6 or mipsle (default: this machine's)
   INSTALL_LIMPET_BIN_DIR        /usr/local/bin, or /opt/bin where that is read-only; OpenWrt: /usr/bin
   INSTALL_LIMPET_SYSTEMD_DIR    /etc/systemd/system
-  INSTALL_LIMPET_EXEC           flags of limpet server, before those of the command line
+  INSTALL_LIMPET_EXEC           flags of limpet server, placed before those on the command line
   INSTALL_LIMPET_NAME           a second member or witness on this machine: service limpet-NAME
-  INSTALL_LIMPET_SKIP_DOWNLOAD  true: the program is in BIN_DIR already
-  INSTALL_LIMPET_SKIP_ENABLE    true: do not start the service when the machine starts
-  INSTALL_LIMPET_SKIP_START     true: do not start it now; it still starts with the machine
-  INSTALL_LIMPET_FORCE_RESTART  true: restart it although nothing has changed, or although the
+  INSTALL_LIMPET_SKIP_DOWNLOAD  true: the binary is already in BIN_DIR
+  INSTALL_LIMPET_SKIP_ENABLE    true: do not start the service at boot
+  INSTALL_LIMPET_SKIP_START     true: do not start it now; it still starts at boot
+  INSTALL_LIMPET_FORCE_RESTART  true: restart it even if nothing has changed, or if the
                                 cluster then stops because another member is down
   INSTALL_LIMPET_FORCE_MEMORY   true: accept a data directory that is in memory
-  INSTALL_LIMPET_SYMLINK        skip: no link named etcdctl; force: also over another
+  INSTALL_LIMPET_SYMLINK        skip: create no etcdctl link; force: even if etcdctl exists
 
 limpet-uninstall.sh removes a member, limpet-witness-uninstall.sh a witness.
 EOT
@@ -124,7 +124,7 @@ find_init() {
 	elif command -v systemctl >/dev/null 2>&1; then
 		INIT=systemd # an image that is made for later
 	else
-		fatal "none of systemd, OpenRC and procd is here: run limpet server by what starts programs on this machine"
+		fatal "found no systemd, OpenRC or procd: start limpet server with this machine's init system"
 	fi
 }
 
@@ -147,7 +147,7 @@ find_arch() {
 	mips | mips64) ARCH=mips ;;
 	mipsle | mipsel) ARCH=mipsle ;;
 	riscv64) ARCH=riscv64 ;;
-	*) fatal "there is no limpet for $machine; docs/install.md lists the processors for which there is one" ;;
+	*) fatal "there is no limpet build for $machine; docs/install.md lists the supported processors" ;;
 	esac
 }
 
@@ -183,7 +183,7 @@ find_source() {
 find_role() {
 	WITNESS=''
 	if [ -n "$INVITE" ] && [ "$NAME" = limpet ] && [ -e /usr/lib/limpet/prepare ]; then
-		fatal "limpet is installed here as a package. limpet help witness says how the package runs a witness, on a machine without a member of its cluster. Nothing was changed"
+		fatal "limpet is installed here as a package. To run a witness from the package, see limpet help witness; it needs a machine without a member of its cluster. Nothing was changed"
 	fi
 	if [ "$NAME" = limpet ] && [ ! -e /etc/limpet/config.yaml ] && { [ -n "$INVITE" ] || [ -e /etc/limpet-witness/witness.env ]; }; then
 		NAME='limpet-witness'
@@ -202,12 +202,12 @@ check_dropped_variables() {
 		eval "[ -z \"\${$var:-}\" ]" || continue
 		[ "$var" != LIMPET_RECOVERY_KEY ] || [ -z "$RECOVERY_KEY" ] || continue
 		[ "$var" != LIMPET_TOKEN ] || DROPPED_TOKEN=true
-		warn "sudo has dropped $var, which therefore has no effect. Leave out sudo: this script calls it itself"
+		warn "sudo has dropped $var, which therefore has no effect. Omit sudo: this script calls sudo itself"
 	done
 }
 
 set_up() {
-	as_root true || fatal "this must run as root, or as somebody who may use sudo"
+	as_root true || fatal "this must run as root, or as a user with sudo"
 	find_init
 	find_arch
 	NAME=limpet
@@ -240,10 +240,10 @@ set_up() {
 		fi
 	fi
 	case "$BIN_DIR$UNIT_DIR" in
-	*[!A-Za-z0-9/._@:+-]*) fatal "folders for the program and for units can have letters, digits and /._@:+- alone: $BIN_DIR, $UNIT_DIR" ;;
+	*[!A-Za-z0-9/._@:+-]*) fatal "the binary and unit directories may contain only letters, digits and /._@:+-: $BIN_DIR, $UNIT_DIR" ;;
 	esac
-	case "$BIN_DIR" in /*) ;; *) fatal "INSTALL_LIMPET_BIN_DIR is \"$BIN_DIR\", want a whole path" ;; esac
-	case "$UNIT_DIR" in /*) ;; *) fatal "INSTALL_LIMPET_SYSTEMD_DIR is \"$UNIT_DIR\", want a whole path" ;; esac
+	case "$BIN_DIR" in /*) ;; *) fatal "INSTALL_LIMPET_BIN_DIR is \"$BIN_DIR\", want an absolute path" ;; esac
+	case "$UNIT_DIR" in /*) ;; *) fatal "INSTALL_LIMPET_SYSTEMD_DIR is \"$UNIT_DIR\", want an absolute path" ;; esac
 	BIN=$BIN_DIR/limpet
 	SERVICE_FILE=/etc/init.d/$NAME SERVICE_MODE=755
 	[ "$INIT" != systemd ] || SERVICE_FILE=$UNIT_DIR/$NAME.service SERVICE_MODE=644
@@ -270,11 +270,11 @@ lock() {
 	until as_root mkdir "$other" 2>/dev/null; do
 		pid=$(cat "$other/pid" 2>/dev/null || true)
 		if [ -n "$pid" ] && [ -d "/proc/$pid" ]; then
-			fatal "another run of install.sh is under way (process $pid): wait for its end"
+			fatal "another run of install.sh is in progress (process $pid): wait until it finishes"
 		fi
 		n=$((n + 1))
 		[ $n -lt 5 ] || as_root rm -rf "$other" # and not before it has had time to say who it is
-		[ $n -lt 10 ] || fatal "$other cannot be made: is $RUN there, and writable?"
+		[ $n -lt 10 ] || fatal "cannot create $other: check that $RUN exists and is writable"
 		sleep 1
 	done
 	LOCK=$other
@@ -304,7 +304,7 @@ fetch() {
 		# shellcheck disable=SC2086 # several words, or none
 		wget -q $limits -O "$2" "$1"
 	else
-		fatal "neither curl nor wget is here"
+		fatal "neither curl nor wget is installed"
 	fi || fatal "$1 cannot be fetched"
 }
 
@@ -313,41 +313,41 @@ hash_of() { sha256sum "$1" | cut -d ' ' -f 1; }
 # download gets the version that is asked for into $TMP/limpet, unless it is
 # installed already.
 download() {
-	[ -n "$MIRROR" ] || fatal "this copy of install.sh does not know where releases are: set INSTALL_LIMPET_MIRROR to the folder that it came from, as in curl -sSfL ADDRESS/install.sh | INSTALL_LIMPET_MIRROR=ADDRESS sh -, or run it from a checkout (with Go) or beside the program"
+	[ -n "$MIRROR" ] || fatal "this copy of install.sh does not know where releases are: set INSTALL_LIMPET_MIRROR to the URL that it came from, as in curl -sSfL ADDRESS/install.sh | INSTALL_LIMPET_MIRROR=ADDRESS sh -, or run it from a checkout (with Go) or next to the binary"
 	version=${INSTALL_LIMPET_VERSION:-}
 	if [ -z "$version" ]; then
 		fetch "$MIRROR/channels/${INSTALL_LIMPET_CHANNEL:-stable}" "$TMP/channel"
 		version=$(head -n 1 "$TMP/channel")
 		[ -n "$version" ] || fatal "$MIRROR/channels/${INSTALL_LIMPET_CHANNEL:-stable} names no version"
 	fi
-	case "$version" in *[!A-Za-z0-9._+-]*) fatal "\"$version\" is no version" ;; esac
+	case "$version" in *[!A-Za-z0-9._+-]*) fatal "\"$version\" is not a valid version" ;; esac
 	fetch "$MIRROR/$version/$BUILD.sha256" "$TMP/sum"
 	want=$(cut -d ' ' -f 1 "$TMP/sum")
 	if [ -f "$BIN" ] && [ "$(hash_of "$BIN")" = "$want" ]; then
-		info "limpet $version is in $BIN_DIR already"
+		info "limpet $version is already in $BIN_DIR"
 		return 0
 	fi
 	info "downloading limpet $version for $ARCH"
 	fetch "$MIRROR/$version/$BUILD" "$TMP/limpet"
 	got=$(hash_of "$TMP/limpet")
-	[ "$got" = "$want" ] || fatal "what came from $MIRROR/$version/$BUILD is not what it should be: its SHA-256 is $got, not $want"
+	[ "$got" = "$want" ] || fatal "checksum mismatch for $MIRROR/$version/$BUILD: its SHA-256 is $got, not $want"
 }
 
 get_program() {
 	NEW='' version=''
 	if is_true "${INSTALL_LIMPET_SKIP_DOWNLOAD:-}" INSTALL_LIMPET_SKIP_DOWNLOAD; then
-		[ -x "$BIN" ] || fatal "INSTALL_LIMPET_SKIP_DOWNLOAD is given, but $BIN is not there"
+		[ -x "$BIN" ] || fatal "INSTALL_LIMPET_SKIP_DOWNLOAD is set, but $BIN does not exist"
 		return 0
 	fi
 	if [ -n "${INSTALL_LIMPET_MIRROR:-}${INSTALL_LIMPET_VERSION:-}" ]; then
 		download
 	elif [ -n "$CHECKOUT" ] && command -v go >/dev/null 2>&1; then
 		info "building limpet in $CHECKOUT"
-		command -v make >/dev/null 2>&1 || fatal "a checkout is built with make, which is not here"
+		command -v make >/dev/null 2>&1 || fatal "building a checkout needs make, which is not installed"
 		make -s -C "$CHECKOUT" "$TARGET" BINARY="$TMP/limpet" || fatal "limpet could not be built in $CHECKOUT"
 	elif [ -n "$BESIDE" ]; then
-		info "taking $BESIDE"
-		[ -z "$CHECKOUT" ] || warn "go is not on the PATH of $(id -un), so that program was not built anew"
+		info "using $BESIDE"
+		[ -z "$CHECKOUT" ] || warn "go is not on the PATH of $(id -un), so that binary was not rebuilt"
 		cp "$BESIDE" "$TMP/limpet"
 	elif [ -n "$CHECKOUT" ] && [ -z "$MIRROR" ]; then
 		fatal "$CHECKOUT is a checkout, but go is not on the PATH of $(id -un). Install Go, or run this script as the user who has it, without sudo: the script calls sudo itself. Nothing was changed"
@@ -360,10 +360,10 @@ get_program() {
 	# Tried where it will be, since a folder for temporary files may run nothing.
 	NEW=$BIN.new
 	as_root mkdir -p "$BIN_DIR"
-	as_root cp "$TMP/limpet" "$NEW" || fatal "the program cannot be written to $BIN_DIR: make room there, or set INSTALL_LIMPET_BIN_DIR to a folder on another disk"
+	as_root cp "$TMP/limpet" "$NEW" || fatal "the binary cannot be written to $BIN_DIR: free some space, or set INSTALL_LIMPET_BIN_DIR to a directory on another disk"
 	as_root chown root:root "$NEW"
 	as_root chmod 755 "$NEW"
-	"$NEW" version >"$TMP/version" 2>&1 || fatal "the new program does not run on this machine: $(head -n 1 "$TMP/version")"
+	"$NEW" version >"$TMP/version" 2>&1 || fatal "the new binary does not run on this machine: $(head -n 1 "$TMP/version")"
 }
 
 refuse_downgrade() {
@@ -371,7 +371,7 @@ refuse_downgrade() {
 	have=$(version_of "$BIN") get=$(version_of "$NEW")
 	# By the one that is installed: it knows how versions are ordered.
 	if [ "$("$BIN" version --newer-than "$get" 2>/dev/null)" = newer ]; then
-		fatal "limpet $have is installed, and $get is older: what a newer version has written an older one may not read. Nothing was changed"
+		fatal "limpet $have is installed, and $get is older: an older version may be unable to read the data. Nothing was changed"
 	fi
 	info "upgrading limpet ${have:-?} to ${get:-?}"
 }
@@ -391,7 +391,7 @@ verify_script() {
 hand_over() {
 	refuse_downgrade >/dev/null
 	release=${version:-v$(version_of "${NEW:-$BIN}" | sed 's/-dev.*//')} # -dev marks a build from a checkout
-	[ -z "${HANDED_OVER:-}" ] || fatal "the mirror's install.sh for $release does not fit this program: check the mirror. Nothing was changed"
+	[ -z "${HANDED_OVER:-}" ] || fatal "the mirror's install.sh for $release does not match this binary: check the mirror. Nothing was changed"
 	[ -n "$MIRROR" ] || fatal "limpet $release needs the install.sh of its own release: run that one. Nothing was changed"
 	info "limpet $release needs the install.sh of its own release: fetching it"
 	fetch "$MIRROR/$release/install.sh" "$TMP/script"
@@ -424,7 +424,7 @@ put_link() {
 		return 0 # the name is taken
 	fi
 	as_root ln -sf "$BIN" "$link"
-	info "etcdctl is limpet's: $link"
+	info "linked etcdctl to limpet: $link"
 }
 
 # --- facts ----------------------------------------------------------------------
@@ -459,20 +459,20 @@ make_user() {
 	if [ "$INIT" = procd ]; then # OpenWrt has no command for this, but functions
 		# shellcheck disable=SC2016 # for the other shell
 		as_root sh -c '. /lib/functions.sh; gid=$(group_add_next "$1"); user_exists "$1" || user_add "$1" "" "$gid" "limpet service"; user_exists "$1"' sh "$SERVICE_USER" ||
-			fatal "the user $SERVICE_USER cannot be made"
+			fatal "the user $SERVICE_USER cannot be created"
 		return 0
 	fi
 	group=--user-group
 	! grep -q "^$SERVICE_USER:" /etc/group || group="-g $SERVICE_USER"
 	if id "$SERVICE_USER" >/dev/null 2>&1; then
 		[ "$group" = --user-group ] || return 0
-		info "making the group $SERVICE_USER"
+		info "creating the group $SERVICE_USER"
 		if command -v groupadd >/dev/null 2>&1; then as_root groupadd --system "$SERVICE_USER"; else as_root addgroup -S "$SERVICE_USER"; fi ||
-			fatal "the group $SERVICE_USER cannot be made"
+			fatal "the group $SERVICE_USER cannot be created"
 		return 0
 	fi
 	uid=$(backup_owner "$1")
-	info "making the user $SERVICE_USER${uid:+ with the ID $uid, which owns $1}"
+	info "creating the user $SERVICE_USER${uid:+ with the ID $uid, which owns $1}"
 	# Boards with the same ID can share the folder of a later backup.
 	[ -z "$WITH_K3S" ] || cut -d : -f 3 /etc/passwd | grep -q -x 800 || uid=${uid:-800}
 	if command -v useradd >/dev/null 2>&1; then
@@ -481,7 +481,7 @@ make_user() {
 	else
 		as_root addgroup -S "$SERVICE_USER" 2>/dev/null || true
 		as_root adduser -S -D -H ${uid:+-u "$uid"} -g 'limpet service' -h "$DATA" -s /sbin/nologin -G "$SERVICE_USER" "$SERVICE_USER"
-	fi || fatal "the user $SERVICE_USER cannot be made"
+	fi || fatal "the user $SERVICE_USER cannot be created"
 }
 
 # quoted is a word as sh reads it.
@@ -540,7 +540,7 @@ end_dry_run() {
 		in_step set config set --file "$CONFIG" --dry-run "$@" || fatal "invalid settings; the service was not changed"
 	fi
 	! is_running || ! would_restart "$@" || info "would restart $NAME"
-	[ -z "$WITH_K3S" ] || info "would run limpet k3s setup, which stops k3s, moves its data, and closes the client port"
+	[ -z "$WITH_K3S" ] || info "would run limpet k3s setup, which stops k3s, migrates its data, and enables mutual TLS"
 	info "nothing was changed (--dry-run)"
 	exit 0
 }
@@ -576,7 +576,7 @@ set_own_flag() {
 	--recovery-key-file)
 		case "$2" in
 		# The standard input may be this script, and sudo would log a key in a command line.
-		- | /dev/stdin | AGE-SECRET-KEY-*) fatal "--recovery-key-file needs the name of a file; or give the key itself in LIMPET_RECOVERY_KEY" ;;
+		- | /dev/stdin | AGE-SECRET-KEY-*) fatal "--recovery-key-file needs a file name; pass the key itself in LIMPET_RECOVERY_KEY" ;;
 		esac
 		RESTORE_FLAGS="$RESTORE_FLAGS $1=$(quoted "$2")"
 		;;
@@ -625,7 +625,7 @@ restore() {
 		in_step restore restore --from "$RESTORE_FROM" --config-file "$CONFIG" --owner "$SERVICE_USER" "$@"
 	) >"$TMP/restore" 2>&1; then
 		sed -E -e "$own_flags" -e 's/limpet (restore|config set) --help/install.sh --help/' "$TMP/restore" >&2
-		fatal "the restore has failed, so the service was not installed. Correct the cause, and run this command again"
+		fatal "the restore failed, so the service was not installed. Fix the cause, and run this command again"
 	fi
 	sed -E -e "/^note:/$own_flags" -e 's/^/          /' "$TMP/restore"
 }
@@ -640,7 +640,7 @@ service_file() {
 # put_file writes a file of the service if it is another than the one there.
 put_file() {
 	kind=$1 path=$2 mode=$3
-	service_file "$kind" >"$TMP/$kind" || fatal "the file $path could not be made"
+	service_file "$kind" >"$TMP/$kind" || fatal "the file $path could not be generated"
 	copy_file "$TMP/$kind" "$path" "$mode"
 }
 
@@ -728,7 +728,7 @@ refuse_to_stop_cluster() {
 	[ -z "$FIRST$SKIP_START$FORCE_RESTART" ] && is_running || return 0
 	role=member at=$(setting listen-status-address)
 	[ -z "$WITNESS" ] || role=witness
-	said=$(fact stop-refusal $role ${at:+"--address=$at"}) || said='limpet cannot tell whether the cluster goes on'
+	said=$(fact stop-refusal $role ${at:+"--address=$at"}) || said='limpet cannot tell whether the cluster stays up'
 	if [ -n "$said" ] && would_restart "$@"; then
 		fatal "this run would restart $NAME, and $said. Fix that first, or set INSTALL_LIMPET_FORCE_RESTART=true. Nothing was changed"
 	fi
@@ -760,7 +760,7 @@ start_service() {
 		return 0
 	fi
 	if [ -z "$PENDING$AT_RESTART$FORCE_RESTART" ] && [ "$BEFORE" = "$(state)" ] && is_running; then
-		info "no change: $NAME runs as it is"
+		info "no change: $NAME keeps running"
 		return 0
 	fi
 	if [ "$INIT" = systemd ]; then
@@ -772,7 +772,7 @@ start_service() {
 		set_config --restart "$@" || fatal "the new settings are not in effect"
 		DATA=$(setting data-dir) AT_RESTART=''
 	elif [ -z "$WITNESS" ]; then
-		apply_stored set --restart || fatal "$NAME does not serve: run limpet doctor as root"
+		apply_stored set --restart || fatal "$NAME is not ready: run limpet doctor as root"
 	else
 		info "starting $NAME"
 		restart_witness || fail_witness
@@ -806,7 +806,7 @@ fail_witness() {
 	*) set -- tail "/var/log/$NAME.log" ;;
 	esac
 	as_root "$@" | tail -n 5 >&2
-	fatal "$NAME does not start: see $*"
+	fatal "$NAME failed to start: see $*"
 }
 
 with_config() { as_root env "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" "$@"; }
@@ -816,7 +816,7 @@ with_config() { as_root env "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" "$@"; }
 # prepare_k3s leaves the first start to limpet k3s setup if that has data to import: the member would
 # begin empty, and take the ports of k3s's etcd.
 prepare_k3s() {
-	[ -z "$SKIP_START" ] || fatal "--k3s starts the service: leave it out, and run limpet k3s setup later. Nothing was changed"
+	[ -z "$SKIP_START" ] || fatal "--k3s starts the service: omit it, and run limpet k3s setup later. Nothing was changed"
 	if ! is_running && is_fact k3s-has-data; then
 		SKIP_ENABLE=true SKIP_START=true
 	fi
@@ -896,7 +896,7 @@ read_witness_flags() {
 	set_witness_config "$@"
 	dir=$(witness_setting "$TMP/witness.env" data-dir)
 	if [ -z "$dir" ] && [ "$INIT" = procd ]; then
-		fatal "a witness on OpenWrt needs --data-dir with a folder on a USB disk, such as /mnt/usb/limpet: $DATA is lost at each restart. Nothing was changed"
+		fatal "a witness on OpenWrt needs --data-dir with a directory on a USB disk, such as /mnt/usb/limpet: $DATA is lost at each restart. Nothing was changed"
 	fi
 	DATA=${dir:-$DATA}
 	set_witness_config "$@" --invite "/etc/$NAME/invite" --data-dir "$DATA"
@@ -907,12 +907,12 @@ read_invite() {
 	case "$INVITE" in
 	'') return 0 ;;
 	# The standard input may be this script, and a message must not show the content of an invite.
-	- | /dev/stdin | *-----BEGIN*) fatal "--witness needs the name of a file" ;;
+	- | /dev/stdin | *-----BEGIN*) fatal "--witness needs a file name" ;;
 	esac
 	(
 		umask 077
 		if [ -r "$INVITE" ]; then cat -- "$INVITE"; else as_root cat -- "$INVITE"; fi >"$TMP/invite"
-	) || fatal "the invite $INVITE cannot be read. Make it on a board: limpet witness invite >FILE. Nothing was changed"
+	) || fatal "the invite $INVITE cannot be read. Create it on a member: limpet witness invite >FILE. Nothing was changed"
 }
 
 # check_witness checks the invite and the new settings with the program that will run.
@@ -921,7 +921,7 @@ check_witness() {
 	if [ -n "$INVITE" ] && ! said=$("$program" witness invite --check "$TMP/invite" 2>&1); then
 		case "$said" in *"$TMP/invite"*) said=${said%%"$TMP/invite"*}$INVITE${said#*"$TMP/invite"} ;; esac
 		echo "$said" >&2
-		fatal "$INVITE is not a valid invite. Make it on a board: limpet witness invite >FILE. Nothing was changed"
+		fatal "$INVITE is not a valid invite. Create it on a member: limpet witness invite >FILE. Nothing was changed"
 	fi
 	"$program" service --witness --name "$NAME" --root-dir "$TMP" --config-file /witness.env systemd >/dev/null ||
 		fatal "invalid settings; nothing was changed"
@@ -941,11 +941,11 @@ put_witness_settings() {
 report_witness() {
 	at=$(setting listen-status-address)
 	if [ "$at" = off ]; then
-		info "$NAME runs. To see whether it has joined, run limpet status on a board"
+		info "$NAME is running. To see whether it has joined, run limpet status on a member"
 		return 0
 	fi
 	set -- "$BIN" witness status ${at:+--address "$at"}
-	info "waiting for the boards"
+	info "waiting for the members"
 	n=0 limit=8
 	while [ $n -lt $limit ]; do
 		is_running || fatal "$NAME has stopped: see its log. If it was removed from its cluster, run $NAME-uninstall.sh, and install it again"
@@ -962,11 +962,11 @@ report_witness() {
 	done
 	"$@" 2>&1 | sed 's/^/          /'
 	if grep -q '"connected": *true' "$TMP/status"; then
-		warn "the witness has reached a board, but has no vote yet, and keeps trying. It needs two boards that run, all boards upgraded, and no other witness. See limpet status on a board"
+		warn "the witness has reached a member, but has no vote yet, and keeps trying. Two members must be running, all members must be upgraded, and there must be no other witness. Run limpet status on a member"
 	else
-		warn "the witness has not reached a board yet, and keeps trying. Check that the boards run, and that this machine can connect to their peer port, usually 2380. If their addresses or their token have changed, make a new invite (limpet witness invite --boards HOST,HOST), and run install.sh --witness again. If only the boards can open connections, give them --witness-address"
+		warn "the witness has not reached a member yet, and keeps trying. Check that the members are running, and that this machine can connect to their peer port, usually 2380. If their addresses or their token have changed, create a new invite (limpet witness invite --boards HOST,HOST), and run install.sh --witness again. If only the members can open connections, set --witness-address on them"
 	fi
-	info "To see whether it still waits: $*"
+	info "To see whether it is still waiting: $*"
 }
 
 # install_witness installs or upgrades a witness. Its arguments are the flags of limpet witness.
@@ -982,7 +982,7 @@ install_witness() {
 	if [ "$NEW_DIR" = true ]; then
 		as_root mkdir -p "$DATA"
 		as_root chmod 700 "$DATA"
-		as_root chown "$SERVICE_USER:$SERVICE_USER" "$DATA" || fatal "$DATA cannot be given to the user $SERVICE_USER: use a file system with owners, such as ext4"
+		as_root chown "$SERVICE_USER:$SERVICE_USER" "$DATA" || fatal "$DATA cannot be given to the user $SERVICE_USER: use a file system that supports ownership, such as ext4"
 	fi
 	put_files
 	put_help
@@ -991,7 +991,7 @@ install_witness() {
 	if [ -n "$STARTED" ] || is_running; then
 		report_witness
 	else
-		info "$NAME is installed, and was not started"
+		info "$NAME is installed, but was not started"
 	fi
 }
 
@@ -1057,7 +1057,7 @@ main() {
 	[ -z "$flag" ] || set_own_flag "$flag" ''
 	[ "${1:-}" != server ] || [ -n "$INVITE" ] || shift
 	if [ -z "$RESTORE_FROM" ] && [ -n "$RESTORE_FLAGS" ]; then
-		fatal "--recovery-key-file and the other flags of a restore need --restore-from"
+		fatal "--recovery-key-file and the other restore flags need --restore-from"
 	fi
 	set_up
 	FIRST=''

@@ -23,12 +23,12 @@ func main() {
 	memory.LimitHeap()
 	version = program.Version(version)
 	app := &cli.App{
-		Usage:   "the witness of a cluster of limpet",
+		Usage:   "the witness for a limpet cluster",
 		Version: version,
 		Writer:  os.Stdout,
 		Description: "This is the small build of limpet, which can only be a witness. Start it with\n\n" +
-			"    limpet witness --invite FILE --data-dir FOLDER\n\n" +
-			"Run all other commands of limpet on a board.",
+			"    limpet witness --invite FILE --data-dir DIR\n\n" +
+			"Run all other limpet commands on a member.",
 		Commands: []*cli.Command{
 			witnesscli.Command(version, inviteCommand()),
 			program.ServiceCommand(refuseMember, witnesscli.ReadServicePaths),
@@ -46,11 +46,11 @@ func refuseMember(*systemd.Service, string) error {
 func inviteCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "invite",
-		Usage: "check an invite; only a board can make one",
-		Flags: []cli.Flag{&cli.StringFlag{Name: "check", Usage: "file of the invite"}},
+		Usage: "check an invite; only a member can create one",
+		Flags: []cli.Flag{&cli.StringFlag{Name: "check", Usage: "the invite file"}},
 		Action: func(c *cli.Context) error {
 			if !c.IsSet("check") {
-				return errors.New("an invite is made from the cluster's token: run this command on a board")
+				return errors.New("an invite is created from the cluster's token: run this command on a member")
 			}
 			_, err := witness.ReadInvite(c.String("check"))
 			return err

@@ -76,7 +76,7 @@ func TestRestoreWithSameFlags(t *testing.T) {
 	m.waitBackedUp("")
 
 	before := m.fileDetails()
-	m.Install(from, restore+" --max-txn-ops 200", withKey).MustFail("has the data of a member")
+	m.Install(from, restore+" --max-txn-ops 200", withKey).MustFail("contains a member's data")
 	if diff := diffLines(before, m.fileDetails()); len(diff) > 0 {
 		t.Errorf("a refused restore changed:\n%s", strings.Join(diff, "\n"))
 	}

@@ -14,7 +14,7 @@ const (
 	configSet = "limpet config set "
 	// badAddress passes the checks of the settings, but no machine can listen on it.
 	badAddress = " --listen-client-urls http://192.0.2.1:2379 --advertise-client-urls http://192.0.2.1:2379"
-	isBack     = "The old settings are back"
+	isBack     = "The old settings were restored"
 )
 
 // checkUnchanged checks that do changes no file, and does not restart the member.
@@ -62,7 +62,7 @@ func TestChangeSettings(t *testing.T) {
 	m.waitOutput("limpet config show", "backup +"+backupFolder+" +/etc/limpet/config.yaml")
 
 	m.Must("limpet token rotate && limpet token rotate --finish")
-	checkSays(t, m.Install(from, "", tokenOption).MustSucceed(), "has replaced the token given")
+	checkSays(t, m.Install(from, "", tokenOption).MustSucceed(), "has replaced the given token")
 	m.Must(`test "$(cat /etc/limpet/token)" = "$(limpet token show)"`)
 	m.checkWrites("2")
 }
@@ -106,7 +106,7 @@ func TestMoveData(t *testing.T) {
 
 			m.Must("limpet-killall.sh && umount /srv/ssd && install -d -o limpet /srv/ssd/limpet")
 			m.Start("set", configSet+"--restart").MustFail("no disk is mounted at /srv/ssd")
-			m.Start("set", configSet+"--data-dir /srv/other").MustFail("cannot move")
+			m.Start("set", configSet+"--data-dir /srv/other").MustFail("cannot be moved")
 			m.Must("rmdir /srv/ssd/limpet && mount /srv/ssd")
 			m.checkWrites("4")
 			m.Must("limpet-uninstall.sh --force && test ! -e /var/lib/limpet -a ! -e /srv/ssd/limpet")
@@ -125,7 +125,7 @@ func TestChangesThatWouldLoseData(t *testing.T) {
 	m.checkWrites("1")
 	set("--unset wal-dir").MustFail("must be /srv/wal")
 	m.Must("echo Alias=mine.service >>/etc/systemd/system/limpet.service")
-	checkSays(t, set("--discovery-password hush").MustSucceed(), "is not stored", "without the line Alias=")
+	checkSays(t, set("--discovery-password hush").MustSucceed(), "is not stored", "drops the line Alias=")
 
 	const snapshots, toDisk = " /var/lib/limpet/snapshots", "--restart --data-dir /srv/ssd/data/limpet"
 	m.Must("mkdir -p /disk /srv/ssd" + snapshots + " && mount --bind /disk /srv/ssd") // not in fstab

@@ -66,14 +66,15 @@ func TestTokenOfThree(t *testing.T) {
 	n, all := newMachines(t, 3)
 	from := newMirror(t, n)
 	text := all[0].Install(from, "--bootstrap-expect 3").MustSucceed()
-	if !strings.Contains(text, "making the cluster's token") || !strings.Contains(text, "LIMPET_TOKEN=TOKEN sh -s - --bootstrap-expect 3") {
+	if !strings.Contains(text, "generating the cluster's token") ||
+		!strings.Contains(text, "LIMPET_TOKEN=TOKEN sh -s - --bootstrap-expect 3") {
 		t.Errorf("install.sh did not make a token, or did not say how the next board joins:\n%s", text)
 	}
 	made := strings.TrimSpace(all[0].Read("/etc/limpet/token"))
-	checkSays(t, all[1].Install(from, "--bootstrap-expect 3", "LIMPET_TOKEN="+made).MustSucceed(), "next board")
+	checkSays(t, all[1].Install(from, "--bootstrap-expect 3", "LIMPET_TOKEN="+made).MustSucceed(), "next node")
 	text = all[2].Install(from, "--bootstrap-expect 3", "LIMPET_TOKEN="+made).MustSucceed()
-	hasJoined := !strings.Contains(text, "does not serve yet") // a busy machine may take longer than the script waits
-	if hasJoined && (strings.Contains(text, "next board") || !strings.Contains(text, "The cluster has 3 members")) {
+	hasJoined := !strings.Contains(text, "not ready yet") // a busy machine may take longer than the script waits
+	if hasJoined && (strings.Contains(text, "next node") || !strings.Contains(text, "The cluster has 3 members")) {
 		t.Errorf("install.sh on the last board says how the next one joins:\n%s", text)
 	}
 	all[0].waitMembers(3)
@@ -147,7 +148,8 @@ func TestNotJoined(t *testing.T) {
 	a.Install(from, "").MustSucceed()
 	for _, host := range []string{a.IP().String(), "board.invalid"} { // the first has another token
 		text := b.Install(from, "--join "+host, tokenOption).MustSucceed()
-		if !strings.Contains(text, "[WARN]  this board has not joined") || strings.Contains(text, "next board") || strings.Contains(text, "put greeting") {
+		if !strings.Contains(text, "[WARN]  this node has not joined") ||
+			strings.Contains(text, "next node") || strings.Contains(text, "put greeting") {
 			t.Errorf("with --join %s, install.sh printed:\n%s", host, text)
 		}
 		if got := b.Run("limpet status --timeout 1s").Stdout; !strings.Contains(got, "has no leader") || strings.Contains(got, "see limpet status") {

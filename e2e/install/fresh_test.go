@@ -99,7 +99,7 @@ func TestNewMachine(t *testing.T) {
 	t.Parallel()
 	m, from := newMachineAndMirror(t)
 	text := m.Install(from, "", "LIMPET_TOKEN="+token).MustSucceed()
-	for _, want := range []string{"downloading limpet " + older, "making the user limpet", "limpet serves"} {
+	for _, want := range []string{"downloading limpet " + older, "creating the user limpet", "limpet is ready"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("install.sh did not say %q:\n%s", want, text)
 		}
@@ -223,7 +223,8 @@ func TestDoesNotStart(t *testing.T) {
 	t.Parallel()
 	m, from := newMachineAndMirror(t)
 	const elsewhere = "http://192.0.2.1:2379" // no machine has this address
-	text := m.Install(from, "--listen-client-urls "+elsewhere+" --advertise-client-urls "+elsewhere).MustFail("limpet does not start")
+	text := m.Install(from, "--listen-client-urls "+elsewhere+" --advertise-client-urls "+elsewhere).
+		MustFail("limpet failed to start")
 	if !strings.Contains(text, "192.0.2.1:2379 cannot be listened on") {
 		t.Errorf("install.sh did not say why:\n%s", text)
 	}
@@ -244,9 +245,9 @@ func TestBadDownloads(t *testing.T) {
 			path string
 			why  string
 		}{
-			{byteChanged, programPath(newer), "is not what it should be"},
+			{byteChanged, programPath(newer), "checksum mismatch"},
 			{truncated, programPath(newer), "cannot be fetched"},
-			{byteChanged, programPath(newer) + ".sha256", "is not what it should be"},
+			{byteChanged, programPath(newer) + ".sha256", "checksum mismatch"},
 			{truncated, programPath(newer) + ".sha256", "cannot be fetched"},
 			{truncated, "/install.sh", ""}, // half of the script
 		} {
@@ -333,5 +334,5 @@ func TestSkipStart(t *testing.T) {
 	if got := m.Must("ls -A /opt/limpet/bin"); got != "" {
 		t.Errorf("after uninstalling, /opt/limpet/bin has %s", fmt.Sprintf("%q", got))
 	}
-	m.Install(from, "", "INSTALL_LIMPET_SKIP_DOWNLOAD=true").MustFail("/usr/local/bin/limpet is not there")
+	m.Install(from, "", "INSTALL_LIMPET_SKIP_DOWNLOAD=true").MustFail("/usr/local/bin/limpet does not exist")
 }

@@ -8,7 +8,7 @@ import "testing"
 func TestImage(t *testing.T) {
 	t.Parallel()
 	m, from := newMachineAndMirror(t)
-	m.Install(from, "--image", tokenOption).MustFail("--image takes no token")
+	m.Install(from, "--image", tokenOption).MustFail("--image cannot be combined")
 	m.Install(from, "--image").MustSucceed()
 	if got := m.Must("find /etc/limpet /var/lib/limpet -type f ! -name config.yaml"); got != "" {
 		t.Errorf("the image has %s", got)

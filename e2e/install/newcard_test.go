@@ -75,7 +75,7 @@ func TestNewCard(t *testing.T) {
 		t.Errorf("the new card differs from the old one:\n%s", strings.Join(diff, "\n"))
 	}
 	card.waitBackedUp("")
-	card.AsUser(from, restore).MustFail("has the data of a member")
+	card.AsUser(from, restore).MustFail("contains a member's data")
 }
 
 // TestJoinTakesBackup joins a board without flags for a backup. It must follow the cluster's backup. Root must read a

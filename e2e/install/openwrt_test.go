@@ -67,7 +67,7 @@ func TestWitnessOnOpenWrt(t *testing.T) {
 
 	const mount, status = "mount --bind /srv/usb /router/mnt/usb", "chroot /router limpet witness status -o json"
 	m.Must(mount)
-	checkSays(t, r.shell(install).MustSucceed(), "has not reached a board")
+	checkSays(t, r.shell(install).MustSucceed(), "has not reached a member")
 	if from.Requests("/"+older+"/limpet-witness-linux-"+runtime.GOARCH) == 0 || from.Requests(programPath(older)) > 0 {
 		t.Error("install.sh did not download the small build alone")
 	}

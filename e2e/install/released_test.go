@@ -44,7 +44,7 @@ func TestOlderRelease(t *testing.T) {
 	const byVersion = "cat /root/here/install.sh | INSTALL_LIMPET_MIRROR=file:///root/releases " +
 		"INSTALL_LIMPET_VERSION=v0.3.0 sh -s - --max-txn-ops 200"
 	m.Must("cp /root/here/install.sh " + folder)
-	m.Start("wrong script in the mirror", "timeout 60 sh -c '"+byVersion+"'").MustFail("does not fit")
+	m.Start("wrong script in the mirror", "timeout 60 sh -c '"+byVersion+"'").MustFail("does not match")
 	m.Write(folder+"/install.sh", releasedInstaller(t, commit), 0o644)
 	m.Start("without a mirror", beside).MustFail("install.sh of its own release")
 	checkSays(t, m.Start("dry run", byVersion+" --dry-run").MustFail("has no --dry-run"), "is not verified")

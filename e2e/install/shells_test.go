@@ -215,7 +215,7 @@ func TestWget(t *testing.T) {
 			t.Helper()
 			return m.Start(name, as+" /root/here/install.sh", "INSTALL_LIMPET_MIRROR="+from.URL)
 		}
-		for how, why := range map[damage]string{truncated: "cannot be fetched", byteChanged: "is not what it should be"} {
+		for how, why := range map[damage]string{truncated: "cannot be fetched", byteChanged: "checksum mismatch"} {
 			from.Damage(programPath(older), how)
 			install().MustFail(why)
 			from.Damage(programPath(older), 0)

@@ -19,7 +19,7 @@ func TestUninstallKeepsForeignData(t *testing.T) {
 	from := newMirror(t, n)
 	a, b := all[0], all[1]
 	b.Must("mkdir -p /mnt/ssd && echo dear >/mnt/ssd/photo.jpg")
-	b.Install(from, "--data-dir /mnt/ssd").MustFail("limpet does not start")
+	b.Install(from, "--data-dir /mnt/ssd").MustFail("limpet failed to start")
 	b.Must("limpet-uninstall.sh")
 	if got := b.Must("cat /mnt/ssd/photo.jpg"); got != "dear" {
 		t.Fatalf("after uninstalling, the photo is %q", got)
@@ -129,7 +129,7 @@ func TestConcurrentInstalls(t *testing.T) {
 	for _, o := range runs {
 		if code, text := o.ExitCode(), o.Log.Text(); code == 0 {
 			good++
-		} else if !strings.Contains(text, "another run of install.sh is under way") {
+		} else if !strings.Contains(text, "another run of install.sh is in progress") {
 			t.Errorf("a run at the same time as others ended with %d:\n%s", code, text)
 		}
 	}

@@ -128,7 +128,7 @@ func TestWitnessSettings(t *testing.T) {
 	m.Must("cd /root/here; head -c 400 invite >half")
 	m.checkRefusals(map[string]string{
 		"--witness":                                "needs a value",
-		"--witness -":                              "needs the name of a file",
+		"--witness -":                              "needs a file name",
 		"--invite invite":                          "--witness FILE",
 		"--witness missing":                        "cannot be read",
 		"--witness half":                           "half is not a valid invite",
@@ -148,7 +148,7 @@ func TestWitnessSettings(t *testing.T) {
 	const status = "limpet witness status --address [::1]:2400"
 	text := m.Install(from, "--witness=/root/here/invite --name router --data-dir=/srv/votes --listen-status-address [::1]:2400",
 		"LIMPET_WITNESS_MAX_LOG_BYTES=2MiB").MustSucceed()
-	checkSays(t, text, "[WARN]  the witness has not reached a board", status)
+	checkSays(t, text, "[WARN]  the witness has not reached a member", status)
 	checkSays(t, m.Must(status+" -o json"), `"router"`, "2097152")
 	m.checkRefusals(map[string]string{
 		"--join board1":         "To make it a member, run limpet-witness-uninstall.sh",
@@ -177,7 +177,7 @@ func TestWitnessWithOpenRC(t *testing.T) {
 	m := bootMachines(t, withOpenRC, hosts.New(t, 1).Hosts())[0]
 	m.writeUnreachableInvite()
 	text := m.Start("install.sh", "cd /root/here; busybox ash install.sh --witness invite --name router").MustSucceed()
-	checkSays(t, text, "has not reached a board")
+	checkSays(t, text, "has not reached a member")
 	if got := m.Must("ps -o user= -C limpet"); got != "limpet" {
 		t.Errorf("the service runs as %q, want limpet", got)
 	}

@@ -205,7 +205,7 @@ func TestImageRuns(t *testing.T) {
 	w := proc.NewProcess(t, "a witness in an image", "unshare")
 	w.Launch(m.command(data, nil, "limpet", "witness", "--invite=invite", "--data-dir=/var/lib/limpet/witness",
 		"--listen-peer-address="+proc.FreeAddr(t), "--listen-status-address="+proc.FreeAddr(t))[1:]...)
-	eventually(t, func(ctx context.Context) error { return w.Log.Wait(ctx, "the witness runs") })
+	eventually(t, func(ctx context.Context) error { return w.Log.Wait(ctx, "the witness is running") })
 	w.Kill()
 
 	err = filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {

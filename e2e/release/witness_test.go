@@ -39,7 +39,7 @@ func TestSmallWitness(t *testing.T) {
 			p := a.program(t, r.path(version, a.witnessFile()))
 			first, second := startBoards(t, r.path(version, native.file()))
 			w := startWitness(t, p, program{path: r.path(version, native.file())}, first)
-			w.waitStatus(t, "it has its vote")
+			w.waitStatus(t, "it has a vote")
 
 			first.Kill()
 			written := putValues(t, second, 20)
@@ -54,7 +54,7 @@ func TestSmallWitness(t *testing.T) {
 			putValues(t, first, 64<<20/valueBytes+100)
 			w.waitStatus(t, "older entries were dropped")
 			w.restart(t)
-			w.waitStatus(t, "it has its vote")
+			w.waitStatus(t, "it has a vote")
 			putValues(t, first, 20)
 			w.checkPeak(t)
 		})

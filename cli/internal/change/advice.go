@@ -37,13 +37,13 @@ func (c installation) alert(format string, args ...any) {
 
 func (c installation) warnOfMachine(ctx context.Context) {
 	if memory := platform.MemoryBytes() >> 20; memory > 0 && memory < 256 {
-		c.alert("this machine has %d MiB of memory; limpet wants 256 or more", memory)
+		c.alert("this machine has %d MiB of memory; 256 MiB or more is recommended", memory)
 	}
 	if slices.ContainsFunc(disks.Of(c.dataDir()).Devices, disks.Device.IsCard) {
-		c.alert("%s is on an SD card or eMMC: think of a disk for it. See limpet help slow/sd-cards", c.dataDir())
+		c.alert("%s is on an SD card or eMMC: consider another disk. See limpet help slow/sd-cards", c.dataDir())
 	}
 	if isSynced, _ := Output(ctx, "timedatectl", "show", "-p", "NTPSynchronized", "--value"); isSynced == "no" {
-		c.alert("this machine's clock is not synchronised: limpet works, but its logs and history get wrong times")
+		c.alert("this machine's clock is not synchronised: limpet works, but its logs and history may show wrong times")
 	}
 }
 
@@ -62,12 +62,12 @@ func (c installation) hasFailedToJoin(r *cluster.Report) bool {
 
 func (c installation) warnOfWaiting(r *cluster.Report) {
 	if c.waitsToJoin(r) && othertoken.IsIn(r.Waiting, othertoken.Nearby, othertoken.Peer) {
-		c.alert("all boards of one cluster need the same LIMPET_TOKEN; to change it, run install.sh again")
+		c.alert("all nodes of a cluster need the same LIMPET_TOKEN; to change it, run install.sh again")
 	}
 	if c.hasFailedToJoin(r) && !strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort) {
-		c.alert("this board has not joined a cluster yet, and keeps trying. Check that the other board runs, that " +
-			"--join has its address, and that LIMPET_TOKEN is what limpet token show prints there. " +
-			"To correct them, run install.sh again")
+		c.alert("this node has not joined a cluster yet, and keeps trying. Check that the other node is running, " +
+			"that --join has its address, and that LIMPET_TOKEN matches the output of limpet token show there. To " +
+			"correct a setting, run install.sh again")
 	}
 }
 
@@ -102,12 +102,12 @@ func WhyApart(r *cluster.Report) string {
 }
 
 const firstCommands = `Next steps, as root:
-    %[1]s doctor                          whether everything is fine, and if not, what to do
-    %[1]s status                          how the members are
-    %[1]s console                         how to see them in a browser
+    %[1]s doctor                          check for problems, and show how to fix them
+    %[1]s status                          show the state of the members
+    %[1]s console                         show how to open the web console
     %[1]s put greeting hello              write a key
     %[1]s get greeting                    read it
-    %[1]s snapshot list                   snapshots are taken by themselves`
+    %[1]s snapshot list                   list the automatic snapshots`
 
 // printNextSteps ends the first installation on a machine. r is empty if the member was not started.
 func (c installation) printNextSteps(r *cluster.Report) {
@@ -120,16 +120,16 @@ func (c installation) printNextSteps(r *cluster.Report) {
 	}
 	switch {
 	case installer("STARTED") == "":
-		c.info("%s is installed, and was not started", name)
+		c.info("%s is installed, but was not started", name)
 		if token != "" {
-			c.info("It has a token. For an image of which several clusters are made, install with --image")
+			c.info("It already has a token. To build a disk image for several clusters, install with --image")
 		}
 	case r.Waiting != "":
-		c.info("To see whether %s still waits, and why, run as root: %s doctor", name, limpet)
+		c.info("To see whether %s is still waiting, and why, run as root: %s doctor", name, limpet)
 	default:
 		c.info(firstCommands, limpet)
 		if c.old.Backup.Place != "" {
-			c.say("    %s backup status                   how far behind the backup is", limpet)
+			c.say("    %s backup status                   show how far behind the backup is", limpet)
 		}
 	}
 }
@@ -141,13 +141,13 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 	expectsOthers := c.expectsOthers()
 	switch {
 	case expectsOthers && r.Waiting == "" && len(r.Members) >= boards:
-		c.info("The cluster has %d members, and needs no further board.", len(r.Members))
+		c.info("The cluster has %d members, and needs no more nodes.", len(r.Members))
 		return
 	case installer("TERMINAL") != "":
-		c.info("The next board joins by this line. It holds the cluster's token: keep it secret.")
+		c.info("Run this command on the next node. It contains the cluster's token: keep it secret.")
 	default:
 		token = "TOKEN"
-		c.info("The next board joins by this line, with what limpet token show prints here for TOKEN:")
+		c.info("Run this command on the next node. Replace TOKEN with the output of limpet token show on this node:")
 	}
 	if chosen := k3s.Installed().ChosenToken(); c.old.K3s && chosen != "" && installer("TERMINAL") != "" {
 		token += " K3S_TOKEN=" + program.ShellWord(chosen)
@@ -213,9 +213,10 @@ func (c installation) printNextWitness() {
 	if !c.old.ExpectWitness && c.old.BootstrapExpect != 2 {
 		return
 	}
-	c.info("The cluster needs a witness to survive the loss of half of its boards. When all boards run, "+
-		"make an invite on one:\n\n    (umask 077; %s%s witness invite >invite)\n",
+	c.info("The cluster needs a witness to stay available if half of its nodes fail. When all nodes are running, "+
+		"create an invite on one:\n\n"+
+		"    (umask 077; %s%s witness invite >invite)\n",
 		installer("SUDO"), installer("COMMAND"))
-	c.info("Keep that file secret. Move it to a machine that is not one of the boards, and run there:\n\n"+
+	c.info("Keep that file secret. Move it to a machine that is not one of the nodes, and run there:\n\n"+
 		"    %s%s --witness invite\n", installer("PIPE"), installer("SCRIPT"))
 }

@@ -144,7 +144,7 @@ func (c *Change) Apply(ctx context.Context, o Options) error {
 	defer func() { _ = lock.Close() }()
 	isBusy := c.Service != nil && fileutil.TryLock(lock) != nil
 	if now, _ := os.ReadFile(c.file); isBusy || !bytes.Equal(now, c.before) {
-		return fmt.Errorf("another command is changing %s: wait for its end, and try again", c.file)
+		return fmt.Errorf("another command is changing %s: wait until it finishes, and try again", c.file)
 	}
 	r := &run{Change: c, Options: o, differs: changes != "", besides: besides, wasRunning: c.Service.IsRunning(ctx)}
 	return r.apply(ctx)
@@ -163,12 +163,12 @@ func (c *Change) show(changes string) {
 func (c *Change) describeFiles(o Options) (text string) {
 	for path, content := range c.secrets {
 		if had, _ := os.ReadFile(path); string(had) != content {
-			text += "a new secret, kept in " + path + "\n"
+			text += "a new secret, stored in " + path + "\n"
 		}
 	}
 	for _, dir := range c.backupFolders(o) {
 		if !exists(dir) && exists(filepath.Dir(dir)) && fileutil.MissingMount("/", dir, fileutil.EmptyParent) == "" {
-			text += "a new folder: " + dir + "\n" // a running service would see it as read-only
+			text += "a new directory: " + dir + "\n" // a running service would see it as read-only
 		}
 	}
 	return text

@@ -61,7 +61,7 @@ func (c *Change) check(ctx context.Context, o Options) error {
 			c.warnOfLocalLines()
 		}
 	} else if o.Restart {
-		return fmt.Errorf("no service is installed for %s, so none can be restarted", c.file)
+		return fmt.Errorf("cannot restart: no service is installed for %s", c.file)
 	}
 	if !c.isInstalled(o) {
 		return c.checkDataStays(o)
@@ -69,7 +69,7 @@ func (c *Change) check(ctx context.Context, o Options) error {
 	keys := next.Snapshots.S3
 	isNewBucket := backup.IsBucket(next.Backup.Place) && slices.Contains(c.named, "backup")
 	if isNewBucket && keys.AccessKey+keys.CredentialsFile == "" {
-		c.warn("the service does not get your AWS_ variables; limpet backup enable stores the keys of a bucket")
+		c.warn("the service does not get your AWS_ variables; limpet backup enable stores a bucket's keys")
 	}
 	if err := cmp.Or(c.checkFolders(o), c.checkMove(ctx, o), c.checkToken(ctx, o), c.checkStop(ctx, o)); err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
@@ -84,8 +84,8 @@ func (c *Change) checkDataStays(o Options) error {
 	if o.Force || c.before == nil || c.old.Name != c.next.Name || !hasMember(from) || hasMember(to) {
 		return nil
 	}
-	return fmt.Errorf("the member's data is in %s, so it would begin empty in %s. Stop it, and move that directory "+
-		"first; limpet moves it only for an installed service. To begin empty, add --force. Nothing was changed",
+	return fmt.Errorf("the member's data is in %s, so it would start empty in %s. Stop it, and move that directory "+
+		"first; limpet moves it only for an installed service. To start empty, add --force. Nothing was changed",
 		from, to)
 }
 
@@ -98,7 +98,7 @@ func (c *Change) checkFolders(o Options) error {
 	for _, dir := range slices.Concat(c.paths.Writes, c.backupFolders(o)) {
 		isTemporary := isWithin(dir, "/tmp") || isWithin(dir, "/var/tmp")
 		if isTemporary && !o.Force && !slices.Contains(c.oldPaths.Writes, dir) {
-			return fmt.Errorf("the service cannot keep files in %s, which is temporary: give another folder", dir)
+			return fmt.Errorf("the service cannot keep files in %s, which is temporary: use another directory", dir)
 		}
 	}
 	id, err := datadir.ReadIdentity(c.old.DataDir)
@@ -108,7 +108,7 @@ func (c *Change) checkFolders(o Options) error {
 	if id.RaftDir != "" && !o.Force { // the unit would no longer let the member write there
 		return fmt.Errorf("the raft log cannot move, so --wal-dir must be %s", filepath.Dir(id.RaftDir))
 	}
-	c.warn("the raft log stays where it is, since --wal-dir counts only at a member's first start")
+	c.warn("the raft log is not moved, since --wal-dir applies only at a member's first start")
 	return nil
 }
 
@@ -119,7 +119,7 @@ func (c *Change) warnOfLocalLines() {
 		written, _ := c.oldPaths.File(kind)
 		for line := range strings.Lines(string(had)) {
 			if kind != systemd.Uninstall && !strings.Contains(written, line) {
-				c.warn("a change or --restart writes %s anew, without the line %s", path, strings.TrimSpace(line))
+				c.warn("a change or --restart rewrites %s, and drops the line %s", path, strings.TrimSpace(line))
 			}
 		}
 	}
@@ -144,19 +144,20 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 	isAway := isGone || isRefused || fileutil.MissingMount("/", from, fileutil.EmptyParent) != ""
 	switch {
 	case hasTarget && hasSource && !o.Force:
-		return fmt.Errorf("both %s and %s have the data of a member. To move the data, empty %[2]s. "+
-			"To use what is there, even if it is outdated, add --force", from, to)
+		return fmt.Errorf("both %s and %s contain a member's data. To move the data, empty %[2]s. To use the data "+
+			"there, even if it is outdated, add --force", from, to)
 	case !hasSource && !hasTarget && !o.Force && isAway:
-		return fmt.Errorf("the data is not in %s, so it cannot move: mount its disk, or give the folder that has it. "+
-			"To go on without the data, add --force", from)
+		return fmt.Errorf("the data is not in %s, so it cannot be moved: mount its disk, or give the directory that "+
+			"has it. To continue without the data, add --force", from)
 	case hasTarget || !hasSource:
 		return datadir.Inspect(to)
 	case !datadir.CanMoveTo(to) || isWithin(to, from):
-		return fmt.Errorf("the data cannot move to %s: give a new or empty folder outside %s", to, from)
+		return fmt.Errorf("the data cannot be moved to %s: use a new or empty directory outside %s", to, from)
 	case disks.Of(to).Memory != "" && !o.Force:
-		return fmt.Errorf("%s is in memory, and is lost at the next boot: give a folder on a disk, or add --force", to)
+		return fmt.Errorf("%s is in memory, and is lost at the next boot: use a directory on a disk, or add --force",
+			to)
 	case !o.Restart && !o.DryRun && c.Service.IsRunning(ctx):
-		return errors.New("the data cannot move while the member runs: add --restart, or stop the service first")
+		return errors.New("the data cannot be moved while the member runs: add --restart, or stop the service first")
 	}
 	for key, value := range c.Flags() {
 		if key != "wal-dir" && isWithin(value, from) {
@@ -184,7 +185,7 @@ func (c *Change) checkToken(ctx context.Context, o Options) error {
 		return nil
 	}
 	if stored.Given(*given, quiet) == stored {
-		c.warn("limpet token rotate has replaced the token given; the member keeps the one of limpet token show")
+		c.warn("limpet token rotate has replaced the given token; the member keeps its current token")
 		if c.token != "" {
 			c.token = stored.InUse().Reveal()
 		}
@@ -195,8 +196,8 @@ func (c *Change) checkToken(ctx context.Context, o Options) error {
 	if o.Force || !id.InCluster() || isAlone {
 		return nil
 	}
-	return errors.New("the token given is not the one of this member, and would cut it off from its cluster and " +
-		"from clients with certificates. Leave it out, or use limpet token rotate. If it is right, add --force")
+	return errors.New("the given token is not this member's, and would cut it off from its cluster and from clients " +
+		"with certificates. Omit it, or use limpet token rotate. If it is correct, add --force")
 }
 
 func (c *Change) checkStop(ctx context.Context, o Options) error {
@@ -205,7 +206,7 @@ func (c *Change) checkStop(ctx context.Context, o Options) error {
 	}
 	refusal, err := Output(ctx, "/proc/self/exe", "facts", "stop-refusal", "member", "--data-dir", c.oldPaths.Data)
 	if err == nil && refusal != "" && !c.mayRemove(refusal) {
-		return fmt.Errorf("%s cannot restart now: %s. Correct that first, or add --force", c.Service.Name, refusal)
+		return fmt.Errorf("%s cannot restart now: %s. Fix that first, or add --force", c.Service.Name, refusal)
 	}
 	return err
 }

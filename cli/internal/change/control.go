@@ -151,21 +151,21 @@ func (s *Service) awaitStart(
 		case isServing:
 			return "", nil
 		case ctx.Err() != nil:
-			return "", fmt.Errorf("%s has not begun to serve: %w", s.Name, context.Cause(ctx))
+			return "", fmt.Errorf("%s did not become ready: %w", s.Name, context.Cause(ctx))
 		case err != nil:
-			return "", fmt.Errorf("%s does not start: %w", s.Name, err)
+			return "", fmt.Errorf("%s failed to start: %w", s.Name, err)
 		case moved-before >= minWorkBytes:
 			since, workedAt = time.Now(), time.Now()
 			total += moved - before
 			progress.Update(total, 0)
 		case time.Since(workedAt) > startLimit:
-			return "", fmt.Errorf("%s has not begun to serve, and has done nothing for %v", s.Name, startLimit)
+			return "", fmt.Errorf("%s is not ready, and has made no progress for %v", s.Name, startLimit)
 		case waiting == "":
 			since = time.Now()
 		case mayWait && time.Since(since) > shortWait:
 			return waiting, nil
 		case time.Since(since) > longWait:
-			return "", fmt.Errorf("%s does not serve: it waits %s", s.Name, waiting)
+			return "", fmt.Errorf("%s is not ready: it is waiting %s", s.Name, waiting)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func (c *Change) makeDataFolder(ctx context.Context, dir string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w: the service needs a folder of its own, on a file system with owners such as ext4", err)
+		return fmt.Errorf("%w: the service needs its own directory, on a file system with owners, such as ext4", err)
 	}
 	for top := dir; err == nil && top != "/" && backup.IsOnSameDisk(top, dir); top = filepath.Dir(top) {
 		err = safefile.SyncDir(top)
@@ -100,13 +100,14 @@ func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
 	}
 	used, _ := filepath.Glob(filepath.Join(dir, "cluster-*"))
 	if owner, _ := safefile.OwnerOf(dir); len(used) > 0 && owner != nil && owner.UID != service.UID && !canWrite() {
-		return fmt.Errorf("the service's user has the ID %d, with which other boards write to %s. Stop limpet, change "+
-			"the ID with usermod -u, and give that user its files in /etc/limpet and /var/lib/limpet*", owner.UID, dir)
+		return fmt.Errorf("the service's user has the ID %d, which other nodes use to write to %s. Stop limpet, "+
+			"change the ID with usermod -u, and chown that user's files in /etc/limpet and /var/lib/limpet*",
+			owner.UID, dir)
 	}
 	if !canWrite() {
-		return fmt.Errorf("%s exists, and the service's user may write to it. Boards that share it need the same "+
-			"ID for that user. Mount its disk, and run here, or on the server for NFS with root_squash: "+
-			"install -d -o %s -m 700 FOLDER", dir, uid)
+		return fmt.Errorf("%s exists, and the service's user may write to it. Nodes that share it need the same ID "+
+			"for that user. Mount its disk, and run this here (for NFS with root_squash, on the NFS server): "+
+			"install -d -o %s -m 700 DIR", dir, uid)
 	}
 	switch disks.Of(dir).Compare(disks.Of(c.next.DataDir)) {
 	case disks.SameDisk:

@@ -83,10 +83,10 @@ func (c installation) makeToken(o Options) {
 	}
 	c.token = trust.GenerateToken()
 	if !o.DryRun {
-		c.say("making the cluster's token")
+		c.say("generating the cluster's token")
 	}
 	if next.BootstrapExpect > 1 && installer("SUDO_USER") != "" {
-		c.warn("no LIMPET_TOKEN has arrived, and sudo drops variables. That is right on the first board only")
+		c.warn("LIMPET_TOKEN is not set (sudo drops variables). All nodes except the first need it")
 	}
 }
 
@@ -107,12 +107,12 @@ func (c installation) checkIdentity() error {
 	isGiven := c.token != "" || slices.Contains(c.named, "token-file")
 	switch {
 	case installer("DROPPED_TOKEN") != "" && c.before == nil && !isGiven:
-		return errors.New("without LIMPET_TOKEN, this board would not get the cluster's token")
+		return errors.New("without LIMPET_TOKEN, this node would not get the cluster's token")
 	case installer("IMAGE") == "":
 	case isGiven || installer("RESTORE_FROM") != "":
-		return errors.New("--image takes no token and no restore: give these to each board later")
+		return errors.New("--image cannot be combined with a token or a restore: do that on each node later")
 	case exists(c.old.TokenFile) || hasMember(c.old.DataDir) || hasMember(c.dataDir()):
-		return errors.New("this machine has a token or a member, which each card of the image would have: " +
+		return errors.New("this machine has a token or a member, which every copy of the image would share: " +
 			"uninstall limpet first")
 	}
 	return nil
@@ -126,8 +126,8 @@ func (c installation) checkRestore() error {
 	}
 	for _, dir := range []string{c.old.DataDir, c.dataDir()} {
 		if id, _ := datadir.ReadIdentity(dir); from != "" && hasMember(dir) && !id.Restoring {
-			return fmt.Errorf("%s has the data of a member. To keep the data, leave out --restore-from. "+
-				"To replace it, run %s-uninstall.sh first", dir, c.serviceName())
+			return fmt.Errorf("%s contains a member's data. To keep the data, omit --restore-from. To replace it, "+
+				"run %s-uninstall.sh first", dir, c.serviceName())
 		}
 	}
 	return nil
@@ -145,7 +145,7 @@ func (c installation) checkDisk(key, dir, old string) error {
 		sign = fileutil.EmptyInMnt
 	}
 	if at := fileutil.MissingMount("/", dir, sign); at != "" && isUnprepared(dir) {
-		remedy := "mount it, or give another folder"
+		remedy := "mount it, or use another directory"
 		if fileutil.MissingMount("/", dir, fileutil.InFstab) == "" { // a new directory does not overrule fstab
 			remedy += ", or create " + dir + " yourself"
 		}
@@ -157,8 +157,9 @@ func (c installation) checkDisk(key, dir, old string) error {
 	hasLostData := c.Service != nil && !hasMember(c.old.DataDir) && installer("RESTORE_FROM") == ""
 	mayBeElsewhere := fileutil.IsOnRootMount("/", dir) || hasMember(c.defaultDataDir())
 	if hasLostData && isUnprepared(dir) && mayBeElsewhere && dir != c.defaultDataDir() {
-		return fmt.Errorf("the member's data is not in %s: mount its disk, or give --data-dir the folder that has it. "+
-			"To begin without the data, first run as root: install -d -m 700 -o %s -g %[2]s %[1]s", dir, c.Service.User)
+		return fmt.Errorf("the member's data is not in %s: mount its disk, or set --data-dir to the directory that "+
+			"has it. To start without the data, first run as root: install -d -m 700 -o %s -g %[2]s %[1]s",
+			dir, c.Service.User)
 	}
 	return nil
 }

@@ -32,9 +32,9 @@ func (r *run) apply(ctx context.Context) error {
 	err := r.write(ctx)
 	if err != nil && r.differs {
 		if undoErr := r.undo(context.WithoutCancel(ctx), putBack); undoErr != nil {
-			return fmt.Errorf("%w\nGoing back has failed, too; run limpet doctor: %w", err, undoErr)
+			return fmt.Errorf("%w\nThe rollback also failed; run limpet doctor: %w", err, undoErr)
 		}
-		err = fmt.Errorf("%w\nThe old settings are back", err)
+		err = fmt.Errorf("%w\nThe old settings were restored", err)
 	}
 	if r.removeOld != nil {
 		if err := r.removeOld(); err != nil {
@@ -42,8 +42,8 @@ func (r *run) apply(ctx context.Context) error {
 		}
 	}
 	if err == nil && r.differs && r.wasRunning && !r.Restart && !r.ByInstaller {
-		_, _ = fmt.Fprintln(r.warnings, "limpet: the member keeps its old settings until a restart. "+
-			"Only a change that is made with --restart is undone if the member does not serve")
+		_, _ = fmt.Fprintln(r.warnings, "limpet: the member keeps its old settings until a restart. Without "+
+			"--restart, a change is not rolled back if the member then fails to start")
 	}
 	return err
 }
@@ -79,7 +79,7 @@ func (r *run) commit() error {
 // undo moves the data back instead of using the old copy, since the member may have voted or stored entries.
 func (r *run) undo(ctx context.Context, putBack func() error) error {
 	if r.hasStopped {
-		r.say("going back to the old settings")
+		r.say("rolling back to the old settings")
 	}
 	if err := r.switchTo(ctx, r.paths, r.oldPaths, r.removeOld != nil, putBack); err != nil || !r.hasStopped {
 		return err
@@ -157,9 +157,9 @@ func (r *run) restart(ctx context.Context, mayWait bool) error {
 	r.say("starting %s", r.Service.Name)
 	waiting, err := r.Service.restart(ctx, mayWait)
 	if err == nil && waiting != "" {
-		r.say("%s runs, but does not serve yet: it waits %s", r.Service.Name, waiting)
+		r.say("%s is running, but not ready yet: it is waiting %s", r.Service.Name, waiting)
 	} else if err == nil {
-		r.say("%s serves", r.Service.Name)
+		r.say("%s is ready", r.Service.Name)
 	}
 	return err
 }

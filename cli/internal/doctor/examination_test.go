@@ -60,7 +60,7 @@ func TestK3s(t *testing.T) {
 	m.want(1, "warning [k3s-cut-off]: k3s cannot use https://", "`limpet k3s-config --force --out "+root)
 
 	m.write("k3s.yaml.d/limpet.yaml", "datastore-endpoint: http://"+m.client)
-	m.want(works, "ok: The settings of k3s fit", "![k3s-wastes-writes]")
+	m.want(works, "ok: The k3s settings match", "![k3s-wastes-writes]")
 	member.Put("/registry/masterleases/127.0.0.1", "")
 	m.want(works, "note [k3s-wastes-writes]", "`limpet k3s-config --force --single-server --out ")
 	m.write("k3s.yaml", "kube-controller-manager-arg: [leader-elect=false]\nkube-scheduler-arg: [leader-elect=false]\n"+
@@ -93,7 +93,8 @@ func TestK3sDataIsMovedAndClosed(t *testing.T) {
 	m.write("k3s/server/db/state.db", "rows")
 	for _, old := range []string{"data-dir: " + root + "/k3s", "datastore-endpoint: postgres://u:hunter2@db/k3s"} {
 		m.write("k3s.yaml", old)
-		m.want(1, "warning [k3s-begins-empty]", "`limpet k3s setup`", "!k3s fit", "!hunter2", "![kubernetes-open]")
+		m.want(1, "warning [k3s-begins-empty]", "`limpet k3s setup`", "!k3s settings match",
+			"!hunter2", "![kubernetes-open]")
 	}
 	member.Put("/registry/secrets/shop/key", "")
 	m.want(1, "warning [kubernetes-open]", "`limpet k3s setup`", "![k3s-begins-empty]")

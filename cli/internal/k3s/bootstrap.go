@@ -84,7 +84,7 @@ func (b Bootstrap) files(token []byte) (files map[string]bootstrapFile) {
 func (d Datastore) RestoreWarning(database string) string {
 	b, err := ReadBootstrap(database)
 	if err != nil {
-		return "it is not known whether k3s can start on this data: " + err.Error()
+		return "cannot check whether k3s can start on this data: " + err.Error()
 	}
 	const guide = "; see limpet help backup"
 	folder := filepath.Dir(d.TokenFile())
@@ -96,7 +96,7 @@ func (d Datastore) RestoreWarning(database string) string {
 			d.TokenFile() + guide
 	default:
 		return fmt.Sprintf("k3s will not start: this data needs another token, as after k3s token rotate. On each "+
-			"server, put the token of that time into %s/token and into k3s's settings, and move %[1]s/cred away",
+			"server, put the earlier token into %s/token and into k3s's settings, and move %[1]s/cred away",
 			folder) + guide
 	}
 	if d.HasNewerKeys(b, token) {

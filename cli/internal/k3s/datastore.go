@@ -199,7 +199,7 @@ func (d Datastore) tlsConfig() (*tls.Config, error) {
 		}
 		cfg.RootCAs = x509.NewCertPool()
 		if !cfg.RootCAs.AppendCertsFromPEM(data) {
-			return nil, fmt.Errorf("datastore-cafile: %s holds no certificate in PEM", d.CA)
+			return nil, fmt.Errorf("datastore-cafile: %s contains no PEM certificate", d.CA)
 		}
 	}
 	if d.Cert == "" && d.Key == "" {

@@ -91,8 +91,8 @@ func SetLeaseVariables(add bool) (warnings []string, err error) {
 	own := regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(block), "\n", `[ \t]*(\r?\n|$)`))
 	text := own.ReplaceAllString(string(old), "")
 	if other := fileWithLeaseVariables(root, file, text); other != "" {
-		warnings = []string{other + " has settings of your own for CATTLE_ELECTION_; they were left as they are. " +
-			"With several servers, a long lease delays the takeover by another one"}
+		warnings = []string{other + " has your own CATTLE_ELECTION_ settings; they were not changed. With several " +
+			"servers, a long lease delays failover"}
 	} else if add && text != "" {
 		text = strings.TrimSuffix(text, "\n") + "\n" + block
 	} else if add {

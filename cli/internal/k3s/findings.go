@@ -43,11 +43,11 @@ func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.Lis
 	d.Endpoint = local[0].String()
 	if old := WithoutOwnFile().LeftBehind(m); old.Kind != "" {
 		if has, err := d.HasObjects(ctx); err == nil && !has {
-			text := "k3s has its data in " + old.String() + ", but is set to use limpet, where it would begin empty."
+			text := "k3s has its data in " + old.String() + ", but is set to use limpet, where it would start empty."
 			return finding.List{finding.K3sBeginsEmpty.New(text)}, Data{}
 		}
 	}
-	list := finding.List{finding.K3sConnects.New("The settings of k3s fit this member.")}
+	list := finding.List{finding.K3sConnects.New("The k3s settings match this member.")}
 	// This is nil if k3s has no certificate. Problems has reported files that cannot be read.
 	files, _ := certs.Open(certs.Config{Files: certs.Files{Cert: d.Cert, Key: d.Key, TrustedCA: d.CA}})
 	files.VisitExpiries(func(e certs.Expiry) {
@@ -55,7 +55,7 @@ func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.Lis
 	})
 	data, err := d.ReadData(ctx, d.listKeys)
 	if err != nil {
-		return append(list, finding.K3sRuns.Unknown().New("The data of k3s could not be read.")), Data{}
+		return append(list, finding.K3sRuns.Unknown().New("The k3s data could not be read.")), Data{}
 	}
 	health := d.health(data, s)
 	if finding.K3sWrongToken.Matches(health) {
@@ -63,7 +63,7 @@ func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.Lis
 	}
 	elects := slices.ContainsFunc(electionLists, func(name string) bool { return !d.election(name).off })
 	if elects && len(data.Alive) == 1 && len(data.Servers) < 2 {
-		text := "k3s has one server, but holds leader elections. They are most of what an idle k3s writes."
+		text := "k3s has one server, but runs leader elections. They cause most writes of an idle k3s."
 		waste := finding.K3sWastesWrites.New(text)
 		if d.file == d.ownFile() { // another file has other settings, which --out would replace
 			waste.Command = "limpet k3s-config --force --single-server --out " + d.file
@@ -83,7 +83,7 @@ func (d Datastore) health(data Data, s State) finding.Finding {
 	case d.isOffOnPurpose(s):
 		return finding.K3sStopped.At(finding.Note).Advise("").New("The k3s service is disabled.")
 	case d.HasServer() && s.IsRoot && d.IsLockedOut(data):
-		return finding.K3sWrongToken.New("k3s cannot start here: its token or its keys do not fit the cluster's data.")
+		return finding.K3sWrongToken.New("k3s cannot start here: its token or keys do not match the cluster's data.")
 	case d.HasServer() && !s.Runs:
 		return finding.K3sStopped.Run(d.command("start")).New("The k3s service is stopped.")
 	case cmp.Or(d.apiServerArg("endpoint-reconciler-type"), "lease") != "lease":
@@ -91,7 +91,7 @@ func (d Datastore) health(data Data, s State) finding.Finding {
 	case !isAlive:
 		return finding.K3sDown.Run(d.command("restart")).New("k3s runs, but its API server does not write to limpet.")
 	}
-	return finding.K3sRuns.New("The API server of k3s on this machine is alive.")
+	return finding.K3sRuns.New("The k3s API server on this machine is running.")
 }
 
 func (d Datastore) isOffOnPurpose(s State) bool { return d.HasServer() && !s.Runs && !s.StartsAtBoot }
@@ -108,7 +108,7 @@ func (d Datastore) elsewhereFindings(m Member, s State) finding.List {
 	kind, text := finding.K3sElsewhere, "k3s is not set to use limpet."
 	switch {
 	case d.IsElsewhere(m):
-		text = "k3s has its data in " + d.Source(m).String() + ", so limpet and its backup lack it."
+		text = "k3s has its data in " + d.Source(m).String() + ", so it is neither in limpet nor in limpet's backup."
 	case m.Config == nil || !m.Config.K3s || d.IsAgent() || d.ForLimpet:
 		return nil
 	case !d.HasServer():

@@ -42,14 +42,14 @@ func checkHandshake(ctx context.Context, member *server.Config, client *tls.Conf
 	memberErr := <-refusal
 	switch {
 	case errors.As(clientErr, new(x509.UnknownAuthorityError)):
-		return errors.New("k3s does not trust the member's certificate: " +
-			"its datastore-cafile is not set, or is from another authority or an earlier token")
+		return errors.New("k3s does not trust the member's certificate: its datastore-cafile is not set, or is from " +
+			"another CA or an earlier token")
 	case errors.As(clientErr, new(*tls.CertificateVerificationError)):
 		return fmt.Errorf("k3s does not trust the member's certificate (%w)", clientErr)
 	case memberErr == nil, ctx.Err() != nil:
 		return nil
 	case len(client.Certificates) == 0:
-		return errors.New("the member asks for a client certificate, and k3s has no datastore-certfile")
+		return errors.New("the member requires a client certificate, but k3s has no datastore-certfile")
 	}
 	return fmt.Errorf("the member does not accept k3s's datastore-certfile (%w)", memberErr)
 }

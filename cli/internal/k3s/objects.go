@@ -37,7 +37,7 @@ func (d Datastore) read(ctx context.Context, r *pb.RangeRequest) (keys []*mvccpb
 	if err != nil {
 		return nil, err
 	}
-	err = errors.New("it has no URL with etcd's API")
+	err = errors.New("it has no etcd URL")
 	for _, e := range parseEndpoints(strings.Split(d.Endpoint, ",")) {
 		if keys, err = readKeys(ctx, e, client, r); err == nil {
 			break

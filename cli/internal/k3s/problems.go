@@ -49,10 +49,10 @@ func (d Datastore) Problems(ctx context.Context, m Member) []string {
 		return []string{fmt.Sprintf("k3s cannot read its settings: %v; correct that file", d.invalid)}
 	case len(all) == 0: // the value is not shown, since that of a database has a password
 		file := cmp.Or(d.file, OwnFile())
-		return []string{fmt.Sprintf("k3s does not use limpet: %s has no datastore-endpoint with a URL of limpet; %s",
+		return []string{fmt.Sprintf("k3s does not use limpet: %s has no datastore-endpoint with a limpet URL; %s",
 			file, "correct or remove that setting, and restart k3s")}
 	case d.ownEtcd() != "":
-		return []string{fmt.Sprintf("k3s does not use limpet: it starts its own etcd as long as %s exists; %s",
+		return []string{fmt.Sprintf("k3s does not use limpet: it starts its embedded etcd as long as %s exists; %s",
 			d.ownEtcd(), "see limpet help k3s-move")}
 	}
 	var problems []string
@@ -129,10 +129,10 @@ func (m Member) leadsElsewhere(ctx context.Context, e endpoint) bool {
 // remedy returns how to give k3s settings that work.
 func (d Datastore) remedy(m Member) string {
 	if m.Config != nil && m.Config.ClientTLS.Cert != "" {
-		return "give k3s an endpoint and files that fit the member's --cert-file (limpet k3s-config --help), and restart it"
+		return "give k3s an endpoint and files for the member's --cert-file (limpet k3s-config --help), and restart it"
 	}
 	if d.file == "" {
-		return "without its flags for endpoints and files, limpet k3s-config uses the settings of the member"
+		return "omit the endpoint and file flags, so that limpet k3s-config uses the member's settings"
 	}
 	flags := "--force"
 	if d.SingleServer() {
@@ -152,7 +152,7 @@ func (m Member) checkSettings(ctx context.Context, e endpoint, client *tls.Confi
 	}
 	serves := func(listener endpoint) bool { return e.reaches(listener) && e.Scheme == listener.Scheme }
 	if !slices.ContainsFunc(m.listeners(), serves) {
-		return fmt.Errorf("the member's settings have only %s", strings.Join(m.Config.ListenClientURLs, ", "))
+		return fmt.Errorf("the member is set to listen only on %s", strings.Join(m.Config.ListenClientURLs, ", "))
 	}
 	if !e.usesTLS() {
 		return nil
@@ -173,7 +173,7 @@ func (m Member) checkAuth(ctx context.Context, e endpoint, client *tls.Config) e
 	switch {
 	case m.Running && isConnectionError(err):
 		return fmt.Errorf("the connection fails (%s); start limpet, or restart it if its settings have changed, %s",
-			rpctypes.ErrorDesc(err), "and compare them with those of k3s")
+			rpctypes.ErrorDesc(err), "and compare them with the k3s settings")
 	case err != nil, !state.Enabled && !m.EnablesAuth:
 		return nil
 	}
@@ -187,8 +187,8 @@ func (m Member) checkAuth(ctx context.Context, e endpoint, client *tls.Config) e
 	user, err := users.UserGet(ctx, &pb.AuthUserGetRequest{Name: name})
 	switch {
 	case errors.Is(rpctypes.Error(err), rpctypes.ErrUserNotFound):
-		return fmt.Errorf("with authentication, it needs the user %[1]s, whom its certificate names; "+
-			"run limpet etcdctl user add %[1]s --no-password, and %[2]s", name, grant)
+		return fmt.Errorf("with authentication, it needs the user %[1]s, which its certificate names; run limpet "+
+			"etcdctl user add %[1]s --no-password, and %[2]s", name, grant)
 	case errors.Is(rpctypes.Error(err), rpctypes.ErrUserEmpty):
 		return errors.New("with authentication, the member must run with --client-cert-auth; set that, and restart limpet")
 	case err == nil && !slices.Contains(user.Roles, "root"):

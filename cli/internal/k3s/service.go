@@ -45,7 +45,7 @@ func readService(root, name string) service {
 	if i := slices.IndexFunc(args, func(arg string) bool { return arg == "server" || arg == "agent" }); i > 0 {
 		s.program, s.isAgent, s.flags = args[0], args[i] == "agent", parseFlags(args[i+1:], s.file)
 	} else if slices.ContainsFunc(args, func(arg string) bool { return movesData(root + arg) }) {
-		s.err = fmt.Errorf("the flags of k3s are not known: let %s run k3s server directly", s.file)
+		s.err = fmt.Errorf("cannot determine the k3s flags: change %s to run k3s server directly", s.file)
 	}
 	return s
 }

@@ -43,7 +43,7 @@ func (d Datastore) CheckSingleServer(ctx context.Context) (warnings []string, er
 	case err != nil:
 		return []string{"could not check that only one API server uses the store: " + rpctypes.ErrorDesc(err)}, nil
 	case len(running) > 1:
-		return nil, fmt.Errorf("%d API servers use the store (%s), and they need leader elections; leave out "+
+		return nil, fmt.Errorf("%d API servers use the store (%s), and they need leader elections; omit "+
 			"--single-server, or stop all but one and wait 15 s", len(running), strings.Join(running, ", "))
 	case len(running) == 1 && !d.IsAlive(Data{Alive: running}):
 		return []string{"an API server with the address " + running[0] + " uses the store; " +
@@ -90,8 +90,8 @@ func (d Datastore) ElectionWarnings(wantOff bool) (warnings []string) {
 	for _, list := range slices.Concat(electionLists, olderElectionLists) {
 		switch e := d.election(list); {
 		case wantOff && !e.off && slices.Contains(electionLists, list):
-			warnings = append(warnings, fmt.Sprintf("an election stays on, since %s is read later and sets %s; "+
-				"there, write %[2]s+ as the key, and leave out leader-elect", e.file, list))
+			warnings = append(warnings, fmt.Sprintf("an election stays on, since %s is read later and sets %s; in "+
+				"that file, write %[2]s+ as the key, and omit leader-elect", e.file, list))
 		case !wantOff && e.off:
 			warnings = append(warnings, fmt.Sprintf("an election stays off, since %s has leader-elect=false in %s; "+
 				"remove that before you add a second server", e.file, list))

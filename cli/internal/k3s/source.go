@@ -77,7 +77,7 @@ func ReadsFile(file string) bool {
 func (d Datastore) CheckService() error {
 	for _, flag := range d.service.flags {
 		if strings.HasPrefix(flag.name, "datastore-") {
-			return fmt.Errorf("%s has --%s, which wins over limpet's settings; move that setting into %s",
+			return fmt.Errorf("%s has --%s, which overrides limpet's settings; move that setting into %s",
 				flag.file, flag.name, d.configFile)
 		}
 	}

@@ -22,12 +22,12 @@ import (
 func addNodeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "add-node", Usage: "print the command that adds a k3s server or agent",
-		Description: "Run it on a k3s server, and its output on the new machine. The output has secret tokens.\n" +
+		Description: "Run this on a k3s server, and its output on the new machine. The output has secret tokens.\n" +
 			"A new server then prints the command that installs k3s, with the cluster's version and flags.\n\n" +
 			"    sudo limpet k3s add-node\n" +
 			"    sudo limpet k3s add-node --replace board2",
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "agent", Usage: "the new machine only runs pods, and gets no limpet"},
+			&cli.BoolFlag{Name: "agent", Usage: "add an agent, which only runs pods and does not get limpet"},
 			&cli.StringFlag{Name: "replace",
 				Usage: "delete the Node of the lost member `NAME`, so that k3s accepts that hostname again"},
 			printer.OutputFlag(),
@@ -50,7 +50,7 @@ func addNode(c *cli.Context, _ []string) error {
 	}
 	token := b.findToken(data)
 	if token == "" || !b.hasK3s || len(data.Bootstrap) == 0 {
-		return errors.New("no k3s server on this machine has the cluster's token: run the command on one that works")
+		return errors.New("no k3s server on this machine has the cluster's token: run the command on a working server")
 	}
 	ch, err := change.Begin(b.file, io.Discard, io.Discard)
 	if err != nil {
@@ -93,7 +93,7 @@ func (b *board) deleteNode(data k3s.Data, name string) error {
 	isServer := slices.ContainsFunc(data.Servers, func(s k3s.Server) bool { return strings.EqualFold(s.Name, name) })
 	switch {
 	case i >= 0 && b.report.Members[i].Answers, name == b.store.NodeName():
-		return fmt.Errorf("%s still runs: switch it off first. Nothing was changed", name)
+		return fmt.Errorf("%s is still running: switch it off first. Nothing was changed", name)
 	case i < 0 && !isServer:
 		return fmt.Errorf("no member and no k3s server is named %q: see limpet status. Nothing was changed", name)
 	case !isServer:

@@ -30,7 +30,7 @@ func (b *board) nextCommands(ctx context.Context) (lines []string, err error) {
 			return nil, err
 		}
 		line, err := now.joinLine(ch, printer.IsTerminal(os.Stdout))
-		return append(lines, "Move each other server with this line; limpet token show prints its secret token:",
+		return append(lines, "Migrate each other server with this command; limpet token show prints the secret token:",
 			indented(line)), err
 	}
 	if b.hasK3s || b.store.IsAgent() {
@@ -47,7 +47,7 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 		return nil, err
 	}
 	if b.isWaiting() && !b.waitsForFounders() {
-		return []string{"When limpet has joined, this prints how to install k3s: sudo limpet k3s setup"}, nil
+		return []string{"When limpet has joined, run this to get the k3s install command: sudo limpet k3s setup"}, nil
 	}
 	install := k3s.Install{Token: b.findToken(data), ShowsSecrets: printer.IsTerminal(os.Stdout)}
 	line, lines := b.store.InstallLine(data, install)
@@ -58,7 +58,7 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 	}
 	file, err := k3s.KeepVariables()
 	if file != "" {
-		lines = append(lines, "The variables of k3s are now in "+file+", which its installer does not overwrite.")
+		lines = append(lines, "The k3s variables are now in "+file+", which its installer does not overwrite.")
 	}
 	for _, s := range data.Servers {
 		switch isOwn := s.Name == b.store.NodeName(); {
@@ -74,7 +74,7 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 	}
 	title := "Now install k3s:"
 	if b.isWaiting() {
-		title = "When limpet runs on all boards, install k3s on each, with the same flags:"
+		title = "When limpet runs on all nodes, install k3s on each, with the same flags:"
 	}
 	return append(lines, title, indented(line)), err
 }

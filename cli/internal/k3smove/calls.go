@@ -55,7 +55,7 @@ func (b *board) limpet(ctx context.Context, out io.Writer, args ...string) error
 	cmd := command(ctx, thisProgram, args...)
 	cmd.Stdout, cmd.Stderr = out, b.c.App.ErrWriter
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("limpet %s has failed: %w", args[0], err)
+		return fmt.Errorf("limpet %s failed: %w", args[0], err)
 	}
 	return nil
 }

@@ -18,12 +18,11 @@ import (
 	"limpet/internal/fileutil"
 )
 
-const description = `Finds where k3s has its data, shows a plan, and asks. Then it stops k3s, copies the
-data, closes limpet's client port with TLS and certificates, and starts k3s on limpet.
-Pods go on running. If k3s does not become ready, the command puts everything back.
-After a power cut, run it again. On a new board, run it before you install k3s: it
-prints that command, with the cluster's token, version and flags. If it cannot find the
-k3s token, give it in K3S_TOKEN or K3S_TOKEN_FILE.
+const description = `Finds the k3s data, shows a plan, and asks for confirmation. Then it stops k3s, copies the data,
+enables mutual TLS on limpet's client port, and starts k3s on limpet. Pods keep running.
+If k3s does not become ready, the command rolls everything back. After a power cut, run it again.
+On a new node, run it before you install k3s: it prints the install command, with the cluster's
+token, version and flags. If it cannot find the k3s token, set K3S_TOKEN or K3S_TOKEN_FILE.
 
     sudo limpet k3s setup
     sudo limpet k3s setup --undo
@@ -32,14 +31,14 @@ install.sh --k3s runs it. limpet help k3s-move has the steps for several k3s ser
 
 // Command returns limpet k3s.
 func Command() *cli.Command {
-	const usage = "make this board's member the datastore of k3s, and close its port"
+	const usage = "make the local member the k3s datastore, and require client certificates"
 	return &cli.Command{Name: "k3s", Usage: usage, Subcommands: []*cli.Command{{
 		Name: "setup", Usage: usage, Description: description,
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
+			&cli.BoolFlag{Name: "yes", Usage: "do not ask for confirmation"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
-			&cli.BoolFlag{Name: "undo", Usage: "go back to the datastore and the settings from before"},
-			&cli.BoolFlag{Name: "no-import", Usage: "limpet has the data already, from limpet import or another board"},
+			&cli.BoolFlag{Name: "undo", Usage: "roll back to the previous datastore and settings"},
+			&cli.BoolFlag{Name: "no-import", Usage: "limpet already has the data, from limpet import or another node"},
 			&cli.DurationFlag{Name: "timeout", Value: 5 * time.Minute,
 				Usage: "how long k3s may take to become ready; each MB of data adds a second to the default"},
 			printer.OutputFlag(),
@@ -80,7 +79,7 @@ func run(c *cli.Context, _ []string) error {
 	}
 	defer func() { _ = lock.Close() }()
 	if fileutil.TryLock(lock) != nil {
-		return errors.New("another limpet k3s setup runs: wait until it has ended")
+		return errors.New("another limpet k3s setup is running: wait until it finishes")
 	}
 	b, err := examine(c)
 	if err != nil {

@@ -72,7 +72,7 @@ func (b *board) etcdStatus(ctx context.Context, url string) *pb.StatusResponse {
 func (b *board) findOtherEtcds(ctx context.Context) error {
 	var list pb.MemberListResponse
 	if err := b.askEtcd(ctx, localEtcd, &list, "member", "list"); err != nil {
-		return fmt.Errorf("%w: %w; start k3s here and on most of the servers", errEtcdSilent, err)
+		return fmt.Errorf("%w: %w; start k3s here and on a majority of the servers", errEtcdSilent, err)
 	}
 	b.otherEtcds = nil
 	voters := slices.DeleteFunc(list.Members, (*pb.Member).GetIsLearner)
@@ -90,8 +90,9 @@ func (b *board) findOtherEtcds(ctx context.Context) error {
 	}
 	slices.Sort(surplus)
 	if spare := len(voters) / 2; len(surplus) > spare {
-		return fmt.Errorf("the embedded etcd would take writes after the copy. First run this only on %s:\n\n"+
-			"    sudo %s\n\nThen run sudo limpet k3s setup here", strings.Join(surplus[spare:], " and "),
+		return fmt.Errorf("the embedded etcd would still accept writes after the copy. First run this only on %s:\n\n"+
+			"    sudo %s\n\n"+
+			"Then run sudo limpet k3s setup here", strings.Join(surplus[spare:], " and "),
 			change.DisableCommand("k3s"))
 	}
 	return nil
@@ -134,14 +135,14 @@ func (b *board) etcdFile(ctx context.Context, temp string) (string, error) {
 // checkEtcdStands notices a member that has been started meanwhile, or that only this machine cannot reach.
 func (b *board) checkEtcdStands(ctx context.Context) error {
 	if len(b.otherEtcds) > 0 && b.askEtcd(ctx, b.otherEtcds[0].url, nil, "get", "health") == nil {
-		return errors.New("the other servers still have a quorum, so the copy may be old")
+		return errors.New("the other servers still have a quorum, so the copy may be outdated")
 	}
 	return nil
 }
 
 // checkMovedData is step 4.
 func (b *board) checkMovedData(ctx context.Context) error {
-	const orLose = "To give up the data of this server, run limpet k3s setup --no-import"
+	const orLose = "To discard this server's data, run limpet k3s setup --no-import"
 	if err := b.awaitMember(ctx); err != nil {
 		return err
 	}
@@ -150,8 +151,8 @@ func (b *board) checkMovedData(ctx context.Context) error {
 		return err
 	}
 	if !b.store.BelongsTo(data.Bootstrap) {
-		return errors.New("limpet does not have the k3s cluster of this server: move its first server without " +
-			"--join. " + orLose)
+		return errors.New("limpet does not have this server's k3s cluster: migrate the first " +
+			"server without --join. " + orLose)
 	}
 	// Under this name, the file is read without the log, whose last entries have had no quorum.
 	link := b.store.ServerFile("db/limpet-check")
@@ -164,7 +165,7 @@ func (b *board) checkMovedData(ctx context.Context) error {
 	id, _ := datadir.ReadIdentity(b.member.Config.DataDir) // without it, every revision is newer
 	if err == nil && own > id.Site.FirstRevision {
 		return fmt.Errorf("the embedded etcd has revision %d, but limpet's copy is of revision %d. To keep the newer "+
-			"writes, run limpet k3s setup --undo on the moved servers, and begin again. %s",
+			"writes, run limpet k3s setup --undo on the migrated servers, and start again. %s",
 			own, id.Site.FirstRevision, orLose)
 	}
 	return err

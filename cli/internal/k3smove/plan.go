@@ -32,31 +32,31 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	if err := b.checkTask(ctx, t); err != nil {
 		return p, err
 	}
-	p.addIf(len(b.otherEtcds) > 0, "let another server lead the embedded etcd", b.handOverEtcd)
-	p.addIf(b.hasK3s, "stop k3s (pods go on running)", stopK3s)
-	p.addIf(t.imports, "copy the data into limpet, and compare both sides",
+	p.addIf(len(b.otherEtcds) > 0, "transfer leadership of the embedded etcd to another server", b.handOverEtcd)
+	p.addIf(b.hasK3s, "stop k3s (pods keep running)", stopK3s)
+	p.addIf(t.imports, "copy the data into limpet, and verify the copy",
 		func(ctx context.Context) error { return b.importData(ctx, t.settings) })
 	restarts := len(t.settings) > 0 || t.imports || b.isResumed() || !b.member.Running
-	p.addIf(restarts, "start limpet with a port that only root and k3s can use",
+	p.addIf(restarts, "start limpet with mutual TLS, so that only root and k3s can connect",
 		func(ctx context.Context) error { return b.startMember(ctx, t.settings) })
-	p.addIf(t.follows, "confirm that limpet has all data of this server", b.checkMovedData)
+	p.addIf(t.follows, "confirm that limpet has all of this server's data", b.checkMovedData)
 	text := "write " + k3s.OwnFile()
 	if t.single {
 		text += ", for one server without leader elections"
 	}
 	// An agent reads the same files as a server, and does not start with a server's settings.
 	p.addIf(!b.store.IsAgent(), text, func(ctx context.Context) error { return b.switchK3s(ctx, t.single) })
-	p.addIf(t.unlocks, "give k3s the cluster's token and keys, if it has others", b.unlockK3s)
+	p.addIf(t.unlocks, "give k3s the cluster's token and keys, if its own differ", b.unlockK3s)
 	starts := b.hasK3s && (t.from.Kind != "" || !b.waitsForFounders())
-	p.addIf(starts, "start k3s and find its objects", b.startOnMember)
+	p.addIf(starts, "start k3s and check that it sees its objects", b.startOnMember)
 	p.addIf(t.from.Kind == k3s.OwnEtcd && !t.follows, "remove the etcd role from the nodes", b.releaseNodes)
 	switch {
 	case starts && b.report.Backup == nil && b.member.Config.Backup.Place == "" && !t.follows:
-		p.Next = []string{"k3s runs on limpet. Next, make a backup: sudo limpet backup enable PLACE"}
+		p.Next = []string{"k3s runs on limpet. Next, enable the backup: sudo limpet backup enable PLACE"}
 	case starts:
 		p.Next = []string{"k3s runs on limpet."}
 	case b.hasK3s:
-		p.Next = []string{"When limpet runs on all boards, start the service k3s."}
+		p.Next = []string{"When limpet runs on all nodes, start the k3s service."}
 	}
 	return p, b.remember(ctx, t)
 }
@@ -97,10 +97,12 @@ func (b *board) findTask(ctx context.Context) (t *task, found string, err error)
 	case moves:
 		return t, fmt.Sprintf("k3s has its data in %v.%s", t.from, b.whatEnds(t.from)), nil
 	case isSetUp && !isLockedOut && (b.store.IsAgent() || uses && b.settingsFit(ctx, t.single)):
-		return nil, "limpet is set up for k3s, and its port is closed. The setup has nothing to do.", nil
+		return nil, "limpet is already set up for k3s, and requires client certificates. The setup has nothing to do.",
+			nil
 	case hasRun && !keeps && len(data.Bootstrap) == 0 && (!uses || !b.isWaiting() && b.lacksObjects(ctx)):
-		return nil, "", fmt.Errorf("k3s has run on this board, but neither %s nor limpet has its data; mount its "+
-			"disk, or see limpet restore --help. To go on without that data, add --no-import", b.store.ServerFile("db"))
+		return nil, "", fmt.Errorf("k3s has run on this machine, but neither %s nor limpet has its data; mount its "+
+			"disk, or see limpet restore --help. To continue without that data, add --no-import",
+			b.store.ServerFile("db"))
 	case uses:
 		return t, "k3s is set to use limpet.", nil
 	}
@@ -117,11 +119,12 @@ func (b *board) settingsFit(ctx context.Context, single bool) bool {
 func (b *board) whatEnds(from k3s.Source) string {
 	switch {
 	case from.Kind == k3s.SQLite:
-		return " That file gets the suffix " + movedSuffix + ": end any job that copies it."
+		return " That file gets the suffix " + movedSuffix + ": stop any job that copies it."
 	case from.Kind == k3s.OwnEtcd && b.store.Value("etcd-s3") == "true":
-		return " Its etcd snapshots end, also those of etcd-s3: limpet backup enable s3://BUCKET/FOLDER replaces them."
+		return " Its etcd snapshots will stop, including etcd-s3 uploads: use limpet backup enable " +
+			"s3://BUCKET/PREFIX instead."
 	case from.Kind == k3s.OwnEtcd:
-		return " Its etcd snapshots end."
+		return " Its etcd snapshots will stop."
 	}
 	return ""
 }
@@ -130,16 +133,16 @@ func (b *board) checkTask(ctx context.Context, t *task) error {
 	isEmpty := t.from.Kind != "" && !b.isWaiting() && b.member.Running && b.lacksObjects(ctx)
 	switch {
 	case isEmpty && !b.isAlone():
-		return errors.New("you can only import into a single-member cluster, and this one has no k3s data yet. " +
-			"To keep this k3s, run limpet-uninstall.sh on the other members, and limpet k3s setup here; " +
-			"then let them join. To begin empty, run k3s-uninstall.sh and limpet k3s setup")
+		return errors.New("you can only import into a single-member cluster, and this one has no k3s data yet. To " +
+			"keep this k3s, run limpet-uninstall.sh on the other members, and limpet k3s setup here; then let them " +
+			"join. To start empty, run k3s-uninstall.sh and limpet k3s setup")
 	case t.imports && !b.isAlone():
-		return fmt.Errorf("k3s has data of its own in %v, and you can only import into a single-member cluster. "+
-			"To use the data in limpet's cluster instead, run limpet k3s setup --no-import", t.from)
+		return fmt.Errorf("k3s has its own data in %v, and you can only import into a single-member cluster. To use "+
+			"the data in limpet's cluster instead, run limpet k3s setup --no-import", t.from)
 	case t.imports:
 		return errors.Join(b.checkOnlyServer(ctx, t.from), b.checkReplaceable(ctx))
 	case isEmpty:
-		return errors.New("limpet has no objects of Kubernetes, so k3s would begin empty; leave out --no-import")
+		return errors.New("limpet has no Kubernetes objects, so k3s would start empty; omit --no-import")
 	case (len(t.settings) > 0 || b.isResumed()) && !b.isWaiting():
 		return b.limpet(ctx, io.Discard, "member", "can-stop")
 	}
@@ -157,11 +160,11 @@ func (b *board) findSource(ctx context.Context) (k3s.Source, error) {
 		switch {
 		case b.isResumed() && b.stored.From.Kind == "": // the member may still run with its old settings
 		case err != nil && b.report.Leader != "":
-			return from, fmt.Errorf("limpet runs, but its keys cannot be read: %w. If it asks for a password, "+
-				"give k3s a certificate, as limpet help security says; else run limpet doctor", err)
+			return from, fmt.Errorf("limpet is running, but its keys cannot be read: %w. If it requires a password, "+
+				"give k3s a certificate (see limpet help security); otherwise run limpet doctor", err)
 		case err != nil, !b.member.Running && !b.isResumed():
-			return from, errors.New("k3s is set to use limpet's port, but limpet does not answer there; " +
-				"wait, or run limpet doctor. If an etcd has that port, see limpet help k3s-move/other-datastores")
+			return from, errors.New("k3s is set to use limpet's port, but limpet does not answer there; wait, or run " +
+				"limpet doctor. If etcd uses that port, see limpet help k3s-move/other-datastores")
 		case len(objects.Kvs) == 0: // the settings were written without an import
 			if has, _ := b.store.HasObjects(ctx); has {
 				return from, errors.New("k3s uses another local store; see limpet help k3s-move/other-datastores")
@@ -173,8 +176,8 @@ func (b *board) findSource(ctx context.Context) (k3s.Source, error) {
 		}
 	}
 	if from.Kind != "" && !b.hasK3s {
-		return from, fmt.Errorf("k3s has data in %v, but no service is named k3s; "+
-			"move it with limpet import and limpet k3s-config", from)
+		return from, fmt.Errorf("k3s has data in %v, but no service is named k3s; migrate it with limpet "+
+			"import and limpet k3s-config", from)
 	}
 	return from, nil
 }
@@ -194,8 +197,8 @@ func (b *board) checkOnlyServer(ctx context.Context, from k3s.Source) error {
 	}
 	nodes, err := b.etcdNodes(ctx)
 	if err != nil && (!b.isResumed() || b.stored.HasOthers) {
-		return fmt.Errorf("k3s must run here and on most of the servers, to tell the members of its etcd: %w. "+
-			"If another server has moved already, run the line that limpet k3s add-node prints there", err)
+		return fmt.Errorf("k3s must be running here and on a majority of the servers, to list its etcd members: %w. "+
+			"If another server is already migrated, run the command that limpet k3s add-node prints there", err)
 	}
 	// A server without an agent has no Node. So the Nodes decide only if etcd does not answer.
 	if err := b.findOtherEtcds(ctx); len(nodes) > 1 || !errors.Is(err, errEtcdSilent) {
@@ -227,8 +230,8 @@ func (b *board) checkReplaceable(ctx context.Context) error {
 	}
 	keys, err := b.firstKey(ctx, "", 0)
 	if err != nil || !b.member.Running || len(keys.Kvs) > 0 {
-		return fmt.Errorf("limpet has data already. To run k3s on that data, add --no-import. To delete it, and "+
-			"import that of k3s, first run %s && limpet member erase --data-dir %s", b.service.Command("stop"), dir)
+		return fmt.Errorf("limpet already has data. To run k3s on that data, add --no-import. To delete it and "+
+			"import the k3s data, first run %s && limpet member erase --data-dir %s", b.service.Command("stop"), dir)
 	}
 	b.isUnused = keys.Header.Revision <= 1
 	return nil

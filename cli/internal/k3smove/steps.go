@@ -134,7 +134,7 @@ func (b *board) awaitMember(ctx context.Context) error {
 			since = time.Now()
 		}
 		if time.Since(since) > time.Minute {
-			return fmt.Errorf("limpet does not serve: %s; run limpet doctor", cmp.Or(r.Waiting, err.Error()))
+			return fmt.Errorf("limpet is not ready: %s; run limpet doctor", cmp.Or(r.Waiting, err.Error()))
 		}
 		explain()
 	}
@@ -157,10 +157,10 @@ func (b *board) readMember(ctx context.Context) error {
 	case len(found.Kvs) > 0:
 		b.namespace = found.Kvs[0].Value
 	case from.Kind != "":
-		return errors.New("limpet lacks the namespace kube-system, so k3s would begin empty")
+		return errors.New("limpet lacks the namespace kube-system, so k3s would start empty")
 	}
 	if from.Kind != "" && change.IsRunning(ctx, "k3s") {
-		return errors.New("something has started k3s meanwhile, so the copy may be old")
+		return errors.New("something started k3s during the migration, so the copy may be outdated")
 	}
 	b.revision, b.isUnused = found.Header.Revision, false
 	return nil

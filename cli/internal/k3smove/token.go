@@ -15,8 +15,8 @@ import (
 	"limpet/textfile"
 )
 
-const whereTokenIs = "sudo limpet k3s add-node prints the k3s token on a server that works. " +
-	"An encrypted backup has it, too: see limpet help k3s/uninstall-k3s"
+const whereTokenIs = "sudo limpet k3s add-node prints the k3s token on a working server. An encrypted backup has it, " +
+	"too: see limpet help k3s/uninstall-k3s"
 
 // keyFiles are those of a server that follow from its token and its data.
 var keyFiles = []string{"token", "cred", "tls"}
@@ -67,7 +67,7 @@ func writeToken(token string) error {
 
 // errNoToken does not advise sudo K3S_TOKEN=…, since sudo logs its variables.
 var errNoToken = errors.New("this server lacks the cluster's k3s token: write it into " + k3s.InstallTokenFile +
-	", readable only for root, and repeat the command. " + whereTokenIs)
+	", readable only by root, and repeat the command. " + whereTokenIs)
 
 // unlockK3s gives a stopped server the cluster's token if it needs that. It sets the server's own keys aside, so that
 // k3s takes those in the data.

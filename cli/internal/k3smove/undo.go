@@ -49,7 +49,7 @@ func (b *board) readRecord() error {
 		err = json.Unmarshal(data, &b.stored)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s cannot be read: %w; delete it, and do without --undo", b.recordFile(), err)
+		return fmt.Errorf("%s cannot be read: %w; delete it, but --undo will then not work", b.recordFile(), err)
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func (b *board) remember(ctx context.Context, t *task) error {
 	keys := b.store.ServerFile("keys" + movedSuffix + "-" + datadir.NewID())
 	if b.isResumed() && b.stored.From == from {
 		if b.stored.Imported && !imports {
-			return errors.New("limpet's copy is from an interrupted run, and may be old; leave out --no-import")
+			return errors.New("limpet's copy is from an interrupted run, and may be outdated; omit --no-import")
 		}
 		b.before, b.stored = *b.stored, nil
 		b.before.Imported, b.before.Keys = imports, cmp.Or(b.before.Keys, keys)
@@ -132,13 +132,13 @@ func (b *board) setUp(ctx context.Context, p plan) error {
 		return b.writeRecord(&forUndo)
 	}
 	if b.wouldBeginEmpty(context.WithoutCancel(ctx)) {
-		return fmt.Errorf("%w. k3s stays set to use limpet; correct the cause, and run the command again", failure)
+		return fmt.Errorf("%w. k3s stays set to use limpet; fix the cause, and run the command again", failure)
 	}
-	b.say("That has failed. Going back:")
+	b.say("That step failed. Rolling back:")
 	if err := b.follow(context.WithoutCancel(ctx), b.wayBack(b.stored)); err != nil {
-		return fmt.Errorf("%w. On the way back, limpet %w", failure, err)
+		return fmt.Errorf("%w. During the rollback, limpet %w", failure, err)
 	}
-	return fmt.Errorf("%w. k3s has its datastore and its settings from before this run", failure)
+	return fmt.Errorf("%w. k3s was rolled back to its previous datastore and settings", failure)
 }
 
 // wouldBeginEmpty reports whether k3s has data in the member, and had no datastore before.
@@ -151,7 +151,7 @@ func (b *board) wouldBeginEmpty(ctx context.Context) bool {
 
 func (b *board) planUndo(ctx context.Context) (p plan, err error) {
 	if b.stored == nil {
-		return p, errors.New("limpet k3s setup has changed nothing on this board")
+		return p, errors.New("limpet k3s setup has changed nothing on this machine")
 	}
 	b.before = *b.stored
 	from := b.before.From
@@ -161,32 +161,33 @@ func (b *board) planUndo(ctx context.Context) (p plan, err error) {
 	}
 	switch {
 	case from.Kind != "" && isGone:
-		return p, fmt.Errorf("%v no longer exists, so k3s would begin empty", from)
+		return p, fmt.Errorf("%v no longer exists, so k3s would start empty", from)
 	case b.wouldBeginEmpty(ctx):
-		return p, errors.New("k3s has had no other datastore, and would begin empty; see limpet help k3s-move/go-back")
+		return p, errors.New("k3s had no previous datastore, and would start empty; see limpet help k3s-move/go-back")
 	case b.before.Imported && !b.isAlone():
-		return p, errors.New("other boards have joined since; first run limpet k3s setup --undo on those that " +
-			"were moved, and uninstall k3s and limpet on the others")
+		return p, errors.New("other nodes have joined since the migration; first run limpet k3s setup --undo on the " +
+			"migrated ones, and uninstall k3s and limpet on the rest")
 	}
 	p = b.wayBack(nil)
 	if from.Kind != "" {
-		p.Found = fmt.Sprintf("k3s goes back to %v. All changes in Kubernetes since the move are lost.", from)
-		p.Next = []string{"Now reboot all nodes: their programs remember newer resource versions."}
+		p.Found = fmt.Sprintf("k3s is rolled back to %v. All Kubernetes changes since the migration are lost.", from)
+		p.Next = []string{"Now reboot all nodes: their processes have cached newer resource versions."}
 		if b.before.HasOthers {
-			p.Next = append([]string{"k3s gets ready when most servers are back on the embedded etcd. " +
-				"Run this command on each moved server, and enable k3s on the others."}, p.Next...)
+			p.Next = append([]string{"k3s becomes ready when a majority of the servers is back on the embedded etcd. " +
+				"Run this command on each migrated server, and enable k3s on the others."}, p.Next...)
 		}
 		return p, nil
 	}
-	p.Found = "No data is lost. If limpet's port was open before, every user of the board can read all Secrets again."
+	p.Found = "No data is lost. If limpet did not require client certificates before, every local user can " +
+		"read all Secrets again."
 	return p, b.limpet(ctx, io.Discard, "member", "can-stop")
 }
 
 // wayBack returns the steps that lead to b.before, and leave an earlier record. Each can be repeated.
 func (b *board) wayBack(earlier *record) (p plan) {
-	p.addIf(b.hasK3s, "stop k3s (pods go on running)", stopK3s)
-	p.addIf(true, "put the settings of k3s back", b.restoreK3sSettings)
-	p.addIf(true, "put limpet back", func(ctx context.Context) error {
+	p.addIf(b.hasK3s, "stop k3s (pods keep running)", stopK3s)
+	p.addIf(true, "restore the k3s settings", b.restoreK3sSettings)
+	p.addIf(true, "restore limpet's previous state", func(ctx context.Context) error {
 		if err := b.restoreMember(ctx); err != nil {
 			return errors.Join(err, b.startAsBefore(ctx)) // k3s may not need the member
 		}

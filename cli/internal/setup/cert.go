@@ -22,13 +22,13 @@ const certMode = 0o644
 func CertCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "cert",
-		Usage: "certificates of the cluster's authority, for clients and servers",
-		Description: "The cluster's authority is derived from its token, so every member's data directory\n" +
-			"has it. A member with --auto-tls uses a certificate of this authority. With\n" +
-			"--client-cert-auth, it accepts clients that have one.",
+		Usage: "issue client and server certificates from the cluster's CA",
+		Description: "The cluster's certificate authority (CA) is derived from its token, so every member's\ndata " +
+			"directory has it. A member with --auto-tls uses a certificate from this CA. With\n--client-cert-auth, " +
+			"it accepts clients that have one.",
 		Subcommands: []*cli.Command{
 			{
-				Name: "ca", Usage: "print the certificate of the authority",
+				Name: "ca", Usage: "print the CA certificate",
 				Flags: []cli.Flag{connect.DataDirFlag(), browserFlag()},
 				Action: func(c *cli.Context) error {
 					token, err := storedAuthority(c)
@@ -43,16 +43,18 @@ func CertCommand() *cli.Command {
 					return err
 				},
 			},
-			issueCommand("client", "write a certificate for a client, and its key; if authentication is enabled, --cn is the user", trust.Issuer.IssueClient),
-			issueCommand("server", "write a certificate for a server, and its key; it is valid for the names --cn and --san", func(i trust.Issuer, cn string, names []string) ([]byte, []byte, error) {
-				return i.IssueServer(cn, append(names, cn))
-			}),
+			issueCommand("client", "write a client certificate and its key; with "+
+				"authentication, --cn is the user", trust.Issuer.IssueClient),
+			issueCommand("server", "write a server certificate and its key, valid for the names in --cn and --san",
+				func(i trust.Issuer, cn string, names []string) ([]byte, []byte, error) {
+					return i.IssueServer(cn, append(names, cn))
+				}),
 		},
 	}
 }
 
 func browserFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "browser", Usage: "use the authority for browsers, which open the console"}
+	return &cli.BoolFlag{Name: "browser", Usage: "use the CA for browsers that open the console"}
 }
 
 func forceFlag() cli.Flag {
@@ -71,7 +73,8 @@ func issueCommand(name, usage string, issue func(trust.Issuer, string, []string)
 			connect.DataDirFlag(),
 			&cli.StringFlag{Name: "cn", Usage: "common name", Required: true},
 			&cli.StringSliceFlag{Name: "san", Usage: "host name or address; may be repeated, or comma-separated"},
-			&cli.StringFlag{Name: "out", Usage: "PREFIX of the files PREFIX.crt and PREFIX.key, or - to print the certificate and then its key", Required: true},
+			&cli.StringFlag{Name: "out", Usage: "write PREFIX.crt and PREFIX.key; - prints the " +
+				"certificate, then its key", Required: true},
 			browserFlag(),
 			forceFlag(),
 		},
@@ -116,7 +119,7 @@ func CheckWritable(file string, force bool) error {
 		return fmt.Errorf("%s exists: choose another name, or replace it with --force", file)
 	}
 	if _, err := os.Stat(filepath.Dir(file)); err != nil {
-		return fmt.Errorf("no file can be written to the folder of %s: %w", file, err)
+		return fmt.Errorf("cannot write to the directory of %s: %w", file, err)
 	}
 	return nil
 }

@@ -26,11 +26,11 @@ func ConfigCommand() *cli.Command {
 	all := slices.DeleteFunc(serverflags.Settings(), func(s serverflags.Setting) bool { return s.Name == "force" })
 	flags := cmdline.WithCachedNames([]cli.Flag{
 		configFileFlag(),
-		&cli.StringSliceFlag{Name: "unset", Usage: "a key to set back to its default"},
+		&cli.StringSliceFlag{Name: "unset", Usage: "reset this key to its default"},
 		&cli.BoolFlag{Name: "dry-run", Usage: "print what would change, and write nothing"},
-		&cli.BoolFlag{Name: "restart", Usage: "restart the service; undo the change if the member does not serve"},
+		&cli.BoolFlag{Name: "restart", Usage: "restart the service; roll back if the member does not become ready"},
 		&cli.BoolFlag{Name: "force", Usage: "skip the checks that protect the cluster and the data"},
-		&cli.StringFlag{Name: "token-owner", Usage: "owner of the token's file; only root can set another user"},
+		&cli.StringFlag{Name: "token-owner", Usage: "owner of the token file; only root can set another user"},
 	})
 	flags = append(flags, printer.OutputFlag()) // its value would not be checked with cached names
 	for _, f := range cmdline.WithCachedNames(serverflags.Flags(all)) {
@@ -44,13 +44,13 @@ func ConfigCommand() *cli.Command {
 		Subcommands: []*cli.Command{{
 			Name:  "set",
 			Usage: "write flags and LIMPET_ variables into a configuration file",
-			Description: "Takes every flag of limpet server. Keys that you do not name stay as they are. The\n" +
-				"file is only written if a member could start with the new settings. A token is written\n" +
-				"into the file that token-file names, or into a file beside the configuration file.\n" +
-				"Only its owner can read it. The URL of --notify-url gets such a file, too.\n" +
-				"The unit and the timer of an installed member follow its settings, and a new\n" +
-				"--data-dir moves its data. --restart is refused if the cluster would stop.\n" +
-				"Without flags, the command checks the file:\n\n" +
+			Description: "Accepts every flag of limpet server, and leaves other keys unchanged. The file is only\n" +
+				"written if a member could start with the new settings. A token goes into the file that\n" +
+				"token-file names, or into a file next to the configuration file. Only its owner can\n" +
+				"read it. The URL of --notify-url is stored in the same way.\n" +
+				"For an installed member, the service's unit and timer are updated, and a new\n" +
+				"--data-dir moves the data. --restart is refused if it would stop the cluster.\n" +
+				"Without flags, the command only checks the file.\n\n" +
 				"    limpet config set --restart --quota-backend-bytes 4294967296\n" +
 				"    limpet config set --restart --data-dir /srv/ssd/limpet\n" +
 				"    limpet config set --unset join\n" +
@@ -62,7 +62,7 @@ func ConfigCommand() *cli.Command {
 			Name:        "get",
 			Usage:       "print the value of a key in a configuration file",
 			ArgsUsage:   "KEY",
-			Description: "The command fails if the file does not have the key. A member uses the default then.",
+			Description: "The command fails if the file does not have the key. A member then uses the default.",
 			Flags:       []cli.Flag{configFileFlag()},
 			Action:      getConfig,
 		}, showCommand()},
@@ -129,11 +129,11 @@ const configHelp = `limpet config set: {{.Usage}}
 {{.Description}}
 
   --file FILE          the configuration file; default: LIMPET_CONFIG_FILE or /etc/limpet/config.yaml
-  --unset KEY          a key to set back to its default; may be repeated
+  --unset KEY          reset this key to its default; may be repeated
   --dry-run            print what would change, and write nothing
-  --restart            restart the service; undo the change if the member does not serve
+  --restart            restart the service; roll back if the member does not become ready
   --force              skip the checks that protect the cluster and the data
-  --token-owner USER   owner of the token's file; only root can set another user
+  --token-owner USER   owner of the token file; only root can set another user
   --output, -o FORMAT  text or json
 `
 

@@ -98,7 +98,8 @@ some-day: 7
 		{[]string{"--name", "shed"}, "", "", file + ": no change\n"},
 		{[]string{"--name", "barn"}, "name: shed", "name: barn", "name: barn (was shed)\n"},
 		{[]string{"--cert-file", "/b.crt"}, "cert-file: /a.crt", "cert-file: /b.crt", "cert-file: /b.crt (was /a.crt)\n"},
-		{[]string{"--unset", "quota-backend-bytes", "--unset", "wal-dir"}, "quota-backend-bytes: 123456789\n", "", "quota-backend-bytes: set back to its default\n"},
+		{[]string{"--unset", "quota-backend-bytes", "--unset", "wal-dir"}, "quota-backend-bytes: 123456789\n", "",
+			"quota-backend-bytes: reset to its default\n"},
 	} {
 		if err := os.WriteFile(file, []byte(before), 0o600); err != nil {
 			t.Fatal(err)

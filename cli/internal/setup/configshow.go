@@ -27,9 +27,9 @@ func showCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "show",
 		Usage: "print the settings in effect, and where each comes from",
-		Description: "A setting comes from the configuration file, from the cluster, or from the last start of\n" +
-			"the member if the file has changed since. All others have their defaults. Secrets are not\n" +
-			"printed. Run it as root, so that it can ask the member.",
+		Description: "A setting comes from the configuration file or from the cluster. If the file has " +
+			"changed\nsince the member started, the value from that start is shown. All other settings have " +
+			"their\ndefaults. Secrets are not printed. Run it as root, so that it can query the member.",
 		Flags: []cli.Flag{
 			configFileFlag(), &cli.BoolFlag{Name: "all", Usage: "also print the defaults"}, printer.OutputFlag(),
 		},
@@ -71,7 +71,7 @@ func settingsInEffect(c *cli.Context, file string) ([]shownSetting, error) {
 	running, err := member.Settings(ctx)
 	if err != nil {
 		running.Flags = cfg.Given.Flags
-		const note = "limpet: these are the settings for the next start; only root can ask a member that runs"
+		const note = "limpet: these are the settings for the next start; only root can query a running member"
 		_, _ = fmt.Fprintln(c.App.ErrWriter, note)
 	}
 	var ofCluster map[string]string

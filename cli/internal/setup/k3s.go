@@ -20,29 +20,30 @@ import (
 func K3sCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "k3s-config",
-		Usage: "make the settings with which k3s uses limpet, and for TLS its certificates",
+		Usage: "generate the k3s settings for using limpet, and the certificates for TLS",
 		Description: "Prints lines for /etc/rancher/k3s/config.yaml. With --out, it writes them to a file,\n" +
 			"such as /etc/rancher/k3s/config.yaml.d/limpet.yaml. Without --force, it refuses if k3s\n" +
-			"has data that limpet lacks. limpet k3s setup also moves the data, and closes the port.\n\n" +
-			"For an endpoint with TLS, it always writes three files into the folder --certs, also\n" +
+			"has data that limpet lacks. limpet k3s setup also migrates data and enables mutual TLS.\n\n" +
+			"For a TLS endpoint, it always writes three files into the --certs directory, even\n" +
 			"without --out: limpet-ca.crt, limpet-client.crt and limpet-client.key. It writes none\n" +
 			"if --datastore-cafile, --datastore-certfile or --datastore-keyfile name other files.\n\n" +
 			"    limpet k3s-config --endpoint https://127.0.0.1:2379 --data-dir /var/lib/limpet\n" +
 			"    limpet k3s-config --endpoint unix:///run/limpet.sock\n\n" +
 			"--single-server turns off the leader elections, which cause most writes of an idle k3s.\n" +
-			"If --out is a file of the k3s on this machine, it also adds three variables to\n" +
-			"/etc/default/k3s (OpenRC: /etc/conf.d/k3s). Before you add a second server of k3s, run\n" +
+			"If the local k3s reads the --out file, the command also adds three variables to\n" +
+			"/etc/default/k3s (OpenRC: /etc/conf.d/k3s). Before you add a second k3s server, run\n" +
 			"the command again without the flag, and restart k3s. Agents do not count.\n\n" +
 			"The command warns if k3s could not use the installed member with these settings, and if\n" +
-			"the k3s on this machine may be too old for a socket file.",
+			"the local k3s may be too old for a Unix socket.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "endpoint", Usage: "client URLs of members, http, https, unix or unixs; comma-separated", Value: "http://127.0.0.1:2379"},
+			&cli.StringFlag{Name: "endpoint", Usage: "comma-separated client URLs: " +
+				"http, https, unix or unixs", Value: "http://127.0.0.1:2379"},
 			connect.DataDirFlag(),
-			&cli.StringFlag{Name: "certs", Usage: "folder for limpet-ca.crt, limpet-client.crt and limpet-client.key", Value: "/etc/rancher/k3s"},
+			&cli.StringFlag{Name: "certs", Usage: "directory for the certificate files", Value: "/etc/rancher/k3s"},
 			&cli.StringFlag{Name: "cn", Usage: "common name of the certificate; if authentication is enabled, this is the user", Value: "k3s"},
-			&cli.StringFlag{Name: "datastore-cafile", Usage: "authorities of the members' certificates"},
-			&cli.StringFlag{Name: "datastore-certfile", Usage: "client certificate of k3s"},
-			&cli.StringFlag{Name: "datastore-keyfile", Usage: "key of --datastore-certfile"},
+			&cli.StringFlag{Name: "datastore-cafile", Usage: "CAs for the members' certificates"},
+			&cli.StringFlag{Name: "datastore-certfile", Usage: "client certificate for k3s"},
+			&cli.StringFlag{Name: "datastore-keyfile", Usage: "private key for --datastore-certfile"},
 			&cli.BoolFlag{Name: "single-server", Usage: "k3s has only one server: turn off its leader elections"},
 			&cli.StringFlag{Name: "out", Usage: "write to this file instead of standard output"},
 			forceFlag(),
@@ -72,8 +73,8 @@ func K3sCommand() *cli.Command {
 func checkK3sKeepsData(c *cli.Context, snippet *k3sDatastore) error {
 	err := k3s.Installed().CheckService()
 	if old := k3s.Installed().Source(k3s.Member{Config: memberConfig(installedConfigFile())}); old.Kind != "" {
-		err = fmt.Errorf("k3s has its data in %v, and would begin empty with these settings; "+
-			"move the data with limpet k3s setup", old)
+		err = fmt.Errorf("k3s has its data in %v, and would start empty with these settings; migrate the "+
+			"data with limpet k3s setup", old)
 	}
 	if err == nil {
 		return nil
@@ -168,9 +169,9 @@ func makeK3sDatastore(c *cli.Context) (*k3sDatastore, error) {
 	s := &k3sDatastore{Endpoint: strings.Join(endpoints, ","), CA: c.String("datastore-cafile"), Cert: c.String("datastore-certfile"), Key: c.String("datastore-keyfile")}
 	switch named := s.CA + s.Cert + s.Key; {
 	case (s.Cert == "") != (s.Key == ""):
-		return nil, errors.New("--datastore-certfile and --datastore-keyfile belong together; give both")
+		return nil, errors.New("--datastore-certfile and --datastore-keyfile must be given together")
 	case named != "" && !secure:
-		return nil, fmt.Errorf("--endpoint %s does not use TLS, but there are flags for certificates; write https", s.Endpoint)
+		return nil, fmt.Errorf("--endpoint %s does not use TLS, but certificate flags are set; write https", s.Endpoint)
 	case named != "" || !secure:
 		return s, nil
 	}
@@ -196,9 +197,10 @@ func checkScheme(endpoints []string) (secure bool, err error) {
 		case !ok || rest == "":
 			return false, fmt.Errorf("--endpoint has %q, want a URL such as https://127.0.0.1:2379 or unix:///run/limpet.sock", e)
 		case scheme != "http" && scheme != "https" && scheme != "unix" && scheme != "unixs":
-			return false, fmt.Errorf("--endpoint has %q: k3s uses limpet over http, https, unix or unixs", e)
+			return false, fmt.Errorf("--endpoint has %q: the scheme must be http, https, unix or unixs", e)
 		case scheme != first:
-			return false, fmt.Errorf("--endpoint has %q and %q: k3s needs the same scheme in all", e, endpoints[0])
+			return false, fmt.Errorf("--endpoint has %q and %q: k3s needs the same scheme in all endpoints",
+				e, endpoints[0])
 		}
 	}
 	return first == "https" || first == "unixs", nil

@@ -32,7 +32,8 @@ func checkK3sVersion(ctx context.Context, endpoint string) error {
 	if version == "" || supportsSocketFiles(version) {
 		return nil
 	}
-	return fmt.Errorf("k3s %s on this machine may not support %s: socket files need k3s %s or later; upgrade k3s, or use http://127.0.0.1:2379", version, endpoint, strings.Join(socketFileReleases, ", "))
+	return fmt.Errorf("k3s %s on this machine may not support %s: Unix sockets need k3s %s or later; upgrade k3s, or "+
+		"use http://127.0.0.1:2379", version, endpoint, strings.Join(socketFileReleases, ", "))
 }
 
 // k3sVersion returns the version of the k3s on this machine, or "" if none was found.

@@ -41,7 +41,7 @@ func testedStatus(address string) (*witness.Status, error) {
 
 func witnessCanStopCommand() *cli.Command {
 	return &cli.Command{
-		Name: "can-stop", Usage: "check that the cluster goes on while the witness on this machine is stopped",
+		Name: "can-stop", Usage: "check that the cluster stays available while the witness on this machine is stopped",
 		Description: canstop.Description,
 		Flags:       witnessStatusCommand().Flags,
 		Action: func(c *cli.Context) error {

@@ -17,23 +17,23 @@ func configCommand() *cli.Command {
 	flags := []cli.Flag{file}
 	for _, f := range witnessFlags() {
 		// All are text, since an empty value is allowed.
-		flags = append(flags, &cli.StringFlag{Name: f.Names()[0], Usage: "as for limpet witness"})
+		flags = append(flags, &cli.StringFlag{Name: f.Names()[0], Usage: "see limpet witness --help"})
 	}
 	return &cli.Command{
 		Name:  "config",
-		Usage: "write and read the settings of the witness's service",
+		Usage: "change and read the settings of the witness service",
 		Subcommands: []*cli.Command{{
 			Name:  "set",
 			Usage: "write flags and LIMPET_WITNESS_ variables into the settings file",
-			Description: "Other settings stay as they are. An empty value, as in --name=, restores the default. The\n" +
-				"file is only written if the values are valid. Restart the service afterwards.",
+			Description: "Other settings are not changed. An empty value, as in --name=, restores the default. " +
+				"The\nfile is only written if the values are valid. Restart the service afterwards.",
 			Flags:  flags,
 			Action: setConfig,
 		}, {
 			Name:        "get",
 			Usage:       "print the value of a flag in the settings file",
 			ArgsUsage:   "FLAG",
-			Description: "The command fails if the file does not have the flag. The witness uses the default then.",
+			Description: "The command fails if the file does not have the flag. The witness then uses the default.",
 			Flags:       []cli.Flag{file},
 			Action:      program.WithArguments(1, 1, getConfig),
 		}},

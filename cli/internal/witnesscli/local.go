@@ -17,7 +17,7 @@ const ServiceName = "limpet-witness"
 var InstalledFile = "/etc/" + ServiceName + "/witness.env"
 
 // ErrStatusOff means that the witness on this machine cannot be asked.
-var ErrStatusOff = errors.New("the witness cannot be asked, since its --listen-status-address is off")
+var ErrStatusOff = errors.New("the witness cannot be queried, since its --listen-status-address is off")
 
 // IsInstalled reports whether this machine has the settings of a witness: in its file or, as in a pod, in variables.
 func IsInstalled() bool {

@@ -23,9 +23,10 @@ func witnessStatusCommand() *cli.Command {
 	return &cli.Command{
 		Name:        "status",
 		Usage:       "show the state of the witness on this machine",
-		Description: "For the state of the cluster, run limpet status on a board.",
+		Description: "For the state of the cluster, run limpet status on a member.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "address", Usage: "its --listen-status-address", Value: "127.0.0.1:" + witnessStatusPort},
+			&cli.StringFlag{Name: "address", Usage: "the witness's " +
+				"--listen-status-address", Value: "127.0.0.1:" + witnessStatusPort},
 			printer.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
@@ -59,7 +60,8 @@ func fetchWitnessStatus(method, address, query string) (*witness.Status, error) 
 	page := &url.URL{Scheme: "http", Host: address, Path: "/status", RawQuery: query}
 	resp, err := client.Do(&http.Request{Method: method, URL: page})
 	if err != nil {
-		return nil, fmt.Errorf("no witness answers (%w): start it, or give its --listen-status-address as --address. On a board, use limpet status", errors.Unwrap(err))
+		return nil, fmt.Errorf("no witness answers (%w): start it, or give its --listen-status-address as --address. "+
+			"On a member, use limpet status", errors.Unwrap(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
 	s := new(witness.Status)
@@ -75,7 +77,7 @@ func printWitnessStatus(w io.Writer, s *witness.Status) error {
 	if s.Cluster != "" {
 		cluster = "of cluster " + s.Cluster
 	}
-	fmt.Fprintf(&b, "witness %s (%s), %s\n%s\n", s.Name, s.ID, cluster, cmp.Or(s.Trouble(), "it has its vote"))
+	fmt.Fprintf(&b, "witness %s (%s), %s\n%s\n", s.Name, s.ID, cluster, cmp.Or(s.Trouble(), "it has a vote"))
 	if len(s.Boards) > 0 {
 		t := printer.Table{{"BOARD", "ID", "STATE", "ADDRESS"}}
 		for _, board := range s.Boards {
@@ -90,7 +92,7 @@ func printWitnessStatus(w io.Writer, s *witness.Status) error {
 	fmt.Fprintf(&b, "log: %s, %s of at most %s\n",
 		plural.Count(s.LastIndex-s.BaseIndex, "entry"), printer.SizeText(s.LogBytes), printer.SizeText(s.MaxLogBytes))
 	if s.Overflowed {
-		b.WriteString("older entries were dropped: a board that is away can only catch up from another board\n")
+		b.WriteString("older entries were dropped: a member that is offline can only catch up from another member\n")
 	}
 	if s.Damage != nil {
 		b.WriteString(s.Damage.Text(s.Name) + "\n")

@@ -41,9 +41,9 @@ func Command(version string, invite *cli.Command) *cli.Command {
 	dropComments() // before the flags read their variables
 	return &cli.Command{
 		Name:  "witness",
-		Usage: "run the third vote of a cluster of two boards, without the data",
-		Description: "A cluster of two stops if either board is lost. With a witness on any third machine, it\n" +
-			"goes on. The witness never gets the token, and cannot read the data. On a board:\n\n" +
+		Usage: "run a witness: the tie-breaker for a two-node cluster, without a database",
+		Description: "A two-node cluster stops if either node fails. With a witness on any third machine, it\n" +
+			"stays available. The witness never gets the token, and cannot read the data. On a member:\n\n" +
 			"    limpet witness invite >witness.invite\n\n" +
 			"Copy the file to the third machine, and run there:\n\n" +
 			"    limpet witness --invite witness.invite --data-dir witness.limpet\n\n" +
@@ -60,13 +60,15 @@ func witnessFlags() []cli.Flag {
 	}
 	return []cli.Flag{
 		text("invite", "", "file from limpet witness invite; needed at the first start"),
-		text("data-dir", "", "folder for its votes and its log, which must outlive a restart"+program.RequiredMark),
-		text("name", "", "its name in the cluster (default: the hostname)"),
-		text("listen-peer-address", ":"+link.WitnessPort, "host:port at which boards can call it, or off; it also calls them"),
+		text("data-dir", "", "persistent directory for the witness's votes and log"+program.RequiredMark),
+		text("name", "", "name of the witness in the cluster (default: the hostname)"),
+		text("listen-peer-address", ":"+link.WitnessPort, "host:port to listen on for members, or off; the "+
+			"witness also connects to them"),
 		text("listen-status-address", "127.0.0.1:"+witnessStatusPort, "host:port for /status, /health, /livez and /metrics, or off"),
 		&cli.GenericFlag{
-			Name: "max-log-bytes", Usage: "bound of the log that it keeps while a board is away", EnvVars: witnessVariable("max-log-bytes"),
-			Value: &cmdline.Amount{Count: witness.DefaultMaxLogBytes}, DefaultText: "64MiB",
+			Name: "max-log-bytes", Usage: "maximum size of the log that is kept while a member is offline",
+			EnvVars: witnessVariable("max-log-bytes"),
+			Value:   &cmdline.Amount{Count: witness.DefaultMaxLogBytes}, DefaultText: "64MiB",
 		},
 		text("log-level", "info", "debug, info, warn or error"),
 		text("log-format", "", "json or text (default: text on a terminal, else json)"),
@@ -77,7 +79,8 @@ func witnessFlags() []cli.Flag {
 func witnessConfig(c *cli.Context, version string) (cfg witness.Config, err error) {
 	cfg = witness.Config{Dir: c.String("data-dir"), Name: c.String("name"), Version: version, MaxLogBytes: c.Generic("max-log-bytes").(*cmdline.Amount).Count}
 	if cfg.Dir == "" {
-		return cfg, cmdline.NewUsageError(errors.New("--data-dir is missing (the folder for the witness's votes and log); see limpet witness --help"))
+		return cfg, cmdline.NewUsageError(errors.New("--data-dir is missing (the directory for the witness's votes " +
+			"and log); see limpet witness --help"))
 	}
 	if cfg.MaxLogBytes < witness.MinLogBytes {
 		return cfg, cmdline.InvalidValue("max-log-bytes", fmt.Sprint(cfg.MaxLogBytes), "at least 1MiB")
@@ -174,7 +177,7 @@ func serveWitness(ctx context.Context, cfg witness.Config, status net.Listener) 
 		// Owner: this call; ends with srv.
 		go func() { _ = srv.Serve(status) }()
 	}
-	cfg.Logger.Info("the witness runs", "member", w.Status().ID, "name", cfg.Name, "version", cfg.Version)
+	cfg.Logger.Info("the witness is running", "member", w.Status().ID, "name", cfg.Name, "version", cfg.Version)
 	manager := systemd.FromEnvironment(cfg.Logger)
 	manager.Ready()
 	defer manager.Stopping()
