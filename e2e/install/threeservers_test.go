@@ -40,6 +40,7 @@ func TestThreeServersTutorial(t *testing.T) {
 	spare.Write("/home/pi/install.sh", u.read(repository+"/install.sh"), 0o644)
 	spare.Write("/home/pi/limpet", u.read(u.home+"/limpet-linux-amd64"), 0o755)
 	u.follow("rehearsal.md")
+	u.onScreen("This is a rehearsal")
 
 	u.follow("three-servers.md", "6")
 	const alerts = `promtool query instant http://localhost:9090 'ALERTS{alertname="LimpetMemberDown"}'`

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
@@ -73,8 +74,11 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 		}
 	}
 	title := "Now install k3s:"
-	if b.isWaiting() {
+	switch {
+	case b.isWaiting():
 		title = "When limpet runs on all nodes, install k3s on each, with the same flags:"
+	case slices.ContainsFunc(b.report.Findings, finding.Rehearsal.Matches):
+		title = "This is a rehearsal. Install k3s only on an isolated network, or its pods use your real volumes:"
 	}
 	return append(lines, title, indented(line)), err
 }
