@@ -30,21 +30,23 @@ const (
 	encodingHex  = "hex"
 )
 
-var errChanged = refuse(http.StatusConflict, "Somebody has changed this key in the meantime, so nothing was written. Look at it again.")
+var errChanged = refuse(http.StatusConflict,
+	"Somebody has changed this key in the meantime, so nothing was written. Reload it.")
 
 // whyLocked returns why the user cannot change a key here; empty if the user can. values are those that it has or
 // would get.
 func (q *request) whyLocked(key string, values ...[]byte) string {
 	switch {
 	case isKubernetesKey(key) || slices.ContainsFunc(values, kubeobject.IsStored):
-		return "Objects of Kubernetes are read only here. Change them with kubectl."
+		return "Kubernetes objects are read-only here. Change them with kubectl."
 	case slices.ContainsFunc(values, func(v []byte) bool { return kubeobject.IsSecret(key, v) }):
-		return "Secrets are read only here."
+		return "Secrets are read-only here."
 	case !q.mayChange() && q.ownPort:
-		return "The console is read only, since this port has no TLS. " +
-			"Give --ui-address without http://, or start limpet with --ui-writable."
+		return "The console is read-only, since this port has no TLS. " +
+			"Set --ui-address without http://, or start limpet with --ui-writable."
 	case !q.mayChange():
-		return "The console is read only, since other machines reach it and nobody has to log in. Enable authentication, or start limpet with --ui-writable."
+		return "The console is read-only, since other machines can reach it without a login. Enable authentication, " +
+			"or start limpet with --ui-writable."
 	case q.rules.Write(q.caller, []byte(key), nil) != nil:
 		return q.caller.User + " may read this key, but not change it."
 	}
@@ -114,7 +116,8 @@ func (q *request) askOrApply(c *change, op *pb.RequestOp) (_ *page, err error) {
 	case q.isPost() && base != fmt.Sprint(c.Base):
 		p.status, c.Error = http.StatusConflict, "Somebody has changed this key in the meantime, so nothing was written. Below are the differences from its current value."
 		if c.Base == 0 {
-			c.Error = "This key was deleted in the meantime, or its lease has ended. If you go on, it is created again, without a lease."
+			c.Error = "This key was deleted in the meantime, or its lease has expired. If you continue, " +
+				"it is created again, without a lease."
 		} else if base == "0" {
 			c.Error = "This key exists already. Below are the differences from its current value."
 		}

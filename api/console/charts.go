@@ -56,7 +56,7 @@ var allSeries = []series{
 	{"sync-p99", "Disk p99", func(_, s *sample) float64 { return s.syncP99 }, secondsText, false},
 	{"reads", "Reads", rate(func(s *sample) float64 { return s.Reads }), perSecond(numberText), false},
 	{"read-time", "Read latency", meanTime(func(s *sample) ops.Timing { return s.Ranges }), secondsText, false},
-	{"disk", "Bytes to the disk", rate(func(s *sample) float64 { return s.diskBytes }), perSecond(bytesText), true},
+	{"disk", "Bytes written to disk", rate(func(s *sample) float64 { return s.diskBytes }), perSecond(bytesText), true},
 	{"size", "Database size", func(_, s *sample) float64 { return s.size }, bytesText, true},
 }
 
@@ -105,7 +105,7 @@ func (s series) draw(all []memberCurves, width int, quota float64) chart {
 	switch {
 	case s.name == "sync-p99":
 		limit = raftfsm.SlowSync.Seconds()
-		c.Limit, top = "slow from "+s.text(limit), roundUp(max(highest, 1.1*limit), false)
+		c.Limit, top = "slow at "+s.text(limit), roundUp(max(highest, 1.1*limit), false)
 	case s.name == "size" && quota > 0:
 		limit, c.Limit = quota, "quota "+s.text(quota)
 		if highest > quota/4 { // below that, the quota would flatten the lines

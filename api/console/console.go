@@ -154,7 +154,7 @@ func (q *request) answer(name string) (*page, error) {
 	}
 	if m := q.http.Method; m != http.MethodGet && m != http.MethodPost || !strings.Contains(route.methods, m) {
 		q.out.Header().Set("Allow", route.methods)
-		return nil, refuse(http.StatusMethodNotAllowed, "This page takes only %s.", route.methods)
+		return nil, refuse(http.StatusMethodNotAllowed, "This page accepts only %s.", route.methods)
 	}
 	if route.readsKeys && (!q.ownPort || q.identify()) { // strangers on the own port cause no calls to the leader
 		q.catchUp() // before the user's permissions are read

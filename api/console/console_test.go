@@ -100,7 +100,7 @@ func TestChartsShowTheLastHour(t *testing.T) {
 	if a.Now != "1/s" || a.Highest != "360/s" || !strings.HasSuffix(b.Readings, "|–|7/s|8/s|–") {
 		t.Errorf("got %s now, %s at most, and from the other member %s", a.Now, a.Highest, b.Readings)
 	}
-	if disk.Limit != "slow from 500 ms" || disk.LimitY != "17" || size.Limit != "quota 1 GiB" || size.LimitY != "" {
+	if disk.Limit != "slow at 500 ms" || disk.LimitY != "17" || size.Limit != "quota 1 GiB" || size.LimitY != "" {
 		t.Errorf("got the limits %q at %q, and %q at %q", disk.Limit, disk.LimitY, size.Limit, size.LimitY)
 	}
 	if line := linePath([]float32{1, noValue, 0}, 2); line != "M0 50 120 50H240M480 100 600 100H720" {

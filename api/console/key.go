@@ -51,7 +51,8 @@ func (q *request) keyView(route string) (v *keyView, err error) {
 		v.Shown, err = q.version(v.Key, v.Rev)
 	}
 	if err != nil || newest == nil || v.Shown == nil {
-		return nil, cmp.Or(err, refuse(http.StatusNotFound, "There is no key %s, and the history has none.", keyText(v.Key)))
+		return nil, cmp.Or(err, refuse(http.StatusNotFound, "The key %s does not exist, and is not in the history.",
+			keyText(v.Key)))
 	}
 	if newest.Tombstone() && newest.ID.Rev() <= q.cfg.Store.Floor() {
 		return nil, refuse(http.StatusGone, "This key was deleted, and a compaction has removed its values. "+
@@ -160,7 +161,7 @@ func (v *valueView) download(asManifest bool) (*page, error) {
 	}
 	text, err := kubeobject.Manifest(v.Shown.Value)
 	if err != nil {
-		return nil, refuse(http.StatusUnprocessableEntity, "No manifest can be made: %v. Download its bytes.", err)
+		return nil, refuse(http.StatusUnprocessableEntity, "Cannot create a manifest: %v. Download the raw bytes.", err)
 	}
 	name := path.Base(v.Key)
 	if len(name) > 200 || strings.Trim(name, safeCharacters) != "" {

@@ -79,7 +79,7 @@ func TestOwnPortNeedsALogin(t *testing.T) {
 
 	code := p.access().Code
 	v.submit("/ui/login", "code", code, "next", "/ui/key?key=k").want(200, "private", "Log out")
-	other.open("/ui/").submit("/ui/login", "code", code).want(403, "used already")
+	other.open("/ui/").submit("/ui/login", "code", code).want(403, "already used")
 	other.client.Jar = v.client.Jar
 	other.open("/ui/key?key=k").want(200, "Log in", "!private")
 	for _, path := range []string{"/v3/kv/range", "/v2/keys", "/metrics", "/version", "/limpet/v1/history?key=k"} {
@@ -94,7 +94,7 @@ func TestOwnPortWithoutTLS(t *testing.T) {
 	p := startOwnPort(t, "http://127.0.0.1")
 	v := p.visit("http", "127.0.0.1")
 	v.header.Set("X-Forwarded-For", "10.0.0.2")
-	v.open("/ui/").submit("/ui/login", "code", p.access().Code).want(200, "read only")
+	v.open("/ui/").submit("/ui/login", "code", p.access().Code).want(200, "read-only")
 	v.open("/ui/delete?key=k").want(403, "this port has no TLS")
 	v.header.Set("Sec-Fetch-Site", "same-site")
 	v.open("/ui/key?key=k").want(403, "!private")

@@ -236,7 +236,7 @@ func testConsoleRefusesOtherSites(t *testing.T, network *sim.Network) {
 	v := visit(t, m).open("/ui/delete?key=k").submit("/ui/delete", "step", "apply", "token", "").want(403, "Nothing was changed")
 	m.WantValue("k", "private")
 	v.header = http.Header{"Sec-Fetch-Site": {"same-origin"}, "Referer": {"https://proxy.example/ui/"}}
-	v.open("/ui/edit?key=k").want(403, "read only")
+	v.open("/ui/edit?key=k").want(403, "read-only")
 	v.header.Set("Host", "board.example.:80")
 	if h := v.open("/ui/").want(200).resp.Header; h.Get("Access-Control-Allow-Origin") != "" || !strings.Contains(h.Get("Content-Security-Policy"), "default-src 'none'") {
 		t.Errorf("got %v, want a content policy and no CORS", h)
@@ -250,7 +250,8 @@ func testConsoleFlags(t *testing.T, network *sim.Network) {
 	cfg.ListenClientURLs = []string{strings.Replace(cfg.ListenClientURLs[0], "127.0.0.1", "0.0.0.0", 1)}
 	m := membertest.Start(t, cfg)
 	m.Put("k", "v")
-	visit(t, m).open("/ui/key?key=k").want(200, "--ui-writable").submit("/ui/delete", "key", "k", "base", "2", "step", "apply").want(403, "read only")
+	visit(t, m).open("/ui/key?key=k").want(200, "--ui-writable").submit("/ui/delete", "key", "k", "base", "2", "step",
+		"apply").want(403, "read-only")
 	m.Stop()
 	cfg.UIWritable = true
 	m = membertest.Start(t, cfg)
@@ -329,7 +330,7 @@ func testConsoleShowsBackupAndAlarms(t *testing.T, network *sim.Network) {
 	m := membertest.Start(t, cfg)
 	v := visit(t, m)
 	testtime.Until(t, "the backup to be shown", func() bool { return strings.Contains(v.open("/ui").page, "up to date") })
-	v.want(200, cfg.Backup.Place, "!not work", "Up to date", "the next loss stops writes", "started")
+	v.want(200, cfg.Backup.Place, "!not work", "Up to date", "one more failure stops writes", "started")
 	v.want(200, "It reaches back to <time", "It is not encrypted.")
 	m.RaiseNoSpace()
 	v.open("/ui/").want(200, "<title>✕ Does not work", "cluster does not work", "alarm disarm")
@@ -418,7 +419,7 @@ func testChartsHaveEachMember(t *testing.T, network *sim.Network) {
 	time.Sleep(15 * time.Second)
 	members[1].Put("k", "v")
 	time.Sleep(20 * time.Second)
-	v := visit(t, members[0]).open("/ui/").want(200, "slow from 500 ms")
+	v := visit(t, members[0]).open("/ui/").want(200, "slow at 500 ms")
 	latency := v.find(`(?s)Write latency(.*?)</figure>`)[0]
 	for i, wantsLine := range []bool{true, true, false} {
 		if strings.Contains(latency, `data-member="`+cfgs[i].Name+`"`) != wantsLine {

@@ -64,8 +64,9 @@ func (q *request) send(p *page) {
 	}
 	var html bytes.Buffer
 	if err := templates().ExecuteTemplate(&html, p.template+".html", p); err != nil {
-		q.cfg.Logger.Error("a page of the console could not be made", "page", p.template, "error", err)
-		http.Error(q.out, "limpet: this page could not be made; the member's log says why", http.StatusInternalServerError)
+		q.cfg.Logger.Error("a console page could not be rendered", "page", p.template, "error", err)
+		http.Error(q.out, "limpet: this page could not be rendered; the member's log says why",
+			http.StatusInternalServerError)
 		return
 	}
 	write(q.out, q.http, cmp.Or(p.status, http.StatusOK), "text/html; charset=utf-8", html.Bytes())

@@ -180,7 +180,7 @@ func (q *request) checkPassword() (session, *refusal) {
 
 func (q *request) checkCode() (session, *refusal) {
 	if !q.code.redeem(q.http.PostFormValue("code")) {
-		return session{}, &refusal{http.StatusForbidden, "This code is wrong, too old, or used already. Get a new one."}
+		return session{}, &refusal{http.StatusForbidden, "This code is wrong, expired or already used. Get a new one."}
 	}
 	q.cfg.Logger.Info("a browser has logged in to the console with a code", "remote", q.http.RemoteAddr)
 	return session{user: auth.Root, byCode: true}, nil

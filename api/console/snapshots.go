@@ -40,7 +40,7 @@ func (s *snapshotList) list() ([]backup.Snapshot, error) {
 	case <-l.done:
 		return l.snapshots, l.err
 	case <-time.After(2 * time.Second):
-		return nil, errors.New("their folder does not answer")
+		return nil, errors.New("their directory does not respond")
 	}
 }
 

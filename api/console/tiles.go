@@ -23,11 +23,11 @@ func levelOf(r *cluster.Report, selects func(finding.Finding) bool) finding.Leve
 }
 
 func lossTile(r *cluster.Report) tile {
-	t := tile{ID: "loss", Title: "Survives the loss of one", Value: "No", Detail: "the next loss stops writes"}
+	t := tile{ID: "loss", Title: "Tolerates a failure", Value: "No", Detail: "one more failure stops writes"}
 	t.Level = levelOf(r, func(f finding.Finding) bool { return f.Topic == finding.Quorum })
 	switch {
 	case r.Leader == "":
-		t.Detail = "it has no leader"
+		t.Detail = "there is no leader"
 	case r.Spare > 0:
 		t.Value, t.Detail = "Yes", pluralText(r.Spare, "member", "members")+" may fail"
 	}
@@ -41,11 +41,11 @@ func backupTile(r *cluster.Report) tile {
 	if m == nil && r.Backup == nil {
 		return t
 	}
-	t.Value, t.Detail = "Not running", "no member ships it"
+	t.Value, t.Detail = "Not running", "no member uploads it"
 	if m == nil || !m.Backup.Shipping {
 		return t
 	}
-	t.Detail = "shipped by " + m.Name
+	t.Detail = "uploaded by " + m.Name
 	switch b := m.Backup; {
 	case b.Error != "":
 		t.Value = "Failing"
@@ -64,7 +64,7 @@ func backupTile(r *cluster.Report) tile {
 
 // cardTile shows the board whose card wears out first.
 func cardTile(r *cluster.Report) tile {
-	t := tile{ID: "card", Title: "Life of the card", Value: "Not known", Detail: "no device is measured"}
+	t := tile{ID: "card", Title: "Card lifetime", Value: "Not known", Detail: "no device is measured"}
 	t.Level = levelOf(r, func(f finding.Finding) bool {
 		return finding.CardLife.Matches(f) || finding.CardWear.Matches(f) || finding.CardWorn.Matches(f)
 	})
@@ -76,7 +76,7 @@ func cardTile(r *cluster.Report) tile {
 		}
 		worst, t.Value, t.Detail = h, h.CardLife, h.Card.String()+" in "+m.Name
 		if h.WearSeconds < time.Hour.Seconds() || !h.Card.HasRunForADay() {
-			t.Detail += "; a first guess"
+			t.Detail += "; an early estimate"
 		}
 	}
 	return t

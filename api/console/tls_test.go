@@ -114,7 +114,7 @@ func TestConsoleIsWritableWithACertificate(t *testing.T) {
 		return visitTLS(t, address, token, token, "ann").open("/ui/key?key=k").submit("/ui/delete", "key", "k", "base", "2", "step", "apply")
 	}
 	remove(true).want(200, "was deleted")
-	remove(false).want(403, "read only")
+	remove(false).want(403, "read-only")
 }
 
 func TestBrowsersDuringARotation(t *testing.T) { testRotationWithoutEd25519(t, true) }

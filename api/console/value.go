@@ -83,11 +83,11 @@ func (v *value) decodeObject(raw []byte, o viewOptions) {
 	}
 	text, complete, err := view.JSON(raw)
 	if err != nil {
-		v.Note = "This looks like an object of Kubernetes, but cannot be decoded."
+		v.Note = "This looks like a Kubernetes object, but cannot be decoded."
 		return
 	}
 	if !complete {
-		v.Note = "This limpet does not know the type, or some of its fields. These have numbers instead of names."
+		v.Note = "limpet does not know this type, or some of its fields. Unknown fields have numbers instead of names."
 	}
 	v.json = text
 }

@@ -24,7 +24,7 @@ test("the first page shows members and charts, and refreshes itself", async (pag
   const { header } = await put("/sensors/tank-0", "1");
   await until(async () => assert(Number((await page.innerText("#revision")).replaceAll(",", "")) >= Number(header.revision)));
   assert.equal(await page.innerText(":focus"), "Pause");
-  await see(page, "#checks", /survives the loss of any one member/); // it has stayed open
+  await see(page, "#checks", /tolerates the loss of any one member/); // it has stayed open
   await page.keyboard.press("Enter");
   assert.equal(await page.title(), "Paused – limpet on board1");
 });
@@ -34,7 +34,7 @@ test("a chart has clock times, a threshold, and values for a mouse, a finger and
   await until(async () => assert.equal(await page.locator(".chart:first-child .line").count(), 3));
   await named(page, "Pause").click();
   await see(page, ".clock", /^\d\d:\d\d\s+\d\d:\d\d\s+\d\d:\d\d GMT\+5:30$/);
-  await see(page, ".chart:has(path.limit)", /Disk p99.*slow from 500 ms/s);
+  await see(page, ".chart:has(path.limit)", /Disk p99.*slow at 500 ms/s);
   await see(page, ".chart:has-text('Write latency') .legend", /\d [µm]?s/);
   const values = /^\d\d:\d\d:\d\d GMT\+5:30\nboard1 .*\nboard2 .*\nboard3 .*$/;
   const charts = page.locator("#charts svg");

@@ -16,7 +16,7 @@ test("the leader dies, then the majority is lost, and both come back", async (pa
   await see(page, ".member:has(.role:text-is('leader')) h3", new RegExp(`${viewed}|${third}`));
   await see(page, "#problems", new RegExp(`${leader} does not answer.*limpet member remove`, "s"));
   await see(page, "#verdict", /works, but needs attention/);
-  await see(page, "#loss-tile", /No\s+the next loss stops writes/);
+  await see(page, "#loss-tile", /No\s+one more failure stops writes/);
   assert.match(await page.title(), /^! Needs attention/);
   t.diagnostic(`the page showed the loss and the new leader after ${Date.now() - killed} ms`);
   await screenshot(page, "phone");
@@ -27,7 +27,7 @@ test("the leader dies, then the majority is lost, and both come back", async (pa
   await see(page, "#verdict", /does not work/);
   const keys = await page.context().newPage();
   await open(keys, ui("keys", {}, viewed));
-  await see(keys, "main", /may be old.*\/registry\//s);
+  await see(keys, "main", /may be stale.*\/registry\//s);
   await keys.close();
 
   await startAll();

@@ -109,7 +109,7 @@ test("a page whose name now leads to the member gets nothing from the API", asyn
 test("by a name on the network, the console is read only", async (page) => {
   await put(key, value);
   await open(page, withHost(ui("key", { key }), "rack.test"));
-  await see(page, "#locked", /read only.*--ui-writable/);
+  await see(page, "#locked", /read-only.*--ui-writable/);
   assert.equal(await named(page, /^(Edit|Delete)$/).count(), 0);
   await open(page, withHost(ui("delete", { key }), "rack.test"), 403);
 });

@@ -25,7 +25,7 @@ test("the link of limpet console logs in once", async (page) => {
   await follow(page, "Log out");
   await page.goto(url);
   await follow(page, "Log in with the code");
-  await see(page, "#error", /used already/);
+  await see(page, "#error", /already used/);
   await assertAccessible(page);
 }, options);
 
