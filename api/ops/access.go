@@ -49,7 +49,8 @@ func (a *Access) MayConnect(r *http.Request) bool {
 func (a *Access) Guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := localnet.HostOf(r.Host); r.TLS == nil && !contains(a.Hosts, host) {
-			http.Error(w, fmt.Sprintf("limpet: this member may not be asked as %q without TLS (a page in your browser could have led here by its own DNS): ask over https, or list the name in --host-whitelist", host), http.StatusMisdirectedRequest)
+			http.Error(w, fmt.Sprintf("limpet: this member refuses the hostname %q without TLS, to prevent DNS "+
+				"rebinding: use https, or add the name to --host-whitelist", host), http.StatusMisdirectedRequest)
 			return
 		}
 		if strings.HasPrefix(r.URL.Path, debugPath) || strings.HasPrefix(r.URL.Path, ConsolePath) {

@@ -7,7 +7,7 @@ import (
 // WatchDamage adds the metrics of what the disk has changed or lost. Call it once.
 func (m *Metrics) WatchDamage(h *damage.History) {
 	m.addCounter("limpet_damage_found_total",
-		"Times that this disk has changed or lost data. A restart keeps the count.",
+		"Times that this disk has corrupted or lost data. A restart keeps the count.",
 		func() float64 { return float64(h.Summary().Found) })
 	m.addCounter("limpet_damage_repaired_total", "How many of limpet_damage_found_total are repaired.",
 		func() float64 { return float64(h.Summary().Repaired) })

@@ -51,7 +51,8 @@ func requireKnown(known func(*http.Request) bool, page http.HandlerFunc) http.Ha
 			page(w, r)
 			return
 		}
-		http.Error(w, "limpet: authentication is enabled: send a user's token in the header Authorization, or ask on this machine", http.StatusForbidden)
+		http.Error(w, "limpet: authentication is enabled: send a user's token in the Authorization header, "+
+			"or connect from this machine", http.StatusForbidden)
 	}
 }
 
@@ -60,7 +61,7 @@ func requireKnown(known func(*http.Request) bool, page http.HandlerFunc) http.Ha
 func Early(waits func() string, report func(context.Context) any) http.Handler {
 	reason := func() string {
 		if what := waits(); what != "" {
-			return "this member waits " + what
+			return "this member is waiting " + what
 		}
 		return "this member is starting"
 	}

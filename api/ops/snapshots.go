@@ -26,7 +26,8 @@ func (s *Snapshots) register(m *Metrics) {
 	gauge := func(name, help string, v *atomic.Int64) {
 		m.addGauge(name, help, func() float64 { return float64(v.Load()) })
 	}
-	gauge("limpet_snapshot_last_success_timestamp_seconds", "Unix time at which the newest scheduled snapshot was known to be complete: in the folder and, on the leader, in the bucket. 0 if there was none since the start.", &s.succeeded)
+	gauge("limpet_snapshot_last_success_timestamp_seconds", "Unix time at which the newest scheduled snapshot was "+
+		"complete: in the directory and, on the leader, in the bucket. 0 if none since the start.", &s.succeeded)
 	gauge("limpet_snapshot_size_bytes", "Size of the newest scheduled snapshot.", &s.bytes)
 	m.addCounter("limpet_snapshot_failures_total", "Scheduled snapshots that could not be taken or uploaded.",
 		func() float64 { return float64(s.failed.Load()) })

@@ -33,7 +33,8 @@ func (h *Wear) WithFallback(other http.Handler) http.Handler {
 			return
 		}
 		if !h.Known(r) {
-			http.Error(w, "limpet: authentication is enabled: send a user's token in the header Authorization, or a user's certificate", http.StatusUnauthorized)
+			http.Error(w, "limpet: authentication is enabled: send a user's token in the Authorization header, "+
+				"or use a client certificate", http.StatusUnauthorized)
 			return
 		}
 		mayRead := func(prefix []byte) bool { return h.MayRead(r, prefix, prefixEnd(prefix)) }

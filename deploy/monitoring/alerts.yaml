@@ -17,7 +17,7 @@ groups:
         annotations:
           summary: 'Too few members of {{ $labels.job }} answer: {{ $value }}'
           description: >-
-            Without a majority nothing can be written. Switch the others on; if they are gone for good, see
+            Without a majority nothing can be written. Start the other members. If they are permanently lost, see
             limpet help board-died/recover-from-a-lost-quorum.
 
       - alert: LimpetNoLeader
@@ -27,8 +27,8 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} sees no leader'
           description: >-
-            It refuses writes, and reads that must be current. If all members say so, the quorum is lost; if this
-            one alone, its network is: limpet status there names what is wrong on the way.
+            It refuses writes and linearizable reads. If all members report this, the quorum is lost. If only this
+            one does, it is cut off from the others: run limpet status there.
 
       - alert: LimpetMemberDown
         expr: up{job=~"limpet.*"} == 0
@@ -37,8 +37,8 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} does not answer'
           description: >-
-            It stays a member as long as it is away, and is missed for the quorum. Switch it on, replace the board,
-            or take it out with limpet member remove.
+            It is still a member, but cannot contribute to the quorum. Start it, replace the node,
+            or remove it with limpet member remove.
 
       # For each board: one that cannot reach the witness cannot go on without the other board.
       - alert: LimpetWitnessAway
@@ -46,17 +46,17 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has no witness that works'
+          summary: '{{ $labels.instance }} has no working witness'
           description: >-
-            The witness has not joined, is off or cut off, or cannot write to its disk. With two boards, the next loss
-            stops the cluster. See limpet status on the board, and limpet witness status on the witness. If you have
+            The witness has not joined, is off or cut off, or cannot write to its disk. With two nodes, one more failure
+            stops the cluster. See limpet status on the node, and limpet witness status on the witness. If you have
             removed the witness for good, turn --expect-witness off.
 
       - alert: LimpetWitnessDiskChangesData
         expr: max by (job) (limpet_witness_damaged{job=~"limpet.*"}) == 1
         labels: {severity: warning}
         annotations:
-          summary: 'The disk of the witness of {{ $labels.job }} has changed or lost data: replace this card'
+          summary: 'The disk of the witness of {{ $labels.job }} has corrupted or lost data: replace it'
           description: limpet status has the counts. See limpet help card-died/a-card-that-changes-its-data.
 
       - alert: LimpetWitnessLogNearBound
@@ -66,20 +66,20 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'The log of the witness of {{ $labels.job }} has {{ $value | humanizePercentage }} of its bound'
+          summary: 'The log of the witness of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its size limit'
           description: >-
-            The witness keeps the writes that a board has missed. At its --max-log-bytes it drops the oldest ones, and
-            writes go on. Bring that board back, or replace it.
+            The witness keeps the writes that a node has missed. At its --max-log-bytes it drops the oldest ones, and
+            writes continue. Bring that node back, or replace it.
 
       - alert: LimpetOnlyCompleteCopy
         expr: limpet_witness_only_copy{job=~"limpet.*"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} has writes that neither the absent board nor the witness has'
+          summary: '{{ $labels.instance }} has writes that neither the absent node nor the witness has'
           description: >-
-            With two boards, this disk holds the only complete copy. Save a snapshot to another machine. Then bring the
-            other board back, or replace it.
+            With two nodes, this disk holds the only complete copy. Save a snapshot to another machine. Then bring the
+            other node back, or replace it.
 
       - alert: LimpetMemberLags
         expr: |
@@ -105,15 +105,15 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has seen {{ $value | humanize }} leaders in an hour'
           description: >-
-            Usually a disk or a Wi-Fi that stalls for longer than --election-timeout. Look at LimpetDiskSlow and the
-            round trips; then raise that flag on all members.
+            Usually a disk or the Wi-Fi stalls for longer than --election-timeout. Check LimpetDiskSlow and the
+            round-trip times; then raise that flag on all members.
 
       - alert: LimpetRestartsOften
         expr: changes(process_start_time_seconds{job=~"limpet.*"}[1h]) > 2
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has started {{ $value }} times in an hour'
-          description: Its log says why it stopped. Often the power supply of a board, or too little memory.
+          description: Its log says why it stopped. Common causes are a weak power supply and too little memory.
 
       # limpet status and the console say "slow disk" and "stalled" at the limits of these two rules.
       - alert: LimpetDiskSlow
@@ -124,8 +124,8 @@ groups:
         annotations:
           summary: 'One write in a hundred takes {{ $value | humanizeDuration }} to reach the disk of {{ $labels.instance }}'
           description: >-
-            An SD card that is full, worn or shared does that. Every write of the cluster waits for it where this member
-            leads. Kubernetes renews leases within seconds and gives up when it cannot.
+            A full, worn or shared SD card can cause this. While this member is the leader, every write waits for its
+            disk. Kubernetes components exit if they cannot renew their Leases within seconds.
 
       - alert: LimpetDiskStalls
         expr: limpet_raft_log_current_write_seconds{job=~"limpet.*"} >= 5
@@ -133,7 +133,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'A write has waited {{ $value | humanizeDuration }} for the disk of {{ $labels.instance }}'
-          description: This member stores nothing meanwhile. Look for errors in dmesg, and replace the card.
+          description: This member stores nothing meanwhile. Look for errors in dmesg, and replace the disk.
 
       - alert: LimpetDiskRefusesWrites
         expr: limpet_disk_writable{job=~"limpet.*"} == 0
@@ -141,16 +141,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} cannot write its database'
-          description: The disk is full, or the card has turned read-only. Its log has the error. See limpet help disk-full.
+          description: The disk is full, or has become read-only. The member's log has the error. See limpet help disk-full.
 
       # The count survives restarts, and begins anew on another disk.
       - alert: LimpetDiskChangesData
         expr: limpet_damage_found_total{job=~"limpet.*"} > 0
         labels: {severity: warning}
         annotations:
-          summary: 'The disk of {{ $labels.instance }} has changed or lost data {{ $value }} times: replace this card'
+          summary: 'The disk of {{ $labels.instance }} has corrupted or lost data {{ $value }} times: replace it'
           description: >-
-            A card that has done so once will do it again, even if all is repaired now.
+            A disk that has done so once will do it again, even if all is repaired now.
             See limpet help card-died/a-card-that-changes-its-data.
 
       - alert: LimpetDamageNotRepaired
@@ -161,7 +161,7 @@ groups:
           summary: '{{ $labels.instance }} has damaged data that it could not repair'
           description: >-
             No other member, snapshot or backup has given it a good copy, or a snapshot is damaged. limpet status names
-            the files, and limpet check on that board names the keys.
+            the files, and limpet check on that node names the keys.
 
       - alert: LimpetDatabaseBehind
         expr: limpet_tail_pending_bytes{job=~"limpet.*"} > 8 * 1024 * 1024
@@ -169,15 +169,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value | humanize1024 }}B of changes wait for the database of {{ $labels.instance }}'
-          description: They are safe in the raft log, but that cannot be trimmed, and writes slow down. The disk is too slow, or refuses.
+          description: They are safe in the raft log, but the log cannot be trimmed, and writes slow down. The disk is too slow, or refuses writes.
 
       - alert: LimpetRaftLogGrows
         expr: limpet_raft_log_bytes{job=~"limpet.*"} > 96 * 1024 * 1024
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'The raft log of {{ $labels.instance }} has {{ $value | humanize1024 }}B'
-          description: It is trimmed at --max-log-bytes, 64 MiB by default. That it is not says that the database is behind. Change the bound here with the flag.
+          summary: 'The raft log of {{ $labels.instance }} has grown to {{ $value | humanize1024 }}B'
+          description: It is normally trimmed at --max-log-bytes, 64 MiB by default, so the database is behind. If you change that flag, adjust this rule.
 
       - alert: LimpetDatabaseNearQuota
         expr: |
@@ -185,9 +185,9 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The database of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its quota'
+          summary: 'The database of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of its quota'
           description: >-
-            At 100 % the cluster raises the alarm NOSPACE and refuses writes. Compact, or give more with
+            At 100 % the cluster raises the alarm NOSPACE and refuses writes. Compact, or raise
             --quota-backend-bytes. limpet help schema has a query for what fills it.
 
       - alert: LimpetClientsRefused
@@ -204,7 +204,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The keys take {{ $value | humanizePercentage }} of the memory that {{ $labels.smallest }} has for them'
+          summary: 'The keys use {{ $value | humanizePercentage }} of the memory that {{ $labels.smallest }} has for them'
           description: >-
             At 100 % new keys are refused. Delete keys and compact, or give that member more memory.
             See limpet help memory/the-alarm.
@@ -216,7 +216,7 @@ groups:
         annotations:
           summary: 'New keys are refused in {{ $labels.job }}: {{ $labels.smallest }} has no memory for them'
           description: >-
-            Delete keys and compact, or give that member more memory. The alarm ends by itself.
+            Delete keys and compact, or give that member more memory. The alarm clears by itself.
             See limpet help memory/the-alarm.
 
       - alert: LimpetNoSpaceAlarm
@@ -231,7 +231,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The alarm CORRUPT is raised in {{ $labels.job }}'
-          description: Somebody raised it by hand; limpet does not by itself. Compare members with etcdctl endpoint hashkv --cluster.
+          description: Somebody raised it by hand; limpet never raises it by itself. Compare members with etcdctl endpoint hashkv --cluster.
 
       - alert: LimpetProposalsFail
         expr: increase(etcd_server_proposals_failed_total{job=~"limpet.*"}[15m]) > 5
@@ -245,16 +245,16 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} turned {{ $value | humanize }} connections away in 15 minutes: {{ $labels.reason }}'
-          description: Somebody without this cluster's token knocks at port 2380, such as a board with another token, or none. limpet status names it.
+          summary: '{{ $labels.instance }} rejected {{ $value | humanize }} connections in 15 minutes: {{ $labels.reason }}'
+          description: Something without this cluster's token connects to port 2380, such as a node with a different token or none. limpet status names it.
 
       - alert: LimpetClockWrong
         expr: abs(limpet_clock_seconds{job=~"limpet.*"} - timestamp(limpet_clock_seconds{job=~"limpet.*"})) > 60
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} wrong'
-          description: limpet does not mind, but certificates and logs do, and Kubernetes. Is there a time server that it reaches?
+          summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}'
+          description: Replication does not depend on the clock, but certificates, logs and Kubernetes do. Check that the node can reach a time server.
 
       # If a program renews certificates that last 90 days or less, lower the 30 days.
       - alert: LimpetCertificateExpires
@@ -270,15 +270,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'A certificate of {{ $labels.instance }} has expired'
-          description: Open connections go on, but new ones fail. limpet doctor names the file. Restart no member until it is replaced.
+          description: Open connections keep working, but new ones fail. limpet doctor names the file. Do not restart a member until it is replaced.
 
       - alert: LimpetFilesRunOut
         expr: os_fd_used{job=~"limpet.*"} / os_fd_limit{job=~"limpet.*"} > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of the files it may have open'
-          description: Each connection of a client is one. Raise LimitNOFILE, or find the client that opens so many.
+          summary: '{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its open file limit'
+          description: Each client connection counts as a file. Raise LimitNOFILE, or find the client that opens so many.
 
       - alert: LimpetWearsTheDisk
         expr: rate(etcd_disk_wal_write_bytes_total{job=~"limpet.*"}[6h]) > 200 * 1024
@@ -296,7 +296,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A member of {{ $labels.job }} has not been able to take or upload its snapshot for an hour'
-          description: What was written since the last one is in no backup. limpet doctor has the reason; often it is a full disk, or a bucket out of reach. See limpet help snapshots.
+          description: No snapshot has the writes since the last one. limpet doctor has the reason; often a disk is full, or a bucket is unreachable. See limpet help snapshots.
 
       # Only the member that ships knows exactly how far the backup is, so the smallest lag counts.
       - alert: LimpetBackupBehind
@@ -312,7 +312,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'No member of {{ $labels.job }} can ship the continuous backup'
+          summary: 'No member of {{ $labels.job }} can upload the continuous backup'
           description: limpet status has the reason for each member. If the backup is no longer wanted, see limpet backup end --help.
 
       # The board's clock has set the time of the check. That is 0 until the first one, which the two hours allow for.
@@ -323,7 +323,7 @@ groups:
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: 'The continuous backup of {{ $labels.job }} is overdue to be read back'
+          summary: 'The continuous backup of {{ $labels.job }} is overdue for verification'
           description: It is not known whether the backup can be restored. limpet status has the reason; limpet backup verify reads it now.
 
       # This covers all that limpet doctor looks at. The rules above name the most urgent causes sooner.
@@ -341,4 +341,4 @@ groups:
         labels: {severity: info}
         annotations:
           summary: '{{ $labels.job }} has run {{ $value }} versions for a day'
-          description: Members of two versions work together; an upgrade that was begun should be finished.
+          description: Members of two versions work together, but you should finish the upgrade.
