@@ -4,7 +4,7 @@ package wear
 // the superblock. The rest is the share of its periodic commits. bench/RESULTS.md has the measurement.
 const btrfsSyncBytes = 70 << 10
 
-const btrfsAdvice = "The raft log is on btrfs, which adds about 70 KiB to each sync, also with chattr +C. " +
+const btrfsAdvice = "The raft log is on btrfs, which adds about 70 KiB to each sync, even with chattr +C. " +
 	"On an SD card or eMMC, use ext4 or xfs instead."
 
 // addBtrfs adds a last layer with the estimated writes of btrfs.

@@ -24,10 +24,10 @@ const (
 
 var layers = [layerCount]Layer{
 	Log:         {Name: "log", Meaning: "the raft log, in whole blocks for each sync"},
-	Zeros:       {Name: "zeros", Meaning: "fill each file of the raft log before it is used"},
+	Zeros:       {Name: "zeros", Meaning: "preallocation of the raft log's files"},
 	Database:    {Name: "database", Meaning: "changes and compactions, written to SQLite's WAL"},
 	Checkpoints: {Name: "checkpoints", Meaning: "the database file: new pages, and copies from SQLite's WAL"},
-	Snapshots:   {Name: "snapshots", Meaning: "scheduled ones, and whole databases, received or rewritten"},
+	Snapshots:   {Name: "snapshots", Meaning: "scheduled snapshots, and received or rewritten databases"},
 }
 
 // written is what a layer has written.

@@ -136,7 +136,7 @@ const amplification = 10
 const cycles = 1000
 
 // LifeAssumptions tells users what LifeText assumes if the device is not known.
-const LifeAssumptions = "This is a rough guess: it assumes that nothing else writes to the card, and " + amplifies
+const LifeAssumptions = "This is a rough estimate: it assumes that nothing else writes to the card, and " + amplifies
 
 const amplifies = "that the card writes 10 bytes to its cells for each byte that it gets. " +
 	"Cheap cards can be ten times worse, and SSDs are better."
@@ -152,7 +152,7 @@ func (r *Report) LifeBasis() (enduranceBytes int64, assumptions string) {
 		text += ", or more: the machine has run for less than a day"
 	}
 	left := d.SizeBytes / 100 * cycles * int64(max(100-d.WornPercent, 1))
-	return left, text + ". The life is a rough guess: it assumes " + amplifies
+	return left, text + ". The lifetime is a rough estimate: it assumes " + amplifies
 }
 
 // deviceBytesPerDay is the average since the machine's start, or the member's own rate if that is higher. The first
@@ -198,7 +198,7 @@ const (
 )
 
 const lazytimeAdvice = "The raft log is on ext4 without lazytime. So ext4 also writes its journal every few seconds, " +
-	"only for the times of the files, which is not counted here. Add lazytime to the options of that mount in " +
+	"only to update file times, which is not counted here. Add lazytime to the options of that mount in " +
 	"/etc/fstab."
 
 // advice has what to do about the writes below a prefix. The first match counts.
@@ -207,7 +207,7 @@ var advice = []struct{ prefix, text string }{
 		"makes them rarer; raise node-monitor-grace-period with it."},
 	{registry + "leases/", "Controllers renew these leases to stay leader. Raise their retry period and lease duration, " +
 		"or turn leader election off for a controller that can never run twice. " +
-		"For a k3s with one server: `limpet k3s-config --single-server`."},
+		"For a single k3s server: `limpet k3s-config --single-server`."},
 	{registry + "events/", "Look for events that repeat: `kubectl get events -A`."},
 	{registry + "pods/", "Look for pods that restart, and for frequent jobs: `kubectl get pods -A --watch`."},
 	{"", "`limpet history --prefix` with this prefix shows which keys change."},
@@ -228,7 +228,7 @@ func (r *Report) findings(lacksLazytime bool) []string {
 	total := r.Total.BytesPerDay
 	othersWriteMost := r.deviceBytesPerDay() > 4*max(total, littleBytes)
 	if othersWriteMost {
-		out = append(out, "Other programs write most of what the device gets. `sudo iotop -oa` names them.")
+		out = append(out, "Other programs cause most writes to the device. `sudo iotop -oa` names them.")
 	}
 	if r.BtrfsWritesMuch() {
 		out = append(out, btrfsAdvice)
@@ -245,7 +245,8 @@ func (r *Report) findings(lacksLazytime bool) []string {
 		}
 	}
 	if share := r.roundingBytes() / total; share >= largeShare {
-		out = append(out, fmt.Sprintf("%.0f%% of the bytes only complete the blocks of small writes. Fewer writes save more than smaller values.", 100*share))
+		out = append(out, fmt.Sprintf("%.0f%% of the bytes are padding for small writes. Writing less often saves "+
+			"more than writing smaller values.", 100*share))
 	}
 	if share := r.Layers[Snapshots].BytesPerDay / total; share >= largeShare {
 		out = append(out, fmt.Sprintf("Snapshots are %.0f%% of the bytes. Take fewer with --snapshot-schedule, unless --snapshot-dir is on another disk.", 100*share))

@@ -23,7 +23,7 @@ func OfCertificate(owner, file string, c *x509.Certificate, mayBeUnused bool, er
 	case err != nil:
 		kind, text = CertificateUnusable, fmt.Sprintf("A certificate of %s cannot be read: %v.", owner, err)
 	case mayBeUnused && left <= certificateNotice:
-		text += " That is a CA of its chain: renew it, or remove it if no client needs it."
+		text += " It is a CA in the chain: renew it, or remove it if no client needs it."
 	case mayBeUnused:
 		return nil
 	case left < restartTime || time.Now().Before(from):

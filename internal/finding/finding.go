@@ -167,5 +167,5 @@ const WaitsForClosedPort = "for its client port to be closed"
 // OpenPort returns the finding that a member gives the data of Kubernetes to everyone.
 func OpenPort(member, url string) Finding {
 	return KubernetesOpen.About(member,
-		"Every user who reaches "+url+" on "+member+" can read and change all Kubernetes data, also Secrets.")
+		"Every user who reaches "+url+" on "+member+" can read and change all Kubernetes data, even Secrets.")
 }

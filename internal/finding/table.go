@@ -15,17 +15,17 @@ var (
 	NoRights           = declare("no-rights", Members, Warning).Advise("Use sudo.").Run("sudo limpet doctor")
 	NeedsLogin         = NoRights.under(Clients)
 	SettingsInvalid    = declare("settings-invalid", Members, Critical).Advise("Correct the file. This checks it:")
-	DataDirLocked      = declare("data-dir-locked", Disk, Critical).Advise("Wait until that command has ended.")
+	DataDirLocked      = declare("data-dir-locked", Disk, Critical).Advise("Wait until that command has finished.")
 	DiskNotMounted     = declare("disk-not-mounted", Disk, Critical).Advise("Mount it before the member starts.")
 	DataDamaged        = declare("data-damaged", Disk, Critical).Advise("This lists the damage, and says what to do:")
-	DataDirOwner       = declare("data-dir-owner", Disk, Critical).Advise("Give the files to that user.")
+	DataDirOwner       = declare("data-dir-owner", Disk, Critical).Advise("Make that user the owner of the files.")
 	ServiceStopped     = declare("service-stopped", Members, Critical).follows(startObstacles...).Advise("Start it.")
 	MemberStarting     = declare("member-starting", Members, Critical).Advise("Wait for it.")
 	ServiceFailed      = declare("service-failed", Members, Critical).follows(startObstacles...)
 	ServiceRuns        = declare("service-runs", Members, OK)
 	ServiceDisabled    = declare("service-disabled", Members, Warning).Advise("Enable it.")
 	WitnessVotes       = declare("witness-votes", Quorum, OK)
-	WitnessMissesBoard = declare("witness-misses-board", Quorum, Warning).Advise("Run limpet doctor on that board.")
+	WitnessMissesBoard = declare("witness-misses-board", Quorum, Warning).Advise("Run limpet doctor on that node.")
 	K3sCutOff          = declare("k3s-cut-off", Clients, Warning)
 	K3sConnects        = declare("k3s-connects", Clients, OK)
 	K3sRuns            = declare("k3s-runs", Clients, OK)
@@ -33,35 +33,36 @@ var (
 	MemberHangs = declare("member-hangs", Members, Critical).
 			Advise("It may be starting or stopping. If this lasts, restart it.")
 	WaitsForDisk = MemberHangs.under(Disk).Run("dmesg | tail").
-			Advise("The card may be failing, or its file system is frozen. The kernel's log may say which.")
+			Advise("The disk may be failing, or its file system may be frozen. Check the kernel log.")
 	MachineHangs = declare("machine-hangs", Disk, Critical).
-			Advise("A disk or a network mount probably hangs. The kernel's log may name it.").Run("dmesg | tail")
+			Advise("A disk or a network mount is probably hanging. Check the kernel log.").Run("dmesg | tail")
 	RestartPending = declare("restart-pending", Members, Warning).
-			Advise("Restart it, if the cluster can do without it for a moment.")
+			Advise("Restart it, if the cluster can spare it for a moment.")
 	MemberStopped = declare("member-stopped", Members, Critical).follows(startObstacles...).
-			Advise("Start it with limpet server and its settings. If it ends again, look for damage:")
+			Advise("Start it with limpet server and its settings. If it exits again, check its data:")
 	DataDirEmpty = declare("data-dir-empty", Disk, Warning).
-			Advise("If the member has run before, mount its disk, or see limpet restore --help. Else it begins empty.")
+			Advise("The member would start empty. If it has run before, mount its disk or see limpet restore --help.")
 	MemberRemoved = declare("member-removed", Members, Critical).
-			Advise("To use the board again, follow limpet help operations/remove-a-board.")
+			Advise("To use this node again, follow limpet help operations/remove-a-board.")
 	DataDirReadOnly = declare("data-dir-read-only", Disk, Critical).
-			Advise("The kernel does that after errors of a card. If its log has some, replace the card.").
+			Advise("The kernel does that after disk errors. If its log shows any, replace the disk.").
 			Run("dmesg | tail")
 	DataDirFull = declare("data-dir-full", Disk, Critical).
-			Advise("Remove other files from it, but none of the data directory.")
+			Advise("Free some space, but do not delete anything in the data directory.")
 	PortTaken = declare("port-taken", Members, Critical).
 			Advise("If it is the embedded etcd of k3s, run limpet k3s setup. " +
-			"Otherwise stop it, or give limpet another port. This names it:")
+			"Otherwise stop it, or give limpet another port. To identify it:")
 	KilledForMemory = declare("killed-for-memory", Memory, Critical).
-			Advise("Free some memory on this machine, or raise the limit of the service; see limpet help memory.").
+			Advise("Free some memory on this machine, or raise the service's memory limit; see limpet help memory.").
 			Run("free -m")
-	WitnessCannotVote = declare("witness-cannot-vote", Quorum, Critical).Advise("Run limpet doctor on a board, too.").
+	WitnessCannotVote = declare("witness-cannot-vote", Quorum, Critical).Advise("Run limpet doctor on a member, too.").
 				Run("limpet witness status")
 	K3sBeginsEmpty = declare("k3s-begins-empty", Clients, Warning).
-			Advise("Move the data before k3s restarts:").Run("limpet k3s setup")
+			Advise("Migrate the data before k3s restarts:").Run("limpet k3s setup")
 	K3sSetupUnfinished = declare("k3s-setup-unfinished", Clients, Warning).
 				Advise("Run it again:").Run("limpet k3s setup")
-	K3sElsewhere    = declare("k3s-elsewhere", Clients, Warning).Advise("Move k3s to limpet:").Run("limpet k3s setup")
+	K3sElsewhere = declare("k3s-elsewhere", Clients, Warning).Advise("Migrate k3s to limpet:").
+			Run("limpet k3s setup")
 	K3sNotInstalled = declare("k3s-not-installed", Clients, Note).
 			Advise("This prints the command that installs it:").Run("limpet k3s setup")
 	K3sWrongToken = declare("k3s-wrong-token", Clients, Warning).
@@ -87,26 +88,26 @@ var (
 	Superseded         = declare("superseded", Quorum, Critical)
 
 	WritesUnknown = declare("writes-unknown", Quorum, Warning).Unknown().
-			Advise("Run sudo limpet doctor on another board, too.")
+			Advise("Run sudo limpet doctor on another node, too.")
 	WriteFails = declare("write-fails", Quorum, Critical).
-			Advise("Run limpet doctor on the other boards, too. If they work, only this one is cut off: " +
+			Advise("Run limpet doctor on the other nodes, too. If they work, only this one is cut off: " +
 			"check its network and the MTU.")
 	VoteUnproven = declare("vote-unproven", Quorum, Warning).
 			Advise("Unless it is just catching up, run limpet doctor there, and check its network and the MTU.")
 	NoWritableDisks = declare("no-writable-disks", Quorum, Critical).
-			Advise("Mend what the findings about these members say.")
+			Advise("Fix the problems that are reported for these members.")
 	NoCluster = declare("no-cluster", Quorum, Critical).with(LoggedByOwner).
-			Advise("Start the other members with the same token, and let them reach each other.")
+			Advise("Start the other members with the same token, and check that they can reach each other.")
 	ImportWaits = declare("import-waits", Quorum, Critical).with(LoggedByOwner).Advise("See limpet help import.")
 	NoLeader    = declare("no-leader", Quorum, Critical).
-			Advise("A start or an election takes seconds. If this lasts, look at the other members.")
+			Advise("A start or an election takes seconds. If this lasts, check the other members.")
 	NextLoss = declare("next-loss", Quorum, Warning).
 			follows(MemberAway, DiskError, DiskStalled, WitnessMissing, WitnessWaits, VoteUnproven)
 	OneMember = declare("one-member", Quorum, Note).
-			Advise("To survive the loss of a board, add two boards, or a board and a witness; " +
+			Advise("For high availability, add two nodes, or one node and a witness; " +
 			"see limpet help clustering.")
 	WitnessOverflow = declare("witness-overflow", Quorum, Warning).
-			Advise("Bring that board back, and let it catch up.")
+			Advise("Bring that node back, and let it catch up.")
 )
 
 // The findings about the members.
@@ -126,25 +127,25 @@ var (
 	StrayMember = declare("stray-member", Members, Warning).
 			Advise("To set that data aside and join this cluster, run this there:")
 	Rehearsal = declare("rehearsal", Members, Note).
-			Advise("To use it for real, give it a backup:").Run("limpet backup enable PLACE")
+			Advise("To use it in production, enable a backup:").Run("limpet backup enable PLACE")
 	NotCatchingUp = declare("not-catching-up", Members, Warning).
 			Advise("Check both, or write less. This shows what is written:").Run("limpet wear")
 	TransferFails = declare("transfer-fails", Members, Warning).follows(DiskError, LowSpace).
 			Advise("Fix that error. The leader retries by itself.")
-	CatchingUp     = declare("catching-up", Members, Note).Advise("Wait until it has stored and checked all of it.")
+	CatchingUp     = declare("catching-up", Members, Note).Advise("Wait until it has stored and verified the copy.")
 	VersionsDiffer = declare("versions-differ", Members, Note).
 			Advise("Upgrade the older ones, one at a time. Before each:").Run("limpet member can-stop")
 	MoreVoters = declare("more-voters", Members, Note).
-			Advise("If boards of another site have joined, remove them, and give each site its own --cluster-name. " +
+			Advise("If nodes of another site have joined, remove them, and give each site its own --cluster-name. " +
 			"If the cluster has grown, raise --bootstrap-expect.")
 	SettingsDiffer = declare("settings-differ", Members, Warning).
 			Advise("Give all of them the same value, and restart them one at a time.")
-	ClockWrong = declare("clock-wrong", Members, Warning).Advise("Let NTP set the clocks of all boards:").
+	ClockWrong = declare("clock-wrong", Members, Warning).Advise("Enable NTP on all nodes:").
 			Run("sudo timedatectl set-ntp true")
 		// After an outage of the line, a post about WebhookFails would only be noise.
 	WebhookFails = declare("webhook-fails", Members, Warning).with(NotPosted).
-			Advise("Check --notify-url, and whether this board can reach it. " +
-			"The member reads the URL at its start, and repeats a refused post within an hour.")
+			Advise("Check --notify-url, and whether this node can reach it. " +
+			"The member reads the URL only at startup, and retries a refused post within an hour.")
 )
 
 // The findings about disks.
@@ -155,22 +156,22 @@ var (
 	LostWrites = declare("lost-writes", Disk, Warning).with(LoggedByOwner)
 
 	DiskError = declare("disk-error", Disk, Warning).follows(LowSpace, CardWorn).
-			Advise("Free some space there, or replace its card. The kernel may say why:").Run("sudo dmesg | tail")
+			Advise("Free some space there, or replace the disk. Check the kernel log:").Run("sudo dmesg | tail")
 	DiskStalled = declare("disk-stalled", Disk, Warning).follows(CardWorn).
-			Advise("If that happens often, replace the card. The kernel may say why:").Run("sudo dmesg | tail")
+			Advise("If that happens often, replace the disk. Check the kernel log:").Run("sudo dmesg | tail")
 	SlowDisk = declare("slow-disk", Disk, Warning).with(LoggedByOwner).follows(CardWorn).
-			Advise("Find out what else writes to it. A card that has become slow may fail soon. limpet's own writes:").
+			Advise("Find out what else writes to it. A card that has become slow may fail soon. Also check:").
 			Run("limpet wear")
 	AlarmCorrupt = declare("alarm-corrupt", Disk, Critical).
 			Advise("Follow limpet help card-died/members-with-different-data. This names the members:").
 			Run("limpet etcdctl alarm list")
-	AlarmNoSpace = declare("alarm-nospace", Disk, Critical).Advise("If there is room now, end the alarm:").
+	AlarmNoSpace = declare("alarm-nospace", Disk, Critical).Advise("If there is enough space now, clear the alarm:").
 			Run("limpet etcdctl alarm disarm")
 	DroppedWrites = declare("dropped-writes", Disk, Warning).follows(CardWorn, UnsafeMount).
-			Advise("Replace its card, unless it was started from an older copy of its data.")
+			Advise("Replace its disk, unless the member was started from an older copy of its data.")
 	NearQuota = declare("near-quota", Disk, Warning).
 			Advise("Raise --quota-backend-bytes, or let --auto-compaction-retention remove old history. " +
-			"This removes all history now, so that only a backup can undo earlier changes:").
+			"This command removes all history now, after which only a backup can undo earlier changes:").
 		Run("limpet compact --force")
 	CardWear = declare("card-wear", Disk, Note).
 			Advise("This shows which keys cause it, and how to write less:").Run("limpet wear")
@@ -183,15 +184,15 @@ var (
 			Run("sudo du -xh --max-depth=3 /var | sort -h | tail")
 	UnsafeMount = declare("unsafe-mount", Disk, Warning).
 			Advise("Put the data directory on a disk with ext4, xfs or f2fs.")
-	VolatileWitness = UnsafeMount.saying("The folder of the witness seems to be in memory, or is mounted without " +
-		"syncs. A power cut can take its vote, and acknowledged writes.")
+	VolatileWitness = UnsafeMount.saying("The witness's data directory seems to be in memory, or is mounted without " +
+		"syncs. In a power cut, it can lose its vote and acknowledged writes.")
 	DiskUnknown = declare("disk-unknown", Disk, Note).Unknown().
 			Advise("Check that it keeps its files after a restart. In a container, use a volume.")
 	CardWorn = declare("card-worn", Disk, Warning).
 			Advise("Move the data to another disk, or replace the board.")
 	NoFsync = declare("no-fsync", Disk, Note).with(LoggedByOwner).
-		saying("With --unsafe-no-fsync, a power cut of " + ThisMember + " can take acknowledged writes.").
-		Advise("Remove that flag, unless the data may be lost.")
+		saying("With --unsafe-no-fsync, " + ThisMember + " can lose acknowledged writes in a power cut.").
+		Advise("Remove that flag, unless you can afford to lose the data.")
 )
 
 // The findings about memory.
@@ -204,7 +205,7 @@ var (
 	LowMemory = declare("low-memory", Memory, Warning).Advise("Move or limit the largest programs:").
 			Run("ps -eo rss,comm --sort=-rss | head")
 	KeyMemory = declare("key-memory", Memory, Warning).with(LoggedByOwner).
-			Advise("Delete keys and compact, or give that member more memory. The console shows the largest folders:").
+			Advise("Delete keys and compact, or give that member more memory. The console shows the largest prefixes:").
 			Run("limpet console")
 )
 
@@ -215,44 +216,44 @@ var (
 	SnapshotBucket = declare("snapshot-bucket", Backup, Note).with(LoggedByOwner)
 
 	BackupStopped = declare("backup-stopped", Backup, Warning).follows(BackupError).
-			Advise("Check its place, and the line to it:").Run("limpet backup status")
+			Advise("Check that the backup destination is reachable:").Run("limpet backup status")
 	BackupLate = declare("backup-late", Backup, Warning).follows(BackupStopped, BackupError).
-			Advise("Check its place, and the line to it:").Run("limpet backup status")
+			Advise("Check that the backup destination is reachable:").Run("limpet backup status")
 	BackupUnproven = declare("backup-unproven", Backup, Warning).follows(BackupStopped, BackupWarning).
-			Advise("Find out whether it still restores:").Run("limpet backup verify")
-	BackupUnencrypted = declare("backup-unencrypted", Backup, Note).Advise("Give it a key:").
+			Advise("Check that it can still be restored:").Run("limpet backup verify")
+	BackupUnencrypted = declare("backup-unencrypted", Backup, Note).Advise("Enable encryption:").
 				Run("limpet backup enable PLACE")
 	BackupDiffers = declare("backup-differs", Backup, Warning).
-			Advise("Give it the same --backup as the others, which this shows:").Run("limpet backup status")
-	BackupError = declare("backup-error", Backup, Warning).Advise("Check the place from that board:").
+			Advise("Give it the same --backup as the others. To see their destination:").Run("limpet backup status")
+	BackupError = declare("backup-error", Backup, Warning).Advise("Check the backup destination from that node:").
 			Run("limpet backup status")
-	BackupWarning = declare("backup-warning", Backup, Warning).Advise("This shows what the place has:").
+	BackupWarning = declare("backup-warning", Backup, Warning).Advise("This shows what is at the backup destination:").
 			Run("limpet backup status")
 	BackupOnDataDisk = declare("backup-on-data-disk", Backup, Warning).with(derivedFromFacts).
 				Run("limpet backup status")
 	BackupInMemory = declare("backup-in-memory", Backup, Warning).with(LoggedByOwner).
-			Advise("Mount a disk there, or give --backup another place.")
+			Advise("Mount a disk there, or set --backup to another destination.")
 	BackupDiskUnknown = declare("backup-disk-unknown", Backup, Note).with(LoggedByOwner).Unknown().
-				Advise("Make sure that the folder is a mount of another disk.")
+				Advise("Make sure that the directory is on another disk.")
 	NoBackup = declare("no-backup", Backup, Note).
-			Advise("Choose a folder on another disk, or a bucket; see limpet help backup.").
+			Advise("Choose a directory on another disk, or a bucket; see limpet help backup.").
 			Run("limpet backup enable PLACE")
 	DataOlder = declare("data-older", Backup, Critical).with(LoggedByOwner).
-			Advise("If this is meant, run limpet backup accept. " +
-			"Otherwise restore, which undoes the changes since the member's start:")
+			Advise("If this is intended, run limpet backup accept. " +
+			"Otherwise restore the backup, which discards all changes since the member started:")
 	SecondWriter = declare("second-writer", Backup, Warning).with(LoggedByOwner).
 			Advise("Give each cluster its own --cluster-name, so that a restore can tell them apart. Then run:").
 			Run("limpet backup accept")
 	BackupFlagsUnused = declare("backup-flags-unused", Backup, Note).
 				saying("The settings of " + ThisMember + " name a backup destination or key that was replaced.").
-				Advise("They have no effect. This replaces them there:")
+				Advise("These settings have no effect. To update them, run this on that node:")
 	BackupLacksToken = declare("backup-lacks-token", Backup, Warning).Advise("Include k3s's files, encrypted:")
 	BackupLacksFiles = declare("backup-lacks-files", Backup, Warning).follows(BackupStopped, BackupError).
-				Advise("Correct that, and try again:").Run("limpet backup send-files")
+				Advise("Fix that, and try again:").Run("limpet backup send-files")
 	CannotRestore = declare("cannot-restore", Backup, Warning).with(LoggedByOwner).
-			Advise("Check the place and the recovery key:").Run("limpet backup verify")
+			Advise("Check the backup destination and the recovery key:").Run("limpet backup verify")
 	SnapshotFailed = declare("snapshot-failed", Backup, Warning).follows(DiskError).
-			Advise("Check the folder or the bucket of the snapshots:").Run("limpet snapshot list")
+			Advise("Check the snapshot directory or bucket:").Run("limpet snapshot list")
 )
 
 // The findings about clients.
@@ -275,18 +276,18 @@ var (
 	CertificateExpires = declare("certificate-expires", Security, Warning).
 				Advise("Renew it, and replace the file. A member needs no restart for that.")
 	CertificateUnusable = declare("certificate-unusable", Security, Warning).follows(ClockWrong).
-				Advise("Check the clock, and replace the file by a valid one. Until then, restart no member.")
+				Advise("Check the clock, and replace the file with a valid one. Until then, do not restart a member.")
 	PeersWithoutTLS = declare("peers-without-tls", Security, Warning).
 			Advise("Finish the change to TLS, as limpet help peer-tls describes.")
 	PlainClients = declare("plain-clients", Security, Note).with(LoggedByOwner).
-			saying("Other machines reach " + ThisMember + " without TLS, so the network can read what clients send.").
+			saying("Other machines reach " + ThisMember + " without TLS, so others can read client traffic.").
 			Advise("Use an https URL for clients, with --auto-tls or with --cert-file and --key-file.")
 	PlainPeers = declare("plain-peers", Security, Note).with(LoggedByOwner).
-			saying("The peer port of " + ThisMember + " has no TLS, so the network can read and change all data.").
-			Advise("Give all members one token, and https peer URLs; see limpet help peer-tls.")
+			saying("The peer port of " + ThisMember + " has no TLS, so others can read and change all data.").
+			Advise("Give all members the same token, and https peer URLs; see limpet help peer-tls.")
 	UncheckedPeers = declare("unchecked-peers", Security, Note).with(LoggedByOwner).
-			saying("With --peer-auto-tls, whoever reaches the peer port of " + ThisMember + " can become a member.").
-			Advise("Give all members one token, or certificates.")
-	AnyAuthority = UncheckedPeers.For("authority").Advise("Give --peer-trusted-ca-file.").
-			saying("Every authority that the system of " + ThisMember + " trusts can make members.")
+			saying("With --peer-auto-tls, anyone who reaches the peer port of " + ThisMember + " can become a member.").
+			Advise("Give all members the same token, or peer certificates.")
+	AnyAuthority = UncheckedPeers.For("authority").Advise("Set --peer-trusted-ca-file.").
+			saying("A certificate from any CA in the system trust store of " + ThisMember + " is enough to join.")
 )

@@ -35,7 +35,7 @@ func (e *examination) checkBackupFiles() {
 		e.add(finding.BackupHasFiles.Unknown(), "Without a configuration file, the included files were not checked.")
 	case err != nil && slices.ContainsFunc(e.findings, finding.K3sConnects.Matches):
 		e.add(finding.BackupHasFiles.Unknown().Advise("If k3s has already run, add its token to --backup-include."),
-			"The token of k3s was not found at "+tokenFile+".")
+			"The k3s token was not found at "+tokenFile+".")
 	case errors.Is(err, os.ErrNotExist) && e.config != nil && e.lacksK3sServers():
 		kind := finding.BackupLacksToken.Advise("If a member has a k3s server, run limpet k3s setup there. " +
 			"Otherwise copy " + tokenFile + " from a server to the same path here, and run:")
@@ -45,17 +45,17 @@ func (e *examination) checkBackupFiles() {
 	case slices.ContainsFunc(e.findings, finding.K3sElsewhere.Matches), k3s.Installed().IsAgent():
 	case slices.ContainsFunc(e.findings, finding.K3sWrongToken.Matches):
 	case !e.k3sKeys.Accepts(content):
-		e.add(finding.BackupLacksToken.Advise("Restart k3s, which writes that file anew."),
-			"The token in "+tokenFile+" does not open the data of k3s.")
+		e.add(finding.BackupLacksToken.Advise("Restart k3s, which rewrites that file."),
+			"The token in "+tokenFile+" does not decrypt the k3s data.")
 	case slices.ContainsFunc(files, isToken):
-		e.add(finding.BackupHasFiles, "The backup has the present token of k3s.")
+		e.add(finding.BackupHasFiles, "The backup has the current k3s token.")
 	default:
 		place := "PLACE"
 		if remembered != nil {
 			place = remembered.Place
 		}
 		e.add(finding.BackupLacksToken.Run(finding.EnableBackup(place)),
-			"This board does not back up "+tokenFile+". Without that token, k3s cannot read restored data.")
+			"This node does not back up "+tokenFile+". Without that token, k3s cannot read restored data.")
 	}
 }
 
@@ -115,9 +115,9 @@ func (e *examination) checkFilesTimer() {
 	_, loopErr := os.Stat("/proc/" + cmp.Or(strings.TrimSpace(string(pid)), "0"))
 	if timer != "active" && loopErr != nil {
 		e.add(finding.BackupLacksFiles.Advise("Update and restart the service:").Run("limpet config set --restart"),
-			"No timer runs limpet backup send-files, so changes of the included files are not backed up.")
+			"No timer runs limpet backup send-files, so changes to the included files are not backed up.")
 	} else if lastRun == "failed" {
 		e.add(finding.BackupLacksFiles.Advise("See journalctl -u "+name+", and retry:").Run("systemctl start "+name),
-			"The last run of limpet backup send-files by its timer has failed.")
+			"The last scheduled run of limpet backup send-files failed.")
 	}
 }

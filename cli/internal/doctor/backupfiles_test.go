@@ -30,7 +30,7 @@ func TestBackupFiles(t *testing.T) {
 	units("active", "inactive")
 	include(token + ",/etc/sysconfig/k3s")
 	m.start()
-	m.want(works, "![backup-lacks", "!present token") // k3s is not installed yet
+	m.want(works, "![backup-lacks", "!current k3s token") // k3s is not installed yet
 
 	m.write("k3s/server/token", "first")
 	include("")
@@ -38,16 +38,16 @@ func TestBackupFiles(t *testing.T) {
 	include(token + "s")
 	m.want(1, "[backup-lacks-token]", "[backup-lacks-files]", "tokens, which does not exist")
 	include(root + "/k3s")
-	m.want(works, "![backup-lacks", "present token")
+	m.want(works, "![backup-lacks", "current k3s token")
 	units("inactive", "inactive")
 	m.want(1, "[backup-lacks-files]: No timer")
 	m.write("run/limpet-backup-files.pid", fmt.Sprintln(os.Getpid()))
 	m.want(works, "![backup-lacks")
 	units("active", "failed")
-	m.want(1, "[backup-lacks-files]: The last run")
+	m.want(1, "[backup-lacks-files]: The last scheduled run")
 
 	m.write("k3s/server/token", "rotated")
-	m.want(works, "present token")
+	m.want(works, "current k3s token")
 	place, err := backup.OpenObjects(root+"/nas", backup.S3{})
 	membertest.Must(t, err)
 	var lines []*archive.Line
@@ -60,5 +60,5 @@ func TestBackupFiles(t *testing.T) {
 		t.Errorf("the backup has the token %q, %v; want the present one", files[token].Data, err)
 	}
 	m.write("k3s/large", strings.Repeat("x", 5<<20))
-	m.want(1, "[backup-lacks-files]", "exceed 4 MiB", "!present token")
+	m.want(1, "[backup-lacks-files]", "exceed 4 MiB", "!current k3s token")
 }

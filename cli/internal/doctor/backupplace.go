@@ -27,10 +27,10 @@ func (e *examination) checkBackupPlace() {
 	}
 	lacksKeys := backup.IsBucket(ownPlace) && store.AccessKey+store.CredentialsFile == ""
 	if ownPlace != b.FullPlace || lacksKeys || b.HeadObject == "" {
-		e.add(finding.BackupUnproven.At(finding.Note).Unknown(), "The place of the backup was not checked from here.")
+		e.add(finding.BackupUnproven.At(finding.Note).Unknown(), "The backup destination was not checked from here.")
 		return
 	}
-	ctx, cancel := e.withTimeout("reading the place of the backup")
+	ctx, cancel := e.withTimeout("reading the backup destination")
 	defer cancel()
 	place, err := backup.OpenObjects(ownPlace, store)
 	if err == nil {
@@ -57,5 +57,5 @@ func (e *examination) checkBackupPlace() {
 		kind = kind.Unknown()
 	}
 	e.findings = slices.DeleteFunc(e.findings, finding.BackupCurrent.Matches)
-	e.add(kind, finding.Sentence("The place does not confirm the backup: "+err.Error()))
+	e.add(kind, finding.Sentence("The backup could not be confirmed at its destination: "+err.Error()))
 }

@@ -18,11 +18,11 @@ import (
 func Command(version string) *cli.Command {
 	return &cli.Command{
 		Name:  "doctor",
-		Usage: "say whether everything is fine, and if not, why and what to do",
-		Description: "Looks at the quorum, the disks, the memory, the backup and the settings of all members,\n" +
-			"and at the service and k3s on this machine. If the member does not run, it says why.\n" +
+		Usage: "check the cluster and this machine, and explain each problem and its fix",
+		Description: "Checks the quorum, the disks, the memory, the backup and the settings of all members,\n" +
+			"and the service and k3s on this machine. If the member does not run, it says why.\n" +
 			"It makes each voter write to its disk once, but changes no key and no revision.\n" +
-			"As root on a board, it needs no flags and no password:\n\n" +
+			"As root on a node, it needs no flags and no password:\n\n" +
 			"    sudo limpet doctor\n\n" +
 			"The exit status is 0 if all is fine, 1 for \"needs attention\", and 2 for \"does not work\".\n\n" +
 			"For a bug report, collect versions, settings, logs and metrics from all members. The file\n" +
@@ -30,7 +30,7 @@ func Command(version string) *cli.Command {
 			"    sudo limpet doctor --report report.json",
 		Flags: append(connect.ClientFlags(5*time.Second), printer.OutputFlag(), &cli.StringFlag{
 			Name: "report", Aliases: []string{"out"},
-			Usage:     "new file for what a bug report needs; - prints it instead of the findings",
+			Usage:     "write the data for a bug report to this new file; - prints it instead of the findings",
 			TakesFile: true,
 		}),
 		Action: func(c *cli.Context) error { return run(c, version) },

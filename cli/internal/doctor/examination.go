@@ -248,10 +248,10 @@ func (e *examination) askEndpoints() (failures []error, err error) {
 }
 
 func (e *examination) addNoAnswer(failures []error) {
-	remedy := "On a board, doctor needs no password or certificate, and says why its member does not answer:"
+	remedy := "On a node, doctor needs no password or certificate, and says why its member does not answer:"
 	command := "sudo limpet doctor"
 	if !e.c.IsSet("endpoints") {
-		remedy, command = "No member is installed here. If you have started one, name it with --data-dir.", ""
+		remedy, command = "No member is installed here. If you have started one, pass its --data-dir.", ""
 	}
 	for _, err := range failures {
 		kind := finding.NoAnswer
@@ -308,14 +308,14 @@ func (e *examination) checkRestartPending() {
 		names := strings.Join(slices.Sorted(maps.Keys(changed)), ", ")
 		restart := strings.TrimSuffix("limpet member can-stop && "+e.service.command("restart"), " && ")
 		e.add(finding.RestartPending.Run(restart),
-			fmt.Sprintf("The member runs with other settings than %s has: %s.", e.file, names))
+			fmt.Sprintf("The running member's settings differ from those in %s: %s.", e.file, names))
 	}
 }
 
 func (e *examination) checkK3sSetup() {
 	if k3smove.IsUnfinished(e.file, k3s.Member{Config: e.config}) {
 		e.add(finding.K3sSetupUnfinished,
-			"The set-up of k3s has not finished, or k3s has lost its settings. limpet and k3s may have different data.")
+			"The k3s setup has not finished, or k3s has lost its settings. limpet and k3s may have different data.")
 	}
 }
 

@@ -44,7 +44,7 @@ func TestMemberThatRuns(t *testing.T) {
 		"warning [killed-for-memory]")
 	m.unit("ActiveState=active", "")
 	m.configure("log-level: debug\nmax-txn-ops: 7")
-	m.want(1, "warning [restart-pending]", "has: max-txn-ops.", "`limpet member can-stop && systemctl restart limpet`")
+	m.want(1, "warning [restart-pending]", ": max-txn-ops.", "`limpet member can-stop && systemctl restart limpet`")
 	m.configure("metrics: all")
 	m.want(1, "warning [settings-invalid]", `--metrics is "all"`, "![restart-pending]")
 	m.unit(fmt.Sprint("ActiveState=active,MainPID=", os.Getpid()), "")
@@ -120,7 +120,7 @@ func TestWhySystemdHasNoMember(t *testing.T) {
 		}},
 		{"ActiveState=inactive,UnitFileState=masked", "", []string{"systemctl unmask limpet"}},
 		{failed + "exit-code", "limpet: first\nlimpet: \x1b[2Jsecond\nFailed.", []string{"!first", "!\x1b", "second"}},
-		{failed + "watchdog", "limpet: old\nready to serve client requests", []string{"limpet fails: watchdog."}},
+		{failed + "watchdog", "limpet: old\nready to serve client requests", []string{"failing: watchdog."}},
 		{"ActiveState=failed,MainPID=0,Result=exit-code", "limpet: no", []string{"is stopped. Its last failure: no."}},
 		{failed + "oom-kill", "", []string{"critical [killed-for-memory]"}},
 		{failed + "exit-code", "limpet: damaged: run limpet check --salvage", []string{"[data-damaged]"}},
@@ -152,7 +152,7 @@ func TestWhyOpenRCHasNoMember(t *testing.T) {
 	m.program("dmesg", "Out of memory: Killed process 7 (limpet) total-vm:1kB")
 	m.want(2, "[service-failed]", "[killed-for-memory]", "![service-disabled]")
 	m.write("var/log/limpet.log", "limpet: no way\n")
-	m.want(2, "fails: no way.", "`tail -n 50 /var/log/limpet.log`", "![killed-for-memory]")
+	m.want(2, "failing: no way.", "`tail -n 50 /var/log/limpet.log`", "![killed-for-memory]")
 }
 
 func TestWhyTheMemberCannotStart(t *testing.T) {
@@ -300,8 +300,8 @@ func TestWitness(t *testing.T) {
 	m.want(0, "The witness on this machine is healthy.", "ok: The witness has its vote")
 	status.Boards[0].Connected, status.Damage = false, &damage.Report{Found: 1}
 	m.want(1, "[witness-misses-board]", "[data-damaged]")
-	status.Waiting = "for a board to answer"
-	m.want(2, "[witness-cannot-vote]", "it waits for a board")
+	status.Waiting = "for a node to answer"
+	m.want(2, "[witness-cannot-vote]", "it is waiting for a node")
 	s.Close()
 	m.unit("ActiveState=inactive", "")
 	m.want(2, "`systemctl start limpet-witness`", "!member")

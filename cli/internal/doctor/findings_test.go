@@ -109,7 +109,7 @@ func testLossOfMembers(t *testing.T, network *sim.Network) {
 	members[2].Stop()
 	await(t, members[0], attention+"\n\nwarning [member-away]: m3 does not answer.", "limpet member remove ",
 		"limpet help board-died/replace-a-board",
-		"[next-loss]: Without m3, the next loss stops the cluster.", "!"+survives)
+		"[next-loss]: Without m3, one more failure stops the cluster.", "!"+survives)
 	await(t, members[0], "m3 has not answered for 2 minutes.")
 	members[1].Stop()
 	await(t, members[0], broken, "[no-leader]: m1 has no leader", "It reaches 1 of 3 voters, and needs 2.",
@@ -121,7 +121,7 @@ func testLossOfMembers(t *testing.T, network *sim.Network) {
 	add := &pb.MemberAddRequest{PeerURLs: []string{"http://10.0.0.9:2380"}, IsLearner: true}
 	time.Sleep(10 * time.Second) // a change needs members that have been connected for a while
 	membertest.Must(t, membertest.ErrorOf(pb.NewClusterClient(members[0].Conn).MemberAdd(t.Context(), add)))
-	await(t, members[1], attention, "[not-started]", "survives the loss of any one")
+	await(t, members[1], attention, "[not-started]", "the loss of any one")
 }
 
 // TestLossOfLeader checks the time of the loss. The next leader may never have called the lost member, or long ago.
@@ -166,7 +166,7 @@ func testBadDisks(t *testing.T, network *sim.Network) {
 	m3.Host.SetDiskTime(0)
 	m3.Host.StallDisk(time.Minute)
 	members[0].Put("k", "v")
-	await(t, members[0], attention, "[disk-stalled]: The disk of m3 has stalled for", "Without m3, the next loss")
+	await(t, members[0], attention, "[disk-stalled]: The disk of m3 has stalled for", "[next-loss]: Without m3,")
 	time.Sleep(time.Minute)
 }
 
@@ -324,7 +324,7 @@ func TestSmallDiskInMemory(t *testing.T) {
 		out, _ := m.doctor()
 		return strings.Contains(out, cause)
 	})
-	m.want(2, "[unsafe-mount]: The disk of board ("+m.dir+") is memory", "[low-space]", "Writes stop at")
+	m.want(2, "[unsafe-mount]: The disk of board ("+m.dir+") is in memory", "[low-space]", "Writes stop at")
 }
 
 // healthyFacts returns the report about three boards with which nothing is wrong, before it has findings.

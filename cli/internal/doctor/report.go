@@ -34,7 +34,7 @@ func (e *examination) writeReport(file string) error {
 	}
 	out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
-		return fmt.Errorf("--report: %w; name a new file in a folder that you may write to", err)
+		return fmt.Errorf("--report: %w; name a new file in a directory that you may write to", err)
 	}
 	_, err = out.Write(data.Bytes())
 	err = errors.Join(err, out.Close())
@@ -76,15 +76,15 @@ func (e *examination) bugReport() bugReport {
 // memberParts returns a part for each member that is known. Only the admin socket hands out more than its name.
 func (e *examination) memberParts() (parts []bugreport.Part) {
 	if e.report == nil {
-		return []bugreport.Part{{Name: "all members", Missing: "none has answered; run this on another board"}}
+		return []bugreport.Part{{Name: "all members", Missing: "none has answered; run this on another node"}}
 	}
-	why := "only root on a board can collect its part"
+	why := "only root on a node can collect its data"
 	if e.usesSocket {
 		parts, err := server.AdminOf(e.dir).BugReport(e.c.Context)
 		if err == nil {
 			return parts
 		}
-		why = "the member on this machine does not collect parts; it may run an older limpet"
+		why = "the member on this machine cannot collect it; it may run an older limpet"
 	}
 	for _, m := range e.report.Members {
 		parts = append(parts, bugreport.Part{Name: cmp.Or(m.Name, m.ID), Version: m.Version, Missing: why})

@@ -130,7 +130,7 @@ limpet: Post "https://ntfy.invalid/planted": refused at https://planted:planted@
 func TestReportWithoutTheSocket(t *testing.T) {
 	m := newMachine(t, "")
 	member := m.start()
-	m.wantWith([]string{"--report=-", "--endpoints", m.client}, works, `"missing": "only root on a board`, "!\nok: ")
+	m.wantWith([]string{"--report=-", "--endpoints", m.client}, works, `"missing": "only root on a node`, "!\nok: ")
 	member.Stop()
 	m.wantWith([]string{"--report=-"}, 2, `"member-stopped"`, `"missing": "none has answered`, `"name": "board"`)
 }

@@ -150,16 +150,16 @@ func (e *examination) explainService() {
 		e.add(finding.ServiceStopped.Run(s.command("start")), "The service "+s.name+" is stopped.")
 	case !s.isActive:
 		text := "The service " + s.name + " is stopped. Its last failure: " + cmp.Or(lastError, s.result)
-		e.add(finding.ServiceStopped.Advise("When the cause is gone, start it.").Run(s.command("start")),
+		e.add(finding.ServiceStopped.Advise("Fix the cause, and start it.").Run(s.command("start")),
 			finding.Sentence(text))
 	case s.doing != "":
 		e.add(finding.MemberStarting.Run(s.logCommand),
 			finding.Sentence("The service "+s.name+" is still starting: "+s.doing))
 	default:
 		why := cmp.Or(lastError, s.result, "its log has no error")
-		remedy := "When the cause is gone, run " + s.command("restart") + ". The log has more:"
+		remedy := "Fix the cause, and run " + s.command("restart") + ". The log has more:"
 		e.add(finding.ServiceFailed.Advise(remedy).Run(s.logCommand),
-			finding.Sentence("The service "+s.name+" fails: "+why))
+			finding.Sentence("The service "+s.name+" keeps failing: "+why))
 	}
 	e.checkKilled(finding.Critical)
 	e.checkEnabled()
@@ -196,6 +196,6 @@ func (e *examination) checkKilled(level finding.Level) {
 		wasKilled = strings.Contains(kernel, " (limpet) total-vm:") // __oom_kill_process in mm/oom_kill.c
 	}
 	if wasKilled {
-		e.add(finding.KilledForMemory.At(level), "limpet was killed because the memory ran out.")
+		e.add(finding.KilledForMemory.At(level), "limpet was killed because it ran out of memory.")
 	}
 }

@@ -49,7 +49,7 @@ func (e *examination) explainSilence(holder process) {
 		e.explainService()
 		return
 	}
-	e.add(finding.MemberStopped.Run("limpet check --data-dir "+e.dir), "No member runs with "+e.dir+".")
+	e.add(finding.MemberStopped.Run("limpet check --data-dir "+e.dir), "No member is running in "+e.dir+".")
 }
 
 func (e *examination) explainHolder(holder process) {
@@ -58,10 +58,10 @@ func (e *examination) explainHolder(holder process) {
 	case !holder.isServer():
 		e.add(finding.DataDirLocked.Run("ps -f -p "+holder.id), what+", so the member cannot start.")
 	case strings.Contains(holder.states, "T"):
-		e.add(finding.MemberHangs.Advise("Let it go on.").Run("kill -CONT "+holder.id),
+		e.add(finding.MemberHangs.Advise("Resume it.").Run("kill -CONT "+holder.id),
 			what+", but a signal has stopped it.")
 	case strings.Contains(holder.states, "D"):
-		e.add(finding.WaitsForDisk, what+", but does not answer: it waits for a disk.")
+		e.add(finding.WaitsForDisk, what+", but does not answer: it is waiting for a disk.")
 	default:
 		e.add(finding.MemberHangs.Run(e.service.command("restart")), what+", but does not answer.")
 	}
@@ -81,7 +81,7 @@ func (e *examination) checkDataDir() {
 	case damage.IsLost(err):
 		problem(finding.DataDamaged.Run(check), err.Error())
 	case errors.Is(err, os.ErrNotExist):
-		e.add(finding.DataDirEmpty, "There is no member's data in "+e.dir+".")
+		e.add(finding.DataDirEmpty, "There is no member data in "+e.dir+".")
 	case err != nil:
 		problem(finding.DataDamaged.Advise("").Run(check), "The data directory cannot be used: "+err.Error())
 	case id.Removed:
@@ -129,7 +129,7 @@ func (e *examination) foreignFile() (file, owner string) {
 
 // checkPorts adds a finding for each port of the member at which another program listens.
 func (e *examination) checkPorts() {
-	ctx, cancel := e.withTimeout("trying the ports of the member")
+	ctx, cancel := e.withTimeout("checking the member's ports")
 	defer cancel()
 	var taken []string
 	for _, text := range slices.Concat(e.config.ListenClientURLs, e.config.ListenPeerURLs, e.config.ListenMetricsURLs) {

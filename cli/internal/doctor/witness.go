@@ -29,7 +29,7 @@ func (e *examination) examineWitness() {
 	switch {
 	case errors.Is(err, witnesscli.ErrStatusOff) && (e.service == nil || e.service.isActive):
 		e.subject = ""
-		e.add(finding.NoAnswer.At(finding.Warning).Advise("A board shows the state of the witness."),
+		e.add(finding.NoAnswer.At(finding.Warning).Advise("Run limpet status on a cluster node to see the witness."),
 			finding.Sentence(err.Error()))
 		return
 	case err != nil && e.service != nil:
@@ -41,11 +41,11 @@ func (e *examination) examineWitness() {
 	case s.Trouble() != "":
 		e.add(finding.WitnessCannotVote, finding.Sentence("The witness cannot vote: "+s.Trouble()))
 	case !isTested:
-		e.add(finding.WitnessVotes.Unknown().Advise("That needs a running witness of v0.4.0 or later."),
+		e.add(finding.WitnessVotes.Unknown().Advise("The test needs a running witness of v0.4.0 or later."),
 			"The witness has its vote, but has not tested its disk.")
 	default:
 		e.add(finding.WitnessVotes, "The witness has its vote, and has just written to its disk. "+
-			"For the state of the cluster, run limpet doctor on a board.")
+			"For the state of the cluster, run limpet doctor on one of its nodes.")
 	}
 	for _, board := range s.Boards {
 		if !board.Connected && s.Trouble() == "" {

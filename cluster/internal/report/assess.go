@@ -154,7 +154,7 @@ func (r *Report) assessKeyMemory() {
 	if u == nil || u.Limit <= 0 {
 		return
 	}
-	text := fmt.Sprintf("The keys take %d %% of the memory that %s has for them.", 100*u.Bytes/u.Limit, u.Name)
+	text := fmt.Sprintf("The keys use %d %% of the memory that %s has for them.", 100*u.Bytes/u.Limit, u.Name)
 	f := finding.KeyMemory.About(u.Name, text)
 	switch u.State {
 	case keymemory.OK:
@@ -186,10 +186,10 @@ func (r *Report) assessSecurity() {
 	}
 	if len(r.Plain) > 0 {
 		r.add(finding.PeersWithoutTLS.New("The connections to " + strings.Join(r.Plain, ", ") +
-			" have no TLS, so others can read and change the data on the way."))
+			" have no TLS, so others can read and change the data in transit."))
 	}
 	if waits := r.RotationWaitsFor(); len(waits) > 0 {
-		text := "The token is being replaced. That waits for " + strings.Join(waits, ", ") + "."
+		text := "The token is being replaced. The rotation is waiting for " + strings.Join(waits, ", ") + "."
 		r.add(finding.TokenRotation.New(text))
 	} else if r.Rotation != nil {
 		kind := finding.TokenRotation.Advise("When all clients have the new one:").Run("limpet token rotate --finish")

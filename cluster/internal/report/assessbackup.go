@@ -26,7 +26,7 @@ func (r *Report) assessBackup() {
 		r.addNoBackup()
 		return
 	case r.noMemberShips():
-		r.add(finding.BackupStopped.New("The continuous backup has stopped: no member can ship it."))
+		r.add(finding.BackupStopped.New("The continuous backup has stopped: no member can upload it."))
 	}
 	if best == nil {
 		return
@@ -37,13 +37,13 @@ func (r *Report) assessBackup() {
 		r.add(finding.BackupLate.New("The backup lacks the changes of the last " + durationText(b.LagMs) + "."))
 	}
 	if age := time.Now().UnixMilli() - b.CheckedAtMs; b.CheckedAtMs > 0 && age > 2*b.GenerationMs+lateCheckMs {
-		r.add(finding.BackupUnproven.New("The backup was last read back " + durationText(age) + " ago."))
+		r.add(finding.BackupUnproven.New("The backup was last verified " + durationText(age) + " ago."))
 	}
 	encryption := ""
 	if r.Backup != nil && r.Backup.PublicKey != "" {
 		encryption = " It is encrypted."
 	} else if r.Backup != nil {
-		text := "The backup is not encrypted. Whoever can read its place can read all keys, and so all Secrets."
+		text := "The backup is not encrypted. Anyone who can read it can read all keys, including Secrets."
 		r.add(finding.BackupUnencrypted.New(text))
 	}
 	if !r.hasWarning(finding.Backup) {
@@ -79,7 +79,7 @@ func (r *Report) assessShippers(cluster *BackupReport) {
 
 // addNoBackup is a warning if the data is on one disk only.
 func (r *Report) addNoBackup() {
-	text := "There is no continuous backup, so what is deleted by mistake is lost after the next compaction."
+	text := "There is no continuous backup, so data that is deleted by mistake is lost at the next compaction."
 	f := finding.NoBackup.New(text)
 	boards := r.boards()
 	mayHaveCopy := func(m MemberReport) bool { return m.Health == nil || m.Health.SnapshotsElsewhere }

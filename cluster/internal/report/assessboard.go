@@ -30,11 +30,11 @@ func (r *Report) assessDamage(name string, d *DamageReport) {
 	if d == nil {
 		return
 	}
-	f := finding.DiskDamage.About(name, name+" has damage from its earlier disk.")
+	f := finding.DiskDamage.About(name, name+" has damage from its previous disk.")
 	if d.Found > 0 {
-		f.Text = fmt.Sprintf("The disk of %s has changed or lost data: %d found, %d repaired, the last on %s.",
+		f.Text = fmt.Sprintf("The disk of %s has corrupted or lost data: %d found, %d repaired, the last on %s.",
 			name, d.Found, d.Repaired, d.LastFound.Format(time.DateOnly))
-		f.Remedy = "Replace this card."
+		f.Remedy = "Replace this disk."
 	}
 	switch {
 	case len(d.Files) > 0:
@@ -50,8 +50,8 @@ func (r *Report) assessDroppedWrites(m *MemberReport) {
 	if m.DroppedWritesAt.IsZero() {
 		return
 	}
-	r.add(finding.DroppedWrites.About(m.label(), fmt.Sprintf("%s started on %s without writes that it had confirmed.",
-		m.label(), m.DroppedWritesAt.Format(time.DateOnly))))
+	text := m.label() + " had lost acknowledged writes when it started on " + m.DroppedWritesAt.Format(time.DateOnly)
+	r.add(finding.DroppedWrites.About(m.label(), text+"."))
 }
 
 func (r *Report) assessWitnessDisk(m *MemberReport) {
@@ -82,12 +82,12 @@ func (h *Health) isNearQuota() bool {
 
 func (h *Health) roomFindings() (out finding.List) {
 	if h.isNearQuota() {
-		text := fmt.Sprintf("The database of %s has %s. Writes stop at its quota of %s.",
+		text := fmt.Sprintf("The database of %s has grown to %s. Writes stop at its quota of %s.",
 			finding.ThisMember, fileutil.SizeText(h.DatabaseBytes), fileutil.SizeText(h.QuotaBytes))
 		out = append(out, finding.NearQuota.New(text))
 	}
 	if h.MemoryBytes > 0 && h.AvailableMemoryBytes < min(lowMemoryBytes, h.MemoryBytes/20) {
-		text := fmt.Sprintf("The machine of %s has only %s of its %s of memory left, so it may kill programs.",
+		text := fmt.Sprintf("The machine of %s has only %s of its %s of memory left, so the kernel may kill programs.",
 			finding.ThisMember, fileutil.SizeText(h.AvailableMemoryBytes), fileutil.SizeText(h.MemoryBytes))
 		out = append(out, finding.LowMemory.New(text))
 	}
@@ -116,12 +116,12 @@ func (h *Health) wearFindings() (out finding.List) {
 		}
 		out = append(out, f)
 	} else if isCard && !h.knowsLife() {
-		out = append(out, finding.CardLife.Unknown().New("The life of the card in "+finding.ThisMember+
-			" is not known yet. That takes the writes of a day since the board's start, and an hour of limpet."))
+		out = append(out, finding.CardLife.Unknown().New("The lifetime of the card in "+finding.ThisMember+
+			" is not known yet. For an estimate, the machine must run for a day, and limpet for an hour."))
 	}
 	if h.WastesJournal {
 		text := "The raft log of " + finding.ThisMember + " is on ext4 without lazytime, so ext4 writes its " +
-			"journal every few seconds, only for the times of files."
+			"journal every few seconds, only to update file times."
 		out = append(out, finding.NoLazytime.New(text))
 	}
 	return out
@@ -148,24 +148,24 @@ func (d DiskHealth) findings(databaseBytes int64) (out finding.List) {
 	switch {
 	case d.Memory != "", d.FileSystem == "tmpfs", d.FileSystem == "ramfs": // earlier releases do not set Memory
 		add(finding.UnsafeMount,
-			"is memory ("+cmp.Or(d.Memory, d.FileSystem)+"), so its data is lost when the board stops.")
+			"is in memory ("+cmp.Or(d.Memory, d.FileSystem)+"), so its data is lost when the machine stops.")
 	case d.MayBeMemory:
-		add(finding.UnsafeMount.Unknown(), "is an overlay whose upper folder is out of sight, and may be in memory.")
+		add(finding.UnsafeMount.Unknown(), "is an overlay whose upper directory is not visible, and may be in memory.")
 	case d.IsUnknown:
-		add(finding.DiskUnknown, "could not be followed to a device.")
+		add(finding.DiskUnknown, "could not be traced to a device.")
 	}
 	switch d.FileSystem {
 	case "vfat", "exfat", "ext2":
 		add(finding.UnsafeMount, "has "+d.FileSystem+", which a power cut can damage.")
 	case "nfs", "nfs4", "cifs", "smb3":
-		add(finding.UnsafeMount, "is on the network ("+d.FileSystem+"), so writes stop whenever that does.")
+		add(finding.UnsafeMount, "is on the network ("+d.FileSystem+"), so writes stop whenever the network fails.")
 	}
 	if d.NoFlush != "" {
-		add(finding.UnsafeMount.Advise("Remove that option in /etc/fstab, and restart the board."),
-			"is mounted with "+d.NoFlush+", so a power cut can take acknowledged writes.")
+		add(finding.UnsafeMount.Advise("Remove that option in /etc/fstab, and reboot the machine."),
+			"is mounted with "+d.NoFlush+", so it can lose acknowledged writes in a power cut.")
 	}
 	if d.WornPercent >= wornPercent {
-		add(finding.CardWorn, fmt.Sprintf("has used %d %% of its life or more, by its own count.", d.WornPercent))
+		add(finding.CardWorn, fmt.Sprintf("reports that it has used at least %d %% of its lifetime.", d.WornPercent))
 	}
 	return out
 }
@@ -188,7 +188,7 @@ func (r *Report) summarizeDisks() {
 		}
 	}
 	if len(free) > 0 && !r.hasWarning(finding.Disk) {
-		text := fmt.Sprintf("No damaged file is known, a write takes up to %.1f ms (p99), and %s or more are free.",
+		text := fmt.Sprintf("No damage was found, write latency is at most %.1f ms (p99), and at least %s is free.",
 			float64(slowest)/1000, fileutil.SizeText(slices.Min(free)))
 		r.add(finding.DisksFine.New(text))
 	}

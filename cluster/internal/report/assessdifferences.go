@@ -33,11 +33,11 @@ func (r *Report) assessDifferences() {
 		differences := differenceText(known, func(m MemberReport) string { return m.Health.Settings[flag] })
 		if differences != "" {
 			r.add(finding.SettingsDiffer.New("The members differ in --" + flag + ": " + differences +
-				". So the cluster behaves differently depending on who leads, or who is asked."))
+				". The cluster's behaviour then depends on which member is the leader, or serves a request."))
 		}
 	}
 	if len(r.Findings) == before && len(known) == len(boards) && len(boards) > 1 {
-		r.add(finding.MembersAlike.New("All boards have the same version, time and settings."))
+		r.add(finding.MembersAlike.New("All nodes have the same version, time and settings."))
 	}
 	expected := 0
 	for _, m := range known {
@@ -45,7 +45,7 @@ func (r *Report) assessDifferences() {
 	}
 	voters := len(slices.DeleteFunc(boards, func(m MemberReport) bool { return !m.votes() }))
 	if expected > 1 && voters > expected {
-		r.add(finding.MoreVoters.New(fmt.Sprintf("%d boards vote, but --bootstrap-expect is %d.", voters, expected)))
+		r.add(finding.MoreVoters.New(fmt.Sprintf("%d nodes vote, but --bootstrap-expect is %d.", voters, expected)))
 	}
 }
 

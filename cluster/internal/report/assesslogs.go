@@ -39,10 +39,10 @@ func AssessLogs(r *Report, ends []LogEnd) {
 	}
 	best := slices.MaxFunc(ends, compareLogs)
 	text := fmt.Sprintf("The raft log is damaged on %s, and there is no leader to repair it. "+
-		"Of the boards that could be compared (%s), %s has the most data.",
+		"Of the nodes that could be compared (%s), %s has the newest data.",
 		strings.Join(damaged, " and "), strings.Join(all, ", "), best.Name)
-	remedy := "First start any other board, and a witness. If this finding stays for a minute, stop limpet on all " +
-		"boards, run the command below on " + best.Name + ", and start limpet there. " +
+	remedy := "First start all other nodes and any witness. If this finding stays for a minute, stop limpet on all " +
+		"nodes, run the command below on " + best.Name + ", and start limpet there. " +
 		"Then replace the others; see limpet help board-died/replace-a-board."
 	command := cmp.Or(best.Salvage, "limpet check --salvage")
 	r.add(finding.LogsDamaged.Advise(remedy).Run(command).About(best.Name, text))

@@ -17,7 +17,7 @@ func (r *Report) assessOlder() {
 		}
 		hasOwnBackup := m.Backup != nil && !m.Backup.FromCluster && m.Health.Settings["backup-public-key"] == ""
 		if hasOwnBackup && slices.ContainsFunc(r.Members, sharesBackup) {
-			kind := finding.SettingsDiffer.Advise("Upgrade it; it then takes the key of the others.")
+			kind := finding.SettingsDiffer.Advise("Upgrade it; it then uses the same key as the others.")
 			r.add(kind.About(m.Name, m.Name+" has an older release, and may upload the backup with a retired key."))
 		}
 		i := slices.IndexFunc(m.ClientURLs, func(url string) bool { return strings.HasPrefix(url, "http://") })

@@ -66,7 +66,7 @@ func (r *Report) assessQuorum() {
 	case r.Leader == "":
 		r.addNoLeader(voters, lost)
 	case len(broken) > 0 && len(lost) > tolerated:
-		text := "Nothing can be written: too few voters work without " + strings.Join(lost, " and ") + "."
+		text := "Nothing can be written: without " + strings.Join(lost, " and ") + ", there is no quorum."
 		r.add(finding.NoWritableDisks.New(text))
 	case r.TestWrite == WriteMissing:
 		r.addFailedWrite(broken)
@@ -81,12 +81,12 @@ func (r *Report) assessQuorum() {
 		r.assessNextLoss(voters, lost)
 	}
 	if r.Leader != "" && r.Waiting != "" {
-		r.addLine(finding.Waiting, r.Name+" waits "+r.Waiting)
+		r.addLine(finding.Waiting, r.Name+" is waiting "+r.Waiting)
 	}
 }
 
 func (r *Report) addNoCluster() {
-	f := finding.NoCluster.About(r.Name, r.Name+" is in no cluster yet, so nothing can be written."+r.waitingText())
+	f := finding.NoCluster.About(r.Name, r.Name+" is not in a cluster yet, so nothing can be written."+r.waitingText())
 	if r.CanFormEarly {
 		f.Remedy += " To start the cluster without the missing ones:"
 		f.Command = "limpet member found"
@@ -98,7 +98,7 @@ func (r *Report) waitingText() string {
 	if r.Waiting == "" {
 		return ""
 	}
-	return " " + finding.Sentence("it waits "+r.Waiting)
+	return " " + finding.Sentence("it is waiting "+r.Waiting)
 }
 
 func (r *Report) addNoLeader(voters int, lost []string) {
@@ -106,7 +106,7 @@ func (r *Report) addNoLeader(voters int, lost []string) {
 	if needed := voters/2 + 1; voters > 0 && voters-len(lost) < needed {
 		f.Text += fmt.Sprintf(" It reaches %d of %d voters, and needs %d.", voters-len(lost), voters, needed)
 		f.Remedy = "Bring back " + strings.Join(lost, " or ") + ". If the others work, only " + r.Name +
-			" is cut off. Only if they are lost for good:"
+			" is cut off. Only if they are permanently lost:"
 		f.Command = "limpet recover --help"
 	}
 	f.Text += r.waitingText()
@@ -121,31 +121,31 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 	f := finding.NextLoss.Finding
 	switch {
 	case voters <= 1:
-		f = finding.OneMember.New("The cluster has one voter, and stops when that board does.")
+		f = finding.OneMember.New("The cluster has only one voter, and stops if that node fails.")
 	case voters == 2 && witness >= 0:
-		f.Text = "One board holds the only complete copy of the data, and the next loss stops the cluster."
-		f.Remedy = "Add a second board."
+		f.Text = "One node holds the only complete copy of the data, and one more failure stops the cluster."
+		f.Remedy = "Add a second node."
 	case voters == 2:
-		f.Text = "A cluster of two stops if either is lost."
-		f.Remedy, f.Command = "Add a third board, or a witness on a NAS or a router:", InviteCommand
+		f.Text = "A cluster of two members stops if either one fails."
+		f.Remedy, f.Command = "Add a third node, or a witness on a NAS or a router:", InviteCommand
 	case r.Spare == 0:
-		f.Text = "Without " + strings.Join(lost, " and ") + ", the next loss stops the cluster."
+		f.Text = "Without " + strings.Join(lost, " and ") + ", one more failure stops the cluster."
 		f.Remedy = "Do not restart or upgrade another member until all work again."
 	case len(together) == voters: // a trial
-		f = r.survivesLoss("The cluster survives the loss of any one member. It stops with their common machine.")
+		f = r.survivesLoss("The cluster tolerates the loss of any one member, but all run on the same machine.")
 	case len(together) > r.Spare && !net.ParseIP(host).IsLoopback(): // loopback beside other addresses is a tunnel
 		r.Spare = 0
 		f.Text = strings.Join(together, " and ") + " share the address " + host +
 			", so the loss of that one machine stops the cluster."
 		f.Remedy = "Give each voter a machine of its own."
 	case r.Spare == 1:
-		f = r.survivesLoss("The cluster survives the loss of any one member.")
+		f = r.survivesLoss("The cluster tolerates the loss of any one member.")
 	default:
-		f = r.survivesLoss(fmt.Sprintf("The cluster survives the loss of any %d members.", r.Spare))
+		f = r.survivesLoss(fmt.Sprintf("The cluster tolerates the loss of any %d members.", r.Spare))
 	}
 	if overflowed {
 		r.Spare = 0
-		text := "The witness has dropped entries that a board lacks, so only the boards that are up to date " +
+		text := "The witness has dropped entries that a node lacks, so only the nodes that are up to date " +
 			"hold a complete copy of the data."
 		r.add(finding.WitnessOverflow.About(r.Members[witness].Name, text))
 	}
@@ -153,7 +153,7 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 		r.add(f)
 	}
 	if witness >= 0 && len(lost) == 0 && voters > 2 && voters%2 == 0 {
-		text := fmt.Sprintf("%d boards survive as many losses without a witness.", voters-1)
+		text := fmt.Sprintf("%d nodes tolerate just as many failures without a witness.", voters-1)
 		r.add(finding.NeedlessWitness.Run("limpet member remove " + r.Members[witness].ID).New(text))
 	}
 }
@@ -189,7 +189,7 @@ func (r *Report) assessMember(m *MemberReport) {
 			f.Text = name + " has not answered for " + durationText(m.ContactMs) + "."
 		}
 		if r.mayAdviseRemoval() && m.ID != r.Leader {
-			f.Remedy += " If it is gone for good, drop it with " + remove + ", or better, replace it:"
+			f.Remedy += " If it is permanently lost, run " + remove + ", or better, replace it:"
 			f.Command = "limpet help board-died/replace-a-board"
 			if m.IsWitness() {
 				f.Command = "limpet help witness/replace-or-remove"
@@ -204,7 +204,7 @@ func (r *Report) assessMember(m *MemberReport) {
 		r.add(finding.DiskStalled.About(name, "The disk of "+name+" has stalled for "+durationText(m.StalledMs)+"."))
 	case m.Transfer != nil:
 	case m.StuckMs >= stuckLagMillis:
-		text := name + " is not catching up: its line or its disk is slower than the writes."
+		text := name + " is not catching up: its network link or its disk is too slow for the write rate."
 		r.add(finding.NotCatchingUp.About(name, text))
 	case LacksTestWrite(*m):
 		r.addMissingWrite(m)
@@ -216,7 +216,7 @@ func (r *Report) assessMember(m *MemberReport) {
 		r.add(transferFinding(name, m.Transfer))
 	}
 	if m.HasLostWrites && m.Health == nil { // else it has a finding with the details
-		kind := finding.LostWrites.Advise("This says where they are, when it is run there:").Run("limpet status")
+		kind := finding.LostWrites.Advise("To see where they are, run this on that node:").Run("limpet status")
 		r.add(kind.About(name, "The cluster has lost acknowledged writes, which "+name+" still has."))
 	}
 }
@@ -233,7 +233,7 @@ func transferFinding(name string, t *TransferReport) finding.Finding {
 		f = finding.TransferFails.About(name, text)
 	}
 	if t.PauseMs >= time.Minute.Milliseconds() {
-		f.Text += " The next attempt is in " + durationText(t.PauseMs) + ", or after a change of the leader."
+		f.Text += " The next attempt is in " + durationText(t.PauseMs) + ", or after a leader change."
 	}
 	if t.Bytes > 0 {
 		f.Text += " It has received " + fileutil.SizeText(t.Sent) + " of " + fileutil.SizeText(t.Bytes) + "."
@@ -263,7 +263,7 @@ func (r *Report) assessAlarms() {
 			member = name
 		}
 		if a.Type == "CORRUPT" {
-			text := "Alarm CORRUPT: the data of " + name + " differ, so writes are refused."
+			text := "Alarm CORRUPT: " + name + " has different data than the others, so writes are refused."
 			r.add(finding.AlarmCorrupt.About(member, text))
 			continue
 		}
@@ -271,11 +271,11 @@ func (r *Report) assessAlarms() {
 		switch {
 		case health.hasFullDisk():
 			f.Text += "the disk of " + name + " is nearly full."
-			f.Remedy, f.Command = "Free some space there. The alarm then ends by itself.", ""
+			f.Remedy, f.Command = "Free some space there. The alarm then clears by itself.", ""
 		case health != nil && health.isNearQuota():
 			f.Text += "the database of " + name + " has reached its quota."
 			f.Remedy = "Raise --quota-backend-bytes, or delete keys. " +
-				"The command below removes all history, and ends the alarm:"
+				"The command below removes all history, and clears the alarm:"
 			f.Command = "limpet compact"
 		default:
 			f.Text += "the disk or the quota of " + name + " was full."

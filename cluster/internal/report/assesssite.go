@@ -25,14 +25,15 @@ func AddSite(r *Report, sight *site.Sight, flag string) {
 		there := fmt.Sprintf("cluster %s, on %s", other.ID, other.Names())
 		switch {
 		case other.HasLeader:
-			text := fmt.Sprintf("Split brain: this site also has %s, which takes writes. %s", there, own.Compare(other))
+			text := fmt.Sprintf("Split brain: this site also has %s, which accepts writes. %s", there,
+				own.Compare(other))
 			f := finding.SplitBrain.Run(other.RejoinCommand() + flag).New(strings.TrimSpace(text))
-			f.Remedy = fmt.Sprintf("If both clusters are meant, give each its own --cluster-name. To keep this one, "+
-				"run %s on %s. To keep that one, run this on each board of this cluster:",
+			f.Remedy = fmt.Sprintf("If you want both clusters, give each its own --cluster-name. To keep this one, "+
+				"run %s on %s. To keep that one, run this on each node of this cluster:",
 				own.RejoinCommand(), other.Names())
 			r.add(f)
 		case own.HasLeader:
-			text := fmt.Sprintf("This site also has %s, which takes no writes. %s", there, own.Compare(other))
+			text := fmt.Sprintf("This site also has %s, which does not accept writes. %s", there, own.Compare(other))
 			r.add(finding.StrayMember.Run(own.RejoinCommand()).New(strings.TrimSpace(text)))
 		}
 	}
@@ -45,11 +46,11 @@ func (r *Report) addSuperseded(sight *site.Sight, flag string) {
 		rival = &sight.Others[i]
 		where = "on " + rival.Names()
 	}
-	text := fmt.Sprintf("%s serves nothing, since this site has gone on with cluster %s, %s. %s",
+	text := fmt.Sprintf("%s does not serve clients, since its cluster was replaced by cluster %s, %s. %s",
 		r.Name, rival.ID, where, own.Compare(rival))
 	f := finding.Superseded.Run(rival.RejoinCommand()+flag).About(r.Name, strings.TrimSpace(text))
-	f.Remedy = fmt.Sprintf("If both clusters are meant, give each its own --cluster-name. To keep only the data of "+
-		"%s, run %s on each board of that cluster; if they are gone, run limpet member keep%s here. "+
+	f.Remedy = fmt.Sprintf("If you want both clusters, give each its own --cluster-name. To keep only the data of "+
+		"%s, run %s on each node of that cluster; if they are gone, run limpet member keep%s here. "+
 		"To set the data aside and join:", r.Name, own.RejoinCommand(), flag)
 	r.add(f)
 }

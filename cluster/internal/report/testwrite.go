@@ -78,11 +78,11 @@ func LacksTestWrite(m MemberReport) bool {
 // addFailedWrite is for a test write that was not committed. broken has the voters whose disks take no writes.
 func (r *Report) addFailedWrite(broken []string) {
 	if slices.Contains(broken, r.Name) {
-		r.add(finding.WritesUnknown.New(r.Name + " could not test a write, since its own disk takes none."))
+		r.add(finding.WritesUnknown.New(r.Name + " could not test a write, since its own disk is not writable."))
 		return
 	}
 	if slices.ContainsFunc(r.Members, func(m MemberReport) bool { return m.ID == r.Member && m.Transfer != nil }) {
-		r.add(finding.WritesUnknown.New(r.Name + " could not test a write, since it waits for the leader's database."))
+		r.add(finding.WritesUnknown.New(r.Name + " could not test a write: it is waiting for the leader's database."))
 		return
 	}
 	r.add(finding.WriteFails.New("A test write through " + r.Name + " was not committed, although it has a leader."))
@@ -106,7 +106,7 @@ func (r *Report) survivesLoss(text string) finding.Finding {
 		return finding.SurvivesLoss.New(text + " Enough voters answer; their disks were not tested.")
 	case len(untested) > 0:
 		kind := finding.SurvivesLoss.Unknown().Advise("Upgrade limpet there.")
-		return kind.New(text + " But the release on " + untested[0] + " cannot test its disk.")
+		return kind.New(text + " But the limpet version on " + untested[0] + " cannot test its disk.")
 	}
 	return finding.SurvivesLoss.New(text + " Enough voters have just written to their disks.")
 }

@@ -72,13 +72,13 @@ func (m *MemberReport) BackupState() string {
 		state = "not known to be complete"
 	}
 	if b.Shipping {
-		state += ", shipped by " + m.Name
+		state += ", uploaded by " + m.Name
 	}
 	if b.Shipping && b.OnDataDisk {
-		state += " to the disk of its own data"
+		state += " to its own data disk"
 	}
 	if b.SendsBase {
-		state += "; a new base is on its way"
+		state += "; a new full backup is being uploaded"
 	}
 	return state
 }
@@ -86,9 +86,9 @@ func (m *MemberReport) BackupState() string {
 // BackupCheck returns when the backup of the member was last read back. It must have one.
 func (m *MemberReport) BackupCheck() string {
 	if m.Backup.CheckedAtMs == 0 {
-		return "not read back yet"
+		return "not verified yet"
 	}
-	return "read back and found whole at " + time.UnixMilli(m.Backup.CheckedAtMs).Format("2006-01-02 15:04:05 MST")
+	return "verified at " + time.UnixMilli(m.Backup.CheckedAtMs).Format("2006-01-02 15:04:05 MST")
 }
 
 // noMemberShips reports whether the cluster has a backup, and all members that answer fail to ship it.
@@ -101,7 +101,7 @@ func (r *Report) noMemberShips() bool {
 // BackupWarnings returns what is wrong with the continuous backup, if there is one.
 func (r *Report) BackupWarnings() (out []string) {
 	if r.noMemberShips() {
-		out = append(out, "the continuous backup has stopped: no member can ship it")
+		out = append(out, "the continuous backup has stopped: no member can upload it")
 	}
 	best := r.ShippingMember()
 	for _, m := range r.Members {
