@@ -181,7 +181,7 @@ func TestServerRefuses(t *testing.T) {
 		{[]string{"--log-format=xml"}, `--log-format is "xml", want json or text`},
 		{[]string{"--metrics=all"}, `--metrics is "all", want basic or extensive`},
 		{[]string{"--listen-client-urls="}, "--listen-client-urls is empty; give a URL such as http://localhost:2379"},
-		{[]string{"--data-dir", taken}, "the data directory " + taken + " is a file; give a folder with --data-dir"},
+		{[]string{"--data-dir", taken}, "the data directory " + taken + " is a file; give a directory with --data-dir"},
 	} {
 		t.Run(strings.Join(c.args, " "), func(t *testing.T) {
 			t.Chdir(sim.TempDir(t))

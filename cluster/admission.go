@@ -29,7 +29,8 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 		a.self.strangerCalls.Add(1)
 	}
 	if isTwin && !isLook {
-		return &peer.Refusal{Code: peer.Copy, Text: fmt.Sprintf("member %x runs here, as another process: one of the two data directories is a copy", h.ID)}
+		return &peer.Refusal{Code: peer.Copy, Text: fmt.Sprintf("member %x is already running here as another "+
+			"process: one of the two data directories is a copy", h.ID)}
 	}
 	// A removed member that is still in raft's configuration may be needed for a quorum.
 	// A member keeps its ID in a recovery, and its removal from the old cluster must not stop the new one.
@@ -47,11 +48,11 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 	isForMembers := h.Purpose != peer.Ask && h.Purpose != peer.Spare
 	switch {
 	case isForMembers && id.Cluster == 0:
-		return &peer.Refusal{Code: peer.NoMember, Text: "this member is in no cluster yet"}
+		return &peer.Refusal{Code: peer.NoMember, Text: "this member is not in a cluster yet"}
 	case h.Purpose != peer.Spare && a.recoveredFrom(h.Cluster):
 		return &peer.Refusal{Code: peer.Recovered, Text: fmt.Sprintf("cluster %x lost its quorum and was recovered as cluster %x", h.Cluster, id.Cluster)}
 	case isForMembers && h.Cluster != id.Cluster:
-		const text = "the caller belongs to cluster %x, this member to cluster %x: two clusters never become one; " +
+		const text = "the caller belongs to cluster %x, this member to cluster %x: two clusters cannot be merged; " +
 			"see limpet member rejoin --help"
 		return &peer.Refusal{Code: peer.OtherCluster, Text: fmt.Sprintf(text, h.Cluster, id.Cluster)}
 	}
@@ -59,7 +60,8 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 		return r
 	}
 	if old, differs := a.self.cfg.Roster.otherProcess(h); differs && a.stillRuns(old, h.ID) {
-		return &peer.Refusal{Code: peer.Copy, Text: fmt.Sprintf("member %x runs at %s, as another process: one of the two data directories is a copy", h.ID, old.Address)}
+		return &peer.Refusal{Code: peer.Copy, Text: fmt.Sprintf("member %x is already running at %s as another "+
+			"process: one of the two data directories is a copy", h.ID, old.Address)}
 	}
 	switch roster := a.self.cfg.Roster; {
 	case h.ID == id.Member:
@@ -83,7 +85,8 @@ func (a *admission) checkRestore(h peer.Hello) *peer.Refusal {
 	if m == nil || m.Restored == 0 || m.Restored == h.Restored {
 		return nil
 	}
-	return &peer.Refusal{Code: peer.Restored, Text: fmt.Sprintf("member %x, %s, was restored from its snapshot once more, and lacks what it has agreed to since the first time: "+
+	return &peer.Refusal{Code: peer.Restored, Text: fmt.Sprintf("member %x, %s, was restored from its snapshot "+
+		"a second time, and lacks the writes since the first restore: "+
 		"empty its data directory and let it join, or restore all members again", h.ID, m.Name)}
 }
 

@@ -48,7 +48,8 @@ func (a *autopilot) takeStep(ctx context.Context, n *raftfsm.Node) {
 		return
 	}
 	if err := a.execute(ctx, n, step); err != nil {
-		a.self.log.Warn("a step of membership failed; trying again", "step", step.Kind.String(), "member", fmt.Sprintf("%x", step.ID), "error", err)
+		a.self.log.Warn("a membership change failed; trying again", "step", step.Kind.String(), "member",
+			fmt.Sprintf("%x", step.ID), "error", err)
 		return
 	}
 	a.self.log.Info("membership", "step", step.Kind.String(), "member", fmt.Sprintf("%x", step.ID), "why", step.Why)

@@ -62,7 +62,8 @@ func (b *bootstrapper) enter(ctx context.Context) (*Start, error) {
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("stopped before the member was in a cluster (it waited: %s)", b.self.WaitingFor())
+			return nil, fmt.Errorf("stopped before the member had joined a cluster (it was waiting %s)",
+				b.self.WaitingFor())
 		case <-b.self.wake:
 		case <-time.After(retryPause):
 		}
@@ -116,8 +117,8 @@ func (b *bootstrapper) hasLeader(ctx context.Context, addrs []string) bool {
 }
 
 // errNoGossip is returned for a member that is to join another cluster, and cannot search for it.
-var errNoGossip = errors.New("this member gave up its cluster to join another one, and was stopped before it had joined: " +
-	"start it with --join and the token, as before")
+var errNoGossip = errors.New("this member left its cluster to join another one, and was stopped " +
+	"before it had joined: start it with --join and the token, as before")
 
 // attempt tries once to get into a cluster. Like the functions that it calls, it returns neither a
 // Start nor an error if it should be tried again.
@@ -169,7 +170,7 @@ func (b *bootstrapper) bootstrapStatic(ctx context.Context) (*Start, error) {
 		return b.joinCluster(ctx, seen.settled)
 	}
 	if b.self.cfg.Existing {
-		b.self.setWaiting("for a member of the cluster that --initial-cluster names to answer" + seen.failureText())
+		b.self.setWaiting("for an answer from a member in --initial-cluster" + seen.failureText())
 		return nil, nil
 	}
 	others, missing := b.staticFounders(seen)
@@ -201,7 +202,8 @@ func (b *bootstrapper) staticFounders(seen descriptions) (others []*Description,
 		}
 		if f.Name == "" { // the DNS names no founder, so all that were asked are founders
 			if len(seen.empty) < len(b.self.cfg.Static)-1 {
-				missing = fmt.Sprintf("that the DNS names to start; %d of %d are here", len(seen.empty)+1, len(b.self.cfg.Static)) + seen.failureText()
+				missing = fmt.Sprintf("listed in DNS to start; %d of %d found", len(seen.empty)+1,
+					len(b.self.cfg.Static)) + seen.failureText()
 			}
 			return seen.empty, missing
 		}
@@ -245,7 +247,7 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 			names = append(names, d.Name)
 		}
 		slices.Sort(names)
-		const found = "for the other founders: %d of %d members found (%s)"
+		const found = "for the other members: %d of %d found (%s)"
 		text := fmt.Sprintf(found, len(names), b.self.cfg.Expect, strings.Join(names, ", "))
 		b.self.setWaitingForFounders(text+b.loopbackText()+b.gossip.failureText(seen), len(names), b.self.cfg.Expect)
 		return nil, nil
@@ -254,7 +256,7 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 	// others join it.
 	selfID := b.self.Identity().Member
 	if len(founders) >= b.self.cfg.Expect && selfID > founders[b.self.cfg.Expect-1].ID {
-		b.self.setWaiting("for the cluster to be founded")
+		b.self.setWaiting("for the cluster to form")
 		return nil, nil
 	}
 	return b.formation.formWith(ctx, founders[:b.self.cfg.Expect-1])
@@ -279,7 +281,7 @@ func (b *bootstrapper) findFounders(ctx context.Context) descriptions {
 // members on the same machine.
 func (b *bootstrapper) loopbackText() string {
 	if b.self.cfg.Scheme == "http" {
-		return "; without a token only this machine is looked at: give LIMPET_TOKEN, or --token-file"
+		return "; without a token, only this machine is searched: set LIMPET_TOKEN or --token-file"
 	}
 	return ""
 }
@@ -303,7 +305,7 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 	slices.SortFunc(settled, compareIDs)
 	for _, d := range settled {
 		if d.Cluster != settled[0].Cluster {
-			b.self.setWaiting(fmt.Sprintf("for there to be one cluster: %s belongs to cluster %x, %s to cluster %x; "+
+			b.self.setWaiting(fmt.Sprintf("because it found two clusters: %s belongs to cluster %x, %s to cluster %x; "+
 				"name only members of one of them in --join or --initial-cluster, and leave out --discover and --bootstrap-expect; or stop the other cluster",
 				settled[0].Name, settled[0].Cluster, d.Name, d.Cluster))
 			return nil, nil
@@ -323,7 +325,7 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 		}
 		lastErr = err
 	}
-	b.self.setWaiting("to be taken into the cluster: " + errorText(lastErr))
+	b.self.setWaiting("to be admitted to the cluster: " + errorText(lastErr))
 	return nil, nil
 }
 

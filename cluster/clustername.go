@@ -11,7 +11,7 @@ func (l *localMember) checkClusterName(other, clusterName string) error {
 	if clusterName == l.cfg.ClusterName {
 		return nil
 	}
-	return fmt.Errorf("%s has --cluster-name %q, and %s has %q: if they belong together, give them the same",
+	return fmt.Errorf("%s has --cluster-name %q, and %s has %q: if they belong together, give them the same name",
 		other, clusterName, l.cfg.Name, l.cfg.ClusterName)
 }
 

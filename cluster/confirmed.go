@@ -130,7 +130,7 @@ func (r *reconciler) compareStart(ctx context.Context, id uint64, known confirme
 		}
 	})
 	if hasLost {
-		r.self.log.Error("a member has lost writes that it had confirmed: replace its card or disk",
+		r.self.log.Error("a member has lost writes that it had acknowledged: replace its disk",
 			"name", d.Name, "confirmed", known.Before, "started-with", d.StartIndex)
 		roster.saving.Run(roster.save)
 	}

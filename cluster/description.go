@@ -294,10 +294,10 @@ func (c *peerClient) askDescriptions(
 func readDescription(data []byte) (*Description, error) {
 	d := new(Description)
 	if err := json.Unmarshal(data, d); err != nil {
-		return nil, fmt.Errorf("a description that cannot be read: %w", err)
+		return nil, fmt.Errorf("cannot read the member's description: %w", err)
 	}
 	if slices.Contains(d.Members, nil) {
-		return nil, errors.New("a description with a member that is none")
+		return nil, errors.New("the member's description has an empty entry")
 	}
 	return d, nil
 }

@@ -56,7 +56,7 @@ const (
 const coordinatorTimeout = time.Second
 
 // errOtherFormation means that this member has agreed to another coordinator in the meantime.
-var errOtherFormation = errors.New("limpet: the founding of another cluster came in between")
+var errOtherFormation = errors.New("limpet: another cluster began to form in the meantime")
 
 // formation is this member's part in forming a new cluster, as the coordinator or as one of the
 // others.
@@ -77,7 +77,7 @@ type formRequest struct {
 }
 
 // errNoneMissing means that FormEarly was called on a member that does not wait for founders.
-var errNoneMissing = errors.New("this member does not wait for others that are to found a cluster with it")
+var errNoneMissing = errors.New("this member is not waiting for others to form a cluster")
 
 // errTooFewFounders means that at most half of the founders are here. The others may have formed
 // the cluster already, and may not answer for another reason, such as a certificate.
@@ -138,10 +138,10 @@ func (f *formation) formWith(ctx context.Context, others []*Description) (*Start
 	for _, d := range others {
 		switch {
 		case d.Stage == stageStarted || d.Index > 0:
-			f.self.setWaiting(fmt.Sprintf("for %s to found the cluster that it has begun", d.Name))
+			f.self.setWaiting(fmt.Sprintf("for %s to finish forming the cluster", d.Name))
 			return nil, nil
 		case d.ID < selfID && d.Stage != stageJoined && !f.withoutMissing.Load(): // stageJoined: it coordinates nothing any more
-			f.self.setWaiting("for the cluster to be founded")
+			f.self.setWaiting("for the cluster to form")
 			return nil, nil
 		}
 		members, hellos = append(members, d.ID), append(hellos, d.Hello)
@@ -155,7 +155,7 @@ func (f *formation) formWith(ctx context.Context, others []*Description) (*Start
 	req := formRequest{f.self.Identity().Cluster, hellos, f.withoutMissing.Load(), f.self.cfg.ClusterName}
 	if name, err := f.collectAgreement(ctx, others, req); err != nil {
 		f.self.setStage(stageNone)
-		f.self.setWaiting("for " + name + " to take part in founding the cluster")
+		f.self.setWaiting("for " + name + " to take part in forming the cluster")
 		f.self.log.Debug("a member does not take part", "member", name, "error", err)
 		return nil, nil
 	}
@@ -208,7 +208,7 @@ func (f *formation) askAll(ctx context.Context, others []*Description, req formR
 func (f *formation) serveForm(ctx context.Context, r *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
 	req := new(formRequest)
 	if err := json.Unmarshal(r.Value, req); err != nil || req.Cluster == 0 {
-		return nil, status.Error(codes.InvalidArgument, "limpet: a founding without a cluster")
+		return nil, status.Error(codes.InvalidArgument, "limpet: the request to form a cluster has no cluster ID")
 	}
 	select {
 	case f.formLock <- struct{}{}:
@@ -248,24 +248,24 @@ func (f *formation) checkForm(ctx context.Context, req *formRequest, coordinator
 	case d.Settled():
 		return fmt.Errorf("limpet: %s belongs to cluster %x", d.Name, d.Cluster)
 	case f.self.Identity().Rejoin:
-		return fmt.Errorf("limpet: %s is to join a cluster that exists", d.Name)
+		return fmt.Errorf("limpet: %s is set to join an existing cluster", d.Name)
 	case req.ClusterName != d.ClusterName:
 		return f.self.checkClusterName("the coordinator", req.ClusterName)
 	case d.Cluster == req.Cluster:
 		return nil
 	case !f.expects(len(req.Members)) && !(req.Early && f.self.waitsForFounders()):
-		return fmt.Errorf("limpet: %s was not started to found a cluster of %d members", d.Name, len(req.Members))
+		return fmt.Errorf("limpet: %s was not started to form a cluster of %d members", d.Name, len(req.Members))
 	case d.Cluster == 0:
 		return nil
 	case d.staysIn(d.Cluster, coordinator):
-		return fmt.Errorf("limpet: %s founds cluster %x itself", d.Name, d.Cluster)
+		return fmt.Errorf("limpet: %s is forming cluster %x itself", d.Name, d.Cluster)
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	seen := f.peers.describeProcesses(ctx, f.self.cfg.Roster.members(d.ID))
 	for _, o := range slices.Concat(seen.empty, seen.settled) {
 		if o.ID != coordinator && o.staysIn(d.Cluster, coordinator) {
-			return fmt.Errorf("limpet: %s takes part in founding cluster %x with %s", d.Name, d.Cluster, o.Name)
+			return fmt.Errorf("limpet: %s is forming cluster %x with %s", d.Name, d.Cluster, o.Name)
 		}
 	}
 	return nil

@@ -204,10 +204,13 @@ func TestFormRefused(t *testing.T) {
 		req  formRequest
 		want string
 	}{
-		{"no cluster", nil, Identity{Member: 9}, formRequest{Cluster: 0, Members: three}, "without a cluster"},
-		{"alone", nil, Identity{Member: 9}, formRequest{Cluster: 7, Members: three}, "not started to found a cluster of 3"},
-		{"to join", func(c *Config) { c.Existing = true }, Identity{Member: 9}, formRequest{Cluster: 7, Members: three}, "not started to found"},
-		{"five", func(c *Config) { c.Expect = 5 }, Identity{Member: 9}, formRequest{Cluster: 7, Members: three}, "not started to found"},
+		{"no cluster", nil, Identity{Member: 9}, formRequest{Cluster: 0, Members: three}, "no cluster ID"},
+		{"alone", nil, Identity{Member: 9}, formRequest{Cluster: 7, Members: three}, "not started to form a cluster " +
+			"of 3"},
+		{"to join", func(c *Config) { c.Existing = true }, Identity{Member: 9}, formRequest{Cluster: 7, Members: three},
+			"not started to form"},
+		{"five", func(c *Config) { c.Expect = 5 }, Identity{Member: 9}, formRequest{Cluster: 7, Members: three},
+			"not started to form"},
 		{"three", func(c *Config) { c.Expect = 3 }, Identity{Member: 9}, formRequest{Cluster: 7, Members: three}, ""},
 		{"three, again", func(c *Config) { c.Expect = 3 }, Identity{Member: 9, Cluster: 7, Forming: true}, formRequest{Cluster: 7, Members: three}, ""},
 		{"in a cluster", func(c *Config) { c.Expect = 3 }, Identity{Member: 9, Cluster: 8}, formRequest{Cluster: 7, Members: three}, "belongs to cluster 8"},
@@ -283,7 +286,7 @@ func testMemberWithFoundersInLog(t *simT) {
 	if start, err := bs[0].local.formation.formWith(t.Context(), with); start != nil || err != nil {
 		t.Errorf("the coordinator started a cluster: %+v, %v; want it to wait", start, err)
 	}
-	if waiting := bs[0].local.WaitingFor(); !contains(waiting, "for m3 to found the cluster that it has begun") {
+	if waiting := bs[0].local.WaitingFor(); !contains(waiting, "for m3 to finish forming the cluster") {
 		t.Errorf("the coordinator waits %q, want it to wait for m3", waiting)
 	}
 	hellos := []peer.Hello{{ID: 1}, {ID: 2}, {ID: 3}}
@@ -336,7 +339,7 @@ func testFormEarlyRefused(t *simT) {
 	bs := emptyBoards(t, 1)
 	b := joiner(t, "m2", 0xb1, bs[0], true)
 	b.start()
-	b.awaitWaiting("to answer; " + bs[0].addr + ": nothing listens there")
+	b.awaitWaiting("--initial-cluster; " + bs[0].addr + ": nothing listens there")
 	if err := b.local.FormEarly(); err == nil {
 		t.Error("FormEarly succeeded at a member that is to join a cluster, want an error")
 	}

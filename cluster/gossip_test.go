@@ -46,7 +46,7 @@ func testFormByGossip(t *simT) {
 		bs = append(bs, b)
 	}
 	startAll(bs[:2])
-	bs[0].awaitWaiting("for the other founders: 2 of 3 members found")
+	bs[0].awaitWaiting("for the other members: 2 of 3 found")
 	bs[2].start()
 	awaitMember(t, bs[:3]...)
 	bs[3].start()

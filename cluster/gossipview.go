@@ -24,7 +24,7 @@ type gossipView struct {
 }
 
 // advertiseRemedy ends messages about a member that cannot be called at the address that it advertises.
-const advertiseRemedy = "if NAT changes the address or the port, give it --initial-advertise-peer-urls"
+const advertiseRemedy = "if NAT changes the address or the port, set --initial-advertise-peer-urls"
 
 // peerAddresses searches for members by gossip, and returns peer addresses at which they may be, those at the hosts
 // of --join first. For a gossip address that no process advertises, it returns the same host with this member's peer

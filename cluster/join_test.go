@@ -135,7 +135,7 @@ func testTwoWiped(t *simT) {
 	bs[1].start()
 	bs[2].start()
 	for _, b := range bs[1:] {
-		b.awaitWaiting("to be taken into the cluster")
+		b.awaitWaiting("to be admitted to the cluster")
 		if id := b.identity(); id.Cluster != 0 || id.Forming {
 			t.Errorf("%s has saved the identity %+v, want no cluster", b.name, id)
 		}
@@ -206,7 +206,7 @@ func TestServeJoin(t *testing.T) {
 		{name: "a new member", set: autoAdd, req: joinRequest{ID: 9, Name: "x"}, want: joinReply{ID: 9, Name: "x"},
 			last: func(m *txn.Member) bool { return m.Learner && m.Auto && m.Replaces == 0 }},
 		{name: "a new member without AutoAdd", req: joinRequest{ID: 9, Name: "x"}, fail: "no member with the peer URLs"},
-		{name: "no ID", set: autoAdd, req: joinRequest{Name: "x"}, fail: "without a member"},
+		{name: "no ID", set: autoAdd, req: joinRequest{Name: "x"}, fail: "no member ID"},
 		{name: "a member already", has: &txn.Member{ID: 9, Name: "x"}, req: joinRequest{ID: 9, Name: "x"}, want: joinReply{ID: 9, Name: "x"}},
 		{name: "added by an operator", has: &txn.Member{ID: 8, PeerURLs: []string{elsewhere}},
 			req: joinRequest{ID: 9, Name: "x", PeerURLs: []string{elsewhere}}, want: joinReply{ID: 8, Name: "x"}},
@@ -221,7 +221,8 @@ func TestServeJoin(t *testing.T) {
 			last: func(m *txn.Member) bool { return m.Replaces == 0 }},
 		{name: "added by an operator, found by gossip", has: &txn.Member{ID: 8, PeerURLs: []string{elsewhere}},
 			req: joinRequest{ID: 9, Name: "x", PeerURLs: []string{elsewhere}, Follows: true}, want: joinReply{ID: 8, Name: "x"}},
-		{name: "a URL of a running member", set: autoAdd, req: joinRequest{ID: 9, Name: "x", PeerURLs: []string{"self"}}, fail: "runs with one of the peer URLs"},
+		{name: "a URL of a running member", set: autoAdd, req: joinRequest{ID: 9, Name: "x",
+			PeerURLs: []string{"self"}}, fail: "uses one of the peer URLs"},
 		{name: "the name of an absent member", set: autoAdd, has: &txn.Member{ID: 8, Name: "x", PeerURLs: []string{elsewhere}},
 			req: joinRequest{ID: 9, Name: "x"}, want: joinReply{ID: 9, Name: "x"},
 			last: func(m *txn.Member) bool { return m.Replaces == 8 }},
@@ -306,7 +307,7 @@ func testJoinWithoutACluster(t *simT) {
 	b.open()
 	asker.open()
 	err := asker.local.peers.ask(t.Context(), b.byAddress(), "Join", joinRequest{ID: 9}, new(joinReply))
-	if err == nil || !contains(err.Error(), "in no cluster yet") {
+	if err == nil || !contains(err.Error(), "not in a cluster yet") {
 		t.Errorf("got error %v, want one that says that the member is in no cluster", err)
 	}
 }
@@ -321,7 +322,7 @@ func testTwoClustersFound(t *simT) {
 	awaitMember(t, one, two)
 	b := newBoard(t, "b", 9, func(c *Config) { c.Existing, c.AutoAdd, c.Static = true, true, founders(one, two) })
 	b.start()
-	b.awaitWaiting("for there to be one cluster: one belongs to cluster")
+	b.awaitWaiting("found two clusters: one belongs to cluster")
 	b.awaitWaiting("name only members of one of them")
 }
 

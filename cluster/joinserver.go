@@ -64,11 +64,11 @@ type joinServer struct {
 func (j *joinServer) serveJoin(ctx context.Context, r *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
 	n := j.self.node.Load()
 	if n == nil {
-		return nil, status.Error(codes.Unavailable, "limpet: this member is in no cluster yet")
+		return nil, status.Error(codes.Unavailable, "limpet: this member is not in a cluster yet")
 	}
 	req := new(joinRequest)
 	if err := json.Unmarshal(r.Value, req); err != nil || req.ID == 0 {
-		return nil, status.Error(codes.InvalidArgument, "limpet: a request to join without a member")
+		return nil, status.Error(codes.InvalidArgument, "limpet: the join request has no member ID")
 	}
 	caller, _ := peer.FromContext(ctx)
 	// Only the member that is asked first compares. While the cluster is renamed, the leader may have another name.
@@ -107,7 +107,8 @@ func (j *joinServer) logRejection(req *joinRequest, reason string) {
 	j.rejections[req.ID] = reason
 	j.mu.Unlock()
 	if !logged {
-		j.self.log.Warn("a member was not taken in", "member", fmt.Sprintf("%x", req.ID), "name", req.Name, "reason", reason)
+		j.self.log.Warn("a member was not admitted", "member", fmt.Sprintf("%x", req.ID), "name", req.Name, "reason",
+			reason)
 	}
 }
 
@@ -122,7 +123,7 @@ func (j *joinServer) addMember(ctx context.Context, n *raftfsm.Node, req *joinRe
 	}
 	ms := n.Membership()
 	if ms.Cluster == 0 {
-		return nil, errors.New("limpet: the cluster is being founded")
+		return nil, errors.New("limpet: the cluster is still forming")
 	}
 	if logFormat := ms.JoinFormat(); max(req.Format, 1) < logFormat {
 		return nil, fmt.Errorf("limpet: the log of this cluster has format %d, member %s reads format %d: upgrade limpet there", logFormat, req.Name, max(req.Format, 1))
@@ -170,7 +171,8 @@ func (j *joinServer) removeUnfinishedReplacements(ctx context.Context, n *raftfs
 		if _, err := n.Propose(ctx, &txn.MemberRemove{ID: m.ID}); err != nil {
 			return nil, err
 		}
-		j.self.log.Info("a member that was to replace another one went before it had; the next takes its place", "member", fmt.Sprintf("%x", m.ID), "replaces", fmt.Sprintf("%x", m.Replaces))
+		j.self.log.Info("a replacement member left before it had taken over; the next one takes its place", "member",
+			fmt.Sprintf("%x", m.ID), "replaces", fmt.Sprintf("%x", m.Replaces))
 	}
 	return n.Membership(), nil
 }
@@ -189,7 +191,8 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 	}
 	if m != nil {
 		if !j.peers.unreachable(ctx, m.ID) {
-			return nil, fmt.Errorf("limpet: member %x, %s, runs with one of the peer URLs %v", m.ID, m.Name, req.PeerURLs)
+			return nil, fmt.Errorf("limpet: member %x, %s, already uses one of the peer URLs %v", m.ID, m.Name,
+				req.PeerURLs)
 		}
 		// An operator has added this member, and it has not started yet: the new process takes its
 		// ID. But an ID that has a vote in raft must not be used again: a process may have voted
@@ -202,7 +205,8 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 	}
 	if old := ms.Member(req.Replaces); old != nil && !old.Witness && newMember.Replaces == 0 {
 		if !j.peers.unreachable(ctx, old.ID) {
-			return nil, fmt.Errorf("limpet: member %x, %s, which it is to replace, still runs", old.ID, old.Name)
+			return nil, fmt.Errorf("limpet: member %x, %s, is still running, so it cannot be replaced", old.ID,
+				old.Name)
 		}
 		newMember.Replaces = old.ID
 	}
@@ -216,7 +220,8 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 			reply.Name = fmt.Sprintf("%s-%04x", req.Name, uint16(req.ID))
 		case req.StockName && !j.sameBoard(m.ID, req.Board):
 			reply.Name = fmt.Sprintf("%s-%04x", req.Name, uint16(req.ID))
-			j.self.log.Info("a new member has the same name as one that is off, but nobody has chosen that name: it joins beside it. To replace the one that is off, start the new one with --name",
+			j.self.log.Info("a new member has the same default name as an offline member, and joins as an additional "+
+				"one. To replace the offline member, start the new one with --name",
 				"member", fmt.Sprintf("%x", req.ID), "name", reply.Name, "off", fmt.Sprintf("%x", m.ID))
 		default:
 			newMember.Replaces = m.ID

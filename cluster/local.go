@@ -33,7 +33,7 @@ var (
 	ErrRecovered = errors.New("the cluster lost its quorum and was recovered as a new one, without this member")
 	// ErrSuperseded means that this member has no leader, and another cluster of its site has taken the place of its
 	// own. When it starts again, it waits for an operator.
-	ErrSuperseded = errors.New("another cluster has taken the place of this member's cluster")
+	ErrSuperseded = errors.New("another cluster has replaced this member's cluster")
 	// ErrCopy means that another process runs with a copy of this data directory.
 	ErrCopy = errors.New("another limpet runs with a copy of this data directory; stop it, or start here with an empty one")
 )

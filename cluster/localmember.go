@@ -169,7 +169,7 @@ func (l *localMember) changeIdentity(change func(*Identity) error) error {
 // stopRemoved writes down that this member was removed from its cluster, and stops it.
 func (l *localMember) stopRemoved() {
 	if err := l.changeIdentity(setRemoved); err != nil {
-		l.log.Error("the removal of this member could not be noted", "error", err)
+		l.log.Error("the removal of this member could not be recorded", "error", err)
 	}
 	l.cfg.OnBroken(ErrRemoved)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrNoOtherBoard means that neither the roster nor the configuration names another board.
-var ErrNoOtherBoard = errors.New("no other board is known")
+var ErrNoOtherBoard = errors.New("no other node is known")
 
 // AwaitLeaderOfOthers is for a member that cannot take part in raft any more, since it has lost its identity, or its
 // term and vote. It returns the ID of the cluster as soon as the other members have a leader without this one. That

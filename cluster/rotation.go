@@ -75,7 +75,7 @@ func (r *tokenRotation) follow(ctx context.Context, n *raftfsm.Node) {
 		trouble = errorText(err)
 	}
 	if trouble != "" && trouble != r.loggedTrouble {
-		r.self.log.Warn("the new token is not in order here yet; trying again", "error", trouble)
+		r.self.log.Warn("this member could not apply the token rotation yet; trying again", "error", trouble)
 	}
 	r.loggedTrouble = trouble
 }
@@ -160,10 +160,10 @@ func (r *tokenRotation) serveToken(ctx context.Context, req *wrapperspb.BytesVal
 	n := r.self.node.Load()
 	caller, _ := peer.FromContext(ctx)
 	if n == nil || n.Membership().Member(caller.ID) == nil {
-		return nil, status.Error(codes.PermissionDenied, "limpet: tokens are for members")
+		return nil, status.Error(codes.PermissionDenied, "limpet: only members may fetch a token")
 	}
 	if caller.Plain {
-		return nil, status.Error(codes.PermissionDenied, "limpet: a token does not go over a line without TLS")
+		return nil, status.Error(codes.PermissionDenied, "limpet: a token is never sent without TLS")
 	}
 	if r.self.cfg.Tokens != nil {
 		if text, ok := r.self.cfg.Tokens.Reveal(string(req.Value)); ok {
@@ -249,11 +249,11 @@ func (r *tokenRotation) checkBegin(ctx context.Context, n *raftfsm.Node, ms *raf
 	case ms.Format() < rotationFormat:
 		return errors.New("some members run an older limpet that cannot replace the token: limpet status shows their versions; upgrade them first")
 	case rotation.Phase == txn.RotationDone && inUse == rotation.From:
-		return errors.New("this member has not finished the rotation before: try again in a moment")
+		return errors.New("this member has not finished the previous rotation: try again in a moment")
 	case inUse != rotation.From && inUse != rotation.To, rotation.Phase == txn.RotationDone:
 		return nil
 	case rotation.Phase == txn.RotationSwitched:
-		return errors.New("the token was replaced, and the old one is still trusted: end that first with limpet token rotate --finish")
+		return errors.New("the token was replaced, and the old one is still trusted: run limpet token rotate --finish")
 	}
 	if slices.Contains(r.self.cfg.Tokens.Fingerprints(), rotation.To) || r.fetch(ctx, n, rotation.To) == nil {
 		return errRotating
@@ -274,11 +274,12 @@ func (r *tokenRotation) finish(ctx context.Context) error {
 	case txn.RotationDone: // perhaps asked again because the first answer was lost
 		return nil
 	default:
-		return errors.New("the token is not being replaced; limpet token rotate begins that")
+		return errors.New("the token is not being replaced; to start, run limpet token rotate")
 	}
 	usesNew := func(held []string) bool { return len(held) > 0 && held[0] == rotation.To }
 	if behind := r.membersWithout(ctx, n, usesNew); len(behind) > 0 {
-		return fmt.Errorf("these members do not use the new token yet: %s; start them, or take them out with limpet member remove, and try again", strings.Join(behind, ", "))
+		return fmt.Errorf("these members do not use the new token yet: %s; start them, or remove them with "+
+			"limpet member remove, and try again", strings.Join(behind, ", "))
 	}
 	return r.proposePhase(ctx, n, rotation, txn.RotationDone)
 }
@@ -290,7 +291,7 @@ func (r *tokenRotation) readyNode() (*raftfsm.Node, error) {
 	case r.self.cfg.Tokens == nil:
 		return nil, errors.New("this cluster has no token")
 	case n == nil || n.Membership().Cluster == 0:
-		return nil, errors.New("this member is in no cluster yet")
+		return nil, errors.New("this member is not in a cluster yet")
 	default:
 		return n, nil
 	}

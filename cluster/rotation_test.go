@@ -373,7 +373,7 @@ func testRotationRefused(t *simT) {
 	waiting := joiner(t, "w", 0xb1, bs[0], false)
 	giveTokens(waiting)
 	waiting.start()
-	if err := waiting.rotate((*Local).RotateToken); err == nil || !strings.Contains(err.Error(), "no cluster yet") {
+	if err := waiting.rotate((*Local).RotateToken); err == nil || !strings.Contains(err.Error(), "not in a cluster") {
 		t.Errorf("at a member without a cluster: got %v, want an error that says so", err)
 	}
 	olds := emptyBoards(t, 1)
@@ -412,7 +412,7 @@ func testTokensAreForMembers(t *simT) {
 	stranger.open()
 	t.Cleanup(func() { stranger.stop() })
 	stranger.local.self.cfg.Roster.add(bs[1].local.Hello())
-	if got, err := stranger.token(bs[1], "old"); err == nil || !strings.Contains(err.Error(), "for members") {
+	if got, err := stranger.token(bs[1], "old"); err == nil || !strings.Contains(err.Error(), "only members") {
 		t.Errorf("a process that is not a member got %q, %v; want an error", got, err)
 	}
 }

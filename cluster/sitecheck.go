@@ -89,8 +89,8 @@ func (s *SiteCheck) act(sight *site.Sight, verdict site.Verdict, rival *site.Clu
 	})
 	s.sight.Store(sight)
 	if verdict == site.Yield {
-		const text = "for an operator: cluster %s has taken the place of this member's data. To set that data aside " +
-			"and join, run %s%s. limpet doctor shows the other choice"
+		const text = "for an operator: cluster %s has replaced this member's cluster. To set this member's data " +
+			"aside and join, run %s%s. limpet doctor shows the other choice"
 		s.self.setWaiting(fmt.Sprintf(text, rival.ID, rival.RejoinCommand(), s.self.cfg.Site.CommandFlag))
 	}
 	return err
@@ -101,7 +101,7 @@ func (s *SiteCheck) Keep() error {
 	defer s.self.Wake()
 	return s.self.changeIdentity(func(id *Identity) error {
 		if id.Site.YieldsTo == 0 {
-			return errors.New("this member does not wait because of another cluster")
+			return errors.New("this member is not blocked by another cluster")
 		}
 		id.Site.Overrule(id.Site.YieldsTo)
 		return nil

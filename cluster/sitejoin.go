@@ -36,7 +36,7 @@ func (b *bootstrapper) joinSite(ctx context.Context) (*Start, error) {
 			strings.Join(note.Peers.Names(), " or "), note.Cluster)
 		b.self.setWaitingState(text+b.gossip.failureText(seen), true, false)
 	case slices.ContainsFunc(seen.empty, goesFirst):
-		b.self.setWaiting("for the cluster to be founded")
+		b.self.setWaiting("for the cluster to form")
 	default:
 		return b.formation.createCluster([]uint64{self.Member})
 	}
@@ -62,7 +62,7 @@ func (b *bootstrapper) joinable(seen *descriptions) []*Description {
 	return slices.DeleteFunc(settled, func(d *Description) bool {
 		isForeign := d.Site.IsRehearsal && site.ID(d.Cluster) != b.self.note.Load().Cluster
 		if isForeign {
-			const reason = "it is a rehearsal of a restore, which is joined only if --join names it"
+			const reason = "it is a rehearsal of a restore, and accepts only members that name it in --join"
 			seen.failures = append(seen.failures, addressFailure{d.route.Address, reason})
 		}
 		return isForeign

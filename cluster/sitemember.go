@@ -92,6 +92,6 @@ func (l *localMember) saveNote(n site.Note) {
 	}
 	if err := n.Save(l.cfg.Site.NoteFile); err != nil {
 		l.log.Info("this machine cannot remember its cluster outside the data directory: give it --join, "+
-			"so that it does not begin alone if that directory is lost", "error", err)
+			"so that it does not start a new cluster if that directory is lost", "error", err)
 	}
 }

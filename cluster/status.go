@@ -216,7 +216,7 @@ func (s *statusReporter) addRoutes(r *Report) {
 			m.Address = advertised
 		case !m.Answers || m.IsWitness() || len(r.Plain) > 0:
 		case m.CallsIn && len(r.Members) > 2:
-			const text = "%s advertises %s, but cannot be called there, so its own connections are used. " +
+			const text = "%s advertises %s, but is not reachable there, so only its outgoing connections work. " +
 				"It cannot talk to a member with the same problem. %s"
 			report.Warn(r, finding.NotCallable, fmt.Sprintf(text, m.Name, advertised, remedy))
 		}

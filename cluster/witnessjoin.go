@@ -35,21 +35,24 @@ func (w *witnessLinks) waitingFor(n *raftfsm.Node, l *witnessLink) (text string,
 	case ms.WasRemoved(h.ID):
 		return "for its removal to be complete", false
 	case n.Leader() == 0 && current != nil && current.ID != h.ID:
-		return fmt.Sprintf("for the boards to have a leader without it: it is new, and has neither the vote nor the entries of witness %x", current.ID), false
+		return fmt.Sprintf("for the nodes to elect a leader without it: it is new, and has neither the vote nor the "+
+			"entries of witness %x", current.ID), false
 	case n.Leader() == 0:
-		return "for the boards to have a leader", false
+		return "for the nodes to elect a leader", false
 	case h.Cluster != 0 && ms.Member(h.ID) == nil:
-		return "for an empty data directory: it was a member before the boards were restored, and has that log", false
+		return "for an empty data directory: it was a member before the cluster was restored, and has the old log",
+			false
 	case len(old) > 0:
-		return "for all members to know witnesses: upgrade " + strings.Join(old, ", "), false
+		return "for all members to support witnesses: upgrade " + strings.Join(old, ", "), false
 	case starting:
 		return "for a new member to start; limpet status shows it", false
 	case voters < 2:
-		return "for a second board: one board with a witness would stop if either is lost", false
+		return "for a second node: one node with a witness would stop if either one fails", false
 	case l.Newest().Is(link.Failed):
 		return "for its disk to work", false
 	case current != nil && current.ID != h.ID && w.answering(current.ID) != nil:
-		return fmt.Sprintf("for the place of witness %[1]s, since a cluster has only one: limpet member remove %[1]s", current.Name), false
+		return fmt.Sprintf("for witness %[1]s to be removed, since a cluster has only one: limpet member remove %[1]s",
+			current.Name), false
 	case current != nil && current.ID != h.ID:
 		return fmt.Sprintf("to replace witness %s, which is away", current.Name), true
 	}

@@ -101,7 +101,7 @@ func (w *witnessLinks) serve(conn peer.WitnessConn, dialed string) error {
 	defer func() { _ = conn.Close() }()
 	n, h := w.self.node.Load(), w.self.Hello()
 	if n == nil || w.self.Identity().Forming {
-		return errors.New("this member is in no cluster yet")
+		return errors.New("this member is not in a cluster yet")
 	}
 	c, err := link.Greet(conn, link.Hello{
 		ID: h.ID, Instance: h.Instance, Cluster: h.Cluster, Name: h.Name, Version: h.Version,
@@ -147,7 +147,8 @@ func (w *witnessLinks) check(ms *raftfsm.Membership, h link.Hello) error {
 		ctx, cancel := context.WithTimeout(context.Background(), aliveTimeout)
 		defer cancel()
 		if _, err := old.Call(ctx, link.Request{Op: link.Ping}); err == nil {
-			return fmt.Errorf("witness %x runs at %s, as another process: one of the two data directories is a copy", h.ID, old.address)
+			return fmt.Errorf("witness %x is already running at %s as another process: "+
+				"one of the two data directories is a copy", h.ID, old.address)
 		}
 	}
 	return nil

@@ -100,10 +100,10 @@ func (w *witnessLinks) addWarnings(n *raftfsm.Node, r *Report) {
 	for _, l := range w.all() {
 		if !hasVote(n, l.Witness.ID) {
 			text, _ := w.waitingFor(n, l)
-			report.Warn(r, finding.WitnessWaits, fmt.Sprintf("witness %s waits %s", l.Witness.Name, text))
+			report.Warn(r, finding.WitnessWaits, fmt.Sprintf("witness %s is waiting %s", l.Witness.Name, text))
 			isJoining = true
 		} else if l.Newest().Is(link.DelaysVote) && r.Leader == "" && r.Waiting == "" {
-			r.Waiting = "for another board, which may have newer data. Without it, the witness votes in half a minute"
+			r.Waiting = "for another node, which may have newer data. Without it, the witness votes in half a minute"
 		}
 	}
 	m := n.Membership().Witness()

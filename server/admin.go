@@ -55,7 +55,8 @@ const (
 )
 
 // ErrOnlyMember means that a member cannot leave its cluster, since it is the only one.
-var ErrOnlyMember = errors.New("this member is the only one of its cluster, so the data would be lost; to delete them, stop the member and remove its data directory")
+var ErrOnlyMember = errors.New("this member is the only one of its cluster, so the data would be lost; to delete it, " +
+	"stop the member and remove its data directory")
 
 // adminServer answers on the admin socket, also while the member waits for its cluster.
 type adminServer struct {
@@ -69,14 +70,14 @@ type adminServer struct {
 func (a *adminServer) serve(dir string) {
 	l, err := listenAdmin(a.cfg.Machine, dir)
 	if err != nil {
-		a.log.Warn("limpet token rotate, and limpet member leave with a data directory, cannot reach this member",
+		a.log.Warn("the admin socket is not open: commands such as limpet token rotate cannot reach this member",
 			"error", err)
 		return
 	}
 	rotate, finish := a.local.RotateToken, a.local.FinishRotation
 	if a.cfg.Tokens == nil {
 		noToken := func(context.Context) error {
-			return errors.New("this member has no token, which could be replaced")
+			return errors.New("this member has no token to replace")
 		}
 		rotate, finish = noToken, noToken
 	}
@@ -204,7 +205,7 @@ func (a *adminServer) formEarly(ctx context.Context) error {
 		return nil
 	}
 	a.local.WaitForAll()
-	return fmt.Errorf("no cluster has begun: this member waits %s", a.local.WaitingFor())
+	return fmt.Errorf("no cluster has formed: this member is waiting %s", a.local.WaitingFor())
 }
 
 // flush writes everything that the member has in memory to its database.

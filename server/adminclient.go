@@ -92,7 +92,8 @@ func (a *Admin) Flush(ctx context.Context) (runs bool, err error) {
 		return false, nil
 	}
 	if err != nil && strings.HasPrefix(err.Error(), "404 ") {
-		err = errors.New("the member that runs is an older limpet, which cannot be asked to write what it has in memory: restart it with this one, or stop it")
+		err = errors.New("the running member is an older limpet, which cannot flush its data on request: " +
+			"restart it with this version, or stop it")
 	}
 	return true, err
 }
@@ -143,8 +144,8 @@ func (a *Admin) call(ctx context.Context, method, path string, content []byte, o
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("no member that runs with %s answers (%w): name the data directory of one with --data-dir, "+
-			"as the user that limpet runs as, or as root", a.dir, errors.Unwrap(err))
+		return fmt.Errorf("no running member answers in %s (%w): pass a member's data directory with --data-dir, "+
+			"and run this as root or as limpet's user", a.dir, errors.Unwrap(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAdminAnswer))

@@ -150,7 +150,7 @@ func (b *continuousBackup) checkDisk(ctx context.Context, folder string, last *a
 	text := "is on the same disk as the data, and would be lost with it: mount another disk there"
 	switch place {
 	case disks.InMemory:
-		kind, text = finding.BackupInMemory, "is in memory, and is lost when the board stops"
+		kind, text = finding.BackupInMemory, "is in memory, and is lost when the machine stops"
 	case disks.Unknown:
 		kind, text = unknownDiskKind(folder), unknownDiskText
 	}

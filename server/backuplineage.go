@@ -26,7 +26,7 @@ func (s *Server) compareWithBackup(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, backupAnswerTimeout)
 	defer cancel()
 	if err := running.shipper.Compare(ctx); err != nil {
-		s.log.Info("the data will be compared with the backup when its place answers", "error", err)
+		s.log.Info("the data will be compared with the backup when its destination is reachable", "error", err)
 	}
 	return nil
 }
@@ -53,11 +53,11 @@ func (b *continuousBackup) reportLineage(o Backup, l archive.Lineage) {
 			restore += " --recovery-key-file FILE"
 		}
 		b.log.Raise(finding.DataOlder.Run(restore), fmt.Sprintf("the backup %s has changes that this member lacks. "+
-			"Its card is an old image or a clone, or forgets writes. That backup is kept, and new changes go to %s; "+
+			"Its disk is an old image or a clone, or loses writes. That backup is kept, and new changes go to %s; "+
 			"limpet backup list shows whether there are newer ones", l.Left, l.Line))
 	default:
-		b.log.Raise(finding.SecondWriter, fmt.Sprintf("another board with the same IDs has written to the backup %s, "+
-			"as happens with cloned cards. This cluster now has a backup of its own, %s", l.Left, l.Line))
+		b.log.Raise(finding.SecondWriter, fmt.Sprintf("another node with the same IDs has written to the backup %s, "+
+			"as happens with cloned disks. This cluster now has a backup of its own, %s", l.Left, l.Line))
 	}
 }
 

@@ -7,10 +7,10 @@ import (
 
 // refusalMessages has the log message for each reason of memory.Budget.OnRefused.
 var refusalMessages = map[string]string{
-	memory.RefusedConnection: "refusing connections of clients for lack of memory",
-	memory.RefusedCall:       "refusing calls of clients for lack of memory",
-	memory.ClosedIdle:        "closing idle connections of clients for lack of memory",
-	memory.EndedStalled:      "ending stalled calls of clients, since others wait for their memory",
+	memory.RefusedConnection: "refusing client connections for lack of memory",
+	memory.RefusedCall:       "refusing client calls for lack of memory",
+	memory.ClosedIdle:        "closing idle client connections for lack of memory",
+	memory.EndedStalled:      "ending stalled client calls, since other calls need their memory",
 }
 
 // newBudget returns the memory for clients. It counts and logs what they lose for lack of it.

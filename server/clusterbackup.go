@@ -112,7 +112,7 @@ func (b *continuousBackup) shipOrReport(ctx context.Context, p backupPlan, ready
 	if err == nil {
 		return stop
 	}
-	b.log.Error("this member cannot ship the backup of its cluster", "error", err)
+	b.log.Error("this member cannot upload the backup of its cluster", "error", err)
 	since := time.Now()
 	b.running.Store(&runningBackup{plan: p, state: func() archive.State {
 		return archive.State{
@@ -139,8 +139,9 @@ func (b *continuousBackup) end(ctx context.Context) error {
 		}
 	}
 	if len(owners) > 0 {
-		return fmt.Errorf("the backup goes on, since --backup is set on %s: remove it there, with the settings that need it "+
-			"(limpet config set --unset backup --unset backup-include). Then restart limpet, and run this command again",
+		return fmt.Errorf("the backup continues, since --backup is set on %s: remove it there, with the settings "+
+			"that need it (limpet config set --unset backup --unset backup-include). "+
+			"Then restart limpet, and run this command again",
 			strings.Join(owners, ", "))
 	}
 	if b.node.Membership().Backup == nil {

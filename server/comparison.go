@@ -20,7 +20,8 @@ import (
 
 // ErrRebuilt means that a member stopped after it had received the database of another one, since its own was wrong. When it
 // starts again, it uses the new one. Rejoins returns true for it.
-var ErrRebuilt = errors.New("this member had other data than most, or could not read its own: it has received theirs, and goes on with them when it starts again")
+var ErrRebuilt = errors.New("this member's data was unreadable or differed from the majority's: " +
+	"it has received a good copy, and uses it after a restart")
 
 const (
 	// compareTimeout limits how long another member may take to hash one part of its data.
@@ -165,7 +166,7 @@ func (c *comparison) runRebuilds(ctx context.Context) {
 		}
 		checkRoom := func() error { return c.disks.CheckRoom(c.store.Stats().FileBytes) }
 		if err := checkRoom(); err != nil {
-			c.log.Error("this member has other data than most, or cannot read its own, and no space for theirs: "+
+			c.log.Error("this member's data is unreadable or differs from the majority's, and a copy does not fit: "+
 				"make room", "error", err)
 		}
 		for checkRoom() != nil {
@@ -173,7 +174,7 @@ func (c *comparison) runRebuilds(ctx context.Context) {
 				return
 			}
 		}
-		c.log.Error("this member has other data than most, or cannot read its own: getting theirs",
+		c.log.Error("this member's data is unreadable or differs from the majority's: fetching a good copy",
 			"from", fmt.Sprintf("%x", from))
 		err := c.node.Rebuild(ctx, func(ctx context.Context, index uint64, w io.Writer) error {
 			return c.local.Receive(ctx, from, "Image", wrapperspb.UInt64(index), w)
@@ -183,7 +184,8 @@ func (c *comparison) runRebuilds(ctx context.Context) {
 			return
 		}
 		if ctx.Err() == nil {
-			c.log.Error("the data of another member could not be had; the next comparison asks again", "error", err)
+			c.log.Error("the data of another member could not be fetched; the next comparison tries again", "error",
+				err)
 		}
 	}
 }

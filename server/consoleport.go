@@ -177,7 +177,7 @@ func (a *Admin) Console(ctx context.Context) (*ConsoleAccess, error) {
 	access := new(ConsoleAccess)
 	err := a.call(ctx, http.MethodPost, consolePath, nil, access)
 	if err != nil && strings.HasPrefix(err.Error(), "404 ") {
-		err = errors.New("the member that runs is an older limpet: restart it with this one")
+		err = errors.New("the running member is an older limpet: restart it with this version")
 	}
 	return access, err
 }

@@ -22,8 +22,8 @@ const askBoardsEvery = 500 * time.Millisecond
 // member drop damaged entries: until then they may be all that is left, and limpet check --salvage can still name their
 // keys. If the member knows no other board, awaitBoardWithLog returns refusal.
 func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough func(term, index uint64) bool) error {
-	const stage = "waiting: for another board that has what this member's damaged raft log has lost. " +
-		"Start all others. If that elects no leader, limpet doctor names the board to salvage"
+	const stage = "waiting: for another node with the entries that this member's damaged raft log has lost. " +
+		"Start all others. If that elects no leader, limpet doctor names the node to salvage"
 	hasLog := func(d *cluster.Description) bool {
 		hasLeader := d.Leader != 0 && d.Leader != p.dir.Identity().Member()
 		return len(d.Members) > 0 && (hasLeader || isEnough(d.LastTerm, d.Index))
@@ -38,7 +38,7 @@ func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough
 				p.log.Warn(stage, "if-none-comes-back", refusal)
 			}
 			if !wait.Sleep(ctx.Done(), askBoardsEvery) {
-				return struct{}{}, fmt.Errorf("stopped before another board answered: %w", ctx.Err())
+				return struct{}{}, fmt.Errorf("stopped before another node answered: %w", ctx.Err())
 			}
 		}
 		return struct{}{}, nil
@@ -67,5 +67,5 @@ func (p *peering) warnOfOtherHistory() {
 	p.hasOtherHistory.Store(true)
 	p.log.Raise(finding.LostWrites, "the cluster has lost acknowledged writes, probably because another member "+
 		"came back with an older copy of its data. This member had them, and has kept its old database as "+
-		filepath.Base(file)+": take from it what you need, then delete it and restart the member", "file", file)
+		filepath.Base(file)+": copy what you need from it, then delete it and restart the member", "file", file)
 }

@@ -35,7 +35,7 @@ func (r *replica) newEtcdImage() func(context.Context, func(int64) error, io.Wri
 		converted, bytes, err := r.convertToEtcd(ctx)
 		<-converting
 		if errors.Is(err, syscall.ENOMEM) {
-			err = fmt.Errorf("%w: etcd's format is too large for a machine with 32 bits; use limpet snapshot save", err)
+			err = fmt.Errorf("%w: etcd's format is too large for a 32-bit machine; use limpet snapshot save", err)
 		}
 		if err != nil {
 			return err

@@ -58,7 +58,7 @@ func (p *dirPreparer) recoverAlone(ctx context.Context, r *Recovery) error {
 	}
 	if err == nil {
 		p.log.Warn("--force-new-cluster: this member is a cluster of its own now; "+
-			"its others must never run again with their data",
+			"the former members must never run again with their old data",
 			"cluster", clusterID, "revision", rev, "members-before", len(seen.Membership.Members))
 	}
 	return err

@@ -168,7 +168,8 @@ func testMembersOfAnyAuthority(t *testing.T) {
 	cfg := configsWithCertificates(t, certtest.NewCA(t, "ours"), func(c *Config) { c.PeerTLS.TrustedCA = "" })[0]
 	cfg.InitialCluster = cfg.Name + "=" + cfg.AdvertisePeerURLs[0]
 	m := start(t, cfg)
-	if n := m.local.Report(t.Context()).Notices; len(n) != 1 || !strings.Contains(n[0].Text, "give --peer-trusted-ca-file") {
+	n := m.local.Report(t.Context()).Notices
+	if len(n) != 1 || !strings.Contains(n[0].Text, "set --peer-trusted-ca-file") {
 		t.Errorf("got the notices %v, want one about --peer-trusted-ca-file", n)
 	}
 }

@@ -92,7 +92,7 @@ func (p *peering) openBeacon() {
 		Logger: p.log.Logger, Network: p.network, Machine: p.cfg.BroadcastMachine(),
 	})
 	if err != nil {
-		const text = "members on the local network cannot be found without help"
+		const text = "members on the local network cannot be discovered automatically"
 		p.log.Notices.Add("beacon", text, "error", err)
 		p.log.Warn(text, "error", err)
 		return

@@ -123,7 +123,7 @@ func wantNoToken(t *testing.T, plain, of *member) {
 	got := new(wrapperspb.BytesValue)
 	err := plain.local.Call(t.Context(), of.dir.Identity().Member(),
 		"Token", wrapperspb.Bytes([]byte(of.peering.tokens.Fingerprints()[0])), got)
-	if err == nil || !strings.Contains(err.Error(), "does not go over a line without TLS") || len(got.Value) > 0 {
+	if err == nil || !strings.Contains(err.Error(), "never sent without TLS") || len(got.Value) > 0 {
 		t.Errorf("the token was sent without TLS, or the error is wrong: %v", err)
 	}
 }

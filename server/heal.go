@@ -125,7 +125,7 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 			}
 			if !p.local.KnowsOtherBoards() {
 				return struct{}{}, fmt.Errorf("no good copy of %s was found. "+
-					"To start with all that is still good, run: %s", file, offline.SalvageCommand(p.dir.Path()))
+					"To salvage the readable data, run: %s", file, offline.SalvageCommand(p.dir.Path()))
 			}
 			p.log.Warn("waiting for a good copy of the database from another member. "+
 				"If none will come back, stop this one and run the command",
@@ -142,7 +142,7 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 	if err != nil {
 		return fmt.Errorf("%w; %w", cause, err)
 	}
-	p.log.Warn("this member has got a good copy of its database, and starts again", "file", file)
+	p.log.Warn("this member has received a good copy of its database, and restarts", "file", file)
 	return errStartAgain
 }
 
@@ -173,7 +173,7 @@ func (p *peering) offerRemains(ctx context.Context) {
 // replaceDatabase tries once to get the rows that the database lacks, or else a whole one, from the log or from
 // another board. The log, the term and the vote stay, so the member has lost nothing that it has acknowledged.
 func (p *peering) replaceDatabase(ctx context.Context, isOpen bool, disks *diskspace.Monitor) error {
-	err := errors.New("no other board has its database open")
+	err := errors.New("no other node has its database open")
 	if !isOpen {
 		if err = sqlstore.MendFile(ctx, p.dir.Database(), p.goodCopies); err == nil {
 			return nil

@@ -60,7 +60,7 @@ func (s *services) withWear(other http.Handler) http.Handler {
 	return page.WithFallback(other)
 }
 
-var errNotServing = errors.New("this member does not serve clients yet: ask again, or another one")
+var errNotServing = errors.New("this member does not serve clients yet: try again, or use another member")
 
 // waitReadable waits until the database has everything that was acknowledged before. With local, it only waits until
 // the member serves reads without a leader.
@@ -82,7 +82,8 @@ func (s *services) waitReadable(ctx context.Context, local bool) error {
 		return nil
 	}
 	if err := s.api.LinearizableRead(ctx); err != nil {
-		return errors.New(rpctypes.ErrorDesc(err) + ": nobody confirms that what this member knows is up to date; local=true shows it")
+		return errors.New(rpctypes.ErrorDesc(err) + ": this member cannot confirm that its data is current; " +
+			"use local=true to read it anyway")
 	}
 	return nil
 }

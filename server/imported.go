@@ -10,7 +10,7 @@ import (
 	"limpet/server/datadir"
 )
 
-var errImportWaits = errors.New("this member waits for the others after an import: see limpet doctor")
+var errImportWaits = errors.New("this member is waiting for the others after an import: see limpet doctor")
 
 // awaitOthersAfterImport holds back the first start after an import until a majority of the members that the settings
 // expect has joined. Users of etcd import a snapshot on each member. Each of these is a cluster of its own, and they

@@ -20,7 +20,7 @@ import (
 
 const noReplayText = "the raft log cannot be used for the repair"
 
-var errNoBase = errors.New("the raft log continues neither an empty database nor a snapshot")
+var errNoBase = errors.New("the raft log starts neither from an empty database nor from a snapshot")
 
 // logReplay builds the database of a sole member a second time, from a snapshot or from nothing. Only that finds the
 // rows of a lost page in the log: a command does not say whether it has succeeded, nor with which revision.
@@ -133,7 +133,7 @@ func (r logReplay) copyBase(base, path string) error {
 	space, spaceErr := fileutil.SpaceOf(r.dir.Path())
 	info, err := os.Stat(r.dir.Database())
 	if err == nil && spaceErr == nil && space.Free < space.Spare()+2*info.Size() {
-		return fmt.Errorf("the disk of %s is too full for two copies of the database: make room", r.dir.Path())
+		return fmt.Errorf("the disk of %s is too full for two copies of the database: free some space", r.dir.Path())
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil || base == "" {
 		return err

@@ -134,7 +134,7 @@ func (m *monitor) logFindings(r *cluster.Report) (isSettled bool) {
 			attrs = append(attrs, "name", f.Member)
 		}
 		if states[key] == "" {
-			m.log.Info("a finding has ended"+suffix, attrs...)
+			m.log.Info("a finding has cleared"+suffix, attrs...)
 			continue
 		}
 		log := m.log.Warn // also if it is critical: the level error is for failures of this member, where they happen

@@ -12,7 +12,8 @@ import (
 
 // errDataWritten means that a client has written to this member while it stopped to join another cluster. The member keeps
 // its own cluster.
-var errDataWritten = errors.New("this member got data while it was about to join another cluster, and keeps them")
+var errDataWritten = errors.New("this member received writes while it was about to join another cluster, " +
+	"and keeps its data")
 
 // isUnwritten reports whether no client has ever written to the cluster.
 func (r *replica) isUnwritten() bool {
@@ -36,7 +37,8 @@ func (r *replica) onOtherCluster(other *cluster.Description) {
 	}
 	stay := settings.StayAloneCommand(&r.cfg.Config)
 	giveUp := "run `limpet member rejoin" + settings.DataDirFlag(&r.cfg.Config) + "`"
-	text := fmt.Sprintf("this member is a cluster of its own%s and so does not join the cluster of %s. To keep its data, leave out %s%s. To give it up and join, %s",
+	text := fmt.Sprintf("this member is a cluster of its own%s and so does not join the cluster of %s. "+
+		"To keep its data, leave out %s%s. To discard it and join, %s",
 		data, other.Name, flags, stay, giveUp)
 	if other.ClusterName != r.cfg.ClusterName {
 		text += fmt.Sprintf(". To join, it first needs --cluster-name %q", other.ClusterName)

@@ -197,8 +197,8 @@ func chooseLocalAddr(c *settings.Start, log *finding.Log) netip.Addr {
 	}
 	addr, ok := c.OutgoingAddr()
 	if !ok {
-		log.Warn("members are called from whatever address the route has: "+
-			"--initial-advertise-peer-urls names no address, but hosts or loopback alone", "urls", c.AdvertisePeerURLs)
+		log.Warn("connections to other members use the default source address: "+
+			"--initial-advertise-peer-urls has only hostnames or loopback addresses", "urls", c.AdvertisePeerURLs)
 	}
 	return addr
 }
@@ -284,13 +284,13 @@ func (p *peering) onTokensChanged() {
 	if p.gossip != nil {
 		key, more := p.tokens.GossipKeys()
 		if err := p.gossip.SetKeys(key, more...); err != nil {
-			p.log.Error("gossip has not taken the keys of the new token: restart this member", "error", err)
+			p.log.Error("gossip has not accepted the keys of the new token: restart this member", "error", err)
 		}
 	}
 	if p.beacon != nil {
 		key, more := p.tokens.BeaconKeys()
 		if err := p.beacon.SetKeys(key, more...); err != nil {
-			p.log.Error("the beacon has not taken the keys of the new token: restart this member", "error", err)
+			p.log.Error("the beacon has not accepted the keys of the new token: restart this member", "error", err)
 		}
 	}
 	p.port.Renew()

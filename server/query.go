@@ -24,7 +24,8 @@ type Answer struct {
 // what it has in memory.
 func AskDatabase(ctx context.Context, dir, sql string, a Answer) error {
 	if err := datadir.HasMember(dir); err != nil {
-		return fmt.Errorf("%s is no data directory of limpet (%w); name one with --data-dir, or a snapshot with --file", dir, err)
+		return fmt.Errorf("%s is not a limpet data directory (%w); name one with --data-dir, or a snapshot with --file",
+			dir, err)
 	}
 	file := filepath.Join(dir, datadir.DatabaseFile)
 	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
@@ -39,10 +40,12 @@ func AskDatabase(ctx context.Context, dir, sql string, a Answer) error {
 // AskSnapshot runs an SQL query on a file that no process writes, such as a snapshot.
 func AskSnapshot(ctx context.Context, file, sql string, a Answer) error {
 	if filepath.Base(file) == datadir.DatabaseFile && datadir.HasMember(filepath.Dir(file)) == nil {
-		return fmt.Errorf("%s is the database of a data directory, whose newest part is in memory and in another file: ask with --data-dir %s", file, filepath.Dir(file))
+		return fmt.Errorf("%s belongs to a data directory, and may lack the newest changes: use --data-dir %s", file,
+			filepath.Dir(file))
 	}
 	if info, err := os.Stat(file + "-wal"); err == nil && info.Size() > 0 {
-		return fmt.Errorf("%s has its newest part in %s-wal; copy it with sqlite3 %s '.backup NEW', and ask the copy", file, file, file)
+		return fmt.Errorf("%s has its newest changes in %s-wal; copy it with sqlite3 %s '.backup NEW', "+
+			"and query the copy", file, file, file)
 	}
 	return query(ctx, sqlstore.Question{Path: file, Immutable: true, SQL: sql}, a)
 }

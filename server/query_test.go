@@ -44,7 +44,8 @@ func TestAskDatabase(t *testing.T) {
 	if after, err := os.ReadFile(file); err != nil || string(after) != string(before) {
 		t.Errorf("a query has changed the database of a stopped member (%v)", err)
 	}
-	if err := AskDatabase(t.Context(), t.TempDir(), "SELECT 1", Answer{}); err == nil || !strings.Contains(err.Error(), "no data directory") {
+	err = AskDatabase(t.Context(), t.TempDir(), "SELECT 1", Answer{})
+	if err == nil || !strings.Contains(err.Error(), "not a limpet data directory") {
 		t.Errorf("an empty folder: got %v, want an error", err)
 	}
 	again := start(t, m.cfg.Config)

@@ -41,7 +41,7 @@ func (t countingTransport) InstallSnapshot(id raft.ServerID, address raft.Server
 	}
 	member, err := strconv.ParseUint(string(id), 16, 64)
 	if err != nil {
-		return fmt.Errorf("send an image to %q: %w", id, err)
+		return fmt.Errorf("send a database snapshot to %q: %w", id, err)
 	}
 	sent := t.images.Send(member)
 	err = t.NetworkTransport.InstallSnapshot(id, address, req, resp, data)

@@ -16,7 +16,7 @@ import (
 )
 
 // ErrRejoin means that a member stops because Rejoin was called. Rejoins sets its data aside.
-var ErrRejoin = errors.New("an operator has asked this member to set its data aside and join anew")
+var ErrRejoin = errors.New("an operator has asked this member to set its data aside and join as a new member")
 
 // LookAtSite returns the clusters that have the token and the cluster name of a member, which need not exist yet. It
 // also asks at the addresses of the members that database names, unless that is empty. runs is true if the member

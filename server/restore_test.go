@@ -259,7 +259,7 @@ func testRestoredTwice(t *testing.T) {
 			started[i] <- s
 		}()
 	}
-	testtime.Until(t, "c to refuse b", func() bool { return log.Has("was restored from its snapshot once more") })
+	testtime.Until(t, "c to refuse b", func() bool { return log.Has("was restored from its snapshot a second time") })
 	a = start(t, cfgs[0])
 	c = connect(t, <-started[1])
 	for _, m := range []*member{a, c} {
@@ -310,8 +310,8 @@ func testRestoreRefuses(t *testing.T) {
 		"a directory of etcd":       {file: file, dir: foreign, want: "belongs to etcd"},
 		"not a founder":             {file: file, cluster: "a=http://127.0.0.1:1,b=http://127.0.0.1:2", want: "couldn't find local name"},
 		"a negative bump":           {file: file, bump: -1, want: "must not be negative"},
-		"a bump that is too large":  {file: file, bump: 1 << 40, want: "the largest to begin with is"},
-		"the largest bump":          {file: file, bump: math.MaxInt64, want: "the largest to begin with is"},
+		"a bump that is too large":  {file: file, bump: 1 << 40, want: "the highest allowed start is"},
+		"the largest bump":          {file: file, bump: math.MaxInt64, want: "the highest allowed start is"},
 	} {
 		cfg := newConfig(t)
 		cfg.InitialCluster = c.cluster
@@ -402,7 +402,9 @@ func testRestoreFullDisk(t *testing.T) {
 	t.Cleanup(func() { _ = unix.Unmount(cfg.DataDir, linuxtest.Detach) })
 
 	quiet := slog.New(slog.DiscardHandler)
-	if _, err := Restore(t.Context(), cfg, Restoring{Database: file}, quiet); err == nil || !strings.Contains(err.Error(), "make room") || exists(filepath.Join(cfg.DataDir, identityFile)) {
+	_, err := Restore(t.Context(), cfg, Restoring{Database: file}, quiet)
+	hasFiles := exists(filepath.Join(cfg.DataDir, identityFile))
+	if err == nil || !strings.Contains(err.Error(), "free some space") || hasFiles {
 		t.Errorf("Restore: got %v, want an error about missing space, and no new files", err)
 	}
 	// The disk shrinks after the first check of the space, as if other programs filled it.
@@ -412,8 +414,9 @@ func testRestoreFullDisk(t *testing.T) {
 		}
 	}
 	resize("40m")
-	_, err := Restore(t.Context(), cfg, Restoring{Database: file, Progress: func(_, _ int64) { resize("16m") }}, quiet)
-	if want := "the disk of " + cfg.DataDir + " is full; make room, and run the same again"; err == nil || !strings.Contains(err.Error(), want) {
+	_, err = Restore(t.Context(), cfg, Restoring{Database: file, Progress: func(_, _ int64) { resize("16m") }}, quiet)
+	want := "the disk of " + cfg.DataDir + " is full; free some space, and run the command again"
+	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("a disk that becomes full during the restore: got %v, want an error with %q", err, want)
 	}
 	// Now there is space for one copy, but not for the files of the first run as well.

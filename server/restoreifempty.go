@@ -108,7 +108,7 @@ func checkSuccessor(ctx context.Context, place backup.Objects, clusterName strin
 	}
 	if _, err := archive.RecentSuccessor(ctx, place, clusterName); errors.Is(err, archive.ErrNoSuccessor) {
 		return fmt.Errorf("%w; give each cluster a --cluster-name, "+
-			"or move the folders cluster-ID of the wrong ones out of the place", err)
+			"or move the unwanted cluster-ID directories out of the backup destination", err)
 	}
 	return nil
 }
@@ -127,8 +127,8 @@ func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (er
 	line, err := archive.RecentSuccessor(ctx, place, p.cfg.ClusterName)
 	switch {
 	case errors.Is(err, archive.ErrNoSuccessor):
-		return fmt.Errorf("%w; move the folders cluster-ID of the wrong ones out of the place (see limpet backup list), "+
-			"or choose one with --cluster and %s", err, restoreByHand)
+		return fmt.Errorf("%w; move the unwanted cluster-ID directories out of the backup destination "+
+			"(see limpet backup list), or choose one with --cluster and %s", err, restoreByHand)
 	case err != nil:
 		return err
 	case line == nil:
@@ -136,7 +136,7 @@ func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (er
 		if at != "" && !backup.IsBucket(p.cfg.Backup.Place) {
 			return fmt.Errorf("no disk is mounted at %s, so the backup cannot be read: mount it", at)
 		}
-		p.log.Info("the place of the backup has no cluster, so this member starts a new one",
+		p.log.Info("the backup destination has no cluster, so this member starts a new one",
 			"place", place.String(), "cluster-name", p.cfg.ClusterName)
 		return nil
 	}
@@ -144,7 +144,7 @@ func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (er
 		return err
 	}
 	if line.Summary().Encrypted && p.cfg.Backup.PublicKey == "" {
-		return errors.New("the backup is encrypted, and would go on in clear: give --backup-public-key, too")
+		return errors.New("the backup is encrypted, and would continue unencrypted: set --backup-public-key, too")
 	}
 	line.Keys, err = settings.RecoveryKeys(&p.cfg)
 	if err != nil {
@@ -171,7 +171,8 @@ func lockEmptyFolder(path string) (*os.File, error) {
 		return nil, err
 	}
 	if fileutil.TryLock(lock) != nil {
-		return nil, errors.Join(fmt.Errorf("another limpet restores in %s; stop that one first", path), lock.Close())
+		return nil, errors.Join(fmt.Errorf("another limpet is restoring into %s; stop that one first", path),
+			lock.Close())
 	}
 	names, err := lock.Readdirnames(0)
 	for _, name := range names {
@@ -187,7 +188,7 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 	database := filepath.Join(folder, datadir.DatabaseFile)
 	moment, err := line.Restore(ctx, archive.Target{}, database)
 	if errors.Is(err, archive.ErrNotInBackup) {
-		return fmt.Errorf("cluster %s: %w; to do without this cluster, move its folder cluster-%s out of the place",
+		return fmt.Errorf("cluster %s: %w; to skip it, move its directory cluster-%s out of the backup destination",
 			line.Cluster(), err, line.Cluster())
 	}
 	if err != nil {
@@ -211,7 +212,7 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 	for _, text := range append(moment.Problems, restored.Warnings...) {
 		p.log.Warn("--restore-if-empty: " + text)
 	}
-	p.log.Warn("restored from the backup, as a new cluster; changes that were not shipped are lost",
+	p.log.Warn("restored from the backup, as a new cluster; changes that were not uploaded are lost",
 		"from-cluster", moment.Cluster, "from-revision", moment.Revision, "last-change", moment.Time, "keys", moment.Keys,
 		"cluster", restored.ClusterID, "revision", restored.Revision)
 	return nil
@@ -220,7 +221,7 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 // checkRestoredAlone returns an error if only an operator can decide to use a restored database.
 func checkRestoredAlone(moment archive.Moment, database string) error {
 	if moment.Newest > moment.Revision && len(moment.Problems) > 0 {
-		return fmt.Errorf("the backup is whole only up to revision %d of %d (%s); to accept that, %s",
+		return fmt.Errorf("the backup is complete only up to revision %d of %d (%s); to accept that, %s",
 			moment.Revision, moment.Newest, moment.Problems[0], restoreByHand)
 	}
 	var found txn.Found
@@ -278,7 +279,7 @@ func (p *dirPreparer) noteRestore(context.Context) error {
 		err = startrev.WriteNote(p.cfg.DataDir, id.Cluster(), extent.Rev)
 	}
 	if err != nil {
-		p.log.Warn("the revision of this restore could not be noted for a later one", "error", err)
+		p.log.Warn("the revision of this restore could not be recorded for a later one", "error", err)
 	}
 	return nil
 }

@@ -287,7 +287,7 @@ func TestSalvageKeepsAuthenticationOn(t *testing.T) {
 		isOn, isNew bool
 	}{
 		"switch": {func(d *damagedMember) { d.change(datadir.DatabaseFile, `"enabled"`) }, "turned ON", true, false},
-		"root":   {func(d *damagedMember) { d.change(datadir.DatabaseFile, `userroot`) }, "made again", true, true},
+		"root":   {func(d *damagedMember) { d.change(datadir.DatabaseFile, `userroot`) }, "recreated", true, true},
 		"all":    {func(d *damagedMember) { d.zeroPage(4) }, "authentication is OFF", false, false},
 	} {
 		runSimulated(t, name, func(t *testing.T) {
@@ -333,7 +333,7 @@ func testSalvageRefuses(t *testing.T) {
 	for _, page := range []int{1, 4} { // the second one has the members
 		d.zeroPage(page)
 		before := dataFiles(t, d.cfg.DataDir)
-		wantErrorWith(t, "one of three", errorOf(Salvage(t.Context(), d.cfg, Salvaging{}, log)), "cluster of several")
+		wantErrorWith(t, "one of three", errorOf(Salvage(t.Context(), d.cfg, Salvaging{}, log)), "larger cluster")
 		if !maps.EqualFunc(before, dataFiles(t, d.cfg.DataDir), isUnchanged) {
 			t.Error("a refused salvage has changed files")
 		}

@@ -87,7 +87,7 @@ func testScrubShowsDamageEverywhere(t *testing.T) {
 	testtime.Until(t, "the finding", func() bool { return m.damage.Summary().Found > 0 })
 	m.wantOnPage("/metrics", "\nlimpet_damage_found_total 1\n", "\nlimpet_damage_unrepaired 1\n")
 	other.wantOnPage(ops.ReportPath, `"damage":{"found":1,"repaired":0,"damaged_files":["`+filepath.Base(file))
-	other.wantOnPage(ops.ConsolePath, "Replace this card", "1 found, 0 repaired", ">"+cluster.StateDamaged+"<")
+	other.wantOnPage(ops.ConsolePath, "Replace this disk", "1 found, 0 repaired", ">"+cluster.StateDamaged+"<")
 
 	if m.takeSnapshot() == file {
 		t.Error("the newest snapshot is damaged, and no new one was taken")
@@ -99,7 +99,7 @@ func testScrubShowsDamageEverywhere(t *testing.T) {
 	m.stop()
 	m = start(t, cfgs[0])
 	m.wantOnPage("/metrics", "\nlimpet_damage_found_total 1\n", "\nlimpet_damage_repaired_total 1\n")
-	m.wantOnPage(ops.ConsolePath, "Replace this card", "1 found, 1 repaired")
+	m.wantOnPage(ops.ConsolePath, "Replace this disk", "1 found, 1 repaired")
 }
 
 // loopDisk is an ext4 file system on a loop device.
@@ -217,7 +217,7 @@ func testBoardsShowTheDamageOfTheWitness(t *testing.T) {
 		return d != nil && d.Repaired == 1 && p.a.local.WitnessState().Damaged && p.b.local.WitnessState().Damaged
 	})
 	for _, m := range []*member{p.a, p.b} {
-		m.wantOnPage(ops.ConsolePath, "The disk of nas has changed or lost data: 1 found, 1 repaired")
+		m.wantOnPage(ops.ConsolePath, "The disk of nas has corrupted or lost data: 1 found, 1 repaired")
 		m.wantOnPage("/metrics", "\nlimpet_witness_damaged 1\n", "\nlimpet_witness_up 1\n")
 	}
 	page := httptest.NewRecorder()

@@ -79,17 +79,17 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		run  func(context.Context) error
 	}{
 		{"restoring from the backup", prepare.restoreIfEmpty},
-		{"making a cluster of this member alone", prepare.forceNewCluster},
+		{"making this member a standalone cluster", prepare.forceNewCluster},
 		{"opening ports", s.listen}, // before the data directory, which stays untouched if a port is in use
-		{"noting the revision of a restore", prepare.noteRestore},
+		{"recording the revision of a restore", prepare.noteRestore},
 		{"opening the data directory", s.openDir},
-		{"asking the DNS for the members", s.findInitialMembers},
+		{"looking up the members in DNS", s.findInitialMembers},
 		{"opening the ports for other members", s.openPeers}, // the member can now ask others, and answer them
 		{"opening the ports for clients", s.openHTTP},        // HTTP can now tell what the member waits for
 		{"opening the database and the log", s.enterCluster},
 		{"counting the members", s.awaitOthersAfterImport}, // before awaitReady, which may begin to serve
-		{"waiting: for a leader, and to have caught up with it", s.awaitReady},
-		{"taking the place of the member that it replaces", s.awaitPlace},
+		{"waiting: for a leader, and to catch up with it", s.awaitReady},
+		{"taking over from the member that it replaces", s.awaitPlace},
 		{"comparing the data with the backup", s.compareWithBackup},
 		{"beginning to serve", s.serve},
 	} {
@@ -108,7 +108,7 @@ func (s *Server) listen(context.Context) (err error) {
 		return err
 	}
 	if at := fileutil.MissingMount("/", s.cfg.DataDir, fileutil.NewInMnt); at != "" {
-		s.log.Warn("no disk is mounted at "+at+", so the data directory is on the system's disk: check --data-dir",
+		s.log.Warn("no disk is mounted at "+at+", so the data directory is on the system disk: check --data-dir",
 			"folder", s.cfg.DataDir)
 	}
 	if stray := datadir.StrayFiles(s.cfg.DataDir); len(stray) > 0 {
@@ -175,7 +175,7 @@ func (s *Server) openDir(context.Context) (err error) {
 		return fmt.Errorf("limpet recover did not finish on %s: run it again", s.cfg.DataDir)
 	}
 	if s.cfg.NoFsync {
-		s.log.Warn("--unsafe-no-fsync: writes are acknowledged before they are on the disk; a power cut may take them")
+		s.log.Warn("--unsafe-no-fsync: writes are acknowledged before they are on the disk; a power cut may lose them")
 	}
 	instead, err := s.dir.PlaceRaftLog(s.cfg.WALDir)
 	if err != nil {

@@ -219,12 +219,12 @@ func (s *services) serveWithoutLeader(logged bool) bool {
 	case applied > 0:
 		if s.serveGRPC() {
 			s.env.log.Warn("no leader: this member only serves serializable reads, "+
-				"of what it knows to be agreed on, until it finds one",
+				"of data that it knows to be committed, until it finds one",
 				"revision", s.state.store.Rev(), "index", applied, "not-known", st.LastIndex-min(st.LastIndex, applied))
 		}
 	case st.LastIndex > 1 && !logged: // the first entry only has the members
 		s.env.log.Warn("no leader: this member serves nothing until it finds one, "+
-			"as it does not know what of its log was agreed on", "not-known", st.LastIndex)
+			"as it does not know which log entries are committed", "not-known", st.LastIndex)
 		return true
 	}
 	return logged

@@ -118,7 +118,7 @@ func (b *continuousBackup) addHealth(h *cluster.Health) {
 	if list := strings.Join(missing, ","); list != "" {
 		kind := finding.BackupLacksFiles.At(finding.Note).Advise("If that machine has such files, too, include them:")
 		kind = kind.Run(finding.EnableBackup(p.Place) + " --backup-include " + finding.Quote(list))
-		h.Findings = append(h.Findings, kind.New("The backup does not get "+list+" from "+finding.ThisMember+"."))
+		h.Findings = append(h.Findings, kind.New("The backup does not include "+list+" from "+finding.ThisMember+"."))
 	}
 	shared := b.shared.Load()
 	hasOtherFlags := cmp.Or(b.own.Place, p.Place) != p.Place || cmp.Or(b.own.PublicKey, p.PublicKey) != p.PublicKey

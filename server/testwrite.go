@@ -24,7 +24,7 @@ func (s *services) withTestWrite(other http.Handler) http.Handler {
 		case r.Method != http.MethodPost || r.URL.Path != ops.ReportPath:
 			other.ServeHTTP(w, r)
 		case s.replica.node.Rules().Enabled() && !s.api.RootHTTP(r):
-			http.Error(w, "limpet: a test write needs a user with the role root", http.StatusForbidden)
+			http.Error(w, "limpet: a test write needs a user with the root role", http.StatusForbidden)
 		default:
 			serveTestWrite(s.state.local)(w, r)
 		}

@@ -66,7 +66,7 @@ func testIdleWitnessIsTested(t *testing.T, network *sim.Network) {
 	}
 	withoutDisk(func() { p.b.wantAfterTestWrite(0, finding.DiskError) })
 	withoutDisk(func() {
-		for from, want := range map[string]string{"192.0.2.1:1": "ask on the machine", "127.0.0.1:1": "disk_error"} {
+		for from, want := range map[string]string{"192.0.2.1:1": "witness's machine", "127.0.0.1:1": "disk_error"} {
 			req, out := httptest.NewRequest(http.MethodPost, "http://localhost/status", nil), httptest.NewRecorder()
 			req.RemoteAddr = from
 			w.Handler().ServeHTTP(out, req)

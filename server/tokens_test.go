@@ -215,7 +215,7 @@ func testNoticeForPlainPeers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		const text = "members speak to each other without encryption"
+		const text = "peer traffic is not encrypted"
 		reported := slices.ContainsFunc(s.peering.local.Report(t.Context()).Notices,
 			func(n peer.Notice) bool { return strings.Contains(n.Text, text) })
 		if reported != warns || log.Has(text) != warns {

@@ -50,7 +50,8 @@ func testWALDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Start(t.Context(), cfg, slog.New(slog.DiscardHandler))
-	wantError(t, "a start without the log", err, "the raft log of this member is in "+logDir+", which cannot be read (no such file or directory): mount that disk, or restore the folder")
+	wantError(t, "a start without the log", err, "the raft log of this member is in "+logDir+", "+
+		"which cannot be read (no such file or directory): mount that disk, or restore the directory")
 }
 
 // TestWALDirForExistingMember checks that a member that has started without --wal-dir keeps its log where it

@@ -18,7 +18,7 @@ const maxAdvisedQuota = 8 << 30
 // logLimitWarnings logs numbers that are out of bounds, or larger than is useful, as etcd does.
 func logLimitWarnings(c *settings.Start, log *finding.Log) {
 	if cost := c.Login.Cost; cost < login.MinCost || cost > login.MaxCost {
-		log.Warn("--bcrypt-cost is out of its bounds; the default is used",
+		log.Warn("--bcrypt-cost is out of range; the default is used",
 			"given", cost, "min", login.MinCost, "max", login.MaxCost, "used", login.DefaultCost)
 	}
 	if c.QuotaBytes > maxAdvisedQuota {
@@ -32,12 +32,12 @@ func logTLSWarnings(c *settings.Start, log *finding.Log) {
 	given := c.ClientTLS.Cert != "" || c.AutoTLS || c.ClientTLS.ClientAuth
 	switch {
 	case c.ClientTLS.Cert != "" && c.AutoTLS:
-		log.Warn("--auto-tls has no effect beside --cert-file")
+		log.Warn("--auto-tls has no effect together with --cert-file")
 	case given && clientport.FirstTLS(settings.ClientURLs(&c.Config)) == "":
-		log.Warn("TLS for clients has no effect: no URL to listen on is https or unixs")
+		log.Warn("TLS for clients has no effect: no listen URL is https or unixs")
 	}
 	if settings.RestrictsCallers(&c.ClientTLS) && !c.ClientTLS.ClientAuth && c.ClientTLS.TrustedCA == "" {
-		log.Warn("limits on certificates of clients have no effect: clients are asked for none; " +
+		log.Warn("restrictions on client certificates have no effect, since none is required; " +
 			"give --client-cert-auth")
 	}
 	if c.PeerTLS.Cert != "" && c.PeerCerts == nil {
@@ -45,13 +45,13 @@ func logTLSWarnings(c *settings.Start, log *finding.Log) {
 	}
 	if c.PeerCerts != nil && c.PeerTLS.TrustedCA == "" {
 		log.Raise(finding.AnyAuthority,
-			"every authority that this system trusts can make members: give --peer-trusted-ca-file")
+			"a certificate from any CA that this system trusts is enough to join: set --peer-trusted-ca-file")
 	}
 	switch {
 	case c.AcceptsAnybody():
-		log.Raise(finding.UncheckedPeers, "members encrypt what they say to each other, but do not check who the "+
-			"other end is (--peer-auto-tls): whoever reaches the peer port can become a member. "+
-			"Give all of them one token, or certificates")
+		log.Raise(finding.UncheckedPeers, "peer traffic is encrypted, but members do not authenticate "+
+			"each other (--peer-auto-tls): anyone who reaches the peer port can become a member. "+
+			"Give all members the same token, or peer certificates")
 	case c.PeerAutoTLS && c.Tokens == nil && c.PeerCerts == nil:
 		log.Warn("--peer-auto-tls has no effect: no URL of --listen-peer-urls is https")
 	}
@@ -66,7 +66,7 @@ func logTLSWarnings(c *settings.Start, log *finding.Log) {
 		if !settings.IsLoopback(u.Host) {
 			log.Raise(finding.PlainClients.For(text),
 				"clients are served without TLS beyond this machine: "+
-					"whoever is on the network can read and change everything; "+
+					"anyone on the network can read and change everything; "+
 					"give --cert-file and --key-file, or --auto-tls, and an https URL", "url", text)
 		}
 	}
@@ -78,9 +78,9 @@ func warnOfPlainPeers(c *settings.Start, log *finding.Log) {
 		if u, err := url.Parse(text); err != nil || clientport.IsSocket(u) || settings.IsLoopback(u.Hostname()) {
 			continue
 		}
-		log.Raise(finding.PlainPeers, "members speak to each other without encryption: "+
-			"whoever is on the network between them can read and change all data; "+
-			"give all of them one token, and https peer URLs", "peer-url", text)
+		log.Raise(finding.PlainPeers, "peer traffic is not encrypted: "+
+			"anyone on the network between the members can read and change all data; "+
+			"give all members the same token, and https peer URLs", "peer-url", text)
 		return
 	}
 }
@@ -118,7 +118,7 @@ func warnOfIgnoredURLs(c *settings.Start, log *finding.Log) {
 // warnOfPair warns the founders of a cluster of two.
 func warnOfPair(c *settings.Start, log *finding.Log) {
 	if c.BootstrapExpect == 2 && !c.ExpectWitness {
-		log.Warn("a cluster of two stops if either member is lost: add a third board, or a witness " +
+		log.Warn("a cluster of two stops if either member is lost: add a third node, or a witness " +
 			"(--expect-witness; see limpet witness invite --help)")
 	}
 }

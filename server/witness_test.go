@@ -293,7 +293,7 @@ func testWitnessFollowsARecoveredCluster(t *testing.T) {
 	cfg := p.a.cfg.Config
 	cfg.ForceNewCluster = true
 	p.a = start(t, cfg)
-	p.awaitWaiting(w, "for a second board")
+	p.awaitWaiting(w, "for a second node")
 	p.b = start(t, joinConfig(t, p.a, tokenA))
 	p.awaitVote(w)
 }

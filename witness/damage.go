@@ -65,7 +65,7 @@ func (s *store) mendState() error {
 	}
 	next := s.state
 	if next.ID == 0 {
-		s.log.Warn("the witness has lost its votes: it drops its log, and joins as a new witness when the boards "+
+		s.log.Warn("the witness has lost its votes: it drops its log, and joins as a new witness when the nodes "+
 			"have a quorum without it", "error", err)
 		next = newState()
 	}
@@ -128,7 +128,7 @@ func (s *store) noteLostTail(read state, seg segment) error {
 	if err := s.change(func(st *state) { *st = read }); err != nil {
 		return err
 	}
-	s.log.Warn("the witness drops the end of its log, and may have acknowledged it: it votes only for a board that "+
+	s.log.Warn("the witness drops the end of its log, and may have acknowledged it: it votes only for a node that "+
 		"is sure to have these entries", "file", s.path(seg.fileName()), "after-entry", seg.Last, "term", seg.Term)
 	return nil
 }
@@ -203,7 +203,7 @@ func (s *store) removeSegmentFile(path string) {
 	if !s.hasFinding(path) {
 		_ = point.Remove(path)
 	} else if point.Rename(path, s.path(asideName)) == nil {
-		s.damage.Repaired(path, "the boards have its entries; the file is set aside")
+		s.damage.Repaired(path, "the nodes have its entries; the file is set aside")
 	}
 }
 

@@ -170,7 +170,7 @@ func (l *links) dial(address string, t *target) {
 	t.busy, t.next = false, time.Now().Add(t.pause)
 	if failure := link.Explain(err); failure != t.failure && err != nil && l.ctx.Err() == nil {
 		t.failure = failure
-		l.log.Warn("a board cannot be reached; trying again", "address", address, "reason", failure)
+		l.log.Warn("a node cannot be reached; trying again", "address", address, "reason", failure)
 	}
 }
 
@@ -192,12 +192,12 @@ func (l *links) run(conn net.Conn, dialed *target) error {
 	if err != nil || !l.add(conn, s.Board, dialed) {
 		return err
 	}
-	l.log.Info("connected with a board", "name", s.Board.Name, "remote", conn.RemoteAddr().String())
+	l.log.Info("connected to a node", "name", s.Board.Name, "remote", conn.RemoteAddr().String())
 	err = l.serve(s)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if delete(l.open, conn); l.ctx.Err() == nil && !l.isConnectedLocked(s.Board.ID) {
-		l.log.Warn("the connection with a board has ended", "name", s.Board.Name, "error", err)
+		l.log.Warn("the connection to a node has ended", "name", s.Board.Name, "error", err)
 	}
 	return nil
 }

@@ -76,9 +76,10 @@ func (w *Witness) Status() Status {
 		s.Waiting = "to be accepted: " + refusal
 	case s.connectedBoards() > 0:
 	case len(connected) > 0 && own.Cluster != 0 && connected[0].Cluster != own.Cluster:
-		s.Waiting = fmt.Sprintf("for a board of cluster %x: %s belongs to cluster %x. To join that one, start the witness with an empty data directory", own.Cluster, connected[0].Name, connected[0].Cluster)
+		s.Waiting = fmt.Sprintf("for a node of cluster %x: %s belongs to cluster %x. To join that one, "+
+			"start the witness with an empty data directory", own.Cluster, connected[0].Name, connected[0].Cluster)
 	case len(connected) == 0 || s.Waiting == "":
-		s.Waiting = strings.Join(append([]string{"for a board to answer"}, failures...), "; ")
+		s.Waiting = strings.Join(append([]string{"for a node to answer"}, failures...), "; ")
 	}
 	return s
 }
@@ -96,7 +97,7 @@ func (s *Status) Trouble() string {
 	case s.DiskError != "":
 		return "its disk fails: " + s.DiskError
 	case s.Waiting != "":
-		return "it waits " + s.Waiting
+		return "it is waiting " + s.Waiting
 	case !s.Voter:
 		return "it has no vote yet"
 	}
@@ -136,15 +137,15 @@ func (w *Witness) serveMetrics(out http.ResponseWriter, _ *http.Request) {
 		value            int64
 	}{
 		{"voter", "gauge", "1 if the witness has its vote.", oneIf(s.Voter)},
-		{"connected_boards", "gauge", "Boards with which the witness is connected.", s.connectedBoards()},
+		{"connected_boards", "gauge", "Nodes with which the witness is connected.", s.connectedBoards()},
 		{"log_bytes", "gauge", "Size of the log.", s.LogBytes},
-		{"max_log_bytes", "gauge", "Bound of the log.", s.MaxLogBytes},
-		{"overflowed", "gauge", "1 if entries were dropped that a board may need.", oneIf(s.Overflowed)},
+		{"max_log_bytes", "gauge", "Size limit of the log.", s.MaxLogBytes},
+		{"overflowed", "gauge", "1 if entries were dropped that a node may need.", oneIf(s.Overflowed)},
 		{"disk_error", "gauge", "1 while the disk fails.", oneIf(s.DiskError != "")},
-		{"damage_found_total", "counter", "Times that this disk has changed or lost data.", int64(history.Found)},
+		{"damage_found_total", "counter", "Times that this disk has corrupted or lost data.", int64(history.Found)},
 		{"damage_repaired_total", "counter", "How many of these are repaired.", int64(history.Repaired)},
-		{"sent_bytes_total", "counter", "Bytes sent to boards.", s.SentBytes},
-		{"received_bytes_total", "counter", "Bytes received from boards.", s.ReceivedBytes},
+		{"sent_bytes_total", "counter", "Bytes sent to nodes.", s.SentBytes},
+		{"received_bytes_total", "counter", "Bytes received from nodes.", s.ReceivedBytes},
 	} {
 		_, _ = fmt.Fprintf(out, "# HELP %[1]s %[2]s\n# TYPE %[1]s %[3]s\n%[1]s %[4]d\n", "limpet_witness_self_"+m.name, m.help, m.kind, m.value)
 	}

@@ -27,7 +27,7 @@ func (w *Witness) serveTestWrite(out http.ResponseWriter, r *http.Request) {
 	from := net.ParseIP(host)
 	here, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if !from.IsLoopback() && (here == nil || !here.IP.Equal(from)) {
-		http.Error(out, "limpet: ask on the machine of the witness", http.StatusForbidden)
+		http.Error(out, "limpet: send this request from the witness's machine", http.StatusForbidden)
 		return
 	}
 	hangs := wait.Sleep(w.startTestWrite(), testWriteTimeout)
@@ -40,7 +40,7 @@ func (w *Witness) serveTestWrite(out http.ResponseWriter, r *http.Request) {
 	s := w.Status()
 	s.TestWrite = results
 	if hangs {
-		s.DiskError = "a test write has not ended within " + testWriteTimeout.String()
+		s.DiskError = "a test write has not finished within " + testWriteTimeout.String()
 	}
 	writeJSON(out, http.StatusOK, s)
 }

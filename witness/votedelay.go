@@ -35,7 +35,7 @@ func (v *voter) delaysVoteLocked(from *caller, req link.Request) bool {
 	}
 	delays := v.store.Bypassed && req.Has(link.Restarted) && !isNewest && time.Since(own.since) < voteDelay
 	if delays && !own.isDelayed {
-		v.log.Info("a board has restarted; the witness waits for another board before it votes",
+		v.log.Info("a node has restarted; the witness waits for another node before it votes",
 			"name", from.Name, "at-most", voteDelay)
 	}
 	own.end, own.isDelayed = req.At, delays

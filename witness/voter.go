@@ -80,7 +80,9 @@ func (v *voter) publishLocked() *summary {
 	s := &summary{*v.store.readable(), v.store.last(), v.store.logBytes(), v.bound, v.diskErr, v.leader.at}
 	s.Segments = nil
 	if old := v.summary.Swap(s); old != nil && s.Overflowed && !old.Overflowed {
-		v.log.Warn("old entries are gone, since the log has reached its bound, the disk is nearly full, or a file is damaged: the board that is away can only catch up from another board", "bytes", s.logBytes, "bound", s.maxLogBytes)
+		v.log.Warn("old entries are gone, since the log has reached its size limit, the disk is nearly full, "+
+			"or a file is damaged: the absent node can only catch up from another node", "bytes", s.logBytes, "bound",
+			s.maxLogBytes)
 	}
 	return s
 }
@@ -287,7 +289,7 @@ func (v *voter) campaignLocked(from *caller, above uint64) (bool, error) {
 		return false, nil
 	}
 	if v.store.mayLackEntries() {
-		return false, errors.New("its disk has lost entries that this board may lack")
+		return false, errors.New("its disk has lost entries that this node may lack")
 	}
 	v.copier = contact{from.ID, time.Now()}
 	return true, v.setTermLocked(from, max(above, v.store.Term)+1, v.store.ID)

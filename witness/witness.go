@@ -109,7 +109,7 @@ func Open(cfg Config) (_ *Witness, err error) {
 // lockDir locks the data directory until the result is closed.
 func lockDir(dir string, mayCreate bool) (*os.File, error) {
 	if _, err := os.Stat(filepath.Join(dir, "limpet.json")); err == nil {
-		return nil, fmt.Errorf("%s is the data directory of a member: give the witness a folder of its own", dir)
+		return nil, fmt.Errorf("%s is the data directory of a member: give the witness its own directory", dir)
 	}
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		if !mayCreate {
@@ -128,7 +128,8 @@ func lockDir(dir string, mayCreate bool) (*os.File, error) {
 		return nil, fmt.Errorf("the data directory %s cannot be used: %w", dir, safefile.WithoutPath(err))
 	}
 	if err := fileutil.TryLock(f); err != nil {
-		return nil, errors.Join(fmt.Errorf("%s cannot be locked (%w): stop the limpet that runs with it", dir, err), f.Close())
+		return nil, errors.Join(fmt.Errorf("%s cannot be locked (%w): stop the limpet that uses it", dir, err),
+			f.Close())
 	}
 	return f, nil
 }
@@ -153,7 +154,7 @@ func (w *Witness) Alive(ctx context.Context) error {
 		close(free)
 	}()
 	if !wait.For(ctx.Done(), free) {
-		return errors.New("a write to the disk does not end")
+		return errors.New("a write to the disk hangs")
 	}
 	return nil
 }

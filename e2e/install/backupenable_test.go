@@ -98,7 +98,7 @@ func TestBackupEnableWithFolder(t *testing.T) {
 	for _, m := range all {
 		m.waitOutput("limpet doctor | grep -c '^warning .backup'", "^0")
 	}
-	checkSays(t, a.Run("limpet doctor").Stdout, "present token of k3s")
+	checkSays(t, a.Run("limpet doctor").Stdout, "current k3s token")
 	if got := a.Run("grep -rlsF -D skip " + key + " /etc /var /tmp /run /root /home").Stdout; got != "" {
 		t.Errorf("the recovery key is stored in %s", got)
 	}

@@ -48,7 +48,7 @@ func TestChangeSettings(t *testing.T) {
 	flags, _ := m.prepareBackup(t)
 	before := m.Must(files)
 	said := m.Install(from, flags+badAddress+" --notify-url http://127.0.0.1:1/hush").MustFail(isBack)
-	checkSays(t, said, "cannot be listened on")
+	checkSays(t, said, "cannot listen on")
 	t.Log(said)
 	if diff := diffLines(before, m.Must(files)); len(diff) > 0 {
 		t.Errorf("a change that was undone has left:\n%s", strings.Join(diff, "\n"))

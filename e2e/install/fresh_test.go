@@ -225,7 +225,7 @@ func TestDoesNotStart(t *testing.T) {
 	const elsewhere = "http://192.0.2.1:2379" // no machine has this address
 	text := m.Install(from, "--listen-client-urls "+elsewhere+" --advertise-client-urls "+elsewhere).
 		MustFail("limpet failed to start")
-	if !strings.Contains(text, "192.0.2.1:2379 cannot be listened on") {
+	if !strings.Contains(text, "cannot listen on 192.0.2.1:2379") {
 		t.Errorf("install.sh did not say why:\n%s", text)
 	}
 	m.Install(from, m.remoteClientFlags()).MustSucceed()

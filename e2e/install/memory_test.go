@@ -27,5 +27,5 @@ func TestFoldersInMemory(t *testing.T) {
 	nas.Install(from, witness).MustFail("/mnt/votes is in memory")
 	nas.Install(from, witness, force, "INSTALL_LIMPET_SKIP_START=true").MustSucceed()
 	nas.Must("systemctl start limpet-witness")
-	nas.waitDoctor(doctor, 2, "warning [unsafe-mount]: The folder of the witness")
+	nas.waitDoctor(doctor, 2, "warning [unsafe-mount]: The witness's data directory")
 }

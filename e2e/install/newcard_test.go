@@ -90,7 +90,7 @@ func TestJoinTakesBackup(t *testing.T) {
 	a.Install(from, flags+" --backup-retention 30", tokenOption).MustSucceed()
 	a.waitBackedUp("")
 	b.Install(from, "--join "+a.Addr(2382), tokenOption).MustSucceed()
-	b.waitOutput("limpet backup status", "up to date, shipped by")
+	b.waitOutput("limpet backup status", "up to date, uploaded by")
 	b.Must("! grep ^backup /etc/limpet/config.yaml")
 	b.Install(from, flags+" --backup-retention 30").MustSucceed()
 	b.waitOutput("ls "+backupFolder+"/*/files | cut -d - -f 3 | sort -u | wc -l", "^2\n")

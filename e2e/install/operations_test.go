@@ -70,7 +70,7 @@ func TestBoardDiedBesideWitness(t *testing.T) {
 	r.boards = r.boards[:2]
 	r.follow("snapshots.md", "Restore several boards")
 	witness.Must("rm -r /var/lib/limpet-witness/* && systemctl start limpet-witness")
-	first.waitOutput("limpet doctor || true", "survives the loss of any one")
+	first.waitOutput("limpet doctor || true", "tolerates the loss of any one")
 }
 
 // TestOnlyBoard reverts keys on a sole board, and then loses its card.

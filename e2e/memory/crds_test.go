@@ -49,7 +49,7 @@ func TestManyCRDs(t *testing.T) {
 		t.Errorf("%d kinds were served, want %d or more", served, kinds)
 	}
 	doctor := proc.Command{Path: proc.Binary(t, proc.Limpet), Args: []string{"doctor", "--data-dir", m.DataDir}}
-	if got := doctor.Run(t).Stdout; !strings.Contains(got, "[clients-refused]") || strings.Contains(got, "keys take") {
+	if got := doctor.Run(t).Stdout; !strings.Contains(got, "[clients-refused]") || strings.Contains(got, "keys use") {
 		t.Errorf("after %d kinds, doctor must report the refusal, and no room:\n%s", served, got)
 	}
 }

@@ -82,7 +82,7 @@ func listenError(flag, address string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("--%s: %s is in use by another program; stop it or choose another port", flag, address)
 	}
-	return fmt.Errorf("--%s: %s cannot be listened on: %w", flag, address, err)
+	return fmt.Errorf("--%s: cannot listen on %s: %w", flag, address, err)
 }
 
 // setReusePort sets SO_REUSEPORT. It is for net.ListenConfig.Control.

@@ -276,7 +276,7 @@ func TestListenAll(t *testing.T) {
 	wantError(t, "a port in use", err, fmt.Sprintf("--listen-client-urls: %s is in use by another program; stop it or choose another port", taken))
 
 	_, err = ListenAll("listen-metrics-urls", []string{"http://192.0.2.1:0"}, false)
-	if err == nil || !strings.HasPrefix(err.Error(), "--listen-metrics-urls: 192.0.2.1:0 cannot be listened on: ") {
+	if err == nil || !strings.HasPrefix(err.Error(), "--listen-metrics-urls: cannot listen on 192.0.2.1:0: ") {
 		t.Errorf("an address of another machine: got %v, want an error that names the flag and the address", err)
 	}
 

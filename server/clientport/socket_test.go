@@ -42,7 +42,8 @@ func TestSocketFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = ListenAll("x", url, false)
-	wantError(t, "a file", err, "--x: "+file+" cannot be listened on: the file exists and is not a socket; remove it, or choose another file")
+	wantError(t, "a file", err, "--x: cannot listen on "+file+": the file exists and is not a socket; remove it, "+
+		"or choose another file")
 	if data, err := os.ReadFile(file); err != nil || string(data) != "mine" {
 		t.Errorf("the other file has changed: got %q, %v", data, err)
 	}

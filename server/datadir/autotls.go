@@ -28,7 +28,8 @@ func ReadAutoTLSSecret(dir string) (trust.Token, error) {
 	}
 	secrets, err := parseTokens(data)
 	if err != nil {
-		return trust.Token{}, fmt.Errorf("%s is damaged: remove it, and the next start makes another, of which clients need the certificate then", file)
+		return trust.Token{}, fmt.Errorf("%s is damaged: remove it; the next start makes another, "+
+			"and clients then need the new certificate", file)
 	}
 	return secrets.InUse(), nil
 }

@@ -81,7 +81,7 @@ func Inspect(path string) error {
 	}
 	if HasFiles(path) != nil {
 		if at := fileutil.MissingMount("/", path, fileutil.InFstab); at != "" {
-			return fmt.Errorf("no disk is mounted at %s, so the data directory %s would begin empty: "+
+			return fmt.Errorf("no disk is mounted at %s, so the data directory %s would start empty: "+
 				"mount the disk, or remove it from /etc/fstab", at, path)
 		}
 	}
@@ -93,7 +93,7 @@ func Inspect(path string) error {
 		return fmt.Errorf("the data directory %s cannot be read: %w", path, safefile.WithoutPath(err))
 	}
 	if !info.IsDir() {
-		return fmt.Errorf("the data directory %s is a file; give a folder with --data-dir", path)
+		return fmt.Errorf("the data directory %s is a file; give a directory with --data-dir", path)
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {

@@ -69,7 +69,7 @@ func TestPathOfAFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want := fmt.Sprintf("the data directory %s is a file; give a folder with --data-dir", file)
+	want := fmt.Sprintf("the data directory %s is a file; give a directory with --data-dir", file)
 	wantError(t, "Inspect", Inspect(file), want)
 	_, err := Open(file)
 	wantError(t, "Open", err, want)

@@ -27,8 +27,8 @@ func checkNotMoved(path string) error {
 	if err != nil {
 		return nil
 	}
-	return fmt.Errorf("after a change of --data-dir, the data is in %s, and not in %s. Use that folder; "+
-		"or, to begin without that data, empty %[2]s. If you have moved the data back yourself, remove only %[2]s/%s",
+	return fmt.Errorf("after a change of --data-dir, the data is in %s, and not in %s. Use that directory; "+
+		"or, to start without that data, empty %[2]s. If you have moved the data back yourself, remove only %[2]s/%s",
 		bytes.TrimSpace(actual), path, movedFile)
 }
 
@@ -71,7 +71,7 @@ func Move(ctx context.Context, from, to string, progress func(done, total int64)
 		return nil, errors.Join(err, removeCopy(to))
 	}
 	if got, _, err := hashFiles(ctx, to); err != nil || !bytes.Equal(got, want) {
-		return nil, errors.Join(fmt.Errorf("the copy in %s cannot be read back as it was written", to), err)
+		return nil, errors.Join(fmt.Errorf("the copy in %s could not be verified", to), err)
 	}
 	err = errors.Join(point.Remove(filepath.Join(to, movedFile)), safefile.SyncDir(to))
 	if err == nil {

@@ -30,7 +30,7 @@ func (d *Dir) giveToService() error {
 		err = errors.Join(err, giveFromRoot(folder, ".", owner))
 	}
 	if err != nil {
-		return fmt.Errorf("the files of root in %s cannot be given to the folder's owner: %w", d.path, err)
+		return fmt.Errorf("root's files in %s cannot be given to the directory's owner: %w", d.path, err)
 	}
 	return nil
 }

@@ -38,7 +38,8 @@ func (d *Dir) PlaceRaftLog(walDir string) (instead string, err error) {
 	switch {
 	case id.RaftDir != "":
 		if _, err := os.Stat(id.RaftDir); err != nil {
-			return "", fmt.Errorf("the raft log of this member is in %s, which cannot be read (%w): mount that disk, or restore the folder", id.RaftDir, safefile.WithoutPath(err))
+			return "", fmt.Errorf("the raft log of this member is in %s, which cannot be read (%w): mount that disk, "+
+				"or restore the directory", id.RaftDir, safefile.WithoutPath(err))
 		}
 		if walDir != "" && id.RaftDir != wanted {
 			return id.RaftDir, nil

@@ -22,8 +22,8 @@ func InspectForRestore(path string) error {
 	case err == nil && id.Restoring:
 		return nil
 	case err == nil:
-		return fmt.Errorf("there is a member in %s already (%s): give an empty folder with --data-dir, or stop that "+
-			"member and move its files away. On an installed board, limpet restore without --data-dir does that",
+		return fmt.Errorf("there is a member in %s already (%s): give an empty directory with --data-dir, or stop "+
+			"that member and move its files away. On an installed node, limpet restore without --data-dir does that",
 			path, id.MemberID)
 	case !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
 		return err

@@ -40,7 +40,7 @@ func HasFiles(path string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("there is no member in %s: give its folder with --data-dir", path)
+	return fmt.Errorf("there is no member in %s: give its directory with --data-dir", path)
 }
 
 func isPresent(path string) bool {

@@ -55,13 +55,16 @@ func ReadTokens(dir string) (*Tokens, error) {
 		return nil, err
 	}
 	if isForeign(dir, file) {
-		return nil, fmt.Errorf("%s belongs to another user of this machine, who may have put it there: see whose token it is, then chown it", file)
+		return nil, fmt.Errorf("%s belongs to another user of this machine, who may have put it there: "+
+			"check that it has the right token, then chown it", file)
 	}
 	if damage.IsLost(err) {
-		return nil, fmt.Errorf("%w; put the cluster's token into it, from another member: limpet token show", err)
+		return nil, fmt.Errorf("%w; put the cluster's token into it: limpet token show prints it on another member",
+			err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the token in %s cannot be read (%w); ask as the user that limpet runs as, or as root", file, safefile.WithoutPath(err))
+		return nil, fmt.Errorf("the token in %s cannot be read (%w); run this as root or as limpet's user", file,
+			safefile.WithoutPath(err))
 	}
 	return parseTokens(data)
 }
@@ -84,7 +87,7 @@ func parseTokens(data []byte) (*Tokens, error) {
 		case len(words) == 2 && words[0] == retiredWord:
 			t.retired = append(t.retired, words[1])
 		default:
-			return nil, errors.New("it has a line that is neither a token nor says which are trusted")
+			return nil, errors.New("it has a line that is neither a token nor a list of trusted tokens")
 		}
 	}
 	if len(t.trusted) == 0 {
@@ -151,7 +154,8 @@ func (t *Tokens) Given(token trust.Token, log *slog.Logger) *Tokens {
 		log.Warn("the token given was replaced by limpet token rotate; the one in the data directory is used", "given", fingerprint, "used", t.InUse().Fingerprint())
 		return t
 	}
-	log.Warn("the token given takes the place of the one in the data directory, which is kept beside", "given", fingerprint, "stored", t.InUse().Fingerprint(), "file", tokenFile+replacedSuffix)
+	log.Warn("the given token replaces the one in the data directory; the old one is kept", "given", fingerprint,
+		"stored", t.InUse().Fingerprint(), "file", tokenFile+replacedSuffix)
 	return &Tokens{trusted: []trust.Token{token}, retired: t.retired, replaced: t}
 }
 

@@ -54,7 +54,7 @@ func TestGivenToken(t *testing.T) {
 		{"the one in use", tokenA, "", []string{tokenA, tokenB}},
 		{"another trusted one", tokenB, "", []string{tokenA, tokenB}},
 		{"a retired one", tokenC, "was replaced by limpet token rotate", []string{tokenA, tokenB}},
-		{"a new one", tokenA + "ff", "takes the place", []string{tokenA + "ff"}},
+		{"a new one", tokenA + "ff", "replaces the", []string{tokenA + "ff"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -75,7 +75,8 @@ func TestGivenToken(t *testing.T) {
 				t.Errorf("retired: got %v, want %v", now.retired, retired)
 			}
 			before, err := os.ReadFile(filepath.Join(dir, tokenFile+replacedSuffix))
-			if replaced := c.says == "takes the place"; replaced != (err == nil) || replaced && !strings.HasPrefix(string(before), tokenA+"\n") {
+			replaced := c.says == "replaces the"
+			if replaced != (err == nil) || replaced && !strings.HasPrefix(string(before), tokenA+"\n") {
 				t.Errorf("the file with the replaced tokens: got %q, %v", before, err)
 			}
 			if !log.Has(c.says) || log.Has(c.given) {

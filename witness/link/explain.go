@@ -17,7 +17,7 @@ func Explain(err error) string {
 	case err == nil:
 		return ""
 	case isAlert && strings.Contains(err.Error(), "application protocol"):
-		return "it does not know witnesses: upgrade limpet there, and check the port"
+		return "it does not support witnesses: upgrade limpet there, and check the port"
 	case isAlert && strings.Contains(err.Error(), "certificate"), errors.As(err, new(*tls.CertificateVerificationError)):
 		return "the invite is not from this cluster, or its token was replaced: make a new invite"
 	case isAlert, errors.As(err, new(tls.RecordHeaderError)):
@@ -27,7 +27,7 @@ func Explain(err error) string {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "nothing listens there"
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-		return "it closes the connection: it is starting or stopping, or waits for the other founders"
+		return "it closes the connection: it is starting or stopping, or its cluster has not formed yet"
 	case errors.As(err, new(net.Error)):
 		return "no answer"
 	}

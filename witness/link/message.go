@@ -7,7 +7,7 @@ import (
 )
 
 // errMalformed means that a message cannot be read.
-var errMalformed = errors.New("a malformed message between a board and the witness")
+var errMalformed = errors.New("a malformed message between a node and the witness")
 
 // Position is the place of an entry in raft's log.
 type Position struct {

@@ -16,7 +16,7 @@ func TestProgramsHaveOwnProcessGroup(t *testing.T) {
 
 // TestStartIsNotGivenUpWhileItWorks has members that would serve after two hours.
 func TestStartIsNotGivenUpWhileItWorks(t *testing.T) {
-	const needed, catchingUp = 2 * time.Hour, "for a leader, and to have caught up with it"
+	const needed, catchingUp = 2 * time.Hour, "for a leader, and to catch up with it"
 	for name, c := range map[string]struct {
 		waiting  string
 		worksFor time.Duration

@@ -33,7 +33,7 @@ func TestBackupCommands(t *testing.T) {
 	if err := os.Mkdir(place, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	await(at, "up to date, shipped by board")
+	await(at, "up to date, uploaded by board")
 	token := writeFile(t, "token", "K10")
 	wantRefusal(t, "needs --backup-public-key", "backup", "send-files", "--data-dir", dir, "--backup-include", token)
 	mustRun(t, "backup", "send-files", "--data-dir", dir, "--backup-include", token, "--backup-public-key", public)
@@ -60,7 +60,7 @@ func TestBackupCommands(t *testing.T) {
 		t.Errorf("got %v, %v and the token %q", got, err, data)
 	}
 	await(at, "up to date")
-	await(at, "read back and found whole")
+	await(at, "verified at ")
 	wantRefusal(t, "backups of 2 clusters", "restore", "--from", place, "--data-dir", sim.TempDir(t))
 	if out := mustRun(t, "backup", "verify", "--from", place, "--recovery-key-file", keyFile); strings.Count(out, "a restore of revision") != 2 {
 		t.Errorf("got %s", out)

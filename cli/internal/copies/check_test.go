@@ -51,7 +51,7 @@ func TestCheckAndSalvage(t *testing.T) {
 	if !errors.Is(err, cmdline.ExitCode(exitDamaged)) {
 		t.Errorf("got %v, want the exit status %d", err, exitDamaged)
 	}
-	wantTexts(t, out, `limpet.db, key "greeting", revision 2`, snapshot, "--salvage", "Replace the card")
+	wantTexts(t, out, `limpet.db, key "greeting", revision 2`, snapshot, "--salvage", "Replace the disk")
 	out, _ = limpet("check", "--data-dir", dir, "--output", "json")
 	var checked server.Checked
 	if err := json.Unmarshal([]byte(out), &checked); err != nil || len(checked.Findings) != 2 {

@@ -133,7 +133,7 @@ func TestRestoreIfEmptyNeverStartsEmpty(t *testing.T) {
 	}{
 		"the place is gone":    {"..", os.RemoveAll, "does not exist"},
 		"the base is damaged":  {"*/*_base_*", truncate, "a complete base"},
-		"a change is damaged":  {"*/*_changes_*", truncate, "whole only up to revision"},
+		"a change is damaged":  {"*/*_changes_*", truncate, "complete only up to revision"},
 		"all objects are gone": {"000001", os.RemoveAll, "a complete base"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -246,7 +246,7 @@ func TestRestoreIfEmptyWarnsOfWhatWouldStopIt(t *testing.T) {
 	encrypted := m.changes
 	m.run(dir, "", "1")
 	m.changes = plain
-	m.wantNoStart(newDataDir(t), "would go on in clear")
+	m.wantNoStart(newDataDir(t), "would continue unencrypted")
 
 	useMember(t, newDataDir(t), awaitShipped(t), shipTo(m.place))
 	at, _ := runMember(t, dir, encrypted...)

@@ -126,7 +126,8 @@ func startExpectingInOrder(t *testing.T, c *Cluster, order [founders]int) {
 			break
 		}
 		for _, before := range order[:i+1] {
-			b[before].waitStatus("is in no cluster yet", fmt.Sprintf("waiting for the other founders: %d of 3 members found", i+1))
+			b[before].waitStatus("is in no cluster yet", fmt.Sprintf("waiting for the other members: %d of 3 found",
+				i+1))
 		}
 	}
 	checkFailover(t, c)

@@ -45,10 +45,10 @@ func betweenTwoClusters(t *testing.T, c *Cluster) {
 	c.Net.HealAll()
 	late := c.spares[4]
 	late.startWithToken("--discover")
-	late.waitStatus("is in no cluster yet", "waiting for there to be one cluster", ids[0], ids[1])
+	late.waitStatus("is in no cluster yet", "it found two clusters", ids[0], ids[1])
 	waitOtherCluster(a, ids[1])
 	waitOtherCluster(b, ids[0])
-	late.checkStatusStays("waiting for there to be one cluster")
+	late.checkStatusStays("it found two clusters")
 	checkCluster(a, ids[0])
 	checkCluster(b, ids[1])
 }
@@ -179,7 +179,7 @@ func plainAtToken(t *testing.T, c *Cluster) {
 	stranger.Start()
 	b[0].waitLog("token")
 	b[0].waitStatus("token")
-	stranger.waitStatus("is in no cluster yet", "waiting for a member of the cluster that --initial-cluster names to answer")
+	stranger.waitStatus("is in no cluster yet", "waiting for an answer from a member in --initial-cluster")
 	stranger.waitStatus("token")
 	stranger.waitLog("token")
 	checkUnharmed(t, s, before)

@@ -60,7 +60,7 @@ func (m *Member) waitWithoutQuorum(cluster string) {
 // cluster, and goes on waiting.
 func checkWaitsForSurvivor(m *Member) {
 	m.cluster.t.Helper()
-	want := []string{"is in no cluster yet", "waiting to be taken into the cluster"}
+	want := []string{"is in no cluster yet", "waiting to be admitted to the cluster"}
 	m.waitStatus(want...)
 	m.checkStatusStays(want...)
 }
@@ -118,7 +118,7 @@ func twoWipedAlone(t *testing.T, c *Cluster) {
 	survivor.Stop()
 	killAndWipe(lost)
 	startAll(lost)
-	want := "2 of 3 members found"
+	want := "2 of 3 found"
 	if !c.Program.FindsMembers {
 		want = survivor.Name + " is missing"
 	}

@@ -72,9 +72,9 @@ func (c *Checker) checkProgress(ctx context.Context) error {
 	}
 	switch {
 	case applying > maxIdle:
-		return fmt.Errorf("for %v nothing was applied: %d of %d", applying, v.Applied, v.Committed)
+		return fmt.Errorf("nothing was applied for %v: %d of %d", applying, v.Applied, v.Committed)
 	case flushing > maxIdle:
-		return fmt.Errorf("for %v nothing reached the database: %d of %d", flushing, v.Durable, v.Applied)
+		return fmt.Errorf("nothing reached the database for %v: %d of %d", flushing, v.Durable, v.Applied)
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func TestMembersPostTheLossOfLeaderAndQuorum(t *testing.T) {
 
 		membertest.StartAll(t, leader.Config, follower.Config)
 		webhook.Want(6*time.Minute, "The cluster is healthy again.")
-		wantLines(t, log, 1, `msg="a finding has ended" finding=no-leader`)
+		wantLines(t, log, 1, `msg="a finding has cleared" finding=no-leader`)
 		wantLines(t, log, 0, "finding=member-away")
 		stored, err := os.ReadFile(filepath.Join(last.Config.DataDir, datadir.EventsFile))
 		if err != nil || !strings.Contains(string(stored), "the cluster does not work: ") {

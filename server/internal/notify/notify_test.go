@@ -221,7 +221,7 @@ func TestOnePostForEachChange(t *testing.T) {
 		b.allSee("slow", "away", "quorum!")
 		b.Want(time.Hour)
 		b.allSee("slow")
-		b.Want(6*time.Minute, "A problem has ended. The cluster works, but needs attention.\nStill: slow\n")
+		b.Want(6*time.Minute, "A problem has cleared. The cluster works, but needs attention.\nStill: slow\n")
 		b.allSee()
 		b.Want(6*time.Minute, "The cluster is healthy again.")
 	})

@@ -118,7 +118,7 @@ func (all problems) message(keys, told []string) string {
 	}
 	head := verdict.Verdict() + "."
 	if len(fresh) == 0 {
-		head = "A problem has ended. " + head
+		head = "A problem has cleared. " + head
 	}
 	return strings.Join(slices.Concat([]string{head}, fresh, old, []string{"limpet doctor says what to do."}), "\n")
 }

@@ -119,7 +119,7 @@ func failureReason(err error) string {
 	case errors.As(err, new(*net.DNSError)):
 		return "the name of its host, or of the proxy, cannot be looked up"
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return "its certificate is not trusted, is for another host, or is not valid by this board's clock"
+		return "its certificate is not trusted, is for another host, or is not valid by this machine's clock"
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return "it speaks http, not https"
 	case errors.As(err, &request) && request.Timeout():

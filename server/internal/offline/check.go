@@ -117,7 +117,7 @@ func (c *checker) checkMember(ctx context.Context) (_ *sqlstore.Remains, err err
 	}
 	c.checkSmallFiles(lost)
 	if lost == nil && !c.identity.InCluster() {
-		c.Notes = append(c.Notes, "the member is in no cluster yet, so it has no data")
+		c.Notes = append(c.Notes, "the member is not in a cluster yet, so it has no data")
 		return sqlstore.EmptyRemains(), nil
 	}
 	db, err := c.readDatabase(ctx)
@@ -189,7 +189,7 @@ func (c *checker) readDatabase(ctx context.Context) (*sqlstore.Remains, error) {
 	}
 	c.Members = len(c.found.Members)
 	if !db.HasChecksums() {
-		c.Notes = append(c.Notes, "the database has no checksums, so a changed key or value is not found; "+
+		c.Notes = append(c.Notes, "the database has no checksums, so a corrupt key or value cannot be detected; "+
 			"it gets them when all members run this version")
 	}
 	return db, nil
@@ -215,7 +215,7 @@ func (c *checker) checkLog(ctx context.Context, db *sqlstore.Remains) error {
 	dir := datadir.RaftLogOf(c.cfg.DataDir, c.identity)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) && c.identity.RaftDir != "" {
 		return fmt.Errorf("the raft log of this member is in %s, which is missing: mount that disk. "+
-			"If it is lost, create the empty folder", dir)
+			"If it is lost, create the empty directory", dir)
 	}
 	found, err := raftfsm.CheckLog(ctx, dir)
 	for _, d := range found {
@@ -278,13 +278,13 @@ func (c *checker) advise(ofMember int) {
 	case c.Witness:
 		advise("Start the witness, or leave it running. It repairs its files by itself.")
 	case c.Members > 1:
-		advise(begin + " It repairs itself from the other members when it meets the damage, " +
+		advise(begin + " It repairs itself from the other members when it finds the damage, " +
 			"at the latest in its weekly scrub. Do not salvage it, unless limpet doctor then says so.")
 	case c.Members == 0:
 		advise(begin + " If its cluster has other members, it repairs itself from them.")
 		advise("If it is the only member and does not start, run: " + salvage)
 	default:
-		advise(begin + " It repairs what it finds a good copy of, in its log, its backup or its snapshots.")
+		advise(begin + " It repairs the data if its log, its backup or its snapshots have a good copy.")
 		if slices.ContainsFunc(c.Findings, func(f CheckFinding) bool { return f.Key != "" }) {
 			advise("If a key has no such copy, reading it fails until you write or delete it.")
 		}
@@ -293,7 +293,7 @@ func (c *checker) advise(ofMember int) {
 	if len(c.Findings) > ofMember {
 		advise("Take a new snapshot (limpet snapshot save), and remove the damaged ones (limpet snapshot delete).")
 	}
-	advise("Replace the card or disk: one that has changed data will do it again.")
+	advise("Replace the disk: one that has corrupted data will do it again.")
 }
 
 // SalvageCommand returns the command line that salvages a data directory, for messages.

@@ -30,7 +30,7 @@ const (
 )
 
 // ErrOtherHistory means that a copy contradicts the member's database.
-var ErrOtherHistory = errors.New("it has other data for the same revisions, so it is of another history")
+var ErrOtherHistory = errors.New("it has different data for the same revisions, so it is from another timeline")
 
 // OwnCopies finds the copies of a member's data that need no other member: its backup and its snapshots. It uses only
 // those of the member's cluster. A restore makes another cluster, in which a revision may mean something else.
@@ -219,7 +219,7 @@ func snapshotPlaces(cfg *settings.Config, failed func(where string, why error)) 
 		}
 		bucket, err := backup.OpenBucket(cfg.Snapshots.S3)
 		if err != nil {
-			failed("the bucket of snapshots", err)
+			failed("the snapshot bucket", err)
 			return
 		}
 		defer bucket.Close()

@@ -185,7 +185,9 @@ func (r *Recovery) checkMembers(ms *raftfsm.Membership) error {
 	for _, m := range ms.Members {
 		for _, u := range m.PeerURLs {
 			if strings.HasPrefix(u, "https:") {
-				return errors.New("the members of this cluster have a token, or certificates, without which they do not answer: give --token or --token-file, or --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --peer-auto-tls if they were started with it")
+				return errors.New("the members of this cluster require a token or certificates: " +
+					"give --token or --token-file, or --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, " +
+					"or --peer-auto-tls if they were started with it")
 			}
 		}
 	}
@@ -229,7 +231,7 @@ func (r *Recovery) Run() (clusterID string, rev int64, err error) {
 			had, newest.Where, newest.Revision))
 	}
 	if err := startrev.WriteNote(r.cfg.DataDir, datadir.ParseID(id.Recovering), rev); err != nil {
-		r.Warnings = append(r.Warnings, "the revision could not be noted for a later restore: "+err.Error())
+		r.Warnings = append(r.Warnings, "the revision could not be recorded for a later restore: "+err.Error())
 	}
 	id.Site = newSite(site.Origin{From: site.ID(id.Cluster()), IsTrial: id.Site.IsTrial}, rev-choice.bump, rev)
 	id.Backup = datadir.Lineage{From: cmp.Or(id.Backup.Line, id.ClusterID)}

@@ -71,7 +71,7 @@ type Restored struct {
 // Restore implements server.Restore, whose comment says what it promises.
 func Restore(ctx context.Context, cfg settings.Config, r Restoring, log *slog.Logger) (Restored, error) {
 	if cfg.DataDir == "" {
-		return Restored{}, errors.New("--data-dir is missing: give the folder of the member to be")
+		return Restored{}, errors.New("--data-dir is missing: give the data directory for the new member")
 	}
 	c, err := settings.InspectForRestore(cfg)
 	if err != nil {
@@ -175,9 +175,9 @@ func (r *restoreRun) saveAutoTLSSecret() error {
 // that.
 func (r *restoreRun) retryError(err error) error {
 	if free, ferr := freeBytes(r.dir.Path()); ferr == nil && free < fileutil.MinSpare {
-		return fmt.Errorf("%w: the disk of %s is full; make room, and run the same again", err, r.dir.Path())
+		return fmt.Errorf("%w: the disk of %s is full; free some space, and run the command again", err, r.dir.Path())
 	}
-	return fmt.Errorf("%w; run the same again", err)
+	return fmt.Errorf("%w; run the command again", err)
 }
 
 // bringDatabase moves or copies the database into the data directory. It returns its hash if newCluster needs that.

@@ -50,7 +50,7 @@ func MayMake(path string) error {
 
 func checkBump(bump int64) error {
 	if bump < 0 {
-		return errors.New("--bump-revision must not be negative: whoever has seen later revisions would mistake new ones for them")
+		return errors.New("--bump-revision must not be negative: clients would see the same revisions twice")
 	}
 	return nil
 }
@@ -62,14 +62,16 @@ func checkSource(ctx context.Context, r Restoring, dir string) (rev int64, _ err
 		return 0, err
 	}
 	if info, err := os.Stat(r.Database + "-wal"); err == nil && info.Size() > 0 {
-		return 0, fmt.Errorf("%s is not whole: what was written last is in %s-wal; start and stop the member that it belongs to, or take a snapshot of it with limpet snapshot save", r.Database, r.Database)
+		return 0, fmt.Errorf("%s is incomplete: its newest changes are in %s-wal; start and stop the member that it "+
+			"belongs to, or take a snapshot of it with limpet snapshot save", r.Database, r.Database)
 	}
 	p, err := r.inspect(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("the snapshot cannot be restored: %w", err)
 	}
 	if r.Bump > sqlstore.MaxRevision-p.Rev {
-		return 0, fmt.Errorf("--bump-revision %d is too much: the snapshot is of revision %d, and the largest to begin with is %d; give auto", r.Bump, p.Rev, int64(sqlstore.MaxRevision))
+		return 0, fmt.Errorf("--bump-revision %d is too large: the snapshot has revision %d, and the highest allowed "+
+			"start is %d; use auto", r.Bump, p.Rev, int64(sqlstore.MaxRevision))
 	}
 	free, err := freeBytes(dir)
 	if err != nil {
@@ -78,7 +80,7 @@ func checkSource(ctx context.Context, r Restoring, dir string) (rev int64, _ err
 	free += datadir.UnfinishedBytes(dir)
 	if need := p.Bytes + fileutil.MinSpare; free < need {
 		return 0, fmt.Errorf("the disk of %s has %d bytes free, and the database needs %d: "+
-			"make room, or give another --data-dir", dir, free, need)
+			"free some space, or give another --data-dir", dir, free, need)
 	}
 	return p.Rev, nil
 }

@@ -112,7 +112,7 @@ func (s *salvageRun) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, db.Close()) }()
 	s.out.Findings = append([]CheckFinding{}, s.checked.Findings...)
 	if s.dir.LostIdentity() == nil && !s.dir.Identity().InCluster() {
-		return fmt.Errorf("the member in %s is in no cluster yet, so it has no data to salvage", s.dir.Path())
+		return fmt.Errorf("the member in %s is not in a cluster yet, so it has no data to salvage", s.dir.Path())
 	}
 	if !s.checked.needsSalvage && !s.confirm("Nothing was found that needs a salvage.") {
 		return nil
@@ -140,12 +140,12 @@ func (s *salvageRun) checkAlone(members []*txn.Member, mayBeIncomplete bool) err
 	if !hasOthers || s.mayLeaveOther {
 		return nil
 	}
-	s.mayLeaveOther = s.confirm("This member belongs to a cluster of several. If you start it, it repairs itself " +
-		"from the others.\nA salvage makes a new cluster of it alone. Do that only if all others are lost for good,\n" +
-		"or if limpet doctor names this board in the finding logs-damaged.")
+	s.mayLeaveOther = s.confirm("This member belongs to a larger cluster. If you start it, it repairs itself " +
+		"from the others.\nA salvage makes it a new standalone cluster. Do that only if all others are permanently " +
+		"lost,\nor if limpet doctor names this node in the finding logs-damaged.")
 	if !s.mayLeaveOther {
-		return errors.New("this member belongs to a cluster of several, and needs no salvage: " +
-			"start it, and it repairs itself from the others. If it cannot, limpet doctor names the board to salvage")
+		return errors.New("this member belongs to a larger cluster, and needs no salvage: " +
+			"start it, and it repairs itself from the others. If it cannot, limpet doctor names the node to salvage")
 	}
 	return nil
 }
@@ -193,14 +193,14 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 	texts := make(map[string]string)
 	if built.RootPassword != "" {
 		texts[datadir.RootPasswordFile] = built.RootPassword + "\n"
-		s.addLossf("the user root is lost, and was made again; its password is in %s: change it, and remove the file",
+		s.addLossf("the user root was lost and recreated; its password is in %s: change it, and remove the file",
 			s.dir.File(datadir.RootPasswordFile))
 	}
 	old := s.checked.identity
 	id.Site = newSite(site.Origin{From: site.ID(old.Cluster()), IsTrial: old.Site.IsTrial}, 0, s.out.Revision)
 	texts[datadir.LossesFile] = s.lossesText()
 	if err := startrev.WriteNote(s.dir.Path(), id.Cluster(), s.out.Revision); err != nil {
-		s.out.Warnings = append(s.out.Warnings, "the revision could not be noted for a later restore: "+err.Error())
+		s.out.Warnings = append(s.out.Warnings, "the revision could not be recorded for a later restore: "+err.Error())
 	}
 	return s.dir.CommitSalvage(id, texts)
 }
@@ -381,7 +381,7 @@ func (s *salvageRun) finish() error {
 		}
 	}
 	if err := s.dir.FinishSalvage(); err != nil {
-		return fmt.Errorf("%w; run the same again", err)
+		return fmt.Errorf("%w; run the command again", err)
 	}
 	for _, f := range history.Summary().Unrepaired {
 		if !strings.HasPrefix(f.File, settings.SnapshotDir(s.cfg).Path) {

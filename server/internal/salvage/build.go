@@ -44,7 +44,7 @@ type Result struct {
 const maxCopies = 2
 
 // errOtherState means that a log has not led from a copy to the state of the database.
-var errOtherState = errors.New("the log leads from it to another revision than that of the database")
+var errOtherState = errors.New("replaying the log on it gives a different revision than the database has")
 
 // builder is a call of Build.
 type builder struct {
@@ -113,7 +113,7 @@ func (b *builder) useCopy(ctx context.Context, found Copy) (*Result, error) {
 		return nil, fmt.Errorf("%s: %w", found.Where, err)
 	}
 	if !copied.IsWhole() || b.Database.Contradicts(copied) {
-		b.notef("%s was not used: it is damaged, or has other data for the same revisions", found.Where)
+		b.notef("%s was not used: it is damaged, or has different data for the same revisions", found.Where)
 		return nil, copied.Close()
 	}
 	result, err := b.fromCopy(ctx, copied, found)
@@ -164,11 +164,11 @@ func (b *builder) fromDatabase(ctx context.Context) (_ *Result, err error) {
 		}
 		r.isInexact = true
 		r.report.addf("the position of the database is lost, and was estimated from the log: " +
-			"the newest changes may be missing, and changes of users, leases and v2 keys may have been made twice")
+			"the newest changes may be missing, and changes to users, leases and v2 keys may have been applied twice")
 	}
 	result, err := r.run(ctx)
 	if err == nil {
-		b.notef("the data is from what is good in the database%s", r.describeEntries())
+		b.notef("the data is from the readable part of the database%s", r.describeEntries())
 	}
 	return result, err
 }

@@ -71,7 +71,7 @@ func (r *replay) fittingRecords(someAreLost bool) (records []sqlstore.Record, er
 		kind, name, data := txn.LeaseRecord(txn.Lease{ID: id, TTL: lostLeaseTTL})
 		if key := [2]string{kind, name}; byName[key] == nil {
 			byName[key] = data
-			r.report.addf("the lease %x is lost: it was made again for its keys, with a TTL of %d s", id, lostLeaseTTL)
+			r.report.addf("the lease %x is lost: it was recreated for its keys, with a TTL of %d s", id, lostLeaseTTL)
 		}
 	}
 	if someAreLost {

@@ -40,7 +40,7 @@ func (r *Report) addDatabase(l sqlstore.Losses) {
 		r.addf("changes %s are lost: keys that were last written then may be missing", which)
 	}
 	for _, d := range l.Heads {
-		r.addf("one of them was probably of the key %q, at revision %d", d.Key, d.ID.Rev())
+		r.addf("one of them probably changed the key %q, at revision %d", d.Key, d.ID.Rev())
 	}
 	if l.LacksRecords {
 		r.addf("users, roles, leases or keys of the v2 API may be missing, or have an older state")

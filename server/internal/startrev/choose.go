@@ -53,7 +53,7 @@ func Choose(highest int64, now time.Time) (int64, error) {
 		start = clock + margins*margin
 	}
 	if start > sqlstore.MaxRevision {
-		return 0, fmt.Errorf("revision %d is too high to begin above it; the largest to begin with is %d",
+		return 0, fmt.Errorf("revision %d is too high: the highest allowed start is %d",
 			highest, int64(sqlstore.MaxRevision))
 	}
 	return start, nil
