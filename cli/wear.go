@@ -26,8 +26,8 @@ const minEndurance = 1e9
 func wearCommand() *cli.Command {
 	endurance := &cli.GenericFlag{
 		Name:  "endurance",
-		Usage: "remaining write endurance of the card, in bytes; estimated from the device's size if that is known",
-		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "32TB",
+		Usage: "remaining write endurance in bytes; without it, only an SD card or eMMC gets a lifetime",
+		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "estimated from the size",
 	}
 	return &cli.Command{
 		Name:  "wear",
@@ -52,7 +52,7 @@ func runWear(c *cli.Context) error {
 	for _, endpoint := range mc.Endpoints {
 		r, err := fetchWear(c.Context, mc, endpoint)
 		if err == nil && !c.IsSet("endurance") {
-			endurance, _ = r.LifeBasis()
+			endurance = cardEndurance(r)
 		}
 		switch {
 		case err != nil:
@@ -64,6 +64,14 @@ func runWear(c *cli.Context) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// cardEndurance returns 0 unless the member's disk is a card.
+func cardEndurance(r *wear.Report) (bytes int64) {
+	if r.IsOnCard() {
+		bytes, _ = r.LifeBasis()
+	}
+	return bytes
 }
 
 func fetchWear(ctx context.Context, mc *connect.Client, endpoint string) (*wear.Report, error) {
@@ -105,7 +113,7 @@ type wearJSON struct {
 	*wear.Report
 	Prefixes    []wearPrefixJSON `json:"prefixes"` // replaces the field of Report
 	Endurance   int64            `json:"endurance_bytes"`
-	LifeDays    *float64         `json:"life_days"` // null if nothing was written
+	LifeDays    *float64         `json:"life_days"` // null if nothing was written, or if Endurance is 0
 	Assumptions string           `json:"life_assumptions"`
 }
 
@@ -119,7 +127,9 @@ type wearPrefixJSON struct {
 func newWearJSON(endpoint string, r *wear.Report, endurance int64) wearJSON {
 	out := wearJSON{Endpoint: endpoint, Report: r, Prefixes: []wearPrefixJSON{}, Endurance: endurance}
 	_, out.Assumptions = r.LifeBasis()
-	if days := r.LifeDays(endurance); !math.IsInf(days, 0) {
+	if endurance == 0 {
+		out.Assumptions = wear.NoLifetime
+	} else if days := r.LifeDays(endurance); !math.IsInf(days, 0) {
 		out.LifeDays = &days
 	}
 	for _, p := range r.Prefixes {
@@ -157,6 +167,9 @@ func printWear(w io.Writer, endpoint string, r *wear.Report, endurance int64) er
 	}
 	for _, f := range r.Findings {
 		fmt.Fprintln(&text, printer.Printable(f))
+	}
+	if endurance == 0 {
+		return printer.Wrapped(w, text.String()+wear.NoLifetime+" Use --endurance.\n")
 	}
 	_, assumptions := r.LifeBasis()
 	fmt.Fprintf(&text, "A card with an endurance of %.6g TB lasts %s.\n%s\n",

@@ -1,14 +1,36 @@
 package cli
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"limpet/internal/disks"
 	"limpet/internal/testbed/sim"
+	"limpet/wear"
 )
+
+func TestWearHasALifetimeOnlyForCards(t *testing.T) {
+	cleanEnv(t)
+	for device, want := range map[string]bool{"mmcblk0": true, "vda": false, "": false} {
+		r := &wear.Report{Total: wear.Rate{BytesPerDay: 1e9}}
+		if device != "" {
+			r.Device = &disks.Device{Name: device, SizeBytes: 8e9}
+		}
+		member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_ = json.NewEncoder(w).Encode(r)
+		}))
+		defer member.Close()
+		text := mustRun(t, "wear", "--endpoints", member.URL)
+		data := mustRun(t, "wear", "--endpoints", member.URL, "--output", "json")
+		if strings.Contains(text, " lasts ") != want || strings.Contains(data, `"life_days": null`) == want {
+			t.Errorf("%q: want a lifetime: %t, got\n%s\n%s", device, want, text, data)
+		}
+	}
+}
 
 func TestWear(t *testing.T) {
 	cleanEnv(t)

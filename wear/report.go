@@ -141,6 +141,13 @@ const LifeAssumptions = "This is a rough estimate: it assumes that nothing else 
 const amplifies = "that the card writes 10 bytes to its cells for each byte that it gets. " +
 	"Cheap cards can be ten times worse, and SSDs are better."
 
+// NoLifetime tells users why they get no lifetime unless IsOnCard is true, or they state an endurance.
+const NoLifetime = "limpet does not recognise this disk as an SD card or eMMC. To estimate the lifetime of other " +
+	"flash storage, give the endurance that its manufacturer states."
+
+// IsOnCard reports whether the device is known to be an SD card or eMMC. LifeBasis does not hold for other disks.
+func (r *Report) IsOnCard() bool { return r.Device != nil && r.Device.IsCard() }
+
 // LifeBasis returns how many more bytes the cells of the device can write, and tells users what LifeText assumes.
 func (r *Report) LifeBasis() (enduranceBytes int64, assumptions string) {
 	d := r.Device

@@ -12,6 +12,7 @@ import (
 
 	"limpet/auth"
 	"limpet/cluster"
+	"limpet/internal/disks"
 	"limpet/testtime"
 )
 
@@ -105,6 +106,22 @@ func TestChartsShowTheLastHour(t *testing.T) {
 	}
 	if line := linePath([]float32{1, noValue, 0}, 2); line != "M0 50 120 50H240M480 100 600 100H720" {
 		t.Errorf("a line with a gap: got %s", line)
+	}
+}
+
+func TestLifetimeIsOnlyForCards(t *testing.T) {
+	for _, c := range []struct {
+		device  string
+		seconds float64
+		want    string
+	}{{"mmcblk0", 7200, "about 8 months"}, {"mmcblk0", 60, "2 GiB"}, {"vda", 7200, "2 GiB"}} {
+		h := &cluster.Health{
+			Card: &disks.Device{Name: c.device}, CardLife: "about 8 months", WearSeconds: c.seconds,
+			BytesPerDay: 2 << 30,
+		}
+		if got := cardTile(&cluster.Report{Members: []cluster.MemberReport{{Health: h}}}); got.Value != c.want {
+			t.Errorf("%+v: got %+v", c, got)
+		}
 	}
 }
 

@@ -322,6 +322,14 @@ func testConsoleWatch(t *testing.T, network *sim.Network) {
 	next().want(200, ">59<", "10 more changes", "!>after<")
 }
 
+func TestWearPageNeedsAnEnduranceForOtherDisks(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		v := visit(t, membertest.Start(t, membertest.Config(t, network)))
+		v.open("/ui/wear").want(200, `!id="life"`, "Bytes a day")
+		v.open("/ui/wear?endurance=1.5").want(200, `id="life"`)
+	})
+}
+
 func TestConsoleShowsBackupAndAlarms(t *testing.T) { sim.Run(t, testConsoleShowsBackupAndAlarms) }
 
 func testConsoleShowsBackupAndAlarms(t *testing.T, network *sim.Network) {

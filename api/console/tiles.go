@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -62,20 +63,29 @@ func backupTile(r *cluster.Report) tile {
 	return t
 }
 
-// cardTile shows the board whose card wears out first.
+// cardTile shows the card that wears out first, or else the member that writes most. The first hour, with the start
+// of the member, says too little for a lifetime.
 func cardTile(r *cluster.Report) tile {
-	t := tile{ID: "card", Title: "Card lifetime", Value: "Not known", Detail: "no device is measured"}
+	t := tile{ID: "card", Title: "Written per day", Value: "Not known", Detail: "nothing is measured yet"}
 	t.Level = levelOf(r, func(f finding.Finding) bool {
 		return finding.CardLife.Matches(f) || finding.CardWear.Matches(f) || finding.CardWorn.Matches(f)
 	})
 	var worst *cluster.Health
+	most := 0.0
 	for _, m := range r.Members {
-		h := m.Health
-		if h == nil || h.Card == nil || worst != nil && worst.CardDays <= h.CardDays {
+		h := cmp.Or(m.Health, new(cluster.Health))
+		isEarly := h.WearSeconds < time.Hour.Seconds()
+		hasLife := !isEarly && h.Card != nil && h.Card.IsCard()
+		switch {
+		case hasLife && (worst == nil || h.CardDays < worst.CardDays):
+			worst, isEarly = h, !h.Card.HasRunForADay()
+			t.Title, t.Value, t.Detail = "Card lifetime", h.CardLife, h.Card.String()+" in "+m.Name
+		case worst == nil && h.BytesPerDay > most:
+			most, t.Value, t.Detail = h.BytesPerDay, bytesText(h.BytesPerDay), "by "+m.Name
+		default:
 			continue
 		}
-		worst, t.Value, t.Detail = h, h.CardLife, h.Card.String()+" in "+m.Name
-		if h.WearSeconds < time.Hour.Seconds() || !h.Card.HasRunForADay() {
+		if isEarly {
 			t.Detail += "; an early estimate"
 		}
 	}

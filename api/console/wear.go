@@ -32,7 +32,8 @@ func (q *request) wearPage() (*page, error) {
 	r := q.cfg.Wear.Report(func(prefix []byte) bool { return q.mayReadAll(prefixSpan(string(prefix))) })
 	left, assumptions := r.LifeBasis()
 	endurance := math.Ceil(float64(left)/1e9) / 1e3
-	if text := strings.TrimSpace(q.text("endurance")); text != "" {
+	text := strings.TrimSpace(q.text("endurance"))
+	if text != "" {
 		var err error
 		if endurance, err = strconv.ParseFloat(text, 64); err != nil || !(endurance >= 0.001 && endurance <= 1e6) {
 			return nil, refuse(http.StatusBadRequest, "The endurance must be a number of terabytes from 0.001 to 1000000.")
@@ -44,6 +45,9 @@ func (q *request) wearPage() (*page, error) {
 	v := &wearView{
 		Measured: secondsText(math.Ceil(r.Seconds)), Endurance: strconv.FormatFloat(endurance, 'f', -1, 64), Life: r.LifeText(int64(endurance * terabyte)),
 		Assumptions: assumptions, Total: row("", "", "", r.Total), Findings: r.Findings,
+	}
+	if text == "" && !r.IsOnCard() {
+		v.Endurance, v.Life, v.Assumptions = "", "", wear.NoLifetime
 	}
 	for _, l := range r.Layers {
 		v.Layers = append(v.Layers, row(l.Name, l.Meaning, "", l.Rate))

@@ -287,8 +287,8 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has written {{ $value | humanize1024 }}B/s of raft log for hours'
           description: >-
-            More than 17 GB a day, the database not counted: a cheap card lasts a year or so. Something writes all the
-            time; etcd_mvcc_put_total says how often. See limpet help slow/sd-cards.
+            That is more than 17 GB a day, without the database. Something writes all the time;
+            etcd_mvcc_put_total says how often. See limpet help slow/sd-cards.
 
       - alert: LimpetSnapshotsFail
         expr: max by (job) (limpet_finding{job=~"limpet.*",id="snapshot-failed"})

@@ -33,18 +33,24 @@ func (d Device) HasRunForADay() bool { return d.Seconds >= 24*60*60 }
 // String returns the name and the size, such as "mmcblk0 (32 GB)".
 func (d Device) String() string { return fmt.Sprintf("%s (%.0f GB)", d.Name, float64(d.SizeBytes)/1e9) }
 
-// MostWritten returns the disk of these folders that gets most writes for its size. It returns nil if the kernel
-// counts the writes of none.
+// MostWritten returns the disk of these folders that gets most writes for its size; a card, if there is one. It
+// returns nil if the kernel counts the writes of none.
 func MostWritten(folders []string) (found *Device) {
-	most := 0.0
 	for _, folder := range folders {
 		for _, d := range Of(folder).Devices {
-			if share := float64(d.WrittenBytes) / float64(d.SizeBytes); share > most && d.SizeBytes > 0 {
-				found, most = &d, share
+			if d.WrittenBytes > 0 && d.SizeBytes > 0 && d.wearsBefore(found) {
+				found = &d
 			}
 		}
 	}
 	return found
+}
+
+func (d Device) wearsBefore(other *Device) bool {
+	if other == nil || other.IsCard() != d.IsCard() {
+		return other == nil || d.IsCard()
+	}
+	return float64(d.WrittenBytes)/float64(d.SizeBytes) > float64(other.WrittenBytes)/float64(other.SizeBytes)
 }
 
 func readDevice(dir string) Device {

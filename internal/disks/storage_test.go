@@ -175,3 +175,10 @@ func FuzzMountinfo(f *testing.F) {
 		}
 	})
 }
+
+func TestCardWearsFirst(t *testing.T) {
+	card, ssd := Device{Name: "mmcblk0", SizeBytes: 8, WrittenBytes: 1}, Device{SizeBytes: 8, WrittenBytes: 5}
+	if !card.wearsBefore(&ssd) || ssd.wearsBefore(&card) || !ssd.wearsBefore(nil) {
+		t.Error("want the card first, although the other disk gets more writes")
+	}
+}

@@ -388,8 +388,11 @@ func testFacts(t *testing.T) {
 			c.Health.ClockIsUnset = true
 		}, []string{"[clock-wrong]"}},
 		"wear of another disk": {func(_ *report, c *board) {
-			c.Health.CardDays, c.Health.CardLife = 90, "about 3 months"
-		}, []string{healthy, "note [card-wear]"}},
+			c.Health.Card, c.Health.BytesPerDay = nil, 5<<30
+		}, []string{healthy, "note [card-wear]", "5.0 GiB a day", "!in c lasts"}},
+		"lifetime of a virtual disk, from an earlier release": {func(_ *report, c *board) {
+			c.Health.Card.Name, c.Health.CardDays, c.Health.CardLife = "vda", 90, "about 3 months"
+		}, []string{healthy, "![card-wear]", "!3 months"}},
 		"wear of the card": {func(_ *report, c *board) {
 			c.Health.CardDays, c.Health.Disks[0].IsCard = 90, true
 		}, []string{"warning [card-wear]", "`limpet wear`"}},
@@ -398,7 +401,7 @@ func testFacts(t *testing.T) {
 		}, []string{"![card-wear]"}},
 		"wear without a device": {func(_ *report, c *board) {
 			c.Health.CardDays, c.Health.Card = 90, nil
-		}, []string{"[card-wear]"}},
+		}, []string{"![card-wear]"}},
 		"card without a device": {func(_ *report, c *board) {
 			c.Health.Card, c.Health.Disks[0].IsCard = nil, true
 		}, []string{healthy, "unknown [card-life]", "!11 years"}},

@@ -20,6 +20,8 @@ const (
 	nearQuota = 0.8
 	// shortLifeDays is the life of a card below which its wear is reported.
 	shortLifeDays = 2 * 365
+	// manyBytesPerDay would wear out a card of 32 GB in about shortLifeDays.
+	manyBytesPerDay = 4 << 30
 	// wornPercent is the share of an eMMC's life from which on it should be replaced.
 	wornPercent = 80
 	// lowMemoryBytes of available memory are too few, if they are also less than a twentieth of the machine's.
@@ -94,28 +96,29 @@ func (h *Health) roomFindings() (out finding.List) {
 	return out
 }
 
+// hasCard reports whether CardDays is about an SD card or eMMC. Earlier releases set it for any disk.
+func (h *Health) hasCard() bool { return h.Card != nil && h.Card.IsCard() }
+
 // knowsLife reports whether CardDays rests on the size of the device, and on all its writes of a day or more.
 func (h *Health) knowsLife() bool {
-	return h.Card != nil && h.Card.HasRunForADay() && h.WearSeconds >= time.Hour.Seconds()
+	return h.hasCard() && h.Card.HasRunForADay() && h.WearSeconds >= time.Hour.Seconds()
 }
 
 func (h *Health) lifeText() string {
-	if h.Card == nil {
-		return "At the rate at which " + finding.ThisMember + " writes, a card of 32 GB lasts " + h.CardLife + "."
-	}
 	return fmt.Sprintf("With the writes of all programs, %s in %s lasts %s.", h.Card, finding.ThisMember, h.CardLife)
 }
 
 func (h *Health) wearFindings() (out finding.List) {
 	isCard := slices.ContainsFunc(h.Disks, func(d DiskHealth) bool { return d.IsCard })
 	// The first minutes of a member, with its start and that of Kubernetes, say little about a whole day.
-	if h.WearSeconds >= time.Hour.Seconds() && h.CardDays > 0 && h.CardDays < shortLifeDays {
-		f := finding.CardWear.New(h.lifeText())
-		if isCard {
-			f.Level = finding.Warning
-		}
-		out = append(out, f)
-	} else if isCard && !h.knowsLife() {
+	isSteady := h.WearSeconds >= time.Hour.Seconds()
+	switch {
+	case isSteady && h.hasCard() && h.CardDays > 0 && h.CardDays < shortLifeDays:
+		out = append(out, finding.CardWear.At(finding.Warning).New(h.lifeText()))
+	case isSteady && !h.hasCard() && h.BytesPerDay > manyBytesPerDay:
+		out = append(out, finding.CardWear.New("The member "+finding.ThisMember+" writes "+
+			fileutil.SizeText(int64(h.BytesPerDay))+" a day. That matters if its disk is cheap flash storage."))
+	case isCard && !h.knowsLife():
 		out = append(out, finding.CardLife.Unknown().New("The lifetime of the card in "+finding.ThisMember+
 			" is not known yet. For an estimate, the machine must run for a day, and limpet for an hour."))
 	}

@@ -18,12 +18,13 @@ type Health struct {
 	DatabaseBytes int64        `json:"db_size_bytes,omitempty"`
 	QuotaBytes    int64        `json:"quota_bytes,omitempty"`
 
-	// Card is the disk that wears out first. CardDays is how long it lasts. Without Card, that is for a card of
-	// wear.DefaultEndurance which gets only the member's writes of the last WearSeconds.
+	// Card is the SD card or eMMC that wears out first, and CardDays is how long it lasts. Earlier releases also set
+	// these for other disks.
 	Card        *disks.Device `json:"card,omitempty"`
 	CardDays    float64       `json:"card_life_days,omitempty"`
 	CardLife    string        `json:"card_life,omitempty"` // the same for people, such as "about 12 years"
 	WearSeconds float64       `json:"wear_seconds,omitempty"`
+	BytesPerDay float64       `json:"bytes_per_day,omitempty"` // the member's own writes, on any disk
 	// WastesJournal: the mount of the raft log lacks lazytime, and the log is written often enough for that to matter.
 	WastesJournal bool `json:"wastes_journal,omitempty"`
 
