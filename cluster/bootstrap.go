@@ -256,7 +256,7 @@ func (b *bootstrapper) bootstrapExpected(ctx context.Context) (*Start, error) {
 	// others join it.
 	selfID := b.self.Identity().Member
 	if len(founders) >= b.self.cfg.Expect && selfID > founders[b.self.cfg.Expect-1].ID {
-		b.self.setWaiting("for the cluster to form")
+		b.self.setWaiting(finding.WaitsForForming)
 		return nil, nil
 	}
 	return b.formation.formWith(ctx, founders[:b.self.cfg.Expect-1])

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/finding"
 	"limpet/peer"
 	"limpet/txn"
 )
@@ -141,7 +142,7 @@ func (f *formation) formWith(ctx context.Context, others []*Description) (*Start
 			f.self.setWaiting(fmt.Sprintf("for %s to finish forming the cluster", d.Name))
 			return nil, nil
 		case d.ID < selfID && d.Stage != stageJoined && !f.withoutMissing.Load(): // stageJoined: it coordinates nothing any more
-			f.self.setWaiting("for the cluster to form")
+			f.self.setWaiting(finding.WaitsForForming)
 			return nil, nil
 		}
 		members, hellos = append(members, d.ID), append(hellos, d.Hello)

@@ -14,6 +14,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/testtime"
+	"limpet/txn"
 )
 
 func FuzzKeyText(f *testing.F) {
@@ -122,6 +123,15 @@ func TestLifetimeIsOnlyForCards(t *testing.T) {
 		if got := cardTile(&cluster.Report{Members: []cluster.MemberReport{{Health: h}}}); got.Value != c.want {
 			t.Errorf("%+v: got %+v", c, got)
 		}
+	}
+}
+
+func TestNoAdviceToEnableABackupThatIsEnabled(t *testing.T) {
+	var html strings.Builder
+	p := &page{Data: &clusterView{Report: &cluster.Report{Backup: new(txn.Backup)}, Charts: new(chartsView)}}
+	err := templates().ExecuteTemplate(&html, "cluster.html", p)
+	if err != nil || strings.Contains(html.String(), "backup enable") {
+		t.Errorf("got %v, or advice to enable the backup", err)
 	}
 }
 

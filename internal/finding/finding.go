@@ -164,6 +164,9 @@ var needsQuotes = regexp.MustCompile(`[^\w/.@:+-]|^$`)
 // WaitsForClosedPort begins the reason of a member that does not join a k3s cluster. install.sh acts on it.
 const WaitsForClosedPort = "for its client port to be closed"
 
+// WaitsForForming is the reason of a member that has found all members that it expects.
+const WaitsForForming = "for the cluster to form"
+
 // OpenPort returns the finding that a member gives the data of Kubernetes to everyone.
 func OpenPort(member, url string) Finding {
 	return KubernetesOpen.About(member,

@@ -116,7 +116,9 @@ func (c installation) printNextSteps(r *cluster.Report) {
 	token, _, _ := strings.Cut(string(text), "\n")
 	if token != "" && !c.hasFailedToJoin(r) {
 		c.printNextBoard(r, token)
-		c.printNextWitness()
+		if !slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool { return m.IsWitness() }) {
+			c.printNextWitness()
+		}
 	}
 	switch {
 	case installer("STARTED") == "":
@@ -140,7 +142,9 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 	flags, boards := c.nextBoardFlags()
 	expectsOthers := c.expectsOthers()
 	switch {
-	case expectsOthers && r.Waiting == "" && len(r.Members) >= boards:
+	case r.Waiting == finding.WaitsForForming:
+		return
+	case expectsOthers && len(r.Members) >= boards:
 		c.info("The cluster has %d members, and needs no more nodes.", len(r.Members))
 		return
 	case installer("TERMINAL") != "":

@@ -125,6 +125,24 @@ func TestWarnIfApart(t *testing.T) {
 	}
 }
 
+func TestNoAdviceForWhatIsDone(t *testing.T) {
+	three := []cluster.MemberReport{{}, {}, {Role: "witness"}}
+	for _, test := range []struct {
+		lines, unwanted string
+		report          cluster.Report
+	}{
+		{"bootstrap-expect: 3", "LIMPET_TOKEN=", cluster.Report{Waiting: finding.WaitsForForming}},
+		{"join: a", "LIMPET_TOKEN=", cluster.Report{Waiting: "for a leader", Members: three}},
+		{"bootstrap-expect: 2", "witness invite", cluster.Report{Members: three}},
+	} {
+		c, out := installed(t, test.lines)
+		c.printNextSteps(&test.report)
+		if strings.Contains(out.String(), test.unwanted) {
+			t.Errorf("%s: got %q, want no %q", test.lines, out, test.unwanted)
+		}
+	}
+}
+
 func TestAdvice(t *testing.T) {
 	texts := map[string]string{}
 	for name, test := range map[string]struct {

@@ -524,6 +524,30 @@ func testFacts(t *testing.T) {
 		"warning without an ID": {func(r *report, _ *board) {
 			r.Warnings = []string{"a has a problem; mend it"}
 		}, []string{attention, "[warning]"}},
+		"two learners": {func(r *report, c *board) {
+			r.Members[1].Role, c.Role = "learner", "joining"
+		}, []string{"[one-member]", "Wait for b and c", "!add two", "!one more voter"}},
+		"second node is a learner": {func(r *report, _ *board) {
+			r.Members, r.Members[1].Role = r.Members[:2], "learner"
+		}, []string{"[one-member]", "Wait for b ", "one more voter"}},
+		"third node is a learner": {func(_ *report, c *board) {
+			c.Role = "learner"
+		}, []string{"[next-loss]", "Wait for c ", "!Add a third", "!invite"}},
+		"learner is away": {func(_ *report, c *board) {
+			c.Role, c.Answers = "learner", false
+		}, []string{"[next-loss]", "!Wait for"}},
+		"replacement is joining": {func(r *report, c *board) {
+			c.Answers = false
+			r.Members = append(r.Members, r.Members[1])
+			d := &r.Members[3]
+			d.ID, d.Name, d.Role, d.Replaces = "4", "d", "learner", "3"
+		}, []string{"[member-away]", "Wait for d ", "!member remove"}},
+		"all founders are there": {func(r *report, _ *board) {
+			*r = report{Name: "a", Waiting: finding.WaitsForForming}
+		}, []string{"[no-cluster]", "!Start the other"}},
+		"joiner with an open port": {func(r *report, _ *board) {
+			*r = report{Name: "a", Waiting: finding.WaitsForClosedPort + ": close it"}
+		}, []string{"[no-cluster]", "!Start the other"}},
 		"no cluster": {func(r *report, _ *board) {
 			*r = report{Name: "a", Waiting: "for 2 members", CanFormEarly: true}
 		}, []string{broken, "[no-cluster]", "`limpet member found`"}},

@@ -51,7 +51,7 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	p.addIf(starts, "start k3s and check that it sees its objects", b.startOnMember)
 	p.addIf(t.from.Kind == k3s.OwnEtcd && !t.follows, "remove the etcd role from the nodes", b.releaseNodes)
 	switch {
-	case starts && b.report.Backup == nil && b.member.Config.Backup.Place == "" && !t.follows:
+	case starts && b.lacksBackup(t):
 		p.Next = []string{"k3s runs on limpet. Next, enable the backup: sudo limpet backup enable PLACE"}
 	case starts:
 		p.Next = []string{"k3s runs on limpet."}
@@ -59,6 +59,12 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 		p.Next = []string{"When limpet runs on all nodes, start the k3s service."}
 	}
 	return p, b.remember(ctx, t)
+}
+
+// lacksBackup reports whether the cluster is known to have no backup. A member that has not joined cannot tell.
+func (b *board) lacksBackup(t *task) bool {
+	hasBackup := b.report.Backup != nil || b.report.ShippingMember() != nil || b.member.Config.Backup.Place != ""
+	return !hasBackup && !t.follows && (b.report.Leader != "" || t.imports)
 }
 
 // findTask returns nil if there is nothing to do. found describes the board.

@@ -10,6 +10,7 @@ import (
 	"limpet/server"
 	"limpet/server/datadir"
 	"limpet/trust"
+	"limpet/txn"
 )
 
 func TestIsAlone(t *testing.T) {
@@ -35,6 +36,27 @@ func TestIsAlone(t *testing.T) {
 }
 
 // TestClosedSettings checks that the plan closes a port only if no other machine can be using it.
+func TestLacksBackup(t *testing.T) {
+	for name, c := range map[string]struct {
+		report cluster.Report
+		task   task
+		want   bool
+	}{
+		"has none":       {report: cluster.Report{Leader: "1"}, want: true},
+		"imports":        {task: task{imports: true}, want: true},
+		"has one":        {report: cluster.Report{Leader: "1", Backup: new(txn.Backup)}},
+		"has not joined": {report: cluster.Report{Waiting: "for its client port to be closed"}},
+		"another has flags": {report: cluster.Report{Leader: "1", Members: []cluster.MemberReport{
+			{Backup: new(cluster.BackupReport)},
+		}}},
+	} {
+		b := board{member: k3s.Member{Config: new(server.Config)}, report: &c.report}
+		if got := b.lacksBackup(&c.task); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
 func TestClosedSettings(t *testing.T) {
 	for _, c := range []struct {
 		urls []string

@@ -87,7 +87,12 @@ func (r *Report) assessQuorum() {
 
 func (r *Report) addNoCluster() {
 	f := finding.NoCluster.About(r.Name, r.Name+" is not in a cluster yet, so nothing can be written."+r.waitingText())
-	if r.CanFormEarly {
+	switch {
+	case r.Waiting == finding.WaitsForForming:
+		f.Remedy = "The other members were found. Wait a moment."
+	case strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort): // that text has the remedy
+		f.Remedy = ""
+	case r.CanFormEarly:
 		f.Remedy += " To start the cluster without the missing ones:"
 		f.Command = "limpet member found"
 	}
@@ -143,6 +148,13 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 	default:
 		f = r.survivesLoss(fmt.Sprintf("The cluster tolerates the loss of any %d members.", r.Spare))
 	}
+	if names := r.joining(); voters <= 2 && len(names) > 0 {
+		f.Remedy, f.Command = "Wait for "+strings.Join(names, " and ")+" to get a vote. "+
+			"Only a learner that you added by hand needs limpet member promote.", ""
+		if voters+len(names) < 3 {
+			f.Remedy += " High availability then needs one more voter."
+		}
+	}
 	if overflowed {
 		r.Spare = 0
 		text := "The witness has dropped entries that a node lacks, so only the nodes that are up to date " +
@@ -156,6 +168,16 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 		text := fmt.Sprintf("%d nodes tolerate just as many failures without a witness.", voters-1)
 		r.add(finding.NeedlessWitness.Run("limpet member remove " + r.Members[witness].ID).New(text))
 	}
+}
+
+// joining returns the names of the members that answer, and have no vote yet.
+func (r *Report) joining() (names []string) {
+	for _, m := range r.Members {
+		if m.Answers && !m.votes() {
+			names = append(names, m.label())
+		}
+	}
+	return names
 }
 
 // busiestHost returns the host at which most working voters are reached, and their names.
@@ -188,7 +210,10 @@ func (r *Report) assessMember(m *MemberReport) {
 		if m.ContactMs >= time.Minute.Milliseconds() {
 			f.Text = name + " has not answered for " + durationText(m.ContactMs) + "."
 		}
-		if r.mayAdviseRemoval() && m.ID != r.Leader {
+		replaces := func(other MemberReport) bool { return other.Answers && other.Replaces == m.ID }
+		if i := slices.IndexFunc(r.Members, replaces); i >= 0 {
+			f.Remedy = "Wait for " + r.Members[i].label() + " to catch up and replace it."
+		} else if r.mayAdviseRemoval() && m.ID != r.Leader {
 			f.Remedy += " If it is permanently lost, run " + remove + ", or better, replace it:"
 			f.Command = "limpet help board-died/replace-a-board"
 			if m.IsWitness() {
