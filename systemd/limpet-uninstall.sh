@@ -131,7 +131,7 @@ check_witness() {
 	status=$("$bin" witness status ${at:+--address "$at"} -o json 2>/dev/null) || return 0
 	member=$(echo "$status" | grep -o '"id": *"[0-9a-f]*"' | head -n 1 | cut -d '"' -f 4)
 	if [ -z "$force" ] && echo "$status" | grep -q '"voter": *true' && echo "$status" | grep -q '"connected": *false'; then
-		fatal "a board does not answer, so the cluster may need the vote and the log of this witness. Bring the board back first, or use --keep-data, or --force. Nothing was changed"
+		fatal "a member does not answer, so the cluster may need the vote and the log of this witness. Bring that member back first, or use --keep-data, or --force. Nothing was changed"
 	fi
 }
 
@@ -246,6 +246,6 @@ say "$name was removed"
 if [ -n "$keep" ]; then
 	say "its settings are in ${config%/*}, its data in $data"
 elif [ "$witness" = true ]; then
-	say "if limpet member list on a board still shows this witness, install a new one, which replaces it, or run there:"
+	say "if limpet member list on a node still shows this witness, install a new one, which replaces it, or run there:"
 	printf '\n    limpet member remove %s\n\n' "${member:-NAME}"
 fi

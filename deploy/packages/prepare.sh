@@ -46,7 +46,7 @@ find_program() {
 			echo "$bin"
 			return
 		elif [ "$bin" != "$program" ]; then
-			say "$file is not of this package and stays: it hides the package's own service"
+			say "$file does not belong to this package, and was kept: it overrides the package's own service"
 		fi
 	done
 }
@@ -165,8 +165,8 @@ if [ "${1:-}" = service ]; then
 elif [ "${1:-}" = may-restart ]; then
 	is_running || exit 0
 	if ! said=$(stop_refusal) || [ -n "$said" ]; then
-		say "WARNING: the service was not restarted, since ${said:-limpet cannot tell whether the cluster goes on}"
-		say "it goes on as it was started. When all members are back, run: $2"
+		say "WARNING: the service was not restarted, since ${said:-limpet cannot tell whether the cluster stays available}"
+		say "it keeps running with the old version and settings. When all members are back, run: $2"
 		exit 1
 	fi
 	exit 0

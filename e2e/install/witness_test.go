@@ -104,7 +104,7 @@ func TestWitness(t *testing.T) {
 	b.checkWrites("3")
 	b.Install(from, "--max-txn-ops 200").MustFail("the cluster would stop")
 	w.Install(from, "--log-level debug").MustFail("the cluster would stop")
-	w.Start("uninstall", "limpet-witness-uninstall.sh").MustFail("a board does not answer")
+	w.Start("uninstall", "limpet-witness-uninstall.sh").MustFail("a member does not answer")
 	a.Must("systemctl start --no-block limpet")
 	a.checkWrites("4")
 
