@@ -57,6 +57,7 @@ func TestMissingDisk(t *testing.T) {
 		says, fails int
 	}{
 		{`serve "$ready" --data-dir $D`, newInMnt, inFstab},
+		{`serve "$ready" --data-dir /root/new --wal-dir $D`, inFstab, inFstab},
 		{`mkdir -p $D; serve "$ready" --data-dir /root/new --restore-if-empty --backup $D`, inFstab, inFstab},
 		{"limpet snapshot save --dir $D", emptyInMnt, emptyInMnt},
 		{"limpet config set --dry-run --data-dir $D", newInMnt, emptyInMnt},

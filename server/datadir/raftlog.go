@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/fileutil"
 	"limpet/safefile"
 )
 
@@ -50,6 +51,9 @@ func (d *Dir) PlaceRaftLog(walDir string) (instead string, err error) {
 	}
 	if _, err := os.Stat(d.File(raftFolder)); err == nil {
 		return d.File(raftFolder), nil
+	}
+	if at := fileutil.MissingMount("/", walDir, fileutil.InFstab); at != "" { // the mount would hide the log
+		return "", fmt.Errorf("--wal-dir: no disk is mounted at %s: mount it, or remove it from /etc/fstab", at)
 	}
 	if err := os.MkdirAll(wanted, 0o700); err != nil {
 		return "", fmt.Errorf("--wal-dir: %s cannot be created: %w", wanted, safefile.WithoutPath(err))
