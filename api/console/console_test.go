@@ -115,7 +115,10 @@ func TestLifetimeIsOnlyForCards(t *testing.T) {
 		device  string
 		seconds float64
 		want    string
-	}{{"mmcblk0", 7200, "about 8 months"}, {"mmcblk0", 60, "2 GiB"}, {"vda", 7200, "2 GiB"}} {
+	}{
+		{"mmcblk0", 7200, "about 8 months"}, {"mmcblk0", 600, "2 GiB"}, {"vda", 7200, "2 GiB"},
+		{"vda", 60, "Not known"},
+	} {
 		h := &cluster.Health{
 			Card: &disks.Device{Name: c.device}, CardLife: "about 8 months", WearSeconds: c.seconds,
 			BytesPerDay: 2 << 30,

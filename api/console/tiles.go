@@ -64,9 +64,9 @@ func backupTile(r *cluster.Report) tile {
 }
 
 // cardTile shows the card that wears out first, or else the member that writes most. The first hour, with the start
-// of the member, says too little for a lifetime.
+// of the member, says too little for a lifetime, and the first minutes too little for a day.
 func cardTile(r *cluster.Report) tile {
-	t := tile{ID: "card", Title: "Written per day", Value: "Not known", Detail: "nothing is measured yet"}
+	t := tile{ID: "card", Title: "Written per day", Value: "Not known", Detail: "limpet measures for five minutes first"}
 	t.Level = levelOf(r, func(f finding.Finding) bool {
 		return finding.CardLife.Matches(f) || finding.CardWear.Matches(f) || finding.CardWorn.Matches(f)
 	})
@@ -80,7 +80,7 @@ func cardTile(r *cluster.Report) tile {
 		case hasLife && (worst == nil || h.CardDays < worst.CardDays):
 			worst, isEarly = h, !h.Card.HasRunForADay()
 			t.Title, t.Value, t.Detail = "Card lifetime", h.CardLife, h.Card.String()+" in "+m.Name
-		case worst == nil && h.BytesPerDay > most:
+		case worst == nil && h.BytesPerDay > most && h.WearSeconds >= (5*time.Minute).Seconds():
 			most, t.Value, t.Detail = h.BytesPerDay, bytesText(h.BytesPerDay), "by "+m.Name
 		default:
 			continue

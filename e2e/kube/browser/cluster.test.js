@@ -13,7 +13,7 @@ test("the first page shows members and charts, and refreshes itself", async (pag
   await see(page, "#loss-tile", /Yes\s+1 member may fail/);
   await see(page, "#backup-tile", /Up to date|behind/);
   await see(page, "#backup", /It reaches back to 20/);
-  await see(page, "#card-tile", /Written per day\s+[\d.,]+\s\w*B\s+by board\d/i);
+  await see(page, "#card-tile", /Written per day\s+([\d.,]+\s\w*B\s+by board\d|Not known)/i);
   await see(page, "#log", /\d\d:\d\d:\d\d GMT.*leader/s);
   await until(async () => assert.equal(await page.locator(".chart:first-child .line[d^=M]").count(), 3));
   await screenshot(page, "cluster", "#charts figure:nth-child(6)");
