@@ -325,7 +325,7 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 		}
 		lastErr = err
 	}
-	b.self.setWaiting("to be admitted to the cluster: " + errorText(lastErr))
+	b.self.setWaiting(finding.WaitsForAdmission + ": " + errorText(lastErr))
 	return nil, nil
 }
 

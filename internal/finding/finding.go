@@ -164,6 +164,9 @@ var needsQuotes = regexp.MustCompile(`[^\w/.@:+-]|^$`)
 // WaitsForClosedPort begins the reason of a member that does not join a k3s cluster. install.sh acts on it.
 const WaitsForClosedPort = "for its client port to be closed"
 
+// WaitsForAdmission begins the reason of a member that has found a cluster, and cannot join it yet.
+const WaitsForAdmission = "to be admitted to the cluster"
+
 // WaitsForForming is the reason of a member that has found all members that it expects.
 const WaitsForForming = "for the cluster to form"
 

@@ -127,7 +127,8 @@ var (
 	StrayMember = declare("stray-member", Members, Warning).
 			Advise("To set that data aside and join this cluster, run this there:")
 	Rehearsal = declare("rehearsal", Members, Note).
-			Advise("To use it in production, enable a backup:").Run("limpet backup enable PLACE")
+			Advise("To use it in production, shut down the real cluster, and then enable a backup:").
+			Run("limpet backup enable PLACE")
 	NotCatchingUp = declare("not-catching-up", Members, Warning).
 			Advise("Check both, or write less. This shows what is written:").Run("limpet wear")
 	TransferFails = declare("transfer-fails", Members, Warning).follows(DiskError, LowSpace).

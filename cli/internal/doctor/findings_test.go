@@ -533,6 +533,12 @@ func testFacts(t *testing.T) {
 		"third node is a learner": {func(_ *report, c *board) {
 			c.Role = "learner"
 		}, []string{"[next-loss]", "Wait for c ", "!Add a third", "!invite"}},
+		"joiner has no name yet": {func(_ *report, c *board) {
+			c.Name, c.Role = "", "not started"
+		}, []string{"[next-loss]", "Wait for 3 ", "!member remove"}},
+		"joiner is not admitted": {func(r *report, _ *board) {
+			*r = report{Name: "a", Waiting: finding.WaitsForAdmission + ": it has no leader"}
+		}, []string{"[no-cluster]", "!Start the other"}},
 		"learner is away": {func(_ *report, c *board) {
 			c.Role, c.Answers = "learner", false
 		}, []string{"[next-loss]", "!Wait for"}},

@@ -90,6 +90,8 @@ func (r *Report) addNoCluster() {
 	switch {
 	case r.Waiting == finding.WaitsForForming:
 		f.Remedy = "The other members were found. Wait a moment."
+	case strings.HasPrefix(r.Waiting, finding.WaitsForAdmission):
+		f.Remedy = "If this lasts, run limpet doctor on a member of that cluster."
 	case strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort): // that text has the remedy
 		f.Remedy = ""
 	case r.CanFormEarly:
@@ -202,7 +204,7 @@ func (r *Report) assessMember(m *MemberReport) {
 	name := m.label()
 	remove := "limpet member remove " + m.ID
 	switch {
-	case m.Role == RoleNotStarted:
+	case m.Role == RoleNotStarted && !m.Answers: // a joiner has this role until it has caught up
 		r.add(finding.NotStarted.Run(remove).About(name, "Member "+name+" was added, but has never started."))
 	case !m.Answers && r.isInOtherCluster(name): // see AddSite
 	case !m.Answers:
