@@ -31,14 +31,15 @@ var wireErrors = []struct{ inner, wire error }{
 	{txn.ErrCorrupt, rpctypes.ErrGRPCCorrupt},
 	{txn.ErrTooManyChanges, rpctypes.ErrGRPCRequestTooLarge},
 	{raftfsm.ErrKeepsTooMuch, status.Error(codes.InvalidArgument,
-		"limpet: the puts with ignore_value would store too many values again; divide the transaction")},
+		"limpet: the puts with ignore_value would rewrite too much data; split the transaction")},
 	{txn.ErrMemberExists, rpctypes.ErrGRPCMemberExist},
 	{txn.ErrMemberNotFound, rpctypes.ErrGRPCMemberNotFound},
 	{txn.ErrMemberRemoved, rpctypes.ErrGRPCMemberNotFound},
 	{txn.ErrPeerURLExists, rpctypes.ErrGRPCPeerURLExist},
 	{txn.ErrTooManyLearners, rpctypes.ErrGRPCTooManyLearners},
 	{txn.ErrNotLearner, rpctypes.ErrGRPCMemberNotLearner},
-	{txn.ErrLastBoard, status.Error(codes.FailedPrecondition, "limpet: this is the last voter that has the data, and a witness cannot go on alone: add another board first")},
+	{txn.ErrLastBoard, status.Error(codes.FailedPrecondition, "limpet: this is the last voter that has the data, "+
+		"and a witness cannot run the cluster alone: add another node first")},
 	{auth.ErrRootUserMissing, rpctypes.ErrGRPCRootUserNotExist},
 	{auth.ErrRootRoleMissing, rpctypes.ErrGRPCRootRoleNotExist},
 	{auth.ErrUserExists, rpctypes.ErrGRPCUserAlreadyExist},
@@ -84,7 +85,8 @@ var wireErrors = []struct{ inner, wire error }{
 // errTimeout means that the server's deadline for a request has passed, and not the client's.
 var errTimeout = errors.New("api: request timed out")
 
-var errPromoteWitness = status.Error(codes.FailedPrecondition, "limpet: this member is a witness: it gets its vote by itself, and is listed as a learner since it has no data")
+var errPromoteWitness = status.Error(codes.FailedPrecondition, "limpet: this member is a witness: "+
+	"it is promoted automatically, and is listed as a learner because it has no data")
 
 // errNotEnoughStarted has the code Unknown, as in etcd.
 var errNotEnoughStarted = status.Error(codes.Unknown, "etcdserver: re-configuration failed due to not enough started members")

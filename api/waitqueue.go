@@ -123,7 +123,8 @@ func (l waitQueue) leave(ctx context.Context, p *waiter) {
 	defer cancel()
 	root := auth.Caller{User: auth.Root, Revision: math.MaxUint64} // valid with all later permissions
 	if _, err := l.s.cfg.Node.Propose(ctx, &txn.As{Caller: root, Command: p.leaveTxn()}); err != nil {
-		l.s.cfg.Logger.Debug("a place in a line was not given up: it lasts as long as its lease",
+		l.s.cfg.Logger.Debug("the key of a lock or election waiter could not be deleted: "+
+			"it stays until its lease expires",
 			"lease", p.lease, "error", err)
 	}
 }

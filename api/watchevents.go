@@ -18,7 +18,7 @@ import (
 var (
 	// errLargeRevision ends a watcher if the events of one revision cannot be sent in one message.
 	errLargeRevision = errors.New("limpet: one revision has more events than this member has memory for; " +
-		"watch with fragments (clientv3 WithFragment), or without the versions before")
+		"watch with fragments (clientv3 WithFragment), or without previous values")
 	// errEventsGone ends a stream whose message cannot be completed. etcd's clients then resume their watchers.
 	errEventsGone = status.Error(codes.Unavailable,
 		"limpet: events were compacted while the client did not read them; watch again from the last revision received")

@@ -142,7 +142,7 @@ func (c *checkRun) run(ctx context.Context, j *job) error {
 			return err
 		}
 		if isDamage && damage.why != wasRemoved {
-			history = fmt.Sprintf("%v; the newest state is intact, but some older ones are not: "+
+			history = fmt.Sprintf("%v; the newest state is intact, but some older states are not: "+
 				"see limpet backup verify", damage)
 		}
 	}

@@ -174,7 +174,7 @@ func (w *lineWriter) warnOfOtherClusters(ctx context.Context) {
 		return
 	}
 	w.warn(warnOtherCluster, fmt.Sprintf("this cluster is new, but %s has the backup of cluster %s. If you expected "+
-		"that data, stop limpet, move away its data directory and %s in the backup destination, and restore (limpet "+
-		"restore --help; in a container, --restore-if-empty). Otherwise, a restart ends this warning",
+		"that data, stop limpet, move its data directory away, move %s out of the backup destination, and restore "+
+		"(limpet restore --help; in a container, --restore-if-empty). Otherwise, a restart ends this warning",
 		w.cfg.Place, lines[i], w.line.folder()))
 }

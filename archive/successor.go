@@ -136,8 +136,9 @@ func RecentSuccessor(ctx context.Context, place backup.Objects, name string) (*L
 		return nil, err
 	}
 	if len(lines) == 0 {
-		return nil, fmt.Errorf("%s has no cluster named %s, but some without a name (%s): restore yours with "+
-			"limpet restore --cluster ID; if none is yours, name them, or start once without --restore-if-empty",
+		return nil, fmt.Errorf("%s has no cluster named %s, but it has unnamed clusters (%s): restore yours with "+
+			"limpet restore --cluster ID; if none is yours, give those clusters names, "+
+			"or start once without --restore-if-empty",
 			place, name, strings.Join(unnamed, ", "))
 	}
 	last, err := Last(ctx, lines)

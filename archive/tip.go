@@ -43,8 +43,8 @@ type tip struct {
 // list finds the tip in the place, and starts to remove old generations.
 func (w *lineWriter) list(ctx context.Context) error {
 	if w.cfg.Key.tag == 0 && w.cfg.NeedsKey != nil && w.cfg.NeedsKey() {
-		return fmt.Errorf("the backup in %s is encrypted, but this member has no --backup-public-key: give it the "+
-			"key, or another destination; to continue without encryption, see limpet backup end --help", w.cfg.Place)
+		return fmt.Errorf("the backup in %s is encrypted, but this member has no --backup-public-key: set that flag, "+
+			"or choose another destination; to continue without encryption, see limpet backup end --help", w.cfg.Place)
 	}
 	found, t, older, err := w.findOwnTip(ctx)
 	if err != nil {
@@ -109,8 +109,8 @@ func (w *lineWriter) findOwnTip(ctx context.Context) (found tip, t tree, older [
 		return found, t, older, nil
 	}
 	if found.head.key != 0 && w.cfg.Key.tag == 0 {
-		return tip{}, nil, nil, fmt.Errorf("the backup in %s is encrypted, but this member has no "+
-			"--backup-public-key: give it the key, or another destination", w.cfg.Place)
+		return tip{}, nil, nil, fmt.Errorf("the backup in %s is encrypted, "+
+			"but this member has no --backup-public-key: set that flag, or choose another destination", w.cfg.Place)
 	}
 	if left, err := w.leaveIfForeign(ctx, found, t); left || err != nil {
 		return tip{line: parseLine(w.Lineage().Line)}, nil, nil, err

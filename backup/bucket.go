@@ -77,7 +77,7 @@ func (o S3) Check() error {
 		return fmt.Errorf("--s3-bucket-lookup-type, or lookup= in the bucket URL, is %q, want auto, dns or path",
 			o.Lookup)
 	case hasKeys && o.CredentialsFile != "":
-		return errors.New("--s3-credentials-file has the keys: omit --s3-access-key and its secret")
+		return errors.New("use either --s3-credentials-file or --s3-access-key and its secret key, not both")
 	case o.SecretKey != "" && o.SecretKeyFile != "":
 		return errors.New("--s3-secret-key and --s3-secret-key-file are both given; give one")
 	case (o.AccessKey == "") != (o.SecretKey == "" && o.SecretKeyFile == ""):
@@ -245,7 +245,7 @@ func (b *Bucket) explain(err error) error {
 			"this prefix from lifecycle rules that move objects to cold storage", at, r.Message)
 	case "ExpiredToken", "TokenRefreshRequired":
 		return fmt.Errorf("%s: the temporary keys have expired: renew them; "+
-			"limpet reads new ones from --s3-credentials-file without a restart", at)
+			"limpet reads new keys from --s3-credentials-file without a restart", at)
 	}
 	if offset := b.clock.offset(); r.Code == minio.RequestTimeTooSkewed || r.StatusCode == http.StatusForbidden && offset.Abs() > maxClockError {
 		return fmt.Errorf("%s: %w", at, wrongClockError(offset))

@@ -90,7 +90,7 @@ func (p *part) moveTo(path string, replace bool) error {
 	if err := rename(p.Name(), path); errors.Is(err, fs.ErrExist) {
 		return errors.Join(fmt.Errorf("%s already exists; give another name, or remove it", path), p.remove())
 	} else if errors.Is(err, unix.EINVAL) && platform.IsFAT(filepath.Dir(path)) {
-		return errors.Join(fmt.Errorf(`%s: FAT takes no name with one of "*:<>?\|; give another`, path), p.remove())
+		return errors.Join(fmt.Errorf(`%s: FAT forbids "*:<>?\| in file names; give another name`, path), p.remove())
 	} else if err != nil {
 		return errors.Join(err, p.remove())
 	}

@@ -162,7 +162,9 @@ func (b *bootstrapper) bootstrapStatic(ctx context.Context) (*Start, error) {
 		return start, nil
 	}
 	if other := b.memberWithOtherInitialToken(seen); other != nil && !b.self.cfg.Existing {
-		b.self.setWaiting(fmt.Sprintf("for the members of the cluster %q: %s belongs to the cluster %q. Give this member the --initial-cluster-token of the cluster that it is to join, or start all members of the new one with empty data directories",
+		b.self.setWaiting(fmt.Sprintf("for the members of the cluster %q: %s belongs to the cluster %q. Give this "+
+			"member the --initial-cluster-token of the cluster that it is to join, "+
+			"or start all members of the new cluster with empty data directories",
 			b.self.cfg.InitialToken, other.Name, other.InitialToken))
 		return nil, nil
 	}

@@ -33,8 +33,8 @@ func (l *Local) UpdateDiskAlarms(ctx context.Context, isFull bool) (again bool) 
 	needed := report.NeededWithoutRoom(reports, hex(self), isFull)
 	if isFull && slices.Contains(needed, hex(self)) && !slices.Contains(alarmed, self) {
 		if _, err := n.Propose(ctx, diskalarm.Request(pb.AlarmRequest_ACTIVATE, self)); err == nil {
-			l.self.cfg.Logger.Error("the disk is nearly full, and the quorum needs it: only deletions are accepted " +
-				"(alarm NOSPACE). Free space; the alarm then clears by itself")
+			l.self.cfg.Logger.Error("the disk is nearly full, and the quorum needs this member: " +
+				"only deletions are accepted (alarm NOSPACE). Free space; the alarm then clears by itself")
 		}
 	}
 	for _, id := range alarmed {

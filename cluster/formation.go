@@ -82,8 +82,9 @@ var errNoneMissing = errors.New("this member is not waiting for others to form a
 
 // errTooFewFounders means that at most half of the founders are here. The others may have formed
 // the cluster already, and may not answer for another reason, such as a certificate.
-var errTooFewFounders = errors.New("too few members were found: more than half of the expected ones are needed, or two clusters could start. " +
-	"To run this member alone, start it without the others in --initial-cluster, or without --bootstrap-expect")
+var errTooFewFounders = errors.New("too few members were found: more than half of the expected members are needed, " +
+	"or two clusters could start. To run this member alone, start it without the others in --initial-cluster, " +
+	"or without --bootstrap-expect")
 
 // formEarly lets this member form the cluster without the missing founders, at its next attempt.
 func (f *formation) formEarly() error {

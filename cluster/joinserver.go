@@ -171,7 +171,8 @@ func (j *joinServer) removeUnfinishedReplacements(ctx context.Context, n *raftfs
 		if _, err := n.Propose(ctx, &txn.MemberRemove{ID: m.ID}); err != nil {
 			return nil, err
 		}
-		j.self.log.Info("a replacement member left before it had taken over; the next one takes its place", "member",
+		j.self.log.Info("a replacement member left before it had taken over; the next new member takes its place",
+			"member",
 			fmt.Sprintf("%x", m.ID), "replaces", fmt.Sprintf("%x", m.Replaces))
 	}
 	return n.Membership(), nil
@@ -220,8 +221,8 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 			reply.Name = fmt.Sprintf("%s-%04x", req.Name, uint16(req.ID))
 		case req.StockName && !j.sameBoard(m.ID, req.Board):
 			reply.Name = fmt.Sprintf("%s-%04x", req.Name, uint16(req.ID))
-			j.self.log.Info("a new member has the same default name as an offline member, and joins as an additional "+
-				"one. To replace the offline member, start the new one with --name",
+			j.self.log.Info("a new member has the same default name as an offline member, "+
+				"and joins as an additional one. To replace the offline member, start the new member with --name",
 				"member", fmt.Sprintf("%x", req.ID), "name", reply.Name, "off", fmt.Sprintf("%x", m.ID))
 		default:
 			newMember.Replaces = m.ID

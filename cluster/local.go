@@ -35,7 +35,8 @@ var (
 	// own. When it starts again, it waits for an operator.
 	ErrSuperseded = errors.New("another cluster has replaced this member's cluster")
 	// ErrCopy means that another process runs with a copy of this data directory.
-	ErrCopy = errors.New("another limpet runs with a copy of this data directory; stop it, or start here with an empty one")
+	ErrCopy = errors.New("another limpet runs with a copy of this data directory; stop that limpet, " +
+		"or start this member with an empty data directory")
 )
 
 // Founder is one of the members that form a new cluster together, as --initial-cluster or the DNS

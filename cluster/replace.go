@@ -31,7 +31,7 @@ func (l *Local) AwaitLeaderOfOthers(ctx context.Context, why string) (cluster ui
 				return d.Cluster, nil
 			}
 		}
-		l.self.setWaiting("for the other members to have a leader, so that this one can join them as an empty " +
+		l.self.setWaiting("for the other members to have a leader, so that this member can join them as an empty " +
 			"member (if they cannot have a quorum, run limpet recover on one of them): " + why)
 		if !wait.Sleep(ctx.Done(), retryPause) {
 			return 0, ctx.Err()

@@ -141,7 +141,7 @@ func (r *tokenRotation) dropUnused(n *raftfsm.Node, rotation txn.Rotation) error
 func (r *tokenRotation) fetch(ctx context.Context, n *raftfsm.Node, fingerprint string) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	lastErr := errors.New("no member that answers has it")
+	lastErr := errors.New("no reachable member has that token")
 	for id, d := range r.peers.describeMembers(ctx, n.Membership()) {
 		if d.witness != nil || !slices.Contains(d.Tokens, fingerprint) {
 			continue

@@ -32,7 +32,8 @@ func (b *bootstrapper) joinSite(ctx context.Context) (*Start, error) {
 		b.self.saveNote(site.Note{})
 		b.self.Wake()
 	case b.self.wasOneOfMore():
-		text := fmt.Sprintf("for %s: its data directory is empty, but this machine has been in cluster %s with them",
+		text := fmt.Sprintf("for %s: this member's data directory is empty, "+
+			"but this machine has been in cluster %s with them",
 			strings.Join(note.Peers.Names(), " or "), note.Cluster)
 		b.self.setWaitingState(text+b.gossip.failureText(seen), true, false)
 	case slices.ContainsFunc(seen.empty, goesFirst):

@@ -103,7 +103,8 @@ func (w *witnessLinks) addWarnings(n *raftfsm.Node, r *Report) {
 			report.Warn(r, finding.WitnessWaits, fmt.Sprintf("witness %s is waiting %s", l.Witness.Name, text))
 			isJoining = true
 		} else if l.Newest().Is(link.DelaysVote) && r.Leader == "" && r.Waiting == "" {
-			r.Waiting = "for another node, which may have newer data. Without it, the witness votes in half a minute"
+			r.Waiting = "for another node, which may have newer data. If that node does not return, " +
+				"the witness votes in half a minute"
 		}
 	}
 	m := n.Membership().Witness()

@@ -253,7 +253,7 @@ func (b *Beacon) Find(ctx context.Context) ([]string, error) {
 			return nil, ErrClosed
 		case <-ctx.Done():
 			if !sent {
-				return nil, fmt.Errorf("beacon: no ask could be sent: %w", err)
+				return nil, fmt.Errorf("beacon: no query could be sent: %w", err)
 			}
 			return found, nil
 		}

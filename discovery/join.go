@@ -49,7 +49,7 @@ func (g *Gossip) exchangeWithNew(known []netip.AddrPort) {
 	unmet = unmet[:min(len(unmet), maxTargets)]
 	g.goUntilClose(func() {
 		if _, err := g.joinAll(g.ctx, unmet); err != nil {
-			g.log.Debug("gossip: not all peers were met", "error", err)
+			g.log.Debug("gossip: not all peers were reached", "error", err)
 		}
 	})
 }
@@ -148,7 +148,7 @@ func (g *Gossip) tryDead(last uint64) uint64 {
 	next := dead[i%len(dead)]
 	at := netip.MustParseAddrPort(g.AddressOf(next))
 	if _, err := g.joinAll(g.ctx, []netip.AddrPort{at}); err != nil {
-		g.log.Debug("gossip: a dead peer stays so", "member", fmt.Sprintf("%x", next.ID), "error", err)
+		g.log.Debug("gossip: a dead peer is still unreachable", "member", fmt.Sprintf("%x", next.ID), "error", err)
 	}
 	return next.ID
 }

@@ -47,7 +47,7 @@ var knownWarnings = []struct{ text, advice string }{
 	{"encryption is configured but remote state is not encrypted", othertoken.PlainGossip},
 	{"remote state is encrypted and encryption is not configured", othertoken.EncryptedGossip},
 	{"over TCP but UDP probes failed",
-		"gossip reaches this host over TCP only: let UDP packets to its gossip port pass"},
+		"gossip reaches this host over TCP only: allow UDP traffic to its gossip port"},
 }
 
 // Write implements io.Writer. It is called with one line at a time.

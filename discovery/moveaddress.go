@@ -58,7 +58,7 @@ func (g *Gossip) changeAddr(joining []netip.AddrPort) {
 	}
 	next, err := g.chooseAddr(joining)
 	if err != nil {
-		g.log.Debug("gossip: the address told stays", "error", err)
+		g.log.Debug("gossip: keeping the advertised address", "error", err)
 		return
 	}
 	g.mu.Lock()
@@ -94,7 +94,7 @@ func (g *Gossip) checkID() {
 		return
 	}
 	if moved {
-		g.log.Debug("gossip goes on under another name", "member", id)
+		g.log.Debug("gossip continues under another name", "member", id)
 		g.rejoin()
 	}
 }
@@ -130,7 +130,7 @@ func (g *Gossip) replaceList(to netip.AddrPort) (bool, error) {
 // rejoin exchanges states with all known peers after the name of this process has changed.
 func (g *Gossip) rejoin() {
 	if _, err := g.joinAll(g.ctx, g.peerAddresses(Alive, Suspect, Dead)); err != nil {
-		g.log.Debug("gossip: not all peers have heard of the new address", "error", err)
+		g.log.Debug("gossip: not all peers have received the new address", "error", err)
 	}
 	g.noteIf(g.table.markUnseenDead())
 	wait.Signal(g.checkNow)

@@ -25,7 +25,7 @@ func Manifest(value []byte) (string, error) {
 	}
 	m := manifest{object: object}
 	if d.incomplete {
-		m.comment("Fields that this limpet does not know are left out. A newer limpet may know them.")
+		m.comment("Fields that this limpet does not know are left out. A newer limpet may support them.")
 	}
 	m.cleanMetadata()
 	m.cleanSpec()
@@ -109,7 +109,7 @@ func (m *manifest) cleanSpec() {
 		remove(child(spec, "claimRef"), "uid", "resourceVersion")
 	case "v1 PersistentVolumeClaim":
 		if spec["volumeName"] != nil {
-			m.comment("The claim waits for its old volume. Remove spec.volumeName to get a new, empty one.")
+			m.comment("The claim waits for its old volume. Remove spec.volumeName to get a new, empty volume.")
 		}
 	case "batch/v1 Job":
 		if spec["manualSelector"] != true {

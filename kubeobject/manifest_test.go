@@ -36,7 +36,7 @@ spec:
 	"a Secret with an unknown field": {
 		value: storedAs("v1", "Secret", field(1, textField(1, "a")), textField(99, "new"),
 			field(2, message(textField(1, "99"), textField(2, "\xff")))),
-		want: `# Fields that this limpet does not know are left out. A newer limpet may know them.
+		want: `# Fields that this limpet does not know are left out. A newer limpet may support them.
 apiVersion: v1
 data:
   "99": /w==

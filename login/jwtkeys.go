@@ -32,7 +32,8 @@ func LoadJWTKeys(options string) (*JWTKeys, error) {
 	for _, pair := range strings.Split(options, ",") {
 		k, v, ok := strings.Cut(pair, "=")
 		if _, duplicate := opts[k]; !ok || duplicate || strings.Contains(v, "=") {
-			return nil, fmt.Errorf("%q is no option, or given twice; want sign-method=M,pub-key=FILE,priv-key=FILE,ttl=10m", pair)
+			return nil, fmt.Errorf("%q is an unknown option, or is given twice; "+
+				"want sign-method=M,pub-key=FILE,priv-key=FILE,ttl=10m", pair)
 		}
 		opts[k] = v
 	}
@@ -68,14 +69,14 @@ func (j *JWTKeys) loadKeys(public, private string) error {
 	}
 	if _, ok := j.method.(*jwt.SigningMethodHMAC); ok {
 		if priv == nil {
-			return errors.New("this sign-method has one key for both sides: give it as priv-key")
+			return errors.New("this sign-method uses one key to sign and to verify: give it as priv-key")
 		}
 		j.signKey, j.verifyKey = priv, priv
 		return nil
 	}
 	if pub != nil {
 		if j.verifyKey, err = parsePublicKey(j.method, pub); err != nil {
-			return fmt.Errorf("%s is no public key for this sign-method: %w", public, err)
+			return fmt.Errorf("%s is not a public key for this sign-method: %w", public, err)
 		}
 	}
 	if priv == nil {
@@ -83,7 +84,8 @@ func (j *JWTKeys) loadKeys(public, private string) error {
 	}
 	key, err := parsePrivateKey(j.method, priv)
 	if err != nil {
-		return fmt.Errorf("%s is no private key for this sign-method", private) // without err, which may contain the key
+		return fmt.Errorf("%s is not a private key for this sign-method",
+			private) // without err, which may contain the key
 	}
 	derived := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	if pub != nil && !derived.Equal(j.verifyKey) {
@@ -100,7 +102,7 @@ func readKey(file string) ([]byte, error) {
 	}
 	data, err := textfile.Read(file)
 	if err == nil && len(data) == 0 {
-		return nil, fmt.Errorf("%s is empty: with it as a key anybody could make tokens", file)
+		return nil, fmt.Errorf("%s is empty: with an empty key, anyone could forge tokens", file)
 	}
 	return data, err
 }

@@ -31,8 +31,8 @@ func (l *etcdLog) addV2Names(text []byte) {
 // only in its log and its files *.snap.
 func (l *etcdLog) v2Notes() ([]string, error) {
 	if l.dir == "" {
-		return []string{"v2 API keys are not in a snapshot, and are not imported; Kubernetes has none, but if " +
-			"other clients have some, " + v2Remedy}, nil
+		return []string{"v2 API keys are not in a snapshot, and are not imported; Kubernetes has none, " +
+			"but if other clients have v2 keys, " + v2Remedy}, nil
 	}
 	if files, _ := filepath.Glob(filepath.Join(l.dir, "..", "snap", "*.snap")); len(files) > 0 {
 		text, err := os.ReadFile(slices.Max(files))

@@ -33,7 +33,7 @@ func (g *greeter) answerGreeting(ctx context.Context, c *conn) error {
 		return err
 	}
 	if err == nil && c.callee != 0 && hello.ID != c.callee {
-		err = fmt.Errorf("peer: member %x calls over what was lent to member %x", hello.ID, c.callee)
+		err = fmt.Errorf("peer: member %x answered on a connection that is meant for member %x", hello.ID, c.callee)
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 		return err // a member has only checked whether the port is open, or has got an answer at another address
@@ -182,7 +182,7 @@ func (g *greeter) handshake(ctx context.Context, c *conn, host string, purpose P
 		ownCluster := g.cfg.Self().Cluster
 		isOtherCluster := ownCluster != 0 && answer.Cluster != 0 && answer.Cluster != ownCluster
 		if answer.Refusal.Code == OtherMember && isOtherCluster {
-			g.warn(noticeKey, "another cluster is where a member should be", "member", fmt.Sprintf("%x", to),
+			g.warn(noticeKey, "a member's address now belongs to another cluster", "member", fmt.Sprintf("%x", to),
 				"remote", remote, "there", answer.Name, "cluster", fmt.Sprintf("%x", answer.Cluster))
 		}
 		if answer.Refusal.Code != OtherMember && answer.Refusal.Code != NoMember {
@@ -193,7 +193,7 @@ func (g *greeter) handshake(ctx context.Context, c *conn, host string, purpose P
 		return nil, answer.Refusal
 	}
 	if r := g.checkAnswer(answer.Hello, purpose); r != nil {
-		g.warn(noticeKey, "a member is not wanted", "member", fmt.Sprintf("%x", answer.ID),
+		g.warn(noticeKey, "a member's answer was rejected", "member", fmt.Sprintf("%x", answer.ID),
 			"name", answer.Name, "remote", remote, "reason", r.Text)
 		return nil, r
 	}
@@ -241,7 +241,7 @@ var (
 	// ErrCertificate means that one side does not accept the other one's certificate. Members with a token get
 	// ErrOtherToken instead.
 	ErrCertificate = errors.New("peer: the two sides do not accept each other's certificates")
-	errPlain       = errors.New("peer: it speaks without TLS")
+	errPlain       = errors.New("peer: the other side does not use TLS")
 	// ErrEtcd means that the other side speaks HTTP, as members of etcd do.
 	ErrEtcd = errors.New("that is an etcd: import it (limpet import etcd --help), since limpet cannot join it; " +
 		"if it is another kind of server, correct the address")

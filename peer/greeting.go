@@ -154,7 +154,7 @@ func readJSON(r io.Reader, v any) error {
 		return err
 	}
 	if err := json.Unmarshal(data, v); err != nil {
-		return fmt.Errorf("peer: a greeting that cannot be read: %w", err)
+		return fmt.Errorf("peer: the greeting cannot be read: %w", err)
 	}
 	return nil
 }

@@ -141,7 +141,7 @@ func TestTokens(t *testing.T) {
 		{"", "", "", ""},
 		{oneToken, otherToken, "has another token", "has another token"},
 		{otherToken, oneToken, "has another token", "has another token"},
-		{"", oneToken, "it speaks TLS, and this member has no token", "speaks without TLS"},
+		{"", oneToken, "it speaks TLS, and this member has no token", "does not use TLS"},
 		{oneToken, "", "has another token, or none", "speaks TLS"},
 	} {
 		t.Run(fmt.Sprintf("%.2s at %.2s", c.caller, c.port), simulated(func(t *testing.T, w *network) {

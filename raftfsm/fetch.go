@@ -61,7 +61,7 @@ func newFetcher(n *Node) *fetcher {
 func (f *fetcher) run() {
 	for wait.For(f.node.ctx.Done(), f.writeHangs) {
 		if err := f.fetchUntilCaughtUp(); errors.Is(err, errNoRoom) {
-			f.node.log.Warn("too many changes wait for the disk of this member; so do its clients from now on")
+			f.node.log.Warn("too many changes wait for the disk of this member; its clients must now wait, too")
 		}
 		f.forgetLeader()
 	}
@@ -79,7 +79,8 @@ func (f *fetcher) fetchUntilCaughtUp() error {
 	for source := f.nextSource(0); source != 0 && isNeeded(); {
 		answer, err := f.ask(source)
 		if err != nil {
-			n.log.Debug("a member gives no committed entries", "member", string(serverID(source)), "error", err)
+			n.log.Debug("could not fetch committed entries from a member",
+				"member", string(serverID(source)), "error", err)
 		}
 		if source == f.node.role.told.Load().Leader && answer.Leader != source {
 			f.forgetLeader()

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrRepairAtStart means that the member must be stopped and started again. Its next start repairs the raft log.
-var ErrRepairAtStart = errors.New("the member starts again to repair its raft log")
+var ErrRepairAtStart = errors.New("the member restarts to repair its raft log")
 
 // CheckLog does what the function CheckLog does, for this member's log. It returns nil if the log is whole. Otherwise
 // it counts and repairs the damage; if that needs a new start, it calls OnBroken with ErrRepairAtStart.

@@ -90,7 +90,7 @@ func (l *lostEntries) awaitRestored() {
 			barrier = index
 		}
 	}
-	n.snaps.NoteLogRepaired("the leader has sent what was lost")
+	n.snaps.NoteLogRepaired("the leader has sent the lost entries")
 }
 
 // commitBarrier has the leader commit an empty entry, and returns an index that is not below it. The leader's commit

@@ -125,7 +125,7 @@ func (n *Node) openAll() error {
 	n.lost.load()
 	n.history.load(snaps.Newest())
 	if !n.lost.areMissing() && !n.logs.Unsynced() {
-		n.snaps.NoteLogRepaired("the start has replaced the file, or has found it whole; nothing is missing")
+		n.snaps.NoteLogRepaired("the file was replaced at startup, or was found intact; nothing is missing")
 	}
 	n.logs.OnDamage = n.onLogDamage // before the transport's goroutine reads the log
 	n.transport = transport.New(n.cfg.Transport, transport.Config{

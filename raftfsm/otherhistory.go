@@ -23,8 +23,8 @@ const (
 	maxStepsToCommand = 8
 )
 
-var errReplaced = errors.New("the leader does not have entries that this member has stored or applied: another " +
-	"member has lost data without noticing, for example because it runs on an older copy of its card")
+var errReplaced = errors.New("the leader does not have entries that this member has stored or applied: " +
+	"another member has lost data without noticing, for example because it runs on an older copy of its disk")
 
 // historyCheck notices a leader whose log contradicts what is committed here. Raft rules that out, unless another
 // member has returned with an older copy of its data.
@@ -170,7 +170,7 @@ func (h *historyCheck) noteReplaced() {
 	if h.replaced.Swap(true) {
 		return
 	}
-	n.log.Error("this member's data differs from the cluster's; it is set aside, and the member gets the leader's",
+	n.log.Error("this member's data differs from the cluster's; it is set aside, and the member gets the leader's data",
 		"reason", errReplaced, "applied", n.cfg.Store.Applied())
 	if err := n.snaps.MarkOtherHistory(); err != nil {
 		n.cfg.OnBroken(errors.Join(errReplaced, err))

@@ -87,7 +87,7 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 	case opening != nil && time.Since(*opening) > maxImageDelay && len(n.role.otherVoters()) > 1: // a third has it
 		return time.Since(*opening), "this member cannot send its database"
 	case !e.quorumCanFollow(0, isAsked):
-		return max(time.Since(began), 1), "too few members can take entries from this one"
+		return max(time.Since(began), 1), "too few members can receive entries from this member"
 	}
 	return 0, ""
 }
@@ -168,6 +168,6 @@ func (e *elector) resign(term uint64, to raft.ServerID, why string) {
 	n.proposer.leaveOwnLog()
 	n.log.Warn(why+"; handing leadership over", "to", string(to))
 	if err := n.transport.AskToCampaign(to); err != nil {
-		n.log.Warn("leadership could not be handed over; the others will notice", "error", err)
+		n.log.Warn("leadership could not be handed over; the other members will elect a new leader", "error", err)
 	}
 }

@@ -19,7 +19,7 @@ const (
 func (n *Node) awaitWholeLog() {
 	why := "the raft log can be written"
 	if n.logs.Unsynced() {
-		n.log.Error("the raft log cannot be written: until it can, this member only serves serializable reads",
+		n.log.Error("the raft log cannot be written: until that is fixed, this member only serves serializable reads",
 			"error", n.logs.DiskErr())
 	}
 	for n.logs.Unsynced() && wait.Sleep(n.ctx.Done(), rewriteRetryPause) {

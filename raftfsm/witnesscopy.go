@@ -89,9 +89,10 @@ func (w *witnessCopier) run() {
 			w.setWaiting("")
 			continue
 		}
-		text := fmt.Sprintf("for a board with the newest data: %v. Start that board, and nothing is lost. If it is gone for good, see limpet recover --help", err)
+		text := fmt.Sprintf("for the node that has the newest data: %v. Start that node, and nothing is lost. "+
+			"If it is permanently lost, see limpet recover --help", err)
 		if errors.Is(err, errOtherLeader) {
-			text = fmt.Sprintf("for the other boards: %v. Check the network between them", err)
+			text = fmt.Sprintf("for the other nodes: %v. Check the network between them", err)
 		}
 		if text != n.WaitingFor() {
 			n.log.Warn("waiting: " + text)

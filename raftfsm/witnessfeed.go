@@ -30,7 +30,8 @@ const (
 var errWitnessRefused = errors.New("raftfsm: the witness has refused a request")
 
 // errOtherHistory means that the witness's base, which was committed, is not in the leader's log.
-var errOtherHistory = errors.New("it has entries that the boards never had, or have lost: start it with an empty data directory")
+var errOtherHistory = errors.New("it has entries that the nodes never had, or have lost: " +
+	"start it with an empty data directory")
 
 // witnessFeed sends the log to a witness during one term of this leader. It reads the log itself, so its batches do
 // not depend on raft's calls. It sends entries only while the boards do not commit them alone. DESIGN.md has the

@@ -164,7 +164,7 @@ func (s *Scrubber) askAll(ctx context.Context, q Question, away map[uint64]bool)
 		if r := <-replies; r.err == nil {
 			answers[r.from] = r.Answer
 		} else {
-			s.Logger.Debug("a member does not say what it has", "member", formatID(r.from), "error", r.err)
+			s.Logger.Debug("a member did not answer the data comparison", "member", formatID(r.from), "error", r.err)
 		}
 	}
 	return q.Through, compareAnswers(members, answers), nil
@@ -176,17 +176,19 @@ func (s *Scrubber) handleDifference(ctx context.Context, v result) (done bool, e
 	case len(v.wrong) > 0:
 		s.waitedRounds = 0
 		from := v.right[len(v.right)-1] // not this member, which leads and is the first
-		s.Logger.Error("a member has other data than most, or cannot read its own: it takes theirs, and keeps its old file",
+		s.Logger.Error("a member's data is unreadable or differs from the majority's: it fetches a good copy, "+
+			"and keeps its old file",
 			"member", formatID(v.wrong[0]), "from", formatID(from), "agree", len(v.right))
 		return false, s.Members.Rebuild(ctx, v.wrong[0], from)
 	case len(v.different) > 0 && len(v.absent) > 0 && s.waitedRounds < maxWaits:
 		s.waitedRounds++
-		s.Logger.Warn("members have different data, and no majority tells who is right: waiting for those that are away",
+		s.Logger.Warn("members have different data, and no majority agrees: waiting for the members that are offline",
 			"members", formatIDs(v.different), "away", formatIDs(v.absent))
 		return false, nil
 	case len(v.different) > 0:
-		s.Logger.Error("members have different data, and no majority tells who is right (alarm CORRUPT). Nothing was changed: "+
-			"keep the member that is right, remove the others, then: etcdctl alarm disarm", "members", formatIDs(v.different))
+		s.Logger.Error("members have different data, and no majority agrees (alarm CORRUPT). Nothing was changed: "+
+			"keep the member with the correct data, remove the others, then run: etcdctl alarm disarm",
+			"members", formatIDs(v.different))
 		err := s.Members.Alarm(ctx, v.different)
 		return err == nil, err
 	default:

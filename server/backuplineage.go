@@ -53,8 +53,8 @@ func (b *continuousBackup) reportLineage(o Backup, l archive.Lineage) {
 			restore += " --recovery-key-file FILE"
 		}
 		b.log.Raise(finding.DataOlder.Run(restore), fmt.Sprintf("the backup %s has changes that this member lacks. "+
-			"Its disk is an old image or a clone, or loses writes. That backup is kept, and new changes go to %s; "+
-			"limpet backup list shows whether there are newer ones", l.Left, l.Line))
+			"This member's disk is an old image or a clone, or loses writes. That backup is kept, "+
+			"and new changes go to %s; limpet backup list shows whether there are newer backups", l.Left, l.Line))
 	default:
 		b.log.Raise(finding.SecondWriter, fmt.Sprintf("another node with the same IDs has written to the backup %s, "+
 			"as happens with cloned disks. This cluster now has a backup of its own, %s", l.Left, l.Line))

@@ -166,8 +166,8 @@ func (c *comparison) runRebuilds(ctx context.Context) {
 		}
 		checkRoom := func() error { return c.disks.CheckRoom(c.store.Stats().FileBytes) }
 		if err := checkRoom(); err != nil {
-			c.log.Error("this member's data is unreadable or differs from the majority's, and a copy does not fit: "+
-				"make room", "error", err)
+			c.log.Error("this member's data is unreadable or differs from the majority's, "+
+				"and the disk is too full for a good copy: free some space", "error", err)
 		}
 		for checkRoom() != nil {
 			if !wait.Sleep(ctx.Done(), lookAgainPause) {

@@ -147,7 +147,7 @@ func testNoSpaceForARebuild(t *testing.T) {
 	c.rebuildFrom <- 1
 	cancel()
 	<-done
-	if !strings.Contains(logged.String(), "a copy does not fit") || m.node.Rebuilding() {
+	if !strings.Contains(logged.String(), "too full for a good copy") || m.node.Rebuilding() {
 		t.Errorf("log: got %q, want a message about missing space, and no rebuild", logged.String())
 	}
 }

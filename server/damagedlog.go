@@ -23,7 +23,7 @@ const askBoardsEvery = 500 * time.Millisecond
 // keys. If the member knows no other board, awaitBoardWithLog returns refusal.
 func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough func(term, index uint64) bool) error {
 	const stage = "waiting: for another node with the entries that this member's damaged raft log has lost. " +
-		"Start all others. If that elects no leader, limpet doctor names the node to salvage"
+		"Start all other nodes. If they elect no leader, limpet doctor names the node to salvage"
 	hasLog := func(d *cluster.Description) bool {
 		hasLeader := d.Leader != 0 && d.Leader != p.dir.Identity().Member()
 		return len(d.Members) > 0 && (hasLeader || isEnough(d.LastTerm, d.Index))

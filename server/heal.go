@@ -99,13 +99,13 @@ func (s *services) reportUnhealed(lost []*sqlstore.Damage, err error) {
 		s.env.damage.Found(d.Path, d)
 	}
 	if err != nil {
-		s.env.log.Error("the database could not be repaired; trying again. If it has no other copy, "+
-			"stop this member and run the command",
+		s.env.log.Error("the database could not be repaired; trying again. If there is no other copy, "+
+			"stop this member and run the command shown",
 			"command", offline.SalvageCommand(s.replica.dir.Path()), "error", err)
 		return
 	}
 	s.env.log.Error("no good copy of some values was found, so reads of them fail; trying again. "+
-		"To give them up, overwrite or delete their keys, and compact",
+		"To discard these values, overwrite or delete their keys, and compact",
 		"values", len(lost), "first-key", lost[0].Key, "revision", lost[0].ID.Rev())
 }
 
@@ -128,7 +128,7 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 					"To salvage the readable data, run: %s", file, offline.SalvageCommand(p.dir.Path()))
 			}
 			p.log.Warn("waiting for a good copy of the database from another member. "+
-				"If none will come back, stop this one and run the command",
+				"If all other members are permanently lost, stop this member and run the command shown",
 				"command", offline.SalvageCommand(p.dir.Path()), "file", file, "error", err)
 			pause = min(pause, max(maxStartPause, 100*time.Since(began)), maxRunningPause)
 			for left := pause; left > 0 && p.prospects(ctx, disks) == before; left -= lookAgainPause {

@@ -247,7 +247,7 @@ func (r *replica) handOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 	defer cancel()
 	if err := r.node.HandOver(ctx, 0); err != nil {
-		r.log.Warn("leadership could not be handed over; the others will notice", "error", err)
+		r.log.Warn("leadership could not be handed over; the other members will elect a new leader", "error", err)
 	}
 }
 

@@ -301,9 +301,9 @@ func testRestoreRefuses(t *testing.T) {
 		file, dir, cluster, want string
 		bump                     int64
 	}{
-		"truncated":                 {file: write(whole[:len(whole)-4096]), want: "its header speaks of"},
+		"truncated":                 {file: write(whole[:len(whole)-4096]), want: "its header states"},
 		"a page of zeros":           {file: write(damaged), want: "page 3"},
-		"empty":                     {file: write(nil), want: "0 bytes are no SQLite database"},
+		"empty":                     {file: write(nil), want: "only 0 bytes, too few for a SQLite database"},
 		"no file":                   {file: file + ".none", want: "no such file"},
 		"a WAL next to it":          {file: wal, want: "x.db-wal"},
 		"a member in the directory": {file: file, dir: before.cfg.DataDir, want: "there is a member in"},

@@ -121,7 +121,7 @@ func (s *Server) listen(context.Context) (err error) {
 	}
 	if err := s.cfg.GivenTokenErr; err != nil {
 		s.log.Raise(finding.DamagedToken, "the token given seems damaged; the one in the data directory is used. "+
-			"Put that one into the settings (limpet token show). To replace it instead, remove "+
+			"Put the stored token into the settings (limpet token show). To use the given token instead, remove "+
 			datadir.TokenFile(s.cfg.DataDir), "error", err)
 	}
 	if err := s.cfg.CheckWitness(); err != nil {
@@ -294,7 +294,7 @@ func (s *Server) serve(context.Context) error {
 	all.serveGRPC()
 	if !testing.Testing() { // the process of a test has many members
 		if err := memtune.ReleaseMemory(); err != nil {
-			s.log.Debug("memory of the start was not given back", "error", err)
+			s.log.Debug("memory that was used during startup could not be released", "error", err)
 		}
 	}
 	close(s.life.serving)

@@ -116,7 +116,7 @@ func (b *continuousBackup) addHealth(h *cluster.Health) {
 	own := slices.Concat(b.cfg.Backup.Include, kubeservers.K3sFiles)
 	missing := slices.DeleteFunc(slices.Clone(p.Include), func(path string) bool { return slices.Contains(own, path) })
 	if list := strings.Join(missing, ","); list != "" {
-		kind := finding.BackupLacksFiles.At(finding.Note).Advise("If that machine has such files, too, include them:")
+		kind := finding.BackupLacksFiles.At(finding.Note).Advise("If these files exist on that node, include them:")
 		kind = kind.Run(finding.EnableBackup(p.Place) + " --backup-include " + finding.Quote(list))
 		h.Findings = append(h.Findings, kind.New("The backup does not include "+list+" from "+finding.ThisMember+"."))
 	}

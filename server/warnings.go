@@ -127,7 +127,7 @@ func warnOfPair(c *settings.Start, log *finding.Log) {
 // cluster. It starts all the same, since its data directory has the members.
 func logInitialCluster(c *settings.Start, log *finding.Log) {
 	if err := c.CompareInitialCluster(); err != nil {
-		log.Info("the members are those that the data directory names; "+
-			"--initial-cluster, which differs, adds addresses at which to look for them", "difference", err)
+		log.Info("--initial-cluster differs from the member list in the data directory; "+
+			"it is only used as extra addresses for finding those members", "difference", err)
 	}
 }

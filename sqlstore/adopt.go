@@ -130,7 +130,8 @@ func (d *diskWriter) swapOpen(use func(*readerPool) (old *readerPool)) error {
 		err = d.reconnect(use)
 	}
 	if err != nil { // the connection is to the old file, so all writing must stop
-		const text = "%s was being replaced, and the store could not follow: close it and open it again: %w"
+		const text = "%s was being replaced, and the store could not switch to the new file: " +
+			"close the store and open it again: %w"
 		d.reopenErr = fmt.Errorf(text, path, err)
 		d.handleFailure(d.reopenErr)
 		return d.reopenErr
@@ -140,7 +141,8 @@ func (d *diskWriter) swapOpen(use func(*readerPool) (old *readerPool)) error {
 	// The old connection is to a file that no longer has a name. SQLite detects that
 	// (SQLITE_FCNTL_HAS_MOVED), and does not remove the WAL of the new database.
 	if err := errors.Join(old.close(), cleanUpSwap(path), d.updateSizes()); err != nil {
-		d.s.log.Warn("the database adopted is in use; files of the one before may be left beside it until the next start", "error", err)
+		d.s.log.Warn("the adopted database is in use; files of the previous database may remain until the next start",
+			"error", err)
 	}
 	return nil
 }

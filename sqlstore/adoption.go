@@ -53,7 +53,7 @@ func (a adoption) replace() error {
 	}
 	switch file, err := firstExisting(a.image, a.nextPath(), a.path); {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("neither an image nor %s: %w", a.path, err)
+		return fmt.Errorf("found neither a database snapshot nor %s: %w", a.path, err)
 	case err != nil, file == a.path: // the image has already become the database
 		return err
 	}

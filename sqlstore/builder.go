@@ -129,7 +129,7 @@ func (b *Builder) finish(rev, floor int64) error {
 		return fmt.Errorf("revision %d, floor %d, and the newest row is of %d", rev, floor, newest)
 	}
 	if rev > MaxRevision {
-		return fmt.Errorf("revision %d is beyond the largest to begin with, %d", rev, int64(MaxRevision))
+		return fmt.Errorf("revision %d is above the highest allowed start revision, %d", rev, int64(MaxRevision))
 	}
 	return b.finishAt(context.Background(), position{rev: rev, floor: floor, compacted: -1, hasOwner: true})
 }

@@ -79,12 +79,12 @@ func checkHeader(file string, tail int64) (err error) {
 	var h [100]byte
 	switch _, err := io.ReadFull(f, h[:]); {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return refusedError(file, fmt.Errorf("%d bytes are no SQLite database", info.Size()))
+		return refusedError(file, fmt.Errorf("it has only %d bytes, too few for a SQLite database", info.Size()))
 	case err != nil:
 		return err
 	}
 	if string(h[:16]) != "SQLite format 3\x00" {
-		return refusedError(file, errors.New("it does not begin as a SQLite database does"))
+		return refusedError(file, errors.New("it does not have a SQLite header"))
 	}
 	pageBytes := int64(binary.BigEndian.Uint16(h[16:]))
 	if pageBytes == 1 {
@@ -98,7 +98,7 @@ func checkHeader(file string, tail int64) (err error) {
 	}
 	n := int64(binary.BigEndian.Uint32(h[28:])) * pageBytes
 	if more := info.Size() - tail - n; more < 0 || more%pageBytes != 0 {
-		return refusedError(file, fmt.Errorf("it has %d bytes, and its header speaks of %d", info.Size()-tail, n))
+		return refusedError(file, fmt.Errorf("it has %d bytes, but its header states %d", info.Size()-tail, n))
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func checkPosition(c *conn) (position, error) {
 	case !at.hasOwner:
 		return at, errors.New("it was never written to by a member")
 	case at.compacted < -1, at.compacted > at.floor, at.floor > at.rev, at.rev < Initial, at.rev >= 2*MaxRevision:
-		return at, fmt.Errorf("it says of itself: %v, compacted %d", at, at.compacted)
+		return at, fmt.Errorf("its metadata is inconsistent: %v, compacted %d", at, at.compacted)
 	}
 	return at, nil
 }

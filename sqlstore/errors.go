@@ -14,7 +14,8 @@ var (
 	ErrImageRefused = errors.New("sqlstore: image refused")
 	// ErrAdoptAtStart means that the keys of an image do not fit into the memory beside those of the open store.
 	// Close the store, and call AdoptFile.
-	ErrAdoptAtStart = errors.New("sqlstore: the keys of the image do not fit into the memory beside the old ones")
+	ErrAdoptAtStart = errors.New("sqlstore: the keys of the database snapshot do not fit into memory together with " +
+		"the current keys")
 	// ErrClosed means that the store is closed, or that Interrupt has ended a wait.
 	ErrClosed = errors.New("sqlstore: store is closed")
 )

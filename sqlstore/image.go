@@ -10,7 +10,7 @@ import (
 )
 
 // ErrStalled means that the reader of an image has stopped reading.
-var ErrStalled = errors.New("sqlstore: the reader of the image has stalled")
+var ErrStalled = errors.New("sqlstore: the reader of the database snapshot has stalled")
 
 const (
 	// imagePagesAhead is how many pages are read ahead.

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrNotInJournal means that the journal no longer has all changes of records that were asked for.
-var ErrNotInJournal = errors.New("sqlstore: leases, users or keys of v2 have changed more than the journal holds")
+var ErrNotInJournal = errors.New("sqlstore: leases, users or v2 keys have more changes than the journal can hold")
 
 // grownBytes is after how many bytes of changes Journal.Grown has a value. It is half of the tail, so
 // that a reader that keeps up needs no SQLite.

@@ -81,7 +81,7 @@ func (j *Journal) RowsBackward(rev int64, fn func(*Update) error) (floor int64, 
 			})
 		}
 		if err == nil && len(piece) > 0 && piece[len(piece)-1].Row.ID >= below {
-			err = j.s.repairs.noteDamage(damagef("the rows below %d are not in their order", below))
+			err = j.s.repairs.noteDamage(damagef("the rows below %d are out of order", below))
 		}
 		if err == nil && j.s.readers.pool.Load() != file {
 			err = errReplaced // the other member may have compacted less

@@ -63,7 +63,7 @@ func (b *Builder) finishRepaired(ctx context.Context, at position, lost []*store
 	return readFile(b.tempPath(), func(c *conn, at position) error {
 		bad, err := checkAllButValues(ctx, c, at)
 		if err == nil && len(bad) != len(lost) {
-			return damagef("the disk has changed the new copy, too")
+			return damagef("the disk has corrupted the new copy, too")
 		}
 		return err
 	})

@@ -162,7 +162,8 @@ func TestAskSaysWhatIsRefused(t *testing.T) {
 	if err := os.WriteFile(file, []byte("no database at all"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := answerLines(t.Context(), Question{Path: file, Immutable: true, SQL: "SELECT 1"}); err == nil || !strings.Contains(err.Error(), "no SQLite database") {
+	if _, _, err := answerLines(t.Context(), Question{Path: file, Immutable: true, SQL: "SELECT 1"}); err == nil ||
+		!strings.Contains(err.Error(), "not a SQLite database") {
 		t.Errorf("a text: got %v", err)
 	}
 }

@@ -319,7 +319,7 @@ func (f *foundRow) read(standIn []byte) (Row, error) {
 	case hasHead && f.hasOwnValue:
 		row.Value = f.value
 	case err != nil:
-		return Row{}, fmt.Errorf("the disk has returned other bytes at the second reading: %w", err)
+		return Row{}, fmt.Errorf("the disk returned different bytes on the second read: %w", err)
 	}
 	return row.Row, nil
 }

@@ -225,14 +225,14 @@ func (r *Remains) walkRows(f *pages.File, useMap bool) (damage []error) {
 		walk.Orphans(func() { number, previous = number+1, 0 })
 	}
 	if rows.isShuffled {
-		damage = append(damage, damagef("the rows are not in their order"))
+		damage = append(damage, damagef("the rows are out of order"))
 	}
 	rows.sortAndFindGaps(end)
 	r.rows = rows
 	return damage
 }
 
-var errDamagedHead = errors.New("the head of the row is damaged, maybe in this key or revision")
+var errDamagedHead = errors.New("the row's header is damaged, so this key or revision may be wrong")
 
 // sortAndFindGaps sorts found, removes rows that were found twice, and sets gaps. end is the number of the end of the
 // table.

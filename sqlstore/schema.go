@@ -254,7 +254,7 @@ func (c *conn) hasKnownTables() bool {
 // a known schema, the header is damaged. So each later schema must change the text of a table.
 func (c *conn) headerError(err error) error {
 	if c.hasKnownTables() {
-		return damagef("its header does not fit its tables, and says: %w", err)
+		return damagef("its header does not match its tables; according to the header: %w", err)
 	}
 	return err
 }

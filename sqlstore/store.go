@@ -125,7 +125,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	distrustCaches(cfg.Path)
 	if err := cleanUpSwap(cfg.Path); err != nil {
-		return nil, fmt.Errorf("finish what a crash left of an adoption: %w", err)
+		return nil, fmt.Errorf("finish a database replacement that a crash interrupted: %w", err)
 	}
 	if err := removeIfExists(cfg.Path + buildingSuffix); err != nil { // of an interrupted SetChecksums
 		return nil, err
@@ -183,7 +183,7 @@ func (s *Store) Durable() uint64 { return s.durable.Load() }
 func (s *Store) load(c *conn, at position) (err error) {
 	if at.hasOwner && at.owner != s.cfg.Owner {
 		const text = "%s belongs to member %x, not to %x: " +
-			"a database goes with its member's raft log; restore the whole data directory"
+			"a database only works with the raft log of the same member; restore the whole data directory"
 		return fmt.Errorf(text, s.cfg.Path, at.owner, s.cfg.Owner)
 	}
 	index := newKeyIndex()

@@ -190,6 +190,6 @@ func checkRoomFor(what, path string, bytes int64) error {
 	if err != nil || space.Free >= need {
 		return nil // a full disk is reported when the file is written
 	}
-	return fmt.Errorf("the disk of %s has %s free, and %s needs %s: make room",
+	return fmt.Errorf("the disk of %s has %s free, and %s needs %s: free some space",
 		dir, fileutil.SizeText(space.Free), what, fileutil.SizeText(need))
 }

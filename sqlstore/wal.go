@@ -80,7 +80,8 @@ func explainUnreadable(path string, err error) error {
 			_ = f.Close()
 		}
 		if errors.Is(readErr, syscall.EIO) {
-			return fmt.Errorf("the disk cannot read %s; restart the machine, and replace the disk if this remains: %w", name, err)
+			return fmt.Errorf("the disk cannot read %s; restart the machine, "+
+				"and replace the disk if the error persists: %w", name, err)
 		}
 	}
 	return err

@@ -336,7 +336,8 @@ func (w *Writer) Bump(by int64) error {
 		return fmt.Errorf("sqlstore: bump revision %d: %d commits are still in memory", w.rev, n)
 	}
 	if by < 0 || by > MaxRevision-w.rev {
-		return fmt.Errorf("sqlstore: revision %d cannot be raised by %d: the largest to begin with is %d", w.rev, by, int64(MaxRevision))
+		return fmt.Errorf("sqlstore: revision %d cannot be raised by %d: the highest allowed start revision is %d",
+			w.rev, by, int64(MaxRevision))
 	}
 	w.rev += by
 	w.s.mem.tail.flushed = w.rev

@@ -29,7 +29,8 @@ func ParseToken(s string) (Token, error) {
 	case n < minTokenBits/4:
 		return Token{}, fmt.Errorf("the token is too short: it has %d hexadecimal digits (%d bits), want at least %d; make one with: limpet token generate", n, 4*n, minTokenBits/4)
 	case err != nil:
-		return Token{}, fmt.Errorf("the token has %d hexadecimal digits, want an even number: a digit is missing or too many; make one with: limpet token generate", n)
+		return Token{}, fmt.Errorf("the token has %d hexadecimal digits, want an even number: "+
+			"a digit is missing or extra; make a token with: limpet token generate", n)
 	}
 	return Token{secret}, nil
 }

@@ -84,7 +84,7 @@ func appendAs(b []byte, as *As) (kind byte, out []byte, err error) {
 
 var (
 	errNestedAs = errors.New("txn: a caller within a caller")
-	errAs       = errors.New("txn: a caller that cannot be read")
+	errAs       = errors.New("txn: the caller cannot be read")
 )
 
 // Decode is the inverse of Append. It keeps no reference to data.

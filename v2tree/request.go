@@ -71,11 +71,11 @@ func (r *Request) Adds() bool { return r.Op != Delete && r.Op != DeleteIf }
 func CheckPath(p string) error {
 	switch {
 	case !strings.HasPrefix(p, "/") || path.Clean(p) != p:
-		return errors.New("v2tree: the key is no clean absolute path")
+		return errors.New("v2tree: the key is not a clean absolute path")
 	case len(p) > MaxPath-maxName:
 		return errors.New("v2tree: the key is longer than 8 KiB: use a shorter one")
 	case strings.Count(p, "/") >= MaxDepth:
-		return errors.New("v2tree: the key has more than 128 names: use fewer directories")
+		return errors.New("v2tree: the key has more than 128 levels: use fewer directories")
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ const (
 	allFlags      = 15
 )
 
-var errRequest = errors.New("v2tree: a request that cannot be read")
+var errRequest = errors.New("v2tree: the request cannot be decoded")
 
 // AppendBinary implements encoding.BinaryAppender:
 //

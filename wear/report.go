@@ -210,8 +210,8 @@ const lazytimeAdvice = "The raft log is on ext4 without lazytime. So ext4 also w
 
 // advice has what to do about the writes below a prefix. The first match counts.
 var advice = []struct{ prefix, text string }{
-	{registry + "leases/kube-node-lease/", "These are the heartbeats of the nodes. A larger nodeLeaseDurationSeconds of the kubelets " +
-		"makes them rarer; raise node-monitor-grace-period with it."},
+	{registry + "leases/kube-node-lease/", "These are the heartbeats of the nodes. A larger nodeLeaseDurationSeconds " +
+		"of the kubelets makes them less frequent; also raise node-monitor-grace-period."},
 	{registry + "leases/", "Controllers renew these leases to stay leader. Raise their retry period and lease duration, " +
 		"or turn leader election off for a controller that can never run twice. " +
 		"For a single k3s server: `limpet k3s-config --single-server`."},

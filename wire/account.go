@@ -22,7 +22,7 @@ const (
 
 var (
 	errNoMemory = status.Error(codes.ResourceExhausted,
-		"limpet: this member has no memory for more calls; make fewer at a time, or give it more memory")
+		"limpet: this member has no memory for more calls; make fewer calls at a time, or give the member more memory")
 	errStalled = status.Error(codes.ResourceExhausted,
 		"limpet: the call made no progress while other clients waited for its memory; try again")
 )

@@ -128,8 +128,9 @@ func (s *store) noteLostTail(read state, seg segment) error {
 	if err := s.change(func(st *state) { *st = read }); err != nil {
 		return err
 	}
-	s.log.Warn("the witness drops the end of its log, and may have acknowledged it: it votes only for a node that "+
-		"is sure to have these entries", "file", s.path(seg.fileName()), "after-entry", seg.Last, "term", seg.Term)
+	s.log.Warn("the witness drops the last entries of its log, which it may have acknowledged: "+
+		"it votes only for a node that is sure to have these entries",
+		"file", s.path(seg.fileName()), "after-entry", seg.Last, "term", seg.Term)
 	return nil
 }
 
@@ -193,7 +194,7 @@ func (s *store) dropDamaged(commit uint64) error {
 	if !s.hasDamage() || s.damaged.Index > commit {
 		return nil
 	}
-	s.log.Warn("the witness drops entries that are committed, and that it cannot read", "up-to-entry", s.damaged.Index)
+	s.log.Warn("the witness drops committed entries that it cannot read", "up-to-entry", s.damaged.Index)
 	readable := s.readable()
 	return s.change(func(st *state) { *st = *readable })
 }

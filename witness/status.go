@@ -76,7 +76,7 @@ func (w *Witness) Status() Status {
 		s.Waiting = "to be accepted: " + refusal
 	case s.connectedBoards() > 0:
 	case len(connected) > 0 && own.Cluster != 0 && connected[0].Cluster != own.Cluster:
-		s.Waiting = fmt.Sprintf("for a node of cluster %x: %s belongs to cluster %x. To join that one, "+
+		s.Waiting = fmt.Sprintf("for a node of cluster %x: %s belongs to cluster %x. To join that cluster, "+
 			"start the witness with an empty data directory", own.Cluster, connected[0].Name, connected[0].Cluster)
 	case len(connected) == 0 || s.Waiting == "":
 		s.Waiting = strings.Join(append([]string{"for a node to answer"}, failures...), "; ")
@@ -143,7 +143,8 @@ func (w *Witness) serveMetrics(out http.ResponseWriter, _ *http.Request) {
 		{"overflowed", "gauge", "1 if entries were dropped that a node may need.", oneIf(s.Overflowed)},
 		{"disk_error", "gauge", "1 while the disk fails.", oneIf(s.DiskError != "")},
 		{"damage_found_total", "counter", "Times that this disk has corrupted or lost data.", int64(history.Found)},
-		{"damage_repaired_total", "counter", "How many of these are repaired.", int64(history.Repaired)},
+		{"damage_repaired_total", "counter", "How many cases of corrupted or lost data are repaired.",
+			int64(history.Repaired)},
 		{"sent_bytes_total", "counter", "Bytes sent to nodes.", s.SentBytes},
 		{"received_bytes_total", "counter", "Bytes received from nodes.", s.ReceivedBytes},
 	} {

@@ -228,7 +228,8 @@ func (q *request) editForm() (*page, error) {
 	return editPage(c), err
 }
 
-var errTooLarge = refuse(http.StatusRequestEntityTooLarge, "The console edits values up to %s. Use etcdctl put for larger ones.", sizeText(maxEditBytes))
+var errTooLarge = refuse(http.StatusRequestEntityTooLarge, "The console edits values up to %s. "+
+	"Use etcdctl put for larger values.", sizeText(maxEditBytes))
 
 func (q *request) save(form *change) (*page, error) {
 	c, err := q.newChange("edit")

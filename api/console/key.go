@@ -56,7 +56,7 @@ func (q *request) keyView(route string) (v *keyView, err error) {
 	}
 	if newest.Tombstone() && newest.ID.Rev() <= q.cfg.Store.Floor() {
 		return nil, refuse(http.StatusGone, "This key was deleted, and a compaction has removed its values. "+
-			"With a continuous backup, limpet revert brings it back.")
+			"If you have a continuous backup, limpet revert can restore the key.")
 	}
 	v.Newest = rowOf(newest, 0)
 	v.Folders, v.Rest = crumbsOf(v.Key)

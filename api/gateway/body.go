@@ -82,7 +82,7 @@ func (m *jsonMarshaler) NewDecoder(r io.Reader) runtime.Decoder {
 	})
 }
 
-var errTrailingData = errors.New("the request goes on after what it asks")
+var errTrailingData = errors.New("the request has extra data after its JSON value")
 
 // limitedReader reads up to max bytes of each message.
 type limitedReader struct {

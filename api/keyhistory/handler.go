@@ -120,9 +120,10 @@ func (q *query) history() (key, rangeEnd []byte, ask sqlstore.ChangesOptions, lo
 	}
 	switch {
 	case len(key) == 0:
-		q.fail("key is empty; name one, or with range_end the first of a range, percent-encoded")
+		q.fail("key is empty; give a percent-encoded key (with range_end, the first key of the range)")
 	case ask.Limit > MaxChanges:
-		q.fail(fmt.Sprintf("limit is %d, want at most %d; ask for the rest with after", ask.Limit, MaxChanges))
+		q.fail(fmt.Sprintf("limit is %d, want at most %d; use the after parameter to get the rest",
+			ask.Limit, MaxChanges))
 	case ask.From > maxRevision:
 		q.fail(fmt.Sprintf("from is %d, want at most %d", ask.From, maxRevision))
 	}
@@ -136,7 +137,8 @@ const maxRevision int64 = 1<<41 - 1
 func refuse(w http.ResponseWriter, err error) {
 	switch {
 	case errors.Is(err, auth.ErrDenied):
-		http.Error(w, "limpet: permission denied: their history is only for users who may read all of these keys", http.StatusForbidden)
+		http.Error(w, "limpet: permission denied: to see the history, the user needs read access to all of these keys",
+			http.StatusForbidden)
 	case errors.Is(err, auth.ErrUserEmpty):
 		http.Error(w, noUserMessage, http.StatusUnauthorized)
 	default:
@@ -195,7 +197,7 @@ func (h *Handler) revision(w http.ResponseWriter, r *http.Request) {
 	local := q.flag("local")
 	switch {
 	case at >= 0 && rev >= 0:
-		q.fail("at and revision exclude each other")
+		q.fail("use either at or revision, not both")
 	case rev > maxRevision:
 		q.fail(fmt.Sprintf("revision is %d, want at most %d", rev, maxRevision))
 	}

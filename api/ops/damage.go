@@ -14,6 +14,6 @@ func (m *Metrics) WatchDamage(h *damage.History) {
 	m.addGauge("limpet_damage_unrepaired", "Damage that is not repaired yet.",
 		func() float64 { return float64(len(h.Summary().Unrepaired)) })
 	m.addGauge("limpet_scrub_last_success_timestamp_seconds",
-		"When the scrub last found all files whole; 0 if it has not since the start.",
+		"When the scrub last found all files intact; 0 if that has not happened since the start.",
 		func() float64 { return float64(max(h.Summary().LastScrub.Unix(), 0)) })
 }

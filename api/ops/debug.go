@@ -44,11 +44,13 @@ func restrictDebug(root func(*http.Request) bool, pages http.Handler) http.Handl
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case isFromOtherPage(r):
-			http.Error(w, "limpet: "+debugPath+" is not for other pages: open it in a window of its own", http.StatusForbidden)
+			http.Error(w, "limpet: "+debugPath+" refuses requests from other web pages: "+
+				"type its address in the browser", http.StatusForbidden)
 		case isLocalRequest(r), root != nil && root(r):
 			pages.ServeHTTP(w, r)
 		default:
-			http.Error(w, "limpet: "+debugPath+" shows the process from within, to root and to this machine: ask there, with localhost or 127.0.0.1 in the URL", http.StatusForbidden)
+			http.Error(w, "limpet: "+debugPath+" is only for the user root and for local clients: "+
+				"connect from the member's machine, with localhost or 127.0.0.1 in the URL", http.StatusForbidden)
 		}
 	})
 }

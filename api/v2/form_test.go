@@ -99,7 +99,7 @@ func TestParseRefuses(t *testing.T) {
 		"PUT /v2/keys/a a;b":                        `210 invalid semicolon separator in query`,
 		"PUT /v2/keys/a?prevIndex=x&recursive=x":    `203 invalid value for "prevIndex"`, // as in etcd, prevIndex is checked first
 		"PUT /v2/keys/" + strings.Repeat("a", 9000): `210 the key is longer than 8 KiB: use a shorter one`,
-		"GET /v2/keys" + strings.Repeat("/a", 128):  `210 the key has more than 128 names: use fewer directories`,
+		"GET /v2/keys" + strings.Repeat("/a", 128):  `210 the key has more than 128 levels: use fewer directories`,
 	} {
 		a, err := parse(request(text), testTime)
 		if err == nil {

@@ -77,7 +77,8 @@ func (h *Handler) WithFallback(other http.Handler) http.Handler {
 		case h.awaitServing(r):
 			h.mux.ServeHTTP(w, r)
 		default:
-			writeMessage(w, http.StatusServiceUnavailable, "this member does not serve clients yet: ask again, or another one")
+			writeMessage(w, http.StatusServiceUnavailable, "this member does not serve clients yet: try again, "+
+				"or use another member")
 		}
 	})
 }

@@ -102,7 +102,7 @@ func TestFAT(t *testing.T) {
 
 	sh(t, "limpet snapshot save --dir /mnt/usb/snapshots; limpet snapshot save /mnt/usb/saved.db")
 	sh(t, "limpet export --format etcd-snapshot /mnt/usb/etcd.db; limpet export --out /mnt/usb/keys.jsonl")
-	refused(t, "limpet snapshot save /mnt/usb/at-14:02.db", "FAT takes no name")
+	refused(t, "limpet snapshot save /mnt/usb/at-14:02.db", "FAT forbids")
 	sh(t, "limpet snapshot save /mnt/usb/snapshots/last.db")
 	rev := writeUntil(t, len(segments(t))+1)
 	pullStick(t)

@@ -24,7 +24,7 @@ const (
 )
 
 var (
-	errOutdated = errors.New("it is an earlier or a changed version of what its copy has")
+	errOutdated = errors.New("it is older than its copy, or was modified")
 	errMissing  = errors.New("it is missing")
 )
 
@@ -214,7 +214,7 @@ func (f CopiedFile) Mend(h *History) error {
 			return err
 		}
 	}
-	h.Repaired(f.Path, "written again from a good copy")
+	h.Repaired(f.Path, "restored from a good copy")
 	return nil
 }
 

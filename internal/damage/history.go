@@ -94,7 +94,7 @@ func (h *History) Found(file string, what error) {
 		return true
 	})
 	if isNew {
-		h.log.Error("the disk has changed or lost data: replace this card or disk", "file", file, "error", what)
+		h.log.Error("the disk has corrupted or lost data: replace this card or disk", "file", file, "error", what)
 	}
 }
 

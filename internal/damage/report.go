@@ -36,12 +36,12 @@ func (s Summary) Report() *Report {
 
 // Text returns the report about the machine with this name, and what to do, for people.
 func (r Report) Text(name string) string {
-	const check = "run limpet check there"
+	const check = "run limpet check on that node"
 	files := strings.Join(r.Files, ", ")
 	if r.Found == 0 {
 		return fmt.Sprintf("%s has damage from its earlier disk in %s: %s", name, files, check)
 	}
-	const text = "the disk of %s has changed or lost data (%d found, %d repaired, the last on %s): replace this card"
+	const text = "the disk of %s has corrupted or lost data (%d found, %d repaired, the last on %s): replace this card"
 	warning := fmt.Sprintf(text, name, r.Found, r.Repaired, r.LastFound.Format(time.DateOnly))
 	if files == "" {
 		return warning

@@ -75,11 +75,11 @@ func (s *Scrub) Run(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			h.log.Warn("the scrub did not find all files whole; it reads them again tomorrow", "error", err)
+			h.log.Warn("the scrub could not verify all files; it reads them again tomorrow", "error", err)
 			next = s.after(scrubRetry)
 			continue
 		}
-		h.log.Info("the scrub has read all files from the disk, and found them whole", "took", time.Since(began))
+		h.log.Info("the scrub has read all files from the disk, and found them intact", "took", time.Since(began))
 		h.mu.Lock()
 		h.summary.LastScrub = time.Now().UTC()
 		h.mu.Unlock()
@@ -109,7 +109,7 @@ func (s *Scrub) pass(ctx context.Context) error {
 			errs = append(errs, err)
 			continue
 		}
-		h.resolve("the file is whole again", func(f Finding) bool {
+		h.resolve("the file is intact again", func(f Finding) bool {
 			return slices.Contains(p.Files, f.File) && slices.Contains(earlier, f)
 		})
 	}

@@ -127,7 +127,7 @@ func (h *History) DropIfDamaged(path string) error {
 		if err != nil {
 			return err
 		}
-		h.Repaired(path, "the file is set aside; limpet can do without it")
+		h.Repaired(path, "the file is set aside; limpet does not need it")
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ var (
 	NoAnswer           = declare("no-answer", Members, Critical)
 	NoRights           = declare("no-rights", Members, Warning).Advise("Use sudo.").Run("sudo limpet doctor")
 	NeedsLogin         = NoRights.under(Clients)
-	SettingsInvalid    = declare("settings-invalid", Members, Critical).Advise("Correct the file. This checks it:")
+	SettingsInvalid    = declare("settings-invalid", Members, Critical).Advise("Correct the file. To check it, run:")
 	DataDirLocked      = declare("data-dir-locked", Disk, Critical).Advise("Wait until that command has finished.")
 	DiskNotMounted     = declare("disk-not-mounted", Disk, Critical).Advise("Mount it before the member starts.")
 	DataDamaged        = declare("data-damaged", Disk, Critical).Advise("This lists the damage, and says what to do:")
@@ -45,8 +45,9 @@ var (
 	MemberRemoved = declare("member-removed", Members, Critical).
 			Advise("To use this node again, follow limpet help operations/remove-a-board.")
 	DataDirReadOnly = declare("data-dir-read-only", Disk, Critical).
-			Advise("The kernel does that after disk errors. If its log shows any, replace the disk.").
-			Run("dmesg | tail")
+			Advise("The kernel makes a file system read-only after disk errors. If the kernel log shows such errors, " +
+			"replace the disk.").
+		Run("dmesg | tail")
 	DataDirFull = declare("data-dir-full", Disk, Critical).
 			Advise("Free some space, but do not delete anything in the data directory.")
 	PortTaken = declare("port-taken", Members, Critical).
@@ -72,7 +73,8 @@ var (
 	K3sDown = declare("k3s-down", Clients, Warning).
 		Advise("A start can take minutes. If this lasts, read the log of k3s, and restart it:")
 	K3sWastesWrites = declare("k3s-wastes-writes", Clients, Note).
-			Advise("If it will never have a second server, turn them off and restart k3s; see limpet help k3s.")
+			Advise("If k3s will never have a second server, turn leader elections off and restart k3s; " +
+			"see limpet help k3s.")
 )
 
 // The findings about the quorum.
@@ -90,7 +92,7 @@ var (
 	WritesUnknown = declare("writes-unknown", Quorum, Warning).Unknown().
 			Advise("Run sudo limpet doctor on another node, too.")
 	WriteFails = declare("write-fails", Quorum, Critical).
-			Advise("Run limpet doctor on the other nodes, too. If they work, only this one is cut off: " +
+			Advise("Run limpet doctor on the other nodes, too. If they work, only this node is cut off: " +
 			"check its network and the MTU.")
 	VoteUnproven = declare("vote-unproven", Quorum, Warning).
 			Advise("Unless it is just catching up, run limpet doctor there, and check its network and the MTU.")
@@ -130,17 +132,17 @@ var (
 			Advise("To use it in production, shut down the real cluster, and then enable a backup:").
 			Run("limpet backup enable PLACE")
 	NotCatchingUp = declare("not-catching-up", Members, Warning).
-			Advise("Check both, or write less. This shows what is written:").Run("limpet wear")
+			Advise("Check its network link and its disk, or write less. This shows what is written:").Run("limpet wear")
 	TransferFails = declare("transfer-fails", Members, Warning).follows(DiskError, LowSpace).
 			Advise("Fix that error. The leader retries by itself.")
 	CatchingUp     = declare("catching-up", Members, Note).Advise("Wait until it has stored and verified the copy.")
 	VersionsDiffer = declare("versions-differ", Members, Note).
-			Advise("Upgrade the older ones, one at a time. Before each:").Run("limpet member can-stop")
+			Advise("Upgrade the older members, one at a time. Before each upgrade, run:").Run("limpet member can-stop")
 	MoreVoters = declare("more-voters", Members, Note).
 			Advise("If nodes of another site have joined, remove them, and give each site its own --cluster-name. " +
 			"If the cluster has grown, raise --bootstrap-expect.")
 	SettingsDiffer = declare("settings-differ", Members, Warning).
-			Advise("Give all of them the same value, and restart them one at a time.")
+			Advise("Give all members the same value, and restart them one at a time.")
 	ClockWrong = declare("clock-wrong", Members, Warning).Advise("Enable NTP on all nodes:").
 			Run("sudo timedatectl set-ntp true")
 		// After an outage of the line, a post about WebhookFails would only be noise.
@@ -161,7 +163,7 @@ var (
 	DiskStalled = declare("disk-stalled", Disk, Warning).follows(CardWorn).
 			Advise("If that happens often, replace the disk. Check the kernel log:").Run("sudo dmesg | tail")
 	SlowDisk = declare("slow-disk", Disk, Warning).with(LoggedByOwner).follows(CardWorn).
-			Advise("Find out what else writes to it. A card that has become slow may fail soon. Also check:").
+			Advise("Find out what else writes to that disk. A card that has become slow may fail soon. Also check:").
 			Run("limpet wear")
 	AlarmCorrupt = declare("alarm-corrupt", Disk, Critical).
 			Advise("Follow limpet help card-died/members-with-different-data. This names the members:").
@@ -175,7 +177,7 @@ var (
 			"This command removes all history now, after which only a backup can undo earlier changes:").
 		Run("limpet compact --force")
 	CardWear = declare("card-wear", Disk, Note).
-			Advise("This shows which keys cause it, and how to write less:").Run("limpet wear")
+			Advise("This shows which keys cause the writes, and how to write less:").Run("limpet wear")
 	NoLazytime = declare("no-lazytime", Disk, Note).
 			Advise("Add lazytime to the options of that mount in /etc/fstab.")
 	Btrfs = declare("btrfs", Disk, Note).
@@ -248,7 +250,8 @@ var (
 	BackupFlagsUnused = declare("backup-flags-unused", Backup, Note).
 				saying("The settings of " + ThisMember + " name a backup destination or key that was replaced.").
 				Advise("These settings have no effect. To update them, run this on that node:")
-	BackupLacksToken = declare("backup-lacks-token", Backup, Warning).Advise("Include k3s's files, encrypted:")
+	BackupLacksToken = declare("backup-lacks-token", Backup, Warning).Advise("Add the k3s token and certificates to " +
+		"an encrypted backup:")
 	BackupLacksFiles = declare("backup-lacks-files", Backup, Warning).follows(BackupStopped, BackupError).
 				Advise("Fix that, and try again:").Run("limpet backup send-files")
 	CannotRestore = declare("cannot-restore", Backup, Warning).with(LoggedByOwner).
@@ -262,7 +265,7 @@ var (
 	ElectionsOff = declare("elections-off", Clients, Warning).Run("limpet k3s setup")
 
 	KubernetesOpen = declare("kubernetes-open", Clients, Warning).
-			Advise("Require client certificates there; see limpet help security. For k3s, this does it:").
+			Advise("Require client certificates there; see limpet help security. For k3s, run:").
 			Run("limpet k3s setup")
 	ConsolePort = declare("console-port", Clients, Warning).
 			Advise("Change --ui-address, or free the port. Then restart the member.")
@@ -275,7 +278,7 @@ var (
 	DamagedToken  = declare("damaged-token", Security, Warning).with(LoggedByOwner)
 
 	CertificateExpires = declare("certificate-expires", Security, Warning).
-				Advise("Renew it, and replace the file. A member needs no restart for that.")
+				Advise("Renew it, and replace the file. You do not need to restart the member.")
 	CertificateUnusable = declare("certificate-unusable", Security, Warning).follows(ClockWrong).
 				Advise("Check the clock, and replace the file with a valid one. Until then, do not restart a member.")
 	PeersWithoutTLS = declare("peers-without-tls", Security, Warning).

@@ -33,8 +33,8 @@ const (
 )
 
 // ErrNoMemory means that a request is refused because of other clients.
-var ErrNoMemory = errors.New("limpet: other clients use all the memory that this member has for them; " +
-	"try again, or ask another member")
+var ErrNoMemory = errors.New("limpet: other clients use all the memory that this member has for clients; try again, " +
+	"or ask another member")
 
 // Limits says what the clients of a server may use.
 type Limits struct {

@@ -19,10 +19,10 @@ func (c *Cluster) Compare(other *Cluster) string {
 	case c.Revision == 0 || other.Revision == 0:
 		return ""
 	case c.ID == other.ID:
-		return fmt.Sprintf("One is a copy of the other. This member is at revision %d, and the other at %d.",
+		return fmt.Sprintf("One cluster is a copy of the other. This member is at revision %d, and the other at %d.",
 			c.Revision, other.Revision)
 	}
-	return fmt.Sprintf("Since they parted, cluster %s has had %s, and cluster %s has had %s.",
+	return fmt.Sprintf("Since they diverged, cluster %s has had %s, and cluster %s has had %s.",
 		c.ID, c.writesText(other), other.ID, other.writesText(c))
 }
 

@@ -24,11 +24,12 @@ func ReadAutoTLSSecret(dir string) (trust.Token, error) {
 		return trust.Token{}, err
 	}
 	if isForeign(dir, file) {
-		return trust.Token{}, fmt.Errorf("%s belongs to another user of this machine, who may have put it there: remove it, and the next start makes another", file)
+		return trust.Token{}, fmt.Errorf("%s belongs to another user of this machine, who may have put it there: "+
+			"remove it, and the next start creates a new one", file)
 	}
 	secrets, err := parseTokens(data)
 	if err != nil {
-		return trust.Token{}, fmt.Errorf("%s is damaged: remove it; the next start makes another, "+
+		return trust.Token{}, fmt.Errorf("%s is damaged: remove it; the next start creates a new one, "+
 			"and clients then need the new certificate", file)
 	}
 	return secrets.InUse(), nil

@@ -23,7 +23,8 @@ func InspectForRestore(path string) error {
 		return nil
 	case err == nil:
 		return fmt.Errorf("there is a member in %s already (%s): give an empty directory with --data-dir, or stop "+
-			"that member and move its files away. On an installed node, limpet restore without --data-dir does that",
+			"that member and move its files away. On an installed node, "+
+			"limpet restore without --data-dir does both for you",
 			path, id.MemberID)
 	case !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
 		return err

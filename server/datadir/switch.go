@@ -53,8 +53,8 @@ func (d *Dir) switchData(s dataSwitch) error {
 	hasOldFiles := isPresent(filepath.Join(s.staged, DatabaseFile))
 	if s.sharedLog != "" {
 		if !isPresent(besideLog(s.sharedLog, salvageNew)) && (hasOldFiles || !isPresent(s.sharedLog)) {
-			return fmt.Errorf("the new raft log for %s is missing: mount its disk. "+
-				"If that is lost, restore a backup or join the cluster with an empty data directory", s.sharedLog)
+			return fmt.Errorf("the new raft log for %s is missing: mount its disk. If the disk is lost, "+
+				"restore a backup or join the cluster with an empty data directory", s.sharedLog)
 		}
 		folders = append(folders, filepath.Dir(s.sharedLog))
 	}

@@ -154,7 +154,8 @@ func (t *Tokens) Given(token trust.Token, log *slog.Logger) *Tokens {
 		log.Warn("the token given was replaced by limpet token rotate; the one in the data directory is used", "given", fingerprint, "used", t.InUse().Fingerprint())
 		return t
 	}
-	log.Warn("the given token replaces the one in the data directory; the old one is kept", "given", fingerprint,
+	log.Warn("the given token replaces the one in the data directory; the old token is kept in a file",
+		"given", fingerprint,
 		"stored", t.InUse().Fingerprint(), "file", tokenFile+replacedSuffix)
 	return &Tokens{trusted: []trust.Token{token}, retired: t.retired, replaced: t}
 }

@@ -192,7 +192,7 @@ func (r *Report) assessSecurity() {
 		text := "The token is being replaced. The rotation is waiting for " + strings.Join(waits, ", ") + "."
 		r.add(finding.TokenRotation.New(text))
 	} else if r.Rotation != nil {
-		kind := finding.TokenRotation.Advise("When all clients have the new one:").Run("limpet token rotate --finish")
+		kind := finding.TokenRotation.Advise("When all clients have the new token:").Run("limpet token rotate --finish")
 		r.add(kind.New("The token is being replaced, and the old one is still trusted."))
 	}
 	others := slices.DeleteFunc(slices.Clone(r.Others), func(text string) bool {

@@ -41,7 +41,8 @@ func (r *Report) assessDamage(name string, d *DamageReport) {
 	switch {
 	case len(d.Files) > 0:
 		f.Text += " Not repaired yet: " + strings.Join(d.Files, ", ") + "."
-		f.Remedy, f.Command = strings.TrimSpace(f.Remedy+" If it is not repaired soon, run there:"), "limpet check"
+		f.Remedy, f.Command = strings.TrimSpace(f.Remedy+" If the damage is not repaired soon, "+
+			"run this on that node:"), "limpet check"
 	case time.Since(d.LastFound).Abs() > RecentDamage: // a wrong clock may have put it into the future
 		f.Level = finding.Note
 	}

@@ -19,7 +19,7 @@ import (
 const (
 	InviteCommand = "limpet witness invite --help"
 	// pairWarning is the line in Report.Warnings for two boards without a witness.
-	pairWarning = "a cluster of two stops if either is lost: add a board, or see " + InviteCommand
+	pairWarning = "a cluster of two stops if either is lost: add a node, or see " + InviteCommand
 )
 
 // AlarmReport is an alarm that a member has raised.
@@ -95,7 +95,7 @@ func (r *Report) addNoCluster() {
 	case strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort): // that text has the remedy
 		f.Remedy = ""
 	case r.CanFormEarly:
-		f.Remedy += " To start the cluster without the missing ones:"
+		f.Remedy += " To bootstrap the cluster without the missing members:"
 		f.Command = "limpet member found"
 	}
 	r.add(f)
@@ -113,7 +113,7 @@ func (r *Report) addNoLeader(voters int, lost []string) {
 	if needed := voters/2 + 1; voters > 0 && voters-len(lost) < needed {
 		f.Text += fmt.Sprintf(" It reaches %d of %d voters, and needs %d.", voters-len(lost), voters, needed)
 		f.Remedy = "Bring back " + strings.Join(lost, " or ") + ". If the others work, only " + r.Name +
-			" is cut off. Only if they are permanently lost:"
+			" is cut off. Only if the others are permanently lost, run:"
 		f.Command = "limpet recover --help"
 	}
 	f.Text += r.waitingText()
@@ -243,7 +243,7 @@ func (r *Report) assessMember(m *MemberReport) {
 		r.add(transferFinding(name, m.Transfer))
 	}
 	if m.HasLostWrites && m.Health == nil { // else it has a finding with the details
-		kind := finding.LostWrites.Advise("To see where they are, run this on that node:").Run("limpet status")
+		kind := finding.LostWrites.Advise("To see where these writes are, run this on that node:").Run("limpet status")
 		r.add(kind.About(name, "The cluster has lost acknowledged writes, which "+name+" still has."))
 	}
 }
@@ -360,18 +360,22 @@ func (r *Report) lossWarnings() (out []string) {
 	}
 	switch {
 	case voters == 2:
-		return []string{leader + " holds the only complete copy of the data, and the next loss stops the cluster: add a second board"}
+		return []string{leader + " holds the only complete copy of the data, and the next loss stops the cluster: " +
+			"add a second node"}
 	case len(away) == 0 && voters%2 == 0:
-		out = append(out, fmt.Sprintf("%d boards survive as many losses without a witness: limpet member remove %s", voters-1, r.Members[i].Name))
+		out = append(out, fmt.Sprintf("%d nodes tolerate just as many failures without a witness: "+
+			"limpet member remove %s", voters-1, r.Members[i].Name))
 	case len(away) > 0 && voters-len(away) == voters/2+1:
 		out = append(out, fmt.Sprintf("without %s, the next loss stops the cluster", strings.Join(away, " and ")))
 	}
 	switch log := r.Members[i].Witness; {
 	case log == nil || !log.Overflowed:
 	case voters == 3:
-		out = append(out, fmt.Sprintf("the disk of %s holds the only complete copy of the data: the witness has dropped entries that the other board lacks", leader))
+		out = append(out, fmt.Sprintf("the disk of %s holds the only complete copy of the data: "+
+			"the witness has dropped entries that the other node lacks", leader))
 	default:
-		out = append(out, "only the boards that are up to date hold a complete copy of the data: the witness has dropped entries that the others lack")
+		out = append(out, "only the nodes that are up to date hold a complete copy of the data: "+
+			"the witness has dropped entries that the others lack")
 	}
 	return out
 }

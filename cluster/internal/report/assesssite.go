@@ -28,8 +28,8 @@ func AddSite(r *Report, sight *site.Sight, flag string) {
 			text := fmt.Sprintf("Split brain: this site also has %s, which accepts writes. %s", there,
 				own.Compare(other))
 			f := finding.SplitBrain.Run(other.RejoinCommand() + flag).New(strings.TrimSpace(text))
-			f.Remedy = fmt.Sprintf("If you want both clusters, give each its own --cluster-name. To keep this one, "+
-				"run %s on %s. To keep that one, run this on each node of this cluster:",
+			f.Remedy = fmt.Sprintf("If you want both clusters, give each its own --cluster-name. To keep this "+
+				"cluster, run %s on %s. To keep the other cluster, run this on each node of this cluster:",
 				own.RejoinCommand(), other.Names())
 			r.add(f)
 		case own.HasLeader:
@@ -50,8 +50,9 @@ func (r *Report) addSuperseded(sight *site.Sight, flag string) {
 		r.Name, rival.ID, where, own.Compare(rival))
 	f := finding.Superseded.Run(rival.RejoinCommand()+flag).About(r.Name, strings.TrimSpace(text))
 	f.Remedy = fmt.Sprintf("If you want both clusters, give each its own --cluster-name. To keep only the data of "+
-		"%s, run %s on each node of that cluster; if they are gone, run limpet member keep%s here. "+
-		"To set the data aside and join:", r.Name, own.RejoinCommand(), flag)
+		"%s, run %s on each node of that cluster; if those nodes are permanently lost, "+
+		"run limpet member keep%s here. To set this member's data aside and join that cluster:",
+		r.Name, own.RejoinCommand(), flag)
 	r.add(f)
 }
 

@@ -69,8 +69,8 @@ func Warnings(v sqlstore.View) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("%d API servers use this store (%s), but leader elections are off on %s, so "+
-		"controllers may run twice; there, remove leader-elect=false and restart k3s, "+
-		"or run limpet k3s setup", len(running), strings.Join(running, ", "), where)}
+		"controllers may run twice; on those nodes, remove leader-elect=false and restart k3s, or run limpet k3s setup",
+		len(running), strings.Join(running, ", "), where)}
 }
 
 // rootOf returns the etcd-prefix of the API servers, with a slash at its end. It reads one key of each of the first

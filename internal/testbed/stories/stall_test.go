@@ -34,7 +34,7 @@ func (s *story) stallAlone() {
 	}
 	s.endAllFaults()
 	s.awaitVoters()
-	if strings.Contains(s.logs.String(), "the disk has changed or lost data") {
+	if strings.Contains(s.logs.String(), "the disk has corrupted or lost data") {
 		s.violation("a member has taken the stall for damage")
 	}
 }

@@ -120,7 +120,7 @@ func VerifySum(b []byte) error {
 	}
 	body, sum := b[:len(b)-sumBytes], binary.BigEndian.Uint32(b[len(b)-sumBytes:])
 	if got := crc32.Checksum(body, castagnoli); got != sum {
-		return fmt.Errorf("%w: checksum %08x, want %08x: it was damaged on the disk or on the way", ErrMalformed,
+		return fmt.Errorf("%w: checksum %08x, want %08x: it was damaged on the disk or in transit", ErrMalformed,
 			got, sum)
 	}
 	return nil

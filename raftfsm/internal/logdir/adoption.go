@@ -80,7 +80,7 @@ func AdoptFile(dir, path string, owner uint64) error {
 		return RemoveIncoming(dir) // the old database is complete, and the leader will send another image
 	}
 	if err != nil {
-		return fmt.Errorf("adopt the image from the leader: %w", err)
+		return fmt.Errorf("adopt the database snapshot from the leader: %w", err)
 	}
 	return nil
 }

@@ -99,6 +99,7 @@ func (d *Dir) WarnIfLogLost() {
 	}
 	d.cfg.Logger.Warn("the raft log is empty, although this member was in a cluster: a power cut has removed its "+
 		"content, which can happen with --unsafe-no-fsync, or somebody has removed the files. If the cluster has "+
-		"other members, they will send everything again. If not, the data is lost: start with an empty data directory",
+		"other members, they will send all data again. If it has none, the data is lost: "+
+		"start with an empty data directory",
 		"log", d.cfg.Dir)
 }

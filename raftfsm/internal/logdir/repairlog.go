@@ -24,7 +24,7 @@ var ErrVoteLost = errors.New("raft's term and vote are lost")
 
 // salvageAdvice ends the errors of a member that cannot repair its log.
 func (c Config) salvageAdvice() string {
-	return "to build a data directory from what is good, run " + cmp.Or(c.SalvageCommand, "limpet check --salvage")
+	return "to build a data directory from the readable data, run " + cmp.Or(c.SalvageCommand, "limpet check --salvage")
 }
 
 // trimmedText is logged when damaged entries are dropped that are not needed.
@@ -216,7 +216,7 @@ func (r *logRepair) truncate(lost raftlog.Position) error {
 	if r.manifestLost || r.adopting {
 		last = 0
 	}
-	r.cfg.Logger.Warn("dropping the raft log from its damage on; the leader will send these entries again",
+	r.cfg.Logger.Warn("dropping the raft log from the first damaged entry on; the leader will send these entries again",
 		"first", max(last+1, r.First), "last", r.Last, "maybe-more", r.OpenEnd)
 	if err := r.Repair(first, last, lost); err != nil {
 		return err

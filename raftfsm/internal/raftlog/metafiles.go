@@ -174,7 +174,7 @@ func readMetaFiles(dir string) (*metaFiles, error) {
 	if err := errors.Join(spareErr, mainErr); err != nil {
 		return nil, err
 	}
-	errOlder := errors.New("it has an older content than was written to it")
+	errOlder := errors.New("its content is older than what was last written")
 	if spare.problem == nil && !spare.hasSum {
 		spare.problem = errOlder
 	}

@@ -72,7 +72,9 @@ func (s *stableStore) writeTerm(term uint64) {
 			s.log.Info("the disk works: this member takes part in the cluster again", "term", term)
 			return
 		case tries == 1:
-			s.log.Error("the disk fails: this member takes no part in the cluster until its term can be written", "term", term, "error", err)
+			s.log.Error("the disk is failing: "+
+				"this member takes no part in the cluster until its raft term can be written",
+				"term", term, "error", err)
 		}
 		if !wait.Sleep(s.ctx.Done(), termRetryPause) {
 			// If it returned, raft would answer in a term that is forgotten at the next start.

@@ -267,7 +267,7 @@ func (s *Survey) Expect(index uint64, why string) {
 func (s *Survey) ExpectVote() {
 	if !s.files.exists() && !s.VoteLost {
 		s.VoteLost = true
-		s.addFinding(s.files.main.path, errors.New("it is missing, although this member has had it"), 0)
+		s.addFinding(s.files.main.path, errors.New("it is missing, although it existed before"), 0)
 	}
 }
 

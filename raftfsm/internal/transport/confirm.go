@@ -20,7 +20,7 @@ const (
 )
 
 // ErrDeposed: this member has ceased to lead.
-var ErrDeposed = errors.New("raftfsm: this member does not lead any more")
+var ErrDeposed = errors.New("raftfsm: this member is no longer the leader")
 
 // leaderConfirmer asks the other voters whether this member still leads. Concurrent checks share
 // the heartbeats: the answer to a heartbeat counts for every check that began before it was sent.

@@ -130,7 +130,7 @@ func (t *Transport) InstallSnapshot(
 		p.releaseLog()
 	}
 	if s.noteResult(err) && s.ctx.Err() == nil {
-		t.cfg.Logger.Warn("a member needs the whole database, and has not got it; trying again",
+		t.cfg.Logger.Warn("a member needs the whole database, and has not received it; trying again",
 			"member", string(id), "error", err)
 	}
 	return err

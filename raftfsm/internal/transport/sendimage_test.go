@@ -23,7 +23,8 @@ func (m *olderMember) InstallSnapshot(
 	data io.Reader,
 ) error {
 	if req.Size == 0 {
-		return errors.New("raftfsm: the image was damaged on the way: it has 0 bytes, want more than its checksum")
+		return errors.New("raftfsm: the database snapshot was corrupted in transit: " +
+			"it has 0 bytes, want more than its checksum")
 	}
 	all, err := io.ReadAll(data)
 	time.Sleep(time.Hour)

@@ -20,7 +20,7 @@ var (
 	errDiskStalled = errors.New("raftfsm: the disk of this member has stalled")
 	ErrNoAnswer    = errors.New("raftfsm: the member does not answer")
 	// ErrImageDamaged: a database that another member has sent is incomplete or was changed.
-	ErrImageDamaged   = errors.New("raftfsm: the image was damaged on the way")
+	ErrImageDamaged   = errors.New("raftfsm: the database snapshot was corrupted in transit")
 	errReceivingImage = errors.New("raftfsm: this member is receiving a database")
 	errNotStored      = errors.New("raftfsm: the member could not store the entries")
 	errNoPreVote      = errors.New("raftfsm: the transport does not support pre-votes")

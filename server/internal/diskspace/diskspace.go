@@ -41,7 +41,7 @@ func (m *Monitor) AdjustReserves(mayAllocate bool) {
 		released, err := reserveIn(dir).adjust(space.Free, space.Spare(), mayAllocate)
 		switch {
 		case err != nil:
-			m.log.Debug("the reserve of disk space stays as it is", "folder", dir, "error", err)
+			m.log.Debug("the disk space reserve could not be changed", "folder", dir, "error", err)
 		case released:
 			m.log.Warn("the disk is full: its reserve is now free for deletions and compaction",
 				"folder", dir, "free", space.Free, "reserve", reserveBytes)

@@ -190,7 +190,7 @@ func (c *checker) readDatabase(ctx context.Context) (*sqlstore.Remains, error) {
 	c.Members = len(c.found.Members)
 	if !db.HasChecksums() {
 		c.Notes = append(c.Notes, "the database has no checksums, so a corrupt key or value cannot be detected; "+
-			"it gets them when all members run this version")
+			"checksums are added when all members run this version")
 	}
 	return db, nil
 }

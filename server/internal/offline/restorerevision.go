@@ -156,8 +156,8 @@ func (c *revisionChooser) auto() error {
 		return nil
 	}
 	if startrev.UsesClock(c.now) {
-		c.notef("found no trace of an earlier restore; " +
-			"if there was one, only this machine's clock keeps the new revisions above its revisions")
+		c.notef("found no trace of an earlier restore; if there was one, " +
+			"only this machine's clock keeps the new revisions above those of that restore")
 		return nil
 	}
 	c.warnf("found no trace of an earlier restore, and the clock is wrong (%s); if there was one, revisions may go back",
@@ -197,9 +197,11 @@ func (c *revisionChooser) checkFixed(highest startrev.Trace) {
 	switch start := c.rev + c.bump; {
 	case highest.Revision > start:
 		c.warnf("the cluster begins at revision %d, but %d was reached before (%s); "+
-			"clients that have seen it miss changes until they are restarted", start, highest.Revision, highest.Where)
+			"clients that have seen that revision miss changes until they are restarted",
+			start, highest.Revision, highest.Where)
 	case c.bump > 0 && highest.Revision <= c.rev:
-		c.notef("found no trace of an earlier restore; if there was one, --bump-revision must be larger than it was then")
+		c.notef("found no trace of an earlier restore; if there was one, " +
+			"--bump-revision must be larger than in that restore")
 	}
 }
 

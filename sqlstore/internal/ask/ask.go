@@ -22,7 +22,7 @@ import (
 )
 
 // ErrReadOnly means that a question in SQL would do something other than read.
-var ErrReadOnly = errors.New("sqlstore: questions in SQL only read")
+var ErrReadOnly = errors.New("sqlstore: SQL queries are read-only")
 
 // File is the database that a question reads.
 type File struct {
@@ -66,7 +66,7 @@ func Run(ctx context.Context, f File, sql string, columns func([]string) error, 
 		err = asTempError(c.run(ctx, f, statement, columns, row))
 	}
 	if err != nil && authorizer.refusal != "" {
-		err = fmt.Errorf("%w; this one wants %s", ErrReadOnly, authorizer.refusal)
+		err = fmt.Errorf("%w; this query tries %s", ErrReadOnly, authorizer.refusal)
 	}
 	return errors.Join(err, c.close())
 }
@@ -126,7 +126,7 @@ func openForQuestion(ctx context.Context, f File) (c questionConn, err error) {
 			return c, err
 		}
 	}
-	return c, fmt.Errorf("%s is replaced again and again; ask again later", f.Path)
+	return c, fmt.Errorf("%s keeps being replaced; try again later", f.Path)
 }
 
 // checkMagic returns an error if the file is no SQLite database. SQLite's own error is less clear.
@@ -139,7 +139,7 @@ func checkMagic(path string) error {
 	_, err = io.ReadFull(f, head[:])
 	err = errors.Join(err, f.Close())
 	if err != nil || string(head[:]) != "SQLite format 3\x00" {
-		return fmt.Errorf("%s is no SQLite database", path)
+		return fmt.Errorf("%s is not a SQLite database", path)
 	}
 	return nil
 }
@@ -148,7 +148,8 @@ func checkMagic(path string) error {
 func checkFileOwner(path string, info os.FileInfo) error {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if uid := os.Geteuid(); ok && uid != 0 && uint32(uid) != st.Uid {
-		return fmt.Errorf("%s belongs to the user with the ID %d: ask as that one, or as root; files of another user beside it would keep the member from starting", path, st.Uid)
+		return fmt.Errorf("%s belongs to the user with the ID %d: run the query as that user or as root; "+
+			"another user would create files that keep the member from starting", path, st.Uid)
 	}
 	return nil
 }
@@ -228,13 +229,14 @@ func oneStatement(sql string) (string, error) {
 	sql = strings.TrimSpace(sql)
 	end := statementEnd(sql)
 	if end == 0 {
-		return "", errors.New("the question is empty; write it in quotes, as in limpet sql 'SELECT count(*) FROM revisions'")
+		return "", errors.New("the query is empty; write it in quotes, " +
+			"as in limpet sql 'SELECT count(*) FROM revisions'")
 	}
 	if rest := strings.TrimSpace(strings.TrimLeft(sql[end:], "; \t\r\n")); rest != "" && statementEnd(rest) > 0 && !onlyComment(rest) {
-		return "", fmt.Errorf("one question at a time: after the first semicolon comes %.40q", rest)
+		return "", fmt.Errorf("give only one statement: the first semicolon is followed by %.40q", rest)
 	}
 	if strings.ContainsRune(sql, 0) {
-		return "", errors.New("the question has a zero byte, at which SQLite would stop reading")
+		return "", errors.New("the query has a zero byte, at which SQLite would stop reading")
 	}
 	return sql[:end], nil
 }

@@ -21,7 +21,7 @@ func SetTempDir(ctx context.Context, dir string) error {
 	}
 	_, err = c.ExecContext(ctx, "PRAGMA temp_store_directory = '"+strings.ReplaceAll(dir, "'", "''")+"'")
 	if err != nil {
-		err = fmt.Errorf("%w: %s is not a writable folder", ErrNoTempSpace, dir)
+		err = fmt.Errorf("%w: %s is not a writable directory", ErrNoTempSpace, dir)
 	}
 	return errors.Join(err, c.close())
 }

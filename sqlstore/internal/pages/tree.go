@@ -91,7 +91,7 @@ func (w *Walk) subtree(number uint32, depth int) {
 		w.Visit(nil, err)
 		return
 	case p.isTable() != w.HasRowID, w.seen[number], depth > maxDepth, w.UseMap && w.mappedKind(number) == mappedFree:
-		w.Visit(nil, fmt.Errorf("page %d does not belong at its place", number))
+		w.Visit(nil, fmt.Errorf("page %d is in the wrong position", number))
 		return
 	}
 	w.seen[number] = true
