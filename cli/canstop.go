@@ -61,8 +61,8 @@ func testedReport(ctx context.Context, admin *server.Admin) (*cluster.Report, er
 func memberCanStopCommand() *cli.Command {
 	return &cli.Command{
 		Name: "can-stop", Usage: "check that the cluster stays available without this machine's member",
-		Description: canstop.Description + "\nA test write checks the other voters' disks. Run it as root.\n" +
-			"It also fails if a member's certificate has expired.",
+		Description: canstop.Description + "\nA test write checks the other voters' disks. Run the command as root.\n" +
+			"The command also fails if a member's certificate has expired.",
 		Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()},
 		Action: func(c *cli.Context) error {
 			dir, err := connect.DataDir(c)

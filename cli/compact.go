@@ -26,9 +26,9 @@ func compactCommand() *cli.Command {
 		Name:  "compact",
 		Usage: "remove all history, to free space in a database that has reached its quota",
 		Description: "Removes all old versions of all keys, shrinks the database on every member, and clears the\n" +
-			"NOSPACE alarm. Current keys stay, but limpet revert can no longer undo earlier changes\n" +
-			"without a backup. Run it on one member. The command has no time limit. If it is interrupted,\n" +
-			"run it again.\n\n" +
+			"NOSPACE alarm. Current keys are kept, but limpet revert can no longer undo earlier changes\n" +
+			"without a backup. Run the command on one member. The command has no time limit. If it is\n" +
+			"interrupted, run it again.\n\n" +
 			"    limpet compact",
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "force", Usage: "compact even if there is no NOSPACE alarm"}, printer.OutputFlag(),

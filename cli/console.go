@@ -28,8 +28,8 @@ func consoleCommand() *cli.Command {
 		Name:  "console",
 		Usage: "print how to open the console from a laptop or a phone",
 		Description: "The console shows the cluster's state and its keys in a browser. Run this command on a node,\n" +
-			"as root. If the member has --ui-address, it prints a one-time login link with full access.\n" +
-			"Otherwise it prints the ssh command for a tunnel.",
+			"as root. If the member has --ui-address, the command prints a one-time login link with full\n" +
+			"access. Otherwise it prints the ssh command for a tunnel.",
 		Flags:  []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()},
 		Action: runConsole,
 	}

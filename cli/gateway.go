@@ -57,7 +57,8 @@ func gatewayStartCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "listen-addr", Usage: "host:port to listen on for clients", Value: "127.0.0.1:23790"},
 			&cli.StringSliceFlag{Name: "endpoints", Usage: "client addresses of members, as host:port or URLs; comma-separated (default: " + gatewayEndpoint + ")"},
-			&cli.StringFlag{Name: "discovery-srv", Usage: "domain whose DNS records name the members; without such records, --endpoints are used"},
+			&cli.StringFlag{Name: "discovery-srv", Usage: "domain whose DNS records name the members; " +
+				"if it has no such records, --endpoints is used"},
 			&cli.StringFlag{Name: "discovery-srv-name", Usage: "suffix of the SRV record names: _etcd-client-ssl-NAME"},
 			&cli.BoolFlag{Name: "insecure-discovery",
 				Usage: "also use discovered members that have no TLS, or no certificate for the domain"},
@@ -178,7 +179,8 @@ func checkEndpoints(ctx context.Context, log *slog.Logger, listen string, endpoi
 			return fmt.Errorf("the endpoint %s is the gateway itself, which listens on %s: give the address of a member, or another --listen-addr", e, listen)
 		}
 		if open && slices.ContainsFunc(ips, isLoopbackIP) {
-			log.Warn("this member takes clients of other machines for local ones, and serves them its pages under /debug/; let the gateway listen on localhost, or run it on another machine", "endpoint", e.String())
+			log.Warn("this member treats remote clients of the gateway as local, and serves them its pages under "+
+				"/debug/; let the gateway listen on localhost, or run it on another machine", "endpoint", e.String())
 		}
 	}
 	return nil

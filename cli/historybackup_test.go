@@ -179,7 +179,7 @@ func TestBackupWithHole(t *testing.T) {
 	m.want("get a --rev 4", "2\n"+readsBackup)
 	m.want("get a --rev 6", readsBackup+"error: …does not have revision 6…revisions 1 to 5…revisions 9 to 9…")
 	m.want("history a", ",4 create,"+readsBackup+"limpet: "+hole+"\n")
-	m.want("undelete a", readsBackup+"error: …"+hole+"; give --rev 4 for the last value that it has")
+	m.want("undelete a", readsBackup+"error: …"+hole+"; give --rev 4 for the last value in the backup")
 
 	bases, _ := filepath.Glob(place + "/*/*/*_base_*")
 	for _, base := range bases {

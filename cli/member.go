@@ -32,8 +32,8 @@ func memberCommand() *cli.Command {
 		Name:  "member",
 		Usage: "show and change the members of the cluster",
 		Description: "New members usually add themselves: start them with the token and --join. A member that is\n" +
-			"switched off remains a member. Only remove and leave take a member out of the cluster. You\n" +
-			"need neither to replace a node: see limpet help board-died.",
+			"switched off remains a member. Only remove and leave take a member out of the cluster. To\n" +
+			"replace a node, you do not need these commands: see limpet help board-died.",
 		Subcommands: []*cli.Command{
 			memberSubcommand("list", "", "show the members", memberList, printer.OutputFlag()),
 			memberSubcommand("add", "NAME", "add a member that you then start with etcd's flags", memberAdd,
@@ -222,8 +222,8 @@ func eraseCommand() *cli.Command {
 		Name:  "erase",
 		Usage: "remove the data of a stopped member from this machine",
 		Description: "Removes all files that limpet created in the data directory, including snapshots. It also\n" +
-			"removes the raft log, even from a separate --wal-dir. Other files stay. The cluster is not\n" +
-			"informed: unless you remove the whole cluster, first run limpet member leave or\n" +
+			"removes the raft log, even from a separate --wal-dir. Other files are kept. The command does\n" +
+			"not inform the cluster. Unless you remove the whole cluster, first run limpet member leave or\n" +
 			"limpet member remove.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of the stopped member", Required: true},
@@ -292,11 +292,11 @@ func writeMembers(w io.Writer, members []*pb.Member) error {
 func foundCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "found",
-		Usage: "start the new cluster without the missing members",
-		Description: "Makes a waiting member start a new cluster with the members that it has found. They must be\n" +
-			"more than half of the expected members. The missing ones join when they start. Run the\n" +
-			"command on the member's machine, as root or as the user that limpet runs as. It also lets a\n" +
-			"member with an emptied data directory start alone, instead of waiting for its former\n" +
+		Usage: "bootstrap the new cluster now, without the missing members",
+		Description: "Makes a waiting member start a new cluster with the members that it has found. More than half\n" +
+			"of the expected members must be present. The missing members join when they start. Run the\n" +
+			"command on the member's machine, as root or as the user that limpet runs as. The command also\n" +
+			"lets a member with an emptied data directory start alone, instead of waiting for its former\n" +
 			"cluster.\n\n" +
 			"Do this only if no missing member has data: the new cluster is empty.",
 		Flags: []cli.Flag{

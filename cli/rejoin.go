@@ -35,12 +35,13 @@ func rejoinCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "rejoin",
 		Usage: "move this member's data aside, and join the cluster on the other machines",
-		Description: "Run it on the other members after a restore, on one side of a split brain, or on a member\n" +
-			"that was removed. It looks for a cluster with this member's token and cluster name, shows\n" +
-			"what each side has written, and asks. The member then joins as a new one, and copies all\n" +
-			"data. k3s on this node is stopped meanwhile; its pods keep running.\n\n" +
+		Description: "After a restore, run this command on the other members. You can also run it on one side of a\n" +
+			"split brain, or on a member that was removed. The command looks for a cluster with this\n" +
+			"member's token and cluster name, shows what each side has written, and asks for confirmation.\n" +
+			"The member then joins as a new member, and copies all data. k3s on this node is stopped\n" +
+			"meanwhile; its pods keep running.\n\n" +
 			"Nothing is deleted: the old data moves to a directory old-ID-TIME in the data directory.\n" +
-			"Settings, token and snapshots stay.",
+			"The settings, the token and the snapshots are kept.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.StringFlag{Name: "cluster", Usage: "`ID` of the cluster to join (default: the one with a leader)"},
@@ -214,9 +215,9 @@ func keepCommand() *cli.Command {
 		Name:  "keep",
 		Usage: "serve this member's data, even though another cluster has replaced it",
 		Description: "A member stops serving when it finds that another cluster, such as a restored one, has\n" +
-			"replaced its own. If that cluster is permanently lost, run this command on each waiting\n" +
-			"member. If it still runs, use limpet member rejoin on its members instead, or you get a\n" +
-			"split brain.",
+			"replaced its own cluster. If the other cluster is permanently lost, run this command on each\n" +
+			"waiting member. If the other cluster still runs, run limpet member rejoin on that cluster's\n" +
+			"members instead. Otherwise you get a split brain.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},

@@ -253,7 +253,7 @@ func TestRevertNamesWhatItsUndoLeaves(t *testing.T) {
 	m := startPastMember(t, sim.TempDir(t), "", "")
 	const key = "/registry/configmaps/shop/a"
 	m.write(key + `={"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a","finalizers":["f"]}} ` + key)
-	m.want("revert "+key+" --rev 2 --yes", "…To undo this:…That leaves 1 object, which only kubectl can delete.\n…")
+	m.want("revert "+key+" --rev 2 --yes", "…To undo this:…The undo leaves 1 object, which only kubectl can delete.\n…")
 	m.want("revert "+key+" --rev 3 --delete-all --yes", "…It cannot revert 1 key…")
 }
 
@@ -326,7 +326,8 @@ func TestRevertReadsBackupOnlyWhenAsked(t *testing.T) {
 	m.compact(m.write("/registry/leases/n/a=1"))
 	m.write("a")
 	m.awaitShipped()
-	m.want("revert", "ROW…deleted a…Row 1 may be only the end of an older change.…--change 6 --endpoints="+m.at+"\n")
+	m.want("revert", "ROW…deleted a…Row 1 may show only the last part of a change that began earlier.…"+
+		"--change 6 --endpoints="+m.at+"\n")
 	for flags, want := range map[string]string{
 		"": "[6] true", "--since=4": "[6 4] true", "--since=1h": "[6 4 3 2] false", "--all": "[6 4 3 2] false",
 		"--since=7": "[] true",

@@ -155,9 +155,10 @@ func (r *memberRunner) run() error {
 			case errors.Is(err, server.ErrRebuilt):
 				r.log.Info("starting again with the data of another member")
 			case errors.Is(err, server.ErrAdoptAtStart):
-				r.log.Info("starting again with the leader's database: its keys do not fit beside the old ones")
+				r.log.Info("starting again with the leader's database: " +
+					"there is not enough memory for both its keys and the old keys")
 			default:
-				r.log.Error("stopping: the member cannot go on", "error", err)
+				r.log.Error("stopping: the member cannot continue", "error", err)
 			}
 		}
 	}
@@ -196,10 +197,10 @@ func (r *memberRunner) reload(s *server.Server) {
 		err = errors.Join(err, fileErr)
 	}
 	if err != nil {
-		r.log.Error("reload failed in part; the old settings stay in use there", "error", err)
+		r.log.Error("reload failed in part; the parts that failed keep their old settings", "error", err)
 		return
 	}
-	r.log.Info("reloaded the files of TLS, and the log level from the configuration file; "+
+	r.log.Info("reloaded the TLS files, and the log level from the configuration file; "+
 		"other settings need a restart", "log-level", r.log.LevelName())
 }
 

@@ -24,7 +24,7 @@ func tokenCommand() *cli.Command {
 		Name:  "token",
 		Usage: "show, generate and rotate the cluster's shared secret",
 		Description: "The first member of a cluster generates the token, and every member keeps it in its data\n" +
-			"directory. Anyone who has it can join the cluster and read everything.",
+			"directory. Anyone who has the token can join the cluster and read everything.",
 		Subcommands: []*cli.Command{
 			{
 				Name:  "show",
@@ -84,11 +84,11 @@ func rotateCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "rotate",
 		Usage: "replace the token of a running cluster",
-		Description: "Run it on one member, as the user that limpet runs as. The members send each other a new\n" +
-			"token, and use it when all of them have it. They trust the old one until you run the command\n" +
-			"with --finish. Before that, give the new token (limpet token show) and the new CA\n" +
-			"certificate (limpet cert ca) to everything that uses the old ones. The rotation waits for\n" +
-			"members that are switched off. Remove members that will not come back with\n" +
+		Description: "Run the command on one member, as the user that limpet runs as. The members send each other a\n" +
+			"new token, and start to use it when all members have received it. They trust the old token\n" +
+			"until you run the command with --finish. Before that, give the new token (limpet token show)\n" +
+			"and the new CA certificate (limpet cert ca) to everything that uses the old token or CA. The\n" +
+			"rotation waits for members that are switched off. Remove members that will not come back with\n" +
 			"limpet member remove.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
@@ -160,7 +160,7 @@ func rotationText(r *cluster.Report) string {
 	case r.Rotation == nil:
 		return "this member has not received the new token yet"
 	case who != "" && !r.Rotation.Switched:
-		return "all members use the old token until these have the new one: " + who
+		return "all members use the old token until these members have the new one: " + who
 	case who != "":
 		return "these members do not use the new token yet: " + who
 	case !r.Rotation.Switched:

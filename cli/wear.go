@@ -26,7 +26,7 @@ const minEndurance = 1e9
 func wearCommand() *cli.Command {
 	endurance := &cli.GenericFlag{
 		Name:  "endurance",
-		Usage: "remaining write endurance in bytes; without it, only an SD card or eMMC gets a lifetime",
+		Usage: "remaining write endurance in bytes; without it, the lifetime is estimated only for an SD card or eMMC",
 		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "estimated from the size",
 	}
 	return &cli.Command{

@@ -23,11 +23,11 @@ func witnessInviteCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "invite",
 		Usage: "print the invite file that a witness needs to join this cluster",
-		Description: "Run it on a node, as root or as the user that limpet runs as:\n\n" +
+		Description: "Run the command on a node, as root or as the user that limpet runs as:\n\n" +
 			"    limpet witness invite >witness.invite\n\n" +
 			"Then give the file to install.sh --witness, or to limpet witness --invite, on a third\n" +
-			"machine. It contains the nodes' addresses and a witness certificate, but not the token. Keep\n" +
-			"it secret. It is valid until the token is rotated.\n\n" +
+			"machine. The file contains the nodes' addresses and a witness certificate, but not the token.\n" +
+			"Keep it secret. It is valid until the token is rotated.\n\n" +
 			"If the witness cannot reach the nodes, start their members with --witness-address.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),

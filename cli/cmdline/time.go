@@ -11,9 +11,10 @@ import (
 )
 
 // TimeHelp says in the help how times are written.
-const TimeHelp = "Write a TIME as limpet, LC_ALL=C date or a database prints it, such as 2006-01-02 15:04 CET\n" +
-	"or 2006-01-02T15:04:05+01:00; as 15:04 for today; or as a duration before now: 10m, 2h, 3d.\n" +
-	"The default time zone is TZ, or this machine's. A time in the future is refused."
+const TimeHelp = "TIME accepts these formats: 2006-01-02 15:04 CET, 2006-01-02T15:04:05+01:00, 15:04 (today), or\n" +
+	"a duration before now (10m, 2h, 3d). You can also paste a time from limpet, from a database,\n" +
+	"or from the command LC_ALL=C date. The default time zone is TZ, or this machine's. A time in\n" +
+	"the future is refused."
 
 // maxTimeBytes is more than any spelling of a time needs.
 const maxTimeBytes = 200

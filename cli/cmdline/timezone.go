@@ -97,6 +97,7 @@ func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	case 1:
 		return found[0], nil
 	}
-	return time.Time{}, fmt.Errorf("a clock change repeated it; add %s for the first time, or %s for the second",
+	return time.Time{}, fmt.Errorf("it occurs twice because of a clock change; "+
+		"add %s for the first time, or %s for the second",
 		found[0].Format("-07:00"), found[1].Format("-07:00"))
 }

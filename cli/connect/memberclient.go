@@ -60,7 +60,8 @@ func ClientFlags(timeout time.Duration) []cli.Flag {
 		&cli.StringFlag{Name: "cacert", Usage: "CAs of the members' certificates, PEM", EnvVars: ctl("cacert")},
 		&cli.StringFlag{Name: "cert", Usage: "client certificate, PEM", EnvVars: ctl("cert")},
 		&cli.StringFlag{Name: "key", Usage: "key of --cert", EnvVars: ctl("key")},
-		&cli.StringFlag{Name: "user", Usage: "USER:PASSWORD; the variable LIMPET_USER is safer, since other users cannot see it", EnvVars: ctl("user")},
+		&cli.StringFlag{Name: "user", EnvVars: ctl("user"),
+			Usage: "USER:PASSWORD; the variable LIMPET_USER is safer, since other users cannot see its value"},
 		&cli.StringFlag{Name: "data-dir", Usage: "data directory of a member on this machine; its token replaces --cacert, --cert and --key"},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for an answer", Value: timeout},
 	}

@@ -24,14 +24,15 @@ import (
 
 // backupHelp explains in the help when the backup is read.
 const backupHelp = "For history that the member has compacted, the command reads the continuous backup. With\n" +
-	"--place, it reads history only from that backup. It writes no copy of the data."
+	"--place, it reads history only from the backup at that destination. It does not copy the data\n" +
+	"to disk."
 
 func backupFlags() []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{Name: "place", Aliases: []string{"from"}, TakesFile: true,
 			Usage: "read history only from the backup in this `PLACE`: a directory or s3://bucket/prefix"},
 		&cli.StringFlag{Name: "cluster",
-			Usage: "read history only from the backup of this cluster `ID`, such as the one before a restore"},
+			Usage: "read history only from the backup of this cluster `ID`, such as the ID from before a restore"},
 		recoverykey.Flag(),
 	}, serverflags.S3KeyFlags()...)
 }
@@ -154,7 +155,7 @@ func (h *historyClient) chooseLine(ctx context.Context, place *backupplace.Place
 			place, len(place.Lines), backupplace.LinesText(place.Lines))
 	}
 	return nil, fmt.Errorf("%s has no backup of this member's history (cluster %s); "+
-		"to read another one, choose it with --cluster:%s", place, own, backupplace.LinesText(place.Lines))
+		"to read another backup, choose it with --cluster:%s", place, own, backupplace.LinesText(place.Lines))
 }
 
 // contradicts reports whether the newest revision of a line is not the member's. That happens with the same cluster

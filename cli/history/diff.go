@@ -33,8 +33,8 @@ func DiffCommand() *cli.Command {
 			"    limpet diff 4711 now\n" +
 			"    limpet diff 2h 10m config/ --values\n" +
 			"    limpet diff 10m now /registry/secrets/ --exit-code || echo secrets have changed\n\n" +
-			"With --exit-code, the exit code is 0 if nothing differs, 1 if something does, and 2\n" +
-			"after an error.\n\n" + timeHelp,
+			"With --exit-code, the exit code is 0 if nothing differs, 1 if something differs, and 2 after\n" +
+			"an error.\n\n" + timeHelp,
 		Flags: historyFlags(
 			&cli.BoolFlag{Name: "values", Usage: "also print the lines that differ"},
 			&cli.BoolFlag{Name: "exit-code", Usage: "return exit code 1 if anything differs"},

@@ -28,9 +28,9 @@ func GetCommand() *cli.Command {
 		Description: "Prints the value of KEY. With --prefix, it prints all keys that begin with KEY, each\n" +
 			"followed by its value on the next line. JSON output has one object per line. The\n" +
 			"command fails if KEY does not exist.\n\n" +
-			"On a terminal, Kubernetes objects are decoded, and the values of Secrets are hidden. A pipe\n" +
-			"gets the stored bytes. --output yaml prints a manifest for kubectl apply, including the\n" +
-			"values of Secrets.\n\n" +
+			"On a terminal, Kubernetes objects are decoded, and the values of Secrets are hidden. In a\n" +
+			"pipe, the command prints the stored bytes. --output yaml prints a manifest for kubectl apply,\n" +
+			"including the values of Secrets.\n\n" +
 			"    limpet get config/region\n" +
 			"    limpet get config/region --at 10m\n" +
 			"    limpet get config/ --prefix --rev 4711 --output json\n" +

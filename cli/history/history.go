@@ -28,9 +28,9 @@ func HistoryCommand() *cli.Command {
 		Usage:     "show what happened to a key, and when",
 		ArgsUsage: "KEY",
 		Description: "Prints one line for each change, the newest last. For Kubernetes objects, it shows who wrote\n" +
-			"them: the manager, the operation and the subresource, if there is one. These come from the\n" +
-			"newest entry of managedFields that the previous version did not have. In the backup, the\n" +
-			"search for a single key stops at its creation, unless you give --limit or --since.\n\n" +
+			"them: the manager, the operation and the subresource, if there is one. limpet reads these from\n" +
+			"the newest managedFields entry that the write added. In the backup, the search for a single\n" +
+			"key stops at its creation, unless you give --limit or --since.\n\n" +
 			"    limpet history config/region\n" +
 			"    limpet history config/ --prefix --since 2h\n" +
 			"    limpet history /registry/deployments/default/web --limit 5 --output json\n\n" +

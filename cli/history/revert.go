@@ -32,9 +32,9 @@ func RevertCommand() *cli.Command {
 		Name:      "revert",
 		Usage:     "undo a mistake: a kubectl or Helm command, or changes to a namespace or keys",
 		ArgsUsage: "[KEY | KIND/NAME]",
-		Description: "Without arguments, it lists what people have changed, and lets you pick a row. With --at or\n" +
-			"--rev, it rolls a namespace, an object or keys back to that point. It shows what it will\n" +
-			"create, change and delete, asks, and then writes to the running cluster.\n\n" +
+		Description: "Without arguments, the command lists what people have changed, and lets you pick a row. With\n" +
+			"--at or --rev, it rolls a namespace, an object or keys back to that point. It shows what it\n" +
+			"will create, change and delete, asks for confirmation, and then writes to the running cluster.\n\n" +
 			"    limpet revert\n" +
 			"    limpet revert --since 24h\n" +
 			"    limpet revert --change 4712\n" +
@@ -42,8 +42,8 @@ func RevertCommand() *cli.Command {
 			"    limpet revert deployment/web -n shop --at 10m\n" +
 			"    limpet revert --prefix config/ --rev 4711 --keep-new --yes\n\n" +
 			"In Kubernetes, it writes only what is known to be safe, and lists what it leaves out. Data\n" +
-			"on a deleted volume does not come back. A key that changes in the meantime is not\n" +
-			"overwritten. If the result is incomplete, the exit code is 1.\n\n" + timeHelp,
+			"on a deleted volume is not restored. A key that changes during the revert is not overwritten.\n" +
+			"If the result is incomplete, the exit code is 1.\n\n" + timeHelp,
 		Flags: historyFlags(
 			&cli.Int64Flag{Name: "change", DefaultText: "none",
 				Usage: "undo only the change with this `NUMBER` in the list"},
@@ -54,8 +54,8 @@ func RevertCommand() *cli.Command {
 				Usage: "this Kubernetes namespace with all its objects, or the namespace of KIND/NAME"},
 			&cli.StringFlag{Name: "at", Usage: "roll back to this TIME"},
 			&cli.StringFlag{Name: "rev", Usage: "roll back to this revision"},
-			&cli.BoolFlag{Name: "keep-new", Usage: "do not delete keys that were created since"},
-			&cli.BoolFlag{Name: "delete-all", Usage: "proceed if no key existed then, which deletes them all"},
+			&cli.BoolFlag{Name: "keep-new", Usage: "do not delete keys that were created after that time or revision"},
+			&cli.BoolFlag{Name: "delete-all", Usage: "allow deleting all selected keys if none existed at that time"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show what would be written, with every key"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
 			printer.OutputFlag()),
@@ -161,7 +161,8 @@ func parseSince(c *cli.Context) (historyPoint, error) {
 	case !c.IsSet("since"):
 		return historyPoint{}, nil
 	case c.Bool("all") || c.IsSet("at") || c.IsSet("rev") || c.IsSet("change"):
-		return historyPoint{}, errors.New("--since only lists changes, so it excludes --all, --at, --rev and --change")
+		return historyPoint{}, errors.New("--since only lists changes, so it cannot be combined with --all, --at, " +
+			"--rev and --change")
 	}
 	point, err := parseHistoryPoint(c.String("since"), time.Now())
 	if err != nil {
@@ -236,7 +237,8 @@ func (r *reverter) makePlan(point historyPoint) (err error) {
 	case !r.plan.ExistsNow || r.scope.Namespace != "":
 		return fmt.Errorf("%s did not exist at %s%s", r.scopeText(), r.pointText(), findPoint)
 	case !r.c.Bool("delete-all") && len(r.plan.Steps) > 0:
-		return fmt.Errorf("%s did not exist at %s, so this would only delete; choose a later time, or add --delete-all",
+		return fmt.Errorf("%s did not exist at %s, so this would only delete keys; "+
+			"choose a later time, or add --delete-all",
 			r.scopeText(), r.pointText())
 	}
 	return nil

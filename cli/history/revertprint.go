@@ -53,7 +53,7 @@ func (r *reverter) printPlan(w io.Writer) {
 	}
 	r.list(&text, fmt.Sprintf("It cannot revert %s:", keysText(len(r.plan.LeftOut))), r.plan.LeftOut)
 	if slices.ContainsFunc(r.plan.LeftOut, func(s *revert.Step) bool { return slices.Contains(s.Remedy, "yaml") }) {
-		text.WriteString("  Each limpet get prints a manifest. Read it, give it to kubectl, and revert again.\n")
+		text.WriteString("  Each limpet get prints a manifest. Check it, apply it with kubectl, and revert again.\n")
 	}
 	if len(r.plan.Routine) > 0 {
 		text.WriteString("\nIt leaves out:\n")
@@ -181,10 +181,10 @@ func (r *reverter) resultText(complete bool) string {
 	if undo := r.undoCommand(); undo != "" {
 		fmt.Fprintf(&text, "To undo this:\n    %s\n", undo)
 		if n := len(r.stepsWith((*revert.Step).SurvivesUndo)); n > 0 {
-			fmt.Fprintf(&text, "That leaves %s, which only kubectl can delete.\n", plural.Count(n, "object"))
+			fmt.Fprintf(&text, "The undo leaves %s, which only kubectl can delete.\n", plural.Count(n, "object"))
 		}
 		if r.lacksBackup() {
-			text.WriteString("The cluster has no backup, so that works only until the next compaction. " +
+			text.WriteString("The cluster has no backup, so the undo works only until the next compaction. " +
 				"Kubernetes compacts every five minutes.\n")
 		}
 	}

@@ -68,7 +68,7 @@ func (r *reverter) noEpisode(list *episodeList) error {
 		return fmt.Errorf("%s has not changed since %s, and older changes cannot be read: %w",
 			r.scopeText(), since, list.whyNoOlder)
 	case list.hasOlder():
-		return fmt.Errorf("no change of %s was found since %s; without --since, this command finds the last one",
+		return fmt.Errorf("no change of %s was found since %s; without --since, this command finds the last change",
 			r.scopeText(), printer.Printable(r.c.String("since")))
 	}
 	advice := ""
@@ -100,7 +100,7 @@ func (r *reverter) listText(list *episodeList) string {
 	text.WriteString(".\n")
 	last := len(list.episodes)
 	if last <= list.shown && !list.isWhole && !r.scope.IsOneKey() && list.episodes[last-1].MayBeEnd(list.since.Time) {
-		fmt.Fprintf(&text, "Row %d may be only the end of an older change.\n", last)
+		fmt.Fprintf(&text, "Row %d may show only the last part of a change that began earlier.\n", last)
 	}
 	return text.String()
 }

@@ -34,18 +34,19 @@ func SQLCommand() *cli.Command {
 		Usage:     "query a member's database with SQL",
 		ArgsUsage: "'SELECT …'",
 		Description: "Runs one read-only SQLite statement on a member on this machine, or on a snapshot. The\n" +
-			"member may be stopped. If it runs, it first writes the changes that it has in memory, so the\n" +
-			"result is up to date. The tables are revisions, records and meta; limpet help schema\n" +
+			"member may be stopped. A running member first writes its pending changes to the database, so\n" +
+			"the result is up to date. The tables are revisions, records and meta; limpet help schema\n" +
 			"describes them. Run the command as root, or as the user that limpet runs as.\n\n" +
 			"    limpet sql 'SELECT revision, key, value FROM revisions ORDER BY id DESC LIMIT 5'\n" +
 			"    limpet sql \"SELECT revision FROM revisions WHERE CAST(key AS TEXT) = 'config/region'\"\n" +
 			"    limpet sql --file snapshot.db --output csv 'SELECT * FROM meta'\n\n" +
 			"Bytes that are not text are printed in hex, as x'00ff'. During a query, the member's\n" +
-			"write-ahead log cannot be checkpointed, and grows. --timeout limits that. Run long\n" +
-			"queries on a snapshot.",
+			"write-ahead log cannot be checkpointed, and grows. --timeout limits the query's duration. Run\n" +
+			"long queries on a snapshot.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
-			&cli.StringFlag{Name: "file", Usage: "a snapshot or another copy that no process writes, instead of --data-dir; may be compressed or encrypted"},
+			&cli.StringFlag{Name: "file", Usage: "query this snapshot or unused database copy, instead of " +
+				"--data-dir; the file may be compressed or encrypted"},
 			cmdline.TempFlag(),
 			recoverykey.Flag(),
 			&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "table, json (one object per line) or csv", Value: "table"},

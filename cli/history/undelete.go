@@ -29,13 +29,13 @@ func UndeleteCommand() *cli.Command {
 		Description: "Writes the value that KEY had at revision REV. If KEY was deleted at REV, it writes\n" +
 			"the value from just before. Without @REV, it uses the newest deletion in history. This\n" +
 			"is an ordinary put, with a new revision. It does nothing if the key exists. With\n" +
-			"--force, it replaces the current value, unless that changes in the meantime. The lease\n" +
-			"is not restored, so the key stays until it is deleted.\n\n" +
+			"--force, it replaces the current value, unless the key changes while the command runs. The\n" +
+			"lease is not restored, so the key does not expire.\n\n" +
 			"    limpet undelete config/region\n" +
 			"    limpet undelete config/region@4711 --force\n" +
 			"    limpet undelete odd@1 --rev 4711\n\n" +
 			"With --rev, the whole argument is the key. A Kubernetes object must pass the checks of\n" +
-			"limpet revert. Only that command also restores the objects that it owned.\n\n" + backupHelp,
+			"limpet revert. To restore its dependent objects too, use limpet revert.\n\n" + backupHelp,
 		Flags: historyFlags(
 			&cli.StringFlag{Name: "rev", Usage: "the revision REV, for keys that end with @ and a number"},
 			&cli.BoolFlag{Name: "force", Usage: "replace the value if the key exists"},
@@ -148,7 +148,7 @@ func (h *historyClient) valueAt(ctx context.Context, key string, rev int64) (*mv
 			return kv, at, err
 		}
 	}
-	return nil, 0, fmt.Errorf("%s did not exist at revision %d, nor just before; limpet history shows when it did",
+	return nil, 0, fmt.Errorf("%s did not exist at revision %d, nor just before; limpet history shows when it existed",
 		printer.Printable(key), rev)
 }
 
@@ -213,10 +213,10 @@ func (h *historyClient) deletionInBackup(ctx context.Context, key string, exists
 	case found == nil:
 		return 0, errors.New("the backup has no deletion of it")
 	case len(missing) > 0:
-		return 0, fmt.Errorf("%s; give --rev %d for the last value that it has",
+		return 0, fmt.Errorf("%s; give --rev %d for the last value in the backup",
 			b.missingText(missing[len(missing)-1]), found.ID.Rev())
 	case !found.Tombstone():
-		return 0, fmt.Errorf("the backup ends before the deletion; give --rev %d for the last value that it has",
+		return 0, fmt.Errorf("the backup ends before the deletion; give --rev %d for the last value in the backup",
 			found.ID.Rev())
 	}
 	return found.ID.Rev(), nil

@@ -278,7 +278,8 @@ func (r *Reader) applyOlderNames(c *cli.Context, all []Setting) error {
 		if s.NewerName == "" || !r.IsSet[s.Name] {
 			continue
 		}
-		r.info("this is an older name of a flag; both mean the same", "flag", "--"+s.Name, "newer", "--"+s.NewerName)
+		r.info("this is an older name of a flag; "+
+			"both names have the same effect", "flag", "--"+s.Name, "newer", "--"+s.NewerName)
 		if r.IsSet[s.NewerName] {
 			continue
 		}

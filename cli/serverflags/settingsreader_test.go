@@ -97,7 +97,8 @@ func TestOlderNames(t *testing.T) {
 	} {
 		cleanEnv(t)
 		cfg, notes, err := readServerFlags(t, strings.Fields(c.args)...)
-		if got := c.get(cfg); err != nil || got != c.want || len(notes) != 1 || !strings.HasPrefix(notes[0], "this is an older name of a flag; both mean the same flag --") {
+		if got := c.get(cfg); err != nil || got != c.want || len(notes) != 1 || !strings.HasPrefix(notes[0],
+			"this is an older name of a flag; both names have the same effect flag --") {
 			t.Errorf("%s: got %v, %v, notes %q, want %v and one note", c.args, got, err, notes, c.want)
 		}
 	}

@@ -70,7 +70,9 @@ func TestChangeSettings(t *testing.T) {
 // checkChangeKeepsCluster checks that a change neither cuts one of three boards off nor stops the cluster.
 func checkChangeKeepsCluster(t *testing.T, all []*Machine, from *Mirror) {
 	m := all[0]
-	m.checkUnchanged(func() { m.Install(from, "", "LIMPET_TOKEN="+strings.Repeat("ab", 16)).MustFail("cut it off") })
+	m.checkUnchanged(func() {
+		m.Install(from, "", "LIMPET_TOKEN="+strings.Repeat("ab", 16)).MustFail("cut the member off")
+	})
 	if os.Getenv("E2E_LONG") != "" { // the member waits for a minute
 		t.Log(m.Start("set", configSet+"--restart --peer-interface lo").MustFail(isBack))
 		m.checkWrites("1")

@@ -162,7 +162,7 @@ func TestOpenRC(t *testing.T) {
 	}
 	m.Must("rc-service limpet reload")
 	m.Eventually("the log mentions the reload", func() error {
-		if text := m.Read("/var/log/limpet.log"); !strings.Contains(text, "reloaded the files") {
+		if text := m.Read("/var/log/limpet.log"); !strings.Contains(text, "reloaded the TLS files") {
 			return fmt.Errorf("%s", lastLines(text, 5))
 		}
 		return nil

@@ -21,8 +21,8 @@ import (
 const retryTime = 4 * time.Second
 
 // Description is the help of the commands.
-const Description = "The command fails if the cluster works now, but would lose its quorum without this vote,\n" +
-	"as another voter is down or cannot write. install.sh and the packages run it before a restart."
+const Description = "The command fails if stopping this member would lose the quorum because another voter is down\n" +
+	"or cannot write. install.sh and the packages run the command before a restart."
 
 // ObstacleText begins the reason of a refusal for Votes.Obstacle.
 const ObstacleText = "its connections might not come back: "

@@ -66,8 +66,8 @@ func (c installation) warnOfWaiting(r *cluster.Report) {
 	}
 	if c.hasFailedToJoin(r) && !strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort) {
 		c.alert("this node has not joined a cluster yet, and keeps trying. Check that the other node is running, " +
-			"that --join has its address, and that LIMPET_TOKEN matches the output of limpet token show there. To " +
-			"correct a setting, run install.sh again")
+			"that --join has its address, and that LIMPET_TOKEN matches the output of limpet token show on " +
+			"that node. To correct a setting, run install.sh again")
 	}
 }
 
@@ -218,7 +218,7 @@ func (c installation) printNextWitness() {
 		return
 	}
 	c.info("The cluster needs a witness to stay available if half of its nodes fail. When all nodes are running, "+
-		"create an invite on one:\n\n"+
+		"create an invite on one node:\n\n"+
 		"    (umask 077; %s%s witness invite >invite)\n",
 		installer("SUDO"), installer("COMMAND"))
 	c.info("Keep that file secret. Move it to a machine that is not one of the nodes, and run there:\n\n"+

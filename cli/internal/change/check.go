@@ -85,7 +85,7 @@ func (c *Change) checkDataStays(o Options) error {
 		return nil
 	}
 	return fmt.Errorf("the member's data is in %s, so it would start empty in %s. Stop it, and move that directory "+
-		"first; limpet moves it only for an installed service. To start empty, add --force. Nothing was changed",
+		"first; limpet moves data only for an installed service. To start empty, add --force. Nothing was changed",
 		from, to)
 }
 
@@ -144,11 +144,11 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 	isAway := isGone || isRefused || fileutil.MissingMount("/", from, fileutil.EmptyParent) != ""
 	switch {
 	case hasTarget && hasSource && !o.Force:
-		return fmt.Errorf("both %s and %s contain a member's data. To move the data, empty %[2]s. To use the data "+
-			"there, even if it is outdated, add --force", from, to)
+		return fmt.Errorf("both %s and %s contain a member's data. To move the data, empty %[2]s. "+
+			"To use the data in that directory, even if it is outdated, add --force", from, to)
 	case !hasSource && !hasTarget && !o.Force && isAway:
 		return fmt.Errorf("the data is not in %s, so it cannot be moved: mount its disk, or give the directory that "+
-			"has it. To continue without the data, add --force", from)
+			"contains the data. To continue without the data, add --force", from)
 	case hasTarget || !hasSource:
 		return datadir.Inspect(to)
 	case !datadir.CanMoveTo(to) || isWithin(to, from):
@@ -196,8 +196,9 @@ func (c *Change) checkToken(ctx context.Context, o Options) error {
 	if o.Force || !id.InCluster() || isAlone {
 		return nil
 	}
-	return errors.New("the given token is not this member's, and would cut it off from its cluster and from clients " +
-		"with certificates. Omit it, or use limpet token rotate. If it is correct, add --force")
+	return errors.New("the given token is not this member's, and would cut the member off from its cluster and " +
+		"from clients with certificates. Omit the token, or use limpet token rotate. " +
+		"If the token is correct, add --force")
 }
 
 func (c *Change) checkStop(ctx context.Context, o Options) error {

@@ -105,8 +105,9 @@ func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
 			owner.UID, dir)
 	}
 	if !canWrite() {
-		return fmt.Errorf("%s exists, and the service's user may write to it. Nodes that share it need the same ID "+
-			"for that user. Mount its disk, and run this here (for NFS with root_squash, on the NFS server): "+
+		return fmt.Errorf("%s exists, and the service's user may write to it. Nodes that share the directory need "+
+			"the same ID for that user. "+
+			"Mount the directory's disk, and run this here (for NFS with root_squash, on the NFS server): "+
 			"install -d -o %s -m 700 DIR", dir, uid)
 	}
 	switch disks.Of(dir).Compare(disks.Of(c.next.DataDir)) {

@@ -110,7 +110,8 @@ func (c installation) checkIdentity() error {
 		return errors.New("without LIMPET_TOKEN, this node would not get the cluster's token")
 	case installer("IMAGE") == "":
 	case isGiven || installer("RESTORE_FROM") != "":
-		return errors.New("--image cannot be combined with a token or a restore: do that on each node later")
+		return errors.New("--image cannot be combined with a token or a restore: " +
+			"set the token or restore on each node later")
 	case exists(c.old.TokenFile) || hasMember(c.old.DataDir) || hasMember(c.dataDir()):
 		return errors.New("this machine has a token or a member, which every copy of the image would share: " +
 			"uninstall limpet first")
@@ -158,7 +159,7 @@ func (c installation) checkDisk(key, dir, old string) error {
 	mayBeElsewhere := fileutil.IsOnRootMount("/", dir) || hasMember(c.defaultDataDir())
 	if hasLostData && isUnprepared(dir) && mayBeElsewhere && dir != c.defaultDataDir() {
 		return fmt.Errorf("the member's data is not in %s: mount its disk, or set --data-dir to the directory that "+
-			"has it. To start without the data, first run as root: install -d -m 700 -o %s -g %[2]s %[1]s",
+			"contains the data. To start without the data, first run as root: install -d -m 700 -o %s -g %[2]s %[1]s",
 			dir, c.Service.User)
 	}
 	return nil

@@ -44,35 +44,38 @@ func BackupCommand() *cli.Command {
 		&cli.Command{
 			Name: "key", Usage: "generate the keys for an encrypted backup",
 			Description: "The command prints a recovery key, which decrypts the backup, and a public key, which the\n" +
-				"members need to write it. It stores neither. Keys from age-keygen also work.",
+				"members use to encrypt the backup. The command does not store either key. Keys from age-keygen\n" +
+				"also work.",
 			Flags: []cli.Flag{printer.OutputFlag()}, Action: printBackupKey,
 		},
 		&cli.Command{
 			Name: "send-files", Usage: "send the --backup-include files to the member for upload",
 			Description: "The member has no permission to read these files. This command runs as root, encrypts\n" +
-				"them, and has the member upload any changes. An installed service runs it regularly.",
+				"them, and asks the member to upload any changes. An installed service runs the command\n" +
+				"regularly.",
 			Flags: []cli.Flag{
 				connect.DataDirFlag(),
 				&cli.StringFlag{Name: "backup-include", EnvVars: []string{"LIMPET_BACKUP_INCLUDE"},
 					Usage: "files and directories, comma-separated (default: the installed member's)"},
-				&cli.StringFlag{Name: "backup-public-key", EnvVars: []string{"LIMPET_BACKUP_PUBLIC_KEY"}, Usage: "public key of the backup (default: that of the installed member)"},
+				&cli.StringFlag{Name: "backup-public-key", EnvVars: []string{"LIMPET_BACKUP_PUBLIC_KEY"},
+					Usage: "public key of the backup (default: the installed member's key)"},
 				printer.OutputFlag(),
 			},
 			Action: sendBackupFiles,
 		},
 		&cli.Command{
 			Name: "accept", Usage: "keep this member's data, even though its backup has different changes",
-			Description: "A member that runs from an old image or a cloned disk finds changes in its backup that\n" +
-				"it did not make. It then starts a second backup, and limpet doctor reports data-older or\n" +
-				"second-writer. To keep the member's data, run this command on its node, as root. It clears\n" +
-				"the finding, and deletes nothing.",
+			Description: "A member that runs from an old disk image or a cloned disk finds changes in its backup\n" +
+				"that it did not make. It then starts a second backup, and limpet doctor reports data-older or\n" +
+				"second-writer. To keep the member's data, run this command on its node, as root. The command\n" +
+				"clears the finding, and deletes nothing.",
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: acceptData,
 		},
 		&cli.Command{
 			Name: "end", Usage: "make the cluster forget its continuous backup",
-			Description: "A cluster remembers its backup settings: it continues the backup, or warns that it has\n" +
-				"stopped. To end the backup, remove --backup from all members and restart them. Then run this\n" +
-				"command on one node, as root. Nothing is deleted from the backup destination.",
+			Description: "A cluster remembers its backup settings. It continues the backup, or warns that the\n" +
+				"backup has stopped. To end the backup, remove --backup from all members and restart them. Then\n" +
+				"run this command on one node, as root. Nothing is deleted from the backup destination.",
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: endBackup,
 		},
 	)

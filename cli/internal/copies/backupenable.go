@@ -37,19 +37,22 @@ const placeTimeout = time.Minute
 
 func backupEnableCommand() *cli.Command {
 	return &cli.Command{
-		Name: "enable", Usage: "set up an encrypted backup with k3s's files, and test a restore", ArgsUsage: "PLACE",
+		Name: "enable", ArgsUsage: "PLACE",
+		Usage: "set up and test an encrypted backup, including the k3s token and certificates",
 		Description: "PLACE is the backup destination: a directory or a bucket. The command tests it, prints a new\n" +
 			"recovery key, restarts the installed member, and tests a restore into a temporary file. Run\n" +
-			"it once, on any node: all members, including those that join later, get the same settings.\n" +
-			"If the cluster already has a key, the command keeps it, so it is safe to repeat.\n\n" +
+			"the command once, on any node. All members, including those that join later, get the same\n" +
+			"settings. If the cluster already has a key, that key is kept. You can safely repeat the\n" +
+			"command.\n\n" +
 			"    sudo limpet backup enable /mnt/nas/limpet\n" +
 			"    sudo limpet backup enable 's3://boards/kitchen?endpoint=https://s3.example.org'\n\n" +
-			"The command stores a bucket's credentials for the service. It takes them from the flags,\n" +
-			"AWS_ variables or root's ~/.aws/credentials, or else asks for them.",
+			"The command stores a bucket's credentials for the service. It reads them from the flags, AWS_\n" +
+			"variables or root's ~/.aws/credentials. If it finds none, it prompts for them.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "place", Usage: "the `PLACE`, instead of the argument"},
 			&cli.StringFlag{Name: "out", Aliases: []string{"key-out"}, TakesFile: true,
-				Usage: "write a new recovery key to this `FILE` instead of printing it; a key in it is reused"},
+				Usage: "write a new recovery key to this `FILE` instead of printing it; " +
+					"if the file already has a key, that key is used"},
 			recoverykey.Flag(),
 			&cli.StringFlag{Name: "backup-public-key",
 				Usage: "use this key from limpet backup key; skips the test restore"},

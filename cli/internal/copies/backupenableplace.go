@@ -28,7 +28,8 @@ func (e *backupEnabler) openPlace() error {
 	e.change.Set("backup", e.place)
 	isBucket := backup.IsBucket(e.place)
 	if isBucket && member.Given() && !member.SameStore(store) {
-		return errors.New("the member's snapshots go to another S3 endpoint, and it supports only one: use that one")
+		return errors.New("the member's snapshots go to another S3 endpoint, and a member supports only one " +
+			"endpoint: use the same endpoint for the backup")
 	}
 	for name := range e.change.Flags() {
 		if strings.HasPrefix(name, "s3-") && !member.Given() && (!isBucket || !member.SameStore(store)) {

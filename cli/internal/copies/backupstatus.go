@@ -31,9 +31,9 @@ func backupStatusCommand() *cli.Command {
 	flags := slices.DeleteFunc(backupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
 	return &cli.Command{
 		Name: "status", Usage: "show how far behind the backup is, how far back it goes, and what it costs",
-		Description: "The command asks a member, and lists the newest generations; with -o json, it lists all. It\n" +
-			"exits with 1 if no member can upload, or if uploaded data is missing from the destination.\n" +
-			"Without a member, use limpet backup list.",
+		Description: "The command asks a member, and lists the newest generations; with -o json, it lists all\n" +
+			"generations. It exits with 1 if no member can upload, or if uploaded data is missing from the\n" +
+			"destination. Without a member, use limpet backup list.",
 		Flags: append(connect.ClientFlags(5*time.Second), flags...), Action: showBackupStatus,
 	}
 }

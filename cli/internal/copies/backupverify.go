@@ -18,7 +18,7 @@ import (
 )
 
 var errNotWhole = errors.New("the backup is incomplete. If its newest changes cannot be restored, the uploading " +
-	"member notices that within a generation, and uploads all data again. To force that now, " +
+	"member detects the problem before the next full backup, and uploads all data again. To force that upload now, " +
 	"remove the corrupt objects and restart that member. Older generations stay incomplete until they expire")
 
 func verifyBackup(c *cli.Context) error {

@@ -51,8 +51,8 @@ func (b *bumpValue) String() string {
 func bumpFlag(byDefault bumpValue) cli.Flag {
 	return &cli.GenericFlag{
 		Name: "bump-revision", Value: &byDefault,
-		Usage: "raise revisions by this number, or more if clients are known to have seen the resulting ones; " +
-			"auto: start above any revision that clients can have seen; 0: keep the revisions",
+		Usage: "add this number to the revision, or more if needed to avoid reusing a known revision; " +
+			"auto: start above any revision that clients may have seen; 0: keep the revisions",
 	}
 }
 

@@ -33,17 +33,18 @@ func CheckCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "check",
 		Usage: "find corruption in a data directory, and salvage a member that does not start",
-		Description: "Reads a member's database, log, small files and local snapshots from the disk, or the files\n" +
-			"of a witness. It lists what is corrupt, and says what to do. It writes nothing, so the\n" +
-			"member can keep running:\n\n" +
+		Description: "Reads a member's database, log, small files and local snapshots from the disk. On a witness,\n" +
+			"it reads the witness's files. It lists what is corrupt, and says what to do. It writes\n" +
+			"nothing, so the member can keep running:\n\n" +
 			"    sudo limpet check\n\n" +
 			"The exit status is 0 if everything is intact, 4 if it finds corruption, and 1 if it fails.\n\n" +
-			"A member of a cluster repairs itself from the others. If a standalone member does not start:\n\n" +
+			"A member of a cluster repairs itself with data from the other members. If a standalone member\n" +
+			"does not start:\n\n" +
 			"    sudo limpet check --salvage\n\n" +
-			"That builds a new database from the intact parts of the database, the log, the backup and\n" +
-			"the snapshots. It lists the losses, and saves the list as lost.txt. The corrupt files are\n" +
-			"kept in the directory before-salvage. As after a restore, revisions are raised and the\n" +
-			"history is dropped. Then start the member as before. If the salvage is interrupted, repeat it.",
+			"The salvage builds a new database from the intact parts of the database, the log, the backup\n" +
+			"and the snapshots. It lists the losses, and saves the list as lost.txt. The corrupt files are\n" +
+			"kept in the directory before-salvage. As after a restore, revisions are raised and the history\n" +
+			"is dropped. Then start the member as before. If the salvage is interrupted, repeat it.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.BoolFlag{Name: "salvage", Usage: "rebuild a stopped, standalone member from its intact data"},

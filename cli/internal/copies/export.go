@@ -54,14 +54,15 @@ func ExportCommand() *cli.Command {
 			"    limpet export --out keys.jsonl\n\n" +
 			"First stop all clients that write: later changes are not exported.",
 		Flags: slices.Concat(connect.ClientFlags(10*time.Second), connect.RemoteFlags("to", "to-", "client URLs of the etcd to write to; comma-separated"), []cli.Flag{
-			&cli.StringFlag{Name: "prefix", Usage: "only keys that begin with this"},
+			&cli.StringFlag{Name: "prefix", Usage: "export only keys with this prefix"},
 			&cli.StringFlag{Name: "out", Usage: "`FILE` to write, instead of --to; - prints the keys as JSON"},
 			&cli.StringFlag{Name: "format", Usage: "etcd-snapshot: write a snapshot for etcd into FILE"},
 			&cli.StringFlag{Name: "snapshot", Usage: "with --format: read this limpet snapshot, " +
 				"a file or s3://bucket/prefix/NAME, instead of a running member"},
 			recoverykey.Flag(),
 			&cli.StringFlag{Name: "temp-dir",
-				Usage: "with --format: directory for a temporary copy of the database (default: that of FILE)"},
+				Usage: "with --format: directory for a temporary copy of the database " +
+					"(default: the directory of FILE)"},
 			&cli.BoolFlag{Name: "force", Usage: "write even if the target has keys with the prefix, or if the file exists"},
 		}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()}),
 		Action: cmdline.CancelOnSignal(func(c *cli.Context) error {

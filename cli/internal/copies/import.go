@@ -51,9 +51,9 @@ func importKineCommand(version string) *cli.Command {
 			"    systemctl stop k3s\n" +
 			"    limpet import kine --data-dir /var/lib/limpet /var/lib/rancher/k3s/server/db/state.db\n" +
 			"    limpet server --data-dir /var/lib/limpet\n\n" +
-			"kine does not store the versions of keys. The import counts them in the history that kine\n" +
-			"has kept. For keys that expire, kine stores the TTL, but not its start. So the TTL restarts\n" +
-			"when limpet starts.",
+			"kine does not store the versions of keys. The import computes each version from the history\n" +
+			"that kine has kept. For keys that expire, kine stores the TTL, but not when the TTL began. So\n" +
+			"the TTL restarts when limpet starts.",
 		Flags: importFlags(),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
@@ -76,8 +76,8 @@ func importEtcdCommand(version string) *cli.Command {
 			"    limpet import etcd --data-dir /var/lib/limpet --endpoints https://10.0.0.1:2379 --cacert ca.crt --cert c.crt --key c.key\n" +
 			"    etcdctl snapshot save snapshot.db; limpet import etcd --data-dir /var/lib/limpet snapshot.db\n\n" +
 			"From a stopped member, import the file member/snap/db in its data directory. The\n" +
-			"member must have been stopped normally. If it was killed, its log has more data, and\n" +
-			"the file is refused. Keys of the v2 API are not imported.\n\n" +
+			"member must have been stopped normally. If it was killed, the file lacks data that is only in\n" +
+			"the member's log, and is refused. Keys of the v2 API are not imported.\n\n" +
 			"From a server without snapshots, such as kine or k8s-dqlite, the command imports the current\n" +
 			"keys with their revisions. For k3s on PostgreSQL or MySQL, stop k3s, and run kine instead:\n\n" +
 			"    kine --endpoint postgres://USER:PASSWORD@HOST/DATABASE --listen-address unix:///run/kine.sock &\n" +
@@ -119,7 +119,7 @@ func importFlags() []cli.Flag {
 			EnvVars: serverflags.EnvVars("quota-backend-bytes"),
 			Usage:   "quota of the new member; -1 imports all history", DefaultText: "the installed member's, or 2GiB",
 		},
-		&cli.StringFlag{Name: "replaces", Usage: "`ID` of the cluster in the backup that the new one replaces"},
+		&cli.StringFlag{Name: "replaces", Usage: "`ID` of the cluster in the backup that the new cluster replaces"},
 		bumpFlag(bumpValue{}),
 		&cli.BoolFlag{Name: "mark-compacted",
 			Usage: "mark all imported revisions as compacted, so that watchers must list again"},

@@ -22,10 +22,10 @@ func RecoverCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name:  "recover",
 		Usage: "form a new cluster from one surviving member after a permanent loss of quorum",
-		Description: "Run it on a stopped member while the other surviving members run. It compares their data,\n" +
-			"and names the member with the newest data. On that member, it creates a new single-member\n" +
-			"cluster with all its data. The cluster gets a new ID and higher revisions, so that clients\n" +
-			"notice the change. Then start the member as before.\n\n" +
+		Description: "Run the command on a stopped member while the other surviving members run. It compares their\n" +
+			"data, and names the member with the newest data. If you run it on that member, it creates a\n" +
+			"new single-member cluster with all of that member's data. The cluster gets a new ID and higher\n" +
+			"revisions, so that clients notice the change. Then start the member as before.\n\n" +
 			"Members with the token join the new cluster automatically, and keep their old data in a\n" +
 			"separate directory. Add other members with limpet member add, and start them with an empty\n" +
 			"data directory.",
@@ -84,7 +84,7 @@ func recoverMember(c *cli.Context, r *server.Recovery) error {
 		return nil
 	case !best.Here && !c.Bool("here"):
 		return fmt.Errorf("member %s, %s, has newer data than this one: recover that member, "+
-			"or give --here to discard its newer writes", best.ID, best.Name)
+			"or give --here to discard that member's newer writes", best.ID, best.Name)
 	case !c.Bool("yes-i-lost-quorum") && !program.Confirm(c.App.Writer,
 		"The members that do not answer must never run again with their data.\n"+
 			"Data that only they had is lost. Type yes to form a new cluster from this member: "):
@@ -130,7 +130,7 @@ func printSurvey(w io.Writer, s *server.Survey, output string) error {
 	}
 	if slices.ContainsFunc(s.Members, func(m server.Survivor) bool { return m.Witness && !m.Answers }) {
 		_, _ = fmt.Fprintln(tw, "The witness is unreachable, but may have writes that a recovery would delete.\n"+
-			"If it still runs, first start this member: it fetches those writes, or limpet status says why not.")
+			"If it still runs, first start this member: it fetches those writes. If it cannot, limpet status says why.")
 	}
 	return tw.Flush()
 }

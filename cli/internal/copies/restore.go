@@ -49,17 +49,18 @@ func RestoreBackupCommand(version string) *cli.Command {
 			"    sudo limpet restore --at '2026-12-18 14:03 CET' --recovery-key-file key\n" +
 			"    sudo limpet restore latest      (the newest snapshot; or PLACE/latest, or a file)\n" +
 			"    limpet restore s3://boards/kitchen --data-dir copy\n\n" +
-			"On a node with an installed member, the command checks the source, and asks. Then it stops\n" +
-			"limpet and k3s, moves the old data aside, and starts both again. With --data-dir, it only\n" +
-			"fills that directory. The restored member forms a new cluster; on the other members, run\n" +
-			"limpet member rejoin. To undo one mistake, use limpet revert. For a new disk, see\n" +
-			"limpet help card-died. To undo a restore, restore the limpet.db that it moved aside, with\n" +
+			"On a node with an installed member, the command checks the source, and asks for confirmation.\n" +
+			"Then it stops limpet and k3s, moves the old data aside, and starts limpet and k3s again. With\n" +
+			"--data-dir, it only fills that directory. The restored member forms a new cluster; on the\n" +
+			"other members, run limpet member rejoin. To undo one mistake, use limpet revert. For a new\n" +
+			"disk, see limpet help card-died. To undo a restore, restore the old limpet.db with\n" +
 			"--skip-hash-check.\n\n" +
 			cmdline.TimeHelp + "\n\n" +
-			"With --config-file, the command also restores the member's settings and, from an encrypted\n" +
-			"backup, its keys and the included files. It never overwrites a file that has different\n" +
-			"content. Settings that are already in the configuration file override the backup. So do\n" +
-			"LIMPET_ variables, and flags of limpet config set after --:\n\n" +
+			"With --config-file, the command also restores the member's settings. From an encrypted backup,\n" +
+			"it also restores the member's keys and the included files. It never overwrites a file that has\n" +
+			"different content. Settings that are already in the configuration file override the backup.\n" +
+			"LIMPET_ variables also override the backup, as do flags of limpet config set that you give\n" +
+			"after --:\n\n" +
 			"    limpet restore --place /mnt/nas/limpet --recovery-key-file key \\\n" +
 			"      --config-file /etc/limpet/config.yaml --owner limpet -- --backup-retention 14\n\n" +
 			"To see what you can restore, run limpet backup list or limpet snapshot list.",
@@ -69,7 +70,8 @@ func RestoreBackupCommand(version string) *cli.Command {
 			&cli.StringFlag{Name: "at", Usage: "restore this `TIME`, such as '2006-01-02 15:04 CET', 15:04 or 10m"},
 			&cli.Int64Flag{Name: "rev", Aliases: []string{"revision"}, Usage: "restore this revision",
 				DefaultText: "the newest"},
-			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; without --data-dir, only these"},
+			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; " +
+				"without --data-dir, restore only these files and no data"},
 			recoverykey.Flag(),
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "replace this node's data without asking"},
 			&cli.BoolFlag{Name: "force", Usage: "restore even if the cluster still runs on other machines"},
@@ -77,7 +79,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 			&cli.StringFlag{Name: "owner",
 				Usage: "with --config-file: the `USER` to own the data, the token and the keys"},
 			&cli.StringFlag{Name: "member", Usage: "`NAME` of the member whose settings and files are restored " +
-				"(default: this machine's, or else the one whose settings changed last)"},
+				"(default: this machine's, or else the member whose settings changed last)"},
 			&cli.StringFlag{Name: "temp-dir",
 				Usage: "directory in which to build the database (default: next to the data directory)"},
 			&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: chosen at its first start)"},

@@ -232,7 +232,8 @@ func (r *configRestore) chooseToken(old *archive.Settings) {
 	if r.token == "" && (needsToken || r.doc.Value("token-file") != "") {
 		r.token = cmp.Or(inFile, trust.GenerateToken())
 		r.result.warn("the backup does not have the cluster's token, so this node has a different one. " +
-			"Joining nodes need it (limpet token show), and clients need new certificates: for k3s over TLS, run " +
+			"Joining nodes need the new token (limpet token show), and clients need new certificates: " +
+			"for k3s over TLS, run " +
 			k3sConfigCommand("/etc/rancher/k3s") + ". To keep the old token, give it to the restore as LIMPET_TOKEN")
 	}
 	if r.token != "" {
@@ -277,7 +278,8 @@ func (r *configRestore) writeKeyFiles(old *archive.Settings) error {
 		r.result.warn("the backup does not have " + strings.Join(missing, ", "))
 		return nil
 	}
-	return fmt.Errorf("the backup is not encrypted, so it does not have these files: %s. Put them there, readable by "+
+	return fmt.Errorf("the backup is not encrypted, so it does not have these files: %s. "+
+		"Copy them to those paths, readable by "+
 		"limpet's user, or give other values for these flags, and run this command again", strings.Join(missing, ", "))
 }
 

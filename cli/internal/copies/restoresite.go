@@ -71,7 +71,8 @@ func joinAdvice(c *site.Cluster, clusterName string, isNewCard bool) string {
 		flags += " --cluster-name " + clusterName
 	}
 	return strings.Join([]string{
-		"To join it, take TOKEN from limpet token show there, and run: LIMPET_TOKEN=TOKEN " + command + flags,
+		"To join the cluster, get TOKEN from limpet token show on one of its nodes, and run: " +
+			"LIMPET_TOKEN=TOKEN " + command + flags,
 		"To rehearse a restore, add --backup=",
 	}, ". ")
 }

@@ -60,9 +60,11 @@ func saveCommand() *cli.Command {
 		Name: saveName, Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",
 		Description: "Takes the snapshot from the first endpoint that answers. It is written to FILE, or under a\n" +
 			"generated name to a directory or bucket. The command verifies the whole snapshot before it\n" +
-			"gives it that name. If it fails, it leaves no file, and changes no existing one.\n\n" +
-			"If the member has a --backup-public-key, the snapshot is encrypted with that key, unless it\n" +
-			"is saved in the data directory, or as a FILE on the same disk as the data directory.\n\n" +
+			"renames the temporary file. If the command fails, it leaves no new file, and changes no\n" +
+			"existing file.\n\n" +
+			"If the member has a --backup-public-key, the snapshot is encrypted with that key. It is not\n" +
+			"encrypted if it is saved in the data directory, or as a FILE on the same disk as the data\n" +
+			"directory.\n\n" +
 			"    limpet snapshot save backup.db\n" +
 			"    limpet snapshot save --compress --place /mnt/usb\n" +
 			"    limpet snapshot save --data-dir /var/lib/limpet --endpoints https://board1:2379\n" +

@@ -22,10 +22,10 @@ import (
 const latestName = "latest"
 
 // latestRule explains in the help which snapshot that is.
-const latestRule = "latest is the newest snapshot. Among snapshots of several members or names, it is the one\n" +
-	"with the highest revision or, in a bucket, the one uploaded last. The command prints which\n" +
-	"one it uses. If a destination outside the data directory has snapshots of several clusters,\n" +
-	"a restore lists them and does not choose.\n"
+const latestRule = "latest is the newest snapshot. If the snapshots are from several members or have different\n" +
+	"names, latest is the one with the highest revision. In a bucket, it is the one uploaded last.\n" +
+	"The command prints which snapshot it uses. If a destination outside the data directory has\n" +
+	"snapshots of several clusters, a restore lists the clusters, and you must name a snapshot.\n"
 
 // withSnapshot finds a snapshot by its name, downloads it if it is in a bucket, checks all of it, and passes it
 // to do. A snapshot of etcd is imported first, so d is always a database of limpet.

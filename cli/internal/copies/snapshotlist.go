@@ -100,10 +100,12 @@ func snapshotPruneCommand() *cli.Command {
 		Name: "prune", Usage: "remove all but the newest snapshots of each member",
 		Description: "Keeps the newest complete snapshots of each member and cluster. In a directory, it reads the\n" +
 			"snapshots to check that they are complete. It keeps snapshots with another --snapshot-name.\n" +
-			"It also keeps, and lists, corrupt ones that are newer than the oldest one kept.",
+			"Corrupt snapshots are deleted only if they are older than all kept snapshots. The other\n" +
+			"corrupt snapshots are listed.",
 		Flags: placeFlags(
-			nameFlag("the --snapshot-name with which they were taken"),
-			&cli.Int64Flag{Name: "snapshot-retention", Usage: "how many to keep of each member", Value: 5, EnvVars: serverflags.EnvVars("snapshot-retention")[:1]}),
+			nameFlag("prune only snapshots that were taken with this --snapshot-name"),
+			&cli.Int64Flag{Name: "snapshot-retention", Usage: "how many snapshots to keep for each member",
+				Value: 5, EnvVars: serverflags.EnvVars("snapshot-retention")[:1]}),
 		Action: prune,
 	}
 }

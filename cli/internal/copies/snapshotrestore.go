@@ -56,8 +56,9 @@ func restoreCommand(version string) *cli.Command {
 			"members of the old one must not run again with their data.\n\n" +
 			"If you restore one member, it starts the cluster, and others join it with empty data\n" +
 			"directories. You can also restore the same snapshot on each member, with the same\n" +
-			"--initial-cluster, as with etcd. Once they run, do not restore one of them again: the\n" +
-			"others would refuse it. Start it with an empty data directory, and it joins them.\n\n" +
+			"--initial-cluster, as with etcd. Once the cluster runs, do not restore a member again: the\n" +
+			"others would refuse it. Instead, start that member with an empty data directory, so that it\n" +
+			"joins the cluster.\n\n" +
 			"The command also imports etcd snapshots, including k3s's zip files.\n\n" + latestRule + "\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet backup.db\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet --place /mnt/usb latest",
@@ -153,7 +154,8 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored, isStarted 
 	_, _ = fmt.Fprintf(w, "%s is now member %s of the new cluster %s, at revision %d\n", cfg.DataDir, r.MemberID, r.ClusterID, r.Revision)
 	printRevisionNotes(w, r.Notes, r.Warnings)
 	if len(r.OldBackup) > 0 {
-		_, _ = io.WriteString(w, "The old cluster had a continuous backup. The new one has none until a member has these settings:\n")
+		_, _ = io.WriteString(w, "The old cluster had a continuous backup. "+
+			"The new cluster has no backup until a member has these settings:\n")
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.OldBackup)) {
 		_, _ = fmt.Fprintf(w, "  --%s=%s\n", name, printer.Printable(r.OldBackup[name]))
@@ -176,9 +178,10 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored, isStarted 
 	text := "Start it as before. Members that join it need an empty data directory and its token:\n" +
 		"limpet token show --data-dir %s\n"
 	if !r.Secured {
-		text = "Start it as before. If its members use a token, and neither --token nor --token-file gives one, it\n" +
-			"makes a new token. Members that join it need an empty data directory and that token\n" +
-			"(limpet token show --data-dir %s), or, without a token, limpet member add.\n"
+		text = "Start it as before. If the cluster uses a token, the member generates a new token,\n" +
+			"unless you give --token or --token-file.\n" +
+			"Members that join it need an empty data directory and that token\n" +
+			"(limpet token show --data-dir %s). Without a token, add them with limpet member add.\n"
 	}
 	_, err := fmt.Fprintf(w, text, cfg.DataDir)
 	return err

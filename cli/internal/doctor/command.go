@@ -20,9 +20,9 @@ func Command(version string) *cli.Command {
 		Name:  "doctor",
 		Usage: "check the cluster and this machine, and explain each problem and its fix",
 		Description: "Checks the quorum, the disks, the memory, the backup and the settings of all members,\n" +
-			"and the service and k3s on this machine. If the member does not run, it says why.\n" +
-			"It makes each voter write to its disk once, but changes no key and no revision.\n" +
-			"As root on a node, it needs no flags and no password:\n\n" +
+			"and the service and k3s on this machine. If the member does not run, the command says why. It\n" +
+			"makes each voter write to its disk once, but changes no key and no revision. As root on a\n" +
+			"node, it needs no flags and no password:\n\n" +
 			"    sudo limpet doctor\n\n" +
 			"The exit status is 0 if all is fine, 1 for \"needs attention\", and 2 for \"does not work\".\n\n" +
 			"For a bug report, collect versions, settings, logs and metrics from all members. The file\n" +

@@ -76,7 +76,7 @@ func (e *examination) bugReport() bugReport {
 // memberParts returns a part for each member that is known. Only the admin socket hands out more than its name.
 func (e *examination) memberParts() (parts []bugreport.Part) {
 	if e.report == nil {
-		return []bugreport.Part{{Name: "all members", Missing: "none has answered; run this on another node"}}
+		return []bugreport.Part{{Name: "all members", Missing: "no member has answered; run this on another node"}}
 	}
 	why := "only root on a node can collect its data"
 	if e.usesSocket {

@@ -132,5 +132,5 @@ func TestReportWithoutTheSocket(t *testing.T) {
 	member := m.start()
 	m.wantWith([]string{"--report=-", "--endpoints", m.client}, works, `"missing": "only root on a node`, "!\nok: ")
 	member.Stop()
-	m.wantWith([]string{"--report=-"}, 2, `"member-stopped"`, `"missing": "none has answered`, `"name": "board"`)
+	m.wantWith([]string{"--report=-"}, 2, `"member-stopped"`, `"missing": "no member has answered`, `"name": "board"`)
 }

@@ -39,7 +39,8 @@ func (e *examination) withTestWrite(
 	if errors.As(err, new(net.Error)) || errors.Is(err, io.EOF) {
 		e.add(finding.WritesUnknown, r.Name+" has not answered the request for a test write.")
 	} else {
-		kind := finding.WritesWork.Unknown().Advise("The test needs v0.4.0 or later there, and sudo or the root role.")
+		kind := finding.WritesWork.Unknown().Advise("The test needs v0.4.0 or later on that member, and sudo or " +
+			"the root role.")
 		e.add(kind, r.Name+" has not tested a write.")
 	}
 	return r

@@ -113,7 +113,7 @@ func (d Datastore) elsewhereFindings(m Member, s State) finding.List {
 		return nil
 	case !d.HasServer():
 		kind, text = finding.K3sNotInstalled.At(finding.Warning), "This machine has neither k3s nor its settings."
-		kind = kind.Advise("If that is intended, run limpet config set --restart --unset k3s. To install it:")
+		kind = kind.Advise("If that is intended, run limpet config set --restart --unset k3s. To install k3s:")
 	}
 	if !m.ExpectsK3s || d.isOffOnPurpose(s) {
 		kind = kind.At(finding.Note)

@@ -31,8 +31,8 @@ func MemberSettings(cfg *server.Config) (map[string]string, error) {
 		for _, e := range parseEndpoints(urls) {
 			if slices.Contains(open, e.String()) {
 				if !e.ip().IsLoopback() || cfg.ClientTLS.Cert != "" {
-					return nil, fmt.Errorf("limpet serves clients at %s, which would lose access; first give them "+
-						"certificates (see limpet help security)", strings.Join(open, ", "))
+					return nil, fmt.Errorf("limpet serves clients at %s, and those clients would lose access; "+
+						"first give them certificates (see limpet help security)", strings.Join(open, ", "))
 				}
 				e.Scheme, e.Host = "https", net.JoinHostPort(e.ip().String(), e.Port())
 			}

@@ -22,8 +22,9 @@ import (
 func addNodeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "add-node", Usage: "print the command that adds a k3s server or agent",
-		Description: "Run this on a k3s server, and its output on the new machine. The output has secret tokens.\n" +
-			"A new server then prints the command that installs k3s, with the cluster's version and flags.\n\n" +
+		Description: "Run this command on a k3s server. Then run the command that it prints on the new machine. The\n" +
+			"output has secret tokens. A new server then prints the command that installs k3s, with the\n" +
+			"cluster's version and flags.\n\n" +
 			"    sudo limpet k3s add-node\n" +
 			"    sudo limpet k3s add-node --replace board2",
 		Flags: []cli.Flag{

@@ -27,7 +27,7 @@ token, version and flags. If it cannot find the k3s token, set K3S_TOKEN or K3S_
     sudo limpet k3s setup
     sudo limpet k3s setup --undo
 
-install.sh --k3s runs it. limpet help k3s-move has the steps for several k3s servers.`
+install.sh --k3s runs this command. limpet help k3s-move has the steps for several k3s servers.`
 
 // Command returns limpet k3s.
 func Command() *cli.Command {

@@ -204,7 +204,8 @@ func (b *board) checkOnlyServer(ctx context.Context, from k3s.Source) error {
 	nodes, err := b.etcdNodes(ctx)
 	if err != nil && (!b.isResumed() || b.stored.HasOthers) {
 		return fmt.Errorf("k3s must be running here and on a majority of the servers, to list its etcd members: %w. "+
-			"If another server is already migrated, run the command that limpet k3s add-node prints there", err)
+			"If another server is already migrated, run the command that limpet k3s add-node prints "+
+			"on that server", err)
 	}
 	// A server without an agent has no Node. So the Nodes decide only if etcd does not answer.
 	if err := b.findOtherEtcds(ctx); len(nodes) > 1 || !errors.Is(err, errEtcdSilent) {

@@ -165,8 +165,8 @@ func (b *board) planUndo(ctx context.Context) (p plan, err error) {
 	case b.wouldBeginEmpty(ctx):
 		return p, errors.New("k3s had no previous datastore, and would start empty; see limpet help k3s-move/go-back")
 	case b.before.Imported && !b.isAlone():
-		return p, errors.New("other nodes have joined since the migration; first run limpet k3s setup --undo on the " +
-			"migrated ones, and uninstall k3s and limpet on the rest")
+		return p, errors.New("other nodes have joined since the migration; " +
+			"first run limpet k3s setup --undo on the migrated nodes, and uninstall k3s and limpet on the other nodes")
 	}
 	p = b.wayBack(nil)
 	if from.Kind != "" {

@@ -23,7 +23,8 @@ func ServiceCommand(ofMember, ofWitness PathReader) *cli.Command {
 			"limpet. install.sh writes these files. You can also write them yourself:\n\n" +
 			"    limpet service systemd > /etc/systemd/system/limpet.service\n\n" +
 			"With this unit, limpet can write only to the directories that its configuration file names.\n" +
-			"If you change them and the unit comes from a package, add the new ones with:\n\n" +
+			"If the unit comes from a package and you change those directories, allow the new directories\n" +
+			"with:\n\n" +
 			"    limpet service access > /etc/systemd/system/limpet.service.d/access.conf\n\n" +
 			"With backup-include, you need two more units: files-unit as limpet-backup-files.service, and\n" +
 			"files-timer as limpet-backup-files.timer.",

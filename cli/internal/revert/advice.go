@@ -107,7 +107,7 @@ func (p *planner) adviseToReplace(ctx context.Context, templates map[string]*Ste
 			}
 			isStuck := s.path.resource == "statefulsets" && !pod.hasCondition("Ready")
 			if isStuck || s.then.Spec.UpdateStrategy.Type == "OnDelete" {
-				s.advise("Kubernetes does not replace these Pods by itself. To get new ones:",
+				s.advise("Kubernetes does not replace these Pods by itself. To replace them:",
 					"delete", "pod/"+at.name, "-n", at.namespace)
 			}
 		}

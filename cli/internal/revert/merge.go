@@ -225,9 +225,9 @@ func (p *planner) leaveOutConflicts() {
 		switch {
 		case s.Action == Leave:
 		case helmHasRun:
-			s.refuse("Helm has run again later: undo that first")
+			s.refuse("Helm has run again later: undo that run first")
 		case s.conflict != "":
-			s.refuse(s.conflict+": undo that first, or roll back the whole key with", "revert", s.Key)
+			s.refuse(s.conflict+": undo that change first, or roll back the whole key with", "revert", s.Key)
 		}
 	}
 }

@@ -127,7 +127,7 @@ func (p *planner) stepForNeed(ctx context.Context, key string, isRequired bool) 
 		return nil, ctx.Err()
 	}
 	if p.scope.Alone && needed.puts() {
-		needed.leave("a workload needs it; this brings back both:", "revert", p.scope.Key)
+		needed.leave("a workload needs it; this command restores both:", "revert", p.scope.Key)
 	}
 	needed.isNeeded = true
 	if s == nil {

@@ -69,8 +69,8 @@ func (p *planner) keepOwnersOfClaims(ctx context.Context) error {
 			}
 			delete(byUID, references[0].UID) // objects may own each other
 			if s.Action == Delete {
-				s.leave("it is newer, but Kubernetes would delete the claim " +
-					strings.TrimPrefix(key, Registry+claims+"/") + " and its data with it; save that, then use kubectl")
+				s.leave("deleting it would also delete the claim " +
+					strings.TrimPrefix(key, Registry+claims+"/") + " and its data; back up the data, then use kubectl")
 			}
 			references = append(references, s.now.Metadata.OwnerReferences...)
 		}
@@ -131,7 +131,7 @@ func (p *planner) checkOwners(ctx context.Context, s *Step) error {
 	case s.isRollout() && len(s.order.after) == 0:
 		s.leaveQuietly(madeByControllers)
 	case !hasOwner:
-		s.leave("its owner, the " + first.Kind + " " + first.Name + ", is gone: revert that first")
+		s.leave("its owner, the " + first.Kind + " " + first.Name + ", is gone: revert the owner first")
 	}
 	return nil
 }

@@ -248,7 +248,7 @@ func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, ex
 	}
 	if merged != nil {
 		then = &mvccpb.KeyValue{Key: now.Key, Value: merged, CreateRevision: now.CreateRevision, Lease: now.Lease}
-		s.then, s.value, s.Note = readVersion(then), merged, "its later changes stay"
+		s.then, s.value, s.Note = readVersion(then), merged, "its later changes are kept"
 	}
 	if s.Action == Change && s.then.content == s.now.content {
 		return nil
@@ -314,7 +314,7 @@ func (p *planner) applyLeaseRules(ctx context.Context, s *Step) error {
 	case hadLease:
 		alive, err := p.now.HasLease(ctx, s.then.lease)
 		if !alive {
-			s.leave("its lease has expired; undelete writes it without one", "undelete", s.Key)
+			s.leave("its lease has expired; undelete restores the key without a lease", "undelete", s.Key)
 		}
 		return err
 	}

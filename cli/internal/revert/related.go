@@ -115,13 +115,13 @@ func (p *planner) checkContainers(ctx context.Context, s *Step) error {
 	if s.puts() && s.path.namespace != "" {
 		key := NamespaceKey(s.path.namespace)
 		if gone, err := p.staysGone(ctx, key); gone || err != nil {
-			s.leave("its namespace is deleted: revert that first", "revert", key)
+			s.leave("its namespace is deleted: revert the namespace first", "revert", key)
 			return err
 		}
 	}
 	if key := s.path.definitionKey(); s.puts() && key != "" {
 		if gone, err := p.staysGone(ctx, key); gone || err != nil {
-			s.leave("its CustomResourceDefinition is deleted: revert that first", "revert", key)
+			s.leave("its CustomResourceDefinition is deleted: revert the definition first", "revert", key)
 			return err
 		}
 	}
@@ -207,7 +207,8 @@ func (p *planner) checkAddresses(ctx context.Context, s *Step) error {
 		case holder == "":
 			s.Note = "kube-apiserver marks its " + address + " as used within three minutes"
 		case s.path.resource == nodes: // kube-apiserver would accept its manifest
-			s.refuse(objectName(holder) + " has taken its " + address + ": restart its kubelet, which registers it")
+			s.refuse(objectName(holder) + " has taken its " + address + ": restart the node's kubelet, which " +
+				"registers the node again")
 			return nil
 		case p.byKey[holder] != nil && p.byKey[holder].Action == Delete && strings.HasPrefix(address, "node port"):
 			replaced = append(replaced, p.byKey[holder])
@@ -295,11 +296,12 @@ func (p *planner) checkVolume(ctx context.Context, s *Step) error {
 		err = p.bringAlong(ctx, s, key)
 	case now == nil:
 		s.unbind = true
-		s.Note = "the data of its volume " + name + " is deleted, and does not come back; it gets an empty volume"
+		s.Note = "the data of its volume " + name + " is deleted, and does not come back; " +
+			"the claim gets an empty volume"
 	case now.Spec.ClaimRef.UID != "" && now.Spec.ClaimRef.UID != s.then.Metadata.UID:
 		s.leave("another claim has its volume " + name + " now: use that claim, or create a new one with kubectl")
 	case now.Spec.PersistentVolumeReclaimPolicy == "Delete" || now.isBeingDeleted():
-		s.Note = "Kubernetes is deleting its volume " + name + "; data that it has deleted does not come back"
+		s.Note = "Kubernetes is deleting its volume " + name + "; data that is already deleted does not come back"
 	default:
 		s.Note = "it gets its volume " + name + " again"
 	}

@@ -48,7 +48,7 @@ func applyKubernetesRules(s *Step) {
 	case s.now.isBeingDeleted():
 		s.leaveQuietly("newer objects that are being deleted")
 	case needsCleanup(s.path, s.now):
-		s.leave("it is newer, but only kubectl can delete it and its contents")
+		s.leave("it was created later, but only kubectl can delete it and its contents")
 	}
 }
 
@@ -118,19 +118,19 @@ func applyChangeRules(s *Step) {
 	case !s.then.isObject() || !s.now.isObject():
 		isAnew := s.then.createRevision != s.now.createRevision && !s.path.isRecord()
 		if isAnew && s.path.allows("uid") && s.then.sharesKeyWith(s.now) { // it needs no newer object
-			s.leave("it was recreated, and limpet cannot read it. A Helm hook can stay; "+
-				"otherwise save it and delete it with kubectl, and then run", "revert", s.Key)
+			s.leave("it was recreated, and limpet cannot read it. If it is a Helm hook, you can keep it. "+
+				"Otherwise save it and delete it with kubectl, and then run", "revert", s.Key)
 		} else if isAnew || !s.path.allows("data") {
 			s.refuse("limpet cannot read it, and so cannot check the change"+applyAgain, s.manifest()...)
 		}
 	case s.deletesClaims():
 		s.refuse("Kubernetes would delete claims and their data, since it had whenScaled: Delete; " +
-			"set that to Retain with kubectl, and then scale it")
+			"set whenScaled to Retain with kubectl, and then scale it")
 	case isStorage && !isSame:
 		s.leave("it was recreated, and may have new data: keep it, and copy the old files into it")
 	case isStorage && len(forbidden) > 0:
 		s.leave("a volume and its claim are not reverted, since they describe the disk's current state; " +
-			"kubectl edit accepts what can be changed")
+			"use kubectl edit for the fields that can be changed")
 	case !isSame && !s.path.allows("uid") && s.now.Metadata.Annotations.Hook != "":
 		s.leaveQuietly("hooks, which Helm recreates for each run")
 	case !isSame && !s.path.allows("uid"):

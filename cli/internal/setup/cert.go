@@ -23,9 +23,9 @@ func CertCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "cert",
 		Usage: "issue client and server certificates from the cluster's CA",
-		Description: "The cluster's certificate authority (CA) is derived from its token, so every member's\ndata " +
-			"directory has it. A member with --auto-tls uses a certificate from this CA. With\n--client-cert-auth, " +
-			"it accepts clients that have one.",
+		Description: "The cluster's certificate authority (CA) is derived from its token, so every member's data\n" +
+			"directory contains the CA. A member with --auto-tls uses a certificate from this CA. With\n" +
+			"--client-cert-auth, the member accepts clients that have a certificate from this CA.",
 		Subcommands: []*cli.Command{
 			{
 				Name: "ca", Usage: "print the CA certificate",

@@ -46,11 +46,10 @@ func ConfigCommand() *cli.Command {
 			Usage: "write flags and LIMPET_ variables into a configuration file",
 			Description: "Accepts every flag of limpet server, and leaves other keys unchanged. The file is only\n" +
 				"written if a member could start with the new settings. A token goes into the file that\n" +
-				"token-file names, or into a file next to the configuration file. Only its owner can\n" +
-				"read it. The URL of --notify-url is stored in the same way.\n" +
-				"For an installed member, the service's unit and timer are updated, and a new\n" +
-				"--data-dir moves the data. --restart is refused if it would stop the cluster.\n" +
-				"Without flags, the command only checks the file.\n\n" +
+				"token-file names, or into a file next to the configuration file. Only the owner can read the\n" +
+				"token file. The URL of --notify-url is stored in the same way. For an installed member, the\n" +
+				"service's unit and timer are updated, and a new --data-dir moves the data. --restart is\n" +
+				"refused if it would stop the cluster. Without flags, the command only checks the file.\n\n" +
 				"    limpet config set --restart --quota-backend-bytes 4294967296\n" +
 				"    limpet config set --restart --data-dir /srv/ssd/limpet\n" +
 				"    limpet config set --unset join\n" +

@@ -27,9 +27,10 @@ func showCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "show",
 		Usage: "print the settings in effect, and where each comes from",
-		Description: "A setting comes from the configuration file or from the cluster. If the file has " +
-			"changed\nsince the member started, the value from that start is shown. All other settings have " +
-			"their\ndefaults. Secrets are not printed. Run it as root, so that it can query the member.",
+		Description: "A setting comes from the configuration file or from the cluster. If the file has changed\n" +
+			"since the member started, the command shows the value that the running member uses. All other\n" +
+			"settings have their defaults. Secrets are not printed. Run the command as root, so that it can\n" +
+			"query the member.",
 		Flags: []cli.Flag{
 			configFileFlag(), &cli.BoolFlag{Name: "all", Usage: "also print the defaults"}, printer.OutputFlag(),
 		},

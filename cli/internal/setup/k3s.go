@@ -25,14 +25,14 @@ func K3sCommand() *cli.Command {
 			"such as /etc/rancher/k3s/config.yaml.d/limpet.yaml. Without --force, it refuses if k3s\n" +
 			"has data that limpet lacks. limpet k3s setup also migrates data and enables mutual TLS.\n\n" +
 			"For a TLS endpoint, it always writes three files into the --certs directory, even\n" +
-			"without --out: limpet-ca.crt, limpet-client.crt and limpet-client.key. It writes none\n" +
-			"if --datastore-cafile, --datastore-certfile or --datastore-keyfile name other files.\n\n" +
+			"without --out: limpet-ca.crt, limpet-client.crt and limpet-client.key. It does not write these\n" +
+			"files if --datastore-cafile, --datastore-certfile or --datastore-keyfile name other files.\n\n" +
 			"    limpet k3s-config --endpoint https://127.0.0.1:2379 --data-dir /var/lib/limpet\n" +
 			"    limpet k3s-config --endpoint unix:///run/limpet.sock\n\n" +
 			"--single-server turns off the leader elections, which cause most writes of an idle k3s.\n" +
 			"If the local k3s reads the --out file, the command also adds three variables to\n" +
 			"/etc/default/k3s (OpenRC: /etc/conf.d/k3s). Before you add a second k3s server, run\n" +
-			"the command again without the flag, and restart k3s. Agents do not count.\n\n" +
+			"the command again without the flag, and restart k3s. k3s agents do not count as servers.\n\n" +
 			"The command warns if k3s could not use the installed member with these settings, and if\n" +
 			"the local k3s may be too old for a Unix socket.",
 		Flags: []cli.Flag{

@@ -22,7 +22,7 @@ var tokenScenarios = []limpetScenario{
 
 const (
 	newTokenUsed         = "all members use the new token"
-	waitingForMembers    = "all members use the old token until these have the new one: "
+	waitingForMembers    = "all members use the old token until these members have the new one: "
 	replacedTokenMessage = "the token given was replaced by limpet token rotate"
 )
 

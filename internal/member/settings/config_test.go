@@ -158,7 +158,7 @@ func TestValidate(t *testing.T) {
 		{
 			"a pair for calls alone", func(c *Config) { c.PeerTLS.CallerCert, c.PeerTLS.CallerKey = "c", "k" },
 			"--peer-client-cert-file is only for outgoing connections: " +
-				"also set --peer-cert-file, or use that flag alone",
+				"also set --peer-cert-file, or use only --peer-cert-file",
 		},
 		{
 			"two limits on clients", func(c *Config) { c.ClientTLS.AllowedCNs, c.ClientTLS.AllowedHostnames = []string{"a"}, []string{"b"} },

@@ -21,12 +21,14 @@ func FlagsOf(c *Config) Flags {
 			"cannot be changed after the first start (default: the data directory)"),
 		onMember.flag("snapshot-count", &c.SnapshotCount, Public, "log entries after which the log may be trimmed"),
 		onMember.flag("max-log-bytes", &c.MaxLogBytes, Public|Bytes,
-			"maximum size of the raft log on disk, such as 64MiB; a quarter of it is kept for members that lag"),
+			"maximum size of the raft log on disk, such as 64MiB; "+
+				"a quarter of this size is kept so that slow members can catch up"),
 		onMember.flag("hold-renewals", &c.HoldRenewals, Public,
 			"how long Kubernetes Lease renewals wait to share a flush: off, a duration up to 900ms, or auto (900ms "+
 				"if any member is on an SD card or eMMC); the shortest value among the members applies"),
-		onMember.flag("heartbeat-interval", &c.Heartbeat, Public|Milliseconds, "only validated: --election-timeout "+
-			"must be at least five times as long; the actual interval is a tenth to a fifth of the election timeout"),
+		onMember.flag("heartbeat-interval", &c.Heartbeat, Public|Milliseconds, "only used to check that "+
+			"--election-timeout is at least five times as long; "+
+			"the actual interval is a tenth to a fifth of the election timeout"),
 		onMember.flag("election-timeout", &c.Election, Public|Milliseconds,
 			"time without a leader before an election starts; the minimum lease TTL is 1.5 times this"),
 		onMember.flag("corrupt-check-time", &c.CompareEvery, Public,
@@ -43,7 +45,8 @@ func FlagsOf(c *Config) Flags {
 		onClients.flag("socket-reuse-port", &c.ReusePort, Private,
 			"let another process listen on the same ports, for example during an upgrade"),
 		onClients.flag("grpc-server", &c.GRPCServer, Public,
-			"wire, or classic for grpc-go's server, which needs more CPU; try classic if a client fails with wire"),
+			"wire (limpet's gRPC server) or classic (grpc-go's server, needs more CPU); "+
+				"try classic if a client fails with wire"),
 		onClients.flag("max-concurrent-streams", &c.MaxStreams, Public, "maximum concurrent streams per client"),
 		onClients.flag("grpc-keepalive-min-time", &c.KeepaliveMinTime, Private,
 			"minimum interval between a client's pings"),
@@ -56,8 +59,8 @@ func FlagsOf(c *Config) Flags {
 		onEtcdCluster.flag("initial-advertise-peer-urls", &c.AdvertisePeerURLs, Public|OfBoard,
 			"peer URLs that this member advertises to other members"),
 		onLimpetCluster.flag("cluster-name", &c.ClusterName, Public|Shared|Common,
-			"name of the cluster, such as its site; a new member joins only a cluster of that name, and a restore "+
-				"uses it to find the backup"),
+			"name of the cluster, such as its site; "+
+				"a new member joins only a cluster of that name, and a restore uses the name to find the backup"),
 		onLimpetCluster.flag("k3s", &c.K3s, Public, "the cluster is a k3s datastore: new members must require client "+
 			"certificates, and this machine backs up its k3s files; set by limpet k3s setup"),
 		onLimpetCluster.flag("token", &c.Token, Secret,
@@ -74,7 +77,7 @@ func FlagsOf(c *Config) Flags {
 		onLimpetCluster.flag("expect-witness", &c.ExpectWitness, Public|FormsCluster|Common,
 			"expect a witness (see limpet witness --help); limpet status and an alert remind you until it has joined"),
 		onLimpetCluster.flag("witness-address", &c.WitnessAddress, Public|FormsCluster,
-			"host or host:port of a witness that cannot reach this member; the member then connects to it"),
+			"host or host:port of a witness that cannot reach this member; the member then connects to the witness"),
 		onLimpetCluster.flag("gossip-address", &c.GossipAddress, Public, "host:port for gossip, TCP and UDP (default: "+
 			"0.0.0.0:2382 with a token, else 127.0.0.1:2382 if gossip is needed)"),
 		onLimpetCluster.flag("peer-interface", &c.PeerInterfaces, Public|OfBoard,
@@ -115,11 +118,13 @@ func FlagsOf(c *Config) Flags {
 			"maximum size of one request, such as 2MiB"),
 		onCompaction.flag("auto-compaction-mode", &c.AutoCompactionMode, Public|Shared, "periodic or revision"),
 		onCompaction.flag("auto-compaction-retention", &c.AutoCompactionRetention, Public|Shared|Common,
-			"history to keep: a duration, a number of hours or, in revision mode, of revisions; 0 keeps everything"),
+			"history to keep: a duration or a number of hours; in revision mode, a number of revisions; "+
+				"0 keeps everything"),
 		onLogging.flag("listen-metrics-urls", &c.ListenMetricsURLs, Public|Common, "extra URLs for metrics and health"),
 		onLogging.flag("notify-url", &c.NotifyURL, Secret|Common,
-			"webhook, such as https://ntfy.sh/TOPIC, that gets a test message, and a plain-text message when limpet "+
-				"doctor's verdict changes; the URL is a secret, so LIMPET_NOTIFY_URL or a file is safer"),
+			"webhook, such as https://ntfy.sh/TOPIC, for plain-text notifications; limpet sends a test message, and "+
+				"then a message whenever limpet doctor's verdict changes; "+
+				"the URL is a secret, so LIMPET_NOTIFY_URL or a file is safer"),
 		onLogging.flag("notify-url-file", &c.NotifyURLFile, Private|KeyFile, "file that holds the webhook URL"),
 		onClients.flag("enable-v2", &c.V2, Public, "serve etcd's v2 API, under /v2/"),
 		onClients.flag("ui", &c.UI, Public, "serve the web console under /ui/"),
@@ -198,7 +203,7 @@ func FlagsOf(c *Config) Flags {
 		onSnapshots.flag("s3-endpoint", &s3.Endpoint, Private, "S3 endpoint, as host:port or URL"),
 		onSnapshots.flag("s3-folder", &s3.Folder, Private, "prefix (folder) in the bucket"),
 		onSnapshots.flag("s3-region", &s3.Region, Private,
-			"region of the bucket (default: the one that the store reports)"),
+			"region of the bucket (default: the region that the store reports)"),
 		onSnapshots.flag("s3-bucket-lookup-type", &s3.Lookup, Private, "bucket addressing style: dns for "+
 			"bucket.host, or path for host/bucket (default: auto, which depends on the store)"),
 		onSnapshots.flag("s3-access-key", &s3.AccessKey, Private|Redacted,
@@ -208,7 +213,7 @@ func FlagsOf(c *Config) Flags {
 		onSnapshots.flag("s3-secret-key-file", &s3.SecretKeyFile, Private|KeyFile, "file with the secret key"),
 		onSnapshots.flag("s3-session-token", &s3.SessionToken, Secret, "session token for temporary credentials"),
 		onSnapshots.flag("s3-credentials-file", &s3.CredentialsFile, Private|KeyFile,
-			"credentials file in the format of ~/.aws/credentials; new keys in it need no restart"),
+			"credentials file in the format of ~/.aws/credentials; changes to the file apply without a restart"),
 		onSnapshots.flag("s3-endpoint-ca", &s3.CAFile, Private|KeyFile,
 			"CAs for the S3 endpoint's certificate, PEM (default: the system's CAs)"),
 		onSnapshots.flag("s3-skip-ssl-verify", &s3.SkipVerify, Private, "do not verify the S3 endpoint's certificate"),

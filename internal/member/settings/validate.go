@@ -271,7 +271,7 @@ func (c *Config) checkTLS() error {
 		return errors.New("--peer-cert-allowed-cn and --peer-cert-allowed-hostname are both given; give one")
 	case c.PeerTLS.CallerCert != "" && c.PeerTLS.Cert == "":
 		return errors.New("--peer-client-cert-file is only for outgoing connections: also set --peer-cert-file, " +
-			"or use that flag alone")
+			"or use only --peer-cert-file")
 	case c.ClientTLS.Cert != "" || c.AutoTLS:
 		return nil
 	}
