@@ -150,7 +150,7 @@ func testWitnessForOperators(t *testing.T) {
 		t.Error("the metrics do not show the only copy")
 	}
 	p.a.remove(p.b.dir.Identity().Member())
-	p.a.awaitWarning("add a second node")
+	p.a.awaitWarning("add a second board")
 	if err := adminOf(t, p.a.cfg.DataDir).Leave(t.Context()); !errors.Is(err, ErrOnlyMember) {
 		t.Errorf("the last board leaves: got %v, want %v", err, ErrOnlyMember)
 	}

@@ -19,7 +19,7 @@ import (
 const (
 	InviteCommand = "limpet witness invite --help"
 	// pairWarning is the line in Report.Warnings for two boards without a witness.
-	pairWarning = "a cluster of two stops if either is lost: add a node, or see " + InviteCommand
+	pairWarning = "a cluster of two stops if either is lost: add a board, or see " + InviteCommand
 )
 
 // AlarmReport is an alarm that a member has raised.
@@ -339,7 +339,8 @@ func WarnOfLoss(r *Report, wantsWitness bool) {
 	r.Warnings = append(r.Warnings, r.lossWarnings()...)
 }
 
-// lossWarnings says what the next loss would do to a cluster with a witness.
+// lossWarnings says what the next loss would do to a cluster with a witness. Assess recognises these texts and
+// pairWarning in the reports of earlier releases, so they must not change.
 func (r *Report) lossWarnings() (out []string) {
 	i := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.Role == RoleWitness })
 	if i < 0 || r.Leader == "" {
@@ -360,22 +361,18 @@ func (r *Report) lossWarnings() (out []string) {
 	}
 	switch {
 	case voters == 2:
-		return []string{leader + " holds the only complete copy of the data, and the next loss stops the cluster: " +
-			"add a second node"}
+		return []string{leader + " holds the only complete copy of the data, and the next loss stops the cluster: add a second board"}
 	case len(away) == 0 && voters%2 == 0:
-		out = append(out, fmt.Sprintf("%d nodes tolerate just as many failures without a witness: "+
-			"limpet member remove %s", voters-1, r.Members[i].Name))
+		out = append(out, fmt.Sprintf("%d boards survive as many losses without a witness: limpet member remove %s", voters-1, r.Members[i].Name))
 	case len(away) > 0 && voters-len(away) == voters/2+1:
 		out = append(out, fmt.Sprintf("without %s, the next loss stops the cluster", strings.Join(away, " and ")))
 	}
 	switch log := r.Members[i].Witness; {
 	case log == nil || !log.Overflowed:
 	case voters == 3:
-		out = append(out, fmt.Sprintf("the disk of %s holds the only complete copy of the data: "+
-			"the witness has dropped entries that the other node lacks", leader))
+		out = append(out, fmt.Sprintf("the disk of %s holds the only complete copy of the data: the witness has dropped entries that the other board lacks", leader))
 	default:
-		out = append(out, "only the nodes that are up to date hold a complete copy of the data: "+
-			"the witness has dropped entries that the others lack")
+		out = append(out, "only the boards that are up to date hold a complete copy of the data: the witness has dropped entries that the others lack")
 	}
 	return out
 }
