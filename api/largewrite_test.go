@@ -104,8 +104,8 @@ func testPutsThatKeepLargeValues(t *testing.T, network *sim.Network) {
 		}
 		return membertest.ErrorOf(m.KV.Txn(t.Context(), r))
 	}
-	if err := keep(0, values); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "divide") {
-		t.Errorf("6 MiB in one transaction: got %v, want an error that says to divide it", err)
+	if err := keep(0, values); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "split") {
+		t.Errorf("6 MiB in one transaction: got %v, want an error that says to split it", err)
 	}
 	membertest.Must(t, keep(0, values/2))
 

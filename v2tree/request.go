@@ -91,7 +91,7 @@ const (
 	allFlags      = 15
 )
 
-var errRequest = errors.New("v2tree: the request cannot be decoded")
+var errRequest = errors.New("v2tree: the request cannot be read")
 
 // AppendBinary implements encoding.BinaryAppender:
 //
