@@ -136,7 +136,7 @@ const amplification = 10
 const cycles = 1000
 
 // LifeAssumptions tells users what LifeText assumes if the device is not known.
-const LifeAssumptions = "This is a rough estimate: it assumes that nothing else writes to the card, and " + amplifies
+const LifeAssumptions = "This is a rough guess: it assumes that nothing else writes to the card, and " + amplifies
 
 const amplifies = "that the card writes 10 bytes to its cells for each byte that it gets. " +
 	"Cheap cards can be ten times worse, and SSDs are better."

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// TimeHelp says in the help how times are written.
-const TimeHelp = "TIME accepts these formats: 2006-01-02 15:04 CET, 2006-01-02T15:04:05+01:00, 15:04 (today), or\n" +
-	"a duration before now (10m, 2h, 3d). You can also paste a time from limpet, from a database,\n" +
+// TimeFormats says in the help how times are written.
+const TimeFormats = "TIME accepts these formats: 2006-01-02 15:04 CET, 2006-01-02T15:04:05+01:00, 15:04 (today),\n" +
+	"or a duration before now (10m, 2h, 3d). You can also paste a time from limpet, from a database,\n" +
 	"or from the command LC_ALL=C date. The default time zone is TZ, or this machine's. A time in\n" +
 	"the future is refused."
 
@@ -44,7 +44,7 @@ func ZoneText(t time.Time) string {
 	return t.Local().Format("-07:00")
 }
 
-// ParseTime reads a TIME of TimeHelp. Without a zone, it is in that of now. It may be in the future.
+// ParseTime reads a TIME of TimeFormats. Without a zone, it is in that of now. It may be in the future.
 func ParseTime(text string, now time.Time) (time.Time, error) {
 	plain := strings.ReplaceAll(text, "\u2212", "-") // browsers print a real minus sign
 	at, err := parseTime(strings.Join(strings.Fields(plain), " "), now)
@@ -54,7 +54,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	return at, nil
 }
 
-// ParsePastTime reads a TIME of TimeHelp, and refuses one before 1970 or in the future. newest is the latest time in
+// ParsePastTime reads a TIME of TimeFormats, and refuses one before 1970 or in the future. newest is the latest time in
 // the data that the TIME is for, or zero. A board may not know the date yet, so no time up to newest is in the future.
 func ParsePastTime(text string, now, newest time.Time) (time.Time, error) {
 	at, err := ParseTime(text, now)

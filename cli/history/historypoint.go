@@ -17,7 +17,7 @@ type historyPoint struct {
 }
 
 // timeHelp explains in the help how times are written, and which revision belongs to a time.
-const timeHelp = cmdline.TimeHelp + "\n" +
+const timeHelp = cmdline.TimeFormats + "\n" +
 	"A TIME selects the newest revision at or before that time. The time of a revision comes from\n" +
 	"the clock of the member that received the request. Clocks can be wrong, and can jump, so\n" +
 	"check limpet history if the exact revision matters.\n\n" + backupHelp

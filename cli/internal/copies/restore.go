@@ -55,7 +55,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 			"other members, run limpet member rejoin. To undo one mistake, use limpet revert. For a new\n" +
 			"disk, see limpet help card-died. To undo a restore, restore the old limpet.db with\n" +
 			"--skip-hash-check.\n\n" +
-			cmdline.TimeHelp + "\n\n" +
+			cmdline.TimeFormats + "\n\n" +
 			"With --config-file, the command also restores the member's settings. From an encrypted backup,\n" +
 			"it also restores the member's keys and the included files. It never overwrites a file that has\n" +
 			"different content. Settings that are already in the configuration file override the backup.\n" +
