@@ -66,7 +66,7 @@ func backupTile(r *cluster.Report) tile {
 // cardTile shows the card that wears out first, or else the member that writes most. The first hour, with the start
 // of the member, says too little for a lifetime, and the first minutes too little for a day.
 func cardTile(r *cluster.Report) tile {
-	t := tile{ID: "card", Title: "Written per day", Value: "Not known", Detail: "limpet measures for five minutes first"}
+	t := tile{ID: "card", Title: "Written per day", Value: "Not known", Detail: "measured after five minutes"}
 	t.Level = levelOf(r, func(f finding.Finding) bool {
 		return finding.CardLife.Matches(f) || finding.CardWear.Matches(f) || finding.CardWorn.Matches(f)
 	})
