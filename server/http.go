@@ -114,7 +114,7 @@ func refuseOtherSites(c *settings.Start, next http.Handler) http.Handler {
 		Origins:    c.CORS,
 		OriginHint: "To allow a site, start the member with its origin in --cors.",
 		Hosts:      consoleHosts(c),
-		HostHint:   "Or start the member with this name in --ui-hosts.",
+		HostHint:   "Or add this hostname to --ui-hosts, and restart the member.",
 	}
 	if c.UI {
 		guard.Entries = []string{"/", strings.TrimSuffix(ops.ConsolePath, "/"), ops.ConsolePath}

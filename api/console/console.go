@@ -126,7 +126,7 @@ func (c *Console) dispatch(w http.ResponseWriter, r *http.Request, ownPort bool)
 func (c *Console) serve(w http.ResponseWriter, r *http.Request, name string, ownPort bool) {
 	setSecurityHeaders(w.Header(), r)
 	if !crosssite.AllowsHost(r, c.cfg.Hosts) {
-		crosssite.RefuseHost(w, r, "the console", "Or start the member with this name in --ui-hosts.")
+		crosssite.RefuseHost(w, r, "the console", "Or add this hostname to --ui-hosts, and restart the member.")
 		return
 	}
 	if strings.HasPrefix(name, "static/") && serveStatic(w, r, name) {

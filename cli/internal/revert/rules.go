@@ -127,7 +127,7 @@ func applyChangeRules(s *Step) {
 		s.refuse("Kubernetes would delete claims and their data, since it had whenScaled: Delete; " +
 			"set whenScaled to Retain with kubectl, and then scale it")
 	case isStorage && !isSame:
-		s.leave("it was recreated, and may have new data: keep it, and copy the old files into it")
+		s.leave("it was recreated, and may have new data: keep it, and copy the old volume's files to the new one")
 	case isStorage && len(forbidden) > 0:
 		s.leave("a volume and its claim are not reverted, since they describe the disk's current state; " +
 			"use kubectl edit for the fields that can be changed")
