@@ -139,9 +139,8 @@ func (b *continuousBackup) end(ctx context.Context) error {
 		}
 	}
 	if len(owners) > 0 {
-		return fmt.Errorf("the backup continues, since --backup is set on %s: remove it there, with the settings "+
-			"that need it (limpet config set --unset backup --unset backup-include). "+
-			"Then restart limpet, and run this command again",
+		return fmt.Errorf("the backup continues, since --backup is set on %s: on each of these members, run "+
+			"limpet config set --unset backup --unset backup-include, and restart limpet. Then run this command again",
 			strings.Join(owners, ", "))
 	}
 	if b.node.Membership().Backup == nil {

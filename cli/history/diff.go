@@ -25,8 +25,8 @@ func DiffCommand() *cli.Command {
 		Name:      "diff",
 		Usage:     "compare the keys at two points in history",
 		ArgsUsage: "FROM TO [PREFIX]",
-		Description: "FROM and TO are revisions, TIMEs, or now. The command prints + for keys that were added, -\n" +
-			"for removed keys and ~ for changed ones, with the sizes of their values. With --values, it\n" +
+		Description: "FROM and TO are revisions, TIMEs, or now. Each key is marked + (added), - (removed) or\n" +
+			"~ (changed), with the size of its value. With --values, the command\n" +
 			"also prints the lines that differ, if both values are text. It indents JSON, decodes\n" +
 			"Kubernetes objects, and hides the values of Secrets. Keys that were written again with the\n" +
 			"same value count as changed.\n\n" +

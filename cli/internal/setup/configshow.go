@@ -28,9 +28,9 @@ func showCommand() *cli.Command {
 		Name:  "show",
 		Usage: "print the settings in effect, and where each comes from",
 		Description: "A setting comes from the configuration file or from the cluster. If the file has changed\n" +
-			"since the member started, the command shows the value that the running member uses. All other\n" +
-			"settings have their defaults. Secrets are not printed. Run the command as root, so that it can\n" +
-			"query the member.",
+			"since the member started, the command shows the value that the running member uses. Settings\n" +
+			"that are not listed have their defaults. Secrets are not printed. Run the command as root, so\n" +
+			"that it can query the member.",
 		Flags: []cli.Flag{
 			configFileFlag(), &cli.BoolFlag{Name: "all", Usage: "also print the defaults"}, printer.OutputFlag(),
 		},
