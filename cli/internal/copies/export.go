@@ -56,7 +56,7 @@ func ExportCommand() *cli.Command {
 		Flags: slices.Concat(connect.ClientFlags(10*time.Second), connect.RemoteFlags("to", "to-", "client URLs of the etcd to write to; comma-separated"), []cli.Flag{
 			&cli.StringFlag{Name: "prefix", Usage: "export only keys with this prefix"},
 			&cli.StringFlag{Name: "out", Usage: "`FILE` to write, instead of --to; - prints the keys as JSON"},
-			&cli.StringFlag{Name: "format", Usage: "set to etcd-snapshot to write the --out file as an etcd snapshot"},
+			&cli.StringFlag{Name: "format", Usage: "set to etcd-snapshot to export a snapshot for etcd"},
 			&cli.StringFlag{Name: "snapshot", Usage: "with --format: read this limpet snapshot, " +
 				"a file or s3://bucket/prefix/NAME, instead of a running member"},
 			recoverykey.Flag(),

@@ -297,7 +297,7 @@ func TestWitness(t *testing.T) {
 	m.write("witness.env", "LIMPET_WITNESS_LISTEN_STATUS_ADDRESS="+s.Listener.Addr().String())
 	status := witness.Status{ID: "1", Voter: true, Boards: []witness.BoardStatus{{Name: "a", Connected: true}}}
 	answer.Store(new(any(&status)))
-	m.want(0, "The witness on this machine is healthy.", "ok: The witness has its vote")
+	m.want(0, "The witness on this machine is healthy.", "ok: The witness can vote")
 	status.Boards[0].Connected, status.Damage = false, &damage.Report{Found: 1}
 	m.want(1, "[witness-misses-board]", "[data-damaged]")
 	status.Waiting = "for a node to answer"
