@@ -85,7 +85,7 @@ func TestWitness(t *testing.T) {
 	w.Write("/root/here/invite", a.Read("/root/here/invite"), 0o600)
 	before := w.fileNames()
 	checkSays(t, w.runGuideText(from, install), hasVote)
-	w.waitDoctor("limpet doctor", 0, "The witness has its vote", "limpet-witness runs")
+	w.waitDoctor("limpet doctor", 0, "The witness can vote", "limpet-witness runs")
 	checkSays(t, w.Run("limpet status").Stderr, "this machine has a witness")
 	w.checkSandbox(witnessService, 1.5)
 	checkSays(t, w.Must("stat -c '%A %U' /etc/limpet-witness/invite /var/lib/limpet-witness"), "-rw------- limpet\ndrwx------ limpet")
