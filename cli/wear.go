@@ -26,8 +26,8 @@ const minEndurance = 1e9
 func wearCommand() *cli.Command {
 	endurance := &cli.GenericFlag{
 		Name:  "endurance",
-		Usage: "remaining write endurance in bytes; without it, the lifetime is estimated only for an SD card or eMMC",
-		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "estimated from the size",
+		Usage: "remaining write endurance in bytes; for a known SD card or eMMC, estimated from its size",
+		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "32TB",
 	}
 	return &cli.Command{
 		Name:  "wear",
@@ -52,26 +52,20 @@ func runWear(c *cli.Context) error {
 	for _, endpoint := range mc.Endpoints {
 		r, err := fetchWear(c.Context, mc, endpoint)
 		if err == nil && !c.IsSet("endurance") {
-			endurance = cardEndurance(r)
+			endurance, _ = r.LifeBasis()
 		}
 		switch {
 		case err != nil:
 			errs = append(errs, err)
 		case output == "json":
 			return printer.JSON(c.App.Writer, newWearJSON(endpoint, r, endurance))
+		case !c.IsSet("endurance") && !r.IsOnCard():
+			return printWear(c.App.Writer, endpoint, r, 0)
 		default:
 			return printWear(c.App.Writer, endpoint, r, endurance)
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// cardEndurance returns 0 unless the member's disk is a card.
-func cardEndurance(r *wear.Report) (bytes int64) {
-	if r.IsOnCard() {
-		bytes, _ = r.LifeBasis()
-	}
-	return bytes
 }
 
 func fetchWear(ctx context.Context, mc *connect.Client, endpoint string) (*wear.Report, error) {
@@ -113,7 +107,7 @@ type wearJSON struct {
 	*wear.Report
 	Prefixes    []wearPrefixJSON `json:"prefixes"` // replaces the field of Report
 	Endurance   int64            `json:"endurance_bytes"`
-	LifeDays    *float64         `json:"life_days"` // null if nothing was written, or if Endurance is 0
+	LifeDays    *float64         `json:"life_days"` // null if nothing was written
 	Assumptions string           `json:"life_assumptions"`
 }
 
@@ -127,9 +121,7 @@ type wearPrefixJSON struct {
 func newWearJSON(endpoint string, r *wear.Report, endurance int64) wearJSON {
 	out := wearJSON{Endpoint: endpoint, Report: r, Prefixes: []wearPrefixJSON{}, Endurance: endurance}
 	_, out.Assumptions = r.LifeBasis()
-	if endurance == 0 {
-		out.Assumptions = wear.NoLifetime
-	} else if days := r.LifeDays(endurance); !math.IsInf(days, 0) {
+	if days := r.LifeDays(endurance); !math.IsInf(days, 0) {
 		out.LifeDays = &days
 	}
 	for _, p := range r.Prefixes {
@@ -139,6 +131,7 @@ func newWearJSON(endpoint string, r *wear.Report, endurance int64) wearJSON {
 	return out
 }
 
+// printWear leaves out the lifetime if endurance is 0.
 func printWear(w io.Writer, endpoint string, r *wear.Report, endurance int64) error {
 	count := func(n float64) string { return fmt.Sprintf("%.0f", n) }
 	row := func(name string, rate wear.Rate, last string) []string {

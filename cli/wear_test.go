@@ -13,6 +13,7 @@ import (
 	"limpet/wear"
 )
 
+// TestWearHasALifetimeOnlyForCards is about the text. Scripts for earlier releases need the number in JSON.
 func TestWearHasALifetimeOnlyForCards(t *testing.T) {
 	cleanEnv(t)
 	for device, want := range map[string]bool{"mmcblk0": true, "vda": false, "": false} {
@@ -26,8 +27,8 @@ func TestWearHasALifetimeOnlyForCards(t *testing.T) {
 		defer member.Close()
 		text := mustRun(t, "wear", "--endpoints", member.URL)
 		data := mustRun(t, "wear", "--endpoints", member.URL, "--output", "json")
-		if strings.Contains(text, " lasts ") != want || strings.Contains(data, `"life_days": null`) == want {
-			t.Errorf("%q: want a lifetime: %t, got\n%s\n%s", device, want, text, data)
+		if strings.Contains(text, " lasts ") != want || strings.Contains(data, `"life_days": null`) {
+			t.Errorf("%q: want a lifetime in JSON, and in the text: %t, got\n%s\n%s", device, want, text, data)
 		}
 	}
 }

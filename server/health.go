@@ -84,12 +84,12 @@ func (h *healthReader) recentBoard() cluster.Health {
 // readBoard returns the facts for which it must ask the kernel.
 func (h *healthReader) readBoard() *cluster.Health {
 	written := h.wear.Report(nil)
-	out := &cluster.Health{WearSeconds: written.Seconds, BytesPerDay: written.Total.BytesPerDay}
+	out := &cluster.Health{WearSeconds: written.Seconds, Card: written.Device, BytesPerDay: written.Total.BytesPerDay}
 	out.SnapshotsElsewhere, out.Findings = h.hasSnapshotElsewhere()
 	out.Findings = append(out.Findings, h.checkCertificates()...)
 	endurance, _ := written.LifeBasis()
-	if days := written.LifeDays(endurance); written.IsOnCard() && !math.IsInf(days, 0) {
-		out.Card, out.CardDays, out.CardLife = written.Device, days, written.LifeText(endurance)
+	if days := written.LifeDays(endurance); !math.IsInf(days, 0) {
+		out.CardDays, out.CardLife = days, written.LifeText(endurance)
 	}
 	spaceOf := h.cfg.SpaceReader()
 	if spaceOf == nil {

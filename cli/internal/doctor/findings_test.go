@@ -390,7 +390,7 @@ func testFacts(t *testing.T) {
 		"wear of another disk": {func(_ *report, c *board) {
 			c.Health.Card, c.Health.BytesPerDay = nil, 5<<30
 		}, []string{healthy, "note [card-wear]", "5.0 GiB a day", "!in c lasts"}},
-		"lifetime of a virtual disk, from an earlier release": {func(_ *report, c *board) {
+		"lifetime of a virtual disk": {func(_ *report, c *board) {
 			c.Health.Card.Name, c.Health.CardDays, c.Health.CardLife = "vda", 90, "about 3 months"
 		}, []string{healthy, "![card-wear]", "!3 months"}},
 		"wear of the card": {func(_ *report, c *board) {

@@ -97,7 +97,7 @@ func (h *Health) roomFindings() (out finding.List) {
 	return out
 }
 
-// hasCard reports whether CardDays is about an SD card or eMMC. Earlier releases set it for any disk.
+// hasCard reports whether CardDays is about an SD card or eMMC.
 func (h *Health) hasCard() bool { return h.Card != nil && h.Card.IsCard() }
 
 // knowsLife reports whether CardDays rests on the size of the device, and on all its writes of a day or more.

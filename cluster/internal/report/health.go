@@ -18,8 +18,8 @@ type Health struct {
 	DatabaseBytes int64        `json:"db_size_bytes,omitempty"`
 	QuotaBytes    int64        `json:"quota_bytes,omitempty"`
 
-	// Card is the SD card or eMMC that wears out first, and CardDays is how long it lasts. Earlier releases also set
-	// these for other disks.
+	// Card is the disk that wears out first, and CardDays is how long it would last as an SD card. Without Card, that
+	// is for a card of wear.DefaultEndurance. Show them to people only if hasCard is true; scripts expect them always.
 	Card        *disks.Device `json:"card,omitempty"`
 	CardDays    float64       `json:"card_life_days,omitempty"`
 	CardLife    string        `json:"card_life,omitempty"` // the same for people, such as "about 12 years"
