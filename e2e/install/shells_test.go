@@ -68,7 +68,7 @@ func TestShells(t *testing.T) {
 		"bash, as sh":  "bash --posix",
 	} {
 		o := m.Start(name, as+" /root/here/install.sh --max-txn-ops 200", tokenOption)
-		if text := o.MustSucceed(); !strings.Contains(text, "taking /root/here/limpet") {
+		if text := o.MustSucceed(); !strings.Contains(text, "using /root/here/limpet") {
 			t.Errorf("%s: install.sh did not use the program next to it:\n%s", name, text)
 		}
 		m.checkRunning("limpet", older)
