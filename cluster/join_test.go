@@ -123,6 +123,28 @@ func testWipedTwice(t *simT) {
 	wantOneCluster(t, bs...)
 }
 
+// TestWipedAfterAnAbandonedReplacement begins with two members that have one peer URL. That happens if a board is
+// wiped, joins, and gets its old card back before the new member has its vote.
+func TestWipedAfterAnAbandonedReplacement(t *testing.T) {
+	simulate(t, testWipedAfterAnAbandonedReplacement)
+}
+
+func testWipedAfterAnAbandonedReplacement(t *simT) {
+	bs := runningCluster(t, 3)
+	old := bs[0].running().Membership().Member(bs[2].identity().Member)
+	abandoned := &txn.Member{ID: 0xdead, Name: "abandoned", PeerURLs: old.PeerURLs, Auto: true, Replaces: old.ID}
+	for _, change := range []txn.Command{&txn.MemberAdd{Member: abandoned}, &txn.MemberRelease{ID: abandoned.ID}} {
+		if _, err := bs[0].running().Propose(t.Context(), change); err != nil {
+			t.Fatal(err)
+		}
+	}
+	bs[2].wipe(0xb1)
+	bs[2].start()
+	awaitMember(t, bs...)
+	testtime.Until(t, "three members", func() bool { return len(bs[0].running().Membership().Members) == 3 })
+	wantOneCluster(t, bs...)
+}
+
 // TestTwoWiped checks that two wiped members wait for the third, which has the data, and do not form a new
 // cluster.
 func TestTwoWiped(t *testing.T) { simulate(t, testTwoWiped) }

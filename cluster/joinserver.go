@@ -157,13 +157,14 @@ func (j *joinServer) addMember(ctx context.Context, n *raftfsm.Node, req *joinRe
 
 // removeUnfinishedReplacements removes members that joined to replace another one and were wiped
 // themselves before they had done so. They are gone for certain if they do not answer and the new
-// member comes from their address or hardware.
+// member comes from their address or hardware. If the other one has returned meanwhile, only their
+// common peer URL still tells what they came for.
 func (j *joinServer) removeUnfinishedReplacements(ctx context.Context, n *raftfsm.Node, ms *raftfsm.Membership, req *joinRequest) (*raftfsm.Membership, error) {
 	for _, m := range ms.Members {
 		samePlace := !req.Follows && slices.ContainsFunc(req.PeerURLs, func(u string) bool { return slices.Contains(m.PeerURLs, u) }) ||
 			(m.Name == req.Name || j.promisedNames[m.ID] == req.Name) && j.sameBoard(m.ID, req.Board)
 		samePlace = samePlace || m.ID == req.Replaces
-		hasPredecessor := m.Learner && m.Replaces != 0 || ms.Member(m.Replaces) != nil
+		hasPredecessor := m.Learner && m.Replaces != 0 || ms.Member(m.Replaces) != nil || len(membersAt(ms, m.PeerURLs)) > 1
 		isUnfinished := m.Auto && hasPredecessor && !hasVote(n, m.ID)
 		if m.ID == req.ID || !isUnfinished || !samePlace || !j.peers.unreachable(ctx, m.ID) {
 			continue
@@ -183,7 +184,12 @@ func (j *joinServer) removeUnfinishedReplacements(ctx context.Context, n *raftfs
 // requested one is taken.
 func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm.Membership, req *joinRequest, reply *joinReply) (*txn.Member, error) {
 	newMember := &txn.Member{ID: req.ID, PeerURLs: req.PeerURLs, Learner: true, Auto: true}
-	m := memberByURL(ms, req.PeerURLs)
+	atURL := membersAt(ms, req.PeerURLs)
+	if len(atURL) > 1 && !req.Follows {
+		return nil, fmt.Errorf("limpet: members %x and %x both have one of the peer URLs %v, and only one can be "+
+			"replaced: remove the other one with limpet member remove", atURL[0].ID, atURL[1].ID, req.PeerURLs)
+	}
+	m := cmp.Or(atURL...)
 	if m != nil && m.Started() && req.Follows {
 		// DHCP may have given this address to a new board while the old one is off. So the address
 		// alone does not make the new member a replacement. Its URL is added when it reports
@@ -231,14 +237,11 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 	return newMember, nil
 }
 
-// memberByURL returns a member with one of the peer URLs; nil if there is none.
-func memberByURL(ms *raftfsm.Membership, urls []string) *txn.Member {
-	for _, m := range ms.Members {
-		if slices.ContainsFunc(urls, func(u string) bool { return slices.Contains(m.PeerURLs, u) }) {
-			return m
-		}
-	}
-	return nil
+// membersAt returns the members that have one of the peer URLs.
+func membersAt(ms *raftfsm.Membership, urls []string) []*txn.Member {
+	return slices.DeleteFunc(slices.Clone(ms.Members), func(m *txn.Member) bool {
+		return !slices.ContainsFunc(urls, func(u string) bool { return slices.Contains(m.PeerURLs, u) })
+	})
 }
 
 // sameBoard reports whether a member was last seen on this hardware.
