@@ -66,7 +66,7 @@ func singleRows() []*row {
 		headline(getRow(getLoad{name: "get200", clients: 200, members: 1})),
 		getRow(getLoad{name: "get16k", clients: 200, members: 1, valueBytes: 16 << 10}),
 		headline(millionGetRow()),
-		listRow(), watchRow(), rssRow(), restartRow(), millionCapRow(), traceCapRow(), sizeRow(),
+		listRow(), watchRow(), rssRow(), restartRow(), joinRow(), millionCapRow(), traceCapRow(), sizeRow(),
 	}
 }
 

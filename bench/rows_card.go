@@ -26,6 +26,7 @@ func cardRows() []*row {
 		cardCompactRow("cardcompact20", 1, 20),
 		largeBacklog,
 		cardColdRow("cardcold", 1),
+		cardScatterRow(), cardChurnRow(), cardAgedRow(), cardSnapshotRow(),
 		cardPutRow("cardputx3", threeMembers, objects, objectValue),
 		cardPutRow("cardrandomx3", threeMembers, random, randomValue),
 		cardRolloutRow("cardrolloutx3", threeMembers),

@@ -117,15 +117,16 @@ func (b *bench) withHeldRenewals(ctx context.Context, r *row, s *side) *side {
 	return s.withArgs("--hold-renewals=900ms")
 }
 
-// newEtcd builds etcd and etcdctl with the settings of their releases: without cgo, trimmed and stripped.
+// newEtcd builds etcd and etcdctl with the settings of their releases: without cgo, trimmed and stripped. This module
+// has limpet's newer libraries, so they are built in that of the end-to-end tests.
 func newEtcd(ctx context.Context, binDir string) (*side, error) {
 	ctl := filepath.Join(binDir, "etcdctl")
 	s := &side{name: "etcd", bin: filepath.Join(binDir, "etcd"), toolBins: []string{ctl}, args: etcdFlags,
 		pprofArgs: []string{"--enable-pprof"}}
-	if err := goBuild(ctx, ".", s.bin, "go.etcd.io/etcd/server/v3", pureGoSettings...); err != nil {
+	if err := goBuild(ctx, "../e2e", s.bin, "go.etcd.io/etcd/server/v3", pureGoSettings...); err != nil {
 		return nil, err
 	}
-	if err := goBuild(ctx, ".", ctl, "go.etcd.io/etcd/etcdctl/v3", pureGoSettings...); err != nil {
+	if err := goBuild(ctx, "../e2e", ctl, "go.etcd.io/etcd/etcdctl/v3", pureGoSettings...); err != nil {
 		return nil, err
 	}
 	s.version = moduleVersion(s.bin)

@@ -3,8 +3,10 @@ package agedsite
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -46,8 +48,19 @@ func (w Workload) writes() iter.Seq2[int, []int] {
 }
 
 // Replay sends the workload to an empty store. As with Kubernetes, each revision changes one key.
-func (w Workload) Replay(ctx context.Context, kv pb.KVClient) error {
+func (w Workload) Replay(ctx context.Context, kv pb.KVClient) error { return w.replay(ctx, kv, 0, rounds) }
+
+// Create is the first part of Replay. It writes each object once.
+func (w Workload) Create(ctx context.Context, kv pb.KVClient) error { return w.replay(ctx, kv, 0, 0) }
+
+// Age is the rest of Replay.
+func (w Workload) Age(ctx context.Context, kv pb.KVClient) error { return w.replay(ctx, kv, 1, rounds) }
+
+func (w Workload) replay(ctx context.Context, kv pb.KVClient, first, last int) error {
 	for round, objects := range w.writes() {
+		if round < first || round > last {
+			continue
+		}
 		if err := w.putAll(ctx, kv, round, objects); err != nil {
 			return fmt.Errorf("round %d: %w", round, err)
 		}
@@ -77,11 +90,26 @@ func (w Workload) putAll(ctx context.Context, kv pb.KVClient, round int, objects
 	return context.Cause(ctx)
 }
 
+// Churn makes as many updates as there are objects, each of a random one, in so many steps. After each step it compacts
+// as Kubernetes does, which does not wait for the space, and calls pause. Check fails afterwards.
+func (w Workload) Churn(ctx context.Context, kv pb.KVClient, steps int, pause func() error) error {
+	random := rand.New(rand.NewPCG(w.Seed, math.MaxUint64))
+	for step := range steps {
+		objects := random.Perm(w.Objects())[:w.Objects()/steps]
+		if err := errors.Join(w.putAll(ctx, kv, rounds+1+step, objects), compact(ctx, kv, false), pause()); err != nil {
+			return fmt.Errorf("step %d: %w", step, err)
+		}
+	}
+	return nil
+}
+
 // Compact removes all history, and returns when its space is free.
-func Compact(ctx context.Context, kv pb.KVClient) error {
+func Compact(ctx context.Context, kv pb.KVClient) error { return compact(ctx, kv, true) }
+
+func compact(ctx context.Context, kv pb.KVClient, isPhysical bool) error {
 	got, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte(prefix)})
 	if err == nil {
-		_, err = kv.Compact(ctx, &pb.CompactionRequest{Revision: got.Header.Revision, Physical: true})
+		_, err = kv.Compact(ctx, &pb.CompactionRequest{Revision: got.Header.Revision, Physical: isPhysical})
 	}
 	return err
 }
