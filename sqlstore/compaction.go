@@ -11,8 +11,8 @@ const (
 	sliceRows = 2000
 	// minPlannedRows is how many rows one walk of a small index may collect.
 	minPlannedRows = 16 << 10
-	// If more than minFreeBytes, and more than a quarter of the file, is free after
-	// a compaction, half of the free pages are given back. New rows will use the others.
+	// If more than minFreeBytes, and more than two thirds of the file, are free after a compaction, half of the free
+	// pages are given back. That moves pages in use, and is wasted on a file that will grow again.
 	minFreeBytes = 4 << 20
 )
 
@@ -97,7 +97,7 @@ func (d *diskWriter) finishCompaction() error {
 	if limit := d.s.cfg.ShrinkAbove; limit > 0 && d.fileBytes.Load() > limit {
 		return d.vacuum(d.freeBytes())
 	}
-	if free := d.freeBytes(); free > minFreeBytes && free*4 > d.fileBytes.Load() {
+	if free := d.freeBytes(); free > minFreeBytes && free > 2*d.usedBytes.Load() {
 		return d.vacuum(free / 2)
 	}
 	return nil

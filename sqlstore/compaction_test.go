@@ -220,3 +220,21 @@ func TestMendDuringACompaction(t *testing.T) {
 		t.Errorf("%d rows are left, want 7", rows)
 	}
 }
+
+func TestOnlyAMostlyFreeFileShrinks(t *testing.T) {
+	const values, size = 200, 64 << 10
+	for kept, wantsShrink := range map[int]bool{values / 2: false, values / 10: true} {
+		s := newStore(t, Config{})
+		for i := range values {
+			put(s, fmt.Sprint(i%kept), strings.Repeat("v", size))
+		}
+		flush(t, s)
+		before := s.Stats().Size
+		compact(t, s, s.Rev())
+		waitCompacted(t, s)
+		onDiskWriter(t, s, func() {}) // the file shrinks after the compaction has ended
+		if after := s.Stats().Size; after < before != wantsShrink {
+			t.Errorf("%d of %d values stay: the file had %d bytes, and has %d", kept, values, before, after)
+		}
+	}
+}
